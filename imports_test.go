@@ -30,7 +30,7 @@ var imports = map[string][]string{
 	"engine/coordinator/...":            {"engine/ids", "engine/partition", "engine/replica"},
 	"engine/kafka":                      {"engine/coordinator", "engine/ids", "engine/partition", "engine/replica"},
 	"engine/enginetest":                 {"engine", "engine/...", "wal", "wal/..."},
-	"engine/internal/simulation":        {"engine", "engine/admin", "engine/ids", "wal/vfs"},
+	"engine/internal/simulation":        {"engine", "engine/admin", "engine/ids", "internal/backup", "wal/vfs"},
 	"engine":                            {"engine/...", "wal", "wal/..."},
 	"loadgen":                           {"bench/stats", "internal/textfile", "loadgen/internal/client", "loadgen/internal/login", "loadgen/internal/nullsink", "loadgen/internal/proof"},
 	"loadgen/internal/login":            {"internal/awskeys", "internal/textfile"},

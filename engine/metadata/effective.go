@@ -209,7 +209,7 @@ func (v View) TopicSettings(t *Topic) Settings {
 		PastMS:            get("message.timestamp.before.max.ms").Int(),
 	}
 	if get(RestoreKey).Value != "" { // the records were taken once, and none may go before all are there
-		s.Restoring, s.RetentionMS, s.RetentionBytes = true, -1, -1
+		s.Restoring, s.RetentionMS, s.RetentionBytes = !forced().has(mutRestoreOpen), -1, -1
 		s.MaxMessageBytes = int(cmp.Or(v.BatchBytesMax, math.MaxInt32))
 	}
 	return s

@@ -12,6 +12,8 @@ var forcedMutant atomic.Uint32
 var mutantNames = map[string]mutant{
 	"forget-level": mutForgetLevel,
 	"remove-full":  mutRemoveFull,
+	"first-move":   mutFirstMove,
+	"restore-open": mutRestoreOpen,
 }
 
 func forced() mutant { return mutant(forcedMutant.Load()) }

@@ -26,6 +26,9 @@ func (r *Reassign) apply(d *draft, _ int64) outcome {
 			order = append(order, t)
 		}
 		t.Partitions[c.Partition] = d.retarget(t.Partitions[c.Partition], c.Nodes)
+		if forced().has(mutFirstMove) {
+			break
+		}
 	}
 	for _, t := range order {
 		d.putTopic(t)

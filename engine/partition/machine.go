@@ -41,7 +41,7 @@ func (p *Partition) stampBatch(a *Append, data []byte, nowMS int64) error {
 	if in.LastOffsetDelta < 0 {
 		return fmt.Errorf("%w: last offset delta %d", ErrInvalidBatch, in.LastOffsetDelta)
 	}
-	if base := baseOffset(data); leaderEpoch(data) == restoredEpoch && base != p.next {
+	if base := baseOffset(data); leaderEpoch(data) == restoredEpoch && base != p.next && !forced().has(mutRestoreAnywhere) {
 		return fmt.Errorf("%w: a restored batch begins at %d, and the log ends at %d", ErrOffsetOutOfRange, base, p.next)
 	}
 	if in.ProducerID >= 0 {

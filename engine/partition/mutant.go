@@ -2,14 +2,14 @@ package partition
 
 import "bytes"
 
-// mutant names guarantees that are switched off, to show that the simulation in
-// engine/enginetest, or the gate, detects it. Nothing outside tests can set one: see
-// mutants_on.go.
+// mutant names guarantees that are switched off, to show that a simulation, or the gate,
+// detects it. Nothing outside tests can set one: see mutants_on.go.
 type mutant uint32
 
 const (
-	mutKeepProducers mutant = 1 << iota // rolled-back batches stay in the producer state
-	mutEmptyRestore                     // a snapshot is taken without its state
+	mutKeepProducers   mutant = 1 << iota // rolled-back batches stay in the producer state
+	mutEmptyRestore                       // a snapshot is taken without its state
+	mutRestoreAnywhere                    // a restored batch is taken wherever the log ends
 
 	// These cost resources only; the exact counters of the gate must detect them.
 	mutAllocate  // one more allocation for each batch that is stamped

@@ -15,7 +15,10 @@ var (
 	copies       atomic.Int64 // of mutCopyReads; 0 is one
 )
 
-var mutantNames = map[string]mutant{"keep-producers": mutKeepProducers, "empty-restore": mutEmptyRestore, "allocate": mutAllocate, "leak": mutLeak, "drip": mutDrip, "copy-reads": mutCopyReads}
+var mutantNames = map[string]mutant{
+	"keep-producers": mutKeepProducers, "empty-restore": mutEmptyRestore, "restore-anywhere": mutRestoreAnywhere,
+	"allocate": mutAllocate, "leak": mutLeak, "drip": mutDrip, "copy-reads": mutCopyReads,
+}
 
 // wasted keeps the compiler from removing what waste allocates.
 var wasted *stamped
@@ -63,10 +66,9 @@ func forced() mutant { return mutant(forcedMutant.Load()) }
 
 func forcedCopies() int64 { return copies.Load() }
 
-// SetMutant breaks every partition of the process in the named way: "keep-producers",
-// "empty-restore", "allocate", "leak", "drip", "copy-reads" or "copy-reads:N" for N copies; ""
-// disables it. It exists in builds with the tag mutants alone, for simulations and a gate that
-// must turn red.
+// SetMutant breaks every partition of the process in the way of that name, see mutantNames;
+// "copy-reads:N" makes N copies, and "" disables it. It exists in builds with the tag mutants alone,
+// for simulations and a gate that must turn red.
 func SetMutant(name string) error {
 	name, text, sized := strings.Cut(name, ":")
 	m, ok := mutantNames[name]

@@ -19,6 +19,10 @@ func (r *run) machine() *host { return r.c.net.host(100 + int(r.machines.Add(1))
 
 // client makes a client of the cluster on a machine.
 func (r *run) client(h *host, opts ...kgo.Opt) (*kgo.Client, error) {
+	return kgo.NewClient(r.options(h, opts...)...)
+}
+
+func (r *run) options(h *host, opts ...kgo.Opt) []kgo.Opt {
 	seeds := make([]string, len(r.c.founders))
 	for i := range seeds {
 		seeds[i] = addr(i+1, 9092)
@@ -26,7 +30,7 @@ func (r *run) client(h *host, opts ...kgo.Opt) (*kgo.Client, error) {
 	if r.cfg.Messages {
 		opts = append(opts, kgo.WithLogger(kgo.BasicLogger(lineWriter{r.t}, kgo.LogLevelDebug, func() string { return time.Now().Format("04:05.000000 ") + strconv.Itoa(h.id) + " " })))
 	}
-	return kgo.NewClient(append([]kgo.Opt{
+	return append([]kgo.Opt{
 		kgo.SeedBrokers(seeds...),
 		kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
 			ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // as DialTimeout, which a Dialer replaces
@@ -37,7 +41,7 @@ func (r *run) client(h *host, opts ...kgo.Opt) (*kgo.Client, error) {
 		kgo.AlwaysRetryEOF(), kgo.RequestTimeoutOverhead(3 * time.Second),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchMaxBytes(64 << 10), // segments are small
 		kgo.ProducerBatchCompression(kgo.NoCompression()),
-	}, opts...)...)
+	}, opts...)
 }
 
 // produce sends numbered records until ctx ends, and waits for every answer.

@@ -1,7 +1,8 @@
 // Package simulation runs a cluster of nodes as they ship, in one process: engine.Open on a disk,
 // a network and a clock in memory, with franz-go as its clients. Power is cut, links break, clocks
-// jump, replicas move, members of groups come, go and are cut off, as a seed says; then everything is
-// mended, and the cluster must agree with all that clients were told.
+// jump, replicas move, a node joins and leaves, members of groups come, go and are cut off, as a seed
+// says; then everything is mended, and the cluster must agree with all that clients were told. At last
+// most nodes are lost for ever, or a backup is restored into another cluster under the same faults.
 //
 // It has what package enginetest leaves out: the metadata group, in-sync replicas, moves, the Kafka
 // protocol, consumer groups, gossip. It cannot do what enginetest can: stop a node between two steps
@@ -26,11 +27,14 @@
 //   - Each group processes every acknowledged record at least once.
 //   - The cluster's level never falls.
 //   - After the last fault every node serves, every move ends, and every replica is in sync.
+//   - One plan makes replicas and leaders even, also where a node loses its power meanwhile.
+//   - A backup has all that was acknowledged or committed before it began. A restore brings that back
+//     at the same offsets, and no client gets in before.
 //
 // # Running it
 //
 //	make sim                 # 1,000 seeds
 //	make sim SEED=7          # one of them; what happened is in bin/sim-7.txt
 //
-// Read next: sim.go, clients.go, faults.go, verify.go.
+// Read next: sim.go, clients.go, faults.go, verify.go, restore.go.
 package simulation

@@ -22,8 +22,8 @@ type facts struct {
 
 // Counts is how much happened in a run.
 type Counts struct {
-	Acked, Read, Processed, Commits, Refused, Joins, Topics, Moves, Plans, Upgrades, Added, Removed int
-	Faults                                                                                          map[string]int
+	Acked, Read, Processed, Commits, Refused, Joins, Topics, Moves, Plans, Upgrades, Added, Removed, Backups, Restores int
+	Faults                                                                                                             map[string]int
 }
 
 type part struct {
@@ -75,6 +75,17 @@ func (f *facts) ack(p place, value string) {
 		f.t.violation("%v was acknowledged for %q and for %q", p, was, value)
 	}
 	f.acked[p] = value
+}
+
+// compare wants a partition to hold what was acknowledged below an offset.
+func (f *facts) compare(p part, there map[int64]string, below int64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for at, value := range f.acked {
+		if at.part == p && at.offset < below && there[at.offset] != value {
+			f.t.violation("%v was acknowledged for %.20q and holds %.20q", at, value, there[at.offset])
+		}
+	}
 }
 
 // process is a record that a member of a group got and dealt with.

@@ -59,7 +59,17 @@ func (r *run) fail(ctx context.Context) {
 	}
 }
 
-// later ends a fault. What is left when ctx ends, storm mends.
+// mend ends all faults.
+func (r *run) mend() {
+	r.c.net.heal()
+	r.c.net.slow(usualDelay)
+	for _, n := range r.c.nodes {
+		n.jump(0)
+		n.start()
+	}
+}
+
+// later ends a fault. What is left when ctx ends is for mend.
 func (r *run) later(ctx context.Context, after time.Duration, f func()) {
 	r.c.lives.Go(func() {
 		pause(ctx, after)

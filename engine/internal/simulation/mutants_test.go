@@ -9,6 +9,7 @@ import (
 
 	"dyno/engine/coordinator"
 	"dyno/engine/metadata"
+	"dyno/engine/partition"
 	"dyno/engine/replica"
 	"dyno/wal"
 )
@@ -25,12 +26,16 @@ var mutants = []struct{ what, name string }{
 	{"a disk that keeps what the leader's log contradicts", "replica keep-suffix"},
 	{"a level that is lost with the log", "metadata forget-level"},
 	{"a node that is removed with all that it holds", "metadata remove-full"},
+	{"a plan of which only the first move is carried out", "metadata first-move"},
+	{"a restored batch that is taken wherever the log ends", "partition restore-anywhere"},
+	{"a topic that serves clients while it is restored", "metadata restore-open"},
 }
 
 func init() {
 	of, name, _ := strings.Cut(os.Getenv("DYNO_SIM_MUTANT"), " ")
 	set, ok := map[string]func(string) error{
 		"replica": replica.SetMutant, "wal": wal.SetMutant, "coordinator": coordinator.SetMutant, "metadata": metadata.SetMutant,
+		"partition": partition.SetMutant,
 	}[of]
 	if !ok {
 		return // the real code

@@ -43,6 +43,8 @@ type run struct {
 	machines atomic.Int64
 	admin    *kadm.Client
 	level    atomic.Int64 // to which the cluster was raised
+	store    *store       // nil: the run ends with nodes that are lost, not with a restore
+	copied   *copied      // the last backup
 }
 
 // Simulate plays one seed. The caller is in a bubble of testing/synctest.
@@ -54,8 +56,15 @@ func Simulate(cfg Config) *Result {
 	t := newTrace()
 	t.messages = cfg.Messages
 	r := &run{cfg: cfg, t: t, facts: newFacts(t)}
+	if rng := r.chance(6); rng.IntN(2) == 0 {
+		r.store = &store{t: t, rng: rng, objects: map[string][]byte{}}
+	}
 	if err := r.play(); err != nil {
 		t.violation("%v", err)
+	} else if r.store != nil {
+		if err := r.restore(); err != nil {
+			t.violation("restore into %d nodes: %v", len(r.c.founders), err)
+		}
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -100,10 +109,16 @@ func (r *run) play() error {
 	if err := c.serve(r.patience(), c.nodes); err != nil {
 		return fmt.Errorf("after the last fault: %w", err)
 	}
-	if err := r.verify(); err != nil || rng.IntN(2) == 0 {
+	switch err := r.verify(); {
+	case err != nil:
 		return err
+	case r.store == nil:
+		return r.loseNodes()
+	case r.copied == nil: // none got through the faults
+		ctx := r.patience()
+		return eventually(ctx, func() error { return r.backUp(ctx) })
 	}
-	return r.loseNodes()
+	return nil
 }
 
 func (r *run) topics() error {
@@ -147,12 +162,10 @@ func (r *run) storm() {
 	for _, g := range groups {
 		clients.Go(func() { r.watch(ctx, g) }) // a request of franz-go may outlast ctx until the network is whole
 	}
-	faults.Wait()
-	r.c.net.heal()
-	r.c.net.slow(usualDelay)
-	for _, n := range r.c.nodes {
-		n.jump(0)
-		n.start()
+	if r.store != nil {
+		clients.Go(func() { r.backUps(ctx) })
 	}
+	faults.Wait()
+	r.mend()
 	clients.Wait()
 }

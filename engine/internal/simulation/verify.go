@@ -4,11 +4,14 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 
 	"dyno/engine"
+	"dyno/engine/admin"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -20,6 +23,9 @@ func (r *run) verify() error {
 	ctx := r.patience()
 	if err := eventually(ctx, func() error { return r.settled(ctx) }); err != nil {
 		return fmt.Errorf("the cluster does not settle: %w", err)
+	}
+	if err := r.evenOut(ctx); err != nil {
+		return fmt.Errorf("the cluster does not become even: %w", err)
 	}
 	var ends kadm.ListedOffsets
 	if err := eventually(ctx, func() (err error) { // a leader may just have changed
@@ -91,11 +97,59 @@ func (r *run) settled(ctx context.Context) error {
 	return nil
 }
 
+// evenOut has one plan made and cuts the power of a node. The plan must end with replicas and leaders even
+// within one.
+func (r *run) evenOut(ctx context.Context) error {
+	var plan admin.Plan
+	ask := func(query string) error {
+		text, err := r.page(ctx, http.MethodPost, 1, "/cluster/rebalance"+query)
+		if err != nil || query == "?cancel=true" {
+			return err
+		}
+		return json.Unmarshal(text, &plan)
+	}
+	for _, query := range []string{"?cancel=true", ""} { // nodes that were emptied take part
+		if err := eventually(ctx, func() error { return ask(query) }); err != nil {
+			return err
+		}
+	}
+	if plan.Count > 0 {
+		r.facts.fault("power cut during a plan")
+		n := r.c.founders[r.chance(9).IntN(len(r.c.founders))]
+		n.cutPower()
+		if err := r.c.serve(ctx, r.c.nodes); err != nil {
+			return err
+		}
+	}
+	return eventually(ctx, func() error {
+		if err := ask("?dry=true"); err != nil {
+			return err
+		}
+		var replicas, leaders []int
+		for _, n := range plan.Nodes {
+			replicas, leaders = append(replicas, n.Before.Replicas), append(leaders, n.Before.Leaders)
+		}
+		if slices.Max(replicas) > slices.Min(replicas)+1 || slices.Max(leaders) > slices.Min(leaders)+1 {
+			return fmt.Errorf("the nodes have %v replicas and %v leaders", replicas, leaders)
+		}
+		return r.settled(ctx)
+	})
+}
+
 // read reads a partition from the start to its end, and compares it with what was acknowledged.
 func (r *run) read(ctx context.Context, p part, end int64) error {
+	there, err := r.records(ctx, p, end)
+	if err == nil {
+		r.facts.compare(p, there, math.MaxInt64)
+	}
+	return err
+}
+
+// records reads a partition at least up to end, and wants each record there once and in its producer's order.
+func (r *run) records(ctx context.Context, p part, end int64) (map[int64]string, error) {
 	cl, err := r.client(r.machine(), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{p.topic: {p.partition: kgo.NewOffset().At(0)}}))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer cl.Close()
 	last := map[string]int{} // by producer
@@ -103,7 +157,7 @@ func (r *run) read(ctx context.Context, p part, end int64) error {
 	for next := int64(0); next < end; {
 		fetched := cl.PollFetches(ctx)
 		if err := fetched.Err(); err != nil {
-			return fmt.Errorf("read %v at %d of %d: %w", p, next, end, err)
+			return nil, fmt.Errorf("read %v at %d of %d: %w", p, next, end, err)
 		}
 		fetched.EachRecord(func(rec *kgo.Record) {
 			if rec.Offset != next {
@@ -121,14 +175,7 @@ func (r *run) read(ctx context.Context, p part, end int64) error {
 			r.facts.count(&r.facts.counts.Read)
 		})
 	}
-	r.facts.mu.Lock()
-	defer r.facts.mu.Unlock()
-	for at, value := range r.facts.acked {
-		if at.part == p && there[at.offset] != value {
-			r.t.violation("%v was acknowledged for %.20q and holds %.20q", at, value, there[at.offset])
-		}
-	}
-	return nil
+	return there, nil
 }
 
 // same compares the replicas of a partition.
