@@ -168,7 +168,7 @@ bench: build ## measure an embedded cluster; with BASE=rev [HEAD=rev]: compare t
 
 .PHONY: experiments
 experiments: build build-peers ## see that every experiment runs (--quick); ARGS=--record runs them in full and writes under results/
-	for name in raft-version fsync replication transport recovery idle groups acks partitions latency-throughput rwlock batching; do $(DYNO) experiment $$name $(QUICK) $(ARGS) || exit 1; done
+	for name in raft-version fsync replication transport recovery idle groups growth acks partitions latency-throughput rwlock batching; do $(DYNO) experiment $$name $(QUICK) $(ARGS) || exit 1; done
 	$(if $(KAFKA_HOME),$(DYNO) experiment kafka $(QUICK) $(ARGS))
 
 .PHONY: report

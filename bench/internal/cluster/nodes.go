@@ -74,9 +74,11 @@ func awaitPidfd(fd int, within time.Duration) (bool, error) {
 
 // Start runs a node that has ended anew, as a child of the lab. It does not wait
 // until the node serves.
-func (c *Cluster) Start(i int) error {
+func (c *Cluster) Start(i int) error { return c.serve(i, "--config", c.Nodes[i].Config) }
+
+func (c *Cluster) serve(i int, args ...string) error {
 	n := &c.Nodes[i]
-	args := append(c.dyno[1:len(c.dyno):len(c.dyno)], "serve", "--config", n.Config)
+	args = slices.Concat(c.dyno[1:], []string{"serve"}, args)
 	p, err := process.Launch(fmt.Sprintf("node %d", n.ID), exec.Command(c.dyno[0], args...))
 	if err != nil {
 		return err
@@ -165,12 +167,15 @@ func AwaitTrue(ctx context.Context, what string, ask func() (bool, error)) error
 
 // layout is what GET /cluster tells of where partitions lie. Nodes are their ids.
 type layout struct {
+	ID         string `json:"id"`
 	Partitions []struct {
 		Topic     string `json:"topic"`
 		Partition int    `json:"partition"`
 		Leader    int    `json:"leader"` // 0: none known
 		Replicas  []int  `json:"replicas"`
 		ISR       []int  `json:"isr"`
+		Adding    []int  `json:"adding"`
+		Removing  []int  `json:"removing"`
 	} `json:"partitions"`
 }
 

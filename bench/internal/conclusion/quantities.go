@@ -55,6 +55,14 @@ var quantities = []quantity{
 	{"errors", "errors", "lower", "errors", 1, "%.0f"},
 	{"kills", "kills", "", "kills", 1, "%.0f"},
 
+	// What a node that joins costs.
+	{"moved", "B", "", "moved MB", 1e-6, "%.0f"},
+	{"even", "ns", "lower", "even s", 1e-9, "%.1f"},
+	{"even_of_limit", "x", "lower", "even/limit", 1, "%.2f"},
+	{"quiet_p99", "ns", "lower", "quiet p99 ms", 1e-6, "%.2f"},
+	{"moving_p99", "ns", "lower", "moving p99 ms", 1e-6, "%.2f"},
+	{"p99_of_quiet", "x", "lower", "moving/quiet", 1, "%.2f"},
+
 	// What idle brokers use.
 	{"cpu", "%", "lower", "CPU % of a core", 1, "%.2f"},
 	{"rss", "B", "lower", "RSS MiB/broker", 1.0 / Mib, "%.1f"},

@@ -30,7 +30,7 @@ type known struct {
 
 // experiments by name.
 var experiments = map[string]known{
-	"acks": acks, "batching": batching, "fsync": fsync, "groups": groups, "idle": idle, "kafka": kafka, "latency-throughput": latencyThroughput,
+	"acks": acks, "batching": batching, "fsync": fsync, "groups": groups, "growth": growth, "idle": idle, "kafka": kafka, "latency-throughput": latencyThroughput,
 	"partitions": partitions, "raft-version": raftVersion, "recovery": recovery, "replication": replication, "rwlock": rwlock,
 	"transport": transport,
 }

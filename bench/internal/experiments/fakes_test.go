@@ -186,3 +186,13 @@ func TestLongRecoveryOnRealNodes(t *testing.T) {
 		t.Errorf("a quick run concludes: %+v", run.Verdict)
 	}
 }
+
+func TestLongGrowthOnRealNodes(t *testing.T) {
+	labtest.Long(t)
+	run := conduct(t, "growth", runner.Config{Quick: true, Dyno: []string{labtest.BuildDyno(t)}})
+	measuredOnce(t, run, map[string]string{"join": "moved even even_of_limit quiet_p99 moving_p99 p99_of_quiet errors lost"})
+	// The new node gets a quarter of the replicas of 200 MB and some.
+	if v := run.Arm("join").Repetitions[0].Values; v["moved"] < 100e6 || v["moved"] > 250e6 || v["errors"]+v["lost"] != 0 {
+		t.Errorf("%v", v)
+	}
+}

@@ -17,7 +17,7 @@ import (
 
 // sizes are how many cells an experiment has, how many of them a quick run, and how many promises.
 var sizes = map[string][3]int{
-	"acks": {15, 9, 5}, "batching": {203, 8, 3}, "fsync": {91, 91, 21}, "groups": {4, 4, 5}, "idle": {4, 4, 6}, "kafka": {6, 6, 2}, "latency-throughput": {25, 7, 1},
+	"acks": {15, 9, 5}, "batching": {203, 8, 3}, "fsync": {91, 91, 21}, "groups": {4, 4, 5}, "growth": {1, 1, 3}, "idle": {4, 4, 6}, "kafka": {6, 6, 2}, "latency-throughput": {25, 7, 1},
 	"partitions": {9, 4, 6}, "raft-version": {8, 8, 3}, "recovery": {4, 4, 6}, "replication": {14, 12, 6}, "rwlock": {140, 11, 4}, "transport": {10, 10, 6},
 }
 
@@ -33,6 +33,9 @@ groups: join of join/consumer <= 1.2e+10 always
 groups: commit of commit/offsets <= 1e+05
 groups: commit_syncs of commit/offsets <= 1.5
 groups: group_time of read/group <= 1.0309
+growth: even_of_limit of join <= 1.3
+growth: p99_of_quiet of join <= 2
+growth: errors of join <= 0 always
 idle: cpu of 1000 <= 5 always
 idle: rss_per_replica of 1000 <= 16384 always
 idle: syncs of 1000 <= 0 always

@@ -90,6 +90,20 @@ func (t *Timeline) Stall(from, to int64) time.Duration {
 	return time.Duration(longest)
 }
 
+// Waits are how long the records that the client got between two moments waited for their acknowledgements, in ns.
+func (t *Timeline) Waits(from, to int64) (waits []float64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, acks := range t.parts {
+		for _, a := range acks {
+			if from <= a.Sent && a.Sent < to {
+				waits = append(waits, float64(a.At-a.Sent))
+			}
+		}
+	}
+	return waits
+}
+
 // Await blocks until find says so for each of the partitions, and returns what it
 // found, in their order. It asks again after each report. Error: a standstill
 // after patience, or ctx's.

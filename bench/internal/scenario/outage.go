@@ -22,8 +22,8 @@ import (
 	"dyno/bench/stats"
 )
 
-// Outage is one repetition of a steady load during which nodes are ended and
-// started again. Its events go on beside the load; both are over when MeasureOutage returns.
+// Outage is one repetition of a steady load during which nodes are ended, started
+// again or added. Its events go on beside the load; both are over when MeasureOutage returns.
 type Outage struct {
 	B     *runner.Environment
 	C     *cluster.Cluster
@@ -42,10 +42,10 @@ const (
 	resumePatience = 30 * time.Second // after that a partition that takes nothing has failed
 )
 
-// onCluster starts a cluster of dyno, has work done with it and stops it.
-func onCluster(ctx context.Context, b *runner.Environment, work func(context.Context, *cluster.Cluster) error) error {
+// onCluster starts a cluster of dyno, with more arguments of dyno up, has work done with it and stops it.
+func onCluster(ctx context.Context, b *runner.Environment, work func(context.Context, *cluster.Cluster) error, up ...string) error {
 	b.Lab.Progress.Say(b.Name, "start", "")
-	c, err := cluster.Start(ctx, b.Dyno, cluster.Nodes, filepath.Join(b.Dir, "cluster"))
+	c, err := cluster.Start(ctx, b.Dyno, cluster.Nodes, filepath.Join(b.Dir, "cluster"), up...)
 	if err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func onCluster(ctx context.Context, b *runner.Environment, work func(context.Con
 
 // MeasureOutage starts a cluster of dyno, fills it where fill has records, loads it as
 // spec says while events happen, reads everything back and judges the outcome.
-func MeasureOutage(ctx context.Context, b *runner.Environment, spec, fill load.Spec, events Events) error {
+func MeasureOutage(ctx context.Context, b *runner.Environment, spec, fill load.Spec, events Events, up ...string) error {
 	spec.Seed, fill.Seed = b.Seed, b.Seed
 	o := &Outage{B: b, Line: load.NewTimeline(spec.Partitions), rng: rand.New(rand.NewPCG(b.Seed, 0x6f75)), Found: map[string]float64{}}
 	var res *load.Result
@@ -73,7 +73,7 @@ func MeasureOutage(ctx context.Context, b *runner.Environment, spec, fill load.S
 		}
 		res, err = o.Load(ctx, events)
 		return err
-	})
+	}, up...)
 	if err == nil && res != nil {
 		o.Judge(b.Rep, res)
 	}
@@ -157,11 +157,15 @@ func (o *Outage) hear(report json.RawMessage) error {
 // allTake waits until every partition has acknowledged a record after a moment, and gives
 // when each did.
 func (o *Outage) allTake(ctx context.Context, moment int64, patience time.Duration) ([]int64, error) {
+	return o.Line.Await(ctx, o.partitions(), patience, func(p int) (int64, bool) { return o.Line.AckedAfter(p, moment) })
+}
+
+func (o *Outage) partitions() []int {
 	all := make([]int, o.Spec.Partitions)
 	for i := range all {
 		all[i] = i
 	}
-	return o.Line.Await(ctx, all, patience, func(p int) (int64, bool) { return o.Line.AckedAfter(p, moment) })
+	return all
 }
 
 // Judge fills in a repetition. An error that the producer saw is a value, not a
