@@ -32,7 +32,7 @@ func TestLongOneWayLoss(t *testing.T) {
 	if lab == nil {
 		return
 	}
-	c := newLabCluster(t, lab, func(*nodeFile) {})
+	c := newLabCluster(t, lab, 3, func(*nodeFile) {})
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Second)
 	defer cancel()
 	w := newKillWriter(t, ctx, 3, c.brokers()...)
@@ -86,29 +86,35 @@ func TestLongOneWayLoss(t *testing.T) {
 type labCluster struct {
 	killedCluster
 	lab *netLab
+	dir string
 }
 
-// newLabCluster starts three nodes, with what set makes of their configurations.
-func newLabCluster(t *testing.T, lab *netLab, set func(*nodeFile)) *labCluster {
-	dir := t.TempDir()
+// add formats the directory of one more node.
+func (c *labCluster) add(t *testing.T) *killedBroker {
 	bin, err := exec.LookPath("dyno") // this binary, see TestMain
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &labCluster{lab: lab}
+	i := len(c.nodes) + 1
+	at := func(port int) string { return fmt.Sprint(c.lab.host(i), ":", port) }
+	b := &killedBroker{t: t, bin: bin, data: filepath.Join(c.dir, fmt.Sprint("data-", i)), via: c.lab.exec(i), kafka: at(9092), raft: at(9192), http: at(9292)}
+	b.format(i)
+	b.keepLog(filepath.Join(c.dir, fmt.Sprint("log-", i)))
+	c.nodes = append(c.nodes, b)
+	return b
+}
+
+// newLabCluster starts nodes, with what set makes of their configurations.
+func newLabCluster(t *testing.T, lab *netLab, nodes int, set func(*nodeFile)) *labCluster {
+	c := &labCluster{lab: lab, dir: t.TempDir()}
 	var peers []peerFile
-	for i := 1; i <= 3; i++ {
-		at := func(port int) string { return fmt.Sprint(lab.host(i), ":", port) }
-		b := &killedBroker{t: t, bin: bin, data: filepath.Join(dir, fmt.Sprint("data-", i)), via: lab.exec(i), kafka: at(9092), raft: at(9192), http: at(9292)}
-		b.format(i)
-		b.keepLog(filepath.Join(dir, fmt.Sprint("log-", i)))
-		c.nodes = append(c.nodes, b)
-		peers = append(peers, peerFile{Node: int32(i), Raft: b.raft})
+	for i := range int32(nodes) {
+		peers = append(peers, peerFile{Node: i + 1, Raft: c.add(t).raft})
 	}
 	for i, b := range c.nodes {
 		f := nodeFile{NodeID: int32(i + 1), Data: b.data, Kafka: b.kafka, Raft: b.raft, Admin: b.http, Peers: peers}
 		set(&f)
-		b.config = filepath.Join(dir, fmt.Sprintf("node-%d.yaml", i+1))
+		b.config = filepath.Join(c.dir, fmt.Sprintf("node-%d.yaml", i+1))
 		if err := f.write(b.config); err != nil {
 			t.Fatal(err)
 		}

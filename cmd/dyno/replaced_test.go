@@ -17,7 +17,7 @@ import (
 	"dyno/engine/ids"
 )
 
-// TestLongReplaceAll grows a cluster of three processes to six, empties the first three and removes them,
+// TestLongReplaceAll grows a cluster of three processes to five, removes two of the first and replaces the third,
 // while an idempotent producer writes and some node is killed with SIGKILL every few seconds: the producer
 // meets no error, everything is there once and in order, and only the new nodes are left.
 func TestLongReplaceAll(t *testing.T) {
@@ -31,27 +31,12 @@ func TestLongReplaceAll(t *testing.T) {
 	go w.run(ctx)
 	w.awaitAcks(ctx, 1000)
 	r := &replacement{killedCluster: c, t: t, ctx: ctx, rng: rand.New(rand.NewPCG(5, 6)), next: time.Now()}
-	old := []int{1, 2, 3}
-	for range 3 {
-		r.grow()
-	}
-	for _, id := range old {
-		r.until(fmt.Sprintf("node %d is empty", id), func(s *engine.ClusterStatus) bool {
-			if slices.ContainsFunc(s.Partitions, func(p engine.PartitionLayout) bool { return slices.Contains(p.Replicas, ids.NodeID(id)) }) {
-				r.command("rebalance", "--empty", "1,2,3")
-				return false
-			}
-			return true
-		})
-		r.until(fmt.Sprintf("node %d is removed", id), func(s *engine.ClusterStatus) bool {
-			if slices.ContainsFunc(s.Brokers, func(b engine.BrokerStatus) bool { return b.Node == ids.NodeID(id) }) {
-				r.command("remove-node", "--node", fmt.Sprint(id))
-				return false
-			}
-			return true
-		})
-		r.gone(id)
-	}
+	r.grow()
+	r.grow()
+	r.remove(1)
+	r.remove(2)
+	r.grow()
+	r.remove(3)
 	w.awaitAcks(ctx, 1000)
 	w.finish()
 	w.verify(ctx, c.brokers()[3:]...)
@@ -72,13 +57,13 @@ type replacement struct {
 func (r *replacement) grow() {
 	r.t.Helper()
 	id := len(r.nodes) + 1
-	first := r.nodes[0]
-	for !r.command("add-node", "--node", fmt.Sprint(id)) && r.ctx.Err() == nil {
-		r.disturb()
-	}
+	first := r.running()[0]
+	r.until(fmt.Sprintf("node %d is added", id), func(s *engine.ClusterStatus) bool {
+		return has(s, id) || r.command("add-node", "--node", fmt.Sprint(id))
+	})
 	b := newKilledBroker(r.t, first.bin, filepath.Dir(first.data), id)
 	b.keepLog(filepath.Join(filepath.Dir(first.data), fmt.Sprint("log-", id)))
-	b.peers = fmt.Sprintf("1@%s,%d@%s", first.raft, id, b.raft)
+	b.peers = fmt.Sprintf("%d@%s,%d@%s", slices.Index(r.nodes, first)+1, first.raft, id, b.raft)
 	r.nodes = append(r.nodes, b)
 	b.start()
 	b.awaitReady()
@@ -87,6 +72,19 @@ func (r *replacement) grow() {
 			return slices.Contains(p.ISR, ids.NodeID(id)) && len(p.Adding)+len(p.Removing) == 0
 		})
 	})
+}
+
+// remove runs dyno cluster remove-node until a node is gone. Nodes are killed meanwhile, and so is the command.
+func (r *replacement) remove(id int) {
+	r.t.Helper()
+	r.until(fmt.Sprintf("node %d is removed", id), func(s *engine.ClusterStatus) bool {
+		return !has(s, id) || r.command("remove-node", "--node", fmt.Sprint(id))
+	})
+	r.gone(id)
+}
+
+func has(s *engine.ClusterStatus, id int) bool {
+	return slices.ContainsFunc(s.Brokers, func(b engine.BrokerStatus) bool { return b.Node == ids.NodeID(id) })
 }
 
 // gone waits for the process of a node that was removed.
@@ -123,11 +121,13 @@ func (r *replacement) disturb() {
 	r.next = time.Now().Add(time.Duration(2000+r.rng.IntN(4000)) * time.Millisecond)
 }
 
-// command runs dyno cluster at the newest node.
+// command runs dyno cluster at the newest node, for a second at most.
 func (r *replacement) command(args ...string) bool {
+	ctx, cancel := context.WithTimeout(r.ctx, time.Second)
+	defer cancel()
 	list := r.running()
 	args = append(append([]string{"cluster"}, args...), "--admin", list[len(list)-1].http)
-	out, err := exec.CommandContext(r.ctx, list[0].bin, args...).CombinedOutput()
+	out, err := exec.CommandContext(ctx, list[0].bin, args...).CombinedOutput()
 	if err != nil {
 		r.t.Logf("%s: %s", strings.Join(args[1:], " "), out)
 	}

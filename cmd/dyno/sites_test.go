@@ -5,9 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -22,6 +24,7 @@ import (
 
 // TestLongSites plays what docs/cluster.md says of two sites, 30 ms there and back, on three processes: the
 // site of node 2 is cut off and comes back, for a topic that waits for both sites and for one that does not.
+// At last packets between the sites are lost.
 func TestLongSites(t *testing.T) {
 	long(t)
 	if _, err := os.Stat(tunDevice); err != nil {
@@ -32,7 +35,7 @@ func TestLongSites(t *testing.T) {
 		return
 	}
 	link := newSiteLink(lab, 2, 15*time.Millisecond)
-	c := newLabCluster(t, lab, func(f *nodeFile) {
+	c := newLabCluster(t, lab, 3, func(f *nodeFile) {
 		f.Rack, f.Timeouts = map[int32]string{1: "a/1", 2: "b/1", 3: "a/2"}[f.NodeID], "wan"
 	})
 	ctx, cancel := context.WithTimeout(context.Background(), 90*time.Second)
@@ -89,6 +92,20 @@ func TestLongSites(t *testing.T) {
 	c.nodes[0].await(ctx, "node 2 has caught up", func() bool {
 		return !slices.ContainsFunc(s.isr(), func(isr []ids.NodeID) bool { return !slices.Contains(isr, 2) })
 	})
+	s.lossy(cl, link)
+}
+
+// lossy wants records that wait for both sites to get there, once and in order, while packets are lost.
+func (s *siteTest) lossy(cl *kgo.Client, link *siteLink) {
+	s.t.Helper()
+	link.lossy.Store(true)
+	want, longest := []string{"before", "far", "waits"}, time.Duration(0)
+	for i := range 30 {
+		want = append(want, fmt.Sprint(i))
+		longest = max(longest, s.produce(cl, "both", fmt.Sprint(i)))
+	}
+	s.t.Logf("one packet in %d is lost: a record takes up to %v", lossOneIn, ms(longest))
+	s.sees("both", want...)
 }
 
 type siteTest struct {
@@ -164,8 +181,11 @@ const tunDevice = "/dev/net/tun"
 // device from which the test reads them, and takes them back after a while. Clients beside the router reach
 // every node at once.
 type siteLink struct {
-	cut sync.RWMutex // locked: packets are lost
+	cut   sync.RWMutex // locked: all packets are lost
+	lossy atomic.Bool  // one in lossOneIn is
 }
+
+const lossOneIn = 20
 
 func newSiteLink(lab *netLab, alone int, delay time.Duration) *siteLink {
 	lab.t.Helper()
@@ -204,7 +224,7 @@ func newSiteLink(lab *netLab, alone int, delay time.Duration) *siteLink {
 			if err != nil {
 				return // closed with the test
 			}
-			if l.cut.TryRLock() {
+			if (!l.lossy.Load() || rand.IntN(lossOneIn) > 0) && l.cut.TryRLock() {
 				l.cut.RUnlock()
 				way <- packet{time.Now().Add(delay), slices.Clone(buf[:n])}
 			}
