@@ -18,9 +18,9 @@ type heldBackup struct {
 	topic   ids.TopicID
 	batches [][]byte
 	from    ids.Offset // what it says of its begin
-	read    func(ctx context.Context, at ids.Offset) error
 
 	mu     sync.Mutex
+	read   func(ctx context.Context, at ids.Offset) error
 	served ids.Offset // end of what it gave
 	begun  bool       // it gave what the partition begins with
 }
@@ -34,8 +34,11 @@ func (b *heldBackup) Range(topic ids.TopicID, _ ids.Partition) (from, to ids.Off
 }
 
 func (b *heldBackup) Read(ctx context.Context, _ ids.TopicID, _ ids.Partition, at ids.Offset) (out []byte, err error) {
-	if b.read != nil {
-		err = b.read(ctx, at)
+	b.mu.Lock()
+	read := b.read
+	b.mu.Unlock()
+	if read != nil {
+		err = read(ctx, at)
 	}
 	for i := 0; i < len(b.batches) && len(out) < 16<<10 && err == nil; i++ {
 		if _, end := partition.BatchRange(b.batches[i]); end > at {
@@ -46,6 +49,12 @@ func (b *heldBackup) Read(ctx context.Context, _ ids.TopicID, _ ids.Partition, a
 		}
 	}
 	return out, err
+}
+
+func (b *heldBackup) mend() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.read = nil
 }
 
 func (b *heldBackup) end() (end ids.Offset, begun bool) {
@@ -101,8 +110,8 @@ func TestFromBackup(t *testing.T) {
 			last[len(last)-2] ^= 1
 			binary.BigEndian.PutUint32(last[17:], crc32.Checksum(last[21:], castagnoli))
 		}},
-		"the node starts anew":   {change: func(b *heldBackup) { b.read = hang }, all: true, begun: func(c *testCluster, b *heldBackup) { c.cut(4); b.read = nil; c.start(4) }},
-		"the replica goes again": {change: func(b *heldBackup) { b.read = hang }, begun: func(c *testCluster, b *heldBackup) { c.moveTo("t", 1, 2, 3); c.moved("t", 0, 1, 2, 3); b.read = nil }, all: true},
+		"the node starts anew":   {change: func(b *heldBackup) { b.read = hang }, all: true, begun: func(c *testCluster, b *heldBackup) { c.cut(4); b.mend(); c.start(4) }},
+		"the replica goes again": {change: func(b *heldBackup) { b.read = hang }, begun: func(c *testCluster, b *heldBackup) { c.moveTo("t", 1, 2, 3); c.moved("t", 0, 1, 2, 3); b.mend() }, all: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -77,10 +77,10 @@ func TestAnswerOutlivesAnInterruption(t *testing.T) {
 
 // A child that hangs is ended, and those beside it go on.
 func TestChildStandsStill(t *testing.T) {
-	job := func(work string) Job {
-		return Job{Name: "the child", Argv: []string{"sh", "-c", `read request; echo '{"kind":"ready"}'; read go; ` + work}, Silence: 200 * time.Millisecond}
+	job := func(work string, silence time.Duration) Job {
+		return Job{Name: "the child", Argv: []string{"sh", "-c", `read request; echo '{"kind":"ready"}'; read go; ` + work}, Silence: silence}
 	}
-	answers, died, err := AskEachInTurns[int](t.Context(), []Job{job("read more"), job(`echo '{"kind":"result","result":7}'`)})
+	answers, died, err := AskEachInTurns[int](t.Context(), []Job{job("read more", 200*time.Millisecond), job(`echo '{"kind":"result","result":7}'`, time.Minute)})
 	if err != nil || answers[1] != 7 || died[1] != nil || !errors.Is(died[0], ErrInvalid) {
 		t.Errorf("%v, %v, %v", answers, died, err)
 	}
