@@ -95,9 +95,8 @@ func TestPlanAroundALostMove(t *testing.T) {
 		_, err := c.nodes[0].Rebalance(c.ctx(), admin.Rebalance{DryRun: true})
 		return err == nil
 	})
-	if err := (backend{c.nodes[0]}).reassign(c.ctx(), "u", 0, []ids.NodeID{4}); err == nil {
-		t.Error("a partition moves to a node that is down")
-	}
+	c.moveTo("u", 4) // it waits for the node, and the others go on
+	c.produce("u", 0, 10)
 }
 
 // TestMetadataVoters: where a node is down that votes on the metadata, another one votes in its place once the cluster is evened out, and a

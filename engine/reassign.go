@@ -239,9 +239,6 @@ func (b backend) mayReassign(r *kafka.Reassignment) (m metadata.PartitionNodes, 
 		return m, kafka.ErrUnknownPartition
 	case r.Nodes != nil && len(r.Nodes) == 0:
 		return m, fmt.Errorf("%w: no replicas", kafka.ErrInvalidReplicas)
-	case r.Nodes != nil && !majorityUp(img, r.Nodes):
-		off := slices.DeleteFunc(slices.Clone(r.Nodes), func(n ids.NodeID) bool { return !down(img, n) })
-		return m, fmt.Errorf("%w: of nodes %v these are down: %v", kafka.ErrInvalidReplicas, r.Nodes, off)
 	case r.Nodes != nil:
 		if err := spans(img, t.Name, sitesAsked(b.configView(), t), r.Nodes, nodesOf(&t.Partitions[r.Partition])); err != nil {
 			return m, fmt.Errorf("%w: %w", kafka.ErrInvalidReplicas, err)

@@ -45,12 +45,6 @@ func handleCreateTopics(c *conn, r kmsg.Request) kmsg.Response {
 			ask, slot = append(ask, t), append(slot, i)
 		}
 	}
-	if n := partitionsOf(ask); len(ask) > 1 && n > createMax { // one topic has its own limit
-		for _, i := range slot {
-			results[i].Err = fmt.Errorf("%w: %d partitions in one request, at most %d may be", ErrPolicy, n, createMax)
-		}
-		ask = nil
-	}
 	if len(ask) > 0 {
 		ctx, cancel := c.deadline(req.TimeoutMillis)
 		defer cancel()
@@ -62,16 +56,6 @@ func handleCreateTopics(c *conn, r kmsg.Request) kmsg.Response {
 		c.createdTopic(&resp.Topics[i], &results[i])
 	}
 	return resp
-}
-
-// createMax is how many partitions a request may make. Source: Kafka's MAX_PARTITIONS_PER_BATCH (KAFKA-17870).
-const createMax = 10_000
-
-func partitionsOf(list []NewTopic) (n int) {
-	for i := range list {
-		n += max(1, int(list[i].Partitions), len(list[i].Assignment))
-	}
-	return n
 }
 
 // newTopic reads and checks one topic of a request.
