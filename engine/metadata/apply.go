@@ -143,7 +143,7 @@ func (r *RegisterBroker) apply(d *draft, atMS int64) outcome {
 		Incarnation: r.Incarnation, Directory: r.Directory, RegisteredMS: atMS, New: joins || old != nil && old.New, Emptied: old != nil && old.Emptied,
 		Fenced: leaves, Draining: leaves,
 	})
-	if joins {
+	if joins || old != nil && old.Fenced && d.mayElect() {
 		d.Cluster.Voters = d.elect(d.Cluster.Replicas)
 		d.tell(Change{Kind: MetaReplicasSet, Node: r.Node})
 	}

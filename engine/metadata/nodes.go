@@ -84,8 +84,7 @@ func (r *Rebalanced) apply(d *draft, _ int64) outcome {
 			d.putBroker(&next)
 		}
 	}
-	down := func(m Replica) bool { b := d.brokers[m.Node]; return b != nil && b.Fenced }
-	if d.Level() >= LevelSites && len(d.Cluster.Leaving) == 0 && slices.ContainsFunc(d.Voters(), down) {
+	if d.Level() >= LevelSites && len(d.Cluster.Leaving) == 0 && d.voterDown() {
 		d.Cluster.Voters = d.elect(d.Cluster.Replicas)
 	}
 	return outcome{}

@@ -45,7 +45,7 @@ func (r *Readmit) apply(d *draft, _ int64) outcome {
 	case !old.Fenced && old.Directory != r.Old:
 		return refuse(ErrBrokerAlive, "node %d", r.Node)
 	}
-	if last := d.onlyOn(r.Node); len(last) > 0 {
+	if last := d.onlyOn(r.Node); len(last) > 0 && old.been() { // one that never served has nothing
 		return refuse(ErrLastCopy, "node %d: %s", r.Node, strings.Join(last, ", "))
 	}
 	if moving := d.moving(r.Node); len(moving) > 0 {

@@ -36,6 +36,16 @@ func (m *Image) Votes(n ids.NodeID) bool {
 	return m.Cluster.Voters == nil || slices.Contains(m.Cluster.Voters, n)
 }
 
+// mayElect says that a node which comes back may get a vote, where that spreads them better: its site may
+// have lost them. While voters are down they keep theirs, as after a stop of all nodes.
+func (m *Image) mayElect() bool {
+	return m.Level() >= LevelSites && m.Cluster.Voters != nil && len(m.Cluster.Leaving) == 0 && !m.voterDown()
+}
+
+func (m *Image) voterDown() bool {
+	return slices.ContainsFunc(m.Voters(), func(r Replica) bool { b := m.brokers[r.Node]; return b != nil && b.Fenced })
+}
+
 // elect chooses who votes among the nodes of list: those that are up, from as many sites and racks as there are,
 // and of these who does already. Nil: all.
 func (m *Image) elect(list []Replica) (voters []ids.NodeID) {
