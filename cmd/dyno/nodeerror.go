@@ -17,7 +17,7 @@ func nodeError(err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, engine.ErrConfig):
+	case errors.Is(err, engine.ErrConfig), errors.Is(err, engine.ErrStranger): // another start would not help
 		return &exitError{exitUsage, err}
 	case errors.Is(err, syscall.EADDRINUSE):
 		err = fmt.Errorf("%w; stop the process that has the port, or choose another port", err)

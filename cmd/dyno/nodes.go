@@ -5,10 +5,12 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
+	"syscall"
 	"time"
 
 	"dyno/engine"
@@ -156,6 +158,8 @@ func (c *nodeChange) replace() error {
 	}
 	if err == nil && fresh == nil {
 		err = c.add(c.with)
+	} else if err == nil {
+		fmt.Fprintf(c.ErrOrStderr(), "node %d is in the cluster already: none is added\n", c.with)
 	}
 	for err == nil && (fresh == nil || fresh.State != engine.StateServing) {
 		if fresh != nil && fresh.State == engine.StateEmptied {
@@ -182,16 +186,15 @@ func (c *nodeChange) remove() error {
 			return err
 		}
 		if b == nil || b.Holds == 0 {
-			if err := c.post("/cluster/remove-node", c.node); err != nil {
-				return err
-			}
-			_, err = fmt.Fprintf(c.OutOrStdout(), "node %d is removed: its directory can be deleted\n", c.node)
-			return err
+			return c.end(s.Seen == ids.NodeID(c.node))
 		}
 		if planned && b.State == engine.StateServing && s.Level >= metadata.LevelSites {
 			return nodeError(fmt.Errorf("node %d stays: somebody has taken back that it is to be emptied", c.node))
 		}
-		if !slices.ContainsFunc(s.Partitions, moving) {
+		lost := func(p engine.PartitionLayout) bool { // a plan takes such a move back
+			return slices.Contains(p.Adding, b.Node) && slices.Contains(p.Offline, b.Node)
+		}
+		if !slices.ContainsFunc(s.Partitions, moving) || slices.ContainsFunc(s.Partitions, lost) {
 			_, err := c.rebalance(url.Values{"empty": {fmt.Sprint(c.node)}})
 			if planned = err == nil; planned {
 				refused = 0
@@ -207,6 +210,23 @@ func (c *nodeChange) remove() error {
 			return err
 		}
 	}
+}
+
+// end ends the place of a node that holds nothing, and waits until the others go on without it: until then they may
+// need its vote. If it is the one that is asked, it stops answering then.
+func (c *nodeChange) end(asked bool) error {
+	err := c.post("/cluster/remove-node", c.node)
+	for err == nil {
+		var b *engine.BrokerStatus
+		if _, b, err = c.status(c.node); b == nil && (err == nil || asked && errors.Is(err, syscall.ECONNREFUSED)) {
+			_, err = fmt.Fprintf(c.OutOrStdout(), "node %d is removed: its directory can be deleted\n", c.node)
+			return err
+		}
+		if err == nil || asked {
+			err = wait(c.Context())
+		}
+	}
+	return err
 }
 
 // moving says whether replicas of a partition are on their way, and will get there: its old ones have a majority that is up.

@@ -19,6 +19,8 @@ type changing struct {
 	holds  int  // replicas of node 3
 	moving bool // some are on their way
 	fresh  int  // looks at the cluster until node 4 serves, once it is added; 0: it is not
+	leaves int  // looks at the cluster until node 3 is gone, once it is removed
+	gone   bool
 	asked  []string
 }
 
@@ -29,6 +31,8 @@ func (c *changing) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch r.URL.Path {
 	case "/cluster/add-node":
 		c.fresh = 3
+	case "/cluster/remove-node":
+		c.leaves = 2
 	case "/cluster/rebalance":
 		if c.moving {
 			http.Error(w, "replicas are on their way already", http.StatusConflict)
@@ -45,6 +49,9 @@ func (c *changing) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			if c.holds--; c.holds == 0 {
 				c.moving = false
 			}
+		}
+		if c.leaves--; c.leaves == 0 {
+			s.Brokers, c.gone = nil, true
 		}
 		if c.fresh > 0 {
 			state := "added"
@@ -94,6 +101,9 @@ func TestNodeCommands(t *testing.T) {
 			}
 			if !slices.Equal(cluster.asked, c.asks) {
 				t.Errorf("it asks %q, want %q", cluster.asked, c.asks)
+			}
+			if strings.Contains(out.String(), "can be deleted") && !cluster.gone {
+				t.Error("the directory of a node can be deleted whose vote may be needed")
 			}
 			if !strings.Contains(out.String(), c.says) {
 				t.Errorf("it says\n%s\nwant %q", out.String(), c.says)

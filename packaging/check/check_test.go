@@ -76,6 +76,9 @@ func TestKubernetes(t *testing.T) {
 			t.Errorf("no probe of %s: %+v", what, probe)
 		}
 	}
+	if most := budget.Spec.MaxUnavailable; most == nil || 2*most.IntValue() >= int(*set.Spec.Replicas) {
+		t.Errorf("%v of %d brokers may be away at once", most, *set.Spec.Replicas)
+	}
 	if config.Data["node.yaml"] == "" {
 		t.Error("no node.yaml")
 	}
