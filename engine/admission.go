@@ -102,13 +102,20 @@ func (n *Node) awaitAdmission(ctx context.Context) error {
 // greetPatience bounds one question to other nodes.
 const greetPatience = 2 * time.Second
 
+// errMisplaced means that an address leads to another node than it should.
+var errMisplaced = errors.New("an address is wrong")
+
 // greet says hello to a node, or to this one.
 func (n *Node) greet(ctx context.Context, to ids.NodeID) (admin.Welcome, error) {
 	h := admin.Hello{Cluster: n.identity.clusterName(), Node: n.identity.NodeID, Directory: n.identity.Directory}
 	if to == n.identity.NodeID {
 		return adminNode{n}.Hello(ctx, h)
 	}
-	return n.peers.client.Hello(ctx, to, h)
+	w, err := n.peers.client.Hello(ctx, to, h)
+	if err == nil && w.Node != to {
+		return admin.Welcome{}, fmt.Errorf("%w: node %d answers at the address of node %d", errMisplaced, w.Node, to)
+	}
+	return w, err
 }
 
 // welcome is a node's answer to a greeting.
@@ -151,6 +158,8 @@ func (n *Node) askAdmission(ctx context.Context) (ok bool, err error) {
 		switch {
 		case errors.As(a.err, &told) && told.Kind == admin.Foreign:
 			err = fmt.Errorf("%w: %s; correct --peers, or name the right --data", ErrForeign, told.Text)
+		case errors.Is(a.err, errMisplaced):
+			n.misplaced.Do(func() { n.cfg.Log.Warn("correct --peers", "node", n.identity.NodeID, "err", a.err) })
 		case a.err != nil:
 		case a.State == admin.Met:
 			err = fmt.Errorf("%w: the cluster has met node %d before, with data directory %s; this one (%s) holds nothing of it: "+

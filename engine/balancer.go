@@ -45,11 +45,6 @@ func (b *balancer) round(closing context.Context) {
 	b.tried = img.Index
 	ctx, cancel := context.WithTimeout(closing, operationPatience)
 	defer cancel()
-	for _, id := range gone {
-		if err := n.giveUpOn(ctx, id); err != nil {
-			n.cfg.Log.Warn("moves to a node that is gone could not be taken back", "node", n.identity.NodeID, "gone", id, "err", err)
-		}
-	}
 	plan, err := n.rebalance(ctx, admin.Rebalance{Empty: gone}, true)
 	if err == nil && (len(joined) > 0 || len(gone) > 0 && img.Level() >= metadata.LevelSites) {
 		_, err = n.change(ctx, &metadata.Rebalanced{Nodes: joined})

@@ -471,7 +471,7 @@ func TestClusterDrain(t *testing.T) {
 		if h := c.nodes[id-1].raft.Health(); h.Leaders > 0 {
 			t.Errorf("node %d still leads %d groups", id, h.Leaders)
 		}
-		if said := c.page(id, "/readyz"); !strings.Contains(said, "stopping") {
+		if said := c.page(id, "/readyz"); !strings.Contains(said, "stopping: phase leave, 0 partitions left") {
 			t.Errorf("/readyz of a node that stops: %s", said)
 		}
 		c.stop(id)

@@ -107,8 +107,8 @@ func (n *Node) Drain(ctx context.Context) error {
 		return nil
 	}
 	n.leaving.Store(true) // it does not register again
+	n.draining("fence", 0)
 	began, led := time.Now(), n.raft.Health().Leaders
-	n.notices.Event(events.DrainPhase{Phase: "fence"})
 	if err := n.fenceSelf(ctx, true); err != nil {
 		n.cfg.Log.Warn("draining without the metadata's knowledge", "node", n.identity.NodeID, "err", err)
 	}
@@ -120,7 +120,7 @@ func (n *Node) Drain(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		n.notices.Event(events.DrainPhase{Phase: "transfer", Left: left})
+		n.draining("transfer", left)
 		if left == 0 {
 			break
 		}
@@ -131,12 +131,19 @@ func (n *Node) Drain(ctx context.Context) error {
 		}
 	}
 	n.linger(ctx)
-	n.notices.Event(events.DrainPhase{Phase: "leave"})
+	n.draining("leave", 0)
 	if err := n.fenceSelf(ctx, false); err != nil {
 		n.cfg.Log.Info("left without being fenced; the controller will", "node", n.identity.NodeID, "err", err)
 	}
 	n.cfg.Log.Info("drained: everything is handed over", "node", n.identity.NodeID, "groups", led, "for", time.Since(began).Round(time.Millisecond))
 	return nil
+}
+
+// draining tells /readyz and the listener how far a drain is.
+func (n *Node) draining(phase string, left int) {
+	e := events.DrainPhase{Phase: phase, Left: left}
+	n.drained.Store(&e)
+	n.notices.Event(e)
 }
 
 // linger gives refused clients time to ask this node for the new leaders: it returns when no
@@ -151,7 +158,7 @@ func (n *Node) linger(ctx context.Context) {
 	if n.front.Snapshot().Connections == 0 {
 		return
 	}
-	n.notices.Event(events.DrainPhase{Phase: "linger"})
+	n.draining("linger", 0)
 	ctx, cancel := context.WithTimeout(ctx, lingerMax)
 	defer cancel()
 	quiet := time.NewTimer(lingerIdle)

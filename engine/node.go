@@ -63,12 +63,14 @@ type Node struct {
 	closers      []func() error         // in the order of start; run in reverse
 	progressText atomic.Pointer[string] // see progress
 	ready        atomic.Bool
-	synced       atomic.Bool     // see caughtUp
-	losing       sync.Mutex      // see Lose
-	metaFile     sync.Mutex      // meta.json changes once the metadata group is open
-	planning     atomic.Bool     // see rebalance
-	leaving      atomic.Bool     // it drains, and stays fenced
-	serving      context.Context // ends with fail
+	synced       atomic.Bool                       // see caughtUp
+	losing       sync.Mutex                        // see Lose
+	metaFile     sync.Mutex                        // meta.json changes once the metadata group is open
+	planning     atomic.Bool                       // see rebalance
+	leaving      atomic.Bool                       // it drains, and stays fenced
+	drained      atomic.Pointer[events.DrainPhase] // how far that is
+	misplaced    sync.Once                         // an address that leads to another node is told once
+	serving      context.Context                   // ends with fail
 	end          context.CancelFunc
 	watched      chan struct{} // closed when watchFailure ended
 	closing      chan struct{} // closed by Close

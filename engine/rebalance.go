@@ -72,7 +72,7 @@ func (n *Node) rebalance(ctx context.Context, r admin.Rebalance, partly bool) (a
 	if _, err := n.metaGroup.ReadIndex(ctx); err != nil { // the controller before may have had a plan
 		return admin.Plan{}, err
 	}
-	if err := draftPlan(n.meta.Image(), r.Empty).check(r.Empty); err != nil {
+	if err := n.makeWay(ctx, r); err != nil {
 		return admin.Plan{}, err
 	}
 	bytes, free := n.measure(ctx)
@@ -121,6 +121,25 @@ func (n *Node) rebalance(ctx context.Context, r admin.Rebalance, partly bool) (a
 		}
 	}
 	return plan, nil
+}
+
+// makeWay checks that there can be a plan. Moves to a node that is down and to be emptied would never end:
+// they are taken back.
+func (n *Node) makeWay(ctx context.Context, r admin.Rebalance) error {
+	img := n.meta.Image()
+	for _, id := range r.Join {
+		if b, ok := img.Broker(id); ok && !b.Awaited() {
+			return fmt.Errorf("%w: the cluster has a node %d already", ErrRebalance, id)
+		}
+	}
+	for _, id := range r.Empty {
+		if down(img, id) && !r.DryRun {
+			if err := n.giveUpOn(ctx, id); err != nil {
+				return err
+			}
+		}
+	}
+	return draftPlan(n.meta.Image(), r.Empty).check(r.Empty)
 }
 
 // draft is a cluster as placement sees it.

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"dyno/engine/events"
 	"dyno/engine/ids"
 	"dyno/engine/metadata"
 )
@@ -26,8 +25,8 @@ func (n *Node) caughtUp() error {
 	if err := n.Ready(); err != nil {
 		return err
 	}
-	if n.leaving.Load() {
-		return fmt.Errorf("%w: stopping", ErrNotReady)
+	if d := n.drained.Load(); d != nil {
+		return fmt.Errorf("%w: stopping: phase %s, %d partitions left", ErrNotReady, d.Phase, d.Left)
 	}
 	if n.synced.Load() {
 		return nil
@@ -74,9 +73,9 @@ func (n *Node) awaitSpared(ctx context.Context) {
 		if left == 0 {
 			return
 		}
+		n.draining("wait", left)
 		if !told {
 			told = true
-			n.notices.Event(events.DrainPhase{Phase: "wait", Left: left})
 			n.cfg.Log.Info("waiting before it stops: other replicas are not in sync yet", "node", n.identity.NodeID, "partitions", left)
 		}
 		select {

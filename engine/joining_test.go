@@ -1,0 +1,109 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"net"
+	"strings"
+	"testing"
+
+	"dyno/engine/admin"
+	"dyno/engine/ids"
+	"dyno/engine/metadata"
+	"dyno/engine/transport/transporttest"
+)
+
+// misrouted is a network in which one address leads to another.
+type misrouted struct {
+	system
+	from, to string
+}
+
+func (m misrouted) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	if addr == m.from {
+		addr = m.to
+	}
+	return m.system.Dial(ctx, addr)
+}
+
+// TestAddressOfAnotherNode: who answers at a node's address does not speak for it. Two addresses of one
+// empty node would be a majority that knows no cluster.
+func TestAddressOfAnotherNode(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 2, func(cfg *Config) {
+		third := transporttest.FreeAddr(t)
+		cfg.Peers = append(cfg.Peers[:2:2], Peer{Node: 3, Raft: third})
+		cfg.Network = misrouted{from: third, to: cfg.Peers[1].Raft}
+	})
+	if _, err := c.nodes[0].greet(c.ctx(), 2); err != nil {
+		t.Error(err)
+	}
+	if w, err := c.nodes[0].greet(c.ctx(), 3); err == nil || !strings.Contains(err.Error(), "node 2 answers") {
+		t.Errorf("node 3 says %+v: %v", w, err)
+	}
+}
+
+// TestJoinWithCertificate: a new node joins nodes that speak TLS, with a certificate of its own.
+func TestJoinWithCertificate(t *testing.T) {
+	t.Parallel()
+	ca := testCA(t)
+	c := newTestCluster(t, 2, byHand, func(cfg *Config) { cfg.PeerTLS = ca.config(t) })
+	c.levelled()
+	id := c.grow(1)
+	if err := c.nodes[0].AddNode(c.ctx(), id); err != nil {
+		t.Fatal(err)
+	}
+	c.cfg[id-1].PeerTLS = ca.config(t)
+	c.start(id)
+	c.place("t", id)
+	c.produce("t", 0, 10)
+}
+
+// TestLastOfASite: the only node of a site is not emptied while a topic needs two, although another one has room.
+func TestLastOfASite(t *testing.T) {
+	t.Parallel()
+	racks := []string{"a/1", "a/2", "b/1", "a/3"}
+	c := newTestCluster(t, 4, byHand, func(cfg *Config) { cfg.Rack, racks = racks[0], racks[1:] })
+	c.levelled()
+	if _, err := c.nodes[0].change(c.ctx(), &metadata.CreateTopic{
+		Name: "t", ID: ids.TopicID{1}, Partitions: [][]ids.NodeID{{1, 2, 3}}, Configs: map[string]string{metadata.MinSitesKey: "2"},
+	}); err != nil {
+		t.Fatal(err)
+	}
+	_, err := c.nodes[0].Rebalance(c.ctx(), admin.Rebalance{Empty: []ids.NodeID{3}})
+	if !errors.Is(err, ErrRebalance) || !strings.Contains(err.Error(), metadata.MinSitesKey) {
+		t.Errorf("its second site is emptied: %v", err)
+	}
+	if _, err := c.nodes[0].Rebalance(c.ctx(), admin.Rebalance{DryRun: true, Join: []ids.NodeID{4}}); !errors.Is(err, ErrRebalance) {
+		t.Errorf("a plan for a node that joins under an id in use: %v", err)
+	}
+}
+
+// TestRemoveDeadTarget: a node that dies while a replica moves to it is emptied at once.
+func TestRemoveDeadTarget(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 4, byHand)
+	c.levelled()
+	c.place("t", 1, 2, 3)
+	c.stop(4)
+	c.moveTo("t", 1, 2, 4)
+	c.fence(4)
+	if _, err := c.nodes[0].Rebalance(c.ctx(), admin.Rebalance{Empty: []ids.NodeID{4}, DryRun: true}); !errors.Is(err, ErrRebalance) {
+		t.Errorf("a dry run takes moves back: %v", err)
+	}
+	until(t, "it is removed", func() bool {
+		_, _ = c.nodes[0].Rebalance(c.ctx(), admin.Rebalance{Empty: []ids.NodeID{4}}) // refused until the move is taken back
+		return c.nodes[0].RemoveNode(c.ctx(), 4) == nil
+	})
+	c.produce("t", 0, 10)
+}
+
+// TestMoveIsThrottled: the limit on bytes of a node's configuration holds up what a new replica is sent.
+func TestMoveIsThrottled(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 2, byHand, smallLog, func(cfg *Config) { cfg.Limits.CatchUpBytesPerSecond = 1 })
+	c.place("t", 1)
+	c.batches("t", c.leader("t", 0), 400)
+	c.moveTo("t", 1, 2)
+	until(t, "the leader waits for its limit", func() bool { return c.nodes[0].raft.CatchUp().Waits > 0 })
+}
