@@ -32,16 +32,19 @@ func (r *run) options(h *host, opts ...kgo.Opt) []kgo.Opt {
 	}
 	return append([]kgo.Opt{
 		kgo.SeedBrokers(seeds...),
-		kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
-			ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // as DialTimeout, which a Dialer replaces
-			defer cancel()
-			return h.Dial(ctx, addr)
-		}),
+		kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) { return dial(ctx, h, addr) }),
 		kgo.MetadataMinAge(250 * time.Millisecond), kgo.MetadataMaxAge(10 * time.Second),
 		kgo.AlwaysRetryEOF(), kgo.RequestTimeoutOverhead(3 * time.Second),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchMaxBytes(64 << 10), // segments are small
 		kgo.ProducerBatchCompression(kgo.NoCompression()),
 	}, opts...)
+}
+
+// dial has the limit of kgo.DialTimeout, which a kgo.Dialer replaces.
+func dial(ctx context.Context, h *host, addr string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	return h.Dial(ctx, addr)
 }
 
 // produce sends numbered records until ctx ends, and waits for every answer.

@@ -55,6 +55,9 @@ func TestMutants(t *testing.T) {
 		t.Run(strings.ReplaceAll(m.name, " ", "-"), func(t *testing.T) {
 			t.Parallel()
 			for seed := range uint64(seedsMax) {
+				if strings.Contains(m.name, "restore") && !restores(seed) {
+					continue
+				}
 				if v := replay(t, Config{Seed: seed}, m.name).Violations; len(v) > 0 {
 					t.Logf("%s: seed %d: %.200s", m.what, seed, v[0])
 					return

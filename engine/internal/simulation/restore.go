@@ -2,16 +2,20 @@ package simulation
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/internal/backup"
 )
@@ -163,7 +167,8 @@ func (r *run) restore() error {
 	err = eventually(r.patience(), func() error {
 		once, cancel := context.WithTimeout(context.Background(), time.Duration(1000+rng.IntN(20_000))*time.Millisecond)
 		defer cancel()
-		_, err := backup.Restore(once, r.store, backup.Target{Client: r.options(r.machine()), Backup: r.copied.Name})
+		h := r.machine()
+		_, err := backup.Restore(once, r.store, backup.Target{Client: r.options(h, losingAnswers(h)), Backup: r.copied.Name})
 		if r.t.note("restore: %v", err); err != nil && strings.Contains(err.Error(), "has these topics already: a, b") {
 			return nil // it was cut off before it heard that it had opened the last one
 		}
@@ -176,6 +181,33 @@ func (r *run) restore() error {
 	}
 	r.facts.count(&r.facts.counts.Restores)
 	return r.restored()
+}
+
+// losingAnswers breaks the connections of a client behind every fourth Produce request, which arrives.
+func losingAnswers(h *host) kgo.Opt {
+	sent := new(atomic.Int64)
+	return kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
+		c, err := dial(ctx, h, addr)
+		if err != nil {
+			return nil, err
+		}
+		return breaking{c, sent}, nil
+	})
+}
+
+type breaking struct {
+	net.Conn
+	sent *atomic.Int64
+}
+
+// Write takes one request: its length, its API key, the rest.
+func (b breaking) Write(p []byte) (int, error) {
+	n, err := b.Conn.Write(p)
+	if err == nil && kmsg.Key(binary.BigEndian.Uint16(p[4:])) == kmsg.Produce && b.sent.Add(1)%4 == 0 {
+		pause(context.Background(), 50*time.Millisecond)
+		err = b.Close()
+	}
+	return n, err
 }
 
 // await is a client that has been started too early: it writes to each partition, and reads.

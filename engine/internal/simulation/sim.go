@@ -43,7 +43,7 @@ type run struct {
 	machines atomic.Int64
 	admin    *kadm.Client
 	level    atomic.Int64 // to which the cluster was raised
-	store    *store       // nil: the run ends with nodes that are lost, not with a restore
+	store    *store       // nil without a restore
 	copied   *copied      // the last backup
 }
 
@@ -56,8 +56,8 @@ func Simulate(cfg Config) *Result {
 	t := newTrace()
 	t.messages = cfg.Messages
 	r := &run{cfg: cfg, t: t, facts: newFacts(t)}
-	if rng := r.chance(6); rng.IntN(2) == 0 {
-		r.store = &store{t: t, rng: rng, objects: map[string][]byte{}}
+	if restores(cfg.Seed) {
+		r.store = &store{t: t, rng: r.chance(6), objects: map[string][]byte{}}
 	}
 	if err := r.play(); err != nil {
 		t.violation("%v", err)
@@ -70,6 +70,9 @@ func Simulate(cfg Config) *Result {
 	defer t.mu.Unlock()
 	return &Result{Counts: r.facts.counts, Hash: t.hash.Sum64(), Violations: t.violations, Trace: t.lines}
 }
+
+// restores says that a run ends with a restore, and not with nodes that are lost.
+func restores(seed uint64) bool { return seed%2 == 1 }
 
 func (r *run) chance(who int) *rand.Rand { return rand.New(rand.NewPCG(r.cfg.Seed, uint64(who))) }
 
