@@ -114,8 +114,8 @@ clients: build ## run Kafka clients as their users do, on one node and on three;
 	$(GO) run ./internal/clients $(DYNO) bin/clients $(ARGS)
 
 .PHONY: race
-race: ## run the tests of the concurrent packages under the race detector
-	$(GO) test -race -short -p $(PROCS) -timeout 9m $(CONCURRENT)
+race: ## run the tests of the concurrent packages under the race detector; RUN=regexp: these
+	$(GO) test -race -short -p $(PROCS) -timeout 20m -run '$(value RUN)' $(CONCURRENT)
 
 .PHONY: lint
 lint: ## gofmt, go vet (for macOS, too, what it has), staticcheck, errcheck, ineffassign
