@@ -3,13 +3,11 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"time"
 
-	"dyno/bench/cell"
 	"dyno/bench/peers/natspeer"
 	"dyno/loadgen"
 )
