@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"dyno/engine/admin"
@@ -36,13 +37,60 @@ func (i *isr) move(ctx context.Context, meta *isrView) (moving bool) {
 			n.cfg.Log.Warn("the metadata group's members could not be changed; it will be tried again", "node", n.identity.NodeID, "err", err)
 		}
 	}
-	for _, h := range i.due() {
+	for list := range slices.Chunk(i.due(), movesMax) {
 		moving = true
-		if err := n.moveStep(ctx, h.hosted, h.view); err != nil && !errors.Is(err, replica.ErrNotLeader) {
-			n.cfg.Log.Warn("a move of replicas could not go on; it will be tried again", "node", n.identity.NodeID, "topic", h.name, "partition", h.part, "err", err)
+		if err := n.moveSteps(ctx, list); err != nil {
+			n.cfg.Log.Warn("moves of replicas could not go on; they will be tried again", "node", n.identity.NodeID, "err", err)
 		}
 	}
 	return moving
+}
+
+// stepPatience bounds a step, so that a partition without a majority leaves time to record the others.
+const stepPatience = isrPatience / 2
+
+// moveSteps takes a step of each move, side by side so that they share syncs, and records those that have ended. It
+// first reads the current targets from the metadata group: a leader that does not know a newer plan would go on with
+// the old one, and remove replicas that are needed again. The error is that of one of them.
+func (n *Node) moveSteps(ctx context.Context, list []leading) error {
+	if _, err := n.metaGroup.ReadIndex(ctx); err != nil {
+		return err
+	}
+	step, cancel := context.WithTimeout(ctx, stepPatience)
+	defer cancel()
+	ends, errs := make([]*metadata.Reassigned, len(list)), make([]error, len(list))
+	var steps sync.WaitGroup
+	for i, h := range list {
+		steps.Go(func() {
+			var err error
+			if ends[i], err = n.moveStep(step, h.hosted, h.view); err != nil && !errors.Is(err, replica.ErrNotLeader) {
+				errs[i] = fmt.Errorf("%s-%d: %w", h.name, h.part, err)
+			}
+		})
+	}
+	steps.Wait()
+	var ended []metadata.Reassigned
+	for _, e := range ends {
+		if e != nil {
+			ended = append(ended, *e)
+		}
+	}
+	return cmp.Or(n.endMoves(ctx, ended), cmp.Or(errs...))
+}
+
+// endMoves records moves that have ended: in one record, where every node can read that. Each record has all
+// nodes look at all of their partitions.
+func (n *Node) endMoves(ctx context.Context, list []metadata.Reassigned) error {
+	if len(list) > 1 && n.meta.Image().Level() >= metadata.LevelSites {
+		_, err := n.change(ctx, &metadata.ReassignedMany{Partitions: list})
+		return err
+	}
+	for i := range list {
+		if _, err := n.change(ctx, &list[i]); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // movesMax is how many partitions of a leader move at once. Each needs room for the old replicas and
@@ -88,16 +136,11 @@ func (n *Node) moveOf(h *hosted) *metadata.Partition {
 	return &t.Partitions[h.part]
 }
 
-// moveStep takes one step, or none where one is under way. It first reads the current target
-// from the metadata group: a leader that does not know a newer plan would go on with the old
-// one, and remove replicas that are needed again.
-func (n *Node) moveStep(ctx context.Context, h *hosted, v *isrView) error {
-	if _, err := n.metaGroup.ReadIndex(ctx); err != nil {
-		return err
-	}
+// moveStep takes one step, or none where one is under way. After the last one it gives the record that ends the move.
+func (n *Node) moveStep(ctx context.Context, h *hosted, v *isrView) (*metadata.Reassigned, error) {
 	p := n.moveOf(h)
 	if p == nil {
-		return nil
+		return nil, nil
 	}
 	move := v.moveTo(h.group, nil)
 	for _, node := range p.Target {
@@ -106,23 +149,22 @@ func (n *Node) moveStep(ctx context.Context, h *hosted, v *isrView) error {
 	move.Barred = ineligible(n.meta.Image(), p.Replicas)
 	step := move.Next()
 	if step.Transfer != 0 && !h.leadership.ask() {
-		return nil
+		return nil, nil
 	}
 	if step.Change != nil || step.Transfer != 0 {
-		return takeStep(h.group, step)
+		return nil, takeStep(h.group, step)
 	}
 	if !step.Barrier && !step.Done {
-		return nil
+		return nil, nil
 	}
 	if err := h.command(ctx, partition.LogStartCommand(h.Offsets().LogStart)); err != nil || step.Barrier {
-		return err
+		return nil, err
 	}
 	same := false
 	if err := h.group.Call(ctx, func() { same = h.group.Members().At == move.Have.At }); err != nil || !same {
-		return err
+		return nil, err
 	}
-	_, err := n.change(ctx, &metadata.Reassigned{Move: p.Move, PartitionNodes: metadata.PartitionNodes{Topic: h.topic, Partition: h.part, Nodes: p.Target}})
-	return err
+	return &metadata.Reassigned{Move: p.Move, PartitionNodes: metadata.PartitionNodes{Topic: h.topic, Partition: h.part, Nodes: p.Target}}, nil
 }
 
 // moveTo is the move of a group that this node leads to the voters want.
@@ -172,7 +214,7 @@ func (n *Node) metaStep(ctx context.Context, v *isrView) (moving bool, err error
 	if move := plan(); move.Next().Done && len(n.meta.Image().Cluster.Leaving) == 0 {
 		return false, nil
 	}
-	if _, err := n.metaGroup.ReadIndex(ctx); err != nil { // see moveStep
+	if _, err := n.metaGroup.ReadIndex(ctx); err != nil { // see moveSteps
 		return true, err
 	}
 	move := plan()

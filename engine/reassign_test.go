@@ -243,7 +243,7 @@ func TestMoveAsksTheMetadata(t *testing.T) {
 	h := n.directory.ByID(topic.ID, 0)
 	ctx, cancel := context.WithCancel(c.ctx())
 	done := make(chan error, 1)
-	go func() { done <- n.moveStep(ctx, h, &isrView{}) }()
+	go func() { done <- n.moveSteps(ctx, []leading{{h, &isrView{}}}) }()
 	select {
 	case err := <-done:
 		t.Errorf("a step without the metadata: %v", err)

@@ -43,8 +43,12 @@ func (n *Node) rejoin() error {
 		return nil
 	}
 	reuse := n.lost == nil && n.emptyLog()
-	n.cfg.Log.Warn("the node has lost its log; asking the cluster to take it back with an empty one",
-		"node", n.identity.NodeID, "cluster", n.identity.ClusterID, "directory", n.home, "err", n.lost)
+	log := n.cfg.Log.With("node", n.identity.NodeID, "cluster", n.identity.ClusterID, "directory", n.home)
+	if reuse { // it was added, or formatted to rejoin
+		log.Info("asking the cluster for its place, with an empty log")
+	} else {
+		log.Warn("the node has lost its log; asking the cluster to take it back with an empty one", "err", n.lost)
+	}
 	next := n.identity
 	next.Rejoin, next.Directory = true, newDirectoryID()
 	next.Format = next.version()
@@ -66,8 +70,7 @@ func (n *Node) rejoin() error {
 	if err := writeMeta(n.cfg.FS, n.cfg.DataDir, &next); err != nil {
 		return fmt.Errorf("rejoin cluster %q: %w", n.identity.ClusterID, err)
 	}
-	n.cfg.Log.Warn("readmitted; every replica comes from the other nodes now", "node", n.identity.NodeID,
-		"replica", next.Place.Replica, "left behind", n.home, "goes on in", next.home(n.cfg.DataDir))
+	log.Info("admitted; every replica comes from the other nodes now", "replica", next.Place.Replica, "goes on in", next.home(n.cfg.DataDir))
 	id := &n.identity // field by field: the RPC server already reads the others
 	id.Format, id.Directory, id.Rejoin, id.Life, id.Place = next.Format, next.Directory, next.Rejoin, next.Life, next.Place
 	n.place.Store(next.Place)

@@ -3,7 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
-	"os/exec"
+	"net/http"
+	"net/url"
 	"slices"
 	"testing"
 	"time"
@@ -38,8 +39,8 @@ func TestLongNineNodes(t *testing.T) {
 
 	first := c.nodes[0]
 	begun = time.Now()
-	if out, err := exec.CommandContext(ctx, first.bin, "cluster", "add-node", "--node", fmt.Sprint(nodes), "--admin", first.http).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+	if _, err := ask(ctx, http.MethodPost, first.http, "/cluster/add-node", url.Values{"node": {fmt.Sprint(nodes)}}); err != nil {
+		t.Fatal(err)
 	}
 	last := c.add(t)
 	last.peers = fmt.Sprintf("1@%s,%d@%s", first.raft, nodes, last.raft)

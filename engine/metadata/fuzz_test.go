@@ -25,6 +25,7 @@ func FuzzDecode(f *testing.F) {
 		&AllocateProducerIDs{Node: 1, Count: 1},
 		&SetISR{Node: 1, Partitions: []PartitionISR{{Topic: ids.TopicID{1}, Term: 1, ISR: []ids.NodeID{1, 2}}}},
 		&Reassign{Partitions: []PartitionNodes{{Topic: ids.TopicID{1}, Nodes: []ids.NodeID{1}}}},
+		&ReassignedMany{Partitions: []Reassigned{{Move: 1, PartitionNodes: PartitionNodes{Topic: ids.TopicID{1}, Nodes: []ids.NodeID{1}}}}},
 		&Reassigned{Move: 1, PartitionNodes: PartitionNodes{Topic: ids.TopicID{1}, Nodes: []ids.NodeID{1}}},
 		&Readmit{Node: 1, Directory: "d", Old: "c"},
 		&RaiseLevel{Level: 2, Nodes: []NodeLevel{{Node: 1, Incarnation: 1, Level: 2}}},

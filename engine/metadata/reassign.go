@@ -1,6 +1,8 @@
 package metadata
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 
 	"dyno/engine/ids"
@@ -13,28 +15,42 @@ func (r *Reassign) apply(d *draft, _ int64) outcome {
 			return out
 		}
 	}
-	fresh := map[ids.TopicID]*Topic{}
-	var order []*Topic
-	for i := range r.Partitions {
-		c := &r.Partitions[i]
-		t := fresh[c.Topic]
-		if t == nil {
-			own := *d.topics[c.Topic]
-			own.Partitions = slices.Clone(own.Partitions)
-			t = &own
-			fresh[c.Topic] = t
-			order = append(order, t)
-		}
-		t.Partitions[c.Partition] = d.retarget(t.Partitions[c.Partition], c.Nodes)
-		if forced().has(mutFirstMove) {
+	var topics copies
+	for _, c := range r.Partitions {
+		p := topics.partition(d, c.Topic, c.Partition)
+		if *p = d.retarget(*p, c.Nodes); forced().has(mutFirstMove) {
 			break
 		}
 	}
-	for _, t := range order {
+	topics.put(d)
+	return outcome{}
+}
+
+// copies are topics of which one record changes the replicas, each copied once.
+type copies struct {
+	byID  map[ids.TopicID]*Topic
+	order []*Topic
+}
+
+// partition gives a partition that may be changed.
+func (c *copies) partition(d *draft, id ids.TopicID, p ids.Partition) *Partition {
+	t := c.byID[id]
+	if t == nil {
+		own := *d.topics[id]
+		own.Partitions = slices.Clone(own.Partitions)
+		if t = &own; c.byID == nil {
+			c.byID = map[ids.TopicID]*Topic{}
+		}
+		c.byID[id], c.order = t, append(c.order, t)
+	}
+	return &t.Partitions[p]
+}
+
+func (c *copies) put(d *draft) {
+	for _, t := range c.order {
 		d.putTopic(t)
 		d.tell(Change{Kind: ReplicasSet, Topic: t})
 	}
-	return outcome{}
 }
 
 func (c *PartitionNodes) mayMove(d *draft) outcome {
@@ -125,16 +141,40 @@ func (p Partition) settle() Partition {
 	return p
 }
 
-func (r *Reassigned) apply(d *draft, _ int64) outcome {
-	old := d.topics[r.Topic]
-	if old == nil || int(r.Partition) >= len(old.Partitions) || !slices.Equal(old.Partitions[r.Partition].Target, r.Nodes) ||
-		old.Partitions[r.Partition].Move != r.Move {
-		return outcome{} // deleted, or on its way elsewhere by now
+func (r *Reassigned) apply(d *draft, atMS int64) outcome {
+	return (&ReassignedMany{Partitions: []Reassigned{*r}}).apply(d, atMS)
+}
+
+// ReassignedMany is Reassigned for several partitions.
+type ReassignedMany struct {
+	Partitions []Reassigned `json:"partitions"`
+}
+
+func (*ReassignedMany) kind() string { return "reassigned_many" }
+func (*ReassignedMany) level() int   { return LevelSites }
+
+func (r *ReassignedMany) check() error {
+	if n := len(r.Partitions); n < 1 || n > PartitionsMax {
+		return fmt.Errorf("%w: moves of %d partitions, want 1 to %d", ErrInvalidRecord, n, PartitionsMax)
 	}
-	t := *old
-	t.Partitions = slices.Clone(old.Partitions)
-	t.Partitions[r.Partition] = t.Partitions[r.Partition].settle()
-	d.putTopic(&t)
-	d.tell(Change{Kind: ReplicasSet, Topic: &t})
+	for i := range r.Partitions {
+		if err := r.Partitions[i].check(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *ReassignedMany) apply(d *draft, _ int64) outcome {
+	var topics copies
+	for _, c := range r.Partitions {
+		t := cmp.Or(topics.byID[c.Topic], d.topics[c.Topic])
+		if t == nil || int(c.Partition) >= len(t.Partitions) || !slices.Equal(t.Partitions[c.Partition].Target, c.Nodes) || t.Partitions[c.Partition].Move != c.Move {
+			continue // deleted, or on its way elsewhere by now
+		}
+		p := topics.partition(d, c.Topic, c.Partition)
+		*p = p.settle()
+	}
+	topics.put(d)
 	return outcome{}
 }

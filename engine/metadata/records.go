@@ -224,6 +224,8 @@ func newRecord(kind string) Record {
 		return new(Reassign)
 	case "reassigned":
 		return new(Reassigned)
+	case "reassigned_many":
+		return new(ReassignedMany)
 	case "readmit":
 		return new(Readmit)
 	case "set_group_configs":

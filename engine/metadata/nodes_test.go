@@ -77,3 +77,26 @@ func TestSecondNodeAsksAgain(t *testing.T) {
 	g.must(&Readmit{Node: 2, Directory: "d2"})
 	g.register(2, "")
 }
+
+// TestReassignedMany: one record ends several moves, each once, and none that has got another target meanwhile.
+func TestReassignedMany(t *testing.T) {
+	g := newGrowing(t, "")
+	g.must(&AddNode{Node: 2})
+	g.must(&Readmit{Node: 2, Directory: "d2"})
+	g.register(2, "")
+	id := ids.TopicID{1}
+	to := func(p ids.Partition, nodes ...ids.NodeID) PartitionNodes {
+		return PartitionNodes{Topic: id, Partition: p, Nodes: nodes}
+	}
+	g.must(&CreateTopic{Name: "t", ID: id, Partitions: [][]ids.NodeID{{1}, {1}, {1}}})
+	g.must(&Reassign{Partitions: []PartitionNodes{to(0, 2), to(1, 2), to(2, 2)}})
+	move := g.state.Image().Index
+	g.must(&Reassign{Partitions: []PartitionNodes{to(1, 2, 1)}})
+	g.must(&ReassignedMany{Partitions: []Reassigned{{move, to(0, 2)}, {move, to(0, 2)}, {move, to(1, 2)}, {move, to(2, 2)}, {move, to(3, 2)}}})
+	topic, _ := g.state.Image().Topic("t")
+	for p, want := range []string{"1 []", "2 [2 1]", "1 []"} {
+		if is := topic.Partitions[p]; fmt.Sprint(len(is.Replicas), is.Target) != want || is.On(2) == 0 {
+			t.Errorf("partition %d is on %v, on its way to %v", p, is.Replicas, is.Target)
+		}
+	}
+}
