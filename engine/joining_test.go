@@ -89,7 +89,13 @@ func TestRemoveDeadTarget(t *testing.T) {
 	c.moveTo("t", 1, 2, 4)
 	c.fence(4)
 	if _, err := c.nodes[0].Rebalance(c.ctx(), admin.Rebalance{Empty: []ids.NodeID{4}, DryRun: true}); !errors.Is(err, ErrRebalance) {
-		t.Errorf("a dry run takes moves back: %v", err)
+		t.Errorf("a plan while replicas move: %v", err)
+	}
+	if _, err := c.nodes[0].metaGroup.ReadIndex(c.ctx()); err != nil {
+		t.Fatal(err)
+	}
+	if topic, _ := c.nodes[0].meta.Image().Topic("t"); len(topic.Partitions[0].Adding) == 0 {
+		t.Error("a dry run takes moves back")
 	}
 	until(t, "it is removed", func() bool {
 		_, _ = c.nodes[0].Rebalance(c.ctx(), admin.Rebalance{Empty: []ids.NodeID{4}}) // refused until the move is taken back

@@ -107,8 +107,8 @@ func (n *Node) Drain(ctx context.Context) error {
 		return nil
 	}
 	n.leaving.Store(true) // it does not register again
-	n.draining("fence", 0)
 	began, led := time.Now(), n.raft.Health().Leaders
+	n.draining("fence", led)
 	if err := n.fenceSelf(ctx, true); err != nil {
 		n.cfg.Log.Warn("draining without the metadata's knowledge", "node", n.identity.NodeID, "err", err)
 	}

@@ -216,7 +216,9 @@ func (a adminNode) Rejoin(ctx context.Context, r admin.Rejoin) (admin.Rejoined, 
 	if err != nil {
 		return admin.Rejoined{}, a.toAdmin(err)
 	}
-	a.cfg.Log.Warn("readmitted a node that has lost its log; its replicas are created again", "node", a.identity.NodeID, "lost", r.Node)
+	if b, ok := a.meta.Image().Broker(r.Node); ok && b.Kafka != "" { // else it was added, and has never served
+		a.cfg.Log.Warn("readmitted a node that has lost its log; its replicas are created again", "node", a.identity.NodeID, "lost", r.Node)
+	}
 	out := placesIn(a.meta.Image())
 	out.Index = res.Index
 	return out, nil

@@ -3,14 +3,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
-	"syscall"
 	"time"
 
 	"dyno/engine"
@@ -213,20 +212,25 @@ func (c *nodeChange) remove() error {
 }
 
 // end ends the place of a node that holds nothing, and waits until the others go on without it: until then they may
-// need its vote. If it is the one that is asked, it stops answering then.
+// need its vote. If it is the one that is asked, it cannot tell that.
 func (c *nodeChange) end(asked bool) error {
-	err := c.post("/cluster/remove-node", c.node)
-	for err == nil {
-		var b *engine.BrokerStatus
-		if _, b, err = c.status(c.node); b == nil && (err == nil || asked && errors.Is(err, syscall.ECONNREFUSED)) {
+	if err := c.post("/cluster/remove-node", c.node); err != nil {
+		return err
+	}
+	if asked {
+		_, err := fmt.Fprintf(c.OutOrStdout(), "node %d is being removed: let it run until it stops by itself, then delete its directory\n", c.node)
+		return err
+	}
+	for {
+		_, b, err := c.status(c.node)
+		if err == nil && b == nil {
 			_, err = fmt.Fprintf(c.OutOrStdout(), "node %d is removed: its directory can be deleted\n", c.node)
 			return err
 		}
-		if err == nil || asked {
-			err = wait(c.Context())
+		if err = cmp.Or(err, wait(c.Context())); err != nil {
+			return err
 		}
 	}
-	return err
 }
 
 // moving says whether replicas of a partition are on their way, and will get there: its old ones have a majority that is up.

@@ -21,6 +21,7 @@ type changing struct {
 	fresh  int  // looks at the cluster until node 4 serves, once it is added; 0: it is not
 	leaves int  // looks at the cluster until node 3 is gone, once it is removed
 	gone   bool
+	seen   ids.NodeID // who answers
 	asked  []string
 }
 
@@ -43,7 +44,7 @@ func (c *changing) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			c.t.Error(err)
 		}
 	case "/cluster":
-		s := engine.ClusterStatus{Partitions: []engine.PartitionLayout{{Replicas: []ids.NodeID{9, 1}, Offline: []ids.NodeID{9}, Adding: []ids.NodeID{1}}}, Brokers: []engine.BrokerStatus{{Node: 3, State: engine.StateServing, Holds: c.holds}}}
+		s := engine.ClusterStatus{Seen: c.seen, Partitions: []engine.PartitionLayout{{Replicas: []ids.NodeID{9, 1}, Offline: []ids.NodeID{9}, Adding: []ids.NodeID{1}}}, Brokers: []engine.BrokerStatus{{Node: 3, State: engine.StateServing, Holds: c.holds}}}
 		if c.moving {
 			s.Partitions = []engine.PartitionLayout{{Replicas: []ids.NodeID{3, 1}, Adding: []ids.NodeID{1}}}
 			if c.holds--; c.holds == 0 {
@@ -74,11 +75,13 @@ func TestNodeCommands(t *testing.T) {
 		args, says string
 		asks       []string
 		moving     bool
+		seen       ids.NodeID
 	}{
 		{args: "add-node --node 4", asks: []string{"add-node?node=4"}, says: "node 4 has a place"},
 		{args: "add-node --node 4 --dry-run", asks: []string{"rebalance?dry=true&join=4"}, says: "2 replicas are copied: 5.0 GB, in 20s at the least"},
 		{args: "remove-node --node 3", asks: []string{"rebalance?empty=3", "remove-node?node=3"}, says: "node 3 is removed"},
 		{args: "remove-node --node 3", asks: []string{"remove-node?node=3"}, moving: true, says: "node 3 is removed"}, // it was cut off before
+		{args: "remove-node --node 3", asks: []string{"remove-node?node=3"}, moving: true, seen: 3, says: "let it run until it stops"},
 		{args: "remove-node --node 3 --dry-run", asks: []string{"rebalance?dry=true&empty=3"}, says: "5.0 GB"},
 		{args: "replace-node --node 3 --with 4", asks: []string{"add-node?node=4", "rebalance?empty=3", "remove-node?node=3"}, says: "node 3 is removed"},
 		{args: "replace-node --node 3 --with 4 --dry-run", asks: []string{"rebalance?dry=true&empty=3&join=4"}, says: "5.0 GB"},
@@ -88,7 +91,7 @@ func TestNodeCommands(t *testing.T) {
 	} {
 		t.Run(c.args, func(t *testing.T) {
 			t.Parallel()
-			cluster := &changing{t: t, holds: 2, moving: c.moving}
+			cluster := &changing{t: t, holds: 2, moving: c.moving, seen: c.seen}
 			node := httptest.NewServer(cluster)
 			defer node.Close()
 			cmd := newClusterCommand()

@@ -18,7 +18,7 @@ const (
 	LevelFirst   = 1 // of clusters that were never raised
 	LevelGroups  = 2 // SetGroupConfigs
 	LevelNodes   = 3 // AddNode, RemoveNode, NodeRemoved, Rebalanced
-	LevelSites   = 4 // Empty, NodesLost, MinSitesKey, RestoreKey; what apply does only from here on asks for it
+	LevelSites   = 4 // Empty, NodesLost, ReassignedMany, MinSitesKey, RestoreKey; what apply does only from here on asks for it
 	LevelNewest  = LevelSites
 	levelCommand = "dyno cluster upgrade"
 )

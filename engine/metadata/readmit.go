@@ -45,7 +45,7 @@ func (r *Readmit) apply(d *draft, _ int64) outcome {
 	case !old.Fenced && old.Directory != r.Old:
 		return refuse(ErrBrokerAlive, "node %d", r.Node)
 	}
-	if last := d.onlyOn(r.Node); len(last) > 0 && old.been() { // one that never served has nothing
+	if last := d.onlyOn(r.Node); len(last) > 0 {
 		return refuse(ErrLastCopy, "node %d: %s", r.Node, strings.Join(last, ", "))
 	}
 	if moving := d.moving(r.Node); len(moving) > 0 {
@@ -83,7 +83,7 @@ func (m *Image) CanSpare(n ids.NodeID) bool {
 // onlyOn names the groups whose voters other than the node's are no majority, up
 // to a few.
 func (m *Image) onlyOn(n ids.NodeID) (few names) {
-	if minority(m.Voters(), n, nil) {
+	if b := m.brokers[n]; (b == nil || b.been()) && minority(m.Voters(), n, nil) { // one that has never served may ask again
 		few.add("the metadata")
 	}
 	for _, t := range m.Topics() {
