@@ -178,8 +178,12 @@ func (r *run) records(ctx context.Context, p part, end int64) (map[int64]string,
 	return there, nil
 }
 
-// same compares the replicas of a partition.
+// same compares the replicas of a partition. The node that names them may not know of the last move yet.
 func (r *run) same(ctx context.Context, p part) error {
+	return eventually(ctx, func() error { return r.checksums(ctx, p) })
+}
+
+func (r *run) checksums(ctx context.Context, p part) error {
 	topics, err := r.admin.ListTopics(ctx, p.topic)
 	if err != nil {
 		return err
