@@ -132,14 +132,12 @@ func administrate(ctx context.Context, admin *kadm.Client, group, topic string, 
 	if err != nil {
 		return err
 	}
-	committed := int64(0)
-	offsets.Each(func(o kadm.OffsetResponse) { committed += o.At })
 	if _, err := admin.DeleteGroup(ctx, group); err != nil {
 		return err
 	}
 	if _, err := admin.DeleteTopic(ctx, topic); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintln(out, len(cluster.Brokers), committed)
+	_, err = fmt.Fprintln(out, len(cluster.Brokers), sum(offsets))
 	return err
 }

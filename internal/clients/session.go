@@ -15,6 +15,7 @@ import (
 const (
 	patience  = 4 * time.Minute // for a step, on a machine that is busy
 	sendEvery = 10 * time.Millisecond
+	askEvery  = 200 * time.Millisecond
 	perCodec  = 200 // records
 )
 
@@ -262,25 +263,68 @@ func (s *session) shared(members ...string) error {
 	})
 }
 
-// restart sees that the producer and the member that stayed go on with the nodes that are back.
-func (s *session) restart() error { return s.shared("second") }
+// restart sees that the producer and the member that stayed go on with the nodes that are back, and
+// that the member commits there.
+func (s *session) restart() error {
+	from := s.sent.Load()
+	if err := s.shared("second"); err != nil {
+		return err
+	}
+	tick := time.NewTicker(askEvery)
+	defer tick.Stop()
+	for {
+		offsets, err := s.committed()
+		if sum(offsets) > from {
+			return nil
+		}
+		select {
+		case <-tick.C:
+		case <-s.ctx.Done():
+			return fmt.Errorf("%w; missing: a commit of more than %d records; there are %d (%v)", context.Cause(s.ctx), from, sum(offsets), err)
+		}
+	}
+}
 
-// secondRun ends the group, and starts it again: it goes on where it was.
+// committed are the offsets of the group, asked for without the client.
+func (s *session) committed() (kadm.OffsetResponses, error) {
+	cl, err := kgo.NewClient(seeds(s.cluster.brokers))
+	if err != nil {
+		return nil, err
+	}
+	defer cl.Close()
+	return kadm.NewClient(cl).FetchOffsets(s.ctx, s.name())
+}
+
+func sum(offsets kadm.OffsetResponses) (records int64) {
+	offsets.Each(func(o kadm.OffsetResponse) { records += o.At })
+	return records
+}
+
+// secondRun ends the group, and starts it again: it goes on at what it has committed. That need not
+// be all that it has read: franz-go commits nothing when it is closed between two tries of a heartbeat.
 func (s *session) secondRun() error {
 	if err := s.members["second"].end(); err != nil {
 		return err
 	}
+	offsets, err := s.committed()
+	if err != nil {
+		return err
+	}
 	s.read.mu.Lock()
-	before := s.read.again
+	before, uncommitted := s.read.again, 0
+	for at := range s.read.keys {
+		if o, _ := offsets.Lookup(at.topic, int32(at.partition)); at.offset >= o.At {
+			uncommitted++
+		}
+	}
 	s.read.mu.Unlock()
-	err := s.join("third")
-	if err == nil {
+	if err = s.join("third"); err == nil {
 		err = s.shared("third")
 	}
 	s.read.mu.Lock()
 	defer s.read.mu.Unlock()
-	if n := s.read.again - before; err == nil && n > 0 {
-		err = fmt.Errorf("%d records were read again", n)
+	if n := s.read.again - before; err == nil && n != uncommitted {
+		err = fmt.Errorf("%d records were read again, %d were not committed", n, uncommitted)
 	}
 	return err
 }
