@@ -9,7 +9,9 @@ import (
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/engine/kafka"
 	"dyno/engine/metadata"
+	"dyno/engine/placement"
 	"dyno/engine/transport/transporttest"
 )
 
@@ -70,12 +72,62 @@ func TestLastOfASite(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	_, err := c.nodes[0].Rebalance(c.ctx(), admin.Rebalance{Empty: []ids.NodeID{3}})
+	_, err := c.nodes[0].Rebalance(c.ctx(), admin.Rebalance{Empty: []ids.NodeID{3}, FewerRacks: true})
 	if !errors.Is(err, ErrRebalance) || !strings.Contains(err.Error(), metadata.MinSitesKey) {
 		t.Errorf("its second site is emptied: %v", err)
 	}
 	if _, err := c.nodes[0].Rebalance(c.ctx(), admin.Rebalance{DryRun: true, Join: []ids.NodeID{4}}); !errors.Is(err, ErrRebalance) {
 		t.Errorf("a plan for a node that joins under an id in use: %v", err)
+	}
+}
+
+// TestLastOfARack: the last node of a rack or a site is emptied only by who says that fewer will do.
+func TestLastOfARack(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		racks   string // of nodes 1 to 4; the first three hold a partition, and 3 is emptied
+		refused bool
+	}{{"a b c a", true}, {"x/a x/b y/c x/d", true}, {"a b c c", false}, {"a b c d", false}, {"a b b a", false}, {"   ", false}} {
+		d := &draft{parts: []placement.Partition{{Nodes: []ids.NodeID{1, 2, 3}}}}
+		d.names = append(d.names, partitionName{topic: &metadata.Topic{Name: "t"}})
+		for i, rack := range strings.Split(c.racks, " ") {
+			d.view.Nodes = append(d.view.Nodes, placement.Node{ID: ids.NodeID(i + 1), Rack: rack})
+		}
+		if err := d.keepRacks([]placement.Move{{Nodes: []ids.NodeID{1, 2, 4}}}, []ids.NodeID{3}); (err != nil) != c.refused {
+			t.Errorf("racks %q: %v", c.racks, err)
+		}
+	}
+
+	racks := []string{"a", "b", "a"}
+	c := newTestCluster(t, 3, byHand, func(cfg *Config) { cfg.Rack, racks = racks[0], racks[1:] })
+	c.levelled()
+	c.place("t", 1, 2)
+	until(t, "it is refused", func() bool {
+		_, err := c.nodes[0].Rebalance(c.ctx(), admin.Rebalance{Empty: []ids.NodeID{2}})
+		if err == nil {
+			t.Fatal("the last node of rack b is emptied")
+		}
+		return strings.Contains(err.Error(), `node 2 of rack "b"`)
+	})
+	until(t, "it is emptied when told", func() bool {
+		_, err := c.nodes[0].Rebalance(c.ctx(), admin.Rebalance{Empty: []ids.NodeID{2}, FewerRacks: true})
+		return err == nil
+	})
+}
+
+// TestTopicOnAwaitedNode: a node that was added gets no replica before it has started. It would be refused as one
+// that has lost a copy which is needed.
+func TestTopicOnAwaitedNode(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 2, byHand)
+	c.levelled()
+	id := c.grow(1)
+	if err := c.nodes[0].AddNode(c.ctx(), id); err != nil {
+		t.Fatal(err)
+	}
+	made := backend{c.nodes[0]}.CreateTopics(c.ctx(), []kafka.NewTopic{{Name: "t", Assignment: [][]ids.NodeID{{1, id}}}}, false)
+	if !errors.Is(made[0].Err, kafka.ErrInvalidReplicas) {
+		t.Errorf("a topic on a node that has not started: %v", made[0].Err)
 	}
 }
 

@@ -85,6 +85,9 @@ func (n *Node) rebalance(ctx context.Context, r admin.Rebalance, partly bool) (a
 		d.join(r.Join)
 	}
 	moves, err := d.keepSites(n.configView(), d.balance(), partly)
+	if err == nil && !partly && !r.FewerRacks {
+		err = d.keepRacks(moves, r.Empty)
+	}
 	if err != nil {
 		return admin.Plan{}, err
 	}
@@ -144,13 +147,15 @@ func (n *Node) makeWay(ctx context.Context, r admin.Rebalance) error {
 
 // draft is a cluster as placement sees it.
 type draft struct {
-	view  placement.View
-	parts []placement.Partition
-	names []struct { // of parts
-		topic     *metadata.Topic
-		partition ids.Partition
-	}
+	view   placement.View
+	parts  []placement.Partition
+	names  []partitionName // of parts
 	moving int
+}
+
+type partitionName struct {
+	topic     *metadata.Topic
+	partition ids.Partition
 }
 
 func draftPlan(img *metadata.Image, empty []ids.NodeID) *draft {
@@ -173,10 +178,7 @@ func draftPlan(img *metadata.Image, empty []ids.NodeID) *draft {
 				}
 			}
 			d.parts = append(d.parts, placement.Partition{Nodes: nodes, Busy: stuck || 2*up <= len(nodes)}) // else it could not change its members
-			d.names = append(d.names, struct {
-				topic     *metadata.Topic
-				partition ids.Partition
-			}{t, ids.Partition(i)})
+			d.names = append(d.names, partitionName{t, ids.Partition(i)})
 		}
 	}
 	return d
@@ -220,6 +222,35 @@ func (d *draft) keepSites(v metadata.View, moves []placement.Move, partly bool) 
 		}
 	}
 	return kept, nil
+}
+
+// keepRacks refuses to empty the last node of a rack or a site where partitions are on fewer of them afterwards.
+func (d *draft) keepRacks(moves []placement.Move, empty []ids.NodeID) error {
+	racks := map[ids.NodeID]string{}
+	for _, n := range d.view.Nodes {
+		racks[n.ID] = cmp.Or(n.Rack, fmt.Sprint("node ", n.ID)) // as in package placement
+	}
+	spread := func(nodes []ids.NodeID) (onRacks, onSites int) {
+		r, s := map[string]bool{}, map[string]bool{}
+		for _, n := range nodes {
+			r[racks[n]], s[ids.Site(racks[n])] = true, true
+		}
+		return len(r), len(s)
+	}
+	for _, m := range moves {
+		before := d.parts[m.Partition].Nodes
+		i := slices.IndexFunc(before, func(n ids.NodeID) bool { return slices.Contains(empty, n) })
+		if i < 0 {
+			continue
+		}
+		racksBefore, sitesBefore := spread(before)
+		if racksAfter, sitesAfter := spread(m.Nodes); racksAfter < racksBefore || sitesAfter < sitesBefore {
+			name := d.names[m.Partition]
+			return fmt.Errorf("%w: without node %d of rack %q, %s-%d would be on fewer racks or sites: first add a node there, or say --fewer-racks",
+				ErrRebalance, before[i], racks[before[i]], name.topic.Name, name.partition)
+		}
+	}
+	return nil
 }
 
 // join adds nodes that are not there yet, each in the rack that has the fewest that stay.
@@ -441,7 +472,7 @@ func (n *Node) takeBack(ctx context.Context, which func(*metadata.Partition) boo
 }
 
 // rebalance is POST /cluster/rebalance?empty=3,4&dry=true, and with cancel=true the way back. With dry, join=5 counts a node that
-// is not there yet.
+// is not there yet; fewer_racks=true is admin.Rebalance.FewerRacks.
 func (a *adminServer) rebalance(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), operationPatience)
 	defer cancel()
@@ -463,7 +494,7 @@ func (a *adminServer) rebalance(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	plan, err := a.node.Rebalance(ctx, admin.Rebalance{Empty: empty, Join: join, DryRun: r.FormValue("dry") != ""})
+	plan, err := a.node.Rebalance(ctx, admin.Rebalance{Empty: empty, Join: join, DryRun: r.FormValue("dry") != "", FewerRacks: r.FormValue("fewer_racks") != ""})
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusConflict)
 		return

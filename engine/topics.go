@@ -108,7 +108,7 @@ func (b backend) newTopic(t kafka.NewTopic) (*metadata.CreateTopic, error) {
 	return rec, spanAll(view, made, rec.Partitions)
 }
 
-// checkNodes refuses an assignment that names unknown nodes, or for a partition
+// checkNodes refuses an assignment that names nodes that are unknown or have never started, or for a partition
 // none that takes replicas now.
 func (b backend) checkNodes(assignment [][]ids.NodeID) error {
 	img := b.meta.Image()
@@ -118,6 +118,9 @@ func (b backend) checkNodes(assignment [][]ids.NodeID) error {
 			br, ok := img.Broker(n)
 			if !ok {
 				return fmt.Errorf("%w: partition %d names node %d, which is not in the cluster", kafka.ErrInvalidReplicas, p, n)
+			}
+			if br.Awaited() {
+				return fmt.Errorf("%w: partition %d names node %d, which has not started yet", kafka.ErrInvalidReplicas, p, n)
 			}
 			taking = taking || br.Taking()
 		}

@@ -26,11 +26,15 @@ type nodeChange struct {
 	admin      string
 	node, with int32
 	dry        bool
+	fewerRacks bool
 }
 
-// nodeCommand completes a command that names a node; do carries it out.
-func nodeCommand(address *string, cmd *cobra.Command, do func(*nodeChange) error) *cobra.Command {
+// nodeCommand completes a command that names a node, and may empty it; do carries it out.
+func nodeCommand(address *string, empties bool, cmd *cobra.Command, do func(*nodeChange) error) *cobra.Command {
 	c := &nodeChange{Command: cmd}
+	if empties {
+		fewerRacksFlag(cmd, &c.fewerRacks)
+	}
 	cmd.Args = noArgs
 	cmd.RunE = func(*cobra.Command, []string) error {
 		if c.admin = *address; c.node <= 0 {
@@ -44,7 +48,7 @@ func nodeCommand(address *string, cmd *cobra.Command, do func(*nodeChange) error
 }
 
 func newClusterAddNode(address *string) *cobra.Command {
-	return nodeCommand(address, &cobra.Command{
+	return nodeCommand(address, false, &cobra.Command{
 		Use:   "add-node --node N [--dry-run]",
 		Short: "Give a new node a place in the cluster",
 		Long: `Give a new node a place in the cluster. Then start it with an empty directory, the cluster's id, and the address of any node
@@ -62,7 +66,7 @@ that runs. It gets its part of the replicas by itself.`,
 }
 
 func newClusterRemoveNode(address *string) *cobra.Command {
-	return nodeCommand(address, &cobra.Command{
+	return nodeCommand(address, true, &cobra.Command{
 		Use:   "remove-node --node N [--dry-run]",
 		Short: "Give a node's replicas to the others, and end its place in the cluster",
 		Long: `Give a node's replicas to the others, wait until they are there, and end its place in the cluster for ever: the node stops.
@@ -80,7 +84,7 @@ back. It is refused where the others could not hold the replicas, or would be wi
 
 func newClusterReplaceNode(address *string) *cobra.Command {
 	var with int32
-	cmd := nodeCommand(address, &cobra.Command{
+	cmd := nodeCommand(address, true, &cobra.Command{
 		Use:   "replace-node --node N --with M [--dry-run]",
 		Short: "Put a new node in the place of another one",
 		Long: `Give a new node a place in the cluster, wait until you have started it, and then remove the other one as remove-node does.
@@ -110,6 +114,9 @@ func (c *nodeChange) preview(v url.Values) error {
 }
 
 func (c *nodeChange) rebalance(v url.Values) (*admin.Plan, error) {
+	if c.fewerRacks {
+		v.Set("fewer_racks", "true")
+	}
 	b, err := ask(c.Context(), http.MethodPost, c.admin, "/cluster/rebalance", v)
 	if err != nil {
 		return nil, err

@@ -1,12 +1,15 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"dyno/engine"
 	"dyno/engine/admin"
@@ -18,6 +21,7 @@ type changing struct {
 	t      *testing.T
 	holds  int  // replicas of node 3
 	moving bool // some are on their way
+	dead   bool // node 3 is down, and a replica moves to it until a plan takes that back
 	fresh  int  // looks at the cluster until node 4 serves, once it is added; 0: it is not
 	leaves int  // looks at the cluster until node 3 is gone, once it is removed
 	gone   bool
@@ -26,20 +30,23 @@ type changing struct {
 }
 
 func (c *changing) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Connection", "close") // a server that ends closes the idle ones of all tests
 	if r.Method == http.MethodPost {
 		c.asked = append(c.asked, strings.TrimPrefix(r.URL.Path, "/cluster/")+"?"+r.URL.Query().Encode())
 	}
 	switch r.URL.Path {
 	case "/cluster/add-node":
 		c.fresh = 3
+		fmt.Fprintln(w, "ok")
 	case "/cluster/remove-node":
 		c.leaves = 2
+		fmt.Fprintln(w, "ok")
 	case "/cluster/rebalance":
 		if c.moving {
 			http.Error(w, "replicas are on their way already", http.StatusConflict)
 			return
 		}
-		c.moving = r.FormValue("dry") == ""
+		c.moving, c.dead = r.FormValue("dry") == "", false
 		if err := json.NewEncoder(w).Encode(admin.Plan{Count: 1, Replicas: 2, Bytes: 5e9, Seconds: 20}); err != nil {
 			c.t.Error(err)
 		}
@@ -50,6 +57,9 @@ func (c *changing) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			if c.holds--; c.holds == 0 {
 				c.moving = false
 			}
+		}
+		if c.dead {
+			s.Partitions = []engine.PartitionLayout{{Replicas: []ids.NodeID{1, 3}, Adding: []ids.NodeID{3}, Offline: []ids.NodeID{3}}}
 		}
 		if c.leaves--; c.leaves == 0 {
 			s.Brokers, c.gone = nil, true
@@ -75,6 +85,7 @@ func TestNodeCommands(t *testing.T) {
 		args, says string
 		asks       []string
 		moving     bool
+		dead       bool
 		seen       ids.NodeID
 	}{
 		{args: "add-node --node 4", asks: []string{"add-node?node=4"}, says: "node 4 has a place"},
@@ -82,6 +93,8 @@ func TestNodeCommands(t *testing.T) {
 		{args: "remove-node --node 3", asks: []string{"rebalance?empty=3", "remove-node?node=3"}, says: "node 3 is removed"},
 		{args: "remove-node --node 3", asks: []string{"remove-node?node=3"}, moving: true, says: "node 3 is removed"}, // it was cut off before
 		{args: "remove-node --node 3", asks: []string{"remove-node?node=3"}, moving: true, seen: 3, says: "let it run until it stops"},
+		{args: "remove-node --node 3", asks: []string{"rebalance?empty=3", "remove-node?node=3"}, dead: true, says: "node 3 is removed"},
+		{args: "remove-node --node 3 --fewer-racks", asks: []string{"rebalance?empty=3&fewer_racks=true", "remove-node?node=3"}, says: "node 3 is removed"},
 		{args: "remove-node --node 3 --dry-run", asks: []string{"rebalance?dry=true&empty=3"}, says: "5.0 GB"},
 		{args: "replace-node --node 3 --with 4", asks: []string{"add-node?node=4", "rebalance?empty=3", "remove-node?node=3"}, says: "node 3 is removed"},
 		{args: "replace-node --node 3 --with 4 --dry-run", asks: []string{"rebalance?dry=true&empty=3&join=4"}, says: "5.0 GB"},
@@ -91,7 +104,7 @@ func TestNodeCommands(t *testing.T) {
 	} {
 		t.Run(c.args, func(t *testing.T) {
 			t.Parallel()
-			cluster := &changing{t: t, holds: 2, moving: c.moving, seen: c.seen}
+			cluster := &changing{t: t, holds: 2, moving: c.moving, dead: c.dead, seen: c.seen}
 			node := httptest.NewServer(cluster)
 			defer node.Close()
 			cmd := newClusterCommand()
@@ -99,7 +112,9 @@ func TestNodeCommands(t *testing.T) {
 			cmd.SetOut(&out)
 			cmd.SetErr(&out)
 			cmd.SetArgs(strings.Fields(c.args + " --admin " + strings.TrimPrefix(node.URL, "http://")))
-			if err := cmd.ExecuteContext(t.Context()); err != nil {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			if err := cmd.ExecuteContext(ctx); err != nil {
 				out.WriteString(err.Error())
 			}
 			if !slices.Equal(cluster.asked, c.asks) {

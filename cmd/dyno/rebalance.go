@@ -20,7 +20,7 @@ import (
 
 func newClusterRebalance(address *string) *cobra.Command {
 	var empty []string
-	var dry, cancel, asJSON bool
+	var dry, cancel, asJSON, fewerRacks bool
 	cmd := &cobra.Command{
 		Use:   "rebalance [--empty 4] [--dry-run] | --cancel",
 		Short: "Spread replicas, leaders and bytes evenly over the nodes, or empty some",
@@ -45,6 +45,9 @@ meanwhile. A node that is down keeps what it has. While replicas move there is n
 			if len(empty) > 0 {
 				v.Set("empty", strings.Join(empty, ","))
 			}
+			if fewerRacks {
+				v.Set("fewer_racks", "true")
+			}
 			b, err := ask(cmd.Context(), http.MethodPost, *address, "/cluster/rebalance", v)
 			if err != nil {
 				return err
@@ -61,10 +64,15 @@ meanwhile. A node that is down keeps what it has. While replicas move there is n
 		},
 	}
 	cmd.Flags().StringSliceVar(&empty, "empty", nil, "ids of nodes that are to hold nothing, until --cancel")
+	fewerRacksFlag(cmd, &fewerRacks)
 	cmd.Flags().BoolVar(&dry, "dry-run", false, "show the plan, and move nothing")
 	cmd.Flags().BoolVar(&cancel, "cancel", false, "take back all moves under way; emptied nodes take replicas again")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
+}
+
+func fewerRacksFlag(cmd *cobra.Command, to *bool) {
+	cmd.Flags().BoolVar(to, "fewer-racks", false, "empty the last node of a rack or site, too: partitions are on fewer of them afterwards")
 }
 
 func printPlan(w io.Writer, p *admin.Plan) error {

@@ -7,6 +7,8 @@ type Rebalance struct {
 	Empty  []ids.NodeID `json:"empty,omitempty"`   // nodes that are to hold nothing afterwards
 	DryRun bool         `json:"dry_run,omitempty"` // only tell the plan
 	Join   []ids.NodeID `json:"join,omitempty"`    // with DryRun: as if these nodes were there
+	// FewerRacks lets nodes be emptied although partitions are on fewer racks or sites afterwards.
+	FewerRacks bool `json:"fewer_racks,omitempty"`
 }
 
 // Plan is what a rebalance moves.

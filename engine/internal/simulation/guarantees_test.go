@@ -224,7 +224,7 @@ func TestPlanOfAFormerController(t *testing.T) {
 		r.c.isolate(first, other) // the slow one does not answer, and the majority does
 		planned := make(chan error, 1)
 		go func() {
-			_, err := r.page(r.patience(), http.MethodPost, first, fmt.Sprint("/cluster/rebalance?empty=", other))
+			_, err := r.page(r.patience(), http.MethodPost, first, fmt.Sprint("/cluster/rebalance?fewer_racks=true&empty=", other))
 			planned <- err
 		}()
 		pause(r.patience(), time.Second)

@@ -46,7 +46,7 @@ func (r *run) operate(ctx context.Context) {
 		case 2:
 			r.upgrade(once, 1+rng.IntN(len(r.c.nodes)))
 		case 3:
-			query := []string{"", "", "?cancel=true", fmt.Sprint("?empty=", 1+rng.IntN(len(r.c.nodes)))}[rng.IntN(4)]
+			query := []string{"", "", "?cancel=true", fmt.Sprint("?fewer_racks=true&empty=", 1+rng.IntN(len(r.c.nodes)))}[rng.IntN(4)]
 			if _, err := r.page(once, http.MethodPost, 1+rng.IntN(len(r.c.nodes)), "/cluster/rebalance"+query); err != nil {
 				r.t.note("rebalance%s: %v", query, err)
 			} else {
@@ -126,7 +126,7 @@ func (r *run) empty(ctx context.Context, id int) error {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
 	return eventually(ctx, func() error {
-		text, err := r.page(ctx, http.MethodPost, 1, fmt.Sprint("/cluster/rebalance?empty=", id))
+		text, err := r.page(ctx, http.MethodPost, 1, fmt.Sprint("/cluster/rebalance?fewer_racks=true&empty=", id))
 		if err == nil && !strings.Contains(string(text), `"count": 0`) {
 			err = errors.New("its replicas are on their way")
 		}
