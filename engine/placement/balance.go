@@ -35,6 +35,7 @@ func Balance(v View, parts []Partition) []Move {
 	b.empty()
 	b.spread()
 	b.level()
+	b.trim()
 	b.weigh()
 	b.lead()
 	var moves []Move
@@ -58,6 +59,7 @@ type balancer struct {
 	was   [][]int // the same before
 	on    [][]int // by node: its partitions, the newest last
 	bytes []int64 // by node
+	sends []int64 // by node: bytes that are copied of the partitions that it led
 	came  []int   // by node: how many it has ever had
 	stuck [][]int // by node and rack: came when nothing could go there without fewer racks
 }
@@ -77,6 +79,7 @@ func newBalancer(v View, parts []Partition) *balancer {
 	}
 	b.most = [2]int{different(b.takes, b.racks), different(b.takes, b.sites)}
 	b.on, b.bytes, b.came = make([][]int, len(b.nodes)), make([]int64, len(b.nodes)), make([]int, len(b.nodes))
+	b.sends = make([]int64, len(b.nodes))
 	b.unstick()
 	b.at, b.was = make([][]int, len(parts)), make([][]int, len(parts))
 	for p := range parts {
@@ -201,6 +204,17 @@ func (b *balancer) move(p, from, to int) {
 	}
 	b.on[from] = slices.Delete(b.on[from], at, at+1)
 	b.gain(p, to)
+	if leader := b.was[p][0]; leader >= 0 {
+		b.sends[leader] += int64(b.copied(p, to)-b.copied(p, from)) * b.parts[p].Bytes
+	}
+}
+
+// copied is 1 where a replica of p on a node is a new one, else 0.
+func (b *balancer) copied(p, n int) int {
+	if slices.Contains(b.was[p], n) {
+		return 0
+	}
+	return 1
 }
 
 // empty moves all that can be moved from the nodes that leave.
@@ -344,7 +358,7 @@ func (b *balancer) candidate(from, to, look int) int {
 		if slices.Contains(b.at[p], to) {
 			continue
 		}
-		if best < 0 || off(b.parts[p].Bytes, want) < off(b.parts[best].Bytes, want) {
+		if best < 0 || b.fitter(p, best, want) {
 			best = p
 		}
 		if look--; look == 0 || !slices.Contains(b.was[p], from) {
@@ -355,6 +369,16 @@ func (b *balancer) candidate(from, to, look int) int {
 		*none = b.came[from]
 	}
 	return best
+}
+
+// fitter says that p is nearer to a size than q. Of two that are as near within a tenth, it is the one whose leader
+// has less to send: a plan takes as long as the busiest leader does.
+func (b *balancer) fitter(p, q int, want int64) bool {
+	nearer := off(b.parts[q].Bytes, want) - off(b.parts[p].Bytes, want)
+	if x, y := b.was[p][0], b.was[q][0]; off(nearer, 0) < want/10 && x >= 0 && y >= 0 && b.sends[x] != b.sends[y] {
+		return b.sends[x] < b.sends[y]
+	}
+	return nearer > 0
 }
 
 func off(a, b int64) int64 { return max(a-b, b-a) }

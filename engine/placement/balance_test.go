@@ -49,15 +49,18 @@ func judge(v View, parts []Partition, at [][]ids.NodeID) (l load) {
 		}
 		l.narrow += max(0, min(len(nodes), len(racks))-len(in)) + max(0, min(len(nodes), len(sites))-len(on))
 	}
-	spread := func(of map[ids.NodeID]int) int {
-		var list []int
-		for _, n := range takes {
-			list = append(list, of[n])
-		}
-		return max(0, slices.Max(list)-slices.Min(list)-1)
-	}
-	l.uneven, l.leaders = spread(replicas), spread(leaders)
+	l.uneven, l.leaders = uneven(takes, replicas), uneven(takes, leaders)
 	return l
+}
+
+// uneven sums up by how much more than one each two nodes differ.
+func uneven(nodes []ids.NodeID, has map[ids.NodeID]int) (sum int) {
+	for _, n := range nodes {
+		for _, o := range nodes {
+			sum += max(0, has[n]-has[o]-1)
+		}
+	}
+	return sum
 }
 
 // placements calls f with every way to place partitions.
@@ -106,7 +109,6 @@ func apply(parts []Partition, moves []Move) [][]ids.NodeID {
 
 // TestBalanceBest compares plans for small clusters with the best of all placements.
 func TestBalanceBest(t *testing.T) {
-	worse, all := 0, 0
 	rapid.Check(t, func(t *rapid.T) {
 		var v View
 		nodes := rapid.IntRange(2, 5).Draw(t, "nodes")
@@ -145,13 +147,32 @@ func TestBalanceBest(t *testing.T) {
 		if least := fewestLeaders(v, parts, apply(parts, Balance(v, parts)), 0); got.leaders != least {
 			t.Fatalf("leaders differ by %d more than one, possible is %d", got.leaders, least)
 		}
-		if all++; got.moved != best.moved {
-			worse++
-			t.Logf("%d replicas move, %d would do", got.moved, best.moved)
+		if got.moved != best.moved {
+			t.Fatalf("%d replicas move, %d would do", got.moved, best.moved)
 		}
 	})
-	if 50*worse > all {
-		t.Errorf("%d of %d plans move more than they must", worse, all)
+}
+
+// TestBalanceSenders: the leaders share what a new node is sent, since each has a limit of its own.
+func TestBalanceSenders(t *testing.T) {
+	v := View{Nodes: []Node{{ID: 1}, {ID: 2}, {ID: 3}, {ID: 4}}}
+	for seed := range uint64(20) {
+		rng, parts := rand.New(rand.NewPCG(seed, 0)), make([]Partition, 24)
+		for p := range parts {
+			for i := range 3 {
+				parts[p].Nodes = append(parts[p].Nodes, ids.NodeID((p+i)%3+1))
+			}
+			parts[p].Bytes = 1000 + rng.Int64N(30)
+		}
+		sends := map[ids.NodeID]int{}
+		for p, nodes := range apply(parts, Balance(v, parts)) {
+			if slices.Contains(nodes, 4) {
+				sends[parts[p].Nodes[0]]++
+			}
+		}
+		if sends[1] != 6 || sends[2] != 6 || sends[3] != 6 {
+			t.Errorf("seed %d: partitions sent, by leader: %v", seed, sends)
+		}
 	}
 }
 
