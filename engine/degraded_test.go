@@ -156,9 +156,10 @@ func TestClusterDamagedFollower(t *testing.T) {
 	until(t, "the partition has files", func() bool { return h.files.Last() > 0 })
 	total := p.stop()
 	damage(t, c.mem[follower-1], c.nodes[follower-1].partitionDir(h.topic, 0))
-	if _, err := h.Read(partition.ReadArgs{MaxBytes: 1 << 20, One: true}); !errors.Is(err, replica.ErrDamaged) {
-		t.Fatalf("read of a damaged batch: %v", err)
-	}
+	until(t, "a read meets the damage", func() bool { // the log may still have the batch
+		_, err := h.Read(partition.ReadArgs{MaxBytes: 1 << 20, One: true})
+		return errors.Is(err, replica.ErrDamaged)
+	})
 	until(t, "the damaged replica has stopped", func() bool { return errors.Is(h.group.Status().Damage, replica.ErrDamaged) })
 	c.produce("t", total, 10)
 	until(t, "it is not in sync any more", func() bool { return !c.inSync("t", follower) })

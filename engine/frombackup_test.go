@@ -124,9 +124,17 @@ func testFromBackup(t *testing.T, change func(*heldBackup), begun func(*testClus
 	c := newTestCluster(t, 3, byHand, smallLog)
 	until(t, "the new cluster has its level", func() bool { return c.nodes[0].meta.Image().Level() == metadata.LevelNewest })
 	c.topic("t", 1, 3)
-	c.batches("t", c.leader("t", 0), 400)
+	fill := func(to ids.Offset) {
+		until(t, "the partition is filled", func() bool { // a leader that is replaced refuses batches
+			lead := c.preferred("t")
+			lack := to - c.hosted(lead, "t").Offsets().HighWatermark
+			c.batches("t", lead, int(lack))
+			return lack <= 0
+		})
+	}
+	fill(400)
 	b := c.backUp("t")
-	c.batches("t", c.leader("t", 0), 400)
+	fill(800)
 	if change != nil {
 		change(b)
 	}

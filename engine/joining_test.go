@@ -72,11 +72,11 @@ func TestLastOfASite(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	_, err := c.nodes[0].Rebalance(c.ctx(), admin.Rebalance{Empty: []ids.NodeID{3}, FewerRacks: true})
+	_, err := c.plan(c.nodes[0], admin.Rebalance{Empty: []ids.NodeID{3}, FewerRacks: true})
 	if !errors.Is(err, ErrRebalance) || !strings.Contains(err.Error(), metadata.MinSitesKey) {
 		t.Errorf("its second site is emptied: %v", err)
 	}
-	if _, err := c.nodes[0].Rebalance(c.ctx(), admin.Rebalance{DryRun: true, Join: []ids.NodeID{4}}); !errors.Is(err, ErrRebalance) {
+	if _, err := c.plan(c.nodes[0], admin.Rebalance{DryRun: true, Join: []ids.NodeID{4}}); !errors.Is(err, ErrRebalance) {
 		t.Errorf("a plan for a node that joins under an id in use: %v", err)
 	}
 }
@@ -103,14 +103,14 @@ func TestLastOfARack(t *testing.T) {
 	c.levelled()
 	c.place("t", 1, 2)
 	until(t, "it is refused", func() bool {
-		_, err := c.nodes[0].Rebalance(c.ctx(), admin.Rebalance{Empty: []ids.NodeID{2}})
+		_, err := c.plan(c.nodes[0], admin.Rebalance{Empty: []ids.NodeID{2}})
 		if err == nil {
 			t.Fatal("the last node of rack b is emptied")
 		}
 		return strings.Contains(err.Error(), `node 2 of rack "b"`)
 	})
 	until(t, "it is emptied when told", func() bool {
-		_, err := c.nodes[0].Rebalance(c.ctx(), admin.Rebalance{Empty: []ids.NodeID{2}, FewerRacks: true})
+		_, err := c.plan(c.nodes[0], admin.Rebalance{Empty: []ids.NodeID{2}, FewerRacks: true})
 		return err == nil
 	})
 }
@@ -140,7 +140,7 @@ func TestRemoveDeadTarget(t *testing.T) {
 	c.stop(4)
 	c.moveTo("t", 1, 2, 4)
 	c.fence(4)
-	if _, err := c.nodes[0].Rebalance(c.ctx(), admin.Rebalance{Empty: []ids.NodeID{4}, DryRun: true}); !errors.Is(err, ErrRebalance) {
+	if _, err := c.plan(c.nodes[0], admin.Rebalance{Empty: []ids.NodeID{4}, DryRun: true}); !errors.Is(err, ErrRebalance) {
 		t.Errorf("a plan while replicas move: %v", err)
 	}
 	if _, err := c.nodes[0].metaGroup.ReadIndex(c.ctx()); err != nil {
@@ -150,7 +150,7 @@ func TestRemoveDeadTarget(t *testing.T) {
 		t.Error("a dry run takes moves back")
 	}
 	until(t, "it is removed", func() bool {
-		_, _ = c.nodes[0].Rebalance(c.ctx(), admin.Rebalance{Empty: []ids.NodeID{4}}) // refused until the move is taken back
+		_, _ = c.plan(c.nodes[0], admin.Rebalance{Empty: []ids.NodeID{4}}) // refused until the move is taken back
 		return c.nodes[0].RemoveNode(c.ctx(), 4) == nil
 	})
 	c.produce("t", 0, 10)
@@ -161,7 +161,7 @@ func TestMoveIsThrottled(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 2, byHand, smallLog, func(cfg *Config) { cfg.Limits.CatchUpBytesPerSecond = 1 })
 	c.place("t", 1)
-	c.batches("t", c.leader("t", 0), 400)
+	c.batches("t", c.leader("t", 0), 1000) // more than one message takes
 	c.moveTo("t", 1, 2)
 	until(t, "the leader waits for its limit", func() bool { return c.nodes[0].raft.CatchUp().Waits > 0 })
 }

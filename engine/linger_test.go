@@ -10,7 +10,7 @@ import (
 )
 
 // TestDrainLingers: a node that leads nothing any more goes on answering while
-// clients ask it for the new leaders, some of them rarely, but not for ever; so long it is one
+// clients ask it for the new leaders, but not for ever; so long it is one
 // of the brokers. It stops at once if no client is connected.
 func TestDrainLingers(t *testing.T) {
 	t.Parallel()
@@ -39,8 +39,8 @@ func TestDrainLingers(t *testing.T) {
 		return len(resp.(*kmsg.MetadataResponse).Brokers)
 	}
 	ask()
-	rarely := time.NewTicker(300 * time.Millisecond)
-	defer rarely.Stop()
+	again := time.NewTicker(lingerIdle / 10)
+	defer again.Stop()
 	left := make(chan error, 1)
 	go func() { left <- c.nodes[0].Drain(c.ctx()) }()
 	var began time.Time
@@ -54,7 +54,7 @@ func TestDrainLingers(t *testing.T) {
 				t.Error(err)
 			}
 			done = true
-		case <-rarely.C:
+		case <-again.C:
 			brokers := ask()
 			if began.IsZero() {
 				continue

@@ -19,6 +19,13 @@ func TestLose(t *testing.T) {
 	until(t, "the new cluster has its level", func() bool { return c.nodes[0].meta.Image().Level() == metadata.LevelNewest })
 	c.topic("t", 2, 3)
 	c.produce("t", 0, 100)
+	until(t, "node 1 has every record", func() bool { // a majority need not include it
+		held := ids.Offset(0)
+		for _, h := range c.nodes[0].hosts.list() {
+			held += h.Offsets().LogEnd
+		}
+		return held >= 100
+	})
 	refused := func(why string, lost ...ids.NodeID) {
 		t.Helper()
 		if _, err := c.nodes[0].Lose(c.ctx(), admin.Lost{Nodes: lost}); !errors.Is(err, ErrLoss) || !strings.Contains(err.Error(), why) {
@@ -80,15 +87,18 @@ func TestLoseObserver(t *testing.T) {
 	}
 	c.start(4)
 	var observer *Node
+	var leader ids.NodeID
 	until(t, "three of four nodes vote", func() bool {
 		for _, n := range c.nodes {
 			if m := n.metaGroup.Members(); len(m.Voters) == 3 && len(m.Learners) == 1 && len(m.Outgoing) == 0 && m.Learners[0] == n.metaGroup.Replica() {
 				observer = n
 			}
 		}
-		return observer != nil && observer.controller() != 0
+		if observer != nil {
+			leader = observer.controller()
+		}
+		return leader != 0
 	})
-	leader := observer.controller()
 	var lost []ids.NodeID
 	for i, n := range c.nodes {
 		if id := ids.NodeID(i + 1); n != observer && id != leader {

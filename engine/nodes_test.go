@@ -104,7 +104,7 @@ func TestNodes(t *testing.T) {
 		if err := asked.RemoveNode(c.ctx(), gone); !errors.Is(err, metadata.ErrHolds) {
 			t.Errorf("node %d is removed with all that it holds: %v", gone, err)
 		}
-		if _, err := asked.Rebalance(c.ctx(), admin.Rebalance{Empty: []ids.NodeID{gone}}); err != nil {
+		if _, err := c.plan(asked, admin.Rebalance{Empty: []ids.NodeID{gone}}); err != nil {
 			t.Fatal(err)
 		}
 		c.produce("t", 100*(i+1), 100)
@@ -203,7 +203,7 @@ func TestVoters(t *testing.T) {
 	}
 	c.topic("t", 6, 3)
 	c.produce("t", 0, 100)
-	if _, err := c.nodes[5].Rebalance(c.ctx(), admin.Rebalance{Empty: []ids.NodeID{1}}); err != nil {
+	if _, err := c.plan(c.nodes[5], admin.Rebalance{Empty: []ids.NodeID{1}}); err != nil {
 		t.Fatal(err)
 	}
 	until(t, "node 1 is empty", func() bool { return len(c.nodes[5].meta.Image().HeldBy(1)) == 0 })

@@ -93,7 +93,8 @@ func (n *Node) rebalance(ctx context.Context, r admin.Rebalance, partly bool) (a
 	}
 	plan := d.plan(moves, n.cfg.Limits.CatchUpBytesPerSecond)
 	for _, node := range plan.Nodes {
-		if more, room := node.After.Bytes-node.Before.Bytes, free[node.Node]; more > 0 && room > 0 && more > room-room/roomKept {
+		room, known := free[node.Node]
+		if more := node.After.Bytes - node.Before.Bytes; known && more > room-room/roomKept {
 			return plan, fmt.Errorf("%w: node %d would get %d MB more, and has room for %d MB", ErrRebalance, node.Node, more/1e6, room/1e6)
 		}
 		if !partly && slices.Contains(r.Empty, node.Node) && node.After.Replicas > 0 {
@@ -322,6 +323,7 @@ func (n *Node) measure(ctx context.Context) (bytes map[ids.TopicID][]int64, free
 			s, err := n.sizesOf(ctx, b.Node)
 			if err != nil {
 				n.cfg.Log.Warn("a plan is made without the sizes of a node's replicas", "node", n.identity.NodeID, "of", b.Node, "err", err)
+				s.Free = -1
 			}
 			answers <- answer{b.Node, s}
 		}()
@@ -329,7 +331,9 @@ func (n *Node) measure(ctx context.Context) (bytes map[ids.TopicID][]int64, free
 	bytes, free = map[ids.TopicID][]int64{}, map[ids.NodeID]int64{}
 	for range nodes {
 		a := <-answers
-		free[a.node] = a.Free
+		if a.Free >= 0 {
+			free[a.node] = a.Free
+		}
 		for _, t := range a.Topics {
 			known := bytes[t.Topic]
 			for p, b := range t.Bytes {

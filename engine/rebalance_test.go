@@ -27,6 +27,16 @@ func (c *testCluster) still() map[ids.NodeID]admin.Holding {
 	return out
 }
 
+// plan asks a node to rebalance, again while the metadata changes its leader.
+func (c *testCluster) plan(n *Node, r admin.Rebalance) (p admin.Plan, err error) {
+	c.t.Helper()
+	until(c.t, "the controller answers", func() bool {
+		p, err = n.Rebalance(c.ctx(), r)
+		return err == nil || !strings.HasSuffix(err.Error(), "try again")
+	})
+	return p, err
+}
+
 // TestRebalance: a node that came later gets its part of replicas and leaders, and one that is to go is
 // emptied; any node may be asked, and nothing is lost.
 func TestRebalance(t *testing.T) {
@@ -40,13 +50,15 @@ func TestRebalance(t *testing.T) {
 		t.Fatalf("node 4 holds %+v before", held[4])
 	}
 	for _, n := range c.nodes {
-		told, err := n.Rebalance(c.ctx(), admin.Rebalance{DryRun: true})
+		told, err := c.plan(n, admin.Rebalance{DryRun: true})
+		if err != nil {
+			t.Fatal(err)
+		}
 		if least := float64(told.Bytes) / (256 << 20) / 4; told.Seconds < least || told.Seconds > 4*least { // as no node sends more, and four may
 			t.Errorf("%d bytes would take %v s", told.Bytes, told.Seconds)
 		}
-		if err != nil || told.Replicas != 6 || told.Bytes == 0 || told.Nodes[3].After.Replicas != 6 {
-			t.Errorf("node %d would copy %d replicas of %d bytes, and node 4 would hold %+v: %v",
-				n.identity.NodeID, told.Replicas, told.Bytes, told.Nodes[3].After, err)
+		if told.Replicas != 6 || told.Bytes == 0 || told.Nodes[3].After.Replicas != 6 {
+			t.Errorf("node %d would copy %d replicas of %d bytes, and node 4 would hold %+v", n.identity.NodeID, told.Replicas, told.Bytes, told.Nodes[3].After)
 		}
 	}
 	if held := c.still(); held[4].Replicas != 0 {
@@ -57,12 +69,14 @@ func TestRebalance(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.mem[3].SetRoom(room - free + 100)
-	if _, err := c.nodes[1].Rebalance(c.ctx(), admin.Rebalance{}); !errors.Is(err, ErrRebalance) || !strings.Contains(err.Error(), "has room for") {
-		t.Errorf("a plan for a disk that is full: %v", err)
+	for _, left := range []int64{100, 0} {
+		c.mem[3].SetRoom(room - free + left)
+		if _, err := c.plan(c.nodes[1], admin.Rebalance{}); !errors.Is(err, ErrRebalance) || !strings.Contains(err.Error(), "has room for") {
+			t.Errorf("a plan for a disk that has %d bytes left: %v", left, err)
+		}
 	}
 	c.mem[3].SetRoom(room)
-	if _, err := c.nodes[1].Rebalance(c.ctx(), admin.Rebalance{}); err != nil {
+	if _, err := c.plan(c.nodes[1], admin.Rebalance{}); err != nil {
 		t.Fatal(err)
 	}
 	c.produce("t", 400, 100)
@@ -71,7 +85,7 @@ func TestRebalance(t *testing.T) {
 			t.Errorf("node %d holds %+v, want 6 replicas, 2 of them preferred leaders", id, held)
 		}
 	}
-	if _, err := c.nodes[2].Rebalance(c.ctx(), admin.Rebalance{Empty: []ids.NodeID{1}}); err != nil {
+	if _, err := c.plan(c.nodes[2], admin.Rebalance{Empty: []ids.NodeID{1}}); err != nil {
 		t.Fatal(err)
 	}
 	if held := c.still(); held[1].Replicas != 0 || held[2].Replicas != 8 {
@@ -117,7 +131,7 @@ func TestRebalanceRefused(t *testing.T) {
 		"on their way already": {},
 		"has no node 9":        {Empty: []ids.NodeID{9}},
 	} {
-		if _, err := asked.Rebalance(c.ctx(), r); !errors.Is(err, ErrRebalance) || !strings.Contains(err.Error(), what) {
+		if _, err := c.plan(asked, r); !errors.Is(err, ErrRebalance) || !strings.Contains(err.Error(), what) {
 			t.Errorf("%+v: %v, want %q", r, err, what)
 		}
 	}
@@ -125,7 +139,7 @@ func TestRebalanceRefused(t *testing.T) {
 		t.Errorf("%d moves are taken back: %v", count, err)
 	}
 	c.still()
-	_, err := asked.Rebalance(c.ctx(), admin.Rebalance{Empty: now[:2]})
+	_, err := c.plan(asked, admin.Rebalance{Empty: now[:2]})
 	if !errors.Is(err, ErrRebalance) || !strings.Contains(err.Error(), "nowhere to go") {
 		t.Errorf("two nodes are left for three replicas: %v", err)
 	}

@@ -110,7 +110,7 @@ func (c *testCluster) staysOnSites() {
 	if err := (backend{c.nodes[0]}).reassign(c.ctx(), "t", 0, []ids.NodeID{1, 2}); !errors.Is(err, kafka.ErrInvalidReplicas) {
 		t.Errorf("it moves to one site: %v", err)
 	}
-	if _, err := c.nodes[0].Rebalance(c.ctx(), admin.Rebalance{Empty: []ids.NodeID{3}, FewerRacks: true}); !errors.Is(err, ErrRebalance) {
+	if _, err := c.plan(c.nodes[0], admin.Rebalance{Empty: []ids.NodeID{3}, FewerRacks: true}); !errors.Is(err, ErrRebalance) {
 		t.Errorf("its second site is emptied: %v", err)
 	}
 	two := "2"

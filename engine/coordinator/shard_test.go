@@ -30,7 +30,10 @@ type bench struct {
 }
 
 // pass lets so much time go by in the bubble.
-func pass(d time.Duration) { <-time.After(d) }
+func pass(d time.Duration) {
+	<-time.After(d)
+	synctest.Wait() // for what is due at the same instant
+}
 
 var topics = map[string]TopicInfo{"t": {ID: ids.TopicID{1}, Partitions: 4}, "u": {ID: ids.TopicID{2}, Partitions: 1}}
 

@@ -142,8 +142,34 @@ func (c *cluster) closed(topic string) {
 	c.t.Helper()
 	cl := c.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().AtStart()}}), kgo.KeepRetryableFetchErrors())
 	defer cl.Close()
-	if fs := cl.PollFetches(soon(c.t)); !errors.Is(fs.Err(), kerr.KafkaStorageError) {
-		c.t.Errorf("topic %s can be read while it is restored: %v, %d records", topic, fs.Err(), fs.NumRecords())
+	for ctx := soon(c.t); ; {
+		fs := cl.PollFetches(ctx)
+		if fs.NumRecords() > 0 || !kerr.IsRetriable(fs.Err()) { // an election, for one, is waited for
+			c.t.Errorf("topic %s can be read while it is restored: %v, %d records", topic, fs.Err(), fs.NumRecords())
+			return
+		}
+		if slices.ContainsFunc(fs.Errors(), func(e kgo.FetchError) bool { return errors.Is(e.Err, kerr.KafkaStorageError) }) {
+			return
+		}
+	}
+}
+
+// replicated waits until the partitions of a topic are the same on all nodes.
+func (c *cluster) replicated(topic string, partitions int) {
+	c.t.Helper()
+	defer http.DefaultClient.CloseIdleConnections()
+	tick := time.NewTicker(50 * time.Millisecond)
+	defer tick.Stop()
+	for ctx := soon(c.t); ; {
+		all, err := engine.CompareReplicas(ctx, http.DefaultClient, c.nodes[0].AdminAddr(), topic, func(*engine.Compared) {})
+		if err == nil && len(all) == partitions && !slices.ContainsFunc(all, func(r engine.Compared) bool { return !r.Same || len(r.Replicas) != len(c.nodes) }) {
+			return
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			c.t.Fatalf("the replicas of %s differ: %+v, %v", topic, all, err)
+		}
 	}
 }
 
@@ -181,16 +207,7 @@ func TestRestoreGoesOn(t *testing.T) {
 		t.Errorf("a group that waited does not go on at offset 300: %v, %d records", fs.Err(), len(first))
 	}
 	consumer.Close()
-	replicas, err := engine.CompareReplicas(soon(t), http.DefaultClient, c.nodes[0].AdminAddr(), "orders", func(*engine.Compared) {})
-	http.DefaultClient.CloseIdleConnections()
-	if err != nil || len(replicas) != 3 {
-		t.Error(replicas, err)
-	}
-	for _, r := range replicas {
-		if !r.Same || len(r.Replicas) != 3 {
-			t.Errorf("partition %d: %d replicas: %s", r.Partition, len(r.Replicas), r.Problem)
-		}
-	}
+	c.replicated("orders", 3)
 	again := t.TempDir()
 	got, _ := c.take(place(t, again))
 	same(t, "in four parts, with a power cut of all nodes", stored(t, place(t, again), got), stored(t, place(t, dir), m))
