@@ -30,8 +30,6 @@ type catchUpLimiter struct {
 	waits   uint64
 }
 
-var _ replica.Limiter = (*catchUpLimiter)(nil)
-
 // burstSeconds of the rate may be sent at once: two heartbeats and some.
 const burstSeconds = 0.25
 
@@ -43,7 +41,7 @@ func newCatchUpLimiter(bytesPerSecond int64, clock func() time.Duration) *catchU
 	return p
 }
 
-// Allow implements replica.Limiter.
+// Allow says whether the bucket has anything.
 func (p *catchUpLimiter) Allow() bool {
 	if p.rate == 0 {
 		return true
@@ -64,13 +62,38 @@ func (p *catchUpLimiter) Allow() bool {
 	return p.bytes > 0
 }
 
-// Sent implements replica.Limiter.
+// Sent takes bytes out of it.
 func (p *catchUpLimiter) Sent(bytes int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.bytes -= float64(bytes)
 	p.sent += uint64(bytes)
 }
+
+// turn is the limit as one group meets it. A worker reads the disk itself, and all its groups wait
+// meanwhile: so once a drain has read for turnTime, each group reads once at most. The peer's answer to
+// that makes it go on in a later drain.
+type turn Group
+
+var _ replica.Limiter = (*turn)(nil)
+
+const turnTime = time.Millisecond
+
+// Allow implements replica.Limiter.
+func (t *turn) Allow() bool {
+	w, drain, now := t.w, t.w.counts.drains.Load(), t.m.cfg.Clock()
+	if w.readIn != drain {
+		w.readIn, w.readSince = drain, now
+	}
+	if t.readIn == drain && now-w.readSince > turnTime {
+		return false
+	}
+	t.readIn = drain
+	return t.m.catchUpLimiter.Allow()
+}
+
+// Sent implements replica.Limiter.
+func (t *turn) Sent(bytes int64) { t.m.catchUpLimiter.Sent(bytes) }
 
 // CatchUp is what a node sent to replicas that lack what is no longer in memory.
 type CatchUp struct {

@@ -41,6 +41,29 @@ func TestCatchUpLimiter(t *testing.T) {
 	}
 }
 
+// TestTurn: a drain that has read for long lets each group read once, so that none is left out and
+// producers do not wait for more.
+func TestTurn(t *testing.T) {
+	now := time.Duration(0)
+	m := &Manager{cfg: Config{Clock: func() time.Duration { return now }}}
+	m.catchUpLimiter = newCatchUpLimiter(0, m.cfg.Clock)
+	w := &worker{m: m}
+	a, b := &turn{m: m, w: w}, &turn{m: m, w: w}
+	for range 2 {
+		w.counts.drains.Add(1)
+		if !a.Allow() || !a.Allow() {
+			t.Error("a group may not go on while reads are quick")
+		}
+		now += 2 * turnTime
+		if a.Allow() {
+			t.Error("a group goes on in a drain that has read for long")
+		}
+		if !b.Allow() || b.Allow() {
+			t.Error("another group does not read exactly once")
+		}
+	}
+}
+
 const (
 	paceGroups = 3
 	paceRate   = 1 << 20

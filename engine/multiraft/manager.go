@@ -130,7 +130,7 @@ func (g *Group) open(sm replica.StateMachine) error {
 	cfg.Group, cfg.ID, cfg.ReadSeed = g.spec.Group, g.spec.Replica, g.m.started
 	cfg.Voters, cfg.Learners, cfg.Take, cfg.Members = nil, nil, nil, g.spec.Conf
 	cfg.Since, cfg.Term = g.spec.Since, g.spec.Term
-	cfg.CatchUp, cfg.VotePromise, cfg.Clock = g.m.catchUpLimiter, g.spec.VotePromise, g.m.cfg.Clock
+	cfg.CatchUp, cfg.VotePromise, cfg.Clock = (*turn)(g), g.spec.VotePromise, g.m.cfg.Clock
 	cfg.Sites = g.spec.Sites
 	if g.spec.Snapshots != nil {
 		cfg.Take = g.spec.Snapshots.Take

@@ -55,6 +55,9 @@ type worker struct {
 	later     []*Group  // that have more to propose
 	unstepped []message // of peers; those in the box come after them
 
+	readIn    uint64        // the last drain in which any group read for a replica that catches up, see turn
+	readSince time.Duration // when the first one did in that drain
+
 	reserveUsed int64 // bytes of leaders' entries taken since the disk became full, see usesReserve
 }
 

@@ -24,6 +24,10 @@ type Limiter interface {
 // Every other read of the storage must succeed: a leader reads to send and to apply, and only
 // Ready applies.
 
+// catchUpEntriesMax bounds one read. Small entries lie far apart in a log that groups share, and each
+// may cost a read of the disk.
+const catchUpEntriesMax = 32
+
 // catchUpPaused says whether a leader must wait before it sends entries from lo on.
 func (s *storage) catchUpPaused(lo ids.LogIndex) bool {
 	return s.isCatchUp(lo) && !s.limiter.Allow()

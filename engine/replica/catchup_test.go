@@ -54,3 +54,19 @@ func TestCatchUpLimit(t *testing.T) {
 		t.Errorf("a snapshot that may go: %v, %d bytes counted", err, pace.sent)
 	}
 }
+
+// TestCatchUpReadsFew: small entries are read a few at a time for a peer, and all at once to apply them.
+func TestCatchUpReadsFew(t *testing.T) {
+	const all = 10 * catchUpEntriesMax
+	log := NewMemoryLog()
+	for i := range uint64(all) {
+		log.Append([]raftpb.Entry{{Index: i + 1, Term: 1}})
+	}
+	s := &storage{log: coldLog{log}, limiter: &fakeLimiter{may: true}, leads: func() bool { return true }}
+	for applying, want := range map[bool]int{false: catchUpEntriesMax, true: all} {
+		s.applying = applying
+		if got, err := s.Entries(1, all+1, 1<<20); err != nil || len(got) != want {
+			t.Errorf("applying %v: %d entries, want %d; %v", applying, len(got), want, err)
+		}
+	}
+}

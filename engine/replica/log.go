@@ -89,6 +89,9 @@ func (s *storage) Entries(lo, hi, maxSize uint64) ([]raftpb.Entry, error) {
 	if s.catchUpPaused(from) {
 		return nil, nil
 	}
+	if s.isCatchUp(from) {
+		hi = min(hi, lo+catchUpEntriesMax)
+	}
 	entries, err := s.log.Entries(from, ids.LogIndex(hi), limit)
 	if (errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)) && s.isCatchUp(from) {
 		return nil, nil // asked again, like what waits for the limiter

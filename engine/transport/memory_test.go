@@ -110,3 +110,13 @@ func TestMemoryCutAndHeal(t *testing.T) {
 		t.Errorf("got\n%swant\n%s", r.text, want)
 	}
 }
+
+// TestLaneOf: an empty append goes with the entries unless it refers to the last one committed: it would
+// overtake those of a follower that is ahead of the commit, or behind it.
+func TestLaneOf(t *testing.T) {
+	for index, want := range map[uint64]transport.Lane{4: transport.Bulk, 5: transport.Control, 6: transport.Bulk} {
+		if got := transport.LaneOf(&raftpb.Message{Type: raftpb.MsgApp, Index: index, Commit: 5}); got != want {
+			t.Errorf("behind entry %d, with 5 committed: %v, want %v", index, got, want)
+		}
+	}
+}

@@ -87,7 +87,7 @@ func LaneOf(m *raftpb.Message) Lane {
 	switch {
 	case m.Type == raftpb.MsgSnap:
 		return Snapshot
-	case m.Type == raftpb.MsgApp && (len(m.Entries) > 0 || m.Index > m.Commit): // else it would overtake entries that are on their way
+	case m.Type == raftpb.MsgApp && (len(m.Entries) > 0 || m.Index != m.Commit): // else it would overtake entries that are on their way
 		return Bulk
 	}
 	return Control
