@@ -258,7 +258,7 @@ func (b *balancer) lighter(x, y int) bool {
 // spread brings replicas that share a rack or a site into others.
 func (b *balancer) spread() {
 	for p := range b.parts {
-		for b.narrow(p) && b.part(p) {
+		for !b.parts[p].Busy && b.narrow(p) && b.part(p) {
 		}
 	}
 }
@@ -270,7 +270,10 @@ func (b *balancer) part(p int) bool {
 		if from < 0 || b.nodes[from].Fenced || best >= 0 && b.nodes[from].Replicas <= b.nodes[best].Replicas {
 			continue
 		}
-		if to := b.lightest(func(to int) bool { return b.may(p, from, to) && b.gains(p, from, to) > 0 }); to >= 0 {
+		if !slices.ContainsFunc(b.at[p], func(n int) bool { return n >= 0 && n != from && b.sites[n] == b.sites[from] }) {
+			continue // it has its site, and so its rack, to itself
+		}
+		if to := b.lightest(func(to int) bool { return b.gains(p, from, to) > 0 }); to >= 0 {
 			best, target = from, to
 		}
 	}
