@@ -129,6 +129,10 @@ func TestTopicOnAwaitedNode(t *testing.T) {
 	if !errors.Is(made[0].Err, kafka.ErrInvalidReplicas) {
 		t.Errorf("a topic on a node that has not started: %v", made[0].Err)
 	}
+	c.place("t", 1, 2)
+	if p, err := c.plan(c.nodes[0], admin.Rebalance{DryRun: true, Empty: []ids.NodeID{2}, Join: []ids.NodeID{id}}); err != nil || p.Replicas != 1 {
+		t.Errorf("the plan for when it has: %+v, %v", p, err)
+	}
 }
 
 // TestRemoveDeadTarget: a node that dies while a replica moves to it is emptied at once.

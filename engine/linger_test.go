@@ -64,7 +64,7 @@ func TestDrainLingers(t *testing.T) {
 			}
 		}
 	}
-	if d := time.Since(began); d < lingerIdle || d > 10*lingerMax || asked < 2 {
+	if d := time.Since(began); d < 3*lingerIdle/2 || d > 10*lingerMax || asked < 2 {
 		t.Errorf("it answered %d times in %v", asked, d)
 	}
 }

@@ -231,24 +231,22 @@ func (d *draft) keepRacks(moves []placement.Move, empty []ids.NodeID) error {
 	for _, n := range d.view.Nodes {
 		racks[n.ID] = cmp.Or(n.Rack, fmt.Sprint("node ", n.ID)) // as in package placement
 	}
-	spread := func(nodes []ids.NodeID) (onRacks, onSites int) {
-		r, s := map[string]bool{}, map[string]bool{}
-		for _, n := range nodes {
-			r[racks[n]], s[ids.Site(racks[n])] = true, true
-		}
-		return len(r), len(s)
-	}
 	for _, m := range moves {
-		before := d.parts[m.Partition].Nodes
-		i := slices.IndexFunc(before, func(n ids.NodeID) bool { return slices.Contains(empty, n) })
-		if i < 0 {
-			continue
-		}
-		racksBefore, sitesBefore := spread(before)
-		if racksAfter, sitesAfter := spread(m.Nodes); racksAfter < racksBefore || sitesAfter < sitesBefore {
-			name := d.names[m.Partition]
-			return fmt.Errorf("%w: without node %d of rack %q, %s-%d would be on fewer racks or sites: first add a node there, or say --fewer-racks",
-				ErrRebalance, before[i], racks[before[i]], name.topic.Name, name.partition)
+		for _, place := range []func(string) string{ids.Site, func(rack string) string { return rack }} {
+			before, after := map[string]bool{}, map[string]bool{}
+			for _, n := range m.Nodes {
+				after[place(racks[n])] = true
+			}
+			last := ids.NodeID(0)
+			for _, n := range d.parts[m.Partition].Nodes {
+				if before[place(racks[n])] = true; !after[place(racks[n])] && slices.Contains(empty, n) {
+					last = n
+				}
+			}
+			if name := d.names[m.Partition]; last != 0 && len(after) < len(before) {
+				return fmt.Errorf("%w: without node %d of rack %q, %s-%d would be on fewer racks or sites: first add or start a node there, or say --fewer-racks",
+					ErrRebalance, last, racks[last], name.topic.Name, name.partition)
+			}
 		}
 	}
 	return nil
@@ -257,6 +255,7 @@ func (d *draft) keepRacks(moves []placement.Move, empty []ids.NodeID) error {
 // join adds nodes that are not there yet, each in the rack that has the fewest that stay.
 func (d *draft) join(nodes []ids.NodeID) {
 	for _, id := range nodes {
+		d.view.Nodes = slices.DeleteFunc(d.view.Nodes, func(n placement.Node) bool { return n.ID == id }) // added, and not started
 		count, rack := map[string]int{}, ""
 		for _, n := range d.view.Nodes {
 			if count[n.Rack] += 0; !n.Leaves {
@@ -268,9 +267,7 @@ func (d *draft) join(nodes []ids.NodeID) {
 				rack = r
 			}
 		}
-		if !slices.ContainsFunc(d.view.Nodes, func(n placement.Node) bool { return n.ID == id }) {
-			d.view.Nodes = append(d.view.Nodes, placement.Node{ID: id, Rack: rack})
-		}
+		d.view.Nodes = append(d.view.Nodes, placement.Node{ID: id, Rack: rack})
 	}
 }
 

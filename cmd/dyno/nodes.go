@@ -71,7 +71,8 @@ func newClusterRemoveNode(address *string) *cobra.Command {
 		Short: "Give a node's replicas to the others, and end its place in the cluster",
 		Long: `Give a node's replicas to the others, wait until they are there, and end its place in the cluster for ever: the node stops.
 Where the command is cut off, the replicas go on moving, and the same command goes on; dyno cluster rebalance --cancel takes that
-back. It is refused where the others could not hold the replicas, or would be without a majority that is up.`,
+back. It is refused where the others could not hold the replicas, or would be without a majority that is up; and without
+--fewer-racks where partitions would be on fewer racks or sites.`,
 		Example: "  dyno cluster remove-node --node 4 --dry-run   # what would be copied, and how long at the least?\n" +
 			"  dyno cluster remove-node --node 4",
 	}, func(c *nodeChange) error {

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"dyno/engine/ids"
 	"dyno/engine/replica"
 )
 
@@ -90,6 +91,18 @@ func (t *turn) Allow() bool {
 	}
 	t.readIn = drain
 	return t.m.catchUpLimiter.Allow()
+}
+
+// scatteredMax bounds the entries of one read of the shared log: they may lie far apart, and cost a read
+// of the disk each. Those in a partition's files lie side by side.
+const scatteredMax = 32
+
+// Clip implements replica.Limiter.
+func (t *turn) Clip(lo, hi ids.LogIndex) ids.LogIndex {
+	if lo < t.log.first {
+		return hi
+	}
+	return min(hi, lo+scatteredMax)
 }
 
 // Sent implements replica.Limiter.

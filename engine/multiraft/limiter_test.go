@@ -62,6 +62,10 @@ func TestTurn(t *testing.T) {
 			t.Error("another group does not read exactly once")
 		}
 	}
+	a.log = &groupLog{first: 100}
+	if files, shared := a.Clip(99, 1000), a.Clip(100, 1000); files != 1000 || shared != 100+scatteredMax {
+		t.Errorf("a read of the files ends at %d, one of the shared log at %d", files, shared)
+	}
 }
 
 const (

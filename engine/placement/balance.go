@@ -270,8 +270,11 @@ func (b *balancer) part(p int) bool {
 		if from < 0 || b.nodes[from].Fenced || best >= 0 && b.nodes[from].Replicas <= b.nodes[best].Replicas {
 			continue
 		}
-		if !slices.ContainsFunc(b.at[p], func(n int) bool { return n >= 0 && n != from && b.sites[n] == b.sites[from] }) {
-			continue // it has its site, and so its rack, to itself
+		shares := func(n int) bool {
+			return n >= 0 && n != from && (b.sites[n] == b.sites[from] || b.racks[n] == b.racks[from])
+		}
+		if !slices.ContainsFunc(b.at[p], shares) {
+			continue
 		}
 		if to := b.lightest(func(to int) bool { return b.gains(p, from, to) > 0 }); to >= 0 {
 			best, target = from, to

@@ -11,6 +11,8 @@ import (
 type Limiter interface {
 	// Allow says whether anything may be sent now.
 	Allow() bool
+	// Clip gives the end of the part of entries [lo, hi) that may be read at once.
+	Clip(lo, hi ids.LogIndex) ids.LogIndex
 	// Sent counts bytes that were sent.
 	Sent(bytes int64)
 }
@@ -23,10 +25,6 @@ type Limiter interface {
 //
 // Every other read of the storage must succeed: a leader reads to send and to apply, and only
 // Ready applies.
-
-// catchUpEntriesMax bounds one read. Small entries lie far apart in a log that groups share, and each
-// may cost a read of the disk.
-const catchUpEntriesMax = 32
 
 // catchUpPaused says whether a leader must wait before it sends entries from lo on.
 func (s *storage) catchUpPaused(lo ids.LogIndex) bool {

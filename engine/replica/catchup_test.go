@@ -19,6 +19,10 @@ type fakeLimiter struct {
 func (p *fakeLimiter) Allow() bool      { return p.may }
 func (p *fakeLimiter) Sent(bytes int64) { p.sent += bytes }
 
+const fakeClip = 3
+
+func (p *fakeLimiter) Clip(lo, hi ids.LogIndex) ids.LogIndex { return min(hi, lo+fakeClip) }
+
 // coldLog holds nothing in memory.
 type coldLog struct{ *MemoryLog }
 
@@ -55,15 +59,15 @@ func TestCatchUpLimit(t *testing.T) {
 	}
 }
 
-// TestCatchUpReadsFew: small entries are read a few at a time for a peer, and all at once to apply them.
+// TestCatchUpReadsFew: as many entries are read for a peer as the limiter says, and all at once to apply them.
 func TestCatchUpReadsFew(t *testing.T) {
-	const all = 10 * catchUpEntriesMax
+	const all = 10 * fakeClip
 	log := NewMemoryLog()
 	for i := range uint64(all) {
 		log.Append([]raftpb.Entry{{Index: i + 1, Term: 1}})
 	}
 	s := &storage{log: coldLog{log}, limiter: &fakeLimiter{may: true}, leads: func() bool { return true }}
-	for applying, want := range map[bool]int{false: catchUpEntriesMax, true: all} {
+	for applying, want := range map[bool]int{false: fakeClip, true: all} {
 		s.applying = applying
 		if got, err := s.Entries(1, all+1, 1<<20); err != nil || len(got) != want {
 			t.Errorf("applying %v: %d entries, want %d; %v", applying, len(got), want, err)

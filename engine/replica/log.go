@@ -90,7 +90,7 @@ func (s *storage) Entries(lo, hi, maxSize uint64) ([]raftpb.Entry, error) {
 		return nil, nil
 	}
 	if s.isCatchUp(from) {
-		hi = min(hi, lo+catchUpEntriesMax)
+		hi = uint64(s.limiter.Clip(from, ids.LogIndex(hi)))
 	}
 	entries, err := s.log.Entries(from, ids.LogIndex(hi), limit)
 	if (errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)) && s.isCatchUp(from) {
