@@ -67,6 +67,9 @@ func formatTestCluster(t *testing.T, n int, options []FormatOption, set ...func(
 	}
 	c.start(c.all()...)
 	t.Cleanup(func() { c.stop(c.all()...) })
+	for _, node := range c.nodes { // a start waits for its own registration alone
+		until(t, "each node knows all", func() bool { return len(node.meta.Image().Brokers()) >= n })
+	}
 	return c
 }
 

@@ -38,6 +38,11 @@ func (o otherNode) Hello(context.Context, admin.Hello) (admin.Welcome, error) {
 	return admin.Welcome{Node: 4, State: admin.Met, Level: o.level}, nil
 }
 
+// Change is asked of any node while the metadata has no leader.
+func (otherNode) Change(context.Context, admin.Change) (admin.Changed, error) {
+	return admin.Changed{}, &admin.Error{Kind: admin.NotLeader}
+}
+
 // be answers at addr as the node o until it is ended.
 func (o otherNode) be(t *testing.T, addr string) (end func()) {
 	t.Helper()

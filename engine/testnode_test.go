@@ -124,6 +124,7 @@ func (b *testNode) client(opts ...kgo.Opt) *kgo.Client {
 		kgo.MetadataMinAge(10 * time.Millisecond),
 		kgo.AlwaysRetryEOF(), // a closing node closes new connections
 		kgo.RetryBackoffFn(func(int) time.Duration { return 5 * time.Millisecond }),
+		kgo.RequestRetries(200),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.FetchMaxWait(time.Second),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), // so that a test knows its sizes

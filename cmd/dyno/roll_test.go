@@ -89,7 +89,7 @@ func TestLongNaiveRestart(t *testing.T) {
 	c := newKilledCluster(t, 3)
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()
-	w := makeKillWriter(t, ctx, 3, c.brokers(), kgo.MetadataMinAge(5*time.Second))
+	w := makeKillWriter(t, ctx, 3, c.brokers(), kgo.MetadataMinAge(time.Second)) // on a busy machine a refusal may name no leader
 	w.pace = time.NewTicker(2 * time.Millisecond)
 	defer w.pace.Stop()
 	go w.run(ctx)

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -29,11 +30,15 @@ func place(t *testing.T, dir string) backup.Place {
 // take makes a backup in small objects.
 func (c *cluster) take(to backup.Place, topics ...string) (*backup.Manifest, int64) {
 	c.t.Helper()
-	m, bytes, err := backup.Backup(soon(c.t), to, backup.Source{Client: c.opts(), Topics: topics, ObjectBytes: 2_000})
-	if err != nil {
-		c.t.Fatal(err)
+	for ctx := soon(c.t); ; {
+		m, bytes, err := backup.Backup(ctx, to, backup.Source{Client: c.opts(), Topics: topics, ObjectBytes: 2_000})
+		if err == nil {
+			return m, bytes
+		}
+		if !strings.Contains(err.Error(), "is being restored") { // else a node has not heard of the end yet
+			c.t.Fatal(err)
+		}
 	}
-	return m, bytes
 }
 
 // stored is what a backup has of each partition: bounds, and batches as ParseRestored takes them, so without their leaders' epochs

@@ -349,7 +349,11 @@ func (r *restoring) wouldExpire(ctx context.Context, t *Topic) (string, error) {
 	if r.to.Configs[retentionKey] != "" {
 		return "", nil
 	}
-	configs, err := r.describe(ctx, t.Name)
+	var configs map[string]map[string]config
+	err := r.again(ctx, func() (err error) { // the broker that is asked may not know the topic yet
+		configs, err = r.describe(ctx, t.Name)
+		return err
+	})
 	if err != nil {
 		return "", err
 	}

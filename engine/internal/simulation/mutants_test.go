@@ -58,7 +58,7 @@ func TestMutants(t *testing.T) {
 				if strings.Contains(m.name, "restore") && !restores(seed) {
 					continue
 				}
-				if v := replay(t, Config{Seed: seed}, m.name).Violations; len(v) > 0 {
+				if v := replay(t, Config{Seed: seed}, m.name).Violations; len(v) > 0 && v[0] != endless { // the machine may be slow
 					t.Logf("%s: seed %d: %.200s", m.what, seed, v[0])
 					return
 				}

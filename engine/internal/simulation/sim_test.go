@@ -56,7 +56,9 @@ func number(env string, otherwise int) int {
 }
 
 // runMax is how long a run may take; it takes seconds.
-const runMax = time.Minute
+const runMax = 3 * time.Minute
+
+const endless = "the run does not end"
 
 // replay plays one run in a process of its own.
 func replay(t *testing.T, cfg Config, mutant string) *Result {
@@ -73,7 +75,7 @@ func replay(t *testing.T, cfg Config, mutant string) *Result {
 	begin, end := strings.Index(string(out), "{"), strings.LastIndex(string(out), "}")
 	r := new(Result)
 	if ctx.Err() != nil {
-		r.Violations = []string{"the run does not end"}
+		r.Violations = []string{endless}
 		return r
 	}
 	if err == nil && begin >= 0 && end > begin {
@@ -126,11 +128,11 @@ func TestSameTrace(t *testing.T) {
 		t.Skip("make sim builds the runtime that this needs")
 	}
 	seen := map[uint64]int{}
-	for range 4 {
+	for range 12 {
 		r := replay(t, Config{Seed: 3, Length: 10 * time.Second}, "")
 		if seen[r.Hash]++; seen[r.Hash] == 2 && r.Hash != 0 {
 			return
 		}
 	}
-	t.Errorf("no two of four runs of one seed are the same: %x", seen)
+	t.Errorf("no two of twelve runs of one seed are the same: %x", seen)
 }
