@@ -51,14 +51,14 @@ func TestTurn(t *testing.T) {
 	a, b := &turn{m: m, w: w}, &turn{m: m, w: w}
 	for range 2 {
 		w.counts.drains.Add(1)
-		if !a.Allow() || !a.Allow() {
+		if first, second := a.Allow(), a.Allow(); !first || !second {
 			t.Error("a group may not go on while reads are quick")
 		}
 		now += 2 * turnTime
 		if a.Allow() {
 			t.Error("a group goes on in a drain that has read for long")
 		}
-		if !b.Allow() || b.Allow() {
+		if first, second := b.Allow(), b.Allow(); !first || second {
 			t.Error("another group does not read exactly once")
 		}
 	}
