@@ -256,8 +256,18 @@ func TestReady(t *testing.T) {
 		}
 		pause(r.patience(), 10*time.Second)
 		ready := func(id int) error { _, err := r.page(r.patience(), http.MethodGet, id, "/readyz"); return err }
-		leader := int(r.layout(t, 1).Partitions[0].Leader)
-		last := r.c.founders[slices.IndexFunc(r.c.founders, func(n *node) bool { return n.id != leader && n.id != r.controller(t, 1) })]
+		controller := r.controller(t, 1)
+		leader := controller%3 + 1 // another one: a node that does not hear the controller does not start at all
+		last := r.c.founders[leader%3]
+		var want kadm.AlterPartitionAssignmentsReq
+		want.Assign("t", 0, []int32{int32(leader), int32(last.id), int32(controller)})
+		if _, err := kadm.NewClient(cl).AlterPartitionAssignments(r.patience(), want); err != nil {
+			t.Fatal(err)
+		}
+		pause(r.patience(), 30*time.Second)
+		if now := int(r.layout(t, 1).Partitions[0].Leader); now != leader {
+			t.Fatalf("node %d leads, want %d", now, leader)
+		}
 		last.cutPower()
 		pause(r.patience(), 15*time.Second)
 		r.c.net.cut(leader, last.id, true)
