@@ -153,6 +153,15 @@ func TestBalanceBest(t *testing.T) {
 	})
 }
 
+// TestBalanceTrims: node 4 leaves, and its replica goes to the other site at once, so that the one on node 3 stays.
+func TestBalanceTrims(t *testing.T) {
+	v := View{Nodes: []Node{{ID: 1, Rack: "a/1"}, {ID: 2, Rack: "b/1"}, {ID: 3, Rack: "a/2"}, {ID: 4, Rack: "a/1", Leaves: true}}}
+	parts := []Partition{{Nodes: []ids.NodeID{4, 3}}}
+	if at := apply(parts, Balance(v, parts)); judge(v, parts, at) != (load{moved: 1}) {
+		t.Errorf("it is placed on %v, want nodes 2 and 3", at)
+	}
+}
+
 // TestBalanceSenders: the leaders share what a new node is sent, since each has a limit of its own.
 func TestBalanceSenders(t *testing.T) {
 	v := View{Nodes: []Node{{ID: 1}, {ID: 2}, {ID: 3}, {ID: 4}}}
