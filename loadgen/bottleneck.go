@@ -201,7 +201,8 @@ func (s *session) backlogDelay(r *Result) time.Duration {
 	return took - time.Duration(float64(r.Detail.Confirmed)/asked*1e9)
 }
 
-// Steady is the verdict on the stability of a timed window.
+// Steady says whether the rate had a warm-up transient that ended in the first half of the timed window, by the MSER
+// rule. Report.Steady and Report.Steadiness say more: they cover shifts, drifts and latency.
 type Steady struct {
 	Checked    bool `json:"checked"`     // false where the window is too short to decide
 	Stable     bool `json:"stable"`      // the transient ends before the middle of the window
@@ -225,30 +226,4 @@ func steadyState(perSecond []float64) Steady {
 	}
 	cut, stable := stats.MSER(perSecond, size)
 	return Steady{Checked: true, Stable: stable, TransientS: cut}
-}
-
-// steady judges the seconds of the timed window where the schedule, if there is one, asks for as much in each: only
-// then can a rate settle.
-func (s *session) steady() Steady {
-	p := &s.cfg.Profile
-	if s.cfg.Rate > 0 && (p.Arrivals == Step || p.Arrivals == Burst && time.Second%p.BurstPeriod != 0) {
-		return Steady{}
-	}
-	return steadyState(s.load.tally.perSecond(s.load.win))
-}
-
-// perSecond is the acknowledged rate of each whole interval of the timed window, drain excluded; a run that ends by count has no
-// end to cut at.
-func (t *tally) perSecond(w window) []float64 {
-	var out []float64
-	for i := range t.intervals {
-		iv := &t.intervals[i]
-		if w.end > 0 && iv.EndNs > w.end || iv.StartNs < w.warmEnd {
-			continue
-		}
-		if length := iv.EndNs - iv.StartNs; length > int64(collectEvery)/2 {
-			out = append(out, float64(iv.Acked)/float64(length)*1e9)
-		}
-	}
-	return out
 }

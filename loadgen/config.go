@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"dyno/bench/stats"
 	"dyno/loadgen/internal/client"
 )
 
@@ -90,7 +91,17 @@ type Config struct {
 	TLS  TLSConfig
 	SASL SASLConfig
 
+	// Verify reads every record back after the window.
 	Verify bool
+	// VerifyLive verifies with consumers that follow the producers during the run, so that retention may be active. It
+	// implies Verify and at least one of Consumers.
+	VerifyLive bool
+
+	// UntilSteady ends the timed window as soon as throughput and latency have been level for SteadyFor. Duration is
+	// then the longest window, by default 10 min.
+	UntilSteady bool
+	// SteadyFor is at least 15 s. The default is 60 s, or half of Duration if that is less.
+	SteadyFor time.Duration
 
 	// System, if set, is loaded instead of Kafka. Brokers then only say where it runs; nothing that is Kafka's own has a meaning, and the
 	// generator is not probed.
@@ -177,6 +188,13 @@ func (c *Config) setDefaults() {
 	c.Topic = cmp.Or(c.Topic, "dyno-load")
 	c.Partitions = cmp.Or(c.Partitions, 8)
 	c.RF = cmp.Or(c.RF, 1)
+	if c.UntilSteady && c.Records == 0 {
+		c.Duration = cmp.Or(c.Duration, untilSteadyDefault)
+		c.SteadyFor = cmp.Or(c.SteadyFor, max(min(steadyForDefault, c.Duration/2), stats.SteadyMin))
+	}
+	if c.VerifyLive {
+		c.Verify, c.Consumers = true, cmp.Or(c.Consumers, 1)
+	}
 	if c.Records == 0 {
 		c.Duration = cmp.Or(c.Duration, 30*time.Second)
 	}
@@ -278,6 +296,25 @@ func (c *Config) validateParts() error {
 		return usage("%d producers x %d records of %d bytes would buffer %d MiB, more than %d: ask for fewer producers or smaller records",
 			c.Producers, c.slots(), size.mean(), total>>20, bufferedMax>>20)
 	}
+	return c.validateUntilSteady()
+}
+
+func (c *Config) validateUntilSteady() error {
+	switch {
+	case !c.UntilSteady && c.SteadyFor != 0:
+		return usage("steady-for does nothing without until-steady")
+	case !c.UntilSteady:
+		return nil
+	case c.Records > 0:
+		return usage("until-steady and records exclude each other: give --duration as the limit")
+	case c.SteadyFor < stats.SteadyMin:
+		return usage("steady-for %v is too short to tell: want at least %v", c.SteadyFor, stats.SteadyMin)
+	case c.Duration < c.SteadyFor+2*collectEvery:
+		return usage("duration %v is too short to stay level for %v: want at least %v",
+			c.Duration, c.SteadyFor, c.SteadyFor+2*collectEvery)
+	case !c.levelSchedule():
+		return usage("until-steady needs the same rate in every second, and arrivals %s change it", c.Profile.Arrivals)
+	}
 	return nil
 }
 
@@ -319,6 +356,12 @@ func (c *Config) effective() map[string]any {
 	}
 	if c.Rate > 0 {
 		m["rate"], m["profile"] = c.Rate, c.Profile
+	}
+	if c.UntilSteady {
+		m["until_steady"], m["steady_for_ns"] = true, c.SteadyFor
+	}
+	if c.VerifyLive {
+		m["verify_live"] = true
 	}
 	if c.RetryEvery > 0 {
 		m["retry_every_ns"] = c.RetryEvery

@@ -1,6 +1,7 @@
 package loadgen
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,6 +42,10 @@ type load struct {
 	stop      context.CancelFunc // ends the sending
 	begun     time.Time
 	until     int64 // when the window ended, or the run was interrupted before; 0: it ends by count
+	sentUntil int64 // until, or when the last record was sent if the run ends by count
+
+	deadline      *time.Timer // ends the senders that still wait after the window; nil if the run ends by count
+	reachedSteady atomic.Bool // Config.UntilSteady has ended the window
 }
 
 // recordersMax is how many recorders closed-loop clients share, and those of one connection each: each costs 1 MiB and they answer at most some 10,000/s each.
@@ -180,6 +185,13 @@ func (l *load) drive(ctx context.Context) error {
 	l.stop = func() { l.stopped.Store(true); stop() }
 	defer context.AfterFunc(ctx, l.stop)()
 
+	windowCtx, endWindow := context.WithCancel(sendCtx)
+	defer endWindow()
+	if l.cfg.Duration > 0 {
+		l.deadline = time.AfterFunc(l.sendTimeLeft(), endWindow)
+		defer l.deadline.Stop()
+	}
+
 	quit := make(chan struct{})
 	var side sync.WaitGroup // collector and marker
 	var collectErr error
@@ -191,11 +203,12 @@ func (l *load) drive(ctx context.Context) error {
 			}
 		})
 	}
-	sendErr := l.send(sendCtx)
-	l.until = l.win.end
+	sendErr := l.send(windowCtx)
+	l.until = l.win.end.Load()
 	if ctx.Err() != nil {
 		l.until = min(l.until, l.clk.now())
 	}
+	l.sentUntil = cmp.Or(l.until, l.clk.now())
 	patience := l.cfg.DrainTimeout
 	if l.onlyRefusals() {
 		patience = min(patience, hopelessDrain)
@@ -229,7 +242,7 @@ func (l *load) frame() error {
 	warm := start + int64(l.cfg.Warmup)
 	l.win = window{start: start, warmEnd: warm, records: l.cfg.Records}
 	if l.cfg.Duration > 0 {
-		l.win.end = warm + int64(l.cfg.Duration)
+		l.win.end.Store(warm + int64(l.cfg.Duration))
 	}
 	l.budget.Store(l.cfg.Records)
 	l.begun = l.clk.wallAt(start)
@@ -245,19 +258,30 @@ func (l *load) frame() error {
 	return nil
 }
 
+// sendTimeLeft is how long from now a sender may wait for a slot: a sender does not outwait its window.
+func (l *load) sendTimeLeft() time.Duration {
+	last := l.win.end.Load()
+	if l.cfg.Rate > 0 {
+		last += l.win.grace()
+	}
+	return time.Duration(last - l.clk.now())
+}
+
+// endIfSteady ends the window now if the load has been level for Config.SteadyFor. The collector calls it.
+func (l *load) endIfSteady() {
+	end := l.win.end.Load()
+	if l.stopped.Load() || l.clk.now() >= end || !l.tally.timed(l.win.warmEnd, end).levelFor(l.cfg.SteadyFor) {
+		return
+	}
+	l.reachedSteady.Store(true)
+	l.win.end.Store(min(end, l.clk.now()))
+	l.deadline.Reset(l.sendTimeLeft())
+}
+
 // send runs the senders to the end of their window.
 func (l *load) send(ctx context.Context) error {
 	if !client.Sleep(ctx, time.Duration(l.win.start-l.clk.now())) {
 		return nil
-	}
-	if l.win.end > 0 { // a sender that waits for a slot does not outwait its window
-		var cancel context.CancelFunc
-		last := l.win.end
-		if l.cfg.Rate > 0 {
-			last += l.win.grace()
-		}
-		ctx, cancel = context.WithTimeout(ctx, time.Duration(last-l.clk.now()))
-		defer cancel()
 	}
 	var wg sync.WaitGroup
 	errs := make([]error, len(l.producers))
@@ -349,13 +373,16 @@ func (l *load) collect(quit <-chan struct{}) error {
 			answered, heard = all, now
 		} else if l.heard.Listen(); l.onlyRefusals() && now-l.win.start > int64(l.cfg.ConnectTimeout) {
 			l.stop()
-		} else if l.win.end == 0 && now-heard > int64(l.cfg.DrainTimeout) {
+		} else if l.win.end.Load() == 0 && now-heard > int64(l.cfg.DrainTimeout) {
 			// A timed run ends by itself, and the cluster may come back.
 			l.silent.Store(true)
 			l.stop()
 		}
 		if l.cfg.Progress != nil {
 			l.cfg.Progress(l.progress(iv, now, sent))
+		}
+		if l.cfg.UntilSteady {
+			l.endIfSteady()
 		}
 		from = now
 	}
@@ -386,13 +413,13 @@ func (l *load) progress(iv *interval, now, sent int64) Progress {
 		Phase: "measure", Elapsed: time.Duration(now - l.win.start), Sent: sent, Acked: l.tally.sum.acked,
 		Rate: float64(iv.Acked) / float64(iv.EndNs-iv.StartNs) * 1e9,
 	}
-	if l.win.end > 0 {
+	if l.win.end.Load() > 0 {
 		p.Of = l.cfg.Warmup + l.cfg.Duration
 	}
 	if iv.Response != nil {
 		p.P99 = iv.Response.P99
 	}
-	if l.stopped.Load() || l.win.end > 0 && now > l.win.end {
+	if l.stopped.Load() || l.win.end.Load() > 0 && now > l.win.end.Load() {
 		p.Phase = "drain"
 	} else if iv.Warmup {
 		p.Phase = "warmup"
@@ -421,7 +448,8 @@ func probeCapacity(ctx context.Context, cfg *Config, partitions int) (rate float
 	c.Brokers, c.Rate, c.Records = []string{sink.Addr()}, 0, 0
 	c.Warmup, c.Duration = cfg.ProbeDuration/5, cfg.ProbeDuration-cfg.ProbeDuration/5
 	c.TLS, c.SASL = TLSConfig{}, SASLConfig{}
-	c.Consumers, c.Verify, c.Progress, c.Acked = 0, false, nil, nil
+	c.Consumers, c.Progress, c.Acked = 0, nil, nil
+	c.Verify, c.VerifyLive, c.UntilSteady = false, false, false
 	// The buffer of a saturating run: a deeper one only adds a longer overhang.
 	c.BufferedBytesMax = min(c.BufferedBytesMax, max(saturatingBytesMax, c.Workload.Size.max()))
 	heard := client.NewWitness()

@@ -46,6 +46,14 @@ type Report struct {
 	ClientCPUS float64    `json:"client_cpu_s"`
 	// Throttled is for how long of the timed window quotas of the cluster held the clients back.
 	Throttled time.Duration `json:"throttled_ns"`
+	// Unchecked is Verification.Unchecked. A run is fully verified only if it is 0.
+	Unchecked *int64 `json:"unchecked"`
+	// Steady is false if throughput or latency shifted or drifted during the timed window. Steady and Steadiness are
+	// nil if the window is too short to tell, or if the schedule itself changes the rate.
+	Steady     *bool       `json:"steady"`
+	Steadiness *Steadiness `json:"phases"`
+	// SteadyReached says whether the load became level for Config.SteadyFor. It is nil without Config.UntilSteady.
+	SteadyReached *bool `json:"steady_reached"`
 }
 
 // Result is one finished run.
@@ -57,6 +65,7 @@ type Result struct {
 	system    System                      // nil: Kafka
 	hists     [seriesCount]*hdr.Histogram // of the timed window; nil: not measured
 	intervals []interval
+	timed     seconds
 	begun     time.Time // wall clock at ns 0 of intervals
 }
 
@@ -163,6 +172,8 @@ func (r *Result) writeLoad(w io.Writer) {
 	d := &r.Detail
 	fmt.Fprintf(w, "mode\t%s, acks %s, %d partitions, window %v\n", d.Mode, r.acks, d.Partitions, d.Window.Round(time.Millisecond))
 	fmt.Fprintf(w, "throughput\t%s msg/s, %s MB/s (%d records confirmed by the end offsets)\n", formatRate(r.MsgsPerS, 0), formatRate(r.BytesPerS/1e6, 1), d.Confirmed)
+	r.writeStable(w)
+	r.writeSteadiness(w)
 	acked := "acked"
 	if r.acks == AcksNone {
 		acked = "written"
@@ -255,9 +266,6 @@ func (r *Result) writeLimits(w io.Writer) {
 	}
 	if d.Overflow > 0 {
 		fmt.Fprintf(w, "overflow\t%d values above %v\n", d.Overflow, time.Duration(histHigh))
-	}
-	if s := d.Steady; s.Checked && !s.Stable {
-		fmt.Fprintf(w, "unstable\tthe rate had not settled after %d s: lengthen --warmup or the run\n", s.TransientS)
 	}
 	for _, m := range slices.Sorted(maps.Keys(d.Errors)) {
 		fmt.Fprintf(w, "error\t%d x %s\n", d.Errors[m], m)

@@ -94,7 +94,7 @@ func TestPerSecondIsTheWindows(t *testing.T) {
 	for s := range int64(5) {
 		tl.intervals = append(tl.intervals, interval{StartNs: s * 1e9, EndNs: (s + 1) * 1e9, Acked: s})
 	}
-	if got := tl.perSecond(window{warmEnd: 1e9, end: 4e9}); len(got) != 3 || got[0] != 1 || got[2] != 3 {
+	if got := tl.timed(1e9, 4e9).rates(); len(got) != 3 || got[0] != 1 || got[2] != 3 {
 		t.Fatalf("%v, want 1, 2, 3", got)
 	}
 }

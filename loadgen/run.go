@@ -355,7 +355,7 @@ func (s *session) result(v *Verification) *Result {
 	r.Detail = Detail{
 		Schema: detailSchema, Mode: cfg.mode(), Config: cfg.effective(), Partitions: len(s.lead), Capacity: s.capacity,
 		Window: window, Confirmed: s.confirmed(), After: sum.after, Censored: sum.censored, Overflow: sum.overflow,
-		Backpressure: full, Unsent: lag.unsent, Late: lag.late, Steady: s.steady(), Errors: s.errors(), Verification: v,
+		Backpressure: full, Unsent: lag.unsent, Late: lag.late, Errors: s.errors(), Verification: v,
 	}
 	if window > 0 && sum.acked > 0 {
 		r.MsgsPerS = float64(r.Detail.Confirmed) / window.Seconds()
@@ -376,12 +376,13 @@ func (s *session) result(v *Verification) *Result {
 	}
 	if v != nil {
 		r.Consumed, r.Lost, r.Corrupted = &v.Read, &v.Lost, &v.Corrupted
-		r.Duplicated, r.Reordered = &v.Duplicated, &v.Reordered
+		r.Duplicated, r.Reordered, r.Unchecked = &v.Duplicated, &v.Reordered, &v.Unchecked
 	}
 	if cfg.Consumers > 0 { // their own count, where there were any, is what was consumed
 		r.Detail.Live, r.Consumed = &sum.consumed, &sum.consumed
 	}
 	s.nameBottleneck(r, lag)
+	s.testSteadiness(r)
 	return r
 }
 

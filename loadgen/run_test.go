@@ -158,7 +158,8 @@ func TestReportContract(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []string{"schema", "sent", "acked", "failed", "unknown", "consumed", "lost", "duplicated", "reordered", "corrupted",
-		"msgs_per_s", "bytes_per_s", "response_ns", "service_ns", "delay_ns", "e2e_ns", "saturated", "client_cpu_s", "throttled_ns"}
+		"msgs_per_s", "bytes_per_s", "response_ns", "service_ns", "delay_ns", "e2e_ns", "saturated", "client_cpu_s", "throttled_ns",
+		"unchecked", "steady", "phases", "steady_reached"}
 	for _, k := range want {
 		if _, ok := m[k]; !ok {
 			t.Errorf("%s is missing", k)

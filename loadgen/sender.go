@@ -49,14 +49,16 @@ func WakeEvery(rate float64) time.Duration {
 // Config.Spread says otherwise, as with franz-go's own default partitioner.
 const StickyBytes = 64 << 10
 
-// window is a run's time frame, in ns on its clock, fixed before the first record. end is 0 when the run ends by count.
+// window is a run's time frame, in ns on its clock. It is fixed before the first record, except that
+// Config.UntilSteady may move the end forward once.
 type window struct {
-	start, warmEnd, end int64
-	records             int64 // timed records, when the run ends by count
+	start, warmEnd int64
+	end            atomic.Int64 // 0 when the run ends by count
+	records        int64        // timed records, when the run ends by count
 }
 
 // grace is how long past the end a late sender may go on, in ns.
-func (w *window) grace() int64 { return max(overrunMin, (w.end-w.warmEnd)/10) }
+func (w *window) grace() int64 { return max(overrunMin, (w.end.Load()-w.warmEnd)/10) }
 
 // horizon is the least time at which a record without an acknowledgement could still have got one: the end of the window, or now
 // where that is later or the run was interrupted.
@@ -64,7 +66,7 @@ func (l *load) horizon(now int64) int64 {
 	if l.stopped.Load() && !l.silent.Load() {
 		return now
 	}
-	return max(now, l.win.end)
+	return max(now, l.win.end.Load())
 }
 
 // producer is one sender with its client, its ledger and its slots.
@@ -217,7 +219,7 @@ func (p *producer) settle(s *slot, err error) int64 {
 		e.bytes += int64(s.size + len(s.rec.Key))
 		if s.intended >= p.load.win.warmEnd {
 			e.timed++
-			if p.load.win.end > 0 && now > p.load.win.end {
+			if end := p.load.win.end.Load(); end > 0 && now > end {
 				e.after++
 			}
 			e.record(seriesResponse, now-s.intended)
@@ -275,8 +277,8 @@ func (p *producer) over(now int64) bool {
 	if l.stopped.Load() {
 		return true
 	}
-	if l.win.end > 0 {
-		return now >= l.win.end
+	if end := l.win.end.Load(); end > 0 {
+		return now >= end
 	}
 	return now >= l.win.warmEnd && l.budget.Add(-1) < 0
 }
@@ -321,23 +323,25 @@ func (p *producer) follow(ctx context.Context) (err error) {
 	}
 	defer func() { err = errors.Join(err, sl.close()) }()
 	a := newArrivals(l.cfg, int(p.id))
-	quota, timed := share(l.win.records, int(p.id), l.cfg.Producers), l.win.end > 0
-	grace := l.win.grace()
+	quota, timed := share(l.win.records, int(p.id), l.cfg.Producers), l.win.end.Load() > 0
 	var due [256]int64
 	var last int64
 	for {
 		a.fill(due[:])
 		for i, at := range due {
 			at += l.win.start
-			if timed && at >= l.win.end || l.win.records > 0 && quota <= 0 {
+			if timed && at >= l.win.end.Load() || l.win.records > 0 && quota <= 0 {
 				return nil
 			}
 			now, err := p.awaitDue(at, sl)
 			if err != nil {
 				return err
 			}
+			if timed && at >= l.win.end.Load() { // the end moved forward while the sender slept
+				return nil
+			}
 			var s *slot
-			if !l.stopped.Load() && !(timed && now > l.win.end+grace) {
+			if !l.stopped.Load() && !(timed && now > l.win.end.Load()+l.win.grace()) {
 				if s = p.free.pop(); s == nil {
 					s = p.waitSlot(ctx)
 					now = l.clk.now()
@@ -363,8 +367,8 @@ func (p *producer) countUnsent(a *arrivals, due []int64, quota int64) {
 	l := p.load
 	end := l.horizon(l.clk.now())
 	until := end
-	if l.win.end > 0 {
-		until = min(end, l.win.end)
+	if l.win.end.Load() > 0 {
+		until = min(end, l.win.end.Load())
 	}
 	var next [256]int64
 	for {

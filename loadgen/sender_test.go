@@ -41,7 +41,8 @@ func newSim(t testing.TB, cfg Config, serve server) *sim {
 	}
 	s := &sim{serve: serve}
 	l := &load{cfg: &cfg, clk: &clock{manual: &s.now}, run: 1, partitions: 4}
-	l.win = window{warmEnd: int64(cfg.Warmup), end: int64(cfg.Warmup + cfg.Duration)}
+	l.win.warmEnd = int64(cfg.Warmup)
+	l.win.end.Store(int64(cfg.Warmup + cfg.Duration))
 	s.producer = newProducer(l, 0, newRecorder(measured(&cfg)...))
 	s.cl = s
 	return s

@@ -41,8 +41,11 @@ type Verification struct {
 	// corrupted instead.
 	Foreign int64 `json:"foreign"`
 	// Unacked records were read back although their fate was unknown; that is allowed.
-	Unacked  int64     `json:"unacked_present"`
-	Offences []Offence `json:"offences,omitempty"`
+	Unacked int64 `json:"unacked_present"`
+	// Unchecked records were acknowledged, and retention deleted them before the live consumer had read them. They
+	// are neither lost nor verified.
+	Unchecked int64     `json:"unchecked"`
+	Offences  []Offence `json:"offences,omitempty"`
 
 	kept map[string]int
 }

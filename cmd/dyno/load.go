@@ -87,6 +87,10 @@ func addLoadFlags(cmd *cobra.Command, cfg *loadgen.Config, fl *loadFlags) {
 	f.StringVar(&fl.arrivals, "arrivals", "uniform", "open loop: uniform, poisson, burst or step")
 	f.DurationVar(&cfg.Duration, "duration", 0, "timed window (default 30s)")
 	f.Int64Var(&cfg.Records, "records", 0, "end the timed window after this many records instead")
+	f.BoolVar(&cfg.UntilSteady, "until-steady", false,
+		"end the window once throughput and latency are level; --duration is then the limit (default 10m)")
+	f.DurationVar(&cfg.SteadyFor, "steady-for", 0,
+		"with --until-steady: how long they must be level, at least 15s (default 60s, at most half of --duration)")
 	f.DurationVar(&cfg.Warmup, "warmup", 0, "load before the timed window")
 	f.IntVar(&cfg.Producers, "producers", 0, "producing clients (default 2)")
 	f.IntVar(&cfg.Consumers, "consumers", 0, "live consumers, for the end-to-end latency; with --read how many share the topic (default 1)")
@@ -120,7 +124,7 @@ func (fl *loadFlags) apply(cmd *cobra.Command, cfg *loadgen.Config) (err error) 
 	if err := fl.cluster.apply(&cfg.Brokers, &cfg.TLS, &cfg.SASL); err != nil {
 		return err
 	}
-	if err := noZeros(cmd, "rate", "closed-loop", "records", "duration", "producers", "inflight"); err != nil {
+	if err := noZeros(cmd, "rate", "closed-loop", "records", "duration", "producers", "inflight", "steady-for"); err != nil {
 		return err
 	}
 	if cmd.Flags().Changed("topic") && cfg.Topic == "" {
@@ -154,7 +158,8 @@ func (fl *loadFlags) apply(cmd *cobra.Command, cfg *loadgen.Config) (err error) 
 // checkRead refuses flags of sending: somebody expects something else.
 func (fl *loadFlags) checkRead(cmd *cobra.Command) error {
 	for _, name := range []string{"create", "delete", "partitions", "rf", "acks", "size", "rate", "closed-loop", "saturate", "arrivals", "duration", "records", "warmup",
-		"producers", "seed", "keys", "compressibility", "compression", "linger", "inflight", "verify", "workload"} {
+		"producers", "seed", "keys", "compressibility", "compression", "linger", "inflight", "verify", "workload",
+		"until-steady", "steady-for"} {
 		if cmd.Flags().Changed(name) {
 			return usageError("--read sends nothing: leave out --%s", name)
 		}

@@ -1,0 +1,280 @@
+package loadgen
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	hdr "github.com/HdrHistogram/hdrhistogram-go"
+
+	"dyno/bench/stats"
+)
+
+const (
+	// steadyForDefault is how long a load must be level before UntilSteady ends it. Caches and write buffers can hold a
+	// burst level for tens of seconds.
+	steadyForDefault = time.Minute
+	// untilSteadyDefault is the default Duration of a run with UntilSteady.
+	untilSteadyDefault = 10 * time.Minute
+	// stableMin is the length, in intervals, of the shortest stretch that is reported as a stable phase.
+	stableMin = 10
+	// latencyFloor is added to each latency of a series before the test, so that a change of a fraction of a
+	// millisecond does not matter, whatever its ratio.
+	latencyFloor = float64(time.Millisecond)
+)
+
+// Steadiness divides the timed window into phases. All times count from the start of the window.
+type Steadiness struct {
+	// Throughput is in acknowledged records/s. P50 and P99 are the response times of each second, in ns, and are
+	// empty at acks 0.
+	Throughput []Phase `json:"throughput"`
+	P50        []Phase `json:"response_p50"`
+	P99        []Phase `json:"response_p99"`
+	// Stable is the last stretch of at least 10 s in which all three series are level, or nil if there is none.
+	Stable *StablePhase `json:"last_stable"`
+}
+
+// Phase is a stretch of the timed window in which a series is level or drifts in one direction.
+type Phase struct {
+	From   time.Duration `json:"from_ns"`
+	To     time.Duration `json:"to_ns"`
+	Drifts bool          `json:"drifts"`
+	// Start and End are the values at the two ends of the phase. They are equal if the phase is level.
+	Start float64 `json:"start"`
+	End   float64 `json:"end"`
+}
+
+// StablePhase is the performance in a stretch of the timed window in which throughput and latency are level.
+type StablePhase struct {
+	From time.Duration `json:"from_ns"`
+	To   time.Duration `json:"to_ns"`
+	// Final is true if the phase lasted until the window ended. Otherwise the load was changing again at the end,
+	// and the phase is not its steady state.
+	Final     bool       `json:"final"`
+	MsgsPerS  float64    `json:"msgs_per_s"`
+	BytesPerS float64    `json:"bytes_per_s"`
+	Response  *Quantiles `json:"response_ns"`
+}
+
+// seconds are consecutive whole intervals of the timed window.
+type seconds []interval
+
+// timed returns the whole intervals of the timed window, without warm-up and drain.
+func (t *tally) timed(warmEnd, end int64) seconds {
+	var list seconds
+	for _, iv := range t.intervals {
+		if iv.StartNs >= warmEnd && iv.StartNs < end && iv.EndNs <= end+tickSlack &&
+			iv.EndNs-iv.StartNs > int64(collectEvery)/2 {
+			list = append(list, iv)
+		}
+	}
+	return list
+}
+
+// tickSlack is how long after the end of the window an interval may end and still count as its last second.
+const tickSlack = int64(collectEvery) / 20
+
+// rates returns the acknowledged records/s of each interval.
+func (s seconds) rates() []float64 {
+	rates := make([]float64, len(s))
+	for i := range s {
+		rates[i] = float64(s[i].Acked) / float64(s[i].EndNs-s[i].StartNs) * 1e9
+	}
+	return rates
+}
+
+// latencies returns a quantile of the response time of each interval plus latencyFloor, or nil if no response was
+// measured. An interval without an answer takes the value of the next answers, which waited through it, or of the
+// last answers if none followed.
+func (s seconds) latencies(quantile func(*Quantiles) int64) []float64 {
+	var values []float64
+	for i := range s {
+		for s[i].Response != nil && len(values) <= i {
+			values = append(values, float64(quantile(s[i].Response))+latencyFloor)
+		}
+	}
+	for len(values) > 0 && len(values) < len(s) {
+		values = append(values, values[len(values)-1])
+	}
+	return values
+}
+
+// verdicts are the results of the test for throughput, p50 and p99.
+type verdicts [3]stats.Steadiness
+
+func (s seconds) test() verdicts {
+	return verdicts{
+		stats.ThroughputSteadiness(s.rates(), collectEvery),
+		stats.LatencySteadiness(s.latencies(func(q *Quantiles) int64 { return q.P50 }), collectEvery),
+		stats.LatencySteadiness(s.latencies(func(q *Quantiles) int64 { return q.P99 }), collectEvery),
+	}
+}
+
+// steady reports whether no series shifts or drifts.
+func (v verdicts) steady() bool {
+	return !slices.ContainsFunc(v[:], func(s stats.Steadiness) bool { return s.Known() && !s.Steady() })
+}
+
+// lastStable returns the last range of at least stableMin of the n intervals in which every series is level, or 0, 0.
+func (v verdicts) lastStable(n int) (from, to int) {
+	for to = n; to > 0 && v[0].Known(); to = from {
+		level := true
+		from = 0
+		for _, series := range v {
+			for _, p := range series.Phases {
+				if p.From < to && to <= p.To {
+					from, level = max(from, p.From), level && !p.Drifts
+				}
+			}
+		}
+		if level && to-from >= stableMin {
+			return from, to
+		}
+	}
+	return 0, 0
+}
+
+// levelFor reports whether every series has been level for the last d, with records acknowledged.
+func (s seconds) levelFor(d time.Duration) bool {
+	if len(s) < int(d/collectEvery) {
+		return false
+	}
+	from, to := s.test().lastStable(len(s))
+	return to == len(s) && to-from >= int(d/collectEvery) && stats.Median(s[to-3:].rates()) > 0
+}
+
+// steadiness tests the intervals of a window that began at origin. It returns nil, nil if they are too few.
+func (s seconds) steadiness(origin int64, recordBytes float64) (*bool, *Steadiness) {
+	v := s.test()
+	if !v[0].Known() {
+		return nil, nil
+	}
+	span := func(from, to int) (time.Duration, time.Duration) {
+		return time.Duration(s[from].StartNs - origin), time.Duration(s[to-1].EndNs - origin)
+	}
+	phases := func(series stats.Steadiness, floor float64) []Phase {
+		list := []Phase{}
+		for _, p := range series.Phases {
+			from, to := span(p.From, p.To)
+			list = append(list, Phase{from, to, p.Drifts, max(0, p.Start-floor), max(0, p.End-floor)})
+		}
+		return list
+	}
+	out := &Steadiness{Throughput: phases(v[0], 0), P50: phases(v[1], latencyFloor), P99: phases(v[2], latencyFloor)}
+	if from, to := v.lastStable(len(s)); to > 0 {
+		p := &StablePhase{Final: to == len(s), Response: s[from:to].response()}
+		p.From, p.To = span(from, to)
+		for _, iv := range s[from:to] {
+			p.MsgsPerS += float64(iv.Acked)
+		}
+		p.MsgsPerS /= (p.To - p.From).Seconds()
+		p.BytesPerS = p.MsgsPerS * recordBytes
+		out.Stable = p
+	}
+	return new(v.steady()), out
+}
+
+// response merges the response times of the intervals.
+func (s seconds) response() *Quantiles {
+	all := newHist()
+	for i := range s {
+		if encoded := s[i].encoded[seriesResponse]; encoded != nil {
+			h, err := hdr.Decode(encoded)
+			if err != nil {
+				panic("BUG: a histogram that this run encoded does not decode: " + err.Error())
+			}
+			all.Merge(h)
+		}
+	}
+	return QuantilesOf(all)
+}
+
+// levelSchedule reports whether the load asks for the same rate in every second. Only such a load can be steady.
+func (c *Config) levelSchedule() bool {
+	p := &c.Profile
+	return c.Rate == 0 || p.Arrivals != Step && (p.Arrivals != Burst || time.Second%p.BurstPeriod == 0)
+}
+
+// testSteadiness adds the verdict on the series of the timed window to a result.
+func (s *session) testSteadiness(r *Result) {
+	l := s.load
+	r.timed = l.tally.timed(l.win.warmEnd, l.sentUntil)
+	if s.cfg.UntilSteady {
+		r.SteadyReached = new(l.reachedSteady.Load())
+	}
+	if !s.cfg.levelSchedule() {
+		return
+	}
+	r.Detail.Steady = steadyState(r.timed.rates())
+	r.Steady, r.Steadiness = r.timed.steadiness(l.win.warmEnd, float64(l.tally.sum.bytes)/float64(max(r.Acked, 1)))
+}
+
+// Rates returns the acknowledged records/s of each whole second of the timed window.
+func (r *Result) Rates() []float64 { return r.timed.rates() }
+
+// writeSteadiness says whether the window was steady, and if it was not, what changed and when.
+func (r *Result) writeSteadiness(w io.Writer) {
+	switch {
+	case r.Steady == nil && time.Duration(len(r.timed))*collectEvery < stats.SteadyMin:
+		fmt.Fprintf(w, "steady\tunknown: the test needs more than %v\n", stats.SteadyMin)
+	case r.Steady == nil:
+		fmt.Fprintln(w, "steady\tunknown: the schedule changes the rate")
+	case *r.Steady:
+		fmt.Fprintln(w, "steady\tyes: no shift or drift in throughput or latency")
+	default:
+		fmt.Fprintln(w, "steady\tnot steady: the figures of the whole window mix different phases")
+		latency := func(ns float64) string { return formatRate(ns/1e6, 0) }
+		writePhases(w, "throughput", "msg/s", r.Steadiness.Throughput, func(v float64) string { return formatRate(v, 0) })
+		writePhases(w, "response p50", "ms", r.Steadiness.P50, latency)
+		writePhases(w, "response p99", "ms", r.Steadiness.P99, latency)
+	}
+	switch {
+	case r.SteadyReached == nil:
+	case *r.SteadyReached:
+		p := r.Steadiness.Stable
+		fmt.Fprintf(w, "until steady\treached: level for the last %.0f s\n", (p.To - p.From).Seconds())
+	default:
+		fmt.Fprintf(w, "until steady\tnever reached in %.0f s: raise --duration, or lower --steady-for\n",
+			r.Detail.Window.Seconds())
+	}
+}
+
+// writePhases writes one line for each phase of a series, unless the series is steady.
+func writePhases(w io.Writer, name, unit string, phases []Phase, format func(float64) string) {
+	if len(phases) == 1 && !phases[0].Drifts {
+		return
+	}
+	for i, p := range phases {
+		what := "level at " + format(p.Start)
+		switch {
+		case p.Drifts:
+			what = fmt.Sprintf("drifts from %s to %s", format(p.Start), format(p.End))
+		case i > 0 && !phases[i-1].Drifts:
+			what = fmt.Sprintf("shifts from %s to %s", format(phases[i-1].End), format(p.Start))
+		}
+		fmt.Fprintf(w, "  %s\t%.0f s to %.0f s: %s %s\n", name, p.From.Seconds(), p.To.Seconds(), what, unit)
+		name = ""
+	}
+}
+
+// writeStable writes the last stable phase of a window that was not steady.
+func (r *Result) writeStable(w io.Writer) {
+	if r.Steady == nil || *r.Steady {
+		return
+	}
+	p := r.Steadiness.Stable
+	if p == nil {
+		fmt.Fprintln(w, "last stable phase\tnone: run longer, for example with --until-steady")
+		return
+	}
+	fmt.Fprintf(w, "last stable phase\t%s msg/s, %s MB/s", formatRate(p.MsgsPerS, 0), formatRate(p.BytesPerS/1e6, 1))
+	if p.Response != nil {
+		fmt.Fprintf(w, ", p99 %s", ms(p.Response.P99))
+	}
+	fmt.Fprintf(w, " (%.0f s to %.0f s", p.From.Seconds(), p.To.Seconds())
+	if !p.Final {
+		fmt.Fprint(w, "; it did not last, so run longer")
+	}
+	fmt.Fprintln(w, ")")
+}
