@@ -104,6 +104,11 @@ test-long: ## run every test with its long settings, and the engine's on logs of
 test-slow: ## run the tests of ten seconds or more, which make test leaves out; LONG=regexp: these
 	DYNO_LONG=1 $(GO) test -p 1 -count 1 -timeout 15m -run '^TestLong($(LONG))' $(SLOW)
 
+.PHONY: stress
+stress: ## repeat the tests for TIME (10m) beside BUSY busy loops (one a core); PKGS=packages, RUN=regexp: these
+	$(GO) build -o bin/stress ./cmd/internal/stress
+	bin/stress $(if $(TIME),-time '$(TIME)') $(if $(BUSY),-busy '$(BUSY)') -run '$(value RUN)' $(or $(PKGS),./...)
+
 .PHONY: test-buckets
 test-buckets: ## back up to an S3 server and restore from it; the first time it builds the server for 150 CPU-seconds
 	GOBIN="$(CURDIR)/bin" $(GO) install $(S3SERVER)
