@@ -64,6 +64,7 @@ func TestQuiet(t *testing.T) {
 				want(t, propose(t, g, "x", replica.WaitCommit), nil)
 			}
 		}
+		synctest.Wait() // a commit needs only a majority: the entry may still be on its way to the third node
 		for _, n := range c.nodes {
 			if _, quiet := n.leads(t, groups); quiet != groups-1 {
 				t.Errorf("node %d: %d of %d groups are quiet after a proposal to one", n.id, quiet, groups)
