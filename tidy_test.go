@@ -25,7 +25,7 @@ import (
 const module = "dyno/"
 
 // raftpbIn are the packages that may name Raft's wire types: etcd's log takes them, too.
-var raftpbIn = []string{"engine/replica", "engine/multiraft", "engine/transport", "bench/peers"}
+var raftpbIn = []string{"engine/replica", "engine/multiraft", "engine/transport", "bench/peers", "internal/compat/api"}
 
 // judging is what turns measurements into statements: the same measurements and
 // seed always give the same statement.
