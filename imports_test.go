@@ -41,7 +41,7 @@ var imports = map[string][]string{
 	"bench/counters":                    {"bench/record"},
 	"bench/counters/replay":             {"bench/counters", "bench/record", "engine/...", "wal", "wal/..."},
 	"bench/gate":                        {"bench/stats", "bench/counters", "internal/textfile"},
-	"bench/internal/machine":            {},
+	"bench/internal/machine":            {"wal/vfs"},
 	"bench/record":                      {"bench/internal/machine"},
 	"bench/internal/process":            {"bench/cell"},
 	"bench/internal/conclusion":         {"bench/attribute", "bench/draw", "bench/gate", "bench/record", "bench/stats"},

@@ -86,6 +86,8 @@ type Repetition struct {
 	Status  string             `json:"status"`            // OK, Failed or Invalid
 	Problem string             `json:"problem,omitempty"` // why not OK
 	Values  map[string]float64 `json:"values"`
+	// Series holds quantities over time, by Unit.Name: one value for each second of the load, including the warm-up.
+	Series map[string][]float64 `json:"series,omitempty"`
 }
 
 // The states of a repetition and of a verdict. Failed means the system under

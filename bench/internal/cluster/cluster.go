@@ -14,6 +14,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -146,6 +147,9 @@ func (c *Cluster) await(ctx context.Context, told <-chan []byte) error {
 	c.ofUp.Store(int32(len(c.Nodes)))
 	return nil
 }
+
+// Brokers returns the Kafka addresses of the nodes.
+func (c *Cluster) Brokers() []string { return strings.Split(c.Bootstrap, ",") }
 
 // Stop ends the cluster, all nodes at once, and any node that outlived it. Idempotent.
 func (c *Cluster) Stop() error {

@@ -29,6 +29,15 @@ const (
 	ArmHalf     = "half"     // an open loop at half of what saturate reached
 )
 
+// These values describe a load past the WAL budget.
+const (
+	ValueDiskWrite   = "disk_write_rate" // raw sequential rate of the disk, measured just before the load
+	ValueDiskRead    = "disk_read_rate"
+	ValueDiskTraffic = "disk_traffic"    // bytes that the disk wrote and read, per payload byte and replica
+	ValueReclaimed   = "wal_reclaimed"   // WAL segments that the brokers released per second
+	ValueFreed       = "retention_freed" // bytes that retention deleted, per payload byte and replica
+)
+
 // PlainReps is how often other cells run; a quick run does them once.
 const PlainReps = 3
 

@@ -43,6 +43,13 @@ var quantities = []quantity{
 	{"broker_cpu_2", "cpu-s/Mrecord", "lower", "node 2", 1, "%.1f"},
 	{"broker_cpu_3", "cpu-s/Mrecord", "lower", "node 3", 1, "%.1f"},
 
+	// A load past the WAL budget also measures these.
+	{ValueDiskTraffic, "B/replica-B", "lower", "disk B/replica B", 1, "%.2f"},
+	{ValueDiskWrite, "MB/s", "", "raw write MB/s", 1, "%.0f"},
+	{ValueDiskRead, "MB/s", "", "raw read MB/s", 1, "%.0f"},
+	{ValueReclaimed, "1/s", "", "reclaimed/s", 1, "%.1f"},
+	{ValueFreed, "B/replica-B", "", "deleted B/replica B", 1, "%.2f"},
+
 	// What an outage measures.
 	{"resume_median", "ns", "lower", "resume ms", 1e-6, "%.0f"},
 	{"resume_worst", "ns", "lower", "worst ms", 1e-6, "%.0f"},

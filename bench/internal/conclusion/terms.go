@@ -42,6 +42,11 @@ var terms = map[string]term{
 	"other_cpu":                 {"CPU taken by other work", "what neither the brokers nor the load had"},
 	"stolen_cpu":                {"CPU taken by the hypervisor", "what other virtual machines had"},
 	"offered":                   {"offered", "records that were due to be sent in each second"},
+	ValueDiskTraffic:            {"disk writes and reads", "all bytes that the disk wrote and read; 1 is the minimum"},
+	ValueDiskWrite:              {"raw disk write rate", "sequential direct writes of 1 MiB, measured just before the load"},
+	ValueDiskRead:               {"raw disk read rate", "sequential direct reads of 1 MiB, measured just before the load"},
+	ValueReclaimed:              {"WAL segments reclaimed", "by all brokers; 0 while the WAL is within its budget"},
+	ValueFreed:                  {"deleted by retention", "about 1 in the steady state, and 0 while the data still grows"},
 	ValueRateLow:                {"highest rate that held", "the bound on the response was kept"},
 	ValueRateHigh:               {"lowest rate that did not", "the bound on the response was broken"},
 	"produce_cpu_s_per_million": {"broker CPU to produce", "CPU time of all brokers for records that are written"},
@@ -59,6 +64,7 @@ var terms = map[string]term{
 var unitWords = map[string]string{
 	"ns": "ms", "cpu-s/Mrecord": "s per million records", "B/payload-B": "bytes per payload byte", "share": "%",
 	"1/s": "per second", "s/s": "s per second", "objects": "", "entries": "", "records": "", "proposals": "",
+	"B/replica-B": "bytes per payload byte and replica",
 }
 
 // NameOf is what people call a quantity, without its unit.

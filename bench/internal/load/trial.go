@@ -39,23 +39,33 @@ type Trial struct {
 	// Overload takes records that were not sent in time for an answer: the response
 	// has each at a lower bound.
 	Overload bool
+	// Sustained adds the throughput of each second and the values of SustainedUnits to the repetition.
+	Sustained bool
+	// Fill is how many records are written at full speed before the load, to take the brokers past their WAL budget
+	// and retention limit. They are verified like the records of the load.
+	Fill int64
 
 	// Beside, if set, runs on a goroutine of its own from the first report of the
 	// timed window on. The brokers are not stopped before it has returned.
 	Beside func(ctx context.Context, c *cluster.Cluster) error
+
+	diskWrite, diskRead float64 // raw rates in MB/s; 0 until they are measured
 }
 
 // Measured is what became of a trial.
 type Measured struct {
 	Load  *Result
 	Watch *Watch
-	apart string // how replicas differ; "" where they do not, or were not compared
+	fill  *Result // nil if the trial has no fill
+	apart string  // how replicas differ; "" where they do not, or were not compared
 }
 
 // Kept says whether the cluster gave back what it took. Error: ErrViolation.
 func (m *Measured) Kept() error {
-	if m.Load.Violation != "" {
-		return fmt.Errorf("%w: %s", process.ErrViolation, m.Load.Violation)
+	for _, res := range []*Result{m.fill, m.Load} {
+		if res != nil && res.Violation != "" {
+			return fmt.Errorf("%w: %s", process.ErrViolation, res.Violation)
+		}
 	}
 	return nil
 }
@@ -95,6 +105,13 @@ func (t *Trial) Load(ctx context.Context, c *cluster.Cluster) (m Measured, err e
 	ctx, giveUp := context.WithCancel(ctx)
 	defer giveUp()
 	w := &Watch{ctx: ctx, giveUp: giveUp, trial: t, cluster: c}
+	if err := t.measureDisk(ctx); err != nil {
+		return m, err
+	}
+	fill, err := t.fill(ctx, c, &w.series)
+	if err != nil {
+		return m, err
+	}
 	if t.Beside != nil {
 		var begin sync.Once
 		var beside sync.WaitGroup
@@ -108,7 +125,7 @@ func (t *Trial) Load(ctx context.Context, c *cluster.Cluster) (m Measured, err e
 		}()
 	}
 	spec := t.Spec
-	spec.Brokers = strings.Split(c.Bootstrap, ",")
+	spec.Brokers = c.Brokers()
 	client := t.Client
 	if client == nil {
 		client = t.Lab.Child
@@ -119,7 +136,7 @@ func (t *Trial) Load(ctx context.Context, c *cluster.Cluster) (m Measured, err e
 	if w.err != nil {
 		return m, w.err
 	}
-	return Measured{Load: &res, Watch: w}, err
+	return Measured{Load: &res, Watch: w, fill: fill}, err
 }
 
 // Generate has the lab's own child load a cluster that runs, and tells how far it is where tell
@@ -183,6 +200,9 @@ func (t *Trial) Judge(rep *record.Repetition, m Measured) error {
 	if t.Spec.Rate > 0 {
 		values["offered"] = t.Spec.Rate
 	}
+	if t.Sustained {
+		t.addSustained(rep, m.Watch)
+	}
 	return nil
 }
 
@@ -195,6 +215,8 @@ func (t *Trial) MarkInvalid(rep *record.Repetition, m Measured) {
 	}
 	status, problem := Judge(&res)
 	switch by := res.Report.Saturated; {
+	case m.fill != nil && m.fill.Violation != "":
+		status, problem = record.Failed, "while the brokers were filled: "+m.fill.Violation
 	case status != record.Failed && m.apart != "":
 		status, problem = record.Failed, "the replicas differ: "+m.apart
 	case status != record.OK:

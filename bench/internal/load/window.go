@@ -38,12 +38,13 @@ const (
 
 // Point is the state of client and brokers at one progress report.
 type Point struct {
-	Acked   int64
-	client  process.Usage
-	Brokers cluster.Total
-	device  uint64 // bytes written since boot by the device of the data directory
-	hasDisk bool
-	machine machine.Pressures
+	Acked      int64
+	client     process.Usage
+	Brokers    cluster.Total
+	device     uint64 // bytes written since boot by the device of the data directory
+	deviceRead uint64 // bytes read by that device
+	hasDisk    bool
+	machine    machine.Pressures
 }
 
 // Watch collects points during the timed window of a load. Its observe method is
@@ -56,7 +57,9 @@ type Watch struct {
 	// measuring, if set, is called at each report of the timed window.
 	measuring func()
 
+	Points      []*Point // one for each progress report of the timed window
 	First, Last *Point
+	series      series
 	closed      bool // the window is over
 	err         error
 }
@@ -76,6 +79,7 @@ func (w *Watch) take(pid int, raw json.RawMessage) (err error) {
 		return fmt.Errorf("progress of the load: %w", err)
 	}
 	w.trial.Lab.Live(w.trial.Name)(p)
+	w.series.observe(p)
 	switch {
 	case p.Phase == "measure":
 	case p.Phase == "drain" && w.First != nil && !w.closed:
@@ -94,11 +98,12 @@ func (w *Watch) take(pid int, raw json.RawMessage) (err error) {
 		return err
 	}
 	at.device, at.hasDisk = machine.DiskWritten(w.trial.Dir)
+	at.deviceRead, _ = machine.DiskRead(w.trial.Dir)
 	at.machine = machine.ReadPressures()
 	if w.First == nil {
 		w.First = at
 	}
-	w.Last = at
+	w.Last, w.Points = at, append(w.Points, at)
 	return nil
 }
 

@@ -264,17 +264,23 @@ func (fs filesystem) queue(name string) string {
 
 // DiskWritten is how many bytes the block device under dir has written since
 // boot; ok is false where no device tells.
-func DiskWritten(dir string) (bytes uint64, ok bool) {
+func DiskWritten(dir string) (bytes uint64, ok bool) { return diskBytes(dir, 6) }
+
+// DiskRead is the same for the bytes that the device has read.
+func DiskRead(dir string) (bytes uint64, ok bool) { return diskBytes(dir, 2) }
+
+// diskBytes reads a count of sectors from a field of the device's statistics.
+func diskBytes(dir string, field int) (bytes uint64, ok bool) {
 	fs, err := filesystemOf(dir)
 	if err != nil || fs.sys == "" {
 		return 0, false
 	}
 	fields := strings.Fields(line(filepath.Join(fs.sys, "stat")))
-	if len(fields) < 7 {
+	if len(fields) <= field {
 		return 0, false
 	}
 	var sectors uint64
-	if _, err := fmt.Sscan(fields[6], &sectors); err != nil {
+	if _, err := fmt.Sscan(fields[field], &sectors); err != nil {
 		return 0, false
 	}
 	return sectors * 512, true // Documentation/block/stat: always 512-byte units

@@ -1,0 +1,50 @@
+package load
+
+import (
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"dyno/bench/internal/cluster"
+	"dyno/bench/internal/conclusion"
+	"dyno/loadgen"
+)
+
+func TestSeriesHasOneValueForEachSecond(t *testing.T) {
+	var s series
+	report := func(phase string, elapsed, of float64, acked int64) {
+		const second = float64(time.Second)
+		s.observe(loadgen.Progress{Phase: phase, Elapsed: time.Duration(elapsed * second), Of: time.Duration(of * second),
+			Acked: acked})
+	}
+	report("measure", 1, 0, 500)
+	report("drain", 2, 0, 600) // The fill ended within this second.
+	s.restart()
+	report("probe", 0, 1, 0)
+	report("warmup", 0.5, 4, 50)
+	report("measure", 1.5, 4, 250)
+	report("measure", 3.5, 4, 270) // One report was late.
+	report("drain", 5.5, 4, 670)
+	report("drain", 6.5, 4, 670)
+	report("verify", 9, 0, 670)
+	if want := []float64{500, 150, 105, 10, 105}; !slices.Equal(s.rates, want) {
+		t.Errorf("got %v, want %v", s.rates, want)
+	}
+}
+
+func TestStorageValuesArePerPayloadByteAndReplica(t *testing.T) {
+	start := time.Now()
+	w := &Watch{trial: &Trial{Spec: Spec{SizeBytes: 100, RF: 3}},
+		First: &Point{Acked: 10, device: 1000, deviceRead: 500, hasDisk: true,
+			Brokers: cluster.Total{At: start, Seen: cluster.Counters{MetricReclaimed: 1, MetricFreed: 100}}},
+		Last: &Point{Acked: 20, device: 7000, deviceRead: 3500, hasDisk: true,
+			Brokers: cluster.Total{At: start.Add(2 * time.Second), Seen: cluster.Counters{MetricReclaimed: 9, MetricFreed: 1600}}},
+	}
+	got := map[string]float64{}
+	w.addStorage(got)
+	want := map[string]float64{conclusion.ValueDiskTraffic: 3, conclusion.ValueReclaimed: 4, conclusion.ValueFreed: 0.5}
+	if !maps.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
