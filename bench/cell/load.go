@@ -37,6 +37,9 @@ type LoadSpec struct {
 	Connect    time.Duration `json:"connect_ns"` // most until all partitions have leaders; 0: loadgen's default
 	Out        string        `json:"out"`        // an existing directory; "" writes no files
 
+	Live        bool `json:"live,omitempty"`         // verify with a consumer during the load, so that retention may be active
+	UntilSteady bool `json:"until_steady,omitempty"` // end the window early once the load is steady
+
 	TLS  loadgen.TLSConfig  `json:"tls"`
 	SASL loadgen.SASLConfig `json:"sasl"` // names a file, holds no secret
 }
@@ -57,6 +60,7 @@ func (s *LoadSpec) Config() (loadgen.Config, error) {
 		Producers: s.Producers, Spread: s.Spread, TLS: s.TLS, SASL: s.SASL,
 		Seed: s.Seed, Workload: loadgen.Workload{Size: loadgen.Size{Fixed: s.SizeBytes}},
 		Capacity: s.Capacity, ProbeDuration: s.Probe, ConnectTimeout: s.Connect, Verify: true,
+		VerifyLive: s.Live, UntilSteady: s.UntilSteady,
 	}, err
 }
 

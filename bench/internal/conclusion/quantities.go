@@ -49,6 +49,8 @@ var quantities = []quantity{
 	{ValueDiskRead, "MB/s", "", "raw read MB/s", 1, "%.0f"},
 	{ValueReclaimed, "1/s", "", "reclaimed/s", 1, "%.1f"},
 	{ValueFreed, "B/replica-B", "", "deleted B/replica B", 1, "%.2f"},
+	{ValueUnchecked, "unchecked", "lower", "unchecked", 1, "%.0f"},
+	{ValueSteady, "steady", "", "steady", 1, "%.0f"},
 
 	// What an outage measures.
 	{"resume_median", "ns", "lower", "resume ms", 1e-6, "%.0f"},

@@ -40,7 +40,7 @@ func rowsOf(names ...string) (list []Column) {
 
 // Counts are added up over repetitions; a median would hide a single loss.
 var Counts = map[string]bool{"lost": true, "duplicated": true, "reordered": true, "corrupted": true, "acked": true,
-	"errors": true, "kills": true}
+	"errors": true, "kills": true, ValueUnchecked: true}
 
 // Middle is the median over an arm's good repetitions, or the sum of a count over
 // all of them; "-" where nothing was measured.

@@ -47,6 +47,8 @@ var terms = map[string]term{
 	ValueDiskRead:               {"raw disk read rate", "sequential direct reads of 1 MiB, measured just before the load"},
 	ValueReclaimed:              {"WAL segments reclaimed", "by all brokers; 0 while the WAL is within its budget"},
 	ValueFreed:                  {"deleted by retention", "about 1 in the steady state, and 0 while the data still grows"},
+	ValueUnchecked:              {"not verified", "acknowledged records that retention deleted before the consumer read them"},
+	ValueSteady:                 {"steady", "1 if throughput and latency were level during the timed window, otherwise 0"},
 	ValueRateLow:                {"highest rate that held", "the bound on the response was kept"},
 	ValueRateHigh:               {"lowest rate that did not", "the bound on the response was broken"},
 	"produce_cpu_s_per_million": {"broker CPU to produce", "CPU time of all brokers for records that are written"},

@@ -23,7 +23,7 @@ const (
 
 // SustainedUnits declares the values of a Trial with Sustained set.
 var SustainedUnits = slices.Concat(Units, conclusion.UnitsOf(conclusion.ValueDiskTraffic, conclusion.ValueDiskWrite,
-	conclusion.ValueDiskRead, conclusion.ValueReclaimed, conclusion.ValueFreed))
+	conclusion.ValueDiskRead, conclusion.ValueReclaimed, conclusion.ValueFreed, conclusion.ValueUnchecked, conclusion.ValueSteady))
 
 // The raw rate of the disk is measured with a larger file before a long window, which can afford the time.
 const (
@@ -57,7 +57,7 @@ func (t *Trial) fill(ctx context.Context, c *cluster.Cluster, series *series) (*
 	spec := t.Spec
 	spec.Brokers = c.Brokers()
 	spec.Rate, spec.ClosedLoop, spec.Warmup, spec.Window, spec.Records = 0, 0, 0, 0, t.Fill
-	spec.Capacity, spec.Probe, spec.Out = 0, -1, ""
+	spec.Capacity, spec.Probe, spec.Out, spec.UntilSteady = 0, -1, "", false
 	res, err := Generate(ctx, t.Lab, spec, func(p loadgen.Progress) {
 		series.observe(p)
 		if p.Phase == "measure" {
@@ -104,14 +104,25 @@ func (s *series) observe(p loadgen.Progress) {
 func (s *series) restart() { *s = series{rates: s.rates} }
 
 // addSustained adds the series and the values of SustainedUnits to a repetition.
-func (t *Trial) addSustained(rep *record.Repetition, w *Watch) {
-	if len(w.series.rates) > 0 {
-		rep.Series = map[string][]float64{"throughput": w.series.rates}
+func (t *Trial) addSustained(rep *record.Repetition, m Measured) {
+	if rates := m.Watch.series.rates; len(rates) > 0 {
+		rep.Series = map[string][]float64{"throughput": rates}
+	}
+	for _, res := range []*Result{m.fill, m.Load} {
+		if res != nil && res.Report.Unchecked != nil {
+			rep.Values[conclusion.ValueUnchecked] += float64(*res.Report.Unchecked)
+		}
+	}
+	if m.fill != nil {
+		rep.Values["acked"] += float64(m.fill.Report.Acked)
+	}
+	if steady := m.Load.Report.Steady; steady != nil {
+		rep.Values[conclusion.ValueSteady] = map[bool]float64{true: 1}[*steady]
 	}
 	if t.diskWrite > 0 {
 		rep.Values[conclusion.ValueDiskWrite], rep.Values[conclusion.ValueDiskRead] = t.diskWrite, t.diskRead
 	}
-	w.addStorage(rep.Values)
+	m.Watch.addStorage(rep.Values)
 }
 
 // addStorage adds the disk traffic, WAL reclaim and retention of the timed window.

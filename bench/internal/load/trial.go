@@ -201,7 +201,7 @@ func (t *Trial) Judge(rep *record.Repetition, m Measured) error {
 		values["offered"] = t.Spec.Rate
 	}
 	if t.Sustained {
-		t.addSustained(rep, m.Watch)
+		t.addSustained(rep, m)
 	}
 	return nil
 }
