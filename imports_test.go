@@ -31,7 +31,7 @@ var imports = map[string][]string{
 	"engine/kafka":                      {"engine/coordinator", "engine/ids", "engine/partition", "engine/replica"},
 	"engine/enginetest":                 {"engine", "engine/...", "wal", "wal/..."},
 	"engine/internal/simulation":        {"engine", "engine/admin", "engine/ids", "internal/backup", "wal/vfs"},
-	"engine":                            {"engine/...", "wal", "wal/..."},
+	"engine":                            {"engine/...", "internal/hosting", "internal/reclaim", "wal", "wal/..."},
 	"loadgen":                           {"bench/stats", "internal/textfile", "loadgen/internal/client", "loadgen/internal/login", "loadgen/internal/nullsink", "loadgen/internal/proof"},
 	"loadgen/internal/login":            {"internal/awskeys", "internal/textfile"},
 	"loadgen/internal/loadtest":         {"loadgen"},
@@ -64,6 +64,9 @@ var imports = map[string][]string{
 	"bench/peers/kafkapeer":             {"bench/internal/cluster", "bench/peers/launch", "loadgen"},
 	"bench/...":                         {"engine", "engine/...", "wal", "wal/...", "loadgen", "bench/..."},
 	"cmd/dyno":                          {"engine", "engine/...", "wal", "wal/...", "loadgen", "bench", "bench/...", "internal/backup", "internal/textfile"},
+	"internal/hosting":                  {"engine/...", "wal", "wal/vfs"},
+	"internal/hosting/hostingtest":      {"engine/...", "internal/hosting", "wal", "wal/vfs"},
+	"internal/reclaim":                  {"engine/...", "internal/hosting", "wal", "wal/vfs"},
 	"internal/awskeys":                  {"internal/textfile"},
 	"internal/backup":                   {"engine/ids", "engine/metadata", "engine/partition", "internal/awskeys"},
 }

@@ -71,7 +71,7 @@ func TestAdminRace(t *testing.T) {
 	b.produce("race", 0, "x")
 	b.produce("race", 1, "y")
 	b.wantValues("race", 0, 0, "x")
-	if n := len(b.node.hosts.list()); n != 2 {
+	if n := len(b.node.replicas.List()); n != 2 {
 		t.Errorf("%d partitions are hosted, want 2", n)
 	}
 	if s := b.node.log.Streams(); len(s) != 3 { // metadata and two partitions

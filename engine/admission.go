@@ -12,6 +12,7 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/metadata"
 	"dyno/engine/multiraft"
+	"dyno/internal/hosting"
 )
 
 // metaReplica is the id of the metadata group's first replica on a node.
@@ -248,11 +249,11 @@ func (n *Node) openMetadata() error {
 		return fmt.Errorf("enter cluster %q: %w", n.identity.ClusterID, err)
 	}
 	if n.saved.at > 0 { // after awaitAdmission, which needs the log as it was found
-		if err := n.realign(ids.MetadataGroup, n.saved.at, term); err != nil {
+		if err := n.storage.Realign(ids.MetadataGroup, n.saved.at, term); err != nil {
 			return err
 		}
 	}
-	spec := multiraft.Spec{Group: ids.MetadataGroup, Snapshots: metaSnapshots{n}, Members: members(n.metaBegan())}
+	spec := multiraft.Spec{Group: ids.MetadataGroup, Snapshots: metaSnapshots{n}, Members: hosting.Members(n.metaBegan())}
 	for _, m := range spec.Members {
 		if m.Node == n.identity.NodeID {
 			spec.Replica = m.Replica
@@ -262,7 +263,7 @@ func (n *Node) openMetadata() error {
 	if p := n.place.Load(); p != nil {
 		spec.Replica, spec.Since = p.Replica, max(spec.Since, p.Since)
 	}
-	spec.Conf = confSince(n.metaConf, spec.Since)
+	spec.Conf = hosting.ConfSince(n.metaConf, spec.Since)
 	if spec.Replica == 0 {
 		return fmt.Errorf("%w: node %d is not among the nodes %v", ErrConfig, n.identity.NodeID, n.cfg.Peers)
 	}
@@ -270,7 +271,7 @@ func (n *Node) openMetadata() error {
 	if err != nil {
 		return fmt.Errorf("open the metadata group: %w", err)
 	}
-	g.SetMembers(members(n.metaReached()))
+	g.SetMembers(hosting.Members(n.metaReached()))
 	n.metaGroup = g
 	n.metaOpen.Store(true)
 	if n.peers != nil {

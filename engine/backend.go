@@ -13,6 +13,7 @@ import (
 	"dyno/engine/metadata"
 	"dyno/engine/multiraft"
 	"dyno/engine/replica"
+	"dyno/internal/hosting"
 )
 
 // backend is the node as the Kafka front sees it.
@@ -72,7 +73,7 @@ func (b backend) TopicByID(id ids.TopicID) (kafka.Topic, bool) {
 // leader.
 func (b backend) view(t *metadata.Topic) kafka.Topic {
 	img := b.meta.Image()
-	out := kafka.Topic{Name: t.Name, ID: t.ID, Internal: keepsGroups(t.Name), Partitions: make([]kafka.PartitionView, len(t.Partitions))}
+	out := kafka.Topic{Name: t.Name, ID: t.ID, Internal: hosting.KeepsGroups(t.Name), Partitions: make([]kafka.PartitionView, len(t.Partitions))}
 	for i := range t.Partitions {
 		v, p := &out.Partitions[i], &t.Partitions[i]
 		for _, r := range p.Replicas {
@@ -83,7 +84,7 @@ func (b backend) view(t *metadata.Topic) kafka.Topic {
 		}
 		v.Adding, v.Removing = p.Adding, p.Removing
 		v.Leader, v.Epoch, v.ISR = p.Leader, p.Term.Epoch(), p.ISR
-		if h := b.directory.ByID(t.ID, ids.Partition(i)); h != nil {
+		if h := b.replicas.Directory.ByID(t.ID, ids.Partition(i)); h != nil {
 			if leader, epoch := h.Leader(); epoch >= v.Epoch {
 				v.Leader, v.Epoch = leader, epoch
 			}
@@ -100,7 +101,7 @@ func (b backend) view(t *metadata.Topic) kafka.Topic {
 
 // Partition implements kafka.Backend.
 func (b backend) Partition(topic []byte, p ids.Partition) (kafka.Partition, error) {
-	if h := b.directory.ByNameBytes(topic, p); h != nil {
+	if h := b.replicas.Directory.ByNameBytes(topic, p); h != nil {
 		return h, nil
 	}
 	t, ok := b.meta.Image().Topic(string(topic))
@@ -109,7 +110,7 @@ func (b backend) Partition(topic []byte, p ids.Partition) (kafka.Partition, erro
 
 // PartitionByID implements kafka.Backend.
 func (b backend) PartitionByID(id ids.TopicID, p ids.Partition) (kafka.Partition, error) {
-	if h := b.directory.ByID(id, p); h != nil {
+	if h := b.replicas.Directory.ByID(id, p); h != nil {
 		return h, nil
 	}
 	t, ok := b.meta.Image().TopicByID(id)

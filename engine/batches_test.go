@@ -50,7 +50,7 @@ func TestTimestampsNotClaimed(t *testing.T) {
 	}
 	for _, x := range []struct{ now, start int64 }{{1_069_000, 0}, {1_080_000, 10}} {
 		clock.ms.Store(x.now)
-		b.node.retention.round(context.Background())
+		b.node.retention.Round(context.Background())
 		if start, _ := b.offsets("t", 0); start != x.start {
 			t.Errorf("at %d the log starts at %d, want %d", x.now, start, x.start)
 		}

@@ -18,6 +18,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/partition"
+	"dyno/internal/hosting"
 )
 
 // Replicas of a partition hold the same bytes. Each node gives the checksum of what it holds of
@@ -43,10 +44,10 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // errNotThere means that a replica does not hold the range that was asked for.
 var errNotThere = errors.New("not held here")
 
-// checksum reads the batches of [from, to); from and to are where batches begin
+// replicaChecksum reads the batches of [from, to); from and to are where batches begin
 // and end. A negative from is the log start, a negative to the high watermark.
 // It reads the disk, and stops when ctx ends.
-func (h *hosted) checksum(ctx context.Context, from, to ids.Offset) (Checksum, error) {
+func replicaChecksum(ctx context.Context, h *hosting.Replica, from, to ids.Offset) (Checksum, error) {
 	o := h.Offsets()
 	if from < 0 {
 		from = o.LogStart
@@ -54,7 +55,7 @@ func (h *hosted) checksum(ctx context.Context, from, to ids.Offset) (Checksum, e
 	if to < 0 {
 		to = o.HighWatermark
 	}
-	sum := Checksum{Topic: h.name, Partition: h.part, From: from, To: to}
+	sum := Checksum{Topic: h.Name, Partition: h.Number, From: from, To: to}
 	if from < o.LogStart || to > o.HighWatermark {
 		return sum, fmt.Errorf("%w: [%d, %d), the replica holds [%d, %d)", errNotThere, from, to, o.LogStart, o.HighWatermark)
 	}
@@ -85,8 +86,8 @@ const (
 	checksumEvery    = 10 * time.Millisecond
 )
 
-// reach waits until the replica's high watermark is at to.
-func (h *hosted) reach(ctx context.Context, to ids.Offset) error {
+// awaitHighWatermark waits until the replica's high watermark is at to.
+func awaitHighWatermark(ctx context.Context, h *hosting.Replica, to ids.Offset) error {
 	tick := time.NewTicker(checksumEvery)
 	defer tick.Stop()
 	for h.Offsets().HighWatermark < to {
@@ -117,15 +118,15 @@ func (a *adminServer) checksum(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "want topic=NAME and partition=N, and from and to as offsets", http.StatusBadRequest)
 		return
 	}
-	h := a.node.directory.ByName(r.FormValue("topic"), ids.Partition(p))
+	h := a.node.replicas.Directory.ByName(r.FormValue("topic"), ids.Partition(p))
 	if h == nil {
 		http.Error(w, fmt.Sprintf("node %d holds no replica of %s-%d", a.node.identity.NodeID, r.FormValue("topic"), p), http.StatusNotFound)
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), checksumPatience)
 	defer cancel()
-	_ = h.reach(ctx, ids.Offset(to)) // what is missing by then is reported below
-	sum, err := h.checksum(r.Context(), ids.Offset(from), ids.Offset(to))
+	_ = awaitHighWatermark(ctx, h, ids.Offset(to)) // what is missing by then is reported below
+	sum, err := replicaChecksum(r.Context(), h, ids.Offset(from), ids.Offset(to))
 	sum.Node = a.node.identity.NodeID
 	if err != nil {
 		code := http.StatusInternalServerError

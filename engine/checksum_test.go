@@ -58,9 +58,9 @@ func TestClusterCompare(t *testing.T) {
 
 	// What is another replica's is told apart by content alone.
 	topic, _ := c.nodes[1].meta.Image().Topic("t")
-	a, b := c.nodes[1].directory.ByID(topic.ID, 0), c.nodes[1].directory.ByID(topic.ID, 1)
-	c.nodes[1].directory.Put(topic.ID, "t", 0, b)
-	c.nodes[1].directory.Put(topic.ID, "t", 1, a)
+	a, b := c.nodes[1].replicas.Directory.ByID(topic.ID, 0), c.nodes[1].replicas.Directory.ByID(topic.ID, 1)
+	c.nodes[1].replicas.Directory.Put(topic.ID, "t", 0, b)
+	c.nodes[1].replicas.Directory.Put(topic.ID, "t", 1, a)
 	for _, p := range compare("t")[:2] {
 		if p.Same {
 			t.Errorf("found the same: %+v", p)

@@ -9,6 +9,7 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/replica"
 
+	"dyno/internal/hosting"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -95,7 +96,7 @@ func TestClusterClockJump(t *testing.T) {
 // retain makes a round of retention on every node.
 func (c *testCluster) retain() {
 	for _, n := range c.nodes {
-		n.retention.round(c.ctx())
+		n.retention.Round(c.ctx())
 	}
 }
 
@@ -108,9 +109,9 @@ func (c *testCluster) leadBy(topic string, id ids.NodeID) {
 			return true
 		}
 		h := c.hosted(leader, topic)
-		for r, node := range *h.members.Load() {
+		for r, node := range h.Nodes() {
 			if node == id {
-				_ = h.group.Transfer(r) // or later
+				_ = h.Group.Transfer(r) // or later
 			}
 		}
 		return false
@@ -118,15 +119,15 @@ func (c *testCluster) leadBy(topic string, id ids.NodeID) {
 }
 
 // hosted is a node's replica of partition 0.
-func (c *testCluster) hosted(id ids.NodeID, topic string) *hosted {
+func (c *testCluster) hosted(id ids.NodeID, topic string) *hosting.Replica {
 	t, _ := c.nodes[id-1].meta.Image().Topic(topic)
-	return c.nodes[id-1].directory.ByID(t.ID, 0)
+	return c.nodes[id-1].replicas.Directory.ByID(t.ID, 0)
 }
 
 // follows says whether a node takes leader for the one that leads a topic's first
 // partition.
 func (c *testCluster) follows(id ids.NodeID, topic string, leader ids.NodeID) bool {
-	if t, ok := c.nodes[id-1].meta.Image().Topic(topic); !ok || c.nodes[id-1].directory.ByID(t.ID, 0) == nil {
+	if t, ok := c.nodes[id-1].meta.Image().Topic(topic); !ok || c.nodes[id-1].replicas.Directory.ByID(t.ID, 0) == nil {
 		return false // it does not know it yet, or is opening it
 	}
 	h := c.hosted(id, topic)

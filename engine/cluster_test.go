@@ -160,7 +160,7 @@ func (c *testCluster) topic(name string, partitions int32, rf int16, config ...s
 func (n *Node) holds(topic string) bool {
 	t, ok := n.meta.Image().Topic(topic)
 	for p := 0; ok && p < len(t.Partitions); p++ {
-		ok = t.Partitions[p].On(n.identity.NodeID) == 0 || n.directory.ByID(t.ID, ids.Partition(p)) != nil
+		ok = t.Partitions[p].On(n.identity.NodeID) == 0 || n.replicas.Directory.ByID(t.ID, ids.Partition(p)) != nil
 	}
 	return ok
 }
@@ -415,8 +415,8 @@ func (c *testCluster) same(topic string, one, other ids.NodeID) {
 
 // cutOn says whether a node's log of partition 0 begins after its first entry.
 func (c *testCluster) cutOn(id ids.NodeID) bool {
-	for _, h := range c.nodes[id-1].hosts.list() {
-		if first, _ := h.group.Bounds(); first > 1 {
+	for _, h := range c.nodes[id-1].replicas.List() {
+		if first, _ := h.Group.Bounds(); first > 1 {
 			return true
 		}
 	}
@@ -428,7 +428,7 @@ func (c *testCluster) sum(topic string, id ids.NodeID) string {
 	c.t.Helper()
 	n := c.nodes[id-1]
 	t, _ := n.meta.Image().Topic(topic)
-	h := n.directory.ByID(t.ID, 0)
+	h := n.replicas.Directory.ByID(t.ID, 0)
 	o, err := h.Latest(c.ctx())
 	if err != nil {
 		c.t.Fatal(err)
@@ -517,16 +517,16 @@ func TestClusterMinInsync(t *testing.T) {
 	}
 	topic, _ := c.nodes[0].meta.Image().Topic("t")
 	for _, n := range c.nodes {
-		h := n.directory.ByID(topic.ID, 0)
-		if h.group.Status().State == replica.Leader {
-			h.setInSync([]ids.NodeID{n.identity.NodeID, gone}) // as after ten silent seconds
+		h := n.replicas.Directory.ByID(topic.ID, 0)
+		if h.Group.Status().State == replica.Leader {
+			h.SetInSync([]ids.NodeID{n.identity.NodeID, gone}) // as after ten silent seconds
 			err := h.Append(&partition.Append{Proposal: replica.Proposal{Wait: replica.WaitCommit}})
 			if !errors.Is(err, partition.ErrNotEnoughReplicas) {
 				t.Errorf("with two in sync: %v", err)
 			}
 			continue
 		}
-		h.setInSync([]ids.NodeID{gone}) // as when it last led
+		h.SetInSync([]ids.NodeID{gone}) // as when it last led
 		if err := h.Append(&partition.Append{Proposal: replica.Proposal{Wait: replica.WaitCommit}}); errors.Is(err, partition.ErrNotEnoughReplicas) {
 			t.Errorf("node %d does not lead, and says %v: its client would not look for the leader", n.identity.NodeID, err)
 		}

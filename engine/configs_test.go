@@ -274,7 +274,7 @@ func TestConfigSegmentBytes(t *testing.T) {
 	}
 	b.fill("seg", 0, 3000)
 	b.moved()
-	if n := len(b.partition("seg", 0).files.Files()); n < 2 {
+	if n := len(b.partition("seg", 0).Files.Files()); n < 2 {
 		t.Errorf("%d file for 3 MB, want several of 1 MiB", n)
 	}
 }
@@ -293,11 +293,14 @@ func TestConfigSegmentMS(t *testing.T) {
 		}
 	}
 	h := b.partition("seg", 0)
-	if err := b.node.mover.moveNow(h, h.group.Status().Applied); err != nil {
+	if err := b.node.offloadLoop.Close(); err != nil { // the test runs the offloader from here
 		t.Fatal(err)
 	}
-	b.node.retention.round(t.Context())
-	if n := len(h.files.Files()); n != 3 {
+	if err := b.node.offloader.Offload(h, h.Group.Status().Applied); err != nil {
+		t.Fatal(err)
+	}
+	b.node.retention.Round(t.Context())
+	if n := len(h.Files.Files()); n != 3 {
 		t.Errorf("%d files, want 3", n)
 	}
 	if start, end := b.offsets("seg", 0); start != 0 || end != 4 {

@@ -14,6 +14,7 @@ import (
 	"dyno/engine/replica"
 	"dyno/wal/vfs"
 
+	"dyno/internal/hosting"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -81,9 +82,9 @@ func TestClusterDamagedFiles(t *testing.T) {
 	n := c.nodes[0]
 	topic, _ := n.meta.Image().Topic("bad")
 	p := c.producing("bad", 0)
-	until(t, "the partition has files", func() bool { return n.hosts.get(topic.Partitions[0].Group).files.Last() > 0 })
+	until(t, "the partition has files", func() bool { return n.replicas.Get(topic.Partitions[0].Group).Files.Last() > 0 })
 	total := p.stop()
-	dir := n.partitionDir(topic.ID, 0)
+	dir := n.storage.PartitionDir(topic.ID, 0)
 	c.stop(1)
 	names, err := c.mem[0].List(dir)
 	if err != nil || len(names) == 0 {
@@ -100,12 +101,12 @@ func TestClusterDamagedFiles(t *testing.T) {
 	good := c.producing("good", 0)
 	good.awaitMore(6000)
 	n = c.nodes[0]
-	if n.hosts.get(topic.Partitions[0].Group) != nil {
+	if n.replicas.Get(topic.Partitions[0].Group) != nil {
 		t.Error("the damaged replica is there")
 	}
 	until(t, "the log is within its budget", func() bool { return n.log.Size() <= n.cfg.WAL.BudgetBytes+n.cfg.WAL.SegmentBytes })
-	if failed := n.mover.failures.Load(); failed > 0 {
-		t.Errorf("the mover failed %d times", failed)
+	if failed := n.offloadLoop.Failures(); failed > 0 {
+		t.Errorf("the offloader failed %d times", failed)
 	}
 	c.consume("good", good.stop())
 	c.start(2)
@@ -116,7 +117,7 @@ func TestClusterDamagedFiles(t *testing.T) {
 	until(t, "what is left of the damaged replica is gone", func() bool {
 		_, err := c.mem[0].List(dir)
 		_, ok := n.log.Info(uint64(topic.Partitions[0].Group))
-		return errors.Is(err, fs.ErrNotExist) && !ok && n.hosts.lost.Load() == 0
+		return errors.Is(err, fs.ErrNotExist) && !ok && n.replicas.DamagedCount() == 0
 	})
 }
 
@@ -130,12 +131,12 @@ func TestClusterDamagedBatch(t *testing.T) {
 	lead := c.preferred("t")
 	n := c.nodes[lead-1]
 	topic, _ := n.meta.Image().Topic("t")
-	h := n.hosts.get(topic.Partitions[0].Group)
-	until(t, "the partition has files", func() bool { return h.files.Last() > 0 })
+	h := n.replicas.Get(topic.Partitions[0].Group)
+	until(t, "the partition has files", func() bool { return h.Files.Last() > 0 })
 	total := p.stop()
-	damage(t, c.mem[lead-1], n.partitionDir(topic.ID, 0))
+	damage(t, c.mem[lead-1], n.storage.PartitionDir(topic.ID, 0))
 	c.consume("t", total)
-	until(t, "the damaged replica has stopped", func() bool { return errors.Is(h.group.Status().Damage, replica.ErrDamaged) })
+	until(t, "the damaged replica has stopped", func() bool { return errors.Is(h.Group.Status().Damage, replica.ErrDamaged) })
 	if now := c.leader("t", 0); now == lead {
 		t.Errorf("node %d still leads", now)
 	}
@@ -153,14 +154,14 @@ func TestClusterDamagedFollower(t *testing.T) {
 	p := c.producing("t", 0)
 	follower := c.preferred("t")%3 + 1
 	h := c.hosted(follower, "t")
-	until(t, "the partition has files", func() bool { return h.files.Last() > 0 })
+	until(t, "the partition has files", func() bool { return h.Files.Last() > 0 })
 	total := p.stop()
-	damage(t, c.mem[follower-1], c.nodes[follower-1].partitionDir(h.topic, 0))
+	damage(t, c.mem[follower-1], c.nodes[follower-1].storage.PartitionDir(h.Topic, 0))
 	until(t, "a read meets the damage", func() bool { // the log may still have the batch
 		_, err := h.Read(partition.ReadArgs{MaxBytes: 1 << 20, One: true})
 		return errors.Is(err, replica.ErrDamaged)
 	})
-	until(t, "the damaged replica has stopped", func() bool { return errors.Is(h.group.Status().Damage, replica.ErrDamaged) })
+	until(t, "the damaged replica has stopped", func() bool { return errors.Is(h.Group.Status().Damage, replica.ErrDamaged) })
 	c.produce("t", total, 10)
 	until(t, "it is not in sync any more", func() bool { return !c.inSync("t", follower) })
 	c.consume("t", total+10)
@@ -209,8 +210,8 @@ func TestClusterDamagedBatchOfANeededLeader(t *testing.T) {
 	lead := c.preferred("t")
 	n, gone := c.nodes[lead-1], lead%3+1
 	topic, _ := n.meta.Image().Topic("t")
-	h := n.hosts.get(topic.Partitions[0].Group)
-	until(t, "the partition has files", func() bool { return h.files.Last() > 0 })
+	h := n.replicas.Get(topic.Partitions[0].Group)
+	until(t, "the partition has files", func() bool { return h.Files.Last() > 0 })
 	total := p.stop()
 	c.stop(gone)
 	until(t, "the one that went is missed", func() bool {
@@ -219,11 +220,11 @@ func TestClusterDamagedBatchOfANeededLeader(t *testing.T) {
 	if err := n.isr.Close(); err != nil { // its rounds are the test's from here
 		t.Fatal(err)
 	}
-	damage(t, c.mem[lead-1], n.partitionDir(topic.ID, 0))
+	damage(t, c.mem[lead-1], n.storage.PartitionDir(topic.ID, 0))
 	if _, err := h.Read(partition.ReadArgs{MaxBytes: 1 << 20, One: true}); !errors.Is(err, replica.ErrDamaged) {
 		t.Fatalf("read of a damaged batch: %v", err)
 	}
-	h.leadership.ask() // as if it had started a transfer that failed
+	h.Leadership.BeginTransfer() // as if it had started a transfer that failed
 	n.isr.transferred = append(n.isr.transferred, h)
 	for range 3 {
 		n.isr.round(c.ctx())
@@ -231,15 +232,15 @@ func TestClusterDamagedBatchOfANeededLeader(t *testing.T) {
 	if len(n.isr.transferred) > 0 {
 		t.Error("it would stop as soon as another one leads, and the group have no majority")
 	}
-	h.leadership = leadership{}
-	if s := h.group.Status(); s.State != replica.Leader || s.Damage != nil {
+	h.Leadership = hosting.Leadership{}
+	if s := h.Group.Status(); s.State != replica.Leader || s.Damage != nil {
 		t.Errorf("it is %v, damage %v", s.State, s.Damage)
 	}
 	c.produce("t", total, 10)
 	c.start(gone)
 	until(t, "it hands over and stops", func() bool {
 		n.isr.round(c.ctx())
-		return errors.Is(h.group.Status().Damage, replica.ErrDamaged)
+		return errors.Is(h.Group.Status().Damage, replica.ErrDamaged)
 	})
 }
 
@@ -279,9 +280,9 @@ func TestClusterSmallerSegments(t *testing.T) {
 	if err := small.Err(); err != nil {
 		t.Fatalf("the node failed: %v", err)
 	}
-	for _, p := range small.hosts.list() {
-		if damage := p.group.Status().Damage; (damage != nil) != (p.name == "big") || damage != nil && !errors.Is(damage, replica.ErrDamaged) {
-			t.Errorf("%s: %v", p.name, damage)
+	for _, p := range small.replicas.List() {
+		if damage := p.Group.Status().Damage; (damage != nil) != (p.Name == "big") || damage != nil && !errors.Is(damage, replica.ErrDamaged) {
+			t.Errorf("%s: %v", p.Name, damage)
 		}
 	}
 	c.stop(1) // now it is needed

@@ -40,7 +40,7 @@ func TestClusterDiskFull(t *testing.T) {
 	p := c.producing("t", 0)
 	p.awaitMore(200)
 	topic, _ := node.meta.Image().Topic("t")
-	until(t, "the node has records to serve", func() bool { return node.directory.ByID(topic.ID, 0).Offsets().HighWatermark > 0 })
+	until(t, "the node has records to serve", func() bool { return node.replicas.Directory.ByID(topic.ID, 0).Offsets().HighWatermark > 0 })
 	c.mem[full-1].SetRoom(1)
 	until(t, "the disk is full", func() bool { return node.Status().DiskFull })
 	until(t, "the full node leads nothing", func() bool { return node.raft.Health().Leaders == 0 })
@@ -66,9 +66,6 @@ func TestClusterDiskFull(t *testing.T) {
 	}
 	if s := node.Status(); !s.DiskFull || !s.Ready || node.raft.Health().Leaders > 0 {
 		t.Errorf("the full node: full %v, ready %v, leads %d groups", s.DiskFull, s.Ready, node.raft.Health().Leaders)
-	}
-	if got := node.mover.pause(); got != node.cfg.WAL.MoveEvery {
-		t.Errorf("the mover of the full node looks after %v", got)
 	}
 	m := (&testNode{t: t, node: node}).metrics()
 	if m["dyno_wal_full"] != 1 || m["dyno_raft_no_room_total"] == 0 || m["dyno_disk_handovers_total"] == 0 {

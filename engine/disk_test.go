@@ -48,7 +48,7 @@ func TestDiskFullDelete(t *testing.T) {
 			}
 		}} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel() // the mover waits a second between its attempts
+			t.Parallel() // the offloader waits a second between its attempts
 			b := newTestNode(t, func(c *Config) { smallLog(c); c.WAL.BudgetBytes = 1 << 30 })
 			b.topic("keep", 1)
 			b.topic("drop", 1)
@@ -121,7 +121,7 @@ func beNumber(b []byte) (n uint64) {
 	return n
 }
 
-// Only the log cannot grow: the mover makes room by moving segments to files,
+// Only the log cannot grow: the offloader makes room by moving segments to files,
 // and producers notice at most a refusal now and then.
 func TestDiskFullForSegments(t *testing.T) {
 	t.Parallel()
@@ -136,7 +136,7 @@ func TestDiskFullForSegments(t *testing.T) {
 	full.Store(true)
 	want := b.fill("t", 0, 500) // the client tries again what is refused
 	b.wantValues("t", 0, 0, want...)
-	if b.node.mover.segments.Load() == 0 {
+	if b.node.offloader.Stats().Segments == 0 {
 		t.Error("nothing was moved")
 	}
 }

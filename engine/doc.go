@@ -2,12 +2,13 @@
 // groups, the metadata, the hosted partitions, the Kafka front and the admin
 // server of one node; Close ends them in reverse.
 //
-// It decides nothing of its own: consensus is replica and multiraft, Kafka's
-// log semantics are partition, the wire is kafka, what exists is metadata. It
-// has no flags and no measuring code. Its own subjects are the data directory
-// (format.go), which replicas this node opens (hosts.go), moving entries from
-// the shared log to partition files (mover.go), retention (retention.go), which consumer
-// groups it coordinates (groups.go), and the round of housekeeping: in-sync replicas, leaders, moves, fences (isr.go).
+// Consensus is in packages replica and multiraft, Kafka's log semantics are in partition, the wire
+// protocol is in kafka, and the cluster's state is in metadata. The local replicas are in
+// internal/hosting, and the offloader and retention are in internal/reclaim. This package has no
+// flags and no measuring code. It owns the data directory (format.go) and decides which replicas the
+// node opens (reconciler.go) and which consumer groups it coordinates (groups.go). Its control loops
+// decide in-sync replicas, leadership transfers, reassignments and fencing (isr.go), rebalancing
+// (balancer.go) and forced recovery (lost.go).
 //
 // The caller's duties, in order: Format an empty directory once; Open it; watch
 // Failed; Close.
@@ -29,12 +30,12 @@
 //
 //	owner        runs                                                     every
 //	isr          in-sync replicas, fences, handovers, steps of moves      1 s, or 100 ms while moving
-//	mover        empties log segments above the budget                    100 ms to 1 s
+//	offloadLoop  empties log segments above the budget                    100 ms to 1 s
 //	retention    moves log starts                                         30 s
 //	clockWatch   looks for wall clocks that jump                          1 s
 //	balancer     evens out the cluster                                    5 s
 //	seeker       asks why the metadata has no leader                      1 s
-//	hosts        opens and deletes replicas                               change of the metadata
+//	reconciler   opens and deletes replicas                               change of the metadata
 //	groups       opens and closes coordinators of consumer groups         1 s, a new leadership
 //	adminServer  HTTP                                                     request
 //	portMux      accepts peers, tells their protocols apart               connection
@@ -46,7 +47,7 @@
 //
 // All partitions of a node share one log, so one fdatasync covers what all of them wrote
 // meanwhile: at one rate, 512 partitions need fewer syncs than 8
-// (20261220.03-partitions-part). The price is the mover, which writes each byte a second
+// (20261220.03-partitions-part). The price is the offloader, which writes each byte a second
 // time.
 //
 // A batch is one buffer from the socket to the disk, and one Raft entry. Joining small

@@ -206,8 +206,8 @@ func TestNodesRefuseAnArm(t *testing.T) {
 		}
 	}
 	b.topic("variant", 1)
-	h := b.node.directory.ByName("variant", ids.Partition(0))
-	if h == nil || h.interceptor != nil || b.node.variant != nil {
+	h := b.node.replicas.Directory.ByName("variant", ids.Partition(0))
+	if h == nil || h.Interceptor != nil || b.node.variant != nil {
 		t.Error("a node as shipped has an variant")
 	}
 }

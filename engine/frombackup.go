@@ -15,6 +15,7 @@ import (
 	"dyno/engine/metadata"
 	"dyno/engine/partition"
 	"dyno/engine/store"
+	"dyno/internal/hosting"
 )
 
 // A replica that is new here gets its records from the other nodes. With Config.Backup it first takes those from there that have left
@@ -22,7 +23,7 @@ import (
 //
 //	another replica   an outline of its files: all but the record batches
 //	the backup        the batches
-//	here              the files, as a mover would have written them; then the replica is opened, and its leader sends what follows
+//	here              the files, as the offloader would have written them; then the replica is opened, and its leader sends what follows
 //
 // The newest batch that both have must be the same: then all before it is, too, also where the cluster lost records and gave others
 // the same offsets. Whatever fails ends the copy. What is there by then is whole, and the other nodes send the rest.
@@ -40,9 +41,9 @@ const (
 	copierPatience = time.Minute // bounds one read of the backup, and one outline, for which a node reads its index files
 )
 
-// copier copies partitions from the backup. Its methods belong to hosts' goroutine, but for run and what that calls.
+// copier copies partitions from the backup. Its methods belong to the reconciler's goroutine, but for run and what that calls.
 type copier struct {
-	hosts   *hosts
+	node    *Node
 	copies  map[ids.GroupID]*copying
 	waiting []*copying // of this round, for their turn
 	running atomic.Int64
@@ -65,7 +66,7 @@ type copying struct {
 
 // waits says that a replica is not to be opened yet. A member that votes from the start is always opened: without it there may be no leader.
 func (c *copier) waits(t *metadata.Topic, p ids.Partition, id ids.ReplicaID, s partition.Settings) bool {
-	n, part := c.hosts.node, &t.Partitions[p]
+	n, part := c.node, &t.Partitions[p]
 	if cp := c.copies[part.Group]; cp != nil {
 		select {
 		case <-cp.done:
@@ -78,7 +79,7 @@ func (c *copier) waits(t *metadata.Topic, p ids.Partition, id ids.ReplicaID, s p
 			return true
 		}
 	}
-	if n.cfg.Backup == nil || n.peers == nil || c.failed.Load() || slices.Contains(replicaIDs(began(part)), id) {
+	if n.cfg.Backup == nil || n.peers == nil || c.failed.Load() || slices.Contains(replicaIDs(hosting.InitialMembers(part)), id) {
 		return false
 	}
 	if _, known := n.log.Info(uint64(part.Group)); known { // it has voted, or has records
@@ -99,7 +100,7 @@ func (c *copier) waits(t *metadata.Topic, p ids.Partition, id ids.ReplicaID, s p
 	return true
 }
 
-// start begins copies, as many as there may be: those first whose leaders wait for them. The end of one wakes hosts.
+// start begins copies, as many as there may be: those first whose leaders wait for them. The end of one wakes the reconciler.
 func (c *copier) start() {
 	slices.SortFunc(c.waiting, func(a, b *copying) int { return cmp.Or(cmp.Compare(a.move, b.move), cmp.Compare(a.group, b.group)) })
 	for _, cp := range c.waiting[:min(len(c.waiting), copiesMax-int(c.running.Load()))] {
@@ -127,7 +128,7 @@ func (c *copier) keep(wanted map[ids.GroupID]ids.ReplicaID, errs failures) {
 			continue
 		}
 		cp.end()
-		if err := store.Remove(c.hosts.node.cfg.FS, c.hosts.node.partitionDir(cp.topic, cp.part)); err != nil {
+		if err := c.node.storage.RemoveFiles(cp.topic, cp.part); err != nil {
 			errs.add(cp.topic, fmt.Errorf("remove what was copied of %s-%d: %w", cp.name, cp.part, err))
 			continue
 		}
@@ -148,11 +149,11 @@ func (cp *copying) end() {
 }
 
 func (c *copier) run(ctx context.Context, cp *copying) {
-	defer c.hosts.changed()
+	defer c.node.reconciler.changed()
 	defer close(cp.done)
 	defer c.running.Add(-1)
 	defer cp.cancel()
-	log := c.hosts.node.cfg.Log.With("node", c.hosts.node.identity.NodeID, "topic", cp.name, "partition", cp.part)
+	log := c.node.cfg.Log.With("node", c.node.identity.NodeID, "topic", cp.name, "partition", cp.part)
 	switch end, err := c.copy(ctx, cp); {
 	case ctx.Err() != nil:
 	case err != nil:
@@ -164,8 +165,8 @@ func (c *copier) run(ctx context.Context, cp *copying) {
 
 // copy writes a partition's files, and gives the offset where they end.
 func (c *copier) copy(ctx context.Context, cp *copying) (end ids.Offset, err error) {
-	n := c.hosts.node
-	files, err := n.openFiles(cp.topic, cp.part, cp.group, &cp.settings)
+	n := c.node
+	files, err := n.storage.OpenFiles(cp.topic, cp.part, cp.group, &cp.settings)
 	if err != nil {
 		return 0, err
 	}
@@ -201,7 +202,7 @@ func (c *copier) read(ctx context.Context, cp *copying, at ids.Offset) ([]byte, 
 	}
 	got := make(chan answer, 1)
 	go func() { // waited for, unless the backup does not heed limited
-		b, err := c.hosts.node.cfg.Backup.Read(limited, cp.topic, cp.part, at)
+		b, err := c.node.cfg.Backup.Read(limited, cp.topic, cp.part, at)
 		got <- answer{b, err}
 	}()
 	var a answer
@@ -218,7 +219,7 @@ func (c *copier) read(ctx context.Context, cp *copying, at ids.Offset) ([]byte, 
 
 // outline asks the other nodes, one after the other, what the partition's files hold, and makes sure that the backup has the same.
 func (c *copier) outline(ctx context.Context, cp *copying) (o store.Outline, err error) {
-	n := c.hosts.node
+	n := c.node
 	ask := admin.Outline{Group: cp.group}
 	ask.From, ask.To = n.cfg.Backup.Range(cp.topic, cp.part)
 	var r admin.Outlined
@@ -248,19 +249,19 @@ func (c *copier) outline(ctx context.Context, cp *copying) (o store.Outline, err
 
 // Outline implements admin.Node.
 func (a adminNode) Outline(ctx context.Context, r admin.Outline) (out admin.Outlined, err error) {
-	h := a.hosts.get(r.Group)
-	if h == nil || h.gone.Load() {
+	h := a.replicas.Get(r.Group)
+	if h == nil || h.Removed() {
 		return out, &admin.Error{Kind: admin.Unknown, Text: fmt.Sprintf("node %d has no replica of group %d", a.identity.NodeID, r.Group)}
 	}
 	if start := h.Offsets().LogStart; r.From > start {
 		return out, fmt.Errorf("the partition begins at offset %d, the backup at %d", start, r.From)
 	}
-	o, err := h.files.Outline(ctx, r.From)
+	o, err := h.Files.Outline(ctx, r.From)
 	if err != nil {
 		return out, err
 	}
 	if last := min(r.To, o.Last.End); last > o.After.End {
-		b, err := h.files.ReadOffset(last-1, 0, true)
+		b, err := h.Files.ReadOffset(last-1, 0, true)
 		if err != nil {
 			return out, err
 		}

@@ -67,7 +67,7 @@ func (b *heldBackup) end() (end ids.Offset, begun bool) {
 func (c *testCluster) backUp(topic string) *heldBackup {
 	c.t.Helper()
 	h := c.hosted(c.leader(topic, 0), topic)
-	b := &heldBackup{topic: h.topic}
+	b := &heldBackup{topic: h.Topic}
 	o := h.Offsets()
 	b.from = o.LogStart
 	for at := o.LogStart; at < o.HighWatermark; {
@@ -145,7 +145,7 @@ func testFromBackup(t *testing.T, change func(*heldBackup), begun func(*testClus
 	c.start(4)
 	c.moveTo("t", 4, 2, 3)
 	if begun != nil {
-		until(t, "the copy has begun", func() bool { return c.nodes[3].hosts.copier.running.Load() > 0 })
+		until(t, "the copy has begun", func() bool { return c.nodes[3].reconciler.copier.running.Load() > 0 })
 		begun(c, b)
 		c.moveTo("t", 4, 2, 3)
 	}
@@ -160,7 +160,7 @@ func testFromBackup(t *testing.T, change func(*heldBackup), begun func(*testClus
 // content is what a node holds of partition 0.
 func (c *testCluster) content(topic string, id ids.NodeID) Checksum {
 	c.t.Helper()
-	sum, err := c.hosted(id, topic).checksum(c.ctx(), -1, -1)
+	sum, err := replicaChecksum(c.ctx(), c.hosted(id, topic), -1, -1)
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -74,9 +74,9 @@ func (l *loadMeter) load() gossip.Load {
 		return gossip.Load{}
 	}
 	var out gossip.Load
-	for _, h := range n.hosts.list() {
+	for _, h := range n.replicas.List() {
 		out.Replicas++
-		if h.group.Status().State == replica.Leader {
+		if h.Group.Status().State == replica.Leader {
 			out.Leaders++
 		}
 	}

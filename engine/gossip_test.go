@@ -137,7 +137,7 @@ func TestClusterMoved(t *testing.T) {
 	c.consume("t", 300)
 	until(t, "node 3 holds everything", func() bool {
 		held := int64(0)
-		for _, h := range c.nodes[2].hosts.list() {
+		for _, h := range c.nodes[2].replicas.List() {
 			held += int64(h.Offsets().HighWatermark)
 		}
 		return held == 300

@@ -15,6 +15,7 @@ import (
 	"dyno/engine/partition"
 	"dyno/engine/placement"
 	"dyno/engine/replica"
+	"dyno/internal/hosting"
 )
 
 // groups coordinates the consumer groups that are kept in the partitions of
@@ -90,14 +91,14 @@ func (g *groups) run() {
 func (g *groups) look() { g.keep(g.led()) }
 
 // led are the partitions that keep groups and are led here.
-func (g *groups) led() map[ids.Partition]*hosted {
+func (g *groups) led() map[ids.Partition]*hosting.Replica {
 	t, ok := g.node.meta.Image().Topic(coordinator.Topic)
 	if !ok {
 		return nil
 	}
-	led := map[ids.Partition]*hosted{}
+	led := map[ids.Partition]*hosting.Replica{}
 	for p := range t.Partitions {
-		if h := g.node.directory.ByID(t.ID, ids.Partition(p)); h != nil && h.group.Status().State == replica.Leader {
+		if h := g.node.replicas.Directory.ByID(t.ID, ids.Partition(p)); h != nil && h.Group.Status().State == replica.Leader {
 			led[ids.Partition(p)] = h
 		}
 	}
@@ -105,13 +106,13 @@ func (g *groups) led() map[ids.Partition]*hosted {
 }
 
 // keep has a shard for each partition in led, and no other.
-func (g *groups) keep(led map[ids.Partition]*hosted) {
+func (g *groups) keep(led map[ids.Partition]*hosting.Replica) {
 	var ended []shard
 	again := map[ids.Partition]ids.Term{}
 	g.mu.Lock()
 	for p, s := range g.shards {
 		h := led[p]
-		if h == nil || h.group.ID() != s.group || h.group.Status().Term != s.term || errors.Is(s.State(), coordinator.ErrLost) {
+		if h == nil || h.Group.ID() != s.group || h.Group.Status().Term != s.term || errors.Is(s.State(), coordinator.ErrLost) {
 			delete(g.shards, p)
 			again[p] = s.term
 			ended = append(ended, s)
@@ -120,8 +121,8 @@ func (g *groups) keep(led map[ids.Partition]*hosted) {
 	}
 	for p, h := range led {
 		if _, ok := g.shards[p]; !ok {
-			term := h.group.Status().Term
-			g.shards[p] = shard{coordinator.Open(g.config(h, term, again[p] == term)), h.group.ID(), term}
+			term := h.Group.Status().Term
+			g.shards[p] = shard{coordinator.Open(g.config(h, term, again[p] == term)), h.Group.ID(), term}
 		}
 	}
 	g.mu.Unlock()
@@ -130,7 +131,7 @@ func (g *groups) keep(led map[ids.Partition]*hosted) {
 	}
 }
 
-func (g *groups) config(h *hosted, term ids.Term, barrier bool) coordinator.Config {
+func (g *groups) config(h *hosting.Replica, term ids.Term, barrier bool) coordinator.Config {
 	n := g.node
 	return coordinator.Config{
 		Log: groupLog{h, term, &g.linger}, Settings: n.groupSettings,
@@ -145,7 +146,7 @@ func (g *groups) config(h *hosted, term ids.Term, barrier bool) coordinator.Conf
 		Names: func() []string {
 			var names []string
 			for _, t := range n.meta.Image().Topics() {
-				if !keepsGroups(t.Name) {
+				if !hosting.KeepsGroups(t.Name) {
 					names = append(names, t.Name)
 				}
 			}
@@ -153,7 +154,7 @@ func (g *groups) config(h *hosted, term ids.Term, barrier bool) coordinator.Conf
 		},
 		Own:     n.ownSettings,
 		Version: func() uint64 { return uint64(n.meta.Image().Index) }, PastMS: n.certainTime, Barrier: barrier,
-		NowMS: func() int64 { return n.raft.Clock().Now }, NewID: rand.Text, Logger: n.cfg.Log.With("node", n.identity.NodeID, "partition", h.part),
+		NowMS: func() int64 { return n.raft.Clock().Now }, NewID: rand.Text, Logger: n.cfg.Log.With("node", n.identity.NodeID, "partition", h.Number),
 	}
 }
 
@@ -184,18 +185,18 @@ func (g *groups) Shard(group string) (*coordinator.Shard, error) {
 		return nil, coordinator.ErrLost
 	}
 	p := coordinator.PartitionOf(group, len(t.Partitions))
-	h := g.node.directory.ByID(t.ID, p)
+	h := g.node.replicas.Directory.ByID(t.ID, p)
 	if h == nil {
 		return nil, coordinator.ErrLost
 	}
-	now := h.group.Status()
+	now := h.Group.Status()
 	if now.State != replica.Leader {
 		return nil, coordinator.ErrLost
 	}
 	g.mu.Lock()
 	s, ok := g.shards[p]
 	g.mu.Unlock()
-	if !ok || s.term != now.Term || s.group != h.group.ID() {
+	if !ok || s.term != now.Term || s.group != h.Group.ID() {
 		g.wakeUp()
 		return nil, coordinator.ErrLoading
 	}
@@ -208,7 +209,7 @@ func (g *groups) Shards() ([]*coordinator.Shard, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for p, h := range led {
-		if s, ok := g.shards[p]; !ok || s.term != h.group.Status().Term || s.group != h.group.ID() {
+		if s, ok := g.shards[p]; !ok || s.term != h.Group.Status().Term || s.group != h.Group.ID() {
 			g.wakeUp()
 			return nil, coordinator.ErrLoading
 		}
@@ -276,9 +277,6 @@ func (b backend) coordinator(group string) (kafka.Broker, error) {
 	return kafka.Broker{}, fmt.Errorf("partition %d of %s, which keeps the group, has no leader now", p, coordinator.Topic)
 }
 
-// keepsGroups says whether a topic is the one that only coordinators write to.
-func keepsGroups(topic string) bool { return topic == coordinator.Topic }
-
 // groupsReplicas is how many nodes have each group, where there are so many.
 const groupsReplicas = 3
 
@@ -313,7 +311,7 @@ func (b backend) groupsTopic() (*metadata.CreateTopic, error) {
 
 // groupLog is a partition as the coordinator of its groups writes to it, in one term.
 type groupLog struct {
-	h      *hosted
+	h      *hosting.Replica
 	term   ids.Term
 	linger *coordinator.Linger
 }
@@ -330,7 +328,7 @@ func (l groupLog) Append(batch []byte, done func(ids.Offset, error)) error {
 	})}
 	a.Data, a.Wait = batch, replica.WaitCommit
 	l.linger.Do(func() {
-		if err := l.h.group.Propose(a.Bind()); err != nil {
+		if err := l.h.Group.Propose(a.Bind()); err != nil {
 			a.Refuse(err)
 		}
 	})
@@ -354,7 +352,7 @@ func (l groupLog) Read(from ids.Offset) ([][]byte, error) {
 // Bounds implements coordinator.Log.
 func (l groupLog) Bounds(ctx context.Context) (start, end ids.Offset, err error) {
 	o, err := l.h.Latest(ctx)
-	if s := l.h.group.Status(); err == nil && (s.State != replica.Leader || s.Term != l.term) {
+	if s := l.h.Group.Status(); err == nil && (s.State != replica.Leader || s.Term != l.term) {
 		err = replica.ErrNotLeader
 	}
 	return o.LogStart, o.HighWatermark, err
@@ -362,5 +360,5 @@ func (l groupLog) Bounds(ctx context.Context) (start, end ids.Offset, err error)
 
 // Cut implements coordinator.Log.
 func (l groupLog) Cut(ctx context.Context, before ids.Offset) error {
-	return l.h.command(ctx, partition.LogStartCommand(before))
+	return l.h.Command(ctx, partition.LogStartCommand(before))
 }

@@ -10,6 +10,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/replica"
+	"dyno/internal/hosting"
 )
 
 // imageName is the snapshot of the metadata that replaces the log's first entries.
@@ -72,7 +73,7 @@ func (n *Node) saveFirstImage(ctx context.Context) error {
 	}
 	n.raiseNew(ctx)
 	_, err := n.takeImage(ctx)
-	if noRoom(err) {
+	if hosting.IsDiskFull(err) {
 		n.cfg.Log.Warn("no room to write down who belongs to the cluster: keep --peers as it is", "node", n.identity.NodeID, "err", err)
 		return nil
 	}

@@ -13,6 +13,7 @@ import (
 	"dyno/engine/metadata"
 	"dyno/engine/multiraft"
 	"dyno/engine/replica"
+	"dyno/internal/hosting"
 )
 
 // isr is the node's round of housekeeping. It watches the replicas of every partition
@@ -36,11 +37,11 @@ type isr struct {
 	cancel context.CancelFunc
 	done   chan struct{} // closed by run
 
-	ledGroups   *ledGroups   // owner: round; reused while no call uses it
-	in          []ids.NodeID // owner: changes; scratch
-	leading     []leading    // owner: round; the partitions of this round
-	transferred []*hosted    // owner: transferDamaged; transfers under way
-	disk        fullDisk     // owner: run
+	ledGroups   *ledGroups         // owner: round; reused while no call uses it
+	in          []ids.NodeID       // owner: changes; scratch
+	leading     []leading          // owner: round; the partitions of this round
+	transferred []*hosting.Replica // owner: transferDamaged; transfers under way
+	disk        fullDisk           // owner: run
 	lags        lags
 	abandoned   uint64 // leaderships given up without a majority, as last logged; owner: run
 }
@@ -118,7 +119,7 @@ func (i *isr) round(ctx context.Context) (moving bool) {
 		i.ledGroups = nil // a worker may still add to it
 		return false      // the node is closing, or so busy that it looks again later
 	}
-	i.leading = n.hosts.leading(ledGroups.views, i.leading)
+	i.leading = findLeading(n.replicas, ledGroups.views, i.leading)
 	i.logAbandoned()
 	i.checkDisk(ctx)
 	i.fence(ctx, ledGroups.of(ids.MetadataGroup))
@@ -170,8 +171,21 @@ func (s *ledGroups) add(g *multiraft.Group, lead multiraft.Lead) {
 
 // leading is a partition that this node leads, as one round found it.
 type leading struct {
-	*hosted
+	*hosting.Replica
 	view *isrView
+}
+
+// findLeading returns the local replicas of views, each with its view. It reuses the memory of an
+// earlier result.
+func findLeading(replicas *hosting.Manager, views []isrView, earlier []leading) []leading {
+	clear(earlier)
+	list := earlier[:0]
+	for i := range views {
+		if r := replicas.Get(views[i].group); r != nil && !r.Removed() {
+			list = append(list, leading{r, &views[i]})
+		}
+	}
+	return list
 }
 
 // isrView is what a leader knows of its members at one moment.
@@ -197,41 +211,41 @@ func (i *isr) changes() []metadata.PartitionISR {
 		i.lags.sites[site] = 0
 	}
 	for _, l := range i.leading {
-		h, v := l.hosted, l.view
-		h.leadership.count(v.term)
-		t, ok := img.TopicByID(h.topic)
-		if !ok || int(h.part) >= len(t.Partitions) {
+		h, v := l.Replica, l.view
+		h.Leadership.Count(v.term)
+		t, ok := img.TopicByID(h.Topic)
+		if !ok || int(h.Number) >= len(t.Partitions) {
 			continue
 		}
-		said := &t.Partitions[h.part]
+		said := &t.Partitions[h.Number]
 		in := v.inSync(i.in[:0], h, said.ISR, func(node ids.NodeID) bool {
 			b, ok := img.Broker(node)
 			return ok && b.Fenced && node != n.identity.NodeID
 		})
 		i.in = in
-		i.lags.note(h, v, h.wasInSync(said.ISR), in)
+		i.lags.note(h, v, h.WasInSync(said.ISR), in)
 		i.lags.noteSites(h, v, sites)
-		h.setInSync(in)
+		h.SetInSync(in)
 		if said.Leader == n.identity.NodeID && said.Term == v.term && slices.Equal(said.ISR, in) {
 			continue
 		}
-		out = append(out, metadata.PartitionISR{Topic: h.topic, Partition: h.part, Term: v.term, ISR: slices.Clone(in)})
+		out = append(out, metadata.PartitionISR{Topic: h.Topic, Partition: h.Number, Term: v.term, ISR: slices.Clone(in)})
 	}
 	return out
 }
 
 // inSync appends the nodes in sync to in, which is empty, ascending. before are those that were
 // in sync. A fenced node is not: it is gone, or has just come back and has to catch up first.
-func (v *isrView) inSync(in []ids.NodeID, h *hosted, before []ids.NodeID, fenced func(ids.NodeID) bool) []ids.NodeID {
+func (v *isrView) inSync(in []ids.NodeID, h *hosting.Replica, before []ids.NodeID, fenced func(ids.NodeID) bool) []ids.NodeID {
 	silence := v.ticks(isrSilence)
 	for _, m := range v.members {
-		node := h.nodeOf(m.ID)
+		node := h.NodeOf(m.ID)
 		if m.Learner || node == 0 || fenced(node) {
 			continue
 		}
 		lag, unheard := ids.LogIndex(isrBack), false
 		if slices.Contains(before, node) {
-			lag, unheard = isrLag, m.Match == 0 && m.Silent <= drainSilence && h.leadership.rounds <= isrFirst
+			lag, unheard = isrLag, m.Match == 0 && m.Silent <= drainSilence && h.Leadership.Rounds() <= isrFirst
 		}
 		if m.Silent <= silence && (unheard || m.Match+lag >= v.commit) {
 			in = append(in, node)

@@ -6,7 +6,9 @@ import (
 	"testing"
 
 	"dyno/engine/ids"
+	"dyno/engine/metadata"
 	"dyno/engine/replica"
+	"dyno/internal/hosting"
 )
 
 // After the first round a round costs no memory for each group, and every view is of its own
@@ -40,8 +42,8 @@ func TestRoundReusesMemory(t *testing.T) {
 	}
 	for p := range parts {
 		h := b.partition("t", ids.Partition(p))
-		v, st := s.of(h.group.ID()), h.group.Status()
-		if v == nil || len(v.members) != 1 || v.members[0].ID != h.group.Replica() || v.members[0].Match != st.Last || v.term != st.Term {
+		v, st := s.of(h.Group.ID()), h.Group.Status()
+		if v == nil || len(v.members) != 1 || v.members[0].ID != h.Group.Replica() || v.members[0].Match != st.Last || v.term != st.Term {
 			t.Fatalf("partition %d: %+v, the group says %+v", p, v, st)
 		}
 	}
@@ -56,13 +58,13 @@ func TestInSyncSetsAreApart(t *testing.T) {
 	want := map[ids.Partition][]ids.NodeID{0: {1, 2}, 1: {2, 3}}
 	for p, nodes := range want {
 		h := b.partition("t", p)
-		places, v := map[ids.ReplicaID]ids.NodeID{}, &isrView{term: h.group.Status().Term + 1}
+		places, v := []metadata.Replica{}, &isrView{term: h.Group.Status().Term + 1}
 		for _, n := range nodes {
 			id := ids.ReplicaID(100 + n)
-			places[id] = n
+			places = append(places, metadata.Replica{ID: id, Node: n})
 			v.members = append(v.members, replica.Progress{ID: id})
 		}
-		h.members.Store(&places)
+		h.SetMembers(places)
 		i.leading = append(i.leading, leading{h, v})
 	}
 	for range 2 { // the second round finds what the first one left
@@ -76,7 +78,7 @@ func TestInSyncSetsAreApart(t *testing.T) {
 			}
 		}
 		for p, nodes := range want {
-			if got := b.partition("t", p).syncedNodes(); !slices.Equal(got, nodes) {
+			if got := b.partition("t", p).InSync(); !slices.Equal(got, nodes) {
 				t.Errorf("partition %d: %v is kept, want %v", p, got, nodes)
 			}
 		}
@@ -89,12 +91,12 @@ func TestInSyncAfterElection(t *testing.T) {
 	b := newTestNode(t)
 	b.topic("t", 1)
 	h := b.partition("t", 0)
-	h.members.Store(&map[ids.ReplicaID]ids.NodeID{101: 1, 102: 2, 103: 3})
+	h.SetMembers([]metadata.Replica{{ID: 101, Node: 1}, {ID: 102, Node: 2}, {ID: 103, Node: 3}})
 	v := &isrView{term: 9, commit: 1 << 20, members: []replica.Progress{{ID: 101, Match: 1 << 20}, {ID: 102}, {ID: 103}}}
 	down := ids.NodeID(0)
 	fenced := func(n ids.NodeID) bool { return n == down }
 	for round := 1; round <= isrFirst+1; round++ {
-		h.leadership.count(v.term)
+		h.Leadership.Count(v.term)
 		want := []ids.NodeID{1, 2}
 		if round > isrFirst {
 			want = want[:1]
@@ -103,8 +105,8 @@ func TestInSyncAfterElection(t *testing.T) {
 			t.Errorf("round %d: %v, want %v", round, got, want)
 		}
 	}
-	h.leadership = leadership{}
-	h.leadership.count(v.term)
+	h.Leadership = hosting.Leadership{}
+	h.Leadership.Count(v.term)
 	down = 2
 	if got := v.inSync(nil, h, []ids.NodeID{1, 2}, fenced); !slices.Equal(got, []ids.NodeID{1}) {
 		t.Errorf("with node 2 fenced: %v", got)
@@ -133,20 +135,24 @@ func TestLeadingInOldMemory(t *testing.T) {
 	b.topic("t", 3)
 	views := []isrView{{group: ids.MetadataGroup}} // not a partition
 	for p := range ids.Partition(3) {
-		views = append(views, isrView{group: b.partition("t", p).group.ID()})
+		views = append(views, isrView{group: b.partition("t", p).Group.ID()})
 	}
-	old := b.node.hosts.leading(views, nil)
+	old := findLeading(b.node.replicas, views, nil)
 	left := b.partition("t", 1)
-	left.gone.Store(true)
-	now := b.node.hosts.leading(views, old)
-	is := func(l leading) bool { return l.hosted == left }
+	if err := b.node.reconciler.Close(); err != nil { // the test removes replicas from here
+		t.Fatal(err)
+	}
+	if err := b.node.replicas.Remove(left); err != nil {
+		t.Fatal(err)
+	}
+	now := findLeading(b.node.replicas, views, old)
+	is := func(l leading) bool { return l.Replica == left }
 	if len(old) != 3 || len(now) != 2 || slices.ContainsFunc(now[:cap(now)], is) || &now[0] != &old[0] {
 		t.Errorf("%d partitions, then %d", len(old), len(now))
 	}
 	for _, l := range now {
-		if l.view.group != l.group.ID() {
-			t.Errorf("partition %d has the view of group %d", l.part, l.view.group)
+		if l.view.group != l.Group.ID() {
+			t.Errorf("partition %d has the view of group %d", l.Number, l.view.group)
 		}
 	}
-	left.gone.Store(false)
 }

@@ -9,6 +9,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/metadata"
+	"dyno/internal/hosting"
 )
 
 // lags is what the leaders of this node know of replicas that are behind: it is counted, and
@@ -77,15 +78,15 @@ func sitesOfNodes(img *metadata.Image) map[ids.NodeID]string {
 
 // noteSites finds out what each site lacks of a partition: as much as the replica there that has the
 // most of it.
-func (l *lags) noteSites(h *hosted, v *isrView, sites map[ids.NodeID]string) {
+func (l *lags) noteSites(h *hosting.Replica, v *isrView, sites map[ids.NodeID]string) {
 	for _, m := range v.members {
-		site, ok := sites[h.nodeOf(m.ID)]
+		site, ok := sites[h.NodeOf(m.ID)]
 		if !ok {
 			continue
 		}
 		least := v.commit
 		for _, o := range v.members {
-			if at, ok := sites[h.nodeOf(o.ID)]; ok && at == site {
+			if at, ok := sites[h.NodeOf(o.ID)]; ok && at == site {
 				least = min(least, v.commit-min(o.Match, v.commit))
 			}
 		}
@@ -94,10 +95,10 @@ func (l *lags) noteSites(h *hosted, v *isrView, sites map[ids.NodeID]string) {
 }
 
 // note compares the in-sync replicas with the ones before, for one partition.
-func (l *lags) note(h *hosted, v *isrView, was, in []ids.NodeID) {
+func (l *lags) note(h *hosting.Replica, v *isrView, was, in []ids.NodeID) {
 	for _, m := range v.members {
-		node := h.nodeOf(m.ID)
-		if m.Learner || node == 0 || m.ID == h.group.Replica() {
+		node := h.NodeOf(m.ID)
+		if m.Learner || node == 0 || m.ID == h.Group.Replica() {
 			continue
 		}
 		lag := v.commit - min(m.Match, v.commit)
@@ -132,10 +133,10 @@ func reasonOutOfSync(silent bool) outOfSyncReason {
 	return outLag
 }
 
-func (l *lags) move(k lagMove, h *hosted, lag ids.LogIndex) {
+func (l *lags) move(k lagMove, h *hosting.Replica, lag ids.LogIndex) {
 	m := l.moves[k]
 	if m == nil {
-		m = &lagMoved{first: fmt.Sprintf("%s-%d", h.name, h.part)}
+		m = &lagMoved{first: fmt.Sprintf("%s-%d", h.Name, h.Number)}
 		l.moves[k] = m
 	}
 	m.partitions++

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -70,40 +69,6 @@ func TestClusterLag(t *testing.T) {
 	until(t, "the metadata knows", func() bool { return c.inSync("t", gone) })
 	if want, got := c.sum("t", leader), c.sum("t", gone); want != got {
 		t.Errorf("node %d: %s, node %d: %s", leader, want, gone, got)
-	}
-}
-
-// The previous in-sync set is the one that this leader saw last, so that one loss is counted
-// once while the metadata group is unavailable.
-func TestWasInSync(t *testing.T) {
-	h := &hosted{}
-	h.members.Store(&map[ids.ReplicaID]ids.NodeID{11: 1, 12: 2, 13: 3})
-	h.setInSync([]ids.NodeID{1, 2})
-	h.leadership = leadership{term: 5, rounds: 1}
-	for _, c := range []struct {
-		term       ids.Term
-		said, want []ids.NodeID
-	}{{5, []ids.NodeID{1, 2, 3}, []ids.NodeID{1, 2}}, {6, []ids.NodeID{1, 3}, []ids.NodeID{1, 3}}, {7, nil, []ids.NodeID{1, 2, 3}}} {
-		h.leadership.count(c.term)
-		got := h.wasInSync(c.said)
-		slices.Sort(got)
-		if !slices.Equal(got, c.want) {
-			t.Errorf("term %d, the metadata says %v: %v, want %v", c.term, c.said, got, c.want)
-		}
-	}
-}
-
-// A handover that came to nothing is not tried again at once, in the same term.
-func TestAskedOnce(t *testing.T) {
-	l := leadership{term: 5, rounds: 7}
-	first, again := l.ask(), l.ask()
-	for range askAgain {
-		l.count(5)
-	}
-	later := l.ask()
-	l.count(6)
-	if next := l.ask(); !first || again || !later || !next {
-		t.Errorf("asked %v, at once again %v, later %v, in another term %v", first, again, later, next)
 	}
 }
 

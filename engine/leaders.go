@@ -34,20 +34,20 @@ func (i *isr) transferToPreferred() {
 	img := n.meta.Image()
 	left := preferredMax
 	for _, h := range i.leading {
-		t, ok := img.TopicByID(h.topic)
-		if !ok || int(h.part) >= len(t.Partitions) || h.leadership.rounds < preferredAfter || left == 0 {
+		t, ok := img.TopicByID(h.Topic)
+		if !ok || int(h.Number) >= len(t.Partitions) || h.Leadership.Rounds() < preferredAfter || left == 0 {
 			continue
 		}
-		if t.Partitions[h.part].Target != nil {
+		if t.Partitions[h.Number].Target != nil {
 			continue // it is being moved
 		}
-		first := t.Partitions[h.part].Replicas[0]
+		first := t.Partitions[h.Number].Replicas[0]
 		b, ok := img.Broker(first.Node)
-		if first.Node == n.identity.NodeID || !ok || !b.MayLead() || !slices.Contains(h.syncedNodes(), first.Node) {
+		if first.Node == n.identity.NodeID || !ok || !b.MayLead() || !slices.Contains(h.InSync(), first.Node) {
 			continue
 		}
-		if h.view.mayLead(first.ID) && h.leadership.ask() {
-			_ = h.group.Transfer(first.ID) // refused: another replica leads by now
+		if h.view.mayLead(first.ID) && h.Leadership.BeginTransfer() {
+			_ = h.Group.Transfer(first.ID) // refused: another replica leads by now
 			left--
 		}
 	}
@@ -59,36 +59,6 @@ func (v *isrView) mayLead(id ids.ReplicaID) bool {
 	return slices.ContainsFunc(v.members, func(m replica.Progress) bool {
 		return m.ID == id && !m.Learner && m.Silent <= drainSilence && m.Match+isrBack >= v.commit
 	})
-}
-
-// leadership counts the rounds of isr in which this node led in the same term.
-type leadership struct {
-	term   ids.Term
-	rounds int
-	asked  int // the round of the last leadership transfer; 0: none
-}
-
-// askAgain is after how many rounds a failed transfer is tried again: proposals are blocked
-// while it is under way.
-const askAgain = 30
-
-// ask says whether a transfer may start, and notes it.
-func (l *leadership) ask() bool {
-	if l.asking() {
-		return false
-	}
-	l.asked = max(1, l.rounds)
-	return true
-}
-
-// asking says that a transfer may still be under way.
-func (l *leadership) asking() bool { return l.asked > 0 && l.rounds-l.asked < askAgain }
-
-func (l *leadership) count(term ids.Term) {
-	if l.term != term {
-		*l = leadership{term: term}
-	}
-	l.rounds++
 }
 
 const (

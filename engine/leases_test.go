@@ -7,15 +7,16 @@ import (
 	"time"
 
 	"dyno/engine/replica"
+	"dyno/internal/hosting"
 	"dyno/wal/vfs"
 )
 
 // leads waits for a node that leads partition 0 of a topic, and gives its replica.
-func (c *testCluster) leads(topic string) (n *Node, h *hosted) {
+func (c *testCluster) leads(topic string) (n *Node, h *hosting.Replica) {
 	c.t.Helper()
 	until(c.t, "a leader", func() bool {
 		for _, n = range c.nodes {
-			if h = c.hosted(n.ID(), topic); h != nil && h.group.Status().State == replica.Leader {
+			if h = c.hosted(n.ID(), topic); h != nil && h.Group.Status().State == replica.Leader {
 				return true
 			}
 		}

@@ -101,7 +101,7 @@ func (n *Node) raiseNew(ctx context.Context) {
 }
 
 // saveLevel writes a snapshot of the metadata when the level has risen, so that an older dyno
-// refuses the directory before it takes part in anything. Owner: the goroutine of hosts.
+// refuses the directory before it takes part in anything. Owner: the reconciler's goroutine.
 func (n *Node) saveLevel() error {
 	img := n.meta.Image()
 	if img.Level() <= max(n.saved.level, metadata.LevelFirst) {

@@ -110,7 +110,7 @@ func TestLoadClose(t *testing.T) {
 	b := newTestNode(t, smallLog)
 	b.cfg.KafkaAddr = b.node.KafkaAddr()
 	b.topic("load", 4)
-	id := b.partition("load", 0).topic
+	id := b.partition("load", 0).Topic
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	var mu sync.Mutex

@@ -15,6 +15,7 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/metadata"
 	"dyno/engine/replica"
+	"dyno/internal/hosting"
 )
 
 // Nodes that are lost for ever may take a majority with them, as a site does that was one of two. An operator
@@ -24,7 +25,7 @@ import (
 //	                passes the order on to the one that has most of the metadata
 //	that one        is the metadata group's only member from here on, and writes metadata.NodesLost
 //	the others      hear no leader, ask, and get their new places in the group (seeker)
-//	each node       renews its replicas of partitions that had no majority (hosts.go)
+//	each node       renews its replicas of partitions that had no majority (reconciler.go)
 //
 // After a crash on the way the same order goes on. A lost node that comes back reaches nobody: the members have new
 // ids.
@@ -205,7 +206,7 @@ func (n *Node) takePlace(p *metaPlace) error {
 		return err
 	}
 	n.place.Store(p)
-	n.metaGroup.SetMembers(members(n.metaReached()))
+	n.metaGroup.SetMembers(hosting.Members(n.metaReached()))
 	return n.metaGroup.Renew(p.Replica, p.Since, replicaIDs(p.Initial), 0)
 }
 
@@ -268,9 +269,9 @@ func lossOf(v metadata.View, nodes []ids.NodeID) admin.Loss {
 	topics := v.Image.Topics()
 	slices.SortStableFunc(topics, func(a, b *metadata.Topic) int { // what users know comes first
 		switch {
-		case keepsGroups(a.Name) == keepsGroups(b.Name):
+		case hosting.KeepsGroups(a.Name) == hosting.KeepsGroups(b.Name):
 			return 0
-		case keepsGroups(b.Name):
+		case hosting.KeepsGroups(b.Name):
 			return -1
 		}
 		return 1
@@ -291,7 +292,7 @@ func lossOf(v metadata.View, nodes []ids.NodeID) admin.Loss {
 			case len(sites) == 0:
 			case left == 0:
 				out.Gone.Add(name)
-			case lost.Decides(v.Image, p), left <= replica.RenewedMax && len(sites) < least && !keepsGroups(t.Name): // each record is on another site
+			case lost.Decides(v.Image, p), left <= replica.RenewedMax && len(sites) < least && !hosting.KeepsGroups(t.Name): // each record is on another site
 				out.Whole++
 			default:
 				out.Behind.Add(name)
@@ -322,23 +323,7 @@ func (a *adminServer) lose(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, loss)
 }
 
-// began are the members that a partition's group began with, the last time that it did.
-func began(p *metadata.Partition) []metadata.Replica {
-	if p.Initial != nil {
-		return p.Initial
-	}
-	return p.Replicas
-}
-
 // renews says whether a replica goes on as the member id of a partition that begins again.
 func renews(old ids.ReplicaID, p *metadata.Partition, id ids.ReplicaID) bool {
-	return old < p.Since && slices.Contains(replicaIDs(began(p)), id)
-}
-
-// confSince is a membership that was kept, unless the group has begun again since.
-func confSince(conf *replica.Members, since ids.ReplicaID) *replica.Members {
-	if conf == nil || !conf.From(since) {
-		return nil
-	}
-	return conf
+	return old < p.Since && slices.Contains(replicaIDs(hosting.InitialMembers(p)), id)
 }

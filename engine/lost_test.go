@@ -21,7 +21,7 @@ func TestLose(t *testing.T) {
 	c.produce("t", 0, 100)
 	until(t, "node 1 has every record", func() bool { // a majority need not include it
 		held := ids.Offset(0)
-		for _, h := range c.nodes[0].hosts.list() {
+		for _, h := range c.nodes[0].replicas.List() {
 			held += h.Offsets().LogEnd
 		}
 		return held >= 100
@@ -126,10 +126,10 @@ func TestLoseWithDamage(t *testing.T) {
 	c.topic("bad", 1, 3)
 	topic, _ := c.nodes[0].meta.Image().Topic("bad")
 	p := c.producing("bad", 0)
-	until(t, "the partition has files", func() bool { return c.nodes[0].hosts.get(topic.Partitions[0].Group).files.Last() > 0 })
+	until(t, "the partition has files", func() bool { return c.nodes[0].replicas.Get(topic.Partitions[0].Group).Files.Last() > 0 })
 	total := p.stop()
-	until(t, "node 1 has every record", func() bool { return int(c.nodes[0].hosts.get(topic.Partitions[0].Group).Offsets().LogEnd) >= total })
-	dir := c.nodes[0].partitionDir(topic.ID, 0)
+	until(t, "node 1 has every record", func() bool { return int(c.nodes[0].replicas.Get(topic.Partitions[0].Group).Offsets().LogEnd) >= total })
+	dir := c.nodes[0].storage.PartitionDir(topic.ID, 0)
 	c.stop(1)
 	names, err := c.mem[0].List(dir)
 	if err != nil || len(names) == 0 {
@@ -145,7 +145,7 @@ func TestLoseWithDamage(t *testing.T) {
 		move(path.Join(dir, name), path.Join(testDir, name))
 	}
 	c.start(1)
-	if c.nodes[0].hosts.lost.Load() != 1 {
+	if c.nodes[0].replicas.DamagedCount() != 1 {
 		t.Fatal("the replica is not damaged")
 	}
 	c.stop(2)
@@ -155,7 +155,7 @@ func TestLoseWithDamage(t *testing.T) {
 	}
 	until(t, "the metadata is applied", func() bool {
 		now, _ := c.nodes[0].meta.Image().Topic("bad")
-		return now.Partitions[0].Since > 0 && c.nodes[0].hosts.awaitImage(c.ctx(), c.nodes[0].meta.Image().Index, topic.ID) == nil
+		return now.Partitions[0].Since > 0 && c.nodes[0].reconciler.awaitImage(c.ctx(), c.nodes[0].meta.Image().Index, topic.ID) == nil
 	})
 	c.stop(1)
 	for _, name := range names {

@@ -155,14 +155,14 @@ func (c *collector) collectFront(ch chan<- prometheus.Metric) {
 }
 
 func (c *collector) collectNode(ch chan<- prometheus.Metric) {
-	gauge(ch, "dyno_partitions", "Partition replicas hosted here.", len(c.node.hosts.list()))
-	count(ch, "dyno_partition_duplicates_refused_total", "Duplicates refused because too many of their partition wait for their originals.", c.node.hosts.parkedFull.Load())
-	count(ch, "dyno_moved_entries_total", "Entries moved from the log to partition files.", c.node.mover.entries.Load())
-	count(ch, "dyno_moved_bytes_total", "Bytes moved from the log to partition files.", c.node.mover.bytes.Load())
-	count(ch, "dyno_moved_segments_total", "Log segments emptied and released.", c.node.mover.segments.Load())
-	count(ch, "dyno_mover_failures_total", "Moves that failed and will be tried again.", c.node.mover.failures.Load())
-	count(ch, "dyno_retention_commands_total", "Commands that retention had replicated.", c.node.retention.commands.Load())
-	count(ch, "dyno_retention_freed_bytes_total", "Bytes of batches deleted below the log start.", c.node.retention.freed.Load())
+	gauge(ch, "dyno_partitions", "Partition replicas hosted here.", len(c.node.replicas.List()))
+	count(ch, "dyno_partition_duplicates_refused_total", "Duplicates refused because too many of their partition wait for their originals.", c.node.replicas.ParkedFull())
+	count(ch, "dyno_moved_entries_total", "Entries moved from the log to partition files.", c.node.offloader.Stats().Entries)
+	count(ch, "dyno_moved_bytes_total", "Bytes moved from the log to partition files.", c.node.offloader.Stats().Bytes)
+	count(ch, "dyno_moved_segments_total", "Log segments emptied and released.", c.node.offloader.Stats().Segments)
+	count(ch, "dyno_mover_failures_total", "Moves that failed and will be tried again.", c.node.offloadLoop.Failures())
+	count(ch, "dyno_retention_commands_total", "Commands that retention had replicated.", c.node.retention.Stats().Commands)
+	count(ch, "dyno_retention_freed_bytes_total", "Bytes of batches deleted below the log start.", c.node.retention.Stats().FreedBytes)
 	count(ch, "dyno_clock_jumps_total", "Times the wall clock jumped by a second or more against the monotonic one.", c.node.clock.jumps.Load())
 	gauge(ch, "dyno_clock_ahead_seconds", "How far the wall clock is ahead of the middle one of all nodes.", c.node.raft.Clock().Off.Seconds())
 	count(ch, "dyno_disk_handovers_total", "Leaderships transferred because the disk is full.", c.node.isr.disk.handovers.Load())

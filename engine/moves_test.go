@@ -42,13 +42,13 @@ func TestMovesReads(t *testing.T) {
 	want := b.fill("cold", 1, 1000)
 	b.moved()
 	h := b.partition("cold", 1)
-	if _, end := h.files.End(); end == 0 || end >= 1000 {
+	if _, end := h.Files.End(); end == 0 || end >= 1000 {
 		t.Fatalf("the files end at %d: want some but not all of 1000", end)
 	}
 	check := func() {
 		t.Helper()
 		b.wantValues("cold", 1, 0, want...)
-		_, end := b.partition("cold", 1).files.End()
+		_, end := b.partition("cold", 1).Files.End()
 		for _, from := range []int64{1, 9, 10, int64(end) - 1, int64(end), int64(end) + 1, 995, 999} {
 			b.wantValues("cold", 1, from, want[from:]...)
 		}
@@ -124,10 +124,10 @@ func TestMovesIdleTopic(t *testing.T) {
 		b.fill("busy", 0, 200)
 		b.moved()
 	}
-	if n := b.node.mover.segments.Load(); n < 8 {
+	if n := b.node.offloader.Stats().Segments; n < 8 {
 		t.Errorf("%d segments were released, want at least 8", n)
 	}
-	if n := b.node.mover.failures.Load(); n != 0 {
+	if n := b.node.offloadLoop.Failures(); n != 0 {
 		t.Errorf("%d moves failed", n)
 	}
 	b.wantValues("idle", 0, 0, "the one")

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"path"
 	"strconv"
@@ -22,6 +23,8 @@ import (
 	"dyno/engine/replica"
 	"dyno/engine/store"
 	"dyno/engine/variants"
+	"dyno/internal/hosting"
+	"dyno/internal/reclaim"
 	"dyno/wal"
 )
 
@@ -34,31 +37,33 @@ type Node struct {
 	lost     error             // why the log cannot be used; owner: Open
 	static   map[string]string // broker configs that cannot change at run time
 
-	log       *wal.Log
-	notices   *events.Queue
-	raft      *multiraft.Manager
-	variant   *variants.Produce // of an experiment; nil as shipped
-	meta      *metadata.State
-	metaGroup *multiraft.Group
-	metaConf  *replica.Members          // of the metadata's snapshot; owner: Open
-	place     atomic.Pointer[metaPlace] // in the metadata group, where it took another one's; see identity.Place
-	saved     savedImage
-	metaRead  atomic.Bool // meta shows what the directory holds
-	metaOpen  atomic.Bool // metaGroup is set; both are for the RPC server, which starts before
-	peers     *peers      // nil without other nodes
-	directory *multiraft.Directory[hosted]
-	files     *store.Cache // open files of all partitions
-	hosts     *hosts
-	mover     *mover
-	diskFull  chan struct{} // capacity 1; sender: logEvents; wakes the mover
-	retention *retention
-	clock     *clockWatch
-	isr       *isr
-	groups    *groups
-	front     *kafka.Server
-	listener  net.Listener // for Kafka clients
-	admin     *adminServer
-	producers producerIDs
+	log         *wal.Log
+	notices     *events.Queue
+	raft        *multiraft.Manager
+	variant     *variants.Produce // of an experiment; nil as shipped
+	meta        *metadata.State
+	metaGroup   *multiraft.Group
+	metaConf    *replica.Members          // of the metadata's snapshot; owner: Open
+	place       atomic.Pointer[metaPlace] // in the metadata group, where it took another one's; see identity.Place
+	saved       savedImage
+	metaRead    atomic.Bool      // meta shows what the directory holds
+	metaOpen    atomic.Bool      // metaGroup is set; both are for the RPC server, which starts before
+	peers       *peers           // nil without other nodes
+	files       *store.Cache     // open files of all partitions
+	storage     *hosting.Storage // set together with log
+	replicas    *hosting.Manager
+	reconciler  *reconciler
+	offloader   *reclaim.Offloader
+	offloadLoop *reclaim.Loop
+	diskFull    chan struct{} // capacity 1; sender: logEvents; wakes offloadLoop
+	retention   *reclaim.Retention
+	clock       *clockWatch
+	isr         *isr
+	groups      *groups
+	front       *kafka.Server
+	listener    net.Listener // for Kafka clients
+	admin       *adminServer
+	producers   producerIDs
 
 	closers      []func() error         // in the order of start; run in reverse
 	progressText atomic.Pointer[string] // see progress
@@ -101,18 +106,18 @@ func Open(c Config) (*Node, error) {
 		cfg: c, identity: identity, static: staticConfigs(&c, identity.NodeID),
 		watched: make(chan struct{}), closing: make(chan struct{}),
 		diskFull:  make(chan struct{}, 1),
-		directory: multiraft.NewDirectory[hosted](),
+		replicas:  hosting.NewManager(),
 		files:     store.NewCache(0),
 		producers: producerIDs{turn: make(chan struct{}, 1)},
 	}
 	n.place.Store(identity.Place)
 	n.serving, n.end = context.WithCancel(context.Background())
-	n.hosts, n.isr, n.groups = newHosts(n), newISR(n), newGroups(n)
+	n.reconciler, n.isr, n.groups = newReconciler(n), newISR(n), newGroups(n)
 	n.meta = metadata.New(metadata.Config{OnChange: n.metaChanged})
 	n.home = identity.home(c.DataDir)
 	n.progress("opening the data directory")
 	defer n.reportStart()()
-	steps := []func() error{n.lock, n.listenAdmin, n.openLog, n.openPeers, n.rejoin, n.openRaft, n.openMetadata, n.bind, n.register, n.rejoined, n.openHosts, n.serve}
+	steps := []func() error{n.lock, n.listenAdmin, n.openLog, n.openPeers, n.rejoin, n.openRaft, n.openMetadata, n.bind, n.register, n.rejoined, n.openReplicas, n.serve}
 	for _, step := range steps {
 		if err := step(); err != nil {
 			return nil, errors.Join(cmp.Or(n.Err(), err), n.unwind()) // a node that failed says why
@@ -125,7 +130,7 @@ func Open(c Config) (*Node, error) {
 
 // metaChanged is called for every change of the metadata; it must not block.
 func (n *Node) metaChanged(_ *metadata.Image, changes []metadata.Change) {
-	n.hosts.changed()
+	n.reconciler.changed()
 	for i := range changes {
 		if k := changes[i].Kind; k == metadata.ReplicasSet || k == metadata.MetaReplicasSet {
 			n.isr.wakeUp() // the leader has a step to take
@@ -142,6 +147,9 @@ func staticConfigs(c *Config, id ids.NodeID) map[string]string {
 	}
 	return out
 }
+
+// logger returns a logger that names this node in each record.
+func (n *Node) logger() *slog.Logger { return n.cfg.Log.With("node", n.identity.NodeID) }
 
 // onClose adds a step to the end of what Close undoes first.
 func (n *Node) onClose(f func() error) { n.closers = append(n.closers, f) }
@@ -182,6 +190,9 @@ func (n *Node) openLog() error {
 	case err == nil:
 		n.progress("waiting for a majority of the nodes")
 		n.log = log
+		n.storage = &hosting.Storage{
+			WAL: log, FS: n.cfg.FS, Dir: path.Join(n.home, storeDir), Cache: n.files, Logger: n.logger(),
+		}
 		n.onClose(n.log.Close)
 	case errors.Is(err, wal.ErrCorrupt):
 		n.lost = repairHint(err, n.home)
@@ -338,24 +349,22 @@ func (n *Node) raftAddr() string {
 	return n.cfg.RaftAddr
 }
 
-func (n *Node) openHosts() error {
-	if err := n.hosts.start(); err != nil {
+func (n *Node) openReplicas() error {
+	if err := n.reconciler.start(); err != nil {
 		return err
 	}
-	n.onClose(n.hosts.Close)
+	n.onClose(n.reconciler.Close)
 	if n.transport() != nil {
 		n.isr.start()
 		n.onClose(n.isr.Close)
 	}
 	n.clock = startClockWatch(n)
 	n.onClose(n.clock.Close)
-	n.retention = startRetention(n)
-	n.onClose(n.retention.Close)
+	n.startRetention()
 	if n.transport() != nil {
 		n.onClose(startBalancer(n).Close)
 	}
-	n.mover = startMover(n)
-	n.onClose(n.mover.Close)
+	n.startOffloader()
 	n.groups.start()
 	n.onClose(n.groups.Close)
 	return nil

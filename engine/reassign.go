@@ -16,6 +16,7 @@ import (
 	"dyno/engine/multiraft"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
+	"dyno/internal/hosting"
 )
 
 // Replicas move in steps, each of which the partition's leader takes when the one before is
@@ -63,8 +64,8 @@ func (n *Node) moveSteps(ctx context.Context, list []leading) error {
 	for i, h := range list {
 		steps.Go(func() {
 			var err error
-			if ends[i], err = n.moveStep(step, h.hosted, h.view); err != nil && !errors.Is(err, replica.ErrNotLeader) {
-				errs[i] = fmt.Errorf("%s-%d: %w", h.name, h.part, err)
+			if ends[i], err = n.moveStep(step, h.Replica, h.view); err != nil && !errors.Is(err, replica.ErrNotLeader) {
+				errs[i] = fmt.Errorf("%s-%d: %w", h.Name, h.Number, err)
 			}
 		})
 	}
@@ -104,7 +105,7 @@ func (i *isr) due() (list []leading) {
 	n := i.node
 	began := map[ids.GroupID]ids.LogIndex{}
 	for _, h := range i.leading {
-		if p := n.moveOf(h.hosted); p != nil {
+		if p := n.moveOf(h.Replica); p != nil {
 			list = append(list, h)
 			began[p.Group] = p.Move
 		}
@@ -113,11 +114,11 @@ func (i *isr) due() (list []leading) {
 		return list
 	}
 	slices.SortFunc(list, func(a, b leading) int {
-		return cmp.Or(cmp.Compare(began[a.group.ID()], began[b.group.ID()]), cmp.Compare(a.group.ID(), b.group.ID()))
+		return cmp.Or(cmp.Compare(began[a.Group.ID()], began[b.Group.ID()]), cmp.Compare(a.Group.ID(), b.Group.ID()))
 	})
 	img, room := n.meta.Image(), movesMax
 	return slices.DeleteFunc(list, func(h leading) bool {
-		p := n.moveOf(h.hosted)
+		p := n.moveOf(h.Replica)
 		if p == nil || slices.ContainsFunc(p.Target, func(n ids.NodeID) bool { b, ok := img.Broker(n); return !ok || !b.Taking() }) {
 			return false
 		}
@@ -128,43 +129,43 @@ func (i *isr) due() (list []leading) {
 
 // moveOf gives the metadata of a partition whose replicas move; nil where they do not, as far
 // as this node knows.
-func (n *Node) moveOf(h *hosted) *metadata.Partition {
-	t, ok := n.meta.Image().TopicByID(h.topic)
-	if !ok || int(h.part) >= len(t.Partitions) || t.Partitions[h.part].Target == nil {
+func (n *Node) moveOf(h *hosting.Replica) *metadata.Partition {
+	t, ok := n.meta.Image().TopicByID(h.Topic)
+	if !ok || int(h.Number) >= len(t.Partitions) || t.Partitions[h.Number].Target == nil {
 		return nil
 	}
-	return &t.Partitions[h.part]
+	return &t.Partitions[h.Number]
 }
 
 // moveStep takes one step, or none where one is under way. After the last one it gives the record that ends the move.
-func (n *Node) moveStep(ctx context.Context, h *hosted, v *isrView) (*metadata.Reassigned, error) {
+func (n *Node) moveStep(ctx context.Context, h *hosting.Replica, v *isrView) (*metadata.Reassigned, error) {
 	p := n.moveOf(h)
 	if p == nil {
 		return nil, nil
 	}
-	move := v.moveTo(h.group, nil)
+	move := v.moveTo(h.Group, nil)
 	for _, node := range p.Target {
 		move.Want = append(move.Want, p.On(node))
 	}
 	move.Barred = ineligible(n.meta.Image(), p.Replicas)
 	step := move.Next()
-	if step.Transfer != 0 && !h.leadership.ask() {
+	if step.Transfer != 0 && !h.Leadership.BeginTransfer() {
 		return nil, nil
 	}
 	if step.Change != nil || step.Transfer != 0 {
-		return nil, takeStep(h.group, step)
+		return nil, takeStep(h.Group, step)
 	}
 	if !step.Barrier && !step.Done {
 		return nil, nil
 	}
-	if err := h.command(ctx, partition.LogStartCommand(h.Offsets().LogStart)); err != nil || step.Barrier {
+	if err := h.Command(ctx, partition.LogStartCommand(h.Offsets().LogStart)); err != nil || step.Barrier {
 		return nil, err
 	}
 	same := false
-	if err := h.group.Call(ctx, func() { same = h.group.Members().At == move.Have.At }); err != nil || !same {
+	if err := h.Group.Call(ctx, func() { same = h.Group.Members().At == move.Have.At }); err != nil || !same {
 		return nil, err
 	}
-	return &metadata.Reassigned{Move: p.Move, PartitionNodes: metadata.PartitionNodes{Topic: h.topic, Partition: h.part, Nodes: p.Target}}, nil
+	return &metadata.Reassigned{Move: p.Move, PartitionNodes: metadata.PartitionNodes{Topic: h.Topic, Partition: h.Number, Nodes: p.Target}}, nil
 }
 
 // moveTo is the move of a group that this node leads to the voters want.
@@ -354,7 +355,7 @@ func (b backend) ElectLeader(ctx context.Context, topic string, p ids.Partition)
 	if in := t.Partitions[p].ISR; len(in) > 0 && !slices.Contains(in, first.Node) {
 		return fmt.Errorf("%w: node %d is not in sync", kafka.ErrPreferredNotAvailable, first.Node) // writes would wait for it
 	}
-	h := b.directory.ByID(t.ID, p)
+	h := b.replicas.Directory.ByID(t.ID, p)
 	if h == nil {
 		return b.electThere(ctx, t.ID, p)
 	}
@@ -364,7 +365,7 @@ func (b backend) ElectLeader(ctx context.Context, topic string, p ids.Partition)
 	tick := time.NewTicker(electEvery)
 	defer tick.Stop()
 	for {
-		if err := h.group.RequestTransfer(first.ID); err != nil && !errors.Is(err, replica.ErrNotLeader) {
+		if err := h.Group.RequestTransfer(first.ID); err != nil && !errors.Is(err, replica.ErrNotLeader) {
 			return err // without a leader there is an election under way
 		}
 		select {

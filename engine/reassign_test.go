@@ -32,7 +32,7 @@ func (c *testCluster) moved(topic string, p ids.Partition, nodes ...ids.NodeID) 
 			for _, r := range part.Replicas {
 				have = append(have, r.Node)
 			}
-			holds := n.directory.ByID(t.ID, p) != nil
+			holds := n.replicas.Directory.ByID(t.ID, p) != nil
 			return part.Target == nil && slices.Equal(have, nodes) && holds == slices.Contains(nodes, n.identity.NodeID)
 		})
 	}
@@ -93,8 +93,8 @@ func TestClusterMove(t *testing.T) {
 // its replicas knows.
 func (c *testCluster) membersAt() (at ids.LogIndex) {
 	for _, node := range c.nodes {
-		for _, h := range node.hosts.list() {
-			at = max(at, h.group.Members().At)
+		for _, h := range node.replicas.List() {
+			at = max(at, h.Group.Members().At)
 		}
 	}
 	return at
@@ -149,7 +149,7 @@ func TestClusterElect(t *testing.T) {
 	other := first%3 + 1
 	third := other%3 + 1
 	until(t, "the third node knows that another one leads", func() bool {
-		if err := h.group.Transfer(topic.Partitions[0].On(other)); err != nil && !errors.Is(err, replica.ErrNotLeader) {
+		if err := h.Group.Transfer(topic.Partitions[0].On(other)); err != nil && !errors.Is(err, replica.ErrNotLeader) {
 			t.Fatal(err)
 		}
 		return c.follows(third, "t", other)
@@ -240,7 +240,7 @@ func TestMoveAsksTheMetadata(t *testing.T) {
 		}
 	}
 	topic, _ := n.meta.Image().Topic("t")
-	h := n.directory.ByID(topic.ID, 0)
+	h := n.replicas.Directory.ByID(topic.ID, 0)
 	ctx, cancel := context.WithCancel(c.ctx())
 	done := make(chan error, 1)
 	go func() { done <- n.moveSteps(ctx, []leading{{h, &isrView{}}}) }()
@@ -265,10 +265,10 @@ func TestClusterElectInSync(t *testing.T) {
 	topic, _ := c.nodes[0].meta.Image().Topic("t")
 	place := topic.Partitions[0].Replicas
 	n := c.nodes[place[1].Node-1]
-	h := n.directory.ByID(topic.ID, 0)
+	h := n.replicas.Directory.ByID(topic.ID, 0)
 	until(t, "another one leads than the preferred replica", func() bool {
-		_ = h.group.RequestTransfer(place[1].ID)
-		return h.group.Status().State == replica.Leader
+		_ = h.Group.RequestTransfer(place[1].ID)
+		return h.Group.Status().State == replica.Leader
 	})
 	if err := n.isr.Close(); err != nil { // or it publishes the in-sync set again
 		t.Fatal(err)
@@ -276,7 +276,7 @@ func TestClusterElectInSync(t *testing.T) {
 	var err error
 	for range 20 { // it may have just said so
 		_, _ = n.change(c.ctx(), &metadata.SetISR{Node: place[1].Node, Partitions: []metadata.PartitionISR{
-			{Topic: topic.ID, Term: h.group.Status().Term, ISR: []ids.NodeID{place[1].Node}}}})
+			{Topic: topic.ID, Term: h.Group.Status().Term, ISR: []ids.NodeID{place[1].Node}}}})
 		if err = (backend{n}).ElectLeader(c.ctx(), "t", 0); errors.Is(err, kafka.ErrPreferredNotAvailable) {
 			return
 		}

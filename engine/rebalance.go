@@ -368,7 +368,7 @@ func (a adminNode) Sizes(context.Context) (admin.Sizes, error) {
 	for _, t := range a.meta.Image().Topics() {
 		list := make([]int64, len(t.Partitions))
 		for p := range list {
-			if h := a.directory.ByID(t.ID, ids.Partition(p)); h != nil {
+			if h := a.replicas.Directory.ByID(t.ID, ids.Partition(p)); h != nil {
 				list[p] = h.Bytes()
 			}
 		}

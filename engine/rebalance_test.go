@@ -101,7 +101,7 @@ func TestRebalance(t *testing.T) {
 	if b, _ := c.nodes[0].meta.Image().Broker(1); !b.Taking() {
 		t.Errorf("it gets nothing after that is taken back: %+v", b)
 	}
-	until(t, "its files are gone", func() bool { return len(c.nodes[0].hosts.list()) == 0 })
+	until(t, "its files are gone", func() bool { return len(c.nodes[0].replicas.List()) == 0 })
 	c.consume("t", 500)
 }
 

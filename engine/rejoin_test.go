@@ -261,10 +261,10 @@ func TestClusterReplaced(t *testing.T) {
 	if err := c.nodes[2].Err(); !errors.Is(err, ErrWiped) {
 		t.Errorf("got %v, want ErrWiped", err)
 	}
-	for _, h := range c.nodes[2].hosts.list() { // none of the new replicas was opened by the old node
-		topic, _ := c.nodes[2].meta.Image().TopicByID(h.topic)
-		if topic.Partitions[h.part].On(3) == h.group.Replica() {
-			t.Errorf("%s-%d: the node runs replica %d", h.name, h.part, h.group.Replica())
+	for _, h := range c.nodes[2].replicas.List() { // none of the new replicas was opened by the old node
+		topic, _ := c.nodes[2].meta.Image().TopicByID(h.Topic)
+		if topic.Partitions[h.Number].On(3) == h.Group.Replica() {
+			t.Errorf("%s-%d: the node runs replica %d", h.Name, h.Number, h.Group.Replica())
 		}
 	}
 	c.stop(3)

@@ -181,7 +181,7 @@ func TestRestartDeleted(t *testing.T) {
 				b.topic(fmt.Sprint("t", i), 2)
 				b.fill(fmt.Sprint("t", i), 0, 100)
 			}
-			until(t, "the first topic moves to files", func() bool { return b.partition("t0", 0).files.Last() > 0 })
+			until(t, "the first topic moves to files", func() bool { return b.partition("t0", 0).Files.Last() > 0 })
 			if _, err := b.admin().DeleteTopics(soon(t), "t0", "t1", "t2"); err != nil {
 				t.Fatal(err)
 			}
@@ -209,7 +209,7 @@ func (b *testNode) onlyTopic(topic string, parts int) {
 		b.t.Fatal(err)
 	}
 	for _, n := range names {
-		if !strings.HasPrefix(n, fmt.Sprintf("%s-", b.partition(topic, 0).topic)) {
+		if !strings.HasPrefix(n, fmt.Sprintf("%s-", b.partition(topic, 0).Topic)) {
 			b.t.Errorf("%s is left of a deleted topic", n)
 		}
 	}
@@ -280,7 +280,7 @@ func TestRestartHundredsOfTopics(t *testing.T) {
 	}
 	b.restart()
 	b.powerCut(3)
-	if n := len(b.node.hosts.list()); n != 2*topics {
+	if n := len(b.node.replicas.List()); n != 2*topics {
 		t.Errorf("%d partitions are hosted, want %d", n, 2*topics)
 	}
 	ends, err := b.admin().ListEndOffsets(soon(t), names...)

@@ -28,7 +28,7 @@ func clocked(c *manualClock) func(*Config) {
 func (b *testNode) fetchCode(topic string, from int64) int16 {
 	b.t.Helper()
 	cl := b.client()
-	id := b.partition(topic, 0).topic
+	id := b.partition(topic, 0).Topic
 	return ask[*kmsg.FetchResponse](b, cl, fetchRequest(topic, id, 0, from)).Topics[0].Partitions[0].ErrorCode
 }
 
@@ -61,14 +61,14 @@ func TestRetentionBytes(t *testing.T) {
 	b.topic("bytes", 1, "retention.bytes", "1500000", "segment.bytes", "1048576", "retention.ms", "-1")
 	want := b.fill("bytes", 0, 4000)
 	b.moved()
-	before := b.partition("bytes", 0).files.Files()
-	b.node.retention.round(context.Background())
+	before := b.partition("bytes", 0).Files.Files()
+	b.node.retention.Round(context.Background())
 	h := b.partition("bytes", 0)
-	if after := h.files.Files(); len(after) >= len(before) || len(before) < 3 {
+	if after := h.Files.Files(); len(after) >= len(before) || len(before) < 3 {
 		t.Errorf("%d files before, %d after retention", len(before), len(after))
 	}
-	if b.node.retention.freed.Load() < 1<<20 {
-		t.Errorf("%d bytes freed", b.node.retention.freed.Load())
+	if b.node.retention.Stats().FreedBytes < 1<<20 {
+		t.Errorf("%d bytes freed", b.node.retention.Stats().FreedBytes)
 	}
 	start := b.below("bytes", want)
 	if kept := int64(len(want)) - start; kept < 1400 || kept > 2700 {
@@ -83,19 +83,19 @@ func TestRetentionTime(t *testing.T) {
 	b.topic("time", 1, "retention.ms", "100000", "segment.bytes", "1048576")
 	want := b.fill("time", 0, 3000) // a record each ms from 1,000,000 on
 	b.moved()
-	b.node.retention.round(context.Background())
+	b.node.retention.Round(context.Background())
 	if start, _ := b.offsets("time", 0); start != 0 {
 		t.Fatalf("records went %d before their time", start)
 	}
 	clock.ms.Store(1_000_000 + 100_000 + 2_000)
-	b.node.retention.round(context.Background())
+	b.node.retention.Round(context.Background())
 	start := b.below("time", want)
 	if start == 0 || start > 2000 {
 		t.Errorf("log start %d: want files that end before record 2000, and no others", start)
 	}
 	// Everything is old: all goes, also what is not in files yet.
 	clock.ms.Store(10_000_000)
-	b.node.retention.round(context.Background())
+	b.node.retention.Round(context.Background())
 	if s, end := b.offsets("time", 0); s != end || end != 3000 {
 		t.Errorf("log is [%d, %d), want [3000, 3000)", s, end)
 	}
@@ -114,14 +114,14 @@ func TestRetentionChange(t *testing.T) {
 	b := newTestNode(t, clocked(clock))
 	b.topic("change", 1, "retention.ms", "-1")
 	b.fill("change", 0, 50)
-	b.node.retention.round(context.Background())
+	b.node.retention.Round(context.Background())
 	if start, _ := b.offsets("change", 0); start != 0 {
 		t.Fatalf("log start %d", start)
 	}
 	if err := b.setTopic("change", "retention.ms", "1000"); err != nil {
 		t.Fatal(err)
 	}
-	b.node.retention.round(context.Background())
+	b.node.retention.Round(context.Background())
 	if start, end := b.offsets("change", 0); start != 50 || end != 50 {
 		t.Errorf("log is [%d, %d), want [50, 50)", start, end)
 	}
@@ -134,12 +134,12 @@ func TestRetentionDeleteRecords(t *testing.T) {
 	want := b.fill("cut", 0, 3000)
 	b.moved()
 	part := b.partition("cut", 0)
-	before := len(part.files.Files())
+	before := len(part.Files.Files())
 	if start, err := part.DeleteRecords(soon(t), 2345); err != nil || start != 2345 {
 		t.Fatalf("delete to 2345: %d, %v", start, err)
 	}
-	b.node.retention.round(context.Background())
-	if after := len(part.files.Files()); after >= before {
+	b.node.retention.Round(context.Background())
+	if after := len(part.Files.Files()); after >= before {
 		t.Errorf("%d files before, %d after", before, after)
 	}
 	b.powerCut(21)

@@ -46,9 +46,9 @@ func TestSites(t *testing.T) {
 	applied := func(least ids.Offset) {
 		t.Helper()
 		for _, n := range c.nodes[:2] {
-			h := n.directory.ByID(ids.TopicID{1}, 0)
+			h := n.replicas.Directory.ByID(ids.TopicID{1}, 0)
 			until(t, "what is committed is applied", func() bool {
-				s := h.group.Status()
+				s := h.Group.Status()
 				return s.Leader != 0 && s.Applied == s.Last && h.Offsets().LogEnd >= least
 			})
 			if o := h.Offsets(); o.HighWatermark != 100 {

@@ -46,7 +46,7 @@ func TestHeldSync(t *testing.T) {
 				if p := other.ProduceSync(ctx, &kgo.Record{Topic: "t", Value: []byte("unasked")}); p.FirstErr() != nil {
 					t.Fatal(p.FirstErr())
 				}
-				resp := ask[*kmsg.FetchResponse](b, other, fetchRequest("t", b.partition("t", 0).topic, 0, 1))
+				resp := ask[*kmsg.FetchResponse](b, other, fetchRequest("t", b.partition("t", 0).Topic, 0, 1))
 				if p := resp.Topics[0].Partitions[0]; p.HighWatermark != 1 || len(p.RecordBatches) > 0 {
 					t.Fatalf("a consumer sees what is not durable: %+v", p)
 				}

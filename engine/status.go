@@ -54,10 +54,10 @@ func (n *Node) Status() Status {
 	if err := n.Err(); err != nil {
 		s.Error = err.Error()
 	}
-	for _, p := range n.hosts.list() {
+	for _, p := range n.replicas.List() {
 		o := p.Offsets()
 		s.Replicas = append(s.Replicas, PartitionStatus{
-			Topic: p.name, Partition: p.part, GroupStatus: groupStatus(p.group.Status()),
+			Topic: p.Name, Partition: p.Number, GroupStatus: groupStatus(p.Group.Status()),
 			LogStart: o.LogStart, HighWatermark: o.HighWatermark, LogEnd: o.LogEnd,
 		})
 	}

@@ -12,6 +12,7 @@ import (
 	"dyno/engine/ids"
 	"dyno/wal/vfs"
 
+	"dyno/internal/hosting"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -289,13 +290,13 @@ func fetchRequest(topic string, id [16]byte, part int32, from int64, set ...func
 }
 
 // partition is a partition as the Kafka front sees it.
-func (b *testNode) partition(topic string, p ids.Partition) *hosted {
+func (b *testNode) partition(topic string, p ids.Partition) *hosting.Replica {
 	b.t.Helper()
 	part, err := backend{b.node}.Partition([]byte(topic), p)
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	return part.(*hosted)
+	return part.(*hosting.Replica)
 }
 
 // until polls a condition that another goroutine of the node makes true.

@@ -12,6 +12,7 @@ import (
 	"dyno/engine/metadata"
 	"dyno/engine/placement"
 	"dyno/engine/replica"
+	"dyno/internal/hosting"
 )
 
 // CreateTopics implements kafka.Backend. A topic that was made is hosted, and
@@ -27,7 +28,7 @@ func (b backend) CreateTopics(ctx context.Context, topics []kafka.NewTopic, vali
 	}
 	for i, at := 0, b.meta.Applied(); i < len(out) && !validate; i++ { // after all of them: nodes open replicas of many topics at once
 		if out[i].Err == nil {
-			out[i].Err = b.hosts.awaitImage(ctx, at, out[i].ID)
+			out[i].Err = b.reconciler.awaitImage(ctx, at, out[i].ID)
 		}
 	}
 	return out
@@ -60,7 +61,7 @@ func (b backend) createTopic(ctx context.Context, t kafka.NewTopic, validate boo
 // newTopic places the partitions of a topic and checks all that can be checked
 // before the record is proposed.
 func (b backend) newTopic(t kafka.NewTopic) (*metadata.CreateTopic, error) {
-	if keepsGroups(t.Name) {
+	if hosting.KeepsGroups(t.Name) {
 		rec, err := b.groupsTopic()
 		if err == nil {
 			_, err = rand.Read(rec.ID[:])
@@ -158,13 +159,13 @@ func (b backend) DeleteTopic(ctx context.Context, name string, id ids.TopicID) k
 		res.Err = err
 		return res
 	}
-	res.Err = b.hosts.awaitImage(ctx, b.meta.Applied(), t.ID)
+	res.Err = b.reconciler.awaitImage(ctx, b.meta.Applied(), t.ID)
 	return res
 }
 
 // CreatePartitions implements kafka.Backend: count is the new total.
 func (b backend) CreatePartitions(ctx context.Context, topic string, count int32, assignment [][]ids.NodeID, validate bool) error {
-	if keepsGroups(topic) { // their number says where a group is
+	if hosting.KeepsGroups(topic) { // their number says where a group is
 		return fmt.Errorf("%w: the partitions of %s stay as many as they are", kafka.ErrInvalidCount, topic)
 	}
 	t, ok := b.meta.Image().Topic(topic)
@@ -189,7 +190,7 @@ func (b backend) CreatePartitions(ctx context.Context, topic string, count int32
 	if _, err := b.change(ctx, rec); err != nil {
 		return err
 	}
-	return b.hosts.awaitImage(ctx, b.meta.Applied(), t.ID)
+	return b.reconciler.awaitImage(ctx, b.meta.Applied(), t.ID)
 }
 
 // placeMore places count more partitions of t, or checks where they are asked to lie.
@@ -283,7 +284,7 @@ func (b backend) AlterTopicConfigs(ctx context.Context, topic string, ops []kafk
 	if _, err := b.change(ctx, &metadata.SetTopicConfigs{ID: t.ID, Set: set, Delete: del}); err != nil {
 		return refusedThere(err)
 	}
-	return b.hosts.awaitImage(ctx, b.meta.Applied(), t.ID)
+	return b.reconciler.awaitImage(ctx, b.meta.Applied(), t.ID)
 }
 
 // AlterBrokerConfigs implements kafka.Backend. As in Kafka (ConfigAdminManager.
@@ -302,7 +303,7 @@ func (b backend) AlterBrokerConfigs(ctx context.Context, node ids.NodeID, ops []
 	if _, err := b.change(ctx, &metadata.SetBrokerConfigs{Node: node, Set: set, Delete: del}); err != nil {
 		return refusedThere(err)
 	}
-	return b.hosts.awaitImage(ctx, b.meta.Applied(), ids.TopicID{})
+	return b.reconciler.awaitImage(ctx, b.meta.Applied(), ids.TopicID{})
 }
 
 // resolve says what a change sets and deletes, given what is set now.

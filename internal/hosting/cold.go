@@ -1,4 +1,4 @@
-package engine
+package hosting
 
 import (
 	"errors"
@@ -11,8 +11,8 @@ import (
 	"dyno/wal"
 )
 
-// coldLog shows a partition's files to its Raft group, as the part of its log
-// that lies before the shared log.
+// coldLog presents a partition's files to its Raft group as the part of the Raft log that precedes
+// the entries in the WAL.
 type coldLog struct {
 	files *store.Log
 	group ids.GroupID
@@ -50,7 +50,7 @@ func (c coldLog) Entries(lo, hi ids.LogIndex, maxBytes int64) ([]wal.Record, err
 	return out, nil
 }
 
-// compacted turns the files' error for deleted entries into the replica's.
+// compacted translates the store's error for deleted entries into the error that Raft expects.
 func compacted(err error) error {
 	if errors.Is(err, store.ErrCompacted) {
 		return replica.ErrCompacted
@@ -58,9 +58,9 @@ func compacted(err error) error {
 	return err
 }
 
-// coldFiles lists a partition's files for retention.
-func (h *hosted) coldFiles() []partition.LogFile {
-	files := h.files.Files()
+// LogFiles lists the replica's files, as retention needs them.
+func (r *Replica) LogFiles() []partition.LogFile {
+	files := r.Files.Files()
 	out := make([]partition.LogFile, len(files))
 	for i, f := range files {
 		out[i] = partition.LogFile{Base: f.Base, End: f.End, MaxTimestampMS: f.MaxTimestampMS, Bytes: f.Bytes}

@@ -1,0 +1,102 @@
+package engine
+
+import (
+	"path"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"dyno/engine/ids"
+	"dyno/wal/vfs"
+)
+
+// dirFault fails calls of op on one directory of partition files while it is on.
+type dirFault struct {
+	op  vfs.Op
+	dir atomic.Pointer[string] // nil: off
+}
+
+func (d *dirFault) plan(c vfs.Call) vfs.Fault {
+	if dir := d.dir.Load(); dir != nil && c.Op == d.op && strings.HasPrefix(c.Name, *dir) {
+		return vfs.Fault{Err: syscall.EIO}
+	}
+	return vfs.Fault{}
+}
+
+// A partition that cannot be opened is its own topic's error: others are made
+// and deleted beside it, and it is opened once the disk lets it.
+func TestHostTriedAgain(t *testing.T) {
+	t.Parallel()
+	fault := &dirFault{op: vfs.OpList}
+	b := newTestNode(t, faulty(fault.plan, nil))
+	all := path.Join(testDir, storeDir) + "/"
+	fault.dir.Store(&all)
+	adm := b.admin()
+	if _, err := adm.CreateTopic(soon(t), 1, 1, nil, "stuck"); err == nil {
+		t.Fatal("a topic was made without a disk for it")
+	}
+	stuck, ok := b.node.meta.Image().Topic("stuck")
+	if !ok {
+		t.Fatal("the topic is not in the metadata")
+	}
+	dir := b.node.storage.PartitionDir(stuck.ID, 0)
+	fault.dir.Store(&dir)
+	b.topic("other", 1)
+	b.produce("other", 0, "x")
+	if _, err := adm.DeleteTopic(soon(t), "other"); err != nil {
+		t.Errorf("delete beside a topic that cannot be opened: %v", err)
+	}
+	fault.dir.Store(nil)
+	until(t, "the partition is opened", func() bool { return len(b.node.replicas.List()) == 1 })
+	b.produce("stuck", 0, "y")
+}
+
+// Files that cannot be deleted are tried again, beside a new topic of the same
+// name; meanwhile the old one cannot be found.
+func TestUnhostTriedAgain(t *testing.T) {
+	t.Parallel()
+	fault := &dirFault{op: vfs.OpRemove}
+	b := newTestNode(t, faulty(fault.plan, nil), smallLog)
+	b.topic("goes", 1)
+	b.fill("goes", 0, 300)
+	b.moved()
+	h := b.partition("goes", 0)
+	dir := b.node.storage.PartitionDir(h.Topic, 0)
+	fault.dir.Store(&dir)
+	if _, err := b.admin().DeleteTopic(soon(t), "goes"); err == nil {
+		t.Error("deleted, though its files are there")
+	}
+	if len(b.node.replicas.List()) != 0 || b.node.replicas.Get(h.Group.ID()) != h {
+		t.Error("the replica is not among those that are being deleted")
+	}
+	b.topic("goes", 1)
+	b.produce("goes", 0, "new")
+	fault.dir.Store(nil)
+	until(t, "the files are deleted", func() bool { _, err := b.mem.Stat(dir); return err != nil && len(b.node.replicas.All()) == 1 })
+	b.wantValues("goes", 0, 0, "new")
+}
+
+// The error of one topic is not reported for another topic.
+func TestAwaitImageOfAnotherTopic(t *testing.T) {
+	c := &reconciler{errs: failures{{1}: {syscall.EIO}}, applied: 1}
+	if err := c.awaitImage(t.Context(), 1, ids.TopicID{}); err != nil {
+		t.Errorf("the error of another topic: %v", err)
+	}
+}
+
+// TestFreshEndsWithACommit: a partition in which something is committed had a leader, and
+// its first replica does not campaign against one that it has not heard of yet.
+func TestFreshEndsWithACommit(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3)
+	c.topic("t", 1, 3)
+	c.produce("t", 0, 10)
+	h := c.hosted(1, "t")
+	until(t, "a commit", func() bool { return h.Group.Status().Commit > 0 })
+	c.stop(2, 3)
+	until(t, "there is no leader", func() bool { return h.Group.Status().Leader == 0 })
+	if again := c.nodes[0].reconciler.campaign([]newPartition{{h, 0}}); len(again) > 0 {
+		t.Error("it asks for votes as if the partition was new")
+	}
+}

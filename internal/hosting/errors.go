@@ -1,0 +1,36 @@
+package hosting
+
+import (
+	"errors"
+	"fmt"
+	"syscall"
+
+	"dyno/engine/replica"
+	"dyno/engine/store"
+	"dyno/wal"
+	"dyno/wal/vfs"
+)
+
+// IsDamage reports whether err means that partition files or the WAL do not hold what was written.
+// A disk reports a bad sector as EIO.
+func IsDamage(err error) bool {
+	return errors.Is(err, store.ErrCorrupt) || errors.Is(err, wal.ErrCorrupt) || errors.Is(err, syscall.EIO)
+}
+
+// IsDiskFull reports whether err means that the disk is full or the quota is used up.
+func IsDiskFull(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}
+
+// InstallError classifies an error from installing a snapshot. After a full disk or too many open
+// files, the Raft group retries the installation. It does not retry if the files are closed or if
+// a sync has failed.
+func InstallError(err error) error {
+	switch {
+	case errors.Is(err, store.ErrClosed):
+		return fmt.Errorf("%w: %w", replica.ErrStopped, err)
+	case (IsDiskFull(err) || vfs.NoDescriptor(err)) && !errors.Is(err, store.ErrFailed):
+		return fmt.Errorf("%w: %w", replica.ErrDiskFull, err)
+	}
+	return err
+}

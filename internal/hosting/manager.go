@@ -1,0 +1,232 @@
+package hosting
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dyno/engine/ids"
+	"dyno/engine/metadata"
+	"dyno/engine/multiraft"
+	"dyno/engine/partition"
+	"dyno/engine/replica"
+	"dyno/engine/store"
+	"dyno/engine/variants"
+	"dyno/wal"
+)
+
+// Config is what a Manager needs to open and remove replicas.
+type Config struct {
+	Node        ids.NodeID
+	Storage     *Storage
+	Raft        *multiraft.Manager
+	VotePromise time.Duration     // see multiraft.Spec
+	Variant     *variants.Produce // set by an experiment; nil as shipped
+}
+
+// Spec describes a replica as the metadata has it.
+type Spec struct {
+	Name      string // of the topic
+	Topic     ids.TopicID
+	Number    ids.Partition
+	Placement *metadata.Partition
+	Settings  partition.Settings
+	Sites     replica.Sites
+}
+
+// Manager holds the replicas of one node. Any goroutine may look replicas up, at any time. One
+// goroutine at a time may call the methods that open, update or remove replicas, after Attach.
+type Manager struct {
+	cfg Config
+
+	// Directory finds a replica by topic and partition without a lock. It does not have the
+	// replicas that are being removed. Only the Manager changes it.
+	Directory *multiraft.Directory[Replica]
+
+	parkedFull   atomic.Uint64 // counted by all replicas, including removed ones
+	damaged      map[ids.GroupID]damagedReplica
+	damagedCount atomic.Int64 // len(damaged), for other goroutines
+
+	mu      sync.Mutex // guards byGroup
+	byGroup map[ids.GroupID]*Replica
+}
+
+// NewManager returns a Manager without replicas. A starting node answers lookups before its WAL is
+// open, so the configuration follows in Attach.
+func NewManager() *Manager {
+	return &Manager{
+		Directory: multiraft.NewDirectory[Replica](),
+		damaged:   map[ids.GroupID]damagedReplica{},
+		byGroup:   map[ids.GroupID]*Replica{},
+	}
+}
+
+// Attach sets the configuration. It is called once, before the first Open.
+func (m *Manager) Attach(cfg Config) { m.cfg = cfg }
+
+// Open opens the replica that s places on this node. The replica can be looked up once it is ready
+// for use.
+func (m *Manager) Open(s Spec) (*Replica, error) {
+	files, err := m.cfg.Storage.OpenFiles(s.Topic, s.Number, s.Placement.Group, &s.Settings)
+	if err != nil {
+		return nil, err
+	}
+	r := &Replica{Name: s.Name, Topic: s.Topic, Number: s.Number, Files: files}
+	if err := m.start(r, &s); err != nil {
+		return nil, errors.Join(err, files.Close())
+	}
+	m.mu.Lock()
+	m.byGroup[s.Placement.Group] = r
+	m.mu.Unlock()
+	m.Directory.Put(s.Topic, s.Name, s.Number, r)
+	return r, nil
+}
+
+// start restores the state machine from the replica's files and opens the Raft group.
+func (m *Manager) start(r *Replica, s *Spec) error {
+	p := s.Placement
+	conf, state, err := m.recoverFiles(r.Files, p.Group)
+	if err != nil {
+		return err
+	}
+	r.Partition, err = partition.New(partition.Config{
+		Settings: s.Settings, Cold: r.Files, State: state, ParkedFull: &m.parkedFull,
+	})
+	if err != nil {
+		return err
+	}
+	sites, log, stream := s.Sites, m.cfg.Storage.WAL, uint64(p.Group)
+	r.sites.Store(&sites)
+	spec := multiraft.Spec{
+		Group: p.Group, Replica: p.On(m.cfg.Node), Members: Members(p.Replicas),
+		Conf: ConfSince(conf, p.Since), Since: p.Since, VotePromise: m.cfg.VotePromise, Sites: sites,
+		Cold: coldLog{r.Files, p.Group}, Snapshots: snapshots{r},
+		Heads: func(lo, hi ids.LogIndex) []wal.Record { return log.Heads(stream, uint64(lo), uint64(hi)) },
+	}
+	if spec.Since > 0 {
+		spec.Term = p.Term
+	}
+	if spec.Conf == nil {
+		spec.Members = Members(InitialMembers(p))
+	}
+	if r.Group, err = m.cfg.Raft.Open(spec, stateMachine{r}); err != nil {
+		return err
+	}
+	r.Interceptor = m.cfg.Variant.Interceptor(r.Group)
+	r.SetMembers(p.Replicas)
+	r.Attach(r.Group)
+	return nil
+}
+
+// recoverFiles returns the membership and the partition state of the files' last checkpoint, and
+// makes the group's WAL stream continue after the files.
+func (m *Manager) recoverFiles(files *store.Log, g ids.GroupID) (*replica.Members, []byte, error) {
+	state, err := files.State()
+	if err != nil {
+		return nil, nil, err
+	}
+	if at, _ := files.End(); at > 0 {
+		term, err := files.Term(at)
+		if err == nil {
+			err = m.cfg.Storage.Realign(g, at, term)
+		}
+		if err != nil {
+			return nil, nil, err
+		}
+	}
+	conf, state, err := replica.UnpackMembers(state)
+	if err != nil {
+		return nil, nil, fmt.Errorf("%w: %w", partition.ErrCheckpoint, err)
+	}
+	return conf, state, nil
+}
+
+// Update applies changed members, sites and settings to an open replica.
+func (r *Replica) Update(s Spec) {
+	r.SetMembers(s.Placement.Replicas)
+	r.SetSites(s.Sites)
+	r.SetSettings(s.Settings)
+	r.Files.SetFileLimits(s.Settings.SegmentBytes, s.Settings.FileMS())
+}
+
+// AwaitReplay waits until a replica without peers leads and has applied its log. Until then its high
+// watermark is behind what it has acknowledged. A replica with peers may depend on nodes that are
+// down, so AwaitReplay does not wait for it.
+func (r *Replica) AwaitReplay(ctx context.Context) error {
+	if len(r.Nodes()) > 1 || r.replayed {
+		return nil
+	}
+	if _, err := r.Group.ReadIndex(ctx); err != nil {
+		return fmt.Errorf("replay %s-%d: %w", r.Name, r.Number, err)
+	}
+	r.replayed = true
+	return nil
+}
+
+// Remove stops a replica and deletes its data. The replica leaves the Directory at once. If a step
+// fails, Get and All still return the replica, and another call of Remove resumes at that step.
+func (m *Manager) Remove(r *Replica) error {
+	r.removed.Store(true)
+	m.Directory.Remove(r.Topic, r.Number)
+	if !r.groupRemoved {
+		if err := m.cfg.Raft.Remove(context.Background(), r.Group.ID()); err != nil {
+			return fmt.Errorf("remove %s-%d: %w", r.Name, r.Number, err)
+		}
+		r.groupRemoved = true
+	}
+	if err := r.Files.Remove(); err != nil {
+		return fmt.Errorf("remove files of %s-%d: %w", r.Name, r.Number, err)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.byGroup, r.Group.ID())
+	return nil
+}
+
+// Close closes the files of all replicas and returns the first error. It does not stop the Raft
+// groups: their multiraft.Manager does that.
+func (m *Manager) Close() error {
+	var first error
+	for _, r := range m.All() {
+		first = cmp.Or(first, r.Files.Close())
+	}
+	return first
+}
+
+// Get returns the replica of a group, even if it is being removed, or nil.
+func (m *Manager) Get(g ids.GroupID) *Replica {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.byGroup[g]
+}
+
+// All returns all replicas, including those that are being removed, in the order of their groups.
+func (m *Manager) All() []*Replica {
+	m.mu.Lock()
+	list := make([]*Replica, 0, len(m.byGroup))
+	for _, r := range m.byGroup {
+		list = append(list, r)
+	}
+	m.mu.Unlock()
+	slices.SortFunc(list, func(a, b *Replica) int { return cmp.Compare(a.Group.ID(), b.Group.ID()) })
+	return list
+}
+
+// List is like All, but omits the replicas that are being removed.
+func (m *Manager) List() []*Replica { return slices.DeleteFunc(m.All(), (*Replica).Removed) }
+
+// Len returns the number of replicas that All returns.
+func (m *Manager) Len() int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(m.byGroup)
+}
+
+// ParkedFull returns how many duplicate batches were refused because too many duplicates of their
+// partition were waiting for their originals.
+func (m *Manager) ParkedFull() uint64 { return m.parkedFull.Load() }

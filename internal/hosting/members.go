@@ -1,0 +1,129 @@
+package hosting
+
+import (
+	"maps"
+	"slices"
+
+	"dyno/engine/ids"
+	"dyno/engine/metadata"
+	"dyno/engine/multiraft"
+	"dyno/engine/replica"
+)
+
+// Members converts replicas of the metadata to members of a Raft group.
+func Members(list []metadata.Replica) []multiraft.Member {
+	out := make([]multiraft.Member, len(list))
+	for i, r := range list {
+		out[i] = multiraft.Member{Replica: r.ID, Node: r.Node}
+	}
+	return out
+}
+
+// InitialMembers returns the replicas that the partition's Raft group started with, or restarted
+// with after a forced recovery.
+func InitialMembers(p *metadata.Partition) []metadata.Replica {
+	if p.Initial != nil {
+		return p.Initial
+	}
+	return p.Replicas
+}
+
+// ConfSince returns the stored membership conf, or nil if a forced recovery has restarted the group
+// since conf was stored. since is the first replica id of the restarted group.
+func ConfSince(conf *replica.Members, since ids.ReplicaID) *replica.Members {
+	if conf == nil || !conf.From(since) {
+		return nil
+	}
+	return conf
+}
+
+// SetMembers sets the nodes of the partition's replicas.
+func (r *Replica) SetMembers(list []metadata.Replica) {
+	nodes := make(map[ids.ReplicaID]ids.NodeID, len(list))
+	for _, m := range list {
+		nodes[m.ID] = m.Node
+	}
+	r.nodes.Store(&nodes)
+	r.Group.SetMembers(Members(list))
+}
+
+// Nodes returns the node of each replica of the partition. The caller must not change the map.
+func (r *Replica) Nodes() map[ids.ReplicaID]ids.NodeID { return *r.nodes.Load() }
+
+// NodeOf returns the node of a replica, or 0 if the partition has no such replica.
+func (r *Replica) NodeOf(id ids.ReplicaID) ids.NodeID { return r.Nodes()[id] }
+
+// SetInSync records the nodes that this replica, as the leader, finds in sync. It copies nodes.
+func (r *Replica) SetInSync(nodes []ids.NodeID) {
+	if p := r.inSync.Load(); p == nil || !slices.Equal(*p, nodes) {
+		kept := slices.Clone(nodes)
+		r.inSync.Store(&kept)
+	}
+}
+
+// InSync returns the nodes of the last SetInSync, or nil before the first call.
+func (r *Replica) InSync() []ids.NodeID {
+	if p := r.inSync.Load(); p != nil {
+		return *p
+	}
+	return nil
+}
+
+// inSyncCount returns the number of in-sync replicas. Until SetInSync is first called, a leader
+// assumes that all replicas are in sync: a majority has just elected it.
+func (r *Replica) inSyncCount() int {
+	if p := r.inSync.Load(); p != nil {
+		return len(*p)
+	}
+	return len(r.Nodes())
+}
+
+// WasInSync returns the nodes that were in sync in the leader's previous round of this term. In the
+// first round of a term it returns published, the in-sync set in the metadata, or all nodes if
+// published is empty.
+func (r *Replica) WasInSync(published []ids.NodeID) []ids.NodeID {
+	switch {
+	case r.Leadership.rounds > 1:
+		return r.InSync()
+	case len(published) > 0:
+		return published
+	}
+	return slices.Collect(maps.Values(r.Nodes()))
+}
+
+// Leadership counts the rounds of the in-sync tracker in which a replica has led in one term, and
+// limits how often the replica tries to transfer its leadership.
+type Leadership struct {
+	term     ids.Term
+	rounds   int
+	transfer int // the round in which the last transfer began; 0 if none has
+}
+
+// transferRetryRounds is the number of rounds after which a failed transfer is retried. Proposals
+// are blocked during a transfer, so it must not be retried at once.
+const transferRetryRounds = 30
+
+// Count records one round as the leader of term. A new term resets the count.
+func (l *Leadership) Count(term ids.Term) {
+	if l.term != term {
+		*l = Leadership{term: term}
+	}
+	l.rounds++
+}
+
+// Rounds returns the number of rounds in the current term.
+func (l *Leadership) Rounds() int { return l.rounds }
+
+// BeginTransfer reports whether a leadership transfer may begin, and records it if so.
+func (l *Leadership) BeginTransfer() bool {
+	if l.Transferring() {
+		return false
+	}
+	l.transfer = max(1, l.rounds)
+	return true
+}
+
+// Transferring reports whether a leadership transfer may still be in progress.
+func (l *Leadership) Transferring() bool {
+	return l.transfer > 0 && l.rounds-l.transfer < transferRetryRounds
+}

@@ -1,0 +1,216 @@
+package hosting
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"dyno/engine/coordinator"
+	"dyno/engine/ids"
+	"dyno/engine/kafka"
+	"dyno/engine/multiraft"
+	"dyno/engine/partition"
+	"dyno/engine/replica"
+	"dyno/engine/store"
+	"dyno/engine/variants"
+)
+
+// Replica is one partition replica on this node: its state machine, its Raft group, and the files
+// that hold its oldest entries. Manager.Open sets the exported fields, and they do not change.
+type Replica struct {
+	*partition.Partition
+	Name        string // of the topic
+	Topic       ids.TopicID
+	Number      ids.Partition
+	Group       *multiraft.Group
+	Files       *store.Log
+	Interceptor *variants.Interceptor // set by an experiment; nil as shipped
+
+	// FileLock is held while Files is written: by the offloader, by retention, and while a
+	// snapshot is installed.
+	FileLock sync.Mutex
+	// Leadership belongs to the goroutine that tracks the in-sync replicas.
+	Leadership Leadership
+
+	nodes   atomic.Pointer[map[ids.ReplicaID]ids.NodeID] // includes replicas that join or leave
+	inSync  atomic.Pointer[[]ids.NodeID]                 // nil until SetInSync is called
+	sites   atomic.Pointer[replica.Sites]
+	damage  atomic.Pointer[error]
+	removed atomic.Bool // set before any data is deleted
+
+	// owner: the goroutine that calls Manager.Open and Manager.Remove
+	replayed     bool // the replica is the only voter and has replayed its log
+	groupRemoved bool // the Raft group is removed; the files may still exist
+}
+
+var _ kafka.Partition = (*Replica)(nil)
+
+// KeepsGroups reports whether topic is the topic that stores consumer groups. Only group
+// coordinators write to it.
+func KeepsGroups(topic string) bool { return topic == coordinator.Topic }
+
+// Removed reports whether the removal of the replica has begun. From then on any operation on the
+// replica may fail.
+func (r *Replica) Removed() bool { return r.removed.Load() }
+
+// Damage returns the damage that a consumer's read has found, or nil.
+func (r *Replica) Damage() error {
+	if err := r.damage.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// Append implements kafka.Partition. A batch that needs more in-sync replicas than there are is
+// refused before anything is appended.
+func (r *Replica) Append(a *partition.Append) error {
+	if KeepsGroups(r.Name) {
+		return fmt.Errorf("%w: only the coordinators of groups write to %s", kafka.ErrInvalidTopic, r.Name)
+	}
+	if err := r.checkSites(); err != nil {
+		return err
+	}
+	if a.Wait == replica.WaitCommit {
+		least := r.Settings().MinInsyncReplicas
+		if least > r.inSyncCount() && r.leads() { // a follower answers with the leader instead
+			return fmt.Errorf("%w: %d in sync, min.insync.replicas is %d",
+				partition.ErrNotEnoughReplicas, r.inSyncCount(), least)
+		}
+		if voters := len(r.Group.Members().Voters); least > voters/2+1 {
+			a.Copies = least
+		}
+		a.Shown = r.sites.Load().Min > 1
+	}
+	var err error
+	if r.Interceptor != nil {
+		err = r.Interceptor.Append(a)
+	} else {
+		err = r.Group.Propose(a.Bind())
+	}
+	if errors.Is(err, multiraft.ErrTooLarge) {
+		err = fmt.Errorf("%w: %w", partition.ErrBatchTooLarge, err)
+	}
+	return err
+}
+
+func (r *Replica) leads() bool { return r.Group.Status().State == replica.Leader }
+
+// CheckpointState returns the state to store with a checkpoint of the files: the membership of the
+// group, if it ever changed, and the state of the partition. The membership may belong to a later
+// entry than the partition's state. That is safe, because both are committed.
+func (r *Replica) CheckpointState() []byte {
+	state := r.State()
+	return r.Group.Members().Pack(state)
+}
+
+// Read implements kafka.Partition.
+func (r *Replica) Read(args partition.ReadArgs) (partition.ReadResult, error) {
+	res, err := r.Partition.Read(args)
+	if IsDamage(err) && !r.Removed() {
+		// The second read rules out a file that was deleted during the first read.
+		if res, err = r.Partition.Read(args); IsDamage(err) {
+			r.damage.Store(&err)
+		}
+	}
+	return res, r.readError(err)
+}
+
+// ByTime implements kafka.Partition.
+func (r *Replica) ByTime(timestampMS int64) (partition.TimedOffset, error) {
+	o, err := r.Partition.ByTime(timestampMS)
+	return o, r.readError(err)
+}
+
+// MaxTime implements kafka.Partition.
+func (r *Replica) MaxTime() (partition.TimedOffset, error) {
+	o, err := r.Partition.MaxTime()
+	return o, r.readError(err)
+}
+
+// readError distinguishes a read that overlapped the removal of the replica from a read that found
+// damage. The state machine cannot do that, because it does not know the errors of the files or
+// of the WAL.
+func (r *Replica) readError(err error) error {
+	if err != nil && r.Removed() {
+		// The cause is not wrapped, because it must not select the Kafka error code.
+		return fmt.Errorf("%w: deleted while it was read: %v", kafka.ErrUnknownTopic, err)
+	}
+	if IsDamage(err) {
+		return fmt.Errorf("%w: %w", replica.ErrDamaged, err)
+	}
+	return err
+}
+
+// Bytes implements kafka.Partition.
+func (r *Replica) Bytes() int64 {
+	all := r.HotBytes()
+	for _, f := range r.LogFiles() {
+		all += f.Bytes
+	}
+	return all
+}
+
+// Leader implements kafka.Partition.
+func (r *Replica) Leader() (ids.NodeID, ids.LeaderEpoch) {
+	s := r.Group.Status()
+	return r.NodeOf(s.Leader), s.Term.Epoch()
+}
+
+// Latest implements kafka.Partition. ReadIndex returns once this replica has applied every entry
+// that was committed at the time of the call.
+func (r *Replica) Latest(ctx context.Context) (partition.Offsets, error) {
+	if _, err := r.Group.ReadIndex(ctx); err != nil {
+		return partition.Offsets{}, err
+	}
+	r.awaitVisible(ctx)
+	return r.Offsets(), nil
+}
+
+// DeleteRecords implements kafka.Partition.
+func (r *Replica) DeleteRecords(ctx context.Context, offset ids.Offset) (ids.Offset, error) {
+	if KeepsGroups(r.Name) { // the next coordinator would lose the groups
+		return 0, fmt.Errorf("%w: %s keeps consumer groups", kafka.ErrInvalidTopic, r.Name)
+	}
+	o, err := r.Latest(ctx)
+	if err != nil {
+		return 0, err
+	}
+	if offset == -1 {
+		offset = o.HighWatermark
+	}
+	if offset < 0 || offset > o.HighWatermark {
+		return 0, fmt.Errorf("%w: delete up to %d of a log that ends at %d",
+			partition.ErrOffsetOutOfRange, offset, o.HighWatermark)
+	}
+	if err := r.Command(ctx, partition.LogStartCommand(offset)); err != nil {
+		return 0, err
+	}
+	return r.Offsets().LogStart, nil
+}
+
+// Command replicates one partition command and waits until this replica has applied it. Commands
+// free disk space, so a full WAL accepts them into its reserve.
+func (r *Replica) Command(ctx context.Context, data []byte) error {
+	c := &command{done: make(chan error, 1)}
+	c.Proposal = replica.Proposal{Data: data, Wait: replica.WaitCommit, Waiter: c, Reserve: true}
+	if err := r.Group.Propose(&c.Proposal); err != nil {
+		return err
+	}
+	select {
+	case err := <-c.done:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("%w: %w", replica.ErrTimeout, context.Cause(ctx))
+	}
+}
+
+// command is a proposal with a waiter.
+type command struct {
+	replica.Proposal
+	done chan error // capacity 1
+}
+
+// Proposed implements replica.Waiter.
+func (c *command) Proposed(_ *replica.Proposal, err error) { c.done <- err }

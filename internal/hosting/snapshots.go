@@ -1,0 +1,65 @@
+package hosting
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"dyno/engine/ids"
+	"dyno/engine/replica"
+	"dyno/engine/store"
+)
+
+// snapshots implements multiraft.Snapshots for a partition.
+//
+// The snapshot of a partition is small: the position where the files begin, and the state that is
+// stored beside the batches (partition.State). The batches follow as ordinary entries, from the
+// leader's files and WAL, under Raft's flow control. Streaming the files instead would need its own
+// limits and its own proof of crash safety.
+type snapshots struct{ r *Replica }
+
+// offsetBytes is the size of the first field of a snapshot: the offset where the files begin.
+const offsetBytes = 8
+
+// Take implements multiraft.Snapshots.
+func (s snapshots) Take() (replica.Snapshot, error) {
+	before, _ := s.r.Files.Bounds()
+	state := binary.LittleEndian.AppendUint64(nil, uint64(before.End))
+	return replica.Snapshot{Index: before.Index, Term: before.Term, State: append(state, s.r.State()...)}, nil
+}
+
+// Install implements multiraft.Snapshots.
+func (s snapshots) Install(snap replica.Snapshot) error {
+	end, err := snapshotOffset(snap.State)
+	if err != nil {
+		return err
+	}
+	s.r.FileLock.Lock()
+	defer s.r.FileLock.Unlock()
+	if s.r.Removed() {
+		return replica.ErrStopped
+	}
+	if err := s.r.Files.Discard(); err != nil {
+		return InstallError(err)
+	}
+	return InstallError(s.r.Files.TruncateAll(store.Boundary{Index: snap.Index, Term: snap.Term, End: end},
+		snap.Members.Pack(snap.State[offsetBytes:])))
+}
+
+func snapshotOffset(state []byte) (ids.Offset, error) {
+	if len(state) < offsetBytes {
+		return 0, fmt.Errorf("%w: a snapshot of %d bytes", replica.ErrDamaged, len(state))
+	}
+	return ids.Offset(binary.LittleEndian.Uint64(state)), nil
+}
+
+// stateMachine is a partition as its Raft group sees it. It strips from a snapshot the offset that
+// only the files need.
+type stateMachine struct{ *Replica }
+
+// Restore implements replica.StateMachine.
+func (m stateMachine) Restore(state []byte) error {
+	if _, err := snapshotOffset(state); err != nil {
+		return err
+	}
+	return m.Partition.Restore(state[offsetBytes:])
+}

@@ -1,0 +1,118 @@
+package hosting
+
+import (
+	"fmt"
+	"log/slog"
+	"path"
+
+	"dyno/engine/ids"
+	"dyno/engine/metadata"
+	"dyno/engine/multiraft"
+	"dyno/engine/partition"
+	"dyno/engine/store"
+	"dyno/wal"
+	"dyno/wal/vfs"
+)
+
+// Storage is where a node keeps the data of its replicas. Each replica has a stream in the WAL and
+// a directory of partition files.
+type Storage struct {
+	WAL    *wal.Log
+	FS     vfs.FS       // holds the partition files
+	Dir    string       // the parent of the partitions' directories
+	Cache  *store.Cache // the open files of all partitions
+	Logger *slog.Logger
+}
+
+// PartitionDir returns the directory of a partition's files.
+func (s *Storage) PartitionDir(t ids.TopicID, p ids.Partition) string {
+	return path.Join(s.Dir, fmt.Sprintf("%s-%d", t, p))
+}
+
+// OpenFiles opens the files of a partition whose Raft group is g. The files must hold every entry
+// that was cut from the group's WAL stream.
+func (s *Storage) OpenFiles(
+	t ids.TopicID, p ids.Partition, g ids.GroupID, settings *partition.Settings,
+) (*store.Log, error) {
+	opts := store.Options{
+		FS: s.FS, Dir: s.PartitionDir(t, p), Cache: s.Cache,
+		FileBytes: settings.SegmentBytes, FileMS: settings.FileMS(),
+	}
+	if info, ok := s.WAL.Info(uint64(g)); ok && info.First > 0 {
+		opts.AtLeast = ids.LogIndex(info.First) - 1
+	}
+	return store.Open(opts)
+}
+
+// RemoveFiles deletes the files of a partition that is not open.
+func (s *Storage) RemoveFiles(t ids.TopicID, p ids.Partition) error {
+	return store.Remove(s.FS, s.PartitionDir(t, p))
+}
+
+// Realign makes a group's WAL stream continue after an installed snapshot whose last entry has the
+// given index and term. See multiraft.Realign.
+func (s *Storage) Realign(g ids.GroupID, at ids.LogIndex, term ids.Term) error {
+	records, err := multiraft.Realign(s.WAL, g, at, term)
+	if err != nil || len(records) == 0 {
+		return err
+	}
+	s.Logger.Info("the log continues after a snapshot", "group", g, "index", at)
+	if err := s.appendDurably(records...); err != nil {
+		return fmt.Errorf("cut the log of group %d after its snapshot: %w", g, err)
+	}
+	return nil
+}
+
+// RemoveLeftovers deletes the WAL streams and the directories of replicas that img does not place
+// on the node. A crash during a removal leaves them behind, and so does a reassignment while the
+// node is down. No replica may be open.
+func (s *Storage) RemoveLeftovers(img *metadata.Image, node ids.NodeID) error {
+	streams, dirs := map[uint64]bool{uint64(ids.MetadataGroup): true}, map[string]bool{}
+	for _, t := range img.Topics() {
+		for i := range t.Partitions {
+			if t.Partitions[i].On(node) != 0 {
+				streams[uint64(t.Partitions[i].Group)] = true
+				dirs[path.Base(s.PartitionDir(t.ID, ids.Partition(i)))] = true
+			}
+		}
+	}
+	for _, stream := range s.WAL.Streams() {
+		if streams[stream] {
+			continue
+		}
+		if err := s.RemoveStream(ids.GroupID(stream)); err != nil {
+			return err
+		}
+	}
+	names, err := s.FS.List(s.Dir)
+	if err != nil {
+		return fmt.Errorf("list partitions: %w", err)
+	}
+	for _, name := range names {
+		if dirs[name] {
+			continue
+		}
+		if err := store.Remove(s.FS, path.Join(s.Dir, name)); err != nil {
+			return fmt.Errorf("remove files of a deleted partition: %w", err)
+		}
+	}
+	return nil
+}
+
+// RemoveStream durably deletes the WAL stream of a group that is not open.
+func (s *Storage) RemoveStream(g ids.GroupID) error {
+	if err := s.appendDurably(wal.Record{Stream: uint64(g), Kind: wal.KindRemove}); err != nil {
+		return fmt.Errorf("remove stream %d: %w", g, err)
+	}
+	return nil
+}
+
+// appendDurably writes records to the WAL and waits for their sync.
+func (s *Storage) appendDurably(records ...wal.Record) error {
+	done := make(chan error, 1)
+	a := &wal.Append{Records: records, Sync: true, Reserve: true, Done: func(err error) { done <- err }}
+	if err := s.WAL.Submit(a); err != nil {
+		return err
+	}
+	return <-done
+}

@@ -1,0 +1,127 @@
+package reclaim
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"dyno/engine/replica"
+	"dyno/engine/store"
+	"dyno/internal/hosting"
+	"dyno/wal"
+)
+
+// Node is what a Loop needs from its node to handle a failed round.
+type Node interface {
+	// HasRoom reports whether the disk has room for another WAL segment.
+	HasRoom() bool
+	// CanRejoin reports whether the other nodes stay available without this node and can restore its
+	// data.
+	CanRejoin() bool
+	// Fail stops the node's service.
+	Fail(error)
+}
+
+// LoopConfig configures a Loop.
+type LoopConfig struct {
+	Node   Node
+	Every  time.Duration   // the shortest pause between two rounds
+	Wake   <-chan struct{} // ends a pause; signalled when the disk becomes full
+	Logger *slog.Logger
+}
+
+// Loop is the goroutine that runs the rounds of an Offloader. It retries a failed round, or fails
+// the node if only a restart can help.
+type Loop struct {
+	cfg       LoopConfig
+	offloader *Offloader
+	failures  atomic.Int64
+	cancel    context.CancelFunc
+	done      chan struct{} // closed by run
+
+	failedWithRoom int // rounds in which files stayed failed although the disk had room; owner: run
+}
+
+const (
+	retryPause        = time.Second // the pause after a failed round
+	failedWithRoomMax = 5           // see needsRestart
+	growthMax         = 1           // the fastest growth of the WAL, in bytes per nanosecond
+)
+
+// StartLoop starts the goroutine. Until Close returns, no other goroutine may run o.
+func StartLoop(o *Offloader, cfg LoopConfig) *Loop {
+	ctx, cancel := context.WithCancel(context.Background())
+	l := &Loop{cfg: cfg, offloader: o, cancel: cancel, done: make(chan struct{})}
+	go l.run(ctx)
+	return l
+}
+
+// Close waits for the segment in progress and ends the goroutine. It is idempotent.
+func (l *Loop) Close() error {
+	l.cancel()
+	<-l.done
+	return nil
+}
+
+// Failures returns the number of rounds that have failed.
+func (l *Loop) Failures() int64 { return l.failures.Load() }
+
+func (l *Loop) run(ctx context.Context) {
+	defer close(l.done)
+	timer := time.NewTimer(l.cfg.Every)
+	defer timer.Stop()
+	for {
+		select {
+		case <-timer.C:
+		case <-l.cfg.Wake:
+		case <-ctx.Done():
+			return
+		}
+		err := l.offloader.Round(ctx)
+		pause := l.pause()
+		if err != nil && !errors.Is(err, replica.ErrStopped) {
+			l.failures.Add(1)
+			if l.needsRestart(err) {
+				l.cfg.Node.Fail(err)
+				return
+			}
+			l.cfg.Logger.Error("the log cannot be brought within its budget; it will be tried again", "err", err)
+			pause = retryPause
+		}
+		l.offloader.freeImage(time.Now())
+		timer.Reset(pause)
+	}
+}
+
+// needsRestart reports whether the node must restart after err. If a sync of partition files has
+// failed, only a restart finds out what is durable. If the WAL is damaged, a restart lets the other
+// nodes restore this node. A full disk is no reason to stop serving reads, unless the files stay
+// failed after the disk has room again.
+func (l *Loop) needsRestart(err error) bool {
+	switch {
+	case errors.Is(err, wal.ErrCorrupt):
+		return l.cfg.Node.CanRejoin()
+	case !errors.Is(err, store.ErrFailed):
+		return false
+	case !hosting.IsDiskFull(err):
+		return true
+	case l.offloader.cfg.WAL.Full() || !l.cfg.Node.HasRoom():
+		l.failedWithRoom = 0
+	default:
+		l.failedWithRoom++
+	}
+	return l.failedWithRoom > failedWithRoomMax
+}
+
+// pause returns a time in which the WAL cannot outgrow its budget. An idle node checks once a
+// second. A node with a full disk always has work.
+func (l *Loop) pause() time.Duration {
+	cfg := &l.offloader.cfg
+	if cfg.WAL.Full() {
+		return l.cfg.Every
+	}
+	room := max(0, cfg.BudgetBytes-cfg.WAL.Size())
+	return max(l.cfg.Every, min(time.Second, time.Duration(room/growthMax)))
+}

@@ -1,0 +1,58 @@
+package reclaim
+
+import (
+	"errors"
+	"fmt"
+	"syscall"
+	"testing"
+	"time"
+
+	"dyno/engine/store"
+	"dyno/internal/hosting/hostingtest"
+	"dyno/wal"
+)
+
+// testNode implements Node.
+type testNode struct{ room, rejoin bool }
+
+func (n testNode) HasRoom() bool   { return n.room }
+func (n testNode) CanRejoin() bool { return n.rejoin }
+func (n testNode) Fail(error)      {}
+
+func TestNeedsRestart(t *testing.T) {
+	l := &Loop{offloader: newFixture(t, 64<<10).offloader}
+	noSpace := fmt.Errorf("%w: %w", store.ErrFailed, syscall.ENOSPC)
+	// Files that a sync left in doubt on a full disk need a restart only once the disk has room.
+	for _, room := range []bool{false, true} {
+		l.cfg.Node = testNode{room: room}
+		for n := 1; n <= failedWithRoomMax+1; n++ {
+			if l.needsRestart(errors.New("anything")) || l.needsRestart(noSpace) != (room && n > failedWithRoomMax) {
+				t.Errorf("wrong decision after %d failures, with room: %v", n, room)
+			}
+		}
+	}
+	if !l.needsRestart(fmt.Errorf("%w: %w", store.ErrFailed, syscall.EIO)) {
+		t.Error("no restart after a sync failed with EIO")
+	}
+	for _, rejoin := range []bool{false, true} {
+		if l.cfg.Node = (testNode{rejoin: rejoin}); l.needsRestart(wal.ErrCorrupt) != rejoin {
+			t.Errorf("wrong decision on a damaged WAL, can rejoin: %v", rejoin)
+		}
+	}
+}
+
+// The loop pauses for long only while the WAL is far below its budget and the disk has room.
+func TestPause(t *testing.T) {
+	f := newFixture(t, 64<<10)
+	r := f.Host(hostingtest.Spec(0))
+	l := &Loop{offloader: f.offloader, cfg: LoopConfig{Every: time.Millisecond}}
+	if got := l.pause(); got != time.Second {
+		t.Errorf("far below the budget: %v", got)
+	}
+	f.mem.SetRoom(0)
+	for hostingtest.Append(r, make([]byte, 1000)) == nil {
+	}
+	if got := l.pause(); !f.Storage.WAL.Full() || got != l.cfg.Every {
+		t.Errorf("on a full disk (%v): %v", f.Storage.WAL.Full(), got)
+	}
+}

@@ -1,0 +1,90 @@
+package reclaim
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"dyno/engine/multiraft"
+	"dyno/engine/replica"
+	"dyno/internal/hosting"
+)
+
+// Clock gives the cluster's time. multiraft.Manager implements it.
+type Clock interface{ Clock() multiraft.Clock }
+
+// Retention enforces the retention settings of topics. The leader of a partition proposes a new log
+// start, and every replica deletes the files that lie wholly below its log start.
+type Retention struct {
+	replicas Replicas
+	clock    Clock
+	logger   *slog.Logger
+
+	commands, freed atomic.Int64
+}
+
+// RetentionStats counts the work of a Retention since it was created.
+type RetentionStats struct {
+	Commands   int64 // partition commands replicated
+	FreedBytes int64 // bytes of batches deleted
+}
+
+// commandTimeout is how long a partition that cannot commit may delay the other partitions.
+const commandTimeout = 5 * time.Second
+
+// NewRetention returns a Retention. The caller runs Round at intervals.
+func NewRetention(replicas Replicas, clock Clock, logger *slog.Logger) *Retention {
+	return &Retention{replicas: replicas, clock: clock, logger: logger}
+}
+
+// Stats returns the counters.
+func (t *Retention) Stats() RetentionStats {
+	return RetentionStats{Commands: t.commands.Load(), FreedBytes: t.freed.Load()}
+}
+
+// Round enforces retention on all replicas. It logs a failure, and the next round retries.
+func (t *Retention) Round(ctx context.Context) {
+	for _, r := range t.replicas.List() {
+		err := t.Enforce(ctx, r)
+		if err != nil && ctx.Err() == nil && !r.Removed() && !errors.Is(err, replica.ErrNotLeader) {
+			t.logger.Warn("retention failed; it will be tried again", "topic", r.Name, "partition", r.Number, "err", err)
+		}
+	}
+}
+
+// Enforce enforces retention on one replica. On a leader it waits until the commands are applied.
+func (t *Retention) Enforce(ctx context.Context, r *hosting.Replica) error {
+	if r.Removed() {
+		return nil
+	}
+	if r.Group.Status().State == replica.Leader {
+		for _, command := range r.Housekeep(pastMS(t.clock), r.LogFiles()) {
+			if err := propose(ctx, r, command); err != nil {
+				return err
+			}
+			t.commands.Add(1)
+		}
+	}
+	r.FileLock.Lock()
+	defer r.FileLock.Unlock()
+	freed, err := r.Files.TruncateBefore(r.Offsets().LogStart)
+	t.freed.Add(freed)
+	return err
+}
+
+// pastMS returns a time that has certainly passed, in milliseconds. If the nodes' clocks do not
+// establish such a time, it returns 0, and nothing expires.
+func pastMS(clock Clock) int64 {
+	if c := clock.Clock(); c.Sure {
+		return c.Past
+	}
+	return 0
+}
+
+func propose(ctx context.Context, r *hosting.Replica, command []byte) error {
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
+	defer cancel()
+	return r.Command(ctx, command)
+}
