@@ -159,6 +159,7 @@ func (o *Offloader) stillLive(seq uint64, err error) error {
 
 // emptySegment begins the cuts of all streams before it waits for any, so that they share a sync.
 func (o *Offloader) emptySegment(seg *wal.SegmentInfo) error {
+	reread(o.cfg.WAL, seg)
 	if err := o.image.Load(seg.Seq); err != nil {
 		return err
 	}
