@@ -94,7 +94,8 @@ type Config struct {
 	// Verify reads every record back after the window.
 	Verify bool
 	// VerifyLive verifies with consumers that follow the producers during the run, so that retention may be active. It
-	// implies Verify and at least one of Consumers.
+	// implies Verify. The Consumers do the verifying; if there are none, one consumer verifies with large fetches, which
+	// cost less CPU, and measures no latency.
 	VerifyLive bool
 
 	// UntilSteady ends the timed window as soon as throughput and latency have been level for SteadyFor. Duration is
@@ -192,9 +193,7 @@ func (c *Config) setDefaults() {
 		c.Duration = cmp.Or(c.Duration, untilSteadyDefault)
 		c.SteadyFor = cmp.Or(c.SteadyFor, max(min(steadyForDefault, c.Duration/2), stats.SteadyMin))
 	}
-	if c.VerifyLive {
-		c.Verify, c.Consumers = true, cmp.Or(c.Consumers, 1)
-	}
+	c.Verify = c.Verify || c.VerifyLive
 	if c.Records == 0 {
 		c.Duration = cmp.Or(c.Duration, 30*time.Second)
 	}
@@ -245,6 +244,8 @@ func (c *Config) validate() error {
 		return usage("producers %d: want 1 to %d", c.Producers, producersMax)
 	case c.Consumers < 0 || c.Consumers > producersMax:
 		return usage("consumers %d: want 0 to %d", c.Consumers, producersMax)
+	case c.VerifyLive && c.System != nil:
+		return usage("live verification needs the Kafka protocol: use Verify with another system")
 	case c.Partitions < 1 || c.RF < 1:
 		return usage("partitions %d, rf %d: both want at least 1", c.Partitions, c.RF)
 	case c.Delete && !c.Create:
@@ -328,6 +329,9 @@ func (c *Config) slots() int {
 	}
 	return min(max(c.BufferedBytesMax/max(c.Workload.Size.mean(), 64), 16), slotsMax)
 }
+
+// consumes reports whether consumers read during the run.
+func (c *Config) consumes() bool { return c.Consumers > 0 || c.VerifyLive }
 
 // mode names how the run is paced.
 func (c *Config) mode() string {

@@ -36,7 +36,9 @@ type load struct {
 	producers []*producer
 	tally     *tally
 	cons      *consumers
-	from      []int64 // offsets the live consumers start at
+	from      []int64       // offsets the live consumers start at
+	topic     *client.Topic // nil if a System is loaded
+	behind    error         // why the live consumers did not reach the end
 	ends      func(context.Context) ([]int64, error)
 	markWarm  func()             // called once, as the timed window begins after a warm-up; may block on the network
 	stop      context.CancelFunc // ends the sending
@@ -217,7 +219,7 @@ func (l *load) drive(ctx context.Context) error {
 	defer cancel()
 	finishErr := l.finish(drain)
 	if l.cons != nil {
-		l.catchUp()
+		l.catchUp(ctx)
 	}
 	close(quit)
 	side.Wait()
@@ -234,9 +236,9 @@ func (l *load) onlyRefusals() bool {
 }
 
 // frame fixes the window and starts the live consumers, which need a head start to connect.
-func (l *load) frame() error {
+func (l *load) frame() (err error) {
 	start := l.clk.now()
-	if l.cfg.Consumers > 0 {
+	if l.cfg.consumes() {
 		start += int64(startDelay)
 	}
 	warm := start + int64(l.cfg.Warmup)
@@ -246,16 +248,10 @@ func (l *load) frame() error {
 	}
 	l.budget.Store(l.cfg.Records)
 	l.begun = l.clk.wallAt(start)
-	if l.cfg.Consumers == 0 {
-		return nil
+	if l.cfg.consumes() {
+		l.cons, err = startConsumers(l)
 	}
-	cons, err := startConsumers(l)
-	if err != nil {
-		return err
-	}
-	l.cons = cons
-	l.tally.recorders = append(l.tally.recorders, cons.recs...)
-	return nil
+	return err
 }
 
 // sendTimeLeft is how long from now a sender may wait for a slot: a sender does not outwait its window.
@@ -328,12 +324,13 @@ func (l *load) finish(drain context.Context) error {
 
 // catchUp waits until the live consumers have seen everything, as long as the producers' drain may take. That they have not is no
 // reason to give up the result.
-func (l *load) catchUp() {
-	ctx, cancel := context.WithTimeout(context.Background(), l.cfg.DrainTimeout)
+func (l *load) catchUp(ctx context.Context) {
+	listing, cancel := context.WithTimeout(context.Background(), l.cfg.DrainTimeout)
 	defer cancel()
-	ends, err := l.ends(ctx)
+	ends, err := l.ends(listing)
 	if err == nil {
 		err = l.cons.catchUp(ctx, ends)
+		l.behind = err
 	}
 	if err != nil {
 		l.errs.Note(fmt.Errorf("live consumers: %w", err))

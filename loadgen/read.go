@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -279,12 +278,7 @@ func (s *session) read(ctx context.Context, i, n int, take func([]*kgo.Record), 
 // undecodable lists the partitions whose fetch the client got and could not decode; any other error is returned.
 func undecodable(topic string, fetches kgo.Fetches) (damaged []int32, err error) {
 	fetches.EachError(func(t string, p int32, e error) {
-		var answered *kerr.Error
-		var loss *kgo.ErrDataLoss
-		var network net.Error
-		if t != topic || p < 0 || errors.As(e, &answered) || errors.As(e, &loss) || errors.As(e, &network) ||
-			errors.Is(e, context.Canceled) || errors.Is(e, context.DeadlineExceeded) || errors.Is(e, kgo.ErrClientClosed) ||
-			errors.Is(e, io.EOF) {
+		if !isUndecodable(topic, t, p, e) {
 			err = cmp.Or(err, e)
 			return
 		}
@@ -293,98 +287,14 @@ func undecodable(topic string, fetches kgo.Fetches) (damaged []int32, err error)
 	return damaged, err
 }
 
-// consumers reads the topic while it is written, each partition by one of them, without a group: a broker needs no coordinator.
-type consumers struct {
-	load   *load
-	cls    []*kgo.Client
-	recs   []*recorder
-	next   []atomic.Int64 // per partition: offset after the last one consumed
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
-	errs   client.Errors
-}
-
-// startConsumers starts consumers at the offsets that the load begins at.
-func startConsumers(l *load) (*consumers, error) {
-	ctx, cancel := context.WithCancel(context.Background())
-	c := &consumers{load: l, next: make([]atomic.Int64, len(l.from)), cancel: cancel}
-	n := min(l.cfg.Consumers, len(l.from))
-	for i := range n {
-		at := map[int32]kgo.Offset{}
-		for p := i; p < len(l.from); p += n {
-			c.next[p].Store(l.from[p])
-			at[int32(p)] = kgo.NewOffset().At(l.from[p])
-		}
-		cl, err := kgo.NewClient(readerOpts(l.cfg, l.shared, at)...)
-		if err != nil {
-			c.close()
-			return nil, usage("consumer: %w", err)
-		}
-		rec := newRecorder(seriesE2E)
-		c.cls, c.recs = append(c.cls, cl), append(c.recs, rec)
-		c.wg.Go(func() { c.consume(ctx, cl, rec) })
-	}
-	return c, nil
-}
-
-// consume runs one consumer until ctx ends.
-func (c *consumers) consume(ctx context.Context, cl *kgo.Client, rec *recorder) {
-	for {
-		fetches := cl.PollFetches(ctx)
-		if ctx.Err() != nil {
-			return
-		}
-		now := c.load.clk.now()
-		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
-			if p.Err != nil && !errors.Is(p.Err, context.Canceled) {
-				c.errs.Note(fmt.Errorf("consume partition %d: %w", p.Partition, p.Err))
-			}
-			c.book(p, rec, now)
-		})
-	}
-}
-
-// book counts one partition's records; the lock is held for a batch, and only the collector's swap waits for it.
-func (c *consumers) book(p kgo.FetchTopicPartition, rec *recorder, now int64) {
-	if len(p.Records) == 0 {
-		return
-	}
-	rec.mu.Lock()
-	e := rec.active
-	for _, r := range p.Records {
-		if len(r.Value) < proof.HeaderBytes || r.Attrs.IsControl() {
-			continue
-		}
-		h := proof.Peek(r.Value)
-		if h.Run != c.load.run {
-			continue
-		}
-		e.consumed++
-		if h.Intended >= c.load.win.warmEnd && h.Intended <= now {
-			e.record(seriesE2E, now-h.Intended)
-		}
-	}
-	rec.mu.Unlock()
-	c.next[p.Partition].Store(p.Records[len(p.Records)-1].Offset + 1)
-}
-
-// catchUp waits until every partition is consumed up to ends, or ctx ends.
-func (c *consumers) catchUp(ctx context.Context, ends []int64) error {
-	for p := range ends {
-		for c.next[p].Load() < ends[p] {
-			if !client.Sleep(ctx, 5*time.Millisecond) {
-				return fmt.Errorf("live consumers stopped at offset %d of %d in partition %d: %w", c.next[p].Load(), ends[p], p, ctx.Err())
-			}
-		}
-	}
-	return nil
-}
-
-// close stops and joins the consumers.
-func (c *consumers) close() {
-	c.cancel()
-	c.wg.Wait()
-	for _, cl := range c.cls {
-		cl.Close()
-	}
+// isUndecodable reports whether the error of a fetch means that the client got a partition's batch and could not
+// decode it.
+func isUndecodable(wanted, topic string, partition int32, err error) bool {
+	var answered *kerr.Error
+	var loss *kgo.ErrDataLoss
+	var network net.Error
+	other := errors.As(err, &answered) || errors.As(err, &loss) || errors.As(err, &network) ||
+		errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) ||
+		errors.Is(err, kgo.ErrClientClosed) || errors.Is(err, io.EOF)
+	return topic == wanted && partition >= 0 && !other
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"hash/crc32"
 	"slices"
 	"strings"
@@ -140,23 +141,25 @@ func TestInjectedFaultsAreCaught(t *testing.T) {
 		{"drop-acks-1", func(r []kmsg.Record) []kmsg.Record { return append(r[:1:1], r[2:]...) }, [4]int64{1, 0, 0, 0}, loadgen.AcksLeader, false},
 		{"corrupt-acks-1", func(r []kmsg.Record) []kmsg.Record { r[1].Value[100] ^= 4; return r }, [4]int64{1, 0, 0, 1}, loadgen.AcksLeader, true},
 	} {
-		t.Run(f.name, func(t *testing.T) {
-			t.Parallel()
-			c := loadtest.Cluster(t)
-			cfg := loadtest.Records(c, 10_000)
-			cfg.Acks = f.acks
-			tamperOnce(t, c, f.edit)
-			r := loadtest.Run(t, cfg)
-			if got := [4]int64{*r.Lost, *r.Duplicated, *r.Reordered, *r.Corrupted}; got != f.want {
-				t.Fatalf("lost, duplicated, reordered, corrupted = %v, want %v: %+v", got, f.want, r.Detail.Verification.Offences)
-			}
-			if bad := r.Violation() != ""; bad != f.bad {
-				t.Fatalf("violation %q at acks %v", r.Violation(), f.acks)
-			}
-			if len(r.Detail.Verification.Offences) == 0 && f.want != [4]int64{} {
-				t.Fatal("no offence names the place")
-			}
-		})
+		for _, live := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s/live=%t", f.name, live), func(t *testing.T) {
+				t.Parallel()
+				c := loadtest.Cluster(t)
+				cfg := loadtest.Records(c, 10_000)
+				cfg.Acks, cfg.VerifyLive = f.acks, live
+				tamperOnce(t, c, f.edit)
+				r := loadtest.Run(t, cfg)
+				if got := [4]int64{*r.Lost, *r.Duplicated, *r.Reordered, *r.Corrupted}; got != f.want {
+					t.Fatalf("lost, duplicated, reordered, corrupted = %v, want %v: %+v", got, f.want, r.Detail.Verification.Offences)
+				}
+				if bad := r.Violation() != ""; bad != f.bad {
+					t.Fatalf("violation %q at acks %v", r.Violation(), f.acks)
+				}
+				if len(r.Detail.Verification.Offences) == 0 && f.want != [4]int64{} {
+					t.Fatal("no offence names the place")
+				}
+			})
+		}
 	}
 }
 
@@ -181,11 +184,15 @@ func TestDamagedMagic(t *testing.T) {
 // TestUndecodableBatch: a batch that does not decode ends its partition; the run has a result and a violation.
 func TestUndecodableBatch(t *testing.T) {
 	t.Parallel()
-	c := loadtest.Cluster(t)
-	mislabel(c)
-	r := loadtest.Run(t, loadtest.Records(c, 10_000))
-	if v := r.Detail.Verification; v.Undecodable != 1 || v.Corrupted != 1 || v.Lost == 0 || v.Read+v.Lost != r.Acked || r.Violation() == "" {
-		t.Fatalf("%d acked: %+v", r.Acked, v)
+	for _, live := range []bool{false, true} {
+		c := loadtest.Cluster(t)
+		mislabel(c)
+		cfg := loadtest.Records(c, 10_000)
+		cfg.VerifyLive = live
+		r := loadtest.Run(t, cfg)
+		if v := r.Detail.Verification; v.Undecodable != 1 || v.Corrupted != 1 || v.Lost == 0 || v.Read+v.Lost != r.Acked || r.Violation() == "" {
+			t.Fatalf("live %t, %d acked: %+v", live, r.Acked, v)
+		}
 	}
 }
 

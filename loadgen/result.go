@@ -130,10 +130,21 @@ func (r *Result) Violation() string {
 	return ""
 }
 
+// Incomplete says how many records a live verification could not check; it is empty if there are none.
+func (r *Result) Incomplete() string {
+	if v := r.Detail.Verification; v != nil && v.Unchecked > 0 {
+		return fmt.Sprintf("%d records not checked: retention deleted them before the consumer read them", v.Unchecked)
+	}
+	return ""
+}
+
 // rare names the offences beyond the four of the report; empty if there were none.
 func (v *Verification) rare() (s string) {
 	if v.Refused > 0 {
 		s += fmt.Sprintf("; %d refused and yet present", v.Refused)
+	}
+	if v.Truncated > 0 {
+		s += fmt.Sprintf("; %d of the lost were truncated after they had been read", v.Truncated)
 	}
 	if v.Misplaced > 0 {
 		s += fmt.Sprintf("; %d at another offset than acknowledged", v.Misplaced)
@@ -226,8 +237,13 @@ func (r *Result) writeVerification(w io.Writer) {
 		fmt.Fprintln(w, "verified\tno")
 		return
 	}
-	fmt.Fprintf(w, "verified\t%d read back: %d lost, %d duplicated, %d reordered, %d corrupted%s\n",
-		v.Read, v.Lost, v.Duplicated, v.Reordered, v.Corrupted, v.rare())
+	label := "verified"
+	if v.Unchecked > 0 {
+		fmt.Fprintf(w, "incomplete\t%s\n", r.Incomplete())
+		label = "checked"
+	}
+	fmt.Fprintf(w, "%s\t%d read back: %d lost, %d duplicated, %d reordered, %d corrupted%s\n",
+		label, v.Read, v.Lost, v.Duplicated, v.Reordered, v.Corrupted, v.rare())
 	writeOffences(w, v)
 	if v.Foreign > 0 {
 		fmt.Fprintf(w, "  foreign\t%d records of other writers between ours; the throughput leaves them out\n", v.Foreign)
@@ -237,8 +253,14 @@ func (r *Result) writeVerification(w io.Writer) {
 func writeOffences(w io.Writer, v *Verification) {
 	for _, o := range v.Offences {
 		at := fmt.Sprintf("offset %d", o.Offset)
-		if o.Offset < 0 {
+		switch {
+		case o.Kind == "truncated":
+			fmt.Fprintf(w, "  %s\tpartition %d, from %s\n", o.Kind, o.Partition, at)
+			continue
+		case o.Kind == "lost":
 			at = "acknowledged, absent"
+		case o.Offset < 0:
+			at = "offset unknown"
 		}
 		fmt.Fprintf(w, "  %s\tpartition %d, %s, producer %d, sequence %d\n", o.Kind, o.Partition, at, o.Producer, o.Seq)
 	}
@@ -434,6 +456,7 @@ func (r *Result) WritePrometheus(path string) error {
 	}
 	records := gauge("records", "Records of the whole run by what became of them.", "fate")
 	fates := map[string]*int64{"consumed": r.Consumed, "lost": r.Lost, "duplicated": r.Duplicated, "reordered": r.Reordered, "corrupted": r.Corrupted}
+	fates["unchecked"] = r.Unchecked
 	if r.Detail.Mode != modeRead {
 		fates["sent"], fates["acked"], fates["failed"], fates["unknown"] = &r.Sent, &r.Acked, &r.Failed, &r.Unknown
 	}

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"dyno/loadgen/internal/proof"
 )
@@ -115,28 +114,6 @@ func TestHidden(t *testing.T) {
 	s.cfg.Acks = AcksNone
 	if got := s.hidden([]int64{1, 0}); got != 1 {
 		t.Errorf("at acks 0 one of two records shows, %d are hidden", got)
-	}
-}
-
-// TestAnswersAreHeldToTheirWord: a refused record that is present and an acknowledged one at another offset are
-// offences; a record whose fate is open is neither.
-func TestAnswersAreHeldToTheirWord(t *testing.T) {
-	l := proof.NewLedger(1)
-	a := &auditor{run: 1, ledgers: []*proof.Ledger{l}}
-	for seq, f := range []proof.Fate{proof.Acked, proof.Failed, proof.Unknown} {
-		l.Next(0)
-		l.Settle(0, uint64(seq), f)
-	}
-	l.Place(0, 0, 10, true)
-	for seq := range uint64(3) {
-		value := make([]byte, proof.HeaderBytes)
-		h := proof.Header{Run: 1, Seq: seq}
-		h.Stamp(value, nil, proof.BodyCRC(value))
-		a.record(&kgo.Record{Value: value, Offset: 11 + int64(seq)})
-	}
-	v := a.finish()
-	if v.Misplaced != 1 || v.Refused != 1 || v.Unacked != 1 || (&Result{Detail: Detail{Verification: v}}).Violation() == "" {
-		t.Fatalf("%+v", v)
 	}
 }
 

@@ -60,9 +60,9 @@ func Run(ctx context.Context, cfg Config) (r *Result, err error) {
 	defer s.close()
 	defer func() {
 		switch {
-		case r != nil && (r.Violation() != "" || cfg.Verify && !r.Detail.Verification.clean()):
+		case r != nil && (r.Violation() != "" || s.cfg.Verify && !r.Detail.Verification.clean()):
 			r.Detail.Kept = cfg.Delete && s.made()
-		case r == nil && cfg.Verify && cfg.Delete && s.made() && s.load != nil && s.load.tally.sum.acked > 0:
+		case r == nil && s.cfg.Verify && cfg.Delete && s.made() && s.load != nil && s.load.tally.sum.acked > 0:
 			err = fmt.Errorf("%w; topic %s is kept: its records were not verified", err, s.cfg.Topic)
 		case cfg.Delete && s.made(): // also when ctx has ended
 			err = errors.Join(err, s.topic.Remove(context.WithoutCancel(ctx), s.cfg.ConnectTimeout))
@@ -195,7 +195,7 @@ func (s *session) run(ctx context.Context) (err error) {
 	if s.first, err = s.loaded.Ends(connect); err != nil {
 		return fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
-	l.from, l.ends = s.first, s.loaded.Ends
+	l.from, l.ends, l.topic = s.first, s.loaded.Ends, s.topic
 	l.markWarm = func() {
 		if s.warm = s.takeMark(); s.warm.err != nil {
 			l.stop() // nothing that follows could be counted
@@ -398,7 +398,7 @@ func (s *session) errors() map[string]int64 {
 		for msg, n := range errs {
 			l.errs.Add(msg, n)
 		}
-		if sum.consumed < sum.acked {
+		if sum.consumed < sum.acked && !s.cfg.VerifyLive { // a verification says what is missing, and why
 			l.errs.Note(fmt.Errorf("live consumers stalled: %d records consumed of %d acknowledged", sum.consumed, sum.acked))
 		}
 	}

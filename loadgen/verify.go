@@ -2,19 +2,19 @@ package loadgen
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"dyno/loadgen/internal/proof"
 )
 
 // Offence is the place of one violation.
 type Offence struct {
-	Kind      string `json:"kind"` // lost, duplicated, reordered, corrupted, refused, misplaced
+	Kind      string `json:"kind"` // lost, duplicated, reordered, corrupted, refused, misplaced, truncated
 	Partition int32  `json:"partition"`
-	Offset    int64  `json:"offset"` // -1 for a lost record
+	Offset    int64  `json:"offset"` // -1 for a lost record, and if a live consumer did not keep it
 	Producer  uint32 `json:"producer"`
 	Seq       uint64 `json:"seq"`
 }
@@ -44,7 +44,10 @@ type Verification struct {
 	Unacked int64 `json:"unacked_present"`
 	// Unchecked records were acknowledged, and retention deleted them before the live consumer had read them. They
 	// are neither lost nor verified.
-	Unchecked int64     `json:"unchecked"`
+	Unchecked int64 `json:"unchecked"`
+	// Truncated records were read by a live consumer and then dropped from the end of their partition, as after the
+	// election of a leader that lacked them. They are counted in Lost too.
+	Truncated int64     `json:"truncated"`
 	Offences  []Offence `json:"offences,omitempty"`
 
 	kept map[string]int
@@ -58,12 +61,16 @@ func (v *Verification) clean() bool {
 // found counts an offence, and keeps the first places of its kind.
 func (v *Verification) found(count *int64, kind string, o Offence) {
 	*count++
+	o.Kind = kind
+	v.keep(o)
+}
+
+func (v *Verification) keep(o Offence) {
 	if v.kept == nil {
 		v.kept = map[string]int{}
 	}
-	if v.kept[kind] < offencesMax {
-		v.kept[kind]++
-		o.Kind = kind
+	if v.kept[o.Kind] < offencesMax {
+		v.kept[o.Kind]++
 		v.Offences = append(v.Offences, o)
 	}
 }
@@ -74,89 +81,74 @@ func (v *Verification) undecodable(partition int32, offset int64) {
 	v.found(&v.Corrupted, "corrupted", Offence{Partition: partition, Offset: offset})
 }
 
-// auditor judges records against the producers' ledgers. One goroutine; per partition the records come in offset order.
-type auditor struct {
-	run     uint64
-	made    bool // this run made the topic: what is not a load generator's is damaged
-	ledgers []*proof.Ledger
-	v       Verification
+// add adds the findings of another auditor.
+func (v *Verification) add(o *Verification) {
+	v.Read += o.Read
+	v.Lost += o.Lost
+	v.Duplicated += o.Duplicated
+	v.Reordered += o.Reordered
+	v.Corrupted += o.Corrupted
+	v.Refused += o.Refused
+	v.Misplaced += o.Misplaced
+	v.Undecodable += o.Undecodable
+	v.Foreign += o.Foreign
+	v.Unacked += o.Unacked
+	v.Unchecked += o.Unchecked
+	v.Truncated += o.Truncated
+	for _, offence := range o.Offences {
+		v.keep(offence)
+	}
 }
 
-// record judges one record.
-func (a *auditor) record(r *kgo.Record) {
-	h, verdict := proof.Decode(r.Value, r.Key)
-	v, o := &a.v, Offence{Partition: r.Partition, Offset: r.Offset, Producer: h.Producer, Seq: h.Seq}
+// verify checks every record of the run, if the configuration asks for it.
+func (s *session) verify(ctx context.Context) (*Verification, error) {
 	switch {
-	case verdict == proof.Foreign && !a.made, verdict == proof.Intact && h.Run != a.run:
-		v.Foreign++
-		return
-	case verdict != proof.Intact, int32(h.Partition) != r.Partition, int(h.Producer) >= len(a.ledgers):
-		// Intact but in another partition than it was sent to is as wrong as a flipped bit.
-		v.found(&v.Corrupted, "corrupted", o)
-		return
+	case s.cfg.VerifyLive:
+		return s.finishLive(ctx)
+	case s.cfg.Verify:
+		return s.readBack(ctx)
 	}
-	p := &a.ledgers[h.Producer].Parts[h.Partition]
-	sighting := p.See(h.Seq)
-	if sighting == proof.Phantom {
-		v.found(&v.Corrupted, "corrupted", o)
-		return
-	}
-	v.Read++
-	switch sighting {
-	case proof.Duplicate:
-		v.found(&v.Duplicated, "duplicated", o)
-		return
-	case proof.Reordered:
-		v.found(&v.Reordered, "reordered", o)
-	}
-	switch fate := p.FateOf(h.Seq); { // at its first sighting a record is compared with what its answer said
-	case fate == proof.Failed:
-		v.found(&v.Refused, "refused", o)
-	case fate != proof.Acked:
-		v.Unacked++
-	case p.Misplaced(h.Seq, r.Offset):
-		v.found(&v.Misplaced, "misplaced", o)
-	}
+	return nil, nil
 }
 
-// finish counts what is missing.
-func (a *auditor) finish() *Verification {
-	for id, l := range a.ledgers {
-		for part := range l.Parts {
-			l.Parts[part].Lost(func(seq uint64) {
-				a.v.found(&a.v.Lost, "lost", Offence{Partition: int32(part), Offset: -1, Producer: uint32(id), Seq: seq})
-			})
-		}
+// finishLive waits until the live consumers have reached the final offsets, stops them and sums up their findings.
+func (s *session) finishLive(ctx context.Context) (*Verification, error) {
+	l := s.load
+	err := l.behind
+	if err == nil { // at acks 1 and 0 the final offsets may be later than those that the load waited for
+		err = l.cons.catchUp(ctx, s.final)
 	}
-	return &a.v
+	l.cons.close()
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrIncomplete, err)
+	}
+	v := &Verification{}
+	for _, c := range l.cons.list {
+		v.add(c.audit.finish())
+	}
+	return v, nil
 }
 
-// verify reads this run's offsets back and judges each record.
+// readBack reads this run's offsets after the window and judges each record.
 //
 // The client's own batch checksum stays off: a damaged batch must be counted by the records' checksums, not hidden behind a fetch
 // error. A batch so damaged that it does not decode is a fetch error all the same: no client gets past it, so it counts as corrupted,
 // its partition ends there and the acknowledged records from there on are lost.
-func (s *session) verify(ctx context.Context) (*Verification, error) {
-	if !s.cfg.Verify {
-		return nil, nil
-	}
+func (s *session) readBack(ctx context.Context) (*Verification, error) {
 	if ctx.Err() != nil { // the load was interrupted; what was sent is still judged, if that is soon done: reading is faster than writing
 		most := max(s.cfg.DrainTimeout, time.Duration(s.load.clk.now())/4)
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(context.WithoutCancel(ctx), most, fmt.Errorf("interrupted, and more to read back than %v allow", most.Round(time.Second)))
 		defer cancel()
 	}
-	a := &auditor{run: s.load.run, made: s.topic == nil || s.topic.Made}
-	for _, p := range s.load.producers {
-		a.ledgers = append(a.ledgers, p.ledger)
+	partitions := make([]int32, len(s.lead))
+	for i := range partitions {
+		partitions[i] = int32(i)
 	}
+	a := newAuditor(s.load, s.topic == nil || s.topic.Made, partitions)
 	total, begun, told, read := span(s.first, s.final), time.Now(), time.Now(), int64(0)
 	take := func(records []*kgo.Record) {
-		for _, r := range records {
-			if !r.Attrs.IsControl() {
-				a.record(r)
-			}
-		}
+		a.records(records)
 		read += int64(len(records))
 		if s.cfg.Progress != nil && time.Since(told) > time.Second {
 			told = time.Now()
@@ -168,6 +160,9 @@ func (s *session) verify(ctx context.Context) (*Verification, error) {
 		return nil
 	}
 	if err := s.read(ctx, 0, 1, take, broken, kgo.DisableFetchCRCValidation()); err != nil {
+		if errors.Is(err, kerr.OffsetOutOfRange) {
+			err = fmt.Errorf("%w (if retention deleted the records, verify during the run with --verify-live)", err)
+		}
 		return nil, err
 	}
 	return a.finish(), nil

@@ -104,6 +104,8 @@ func addLoadFlags(cmd *cobra.Command, cfg *loadgen.Config, fl *loadFlags) {
 	fl.cluster.add(cmd)
 	f.DurationVar(&cfg.ConnectTimeout, "connect-timeout", 0, "how long to try to reach the cluster, and to wait until every partition has a leader (default 10s)")
 	f.BoolVar(&cfg.Verify, "verify", false, "read every record back after the window")
+	f.BoolVar(&cfg.VerifyLive, "verify-live", false,
+		"check every record with a consumer that follows the producers, so that retention may delete records meanwhile")
 	f.StringVar(&fl.workload, "workload", "", "YAML file with the workload")
 	f.StringVar(&fl.out, "out", "", "directory for latency.hlog, *.hgrm, series and the result as JSON and for Prometheus")
 	f.BoolVar(&fl.json, "json", false, "print one JSON object (dyno.load/1) on standard output")
@@ -159,7 +161,7 @@ func (fl *loadFlags) apply(cmd *cobra.Command, cfg *loadgen.Config) (err error) 
 func (fl *loadFlags) checkRead(cmd *cobra.Command) error {
 	for _, name := range []string{"create", "delete", "partitions", "rf", "acks", "size", "rate", "closed-loop", "saturate", "arrivals", "duration", "records", "warmup",
 		"producers", "seed", "keys", "compressibility", "compression", "linger", "inflight", "verify", "workload",
-		"until-steady", "steady-for"} {
+		"verify-live", "until-steady", "steady-for"} {
 		if cmd.Flags().Changed(name) {
 			return usageError("--read sends nothing: leave out --%s", name)
 		}
@@ -188,6 +190,9 @@ func runLoad(cmd *cobra.Command, cfg loadgen.Config, fl *loadFlags) error {
 		werr = writeLoad(cmd, r, fl)
 		if v := r.Violation(); v != "" { // it outranks whatever else went wrong
 			return &exitError{exitViolation, errors.Join(fmt.Errorf("violation: %s", v), err, werr)}
+		}
+		if missing := r.Incomplete(); missing != "" {
+			err = errors.Join(err, fmt.Errorf("%s; add --consumers, lower the rate or retain more", missing))
 		}
 	}
 	switch {

@@ -14,12 +14,10 @@ const (
 // fate folds into one byte, so the memory of a healthy run is the bitmaps of what is in flight (256 B per producer and
 // partition, rounded up to chunks) and a chunk entry of 16 B per 1,024 settled records: 0.125 bits per record. The
 // worst case, every chunk mixed, is 2 bits and the entry. For a run that is verified the acknowledged offset is kept of
-// one record in placedEvery, 0.125 bits per record. Verification adds one bit of presence per record, folded the same
-// way.
+// one record in placedEvery, 0.125 bits per record.
 const (
 	chunkRecords = 1024
 	chunkWords   = chunkRecords * 2 / 64
-	seenWords    = chunkRecords / 64
 	placedEvery  = 512
 )
 
@@ -35,14 +33,12 @@ type chunk struct {
 type Partition struct {
 	sent   uint64 // next sequence; owner: the sender
 	chunks []chunk
-	seen   []*[seenWords]uint64 // presence, made by verification; a folded chunk is seenFull
-	at     uint64               // verification: 1 + the highest sequence seen
-	End    int64                // 1 + the highest offset that an acknowledgement named
-	placed []int64              // 1 + acknowledged offset of every placedEvery-th record; 0: none was named
+	End    int64   // 1 + the highest offset that an acknowledgement named
+	placed []int64 // 1 + acknowledged offset of every placedEvery-th record; 0: none was named
 }
 
-// seenFull marks a chunk of which every record was seen.
-var seenFull [seenWords]uint64
+// Sent is how many records were sent to the partition.
+func (p *Partition) Sent() uint64 { return p.sent }
 
 // Ledger is one producer's. Settle is called by one goroutine at a time (the client library calls promises serially),
 // Next by the sender; everything else after both have ended. free keeps folded bitmaps for reuse.
@@ -150,77 +146,4 @@ func (p *Partition) FateOf(seq uint64) Fate {
 		return c.uniform
 	}
 	return Sent
-}
-
-// Sighting is what verification says of one record that was read back intact.
-type Sighting uint8
-
-const (
-	Good Sighting = iota
-	Duplicate
-	Reordered // after a record that was sent later
-	Phantom   // a sequence this producer never sent: the header is wrong, so the record counts as corrupted
-)
-
-// See notes that a record was read, in offset order of its partition.
-func (p *Partition) See(seq uint64) Sighting {
-	if seq >= p.sent {
-		return Phantom
-	}
-	ci, i := int(seq/chunkRecords), seq%chunkRecords
-	for len(p.seen) <= ci {
-		p.seen = append(p.seen, nil)
-	}
-	s := p.seen[ci]
-	if s == nil {
-		s = new([seenWords]uint64)
-		p.seen[ci] = s
-	}
-	if s == &seenFull || s[i/64]>>(i%64)&1 == 1 {
-		return Duplicate
-	}
-	s[i/64] |= 1 << (i % 64)
-	if i%64 == 63 || i == chunkRecords-1 {
-		p.foldSeen(ci)
-	}
-	if seq < p.at {
-		return Reordered
-	}
-	p.at = seq + 1
-	return Good
-}
-
-func (p *Partition) foldSeen(ci int) {
-	for _, w := range p.seen[ci] {
-		if w != ^uint64(0) {
-			return
-		}
-	}
-	p.seen[ci] = &seenFull
-}
-
-// seenAt tells whether a record was read back.
-func (p *Partition) seenAt(seq uint64) bool {
-	ci, i := int(seq/chunkRecords), seq%chunkRecords
-	if ci >= len(p.seen) || p.seen[ci] == nil {
-		return false
-	}
-	return p.seen[ci] == &seenFull || p.seen[ci][i/64]>>(i%64)&1 == 1
-}
-
-// Lost calls found with every acknowledged record that was not read back.
-func (p *Partition) Lost(found func(seq uint64)) {
-	for ci := range p.chunks {
-		c := &p.chunks[ci]
-		full := ci < len(p.seen) && p.seen[ci] == &seenFull
-		if full || c.bits == nil && c.uniform != Acked {
-			continue
-		}
-		for i := range uint64(chunkRecords) {
-			seq := uint64(ci)*chunkRecords + i
-			if seq < p.sent && p.FateOf(seq) == Acked && !p.seenAt(seq) {
-				found(seq)
-			}
-		}
-	}
 }

@@ -2,6 +2,7 @@ package proof
 
 import (
 	"bytes"
+	"runtime"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -31,14 +32,22 @@ func TestLedgerModel(t *testing.T) {
 				rt.Fatalf("fate of %d is %d, want %d", seq, got, want)
 			}
 		}
-		seeSome(rt, p, n, &tw)
+		var s Sightings
+		seeSome(rt, &s, n, &tw)
+		suspects := map[uint64]bool{}
+		s.Suspects(p, func(seq uint64, _ int64) { suspects[seq] = true })
+		for seq := range tw.seen {
+			if want := tw.fates[seq] != Acked || seq%placedEvery == 0; suspects[seq] != want {
+				rt.Fatalf("record %d is a suspect: %v, want %v", seq, suspects[seq], want)
+			}
+		}
 		lost := map[uint64]bool{}
-		p.Lost(func(seq uint64) { lost[seq] = true })
+		s.Missing(p, func(seq uint64, _ bool) { lost[seq] = true })
 		for seq := range uint64(n) {
 			if want := tw.fates[seq] == Acked && !tw.seen[seq]; lost[seq] != want {
 				rt.Fatalf("record %d is lost: %v, want %v", seq, lost[seq], want)
 			}
-			if got := p.seenAt(seq); got != tw.seen[seq] {
+			if got := s.Has(seq); got != tw.seen[seq] {
 				rt.Fatalf("record %d was read back: %v", seq, got)
 			}
 		}
@@ -72,7 +81,7 @@ func settleSome(rt *rapid.T, l *Ledger, part int32, n int, tw *model) {
 }
 
 // seeSome reads records back with gaps, repeats and jumps and checks every sighting.
-func seeSome(rt *rapid.T, p *Partition, n int, tw *model) {
+func seeSome(rt *rapid.T, s *Sightings, n int, tw *model) {
 	at := 0
 	for range rapid.IntRange(0, 40).Draw(rt, "stretches") {
 		at = max(0, min(n, at+rapid.SampledFrom([]int{0, 0, 0, 1, -1, 64, -100}).Draw(rt, "jump")))
@@ -81,18 +90,14 @@ func seeSome(rt *rapid.T, p *Partition, n int, tw *model) {
 			at++
 			want := Good
 			switch {
-			case seq >= uint64(n):
-				want = Phantom
 			case tw.seen[seq]:
 				want = Duplicate
 			case int64(seq) < tw.high:
 				want = Reordered
 			}
-			if want != Phantom {
-				tw.seen[seq] = true
-				tw.high = max(tw.high, int64(seq))
-			}
-			if got := p.See(seq); got != want {
+			tw.seen[seq] = true
+			tw.high = max(tw.high, int64(seq))
+			if got := s.See(seq, int64(seq)); got != want {
 				rt.Fatalf("Sighting of %d is %d, want %d", seq, got, want)
 			}
 		}
@@ -178,4 +183,19 @@ func FuzzHeader(f *testing.F) {
 			t.Fatalf("an intact header does not stamp back: %x, want %x", again, value)
 		}
 	})
+}
+
+// TestSightingsMemory bounds all that is allocated for records read in order, the growth of the slices included.
+func TestSightingsMemory(t *testing.T) {
+	const records, bytesMax = 4 << 20, 600 << 10
+	var before, after runtime.MemStats
+	var s Sightings
+	runtime.ReadMemStats(&before)
+	for seq := range uint64(records) {
+		s.See(seq, int64(seq))
+	}
+	runtime.ReadMemStats(&after)
+	if got := after.TotalAlloc - before.TotalAlloc; got > bytesMax {
+		t.Errorf("%d bytes for %d records, want at most %d", got, records, bytesMax)
+	}
 }

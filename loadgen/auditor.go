@@ -1,0 +1,141 @@
+package loadgen
+
+import (
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"dyno/loadgen/internal/proof"
+)
+
+// auditor checks the records of some partitions against the producers' ledgers. One goroutine uses it at a time, and
+// passes the records of each partition in offset order.
+//
+// A live consumer may read a record before its producer has the answer. A live auditor therefore does not touch the
+// ledgers until finish, which is called after the producers have ended.
+type auditor struct {
+	load  *load
+	made  bool              // this run made the topic, so a record that no load generator wrote is damaged
+	parts []*partitionAudit // by partition; nil for the partitions of other auditors
+	v     Verification
+}
+
+type partitionAudit struct {
+	seen    []proof.Sightings // by producer
+	skipped int64             // offsets that retention deleted before they were read
+}
+
+func newAuditor(l *load, made bool, partitions []int32) *auditor {
+	a := &auditor{load: l, made: made, parts: make([]*partitionAudit, l.partitions)}
+	for _, p := range partitions {
+		a.parts[p] = &partitionAudit{seen: make([]proof.Sightings, len(l.producers))}
+	}
+	return a
+}
+
+// records checks records in the order in which they were read.
+func (a *auditor) records(records []*kgo.Record) {
+	// A producer's counter changes with every record that it sends, so it is read only when the producer changes.
+	producer, sent := -1, uint64(0)
+	for _, r := range records {
+		if r.Attrs.IsControl() {
+			continue
+		}
+		h, verdict := proof.Decode(r.Value, r.Key)
+		if verdict == proof.Foreign && !a.made || verdict == proof.Intact && h.Run != a.load.run {
+			a.v.Foreign++
+			continue
+		}
+		o := Offence{Partition: r.Partition, Offset: r.Offset, Producer: h.Producer, Seq: h.Seq}
+		// An intact record in another partition than it was sent to is as wrong as a flipped bit.
+		valid := verdict == proof.Intact && int32(h.Partition) == r.Partition && int(h.Producer) < len(a.load.producers)
+		if valid && int(h.Producer) != producer {
+			producer, sent = int(h.Producer), uint64(a.load.producers[h.Producer].sent.Load())
+		}
+		if !valid || h.Seq >= sent {
+			a.v.found(&a.v.Corrupted, "corrupted", o)
+			continue
+		}
+		a.see(o)
+	}
+}
+
+// see notes an intact record of this run.
+func (a *auditor) see(o Offence) {
+	v := &a.v
+	v.Read++
+	switch a.parts[o.Partition].seen[o.Producer].See(o.Seq, o.Offset) {
+	case proof.Duplicate:
+		v.found(&v.Duplicated, "duplicated", o)
+		return
+	case proof.Reordered:
+		v.found(&v.Reordered, "reordered", o)
+	}
+	if !a.load.cfg.VerifyLive {
+		a.compare(o)
+	}
+}
+
+// compare checks the first sighting of a record against the answer that its producer got.
+func (a *auditor) compare(o Offence) {
+	v, p := &a.v, &a.load.producers[o.Producer].ledger.Parts[o.Partition]
+	switch fate := p.FateOf(o.Seq); {
+	case o.Seq >= p.Sent(): // the producer never sent it, so its header is wrong
+		v.Read--
+		v.found(&v.Corrupted, "corrupted", o)
+	case fate == proof.Failed:
+		v.found(&v.Refused, "refused", o)
+	case fate != proof.Acked:
+		v.Unacked++
+	case p.Misplaced(o.Seq, o.Offset):
+		v.found(&v.Misplaced, "misplaced", o)
+	}
+}
+
+// skip notes that retention deleted the next offsets of a partition before they were read.
+func (a *auditor) skip(partition int32, offsets int64) {
+	p := a.parts[partition]
+	p.skipped += offsets
+	for i := range p.seen {
+		p.seen[i].Skip()
+	}
+}
+
+// truncated notes that a partition dropped records which were already read, starting at an offset.
+func (a *auditor) truncated(partition int32, offset, records int64) {
+	a.v.found(&a.v.Truncated, "truncated", Offence{Partition: partition, Offset: offset})
+	a.v.Truncated += records - 1
+	a.v.Lost += records
+}
+
+// finish compares what was seen with the ledgers, and returns the result.
+func (a *auditor) finish() *Verification {
+	for partition, p := range a.parts {
+		if p != nil {
+			a.finishPartition(int32(partition), p)
+		}
+	}
+	return &a.v
+}
+
+// finishPartition decides for each missing record whether it is lost or unchecked. It is unchecked if it can have been
+// in the skipped offsets: they hold no more records than there are offsets, and an idempotent producer's records keep
+// their order. Without idempotence a retry can put any record there.
+func (a *auditor) finishPartition(partition int32, p *partitionAudit) {
+	v, cfg, room := &a.v, a.load.cfg, p.skipped
+	for id := range p.seen {
+		ledger := &a.load.producers[id].ledger.Parts[partition]
+		place := func(seq uint64, offset int64) Offence {
+			return Offence{Partition: partition, Offset: offset, Producer: uint32(id), Seq: seq}
+		}
+		if cfg.VerifyLive {
+			p.seen[id].Suspects(ledger, func(seq uint64, offset int64) { a.compare(place(seq, offset)) })
+		}
+		p.seen[id].Missing(ledger, func(seq uint64, skipped bool) {
+			if room > 0 && (skipped || cfg.Acks != AcksAll) {
+				room--
+				v.Unchecked++
+			} else {
+				v.found(&v.Lost, "lost", place(seq, -1))
+			}
+		})
+	}
+}

@@ -1,0 +1,84 @@
+package loadgen
+
+import (
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"dyno/loadgen/internal/proof"
+)
+
+// auditorOf returns an auditor of one partition and the ledger of its one producer, which has sent so many records.
+func auditorOf(cfg Config, sent int) (*auditor, *proof.Ledger) {
+	p := &producer{ledger: proof.NewLedger(1)}
+	p.sent.Store(int64(sent))
+	for range sent {
+		p.ledger.Next(0)
+	}
+	return newAuditor(&load{cfg: &cfg, run: 1, partitions: 1, producers: []*producer{p}}, true, []int32{0}), p.ledger
+}
+
+// stamped returns records with the sequences given, at the offsets from 11 on.
+func stamped(seqs ...uint64) (records []*kgo.Record) {
+	for i, seq := range seqs {
+		value, h := make([]byte, proof.HeaderBytes), proof.Header{Run: 1, Seq: seq}
+		h.Stamp(value, nil, proof.BodyCRC(value))
+		records = append(records, &kgo.Record{Value: value, Offset: 11 + int64(i)})
+	}
+	return records
+}
+
+// TestAnswersAreHeldToTheirWord: a refused record that is present, an acknowledged record at another offset and a
+// record that was never sent are offences; a record whose fate is unknown is not. A live auditor sees the records first.
+func TestAnswersAreHeldToTheirWord(t *testing.T) {
+	for _, live := range []bool{false, true} {
+		a, ledger := auditorOf(Config{VerifyLive: live}, 3)
+		a.load.producers[0].sent.Add(1) // a record to another partition
+		records := stamped(0, 1, 2, 3, 1<<60)
+		if live {
+			a.records(records)
+		}
+		for seq, f := range []proof.Fate{proof.Acked, proof.Failed, proof.Unknown} {
+			ledger.Settle(0, uint64(seq), f)
+		}
+		ledger.Place(0, 0, 10, true)
+		if !live {
+			a.records(records)
+		}
+		v := a.finish()
+		if v.Misplaced != 1 || v.Refused != 1 || v.Unacked != 1 || v.Corrupted != 2 || v.Read != 3 ||
+			(&Result{Detail: Detail{Verification: v}}).Violation() == "" {
+			t.Errorf("live %t: %+v", live, v)
+		}
+	}
+}
+
+// TestSkippedOffsetsExcuseOnlyWhatFitsThere reads some of ten acknowledged records, skips offsets, and reads more.
+func TestSkippedOffsetsExcuseOnlyWhatFitsThere(t *testing.T) {
+	for name, c := range map[string]struct {
+		acks            Acks
+		before, after   []uint64
+		skipped         int64
+		lost, unchecked int64
+	}{
+		"in the middle":        {AcksAll, []uint64{0, 1, 2}, []uint64{7, 8, 9}, 4, 0, 4},
+		"at the start":         {AcksAll, nil, []uint64{8, 9}, 8, 0, 8},
+		"at the end":           {AcksAll, []uint64{0, 1}, nil, 8, 0, 8},
+		"a loss before":        {AcksAll, []uint64{0, 2}, []uint64{7, 8, 9}, 100, 1, 4},
+		"a loss after":         {AcksAll, []uint64{0, 1, 2}, []uint64{7, 9}, 100, 1, 4},
+		"more than fit":        {AcksAll, []uint64{0, 1, 2}, []uint64{7, 8, 9}, 3, 1, 3},
+		"a retry at acks 1":    {AcksLeader, []uint64{0, 2}, []uint64{7, 8, 9}, 5, 0, 5},
+		"too many for a retry": {AcksLeader, []uint64{0, 2}, []uint64{7, 8, 9}, 4, 1, 4},
+	} {
+		a, ledger := auditorOf(Config{VerifyLive: true, Acks: c.acks}, 10)
+		for seq := range uint64(10) {
+			ledger.Settle(0, seq, proof.Acked)
+		}
+		a.records(stamped(c.before...))
+		a.skip(0, c.skipped)
+		a.records(stamped(c.after...))
+		if v := a.finish(); v.Lost != c.lost || v.Unchecked != c.unchecked {
+			t.Errorf("%s: %d lost and %d unchecked, want %d and %d", name, v.Lost, v.Unchecked, c.lost, c.unchecked)
+		}
+	}
+}

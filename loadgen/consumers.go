@@ -1,0 +1,244 @@
+package loadgen
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"dyno/loadgen/internal/client"
+	"dyno/loadgen/internal/proof"
+)
+
+const (
+	// A consumer that verifies and measures no latency waits for large fetches, which cost the brokers and itself
+	// less CPU per record.
+	verifierFetchMin  = 1 << 20
+	verifierFetchWait = 100 * time.Millisecond
+	// refetchPause is how long a consumer waits if a broker refused an offset that the partition has.
+	refetchPause = 50 * time.Millisecond
+	// abandoned is the position in a partition that cannot be read any further.
+	abandoned = math.MaxInt64
+)
+
+// consumers read the topic while it is written. Each partition belongs to one consumer. They form no group, so a
+// broker needs no coordinator.
+type consumers struct {
+	load   *load
+	list   []*consumer
+	next   []atomic.Int64 // per partition: offset after the last one consumed; written by its consumer
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
+	errs   client.Errors
+}
+
+// consumer is one client and its goroutine.
+type consumer struct {
+	*consumers
+	cl    *kgo.Client
+	rec   *recorder // nil if the consumer only verifies
+	audit *auditor  // nil without Config.VerifyLive
+}
+
+// startConsumers starts consumers at the offsets that the load begins at.
+func startConsumers(l *load) (*consumers, error) {
+	ctx, cancel := context.WithCancel(context.Background())
+	all := &consumers{load: l, next: make([]atomic.Int64, len(l.from)), cancel: cancel}
+	n := min(max(l.cfg.Consumers, 1), len(l.from))
+	for i := range n {
+		at, partitions := map[int32]kgo.Offset{}, []int32{}
+		for p := i; p < len(l.from); p += n {
+			all.next[p].Store(l.from[p])
+			at[int32(p)], partitions = kgo.NewOffset().At(l.from[p]), append(partitions, int32(p))
+		}
+		c, opts := &consumer{consumers: all}, readerOpts(l.cfg, l.shared, at)
+		if l.cfg.VerifyLive {
+			c.audit = newAuditor(l, l.topic.Made, partitions)
+			opts = append(opts, kgo.DisableFetchCRCValidation()) // see session.readBack
+		}
+		if l.cfg.Consumers > 0 {
+			c.rec = newRecorder(seriesE2E)
+			l.tally.recorders = append(l.tally.recorders, c.rec)
+		} else {
+			opts = append(opts, kgo.FetchMinBytes(verifierFetchMin), kgo.FetchMaxWait(verifierFetchWait))
+		}
+		var err error
+		if c.cl, err = kgo.NewClient(opts...); err != nil {
+			all.close()
+			return nil, usage("consumer: %w", err)
+		}
+		all.list = append(all.list, c)
+		all.wg.Go(func() { c.consume(ctx) })
+	}
+	return all, nil
+}
+
+// consume runs one consumer until ctx ends.
+func (c *consumer) consume(ctx context.Context) {
+	for {
+		fetches := c.cl.PollFetches(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		now := c.load.clk.now()
+		var outOfRange []int32
+		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
+			if len(p.Records) > 0 {
+				c.checkJump(ctx, p.Partition, p.Records[0].Offset)
+				c.take(p.Partition, p.Records, now)
+			}
+			if errors.Is(p.Err, kerr.OffsetOutOfRange) {
+				outOfRange = append(outOfRange, p.Partition)
+			} else if p.Err != nil {
+				c.failed(p)
+			}
+		})
+		if len(outOfRange) > 0 {
+			c.resume(ctx, outOfRange)
+		}
+	}
+}
+
+// checkJump handles a partition that continues at a later offset without an error, as when the client resets its
+// position after a leader change. The offsets in between count as skipped only if they are below the log start.
+func (c *consumer) checkJump(ctx context.Context, partition int32, offset int64) {
+	next := c.next[partition].Load()
+	if c.audit == nil || offset <= next {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.load.cfg.ConnectTimeout)
+	defer cancel()
+	if begins, err := c.load.topic.Begins(ctx); err == nil && begins[partition] > next {
+		c.moved(partition, min(offset, begins[partition]))
+	}
+}
+
+// take verifies and counts the records that one partition returned.
+func (c *consumer) take(partition int32, records []*kgo.Record, now int64) {
+	if c.next[partition].Load() == abandoned {
+		return
+	}
+	if c.audit != nil {
+		c.audit.records(records)
+	}
+	if c.rec != nil {
+		c.measure(records, now)
+	}
+	c.next[partition].Store(records[len(records)-1].Offset + 1)
+}
+
+// measure records the end-to-end latencies. Only the collector's swap waits for the lock.
+func (c *consumer) measure(records []*kgo.Record, now int64) {
+	c.rec.mu.Lock()
+	defer c.rec.mu.Unlock()
+	e := c.rec.active
+	for _, r := range records {
+		if len(r.Value) < proof.HeaderBytes || r.Attrs.IsControl() {
+			continue
+		}
+		h := proof.Peek(r.Value)
+		if h.Run != c.load.run {
+			continue
+		}
+		e.consumed++
+		if h.Intended >= c.load.win.warmEnd && h.Intended <= now {
+			e.record(seriesE2E, now-h.Intended)
+		}
+	}
+}
+
+// failed handles an error of a partition, other than an offset out of range.
+func (c *consumer) failed(p kgo.FetchTopicPartition) {
+	c.errs.Note(fmt.Errorf("consume partition %d: %w", p.Partition, p.Err))
+	if loss, ok := errors.AsType[*kgo.ErrDataLoss](p.Err); ok { // the client has moved to ResetTo by itself
+		c.moved(p.Partition, loss.ResetTo)
+	}
+	if c.audit == nil || !isUndecodable(c.load.cfg.Topic, p.Topic, p.Partition, p.Err) {
+		return
+	}
+	if offset := c.next[p.Partition].Swap(abandoned); offset != abandoned {
+		c.audit.v.undecodable(p.Partition, offset)
+		c.cl.PauseFetchPartitions(map[string][]int32{p.Topic: {p.Partition}})
+	}
+}
+
+// resume moves to the nearest offset that still exists in partitions whose broker answered OFFSET_OUT_OF_RANGE. If it
+// cannot list the offsets, the next fetch fails in the same way and resume runs again.
+func (c *consumer) resume(ctx context.Context, partitions []int32) {
+	ctx, cancel := context.WithTimeout(ctx, c.load.cfg.ConnectTimeout)
+	defer cancel()
+	begins, beginsErr := c.load.topic.Begins(ctx)
+	ends, endsErr := c.load.topic.Ends(ctx)
+	at := map[int32]kgo.EpochOffset{}
+	for _, p := range partitions {
+		next := c.next[p].Load()
+		if beginsErr == nil && endsErr == nil && next != abandoned && (next < begins[p] || next > ends[p]) {
+			at[p] = kgo.EpochOffset{Epoch: -1, Offset: min(max(next, begins[p]), ends[p])}
+			c.moved(p, at[p].Offset)
+		}
+	}
+	if len(at) == 0 || c.audit == nil { // an auditor reports the offsets that were skipped
+		c.errs.Note(errors.Join(fmt.Errorf("consume: %w", kerr.OffsetOutOfRange), beginsErr, endsErr))
+	}
+	if len(at) == 0 {
+		client.Sleep(ctx, refetchPause)
+		return
+	}
+	c.cl.SetOffsets(map[string]map[int32]kgo.EpochOffset{c.load.cfg.Topic: at})
+}
+
+// moved notes that the consumer continues at another offset: at a later one because retention overtook it, or at an
+// earlier one because the log was truncated.
+func (c *consumer) moved(partition int32, to int64) {
+	from := c.next[partition].Load()
+	switch {
+	case from == abandoned:
+		return
+	case c.audit != nil && to > from:
+		c.audit.skip(partition, to-from)
+	case c.audit != nil && to < from:
+		c.audit.truncated(partition, to, from-to)
+	}
+	c.next[partition].Store(to)
+}
+
+// behind is how many offsets the consumers must still read to reach ends.
+func (c *consumers) behind(ends []int64) (n int64) {
+	for p, end := range ends {
+		n += max(0, end-c.next[p].Load())
+	}
+	return n
+}
+
+// catchUp waits until every partition is consumed up to ends, for at most Config.DrainTimeout. If the consumers
+// verify, that time starts again whenever they advance, unless ctx has ended.
+func (c *consumers) catchUp(ctx context.Context, ends []int64) error {
+	cfg := c.load.cfg
+	left, since := c.behind(ends), time.Now()
+	for left > 0 {
+		if time.Since(since) > cfg.DrainTimeout {
+			return fmt.Errorf("live consumers stopped %d offsets before the end: %w", left, context.DeadlineExceeded)
+		}
+		client.Sleep(context.Background(), 5*time.Millisecond)
+		before := left
+		if left = c.behind(ends); left < before && cfg.VerifyLive && ctx.Err() == nil {
+			since = time.Now()
+		}
+	}
+	return nil
+}
+
+// close stops and joins the consumers. It may be called more than once.
+func (c *consumers) close() {
+	c.cancel()
+	c.wg.Wait()
+	for _, one := range c.list {
+		one.cl.Close()
+	}
+}

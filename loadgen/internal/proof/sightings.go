@@ -1,0 +1,142 @@
+package proof
+
+import "math"
+
+// Sighting is what verification says of one record that was read back intact.
+type Sighting uint8
+
+const (
+	Good Sighting = iota
+	Duplicate
+	Reordered // after a record that was sent later
+)
+
+// Sightings is what a reader has seen of the records that one producer sent to one partition. It shares nothing with
+// the producer's ledger, so a reader may fill it during the run. The two are compared after the run.
+//
+// Presence is one bit per record, in chunks of chunkRecords. A full chunk folds into a pointer, and the offset is kept
+// of one record in placedEvery, so a healthy run takes 24 bytes per 1,024 records. The worst case adds the bit.
+type Sightings struct {
+	seen    []*seenBits // nil: no record of the chunk was seen
+	spare   *seenBits   // a zeroed bitmap, left by the last fold
+	next    uint64      // 1 + the highest sequence seen
+	offsets []int64     // 1 + the offset of every placedEvery-th record; 0: not seen
+	skips   []skip      // in order
+	skipped bool        // the last of skips has no end yet
+}
+
+type seenBits [chunkRecords / 64]uint64
+
+// seenFull marks a chunk of which every record was seen.
+var seenFull seenBits
+
+// skip is the range of sequences [from, to) between the records seen before and after the reader skipped offsets.
+type skip struct{ from, to uint64 }
+
+// See notes that a record was read, in the offset order of its partition. The caller bounds seq, because memory grows
+// with it.
+func (s *Sightings) See(seq uint64, offset int64) Sighting {
+	if s.Has(seq) {
+		return Duplicate
+	}
+	s.mark(seq)
+	if seq%placedEvery == 0 {
+		s.offsets = grown(s.offsets, int(seq/placedEvery))
+		s.offsets[seq/placedEvery] = offset + 1
+	}
+	if seq < s.next {
+		return Reordered
+	}
+	if s.skipped {
+		s.skips[len(s.skips)-1].to, s.skipped = seq, false
+	}
+	s.next = seq + 1
+	return Good
+}
+
+// grown returns list with at least i+1 elements.
+func grown[T any](list []T, i int) []T {
+	if i < len(list) {
+		return list
+	}
+	return append(list, make([]T, i+1-len(list))...)
+}
+
+func (s *Sightings) mark(seq uint64) {
+	ci, i := int(seq/chunkRecords), seq%chunkRecords
+	s.seen = grown(s.seen, ci)
+	if s.seen[ci] == nil {
+		if s.spare == nil {
+			s.spare = new(seenBits)
+		}
+		s.seen[ci], s.spare = s.spare, nil
+	}
+	bits := s.seen[ci]
+	if bits[i/64] |= 1 << (i % 64); bits[i/64] != math.MaxUint64 {
+		return
+	}
+	for _, word := range bits {
+		if word != math.MaxUint64 {
+			return
+		}
+	}
+	*bits = seenBits{}
+	s.seen[ci], s.spare = &seenFull, bits
+}
+
+// Has reports whether a record was seen.
+func (s *Sightings) Has(seq uint64) bool {
+	ci, i := seq/chunkRecords, seq%chunkRecords
+	if ci >= uint64(len(s.seen)) || s.seen[ci] == nil {
+		return false
+	}
+	return s.seen[ci] == &seenFull || s.seen[ci][i/64]>>(i%64)&1 == 1
+}
+
+// Skip notes that the reader skips offsets of the partition because they were deleted.
+func (s *Sightings) Skip() {
+	if !s.skipped {
+		s.skips, s.skipped = append(s.skips, skip{s.next, math.MaxUint64}), true
+	}
+}
+
+// Missing calls found, in order, with every acknowledged record of p that was not seen. skipped is true if the record
+// lies between the two records that were seen before and after a Skip.
+func (s *Sightings) Missing(p *Partition, found func(seq uint64, skipped bool)) {
+	skips := s.skips
+	for ci := range p.chunks {
+		c := &p.chunks[ci]
+		if ci < len(s.seen) && s.seen[ci] == &seenFull || c.bits == nil && c.uniform != Acked {
+			continue
+		}
+		for seq := uint64(ci) * chunkRecords; seq < uint64(ci+1)*chunkRecords; seq++ {
+			if p.FateOf(seq) != Acked || s.Has(seq) {
+				continue
+			}
+			for len(skips) > 0 && skips[0].to <= seq {
+				skips = skips[1:]
+			}
+			found(seq, len(skips) > 0 && skips[0].from <= seq)
+		}
+	}
+}
+
+// Suspects calls found with every record that was seen and may contradict p: a record that p does not have as
+// acknowledged, or whose offset was kept. offset is -1 if it was not kept.
+func (s *Sightings) Suspects(p *Partition, found func(seq uint64, offset int64)) {
+	for ci := range s.seen {
+		step := uint64(1)
+		if ci < len(p.chunks) && p.chunks[ci] == (chunk{settled: chunkRecords, uniform: Acked}) {
+			step = placedEvery
+		}
+		for seq := uint64(ci) * chunkRecords; seq < uint64(ci+1)*chunkRecords; seq += step {
+			switch {
+			case !s.Has(seq):
+			case seq%placedEvery == 0:
+				found(seq, s.offsets[seq/placedEvery]-1)
+			case p.FateOf(seq) != Acked:
+				found(seq, -1)
+			}
+		}
+	}
+}
