@@ -103,6 +103,13 @@ func WriteReportAgainst(dir string, other string) (string, error) {
 	return report.WriteReportAgainst(dir, other)
 }
 
+// ErrNoChart means that a result does not have the chart that was asked for.
+var ErrNoChart = report.ErrNoChart
+
+// WriteChart writes a chart of throughput over time of the result in dir to path, as a stand-alone SVG file. An
+// empty name selects the first chart. Errors: ErrNoChart and those of record.Open.
+func WriteChart(dir, name, path string) error { return report.WriteChart(dir, name, path) }
+
 // WriteTrends prints a history: each series' latest ratio, and where it changed.
 func WriteTrends(w io.Writer, trends []*Trend) error {
 	return history.WriteTrends(w, trends)

@@ -120,6 +120,8 @@ func (f frame) y(a Axis, v float64) (float64, bool) {
 type sheet struct {
 	strings.Builder
 	frame
+	width  float64 // of the whole SVG
+	margin float64 // left of the label of the vertical axis
 }
 
 func (s *sheet) add(format string, args ...any) {
@@ -151,8 +153,8 @@ func (s *sheet) across(a Axis) {
 		if x, ok := s.x(a, t.At); ok {
 			s.add(`<path class="grid" d="M%.1f %.1fV%.1f"/>`, x, s.top, s.bottom)
 			const letter = 3.5 // half as wide as one is
-			if half := letter * float64(len(t.Label)); x+half > Width {
-				s.text(Width-1, s.bottom+16, "end", "tick", t.Label)
+			if half := letter * float64(len(t.Label)); x+half > s.width {
+				s.text(s.width-1, s.bottom+16, "end", "tick", t.Label)
 			} else {
 				s.text(max(x, half), s.bottom+16, "middle", "tick", t.Label)
 			}
@@ -169,7 +171,7 @@ func (s *sheet) up(a Axis) {
 			s.text(s.left-5, y+4, "end", "tick", t.Label)
 		}
 	}
-	s.text(2, s.top-9, "start", "label", a.Label)
+	s.text(s.margin, s.top-9, "start", "label", a.Label)
 }
 
 // hues is how many colours, dashes and shapes there are; more series begin again.

@@ -39,8 +39,23 @@ func (p *Plot) Fit(x string, across Scale, y string, up Scale) {
 // Figure draws the plot.
 func (p *Plot) Figure() Figure {
 	const height = 250
-	s := sheet{frame: frame{left: 46, right: Width - 16, top: 24, bottom: height - 38}}
+	s := sheet{frame: frame{left: 46, right: Width - 16, top: 24, bottom: height - 38}, width: Width, margin: 2}
 	s.begin(p.Title, p.Text, height)
+	s.plot(p)
+	f := Figure{Title: p.Title, Text: p.Text, SVG: s.end(), Data: p.Data}
+	for _, line := range p.Series {
+		if line.Name != "" {
+			f.Keys = append(f.Keys, NewKey(line.Name, keyShapes(line)))
+		}
+	}
+	if len(f.Data.Rows) == 0 {
+		f.Data = tabulate(p.X.Label, p.Series)
+	}
+	return f
+}
+
+// plot draws the axes, rules, bands and series of p into the frame.
+func (s *sheet) plot(p *Plot) {
 	s.up(p.Y)
 	s.across(p.X)
 	for _, r := range p.Rules {
@@ -57,16 +72,6 @@ func (p *Plot) Figure() Figure {
 	for _, line := range p.Series {
 		s.series(line, p.X, p.Y)
 	}
-	f := Figure{Title: p.Title, Text: p.Text, SVG: s.end(), Data: p.Data}
-	for _, line := range p.Series {
-		if line.Name != "" {
-			f.Keys = append(f.Keys, key(line))
-		}
-	}
-	if len(f.Data.Rows) == 0 {
-		f.Data = tabulate(p.X.Label, p.Series)
-	}
-	return f
 }
 
 func (s *sheet) series(line Series, x, y Axis) {
@@ -108,8 +113,8 @@ func (s *sheet) band(line Series, x, y Axis) {
 	}
 }
 
-// key draws a series as the legend has it.
-func key(line Series) Key {
+// keyShapes draws a series as the legend has it.
+func keyShapes(line Series) string {
 	shapes := ""
 	if line.Line {
 		shapes += fmt.Sprintf(`<path class="line c%d" d="M0 6H30"/>`, line.Hue%hues)
@@ -117,5 +122,5 @@ func key(line Series) Key {
 	if line.Dots {
 		shapes += fmt.Sprintf(`<path class="f%d" d="%s"/>`, line.Hue%hues, outline(line.Hue, 15, 6, markRadius))
 	}
-	return NewKey(line.Name, shapes)
+	return shapes
 }

@@ -48,7 +48,7 @@ func (p *Strip) Fit(label string, scale Scale) {
 func (p *Strip) Figure() Figure {
 	top := 8 + 13*float64(len(p.Rules))
 	bottom := top + rowHeight*float64(len(p.Rows)) + 6
-	s := sheet{frame: frame{left: 12, right: Width - 12, top: top, bottom: bottom}}
+	s := sheet{frame: frame{left: 12, right: Width - 12, top: top, bottom: bottom}, width: Width}
 	s.begin(p.Title, p.Text, bottom+38)
 	s.across(p.X)
 	s.rules(p.Rules, p.X, len(p.Rows))

@@ -188,6 +188,14 @@ func (c *Cluster) Lost() string {
 	return ""
 }
 
+// Whole returns an error if a node has ended. See Lost.
+func (c *Cluster) Whole() error {
+	if lost := c.Lost(); lost != "" {
+		return fmt.Errorf("%s; %s", lost, c.Up.LastWords())
+	}
+	return nil
+}
+
 // Died reports a broker that ended by itself.
 func (c *Cluster) Died() error {
 	for _, p := range c.Again {

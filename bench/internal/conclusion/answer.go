@@ -97,6 +97,9 @@ func suiteAnswer(run, last *record.Run) Answer {
 		speed.Why = "later runs of the same settings on this machine can be compared with this one: " + strings.TrimSuffix(speed.Why, comparable)
 	}
 	a.Judgements = []Judgement{safetyOf(run), speed}
+	if AimsAtSteadyState(run) {
+		addSteadyState(&a, run, last)
+	}
 	return a
 }
 
@@ -114,6 +117,8 @@ func settingsOf(run *record.Run) string {
 func number(v any) float64 {
 	switch v := v.(type) {
 	case int:
+		return float64(v)
+	case int64:
 		return float64(v)
 	case float64:
 		return v
@@ -166,7 +171,7 @@ func Grouped(v float64) string {
 
 // safetyOf says whether the records were still there when they were read back.
 func safetyOf(run *record.Run) Judgement {
-	acked, missed := 0.0, 0
+	acked, unchecked, missed := 0.0, 0.0, 0
 	wrong := map[string]float64{}
 	var where []string
 	for _, arm := range run.Arms {
@@ -181,7 +186,7 @@ func safetyOf(run *record.Run) Judgement {
 				}
 				continue
 			}
-			acked += rep.Values["acked"]
+			acked, unchecked = acked+rep.Values["acked"], unchecked+rep.Values[ValueUnchecked]
 			for _, name := range faults {
 				if wrong[name] += rep.Values[name]; rep.Values[name] > 0 && !slices.Contains(where, arm.Name) {
 					where = append(where, arm.Name)
@@ -204,6 +209,8 @@ func safetyOf(run *record.Run) Judgement {
 	case len(found) > 0: // of configurations that promise no more, or their repetitions had failed
 		return Judgement{record.Unclear, "Records not safe in every configuration",
 			fmt.Sprintf("%s of %s acknowledged records, with %s", strings.Join(found, ", "), Grouped(acked), strings.Join(where, ", "))}
+	case unchecked > 0:
+		return Judgement{record.Unclear, "Records not all checked", UncheckedText(unchecked, acked)}
 	}
 	j := Judgement{record.OK, "Records safe",
 		fmt.Sprintf("all %s acknowledged records were read back once, in order and unchanged", Grouped(acked))}
@@ -211,6 +218,12 @@ func safetyOf(run *record.Run) Judgement {
 		j.Why += fmt.Sprintf("; %d repetitions were not checked", missed)
 	}
 	return j
+}
+
+// UncheckedText describes a verification that found no fault but did not see every record.
+func UncheckedText(unchecked, acked float64) string {
+	return fmt.Sprintf("retention deleted %s of %s acknowledged records before the consumer read them; "+
+		"the others were read once, in order and unchanged", Grouped(unchecked), Grouped(acked))
 }
 
 // faults are the counts of records that did not come back as they should.

@@ -31,14 +31,14 @@ func (c change) against(then string) string {
 // changesOf compares the medians of the headline quantities, where both runs have the same
 // configuration.
 func changesOf(now, then *record.Run) (list []change) {
-	comparable := speedOf(now).Result == record.OK && speedOf(then).Result == record.OK
+	comparable := len(incomparable(now, then)) == 0
 	for i := range now.Arms {
 		arm := &now.Arms[i]
 		old := then.Arm(arm.Name)
 		if old == nil || !maps.Equal(arm.Params, old.Params) {
 			continue
 		}
-		for _, name := range []string{"throughput", "response_p99", "broker_cpu"} {
+		for _, name := range []string{"throughput", "response_p99", "broker_cpu", ValueDiskTraffic} {
 			a, b := arm.Values(name), old.Values(name)
 			given := name == "throughput" && len(arm.Values("offered")) > 0
 			if given || len(a) == 0 || len(b) == 0 || stats.Median(b) == 0 {
@@ -64,7 +64,11 @@ func changesOf(now, then *record.Run) (list []change) {
 // WriteChange prints this run against an earlier one of the same machine.
 func WriteChange(w io.Writer, now, then *record.Run) error {
 	if !Comparable(now, then) {
-		_, err := fmt.Fprintf(w, "\nThe last good result of this machine, %s, had other settings: not compared.\n", then.ID)
+		why := "had other settings"
+		if AimsAtSteadyState(now) && !AimsAtSteadyState(then) {
+			why = "measured a burst on empty brokers, not the steady state"
+		}
+		_, err := fmt.Fprintf(w, "\nThe last good result of this machine, %s, %s: not compared.\n", then.ID, why)
 		return err
 	}
 	fmt.Fprintf(w, "\nAgainst the last run, %s (commit %.10s):\n", then.ID, then.Commit.Hash)
@@ -107,12 +111,23 @@ func ChangeRows(now, then *record.Run) [][]string {
 func ChangeCautions(now, then *record.Run) []string {
 	list := []string{"One run against one run; two runs of the same commit differ too, " +
 		"and the second meets another machine state."}
-	for _, run := range []*record.Run{now, then} {
-		if j := speedOf(run); j.Result != record.OK {
-			list = append(list, fmt.Sprintf("The speed of %s is not comparable: %s.", run.ID, j.Why))
+	return slices.Concat(list, incomparable(now, then), now.Environment.Cautions(&then.Environment))
+}
+
+// incomparable lists the reasons why the speeds of runs with the same settings cannot be compared.
+func incomparable(runs ...*record.Run) (list []string) {
+	for _, run := range runs {
+		judgements := []Judgement{speedOf(run)}
+		if AimsAtSteadyState(run) {
+			judgements = append(judgements, steadyStateOf(run))
+		}
+		for _, j := range judgements {
+			if j.Result != record.OK {
+				list = append(list, fmt.Sprintf("The speed of %s is not comparable: %s.", run.ID, j.Why))
+			}
 		}
 	}
-	return append(list, now.Environment.Cautions(&then.Environment)...)
+	return list
 }
 
 // Comparable says whether two runs asked for the same thing; how often does not

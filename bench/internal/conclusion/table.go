@@ -26,7 +26,8 @@ var suiteRows = rowsOf("throughput:%.0f", "bandwidth:%.1f",
 	"response_p50:%.2f", "response_p99:%.2f", "response_p999:%.2f",
 	"lost:%.0f", "duplicated:%.0f", "reordered:%.0f", "corrupted:%.0f", ValueOther+":%.0f", ValueStolen+":%.0f",
 	"fsyncs:%.0f", "entries_per_sync:%.1f", "records_per_sync:%.0f", "broker_cpu:%.2f", "client_cpu:%.2f",
-	"objects_per_batch:%.2f", "wal_bytes:%.3f", "disk_bytes:%.3f", "wal_allocated:%.0f")
+	"objects_per_batch:%.2f", "wal_bytes:%.3f", "disk_bytes:%.3f", "wal_allocated:%.0f",
+	ValueDiskTraffic+":%.2f", ValueReclaimed+":%.1f", ValueFreed+":%.2f", ValueDiskWrite+":%.0f")
 
 // rowsOf are columns that have the names and scales of pages.
 func rowsOf(names ...string) (list []Column) {

@@ -124,6 +124,8 @@ func pages(t *testing.T) map[string]page {
 	draw("experiment", 30, path, err)
 	path, err = report.Write(labtest.RecordedComparison(t, root))
 	draw("comparison", 4, path, err)
+	path, err = report.Write(labtest.Sustained(t, root))
+	draw("sustained", 2, path, err)
 	path, err = WritePage(root, madeTrends(), nil)
 	draw("history", 2, path, err)
 	entries, err := record.List(filepath.Join(root, "results"))

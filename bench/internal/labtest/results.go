@@ -138,6 +138,37 @@ func RecordedComparison(t *testing.T, root string) string {
 	return dir
 }
 
+// Sustained is a made-up experiment with ten minutes of throughput of two systems, for large and for small records.
+func Sustained(t *testing.T, root string) string {
+	t.Helper()
+	dir := recorded(t, root, "20261220.02-kafka", record.RunFile)
+	RewriteRun(t, dir, func(run *record.Run) {
+		run.Arms, run.Units, run.Verdict.Targets, run.Verdict.Factors = nil, load.SustainedUnits, nil, nil
+		run.Config["title_large"] = "Three nodes <b>"
+		for _, c := range []struct {
+			block, size, system string
+			rate                float64
+		}{
+			{"large", "1000", "dyno", 150e3}, {"large", "1000", "kafka", 50e3},
+			{"small", "100", "dyno", 400e3}, {"small", "100", "kafka", 200e3},
+		} {
+			arm := record.Arm{Name: c.block + "/" + c.system, Params: map[string]string{conclusion.ParamBlock: c.block,
+				conclusion.ParamSystem: c.system, "size": c.size, "nodes": "3"}}
+			for i, rate := range []float64{2 * c.rate, c.rate / 2, c.rate} {
+				series := make([]float64, 600)
+				for second := range series {
+					series[second] = rate + float64(second%13*1000)
+				}
+				arm.Repetitions = append(arm.Repetitions, record.Repetition{Number: i + 1, Order: i + 1, Status: record.OK,
+					Values: map[string]float64{"throughput": rate, conclusion.ValueDiskWrite: 600},
+					Series: map[string][]float64{"throughput": series}})
+			}
+			run.Arms = append(run.Arms, arm)
+		}
+	})
+	return dir
+}
+
 // RewriteRun rewrites a result's run.json, as if it had been another one.
 func RewriteRun(t *testing.T, dir string, edit func(*record.Run)) {
 	t.Helper()

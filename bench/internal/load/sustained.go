@@ -23,7 +23,8 @@ const (
 
 // SustainedUnits declares the values of a Trial with Sustained set.
 var SustainedUnits = slices.Concat(Units, conclusion.UnitsOf(conclusion.ValueDiskTraffic, conclusion.ValueDiskWrite,
-	conclusion.ValueDiskRead, conclusion.ValueReclaimed, conclusion.ValueFreed, conclusion.ValueUnchecked, conclusion.ValueSteady))
+	conclusion.ValueDiskRead, conclusion.ValueReclaimed, conclusion.ValueFreed, conclusion.ValueUnchecked,
+	conclusion.ValueSteady))
 
 // The raw rate of the disk is measured with a larger file before a long window, which can afford the time.
 const (
@@ -85,7 +86,7 @@ type series struct {
 // so the count at the end of a second is interpolated.
 func (s *series) observe(p loadgen.Progress) {
 	sending := p.Phase == "warmup" || p.Phase == "measure"
-	if !sending && (p.Phase != "drain" || s.last.Phase == "drain") {
+	if !sending && (p.Phase != "drain" || p.Elapsed < p.Of) { // A load that ends early ends within a second.
 		return
 	}
 	for {

@@ -34,12 +34,12 @@ func TestSeriesHasOneValueForEachSecond(t *testing.T) {
 }
 
 func TestStorageValuesArePerPayloadByteAndReplica(t *testing.T) {
-	start := time.Now()
+	start, end := time.Unix(0, 0), time.Unix(2, 0)
 	w := &Watch{trial: &Trial{Spec: Spec{SizeBytes: 100, RF: 3}},
 		First: &Point{Acked: 10, device: 1000, deviceRead: 500, hasDisk: true,
 			Brokers: cluster.Total{At: start, Seen: cluster.Counters{MetricReclaimed: 1, MetricFreed: 100}}},
 		Last: &Point{Acked: 20, device: 7000, deviceRead: 3500, hasDisk: true,
-			Brokers: cluster.Total{At: start.Add(2 * time.Second), Seen: cluster.Counters{MetricReclaimed: 9, MetricFreed: 1600}}},
+			Brokers: cluster.Total{At: end, Seen: cluster.Counters{MetricReclaimed: 9, MetricFreed: 1600}}},
 	}
 	got := map[string]float64{}
 	w.addStorage(got)

@@ -78,25 +78,30 @@ func (t *Trial) Start(ctx context.Context) (*cluster.Cluster, error) {
 
 // Run starts the brokers, loads them and stops them. It returns when all of them
 // have ended.
-func (t *Trial) Run(ctx context.Context) (Measured, error) {
-	c, err := t.Start(ctx)
-	if err != nil {
-		return Measured{}, err
-	}
-	var m Measured
-	err = c.WhileUp(ctx, func(ctx context.Context) (err error) {
+func (t *Trial) Run(ctx context.Context) (m Measured, err error) {
+	err = t.On(ctx, func(ctx context.Context, c *cluster.Cluster) (err error) {
 		if m, err = t.Load(ctx, c); err == nil && t.Compare {
 			m.apart, err = t.replicas(ctx, c)
 		}
+		if err == nil && m.Kept() == nil && m.apart == "" { // a broken promise says more than a lost node
+			err = c.Whole()
+		}
 		return err
 	})
-	if lost := c.Lost(); err == nil && lost != "" && m.Kept() == nil && m.apart == "" { // a broken promise says more
-		err = fmt.Errorf("%s; %s", lost, c.Up.LastWords())
+	return m, err
+}
+
+// On starts the brokers, calls work and stops them. It returns when all of them have ended.
+func (t *Trial) On(ctx context.Context, work func(context.Context, *cluster.Cluster) error) error {
+	c, err := t.Start(ctx)
+	if err != nil {
+		return err
 	}
+	err = c.WhileUp(ctx, func(ctx context.Context) error { return work(ctx, c) })
 	if stopErr := c.Stop(); err == nil {
 		err = stopErr
 	}
-	return m, err
+	return err
 }
 
 // Load runs the generator against the watched cluster. What the watch could not
@@ -287,15 +292,17 @@ func ReportValues(values map[string]float64, r *loadgen.Report) {
 	}
 }
 
+// fastest bounds the payload bytes/s of all replicas; two cores with client and one broker were seen at 800 MB/s.
+const fastest = 900 << 20
+
 // DiskNeed bounds what a load of that length may leave on the disk: every
 // replica writes the WAL, may move it once to its partition files and keeps spare
 // segments. It does not grow with the brokers: they share the cores and the disk
 // of one machine.
 func DiskNeed(long time.Duration) int64 {
 	const (
-		fastest = 900 << 20 // payload bytes/s of all replicas; two cores with client and one broker were seen at 800 MB/s
-		copies  = 2
-		spare   = 1 << 30
+		copies = 2
+		spare  = 1 << 30
 	)
 	return int64(long.Seconds()*fastest)*copies + spare
 }

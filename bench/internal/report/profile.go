@@ -98,6 +98,9 @@ func (p *page) against() (section, error) {
 	if then.Environment.Fingerprint != p.Run.Environment.Fingerprint {
 		s.Words = append(s.Words, "They are of different machines, so their figures cannot be compared.")
 	}
+	if conclusion.AimsAtSteadyState(then) != conclusion.AimsAtSteadyState(p.Run) {
+		s.Words = append(s.Words, "Only one of them measures the steady state, so their figures cannot be compared.")
+	}
 	s.Words = append(s.Words, p.Run.Environment.Cautions(&then.Environment)...)
 	s.Tables = []draw.Table{
 		differences("Environment", then.ID, p.Run.ID, factRows(&then.Environment), p.Facts),

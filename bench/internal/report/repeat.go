@@ -23,7 +23,7 @@ func repeat(run *record.Run) []string {
 	switch {
 	case run.Kind == record.KindSuite:
 		line := "bin/dyno bench " + name + flags(run.Config, "nodes", "partitions", "size=record_bytes", "repetitions",
-			"window=window_s", "warmup=warmup_s") + producers(run)
+			"window=window_s", "warmup=warmup_s") + producers(run) + storageFlags(run)
 		if len(run.Seeds) > 0 {
 			line += fmt.Sprintf(" --seed %d", run.Seeds[0])
 		}
@@ -71,6 +71,17 @@ func flags(config map[string]any, names ...string) (text string) {
 		text += " --" + flag + " " + word
 	}
 	return text
+}
+
+// storageFlags returns the flags that select a suite's storage settings and its half load.
+func storageFlags(run *record.Run) string {
+	if budget, steady := run.Config[conclusion.ConfigWALBudget].(float64); steady {
+		return flags(run.Config, "half-window=half_window_s") + fmt.Sprintf(" --wal-budget %.0f", budget/conclusion.Mib)
+	}
+	if slices.Contains(run.Notes, conclusion.BurstNote) { // Older commits measure a burst without the flag.
+		return " --burst"
+	}
+	return ""
 }
 
 // producers is how many there were, unless it is the number that there are anyway: 0

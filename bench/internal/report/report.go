@@ -56,8 +56,8 @@ type section struct {
 // sections are the parts of a report in their order. Each is left out where it comes back
 // without a chart or a table, since the result does not have what it shows.
 var sections = []func(*page) (section, error){
-	(*page).against, (*page).change, (*page).comparison, (*page).attribution, (*page).load, (*page).arms, (*page).rates,
-	(*page).scaling, (*page).price, (*page).factors, (*page).profile, (*page).measured,
+	(*page).against, (*page).change, (*page).comparison, (*page).attribution, (*page).throughput, (*page).load,
+	(*page).arms, (*page).rates, (*page).scaling, (*page).price, (*page).factors, (*page).profile, (*page).measured,
 }
 
 // Write draws report.html of the result in dir from its other files, and from

@@ -1,0 +1,80 @@
+package draw
+
+import (
+	"html"
+	"strings"
+)
+
+// documentStyle has the colours of the report's style sheet. The document paints its own background, so it stays
+// readable if the page around it uses the other colour scheme.
+const documentStyle = `<style>
+svg{--bg:#fff;--fg:#1b1f24;--soft:#56606b;--rule:#d6dbe1;
+--s0:#0b5cad;--s1:#b3430a;--s2:#167a4a;--s3:#7a3ea8;--s4:#8a5a00;--s5:#a3195b;--s6:#4a5560}
+@media(prefers-color-scheme:dark){svg{--bg:#0d1117;--fg:#e6e9ed;--soft:#a3aeba;--rule:#363d46;
+--s0:#6db3ff;--s1:#ffa25e;--s2:#5fd39a;--s3:#c79bff;--s4:#e6c35c;--s5:#ff8fc0;--s6:#aab4bf}}
+text{fill:var(--fg);font:13px system-ui,sans-serif;paint-order:stroke;stroke:var(--bg);stroke-width:3px}
+.title{font-size:16px;font-weight:600}.tick,.label{fill:var(--soft)}.paper{fill:var(--bg);stroke:var(--rule)}
+.grid{stroke:var(--rule)}.rule{stroke:var(--fg);stroke-dasharray:3 3}.band{fill-opacity:.16}
+.line{fill:none;stroke-width:2.2;stroke-linejoin:round}.line.c1{stroke-dasharray:7 3}.line.c2{stroke-dasharray:2 3}
+</style>`
+
+// These lengths are in the units of the document's viewBox.
+const (
+	documentWidth  = 760
+	documentMargin = 16
+	documentPlot   = 270 // height of the plot area
+	documentLine   = 19  // height of a line of text
+	letterWidth    = 7.0 // upper bound for the mean width of a letter of running text
+)
+
+// Document draws the plot as a stand-alone SVG file with its title, legend and text, in light and dark colours.
+func (p *Plot) Document() []byte {
+	const textWidth = documentWidth - 2*documentMargin
+	title, text := wrap(p.Title, textWidth/(1.35*letterWidth)), wrap(p.Text, textWidth/letterWidth)
+	legend := float64(documentMargin + documentLine*(len(title)+1))
+	top := legend + 2*documentLine
+	s := sheet{frame: frame{left: 62, right: documentWidth - 24, top: top, bottom: top + documentPlot},
+		width: documentWidth, margin: documentMargin}
+	height := s.bottom + 2*documentLine + float64(documentLine*len(text)) + documentMargin
+	s.add(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %.0f" width="%[1]d" height="%.0f" role="img">`,
+		documentWidth, height)
+	s.add(`<title>%s</title><desc>%s</desc>%s<style>`, html.EscapeString(p.Title), html.EscapeString(p.Text), documentStyle)
+	for hue := range hues {
+		s.add(`.c%d{stroke:var(--s%[1]d)}.f%[1]d{fill:var(--s%[1]d)}`, hue)
+	}
+	s.add(`</style><rect class="paper" x=".5" y=".5" width="%d" height="%.0f" rx="6"/>`, documentWidth-1, height-1)
+	for i, line := range title {
+		s.text(documentMargin, float64(documentMargin+documentLine*i+14), "start", "title", line)
+	}
+	s.legend(p.Series, legend)
+	s.plot(p)
+	for i, line := range text {
+		s.text(documentMargin, s.bottom+float64(documentLine*(i+3)), "start", "label", line)
+	}
+	return []byte(s.end() + "\n")
+}
+
+// legend draws the named series in one row whose text stands on the baseline y.
+func (s *sheet) legend(series []Series, y float64) {
+	const keyWidth, gap = 36, 20
+	x := s.margin
+	for _, line := range series {
+		if line.Name != "" {
+			s.add(`<g transform="translate(%.1f %.1f)">%s</g>`, x, y-10, keyShapes(line))
+			s.text(x+keyWidth, y, "start", "name", line.Name)
+			x += keyWidth + letterWidth*float64(len(line.Name)) + gap
+		}
+	}
+}
+
+// wrap breaks text into lines of at most that many letters. A longer word gets a line of its own.
+func wrap(text string, letters float64) (lines []string) {
+	for _, word := range strings.Fields(text) {
+		if last := len(lines) - 1; last >= 0 && float64(len(lines[last])+1+len(word)) <= letters {
+			lines[last] += " " + word
+		} else {
+			lines = append(lines, word)
+		}
+	}
+	return lines
+}

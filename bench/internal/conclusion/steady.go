@@ -1,0 +1,94 @@
+package conclusion
+
+import (
+	"fmt"
+	"strings"
+
+	"dyno/bench/record"
+	"dyno/bench/stats"
+)
+
+// ConfigWALBudget is the WAL budget of each node, in bytes. A suite has it in its configuration if it measures the
+// steady state, and does not if it measures a burst on empty brokers.
+const ConfigWALBudget = "wal_budget_bytes"
+
+// BurstNote is the note of a suite that was asked to measure a burst.
+const BurstNote = "a burst on empty brokers: a cluster past its WAL budget may be slower"
+
+// AimsAtSteadyState reports whether a suite was configured to measure the steady state.
+func AimsAtSteadyState(run *record.Run) bool {
+	return run.Kind == record.KindSuite && run.Config[ConfigWALBudget] != nil
+}
+
+// StorageText describes the sizes in the configuration of a suite that measures the steady state.
+func StorageText(config map[string]any) string {
+	size := func(key string) string { return ByteWord(int64(number(config[key]))) }
+	return fmt.Sprintf("WAL budget %s per node, retention.bytes %s and segment.bytes %s per partition, "+
+		"retention check every %v s", size(ConfigWALBudget), size("retention_bytes"), size("segment_bytes"),
+		config["retention_every_s"])
+}
+
+// NotSteadyState says why the brokers' metrics do not show a steady state in the timed window that these values are
+// from. It returns "" if WAL reclaim and retention were both active.
+func NotSteadyState(values map[string]float64) string {
+	var reasons []string
+	for _, c := range [][2]string{{ValueReclaimed, "WAL reclaim"}, {ValueFreed, "retention"}} {
+		if v, ok := values[c[0]]; !ok {
+			reasons = append(reasons, "the brokers have no metric for "+c[1])
+		} else if v <= 0 {
+			reasons = append(reasons, c[1]+" was not active")
+		}
+	}
+	return strings.Join(reasons, " and ")
+}
+
+// steadyStateOf judges whether every timed window of a suite that counts was in the steady state.
+func steadyStateOf(run *record.Run) Judgement {
+	windows, shifted := 0, 0
+	for _, arm := range run.Arms {
+		for _, rep := range arm.Repetitions {
+			if rep.Status != record.OK {
+				continue
+			}
+			if why := NotSteadyState(rep.Values); why != "" {
+				return Judgement{record.Unclear, "Not the steady state", fmt.Sprintf("%s, repetition %d: %s (%s)",
+					ArmTitle(arm.Name), rep.Number, why, StorageText(run.Config))}
+			}
+			windows++
+			if level, known := rep.Values[ValueSteady]; known && level == 0 {
+				shifted++
+			}
+		}
+	}
+	if windows == 0 {
+		return Judgement{record.Unclear, "Not the steady state", "no repetition counts"}
+	}
+	j := Judgement{record.OK, "Steady state",
+		fmt.Sprintf("WAL reclaim and retention were active in every timed window (%s)", StorageText(run.Config))}
+	if shifted > 0 {
+		j.Why += fmt.Sprintf("; throughput or latency still shifted in %d of %d windows", shifted, windows)
+	}
+	return j
+}
+
+// addSteadyState adds the disk traffic and the judgement of the steady state to the answer of a suite.
+func addSteadyState(a *Answer, run, last *record.Run) {
+	j := steadyStateOf(run)
+	a.Judgements = append(a.Judgements, j)
+	if j.Result == record.OK {
+		a.Title += ", steady state"
+		a.Figures[0].About = "sustained " + a.Figures[0].About
+	} else {
+		a.Figures[0].Result, a.Figures[1].Result = record.Unclear, record.Unclear
+	}
+	full := run.Arm(ArmSaturate)
+	if full == nil || len(full.Values(ValueDiskTraffic)) == 0 {
+		return
+	}
+	about := "written plus read per payload byte and replica"
+	if raw, payload := full.Values(ValueDiskWrite), full.Values("bandwidth"); len(raw) > 0 && len(payload) > 0 {
+		about += fmt.Sprintf("; the replicas store %s MB/s, and the disk's raw write rate is %s MB/s",
+			Grouped(stats.Median(payload)*number(run.Config["rf"])), Grouped(stats.Median(raw)))
+	}
+	a.Figures = append(a.Figures, headline(run, last, ArmSaturate, ValueDiskTraffic, "disk bytes", about))
+}
