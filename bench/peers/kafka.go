@@ -26,6 +26,7 @@ Flags:
   --data DIR         new or empty directory (required)
   --kafka-port P     of the first broker; the controllers are 100 above (9092)
   --flush POLICY     default: the kernel writes when it likes; always: fsync before each answer (default)
+  --set KEY=VALUE    a line for each broker's server.properties; may be repeated
   --json             one line of JSON: there is no other form
 
 Exit codes: 0 asked to end, 64 usage, 69 could not run.
@@ -36,6 +37,10 @@ func runKafka(ctx context.Context, args []string, out, diagnostics io.Writer) in
 	cfg := kafkapeer.Config{Home: os.Getenv(kafkaHome)}
 	f := upFlags(&cfg.Dir, &cfg.Nodes, &cfg.Port, 9092)
 	f.StringVar(&cfg.Flush, "flush", kafkapeer.FlushDefault, "")
+	f.Func("set", "", func(line string) error {
+		cfg.Settings = append(cfg.Settings, line)
+		return nil
+	})
 	err := fmt.Errorf("%w: the only command is up; try --help", loadgen.ErrUsage)
 	if len(args) > 0 && args[0] == "--help" {
 		err = flag.ErrHelp

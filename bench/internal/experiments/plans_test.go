@@ -18,7 +18,7 @@ import (
 // sizes are how many cells an experiment has, how many of them a quick run, and how many promises.
 var sizes = map[string][3]int{
 	"acks": {15, 9, 5}, "batching": {203, 8, 3}, "fsync": {91, 91, 21}, "groups": {4, 4, 5}, "growth": {1, 1, 3}, "idle": {4, 4, 6}, "kafka": {6, 6, 2}, "latency-throughput": {25, 7, 1},
-	"partitions": {9, 4, 6}, "raft-version": {8, 8, 3}, "recovery": {4, 4, 6}, "replication": {14, 12, 6}, "rwlock": {140, 11, 4}, "transport": {10, 10, 6},
+	"partitions": {9, 4, 6}, "raft-version": {8, 8, 3}, "recovery": {4, 4, 6}, "replication": {14, 12, 7}, "rwlock": {140, 11, 4}, "transport": {10, 10, 6},
 }
 
 // promised is what experiments about clusters promise before they run.
@@ -56,8 +56,9 @@ recovery: errors of roll <= 0 always
 recovery: full of full <= 1e+10 always
 recovery: full of full-kill <= 1e+10 always
 replication: throughput of pipelined/dyno-1KiB >= 3 of pipelined/nats-always-1KiB
-replication: throughput of closed/dyno >= 2 of closed/nats-always
+replication: throughput of closed/dyno >= 3 of closed/nats-always
 replication: response_p99 of closed/nats-always >= 2 of closed/dyno
+replication: throughput of closed/dyno-1-partition >= 2 of closed/nats-always-1-stream
 replication: fsyncs of partitions/rate-8 >= 0.8333 of partitions/rate-1000
 replication: throughput of partitions/rate-1000 >= 0.8 of partitions/rate-8
 replication: throughput of partitions/saturate-1000 >= 0.8 of partitions/saturate-8

@@ -14,7 +14,8 @@ var replication = known{
 	question: "What does a record cost that three brokers keep and a majority has synced: against NATS JetStream with the same promise, and " +
 		"from 8 to 1,000 partitions?",
 	expectation: "dyno takes 3x the records of 1 KiB of NATS that syncs always: a batch is one Raft entry and all partitions of a broker share a sync, " +
-		"where each stream of NATS syncs by itself. With 64 clients of one record each the syncs decide alone: 2x, and half the p99. " +
+		"where each stream of NATS syncs by itself. With 64 clients of one record each the syncs decide alone: " +
+		"3x and half the p99 with eight partitions and streams, 2x with one of each. " +
 		"NATS as shipped syncs every two minutes, so a power cut of all servers loses what it acknowledged; it is there for context. " +
 		"1,000 partitions take at least 0.8x of what 8 take, at one rate and saturated, and at one rate sync at most 1.2x as often: the log is one.",
 	build: buildReplication,
@@ -60,15 +61,17 @@ func closed(p *scenario.Plan) {
 	p.Dyno(dyno, block, s, p.Headline(), nil)
 	p.Nats(always, block, scenario.NatsAlways, s, p.Headline())
 	p.Nats("closed/nats-default", block, scenario.NatsDefault, s, p.Cfg.Plain())
+	clients := fmt.Sprintf("%d clients with one record each", cluster.Clients)
+	p.AtLeast("throughput, "+clients+", 8 partitions against 8 NATS streams that sync", "throughput", dyno, always, 3)
+	p.AtMost("p99, "+clients+", NATS that syncs always against dyno", "response_p99", dyno, always, 0.5)
 	if !p.Cfg.Quick { // one stream shares its syncs among all clients, as dyno's log does for all partitions
 		one := s
 		one.Partitions = 1
-		p.Dyno("closed/dyno-1-partition", block, one, p.Headline(), nil)
-		p.Nats("closed/nats-always-1-stream", block, scenario.NatsAlways, one, p.Headline())
+		dyno, always = "closed/dyno-1-partition", "closed/nats-always-1-stream"
+		p.Dyno(dyno, block, one, p.Headline(), nil)
+		p.Nats(always, block, scenario.NatsAlways, one, p.Headline())
+		p.AtLeast("throughput, "+clients+", 1 partition against 1 NATS stream that syncs", "throughput", dyno, always, 2)
 	}
-	clients := fmt.Sprintf("%d clients with one record each", cluster.Clients)
-	p.AtLeast("throughput, "+clients+", dyno against NATS that syncs always", "throughput", dyno, always, 2)
-	p.AtMost("p99, "+clients+", NATS that syncs always against dyno", "response_p99", dyno, always, 0.5)
 }
 
 // fewAndMany: the same bytes over more partitions.

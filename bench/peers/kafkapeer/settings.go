@@ -23,6 +23,8 @@ type Config struct {
 	Nodes int
 	Port  int // of the first node; the controllers are 100 above
 	Flush string
+	// Settings are further lines of each node's server.properties, as KEY=VALUE. They override the default lines.
+	Settings []string
 }
 
 // Validate looks at what can be known before anything is started. Error: loadgen.ErrUsage.
@@ -32,6 +34,11 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("%w: --flush %s: want %s or %s", loadgen.ErrUsage, c.Flush, FlushAlways, FlushDefault)
 	case c.Dir == "" || c.Nodes < 1 || c.Port < 1:
 		return fmt.Errorf("%w: --data, --nodes and --kafka-port are needed", loadgen.ErrUsage)
+	}
+	for _, line := range c.Settings {
+		if key, _, ok := strings.Cut(line, "="); !ok || key == "" || strings.ContainsAny(line, "\r\n") {
+			return fmt.Errorf("%w: --set %q: want KEY=VALUE on one line", loadgen.ErrUsage, line)
+		}
 	}
 	_, err := Version(c.Home)
 	return err
@@ -73,7 +80,7 @@ const (
 )
 
 // settings are the server.properties of a node: what a cluster of that many needs, the
-// promise that it is to keep, and nothing tuned.
+// promise that it is to keep, and c.Settings. Nothing else is tuned.
 func (c *Config) settings(id int) string {
 	var voters []string
 	for n := range c.Nodes {
@@ -94,7 +101,7 @@ func (c *Config) settings(id int) string {
 	if c.Flush == FlushAlways {
 		lines = append(lines, "log.flush.interval.messages=1")
 	}
-	return strings.Join(lines, "\n") + "\n"
+	return strings.Join(append(lines, c.Settings...), "\n") + "\n"
 }
 
 func (c *Config) nodeDir(id int) string { return filepath.Join(c.Dir, fmt.Sprintf("node-%d", id)) }
