@@ -175,6 +175,7 @@ bench: build ## measure an embedded cluster; with BASE=rev [HEAD=rev]: compare t
 experiments: build build-peers ## see that every experiment runs (--quick); ARGS=--record runs them in full and writes under results/
 	for name in raft-version fsync replication transport recovery idle groups growth acks partitions latency-throughput rwlock batching; do $(DYNO) experiment $$name $(QUICK) $(ARGS) || exit 1; done
 	$(if $(KAFKA_HOME),$(DYNO) experiment kafka $(QUICK) $(ARGS))
+	$(if $(KAFKA_HOME),$(DYNO) experiment sustained $(QUICK) $(ARGS))
 
 .PHONY: report
 report: build ## list the results, or draw the report of DIR=results/… again

@@ -25,5 +25,6 @@ func ServeChild(ctx context.Context, out io.Writer) error {
 	return cell.Serve(ctx, in, out, map[string]cell.Work{
 		load.WorkLoad: cell.Load(nil), load.WorkSteady: load.RunSteady, scenario.WorkLookup: scenario.RunLookups, scenario.WorkPower: scenario.RunPower, raftcell.Work: raftcell.Measure,
 		load.WorkRaw: cell.Raw, load.WorkAppend: cell.Appending(experiments.Systems), load.WorkRead: load.RunRead, load.WorkMicro: micro.Work,
+		scenario.WorkGenerator: scenario.RunGenerator,
 	})
 }

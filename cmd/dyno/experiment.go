@@ -18,13 +18,18 @@ Each compares several configurations in turn, with fresh processes and fresh dat
 reads back everything that was written. Most take a quarter of an hour, rwlock and batching an hour each;
 with --quick a minute, to see that it runs. After an interruption the same command goes on.
 
+sustained is different: each of its rows runs once, for minutes, and all of them take 80 minutes and 50 GB of
+disk. Run the rows one by one with --only, and combine their results with --with. It needs Java and KAFKA_HOME.
+
 It prints a table, what was expected and what came out, and the path of an HTML report. An expectation that
 is not met is an answer, too: the exit code stays 0.
 Exit codes: 0 it ran, 1 a log or a cluster did not give back what it took, 64 wrong usage, 69 could not run.`
 
 const experimentExamples = `  dyno experiment transport --quick           # does it run here? a minute
   dyno experiment batching --only headline    # what the answer rests on, in some ten minutes
-  dyno experiment recovery`
+  dyno experiment recovery
+  dyno experiment sustained --only three-nodes                    # one row: dyno and Apache Kafka, 10 minutes each
+  dyno experiment sustained --with results/local/A,results/local/B  # one result from the rows of two`
 
 // newExperimentCommand is `dyno experiment`.
 func newExperimentCommand() *cobra.Command {
@@ -49,7 +54,7 @@ func newExperimentCommand() *cobra.Command {
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := noZeros(cmd, "seed", "repetitions"); err != nil {
+			if err := noZeros(cmd, "seed", "repetitions", "duration"); err != nil {
 				return err
 			}
 			if err := labOptions(cmd, &opt); err != nil {
@@ -71,8 +76,12 @@ func newExperimentCommand() *cobra.Command {
 	f := cmd.Flags()
 	f.SortFlags = false
 	f.BoolVar(&cfg.Quick, "quick", false, "tiny sizes and few repetitions, to see that it runs; concludes nothing")
-	f.StringSliceVar(&cfg.Only, "only", nil, "configurations to run, by the first part of their names, such as peers,commit (default all)")
+	f.StringSliceVar(&cfg.Only, "only", nil,
+		"configurations to run, by their names or the first part of them, such as peers,commit (default all)")
 	f.IntVar(&cfg.Repetitions, "repetitions", 0, "repetitions of the configurations that the answer rests on (default the experiment's own, 3 to 10)")
+	f.DurationVar(&cfg.Duration, "duration", 0, "sustained: length of each load (default 10m or 3m, by row)")
+	f.StringSliceVar(&cfg.With, "with", nil,
+		"sustained: directories of earlier results to include; only what --only names is then measured")
 	cfg.Dyno = make([]string, 1)
 	f.StringVar(&cfg.Dyno[0], "dyno", "", "dyno program whose brokers are measured (default this one)")
 	f.StringVar(&cfg.Peers, "peers", "", "the dyno-peers program, which runs what dyno is compared with (default beside dyno)")

@@ -32,7 +32,7 @@ type known struct {
 var experiments = map[string]known{
 	"acks": acks, "batching": batching, "fsync": fsync, "groups": groups, "growth": growth, "idle": idle, "kafka": kafka, "latency-throughput": latencyThroughput,
 	"partitions": partitions, "raft-version": raftVersion, "recovery": recovery, "replication": replication, "rwlock": rwlock,
-	"transport": transport,
+	"sustained": sustained, "transport": transport,
 }
 
 // plan builds an experiment, with what all of them say of themselves.
@@ -71,7 +71,7 @@ func Run(ctx context.Context, name string, opt lab.Options, cfg runner.Config) (
 		cfg.Seed = 1
 	}
 	e := plan(name, cfg)
-	if err := e.Restrict(cfg.Only); err != nil {
+	if err := e.Select(cfg); err != nil {
 		return nil, err
 	}
 	if cfg.Repetitions > 0 {
@@ -89,6 +89,9 @@ func Run(ctx context.Context, name string, opt lab.Options, cfg runner.Config) (
 			return nil, err
 		}
 		opt.Source = record.SourceOf(cfg.Dyno[0]) // the brokers are measured, not this program
+	}
+	if source, ok := e.ReusedSource(); ok {
+		opt.Source = source
 	}
 	if cfg.Quick { // nothing is concluded from it, so it needs no quiet machine
 		opt.Record, opt.Quiet = false, machine.AnyLoad

@@ -19,6 +19,7 @@ import (
 var sizes = map[string][3]int{
 	"acks": {15, 9, 5}, "batching": {203, 8, 3}, "fsync": {91, 91, 21}, "groups": {4, 4, 5}, "growth": {1, 1, 3}, "idle": {4, 4, 6}, "kafka": {6, 6, 2}, "latency-throughput": {25, 7, 1},
 	"partitions": {9, 4, 6}, "raft-version": {8, 8, 3}, "recovery": {4, 4, 6}, "replication": {14, 12, 7}, "rwlock": {140, 11, 4}, "transport": {10, 10, 6},
+	"sustained": {15, 15, 15},
 }
 
 // promised is what experiments about clusters promise before they run.
@@ -62,6 +63,21 @@ replication: throughput of closed/dyno-1-partition >= 2 of closed/nats-always-1-
 replication: fsyncs of partitions/rate-8 >= 0.8333 of partitions/rate-1000
 replication: throughput of partitions/rate-1000 >= 0.8 of partitions/rate-8
 replication: throughput of partitions/saturate-1000 >= 0.8 of partitions/saturate-8
+sustained: throughput of three-nodes/dyno >= 3 of three-nodes/kafka
+sustained: last_of_first of three-nodes/dyno >= 0.9 of three-nodes/dyno
+sustained: disk_traffic of three-nodes/dyno <= 1.15
+sustained: growing_traffic of three-nodes/dyno <= 1.3
+sustained: throughput of one-node/dyno >= 1.2 of one-node/kafka
+sustained: last_of_first of one-node/dyno >= 0.9 of one-node/dyno
+sustained: disk_traffic of one-node/dyno <= 1.15
+sustained: growing_traffic of one-node/dyno <= 1.3
+sustained: throughput of partitions/dyno >= 1.5 of partitions/kafka
+sustained: throughput of producers/dyno >= 2 of producers/kafka
+sustained: throughput of small-records/dyno >= 2 of small-records/kafka
+sustained: p99_of_before of latency/dyno <= 1.2
+sustained: drain_of_raw of backlog/dyno >= 0.5 of backlog/dyno
+sustained: p99_of_before of backlog/dyno <= 2
+sustained: use_of_live of mixed-retention/dyno <= 1.25
 transport: throughput of pipelined/tcp >= 1 of pipelined/grpc
 transport: broker_cpu of pipelined/grpc >= 1 of pipelined/tcp
 transport: throughput of pipelined/tcp-tls >= 1 of pipelined/grpc-tls
@@ -136,7 +152,7 @@ func TestExperimentsCompareLikeWithLike(t *testing.T) {
 					}
 				}
 				n := arm.Repetitions
-				if enough := g.Worst && n >= conclusion.WorstReps || math.Pow(2, 1-float64(n)) <= 1-conclusion.Confidence; !enough && !cfg.Quick {
+				if enough := g.Worst && n >= conclusion.WorstReps || math.Pow(2, 1-float64(n)) <= 1-conclusion.Confidence; !enough && !cfg.Quick && !e.Long {
 					t.Errorf("%s: %d repetitions decide nothing", g.Name, n)
 				}
 				if cfg.Repetitions > 0 && (n != cfg.Repetitions || e.Config["repetitions_headline"] != n) {

@@ -48,6 +48,16 @@ type Environment struct {
 	// Phase is the state of the WAL space that was written into; "" where that is not known.
 	Phase  string
 	Loaded load.Measured // by Load
+	// Observed holds findings in words, which become record.Arm.Observed. A later repetition overwrites them.
+	Observed map[string]string
+}
+
+// Observe notes a finding in words.
+func (b *Environment) Observe(key, text string) {
+	if b.Observed == nil {
+		b.Observed = map[string]string{}
+	}
+	b.Observed[key] = text
 }
 
 // Trial is a load on a cluster of dyno with this repetition's seed. up are arguments of

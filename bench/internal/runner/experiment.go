@@ -40,6 +40,13 @@ type Experiment struct {
 	Derive func(run *record.Run)
 	// Answer, where set, says what a judged run answers, in words and in factors.
 	Answer func(run *record.Run) (string, []record.Factor)
+	// Long marks an experiment whose configurations run once, for minutes. Its targets are judged by that one run
+	// (long.go), it takes Config.Duration, and it can include configurations of earlier results (reuse.go).
+	Long bool
+	// Alternatives are goals that also meet the target whose name is the key. Only a Long experiment has them.
+	Alternatives map[string]conclusion.Goal
+
+	reusedSource record.Commit // of the last earlier result that has dyno's figures
 }
 
 // Cell is one configuration: either a fixed amount of work, in as many processes as it has
@@ -59,6 +66,15 @@ type Cell struct {
 	First bool
 	// NeedsDyno and NeedsPeers say which program a Measure starts.
 	NeedsDyno, NeedsPeers bool
+	// DiskNeed is the most bytes that the cell has on the disk at a time, if that exceeds the experiment's DiskNeed.
+	DiskNeed int64
+
+	reused bool // the repetitions are copied from an earlier result
+}
+
+// named says whether the list has the cell's family or its full name.
+func (c *Cell) named(list []string) bool {
+	return slices.Contains(list, c.family()) || slices.Contains(list, c.Arm)
 }
 
 func (c *Cell) family() string {
@@ -76,11 +92,17 @@ type Task struct {
 // Config chooses how an experiment runs.
 type Config struct {
 	Quick       bool     // tiny sizes and few repetitions: to see that it runs, not what it says
-	Only        []string // families of configurations; empty means all
+	Only        []string // families or full names of configurations; empty means all
 	Repetitions int      // of the cells that carry a target: the experiment's own number
 	Peers       string   // path of dyno-peers; needed where a configuration is a peer's
 	Dyno        []string // program and leading arguments of dyno; needed where a configuration is a cluster
 	Seed        uint64   // of the order and of the payloads: 1
+
+	// Duration replaces the length of each load of a Long experiment; 0 keeps the experiment's own lengths.
+	Duration time.Duration
+	// With names directories of earlier results of a Long experiment. Their configurations are included in the new
+	// result, and only those that Only names are measured.
+	With []string
 }
 
 // RepetitionsMax is how often a cell may be asked to run.
@@ -123,18 +145,18 @@ func (e *Experiment) families() (names []string) {
 	return names
 }
 
-// Restrict keeps the families asked for, and the goals that are still whole.
+// Restrict keeps the families or configurations asked for, and the goals that are still whole.
 func (e *Experiment) Restrict(only []string) error {
 	if len(only) == 0 {
 		return nil
 	}
 	for _, name := range only {
-		if !slices.ContainsFunc(e.Cells, func(c Cell) bool { return c.family() == name }) {
+		if !slices.ContainsFunc(e.Cells, func(c Cell) bool { return c.named([]string{name}) }) {
 			return fmt.Errorf("%w: --only %s: experiment %s has no such configurations, there are %s",
 				process.ErrUsage, name, e.Name, strings.Join(e.families(), ", "))
 		}
 	}
-	e.Cells = slices.DeleteFunc(e.Cells, func(c Cell) bool { return !slices.Contains(only, c.family()) })
+	e.Cells = slices.DeleteFunc(e.Cells, func(c Cell) bool { return !c.named(only) })
 	gone := func(name string) bool {
 		return !slices.ContainsFunc(e.Cells, func(c Cell) bool { return c.Arm == name })
 	}
@@ -166,7 +188,7 @@ func (e *Experiment) Mixed(dyno, child []string) (string, error) {
 	}
 	var own []string
 	for _, c := range e.Cells {
-		if !c.NeedsDyno && !c.NeedsPeers && !slices.Contains(own, c.family()) {
+		if !c.NeedsDyno && !c.NeedsPeers && !c.reused && !slices.Contains(own, c.family()) {
 			own = append(own, c.family())
 		}
 	}

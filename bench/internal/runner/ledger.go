@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -44,6 +45,7 @@ type LedgerLine struct {
 	Arm        string            `json:"arm"`
 	Repetition record.Repetition `json:"repetition"`
 	Phase      string            `json:"phase,omitempty"`    // see Environment
+	Observed   map[string]string `json:"observed,omitempty"` // see Environment
 	Cautions   []string          `json:"cautions,omitempty"` // said since the line before
 }
 
@@ -104,18 +106,23 @@ func (l *Ledger) add(line LedgerLine) error {
 // arm gives the repetitions of one, and the states of space that they met.
 func (l *Ledger) arm(name string) record.Arm {
 	arm := record.Arm{Name: name}
+	observed := map[string]string{}
 	var phases []string
 	for _, line := range l.lines {
 		if line.Arm != name {
 			continue
 		}
 		arm.Repetitions = append(arm.Repetitions, line.Repetition)
+		maps.Copy(observed, line.Observed)
 		if line.Phase != "" && !slices.Contains(phases, line.Phase) {
 			phases = append(phases, line.Phase)
 		}
 	}
 	if len(phases) > 0 {
-		arm.Observed = map[string]string{conclusion.ObservedPhase: strings.Join(phases, ",")}
+		observed[conclusion.ObservedPhase] = strings.Join(phases, ",")
+	}
+	if len(observed) > 0 {
+		arm.Observed = observed
 	}
 	return arm
 }

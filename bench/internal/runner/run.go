@@ -29,6 +29,9 @@ type Execution struct {
 // Open takes the machine for so many turns of an experiment, and finds what an interrupted
 // run of the same configuration left. Errors: those of lab.Open.
 func Open(ctx context.Context, opt *lab.Options, e *Experiment, cfg Config, turns int) (*Execution, error) {
+	for i := range e.Cells {
+		e.DiskNeed = max(e.DiskNeed, e.Cells[i].DiskNeed)
+	}
 	l, err := lab.Open(ctx, opt, e.DiskNeed, turns)
 	if err != nil {
 		return nil, err
@@ -128,7 +131,7 @@ func (x *Execution) measure(ctx context.Context, t Turn) (LedgerLine, error) {
 	if rep.Seconds == 0 {
 		rep.Seconds = time.Since(begun).Seconds()
 	}
-	line.Phase = b.Phase
+	line.Phase, line.Observed = b.Phase, b.Observed
 	return line, x.Lab.Work.Settle(dir)
 }
 
@@ -165,7 +168,11 @@ func (x *Execution) Publish(cfg Config) (*record.Run, error) {
 	if x.Derive != nil {
 		x.Derive(run)
 	}
-	run.Verdict = conclusion.Conclude(run, x.Targets)
+	if x.Long {
+		run.Verdict = x.concludeLong(run, cfg.Quick)
+	} else {
+		run.Verdict = conclusion.Conclude(run, x.Targets)
+	}
 	if x.Answer != nil {
 		text, factors := x.Answer(run)
 		run.Verdict.Text, run.Verdict.Factors = conclusion.Join(text, run.Verdict.Text), factors
@@ -176,7 +183,7 @@ func (x *Execution) Publish(cfg Config) (*record.Run, error) {
 	}
 	x.Lab.Finish(run)
 	name := x.Name
-	if len(cfg.Only) > 0 {
+	if _, part := x.Config["only"]; part {
 		name += "-part"
 	}
 	if cfg.Quick {

@@ -58,7 +58,9 @@ func Up(ctx context.Context, cfg Config, out, diagnostics io.Writer) error {
 		file := cfg.file(i + 1)
 		err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(cfg.settings(i+1)), 0o644))
 		if err == nil {
-			err = run("kafka.tools.StorageTool", "format", "--cluster-id", clusterID, "--config", file).Run()
+			// The tool runs for seconds, so the JVM's optimizing compiler would only cost time.
+			err = run("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "kafka.tools.StorageTool", "format",
+				"--cluster-id", clusterID, "--config", file).Run()
 		}
 		if err != nil {
 			return fmt.Errorf("format node %d: %w", i+1, err)

@@ -1,0 +1,274 @@
+package experiments
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"dyno/bench/internal/cluster"
+	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/runner"
+	"dyno/bench/internal/scenario"
+	"dyno/bench/record"
+)
+
+var sustained = known{
+	purpose: "the steady state, with WAL reclaim and retention active, against Apache Kafka",
+	question: "What does dyno sustain once its WAL is past the budget and retention deletes records, beside Apache " +
+		"Kafka with the same retention? What do stored records cost in latency, disk space and restart time?",
+	expectation: "dyno writes each byte of a large batch once, so the last minute is as fast as the first seconds, and " +
+		"the disk transfers at most 1.15 bytes for each payload byte and replica. dyno sustains 3x the records of " +
+		"Kafka on three nodes and 1.2x on one, unless the disk is the limit. Reclaim, retention and a reader of old " +
+		"records raise the producers' p99 little. A long-lived topic does not pin the disk space of other topics.",
+	build: buildSustained,
+}
+
+const (
+	gib = 1 << 30
+	gb  = 1_000_000_000
+
+	defaultBudget = 4 * gib // of dyno's WAL
+	// rawShare is the share of the disk's raw write rate at which a comparison with Kafka is met in any case.
+	rawShare = 0.85
+
+	longRow, shortRow = 10 * time.Minute, 3 * time.Minute
+)
+
+// usualClient has the defaults of dyno load --saturate for records of 1 KiB.
+var usualClient = scenario.Client{Producers: 2, Buffered: 4096}
+
+// clients are the settings that each system tries. Larger buffers and a linger make larger batches, which Kafka
+// needs more than dyno does. The settings that suit Kafka come last, when its JVM is warmest.
+var clients = []scenario.Client{
+	usualClient,
+	{Producers: 1, Buffered: 65_536, Linger: 50 * time.Millisecond},
+	{Producers: 1, Buffered: 20_000, Linger: 10 * time.Millisecond},
+	{Producers: 1, Buffered: 20_000, RoundRobin: true},
+}
+
+// fiftyClients are the settings of the row whose number of producers is fixed.
+var fiftyClients = []scenario.Client{
+	{Producers: 50, Buffered: 1024},
+	{Producers: 50, Buffered: 4096},
+	{Producers: 50, Buffered: 4096, Linger: 100 * time.Millisecond},
+}
+
+// comparison is a row that saturates dyno and Kafka with the same topic.
+type comparison struct {
+	name, title string
+	setup       scenario.Setup
+	duration    time.Duration
+	clients     []scenario.Client
+	times       float64 // the least that dyno must sustain, as a multiple of Kafka's rate
+}
+
+// eightPartitions is the setup with dyno's default budget. Three nodes hold at most 42 GB of records with it.
+func eightPartitions(nodes int) scenario.Setup {
+	return scenario.Setup{Nodes: nodes, Partitions: cluster.Partitions, RecordBytes: conclusion.Kib,
+		BudgetBytes: defaultBudget, SegmentBytes: 128 * conclusion.Mib}
+}
+
+// The short rows have smaller budgets, so that both systems reach their retention in about half of the time. Their
+// segments are no smaller than that requires, because Kafka syncs each segment that it closes.
+var comparisons = []comparison{
+	{"three-nodes", "3 nodes, 8 partitions", eightPartitions(3), longRow, clients, 3},
+	{"one-node", "1 node, 8 partitions", eightPartitions(1), longRow, clients, 1.2},
+	{"partitions", "1 node, 1,000 keyed partitions", scenario.Setup{Nodes: 1, Partitions: scenario.ManyPartitions,
+		RecordBytes: conclusion.Kib, Keyed: true, BudgetBytes: gib, SegmentBytes: 4 * conclusion.Mib},
+		shortRow, clients, 1.5},
+	{"producers", "3 nodes, 50 producers with keys on 288 partitions", scenario.Setup{Nodes: 3, Partitions: 288,
+		RecordBytes: conclusion.Kib, Keyed: true, BudgetBytes: gib / 2, SegmentBytes: 4 * conclusion.Mib},
+		shortRow, fiftyClients, 2},
+	{"small-records", "3 nodes, 8 partitions, records of 100 bytes", scenario.Setup{Nodes: 3,
+		Partitions: cluster.Partitions, RecordBytes: 100, BudgetBytes: gib, SegmentBytes: 64 * conclusion.Mib},
+		shortRow, clients, 2},
+}
+
+// sustainedPlan builds the rows of the experiment. Each row is a family and a block.
+type sustainedPlan struct{ scenario.Plan }
+
+func buildSustained(cfg runner.Config) runner.Experiment {
+	p := &sustainedPlan{scenario.Plan{Cfg: cfg, E: runner.Experiment{Long: true, Peers: []string{"kafka"},
+		Alternatives: map[string]conclusion.Goal{}, Derive: describeLoads, Answer: restartFactors}}}
+	p.E.Units, p.E.Columns = sustainedQuantities()
+	reps := cfg.Once(1)
+	p.E.Config = map[string]any{"fsync": true, "acks": "all", "compression": "none", "batch_bytes_max": 1_000_000,
+		"retention_check_s": scenario.RetentionEvery.Seconds(), "retained_budgets": scenario.RetainedBudgets,
+		"repetitions_headline": reps, "repetitions": reps}
+	maps.Copy(p.E.Config, sustainedMeans)
+	if cfg.Duration > 0 {
+		p.E.Config["duration_s"] = cfg.Duration.Seconds()
+	}
+	for _, c := range comparisons {
+		p.compare(c)
+	}
+	p.latency()
+	p.backlog()
+	p.mixedRetention()
+	p.restart()
+	return p.E
+}
+
+// load returns a row's load: as given, with the duration that was asked for, or scaled down for a quick run.
+// duration is 0 for a row that ends when it has its figures.
+func (p *sustainedPlan) load(setup scenario.Setup, duration time.Duration, list ...scenario.Client) scenario.Sustained {
+	s := scenario.Sustained{Setup: setup, Clients: list, Timing: scenario.Timing{Duration: duration,
+		Settle: 10 * time.Second, SteadyMin: 30 * time.Second, First: 10 * time.Second, Last: time.Minute,
+		WarmupDyno: 3 * time.Second, WarmupKafka: 15 * time.Second, Trial: 4 * time.Second,
+		FixedRate: 30 * time.Second, RawBytes: gib}}
+	if p.Cfg.Quick {
+		s.Partitions, s.BudgetBytes, s.SegmentBytes = min(s.Partitions, 16), 16*conclusion.Mib, 2*conclusion.Mib
+		s.Clients = list[max(0, len(list)-2):]
+		s.Timing = scenario.Timing{Duration: 5 * time.Second, SteadyMin: 2 * time.Second, First: time.Second,
+			Last: 2 * time.Second, WarmupDyno: 200 * time.Millisecond, WarmupKafka: time.Second,
+			Trial: 400 * time.Millisecond, FixedRate: time.Second, RawBytes: 32 * conclusion.Mib}
+	}
+	switch {
+	case duration == 0:
+		s.Duration = 0
+	case p.Cfg.Duration > 0:
+		s.Duration = p.Cfg.Duration
+	}
+	return s
+}
+
+// scaled returns a size or a rate of the full run, or a hundredth of it for a quick run.
+func (p *sustainedPlan) scaled(full int64) int64 {
+	if p.Cfg.Quick {
+		return full / 100
+	}
+	return full
+}
+
+// add adds a configuration to a row. storedBytes is the disk space that the configuration needs besides the topic
+// with retention.
+func (p *sustainedPlan) add(row, name string, s scenario.Sustained, storedBytes int64,
+	measure func(context.Context, *runner.Environment) error) *runner.Cell {
+	// A node needs room for the retained records, one more file of each partition, and a part of its WAL that holds
+	// only records that have expired or were copied.
+	node := int64(s.Partitions)*(s.RetentionBytes()+s.SegmentBytes) + s.BudgetBytes/2
+	params := map[string]string{conclusion.ParamSystem: "dyno", "nodes": strconv.Itoa(s.Nodes),
+		"rf": strconv.Itoa(s.Nodes), "partitions": strconv.Itoa(s.Partitions), "size": strconv.Itoa(s.RecordBytes),
+		"keyed": strconv.FormatBool(s.Keyed), "segment-bytes": strconv.FormatInt(s.SegmentBytes, 10),
+		"retention-bytes": strconv.FormatInt(s.RetentionBytes(), 10), paramBudget: strconv.FormatInt(s.BudgetBytes, 10)}
+	if s.Duration > 0 {
+		params["duration"] = s.Duration.String()
+	}
+	if s.Kafka {
+		params[conclusion.ParamSystem], params["flush"] = "kafka", "default"
+		delete(params, paramBudget)
+	}
+	return p.Add(runner.Cell{Arm: row + "/" + name, Block: row, Params: params, Repetitions: p.Cfg.Once(1),
+		Measure: measure, NeedsDyno: !s.Kafka, NeedsPeers: s.Kafka, DiskNeed: int64(s.Nodes)*node + storedBytes + gib})
+}
+
+const paramBudget = "wal-budget-bytes"
+
+// atLeast sets a lower bound on a ratio that a configuration measures itself.
+func (p *sustainedPlan) atLeast(name, measure, configuration string, least float64) {
+	p.AtLeast(name, measure, configuration, configuration, least)
+}
+
+func (p *sustainedPlan) compare(c comparison) {
+	s := p.load(c.setup, c.duration, c.clients...)
+	dyno := p.add(c.name, "dyno", s, 0, s.Saturate).Arm
+	s.Kafka = true
+	kafka := p.add(c.name, "kafka", s, 0, s.Saturate).Arm
+	p.E.Config["title_"+c.name] = c.title
+	name := c.title + ", throughput against Kafka"
+	p.AtLeast(name, "throughput", dyno, kafka, c.times)
+	p.E.Alternatives[name] = conclusion.Goal{Name: "payload against the disk's raw rate", Measure: "payload_of_raw",
+		Arm: dyno, Against: dyno, AtLeast: rawShare}
+	if c.duration == longRow {
+		p.atLeast(c.title+", last minute against the first 10 s", "last_of_first", dyno, 0.9)
+		p.Usually(c.title+", disk traffic in the steady state", conclusion.ValueDiskTraffic, dyno, 1.15)
+		p.Usually(c.title+", disk traffic while the data grows", "growing_traffic", dyno, 1.3)
+	}
+}
+
+func (p *sustainedPlan) latency() {
+	s := p.load(eightPartitions(3), 0, usualClient)
+	dyno := p.add("latency", "dyno", s, 0, s.Latency).Arm
+	p.E.Config["title_latency"] = "3 nodes, 8 partitions, until the sustained rate is known"
+	p.Usually("p99 at half of the sustained rate, after reclaim and retention begin against before",
+		"p99_of_before", dyno, 1.2)
+}
+
+func (p *sustainedPlan) backlog() {
+	s, bytes := p.load(eightPartitions(1), 0, usualClient), p.scaled(10*gb)
+	c := p.add("backlog", "dyno", s, bytes, func(ctx context.Context, b *runner.Environment) error {
+		return s.Backlog(ctx, b, bytes)
+	})
+	c.Params["backlog-bytes"] = strconv.FormatInt(bytes, 10)
+	p.E.Config["title_backlog"] = "1 node, 8 partitions, beside a backlog, until the sustained rate is known"
+	p.atLeast("draining a cold backlog, against the disk's raw read rate", "drain_of_raw", c.Arm, 0.5)
+	p.Usually("producers' p99 while a cold backlog is drained, against before", "p99_of_before", c.Arm, 2)
+}
+
+// longLived are the topics that keep every record in the row mixed-retention. One has large batches, which can stay
+// in the WAL's segments; the other has batches of about one record, which must be gathered.
+var longLived = []scenario.LongLived{
+	{Topic: "kept-large", Rate: 20_000, Client: scenario.Client{Producers: 1, Linger: 50 * time.Millisecond}},
+	{Topic: "kept-small", Rate: 1_000, Client: scenario.Client{Producers: 1, RoundRobin: true}},
+}
+
+func (p *sustainedPlan) mixedRetention() {
+	s, rate := p.load(eightPartitions(1), shortRow, usualClient), 0.0
+	others := slices.Clone(longLived)
+	for i := range others {
+		others[i].Rate = float64(p.scaled(int64(others[i].Rate)))
+		rate += others[i].Rate
+	}
+	kept := int64(rate*s.Duration.Seconds()) * int64(s.RecordBytes)
+	c := p.add("mixed-retention", "dyno", s, 2*kept, func(ctx context.Context, b *runner.Environment) error {
+		return s.MixedRetention(ctx, b, others)
+	})
+	c.Params["long-lived-rate"] = strconv.FormatFloat(rate, 'f', -1, 64)
+	p.E.Config["title_mixed-retention"] = "1 node, 8 partitions, beside topics that keep every record"
+	p.Usually("mixed retention, disk use above the WAL budget against the live data", "use_of_live", c.Arm, 1.25)
+}
+
+const restartSmall, restartLarge = "restart/4GB", "restart/40GB"
+
+func (p *sustainedPlan) restart() {
+	s := p.load(eightPartitions(1), 0, usualClient)
+	for _, size := range []int64{4, 40} {
+		bytes := p.scaled(size * gb)
+		c := p.add("restart", fmt.Sprintf("%dGB", size), s, 0, func(ctx context.Context, b *runner.Environment) error {
+			return s.Restart(ctx, b, bytes)
+		})
+		c.Params["stored-bytes"], c.Params["retention-bytes"] = strconv.FormatInt(bytes, 10), "-1"
+		c.DiskNeed = bytes + 2*s.BudgetBytes + gib
+	}
+}
+
+// restartFactors says how restart time and memory grow with ten times the data.
+func restartFactors(run *record.Run) (_ string, factors []record.Factor) {
+	for _, f := range [][2]string{{"restart", "restart time"}, {"heap", "heap after the restart"}} {
+		if factor, ok := conclusion.Factor(run, f[1]+", 40 GB against 4 GB", f[0], restartLarge, restartSmall, 0); ok {
+			factors = append(factors, factor)
+		}
+	}
+	return "", factors
+}
+
+// describeLoads adds a note for each configuration: its client settings, the part of its load that was measured,
+// and the WAL budget if it was scaled down.
+func describeLoads(run *record.Run) {
+	for _, arm := range run.Arms {
+		var parts []string
+		if budget, err := strconv.ParseInt(arm.Params[paramBudget], 10, 64); err == nil && budget < defaultBudget {
+			parts = append(parts, fmt.Sprintf("WAL budget scaled down from %s to %s, and the row's retention with it",
+				conclusion.ByteWord(defaultBudget), conclusion.ByteWord(budget)))
+		}
+		for _, key := range slices.Sorted(maps.Keys(arm.Observed)) {
+			parts = append(parts, key+": "+arm.Observed[key])
+		}
+		for _, part := range parts {
+			run.Notes = append(run.Notes, arm.Name+": "+part)
+		}
+	}
+}

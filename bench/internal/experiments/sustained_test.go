@@ -1,0 +1,140 @@
+package experiments
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"dyno/bench/internal/labtest"
+	"dyno/bench/internal/process"
+	"dyno/bench/internal/runner"
+	"dyno/bench/internal/scenario"
+	"dyno/bench/record"
+)
+
+// Every row fits into 50 GB and retains three WAL budgets, and Kafka gets the topic that dyno gets.
+func TestSustainedRowsAreFairAndFit(t *testing.T) {
+	e := plan("sustained", runner.Config{})
+	for _, c := range e.Cells {
+		number := func(key string) int64 { n, _ := strconv.ParseInt(c.Params[key], 10, 64); return n }
+		if c.DiskNeed <= 0 || c.DiskNeed > 50*gb {
+			t.Errorf("%s needs %d bytes", c.Arm, c.DiskNeed)
+		}
+		if kept := number("retention-bytes") * number("partitions"); kept >= 0 && kept < 3*number(paramBudget) {
+			t.Errorf("%s retains %d bytes with a budget of %d", c.Arm, kept, number(paramBudget))
+		}
+		if !c.NeedsPeers {
+			continue
+		}
+		dyno := e.Cells[armAt(t, e, c.Block+"/dyno")]
+		for _, key := range []string{"retention-bytes", "segment-bytes", "nodes", "partitions", "size", "duration"} {
+			if c.Params[key] == "" || c.Params[key] != dyno.Params[key] {
+				t.Errorf("%s: %s is %q, for dyno %q", c.Arm, key, c.Params[key], dyno.Params[key])
+			}
+		}
+	}
+	for _, g := range e.Targets {
+		if alternative := e.Alternatives[g.Name]; (g.Measure == "throughput") != (alternative.AtLeast == 0.85) {
+			t.Errorf("%s has the alternative %+v", g.Name, alternative)
+		}
+	}
+}
+
+// withRows makes a Long experiment known that has two rows, and returns the configurations that it has measured.
+func withRows(t *testing.T) *[]string {
+	var measured []string
+	addExperiment(t, "rows", func(cfg runner.Config) runner.Experiment {
+		p := scenario.Plan{Cfg: cfg, E: runner.Experiment{Long: true, Units: runner.CellUnits, Config: map[string]any{}}}
+		for _, name := range []string{"a/dyno", "a/kafka", "b/dyno"} {
+			p.Add(runner.Cell{Arm: name, Block: name[:1], Repetitions: 1, Params: map[string]string{},
+				Measure: func(_ context.Context, b *runner.Environment) error {
+					measured = append(measured, name)
+					b.Rep.Values["throughput"] = float64(len(measured))
+					b.Observe("client", "client of "+name)
+					return nil
+				}})
+		}
+		p.AtLeast("dyno against Kafka", "throughput", "a/dyno", "a/kafka", 2)
+		return p.E
+	})
+	return &measured
+}
+
+func TestRowsOfSeveralResultsAreCombined(t *testing.T) {
+	measured, opt := withRows(t), labtest.FakeLab(t, labtest.FakeGood)
+	run := func(cfg runner.Config) (*record.Run, string) {
+		t.Helper()
+		r, err := Run(t.Context(), "rows", opt, cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return r, filepath.Join(opt.Results, r.ID)
+	}
+	first, kafka := run(runner.Config{Only: []string{"a/kafka"}})
+	_, b := run(runner.Config{Only: []string{"b"}})
+	_, a := run(runner.Config{Only: []string{"a/dyno"}, With: []string{kafka}})
+	whole, _ := run(runner.Config{With: []string{a, b}})
+	if want := []string{"a/kafka", "b/dyno", "a/dyno"}; !slices.Equal(*measured, want) {
+		t.Errorf("measured %v, want %v", *measured, want)
+	}
+	if v := whole.Verdict; !strings.HasSuffix(whole.ID, "-rows") || v.Result != record.OK || v.Targets[0].Ratio != 3 {
+		t.Errorf("%s: %+v", whole.ID, v)
+	}
+	observed := whole.Arm("a/kafka").Observed
+	if observed["client"] != "client of a/kafka" || !strings.HasPrefix(observed[runner.ObservedResult], first.ID) {
+		t.Errorf("observed %v", observed)
+	}
+	if again, _ := run(runner.Config{Only: []string{"a/kafka"}, With: []string{a}}); again.Verdict.Targets[0].Ratio != 0.75 {
+		t.Errorf("--only did not replace the earlier figure: %+v", again.Verdict)
+	}
+
+	first.Environment.Facts.CPU = "another"
+	first.Environment.Fingerprint = first.Environment.Facts.Fingerprint()
+	foreign, err := record.Create(t.TempDir(), "rows", time.Now())
+	if err == nil {
+		err = foreign.Seal(first)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		name, says string
+		cfg        runner.Config
+	}{
+		{"rows", "another machine", runner.Config{With: []string{foreign.Path()}, Only: []string{"b"}}},
+		{"rows", "do not mix", runner.Config{With: []string{a}, Quick: true}},
+		{"rows", "not a result directory", runner.Config{With: []string{t.TempDir()}}},
+		{"rows", "no such configurations", runner.Config{With: []string{a}, Only: []string{"c"}}},
+		{"rows", "at least 10s", runner.Config{Duration: time.Second}},
+		{"sustained", "not a result of experiment sustained", runner.Config{With: []string{a}}},
+		{"idle", "neither --duration nor --with", runner.Config{With: []string{a}}},
+	} {
+		_, err := Run(t.Context(), c.name, opt, c.cfg)
+		if !errors.Is(err, process.ErrUsage) || !strings.Contains(err.Error(), c.says) || len(*measured) != 4 {
+			t.Errorf("%+v: %v, after measuring %v", c.cfg, err, *measured)
+		}
+	}
+}
+
+// Each kind of row reaches retention on real nodes and gives the values that its targets need.
+func TestLongSustainedOnRealNodes(t *testing.T) {
+	labtest.Long(t)
+	run := conduct(t, "sustained", runner.Config{Quick: true, Dyno: []string{labtest.BuildDyno(t)},
+		Only: []string{"one-node/dyno", "latency", "backlog", "mixed-retention", "restart/4GB"}})
+	measuredOnce(t, run, map[string]string{
+		"one-node/dyno": "throughput last_of_first checked", "latency/dyno": "p99_of_before offered",
+		"backlog/dyno": "drain_rate p99_of_before", "mixed-retention/dyno": "disk_use live_data use_of_live",
+		"restart/4GB": "restart heap rss",
+	})
+	notes := strings.Join(run.Notes, "\n")
+	for _, want := range []string{"one-node/dyno: client: producers 1", "retention began after", "WAL budget scaled down"} {
+		if !strings.Contains(notes, want) {
+			t.Errorf("the notes lack %q:\n%s", want, notes)
+		}
+	}
+}

@@ -1,0 +1,68 @@
+package experiments
+
+import (
+	"dyno/bench/internal/conclusion"
+	"dyno/bench/record"
+)
+
+// sustainedMeans defines the values of the experiment sustained; each result carries it.
+var sustainedMeans = map[string]any{
+	"throughput_is": "acknowledged records a second in the steady state, which begins some seconds after retention " +
+		"has deleted records from more than half of the partitions",
+	"disk_traffic_is": "bytes that the block device wrote and read in the steady state, for each payload byte and " +
+		"replica; write_amplification counts the written bytes only",
+	"growing_traffic_is": "disk_traffic from the moment a node holds its WAL budget until retention begins",
+	"payload_of_raw_is":  "the payload of all replicas, which share one disk, divided by the disk's raw write rate",
+	"p99_is": "counted from the schedule, at half of the sustained rate; after is with reclaim and retention active " +
+		"(row latency) or while the backlog is read (row backlog)",
+	"use_of_live_is": "allocated blocks of a node minus its WAL budget, divided by the payload that the node retains",
+	"restart_is":     "from the start of the process, with a cold page cache, until the node says that it serves",
+	"checked_is": "records whose checksums were compared: the whole backlog, or the oldest retained records for two " +
+		"seconds after the load",
+	"kafka_is": "as shipped, so it syncs no record before it answers; with dyno's retention.bytes and segment.bytes, " +
+		"the same retention check, and no delete delay",
+}
+
+// sustainedOwn are the quantities that only the experiment sustained measures. A quantity without a label has no
+// column in the printed table.
+var sustainedOwn = []struct {
+	name, unit, better, label string
+	scale                     float64
+	form                      string
+}{
+	{"first_rate", "records/s", "higher", "", 0, ""},
+	{"last_rate", "records/s", "higher", "", 0, ""},
+	{"last_of_first", "x", "higher", "last/first", 1, "%.2f"},
+	{"growing_traffic", "B/replica-B", "lower", "while growing", 1, "%.2f"},
+	{"write_amplification", "B/replica-B", "lower", "written", 1, "%.2f"},
+	{"payload_of_raw", "x", "higher", "payload/raw", 1, "%.2f"},
+	{"p99_before", "ns", "lower", "p99 before ms", 1e-6, "%.1f"},
+	{"p99_after", "ns", "lower", "p99 after ms", 1e-6, "%.1f"},
+	{"p99_of_before", "x", "lower", "", 0, ""},
+	{"drain_rate", "MB/s", "higher", "drain MB/s", 1, "%.0f"},
+	{"drain_of_raw", "x", "higher", "", 0, ""},
+	{"drain_reads", "B/payload-B", "lower", "", 0, ""},
+	{"disk_use", "B", "lower", "disk use GB", 1e-9, "%.2f"},
+	{"live_data", "B", "", "live GB", 1e-9, "%.2f"},
+	{"use_of_live", "x", "lower", "", 0, ""},
+	{"disk_peak", "B", "lower", "peak GB", 1e-9, "%.1f"},
+	{"heap_before", "B", "lower", "", 0, ""},
+	{"checked", "records", "", "", 0, ""},
+}
+
+// sustainedQuantities returns the units of a result and the columns of its printed table.
+func sustainedQuantities() ([]record.Unit, []conclusion.Column) {
+	first := []string{"throughput", conclusion.ValueDiskWrite, conclusion.ValueDiskTraffic}
+	last := []string{"restart", "heap", "rss", "errors"}
+	units, columns := conclusion.UnitsOf(first...), conclusion.ColumnsOf(first...)
+	for _, q := range sustainedOwn {
+		units = append(units, record.Unit{Name: q.name, Unit: q.unit, Better: q.better})
+		if q.label != "" {
+			columns = append(columns, conclusion.Column{Name: q.name, Label: q.label, Scale: q.scale, Form: q.form})
+		}
+	}
+	units = append(units, conclusion.UnitsOf(last...)...)
+	units = append(units, conclusion.UnitsOf("bandwidth", conclusion.ValueDiskRead, "broker_cpu", "client_cpu",
+		"offered", "corrupted")...)
+	return units, append(columns, conclusion.ColumnsOf(last...)...)
+}

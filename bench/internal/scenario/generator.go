@@ -1,0 +1,218 @@
+package scenario
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"dyno/bench/cell"
+	"dyno/bench/internal/load"
+	"dyno/bench/internal/process"
+	"dyno/loadgen"
+)
+
+// WorkGenerator is the work of a child process that writes or reads a topic with retention. It reports once a second,
+// and it ends when it is told to stop or when its window ends. It does not read back what it wrote, because
+// retention has deleted most of those records by then.
+const WorkGenerator = "generator"
+
+// Client is the settings of the producers that affect throughput.
+type Client struct {
+	Producers  int           `json:"producers"`
+	Buffered   int           `json:"buffered"` // records that one producer may have without an answer; 0: the default
+	Linger     time.Duration `json:"linger_ns"`
+	RoundRobin bool          `json:"round_robin"` // each record without a key goes to the next partition
+}
+
+// String describes the settings for people.
+func (c Client) String() string {
+	text := fmt.Sprintf("producers %d, linger %v, %d records buffered each", c.Producers, c.Linger, c.Buffered)
+	if c.RoundRobin {
+		text += ", round-robin"
+	}
+	return text
+}
+
+// generatorSpec is the request of WorkGenerator.
+type generatorSpec struct {
+	Load    load.Spec `json:"load"`
+	Client  Client    `json:"client"`
+	Keyed   bool      `json:"keyed"`
+	Readers int       `json:"readers"` // if positive, that many clients read the topic, and nothing is written
+}
+
+// RunGenerator does WorkGenerator.
+func RunGenerator(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, error) {
+	var spec generatorSpec
+	if err := json.Unmarshal(raw, &spec); err != nil {
+		return nil, fmt.Errorf("decode the generator's request: %w", err)
+	}
+	cfg, err := spec.Load.Config()
+	if err != nil {
+		return nil, err
+	}
+	cfg.Verify, cfg.ProbeDuration = false, -1
+	cfg.Producers, cfg.Pending, cfg.Linger = spec.Client.Producers, spec.Client.Buffered, spec.Client.Linger
+	if spec.Client.RoundRobin {
+		cfg.Spread = 1
+	}
+	if spec.Keyed {
+		cfg.Workload.Keys.Kind = "uniform"
+	}
+	run := loadgen.Run
+	if spec.Readers > 0 {
+		run, cfg.Create, cfg.Consumers = loadgen.Read, false, spec.Readers
+	}
+	cfg.Progress = func(p loadgen.Progress) { _ = s.Report(p) } // A parent that is gone cancels ctx.
+	if err := s.Await(ctx); err != nil {
+		return nil, err
+	}
+	running, stop := context.WithCancel(ctx)
+	var stopper sync.WaitGroup
+	stopper.Go(func() {
+		select {
+		case <-s.Stopped():
+			stop()
+		case <-running.Done():
+		}
+	})
+	res, err := run(running, cfg)
+	stop()
+	stopper.Wait()
+	switch {
+	case ctx.Err() != nil:
+		return nil, ctx.Err()
+	case errors.Is(err, loadgen.ErrUnreachable), errors.Is(err, loadgen.ErrNothingAcked),
+		errors.Is(err, loadgen.ErrIncomplete):
+		return nil, fmt.Errorf("%w: %w", cell.ErrSilent, err)
+	case err != nil && !errors.Is(err, loadgen.ErrInterrupted):
+		return nil, err
+	}
+	return load.Result{Report: res.Report, Detail: res.Detail, Violation: res.Violation()}, nil
+}
+
+// generator is a child process that does WorkGenerator in the background. One goroutine calls its methods, and
+// must call Close.
+type generator struct {
+	cancel  context.CancelCauseFunc
+	stop    chan struct{} // closed by finish
+	done    chan struct{} // closed when the child has ended; result and err are valid from then on
+	sampled chan struct{} // capacity 1; signals that samples has grown
+
+	mu      sync.Mutex
+	samples samples // guarded by mu; only appended to
+
+	result load.Result
+	err    error
+}
+
+// start starts a generator on the testbed. phase names the load in the progress line.
+func (t *testbed) start(ctx context.Context, phase string, spec generatorSpec) *generator {
+	ctx, cancel := context.WithCancelCause(ctx)
+	g := &generator{cancel: cancel, stop: make(chan struct{}), done: make(chan struct{}), sampled: make(chan struct{}, 1)}
+	job := process.Job{Name: "the load generator", Argv: t.env.Lab.Child, Work: WorkGenerator, Spec: spec, Stop: g.stop}
+	acked := int64(0)
+	job.Progress = func(pid int, report json.RawMessage) {
+		var p loadgen.Progress
+		if err := json.Unmarshal(report, &p); err != nil {
+			cancel(fmt.Errorf("decode the generator's progress: %w", err))
+			return
+		}
+		if p.Phase == "drain" {
+			return
+		}
+		if spec.Readers == 0 {
+			t.acked.Add(p.Acked - acked)
+			acked = p.Acked
+		}
+		s, err := t.sample(pid, p)
+		if err != nil {
+			cancel(err)
+			return
+		}
+		if phase != "" {
+			t.say(phase, fmt.Sprintf("%.0f s, %.0f records/s", p.Elapsed.Seconds(), p.Rate))
+		}
+		g.add(s)
+	}
+	if spec.Load.Rate > 0 {
+		job.Ready = t.prioritize
+	}
+	go func() {
+		defer close(g.done)
+		g.result, g.err = process.Ask[load.Result](ctx, job)
+	}()
+	return g
+}
+
+// run runs a generator until its window ends or it has read the topic.
+func (t *testbed) run(ctx context.Context, phase string, spec generatorSpec) (*load.Result, error) {
+	g := t.start(ctx, phase, spec)
+	defer g.Close()
+	<-g.done
+	return &g.result, g.err
+}
+
+// prioritize lets a generator that keeps a schedule run before the brokers, so that it does not come late.
+func (t *testbed) prioritize(pid int) {
+	if err := process.Prioritize(pid); err != nil {
+		t.env.Lab.CautionOnce(fmt.Sprintf("the generator has no precedence over the brokers and may come late: %v", err))
+		return
+	}
+	t.env.Lab.Prioritized.Store(true)
+}
+
+func (g *generator) add(s sample) {
+	g.mu.Lock()
+	g.samples = append(g.samples, s)
+	g.mu.Unlock()
+	select {
+	case g.sampled <- struct{}{}:
+	default:
+	}
+}
+
+// errGeneratorEnded means that a generator reached the end of its window before a condition held.
+var errGeneratorEnded = fmt.Errorf("%w: the load reached its time limit", process.ErrInvalid)
+
+// until calls reached after each new sample, and returns the samples once it reports true. Errors: the generator's
+// error, errGeneratorEnded.
+func (g *generator) until(reached func(samples) bool) (samples, error) {
+	for {
+		select {
+		case <-g.sampled:
+		case <-g.done:
+			if g.err != nil {
+				return nil, g.err
+			}
+			return nil, errGeneratorEnded
+		}
+		g.mu.Lock()
+		all := g.samples
+		g.mu.Unlock()
+		if reached(all) {
+			return all, nil
+		}
+	}
+}
+
+// after waits until the generator has run for d.
+func (g *generator) after(d time.Duration) (samples, error) {
+	return g.until(func(s samples) bool { return s.last().elapsed >= d })
+}
+
+// finish stops the generator and returns its result. The generator must have reported once, or have ended.
+func (g *generator) finish() (*load.Result, error) {
+	close(g.stop)
+	<-g.done
+	return &g.result, g.err
+}
+
+// Close cancels the generator if it still runs, and waits until it has ended.
+func (g *generator) Close() {
+	g.cancel(nil)
+	<-g.done
+}

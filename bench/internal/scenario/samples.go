@@ -1,0 +1,63 @@
+package scenario
+
+import (
+	"slices"
+	"time"
+)
+
+// sample is the state of a generator and of the machine at one progress report. All fields count up.
+type sample struct {
+	elapsed       time.Duration // since the generator's first record
+	acked         int64         // records of this generator
+	ackedByAll    int64         // records of all generators of the testbed
+	written, read uint64        // bytes of the block device; 0 if the device has no counters
+	brokerCPU     float64       // seconds
+	clientCPU     float64       // seconds
+}
+
+// samples are the reports of one generator, about one a second.
+type samples []sample
+
+func (s samples) last() sample { return s[len(s)-1] }
+
+// since returns the samples from the first one at or after elapsed, and at least the last two.
+func (s samples) since(elapsed time.Duration) samples {
+	i := slices.IndexFunc(s, func(x sample) bool { return x.elapsed >= elapsed })
+	if i < 0 || i > len(s)-2 {
+		i = max(0, len(s)-2)
+	}
+	return s[i:]
+}
+
+// records is the number of records that were acknowledged between the first sample and the last.
+func (s samples) records() float64 { return float64(s.last().acked - s[0].acked) }
+
+func (s samples) duration() time.Duration { return s.last().elapsed - s[0].elapsed }
+
+// rate is the mean of records/s between the first sample and the last.
+func (s samples) rate() float64 { return s.records() / s.duration().Seconds() }
+
+// rates are the records/s between each two neighbouring samples.
+func (s samples) rates() []float64 {
+	rates := make([]float64, len(s)-1)
+	for i := range rates {
+		rates[i] = s[i : i+2].rate()
+	}
+	return rates
+}
+
+// fromStart returns the samples preceded by the moment of the first record. That sample has no counters of the
+// machine, so the result serves for rates only.
+func (s samples) fromStart() samples { return append(samples{{}}, s...) }
+
+// traffic returns the bytes that the device wrote and read between the first sample and the last, for each payload
+// byte and replica. storedBytes is the size of a record times its replicas. ok is false if the device has no
+// counters, or no record was acknowledged.
+func (s samples) traffic(storedBytes int) (written, read float64, ok bool) {
+	first, last := s[0], s.last()
+	payload := float64(last.ackedByAll-first.ackedByAll) * float64(storedBytes)
+	if payload <= 0 || last.written == 0 {
+		return 0, 0, false
+	}
+	return float64(last.written-first.written) / payload, float64(last.read-first.read) / payload, true
+}

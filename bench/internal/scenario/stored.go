@@ -1,0 +1,267 @@
+package scenario
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"syscall"
+	"time"
+
+	"dyno/bench/internal/cluster"
+	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/machine"
+	"dyno/bench/internal/process"
+	"dyno/bench/internal/runner"
+	"dyno/bench/record"
+)
+
+// This file measures what stored data costs dyno besides throughput: latency, cold reads, disk space and restarts.
+
+// emptyShare is the share of the WAL budget that a load may write if it must end before reclaim begins. Reclaim
+// begins somewhat below the budget, and the WAL has an overhead of its own.
+const emptyShare = 0.6
+
+// Latency compares the p99 at half of the sustained rate after reclaim and retention have begun with the p99 at that
+// rate before. The rate is known only after a cluster has been filled, so a second, empty cluster gives the p99 before.
+func (s Sustained) Latency(ctx context.Context, b *runner.Environment) error {
+	v := b.Rep.Values
+	err := s.measure(ctx, b, s.Setup, func(ctx context.Context, t *testbed) (err error) {
+		if err := s.findHalfRate(ctx, t); err != nil {
+			return err
+		}
+		v["p99_after"], err = s.p99(ctx, t, "half rate, after", s.FixedRate, nil)
+		return err
+	})
+	if err != nil || b.Rep.Status != record.OK {
+		return err
+	}
+	return s.measure(ctx, b, s.Setup, func(ctx context.Context, t *testbed) (err error) {
+		seconds := emptyShare * float64(s.BudgetBytes) / (v["offered"] * float64(s.RecordBytes))
+		length := min(s.FixedRate, time.Duration(seconds*float64(time.Second)))
+		if v["p99_before"], err = s.p99(ctx, t, "half rate, before", length, nil); err == nil {
+			v["p99_of_before"] = v["p99_after"] / v["p99_before"]
+		}
+		return err
+	})
+}
+
+// findHalfRate saturates the cluster until its steady state is known, and stores half of that rate as "offered".
+func (s Sustained) findHalfRate(ctx context.Context, t *testbed) error {
+	t.env.Observe(ObservedClient, s.Clients[0].String())
+	rate, err := s.saturate(ctx, t, s.Clients[0], 0, nil)
+	t.env.Rep.Values["offered"] = math.Ceil(rate / 2)
+	return err
+}
+
+// p99 offers the rate that findHalfRate found for length, of which a tenth is warm-up, and returns the p99 of the
+// response in ns. If beside is set, it is called after the warm-up, and the load ends when beside returns.
+func (s Sustained) p99(ctx context.Context, t *testbed, phase string, length time.Duration,
+	beside func() error) (float64, error) {
+	// The buffer has the default size of a load with a schedule, which a stall of the brokers must not stop.
+	spec := t.spec(cluster.Topic, Client{Producers: s.Clients[0].Producers}, length-length/10)
+	spec.Load.Rate, spec.Load.Warmup = t.env.Rep.Values["offered"], length/10
+	if beside != nil {
+		spec.Load.Window = overtime
+	}
+	g := t.start(ctx, phase, spec)
+	defer g.Close()
+	if beside == nil {
+		<-g.done
+	} else if _, err := g.after(spec.Load.Warmup); err != nil {
+		return 0, err
+	} else if err := beside(); err != nil {
+		return 0, err
+	}
+	res, err := g.finish()
+	if err != nil {
+		return 0, err
+	}
+	noteErrors(t.env, res)
+	if res.Report.Response == nil {
+		return 0, fmt.Errorf("%w: %s: no response was measured", process.ErrInvalid, phase)
+	}
+	return float64(res.Report.Response.P99), nil
+}
+
+// fill writes that many payload bytes to a new topic that keeps every record.
+func (s Sustained) fill(ctx context.Context, t *testbed, topic string, bytes int64) error {
+	if err := t.createTopic(ctx, topic, -1); err != nil {
+		return err
+	}
+	spec := t.spec(topic, s.Clients[0], 0)
+	spec.Load.Records = bytes / int64(s.RecordBytes)
+	res, err := t.run(ctx, "fill", spec)
+	if err == nil && res.Report.Acked != spec.Load.Records {
+		err = fmt.Errorf("%w: fill topic %s: %d of %d records were acknowledged",
+			process.ErrInvalid, topic, res.Report.Acked, spec.Load.Records)
+	}
+	return err
+}
+
+// Backlog reads a backlog of that many bytes from the disk while producers write another topic at half of the
+// sustained rate. It measures the rate of the readers, and the producers' p99 with and without the readers.
+func (s Sustained) Backlog(ctx context.Context, b *runner.Environment, bytes int64) error {
+	const topic = "backlog"
+	v := b.Rep.Values
+	return s.measure(ctx, b, s.Setup, func(ctx context.Context, t *testbed) (err error) {
+		if err := s.measureDisk(ctx, t); err != nil {
+			return err
+		}
+		if err := s.fill(ctx, t, topic, bytes); err != nil {
+			return err
+		}
+		if err := s.findHalfRate(ctx, t); err != nil { // This also pushes the backlog out of the WAL.
+			return err
+		}
+		if v["p99_before"], err = s.p99(ctx, t, "half rate", s.FixedRate, nil); err != nil {
+			return err
+		}
+		if err := evictFromPageCache(t.dir); err != nil {
+			return err
+		}
+		v["p99_after"], err = s.p99(ctx, t, "", s.FixedRate, func() error { return s.drain(ctx, t, topic, bytes) })
+		if err == nil {
+			v["p99_of_before"] = v["p99_after"] / v["p99_before"]
+		}
+		return err
+	})
+}
+
+// drain reads a topic that fill wrote, and checks every record. Error: ErrViolation.
+func (s Sustained) drain(ctx context.Context, t *testbed, topic string, bytes int64) error {
+	spec := t.spec(topic, Client{}, 0)
+	spec.Readers = readers
+	before, _ := machine.DiskRead(t.dir)
+	res, err := t.run(ctx, "drain the backlog", spec)
+	if err != nil {
+		return err
+	}
+	if err := noteRead(t.env, res); err != nil {
+		return err
+	}
+	if got, want := res.Detail.Verification.Read, bytes/int64(s.RecordBytes); got != want {
+		return fmt.Errorf("%w: the backlog has %d records, but %d were acknowledged", process.ErrViolation, got, want)
+	}
+	v := t.env.Rep.Values
+	v["drain_rate"] = res.Report.BytesPerS / 1e6
+	if raw := v[conclusion.ValueDiskRead]; raw > 0 {
+		v["drain_of_raw"] = v["drain_rate"] / raw
+	}
+	if after, ok := machine.DiskRead(t.dir); ok { // A figure below 1 shows that the backlog was not cold.
+		v["drain_reads"] = float64(after-before) / float64(bytes)
+	}
+	return nil
+}
+
+// LongLived is a topic that keeps every record, written at a fixed rate.
+type LongLived struct {
+	Topic  string
+	Rate   float64 // records/s
+	Client Client
+}
+
+// MixedRetention saturates the topic with retention while the long-lived topics are written beside it, so that
+// their records share WAL segments. It measures the write amplification, and the disk use while the load still runs.
+func (s Sustained) MixedRetention(ctx context.Context, b *runner.Environment, others []LongLived) error {
+	return s.measure(ctx, b, s.Setup, func(ctx context.Context, t *testbed) error {
+		if err := s.measureDisk(ctx, t); err != nil {
+			return err
+		}
+		topics := []string{cluster.Topic}
+		var beside []*generator
+		for _, other := range others {
+			if err := t.createTopic(ctx, other.Topic, -1); err != nil {
+				return err
+			}
+			spec := t.spec(other.Topic, other.Client, s.Duration+2*overtime)
+			spec.Load.Rate = other.Rate
+			g := t.start(ctx, "", spec)
+			defer g.Close()
+			topics, beside = append(topics, other.Topic), append(beside, g)
+		}
+		b.Observe(ObservedClient, s.Clients[0].String())
+		_, err := s.saturate(ctx, t, s.Clients[0], s.Duration, func() error { return s.measureSpace(ctx, t, topics) })
+		if err != nil {
+			return err
+		}
+		for _, g := range beside {
+			res, err := g.finish()
+			if err != nil {
+				return err
+			}
+			noteErrors(b, res)
+		}
+		return s.checkOldest(ctx, t)
+	})
+}
+
+// measureSpace compares the disk space of one node with the live records of the topics.
+func (s Sustained) measureSpace(ctx context.Context, t *testbed, topics []string) error {
+	allocated, err := allocatedBytes(t.dir)
+	if err != nil {
+		return err
+	}
+	live, err := t.liveBytes(ctx, topics...)
+	if err != nil {
+		return err
+	}
+	v := t.env.Rep.Values
+	v["disk_use"], v["live_data"] = float64(allocated)/float64(s.Nodes), float64(live)
+	v["use_of_live"] = (v["disk_use"] - float64(s.BudgetBytes)) / v["live_data"]
+	return nil
+}
+
+// Restart stores that many bytes, stops the nodes and starts them with a cold page cache. It measures the time until
+// the nodes serve, and their memory before the stop and after the start.
+func (s Sustained) Restart(ctx context.Context, b *runner.Environment, bytes int64) error {
+	const topic = "stored"
+	v := b.Rep.Values
+	return s.measure(ctx, b, s.Setup, func(ctx context.Context, t *testbed) (err error) {
+		c := t.cluster
+		if err := s.fill(ctx, t, topic, bytes); err != nil {
+			return err
+		}
+		if v["heap_before"], _, err = t.memory(ctx); err != nil {
+			return err
+		}
+		t.say("restart", "")
+		if err := c.Each(func(i int) error { _, err := c.End(i, syscall.SIGTERM); return err }); err != nil {
+			return err
+		}
+		if err := evictFromPageCache(t.dir); err != nil {
+			return err
+		}
+		begun := time.Now()
+		if err := startAll(c); err != nil {
+			return err
+		}
+		if err := c.Each(func(i int) error { return c.AwaitReady(ctx, b.Http, i) }); err != nil {
+			return err
+		}
+		v["restart"] = float64(time.Since(begun))
+		if v["heap"], v["rss"], err = t.memory(ctx); err != nil {
+			return err
+		}
+		if err := s.measureSpace(ctx, t, []string{topic}); err != nil {
+			return err
+		}
+		if want := bytes - bytes%int64(s.RecordBytes); v["live_data"] != float64(want) {
+			return fmt.Errorf("%w: %.0f of %d bytes are left after the restart", process.ErrViolation, v["live_data"], want)
+		}
+		return nil
+	})
+}
+
+// memory returns the heap after a garbage collection, and the resident memory, in bytes per node.
+func (t *testbed) memory(ctx context.Context) (heap, resident float64, err error) {
+	for _, node := range t.cluster.Nodes {
+		if _, err := cluster.FetchPage(ctx, t.env.Http, node.Admin, "/debug/pprof/heap?gc=1"); err != nil {
+			return 0, 0, fmt.Errorf("collect the garbage of node %d: %w", node.ID, err)
+		}
+	}
+	total, err := t.cluster.Sample(ctx, t.env.Http)
+	if err == nil {
+		err = total.Seen.Need(metricHeap)
+	}
+	return total.Seen[metricHeap] / float64(t.Nodes), float64(total.Use.RssBytes) / float64(t.Nodes), err
+}

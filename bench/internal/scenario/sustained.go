@@ -1,0 +1,275 @@
+package scenario
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"dyno/bench/internal/cluster"
+	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/load"
+	"dyno/bench/internal/machine"
+	"dyno/bench/internal/process"
+	"dyno/bench/internal/runner"
+	"dyno/bench/record"
+	"dyno/bench/stats"
+)
+
+// Sustained is a load on a cluster that is past its WAL budget and whose retention is active. Its methods measure
+// one repetition each.
+type Sustained struct {
+	Setup
+	Timing
+	// Clients are the settings that Saturate tries before it measures. The other methods use the first.
+	Clients []Client
+}
+
+// Timing holds the lengths of the phases of a Sustained load.
+type Timing struct {
+	Duration time.Duration // of a saturating load, from its first record
+	// Settle is the time after retention has begun that does not count as steady state.
+	Settle time.Duration
+	// SteadyMin is the least time that is measured after Settle. A slow system runs longer than Duration for it.
+	SteadyMin time.Duration
+	// First and Last are the parts at the start and at the end of a saturating load that are compared.
+	First, Last time.Duration
+	// WarmupDyno and WarmupKafka precede the trial of the client settings, in which each setting runs for Trial.
+	WarmupDyno, WarmupKafka, Trial time.Duration
+	// FixedRate is the length of a load whose p99 is measured.
+	FixedRate time.Duration
+	// RawBytes is the size of the file with which the raw rates of the disk are measured.
+	RawBytes int64
+}
+
+// These keys of record.Arm.Observed describe a Sustained load.
+const (
+	ObservedClient = "client"
+	ObservedSteady = "steady-state"
+	ObservedErrors = "errors"
+)
+
+const (
+	// overtime is how long a load may exceed its duration while it waits for retention or for a reader.
+	overtime = 10 * time.Minute
+	// trialBudgetMax is dyno's WAL budget during the trial. It is small, so that every setting is tried with reclaim
+	// active.
+	trialBudgetMax = 256 << 20
+	readers        = 2 // clients that read a topic
+)
+
+// measure runs work on a fresh cluster. A load that could not be measured makes the repetition invalid instead of
+// ending the experiment.
+func (s Sustained) measure(ctx context.Context, b *runner.Environment, setup Setup,
+	work func(context.Context, *testbed) error) error {
+	err := withTestbed(ctx, b, setup, work)
+	if errors.Is(err, process.ErrInvalid) && ctx.Err() == nil {
+		b.Rep.Status, b.Rep.Problem = record.Invalid, err.Error()
+		return nil
+	}
+	return err
+}
+
+// Saturate chooses the client settings that suit the system best, saturates an empty topic with them, and measures
+// the steady state.
+func (s Sustained) Saturate(ctx context.Context, b *runner.Environment) error {
+	var client Client
+	if !s.Kafka { // dyno's trial has a cluster of its own, because the measured load must begin with an empty WAL.
+		trial := s.Setup
+		trial.BudgetBytes = min(trial.BudgetBytes, trialBudgetMax)
+		err := s.measure(ctx, b, trial, func(ctx context.Context, t *testbed) (err error) {
+			client, err = s.chooseClient(ctx, t, s.WarmupDyno)
+			return err
+		})
+		if err != nil || b.Rep.Status != record.OK {
+			return err
+		}
+	}
+	return s.measure(ctx, b, s.Setup, func(ctx context.Context, t *testbed) (err error) {
+		if s.Kafka { // Kafka keeps the processes of its trial, because the JVM has compiled their hot code by then.
+			if client, err = s.chooseClient(ctx, t, s.WarmupKafka); err != nil {
+				return err
+			}
+			if err := t.truncate(ctx); err != nil {
+				return err
+			}
+		}
+		if err := s.measureDisk(ctx, t); err != nil {
+			return err
+		}
+		if _, err := s.saturate(ctx, t, client, s.Duration, nil); err != nil {
+			return err
+		}
+		return s.checkOldest(ctx, t)
+	})
+}
+
+// chooseClient warms the brokers up, saturates them with each of s.Clients in turn, and returns the fastest.
+func (s Sustained) chooseClient(ctx context.Context, t *testbed, warmup time.Duration) (best Client, err error) {
+	if _, err := t.run(ctx, "warm up", t.spec(cluster.Topic, s.Clients[0], warmup)); err != nil {
+		return best, err
+	}
+	var found []string
+	bestRate := -1.0
+	for i, client := range s.Clients {
+		spec := t.spec(cluster.Topic, client, s.Trial)
+		spec.Load.Warmup = s.Trial / 4
+		res, err := t.run(ctx, fmt.Sprintf("try client %d of %d", i+1, len(s.Clients)), spec)
+		if errors.Is(err, process.ErrInvalid) { // These settings overload the system; others may not.
+			found = append(found, fmt.Sprintf("no answer with %v", client))
+			continue
+		}
+		if err != nil {
+			return best, err
+		}
+		found = append(found, fmt.Sprintf("%s with %v", conclusion.Grouped(res.Report.MsgsPerS), client))
+		if res.Report.MsgsPerS > bestRate {
+			best, bestRate = client, res.Report.MsgsPerS
+		}
+	}
+	trial := strings.Join(found, "; ")
+	if bestRate < 0 {
+		return best, fmt.Errorf("%w: choose client settings: %s", process.ErrInvalid, trial)
+	}
+	t.env.Observe(ObservedClient, fmt.Sprintf("%v (records/s in the trial: %s)", best, trial))
+	return best, nil
+}
+
+// measureDisk measures the raw rates of the disk beside the idle brokers.
+func (s Sustained) measureDisk(ctx context.Context, t *testbed) error {
+	t.say("measure the disk", "")
+	write, read, err := machine.DiskRates(ctx, t.env.Dir, s.RawBytes)
+	if errors.Is(err, errors.ErrUnsupported) {
+		t.env.Lab.CautionOnce("the file system has no direct I/O, so the raw rates of the disk were not measured")
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	t.env.Rep.Values[conclusion.ValueDiskWrite], t.env.Rep.Values[conclusion.ValueDiskRead] = write, read
+	return machine.SyncFS(t.dir)
+}
+
+// saturate loads the topic for at least duration, and until the steady state has lasted for s.SteadyMin. It stores
+// the figures of the load in the repetition and returns the sustained records/s. atEnd, if set, is called before the
+// load stops.
+func (s Sustained) saturate(ctx context.Context, t *testbed, client Client, duration time.Duration,
+	atEnd func() error) (float64, error) {
+	g := t.start(ctx, "saturate", t.spec(cluster.Topic, client, duration+overtime))
+	defer g.Close()
+	grown, err := t.awaitRetention(ctx, g)
+	if err != nil {
+		return 0, err
+	}
+	all, err := g.after(max(duration, grown.last().elapsed+s.Settle+s.SteadyMin))
+	if err == nil && atEnd != nil {
+		err = atEnd()
+	}
+	if err != nil {
+		return 0, err
+	}
+	res, err := g.finish()
+	if err != nil {
+		return 0, err
+	}
+	noteErrors(t.env, res)
+	t.env.Rep.Values["disk_peak"] = float64(t.freeAtRun - t.freeLeast.Load())
+	if err := s.summarize(t.env, grown, all); err != nil {
+		return 0, err
+	}
+	return t.env.Rep.Values["throughput"], nil
+}
+
+// summarize stores the figures of a saturating load in the repetition. grown are the samples until retention began.
+func (s Sustained) summarize(b *runner.Environment, grown, all samples) error {
+	steady, level := steadyState(all.since(grown.last().elapsed + s.Settle))
+	if steady.records() == 0 {
+		return fmt.Errorf("%w: no record was acknowledged after retention began", process.ErrInvalid)
+	}
+	b.Observe(ObservedSteady, fmt.Sprintf("retention began after %.0f s; measured from %.0f s to %.0f s, %s",
+		grown.last().elapsed.Seconds(), steady[0].elapsed.Seconds(), steady.last().elapsed.Seconds(), level))
+	v, whole := b.Rep.Values, all.fromStart()
+	b.Rep.Series = map[string][]float64{"throughput": whole.rates()}
+	v["throughput"], v["bandwidth"] = steady.rate(), steady.rate()*float64(s.RecordBytes)/1e6
+	v["broker_cpu"] = 1e6 * (steady.last().brokerCPU - steady[0].brokerCPU) / steady.records()
+	v["client_cpu"] = 1e6 * (steady.last().clientCPU - steady[0].clientCPU) / steady.records()
+	v["first_rate"] = whole[:len(whole)-len(whole.since(s.First))+1].rate()
+	v["last_rate"] = whole.since(whole.last().elapsed - s.Last).rate()
+	if v["first_rate"] > 0 {
+		v["last_of_first"] = v["last_rate"] / v["first_rate"]
+	}
+	if raw := v[conclusion.ValueDiskWrite]; raw > 0 { // All replicas write to the one disk.
+		v["payload_of_raw"] = v["bandwidth"] * float64(s.Nodes) / raw
+	}
+	if written, read, ok := steady.traffic(s.RecordBytes * s.Nodes); ok {
+		v[conclusion.ValueDiskTraffic], v["write_amplification"] = written+read, written
+	}
+	for len(grown) > 2 && grown[0].acked*int64(s.RecordBytes) < s.BudgetBytes { // Growth counts from the budget on.
+		grown = grown[1:]
+	}
+	if written, read, ok := grown.traffic(s.RecordBytes * s.Nodes); ok {
+		v["growing_traffic"] = written + read
+	}
+	return nil
+}
+
+// steadyState returns the samples that count as the steady state, and says in words whether their rate is level. If
+// the rate changed, the last level phase counts, provided that it is at least the second half of the samples. A
+// shorter phase may be a chance of the moment, so all samples count then.
+func steadyState(s samples) (_ samples, level string) {
+	rates := s.rates()
+	found := stats.ThroughputSteadiness(rates, time.Second)
+	if !found.Known() {
+		return s, "which is too short to tell whether the rate is level"
+	}
+	if last, ok := found.LastLevel(); ok && last.To == len(rates) && 2*last.From <= len(rates) {
+		return s[last.From:], "at a level rate"
+	}
+	var phases []string
+	for _, p := range found.Phases {
+		phases = append(phases, fmt.Sprintf("%s from %.0f s", conclusion.Grouped(p.Mean), s[p.From].elapsed.Seconds()))
+	}
+	return s, "but the rate was NOT level (mean records/s: " + strings.Join(phases, ", ") + ")"
+}
+
+// noteErrors counts the records of a load that failed or whose fate is unknown.
+func noteErrors(b *runner.Environment, res *load.Result) {
+	n := res.Report.Failed + res.Report.Unknown
+	b.Rep.Values["errors"] += float64(n)
+	if n > 0 {
+		b.Observe(ObservedErrors, fmt.Sprintf("%d records were not acknowledged: %v", n, res.Detail.Errors))
+	}
+}
+
+// checkOldest reads the oldest retained records for about two seconds and compares their checksums. These records
+// have been through reclaim. Error: ErrViolation.
+func (s Sustained) checkOldest(ctx context.Context, t *testbed) error {
+	if err := pause(ctx, 2*RetentionEvery); err != nil { // The last retention check must not overtake the reader.
+		return err
+	}
+	spec := t.spec(cluster.Topic, Client{}, 0)
+	spec.Readers = readers
+	g := t.start(ctx, "check the oldest records", spec)
+	defer g.Close()
+	_, _ = g.after(2 * time.Second) // The reader may end earlier; finish returns its error.
+	res, err := g.finish()
+	if err != nil && ctx.Err() == nil { // The load is measured, and its figures stay valid.
+		t.env.Lab.Caution(fmt.Sprintf("%s: the oldest records could not be checked: %v", t.env.Name, err))
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return noteRead(t.env, res)
+}
+
+// noteRead stores how many records a reader checked. Error: ErrViolation if one was corrupted.
+func noteRead(b *runner.Environment, res *load.Result) error {
+	v := res.Detail.Verification
+	b.Rep.Values["checked"], b.Rep.Values["corrupted"] = float64(v.Read), float64(v.Corrupted+v.Foreign)
+	if v.Corrupted+v.Foreign > 0 { // Nobody else writes to the cluster, so a foreign record is a damaged one.
+		return fmt.Errorf("%w: %d corrupted beside %d good records", process.ErrViolation, v.Corrupted+v.Foreign, v.Read)
+	}
+	return nil
+}

@@ -1,0 +1,92 @@
+package scenario
+
+import (
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/runner"
+	"dyno/bench/record"
+)
+
+// stretch is a part of a made-up load: its seconds, its records/s, and the device bytes for each record.
+type stretch struct{ seconds, rate, written, read int }
+
+func samplesOf(stretches ...stretch) (all samples) {
+	var at sample
+	for _, s := range stretches {
+		for range s.seconds {
+			at.elapsed += time.Second
+			at.acked += int64(s.rate)
+			at.ackedByAll = at.acked
+			at.written += uint64(s.rate * s.written)
+			at.read += uint64(s.rate * s.read)
+			all = append(all, at)
+		}
+	}
+	return all
+}
+
+// The burst below the budget, the growth and the seconds after retention began stay out of the steady figures.
+func TestSummaryKeepsThePhasesApart(t *testing.T) {
+	all := samplesOf(stretch{10, 4000, 300, 0}, stretch{20, 3000, 390, 0}, stretch{10, 500, 900, 900},
+		stretch{100, 2000, 600, 300})
+	s := Sustained{Setup: Setup{Nodes: 3, RecordBytes: 100, BudgetBytes: 10 * 4000 * 100},
+		Timing: Timing{Settle: 10 * time.Second, First: 10 * time.Second, Last: time.Minute}}
+	b := &runner.Environment{Rep: &record.Repetition{Values: map[string]float64{conclusion.ValueDiskWrite: 1.2}}}
+	if err := s.summarize(b, all[:30], all); err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]float64{"throughput": 2000, "first_rate": 4000, "last_of_first": 0.5,
+		conclusion.ValueDiskTraffic: 3, "write_amplification": 2, "growing_traffic": 1.3, "payload_of_raw": 0.5} {
+		if got := b.Rep.Values[name]; math.Abs(got-want) > 1e-9 {
+			t.Errorf("%s is %v, want %v", name, got, want)
+		}
+	}
+	if series := b.Rep.Series["throughput"]; len(series) != 140 || series[0] != 4000 || series[139] != 2000 {
+		t.Errorf("series %v", series)
+	}
+	if got := b.Observed[ObservedSteady]; !strings.Contains(got, "from 40 s to 140 s, at a level rate") {
+		t.Errorf("observed %q", got)
+	}
+}
+
+func TestSteadyStateIsTheLastLevelPhaseIfThatIsLong(t *testing.T) {
+	for _, c := range []struct {
+		name      string
+		stretches []stretch
+		rate      float64
+		says      string
+	}{
+		{"early change", []stretch{{21, 3000, 0, 0}, {80, 1000, 0, 0}}, 1000, "at a level rate"},
+		{"late change", []stretch{{81, 3000, 0, 0}, {20, 1000, 0, 0}}, 2600, "NOT level"},
+		{"short", []stretch{{5, 3000, 0, 0}}, 3000, "too short"},
+	} {
+		if s, level := steadyState(samplesOf(c.stretches...)); s.rate() != c.rate || !strings.Contains(level, c.says) {
+			t.Errorf("%s: %v records/s, %s", c.name, s.rate(), level)
+		}
+	}
+}
+
+func TestAllocatedBytesSkipsHolesAndSecondLinks(t *testing.T) {
+	const size = 1 << 20
+	dir := t.TempDir()
+	file := filepath.Join(dir, "file")
+	if err := os.WriteFile(file, slices.Repeat([]byte{1}, size), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Truncate(file, 8*size); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Link(file, filepath.Join(dir, "link")); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := allocatedBytes(dir); err != nil || got == 0 || got >= 2*size {
+		t.Errorf("%d bytes for a file with %d bytes of data: %v", got, size, err)
+	}
+}

@@ -1,0 +1,248 @@
+package scenario
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"dyno/bench/internal/cluster"
+	"dyno/bench/internal/load"
+	"dyno/bench/internal/machine"
+	"dyno/bench/internal/process"
+	"dyno/bench/internal/runner"
+	"dyno/loadgen"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// Setup describes a cluster and a topic with retention. Every partition has a replica on every node.
+type Setup struct {
+	Kafka       bool // Apache Kafka instead of dyno
+	Nodes       int
+	Partitions  int
+	RecordBytes int
+	Keyed       bool
+	// BudgetBytes is the WAL budget of a dyno node. It determines the retention of both systems.
+	BudgetBytes  int64
+	SegmentBytes int64 // segment.bytes of the topic
+}
+
+const (
+	// RetainedBudgets is how many times its WAL budget a node retains, so that records do not expire in the WAL.
+	RetainedBudgets = 3
+	// RetentionEvery is the interval between two retention checks of both systems.
+	RetentionEvery = time.Second
+
+	walSegmentBytes = 64 << 20 // dyno's default
+	walSegmentsMin  = 8        // in a budget; a smaller budget gets smaller segments
+
+	adminTimeout = 2 * time.Minute // Kafka takes many seconds to create 1,000 partitions.
+	pollTimeout  = 5 * time.Second // for a request that is repeated every second
+	freeBytesMin = 1 << 30         // A load is cancelled before it fills the disk.
+)
+
+// RetentionBytes is retention.bytes of the topic, which applies to each partition. Retention deletes a file only if
+// the partition keeps that many bytes without it, so a partition holds up to SegmentBytes more.
+func (s Setup) RetentionBytes() int64 {
+	return (RetainedBudgets*s.BudgetBytes + int64(s.Partitions) - 1) / int64(s.Partitions)
+}
+
+// testbed is a running cluster with the topic of a Setup.
+type testbed struct {
+	Setup
+	env     *runner.Environment
+	cluster *cluster.Cluster
+	admin   *kadm.Client
+	dir     string // of the brokers' data
+
+	acked     atomic.Int64 // records of all generators
+	freeAtRun int64        // free bytes of the disk before the brokers started
+	freeLeast atomic.Int64 // the fewest free bytes that a sample has seen
+}
+
+// withTestbed starts a cluster on a fresh directory, creates the topic and calls work. It then stops the cluster,
+// deletes its data and waits for the writeback, so that the next cluster finds an idle disk.
+func withTestbed(ctx context.Context, b *runner.Environment, s Setup, work func(context.Context, *testbed) error) error {
+	t := &testbed{Setup: s, env: b, dir: filepath.Join(b.Dir, "cluster")}
+	t.say("start", "")
+	if err := t.startCluster(ctx); err != nil {
+		return err
+	}
+	err := t.cluster.WhileUp(ctx, func(ctx context.Context) error {
+		client, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(t.cluster.Bootstrap, ",")...))
+		if err != nil {
+			return err
+		}
+		defer client.Close()
+		t.admin = kadm.NewClient(client)
+		t.admin.SetTimeoutMillis(int32(adminTimeout.Milliseconds()))
+		if err := t.createTopic(ctx, cluster.Topic, s.RetentionBytes()); err != nil {
+			return err
+		}
+		return work(ctx, t)
+	})
+	if lost := t.cluster.Lost(); lost != "" && ctx.Err() == nil {
+		err = errors.Join(err, fmt.Errorf("%s; %s", lost, t.cluster.Up.LastWords()))
+	}
+	t.say("stop", "")
+	if stopErr := t.cluster.Stop(); stopErr != nil && err == nil { // The measurement is complete and stays valid.
+		b.Lab.Caution(fmt.Sprintf("%s: %v", b.Name, stopErr))
+	}
+	if _, statErr := os.Stat(t.dir); statErr == nil {
+		err = errors.Join(err, b.Lab.Work.Settle(t.dir))
+	}
+	return err
+}
+
+func (t *testbed) startCluster(ctx context.Context) (err error) {
+	if t.freeAtRun, err = machine.FreeBytes(t.env.Dir); err != nil {
+		return err
+	}
+	t.freeLeast.Store(t.freeAtRun)
+	// Kafka waits 30 s before its first retention check unless log.initial.task.delay.ms says otherwise.
+	every := strconv.FormatInt(RetentionEvery.Milliseconds(), 10)
+	program := []string{t.env.Peers, "kafka"}
+	args := []string{"--set", "log.retention.check.interval.ms=" + every, "--set", "log.initial.task.delay.ms=" + every}
+	if !t.Kafka {
+		program = t.env.Dyno
+		args, err = cluster.SettingsArgs(t.env.Dir, fmt.Sprintf(
+			"wal: {budget_bytes: %d, segment_bytes: %d}\nlimits: {retention_every: %v}\n",
+			t.BudgetBytes, min(walSegmentBytes, t.BudgetBytes/walSegmentsMin), RetentionEvery))
+		if err != nil {
+			return err
+		}
+	}
+	t.cluster, err = cluster.Start(ctx, program, t.Nodes, t.dir, args...)
+	return err
+}
+
+// createTopic creates a topic with the partitions and the segment size of the setup. retentionBytes -1 keeps
+// every record.
+func (t *testbed) createTopic(ctx context.Context, name string, retentionBytes int64) error {
+	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
+	defer cancel()
+	// The delete delay is set for the topic: as a broker config, 0 makes Kafka poll for deleted topics every ms.
+	configs := map[string]*string{
+		"retention.bytes":      kadm.StringPtr(strconv.FormatInt(retentionBytes, 10)),
+		"segment.bytes":        kadm.StringPtr(strconv.FormatInt(t.SegmentBytes, 10)),
+		"file.delete.delay.ms": kadm.StringPtr("0"),
+	}
+	if _, err := t.admin.CreateTopic(ctx, int32(t.Partitions), int16(t.Nodes), configs, name); err != nil {
+		return fmt.Errorf("create topic %s with %d partitions: %w", name, t.Partitions, err)
+	}
+	return nil
+}
+
+// spec returns a load that saturates a topic for at most window.
+func (t *testbed) spec(topic string, client Client, window time.Duration) generatorSpec {
+	return generatorSpec{Client: client, Keyed: t.Keyed, Load: load.Spec{
+		Brokers: strings.Split(t.cluster.Bootstrap, ","), Topic: topic, Partitions: t.Partitions, RF: t.Nodes,
+		Acks: "all", SizeBytes: t.RecordBytes, Window: window, Seed: t.env.Seed, Connect: adminTimeout,
+	}}
+}
+
+func (t *testbed) say(phase, text string) { t.env.Lab.Progress.Say(t.env.Name, phase, text) }
+
+// sample reads the counters of the kernel at a progress report. It asks no broker, so that it costs both systems
+// the same and does not fail if a saturated broker answers late.
+func (t *testbed) sample(pid int, p loadgen.Progress) (sample, error) {
+	s := sample{elapsed: p.Elapsed, acked: p.Acked, ackedByAll: t.acked.Load()}
+	s.written, _ = machine.DiskWritten(t.dir)
+	s.read, _ = machine.DiskRead(t.dir)
+	brokers, err := t.cluster.Used()
+	if err != nil {
+		return s, err
+	}
+	s.brokerCPU = brokers.Use.Cpu
+	if client, err := process.ReadUsage(pid); err == nil { // The generator may have ended since its last report.
+		s.clientCPU = client.Cpu
+	}
+	free, err := machine.FreeBytes(t.dir)
+	if err == nil && free < freeBytesMin {
+		err = fmt.Errorf("%w: the load was cancelled with %d MB left on the disk", process.ErrNoSpace, free/1e6)
+	}
+	t.freeLeast.Store(min(t.freeLeast.Load(), free))
+	return s, err
+}
+
+// offsets lists the first or the end offsets of topics, as list does.
+func (t *testbed) offsets(ctx context.Context, list func(context.Context, ...string) (kadm.ListedOffsets, error),
+	topics ...string) (kadm.ListedOffsets, error) {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+	listed, err := list(ctx, topics...)
+	if err == nil {
+		err = listed.Error()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("list the offsets of %s: %w", strings.Join(topics, ", "), err)
+	}
+	return listed, nil
+}
+
+// liveBytes returns the payload bytes that one node retains of the topics.
+func (t *testbed) liveBytes(ctx context.Context, topics ...string) (int64, error) {
+	ends, err := t.offsets(ctx, t.admin.ListEndOffsets, topics...)
+	if err != nil {
+		return 0, err
+	}
+	starts, err := t.offsets(ctx, t.admin.ListStartOffsets, topics...)
+	records := int64(0)
+	ends.Each(func(o kadm.ListedOffset) { records += o.Offset })
+	starts.Each(func(o kadm.ListedOffset) { records -= o.Offset })
+	return records * int64(t.RecordBytes), err
+}
+
+// awaitRetention waits until retention has deleted records from more than half of the partitions, and returns the
+// samples up to that moment. It does not wait for all partitions, because keys fill them unevenly.
+func (t *testbed) awaitRetention(ctx context.Context, g *generator) (samples, error) {
+	var before kadm.ListedOffsets
+	var listErr error
+	grown, err := g.until(func(samples) bool {
+		var starts kadm.ListedOffsets
+		if starts, listErr = t.offsets(ctx, t.admin.ListStartOffsets, cluster.Topic); listErr != nil {
+			return false // A saturated broker may answer late; the next sample asks again.
+		}
+		if before == nil {
+			before = starts
+		}
+		advanced := 0
+		starts.Each(func(now kadm.ListedOffset) {
+			if then, _ := before.Lookup(now.Topic, now.Partition); now.Offset > then.Offset {
+				advanced++
+			}
+		})
+		return 2*advanced > t.Partitions
+	})
+	if errors.Is(err, errGeneratorEnded) {
+		err = fmt.Errorf("%w before retention began", errors.Join(err, listErr))
+	}
+	return grown, err
+}
+
+// truncate deletes all records of the topic, and waits until the brokers have deleted the files.
+func (t *testbed) truncate(ctx context.Context) error {
+	t.say("delete the trial's records", "")
+	ends, err := t.offsets(ctx, t.admin.ListEndOffsets, cluster.Topic)
+	if err != nil {
+		return err
+	}
+	deleted, err := t.admin.DeleteRecords(ctx, ends.Offsets())
+	if err == nil {
+		err = deleted.Error()
+	}
+	if err != nil {
+		return fmt.Errorf("delete the records of the client trial: %w", err)
+	}
+	if err := pause(ctx, 2*RetentionEvery); err != nil {
+		return err
+	}
+	return machine.SyncFS(t.dir)
+}
