@@ -1,6 +1,6 @@
-// Package data_test opens data directories that earlier versions wrote: every record is
-// there, and more can be written. The directories are in testdata, made by record_test.go
-// as it ran at the commit that users have.
+// Package data_test opens data directories and a backup that earlier versions wrote: every
+// record is there, and more can be written. record_test.go made the files in testdata, when it
+// ran at the commit that their directory is named after.
 package data_test
 
 import (
@@ -21,10 +21,13 @@ import (
 
 	"dyno/engine"
 	"dyno/engine/ids"
+	"dyno/engine/metadata"
 	"dyno/engine/transport/transporttest"
+	"dyno/internal/backup"
 	"dyno/wal/vfs"
 
 	"github.com/klauspost/compress/zstd"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"go.uber.org/goleak"
 )
@@ -36,6 +39,8 @@ const (
 	partitions = 4
 	stored     = 200 // records of each partition
 	more       = 20  // that today's node adds
+	group      = "readers"
+	committed  = 150 // the group's offset in each partition
 )
 
 // record is one of the topic; the same for ever.
@@ -79,6 +84,9 @@ func newCluster(t *testing.T, nodes int) *cluster {
 	t.Cleanup(c.stop)
 	return c
 }
+
+// keep drops all but the first n nodes from the cluster, which are lost permanently.
+func (c *cluster) keep(n int) { c.cfg, c.nodes = c.cfg[:n], c.nodes[:n] }
 
 func (c *cluster) start() {
 	c.t.Helper()
@@ -168,10 +176,66 @@ func (c *cluster) holds(n int) {
 	}
 }
 
-// unpack lays the directories of testdata/name.tar.zst below dir.
-func unpack(t *testing.T, name, dir string) {
+// await waits until a condition holds.
+func (c *cluster) await(what string, done func() bool) {
+	c.t.Helper()
+	for ctx, tick := c.ctx(), time.Tick(10*time.Millisecond); !done(); {
+		select {
+		case <-tick:
+		case <-ctx.Done():
+			c.t.Fatalf("timed out waiting until %s", what)
+		}
+	}
+}
+
+func (c *cluster) awaitLevel(level int) {
+	c.t.Helper()
+	for _, n := range c.nodes {
+		c.await(fmt.Sprint("the cluster has level ", level), func() bool { return n.ClusterStatus().Level == level })
+	}
+}
+
+// awaitReclaim waits until reclaim has brought each node's WAL within its budget.
+func (c *cluster) awaitReclaim() {
+	c.t.Helper()
+	for _, n := range c.nodes {
+		c.await("the WAL is within its budget", func() bool { return n.Status().LogBytes <= smallLog.BudgetBytes })
+	}
+}
+
+// holdsGroup wants the offsets that commitGroup stored.
+func (c *cluster) holdsGroup() {
+	c.t.Helper()
+	client := c.client()
+	defer client.Close()
+	offsets, err := kadm.NewClient(client).FetchOffsets(c.ctx(), group)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	for p := range int32(partitions) {
+		if o, ok := offsets.Lookup(topic, p); !ok || o.Err != nil || o.At != committed {
+			c.t.Errorf("partition %d: the group has %+v, want offset %d", p, o, committed)
+		}
+	}
+}
+
+// format returns the highest format of the nodes' directories.
+func (c *cluster) format() (format int) {
+	c.t.Helper()
+	for _, cfg := range c.cfg {
+		m, err := engine.ReadMeta(vfs.OS(), cfg.DataDir)
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		format = max(format, m.Format)
+	}
+	return format
+}
+
+// unpack extracts testdata/commit/name.tar.zst into dir.
+func unpack(t *testing.T, commit, name, dir string) {
 	t.Helper()
-	f, err := os.Open(filepath.Join("testdata", name+".tar.zst"))
+	f, err := os.Open(filepath.Join("testdata", commit, name+".tar.zst"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -202,33 +266,83 @@ func unpack(t *testing.T, name, dir string) {
 	}
 }
 
-// TestOldData: today's nodes open what earlier ones left, give every record back, take
-// more, and still have all of it after a restart.
+// commits wrote the files in testdata. Each has the level of its new clusters, and the number of
+// cases that existed.
+var commits = []struct {
+	hash         string
+	level, cases int
+}{{"c5677a4", 1, 5}, {"f48b346", 4, 10}}
+
+// TestOldData: today's nodes open the directories that earlier nodes left, return every record
+// and take more. The directories keep their format until the cluster's level is raised. Every
+// record is still there after the WAL has been reclaimed at the newest level, and after a restart.
 func TestOldData(t *testing.T) {
-	for _, c := range cases {
-		t.Run(c.name, func(t *testing.T) {
-			t.Parallel() // most of it is waiting for elections
-			dir := t.TempDir()
-			unpack(t, c.name, dir)
-			old := newCluster(t, c.nodes)
-			format := 0
-			for i := range old.cfg {
-				old.cfg[i].DataDir = filepath.Join(dir, old.cfg[i].DataDir)
-				m, err := engine.ReadMeta(vfs.OS(), old.cfg[i].DataDir)
-				if err != nil {
+	for _, commit := range commits {
+		for _, c := range cases[:commit.cases] {
+			t.Run(commit.hash+"/"+c.name, func(t *testing.T) {
+				t.Parallel() // most of it is waiting for elections
+				dir := t.TempDir()
+				unpack(t, commit.hash, c.name, dir)
+				old := newCluster(t, c.nodes)
+				old.keep(c.nodes - c.lost)
+				for i := range old.cfg {
+					old.cfg[i].DataDir = filepath.Join(dir, old.cfg[i].DataDir)
+				}
+				old.start()
+				old.holds(stored)
+				old.produce(stored, stored+more)
+				old.awaitReclaim()
+				old.stop()
+				if format := old.format(); format != c.format {
+					t.Errorf("the directories have format %d, want %d", format, c.format)
+				}
+
+				old.start()
+				old.holds(stored + more)
+				old.awaitLevel(commit.level)
+				if _, err := old.nodes[0].Upgrade(old.ctx()); err != nil {
 					t.Fatal(err)
 				}
-				format = max(format, m.Format)
-			}
-			if format != c.format {
-				t.Errorf("the directories have format %d, want %d", format, c.format)
-			}
-			old.start()
-			old.holds(stored)
-			old.produce(stored, stored+more)
-			old.stop()
-			old.start()
-			old.holds(stored + more)
-		})
+				old.awaitLevel(metadata.LevelNewest)
+				old.produce(stored+more, 2*stored)
+				old.awaitReclaim()
+				old.stop()
+
+				old.start()
+				old.holds(2 * stored)
+				if c.name == "groups" {
+					old.holdsGroup()
+				}
+			})
+		}
+	}
+}
+
+// TestOldBackup: today's dyno restores a backup of f48b346, with every record, the topic's
+// configs and the group's offsets, and can add a backup to it.
+func TestOldBackup(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	unpack(t, "f48b346", "backup", dir)
+	c := newCluster(t, 1)
+	c.create(nil)
+	place, err := backup.Open(c.ctx(), filepath.Join(dir, "backup"), "", true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	client := []kgo.Opt{kgo.SeedBrokers(c.cfg[0].KafkaAddr)}
+	if _, err := backup.Restore(c.ctx(), place, backup.Target{Client: client}); err != nil {
+		t.Fatal(err)
+	}
+	c.holds(stored)
+	c.holdsGroup()
+	c.produce(stored, stored+more)
+	c.holds(stored + more)
+	m, _, err := backup.Backup(c.ctx(), place, backup.Source{Client: client})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, records, _ := m.Totals(); records != partitions*(stored+more) || m.Topics[0].Configs["retention.ms"] != "-1" {
+		t.Errorf("the next backup has %d records and configs %v", records, m.Topics[0].Configs)
 	}
 }

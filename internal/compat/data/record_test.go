@@ -2,39 +2,51 @@ package data_test
 
 import (
 	"archive/tar"
-	"encoding/json"
 	"errors"
-	"net/http"
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"dyno/engine"
+	"dyno/engine/admin"
+	"dyno/engine/ids"
+	"dyno/engine/metadata"
+	"dyno/internal/backup"
+	"dyno/wal"
 	"dyno/wal/vfs"
 
 	"github.com/klauspost/compress/zstd"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// cases are the directories, by how far their records had moved from the shared log to
-// files of their own, and by format.
+// cases are the directories, by how far their records had moved from the WAL to partition files,
+// and by format. New cases go at the end: see commits.
 var cases = []struct {
-	name          string
-	nodes, format int
-	make          func(*cluster) []*vfs.Mem
+	name                string
+	nodes, lost, format int
+	make                func(*cluster) []*vfs.Mem
 }{
-	{"log", 1, 1, func(c *cluster) []*vfs.Mem { return c.fill(func(c *engine.Config) { c.WAL.BudgetBytes = 1 << 30 }) }},
-	{"files", 1, 1, func(c *cluster) []*vfs.Mem { return c.fill(nil) }},
-	{"half-moved", 1, 1, halfMoved},
-	{"rejoined", 3, 2, rejoined},
-	{"leases", 1, 3, func(c *cluster) []*vfs.Mem { return c.fill(nil, engine.Leases) }},
+	{"log", 1, 0, 1, func(c *cluster) []*vfs.Mem { return c.fill(noReclaim) }},
+	{"files", 1, 0, 1, func(c *cluster) []*vfs.Mem { return c.fill(nil) }},
+	{"half-moved", 1, 0, 1, func(c *cluster) []*vfs.Mem { return c.crash(c.fill(noReclaim), beforeCheckpoint()) }},
+	{"rejoined", 3, 0, 2, rejoined},
+	{"leases", 1, 0, 3, func(c *cluster) []*vfs.Mem { return c.fill(nil, engine.Leases) }},
+	{"appending", 1, 0, 1, func(c *cluster) []*vfs.Mem { return c.crash(c.fill(noReclaim), whileAppending()) }},
+	{"before-cut", 1, 0, 1, func(c *cluster) []*vfs.Mem { return c.crash(c.fill(noReclaim), beforeCut()) }},
+	{"before-release", 1, 0, 1, func(c *cluster) []*vfs.Mem { return c.crash(c.fill(noReclaim), beforeRelease) }},
+	{"recovered", 3, 2, 4, func(c *cluster) []*vfs.Mem { return c.crash(recovered(c), beforeCut()) }},
+	{"groups", 1, 0, 1, withGroup},
 }
 
-// TestRecord makes the directories with the code that it is compiled with, for record.sh.
+func noReclaim(c *engine.Config) { c.WAL.BudgetBytes = 1 << 30 }
+
+// TestRecord makes the directories and the backup with the code that it is compiled with, for record.sh.
 func TestRecord(t *testing.T) {
 	if os.Getenv("DYNO_RECORD_PROMISES") == "" {
 		t.Skip("internal/compat/record.sh runs it where the data is to come from")
@@ -44,13 +56,32 @@ func TestRecord(t *testing.T) {
 			made := newCluster(t, c.nodes)
 			disks := c.make(made)
 			made.stop()
-			pack(t, c.name, made, disks)
+			pack(t, c.name, func(files *tar.Writer) (err error) {
+				for i, disk := range disks {
+					err = errors.Join(err, add(files, disk, made.cfg[i].DataDir))
+				}
+				return err
+			})
 		})
 	}
+	t.Run("backup", func(t *testing.T) {
+		c := newCluster(t, 1)
+		withGroup(c)
+		pack(t, "backup", func(files *tar.Writer) error {
+			t.Chdir(t.TempDir())
+			place, err := backup.Open(c.ctx(), "backup", "", true)
+			if err != nil {
+				return err
+			}
+			source := backup.Source{Client: []kgo.Opt{kgo.SeedBrokers(c.cfg[0].KafkaAddr)}, ObjectBytes: 64 << 10}
+			_, _, err = backup.Backup(c.ctx(), place, source)
+			return errors.Join(err, add(files, vfs.OS(), "backup"))
+		})
+	})
 }
 
-// fill formats memory disks, starts the nodes on them and writes all records.
-func (c *cluster) fill(set func(*engine.Config), options ...engine.FormatOption) (disks []*vfs.Mem) {
+// create formats memory disks and starts the nodes on them.
+func (c *cluster) create(set func(*engine.Config), options ...engine.FormatOption) (disks []*vfs.Mem) {
 	c.t.Helper()
 	for i := range c.cfg {
 		cfg := &c.cfg[i]
@@ -64,6 +95,14 @@ func (c *cluster) fill(set func(*engine.Config), options ...engine.FormatOption)
 		}
 	}
 	c.start()
+	return disks
+}
+
+// fill creates the cluster and writes all records.
+func (c *cluster) fill(set func(*engine.Config), options ...engine.FormatOption) []*vfs.Mem {
+	c.t.Helper()
+	disks := c.create(set, options...)
+	c.awaitLevel(metadata.LevelNewest)
 	client := c.client()
 	defer client.Close()
 	forever := "-1"
@@ -73,36 +112,135 @@ func (c *cluster) fill(set func(*engine.Config), options ...engine.FormatOption)
 		c.t.Fatal(err)
 	}
 	c.produce(0, stored)
+	if set == nil {
+		c.awaitReclaim()
+	}
 	return disks
 }
 
-// halfMoved cuts the power of a node that is emptying its log: of one segment, some
-// partitions have their records in files and others do not.
-func halfMoved(c *cluster) []*vfs.Mem {
-	disk := c.fill(func(c *engine.Config) { c.WAL.BudgetBytes = 1 << 30 })[0]
+// withGroup adds the committed offsets of a consumer group to the records.
+func withGroup(c *cluster) []*vfs.Mem {
+	disks := c.fill(nil)
+	client := c.client()
+	defer client.Close()
+	var offsets kadm.Offsets
+	for p := range int32(partitions) {
+		offsets.AddOffset(topic, p, committed, -1)
+	}
+	if err := kadm.NewClient(client).CommitAllOffsets(c.ctx(), group, offsets); err != nil {
+		c.t.Fatal(err)
+	}
+	return disks
+}
+
+// A crashPoint is asked before each disk call of a node whether the power fails now.
+type crashPoint func(disk *vfs.Mem, call vfs.Call) bool
+
+// crash restarts the first node with a small WAL budget, and cuts its power during the reclaim.
+func (c *cluster) crash(disks []*vfs.Mem, now crashPoint) []*vfs.Mem {
 	c.stop()
-	var left *vfs.Mem
-	cut := make(chan struct{})
-	synced := 0
-	c.cfg[0].WAL.BudgetBytes = 128 << 10
-	c.cfg[0].FS = vfs.NewFaulty(disk, func(call vfs.Call) vfs.Fault {
-		if call.Op == vfs.OpDatasync && strings.Contains(call.Name, "/partitions/") && left == nil {
-			if synced++; synced == 2*partitions+3 { // the mover is one goroutine
-				left = disk.PowerCut(1)
-				close(cut)
-			}
+	var mu sync.Mutex
+	left := make(chan *vfs.Mem, 1)
+	c.cfg[0].WAL.BudgetBytes = smallLog.BudgetBytes
+	c.cfg[0].FS = vfs.NewFaulty(disks[0], func(call vfs.Call) vfs.Fault {
+		mu.Lock()
+		defer mu.Unlock()
+		if now != nil && now(disks[0], call) {
+			now = nil
+			left <- disks[0].PowerCut(1)
 		}
 		return vfs.Fault{}
 	})
-	c.start()
-	select {
-	case <-cut:
-	case <-c.ctx().Done():
-		c.t.Fatal("the log was not emptied")
+	if n, err := engine.Open(c.cfg[0]); err == nil { // the power may fail before Open returns
+		defer func() { _ = n.Close() }() // its disk is gone
 	}
-	_ = c.nodes[0].Close() // its disk is gone
-	c.nodes[0] = nil
-	return []*vfs.Mem{left}
+	select {
+	case disk := <-left:
+		return []*vfs.Mem{disk}
+	case <-c.ctx().Done():
+		c.t.Fatal("reclaim did not reach the crash point")
+		return nil
+	}
+}
+
+// midway is true for one call on a partition file with a suffix. The call comes so late that earlier WAL
+// segments have been released, and later ones have not.
+func midway(op vfs.Op, suffix string) func(vfs.Call) bool {
+	calls := 0
+	return func(call vfs.Call) bool {
+		if call.Op != op || !strings.Contains(call.Name, "/partitions/") || !strings.HasSuffix(call.Name, suffix) {
+			return false
+		}
+		calls++
+		return calls == 2*partitions+2
+	}
+}
+
+// beforeCheckpoint: a partition's batches and index frames are written, and are about to be synced.
+func beforeCheckpoint() crashPoint {
+	reached := midway(vfs.OpDatasync, ".log")
+	return func(_ *vfs.Mem, call vfs.Call) bool { return reached(call) }
+}
+
+// whileAppending: half of a write of batches has reached the disk, and no index frame describes them.
+func whileAppending() crashPoint {
+	reached := midway(vfs.OpWrite, ".log")
+	return func(disk *vfs.Mem, call vfs.Call) bool {
+		if !reached(call) {
+			return false
+		}
+		f, err := disk.Open(call.Name)
+		if err != nil {
+			return false
+		}
+		defer f.Close()
+		torn := make([]byte, min(call.Len/2, call.Off)) // the plan does not see the data: use earlier batches
+		_, rerr := f.ReadAt(torn, 0)
+		_, werr := f.WriteAt(torn, call.Off)
+		return len(torn) > 0 && errors.Join(rerr, werr, f.Datasync()) == nil
+	}
+}
+
+// beforeCut: a partition's checkpoint is synced, and the WAL still has the entries that it covers.
+func beforeCut() crashPoint {
+	reached := midway(vfs.OpDatasync, ".idx")
+	return func(disk *vfs.Mem, call vfs.Call) bool {
+		if !reached(call) {
+			return false
+		}
+		f, err := disk.Open(call.Name)
+		return err == nil && errors.Join(f.Datasync(), f.Close()) == nil
+	}
+}
+
+// beforeRelease: every partition has been cut from the oldest WAL segment, which is not yet released. The first
+// segments are passed over, because they hold the metadata.
+func beforeRelease(disk *vfs.Mem, _ vfs.Call) bool {
+	log, err := wal.Open(wal.Options{FS: disk.Crash(1), Dir: "node-1/wal", ReadOnly: true})
+	if err != nil {
+		return false
+	}
+	oldest, ok := log.Oldest()
+	return log.Close() == nil && ok && oldest.Seq >= 3 && len(oldest.Runs) == 0
+}
+
+// recovered leaves the only survivor of three nodes, after a forced recovery.
+func recovered(c *cluster) []*vfs.Mem {
+	disks := c.fill(noReclaim)
+	c.await("node 1 has every record", func() bool { // a majority need not include it
+		lacks := func(p engine.PartitionStatus) bool { return p.HighWatermark < stored }
+		replicas := c.nodes[0].Status().Replicas
+		return len(replicas) == partitions && !slices.ContainsFunc(replicas, lacks)
+	})
+	if err := errors.Join(c.nodes[1].Close(), c.nodes[2].Close()); err != nil {
+		c.t.Fatal(err)
+	}
+	c.keep(1)
+	if _, err := c.nodes[0].Lose(c.ctx(), admin.Lost{Nodes: []ids.NodeID{2, 3}}); err != nil {
+		c.t.Fatal(err)
+	}
+	c.holds(stored)
+	return disks
 }
 
 // rejoined has a node that lost its directory and was taken back by the others.
@@ -120,30 +258,13 @@ func rejoined(c *cluster) []*vfs.Mem {
 		c.t.Fatal(err)
 	}
 	c.start()
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
-	for !c.whole() {
-		select {
-		case <-tick.C:
-		case <-c.ctx().Done():
-			c.t.Fatal("the node was not taken back whole")
-		}
-	}
+	c.await("every partition has all nodes in sync", c.whole)
 	return disks
 }
 
 // whole says that every partition has all nodes in sync.
 func (c *cluster) whole() bool {
-	resp, err := http.Get("http://" + c.nodes[0].AdminAddr() + "/cluster")
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	defer http.DefaultClient.CloseIdleConnections()
-	defer resp.Body.Close()
-	var s engine.ClusterStatus
-	if err := json.NewDecoder(resp.Body).Decode(&s); err != nil {
-		c.t.Fatal(err)
-	}
+	s := c.nodes[0].ClusterStatus()
 	for _, p := range s.Partitions {
 		if len(p.ISR) != len(c.cfg) {
 			return false
@@ -152,13 +273,13 @@ func (c *cluster) whole() bool {
 	return len(s.Partitions) == partitions
 }
 
-// pack writes the nodes' directories into testdata/name.tar.zst.
-func pack(t *testing.T, name string, c *cluster, disks []*vfs.Mem) {
+// pack writes the archive testdata/recorded/name.tar.zst, which record.sh files under its commit.
+func pack(t *testing.T, name string, fill func(*tar.Writer) error) {
 	t.Helper()
-	if err := os.MkdirAll("testdata", 0o755); err != nil {
+	if err := os.MkdirAll("testdata/recorded", 0o755); err != nil {
 		t.Fatal(err)
 	}
-	f, err := os.Create(filepath.Join("testdata", name+".tar.zst"))
+	f, err := os.Create(filepath.Join("testdata/recorded", name+".tar.zst"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -167,12 +288,7 @@ func pack(t *testing.T, name string, c *cluster, disks []*vfs.Mem) {
 		t.Fatal(err)
 	}
 	files := tar.NewWriter(small)
-	for i, disk := range disks {
-		if err := add(files, disk, c.cfg[i].DataDir); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := errors.Join(files.Close(), small.Close(), f.Close()); err != nil {
+	if err := errors.Join(fill(files), files.Close(), small.Close(), f.Close()); err != nil {
 		t.Fatal(err)
 	}
 }
