@@ -1,6 +1,6 @@
-// Package upgrade_test replaces the nodes of a cluster that runs, one after the other, by
-// those of another version, under a load that reads every record back. It builds the
-// version that users have from git, and needs a clone that has its commit:
+// Package upgrade_test replaces the nodes of a running cluster, one after the other, by nodes of
+// another version, under a load that reads every record back. It builds the earlier versions
+// from git, and needs a clone that has their commits:
 //
 //	make test-slow SLOW=./internal/compat/upgrade
 package upgrade_test
@@ -14,7 +14,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -29,55 +31,86 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-const (
-	released = "c5677a4"
-	window   = 50 * time.Second // of a load: three nodes are replaced in it
-)
+// window is the duration of a load, in which three nodes are replaced.
+const window = 50 * time.Second
 
-// TestLongUpgrade: up, down and up again, no record is lost and none is refused. A group that reads
-// meanwhile goes on where it was. The cluster's level is raised once no node is old, and keeps
-// older ones out from then on.
+// smallWAL makes each node reclaim a WAL segment about once a second under the load.
+const smallWAL = "wal: {segment_bytes: 2097152, budget_bytes: 4194304, tail_bytes: 1048576}\n"
+
+// TestLongUpgrade: no record is lost or refused while the nodes are upgraded, rolled back and
+// upgraded again, and while the cluster's level is raised. The nodes reclaim their WAL all the
+// time. A consumer group resumes where it was. The level can be raised only when no node is
+// old, and then keeps old nodes out.
 func TestLongUpgrade(t *testing.T) {
 	if os.Getenv("DYNO_LONG") == "" {
 		t.Skip("takes minutes: make test-slow runs it")
 	}
-	then, today := build(t, released), build(t, "")
-	c := newCluster(t, then)
-	wrote := c.replaceAll("up", today, nil)
-	read := c.read("up", wrote/2)
-	c.replaceAll("down", then, nil)
-	raw, err := exec.Command(then, "load", "--brokers", c.brokers(), "--topic", "up", "--read", "--json").Output()
-	if err != nil {
-		t.Fatalf("what was written on the way up, read after the way down: %v", err)
-	}
-	var r loadgen.Report
-	if err := json.Unmarshal(raw, &r); err != nil || r.Consumed == nil || *r.Consumed != wrote {
-		t.Errorf("of %d records written on the way up, the cluster has %s after the way down (%v)", wrote, raw, err)
-	}
+	today := build(t, "")
+	t.Run("c5677a4", func(t *testing.T) { upgrade(t, build(t, "c5677a4"), 1, today) })
+	t.Run("f48b346", func(t *testing.T) { upgrade(t, build(t, "f48b346"), 4, today) })
+}
 
-	c.replaceAll("again", today, func() {
-		if out, err := c.raise(today); err == nil || !strings.Contains(out, fmt.Sprintf("node 3 can read level 1, not %d", metadata.LevelNewest)) {
-			t.Errorf("with one node of %s: %v, %s", released, err, out)
+// upgrade starts with a cluster of the program then, whose newest level is oldLevel.
+func upgrade(t *testing.T, then string, oldLevel int, today string) {
+	c := newCluster(t, then)
+	wrote := map[string]int64{}
+	wrote["up"] = c.load("up", today, func() { c.replace("up", today, 1, 2, 3) })
+	read := c.read("up", wrote["up"]/2)
+	wrote["down"] = c.load("down", then, func() { c.replace("down", then, 1, 2, 3) })
+	c.holds(then, wrote)
+
+	wrote["again"] = c.load("again", today, func() {
+		c.replace("again", today, 1, 2)
+		refusal := fmt.Sprintf("node 3 can read level %d, not %d", oldLevel, metadata.LevelNewest)
+		if out, err := c.raise(today); oldLevel < metadata.LevelNewest && (err == nil || !strings.Contains(out, refusal)) {
+			t.Errorf("raise the level with one old node: %v, %s", err, out)
 		}
+		c.replace("again", today, 3)
 	})
-	if read += c.read("up", wrote-read); read != wrote {
-		t.Errorf("a group has read %d of %d records", read, wrote)
+	wrote["raised"] = c.load("raised", today, func() {
+		if out, err := c.raise(today); err != nil {
+			t.Fatalf("raise the level with all nodes new: %v, %s", err, out)
+		}
+		for _, n := range c.nodes {
+			c.await(n, "/cluster", func(b []byte) bool { return level(b) == metadata.LevelNewest })
+		}
+		c.replace("raised", today, 1, 2, 3)
+	})
+	if oldLevel < metadata.LevelNewest {
+		c.refuses(c.nodes[2], then, today)
 	}
-	if out, err := c.raise(today); err != nil {
-		t.Fatalf("with all nodes new: %v, %s", err, out)
+	if read += c.read("up", wrote["up"]-read); read != wrote["up"] {
+		t.Errorf("a group has read %d of %d records", read, wrote["up"])
 	}
-	for _, n := range c.nodes { // what was raised at one node reaches the others
-		c.await(n, "/cluster", func(b []byte) bool { return level(b) == metadata.LevelNewest })
+	c.holds(today, wrote)
+	run(t, exec.Command(today, "cluster", "verify", "--admin", c.nodes[0].admin))
+}
+
+// refuses wants the program then to refuse a node's directory, which today's program still opens afterwards.
+func (c *cluster) refuses(n *node, then, today string) {
+	c.t.Helper()
+	c.stop(n)
+	n.log.Reset()
+	c.start(n, then)
+	kill := time.AfterFunc(window, func() { _ = n.cmd.Process.Kill() }) // it serves if it does not refuse
+	err := n.cmd.Wait()
+	if !kill.Stop() || err == nil || !strings.Contains(n.log.String(), "written by a newer dyno") {
+		c.t.Errorf("an old node in a cluster that it cannot read: %v\n%s", err, &n.log)
 	}
-	old := c.nodes[2]
-	c.stop(old)
-	old.log.Reset()
-	c.start(old, then)
-	if err := old.cmd.Wait(); err == nil || !strings.Contains(old.log.String(), "written by a newer dyno") {
-		t.Errorf("%s in a cluster that it cannot read: %v\n%s", released, err, &old.log)
+	c.start(n, today)
+	c.await(n, "/readyz", func([]byte) bool { return true })
+}
+
+// holds reads the topics from their start, and wants exactly the records that were acknowledged, undamaged.
+func (c *cluster) holds(dyno string, wrote map[string]int64) {
+	c.t.Helper()
+	for topic, want := range wrote {
+		raw, err := exec.Command(dyno, "load", "--brokers", c.brokers(), "--topic", topic, "--read", "--json").Output()
+		var r loadgen.Report
+		if err != nil || json.Unmarshal(raw, &r) != nil || r.Consumed == nil || *r.Consumed != want {
+			c.t.Errorf("topic %s got %d records, and reading it says: %s (%v)", topic, want, raw, err)
+		}
 	}
-	c.start(old, today)
-	c.await(old, "/readyz", func([]byte) bool { return true })
 }
 
 // raise runs dyno cluster upgrade, and gives what it says.
@@ -123,7 +156,7 @@ func build(t *testing.T, commit string) string {
 		}
 		root = filepath.Join(dir, "checkout")
 		source := exec.Command("git", "archive", "--output", dir+"/source.tar", commit, "--",
-			"cmd", "bench", "engine", "loadgen", "wal", "go.mod", "go.sum")
+			".", ":!results", ":!profiles")
 		source.Dir = "../../.."
 		run(t, source)
 		if err := os.Mkdir(root, 0o755); err != nil {
@@ -146,9 +179,10 @@ func run(t *testing.T, cmd *exec.Cmd) {
 
 // cluster is three processes, of versions that change.
 type cluster struct {
-	t     *testing.T
-	nodes []*node
-	peers string
+	t      *testing.T
+	nodes  []*node
+	peers  string
+	config string // the file that all nodes share
 }
 
 type node struct {
@@ -159,7 +193,10 @@ type node struct {
 
 func newCluster(t *testing.T, dyno string) *cluster {
 	t.Helper()
-	c := &cluster{t: t}
+	c := &cluster{t: t, config: filepath.Join(t.TempDir(), "node.yaml")}
+	if err := os.WriteFile(c.config, []byte(smallWAL), 0o644); err != nil {
+		t.Fatal(err)
+	}
 	var peers []string
 	for i := range 3 {
 		n := &node{data: filepath.Join(t.TempDir(), "data")}
@@ -190,7 +227,7 @@ func newCluster(t *testing.T, dyno string) *cluster {
 
 func (c *cluster) start(n *node, dyno string) {
 	c.t.Helper()
-	n.cmd = exec.Command(dyno, "serve", "--data", n.data,
+	n.cmd = exec.Command(dyno, "serve", "--config", c.config, "--data", n.data,
 		"--kafka", n.kafka, "--raft", n.raft, "--admin", n.admin, "--peers", c.peers)
 	n.cmd.Stderr = &n.log
 	if err := n.cmd.Start(); err != nil {
@@ -246,9 +283,44 @@ func get(ctx context.Context, url string) ([]byte, bool) {
 	return body.Bytes(), err == nil && resp.StatusCode == http.StatusOK
 }
 
-// replaceAll restarts each node as another dyno while topic is written, and gives the
-// number of records that the topic then has. beforeLast, if any, runs before the last node.
-func (c *cluster) replaceAll(topic, dyno string, beforeLast func()) int64 {
+var reclaimed = regexp.MustCompile(`(?m)^dyno_moved_segments_total (\d+)$`)
+
+// awaitReclaim waits until a node has reclaimed one more WAL segment.
+func (c *cluster) awaitReclaim(n *node) {
+	c.t.Helper()
+	first := -1
+	c.await(n, "/metrics", func(page []byte) bool {
+		m := reclaimed.FindSubmatch(page)
+		if m == nil {
+			return false
+		}
+		segments, _ := strconv.Atoi(string(m[1])) // the pattern admits only digits
+		if first < 0 {
+			first = segments
+		}
+		return segments > first
+	})
+}
+
+// replace restarts nodes as another dyno, one after the other. Each node reclaims its WAL before and afterwards.
+func (c *cluster) replace(topic, dyno string, nodes ...ids.NodeID) {
+	c.t.Helper()
+	for _, id := range nodes {
+		n := c.nodes[id-1]
+		c.await(n, "/cluster", func(b []byte) bool { return inSync(b, topic) })
+		c.awaitReclaim(n)
+		began := time.Now()
+		c.stop(n)
+		c.start(n, dyno)
+		c.await(n, "/readyz", func([]byte) bool { return true })
+		c.awaitReclaim(n)
+		c.await(n, "/cluster", func(b []byte) bool { return inSync(b, topic) && leads(b, topic, id) })
+		c.t.Logf("%s: node %d replaced, and leading again after %v", topic, id, time.Since(began).Round(time.Millisecond))
+	}
+}
+
+// load writes and verifies a new topic while during runs, and returns the number of its records.
+func (c *cluster) load(topic, dyno string, during func()) int64 {
 	c.t.Helper()
 	var out, said bytes.Buffer
 	load := exec.CommandContext(c.t.Context(), dyno, "load", "--brokers", c.brokers(),
@@ -261,18 +333,7 @@ func (c *cluster) replaceAll(topic, dyno string, beforeLast func()) int64 {
 	ended := make(chan error, 1)
 	go func() { ended <- load.Wait() }()
 	c.await(c.nodes[0], "/status", func(b []byte) bool { return written(b, topic) })
-	for i, n := range c.nodes {
-		c.await(n, "/cluster", func(b []byte) bool { return inSync(b, topic) })
-		if beforeLast != nil && i == len(c.nodes)-1 {
-			beforeLast()
-		}
-		began := time.Now()
-		c.stop(n)
-		c.start(n, dyno)
-		c.await(n, "/readyz", func([]byte) bool { return true })
-		c.await(n, "/cluster", func(b []byte) bool { return inSync(b, topic) && leads(b, topic, ids.NodeID(i+1)) })
-		c.t.Logf("%s: node %d replaced, and leading again after %v", topic, i+1, time.Since(began).Round(time.Millisecond))
-	}
+	during()
 	select {
 	case err := <-ended:
 		c.t.Fatalf("the load ended before the last node was replaced: %v\n%s", err, &said)
