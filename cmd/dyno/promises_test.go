@@ -35,6 +35,9 @@ func commands(cmd *cobra.Command) (list []string) {
 			line += " alone=" + f.NoOptDefVal
 		}
 		list = append(list, line)
+		if f.Shorthand != "" {
+			list = append(list, fmt.Sprintf("%s -%s is --%s", cmd.CommandPath(), f.Shorthand, f.Name))
+		}
 	})
 	for _, c := range cmd.Commands() {
 		list = append(list, commands(c)...)
@@ -42,9 +45,10 @@ func commands(cmd *cobra.Command) (list []string) {
 	return list
 }
 
-// TestPromisedKeys: every key of a node's configuration file, with its kind.
+// TestPromisedKeys: every key of a node's configuration file and of the file of dyno up, with its kind.
 func TestPromisedKeys(t *testing.T) {
 	compat.Keeps(t, "promises/node-yaml.txt", keys("", reflect.TypeFor[nodeFile]()))
+	compat.Keeps(t, "promises/cluster-yaml.txt", keys("", reflect.TypeFor[clusterFile]()))
 }
 
 func keys(above string, of reflect.Type) (list []string) {

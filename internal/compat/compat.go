@@ -1,9 +1,10 @@
-// Package compat holds what users were promised: what commit c5677a4 offered is there.
-// Each promise is a list in testdata, one thing a line, which record.sh takes from that
-// commit by the same tests that compare it with today's tree. More may be offered at any
-// time; a line that is missing breaks somebody's program, script or configuration.
+// Package compat checks that dyno still offers everything that commits c5677a4 and f48b346
+// offered. Each kind of promise is a list in testdata, with one item on each line. record.sh
+// adds the items of a commit by running these tests at that commit. dyno may offer more at any
+// time; a missing item breaks somebody's program, script or configuration.
 //
-// Package api has the exported names, cmd/dyno/promises_test.go the command line.
+// Package api checks the exported names, package data the stored data, package upgrade a
+// rolling upgrade, and cmd/dyno/promises_test.go the command line.
 package compat
 
 import (
@@ -18,7 +19,7 @@ import (
 	"testing"
 )
 
-// changes are the lines that could not stay: what is there instead, if anything, and why.
+// changes are the lines of c5677a4 that could not stay, with their replacement, if any, and the reason.
 var changes = map[string]struct{ instead, reason string }{
 	"dyno gate --baseline string=bench/replay/baseline.json": {
 		"dyno gate --baseline string=bench/counters/baseline.json", "the file lies there in the checkout that is judged",
@@ -35,24 +36,20 @@ var changes = map[string]struct{ instead, reason string }{
 }
 
 // Keeps fails the test for each line of testdata/name that is not among what is offered.
-// With DYNO_RECORD_PROMISES it writes the list instead.
+// With DYNO_RECORD_PROMISES it adds what is offered to the list instead.
 func Keeps(t testing.TB, name string, offered []string) {
 	t.Helper()
 	file := filepath.Join("testdata", name)
 	offered = slices.Compact(slices.Sorted(slices.Values(offered)))
-	if os.Getenv("DYNO_RECORD_PROMISES") != "" {
-		text := strings.Join(offered, "\n") + "\n"
-		err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(text), 0o644))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return
-	}
 	text, err := os.ReadFile(file)
+	promised := strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' })
+	if os.Getenv("DYNO_RECORD_PROMISES") != "" && (err == nil || errors.Is(err, os.ErrNotExist)) {
+		promised = slices.Compact(slices.Sorted(slices.Values(append(promised, offered...))))
+		err = os.WriteFile(file, []byte(strings.Join(promised, "\n")+"\n"), 0o644)
+	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	promised := strings.Split(strings.TrimSpace(string(text)), "\n")
 	if len(promised) < 2 {
 		t.Fatalf("%s promises nothing", file)
 	}

@@ -14,9 +14,14 @@ import (
 	"testing"
 
 	"dyno/bench"
+	"dyno/bench/attribute"
+	"dyno/bench/counters"
 	"dyno/bench/gate"
+	"dyno/bench/paired"
 	"dyno/bench/record"
 	"dyno/engine"
+	"dyno/engine/admin"
+	"dyno/internal/backup"
 	"dyno/internal/compat"
 	"dyno/loadgen"
 )
@@ -26,43 +31,54 @@ import (
 func TestJSON(t *testing.T) {
 	var list []string
 	for name, of := range map[string]reflect.Type{
-		"dyno load --json":             reflect.TypeFor[loadgen.Report](),
-		"dyno load --out: detail.json": reflect.TypeFor[loadgen.Detail](),
-		"result: run.json":             reflect.TypeFor[record.Run](),
-		"results: history.jsonl":       reflect.TypeFor[bench.HistoryLine](),
-		"results: trials.jsonl":        reflect.TypeFor[bench.TrialLine](),
-		"dyno compare: verdict.json":   reflect.TypeFor[bench.Verdict](),
-		"dyno gate: verdict.json":      reflect.TypeFor[gate.Report](),
-		"dyno cluster status --json":   reflect.TypeFor[engine.ClusterStatus](),
-		"dyno cluster verify --json":   reflect.TypeFor[[]engine.Compared](),
-		"GET /status":                  reflect.TypeFor[engine.Status](),
-		"GET /checksum":                reflect.TypeFor[engine.Checksum](),
+		"dyno load --json":              reflect.TypeFor[loadgen.Report](),
+		"dyno load --out: detail.json":  reflect.TypeFor[loadgen.Detail](),
+		"result: run.json":              reflect.TypeFor[record.Run](),
+		"results: history.jsonl":        reflect.TypeFor[bench.HistoryLine](),
+		"results: trials.jsonl":         reflect.TypeFor[bench.TrialLine](),
+		"dyno compare: verdict.json":    reflect.TypeFor[bench.Verdict](),
+		"dyno gate: verdict.json":       reflect.TypeFor[gate.Report](),
+		"dyno cluster status --json":    reflect.TypeFor[engine.ClusterStatus](),
+		"dyno cluster verify --json":    reflect.TypeFor[[]engine.Compared](),
+		"GET /status":                   reflect.TypeFor[engine.Status](),
+		"GET /checksum":                 reflect.TypeFor[engine.Checksum](),
+		"dyno cluster rebalance --json": reflect.TypeFor[admin.Plan](),
+		"dyno cluster recover --json":   reflect.TypeFor[admin.Loss](),
+		"dyno load: progress":           reflect.TypeFor[loadgen.Progress](),
+		"dyno backup: progress":         reflect.TypeFor[backup.Progress](),
+		"dyno backup: manifest":         reflect.TypeFor[backup.Manifest](),
+		"dyno gate: baseline.json":      reflect.TypeFor[counters.Set](),
+		"dyno compare: attribution":     reflect.TypeFor[attribute.Attribution](),
+		"dyno compare: ledger header":   reflect.TypeFor[paired.Header](),
+		"dyno compare: ledger line":     reflect.TypeFor[paired.Line](),
+		"data directory: meta.json":     reflect.TypeFor[engine.Meta](),
 	} {
 		list = append(list, compat.FieldsOf(name, of)...)
 	}
-	compat.Keeps(t, "json.txt", slices.Concat(list, index(t), maxrate(t)))
+	compat.Keeps(t, "json.txt", slices.Concat(list, index(t),
+		tagged(t, "dyno maxrate --json", "dyno.maxrate/1"), tagged(t, "results: trial-blocks.jsonl", "dyno.trial-block/1")))
 }
 
 var jsonTag = regexp.MustCompile(`json:"(\w+)`)
 
-// maxrate lists the fields of dyno maxrate --json by what their file says: a search holds
-// the lab's lock for seconds, and its types are its own.
-func maxrate(t *testing.T) (list []string) {
+// tagged lists the JSON tags of the source file that names a schema. It is for output whose types
+// are unexported and which takes seconds to produce.
+func tagged(t *testing.T, output, schema string) (list []string) {
 	t.Helper()
 	err := filepath.WalkDir("../../bench", func(name string, d fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
 			return err
 		}
 		text, err := os.ReadFile(name)
-		if strings.Contains(string(text), `"dyno.maxrate/1"`) {
+		if strings.Contains(string(text), `"`+schema+`"`) {
 			for _, m := range jsonTag.FindAllStringSubmatch(string(text), -1) {
-				list = append(list, "dyno maxrate --json: "+m[1])
+				list = append(list, output+": "+m[1])
 			}
 		}
 		return err
 	})
 	if err != nil || len(list) == 0 {
-		t.Fatalf("no fields of dyno maxrate: %v", err)
+		t.Fatalf("no fields of %s: %v", output, err)
 	}
 	return list
 }
@@ -96,7 +112,10 @@ func TestVerdicts(t *testing.T) {
 	compat.Keeps(t, "verdicts.txt", list)
 }
 
-var target = regexp.MustCompile(`(?m)^([a-z][a-z-]*):`)
+var (
+	target   = regexp.MustCompile(`(?m)^([a-z][a-z-]*):`)
+	variable = regexp.MustCompile(`(?m)^([A-Z]+) *\?=`)
+)
 
 func TestMakeTargets(t *testing.T) {
 	makefile, err := os.ReadFile("../../Makefile")
@@ -106,6 +125,9 @@ func TestMakeTargets(t *testing.T) {
 	var list []string
 	for _, m := range target.FindAllStringSubmatch(string(makefile), -1) {
 		list = append(list, "make "+m[1])
+	}
+	for _, m := range variable.FindAllStringSubmatch(string(makefile), -1) {
+		list = append(list, "make "+m[1]+"=")
 	}
 	compat.Keeps(t, "make.txt", list)
 }
@@ -142,6 +164,12 @@ func TestWorkloadFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		list = append(list, set("Config", reflect.ValueOf(cfg))...)
+	}
+	for _, key := range loadgen.WorkloadKeys() {
+		list = append(list, "key "+key.Name)
+	}
+	for _, key := range loadgen.OpenMessagingKeys() {
+		list = append(list, "OpenMessaging key "+key.Name)
 	}
 	compat.Keeps(t, "workload.txt", list)
 }

@@ -11,10 +11,15 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"dyno/engine"
+	"dyno/engine/ids"
+	"dyno/engine/transport/transporttest"
 	"dyno/internal/compat"
 	"dyno/loadgen"
 	"dyno/wal/vfs"
@@ -25,42 +30,83 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// start runs a node on a disk in memory, with a topic of one partition.
-func start(t *testing.T) (*engine.Node, *kgo.Client) {
+// start runs a cluster on disks in memory, each node at a site of its own, with a topic of one
+// partition. It returns the nodes and a client.
+func start(t *testing.T, count int, changes ...func(*engine.Config)) ([]*engine.Node, *kgo.Client) {
 	t.Helper()
-	disk := vfs.NewMem(1)
-	if err := engine.Format(disk, "d", "promises", 1); err != nil {
-		t.Fatal(err)
+	var peers []engine.Peer
+	for i := range count {
+		peers = append(peers, engine.Peer{Node: ids.NodeID(i + 1), Raft: transporttest.FreeAddr(t)})
 	}
-	n, err := engine.Open(engine.Config{DataDir: "d", FS: disk, KafkaAddr: "127.0.0.1:0", AdminAddr: "127.0.0.1:0",
-		WAL: engine.WALConfig{SegmentBytes: 2 << 20, BudgetBytes: 1 << 30}, Log: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
+	nodes := make([]*engine.Node, count)
+	var opening sync.WaitGroup
+	for i, peer := range peers {
+		opening.Go(func() { // no node opens before a majority runs
+			cfg := engine.Config{
+				DataDir: "d", FS: vfs.NewMem(1), KafkaAddr: "127.0.0.1:0", AdminAddr: "127.0.0.1:0",
+				WAL: engine.WALConfig{SegmentBytes: 2 << 20, BudgetBytes: 1 << 30}, Log: slog.New(slog.DiscardHandler),
+			}
+			if count > 1 {
+				cfg.RaftAddr, cfg.Peers, cfg.Rack = peer.Raft, peers, fmt.Sprintf("site%d/a", peer.Node)
+				cfg.Gossip.NewsInterval = 20 * time.Millisecond // a node that stops waits for a round of news
+			}
+			for _, change := range changes {
+				change(&cfg)
+			}
+			err := engine.Format(cfg.FS, "d", "promises", peer.Node)
+			if err == nil {
+				nodes[i], err = engine.Open(cfg)
+			}
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			t.Cleanup(func() {
+				if err := nodes[i].Close(); err != nil {
+					t.Error(err)
+				}
+			})
+		})
 	}
-	t.Cleanup(func() {
-		if err := n.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	client, err := kgo.NewClient(kgo.SeedBrokers(n.KafkaAddr()), kgo.DefaultProduceTopic("t"))
+	if opening.Wait(); t.Failed() {
+		t.FailNow()
+	}
+	await(t, "the first node knows all nodes", func() bool { return len(nodes[0].ClusterStatus().Brokers) == count })
+	client, err := kgo.NewClient(kgo.SeedBrokers(nodes[0].KafkaAddr()), kgo.DefaultProduceTopic("t"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(client.Close)
-	if _, err := kadm.NewClient(client).CreateTopic(t.Context(), 1, 1, nil, "t"); err != nil {
+	if _, err := kadm.NewClient(client).CreateTopic(t.Context(), 1, int16(count), nil, "t"); err != nil {
 		t.Fatal(err)
 	}
 	if err := client.ProduceSync(t.Context(), kgo.StringRecord("a")).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
-	return n, client
+	return nodes, client
+}
+
+func await(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for tick := time.Tick(20 * time.Millisecond); !done(); {
+		select {
+		case <-tick:
+		case <-ctx.Done():
+			t.Fatalf("timed out waiting until %s", what)
+		}
+	}
 }
 
 // routes are those that the admin address had. A request may ask for little: it is to be
 // answered as it was.
 var routes = []string{
 	"GET /metrics", "GET /healthz", "GET /readyz", "GET /status", "GET /cluster", "GET /checksum?topic=t&partition=0",
-	"POST /cluster/move", "POST /cluster/transfer",
+	"POST /cluster/move", "POST /cluster/transfer", "POST /cluster/upgrade",
+	"POST /cluster/rebalance?dry=true", "POST /cluster/rebalance?cancel=true", "POST /cluster/rebalance?empty=x",
+	"POST /cluster/recover?lost=x", "POST /cluster/recover?lost=1&dry=true",
+	"POST /cluster/add-node", "POST /cluster/remove-node", "POST /cluster/remove-node?node=9",
 	"GET /debug/pprof/", "GET /debug/pprof/heap", "GET /debug/pprof/goroutine",
 	"GET /debug/pprof/mutex", "GET /debug/pprof/block",
 	"GET /debug/pprof/cmdline", "GET /debug/pprof/profile?seconds=1",
@@ -68,25 +114,55 @@ var routes = []string{
 	"GET /debug/fgprof?seconds=1", "GET /debug/flight", "POST /debug/flight/start", "GET /debug/flight?second=1",
 }
 
-var metric = regexp.MustCompile(`(?m)^# TYPE (dyno_\S+ \S+)$`)
-
-// TestRoutes: every page of the admin address answers as it did, and /metrics has every
-// metric.
+// TestRoutes: every page of the admin address answers as it did.
 func TestRoutes(t *testing.T) {
-	n, _ := start(t)
-	var pages, metrics []string
+	nodes, _ := start(t, 1)
+	var pages []string
 	for _, route := range routes {
 		method, path, _ := strings.Cut(route, " ")
-		status, body := ask(t, method, "http://"+n.AdminAddr()+path)
+		status, _ := ask(t, method, "http://"+nodes[0].AdminAddr()+path)
 		pages = append(pages, fmt.Sprint(route, " ", status))
-		if path == "/metrics" {
-			for _, m := range metric.FindAllStringSubmatch(body, -1) {
-				metrics = append(metrics, m[1])
-			}
-		}
 	}
 	compat.Keeps(t, "routes.txt", pages)
-	compat.Keeps(t, "metrics.txt", metrics)
+}
+
+var (
+	metric   = regexp.MustCompile(`(?m)^# TYPE (dyno_\S+ \S+)$`)
+	labelled = regexp.MustCompile(`(?m)^dyno_\w+\{.*\}`)
+	// varying matches the values of labels that depend on the cluster or on its clients.
+	varying = regexp.MustCompile(`(peer|site|api|code|closed_total\{reason)="[^"]*"`)
+)
+
+// TestMetrics: the nodes of a cluster have every metric, with its type and its labels.
+func TestMetrics(t *testing.T) {
+	t.Parallel()
+	nodes, client := start(t, 3)
+	// An error code has no sample until it has occurred.
+	req := kmsg.NewPtrListOffsetsRequest()
+	absent := []kmsg.ListOffsetsRequestTopicPartition{{Partition: 9}}
+	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: "t", Partitions: absent}}
+	if _, err := client.SeedBrokers()[0].Request(t.Context(), req); err != nil {
+		t.Fatal(err)
+	}
+	client.Close() // nor has the reason for which a connection was closed
+	variant, _ := start(t, 1, func(c *engine.Config) { c.Experiment.OnlyToMeasure, c.Experiment.Lock = true, "mutex" })
+	nodes = slices.Concat(nodes, variant)
+	var list []string
+	await(t, "a leader has measured the lag of its followers, and a connection is closed", func() bool {
+		for _, n := range nodes {
+			_, body := ask(t, http.MethodGet, "http://"+n.AdminAddr()+"/metrics")
+			for _, m := range metric.FindAllStringSubmatch(body, -1) {
+				list = append(list, m[1])
+			}
+			for _, sample := range labelled.FindAllString(body, -1) {
+				list = append(list, varying.ReplaceAllString(sample, "$1"))
+			}
+		}
+		return slices.Contains(list, "dyno_replica_lag_entries_max gauge") &&
+			slices.Contains(list, "dyno_kafka_connections_closed_total counter") &&
+			slices.Contains(list, "dyno_site_lag_entries_max gauge")
+	})
+	compat.Keeps(t, "metrics.txt", list)
 }
 
 func ask(t *testing.T, method, url string) (int, string) {
@@ -111,9 +187,9 @@ var sample = regexp.MustCompile(`(?m)^([a-z_]+)[{ ]`)
 
 // TestLoadFiles: a load leaves every file, with every metric, column and field in it.
 func TestLoadFiles(t *testing.T) {
-	n, _ := start(t)
+	nodes, _ := start(t, 1)
 	r, err := loadgen.Run(t.Context(), loadgen.Config{
-		Brokers: []string{n.KafkaAddr()}, Topic: "load", Create: true, Partitions: 1, RF: 1,
+		Brokers: []string{nodes[0].KafkaAddr()}, Topic: "load", Create: true, Partitions: 1, RF: 1,
 		Records: 100, Consumers: 1, Verify: true,
 	})
 	if err != nil {
@@ -158,9 +234,9 @@ func TestLoadFiles(t *testing.T) {
 }
 
 // TestKafka: every version of every API is offered to clients, and every configuration
-// of brokers and topics has its name and default.
+// of brokers, topics and groups has its name and default.
 func TestKafka(t *testing.T) {
-	_, client := start(t)
+	_, client := start(t, 1)
 	compat.Keeps(t, "kafka.txt", apis(t, client))
 	compat.Keeps(t, "configs.txt", configs(t, client))
 }
@@ -185,6 +261,7 @@ func configs(t *testing.T, client *kgo.Client) (list []string) {
 	req.Resources = []kmsg.DescribeConfigsRequestResource{
 		{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t"},
 		{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: "1"},
+		{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "g"},
 	}
 	resp, err := req.RequestWith(context.Background(), client)
 	if err != nil {

@@ -1,34 +1,35 @@
 #!/bin/sh
-# Takes the lists of what users were promised from the commit that promised it: its own
-# code is compiled there, with the tests that read the lists here. Run it only to record
-# more of that commit; a list that today's tree does not keep is no reason.
+# Records what a commit offers: it compiles the commit's own code with today's tests, adds the
+# lines that they find to the lists, and stores the data that the commit writes. The programs in
+# api are replaced, so COMMIT must itself pass them. Do not run it to silence a failing test.
 #
-#	internal/compat/record.sh [COMMIT]
+#	internal/compat/record.sh COMMIT
 set -eu
 cd "$(git rev-parse --show-toplevel)"
-commit=${1:-c5677a4}
+commit=$(git rev-parse --short=7 "${1:?usage: internal/compat/record.sh COMMIT}")
 then=$(mktemp -d)
 trap 'git worktree remove --force "$then"' EXIT
 git worktree add --quiet --detach "$then" "$commit"
 
-go run ./internal/compat/api/generate "$then" internal/compat/api \
-	dyno/wal dyno/wal/vfs dyno/engine dyno/engine/ids dyno/loadgen dyno/bench dyno/bench/record
+# generate MODULE INTO writes the programs for all importable packages of a module.
+generate() {
+	packages=$(cd "$then/$1" && go list -f '{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}' ./...)
+	go run ./internal/compat/api/generate "$then/$1" "$2" $(echo "$packages" | grep -v /internal/)
+}
+generate . internal/compat/api
+generate bench/peers bench/peers/internal/api
 
-for dir in internal/compat internal/compat/data cmd/dyno; do
-	mkdir -p "$then/$dir"
-done
-cp internal/compat/*.go "$then/internal/compat"
-cp internal/compat/data/*.go "$then/internal/compat/data"
-cp cmd/dyno/promises_test.go "$then/cmd/dyno"
-cp cmd/dyno/testdata/script/promises.txt "$then/cmd/dyno/testdata/script"
+rm -rf "$then/internal/compat"
+tar -c internal/compat cmd/dyno/promises_test.go cmd/dyno/testdata/promises cmd/dyno/testdata/script/promises.txt |
+	tar -x -C "$then"
 (
 	cd "$then"
 	export DYNO_RECORD_PROMISES=1
-	go test -count 1 ./internal/compat
-	go test -count 1 -run TestRecord ./internal/compat/data
-	go test -count 1 -run 'TestPromised|TestScripts/promises' ./cmd/dyno
+	go test -count 1 -vet=off ./internal/compat
+	go test -count 1 -vet=off -run TestRecord ./internal/compat/data
+	go test -count 1 -vet=off -run 'TestPromised|TestScripts/promises' ./cmd/dyno
 )
-for data in internal/compat/testdata internal/compat/data/testdata cmd/dyno/testdata/promises; do
-	mkdir -p "$data"
-	cp "$then/$data"/* "$data"
-done
+cp "$then"/internal/compat/testdata/* internal/compat/testdata
+cp "$then"/cmd/dyno/testdata/promises/* cmd/dyno/testdata/promises
+mkdir -p "internal/compat/data/testdata/$commit"
+cp "$then"/internal/compat/data/testdata/recorded/* "internal/compat/data/testdata/$commit"
