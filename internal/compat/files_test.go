@@ -56,7 +56,8 @@ func TestJSON(t *testing.T) {
 		list = append(list, compat.FieldsOf(name, of)...)
 	}
 	compat.Keeps(t, "json.txt", slices.Concat(list, index(t),
-		tagged(t, "dyno maxrate --json", "dyno.maxrate/1"), tagged(t, "results: trial-blocks.jsonl", "dyno.trial-block/1")))
+		tagged(t, "dyno maxrate --json", "dyno.maxrate/1"),
+		tagged(t, "results: trial-blocks.jsonl", "dyno.trial-block/1")))
 }
 
 var jsonTag = regexp.MustCompile(`json:"(\w+)`)

@@ -99,7 +99,8 @@ func TestExitCodes(t *testing.T) {
 		{"-help", 0, "make stress TIME=1h"},
 	} {
 		var out bytes.Buffer
-		if code := run(t.Context(), strings.Fields(c.args), &out); code != c.code || !strings.Contains(out.String(), c.says) {
+		code := run(t.Context(), strings.Fields(c.args), &out)
+		if code != c.code || !strings.Contains(out.String(), c.says) {
 			t.Errorf("stress %s: exit code %d, want %d and %q:\n%s", c.args, code, c.code, c.says, &out)
 		}
 	}

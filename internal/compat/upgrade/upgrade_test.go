@@ -62,7 +62,8 @@ func upgrade(t *testing.T, then string, oldLevel int, today string) {
 	wrote["again"] = c.load("again", today, func() {
 		c.replace("again", today, 1, 2)
 		refusal := fmt.Sprintf("node 3 can read level %d, not %d", oldLevel, metadata.LevelNewest)
-		if out, err := c.raise(today); oldLevel < metadata.LevelNewest && (err == nil || !strings.Contains(out, refusal)) {
+		out, err := c.raise(today)
+		if oldLevel < metadata.LevelNewest && (err == nil || !strings.Contains(out, refusal)) {
 			t.Errorf("raise the level with one old node: %v, %s", err, out)
 		}
 		c.replace("again", today, 3)
@@ -315,7 +316,7 @@ func (c *cluster) replace(topic, dyno string, nodes ...ids.NodeID) {
 		c.await(n, "/readyz", func([]byte) bool { return true })
 		c.awaitReclaim(n)
 		c.await(n, "/cluster", func(b []byte) bool { return inSync(b, topic) && leads(b, topic, id) })
-		c.t.Logf("%s: node %d replaced, and leading again after %v", topic, id, time.Since(began).Round(time.Millisecond))
+		c.t.Logf("%s: node %d leads again after %v", topic, id, time.Since(began).Round(time.Millisecond))
 	}
 }
 
