@@ -26,6 +26,7 @@ const (
 	OpDatasync
 	OpTruncate
 	OpAllocate
+	OpPunch
 	opCount
 )
 

@@ -195,7 +195,7 @@ func (m *Mem) unlink(name string) {
 
 func (m *Mem) unref(n *memInode) {
 	if n.links--; n.links == 0 {
-		m.used -= n.size
+		m.used -= n.space()
 	}
 }
 

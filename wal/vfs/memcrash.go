@@ -78,7 +78,7 @@ func (m *Mem) crash(seed uint64) *Mem {
 func (m *Mem) put(name string, n *memInode) {
 	n.links = 1
 	m.now[name], m.synced[name] = n, n
-	m.used += n.size
+	m.used += n.space()
 }
 
 // reachable says whether all directories above name are there.
@@ -117,6 +117,10 @@ func (n *memInode) crash(rng *rand.Rand) *memInode {
 		clear(last[tail:])
 		c.pages[count-1] = &last
 	}
+	c.holes = maps.Clone(n.holes)
+	maps.DeleteFunc(c.holes, func(i int, _ bool) bool { // a hole that was not synced may be lost
+		return int64(i+1)*pageBytes > c.size || c.pages[i] != nil && *c.pages[i] != memPage{}
+	})
 	// From here on both files share every page: neither may change one in place.
 	clear(n.owned)
 	c.syncedSize, c.syncedPages = c.size, append([]*memPage(nil), c.pages...)

@@ -2,6 +2,7 @@ package vfs
 
 import (
 	"io"
+	"maps"
 	"syscall"
 )
 
@@ -26,6 +27,7 @@ type memInode struct {
 	owned map[int]bool       // pages that nothing else shares: may change in place
 	dirty map[int][]*memPage // unsynced pages, with up to olderMax older versions
 	lost  map[int]bool       // pages that only the page cache has, see Mem.Lose
+	holes map[int]bool       // pages that take no room, see Sparse
 
 	syncedSize  int64
 	syncedPages []*memPage // never changed in place
@@ -118,6 +120,7 @@ func (n *memInode) truncate(size int64) {
 			delete(n.dirty, i)
 			delete(n.lost, i)
 		}
+		maps.DeleteFunc(n.holes, func(i int, _ bool) bool { return int64(i+1)*pageBytes > size })
 		n.pages = n.pages[:min(keep, len(n.pages))]
 	}
 	n.size = size
@@ -187,6 +190,9 @@ func (f *memFile) Writev(bufs [][]byte, off int64) (int64, error) {
 	for _, b := range bufs {
 		total += int64(len(b))
 	}
+	if err := f.fill("write", off, off+total); err != nil {
+		return 0, err
+	}
 	if err := f.grow("write", off+total); err != nil {
 		return 0, err
 	}
@@ -217,10 +223,11 @@ func (f *memFile) Truncate(size int64) error {
 	if err := f.grow("truncate", size); err != nil {
 		return err
 	}
-	if size < f.n.size && f.n.links > 0 {
-		f.m.used -= f.n.size - size
-	}
+	before := f.n.space()
 	f.n.truncate(size)
+	if f.n.links > 0 {
+		f.m.used -= max(0, before-f.n.space())
+	}
 	return nil
 }
 
@@ -228,6 +235,9 @@ func (f *memFile) Allocate(off, n int64) error {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
 	if err := f.check("fallocate", true); err != nil {
+		return err
+	}
+	if err := f.fill("fallocate", off, off+n); err != nil {
 		return err
 	}
 	if err := f.grow("fallocate", off+n); err != nil {

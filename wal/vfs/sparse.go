@@ -1,0 +1,115 @@
+package vfs
+
+import (
+	"errors"
+	"io/fs"
+	"runtime"
+
+	"golang.org/x/sys/unix"
+)
+
+// Sparse is a File that can give parts of its space back to the file system. Use the functions Punch and Space, which
+// also handle files that are not Sparse.
+type Sparse interface {
+	// Punch frees [off, off+n), which then reads as zeros; the size of the file stays. Both numbers must be multiples
+	// of DirectAlign. A power cut before Datasync may restore any of the old bytes. If the file system cannot punch
+	// holes, the error is errors.ErrUnsupported and nothing has changed.
+	Punch(off, n int64) error
+	// Space is the number of bytes that the file takes on the disk.
+	Space() (int64, error)
+}
+
+// Punch calls Sparse.Punch. It returns errors.ErrUnsupported if f is not Sparse.
+func Punch(f File, off, n int64) error {
+	if s, ok := f.(Sparse); ok {
+		return s.Punch(off, n)
+	}
+	return errors.ErrUnsupported
+}
+
+// Space calls Sparse.Space. It returns the size of f if f is not Sparse.
+func Space(f File) (int64, error) {
+	if s, ok := f.(Sparse); ok {
+		return s.Space()
+	}
+	return f.Size()
+}
+
+func (o *osFile) Punch(off, n int64) error {
+	defer runtime.KeepAlive(o.f)
+	for {
+		err := unix.Fallocate(o.fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, off, n)
+		if err == nil {
+			return nil
+		}
+		if err != unix.EINTR { // EOPNOTSUPP and ENOSYS match errors.ErrUnsupported
+			return &fs.PathError{Op: "punch", Path: o.f.Name(), Err: err}
+		}
+	}
+}
+
+func (o *osFile) Space() (int64, error) {
+	defer runtime.KeepAlive(o.f)
+	var st unix.Stat_t
+	if err := unix.Fstat(o.fd, &st); err != nil {
+		return 0, &fs.PathError{Op: "fstat", Path: o.f.Name(), Err: err}
+	}
+	return st.Blocks * 512, nil // st_blocks has this unit on every file system
+}
+
+func (f *memFile) Punch(off, n int64) error {
+	f.m.mu.Lock()
+	defer f.m.mu.Unlock()
+	if err := f.check("punch", true); err != nil {
+		return err
+	}
+	if f.n.holes == nil {
+		f.n.holes = map[int]bool{}
+	}
+	before := f.n.space()
+	for i := int(off / pageBytes); int64(i+1)*pageBytes <= min(off+n, f.n.size); i++ {
+		if !f.n.holes[i] {
+			clear(f.n.own(i)[:])
+			f.n.holes[i] = true
+		}
+	}
+	if f.n.links > 0 {
+		f.m.used -= before - f.n.space()
+	}
+	return nil
+}
+
+func (f *memFile) Space() (int64, error) {
+	f.m.mu.Lock()
+	defer f.m.mu.Unlock()
+	if err := f.check("stat", false); err != nil {
+		return 0, err
+	}
+	return f.n.space(), nil
+}
+
+// space is the room that the file takes.
+func (n *memInode) space() int64 { return n.size - int64(len(n.holes))*pageBytes }
+
+// fill takes room for the holes in [from, to); m.mu is held.
+func (f *memFile) fill(op string, from, to int64) error {
+	for i := int(from / pageBytes); len(f.n.holes) > 0 && int64(i)*pageBytes < to; i++ {
+		if !f.n.holes[i] {
+			continue
+		}
+		if err := f.grow(op, f.n.size+pageBytes); err != nil {
+			return err
+		}
+		delete(f.n.holes, i)
+	}
+	return nil
+}
+
+func (x *faultyFile) Punch(off, n int64) error {
+	return x.plain(OpPunch, "punch", off, n, func() error { return Punch(x.inner, off, n) })
+}
+
+func (x *faultyFile) Space() (int64, error) { return Space(x.inner) }
+
+func (f *slowFile) Punch(off, n int64) error { return Punch(f.File, off, n) }
+func (f *slowFile) Space() (int64, error)    { return Space(f.File) }
