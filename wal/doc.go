@@ -16,7 +16,8 @@
 //     While Full submit only what may use the reserve (Append.Reserve).
 //  4. Keep Size in bounds: for the segment that Oldest names, cut
 //     (KindTruncateBefore) or copy (Rewrite) every run, then Release it. An Image
-//     reads its entries for that.
+//     reads its entries for that. To keep entries where they are, Share the segment
+//     first; see "Shared segments".
 //  5. Close, after the last Read.
 //
 // # Goroutines
@@ -32,8 +33,13 @@
 //	                       (16 random bytes), 4 zero bytes, crc32c of all that
 //	LOCK                   flock: one process at a time
 //	0000000000000001.wal   segment 1: the name is the sequence number in hex
+//	0000000000000001.shared  the same file after Share
+//	0000000000000001.packed  what was live of it after Pack
 //	spare-00000001         written from end to end once; becomes a segment
 //	*.tmp                  not whole yet; removed by Open
+//
+// The version is 1 until the first segment is shared, and 2 from then on. The records of both
+// versions are the same.
 //
 // A segment is a file of SegmentBytes that is used over and over: renamed from spare to
 // segment, overwritten in place, renamed back. It comes with the bytes of its older uses.
@@ -124,7 +130,8 @@
 //	I5  Bytes below a durable watermark are never changed while their segment counts
 //	    (a write may repeat them).
 //	I6  A segment's file is reused only after a synced frame said that the segment
-//	    does not count, and after its last reader left.
+//	    does not count, and after its last reader left. The file of a shared segment
+//	    is reused, trimmed or deleted only after that, and only when the caller says so.
 //	I7  Sequence numbers grow and are never used twice, not even for a segment
 //	    that no record ever reached.
 //	I8  At most one goroutine writes to a segment, frame after frame: the bytes of one in any
@@ -190,6 +197,37 @@
 // record can only be released after the segment it cuts, because segments are released
 // oldest first.
 //
+// # Shared segments
+//
+// A caller that keeps entries for long need not copy them. It calls Share, stores the Places of
+// the entries durably, cuts the entries and releases the segment. The segment has then left the
+// log, but its file stays, and ReadShared reads it by position. The log does not know which bytes
+// are live. The caller frees dead bytes with Punch or Pack, and the whole file with Discard.
+//
+//	S1  A segment has its .shared name, durably, before Share returns. The rename is within one
+//	    directory, so a power cut leaves one name or the other.
+//	S2  A segment is shared only after a later segment has a durable frame. So the tail is never
+//	    shared, and Open learns from the tail which shared segments still count. It opens only
+//	    these, and treats them like any other segment.
+//	S3  Open never reuses a file that has a .shared or .packed name.
+//	S4  A position in a segment never changes its meaning. A packed file begins with a table that
+//	    translates positions, so the caller's references need no update.
+//	S5  A packed file is synced, and its name is durable, before the original is removed.
+//
+// Why a stored Place stays readable. The bytes were durable when the segment was sealed (I3). The
+// caller stores the Place after Share, so the name is durable as well (S1). While the segment
+// counts, I5 protects the bytes. Afterwards only Punch, Pack and Discard touch the file (I6, S3).
+// Punch frees only whole pages that no live extent touches, so it does not matter which holes
+// survive a power cut. After a power cut in Pack the original, the packed file or both exist (S5),
+// and each has all live extents. A power cut may also undo a Discard: the file returns as a shared
+// segment without references, and the caller discards it again.
+//
+// A discarded file without holes becomes a spare. It is written space, so it needs no zeros.
+//
+// A packed file, little endian: magic "dyno-pak"; crc32c u32 of the rest of the table, which starts
+// from crc32c(log id, sequence number); the number of extents u32; for each extent, in ascending
+// order, its position u32 and its bytes u32; zeros to the end of the page; the extents back to back.
+//
 // # Failure
 //
 // After a failed write or fdatasync it is unknown what is on the disk, and the
@@ -223,6 +261,6 @@
 // a page; 8 bytes of memory per live entry and about 300 per stream. See
 // BenchmarkGroupCommit and BenchmarkRecovery.
 //
-// Read next: flusher.go (the loop), frame.go (the format), zeros.go, index.go, recover.go, and
-// crash_test.go, which cuts the power at every call.
+// Read next: flusher.go (the loop), frame.go (the format), zeros.go, index.go, recover.go,
+// share.go, and crash_test.go and share_test.go, which cut the power at every call.
 package wal

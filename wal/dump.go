@@ -57,7 +57,10 @@ func (d *dumper) run() error {
 	if err := r.list(); err != nil {
 		return err
 	}
-	d.printf("log %x format %d: %d segment files, %d spares\n", r.l.id, formatVersion, len(r.all), len(r.l.pool.released))
+	d.printf("log %x format %d: %d segment files, %d spares\n", r.l.id, r.l.version, len(r.all), len(r.l.pool.released))
+	if n := len(r.l.shared.list()); n > 0 {
+		d.printf("%d shared segments; those that were released are not listed\n", n)
+	}
 	damage := r.findTail()
 	if damage == nil {
 		damage = r.linkSegments()

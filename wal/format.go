@@ -1,7 +1,6 @@
 package wal
 
 import (
-	"crypto/rand"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -19,7 +18,8 @@ const (
 	formatName    = "FORMAT"
 	lockName      = "LOCK"
 	tmpSuffix     = ".tmp"
-	formatVersion = 1
+	formatVersion = 1 // of a new directory
+	formatShared  = 2 // of a directory that may have shared segments
 	formatBytes   = 40
 )
 
@@ -31,59 +31,57 @@ type logID [16]byte
 
 // The FORMAT file: magic, version u32, 4 zero bytes, log id, 4 zero bytes, and
 // the crc32c of all that.
-func encodeFormat(id logID) []byte {
+func encodeFormat(id logID, version uint32) []byte {
 	b := make([]byte, formatBytes)
 	copy(b, formatMagic[:])
-	binary.LittleEndian.PutUint32(b[8:], formatVersion)
+	binary.LittleEndian.PutUint32(b[8:], version)
 	copy(b[16:], id[:])
 	binary.LittleEndian.PutUint32(b[36:], sum(b[:36]))
 	return b
 }
 
-func decodeFormat(name string, b []byte) (id logID, err error) {
+func decodeFormat(name string, b []byte) (id logID, version uint32, err error) {
 	if len(b) < 12 || [8]byte(b[:8]) != formatMagic {
-		return id, fmt.Errorf("%s is not the mark of a dyno log: %w", name, ErrFormat)
+		return id, 0, fmt.Errorf("%s is not the mark of a dyno log: %w", name, ErrFormat)
 	}
-	if v := binary.LittleEndian.Uint32(b[8:]); v != formatVersion {
-		return id, fmt.Errorf("%s says version %d, this program knows %d only: %w", name, v, formatVersion, ErrFormat)
+	if version = binary.LittleEndian.Uint32(b[8:]); version < formatVersion || version > formatShared {
+		return id, 0, fmt.Errorf("%s says version %d, this program knows %d to %d only: %w",
+			name, version, formatVersion, formatShared, ErrFormat)
 	}
 	if len(b) != formatBytes || binary.LittleEndian.Uint32(b[36:]) != sum(b[:36]) {
-		return id, &DamageError{File: name, Reason: "checksum of the format mark does not match"}
+		return id, 0, &DamageError{File: name, Reason: "checksum of the format mark does not match"}
 	}
 	copy(id[:], b[16:32])
-	return id, nil
+	return id, version, nil
 }
 
-func readFormat(fsys vfs.FS, dir string) (logID, error) {
+func readFormat(fsys vfs.FS, dir string) (id logID, version uint32, err error) {
 	name := path.Join(dir, formatName)
 	f, err := fsys.Open(name)
 	if err != nil {
-		return logID{}, err
+		return id, 0, err
 	}
 	defer f.Close()
 	b := make([]byte, formatBytes+1)
 	n, err := f.ReadAt(b, 0)
 	if err != nil && !errors.Is(err, io.EOF) {
-		return logID{}, err
+		return id, 0, err
 	}
 	return decodeFormat(name, b[:n])
 }
 
-// writeFormat marks dir as a log: durable, or not there at all.
-func writeFormat(fsys vfs.FS, dir string) (id logID, err error) {
-	if _, err := rand.Read(id[:]); err != nil {
-		return id, err
-	}
+// writeFormat creates or replaces the FORMAT file, atomically and durably.
+func writeFormat(fsys vfs.FS, dir string, id logID, version uint32) error {
 	name := path.Join(dir, formatName)
 	tmp := name + tmpSuffix
 	if err := fsys.RemoveAll(tmp); err != nil {
-		return id, err
+		return err
 	}
 	f, err := fsys.Create(tmp)
 	if err != nil {
-		return id, err
+		return err
 	}
-	if _, err = f.WriteAt(encodeFormat(id), 0); err == nil {
+	if _, err = f.WriteAt(encodeFormat(id, version), 0); err == nil {
 		err = f.Datasync()
 	}
 	if cerr := f.Close(); err == nil {
@@ -95,7 +93,7 @@ func writeFormat(fsys vfs.FS, dir string) (id logID, err error) {
 	if err == nil {
 		err = fsys.SyncDir(dir)
 	}
-	return id, err
+	return err
 }
 
 // syncAbove makes the names of dir and of all directories above it durable. It runs until the

@@ -32,7 +32,7 @@ func fuzzDisk(t testing.TB, segs ...[]byte) *vfs.Mem {
 	if err := m.MkdirAll("/wal"); err != nil {
 		t.Fatal(err)
 	}
-	put(formatName, encodeFormat(fuzzID), formatBytes)
+	put(formatName, encodeFormat(fuzzID, formatVersion), formatBytes)
 	for i, b := range segs {
 		put(segmentName(uint64(i+1)), b[:min(len(b), fuzzSegment)], fuzzSegment)
 	}

@@ -18,6 +18,9 @@ type Log struct {
 	id   logID
 	lock io.Closer // nil when read-only
 
+	version uint32 // of the directory's format; guarded by reclaim after Open
+	shared  sharedSet
+
 	queue       *queue
 	pool        *pool
 	flusherDone chan struct{} // closed by the flusher as it ends
@@ -37,7 +40,7 @@ type Log struct {
 
 	heads atomic.Pointer[heads] // not changed after Open; nil: none are kept
 
-	reclaim sync.Mutex // one Release or Rewrite composes at a time
+	reclaim sync.Mutex // one Release, Rewrite or Share composes at a time
 
 	// Written by the flusher alone, which therefore reads without mu.
 	mu      sync.RWMutex

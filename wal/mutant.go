@@ -12,6 +12,12 @@ const (
 	mutFreshNoSync                    // no fdatasync where space is only allocated
 	mutZerosBehind                    // zeros are written over what the log wrote
 
+	mutShareNoDirSync // the name of a shared segment is not made durable
+	mutReuseShared    // a shared segment is reused when it is released
+	mutPunchTooMuch   // a hole covers the first page of a live extent
+	mutPackNoSync     // a packed segment is not synced
+	mutPackNoDirSync  // the original is removed before the name of the packed segment is durable
+
 	// These cost resources only; the exact counters of the gate must detect them.
 	mutTwoSyncs  // each fdatasync is made twice
 	mutTwoWrites // a frame is written in two pieces, unless writes overlap

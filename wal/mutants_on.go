@@ -19,6 +19,12 @@ var mutantNames = map[mutant]string{
 	mutTwoSyncs:    "two-syncs",
 	mutTwoWrites:   "two-writes",
 
+	mutShareNoDirSync: "share-no-dirsync",
+	mutReuseShared:    "reuse-shared",
+	mutPunchTooMuch:   "punch-too-much",
+	mutPackNoSync:     "pack-no-sync",
+	mutPackNoDirSync:  "pack-no-dirsync",
+
 	mutLockedSync: "locked-sync",
 }
 
@@ -35,9 +41,8 @@ func init() {
 
 func forced() mutant { return mutant(forcedMutant.Load()) }
 
-// SetMutant breaks every log opened after the call in the named way: "no-sync", "no-watermark",
-// "no-dirsync", "no-seq", "fresh-no-sync", "zeros-behind", "two-syncs", "two-writes",
-// "locked-sync"; "" disables it. It exists in builds with the tag mutants alone, for crash
+// SetMutant breaks every log opened after the call in a way that mutantNames
+// names; "" disables it. It exists in builds with the tag mutants alone, for crash
 // tests and a gate that must turn red.
 func SetMutant(name string) error {
 	if name == "" {

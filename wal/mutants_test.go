@@ -54,3 +54,16 @@ func TestMutantsLockSync(t *testing.T) {
 		must(t, l.Close())
 	}
 }
+
+// TestMutantsShared shows that TestSharedPowerCut depends on each guarantee of shared segments.
+func TestMutantsShared(t *testing.T) {
+	defer wal.SetMutant("")
+	for _, name := range []string{"share-no-dirsync", "reuse-shared", "punch-too-much", "pack-no-sync", "pack-no-dirsync"} {
+		must(t, wal.SetMutant(name))
+		err := cutSharingEverywhere(200, unbroken) // ends at the first failure, with one of the first seeds
+		if err == nil {
+			t.Errorf("no power cut notices %s", name)
+		}
+		t.Logf("%s: %v", name, err)
+	}
+}

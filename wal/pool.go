@@ -36,6 +36,7 @@ type pool struct {
 	ready      *segment
 	spares     []*spare
 	released   []string // names of released segments, still under their old name
+	reusable   []string // names of discarded shared segments; the caller of FreeReusable bounds their number
 	nextSeq    uint64
 	nextNum    uint64 // of the next spare's name
 	full       bool   // the last attempt to make a file found the disk full
@@ -143,13 +144,39 @@ func (p *pool) empty() bool {
 	return p.count() == 0
 }
 
-// addReleased takes the file of a released segment.
-func (p *pool) addReleased(s *segment) {
-	s.file.Close()
+// addReleased takes the file of a released segment, by its name in the directory.
+func (p *pool) addReleased(name string) {
 	p.mu.Lock()
-	p.released = append(p.released, path.Base(s.name))
+	p.released = append(p.released, name)
 	p.mu.Unlock()
 	p.kick()
+}
+
+// addReusable takes the file of a discarded shared segment.
+func (p *pool) addReusable(name string) {
+	p.mu.Lock()
+	p.reusable = append(p.reusable, name)
+	p.refill()
+	p.mu.Unlock()
+	p.kick()
+}
+
+// takeReusable removes a name from the reusable files if there are more than keep.
+func (p *pool) takeReusable(keep int) (name string, ok bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.reusable) <= keep {
+		return "", false
+	}
+	name, p.reusable = p.reusable[0], p.reusable[1:]
+	return name, true
+}
+
+// refill takes reusable files instead of new spares, and instead of spares that still lack zeros; p.mu is held.
+func (p *pool) refill() {
+	for len(p.reusable) > 0 && p.available(true) <= p.l.opts.SpareSegments {
+		p.released, p.reusable = append(p.released, p.reusable[0]), p.reusable[1:]
+	}
 }
 
 // fail ends all waiting; the first error stays.
@@ -216,6 +243,7 @@ func (p *pool) run() {
 // back, make a spare, write zeros.
 func (p *pool) step() (worked bool, err error) {
 	p.mu.Lock()
+	p.refill()
 	next := p.next()
 	var back string
 	if len(p.released) > 0 {

@@ -3,6 +3,8 @@ package wal
 import (
 	"errors"
 	"fmt"
+	"path"
+	"sort"
 
 	"dyno/wal/vfs"
 )
@@ -12,13 +14,17 @@ const moveBytesMax = 1 << 20
 
 // Oldest tells what the oldest sealed segment still holds; its Runs are empty when Release can
 // have it as it is. It is false when there is only the segment that is written to.
-func (l *Log) Oldest() (SegmentInfo, bool) {
+func (l *Log) Oldest() (SegmentInfo, bool) { return l.Next(0) }
+
+// Next is like Oldest, for the first sealed segment whose number is above seq.
+func (l *Log) Next(seq uint64) (SegmentInfo, bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	if len(l.segs) < 2 {
+	at := sort.Search(len(l.segs), func(i int) bool { return l.segs[i].seq > seq })
+	if at >= len(l.segs)-1 {
 		return SegmentInfo{}, false
 	}
-	s := l.segs[0]
+	s := l.segs[at]
 	in := SegmentInfo{Seq: s.seq, Bytes: s.size}
 	for _, id := range s.streams {
 		st := l.streams[id]
@@ -132,39 +138,66 @@ func (st *stream) liesAt(w *loc) bool {
 // Release gives up the oldest sealed segment: ErrNotOldest for any other one, ErrLive while the
 // index points into it. Hard states and boundaries whose latest record lies there are first
 // written again. It blocks until the log says durably that the segment does not count; its file
-// is then reused. At most one Release or Rewrite works at a time.
+// is then reused, unless it is shared. At most one Release or Rewrite works at a time.
 func (l *Log) Release(seq uint64) error {
+	_, err := l.release(seq, seq)
+	return err
+}
+
+// ReleaseThrough releases all segments up to and including seq, with as many syncs as one Release. It stops with ErrLive
+// at the first segment that the index points into. It returns the number of segments that it released.
+func (l *Log) ReleaseThrough(seq uint64) (int, error) { return l.release(0, seq) }
+
+// release releases the segments [first, last], which must begin with the oldest segment.
+func (l *Log) release(first, last uint64) (int, error) {
 	l.reclaim.Lock()
 	defer l.reclaim.Unlock()
-	var s *segment
+	var free []*segment
+	var refused error
 	// Two steps, each durable: were the statement that the segment does not
 	// count in one frame with the copies, a torn frame could keep the first and
 	// lose the second.
-	err := l.submitOwn(func(w *flusher) (err error) {
-		if s, err = w.releasable(seq); err == nil {
-			err = w.saveStates(s)
+	err := l.submitOwn(func(w *flusher) error {
+		free, refused = w.releasable(first, last)
+		for _, s := range free {
+			if err := w.saveStates(s); err != nil {
+				return err
+			}
 		}
-		return err
+		return nil
 	})
-	if err == nil {
-		err = l.submitOwn(func(w *flusher) error { return w.release(s) })
+	if err == nil && len(free) > 0 {
+		err = l.submitOwn(func(w *flusher) error { return w.release(free) })
 	}
 	if err != nil {
-		return fmt.Errorf("wal: release segment %d: %w", seq, err)
+		return 0, fmt.Errorf("wal: release segment %d: %w", last, err)
 	}
-	l.reuse(s)
-	return nil
+	for _, s := range free {
+		l.reuse(s)
+	}
+	if refused != nil {
+		return len(free), fmt.Errorf("wal: release segment %d: %w", last, refused)
+	}
+	return len(free), nil
 }
 
-func (w *flusher) releasable(seq uint64) (*segment, error) {
+// releasable returns the oldest segments in [first, last] that have no live entries, and the reason if these are not
+// all. A sealed segment gets no new entries, so the answer stays true.
+func (w *flusher) releasable(first, last uint64) (free []*segment, err error) {
 	segs := w.l.segs
-	if len(segs) < 2 || segs[0].seq != seq {
+	if len(segs) < 2 || segs[0].seq < first || segs[0].seq > last || last >= segs[len(segs)-1].seq {
 		return nil, ErrNotOldest
 	}
-	if segs[0].live > 0 {
-		return nil, fmt.Errorf("%d entries: %w", segs[0].live, ErrLive)
+	for _, s := range segs {
+		if s.seq > last {
+			break
+		}
+		if s.live > 0 {
+			return free, fmt.Errorf("%d entries in segment %d: %w", s.live, s.seq, ErrLive)
+		}
+		free = append(free, s)
 	}
-	return segs[0], nil
+	return free, nil
 }
 
 // saveStates copies what s alone holds of its streams besides entries.
@@ -194,16 +227,13 @@ func (w *flusher) saveStates(s *segment) error {
 	return nil
 }
 
-// release writes a frame that says s does not count, and syncs it.
-func (w *flusher) release(s *segment) error {
-	if _, err := w.releasable(s.seq); err != nil {
-		return err
-	}
+// release writes a frame that says that the oldest segments, free, do not count, and syncs it.
+func (w *flusher) release(free []*segment) error {
 	if err := w.open(0, true); err != nil {
 		return err
 	}
 	l := w.l
-	w.oldest = l.segs[1].seq
+	w.oldest = l.segs[len(free)].seq
 	w.sync = true
 	w.flush()
 	if err := l.Err(); err != nil {
@@ -211,16 +241,35 @@ func (w *flusher) release(s *segment) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.segs = append(l.segs[:0:0], l.segs[1:]...)
-	s.freed.Store(true)
+	l.segs = append(l.segs[:0:0], l.segs[len(free):]...)
+	for _, s := range free {
+		s.freed.Store(true)
+	}
 	return nil
 }
 
-// reuse gives a released segment's file back once it has no reader.
+// reuse gives a released segment's file to the pool once it has no reader. The file of a shared segment is only closed.
 func (l *Log) reuse(s *segment) {
-	if f := l.takeFile(s); f != nil {
-		l.pool.addReleased(&segment{name: s.name, file: f}) // closes it: not under l.mu
+	f := l.takeFile(s)
+	if f == nil {
+		return
 	}
+	f.Close() // not under l.mu; all that was written to it is synced
+	if !l.keepShared(s) {
+		l.pool.addReleased(path.Base(s.name))
+	}
+}
+
+// keepShared says whether a segment that has left the log is shared, and notes that it has left.
+func (l *Log) keepShared(s *segment) bool {
+	f, shared := l.shared.get(s.seq)
+	if shared && f.inLog {
+		l.shared.put(s.seq, sharedFile{})
+		if l.opts.mut.has(mutReuseShared) {
+			l.pool.addReleased(sharedName(s.seq, false))
+		}
+	}
+	return shared
 }
 
 // takeFile gives the file of a released segment to one caller; nil while it is

@@ -2,6 +2,7 @@ package wal
 
 import (
 	"cmp"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -26,6 +27,8 @@ type recovery struct {
 	end    scanned // of the tail
 	oldest uint64
 	win    window // past the page cache: where the log ends is decided by what is on the disk
+
+	packedTwice []uint64 // shared segments whose original was not removed after Pack
 }
 
 // firstFrame is the flush header at the start of a segment, if it holds.
@@ -87,7 +90,7 @@ func (r *recovery) abandon() {
 // identify reads the FORMAT file, or writes it in an empty directory.
 func (r *recovery) identify() (fresh bool, err error) {
 	l, o := r.l, &r.l.opts
-	l.id, err = readFormat(o.FS, o.Dir)
+	l.id, l.version, err = readFormat(o.FS, o.Dir)
 	if err == nil || !errors.Is(err, fs.ErrNotExist) {
 		return false, err
 	}
@@ -106,8 +109,11 @@ func (r *recovery) identify() (fresh bool, err error) {
 	if err := syncAbove(o.FS, o.Dir); err != nil {
 		return false, err
 	}
-	l.id, err = writeFormat(o.FS, o.Dir)
-	return true, err
+	if _, err := rand.Read(l.id[:]); err != nil {
+		return false, err
+	}
+	l.version = formatVersion
+	return true, writeFormat(o.FS, o.Dir, l.id, l.version)
 }
 
 // list opens every segment and reads its first frame.
@@ -130,28 +136,63 @@ func (r *recovery) list() error {
 			l.pool.released = append(l.pool.released, name)
 			continue
 		}
-		seq, ok := parseSegmentName(name)
-		if !ok {
+		if seq, packed, ok := parseSharedName(name); ok {
+			if _, both := l.shared.get(seq); both {
+				r.packedTwice = append(r.packedTwice, seq)
+				packed = true
+			}
+			l.shared.put(seq, sharedFile{packed: packed})
+		} else if seq, ok := parseSegmentName(name); ok {
+			if err := r.add(seq, full); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// add opens a segment, reads its first frame and puts both in their place in r.all and r.first.
+func (r *recovery) add(seq uint64, name string) error {
+	l := r.l
+	f, err := l.opts.FS.Open(name)
+	if err != nil {
+		return err
+	}
+	s := l.newSegment(seq, f, 0)
+	s.name = name
+	i, _ := slices.BinarySearchFunc(r.all, seq, func(s *segment, seq uint64) int { return cmp.Compare(s.seq, seq) })
+	r.all, r.first = slices.Insert(r.all, i, s), slices.Insert(r.first, i, firstFrame{})
+	if s.size, err = f.Size(); err != nil {
+		return err
+	}
+	l.pool.nextSeq = max(l.pool.nextSeq, seq+1)
+	r.win.reset(f, min(s.size, pageBytes)) // the first frame begins there, and no more is asked for
+	b, err := r.win.at(0, flushBytes)
+	if err != nil {
+		return fmt.Errorf("read %s: %w", name, badSector(name, 0, err))
+	}
+	r.first[i].ok = r.first[i].get(b, s.segKey, 0)
+	return nil
+}
+
+// addShared opens the shared segments that were not released yet. Released ones are not opened, so the time that Open
+// takes does not depend on their number.
+func (r *recovery) addShared() error {
+	l := r.l
+	for _, seq := range l.shared.list() {
+		f, _ := l.shared.get(seq)
+		name := l.sharedPath(seq, f.packed)
+		if r.tail < 0 || seq >= r.all[r.tail].seq {
+			return &DamageError{File: name, Reason: "the segments that follow this shared segment are missing"}
+		}
+		if seq < r.oldest || f.packed {
 			continue
 		}
-		f, err := o.FS.Open(full)
-		if err != nil {
+		if err := r.add(seq, name); err != nil {
 			return err
 		}
-		s := l.newSegment(seq, f, 0)
-		r.all = append(r.all, s)
-		if s.size, err = f.Size(); err != nil {
-			return err
-		}
-		l.pool.nextSeq = max(l.pool.nextSeq, seq+1)
-		r.win.reset(f, min(s.size, pageBytes)) // the first frame begins there, and no more is asked for
-		b, err := r.win.at(0, flushBytes)
-		if err != nil {
-			return fmt.Errorf("read %s: %w", full, badSector(full, 0, err))
-		}
-		var ff firstFrame
-		ff.ok = ff.get(b, s.segKey, 0)
-		r.first = append(r.first, ff)
+		r.tail++
+		l.shared.put(seq, sharedFile{inLog: true})
 	}
 	return nil
 }
@@ -202,8 +243,8 @@ func (r *recovery) findTail() (err error) {
 
 // linkSegments follows the first frames back from the tail to the oldest segment.
 func (r *recovery) linkSegments() error {
-	if r.tail < 0 {
-		return nil
+	if err := r.addShared(); err != nil || r.tail < 0 {
+		return err
 	}
 	r.chain, r.limits = []int{r.tail}, []int64{r.end.end}
 	for i := r.tail; ; {
@@ -356,12 +397,17 @@ func (r *recovery) finish() error {
 		return r.closeOthers(inChain)
 	}
 	for i, s := range r.all {
-		if !inChain[i] {
+		if !inChain[i] && !l.keepShared(s) {
 			l.pool.released = append(l.pool.released, path.Base(s.name))
 		}
 	}
 	if err := r.closeOthers(inChain); err != nil {
 		return err
+	}
+	for _, seq := range r.packedTwice {
+		if err := l.dropUnpacked(seq); err != nil {
+			return err
+		}
 	}
 	if r.tail < 0 {
 		return nil

@@ -22,6 +22,7 @@ type Stats struct {
 	SegmentsMade   int64         // created and zero-filled
 	SegmentsReused int64         // recycled
 	Moved          int64         // entries rewritten to the end of the log
+	PackedBytes    int64         // copied by Pack
 	Refused        int64         // Appends refused with ErrDiskFull or ErrGap
 	QueueBytesHigh int64         // most bytes ever queued
 	QueueFull      int64         // how often Submit had to wait for room
@@ -37,7 +38,7 @@ type counters struct {
 	writtenBytes, zeroBytes, allocatedBytes        atomic.Int64
 	writes, syncs, syncTime, syncMax, confirms     atomic.Int64
 	segmentsMade, segmentsReused, moved, refused   atomic.Int64
-	restTime                                       atomic.Int64
+	restTime, packedBytes                          atomic.Int64
 }
 
 func (c *counters) synced(d time.Duration) {
@@ -67,6 +68,7 @@ func (l *Log) Stats() Stats {
 		SegmentsMade:   c.segmentsMade.Load(),
 		SegmentsReused: c.segmentsReused.Load(),
 		Moved:          c.moved.Load(),
+		PackedBytes:    c.packedBytes.Load(),
 		Refused:        c.refused.Load(),
 		RestTime:       time.Duration(c.restTime.Load()),
 	}

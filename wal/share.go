@@ -1,0 +1,304 @@
+package wal
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+
+	"dyno/wal/vfs"
+)
+
+// This file has the life cycle of a shared segment: Share, Release, Discard. See "Shared segments" in doc.go.
+
+const (
+	sharedSuffix = ".shared"
+	packedSuffix = ".packed"
+)
+
+// Extent is a range of bytes of a segment, as the log wrote it.
+type Extent struct{ Pos, Bytes int64 }
+
+func (e Extent) end() int64 { return e.Pos + e.Bytes }
+
+// Place says where the Data of an entry lies.
+type Place struct {
+	Index, Term uint64
+	Segment     uint64
+	Extent
+}
+
+// SharedSegment describes a shared segment.
+type SharedSegment struct {
+	Seq uint64
+	// InLog means that the log still uses the segment, so the segment cannot be trimmed or discarded yet.
+	InLog bool
+	// Space is the number of bytes that the segment takes on the disk; 0 while InLog.
+	Space int64
+}
+
+// sharedSet is the list of shared segments.
+type sharedSet struct {
+	mu    sync.Mutex
+	files map[uint64]sharedFile // guarded by mu
+}
+
+// sharedFile is the state of one shared segment.
+type sharedFile struct {
+	inLog  bool
+	packed bool
+	space  int64 // 0: not measured yet
+}
+
+func (s *sharedSet) get(seq uint64) (sharedFile, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f, ok := s.files[seq]
+	return f, ok
+}
+
+func (s *sharedSet) put(seq uint64, f sharedFile) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.files == nil {
+		s.files = map[uint64]sharedFile{}
+	}
+	s.files[seq] = f
+}
+
+func (s *sharedSet) remove(seq uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.files, seq)
+}
+
+// list returns the sequence numbers in ascending order.
+func (s *sharedSet) list() []uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Sorted(maps.Keys(s.files))
+}
+
+func sharedName(seq uint64, packed bool) string {
+	if packed {
+		return fmt.Sprintf("%016x%s", seq, packedSuffix)
+	}
+	return fmt.Sprintf("%016x%s", seq, sharedSuffix)
+}
+
+func parseSharedName(name string) (seq uint64, packed, ok bool) {
+	if seq, ok = parseHex(strings.CutSuffix(name, sharedSuffix)); ok {
+		return seq, false, true
+	}
+	seq, ok = parseHex(strings.CutSuffix(name, packedSuffix))
+	return seq, true, ok
+}
+
+func (l *Log) sharedPath(seq uint64, packed bool) string {
+	return path.Join(l.opts.Dir, sharedName(seq, packed))
+}
+
+// Places says where the entries [lo, hi) of a stream lie; hi may be beyond the last entry. It does not touch the disk.
+// Errors: as Read.
+func (l *Log) Places(id, lo, hi uint64) ([]Place, error) {
+	if lo >= hi {
+		return nil, nil
+	}
+	locs, err := l.locate(id, lo, hi, indexMax)
+	if err != nil {
+		return nil, err
+	}
+	defer l.unpin(locs)
+	out := make([]Place, len(locs))
+	for i, w := range locs {
+		out[i] = Place{w.index, w.term, w.seg.seq, Extent{w.at.pos() + headerBytes, int64(w.at.size)}}
+	}
+	return out, nil
+}
+
+// Share marks sealed segments, durably, so that their files are kept when the segments are released. After Share has
+// returned nil, the caller may store Places in these segments and read them with ReadShared, until it calls Discard.
+// Sharing a segment twice is allowed. The first call gives the directory format 2, which older programs refuse.
+func (l *Log) Share(seqs ...uint64) error {
+	l.reclaim.Lock()
+	defer l.reclaim.Unlock()
+	if err := l.share(seqs); err != nil {
+		return fmt.Errorf("wal: share segments %v: %w", seqs, err)
+	}
+	return nil
+}
+
+func (l *Log) share(seqs []uint64) error {
+	for _, seq := range seqs {
+		if l.sealed(seq) == nil {
+			return fmt.Errorf("segment %d is not sealed: %w", seq, ErrInvalid)
+		}
+	}
+	if err := l.submitOwn((*flusher).syncHead); err != nil {
+		return err
+	}
+	o := &l.opts
+	if l.version < formatShared {
+		if err := writeFormat(o.FS, o.Dir, l.id, formatShared); err != nil {
+			return err
+		}
+		l.version = formatShared
+	}
+	for _, seq := range seqs {
+		if _, done := l.shared.get(seq); done {
+			continue
+		}
+		if err := o.FS.Rename(path.Join(o.Dir, segmentName(seq)), l.sharedPath(seq, false)); err != nil {
+			return err
+		}
+		l.shared.put(seq, sharedFile{inLog: true})
+	}
+	if o.mut.has(mutShareNoDirSync) {
+		return nil
+	}
+	return l.syncNames()
+}
+
+// syncHead makes sure that the newest segment has a durable frame. Then no sealed segment can be the tail after a power
+// cut (invariant S2).
+func (w *flusher) syncHead() error {
+	if w.seg != nil && w.durable.seq == w.seg.seq {
+		return nil
+	}
+	w.sync = true
+	return w.open(0, true)
+}
+
+// syncNames syncs the directory. A failed sync is never retried, so it ends the log.
+func (l *Log) syncNames() error {
+	err := l.opts.FS.SyncDir(l.opts.Dir)
+	if err != nil && !vfs.NoDescriptor(err) {
+		return l.fail("sync the directory", err)
+	}
+	return err
+}
+
+// sealed returns the sealed segment with this number, or nil.
+func (l *Log) sealed(seq uint64) *segment {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	i, ok := slices.BinarySearchFunc(l.segs, seq, func(s *segment, seq uint64) int { return cmp.Compare(s.seq, seq) })
+	if !ok || i == len(l.segs)-1 {
+		return nil
+	}
+	return l.segs[i]
+}
+
+// NewestShared is the highest number of a shared segment; 0 if there is none.
+func (l *Log) NewestShared() (newest uint64) {
+	l.shared.mu.Lock()
+	defer l.shared.mu.Unlock()
+	for seq := range l.shared.files {
+		newest = max(newest, seq)
+	}
+	return newest
+}
+
+// Shared lists the shared segments, oldest first. It opens the files whose space it has not measured yet; a file that
+// cannot be measured counts as a whole segment. Shared, Punch, Pack and Discard are for one goroutine at a time.
+func (l *Log) Shared() []SharedSegment {
+	seqs := l.shared.list()
+	out := make([]SharedSegment, 0, len(seqs))
+	for _, seq := range seqs {
+		f, _ := l.shared.get(seq)
+		if !f.inLog && f.space == 0 {
+			f.space = l.measure(seq, f)
+		}
+		out = append(out, SharedSegment{Seq: seq, InLog: f.inLog, Space: f.space})
+	}
+	return out
+}
+
+// measure notes and returns the space that a released segment takes.
+func (l *Log) measure(seq uint64, f sharedFile) int64 {
+	file, err := l.opts.FS.Open(l.sharedPath(seq, f.packed))
+	if err != nil {
+		return l.opts.SegmentBytes
+	}
+	defer file.Close()
+	if f.space, err = vfs.Space(file); err != nil {
+		return l.opts.SegmentBytes
+	}
+	l.shared.put(seq, f)
+	return f.space
+}
+
+// released returns the state of a shared segment that the log does not use any more.
+func (l *Log) released(seq uint64) (sharedFile, error) {
+	f, ok := l.shared.get(seq)
+	switch {
+	case l.opts.ReadOnly:
+		return f, ErrReadOnly
+	case !ok:
+		return f, fmt.Errorf("segment %d is not shared: %w", seq, ErrInvalid)
+	case f.inLog:
+		return f, ErrLive
+	}
+	return f, nil
+}
+
+// Discard gives up a shared segment that was released. No durable reference to the segment may be left. A file without
+// holes is kept, and becomes a new segment without zero-filling when the log needs one; see Reusable. Other files are
+// deleted.
+func (l *Log) Discard(seq uint64) error {
+	f, err := l.released(seq)
+	if err != nil {
+		return fmt.Errorf("wal: discard segment %d: %w", seq, err)
+	}
+	if !f.packed && l.isWhole(seq) {
+		l.shared.remove(seq)
+		l.pool.addReusable(sharedName(seq, false))
+		return nil
+	}
+	if err := l.opts.FS.RemoveAll(l.sharedPath(seq, f.packed)); err != nil {
+		return fmt.Errorf("wal: discard segment %d: %w", seq, err)
+	}
+	l.shared.remove(seq)
+	return nil
+}
+
+// isWhole says whether all space of a shared segment is reserved, so that records cannot meet a full disk in it.
+func (l *Log) isWhole(seq uint64) bool {
+	file, err := l.opts.FS.Open(l.sharedPath(seq, false))
+	if err != nil {
+		return false
+	}
+	defer file.Close()
+	size, sizeErr := file.Size()
+	space, spaceErr := vfs.Space(file)
+	if errors.Join(sizeErr, spaceErr) != nil || size != l.opts.SegmentBytes || space < size {
+		return false
+	}
+	// Space includes the file system's own blocks, which can hide a small hole. Allocating again fills such a hole.
+	return file.Allocate(0, size) == nil
+}
+
+// Reusable is the number of bytes in discarded segments that wait to be reused.
+func (l *Log) Reusable() int64 {
+	l.pool.mu.Lock()
+	defer l.pool.mu.Unlock()
+	return int64(len(l.pool.reusable)) * l.opts.SegmentBytes
+}
+
+// FreeReusable deletes discarded segments until Reusable is at most keep.
+func (l *Log) FreeReusable(keep int64) error {
+	for {
+		name, ok := l.pool.takeReusable(int(max(0, keep) / l.opts.SegmentBytes))
+		if !ok {
+			return nil
+		}
+		if err := l.opts.FS.RemoveAll(path.Join(l.opts.Dir, name)); err != nil {
+			l.pool.addReusable(name)
+			return fmt.Errorf("wal: delete a discarded segment: %w", err)
+		}
+	}
+}
