@@ -51,7 +51,7 @@ CONCURRENT := ./wal/... ./engine/... ./loadgen/... ./bench/cell ./bench/counters
 	$(addprefix ./bench/internal/,benchmark cluster compare load machine process scenario)
 
 # Packages with tests that need the tag mutants; their names have Mutants in them.
-MUTATED := ./wal/ ./engine/ ./engine/enginetest/ ./engine/kafka/ ./engine/multiraft/ ./engine/partition/ ./bench/internal/compare/ ./bench/counters/replay/
+MUTATED := ./wal/ ./engine/ ./engine/store/ ./engine/enginetest/ ./engine/kafka/ ./engine/multiraft/ ./engine/partition/ ./bench/internal/compare/ ./bench/counters/replay/
 
 # A runtime that leaves nothing to chance, for the simulation of whole nodes.
 SEEDED   = $(GO) run ./engine/internal/simulation/overlay .cache/overlay

@@ -22,7 +22,7 @@ var imports = map[string][]string{
 	"engine/replica/replicatest":        {"engine/ids", "engine/replica", "wal"},
 	"engine/multiraft":                  {"engine/ids", "engine/events", "engine/replica", "engine/transport", "wal"},
 	"engine/partition":                  {"engine/ids", "engine/replica"},
-	"engine/store":                      {"engine/ids", "wal/vfs"},
+	"engine/store":                      {"engine/ids", "wal", "wal/vfs"},
 	"engine/metadata":                   {"engine/ids", "engine/replica"},
 	"engine/placement":                  {"engine/ids"},
 	"engine/variants":                   {"engine/partition", "engine/replica", "wal"},

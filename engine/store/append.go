@@ -40,17 +40,34 @@ const writeBytesMax = 1 << 20
 // nothing is staged any more: the log is as the last checkpoint left it.
 // Errors: ErrGap, ErrBadBatch, ErrFailed, ErrClosed, and those of the disk.
 func (l *Log) Append(entries []Entry) error {
+	return l.stageAll(len(entries), func(i int) error { return l.stage(&entries[i]) })
+}
+
+// Staged returns the boundary at the last entry that is staged or held.
+func (l *Log) Staged() Boundary {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.w == nil {
+		_, last := l.Bounds()
+		return last
+	}
+	index, term, end := l.w.position()
+	return Boundary{index, term, end}
+}
+
+// stageAll stages n entries and writes them.
+func (l *Log) stageAll(n int, stage func(i int) error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.usable(); err != nil {
 		return err
 	}
-	if len(entries) == 0 {
+	if n == 0 {
 		return nil
 	}
 	err := l.ready(fileID{first: 1})
-	for i := 0; i < len(entries) && err == nil; i++ {
-		err = l.stage(&entries[i])
+	for i := 0; i < n && err == nil; i++ {
+		err = stage(i)
 	}
 	if err == nil {
 		err = l.w.flush()
@@ -72,6 +89,7 @@ func (l *Log) ready(id fileID) error {
 	}
 	w := &writer{f: *tail, durable: tail.idxBytes, logPos: tail.sum.logBytes, logStart: tail.sum.logBytes}
 	w.f.sum.runs, w.f.spans = slices.Clip(w.f.sum.runs), slices.Clip(w.f.spans)
+	w.f.sum.shared = slices.Clone(w.f.sum.shared) // the last element may grow
 	if i := slices.IndexFunc(w.f.spans, func(s span) bool { return s.maxMS > 0 }); i >= 0 {
 		w.begunMS = w.f.spans[i].maxMS
 	}
@@ -128,32 +146,52 @@ func (w *writer) startFrame() {
 
 // stage checks one entry and takes it.
 func (l *Log) stage(e *Entry) error {
-	w := l.w
-	last, term, end := w.position()
-	if e.Index != last+1 || e.Term < term {
-		return fmt.Errorf("%w: (%d, term %d) after (%d, term %d)", ErrGap, e.Index, e.Term, last, term)
+	if err := l.w.follows(e.Index, e.Term); err != nil {
+		return err
 	}
+	var batch []byte
 	if e.isBatch() {
+		_, _, end := l.w.position()
 		if what := checkBatch(e.Data, end, e.Term); what != "" {
 			return fmt.Errorf("%w: entry %d: %s", ErrBadBatch, e.Index, what)
 		}
+		batch = e.Data
 	}
-	if !w.hasRoom(e, l.fileBytes.Load()) || w.lasts(e, l.fileMS.Load()) {
+	m := e.meta()
+	return l.take(&m, batch)
+}
+
+// follows returns ErrGap unless an entry with this index and term can be the next one.
+func (w *writer) follows(index ids.LogIndex, term ids.Term) error {
+	if last, lastTerm, _ := w.position(); index != last+1 || term < lastTerm {
+		return fmt.Errorf("%w: (%d, term %d) after (%d, term %d)", ErrGap, index, term, last, lastTerm)
+	}
+	return nil
+}
+
+// take stages the next entry. batch is what goes into the log file, if anything does.
+func (l *Log) take(m *meta, batch []byte) error {
+	w := l.w
+	if m.segment != w.build.segment {
+		w.endFrame()
+	}
+	if !w.hasRoom(m, l.fileBytes.Load()) || w.lasts(m, l.fileMS.Load()) {
 		if err := l.roll(); err != nil {
 			return err
 		}
 	}
-	if e.isBatch() {
-		if w.begunMS == 0 {
-			w.begunMS = max(batchMS(e.Data), 0)
-		}
-		w.bufs = append(w.bufs, e.Data)
-		w.bufBytes += int64(len(e.Data))
+	if m.kind == entryBatch && w.begunMS == 0 {
+		w.begunMS = max(m.maxMS, 0)
 	}
-	if n := len(w.f.sum.runs); n == 0 || e.Term != w.f.sum.runs[n-1].term {
-		w.f.sum.runs = append(w.f.sum.runs, run{e.Index, e.Term, end})
+	if batch != nil {
+		w.bufs = append(w.bufs, batch)
+		w.bufBytes += m.bytes
 	}
-	w.build.add(e)
+	if n := len(w.f.sum.runs); n == 0 || m.term != w.f.sum.runs[n-1].term {
+		last, _, end := w.position()
+		w.f.sum.runs = append(w.f.sum.runs, run{last + 1, m.term, end})
+	}
+	w.build.add(m)
 	if w.build.full() {
 		w.endFrame()
 	}
@@ -167,26 +205,26 @@ func (l *Log) stage(e *Entry) error {
 // checkpoints with a large state, entries without batches.
 const idxBytesMax = 16 << 20
 
-// hasRoom says whether e may go into the file; an empty file takes anything.
-func (w *writer) hasRoom(e *Entry, fileBytes int64) bool {
+// hasRoom says whether an entry may go into the file; an empty file takes anything.
+func (w *writer) hasRoom(m *meta, fileBytes int64) bool {
 	if last, _, _ := w.position(); last < w.f.id.first {
 		return true
 	}
 	if w.f.idxBytes > idxBytesMax {
 		return false
 	}
-	used := w.logPos + w.bufBytes
-	return !e.isBatch() || used == 0 || used+int64(len(e.Data)) <= fileBytes
+	used := w.f.sum.batchBytes() + w.build.bytes
+	return m.kind != entryBatch || used == 0 || used+m.bytes <= fileBytes
 }
 
 // timedFilesMax is how many files of a round may end by time: all stay open until its
 // checkpoint, which syncs each of them.
 const timedFilesMax = 32
 
-// lasts says whether the file would span more than fileMS with e: retention by time
+// lasts says whether the file would span more than fileMS with the entry: retention by time
 // keeps a file for as long as its newest batch.
-func (w *writer) lasts(e *Entry, fileMS int64) bool {
-	return fileMS > 0 && w.begunMS > 0 && e.isBatch() && batchMS(e.Data)-w.begunMS > fileMS && len(w.filled) < timedFilesMax
+func (w *writer) lasts(m *meta, fileMS int64) bool {
+	return fileMS > 0 && w.begunMS > 0 && m.kind == entryBatch && m.maxMS-w.begunMS > fileMS && len(w.filled) < timedFilesMax
 }
 
 // position is the last entry taken and the offset after it.
@@ -203,7 +241,7 @@ func (w *writer) endFrame() {
 		return
 	}
 	sp := w.build.span
-	w.frame(kindEntries, w.build.body(nil), &sp)
+	w.frame(sp.kind(), w.build.body(nil), &sp)
 	w.f.spans = append(w.f.spans, sp)
 	w.f.sum.grow(&sp, w.build.lastT)
 	w.startFrame()
@@ -303,8 +341,7 @@ func (l *Log) discard(cause error) error {
 			cutFile(l.fs, tail.key.path+logSuffix, tail.sum.logBytes))
 	}
 	if err != nil {
-		l.failed = fmt.Errorf("%w: %w, then %w", ErrFailed, cause, err)
-		return l.failed
+		return l.fail(fmt.Errorf("%w, then %w", cause, err))
 	}
 	return cause
 }

@@ -45,11 +45,11 @@ func (l *Log) commit(files []*file, state []byte) error {
 	}
 	l.w = nil
 	if err = firstError(err, w.close()); err != nil {
-		l.failed = fmt.Errorf("%w: checkpoint of %s: %w", ErrFailed, l.opt.Dir, err)
-		return l.failed
+		return l.fail(fmt.Errorf("checkpoint of %s: %w", l.opt.Dir, err))
 	}
 	f := w.f
 	l.view.Store(&view{files: append(files, &f)})
+	l.opt.Shared.touch()
 	return nil
 }
 

@@ -1,6 +1,7 @@
 // Package store is the cold tier: the committed entries of one partition, moved out of the
 // shared log into files of its own, where consumers that lag and replicas that
-// lag read them, and where retention deletes them a file at a time.
+// lag read them, and where retention deletes them a file at a time. Large batches are not
+// copied: the partition's index refers to them in shared segments of the WAL.
 //
 // It knows no Raft and of Kafka only the header of a record batch: its length,
 // its offsets, its checksum. It does not decide what is moved or deleted, hold
@@ -9,9 +10,9 @@
 // # Duties of the caller, in order
 //
 //  1. Open with AtLeast, the last entry that must be here.
-//  2. Append committed entries, each once, in order; then Checkpoint with the
+//  2. Append or Refer to committed entries, each once, in order; then Checkpoint with the
 //     state that belongs to them. Only then may the source let them go.
-//  3. TruncateBefore when the log start moves.
+//  3. TruncateBefore when the log start moves, and call Shared.Collect regularly.
 //  4. After ErrFailed, open anew; after ErrCorrupt the replica is damaged.
 //
 // # Files
@@ -19,8 +20,8 @@
 // A directory per log, and in it pairs of files, named by the first log index
 // and the first offset, 20 digits each:
 //
-//	<index>-<offset>.log   record batches back to back and nothing else, so that
-//	                       a range of the file is what a fetch answers
+//	<index>-<offset>.log   the batches that were copied, back to back and nothing
+//	                       else, so that a range of the file is what a fetch answers
 //	<index>-<offset>.idx   frames: what the log holds, entry by entry
 //
 // A frame, 8-byte aligned and big-endian: crc32c of all that follows (4), body
@@ -37,14 +38,20 @@
 //	   its bytes, last offset delta and difference of largest timestamp (varints),
 //	   for other data its length and the data itself: commands and membership
 //	   changes live here, so every entry comes back byte for byte
+//	R  up to 64 batches that lie in one shared segment. Like E, with the number of
+//	   the segment (8) after the fixed part; the bytes in the fixed part are those
+//	   of the batches, and the log file does not grow. Each batch also has the
+//	   distance of its position from the end of the batch before it (varint)
 //	S  seal, last in a full file: its summary (last index and term, end offset,
-//	   bytes, largest timestamp, where each term begins) and the frame's length,
+//	   bytes, largest timestamp, where each term begins), then segment (8) and
+//	   bytes (8) for each shared segment that the file refers to, and the frame's length,
 //	   so that Open finds it from the end and reads nothing else of a full file
 //	K  checkpoint: first index of the whole log, summary of this file, state
 //
 // Every byte of a batch is covered: its checksum covers all from byte 21 on, and
 // base offset, length, epoch and magic are compared with the index. All of it is
-// checked on the way in and on each read.
+// checked when a batch is copied, and on each read. The index has the position and length
+// of every batch, so a CorruptError names one batch, and a good copy can be written over it.
 //
 // # Why it survives a power cut
 //
@@ -90,6 +97,26 @@
 // elsewhere must be here. That is AtLeast, and Open checks it, and everything
 // else that can be checked, before it changes anything.
 //
+// # Why shared segments keep what is live
+//
+// A reference is durable with its K, like a copied batch; the bytes were durable in the WAL
+// before. The indexes are the only record of what is live: Collect adds up the references in
+// the views of all logs, and frees the rest. That is safe for these reasons:
+//
+//  1. Collect touches only segments that have left the WAL. A segment leaves after all
+//     checkpoints that refer to it, so it gets no new references.
+//  2. A view loses a file only after the K that drops the file is durable, and Open syncs a K
+//     before it believes it. So no power cut brings back a reference that a view lacks.
+//  3. A log whose view may lack references holds all segments that it could refer to: a log
+//     that is not open, or that has failed. The hold ends when the log is opened or its
+//     directory is gone.
+//  4. A segment is trimmed only if the extents read from the indexes add up to the bytes that
+//     the views state.
+//  5. A reader checks after its read that its file is still in the view (readShared).
+//
+// Dead space stays below 0.2 of the live bytes, or 0.9 if the file system cannot punch holes
+// (collect.go). Memory grows by 16 bytes for each file and segment that the file refers to.
+//
 // # Invariants
 //
 //   - Readers see one checkpoint, an immutable view; the writer never changes
@@ -98,6 +125,6 @@
 //   - After a failed sync it is unknown what the files hold: the log refuses all writes and
 //     never syncs the same descriptor again.
 //
-// Read next: append.go, checkpoint.go, recover.go; crash_test.go cuts the power
+// Read next: append.go, checkpoint.go, recover.go, collect.go; crash_test.go cuts the power
 // at every call of the disk.
 package store

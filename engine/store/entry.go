@@ -30,6 +30,7 @@ const (
 	posCRC           = 17
 	posCovered       = 21 // the checksum covers from here on
 	posLastDelta     = 23
+	posBaseTime      = 27
 	posMaxTime       = 35
 )
 
@@ -61,10 +62,25 @@ type meta struct {
 	kind    byte
 	typ     uint8
 	term    ids.Term
-	bytes   int64 // batches: in the log file
+	bytes   int64 // batches
 	delta   int64 // batches: last offset delta
 	maxMS   int64 // batches
 	payload []byte
+	segment uint64 // batches: the shared segment; 0 for the log file
+	pos     int64  // batches: position in that segment or file
+}
+
+// meta describes an entry that was checked.
+func (e *Entry) meta() meta {
+	m := meta{kind: entryEmpty, typ: e.Type, term: e.Term}
+	switch {
+	case e.isBatch():
+		m.kind, m.bytes, m.maxMS = entryBatch, int64(len(e.Data)), batchMS(e.Data)
+		m.delta = int64(binary.BigEndian.Uint32(e.Data[posLastDelta:]))
+	case len(e.Data) > 0:
+		m.kind, m.payload = entryPayload, e.Data
+	}
+	return m
 }
 
 // The kinds of entry in a frame, low bits of an entry's first byte.
@@ -79,16 +95,17 @@ const (
 )
 
 // span is an entries frame as known in memory: where it lies and what it
-// holds. [first, first+count) are log indexes, [base, end) offsets, and
-// [logPos, logPos+logBytes) bytes of the log file.
+// holds. [first, first+count) are log indexes, [base, end) offsets. The batches
+// lie in the log file from logPos on, or else in a shared segment.
 type span struct {
-	pos, length    int64 // of the frame in the index file
-	first          ids.LogIndex
-	count          int64
-	term           ids.Term // of the entry before first
-	base, end      ids.Offset
-	logPos, logLen int64
-	maxMS          int64 // noTime without batches
+	pos, length   int64 // of the frame in the index file
+	first         ids.LogIndex
+	count         int64
+	term          ids.Term // of the entry before first
+	base, end     ids.Offset
+	logPos, bytes int64  // bytes of the batches
+	segment       uint64 // 0: the batches lie in the log file
+	maxMS         int64  // noTime without batches
 }
 
 const noTime = math.MinInt64
@@ -103,51 +120,51 @@ type builder struct {
 	entries []byte
 	lastT   ids.Term
 	lastMS  int64
+	lastEnd int64 // in a shared segment, where the last batch ends
 }
 
 // Frame limits: a read decodes one frame, so it is kept small.
 const (
 	frameEntriesMax  = 512
 	frameLogBytesMax = 64 << 10
+	frameRefsMax     = 64
 )
 
 func (w *builder) reset(first ids.LogIndex, term ids.Term, base ids.Offset, logPos int64) {
 	w.span = span{first: first, term: term, base: base, end: base, logPos: logPos, maxMS: noTime}
-	w.entries, w.lastT, w.lastMS = w.entries[:0], term, 0
+	w.entries, w.lastT, w.lastMS, w.lastEnd = w.entries[:0], term, 0, 0
 }
 
-func (w *builder) full() bool { return w.count >= frameEntriesMax || w.logLen >= frameLogBytesMax }
-
-// add takes an entry that was checked.
-func (w *builder) add(e *Entry) {
-	kind := byte(entryEmpty)
-	switch {
-	case e.isBatch():
-		kind = entryBatch
-	case len(e.Data) > 0:
-		kind = entryPayload
+func (w *builder) full() bool {
+	if w.segment != 0 {
+		return w.count >= frameRefsMax
 	}
-	flags := kind
-	if e.Term != w.lastT {
+	return w.count >= frameEntriesMax || w.bytes >= frameLogBytesMax
+}
+
+// add takes an entry that was checked. All entries of a frame have the same segment.
+func (w *builder) add(m *meta) {
+	flags := m.kind
+	if m.term != w.lastT {
 		flags |= flagTerm
 	}
-	if e.Type != 0 {
+	if m.typ != 0 {
 		flags |= flagType
 	}
 	w.entries = append(w.entries, flags)
-	if e.Term != w.lastT {
-		w.entries = binary.AppendUvarint(w.entries, uint64(e.Term-w.lastT))
-		w.lastT = e.Term
+	if m.term != w.lastT {
+		w.entries = binary.AppendUvarint(w.entries, uint64(m.term-w.lastT))
+		w.lastT = m.term
 	}
-	if e.Type != 0 {
-		w.entries = append(w.entries, e.Type)
+	if m.typ != 0 {
+		w.entries = append(w.entries, m.typ)
 	}
-	switch kind {
+	switch m.kind {
 	case entryBatch:
-		w.addBatch(e.Data)
+		w.addBatch(m)
 	case entryPayload:
-		w.entries = binary.AppendUvarint(w.entries, uint64(len(e.Data)))
-		w.entries = append(w.entries, e.Data...)
+		w.entries = binary.AppendUvarint(w.entries, uint64(len(m.payload)))
+		w.entries = append(w.entries, m.payload...)
 	}
 	w.count++
 }
@@ -155,16 +172,34 @@ func (w *builder) add(e *Entry) {
 // batchMS is the largest timestamp of a batch, in milliseconds.
 func batchMS(b []byte) int64 { return int64(binary.BigEndian.Uint64(b[posMaxTime:])) }
 
-func (w *builder) addBatch(b []byte) {
-	delta := int64(binary.BigEndian.Uint32(b[posLastDelta:]))
-	ms := batchMS(b)
-	w.entries = binary.AppendUvarint(w.entries, uint64(len(b)))
-	w.entries = binary.AppendUvarint(w.entries, uint64(delta))
-	w.entries = binary.AppendVarint(w.entries, ms-w.lastMS)
-	w.lastMS = ms
-	w.maxMS = max(w.maxMS, ms)
-	w.end += ids.Offset(delta) + 1
-	w.logLen += int64(len(b))
+func (w *builder) addBatch(m *meta) {
+	w.entries = binary.AppendUvarint(w.entries, uint64(m.bytes))
+	w.entries = binary.AppendUvarint(w.entries, uint64(m.delta))
+	w.entries = binary.AppendVarint(w.entries, m.maxMS-w.lastMS)
+	if w.segment = m.segment; m.segment != 0 {
+		w.entries = binary.AppendVarint(w.entries, m.pos-w.lastEnd)
+		w.lastEnd = m.pos + m.bytes
+	}
+	w.lastMS = m.maxMS
+	w.maxMS = max(w.maxMS, m.maxMS)
+	w.end += ids.Offset(m.delta) + 1
+	w.bytes += m.bytes
+}
+
+// kind is the kind of the frame that holds the span.
+func (s *span) kind() byte {
+	if s.segment != 0 {
+		return kindRefs
+	}
+	return kindEntries
+}
+
+// fixedBytes is the size of the fixed part of the frame's body.
+func (s *span) fixedBytes() int {
+	if s.segment != 0 {
+		return spanBytes + 8
+	}
+	return spanBytes
 }
 
 // body encodes the frame's body onto b.
@@ -175,9 +210,12 @@ func (w *builder) body(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(w.base))
 	b = binary.BigEndian.AppendUint64(b, uint64(w.end))
 	b = binary.BigEndian.AppendUint64(b, uint64(w.logPos))
-	b = binary.BigEndian.AppendUint64(b, uint64(w.logLen))
+	b = binary.BigEndian.AppendUint64(b, uint64(w.bytes))
 	b = binary.BigEndian.AppendUint64(b, uint64(w.maxMS))
 	b = binary.BigEndian.AppendUint64(b, uint64(w.lastT))
+	if w.segment != 0 {
+		b = binary.BigEndian.AppendUint64(b, w.segment)
+	}
 	return append(b, w.entries...)
 }
 
@@ -190,18 +228,21 @@ func parseSpan(f *frame) (s span, last ids.Term, ok bool) {
 	}
 	u := func(i int) uint64 { return binary.BigEndian.Uint64(b[8*i:]) }
 	s = span{pos: f.pos, length: f.end() - f.pos, first: ids.LogIndex(u(0)), count: int64(u(1)), term: ids.Term(u(2)),
-		base: ids.Offset(u(3)), end: ids.Offset(u(4)), logPos: int64(u(5)), logLen: int64(u(6)), maxMS: int64(u(7))}
-	ok = s.count > 0 && s.count <= int64(len(b)-spanBytes) && s.logLen >= 0 && s.end >= s.base && s.logPos >= 0
-	return s, ids.Term(u(8)), ok
+		base: ids.Offset(u(3)), end: ids.Offset(u(4)), logPos: int64(u(5)), bytes: int64(u(6)), maxMS: int64(u(7))}
+	if f.kind == kindRefs && len(b) >= spanBytes+8 {
+		s.segment = u(9)
+	}
+	ok = s.count > 0 && s.count <= int64(len(b)-s.fixedBytes()) && s.bytes >= 0 && s.end >= s.base && s.logPos >= 0
+	return s, ids.Term(u(8)), ok && s.kind() == f.kind
 }
 
 // metas decodes the entries of a frame; ok false if they do not parse or do not
 // add up to what the fixed part says. It never panics.
 func metas(s *span, body []byte) (out []meta, ok bool) {
-	d := fieldReader{b: body[spanBytes:]}
+	d := fieldReader{b: body[s.fixedBytes():]}
 	out = make([]meta, 0, s.count)
 	term, ms := s.term, int64(0)
-	end, bytes := s.base, int64(0)
+	end, bytes, lastEnd := s.base, int64(0), int64(0)
 	for i := int64(0); i < s.count; i++ {
 		flags := d.byte()
 		m := meta{kind: flags & entryKinds}
@@ -216,8 +257,13 @@ func metas(s *span, body []byte) (out []meta, ok bool) {
 		case entryBatch:
 			m.bytes, m.delta = int64(d.uvarint()), int64(d.uvarint())
 			ms += d.varint()
-			m.maxMS = ms
-			d.bad = d.bad || m.bytes < batchHeaderBytes || m.bytes > s.logLen || m.delta < 0 || m.delta > math.MaxInt32
+			m.maxMS, m.segment, m.pos = ms, s.segment, s.logPos+bytes
+			if s.segment != 0 {
+				m.pos = lastEnd + d.varint()
+				lastEnd = m.pos + m.bytes
+			}
+			d.bad = d.bad || m.pos < 0 || lastEnd < 0
+			d.bad = d.bad || m.bytes < batchHeaderBytes || m.bytes > s.bytes || m.delta < 0 || m.delta > math.MaxInt32
 			end += ids.Offset(m.delta) + 1
 			bytes += m.bytes
 		case entryPayload:
@@ -225,12 +271,12 @@ func metas(s *span, body []byte) (out []meta, ok bool) {
 		case entryKinds:
 			d.bad = true
 		}
-		if d.bad {
+		if d.bad || s.segment != 0 && m.kind != entryBatch {
 			return nil, false
 		}
 		out = append(out, m)
 	}
-	return out, end == s.end && bytes == s.logLen && len(d.b) == 0
+	return out, end == s.end && bytes == s.bytes && len(d.b) == 0
 }
 
 // fieldReader reads a frame's variable fields; after an error it gives zeros.

@@ -3,6 +3,8 @@ package store
 import (
 	"errors"
 	"fmt"
+
+	"dyno/engine/ids"
 )
 
 var (
@@ -31,9 +33,21 @@ type CorruptError struct {
 	File string
 	Pos  int64
 	What string
+	// Entry is the index of the damaged batch, and [Base, End) are its offsets. A good copy of that entry has Bytes
+	// bytes and belongs at Pos of File. All are 0 if the damage is not in a batch.
+	Entry     ids.LogIndex
+	Base, End ids.Offset
+	Bytes     int64
 }
 
+// repairHint says what an operator can do about damaged batches.
+const repairHint = "move the replica to another node (dyno cluster move), or restore the file from a copy"
+
 func (e *CorruptError) Error() string {
+	if e.Entry > 0 {
+		return fmt.Sprintf("store: corrupt: %s at byte %d: %s (entry %d, offsets %d to %d); %s",
+			e.File, e.Pos, e.What, e.Entry, e.Base, e.End-1, repairHint)
+	}
 	return fmt.Sprintf("store: corrupt: %s at byte %d: %s", e.File, e.Pos, e.What)
 }
 

@@ -19,6 +19,7 @@ const (
 const (
 	kindHead       = 'H' // first frame of a file
 	kindEntries    = 'E'
+	kindRefs       = 'R' // entries whose batches lie in one shared segment
 	kindCheckpoint = 'K'
 	kindSeal       = 'S' // last frame of a file that is full
 )

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"fmt"
 	"path"
 	"sort"
 	"sync"
@@ -25,6 +26,8 @@ type Log struct {
 	w      *writer // nil while nothing is staged
 	failed error
 	closed bool
+	// newestRef is the newest shared segment that the log has referred to, staged references included.
+	newestRef uint64
 }
 
 // SetFileLimits changes Options.FileBytes and FileMS from the next entry on; bytes
@@ -144,7 +147,7 @@ func (l *Log) Files() []FileInfo {
 	out := make([]FileInfo, 0, len(v.files))
 	for _, f := range v.files {
 		out = append(out, FileInfo{First: f.id.first, Last: f.sum.last, Base: f.id.base, End: f.sum.end,
-			MaxTimestampMS: max(f.sum.maxMS, -1), Bytes: f.sum.logBytes})
+			MaxTimestampMS: max(f.sum.maxMS, -1), Bytes: f.sum.batchBytes()})
 	}
 	return out
 }
@@ -162,6 +165,7 @@ func (l *Log) close() error {
 		return nil
 	}
 	l.closed = true
+	l.opt.Shared.lost(l)
 	var err error
 	if l.w != nil {
 		err = l.w.close()
@@ -178,8 +182,21 @@ func (l *Log) Remove() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	err := l.close()
-	l.view.Store(&view{})
-	return firstError(err, Remove(l.fs, l.opt.Dir))
+	last := l.view.Swap(&view{})
+	if removeErr := Remove(l.fs, l.opt.Dir); removeErr != nil {
+		return firstError(err, removeErr)
+	}
+	l.opt.Shared.deleted(l.opt.Dir, last)
+	return err
+}
+
+// fail makes the log refuse all further writes. The disk may hold a checkpoint that the view lacks. It needs mu.
+func (l *Log) fail(cause error) error {
+	l.failed = fmt.Errorf("%w: %w", ErrFailed, cause)
+	if !forced().has(mutForgetFailed) {
+		l.opt.Shared.lost(l)
+	}
+	return l.failed
 }
 
 // usable needs mu.

@@ -150,7 +150,7 @@ func TestBounds(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if err := stagedTruncate(l, m); !errors.Is(err, errStaged) {
+	if err := stagedTruncate(l, m); !errors.Is(err, ErrStaged) {
 		t.Errorf("truncate with entries staged: %v", err)
 	}
 	if err := l.Close(); err != nil {

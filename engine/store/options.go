@@ -24,6 +24,8 @@ type Options struct {
 	AtLeast ids.LogIndex
 	// Cache holds the open files of several logs; nil makes one of its own.
 	Cache *Cache
+	// Shared lets the log refer to shared segments of the WAL. A log that has such references needs it to read them.
+	Shared *Shared
 }
 
 func (o *Options) setDefaults() {

@@ -1,10 +1,12 @@
 package store
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 	"sort"
 
 	"dyno/engine/ids"
@@ -81,7 +83,7 @@ func scanFull(f *file, h *handle, each func(sp *span, body []byte) error) ([]spa
 	}
 	s := tailScan{file: &file{id: f.id, key: f.key}, cur: summary{last: f.id.first - 1, end: f.id.base, maxMS: noTime}}
 	end, err := scanFrames(h.idx, size, func(fr frame) error {
-		if err := s.visit(fr); err != nil || each == nil || fr.kind != kindEntries {
+		if err := s.visit(fr); err != nil || each == nil || fr.kind != kindEntries && fr.kind != kindRefs {
 			return err
 		}
 		return each(&s.spans[len(s.spans)-1], fr.body)
@@ -89,7 +91,8 @@ func scanFull(f *file, h *handle, each func(sp *span, body []byte) error) ([]spa
 	if err != nil {
 		return nil, err
 	}
-	if end != size || s.cur.last != f.sum.last || s.cur.end != f.sum.end || s.cur.logBytes != f.sum.logBytes {
+	if end != size || s.cur.last != f.sum.last || s.cur.end != f.sum.end || s.cur.logBytes != f.sum.logBytes ||
+		!slices.Equal(s.cur.shared, f.sum.shared) {
 		return nil, &CorruptError{File: name, Pos: end, What: "index does not reach what its seal says"}
 	}
 	return s.spans, nil
@@ -119,7 +122,7 @@ func decodeSpan(f *file, h *handle, sp *span) ([]item, error) {
 		return nil, damaged(name, sp.pos, "entries", err)
 	}
 	got, _, ok := parseSpan(&fr)
-	if !ok || fr.kind != kindEntries || got != *sp {
+	if !ok || got != *sp {
 		return nil, &CorruptError{File: name, Pos: sp.pos, What: "entries"}
 	}
 	ms, ok := metas(sp, fr.body)
@@ -137,38 +140,72 @@ func decodeSpan(f *file, h *handle, sp *span) ([]item, error) {
 	return items, nil
 }
 
-// readBatches reads the batches among items, which lie one after another from
-// pos on, in one read, and checks each. out[i] is nil where items[i] is none.
-func readBatches(f *file, h *handle, pos int64, items []item) ([][]byte, error) {
-	var n int64
+// readBatches reads and checks the batches among consecutive items, and returns them in order. Batches that follow each
+// other in the log file or in one shared segment are read together.
+func (l *Log) readBatches(f *file, h *handle, items []item) (out [][]byte, err error) {
+	rest := make([]*item, 0, len(items))
 	for i := range items {
-		n += items[i].bytes
-	}
-	name := f.key.path + logSuffix
-	buf := make([]byte, n)
-	if n > 0 {
-		if got, err := h.log.ReadAt(buf, pos); int64(got) < n {
-			return nil, damaged(name, pos+int64(got), "batches", err)
+		if items[i].kind == entryBatch {
+			rest = append(rest, &items[i])
 		}
 	}
-	out := make([][]byte, len(items))
-	for i := range items {
-		it := &items[i]
-		if it.kind != entryBatch {
-			continue
+	for len(rest) > 0 {
+		n := 1
+		for n < len(rest) && rest[n].segment == rest[0].segment {
+			n++
 		}
-		b := buf[:it.bytes:it.bytes]
-		buf = buf[it.bytes:]
-		if what := checkBatch(b, it.base, it.term); what != "" {
-			return nil, &CorruptError{File: name, Pos: pos, What: what}
+		var batches [][]byte
+		if rest[0].segment != 0 {
+			batches, err = l.readShared(f, rest[:n])
+		} else {
+			batches, err = readLocal(f, h, rest[:n])
 		}
-		if batchEnd(b, it.base) != it.base+ids.Offset(it.delta)+1 {
-			return nil, &CorruptError{File: name, Pos: pos, What: "batch and index disagree on its records"}
+		if err != nil {
+			return nil, err
 		}
-		out[i] = b
-		pos += it.bytes
+		out, rest = append(out, batches...), rest[n:]
 	}
 	return out, nil
+}
+
+// readLocal reads consecutive batches of the log file with one call.
+func readLocal(f *file, h *handle, items []*item) ([][]byte, error) {
+	name, start, last := f.key.path+logSuffix, items[0].pos, items[len(items)-1]
+	buf := make([]byte, last.pos+last.bytes-start)
+	if got, err := h.log.ReadAt(buf, start); got < len(buf) {
+		return nil, damaged(name, start+int64(got), "batches", err)
+	}
+	out := make([][]byte, len(items))
+	for i, it := range items {
+		out[i], buf = buf[:it.bytes:it.bytes], buf[it.bytes:]
+		if what := it.check(out[i]); what != "" {
+			return nil, it.corrupt(name, it.pos, what)
+		}
+	}
+	return out, nil
+}
+
+// check says what is wrong with the bytes that were read for the item; "" if nothing is.
+func (it *item) check(b []byte) string {
+	if what := checkBatch(b, it.base, it.term); what != "" {
+		return what
+	}
+	if batchEnd(b, it.base) != it.end() {
+		return "batch and index disagree on its records"
+	}
+	// A reference to a batch whose header lacks its largest timestamp has the batch's first timestamp.
+	if it.maxMS != batchMS(b) && it.maxMS != int64(binary.BigEndian.Uint64(b[posBaseTime:])) {
+		return "batch and index disagree on its time"
+	}
+	return ""
+}
+
+// end is the offset after a batch.
+func (it *item) end() ids.Offset { return it.base + ids.Offset(it.delta) + 1 }
+
+// corrupt reports damage to the item's batch.
+func (it *item) corrupt(name string, pos int64, what string) error {
+	return &CorruptError{File: name, Pos: pos, What: what, Entry: it.index, Base: it.base, End: it.end(), Bytes: it.bytes}
 }
 
 // Entries returns entries [lo, hi) as they were appended, as many from lo on as
@@ -188,11 +225,9 @@ func (l *Log) Entries(lo, hi ids.LogIndex, maxBytes int64) ([]Entry, error) {
 	var out []Entry
 	err := l.use(f, func(h *handle, spans []span) error {
 		i := sort.Search(len(spans), func(i int) bool { return spans[i].last() >= lo })
-		pos := spans[i].logPos
 		var items []item
 		err := walk(f, h, spans[i:], func(it *item) bool {
 			if it.index < lo {
-				pos += it.bytes
 				return true
 			}
 			maxBytes -= it.bytes + int64(len(it.payload))
@@ -205,16 +240,19 @@ func (l *Log) Entries(lo, hi ids.LogIndex, maxBytes int64) ([]Entry, error) {
 		if err != nil {
 			return err
 		}
-		batches, err := readBatches(f, h, pos, items)
-		for i := range batches {
+		batches, err := l.readBatches(f, h, items)
+		if err != nil {
+			return err
+		}
+		for i := range items {
 			it := &items[i]
 			e := Entry{Index: it.index, Term: it.term, Type: it.typ, Data: it.payload}
 			if it.kind == entryBatch {
-				e.Data = batches[i]
+				e.Data, batches = batches[0], batches[1:]
 			}
 			out = append(out, e)
 		}
-		return err
+		return nil
 	})
 	return out, err
 }
@@ -237,15 +275,10 @@ func (l *Log) ReadOffset(offset ids.Offset, maxBytes int, one bool) ([][]byte, e
 	var out [][]byte
 	err := l.use(f, func(h *handle, spans []span) error {
 		i := sort.Search(len(spans), func(i int) bool { return spans[i].end > offset })
-		pos := spans[i].logPos
 		left := int64(maxBytes)
 		var items []item
 		err := walk(f, h, spans[i:], func(it *item) bool {
-			switch {
-			case it.kind != entryBatch:
-				return true
-			case it.base+ids.Offset(it.delta) < offset:
-				pos += it.bytes
+			if it.kind != entryBatch || it.end() <= offset {
 				return true
 			}
 			left -= it.bytes
@@ -258,7 +291,7 @@ func (l *Log) ReadOffset(offset ids.Offset, maxBytes int, one bool) ([][]byte, e
 		if err != nil || len(items) == 0 {
 			return err
 		}
-		out, err = readBatches(f, h, pos, items)
+		out, err = l.readBatches(f, h, items)
 		return err
 	})
 	return out, err

@@ -32,6 +32,7 @@ func Open(o Options) (*Log, error) {
 		return nil, fmt.Errorf("open %s: %w", o.Dir, err)
 	}
 	l.view.Store(v)
+	o.Shared.opened(l)
 	return l, nil
 }
 
@@ -149,6 +150,11 @@ func (l *Log) readTail(name fileID) (*file, checkpoint, error) {
 		return nil, checkpoint{}, nil
 	}
 	f.sum, f.spans = s.found.sum, s.spans[:s.spansAt:s.spansAt]
+	for i := range f.spans {
+		if f.spans[i].segment != 0 {
+			f.sum.refer(&f.spans[i])
+		}
+	}
 	return f, *s.found, nil
 }
 
@@ -174,7 +180,7 @@ func (s *tailScan) visit(fr frame) error {
 		s.file.id, s.cur.lastTerm = id, id.prevTerm
 	case fr.pos == 0:
 		return bad("file without a head")
-	case fr.kind == kindEntries:
+	case fr.kind == kindEntries, fr.kind == kindRefs:
 		sp, last, ok := parseSpan(&fr)
 		if !ok || !s.cur.continues(&sp) {
 			return bad("entries do not continue those before")

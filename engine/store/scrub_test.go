@@ -19,7 +19,7 @@ func (l *Log) scrubFile(f *file) error {
 	check := func(sp *span, _ []byte) error {
 		items, err := decodeSpan(f, h, sp)
 		if err == nil {
-			_, err = readBatches(f, h, sp.logPos, items)
+			_, err = l.readBatches(f, h, items)
 		}
 		return err
 	}

@@ -3,6 +3,7 @@ package store
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -66,7 +67,14 @@ type summary struct {
 	logBytes int64
 	maxMS    int64 // noTime without batches
 	runs     []run
+
+	// A checkpoint does not store these: they follow from the frames before it.
+	shared      []segmentUse
+	sharedBytes int64
 }
+
+// batchBytes is the size of all batches, wherever they lie.
+func (s *summary) batchBytes() int64 { return s.logBytes + s.sharedBytes }
 
 func (s *summary) append(b []byte) []byte {
 	for _, v := range [...]uint64{uint64(s.last), uint64(s.lastTerm), uint64(s.end), uint64(s.logBytes), uint64(s.maxMS), uint64(len(s.runs))} {
@@ -98,7 +106,11 @@ func (d *fieldReader) summary() (s summary) {
 // metas' terms where they change.
 func (s *summary) grow(sp *span, last ids.Term) {
 	s.last, s.lastTerm, s.end = sp.last(), last, sp.end
-	s.logBytes = sp.logPos + sp.logLen
+	if sp.segment != 0 {
+		s.refer(sp)
+	} else {
+		s.logBytes = sp.logPos + sp.bytes
+	}
 	s.maxMS = max(s.maxMS, sp.maxMS)
 }
 
@@ -126,13 +138,17 @@ func parseCheckpoint(body []byte) (checkpoint, bool) {
 // sealBody ends in the frame's length, so that the frame is found from the
 // file's end.
 func sealBody(s *summary) []byte {
-	b := s.append(nil)
+	b := s.appendShared(s.append(nil))
 	return binary.BigEndian.AppendUint64(b, uint64(frameHeaderBytes+len(b)+8))
 }
 
 func parseSeal(body []byte) (summary, bool) {
 	d := fieldReader{b: body}
 	s := d.summary()
+	s.shared = slices.Grow(s.shared, len(d.b)/16)
+	for len(d.b) > 8 && !d.bad {
+		s.refer(&span{segment: d.u64(), bytes: int64(d.u64())})
+	}
 	length := d.u64()
 	return s, !d.bad && len(d.b) == 0 && length == uint64(frameHeaderBytes+len(body))
 }

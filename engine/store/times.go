@@ -25,7 +25,6 @@ func (l *Log) byTime(f *file, ms int64, from ids.Offset) (found []byte, err erro
 			if sp.end <= from || sp.maxMS < ms || sp.maxMS == noTime {
 				continue
 			}
-			pos := sp.logPos
 			var hit *item
 			err := walk(f, h, spans[i:i+1], func(it *item) bool {
 				if it.kind != entryBatch {
@@ -35,14 +34,13 @@ func (l *Log) byTime(f *file, ms int64, from ids.Offset) (found []byte, err erro
 					hit = it
 					return false
 				}
-				pos += it.bytes
 				return true
 			})
 			if err != nil {
 				return err
 			}
 			if hit != nil {
-				b, err := readBatches(f, h, pos, []item{*hit})
+				b, err := l.readBatches(f, h, []item{*hit})
 				if err == nil {
 					found = b[0]
 				}

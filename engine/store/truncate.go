@@ -7,28 +7,31 @@ import (
 	"dyno/engine/ids"
 )
 
-// errStaged refuses to truncate below entries that are not checkpointed.
-var errStaged = errors.New("store: entries are staged: checkpoint first")
+// ErrStaged refuses to delete files while entries are not checkpointed.
+var ErrStaged = errors.New("store: entries are staged: checkpoint first")
 
 // TruncateBefore deletes the data files that end at or below offset, whole
 // ones only, and keeps the boundary before the first entry left. If that is all
 // of them an empty file at the last boundary takes their place. It reports how
-// many bytes of batches went. Nothing may be staged. It writes to the disk;
-// readers of a deleted file get ErrCompacted. Errors: as Checkpoint.
+// many bytes of batches went. It writes to the disk;
+// readers of a deleted file get ErrCompacted. Errors: ErrStaged, and as Checkpoint.
 func (l *Log) TruncateBefore(offset ids.Offset) (freed int64, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.idle(); err != nil {
+	if err := l.usable(); err != nil {
 		return 0, err
 	}
 	files := l.view.Load().files
 	n := 0
 	for n < len(files) && files[n].sum.end <= offset && files[n].sum.last >= files[n].id.first {
-		freed += files[n].sum.logBytes
+		freed += files[n].sum.batchBytes()
 		n++
 	}
 	if n == 0 {
 		return 0, nil
+	}
+	if err := l.idle(); err != nil {
+		return 0, err
 	}
 	state, err := l.State()
 	if err != nil {
@@ -102,7 +105,7 @@ func (l *Log) idle() error {
 		return err
 	}
 	if l.w != nil {
-		return errStaged
+		return ErrStaged
 	}
 	return nil
 }

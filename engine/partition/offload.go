@@ -1,0 +1,62 @@
+package partition
+
+import (
+	"sort"
+
+	"dyno/engine/ids"
+)
+
+// HotBatch describes an applied batch that is not in the cold tier yet.
+type HotBatch struct {
+	Index          ids.LogIndex
+	Base, End      ids.Offset // End is exclusive
+	Bytes          int64
+	MaxTimestampMS int64
+}
+
+// HotBatches lists the batches among the entries [first, last] from memory, so that the cold tier can refer to them
+// without reading them. Batches below the log start may be missing. Any goroutine may call it.
+func (p *Partition) HotBatches(first, last ids.LogIndex) (out []HotBatch) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	x := &p.index
+	from := sort.Search(len(x.chunks), func(i int) bool { return x.chunks[i].index > first })
+	for i := max(from-1, 0); i < len(x.chunks) && x.chunks[i].index <= last; i++ {
+		for k, b := range x.chunks[i].batches {
+			at := hotPos{i, k}
+			if index := x.index(at); index >= first && index <= last {
+				out = append(out, HotBatch{index, x.offset(at), x.after(at), x.size(at), b.maxMS})
+			}
+		}
+	}
+	return out
+}
+
+// after is the offset after a batch.
+func (x *hotIndex) after(p hotPos) ids.Offset {
+	switch {
+	case p.batch+1 < len(x.chunks[p.chunk].batches):
+		return x.offset(hotPos{p.chunk, p.batch + 1})
+	case p.chunk+1 < len(x.chunks):
+		return x.chunks[p.chunk+1].offset
+	}
+	return x.end
+}
+
+// Expired returns the last applied entry up to which all records lie below the log start, and the offset after those
+// records. Such entries need not be kept. ok is false if the log start lies in the cold tier. Any goroutine may call it;
+// it waits for a running Apply.
+func (p *Partition) Expired() (last ids.LogIndex, end ids.Offset, ok bool) {
+	p.applying.Lock()
+	defer p.applying.Unlock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch x := &p.index; {
+	case p.start >= x.end:
+		return p.applied, x.end, true
+	case p.start >= x.first():
+		at := x.find(p.start)
+		return x.index(at) - 1, x.offset(at), true
+	}
+	return 0, 0, false
+}

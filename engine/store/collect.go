@@ -1,0 +1,240 @@
+package store
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"dyno/wal"
+)
+
+// Dead space is not freed at once, because a segment with holes cannot be reused without zero-filling, and under
+// uniform retention a partly dead segment is soon wholly dead. These constants bound the dead space.
+const (
+	// deadMaxPunching and deadMaxPacking are the dead bytes that are tolerated per live byte, on a file system that
+	// can punch holes and on one that cannot. Packing copies the live bytes, so it waits longer.
+	deadMaxPunching = 0.2
+	deadMaxPacking  = 0.9
+	// deadShareMin is the part of a segment that must be dead before a thorough Collect trims the segment, and before
+	// the removal of a log has the segment packed.
+	deadShareMin = 0.125
+	// trimsMax is how many segments one Collect trims, so that the caller's other work does not wait long.
+	trimsMax = 16
+)
+
+// trimState is what Collect remembers of a segment.
+type trimState struct {
+	live    int64 // live bytes when the segment was last trimmed; 0 if it never was
+	packed  bool  // the last trim packed the segment
+	urgent  bool  // a log that referred to the segment was removed
+	failed  bool  // the last trim failed; only a thorough Collect retries
+	missing bool  // the segment was reported as missing
+}
+
+// partlyDead is a released segment that logs still refer to.
+type partlyDead struct {
+	wal.SharedSegment
+	live int64
+}
+
+func (p partlyDead) dead() int64        { return max(0, p.Space-p.live) }
+func (p partlyDead) deadShare() float64 { return float64(p.dead()) / float64(max(1, p.Space)) }
+
+// Collect frees space in the shared segments that have left the WAL:
+//
+//   - A segment that no log refers to is discarded. It waits to be reused as far as the dead space allows.
+//   - If the dead space exceeds its bound, the emptiest segments are trimmed: holes are punched, and if the file system
+//     cannot do that or the batches are too small for it, the segments are packed.
+//   - The segments of a removed log are trimmed regardless of the bound.
+//
+// A thorough Collect also frees what the bound tolerates; use it when the disk is nearly full. more says that work is
+// left for another call. Collect goes past a segment that fails, and returns the first error. It is for one goroutine
+// at a time, and costs nothing if no log has changed.
+func (s *Shared) Collect(thorough bool) (more bool, err error) {
+	thorough = s.forgetDeleted() || thorough
+	s.mu.Lock()
+	changed, stats := s.changed, s.stats
+	s.changed = false
+	s.mu.Unlock()
+	if !changed && !thorough {
+		return false, nil
+	}
+	// The segments are listed first: a reference to a released segment was in a view before the release.
+	segments := s.log.Shared()
+	c := collection{Shared: s, refs: s.references(), thorough: thorough}
+	c.stats = SharedStats{Discarded: stats.Discarded, Punched: stats.Punched, Packed: stats.Packed}
+	err = firstError(c.discard(segments), c.trim(), c.freeReusable(), c.reportMissing(segments))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stats, s.changed = c.stats, s.changed || c.more || c.again
+	return c.more, err
+}
+
+// collection is the state of one Collect.
+type collection struct {
+	*Shared
+	refs     *references
+	thorough bool
+
+	stats        SharedStats
+	partly       []partlyDead
+	dead         int64 // bytes in partly
+	afterRemoval bool  // segments of a removed log were discarded
+	more         bool  // segments wait to be trimmed
+	again        bool  // the next Collect has to look again, even if no log changes
+}
+
+// discard gives up the segments without references, and lists the remaining segments in c.partly.
+func (c *collection) discard(segments []wal.SharedSegment) (first error) {
+	for _, seg := range segments {
+		live := c.refs.live[seg.Seq]
+		if c.refs.removed[seg.Seq] {
+			c.note(seg.Seq, func(t *trimState) { t.urgent = true })
+		}
+		switch {
+		case seg.InLog:
+			c.again = true
+			continue
+		case seg.Seq <= c.refs.heldTo:
+			c.stats.HeldBytes += seg.Space
+		case live > 0:
+			c.partly = append(c.partly, partlyDead{seg, live})
+			c.dead += partlyDead{seg, live}.dead()
+		default:
+			err := c.log.Discard(seg.Seq)
+			if err == nil {
+				c.stats.Discarded++
+				c.afterRemoval = c.afterRemoval || c.trims[seg.Seq].urgent
+				delete(c.trims, seg.Seq)
+				continue
+			}
+			first, c.again = firstError(first, err), true
+		}
+		c.stats.Segments++
+		c.stats.SpaceBytes += seg.Space
+		c.stats.LiveBytes += live
+	}
+	return first
+}
+
+func (c *collection) note(seq uint64, change func(*trimState)) {
+	t := c.trims[seq]
+	change(&t)
+	c.trims[seq] = t
+}
+
+// deadMax is the dead space that is tolerated.
+func (c *collection) deadMax() int64 {
+	if c.cannotPunch {
+		return int64(deadMaxPacking * float64(c.stats.LiveBytes))
+	}
+	return int64(deadMaxPunching * float64(c.stats.LiveBytes))
+}
+
+// choose picks the segments to trim, the emptiest first.
+func (c *collection) choose() (chosen []partlyDead) {
+	slices.SortStableFunc(c.partly, func(a, b partlyDead) int { return cmp.Compare(b.deadShare(), a.deadShare()) })
+	excess := c.dead - c.deadMax()
+	for _, p := range c.partly {
+		t := c.trims[p.Seq]
+		due := false
+		switch {
+		case t.failed && !c.thorough, t.live == p.live && t.packed:
+		case t.live == p.live: // it was punched, and its batches are too small for that to free enough
+			due = excess > 0 && float64(p.dead()) > deadMaxPunching*float64(p.live)
+		case t.urgent && !c.cannotPunch:
+			due = true
+		default:
+			due = excess > 0 || (t.urgent || c.thorough) && p.deadShare() >= deadShareMin
+		}
+		switch {
+		case !due:
+		case len(chosen) < trimsMax:
+			chosen, excess = append(chosen, p), excess-p.dead()
+		default:
+			c.more = true
+			c.note(p.Seq, func(t *trimState) { t.urgent = t.urgent || c.thorough && p.deadShare() >= deadShareMin })
+		}
+	}
+	return chosen
+}
+
+// trim trims the segments that are due.
+func (c *collection) trim() error {
+	chosen := c.choose()
+	wanted := map[uint64]bool{}
+	for _, p := range chosen {
+		wanted[p.Seq] = true
+	}
+	extents, first := c.refs.extents(wanted)
+	unreadable := first != nil
+	for _, p := range chosen {
+		var sum int64
+		for _, e := range extents[p.Seq] {
+			sum += e.Bytes
+		}
+		if sum != p.live && !forced().has(mutTrimIncomplete) { // bytes that are not listed may be live
+			c.note(p.Seq, func(t *trimState) { t.failed = unreadable })
+			continue
+		}
+		first = firstError(first, c.trimOne(p, extents[p.Seq]))
+	}
+	return first
+}
+
+// trimOne punches or packs one segment.
+func (c *collection) trimOne(p partlyDead, live []wal.Extent) error {
+	pack := c.cannotPunch || c.trims[p.Seq].live == p.live
+	trim, count := c.log.Punch, &c.stats.Punched
+	if pack {
+		trim, count = c.log.Pack, &c.stats.Packed
+	}
+	space, err := trim(p.Seq, live)
+	switch {
+	case !pack && errors.Is(err, errors.ErrUnsupported): // packing has other bounds, so the next Collect chooses again
+		c.cannotPunch, c.more = true, true
+		c.note(p.Seq, func(t *trimState) { t.urgent = t.urgent || c.thorough })
+		return nil
+	case err != nil:
+		c.note(p.Seq, func(t *trimState) { t.failed = true })
+		return fmt.Errorf("free %d dead bytes, which needs room for %d live bytes if holes cannot be punched: %w",
+			p.dead(), p.live, err)
+	}
+	*count++
+	c.trims[p.Seq] = trimState{live: p.live, packed: pack}
+	c.stats.SpaceBytes += space - p.Space
+	c.dead += max(0, space-p.live) - p.dead()
+	c.more = c.more || c.dead > c.deadMax()
+	return nil
+}
+
+// freeReusable deletes the discarded segments for which the dead space has no room.
+func (c *collection) freeReusable() error {
+	if c.thorough || c.afterRemoval {
+		return c.log.FreeReusable(0)
+	}
+	return c.log.FreeReusable(c.deadMax() - c.dead)
+}
+
+// reportMissing reports each segment once that logs refer to and that does not exist.
+func (c *collection) reportMissing(segments []wal.SharedSegment) error {
+	var missing []uint64
+	for seq := range c.refs.live {
+		_, found := slices.BinarySearchFunc(segments, seq, func(s wal.SharedSegment, seq uint64) int {
+			return cmp.Compare(s.Seq, seq)
+		})
+		if !found && !c.trims[seq].missing {
+			missing = append(missing, seq)
+			c.note(seq, func(t *trimState) { t.missing = true })
+		}
+	}
+	maps.DeleteFunc(c.trims, func(seq uint64, t trimState) bool { return t.missing && c.refs.live[seq] == 0 })
+	if len(missing) == 0 {
+		return nil
+	}
+	slices.Sort(missing)
+	return fmt.Errorf("%w: %d shared segments are missing from the WAL directory, the first is %016x.shared; %s",
+		ErrCorrupt, len(missing), missing[0], repairHint)
+}

@@ -1,0 +1,5 @@
+//go:build !mutants
+
+package store
+
+func forced() mutant { return 0 }

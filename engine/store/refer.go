@@ -1,0 +1,106 @@
+package store
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+
+	"dyno/engine/ids"
+	"dyno/wal"
+)
+
+// Ref describes a batch that stays in a shared segment of the WAL.
+type Ref struct {
+	wal.Place
+	Base, End      ids.Offset // End is exclusive
+	MaxTimestampMS int64
+}
+
+// errNotShared refuses references in a log that was opened without Options.Shared.
+var errNotShared = errors.New("store: the log has no shared segments")
+
+// Refer is like Append for batches that are not copied: it stages only their index entries. The segments must be
+// shared (wal.Log.Share) and must stay in the WAL until Checkpoint or Discard has returned. The batches are not read
+// here; every later read checks them. Errors: as Append.
+func (l *Log) Refer(refs []Ref) error {
+	if l.opt.Shared == nil {
+		return errNotShared
+	}
+	return l.stageAll(len(refs), func(i int) error { return l.stageRef(&refs[i]) })
+}
+
+// stageRef checks one reference and takes it.
+func (l *Log) stageRef(r *Ref) error {
+	m := meta{kind: entryBatch, term: ids.Term(r.Term), bytes: r.Bytes, delta: int64(r.End-r.Base) - 1,
+		maxMS: r.MaxTimestampMS, segment: r.Segment, pos: r.Pos}
+	if err := l.w.follows(ids.LogIndex(r.Index), m.term); err != nil {
+		return err
+	}
+	_, _, end := l.w.position()
+	if r.Base != end || m.delta < 0 || m.delta > math.MaxInt32 || m.bytes < batchHeaderBytes || m.segment == 0 || m.pos < 0 {
+		return fmt.Errorf("%w: reference %+v where offset %d is next", ErrBadBatch, *r, end)
+	}
+	l.newestRef = max(l.newestRef, r.Segment)
+	return l.take(&m, nil)
+}
+
+// segmentUse says how many bytes of a shared segment one file refers to.
+type segmentUse struct {
+	segment uint64
+	bytes   int64
+}
+
+// refer adds the batches of a reference frame. It changes s.shared in place.
+func (s *summary) refer(sp *span) {
+	s.sharedBytes += sp.bytes
+	if n := len(s.shared); n > 0 && s.shared[n-1].segment == sp.segment {
+		s.shared[n-1].bytes += sp.bytes
+		return
+	}
+	s.shared = append(s.shared, segmentUse{sp.segment, sp.bytes})
+}
+
+// appendShared encodes the end of a seal: one row for each element of s.shared.
+func (s *summary) appendShared(b []byte) []byte {
+	for _, u := range s.shared {
+		b = binary.BigEndian.AppendUint64(b, u.segment)
+		b = binary.BigEndian.AppendUint64(b, uint64(u.bytes))
+	}
+	return b
+}
+
+// readShared reads batches that lie in one shared segment, and checks them.
+//
+// Once retention has dropped f, the segment may be trimmed or reused at any moment, and the bytes may belong to another
+// partition. That happens only after the view has changed, so a view that still has f after the read proves that the
+// bytes were f's.
+func (l *Log) readShared(f *file, items []*item) ([][]byte, error) {
+	if l.opt.Shared == nil {
+		return nil, errNotShared
+	}
+	extents := make([]wal.Extent, len(items))
+	for i, it := range items {
+		extents[i] = wal.Extent{Pos: it.pos, Bytes: it.bytes}
+	}
+	pieces, err := l.opt.Shared.log.ReadShared(items[0].segment, extents)
+	if before, _ := l.Bounds(); (before.Index >= f.id.first || l.isEmpty()) && !forced().has(mutNoRecheck) {
+		return nil, ErrCompacted
+	}
+	if damage := (*wal.DamageError)(nil); errors.As(err, &damage) {
+		return nil, items[0].corrupt(damage.File, damage.Pos, damage.Reason)
+	} else if err != nil {
+		return nil, err
+	}
+	out := make([][]byte, len(items))
+	for i, p := range pieces {
+		if what := items[i].check(p.Data); what != "" {
+			return nil, items[i].corrupt(p.File, p.Pos, what)
+		}
+		out[i] = p.Data
+	}
+	return out, nil
+}
+
+// isEmpty says that the log has no files: it is new, or it was removed.
+func (l *Log) isEmpty() bool { return len(l.view.Load().files) == 0 }

@@ -1,0 +1,469 @@
+package store
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"dyno/engine/ids"
+	"dyno/wal"
+	"dyno/wal/vfs"
+)
+
+const testSegmentBytes = 256 << 10
+
+// sharedNode is a WAL and the logs of a few partitions that refer to its segments.
+type sharedNode struct {
+	t      testing.TB
+	mem    *vfs.Mem
+	disk   vfs.FS
+	plan   atomic.Pointer[vfs.Plan]
+	wal    *wal.Log
+	shared *Shared
+	logs   []*Log
+	models []*model
+}
+
+func newSharedNode(t testing.TB, partitions int) *sharedNode {
+	n := &sharedNode{t: t, mem: vfs.NewMem(1), logs: make([]*Log, partitions)}
+	n.must(n.mem.MkdirAll("/parts"))
+	for range partitions {
+		n.models = append(n.models, &model{})
+	}
+	n.start(partitions)
+	t.Cleanup(func() { n.wal.Close() })
+	return n
+}
+
+func (n *sharedNode) must(err error) {
+	n.t.Helper()
+	if err != nil {
+		n.t.Fatal(err)
+	}
+}
+
+// start opens the WAL and the first few logs.
+func (n *sharedNode) start(logs int) {
+	n.disk = vfs.NewFaulty(n.mem, func(c vfs.Call) vfs.Fault {
+		if plan := n.plan.Load(); plan != nil {
+			return (*plan)(c)
+		}
+		return vfs.Fault{}
+	})
+	var err error
+	n.wal, err = wal.Open(wal.Options{FS: n.disk, Dir: "/wal", SegmentBytes: testSegmentBytes, Space: wal.SpaceAllocated})
+	n.must(err)
+	n.shared, err = NewShared(n.wal, n.disk, "/parts")
+	n.must(err)
+	for p := range logs {
+		n.open(p)
+	}
+}
+
+func (n *sharedNode) open(p int) {
+	var err error
+	n.logs[p], err = Open(Options{FS: n.disk, Dir: fmt.Sprint("/parts/", p), FileBytes: 100 << 10, Shared: n.shared})
+	n.must(err)
+}
+
+func (n *sharedNode) restart(logs int) {
+	after := n.mem.PowerCut(1)
+	n.wal.Close()
+	n.mem = after
+	n.start(logs)
+}
+
+func (n *sharedNode) setPlan(plan vfs.Plan) { n.plan.Store(&plan) }
+
+func (n *sharedNode) submit(records ...wal.Record) {
+	done := make(chan error, 1)
+	n.must(n.wal.Submit(&wal.Append{Records: records, Sync: true, Done: func(err error) { done <- err }}))
+	n.must(<-done)
+}
+
+// write adds an entry of a partition to the WAL; see model.next for kind.
+func (n *sharedNode) write(p, kind int, termUp bool, size int) {
+	e := n.models[p].next(kind, termUp, 3, int64(1000*p+len(n.models[p].entries)), size)
+	n.submit(wal.Record{
+		Stream: uint64(p + 1), Kind: wal.KindEntry, Type: e.Type, Index: uint64(e.Index), Term: uint64(e.Term), Data: e.Data,
+	})
+}
+
+// fill writes batches to all partitions in turn and offloads them.
+func (n *sharedNode) fill(segments, batchBytes int) {
+	for i := range segments * testSegmentBytes / batchBytes {
+		n.write(i%len(n.logs), 1, false, batchBytes)
+	}
+	n.must(n.offload(func() bool { return true }))
+}
+
+// offload puts all entries into the logs, batches by reference if refer says so, and releases their segments.
+func (n *sharedNode) offload(refer func() bool) (failed error) {
+	for segments := n.wal.Stats().Segments; n.wal.Stats().Segments == segments; { // seals the newest segment
+		n.submit(wal.Record{Stream: 99, Kind: wal.KindEntry, Index: 1, Data: make([]byte, 8<<10)})
+	}
+	n.submit(wal.Record{Stream: 99, Kind: wal.KindRemove})
+	var seqs []uint64
+	for seg, ok := n.wal.Oldest(); ok; seg, ok = n.wal.Next(seg.Seq) {
+		seqs = append(seqs, seg.Seq)
+	}
+	n.must(n.wal.Share(seqs...))
+	for p, m := range n.models {
+		for _, e := range m.entries[len(m.entries)-m.staged:] {
+			if !e.isBatch() || !refer() {
+				n.must(n.logs[p].Append([]Entry{e}))
+				continue
+			}
+			at, err := n.wal.Places(uint64(p+1), uint64(e.Index), uint64(e.Index)+1)
+			n.must(err)
+			base := n.logs[p].Staged().End
+			n.must(n.logs[p].Refer([]Ref{{at[0], base, batchEnd(e.Data, base), batchMS(e.Data)}}))
+		}
+		failed, m.staged = errors.Join(failed, n.logs[p].Checkpoint(nil)), 0
+		n.submit(wal.Record{Stream: uint64(p + 1), Kind: wal.KindTruncateBefore, Index: uint64(m.last().Index) + 1})
+	}
+	_, err := n.wal.ReleaseThrough(seqs[len(seqs)-1])
+	n.must(err)
+	return failed
+}
+
+// expire drops the files of a partition that end at or below a part of its offsets.
+func (n *sharedNode) expire(p int, part float64) {
+	_, err := n.logs[p].TruncateBefore(ids.Offset(part * float64(n.models[p].last().End)))
+	n.must(err)
+	before, _ := n.logs[p].Bounds()
+	n.must(n.models[p].cutTo(before))
+}
+
+func (n *sharedNode) collect(thorough bool) (first error) {
+	for range 100 {
+		more, err := n.shared.Collect(thorough)
+		if first, thorough = firstError(first, err), false; !more {
+			return first
+		}
+	}
+	n.t.Fatal("Collect does not come to an end")
+	return nil
+}
+
+func (n *sharedNode) check(partitions ...int) error {
+	for _, p := range partitions {
+		if err := errors.Join(n.models[p].check(n.logs[p]), n.logs[p].scrub()); err != nil {
+			return fmt.Errorf("partition %d: %w", p, err)
+		}
+	}
+	return nil
+}
+
+// space is what the shared segments take on the disk, measured there.
+func (n *sharedNode) space() (all int64) {
+	names, err := n.mem.List("/wal")
+	n.must(err)
+	for _, name := range names {
+		if !strings.HasSuffix(name, ".shared") && !strings.HasSuffix(name, ".packed") {
+			continue
+		}
+		if f, err := n.mem.Open("/wal/" + name); err == nil { // the WAL may have just reused it
+			space, err := vfs.Space(f)
+			n.must(errors.Join(err, f.Close()))
+			all += space
+		}
+	}
+	return all
+}
+
+func cannotPunch(c vfs.Call) vfs.Fault {
+	if c.Op == vfs.OpPunch {
+		return vfs.Fault{Err: syscall.EOPNOTSUPP}
+	}
+	return vfs.Fault{}
+}
+
+// TestReferences mixes references with copied batches and other entries, across files, restarts and retention.
+func TestReferences(t *testing.T) {
+	for seed := range uint64(8) {
+		n, rng := newSharedNode(t, 3), rand.New(rand.NewPCG(seed, 0))
+		if seed%2 == 1 {
+			n.setPlan(cannotPunch)
+		}
+		for range 4 {
+			for range 150 {
+				n.write(rng.IntN(3), []int{0, 1, 1, 1, 1, 2, 3}[rng.IntN(7)], rng.IntN(9) == 0, 61+rng.IntN(9000))
+			}
+			n.must(n.offload(func() bool { return rng.IntN(5) > 0 }))
+			n.expire(rng.IntN(3), rng.Float64()*1.2)
+			n.must(errors.Join(n.collect(rng.IntN(2) == 0), n.check(0, 1, 2)))
+			live := n.shared.Stats().LiveBytes
+			n.restart(3)
+			n.must(errors.Join(n.collect(false), n.check(0, 1, 2)))
+			if got := n.shared.Stats().LiveBytes; got != live || live == 0 {
+				t.Fatalf("%d live bytes after a restart, %d before", got, live)
+			}
+		}
+	}
+}
+
+// TestLongLivedPartition: one partition that keeps its records does not pin the space of the other partitions.
+func TestLongLivedPartition(t *testing.T) {
+	for _, c := range []struct {
+		name       string
+		batchBytes int
+		plan       vfs.Plan
+		bound      float64
+		packs      bool
+	}{
+		{"large batches", 50_000, nil, 1.25, false},
+		{"batches too small for holes", 6000, nil, 1.25, true},
+		{"no holes", 50_000, cannotPunch, 2, true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			n := newSharedNode(t, 4)
+			if c.plan != nil {
+				n.setPlan(c.plan)
+			}
+			n.fill(40, c.batchBytes)
+			for p := 1; p < 4; p++ {
+				n.expire(p, 1)
+			}
+			n.must(errors.Join(n.collect(false), n.check(0, 1, 2, 3)))
+			var live int64
+			for _, f := range n.logs[0].Files() {
+				live += f.Bytes
+			}
+			stats := n.shared.Stats()
+			if float64(n.space()) > c.bound*float64(live) || stats.LiveBytes != live || c.packs != (stats.Packed > 0) {
+				t.Errorf("%d bytes on the disk for %d live bytes: %+v", n.space(), live, stats)
+			}
+			n.restart(4)
+			n.must(n.check(0, 1, 2, 3))
+		})
+	}
+}
+
+// TestUniformRetention: if all partitions expire alike, no segment gets holes, and the dead segments are reused.
+func TestUniformRetention(t *testing.T) {
+	n := newSharedNode(t, 2)
+	n.fill(40, 25_000)
+	n.expire(0, 0.10)
+	n.expire(1, 0.12)
+	n.must(errors.Join(n.collect(false), n.check(0, 1)))
+	if stats := n.shared.Stats(); stats.Discarded < 3 || stats.Punched+stats.Packed > 0 {
+		t.Errorf("%+v", stats)
+	}
+	before := n.wal.Stats().SegmentsReused
+	n.fill(5, 25_000)
+	if n.wal.Stats().SegmentsReused == 0 {
+		t.Errorf("no segment was reused (%d before)", before)
+	}
+	n.must(n.check(0, 1))
+}
+
+// TestRemoveFreesSpace: removing a log frees its space on a full disk, although the bound would tolerate that space.
+func TestRemoveFreesSpace(t *testing.T) {
+	n := newSharedNode(t, 10)
+	n.fill(20, 25_000)
+	n.must(n.collect(false))
+	before := n.space()
+	n.mem.SetRoom(0)
+	n.must(n.logs[9].Remove())
+	n.must(errors.Join(n.collect(false), n.check(0, 1, 8)))
+	if freed, was := before-n.space(), int64(len(n.models[9].entries))*25_000; freed < was*3/4 {
+		t.Errorf("%d of %d bytes were freed", freed, was)
+	}
+}
+
+// TestPackNeedsRoom: without holes and without room the error says how much room is needed, and a later try succeeds.
+func TestPackNeedsRoom(t *testing.T) {
+	n := newSharedNode(t, 2)
+	n.setPlan(cannotPunch)
+	n.fill(4, 25_000)
+	before := n.space()
+	n.must(n.logs[1].Remove())
+	n.mem.SetRoom(0)
+	if err := n.collect(true); !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "needs room for") {
+		t.Errorf("got %v", err)
+	}
+	n.must(n.check(0))
+	n.mem.SetRoom(1 << 40)
+	n.must(errors.Join(n.collect(true), n.check(0)))
+	if n.space() > before*6/10 {
+		t.Errorf("%d of %d bytes are left", n.space(), before)
+	}
+}
+
+// unopenedIsKept: the batches of a log that could not be opened survive, until the log is removed.
+func unopenedIsKept(t *testing.T) error {
+	n := newSharedNode(t, 2)
+	n.fill(4, 25_000)
+	n.expire(0, 1)
+	n.restart(1)
+	n.must(n.collect(true))
+	held := n.shared.Stats().HeldBytes
+	n.open(1)
+	if err := n.check(1); err != nil {
+		return err
+	}
+	n.must(n.logs[1].Close())
+	n.must(n.collect(true))
+	n.open(1)
+	n.must(errors.Join(n.check(1), n.logs[1].Close(), Remove(n.disk, "/parts/1"), n.collect(false)))
+	if held == 0 || n.shared.Stats().Segments > 0 {
+		t.Errorf("%d bytes were held; at the end: %+v", held, n.shared.Stats())
+	}
+	return nil
+}
+
+// failedIsKept: a checkpoint whose sync reported an error may be on the disk, so its references count.
+func failedIsKept(t *testing.T) error {
+	n := newSharedNode(t, 1)
+	n.write(0, 1, false, 25_000)
+	n.setPlan(func(c vfs.Call) vfs.Fault {
+		if c.Op == vfs.OpDatasync && strings.HasSuffix(c.Name, idxSuffix) {
+			return vfs.Fault{Err: syscall.EIO}
+		}
+		return vfs.Fault{}
+	})
+	if err := n.offload(func() bool { return true }); !errors.Is(err, ErrFailed) {
+		t.Fatalf("got %v, want ErrFailed", err)
+	}
+	n.plan.Store(nil)
+	n.must(n.collect(true))
+	if n.shared.Stats().Discarded > 0 {
+		return errors.New("the segment was discarded")
+	}
+	n.must(n.wal.Close())
+	n.start(1)
+	return n.check(0)
+}
+
+// tornIndexIsKept: a segment is not trimmed while an index that refers to it cannot be read.
+func tornIndexIsKept(t *testing.T) error {
+	n := newSharedNode(t, 3)
+	n.fill(4, 25_000)
+	index := n.logs[0].view.Load().files[0].key.path + idxSuffix
+	n.flip(index, 150)
+	n.must(n.logs[2].Remove())
+	if err := n.collect(true); !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), index) {
+		t.Errorf("got %v, want damage in %s", err, index)
+	}
+	n.flip(index, 150)
+	return n.check(0, 1)
+}
+
+// readerMeetsRetention: a reader whose file is dropped during the read gets ErrCompacted, whatever the segment holds.
+func readerMeetsRetention(t *testing.T) error {
+	n := newSharedNode(t, 2)
+	n.fill(1, 25_000)
+	n.setPlan(func(c vfs.Call) vfs.Fault {
+		if c.Op == vfs.OpRead && strings.HasSuffix(c.Name, ".shared") {
+			n.plan.Store(nil)
+			n.expire(0, 1)
+			n.must(n.collect(true))
+		}
+		return vfs.Fault{}
+	})
+	if _, err := n.logs[0].ReadOffset(0, 1, true); !errors.Is(err, ErrCompacted) {
+		return fmt.Errorf("got %v, want ErrCompacted", err)
+	}
+	return nil
+}
+
+// sharedGuarantees are scenarios, each with the mutant that must make it fail.
+var sharedGuarantees = map[string]struct {
+	run func(*testing.T) error
+	mut mutant
+}{
+	"unopened log": {unopenedIsKept, mutForgetUnopened},
+	"failed log":   {failedIsKept, mutForgetFailed},
+	"torn index":   {tornIndexIsKept, mutTrimIncomplete},
+	"reader":       {readerMeetsRetention, mutNoRecheck},
+}
+
+func TestSharedGuarantees(t *testing.T) {
+	for name, g := range sharedGuarantees {
+		t.Run(name, func(t *testing.T) {
+			if err := g.run(t); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+func (n *sharedNode) flip(name string, pos int64) {
+	f, err := n.mem.Open(name)
+	n.must(err)
+	var b [1]byte
+	_, err = f.ReadAt(b[:], pos)
+	n.must(err)
+	b[0] ^= 4
+	_, err = f.WriteAt(b[:], pos)
+	n.must(errors.Join(err, f.Close()))
+}
+
+// TestDamagedBatchCanBeReplaced: the error names one batch and its place, also in a packed segment. The other batches
+// stay readable, and writing a good copy to that place repairs the log.
+func TestDamagedBatchCanBeReplaced(t *testing.T) {
+	for _, suffix := range []string{".shared", ".packed"} {
+		n := newSharedNode(t, 2)
+		n.setPlan(cannotPunch)
+		n.fill(1, 25_000)
+		if suffix == ".packed" {
+			n.must(errors.Join(n.logs[1].Remove(), n.collect(false)))
+		}
+		n.flip("/wal/0000000000000001"+suffix, 60_000)
+		var damage *CorruptError
+		good := 0
+		for _, e := range n.models[0].entries {
+			if got, err := n.logs[0].Entries(e.Index, e.Index+1, 1); !errors.As(err, &damage) {
+				n.must(err)
+				if bytes.Equal(got[0].Data, e.Data) {
+					good++
+				}
+			}
+		}
+		if good != len(n.models[0].entries)-1 || damage.End != damage.Base+3 || !strings.Contains(damage.Error(), repairHint) {
+			t.Fatalf("%d good batches; damage: %v", good, damage)
+		}
+		f, err := n.mem.Open(damage.File)
+		n.must(err)
+		_, err = f.WriteAt(n.models[0].entries[damage.Entry-1].Data[:damage.Bytes], damage.Pos)
+		n.must(errors.Join(err, f.Close(), n.check(0)))
+	}
+}
+
+// TestMissingSegment: Collect reports a missing segment once, a read names it, and the other segments are served.
+func TestMissingSegment(t *testing.T) {
+	n := newSharedNode(t, 1)
+	n.fill(3, 25_000)
+	n.must(errors.Join(n.mem.Remove("/wal/0000000000000001.shared"), n.mem.SyncDir("/wal")))
+	n.restart(1)
+	_, readErr := n.logs[0].ReadOffset(0, 1, true)
+	for _, err := range []error{n.collect(false), readErr} {
+		if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "01.shared") || !strings.Contains(err.Error(), repairHint) {
+			t.Errorf("got %v", err)
+		}
+	}
+	_, err := n.logs[0].ReadOffset(60, 1, true)
+	n.must(errors.Join(err, n.collect(true)))
+}
+
+func TestBadReferences(t *testing.T) {
+	n := newSharedNode(t, 1)
+	good := Ref{wal.Place{Index: 1, Term: 1, Segment: 1, Extent: wal.Extent{Pos: 128, Bytes: 100}}, 0, 3, 0}
+	for i, change := range []func(*Ref){
+		func(r *Ref) { r.Index = 2 }, func(r *Ref) { r.Base = 1 }, func(r *Ref) { r.End = 0 },
+		func(r *Ref) { r.Bytes = 60 }, func(r *Ref) { r.Segment = 0 }, func(r *Ref) { r.Pos = -1 },
+	} {
+		bad := good
+		change(&bad)
+		if err := n.logs[0].Refer([]Ref{bad}); !errors.Is(err, ErrGap) && !errors.Is(err, ErrBadBatch) {
+			t.Errorf("change %d: got %v", i, err)
+		}
+	}
+	n.must(n.logs[0].Refer([]Ref{good}))
+}
