@@ -129,8 +129,8 @@ func (t Timeouts) tick() time.Duration { return time.Duration(t.scale()) * multi
 // WALConfig sizes the shared log.
 type WALConfig struct {
 	SegmentBytes int64 // 64 MiB
-	// BudgetBytes is how much the log may hold before its oldest segment is
-	// moved to per-partition files: 4 GiB. Beyond that clients are slowed down, so
+	// BudgetBytes is how much the log may hold: 4 GiB. From three quarters of it on, the oldest
+	// segments are handed to the partitions' files. Beyond the budget clients are slowed down, so
 	// that it does not grow much beyond twice as much.
 	BudgetBytes int64
 	// SpareSegments are kept ahead of need, filled with zeros as far as there is time: 2.
@@ -143,6 +143,9 @@ type WALConfig struct {
 	MoveEvery time.Duration
 	// TailBytes of the newest entries are kept in memory: 128 MiB.
 	TailBytes int64
+	// SharedBatchBytes is the mean size from which a partition's batches stay in the segment that the
+	// log wrote them to. Smaller batches are copied to the partition's files: 12 KiB.
+	SharedBatchBytes int64
 }
 
 // GossipConfig says how often nodes probe each other, and so how soon they detect a failure;
@@ -252,6 +255,7 @@ func (c *Config) validate() error {
 	}{
 		{"WAL segment bytes", c.WAL.SegmentBytes}, {"WAL spare segments", int64(c.WAL.SpareSegments)}, {"WAL tail bytes", c.WAL.TailBytes},
 		{"gossip probe interval", int64(c.Gossip.ProbeInterval)}, {"gossip news interval", int64(c.Gossip.NewsInterval)},
+		{"WAL shared batch bytes", c.WAL.SharedBatchBytes},
 		{"WAL move interval", int64(c.WAL.MoveEvery)}, {"request bytes", int64(c.Limits.RequestBytesMax)},
 		{"connections", int64(c.Limits.ConnectionsMax)}, {"retention interval", int64(c.Limits.RetentionEvery)},
 		{"catch-up bytes per second", c.Limits.CatchUpBytesPerSecond - NoLimit},

@@ -157,12 +157,7 @@ func (c *collector) collectFront(ch chan<- prometheus.Metric) {
 func (c *collector) collectNode(ch chan<- prometheus.Metric) {
 	gauge(ch, "dyno_partitions", "Partition replicas hosted here.", len(c.node.replicas.List()))
 	count(ch, "dyno_partition_duplicates_refused_total", "Duplicates refused because too many of their partition wait for their originals.", c.node.replicas.ParkedFull())
-	count(ch, "dyno_moved_entries_total", "Entries moved from the log to partition files.", c.node.offloader.Stats().Entries)
-	count(ch, "dyno_moved_bytes_total", "Bytes moved from the log to partition files.", c.node.offloader.Stats().Bytes)
-	count(ch, "dyno_moved_segments_total", "Log segments emptied and released.", c.node.offloader.Stats().Segments)
-	count(ch, "dyno_mover_failures_total", "Moves that failed and will be tried again.", c.node.offloadLoop.Failures())
-	count(ch, "dyno_retention_commands_total", "Commands that retention had replicated.", c.node.retention.Stats().Commands)
-	count(ch, "dyno_retention_freed_bytes_total", "Bytes of batches deleted below the log start.", c.node.retention.Stats().FreedBytes)
+	c.collectReclaim(ch)
 	count(ch, "dyno_clock_jumps_total", "Times the wall clock jumped by a second or more against the monotonic one.", c.node.clock.jumps.Load())
 	gauge(ch, "dyno_clock_ahead_seconds", "How far the wall clock is ahead of the middle one of all nodes.", c.node.raft.Clock().Off.Seconds())
 	count(ch, "dyno_disk_handovers_total", "Leaderships transferred because the disk is full.", c.node.isr.disk.handovers.Load())
@@ -171,4 +166,26 @@ func (c *collector) collectNode(ch chan<- prometheus.Metric) {
 	count(ch, "dyno_store_over_max_total", "Times more files were open than the limit allows.", cache.OverMax)
 	gauge(ch, "dyno_store_open_files", "Partition files open now.", cache.Open)
 	count(ch, "dyno_events_dropped_total", "Events lost because the listener was slow.", c.node.notices.Dropped())
+}
+
+func (c *collector) collectReclaim(ch chan<- prometheus.Metric) {
+	moved, retention, shared := c.node.offloader.Stats(), c.node.retention.Stats(), c.node.storage.Shared.Stats()
+	count(ch, "dyno_moved_entries_total", "Entries copied from the log to partition files.", moved.Entries)
+	count(ch, "dyno_moved_bytes_total", "Bytes copied from the log to partition files.", moved.Bytes)
+	count(ch, "dyno_moved_segments_total", "Log segments emptied and released.", moved.Segments)
+	count(ch, "dyno_mover_failures_total", "Moves that failed and will be tried again.", c.node.offloadLoop.Failures())
+	count(ch, "dyno_retention_commands_total", "Commands that retention had replicated.", retention.Commands)
+	count(ch, "dyno_retention_freed_bytes_total", "Bytes of batches deleted below the log start.", retention.FreedBytes)
+	count(ch, "dyno_retention_skipped_entries_total", "Entries that expired in the log.", moved.ExpiredEntries)
+	count(ch, "dyno_shared_bytes_total", "Bytes of batches that left the log without a copy.", moved.SharedBytes)
+	gauge(ch, "dyno_shared_segments", "Shared segments that have left the log.", shared.Segments)
+	gauge(ch, "dyno_shared_space_bytes", "Disk space of shared segments.", shared.SpaceBytes)
+	gauge(ch, "dyno_shared_live_bytes", "Bytes of batches in shared segments that are retained.", shared.LiveBytes)
+	gauge(ch, "dyno_shared_held_bytes", "Space of shared segments that a damaged replica holds.", shared.HeldBytes)
+	gauge(ch, "dyno_shared_reusable_bytes", "Space of dead segments that wait to be reused.", c.node.log.Reusable())
+	const freed, help = "dyno_shared_freed_segments_total", "Shared segments that were discarded or trimmed."
+	count(ch, freed, help, shared.Discarded, "how", "discarded")
+	count(ch, freed, help, shared.Punched, "how", "punched")
+	count(ch, freed, help, shared.Packed, "how", "packed")
+	count(ch, "dyno_shared_packed_bytes_total", "Bytes copied to pack shared segments.", c.node.log.Stats().PackedBytes)
 }

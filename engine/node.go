@@ -194,6 +194,7 @@ func (n *Node) openLog() error {
 			WAL: log, FS: n.cfg.FS, Dir: path.Join(n.home, storeDir), Cache: n.files, Logger: n.logger(),
 		}
 		n.onClose(n.log.Close)
+		n.storage.Shared, err = store.NewShared(log, n.storage.FS, n.storage.Dir)
 	case errors.Is(err, wal.ErrCorrupt):
 		n.lost = repairHint(err, n.home)
 		if len(n.cfg.Peers) > 0 {

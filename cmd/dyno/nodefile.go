@@ -108,10 +108,11 @@ type gossipFile struct {
 }
 
 type walFile struct {
-	SegmentBytes  int64 `yaml:"segment_bytes,omitempty" doc:"size of one file of the log (default 64 MiB)"`
-	BudgetBytes   int64 `yaml:"budget_bytes,omitempty" doc:"disk space for the whole log, twice that under more load than the disk can take for long (default 4 GiB)"`
-	SpareSegments int   `yaml:"spare_segments,omitempty" doc:"files made ready beforehand (default 2)"`
-	TailBytes     int64 `yaml:"tail_bytes,omitempty" doc:"newest entries kept in memory (default 128 MiB)"`
+	SegmentBytes     int64 `yaml:"segment_bytes,omitempty" doc:"size of one file of the log (default 64 MiB)"`
+	BudgetBytes      int64 `yaml:"budget_bytes,omitempty" doc:"disk space for the whole log, twice that under more load than the disk can take for long (default 4 GiB)"`
+	SpareSegments    int   `yaml:"spare_segments,omitempty" doc:"files made ready beforehand (default 2)"`
+	TailBytes        int64 `yaml:"tail_bytes,omitempty" doc:"newest entries kept in memory (default 128 MiB)"`
+	SharedBatchBytes int64 `yaml:"shared_batch_bytes,omitempty" doc:"smaller batches are copied to partition files (default 12 KiB)"`
 
 	Space wal.Space `yaml:"space,omitempty" doc:"written: fill files with zeros first; allocated: never (default auto)"`
 }
@@ -232,6 +233,7 @@ func (f *nodeFile) config() (engine.Config, error) {
 		WAL: engine.WALConfig{
 			SegmentBytes: f.WAL.SegmentBytes, BudgetBytes: f.WAL.BudgetBytes,
 			SpareSegments: f.WAL.SpareSegments, Space: f.WAL.Space, TailBytes: f.WAL.TailBytes,
+			SharedBatchBytes: f.WAL.SharedBatchBytes,
 		},
 		Limits: engine.Limits{
 			RequestBytesMax: f.Limits.RequestBytesMax, ConnectionsMax: f.Limits.ConnectionsMax,

@@ -19,7 +19,8 @@ const (
 	LevelGroups  = 2 // SetGroupConfigs
 	LevelNodes   = 3 // AddNode, RemoveNode, NodeRemoved, Rebalanced
 	LevelSites   = 4 // Empty, NodesLost, ReassignedMany, MinSitesKey, RestoreKey; what apply does only from here on asks for it
-	LevelNewest  = LevelSites
+	LevelShared  = 5 // no record: nodes keep large batches in shared segments, which an older dyno cannot read
+	LevelNewest  = LevelShared
 	levelCommand = "dyno cluster upgrade"
 )
 

@@ -18,9 +18,10 @@ import (
 // a directory of partition files.
 type Storage struct {
 	WAL    *wal.Log
-	FS     vfs.FS       // holds the partition files
-	Dir    string       // the parent of the partitions' directories
-	Cache  *store.Cache // the open files of all partitions
+	FS     vfs.FS        // holds the partition files
+	Dir    string        // the parent of the partitions' directories
+	Cache  *store.Cache  // the open files of all partitions
+	Shared *store.Shared // lets the files refer to shared segments of the WAL; may be nil
 	Logger *slog.Logger
 }
 
@@ -35,7 +36,7 @@ func (s *Storage) OpenFiles(
 	t ids.TopicID, p ids.Partition, g ids.GroupID, settings *partition.Settings,
 ) (*store.Log, error) {
 	opts := store.Options{
-		FS: s.FS, Dir: s.PartitionDir(t, p), Cache: s.Cache,
+		FS: s.FS, Dir: s.PartitionDir(t, p), Cache: s.Cache, Shared: s.Shared,
 		FileBytes: settings.SegmentBytes, FileMS: settings.FileMS(),
 	}
 	if info, ok := s.WAL.Info(uint64(g)); ok && info.First > 0 {

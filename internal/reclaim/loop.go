@@ -87,7 +87,7 @@ func (l *Loop) run(ctx context.Context) {
 				l.cfg.Node.Fail(err)
 				return
 			}
-			l.cfg.Logger.Error("the log cannot be brought within its budget; it will be tried again", "err", err)
+			l.cfg.Logger.Error("disk space could not be reclaimed; it will be tried again", "err", err)
 			pause = retryPause
 		}
 		l.offloader.freeImage(time.Now())
@@ -115,13 +115,12 @@ func (l *Loop) needsRestart(err error) bool {
 	return l.failedWithRoom > failedWithRoomMax
 }
 
-// pause returns a time in which the WAL cannot outgrow its budget. An idle node checks once a
+// pause returns a time in which the WAL cannot grow to where offloading begins. An idle node checks once a
 // second. A node with a full disk always has work.
 func (l *Loop) pause() time.Duration {
-	cfg := &l.offloader.cfg
-	if cfg.WAL.Full() {
+	if l.offloader.cfg.WAL.Full() {
 		return l.cfg.Every
 	}
-	room := max(0, cfg.BudgetBytes-cfg.WAL.Size())
+	room := max(0, -l.offloader.excess())
 	return max(l.cfg.Every, min(time.Second, time.Duration(room/growthMax)))
 }

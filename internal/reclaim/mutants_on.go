@@ -4,6 +4,7 @@ package reclaim
 
 import (
 	"fmt"
+	"slices"
 	"sync/atomic"
 
 	"dyno/wal"
@@ -14,7 +15,7 @@ import (
 //	go build -tags mutants -ldflags "-X dyno/internal/reclaim.linked=three-reads"
 var linked string
 
-var threeReads atomic.Bool
+var mutant atomic.Value // the name of the active mutant
 
 func init() {
 	if err := SetMutant(linked); err != nil {
@@ -22,26 +23,34 @@ func init() {
 	}
 }
 
-// SetMutant plants the named fault in every Offloader of the process, to show that the gate finds
-// it. "three-reads" reads each segment two more times, and "" removes the fault.
+// SetMutant plants the named fault in every Offloader of the process, to show that the gate or the
+// tests find it. "" removes the fault.
+//
+//	three-reads  each segment is read two more times
+//	early-cut    entries are cut from the WAL before their checkpoint
+//	not-shared   references point into a segment that was not shared
+//	skip-live    records are skipped although retention has not passed them
 func SetMutant(name string) error {
-	if name != "" && name != "three-reads" {
+	if !slices.Contains([]string{"", "three-reads", "early-cut", "not-shared", "skip-live"}, name) {
 		return fmt.Errorf("reclaim: no mutant is called %q", name)
 	}
-	threeReads.Store(name != "")
+	mutant.Store(name)
 	return nil
 }
+
+func mutated(name string) bool { return mutant.Load() == name }
 
 // reread reads the live entries of a segment twice and discards them. It ignores errors, because the
 // offloader's own read reports them.
 func reread(log *wal.Log, seg *wal.SegmentInfo) {
-	if !threeReads.Load() {
+	if !mutated("three-reads") {
 		return
 	}
 	image := log.NewImage()
 	defer image.Free()
 	for range 2 {
-		if image.Load(seg.Seq) != nil {
+		image.Free()
+		if !image.Turn(seg.Seq) {
 			return
 		}
 		for _, run := range seg.Runs {

@@ -1,6 +1,7 @@
 package reclaim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,31 +29,43 @@ type Replicas interface {
 type Config struct {
 	WAL          *wal.Log
 	SegmentBytes int64 // the segment size of WAL
-	BudgetBytes  int64 // Round empties segments while the WAL is larger
+	BudgetBytes  int64 // the size that the WAL should not exceed; 0 makes Round empty every sealed segment
 	Replicas     Replicas
 	// CompactMetadata writes a snapshot of the metadata and cuts the entries that the snapshot covers
 	// from the WAL. It may be nil if the WAL has no stream of the metadata group.
 	CompactMetadata func() error
+
+	// Shared is the Shared of the replicas' files. If it is nil, every entry is copied.
+	Shared *store.Shared
+	// MayShare reports whether the cluster's level allows shared segments. nil means that it does.
+	MayShare func() bool
+	// SharedBatchBytes is the mean size from which the batches of a partition stay in a segment. The default is
+	// DefaultSharedBatchBytes.
+	SharedBatchBytes int64
+	// LowOnSpace reports whether the disk is nearly full. Dead space in shared segments is then not tolerated. It may
+	// be nil.
+	LowOnSpace func() bool
+
+	// Workers is how many partitions are written and synced at a time. With 0 or 1 no goroutine is started.
+	Workers int
+	// StagedMax is how many partitions keep their files open during a pass; further partitions get a checkpoint after
+	// each segment. The default is 64.
+	StagedMax int
 }
 
-// Offloader keeps the WAL within its budget. While the WAL is larger, a round empties the oldest
-// segment:
-//
-//	for each stream with entries in the segment:
-//	  copy the committed and visible entries to the partition's files, checking their CRCs
-//	  checkpoint the files: sync them together with the partition's state
-//	  cut the copied entries from the stream
-//	  rewrite the remaining entries to the end of the WAL
-//	release the segment for reuse
-//
-// Each byte is therefore written twice, but in large sequential writes, and an idle or lagging group
-// pins no segment. The segment is read once, bypassing the page cache, into a wal.Image.
+// DefaultSharedBatchBytes is just below a full batch of the Java client's default size, 16 KiB. Smaller batches are
+// gathered in their partition's files, because a consumer would need one random read for each of them.
+const DefaultSharedBatchBytes = 12 << 10
+
+// Offloader keeps the WAL within its budget, and frees the dead space of shared segments. It begins
+// to empty segments when the WAL has reached three quarters of the budget, because beyond the budget
+// the WAL slows producers down. See pass for how segments are emptied.
 //
 // Any goroutine may call Stats. Only one goroutine at a time may call the other methods.
 type Offloader struct {
 	cfg Config
 
-	segments, entries, bytes atomic.Int64
+	segments, entries, bytes, sharedBytes, expiredEntries atomic.Int64
 
 	image     *wal.Image
 	imageUsed time.Time // when a segment was last loaded; zero if the image holds no memory
@@ -65,6 +78,9 @@ type Offloader struct {
 
 	live      uint64    // the last segment that still had live entries after it was emptied
 	liveSince time.Time // when that was first seen
+
+	failed     bool      // the last pass failed, so the next one takes a single segment
+	thoroughAt time.Time // when dead space was last freed thoroughly
 }
 
 // Stats counts the work of an Offloader since it was created.
@@ -72,24 +88,48 @@ type Stats struct {
 	Segments int64 // segments emptied and released
 	Entries  int64 // entries copied to partition files
 	Bytes    int64 // bytes of these entries
+
+	SharedBytes    int64 // bytes of batches that stayed in shared segments
+	ExpiredEntries int64 // entries that were skipped because retention had passed them
 }
 
 const (
 	pinnedRecheck = 5 * time.Minute  // the time after which pinned bytes are measured again
 	liveMax       = time.Second      // how long an emptied segment may stay live before that is an error
-	readBytes     = 1 << 20          // bytes of entries that are read from the WAL at a time
 	imageKeep     = 10 * time.Second // how long the image keeps its memory after its last use
+	thoroughEvery = 10 * time.Minute // how long tolerated dead space stays on the disk at most
+
+	// A pass costs a few syncs, and one or two more for each partition. It is extended until it has
+	// passSegmentsMin segments and passStreamBytes for each stream, as far as the budget allows.
+	passSegmentsMin = 4
+	passSegmentsMax = 32
+	passStreamBytes = 1 << 20
 )
 
 // NewOffloader returns an Offloader and tells the WAL its budget.
 func NewOffloader(cfg Config) *Offloader {
 	cfg.WAL.SetLimit(cfg.BudgetBytes)
-	return &Offloader{cfg: cfg, image: cfg.WAL.NewImage()}
+	cfg.SharedBatchBytes = cmp.Or(cfg.SharedBatchBytes, DefaultSharedBatchBytes)
+	cfg.StagedMax = cmp.Or(cfg.StagedMax, 64)
+	if cfg.MayShare == nil {
+		cfg.MayShare = func() bool { return true }
+	}
+	return &Offloader{cfg: cfg, image: cfg.WAL.NewImage(), thoroughAt: time.Now()}
 }
 
 // Stats returns the counters.
 func (o *Offloader) Stats() Stats {
-	return Stats{Segments: o.segments.Load(), Entries: o.entries.Load(), Bytes: o.bytes.Load()}
+	return Stats{
+		Segments: o.segments.Load(), Entries: o.entries.Load(), Bytes: o.bytes.Load(),
+		SharedBytes: o.sharedBytes.Load(), ExpiredEntries: o.expiredEntries.Load(),
+	}
+}
+
+// useImage makes copies read a segment through the image. With 0 they read each entry by itself.
+func (o *Offloader) useImage(seq uint64) {
+	if o.image.Turn(seq) {
+		o.imageUsed = time.Now()
+	}
 }
 
 // freeImage frees the memory of the image if no segment has been loaded for imageKeep.
@@ -100,9 +140,20 @@ func (o *Offloader) freeImage(now time.Time) {
 	}
 }
 
-// Round empties segments until the WAL is within its budget and not full. It empties each existing
-// segment at most once, because pinned entries are only rewritten. If ctx is cancelled, Round
-// finishes the current segment and returns replica.ErrStopped.
+// excess is how many bytes the WAL is above the size at which offloading begins.
+func (o *Offloader) excess() int64 {
+	return o.cfg.WAL.Size() - o.pinned - (o.cfg.BudgetBytes - o.headroom())
+}
+
+// headroom is a quarter of the budget, in whole segments.
+func (o *Offloader) headroom() int64 {
+	return o.cfg.BudgetBytes / 4 / o.cfg.SegmentBytes * o.cfg.SegmentBytes
+}
+
+// Round frees the dead space of shared segments, and empties segments until the WAL is well within
+// its budget and not full. It empties each existing segment at most once, because pinned entries are
+// only rewritten. If ctx is cancelled, Round finishes the current segment and returns
+// replica.ErrStopped.
 func (o *Offloader) Round(ctx context.Context) error {
 	log := o.cfg.WAL
 	o.roundPinned = 0
@@ -110,37 +161,94 @@ func (o *Offloader) Round(ctx context.Context) error {
 		o.damagedCount, o.pinned = n, 0
 	}
 	log.SetLimit(o.cfg.BudgetBytes + o.pinned)
-	for left := log.Size()/o.cfg.SegmentBytes + 2; log.Size()-o.pinned > o.cfg.BudgetBytes || log.Full(); left-- {
+	collectErr := o.collect(ctx)
+	for left := int(log.Size()/o.cfg.SegmentBytes) + 2; o.excess() > 0 || log.Full(); {
 		if left <= 0 && o.roundPinned == 0 {
-			return nil // the next round empties the segments that were written meanwhile
+			break // the next round empties the segments that were written meanwhile
 		}
 		if left <= 0 {
 			o.pinned, o.pinnedAt = o.roundPinned, time.Now()
-			return fmt.Errorf("%d MB of the log belong to damaged replicas, or wait until another site has them",
-				o.pinned>>20)
+			return errors.Join(collectErr, fmt.Errorf(
+				"%d MB of the log belong to damaged replicas, or wait until another site has them", o.pinned>>20))
 		}
 		if ctx.Err() != nil {
 			return replica.ErrStopped
 		}
-		seg, ok := log.Oldest()
-		if !ok {
+		segments := o.nextSegments(left)
+		if len(segments) == 0 {
+			break
+		}
+		left -= len(segments)
+		if released, err := o.empty(ctx, segments); err != nil || !released {
+			return errors.Join(collectErr, err)
+		}
+		collectErr = cmp.Or(collectErr, o.collect(ctx))
+	}
+	return collectErr
+}
+
+// nextSegments chooses the segments of the next pass, limit at most.
+func (o *Offloader) nextSegments(limit int) (segments []wal.SegmentInfo) {
+	if o.failed || o.cfg.WAL.Full() {
+		limit = 1
+	}
+	needed, allowed := o.excess(), o.headroom()
+	var bytes, wanted int64
+	for seq := uint64(0); len(segments) < min(limit, passSegmentsMax); {
+		seg, ok := o.cfg.WAL.Next(seq)
+		if !ok || len(segments) > 0 && bytes >= needed && (bytes >= wanted || bytes+seg.Bytes > allowed) {
+			break
+		}
+		segments, seq, bytes = append(segments, seg), seg.Seq, bytes+seg.Bytes
+		wanted = max(wanted, passSegmentsMin*o.cfg.SegmentBytes, int64(len(seg.Runs))*passStreamBytes)
+	}
+	return segments
+}
+
+// empty runs one pass and releases its segments. released is false if a segment is still live.
+func (o *Offloader) empty(ctx context.Context, segments []wal.SegmentInfo) (released bool, err error) {
+	p := o.newPass(segments)
+	err = p.run(ctx)
+	last := p.lastSeq()
+	if o.failed = err != nil; hosting.IsDiskFull(err) && o.relocateOldest() == nil {
+		err, last = nil, segments[0].Seq
+	}
+	if err != nil {
+		return false, err
+	}
+	n, err := o.cfg.WAL.ReleaseThrough(last)
+	o.segments.Add(int64(n))
+	if errors.Is(err, wal.ErrLive) {
+		return false, o.stillLive(segments[n].Seq, err)
+	}
+	return err == nil, err
+}
+
+// collect frees dead space in shared segments. It stops when the WAL needs a pass, unless the disk
+// is full. Its error is only text, because damage in a shared segment is no damage of the WAL.
+func (o *Offloader) collect(ctx context.Context) error {
+	shared := o.cfg.Shared
+	if shared == nil {
+		return nil
+	}
+	thorough := false
+	if shared.Stats().Segments > 0 || o.cfg.WAL.Reusable() > 0 {
+		thorough = o.cfg.WAL.Full() || time.Since(o.thoroughAt) >= thoroughEvery ||
+			o.cfg.LowOnSpace != nil && o.cfg.LowOnSpace()
+	}
+	if thorough {
+		o.thoroughAt = time.Now()
+	}
+	for {
+		more, err := shared.Collect(thorough)
+		if err != nil {
+			return fmt.Errorf("free space in shared segments: %v", err)
+		}
+		if !more || ctx.Err() != nil || o.cfg.WAL.Size()-o.pinned > o.cfg.BudgetBytes && !o.cfg.WAL.Full() {
 			return nil
 		}
-		err := o.emptySegment(&seg)
-		if hosting.IsDiskFull(err) && o.relocateLive(&seg) == nil {
-			err = nil
-		}
-		if err != nil {
-			return err
-		}
-		if err := log.Release(seg.Seq); errors.Is(err, wal.ErrLive) {
-			return o.stillLive(seg.Seq, err)
-		} else if err != nil {
-			return fmt.Errorf("release log segment %d: %w", seg.Seq, err)
-		}
-		o.segments.Add(1)
+		thorough = false
 	}
-	return nil
 }
 
 // stillLive handles a segment that has live entries after it was emptied. Usually a stream changed
@@ -157,32 +265,11 @@ func (o *Offloader) stillLive(seq uint64, err error) error {
 	return fmt.Errorf("release log segment %d, emptied since %s: %w", seq, age.Round(time.Second), err)
 }
 
-// emptySegment begins the cuts of all streams before it waits for any, so that they share a sync.
-func (o *Offloader) emptySegment(seg *wal.SegmentInfo) error {
-	reread(o.cfg.WAL, seg)
-	if err := o.image.Load(seg.Seq); err != nil {
-		return err
-	}
-	o.imageUsed = time.Now()
-	finish := make([]func() error, len(seg.Runs))
-	for i, run := range seg.Runs {
-		var err error
-		if finish[i], err = o.emptyRun(run); err != nil {
-			return fmt.Errorf("empty log segment %d: stream %d: %w", seg.Seq, run.Stream, err)
-		}
-	}
-	for i, run := range seg.Runs {
-		if err := finish[i](); err != nil {
-			return fmt.Errorf("empty log segment %d: stream %d: %w", seg.Seq, run.Stream, err)
-		}
-	}
-	return nil
-}
-
-// relocateLive rewrites the live entries of a segment to the end of the WAL when no partition file
-// can grow. This lets a deleted topic free space on a full disk. It refuses unless half of the
-// segment is freed, because the end of the WAL may be its reserve.
-func (o *Offloader) relocateLive(seg *wal.SegmentInfo) error {
+// relocateOldest rewrites the live entries of the oldest segment to the end of the WAL when no
+// partition file can grow. This lets a deleted topic free space on a full disk. It refuses unless half
+// of the segment is freed, because the end of the WAL may be its reserve.
+func (o *Offloader) relocateOldest() error {
+	seg, _ := o.cfg.WAL.Oldest()
 	live := int64(0)
 	for _, run := range seg.Runs {
 		live += run.Bytes
@@ -198,40 +285,6 @@ func (o *Offloader) relocateLive(seg *wal.SegmentInfo) error {
 	return nil
 }
 
-// emptyRun begins to take one stream's entries out of the oldest segment. finish waits for the cut
-// and rewrites the entries that remain.
-func (o *Offloader) emptyRun(run wal.Run) (finish func() error, err error) {
-	rewrite := func() error { return o.rewrite(run) }
-	if ids.GroupID(run.Stream) == ids.MetadataGroup {
-		return rewrite, o.cfg.CompactMetadata()
-	}
-	r := o.cfg.Replicas.Get(ids.GroupID(run.Stream))
-	if r == nil { // the replica is damaged and may be repaired; a removed replica has no entries
-		o.roundPinned += run.Bytes
-		return rewrite, nil
-	}
-	if r.Removed() {
-		return func() error { return nil }, nil // the removal frees the segment
-	}
-	if r.Shown() < ids.LogIndex(run.Last) {
-		o.roundPinned += run.Bytes
-	}
-	cut, err := o.beginOffload(r, ids.LogIndex(run.Last))
-	if err != nil && r.Removed() { // a concurrent removal can fail any step
-		return func() error { return nil }, nil
-	}
-	return func() error {
-		err := cut()
-		if err == nil {
-			err = rewrite()
-		}
-		if r.Removed() {
-			return nil
-		}
-		return err
-	}, err
-}
-
 // rewrite copies the entries that remain of a run to the end of the WAL.
 func (o *Offloader) rewrite(run wal.Run) error {
 	info, ok := o.cfg.WAL.Info(run.Stream)
@@ -245,54 +298,8 @@ func (o *Offloader) rewrite(run wal.Run) error {
 // Offload copies the applied and visible entries of one replica, up to last, to its files, and cuts
 // them from the WAL. It ignores the budget and releases no segment.
 func (o *Offloader) Offload(r *hosting.Replica, last ids.LogIndex) error {
-	cut, err := o.beginOffload(r, last)
-	if err != nil {
+	if err := withFiles(r, func() error { return o.finish(r, last) }); err != nil {
 		return err
 	}
-	return cut()
-}
-
-// beginOffload is Offload without the wait for the cut. If it fails before the checkpoint, the files
-// keep none of the entries.
-func (o *Offloader) beginOffload(r *hosting.Replica, last ids.LogIndex) (cut func() error, err error) {
-	r.FileLock.Lock()
-	defer r.FileLock.Unlock()
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, r.Files.Discard())
-		}
-	}()
-	// A replica that opens makes everything in its files visible.
-	last = min(last, r.Group.Status().Applied, r.Shown())
-	if r.Files.Last() >= last { // an earlier attempt copied the entries but did not cut them
-		return r.Group.BeginCompact(last + 1), nil
-	}
-	for next := r.Files.Last() + 1; next <= last; {
-		list, err := o.image.Read(uint64(r.Group.ID()), uint64(next), uint64(last)+1, readBytes)
-		if err != nil {
-			return nil, fmt.Errorf("read from %d: %w", next, err)
-		}
-		if err := o.write(r, list); err != nil {
-			return nil, err
-		}
-		next = ids.LogIndex(list[len(list)-1].Index) + 1
-	}
-	if err := r.Files.Checkpoint(r.CheckpointState()); err != nil {
-		return nil, err
-	}
-	r.Moved(last)
-	return r.Group.BeginCompact(last + 1), nil
-}
-
-// write appends entries to the replica's files. The store checks the CRC of each batch and keeps no
-// reference to the entries, whose memory belongs to the image.
-func (o *Offloader) write(r *hosting.Replica, list []wal.Record) error {
-	out := make([]store.Entry, len(list))
-	for i := range list {
-		e := &list[i]
-		out[i] = store.Entry{Index: ids.LogIndex(e.Index), Term: ids.Term(e.Term), Type: e.Type, Data: e.Data}
-		o.bytes.Add(int64(len(e.Data)))
-	}
-	o.entries.Add(int64(len(list)))
-	return r.Files.Append(out)
+	return beginCut(r)()
 }

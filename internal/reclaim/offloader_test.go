@@ -34,7 +34,8 @@ func newFixture(t *testing.T, segmentBytes int64) *fixture {
 		return vfs.Fault{}
 	}), segmentBytes)
 	f.offloader = NewOffloader(Config{
-		WAL: f.Storage.WAL, SegmentBytes: segmentBytes, BudgetBytes: 1 << 30, Replicas: f.Manager,
+		WAL: f.Storage.WAL, SegmentBytes: segmentBytes, BudgetBytes: 2 << 30, Replicas: f.Manager,
+		Shared: f.Storage.Shared,
 	})
 	f.retention = NewRetention(f.Manager, f.Raft, f.Storage.Logger)
 	return f

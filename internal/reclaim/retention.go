@@ -9,6 +9,7 @@ import (
 
 	"dyno/engine/multiraft"
 	"dyno/engine/replica"
+	"dyno/engine/store"
 	"dyno/internal/hosting"
 )
 
@@ -21,6 +22,10 @@ type Retention struct {
 	replicas Replicas
 	clock    Clock
 	logger   *slog.Logger
+
+	// Workers is how many replicas Round handles at a time, so that their commands and their syncs overlap. With 0 or
+	// 1 no goroutine is started. Set it before the first round.
+	Workers int
 
 	commands, freed atomic.Int64
 }
@@ -46,12 +51,14 @@ func (t *Retention) Stats() RetentionStats {
 
 // Round enforces retention on all replicas. It logs a failure, and the next round retries.
 func (t *Retention) Round(ctx context.Context) {
-	for _, r := range t.replicas.List() {
+	list := t.replicas.List()
+	inParallel(t.Workers, len(list), func(i int) {
+		r := list[i]
 		err := t.Enforce(ctx, r)
 		if err != nil && ctx.Err() == nil && !r.Removed() && !errors.Is(err, replica.ErrNotLeader) {
 			t.logger.Warn("retention failed; it will be tried again", "topic", r.Name, "partition", r.Number, "err", err)
 		}
-	}
+	})
 }
 
 // Enforce enforces retention on one replica. On a leader it waits until the commands are applied.
@@ -69,7 +76,13 @@ func (t *Retention) Enforce(ctx context.Context, r *hosting.Replica) error {
 	}
 	r.FileLock.Lock()
 	defer r.FileLock.Unlock()
-	freed, err := r.Files.TruncateBefore(r.Offsets().LogStart)
+	start := r.Offsets().LogStart
+	freed, err := r.Files.TruncateBefore(start)
+	if errors.Is(err, store.ErrStaged) { // under sustained load the offloader may always be in a pass
+		if err = checkpoint(r); err == nil {
+			freed, err = r.Files.TruncateBefore(start)
+		}
+	}
 	t.freed.Add(freed)
 	return err
 }

@@ -18,6 +18,7 @@ import (
 	"dyno/engine/multiraft"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
+	"dyno/engine/store"
 	"dyno/internal/hosting"
 	"dyno/wal"
 	"dyno/wal/vfs"
@@ -48,6 +49,8 @@ func Start(t testing.TB, fs vfs.FS, segmentBytes int64) *Node {
 	log, err := wal.Open(wal.Options{FS: fs, Dir: WALDir, SegmentBytes: segmentBytes, SpareSegments: 1})
 	n.must(err)
 	n.Storage = &hosting.Storage{WAL: log, FS: fs, Dir: FilesDir, Logger: slog.New(slog.DiscardHandler)}
+	n.Storage.Shared, err = store.NewShared(log, fs, FilesDir)
+	n.must(err)
 	n.Raft, err = multiraft.New(multiraft.Config{Node: 1, Log: log, TailBytes: 32 << 10})
 	n.must(err)
 	n.Attach(hosting.Config{Node: 1, Storage: n.Storage, Raft: n.Raft})

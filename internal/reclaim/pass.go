@@ -1,0 +1,279 @@
+package reclaim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"dyno/engine/ids"
+	"dyno/internal/hosting"
+	"dyno/wal"
+)
+
+// pass empties some of the oldest segments of the WAL:
+//
+//  1. Share the segments that consist mostly of large batches.
+//  2. Segment by segment, stage the entries in their partitions' files: a reference for a batch that stays in a shared
+//     segment, nothing for a batch that has expired, and a copy for every other entry.
+//  3. Checkpoint the files of each partition, once.
+//  4. Cut the staged entries from the WAL, and rewrite the remaining entries to its end.
+//
+// The partitions of steps 2 and 3 are handled in parallel.
+type pass struct {
+	*Offloader
+	segments []wal.SegmentInfo
+	jobs     []*job          // in the order in which the segments name them
+	byStream map[uint64]*job // nil for a stream without an open replica
+	metadata bool            // the segments have entries of the metadata group
+}
+
+// job is the work of a pass for one replica.
+type job struct {
+	replica *hosting.Replica
+	last    ids.LogIndex // the last entry that the pass has tried to stage
+	expired ids.LogIndex // entries up to here had expired when the pass began
+	eager   bool         // checkpoint after each segment, because too many files are open
+	staged  int64        // bytes since the last checkpoint
+	err     error        // the first failure; the job then does nothing more
+}
+
+// part is what one job has in one segment.
+type part struct {
+	*job
+	through        ids.LogIndex
+	entries, bytes int64
+	refer          bool // the batches stay in the segment
+}
+
+const (
+	// stagedBytesMax is how much a partition stages before it gets a checkpoint within a pass. Every file that it
+	// has filled stays open until then.
+	stagedBytesMax = 32 << 20
+	// singleReadCost is the cost of reading one entry by itself, in bytes of a sequential read.
+	singleReadCost = 32 << 10
+)
+
+func (o *Offloader) newPass(segments []wal.SegmentInfo) *pass {
+	p := &pass{Offloader: o, segments: segments, byStream: map[uint64]*job{}}
+	for _, seg := range segments {
+		for _, run := range seg.Runs {
+			if _, seen := p.byStream[run.Stream]; !seen {
+				p.byStream[run.Stream] = p.newJob(ids.GroupID(run.Stream))
+			}
+			// A stream without a replica is damaged and may be repaired; a removed replica has no entries.
+			j := p.byStream[run.Stream]
+			if ids.GroupID(run.Stream) != ids.MetadataGroup && (j == nil || j.replica.Shown() < ids.LogIndex(run.Last)) {
+				o.roundPinned += run.Bytes
+			}
+		}
+	}
+	return p
+}
+
+func (p *pass) newJob(group ids.GroupID) *job {
+	if group == ids.MetadataGroup {
+		p.metadata = true
+		return nil
+	}
+	r := p.cfg.Replicas.Get(group)
+	if r == nil {
+		return nil
+	}
+	j := &job{replica: r, eager: len(p.jobs) >= p.cfg.StagedMax}
+	j.expired, _, _ = r.Expired()
+	p.jobs = append(p.jobs, j)
+	return j
+}
+
+// run empties the segments. If ctx is cancelled, it drops the segments that it has not begun from the pass. A replica
+// that fails does not keep the other replicas from making progress.
+func (p *pass) run(ctx context.Context) error {
+	plan, err := p.plan()
+	if err != nil {
+		return err
+	}
+	for i := range p.segments {
+		if i > 0 && ctx.Err() != nil {
+			p.segments = p.segments[:i]
+			break
+		}
+		p.stageSegment(&p.segments[i], plan[i])
+	}
+	if mutated("early-cut") {
+		p.cutEarly()
+	}
+	inParallel(p.cfg.Workers, len(p.jobs), func(i int) {
+		j := p.jobs[i]
+		j.try(func() error { return p.finish(j.replica, j.last) })
+	})
+	return p.cut()
+}
+
+// plan lists the parts of each segment, and shares the segments in which at least half of the space would stay live.
+// Emptier segments are cheaper to copy than to keep.
+func (p *pass) plan() ([][]part, error) {
+	plan := make([][]part, len(p.segments))
+	var shared []uint64
+	share := p.cfg.Shared != nil && p.cfg.MayShare()
+	for i := range p.segments {
+		plan[i] = p.parts(&p.segments[i])
+		var large int64
+		for _, pt := range plan[i] {
+			if p.isLarge(pt) {
+				large += pt.bytes
+			}
+		}
+		if share && 2*large >= p.segments[i].Bytes {
+			shared = append(shared, p.segments[i].Seq)
+			for k, pt := range plan[i] {
+				plan[i][k].refer = p.isLarge(pt)
+			}
+		}
+	}
+	if len(shared) == 0 || mutated("not-shared") {
+		return plan, nil
+	}
+	return plan, p.cfg.WAL.Share(shared...)
+}
+
+// isLarge says whether the batches of a part are large enough to stay in the segment, and are still needed.
+func (p *pass) isLarge(pt part) bool {
+	return pt.bytes >= pt.entries*p.cfg.SharedBatchBytes && pt.through > pt.expired && !pt.replica.Removed()
+}
+
+// parts adds up the runs of a segment by replica. The runs of one stream follow each other.
+func (p *pass) parts(seg *wal.SegmentInfo) (parts []part) {
+	for _, run := range seg.Runs {
+		j := p.byStream[run.Stream]
+		if j == nil {
+			continue
+		}
+		if len(parts) == 0 || parts[len(parts)-1].job != j {
+			parts = append(parts, part{job: j})
+		}
+		pt := &parts[len(parts)-1]
+		pt.through = max(pt.through, ids.LogIndex(run.Last))
+		pt.entries += int64(run.Last - run.First + 1)
+		pt.bytes += run.Bytes
+	}
+	return parts
+}
+
+// stageSegment stages the entries of one segment.
+func (p *pass) stageSegment(seg *wal.SegmentInfo, parts []part) {
+	reread(p.cfg.WAL, seg)
+	p.prepareImage(seg, parts)
+	inParallel(p.cfg.Workers, len(parts), func(i int) {
+		pt := parts[i]
+		pt.last, pt.staged = max(pt.last, pt.through), pt.staged+pt.bytes
+		pt.try(func() error {
+			source := uint64(0)
+			if pt.refer {
+				source = seg.Seq
+			}
+			err := p.stage(pt.replica, pt.through, source)
+			if err == nil && (pt.eager || pt.staged >= stagedBytesMax) {
+				pt.staged, err = 0, checkpoint(pt.replica)
+			}
+			return err
+		})
+	})
+}
+
+// prepareImage decides how the entries that are copied are read: through an image of the whole segment, or one by one
+// if they are only a few small entries between batches that stay.
+func (p *pass) prepareImage(seg *wal.SegmentInfo, parts []part) {
+	var cost int64
+	for _, pt := range parts {
+		if !pt.refer {
+			cost += pt.bytes + pt.entries*singleReadCost
+		}
+	}
+	if slices.ContainsFunc(parts, func(pt part) bool { return pt.refer }) && cost < seg.Bytes {
+		p.useImage(0)
+	} else {
+		p.useImage(seg.Seq)
+	}
+}
+
+// try runs a step on the replica's files, unless the job has failed or the replica is being removed.
+func (j *job) try(step func() error) {
+	if j.err == nil && !j.replica.Removed() {
+		j.err = withFiles(j.replica, step)
+	}
+}
+
+// cut begins the cuts of all streams before it waits for any, so that they share a sync. It then rewrites the entries
+// that could not be staged, unless a step has failed.
+func (p *pass) cut() error {
+	var first error
+	if p.metadata {
+		first = p.cfg.CompactMetadata()
+	}
+	waits := make([]func() error, len(p.jobs))
+	for i, j := range p.jobs {
+		if j.err == nil && !j.replica.Removed() {
+			waits[i] = beginCut(j.replica)
+		}
+	}
+	for i, j := range p.jobs {
+		if waits[i] != nil {
+			j.err = waits[i]()
+		}
+		if first == nil && j.err != nil && !j.replica.Removed() { // a concurrent removal can fail any step
+			first = fmt.Errorf("%s-%d: %w", j.replica.Name, j.replica.Number, j.err)
+		}
+	}
+	for _, seg := range p.segments {
+		for _, run := range seg.Runs {
+			if first == nil {
+				first = p.rewriteRest(run)
+			}
+		}
+	}
+	if first != nil {
+		return fmt.Errorf("empty log segments %d to %d: %w", p.segments[0].Seq, p.lastSeq(), first)
+	}
+	return nil
+}
+
+// rewriteRest rewrites what is left of a run, unless its replica is being removed: the removal frees the segment.
+func (p *pass) rewriteRest(run wal.Run) error {
+	j := p.byStream[run.Stream]
+	if j != nil && j.replica.Removed() {
+		return nil
+	}
+	if err := p.rewrite(run); err != nil && (j == nil || !j.replica.Removed()) {
+		return err
+	}
+	return nil
+}
+
+// cutEarly is the mutant that cuts entries from the WAL before their checkpoint.
+func (p *pass) cutEarly() {
+	for _, j := range p.jobs {
+		j.err = errors.Join(j.err, j.replica.Group.Compact(j.replica.Files.Staged().Index+1))
+	}
+}
+
+func (p *pass) lastSeq() uint64 { return p.segments[len(p.segments)-1].Seq }
+
+// inParallel calls do for 0 to n-1, on up to workers goroutines, and waits for them. With one worker or none it calls
+// do in order, on the caller's goroutine.
+func inParallel(workers, n int, do func(i int)) {
+	var next atomic.Int64
+	work := func() {
+		for i := next.Add(1) - 1; i < int64(n); i = next.Add(1) - 1 {
+			do(int(i))
+		}
+	}
+	var helpers sync.WaitGroup
+	for range min(workers, n) - 1 {
+		helpers.Go(work)
+	}
+	work()
+	helpers.Wait()
+}

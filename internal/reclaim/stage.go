@@ -1,0 +1,162 @@
+package reclaim
+
+import (
+	"errors"
+	"fmt"
+
+	"dyno/engine/ids"
+	"dyno/engine/store"
+	"dyno/internal/hosting"
+	"dyno/wal"
+)
+
+// This file has the steps that write the files of one replica. They run under Replica.FileLock, see withFiles. Between
+// two steps, retention may checkpoint what is staged, and a snapshot may discard it, so each step asks the files where
+// they end.
+
+// readBytes is how many bytes of entries are read from the WAL at a time.
+const readBytes = 1 << 20
+
+// withFiles runs a step under the replica's file lock. If the step fails, nothing stays staged.
+func withFiles(r *hosting.Replica, step func() error) error {
+	r.FileLock.Lock()
+	defer r.FileLock.Unlock()
+	if err := step(); err != nil {
+		return errors.Join(err, r.Files.Discard())
+	}
+	return nil
+}
+
+// offloadable is the last entry that may go to the files. A replica that opens makes everything in its files visible.
+func offloadable(r *hosting.Replica) ids.LogIndex { return min(r.Group.Status().Applied, r.Shown()) }
+
+// stage stages the entries of r up to last, as far as they are offloadable. Batches that lie in the segment shared are
+// staged as references; shared is 0 if all entries are to be copied.
+func (o *Offloader) stage(r *hosting.Replica, last ids.LogIndex, shared uint64) error {
+	if err := o.skipExpired(r); err != nil {
+		return fmt.Errorf("skip expired entries: %w", err)
+	}
+	next := r.Files.Staged().Index + 1
+	if last = min(last, offloadable(r)); next > last {
+		return nil
+	}
+	refs, err := o.references(r, next, last, shared)
+	if err != nil {
+		return err
+	}
+	for len(refs) > 0 {
+		n := 1
+		for n < len(refs) && refs[n].Index == refs[0].Index+uint64(n) {
+			n++
+		}
+		if err := o.copyEntries(r, next, ids.LogIndex(refs[0].Index)-1); err != nil {
+			return err
+		}
+		if err := r.Files.Refer(refs[:n]); err != nil {
+			return err
+		}
+		for _, ref := range refs[:n] {
+			o.sharedBytes.Add(ref.Bytes)
+		}
+		next, refs = ids.LogIndex(refs[n-1].Index)+1, refs[n:]
+	}
+	return o.copyEntries(r, next, last)
+}
+
+// references describes the batches among the entries [first, last] that lie in a shared segment. It reads nothing: the
+// WAL knows where an entry lies, and the partition knows its offsets and time.
+func (o *Offloader) references(r *hosting.Replica, first, last ids.LogIndex, shared uint64) ([]store.Ref, error) {
+	if shared == 0 {
+		return nil, nil
+	}
+	places, err := o.cfg.WAL.Places(uint64(r.Group.ID()), uint64(first), uint64(last)+1)
+	if err != nil {
+		return nil, fmt.Errorf("locate entries from %d: %w", first, err)
+	}
+	var refs []store.Ref
+	for _, b := range r.HotBatches(first, first+ids.LogIndex(len(places))-1) {
+		if at := places[b.Index-first]; at.Segment == shared && at.Bytes == b.Bytes {
+			refs = append(refs, store.Ref{Place: at, Base: b.Base, End: b.End, MaxTimestampMS: b.MaxTimestampMS})
+		}
+	}
+	return refs, nil
+}
+
+// copyEntries appends the entries [first, last] to the files. The store checks the CRC of each batch and keeps no
+// reference to the entries, whose memory belongs to the image.
+func (o *Offloader) copyEntries(r *hosting.Replica, first, last ids.LogIndex) error {
+	for first <= last {
+		list, err := o.image.Read(uint64(r.Group.ID()), uint64(first), uint64(last)+1, readBytes)
+		if err != nil {
+			return fmt.Errorf("read from %d: %w", first, err)
+		}
+		out := make([]store.Entry, len(list))
+		var bytes int64
+		for i := range list {
+			e := &list[i]
+			out[i] = store.Entry{Index: ids.LogIndex(e.Index), Term: ids.Term(e.Term), Type: e.Type, Data: e.Data}
+			bytes += int64(len(e.Data))
+		}
+		if err := r.Files.Append(out); err != nil {
+			return err
+		}
+		o.entries.Add(int64(len(list)))
+		o.bytes.Add(bytes)
+		first += ids.LogIndex(len(list))
+	}
+	return nil
+}
+
+// skipExpired restarts the files behind the records that retention has passed while they were in the WAL. The result is
+// the same as if the records had been copied and retention had then deleted the files.
+func (o *Offloader) skipExpired(r *hosting.Replica) error {
+	last, end, ok := r.Expired()
+	if mutated("skip-live") {
+		last, end, ok = offloadable(r), r.Offsets().HighWatermark, true
+	}
+	staged := r.Files.Staged()
+	if !ok || end <= staged.End || last <= staged.Index || last > offloadable(r) {
+		return nil
+	}
+	term, err := o.cfg.WAL.Term(uint64(r.Group.ID()), uint64(last))
+	if errors.Is(err, wal.ErrUnavailable) { // the entry is not in the WAL yet; the next step tries again
+		return nil
+	} else if err != nil {
+		return err
+	}
+	if err := r.Files.Discard(); err != nil {
+		return err
+	}
+	if err := r.Files.TruncateAll(store.Boundary{Index: last, Term: ids.Term(term), End: end}, r.CheckpointState()); err != nil {
+		return err
+	}
+	r.Moved(last)
+	o.expiredEntries.Add(int64(last - staged.Index))
+	return nil
+}
+
+// finish makes the entries up to last durable in the files. It first copies what a concurrent failure has discarded.
+func (o *Offloader) finish(r *hosting.Replica, last ids.LogIndex) error {
+	if err := o.stage(r, last, 0); err != nil {
+		return err
+	}
+	return checkpoint(r)
+}
+
+// checkpoint makes what is staged durable, and sends readers to the files for it.
+func checkpoint(r *hosting.Replica) error {
+	last := r.Files.Staged().Index
+	if last == r.Files.Last() {
+		return nil
+	}
+	if err := r.Files.Checkpoint(r.CheckpointState()); err != nil {
+		return err
+	}
+	r.Moved(last)
+	return nil
+}
+
+// beginCut begins to cut from the WAL the entries that are durable in the files. It needs no lock.
+func beginCut(r *hosting.Replica) (wait func() error) {
+	return r.Group.BeginCompact(min(r.Files.Last(), offloadable(r)) + 1)
+}
