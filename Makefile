@@ -51,7 +51,7 @@ CONCURRENT := ./wal/... ./engine/... ./loadgen/... ./bench/cell ./bench/counters
 	$(addprefix ./bench/internal/,benchmark cluster compare load machine process scenario)
 
 # Packages with tests that need the tag mutants; their names have Mutants in them.
-MUTATED := ./wal/ ./engine/ ./engine/store/ ./engine/enginetest/ ./engine/kafka/ ./engine/multiraft/ ./engine/partition/ ./bench/internal/compare/ ./bench/counters/replay/
+MUTATED := ./wal/ ./engine/ ./engine/store/ ./internal/reclaim/ ./engine/enginetest/ ./engine/kafka/ ./engine/multiraft/ ./engine/partition/ ./bench/internal/compare/ ./bench/counters/replay/
 
 # A runtime that leaves nothing to chance, for the simulation of whole nodes.
 SEEDED   = $(GO) run ./engine/internal/simulation/overlay .cache/overlay
@@ -148,7 +148,7 @@ sim: ## simulate clusters under faults from SEEDS (1000) seeds, or one: SEED=n
 
 .PHONY: crash
 crash: mutants ## cut the power CUTS (200) times, kill a broker KILLS (50) times, run the mutants
-	DYNO_CRASH_SEEDS=$(CUTS) $(GO) test -count 1 -timeout 30m -run 'Crash|PowerCut' ./engine/ ./engine/store/ ./wal/...
+	DYNO_CRASH_SEEDS=$(CUTS) $(GO) test -count 1 -timeout 30m -run 'Crash|PowerCut' ./engine/ ./engine/store/ ./internal/reclaim/ ./wal/...
 	DYNO_LONG=1 DYNO_KILLS=$(KILLS) $(GO) test -count 1 -timeout 30m -run Crash -v ./cmd/dyno/
 
 .PHONY: crash-groups

@@ -26,7 +26,12 @@ type fixture struct {
 
 // newFixture starts a node whose WAL is far below its budget.
 func newFixture(t *testing.T, segmentBytes int64) *fixture {
-	f := &fixture{mem: vfs.NewMem(1)}
+	return startFixture(t, vfs.NewMem(1), segmentBytes)
+}
+
+// startFixture is newFixture on a disk that may have been used before.
+func startFixture(t testing.TB, mem *vfs.Mem, segmentBytes int64) *fixture {
+	f := &fixture{mem: mem}
 	f.Node = hostingtest.Start(t, vfs.NewFaulty(f.mem, func(c vfs.Call) vfs.Fault {
 		if plan := f.plan.Load(); plan != nil {
 			return (*plan)(c)

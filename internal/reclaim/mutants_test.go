@@ -1,0 +1,44 @@
+//go:build mutants
+
+package reclaim
+
+import (
+	"fmt"
+	"testing"
+)
+
+// failure is what catcher panics with.
+type failure string
+
+// catcher turns the end of a test into a panic.
+type catcher struct{ testing.TB }
+
+func (catcher) Fatal(args ...any)                 { panic(failure(fmt.Sprint(args...))) }
+func (catcher) Fatalf(format string, args ...any) { panic(failure(fmt.Sprintf(format, args...))) }
+
+// caught returns why check failed, or "".
+func caught(t *testing.T, check func(testing.TB)) (why failure) {
+	defer func() {
+		if r := recover(); r != nil {
+			why = r.(failure)
+		}
+	}()
+	check(catcher{t})
+	return ""
+}
+
+// TestMutantsPowerCut shows that TestPowerCutAtEveryCall fails without each guarantee of the offloader.
+func TestMutantsPowerCut(t *testing.T) {
+	for _, name := range []string{"early-cut", "not-shared", "skip-live"} {
+		must(t, SetMutant(name))
+		disks, _ := cutStory(t, 0) // a mutant may fail the story, too
+		must(t, SetMutant(""))
+		var why failure
+		for i := 0; i < len(disks) && why == ""; i++ {
+			why = caught(t, func(t testing.TB) { verifyStory(t, disks[i]) })
+		}
+		if t.Logf("%s: %s", name, why); why == "" {
+			t.Errorf("no power cut notices %s", name)
+		}
+	}
+}

@@ -1,0 +1,281 @@
+package reclaim
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"dyno/engine/ids"
+	"dyno/internal/hosting"
+	"dyno/internal/hosting/hostingtest"
+	"dyno/wal/vfs"
+)
+
+const (
+	testSegment = 256 << 10
+	largeBatch  = 20_000
+	smallBatch  = 300
+)
+
+// fillTurns hosts a partition for each batch size and appends to the partitions in turn.
+func (f *fixture) fillTurns(turns int, sizes ...int) []*hosting.Replica {
+	for p := len(f.List()); p < len(sizes); p++ {
+		spec := hostingtest.Spec(p)
+		spec.Settings.SegmentBytes = 100 << 10
+		f.Host(spec)
+	}
+	list := f.List()
+	for range turns {
+		for p, r := range list {
+			f.Fill(r, 1, sizes[p])
+		}
+	}
+	return list
+}
+
+// emptyAll runs a round that empties every sealed segment.
+func (f *fixture) emptyAll(t testing.TB) error {
+	f.offloader.cfg.BudgetBytes = 0
+	return f.offloader.Round(t.Context())
+}
+
+// traffic counts the disk calls outside of writing the WAL.
+type traffic struct{ read, written, syncs atomic.Int64 }
+
+func (f *fixture) countTraffic() (*traffic, func()) {
+	n := &traffic{}
+	return n, f.inject(func(c vfs.Call) vfs.Fault {
+		switch {
+		case c.Op == vfs.OpRead:
+			n.read.Add(c.Len)
+		case c.Op == vfs.OpWrite && !inWAL(c):
+			n.written.Add(c.Len)
+		case c.Op == vfs.OpDatasync && !inWAL(c):
+			n.syncs.Add(1)
+		}
+		return vfs.Fault{}
+	})
+}
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Large batches are neither read nor written again, also with a few small batches between them. Below the cluster level
+// of shared segments, and for small batches alone, everything is copied and the WAL's directory stays as it was.
+func TestLargeBatchesAreWrittenOnce(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		sizes    []int
+		mayShare bool
+		shared   bool
+	}{
+		{"large", []int{60_000, 60_000, smallBatch}, true, true},
+		{"small", []int{8000, 8000, 8000}, true, false},
+		{"old level", []int{60_000, 60_000, smallBatch}, false, false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			f := newFixture(t, testSegment)
+			f.offloader.cfg.MayShare = func() bool { return c.mayShare }
+			list := f.fillTurns(40, c.sizes...)
+			n, stop := f.countTraffic()
+			must(t, f.emptyAll(t))
+			stop()
+			s := f.offloader.Stats()
+			payload, moved := s.Bytes+s.SharedBytes, n.read.Load()+n.written.Load()
+			if c.shared != (moved < payload/20) || c.shared != strings.Contains(f.mem.Tree(), ".shared") || s.Segments < 3 {
+				t.Errorf("%d bytes read and %d written for %+v", n.read.Load(), n.written.Load(), s)
+			}
+			for _, r := range list {
+				f.Verify(r, 0, 40)
+			}
+		})
+	}
+}
+
+// A partition gets one checkpoint for many segments, with and without workers, unless too many files are open.
+func TestOneCheckpointForManySegments(t *testing.T) {
+	for _, c := range []struct{ workers, stagedMax, syncsMin, syncsMax int }{{0, 64, 8, 8}, {4, 64, 8, 8}, {0, 3, 16, 40}} {
+		f := newFixture(t, 64<<10)
+		f.offloader.cfg.Workers, f.offloader.cfg.StagedMax = c.workers, c.stagedMax
+		for p := range 4 {
+			f.Host(hostingtest.Spec(p))
+		}
+		list := f.fillTurns(40, 3000, 3000, 3000, 3000)
+		n, stop := f.countTraffic()
+		must(t, f.emptyAll(t))
+		stop()
+		if syncs := int(n.syncs.Load()); syncs < c.syncsMin || syncs > c.syncsMax || f.offloader.Stats().Segments < 7 {
+			t.Errorf("%+v: %d syncs for %+v", c, syncs, f.offloader.Stats())
+		}
+		for _, r := range list {
+			f.Verify(r, 0, 40)
+		}
+	}
+}
+
+// Records that retention has passed in the WAL are not read, copied or kept.
+func TestExpiredRecordsAreSkipped(t *testing.T) {
+	f := newFixture(t, testSegment)
+	list := f.fillTurns(60, largeBatch, 8000)
+	for p, start := range []ids.Offset{60, 57} {
+		_, err := list[p].DeleteRecords(t.Context(), start)
+		must(t, err)
+	}
+	n, stop := f.countTraffic()
+	must(t, f.emptyAll(t))
+	stop()
+	if s := f.offloader.Stats(); n.read.Load() > 0 || s.Bytes+s.SharedBytes > 0 || s.ExpiredEntries < 117 || s.Segments < 6 {
+		t.Errorf("%d bytes read; %+v", n.read.Load(), s)
+	}
+	f.fillTurns(1, largeBatch, 8000)
+	f.Verify(list[0], 60, 61)
+	f.Verify(list[1], 57, 61)
+}
+
+// Retention deletes files although a pass has staged entries behind them.
+func TestRetentionDuringPass(t *testing.T) {
+	f := newFixture(t, testSegment)
+	r := f.fillTurns(40, largeBatch)[0]
+	must(t, f.emptyAll(t))
+	f.fillTurns(20, largeBatch)
+	last := r.Group.Status().Applied
+	must(t, withFiles(r, func() error { return f.offloader.stage(r, last, 0) }))
+	_, err := r.DeleteRecords(t.Context(), 20)
+	must(t, errors.Join(err, f.retention.Enforce(t.Context(), r)))
+	if r.Files.Start() != 20 || r.Files.Last() != last {
+		t.Errorf("the files hold from offset %d to entry %d", r.Files.Start(), r.Files.Last())
+	}
+	must(t, f.emptyAll(t))
+	f.Verify(r, 20, 60)
+}
+
+// story takes a node through every path of reclaim. The partitions hold storyRecords records each: partition 0 keeps
+// them all, 1 has small batches, 2 expires in shared segments, and 3 expires in the WAL.
+type story struct {
+	*fixture
+	list []*hosting.Replica
+}
+
+const storyRecords = 24
+
+var storyStarts = []ids.Offset{0, 0, 20, 22}
+
+func newStory(t *testing.T) *story {
+	f := newFixture(t, testSegment)
+	s := &story{f, f.fillTurns(storyRecords, largeBatch, smallBatch, 2*largeBatch, 5000)}
+	_, err := s.list[3].DeleteRecords(t.Context(), storyStarts[3])
+	must(t, err)
+	return s
+}
+
+// play does each step, whether or not the steps before it have failed.
+func (s *story) play(t testing.TB) error {
+	err := s.emptyAll(t)
+	_, deleteErr := s.list[2].DeleteRecords(t.Context(), storyStarts[2])
+	s.offloader.thoroughAt = s.offloader.thoroughAt.Add(-thoroughEvery)
+	return errors.Join(err, deleteErr, s.retention.Enforce(t.Context(), s.list[2]), s.emptyAll(t))
+}
+
+// verifyStory starts a node on a disk, lets it reclaim and reuse all that it can, and reads every record.
+func verifyStory(t testing.TB, disk *vfs.Mem) {
+	f := startFixture(t, disk, testSegment)
+	for p := range storyStarts {
+		f.Host(hostingtest.Spec(p))
+	}
+	f.Fill(f.Host(hostingtest.Spec(len(storyStarts))), 8, 120_000)
+	must(t, f.emptyAll(t))
+	for p, start := range storyStarts {
+		r := f.List()[p]
+		if p == 2 && r.Offsets().LogStart == 0 { // the power was cut before the records were deleted
+			start = 0
+		}
+		f.Verify(r, start, storyRecords)
+	}
+	must(t, f.Stop())
+}
+
+func cannotPunch(c vfs.Call) vfs.Fault {
+	if c.Op == vfs.OpPunch {
+		return vfs.Fault{Err: syscall.EOPNOTSUPP}
+	}
+	return vfs.Fault{}
+}
+
+// cutStory plays the story, and returns what a power cut before each call that changes the disk would leave.
+func cutStory(t *testing.T, seed uint64) (disks []*vfs.Mem, err error) {
+	s := newStory(t)
+	var mu sync.Mutex
+	stop := s.inject(func(c vfs.Call) vfs.Fault {
+		if c.Op != vfs.OpRead && c.Op != vfs.OpOpen && c.Op != vfs.OpList && c.Op != vfs.OpStat {
+			mu.Lock()
+			defer mu.Unlock()
+			disks = append(disks, s.mem.Crash(seed<<20+uint64(len(disks))))
+		}
+		if seed%2 == 1 {
+			return cannotPunch(c)
+		}
+		return vfs.Fault{}
+	})
+	err = s.play(t)
+	stop()
+	if stats := s.Storage.Shared.Stats(); stats.Punched+stats.Packed == 0 {
+		err = errors.Join(err, fmt.Errorf("no segment was trimmed: %+v", stats))
+	}
+	err = errors.Join(err, s.Stop())
+	return append(disks, s.mem.Crash(seed)), err
+}
+
+// TestPowerCutAtEveryCall cuts the power at every call of sharing, copying, skipping, retention and trimming.
+func TestPowerCutAtEveryCall(t *testing.T) {
+	seeds := uint64(2)
+	if n, err := strconv.ParseUint(os.Getenv("DYNO_CRASH_SEEDS"), 10, 64); err == nil {
+		seeds = n
+	}
+	for seed := range seeds {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			disks, err := cutStory(t, seed)
+			must(t, err)
+			for _, disk := range disks {
+				verifyStory(t, disk)
+			}
+		})
+	}
+}
+
+// TestFullDiskAtEveryCall lets the disk be full from each call on that needs room for reclaim. Nothing is lost, the
+// error names the cause, and reclaim succeeds when there is room again.
+func TestFullDiskAtEveryCall(t *testing.T) {
+	for from, refused := int64(1), true; refused; from++ {
+		s := newStory(t)
+		var calls atomic.Int64
+		stop := s.inject(func(c vfs.Call) vfs.Fault {
+			needsRoom := c.Op == vfs.OpWrite || c.Op == vfs.OpCreate || c.Op == vfs.OpMkdir || c.Op == vfs.OpRename
+			ofWAL := path.Ext(c.Name) == ".wal" || strings.HasPrefix(path.Base(c.Name), "spare") // it has a reserve
+			if needsRoom && !ofWAL && calls.Add(1) >= from {
+				return vfs.Fault{Err: syscall.ENOSPC}
+			}
+			return cannotPunch(c)
+		})
+		err := s.play(t)
+		stop()
+		if refused = calls.Load() >= from; refused != (err != nil) || refused && !strings.Contains(err.Error(), "no space") {
+			t.Fatalf("full from call %d of %d: %v", from, calls.Load(), err)
+		}
+		must(t, s.play(t))
+		for p, start := range storyStarts {
+			s.Verify(s.list[p], start, storyRecords)
+		}
+		must(t, s.Stop())
+	}
+}
