@@ -44,16 +44,10 @@ func (n *Node) propose(p int, data []byte, wait replica.Wait) (*Put, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := n.parts[p].group
-	conf := g.Members()
-	put := &Put{n: n, p: p, since: conf.At}
+	put := &Put{n: n, p: p, since: n.parts[p].Group.Members().At}
 	put.Data, put.Wait, put.Batch, put.Reply, put.AppendTimeMS = data, wait, in, put, -1
-	if n.c.cfg.MinInsync > len(conf.Voters)/2+1 { // as engine/hosted.go does
-		put.Copies = n.c.cfg.MinInsync
-	}
-	put.Shown = n.c.cfg.MinSites > 1
 	n.c.note("put  %d: p%d %s", n.id, p, text(data))
-	if err := g.Propose(put.Bind()); err != nil {
+	if err := n.parts[p].Append(&put.Append); err != nil {
 		return nil, err
 	}
 	return put, nil
@@ -155,7 +149,7 @@ func (n *Node) Latest(p int) (*Latest, error) {
 	var ctx context.Context
 	ctx, r.cancel = context.WithCancel(context.Background())
 	c.note("ask  %d: p%d latest", n.id, p) // first: the worker may have more to say, at once
-	go r.ask(ctx, n.parts[p].group)
+	go r.ask(ctx, n.parts[p].Group)
 	c.reads = append(c.reads, r)
 	c.settle()
 	return r, nil

@@ -96,6 +96,7 @@ type Cluster struct {
 	mu sync.Mutex // guards what follows: workers write it, one at a time
 	trace
 	checker
+	released int // segments that offloaders have emptied
 }
 
 // New starts all nodes. There is no leader yet: see Node.Campaign and Node.Tick.
@@ -189,7 +190,7 @@ func (c *Cluster) passOne() bool {
 			n.pass()
 			return true
 		}
-		if n.up && n.gate.grant(func(p int) bool { return p < moverPriority && n.moving[p] }) {
+		if n.up && n.grant() {
 			return true
 		}
 	}

@@ -4,8 +4,8 @@
 // (Simulate).
 //
 // It does not replace anything above the disk: each Node is a real
-// multiraft.Manager on a real wal.Log, with real partition.Partition state
-// machines. What is underneath is ours: the disk is wal/vfs memory that forgets
+// multiraft.Manager on a real wal.Log, with the replicas of package hosting and the
+// offloader and retention of package reclaim. What is underneath is ours: the disk is wal/vfs memory that forgets
 // what was not synced when its power is cut, the network is transport.Network.
 // It has no metadata group and no Kafka front. Who replicates what stands in a
 // metadata.State that is always there: Reassign moves replicas, Wipe takes a node's
@@ -71,6 +71,6 @@
 // What clients saw in a run is checked to be linearizable as well
 // (linearizable_test.go).
 //
-// Read next: testdata/basic.txt and new-member.txt, then cluster.go, node.go, checker.go,
-// moves.go, files.go, sim.go.
+// Read next: testdata/basic.txt and new-member.txt, then cluster.go, node.go, replicas.go,
+// checker.go, moves.go, files.go, sim.go.
 package enginetest

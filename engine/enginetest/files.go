@@ -1,9 +1,10 @@
 package enginetest
 
 import (
-	"encoding/binary"
+	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"testing/synctest"
@@ -12,16 +13,15 @@ import (
 	"dyno/engine/multiraft"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
-	"dyno/engine/store"
+	"dyno/internal/hosting"
+	"dyno/internal/reclaim"
 	"dyno/wal"
 )
 
-// With Config.Files a node keeps the oldest entries of a partition in files
-// (engine/store), as a broker does: ToFiles brings what is applied there and lets
-// the log go of it, DeleteRecords and Retain drop what is oldest, and a replica
-// that lacks what is gone is given a snapshot. What writes files runs on
-// goroutines of its own and waits at the node's gate before each piece of work,
-// so that it happens when the test says so.
+// With Config.Files a node runs the offloader and the retention of package reclaim. ToFiles and
+// Reclaim copy applied entries to partition files, DeleteRecords and Retain drop the oldest records,
+// and a replica that lacks dropped entries gets a snapshot. Each goroutine that writes files waits at
+// the node's gate before each piece of work, so the test decides when the work happens.
 
 // gate holds the goroutines of one node that write files.
 type gate struct {
@@ -32,7 +32,7 @@ type gate struct {
 
 // gateWaiter is one goroutine that waits.
 type gateWaiter struct {
-	p  int        // the partition it works for
+	p  int        // the partition it works for, or offloaderTurn
 	ok chan error // capacity 1
 }
 
@@ -50,19 +50,17 @@ func (g *gate) await(p int) error {
 	return <-t.ok
 }
 
-// grant lets one goroutine go on whose partition is free, the lowest first.
-func (g *gate) grant(busy func(p int) bool) bool {
+// next removes the waiter with the lowest number from the gate and returns it, or nil.
+func (g *gate) next() *gateWaiter {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	slices.SortFunc(g.waiting, func(a, b *gateWaiter) int { return a.p - b.p })
-	for i, t := range g.waiting {
-		if !busy(t.p) {
-			g.waiting = slices.Delete(g.waiting, i, i+1)
-			t.ok <- nil
-			return true
-		}
+	if len(g.waiting) == 0 {
+		return nil
 	}
-	return false
+	slices.SortStableFunc(g.waiting, func(a, b *gateWaiter) int { return a.p - b.p })
+	t := g.waiting[0]
+	g.waiting = g.waiting[1:]
+	return t
 }
 
 // close lets all go with an error.
@@ -76,162 +74,139 @@ func (g *gate) close(err error) {
 	g.waiting = nil
 }
 
-// openFiles opens a partition's files, and cuts the log behind them where a
-// snapshot was durable and the log not yet cut.
-func (n *Node) openFiles(p int) (*store.Log, error) {
-	atLeast := ids.LogIndex(0)
-	info, ok := n.store.Info(uint64(group(p)))
-	if ok && info.First > 0 {
-		atLeast = ids.LogIndex(info.First) - 1
-	}
-	files, err := store.Open(store.Options{
-		FS: n.fileFS, Dir: filesDir(p), FileBytes: n.c.cfg.FileBytes, AtLeast: atLeast,
-	})
-	if err != nil {
-		return nil, err
-	}
-	at, _ := files.End()
-	if at == 0 {
-		return files, nil
-	}
-	term, err := files.Term(at)
-	if err != nil {
-		return nil, err
-	}
-	records, err := multiraft.Realign(n.store.Log, group(p), at, term)
-	if err != nil || len(records) == 0 {
-		return files, err
-	}
-	n.c.note("cut  %d: p%d begins behind its files, at %d", n.id, p, at+1)
-	return files, n.append(records...)
-}
+// offloaderTurn is the number under which the offloader waits at the gate. It is higher than any
+// partition, so snapshots and removals go first.
+const offloaderTurn = math.MaxInt32
 
-func filesDir(p int) string { return fmt.Sprintf("p%d", p) }
-
-// Grant lets one goroutine that writes files go on, and says whether one did. A
-// snapshot waits while its partition is moved.
+// Grant lets one goroutine that writes files continue, and reports whether one was waiting.
 func (n *Node) Grant() bool {
-	if !n.up || !n.gate.grant(func(p int) bool { return p < moverPriority && n.moving[p] }) {
+	if !n.up || !n.grant() {
 		return false
 	}
 	n.c.settle()
 	return true
 }
 
-// moverPriority is added to the partition of a waiting mover: snapshots go first.
-const moverPriority = 1000
+// grant holds the worker while the offloader runs, so that all cuts that the offloader asks for
+// reach the worker in one drain.
+func (n *Node) grant() bool {
+	t := n.gate.next()
+	switch {
+	case t == nil:
+		return false
+	case t.p == offloaderTurn:
+		n.atOnce(func() { t.ok <- nil; synctest.Wait() })
+	default:
+		t.ok <- nil
+	}
+	return true
+}
 
-// ToFiles begins to bring what a partition has applied into its files. Each step
-// waits for Grant, and the last one for an append. It says whether it began:
-// there is one mover a node.
-func (n *Node) ToFiles(p int) bool {
-	if !n.up || n.mover || n.parts[p] == nil {
+// gatedReplicas makes the offloader wait at the gate each time it looks up a replica. Any stimulus,
+// including a power cut, can therefore fall between two partitions of a round.
+type gatedReplicas struct {
+	*hosting.Manager
+	gate *gate
+}
+
+// Get implements reclaim.Replicas.
+func (g gatedReplicas) Get(id ids.GroupID) *hosting.Replica {
+	if g.gate.await(offloaderTurn) != nil {
+		return nil // the node is down
+	}
+	return g.Manager.Get(id)
+}
+
+// startReclaim creates the offloader and the retention of an incarnation. The budget is zero, so a
+// round empties every sealed segment, and the WAL never slows appends down.
+func (n *Node) startReclaim() {
+	n.offloading = false
+	n.offloader = reclaim.NewOffloader(reclaim.Config{
+		WAL: n.store.Log, SegmentBytes: n.c.cfg.SegmentBytes, Replicas: gatedReplicas{n.replicas, n.gate},
+	})
+	n.retention = reclaim.NewRetention(n.replicas, unknownTime{}, n.storage.Logger)
+}
+
+// unknownTime is a clock by which nothing expires. Retention then proposes no command and never waits
+// for a commit; only DeleteRecords moves a log start.
+type unknownTime struct{}
+
+// Clock implements reclaim.Clock.
+func (unknownTime) Clock() multiraft.Clock { return multiraft.Clock{} }
+
+// offload runs work on a goroutine, after the next Grant. It reports whether it began: a node has
+// one offloader, which does one thing at a time. An error of work is a violation.
+func (n *Node) offload(what string, work func() error) bool {
+	if !n.up || !n.c.cfg.Files || n.offloading {
 		return false
 	}
-	n.mover, n.moving[p] = true, true
-	m := n.parts[p]
-	n.movers.Go(func() {
-		err := n.toFiles(m)
+	n.offloading = true
+	n.background.Go(func() {
+		err := n.gate.await(offloaderTurn)
+		if err == nil {
+			err = work()
+		}
 		n.c.mu.Lock()
 		defer n.c.mu.Unlock()
-		n.mover, n.moving[p] = false, false
-		if err != nil && n.up && !m.gone.Load() {
-			n.c.violation("node %d: p%d to files: %v", n.id, p, err)
+		n.offloading = false
+		if err != nil && n.up {
+			n.c.violation("node %d: %s: %v", n.id, what, err)
 		}
 	})
 	n.c.settle()
 	return true
 }
 
-func (n *Node) toFiles(m *machine) error {
-	if err := n.gate.await(moverPriority + m.p); err != nil {
-		return err
-	}
-	last := m.group.Status().Applied
-	if m.files.Last() < last {
-		err := Move(m.Partition, m.group, m.files, last, func(next uint64) ([]wal.Record, error) {
-			return n.store.Read(uint64(group(m.p)), next, uint64(last)+1, 4<<10)
-		})
-		if err != nil {
+// ToFiles begins to copy the applied entries of a partition to its files. The copy waits for Grant,
+// and the cut from the log waits for an append. It reports whether it began.
+func (n *Node) ToFiles(p int) bool {
+	m := n.parts[p]
+	return m != nil && n.offload(fmt.Sprintf("p%d to files", p), func() error {
+		last := m.Group.Status().Applied
+		if m.Files.Last() < last {
+			n.c.note("file %d: p%d up to %d", n.id, p, last)
+		}
+		if err := n.offloader.Offload(m.Replica, last); !m.Removed() {
 			return err
 		}
-		n.c.note("file %d: p%d up to %d", n.id, m.p, last)
-	}
-	return m.group.Compact(last + 1)
+		return nil
+	})
 }
 
-// Move brings a partition's entries up to last into its files, all or none, with its
-// state. read gives some of them, from next on.
-func Move(p *partition.Partition, g *multiraft.Group, files *store.Log, last ids.LogIndex,
-	read func(next uint64) ([]wal.Record, error)) (err error) {
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, files.Discard())
-		}
-	}()
-	for next := files.Last() + 1; next <= last; {
-		list, err := read(uint64(next))
-		if err != nil {
-			return fmt.Errorf("read from %d: %w", next, err)
-		}
-		out := make([]store.Entry, len(list))
-		for i, r := range list {
-			out[i] = store.Entry{Index: ids.LogIndex(r.Index), Term: ids.Term(r.Term), Type: r.Type, Data: r.Data}
-		}
-		if err := files.Append(out); err != nil {
-			return err
-		}
-		next = ids.LogIndex(list[len(list)-1].Index) + 1
-	}
-	state := p.State()
-	if err := files.Checkpoint(g.Members().Pack(state)); err != nil {
-		return err
-	}
-	p.Moved(last)
-	return nil
-}
-
-// Reclaim gives the log's oldest segment up; entries that are still in it are
-// rewritten to its end. It says whether there was one.
+// Reclaim begins a round of the offloader, which empties and releases the sealed segments of the
+// log. Each step waits for Grant or for an append. It reports whether it began.
 func (n *Node) Reclaim() bool {
-	if !n.up || n.mover {
+	if _, sealed := n.store.Oldest(); !n.up || !sealed {
 		return false
 	}
-	seg, ok := n.store.Oldest()
-	if !ok {
-		return false
-	}
-	for _, run := range seg.Runs {
-		if err := n.store.Rewrite(run.Stream, run.First, run.Last); err != nil {
-			n.c.Violation("node %d: rewrite stream %d [%d, %d]: %v", n.id, run.Stream, run.First, run.Last, err)
+	return n.offload("reclaim", func() error {
+		before := n.offloader.Stats().Segments
+		err := n.offloader.Round(context.Background())
+		n.c.mu.Lock()
+		n.c.released += int(n.offloader.Stats().Segments - before)
+		n.c.mu.Unlock()
+		// A broker retries after these errors: a slow disk delays a removal, or the disk is full.
+		if errors.Is(err, wal.ErrLive) || errors.Is(err, wal.ErrDiskFull) || hosting.IsDiskFull(err) {
+			return nil
 		}
-	}
-	if err := n.store.Log.Release(seg.Seq); err != nil && !errors.Is(err, wal.ErrLive) {
-		n.c.Violation("node %d: release segment %d: %v", n.id, seg.Seq, err)
-	}
-	n.c.note("free %d: segment %d", n.id, seg.Seq)
-	n.c.settle()
-	return true
+		return err
+	})
 }
 
-// Retain deletes the files of a partition that lie below its log start.
+// Retain enforces retention on a partition, which deletes the files below its log start. It reports
+// whether any file was deleted.
 func (n *Node) Retain(p int) bool {
-	if !n.up || n.parts[p] == nil || n.moving[p] || n.gate.waits(p) {
+	if !n.up || n.parts[p] == nil {
 		return false
 	}
-	freed, err := n.parts[p].files.TruncateBefore(n.parts[p].Offsets().LogStart)
-	if err != nil {
+	before := n.retention.Stats().FreedBytes
+	if err := n.retention.Enforce(context.Background(), n.parts[p].Replica); err != nil {
 		n.c.Violation("node %d: retain p%d: %v", n.id, p, err)
 	}
-	n.c.note("drop %d: p%d %d bytes, first is %d", n.id, p, freed, n.parts[p].files.First())
+	freed := n.retention.Stats().FreedBytes - before
+	n.c.note("drop %d: p%d %d bytes, first is %d", n.id, p, freed, n.parts[p].Files.First())
 	synctest.Wait()
 	return freed > 0
-}
-
-func (g *gate) waits(p int) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return slices.ContainsFunc(g.waiting, func(t *gateWaiter) bool { return t.p == p })
 }
 
 // DeleteRecords asks this node, which should lead, to move the log start up.
@@ -241,87 +216,27 @@ func (n *Node) DeleteRecords(p int, offset ids.Offset) error {
 		return ErrNoNode
 	}
 	n.c.note("del  %d: p%d below %d", n.id, p, offset)
-	err := n.parts[p].group.Propose(&replica.Proposal{Data: partition.LogStartCommand(offset), Reserve: true})
+	err := n.parts[p].Group.Propose(&replica.Proposal{Data: partition.LogStartCommand(offset), Reserve: true})
 	n.c.settle()
 	return err
 }
 
-// Cold shows the files of a partition, by its number, to its group.
-type Cold struct {
-	*store.Log
-	Partition int
-}
-
-// First implements multiraft.Cold.
-func (c Cold) First() ids.LogIndex {
-	if first := c.Log.First(); first <= c.Last() {
-		return first
-	}
-	return 0
-}
-
-// Term implements multiraft.Cold.
-func (c Cold) Term(i ids.LogIndex) (ids.Term, error) {
-	t, err := c.Log.Term(i)
-	return t, gone(err)
-}
-
-// Entries implements multiraft.Cold.
-func (c Cold) Entries(lo, hi ids.LogIndex, maxBytes int64) ([]wal.Record, error) {
-	list, err := c.Log.Entries(lo, hi, maxBytes)
-	out := make([]wal.Record, len(list))
-	for i, e := range list {
-		out[i] = wal.Record{
-			Stream: uint64(group(c.Partition)), Kind: wal.KindEntry, Type: e.Type,
-			Index: uint64(e.Index), Term: uint64(e.Term), Data: e.Data,
-		}
-	}
-	return out, gone(err)
-}
-
-func gone(err error) error {
-	if errors.Is(err, store.ErrCompacted) {
-		return replica.ErrCompacted
-	}
-	return err
-}
-
-// snapshots implements multiraft.Snapshots: where the files begin, and the state
-// beside them.
-type snapshots struct{ m *machine }
-
-const endBytes = 8 // the offset where the files begin
-
-// Take implements multiraft.Snapshots.
-func (s snapshots) Take() (replica.Snapshot, error) {
-	before, _ := s.m.files.Bounds()
-	state := binary.LittleEndian.AppendUint64(nil, uint64(before.End))
-	return replica.Snapshot{Index: before.Index, Term: before.Term, State: append(state, s.m.State()...)}, nil
+// gatedSnapshots makes the installation of a snapshot wait at the gate.
+type gatedSnapshots struct {
+	multiraft.Snapshots
+	m *machine
 }
 
 // Install implements multiraft.Snapshots.
-func (s snapshots) Install(snap replica.Snapshot) error {
+func (s gatedSnapshots) Install(snap replica.Snapshot) error {
 	n, p := s.m.n, s.m.p
 	n.c.note("snap %d: p%d is given a snapshot at %d/%d", n.id, p, snap.Index, snap.Term)
 	if err := n.gate.await(p); err != nil {
 		return err
 	}
-	if err := s.m.files.Discard(); err != nil {
-		return err
-	}
-	end := ids.Offset(binary.LittleEndian.Uint64(snap.State))
-	err := s.m.files.TruncateAll(store.Boundary{Index: snap.Index, Term: snap.Term, End: end}, snap.Members.Pack(snap.State[endBytes:]))
+	err := s.Snapshots.Install(snap)
 	n.c.mu.Lock()
 	n.c.checker.snapshots++
 	n.c.mu.Unlock()
 	return err
-}
-
-// Restore implements replica.StateMachine.
-func (m *machine) Restore(state []byte) error {
-	if err := m.Partition.Restore(state[endBytes:]); err != nil {
-		return err
-	}
-	m.n.c.began(m)
-	return nil
 }

@@ -175,7 +175,7 @@ func (l *partLog) between(from, to ids.LogIndex) []membership {
 // checkMembers compares the membership of a replica with the checker's; what
 // it took already is not looked at again.
 func (c *Cluster) checkMembers(m *machine) {
-	conf := m.group.Members()
+	conf := m.Group.Members()
 	if conf == m.conf {
 		return
 	}

@@ -12,8 +12,6 @@ import (
 	"dyno/engine/multiraft"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
-	"dyno/engine/store"
-	"dyno/wal"
 )
 
 // Replicas move as they do in a cluster: the target is in the metadata
@@ -24,6 +22,8 @@ import (
 // begins with the newest.
 
 const topicName = "t"
+
+var topicID = ids.TopicID{1}
 
 // begin makes the metadata: nodes, one topic and its partitions.
 func (c *Cluster) begin() {
@@ -37,7 +37,7 @@ func (c *Cluster) begin() {
 		n := ids.NodeID(i + 1)
 		c.must(&metadata.RegisterBroker{Node: n, Kafka: "n:1", Raft: "n:2", Admin: "n:3", Incarnation: 1, Directory: directory(n, 0)})
 	}
-	topic := &metadata.CreateTopic{Name: topicName, ID: ids.TopicID{1}}
+	topic := &metadata.CreateTopic{Name: topicName, ID: topicID}
 	for p := range c.cfg.Partitions {
 		var nodes []ids.NodeID
 		for i := range c.cfg.Replicas {
@@ -95,17 +95,10 @@ func placedIn(m *metadata.Image, p int) *metadata.Partition {
 // Placed is what the metadata says of a partition: shared, change nothing.
 func (c *Cluster) Placed(p int) *metadata.Partition { return placedIn(c.meta.Image(), p) }
 
-func members(list []metadata.Replica) (out []multiraft.Member) {
-	for _, r := range list {
-		out = append(out, multiraft.Member{Replica: r.ID, Node: r.Node})
-	}
-	return out
-}
-
 // Reassign says in the metadata where the replicas of a partition are to be, in
 // order; nil cancels the move that is under way. No node sees it yet.
 func (c *Cluster) Reassign(p int, nodes []ids.NodeID) error {
-	err := c.record(&metadata.Reassign{Partitions: []metadata.PartitionNodes{{Topic: ids.TopicID{1}, Partition: ids.Partition(p), Nodes: nodes}}})
+	err := c.record(&metadata.Reassign{Partitions: []metadata.PartitionNodes{{Topic: topicID, Partition: ids.Partition(p), Nodes: nodes}}})
 	if err == nil {
 		c.note("plan: p%d is to be on nodes %s", p, idText(c.goal(p)))
 	}
@@ -157,15 +150,13 @@ func (n *Node) See() (did bool) {
 	}
 	n.image = n.c.meta.Image()
 	for p := range n.c.cfg.Partitions {
-		part, m := placedIn(n.image, p), n.parts[p]
-		id := part.On(n.id)
+		id, m := placedIn(n.image, p).On(n.id), n.parts[p]
 		switch {
 		case m != nil && m.id != id:
 			n.unhost(m)
 			did = true
 		case m != nil:
-			m.group.SetMembers(members(part.Replicas))
-			m.group.SetSites(n.c.sites(part.Replicas))
+			m.Update(n.spec(p))
 		case id != 0 && n.leaving[p] == nil:
 			n.c.note("open %d: p%d", n.id, p)
 			if err := n.open(p); err != nil {
@@ -182,13 +173,11 @@ func (n *Node) See() (did bool) {
 // append and, for its files, at the gate.
 func (n *Node) unhost(m *machine) {
 	n.c.note("end  %d: p%d", n.id, m.p)
-	m.gone.Store(true)
 	n.c.passes(n, m.p)
 	delete(n.parts, m.p)
 	n.leaving[m.p] = m
-	mgr := n.mgr
-	n.movers.Go(func() {
-		err := n.remove(m, mgr)
+	n.background.Go(func() {
+		err := n.replicas.Remove(m.Replica)
 		n.c.mu.Lock()
 		defer n.c.mu.Unlock()
 		switch {
@@ -198,51 +187,6 @@ func (n *Node) unhost(m *machine) {
 			n.c.violation("node %d: remove p%d: %v", n.id, m.p, err)
 		}
 	})
-}
-
-func (n *Node) remove(m *machine, mgr *multiraft.Manager) error {
-	if err := mgr.Remove(context.Background(), group(m.p)); err != nil {
-		return err
-	}
-	if m.files == nil {
-		return nil
-	}
-	if err := n.gate.await(m.p); err != nil {
-		return err
-	}
-	return m.files.Remove()
-}
-
-// sweep wipes what is left of replicas that the metadata has no more, before anything
-// is opened.
-func (n *Node) sweep() error {
-	for _, s := range n.store.Streams() {
-		p := partitionOf(ids.GroupID(s))
-		if placedIn(n.image, p).On(n.id) != 0 {
-			continue
-		}
-		if err := n.append(wal.Record{Stream: s, Kind: wal.KindRemove}); err != nil {
-			return err
-		}
-	}
-	for p := range n.c.cfg.Partitions {
-		if placedIn(n.image, p).On(n.id) == 0 {
-			if err := store.Remove(n.fileFS, filesDir(p)); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// append writes to the log of a node that starts.
-func (n *Node) append(records ...wal.Record) error {
-	done := make(chan error, 1)
-	err := n.store.Log.Submit(&wal.Append{Records: records, Sync: true, Reserve: true, Done: func(err error) { done <- err }})
-	if err == nil {
-		err = <-done
-	}
-	return err
 }
 
 // barrier is an entry that a step waits for.
@@ -274,18 +218,18 @@ func (n *Node) Step(p int) bool {
 	if m.barrier != nil {
 		return n.passed(m)
 	}
-	part, st := n.c.Placed(p), m.group.Status()
+	part, st := n.c.Placed(p), m.Group.Status()
 	if st.State != replica.Leader || part.Target == nil {
 		return false
 	}
 	move := multiraft.Move{
-		Self: m.id, Have: m.group.Members(), Commit: st.Commit, Lag: n.c.cfg.Lag, Silence: 3 * n.c.cfg.Replica.HeartbeatTicks,
+		Self: m.id, Have: m.Group.Members(), Commit: st.Commit, Lag: n.c.cfg.Lag, Silence: 3 * n.c.cfg.Replica.HeartbeatTicks,
 	}
 	for _, node := range part.Target {
 		move.Want = append(move.Want, part.On(node))
 	}
 	_ = n.mgr.Led(context.Background(), func(g *multiraft.Group, lead multiraft.Lead) { // it runs: the node is up
-		if g == m.group {
+		if g == m.Group {
 			move.Progress = slices.Clone(lead.Members)
 		}
 	})
@@ -302,20 +246,20 @@ func (n *Node) take(m *machine, part *metadata.Partition, step multiraft.Step, c
 		for _, id := range step.Change.Vote {
 			n.c.mayVote(m, id, commit)
 		}
-		err = m.group.ChangeMembers(*step.Change)
+		err = m.Group.ChangeMembers(*step.Change)
 	case step.Transfer != 0:
 		n.note(m, "node %d is to lead", n.c.where[step.Transfer])
-		err = m.group.Transfer(step.Transfer)
+		err = m.Group.Transfer(step.Transfer)
 	case step.Barrier, step.Done:
-		b := &barrier{c: n.c, at: m.group.Members().At}
+		b := &barrier{c: n.c, at: m.Group.Members().At}
 		b.Proposal = replica.Proposal{Data: partition.LogStartCommand(m.Offsets().LogStart), Wait: replica.WaitCommit, Waiter: b, Reserve: true}
 		if step.Done {
 			b.then = &metadata.Reassigned{Move: part.Move, PartitionNodes: metadata.PartitionNodes{
-				Topic: ids.TopicID{1}, Partition: ids.Partition(m.p), Nodes: part.Target,
+				Topic: topicID, Partition: ids.Partition(m.p), Nodes: part.Target,
 			}}
 		}
 		n.note(m, "barrier")
-		if err = m.group.Propose(&b.Proposal); err == nil {
+		if err = m.Group.Propose(&b.Proposal); err == nil {
 			m.barrier = b
 		}
 	default:
@@ -342,7 +286,7 @@ func (n *Node) passed(m *machine) bool {
 		return false
 	}
 	m.barrier = nil
-	if err != nil || b.then == nil || m.group.Members().At != b.at {
+	if err != nil || b.then == nil || m.Group.Members().At != b.at {
 		return true
 	}
 	was := n.c.Placed(m.p).Move

@@ -1,13 +1,11 @@
 package enginetest
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"log/slog"
 	"sync"
-	"sync/atomic"
 	"testing/synctest"
 	"time"
 
@@ -17,8 +15,9 @@ import (
 	"dyno/engine/multiraft"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
-	"dyno/engine/store"
 	"dyno/engine/transport"
+	"dyno/internal/hosting"
+	"dyno/internal/reclaim"
 	"dyno/wal"
 	"dyno/wal/vfs"
 )
@@ -40,21 +39,23 @@ type Node struct {
 	has   map[int]ids.ReplicaID // whose log is on the disk, by partition
 
 	// Of this incarnation; store stays readable after its end.
-	power   *power
-	store   *heldLog
-	wire    *wire
-	handler transport.Handler // the manager's
-	mgr     *multiraft.Manager
-	parts   map[int]*machine // by partition
-	image   *metadata.Image  // as it has seen it
-	leaving map[int]*machine // replicas that are being removed, likewise
+	power    *power
+	store    *heldLog
+	wire     *wire
+	handler  transport.Handler // the manager's
+	mgr      *multiraft.Manager
+	storage  *hosting.Storage
+	replicas *hosting.Manager
+	parts    map[int]*machine // by partition
+	image    *metadata.Image  // as it has seen it
+	leaving  map[int]*machine // replicas that are being removed, likewise
 
-	// Of this incarnation, with Config.Files.
-	fileFS vfs.FS
-	gate   *gate
-	movers sync.WaitGroup
-	mover  bool         // one runs; it and moving change when all is quiet, or under Cluster.mu
-	moving map[int]bool // partitions whose files a mover writes
+	// Of this incarnation; see files.go.
+	gate       *gate
+	offloader  *reclaim.Offloader
+	retention  *reclaim.Retention
+	background sync.WaitGroup // the goroutines that offload and that remove replicas
+	offloading bool           // changes when all is quiet, or under Cluster.mu
 }
 
 // forEver is longer than any simulation lasts, and a small multiple of it still
@@ -82,7 +83,16 @@ func (n *Node) clock() time.Duration {
 	return time.Duration(n.rate * float64(time.Since(n.c.born)))
 }
 
-func (n *Node) newDisks(seed uint64) { n.mem, n.disk = vfs.NewMem(seed), vfs.NewMem(^seed) }
+// filesDir is the parent of the partitions' directories.
+const filesDir = "partitions"
+
+// newDisks gives the node empty, formatted disks.
+func (n *Node) newDisks(seed uint64) {
+	n.mem, n.disk = vfs.NewMem(seed), vfs.NewMem(^seed)
+	if err := errors.Join(n.disk.MkdirAll(filesDir), n.disk.SyncDir(".")); err != nil {
+		panic(fmt.Sprintf("BUG: format a disk in memory: %v", err))
+	}
+}
 
 // ID is the node's id, from 1.
 func (n *Node) ID() ids.NodeID { return n.id }
@@ -105,8 +115,7 @@ func (n *Node) Start() {
 }
 
 func (n *Node) start() error {
-	n.power = &power{}
-	n.fileFS, n.gate, n.mover, n.moving = vfs.NewFaulty(n.disk, n.power.plan), &gate{}, false, map[int]bool{}
+	n.power, n.gate = &power{}, &gate{}
 	log, err := wal.Open(wal.Options{
 		FS: vfs.NewFaulty(n.mem, n.power.plan), Dir: "wal", SegmentBytes: n.c.cfg.SegmentBytes,
 		SpareSegments: 1, WriteBytesMax: 64 << 10,
@@ -126,13 +135,21 @@ func (n *Node) start() error {
 	if err != nil {
 		return errors.Join(err, log.Close())
 	}
+	n.storage = &hosting.Storage{
+		WAL: log, FS: vfs.NewFaulty(n.disk, n.power.plan), Dir: filesDir, Logger: slog.New(slog.DiscardHandler),
+	}
+	n.replicas = hosting.NewManager()
+	n.replicas.Attach(hosting.Config{
+		Node: n.id, Storage: n.storage, Raft: checkedGroups{n, n.mgr}, VotePromise: n.c.cfg.VotePromise,
+	})
+	n.startReclaim()
 	n.up, n.parts, n.leaving, n.image = true, map[int]*machine{}, map[int]*machine{}, n.c.meta.Image()
 	for p := range n.c.cfg.Partitions {
 		if id := n.has[p]; id != 0 && id != placedIn(n.image, p).On(n.id) {
 			n.c.passes(n, p)
 		}
 	}
-	if err := n.sweep(); err != nil {
+	if err := n.storage.RemoveLeftovers(n.image, n.id); err != nil {
 		return err
 	}
 	for p := range n.c.cfg.Partitions {
@@ -144,48 +161,6 @@ func (n *Node) start() error {
 		}
 		synctest.Wait()
 	}
-	return nil
-}
-
-// open starts this node's replica of a partition.
-func (n *Node) open(p int) error {
-	part := placedIn(n.image, p)
-	mach := &machine{n: n, p: p, id: part.On(n.id)}
-	cfg := partition.Config{Settings: partition.Settings{RetentionMS: -1, RetentionBytes: -1}}
-	spec := multiraft.Spec{Group: group(p), Replica: mach.id, Members: members(part.Replicas), VotePromise: n.c.cfg.VotePromise}
-	spec.Sites = n.c.sites(part.Replicas)
-	spec.Heads = func(lo, hi ids.LogIndex) []wal.Record {
-		return n.store.Heads(uint64(spec.Group), uint64(lo), uint64(hi))
-	}
-	if n.c.cfg.Files {
-		files, err := n.openFiles(p)
-		if err != nil {
-			return err
-		}
-		state, err := files.State()
-		if err != nil {
-			return err
-		}
-		if spec.Conf, cfg.State, err = replica.UnpackMembers(state); err != nil {
-			return err
-		}
-		mach.files, cfg.Cold, spec.Cold, spec.Snapshots = files, files, Cold{files, p}, snapshots{mach}
-	}
-	if spec.Conf == nil && part.Initial != nil {
-		spec.Members = members(part.Initial)
-	}
-	var err error
-	if mach.Partition, err = partition.New(cfg); err != nil {
-		return err
-	}
-	n.has[p] = mach.id
-	n.c.began(mach)
-	if mach.group, err = n.mgr.Open(spec, mach); err != nil {
-		return err
-	}
-	mach.group.SetMembers(members(part.Replicas))
-	mach.Attach(mach.group)
-	n.parts[p] = mach
 	return nil
 }
 
@@ -234,22 +209,10 @@ func (n *Node) end() {
 	n.c.settle()
 	_ = n.mgr.Close() // its log has failed, and the error says so
 	n.c.leaseReads += n.mgr.Stats().LeaseReads
-	n.movers.Wait()
+	n.background.Wait()
 	_ = n.store.Log.Close() // likewise
-	_ = n.closeFiles()
+	_ = n.replicas.Close()
 	n.c.settle()
-}
-
-func (n *Node) closeFiles() error {
-	var errs []error
-	for p := range n.c.cfg.Partitions {
-		for _, m := range []*machine{n.parts[p], n.leaving[p]} {
-			if m != nil && m.files != nil {
-				errs = append(errs, m.files.Close())
-			}
-		}
-	}
-	return errors.Join(errs...)
 }
 
 // Stop ends the incarnation cleanly: all that was submitted becomes durable, and the log has a
@@ -268,8 +231,8 @@ func (n *Node) Stop() error {
 	n.gate.close(errDown)
 	err := <-ended
 	n.c.leaseReads += n.mgr.Stats().LeaseReads
-	n.movers.Wait()
-	err = errors.Join(err, n.store.Log.Close(), n.closeFiles())
+	n.background.Wait()
+	err = errors.Join(err, n.store.Log.Close(), n.replicas.Close())
 	n.c.settle()
 	return err
 }
@@ -331,7 +294,7 @@ func (n *Node) Campaign(p int) bool {
 	if !n.up || n.parts[p] == nil {
 		return false
 	}
-	n.parts[p].group.Campaign()
+	n.parts[p].Group.Campaign()
 	n.c.settle()
 	return true
 }
@@ -341,7 +304,7 @@ func (n *Node) Transfer(p int, to ids.NodeID) error {
 	if !n.up || n.parts[p] == nil {
 		return ErrNoNode
 	}
-	err := n.parts[p].group.Transfer(n.c.Placed(p).On(to))
+	err := n.parts[p].Group.Transfer(n.c.Placed(p).On(to))
 	n.c.settle()
 	return err
 }
@@ -364,7 +327,7 @@ func (n *Node) Status(p int) (multiraft.Status, bool) {
 	if !n.up || n.parts[p] == nil {
 		return multiraft.Status{}, false
 	}
-	return n.parts[p].group.Status(), true
+	return n.parts[p].Group.Status(), true
 }
 
 // atOnce runs f while the worker is held, so that all f puts into its mailbox is
@@ -473,57 +436,4 @@ func (c *Cluster) records(list []wal.Record) (text string) {
 		return "nothing"
 	}
 	return text[1:]
-}
-
-// machine is the partition of one incarnation, whose applied entries the checker compares.
-type machine struct {
-	*partition.Partition
-	n     *Node
-	p     int
-	id    ids.ReplicaID
-	group *multiraft.Group
-	files *store.Log // nil without Config.Files
-	hw    ids.Offset
-	sum   uint32 // chained over what was applied
-
-	conf    *replica.Members // as the checker last saw it
-	barrier *barrier         // that a move waits for
-	gone    atomic.Bool      // it is being removed
-}
-
-var _ replica.StateMachine = (*machine)(nil)
-
-// Apply implements replica.StateMachine. The checker gets the entries first:
-// what waited for them is answered from within.
-func (m *machine) Apply(entries []replica.Entry) error {
-	m.n.c.applied(m, m.whole(entries))
-	if err := m.Partition.Apply(entries); err != nil {
-		return err
-	}
-	m.n.c.shown(m, entries[len(entries)-1].Index)
-	return nil
-}
-
-// Show implements replica.Shower.
-func (m *machine) Show(upTo ids.LogIndex) {
-	m.Partition.Show(upTo)
-	if at := m.Applied(); at > 0 {
-		m.n.c.shown(m, at)
-	}
-}
-
-// whole gives entries with all their data, of which a start replays the heads.
-func (m *machine) whole(entries []replica.Entry) []replica.Entry {
-	entries = slices.Clone(entries)
-	for i := range entries {
-		e := &entries[i]
-		if len(e.Data) != partition.HeadBytes {
-			continue // a batch has at least a record
-		}
-		r, err := m.n.store.Read(uint64(group(m.p)), uint64(e.Index), uint64(e.Index)+1, 1)
-		if err == nil && bytes.HasPrefix(r[0].Data, e.Data) {
-			e.Data = r[0].Data
-		}
-	}
-	return entries
 }

@@ -53,6 +53,7 @@ type SimResult struct {
 	Quiets     int // heartbeats by which a group went quiet
 	LeaseReads int // linearizable reads that a leader answered alone
 	Filed      int // brought to files: times begun
+	Released   int // segments of the log that were emptied
 	Snapshots  int // installed
 	MovesBegun int // of replicas
 	MovesDone  int // less than that where one was changed on its way, or cancelled
@@ -152,7 +153,7 @@ func Simulate(cfg SimConfig) *SimResult {
 	s.play()
 	s.finish()
 	s.res.Steps, s.res.Hash, s.res.Snapshots = s.step, s.c.Hash(), s.c.snapshots
-	s.res.Quiets, s.res.MovesDone = s.c.trace.quiets, s.c.moved
+	s.res.Quiets, s.res.MovesDone, s.res.Released = s.c.trace.quiets, s.c.moved, s.c.released
 	s.res.Violations, s.res.Trace = s.c.Violations(), s.c.Lines()
 	return &s.res
 }
@@ -510,6 +511,9 @@ func (s *Sim) producer(id ids.ProducerID) *producer { return s.producers[id-1000
 
 // String is one line.
 func (r *SimResult) String() string {
-	return fmt.Sprintf("%d operations, %d batches acknowledged, %d sent again, %d unknown, %d refused by a full disk, %d entries, %d quiet, %d read by lease, %d to files, %d snapshots, %d of %d moves done, %d steps, faults %v, hash %016x",
-		r.Operations, r.Acked, r.Retries, r.Unknown, r.NoRoom, r.Entries, r.Quiets, r.LeaseReads, r.Filed, r.Snapshots, r.MovesDone, r.MovesBegun, r.Steps, r.Faults, r.Hash)
+	return fmt.Sprintf("%d operations, %d batches acknowledged, %d sent again, %d unknown, %d refused by a full disk, "+
+		"%d entries, %d quiet, %d read by lease, %d to files, %d segments released, %d snapshots, "+
+		"%d of %d moves done, %d steps, faults %v, hash %016x",
+		r.Operations, r.Acked, r.Retries, r.Unknown, r.NoRoom, r.Entries, r.Quiets, r.LeaseReads, r.Filed, r.Released,
+		r.Snapshots, r.MovesDone, r.MovesBegun, r.Steps, r.Faults, r.Hash)
 }

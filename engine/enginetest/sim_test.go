@@ -140,6 +140,9 @@ func TestSimVariants(t *testing.T) {
 					r := play(t, cfg)
 					must(t, cfg, r)
 					t.Log(r)
+					if cfg.Files && r.Released == 0 {
+						t.Error("no offloader released a segment")
+					}
 					if cfg.Leases && r.LeaseReads == 0 {
 						t.Error("no read went by a lease")
 					}

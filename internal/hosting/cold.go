@@ -11,39 +11,39 @@ import (
 	"dyno/wal"
 )
 
-// coldLog presents a partition's files to its Raft group as the part of the Raft log that precedes
+// ColdLog presents a partition's files to its Raft group as the part of the Raft log that precedes
 // the entries in the WAL.
-type coldLog struct {
-	files *store.Log
-	group ids.GroupID
+type ColdLog struct {
+	Files *store.Log
+	Group ids.GroupID
 }
 
-var _ multiraft.Cold = coldLog{}
+var _ multiraft.Cold = ColdLog{}
 
 // First implements multiraft.Cold.
-func (c coldLog) First() ids.LogIndex {
-	if first := c.files.First(); first <= c.files.Last() {
+func (c ColdLog) First() ids.LogIndex {
+	if first := c.Files.First(); first <= c.Files.Last() {
 		return first
 	}
 	return 0
 }
 
 // Term implements multiraft.Cold.
-func (c coldLog) Term(i ids.LogIndex) (ids.Term, error) {
-	t, err := c.files.Term(i)
+func (c ColdLog) Term(i ids.LogIndex) (ids.Term, error) {
+	t, err := c.Files.Term(i)
 	return t, compacted(err)
 }
 
 // Entries implements multiraft.Cold.
-func (c coldLog) Entries(lo, hi ids.LogIndex, maxBytes int64) ([]wal.Record, error) {
-	list, err := c.files.Entries(lo, hi, maxBytes)
+func (c ColdLog) Entries(lo, hi ids.LogIndex, maxBytes int64) ([]wal.Record, error) {
+	list, err := c.Files.Entries(lo, hi, maxBytes)
 	if err != nil {
 		return nil, compacted(err)
 	}
 	out := make([]wal.Record, len(list))
 	for i, e := range list {
 		out[i] = wal.Record{
-			Stream: uint64(c.group), Kind: wal.KindEntry, Type: e.Type,
+			Stream: uint64(c.Group), Kind: wal.KindEntry, Type: e.Type,
 			Index: uint64(e.Index), Term: uint64(e.Term), Data: e.Data,
 		}
 	}

@@ -20,11 +20,18 @@ import (
 	"dyno/wal"
 )
 
+// Groups opens and removes Raft groups. multiraft.Manager implements it.
+type Groups interface {
+	// Open is always called with a StateMachine of this package.
+	Open(multiraft.Spec, replica.StateMachine) (*multiraft.Group, error)
+	Remove(context.Context, ids.GroupID) error
+}
+
 // Config is what a Manager needs to open and remove replicas.
 type Config struct {
 	Node        ids.NodeID
 	Storage     *Storage
-	Raft        *multiraft.Manager
+	Raft        Groups
 	VotePromise time.Duration     // see multiraft.Spec
 	Variant     *variants.Produce // set by an experiment; nil as shipped
 }
@@ -40,7 +47,8 @@ type Spec struct {
 }
 
 // Manager holds the replicas of one node. Any goroutine may look replicas up, at any time. One
-// goroutine at a time may call the methods that open, update or remove replicas, after Attach.
+// goroutine at a time may open, update or remove a given replica, after Attach. One goroutine at a
+// time may use the marks of damaged replicas.
 type Manager struct {
 	cfg Config
 
@@ -105,7 +113,7 @@ func (m *Manager) start(r *Replica, s *Spec) error {
 	spec := multiraft.Spec{
 		Group: p.Group, Replica: p.On(m.cfg.Node), Members: Members(p.Replicas),
 		Conf: ConfSince(conf, p.Since), Since: p.Since, VotePromise: m.cfg.VotePromise, Sites: sites,
-		Cold: coldLog{r.Files, p.Group}, Snapshots: snapshots{r},
+		Cold: ColdLog{r.Files, p.Group}, Snapshots: snapshots{r},
 		Heads: func(lo, hi ids.LogIndex) []wal.Record { return log.Heads(stream, uint64(lo), uint64(hi)) },
 	}
 	if spec.Since > 0 {
@@ -114,7 +122,7 @@ func (m *Manager) start(r *Replica, s *Spec) error {
 	if spec.Conf == nil {
 		spec.Members = Members(InitialMembers(p))
 	}
-	if r.Group, err = m.cfg.Raft.Open(spec, stateMachine{r}); err != nil {
+	if r.Group, err = m.cfg.Raft.Open(spec, StateMachine{r}); err != nil {
 		return err
 	}
 	r.Interceptor = m.cfg.Variant.Interceptor(r.Group)

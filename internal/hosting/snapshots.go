@@ -52,12 +52,12 @@ func snapshotOffset(state []byte) (ids.Offset, error) {
 	return ids.Offset(binary.LittleEndian.Uint64(state)), nil
 }
 
-// stateMachine is a partition as its Raft group sees it. It strips from a snapshot the offset that
+// StateMachine is a partition as its Raft group sees it. It strips from a snapshot the offset that
 // only the files need.
-type stateMachine struct{ *Replica }
+type StateMachine struct{ *Replica }
 
 // Restore implements replica.StateMachine.
-func (m stateMachine) Restore(state []byte) error {
+func (m StateMachine) Restore(state []byte) error {
 	if _, err := snapshotOffset(state); err != nil {
 		return err
 	}

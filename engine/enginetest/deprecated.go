@@ -1,0 +1,67 @@
+package enginetest
+
+import (
+	"errors"
+	"fmt"
+
+	"dyno/engine/ids"
+	"dyno/engine/multiraft"
+	"dyno/engine/partition"
+	"dyno/engine/store"
+	"dyno/internal/hosting"
+	"dyno/wal"
+)
+
+// Cold presents the files of a partition, given by its number, to its Raft group.
+//
+// Deprecated: A Node attaches the files of its replicas itself.
+type Cold struct {
+	*store.Log
+	Partition int
+}
+
+func (c Cold) cold() hosting.ColdLog { return hosting.ColdLog{Files: c.Log, Group: group(c.Partition)} }
+
+// First implements multiraft.Cold.
+func (c Cold) First() ids.LogIndex { return c.cold().First() }
+
+// Term implements multiraft.Cold.
+func (c Cold) Term(i ids.LogIndex) (ids.Term, error) { return c.cold().Term(i) }
+
+// Entries implements multiraft.Cold.
+func (c Cold) Entries(lo, hi ids.LogIndex, maxBytes int64) ([]wal.Record, error) {
+	return c.cold().Entries(lo, hi, maxBytes)
+}
+
+// Move brings a partition's entries up to last into its files, all or none, with its
+// state. read gives some of them, from next on.
+//
+// Deprecated: Use Node.ToFiles, which runs the offloader of a broker.
+func Move(p *partition.Partition, g *multiraft.Group, files *store.Log, last ids.LogIndex,
+	read func(next uint64) ([]wal.Record, error)) (err error) {
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, files.Discard())
+		}
+	}()
+	for next := files.Last() + 1; next <= last; {
+		list, err := read(uint64(next))
+		if err != nil {
+			return fmt.Errorf("read from %d: %w", next, err)
+		}
+		out := make([]store.Entry, len(list))
+		for i, r := range list {
+			out[i] = store.Entry{Index: ids.LogIndex(r.Index), Term: ids.Term(r.Term), Type: r.Type, Data: r.Data}
+		}
+		if err := files.Append(out); err != nil {
+			return err
+		}
+		next = ids.LogIndex(list[len(list)-1].Index) + 1
+	}
+	state := p.State()
+	if err := files.Checkpoint(g.Members().Pack(state)); err != nil {
+		return err
+	}
+	p.Moved(last)
+	return nil
+}
