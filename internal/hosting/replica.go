@@ -66,6 +66,7 @@ func (r *Replica) Damage() error {
 // Append implements kafka.Partition. A batch that needs more in-sync replicas than there are is
 // refused before anything is appended.
 func (r *Replica) Append(a *partition.Append) error {
+	wasteAllocation()
 	if KeepsGroups(r.Name) {
 		return fmt.Errorf("%w: only the coordinators of groups write to %s", kafka.ErrInvalidTopic, r.Name)
 	}
@@ -111,7 +112,7 @@ func (r *Replica) Read(args partition.ReadArgs) (partition.ReadResult, error) {
 	if IsDamage(err) && !r.Removed() {
 		// The second read rules out a file that was deleted during the first read.
 		if res, err = r.Partition.Read(args); IsDamage(err) {
-			r.damage.Store(&err)
+			r.damage.Store(new(err)) // &err would make every read allocate
 		}
 	}
 	return res, r.readError(err)

@@ -106,24 +106,29 @@ func (c *cluster) fetchAll(w *workload, m *meter) error {
 		for p := i; p < partitions; p += len(c.nodes) {
 			next[p] = int64(n.parts[p].Offsets().LogStart)
 		}
-		for more := true; more; {
-			var err error
-			if more, err = n.fetch(next, sums, m); err != nil {
-				return fmt.Errorf("node %d: %w", n.id, err)
-			}
-		}
-		if err := readBack(next, sums, w, func(p int) int64 { return int64(n.parts[p].Offsets().HighWatermark) }); err != nil {
-			return err
+		if err := n.fetchToEnd(next, sums, w.sent, m); err != nil {
+			return fmt.Errorf("node %d: %w", n.id, err)
 		}
 	}
 	return nil
 }
 
+// fetchToEnd reads each partition in next from that offset to its end. sums has the checksums of the
+// batches before these offsets, and must equal sent in the end.
+func (n *node) fetchToEnd(next map[int]int64, sums, sent map[int]uint32, m *meter) (err error) {
+	for more := true; more; {
+		if more, err = n.fetch(next, sums, m); err != nil {
+			return err
+		}
+	}
+	return readBack(next, sums, sent, func(p int) int64 { return int64(n.parts[p].Offsets().HighWatermark) })
+}
+
 // readBack demands that all of each partition in next came, and as it was sent; one
 // that stayed silent is not in sums.
-func readBack(next map[int]int64, sums map[int]uint32, w *workload, end func(p int) int64) error {
+func readBack(next map[int]int64, sums, sent map[int]uint32, end func(p int) int64) error {
 	for p, at := range next {
-		if sums[p] != w.sent[p] || at != end(p) {
+		if sums[p] != sent[p] || at != end(p) {
 			return fmt.Errorf("fetch: partition %d up to offset %d of %d does not hold what was sent", p, at, end(p))
 		}
 	}
@@ -137,7 +142,7 @@ func (n *node) fetch(next map[int]int64, sums map[int]uint32, m *meter) (more bo
 	req.Version, req.MaxBytes, req.MinBytes = fetchVersion, fetchBytesMax, 1
 	t := kmsg.NewFetchRequestTopic()
 	t.TopicID = topicID
-	for p := range partitions { // in order
+	for p := range n.parts { // in order
 		offset, ok := next[p]
 		if !ok {
 			continue

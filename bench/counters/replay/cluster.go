@@ -6,11 +6,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dyno/engine/enginetest"
 	"dyno/engine/ids"
 	"dyno/engine/replica"
 	"dyno/engine/transport"
-	"dyno/wal"
 )
 
 // cluster is some nodes and the network between them. Nothing moves but what its
@@ -21,25 +19,25 @@ type cluster struct{ nodes []*node }
 // tick is the length of one, as the engine's.
 const tick = 20 * time.Millisecond
 
-// openCluster starts nodes 1 to n, with a leader for each partition: partition p
-// is led by node 1 + p mod n.
-func openCluster(n int) (*cluster, error) {
+// openCluster starts the nodes, with a leader for each partition: partition p
+// is led by node 1 + p mod s.nodes.
+func openCluster(s shape) (*cluster, error) {
 	c := &cluster{}
-	for id := range n {
-		node, err := openNode(ids.NodeID(id+1), n)
+	for id := range s.nodes {
+		node, err := openNode(ids.NodeID(id+1), &s)
 		if err != nil {
 			return nil, fmt.Errorf("open node %d: %w", id+1, err)
 		}
 		c.nodes = append(c.nodes, node)
 	}
-	for p := range partitions {
-		c.leader(p).parts[p].group.Campaign()
+	for p := range s.partitions {
+		c.leader(p).parts[p].Group.Campaign()
 		if err := c.run(); err != nil {
 			return nil, err
 		}
 	}
-	for p := range partitions {
-		if s := c.leader(p).parts[p].group.Status(); s.State != replica.Leader {
+	for p := range s.partitions {
+		if s := c.leader(p).parts[p].Group.Status(); s.State != replica.Leader {
 			return nil, fmt.Errorf("partition %d: node %d does not lead it but is %s", p, c.leader(p).id, s.State)
 		}
 	}
@@ -120,7 +118,7 @@ func (c *cluster) settle() error {
 	if err := c.pass(settleTicks); err != nil {
 		return err
 	}
-	for p := range partitions {
+	for p := range c.nodes[0].parts {
 		want := c.leader(p).parts[p].Offsets()
 		if want.HighWatermark != want.LogEnd {
 			return fmt.Errorf("partition %d: high watermark %d, log end %d", p, want.HighWatermark, want.LogEnd)
@@ -140,73 +138,4 @@ func (c *cluster) close() error {
 		errs = append(errs, n.close())
 	}
 	return errors.Join(errs...)
-}
-
-// toFiles empties every full segment of every node's log, as the engine's mover
-// does: committed entries to the partitions' files, a checkpoint, the stream's front
-// cut, the rest to the log's head, the segment released.
-func (c *cluster) toFiles(m *meter) error {
-	m.start()
-	defer m.stop()
-	for _, n := range c.nodes {
-		done := make(chan error, 1)
-		go func() { done <- n.emptyAll() }()
-		if err := c.run(); err != nil {
-			return err
-		}
-		var err error
-		select {
-		case err = <-done:
-		default: // all is quiet and it still waits
-			err = errors.New("it waits for something that does not come")
-		}
-		if err != nil {
-			return fmt.Errorf("node %d: to files: %w", n.id, err)
-		}
-	}
-	return nil
-}
-
-const moveReadBytes = 1 << 20 // as the engine's
-
-func (n *node) emptyAll() error {
-	for {
-		seg, ok := n.log.Oldest()
-		if !ok {
-			return nil
-		}
-		if err := n.image.Load(seg.Seq); err != nil {
-			return err
-		}
-		for _, run := range seg.Runs {
-			if err := n.empty(run); err != nil {
-				return fmt.Errorf("stream %d of segment %d: %w", run.Stream, seg.Seq, err)
-			}
-		}
-		if err := n.log.Release(seg.Seq); err != nil {
-			return fmt.Errorf("release segment %d: %w", seg.Seq, err)
-		}
-	}
-}
-
-// empty takes one stream's entries out of the oldest segment.
-func (n *node) empty(run wal.Run) error {
-	h := n.parts[ids.GroupID(run.Stream)-groupOf(0)]
-	last := min(ids.LogIndex(run.Last), h.group.Status().Applied)
-	if h.files.Last() < last {
-		err := enginetest.Move(h.Partition, h.group, h.files, last, func(next uint64) ([]wal.Record, error) {
-			return n.image.Read(run.Stream, next, uint64(last)+1, moveReadBytes)
-		})
-		if err != nil {
-			return err
-		}
-	}
-	if err := h.group.Compact(last + 1); err != nil {
-		return err
-	}
-	info, ok := n.log.Info(run.Stream)
-	if first := max(run.First, info.First); ok && first <= min(run.Last, info.Last) {
-		return n.log.Rewrite(run.Stream, first, min(run.Last, info.Last))
-	}
-	return nil
 }

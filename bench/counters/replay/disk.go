@@ -19,7 +19,7 @@ import (
 type disk struct {
 	mu sync.Mutex
 	// guarded by mu
-	arena []byte // blocks not given out yet
+	free  [][]byte // unused blocks, filled with zeros
 	files map[string]*inode
 	dirs  map[string]bool
 	count diskCount
@@ -29,9 +29,9 @@ type disk struct {
 type diskCount struct{ reads, readBytes, writes, writtenBytes, syncs int64 }
 
 const (
-	blockBytes = 128 << 10
-	blocksMax  = 64  // of one file
-	diskBlocks = 384 // 48 MiB, of which what is never written takes no memory
+	blockBytes = 32 << 10
+	blocksMax  = 64   // of one file
+	diskBlocks = 2048 // 64 MiB, of which what is never written takes no memory
 )
 
 // inode is a file's content; guarded by disk.mu.
@@ -41,7 +41,10 @@ type inode struct {
 }
 
 func newDisk() *disk {
-	return &disk{arena: make([]byte, diskBlocks*blockBytes), files: map[string]*inode{}, dirs: map[string]bool{".": true}}
+	return &disk{
+		free:  slices.Collect(slices.Chunk(make([]byte, diskBlocks*blockBytes), blockBytes)),
+		files: map[string]*inode{}, dirs: map[string]bool{".": true},
+	}
 }
 
 var _ vfs.FS = (*disk)(nil)
@@ -86,12 +89,19 @@ func (d *disk) Open(name string) (vfs.File, error) {
 	return &file{d, n}, nil
 }
 
-// Remove implements vfs.FS. The blocks are not used again.
+// Remove implements vfs.FS. A file that is still open becomes empty.
 func (d *disk) Remove(name string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	_, err := d.find("remove", name)
-	delete(d.files, name)
+	n, err := d.find("remove", name)
+	if err == nil {
+		for _, b := range n.blocks {
+			clear(b)
+		}
+		d.free = append(d.free, n.blocks...)
+		n.blocks, n.size = nil, 0
+		delete(d.files, name)
+	}
 	return err
 }
 
@@ -166,7 +176,7 @@ func (d *disk) Lock(string) (io.Closer, error) { return io.NopCloser(nil), nil }
 func (d *disk) Free(string) (int64, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return int64(len(d.arena)), nil
+	return int64(len(d.free)) * blockBytes, nil
 }
 
 // file is an open file of a disk.
@@ -178,11 +188,12 @@ type file struct {
 // grow makes the file at least size long; d.mu is held.
 func (f *file) grow(size int64) error {
 	for int64(len(f.n.blocks))*blockBytes < size {
-		if len(f.d.arena) == 0 || len(f.n.blocks) == blocksMax {
+		last := len(f.d.free) - 1
+		if last < 0 || len(f.n.blocks) == blocksMax {
 			return syscall.ENOSPC
 		}
-		f.n.blocks = append(f.n.blocks, f.d.arena[:blockBytes:blockBytes])
-		f.d.arena = f.d.arena[blockBytes:]
+		f.n.blocks = append(f.n.blocks, f.d.free[last])
+		f.d.free = f.d.free[:last]
 	}
 	f.n.size = max(f.n.size, size)
 	return nil

@@ -10,20 +10,22 @@
 //
 // # What is played
 //
-// Two clusters, of three nodes and of one. On each node the code that a broker runs:
+// A mixed workload runs on three nodes and on one node (workload.go). Two more workloads keep one
+// node in the steady state, with the offloader and retention at work (steady.go). Each node runs the
+// code of a broker:
 //
-//	requests as bytes → kafka.Server (decode, checks, encode) → partition.Append
+//	requests as bytes → kafka.Server (decode, checks, encode) → hosting.Replica.Append
 //	→ multiraft worker turn → replica → wal.Log → apply → answer as bytes
 //	frames of transport/tcp from node to node, encoded and decoded
-//	Fetch out of memory and log; entries moved to engine/store; Fetch out of files
+//	Fetch from memory, from the log and from partition files
+//	rounds of reclaim.Offloader and of reclaim.Retention
 //
-// What is left out, and so not counted: sockets and their goroutines, package
-// engine's own wiring (in-sync replicas, retention, the mover's schedule: toFiles does
-// what the mover does to a segment), the metadata group, gossip, and the system's
-// disk: disk.go is memory, see there. engine.Open would bring all that along, with timers of
-// its own, whose work would hide one allocation more in that of a record.
+// These parts are left out, and so not counted: sockets and their goroutines, the control loops of
+// package engine (in-sync replicas, the schedule of the offloader and of retention), the metadata
+// group, gossip, and the system's disk (disk.go is memory). engine.Open would bring all of them
+// along, with timers whose work would hide one more allocation for a record.
 //
-// Everything that was sent must be answered well and read back twice, else there
+// Everything that was sent must be acknowledged and read back unchanged, or there
 // are no counts.
 //
 // # Why it is the same each time

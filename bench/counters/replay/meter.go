@@ -15,7 +15,7 @@ const (
 	producing phase = 1 << iota
 	copying         // while producing, to other nodes
 	fetching
-	moving
+	reclaiming // the offloader or retention runs
 
 	serving = producing | fetching
 )
@@ -29,14 +29,14 @@ type reading struct {
 
 // readings are how all metrics but counters.KeptBytes are counted, see live.
 var readings = []reading{
-	{counters.Allocs, producing | fetching | moving, nil},
-	{counters.AllocBytes, producing | fetching | moving, nil},
-	{"fsyncs", producing | moving, func(n *node) int64 { return n.disk.counts().syncs }},
-	{"write-calls", producing | moving, func(n *node) int64 { return n.disk.counts().writes }},
-	{"wal-bytes", producing | moving, func(n *node) int64 { return n.log.Stats().FrameBytes }},
-	{"disk-bytes", producing | moving, func(n *node) int64 { return n.disk.counts().writtenBytes }},
-	{"read-calls", fetching | moving, func(n *node) int64 { return n.disk.counts().reads }},
-	{"read-bytes", fetching | moving, func(n *node) int64 { return n.disk.counts().readBytes }},
+	{counters.Allocs, producing | fetching | reclaiming, nil},
+	{counters.AllocBytes, producing | fetching | reclaiming, nil},
+	{"fsyncs", producing | reclaiming, func(n *node) int64 { return n.disk.counts().syncs }},
+	{"write-calls", producing | reclaiming, func(n *node) int64 { return n.disk.counts().writes }},
+	{"wal-bytes", producing | reclaiming, func(n *node) int64 { return n.log.Stats().FrameBytes }},
+	{"disk-bytes", producing | reclaiming, func(n *node) int64 { return n.disk.counts().writtenBytes }},
+	{"read-calls", fetching | reclaiming, func(n *node) int64 { return n.disk.counts().reads }},
+	{"read-bytes", fetching | reclaiming, func(n *node) int64 { return n.disk.counts().readBytes }},
 	{"raft-messages", copying, func(n *node) int64 { return n.end.received.Messages }},
 	{"raft-bytes", copying, func(n *node) int64 { return n.end.received.Bytes }},
 	{"raft-frames", copying, func(n *node) int64 { return n.end.received.Frames }},

@@ -14,12 +14,17 @@ import (
 	"dyno/bench/gate"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
+	"dyno/internal/hosting"
+	"dyno/internal/reclaim"
 	"dyno/wal"
 )
 
 func init() {
 	replay.Mutate = func(name string) error {
-		errs := []error{wal.SetMutant(name), replica.SetMutant(name), partition.SetMutant(name)}
+		errs := []error{
+			wal.SetMutant(name), replica.SetMutant(name), partition.SetMutant(name),
+			hosting.SetMutant(name), reclaim.SetMutant(name),
+		}
 		if slices.Contains(errs, nil) {
 			return nil
 		}
@@ -34,6 +39,8 @@ var mutants = []struct {
 	counters   []string
 }{
 	{"one more allocation for each batch", "allocate", []string{"three/produce/allocs", "one/produce/allocs"}},
+	{"an allocation in Replica.Append", "append-allocate", []string{"three/produce/allocs", "small/produce/allocs"}},
+	{"each segment is read three times", "three-reads", []string{"large/reclaim/read-bytes", "small/reclaim/read-bytes"}},
 	{"each sync twice", "two-syncs", []string{"three/produce/fsyncs"}},
 	{"a write of the log in two pieces", "two-writes", []string{"three/produce/write-calls"}},
 	{"3 % more bytes in the log", "more-state", []string{"three/produce/wal-bytes"}},

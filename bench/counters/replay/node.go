@@ -4,16 +4,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"os"
 	"testing/synctest"
 	"time"
 
 	"dyno/engine/enginetest"
 	"dyno/engine/ids"
 	"dyno/engine/kafka"
+	"dyno/engine/metadata"
 	"dyno/engine/multiraft"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
 	"dyno/engine/store"
+	"dyno/internal/hosting"
+	"dyno/internal/reclaim"
 	"dyno/wal"
 )
 
@@ -26,8 +31,11 @@ type node struct {
 	log       *enginetest.HeldLog
 	end       *endpoint
 	mgr       *multiraft.Manager
-	directory *multiraft.Directory[hosted]
-	parts     []*hosted // by partition
+	replicas  *hosting.Manager
+	parts     []*hosting.Replica // by partition
+	paced     *pacedReplicas
+	offloader *reclaim.Offloader
+	retention *reclaim.Retention
 	front     *kafka.Server
 	client    *conn
 
@@ -35,8 +43,6 @@ type node struct {
 	ask, held, free chan struct{} // unbuffered
 	block           func()
 	holder          chan struct{} // closed when the holder has ended
-
-	image *wal.Image
 }
 
 // Sizes that make a short replay pass through all that a long run does: segments
@@ -44,7 +50,6 @@ type node struct {
 const (
 	segmentBytes = 1 << 20
 	tailBytes    = 768 << 10
-	fileBytes    = 128 << 10
 	// quietTicks as the engine sets it.
 	quietTicks = 25
 	// forEver is longer than a replay, so that the manager's own clock never ticks.
@@ -55,16 +60,35 @@ const topic = "replayed"
 
 var topicID = ids.TopicID{0x72, 0x65, 0x70, 0x6c, 0x61, 0x79}
 
-// A replica's id tells its node.
-func replicaID(p int, n ids.NodeID) ids.ReplicaID { return ids.ReplicaID(100*(p+1) + int(n)) }
-func nodeOf(r ids.ReplicaID) ids.NodeID           { return ids.NodeID(r % 100) }
-func groupOf(p int) ids.GroupID                   { return ids.MetadataGroup + 1 + ids.GroupID(p) }
+// shape describes a cluster. Each node has a replica of every partition.
+type shape struct {
+	name              string
+	nodes, partitions int
+	fileBytes         int64 // segment.bytes of the topic
+	retentionBytes    int64 // retention.bytes of the topic; -1 for no limit
+}
+
+// spec describes partition p.
+func (s *shape) spec(p int) hosting.Spec {
+	placement := &metadata.Partition{Group: ids.MetadataGroup + 1 + ids.GroupID(p)}
+	for n := 1; n <= s.nodes; n++ {
+		id := ids.ReplicaID(100*(p+1) + n)
+		placement.Replicas = append(placement.Replicas, metadata.Replica{ID: id, Node: ids.NodeID(n)})
+	}
+	return hosting.Spec{
+		Name: topic, Topic: topicID, Number: ids.Partition(p), Placement: placement,
+		Settings: partition.Settings{
+			RetentionMS: -1, RetentionBytes: s.retentionBytes, SegmentBytes: s.fileBytes,
+			MaxMessageBytes: 1 << 20, CompressionType: "producer",
+		},
+	}
+}
 
 // openNode starts a node with a replica of every partition. After an error the
 // bubble's process is of no use.
-func openNode(id ids.NodeID, nodes int) (*node, error) {
+func openNode(id ids.NodeID, s *shape) (*node, error) {
 	n := &node{
-		id: id, disk: newDisk(), end: newEndpoint(nodes), client: newConn(), directory: multiraft.NewDirectory[hosted](),
+		id: id, disk: newDisk(), end: newEndpoint(s.nodes), client: newConn(), replicas: hosting.NewManager(),
 		ask: make(chan struct{}), held: make(chan struct{}), free: make(chan struct{}), holder: make(chan struct{}),
 	}
 	log, err := wal.Open(wal.Options{FS: n.disk, Dir: "wal", SegmentBytes: segmentBytes})
@@ -72,25 +96,20 @@ func openNode(id ids.NodeID, nodes int) (*node, error) {
 		return nil, err
 	}
 	synctest.Wait() // spares are made
-	n.log, n.image = &enginetest.HeldLog{Log: log}, log.NewImage()
+	n.log = &enginetest.HeldLog{Log: log}
 	cfg := multiraft.Config{
 		Node: id, Log: n.log, Workers: 1, Tick: forEver, TailBytes: tailBytes,
 		Replica: replica.Config{QuietTicks: quietTicks}, NowMS: func() int64 { return time.Now().UnixMilli() },
 		EntryBytesMax: int(log.RecordBytesMax()),
 	}
-	if nodes > 1 {
+	if s.nodes > 1 {
 		cfg.Transport = n.end
 	}
 	if n.mgr, err = multiraft.New(cfg); err != nil {
 		return nil, err
 	}
-	if err := n.disk.MkdirAll("parts"); err != nil {
+	if err := n.host(s); err != nil {
 		return nil, err
-	}
-	for p := range partitions {
-		if err := n.host(p, nodes); err != nil {
-			return nil, fmt.Errorf("host partition %d: %w", p, err)
-		}
 	}
 	n.front, err = kafka.Serve(kafka.Config{Listener: newListener(n.client), Backend: backend{n: n}})
 	if err != nil {
@@ -101,30 +120,28 @@ func openNode(id ids.NodeID, nodes int) (*node, error) {
 	return n, nil
 }
 
-// host opens a replica.
-func (n *node) host(p, nodes int) error {
-	files, err := store.Open(store.Options{FS: n.disk, Dir: fmt.Sprintf("parts/p%d", p), FileBytes: fileBytes})
-	if err != nil {
+// host opens the replicas, and creates the offloader and the retention. The budget of the WAL is
+// zero, so a round empties every sealed segment, and the WAL never slows appends down.
+func (n *node) host(s *shape) error {
+	storage := &hosting.Storage{
+		WAL: n.log.Log, FS: n.disk, Dir: "parts", Cache: store.NewCache(0),
+		Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
+	}
+	if err := n.disk.MkdirAll(storage.Dir); err != nil {
 		return err
 	}
-	h := &hosted{files: files}
-	h.Partition, err = partition.New(partition.Config{Cold: files, Settings: partition.Settings{
-		RetentionMS: -1, RetentionBytes: -1, SegmentBytes: fileBytes, MaxMessageBytes: 1 << 20, CompressionType: "producer",
-	}})
-	if err != nil {
-		return err
+	n.replicas.Attach(hosting.Config{Node: n.id, Storage: storage, Raft: n.mgr})
+	for p := range s.partitions {
+		r, err := n.replicas.Open(s.spec(p))
+		if err != nil {
+			return fmt.Errorf("open partition %d: %w", p, err)
+		}
+		n.parts = append(n.parts, r)
+		synctest.Wait()
 	}
-	spec := multiraft.Spec{Group: groupOf(p), Replica: replicaID(p, n.id), Cold: enginetest.Cold{Log: files, Partition: p}}
-	for m := ids.NodeID(1); int(m) <= nodes; m++ {
-		spec.Members = append(spec.Members, multiraft.Member{Replica: replicaID(p, m), Node: m})
-	}
-	if h.group, err = n.mgr.Open(spec, h.Partition); err != nil {
-		return err
-	}
-	h.Attach(h.group)
-	n.parts = append(n.parts, h)
-	n.directory.Put(topicID, topic, ids.Partition(p), h)
-	synctest.Wait()
+	n.paced = &pacedReplicas{Manager: n.replicas, wake: make(chan struct{})}
+	n.offloader = reclaim.NewOffloader(reclaim.Config{WAL: n.log.Log, SegmentBytes: segmentBytes, Replicas: n.paced})
+	n.retention = reclaim.NewRetention(n.replicas, n.mgr, storage.Logger)
 	return nil
 }
 
@@ -133,7 +150,7 @@ func (n *node) hold() {
 	defer close(n.holder)
 	for range n.ask {
 		// It cannot fail: the manager is closed after this goroutine has ended.
-		_ = n.parts[0].group.Call(context.Background(), n.block)
+		_ = n.parts[0].Group.Call(context.Background(), n.block)
 	}
 }
 
@@ -157,40 +174,7 @@ func (n *node) close() error {
 	go func() { ended <- n.mgr.Close() }()
 	for synctest.Wait(); n.log.Pass(); synctest.Wait() {
 	}
-	errs := []error{err, <-ended, n.log.Close()}
-	for _, h := range n.parts {
-		errs = append(errs, h.files.Close())
-	}
-	return errors.Join(errs...)
-}
-
-// hosted is one partition on one node, as engine's: the Kafka view, the group and
-// the files.
-type hosted struct {
-	*partition.Partition
-	unasked
-	group *multiraft.Group
-	files *store.Log
-}
-
-// unasked is what neither a Produce nor a Fetch asks of a partition.
-type unasked struct{ kafka.Partition }
-
-var _ kafka.Partition = (*hosted)(nil)
-
-// Append implements kafka.Partition.
-func (h *hosted) Append(a *partition.Append) error {
-	err := h.group.Propose(a.Bind())
-	if errors.Is(err, multiraft.ErrTooLarge) {
-		err = fmt.Errorf("%w: %w", partition.ErrBatchTooLarge, err)
-	}
-	return err
-}
-
-// Leader implements kafka.Partition.
-func (h *hosted) Leader() (ids.NodeID, ids.LeaderEpoch) {
-	s := h.group.Status()
-	return nodeOf(s.Leader), s.Term.Epoch()
+	return errors.Join(err, <-ended, n.log.Close(), n.replicas.Close())
 }
 
 // backend is a node as its front sees it.
@@ -210,7 +194,7 @@ func (b backend) TopicByID(ids.TopicID) (kafka.Topic, bool) { return kafka.Topic
 
 // Partition implements kafka.Backend.
 func (b backend) Partition(topic []byte, p ids.Partition) (kafka.Partition, error) {
-	if h := b.n.directory.ByNameBytes(topic, p); h != nil {
+	if h := b.n.replicas.Directory.ByNameBytes(topic, p); h != nil {
 		return h, nil
 	}
 	return nil, kafka.ErrUnknownTopic
@@ -218,7 +202,7 @@ func (b backend) Partition(topic []byte, p ids.Partition) (kafka.Partition, erro
 
 // PartitionByID implements kafka.Backend.
 func (b backend) PartitionByID(id ids.TopicID, p ids.Partition) (kafka.Partition, error) {
-	if h := b.n.directory.ByID(id, p); h != nil {
+	if h := b.n.replicas.Directory.ByID(id, p); h != nil {
 		return h, nil
 	}
 	return nil, kafka.ErrUnknownTopic

@@ -4,18 +4,16 @@ import (
 	"fmt"
 	"runtime"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"dyno/bench/counters"
 	"dyno/bench/record"
 	"dyno/engine/enginetest"
 )
 
-// clusters are what is replayed.
-var clusters = []struct {
-	name  string
-	nodes int
-}{{"three", 3}, {"one", 1}}
+// The clusters that play the workload of workload.go.
+var (
+	threeNodes = shape{name: "three", nodes: 3, partitions: partitions, fileBytes: 128 << 10, retentionBytes: -1}
+	oneNode    = shape{name: "one", nodes: 1, partitions: partitions, fileBytes: 128 << 10, retentionBytes: -1}
+)
 
 // Play replays the workload on each cluster and returns the counters. It blocks
 // for a second or two. The caller is on the goroutine that began a synctest bubble,
@@ -24,19 +22,24 @@ var clusters = []struct {
 func Play() (*counters.Set, error) {
 	w := newWorkload()
 	s := &counters.Set{Schema: counters.Schema, Workload: w.String(), Commit: record.Source(), Go: runtime.Version(), Arch: runtime.GOARCH}
-	for _, x := range clusters {
-		if err := play(s, x.name, x.nodes, w); err != nil {
+	for _, x := range []shape{threeNodes, oneNode} {
+		if err := play(s, x, w); err != nil {
 			return nil, fmt.Errorf("replay on %s: %w", x.name, err)
 		}
 	}
 	if err := soak(s); err != nil {
 		return nil, fmt.Errorf("soak: %w", err)
 	}
+	for _, l := range steadyLoads {
+		if err := l.play(s); err != nil {
+			return nil, fmt.Errorf("steady state with %s batches: %w", l.name, err)
+		}
+	}
 	return s, nil
 }
 
-func play(s *counters.Set, name string, nodes int, w *workload) error {
-	c, err := openCluster(nodes)
+func play(s *counters.Set, on shape, w *workload) error {
+	c, err := openCluster(on)
 	if err != nil {
 		return err
 	}
@@ -53,16 +56,16 @@ func play(s *counters.Set, name string, nodes int, w *workload) error {
 		{"produce", producing | copying, w.measured, func(m *meter) error { return c.produceAll(w.steps[warmSteps:], m) }},
 		{"settle", 0, 0, func(*meter) error { return c.settle() }},
 		{"fetch", fetching, w.records, fetch},
-		{"move", moving, w.records, c.toFiles},
+		{"move", reclaiming, w.records, c.offload},
 		{"fetch-moved", fetching, w.records, fetch},
 	} {
 		m := newMeter(c)
 		if err := x.do(m); err != nil {
 			return fmt.Errorf("%s: %w", x.name, err)
 		}
-		m.add(s, name+"/"+x.name, x.phase, x.records)
+		m.add(s, on.name+"/"+x.name, x.phase, x.records)
 	}
-	addKept(s, name+"/whole", live()-began, w.records)
+	addKept(s, on.name+"/whole", live()-began, w.records)
 	return c.close()
 }
 
@@ -79,7 +82,7 @@ const (
 var soakBatches = 1000
 
 func soak(s *counters.Set) error {
-	c, err := openCluster(3)
+	c, err := openCluster(threeNodes)
 	if err != nil {
 		return err
 	}
@@ -105,12 +108,5 @@ func soakStep(i int) *step {
 	for k := range b.Values {
 		b.Values[k] = fmt.Sprintf("%08d", i*soakRecords+k)
 	}
-	req := kmsg.NewPtrProduceRequest()
-	req.Version, req.Acks, req.TimeoutMillis = produceVersion, -1, 30_000
-	t, part := kmsg.NewProduceRequestTopic(), kmsg.NewProduceRequestTopicPartition()
-	part.Records = b.Encode()
-	t.Topic, t.Partitions = topic, append(t.Partitions, part)
-	req.Topics = append(req.Topics, t)
-	frames := kmsg.NewRequestFormatter().AppendRequest(nil, req, 1)
-	return &step{records: soakRecords, tick: i%tickEvery == tickEvery-1, bursts: []burst{{frames: frames, requests: []kmsg.Request{req}}}}
+	return &step{records: soakRecords, tick: i%tickEvery == tickEvery-1, bursts: []burst{oneRequest(b.Encode())}}
 }

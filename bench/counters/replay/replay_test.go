@@ -74,7 +74,9 @@ func TestRepeats(t *testing.T) {
 		t.Fatalf("%v: %v", err, bad)
 	}
 	for _, name := range []string{"three/produce/allocs", "three/produce/fsyncs", "three/produce/raft-bytes", "one/produce/wal-bytes",
-		"three/fetch/read-calls", "three/fetch-moved/read-calls", "three/move/fsyncs", "one/fetch/allocs"} {
+		"three/fetch/read-calls", "three/fetch-moved/read-calls", "three/move/fsyncs", "one/fetch/allocs",
+		"large/reclaim/fsyncs", "large/reclaim/disk-bytes", "large/retention/fsyncs", "large/fetch/read-bytes",
+		"small/reclaim/read-bytes", "small/reclaim/disk-bytes", "small/retention/disk-bytes"} {
 		if c := merged.Find(name); (c == nil || c.Count == 0) && (comparable || !strings.HasSuffix(name, "allocs")) {
 			t.Errorf("%s: %+v", name, c)
 		}
@@ -95,8 +97,7 @@ func TestRepeats(t *testing.T) {
 
 // A partition of which nothing comes is missed, not passed over.
 func TestSilentPartitionIsMissed(t *testing.T) {
-	w := &workload{}
-	w.sent[1], w.sent[2] = 11, 22
+	sent := map[int]uint32{1: 11, 2: 22}
 	end := func(int) int64 { return 5 }
 	for name, c := range map[string]struct {
 		next map[int]int64
@@ -108,7 +109,7 @@ func TestSilentPartitionIsMissed(t *testing.T) {
 		"cut short":   {map[int]int64{1: 5, 2: 4}, map[int]uint32{1: 11, 2: 22}, true},
 		"nothing":     {map[int]int64{1: 5, 2: 0}, map[int]uint32{1: 11}, true},
 	} {
-		err := readBack(c.next, c.sums, w, end)
+		err := readBack(c.next, c.sums, sent, end)
 		if (err != nil) != c.bad || err != nil && !strings.Contains(err.Error(), "partition 2") {
 			t.Errorf("%s: %v", name, err)
 		}

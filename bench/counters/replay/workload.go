@@ -38,9 +38,9 @@ const (
 type workload struct {
 	steps    []step
 	records  int64
-	measured int64              // of them, after the warm-up
-	sent     [partitions]uint32 // checksum over all batches, see batchSum
-	sum      uint32             // over all frames: it names the workload
+	measured int64          // of them, after the warm-up
+	sent     map[int]uint32 // checksum over all batches of a partition, see batchSum
+	sum      uint32         // over all frames: it names the workload
 }
 
 type step struct {
@@ -58,7 +58,7 @@ type burst struct {
 
 // newWorkload makes the workload; it is the same each time.
 func newWorkload() *workload {
-	w, r := &workload{}, rand.New(rand.NewPCG(seed, 0x7265706c6179))
+	w, r := &workload{sent: map[int]uint32{}}, rand.New(rand.NewPCG(seed, 0x7265706c6179))
 	var sequence [partitions]int32
 	for i := range warmSteps + steps {
 		s := step{tick: i%tickEvery == tickEvery-1}
@@ -127,5 +127,6 @@ func batchSum(sum uint32, batch []byte) uint32 {
 
 // String names the workload, and so what counters may be compared with.
 func (w *workload) String() string {
-	return fmt.Sprintf("%d records in %d partitions, seed %d, %08x; then %d small ones", w.records, partitions, seed, w.sum, soakBatches*soakRecords)
+	return fmt.Sprintf("%d records in %d partitions, seed %d, %08x, steady state %v; then %d small ones",
+		w.records, partitions, seed, w.sum, steadyLoads, soakBatches*soakRecords)
 }

@@ -33,6 +33,8 @@ var Mutants = []Mutant{
 	{"locked-sync", "dyno/wal", "", "nothing can be submitted to the log during a sync", "time, on a slow disk: response_p99_ms"},
 	{"copy-reads", "dyno/engine/partition", "copies", "what is read is copied before it is sent", "counters: fetch/alloc-bytes; time with --micro: fetch_cpu"},
 	{"allocate", "dyno/engine/partition", "", "one more allocation for each batch", "counters: produce/allocs"},
+	{"append-allocate", "dyno/internal/hosting", "", "one more allocation in Replica.Append", "counters: produce/allocs"},
+	{"three-reads", "dyno/internal/reclaim", "", "the offloader reads each segment three times", "counters: reclaim/read-bytes"},
 	{"leak", "dyno/engine/partition", "", "a finished batch is never let go of", "counters: whole/kept-bytes"},
 	{"drip", "dyno/engine/partition", "", "1 KiB is kept for each 1,000 records", "counters: soak/kept-bytes"},
 	{"two-syncs", "dyno/wal", "", "each sync twice", "counters: produce/fsyncs"},

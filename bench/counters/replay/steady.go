@@ -1,0 +1,212 @@
+package replay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing/synctest"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/bench/counters"
+	"dyno/engine/enginetest"
+	"dyno/engine/ids"
+	"dyno/internal/hosting"
+)
+
+// steadyLoad is a workload that keeps one node in the steady state. Each of its cycles writes a few
+// WAL segments, empties them, reads the new records back and enforces retention.
+type steadyLoad struct {
+	shape
+	batchRecords int // records of a batch
+}
+
+// steadyLoads are the two extremes for the offloader: large batches on few partitions, and small
+// batches on many partitions. In both, a node retains a little more than one cycle writes.
+var steadyLoads = []steadyLoad{
+	{shape{name: "large", nodes: 1, partitions: 2, fileBytes: 512 << 10, retentionBytes: 2 << 20}, 128},
+	{shape{name: "small", nodes: 1, partitions: 128, fileBytes: 16 << 10, retentionBytes: 32 << 10}, 1},
+}
+
+const (
+	warmCycles     = 2 // not counted; after them retention deletes files in each cycle
+	countedCycles  = 4
+	cycleRecords   = 3 << 10
+	steadyValueLen = 1 << 10
+)
+
+// String names the workload.
+func (l steadyLoad) String() string {
+	return fmt.Sprintf("%d records in batches of %d to %d partitions",
+		countedCycles*cycleRecords, l.batchRecords, l.partitions)
+}
+
+// steadyRun is a steadyLoad in progress.
+type steadyRun struct {
+	steadyLoad
+	c        *cluster
+	sequence int32          // of the next record of each partition
+	sent     map[int]uint32 // the checksum of each partition's batches; see batchSum
+	read     map[int]uint32 // the same checksum of the batches that were read back
+	next     map[int]int64  // the offset of each partition that is read next
+}
+
+// play plays the workload and adds its counters to s.
+func (l steadyLoad) play(s *counters.Set) error {
+	c, err := openCluster(l.shape)
+	if err != nil {
+		return err
+	}
+	r := &steadyRun{steadyLoad: l, c: c, sent: map[int]uint32{}, read: map[int]uint32{}, next: map[int]int64{}}
+	for p := range l.partitions {
+		r.next[p] = 0
+	}
+	phases := []struct {
+		name  string
+		phase phase
+		do    func(*meter) error
+		meter *meter
+	}{
+		{"produce", producing, r.produce, newMeter(c)},
+		{"reclaim", reclaiming, c.offload, newMeter(c)},
+		{"fetch", fetching, r.fetch, newMeter(c)},
+		{"retention", reclaiming, c.retain, newMeter(c)},
+	}
+	for cycle := range warmCycles + countedCycles {
+		freed := c.nodes[0].retention.Stats().FreedBytes
+		for _, x := range phases {
+			if cycle == warmCycles {
+				clear(x.meter.sum)
+			}
+			if err := x.do(x.meter); err != nil {
+				return fmt.Errorf("cycle %d: %s: %w", cycle, x.name, err)
+			}
+		}
+		if cycle >= warmCycles && c.nodes[0].retention.Stats().FreedBytes == freed {
+			return fmt.Errorf("cycle %d: retention deleted nothing", cycle)
+		}
+	}
+	for _, x := range phases {
+		x.meter.add(s, l.name+"/"+x.name, x.phase, countedCycles*cycleRecords)
+	}
+	return c.close()
+}
+
+// produce writes the records of one cycle. Each request has one batch for each partition.
+func (r *steadyRun) produce(m *meter) error {
+	values := make([]string, r.batchRecords)
+	for range cycleRecords / (r.partitions * r.batchRecords) {
+		batches := make([][]byte, r.partitions)
+		for p := range batches {
+			for k := range values {
+				values[k] = strings.Repeat(fmt.Sprintf("%07d/%07d;", p, int(r.sequence)+k), steadyValueLen/16)
+			}
+			b := enginetest.Batch{Producer: producerID, Sequence: r.sequence, TimeMS: 1_000_000, Values: values}
+			batches[p] = b.Encode()
+			r.sent[p] = batchSum(r.sent[p], batches[p])
+		}
+		r.sequence += int32(r.batchRecords)
+		if err := r.c.produce(&step{bursts: []burst{oneRequest(batches...)}}, m); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// oneRequest returns a Produce request with acks=all that sends the ith batch to partition i.
+func oneRequest(batches ...[]byte) burst {
+	req, t := kmsg.NewPtrProduceRequest(), kmsg.NewProduceRequestTopic()
+	req.Version, req.Acks, req.TimeoutMillis, t.Topic = produceVersion, -1, 30_000, topic
+	for p, batch := range batches {
+		part := kmsg.NewProduceRequestTopicPartition()
+		part.Partition, part.Records = int32(p), batch
+		t.Partitions = append(t.Partitions, part)
+	}
+	req.Topics = append(req.Topics, t)
+	return burst{frames: kmsg.NewRequestFormatter().AppendRequest(nil, req, 1), requests: []kmsg.Request{req}}
+}
+
+// fetch reads the records of this cycle back. Most of them have left the WAL by now.
+func (r *steadyRun) fetch(m *meter) error { return r.c.nodes[0].fetchToEnd(r.next, r.read, r.sent, m) }
+
+// offload runs one round of each node's offloader, which empties all sealed segments of the WAL.
+func (c *cluster) offload(m *meter) error {
+	return c.background(m, func(n *node) error {
+		if err := n.offloader.Round(context.Background()); err != nil {
+			return err
+		}
+		if seg, ok := n.log.Oldest(); ok {
+			return fmt.Errorf("the offloader left segment %d in the log", seg.Seq)
+		}
+		return nil
+	})
+}
+
+// retain runs one round of each node's retention.
+func (c *cluster) retain(m *meter) error {
+	return c.background(m, func(n *node) error {
+		n.retention.Round(context.Background())
+		return nil
+	})
+}
+
+// background runs work for one node after the other, on a goroutine of its own, and drives the
+// cluster until the work is done.
+func (c *cluster) background(m *meter, work func(*node) error) error {
+	m.start()
+	defer m.stop()
+	for _, n := range c.nodes {
+		done := make(chan error, 1)
+		go func() { done <- work(n) }()
+		for more := true; more; more = n.paced.resume(n) {
+			if err := c.run(); err != nil {
+				return err
+			}
+		}
+		err := errors.New("the work waits for something that does not come")
+		select {
+		case err = <-done:
+		default:
+		}
+		if err != nil {
+			return fmt.Errorf("node %d: %w", n.id, err)
+		}
+	}
+	return nil
+}
+
+// pacedReplicas lets the offloader look up replicas only while the worker is held. All cuts that the
+// offloader asks for before it waits are then one drain of the worker's mailbox, and share one sync,
+// whatever the scheduler does.
+type pacedReplicas struct {
+	*hosting.Manager
+	wake chan struct{} // unbuffered
+
+	// The offloader and the replay take turns with these fields, ordered by synctest.Wait.
+	waiting, running bool
+}
+
+// Get implements reclaim.Replicas.
+func (p *pacedReplicas) Get(g ids.GroupID) *hosting.Replica {
+	if !p.running {
+		p.waiting = true
+		<-p.wake
+	}
+	return p.Manager.Get(g)
+}
+
+// resume lets a waiting offloader run until it waits for the worker. It reports whether the
+// offloader was waiting.
+func (p *pacedReplicas) resume(n *node) bool {
+	if !p.waiting {
+		return false
+	}
+	n.atOnce(func() {
+		p.waiting, p.running = false, true
+		p.wake <- struct{}{}
+		synctest.Wait()
+		p.running = false
+	})
+	return true
+}

@@ -1,0 +1,40 @@
+//go:build mutants
+
+package hosting
+
+import (
+	"fmt"
+	"sync/atomic"
+)
+
+// linked is the mutant that is active from the start of a program. The linker sets it:
+//
+//	go build -tags mutants -ldflags "-X dyno/internal/hosting.linked=append-allocate"
+var linked string
+
+var (
+	appendAllocates atomic.Bool
+	wasted          atomic.Pointer[[2]int64] // keeps the compiler from removing the allocation
+)
+
+func init() {
+	if err := SetMutant(linked); err != nil {
+		panic(err)
+	}
+}
+
+// SetMutant plants the named fault in every Replica of the process, to show that the gate finds it.
+// "append-allocate" adds one allocation to Replica.Append, and "" removes the fault.
+func SetMutant(name string) error {
+	if name != "" && name != "append-allocate" {
+		return fmt.Errorf("hosting: no mutant is called %q", name)
+	}
+	appendAllocates.Store(name != "")
+	return nil
+}
+
+func wasteAllocation() {
+	if appendAllocates.Load() {
+		wasted.Store(new([2]int64))
+	}
+}
