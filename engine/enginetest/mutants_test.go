@@ -26,7 +26,7 @@ var mutants = []struct {
 	{"a leader that serves before its first entry is applied", "early-lead", replica.SetMutant, SimConfig{Seed: 0}},
 	{"producer state that is not rolled back", "keep-producers", partition.SetMutant, SimConfig{Seed: 1}},
 	{"a log that does not sync", "no-sync", wal.SetMutant, SimConfig{Seed: 0}},
-	{"a snapshot taken without its state", "empty-restore", partition.SetMutant, filing.with(38)},
+	{"a snapshot taken without its state", "empty-restore", partition.SetMutant, filing.with(21)},
 	{"a snapshot's boundary that is one too high", "snap-high", replica.SetMutant, filing.with(0)},
 	{"a learner counted as a voter", "learner-votes", replica.SetMutant, SimConfig{Seed: 0, Moves: true}},
 	{"a learner that votes before it has caught up", "early-promote", multiraft.SetMutant, SimConfig{Seed: 0, Moves: true}},
@@ -37,7 +37,7 @@ var mutants = []struct {
 	{"a lease that outlasts the promises", "long-lease", replica.SetMutant, leasing.with(117)},
 	{"a lease that is kept while leadership is handed over", "lease-kept", replica.SetMutant, leasing.with(100)},
 	{"voters that vote although they promised not to", "vote-in-lease", replica.SetMutant, leasing.with(35)},
-	{"a removed member that keeps what it knows", "no-removal-notice", replica.SetMutant, SimConfig{Seed: 6, Moves: true, Nodes: 3, Replicas: 1, Partitions: 2, Faults: 40}},
+	{"a removed member that keeps what it knows", "no-removal-notice", replica.SetMutant, SimConfig{Seed: 0, Moves: true, Nodes: 3, Replicas: 1, Partitions: 2, Faults: 40}},
 }
 
 // leasing reads by leases.

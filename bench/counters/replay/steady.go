@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"strings"
 	"testing/synctest"
 
@@ -74,6 +75,7 @@ func (l steadyLoad) play(s *counters.Set) error {
 		{"retention", reclaiming, c.retain, newMeter(c)},
 	}
 	for cycle := range warmCycles + countedCycles {
+		runtime.GC() // the collector is off, and reusing memory is much faster than mapping more
 		freed := c.nodes[0].retention.Stats().FreedBytes
 		for _, x := range phases {
 			if cycle == warmCycles {
