@@ -38,7 +38,7 @@ func runKafka(ctx context.Context, args []string, out, diagnostics io.Writer) in
 	f := upFlags(&cfg.Dir, &cfg.Nodes, &cfg.Port, 9092)
 	f.StringVar(&cfg.Flush, "flush", kafkapeer.FlushDefault, "")
 	f.Func("set", "", func(line string) error {
-		cfg.Settings = append(cfg.Settings, line)
+		cfg.Settings += line + "\n"
 		return nil
 	})
 	err := fmt.Errorf("%w: the only command is up; try --help", loadgen.ErrUsage)

@@ -152,7 +152,8 @@ func TestExperimentsCompareLikeWithLike(t *testing.T) {
 					}
 				}
 				n := arm.Repetitions
-				if enough := g.Worst && n >= conclusion.WorstReps || math.Pow(2, 1-float64(n)) <= 1-conclusion.Confidence; !enough && !cfg.Quick && !e.Long {
+				enough := g.Worst && n >= conclusion.WorstReps || math.Pow(2, 1-float64(n)) <= 1-conclusion.Confidence
+				if !enough && !cfg.Quick && !e.Long {
 					t.Errorf("%s: %d repetitions decide nothing", g.Name, n)
 				}
 				if cfg.Repetitions > 0 && (n != cfg.Repetitions || e.Config["repetitions_headline"] != n) {

@@ -70,7 +70,8 @@ func closed(p *scenario.Plan) {
 		dyno, always = "closed/dyno-1-partition", "closed/nats-always-1-stream"
 		p.Dyno(dyno, block, one, p.Headline(), nil)
 		p.Nats(always, block, scenario.NatsAlways, one, p.Headline())
-		p.AtLeast("throughput, "+clients+", 1 partition against 1 NATS stream that syncs", "throughput", dyno, always, 2)
+		p.AtLeast("throughput, "+clients+", 1 partition against 1 NATS stream that syncs",
+			"throughput", dyno, always, 2)
 	}
 }
 

@@ -19,10 +19,11 @@ var sustained = known{
 	purpose: "the steady state, with WAL reclaim and retention active, against Apache Kafka",
 	question: "What does dyno sustain once its WAL is past the budget and retention deletes records, beside Apache " +
 		"Kafka with the same retention? What do stored records cost in latency, disk space and restart time?",
-	expectation: "dyno writes each byte of a large batch once, so the last minute is as fast as the first seconds, and " +
-		"the disk transfers at most 1.15 bytes for each payload byte and replica. dyno sustains 3x the records of " +
-		"Kafka on three nodes and 1.2x on one, unless the disk is the limit. Reclaim, retention and a reader of old " +
-		"records raise the producers' p99 little. A long-lived topic does not pin the disk space of other topics.",
+	expectation: "dyno writes each byte of a large batch once, so the last minute is as fast as the first " +
+		"seconds, and the disk transfers at most 1.15 bytes for each payload byte and replica. dyno sustains 3x the " +
+		"records of Kafka on three nodes and 1.2x on one, unless the disk is the limit. Reclaim, retention and a " +
+		"reader of old records raise the producers' p99 little. " +
+		"A long-lived topic does not pin the disk space of other topics.",
 	build: buildSustained,
 }
 

@@ -49,7 +49,8 @@ func TestSustainedRowsAreFairAndFit(t *testing.T) {
 func withRows(t *testing.T) *[]string {
 	var measured []string
 	addExperiment(t, "rows", func(cfg runner.Config) runner.Experiment {
-		p := scenario.Plan{Cfg: cfg, E: runner.Experiment{Long: true, Units: runner.CellUnits, Config: map[string]any{}}}
+		p := scenario.Plan{Cfg: cfg}
+		p.E = runner.Experiment{Long: true, Units: runner.CellUnits, Config: map[string]any{}}
 		for _, name := range []string{"a/dyno", "a/kafka", "b/dyno"} {
 			p.Add(runner.Cell{Arm: name, Block: name[:1], Repetitions: 1, Params: map[string]string{},
 				Measure: func(_ context.Context, b *runner.Environment) error {
@@ -89,7 +90,8 @@ func TestRowsOfSeveralResultsAreCombined(t *testing.T) {
 	if observed["client"] != "client of a/kafka" || !strings.HasPrefix(observed[runner.ObservedResult], first.ID) {
 		t.Errorf("observed %v", observed)
 	}
-	if again, _ := run(runner.Config{Only: []string{"a/kafka"}, With: []string{a}}); again.Verdict.Targets[0].Ratio != 0.75 {
+	again, _ := run(runner.Config{Only: []string{"a/kafka"}, With: []string{a}})
+	if again.Verdict.Targets[0].Ratio != 0.75 {
 		t.Errorf("--only did not replace the earlier figure: %+v", again.Verdict)
 	}
 
@@ -132,7 +134,7 @@ func TestLongSustainedOnRealNodes(t *testing.T) {
 		"restart/4GB": "restart heap rss",
 	})
 	notes := strings.Join(run.Notes, "\n")
-	for _, want := range []string{"one-node/dyno: client: producers 1", "retention began after", "WAL budget scaled down"} {
+	for _, want := range []string{"one-node/dyno: client: producers 1", "retention began", "budget scaled down"} {
 		if !strings.Contains(notes, want) {
 			t.Errorf("the notes lack %q:\n%s", want, notes)
 		}

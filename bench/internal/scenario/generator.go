@@ -112,7 +112,8 @@ type generator struct {
 // start starts a generator on the testbed. phase names the load in the progress line.
 func (t *testbed) start(ctx context.Context, phase string, spec generatorSpec) *generator {
 	ctx, cancel := context.WithCancelCause(ctx)
-	g := &generator{cancel: cancel, stop: make(chan struct{}), done: make(chan struct{}), sampled: make(chan struct{}, 1)}
+	g := &generator{cancel: cancel, stop: make(chan struct{}), done: make(chan struct{}),
+		sampled: make(chan struct{}, 1)}
 	job := process.Job{Name: "the load generator", Argv: t.env.Lab.Child, Work: WorkGenerator, Spec: spec, Stop: g.stop}
 	acked := int64(0)
 	job.Progress = func(pid int, report json.RawMessage) {
@@ -159,7 +160,7 @@ func (t *testbed) run(ctx context.Context, phase string, spec generatorSpec) (*l
 // prioritize lets a generator that keeps a schedule run before the brokers, so that it does not come late.
 func (t *testbed) prioritize(pid int) {
 	if err := process.Prioritize(pid); err != nil {
-		t.env.Lab.CautionOnce(fmt.Sprintf("the generator has no precedence over the brokers and may come late: %v", err))
+		t.env.Lab.CautionOnce(fmt.Sprintf("the generator has no precedence and may come late: %v", err))
 		return
 	}
 	t.env.Lab.Prioritized.Store(true)

@@ -246,7 +246,8 @@ func (s Sustained) Restart(ctx context.Context, b *runner.Environment, bytes int
 			return err
 		}
 		if want := bytes - bytes%int64(s.RecordBytes); v["live_data"] != float64(want) {
-			return fmt.Errorf("%w: %.0f of %d bytes are left after the restart", process.ErrViolation, v["live_data"], want)
+			return fmt.Errorf("%w: %.0f of %d bytes are left after the restart",
+				process.ErrViolation, v["live_data"], want)
 		}
 		return nil
 	})

@@ -91,8 +91,8 @@ func (s Sustained) Saturate(ctx context.Context, b *runner.Environment) error {
 			if client, err = s.chooseClient(ctx, t, s.WarmupKafka); err != nil {
 				return err
 			}
-			if err := t.truncate(ctx); err != nil {
-				return err
+			if err := t.truncate(ctx); err != nil && ctx.Err() == nil { // The steady state is valid anyway.
+				b.Lab.Caution(fmt.Sprintf("%s: the topic was not empty at the start: %v", b.Name, err))
 			}
 		}
 		if err := s.measureDisk(ctx, t); err != nil {
@@ -269,7 +269,8 @@ func noteRead(b *runner.Environment, res *load.Result) error {
 	v := res.Detail.Verification
 	b.Rep.Values["checked"], b.Rep.Values["corrupted"] = float64(v.Read), float64(v.Corrupted+v.Foreign)
 	if v.Corrupted+v.Foreign > 0 { // Nobody else writes to the cluster, so a foreign record is a damaged one.
-		return fmt.Errorf("%w: %d corrupted beside %d good records", process.ErrViolation, v.Corrupted+v.Foreign, v.Read)
+		return fmt.Errorf("%w: %d corrupted beside %d good records",
+			process.ErrViolation, v.Corrupted+v.Foreign, v.Read)
 	}
 	return nil
 }

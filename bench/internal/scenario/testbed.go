@@ -44,7 +44,6 @@ const (
 	walSegmentsMin  = 8        // in a budget; a smaller budget gets smaller segments
 
 	adminTimeout = 2 * time.Minute // Kafka takes many seconds to create 1,000 partitions.
-	pollTimeout  = 5 * time.Second // for a request that is repeated every second
 	freeBytesMin = 1 << 30         // A load is cancelled before it fills the disk.
 )
 
@@ -69,7 +68,8 @@ type testbed struct {
 
 // withTestbed starts a cluster on a fresh directory, creates the topic and calls work. It then stops the cluster,
 // deletes its data and waits for the writeback, so that the next cluster finds an idle disk.
-func withTestbed(ctx context.Context, b *runner.Environment, s Setup, work func(context.Context, *testbed) error) error {
+func withTestbed(ctx context.Context, b *runner.Environment, s Setup,
+	work func(context.Context, *testbed) error) error {
 	t := &testbed{Setup: s, env: b, dir: filepath.Join(b.Dir, "cluster")}
 	t.say("start", "")
 	if err := t.startCluster(ctx); err != nil {
@@ -175,7 +175,7 @@ func (t *testbed) sample(pid int, p loadgen.Progress) (sample, error) {
 // offsets lists the first or the end offsets of topics, as list does.
 func (t *testbed) offsets(ctx context.Context, list func(context.Context, ...string) (kadm.ListedOffsets, error),
 	topics ...string) (kadm.ListedOffsets, error) {
-	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
 	listed, err := list(ctx, topics...)
 	if err == nil {
@@ -208,7 +208,7 @@ func (t *testbed) awaitRetention(ctx context.Context, g *generator) (samples, er
 	grown, err := g.until(func(samples) bool {
 		var starts kadm.ListedOffsets
 		if starts, listErr = t.offsets(ctx, t.admin.ListStartOffsets, cluster.Topic); listErr != nil {
-			return false // A saturated broker may answer late; the next sample asks again.
+			return false // A partition may be between two leaders; the next sample asks again.
 		}
 		if before == nil {
 			before = starts

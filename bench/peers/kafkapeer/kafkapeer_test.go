@@ -40,7 +40,7 @@ func TestConfig(t *testing.T) {
 	for word, spoil := range map[string]func(*Config){
 		"set KAFKA_HOME": func(c *Config) { c.Home = "" }, "no Apache Kafka in": func(c *Config) { c.Home = t.TempDir() },
 		"--flush now": func(c *Config) { c.Flush = "now" }, "--data": func(c *Config) { c.Dir = "" }, "--nodes": func(c *Config) { c.Nodes = 0 },
-		`--set "x"`: func(c *Config) { c.Settings = []string{"x"} },
+		`--set "x"`: func(c *Config) { c.Settings = "x\n" },
 	} {
 		bad := good
 		spoil(&bad)
@@ -59,7 +59,7 @@ func TestSettings(t *testing.T) {
 			t.Errorf("no %q in\n%s", want, got)
 		}
 	}
-	c.Settings = []string{"min.insync.replicas=3"}
+	c.Settings = "min.insync.replicas=3\n"
 	if got := c.settings(2); !strings.HasSuffix(got, "\nmin.insync.replicas=3\n") {
 		t.Errorf("a setting of the caller is not the last line, so it overrides nothing:\n%s", got)
 	}

@@ -23,8 +23,9 @@ type Config struct {
 	Nodes int
 	Port  int // of the first node; the controllers are 100 above
 	Flush string
-	// Settings are further lines of each node's server.properties, as KEY=VALUE. They override the default lines.
-	Settings []string
+	// Settings are further lines of each node's server.properties, each KEY=VALUE and a newline. They override the
+	// default lines.
+	Settings string
 }
 
 // Validate looks at what can be known before anything is started. Error: loadgen.ErrUsage.
@@ -35,9 +36,9 @@ func (c *Config) Validate() error {
 	case c.Dir == "" || c.Nodes < 1 || c.Port < 1:
 		return fmt.Errorf("%w: --data, --nodes and --kafka-port are needed", loadgen.ErrUsage)
 	}
-	for _, line := range c.Settings {
-		if key, _, ok := strings.Cut(line, "="); !ok || key == "" || strings.ContainsAny(line, "\r\n") {
-			return fmt.Errorf("%w: --set %q: want KEY=VALUE on one line", loadgen.ErrUsage, line)
+	for line := range strings.Lines(c.Settings) {
+		if key, _, ok := strings.Cut(line, "="); !ok || key == "" {
+			return fmt.Errorf("%w: --set %q: want KEY=VALUE", loadgen.ErrUsage, strings.TrimSpace(line))
 		}
 	}
 	_, err := Version(c.Home)
@@ -101,7 +102,7 @@ func (c *Config) settings(id int) string {
 	if c.Flush == FlushAlways {
 		lines = append(lines, "log.flush.interval.messages=1")
 	}
-	return strings.Join(append(lines, c.Settings...), "\n") + "\n"
+	return strings.Join(lines, "\n") + "\n" + c.Settings
 }
 
 func (c *Config) nodeDir(id int) string { return filepath.Join(c.Dir, fmt.Sprintf("node-%d", id)) }
