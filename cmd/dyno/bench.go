@@ -16,7 +16,22 @@ import (
 	"golang.org/x/term"
 )
 
+const benchLong = `Measure this dyno in its steady state. Each repetition starts fresh brokers and fills them until WAL reclaim and
+retention are both active. It then measures records/s at full load, and response times at half of that rate. A consumer
+verifies every record during the load. To finish in 3 minutes, the WAL budget, segment.bytes and the retention interval
+are scaled down. Each node retains at least three times its WAL budget.
+
+The command prints both figures, the disk traffic, whether the records are safe, whether the brokers' metrics show the
+steady state, the change against the last result with the same settings on this machine, and the path of an HTML report.
+Results go to results/local unless --record is given.
+
+The suite peers compares dyno's log alone with those of etcd and HashiCorp (part "peers" of dyno experiment fsync); of
+the flags about what is measured it takes --repetitions (default 10) and --seed.
+Exit codes: 0 good, 1 a record was lost, duplicated, reordered or corrupted, 64 usage, 69 could not run or says nothing.`
+
 const benchExamples = `  dyno bench
+  dyno bench --full-size   # the default WAL budget for 10 minutes, on 45 GiB of disk
+  dyno bench --burst       # empty brokers, below their WAL budget
   dyno bench peers
   dyno bench --repetitions 5 --profile
   dyno bench --nodes 1 --partitions 1 --producers 4
@@ -26,16 +41,11 @@ const benchExamples = `  dyno bench
 func newBenchCommand() *cobra.Command {
 	var cfg bench.SuiteConfig
 	var opt bench.Options
+	var budgetMiB int32
 	cmd := &cobra.Command{
-		Use:   "bench [suite]",
-		Short: "Measure this dyno: start it, load it, verify every record, report",
-		Long: `Measure this dyno: each repetition starts fresh brokers in a fresh directory, loads them over the Kafka protocol and reads
-every record back. The suite produce measures records/s at full load, as fast as the brokers take them, and response times at
-half load. It prints both figures, whether the records are safe and whether the speed can be compared with other days, a table,
-the change against the last good result of this machine, and the path of an HTML report. Results go to results/local unless
---record. The suite peers compares dyno's log alone with those of etcd and HashiCorp (part "peers" of dyno experiment fsync); of
-the flags about what is measured it takes --repetitions (default 10) and --seed.
-Exit codes: 0 good, 1 a record was lost, duplicated, reordered or corrupted, 64 usage, 69 could not run or says nothing.`,
+		Use:       "bench [suite]",
+		Short:     "Measure this dyno: start it, load it, verify every record, report",
+		Long:      benchLong,
 		Example:   benchExamples,
 		ValidArgs: []string{"produce", "peers"},
 		Args: func(_ *cobra.Command, args []string) error {
@@ -45,7 +55,8 @@ Exit codes: 0 good, 1 a record was lost, duplicated, reordered or corrupted, 64 
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := noZeros(cmd, "nodes", "partitions", "producers", "size", "repetitions", "window", "warmup", "seed"); err != nil {
+			if err := noZeros(cmd, "nodes", "partitions", "producers", "size", "repetitions", "window", "warmup", "seed",
+				"half-window", "wal-budget"); err != nil {
 				return err
 			}
 			if err := labOptions(cmd, &opt); err != nil {
@@ -62,6 +73,10 @@ Exit codes: 0 good, 1 a record was lost, duplicated, reordered or corrupted, 64 
 			if len(cfg.Dyno) == 0 || cfg.Dyno[0] == "" {
 				cfg.Dyno = opt.Child[:1]
 			}
+			if !cmd.Flags().Changed("repetitions") {
+				cfg.Repetitions = 0 // The default depends on --full-size.
+			}
+			cfg.WALBudget = int64(budgetMiB) << 20
 			_, err := bench.RunSuite(cmd.Context(), opt, cfg)
 			return labError(err)
 		},
@@ -72,9 +87,13 @@ Exit codes: 0 good, 1 a record was lost, duplicated, reordered or corrupted, 64 
 	f.IntVar(&cfg.Partitions, "partitions", 8, "partitions of the topic")
 	f.IntVar(&cfg.Producers, "producers", 2, "producing clients of the generator")
 	f.IntVar(&cfg.RecordBytes, "size", 1024, "record value in bytes")
-	f.IntVar(&cfg.Repetitions, "repetitions", 3, "of each load, full and half")
-	f.DurationVar(&cfg.Window, "window", 0, "timed window of one repetition (default 5s)")
+	f.IntVar(&cfg.Repetitions, "repetitions", 3, "of each load, full and half; 1 with --full-size")
+	f.DurationVar(&cfg.Window, "window", 0, "timed window of one repetition (default 15s; --burst 5s; --full-size 10m)")
+	f.DurationVar(&cfg.HalfWindow, "half-window", 0, "timed window at half load (default --window if given, else 5s; --full-size 1m)")
 	f.DurationVar(&cfg.Warmup, "warmup", 0, "load before each window (default 2s)")
+	f.Int32Var(&budgetMiB, "wal-budget", 0, "WAL budget of each node in MiB (default 512, less above 3 nodes; --full-size 4096)")
+	f.BoolVar(&cfg.FullSize, "full-size", false, "do not scale down the WAL budget, and measure for 10 minutes")
+	f.BoolVar(&cfg.Burst, "burst", false, "measure empty brokers with default settings instead of the steady state")
 	f.Uint64Var(&cfg.Seed, "seed", 1, "of the first repetition")
 	f.BoolVar(&cfg.Profile, "profile", false, "add a profiled repetition; its figures are thrown away")
 	cfg.Dyno = make([]string, 1)
@@ -88,7 +107,8 @@ Exit codes: 0 good, 1 a record was lost, duplicated, reordered or corrupted, 64 
 // cluster, so it refuses what says how a cluster is loaded.
 func peersConfig(cmd *cobra.Command, cfg *bench.SuiteConfig, opt *bench.Options) (bench.ExperimentConfig, error) {
 	out := bench.ExperimentConfig{Only: []string{"peers"}, Peers: peersProgram(opt), Seed: cfg.Seed}
-	for _, name := range []string{"nodes", "partitions", "producers", "size", "window", "warmup", "profile", "dyno"} {
+	for _, name := range []string{"nodes", "partitions", "producers", "size", "window", "warmup", "profile", "dyno",
+		"half-window", "wal-budget", "full-size", "burst"} {
 		if cmd.Flags().Changed(name) {
 			return out, usageError("--%s is of the suite produce: peers compares logs without a cluster", name)
 		}

@@ -55,7 +55,7 @@ func Report(t *testing.T, line *load.Timeline, acks ...load.Ack) {
 // FakeSuite is a short run on the test binary, which plays dyno.
 func FakeSuite() produce.SuiteConfig {
 	return produce.SuiteConfig{Dyno: []string{os.Args[0]}, Nodes: 1, Repetitions: 1, RecordBytes: 4096,
-		Warmup: 100 * time.Millisecond, Window: 2500 * time.Millisecond}
+		Warmup: 100 * time.Millisecond, Window: 2500 * time.Millisecond, Burst: true}
 }
 
 // WatchWriter calls back when a line holds a word.

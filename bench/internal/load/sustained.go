@@ -34,7 +34,7 @@ const (
 
 // measureDisk measures the raw rates of the disk once for a trial and its later copies.
 func (t *Trial) measureDisk(ctx context.Context) (err error) {
-	if !t.Sustained || t.diskWrite > 0 {
+	if !t.Sustained || t.SkipDiskRate || t.diskWrite > 0 {
 		return nil
 	}
 	size := int64(diskProbeShort)
@@ -51,6 +51,8 @@ func (t *Trial) measureDisk(ctx context.Context) (err error) {
 }
 
 // fill writes t.Fill records as fast as the cluster takes them. It returns nil if the trial has no fill.
+// The fill also probes the generator for the load: a probe between the two would compete with WAL reclaim, and would
+// give reclaim time to catch up.
 func (t *Trial) fill(ctx context.Context, c *cluster.Cluster, series *series) (*Result, error) {
 	if t.Fill == 0 {
 		return nil, nil
@@ -58,7 +60,7 @@ func (t *Trial) fill(ctx context.Context, c *cluster.Cluster, series *series) (*
 	spec := t.Spec
 	spec.Brokers = c.Brokers()
 	spec.Rate, spec.ClosedLoop, spec.Warmup, spec.Window, spec.Records = 0, 0, 0, 0, t.Fill
-	spec.Capacity, spec.Probe, spec.Out, spec.UntilSteady = 0, -1, "", false
+	spec.Out, spec.UntilSteady = "", false
 	res, err := Generate(ctx, t.Lab, spec, func(p loadgen.Progress) {
 		series.observe(p)
 		if p.Phase == "measure" {

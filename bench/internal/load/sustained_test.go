@@ -1,13 +1,16 @@
 package load
 
 import (
+	"io"
 	"maps"
+	"math"
 	"slices"
 	"testing"
 	"time"
 
 	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/lab"
 	"dyno/loadgen"
 )
 
@@ -46,5 +49,17 @@ func TestStorageValuesArePerPayloadByteAndReplica(t *testing.T) {
 	want := map[string]float64{conclusion.ValueDiskTraffic: 3, conclusion.ValueReclaimed: 4, conclusion.ValueFreed: 0.5}
 	if !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestTheGeneratorMayExitAfterItsLastReport(t *testing.T) {
+	const gone = math.MaxInt32 // above every process id
+	last := &Point{}
+	w := &Watch{trial: &Trial{Lab: &lab.Lab{Progress: lab.NewProgress(io.Discard, false, 1)}}, First: &Point{}, Last: last}
+	if err := w.take(gone, []byte(`{"phase":"measure"}`)); err == nil {
+		t.Error("a generator that exits within the window is not an error")
+	}
+	if err := w.take(gone, []byte(`{"phase":"drain"}`)); err != nil || w.Last != last {
+		t.Errorf("after the window: %v, last point %+v", err, w.Last)
 	}
 }

@@ -41,6 +41,8 @@ type Trial struct {
 	Overload bool
 	// Sustained adds the throughput of each second and the values of SustainedUnits to the repetition.
 	Sustained bool
+	// SkipDiskRate saves the seconds that Sustained spends on the raw rates of the disk.
+	SkipDiskRate bool
 	// Fill is how many records are written at full speed before the load, to take the brokers past their WAL budget
 	// and retention limit. They are verified like the records of the load.
 	Fill int64
@@ -131,6 +133,9 @@ func (t *Trial) Load(ctx context.Context, c *cluster.Cluster) (m Measured, err e
 	}
 	spec := t.Spec
 	spec.Brokers = c.Brokers()
+	if fill != nil && spec.ClosedLoop == 0 {
+		spec.Capacity = fill.Detail.Capacity
+	}
 	client := t.Client
 	if client == nil {
 		client = t.Lab.Child

@@ -91,7 +91,11 @@ func (w *Watch) take(pid int, raw json.RawMessage) (err error) {
 		w.measuring()
 	}
 	at := &Point{Acked: p.Acked}
-	if at.client, err = process.ReadUsage(pid); err != nil {
+	at.client, err = process.ReadUsage(pid)
+	if w.closed && (err != nil || at.client.Ended) {
+		return nil // A generator that verifies live exits right after its last report. The previous point is the last.
+	}
+	if err != nil {
 		return fmt.Errorf("read usage of the load generator: %w", err)
 	}
 	if at.Brokers, err = w.cluster.Sample(w.ctx, w.trial.Http); err != nil {

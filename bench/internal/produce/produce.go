@@ -1,5 +1,6 @@
 // Package produce is the suite that dyno bench runs: as fast as the cluster takes it, and at
-// half of that rate.
+// half of that rate. It measures the steady state, in which WAL reclaim and retention are both active, or on request a
+// burst on empty brokers.
 package produce
 
 import (
@@ -7,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -34,6 +36,9 @@ const (
 // expectation is what a run is thought to find, by those of the same settings below results.
 func (c *SuiteConfig) expectation() string {
 	text := "Every acknowledged record is read back once and in order."
+	if !c.Burst {
+		return text + " WAL reclaim and retention are active in every timed window."
+	}
 	if c.RecordBytes != 1024 || c.Acks != "all" {
 		return text
 	}
@@ -58,10 +63,22 @@ type SuiteConfig struct {
 	Acks        string        // all
 	Repetitions int           // of each arm: 3
 	Warmup      time.Duration // 2 s
-	Window      time.Duration // timed: 5 s
+	Window      time.Duration // timed: 15 s, of a burst 5 s, at full size 10 minutes
+	HalfWindow  time.Duration // timed, at half load: Window if that is set, otherwise 5 s, at full size 1 minute
 	Seed        uint64        // of the first repetition: 1
 	Profile     bool          // add a profiled repetition that is never quoted
+
+	Burst     bool  // measure empty brokers with their default settings instead of the steady state
+	FullSize  bool  // default to the WAL budget of a production node, and to one repetition of 10 minutes
+	WALBudget int64 // bytes of each node, from which retention follows: 512 MiB, less for over three nodes
 }
+
+// These bound the WAL budget. With less, a WAL segment would not hold the largest batches.
+const (
+	walBudgetMin    = 64 << 20
+	walBudgetMax    = 1 << 40
+	walBudgetScaled = 512 << 20 // Eight WAL segments of the default size. Three nodes retain about 5 GiB with it.
+)
 
 func (c *SuiteConfig) setDefaults() {
 	c.Nodes = cmp.Or(c.Nodes, 3)
@@ -69,10 +86,21 @@ func (c *SuiteConfig) setDefaults() {
 	c.RecordBytes = cmp.Or(c.RecordBytes, 1024)
 	c.Producers = cmp.Or(c.Producers, conclusion.SuiteProducers)
 	c.Acks = cmp.Or(c.Acks, "all")
-	c.Repetitions = cmp.Or(c.Repetitions, 3)
 	c.Warmup = cmp.Or(c.Warmup, 2*time.Second)
-	c.Window = cmp.Or(c.Window, 5*time.Second)
 	c.Seed = cmp.Or(c.Seed, 1)
+	repetitions, window, halfWindow := 3, 15*time.Second, 5*time.Second
+	switch {
+	case c.Burst:
+		window = 5 * time.Second
+	case c.FullSize:
+		repetitions, window, halfWindow = 1, 10*time.Minute, time.Minute
+		c.WALBudget = cmp.Or(c.WALBudget, load.DefaultWALBudget)
+	default:
+		c.WALBudget = cmp.Or(c.WALBudget, walBudgetScaled/int64(max(1, (c.Nodes+2)/3))>>20<<20)
+	}
+	c.Repetitions = cmp.Or(c.Repetitions, repetitions)
+	c.HalfWindow = cmp.Or(c.HalfWindow, c.Window, halfWindow)
+	c.Window = cmp.Or(c.Window, window)
 }
 
 func (c *SuiteConfig) validate() error {
@@ -86,8 +114,15 @@ func (c *SuiteConfig) validate() error {
 		return fmt.Errorf("%w: %d producers: want 1 to %d", process.ErrUsage, c.Producers, suiteProducersMax)
 	case c.Repetitions < 1 || c.Repetitions > 100:
 		return fmt.Errorf("%w: %d repetitions: want 1 to 100", process.ErrUsage, c.Repetitions)
-	case c.Window < load.WindowMin:
-		return fmt.Errorf("%w: a window of %v: want at least %v", process.ErrUsage, c.Window, load.WindowMin)
+	case c.Partitions < 1:
+		return fmt.Errorf("%w: %d partitions: want at least 1", process.ErrUsage, c.Partitions)
+	case min(c.Window, c.HalfWindow) < load.WindowMin:
+		return fmt.Errorf("%w: a window of %v: want at least %v", process.ErrUsage, min(c.Window, c.HalfWindow), load.WindowMin)
+	case c.Burst && (c.FullSize || c.WALBudget != 0 || c.HalfWindow != c.Window):
+		return fmt.Errorf("%w: --burst cannot be combined with --full-size, --wal-budget or --half-window", process.ErrUsage)
+	case !c.Burst && (c.WALBudget < walBudgetMin || c.WALBudget > walBudgetMax):
+		return fmt.Errorf("%w: a WAL budget of %d MiB: want %d to %d", process.ErrUsage,
+			c.WALBudget>>20, walBudgetMin>>20, walBudgetMax>>20)
 	case c.RecordBytes < 64 || c.RecordBytes > 1<<20:
 		return fmt.Errorf("%w: records of %d bytes: want 64 to 1048576", process.ErrUsage, c.RecordBytes)
 	}
@@ -99,12 +134,17 @@ const suiteProducersMax = 1024
 
 // described is the effective configuration as results print it.
 func (c *SuiteConfig) described() map[string]any {
-	return map[string]any{
+	d := map[string]any{
 		"nodes": c.Nodes, "partitions": c.Partitions, "rf": c.rf(), "record_bytes": c.RecordBytes,
 		"producers": c.Producers, "acks": c.Acks, "repetitions": c.Repetitions,
 		"warmup_s": c.Warmup.Seconds(), "window_s": c.Window.Seconds(),
 		"linger_ms": 0, "compression": "none", "inflight": 5, "sticky_bytes": loadgen.StickyBytes, "fsync": true,
 	}
+	if !c.Burst {
+		maps.Copy(d, c.storage().Described())
+		d["half_window_s"], d["verification"] = c.HalfWindow.Seconds(), "live"
+	}
+	return d
 }
 
 // params tell an arm from that of another configuration. The usual number of producers
@@ -114,7 +154,22 @@ func (c *SuiteConfig) params() map[string]string {
 	if c.Producers != conclusion.SuiteProducers {
 		p["producers"] = fmt.Sprint(c.Producers)
 	}
+	if !c.Burst {
+		p["wal-budget"] = conclusion.SizeName(int(c.WALBudget))
+	}
 	return p
+}
+
+func (c *SuiteConfig) storage() load.Storage {
+	return load.NewStorage(c.WALBudget, c.Nodes, c.Partitions, c.rf())
+}
+
+// diskNeed bounds the disk use of a repetition with a timed window of that length.
+func (c *SuiteConfig) diskNeed(window time.Duration) int64 {
+	if c.Burst {
+		return load.DiskNeed(c.Warmup + window)
+	}
+	return c.storage().DiskNeed()
 }
 
 func (c *SuiteConfig) rf() int { return min(c.Nodes, 3) }
@@ -130,6 +185,10 @@ type suite struct {
 	*runner.Execution
 	cfg   *SuiteConfig
 	power float64 // the generator's own capacity, from its last probe
+
+	// In the steady state the half loads are not turns of the runner: see measureSteady.
+	halves     []record.Repetition
+	halfPhases []string
 }
 
 // RunSuite measures the suite `produce`, writes a result directory and prints
@@ -154,6 +213,11 @@ func RunSuite(ctx context.Context, opt lab.Options, cfg SuiteConfig) (_ *record.
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
+	if cfg.Burst {
+		s.Lab.CautionLast(conclusion.BurstNote)
+	} else if opt.Terminal {
+		fmt.Fprintln(opt.Err, "steady state:", conclusion.StorageText(e.Config))
+	}
 	if err := s.All(ctx, slices.Values(turns)); err != nil {
 		return nil, err
 	}
@@ -175,10 +239,16 @@ func RunSuite(ctx context.Context, opt lab.Options, cfg SuiteConfig) (_ *record.
 
 func (s *suite) experiment() *runner.Experiment {
 	e := &runner.Experiment{Name: suiteName, Question: suiteQuestion, Expectation: s.cfg.expectation(), Config: s.cfg.described(),
-		Units: load.Units, DiskNeed: load.DiskNeed(s.cfg.Warmup + s.cfg.Window), Anew: true}
+		Units: load.Units, DiskNeed: s.cfg.diskNeed(s.cfg.Window), Anew: true}
+	if !s.cfg.Burst {
+		e.Units = load.SustainedUnits
+		e.Cells = []runner.Cell{{Arm: conclusion.ArmSaturate, Params: s.cfg.params(), Repetitions: s.cfg.Repetitions,
+			Measure: s.measureSteady}}
+		return e
+	}
 	for _, arm := range []string{conclusion.ArmSaturate, conclusion.ArmHalf} {
 		e.Cells = append(e.Cells, runner.Cell{Arm: arm, Params: s.cfg.params(), Repetitions: s.cfg.Repetitions,
-			Measure: func(ctx context.Context, b *runner.Environment) error { return s.measure(ctx, b, arm) }})
+			Measure: func(ctx context.Context, b *runner.Environment) error { return s.measureBurst(ctx, b, arm) }})
 	}
 	return e
 }
@@ -196,8 +266,8 @@ func turnsOf(e *runner.Experiment, seed uint64) (turns []runner.Turn) {
 	return turns
 }
 
-// measure runs one repetition. The generator leaves its histograms where publish finds them.
-func (s *suite) measure(ctx context.Context, b *runner.Environment, arm string) error {
+// measureBurst runs one repetition. The generator leaves its histograms where publish finds them.
+func (s *suite) measureBurst(ctx context.Context, b *runner.Environment, arm string) error {
 	spec := s.cfg.spec()
 	if arm == conclusion.ArmHalf {
 		most, ok := b.Earlier(conclusion.ArmSaturate, "throughput")
@@ -242,9 +312,13 @@ var profileParts = []struct{ file, path string }{
 func (s *suite) profile(ctx context.Context, id string) error {
 	spec, into := s.cfg.spec(), filepath.Join(s.Lab.Opt.Profiles, id)
 	spec.Window = profileWindow
-	s.DiskNeed = load.DiskNeed(spec.Warmup + spec.Window)
+	s.DiskNeed = s.cfg.diskNeed(spec.Window)
 	s.Cells = []runner.Cell{{Arm: "profile", Repetitions: 1, Measure: func(ctx context.Context, b *runner.Environment) error {
-		t, found := b.Trial(s.cfg.Nodes, spec), filepath.Join(b.Dir, "profiles")
+		found := filepath.Join(b.Dir, "profiles")
+		t, err := s.trial(b, spec)
+		if err != nil {
+			return err
+		}
 		t.Beside = func(ctx context.Context, c *cluster.Cluster) error {
 			return s.fetchProfiles(ctx, c.Nodes[0].Admin, found)
 		}
@@ -292,11 +366,11 @@ func (s *suite) fetchProfiles(ctx context.Context, admin, into string) error {
 // nothing is named, counts for nothing, and costs only itself.
 func suiteVerdict(run *record.Run) record.Verdict {
 	v := record.Verdict{Result: record.OK}
-	records := 0.0
+	records, unchecked := 0.0, 0.0
 	var unsaid []string
 	for _, arm := range run.Arms {
 		for _, rep := range arm.Repetitions {
-			records += rep.Values["acked"]
+			records, unchecked = records+rep.Values["acked"], unchecked+rep.Values[conclusion.ValueUnchecked]
 			text := fmt.Sprintf("%s, repetition %d: %s", arm.Name, rep.Number, rep.Problem)
 			switch rep.Status {
 			case record.Failed:
@@ -309,7 +383,9 @@ func suiteVerdict(run *record.Run) record.Verdict {
 			v.Result = record.Invalid
 		}
 	}
-	if v.Result == record.OK {
+	if v.Result == record.OK && unchecked > 0 {
+		v.Text = conclusion.UncheckedText(unchecked, records)
+	} else if v.Result == record.OK {
 		v.Text = fmt.Sprintf("all %.0f acknowledged records were read back once, in order and unchanged", records)
 	}
 	if len(unsaid) > 0 {
@@ -321,6 +397,9 @@ func suiteVerdict(run *record.Run) record.Verdict {
 // publish judges the run, writes the result and prints it beside the last one of this machine.
 func (s *suite) publish() (*record.Run, error) {
 	run := s.Result()
+	if !s.cfg.Burst {
+		s.addHalves(run)
+	}
 	run.Kind, run.Verdict = record.KindSuite, suiteVerdict(run)
 	s.Lab.Finish(run)
 	results, machine := s.Lab.Opt.Results, run.Environment.Fingerprint

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"dyno/bench"
 	"dyno/bench/internal/conclusion"
@@ -23,7 +24,7 @@ import (
 
 func TestMain(m *testing.M) {
 	labtest.PlayDyno(bench.ServeChild)
-	goleak.VerifyTestMain(m)
+	goleak.VerifyTestMain(m, goleak.Cleanup(labtest.RemoveDyno))
 }
 
 func TestSuiteOnAFakeBroker(t *testing.T) {
@@ -131,6 +132,8 @@ func TestSuiteRefusesNonsense(t *testing.T) {
 		"repetitions": func(c *produce.SuiteConfig) { c.Repetitions = -1 },
 		"acks":        func(c *produce.SuiteConfig) { c.Acks = "most" },
 		"window":      func(c *produce.SuiteConfig) { c.Window = 1 },
+		"--burst":     func(c *produce.SuiteConfig) { c.FullSize = true },
+		"WAL budget":  func(c *produce.SuiteConfig) { c.Burst, c.WALBudget = false, 1<<20 },
 		"bytes":       func(c *produce.SuiteConfig) { c.RecordBytes = 3 },
 	} {
 		cfg := good
@@ -140,4 +143,26 @@ func TestSuiteRefusesNonsense(t *testing.T) {
 		}
 	}
 	labtest.EmptyOrGone(t, opt.Results)
+}
+
+func TestLongSuiteReachesTheSteadyState(t *testing.T) {
+	labtest.Long(t)
+	opt := labtest.FakeLab(t, labtest.FakeGood)
+	cfg := produce.SuiteConfig{Dyno: []string{labtest.BuildDyno(t)}, Repetitions: 1, WALBudget: 128 << 20, Window: 4 * time.Second}
+	run, err := produce.RunSuite(t.Context(), opt, cfg)
+	if err != nil && !errors.Is(err, process.ErrInvalid) { // On a busy machine the generator may be late.
+		t.Fatalf("%v\n%s", err, opt.Err)
+	}
+	full := run.Arm(conclusion.ArmSaturate).Repetitions[0]
+	if why := conclusion.NotSteadyState(full.Values); why != "" || len(full.Series["throughput"]) < 6 {
+		t.Errorf("full load: %q, series %v", why, full.Series)
+	}
+	half := run.Arm(conclusion.ArmHalf).Repetitions[0]
+	if full.Status == record.OK && half.Values["offered"] != full.Values["throughput"]/2 {
+		t.Errorf("half load %+v after %v records/s", half, full.Values["throughput"])
+	}
+	page := labtest.DrawnReport(t, filepath.Join(opt.Results, run.ID), "")
+	if !strings.Contains(page, "--wal-budget 128") || full.Status == record.OK && !strings.Contains(page, `id="throughput"`) {
+		t.Error("the report lacks the command or the chart")
+	}
 }

@@ -59,7 +59,7 @@ func TestProducersNameTheArm(t *testing.T) {
 
 func TestEveryHalfFollowsTheLastSaturate(t *testing.T) {
 	var names []string
-	for _, turn := range turnsOf((&suite{cfg: &SuiteConfig{Repetitions: 2}}).experiment(), 7) {
+	for _, turn := range turnsOf((&suite{cfg: &SuiteConfig{Repetitions: 2, Burst: true}}).experiment(), 7) {
 		names = append(names, fmt.Sprint(turn.Name, " ", turn.Seed))
 	}
 	if want := []string{"full load, repetition 1 7", "full load, repetition 2 8", "half load, repetition 1 7", "half load, repetition 2 8"}; !slices.Equal(names, want) {
