@@ -47,6 +47,8 @@ type Run struct {
 	Dir     string
 	Turn    paired.Turn
 	Profile *Profiling // nil: none
+
+	pastBudget bool // selects the phase of Macro that has brokers of its own
 }
 
 // RunsPerBlock is how many runs a block has.

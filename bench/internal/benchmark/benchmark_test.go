@@ -236,3 +236,30 @@ func TestOldProgramsAreRefused(t *testing.T) {
 		}
 	}
 }
+
+// A program that lacks a setting of the phase past the WAL budget is recognised before any run.
+func TestPastBudgetNeedsItsSettings(t *testing.T) {
+	err := macro(open(t, labtest.FakeGood), "").CheckPastBudget(t.Context(), &benchmark.Program{Path: self}, t.TempDir())
+	if !errors.Is(err, benchmark.ErrNoPastBudget) || record.Place(err.Error()) != "" {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestLongMacroRunPastTheBudget(t *testing.T) {
+	labtest.Long(t)
+	m := macro(open(t, labtest.FakeGood), "")
+	m.PastBudget = true
+	one := runs(t, paired.Head, labtest.BuildDyno(t), 1)
+	if err := m.CheckPastBudget(t.Context(), one[0].Program, t.TempDir()); err != nil {
+		t.Fatal(err)
+	}
+	outs, err := m.Run(t.Context(), one, this)
+	if err != nil || outs[0].Status != paired.OK || outs[0].Program != "this" || len(m.Metrics()) != 5 {
+		t.Fatalf("%+v, %v", outs, err)
+	}
+	for _, metric := range m.Metrics() {
+		if outs[0].Values[metric.Name] <= 0 {
+			t.Errorf("%s is %v", metric.Name, outs[0].Values[metric.Name])
+		}
+	}
+}

@@ -32,6 +32,9 @@ import (
 // minute, and with it how many records share one and what a record costs. They are read and
 // saturated in turns.
 type Macro struct {
+	// PastBudget adds a last phase to each run, which measures gate.Sustained: see pastbudget.go.
+	PastBudget bool
+
 	lab            *lab.Lab
 	http           *http.Client
 	warmup, window time.Duration
@@ -59,13 +62,14 @@ const (
 	MacroConfirm    = 8
 )
 
-// The names of what decides, those of gate.Default, and of the load that all runs
+// The names of what decides, those of gate.Default and gate.Sustained, and of the load that all runs
 // offer.
 const (
 	valueProduceCPU = "produce_cpu_s_per_million"
 	ValueConsumeCPU = "consume_cpu_s_per_million"
 	ValueSaturated  = "records_per_s"
 	ValueP99        = "response_p99_ms"
+	ValueSustained  = "sustained_records_per_s"
 
 	LoadRate     = "rate"     // records/s of the open loop
 	LoadRecords  = "records"  // of the saturated part
@@ -82,15 +86,27 @@ func (m *Macro) Described() map[string]any {
 	if m.settings != "" {
 		d["settings"] = m.settings
 	}
+	if m.PastBudget {
+		phase := pastBudgetStorage().Described()
+		phase["warmup_s"], phase["window_s"] = pastBudgetWarmup.Seconds(), pastBudgetWindow.Seconds()
+		d["past_budget"] = phase
+	}
 	return d
 }
 
-func (m *Macro) Metrics() []gate.Metric { return gate.Default().Metrics }
+func (m *Macro) Metrics() []gate.Metric {
+	if m.PastBudget {
+		return append(gate.Default().Metrics, gate.Sustained())
+	}
+	return gate.Default().Metrics
+}
 
 func (m *Macro) Columns() []conclusion.Column {
 	return []conclusion.Column{
 		{Name: valueProduceCPU, Label: "produce, broker CPU-s/M", Scale: 1, Form: "%.3f"}, {Name: ValueConsumeCPU, Label: "consume, broker CPU-s/M", Scale: 1, Form: "%.3f"},
 		{Name: ValueSaturated, Label: "saturated, records/s", Scale: 1, Form: "%.0f"}, {Name: ValueP99, Label: "response p99, ms", Scale: 1, Form: "%.2f"},
+		{Name: ValueSustained, Label: "sustained, records/s", Scale: 1, Form: "%.0f"},
+		{Name: conclusion.ValueDiskTraffic, Label: "sustained, disk B/replica B", Scale: 1, Form: "%.2f"},
 		{Name: "response_p50", Label: "response p50, ms", Scale: 1e-6, Form: "%.2f"}, {Name: "response_p999", Label: "response p99.9, ms", Scale: 1e-6, Form: "%.2f"},
 		{Name: "response_max", Label: "response max, ms", Scale: 1e-6, Form: "%.2f"}, {Name: "fsync_mean", Label: "fsync mean, ms", Scale: 1e-6, Form: "%.3f"},
 		{Name: "entries_per_sync", Label: "log entries per sync", Scale: 1, Form: "%.1f"}, {Name: "objects_per_batch", Label: "heap objects per batch", Scale: 1, Form: "%.2f"},
@@ -106,6 +122,7 @@ var macroUnits = []record.Unit{
 	{Name: valueProduceCPU, Unit: "cpu-s/Mrecord", Better: "lower"},
 	{Name: ValueConsumeCPU, Unit: "cpu-s/Mrecord", Better: "lower"},
 	{Name: ValueSaturated, Unit: "records/s", Better: "higher"},
+	{Name: ValueSustained, Unit: "records/s", Better: "higher"},
 	{Name: ValueP99, Unit: "ms", Better: "lower"},
 	{Name: "response_max", Unit: "ns", Better: "lower"},
 	{Name: "consume_cpu_1", Unit: "cpu-s/Mrecord", Better: "lower"},
@@ -114,7 +131,7 @@ var macroUnits = []record.Unit{
 }
 
 func (m *Macro) Units() (units []record.Unit) {
-	known := record.Run{Units: slices.Concat(macroUnits, load.Units)}
+	known := record.Run{Units: slices.Concat(macroUnits, load.SustainedUnits)}
 	for _, c := range m.Columns() {
 		u, _ := known.Unit(c.Name)
 		units = append(units, u)
@@ -199,7 +216,13 @@ func (m *Macro) Concurrent() int { return 2 }
 
 func (m *Macro) Run(ctx context.Context, runs []Run, which func(int) (string, error)) ([]paired.Outcome, error) {
 	outs := make([]paired.Outcome, len(runs))
-	return outs, m.nest(ctx, runs, which, nil, outs)
+	err := m.nest(ctx, runs, which, nil, outs)
+	for i, r := range runs {
+		if err == nil && m.PastBudget && r.Profile == nil && outs[i].Status == paired.OK {
+			err = m.runPastBudget(ctx, r, which, &outs[i])
+		}
+	}
+	return outs, err
 }
 
 // nest starts the brokers of the first of runs and, while they are idle, those of the others. up
@@ -259,8 +282,11 @@ func stillWhole(up []*underTest) []*underTest {
 // with runs stages on fresh brokers of a program.
 func (m *Macro) with(ctx context.Context, r Run, which func(int) (string, error),
 	stages func(context.Context, *underTest) error) (paired.Outcome, error) {
-	t := r.Turn
-	tr, err := m.Trial(r.Program, r.Dir, RunName(t), load.Spec{Rate: t.Load[LoadRate], Capacity: t.Load[LoadCapacity],
+	t, trial := r.Turn, m.Trial
+	if r.pastBudget || r.Profile != nil && r.Profile.Metric == ValueSustained {
+		trial = m.pastBudgetTrial
+	}
+	tr, err := trial(r.Program, r.Dir, RunName(t), load.Spec{Rate: t.Load[LoadRate], Capacity: t.Load[LoadCapacity],
 		Warmup: m.warmup, Window: m.window, Seed: uint64(t.Number) + 1})
 	if err != nil {
 		return paired.Outcome{}, err

@@ -43,6 +43,8 @@ func (m *Macro) Phase(metric string) string {
 		return "consume"
 	case ValueSaturated:
 		return "produce as fast as it goes"
+	case ValueSustained:
+		return "produce past the WAL budget"
 	}
 	return "produce at a fixed rate"
 }

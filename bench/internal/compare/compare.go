@@ -63,9 +63,10 @@ type Comparison struct {
 	Benchmark func(*lab.Lab) benchmark.Benchmark
 	Judge     paired.Judge
 
-	settings string  // what the file Config holds
-	planted  *Mutant // in head; nil: none
-	plan     paired.Plan
+	settings    string  // what the file Config holds
+	planted     *Mutant // in head; nil: none
+	plan        paired.Plan
+	belowBudget bool // base cannot be measured past its WAL budget
 }
 
 // Fault ends a comparison by a fault of what was compared or of how: paired.ErrViolation,
@@ -226,6 +227,8 @@ func (c *Comparison) minutes(blocks int) int {
 	block := benchmark.MacroBlock
 	if c.Micro {
 		block = benchmark.MicroBlock
+	} else if c.pastBudget() {
+		block += benchmark.PastBudgetBlock
 	}
 	return int(math.Ceil((time.Duration(blocks) * block).Minutes()))
 }
@@ -235,7 +238,16 @@ func (c *Comparison) chosen(l *lab.Lab) benchmark.Benchmark {
 	if c.Micro {
 		return &benchmark.Micro{Lab: l}
 	}
-	return benchmark.NewMacro(l, c.Warmup, c.Window, c.settings)
+	m := benchmark.NewMacro(l, c.Warmup, c.Window, c.settings)
+	m.PastBudget = c.pastBudget()
+	return m
+}
+
+// pastBudget reports whether runs with brokers have the phase past the WAL budget. The phase is skipped if another
+// metric decides alone.
+func (c *Comparison) pastBudget() bool {
+	decides := func(m gate.Metric) bool { return m.Name == c.Metric }
+	return !c.belowBudget && !slices.ContainsFunc(gate.Default().Metrics, decides)
 }
 
 // diskNeed is the most that the runs of one moment and their programs may write.
@@ -264,6 +276,9 @@ func (c *execution) measure(ctx context.Context) (_ *conclusion.Verdict, err err
 		if err := c.check(ctx, side); err != nil {
 			return nil, err
 		}
+	}
+	if err := c.checkPastBudget(ctx); err != nil {
+		return nil, err
 	}
 	led, err := c.openLedger(c.lab.Opt.Results, "", c.described(), c.cfg.Seed)
 	if err != nil {

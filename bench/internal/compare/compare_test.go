@@ -2,16 +2,23 @@ package compare
 
 import (
 	"errors"
+	"fmt"
+	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 
 	"dyno/bench/attribute"
+	"dyno/bench/gate"
 	"dyno/bench/internal/benchmark"
+	"dyno/bench/internal/lab"
+	"dyno/bench/internal/machine"
 	"dyno/bench/internal/process"
 	"dyno/bench/paired"
+	"dyno/bench/record"
 	"dyno/internal/pproftest"
 
 	"github.com/google/pprof/profile"
@@ -103,5 +110,40 @@ func TestMutantsAreDocumented(t *testing.T) {
 		if row := rows[m.Name]; !strings.Contains(row, m.What) || !strings.Contains(row, m.Lane) {
 			t.Errorf("%s: docs/gate.md says %q, not %q and %q", m.Name, row, m.What, m.Lane)
 		}
+	}
+}
+
+// The sustained throughput decides unless base cannot be measured past its WAL budget, and then the result says so.
+func TestAnOldBaseIsComparedBelowTheBudget(t *testing.T) {
+	opt := lab.Options{Results: t.TempDir(), Err: io.Discard}
+	opt.Lock, opt.Quiet = fmt.Sprint("@dyno-lab-test-old-base-", os.Getpid()), machine.AnyLoad
+	l, err := lab.Open(t.Context(), &opt, 0, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	for _, c := range []struct {
+		metric  string
+		planned bool
+		want    error
+	}{{"", true, nil}, {benchmark.ValueSustained, true, process.ErrUsage}, {benchmark.ValueSaturated, false, nil}} {
+		cfg := &Comparison{Request: Request{Base: "HEAD", Metric: c.metric}}
+		if err := cfg.prepare(); err != nil {
+			t.Fatal(err)
+		}
+		x := &execution{cfg: cfg, lab: l, benchmark: cfg.Benchmark(l),
+			programs: map[paired.Side]*benchmark.Program{paired.Base: {Path: "/bin/false"}}}
+		measured := func() bool { return x.described()["past_budget"] != nil }
+		decides := func() bool { return slices.Contains(cfg.plan.Rule.Metrics, gate.Sustained()) }
+		if measured() != c.planned || decides() != c.planned {
+			t.Errorf("--metric %q: the phase is measured: %v, and decides: %v", c.metric, measured(), decides())
+		}
+		if err := x.checkPastBudget(t.Context()); !errors.Is(err, c.want) || err == nil && (measured() || decides()) {
+			t.Errorf("--metric %q: %v; the phase is measured: %v, and decides: %v", c.metric, err, measured(), decides())
+		}
+	}
+	run := &record.Run{}
+	if l.Finish(run); !strings.Contains(strings.Join(run.Notes, "\n"), "covers only the speed below the budget") {
+		t.Errorf("notes %q", run.Notes)
 	}
 }

@@ -94,6 +94,33 @@ func (c *execution) check(ctx context.Context, side paired.Side) error {
 	return c.lab.Work.Settle(dir)
 }
 
+// checkPastBudget removes the phase past the WAL budget from the comparison if base is too old for it. Head gets no
+// such allowance: if it cannot do what base does, its runs count against it.
+func (c *execution) checkPastBudget(ctx context.Context) error {
+	m, ok := c.benchmark.(*benchmark.Macro)
+	if !ok || !m.PastBudget {
+		return nil
+	}
+	dir, err := c.lab.Work.Fresh()
+	if err != nil {
+		return err
+	}
+	err = lab.BlameDisk(dir, m.CheckPastBudget(ctx, c.programs[paired.Base], dir))
+	switch {
+	case !errors.Is(err, benchmark.ErrNoPastBudget) || errors.Is(err, process.ErrNoSpace):
+	case c.cfg.Metric != "":
+		err = fmt.Errorf("%w: base %w: choose a later commit or another --metric", process.ErrUsage, err)
+	default:
+		note := fmt.Sprintf("base %v; the verdict covers only the speed below the budget", err)
+		c.lab.CautionLast(note)
+		c.lab.Progress.Clear()
+		fmt.Fprintln(c.lab.Opt.Err, "caution:", note)
+		m.PastBudget, c.cfg.belowBudget = false, true
+		c.cfg.plan.Rule, err = c.cfg.rule()
+	}
+	return errors.Join(err, c.lab.Work.Settle(dir))
+}
+
 // openLedger goes on with the ledger of blocks of that kind in a directory, or begins one,
 // and keeps the names of directories apart from those of earlier invocations.
 func (c *execution) openLedger(root, kind string, config map[string]any, seed uint64) (*paired.Ledger, error) {

@@ -54,6 +54,7 @@ var terms = map[string]term{
 	"produce_cpu_s_per_million": {"broker CPU to produce", "CPU time of all brokers for records that are written"},
 	"consume_cpu_s_per_million": {"broker CPU to consume", "CPU time of all brokers for records that are read"},
 	"records_per_s":             {"throughput", "acknowledged in each second, as fast as the brokers take them"},
+	"sustained_records_per_s":   {"sustained throughput", "at full load, with WAL reclaim and retention active"},
 	"response_p99_ms":           {"p99 response", "99 of 100 records were acknowledged within this time"},
 	"produce_cpu":               {"CPU to produce", "CPU time for records that are written"},
 	"consume_cpu":               {"CPU to consume", "CPU time for records that are read"},

@@ -135,6 +135,9 @@ func ResampleTrials(ctx context.Context, w io.Writer, root string, micro bool, t
 	if err != nil {
 		return err
 	}
+	rule.Metrics = slices.DeleteFunc(rule.Metrics, func(m gate.Metric) bool { // Older blocks lack the newer metrics.
+		return slices.ContainsFunc(blocks, func(b trialBlock) bool { return len(b.Runs) > 0 && b.Runs[0][m.Name] == 0 })
+	})
 	busy := ""
 	if taken > 0 {
 		busy = fmt.Sprintf(" in which other work took at least %.0f %% of the CPU time", 100*taken)

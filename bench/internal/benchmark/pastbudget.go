@@ -1,0 +1,116 @@
+package benchmark
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"time"
+
+	"dyno/bench/internal/cluster"
+	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/load"
+	"dyno/bench/internal/process"
+	"dyno/bench/paired"
+	"dyno/bench/record"
+)
+
+// The last phase of a run measures the throughput past the WAL budget. It starts fresh brokers with a small budget,
+// because filling the default budget would take minutes. The two clusters of a pair do not take turns as in the other
+// phases: while one cluster was measured, the other would reclaim its WAL on the same disk.
+const (
+	pastBudgetWAL    = 64 << 20
+	pastBudgetWarmup = time.Second
+	pastBudgetWindow = 3 * time.Second
+
+	// PastBudgetBlock is about how much the phase adds to MacroBlock.
+	PastBudgetBlock = 35 * time.Second
+)
+
+// ErrNoPastBudget means that a program lacks the settings or the metrics that the phase past the WAL budget needs.
+var ErrNoPastBudget = errors.New("cannot be measured past its WAL budget")
+
+func pastBudgetStorage() load.Storage {
+	return load.NewStorage(pastBudgetWAL, cluster.Nodes, cluster.Partitions, cluster.Nodes)
+}
+
+// pastBudgetTrial returns the saturating load of the phase, on brokers in a new directory below dir.
+func (m *Macro) pastBudgetTrial(p *Program, dir, name string, spec load.Spec) (*load.Trial, error) {
+	storage, small := pastBudgetStorage(), *m
+	dir = filepath.Join(dir, "past-budget")
+	var err error
+	if small.settings, err = storage.Settings(m.settings); err != nil {
+		return nil, err
+	}
+	if err := os.Mkdir(dir, 0o755); err != nil {
+		return nil, err
+	}
+	// The generator is not probed: compared with its capacity, the faster side would be the invalid one.
+	t, err := small.Trial(p, dir, name+", past the WAL budget", load.Spec{Warmup: pastBudgetWarmup,
+		Window: pastBudgetWindow, Seed: spec.Seed, Probe: -1, Live: true})
+	if err != nil {
+		return nil, err
+	}
+	t.Sustained, t.SkipDiskRate, t.Fill = true, true, storage.FillRecords(macroRecordBytes)
+	return t, nil
+}
+
+// CheckPastBudget starts the brokers of a program with the settings of the phase, and looks for the metrics that show
+// WAL reclaim and retention. Error: ErrNoPastBudget.
+func (m *Macro) CheckPastBudget(ctx context.Context, p *Program, dir string) error {
+	t, err := m.pastBudgetTrial(p, dir, "check", load.Spec{})
+	if err != nil {
+		return err
+	}
+	err = t.On(ctx, func(ctx context.Context, c *cluster.Cluster) error {
+		total, err := c.Sample(ctx, m.http)
+		if err != nil {
+			return err
+		}
+		if err := total.Seen.Need(load.MetricReclaimed, load.MetricFreed); err != nil {
+			return fmt.Errorf("%w: %w", ErrNoPastBudget, err)
+		}
+		return nil
+	})
+	if errors.Is(err, process.ErrStart) {
+		// The brokers' own words may name paths, which a result must not hold.
+		fmt.Fprintln(m.lab.Opt.Err, "caution:", err)
+		return fmt.Errorf("%w: its brokers do not start with a small WAL budget and retention limit", ErrNoPastBudget)
+	}
+	return err
+}
+
+// runPastBudget adds the phase to a run whose other phases count.
+func (m *Macro) runPastBudget(ctx context.Context, r Run, which func(int) (string, error), out *paired.Outcome) error {
+	r.pastBudget = true
+	start := time.Now()
+	phase, err := m.with(ctx, r, which, func(ctx context.Context, u *underTest) error {
+		if err := m.produce(ctx, u); err != nil || u.rep.Status != record.OK {
+			return err
+		}
+		values := u.rep.Values
+		if why := conclusion.NotSteadyState(values); why != "" {
+			u.rep.Status, u.rep.Problem = record.Invalid, why
+		}
+		u.rep.Values = map[string]float64{ValueSustained: values["throughput"]}
+		if traffic, ok := values[conclusion.ValueDiskTraffic]; ok {
+			u.rep.Values[conclusion.ValueDiskTraffic] = traffic
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	out.Seconds += time.Since(start).Seconds()
+	if phase.Program != out.Program {
+		out.Program = "several"
+	}
+	if phase.Status != paired.OK {
+		out.Status, out.Problem = phase.Status, "past the WAL budget: "+phase.Problem
+		return nil
+	}
+	maps.Copy(out.Values, phase.Values)
+	return nil
+}
