@@ -29,7 +29,7 @@ var systems = map[string]draw.Series{"dyno": {Name: "dyno", Hue: 0}, "kafka": {N
 
 const (
 	// pointsMax bounds the points of a line. Longer series are averaged over several seconds.
-	pointsMax = 120
+	pointsMax = 150
 	// diskRuleMax is how many times above the highest throughput the disk's limit is still drawn. A higher line would
 	// flatten the others.
 	diskRuleMax = 3
@@ -55,7 +55,10 @@ func WriteChart(dir, name, path string) error {
 	for _, c := range throughputCharts(run) {
 		if name == "" || name == c.name {
 			c.plot.Text += fmt.Sprintf(" Result %s.", run.ID)
-			return record.WriteWhole(path, c.plot.Document())
+			if err := record.WriteWhole(path, c.plot.Document()); err != nil {
+				return fmt.Errorf("write the chart to %s: %w", path, err)
+			}
+			return nil
 		}
 		names = append(names, c.name)
 	}
@@ -92,7 +95,8 @@ func throughputCharts(run *record.Run) (charts []chart) {
 			}
 		}
 		if len(lines) > 0 {
-			charts = append(charts, chart{cmp.Or(b.Name, conclusion.ArmSaturate), throughputPlot(chartTitle(run, b.Name), lines)})
+			plot := throughputPlot(chartTitle(run, b.Name), lines)
+			charts = append(charts, chart{cmp.Or(b.Name, conclusion.ArmSaturate), plot})
 		}
 	}
 	return charts
@@ -106,7 +110,7 @@ func repetitionsWithSeries(arm *record.Arm) []record.Repetition {
 
 func chartTitle(run *record.Run, block string) string {
 	if run.Kind == record.KindSuite {
-		return "Full load from empty brokers to the steady state"
+		return fmt.Sprintf("Full load, starting with empty brokers; the last %v s are timed", run.Config["window_s"])
 	}
 	title, _ := run.Config["title_"+block].(string)
 	return cmp.Or(title, block, "Throughput over time")
@@ -140,12 +144,12 @@ func throughputPlot(title string, lines []timeline) draw.Plot {
 		}
 		plot.Series = append(plot.Series, line)
 		if rate, ok := l.rep.Values["throughput"]; ok {
-			measured = append(measured, line.Name+" "+conclusion.Grouped(rate))
+			measured = append(measured, conclusion.Grouped(rate)+" for "+line.Name)
 		}
 	}
 	plot.Text = fmt.Sprintf("Acknowledged records in steps of %d s.", step)
 	if len(measured) > 0 {
-		plot.Text += " Records/s in the timed window: " + strings.Join(measured, "; ") + "."
+		plot.Text += " Records/s in the timed window: " + strings.Join(measured, ", ") + "."
 	}
 	addDiskRate(&plot, lines, highest)
 	plot.Fit("", nil, "records/s", fromZero)

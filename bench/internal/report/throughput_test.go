@@ -17,7 +17,7 @@ func TestThroughputOverTime(t *testing.T) {
 	dir := labtest.Sustained(t, t.TempDir())
 	page := html.UnescapeString(labtest.DrawnReport(t, dir, ""))
 	for _, want := range []string{
-		"Three nodes <b>", "in steps of 5 s", "dyno 150,000; Apache Kafka 50,000.", // the median repetition
+		"Three nodes <b>", "in steps of 5 s", "150,000 for dyno, 50,000 for Apache Kafka.", // the median repetition
 		"raw write rate is 600 MB/s. That is 200,000 records/s", "raw disk rate, 600 MB/s",
 		`<th scope="row">2.5</th><td data-name="dyno">152k</td>`, // the mean of the first five seconds
 		"That is 2,000,000 records/s",
