@@ -20,6 +20,7 @@ import (
 	"dyno/engine/kafka"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
+	"dyno/engine/store"
 	"dyno/wal"
 	"dyno/wal/vfs"
 )
@@ -82,14 +83,17 @@ func runCrash(seed uint64) error {
 	return w.verifyLast()
 }
 
-// config is that of the next cycle: the cycles alternate between the kinds of space.
+// config is that of the next cycle: the cycles alternate between the kinds of space, and between
+// sharing and copying.
 func (w *crashWorld) config() Config {
 	w.opened++
-	return Config{
+	c := Config{
 		DataDir: "d/n", KafkaAddr: "127.0.0.1:0", AdminAddr: "127.0.0.1:0", FS: w.disk,
 		WAL: WALConfig{SegmentBytes: 64 << 10, BudgetBytes: 128 << 10, SpareSegments: 1, Space: wal.Space(w.opened % 3), MoveEvery: time.Millisecond, TailBytes: 32 << 10},
 		Log: slog.New(slog.DiscardHandler),
 	}
+	c.WAL.SharedBatchBytes = []int64{1, 1 << 20, 1, 1}[w.opened%4]
+	return c
 }
 
 // life opens the node, checks what it kept, loads it, and cuts the power. It
@@ -268,8 +272,8 @@ func (w *crashWorld) verifyLast() error {
 	return errors.Join(w.verify(node), node.Close())
 }
 
-// damage changes one durable byte of the log. The node must refuse to start, or
-// have lost nothing.
+// damage changes one durable byte of the log. The node must refuse to start, refuse to read
+// the damaged batch, or have lost nothing.
 func (w *crashWorld) damage() (ended bool, err error) {
 	dir := "d/n/" + walDir
 	names, err := w.disk.List(dir)
@@ -293,7 +297,11 @@ func (w *crashWorld) damage() (ended bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("open after damage of %s: %w", name, err)
 	}
-	return true, errors.Join(w.verifyDamaged(node), node.Close())
+	err = w.verifyDamaged(node)
+	if errors.Is(err, store.ErrCorrupt) && strings.Contains(err.Error(), name) { // a shared segment is checked on reading
+		err = nil
+	}
+	return true, errors.Join(err, node.Close())
 }
 
 // verifyDamaged allows what the log cannot tell from a tear: the last flush,

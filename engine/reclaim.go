@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"path"
 	"syscall"
 
 	"dyno/engine/metadata"
@@ -12,7 +13,8 @@ const (
 	// reclaimWorkers is how many partitions are written and synced at a time. Syncs that overlap share
 	// the commits of the file system's journal.
 	reclaimWorkers = 8
-	// lowSpaceSegments is the free space, in WAL segments, below which all dead space is freed.
+	// lowSpaceSegments is the free space, in WAL segments, below which all dead space is freed
+	// and batches are copied instead of shared.
 	lowSpaceSegments = 16
 )
 
@@ -41,7 +43,7 @@ func (n *Node) startOffloader() {
 
 		Shared: n.storage.Shared, SharedBatchBytes: n.cfg.WAL.SharedBatchBytes,
 		MayShare:   func() bool { return n.meta.Image().Level() >= metadata.LevelShared },
-		LowOnSpace: func() bool { return !n.hasRoom(lowSpaceSegments) },
+		LowOnSpace: func() bool { return !n.hasRoom(path.Join(n.home, walDir), lowSpaceSegments) },
 		Workers:    reclaimWorkers, StagedMax: stagedMax(),
 	})
 	n.offloadLoop = reclaim.StartLoop(n.offloader, reclaim.LoopConfig{
@@ -54,11 +56,11 @@ func (n *Node) startOffloader() {
 type reclaimNode struct{ n *Node }
 
 // HasRoom implements reclaim.Node.
-func (r reclaimNode) HasRoom() bool { return r.n.hasRoom(1) }
+func (r reclaimNode) HasRoom() bool { return r.n.hasRoom(r.n.home, 1) }
 
-// hasRoom reports whether the disk has room for a number of WAL segments.
-func (n *Node) hasRoom(segments int64) bool {
-	free, err := n.cfg.FS.Free(n.home)
+// hasRoom reports whether the disk of dir has room for a number of WAL segments.
+func (n *Node) hasRoom(dir string, segments int64) bool {
+	free, err := n.cfg.FS.Free(dir)
 	return err == nil && free >= segments*n.cfg.WAL.SegmentBytes
 }
 

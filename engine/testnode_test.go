@@ -66,6 +66,7 @@ func testLog() WALConfig {
 // smallLog makes the log move its segments to partition files all the time.
 func smallLog(c *Config) {
 	c.WAL = WALConfig{SegmentBytes: 64 << 10, BudgetBytes: 128 << 10, SpareSegments: 1, MoveEvery: time.Millisecond, TailBytes: 32 << 10}
+	c.WAL.SharedBatchBytes = 4000 // most tests then have both shared and copied batches
 }
 
 // faulty puts a plan of faults between the node and its disk.

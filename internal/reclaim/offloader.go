@@ -42,8 +42,8 @@ type Config struct {
 	// SharedBatchBytes is the mean size from which the batches of a partition stay in a segment. The default is
 	// DefaultSharedBatchBytes.
 	SharedBatchBytes int64
-	// LowOnSpace reports whether the disk is nearly full. Dead space in shared segments is then not tolerated. It may
-	// be nil.
+	// LowOnSpace reports whether the WAL's disk is nearly full. No further segment is then shared, and no dead space is
+	// tolerated. It may be nil.
 	LowOnSpace func() bool
 
 	// Workers is how many partitions are written and synced at a time. With 0 or 1 no goroutine is started.
@@ -233,8 +233,7 @@ func (o *Offloader) collect(ctx context.Context) error {
 	}
 	thorough := false
 	if shared.Stats().Segments > 0 || o.cfg.WAL.Reusable() > 0 {
-		thorough = o.cfg.WAL.Full() || time.Since(o.thoroughAt) >= thoroughEvery ||
-			o.cfg.LowOnSpace != nil && o.cfg.LowOnSpace()
+		thorough = time.Since(o.thoroughAt) >= thoroughEvery || o.lowOnSpace()
 	}
 	if thorough {
 		o.thoroughAt = time.Now()
@@ -249,6 +248,11 @@ func (o *Offloader) collect(ctx context.Context) error {
 		}
 		thorough = false
 	}
+}
+
+// lowOnSpace reports whether the WAL's disk is full or nearly full.
+func (o *Offloader) lowOnSpace() bool {
+	return o.cfg.WAL.Full() || o.cfg.LowOnSpace != nil && o.cfg.LowOnSpace()
 }
 
 // stillLive handles a segment that has live entries after it was emptied. Usually a stream changed

@@ -117,7 +117,8 @@ func (p *pass) run(ctx context.Context) error {
 func (p *pass) plan() ([][]part, error) {
 	plan := make([][]part, len(p.segments))
 	var shared []uint64
-	share := p.cfg.Shared != nil && p.cfg.MayShare()
+	// A WAL without room needs its segments back, and copying may help it: the files may be on another disk.
+	share := p.cfg.Shared != nil && p.cfg.MayShare() && !p.lowOnSpace()
 	for i := range p.segments {
 		plan[i] = p.parts(&p.segments[i])
 		var large int64
@@ -136,7 +137,14 @@ func (p *pass) plan() ([][]part, error) {
 	if len(shared) == 0 || mutated("not-shared") {
 		return plan, nil
 	}
-	return plan, p.cfg.WAL.Share(shared...)
+	err := p.cfg.WAL.Share(shared...)
+	if hosting.IsDiskFull(err) { // the segments can still be copied
+		for i := range plan {
+			plan[i] = p.parts(&p.segments[i])
+		}
+		return plan, nil
+	}
+	return plan, err
 }
 
 // isLarge says whether the batches of a part are large enough to stay in the segment, and are still needed.

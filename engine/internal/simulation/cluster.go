@@ -113,6 +113,9 @@ func (n *node) start() {
 		// Segments fill up in seconds, so that entries move to files.
 		WAL: engine.WALConfig{SegmentBytes: 256 << 10, BudgetBytes: 512 << 10, SpareSegments: 1, TailBytes: 64 << 10},
 	}
+	if n.id%3 != 0 { // two nodes of three keep even small batches in shared segments
+		cfg.WAL.SharedBatchBytes = 1
+	}
 	peers := slices.Clone(n.c.founders)
 	if !slices.Contains(peers, n) {
 		peers = append(peers, n)
