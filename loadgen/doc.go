@@ -60,11 +60,12 @@
 //   - sent = acked + failed + unknown once Run has returned.
 //   - One goroutine stamps records of a producer (its sender) and one at a time settles them
 //     (the client library calls promises serially), so a producer's ledger needs no lock; the
-//     verifier reads it after both have ended.
+//     verifier reads it after both have ended. A live verifier keeps its own record of what it
+//     has seen, and compares the two at the end.
 //   - Recording a latency allocates nothing and holds a lock only against the once-a-second
 //     epoch swap.
 //   - Memory: slots are a fixed ring and histograms are fixed; the ledger grows by about 0.125
-//     bits per settled record, twice that with Config.Verify, and each second adds some
+//     bits per settled record, 0.44 bits with verification, and each second adds some
 //     kilobytes of encoded histograms.
 //
 // # Files
@@ -76,7 +77,9 @@
 //	schedule.go, machine.go    when a record is due; the clock, and what this machine spends
 //	slots.go, sender.go        one producer: the way of a record
 //	hist.go, load.go           what is measured; all producers, from first to last
-//	read.go, verify.go         reading back, and judging what was read
+//	read.go, consumers.go      reading after the window, and during it
+//	auditor.go, verify.go      checking each record that was read; the findings
+//	steady.go                  whether the window was steady, its phases, and ending it once it is
 //	run.go                     a whole run, by the parts above
 //	bottleneck.go, result.go   what limited it; the report and its files
 //

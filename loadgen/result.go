@@ -65,7 +65,8 @@ type Result struct {
 	system    System                      // nil: Kafka
 	hists     [seriesCount]*hdr.Histogram // of the timed window; nil: not measured
 	intervals []interval
-	timed     seconds
+	timed     seconds   // the whole seconds of the timed window
+	varies    bool      // the schedule changes the rate, so steadiness was not tested
 	begun     time.Time // wall clock at ns 0 of intervals
 }
 
@@ -468,6 +469,12 @@ func (r *Result) WritePrometheus(path string) error {
 	gauge("records_per_second", "Records a second over the timed window: of this run, as the cluster's end offsets confirm them, or read.").WithLabelValues().Set(r.MsgsPerS)
 	gauge("bytes_per_second", "Bytes of keys and values a second over the timed window.").WithLabelValues().Set(r.BytesPerS)
 	gauge("client_cpu_seconds", "Processor time of the load generator over the timed window.").WithLabelValues().Set(r.ClientCPUS)
+	if r.Steady != nil {
+		steady := gauge("steady", "1 if throughput and latency were level in the window, else 0.").WithLabelValues()
+		if *r.Steady {
+			steady.Set(1)
+		}
+	}
 	latency := gauge("latency_seconds", "Quantiles of the timed window by what is measured; see the load generator's documentation.", "series", "quantile")
 	for i, q := range []*Quantiles{r.Response, r.Service, r.Delay, r.E2E} {
 		if q == nil {

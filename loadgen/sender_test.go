@@ -473,3 +473,41 @@ func BenchmarkCapacity(b *testing.B) {
 		})
 	}
 }
+
+// TestWindowThatEndsEarlyLeavesNothingUnsent moves the end forward, as Config.UntilSteady does.
+func TestWindowThatEndsEarlyLeavesNothingUnsent(t *testing.T) {
+	s := newSim(t, Config{Rate: 100, Duration: time.Minute}, func(s *sim, r *kgo.Record, answer answer) {
+		if s.now == 2e9 {
+			s.load.win.end.Store(s.now + 1)
+		}
+		answer(r, nil)
+	})
+	if sum := s.run(t).sum; sum.acked != 201 || sum.censored != 0 || s.lag.unsent != 0 {
+		t.Errorf("%d acknowledged, %d censored, %d unsent", sum.acked, sum.censored, s.lag.unsent)
+	}
+}
+
+// TestLatencyAloneIsNotSteady has a fixed rate whose response time rises after a stall without answers.
+func TestLatencyAloneIsNotSteady(t *testing.T) {
+	for _, c := range []struct {
+		before, after int64
+		steady        bool
+	}{{2e6, 10e6, false}, {1e5, 4e5, true}} {
+		var list seconds
+		for i := range int64(60) {
+			iv := interval{StartNs: i * 1e9, EndNs: (i + 1) * 1e9, Acked: 100}
+			iv.Response = &Quantiles{P50: 1e5, P99: c.before}
+			if i == 30 {
+				iv.Acked, iv.Response = 0, nil
+			} else if i > 30 {
+				iv.Response.P99 = c.after
+			}
+			list = append(list, iv)
+		}
+		steady, phases := list.steadiness(0, 1)
+		if last := phases.P99[len(phases.P99)-1]; *steady != c.steady || len(phases.Throughput) != 1 ||
+			!c.steady && (phases.Stable.From != 30*time.Second || last.Start != float64(c.after)) {
+			t.Errorf("p99 from %d to %d ns: steady %t, %+v", c.before, c.after, *steady, phases)
+		}
+	}
+}

@@ -19,6 +19,8 @@ const (
 	untilSteadyDefault = 10 * time.Minute
 	// stableMin is the length, in intervals, of the shortest stretch that is reported as a stable phase.
 	stableMin = 10
+	// dipBelow is the share of the median rate below which a second is part of a dip.
+	dipBelow = 0.8
 	// latencyFloor is added to each latency of a series before the test, so that a change of a fraction of a
 	// millisecond does not matter, whatever its ratio.
 	latencyFloor = float64(time.Millisecond)
@@ -62,12 +64,13 @@ type seconds []interval
 
 // timed returns the whole intervals of the timed window, without warm-up and drain.
 func (t *tally) timed(warmEnd, end int64) seconds {
-	var list seconds
-	for _, iv := range t.intervals {
-		if iv.StartNs >= warmEnd && iv.StartNs < end && iv.EndNs <= end+tickSlack &&
-			iv.EndNs-iv.StartNs > int64(collectEvery)/2 {
-			list = append(list, iv)
-		}
+	list := t.intervals
+	short := func(iv *interval) bool { return iv.EndNs-iv.StartNs <= int64(collectEvery)/2 }
+	for len(list) > 0 && (list[0].StartNs < warmEnd || short(&list[0])) {
+		list = list[1:]
+	}
+	for len(list) > 0 && (list[len(list)-1].EndNs > end+tickSlack || short(&list[len(list)-1])) {
+		list = list[:len(list)-1]
 	}
 	return list
 }
@@ -135,13 +138,18 @@ func (v verdicts) lastStable(n int) (from, to int) {
 	return 0, 0
 }
 
-// levelFor reports whether every series has been level for the last d, with records acknowledged.
+// levelFor reports whether every series has been level for the last d. It is false while the rate is in a dip,
+// because the test cannot yet tell a dip from the beginning of a cliff.
 func (s seconds) levelFor(d time.Duration) bool {
 	if len(s) < int(d/collectEvery) {
 		return false
 	}
 	from, to := s.test().lastStable(len(s))
-	return to == len(s) && to-from >= int(d/collectEvery) && stats.Median(s[to-3:].rates()) > 0
+	if to < len(s) || to-from < int(d/collectEvery) {
+		return false
+	}
+	rates := s[from:].rates()
+	return rates[len(rates)-1] > dipBelow*stats.Median(rates)
 }
 
 // steadiness tests the intervals of a window that began at origin. It returns nil, nil if they are too few.
@@ -203,7 +211,8 @@ func (s *session) testSteadiness(r *Result) {
 	if s.cfg.UntilSteady {
 		r.SteadyReached = new(l.reachedSteady.Load())
 	}
-	if !s.cfg.levelSchedule() {
+	r.varies = !s.cfg.levelSchedule()
+	if r.varies {
 		return
 	}
 	r.Detail.Steady = steadyState(r.timed.rates())
@@ -216,10 +225,10 @@ func (r *Result) Rates() []float64 { return r.timed.rates() }
 // writeSteadiness says whether the window was steady, and if it was not, what changed and when.
 func (r *Result) writeSteadiness(w io.Writer) {
 	switch {
-	case r.Steady == nil && time.Duration(len(r.timed))*collectEvery < stats.SteadyMin:
-		fmt.Fprintf(w, "steady\tunknown: the test needs more than %v\n", stats.SteadyMin)
-	case r.Steady == nil:
+	case r.varies:
 		fmt.Fprintln(w, "steady\tunknown: the schedule changes the rate")
+	case r.Steady == nil:
+		fmt.Fprintf(w, "steady\tunknown: the run is too short to tell (at least %v, more if noisy)\n", stats.SteadyMin)
 	case *r.Steady:
 		fmt.Fprintln(w, "steady\tyes: no shift or drift in throughput or latency")
 	default:

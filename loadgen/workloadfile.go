@@ -20,6 +20,9 @@ type workloadFile struct {
 	Records  int64         `yaml:"records" doc:"instead of duration: end after so many records"`
 	Warmup   time.Duration `yaml:"warmup" doc:"load before that, which is not measured (default none)"`
 
+	UntilSteady bool          `yaml:"until-steady" doc:"true ends the window once the load is level, within duration"`
+	SteadyFor   time.Duration `yaml:"steady-for" doc:"with until-steady, how long the load must be level (default 60s)"`
+
 	Size            string  `yaml:"size" doc:"record value in bytes, or lognormal:MEAN[:SIGMA[:MAX]] (default 1024)"`
 	Keys            string  `yaml:"keys" doc:"none, uniform[:COUNT], zipf[:COUNT[:SKEW]] or hot[:COUNT[:HOT[:SHARE]]]"`
 	Compressibility float64 `yaml:"compressibility" doc:"share of a value that a codec can remove, 0 to 1 (default 0)"`
@@ -120,6 +123,8 @@ func (w *workload) overridden(key string) bool {
 		return slices.ContainsFunc(paces, w.given)
 	case slices.Contains(ends, key):
 		return slices.ContainsFunc(ends, w.given)
+	case key == "until-steady" || key == "steady-for":
+		return w.given(key) || w.given("records")
 	case key == "arrivals":
 		return w.given("arrivals") || w.given("closed-loop") || w.given("saturate")
 	}
@@ -162,6 +167,10 @@ func (w *workload) apply(cfg *Config, key string) (err error) {
 		cfg.Duration = f.Duration
 	case "records":
 		cfg.Records = f.Records
+	case "until-steady":
+		cfg.UntilSteady = f.UntilSteady
+	case "steady-for":
+		cfg.SteadyFor = f.SteadyFor
 	case "producers":
 		cfg.Producers = f.Producers
 	case "consumers":

@@ -20,7 +20,9 @@ const (
 	shiftZ = 3.5
 	// wanderShare is the size of the slow wander that is assumed, as a share of the standard deviation of the noise.
 	// Wander that is slower than a phase does not average out, and cannot be estimated from the phase itself.
-	wanderShare = 0.35
+	wanderShare = 0.5
+	// wanderMax bounds that wander, as a share of the tolerance: deep dips raise the noise, and not the wander.
+	wanderMax = 0.5
 	// correlationMax bounds the estimate of the lag-1 autocorrelation of the noise.
 	correlationMax = 0.7
 )
@@ -125,7 +127,8 @@ func (g *segmenter) noise(list []segment) noise {
 // contrast is the difference between the levels of two segments, divided by the smallest difference that both matters
 // and exceeds the noise. The segments differ if it is at least 1.
 func (g *segmenter) contrast(a, b segment, e noise) float64 {
-	variance := e.longRun*(1/float64(a.len())+1/float64(b.len())) + wanderShare*wanderShare*e.variance
+	wander := min(wanderShare*math.Sqrt(e.variance), wanderMax*g.tolerance)
+	variance := e.longRun*(1/float64(a.len())+1/float64(b.len())) + wander*wander
 	return math.Abs(g.level(a)-g.level(b)) / max(g.tolerance, shiftZ*math.Sqrt(variance))
 }
 

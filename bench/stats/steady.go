@@ -12,6 +12,9 @@ const (
 	steadyPointsMin = 8
 	// steadyPointsMax bounds the quadratic search. Neighbouring points of a longer series are averaged first.
 	steadyPointsMax = 600
+	// jumpMax bounds the mean jump between neighbouring rates, as a share of the mean rate. Neighbouring points of a
+	// rougher series are averaged first.
+	jumpMax = 0.4
 
 	// throughputTolerance and latencyTolerance are the smallest ratios between two levels that matter.
 	throughputTolerance = 1.10
@@ -28,7 +31,8 @@ type Phase struct {
 	Start, End float64
 }
 
-// Steadiness is a series divided into phases. Phases is empty if the series is too short to tell.
+// Steadiness is a series divided into phases. Phases is empty if the series is too short to tell, which
+// also depends on its noise.
 type Steadiness struct {
 	Phases []Phase
 }
@@ -76,6 +80,12 @@ func steadiness(xs []float64, step time.Duration, latency bool) Steadiness {
 		level, tolerance = Median, latencyTolerance
 	}
 	width := (len(xs) + steadyPointsMax - 1) / steadyPointsMax
+	for !latency && rough(coarsen(xs, width, mean)) {
+		width++
+		if len(xs)/width < steadyPointsMin {
+			return Steadiness{}
+		}
+	}
 	g := newSegmenter(coarsen(xs, width, level), step*time.Duration(width), tolerance)
 	var s Steadiness
 	for _, seg := range g.segments() {
@@ -93,6 +103,16 @@ func steadiness(xs []float64, step time.Duration, latency bool) Steadiness {
 		s.Phases = append(s.Phases, p)
 	}
 	return s
+}
+
+// rough reports whether the points of a series of rates jump so much that a single point says little about the level,
+// as when many steps have no record at all.
+func rough(rates []float64) bool {
+	var jumps float64
+	for i := 1; i < len(rates); i++ {
+		jumps += math.Abs(rates[i] - rates[i-1])
+	}
+	return jumps > jumpMax*sum(rates)
 }
 
 // coarsen replaces each width points by their level. It drops the points that do not fill a last group.

@@ -16,6 +16,7 @@ import (
 const loadExamples = `  dyno load --brokers a:9092,b:9092 --topic t --create --partitions 8 --rf 3 --acks all --duration 30s --verify
   dyno load --brokers a:9092 --topic t --rate 20000 --arrivals poisson --consumers 2 --warmup 5s --duration 60s --out results
   dyno load --brokers a:9092 --topic t --closed-loop 64 --records 1000000 --json
+  dyno load --brokers a:9092 --topic t --saturate --until-steady --duration 20m --verify-live
   dyno load --brokers a:9092 --topic t --read --consumers 3
   dyno load --command-config client.properties --topic t --rate 5000
   dyno load --brokers a:9093 --topic t --tls-ca ca.pem --sasl scram-512:alice:password.txt --workload shop.yaml
@@ -52,7 +53,8 @@ func newLoadCommand() *cobra.Command {
 With neither --rate nor --closed-loop it saturates the cluster; --saturate says so. Response is counted from the intended start, so a stall is seen by every
 record that should have been sent during it. Flags override a workload file. With --read nothing is sent: what the topic holds is
 read from its beginning to where it ends now.
-Exit codes: 0 good, 1 violation, 64 usage, 69 could not reach or run.
+If throughput or latency shifts or drifts during the window, the result says "not steady" and names the phases.
+Exit codes: 0 good, 1 violation, 64 usage, 69 could not reach, run or check every record.
 Keys of a workload file, where a.b stands for b below a; workloads of OpenMessaging Benchmark are taken, too:
 
 ` + keyList(loadgen.WorkloadKeys()),

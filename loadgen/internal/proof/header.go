@@ -1,5 +1,5 @@
 // Package proof shows whether a cluster lost, duplicated, reordered or changed records: the
-// header that every record carries, and the ledger of what became of each.
+// header that every record carries, the ledger of what became of each, and the sightings of a reader.
 package proof
 
 import (
