@@ -412,6 +412,11 @@ type memory struct {
 	mu    sync.Mutex
 	parts [][]*kgo.Record // guarded by mu
 	from  []map[int]bool  // guarded by mu: partitions by producer
+
+	// No record is answered until each producer has sent as many records as want has partitions for it, so that
+	// no producer uses up the records of the load before another one is scheduled.
+	want    []map[int]bool
+	started sync.WaitGroup
 }
 
 func (m *memory) Prepare(_ context.Context, partitions int) error {
@@ -427,6 +432,7 @@ func (m *memory) Connect(_ context.Context, producer, partition int) (loadgen.Se
 	}
 	s := &memorySender{m: m, producer: producer, answers: make(chan func(), 1<<16)}
 	s.done.Go(func() {
+		m.started.Wait()
 		for answer := range s.answers {
 			answer()
 			s.open.Done()
@@ -469,6 +475,7 @@ func (m *memory) Close() {}
 type memorySender struct {
 	m        *memory
 	producer int
+	sent     int // guarded by m.mu
 	answers  chan func()
 	open     sync.WaitGroup // records without an answer
 	done     sync.WaitGroup
@@ -481,6 +488,9 @@ func (s *memorySender) TryProduce(_ context.Context, r *kgo.Record, promise func
 	r.Offset = int64(len(*p))
 	*p = append(*p, &kgo.Record{Partition: r.Partition, Offset: r.Offset, Value: slices.Clone(r.Value)})
 	s.m.from[s.producer][int(r.Partition)] = true
+	if s.sent++; s.sent <= len(s.m.want[s.producer]) {
+		s.m.started.Done()
+	}
 	s.m.mu.Unlock()
 	s.open.Add(1)
 	s.answers <- func() { promise(r, nil) }
@@ -506,9 +516,15 @@ func TestAnotherSystemIsLoaded(t *testing.T) {
 		"a loss":     {loadgen.Config{Producers: 1, Partitions: 1, Pending: 7}, 3, []map[int]bool{{0: true}}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := &memory{lose: c.lose}
+			m := &memory{lose: c.lose, want: c.from}
+			for _, partitions := range c.from {
+				m.started.Add(len(partitions))
+			}
 			c.cfg.System, c.cfg.Brokers, c.cfg.Verify = m, []string{"here:1"}, true
 			c.cfg.Warmup, c.cfg.Duration, c.cfg.Workload.Size.Fixed = 20*time.Millisecond, 50*time.Millisecond, 64
+			if c.cfg.Rate == 0 { // without a schedule, a busy machine may send nothing in so short a time
+				c.cfg.Duration, c.cfg.Records = 0, 500
+			}
 			r, err := loadgen.Run(t.Context(), c.cfg)
 			if err != nil {
 				t.Fatal(err)
