@@ -165,7 +165,7 @@ func build(t *testing.T, commit string) string {
 		}
 		run(t, exec.Command("tar", "-xf", dir+"/source.tar", "-C", root))
 	}
-	compile := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-o", dir+"/dyno", "./cmd/dyno")
+	compile := exec.Command("go", "build", "-buildvcs=false", "-o", dir+"/dyno", "./cmd/dyno")
 	compile.Dir = root
 	run(t, compile)
 	return dir + "/dyno"
