@@ -30,7 +30,7 @@
 //
 //	owner        runs                                                     every
 //	isr          in-sync replicas, fences, handovers, steps of moves      1 s, or 100 ms while moving
-//	offloadLoop  empties log segments above the budget                    100 ms to 1 s
+//	offloadLoop  empties log segments near the budget                     100 ms to 1 s
 //	retention    moves log starts                                         30 s
 //	clockWatch   looks for wall clocks that jump                          1 s
 //	balancer     evens out the cluster                                    5 s
@@ -47,8 +47,8 @@
 //
 // All partitions of a node share one log, so one fdatasync covers what all of them wrote
 // meanwhile: at one rate, 512 partitions need fewer syncs than 8
-// (20261220.03-partitions-part). The price is the offloader, which writes each byte a second
-// time.
+// (20261220.03-partitions-part). The price is the offloader, which writes small batches a
+// second time. Large batches stay where the log wrote them, in shared segments.
 //
 // A batch is one buffer from the socket to the disk, and one Raft entry. Joining small
 // batches into larger entries would take a copy and a second index; they share a
