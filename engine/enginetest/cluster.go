@@ -32,6 +32,8 @@ type Config struct {
 	// snapshots; each file is FileBytes large: 1 KiB.
 	Files     bool
 	FileBytes int64
+	// NoHoles gives the logs a file system that cannot punch holes, so shared segments are packed.
+	NoHoles bool
 	// Lag is how many entries a learner may lack that is to vote: 16.
 	Lag ids.LogIndex
 	// MinInsync is how many voters must hold what is acknowledged with acks=all,
@@ -87,6 +89,8 @@ type Cluster struct {
 	where map[ids.ReplicaID]ids.NodeID // every replica there ever was
 	moved int                          // moves that came to an end
 
+	sharing atomic.Bool // see ShareSegments
+
 	leaseReads uint64 // in ended incarnations
 
 	usual transport.Link         // of every way
@@ -96,7 +100,7 @@ type Cluster struct {
 	mu sync.Mutex // guards what follows: workers write it, one at a time
 	trace
 	checker
-	released int // segments that offloaders have emptied
+	reclaimed reclaimed
 }
 
 // New starts all nodes. There is no leader yet: see Node.Campaign and Node.Tick.

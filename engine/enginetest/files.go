@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"sync"
+	"syscall"
 	"testing/synctest"
 
 	"dyno/engine/ids"
@@ -102,8 +104,8 @@ func (n *Node) grant() bool {
 	return true
 }
 
-// gatedReplicas makes the offloader wait at the gate each time it looks up a replica. Any stimulus,
-// including a power cut, can therefore fall between two partitions of a round.
+// gatedReplicas makes the offloader wait at the gate each time it looks up a replica. Each pass of a
+// round begins with such lookups, so the pass begins when the test says so.
 type gatedReplicas struct {
 	*hosting.Manager
 	gate *gate
@@ -117,12 +119,41 @@ func (g gatedReplicas) Get(id ids.GroupID) *hosting.Replica {
 	return g.Manager.Get(id)
 }
 
+// sharedBatchBytes is a little below the mean size of the batches of a simulation. In a shared
+// segment, most partitions then refer to their batches, and some copy theirs.
+const sharedBatchBytes = 400
+
+// ShareSegments lets all nodes keep batches in shared segments from now on, as a cluster does after
+// its level is raised. Until then the offloaders copy every entry.
+func (c *Cluster) ShareSegments() {
+	c.note("share segments")
+	c.sharing.Store(true)
+}
+
+// reclaimed counts what the rounds of the offloaders have done.
+type reclaimed struct {
+	released, sharedBytes int64
+	discarded, trimmed    int64 // shared segments
+}
+
+// addReclaimed adds the counters of the node's incarnation to r, multiplied by sign.
+func (n *Node) addReclaimed(r *reclaimed, sign int64) {
+	offloader, shared := n.offloader.Stats(), n.storage.Shared.Stats()
+	n.c.mu.Lock()
+	defer n.c.mu.Unlock()
+	r.released += sign * offloader.Segments
+	r.sharedBytes += sign * offloader.SharedBytes
+	r.discarded += sign * shared.Discarded
+	r.trimmed += sign * (shared.Punched + shared.Packed)
+}
+
 // startReclaim creates the offloader and the retention of an incarnation. The budget is zero, so a
 // round empties every sealed segment, and the WAL never slows appends down.
 func (n *Node) startReclaim() {
 	n.offloading = false
 	n.offloader = reclaim.NewOffloader(reclaim.Config{
 		WAL: n.store.Log, SegmentBytes: n.c.cfg.SegmentBytes, Replicas: gatedReplicas{n.replicas, n.gate},
+		Shared: n.storage.Shared, MayShare: n.c.sharing.Load, SharedBatchBytes: sharedBatchBytes,
 	})
 	n.retention = reclaim.NewRetention(n.replicas, unknownTime{}, n.storage.Logger)
 }
@@ -173,24 +204,26 @@ func (n *Node) ToFiles(p int) bool {
 	})
 }
 
-// Reclaim begins a round of the offloader, which empties and releases the sealed segments of the
-// log. Each step waits for Grant or for an append. It reports whether it began.
+// Reclaim begins a round of the offloader, which empties and releases the sealed segments of the log
+// and frees the dead space of shared segments. Each step waits for Grant or for an append. It
+// reports whether it began.
 func (n *Node) Reclaim() bool {
-	if _, sealed := n.store.Oldest(); !n.up || !sealed {
-		return false
-	}
 	return n.offload("reclaim", func() error {
-		before := n.offloader.Stats().Segments
-		err := n.offloader.Round(context.Background())
-		n.c.mu.Lock()
-		n.c.released += int(n.offloader.Stats().Segments - before)
-		n.c.mu.Unlock()
-		// A broker retries after these errors: a slow disk delays a removal, or the disk is full.
-		if errors.Is(err, wal.ErrLive) || errors.Is(err, wal.ErrDiskFull) || hosting.IsDiskFull(err) {
-			return nil
+		n.addReclaimed(&n.c.reclaimed, -1)
+		defer n.addReclaimed(&n.c.reclaimed, 1)
+		if err := n.offloader.Round(context.Background()); err != nil && !isRetried(err) {
+			return err
 		}
-		return err
+		return nil
 	})
+}
+
+// isRetried reports whether a fault of the simulation explains the error of a round: a slow disk
+// delays the removal of a replica, or the disk is full. An error from freeing the space of a shared
+// segment has only the text of its cause.
+func isRetried(err error) bool {
+	return errors.Is(err, wal.ErrLive) || errors.Is(err, wal.ErrDiskFull) ||
+		strings.Contains(err.Error(), syscall.ENOSPC.Error())
 }
 
 // Retain enforces retention on a partition, which deletes the files below its log start. It reports

@@ -18,6 +18,8 @@ var errDown = errors.New("the node is down")
 // power is the disk of one incarnation of a node: once off, every change
 // fails, and while it hangs no sync ends.
 type power struct {
+	noHoles bool // see Config.NoHoles
+
 	mu   sync.Mutex
 	off  bool
 	hang chan struct{} // closed by release; nil: syncs go through
@@ -34,6 +36,8 @@ func (p *power) plan(c vfs.Call) vfs.Fault {
 	switch {
 	case p.off:
 		return vfs.Fault{Err: vfs.ErrPowerCut}
+	case c.Op == vfs.OpPunch && p.noHoles:
+		return vfs.Fault{Err: errors.ErrUnsupported}
 	case c.Op == vfs.OpDatasync && p.hang != nil:
 		return vfs.Fault{Wait: p.hang}
 	}

@@ -9,6 +9,7 @@ import (
 	"dyno/engine/multiraft"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
+	"dyno/internal/reclaim"
 	"dyno/wal"
 )
 
@@ -26,8 +27,11 @@ var mutants = []struct {
 	{"a leader that serves before its first entry is applied", "early-lead", replica.SetMutant, SimConfig{Seed: 0}},
 	{"producer state that is not rolled back", "keep-producers", partition.SetMutant, SimConfig{Seed: 1}},
 	{"a log that does not sync", "no-sync", wal.SetMutant, SimConfig{Seed: 0}},
-	{"a snapshot taken without its state", "empty-restore", partition.SetMutant, filing.with(21)},
+	{"a snapshot taken without its state", "empty-restore", partition.SetMutant, filing.with(1)},
 	{"a snapshot's boundary that is one too high", "snap-high", replica.SetMutant, filing.with(0)},
+	{"entries that are cut from the log before their checkpoint", "early-cut", reclaim.SetMutant, sharing.with(0)},
+	{"references to a segment that was not shared", "not-shared", reclaim.SetMutant, sharing.with(0)},
+	{"live records that are skipped as expired", "skip-live", reclaim.SetMutant, sharing.with(0)},
 	{"a learner counted as a voter", "learner-votes", replica.SetMutant, SimConfig{Seed: 0, Moves: true}},
 	{"a learner that votes before it has caught up", "early-promote", multiraft.SetMutant, SimConfig{Seed: 0, Moves: true}},
 	{"a group that goes quiet while a member lacks entries", "quiet-lag", replica.SetMutant, SimConfig{Seed: 3}},
@@ -44,7 +48,10 @@ var mutants = []struct {
 var leasing = SimConfig{Leases: true, Partitions: 2, Faults: 40}
 
 // filing sends snapshots.
-var filing = SimConfig{Files: true, Partitions: 2, TailBytes: 2 << 10}
+var filing = SimConfig{Files: true, Sharing: ShareNever, Partitions: 2, TailBytes: 2 << 10}
+
+// sharing keeps batches in shared segments.
+var sharing = SimConfig{Files: true, Sharing: ShareAlways, Partitions: 2, TailBytes: 2 << 10}
 
 func (c SimConfig) with(seed uint64) SimConfig {
 	c.Seed = seed

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"sync"
 	"testing/synctest"
 	"time"
@@ -115,7 +114,7 @@ func (n *Node) Start() {
 }
 
 func (n *Node) start() error {
-	n.power, n.gate = &power{}, &gate{}
+	n.power, n.gate = &power{noHoles: n.c.cfg.NoHoles}, &gate{}
 	log, err := wal.Open(wal.Options{
 		FS: vfs.NewFaulty(n.mem, n.power.plan), Dir: "wal", SegmentBytes: n.c.cfg.SegmentBytes,
 		SpareSegments: 1, WriteBytesMax: 64 << 10,
@@ -135,13 +134,9 @@ func (n *Node) start() error {
 	if err != nil {
 		return errors.Join(err, log.Close())
 	}
-	n.storage = &hosting.Storage{
-		WAL: log, FS: vfs.NewFaulty(n.disk, n.power.plan), Dir: filesDir, Logger: slog.New(slog.DiscardHandler),
+	if err := n.startHosting(); err != nil {
+		return errors.Join(err, n.mgr.Close(), log.Close())
 	}
-	n.replicas = hosting.NewManager()
-	n.replicas.Attach(hosting.Config{
-		Node: n.id, Storage: n.storage, Raft: checkedGroups{n, n.mgr}, VotePromise: n.c.cfg.VotePromise,
-	})
 	n.startReclaim()
 	n.up, n.parts, n.leaving, n.image = true, map[int]*machine{}, map[int]*machine{}, n.c.meta.Image()
 	for p := range n.c.cfg.Partitions {

@@ -3,14 +3,34 @@ package enginetest
 import (
 	"bytes"
 	"context"
+	"log/slog"
 	"slices"
 
 	"dyno/engine/ids"
 	"dyno/engine/multiraft"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
+	"dyno/engine/store"
 	"dyno/internal/hosting"
+	"dyno/wal/vfs"
 )
+
+// startHosting creates the storage and the replica manager of an incarnation.
+func (n *Node) startHosting() error {
+	disk := vfs.NewFaulty(n.disk, n.power.plan)
+	shared, err := store.NewShared(n.store.Log, disk, filesDir)
+	if err != nil {
+		return err
+	}
+	n.storage = &hosting.Storage{
+		WAL: n.store.Log, FS: disk, Dir: filesDir, Shared: shared, Logger: slog.New(slog.DiscardHandler),
+	}
+	n.replicas = hosting.NewManager()
+	n.replicas.Attach(hosting.Config{
+		Node: n.id, Storage: n.storage, Raft: checkedGroups{n, n.mgr}, VotePromise: n.c.cfg.VotePromise,
+	})
+	return nil
+}
 
 // spec describes a partition as this node has seen it in the metadata.
 func (n *Node) spec(p int) hosting.Spec {

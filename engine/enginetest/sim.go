@@ -27,6 +27,8 @@ type SimConfig struct {
 	// Files moves entries to files and deletes the oldest, so that replicas that
 	// lag are given snapshots.
 	Files bool
+	// Sharing says when nodes with Files begin to share segments. By default the seed chooses.
+	Sharing Sharing
 	// Moves lets replicas move from node to node, and nodes lose their disks. A third
 	// of the seeds do it anyhow.
 	Moves bool
@@ -42,27 +44,41 @@ type SimConfig struct {
 	Only     *regexp.Regexp
 }
 
+// Sharing says when a simulation calls Cluster.ShareSegments.
+type Sharing int
+
+// The values of Sharing.
+const (
+	ShareBySeed Sharing = iota // one of the other values
+	ShareAlways
+	ShareMidway // after a third of the operations
+	ShareNever
+)
+
 // SimResult is what a run did.
 type SimResult struct {
-	Operations int // new batches, reads and linearizable reads
-	Acked      int // batches of acks=all that were acknowledged
-	Retries    int // batches sent again
-	Unknown    int // batches whose outcome their client never learned
-	NoRoom     int // attempts that a full disk refused
-	Entries    int // committed, in all partitions
-	Quiets     int // heartbeats by which a group went quiet
-	LeaseReads int // linearizable reads that a leader answered alone
-	Filed      int // brought to files: times begun
-	Released   int // segments of the log that were emptied
-	Snapshots  int // installed
-	MovesBegun int // of replicas
-	MovesDone  int // less than that where one was changed on its way, or cancelled
-	Faults     map[string]int
-	Steps      int
-	Hash       uint64 // of everything that happened
-	Violations []string
-	Trace      []string // its end
-	History    []Event  // what clients saw, for a check of its own
+	Operations  int // new batches, reads and linearizable reads
+	Acked       int // batches of acks=all that were acknowledged
+	Retries     int // batches sent again
+	Unknown     int // batches whose outcome their client never learned
+	NoRoom      int // attempts that a full disk refused
+	Entries     int // committed, in all partitions
+	Quiets      int // heartbeats by which a group went quiet
+	LeaseReads  int // linearizable reads that a leader answered alone
+	Filed       int // brought to files: times begun
+	Released    int // segments of the log that were emptied
+	SharedBytes int // of batches that stayed in shared segments
+	Discarded   int // shared segments that became wholly dead
+	Trimmed     int // shared segments that were punched or packed
+	Snapshots   int // installed
+	MovesBegun  int // of replicas
+	MovesDone   int // less than that where one was changed on its way, or cancelled
+	Faults      map[string]int
+	Steps       int
+	Hash        uint64 // of everything that happened
+	Violations  []string
+	Trace       []string // its end
+	History     []Event  // what clients saw, for a check of its own
 }
 
 // Event is one operation as its client saw it. Times are steps of the
@@ -125,6 +141,10 @@ func Simulate(cfg SimConfig) *SimResult {
 	if cfg.Moves && cfg.Nodes == 0 {
 		cfg.Nodes = 3 + rng.IntN(3)
 	}
+	noHoles := cfg.Files && rng.IntN(2) == 0
+	if cfg.Files && cfg.Sharing == ShareBySeed {
+		cfg.Sharing = ShareAlways + Sharing(rng.IntN(3))
+	}
 	def(&cfg.Nodes, 3)
 	def(&cfg.Partitions, 4)
 	def(&cfg.SegmentBytes, 64<<10)
@@ -139,7 +159,7 @@ func Simulate(cfg SimConfig) *SimResult {
 	s.c = New(Config{
 		Nodes: cfg.Nodes, Partitions: cfg.Partitions, Replicas: cfg.Replicas, Seed: s.rng.Uint64() >> 8,
 		ByHand: true, SegmentBytes: cfg.SegmentBytes, TailBytes: cfg.TailBytes, Replica: s.cfg.Replica, Files: cfg.Files,
-		MinInsync: cfg.MinInsync, MinSites: cfg.MinSites, VotePromise: cfg.promise(),
+		MinInsync: cfg.MinInsync, MinSites: cfg.MinSites, VotePromise: cfg.promise(), NoHoles: noHoles,
 	})
 	defer func() {
 		s.c.Close()
@@ -153,7 +173,10 @@ func Simulate(cfg SimConfig) *SimResult {
 	s.play()
 	s.finish()
 	s.res.Steps, s.res.Hash, s.res.Snapshots = s.step, s.c.Hash(), s.c.snapshots
-	s.res.Quiets, s.res.MovesDone, s.res.Released = s.c.trace.quiets, s.c.moved, s.c.released
+	s.res.Quiets, s.res.MovesDone = s.c.trace.quiets, s.c.moved
+	r := s.c.reclaimed
+	s.res.Released, s.res.SharedBytes = int(r.released), int(r.sharedBytes)
+	s.res.Discarded, s.res.Trimmed = int(r.discarded), int(r.trimmed)
 	s.res.Violations, s.res.Trace = s.c.Violations(), s.c.Lines()
 	return &s.res
 }
@@ -243,8 +266,16 @@ func (s *Sim) one() {
 
 // tend does a piece of the work that keeps a node's log short.
 func (s *Sim) tend(n *Node) {
-	p := s.rng.IntN(s.cfg.Partitions)
-	switch r := s.rng.IntN(20); {
+	due := s.cfg.Sharing == ShareAlways || s.cfg.Sharing == ShareMidway && 3*s.res.Operations >= s.cfg.Operations
+	if due && !s.c.sharing.Load() {
+		s.c.ShareSegments()
+	}
+	p, r := s.rng.IntN(s.cfg.Partitions), s.rng.IntN(20)
+	// A segment is shared only if half of it is live, so records must mostly outlast their segment.
+	if copiesOrDeletes := r >= 10 && r < 13 || r >= 18; due && copiesOrDeletes && s.rng.IntN(16) != 0 {
+		return
+	}
+	switch {
 	case r < 10:
 		n.Grant()
 	case r < 13:
@@ -512,8 +543,8 @@ func (s *Sim) producer(id ids.ProducerID) *producer { return s.producers[id-1000
 // String is one line.
 func (r *SimResult) String() string {
 	return fmt.Sprintf("%d operations, %d batches acknowledged, %d sent again, %d unknown, %d refused by a full disk, "+
-		"%d entries, %d quiet, %d read by lease, %d to files, %d segments released, %d snapshots, "+
-		"%d of %d moves done, %d steps, faults %v, hash %016x",
+		"%d entries, %d quiet, %d read by lease, %d to files, %d segments released, %d bytes shared, "+
+		"%d shared segments discarded, %d trimmed, %d snapshots, %d of %d moves done, %d steps, faults %v, hash %016x",
 		r.Operations, r.Acked, r.Retries, r.Unknown, r.NoRoom, r.Entries, r.Quiets, r.LeaseReads, r.Filed, r.Released,
-		r.Snapshots, r.MovesDone, r.MovesBegun, r.Steps, r.Faults, r.Hash)
+		r.SharedBytes, r.Discarded, r.Trimmed, r.Snapshots, r.MovesDone, r.MovesBegun, r.Steps, r.Faults, r.Hash)
 }

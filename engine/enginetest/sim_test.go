@@ -105,7 +105,9 @@ var variants = map[string]SimConfig{
 	"five nodes":               {Nodes: 5, Replicas: 3},
 	"five replicas":            {Nodes: 5, Replicas: 5, Partitions: 2},
 	"large segments":           {SegmentBytes: 1 << 20, TailBytes: 2 << 10},
-	"files and snapshots":      {Files: true, Partitions: 2, TailBytes: 2 << 10},
+	"files and snapshots":      {Files: true, Sharing: ShareNever, Partitions: 2, TailBytes: 2 << 10},
+	"shared segments":          {Files: true, Sharing: ShareAlways, Partitions: 2, TailBytes: 2 << 10},
+	"sharing begins midway":    {Files: true, Sharing: ShareMidway, Moves: true, Partitions: 2, TailBytes: 2 << 10},
 	"narrow queues":            {TailBytes: 2 << 10, Replica: narrow},
 	"one partition, many hurt": {Partitions: 1, Faults: 40},
 	"moves":                    {Moves: true, Partitions: 2},
@@ -143,6 +145,9 @@ func TestSimVariants(t *testing.T) {
 					if cfg.Files && r.Released == 0 {
 						t.Error("no offloader released a segment")
 					}
+					if shared := r.SharedBytes > 0; cfg.Sharing == ShareAlways && !shared || cfg.Sharing == ShareNever && shared {
+						t.Errorf("%d bytes stayed in shared segments", r.SharedBytes)
+					}
 					if cfg.Leases && r.LeaseReads == 0 {
 						t.Error("no read went by a lease")
 					}
@@ -179,7 +184,7 @@ func (r *SimResult) faults() (n int) {
 
 // TestSimReplays: a seed is a run, to the last message.
 func TestSimReplays(t *testing.T) {
-	files := variants["files and snapshots"]
+	files := variants["shared segments"]
 	files.Seed, files.Operations = 11, 800
 	for _, cfg := range []SimConfig{{Seed: 3, Operations: 800}, files} {
 		var hashes []uint64
