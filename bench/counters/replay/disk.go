@@ -38,6 +38,7 @@ const (
 type inode struct {
 	size   int64
 	blocks [][]byte
+	holes  [blocksMax * blockBytes / vfs.DirectAlign]bool // by page
 }
 
 func newDisk() *disk {
@@ -107,9 +108,9 @@ func (d *disk) Remove(name string) error {
 
 // RemoveAll implements vfs.FS for a file; nobody here removes a directory.
 func (d *disk) RemoveAll(name string) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	delete(d.files, name)
+	if err := d.Remove(name); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
 	return nil
 }
 
@@ -263,4 +264,32 @@ func (f *file) Size() (int64, error) {
 	f.d.mu.Lock()
 	defer f.d.mu.Unlock()
 	return f.n.size, nil
+}
+
+var _ vfs.Sparse = (*file)(nil)
+
+// Punch implements vfs.Sparse. It counts as a write of no bytes. The WAL never writes to a file with
+// holes, so a hole is never filled again.
+func (f *file) Punch(off, n int64) error {
+	f.d.mu.Lock()
+	defer f.d.mu.Unlock()
+	f.d.count.writes++
+	for ; n > 0 && off < f.n.size; off, n = off+vfs.DirectAlign, n-vfs.DirectAlign {
+		clear(f.n.at(off)[:vfs.DirectAlign])
+		f.n.holes[off/vfs.DirectAlign] = true
+	}
+	return nil
+}
+
+// Space implements vfs.Sparse.
+func (f *file) Space() (int64, error) {
+	f.d.mu.Lock()
+	defer f.d.mu.Unlock()
+	space := f.n.size
+	for _, hole := range f.n.holes {
+		if hole {
+			space -= vfs.DirectAlign
+		}
+	}
+	return space, nil
 }

@@ -130,6 +130,10 @@ func (n *node) host(s *shape) error {
 	if err := n.disk.MkdirAll(storage.Dir); err != nil {
 		return err
 	}
+	var err error
+	if storage.Shared, err = store.NewShared(storage.WAL, n.disk, storage.Dir); err != nil {
+		return err
+	}
 	n.replicas.Attach(hosting.Config{Node: n.id, Storage: storage, Raft: n.mgr})
 	for p := range s.partitions {
 		r, err := n.replicas.Open(s.spec(p))
@@ -140,7 +144,9 @@ func (n *node) host(s *shape) error {
 		synctest.Wait()
 	}
 	n.paced = &pacedReplicas{Manager: n.replicas, wake: make(chan struct{})}
-	n.offloader = reclaim.NewOffloader(reclaim.Config{WAL: n.log.Log, SegmentBytes: segmentBytes, Replicas: n.paced})
+	n.offloader = reclaim.NewOffloader(reclaim.Config{
+		WAL: n.log.Log, SegmentBytes: segmentBytes, Replicas: n.paced, Shared: storage.Shared,
+	})
 	n.retention = reclaim.NewRetention(n.replicas, n.mgr, storage.Logger)
 	return nil
 }

@@ -21,26 +21,33 @@ import (
 type steadyLoad struct {
 	shape
 	batchRecords int // records of a batch
+	cycleRecords int // records of a cycle
+	warmCycles   int // cycles that are not counted; after them retention deletes files in each cycle
 }
 
 // steadyLoads are the two extremes for the offloader: large batches on few partitions, and small
-// batches on many partitions. In both, a node retains a little more than one cycle writes.
+// batches on many partitions. Large batches stay in shared segments. Their node retains many cycles,
+// because dead segments are kept for reuse only up to a fraction of the live data.
 var steadyLoads = []steadyLoad{
-	{shape{name: "large", nodes: 1, partitions: 2, fileBytes: 512 << 10, retentionBytes: 2 << 20}, 128},
-	{shape{name: "small", nodes: 1, partitions: 128, fileBytes: 16 << 10, retentionBytes: 32 << 10}, 1},
+	{
+		shape:        shape{name: "large", nodes: 1, partitions: 2, fileBytes: 512 << 10, retentionBytes: 12 << 20},
+		batchRecords: 16, cycleRecords: 2 << 10, warmCycles: 16,
+	},
+	{
+		shape:        shape{name: "small", nodes: 1, partitions: 128, fileBytes: 16 << 10, retentionBytes: 32 << 10},
+		batchRecords: 1, cycleRecords: 3 << 10, warmCycles: 2,
+	},
 }
 
 const (
-	warmCycles     = 2 // not counted; after them retention deletes files in each cycle
-	countedCycles  = 4
-	cycleRecords   = 3 << 10
+	steadyRecords  = 12 << 10 // that are counted
 	steadyValueLen = 1 << 10
 )
 
 // String names the workload.
 func (l steadyLoad) String() string {
-	return fmt.Sprintf("%d records in batches of %d to %d partitions",
-		countedCycles*cycleRecords, l.batchRecords, l.partitions)
+	return fmt.Sprintf("%s: %d partitions, %d records a batch, %d a cycle",
+		l.name, l.partitions, l.batchRecords, l.cycleRecords)
 }
 
 // steadyRun is a steadyLoad in progress.
@@ -74,23 +81,23 @@ func (l steadyLoad) play(s *counters.Set) error {
 		{"fetch", fetching, r.fetch, newMeter(c)},
 		{"retention", reclaiming, c.retain, newMeter(c)},
 	}
-	for cycle := range warmCycles + countedCycles {
+	for cycle := range l.warmCycles + steadyRecords/l.cycleRecords {
 		runtime.GC() // the collector is off, and reusing memory is much faster than mapping more
 		freed := c.nodes[0].retention.Stats().FreedBytes
 		for _, x := range phases {
-			if cycle == warmCycles {
+			if cycle == l.warmCycles {
 				clear(x.meter.sum)
 			}
 			if err := x.do(x.meter); err != nil {
 				return fmt.Errorf("cycle %d: %s: %w", cycle, x.name, err)
 			}
 		}
-		if cycle >= warmCycles && c.nodes[0].retention.Stats().FreedBytes == freed {
+		if cycle >= l.warmCycles && c.nodes[0].retention.Stats().FreedBytes == freed {
 			return fmt.Errorf("cycle %d: retention deleted nothing", cycle)
 		}
 	}
 	for _, x := range phases {
-		x.meter.add(s, l.name+"/"+x.name, x.phase, countedCycles*cycleRecords)
+		x.meter.add(s, l.name+"/"+x.name, x.phase, steadyRecords)
 	}
 	return c.close()
 }
@@ -98,7 +105,7 @@ func (l steadyLoad) play(s *counters.Set) error {
 // produce writes the records of one cycle. Each request has one batch for each partition.
 func (r *steadyRun) produce(m *meter) error {
 	values := make([]string, r.batchRecords)
-	for range cycleRecords / (r.partitions * r.batchRecords) {
+	for range r.cycleRecords / (r.partitions * r.batchRecords) {
 		batches := make([][]byte, r.partitions)
 		for p := range batches {
 			for k := range values {
