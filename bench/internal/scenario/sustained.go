@@ -107,7 +107,10 @@ func (s Sustained) Saturate(ctx context.Context, b *runner.Environment) error {
 
 // chooseClient warms the brokers up, saturates them with each of s.Clients in turn, and returns the fastest.
 func (s Sustained) chooseClient(ctx context.Context, t *testbed, warmup time.Duration) (best Client, err error) {
-	if _, err := t.run(ctx, "warm up", t.spec(cluster.Topic, s.Clients[0], warmup)); err != nil {
+	// One producer warms the brokers up: many would overload a cold JVM until their requests time out. If the brokers
+	// do not answer yet, the trial shows whether that lasts.
+	_, err = t.run(ctx, "warm up", t.spec(cluster.Topic, Client{Producers: 1}, warmup))
+	if err != nil && !errors.Is(err, process.ErrInvalid) {
 		return best, err
 	}
 	var found []string
