@@ -37,11 +37,17 @@ func (s samples) duration() time.Duration { return s.last().elapsed - s[0].elaps
 // rate is the mean of records/s between the first sample and the last.
 func (s samples) rate() float64 { return s.records() / s.duration().Seconds() }
 
-// rates are the records/s between each two neighbouring samples.
+// rates returns the records/s for each second from the first sample on. A generator that is short of CPU reports
+// less often, so each second takes the rate between the two samples around its middle.
 func (s samples) rates() []float64 {
-	rates := make([]float64, len(s)-1)
+	rates := make([]float64, s.duration().Round(time.Second)/time.Second)
+	middle := s[0].elapsed + time.Second/2
 	for i := range rates {
-		rates[i] = s[i : i+2].rate()
+		for len(s) > 2 && s[1].elapsed < middle {
+			s = s[1:]
+		}
+		rates[i] = s[:2].rate()
+		middle += time.Second
 	}
 	return rates
 }

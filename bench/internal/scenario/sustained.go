@@ -222,16 +222,17 @@ func (s Sustained) summarize(b *runner.Environment, grown, all samples) error {
 // shorter phase may be a chance of the moment, so all samples count then.
 func steadyState(s samples) (_ samples, level string) {
 	rates := s.rates()
+	start := func(p stats.Phase) time.Duration { return s[0].elapsed + time.Duration(p.From)*time.Second }
 	found := stats.ThroughputSteadiness(rates, time.Second)
 	if !found.Known() {
 		return s, "which is too short to tell whether the rate is level"
 	}
 	if last, ok := found.LastLevel(); ok && last.To == len(rates) && 2*last.From <= len(rates) {
-		return s[last.From:], "at a level rate"
+		return s.since(start(last)), "at a level rate"
 	}
 	var phases []string
 	for _, p := range found.Phases {
-		phases = append(phases, fmt.Sprintf("%s from %.0f s", conclusion.Grouped(p.Mean), s[p.From].elapsed.Seconds()))
+		phases = append(phases, fmt.Sprintf("%s from %.0f s", conclusion.Grouped(p.Mean), start(p).Seconds()))
 	}
 	return s, "but the rate was NOT level (mean records/s: " + strings.Join(phases, ", ") + ")"
 }

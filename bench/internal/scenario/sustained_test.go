@@ -56,6 +56,14 @@ func TestSummaryKeepsThePhasesApart(t *testing.T) {
 	}
 }
 
+func TestRatesHaveOneValueForEachSecond(t *testing.T) {
+	all := samplesOf(stretch{2, 100, 0, 0}, stretch{3, 40, 0, 0}, stretch{1, 70, 0, 0})
+	late := slices.Delete(all, 2, 4).fromStart() // The generator missed two reports.
+	if got, want := late.rates(), []float64{100, 100, 40, 40, 40, 70}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
 func TestSteadyStateIsTheLastLevelPhaseIfThatIsLong(t *testing.T) {
 	for _, c := range []struct {
 		name      string
