@@ -55,6 +55,13 @@ func (l *Log) Staged() Boundary {
 	return Boundary{index, term, end}
 }
 
+// HasFilled says whether a file was filled since the last checkpoint. Such files stay open until the next one.
+func (l *Log) HasFilled() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.w != nil && len(l.w.filled) > 0
+}
+
 // stageAll stages n entries and writes them.
 func (l *Log) stageAll(n int, stage func(i int) error) error {
 	l.mu.Lock()
@@ -343,6 +350,7 @@ func (l *Log) discard(cause error) error {
 	if err != nil {
 		return l.fail(fmt.Errorf("%w, then %w", cause, err))
 	}
+	l.stagedSegments = nil
 	return cause
 }
 

@@ -49,7 +49,8 @@ func (l *Log) commit(files []*file, state []byte) error {
 	}
 	f := w.f
 	l.view.Store(&view{files: append(files, &f)})
-	l.opt.Shared.touch()
+	l.stagedSegments = nil
+	l.opt.Shared.Changed()
 	return nil
 }
 

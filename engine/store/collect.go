@@ -53,10 +53,10 @@ func (p partlyDead) deadShare() float64 { return float64(p.dead()) / float64(max
 // left for another call. Collect goes past a segment that fails, and returns the first error. It is for one goroutine
 // at a time, and costs nothing if no log has changed.
 func (s *Shared) Collect(thorough bool) (more bool, err error) {
-	thorough = s.forgetDeleted() || thorough
 	s.mu.Lock()
 	changed, stats := s.changed, s.stats
-	s.changed = false
+	thorough = thorough || s.sweep
+	s.changed, s.sweep = false, false
 	s.mu.Unlock()
 	if !changed && !thorough {
 		return false, nil
@@ -97,7 +97,7 @@ func (c *collection) discard(segments []wal.SharedSegment) (first error) {
 		case seg.InLog:
 			c.again = true
 			continue
-		case seg.Seq <= c.refs.heldTo:
+		case seg.Seq <= c.refs.heldTo || c.refs.held[seg.Seq]:
 			c.stats.HeldBytes += seg.Space
 		case live > 0:
 			c.partly = append(c.partly, partlyDead{seg, live})
@@ -169,8 +169,11 @@ func (c *collection) trim() error {
 		wanted[p.Seq] = true
 	}
 	extents, first := c.refs.extents(wanted)
-	unreadable := first != nil
+	unreadable, couldPunch := first != nil, !c.cannotPunch
 	for _, p := range chosen {
+		if couldPunch && c.cannotPunch { // packing has other bounds, so the next Collect chooses again
+			break
+		}
 		var sum int64
 		for _, e := range extents[p.Seq] {
 			sum += e.Bytes
@@ -193,9 +196,9 @@ func (c *collection) trimOne(p partlyDead, live []wal.Extent) error {
 	}
 	space, err := trim(p.Seq, live)
 	switch {
-	case !pack && errors.Is(err, errors.ErrUnsupported): // packing has other bounds, so the next Collect chooses again
+	case !pack && errors.Is(err, errors.ErrUnsupported):
 		c.cannotPunch, c.more = true, true
-		c.note(p.Seq, func(t *trimState) { t.urgent = t.urgent || c.thorough })
+		c.update(func() { c.sweep = c.sweep || c.thorough })
 		return nil
 	case err != nil:
 		c.note(p.Seq, func(t *trimState) { t.failed = true })

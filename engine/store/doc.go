@@ -107,9 +107,10 @@
 //     checkpoints that refer to it, so it gets no new references.
 //  2. A view loses a file only after the K that drops the file is durable, and Open syncs a K
 //     before it believes it. So no power cut brings back a reference that a view lacks.
-//  3. A log whose view may lack references holds all segments that it could refer to: a log
-//     that is not open, or that has failed. The hold ends when the log is opened or its
-//     directory is gone.
+//  3. A log whose view may lack references holds all segments that it could refer to. A log
+//     that was not opened holds all that exist, also if its directory is missing. A closed log
+//     holds its own, and a failed log those of its last round. The hold ends when the log is
+//     opened or removed.
 //  4. A segment is trimmed only if the extents read from the indexes add up to the bytes that
 //     the views state.
 //  5. A reader checks after its read that its file is still in the view (readShared).

@@ -26,8 +26,8 @@ type Log struct {
 	w      *writer // nil while nothing is staged
 	failed error
 	closed bool
-	// newestRef is the newest shared segment that the log has referred to, staged references included.
-	newestRef uint64
+	// stagedSegments are the shared segments that were referred to since the last checkpoint.
+	stagedSegments []uint64
 }
 
 // SetFileLimits changes Options.FileBytes and FileMS from the next entry on; bytes
@@ -165,7 +165,7 @@ func (l *Log) close() error {
 		return nil
 	}
 	l.closed = true
-	l.opt.Shared.lost(l)
+	l.opt.Shared.closed(l)
 	var err error
 	if l.w != nil {
 		err = l.w.close()
@@ -182,19 +182,15 @@ func (l *Log) Remove() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	err := l.close()
-	last := l.view.Swap(&view{})
-	if removeErr := Remove(l.fs, l.opt.Dir); removeErr != nil {
-		return firstError(err, removeErr)
-	}
-	l.opt.Shared.deleted(l.opt.Dir, last)
-	return err
+	l.view.Store(&view{})
+	return firstError(err, l.opt.Shared.Remove(l.fs, l.opt.Dir))
 }
 
 // fail makes the log refuse all further writes. The disk may hold a checkpoint that the view lacks. It needs mu.
 func (l *Log) fail(cause error) error {
 	l.failed = fmt.Errorf("%w: %w", ErrFailed, cause)
 	if !forced().has(mutForgetFailed) {
-		l.opt.Shared.lost(l)
+		l.opt.Shared.failed(l)
 	}
 	return l.failed
 }

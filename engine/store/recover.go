@@ -29,6 +29,9 @@ func Open(o Options) (*Log, error) {
 	v, err := l.recover()
 	if err != nil {
 		o.Cache.dropDir(o.Dir)
+		if o.AtLeast > 0 {
+			o.Shared.unopened(o.Dir)
+		}
 		return nil, fmt.Errorf("open %s: %w", o.Dir, err)
 	}
 	l.view.Store(v)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"dyno/engine/ids"
 	"dyno/wal"
@@ -41,7 +42,9 @@ func (l *Log) stageRef(r *Ref) error {
 	if r.Base != end || m.delta < 0 || m.delta > math.MaxInt32 || m.bytes < batchHeaderBytes || m.segment == 0 || m.pos < 0 {
 		return fmt.Errorf("%w: reference %+v where offset %d is next", ErrBadBatch, *r, end)
 	}
-	l.newestRef = max(l.newestRef, r.Segment)
+	if !slices.Contains(l.stagedSegments, r.Segment) {
+		l.stagedSegments = append(l.stagedSegments, r.Segment)
+	}
 	return l.take(&m, nil)
 }
 

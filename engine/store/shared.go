@@ -3,7 +3,6 @@ package store
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"path"
 	"slices"
@@ -22,16 +21,23 @@ type Shared struct {
 	mu sync.Mutex
 	// guarded by mu
 	open map[string]*Log // by directory
-	// unknown has the directories of logs whose references cannot be listed, because the logs are not open or have
-	// failed. The value is the newest segment that such a log may refer to. No segment up to that one is touched.
-	unknown map[string]uint64
+	// holds has the directories of logs that may have references beyond the views in open: logs that are not open, and
+	// logs that have failed.
+	holds   map[string]hold
 	removed map[uint64]bool // segments that a removed log referred to
 	changed bool            // something may have become dead since the last Collect
+	sweep   bool            // the next Collect is thorough
 	stats   SharedStats
 
 	// owner: Collect
 	trims       map[uint64]trimState
 	cannotPunch bool
+}
+
+// hold keeps Collect away from segments.
+type hold struct {
+	upTo     uint64   // all segments up to this one, if the references of the log are unknown
+	segments []uint64 // these segments
 }
 
 // SharedStats describes the shared segments that have left the WAL, as of the last Collect.
@@ -45,7 +51,7 @@ type SharedStats struct {
 }
 
 // NewShared prepares the logs in the subdirectories of root for sharing the segments of log. Until each of those logs
-// has been opened with Options.Shared or removed, Collect keeps all segments that exist now.
+// has been opened with Options.Shared or deleted with Shared.Remove, Collect keeps all segments that exist now.
 func NewShared(log *wal.Log, disk vfs.FS, root string) (*Shared, error) {
 	names, err := disk.List(root)
 	if err != nil {
@@ -53,11 +59,11 @@ func NewShared(log *wal.Log, disk vfs.FS, root string) (*Shared, error) {
 	}
 	s := &Shared{
 		log: log, fs: disk, changed: true,
-		open: map[string]*Log{}, unknown: map[string]uint64{}, removed: map[uint64]bool{}, trims: map[uint64]trimState{},
+		open: map[string]*Log{}, holds: map[string]hold{}, removed: map[uint64]bool{}, trims: map[uint64]trimState{},
 	}
 	if newest := log.NewestShared(); newest > 0 && !forced().has(mutForgetUnopened) {
 		for _, name := range names {
-			s.unknown[path.Join(root, name)] = newest
+			s.holds[path.Join(root, name)] = hold{upTo: newest}
 		}
 	}
 	return s, nil
@@ -83,63 +89,68 @@ func (s *Shared) update(change func()) {
 
 // opened registers a log whose view is complete.
 func (s *Shared) opened(l *Log) {
-	for _, f := range l.view.Load().files {
-		for _, u := range f.sum.shared {
-			l.newestRef = max(l.newestRef, u.segment)
-		}
-	}
 	s.update(func() {
 		s.open[path.Clean(l.opt.Dir)] = l
-		delete(s.unknown, path.Clean(l.opt.Dir))
+		delete(s.holds, path.Clean(l.opt.Dir))
 	})
 }
 
-// lost notes that the view of l no longer says what its directory refers to. The caller holds l.mu.
-func (s *Shared) lost(l *Log) {
+// unopened holds all segments for a log that should have entries and could not be opened. Its directory may be missing,
+// so that NewShared has not seen it, and may be restored later.
+func (s *Shared) unopened(dir string) {
+	if s == nil || forced().has(mutForgetMissing) {
+		return
+	}
+	newest := s.log.NewestShared()
+	s.update(func() {
+		if _, held := s.holds[path.Clean(dir)]; !held {
+			s.holds[path.Clean(dir)] = hold{upTo: newest}
+		}
+	})
+}
+
+// failed holds the segments of a checkpoint that may be on the disk although the view lacks it. It needs l.mu.
+func (s *Shared) failed(l *Log) {
+	s.update(func() { s.holds[path.Clean(l.opt.Dir)] = hold{segments: slices.Clone(l.stagedSegments)} })
+}
+
+// closed holds the segments of a log until the log is opened again or deleted. It needs l.mu.
+func (s *Shared) closed(l *Log) {
 	s.update(func() {
 		dir := path.Clean(l.opt.Dir)
 		if s.open[dir] != l {
 			return
 		}
 		delete(s.open, dir)
-		if l.newestRef > 0 {
-			s.unknown[dir] = l.newestRef
-		}
-	})
-}
-
-// touch notes that a log has a new view.
-func (s *Shared) touch() { s.update(func() {}) }
-
-// deleted notes that the directory of a log is gone, durably; last is the log's last view.
-func (s *Shared) deleted(dir string, last *view) {
-	s.update(func() {
-		delete(s.unknown, path.Clean(dir))
-		for _, f := range last.files {
+		h := hold{segments: slices.Clone(l.stagedSegments)}
+		for _, f := range l.view.Load().files {
 			for _, u := range f.sum.shared {
-				s.removed[u.segment] = true
+				h.segments = append(h.segments, u.segment)
 			}
 		}
+		s.holds[dir] = h
 	})
 }
 
-// forgetDeleted drops unknown logs whose directories were deleted by the function Remove, and says whether there were
-// any. Remove makes the deletion of the files durable before it deletes the directory.
-func (s *Shared) forgetDeleted() (found bool) {
-	s.mu.Lock()
-	unknown := maps.Clone(s.unknown)
-	s.mu.Unlock()
-	for _, dir := range slices.Sorted(maps.Keys(unknown)) {
-		if _, err := s.fs.List(dir); errors.Is(err, fs.ErrNotExist) {
-			found = true
-			s.update(func() {
-				if s.unknown[dir] == unknown[dir] {
-					delete(s.unknown, dir)
-				}
-			})
-		}
+// Changed tells the next Collect to look at all segments. The logs call it themselves; call it after sharing a segment,
+// which may get no reference at all.
+func (s *Shared) Changed() { s.update(func() {}) }
+
+// Remove is the function Remove for a log that is not open. It also lets Collect free the log's part of the shared
+// segments. A nil Shared only deletes the log.
+func (s *Shared) Remove(disk vfs.FS, dir string) error {
+	if err := Remove(disk, dir); err != nil {
+		return err
 	}
-	return found
+	s.update(func() {
+		h := s.holds[path.Clean(dir)]
+		delete(s.holds, path.Clean(dir))
+		for _, seq := range h.segments {
+			s.removed[seq] = true
+		}
+		s.sweep = s.sweep || h.upTo > 0
+	})
+	return nil
 }
 
 // references is what all logs referred to at one moment.
@@ -147,6 +158,7 @@ type references struct {
 	views   []logView
 	live    map[uint64]int64 // bytes by segment
 	heldTo  uint64           // segments up to this one may have references that live lacks
+	held    map[uint64]bool  // so may these segments
 	removed map[uint64]bool  // see Shared.removed
 }
 
@@ -157,13 +169,16 @@ type logView struct {
 
 // references adds up the references of all open logs.
 func (s *Shared) references() *references {
-	r := &references{live: map[uint64]int64{}}
+	r := &references{live: map[uint64]int64{}, held: map[uint64]bool{}}
 	s.mu.Lock()
 	for _, dir := range slices.Sorted(maps.Keys(s.open)) {
 		r.views = append(r.views, logView{s.open[dir], s.open[dir].view.Load()})
 	}
-	for _, newest := range s.unknown {
-		r.heldTo = max(r.heldTo, newest)
+	for _, h := range s.holds {
+		r.heldTo = max(r.heldTo, h.upTo)
+		for _, seq := range h.segments {
+			r.held[seq] = true
+		}
 	}
 	r.removed, s.removed = s.removed, map[uint64]bool{}
 	s.mu.Unlock()

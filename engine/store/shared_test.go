@@ -277,6 +277,27 @@ func TestRemoveFreesSpace(t *testing.T) {
 	}
 }
 
+// TestFailedLogHoldsLittle: a log that has failed on a full disk does not keep other logs' space from being freed.
+func TestFailedLogHoldsLittle(t *testing.T) {
+	n := newSharedNode(t, 2)
+	n.fill(10, 25_000)
+	n.write(0, 1, false, 25_000)
+	n.setPlan(func(c vfs.Call) vfs.Fault {
+		if c.Op == vfs.OpDatasync && strings.HasPrefix(c.Name, "/parts/0/") {
+			return vfs.Fault{Err: syscall.ENOSPC}
+		}
+		return vfs.Fault{}
+	})
+	if err := n.offload(func() bool { return true }); !errors.Is(err, ErrFailed) {
+		t.Fatalf("got %v, want ErrFailed", err)
+	}
+	before := n.space()
+	n.must(errors.Join(n.logs[1].Remove(), n.collect(false)))
+	if stats := n.shared.Stats(); n.space() > before*2/3 || stats.HeldBytes != testSegmentBytes {
+		t.Errorf("%d of %d bytes are left: %+v", n.space(), before, stats)
+	}
+}
+
 // TestPackNeedsRoom: without holes and without room the error says how much room is needed, and a later try succeeds.
 func TestPackNeedsRoom(t *testing.T) {
 	n := newSharedNode(t, 2)
@@ -311,11 +332,35 @@ func unopenedIsKept(t *testing.T) error {
 	n.must(n.logs[1].Close())
 	n.must(n.collect(true))
 	n.open(1)
-	n.must(errors.Join(n.check(1), n.logs[1].Close(), Remove(n.disk, "/parts/1"), n.collect(false)))
+	n.must(errors.Join(n.check(1), n.logs[1].Close(), n.shared.Remove(n.disk, "/parts/1"), n.collect(false)))
 	if held == 0 || n.shared.Stats().Segments > 0 {
 		t.Errorf("%d bytes were held; at the end: %+v", held, n.shared.Stats())
 	}
 	return nil
+}
+
+// missingIsKept: the batches of a log survive a start without the log's directory, as when a volume is not mounted.
+func missingIsKept(t *testing.T) error {
+	n := newSharedNode(t, 1)
+	n.fill(4, 25_000)
+	move := func(from, to string) {
+		names, err := n.mem.List(from)
+		n.must(errors.Join(err, n.mem.MkdirAll(to)))
+		for _, name := range names {
+			n.must(n.mem.Rename(from+"/"+name, to+"/"+name))
+		}
+		n.must(n.mem.Remove(from))
+	}
+	n.must(n.wal.Close())
+	move("/parts/0", "/aside")
+	n.start(0)
+	if _, err := Open(Options{FS: n.disk, Dir: "/parts/0", Shared: n.shared, AtLeast: 1}); !errors.Is(err, ErrCorrupt) {
+		t.Fatalf("got %v, want ErrCorrupt", err)
+	}
+	n.must(n.collect(true))
+	move("/aside", "/parts/0")
+	n.open(0)
+	return n.check(0)
 }
 
 // failedIsKept: a checkpoint whose sync reported an error may be on the disk, so its references count.
@@ -379,6 +424,7 @@ var sharedGuarantees = map[string]struct {
 	mut mutant
 }{
 	"unopened log": {unopenedIsKept, mutForgetUnopened},
+	"missing log":  {missingIsKept, mutForgetMissing},
 	"failed log":   {failedIsKept, mutForgetFailed},
 	"torn index":   {tornIndexIsKept, mutTrimIncomplete},
 	"reader":       {readerMeetsRetention, mutNoRecheck},

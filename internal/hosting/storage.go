@@ -47,7 +47,7 @@ func (s *Storage) OpenFiles(
 
 // RemoveFiles deletes the files of a partition that is not open.
 func (s *Storage) RemoveFiles(t ids.TopicID, p ids.Partition) error {
-	return store.Remove(s.FS, s.PartitionDir(t, p))
+	return s.Shared.Remove(s.FS, s.PartitionDir(t, p))
 }
 
 // Realign makes a group's WAL stream continue after an installed snapshot whose last entry has the
@@ -93,7 +93,7 @@ func (s *Storage) RemoveLeftovers(img *metadata.Image, node ids.NodeID) error {
 		if dirs[name] {
 			continue
 		}
-		if err := store.Remove(s.FS, path.Join(s.Dir, name)); err != nil {
+		if err := s.Shared.Remove(s.FS, path.Join(s.Dir, name)); err != nil {
 			return fmt.Errorf("remove files of a deleted partition: %w", err)
 		}
 	}
