@@ -19,13 +19,13 @@ const (
 )
 
 // stagedMax is how many partitions may keep their files open during a pass of the offloader. Each takes
-// three descriptors, or six when it begins a new file, and clients may take half of all descriptors.
+// three descriptors, and clients may take half of all descriptors.
 func stagedMax() int {
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
 		return 1
 	}
-	return int(min(max(files.Cur/32, 1), 4096))
+	return int(min(max(files.Cur/16, 1), 4096))
 }
 
 // startRetention starts the goroutine that enforces retention.

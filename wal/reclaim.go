@@ -26,11 +26,13 @@ func (l *Log) Next(seq uint64) (SegmentInfo, bool) {
 	}
 	s := l.segs[at]
 	in := SegmentInfo{Seq: s.seq, Bytes: s.size}
+	seen := make(map[uint64]bool, len(s.streams)) // a stream that was removed and made again is listed twice
 	for _, id := range s.streams {
 		st := l.streams[id]
-		if st == nil {
+		if st == nil || seen[id] {
 			continue
 		}
+		seen[id] = true
 		for i := range st.runs {
 			r := &st.runs[i]
 			if r.seg != s {

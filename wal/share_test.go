@@ -321,3 +321,13 @@ func TestTrimOnFullDisk(t *testing.T) {
 	must(t, s.trim(s.l.Punch, 1, 2))
 	must(t, s.check())
 }
+
+// TestNextListsStreamOnce: a stream that was removed and made again in one segment has its runs once.
+func TestNextListsStreamOnce(t *testing.T) {
+	l := mustOpen(t, small(vfs.NewMem(1), "/wal"))
+	must(t, do(l, entry(1, 1, 1, 10), entry(2, 1, 1, 10), wal.Record{Stream: 1, Kind: wal.KindRemove}))
+	must(t, do(l, entries(1, 1, 10, 1, sharedEntryBytes)...))
+	if seg, _ := l.Oldest(); len(seg.Runs) != 2 {
+		t.Errorf("%+v", seg)
+	}
+}

@@ -178,8 +178,9 @@ func (o *Offloader) Round(ctx context.Context) error {
 		if len(segments) == 0 {
 			break
 		}
-		left -= len(segments)
-		if released, err := o.empty(ctx, segments); err != nil || !released {
+		p := o.newPass(segments)
+		left -= len(p.segments)
+		if released, err := o.empty(ctx, p); err != nil || !released {
 			return errors.Join(collectErr, err)
 		}
 		collectErr = cmp.Or(collectErr, o.collect(ctx))
@@ -189,7 +190,7 @@ func (o *Offloader) Round(ctx context.Context) error {
 
 // nextSegments chooses the segments of the next pass, limit at most.
 func (o *Offloader) nextSegments(limit int) (segments []wal.SegmentInfo) {
-	if o.failed || o.cfg.WAL.Full() {
+	if o.failed || o.lowOnSpace() { // a pass needs room for its copies before it frees anything
 		limit = 1
 	}
 	needed, allowed := o.excess(), o.headroom()
@@ -206,12 +207,11 @@ func (o *Offloader) nextSegments(limit int) (segments []wal.SegmentInfo) {
 }
 
 // empty runs one pass and releases its segments. released is false if a segment is still live.
-func (o *Offloader) empty(ctx context.Context, segments []wal.SegmentInfo) (released bool, err error) {
-	p := o.newPass(segments)
+func (o *Offloader) empty(ctx context.Context, p *pass) (released bool, err error) {
 	err = p.run(ctx)
 	last := p.lastSeq()
 	if o.failed = err != nil; hosting.IsDiskFull(err) && o.relocateOldest() == nil {
-		err, last = nil, segments[0].Seq
+		err, last = nil, p.segments[0].Seq
 	}
 	if err != nil {
 		return false, err
@@ -219,7 +219,7 @@ func (o *Offloader) empty(ctx context.Context, segments []wal.SegmentInfo) (rele
 	n, err := o.cfg.WAL.ReleaseThrough(last)
 	o.segments.Add(int64(n))
 	if errors.Is(err, wal.ErrLive) {
-		return false, o.stillLive(segments[n].Seq, err)
+		return false, o.stillLive(p.segments[n].Seq, err)
 	}
 	return err == nil, err
 }
@@ -243,7 +243,8 @@ func (o *Offloader) collect(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("free space in shared segments: %v", err)
 		}
-		if !more || ctx.Err() != nil || o.cfg.WAL.Size()-o.pinned > o.cfg.BudgetBytes && !o.cfg.WAL.Full() {
+		overBudget := o.cfg.BudgetBytes > 0 && o.cfg.WAL.Size()-o.pinned > o.cfg.BudgetBytes
+		if !more || ctx.Err() != nil || overBudget && !o.cfg.WAL.Full() {
 			return nil
 		}
 		thorough = false

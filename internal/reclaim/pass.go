@@ -36,7 +36,6 @@ type job struct {
 	last    ids.LogIndex // the last entry that the pass has tried to stage
 	expired ids.LogIndex // entries up to here had expired when the pass began
 	eager   bool         // checkpoint after each segment, because too many files are open
-	staged  int64        // bytes since the last checkpoint
 	err     error        // the first failure; the job then does nothing more
 }
 
@@ -48,17 +47,15 @@ type part struct {
 	refer          bool // the batches stay in the segment
 }
 
-const (
-	// stagedBytesMax is how much a partition stages before it gets a checkpoint within a pass. Every file that it
-	// has filled stays open until then.
-	stagedBytesMax = 32 << 20
-	// singleReadCost is the cost of reading one entry by itself, in bytes of a sequential read.
-	singleReadCost = 32 << 10
-)
+// singleReadCost is the cost of reading one entry by itself, in bytes of a sequential read.
+const singleReadCost = 32 << 10
 
+// newPass takes the segments up to the first one with pinned entries. These entries are rewritten before any segment is
+// released, and the WAL's reserve has room for only one segment of them.
 func (o *Offloader) newPass(segments []wal.SegmentInfo) *pass {
 	p := &pass{Offloader: o, segments: segments, byStream: map[uint64]*job{}}
-	for _, seg := range segments {
+	for i, seg := range segments {
+		before := o.roundPinned
 		for _, run := range seg.Runs {
 			if _, seen := p.byStream[run.Stream]; !seen {
 				p.byStream[run.Stream] = p.newJob(ids.GroupID(run.Stream))
@@ -68,6 +65,10 @@ func (o *Offloader) newPass(segments []wal.SegmentInfo) *pass {
 			if ids.GroupID(run.Stream) != ids.MetadataGroup && (j == nil || j.replica.Shown() < ids.LogIndex(run.Last)) {
 				o.roundPinned += run.Bytes
 			}
+		}
+		if o.roundPinned > before {
+			p.segments = segments[:i+1]
+			break
 		}
 	}
 	return p
@@ -138,6 +139,7 @@ func (p *pass) plan() ([][]part, error) {
 		return plan, nil
 	}
 	err := p.cfg.WAL.Share(shared...)
+	p.cfg.Shared.Changed()
 	if hosting.IsDiskFull(err) { // the segments can still be copied
 		for i := range plan {
 			plan[i] = p.parts(&p.segments[i])
@@ -147,9 +149,11 @@ func (p *pass) plan() ([][]part, error) {
 	return plan, err
 }
 
-// isLarge says whether the batches of a part are large enough to stay in the segment, and are still needed.
+// isLarge says whether the batches of a part are large enough to stay in the segment, are still needed, and may
+// leave the WAL.
 func (p *pass) isLarge(pt part) bool {
-	return pt.bytes >= pt.entries*p.cfg.SharedBatchBytes && pt.through > pt.expired && !pt.replica.Removed()
+	return pt.bytes >= pt.entries*p.cfg.SharedBatchBytes && pt.through > pt.expired &&
+		pt.through <= offloadable(pt.replica) && !pt.replica.Removed()
 }
 
 // parts adds up the runs of a segment by replica. The runs of one stream follow each other.
@@ -176,15 +180,15 @@ func (p *pass) stageSegment(seg *wal.SegmentInfo, parts []part) {
 	p.prepareImage(seg, parts)
 	inParallel(p.cfg.Workers, len(parts), func(i int) {
 		pt := parts[i]
-		pt.last, pt.staged = max(pt.last, pt.through), pt.staged+pt.bytes
+		pt.last = max(pt.last, pt.through)
 		pt.try(func() error {
 			source := uint64(0)
 			if pt.refer {
 				source = seg.Seq
 			}
 			err := p.stage(pt.replica, pt.through, source)
-			if err == nil && (pt.eager || pt.staged >= stagedBytesMax) {
-				pt.staged, err = 0, checkpoint(pt.replica)
+			if err == nil && (pt.eager || pt.replica.Files.HasFilled()) { // a checkpoint closes the files
+				err = checkpoint(pt.replica)
 			}
 			return err
 		})

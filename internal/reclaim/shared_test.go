@@ -279,3 +279,21 @@ func TestFullDiskAtEveryCall(t *testing.T) {
 		must(t, s.Stop())
 	}
 }
+
+// The entries of a damaged replica are rewritten one segment at a time, so that they do not fill a disk with little room.
+func TestPinnedEntriesNeedLittleRoom(t *testing.T) {
+	before := newFixture(t, testSegment)
+	before.fillTurns(200, largeBatch)
+	must(t, before.Stop())
+	f := startFixture(t, before.mem, testSegment)
+	f.MarkDamaged(hostingtest.Spec(0))
+	healthy := f.Host(hostingtest.Spec(1))
+	free, err := f.mem.Free(".")
+	must(t, err)
+	f.mem.SetRoom(1<<40 - free + 6*testSegment)
+	f.offloader.cfg.BudgetBytes = 8 * testSegment
+	if err := f.offloader.Round(t.Context()); err == nil || !strings.Contains(err.Error(), "damaged replicas") {
+		t.Errorf("got %v, want a report of the pinned bytes", err)
+	}
+	f.Fill(healthy, 1, smallBatch)
+}

@@ -7,7 +7,6 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/store"
 	"dyno/internal/hosting"
-	"dyno/wal"
 )
 
 // This file has the steps that write the files of one replica. They run under Replica.FileLock, see withFiles. Between
@@ -119,9 +118,7 @@ func (o *Offloader) skipExpired(r *hosting.Replica) error {
 		return nil
 	}
 	term, err := o.cfg.WAL.Term(uint64(r.Group.ID()), uint64(last))
-	if errors.Is(err, wal.ErrUnavailable) { // the entry is not in the WAL yet; the next step tries again
-		return nil
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 	if err := r.Files.Discard(); err != nil {
