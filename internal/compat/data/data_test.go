@@ -38,7 +38,7 @@ const (
 	topic      = "t"
 	partitions = 4
 	stored     = 200 // records of each partition
-	more       = 20  // that today's node adds
+	more       = 80  // that today's node adds
 	group      = "readers"
 	committed  = 150 // the group's offset in each partition
 )
@@ -129,10 +129,15 @@ func (c *cluster) client(opts ...kgo.Opt) *kgo.Client {
 	return client
 }
 
-// produce writes records from to to-1 of every partition.
+// produce writes records from to to-1 of every partition. The records that are added to the stored ones go in
+// batches that are large enough for shared segments.
 func (c *cluster) produce(from, to int) {
 	c.t.Helper()
-	client := c.client(kgo.ProducerBatchMaxBytes(8<<10), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	batchBytes := int32(8 << 10)
+	if from >= stored {
+		batchBytes = 20 << 10
+	}
+	client := c.client(kgo.ProducerBatchMaxBytes(batchBytes), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	defer client.Close()
 	var list []*kgo.Record
 	for n := from; n < to; n++ {
@@ -232,6 +237,17 @@ func (c *cluster) format() (format int) {
 	return format
 }
 
+// shared lists the nodes' shared segments, which older versions cannot read.
+func (c *cluster) shared() (files []string) {
+	for _, cfg := range c.cfg {
+		for _, home := range []string{".", "life-*"} {
+			found, _ := filepath.Glob(filepath.Join(cfg.DataDir, home, "wal", "*.shared")) // the pattern is valid
+			files = append(files, found...)
+		}
+	}
+	return files
+}
+
 // unpack extracts testdata/commit/name.tar.zst into dir.
 func unpack(t *testing.T, commit, name, dir string) {
 	t.Helper()
@@ -274,7 +290,7 @@ var commits = []struct {
 }{{"c5677a4", 1, 5}, {"f48b346", 4, 10}}
 
 // TestOldData: today's nodes open the directories that earlier nodes left, return every record
-// and take more. The directories keep their format until the cluster's level is raised. Every
+// and take more. Nothing new appears in the directories until the cluster's level is raised. Every
 // record is still there after the WAL has been reclaimed at the newest level, and after a restart.
 func TestOldData(t *testing.T) {
 	for _, commit := range commits {
@@ -296,6 +312,9 @@ func TestOldData(t *testing.T) {
 				if format := old.format(); format != c.format {
 					t.Errorf("the directories have format %d, want %d", format, c.format)
 				}
+				if shared := old.shared(); len(shared) > 0 {
+					t.Errorf("below the newest level, the directories have shared segments: %v", shared)
+				}
 
 				old.start()
 				old.holds(stored + more)
@@ -307,6 +326,9 @@ func TestOldData(t *testing.T) {
 				old.produce(stored+more, 2*stored)
 				old.awaitReclaim()
 				old.stop()
+				if len(old.shared()) == 0 {
+					t.Error("at the newest level, the directories have no shared segment")
+				}
 
 				old.start()
 				old.holds(2 * stored)

@@ -63,7 +63,7 @@ func upgrade(t *testing.T, then string, oldLevel int, today string) {
 		c.replace("again", today, 1, 2)
 		refusal := fmt.Sprintf("node 3 can read level %d, not %d", oldLevel, metadata.LevelNewest)
 		out, err := c.raise(today)
-		if oldLevel < metadata.LevelNewest && (err == nil || !strings.Contains(out, refusal)) {
+		if err == nil || !strings.Contains(out, refusal) {
 			t.Errorf("raise the level with one old node: %v, %s", err, out)
 		}
 		c.replace("again", today, 3)
@@ -75,11 +75,12 @@ func upgrade(t *testing.T, then string, oldLevel int, today string) {
 		for _, n := range c.nodes {
 			c.await(n, "/cluster", func(b []byte) bool { return level(b) == metadata.LevelNewest })
 		}
+		for _, n := range c.nodes {
+			c.awaitRise(n, "dyno_shared_bytes_total")
+		}
 		c.replace("raised", today, 1, 2, 3)
 	})
-	if oldLevel < metadata.LevelNewest {
-		c.refuses(c.nodes[2], then, today)
-	}
+	c.refuses(c.nodes[2], then, today)
 	if read += c.read("up", wrote["up"]-read); read != wrote["up"] {
 		t.Errorf("a group has read %d of %d records", read, wrote["up"])
 	}
@@ -284,22 +285,24 @@ func get(ctx context.Context, url string) ([]byte, bool) {
 	return body.Bytes(), err == nil && resp.StatusCode == http.StatusOK
 }
 
-var reclaimed = regexp.MustCompile(`(?m)^dyno_moved_segments_total (\d+)$`)
+// reclaimed counts the WAL segments that a node has reclaimed.
+const reclaimed = "dyno_moved_segments_total"
 
-// awaitReclaim waits until a node has reclaimed one more WAL segment.
-func (c *cluster) awaitReclaim(n *node) {
+// awaitRise waits until a counter of a node has risen.
+func (c *cluster) awaitRise(n *node, counter string) {
 	c.t.Helper()
-	first := -1
+	sample := regexp.MustCompile(`(?m)^` + counter + ` (\S+)$`)
+	first := -1.0
 	c.await(n, "/metrics", func(page []byte) bool {
-		m := reclaimed.FindSubmatch(page)
+		m := sample.FindSubmatch(page)
 		if m == nil {
 			return false
 		}
-		segments, _ := strconv.Atoi(string(m[1])) // the pattern admits only digits
-		if first < 0 {
-			first = segments
+		value, err := strconv.ParseFloat(string(m[1]), 64)
+		if err == nil && first < 0 {
+			first = value
 		}
-		return segments > first
+		return err == nil && value > first
 	})
 }
 
@@ -309,12 +312,12 @@ func (c *cluster) replace(topic, dyno string, nodes ...ids.NodeID) {
 	for _, id := range nodes {
 		n := c.nodes[id-1]
 		c.await(n, "/cluster", func(b []byte) bool { return inSync(b, topic) })
-		c.awaitReclaim(n)
+		c.awaitRise(n, reclaimed)
 		began := time.Now()
 		c.stop(n)
 		c.start(n, dyno)
 		c.await(n, "/readyz", func([]byte) bool { return true })
-		c.awaitReclaim(n)
+		c.awaitRise(n, reclaimed)
 		c.await(n, "/cluster", func(b []byte) bool { return inSync(b, topic) && leads(b, topic, id) })
 		c.t.Logf("%s: node %d leads again after %v", topic, id, time.Since(began).Round(time.Millisecond))
 	}
@@ -326,7 +329,8 @@ func (c *cluster) load(topic, dyno string, during func()) int64 {
 	var out, said bytes.Buffer
 	load := exec.CommandContext(c.t.Context(), dyno, "load", "--brokers", c.brokers(),
 		"--topic", topic, "--create", "--partitions", "8", "--rf", "3",
-		"--rate", "2000", "--duration", window.String(), "--verify", "--json")
+		"--rate", "2000", "--linger", "200ms", // batches that are large enough for shared segments
+		"--duration", window.String(), "--verify", "--json")
 	load.Stdout, load.Stderr = &out, &said
 	if err := load.Start(); err != nil {
 		c.t.Fatal(err)
