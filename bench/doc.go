@@ -10,6 +10,7 @@
 //	the order of the runs                gate/order.go
 //	blocks in that order, their ledger   paired
 //	what one run does                    internal/benchmark/macro.go (three brokers), micro (one)
+//	its phase past the WAL budget        internal/benchmark/pastbudget.go
 //	the verdict                          gate/decidetimes.go
 //	its files                            internal/compare/result.go, internal/conclusion/verdict.go
 //	the functions behind a FAIL          internal/compare/attribute.go, attribute
@@ -27,6 +28,7 @@
 //	an experiment              internal/experiments, a file each, with a list
 //	the order of its runs      internal/runner
 //	the suite produce          internal/produce
+//	sizes for a steady state   internal/load/storage.go
 //	a search for a rate        internal/ratesearch makes the trials, maxrate below it decides
 //	the report                 internal/report; charts: draw; CPU profiles: flame
 //	processes                  internal/process; the brokers among them: internal/cluster

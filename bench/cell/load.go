@@ -37,7 +37,7 @@ type LoadSpec struct {
 	Connect    time.Duration `json:"connect_ns"` // most until all partitions have leaders; 0: loadgen's default
 	Out        string        `json:"out"`        // an existing directory; "" writes no files
 
-	Live        bool `json:"live,omitempty"`         // verify with a consumer during the load, so that retention may be active
+	Live        bool `json:"live,omitempty"`         // verify with a consumer during the load
 	UntilSteady bool `json:"until_steady,omitempty"` // end the window early once the load is steady
 
 	TLS  loadgen.TLSConfig  `json:"tls"`

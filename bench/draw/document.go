@@ -38,7 +38,8 @@ func (p *Plot) Document() []byte {
 	height := s.bottom + 2*documentLine + float64(documentLine*len(text)) + documentMargin
 	s.add(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %.0f" width="%[1]d" height="%.0f" role="img">`,
 		documentWidth, height)
-	s.add(`<title>%s</title><desc>%s</desc>%s<style>`, html.EscapeString(p.Title), html.EscapeString(p.Text), documentStyle)
+	s.add(`<title>%s</title><desc>%s</desc>%s<style>`,
+		html.EscapeString(p.Title), html.EscapeString(p.Text), documentStyle)
 	for hue := range hues {
 		s.add(`.c%d{stroke:var(--s%[1]d)}.f%[1]d{fill:var(--s%[1]d)}`, hue)
 	}

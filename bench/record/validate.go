@@ -140,7 +140,8 @@ func (r *Run) checkRepetition(arm string, rep Repetition) error {
 			return invalid("arm %s repetition %d: series %q has no declared unit", arm, rep.Number, name)
 		}
 		if at := slices.IndexFunc(values, func(v float64) bool { return !finite(v) }); at >= 0 {
-			return invalid("arm %s repetition %d: series %s is %v in second %d", arm, rep.Number, name, values[at], at+1)
+			return invalid("arm %s repetition %d: series %s is %v in second %d",
+				arm, rep.Number, name, values[at], at+1)
 		}
 	}
 	return nil

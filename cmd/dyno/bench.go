@@ -16,10 +16,10 @@ import (
 	"golang.org/x/term"
 )
 
-const benchLong = `Measure this dyno in its steady state. Each repetition starts fresh brokers and fills them until WAL reclaim and
-retention are both active. It then measures records/s at full load, and response times at half of that rate. A consumer
-verifies every record during the load. To finish in 3 minutes, the WAL budget, segment.bytes and the retention interval
-are scaled down. Each node retains at least three times its WAL budget.
+const benchLong = `Measure this dyno in its steady state. Each repetition starts fresh brokers and fills them until WAL
+reclaim and retention are both active. It then measures records/s at full load, and response times at half of that rate.
+A consumer verifies every record during the load. To finish in 3 minutes, the WAL budget, segment.bytes and the
+retention interval are scaled down. Each node retains at least three times its WAL budget.
 
 The command prints both figures, the disk traffic, whether the records are safe, whether the brokers' metrics show the
 steady state, the change against the last result with the same settings on this machine, and the path of an HTML report.
@@ -27,7 +27,8 @@ Results go to results/local unless --record is given.
 
 The suite peers compares dyno's log alone with those of etcd and HashiCorp (part "peers" of dyno experiment fsync); of
 the flags about what is measured it takes --repetitions (default 10) and --seed.
-Exit codes: 0 good, 1 a record was lost, duplicated, reordered or corrupted, 64 usage, 69 could not run or says nothing.`
+Exit codes: 0 good, 1 a record was lost, duplicated, reordered or corrupted, 64 usage,
+69 could not run or says nothing.`
 
 const benchExamples = `  dyno bench
   dyno bench --full-size   # the default WAL budget for 10 minutes, on 45 GiB of disk
@@ -55,8 +56,8 @@ func newBenchCommand() *cobra.Command {
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := noZeros(cmd, "nodes", "partitions", "producers", "size", "repetitions", "window", "warmup", "seed",
-				"half-window", "wal-budget"); err != nil {
+			if err := noZeros(cmd, "nodes", "partitions", "producers", "size", "repetitions", "window", "warmup",
+				"seed", "half-window", "wal-budget"); err != nil {
 				return err
 			}
 			if err := labOptions(cmd, &opt); err != nil {
@@ -89,9 +90,11 @@ func newBenchCommand() *cobra.Command {
 	f.IntVar(&cfg.RecordBytes, "size", 1024, "record value in bytes")
 	f.IntVar(&cfg.Repetitions, "repetitions", 3, "of each load, full and half; 1 with --full-size")
 	f.DurationVar(&cfg.Window, "window", 0, "timed window of one repetition (default 15s; --burst 5s; --full-size 10m)")
-	f.DurationVar(&cfg.HalfWindow, "half-window", 0, "timed window at half load (default --window if given, else 5s; --full-size 1m)")
+	f.DurationVar(&cfg.HalfWindow, "half-window", 0,
+		"timed window at half load (default --window if given, else 5s; --full-size 1m)")
 	f.DurationVar(&cfg.Warmup, "warmup", 0, "load before each window (default 2s)")
-	f.Int32Var(&budgetMiB, "wal-budget", 0, "WAL budget of each node in MiB (default 512, less above 3 nodes; --full-size 4096)")
+	f.Int32Var(&budgetMiB, "wal-budget", 0,
+		"WAL budget of each node in MiB (default 512, less above 3 nodes; --full-size 4096)")
 	f.BoolVar(&cfg.FullSize, "full-size", false, "do not scale down the WAL budget, and measure for 10 minutes")
 	f.BoolVar(&cfg.Burst, "burst", false, "measure empty brokers with default settings instead of the steady state")
 	f.Uint64Var(&cfg.Seed, "seed", 1, "of the first repetition")

@@ -237,11 +237,15 @@ func TestOldProgramsAreRefused(t *testing.T) {
 	}
 }
 
-// A program that lacks a setting of the phase past the WAL budget is recognised before any run.
+// A program that rejects the settings of the phase past the WAL budget is too old for it. A port in use is an error.
 func TestPastBudgetNeedsItsSettings(t *testing.T) {
-	err := macro(open(t, labtest.FakeGood), "").CheckPastBudget(t.Context(), &benchmark.Program{Path: self}, t.TempDir())
-	if !errors.Is(err, benchmark.ErrNoPastBudget) || record.Place(err.Error()) != "" {
-		t.Errorf("got %v", err)
+	for way, tooOld := range map[string]bool{labtest.FakeGood: true, labtest.FakeBroken: false} {
+		t.Run(way, func(t *testing.T) {
+			err := macro(open(t, way), "").CheckPastBudget(t.Context(), &benchmark.Program{Path: self}, t.TempDir())
+			if err == nil || errors.Is(err, benchmark.ErrNoPastBudget) != tooOld {
+				t.Errorf("got %v", err)
+			}
+		})
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"time"
 
@@ -28,6 +29,10 @@ const (
 	// PastBudgetBlock is about how much the phase adds to MacroBlock.
 	PastBudgetBlock = 35 * time.Second
 )
+
+// exitUnavailable is the exit code of a dyno that lacks a resource, such as a free port. It says nothing about the
+// settings that the program knows.
+const exitUnavailable = 69
 
 // ErrNoPastBudget means that a program lacks the settings or the metrics that the phase past the WAL budget needs.
 var ErrNoPastBudget = errors.New("cannot be measured past its WAL budget")
@@ -74,7 +79,8 @@ func (m *Macro) CheckPastBudget(ctx context.Context, p *Program, dir string) err
 		}
 		return nil
 	})
-	if errors.Is(err, process.ErrStart) {
+	var exit *exec.ExitError
+	if errors.Is(err, process.ErrStart) && errors.As(err, &exit) && exit.ExitCode() != exitUnavailable {
 		// The brokers' own words may name paths, which a result must not hold.
 		fmt.Fprintln(m.lab.Opt.Err, "caution:", err)
 		return fmt.Errorf("%w: its brokers do not start with a small WAL budget and retention limit", ErrNoPastBudget)

@@ -4,6 +4,7 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -130,7 +131,8 @@ func (c *Cluster) await(ctx context.Context, told <-chan []byte) error {
 			return fmt.Errorf("%w the broker: it said %.80q instead of where it listens", process.ErrStart, line)
 		}
 	case <-c.Up.Exited:
-		return fmt.Errorf("%w the broker (%v); %s", process.ErrStart, c.Up.Err, c.Up.LastWords())
+		exit := cmp.Or(c.Up.Err, errors.New("exit status 0"))
+		return fmt.Errorf("%w the broker (%w); %s", process.ErrStart, exit, c.Up.LastWords())
 	case <-timer.C:
 		return fmt.Errorf("%w the broker: not ready after %v; %s", process.ErrStart, upWait, c.Up.LastWords())
 	case <-ctx.Done():

@@ -139,7 +139,8 @@ func TestAnOldBaseIsComparedBelowTheBudget(t *testing.T) {
 			t.Errorf("--metric %q: the phase is measured: %v, and decides: %v", c.metric, measured(), decides())
 		}
 		if err := x.checkPastBudget(t.Context()); !errors.Is(err, c.want) || err == nil && (measured() || decides()) {
-			t.Errorf("--metric %q: %v; the phase is measured: %v, and decides: %v", c.metric, err, measured(), decides())
+			t.Errorf("--metric %q: %v; the phase is measured: %v, and decides: %v",
+				c.metric, err, measured(), decides())
 		}
 	}
 	run := &record.Run{}

@@ -37,7 +37,7 @@ const (
 	ValueReclaimed   = "wal_reclaimed"   // WAL segments that the brokers released per second
 	ValueFreed       = "retention_freed" // bytes that retention deleted, per payload byte and replica
 	ValueUnchecked   = "unchecked"       // acknowledged records that retention deleted before they were verified
-	ValueSteady      = "steady"          // 1 if the timed window was level, 0 if not; missing if it was too short to tell
+	ValueSteady      = "steady"          // 1 if the timed window was level, 0 if not; missing if too short to tell
 )
 
 // PlainReps is how often other cells run; a quick run does them once.

@@ -159,7 +159,8 @@ func Sustained(t *testing.T, root string) string {
 				for second := range series {
 					series[second] = rate + float64(second%13*1000)
 				}
-				arm.Repetitions = append(arm.Repetitions, record.Repetition{Number: i + 1, Order: i + 1, Status: record.OK,
+				arm.Repetitions = append(arm.Repetitions, record.Repetition{Number: i + 1, Order: i + 1,
+					Status: record.OK,
 					Values: map[string]float64{"throughput": rate, conclusion.ValueDiskWrite: 600},
 					Series: map[string][]float64{"throughput": series}})
 			}

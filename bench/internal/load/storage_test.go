@@ -33,8 +33,8 @@ func TestStorageSettingsKeepTheOthers(t *testing.T) {
 	const broker = "map[broker:map[log.retention.bytes:201326592 log.segment.bytes:33554432] "
 	for base, want := range map[string]string{
 		"": broker + sizes + "]]",
-		"wal: {budget_bytes: 1, space: written}\nexperiment: {sync_wait: 5ms}": broker + "experiment:map[sync_wait:5ms] " +
-			sizes + " space:written]]",
+		"wal: {budget_bytes: 1, space: written}\nexperiment: {sync_wait: 5ms}": broker +
+			"experiment:map[sync_wait:5ms] " + sizes + " space:written]]",
 	} {
 		text, err := NewStorage(512<<20, 3, 8, 3).Settings(base)
 		var got map[string]any

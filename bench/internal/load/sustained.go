@@ -133,7 +133,8 @@ func (w *Watch) addStorage(values map[string]float64) {
 	first, last, spec := w.First, w.Last, &w.trial.Spec
 	stored := float64(last.Acked-first.Acked) * float64(spec.SizeBytes*max(spec.RF, 1))
 	if first.hasDisk && last.hasDisk {
-		values[conclusion.ValueDiskTraffic] = float64(last.device-first.device+last.deviceRead-first.deviceRead) / stored
+		written, read := last.device-first.device, last.deviceRead-first.deviceRead
+		values[conclusion.ValueDiskTraffic] = float64(written+read) / stored
 	}
 	if segments, ok := w.delta(MetricReclaimed); ok {
 		values[conclusion.ValueReclaimed] = segments / last.Brokers.At.Sub(first.Brokers.At).Seconds()

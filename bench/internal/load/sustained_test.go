@@ -11,6 +11,7 @@ import (
 	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/lab"
+	"dyno/bench/record"
 	"dyno/loadgen"
 )
 
@@ -18,8 +19,8 @@ func TestSeriesHasOneValueForEachSecond(t *testing.T) {
 	var s series
 	report := func(phase string, elapsed, of float64, acked int64) {
 		const second = float64(time.Second)
-		s.observe(loadgen.Progress{Phase: phase, Elapsed: time.Duration(elapsed * second), Of: time.Duration(of * second),
-			Acked: acked})
+		s.observe(loadgen.Progress{Phase: phase, Elapsed: time.Duration(elapsed * second),
+			Of: time.Duration(of * second), Acked: acked})
 	}
 	report("measure", 1, 0, 500)
 	report("drain", 2, 0, 600) // The fill ended within this second.
@@ -55,11 +56,29 @@ func TestStorageValuesArePerPayloadByteAndReplica(t *testing.T) {
 func TestTheGeneratorMayExitAfterItsLastReport(t *testing.T) {
 	const gone = math.MaxInt32 // above every process id
 	last := &Point{}
-	w := &Watch{trial: &Trial{Lab: &lab.Lab{Progress: lab.NewProgress(io.Discard, false, 1)}}, First: &Point{}, Last: last}
+	w := &Watch{trial: &Trial{Lab: &lab.Lab{Progress: lab.NewProgress(io.Discard, false, 1)}},
+		First: &Point{}, Last: last}
 	if err := w.take(gone, []byte(`{"phase":"measure"}`)); err == nil {
 		t.Error("a generator that exits within the window is not an error")
 	}
 	if err := w.take(gone, []byte(`{"phase":"drain"}`)); err != nil || w.Last != last {
 		t.Errorf("after the window: %v, last point %+v", err, w.Last)
+	}
+}
+
+func TestTheFillIsVerifiedToo(t *testing.T) {
+	none, three := int64(0), int64(3)
+	m := Measured{
+		fill:  &Result{Report: loadgen.Report{Acked: 100, Unchecked: &three}},
+		Load:  &Result{Report: loadgen.Report{Lost: &none, Unchecked: &three}},
+		Watch: &Watch{trial: &Trial{}, First: &Point{}, Last: &Point{}},
+	}
+	rep := record.Repetition{Status: record.OK, Values: map[string]float64{"acked": 10}}
+	if (&Trial{}).addSustained(&rep, m); rep.Values["acked"] != 110 || rep.Values[conclusion.ValueUnchecked] != 6 {
+		t.Errorf("values %v", rep.Values)
+	}
+	m.fill.Violation = "1 lost"
+	if (&Trial{}).MarkInvalid(&rep, m); rep.Status != record.Failed || m.Kept() == nil {
+		t.Errorf("a record of the fill was lost: %+v, %v", rep, m.Kept())
 	}
 }

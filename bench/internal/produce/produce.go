@@ -117,9 +117,11 @@ func (c *SuiteConfig) validate() error {
 	case c.Partitions < 1:
 		return fmt.Errorf("%w: %d partitions: want at least 1", process.ErrUsage, c.Partitions)
 	case min(c.Window, c.HalfWindow) < load.WindowMin:
-		return fmt.Errorf("%w: a window of %v: want at least %v", process.ErrUsage, min(c.Window, c.HalfWindow), load.WindowMin)
+		return fmt.Errorf("%w: a window of %v: want at least %v", process.ErrUsage,
+			min(c.Window, c.HalfWindow), load.WindowMin)
 	case c.Burst && (c.FullSize || c.WALBudget != 0 || c.HalfWindow != c.Window):
-		return fmt.Errorf("%w: --burst cannot be combined with --full-size, --wal-budget or --half-window", process.ErrUsage)
+		return fmt.Errorf("%w: --burst cannot be combined with --full-size, --wal-budget or --half-window",
+			process.ErrUsage)
 	case !c.Burst && (c.WALBudget < walBudgetMin || c.WALBudget > walBudgetMax):
 		return fmt.Errorf("%w: a WAL budget of %d MiB: want %d to %d", process.ErrUsage,
 			c.WALBudget>>20, walBudgetMin>>20, walBudgetMax>>20)

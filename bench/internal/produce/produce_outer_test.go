@@ -148,7 +148,8 @@ func TestSuiteRefusesNonsense(t *testing.T) {
 func TestLongSuiteReachesTheSteadyState(t *testing.T) {
 	labtest.Long(t)
 	opt := labtest.FakeLab(t, labtest.FakeGood)
-	cfg := produce.SuiteConfig{Dyno: []string{labtest.BuildDyno(t)}, Repetitions: 1, WALBudget: 128 << 20, Window: 4 * time.Second}
+	cfg := produce.SuiteConfig{Dyno: []string{labtest.BuildDyno(t)}, Repetitions: 1,
+		WALBudget: 128 << 20, Window: 4 * time.Second}
 	run, err := produce.RunSuite(t.Context(), opt, cfg)
 	if err != nil && !errors.Is(err, process.ErrInvalid) { // On a busy machine the generator may be late.
 		t.Fatalf("%v\n%s", err, opt.Err)
@@ -162,7 +163,8 @@ func TestLongSuiteReachesTheSteadyState(t *testing.T) {
 		t.Errorf("half load %+v after %v records/s", half, full.Values["throughput"])
 	}
 	page := labtest.DrawnReport(t, filepath.Join(opt.Results, run.ID), "")
-	if !strings.Contains(page, "--wal-budget 128") || full.Status == record.OK && !strings.Contains(page, `id="throughput"`) {
+	charted := strings.Contains(page, `id="throughput"`)
+	if !strings.Contains(page, "--wal-budget 128") || full.Status == record.OK && !charted {
 		t.Error("the report lacks the command or the chart")
 	}
 }

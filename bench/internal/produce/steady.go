@@ -46,7 +46,8 @@ func (s *suite) measureSteady(ctx context.Context, b *runner.Environment) error 
 	half := record.Repetition{Number: b.Rep.Number, Seed: b.Seed, Status: record.Invalid, Values: map[string]float64{},
 		Problem: "the full load before it does not count, so half of its rate is not known"}
 	err = t.On(ctx, func(ctx context.Context, c *cluster.Cluster) (err error) {
-		if b.Phase, err = s.loadOnce(ctx, t, c, conclusion.ArmSaturate, b.Rep); err != nil || b.Rep.Status != record.OK {
+		b.Phase, err = s.loadOnce(ctx, t, c, conclusion.ArmSaturate, b.Rep)
+		if err != nil || b.Rep.Status != record.OK {
 			return err
 		}
 		t.Name = fmt.Sprintf("%s, repetition %d", conclusion.ArmTitle(conclusion.ArmHalf), half.Number)

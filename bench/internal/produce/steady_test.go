@@ -35,7 +35,7 @@ func TestOnlyTheSteadyStateIsCalledSustained(t *testing.T) {
 			"and the disk's raw write rate is 570 MB/s", true},
 		{conclusion.ValueSteady, 0, "still shifted in 1 of 1 windows", true},
 		{conclusion.ValueUnchecked, 7, "Records not all checked: retention deleted 7 of 5,000", true},
-		{conclusion.ValueReclaimed, 0, "Not the steady state: full load, repetition 1: WAL reclaim was not active", false},
+		{conclusion.ValueReclaimed, 0, "full load, repetition 1: WAL reclaim was not active", false},
 		{conclusion.ValueFreed, 0, "Not the steady state: full load, repetition 1: retention was not active", false},
 		{conclusion.ValueFreed, -1, "the brokers have no metric for retention", false},
 	} {

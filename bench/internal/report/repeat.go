@@ -35,7 +35,7 @@ func repeat(run *record.Run) []string {
 	}
 	name, quick := strings.CutSuffix(name, "-quick")
 	line := "bin/dyno experiment " + strings.TrimSuffix(name, "-part") +
-		flags(run.Config, "only", "repetitions="+conclusion.ConfigAsked, "seed")
+		flags(run.Config, "only", "repetitions="+conclusion.ConfigAsked, "duration=duration_s", "seed")
 	if quick {
 		line += " --quick"
 	}

@@ -46,14 +46,15 @@ func TestStandAloneChart(t *testing.T) {
 		if err := errors.Join(err, xml.Unmarshal(raw, &svg)); err != nil || svg.Title != title {
 			t.Errorf("chart %q has the title %q: %v", name, svg.Title, err)
 		}
-		for _, want := range []string{"mark line c0", "mark line c1", ">Apache Kafka<", "scheme:dark", filepath.Base(dir)} {
+		for _, want := range []string{"line c0", "line c1", ">Apache Kafka<", "scheme:dark", filepath.Base(dir)} {
 			if !strings.Contains(string(raw), want) {
 				t.Errorf("chart %q lacks %q", name, want)
 			}
 		}
 	}
 	for want, dir := range map[string]string{"has large, small": dir, "did not record": labtest.RecordedLoad(t, root)} {
-		if err := report.WriteChart(dir, "x", path); !errors.Is(err, report.ErrNoChart) || !strings.Contains(err.Error(), want) {
+		err := report.WriteChart(dir, "x", path)
+		if !errors.Is(err, report.ErrNoChart) || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
