@@ -26,8 +26,17 @@ type Log struct {
 	w      *writer // nil while nothing is staged
 	failed error
 	closed bool
-	// stagedSegments are the shared segments that were referred to since the last checkpoint.
-	stagedSegments []uint64
+	// stagedSegments are the shared segments that were referred to since the last checkpoint. The pointer keeps
+	// the exported type Log comparable.
+	stagedSegments *[]uint64
+}
+
+// staged returns the shared segments that were referred to since the last checkpoint. It needs l.mu.
+func (l *Log) staged() []uint64 {
+	if l.stagedSegments == nil {
+		return nil
+	}
+	return *l.stagedSegments
 }
 
 // SetFileLimits changes Options.FileBytes and FileMS from the next entry on; bytes

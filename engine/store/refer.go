@@ -42,8 +42,8 @@ func (l *Log) stageRef(r *Ref) error {
 	if r.Base != end || m.delta < 0 || m.delta > math.MaxInt32 || m.bytes < batchHeaderBytes || m.segment == 0 || m.pos < 0 {
 		return fmt.Errorf("%w: reference %+v where offset %d is next", ErrBadBatch, *r, end)
 	}
-	if !slices.Contains(l.stagedSegments, r.Segment) {
-		l.stagedSegments = append(l.stagedSegments, r.Segment)
+	if !slices.Contains(l.staged(), r.Segment) {
+		l.stagedSegments = new(append(l.staged(), r.Segment))
 	}
 	return l.take(&m, nil)
 }

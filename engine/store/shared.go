@@ -111,7 +111,7 @@ func (s *Shared) unopened(dir string) {
 
 // failed holds the segments of a checkpoint that may be on the disk although the view lacks it. It needs l.mu.
 func (s *Shared) failed(l *Log) {
-	s.update(func() { s.holds[path.Clean(l.opt.Dir)] = hold{segments: slices.Clone(l.stagedSegments)} })
+	s.update(func() { s.holds[path.Clean(l.opt.Dir)] = hold{segments: slices.Clone(l.staged())} })
 }
 
 // closed holds the segments of a log until the log is opened again or deleted. It needs l.mu.
@@ -122,7 +122,7 @@ func (s *Shared) closed(l *Log) {
 			return
 		}
 		delete(s.open, dir)
-		h := hold{segments: slices.Clone(l.stagedSegments)}
+		h := hold{segments: slices.Clone(l.staged())}
 		for _, f := range l.view.Load().files {
 			for _, u := range f.sum.shared {
 				h.segments = append(h.segments, u.segment)
