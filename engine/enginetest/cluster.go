@@ -221,6 +221,7 @@ func (c *Cluster) still() {
 	synctest.Wait()
 	for _, n := range c.nodes {
 		if n.up {
+			n.recycling.finish()
 			n.store.look()
 			for p := range c.cfg.Partitions {
 				if m := n.parts[p]; m != nil {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"testing/synctest"
 	"time"
 
 	"dyno/engine/multiraft"
@@ -63,6 +64,36 @@ func (p *power) release() {
 	if p.hang != nil {
 		close(p.hang)
 		p.hang = nil
+	}
+}
+
+// recycling delays the recycling of released segments until nothing else moves. The log recycles on a
+// goroutine of its own, while the offloader continues to work in the same directory. Otherwise the
+// scheduler would order their calls, and so decide what a power cut leaves.
+type recycling struct {
+	on   atomic.Bool   // set while the node is up
+	turn chan struct{} // unbuffered
+}
+
+// plan returns the plan of the log's disk. The first call that recycles a segment is a Stat.
+func (r *recycling) plan(next vfs.Plan) vfs.Plan {
+	return func(c vfs.Call) vfs.Fault {
+		if c.Op == vfs.OpStat && r.on.Load() {
+			return vfs.Fault{Wait: r.turn}
+		}
+		return next(c)
+	}
+}
+
+// finish lets all waiting segments be recycled. Nothing may move when it is called.
+func (r *recycling) finish() {
+	for {
+		select {
+		case r.turn <- struct{}{}:
+			synctest.Wait()
+		default:
+			return
+		}
 	}
 }
 

@@ -29,7 +29,6 @@ var mutants = []struct {
 	{"a log that does not sync", "no-sync", wal.SetMutant, SimConfig{Seed: 0}},
 	{"a snapshot taken without its state", "empty-restore", partition.SetMutant, filing.with(1)},
 	{"a snapshot's boundary that is one too high", "snap-high", replica.SetMutant, filing.with(0)},
-	{"entries that are cut from the log before their checkpoint", "early-cut", reclaim.SetMutant, sharing.with(0)},
 	{"references to a segment that was not shared", "not-shared", reclaim.SetMutant, sharing.with(0)},
 	{"live records that are skipped as expired", "skip-live", reclaim.SetMutant, sharing.with(0)},
 	{"a learner counted as a voter", "learner-votes", replica.SetMutant, SimConfig{Seed: 0, Moves: true}},

@@ -32,6 +32,8 @@ type Node struct {
 	up          bool
 	slow        bool // appends wait for Pass although the cluster is not ByHand; until the next Start
 
+	recycling recycling
+
 	rate float64 // of its clock, in true seconds; see drift
 
 	wiped int                   // how often its disks were taken away
@@ -67,6 +69,7 @@ const headsBytesMax = 8 << 10
 
 func newNode(c *Cluster, id ids.NodeID) *Node {
 	n := &Node{c: c, id: id, rate: drift(c.cfg.Seed, id), has: map[int]ids.ReplicaID{}}
+	n.recycling.turn = make(chan struct{})
 	n.newDisks(c.cfg.Seed<<8 | uint64(id))
 	return n
 }
@@ -116,7 +119,7 @@ func (n *Node) Start() {
 func (n *Node) start() error {
 	n.power, n.gate = &power{noHoles: n.c.cfg.NoHoles}, &gate{}
 	log, err := wal.Open(wal.Options{
-		FS: vfs.NewFaulty(n.mem, n.power.plan), Dir: "wal", SegmentBytes: n.c.cfg.SegmentBytes,
+		FS: vfs.NewFaulty(n.mem, n.recycling.plan(n.power.plan)), Dir: "wal", SegmentBytes: n.c.cfg.SegmentBytes,
 		SpareSegments: 1, WriteBytesMax: 64 << 10,
 		HeadBytes: partition.HeadBytes, HeadsBytesMax: headsBytesMax,
 	})
@@ -138,6 +141,7 @@ func (n *Node) start() error {
 		return errors.Join(err, n.mgr.Close(), log.Close())
 	}
 	n.startReclaim()
+	n.recycling.on.Store(true)
 	n.up, n.parts, n.leaving, n.image = true, map[int]*machine{}, map[int]*machine{}, n.c.meta.Image()
 	for p := range n.c.cfg.Partitions {
 		if id := n.has[p]; id != 0 && id != placedIn(n.image, p).On(n.id) {
@@ -193,6 +197,7 @@ func (n *Node) Tear(seed uint64) bool {
 // end stops what is left of an incarnation whose disk is gone. Appends end in the
 // order in which they were submitted: first the one that may hang in a sync.
 func (n *Node) end() {
+	n.recycling.on.Store(false)
 	n.up = false
 	_ = n.wire.Close() // in memory: it cannot fail
 	n.store.refuse(errDown)
@@ -216,6 +221,7 @@ func (n *Node) Stop() error {
 	n.c.note("stop %d", n.id)
 	for n.Release(); n.Grant(); n.Release() {
 	}
+	n.recycling.on.Store(false)
 	_ = n.wire.Close() // in memory: it cannot fail
 	ended := make(chan error, 1)
 	go func() { ended <- n.mgr.Close() }()
