@@ -5,7 +5,6 @@ import (
 	"errors"
 	"math"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"dyno/loadgen"
+	"dyno/loadgen/internal/client"
 	"dyno/loadgen/internal/loadtest"
 )
 
@@ -25,8 +25,7 @@ type paced struct {
 
 type pacedSender struct {
 	loadgen.Sender
-	system  *paced
-	waiting sync.WaitGroup
+	system *paced
 }
 
 func (p *paced) Connect(ctx context.Context, producer, partition int) (loadgen.Sender, error) {
@@ -35,23 +34,18 @@ func (p *paced) Connect(ctx context.Context, producer, partition int) (loadgen.S
 }
 
 func (s *pacedSender) TryProduce(ctx context.Context, r *kgo.Record, promise func(*kgo.Record, error)) {
-	s.waiting.Add(1)
-	time.AfterFunc(time.Duration(1e9/s.system.rate(time.Since(s.system.begun).Seconds())), func() {
-		defer s.waiting.Done()
-		s.Sender.TryProduce(ctx, r, promise)
+	delay := time.Duration(1e9 / s.system.rate(time.Since(s.system.begun).Seconds()))
+	s.Sender.TryProduce(ctx, r, func(r *kgo.Record, err error) {
+		client.Sleep(ctx, delay) // in virtual time
+		promise(r, err)
 	})
-}
-
-func (s *pacedSender) Flush(ctx context.Context) error {
-	s.waiting.Wait()
-	return s.Sender.Flush(ctx)
 }
 
 // runPaced runs a load in virtual time.
 func runPaced(t *testing.T, cfg loadgen.Config, rate func(second float64) float64) (r *loadgen.Result) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		cfg.System = &paced{begun: time.Now(), rate: rate}
+		cfg.System = &paced{memory: memory{want: make([]map[int]bool, 1)}, begun: time.Now(), rate: rate}
 		cfg.Brokers, cfg.ClosedLoop, cfg.Partitions, cfg.Workload.Size.Fixed = []string{"here:1"}, 1, 1, 64
 		var err error
 		if r, err = loadgen.Run(t.Context(), cfg); err != nil {
