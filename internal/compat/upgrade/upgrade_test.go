@@ -88,6 +88,9 @@ func upgrade(t *testing.T, then string, oldLevel int, today string) {
 	run(t, exec.Command(today, "cluster", "verify", "--admin", c.nodes[0].admin))
 }
 
+// tooNew matches how an old node refuses a directory: by the format of its WAL, or by the level in its metadata.
+var tooNew = regexp.MustCompile(`FORMAT says version \d+, this program knows 1 only|written by a newer dyno`)
+
 // refuses wants the program then to refuse a node's directory, which today's program still opens afterwards.
 func (c *cluster) refuses(n *node, then, today string) {
 	c.t.Helper()
@@ -96,7 +99,7 @@ func (c *cluster) refuses(n *node, then, today string) {
 	c.start(n, then)
 	kill := time.AfterFunc(window, func() { _ = n.cmd.Process.Kill() }) // it serves if it does not refuse
 	err := n.cmd.Wait()
-	if !kill.Stop() || err == nil || !strings.Contains(n.log.String(), "written by a newer dyno") {
+	if !kill.Stop() || err == nil || !tooNew.Match(n.log.Bytes()) {
 		c.t.Errorf("an old node in a cluster that it cannot read: %v\n%s", err, &n.log)
 	}
 	c.start(n, today)
