@@ -76,7 +76,8 @@ func TestLostFilesAreDamage(t *testing.T) {
 	for _, wanted := range []ids.ReplicaID{id, id + 1} {
 		n.RemoveDamaged(map[ids.GroupID]ids.ReplicaID{group: wanted}, func(_ ids.TopicID, err error) { t.Error(err) })
 		stream, _ := stored(n, 0)
-		if keep := wanted == id; stream != keep || (n.DamagedCount() == 1) != keep || (n.DamagedID(group) == id) != keep {
+		keep := wanted == id
+		if stream != keep || (n.DamagedCount() == 1) != keep || (n.DamagedID(group) == id) != keep {
 			t.Errorf("replica %d is wanted: stream kept %v, %d damaged replicas", wanted, stream, n.DamagedCount())
 		}
 	}
@@ -149,9 +150,9 @@ func TestAppendIsRefused(t *testing.T) {
 		change func(*hosting.Spec)
 		want   error
 	}{
-		{"too few replicas", func(s *hosting.Spec) { s.Settings.MinInsyncReplicas = 2 }, partition.ErrNotEnoughReplicas},
-		{"too few sites", func(s *hosting.Spec) { s.Sites.Min = 2 }, partition.ErrNotEnoughReplicas},
-		{"the topic of groups", func(s *hosting.Spec) { s.Name, s.Topic[0] = coordinator.Topic, 2 }, kafka.ErrInvalidTopic},
+		{"replicas", func(s *hosting.Spec) { s.Settings.MinInsyncReplicas = 2 }, partition.ErrNotEnoughReplicas},
+		{"sites", func(s *hosting.Spec) { s.Sites.Min = 2 }, partition.ErrNotEnoughReplicas},
+		{"group topic", func(s *hosting.Spec) { s.Name, s.Topic[0] = coordinator.Topic, 2 }, kafka.ErrInvalidTopic},
 	} {
 		s := hostingtest.Spec(p)
 		c.change(&s)

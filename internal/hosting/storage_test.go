@@ -35,14 +35,11 @@ func TestRealign(t *testing.T) {
 			s := &Storage{WAL: log, Logger: slog.New(slog.DiscardHandler)}
 			var records []wal.Record
 			for i := range c.last {
-				records = append(records, wal.Record{Stream: 7, Kind: wal.KindEntry, Index: i + 1, Term: 3, Data: []byte("x")})
+				entry := wal.Record{Stream: 7, Kind: wal.KindEntry, Index: i + 1, Term: 3, Data: []byte("x")}
+				records = append(records, entry)
 			}
 			if c.last > 0 {
-				done := make(chan error, 1)
-				if err := log.Submit(&wal.Append{Records: records, Sync: true, Done: func(err error) { done <- err }}); err != nil {
-					t.Fatal(err)
-				}
-				if err := <-done; err != nil {
+				if err := s.appendDurably(records...); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -51,7 +48,8 @@ func TestRealign(t *testing.T) {
 					t.Fatal(err)
 				}
 				info, _ := log.Info(7)
-				if info.First != c.first || info.Last != c.end || c.first == uint64(c.at)+1 && info.PrevTerm != uint64(c.term) {
+				wrongTerm := c.first == uint64(c.at)+1 && info.PrevTerm != uint64(c.term)
+				if info.First != c.first || info.Last != c.end || wrongTerm {
 					t.Errorf("the log holds %+v, want [%d, %d]", info, c.first, c.end)
 				}
 			}
