@@ -90,7 +90,8 @@ type Options struct {
 	// SpareSegments is how many segments are kept ready, and filled with zeros as far as there is time: 2.
 	SpareSegments int
 	Space         Space // SpaceAuto
-	// RecycleMax is how many used segments are kept for reuse: 4.
+	// RecycleMax is how many used segments are kept for reuse: 4. More are kept if they fit
+	// below the limit, see SetLimit.
 	RecycleMax int
 	// QueueBytesMax bounds what is submitted and not yet written: half of a segment,
 	// at most 64 MiB. What is queued when the disk turns out to be full still has to

@@ -348,8 +348,10 @@ func (p *pool) recycle(name string) error {
 	if err != nil {
 		return err
 	}
+	// Many segments may be released at once. The log needs them again as far as it may grow.
+	room := (p.l.limit.Load() - p.l.Size()) / o.SegmentBytes
 	p.mu.Lock()
-	keep := size == o.SegmentBytes && len(p.spares) < o.SpareSegments+o.RecycleMax
+	keep := size == o.SegmentBytes && int64(len(p.spares)) < max(int64(o.SpareSegments+o.RecycleMax), room-1)
 	kept := name
 	if p.ready != nil {
 		kept = spareName(p.nextNum)

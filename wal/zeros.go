@@ -174,9 +174,13 @@ func noRoom(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is
 
 // fill writes some zeros where they are missing, if the policy allows it.
 func (p *pool) fill() (worked bool, err error) {
+	// Beyond its limit the log rests to leave the disk to whoever empties it, so the disk only looks idle.
+	limit := p.l.limit.Load()
+	beyond := limit > 0 && p.l.Size() > limit
 	p.mu.Lock()
 	at, sp := p.nextUnzeroed()
-	if at == nil || sp == nil && p.wanted && p.usable(at) || !p.zeroedOnly && !p.zeroPolicy.zerosDue(p.l.sample()) {
+	if at == nil || sp == nil && p.wanted && p.usable(at) ||
+		!p.zeroedOnly && (beyond || !p.zeroPolicy.zerosDue(p.l.sample())) {
 		p.mu.Unlock()
 		return false, nil
 	}

@@ -193,7 +193,7 @@ func (o *Offloader) nextSegments(limit int) (segments []wal.SegmentInfo) {
 	if o.failed || o.lowOnSpace() { // a pass needs room for its copies before it frees anything
 		limit = 1
 	}
-	needed, allowed := o.excess(), o.headroom()
+	needed, allowed := o.excess(), 2*o.headroom()
 	var bytes, wanted int64
 	for seq := uint64(0); len(segments) < min(limit, passSegmentsMax); {
 		seg, ok := o.cfg.WAL.Next(seq)

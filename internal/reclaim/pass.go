@@ -106,11 +106,22 @@ func (p *pass) run(ctx context.Context) error {
 	if mutated("early-cut") {
 		p.cutEarly()
 	}
-	inParallel(p.cfg.Workers, len(p.jobs), func(i int) {
+	inParallel(p.syncWorkers(), len(p.jobs), func(i int) {
 		j := p.jobs[i]
 		j.try(func() error { return p.finish(j.replica, j.last) })
 	})
 	return p.cut()
+}
+
+// syncsPerWorker is how many checkpoints run at a time for each worker. A checkpoint only waits for its syncs, and syncs
+// that overlap share one commit of the file system's journal and one flush of the disk.
+const syncsPerWorker = 16
+
+func (p *pass) syncWorkers() int {
+	if p.cfg.Workers <= 1 {
+		return 1
+	}
+	return p.cfg.Workers * syncsPerWorker
 }
 
 // plan lists the parts of each segment, and shares the segments in which at least half of the space would stay live.
