@@ -20,6 +20,7 @@
 //     are no other nodes. A sole voter that leads needs none, and none does an idle
 //     group that has gone quiet; other nodes are watched for all groups at once.
 //   - One for each snapshot that is being installed, at most one a group.
+//   - At most one for each worker that reads the disk for peers that catch up (readahead.go).
 //
 // The log's flusher only posts a finished append to the worker's mailbox.
 //

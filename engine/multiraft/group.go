@@ -28,7 +28,7 @@ type Group struct {
 	touched bool
 	ticking bool
 	counted replica.Stats // what the worker's counters hold of this group
-	readIn  uint64        // the last drain in which it read for a replica that catches up, see turn
+	windows []*window     // see readahead.go
 
 	// Written by the worker after each drain of the mailbox, read by any goroutine.
 	role            atomic.Pointer[replica.Role]

@@ -38,6 +38,7 @@ type groupLog struct {
 	lastTerm ids.Term
 	runs     []entryRun // contiguous, ascending, the last ends at last
 	seq      uint64
+	gen      uint64 // counts the times that entries were replaced or dropped at the end
 }
 
 // entryRun is the entries of one append.
@@ -136,7 +137,12 @@ func (l *groupLog) Entries(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry,
 	if k := l.find(lo); k >= 0 {
 		return l.cached(k, lo, hi, bytesMax), nil
 	}
-	records, err := l.stored(lo, hi, l.first, l.front(), bytesMax)
+	return l.storedEntries(lo, hi, l.first, l.front(), bytesMax)
+}
+
+// storedEntries is stored, for Raft. Any goroutine may call it.
+func (l *groupLog) storedEntries(lo, hi, first, front ids.LogIndex, bytesMax int64) ([]raftpb.Entry, error) {
+	records, err := l.stored(lo, hi, first, front, bytesMax)
 	if err != nil {
 		return nil, err
 	}
@@ -228,6 +234,7 @@ const entryBytes = 56
 
 // dropFrom removes everything in memory from index lo on.
 func (l *groupLog) dropFrom(lo ids.LogIndex) {
+	l.gen++
 	n := len(l.runs)
 	for n > 0 && l.runs[n-1].first() >= lo {
 		n--
@@ -280,6 +287,7 @@ func (l *groupLog) Reset(index ids.LogIndex, term ids.Term) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.first, l.prev, l.last, l.lastTerm = index+1, term, index, term
+	l.gen++
 	if n := len(l.runs); n > 0 {
 		l.dropRuns(n)
 	}

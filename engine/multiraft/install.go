@@ -17,7 +17,7 @@ var errNoSnapshots = errors.New("the group has no place for a snapshot")
 // writes files, and hands the outcome to g's worker. It waits while the disk is full: the
 // replica cannot continue without the snapshot.
 func (m *Manager) install(g *Group, s replica.Snapshot) {
-	m.installs.Go(func() {
+	m.background.Go(func() {
 		err := errNoSnapshots
 		if g.spec.Snapshots != nil {
 			err = g.spec.Snapshots.Install(s)

@@ -3,19 +3,13 @@ package multiraft
 import (
 	"sync"
 	"time"
-
-	"dyno/engine/ids"
-	"dyno/engine/replica"
 )
 
 // catchUpLimiter limits what this node sends to replicas that catch up, all groups and peers
 // together: snapshots, and entries that are no longer in memory, so that reading and
 // sending them leaves disk and network to those who are up to date. It is a token bucket of
-// bytes that fills at rate up to burst. A request is sent whole while the bucket is not empty,
-// and may leave it below zero; while it is empty nothing is read.
-//
-// Nothing waits in a queue and no timer runs: a leader that is refused asks again when the peer
-// answers its next heartbeat. Hence burst is more than what flows in between two of them.
+// bytes that fills at rate up to burst. A read or a snapshot is taken whole, and may leave the
+// bucket below zero. The next read waits until that debt is paid, see readahead.go.
 type catchUpLimiter struct {
 	clock func() time.Duration
 	rate  float64 // bytes per second
@@ -31,8 +25,16 @@ type catchUpLimiter struct {
 	waits   uint64
 }
 
-// burstSeconds of the rate may be sent at once: two heartbeats and some.
-const burstSeconds = 0.25
+const (
+	// burstSeconds of the rate may be read at once. A burst delays the producers' syncs on both nodes, but without
+	// one a slow read could not be made up for.
+	burstSeconds = 0.05
+	// snapshotDebtSeconds of the rate is the debt up to which snapshots are sent. Reads keep the bucket in debt all
+	// the time, and must not starve snapshots.
+	snapshotDebtSeconds = 0.25
+	// pauseMax bounds one pause, after which the worker decides again what to read.
+	pauseMax = time.Second
+)
 
 // newCatchUpLimiter makes a full bucket. A rate of 0 limits nothing.
 func newCatchUpLimiter(bytesPerSecond int64, clock func() time.Duration) *catchUpLimiter {
@@ -42,10 +44,16 @@ func newCatchUpLimiter(bytesPerSecond int64, clock func() time.Duration) *catchU
 	return p
 }
 
-// Allow says whether the bucket has anything.
-func (p *catchUpLimiter) Allow() bool {
+// Pause is how long the next read must wait; 0 if it may begin.
+func (p *catchUpLimiter) Pause() time.Duration { return min(p.debt(), pauseMax) }
+
+// Allow says whether a snapshot may be sent.
+func (p *catchUpLimiter) Allow() bool { return p.debt().Seconds() < snapshotDebtSeconds }
+
+// debt is the time until the bucket has something again.
+func (p *catchUpLimiter) debt() time.Duration {
 	if p.rate == 0 {
-		return true
+		return 0
 	}
 	now := p.clock()
 	p.mu.Lock()
@@ -60,7 +68,10 @@ func (p *catchUpLimiter) Allow() bool {
 		p.limited, p.since = true, now
 		p.waits++
 	}
-	return p.bytes > 0
+	if p.bytes > 0 {
+		return 0
+	}
+	return time.Duration(min(-p.bytes/p.rate, time.Hour.Seconds())*float64(time.Second)) + time.Microsecond
 }
 
 // Sent takes bytes out of it.
@@ -70,43 +81,6 @@ func (p *catchUpLimiter) Sent(bytes int64) {
 	p.bytes -= float64(bytes)
 	p.sent += uint64(bytes)
 }
-
-// turn is the limit as one group meets it. A worker reads the disk itself, and all its groups wait
-// meanwhile: so once a drain has read for turnTime, each group reads once at most. The peer's answer to
-// that makes it go on in a later drain.
-type turn Group
-
-var _ replica.Limiter = (*turn)(nil)
-
-const turnTime = time.Millisecond
-
-// Allow implements replica.Limiter.
-func (t *turn) Allow() bool {
-	w, drain, now := t.w, t.w.counts.drains.Load(), t.m.cfg.Clock()
-	if w.readIn != drain {
-		w.readIn, w.readSince = drain, now
-	}
-	if t.readIn == drain && now-w.readSince > turnTime {
-		return false
-	}
-	t.readIn = drain
-	return t.m.catchUpLimiter.Allow()
-}
-
-// scatteredMax bounds the entries of one read of the shared log: they may lie far apart, and cost a read
-// of the disk each. Those in a partition's files lie side by side.
-const scatteredMax = 32
-
-// Clip implements replica.Limiter.
-func (t *turn) Clip(lo, hi ids.LogIndex) ids.LogIndex {
-	if lo < t.log.first {
-		return hi
-	}
-	return min(hi, lo+scatteredMax)
-}
-
-// Sent implements replica.Limiter.
-func (t *turn) Sent(bytes int64) { t.m.catchUpLimiter.Sent(bytes) }
 
 // CatchUp is what a node sent to replicas that lack what is no longer in memory.
 type CatchUp struct {

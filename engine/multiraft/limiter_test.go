@@ -1,13 +1,17 @@
 package multiraft
 
 import (
+	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
+	"dyno/engine/ids"
 	"dyno/engine/replica"
+	"dyno/wal"
 )
 
 // TestCatchUpLimiter: unused budget is kept up to the burst, a message is not cut, and a debt
@@ -15,56 +19,29 @@ import (
 func TestCatchUpLimiter(t *testing.T) {
 	now := time.Duration(0)
 	p := newCatchUpLimiter(1000, func() time.Duration { return now })
-	pass := func(d time.Duration, may bool) {
+	pass := func(d, pause time.Duration, snapshots bool) {
 		t.Helper()
-		if now += d; p.Allow() != may {
-			t.Errorf("at %v: may is %v", now, !may)
+		if now += d; p.Pause().Round(time.Millisecond) != pause || p.Allow() != snapshots {
+			t.Errorf("at %v: reads wait %v, snapshots are allowed: %v", now, p.Pause(), p.Allow())
 		}
 	}
-	pass(time.Hour, true) // 250 bytes and not more
-	p.Sent(200)
-	pass(0, true)
-	p.Sent(300) // a debt of 250
-	pass(0, false)
-	pass(250*time.Millisecond, false)
-	pass(2*time.Millisecond, true)
-	p.Sent(2)
-	pass(0, false)
+	pass(time.Hour, 0, true) // 50 bytes and not more
+	p.Sent(48)
+	pass(0, 0, true)
+	p.Sent(302)
+	pass(0, 300*time.Millisecond, false)
+	pass(250*time.Millisecond, 50*time.Millisecond, true)
+	pass(52*time.Millisecond, 0, true)
+	p.Sent(5002)
+	pass(0, pauseMax, false)
 	now += time.Second // no request arrives, and the wait counts until the next one
 	m := &Manager{catchUpLimiter: p}
-	if c := m.CatchUp(); c.Bytes != 502 || c.Waits != 2 || c.Waited != 1252*time.Millisecond {
+	if c := m.CatchUp(); c.Bytes != 5352 || c.Waits != 2 || c.Waited != 1302*time.Millisecond {
 		t.Errorf("counted %+v", c)
 	}
 	free := newCatchUpLimiter(0, func() time.Duration { return now })
 	if free.Sent(1 << 40); !free.Allow() {
 		t.Error("no limit, and it limits")
-	}
-}
-
-// TestTurn: a drain that has read for long lets each group read once, so that none is left out and
-// producers do not wait for more.
-func TestTurn(t *testing.T) {
-	now := time.Duration(0)
-	m := &Manager{cfg: Config{Clock: func() time.Duration { return now }}}
-	m.catchUpLimiter = newCatchUpLimiter(0, m.cfg.Clock)
-	w := &worker{m: m}
-	a, b := &turn{m: m, w: w}, &turn{m: m, w: w}
-	for range 2 {
-		w.counts.drains.Add(1)
-		if first, second := a.Allow(), a.Allow(); !first || !second {
-			t.Error("a group may not go on while reads are quick")
-		}
-		now += 2 * turnTime
-		if a.Allow() {
-			t.Error("a group goes on in a drain that has read for long")
-		}
-		if first, second := b.Allow(), b.Allow(); !first || second {
-			t.Error("another group does not read exactly once")
-		}
-	}
-	a.log = &groupLog{first: 100}
-	if files, shared := a.Clip(99, 1000), a.Clip(100, 1000); files != 1000 || shared != 100+scatteredMax {
-		t.Errorf("a read of the files ends at %d, one of the shared log at %d", files, shared)
 	}
 }
 
@@ -171,5 +148,127 @@ func TestCatchUpAppliesAll(t *testing.T) {
 				t.Errorf("node %d lacks something: %v", n.id, !lags)
 			}
 		}
+	})
+}
+
+// slowLog is a Log whose reads take time, or fail.
+type slowLog struct {
+	Log
+	delay *atomic.Int64
+	err   *atomic.Pointer[error]
+}
+
+func (l slowLog) Read(id, lo, hi uint64, maxBytes int64) ([]wal.Record, error) {
+	pause(time.Duration(l.delay.Load()))
+	if err := l.err.Load(); err != nil {
+		return nil, *err
+	}
+	return l.Log.Read(id, lo, hi, maxBytes)
+}
+
+// laggingBehindSlowDisks is lagging without a limit, on the logs that it returns a handle of.
+func laggingBehindSlowDisks(t *testing.T) (*cluster, slowLog) {
+	c, disk := lagging(t), slowLog{delay: &atomic.Int64{}, err: &atomic.Pointer[error]{}}
+	c.change = func(cfg *Config) { cfg.Log = slowLog{cfg.Log, disk.delay, disk.err} }
+	for _, n := range c.nodes[:2] {
+		c.crash(n)
+	}
+	for g := 1; g <= paceGroups; g++ {
+		want(t, propose(t, c.leader(g, c.nodes[:2]...), "settled", replica.WaitCommit), nil)
+	}
+	pause(time.Second) // the followers apply their logs, too
+	c.change = nil
+	return c, disk
+}
+
+// TestCatchUpReadsInBackground: proposals do not wait for the reads of a peer that catches up.
+func TestCatchUpReadsInBackground(t *testing.T) {
+	const delay = 30 * time.Millisecond
+	cryptotest.SetGlobalRandom(t, 23)
+	synctest.Test(t, func(t *testing.T) {
+		c, disk := laggingBehindSlowDisks(t)
+		defer c.close()
+		disk.delay.Store(int64(delay))
+		c.start(c.nodes[2])
+		for range 40 {
+			pause(7 * time.Millisecond)
+			asked := time.Now()
+			want(t, propose(t, c.leader(1, c.nodes[:2]...), "live", replica.WaitCommit), nil)
+			if took := time.Since(asked); took >= delay/2 {
+				t.Fatalf("a proposal waited %v", took)
+			}
+		}
+		if c.caughtUp().Bytes == 0 {
+			t.Error("nothing was read for the peer")
+		}
+		disk.delay.Store(0)
+	})
+}
+
+// TestCatchUpResumesAtOnce: a peer gets entries as soon as they are read, not after the next regular heartbeat.
+func TestCatchUpResumesAtOnce(t *testing.T) {
+	const delay = 10 * time.Millisecond
+	cryptotest.SetGlobalRandom(t, 26)
+	synctest.Test(t, func(t *testing.T) {
+		c, disk := laggingBehindSlowDisks(t)
+		defer c.close()
+		c.start(c.nodes[2])
+		disk.delay.Store(int64(delay))
+		var longest time.Duration
+		for last, at := ids.LogIndex(0), time.Now(); c.behind(c.nodes[2]); pause(time.Millisecond) {
+			if now := c.nodes[2].sms[1].Applied(); now != last {
+				if last > 0 {
+					longest = max(longest, time.Since(at))
+				}
+				last, at = now, time.Now()
+			}
+		}
+		if longest == 0 || longest > (paceGroups+2)*delay {
+			t.Errorf("the peer waited up to %v for its next entries", longest)
+		}
+	})
+}
+
+// TestCatchUpReadFails: a leader that cannot read for a peer stops as damaged, also if the read ran in the background.
+func TestCatchUpReadFails(t *testing.T) {
+	cryptotest.SetGlobalRandom(t, 24)
+	synctest.Test(t, func(t *testing.T) {
+		c, disk := laggingBehindSlowDisks(t)
+		defer c.close()
+		leader := c.leader(1, c.nodes[:2]...)
+		disk.err.Store(&wal.ErrCorrupt)
+		c.start(c.nodes[2])
+		pause(400 * time.Millisecond)
+		if err := leader.Status().Damage; !errors.Is(err, wal.ErrCorrupt) {
+			t.Errorf("the leader's damage is %v", err)
+		}
+	})
+}
+
+// TestWindowsExpire: what was read for a peer that has gone does not stay in memory.
+func TestWindowsExpire(t *testing.T) {
+	cryptotest.SetGlobalRandom(t, 25)
+	synctest.Test(t, func(t *testing.T) {
+		c := lagging(t)
+		defer c.close()
+		windows := func() (n int, bytes int64) {
+			for _, node := range c.nodes[:2] {
+				for _, w := range node.m.workers {
+					done := make(chan struct{})
+					w.box.call(func() { n, bytes = n+len(w.ahead.windows), bytes+w.ahead.bytes; close(done) })
+					<-done
+				}
+			}
+			return n, bytes
+		}
+		c.start(c.nodes[2])
+		pause(time.Second)
+		c.kill(c.nodes[2])
+		before, _ := windows()
+		pause(5 * time.Second)
+		if n, bytes := windows(); before == 0 || n > 0 || bytes > 0 {
+			t.Errorf("%d windows before; %d windows of %d bytes are left", before, n, bytes)
+		}
+		c.start(c.nodes[2])
 	})
 }

@@ -43,7 +43,7 @@ type Manager struct {
 
 	catchUpLimiter *catchUpLimiter
 	monitor        nodeMonitor
-	installs       sync.WaitGroup // goroutines that install a snapshot, one for a group at most
+	background     sync.WaitGroup // goroutines that install a snapshot, one for a group, or read ahead, one for a worker
 }
 
 // New starts the workers of a node without groups. Close ends them.
@@ -130,7 +130,7 @@ func (g *Group) open(sm replica.StateMachine) error {
 	cfg.Group, cfg.ID, cfg.ReadSeed = g.spec.Group, g.spec.Replica, g.m.started
 	cfg.Voters, cfg.Learners, cfg.Take, cfg.Members = nil, nil, nil, g.spec.Conf
 	cfg.Since, cfg.Term = g.spec.Since, g.spec.Term
-	cfg.CatchUp, cfg.VotePromise, cfg.Clock = (*turn)(g), g.spec.VotePromise, g.m.cfg.Clock
+	cfg.CatchUp, cfg.VotePromise, cfg.Clock = (*catchUp)(g), g.spec.VotePromise, g.m.cfg.Clock
 	cfg.Sites = g.spec.Sites
 	if g.spec.Snapshots != nil {
 		cfg.Take = g.spec.Snapshots.Take
@@ -355,7 +355,7 @@ func (m *Manager) Close() error {
 	for _, w := range m.workers {
 		<-w.done
 	}
-	m.installs.Wait()
+	m.background.Wait()
 	close(m.ended)
 	return m.failure()
 }

@@ -55,8 +55,7 @@ type worker struct {
 	later     []*Group  // that have more to propose
 	unstepped []message // of peers; those in the box come after them
 
-	readIn    uint64        // the last drain in which any group read for a replica that catches up, see turn
-	readSince time.Duration // when the first one did in that drain
+	ahead readAhead
 
 	reserveUsed int64 // bytes of leaders' entries taken since the disk became full, see usesReserve
 }
@@ -140,6 +139,7 @@ func (w *worker) drain(in *inbox) {
 		w.touch(p.group)
 	}
 	w.processTouched(now)
+	w.startRead()
 	if len(w.later)+len(w.unstepped) > 0 {
 		w.box.wakeUp()
 	}
@@ -221,6 +221,7 @@ func (w *worker) usesReserve(g *Group, size int64) bool {
 
 // tick passes time to the groups it matters to; the others leave the list.
 func (w *worker) tick() {
+	w.expireWindows()
 	keep := w.ticking[:0]
 	for _, g := range w.ticking {
 		if !g.rep.NeedsTick() {

@@ -17,6 +17,22 @@ type Limiter interface {
 	Sent(bytes int64)
 }
 
+// Prefetcher is a Limiter that also reads the entries, in the background, so that the replica's owner does not wait for
+// the disk. It applies its limit to these reads itself: Allow and Sent are then called only for snapshots.
+type Prefetcher interface {
+	Limiter
+	// Prefetched is like Log.Entries, but returns no entries if it has not read them yet. Once it has, it calls
+	// Replica.Heartbeat. It must not block.
+	Prefetched(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry, error)
+}
+
+// Heartbeat makes a leader send its next heartbeat now. Raft then tries again to send entries to each peer that answers.
+func (r *Replica) Heartbeat() {
+	if r.err == nil && r.raftLeads() && !r.quiet {
+		r.step(&raftpb.Message{Type: raftpb.MsgBeat, From: raft.LocalAppendThread}) // only a local sender may ask
+	}
+}
+
 // A peer that lacks more than what is in memory catches up at the rate of Config.CatchUp.
 // Raft reads what it sends in the middle of a step, so the limit applies to reading: Entries
 // gives none, against the contract of raft.Storage. Raft v3.6.0 then sends an empty append, or

@@ -86,6 +86,10 @@ func (s *storage) Entries(lo, hi, maxSize uint64) ([]raftpb.Entry, error) {
 		limit = int64(maxSize)
 	}
 	from := ids.LogIndex(lo)
+	if p, ok := s.limiter.(Prefetcher); ok && s.isCatchUp(from) {
+		entries, err := p.Prefetched(from, ids.LogIndex(hi), limit)
+		return entries, s.translate(err)
+	}
 	if s.catchUpPaused(from) {
 		return nil, nil
 	}

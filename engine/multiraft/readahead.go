@@ -1,0 +1,218 @@
+package multiraft
+
+import (
+	"errors"
+	"slices"
+	"syscall"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"dyno/engine/ids"
+	"dyno/engine/replica"
+)
+
+// A worker never reads the disk for a peer that catches up, because all of the worker's groups would wait. When Raft asks
+// for entries that are not in memory, it gets what a window has read ahead, possibly nothing:
+//
+//	Raft asks       the window is queued; Raft sends no entries
+//	a goroutine     waits for the limiter, and reads one message's worth of entries
+//	the worker      adds the entries to the window, and sends a heartbeat if Raft is waiting
+//	the peer        answers the heartbeat, and Raft asks again
+//
+// A worker has one read under way at a time, and its windows take turns. The entries therefore reach disks and network
+// as an even stream of small pieces, between which the producers' writes get through. The worker owns all state here.
+
+const (
+	// windowsMax is how many peers of a group can catch up at different positions without displacing each other.
+	windowsMax = 4
+	// windowReadsMax is how many reads a window may be ahead of its peer. It begins with one read, because Raft may
+	// only be probing, and doubles while the peer consumes them. A distant peer needs many to fill its connection.
+	windowReadsMax = 32
+	// aheadBytesMax bounds the entries in all windows of a worker. Beyond it only a window that Raft waits for is read.
+	aheadBytesMax = 32 << 20
+	// windowIdleTicks is after how many ticks a window that Raft does not use is dropped.
+	windowIdleTicks = 50
+	// scatteredMax bounds the entries of one read of the shared log: they may lie far apart, and cost a read of the
+	// disk each.
+	scatteredMax = 32
+)
+
+// window is a range of entries that is read ahead for one peer.
+type window struct {
+	group   *Group
+	gen     uint64         // groupLog.gen when the window began
+	next    ids.LogIndex   // the first entry that Raft has not taken
+	entries []raftpb.Entry // from next on
+	err     error          // why the entries after these cannot be read
+	limit   ids.LogIndex   // Raft has asked for entries below this index
+	chunk   int64          // bytes of one read
+	depth   int64          // reads that the window may be ahead
+	bytes   int64          // of entries
+
+	waiting bool // Raft has asked and got nothing
+	queued  bool // the window is in the queue, or is being read
+	idle    int  // ticks since Raft last asked
+	dropped bool
+}
+
+func (win *window) end() ids.LogIndex { return win.next + ids.LogIndex(len(win.entries)) }
+
+// readAhead is the state of a worker's windows.
+type readAhead struct {
+	windows []*window // of all groups
+	queue   []*window // at most one element for each window
+	reading bool
+	bytes   int64 // of the entries in windows
+}
+
+// catchUp is a Group as the Prefetcher of its replica.
+type catchUp Group
+
+var _ replica.Prefetcher = (*catchUp)(nil)
+
+// Allow implements replica.Limiter, for snapshots.
+func (c *catchUp) Allow() bool { return c.m.catchUpLimiter.Allow() }
+
+// Clip implements replica.Limiter.
+func (c *catchUp) Clip(lo, hi ids.LogIndex) ids.LogIndex {
+	if lo < c.log.first { // a partition's files have small entries side by side
+		return hi
+	}
+	return min(hi, lo+scatteredMax)
+}
+
+// Sent implements replica.Limiter, for snapshots.
+func (c *catchUp) Sent(bytes int64) { c.m.catchUpLimiter.Sent(bytes) }
+
+// Prefetched implements replica.Prefetcher.
+func (c *catchUp) Prefetched(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry, error) {
+	w := c.w
+	win := w.windowAt((*Group)(c), lo)
+	w.consume(win, int(lo-win.next))
+	win.limit, win.chunk, win.idle = hi, bytesMax, 0
+	out := replica.Limit(win.entries[:min(len(win.entries), int(hi-lo))], bytesMax)
+	if win.waiting = len(out) == 0; win.waiting && win.err != nil {
+		w.dropWindow(win)
+		return nil, win.err
+	}
+	if !win.waiting {
+		out = slices.Clone(out) // the window clears what it has handed out
+		w.consume(win, len(out))
+		win.depth = min(2*win.depth, windowReadsMax)
+	}
+	w.request(win)
+	return slices.Clip(out), nil
+}
+
+// windowAt returns the group's window that has entry lo or reads it next, and makes one if there is none.
+func (w *worker) windowAt(g *Group, lo ids.LogIndex) *window {
+	for _, win := range g.windows {
+		if win.gen == g.log.gen && win.next <= lo && lo <= win.end() {
+			return win
+		}
+	}
+	if len(g.windows) == windowsMax {
+		w.dropWindow(slices.MaxFunc(g.windows, func(a, b *window) int { return a.idle - b.idle }))
+	}
+	win := &window{group: g, gen: g.log.gen, next: lo, depth: 1}
+	g.windows, w.ahead.windows = append(g.windows, win), append(w.ahead.windows, win)
+	return win
+}
+
+// consume removes the first n entries of a window.
+func (w *worker) consume(win *window, n int) {
+	bytes := dataBytes(win.entries[:n])
+	win.bytes, w.ahead.bytes = win.bytes-bytes, w.ahead.bytes-bytes
+	clear(win.entries[:n])
+	win.entries, win.next = win.entries[n:], win.next+ids.LogIndex(n)
+}
+
+func dataBytes(entries []raftpb.Entry) (bytes int64) {
+	for i := range entries {
+		bytes += int64(len(entries[i].Data))
+	}
+	return bytes
+}
+
+func (w *worker) dropWindow(win *window) {
+	w.consume(win, len(win.entries))
+	win.dropped = true
+	win.group.windows = slices.DeleteFunc(win.group.windows, func(other *window) bool { return other == win })
+}
+
+// expireWindows is called at each tick, and drops the windows that Raft has stopped using.
+func (w *worker) expireWindows() {
+	w.ahead.windows = slices.DeleteFunc(w.ahead.windows, func(win *window) bool {
+		if win.idle++; win.idle > windowIdleTicks && !win.dropped {
+			w.dropWindow(win)
+		}
+		return win.dropped
+	})
+}
+
+// wants says whether a window should be read further.
+func (w *worker) wants(win *window) bool {
+	g := win.group
+	if win.dropped || win.err != nil || win.gen != g.log.gen || g.rep.Err() != nil ||
+		win.end() >= min(win.limit, g.log.front()) {
+		return false
+	}
+	return win.waiting || win.bytes < win.depth*win.chunk && w.ahead.bytes < aheadBytesMax
+}
+
+// request queues a window that should be read further.
+func (w *worker) request(win *window) {
+	if !win.queued && w.wants(win) {
+		win.queued, w.ahead.queue = true, append(w.ahead.queue, win)
+	}
+}
+
+// startRead starts the next read, unless one is under way. It is called at the end of a drain.
+func (w *worker) startRead() {
+	a := &w.ahead
+	for !a.reading && !w.closing && len(a.queue) > 0 {
+		win := a.queue[0]
+		a.queue[0], a.queue = nil, a.queue[1:]
+		if win.queued = w.wants(win); !win.queued {
+			continue
+		}
+		a.reading = true
+		log, lo, bytesMax := win.group.log, win.end(), win.chunk
+		hi, first, front := (*catchUp)(win.group).Clip(lo, win.limit), log.first, log.front()
+		w.m.background.Go(func() {
+			var entries []raftpb.Entry
+			var err error
+			if pause := w.m.catchUpLimiter.Pause(); pause > 0 {
+				w.m.wait(pause) // the window is queued again, and may have been dropped meanwhile
+			} else {
+				entries, err = log.storedEntries(lo, hi, first, front, bytesMax)
+				w.m.catchUpLimiter.Sent(dataBytes(entries))
+			}
+			w.box.call(func() { w.endRead(win, lo, entries, err) })
+		})
+	}
+}
+
+// endRead takes the outcome of a read of the entries from lo on.
+func (w *worker) endRead(win *window, lo ids.LogIndex, entries []raftpb.Entry, err error) {
+	g := win.group
+	w.ahead.reading, win.queued = false, false
+	switch {
+	case win.dropped || win.gen != g.log.gen || lo != win.end():
+		return
+	case errors.Is(err, replica.ErrCompacted), errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
+		return // the entries have moved, or a file cannot be opened now; Raft asks again after its next heartbeat
+	case len(entries) == 0 && err == nil: // the limiter has paused the read, so the window keeps its turn
+		win.queued, w.ahead.queue = true, slices.Insert(w.ahead.queue, 0, win)
+		return
+	}
+	bytes := dataBytes(entries)
+	win.entries, win.err = append(win.entries, entries...), err
+	win.bytes, w.ahead.bytes = win.bytes+bytes, w.ahead.bytes+bytes
+	if win.waiting {
+		win.waiting = false
+		g.rep.Heartbeat()
+		w.touch(g)
+	}
+	w.request(win)
+}
