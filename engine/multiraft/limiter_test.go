@@ -9,6 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"dyno/engine/ids"
 	"dyno/engine/replica"
 	"dyno/wal"
@@ -271,4 +273,16 @@ func TestWindowsExpire(t *testing.T) {
 		}
 		c.start(c.nodes[2])
 	})
+}
+
+// TestProbeIsReadOnce: when Raft asks for the same entries again, as it does while it probes, nothing is read again.
+func TestProbeIsReadOnce(t *testing.T) {
+	g := &Group{w: &worker{}, log: &groupLog{last: 2}, rep: &replica.Replica{}}
+	win := g.w.windowAt(g, 1)
+	win.entries = []raftpb.Entry{{Index: 1}, {Index: 2}}
+	for range 2 {
+		if got, err := (*catchUp)(g).Prefetched(1, 3, 1<<20); len(got) != 2 || err != nil || len(g.w.ahead.queue) > 0 {
+			t.Errorf("got %d entries and %v; %d reads are queued", len(got), err, len(g.w.ahead.queue))
+		}
+	}
 }

@@ -24,7 +24,7 @@ import (
 
 const (
 	// windowsMax is how many peers of a group can catch up at different positions without displacing each other.
-	windowsMax = 4
+	windowsMax = 16
 	// windowReadsMax is how many reads a window may be ahead of its peer. It begins with one read, because Raft may
 	// only be probing, and doubles while the peer consumes them. A distant peer needs many to fill its connection.
 	windowReadsMax = 32
@@ -41,7 +41,7 @@ const (
 type window struct {
 	group   *Group
 	gen     uint64         // groupLog.gen when the window began
-	next    ids.LogIndex   // the first entry that Raft has not taken
+	next    ids.LogIndex   // the entry that Raft last asked for
 	entries []raftpb.Entry // from next on
 	err     error          // why the entries after these cannot be read
 	limit   ids.LogIndex   // Raft has asked for entries below this index
@@ -84,24 +84,24 @@ func (c *catchUp) Clip(lo, hi ids.LogIndex) ids.LogIndex {
 // Sent implements replica.Limiter, for snapshots.
 func (c *catchUp) Sent(bytes int64) { c.m.catchUpLimiter.Sent(bytes) }
 
-// Prefetched implements replica.Prefetcher.
+// Prefetched implements replica.Prefetcher. Entries stay in their window until Raft asks for later ones: it sends the
+// same entries again at each heartbeat while it probes a peer. If that needed a read, and thus another heartbeat, two
+// such peers would keep each other's reads going.
 func (c *catchUp) Prefetched(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry, error) {
 	w := c.w
 	win := w.windowAt((*Group)(c), lo)
-	w.consume(win, int(lo-win.next))
+	if lo > win.next {
+		w.consume(win, int(lo-win.next))
+		win.depth = min(2*win.depth, windowReadsMax)
+	}
 	win.limit, win.chunk, win.idle = hi, bytesMax, 0
 	out := replica.Limit(win.entries[:min(len(win.entries), int(hi-lo))], bytesMax)
 	if win.waiting = len(out) == 0; win.waiting && win.err != nil {
 		w.dropWindow(win)
 		return nil, win.err
 	}
-	if !win.waiting {
-		out = slices.Clone(out) // the window clears what it has handed out
-		w.consume(win, len(out))
-		win.depth = min(2*win.depth, windowReadsMax)
-	}
 	w.request(win)
-	return slices.Clip(out), nil
+	return slices.Clip(slices.Clone(out)), nil // the window clears its own copy
 }
 
 // windowAt returns the group's window that has entry lo or reads it next, and makes one if there is none.

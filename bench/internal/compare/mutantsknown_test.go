@@ -9,13 +9,16 @@ import (
 	"dyno/engine/multiraft"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
+	"dyno/internal/hosting"
+	"dyno/internal/reclaim"
 	"dyno/wal"
 )
 
 // TestMutantsAreKnown wants each mutant of the list in the package that it names.
 func TestMutantsAreKnown(t *testing.T) {
 	set := map[string]func(string) error{"dyno/engine/kafka": kafka.SetMutant, "dyno/engine/multiraft": multiraft.SetMutant,
-		"dyno/engine/partition": partition.SetMutant, "dyno/engine/replica": replica.SetMutant, "dyno/wal": wal.SetMutant}
+		"dyno/engine/partition": partition.SetMutant, "dyno/engine/replica": replica.SetMutant, "dyno/wal": wal.SetMutant,
+		"dyno/internal/hosting": hosting.SetMutant, "dyno/internal/reclaim": reclaim.SetMutant}
 	for _, m := range Mutants {
 		name := m.Name
 		if m.Size != "" {
