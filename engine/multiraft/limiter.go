@@ -44,14 +44,23 @@ func newCatchUpLimiter(bytesPerSecond int64, clock func() time.Duration) *catchU
 	return p
 }
 
-// Pause is how long the next read must wait; 0 if it may begin.
-func (p *catchUpLimiter) Pause() time.Duration { return min(p.debt(), pauseMax) }
+// Reserve takes the most that a read may return out of the bucket, so that workers cannot all begin a read on the same
+// budget; Settle must follow. If the bucket is empty, Reserve takes nothing and returns how long to wait.
+func (p *catchUpLimiter) Reserve(bytes int64) (pause time.Duration) { return min(p.take(bytes), pauseMax) }
+
+// Settle replaces a reservation by the bytes that were read.
+func (p *catchUpLimiter) Settle(reserved, read int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.bytes += float64(reserved - read)
+	p.sent += uint64(read)
+}
 
 // Allow says whether a snapshot may be sent.
-func (p *catchUpLimiter) Allow() bool { return p.debt().Seconds() < snapshotDebtSeconds }
+func (p *catchUpLimiter) Allow() bool { return p.take(0).Seconds() < snapshotDebtSeconds }
 
-// debt is the time until the bucket has something again.
-func (p *catchUpLimiter) debt() time.Duration {
+// take takes bytes out of a bucket that is not empty. Otherwise it returns the time until the bucket has something.
+func (p *catchUpLimiter) take(bytes int64) time.Duration {
 	if p.rate == 0 {
 		return 0
 	}
@@ -69,6 +78,7 @@ func (p *catchUpLimiter) debt() time.Duration {
 		p.waits++
 	}
 	if p.bytes > 0 {
+		p.bytes -= float64(bytes)
 		return 0
 	}
 	return time.Duration(min(-p.bytes/p.rate, time.Hour.Seconds())*float64(time.Second)) + time.Microsecond

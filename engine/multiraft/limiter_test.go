@@ -23,12 +23,15 @@ func TestCatchUpLimiter(t *testing.T) {
 	p := newCatchUpLimiter(1000, func() time.Duration { return now })
 	pass := func(d, pause time.Duration, snapshots bool) {
 		t.Helper()
-		if now += d; p.Pause().Round(time.Millisecond) != pause || p.Allow() != snapshots {
-			t.Errorf("at %v: reads wait %v, snapshots are allowed: %v", now, p.Pause(), p.Allow())
+		if now += d; p.Reserve(0).Round(time.Millisecond) != pause || p.Allow() != snapshots {
+			t.Errorf("at %v: reads wait %v, snapshots are allowed: %v", now, p.Reserve(0), p.Allow())
 		}
 	}
 	pass(time.Hour, 0, true) // 50 bytes and not more
-	p.Sent(48)
+	if first, second := p.Reserve(150), p.Reserve(150); first > 0 || second.Round(time.Millisecond) != 100*time.Millisecond {
+		t.Errorf("two reads at once wait %v and %v", first, second)
+	}
+	p.Settle(150, 48)
 	pass(0, 0, true)
 	p.Sent(302)
 	pass(0, 300*time.Millisecond, false)
@@ -38,7 +41,7 @@ func TestCatchUpLimiter(t *testing.T) {
 	pass(0, pauseMax, false)
 	now += time.Second // no request arrives, and the wait counts until the next one
 	m := &Manager{catchUpLimiter: p}
-	if c := m.CatchUp(); c.Bytes != 5352 || c.Waits != 2 || c.Waited != 1302*time.Millisecond {
+	if c := m.CatchUp(); c.Bytes != 5352 || c.Waits != 3 || c.Waited != 1302*time.Millisecond {
 		t.Errorf("counted %+v", c)
 	}
 	free := newCatchUpLimiter(0, func() time.Duration { return now })

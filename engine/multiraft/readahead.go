@@ -182,11 +182,11 @@ func (w *worker) startRead() {
 		w.m.background.Go(func() {
 			var entries []raftpb.Entry
 			var err error
-			if pause := w.m.catchUpLimiter.Pause(); pause > 0 {
+			if pause := w.m.catchUpLimiter.Reserve(bytesMax); pause > 0 {
 				w.m.wait(pause) // the window is queued again, and may have been dropped meanwhile
 			} else {
 				entries, err = log.storedEntries(lo, hi, first, front, bytesMax)
-				w.m.catchUpLimiter.Sent(dataBytes(entries))
+				w.m.catchUpLimiter.Settle(bytesMax, dataBytes(entries))
 			}
 			w.box.call(func() { w.endRead(win, lo, entries, err) })
 		})
