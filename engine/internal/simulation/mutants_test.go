@@ -48,13 +48,20 @@ func init() {
 // seedsMax bounds the seeds that are tried for one mutant.
 const seedsMax = 60
 
+// firstSeeds says where the search begins for mutants that few seeds notice. It only saves time: if that seed does not
+// notice the mutant any more, all other seeds are tried.
+var firstSeeds = map[string]uint64{
+	"coordinator early-commit": 2, "coordinator early-grant": 2, "coordinator zombies": 28, "metadata remove-full": 12,
+}
+
 // TestMutants wants each mutant to be noticed by one of the first seeds. Which one it is changes with
 // every line of a node.
 func TestMutants(t *testing.T) {
 	for _, m := range mutants {
 		t.Run(strings.ReplaceAll(m.name, " ", "-"), func(t *testing.T) {
 			t.Parallel()
-			for seed := range uint64(seedsMax) {
+			for i := range uint64(seedsMax) {
+				seed := (firstSeeds[m.name] + i) % seedsMax
 				if strings.Contains(m.name, "restore") && !restores(seed) {
 					continue
 				}
