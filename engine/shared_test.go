@@ -141,7 +141,9 @@ func TestSharedNeedsLevel(t *testing.T) {
 			}
 		})
 		n := c.nodes[0]
-		until(t, "the cluster has its level", func() bool { return (n.meta.Image().Level() >= metadata.LevelShared) == raised })
+		until(t, "the cluster has its level", func() bool {
+			return (n.meta.Image().Level() >= metadata.LevelShared) == raised
+		})
 		c.topic("t", 1, 3)
 		cl := c.client(kgo.ProducerBatchCompression(kgo.NoCompression()))
 		for _, v := range numbered(20, 25_000) {

@@ -58,7 +58,9 @@ func TestMutantsLockSync(t *testing.T) {
 // TestMutantsShared shows that TestSharedPowerCut depends on each guarantee of shared segments.
 func TestMutantsShared(t *testing.T) {
 	defer wal.SetMutant("")
-	for _, name := range []string{"share-no-dirsync", "reuse-shared", "punch-too-much", "pack-no-sync", "pack-no-dirsync"} {
+	for _, name := range []string{
+		"share-no-dirsync", "reuse-shared", "punch-too-much", "pack-no-sync", "pack-no-dirsync",
+	} {
 		must(t, wal.SetMutant(name))
 		err := cutSharingEverywhere(200, unbroken) // ends at the first failure, with one of the first seeds
 		if err == nil {

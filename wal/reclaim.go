@@ -146,8 +146,8 @@ func (l *Log) Release(seq uint64) error {
 	return err
 }
 
-// ReleaseThrough releases all segments up to and including seq, with as many syncs as one Release. It stops with ErrLive
-// at the first segment that the index points into. It returns the number of segments that it released.
+// ReleaseThrough releases all segments up to and including seq, with as many syncs as one Release. It stops with
+// ErrLive at the first segment that the index points into. It returns the number of segments that it released.
 func (l *Log) ReleaseThrough(seq uint64) (int, error) { return l.release(0, seq) }
 
 // release releases the segments [first, last], which must begin with the oldest segment.

@@ -27,7 +27,9 @@ func (l *Log) Pack(seq uint64, live []Extent) (space int64, err error) {
 	return l.trim("pack", seq, live, l.pack)
 }
 
-func (l *Log) trim(op string, seq uint64, live []Extent, do func(uint64, *sharedReader, []Extent) error) (int64, error) {
+func (l *Log) trim(
+	op string, seq uint64, live []Extent, do func(uint64, *sharedReader, []Extent) error,
+) (int64, error) {
 	if _, err := l.released(seq); err != nil {
 		return 0, fmt.Errorf("wal: %s segment %d: %w", op, seq, err)
 	}

@@ -28,7 +28,8 @@ func TestCatchUpLimiter(t *testing.T) {
 		}
 	}
 	pass(time.Hour, 0, true) // 50 bytes and not more
-	if first, second := p.Reserve(150), p.Reserve(150); first > 0 || second.Round(time.Millisecond) != 100*time.Millisecond {
+	first, second := p.Reserve(150), p.Reserve(150)
+	if first > 0 || second.Round(time.Millisecond) != 100*time.Millisecond {
 		t.Errorf("two reads at once wait %v and %v", first, second)
 	}
 	p.Settle(150, 48)

@@ -11,8 +11,8 @@ import (
 	"dyno/engine/replica"
 )
 
-// A worker never reads the disk for a peer that catches up, because all of the worker's groups would wait. When Raft asks
-// for entries that are not in memory, it gets what a window has read ahead, possibly nothing:
+// A worker never reads the disk for a peer that catches up, because all of the worker's groups would wait. When Raft
+// asks for entries that are not in memory, it gets what a window has read ahead, possibly nothing:
 //
 //	Raft asks       the window is queued; Raft sends no entries
 //	a goroutine     waits for the limiter, and reads one message's worth of entries

@@ -44,8 +44,8 @@ func (x *hotIndex) after(p hotPos) ids.Offset {
 }
 
 // Expired returns the last applied entry up to which all records lie below the log start, and the offset after those
-// records. Such entries need not be kept. ok is false if the log start lies in the cold tier. Any goroutine may call it;
-// it waits for a running Apply.
+// records. Such entries need not be kept. ok is false if the log start lies in the cold tier. Any goroutine may call
+// it; it waits for a running Apply.
 func (p *Partition) Expired() (last ids.LogIndex, end ids.Offset, ok bool) {
 	p.applying.Lock()
 	defer p.applying.Unlock()

@@ -26,7 +26,7 @@ type Prefetcher interface {
 	Prefetched(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry, error)
 }
 
-// Heartbeat makes a leader send its next heartbeat now. Raft then tries again to send entries to each peer that answers.
+// Heartbeat makes a leader send its next heartbeat now. Raft then retries to send entries to each peer that answers.
 func (r *Replica) Heartbeat() {
 	if r.err == nil && r.raftLeads() && !r.quiet {
 		r.step(&raftpb.Message{Type: raftpb.MsgBeat, From: raft.LocalAppendThread}) // only a local sender may ask

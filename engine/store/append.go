@@ -231,7 +231,8 @@ const timedFilesMax = 32
 // lasts says whether the file would span more than fileMS with the entry: retention by time
 // keeps a file for as long as its newest batch.
 func (w *writer) lasts(m *meta, fileMS int64) bool {
-	return fileMS > 0 && w.begunMS > 0 && m.kind == entryBatch && m.maxMS-w.begunMS > fileMS && len(w.filled) < timedFilesMax
+	return fileMS > 0 && w.begunMS > 0 && m.kind == entryBatch && m.maxMS-w.begunMS > fileMS &&
+		len(w.filled) < timedFilesMax
 }
 
 // position is the last entry taken and the offset after it.

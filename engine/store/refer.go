@@ -39,7 +39,8 @@ func (l *Log) stageRef(r *Ref) error {
 		return err
 	}
 	_, _, end := l.w.position()
-	if r.Base != end || m.delta < 0 || m.delta > math.MaxInt32 || m.bytes < batchHeaderBytes || m.segment == 0 || m.pos < 0 {
+	if r.Base != end || m.delta < 0 || m.delta > math.MaxInt32 ||
+		m.bytes < batchHeaderBytes || m.segment == 0 || m.pos < 0 {
 		return fmt.Errorf("%w: reference %+v where offset %d is next", ErrBadBatch, *r, end)
 	}
 	if !slices.Contains(l.staged(), r.Segment) {

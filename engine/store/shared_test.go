@@ -472,7 +472,8 @@ func TestDamagedBatchCanBeReplaced(t *testing.T) {
 				}
 			}
 		}
-		if good != len(n.models[0].entries)-1 || damage.End != damage.Base+3 || !strings.Contains(damage.Error(), repairHint) {
+		if good != len(n.models[0].entries)-1 || damage.End != damage.Base+3 ||
+			!strings.Contains(damage.Error(), repairHint) {
 			t.Fatalf("%d good batches; damage: %v", good, damage)
 		}
 		f, err := n.mem.Open(damage.File)
@@ -490,7 +491,8 @@ func TestMissingSegment(t *testing.T) {
 	n.restart(1)
 	_, readErr := n.logs[0].ReadOffset(0, 1, true)
 	for _, err := range []error{n.collect(false), readErr} {
-		if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "01.shared") || !strings.Contains(err.Error(), repairHint) {
+		if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "01.shared") ||
+			!strings.Contains(err.Error(), repairHint) {
 			t.Errorf("got %v", err)
 		}
 	}

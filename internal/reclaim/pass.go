@@ -113,8 +113,8 @@ func (p *pass) run(ctx context.Context) error {
 	return p.cut()
 }
 
-// syncsPerWorker is how many checkpoints run at a time for each worker. A checkpoint only waits for its syncs, and syncs
-// that overlap share one commit of the file system's journal and one flush of the disk.
+// syncsPerWorker is how many checkpoints run at a time for each worker. A checkpoint only waits for its syncs, and
+// syncs that overlap share one commit of the file system's journal and one flush of the disk.
 const syncsPerWorker = 16
 
 func (p *pass) syncWorkers() int {

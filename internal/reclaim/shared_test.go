@@ -105,7 +105,9 @@ func TestLargeBatchesAreWrittenOnce(t *testing.T) {
 
 // A partition gets one checkpoint for many segments, with and without workers, unless too many files are open.
 func TestOneCheckpointForManySegments(t *testing.T) {
-	for _, c := range []struct{ workers, stagedMax, syncsMin, syncsMax int }{{0, 64, 8, 8}, {4, 64, 8, 8}, {0, 3, 16, 40}} {
+	for _, c := range []struct{ workers, stagedMax, syncsMin, syncsMax int }{
+		{0, 64, 8, 8}, {4, 64, 8, 8}, {0, 3, 16, 40},
+	} {
 		f := newFixture(t, 64<<10)
 		f.offloader.cfg.Workers, f.offloader.cfg.StagedMax = c.workers, c.stagedMax
 		for p := range 4 {
@@ -135,7 +137,8 @@ func TestExpiredRecordsAreSkipped(t *testing.T) {
 	n, stop := f.countTraffic()
 	must(t, f.emptyAll(t))
 	stop()
-	if s := f.offloader.Stats(); n.read.Load() > 0 || s.Bytes+s.SharedBytes > 0 || s.ExpiredEntries < 117 || s.Segments < 6 {
+	s := f.offloader.Stats()
+	if n.read.Load() > 0 || s.Bytes+s.SharedBytes > 0 || s.ExpiredEntries < 117 || s.Segments < 6 {
 		t.Errorf("%d bytes read; %+v", n.read.Load(), s)
 	}
 	f.fillTurns(1, largeBatch, 8000)
@@ -280,7 +283,7 @@ func TestFullDiskAtEveryCall(t *testing.T) {
 	}
 }
 
-// The entries of a damaged replica are rewritten one segment at a time, so that they do not fill a disk with little room.
+// The entries of a damaged replica are rewritten one segment at a time, so that they do not fill the disk.
 func TestPinnedEntriesNeedLittleRoom(t *testing.T) {
 	before := newFixture(t, testSegment)
 	before.fillTurns(200, largeBatch)

@@ -124,7 +124,8 @@ func (o *Offloader) skipExpired(r *hosting.Replica) error {
 	if err := r.Files.Discard(); err != nil {
 		return err
 	}
-	if err := r.Files.TruncateAll(store.Boundary{Index: last, Term: ids.Term(term), End: end}, r.CheckpointState()); err != nil {
+	at := store.Boundary{Index: last, Term: ids.Term(term), End: end}
+	if err := r.Files.TruncateAll(at, r.CheckpointState()); err != nil {
 		return err
 	}
 	r.Moved(last)
