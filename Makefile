@@ -47,7 +47,7 @@ INEFFASSIGN := github.com/gordonklaus/ineffassign@v0.2.0
 S3SERVER    := github.com/versity/versitygw/cmd/versitygw@v1.8.0
 
 # Packages that start goroutines or share memory: what `make race` runs.
-CONCURRENT := ./wal/... ./engine/... ./loadgen/... ./bench/cell ./bench/counters/replay ./bench/micro \
+CONCURRENT := ./wal/... ./engine/... ./internal/hosting ./internal/reclaim ./loadgen/... ./bench/cell ./bench/counters/replay ./bench/micro \
 	$(addprefix ./bench/internal/,benchmark cluster compare load machine process scenario)
 
 # Packages with tests that need the tag mutants; their names have Mutants in them.
