@@ -46,7 +46,9 @@ func newCatchUpLimiter(bytesPerSecond int64, clock func() time.Duration) *catchU
 
 // Reserve takes the most that a read may return out of the bucket, so that workers cannot all begin a read on the same
 // budget; Settle must follow. If the bucket is empty, Reserve takes nothing and returns how long to wait.
-func (p *catchUpLimiter) Reserve(bytes int64) (pause time.Duration) { return min(p.take(bytes), pauseMax) }
+func (p *catchUpLimiter) Reserve(bytes int64) (pause time.Duration) {
+	return min(p.take(bytes), pauseMax)
+}
 
 // Settle replaces a reservation by the bytes that were read.
 func (p *catchUpLimiter) Settle(reserved, read int64) {
