@@ -219,13 +219,17 @@ func (b *testNode) onlyTopic(topic string, parts int) {
 // the log and the files do: the next start finishes it.
 func TestRestartHalfDeleted(t *testing.T) {
 	for seed := range uint64(8) {
-		var armed atomic.Bool
-		var syncs atomic.Int64
+		var armed atomic.Pointer[Node]
 		var mem, kept *vfs.Mem
 		cut := make(chan struct{})
 		b := newTestNode(t, smallLog, func(c *Config) { mem = c.FS.(*vfs.Mem) }, faulty(func(c vfs.Call) vfs.Fault {
-			if armed.Load() && c.Op == vfs.OpDatasync && strings.HasSuffix(c.Name, ".wal") && syncs.Add(1) == 2 {
-				kept = mem.PowerCut(seed) // the first sync was that of the metadata
+			node := armed.Load()
+			if node == nil || c.Op != vfs.OpDatasync || !strings.HasSuffix(c.Name, ".wal") {
+				return vfs.Fault{}
+			}
+			// The image tells when the deletion is durable. Counting syncs does not: reclaim may sync at any time.
+			if _, exists := node.meta.Image().Topic("goes"); !exists && armed.CompareAndSwap(node, nil) {
+				kept = mem.PowerCut(seed)
 				close(cut)
 			}
 			return vfs.Fault{}
@@ -235,7 +239,7 @@ func TestRestartHalfDeleted(t *testing.T) {
 			b.fill(topic, 0, 200)
 		}
 		b.moved()
-		armed.Store(true)
+		armed.Store(b.node)
 		adm := b.admin()
 		deleted := make(chan error, 1)
 		ctx := soon(t)
