@@ -4,6 +4,7 @@ import (
 	"context"
 	"path"
 	"syscall"
+	"time"
 
 	"dyno/engine/metadata"
 	"dyno/internal/reclaim"
@@ -16,6 +17,8 @@ const (
 	// lowSpaceSegments is the free space, in WAL segments, below which all dead space is freed
 	// and batches are copied instead of shared.
 	lowSpaceSegments = 16
+	// settleTime is store.Shared.SettleTime.
+	settleTime = 3 * time.Second
 )
 
 // stagedMax is how many partitions may keep their files open during a pass of the offloader. Each takes
@@ -37,6 +40,7 @@ func (n *Node) startRetention() {
 
 // startOffloader starts the goroutine that keeps the WAL within its budget.
 func (n *Node) startOffloader() {
+	n.storage.Shared.SettleTime = settleTime
 	n.offloader = reclaim.NewOffloader(reclaim.Config{
 		WAL: n.log, SegmentBytes: n.cfg.WAL.SegmentBytes, BudgetBytes: n.cfg.WAL.BudgetBytes, Replicas: n.replicas,
 		CompactMetadata: func() error { return n.saveImage(context.Background()) },

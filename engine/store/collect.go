@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"dyno/wal"
 )
@@ -22,6 +23,8 @@ const (
 	deadShareMin = 0.125
 	// trimsMax is how many segments one Collect trims, so that the caller's other work does not wait long.
 	trimsMax = 16
+	// settleTimesMax is how many times Shared.SettleTime a segment that keeps losing live bytes waits to be trimmed.
+	settleTimesMax = 20
 )
 
 // trimState is what Collect remembers of a segment.
@@ -31,6 +34,25 @@ type trimState struct {
 	urgent  bool  // a log that referred to the segment was removed
 	failed  bool  // the last trim failed; only a thorough Collect retries
 	missing bool  // the segment was reported as missing
+	decline decline
+}
+
+// decline follows the live bytes of a segment from one Collect to the next.
+type decline struct {
+	live        int64
+	first, last time.Time // when live was first and last seen to fall; zero once it has settled
+}
+
+// ongoing notes the live bytes, and reports whether trimming should wait for them to settle.
+func (d *decline) ongoing(live int64, now time.Time, settle time.Duration) bool {
+	switch {
+	case live < d.live:
+		d.first, d.last = cmp.Or(d.first, now), now
+	case now.Sub(d.last) >= settle:
+		d.first, d.last = time.Time{}, time.Time{}
+	}
+	d.live = live
+	return now.Sub(d.first) < settleTimesMax*settle
 }
 
 // partlyDead is a released segment that logs still refer to.
@@ -46,7 +68,8 @@ func (p partlyDead) deadShare() float64 { return float64(p.dead()) / float64(max
 //
 //   - A segment that no log refers to is discarded. It waits to be reused as far as the dead space allows.
 //   - If the dead space exceeds its bound, the emptiest segments are trimmed: holes are punched, and if the file system
-//     cannot do that or the batches are too small for it, the segments are packed.
+//     cannot do that or the batches are too small for it, the segments are packed. A segment whose live bytes are
+//     still falling waits, see SettleTime.
 //   - The segments of a removed log are trimmed regardless of the bound.
 //
 // A thorough Collect also frees what the bound tolerates; use it when the disk is nearly full. more says that work is
@@ -136,12 +159,16 @@ func (c *collection) deadMax() int64 {
 // choose picks the segments to trim, the emptiest first.
 func (c *collection) choose() (chosen []partlyDead) {
 	slices.SortStableFunc(c.partly, func(a, b partlyDead) int { return cmp.Compare(b.deadShare(), a.deadShare()) })
-	excess := c.dead - c.deadMax()
+	excess, now := c.dead-c.deadMax(), c.now()
 	for _, p := range c.partly {
 		t := c.trims[p.Seq]
+		declining := t.decline.ongoing(p.live, now, c.SettleTime)
+		c.trims[p.Seq] = t
 		due := false
 		switch {
 		case t.failed && !c.thorough, t.live == p.live && t.packed:
+		case declining && !t.urgent && !c.thorough:
+			c.again = true
 		case t.live == p.live: // it was punched, and its batches are too small for that to free enough
 			due = excess > 0 && float64(p.dead()) > deadMaxPunching*float64(p.live)
 		case t.urgent && !c.cannotPunch:
@@ -206,7 +233,7 @@ func (c *collection) trimOne(p partlyDead, live []wal.Extent) error {
 			p.dead(), p.live, err)
 	}
 	*count++
-	c.trims[p.Seq] = trimState{live: p.live, packed: pack}
+	c.trims[p.Seq] = trimState{live: p.live, packed: pack, decline: decline{live: p.live}}
 	c.stats.SpaceBytes += space - p.Space
 	c.dead += max(0, space-p.live) - p.dead()
 	c.more = c.more || c.dead > c.deadMax()

@@ -116,7 +116,8 @@
 //  5. A reader checks after its read that its file is still in the view (readShared).
 //
 // Dead space stays below 0.2 of the live bytes, or 0.9 if the file system cannot punch holes
-// (collect.go). Memory grows by 16 bytes for each file and segment that the file refers to.
+// (collect.go), apart from segments whose live bytes are still falling.
+// Memory grows by 16 bytes for each file and segment that the file refers to.
 //
 // # Invariants
 //

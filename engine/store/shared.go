@@ -7,6 +7,7 @@ import (
 	"path"
 	"slices"
 	"sync"
+	"time"
 
 	"dyno/wal"
 	"dyno/wal/vfs"
@@ -15,8 +16,14 @@ import (
 // Shared knows all logs of a node that may refer to shared segments of its WAL, so that Collect can free what none of
 // them refers to. It keeps nothing on the disk: the indexes of the logs are the only record of what is live.
 type Shared struct {
+	// SettleTime is how long the live bytes of a segment must have stopped falling before the segment is trimmed.
+	// Retention needs seconds to go through many partitions, and a segment that it is emptying needs no holes. Set it
+	// before the first Collect.
+	SettleTime time.Duration
+
 	log *wal.Log
 	fs  vfs.FS
+	now func() time.Time
 
 	mu sync.Mutex
 	// guarded by mu
@@ -58,7 +65,7 @@ func NewShared(log *wal.Log, disk vfs.FS, root string) (*Shared, error) {
 		return nil, fmt.Errorf("list the partitions in %s: %w", root, err)
 	}
 	s := &Shared{
-		log: log, fs: disk, changed: true,
+		log: log, fs: disk, now: time.Now, changed: true,
 		open: map[string]*Log{}, holds: map[string]hold{}, removed: map[uint64]bool{}, trims: map[uint64]trimState{},
 	}
 	if newest := log.NewestShared(); newest > 0 && !forced().has(mutForgetUnopened) {

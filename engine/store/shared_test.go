@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"dyno/engine/ids"
 	"dyno/wal"
@@ -261,6 +262,41 @@ func TestUniformRetention(t *testing.T) {
 		t.Errorf("no segment was reused (%d before)", before)
 	}
 	n.must(n.check(0, 1))
+}
+
+// TestTrimWaitsForRetention: a segment gets no holes while retention goes through its partitions, but it gets holes
+// once its live bytes have settled, or have kept falling for a long time.
+func TestTrimWaitsForRetention(t *testing.T) {
+	const partitions, settle = 8, 3 * time.Second
+	for _, c := range []struct {
+		name    string
+		expired int           // partitions, one after the other
+		step    time.Duration // between two partitions
+		rest    time.Duration // before the last Collect
+		holes   bool
+	}{
+		{"all partitions expire", partitions, time.Second, settle, false},
+		{"not settled yet", 5, time.Second, settle - 1, false},
+		{"settled", 5, time.Second, settle, true},
+		{"never settled", 5, settleTimesMax * settle / 3, 0, true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			n, now := newSharedNode(t, partitions), time.Now()
+			n.shared.SettleTime, n.shared.now = settle, func() time.Time { return now }
+			n.fill(10, 12_000)
+			n.must(n.collect(false))
+			for p := range c.expired {
+				now = now.Add(c.step)
+				n.expire(p, 1)
+				n.must(n.collect(false))
+			}
+			now = now.Add(c.rest)
+			n.must(errors.Join(n.collect(false), n.check(0, partitions-1)))
+			if stats := n.shared.Stats(); c.holes != (stats.Punched+stats.Packed > 0) {
+				t.Errorf("%+v", stats)
+			}
+		})
+	}
 }
 
 // TestRemoveFreesSpace: removing a log frees its space on a full disk, although the bound would tolerate that space.
