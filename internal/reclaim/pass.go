@@ -135,14 +135,14 @@ func (p *pass) plan() ([][]part, error) {
 		plan[i] = p.parts(&p.segments[i])
 		var large int64
 		for _, pt := range plan[i] {
-			if p.isLarge(pt) {
+			if p.mayStay(pt, p.cfg.SharedBatchBytes) {
 				large += pt.bytes
 			}
 		}
 		if share && 2*large >= p.segments[i].Bytes {
 			shared = append(shared, p.segments[i].Seq)
 			for k, pt := range plan[i] {
-				plan[i][k].refer = p.isLarge(pt)
+				plan[i][k].refer = p.mayStay(pt, p.cfg.SharedBatchBytes/alongsideDivisor)
 			}
 		}
 	}
@@ -160,10 +160,13 @@ func (p *pass) plan() ([][]part, error) {
 	return plan, err
 }
 
-// isLarge says whether the batches of a part are large enough to stay in the segment, are still needed, and may
-// leave the WAL.
-func (p *pass) isLarge(pt part) bool {
-	return pt.bytes >= pt.entries*p.cfg.SharedBatchBytes && pt.through > pt.expired &&
+// alongsideDivisor lowers the size from which batches stay in a segment that is shared anyway. Copying a batch out of
+// such a segment costs a read, a write and a hole, and the batches of one load often lie on both sides of a limit.
+const alongsideDivisor = 3
+
+// mayStay says whether the batches of a part have at least a mean size, are still needed, and may leave the WAL.
+func (p *pass) mayStay(pt part, batchBytes int64) bool {
+	return pt.bytes >= pt.entries*batchBytes && pt.through > pt.expired &&
 		pt.through <= offloadable(pt.replica) && !pt.replica.Removed()
 }
 

@@ -81,6 +81,7 @@ func TestLargeBatchesAreWrittenOnce(t *testing.T) {
 		shared   bool
 	}{
 		{"large", []int{60_000, 60_000, smallBatch}, true, true},
+		{"medium beside large", []int{60_000, 60_000, 8000, 8000}, true, true},
 		{"small", []int{8000, 8000, 8000}, true, false},
 		{"old level", []int{60_000, 60_000, smallBatch}, false, false},
 	} {
