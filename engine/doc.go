@@ -67,7 +67,8 @@
 //
 // These gain nothing on two shared cores, as far as short windows can show: a linger of
 // the client up to 1 ms, GOMAXPROCS above the number of cores, shorter slices of the
-// scheduler, and holding a commit index back for the next message to the same peer.
+// scheduler, holding a commit index back for the next message to the same peer, holding
+// small proposals back until the previous ones are committed, and WAL frames above 4 MiB.
 //
 // Read next: ARCHITECTURE.md for the way of a record, then node.go.
 package engine

@@ -14,6 +14,9 @@ func TestAcknowledgementsMerge(t *testing.T) {
 	}
 	reject := ack(1, 5, 9)
 	reject.Reject = true
+	empty := raftpb.Message{Type: raftpb.MsgApp, To: 1, Term: 5, Index: 3}
+	full, probe := empty, empty
+	full.Entries, probe.Index = make([]raftpb.Entry, 1), 2
 	vote := raftpb.Message{Type: raftpb.MsgVoteResp, To: 1, Term: 5}
 	for name, c := range map[string]struct {
 		m     raftpb.Message
@@ -21,6 +24,9 @@ func TestAcknowledgementsMerge(t *testing.T) {
 		want  bool
 	}{
 		"a later one of more":     {ack(1, 5, 3), []raftpb.Message{vote, ack(1, 5, 4)}, true},
+		"an empty append":         {empty, []raftpb.Message{full}, true},
+		"entries stay":            {full, []raftpb.Message{full}, false},
+		"a probe implies none":    {empty, []raftpb.Message{probe}, false},
 		"the last":                {ack(1, 5, 3), nil, false},
 		"to another node":         {ack(1, 5, 3), []raftpb.Message{ack(2, 5, 4)}, false},
 		"of another term":         {ack(1, 5, 3), []raftpb.Message{ack(1, 6, 4)}, false},

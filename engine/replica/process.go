@@ -138,7 +138,9 @@ func (r *Replica) ready(out *Output) error {
 			default:
 				r.noteTransfer(m)
 				r.tellShown(m)
-				out.Messages = append(out.Messages, *m)
+				if !superseded(m, rd.Messages[i+1:]) {
+					out.Messages = append(out.Messages, *m)
+				}
 			}
 		}
 		r.reads.applied(r.applied)
@@ -263,25 +265,10 @@ func (r *Replica) Stored(s *Stored, out *Output) {
 		switch {
 		case m.To == uint64(r.cfg.ID):
 			r.step(m)
-		case !superseded(m, s.responses[i+1:]):
+		case !superseded(m, s.responses[i+1:]) && !r.lastAck.repeats(m):
 			out.Messages = append(out.Messages, *m)
 		}
 	}
-}
-
-// superseded says that a later response tells m's receiver all that m does: an
-// acknowledgement is of everything up to its index.
-func superseded(m *raftpb.Message, later []raftpb.Message) bool {
-	if m.Type != raftpb.MsgAppResp || m.Reject {
-		return false
-	}
-	for i := range later {
-		l := &later[i]
-		if l.Type == m.Type && l.To == m.To && l.Term == m.Term && !l.Reject && l.Index >= m.Index {
-			return true
-		}
-	}
-	return false
 }
 
 // apply does what a MsgStorageApply asks for.

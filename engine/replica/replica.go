@@ -65,8 +65,9 @@ type Replica struct {
 	afterRefused   bool  // proposals come behind a refused one, see enqueue
 	uncommitted    int64 // mirrors Raft's own count, see room
 	stamped        []*Proposal
-	props          []raftpb.Entry          // scratch of propose, in step with stamped
-	lastContact    lastContact             // when each peer last answered
+	props          []raftpb.Entry // scratch of propose, in step with stamped
+	lastContact    lastContact    // when each peer last answered
+	lastAck        lastAck
 	quiet          bool                    // no ticks until something happens
 	goingQuiet     bool                    // the next Process tells the members
 	readWake       bool                    // awake only to read
@@ -219,6 +220,7 @@ func (r *Replica) Step(m *raftpb.Message) {
 	if r.err != nil || r.singleVoter.on || r.incoming != nil || raft.IsLocalMsg(m.Type) {
 		return
 	}
+	r.lastAck.received(m)
 	if !isCommittedNotice(m) {
 		r.hearShown(m)
 	}
