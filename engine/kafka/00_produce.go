@@ -117,7 +117,7 @@ func (p *produce) partitionDone() {
 	if p.acks == 0 {
 		p.c.srv.acks0.release(p.bytes)
 	}
-	if p.c.awaited.Load() == p {
+	if p.c.awaited.CompareAndSwap(p, nil) {
 		signal(p.c.wake)
 	}
 }

@@ -270,6 +270,51 @@ func TestProduceTimeout(t *testing.T) {
 	})
 }
 
+// TestProduceTimeoutOfIdleWriter: a Produce times out on time, whether the alarm that an earlier request has left fires
+// before its timeout, after it, or has fired already.
+func TestProduceTimeoutOfIdleWriter(t *testing.T) {
+	for _, timeouts := range [][]int32{{1000, 5000}, {5000, 1000}, {1000, 1000, 1000}} {
+		inTime(t, Config{}, func(t *testing.T, s *Server, n *fakeNode, dial func() net.Conn) {
+			topic, c := n.add("t", 1), dialled(t, dial())
+			for i, ms := range timeouts {
+				req, from := produceTo(9, topic, 0, -1, batch(1, 1, -1, -1, -1)), time.Now()
+				req.TimeoutMillis, topic.parts[0].hold = ms, true
+				c.send(req)
+				synctest.Wait()
+				want, wantAfter := codeRequestTimedOut, time.Duration(ms)*time.Millisecond
+				if i == 0 {
+					want, wantAfter = codeNone, 0
+					topic.parts[0].let()
+				}
+				if got, _ := code1(t, c.recv(req, int32(i+1))); got != want || time.Since(from) != wantAfter {
+					t.Errorf("timeouts %v, request %d: code %d after %v", timeouts, i, got, time.Since(from))
+				}
+				synctest.Wait()
+			}
+			topic.parts[0].let()
+		})
+	}
+}
+
+// TestProduceWakesWriterOnce: while the writer's alarm is set, only the log's answer to a Produce wakes the writer.
+func TestProduceWakesWriterOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newFakeNode(t)
+		topic, c := n.add("t", 1), fuzzConn(n)
+		c.srv.start, topic.parts[0].hold = time.Now(), true
+		c.wakeBy.Store(1)
+		if !c.request(frame(produceTo(9, topic, 0, -1, batch(1, 1, -1, -1, -1)), 1)[4:]) {
+			t.Fatal("the request was refused")
+		}
+		before := len(c.ring.pushed) + len(c.wake)
+		topic.parts[0].let()
+		synctest.Wait()
+		if after := len(c.ring.pushed) + len(c.wake); before != 0 || after != 1 {
+			t.Errorf("%d wake-ups before the answer and %d after it, want 0 and 1", before, after)
+		}
+	})
+}
+
 // TestFrameBehindAWait: a frame that has begun behind a request which the broker keeps
 // waiting has its time from then on.
 func TestFrameBehindAWait(t *testing.T) {

@@ -37,9 +37,10 @@ type conn struct {
 	cancel context.CancelFunc
 
 	// awaited is the Produce the writer waits for; wake has capacity 1. See
-	// awaitProduce.
+	// awaitProduce and enqueue.
 	awaited atomic.Pointer[produce]
 	wake    chan struct{}
+	wakeBy  atomic.Int64 // when wr.alarm fires, as srv.now; 0: it is not set
 
 	cause    atomic.Int32 // 1 + the first reason to end, 0 before
 	killed   atomic.Bool
@@ -56,7 +57,8 @@ type conn struct {
 	}
 	wr struct { // owner: writer
 		out
-		timer    *time.Timer
+		timer    *time.Timer   // of a Fetch; nil until one waits
+		alarm    *time.Timer   // of the timeouts of Produce; it stays set from one request to the next
 		fetched  int64         // of the reply to a Fetch not written yet, in the broker's budget
 		room     chan struct{} // capacity 1; sender: that budget; nil until waited for
 		deadline time.Duration // set on the socket
@@ -74,6 +76,8 @@ func newConn(s *Server, nc net.Conn) *conn {
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
 	c.rd.slab = slab{size: slabBytesMin, max: s.cfg.SlabBytes}
 	c.rd.room = make(chan struct{}, 1)
+	c.wr.alarm = time.NewTimer(time.Hour)
+	c.wr.alarm.Stop()
 	return c
 }
 

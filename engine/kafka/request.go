@@ -120,7 +120,7 @@ func (c *conn) request(f []byte) bool {
 		return false
 	}
 	c.srv.count.requests[h.key].Add(1)
-	c.ring.push(e)
+	c.enqueue(e)
 	return true
 }
 

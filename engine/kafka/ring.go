@@ -51,17 +51,17 @@ func (r *ring) backlog() int64 {
 	return r.bytes - int64(r.q[r.head].bytes)
 }
 
-// push adds e; full has said there is room.
-func (r *ring) push(e entry) {
+// push adds e and says whether e is the head; full has said there is room.
+func (r *ring) push(e entry) (head bool) {
 	r.mu.Lock()
+	defer r.mu.Unlock()
 	if r.n == len(r.q) {
 		r.widen()
 	}
 	r.q[(r.head+r.n)%len(r.q)] = e
 	r.n++
 	r.bytes += int64(e.bytes)
-	r.mu.Unlock()
-	signal(r.pushed)
+	return r.n == 1
 }
 
 // widen doubles the slots in use, up to the limit. mu is held.

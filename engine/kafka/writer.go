@@ -67,17 +67,43 @@ func (c *conn) leave() {
 	if c.wr.timer != nil {
 		c.wr.timer.Stop()
 	}
+	c.wr.alarm.Stop()
 	c.srv.forget(c)
 }
 
-// sleep waits for the next request.
+// enqueue gives a request to the writer. It runs on the reader.
+//
+// A Produce does not wake an idle writer whose alarm fires before the request's timeout: the log's answer wakes the
+// writer, once for each request instead of twice. No wake-up is lost. The reader pushes and then reads wakeBy, and the
+// writer clears wakeBy and then reads the ring. For awaited, see awaitProduce.
+func (c *conn) enqueue(e entry) {
+	if head, p := c.ring.push(e), e.prod; head && p != nil && c.wakesBy(p.deadline) {
+		c.awaited.Store(p)
+		if !p.done() {
+			return
+		}
+		c.awaited.CompareAndSwap(p, nil)
+	}
+	signal(c.ring.pushed)
+}
+
+// wakesBy says whether the writer's alarm is set to the deadline or earlier.
+func (c *conn) wakesBy(deadline time.Duration) bool {
+	at := time.Duration(c.wakeBy.Load())
+	return at != 0 && at <= deadline
+}
+
+// sleep waits for the next request, or for the answer to a request that did not wake the writer.
 func (c *conn) sleep() bool {
 	select {
 	case <-c.ring.pushed:
-		return true
+	case <-c.wake:
+	case <-c.wr.alarm.C:
+		c.wakeBy.Store(0)
 	case <-c.dead:
 		return false
 	}
+	return true
 }
 
 // awaitProduce waits until the log has answered p or p's time is over, and
@@ -101,9 +127,14 @@ func (c *conn) awaitProduce(p *produce) bool {
 		if left <= 0 {
 			return true
 		}
+		if !c.wakesBy(p.deadline) {
+			c.wr.alarm.Reset(left)
+			c.wakeBy.Store(int64(p.deadline))
+		}
 		select {
 		case <-c.wake:
-		case <-c.after(left):
+		case <-c.wr.alarm.C:
+			c.wakeBy.Store(0)
 		case <-c.dead:
 			return false
 		}
@@ -111,7 +142,7 @@ func (c *conn) awaitProduce(p *produce) bool {
 	return true
 }
 
-// after is the connection's one timer set to d.
+// after sets the timer of fetches to d.
 func (c *conn) after(d time.Duration) <-chan time.Time {
 	if c.wr.timer == nil {
 		c.wr.timer = time.NewTimer(d)
