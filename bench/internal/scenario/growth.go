@@ -24,7 +24,12 @@ const (
 func Grows(quiet time.Duration, more ...string) Events {
 	return func(ctx context.Context, o *Outage) error {
 		o.doing.Store("let the logs be emptied") // of what filled the cluster
-		if err := pause(ctx, quiet); err != nil {
+		// Checking the fill has read it into the page cache. Replicas that move are usually cold, and a virtual machine
+		// may stall while it gives gigabytes of free memory back to its host, which must end before the quiet time.
+		if err := evictFromPageCache(o.B.Dir); err != nil {
+			return err
+		}
+		if err := pause(ctx, 2*quiet); err != nil {
 			return err
 		}
 		o.doing.Store("quiet")
