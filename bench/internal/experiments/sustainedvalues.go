@@ -11,8 +11,9 @@ var sustainedMeans = map[string]any{
 		"has deleted records from more than half of the partitions",
 	"disk_traffic_is": "bytes that the block device wrote and read in the steady state, for each payload byte and " +
 		"replica; write_amplification counts the written bytes only",
-	"growing_traffic_is": "disk_traffic from the moment a node holds its WAL budget until retention begins",
-	"payload_of_raw_is":  "the payload of all replicas, which share one disk, divided by the disk's raw write rate",
+	"growing_traffic_is":  "disk_traffic from the moment a node holds its WAL budget until retention begins",
+	"payload_of_raw_is":   "the payload of all replicas, which share one disk, divided by the disk's raw write rate",
+	"disk_synced_rate_is": "the raw write rate with a sync after every 4 MiB; no target depends on it",
 	"p99_is": "counted from the schedule, at half of the sustained rate; after is with reclaim and retention active " +
 		"(row latency) or while the backlog is read (row backlog)",
 	"use_of_live_is": "allocated blocks of a node minus its WAL budget, divided by the payload that the node retains",
@@ -30,6 +31,7 @@ var sustainedOwn = []struct {
 	scale                     float64
 	form                      string
 }{
+	{"disk_synced_rate", "MB/s", "", "synced write MB/s", 1, "%.0f"},
 	{"first_rate", "records/s", "higher", "", 0, ""},
 	{"last_rate", "records/s", "higher", "", 0, ""},
 	{"last_of_first", "x", "higher", "last/first", 1, "%.2f"},

@@ -34,7 +34,7 @@ const (
 
 // measureDisk measures the raw rates of the disk once for a trial and its later copies.
 func (t *Trial) measureDisk(ctx context.Context) (err error) {
-	if !t.Sustained || t.SkipDiskRate || t.diskWrite > 0 {
+	if !t.Sustained || t.SkipDiskRate || t.disk.Write > 0 {
 		return nil
 	}
 	size := int64(diskProbeShort)
@@ -42,7 +42,7 @@ func (t *Trial) measureDisk(ctx context.Context) (err error) {
 		size = diskProbeLong
 	}
 	t.Lab.Progress.Say(t.Name, "measure the disk", "")
-	t.diskWrite, t.diskRead, err = machine.DiskRates(ctx, filepath.Dir(t.Dir), size)
+	t.disk, err = machine.DiskRates(ctx, filepath.Dir(t.Dir), size)
 	if errors.Is(err, errors.ErrUnsupported) {
 		t.Lab.CautionOnce("the file system has no direct I/O, so the disk's raw rate was not measured")
 		return nil
@@ -122,8 +122,8 @@ func (t *Trial) addSustained(rep *record.Repetition, m Measured) {
 	if steady := m.Load.Report.Steady; steady != nil {
 		rep.Values[conclusion.ValueSteady] = map[bool]float64{true: 1}[*steady]
 	}
-	if t.diskWrite > 0 {
-		rep.Values[conclusion.ValueDiskWrite], rep.Values[conclusion.ValueDiskRead] = t.diskWrite, t.diskRead
+	if t.disk.Write > 0 {
+		rep.Values[conclusion.ValueDiskWrite], rep.Values[conclusion.ValueDiskRead] = t.disk.Write, t.disk.Read
 	}
 	m.Watch.addStorage(rep.Values)
 }

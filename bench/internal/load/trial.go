@@ -15,6 +15,7 @@ import (
 
 	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/lab"
+	"dyno/bench/internal/machine"
 	"dyno/bench/internal/process"
 	"dyno/bench/record"
 	"dyno/engine"
@@ -51,7 +52,7 @@ type Trial struct {
 	// timed window on. The brokers are not stopped before it has returned.
 	Beside func(ctx context.Context, c *cluster.Cluster) error
 
-	diskWrite, diskRead float64 // raw rates in MB/s; 0 until they are measured
+	disk machine.Rates
 }
 
 // Measured is what became of a trial.

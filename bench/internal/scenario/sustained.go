@@ -142,7 +142,7 @@ func (s Sustained) chooseClient(ctx context.Context, t *testbed, warmup time.Dur
 // measureDisk measures the raw rates of the disk beside the idle brokers.
 func (s Sustained) measureDisk(ctx context.Context, t *testbed) error {
 	t.say("measure the disk", "")
-	write, read, err := machine.DiskRates(ctx, t.env.Dir, s.RawBytes)
+	rates, err := machine.DiskRates(ctx, t.env.Dir, s.RawBytes)
 	if errors.Is(err, errors.ErrUnsupported) {
 		t.env.Lab.CautionOnce("the file system has no direct I/O, so the raw rates of the disk were not measured")
 		return nil
@@ -150,7 +150,8 @@ func (s Sustained) measureDisk(ctx context.Context, t *testbed) error {
 	if err != nil {
 		return err
 	}
-	t.env.Rep.Values[conclusion.ValueDiskWrite], t.env.Rep.Values[conclusion.ValueDiskRead] = write, read
+	v := t.env.Rep.Values
+	v[conclusion.ValueDiskWrite], v[conclusion.ValueDiskRead], v["disk_synced_rate"] = rates.Write, rates.Read, rates.Synced
 	return machine.SyncFS(t.dir)
 }
 
