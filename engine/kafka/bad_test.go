@@ -312,6 +312,13 @@ func TestProduceWakesWriterOnce(t *testing.T) {
 		if after := len(c.ring.pushed) + len(c.wake); before != 0 || after != 1 {
 			t.Errorf("%d wake-ups before the answer and %d after it, want 0 and 1", before, after)
 		}
+		// The answer comes before the reader has pushed the request. A writer in awaitProduce hears only wake.
+		e, _, _ := c.ring.first()
+		c.ring.pop()
+		<-c.wake
+		if c.enqueue(e); len(c.wake) != 1 {
+			t.Error("an answered request did not wake the writer")
+		}
 	})
 }
 

@@ -79,10 +79,10 @@ func (c *conn) leave() {
 func (c *conn) enqueue(e entry) {
 	if head, p := c.ring.push(e), e.prod; head && p != nil && c.wakesBy(p.deadline) {
 		c.awaited.Store(p)
-		if !p.done() {
-			return
+		if p.done() && c.awaited.CompareAndSwap(p, nil) { // whoever clears awaited wakes the writer
+			signal(c.wake)
 		}
-		c.awaited.CompareAndSwap(p, nil)
+		return
 	}
 	signal(c.ring.pushed)
 }
