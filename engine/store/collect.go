@@ -156,25 +156,40 @@ func (c *collection) deadMax() int64 {
 	return int64(deadMaxPunching * float64(c.stats.LiveBytes))
 }
 
-// choose picks the segments to trim, the emptiest first.
+// settled returns the segments that need not wait for their live bytes to settle, and the dead bytes of the segments
+// that wait.
+func (c *collection) settled() (list []partlyDead, waiting int64) {
+	now := c.now()
+	for _, p := range c.partly {
+		c.note(p.Seq, func(t *trimState) {
+			if t.decline.ongoing(p.live, now, c.SettleTime) && !t.urgent && !c.thorough {
+				waiting, c.again = waiting+p.dead(), true
+			} else {
+				list = append(list, p)
+			}
+		})
+	}
+	return list, waiting
+}
+
+// choose picks the segments to trim, the emptiest first. The dead bytes of segments that wait are a reason to trim only
+// segments that are mostly dead.
 func (c *collection) choose() (chosen []partlyDead) {
 	slices.SortStableFunc(c.partly, func(a, b partlyDead) int { return cmp.Compare(b.deadShare(), a.deadShare()) })
-	excess, now := c.dead-c.deadMax(), c.now()
-	for _, p := range c.partly {
+	settled, waiting := c.settled()
+	excess := c.dead - c.deadMax() - waiting
+	for _, p := range settled {
 		t := c.trims[p.Seq]
-		declining := t.decline.ongoing(p.live, now, c.SettleTime)
-		c.trims[p.Seq] = t
 		due := false
 		switch {
 		case t.failed && !c.thorough, t.live == p.live && t.packed:
-		case declining && !t.urgent && !c.thorough:
-			c.again = true
 		case t.live == p.live: // it was punched, and its batches are too small for that to free enough
 			due = excess > 0 && float64(p.dead()) > deadMaxPunching*float64(p.live)
 		case t.urgent && !c.cannotPunch:
 			due = true
 		default:
-			due = excess > 0 || (t.urgent || c.thorough) && p.deadShare() >= deadShareMin
+			due = excess > 0 || excess+waiting > 0 && p.dead() > p.live ||
+				(t.urgent || c.thorough) && p.deadShare() >= deadShareMin
 		}
 		switch {
 		case !due:

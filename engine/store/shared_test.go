@@ -299,6 +299,19 @@ func TestTrimWaitsForRetention(t *testing.T) {
 	}
 }
 
+// TestWaitingSegmentsSpareLiveSegments: dead space that waits to be trimmed is no reason to trim live segments.
+func TestWaitingSegmentsSpareLiveSegments(t *testing.T) {
+	n := newSharedNode(t, 2)
+	n.shared.SettleTime = time.Hour
+	n.fill(20, 12_000)
+	n.must(n.collect(false))
+	n.expire(0, 0.6)
+	n.must(errors.Join(n.collect(false), n.check(0, 1)))
+	if stats := n.shared.Stats(); stats.Punched+stats.Packed > 0 || 4*stats.SpaceBytes < 5*stats.LiveBytes {
+		t.Errorf("%+v", stats)
+	}
+}
+
 // TestRemoveFreesSpace: removing a log frees its space on a full disk, although the bound would tolerate that space.
 func TestRemoveFreesSpace(t *testing.T) {
 	n := newSharedNode(t, 10)
