@@ -280,13 +280,26 @@ func TestWindowsExpire(t *testing.T) {
 }
 
 // TestProbeIsReadOnce: when Raft asks for the same entries again, as it does while it probes, nothing is read again.
+// The repeats count against the limit, and a peer that never takes the entries holds no memory.
 func TestProbeIsReadOnce(t *testing.T) {
-	g := &Group{w: &worker{}, log: &groupLog{last: 2}, rep: &replica.Replica{}}
+	m := &Manager{catchUpLimiter: newCatchUpLimiter(0, func() time.Duration { return 0 })}
+	g := &Group{m: m, w: &worker{}, log: &groupLog{last: 2}, rep: &replica.Replica{}}
 	win := g.w.windowAt(g, 1)
-	win.entries = []raftpb.Entry{{Index: 1}, {Index: 2}}
-	for range 2 {
-		if got, err := (*catchUp)(g).Prefetched(1, 3, 1<<20); len(got) != 2 || err != nil || len(g.w.ahead.queue) > 0 {
-			t.Errorf("got %d entries and %v; %d reads are queued", len(got), err, len(g.w.ahead.queue))
+	win.entries = []raftpb.Entry{{Index: 1, Data: make([]byte, 100)}, {Index: 2}}
+	for _, want := range []int{2, 2, 2, 0, 0} {
+		got, err := (*catchUp)(g).Prefetched(1, 3, 1<<20)
+		if len(got) != want || err != nil || len(g.w.ahead.queue) > 0 {
+			t.Errorf("got %d entries and %v, want %d; %d reads are queued", len(got), err, want, len(g.w.ahead.queue))
 		}
+	}
+	if sent := m.CatchUp().Bytes; sent != 200 || len(win.entries) > 0 {
+		t.Errorf("%d bytes were counted and %d entries are kept, want 200 and 0", sent, len(win.entries))
+	}
+	for range windowIdleTicks + 1 {
+		(*catchUp)(g).Prefetched(1, 3, 1<<20)
+		g.w.expireWindows()
+	}
+	if !win.dropped {
+		t.Error("the window does not expire, so the peer never gets the entries")
 	}
 }

@@ -32,6 +32,9 @@ const (
 	aheadBytesMax = 32 << 20
 	// windowIdleTicks is after how many ticks a window that Raft does not use is dropped.
 	windowIdleTicks = 50
+	// sendsMax is how often a window hands out the same entries. A peer that still has not taken them, as with a full
+	// disk, gets nothing until the window expires. Its entries are then read again, within the limit.
+	sendsMax = 3
 	// scatteredMax bounds the entries of one read of the shared log: they may lie far apart, and cost a read of the
 	// disk each.
 	scatteredMax = 32
@@ -48,6 +51,7 @@ type window struct {
 	chunk   int64          // bytes of one read
 	depth   int64          // reads that the window may be ahead
 	bytes   int64          // of entries
+	sends   int            // how often the entries from next on were handed out
 
 	waiting bool // Raft has asked and got nothing
 	queued  bool // the window is in the queue, or is being read
@@ -92,13 +96,23 @@ func (c *catchUp) Prefetched(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entr
 	win := w.windowAt((*Group)(c), lo)
 	if lo > win.next {
 		w.consume(win, int(lo-win.next))
-		win.depth = min(2*win.depth, windowReadsMax)
+		win.depth, win.sends = min(2*win.depth, windowReadsMax), 0
+	}
+	if win.sends == sendsMax {
+		w.consume(win, len(win.entries))
+		win.next = lo
+		return nil, nil
 	}
 	win.limit, win.chunk, win.idle = hi, bytesMax, 0
 	out := replica.Limit(win.entries[:min(len(win.entries), int(hi-lo))], bytesMax)
 	if win.waiting = len(out) == 0; win.waiting && win.err != nil {
 		w.dropWindow(win)
 		return nil, win.err
+	}
+	if len(out) > 0 {
+		if win.sends++; win.sends > 1 { // the read has paid for the first time
+			c.Sent(dataBytes(out))
+		}
 	}
 	w.request(win)
 	return slices.Clip(slices.Clone(out)), nil // the window clears its own copy
@@ -140,6 +154,13 @@ func (w *worker) dropWindow(win *window) {
 	win.group.windows = slices.DeleteFunc(win.group.windows, func(other *window) bool { return other == win })
 }
 
+// dropWindows drops the windows of a group that gets no more ticks.
+func (w *worker) dropWindows(g *Group) {
+	for len(g.windows) > 0 {
+		w.dropWindow(g.windows[0])
+	}
+}
+
 // expireWindows is called at each tick, and drops the windows that Raft has stopped using.
 func (w *worker) expireWindows() {
 	w.ahead.windows = slices.DeleteFunc(w.ahead.windows, func(win *window) bool {
@@ -153,7 +174,7 @@ func (w *worker) expireWindows() {
 // wants says whether a window should be read further.
 func (w *worker) wants(win *window) bool {
 	g := win.group
-	if win.dropped || win.err != nil || win.gen != g.log.gen || g.rep.Err() != nil ||
+	if win.dropped || win.err != nil || win.sends == sendsMax || win.gen != g.log.gen || g.rep.Err() != nil ||
 		win.end() >= min(win.limit, g.log.front()) {
 		return false
 	}

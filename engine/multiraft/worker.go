@@ -226,6 +226,7 @@ func (w *worker) tick() {
 	for _, g := range w.ticking {
 		if !g.rep.NeedsTick() {
 			g.ticking = false
+			w.dropWindows(g)
 			continue
 		}
 		if g.rep.Tick() {
