@@ -95,7 +95,7 @@ func TestClusterDamagedFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c.cfg[0].WAL.BudgetBytes *= 2 // what it has of the damaged one stays in its log
+	c.cfg[0].WAL.BudgetBytes *= 8 // what it has of the damaged one stays in its log
 	c.start(1)
 	c.stop(2) // now the damaged one is needed
 	good := c.producing("good", 0)
