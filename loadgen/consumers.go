@@ -208,6 +208,17 @@ func (c *consumer) moved(partition int32, to int64) {
 	c.next[partition].Store(to)
 }
 
+// checkEnds finds a truncation that the consumer has not noticed before it stopped: a partition that ends below
+// acknowledged records that the consumer has read.
+func (c *consumer) checkEnds(final, acknowledged []int64) {
+	for p, audited := range c.audit.parts {
+		next := c.next[p].Load()
+		if read := min(next, acknowledged[p]); audited != nil && next != abandoned && read > final[p] {
+			c.audit.truncated(int32(p), final[p], read-final[p])
+		}
+	}
+}
+
 // behind is how many offsets the consumers must still read to reach ends.
 func (c *consumers) behind(ends []int64) (n int64) {
 	for p, end := range ends {

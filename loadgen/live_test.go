@@ -155,12 +155,27 @@ func TestTruncationAfterReadingIsALoss(t *testing.T) {
 	}
 }
 
+// TestUnnoticedTruncationIsALoss has a partition end at offset 1,990 while its fetches go on as before.
+func TestUnnoticedTruncationIsALoss(t *testing.T) {
+	t.Parallel()
+	c := loadtest.Cluster(t, kfake.SeedTopics(1, "one"))
+	cfg, marks := liveConfig(c, 2_000), 0
+	cfg.Topic, cfg.Marked = "one", func() {
+		if marks++; marks == 2 {
+			loadtest.Ends(c, func(int32) int64 { return 1_990 })
+		}
+	}
+	if r := loadtest.Run(t, cfg); *r.Lost != 10 || !strings.Contains(r.Violation(), "truncated") {
+		t.Errorf("report:\n%s", text(t, r))
+	}
+}
+
 // TestStalledLiveConsumerVerifiesNothing: records that the consumer could not fetch are neither lost nor verified.
 func TestStalledLiveConsumerVerifiesNothing(t *testing.T) {
 	t.Parallel()
 	c := loadtest.Cluster(t)
 	cfg := liveConfig(c, 100)
-	cfg.DrainTimeout = time.Second
+	cfg.DrainTimeout = 5 * time.Second // It also bounds the wait for the acknowledgements.
 	loadtest.Mute(c, kmsg.Fetch, 0)
 	r, err := loadgen.Run(t.Context(), cfg)
 	if !errors.Is(err, loadgen.ErrIncomplete) || r == nil || r.Lost != nil || r.Detail.Verification != nil {

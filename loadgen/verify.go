@@ -122,8 +122,9 @@ func (s *session) finishLive(ctx context.Context) (*Verification, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrIncomplete, err)
 	}
-	v := &Verification{}
+	v, named := &Verification{}, s.named()
 	for _, c := range l.cons.list {
+		c.checkEnds(s.final, named)
 		v.add(c.audit.finish())
 	}
 	return v, nil
