@@ -182,7 +182,9 @@ func (l *load) drive(ctx context.Context) error {
 	if err := l.frame(); err != nil {
 		return err
 	}
-	sendCtx, stop := context.WithCancel(ctx)
+	// Only l.stop ends sendCtx. A sender that saw the end before stopped was set would count the rest of the window as
+	// unsent.
+	sendCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	l.stop = func() { l.stopped.Store(true); stop() }
 	defer context.AfterFunc(ctx, l.stop)()
