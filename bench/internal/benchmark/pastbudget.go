@@ -100,6 +100,9 @@ func (m *Macro) runPastBudget(ctx context.Context, r Run, which func(int) (strin
 		if why := conclusion.NotSteadyState(values); why != "" {
 			u.rep.Status, u.rep.Problem = record.Invalid, why
 		}
+		if unchecked := values[conclusion.ValueUnchecked]; unchecked > 0 {
+			m.lab.CautionOnce("past the WAL budget, retention deleted some records before they were verified")
+		}
 		u.rep.Values = map[string]float64{ValueSustained: values["throughput"]}
 		if traffic, ok := values[conclusion.ValueDiskTraffic]; ok {
 			u.rep.Values[conclusion.ValueDiskTraffic] = traffic

@@ -10,6 +10,7 @@ import (
 
 	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/machine"
 	"dyno/bench/internal/runner"
 	"dyno/bench/internal/scenario"
 	"dyno/bench/record"
@@ -118,14 +119,14 @@ func buildSustained(cfg runner.Config) runner.Experiment {
 func (p *sustainedPlan) load(setup scenario.Setup, duration time.Duration, list ...scenario.Client) scenario.Sustained {
 	s := scenario.Sustained{Setup: setup, Clients: list, Timing: scenario.Timing{Duration: duration,
 		Settle: 10 * time.Second, SteadyMin: 30 * time.Second, First: 10 * time.Second, Last: time.Minute,
-		WarmupDyno: 3 * time.Second, WarmupKafka: 15 * time.Second, Trial: 4 * time.Second,
-		FixedRate: 30 * time.Second, RawBytes: gib}}
+		WarmupDyno: 3 * time.Second, WarmupKafka: 30 * time.Second, Trial: 4 * time.Second, KafkaRounds: 3,
+		FixedRate: 30 * time.Second, RawBytes: machine.DiskRateBytes}}
 	if p.Cfg.Quick {
 		s.Partitions, s.BudgetBytes, s.SegmentBytes = min(s.Partitions, 16), 16*conclusion.Mib, 2*conclusion.Mib
 		s.Clients = list[max(0, len(list)-2):]
 		s.Timing = scenario.Timing{Duration: 5 * time.Second, SteadyMin: 2 * time.Second, First: time.Second,
 			Last: 2 * time.Second, WarmupDyno: 200 * time.Millisecond, WarmupKafka: time.Second,
-			Trial: 400 * time.Millisecond, FixedRate: time.Second, RawBytes: 32 * conclusion.Mib}
+			Trial: 400 * time.Millisecond, KafkaRounds: 1, FixedRate: time.Second, RawBytes: 32 * conclusion.Mib}
 	}
 	switch {
 	case duration == 0:
@@ -264,6 +265,10 @@ func describeLoads(run *record.Run) {
 		if budget, err := strconv.ParseInt(arm.Params[paramBudget], 10, 64); err == nil && budget < defaultBudget {
 			parts = append(parts, fmt.Sprintf("WAL budget scaled down from %s to %s, and the row's retention with it",
 				conclusion.ByteWord(defaultBudget), conclusion.ByteWord(budget)))
+		}
+		if size, err := strconv.ParseInt(arm.Params["segment-bytes"], 10, 64); err == nil &&
+			arm.Params[conclusion.ParamSystem] == "kafka" {
+			parts = append(parts, "Kafka syncs each segment that it closes, here every "+conclusion.ByteWord(size))
 		}
 		for _, key := range slices.Sorted(maps.Keys(arm.Observed)) {
 			parts = append(parts, key+": "+arm.Observed[key])

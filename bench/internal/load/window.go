@@ -98,7 +98,11 @@ func (w *Watch) take(pid int, raw json.RawMessage) (err error) {
 	if err != nil {
 		return fmt.Errorf("read usage of the load generator: %w", err)
 	}
-	if at.Brokers, err = w.cluster.Sample(w.ctx, w.trial.Http); err != nil {
+	at.Brokers, err = w.cluster.Sample(w.ctx, w.trial.Http)
+	if errors.Is(err, context.DeadlineExceeded) && w.First != nil && !w.closed && w.ctx.Err() == nil {
+		return nil // One late answer of a saturated broker must not end a run of ten minutes.
+	}
+	if err != nil {
 		return err
 	}
 	at.device, at.hasDisk = machine.DiskWritten(w.trial.Dir)

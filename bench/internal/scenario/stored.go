@@ -13,6 +13,7 @@ import (
 	"dyno/bench/internal/process"
 	"dyno/bench/internal/runner"
 	"dyno/bench/record"
+	"dyno/loadgen"
 )
 
 // This file measures what stored data costs dyno besides throughput: latency, cold reads, disk space and restarts.
@@ -80,6 +81,10 @@ func (s Sustained) p99(ctx context.Context, t *testbed, phase string, length tim
 	if res.Report.Response == nil {
 		return 0, fmt.Errorf("%w: %s: no response was measured", process.ErrInvalid, phase)
 	}
+	if res.Report.Saturated == loadgen.BottleneckGenerator {
+		t.env.Lab.Caution(fmt.Sprintf("%s: the generator fell behind its schedule, so a p99 includes its delay: %s",
+			t.env.Name, res.Detail.Why))
+	}
 	return float64(res.Report.Response.P99), nil
 }
 
@@ -113,10 +118,10 @@ func (s Sustained) Backlog(ctx context.Context, b *runner.Environment, bytes int
 		if err := s.findHalfRate(ctx, t); err != nil { // This also pushes the backlog out of the WAL.
 			return err
 		}
-		if v["p99_before"], err = s.p99(ctx, t, "half rate", s.FixedRate, nil); err != nil {
+		if err := evictFromPageCache(t.dir); err != nil {
 			return err
 		}
-		if err := evictFromPageCache(t.dir); err != nil {
+		if v["p99_before"], err = s.p99(ctx, t, "half rate", s.FixedRate, nil); err != nil {
 			return err
 		}
 		v["p99_after"], err = s.p99(ctx, t, "", s.FixedRate, func() error { return s.drain(ctx, t, topic, bytes) })

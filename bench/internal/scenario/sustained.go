@@ -37,6 +37,8 @@ type Timing struct {
 	First, Last time.Duration
 	// WarmupDyno and WarmupKafka precede the trial of the client settings, in which each setting runs for Trial.
 	WarmupDyno, WarmupKafka, Trial time.Duration
+	// KafkaRounds is how often Kafka tries each setting.
+	KafkaRounds int
 	// FixedRate is the length of a load whose p99 is measured.
 	FixedRate time.Duration
 	// RawBytes is the size of the file with which the raw rates of the disk are measured.
@@ -113,22 +115,38 @@ func (s Sustained) chooseClient(ctx context.Context, t *testbed, warmup time.Dur
 	if err != nil && !errors.Is(err, process.ErrInvalid) {
 		return best, err
 	}
+	rates := make([]float64, len(s.Clients)) // the mean of the rounds; negative if a round got no answer
+	rounds := 1
+	if s.Kafka { // Its rate varies much from second to second, and rises while the JVM warms up.
+		rounds = s.KafkaRounds
+	}
+	for n := range rounds * len(s.Clients) {
+		i := n % len(s.Clients)
+		if rates[i] < 0 {
+			continue
+		}
+		spec := t.spec(cluster.Topic, s.Clients[i], s.Trial)
+		spec.Load.Warmup = s.Trial / 4
+		res, err := t.run(ctx, fmt.Sprintf("try client %d of %d", i+1, len(s.Clients)), spec)
+		switch {
+		case errors.Is(err, process.ErrInvalid): // These settings overload the system; other settings may not.
+			rates[i] = -1
+		case err != nil:
+			return best, err
+		default:
+			rates[i] += res.Report.MsgsPerS / float64(rounds)
+		}
+	}
 	var found []string
 	bestRate := -1.0
 	for i, client := range s.Clients {
-		spec := t.spec(cluster.Topic, client, s.Trial)
-		spec.Load.Warmup = s.Trial / 4
-		res, err := t.run(ctx, fmt.Sprintf("try client %d of %d", i+1, len(s.Clients)), spec)
-		if errors.Is(err, process.ErrInvalid) { // These settings overload the system; others may not.
-			found = append(found, fmt.Sprintf("no answer with %v", client))
-			continue
+		rate := "no answer"
+		if rates[i] >= 0 {
+			rate = conclusion.Grouped(rates[i])
 		}
-		if err != nil {
-			return best, err
-		}
-		found = append(found, fmt.Sprintf("%s with %v", conclusion.Grouped(res.Report.MsgsPerS), client))
-		if res.Report.MsgsPerS > bestRate {
-			best, bestRate = client, res.Report.MsgsPerS
+		found = append(found, fmt.Sprintf("%s with %v", rate, client))
+		if rates[i] > bestRate {
+			best, bestRate = client, rates[i]
 		}
 	}
 	trial := strings.Join(found, "; ")
