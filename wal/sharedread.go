@@ -10,10 +10,6 @@ import (
 	"dyno/wal/vfs"
 )
 
-// directReadMin is the smallest read of a shared segment that bypasses the page cache. Around a large batch lie other
-// streams' batches, so the kernel's read-ahead would be wasted.
-const directReadMin = 64 << 10
-
 // Piece is an Extent that was read.
 type Piece struct {
 	Data []byte
@@ -81,24 +77,32 @@ func (r *sharedReader) translate(extents []Extent) ([]Extent, error) {
 	return out, nil
 }
 
-// read reads neighbouring extents with one call.
+// read reads neighbouring extents with one call, and hands all calls to the disk together. It bypasses the page cache:
+// around a batch lie other streams' batches, so the kernel's read-ahead would be wasted.
 func (r *sharedReader) read(extents []Extent) ([]Piece, error) {
-	rest, err := r.translate(extents)
+	extents, err := r.translate(extents)
 	if err != nil {
 		return nil, err
 	}
-	out := make([]Piece, 0, len(rest))
-	for len(rest) > 0 {
+	var reads []vfs.DirectRead
+	for rest := extents; len(rest) > 0; {
 		n := neighbours(rest)
-		start := rest[0].Pos
-		buf, err := r.readRange(start, rest[n-1].end()-start)
-		if err != nil {
-			return nil, err
+		from, to := pageFloor(rest[0].Pos), pageCeil(rest[n-1].end())
+		reads, rest = append(reads, vfs.DirectRead{P: vfs.Aligned(int(to - from)), Off: from}), rest[n:]
+	}
+	if err := vfs.ReadBatch(r.file, reads); err != nil {
+		return nil, fmt.Errorf("wal: read %s: %w", r.name, err)
+	}
+	out := make([]Piece, 0, len(extents))
+	for _, read := range reads {
+		rest := extents[len(out):]
+		for _, e := range rest[:neighbours(rest)] {
+			from, to := e.Pos-read.Off, e.end()-read.Off
+			if to > int64(read.N) {
+				return nil, r.shortRead(read.Off+int64(read.N), read.Err)
+			}
+			out = append(out, Piece{Data: read.P[from:to:to], File: r.name, Pos: e.Pos})
 		}
-		for _, e := range rest[:n] {
-			out = append(out, Piece{Data: buf[e.Pos-start : e.end()-start : e.end()-start], File: r.name, Pos: e.Pos})
-		}
-		rest = rest[n:]
 	}
 	return out, nil
 }
@@ -114,27 +118,21 @@ func neighbours(extents []Extent) int {
 	return len(extents)
 }
 
-// readRange reads exactly n bytes at pos.
+// readRange reads exactly n bytes at pos, through the page cache.
 func (r *sharedReader) readRange(pos, n int64) ([]byte, error) {
-	var buf []byte
-	var got int
-	var err error
-	from := pos
-	if n < directReadMin {
-		buf = make([]byte, n)
-		got, err = r.file.ReadAt(buf, from)
-	} else {
-		from = pageFloor(pos)
-		buf = vfs.Aligned(int(pageCeil(pos+n) - from))
-		got, err = r.file.ReadDirect(buf, from)
+	buf := make([]byte, n)
+	if got, err := r.file.ReadAt(buf, pos); got < len(buf) {
+		return nil, r.shortRead(pos+int64(got), err)
 	}
-	switch {
-	case from+int64(got) >= pos+n:
-		return buf[pos-from : pos-from+n], nil
-	case err == nil || errors.Is(err, io.EOF):
-		return nil, &DamageError{File: r.name, Pos: from + int64(got), Reason: "the shared segment is too short"}
+	return buf, nil
+}
+
+// shortRead is the error of a read that ended early, at pos, with err.
+func (r *sharedReader) shortRead(pos int64, err error) error {
+	if err == nil || errors.Is(err, io.EOF) {
+		return &DamageError{File: r.name, Pos: pos, Reason: "the shared segment is too short"}
 	}
-	return nil, fmt.Errorf("wal: read %s: %w", r.name, badSector(r.name, pos, err))
+	return fmt.Errorf("wal: read %s: %w", r.name, badSector(r.name, pos, err))
 }
 
 func pageFloor(n int64) int64 { return n / pageBytes * pageBytes }

@@ -59,13 +59,14 @@ type ioEvent struct {
 }
 
 const (
+	iocbPread   = 0 // IOCB_CMD_PREAD
 	iocbPwrite  = 1 // IOCB_CMD_PWRITE
 	iocbEventFD = 1 // IOCB_FLAG_RESFD
 )
 
 // asyncContexts holds the contexts that are not in use; there are as many as files were ever
-// written to at once, two for each log, and they stay: to end one takes the kernel
-// milliseconds.
+// written to at once, two for each log, and up to batchReadersMax for reads. They stay: to end one
+// takes the kernel milliseconds.
 var asyncContexts struct {
 	refused atomic.Bool // by the kernel: there are none here
 	mu      sync.Mutex
@@ -134,10 +135,10 @@ func (a *asyncContext) probe() error {
 	return nil
 }
 
-// submit hands operation i over, a write of p at off of fd. If it is false, the kernel
+// submit hands operation i over, a read or a write of p at off of fd. If it is false, the kernel
 // took nothing. With notify the eventfd counts its end.
-func (a *asyncContext) submit(i, fd int, p []byte, off int64, notify bool) bool {
-	a.ops[i] = iocb{number: uint64(i), opcode: iocbPwrite, fd: uint32(fd), buf: uint64(uintptr(unsafe.Pointer(&p[0]))), bytes: uint64(len(p)), off: off}
+func (a *asyncContext) submit(i int, opcode uint16, fd int, p []byte, off int64, notify bool) bool {
+	a.ops[i] = iocb{number: uint64(i), opcode: opcode, fd: uint32(fd), buf: uint64(uintptr(unsafe.Pointer(&p[0]))), bytes: uint64(len(p)), off: off}
 	if notify {
 		a.ops[i].flags, a.ops[i].eventfd = iocbEventFD, uint32(a.number)
 	}
@@ -172,7 +173,7 @@ func pwriteAsync(fd int, p []byte, off int64) (int, error) {
 	if a == nil {
 		return unix.Pwrite(fd, p, off)
 	}
-	if !a.submit(0, fd, p, off, true) {
+	if !a.submit(0, iocbPwrite, fd, p, off, true) {
 		a.giveBack()
 		return unix.Pwrite(fd, p, off)
 	}

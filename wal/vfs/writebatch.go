@@ -36,7 +36,7 @@ func (b *writeBatch) add(fd int, p []byte, off int64) bool {
 			return false
 		}
 	}
-	if !b.a.submit(b.n, fd, p, off, false) {
+	if !b.a.submit(b.n, iocbPwrite, fd, p, off, false) {
 		return false
 	}
 	b.writes[b.n] = pendingWrite{p, off}
@@ -44,11 +44,17 @@ func (b *writeBatch) add(fd int, p []byte, off int64) bool {
 	return true
 }
 
-// orphans keeps the memory of writes whose end cannot be waited for: if it were reused, its new
-// content could go to the disk in their place.
+// orphans keeps the memory of operations whose end cannot be waited for: if it were reused, its new
+// content could go to the disk, or be overwritten by a read.
 var orphans struct {
-	mu      sync.Mutex
-	batches []*writeBatch // guarded by mu
+	mu     sync.Mutex
+	memory []any // guarded by mu
+}
+
+func keepOrphan(memory any) {
+	orphans.mu.Lock()
+	defer orphans.mu.Unlock()
+	orphans.memory = append(orphans.memory, memory)
 }
 
 func (o *osFile) BeginDirect(p []byte, off int64) error {
@@ -74,9 +80,7 @@ func (o *osFile) EndDirect() error {
 	b.a, b.n = nil, 0
 	if err := a.reap(n); err != nil {
 		// The context is lost, as in pwriteAsync, and the kernel may still read.
-		orphans.mu.Lock()
-		defer orphans.mu.Unlock()
-		orphans.batches = append(orphans.batches, b)
+		keepOrphan(b)
 		o.batch = nil
 		return fmt.Errorf("wait for direct writes: %v", err)
 	}
