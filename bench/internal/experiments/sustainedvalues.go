@@ -55,7 +55,7 @@ var sustainedOwn = []struct {
 // sustainedQuantities returns the units of a result and the columns of its printed table.
 func sustainedQuantities() ([]record.Unit, []conclusion.Column) {
 	first := []string{"throughput", conclusion.ValueDiskWrite, conclusion.ValueDiskTraffic}
-	last := []string{"restart", "heap", "rss", "errors"}
+	last := []string{"restart", "heap", "rss", conclusion.ValueSteady, "errors"}
 	units, columns := conclusion.UnitsOf(first...), conclusion.ColumnsOf(first...)
 	for _, q := range sustainedOwn {
 		units = append(units, record.Unit{Name: q.name, Unit: q.unit, Better: q.better})

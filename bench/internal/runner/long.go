@@ -11,7 +11,8 @@ import (
 
 // concludeLong judges the targets of a Long experiment. A load of several minutes averages over the noise that other
 // experiments meet with repetitions, so the median decides, even the median of one run. A target that is missed is
-// replaced by its alternative if that is met. A quick run decides nothing.
+// replaced by its alternative if that is met. A quick run decides nothing, and a rate that was not level meets no
+// target.
 func (e *Experiment) concludeLong(run *record.Run, quick bool) record.Verdict {
 	v := conclusion.Conclude(run, nil) // It names the repetitions that failed or are invalid.
 	if len(e.Targets) == 0 {
@@ -59,11 +60,20 @@ func settleLong(run *record.Run, g conclusion.Goal, quick bool) record.Target {
 	default:
 		t.Result = record.Failed
 	}
+	if t.Result == record.OK && (notLevel(run, g.Arm) || notLevel(run, g.Against)) {
+		t.Result = record.Unclear
+	}
 	return t
 }
 
+// notLevel says whether the rate of a configuration shifted or drifted while it was measured.
+func notLevel(run *record.Run, name string) bool {
+	arm := run.Arm(name)
+	return arm != nil && slices.Contains(arm.Values(conclusion.ValueSteady), 0)
+}
+
 // either returns the target, or its alternative if only the alternative is met. The name of the returned target
-// states the figure of the other, so that a result always shows both.
+// states the figure of the target that is not returned, so that a result always shows both.
 func either(run *record.Run, target, alternative record.Target) record.Target {
 	figure := func(t *record.Target) string {
 		text := conclusion.TextOf(run, t)

@@ -169,7 +169,8 @@ func (s Sustained) measureDisk(ctx context.Context, t *testbed) error {
 		return err
 	}
 	v := t.env.Rep.Values
-	v[conclusion.ValueDiskWrite], v[conclusion.ValueDiskRead], v["disk_synced_rate"] = rates.Write, rates.Read, rates.Synced
+	v[conclusion.ValueDiskWrite], v[conclusion.ValueDiskRead] = rates.Write, rates.Read
+	v["disk_synced_rate"] = rates.Synced
 	return machine.SyncFS(t.dir)
 }
 
@@ -212,6 +213,11 @@ func (s Sustained) summarize(b *runner.Environment, grown, all samples) error {
 	b.Observe(ObservedSteady, fmt.Sprintf("retention began after %.0f s; measured from %.0f s to %.0f s, %s",
 		grown.last().elapsed.Seconds(), steady[0].elapsed.Seconds(), steady.last().elapsed.Seconds(), level))
 	v, whole := b.Rep.Values, all.fromStart()
+	if strings.HasPrefix(level, notLevel) {
+		v[conclusion.ValueSteady] = 0
+	} else if level == atLevelRate {
+		v[conclusion.ValueSteady] = 1
+	}
 	b.Rep.Series = map[string][]float64{"throughput": whole.rates()}
 	v["throughput"], v["bandwidth"] = steady.rate(), steady.rate()*float64(s.RecordBytes)/1e6
 	v["broker_cpu"] = 1e6 * (steady.last().brokerCPU - steady[0].brokerCPU) / steady.records()
@@ -236,6 +242,8 @@ func (s Sustained) summarize(b *runner.Environment, grown, all samples) error {
 	return nil
 }
 
+const atLevelRate, notLevel = "at a level rate", "but the rate was NOT level"
+
 // steadyState returns the samples that count as the steady state, and says in words whether their rate is level. If
 // the rate changed, the last level phase counts, provided that it is at least the second half of the samples. A
 // shorter phase may be a chance of the moment, so all samples count then.
@@ -247,13 +255,13 @@ func steadyState(s samples) (_ samples, level string) {
 		return s, "which is too short to tell whether the rate is level"
 	}
 	if last, ok := found.LastLevel(); ok && last.To == len(rates) && 2*last.From <= len(rates) {
-		return s.since(start(last)), "at a level rate"
+		return s.since(start(last)), atLevelRate
 	}
 	var phases []string
 	for _, p := range found.Phases {
 		phases = append(phases, fmt.Sprintf("%s from %.0f s", conclusion.Grouped(p.Mean), start(p).Seconds()))
 	}
-	return s, "but the rate was NOT level (mean records/s: " + strings.Join(phases, ", ") + ")"
+	return s, notLevel + " (mean records/s: " + strings.Join(phases, ", ") + ")"
 }
 
 // noteErrors counts the records of a load that failed or whose fate is unknown.
