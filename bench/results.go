@@ -107,7 +107,7 @@ func WriteReportAgainst(dir string, other string) (string, error) {
 var ErrNoChart = report.ErrNoChart
 
 // WriteChart writes a chart of throughput over time of the result in dir to path, as a stand-alone SVG file. An
-// empty name selects the first chart. Errors: ErrNoChart and those of record.Open.
+// empty name selects the first chart. Errors: ErrNoChart and the errors of record.Open.
 func WriteChart(dir, name, path string) error { return report.WriteChart(dir, name, path) }
 
 // WriteTrends prints a history: each series' latest ratio, and where it changed.

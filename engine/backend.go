@@ -73,7 +73,10 @@ func (b backend) TopicByID(id ids.TopicID) (kafka.Topic, bool) {
 // leader.
 func (b backend) view(t *metadata.Topic) kafka.Topic {
 	img := b.meta.Image()
-	out := kafka.Topic{Name: t.Name, ID: t.ID, Internal: hosting.KeepsGroups(t.Name), Partitions: make([]kafka.PartitionView, len(t.Partitions))}
+	out := kafka.Topic{
+		Name: t.Name, ID: t.ID, Internal: hosting.KeepsGroups(t.Name),
+		Partitions: make([]kafka.PartitionView, len(t.Partitions)),
+	}
 	for i := range t.Partitions {
 		v, p := &out.Partitions[i], &t.Partitions[i]
 		for _, r := range p.Replicas {

@@ -61,7 +61,8 @@ func (i *isr) stopDamaged() {
 			}
 		}
 		if 2*others > len(p.Replicas) {
-			i.node.cfg.Log.Error("a replica cannot be read: it stops, and the others go on", "node", self, "topic", h.Name, "partition", h.Number, "err", h.Damage())
+			i.node.cfg.Log.Error("a replica cannot be read: it stops, and the other replicas continue",
+				"node", self, "topic", h.Name, "partition", h.Number, "err", h.Damage())
 			h.Group.Stop(fmt.Errorf("%w: read for a consumer: %w", replica.ErrDamaged, h.Damage()))
 		}
 	}

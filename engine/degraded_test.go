@@ -136,7 +136,9 @@ func TestClusterDamagedBatch(t *testing.T) {
 	total := p.stop()
 	damage(t, c.mem[lead-1], n.storage.PartitionDir(topic.ID, 0))
 	c.consume("t", total)
-	until(t, "the damaged replica has stopped", func() bool { return errors.Is(h.Group.Status().Damage, replica.ErrDamaged) })
+	until(t, "the damaged replica has stopped", func() bool {
+		return errors.Is(h.Group.Status().Damage, replica.ErrDamaged)
+	})
 	if now := c.leader("t", 0); now == lead {
 		t.Errorf("node %d still leads", now)
 	}
@@ -161,7 +163,9 @@ func TestClusterDamagedFollower(t *testing.T) {
 		_, err := h.Read(partition.ReadArgs{MaxBytes: 1 << 20, One: true})
 		return errors.Is(err, replica.ErrDamaged)
 	})
-	until(t, "the damaged replica has stopped", func() bool { return errors.Is(h.Group.Status().Damage, replica.ErrDamaged) })
+	until(t, "the damaged replica has stopped", func() bool {
+		return errors.Is(h.Group.Status().Damage, replica.ErrDamaged)
+	})
 	c.produce("t", total, 10)
 	until(t, "it is not in sync any more", func() bool { return !c.inSync("t", follower) })
 	c.consume("t", total+10)
@@ -281,7 +285,8 @@ func TestClusterSmallerSegments(t *testing.T) {
 		t.Fatalf("the node failed: %v", err)
 	}
 	for _, p := range small.replicas.List() {
-		if damage := p.Group.Status().Damage; (damage != nil) != (p.Name == "big") || damage != nil && !errors.Is(damage, replica.ErrDamaged) {
+		damage := p.Group.Status().Damage
+		if (damage != nil) != (p.Name == "big") || damage != nil && !errors.Is(damage, replica.ErrDamaged) {
 			t.Errorf("%s: %v", p.Name, damage)
 		}
 	}

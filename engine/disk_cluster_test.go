@@ -40,7 +40,9 @@ func TestClusterDiskFull(t *testing.T) {
 	p := c.producing("t", 0)
 	p.awaitMore(200)
 	topic, _ := node.meta.Image().Topic("t")
-	until(t, "the node has records to serve", func() bool { return node.replicas.Directory.ByID(topic.ID, 0).Offsets().HighWatermark > 0 })
+	until(t, "the node has records to serve", func() bool {
+		return node.replicas.Directory.ByID(topic.ID, 0).Offsets().HighWatermark > 0
+	})
 	c.mem[full-1].SetRoom(1)
 	until(t, "the disk is full", func() bool { return node.Status().DiskFull })
 	until(t, "the full node leads nothing", func() bool { return node.raft.Health().Leaders == 0 })

@@ -23,7 +23,8 @@ import (
 //
 //	another replica   an outline of its files: all but the record batches
 //	the backup        the batches
-//	here              the files, as the offloader would have written them; then the replica is opened, and its leader sends what follows
+//	here              the files, as the offloader would have written them; then the replica is opened,
+//	                  and its leader sends what follows
 //
 // The newest batch that both have must be the same: then all before it is, too, also where the cluster lost records and gave others
 // the same offsets. Whatever fails ends the copy. What is there by then is whole, and the other nodes send the rest.
@@ -41,7 +42,8 @@ const (
 	copierPatience = time.Minute // bounds one read of the backup, and one outline, for which a node reads its index files
 )
 
-// copier copies partitions from the backup. Its methods belong to the reconciler's goroutine, but for run and what that calls.
+// copier copies partitions from the backup. Its methods belong to the reconciler's goroutine, except for
+// run and the methods that run calls.
 type copier struct {
 	node    *Node
 	copies  map[ids.GroupID]*copying
@@ -79,7 +81,8 @@ func (c *copier) waits(t *metadata.Topic, p ids.Partition, id ids.ReplicaID, s p
 			return true
 		}
 	}
-	if n.cfg.Backup == nil || n.peers == nil || c.failed.Load() || slices.Contains(replicaIDs(hosting.InitialMembers(part)), id) {
+	if n.cfg.Backup == nil || n.peers == nil || c.failed.Load() ||
+		slices.Contains(replicaIDs(hosting.InitialMembers(part)), id) {
 		return false
 	}
 	if _, known := n.log.Info(uint64(part.Group)); known { // it has voted, or has records
@@ -100,7 +103,8 @@ func (c *copier) waits(t *metadata.Topic, p ids.Partition, id ids.ReplicaID, s p
 	return true
 }
 
-// start begins copies, as many as there may be: those first whose leaders wait for them. The end of one wakes the reconciler.
+// start begins copies, as many as there may be: first the copies whose leaders wait for them. The
+// end of a copy wakes the reconciler.
 func (c *copier) start() {
 	slices.SortFunc(c.waiting, func(a, b *copying) int { return cmp.Or(cmp.Compare(a.move, b.move), cmp.Compare(a.group, b.group)) })
 	for _, cp := range c.waiting[:min(len(c.waiting), copiesMax-int(c.running.Load()))] {

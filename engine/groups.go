@@ -112,7 +112,8 @@ func (g *groups) keep(led map[ids.Partition]*hosting.Replica) {
 	g.mu.Lock()
 	for p, s := range g.shards {
 		h := led[p]
-		if h == nil || h.Group.ID() != s.group || h.Group.Status().Term != s.term || errors.Is(s.State(), coordinator.ErrLost) {
+		if h == nil || h.Group.ID() != s.group || h.Group.Status().Term != s.term ||
+			errors.Is(s.State(), coordinator.ErrLost) {
 			delete(g.shards, p)
 			again[p] = s.term
 			ended = append(ended, s)
@@ -154,7 +155,8 @@ func (g *groups) config(h *hosting.Replica, term ids.Term, barrier bool) coordin
 		},
 		Own:     n.ownSettings,
 		Version: func() uint64 { return uint64(n.meta.Image().Index) }, PastMS: n.certainTime, Barrier: barrier,
-		NowMS: func() int64 { return n.raft.Clock().Now }, NewID: rand.Text, Logger: n.cfg.Log.With("node", n.identity.NodeID, "partition", h.Number),
+		NowMS: func() int64 { return n.raft.Clock().Now }, NewID: rand.Text,
+		Logger: n.cfg.Log.With("node", n.identity.NodeID, "partition", h.Number),
 	}
 }
 

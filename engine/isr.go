@@ -236,7 +236,9 @@ func (i *isr) changes() []metadata.PartitionISR {
 
 // inSync appends the nodes in sync to in, which is empty, ascending. before are those that were
 // in sync. A fenced node is not: it is gone, or has just come back and has to catch up first.
-func (v *isrView) inSync(in []ids.NodeID, h *hosting.Replica, before []ids.NodeID, fenced func(ids.NodeID) bool) []ids.NodeID {
+func (v *isrView) inSync(
+	in []ids.NodeID, h *hosting.Replica, before []ids.NodeID, fenced func(ids.NodeID) bool,
+) []ids.NodeID {
 	silence := v.ticks(isrSilence)
 	for _, m := range v.members {
 		node := h.NodeOf(m.ID)

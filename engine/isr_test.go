@@ -43,7 +43,8 @@ func TestRoundReusesMemory(t *testing.T) {
 	for p := range parts {
 		h := b.partition("t", ids.Partition(p))
 		v, st := s.of(h.Group.ID()), h.Group.Status()
-		if v == nil || len(v.members) != 1 || v.members[0].ID != h.Group.Replica() || v.members[0].Match != st.Last || v.term != st.Term {
+		if v == nil || len(v.members) != 1 || v.members[0].ID != h.Group.Replica() ||
+			v.members[0].Match != st.Last || v.term != st.Term {
 			t.Fatalf("partition %d: %+v, the group says %+v", p, v, st)
 		}
 	}

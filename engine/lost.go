@@ -292,7 +292,9 @@ func lossOf(v metadata.View, nodes []ids.NodeID) admin.Loss {
 			case len(sites) == 0:
 			case left == 0:
 				out.Gone.Add(name)
-			case lost.Decides(v.Image, p), left <= replica.RenewedMax && len(sites) < least && !hosting.KeepsGroups(t.Name): // each record is on another site
+			case lost.Decides(v.Image, p),
+				left <= replica.RenewedMax && len(sites) < least && !hosting.KeepsGroups(t.Name):
+				// each record is on another site
 				out.Whole++
 			default:
 				out.Behind.Add(name)

@@ -126,9 +126,13 @@ func TestLoseWithDamage(t *testing.T) {
 	c.topic("bad", 1, 3)
 	topic, _ := c.nodes[0].meta.Image().Topic("bad")
 	p := c.producing("bad", 0)
-	until(t, "the partition has files", func() bool { return c.nodes[0].replicas.Get(topic.Partitions[0].Group).Files.Last() > 0 })
+	until(t, "the partition has files", func() bool {
+		return c.nodes[0].replicas.Get(topic.Partitions[0].Group).Files.Last() > 0
+	})
 	total := p.stop()
-	until(t, "node 1 has every record", func() bool { return int(c.nodes[0].replicas.Get(topic.Partitions[0].Group).Offsets().LogEnd) >= total })
+	until(t, "node 1 has every record", func() bool {
+		return int(c.nodes[0].replicas.Get(topic.Partitions[0].Group).Offsets().LogEnd) >= total
+	})
 	dir := c.nodes[0].storage.PartitionDir(topic.ID, 0)
 	c.stop(1)
 	names, err := c.mem[0].List(dir)
@@ -155,7 +159,8 @@ func TestLoseWithDamage(t *testing.T) {
 	}
 	until(t, "the metadata is applied", func() bool {
 		now, _ := c.nodes[0].meta.Image().Topic("bad")
-		return now.Partitions[0].Since > 0 && c.nodes[0].reconciler.awaitImage(c.ctx(), c.nodes[0].meta.Image().Index, topic.ID) == nil
+		return now.Partitions[0].Since > 0 &&
+			c.nodes[0].reconciler.awaitImage(c.ctx(), c.nodes[0].meta.Image().Index, topic.ID) == nil
 	})
 	c.stop(1)
 	for _, name := range names {

@@ -156,7 +156,8 @@ func (c *collector) collectFront(ch chan<- prometheus.Metric) {
 
 func (c *collector) collectNode(ch chan<- prometheus.Metric) {
 	gauge(ch, "dyno_partitions", "Partition replicas hosted here.", len(c.node.replicas.List()))
-	count(ch, "dyno_partition_duplicates_refused_total", "Duplicates refused because too many of their partition wait for their originals.", c.node.replicas.ParkedFull())
+	count(ch, "dyno_partition_duplicates_refused_total",
+		"Duplicates refused because too many of their partition wait for their originals.", c.node.replicas.ParkedFull())
 	c.collectReclaim(ch)
 	count(ch, "dyno_clock_jumps_total", "Times the wall clock jumped by a second or more against the monotonic one.", c.node.clock.jumps.Load())
 	gauge(ch, "dyno_clock_ahead_seconds", "How far the wall clock is ahead of the middle one of all nodes.", c.node.raft.Clock().Off.Seconds())

@@ -44,7 +44,7 @@ type Node struct {
 	meta        *metadata.State
 	metaGroup   *multiraft.Group
 	metaConf    *replica.Members          // of the metadata's snapshot; owner: Open
-	place       atomic.Pointer[metaPlace] // in the metadata group, where it took another one's; see identity.Place
+	place       atomic.Pointer[metaPlace] // in the metadata group, where it took another node's place; see identity.Place
 	saved       savedImage
 	metaRead    atomic.Bool      // meta shows what the directory holds
 	metaOpen    atomic.Bool      // metaGroup is set; both are for the RPC server, which starts before
@@ -117,7 +117,10 @@ func Open(c Config) (*Node, error) {
 	n.home = identity.home(c.DataDir)
 	n.progress("opening the data directory")
 	defer n.reportStart()()
-	steps := []func() error{n.lock, n.listenAdmin, n.openLog, n.openPeers, n.rejoin, n.openRaft, n.openMetadata, n.bind, n.register, n.rejoined, n.openReplicas, n.serve}
+	steps := []func() error{
+		n.lock, n.listenAdmin, n.openLog, n.openPeers, n.rejoin, n.openRaft,
+		n.openMetadata, n.bind, n.register, n.rejoined, n.openReplicas, n.serve,
+	}
 	for _, step := range steps {
 		if err := step(); err != nil {
 			return nil, errors.Join(cmp.Or(n.Err(), err), n.unwind()) // a node that failed says why

@@ -165,7 +165,10 @@ func (n *Node) moveStep(ctx context.Context, h *hosting.Replica, v *isrView) (*m
 	if err := h.Group.Call(ctx, func() { same = h.Group.Members().At == move.Have.At }); err != nil || !same {
 		return nil, err
 	}
-	return &metadata.Reassigned{Move: p.Move, PartitionNodes: metadata.PartitionNodes{Topic: h.Topic, Partition: h.Number, Nodes: p.Target}}, nil
+	return &metadata.Reassigned{
+		Move:           p.Move,
+		PartitionNodes: metadata.PartitionNodes{Topic: h.Topic, Partition: h.Number, Nodes: p.Target},
+	}, nil
 }
 
 // moveTo is the move of a group that this node leads to the voters want.

@@ -113,7 +113,8 @@ func (c *reconciler) run() {
 		}
 		retry.Stop()
 		if err := errors.Join(c.reconcile(), c.node.saveLevel()); err != nil {
-			c.node.cfg.Log.Error("node out of line with the metadata; it will be tried again", "node", c.node.identity.NodeID, "err", err)
+			c.node.cfg.Log.Error("node out of line with the metadata; it will be tried again",
+				"node", c.node.identity.NodeID, "err", err)
 			retry.Reset(hostRetry)
 		}
 	}

@@ -24,7 +24,7 @@ func (d *dirFault) plan(c vfs.Call) vfs.Fault {
 	return vfs.Fault{}
 }
 
-// A partition that cannot be opened is its own topic's error: others are made
+// A partition that cannot be opened is its own topic's error: other topics are made
 // and deleted beside it, and it is opened once the disk lets it.
 func TestHostTriedAgain(t *testing.T) {
 	t.Parallel()
@@ -68,12 +68,15 @@ func TestUnhostTriedAgain(t *testing.T) {
 		t.Error("deleted, though its files are there")
 	}
 	if len(b.node.replicas.List()) != 0 || b.node.replicas.Get(h.Group.ID()) != h {
-		t.Error("the replica is not among those that are being deleted")
+		t.Error("the replica is not among the replicas that are being deleted")
 	}
 	b.topic("goes", 1)
 	b.produce("goes", 0, "new")
 	fault.dir.Store(nil)
-	until(t, "the files are deleted", func() bool { _, err := b.mem.Stat(dir); return err != nil && len(b.node.replicas.All()) == 1 })
+	until(t, "the files are deleted", func() bool {
+		_, err := b.mem.Stat(dir)
+		return err != nil && len(b.node.replicas.All()) == 1
+	})
 	b.wantValues("goes", 0, 0, "new")
 }
 

@@ -33,7 +33,8 @@ func (n *Node) caughtUp() error {
 	}
 	img, behind := n.meta.Image(), 0
 	for p := range replicated(img, n.identity.NodeID) {
-		if b, ok := img.Broker(p.Leader); ok && !b.Fenced && p.Target == nil && !slices.Contains(p.ISR, n.identity.NodeID) && n.replicas.Get(p.Group) != nil {
+		if b, ok := img.Broker(p.Leader); ok && !b.Fenced && p.Target == nil &&
+			!slices.Contains(p.ISR, n.identity.NodeID) && n.replicas.Get(p.Group) != nil {
 			behind++
 		}
 	}

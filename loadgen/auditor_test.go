@@ -28,8 +28,9 @@ func stamped(seqs ...uint64) (records []*kgo.Record) {
 	return records
 }
 
-// TestAnswersAreHeldToTheirWord: a refused record that is present, an acknowledged record at another offset and a
-// record that was never sent are offences; a record whose fate is unknown is not. A live auditor sees the records first.
+// TestAnswersAreHeldToTheirWord: a refused record that is present, an acknowledged record at
+// another offset and a record that was never sent are offences; a record whose fate is unknown is
+// not. A live auditor sees the records first.
 func TestAnswersAreHeldToTheirWord(t *testing.T) {
 	for _, live := range []bool{false, true} {
 		a, ledger := auditorOf(Config{VerifyLive: live}, 3)

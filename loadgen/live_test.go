@@ -114,7 +114,8 @@ func TestOvertakenRecordsAreNotChecked(t *testing.T) {
 	}
 }
 
-// TestRetentionHidesNoLoss drops one record and then deletes all others: one more is missing than was deleted.
+// TestRetentionHidesNoLoss drops one record and then deletes all other records: one more
+// record is missing than was deleted.
 func TestRetentionHidesNoLoss(t *testing.T) {
 	t.Parallel()
 	c := loadtest.Cluster(t)

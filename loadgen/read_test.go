@@ -190,7 +190,8 @@ func TestUndecodableBatch(t *testing.T) {
 		cfg := loadtest.Records(c, 10_000)
 		cfg.VerifyLive = live
 		r := loadtest.Run(t, cfg)
-		if v := r.Detail.Verification; v.Undecodable != 1 || v.Corrupted != 1 || v.Lost == 0 || v.Read+v.Lost != r.Acked || r.Violation() == "" {
+		if v := r.Detail.Verification; v.Undecodable != 1 || v.Corrupted != 1 || v.Lost == 0 ||
+			v.Read+v.Lost != r.Acked || r.Violation() == "" {
 			t.Fatalf("live %t, %d acked: %+v", live, r.Acked, v)
 		}
 	}

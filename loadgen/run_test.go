@@ -158,8 +158,8 @@ func TestReportContract(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []string{"schema", "sent", "acked", "failed", "unknown", "consumed", "lost", "duplicated", "reordered", "corrupted",
-		"msgs_per_s", "bytes_per_s", "response_ns", "service_ns", "delay_ns", "e2e_ns", "saturated", "client_cpu_s", "throttled_ns",
-		"unchecked", "steady", "phases", "steady_reached"}
+		"msgs_per_s", "bytes_per_s", "response_ns", "service_ns", "delay_ns", "e2e_ns", "saturated",
+		"client_cpu_s", "throttled_ns", "unchecked", "steady", "phases", "steady_reached"}
 	for _, k := range want {
 		if _, ok := m[k]; !ok {
 			t.Errorf("%s is missing", k)
@@ -414,7 +414,7 @@ type memory struct {
 	from  []map[int]bool  // guarded by mu: partitions by producer
 
 	// No record is answered until each producer has sent as many records as want has partitions for it, so that
-	// no producer uses up the records of the load before another one is scheduled.
+	// no producer uses up the records of the load before another producer is scheduled.
 	want    []map[int]bool
 	started sync.WaitGroup
 }

@@ -115,7 +115,7 @@ func (s *session) verify(ctx context.Context) (*Verification, error) {
 func (s *session) finishLive(ctx context.Context) (*Verification, error) {
 	l := s.load
 	err := l.behind
-	if err == nil { // at acks 1 and 0 the final offsets may be later than those that the load waited for
+	if err == nil { // at acks 1 and 0 the final offsets may be later than the offsets that the load waited for
 		err = l.cons.catchUp(ctx, s.final)
 	}
 	l.cons.close()

@@ -59,7 +59,7 @@ func (d *dumper) run() error {
 	}
 	d.printf("log %x format %d: %d segment files, %d spares\n", r.l.id, r.l.version, len(r.all), len(r.l.pool.released))
 	if n := len(r.l.shared.list()); n > 0 {
-		d.printf("%d shared segments; those that were released are not listed\n", n)
+		d.printf("%d shared segments; released segments are not listed\n", n)
 	}
 	damage := r.findTail()
 	if damage == nil {

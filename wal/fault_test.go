@@ -331,7 +331,8 @@ func TestFormat(t *testing.T) {
 		want   error
 		text   string
 	}{
-		"newer":   {func(b []byte) []byte { b[8] = 3; return b }, wal.ErrFormat, "says version 3, this program knows 1 to 2 only"},
+		"newer": {func(b []byte) []byte { b[8] = 3; return b }, wal.ErrFormat,
+			"says version 3, this program knows 1 to 2 only"},
 		"foreign": {func(b []byte) []byte { return []byte("something else") }, wal.ErrFormat, "is not the mark of a dyno log"},
 		"empty":   {func(b []byte) []byte { return nil }, wal.ErrFormat, "is not the mark of a dyno log"},
 		"damaged": {func(b []byte) []byte { b[20] ^= 1; return b }, wal.ErrCorrupt, "checksum of the format mark"},

@@ -36,7 +36,7 @@ type Image struct {
 
 // imagePiece is the state of imagePieceBytes of an Image.
 type imagePiece struct {
-	reading sync.Mutex // makes readers of this piece wait for the one that reads it from the disk
+	reading sync.Mutex // makes readers of this piece wait for the reader that reads it from the disk
 	read    bool       // guarded by reading
 }
 

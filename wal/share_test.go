@@ -59,7 +59,7 @@ func (s *sharer) shareSealed() error {
 	return err
 }
 
-// keep gives up the entries of a segment, except those whose index is a multiple of every, and returns what is left.
+// keep gives up the entries of a segment, except entries whose index is a multiple of every, and returns what is left.
 func (s *sharer) keep(seq, every uint64) (live []wal.Extent) {
 	s.kept = slices.DeleteFunc(s.kept, func(p wal.Place) bool { return p.Segment == seq && p.Index%every != 0 })
 	for _, p := range s.kept {

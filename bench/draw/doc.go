@@ -4,7 +4,7 @@
 // There are two forms. A Plot has two axes, with lines, marks, and bands behind them. A
 // Strip has one axis of values and a row for each thing that is compared: every value a
 // ring, the middle a diamond, its interval a bar. Both become a Figure, which carries the same in words
-// and as a table, for those who cannot see it. Plot.Document draws a plot as an SVG file of its own.
+// and as a table, for readers who cannot see it. Plot.Document draws a plot as an SVG file of its own.
 //
 // A library that draws in a canvas would need a script, and what it draws can neither be
 // read out nor reached with a key. Ten thousand marks are too many for SVG.

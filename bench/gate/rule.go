@@ -68,7 +68,7 @@ func Default() Rule {
 }
 
 // Sustained is the throughput past the WAL budget. It joins the metrics of Default if both commits can be measured
-// there. Its limits are wider than those of a burst, because a saturated disk varies more than CPU time does.
+// there. Its limits are wider than the limits of a burst, because a saturated disk varies more than CPU time does.
 func Sustained() Metric {
 	return Metric{Name: "sustained_records_per_s", Higher: true, Effect: 0.10, Bound: 0.25}
 }

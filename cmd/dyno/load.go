@@ -128,7 +128,8 @@ func (fl *loadFlags) apply(cmd *cobra.Command, cfg *loadgen.Config) (err error) 
 	if err := fl.cluster.apply(&cfg.Brokers, &cfg.TLS, &cfg.SASL); err != nil {
 		return err
 	}
-	if err := noZeros(cmd, "rate", "closed-loop", "records", "duration", "producers", "inflight", "steady-for"); err != nil {
+	if err := noZeros(cmd, "rate", "closed-loop", "records", "duration", "producers",
+		"inflight", "steady-for"); err != nil {
 		return err
 	}
 	if cmd.Flags().Changed("topic") && cfg.Topic == "" {

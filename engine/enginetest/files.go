@@ -120,7 +120,7 @@ func (g gatedReplicas) Get(id ids.GroupID) *hosting.Replica {
 }
 
 // sharedBatchBytes is a little below the mean size of the batches of a simulation. In a shared
-// segment, most partitions then refer to their batches, and some copy theirs.
+// segment, most partitions then refer to their batches, and some copy their batches.
 const sharedBatchBytes = 400
 
 // ShareSegments lets all nodes keep batches in shared segments from now on, as a cluster does after

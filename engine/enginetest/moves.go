@@ -98,7 +98,9 @@ func (c *Cluster) Placed(p int) *metadata.Partition { return placedIn(c.meta.Ima
 // Reassign says in the metadata where the replicas of a partition are to be, in
 // order; nil cancels the move that is under way. No node sees it yet.
 func (c *Cluster) Reassign(p int, nodes []ids.NodeID) error {
-	err := c.record(&metadata.Reassign{Partitions: []metadata.PartitionNodes{{Topic: topicID, Partition: ids.Partition(p), Nodes: nodes}}})
+	err := c.record(&metadata.Reassign{Partitions: []metadata.PartitionNodes{
+		{Topic: topicID, Partition: ids.Partition(p), Nodes: nodes},
+	}})
 	if err == nil {
 		c.note("plan: p%d is to be on nodes %s", p, idText(c.goal(p)))
 	}

@@ -39,7 +39,7 @@
 //	   for other data its length and the data itself: commands and membership
 //	   changes live here, so every entry comes back byte for byte
 //	R  up to 64 batches that lie in one shared segment. Like E, with the number of
-//	   the segment (8) after the fixed part; the bytes in the fixed part are those
+//	   the segment (8) after the fixed part; the bytes in the fixed part are the bytes
 //	   of the batches, and the log file does not grow. Each batch also has the
 //	   distance of its position from the end of the batch before it (varint)
 //	S  seal, last in a full file: its summary (last index and term, end offset,
@@ -109,7 +109,7 @@
 //     before it believes it. So no power cut brings back a reference that a view lacks.
 //  3. A log whose view may lack references holds all segments that it could refer to. A log
 //     that was not opened holds all that exist, also if its directory is missing. A closed log
-//     holds its own, and a failed log those of its last round. The hold ends when the log is
+//     holds its own segments, and a failed log the segments of its last round. The hold ends when the log is
 //     opened or removed.
 //  4. A segment is trimmed only if the extents read from the indexes add up to the bytes that
 //     the views state.

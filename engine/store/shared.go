@@ -52,7 +52,7 @@ type SharedStats struct {
 	Segments   int64
 	SpaceBytes int64 // on the disk, without segments that wait to be reused
 	LiveBytes  int64 // of batches that logs refer to
-	HeldBytes  int64 // of SpaceBytes, those that are kept because a log is not open or has failed
+	HeldBytes  int64 // of SpaceBytes, the bytes that are kept because a log is not open or has failed
 
 	Discarded, Punched, Packed int64 // segments, since NewShared
 }

@@ -213,7 +213,7 @@ func (m *Manager) Get(g ids.GroupID) *Replica {
 	return m.byGroup[g]
 }
 
-// All returns all replicas, including those that are being removed, in the order of their groups.
+// All returns all replicas, including the replicas that are being removed, in the order of their groups.
 func (m *Manager) All() []*Replica {
 	m.mu.Lock()
 	list := make([]*Replica, 0, len(m.byGroup))

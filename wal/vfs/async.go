@@ -138,7 +138,10 @@ func (a *asyncContext) probe() error {
 // submit hands operation i over, a read or a write of p at off of fd. If it is false, the kernel
 // took nothing. With notify the eventfd counts its end.
 func (a *asyncContext) submit(i int, opcode uint16, fd int, p []byte, off int64, notify bool) bool {
-	a.ops[i] = iocb{number: uint64(i), opcode: opcode, fd: uint32(fd), buf: uint64(uintptr(unsafe.Pointer(&p[0]))), bytes: uint64(len(p)), off: off}
+	a.ops[i] = iocb{
+		number: uint64(i), opcode: opcode, fd: uint32(fd),
+		buf: uint64(uintptr(unsafe.Pointer(&p[0]))), bytes: uint64(len(p)), off: off,
+	}
 	if notify {
 		a.ops[i].flags, a.ops[i].eventfd = iocbEventFD, uint32(a.number)
 	}

@@ -62,8 +62,7 @@ const (
 	MacroConfirm    = 8
 )
 
-// The names of what decides, those of gate.Default and gate.Sustained, and of the load that all runs
-// offer.
+// The names of the deciding metrics, which gate.Default and gate.Sustained use, and of the load that all runs offer.
 const (
 	valueProduceCPU = "produce_cpu_s_per_million"
 	ValueConsumeCPU = "consume_cpu_s_per_million"

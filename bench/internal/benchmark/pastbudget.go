@@ -20,7 +20,7 @@ import (
 
 // The last phase of a run measures the throughput past the WAL budget. It starts fresh brokers with a small budget,
 // because filling the default budget would take minutes. The two clusters of a pair do not take turns as in the other
-// phases: while one cluster was measured, the other would reclaim its WAL on the same disk.
+// phases: while one cluster was measured, the other cluster would reclaim its WAL on the same disk.
 const (
 	pastBudgetWAL    = 64 << 20
 	pastBudgetWarmup = time.Second

@@ -223,7 +223,7 @@ func safetyOf(run *record.Run) Judgement {
 // UncheckedText describes a verification that found no fault but did not see every record.
 func UncheckedText(unchecked, acked float64) string {
 	return fmt.Sprintf("retention deleted %s of %s acknowledged records before the consumer read them; "+
-		"the others were read once, in order and unchanged", Grouped(unchecked), Grouped(acked))
+		"the other records were read once, in order and unchanged", Grouped(unchecked), Grouped(acked))
 }
 
 // faults are the counts of records that did not come back as they should.

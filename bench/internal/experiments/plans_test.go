@@ -18,7 +18,8 @@ import (
 // sizes are how many cells an experiment has, how many of them a quick run, and how many promises.
 var sizes = map[string][3]int{
 	"acks": {15, 9, 5}, "batching": {203, 8, 3}, "fsync": {91, 91, 21}, "groups": {4, 4, 5}, "growth": {1, 1, 3}, "idle": {4, 4, 6}, "kafka": {6, 6, 2}, "latency-throughput": {25, 7, 1},
-	"partitions": {9, 4, 6}, "raft-version": {8, 8, 3}, "recovery": {4, 4, 6}, "replication": {14, 12, 7}, "rwlock": {140, 11, 4}, "transport": {10, 10, 6},
+	"partitions": {9, 4, 6}, "raft-version": {8, 8, 3}, "recovery": {4, 4, 6}, "replication": {14, 12, 7},
+	"rwlock": {140, 11, 4}, "transport": {10, 10, 6},
 	"sustained": {15, 15, 15},
 }
 

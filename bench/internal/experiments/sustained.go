@@ -210,8 +210,8 @@ func (p *sustainedPlan) backlog() {
 	p.Usually("producers' p99 while a cold backlog is drained, against before", "p99_of_before", c.Arm, 2)
 }
 
-// longLived are the topics that keep every record in the row mixed-retention. One has large batches, which can stay
-// in the WAL's segments; the other has batches of about one record, which must be gathered.
+// longLived are the topics that keep every record in the row mixed-retention. The topic kept-large has large batches,
+// which can stay in the WAL's segments; kept-small has batches of about one record, which must be gathered.
 var longLived = []scenario.LongLived{
 	{Topic: "kept-large", Rate: 20_000, Client: scenario.Client{Producers: 1, Linger: 50 * time.Millisecond}},
 	{Topic: "kept-small", Rate: 1_000, Client: scenario.Client{Producers: 1, RoundRobin: true}},

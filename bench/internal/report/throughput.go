@@ -31,7 +31,7 @@ const (
 	// pointsMax bounds the points of a line. Longer series are averaged over several seconds.
 	pointsMax = 150
 	// diskRuleMax is how many times above the highest throughput the disk's limit is still drawn. A higher line would
-	// flatten the others.
+	// flatten the throughput lines.
 	diskRuleMax = 3
 )
 
@@ -45,7 +45,7 @@ func (p *page) throughput() (section, error) {
 }
 
 // WriteChart writes a chart of throughput over time of the result in dir to path, as a stand-alone SVG file. An
-// empty name selects the first chart. Errors: ErrNoChart and those of record.Open.
+// empty name selects the first chart. Errors: ErrNoChart and the errors of record.Open.
 func WriteChart(dir, name, path string) error {
 	run, err := record.Open(dir)
 	if err != nil {

@@ -101,7 +101,7 @@ type Config struct {
 	// Duration replaces the length of each load of a Long experiment; 0 keeps the experiment's own lengths.
 	Duration time.Duration
 	// With names directories of earlier results of a Long experiment. Their configurations are included in the new
-	// result, and only those that Only names are measured.
+	// result, and only the configurations that Only names are measured.
 	With []string
 }
 
