@@ -10,7 +10,6 @@ import (
 
 	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/machine"
 	"dyno/bench/internal/runner"
 	"dyno/bench/internal/scenario"
 	"dyno/bench/record"
@@ -120,7 +119,7 @@ func (p *sustainedPlan) load(setup scenario.Setup, duration time.Duration, list 
 	s := scenario.Sustained{Setup: setup, Clients: list, Timing: scenario.Timing{Duration: duration,
 		Settle: 10 * time.Second, SteadyMin: 30 * time.Second, First: 10 * time.Second, Last: time.Minute,
 		WarmupDyno: 3 * time.Second, WarmupKafka: 30 * time.Second, Trial: 4 * time.Second, KafkaRounds: 3,
-		FixedRate: 30 * time.Second, RawBytes: machine.DiskRateBytes}}
+		FixedRate: 30 * time.Second, RawBytes: gib}}
 	if p.Cfg.Quick {
 		s.Partitions, s.BudgetBytes, s.SegmentBytes = min(s.Partitions, 16), 16*conclusion.Mib, 2*conclusion.Mib
 		s.Clients = list[max(0, len(list)-2):]

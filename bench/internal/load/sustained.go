@@ -29,7 +29,7 @@ var SustainedUnits = slices.Concat(Units, conclusion.UnitsOf(conclusion.ValueDis
 // The raw rate of the disk is measured with a larger file before a long window, which can afford the time.
 const (
 	diskProbeShort = 256 << 20
-	diskProbeLong  = machine.DiskRateBytes
+	diskProbeLong  = 1 << 30
 )
 
 // measureDisk measures the raw rates of the disk once for a trial and its later copies.

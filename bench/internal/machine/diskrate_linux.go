@@ -19,10 +19,6 @@ const (
 	syncedBytes   = 4 << 20 // the largest frame of the WAL
 )
 
-// DiskRateBytes is a file size for DiskRates that is too large for the cache of a disk, or of a virtual machine's host.
-// With 1 GiB, a disk that reads 700 MB/s was measured at 4,000 MB/s.
-const DiskRateBytes = 4 << 30
-
 // Rates are the sequential rates of a disk, in MB/s.
 type Rates struct {
 	Write  float64 // with one sync at the end
