@@ -103,16 +103,21 @@ func (c *catchUp) Prefetched(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entr
 		win.next = lo
 		return nil, nil
 	}
-	win.limit, win.chunk, win.idle = hi, bytesMax, 0
 	out := replica.Limit(win.entries[:min(len(win.entries), int(hi-lo))], bytesMax)
+	if win.sends > 0 { // The read has paid for the first send only. A window whose repeats never fit expires.
+		bytes := dataBytes(out)
+		if c.m.catchUpLimiter.Reserve(bytes) > 0 {
+			return nil, nil
+		}
+		c.m.catchUpLimiter.Settle(bytes, bytes)
+	}
+	win.limit, win.chunk, win.idle = hi, bytesMax, 0
 	if win.waiting = len(out) == 0; win.waiting && win.err != nil {
 		w.dropWindow(win)
 		return nil, win.err
 	}
 	if len(out) > 0 {
-		if win.sends++; win.sends > 1 { // the read has paid for the first time
-			c.Sent(dataBytes(out))
-		}
+		win.sends++
 	}
 	w.request(win)
 	return slices.Clip(slices.Clone(out)), nil // the window clears its own copy
