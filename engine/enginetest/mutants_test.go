@@ -21,11 +21,11 @@ var mutants = []struct {
 	cfg        SimConfig
 }{
 	{"an acknowledgement before the commit", "early-ack", replica.SetMutant, SimConfig{Seed: 0}},
-	{"a vote that is not persisted", "no-vote", replica.SetMutant, SimConfig{Seed: 15}},
+	{"a vote that is not persisted", "no-vote", replica.SetMutant, SimConfig{Seed: 16}},
 	{"a waiter keyed by its index alone", "index-only", replica.SetMutant, SimConfig{Seed: 1}},
 	{"a read index context that is used again", "reuse-read", replica.SetMutant, SimConfig{Seed: 3}},
 	{"a leader that serves before its first entry is applied", "early-lead", replica.SetMutant, SimConfig{Seed: 0}},
-	{"producer state that is not rolled back", "keep-producers", partition.SetMutant, SimConfig{Seed: 3}},
+	{"producer state that is not rolled back", "keep-producers", partition.SetMutant, SimConfig{Seed: 0}},
 	{"a log that does not sync", "no-sync", wal.SetMutant, SimConfig{Seed: 0}},
 	{"a snapshot taken without its state", "empty-restore", partition.SetMutant, filing.with(0)},
 	{"a snapshot's boundary that is one too high", "snap-high", replica.SetMutant, filing.with(0)},
@@ -40,7 +40,7 @@ var mutants = []struct {
 	{"a lease that outlasts the promises", "long-lease", replica.SetMutant, leasing.with(117)},
 	{"a lease that is kept while leadership is handed over", "lease-kept", replica.SetMutant, leasing.with(15)},
 	{"voters that vote although they promised not to", "vote-in-lease", replica.SetMutant, leasing.with(35)},
-	{"a removed member that keeps what it knows", "no-removal-notice", replica.SetMutant, SimConfig{Seed: 6, Moves: true, Nodes: 3, Replicas: 1, Partitions: 2, Faults: 40}},
+	{"a removed member that keeps what it knows", "no-removal-notice", replica.SetMutant, SimConfig{Seed: 10, Moves: true, Nodes: 3, Replicas: 1, Partitions: 2, Faults: 40}},
 }
 
 // leasing reads by leases.
