@@ -156,7 +156,7 @@ func TestTruncationAfterReadingIsALoss(t *testing.T) {
 	}
 }
 
-// TestUnnoticedTruncationIsALoss has a partition end at offset 1,990 while its fetches go on as before.
+// TestUnnoticedTruncationIsALoss has a partition end at offset 1,990 while its fetches return no error.
 func TestUnnoticedTruncationIsALoss(t *testing.T) {
 	t.Parallel()
 	c := loadtest.Cluster(t, kfake.SeedTopics(1, "one"))

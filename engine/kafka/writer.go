@@ -79,7 +79,7 @@ func (c *conn) leave() {
 func (c *conn) enqueue(e entry) {
 	if head, p := c.ring.push(e), e.prod; head && p != nil && c.wakesBy(p.deadline) {
 		c.awaited.Store(p)
-		if p.done() && c.awaited.CompareAndSwap(p, nil) { // whoever clears awaited wakes the writer
+		if p.done() && c.awaited.CompareAndSwap(p, nil) { // the goroutine that clears awaited wakes the writer
 			signal(c.wake)
 		}
 		return

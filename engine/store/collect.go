@@ -40,7 +40,7 @@ type trimState struct {
 // decline follows the live bytes of a segment from one Collect to the next.
 type decline struct {
 	live        int64
-	first, last time.Time // when live was first and last seen to fall; zero once it has settled
+	first, last time.Time // the start and the latest step of the decline; zero while live is settled
 }
 
 // ongoing notes the live bytes, and reports whether trimming should wait for them to settle.
