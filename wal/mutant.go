@@ -16,6 +16,10 @@ const (
 	mutReuseShared    // a shared segment is reused when it is released
 	mutPunchTooMuch   // a hole covers the first page of a live extent
 	mutPackNoSync     // a packed segment is not synced
+	mutShareTail      // a segment is shared although no later segment has a durable frame
+	mutOpenReuses     // Open reuses the shared segments that were released
+	mutTrimInLog      // a shared segment may be trimmed or discarded before its release
+	mutPackMoves      // positions are not translated in a packed segment
 	mutPackNoDirSync  // the original is removed before the name of the packed segment is durable
 
 	// These cost resources only; the exact counters of the gate must detect them.

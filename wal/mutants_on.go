@@ -24,6 +24,10 @@ var mutantNames = map[mutant]string{
 	mutPunchTooMuch:   "punch-too-much",
 	mutPackNoSync:     "pack-no-sync",
 	mutPackNoDirSync:  "pack-no-dirsync",
+	mutShareTail:      "share-tail",
+	mutOpenReuses:     "open-reuses",
+	mutTrimInLog:      "trim-in-log",
+	mutPackMoves:      "pack-moves",
 
 	mutLockedSync: "locked-sync",
 }

@@ -59,7 +59,8 @@ func TestMutantsLockSync(t *testing.T) {
 func TestMutantsShared(t *testing.T) {
 	defer wal.SetMutant("")
 	for _, name := range []string{
-		"share-no-dirsync", "reuse-shared", "punch-too-much", "pack-no-sync", "pack-no-dirsync",
+		"share-no-dirsync", "reuse-shared", "punch-too-much", "pack-no-sync", "pack-no-dirsync", "open-reuses",
+		"pack-moves",
 	} {
 		must(t, wal.SetMutant(name))
 		err := cutSharingEverywhere(200, unbroken) // ends at the first failure, with one of the first seeds
@@ -67,5 +68,16 @@ func TestMutantsShared(t *testing.T) {
 			t.Errorf("no power cut notices %s", name)
 		}
 		t.Logf("%s: %v", name, err)
+	}
+}
+
+// TestMutantsSharedGuarantees shows that each scenario of TestSharedGuarantees fails without its guarantee.
+func TestMutantsSharedGuarantees(t *testing.T) {
+	defer wal.SetMutant("")
+	for name, scenario := range sharedGuarantees {
+		must(t, wal.SetMutant(name))
+		if scenario(t) == nil {
+			t.Errorf("the scenario passes with %s", name)
+		}
 	}
 }

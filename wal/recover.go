@@ -186,6 +186,9 @@ func (r *recovery) addShared() error {
 			return &DamageError{File: name, Reason: "the segments that follow this shared segment are missing"}
 		}
 		if seq < r.oldest || f.packed {
+			if !f.packed && l.opts.mut.has(mutOpenReuses) {
+				l.pool.released = append(l.pool.released, path.Base(name))
+			}
 			continue
 		}
 		if err := r.add(seq, name); err != nil {

@@ -166,7 +166,7 @@ func (l *Log) share(seqs []uint64) error {
 // syncHead makes sure that the newest segment has a durable frame. Then no sealed segment can be the tail after a power
 // cut (invariant S2).
 func (w *flusher) syncHead() error {
-	if w.seg != nil && w.durable.seq == w.seg.seq {
+	if w.seg != nil && w.durable.seq == w.seg.seq || w.l.opts.mut.has(mutShareTail) {
 		return nil
 	}
 	w.sync = true
@@ -240,7 +240,7 @@ func (l *Log) released(seq uint64) (sharedFile, error) {
 		return f, ErrReadOnly
 	case !ok:
 		return f, fmt.Errorf("segment %d is not shared: %w", seq, ErrInvalid)
-	case f.inLog:
+	case f.inLog && !l.opts.mut.has(mutTrimInLog):
 		return f, ErrLive
 	}
 	return f, nil

@@ -230,8 +230,8 @@ func TestDiscardedIsReused(t *testing.T) {
 	}
 }
 
-// TestSharedInLogIsKept: a segment cannot be trimmed or discarded before its release, also after a restart.
-func TestSharedInLogIsKept(t *testing.T) {
+// inLogIsKept: a segment cannot be trimmed or discarded before its release, also after a restart.
+func inLogIsKept(t *testing.T) error {
 	o := small(vfs.NewMem(1), "/wal")
 	s := &sharer{l: mustOpen(t, o)}
 	must(t, s.append(10))
@@ -245,10 +245,40 @@ func TestSharedInLogIsKept(t *testing.T) {
 	_, packErr := l.Pack(1, nil)
 	for _, err := range []error{punchErr, packErr, l.Discard(1)} {
 		if !errors.Is(err, wal.ErrLive) {
-			t.Errorf("got %v, want ErrLive", err)
+			return fmt.Errorf("got %v, want ErrLive", err)
 		}
 	}
 	wantEntries(t, l, 1, 1, 11, 1, sharedEntryBytes)
+	return nil
+}
+
+// tailIsNotShared: the log opens after a power cut that follows Share, although no caller has synced the newest segment.
+func tailIsNotShared(t *testing.T) error {
+	disk := vfs.NewMem(1)
+	s := &sharer{l: mustOpen(t, small(disk, "/wal"))}
+	must(t, s.append(7))
+	written := make(chan error, 1)
+	records := entries(1, 8, 9, 1, sharedEntryBytes)
+	must(t, s.l.Submit(&wal.Append{Records: records, Done: func(err error) { written <- err }}))
+	must(t, errors.Join(<-written, s.l.Share(1)))
+	for seed := range uint64(20) {
+		l, err := wal.Open(small(disk.Crash(seed), "/wal"))
+		if err != nil {
+			return err
+		}
+		wantEntries(t, l, 1, 1, 8, 1, sharedEntryBytes)
+		must(t, l.Close())
+	}
+	return nil
+}
+
+// sharedGuarantees are scenarios, by the name of the mutant that must make them fail.
+var sharedGuarantees = map[string]func(*testing.T) error{"trim-in-log": inLogIsKept, "share-tail": tailIsNotShared}
+
+func TestSharedGuarantees(t *testing.T) {
+	for name, scenario := range sharedGuarantees {
+		t.Run(name, func(t *testing.T) { must(t, scenario(t)) })
+	}
 }
 
 // TestFormatRisesWithSharing: a log stays readable for older programs until it shares a segment.

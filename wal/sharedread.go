@@ -50,7 +50,7 @@ func (l *Log) openShared(seq uint64) (*sharedReader, error) {
 		} else if err != nil {
 			return nil, fmt.Errorf("wal: open shared segment %d: %w", seq, err)
 		}
-		if packed {
+		if packed && !l.opts.mut.has(mutPackMoves) {
 			if r.table, err = readPackTable(r, newSegKey(l.id, seq, 0)); err != nil {
 				return nil, errors.Join(err, r.file.Close())
 			}
