@@ -38,6 +38,9 @@ func (l *Log) commit(files []*file, state []byte) error {
 	err := l.syncAll()
 	if err == nil {
 		files = append(slices.Clip(files), w.filled...)
+		if forced().has(mutEarlyView) {
+			l.view.Store(&view{files: append(slices.Clip(files), &w.f)})
+		}
 		err = w.record(files, state)
 	}
 	if err != nil && !w.syncFailed {

@@ -117,7 +117,7 @@ func (c *collection) discard(segments []wal.SharedSegment) (first error) {
 			c.note(seg.Seq, func(t *trimState) { t.urgent = true })
 		}
 		switch {
-		case seg.InLog:
+		case seg.InLog && !forced().has(mutCollectInLog):
 			c.again = true
 			continue
 		case seg.Seq <= c.refs.heldTo || c.refs.held[seg.Seq]:
@@ -150,6 +150,9 @@ func (c *collection) note(seq uint64, change func(*trimState)) {
 
 // deadMax is the dead space that is tolerated.
 func (c *collection) deadMax() int64 {
+	if forced().has(mutNoBound) {
+		return c.stats.SpaceBytes
+	}
 	if c.cannotPunch {
 		return int64(deadMaxPacking * float64(c.stats.LiveBytes))
 	}

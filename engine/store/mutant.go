@@ -10,6 +10,10 @@ const (
 	mutForgetMissing                     // segments are freed although the directory of a log is missing
 	mutTrimIncomplete                    // a segment is trimmed although an index could not be read
 	mutForgetFailed                      // the references of a checkpoint whose sync failed do not count
+	mutForgetClosed                      // the references of a closed log do not count
+	mutCollectInLog                      // Collect does not wait until a segment has left the WAL
+	mutEarlyView                         // a view loses its files before the checkpoint that drops them is durable
+	mutNoBound                           // dead space is freed only by a thorough Collect
 )
 
 func (m mutant) has(x mutant) bool { return m&x != 0 }

@@ -135,7 +135,9 @@ func (s *Shared) closed(l *Log) {
 				h.segments = append(h.segments, u.segment)
 			}
 		}
-		s.holds[dir] = h
+		if !forced().has(mutForgetClosed) {
+			s.holds[dir] = h
+		}
 	})
 }
 
