@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -245,8 +247,9 @@ func (s *session) read(ctx context.Context, i, n int, take func([]*kgo.Record), 
 		fetches := cl.PollFetches(ctx)
 		damaged, err := undecodable(s.cfg.Topic, fetches)
 		if err = cmp.Or(context.Cause(ctx), err); err != nil {
-			return fmt.Errorf("%w: %d partitions unfinished, next offsets %v of %v: %w",
-				ErrIncomplete, len(next), next, s.final, err)
+			p := slices.Min(slices.Collect(maps.Keys(next)))
+			return fmt.Errorf("%w: %w; %d partitions are unfinished, such as partition %d at offset %d of %d",
+				ErrIncomplete, err, len(next), p, next[p], s.final[p])
 		}
 		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
 			if _, reading := next[p.Partition]; !reading || len(p.Records) == 0 {
