@@ -123,11 +123,26 @@ func (s *session) finishLive(ctx context.Context) (*Verification, error) {
 		return nil, fmt.Errorf("%w: %w", ErrIncomplete, err)
 	}
 	v, named := &Verification{}, s.named()
+	ends, err := s.endsAfterReading(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("%w: list the end offsets: %w", ErrIncomplete, err)
+	}
 	for _, c := range l.cons.list {
-		c.checkEnds(s.final, named)
+		c.checkEnds(ends, named)
 		v.add(c.audit.finish())
 	}
 	return v, nil
+}
+
+// endsAfterReading returns end offsets that cover the acknowledged records that the stopped consumers have read, unless
+// a partition was truncated. At acks=1 such records may have become visible after the final offsets were listed.
+func (s *session) endsAfterReading(ctx context.Context) ([]int64, error) {
+	if s.hidden(s.final) == 0 {
+		return s.final, nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), showMax)
+	defer cancel()
+	return s.loaded.Ends(ctx)
 }
 
 // readBack reads this run's offsets after the window and judges each record.
