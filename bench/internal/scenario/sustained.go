@@ -275,24 +275,34 @@ func noteErrors(b *runner.Environment, res *load.Result) {
 
 // checkOldest reads the oldest retained records for about two seconds and compares their checksums. These records
 // have been through reclaim. Error: ErrViolation.
-func (s Sustained) checkOldest(ctx context.Context, t *testbed) error {
-	if err := pause(ctx, 2*RetentionEvery); err != nil { // The last retention check must not overtake the reader.
+func (s Sustained) checkOldest(ctx context.Context, t *testbed) (err error) {
+	// Retention goes on for a while after the load, and a reader that it overtakes fails.
+	for range checkAttempts {
+		if err := pause(ctx, 2*RetentionEvery); err != nil {
+			return err
+		}
+		var res *load.Result
+		if res, err = readOldest(ctx, t); err == nil {
+			return noteRead(t.env, res)
+		}
+	}
+	if ctx.Err() != nil {
 		return err
 	}
+	// The load is measured, and its figures stay valid.
+	t.env.Lab.Caution(fmt.Sprintf("%s: the oldest records could not be checked: %v", t.env.Name, err))
+	return nil
+}
+
+const checkAttempts = 5
+
+func readOldest(ctx context.Context, t *testbed) (*load.Result, error) {
 	spec := t.spec(cluster.Topic, Client{}, 0)
 	spec.Readers = readers
 	g := t.start(ctx, "check the oldest records", spec)
 	defer g.Close()
 	_, _ = g.after(2 * time.Second) // The reader may end earlier; finish returns its error.
-	res, err := g.finish()
-	if err != nil && ctx.Err() == nil { // The load is measured, and its figures stay valid.
-		t.env.Lab.Caution(fmt.Sprintf("%s: the oldest records could not be checked: %v", t.env.Name, err))
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	return noteRead(t.env, res)
+	return g.finish()
 }
 
 // noteRead stores how many records a reader checked. Error: ErrViolation if one was corrupted.
