@@ -252,7 +252,7 @@ func inLogIsKept(t *testing.T) error {
 	return nil
 }
 
-// tailIsNotShared: the log opens after a power cut that follows Share, although no caller has synced the newest segment.
+// tailIsNotShared: the log opens after Share and a power cut, although no caller has synced the newest segment.
 func tailIsNotShared(t *testing.T) error {
 	disk := vfs.NewMem(1)
 	s := &sharer{l: mustOpen(t, small(disk, "/wal"))}
