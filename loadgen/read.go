@@ -247,9 +247,7 @@ func (s *session) read(ctx context.Context, i, n int, take func([]*kgo.Record), 
 		fetches := cl.PollFetches(ctx)
 		damaged, err := undecodable(s.cfg.Topic, fetches)
 		if err = cmp.Or(context.Cause(ctx), err); err != nil {
-			p := slices.Min(slices.Collect(maps.Keys(next)))
-			return fmt.Errorf("%w: %w; %d partitions are unfinished, such as partition %d at offset %d of %d",
-				ErrIncomplete, err, len(next), p, next[p], s.final[p])
+			return unfinishedError(err, next, s.final)
 		}
 		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
 			if _, reading := next[p.Partition]; !reading || len(p.Records) == 0 {
@@ -276,6 +274,13 @@ func (s *session) read(ctx context.Context, i, n int, take func([]*kgo.Record), 
 		}
 	}
 	return nil
+}
+
+// unfinishedError is the error of a reading that cause has ended. next has the offsets of the unfinished partitions.
+func unfinishedError(cause error, next map[int32]int64, final []int64) error {
+	p := slices.Min(slices.Collect(maps.Keys(next)))
+	return fmt.Errorf("%w: %w; %d partitions are unfinished, such as partition %d at offset %d of %d",
+		ErrIncomplete, cause, len(next), p, next[p], final[p])
 }
 
 // undecodable lists the partitions whose fetch the client got and could not decode; any other error is returned.
