@@ -218,7 +218,11 @@ func (c *cluster) check() (acked int) {
 }
 
 func TestClusterUnderFaults(t *testing.T) {
-	for seed := range uint64(4) {
+	seeds := uint64(4)
+	if testing.Short() { // as under the race detector
+		seeds = 2
+	}
+	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			cryptotest.SetGlobalRandom(t, seed)
 			synctest.Test(t, func(t *testing.T) { clusterUnderFaults(t, seed) })
