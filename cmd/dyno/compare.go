@@ -18,7 +18,7 @@ const compareLong = `Say whether one commit is slower than another. Both are bui
 three brokers of each under the same load, below and past their WAL budget, or with --micro parts of
 one process of each. A block is two runs of each commit; the verdict comes from ten or more blocks.
 
-It takes 16 to 27 minutes and 14 GiB of disk, with --micro 3 to 8 minutes and 2 GiB, and says
+It takes 21 to 36 minutes and 14 GiB of disk, with --micro 3 to 8 minutes and 2 GiB, and says
 beforehand how long. Ctrl-C loses a few minutes at most: the same command goes on from there.
 
 It prints each metric of both commits, by how much head is worse, and as the last line the verdict.

@@ -22,7 +22,7 @@ const gateLong = `Decide whether a commit may pass, in CI or before a merge. The
             fixed workload three times and compares exact counts: syncs, writes, bytes of the log,
             messages of Raft, allocations. A count that rises is a FAIL unless a waiver in
             %[1]s allows it.
-  time      16 to 27 minutes, 14 GiB of disk; with --micro 3 to 8 minutes, 2 GiB: is the commit
+  time      21 to 36 minutes, 14 GiB of disk; with --micro 3 to 8 minutes, 2 GiB: is the commit
             slower than --base? It is dyno compare: docs/compare.md says how it measures.
 
 Without --base only the counters are checked. With it the time is checked too, once the counters pass.

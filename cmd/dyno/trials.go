@@ -14,7 +14,7 @@ const trialsLong = `Show how often dyno compare and dyno gate err. A trial is a 
 of a commit with itself, where a FAIL is a false alarm, or with a planted fault, where a PASS is a miss.
 
 Without flags it prints at once how all recorded trials ended. With --count it first runs more of them,
-each 16 to 27 minutes, with --micro 3 to 8, and adds a line for each to trials.jsonl. Ctrl-C loses a few
+each 21 to 36 minutes, with --micro 3 to 8, and adds a line for each to trials.jsonl. Ctrl-C loses a few
 minutes at most: the same command goes on from there.
 
 With --resample it measures nothing: it draws comparisons at random from the recorded blocks of earlier
