@@ -158,6 +158,10 @@ func parsePeers(s string) ([]peerFile, error) {
 // drainMax bounds how long a node that stops tries to hand over what it leads.
 const drainMax = 20 * time.Second
 
+// openGrace is how long a signal waits for a start to end. A node serves clients just before engine.Open returns, and
+// must then stop in order.
+const openGrace = time.Second
+
 // runServe runs one node until ctx ends or the node fails. A start that ctx cuts off, which
 // may wait for other nodes, ends with the process: like a crash, it loses nothing.
 func runServe(ctx context.Context, c engine.Config) error {
@@ -168,14 +172,19 @@ func runServe(ctx context.Context, c engine.Config) error {
 		n, err = engine.Open(c)
 		opened <- err
 	}()
+	var err error
 	select {
-	case err := <-opened:
-		if err != nil {
-			return nodeError(err)
-		}
+	case err = <-opened:
 	case <-ctx.Done():
-		c.Log.Info("stopped before it served")
-		return nil
+		select {
+		case err = <-opened:
+		case <-time.After(openGrace):
+			c.Log.Info("stopped before it served")
+			return nil
+		}
+	}
+	if err != nil {
+		return nodeError(err)
 	}
 	select {
 	case <-ctx.Done():
