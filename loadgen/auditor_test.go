@@ -1,8 +1,10 @@
 package loadgen
 
 import (
+	"errors"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"dyno/loadgen/internal/proof"
@@ -81,5 +83,28 @@ func TestSkippedOffsetsExcuseOnlyWhatFitsThere(t *testing.T) {
 		if v := a.finish(); v.Lost != c.lost || v.Unchecked != c.unchecked {
 			t.Errorf("%s: %d lost and %d unchecked, want %d and %d", name, v.Lost, v.Unchecked, c.lost, c.unchecked)
 		}
+	}
+}
+
+// TestLateRecordsAreNoLoss has the live consumer read ten records that were not visible when the final offsets were
+// listed.
+func TestLateRecordsAreNoLoss(t *testing.T) {
+	t.Parallel()
+	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	s := &session{cfg: Config{Brokers: c.ListenAddrs(), Topic: "t", Records: 100, VerifyLive: true}, io: -1}
+	defer s.close()
+	if err := s.open(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(s.run(t.Context()), s.load.cons.catchUp(t.Context(), []int64{100})); err != nil {
+		t.Fatal(err)
+	}
+	s.final = []int64{90}
+	if v, err := s.verify(t.Context()); err != nil || v.Read != 100 || v.Lost != 0 {
+		t.Errorf("got %+v, %v", v, err)
 	}
 }

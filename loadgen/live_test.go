@@ -171,28 +171,6 @@ func TestUnnoticedTruncationIsALoss(t *testing.T) {
 	}
 }
 
-// TestLateRecordsAreNoLoss has the last ten records show in the end offset only when the consumer stops.
-func TestLateRecordsAreNoLoss(t *testing.T) {
-	t.Parallel()
-	c := loadtest.Cluster(t, kfake.SeedTopics(1, "one"))
-	var end atomic.Int64
-	loadtest.Watch(c, kmsg.Fetch, func(r kmsg.Request) {
-		if fetch := r.(*kmsg.FetchRequest); fetch.SessionID != 0 && fetch.SessionEpoch == -1 { // closes the session
-			end.Store(2_000)
-		}
-	})
-	cfg, marks := liveConfig(c, 2_000), 0
-	cfg.Topic, cfg.Marked = "one", func() {
-		if marks++; marks == 2 {
-			end.Store(1_990)
-			loadtest.Ends(c, func(int32) int64 { return end.Load() })
-		}
-	}
-	if r := loadtest.Run(t, cfg); *r.Lost != 0 || r.Violation() != "" {
-		t.Errorf("report:\n%s", text(t, r))
-	}
-}
-
 // TestStalledLiveConsumerVerifiesNothing: records that the consumer could not fetch are neither lost nor verified.
 func TestStalledLiveConsumerVerifiesNothing(t *testing.T) {
 	t.Parallel()
