@@ -131,6 +131,25 @@ func TestOnlyCoordinatorsWriteToTheirTopic(t *testing.T) {
 	}
 }
 
+// TestRetentionKeepsOffsets: as in Kafka, the topic of the groups accepts a retention config and does not obey it.
+func TestRetentionKeepsOffsets(t *testing.T) {
+	b := newTestNode(t)
+	b.topic("t", 1)
+	offsets := kadm.OffsetsFromRecords(kgo.Record{Topic: "t", Offset: 4})
+	if err := b.admin().CommitAllOffsets(t.Context(), "g", offsets); err != nil {
+		t.Fatal(err)
+	}
+	if err := b.setTopic(coordinator.Topic, "retention.bytes", "0"); err != nil {
+		t.Fatal(err)
+	}
+	b.node.retention.Round(t.Context())
+	b.restart()
+	got, err := b.admin().FetchOffsets(t.Context(), "g")
+	if o, _ := got.Lookup("t", 0); err != nil || o.At != 5 {
+		t.Errorf("got %+v, %v; want offset 5", got, err)
+	}
+}
+
 // TestOffsetsOfATopicMadeAgain: a group begins anew with a topic that has the name of a deleted one.
 func TestOffsetsOfATopicMadeAgain(t *testing.T) {
 	b := newTestNode(t)

@@ -192,6 +192,9 @@ func (c *reconciler) reconcile() error {
 	c.copier.keep(wanted, errs)
 	for _, t := range view.Image.Topics() {
 		settings := partition.Settings(view.TopicSettings(t))
+		if hosting.KeepsGroups(t.Name) { // Only a coordinator knows which of these records are still needed.
+			settings.RetentionMS, settings.RetentionBytes, settings.Restoring = -1, -1, false
+		}
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			if p.On(n.identity.NodeID) == 0 {
