@@ -159,6 +159,7 @@ func (b *copying) plan(ctx context.Context, all kadm.Metadata, src Source) (reco
 		if t.Configs, err = own(name, configs[name]); err != nil {
 			return 0, err
 		}
+		t.Defaults = retentionDefaults(configs[name])
 		for i := range t.Partitions {
 			t.Replicas = max(t.Replicas, len(d.Partitions[int32(i)].Replicas))
 			t.Partitions[i] = Partition{Start: starts[name][i], End: starts[name][i]}
@@ -214,6 +215,18 @@ func own(topic string, all map[string]config) (map[string]string, error) {
 		return nil, fmt.Errorf("topic %s is being restored: wait for that, or leave it out by --exclude %s", topic, topic)
 	}
 	return set, nil
+}
+
+// retentionDefaults returns the retention configs that were not set on the topic. Their source does not tell their
+// value: Kafka reports log.retention.hours as a default.
+func retentionDefaults(all map[string]config) map[string]string {
+	defaults := map[string]string{}
+	for _, key := range []string{retentionKey, "retention.bytes"} {
+		if c := all[key]; !c.own && c.value != "" {
+			defaults[key] = c.value
+		}
+	}
+	return defaults
 }
 
 // copy completes a partition, unless its topic is deleted meanwhile.

@@ -23,12 +23,14 @@ type Manifest struct {
 	Groups  []Group   `json:"groups"`
 }
 
-// Topic is one topic. Configs are those that were set on it.
+// Topic is one topic. Configs were set on the topic. Defaults are the retention configs that the cluster reported as
+// its defaults; a restore sets them only if the new cluster has other values. Older backups have no Defaults.
 type Topic struct {
 	Name       string            `json:"name"`
 	ID         string            `json:"id"`
 	Replicas   int               `json:"replicas"`
 	Configs    map[string]string `json:"configs,omitempty"`
+	Defaults   map[string]string `json:"defaults,omitempty"`
 	Partitions []Partition       `json:"partitions"`
 }
 

@@ -312,16 +312,11 @@ func (r *restoring) adapt(ctx context.Context, topic string, replicas int) error
 func (r *restoring) open(ctx context.Context) error {
 	for i := range r.m.Topics {
 		t := &r.m.Topics[i]
-		ops := []kadm.AlterConfig{{Op: kadm.DeleteConfig, Name: metadata.RestoreKey}}
-		keep, err := r.wouldExpire(ctx, t)
+		ops, err := r.retention(ctx, t)
 		if err != nil {
 			return err
 		}
-		if keep != "" {
-			ops = append(ops, kadm.AlterConfig{Op: kadm.SetConfig, Name: retentionKey, Value: kadm.StringPtr("-1")})
-			r.notes = append(r.notes, fmt.Sprintf("topic %s keeps its records for ever, as %s=%s would delete all records of a partition now: set it again once they are read",
-				t.Name, retentionKey, keep))
-		}
+		ops = append(ops, kadm.AlterConfig{Op: kadm.DeleteConfig, Name: metadata.RestoreKey})
 		if err := r.again(ctx, func() error { return r.alter(ctx, t.Name, ops) }); err != nil {
 			return fmt.Errorf("open topic %s: %w", t.Name, err)
 		}
@@ -343,30 +338,42 @@ func (r *restoring) alter(ctx context.Context, topic string, ops []kadm.AlterCon
 
 const retentionKey = "retention.ms"
 
-// wouldExpire gives a topic's retention.ms if a partition would lose all that it has at once, because the
-// backup is old. Where the user has chosen it, it is what it is.
-func (r *restoring) wouldExpire(ctx context.Context, t *Topic) (string, error) {
-	if r.to.Configs[retentionKey] != "" {
-		return "", nil
-	}
-	var configs map[string]map[string]config
-	err := r.again(ctx, func() (err error) { // the broker that is asked may not know the topic yet
-		configs, err = r.describe(ctx, t.Name)
+// retention returns the changes that keep the records of a restored topic: the old cluster's defaults where the new
+// cluster has other values, and no time limit if the backup is so old that a partition would lose all its records at
+// once. A config that the user has named stays as it is.
+func (r *restoring) retention(ctx context.Context, t *Topic) (ops []kadm.AlterConfig, err error) {
+	var all map[string]map[string]config
+	err = r.again(ctx, func() (err error) { // The broker that is asked may not know the topic yet.
+		all, err = r.describe(ctx, t.Name)
 		return err
 	})
 	if err != nil {
-		return "", err
+		return nil, err
 	}
-	keep := configs[t.Name][retentionKey].value
-	if ms, err := strconv.ParseInt(keep, 10, 64); err == nil && ms >= 0 {
-		oldest := time.Now().UnixMilli() - ms
-		for _, p := range t.Partitions {
-			if newest := p.newest(); newest >= 0 && newest < oldest {
-				return keep, nil
-			}
+	set, configs := map[string]string{}, all[t.Name]
+	for key, value := range t.Defaults {
+		if _, named := r.to.Configs[key]; !named && configs[key].value != value {
+			set[key] = value
 		}
 	}
-	return "", nil
+	if keep := cmp.Or(set[retentionKey], configs[retentionKey].value); r.to.Configs[retentionKey] == "" && t.expires(keep) {
+		set[retentionKey] = "-1"
+		r.notes = append(r.notes, fmt.Sprintf("topic %s keeps its records for ever, as %s=%s would delete all records "+
+			"of a partition now: set it again once they are read", t.Name, retentionKey, keep))
+	}
+	for _, key := range slices.Sorted(maps.Keys(set)) {
+		ops = append(ops, kadm.AlterConfig{Op: kadm.SetConfig, Name: key, Value: kadm.StringPtr(set[key])})
+	}
+	return ops, nil
+}
+
+// expires reports whether this value of retention.ms deletes all records of some partition now.
+func (t *Topic) expires(retentionMS string) bool {
+	ms, err := strconv.ParseInt(retentionMS, 10, 64)
+	oldest := time.Now().UnixMilli() - ms
+	return err == nil && ms >= 0 && slices.ContainsFunc(t.Partitions, func(p Partition) bool {
+		return p.newest() >= 0 && p.newest() < oldest
+	})
 }
 
 // newest is the largest timestamp in a partition, -1 without one.
