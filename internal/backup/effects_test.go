@@ -7,6 +7,8 @@ import (
 	"dyno/internal/backup"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // TestRestoreKeepsRetention: a topic without configs keeps its records as long as it did in the old cluster, unless the
@@ -34,5 +36,31 @@ func TestRestoreKeepsRetention(t *testing.T) {
 		if m, _ := c.take(place(t, t.TempDir())); !maps.Equal(m.Topics[0].Configs, run.want) {
 			t.Errorf("with %v: got %v, want %v", run.configs, m.Topics[0].Configs, run.want)
 		}
+	}
+}
+
+// TestGroupsWithoutTheirTopic takes a backup of a cluster that does not show __consumer_offsets.
+func TestGroupsWithoutTheirTopic(t *testing.T) {
+	t.Parallel()
+	kafka, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer kafka.Close()
+	opts := []kgo.Opt{kgo.SeedBrokers(kafka.ListenAddrs()...)}
+	adm, err := kadm.NewOptClient(opts...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer adm.Close()
+	if err := adm.CommitAllOffsets(soon(t), "g", kadm.OffsetsFromRecords(kgo.Record{Topic: "t"})); err != nil {
+		t.Fatal(err)
+	}
+	if all, err := adm.ListTopicsWithInternal(soon(t)); err != nil || len(all) != 1 {
+		t.Fatalf("the cluster shows %v, %v", all.Names(), err)
+	}
+	m, _, err := backup.Backup(soon(t), place(t, t.TempDir()), backup.Source{Client: opts})
+	if err != nil || len(m.Groups) != 1 {
+		t.Errorf("got %+v, %v; want one group", m, err)
 	}
 }

@@ -14,13 +14,15 @@ import (
 // groupsTopic keeps the groups: who leads a partition of it answers for the groups there.
 const groupsTopic = "__consumer_offsets"
 
-// askGroups fills in where all consumer groups stand in the topics. A broker lists the groups that it leads and says nothing of those
-// that have no leader now. So all of the groups' partitions must have the same leaders before and after.
+// askGroups fills in the offsets of all consumer groups in the topics. A broker lists the groups that it leads, and says
+// nothing of groups that have no leader now. So the partitions of groupsTopic must have the same leaders before and after.
+// A user who may not describe that topic does not see it, and gets the groups without this check.
 func (b *copying) askGroups(ctx context.Context, all kadm.Metadata, topics []string) error {
-	if !all.Topics.Has(groupsTopic) {
-		return nil
-	}
-	err := b.again(ctx, func() error {
+	err := b.again(ctx, func() (err error) {
+		if !all.Topics.Has(groupsTopic) {
+			b.m.Groups, err = b.listGroups(ctx, topics)
+			return err
+		}
 		before, err := b.groupLeaders(ctx)
 		if err != nil {
 			return err
