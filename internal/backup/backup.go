@@ -132,8 +132,8 @@ func (b *copying) plan(ctx context.Context, all kadm.Metadata, src Source) (reco
 	if names, err = choose(names, src.Topics); err != nil {
 		return 0, err
 	}
-	if len(src.Exclude) > 0 {
-		out, err := choose(names, src.Exclude)
+	for _, pattern := range src.Exclude { // A pattern without a match is no error: its topic may have been deleted.
+		out, err := matching(names, pattern)
 		if err != nil {
 			return 0, err
 		}

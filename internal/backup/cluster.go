@@ -200,22 +200,31 @@ func choose(names, patterns []string) (chosen []string, err error) {
 		chosen = slices.Clone(names)
 	}
 	for _, pattern := range patterns {
-		before := len(chosen)
-		for _, name := range names {
-			ok, err := path.Match(pattern, name)
-			if err != nil {
-				return nil, usage("topic %q: %w", pattern, err)
-			}
-			if ok {
-				chosen = append(chosen, name)
-			}
+		found, err := matching(names, pattern)
+		if err != nil {
+			return nil, err
 		}
-		if len(chosen) == before {
+		if len(found) == 0 {
 			return nil, usage("no topic is named %s", pattern)
 		}
+		chosen = append(chosen, found...)
 	}
 	slices.Sort(chosen)
 	return slices.Compact(chosen), nil
+}
+
+// matching returns the names that a pattern matches. Error: ErrUsage for a malformed pattern.
+func matching(names []string, pattern string) (found []string, err error) {
+	for _, name := range names {
+		ok, err := path.Match(pattern, name)
+		if err != nil {
+			return nil, usage("topic %q: %w", pattern, err)
+		}
+		if ok {
+			found = append(found, name)
+		}
+	}
+	return found, nil
 }
 
 // partRef is a partition of a topic of a manifest.

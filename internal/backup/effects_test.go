@@ -2,6 +2,7 @@ package backup_test
 
 import (
 	"maps"
+	"strings"
 	"testing"
 
 	"dyno/internal/backup"
@@ -30,7 +31,8 @@ func TestRestoreKeepsRetention(t *testing.T) {
 		if _, err := c.admin().DeleteTopics(soon(t), "t"); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := backup.Restore(soon(t), place(t, dir), backup.Target{Client: c.opts(), Configs: run.configs}); err != nil {
+		to := backup.Target{Client: c.opts(), Configs: run.configs}
+		if _, err := backup.Restore(soon(t), place(t, dir), to); err != nil {
 			t.Fatal(err)
 		}
 		if m, _ := c.take(place(t, t.TempDir())); !maps.Equal(m.Topics[0].Configs, run.want) {
@@ -62,5 +64,55 @@ func TestGroupsWithoutTheirTopic(t *testing.T) {
 	m, _, err := backup.Backup(soon(t), place(t, t.TempDir()), backup.Source{Client: opts})
 	if err != nil || len(m.Groups) != 1 {
 		t.Errorf("got %+v, %v; want one group", m, err)
+	}
+}
+
+// TestActiveGroupIsRefusedFirst: a group that reads another topic stops a restore before the restore makes a topic.
+func TestActiveGroupIsRefusedFirst(t *testing.T) {
+	t.Parallel()
+	c, dir := start(t, 1, false), t.TempDir()
+	for _, name := range []string{"lost", "other"} {
+		c.topic(name, 1, nil)
+		c.produce(name, 0, 2)
+		c.commit("g", name, 1)
+	}
+	c.take(place(t, dir))
+	if _, err := c.admin().DeleteTopics(soon(t), "lost"); err != nil {
+		t.Fatal(err)
+	}
+	member := c.client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("other"))
+	if err := member.PollFetches(soon(t)).Err(); err != nil {
+		t.Fatal(err)
+	}
+	to := backup.Target{Client: c.opts(), Topics: []string{"lost"}}
+	if _, err := backup.Restore(soon(t), place(t, dir), to); err == nil || !strings.Contains(err.Error(), "stop their") {
+		t.Errorf("got %v", err)
+	}
+	if all, err := c.admin().ListTopics(soon(t)); err != nil || all.Has("lost") {
+		t.Errorf("topics after the refusal: %v, %v", all.Names(), err)
+	}
+	member.Close()
+	if r, err := backup.Restore(soon(t), place(t, dir), to); err != nil || r.Groups != 1 {
+		t.Errorf("without members: %+v, %v", r, err)
+	}
+}
+
+// TestDeletedTopic: a backup may still exclude it, and a restore names the older backup that has it.
+func TestDeletedTopic(t *testing.T) {
+	t.Parallel()
+	c, dir := start(t, 1, false), t.TempDir()
+	c.topic("deleted", 1, nil)
+	c.topic("kept", 1, nil)
+	older, _ := c.take(place(t, dir))
+	if _, err := c.admin().DeleteTopics(soon(t), "deleted"); err != nil {
+		t.Fatal(err)
+	}
+	src := backup.Source{Client: c.opts(), Exclude: []string{"deleted"}}
+	if _, _, err := backup.Backup(soon(t), place(t, dir), src); err != nil {
+		t.Fatal(err)
+	}
+	_, err := backup.Restore(soon(t), place(t, dir), backup.Target{Client: c.opts(), Topics: []string{"deleted"}})
+	if err == nil || !strings.Contains(err.Error(), "--backup "+older.Name) {
+		t.Errorf("got %v, want the name %s", err, older.Name)
 	}
 }

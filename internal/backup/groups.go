@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 )
@@ -14,9 +15,9 @@ import (
 // groupsTopic keeps the groups: who leads a partition of it answers for the groups there.
 const groupsTopic = "__consumer_offsets"
 
-// askGroups fills in the offsets of all consumer groups in the topics. A broker lists the groups that it leads, and says
-// nothing of groups that have no leader now. So the partitions of groupsTopic must have the same leaders before and after.
-// A user who may not describe that topic does not see it, and gets the groups without this check.
+// askGroups fills in the offsets of all consumer groups in the topics. A broker lists the groups that it leads, and
+// says nothing of groups that have no leader now. So the partitions of groupsTopic must have the same leaders before
+// and after. A user who may not describe that topic does not see it, and gets the groups without this check.
 func (b *copying) askGroups(ctx context.Context, all kadm.Metadata, topics []string) error {
 	err := b.again(ctx, func() (err error) {
 		if !all.Topics.Has(groupsTopic) {
@@ -100,13 +101,47 @@ func (m *Manifest) boundGroups() {
 	m.Groups = slices.DeleteFunc(m.Groups, func(g Group) bool { return len(g.Offsets) == 0 })
 }
 
+func (g *Group) toCommit() kadm.Offsets {
+	offsets := kadm.Offsets{}
+	for _, o := range g.Offsets {
+		offsets.Add(kadm.Offset{
+			Topic: o.Topic, Partition: o.Partition, At: o.Offset, LeaderEpoch: -1, Metadata: o.Metadata,
+		})
+	}
+	return offsets
+}
+
+// checkGroups refuses, before anything is changed, if a group that needs offsets has members.
+func (r *restoring) checkGroups(ctx context.Context) error {
+	if len(r.m.Groups) == 0 {
+		return nil
+	}
+	var listed kadm.ListedGroups
+	err := r.again(ctx, func() (err error) {
+		listed, err = r.adm.ListGroups(ctx)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("list consumer groups: %w", err)
+	}
+	var active []string
+	for _, g := range r.m.Groups {
+		l, exists := listed[g.Name]
+		if exists && l.State != "Empty" && (len(r.made) == 0 || !r.hasOffsets(ctx, g.Name, g.toCommit())) {
+			active = append(active, g.Name)
+		}
+	}
+	if len(active) > 0 {
+		return fmt.Errorf("these consumer groups have members, so their offsets cannot be restored: %s; "+
+			"stop their consumers, also those of other topics, and restore again", strings.Join(active, ", "))
+	}
+	return nil
+}
+
 // commitGroups makes the groups of a backup go on where they were. A group that has members refuses.
 func (r *restoring) commitGroups(ctx context.Context) error {
 	for _, g := range r.m.Groups {
-		offsets := kadm.Offsets{}
-		for _, o := range g.Offsets {
-			offsets.Add(kadm.Offset{Topic: o.Topic, Partition: o.Partition, At: o.Offset, LeaderEpoch: -1, Metadata: o.Metadata})
-		}
+		offsets := g.toCommit()
 		commit := func() error { return r.adm.CommitAllOffsets(ctx, g.Name, offsets) } // a broker may not know the topics yet
 		if err := r.again(ctx, commit); err != nil && !r.hasOffsets(ctx, g.Name, offsets) {
 			return fmt.Errorf("set the offsets of consumer group %s, which must have no members: %w", g.Name, err)

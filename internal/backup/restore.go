@@ -41,7 +41,7 @@ type Restored struct {
 
 // Restore makes the topics of a backup in a dyno cluster that lacks them:
 //
-//	check that every object is there and has its size, and that no topic is in the way
+//	check that every object is there and has its size, and that no topic or active group is in the way
 //	make all topics, closed to everybody else by metadata.RestoreKey
 //	commit the groups' offsets
 //	for each partition: from its log end on, write the batches at their offsets; move the log start
@@ -67,6 +67,9 @@ func Restore(ctx context.Context, from Place, to Target) (*Restored, error) {
 		return nil, err
 	}
 	r.m.boundGroups()
+	if err := r.checkGroups(ctx); err != nil {
+		return nil, err
+	}
 	parts, records, _ := r.m.Totals()
 	err = r.create(ctx, all)
 	if err == nil {
@@ -116,7 +119,7 @@ func (r *restoring) choose(ctx context.Context) error {
 		r.noteOthers(list, topics)
 	}
 	if topics, err = choose(topics, r.to.Topics); err != nil {
-		return fmt.Errorf("backup %s: %w", r.m.Name, err)
+		return fmt.Errorf("backup %s: %w%s", r.m.Name, err, r.otherBackup(ctx, names))
 	}
 	r.m.Topics = slices.DeleteFunc(r.m.Topics, func(t Topic) bool { return !slices.Contains(topics, t.Name) })
 	for _, t := range r.m.Topics {
@@ -132,6 +135,20 @@ func (r *restoring) choose(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// otherBackup returns a hint that names the newest backup that has all topics asked for, or "".
+func (r *restoring) otherBackup(ctx context.Context, backups []string) string {
+	for _, name := range slices.Backward(backups) {
+		m, err := load(ctx, r.from, name)
+		if err == nil {
+			_, err = choose(m.names(), r.to.Topics)
+		}
+		if err == nil {
+			return fmt.Sprintf("; --backup %s has what --topic names", name)
+		}
+	}
+	return ""
 }
 
 // noteOthers names topics that the place has records of, and the backup has not.
@@ -356,7 +373,8 @@ func (r *restoring) retention(ctx context.Context, t *Topic) (ops []kadm.AlterCo
 			set[key] = value
 		}
 	}
-	if keep := cmp.Or(set[retentionKey], configs[retentionKey].value); r.to.Configs[retentionKey] == "" && t.expires(keep) {
+	keep := cmp.Or(set[retentionKey], configs[retentionKey].value)
+	if r.to.Configs[retentionKey] == "" && t.expires(keep) {
 		set[retentionKey] = "-1"
 		r.notes = append(r.notes, fmt.Sprintf("topic %s keeps its records for ever, as %s=%s would delete all records "+
 			"of a partition now: set it again once they are read", t.Name, retentionKey, keep))
