@@ -24,13 +24,13 @@ import (
 type bucket struct {
 	cl           *minio.Client
 	name, prefix string
-	patience     time.Duration // with a server that makes no progress
+	patience     time.Duration // with a server that makes no progress, or is busy
 }
 
 // amazon is where buckets are if nobody says otherwise.
 const amazon = "https://s3.amazonaws.com"
 
-// triesMax is how often a request is sent before its error counts: some seconds of it.
+// triesMax is how often the library sends a request, within about two seconds, before its error counts. See whileBusy.
 const triesMax = 5
 
 // openS3 opens bucket/prefix. The endpoint is a URL; without one it is that of AWS_ENDPOINT_URL, or Amazon's. Keys
@@ -96,27 +96,55 @@ func (w *watched) end(err error) error {
 
 // reader reports each read.
 type reader struct {
-	io.ReadSeeker
+	io.Reader
 	on *watched
 }
 
 func (r reader) Read(b []byte) (int, error) {
 	r.on.timer.Reset(r.on.every)
-	return r.ReadSeeker.Read(b)
+	return r.Reader.Read(b)
+}
+
+// progress is told of the bytes that an upload has sent. Reads of the source do not show them, because the library
+// buffers the object.
+type progress struct{ on *watched }
+
+func (p progress) Read(sent []byte) (int, error) {
+	p.on.timer.Reset(p.on.every)
+	return len(sent), nil
+}
+
+// whileBusy repeats a request for as long as patience while the server asks its clients to slow down.
+func (b *bucket) whileBusy(ctx context.Context, request func() error) error {
+	for begun := time.Now(); ; {
+		err := request()
+		var answer minio.ErrorResponse
+		busy := errors.As(err, &answer) &&
+			(answer.StatusCode == http.StatusServiceUnavailable || answer.StatusCode == http.StatusTooManyRequests)
+		if !busy || time.Since(begun) >= b.patience || !sleep(ctx, time.Second) {
+			return err
+		}
+	}
 }
 
 // Put sends one request, which the server takes whole or not at all.
 func (b *bucket) Put(ctx context.Context, name string, data []byte) error {
-	w := b.watch(ctx)
-	_, err := b.cl.PutObject(w, b.name, b.key(name), reader{bytes.NewReader(data), w}, int64(len(data)),
-		minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: true})
-	return w.end(err)
+	return b.whileBusy(ctx, func() error {
+		w := b.watch(ctx)
+		_, err := b.cl.PutObject(w, b.name, b.key(name), bytes.NewReader(data), int64(len(data)),
+			minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: true, Progress: progress{w}})
+		return w.end(err)
+	})
 }
 
 // Get reads an object again where the connection breaks within it. Before that, requests are sent again anyway.
 func (b *bucket) Get(ctx context.Context, name string, limit int64) (data []byte, err error) {
 	for range triesMax {
-		if data, err = b.get(ctx, name, limit); err == nil || len(data) == 0 || ctx.Err() != nil || errors.Is(err, errStalled) {
+		err = b.whileBusy(ctx, func() (err error) {
+			data, err = b.get(ctx, name, limit)
+			return err
+		})
+		if err == nil || len(data) == 0 || ctx.Err() != nil || errors.Is(err, errStalled) {
 			break
 		}
 	}
@@ -136,7 +164,15 @@ func (b *bucket) get(ctx context.Context, name string, limit int64) (data []byte
 	return data, w.end(err)
 }
 
-func (b *bucket) List(ctx context.Context, prefix string) (map[string]int64, error) {
+func (b *bucket) List(ctx context.Context, prefix string) (list map[string]int64, err error) {
+	err = b.whileBusy(ctx, func() (err error) {
+		list, err = b.list(ctx, prefix)
+		return err
+	})
+	return list, err
+}
+
+func (b *bucket) list(ctx context.Context, prefix string) (map[string]int64, error) {
 	w := b.watch(ctx)
 	list, above := map[string]int64{}, strings.TrimSuffix(b.key("x"), "x")
 	for o := range b.cl.ListObjects(w, b.name, minio.ListObjectsOptions{Prefix: above + prefix, Recursive: true}) {

@@ -6,8 +6,12 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/minio/minio-go/v7"
 )
 
 // TestStall: a server that stops in the middle of an object, and keeps the connection, is not waited for without end.
@@ -40,4 +44,65 @@ func TestStall(t *testing.T) {
 	if err := at.Put(t.Context(), "x", nil); !errors.Is(err, errStalled) {
 		t.Errorf("put: %v", err)
 	}
+}
+
+// serverFunc is a server without a network, for tests on a fake clock.
+type serverFunc func(*http.Request) (status int, body string)
+
+func (f serverFunc) RoundTrip(r *http.Request) (*http.Response, error) {
+	status, body := f(r)
+	header := http.Header{"Last-Modified": {time.Now().UTC().Format(http.TimeFormat)}}
+	resp := &http.Response{StatusCode: status, Header: header, Body: io.NopCloser(strings.NewReader(body)), Request: r}
+	if err := r.Context().Err(); err != nil {
+		return nil, err
+	}
+	return resp, nil
+}
+
+func bucketOf(t *testing.T, server serverFunc) *bucket {
+	cl, err := minio.New("127.0.0.1:1", &minio.Options{Transport: server, Region: "us-east-1", MaxRetries: triesMax})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &bucket{cl: cl, name: "bucket", patience: time.Minute}
+}
+
+// TestSlowUpload: an upload that takes minutes is not cancelled while it makes progress.
+func TestSlowUpload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := bucketOf(t, func(r *http.Request) (int, string) {
+			for err := error(nil); err == nil; <-time.After(30 * time.Second) {
+				_, err = io.CopyN(io.Discard, r.Body, 100_000)
+			}
+			return http.StatusOK, ""
+		})
+		if err := b.Put(t.Context(), "x", make([]byte, 1<<20)); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// TestSlowDown: each kind of request waits out a busy server, but for about a minute at most.
+func TestSlowDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var busyUntil time.Time
+		b := bucketOf(t, func(*http.Request) (int, string) {
+			if time.Now().Before(busyUntil) {
+				return http.StatusServiceUnavailable, "<Error><Code>SlowDown</Code></Error>"
+			}
+			return http.StatusOK, "<ListBucketResult></ListBucketResult>"
+		})
+		for name, request := range map[string]func() error{
+			"put":  func() error { return b.Put(t.Context(), "x", []byte("data")) },
+			"get":  func() error { _, err := b.Get(t.Context(), "x", 100); return err },
+			"list": func() error { _, err := b.List(t.Context(), ""); return err },
+		} {
+			for _, busy := range []time.Duration{50 * time.Second, 80 * time.Second} {
+				busyUntil = time.Now().Add(busy)
+				if err := request(); (err != nil) != (busy > b.patience) {
+					t.Errorf("%s, busy for %v: %v", name, busy, err)
+				}
+			}
+		}
+	})
 }
