@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -127,10 +128,11 @@ func (p *produce) done() bool { return p.pending.Load() <= 0 }
 // produceBody walks the body of a Produce. With parts nil it only checks and
 // counts; with parts it fills in topic, index and Data of each.
 type produceBody struct {
-	acks    int16
-	timeout int32
-	parts   int
-	txn     bool
+	acks     int16
+	timeout  int32
+	parts    int
+	txn      bool
+	trailing int // bytes behind the last field
 }
 
 func walkProduce(h header, body []byte, parts []produced) (out produceBody, ok bool) {
@@ -164,7 +166,8 @@ func walkProduce(h header, body []byte, parts []produced) (out produceBody, ok b
 		d.tags(flex)
 	}
 	d.tags(flex)
-	return out, !d.bad && len(d.b) == 0
+	out.trailing = len(d.b)
+	return out, !d.bad
 }
 
 // produce hands the batches of one request to the log. ok is false where the
@@ -186,6 +189,9 @@ func (c *conn) produce(h header, body []byte, bytes int) (p *produce, ok bool) {
 	p.parts = p.one[:]
 	if in.parts != 1 {
 		p.parts = make([]produced, in.parts)
+	}
+	if in.trailing > 0 { // The log keeps the batches in memory, and counts only their bytes.
+		body = slices.Clone(body[:len(body)-in.trailing])
 	}
 	walkProduce(h, body, p.parts)
 	c.rd.kept = true

@@ -117,7 +117,7 @@ func parseFetch(h header, body []byte, most int) (*fetch, bool) {
 		replica = id
 	}
 	f.anyReplica = v >= 11 && replica < 0
-	return f, !d.bad && len(d.b) == 0
+	return f, !d.bad
 }
 
 func (f *fetch) parseParts(d *dec, h header, t *fetchTopic) {

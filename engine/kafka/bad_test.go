@@ -30,7 +30,6 @@ func TestBadFrames(t *testing.T) {
 		return append(binary.BigEndian.AppendUint32(nil, uint32(len(b))), b...)
 	}
 	version := func(r kmsg.Request, v int16) kmsg.Request { r.SetVersion(v); return r }
-	trailing := func(b []byte) []byte { return append(b, 0) }
 	short := func(b []byte) []byte { return b[:len(b)-1] }
 	bomb := func(b []byte) []byte { return append(b[:len(b)-1], 0xff, 0xff, 0xff, 0xff, 0x0f) }
 	random := make([]byte, 4096)
@@ -57,13 +56,10 @@ func TestBadFrames(t *testing.T) {
 		{"fetch 3", head(100, 1, 3), "unsupported_version"},
 		{"header without client id", head(8, 3, 1, 0, 0, 0, 1), "garbage"},
 		{"client id beyond the frame", head(10, 3, 1, 0, 0, 0, 1, 0x7f, 0xff), "garbage"},
-		{"metadata with a byte too many", body(version(request[*kmsg.MetadataRequest](topic), 9), trailing), "garbage"},
 		{"metadata cut", body(version(request[*kmsg.MetadataRequest](topic), 4), short), "garbage"},
 		{"metadata with four billion tags", body(version(request[*kmsg.MetadataRequest](topic), 12), bomb), "garbage"},
-		{"produce with a byte too many", body(produceTo(9, topic, 0, 1, batch(1, 1, -1, -1, -1)), trailing), "garbage"},
 		{"produce cut", body(produceTo(7, topic, 0, 1, batch(1, 1, -1, -1, -1)), short), "garbage"},
 		{"produce with four billion tags", body(produceTo(12, topic, 0, 1, batch(1, 1, -1, -1, -1)), bomb), "garbage"},
-		{"fetch with a byte too many", body(fetchFrom(11, topic, 0, 0), trailing), "garbage"},
 		{"fetch cut", body(fetchFrom(4, topic, 0, 0), short), "garbage"},
 		{"fetch with four billion tags", body(fetchFrom(12, topic, 0, 0), bomb), "garbage"},
 	}
@@ -84,6 +80,27 @@ func TestBadFrames(t *testing.T) {
 	}
 	if topic.parts[0].Offsets().LogEnd != 0 {
 		t.Error("a request that does not decode was appended in part")
+	}
+}
+
+// TestTrailingBytes: every API ignores bytes behind the last field, but they count against the size limit.
+func TestTrailingBytes(t *testing.T) {
+	_, n, addr := start(t, func(c *Config) { c.FrameBytesMax, c.PlainFrameBytesMax = 64<<10, 64<<10 })
+	topic := n.add("t", 1)
+	padded := func(req kmsg.Request, trailing int) []byte {
+		b := append(frame(req, 1), bytes.Repeat([]byte{0xff}, trailing)...)
+		binary.BigEndian.PutUint32(b, uint32(len(b)-4))
+		return b
+	}
+	for _, req := range requests(topic) {
+		for _, version := range []int16{apis[req.Key()].min, apis[req.Key()].max} {
+			req.SetVersion(version)
+			c := dial(t, addr)
+			c.write(padded(req, 3))
+			c.recv(req, 1)
+			c.write(padded(req, 64<<10)[:100])
+			c.closed()
+		}
 	}
 }
 

@@ -132,7 +132,8 @@ func decode(h header, body []byte) (kmsg.Request, bool) {
 		return req, true
 	}
 	req.SetVersion(h.version)
-	if !checkShape(apis[h.key].shape, h.version, h.flexible, body) {
+	body, ok := checkShape(apis[h.key].shape, h.version, h.flexible, body)
+	if !ok {
 		return nil, false
 	}
 	if h.key == keyJoinGroup || h.key == keySyncGroup {

@@ -30,16 +30,17 @@ type field struct {
 // take a few hundred bytes each at most.
 const elementsMax = 200_000
 
-// checkShape says whether body is a whole request of the shape: every length
-// within what is there, nothing left over, a bounded number of elements. kmsg
-// decodes only what passed. It is needed because kmsg believes the number of
-// tagged fields: six bytes that announce four billion keep it in a loop for
-// seconds (v1.15.0, internalReadTags).
-func checkShape(shape []field, version int16, flexible bool, body []byte) bool {
+// checkShape says whether body begins with a whole request of the shape: every length within what is there, and a
+// bounded number of elements. It returns that request. Trailing bytes are ignored, as Kafka does; librdkafka sends
+// some.
+//
+// kmsg decodes only what passed. It believes the number of tagged fields: six bytes that announce four billion keep it
+// in a loop for seconds (v1.15.0, internalReadTags).
+func checkShape(shape []field, version int16, flexible bool, body []byte) (request []byte, ok bool) {
 	w := shapeWalker{dec: dec{b: body}, version: version, flexible: flexible}
 	w.fields(shape)
 	w.tags(flexible)
-	return !w.bad && len(w.b) == 0 && w.elements <= elementsMax
+	return body[:len(body)-len(w.b)], !w.bad && w.elements <= elementsMax
 }
 
 type shapeWalker struct {
