@@ -389,7 +389,7 @@ func (n *Node) connectionsMax() int {
 func (n *Node) serve() (err error) {
 	n.onClose(n.admin.Close) // before the parts that it shows
 	n.front, err = kafka.Serve(kafka.Config{
-		Listener: n.listener, Backend: backend{n}, Groups: n.groups,
+		Listener: n.listener, Backend: backend{n}, Groups: n.groups, Log: n.logger(),
 		FrameBytesMax: n.cfg.Limits.RequestBytesMax, ConnectionsMax: n.connectionsMax(),
 		NowMS: func() int64 { return n.raft.Clock().Now },
 	})

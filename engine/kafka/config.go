@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"time"
 )
@@ -14,6 +15,7 @@ type Config struct {
 	Backend  Backend      // required
 	Groups   Groups       // nil: none, and their APIs say so
 	TLS      *tls.Config  // nil: plain text
+	Log      *slog.Logger // is told why connections were closed; nil: nobody is
 
 	// FrameBytesMax is the largest Produce frame (socket.request.max.bytes,
 	// 100 MiB), PlainFrameBytesMax the largest frame of any other request

@@ -54,6 +54,7 @@ type conn struct {
 		room     chan struct{} // capacity 1; sender: the budget that is waited for
 		taken    int           // from the broker's budget for the frame not whole yet
 		claimed  int           // from that of such frames
+		refused  []byte        // the frame that could not be decoded
 	}
 	wr struct { // owner: writer
 		out

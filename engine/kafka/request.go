@@ -116,6 +116,7 @@ func (c *conn) request(f []byte) bool {
 	}
 	if !ok {
 		c.srv.budget.release(int64(bytes))
+		c.rd.refused = f
 		c.closeFor(closedGarbage)
 		return false
 	}

@@ -25,6 +25,7 @@ type Server struct {
 	produceDecoders semaphore // to inflate what producers send
 	searchDecoders  semaphore // to inflate what a search by time finds
 	count           counters
+	closeLog        closeLog
 	start           time.Time
 
 	ctx       context.Context // ends when the drain is over; calls run under it
@@ -146,6 +147,8 @@ func (s *Server) serve(nc net.Conn) {
 		c.cancel()
 		if s.draining.Load() {
 			reset(nc)
+		} else {
+			s.closeLog.write(s.cfg.Log, closedLimit, nc, nil)
 		}
 		_ = nc.Close()
 		return

@@ -53,6 +53,7 @@ func (c *conn) write() {
 func (c *conn) leave() {
 	c.kill(closedByClient)
 	<-c.eof
+	c.srv.closeLog.write(c.srv.cfg.Log, c.closeReason(), c.nc, c.offendingRequest())
 	for {
 		e, ok, _ := c.ring.first()
 		if !ok {
@@ -69,6 +70,16 @@ func (c *conn) leave() {
 	}
 	c.wr.alarm.Stop()
 	c.srv.forget(c)
+}
+
+// offendingRequest returns what has arrived of the request that ended the connection, if one did. The reader must have
+// ended.
+func (c *conn) offendingRequest() []byte {
+	why := c.closeReason()
+	if c.rd.refused != nil || why == closedNoReader || why == closedUnacked {
+		return c.rd.refused
+	}
+	return c.rd.buf[min(c.rd.r+prefixBytes, c.rd.w):c.rd.w]
 }
 
 // enqueue gives a request to the writer. It runs on the reader.

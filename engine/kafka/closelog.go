@@ -1,0 +1,80 @@
+package kafka
+
+import (
+	"log/slog"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const (
+	closeLogEvery    = 10 * time.Second // between two lines about the same cause
+	clientIDBytesMax = 100              // in a line
+)
+
+// closeCauses has the reasons that an operator should hear of.
+var closeCauses = [reasonCount]string{
+	closedSlow:      "the request did not arrive in time",
+	closedTooLarge:  "the request is too large",
+	closedGarbage:   "the request cannot be decoded",
+	closedVersion:   "the API or its version is not supported",
+	closedNoReader:  "the client does not read its responses",
+	closedUnacked:   "a Produce with acks=0 failed",
+	closedLimit:     "there are too many connections",
+	closedHandshake: "the TLS handshake failed",
+}
+
+// closeLog logs why the broker closed connections. A client that reconnects in a loop cannot flood the log.
+type closeLog struct {
+	mu      sync.Mutex
+	next    [reasonCount]time.Time // no line before this time
+	skipped [reasonCount]int
+}
+
+// write logs one closed connection. request is what has arrived of the frame that caused it, without the length prefix;
+// it may be empty.
+func (l *closeLog) write(log *slog.Logger, why reason, client net.Conn, request []byte) {
+	if log == nil || closeCauses[why] == "" {
+		return
+	}
+	skipped, due := l.due(why)
+	if !due {
+		return
+	}
+	attrs := append([]any{"cause", closeCauses[why], "address", client.RemoteAddr().String()}, describeRequest(request)...)
+	if skipped > 0 {
+		attrs = append(attrs, "not_logged", skipped)
+	}
+	log.Warn("closed a client's connection", attrs...)
+}
+
+// due says whether a line may be written, and how many were skipped since the last one.
+func (l *closeLog) due(why reason) (skipped int, due bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := time.Now()
+	if now.Before(l.next[why]) {
+		l.skipped[why]++
+		return 0, false
+	}
+	skipped, l.skipped[why], l.next[why] = l.skipped[why], 0, now.Add(closeLogEvery)
+	return skipped, true
+}
+
+// describeRequest names the API and the client of a request. It quotes nothing of another protocol, which may hold a
+// secret.
+func describeRequest(request []byte) []any {
+	d := dec{b: request}
+	key, version := d.i16(), d.i16()
+	if d.bad || kmsg.RequestForKey(key) == nil {
+		return nil
+	}
+	attrs := []any{"api", kmsg.NameForKey(key), "version", version}
+	d.i32() // correlation id
+	if id := d.nullable(false); len(id) > 0 {
+		attrs = append(attrs, "client", string(id[:min(len(id), clientIDBytesMax)]))
+	}
+	return attrs
+}
