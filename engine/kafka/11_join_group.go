@@ -2,10 +2,10 @@ package kafka
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// JoinGroup (11): versions 2-9. The answer comes once the group's next generation begins, and holds
+// JoinGroup (11): versions 0-9. The answer comes once the group's next generation begins, and holds
 // up the connection's other answers until then, as in Kafka. See coordinator/classic.go.
 var shapeJoinGroup = []field{
-	is(kindString), is(kindI32), is(kindI32), is(kindString), is(kindNullString).from(5), is(kindString),
+	is(kindString), is(kindI32), is(kindI32).from(1), is(kindString), is(kindNullString).from(5), is(kindString),
 	array(is(kindString), is(kindBytes)), is(kindNullString).from(8),
 }
 

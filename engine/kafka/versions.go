@@ -44,7 +44,7 @@ func init() {
 		8:              {"OffsetCommit", 2, 9, 8, shapeOffsetCommit, handleOffsetCommit},
 		9:              {"OffsetFetch", 1, 9, 6, shapeOffsetFetch, handleOffsetFetch},
 		10:             {"FindCoordinator", 0, 6, 3, shapeFindCoordinator, handleFindCoordinator},
-		keyJoinGroup:   {"JoinGroup", 2, 9, 6, shapeJoinGroup, handleJoinGroup},
+		keyJoinGroup:   {"JoinGroup", 0, 9, 6, shapeJoinGroup, handleJoinGroup},
 		12:             {"Heartbeat", 0, 4, 4, shapeHeartbeat, handleHeartbeat},
 		13:             {"LeaveGroup", 0, 5, 4, shapeLeaveGroup, handleLeaveGroup},
 		keySyncGroup:   {"SyncGroup", 0, 5, 4, shapeSyncGroup, handleSyncGroup},
