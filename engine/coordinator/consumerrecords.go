@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -90,6 +91,44 @@ func restoreShares(list []savedShare) shares {
 		}
 	}
 	return out
+}
+
+// resume restores the targets of a group that was read from the log, which does not keep them. The members of a stable
+// group hold their targets, so the group keeps its epoch and no commit becomes stale. Any other group needs a new
+// epoch: other targets in the same epoch could give a partition to two members.
+func (s *Shard) resume(g *group) {
+	if len(g.consumers) == 0 {
+		return
+	}
+	version, topics := s.cfg.Version(), s.reads(g)
+	if !g.holdsAll(topics) {
+		g.bump()
+		return
+	}
+	g.version, g.topics, g.assignedEpoch, g.assignor = version, topics, g.epoch, g.wanted()
+	for _, m := range g.consumers {
+		m.target = maps.Clone(m.held) // An assignor changes targets in place.
+	}
+}
+
+// holdsAll reports whether all members are in the group's epoch and together hold exactly the partitions of the topics.
+func (g *group) holdsAll(topics map[string]TopicInfo) bool {
+	partitions, missing := map[ids.TopicID]int{}, 0
+	for _, t := range topics {
+		partitions[t.ID], missing = t.Partitions, missing+t.Partitions
+	}
+	for _, m := range g.consumers {
+		if m.epoch != g.epoch || len(m.revoking) > 0 {
+			return false
+		}
+		for p := range m.held {
+			if int(p.partition) >= partitions[p.topic] {
+				return false
+			}
+		}
+		missing -= len(m.held)
+	}
+	return missing == 0
 }
 
 // loadConsumer takes one of these records into the state.

@@ -315,9 +315,6 @@ func (g *group) start(now time.Time) {
 			m.revoke = now.Add(m.rebalance)
 		}
 	}
-	if len(g.consumers) > 0 {
-		g.bump() // targets are not kept, and another one of the same epoch could give a partition to two
-	}
 }
 
 func millis(ms int32) time.Duration { return time.Duration(ms) * time.Millisecond }

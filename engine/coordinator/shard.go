@@ -207,6 +207,7 @@ func (s *Shard) begin() error {
 			continue
 		}
 		g.start(now)
+		s.resume(g)
 		s.schedule(g)
 	}
 	return nil
