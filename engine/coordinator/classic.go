@@ -450,6 +450,9 @@ func (s *Shard) leave(name, id string, instance *string) int16 {
 			id = now
 		}
 	}
+	if m := g.consumers[id]; m != nil { // An administrator removes a member of the consumer protocol.
+		return s.evict(g, m)
+	}
 	m := g.members[id]
 	if m == nil {
 		return codeUnknownMember

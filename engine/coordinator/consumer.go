@@ -517,8 +517,15 @@ func (s *Shard) silent(g *group, now time.Time) {
 		return
 	}
 	s.counts.Expired += uint64(len(gone))
+	s.evict(g, gone...)
+}
+
+// evict takes out members that have not asked for it. It returns a code if the log refuses the change, and does not
+// wait for the commit.
+func (s *Shard) evict(g *group, members ...*consumer) int16 {
 	w := newBatch(s.cfg.NowMS())
-	g.without(w, gone...)
-	b := &beat{resp: kmsg.NewPtrConsumerGroupHeartbeatResponse()} // nobody hears it
+	g.without(w, members...)
+	b := &beat{resp: kmsg.NewPtrConsumerGroupHeartbeatResponse()}
 	s.settle(g, b, w, make(chan int16, 1))
+	return b.resp.ErrorCode
 }

@@ -33,3 +33,28 @@ func TestNextCoordinatorKeepsEpochs(t *testing.T) {
 		even(t, 6, one, two, three)
 	})
 }
+
+// TestAdministratorRemovesConsumers removes one member by its instance and one by its id.
+func TestAdministratorRemovesConsumers(t *testing.T) {
+	inBubble(t, func(b *bench) {
+		static, dynamic, staying := b.reader("static", "t"), b.reader("dynamic", "t"), b.reader("staying", "t")
+		static.instance = new("pod")
+		rounds(t, 4, static, dynamic, staying)
+		for _, c := range []struct {
+			member client
+			want   int16
+		}{
+			{client{id: "other", instance: static.instance}, codeFencedInstance},
+			{client{instance: static.instance}, codeNone},
+			{client{id: "dynamic"}, codeNone},
+			{client{id: "dynamic"}, codeUnknownMember},
+		} {
+			if c.member.b = b; c.member.leave() != c.want {
+				t.Errorf("removing %q: want code %d", c.member.id, c.want)
+			}
+		}
+		b.open()
+		rounds(t, 2, staying)
+		even(t, 4, staying)
+	})
+}
