@@ -1,7 +1,12 @@
 package coordinator
 
 import (
+	"errors"
 	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/engine/ids"
 )
 
 // This file tests answers that clients expect because Kafka gives them.
@@ -56,5 +61,42 @@ func TestAdministratorRemovesConsumers(t *testing.T) {
 		b.open()
 		rounds(t, 2, staying)
 		even(t, 4, staying)
+	})
+}
+
+// TestDeletedTopicIsNotListed: its offsets vanish at once, but not while this node may have missed a new topic.
+func TestDeletedTopicIsNotListed(t *testing.T) {
+	inBubble(t, func(b *bench) {
+		listed := func() int {
+			return len(b.Offsets(t.Context(), &kmsg.OffsetFetchRequestGroup{Group: "g", MemberEpoch: -1}).Topics)
+		}
+		if b.client().commit("t", 3, 5) != codeNone || b.client().commit("u", 0, 7) != codeNone {
+			t.Fatal("a commit failed")
+		}
+		delete(b.topics, "u")
+		if b.unsure = errors.New("no majority"); listed() != 2 {
+			t.Error("a topic that may be new is not listed")
+		}
+		if b.unsure = nil; listed() != 1 || b.read("u", 0) != -1 {
+			t.Error("a deleted topic has offsets")
+		}
+		if b.topics["t"] = (TopicInfo{ID: ids.TopicID{9}, Partitions: 2}); listed() != 0 {
+			t.Error("a topic that was created again is listed")
+		}
+	})
+}
+
+// TestStaleNodeDeletesNoOffsets: a node that still knows an older topic of the same name keeps the newer topic's offsets.
+func TestStaleNodeDeletesNoOffsets(t *testing.T) {
+	inBubble(t, func(b *bench) {
+		if b.client().commit("t", 0, 5) != codeNone {
+			t.Fatal("the commit failed")
+		}
+		b.topics["t"], b.unsure = TopicInfo{ID: ids.TopicID{9}, Partitions: 4}, errors.New("no majority")
+		b.open()
+		pass(2 * houseEvery)
+		if b.topics["t"], b.unsure = topics["t"], nil; b.read("t", 0) != 5 {
+			t.Error("the offset is gone")
+		}
 	})
 }

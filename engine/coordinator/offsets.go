@@ -3,6 +3,7 @@ package coordinator
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -200,6 +201,7 @@ func (s *Shard) Offsets(ctx context.Context, req *kmsg.OffsetFetchRequestGroup) 
 		resp.ErrorCode = codeNotCoordinator // the one answer that every client takes for "ask again"
 		return resp
 	}
+	current := s.knowsTopics(ctx, func() bool { return s.doubts(s.groups[req.Group]) })
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// Whoever takes over a partition must begin behind what its last owner commits, even if that is on its
@@ -221,16 +223,15 @@ func (s *Shard) Offsets(ctx context.Context, req *kmsg.OffsetFetchRequestGroup) 
 		}
 	}
 	if topics == nil && g != nil {
-		topics = g.committed()
+		topics = s.committed(g, current)
 	}
 	for _, t := range topics {
-		info, _ := s.cfg.Topics(t.Topic)
 		rt := kmsg.NewOffsetFetchResponseGroupTopic()
 		rt.Topic = t.Topic
 		for _, p := range t.Partitions {
 			rp := kmsg.NewOffsetFetchResponseGroupTopicPartition()
 			rp.Partition, rp.Offset, rp.LeaderEpoch, rp.Metadata = p, -1, -1, new(string)
-			if o := g.read(place{t.Topic, p}, info); o != nil {
+			if o := s.offsetAt(g, place{t.Topic, p}, current); o != nil {
 				rp.Offset, rp.LeaderEpoch, rp.Metadata = o.at, o.epoch, &o.metadata
 			}
 			rt.Partitions = append(rt.Partitions, rp)
@@ -252,27 +253,30 @@ func (g *group) commits() bool {
 	return false
 }
 
-// read is a committed offset, nil if there is none: one of a topic that was deleted is not that of
-// the one that has its name now.
-func (g *group) read(p place, info TopicInfo) *offset {
-	if g == nil || g.offsets[p] == nil || g.offsets[p].now == nil || g.offsets[p].now.stranger(info) {
+// offsetAt returns a committed offset, or nil if there is none or its topic was deleted. current is the result of
+// knowsTopics: without it, a topic that this node does not know may be new.
+func (s *Shard) offsetAt(g *group, p place, current bool) *offset {
+	if g == nil || g.offsets[p] == nil || g.offsets[p].now == nil {
 		return nil
 	}
-	return g.offsets[p].now
+	o := g.offsets[p].now
+	if info, known := s.cfg.Topics(p.topic); o.stranger(info) || !known && current {
+		return nil
+	}
+	return o
 }
 
-// stranger says that an offset is of an earlier topic than the one that has its name now. This node
-// may not know a topic yet.
+// stranger says that an offset is of another topic than the one that has its name now.
 func (o *offset) stranger(info TopicInfo) bool {
 	var none ids.TopicID
 	return info.ID != none && o.topic != none && o.topic != info.ID
 }
 
 // committed lists what the group has offsets of.
-func (g *group) committed() (list []kmsg.OffsetFetchRequestGroupTopic) {
+func (s *Shard) committed(g *group, current bool) (list []kmsg.OffsetFetchRequestGroupTopic) {
 	by := map[string][]int32{}
-	for p, k := range g.offsets {
-		if k.now != nil {
+	for p := range g.offsets {
+		if s.offsetAt(g, p, current) != nil {
 			by[p.topic] = append(by[p.topic], p.partition)
 		}
 	}
@@ -289,23 +293,28 @@ func (g *group) committed() (list []kmsg.OffsetFetchRequestGroupTopic) {
 // refreshPatience bounds the wait for what the others know of topics.
 const refreshPatience = 5 * time.Second
 
-// knowsDeleted says that a topic which this node does not know is no more, and not one that it has yet to
-// hear of. It asks only where there are offsets of such a topic.
-func (s *Shard) knowsDeleted() bool {
-	if !s.holdsUnknown() {
-		return false
+// knowsTopics reports whether this node has heard of every topic that the shard has offsets of. A topic that it does not
+// know is then deleted. It asks the cluster only if doubt, which is called with mu held, returns true. One answer holds
+// for the life of the shard, because a commit needs a topic that this node knows.
+func (s *Shard) knowsTopics(ctx context.Context, doubt func() bool) bool {
+	s.mu.Lock()
+	ask := !s.topicsKnown.Load() && doubt()
+	s.mu.Unlock()
+	if ask {
+		ctx, cancel := context.WithTimeout(ctx, refreshPatience)
+		defer cancel()
+		if s.cfg.Refresh(ctx) == nil {
+			s.topicsKnown.Store(true)
+		}
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, refreshPatience)
-	defer cancel()
-	return s.cfg.Refresh(ctx) == nil
+	return s.topicsKnown.Load()
 }
 
-func (s *Shard) holdsUnknown() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, g := range s.groups {
-		for p := range g.offsets {
-			if _, known := s.cfg.Topics(p.topic); !known {
+// doubts reports whether a group, which may be nil, has an offset whose topic seems to be deleted.
+func (s *Shard) doubts(g *group) bool {
+	if g != nil {
+		for p, k := range g.offsets {
+			if k.now != nil && s.offsetAt(g, p, true) == nil {
 				return true
 			}
 		}
@@ -322,7 +331,9 @@ func (s *Shard) expire() {
 	if !sure {
 		return
 	}
-	deleted := s.knowsDeleted()
+	current := s.knowsTopics(s.ctx, func() bool {
+		return slices.ContainsFunc(slices.Collect(maps.Values(s.groups)), s.doubts)
+	})
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.state != nil {
@@ -339,9 +350,9 @@ func (s *Shard) expire() {
 			if g.vacant() && g.kind != "" {
 				since = max(since, g.sinceMS)
 			}
-			info, known := s.cfg.Topics(p.topic)
+			deleted := current && s.offsetAt(g, p, true) == nil
 			busy := !g.vacant() && (all || reads[p.topic])
-			if k.now.stranger(info) || !known && deleted || !busy && nowMS-since >= keepMS {
+			if deleted || !busy && nowMS-since >= keepMS {
 				old = append(old, p)
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dyno/engine/ids"
@@ -18,6 +19,8 @@ type Shard struct {
 	work   sync.WaitGroup // run, deliver and housekeep
 	told   answers
 	wake   chan struct{} // capacity 1; sender: whoever has something to be done sooner
+
+	topicsKnown atomic.Bool // see knowsTopics
 
 	mu      sync.Mutex
 	state   error // ErrLoading, then nil, in the end ErrLost

@@ -33,7 +33,9 @@ func (g fakeGroups) Shards() ([]*coordinator.Shard, error) {
 func withGroups(t testing.TB) func(*Config) {
 	return func(c *Config) {
 		n := c.Backend.(*fakeNode)
-		s := coordinator.Open(coordinator.Config{Log: &coordinatortest.Log{}, NewID: rand.Text, Logger: slog.New(slog.DiscardHandler),
+		s := coordinator.Open(coordinator.Config{
+			Refresh: func(context.Context) error { return nil },
+			Log:     &coordinatortest.Log{}, NewID: rand.Text, Logger: slog.New(slog.DiscardHandler),
 			NowMS: func() int64 { return time.Now().UnixMilli() }, Names: func() []string { return nil },
 			Version: func() uint64 { return 0 }, PastMS: func() (int64, bool) { return 0, false },
 			Topics: func(name string) (coordinator.TopicInfo, bool) {
