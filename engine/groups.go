@@ -147,9 +147,7 @@ func (g *groups) config(h *hosting.Replica, term ids.Term, barrier bool) coordin
 		Names: func() []string {
 			var names []string
 			for _, t := range n.meta.Image().Topics() {
-				if !hosting.KeepsGroups(t.Name) {
-					names = append(names, t.Name)
-				}
+				names = append(names, t.Name)
 			}
 			return names
 		},

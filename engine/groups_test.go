@@ -150,6 +150,20 @@ func TestRetentionKeepsOffsets(t *testing.T) {
 	}
 }
 
+// TestRegexMatchesInternalTopics subscribes by a regular expression that the coordinator evaluates.
+func TestRegexMatchesInternalTopics(t *testing.T) {
+	b := newTestNode(t)
+	if _, err := b.admin().FetchOffsets(t.Context(), "g"); err != nil { // It retries until the group is loaded.
+		t.Fatal(err)
+	}
+	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
+	req.Group, req.MemberID, req.RebalanceTimeoutMillis, req.SubscribedTopicRegex = "g", "m", 60_000, new("__.*")
+	resp, err := req.RequestWith(t.Context(), b.client())
+	if err != nil || resp.Assignment == nil || len(resp.Assignment.Topics) != 1 {
+		t.Errorf("got %+v, %v; want the topic of the groups", resp, err)
+	}
+}
+
 // TestOffsetsOfATopicMadeAgain: a group begins anew with a topic that has the name of a deleted one.
 func TestOffsetsOfATopicMadeAgain(t *testing.T) {
 	b := newTestNode(t)

@@ -498,7 +498,7 @@ func (g *group) reader(id string, epoch int32) (*consumer, int16) {
 	switch {
 	case m == nil:
 		return nil, codeUnknownMember
-	case epoch != m.epoch:
+	case epoch != m.epoch || m.away:
 		return nil, codeStaleMemberEpoch
 	}
 	return m, codeNone

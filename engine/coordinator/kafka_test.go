@@ -100,3 +100,17 @@ func TestStaleNodeDeletesNoOffsets(t *testing.T) {
 		}
 	})
 }
+
+func TestStaticConsumerThatLeftCannotCommit(t *testing.T) {
+	inBubble(t, func(b *bench) {
+		one := b.reader("one", "t")
+		one.instance = new("pod")
+		rounds(t, 2, one)
+		before := *one
+		one.epoch = epochAway
+		one.beat()
+		if code := before.commit(); code != codeStaleMemberEpoch {
+			t.Errorf("got code %d", code)
+		}
+	})
+}
