@@ -1,7 +1,9 @@
 package coordinator
 
 import (
+	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -254,6 +256,7 @@ func (g *group) record(nowMS int64) []byte {
 	if len(g.members) > 0 {
 		v.Protocol, v.Leader = &g.protocol, &g.leader
 	}
+	longest := max(len(g.kind), len(g.protocol), len(g.leader))
 	for _, m := range g.byID() {
 		part := m.part
 		if g.planned != nil {
@@ -264,6 +267,10 @@ func (g *group) record(nowMS int64) []byte {
 			RebalanceTimeoutMillis: int32(m.rebalance.Milliseconds()), SessionTimeoutMillis: int32(m.session.Milliseconds()),
 			Subscription: m.metadata(g.protocol), Assignment: part,
 		})
+		longest = max(longest, len(m.id), len(m.client.ID), len(*cmp.Or(m.instance, new(string))))
+	}
+	if longest > math.MaxInt16 {
+		v.Version = groupVersionLong
 	}
 	return v.AppendTo(nil)
 }

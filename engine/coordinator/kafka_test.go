@@ -2,7 +2,9 @@ package coordinator
 
 import (
 	"errors"
+	"math"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -68,7 +70,7 @@ func TestAdministratorRemovesConsumers(t *testing.T) {
 func TestDeletedTopicIsNotListed(t *testing.T) {
 	inBubble(t, func(b *bench) {
 		listed := func() int {
-			return len(b.Offsets(t.Context(), &kmsg.OffsetFetchRequestGroup{Group: "g", MemberEpoch: -1}).Topics)
+			return len(b.Offsets(b.t.Context(), &kmsg.OffsetFetchRequestGroup{Group: "g", MemberEpoch: -1}).Topics)
 		}
 		if b.client().commit("t", 3, 5) != codeNone || b.client().commit("u", 0, 7) != codeNone {
 			t.Fatal("a commit failed")
@@ -86,7 +88,8 @@ func TestDeletedTopicIsNotListed(t *testing.T) {
 	})
 }
 
-// TestStaleNodeDeletesNoOffsets: a node that still knows an older topic of the same name keeps the newer topic's offsets.
+// TestStaleNodeDeletesNoOffsets: a node that still knows an older topic of the same name keeps the newer topic's
+// offsets.
 func TestStaleNodeDeletesNoOffsets(t *testing.T) {
 	inBubble(t, func(b *bench) {
 		if b.client().commit("t", 0, 5) != codeNone {
@@ -111,6 +114,38 @@ func TestStaticConsumerThatLeftCannotCommit(t *testing.T) {
 		one.beat()
 		if code := before.commit(); code != codeStaleMemberEpoch {
 			t.Errorf("got code %d", code)
+		}
+	})
+}
+
+// TestCommitNamesItsRetention: versions 2 to 4 say how long to keep an offset. The broker keeps offsets for an hour.
+func TestCommitNamesItsRetention(t *testing.T) {
+	inBubble(t, func(b *bench) {
+		for partition, keepMS := range []int64{600_000, -1, 7_200_000, math.MaxInt64} {
+			r := kmsg.NewPtrOffsetCommitRequest()
+			r.Version, r.Group, r.RetentionTimeMillis = 2, "g", keepMS
+			offsets := []kmsg.OffsetCommitRequestTopicPartition{{Partition: int32(partition), Offset: 5}}
+			r.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: "t", Partitions: offsets}}
+			b.Commit(b.t.Context(), r)
+		}
+		b.open()
+		for expired, wait := range []time.Duration{9 * time.Minute, 50 * time.Minute, time.Hour, 5 * time.Hour} {
+			pass(wait)
+			if kept := b.Stats().Offsets; kept != 4-expired || b.read("t", int32(expired)) != 5 {
+				t.Errorf("%d offsets are kept, want the last %d", kept, 4-expired)
+			}
+		}
+	})
+}
+
+// TestGroupRecordHasKafkasVersion: tools that read __consumer_offsets know no later version. See also TestLongNames.
+func TestGroupRecordHasKafkasVersion(t *testing.T) {
+	inBubble(t, func(b *bench) {
+		b.client("t").join()
+		b.open()
+		var v kmsg.GroupMetadataValue
+		if err := v.ReadFrom(b.groups["g"].stored); err != nil || v.Version != 3 || len(v.Members) != 1 {
+			t.Errorf("got %+v, %v", v, err)
 		}
 	})
 }

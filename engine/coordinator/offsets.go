@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -128,6 +129,9 @@ func (s *Shard) asked(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResp
 			rp := kmsg.NewOffsetCommitResponseTopicPartition()
 			rp.Partition = p.Partition
 			o := &offset{at: p.Offset, epoch: p.LeaderEpoch, committedMS: nowMS, topic: info.ID}
+			if keep := req.RetentionTimeMillis; req.Version <= 4 && keep != -1 {
+				o.expireMS = max(1, nowMS+min(keep, math.MaxInt64-nowMS))
+			}
 			if p.Metadata != nil {
 				o.metadata = *p.Metadata
 			}
@@ -293,9 +297,9 @@ func (s *Shard) committed(g *group, current bool) (list []kmsg.OffsetFetchReques
 // refreshPatience bounds the wait for what the others know of topics.
 const refreshPatience = 5 * time.Second
 
-// knowsTopics reports whether this node has heard of every topic that the shard has offsets of. A topic that it does not
-// know is then deleted. It asks the cluster only if doubt, which is called with mu held, returns true. One answer holds
-// for the life of the shard, because a commit needs a topic that this node knows.
+// knowsTopics reports whether this node has heard of every topic that the shard has offsets of. A topic that it does
+// not know is then deleted. It asks the cluster only if doubt, which is called with mu held, returns true. One answer
+// holds for the life of the shard, because a commit needs a topic that this node knows.
 func (s *Shard) knowsTopics(ctx context.Context, doubt func() bool) bool {
 	s.mu.Lock()
 	ask := !s.topicsKnown.Load() && doubt()
@@ -324,7 +328,8 @@ func (s *Shard) doubts(g *group) bool {
 
 // expire drops the offsets that nobody has renewed for as long as they are kept, and those of
 // topics that are no more. Source: Kafka's OffsetExpirationCondition: of a group with members those of
-// topics that it reads stay, of one without all run from when the last member left.
+// topics that it reads stay, of one without all run from when the last member left. An offset that was
+// committed with a retention time expires at the end of that time instead.
 func (s *Shard) expire() {
 	nowMS, sure := s.cfg.PastMS()
 	keepMS := s.cfg.Settings().Retention.Milliseconds()
@@ -352,7 +357,7 @@ func (s *Shard) expire() {
 			}
 			deleted := current && s.offsetAt(g, p, true) == nil
 			busy := !g.vacant() && (all || reads[p.topic])
-			if deleted || !busy && nowMS-since >= keepMS {
+			if deleted || !busy && nowMS >= cmp.Or(k.now.expireMS, since+keepMS) {
 				old = append(old, p)
 			}
 		}

@@ -20,8 +20,13 @@ const (
 	kindOffset    = 1
 	kindGroup     = 2
 
-	offsetVersion = 4 // with the topic's id
-	groupVersion  = 4 // the first that has room for every name
+	offsetVersion    = 4 // with the topic's id
+	groupVersion     = 3 // as Kafka writes it; Burrow reads no later version
+	groupVersionLong = 4 // the first that has room for every name
+
+	// tagExpiry is dyno's tagged field of an offset: offset.expireMS. Kafka writes version 1 for that, which has no room
+	// for the topic's id. Readers skip a tag that they do not know.
+	tagExpiry = 32000
 )
 
 var errRecord = errors.New("a record of a group cannot be read")
@@ -153,6 +158,7 @@ type offset struct {
 	epoch       int32 // of the leader that the record before was read from; -1 not told
 	metadata    string
 	committedMS int64
+	expireMS    int64       // if the client has said how long to keep the offset; else 0
 	topic       ids.TopicID // whose offset it is: one of the same name may come after it
 	gone        bool        // none: it is being deleted
 }
@@ -162,8 +168,12 @@ func offsetKey(group string, p place) []byte {
 }
 
 func (o *offset) record() []byte {
-	return (&kmsg.OffsetCommitValue{Version: offsetVersion, Offset: o.at, LeaderEpoch: o.epoch, Metadata: o.metadata,
-		CommitTimestamp: o.committedMS, TopicID: o.topic}).AppendTo(nil)
+	v := kmsg.OffsetCommitValue{Version: offsetVersion, Offset: o.at, LeaderEpoch: o.epoch, Metadata: o.metadata,
+		CommitTimestamp: o.committedMS, TopicID: o.topic}
+	if o.expireMS != 0 {
+		v.UnknownTags.Set(tagExpiry, binary.BigEndian.AppendUint64(nil, uint64(o.expireMS)))
+	}
+	return v.AppendTo(nil)
 }
 
 func readOffset(value []byte) (*offset, error) {
@@ -174,7 +184,14 @@ func readOffset(value []byte) (*offset, error) {
 	if v.Version < 3 {
 		v.LeaderEpoch = -1
 	}
-	return &offset{at: v.Offset, epoch: v.LeaderEpoch, metadata: v.Metadata, committedMS: v.CommitTimestamp, topic: v.TopicID}, nil
+	o := &offset{at: v.Offset, epoch: v.LeaderEpoch, metadata: v.Metadata, committedMS: v.CommitTimestamp,
+		topic: v.TopicID}
+	v.UnknownTags.Each(func(tag uint32, field []byte) {
+		if tag == tagExpiry && len(field) == 8 {
+			o.expireMS = int64(binary.BigEndian.Uint64(field))
+		}
+	})
+	return o, nil
 }
 
 func groupKey(group string) []byte {
