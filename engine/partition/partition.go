@@ -114,8 +114,10 @@ type Partition struct {
 	index  hotIndex // index.end is the end of what is applied
 	shown  shown
 	epochs epochs
-	start  ids.Offset
-	moved  ids.LogIndex
+
+	sightings []sighting // ascending; see dateUntimed
+	start     ids.Offset
+	moved     ids.LogIndex
 }
 
 // New makes a partition from what the cold tier holds: the entries above it have to be

@@ -25,8 +25,7 @@ func (f *LogFile) old(s *Settings, nowMS int64) bool {
 // below start. Source: Kafka's UnifiedLog.deleteRetentionMsBreachedSegments and
 // deleteRetentionSizeBreachedSegments.
 //
-// Differs from Kafka: files without timestamps stay as far as time goes (Kafka
-// takes the file's modification time, which replicas do not agree on).
+// Files without timestamps stay as far as time goes; Housekeep gives them one.
 func Retain(s *Settings, start ids.Offset, files []LogFile, nowMS int64) ids.Offset {
 	for len(files) > 0 && files[0].End <= start {
 		files = files[1:]
@@ -174,6 +173,41 @@ func (p *Partition) fixFileTimestamp(f *LogFile, s *Settings, nowMS int64) {
 	}
 }
 
+// sighting says that the log had reached an offset at a time.
+type sighting struct {
+	end ids.Offset
+	ms  int64
+}
+
+// sightingsPerRetention bounds the sightings of a partition. Records without a timestamp may stay longer by that part
+// of the retention time.
+const sightingsPerRetention = 16
+
+// dateUntimed gives each file without a timestamp the time at which this replica first saw all of it.
+//
+// Differs from Kafka, which takes the file's modification time: replicas do not agree on that. The sightings are kept
+// in memory, so the time starts again with a restart or another leader.
+func (p *Partition) dateUntimed(files []LogFile, start ids.Offset, nowMS int64) (dated bool) {
+	keepMS := p.Settings().RetentionMS
+	untimed := func(f LogFile) bool { return f.MaxTimestampMS < 0 && f.Bytes > 0 }
+	if nowMS <= 0 || keepMS < 0 || !slices.ContainsFunc(files, untimed) {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.sightings = slices.DeleteFunc(p.sightings, func(s sighting) bool { return s.end <= start })
+	last, end := len(p.sightings)-1, files[len(files)-1].End
+	if last < 0 || p.sightings[last].end < end && nowMS-p.sightings[last].ms >= keepMS/sightingsPerRetention {
+		p.sightings = append(p.sightings, sighting{end, nowMS})
+	}
+	for i, f := range files {
+		if k := slices.IndexFunc(p.sightings, func(s sighting) bool { return s.end >= f.End }); untimed(f) && k >= 0 {
+			files[i].MaxTimestampMS, dated = p.sightings[k].ms, true
+		}
+	}
+	return dated
+}
+
 // clockShare is the part of the producers' expiry after which the leader states
 // its clock again, so that expiry is exact to this part.
 const clockShare = 24
@@ -190,7 +224,11 @@ func (p *Partition) Housekeep(nowMS int64, cold []LogFile) [][]byte {
 	start := o.LogStart
 	cold = slices.Clone(cold)
 	p.fixTimestamps(cold, nowMS)
-	if to := Retain(p.Settings(), start, append(cold, p.hotFiles()...), nowMS); min(to, o.HighWatermark) > start {
+	files := append(cold, p.hotFiles()...)
+	if p.dateUntimed(files, start, nowMS) { // Retention may now reach files behind those that were checked.
+		p.fixTimestamps(files[:len(cold)], nowMS)
+	}
+	if to := Retain(p.Settings(), start, files, nowMS); min(to, o.HighWatermark) > start {
 		out = append(out, LogStartCommand(min(to, o.HighWatermark))) // what nobody has seen stays
 	}
 	p.applying.Lock()

@@ -49,6 +49,28 @@ func TestRetain(t *testing.T) {
 	}
 }
 
+// TestUntimedFilesExpire: a file without a timestamp is as old as the leader's first sight of it.
+func TestUntimedFilesExpire(t *testing.T) {
+	p := newFakeLog(t, Config{Settings: Settings{RetentionMS: 1600, RetentionBytes: -1}}).p
+	for _, step := range []struct {
+		nowMS int64
+		files int
+		want  ids.Offset
+	}{
+		{5000, 1, 0}, {5050, 2, 0}, {6000, 2, 0}, {6600, 3, 0},
+		{6601, 3, 10}, {7600, 3, 10}, {7601, 3, 20}, {8201, 3, 30},
+	} {
+		var files []LogFile
+		for i := range ids.Offset(step.files) {
+			files = append(files, LogFile{Base: 10 * i, End: 10*i + 10, MaxTimestampMS: -1, Bytes: 9})
+		}
+		p.dateUntimed(files, 0, step.nowMS)
+		if got := Retain(p.Settings(), 0, files, step.nowMS); got != step.want {
+			t.Errorf("at %d the log starts at %d, want %d", step.nowMS, got, step.want)
+		}
+	}
+}
+
 // TestHousekeep lets a leader's commands run through the log.
 func TestHousekeep(t *testing.T) {
 	l := newFakeLog(t, Config{Settings: Settings{RetentionMS: -1, RetentionBytes: -1}, ProducerExpiryMS: 2400})
