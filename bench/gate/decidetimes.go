@@ -40,7 +40,9 @@ func Judge(r Rule, e *Evidence) (*Decision, error) {
 	d := &Decision{Version: DecisionVersion, FalsePass: r.FalsePass(), Rule: j.Rule}
 	d.Redone, _ = redone(s.aside())
 	for i, m := range r.Metrics {
-		d.Findings = append(d.Findings, Finding{Metric: m.Name, Nulls: s.aa[i]})
+		d.Findings = append(d.Findings, Finding{
+			Metric: m.Name, Nulls: s.aa[i], NullRange: &[2]float64{-math.MaxFloat64, math.MaxFloat64},
+		})
 	}
 	if d.Reason = s.unfit(r); d.Reason != "" {
 		d.Verdict = Unmeasurable
@@ -105,6 +107,8 @@ type Finding struct {
 	ConfirmChange float64 `json:"confirm_change,omitempty"`
 	// Nulls are the values of the A/A blocks, in logarithms.
 	Nulls []float64 `json:"nulls,omitempty"`
+	// NullRange is written for scripts that read it. It has no limits, because Nulls decide nothing.
+	NullRange *[2]float64 `json:"null_range,omitempty"`
 }
 
 // judge is what the steps of one decision share.

@@ -42,6 +42,8 @@ type Rule struct {
 	// Nulls is how many blocks compare base with itself. They show what the machine does
 	// to two equal programs, and decide nothing.
 	Nulls int `json:"nulls"`
+	// NullChance is written for scripts that read it. It is 1, because every value lies within Finding.NullRange.
+	NullChance float64 `json:"null_chance"`
 	// RedoShare of the blocks of an analysis may be redone; more, and the machine is
 	// not fit.
 	RedoShare float64 `json:"redo_share"`
@@ -63,6 +65,7 @@ func Default() Rule {
 		PassConfidence: 0.99,
 		Confirm:        10,
 		ConfirmAlpha:   0.05,
+		NullChance:     1,
 		RedoShare:      0.30,
 	}
 }

@@ -19,19 +19,13 @@ import (
 	"testing"
 )
 
-// changes are the lines of c5677a4 that could not stay, with their replacement, if any, and the reason.
+// changes are the lines of c5677a4 that could not stay, with their replacement and the reason.
 var changes = map[string]struct{ instead, reason string }{
 	"dyno gate --baseline string=bench/replay/baseline.json": {
 		"dyno gate --baseline string=bench/counters/baseline.json", "the file lies there in the checkout that is judged",
 	},
 	"dyno gate --waivers string=bench/replay/waivers.yaml": {
 		"dyno gate --waivers string=bench/counters/waivers.yaml", "the file lies there in the checkout that is judged",
-	},
-	"dyno compare: verdict.json.decision.findings[].null_range[] number": {
-		"", "comparisons of base with itself widen the interval: there is no range that they must keep to",
-	},
-	"dyno compare: verdict.json.decision.rule.null_chance number": {
-		"", "it was the chance of leaving that range",
 	},
 }
 
@@ -55,9 +49,7 @@ func Keeps(t testing.TB, name string, offered []string) {
 	}
 	for _, line := range promised {
 		if c, ok := changes[line]; ok {
-			if line = c.instead; line == "" {
-				continue
-			}
+			line = c.instead
 		}
 		if _, ok := slices.BinarySearch(offered, line); !ok {
 			t.Errorf("%s: users rely on this, and it is not there: %s", file, line)
