@@ -294,8 +294,8 @@ func (s *Shard) committed(g *group, current bool) (list []kmsg.OffsetFetchReques
 	return list
 }
 
-// refreshPatience bounds the wait for what the others know of topics.
-const refreshPatience = 5 * time.Second
+// refreshTimeout bounds the wait for what the others know of topics.
+const refreshTimeout = 5 * time.Second
 
 // knowsTopics reports whether this node has heard of every topic that the shard has offsets of. A topic that it does
 // not know is then deleted. It asks the cluster only if doubt, which is called with mu held, returns true. One answer
@@ -305,7 +305,7 @@ func (s *Shard) knowsTopics(ctx context.Context, doubt func() bool) bool {
 	ask := !s.topicsKnown.Load() && doubt()
 	s.mu.Unlock()
 	if ask {
-		ctx, cancel := context.WithTimeout(ctx, refreshPatience)
+		ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
 		defer cancel()
 		if s.cfg.Refresh(ctx) == nil {
 			s.topicsKnown.Store(true)

@@ -276,7 +276,7 @@ func noteErrors(b *runner.Environment, res *load.Result) {
 // checkOldest reads the oldest retained records for about two seconds and compares their checksums. These records
 // have been through reclaim. Error: ErrViolation.
 func (s Sustained) checkOldest(ctx context.Context, t *testbed) (err error) {
-	// Retention goes on for a while after the load, and a reader that it overtakes fails.
+	// Retention still deletes records after the load has ended, and a reader fails if retention overtakes it.
 	for range checkAttempts {
 		if err := pause(ctx, 2*RetentionEvery); err != nil {
 			return err
