@@ -151,8 +151,9 @@ func (g *groups) config(h *hosting.Replica, term ids.Term, barrier bool) coordin
 			}
 			return names
 		},
-		Own:     n.ownSettings,
-		Version: func() uint64 { return uint64(n.meta.Image().Index) }, PastMS: n.certainTime, Barrier: barrier,
+		Own:      n.ownSettings,
+		Migrates: func() bool { return n.meta.Image().Level() >= metadata.LevelMixed },
+		Version:  func() uint64 { return uint64(n.meta.Image().Index) }, PastMS: n.certainTime, Barrier: barrier,
 		NowMS: func() int64 { return n.raft.Clock().Now }, NewID: rand.Text,
 		Logger: n.cfg.Log.With("node", n.identity.NodeID, "partition", h.Number),
 	}
@@ -281,8 +282,8 @@ func (b backend) coordinator(group string) (kafka.Broker, error) {
 const groupsReplicas = 3
 
 // groupsTopic places the topic that keeps groups, as this node is configured, whatever the request
-// asks for. Fenced nodes get replicas, too: the topic is often made while a cluster starts, and keeps
-// the replicas that it was made with.
+// asks for. Fenced nodes get replicas, too: the topic is often made while a cluster starts. The
+// balancer adds replicas when a smaller cluster has grown.
 func (b backend) groupsTopic() (*metadata.CreateTopic, error) {
 	view := b.placementView()
 	for i := range view.Nodes {

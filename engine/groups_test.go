@@ -158,6 +158,7 @@ func TestRegexMatchesInternalTopics(t *testing.T) {
 	}
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Group, req.MemberID, req.RebalanceTimeoutMillis, req.SubscribedTopicRegex = "g", "m", 60_000, new("__.*")
+	req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	resp, err := req.RequestWith(t.Context(), b.client())
 	if err != nil || resp.Assignment == nil || len(resp.Assignment.Topics) != 1 {
 		t.Errorf("got %+v, %v; want the topic of the groups", resp, err)

@@ -12,13 +12,19 @@ import (
 
 // The type of group that ListGroups tells, and the protocol type of those that read topics.
 const (
-	typeClassic  = "Classic"
-	typeConsumer = "Consumer"
+	typeClassic  = "classic"
+	typeConsumer = "consumer"
 	kindConsumer = "consumer"
 )
 
-// Describe answers for one group of a DescribeGroups request. Source: Kafka's ClassicGroup.describe:
-// members, and what they read, are told of a stable group only.
+// The types of member that ConsumerGroupDescribe tells.
+const (
+	memberTypeClassic  = 0
+	memberTypeConsumer = 1
+)
+
+// Describe answers for one group of a DescribeGroups request. As in Kafka, only a stable group
+// shows its protocol and the subscriptions of its members.
 func (s *Shard) Describe(name string, version int16) kmsg.DescribeGroupsResponseGroup {
 	resp := kmsg.NewDescribeGroupsResponseGroup()
 	resp.Group = name
@@ -44,8 +50,9 @@ func (s *Shard) Describe(name string, version int16) kmsg.DescribeGroupsResponse
 	for _, m := range g.byID() {
 		r := kmsg.NewDescribeGroupsResponseGroupMember()
 		r.MemberID, r.InstanceID, r.ClientID, r.ClientHost = m.id, m.instance, m.client.ID, m.client.Host
+		r.MemberAssignment = m.part
 		if g.phase == stable {
-			r.ProtocolMetadata, r.MemberAssignment = m.metadata(g.protocol), m.part
+			r.ProtocolMetadata = m.metadata(g.protocol)
 		}
 		resp.Members = append(resp.Members, r)
 	}
@@ -66,7 +73,7 @@ func (g *group) consumerState() string {
 		return "Assigning"
 	}
 	for _, m := range g.consumers {
-		if m.epoch != g.epoch || !maps.Equal(m.held, m.target) {
+		if m.away || m.epoch != g.epoch || !maps.Equal(m.held, m.target) {
 			return "Reconciling"
 		}
 	}
@@ -92,14 +99,15 @@ func (s *Shard) DescribeConsumers(name string) kmsg.ConsumerGroupDescribeRespons
 	resp.State, resp.Epoch, resp.AssignmentEpoch, resp.AssignorName = g.consumerState(), g.epoch, g.assignedEpoch, cmp.Or(g.assignor, assignorDefault)
 	for _, m := range g.sorted() {
 		r := kmsg.NewConsumerGroupDescribeResponseGroupMember()
-		r.MemberID, r.InstanceID, r.MemberEpoch, r.ClientID, r.ClientHost, r.SubscribedTopics = m.id, m.instance, m.epoch, m.client.ID, m.client.Host, m.names
+		r.MemberID, r.InstanceID, r.MemberEpoch, r.ClientID, r.ClientHost, r.SubscribedTopics = m.id, m.instance, m.shownEpoch(), m.client.ID, m.client.Host, m.names
 		if rack := m.rack; rack != "" { // the answer is written without the lock
 			r.RackID = &rack
 		}
-		if regex := m.regex; regex != "" {
-			r.SubscribedTopicRegex = &regex
+		r.SubscribedTopicRegex, r.MemberType = new(m.regex), memberTypeConsumer
+		if m.classic != nil {
+			r.MemberType = memberTypeClassic
 		}
-		r.MemberType, r.Assignment, r.TargetAssignment = 1, g.named(m.held), g.named(m.target)
+		r.Assignment, r.TargetAssignment = g.named(m.held), g.named(m.target)
 		resp.Members = append(resp.Members, r)
 	}
 	return resp
@@ -144,7 +152,7 @@ func (s *Shard) List(states, types []string) ([]kmsg.ListGroupsResponseGroup, er
 
 // named finds a name as people write it.
 func named(list []string, name string) bool {
-	return slices.ContainsFunc(list, func(s string) bool { return strings.EqualFold(s, name) })
+	return slices.ContainsFunc(list, func(s string) bool { return strings.EqualFold(strings.TrimSpace(s), name) })
 }
 
 // Delete deletes a group without members, and its offsets.
@@ -168,11 +176,13 @@ func (s *Shard) delete(name string, done chan<- int16) int16 {
 	case !g.vacant():
 		return codeNonEmptyGroup
 	}
+	defer s.schedule(g)
+	clear(g.pending)
 	all := make([]place, 0, len(g.offsets))
 	for p := range g.offsets {
 		all = append(all, p)
 	}
-	return CodeOf(s.drop(g, all, done))
+	return CodeOf(s.drop(g, all, true, done))
 }
 
 // DeleteOffsets answers an OffsetDelete request: offsets of topics that members read stay.
@@ -192,6 +202,8 @@ func (s *Shard) deleteOffsets(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDe
 	switch {
 	case s.state != nil:
 		return CodeOf(s.state)
+	case !validGroup(req.Group):
+		return codeInvalidGroup
 	case g == nil:
 		return codeGroupNotFound
 	case !g.vacant() && g.kind != kindConsumer:
@@ -200,6 +212,7 @@ func (s *Shard) deleteOffsets(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDe
 	reads, all := g.subscribed()
 	var list []place
 	for _, t := range req.Topics {
+		info, _ := s.cfg.Topics(t.Topic)
 		rt := kmsg.NewOffsetDeleteResponseTopic()
 		rt.Topic = t.Topic
 		for _, p := range t.Partitions {
@@ -207,6 +220,8 @@ func (s *Shard) deleteOffsets(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDe
 			rp.Partition = p.Partition
 			at := place{t.Topic, p.Partition}
 			switch {
+			case p.Partition < 0 || int(p.Partition) >= info.Partitions:
+				rp.ErrorCode = codeUnknownTopic
 			case !g.vacant() && (all || reads[t.Topic]):
 				rp.ErrorCode = codeSubscribed
 			case g.offsets[at] != nil && !slices.Contains(list, at):
@@ -220,7 +235,8 @@ func (s *Shard) deleteOffsets(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDe
 		done <- codeNone
 		return codeNone
 	}
-	return CodeOf(s.drop(g, list, done))
+	g.lingers = true
+	return CodeOf(s.drop(g, list, false, done))
 }
 
 // subscribed are the topics that members read; all where what one of them said cannot be read.

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -36,6 +37,7 @@ func (s *Shard) Join(gone <-chan struct{}, req *kmsg.JoinGroupRequest, c Client)
 	case <-s.ctx.Done(): // the log answers nobody any more
 		a = joined{code: codeNotCoordinator, id: req.MemberID}
 	}
+	a.code = cmp.Or(a.code, s.await(s.ctx, a.committed))
 	resp.ErrorCode, resp.MemberID, resp.Generation = a.code, a.id, -1
 	resp.Protocol, resp.ProtocolType = &a.protocol, &a.kind
 	if a.code != codeNone {
@@ -57,8 +59,6 @@ func (s *Shard) join(req *kmsg.JoinGroupRequest, c Client, answer chan joined) *
 		return refuse(codeInvalidGroup)
 	case session < set.SessionMin || session > set.SessionMax:
 		return refuse(codeInvalidSession)
-	case req.ProtocolType == "" || len(req.Protocols) == 0:
-		return refuse(codeInconsistentProtocol)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -69,18 +69,19 @@ func (s *Shard) join(req *kmsg.JoinGroupRequest, c Client, answer chan joined) *
 	if g == nil && req.MemberID != "" {
 		return refuse(codeUnknownMember)
 	}
-	if g == nil {
-		g = s.group(req.Group)
-	}
-	if len(g.consumers) > 0 {
+	if req.ProtocolType == "" || len(req.Protocols) == 0 {
 		return refuse(codeInconsistentProtocol)
 	}
+	g = s.group(req.Group)
 	defer s.schedule(g)
 	now := time.Now()
 	m := &member{id: req.MemberID, instance: req.InstanceID, client: c, session: session, rebalance: millis(req.RebalanceTimeoutMillis),
 		protocols: req.Protocols, seen: now}
 	if req.Version == 0 {
 		m.rebalance = m.session
+	}
+	if len(g.consumers) > 0 {
+		return s.joinConsumers(g, req, m, set.MembersMax)
 	}
 	_, pending := g.pending[m.id]
 	known := g.members[m.id]
@@ -289,6 +290,9 @@ func (s *Shard) Sync(gone <-chan struct{}, req *kmsg.SyncGroupRequest) *kmsg.Syn
 	case <-s.ctx.Done():
 		a = synced{code: codeNotCoordinator}
 	}
+	if code := s.await(s.ctx, a.committed); code != codeNone {
+		a = synced{code: code}
+	}
 	resp.ErrorCode, resp.MemberAssignment = a.code, a.part
 	if a.code == codeNone {
 		resp.ProtocolType, resp.Protocol = &a.kind, &a.protocol
@@ -299,6 +303,9 @@ func (s *Shard) Sync(gone <-chan struct{}, req *kmsg.SyncGroupRequest) *kmsg.Syn
 func (s *Shard) sync(req *kmsg.SyncGroupRequest, answer chan synced) *synced {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if g := s.consumerGroup(req.Group); g != nil {
+		return s.syncConsumers(g, req)
+	}
 	g, m, code := s.member(req.Group, req.MemberID, req.InstanceID, req.Generation)
 	switch {
 	case code != codeNone:
@@ -356,6 +363,14 @@ func (s *Shard) assign(g *group, err error) {
 	g.planned = nil
 }
 
+// consumerGroup returns the group if it has members of the consumer protocol, or nil; mu is held.
+func (s *Shard) consumerGroup(name string) *group {
+	if g := s.groups[name]; s.state == nil && g != nil && len(g.consumers) > 0 {
+		return g
+	}
+	return nil
+}
+
 // member finds who sends a request in a generation; mu is held.
 func (s *Shard) member(group, id string, instance *string, generation int32) (*group, *member, int16) {
 	if !validGroup(group) {
@@ -391,6 +406,10 @@ func (s *Shard) Heartbeat(req *kmsg.HeartbeatRequest) *kmsg.HeartbeatResponse {
 	resp := req.ResponseKind().(*kmsg.HeartbeatResponse)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if g := s.consumerGroup(req.Group); g != nil {
+		resp.ErrorCode = s.heartbeatConsumers(g, req)
+		return resp
+	}
 	g, m, code := s.member(req.Group, req.MemberID, req.InstanceID, req.Generation)
 	if resp.ErrorCode = code; code != codeNone {
 		return resp
@@ -402,63 +421,74 @@ func (s *Shard) Heartbeat(req *kmsg.HeartbeatRequest) *kmsg.HeartbeatResponse {
 	return resp
 }
 
-// Leave answers a LeaveGroup request.
+// Leave answers a LeaveGroup request. The removal of consumers is committed by then.
 func (s *Shard) Leave(req *kmsg.LeaveGroupRequest) *kmsg.LeaveGroupResponse {
 	resp := req.ResponseKind().(*kmsg.LeaveGroupResponse)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	switch {
-	case !validGroup(req.Group):
-		resp.ErrorCode = codeInvalidGroup
-		return resp
-	case s.state != nil:
-		resp.ErrorCode = CodeOf(s.state)
-		return resp
-	case req.Version < 3:
-		resp.ErrorCode = s.leave(req.Group, req.MemberID, nil)
-		return resp
+	members := req.Members
+	if req.Version < 3 {
+		members = []kmsg.LeaveGroupRequestMember{{MemberID: req.MemberID}}
 	}
-	for _, l := range req.Members {
-		r := kmsg.NewLeaveGroupResponseMember()
-		r.MemberID, r.InstanceID, r.ErrorCode = l.MemberID, l.InstanceID, s.leave(req.Group, l.MemberID, l.InstanceID)
-		resp.Members = append(resp.Members, r)
+	committed := s.leave(req.Group, members, resp)
+	resp.ErrorCode = cmp.Or(resp.ErrorCode, s.await(s.ctx, committed))
+	if req.Version < 3 && resp.ErrorCode == codeNone {
+		resp.ErrorCode = resp.Members[0].ErrorCode
 	}
 	return resp
 }
 
-// leave takes a member out; a static one may be named by its instance alone.
-func (s *Shard) leave(name, id string, instance *string) int16 {
-	g := s.groups[name]
-	if g == nil {
-		return codeUnknownMember
+// leave removes members and fills in the response. It returns the result of settle, or nil.
+func (s *Shard) leave(name string, members []kmsg.LeaveGroupRequestMember, resp *kmsg.LeaveGroupResponse) <-chan int16 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !validGroup(name) {
+		resp.ErrorCode = codeInvalidGroup
+		return nil
 	}
+	if s.state != nil {
+		resp.ErrorCode = CodeOf(s.state)
+		return nil
+	}
+	g := s.group(name)
 	defer s.schedule(g)
-	if _, ok := g.pending[id]; ok {
-		delete(g.pending, id)
-		if g.phase == joining {
-			s.rebalance(g, time.Now()) // nobody else may be missing
-		}
-		return codeNone
-	}
-	if instance != nil {
-		switch now, ok := g.instances[*instance]; {
-		case !ok:
-			return codeUnknownMember
-		case id != "" && id != now:
-			return codeFencedInstance
+	consumers := map[*consumer]bool{}
+	for _, l := range members {
+		id, code := g.leaver(l.MemberID, l.InstanceID)
+		_, pending := g.pending[id]
+		switch {
+		case code != codeNone:
+		case g.consumers[id] != nil:
+			consumers[g.consumers[id]] = true
+		case g.members[id] != nil:
+			s.remove(g, time.Now(), g.members[id])
+		case pending:
+			if delete(g.pending, id); g.phase == joining {
+				s.rebalance(g, time.Now()) // nobody else may be missing
+			}
 		default:
-			id = now
+			code = codeUnknownMember
 		}
+		resp.Members = append(resp.Members,
+			kmsg.LeaveGroupResponseMember{MemberID: l.MemberID, InstanceID: l.InstanceID, ErrorCode: code})
 	}
-	if m := g.consumers[id]; m != nil { // An administrator removes a member of the consumer protocol.
-		return s.evict(g, m)
+	if len(consumers) == 0 {
+		return nil
 	}
-	m := g.members[id]
-	if m == nil {
-		return codeUnknownMember
+	return s.evict(g, slices.Collect(maps.Keys(consumers))...)
+}
+
+// leaver returns the id of a member that is to leave. A static member may be named by its instance alone.
+func (g *group) leaver(id string, instance *string) (string, int16) {
+	if _, pending := g.pending[id]; pending || instance == nil {
+		return id, codeNone
 	}
-	s.remove(g, time.Now(), m)
-	return codeNone
+	switch current, ok := g.instances[*instance]; {
+	case !ok:
+		return "", codeUnknownMember
+	case id != "" && id != current:
+		return "", codeFencedInstance
+	default:
+		return current, codeNone
+	}
 }
 
 // remove takes members out of the group, and has the others share what they read.

@@ -22,6 +22,7 @@ const (
 	codeInvalidSession       = 26
 	codeRebalancing          = 27
 	codeInvalidCommitSize    = 28
+	codeUnsupportedVersion   = 35
 	codeNonEmptyGroup        = 68
 	codeGroupNotFound        = 69
 	codeMemberIDRequired     = 79

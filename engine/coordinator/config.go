@@ -13,13 +13,16 @@ import (
 // Topic is where groups are kept.
 const Topic = "__consumer_offsets"
 
-// Config of a Shard. All fields are required, but for Own.
+// Config of a Shard. All fields are required, but for Own and Migrates.
 type Config struct {
 	Log Log
 	// Settings are read with each request: brokers can be told new ones at run time.
 	Settings func() Settings
 	// Own puts in place what one group has of its own; may be nil.
 	Own func(group string, of *Settings)
+	// Migrates reports whether a group may have members of both protocols. An older dyno cannot read the records of
+	// such a group. Nil means no.
+	Migrates func() bool
 	// Topics finds a topic by name, as this node sees it now.
 	Topics func(name string) (TopicInfo, bool)
 	// Refresh makes Topics complete as of the call: it waits until this node knows every committed change of them.

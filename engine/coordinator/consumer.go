@@ -2,10 +2,12 @@ package coordinator
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"maps"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -22,7 +24,7 @@ import (
 //	held      what it may read: a partition is added once nobody else has it
 //
 // Behaviour, after GroupMetadataManager.consumerGroupHeartbeat and CurrentAssignmentBuilder of Kafka
-// 4.0. Differs from Kafka: a group has members of one protocol at a time.
+// 4.1. Such a group may also have classic members: see migration.go.
 
 // consumer is a member by that protocol.
 type consumer struct {
@@ -35,14 +37,16 @@ type consumer struct {
 	match     *regexp.Regexp
 	assignor  string        // that it wants; "" any
 	rebalance time.Duration // the most time that it takes to give partitions back
+	classic   *classicState // nil unless the member uses the classic protocol
 
 	epoch, previous int32
 	away            bool // a static member that will be back within its session
 	held, revoking  shares
 	target          shares
+	told            bool // This coordinator has sent held to the client, and no write has failed since.
 
 	seen   time.Time
-	revoke time.Time // until when it has to give back; zero where there is nothing
+	revoke time.Time // the deadline for giving partitions back, or for a classic member's next request; may be zero
 }
 
 // share is a partition as a member has it, shares a set of them that is never changed.
@@ -88,12 +92,11 @@ type beat struct {
 	now    time.Time
 	owned  shares // what the client has; nil: it does not say
 	resp   *kmsg.ConsumerGroupHeartbeatResponse
+
+	regexErr error // set by check; an unknown or fenced member is reported first
 }
 
-func (b *beat) refuse(code int16, why string) bool {
-	b.resp.ErrorCode, b.resp.ErrorMessage = code, &why
-	return false
-}
+func (b *beat) refuse(code int16, why string) { b.resp.ErrorCode, b.resp.ErrorMessage = code, &why }
 
 // ConsumerHeartbeat answers a ConsumerGroupHeartbeat request once what it changes is committed.
 func (s *Shard) ConsumerHeartbeat(ctx context.Context, req *kmsg.ConsumerGroupHeartbeatRequest, c Client) *kmsg.ConsumerGroupHeartbeatResponse {
@@ -107,69 +110,82 @@ func (s *Shard) ConsumerHeartbeat(ctx context.Context, req *kmsg.ConsumerGroupHe
 			}
 		}
 	}
-	done := make(chan int16, 1)
-	if b.check() && s.beat(b, done) {
-		if code := s.await(ctx, done); code != codeNone {
-			b.resp.ErrorCode, b.resp.Assignment = code, nil
-		}
+	if code, why := b.check(); code != codeNone {
+		b.refuse(code, why)
+	} else if code := s.await(ctx, s.beat(b)); code != codeNone {
+		b.resp.ErrorCode, b.resp.Assignment = code, nil
 	}
 	return b.resp
 }
 
-// check refuses what no heartbeat may say.
-func (b *beat) check() bool {
+// check returns the error of a request that is invalid in any state of the group.
+func (b *beat) check() (code int16, why string) {
+	blank := func(s *string) bool { return s != nil && strings.TrimSpace(*s) == "" }
+	joins := b.MemberEpoch == epochJoin
 	switch {
-	case !validGroup(b.Group):
-		return b.refuse(codeInvalidRequest, "a group needs a name")
-	case b.MemberID == "" && (b.Version >= 1 || b.MemberEpoch != epochJoin):
-		return b.refuse(codeInvalidRequest, "a member needs an id")
+	case !validGroup(b.Group) || blank(&b.Group):
+		return codeInvalidRequest, "a group needs a name"
+	case blank(&b.MemberID) && (b.Version >= 1 || b.MemberEpoch > epochJoin || b.MemberEpoch == epochLeave):
+		return codeInvalidRequest, "a member needs an id"
+	case blank(b.InstanceID) || blank(b.RackID):
+		return codeInvalidRequest, "an instance id or a rack must not be empty"
 	case b.MemberEpoch < epochAway, b.MemberEpoch == epochAway && b.InstanceID == nil:
-		return b.refuse(codeInvalidRequest, "there is no such member epoch")
-	case b.MemberEpoch == epochJoin && (b.RebalanceTimeoutMillis <= 0 || b.SubscribedTopicNames == nil && b.SubscribedTopicRegex == nil):
-		return b.refuse(codeInvalidRequest, "a member that joins says which topics it reads, and how long a rebalance may take")
-	case b.MemberEpoch == epochJoin && len(b.owned) > 0:
-		return b.refuse(codeInvalidRequest, "a member that joins owns nothing")
+		return codeInvalidRequest, "there is no such member epoch"
+	case joins && (b.RebalanceTimeoutMillis <= 0 || b.SubscribedTopicNames == nil && b.SubscribedTopicRegex == nil):
+		return codeInvalidRequest, "a member that joins must name its topics and its rebalance timeout"
+	case joins && (b.Topics == nil || len(b.Topics) > 0):
+		return codeInvalidRequest, "a member that joins must send an empty list of partitions"
 	case b.ServerAssignor != nil && assignors[*b.ServerAssignor] == nil:
-		return b.refuse(codeUnsupportedAssignor, "there are the assignors uniform and range")
+		return codeUnsupportedAssignor, "there are the assignors uniform and range"
 	}
 	if b.SubscribedTopicRegex != nil {
-		if _, err := wholeName(*b.SubscribedTopicRegex); err != nil {
-			return b.refuse(codeInvalidRegex, err.Error())
-		}
+		_, b.regexErr = wholeName(*b.SubscribedTopicRegex)
 	}
-	return true
+	if joins && b.regexErr != nil {
+		return codeInvalidRegex, b.regexErr.Error()
+	}
+	return codeNone, ""
 }
 
-// beat does what a heartbeat asks for. It returns false where that was refused; done hears the
-// log otherwise.
-func (s *Shard) beat(b *beat, done chan<- int16) bool {
+// beat applies a heartbeat. It returns the result of settle, or nil if it has refused the heartbeat.
+func (s *Shard) beat(b *beat) <-chan int16 {
 	set := s.cfg.settings(b.Group)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.state != nil {
-		return b.refuse(CodeOf(s.state), s.state.Error())
+		b.refuse(CodeOf(s.state), s.state.Error())
+		return nil
 	}
-	g := s.groups[b.Group]
-	switch {
-	case g == nil && b.MemberEpoch != epochJoin:
-		return b.refuse(codeUnknownMember, "there is no such member")
-	case g == nil:
-		g = s.group(b.Group)
-	case g.phase != empty:
-		return b.refuse(codeGroupNotFound, "the group has members of the classic protocol, which have to leave first")
+	if g := s.groups[b.Group]; b.MemberEpoch != epochJoin && (g == nil || !g.byCoordinator()) {
+		b.refuse(codeGroupNotFound, "there is no group "+b.Group+" of the consumer protocol")
+		return nil
 	}
+	g, w := s.group(b.Group), newBatch(s.cfg.NowMS())
 	defer s.schedule(g)
-	w := newBatch(s.cfg.NowMS())
+	if g.phase != empty {
+		if err := s.upgrade(g, w, b.now, set.MembersMax); err != nil {
+			b.refuse(codeGroupNotFound, err.Error())
+			return nil
+		}
+	}
 	if b.MemberEpoch < 0 {
-		return s.goes(g, b, w) && s.settle(g, b, w, done)
+		s.goes(g, b, w)
+	} else if m := s.comes(g, b, w, set); m != nil {
+		s.step(g, m, b, w)
+		b.resp.HeartbeatIntervalMillis = int32(set.HeartbeatInterval.Milliseconds())
 	}
-	m := s.comes(g, b, w, set)
-	if m == nil {
-		return false
+	if b.resp.ErrorCode != codeNone && w.n == 0 {
+		return nil
 	}
+	return s.settle(g, w)
+}
+
+// step takes a member one step towards its target, and fills in the response.
+func (s *Shard) step(g *group, m *consumer, b *beat, w *batch) {
 	before, held, revoking := m.record(), m.held, m.revoking
-	lost := b.MemberEpoch != m.epoch // an answer, or all: the client does not know what it has
-	if m.subscribe(b) {
+	lost := !m.told || b.MemberEpoch != m.epoch // The client may have missed an assignment.
+	m.classic = nil
+	if m.subscribe(b.ConsumerGroupHeartbeatRequest) {
 		g.bump()
 	}
 	s.aim(g)
@@ -179,21 +195,23 @@ func (s *Shard) beat(b *beat, done chan<- int16) bool {
 	} else if m.revoke.IsZero() || !maps.Equal(revoking, m.revoking) {
 		m.revoke = b.now.Add(m.rebalance)
 	}
-	if after := m.record(); !bytes.Equal(before, after) {
+	if after := m.record(); !bytes.Equal(before, after) || b.MemberEpoch == epochJoin {
 		w.add(consumerKey(g.name, m.id), after)
 	}
 	id := m.id // the answer is written without the lock
-	b.resp.MemberID, b.resp.MemberEpoch, b.resp.HeartbeatIntervalMillis = &id, m.epoch, int32(set.HeartbeatInterval.Milliseconds())
-	if lost || b.MemberEpoch == epochJoin || b.owned != nil || !maps.Equal(held, m.held) {
-		b.resp.Assignment = m.held.response()
+	b.resp.MemberID, b.resp.MemberEpoch = &id, m.epoch
+	// A client sends all fields after it has lost a response.
+	full := b.RebalanceTimeoutMillis != -1 && b.owned != nil &&
+		(b.SubscribedTopicNames != nil || b.SubscribedTopicRegex != nil)
+	if lost || full || b.MemberEpoch == epochJoin || !maps.Equal(held, m.held) {
+		b.resp.Assignment, m.told = m.held.response(), true
 	}
-	return s.settle(g, b, w, done)
 }
 
-// settle has the log keep what a heartbeat changed. Where the log does not take it, the group is
-// ahead of it, and the next heartbeat writes all of it. One that changes nothing waits for what is on
-// its way: it may tell of that.
-func (s *Shard) settle(g *group, b *beat, w *batch, done chan<- int16) bool {
+// settle hands the changes of a consumer group to the log. The channel receives one code, once all changes so far are
+// committed: even a request that changes nothing may reveal an earlier change. If the log refuses a change, the group
+// is ahead of the log, and the next call writes the whole group.
+func (s *Shard) settle(g *group, w *batch) <-chan int16 {
 	if g.ahead {
 		for id := range g.dropped {
 			w.add(consumerKey(g.name, id), nil)
@@ -208,22 +226,21 @@ func (s *Shard) settle(g *group, b *beat, w *batch, done chan<- int16) bool {
 		g.savedEpoch = g.epoch
 		w.add(epochKey(g.name), g.epochRecord())
 	}
+	done := make(chan int16, 1)
 	if w.n == 0 && g.writing == 0 {
 		done <- codeNone
-		return true
+		return done
+	}
+	if w.n > 0 {
+		g.writing++
+		if err := s.append(w, func(_ ids.Offset, err error) { g.written(err) }); err != nil {
+			g.written(err)
+			done <- CodeOf(err)
+			return done
+		}
 	}
 	g.waiting = append(g.waiting, done)
-	if w.n == 0 {
-		return true
-	}
-	g.writing++
-	err := s.append(w, func(_ ids.Offset, err error) { g.written(err) })
-	if err != nil {
-		g.waiting = g.waiting[:len(g.waiting)-1]
-		g.written(err)
-		return b.refuse(CodeOf(err), err.Error())
-	}
-	return true
+	return done
 }
 
 // written tells all who wait once nothing is on its way to the log any more.
@@ -231,6 +248,9 @@ func (g *group) written(err error) {
 	g.writing--
 	if err != nil {
 		g.ahead, g.failed = true, err
+		for _, m := range g.consumers {
+			m.told = false
+		}
 	}
 	if g.writing > 0 {
 		return
@@ -244,61 +264,121 @@ func (g *group) written(err error) {
 	g.failed = nil
 }
 
-// comes finds the member that a heartbeat is of, or takes it in.
-func (s *Shard) comes(g *group, b *beat, w *batch, set Settings) *consumer {
-	refuse := func(code int16, why string) *consumer { b.refuse(code, why); return nil }
-	m := g.consumers[b.MemberID]
-	if b.InstanceID != nil {
-		switch old := g.consumers[g.instances[*b.InstanceID]]; {
-		case old == nil || old == m:
-		case b.MemberEpoch != epochJoin:
-			return refuse(codeFencedInstance, "another member has taken over the instance")
-		case !old.away:
-			return refuse(codeUnreleasedInstance, "another member has the instance, and has to leave first")
-		default: // it is back under another id, and gets what it had
-			delete(g.consumers, old.id)
-			g.drop(w, old.id)
-			m = old
-			m.id, m.client = b.MemberID, b.client
-			g.consumers[m.id], g.instances[*b.InstanceID] = m, m.id
-			m.away, m.epoch, m.previous, m.revoking = false, 0, 0, nil
-			return m
-		}
+// findConsumer finds a member by its id. If the request names an instance, the member must be that instance.
+func (g *group) findConsumer(id string, instance *string) (*consumer, int16) {
+	m := g.consumers[id]
+	if instance != nil {
+		m = g.staticConsumer(instance)
 	}
 	switch {
-	case m == nil && b.MemberEpoch != epochJoin:
-		return refuse(codeUnknownMember, "there is no such member")
-	case m == nil && len(g.consumers) >= set.MembersMax:
-		return refuse(codeGroupFull, "the group has as many members as it may")
 	case m == nil:
-		m = &consumer{id: b.MemberID, instance: b.InstanceID, client: b.client}
-		if m.id == "" {
-			m.id = s.cfg.NewID()
-		}
-		g.kind, g.consumers[m.id] = kindConsumer, m
-		if m.instance != nil {
-			g.instances[*m.instance] = m.id
-		}
-		g.bump()
-	case b.MemberEpoch == epochJoin: // it was started anew, or lost track of its epoch, and owns nothing
-		m.epoch, m.previous, m.held, m.revoking, m.away = 0, 0, nil, nil, false
-	case b.MemberEpoch != m.epoch && (b.MemberEpoch != m.previous || !b.owned.within(m.held)):
-		return refuse(codeFencedMemberEpoch, "the epoch is not the member's: it has to give up all partitions, and join again")
+		return nil, codeUnknownMember
+	case m.id != id:
+		return nil, codeFencedInstance
+	}
+	return m, codeNone
+}
+
+// staticConsumer returns the member of an instance, or nil.
+func (g *group) staticConsumer(instance *string) *consumer {
+	if instance == nil {
+		return nil
+	}
+	if id, ok := g.instances[*instance]; ok {
+		return g.consumers[id]
+	}
+	return nil
+}
+
+// sender finds the member of a heartbeat that does not join, or refuses the heartbeat.
+func (g *group) sender(b *beat) *consumer {
+	m, code := g.findConsumer(b.MemberID, b.InstanceID)
+	switch code {
+	case codeUnknownMember:
+		b.refuse(code, "there is no such member")
+	case codeFencedInstance:
+		b.refuse(code, "another member has taken over the instance")
 	}
 	return m
 }
 
+// comes finds the member of a heartbeat, or adds it. It returns nil if it has refused the heartbeat.
+func (s *Shard) comes(g *group, b *beat, w *batch, set Settings) *consumer {
+	refuse := func(code int16, why string) *consumer { b.refuse(code, why); return nil }
+	if b.MemberEpoch != epochJoin {
+		m := g.sender(b)
+		// The previous epoch is valid if the client has missed only a response that took nothing away.
+		if m != nil && b.MemberEpoch != m.shownEpoch() &&
+			(m.away || b.MemberEpoch != m.previous || b.owned == nil || !b.owned.within(m.held)) {
+			return refuse(codeFencedMemberEpoch, "the member epoch is stale: give up all partitions and join again")
+		}
+		if m != nil && b.regexErr != nil {
+			return refuse(codeInvalidRegex, b.regexErr.Error())
+		}
+		return m
+	}
+	id := b.MemberID
+	if id == "" {
+		id = s.cfg.NewID()
+	}
+	m, old := g.consumers[id], g.staticConsumer(b.InstanceID)
+	switch {
+	case old != nil && old != m && !old.away && old.classic == nil:
+		return refuse(codeUnreleasedInstance, "another member has the instance, and has to leave first")
+	case old != nil && old != m: // The instance is back under another id, and gets the partitions that it had.
+		if m != nil {
+			g.without(w, m)
+		}
+		g.rename(w, old, id)
+		m = old
+	case m == nil && len(g.consumers) >= set.MembersMax:
+		return refuse(codeGroupFull, "the group has as many members as it may")
+	case m == nil:
+		m = &consumer{id: id, instance: b.InstanceID}
+		g.add(m)
+	default: // The client has restarted or lost its epoch, and owns nothing.
+		m.epoch, m.previous, m.held, m.revoking, m.away = 0, 0, nil, nil, false
+		g.setInstance(m, cmp.Or(b.InstanceID, m.instance))
+	}
+	m.client = b.client
+	return m
+}
+
+// add adds a new member.
+func (g *group) add(m *consumer) {
+	g.kind, g.generation, g.consumers[m.id] = kindConsumer, 0, m
+	g.setInstance(m, m.instance)
+	g.bump()
+}
+
+func (g *group) setInstance(m *consumer, instance *string) {
+	if m.instance != nil && g.instances[*m.instance] == m.id {
+		delete(g.instances, *m.instance)
+	}
+	if m.instance = instance; instance != nil {
+		g.instances[*instance] = m.id
+	}
+}
+
+// rename gives a static member the id of its restarted client.
+func (g *group) rename(w *batch, m *consumer, id string) {
+	delete(g.consumers, m.id)
+	g.drop(w, m.id)
+	m.id, m.away, m.epoch, m.previous, m.revoking = id, false, 0, 0, nil
+	g.consumers[id], g.instances[*m.instance] = m, id
+}
+
 // subscribe takes over what a heartbeat says of its member, and says whether others may get another
 // part for it.
-func (m *consumer) subscribe(b *beat) (changed bool) {
+func (m *consumer) subscribe(b *kmsg.ConsumerGroupHeartbeatRequest) (changed bool) {
 	if b.RebalanceTimeoutMillis > 0 {
 		m.rebalance = millis(b.RebalanceTimeoutMillis)
 	}
 	if b.RackID != nil {
 		m.rack = *b.RackID
 	}
-	if b.ServerAssignor != nil && *b.ServerAssignor != m.assignor {
-		m.assignor, changed = *b.ServerAssignor, true
+	if b.ServerAssignor != nil { // As in Kafka, the choice counts from the next rebalance on.
+		m.assignor = *b.ServerAssignor
 	}
 	if b.SubscribedTopicNames != nil {
 		if names := slices.Compact(slices.Sorted(slices.Values(b.SubscribedTopicNames))); !slices.Equal(names, m.names) {
@@ -323,31 +403,27 @@ func (m *consumer) compile() {
 func wholeName(regex string) (*regexp.Regexp, error) { return regexp.Compile("^(?:" + regex + ")$") }
 
 // goes takes a member out, or notes that a static one will be back.
-func (s *Shard) goes(g *group, b *beat, w *batch) bool {
-	m := g.consumers[b.MemberID]
+func (s *Shard) goes(g *group, b *beat, w *batch) {
+	m := g.sender(b)
 	switch {
 	case m == nil:
-		return b.refuse(codeUnknownMember, "there is no such member")
-	case b.InstanceID != nil && g.instances[*b.InstanceID] != m.id:
-		return b.refuse(codeFencedInstance, "another member has taken over the instance")
+		return
 	case b.MemberEpoch == epochAway:
 		m.away, m.seen = true, b.now
 		m.revoking, m.revoke = nil, time.Time{} // it reads nothing any more
 		w.add(consumerKey(g.name, m.id), m.record())
 	default:
 		g.without(w, m)
+		s.downgrade(g, w)
 	}
 	b.resp.MemberEpoch = b.MemberEpoch
-	return true
 }
 
 // without takes members out of the group: others get what they had.
 func (g *group) without(w *batch, list ...*consumer) {
 	for _, m := range list {
 		delete(g.consumers, m.id)
-		if m.instance != nil && g.instances[*m.instance] == m.id {
-			delete(g.instances, *m.instance)
-		}
+		g.setInstance(m, nil)
 		g.drop(w, m.id)
 	}
 	g.sinceMS = w.nowMS
@@ -363,112 +439,8 @@ func (g *group) drop(w *batch, id string) {
 	g.dropped[id] = true
 }
 
-// bump begins the group's next epoch, once for all that a heartbeat changes.
-func (g *group) bump() { g.epoch = g.savedEpoch + 1 }
-
-// aim gives each member a target where the group, or the topics that it reads, are others than
-// before.
-func (s *Shard) aim(g *group) {
-	if v := s.cfg.Version(); g.topics == nil || v != g.version || g.epoch != g.savedEpoch || g.epoch != g.assignedEpoch {
-		g.version = v
-		if topics := s.reads(g); !maps.Equal(topics, g.topics) {
-			g.topics = topics
-			g.bump()
-		}
-	}
-	if g.assignedEpoch == g.epoch {
-		return
-	}
-	g.assignor = g.wanted()
-	assignors[g.assignor](g)
-	if forced().has(mutLeftOut) {
-		g.leaveOut()
-	}
-	g.assignedEpoch = g.epoch
-}
-
-// reads finds the topics that members read, of those that there are.
-func (s *Shard) reads(g *group) map[string]TopicInfo {
-	out := map[string]TopicInfo{}
-	add := func(name string) {
-		if info, ok := s.cfg.Topics(name); ok {
-			out[name] = info
-		}
-	}
-	matched := map[string]bool{}
-	for _, m := range g.consumers {
-		for _, name := range m.names {
-			if _, ok := out[name]; !ok {
-				add(name)
-			}
-		}
-		if m.match != nil && !matched[m.regex] {
-			matched[m.regex] = true
-			for _, name := range s.cfg.Names() {
-				if m.match.MatchString(name) {
-					add(name)
-				}
-			}
-		}
-	}
-	return out
-}
-
-// subscribes says whether a member reads a topic.
-func (m *consumer) subscribes(name string) bool {
-	_, ok := slices.BinarySearch(m.names, name)
-	return ok || m.match != nil && m.match.MatchString(name)
-}
-
-// reconcile takes the member one step towards its target. owned is what its client has; nil where
-// that does not say.
-func (m *consumer) reconcile(owned shares, g *group) {
-	if len(m.revoking) > 0 && (owned == nil || owned.meets(m.revoking)) {
-		return // it has not given back yet
-	}
-	keep, drop := shares{}, shares{}
-	for p := range m.held {
-		if m.target[p] {
-			keep[p] = true
-		} else {
-			drop[p] = true
-		}
-	}
-	if len(drop) > 0 && (owned == nil || owned.meets(drop)) {
-		m.held, m.revoking = keep, drop
-		return
-	}
-	if len(keep) < len(m.target) {
-		taken := g.taken(m)
-		for p := range m.target {
-			if !taken[p] {
-				keep[p] = true
-			}
-		}
-	}
-	m.held, m.revoking = keep, nil
-	if m.epoch != g.assignedEpoch {
-		m.previous, m.epoch = m.epoch, g.assignedEpoch
-	}
-}
-
-// taken is what of m's target others have, or have not given back yet.
-func (g *group) taken(m *consumer) shares {
-	out := shares{}
-	for _, o := range g.consumers {
-		if o == m || forced().has(mutEarlyGrant) {
-			continue
-		}
-		for _, has := range []shares{o.held, o.revoking} {
-			for p := range has {
-				if m.target[p] {
-					out[p] = true
-				}
-			}
-		}
-	}
-	return out
-}
+// bump begins the group's next epoch, once for all that a request changes. An epoch that has targets is never reused.
+func (g *group) bump() { g.epoch = max(g.savedEpoch, g.assignedEpoch) + 1 }
 
 // response lists them by topic.
 func (s shares) response() *kmsg.ConsumerGroupHeartbeatResponseAssignment {
@@ -492,13 +464,23 @@ func (s shares) byTopic() map[ids.TopicID][]int32 {
 	return out
 }
 
+// shownEpoch is the member's epoch as its client knows it.
+func (m *consumer) shownEpoch() int32 {
+	if m.away {
+		return epochAway
+	}
+	return m.epoch
+}
+
 // reader finds who commits or reads offsets by the consumer protocol.
 func (g *group) reader(id string, epoch int32) (*consumer, int16) {
 	m := g.consumers[id]
 	switch {
 	case m == nil:
 		return nil, codeUnknownMember
-	case epoch != m.epoch || m.away:
+	case epoch != m.epoch && m.classic != nil:
+		return nil, codeIllegalGeneration
+	case epoch != m.shownEpoch():
 		return nil, codeStaleMemberEpoch
 	}
 	return m, codeNone
@@ -509,7 +491,7 @@ func (s *Shard) silent(g *group, now time.Time) {
 	session := s.cfg.settings(g.name).ConsumerSession
 	var gone []*consumer
 	for _, m := range g.consumers {
-		if now.Sub(m.seen) >= session || !m.revoke.IsZero() && !now.Before(m.revoke) {
+		if now.Sub(m.seen) >= m.sessionOr(session) || !m.revoke.IsZero() && !now.Before(m.revoke) {
 			gone = append(gone, m)
 		}
 	}
@@ -520,12 +502,10 @@ func (s *Shard) silent(g *group, now time.Time) {
 	s.evict(g, gone...)
 }
 
-// evict takes out members that have not asked for it. It returns a code if the log refuses the change, and does not
-// wait for the commit.
-func (s *Shard) evict(g *group, members ...*consumer) int16 {
+// evict removes members that have not sent a heartbeat to leave. It returns the result of settle.
+func (s *Shard) evict(g *group, members ...*consumer) <-chan int16 {
 	w := newBatch(s.cfg.NowMS())
 	g.without(w, members...)
-	b := &beat{resp: kmsg.NewPtrConsumerGroupHeartbeatResponse()}
-	s.settle(g, b, w, make(chan int16, 1))
-	return b.resp.ErrorCode
+	s.downgrade(g, w)
+	return s.settle(g, w)
 }

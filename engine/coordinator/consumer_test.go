@@ -46,6 +46,7 @@ func (r *reader) beat() {
 		if r.code == codeFencedMemberEpoch || r.code == codeUnknownMember {
 			r.epoch, r.has = epochJoin, shares{}
 		}
+		r.say = true
 		return
 	}
 	r.epoch, r.say = resp.MemberEpoch, false

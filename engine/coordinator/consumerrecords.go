@@ -51,6 +51,8 @@ type savedConsumer struct {
 	Away        bool         `json:"away,omitempty"`
 	Held        []savedShare `json:"held,omitempty"`
 	Revoking    []savedShare `json:"revoking,omitempty"`
+
+	Classic *classicState `json:"classic,omitempty"` // from cluster level 6 on
 }
 
 type savedShare struct {
@@ -70,7 +72,8 @@ func (g *group) epochRecord() []byte { return encode(savedEpoch{g.epoch, g.since
 
 func (m *consumer) record() []byte {
 	return encode(savedConsumer{Instance: m.instance, Rack: m.rack, Client: m.client, Names: m.names, Regex: m.regex, Assignor: m.assignor,
-		RebalanceMS: m.rebalance.Milliseconds(), Epoch: m.epoch, Previous: m.previous, Away: m.away, Held: m.held.save(), Revoking: m.revoking.save()})
+		RebalanceMS: m.rebalance.Milliseconds(), Epoch: m.epoch, Previous: m.previous, Away: m.away, Held: m.held.save(), Revoking: m.revoking.save(),
+		Classic: m.classic})
 }
 
 func (s shares) save() (out []savedShare) {
@@ -145,6 +148,7 @@ func (s *Shard) loadConsumer(kind int, key, value []byte) error {
 				return fmt.Errorf("%w: an epoch: %w", errRecord, err)
 			}
 			g.kind = kindConsumer
+			g.dropMembers()
 		}
 		g.epoch, g.savedEpoch, g.sinceMS = v.Epoch, v.Epoch, max(g.sinceMS, v.SinceMS)
 		return nil
@@ -160,9 +164,12 @@ func (s *Shard) loadConsumer(kind int, key, value []byte) error {
 	if err := json.Unmarshal(value, &v); err != nil {
 		return fmt.Errorf("%w: a member: %w", errRecord, err)
 	}
+	if v.Classic != nil && len(v.Classic.Protocols) == 0 {
+		return fmt.Errorf("%w: a classic member has no protocol", errRecord)
+	}
 	m := &consumer{id: id, instance: v.Instance, rack: v.Rack, client: v.Client, names: v.Names, regex: v.Regex, assignor: v.Assignor,
 		rebalance: time.Duration(v.RebalanceMS) * time.Millisecond, epoch: v.Epoch, previous: v.Previous, away: v.Away,
-		held: restoreShares(v.Held), revoking: restoreShares(v.Revoking)}
+		held: restoreShares(v.Held), revoking: restoreShares(v.Revoking), classic: v.Classic}
 	m.compile()
 	g.consumers[id] = m
 	if m.instance != nil {

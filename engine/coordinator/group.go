@@ -30,6 +30,7 @@ func (p phase) String() string {
 type group struct {
 	name    string
 	offsets map[place]*kept
+	lingers bool // OffsetDelete has run. The group exists even without offsets, until it is deleted or expires.
 
 	phase      phase
 	kind       string // protocol type: "consumer", "connect"; "" of a group that only has offsets
@@ -91,12 +92,14 @@ type joined struct {
 	kind, protocol string
 	skip           bool // a leader that came back has nothing to assign
 	members        []kmsg.JoinGroupResponseMember
+	committed      <-chan int16 // If it is not nil, the answer waits for the log.
 }
 
 type synced struct {
 	code           int16
 	kind, protocol string
 	part           []byte
+	committed      <-chan int16 // If it is not nil, the answer waits for the log.
 }
 
 func (m *member) answerJoin(a joined) {
@@ -219,7 +222,7 @@ func (g *group) next(session time.Duration) (at time.Time, ok bool) {
 		}
 	}
 	for _, m := range g.consumers {
-		earlier(m.seen.Add(session))
+		earlier(m.seen.Add(m.sessionOr(session)))
 		if !m.revoke.IsZero() {
 			earlier(m.revoke)
 		}
@@ -301,12 +304,29 @@ func (g *group) restore(record []byte) error {
 		}
 		g.phase = stable
 	}
+	if g.phase == stable { // The record of a downgrade may have failed.
+		clear(g.consumers)
+		g.epoch, g.savedEpoch = 0, 0
+	}
 	return nil
+}
+
+// dropMembers applies a record that ends the classic members of a group: the group was deleted or upgraded.
+func (g *group) dropMembers() {
+	for id, m := range g.members {
+		if m.instance != nil && g.consumers[id] == nil && g.instances[*m.instance] == id {
+			delete(g.instances, *m.instance)
+		}
+		g.stored = nil
+	}
+	clear(g.members)
+	g.phase = empty
 }
 
 // blank says that nothing is known of the group.
 func (g *group) blank() bool {
-	return g.vacant() && len(g.pending) == 0 && len(g.offsets) == 0 && g.stored == nil && g.savedEpoch == 0
+	return g.vacant() && len(g.pending) == 0 && len(g.offsets) == 0 && g.stored == nil && g.savedEpoch == 0 &&
+		!g.lingers
 }
 
 // vacant says that the group has no members. One that was given its id, and has not come with it, is none yet.

@@ -98,6 +98,9 @@ func TestStaleNodeDeletesNoOffsets(t *testing.T) {
 		b.topics["t"], b.unsure = TopicInfo{ID: ids.TopicID{9}, Partitions: 4}, errors.New("no majority")
 		b.open()
 		pass(2 * houseEvery)
+		if r := b.Offsets(b.t.Context(), &kmsg.OffsetFetchRequestGroup{Group: "g"}); r.ErrorCode != codeLoading {
+			t.Errorf("a client is not asked to retry: %+v", r)
+		}
 		if b.topics["t"], b.unsure = topics["t"], nil; b.read("t", 0) != 5 {
 			t.Error("the offset is gone")
 		}

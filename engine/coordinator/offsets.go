@@ -34,12 +34,13 @@ func (s *Shard) Commit(ctx context.Context, req *kmsg.OffsetCommitRequest) *kmsg
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
 	done := make(chan int16, 1)
 	list, code := s.commit(req, resp, done)
+	refused := code != codeNone // The error of the group comes before that of an offset's metadata.
 	if code == codeNone && len(list) > 0 && !forced().has(mutEarlyCommit) {
 		code = s.await(ctx, done)
 	}
 	for i := range resp.Topics {
 		for j := range resp.Topics[i].Partitions {
-			if p := &resp.Topics[i].Partitions[j]; p.ErrorCode == codeNone {
+			if p := &resp.Topics[i].Partitions[j]; p.ErrorCode == codeNone || refused && p.ErrorCode != codeUnknownTopic {
 				p.ErrorCode = code
 			}
 		}
@@ -47,8 +48,11 @@ func (s *Shard) Commit(ctx context.Context, req *kmsg.OffsetCommitRequest) *kmsg
 	return resp
 }
 
-// await waits until the log has answered.
+// await waits until the log has answered. It returns at once if done is nil.
 func (s *Shard) await(ctx context.Context, done <-chan int16) int16 {
+	if done == nil {
+		return codeNone
+	}
 	select {
 	case code := <-done:
 		return code
@@ -150,11 +154,14 @@ func (s *Shard) asked(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResp
 	return list
 }
 
+// consumerCommitVersion is the first version of OffsetCommit that knows the consumer protocol.
+const consumerCommitVersion = 9
+
 // committer is the group that an OffsetCommit request may write to: its member does, or a client
 // that assigns itself partitions, while there are no members.
 func (s *Shard) committer(req *kmsg.OffsetCommitRequest) (*group, int16) {
 	switch {
-	case !validGroup(req.Group):
+	case len(req.Group) > groupBytesMax: // Old clients that assign partitions themselves commit without a name.
 		return nil, codeInvalidGroup
 	case s.state != nil:
 		return nil, CodeOf(s.state)
@@ -164,17 +171,19 @@ func (s *Shard) committer(req *kmsg.OffsetCommitRequest) (*group, int16) {
 	switch {
 	case forced().has(mutZombies):
 		return g, codeNone
-	case g == nil && req.Generation >= 0:
+	case g == nil && !alone && req.Version >= consumerCommitVersion:
+		return nil, codeGroupNotFound
+	case g == nil && !alone:
 		return nil, codeIllegalGeneration
 	case g == nil:
 		return nil, codeNone // it begins with this
 	case alone && g.vacant():
 		return g, codeNone
 	case len(g.consumers) > 0:
-		_, code := g.reader(req.MemberID, req.Generation)
-		if code == codeStaleMemberEpoch && req.Version < 9 {
-			code = codeIllegalGeneration // the name that older clients know
+		if m := g.consumers[req.MemberID]; m != nil && m.classic == nil && req.Version < consumerCommitVersion {
+			return nil, codeUnsupportedVersion
 		}
+		_, code := g.reader(req.MemberID, req.Generation)
 		return g, code
 	}
 	g, m, code := s.member(req.Group, req.MemberID, req.InstanceID, req.Generation)
@@ -205,7 +214,7 @@ func (s *Shard) Offsets(ctx context.Context, req *kmsg.OffsetFetchRequestGroup) 
 		resp.ErrorCode = codeNotCoordinator // the one answer that every client takes for "ask again"
 		return resp
 	}
-	current := s.knowsTopics(ctx, func() bool { return s.doubts(s.groups[req.Group]) })
+	current := s.knowsTopics(ctx, func() bool { return s.missesTopic(s.groups[req.Group], true) })
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// Whoever takes over a partition must begin behind what its last owner commits, even if that is on its
@@ -221,8 +230,13 @@ func (s *Shard) Offsets(ctx context.Context, req *kmsg.OffsetFetchRequestGroup) 
 		return resp
 	}
 	g, topics := s.groups[req.Group], req.Topics
-	if req.MemberID != nil && req.MemberEpoch >= 0 && g != nil && len(g.consumers) > 0 {
-		if _, resp.ErrorCode = g.reader(*req.MemberID, req.MemberEpoch); resp.ErrorCode != codeNone {
+	// With stale metadata a hidden offset may be valid. A client that is told of no offset would skip or repeat records.
+	if !current && s.missesTopic(g, false) {
+		resp.ErrorCode = codeLoading
+		return resp
+	}
+	if (req.MemberID != nil || req.MemberEpoch >= 0) && g != nil && g.byCoordinator() {
+		if _, resp.ErrorCode = g.reader(*cmp.Or(req.MemberID, new("")), req.MemberEpoch); resp.ErrorCode != codeNone {
 			return resp
 		}
 	}
@@ -314,11 +328,11 @@ func (s *Shard) knowsTopics(ctx context.Context, doubt func() bool) bool {
 	return s.topicsKnown.Load()
 }
 
-// doubts reports whether a group, which may be nil, has an offset whose topic seems to be deleted.
-func (s *Shard) doubts(g *group) bool {
+// missesTopic reports whether a group, which may be nil, has an offset that offsetAt hides.
+func (s *Shard) missesTopic(g *group, current bool) bool {
 	if g != nil {
 		for p, k := range g.offsets {
-			if k.now != nil && s.offsetAt(g, p, true) == nil {
+			if k.now != nil && s.offsetAt(g, p, current) == nil {
 				return true
 			}
 		}
@@ -337,7 +351,8 @@ func (s *Shard) expire() {
 		return
 	}
 	current := s.knowsTopics(s.ctx, func() bool {
-		return slices.ContainsFunc(slices.Collect(maps.Values(s.groups)), s.doubts)
+		misses := func(g *group) bool { return s.missesTopic(g, true) }
+		return slices.ContainsFunc(slices.Collect(maps.Values(s.groups)), misses)
 	})
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -361,17 +376,18 @@ func (s *Shard) expire() {
 				old = append(old, p)
 			}
 		}
-		if err := s.drop(g, old, make(chan int16, 1)); err != nil {
+		if err := s.drop(g, old, true, make(chan int16, 1)); err != nil {
 			s.cfg.Logger.Warn("old offsets of a consumer group were not deleted; it will be tried again", "group", g.name, "err", err)
 			return
 		}
 	}
 }
 
-// drop deletes offsets, and the group with the last one where it has no members. done, of capacity
-// 1, hears of it, unless there is an error.
-func (s *Shard) drop(g *group, list []place, done chan<- int16) error {
-	whole := g.vacant() && len(list) == len(g.offsets) && (g.stored != nil || g.savedEpoch != 0)
+// drop deletes offsets. With orGroup it also deletes a group that then has neither offsets nor members. done, of
+// capacity 1, receives the result, unless drop returns an error.
+func (s *Shard) drop(g *group, list []place, orGroup bool, done chan<- int16) error {
+	whole := orGroup && g.vacant() && len(list) == len(g.offsets) &&
+		(g.stored != nil || g.savedEpoch != 0 || g.lingers)
 	if len(list) == 0 && !whole {
 		done <- codeNone
 		return nil
@@ -393,7 +409,7 @@ func (s *Shard) drop(g *group, list []place, done chan<- int16) error {
 			}
 		}
 		if whole && err == nil && g.vacant() && len(g.offsets) == 0 {
-			g.stored, g.savedEpoch, g.epoch = nil, 0, 0
+			g.stored, g.savedEpoch, g.assignedEpoch, g.epoch, g.lingers = nil, 0, 0, 0, false
 		}
 		s.schedule(g)
 		done <- CodeOf(err)

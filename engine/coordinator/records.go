@@ -223,6 +223,7 @@ func (s *Shard) load(key, value []byte) error {
 		}
 		if value == nil {
 			s.group(k.Group).stored = nil
+			s.group(k.Group).dropMembers()
 			return nil
 		}
 		if err := s.group(k.Group).restore(slices.Clone(value)); err != nil { // its members join anew, and the other groups are needed

@@ -211,6 +211,9 @@ func (s *Shard) begin() error {
 		}
 		g.start(now)
 		s.resume(g)
+		if g.phase == stable && g.leader == "" { // The rebalance after a downgrade has not ended.
+			s.rebalance(g, now)
+		}
 		s.schedule(g)
 	}
 	return nil

@@ -27,6 +27,9 @@ type bench struct {
 	topics map[string]TopicInfo // as this node knows them
 	unsure error                // why that may be old
 	t      *testing.T
+
+	ids      int  // that were given to members
+	oldLevel bool // The cluster's level does not allow groups with members of both protocols.
 }
 
 // pass lets so much time go by in the bubble.
@@ -53,13 +56,13 @@ func (b *bench) open() {
 	if b.Shard != nil {
 		b.Close()
 	}
-	n := 0
 	b.Shard = Open(Config{Log: b.log, Settings: func() Settings { return b.set }, NowMS: func() int64 { return time.Now().UnixMilli() },
-		Topics:  func(name string) (TopicInfo, bool) { i, ok := b.topics[name]; return i, ok },
-		Refresh: func(context.Context) error { return b.unsure },
-		Version: func() uint64 { return uint64(len(b.topics)) }, PastMS: func() (int64, bool) { return time.Now().UnixMilli(), true }, Barrier: true,
+		Topics:   func(name string) (TopicInfo, bool) { i, ok := b.topics[name]; return i, ok },
+		Migrates: func() bool { return !b.oldLevel },
+		Refresh:  func(context.Context) error { return b.unsure },
+		Version:  func() uint64 { return uint64(len(b.topics)) }, PastMS: func() (int64, bool) { return time.Now().UnixMilli(), true }, Barrier: true,
 		Names: func() []string { return slices.Sorted(maps.Keys(b.topics)) },
-		NewID: func() string { n++; return fmt.Sprint(n) }, Logger: slog.New(slog.DiscardHandler)})
+		NewID: func() string { b.ids++; return fmt.Sprint(b.ids) }, Logger: slog.New(slog.DiscardHandler)})
 	synctest.Wait()
 	if err := b.State(); err != nil {
 		b.t.Fatal(err)
@@ -342,14 +345,16 @@ func TestOffsetsGoWithTheirTopic(t *testing.T) {
 			t.Fatal("commit")
 		}
 		b.topics["t"] = TopicInfo{ID: ids.TopicID{9}, Partitions: 4}
-		delete(b.topics, "u")
-		b.unsure = errors.New("no majority")
 		for range 2 {
 			if at := b.read("t", 0); at != -1 {
 				t.Errorf("the new topic begins at offset %d of the one before", at)
 			}
 			b.open() // the next coordinator
 		}
+		pass(2 * houseEvery)
+		delete(b.topics, "u")
+		b.unsure = errors.New("no majority")
+		b.open()
 		pass(2 * houseEvery)
 		if at := b.read("u", 0); at != 7 {
 			t.Errorf("offset 7 of a topic that may be new is %d", at)

@@ -20,7 +20,8 @@ const (
 	LevelNodes   = 3 // AddNode, RemoveNode, NodeRemoved, Rebalanced
 	LevelSites   = 4 // Empty, NodesLost, ReassignedMany, MinSitesKey, RestoreKey; what apply does only from here on asks for it
 	LevelShared  = 5 // no record: nodes keep large batches in shared segments, which an older dyno cannot read
-	LevelNewest  = LevelShared
+	LevelMixed   = 6 // no record: a consumer group may have members of both protocols
+	LevelNewest  = LevelMixed
 	levelCommand = "dyno cluster upgrade"
 )
 

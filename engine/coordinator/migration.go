@@ -1,0 +1,330 @@
+package coordinator
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// A group changes its protocol while it has members, so an application can be redeployed one instance at a time. A
+// group with at least one member of the consumer protocol is a consumer group, and the coordinator assigns its
+// partitions. Its classic members reconcile through their own requests:
+//
+//	Heartbeat  answers REBALANCE_IN_PROGRESS when the member can take a step towards its target
+//	JoinGroup  takes that step at once; the generation in the answer is the member's epoch, and nobody is the leader
+//	SyncGroup  returns the partitions that the member holds
+//
+// The first member of the consumer protocol upgrades a classic group. The group is downgraded when only classic members
+// are left. The behaviour follows the online migration of Kafka 4.1 (KIP-848).
+
+// classicState is the state of a consumer that uses the classic protocol.
+type classicState struct {
+	SessionMS int64             `json:"session_ms"`
+	Protocols []classicProtocol `json:"protocols"` // never empty; the member prefers the first
+}
+
+type classicProtocol struct {
+	Name     string `json:"name"`
+	Metadata []byte `json:"metadata"`
+}
+
+func newClassicState(m *member) *classicState {
+	c := &classicState{SessionMS: m.session.Milliseconds()}
+	for _, p := range m.protocols {
+		c.Protocols = append(c.Protocols, classicProtocol{p.Name, p.Metadata})
+	}
+	return c
+}
+
+// migrates reports whether every node can read the records of a group with members of both protocols.
+func (c *Config) migrates() bool { return c.Migrates != nil && c.Migrates() }
+
+// sessionOr returns the member's session timeout. Only a classic member has its own.
+func (m *consumer) sessionOr(ofGroup time.Duration) time.Duration {
+	if m.classic == nil {
+		return ofGroup
+	}
+	return time.Duration(m.classic.SessionMS) * time.Millisecond
+}
+
+// sharesOf adds partitions of a topic to a set, if the topic exists.
+func (s *Shard) sharesOf(to shares, topic string, partitions []int32) {
+	if info, ok := s.cfg.Topics(topic); ok {
+		for _, p := range partitions {
+			to[share{info.ID, p}] = true
+		}
+	}
+}
+
+// upgrade turns a classic group with members into a consumer group. Each member keeps its partitions and its
+// generation. After an error the group is unchanged.
+func (s *Shard) upgrade(g *group, w *batch, now time.Time, membersMax int) error {
+	if !s.cfg.migrates() {
+		return errors.New("the group has classic members, and mixing the protocols needs dyno cluster upgrade")
+	}
+	if g.kind != kindConsumer {
+		return fmt.Errorf("the group's members use protocol type %q", g.kind)
+	}
+	if len(g.members) > membersMax {
+		return fmt.Errorf("the group has more than %d members", membersMax)
+	}
+	consumers := map[string]*consumer{}
+	for id, m := range g.members {
+		c, err := s.asConsumer(g, m)
+		if err != nil {
+			return fmt.Errorf("upgrade member %s to the consumer protocol: %w", id, err)
+		}
+		consumers[id] = c
+	}
+	for id, m := range g.members {
+		if m.waits() {
+			consumers[id].seen = now
+		}
+		m.answerJoin(joined{code: codeRebalancing})
+		m.answerSync(synced{code: codeRebalancing})
+	}
+	clear(g.pending)
+	g.members, g.consumers, g.phase, g.planned, g.stored = map[string]*member{}, consumers, empty, nil, nil
+	g.epoch, g.savedEpoch, g.assignedEpoch = g.generation, g.generation, g.generation
+	g.version, g.topics, g.assignor = s.cfg.Version(), s.reads(g), assignorDefault
+	if !g.holdsAll(g.topics) || g.epoch == 0 {
+		g.bump()
+	}
+	g.ahead = true // The log has no record of the consumers yet.
+	w.add(groupKey(g.name), nil)
+	return nil
+}
+
+// asConsumer converts a member of a classic group.
+func (s *Shard) asConsumer(g *group, m *member) (*consumer, error) {
+	var subscription kmsg.ConsumerMemberMetadata
+	metadata := m.metadata(g.protocol)
+	if metadata == nil { // The group's first generation has not begun.
+		metadata = m.protocols[0].Metadata
+	}
+	if err := subscription.ReadFrom(metadata); err != nil {
+		return nil, fmt.Errorf("read its subscription: %w", err)
+	}
+	var assignment kmsg.ConsumerMemberAssignment
+	if len(m.part) > 0 {
+		if err := assignment.ReadFrom(m.part); err != nil {
+			return nil, fmt.Errorf("read its assignment: %w", err)
+		}
+	}
+	if len(assignment.UserData) > 0 {
+		return nil, errors.New("its assignor keeps state in the assignment, which the coordinator would lose")
+	}
+	c := &consumer{
+		id: m.id, instance: m.instance, client: m.client, rebalance: m.rebalance, classic: newClassicState(m),
+		names: slices.Compact(slices.Sorted(slices.Values(subscription.Topics))),
+		rack:  *cmp.Or(subscription.Rack, new("")),
+		epoch: g.generation, previous: g.generation, held: shares{}, seen: m.seen,
+	}
+	for _, t := range assignment.Topics {
+		s.sharesOf(c.held, t.Topic, t.Partitions)
+	}
+	c.target = maps.Clone(c.held)
+	return c, nil
+}
+
+// onlyClassic reports whether the group has consumers and all of them use the classic protocol.
+func (g *group) onlyClassic() bool {
+	for _, m := range g.consumers {
+		if m.classic == nil {
+			return false
+		}
+	}
+	return len(g.consumers) > 0
+}
+
+// downgrade turns a consumer group into a classic group if only classic members are left, and adds the records for that
+// to w. The members rebalance unless each of them holds its target.
+func (s *Shard) downgrade(g *group, w *batch) {
+	if !g.onlyClassic() {
+		return
+	}
+	now, settled := time.Now(), g.consumerState() == "Stable"
+	g.generation = g.savedEpoch
+	for id, c := range g.consumers {
+		m := &member{
+			id: id, instance: c.instance, client: c.client, session: c.sessionOr(0), rebalance: c.rebalance,
+			part: g.classicAssignment(c), seen: now, asked: true,
+		}
+		for _, p := range c.classic.Protocols {
+			m.protocols = append(m.protocols, kmsg.JoinGroupRequestProtocol{Name: p.Name, Metadata: p.Metadata})
+		}
+		g.members[id], g.generation = m, max(g.generation, c.epoch)
+		w.add(consumerKey(g.name, id), nil)
+	}
+	clear(g.consumers)
+	g.epoch, g.savedEpoch, g.assignedEpoch, g.topics, g.ahead = 0, 0, 0, nil, false
+	g.phase, g.protocol, g.leader = stable, g.choose(), ""
+	if settled { // Without a leader, the record tells the next coordinator to rebalance, too.
+		g.leader = g.byID()[0].id
+	}
+	g.stored = g.record(w.nowMS)
+	w.add(epochKey(g.name), nil)
+	w.add(groupKey(g.name), g.stored)
+	if !settled {
+		s.rebalance(g, now)
+	}
+}
+
+// classicAssignment encodes the partitions that a classic member holds, in the version of its subscription.
+func (g *group) classicAssignment(m *consumer) []byte {
+	const newestVersion = 3
+	var a kmsg.ConsumerMemberAssignment
+	if metadata := m.classic.Protocols[0].Metadata; len(metadata) >= 2 {
+		a.Version = min(int16(binary.BigEndian.Uint16(metadata)), newestVersion)
+	}
+	held := m.held.byTopic()
+	for _, name := range slices.Sorted(maps.Keys(g.topics)) {
+		if partitions := held[g.topics[name].ID]; partitions != nil {
+			a.Topics = append(a.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: name, Partitions: partitions})
+		}
+	}
+	return a.AppendTo(nil)
+}
+
+// sharesProtocol reports whether all classic members support one of the protocols. A downgrade needs such a protocol.
+func (g *group) sharesProtocol(protocols []kmsg.JoinGroupRequestProtocol) bool {
+	return slices.ContainsFunc(protocols, func(p kmsg.JoinGroupRequestProtocol) bool {
+		named := func(own classicProtocol) bool { return own.Name == p.Name }
+		for _, m := range g.consumers {
+			if m.classic != nil && !slices.ContainsFunc(m.classic.Protocols, named) {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// joinConsumers answers a JoinGroup request to a consumer group. news is the member as the request describes it.
+func (s *Shard) joinConsumers(g *group, req *kmsg.JoinGroupRequest, news *member, membersMax int) *joined {
+	var subscription kmsg.ConsumerMemberMetadata
+	refuse := func(code int16) *joined { return &joined{code: code, id: req.MemberID} }
+	switch {
+	case !s.cfg.migrates() || req.ProtocolType != kindConsumer || !g.sharesProtocol(req.Protocols):
+		return refuse(codeInconsistentProtocol)
+	case req.MemberID == "" && req.InstanceID == nil && req.Version >= 4:
+		return &joined{code: codeMemberIDRequired, id: s.cfg.NewID()}
+	case subscription.ReadFrom(req.Protocols[0].Metadata) != nil:
+		return refuse(codeInconsistentProtocol)
+	}
+	w := newBatch(s.cfg.NowMS())
+	m, code := s.classicJoiner(g, w, news, membersMax)
+	if code != codeNone {
+		return refuse(code)
+	}
+	m.classic, m.client, m.seen, m.away = newClassicState(news), news.client, news.seen, false
+	changed := m.subscribe(&kmsg.ConsumerGroupHeartbeatRequest{
+		RebalanceTimeoutMillis: int32(news.rebalance.Milliseconds()), RackID: subscription.Rack,
+		SubscribedTopicNames: append([]string{}, subscription.Topics...), SubscribedTopicRegex: new(""),
+	})
+	if changed {
+		g.bump()
+	}
+	downgrades := news.instance != nil && g.onlyClassic() // A static member has restarted with the classic protocol.
+	if !changed || !downgrades {                          // Otherwise the downgrade starts a classic rebalance.
+		owned := shares{}
+		for _, t := range subscription.OwnedPartitions {
+			s.sharesOf(owned, t.Topic, t.Partitions)
+		}
+		s.aim(g)
+		m.reconcile(owned, g)
+	}
+	m.revoke = news.seen.Add(m.rebalance) // The member must send SyncGroup by then.
+	w.add(consumerKey(g.name, m.id), m.record())
+	a := &joined{id: m.id, generation: m.epoch, kind: kindConsumer, protocol: req.Protocols[0].Name}
+	if downgrades {
+		s.downgrade(g, w)
+	}
+	a.committed = s.settle(g, w)
+	return a
+}
+
+// classicJoiner returns the consumer for a JoinGroup request, and adds it to the group if it is new.
+func (s *Shard) classicJoiner(g *group, w *batch, news *member, membersMax int) (*consumer, int16) {
+	if news.instance != nil && news.id != "" {
+		return g.findConsumer(news.id, news.instance)
+	}
+	if m := g.consumers[news.id]; m != nil {
+		return m, codeNone
+	}
+	m := &consumer{id: news.id, instance: news.instance}
+	if m.id == "" {
+		m.id = s.cfg.NewID()
+	}
+	if old := g.staticConsumer(m.instance); old != nil {
+		g.rename(w, old, m.id)
+		return old, codeNone
+	}
+	if len(g.consumers) >= membersMax {
+		return nil, codeGroupFull
+	}
+	g.add(m)
+	return m, codeNone
+}
+
+// classicConsumer finds the sender of a Heartbeat or SyncGroup request in a consumer group.
+func (g *group) classicConsumer(id string, instance *string, generation int32) (*consumer, int16) {
+	m, code := g.findConsumer(id, instance)
+	switch {
+	case code != codeNone:
+		return nil, code
+	case m.classic == nil:
+		return nil, codeUnknownMember
+	case generation != m.epoch:
+		return nil, codeIllegalGeneration
+	}
+	m.seen = time.Now()
+	return m, codeNone
+}
+
+// askToJoin gives a classic member its rebalance timeout to send JoinGroup.
+func (m *consumer) askToJoin() int16 {
+	if m.revoke.IsZero() {
+		m.revoke = m.seen.Add(m.rebalance)
+	}
+	return codeRebalancing
+}
+
+// syncConsumers answers a SyncGroup request to a consumer group.
+func (s *Shard) syncConsumers(g *group, req *kmsg.SyncGroupRequest) *synced {
+	defer s.schedule(g)
+	m, code := g.classicConsumer(req.MemberID, req.InstanceID, req.Generation)
+	if code != codeNone {
+		return &synced{code: code}
+	}
+	protocol := m.classic.Protocols[0].Name
+	if req.ProtocolType != nil && *req.ProtocolType != kindConsumer || req.Protocol != nil && *req.Protocol != protocol {
+		return &synced{code: codeInconsistentProtocol}
+	}
+	if g.topics == nil || m.epoch < g.epoch && len(m.revoking) == 0 { // A new coordinator may not know the topics yet.
+		return &synced{code: m.askToJoin()}
+	}
+	m.revoke = time.Time{}
+	a := &synced{kind: kindConsumer, protocol: protocol, part: g.classicAssignment(m)}
+	a.committed = s.settle(g, newBatch(s.cfg.NowMS()))
+	return a
+}
+
+// heartbeatConsumers answers a Heartbeat request to a consumer group.
+func (s *Shard) heartbeatConsumers(g *group, req *kmsg.HeartbeatRequest) int16 {
+	defer s.schedule(g)
+	m, code := g.classicConsumer(req.MemberID, req.InstanceID, req.Generation)
+	if code != codeNone {
+		return code
+	}
+	s.aim(g) // A topic may have changed.
+	if m.epoch < g.epoch || len(m.revoking) > 0 || !m.target.within(m.held) && len(g.taken(m)) == 0 {
+		return m.askToJoin()
+	}
+	return codeNone
+}
