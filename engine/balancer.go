@@ -1,17 +1,21 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"dyno/engine/admin"
+	"dyno/engine/coordinator"
 	"dyno/engine/ids"
 	"dyno/engine/metadata"
 )
 
 // balancer has the controller even out the cluster by itself: when a node has joined, when one has been gone for so
-// long that its replicas are better made anew elsewhere, and when replicas were lost for ever.
+// long that its replicas are better made anew elsewhere, when replicas were lost for ever, and when the topic that
+// keeps groups can have more replicas.
 type balancer struct {
 	node *Node
 
@@ -38,7 +42,7 @@ func (b *balancer) round(closing context.Context) {
 		return
 	}
 	gone, joined := b.changed(img, time.Duration(v.Broker(metadata.GoneKey).Int())*time.Millisecond)
-	short := img.Short()
+	short := cmp.Or(img.Short(), groupsShort(img))
 	if len(gone)+len(joined) == 0 && (short == 0 || short == b.filled) || img.Index == b.tried {
 		return
 	}
@@ -86,6 +90,16 @@ func (b *balancer) changed(img *metadata.Image, limit time.Duration) (gone, join
 		}
 	}
 	return gone, joined
+}
+
+// groupsShort is like metadata.Image.Short for the topic that keeps groups, which may have been created on fewer nodes.
+func groupsShort(img *metadata.Image) int {
+	t, ok := img.Topic(coordinator.Topic)
+	few := func(p metadata.Partition) bool { return p.Target == nil && len(p.Replicas) < groupsReplicas }
+	if nodes := taking(img); ok && nodes >= groupsReplicas && slices.ContainsFunc(t.Partitions, few) {
+		return nodes
+	}
+	return 0
 }
 
 // taking counts the nodes that take replicas.

@@ -17,6 +17,7 @@ import (
 	"dyno/engine/metadata"
 	"dyno/engine/placement"
 	"dyno/engine/replica"
+	"dyno/internal/hosting"
 )
 
 // A cluster is evened out by a plan, which the controller makes at once and records as
@@ -186,13 +187,24 @@ func draftPlan(img *metadata.Image, empty []ids.NodeID) *draft {
 }
 
 // balance plans the moves. Replicas that were lost with their nodes are on nodes that leave, as far as placement
-// knows: so they go to others, as far as there are any.
+// knows: so they go to others, as far as there are any. The same mechanism grows the topic that keeps groups, once the
+// cluster has enough nodes. It skips two replicas, which would both have to be up.
 func (d *draft) balance() []placement.Move {
 	view, parts := placement.View{Nodes: slices.Clone(d.view.Nodes)}, slices.Clone(d.parts)
 	lost := 0 // such nodes: -1, -2 and so on
+	staying := 0
+	for _, n := range view.Nodes {
+		if !n.Fenced && !n.Leaves {
+			staying++
+		}
+	}
 	for i := range parts {
 		p := &d.names[i].topic.Partitions[d.names[i].partition]
-		for k := 1; len(p.Replicas)+k <= p.Wanted; k++ {
+		wanted := p.Wanted
+		if hosting.KeepsGroups(d.names[i].topic.Name) && staying >= groupsReplicas {
+			wanted = max(wanted, groupsReplicas)
+		}
+		for k := 1; len(p.Replicas)+k <= wanted; k++ {
 			parts[i].Nodes = append(slices.Clip(parts[i].Nodes), ids.NodeID(-k))
 			lost = max(lost, k)
 		}
