@@ -203,6 +203,8 @@ func (c *reconciler) reconcile() error {
 			if !n.ready.Load() {
 				n.progress("opening partitions: %d of %d", n.replicas.Len(), len(wanted))
 			}
+			settings := settings // As in Kafka, a partition needs no more copies than its replication factor.
+			settings.MinInsyncReplicas = min(settings.MinInsyncReplicas, max(len(p.Replicas), p.Wanted))
 			errs.add(t.ID, c.reconcileReplica(t, hosting.Spec{
 				Name: t.Name, Topic: t.ID, Number: ids.Partition(i), Placement: p, Settings: settings,
 				Sites: sitesOf(view.Image, t.Name, settings.MinInsyncSites, p.Replicas),

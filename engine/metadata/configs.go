@@ -79,6 +79,8 @@ func (k *Key) want() string {
 		return ": want true or false"
 	case k.like != nil:
 		return ": want PARTITION:NODE,... or *"
+	case k.min == math.MinInt64:
+		return ": want a number"
 	case most != 0:
 		return fmt.Sprintf(": want a number from %d to %d", k.min, most)
 	}
@@ -154,7 +156,21 @@ func ResolveOps(table []Key, now map[string]string, ops []Op) (set map[string]st
 		}
 		seen[op.Name] = true
 	}
-	return set, del, checkChange(table, set, del)
+	if err := checkChange(table, set, del); err != nil {
+		return set, del, err
+	}
+	return set, del, checkLags(set, changed(now, set, del))
+}
+
+// checkLags refuses a change that sets a compaction lag and leaves the minimum above the maximum, as Kafka does.
+func checkLags(set, next map[string]string) error {
+	const minKey, maxKey = "min.compaction.lag.ms", "max.compaction.lag.ms"
+	least, minErr := strconv.ParseInt(strings.TrimSpace(next[minKey]), 10, 64)
+	most, maxErr := strconv.ParseInt(strings.TrimSpace(next[maxKey]), 10, 64)
+	if set[minKey]+set[maxKey] != "" && minErr == nil && maxErr == nil && least > most {
+		return fmt.Errorf("%w: %s=%d is above %s=%d", ErrInvalidConfig, minKey, least, maxKey, most)
+	}
+	return nil
 }
 
 // editList adds or removes the members named in change, keeping order.

@@ -68,7 +68,7 @@ func TestResolveOps(t *testing.T) {
 		{"no value", []Op{{"retention.ms", OpSet, nil}}, nil, nil, ErrInvalidOps},
 		{"unknown kind", []Op{{"retention.ms", 9, str("1")}}, nil, nil, ErrInvalidOps},
 		{"bad value", []Op{{"retention.ms", OpSet, str("soon")}}, nil, nil, ErrInvalidConfig},
-		{"no time at all", []Op{{"message.timestamp.before.max.ms", OpSet, str("0")}}, nil, nil, ErrInvalidConfig},
+		{"a negative time", []Op{{"message.timestamp.before.max.ms", OpSet, str("-1")}}, nil, nil, ErrInvalidConfig},
 	} {
 		set, del, err := ResolveOps(TopicKeys(), now, c.ops)
 		if !errors.Is(err, c.err) || c.err == nil && err != nil {

@@ -196,7 +196,7 @@ func (v View) TopicSettings(t *Topic) Settings {
 	}
 	s := Settings{
 		RetentionMS:       get("retention.ms").Int(),
-		RetentionBytes:    get("retention.bytes").Int(),
+		RetentionBytes:    max(get("retention.bytes").Int(), -1),
 		SegmentBytes:      get("segment.bytes").Int(),
 		SegmentMS:         get("segment.ms").Int(),
 		MaxMessageBytes:   int(get("max.message.bytes").Int()),
@@ -205,8 +205,8 @@ func (v View) TopicSettings(t *Topic) Settings {
 		CompressionType:   codec,
 		CompressionLevel:  level,
 		AppendTime:        strings.TrimSpace(get("message.timestamp.type").Value) == "LogAppendTime",
-		FutureMS:          get("message.timestamp.after.max.ms").Int(),
-		PastMS:            get("message.timestamp.before.max.ms").Int(),
+		FutureMS:          max(get("message.timestamp.after.max.ms").Int(), 1), // 0 would mean no limit
+		PastMS:            max(get("message.timestamp.before.max.ms").Int(), 1),
 	}
 	if get(RestoreKey).Value != "" { // the records were taken once, and none may go before all are there
 		s.Restoring, s.RetentionMS, s.RetentionBytes = !forced().has(mutRestoreOpen), -1, -1

@@ -1,6 +1,9 @@
 package metadata
 
-import "regexp"
+import (
+	"math"
+	"regexp"
+)
 
 // Type is a config's type, in Kafka's codes (ConfigDef.Type, DescribeConfigs).
 type Type int8
@@ -108,9 +111,9 @@ var topicKeys = []Key{
 		Doc: "Largest record batch accepted, in bytes; 32 MiB at most."},
 	// Retention by time keeps all that follows the newest record, so one producer that sends
 	// microseconds would fill the disk.
-	{Name: "message.timestamp.after.max.ms", Broker: "log.message.timestamp.after.max.ms", Type: TypeLong, Default: "3600000", min: 1,
+	{Name: "message.timestamp.after.max.ms", Broker: "log.message.timestamp.after.max.ms", Type: TypeLong, Default: "3600000",
 		Doc: "Milliseconds that a record's time may be ahead of the broker's clock, where it is the producer's."},
-	{Name: "message.timestamp.before.max.ms", Broker: "log.message.timestamp.before.max.ms", Type: TypeLong, Default: longMax, min: 1,
+	{Name: "message.timestamp.before.max.ms", Broker: "log.message.timestamp.before.max.ms", Type: TypeLong, Default: longMax,
 		Doc: "Milliseconds that a record's time may be behind the broker's clock, where it is the producer's."},
 	{Name: "message.timestamp.type", Broker: "log.message.timestamp.type", Type: TypeString, Default: "CreateTime", oneOf: timeKinds,
 		Doc: "Whether records keep the producer's time or get that of the append."},
@@ -119,7 +122,7 @@ var topicKeys = []Key{
 	{Name: "min.compaction.lag.ms", Type: TypeLong, Default: "0", NoEffect: true,
 		Doc: "There is no compaction."},
 	{Name: MinInsyncKey, Broker: MinInsyncKey, Type: TypeInt, Default: "0", min: 1,
-		Doc: "Replicas that must hold a record before acks=all is answered. Differs from Kafka: the default is the majority of the replicas."},
+		Doc: "Replicas that must hold a record before acks=all is answered, at most the replication factor. Differs from Kafka: the default is the majority of the replicas."},
 	{Name: MinSitesKey, Broker: MinSitesKey, Type: TypeInt, Default: "1", min: 1,
 		Doc: "Sites that must hold a record before consumers see it and acks=all is answered. A site is what broker.rack has before its first slash."},
 	{Name: "preallocate", Type: TypeBool, Default: "false", NoEffect: true,
@@ -132,7 +135,7 @@ var topicKeys = []Key{
 		Doc: "Whether old records go to a remote storage. Differs from Kafka: only false."},
 	{Name: RestoreKey, Type: TypeString,
 		Doc: "The backup that dyno restore is writing into the topic, which nobody else reads or writes until it is done. Only dyno restore sets it."},
-	{Name: "retention.bytes", Broker: "log.retention.bytes", Type: TypeLong, Default: "-1", min: -1,
+	{Name: "retention.bytes", Broker: "log.retention.bytes", Type: TypeLong, Default: "-1", min: math.MinInt64,
 		Doc: "Bytes a partition may hold before its oldest records go; -1 for no limit."},
 	{Name: "retention.ms", Broker: "log.retention.ms", Type: TypeLong, Default: "604800000", min: -1,
 		Doc: "Milliseconds a record is kept at least; -1 for ever."},
@@ -170,10 +173,10 @@ var brokerKeys = []Key{
 	{Name: "group.min.session.timeout.ms", Type: TypeInt, Default: "6000", ReadOnly: true, min: 1, Doc: "The shortest session that a member may ask for."},
 	{Name: "leader.replication.throttled.rate", Type: TypeLong, Default: longMax, NoEffect: true, Doc: "Each node limits what it sends to replicas that are behind."},
 	{Name: "log.cleanup.policy", Type: TypeList, Default: "delete", oneOf: deleteOnly, why: whyDelete, Doc: "Default of cleanup.policy."},
-	{Name: "log.message.timestamp.after.max.ms", Type: TypeLong, Default: "3600000", min: 1, Doc: "Default of message.timestamp.after.max.ms."},
-	{Name: "log.message.timestamp.before.max.ms", Type: TypeLong, Default: longMax, min: 1, Doc: "Default of message.timestamp.before.max.ms."},
+	{Name: "log.message.timestamp.after.max.ms", Type: TypeLong, Default: "3600000", Doc: "Default of message.timestamp.after.max.ms."},
+	{Name: "log.message.timestamp.before.max.ms", Type: TypeLong, Default: longMax, Doc: "Default of message.timestamp.before.max.ms."},
 	{Name: "log.message.timestamp.type", Type: TypeString, Default: "CreateTime", oneOf: timeKinds, Doc: "Default of message.timestamp.type."},
-	{Name: "log.retention.bytes", Type: TypeLong, Default: "-1", min: -1, Doc: "Default of retention.bytes."},
+	{Name: "log.retention.bytes", Type: TypeLong, Default: "-1", min: math.MinInt64, Doc: "Default of retention.bytes."},
 	{Name: "log.retention.ms", Type: TypeLong, Default: "604800000", min: -1, Doc: "Default of retention.ms."},
 	{Name: "log.roll.ms", Type: TypeLong, Default: "604800000", min: 1, Doc: "Default of segment.ms."},
 	{Name: "log.segment.bytes", Type: TypeInt, Default: "1073741824", min: 1 << 20, Doc: "Default of segment.bytes."},
