@@ -14,6 +14,7 @@ import (
 	"dyno/engine/multiraft"
 	"dyno/engine/replica"
 	"dyno/internal/hosting"
+	"dyno/wal/vfs"
 )
 
 // backend is the node as the Kafka front sees it.
@@ -67,10 +68,21 @@ func (b backend) TopicByID(id ids.TopicID) (kafka.Topic, bool) {
 	return b.view(t), true
 }
 
-// view gives a topic as Metadata answers it. The leader is the one that this node's replica
-// knows, or the one in the metadata, whichever is of the later term; the in-sync replicas come
-// from the metadata. A replica whose node is not registered, or fenced, is offline, and is no
-// leader.
+// electedLeader returns the leader that this node's replica knows or the leader in the metadata, whichever is of the
+// later term. The leader is 0 during an election.
+func (b backend) electedLeader(t *metadata.Topic, partition int) (ids.NodeID, ids.LeaderEpoch) {
+	p := &t.Partitions[partition]
+	if h := b.replicas.Directory.ByID(t.ID, ids.Partition(partition)); h != nil {
+		if leader, epoch := h.Leader(); epoch >= p.Term.Epoch() {
+			return leader, epoch
+		}
+	}
+	return p.Leader, p.Term.Epoch()
+}
+
+// view returns a topic as Metadata answers it. A replica is offline, and is not named as leader, if its node is fenced
+// or not registered. During a partition's first election, view names the preferred replica, which is about to win:
+// Kafka never shows a new partition without a leader, and some clients fail if they see one.
 func (b backend) view(t *metadata.Topic) kafka.Topic {
 	img := b.meta.Image()
 	out := kafka.Topic{
@@ -86,11 +98,10 @@ func (b backend) view(t *metadata.Topic) kafka.Topic {
 			}
 		}
 		v.Adding, v.Removing = p.Adding, p.Removing
-		v.Leader, v.Epoch, v.ISR = p.Leader, p.Term.Epoch(), p.ISR
-		if h := b.replicas.Directory.ByID(t.ID, ids.Partition(i)); h != nil {
-			if leader, epoch := h.Leader(); epoch >= v.Epoch {
-				v.Leader, v.Epoch = leader, epoch
-			}
+		v.ISR = p.ISR
+		v.Leader, v.Epoch = b.electedLeader(t, i)
+		if v.Leader == 0 && p.Term == 0 && len(v.Replicas) > 0 {
+			v.Leader = v.Replicas[0]
 		}
 		if slices.Contains(v.Offline, v.Leader) {
 			v.Leader = 0
@@ -138,6 +149,16 @@ func (b backend) DataDir() (path string, free int64) {
 		free = -1
 	}
 	return b.cfg.DataDir, free
+}
+
+// DiskSize implements kafka.DiskSizer.
+func (b backend) DiskSize() int64 {
+	if fs, ok := b.cfg.FS.(vfs.Sizer); ok {
+		if size, err := fs.Size(b.cfg.DataDir); err == nil {
+			return size
+		}
+	}
+	return -1
 }
 
 // NewProducerID implements kafka.Backend: ids come from a block that this node

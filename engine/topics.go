@@ -1,11 +1,15 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
+	"time"
 
 	"dyno/engine/ids"
 	"dyno/engine/kafka"
@@ -15,8 +19,8 @@ import (
 	"dyno/internal/hosting"
 )
 
-// CreateTopics implements kafka.Backend. A topic that was made is hosted, and
-// so ready for produce, when the call returns.
+// CreateTopics implements kafka.Backend. When it returns, this node hosts its replicas of the new topics, and the
+// partitions have leaders unless their election is slow.
 func (b backend) CreateTopics(ctx context.Context, topics []kafka.NewTopic, validate bool) []kafka.TopicResult {
 	out := make([]kafka.TopicResult, len(topics))
 	for i, t := range topics {
@@ -31,15 +35,51 @@ func (b backend) CreateTopics(ctx context.Context, topics []kafka.NewTopic, vali
 			out[i].Err = b.reconciler.awaitImage(ctx, at, out[i].ID)
 		}
 	}
+	ctx, cancel := context.WithTimeout(ctx, firstElectionTimeout)
+	defer cancel()
+	for _, res := range out {
+		if res.Err == nil && !validate {
+			b.awaitLeaders(ctx, res.ID, 0)
+		}
+	}
 	return out
+}
+
+const (
+	// firstElectionTimeout bounds the wait for the leaders of new partitions. The partitions exist in any case.
+	firstElectionTimeout = time.Second
+	firstElectionPoll    = 2 * time.Millisecond
+)
+
+// awaitLeaders waits until a topic's partitions from a number on have elected leaders, or until ctx ends. A client's
+// first request to a new partition then succeeds without a retry.
+func (b backend) awaitLeaders(ctx context.Context, topic ids.TopicID, from int) {
+	tick := time.NewTicker(firstElectionPoll)
+	defer tick.Stop()
+	for {
+		t, ok := b.meta.Image().TopicByID(topic)
+		for ; ok && from < len(t.Partitions); from++ {
+			if leader, _ := b.electedLeader(t, from); leader == 0 {
+				break
+			}
+		}
+		if !ok || from >= len(t.Partitions) {
+			return
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 func (b backend) createTopic(ctx context.Context, t kafka.NewTopic, validate bool) kafka.TopicResult {
 	res := kafka.TopicResult{Name: t.Name}
-	rec, err := b.newTopic(t)
-	if err == nil {
-		err = mapMeta(b.meta.Image().CheckNewTopic(t.Name))
+	if res.Err = mapMeta(b.meta.Image().CheckNewTopic(t.Name)); res.Err != nil {
+		return res
 	}
+	rec, err := b.newTopic(t)
 	if err != nil {
 		res.Err = err
 		return res
@@ -47,12 +87,11 @@ func (b backend) createTopic(ctx context.Context, t kafka.NewTopic, validate boo
 	res.Partitions, res.RF = int32(len(rec.Partitions)), int16(len(rec.Partitions[0]))
 	made := metadata.Topic{Configs: rec.Configs, Partitions: []metadata.Partition{{Replicas: make([]metadata.Replica, res.RF)}}}
 	res.Configs = entries(b.configView(), b.configView().TopicConfigs(&made), &made)
-	if validate {
-		return res
-	}
-	if _, err := b.change(ctx, rec); err != nil {
-		res.Err = refusedThere(err)
-		return res
+	if !validate {
+		if _, err := b.change(ctx, rec); err != nil {
+			res.Err = refusedThere(err)
+			return res
+		}
 	}
 	res.ID = rec.ID
 	return res
@@ -69,14 +108,18 @@ func (b backend) newTopic(t kafka.NewTopic) (*metadata.CreateTopic, error) {
 		return rec, err
 	}
 	rec := &metadata.CreateTopic{Name: t.Name, Partitions: t.Assignment, Configs: map[string]string{}}
-	for k, v := range t.Configs {
-		if v == nil {
-			return nil, fmt.Errorf("%w: %q has no value", kafka.ErrInvalidConfig, k)
-		}
-		rec.Configs[k] = *v
-	}
 	if err := metadata.CheckTopicName(t.Name); err != nil {
 		return nil, mapMeta(err)
+	}
+	var ops []kafka.ConfigOp
+	for _, k := range slices.Sorted(maps.Keys(t.Configs)) {
+		if t.Configs[k] == nil {
+			return nil, fmt.Errorf("%w: %q has no value", kafka.ErrInvalidConfig, k)
+		}
+		rec.Configs[k], ops = *t.Configs[k], append(ops, kafka.ConfigOp{Name: k, Value: t.Configs[k]})
+	}
+	if _, _, err := b.resolve(metadata.TopicKeys(), nil, ops); err != nil {
+		return nil, err
 	}
 	if _, err := rand.Read(rec.ID[:]); err != nil {
 		return nil, fmt.Errorf("draw a topic id: %w", err)
@@ -98,11 +141,7 @@ func (b backend) newTopic(t kafka.NewTopic) (*metadata.CreateTopic, error) {
 	} else if err := b.checkNodes(t.Assignment); err != nil {
 		return nil, err
 	}
-	_, err := b.meta.Prepare(metadata.RequestID{1}, 0, rec) // the form, before anything is proposed
-	if err == nil {
-		err = view.CheckSizes(metadata.TopicKeys(), rec.Configs)
-	}
-	if err != nil {
+	if _, err := b.meta.Prepare(metadata.RequestID{1}, 0, rec); err != nil { // the form, before anything is proposed
 		return rec, mapMeta(err)
 	}
 	made := &metadata.Topic{Name: rec.Name, Configs: rec.Configs, Partitions: []metadata.Partition{{Replicas: make([]metadata.Replica, len(rec.Partitions[0]))}}}
@@ -190,7 +229,13 @@ func (b backend) CreatePartitions(ctx context.Context, topic string, count int32
 	if _, err := b.change(ctx, rec); err != nil {
 		return err
 	}
-	return b.reconciler.awaitImage(ctx, b.meta.Applied(), t.ID)
+	if err := b.reconciler.awaitImage(ctx, b.meta.Applied(), t.ID); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, firstElectionTimeout)
+	defer cancel()
+	b.awaitLeaders(ctx, t.ID, int(have))
+	return nil
 }
 
 // placeMore places count more partitions of t, or checks where they are asked to lie.
@@ -263,8 +308,9 @@ func (b backend) isSelf(node ids.NodeID) error {
 // AlterTopicConfigs implements kafka.Backend.
 func (b backend) AlterTopicConfigs(ctx context.Context, topic string, ops []kafka.ConfigOp, validate bool) error {
 	t, ok := b.meta.Image().Topic(topic)
-	if !ok {
-		return kafka.ErrUnknownTopic
+	if !ok { // Kafka reports an invalid config first.
+		_, _, err := b.resolve(metadata.TopicKeys(), nil, ops)
+		return cmp.Or(err, kafka.ErrUnknownTopic)
 	}
 	set, del, err := b.resolve(metadata.TopicKeys(), t.Configs, ops)
 	if s, ok := set[metadata.RestoreKey]; ok && err == nil && s != t.Configs[metadata.RestoreKey] {
@@ -336,7 +382,8 @@ var sources = map[metadata.Source]kafka.ConfigSource{
 // entry shows one value, without those that lie below it.
 func entry(c metadata.Value) kafka.ConfigEntry {
 	return kafka.ConfigEntry{
-		Name: c.Key.Name, Value: c.Value, Source: sources[c.Source], ReadOnly: c.Key.ReadOnly, Type: int8(c.Key.Type), Doc: c.Key.Doc,
+		Name: c.Key.Name, Value: strings.TrimSpace(c.Value), Source: sources[c.Source],
+		ReadOnly: c.Key.ReadOnly, Type: int8(c.Key.Type), Doc: c.Key.Doc,
 	}
 }
 

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"encoding/binary"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -13,7 +14,7 @@ import (
 // Produce (0): versions 3-13, advertised from 0 (see versions.go).
 //
 // Behaviour, with the class of Kafka 4.0 it follows:
-//   - A partition takes exactly one v2 batch. No batch, magic 0 or 1, more than
+//   - A partition takes exactly one v2 batch. No whole batch, magic 0 or 1, more than
 //     one: INVALID_RECORD; zstd before version 7: UNSUPPORTED_COMPRESSION_TYPE
 //     (ProduceRequest.validateRecords). Versions 0-2 end the connection, as they
 //     do there.
@@ -293,6 +294,7 @@ func (p *produce) find(d *produced) (Partition, error) {
 
 // Where the attributes of a v2 batch are, and two bits of them.
 const (
+	posLength      = 8
 	posMagic       = 16
 	posAttributes  = 21
 	attrCodecMask  = 0x07
@@ -309,6 +311,8 @@ func checkVersion(b []byte, version int16) code {
 		return codeInvalidRecord // shorter than a batch header
 	case b[posMagic] != 2 || len(b) < posAttributes+2:
 		return codeNone
+	case int(int32(binary.BigEndian.Uint32(b[posLength:]))) > len(b)-posLength-4:
+		return codeInvalidRecord // Kafka finds no batch in bytes that end early.
 	case b[posAttributes+1]&attrTxn != 0:
 		return codeInvalidTxnState
 	case b[posAttributes+1]&attrCodecMask == codecZstd && version < zstdMinVersion:

@@ -66,8 +66,8 @@ func TestProduceErrors(t *testing.T) {
 	}{
 		{"good", 9, -1, good, codeNone},
 		{"bad crc", 9, -1, edit(func(b []byte) []byte { b[70] ^= 1; return b }), codeCorruptMessage},
-		{"cut short", 9, -1, good[:len(good)-1], codeCorruptMessage},
-		{"header cut", 9, -1, good[:40], codeCorruptMessage},
+		{"cut short", 9, -1, good[:len(good)-1], codeInvalidRecord},
+		{"header cut", 9, -1, good[:40], codeInvalidRecord},
 		{"length below header", 9, -1, edit(func(b []byte) []byte { b[11] = 3; return b }), codeCorruptMessage},
 		{"magic 0", 3, -1, magic(0), codeInvalidRecord},
 		{"magic 1", 7, -1, magic(1), codeInvalidRecord},
@@ -102,8 +102,8 @@ func TestProduceErrors(t *testing.T) {
 			t.Errorf("%s: an error with offset %d", x.name, p.BaseOffset)
 		}
 	}
-	if got := s.Snapshot().Errors[int16(codeCorruptMessage)]; got != 5 {
-		t.Errorf("counted %d corrupt batches, want 5", got)
+	if got := s.Snapshot().Errors[int16(codeCorruptMessage)]; got != 3 {
+		t.Errorf("counted %d corrupt batches, want 3", got)
 	}
 }
 

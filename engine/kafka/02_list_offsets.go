@@ -53,17 +53,23 @@ func handleListOffsets(c *conn, r kmsg.Request) kmsg.Response {
 	}
 	ctx, cancel := c.deadline(ms)
 	defer cancel()
-	seen := newSeen()
+	times := map[seenKey]int{}
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			times[seenKey{t.Topic, p.Partition}]++
+		}
+	}
 	turns := make(chan struct{}, listedAtOnce)
 	var wg sync.WaitGroup
 	for i := range req.Topics {
 		t := &req.Topics[i]
+		t.Partitions, _ = distinct(t.Partitions, func(p kmsg.ListOffsetsRequestTopicPartition) int32 { return p.Partition })
 		rt := kmsg.NewListOffsetsResponseTopic()
 		rt.Topic, rt.Partitions = t.Topic, make([]kmsg.ListOffsetsResponseTopicPartition, len(t.Partitions))
 		for j := range t.Partitions {
 			p, rp := &t.Partitions[j], &rt.Partitions[j]
 			rp.Partition, rp.Timestamp, rp.Offset, rp.LeaderEpoch = p.Partition, -1, -1, -1
-			if !seen.first(t.Topic, p.Partition) {
+			if times[seenKey{t.Topic, p.Partition}] > 1 {
 				rp.ErrorCode = c.fail(codeInvalidRequest)
 				continue
 			}

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -39,6 +40,9 @@ var metadataTopic = []field{
 func handleMetadata(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.MetadataRequest)
 	resp := c.metadata(req)
+	if resp.ClusterID == nil { // The whole request is invalid.
+		return resp
+	}
 	if resp.AuthorizedOperations = noOperations; req.IncludeClusterAuthorizedOperations {
 		resp.AuthorizedOperations = clusterOperations
 	}
@@ -52,6 +56,17 @@ func handleMetadata(c *conn, r kmsg.Request) kmsg.Response {
 
 func (c *conn) metadata(req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)
+	if req.Version < 12 && slices.ContainsFunc(req.Topics, lacksName) {
+		for _, t := range req.Topics {
+			rt := kmsg.NewMetadataResponseTopic()
+			rt.Topic, rt.TopicID, rt.ErrorCode = cmp.Or(t.Topic, new("")), t.TopicID, c.fail(codeInvalidRequest)
+			resp.Topics = append(resp.Topics, rt)
+		}
+		return resp
+	}
+	if slices.ContainsFunc(req.Topics, hasID) { // Names are then ignored.
+		req.Topics = slices.DeleteFunc(req.Topics, func(t kmsg.MetadataRequestTopic) bool { return !hasID(t) })
+	}
 	b := c.srv.cfg.Backend
 	cl := b.Cluster()
 	resp.ClusterID = kmsg.StringPtr(cl.ID)
@@ -77,7 +92,7 @@ func (c *conn) metadata(req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 		if !named.firstTopic(&req.Topics[i]) {
 			continue
 		}
-		rt, e := metadataOf(b, req.Version, &req.Topics[i])
+		rt, e := metadataOf(b, &req.Topics[i])
 		if e == codeUnknownPartition && made[*req.Topics[i].Topic] != codeNone {
 			e = made[*rt.Topic]
 		}
@@ -86,6 +101,9 @@ func (c *conn) metadata(req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	}
 	return resp
 }
+
+func hasID(t kmsg.MetadataRequestTopic) bool     { return t.TopicID != [16]byte{} }
+func lacksName(t kmsg.MetadataRequestTopic) bool { return hasID(t) || t.Topic == nil }
 
 // firstTopic is first for a topic, by name or by id.
 func (s seen) firstTopic(t *kmsg.MetadataRequestTopic) bool {
@@ -96,15 +114,13 @@ func (s seen) firstTopic(t *kmsg.MetadataRequestTopic) bool {
 }
 
 // metadataOf answers for one topic of the request.
-func metadataOf(b Backend, version int16, t *kmsg.MetadataRequestTopic) (kmsg.MetadataResponseTopic, code) {
+func metadataOf(b Backend, t *kmsg.MetadataRequestTopic) (kmsg.MetadataResponseTopic, code) {
 	none := kmsg.NewMetadataResponseTopic()
 	none.Topic, none.TopicID = t.Topic, t.TopicID
 	none.AuthorizedOperations = noOperations
-	switch byID := t.TopicID != [16]byte{}; {
-	case version < 12 && (byID || t.Topic == nil), version >= 12 && !byID && t.Topic == nil:
-		if none.Topic == nil {
-			none.Topic = kmsg.StringPtr("")
-		}
+	switch byID := hasID(*t); {
+	case !byID && t.Topic == nil:
+		none.Topic = new("")
 		return none, codeInvalidRequest
 	case byID:
 		if found, ok := b.TopicByID(t.TopicID); ok {
@@ -142,7 +158,7 @@ func (c *conn) autoCreate(req *kmsg.MetadataRequest) map[string]code {
 	if missing == nil {
 		return nil
 	}
-	slices.SortFunc(missing, func(a, b NewTopic) int { return compare(a.Name, b.Name) })
+	slices.SortFunc(missing, func(a, b NewTopic) int { return cmp.Compare(a.Name, b.Name) })
 	missing = slices.CompactFunc(missing, func(a, b NewTopic) bool { return a.Name == b.Name })
 	ctx, cancel := c.deadline(-1)
 	defer cancel()
@@ -209,16 +225,6 @@ func orNull(s string) *string {
 		return nil
 	}
 	return &s
-}
-
-func compare(a, b string) int {
-	switch {
-	case a < b:
-		return -1
-	case a > b:
-		return 1
-	}
-	return 0
 }
 
 // validTopicName follows Kafka's Topic.validate: 1 to 249 of [a-zA-Z0-9._-],

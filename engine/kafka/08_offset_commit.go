@@ -6,8 +6,7 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 //
 // Behaviour, after GroupCoordinatorService.commitOffsets of Kafka 4.0: a member commits in the
 // generation that it is in; who is in no group commits with generation -1, while the group has no
-// members. An offset of a topic or partition that there is not: UNKNOWN_TOPIC_OR_PARTITION. The time
-// to keep offsets that versions 2 to 4 bring is ignored: offsets.retention.minutes holds for all.
+// members. An offset of a topic or partition that there is not: UNKNOWN_TOPIC_OR_PARTITION.
 var shapeOffsetCommit = []field{
 	is(kindString), is(kindI32), is(kindString), is(kindNullString).from(7), is(kindI64).until(5),
 	array(is(kindString), array(is(kindI32), is(kindI64), is(kindI32).from(6), is(kindNullString))),

@@ -54,8 +54,6 @@ func (c *conn) coordinator(ctx context.Context, kind int8, key string, patience 
 	switch {
 	case kind != coordinatorOfGroup:
 		return refuse(codeInvalidRequest, "this broker has consumer groups, and no transactions or share groups")
-	case key == "":
-		return refuse(codeInvalidGroup, "a group needs a name")
 	case c.srv.cfg.Groups == nil:
 		return refuse(codeCoordinatorNotAvailable, "this broker coordinates no groups")
 	}

@@ -13,6 +13,9 @@ func handleSyncGroup(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.SyncGroupRequest)
 	resp := req.ResponseKind().(*kmsg.SyncGroupResponse)
 	s, e := c.shard(req.Group)
+	if req.Version >= 5 && (req.ProtocolType == nil || req.Protocol == nil) {
+		e = int16(codeInconsistentProtocol)
+	}
 	if resp.ErrorCode = e; e == 0 {
 		resp = s.Sync(c.eof, req)
 	}

@@ -1,7 +1,11 @@
 package kafka
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -28,34 +32,53 @@ var shapeCreateTopics = []field{
 func handleCreateTopics(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.CreateTopicsRequest)
 	resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)
-	resp.Topics = make([]kmsg.CreateTopicsResponseTopic, len(req.Topics))
-	times := map[string]int{}
-	for i := range req.Topics {
-		times[req.Topics[i].Topic]++
-	}
+	ctx, cancel := c.deadline(req.TimeoutMillis)
+	defer cancel()
+	topics, repeated := distinct(req.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
 	var ask []NewTopic
 	var slot []int
-	results := make([]TopicResult, len(req.Topics))
-	for i := range req.Topics {
-		t, err := newTopic(&req.Topics[i])
-		if times[t.Name] > 1 {
+	results := make([]TopicResult, len(topics))
+	for i := range topics {
+		t, err := newTopic(&topics[i])
+		if repeated[t.Name] {
 			err = fmt.Errorf("%w: topic %q is named twice", ErrInvalidRequest, t.Name)
+		} else if err != nil && !errors.Is(err, ErrInvalidTopic) {
+			err = cmp.Or(c.checkNameAndConfigs(ctx, t), err)
 		}
 		if results[i] = (TopicResult{Name: t.Name, Err: err}); err == nil {
 			ask, slot = append(ask, t), append(slot, i)
 		}
 	}
 	if len(ask) > 0 {
-		ctx, cancel := c.deadline(req.TimeoutMillis)
-		defer cancel()
 		for i, res := range c.srv.cfg.Backend.CreateTopics(ctx, ask, req.ValidateOnly) {
 			results[slot[i]] = res
 		}
 	}
+	resp.Topics = make([]kmsg.CreateTopicsResponseTopic, len(topics))
 	for i := range results {
 		c.createdTopic(&resp.Topics[i], &results[i])
 	}
 	return resp
+}
+
+// distinct returns the first element of each key, and the keys that occur more than once. It changes list.
+func distinct[T any, K comparable](list []T, key func(T) K) (first []T, repeated map[K]bool) {
+	repeated = map[K]bool{}
+	return slices.DeleteFunc(list, func(element T) bool {
+		_, again := repeated[key(element)]
+		repeated[key(element)] = again
+		return again
+	}), repeated
+}
+
+// checkNameAndConfigs returns the errors that Kafka reports before any error in a topic's partitions or replicas.
+func (c *conn) checkNameAndConfigs(ctx context.Context, t NewTopic) error {
+	plain := NewTopic{Name: t.Name, Configs: t.Configs, Partitions: 1, RF: 1}
+	err := c.srv.cfg.Backend.CreateTopics(ctx, []NewTopic{plain}, true)[0].Err
+	if e := codeOf(err); e == codeTopicExists || e == codeInvalidTopic || e == codeInvalidConfig {
+		return err
+	}
+	return nil
 }
 
 // newTopic reads and checks one topic of a request.
@@ -97,11 +120,11 @@ func nodeIDs(in []int32) []ids.NodeID {
 }
 
 func checkCounts(partitions int32, rf int16) error {
-	if partitions == 0 || partitions < -1 {
-		return fmt.Errorf("%w: %d", ErrInvalidCount, partitions)
-	}
 	if rf == 0 || rf < -1 {
 		return fmt.Errorf("%w: %d", ErrInvalidRF, rf)
+	}
+	if partitions == 0 || partitions < -1 {
+		return fmt.Errorf("%w: %d", ErrInvalidCount, partitions)
 	}
 	return nil
 }

@@ -1,7 +1,9 @@
 package kafka
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -29,29 +31,31 @@ func handleDeleteTopics(c *conn, r kmsg.Request) kmsg.Response {
 	ctx, cancel := c.deadline(req.TimeoutMillis)
 	defer cancel()
 	type key struct {
-		name string
-		id   [16]byte
+		name  string
+		named bool
+		id    [16]byte
 	}
-	times := map[key]int{}
-	keyOf := func(t *kmsg.DeleteTopicsRequestTopic) key {
-		if t.Topic == nil {
-			return key{id: t.TopicID}
+	keyOf := func(t kmsg.DeleteTopicsRequestTopic) key {
+		return key{*cmp.Or(t.Topic, new("")), t.Topic != nil, t.TopicID}
+	}
+	topics, repeated := distinct(req.Topics, keyOf)
+	topics = slices.DeleteFunc(topics, func(t kmsg.DeleteTopicsRequestTopic) bool { // A name and an id may mean one topic.
+		found, ok := c.srv.cfg.Backend.TopicByID(t.TopicID)
+		byName := key{name: found.Name, named: true}
+		_, twice := repeated[byName]
+		if twice = twice && ok && t.Topic == nil; twice {
+			repeated[byName] = true
 		}
-		return key{*t.Topic, t.TopicID}
-	}
-	for i := range req.Topics {
-		times[keyOf(&req.Topics[i])]++
-	}
-	for i := range req.Topics {
-		t := &req.Topics[i]
+		return twice
+	})
+	for _, t := range topics {
 		rt := kmsg.NewDeleteTopicsResponseTopic()
 		rt.Topic, rt.TopicID = t.Topic, t.TopicID
 		k, withID := keyOf(t), t.TopicID != [16]byte{}
 		var res TopicResult
-		switch {
-		case (t.Topic == nil) != withID || times[k] > 1:
+		if k.named == withID || repeated[k] {
 			res.Err = fmt.Errorf("%w: a topic needs a name or an id, once", ErrInvalidRequest)
-		default:
+		} else {
 			res = c.srv.cfg.Backend.DeleteTopic(ctx, k.name, t.TopicID)
 		}
 		if res.Err == nil {

@@ -3,6 +3,7 @@ package kafka
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"dyno/engine/coordinator"
 	"dyno/engine/ids"
 )
 
@@ -30,6 +31,9 @@ func handleDeleteRecords(c *conn, r kmsg.Request) kmsg.Response {
 			rp := kmsg.NewDeleteRecordsResponseTopicPartition()
 			rp.Partition, rp.LowWatermark = p.Partition, -1
 			part, e := c.led(t.Topic, p.Partition, -1)
+			if t.Topic == coordinator.Topic && e != codeUnknownPartition {
+				e = codeInvalidTopic
+			}
 			if e == codeNone && p.Offset < -1 {
 				e = codeOffsetOutOfRange
 			}

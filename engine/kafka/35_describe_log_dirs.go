@@ -11,8 +11,6 @@ import (
 // DescribeLogDirs (35): versions 1-4. A node has one directory. The size of a replica is that of its
 // records, in the log that all share or in files of its own. Without topics (null) all are told; a
 // partition that is not here is left out.
-//
-// Differs from Kafka: the size of the disk is not told, only what is free.
 var shapeDescribeLogDirs = []field{nullArray(is(kindString), list(kindI32))}
 
 func handleDescribeLogDirs(c *conn, r kmsg.Request) kmsg.Response {
@@ -21,6 +19,9 @@ func handleDescribeLogDirs(c *conn, r kmsg.Request) kmsg.Response {
 	b := c.srv.cfg.Backend
 	dir := kmsg.NewDescribeLogDirsResponseDir()
 	dir.Dir, dir.UsableBytes = b.DataDir()
+	if disk, ok := b.(DiskSizer); ok {
+		dir.TotalBytes = disk.DiskSize()
+	}
 	asked := map[string][]int32{}
 	for _, t := range req.Topics {
 		asked[t.Topic] = append(asked[t.Topic], t.Partitions...)

@@ -26,25 +26,21 @@ func handleCreatePartitions(c *conn, r kmsg.Request) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.CreatePartitionsResponse)
 	ctx, cancel := c.deadline(req.TimeoutMillis)
 	defer cancel()
-	times := map[string]int{}
-	for i := range req.Topics {
-		times[req.Topics[i].Topic]++
-	}
-	for i := range req.Topics {
-		t := &req.Topics[i]
+	topics, repeated := distinct(req.Topics, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic })
+	for _, t := range topics {
 		rt := kmsg.NewCreatePartitionsResponseTopic()
 		rt.Topic = t.Topic
+		var to [][]ids.NodeID
+		if t.Assignment != nil { // An empty list is an assignment of no partitions.
+			to = make([][]ids.NodeID, len(t.Assignment))
+		}
+		for i := range to {
+			to[i] = nodeIDs(t.Assignment[i].Replicas)
+		}
 		var err error
-		switch {
-		case times[t.Topic] > 1:
+		if repeated[t.Topic] {
 			err = fmt.Errorf("%w: topic %q is named twice", ErrInvalidRequest, t.Topic)
-		case t.Count <= 0:
-			err = fmt.Errorf("%w: %d", ErrInvalidCount, t.Count)
-		default:
-			var to [][]ids.NodeID
-			for i := range t.Assignment {
-				to = append(to, nodeIDs(t.Assignment[i].Replicas))
-			}
+		} else {
 			err = c.srv.cfg.Backend.CreatePartitions(ctx, t.Topic, t.Count, to, req.ValidateOnly)
 		}
 		rt.ErrorCode, rt.ErrorMessage = c.fail(codeOf(err)), message(err)

@@ -36,6 +36,9 @@ func handleElectLeaders(c *conn, r kmsg.Request) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ElectLeadersResponse)
 	ctx, cancel := c.deadline(req.TimeoutMillis)
 	defer cancel()
+	if req.ElectionType != electPreferred && req.ElectionType != electUnclean {
+		resp.ErrorCode = c.fail(codeInvalidRequest)
+	}
 	all := req.Topics == nil
 	topics := req.Topics
 	if all {

@@ -69,11 +69,20 @@ func reassignment(b Backend, known []Broker, topic string, p *kmsg.AlterPartitio
 	if p.Replicas == nil {
 		return r, nil
 	}
-	var err error
-	if r.Nodes, err = replicaList(known, p.Replicas); err == nil && keep {
-		err = sameFactor(b, topic, p.Partition, len(r.Nodes))
+	var invalid error
+	if r.Nodes, invalid = replicaList(known, p.Replicas); invalid == nil && !keep {
+		return r, nil // The backend finds unknown partitions. A view of the topic for each partition would cost too much.
 	}
-	return r, err
+	t, ok := b.Topic(topic)
+	switch {
+	case !ok:
+		return r, ErrUnknownTopic
+	case p.Partition < 0 || int(p.Partition) >= len(t.Partitions):
+		return r, ErrUnknownPartition
+	case keep && factor(&t.Partitions[p.Partition]) != len(p.Replicas):
+		return r, fmt.Errorf("%w: changed from %d to %d", ErrInvalidRF, factor(&t.Partitions[p.Partition]), len(p.Replicas))
+	}
+	return r, invalid
 }
 
 // replicaList checks a list of replicas against the brokers there are.
@@ -100,23 +109,7 @@ func replicaList(known []Broker, in []int32) ([]ids.NodeID, error) {
 	return out, nil
 }
 
-// sameFactor refuses another number of replicas than the partition has, or will
-// have after the reassignment that is under way.
-func sameFactor(b Backend, topic string, p int32, want int) error {
-	t, ok := b.Topic(topic)
-	switch {
-	case !ok:
-		return ErrUnknownTopic
-	case p < 0 || int(p) >= len(t.Partitions):
-		return ErrUnknownPartition
-	}
-	if have := factor(&t.Partitions[p]); have != want {
-		return fmt.Errorf("%w: changed from %d to %d", ErrInvalidRF, have, want)
-	}
-	return nil
-}
-
-// factor is how many replicas stay.
+// factor is the number of replicas after the reassignment that is under way.
 func factor(v *PartitionView) int {
 	n := 0
 	for _, r := range v.Replicas {

@@ -16,6 +16,9 @@ func handleConsumerGroupDescribe(c *conn, r kmsg.Request) kmsg.Response {
 		}
 		g := kmsg.NewConsumerGroupDescribeResponseGroup()
 		s, e := c.shard(name)
+		if name == "" {
+			e = int16(codeInvalidGroup)
+		}
 		if g.Group, g.ErrorCode = name, e; e == 0 {
 			g = s.DescribeConsumers(name)
 		}

@@ -22,22 +22,27 @@ func handleDescribeTopicPartitions(c *conn, r kmsg.Request) kmsg.Response {
 	for _, t := range req.Topics {
 		names = append(names, t.Topic)
 	}
+	if at := req.Cursor; at != nil && (at.Partition < 0 || len(names) > 0 && !slices.Contains(names, at.Topic)) {
+		for _, name := range names {
+			t := kmsg.NewDescribeTopicPartitionsResponseTopic()
+			t.Topic, t.ErrorCode = &name, c.fail(codeInvalidRequest)
+			resp.Topics = append(resp.Topics, t)
+		}
+		return resp
+	}
 	if len(names) == 0 {
 		for _, t := range c.srv.cfg.Backend.Topics() {
 			names = append(names, t.Name)
 		}
 	}
 	slices.Sort(names)
-	left, from := describedAtOnce, int32(0)
-	if req.ResponsePartitionLimit > 0 {
-		left = min(left, int(req.ResponsePartitionLimit))
-	}
+	left, from := min(max(int(req.ResponsePartitionLimit), 1), describedAtOnce), int32(0)
 	for _, name := range slices.Compact(names) {
 		if req.Cursor != nil && name < req.Cursor.Topic {
 			continue
 		}
 		if from = 0; req.Cursor != nil && name == req.Cursor.Topic {
-			from = max(0, req.Cursor.Partition)
+			from = req.Cursor.Partition
 		}
 		if left == 0 {
 			resp.NextCursor = cursorAt(name, from)
@@ -64,6 +69,10 @@ func (c *conn) describeTopic(name string, from int32, most int) (out kmsg.Descri
 	out = kmsg.NewDescribeTopicPartitionsResponseTopic()
 	out.Topic, out.AuthorizedOperations = &name, topicOperations
 	t, ok := c.srv.cfg.Backend.Topic(name)
+	if !validTopicName(name) {
+		out.ErrorCode = c.fail(codeInvalidTopic)
+		return out, true
+	}
 	if !ok {
 		out.ErrorCode = c.fail(codeUnknownPartition)
 		return out, true

@@ -53,7 +53,23 @@ func requests(t *fakeTopic) []kmsg.Request {
 
 	all := append(requestsAbout(t), lo, md, av, ct, dt, kmsg.NewPtrDescribeClusterRequest(),
 		produceTo(0, t, 0, -1, batch(1, 1, -1, -1, -1)), fetchFrom(0, t, 0, 0))
-	return slices.Concat(all, requestsToMove(t), requestsOfGroups(t))
+	return slices.Concat(all, requestsToMove(t), requestsOfGroups(t), requestsForDisabled())
+}
+
+// requestsForDisabled makes the requests for features that are off. Most of them are answered with an error.
+func requestsForDisabled() []kmsg.Request {
+	return []kmsg.Request{
+		&kmsg.SASLHandshakeRequest{Mechanism: "PLAIN"}, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("x")},
+		&kmsg.DescribeACLsRequest{ResourceName: str("t"), Principal: str("User:a")},
+		&kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{{ResourceName: "t", Host: "*"}}},
+		&kmsg.DeleteACLsRequest{Filters: []kmsg.DeleteACLsRequestFilter{{Host: str("*")}}},
+		&kmsg.CreateDelegationTokenRequest{Renewers: []kmsg.CreateDelegationTokenRequestRenewer{{PrincipalName: "a"}}},
+		&kmsg.RenewDelegationTokenRequest{HMAC: []byte("x")}, &kmsg.ExpireDelegationTokenRequest{HMAC: []byte("x")},
+		&kmsg.DescribeDelegationTokenRequest{Owners: []kmsg.DescribeDelegationTokenRequestOwner{{PrincipalName: "a"}}},
+		&kmsg.DescribeClientQuotasRequest{Components: []kmsg.DescribeClientQuotasRequestComponent{{Match: str("a")}}},
+		&kmsg.DescribeUserSCRAMCredentialsRequest{Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: "a"}}},
+		&kmsg.ListTransactionsRequest{StateFilters: []string{"Empty"}, ProducerIDFilters: []int64{1}},
+	}
 }
 
 // requestsToMove makes those that say where the replicas and the leader are.
@@ -136,7 +152,8 @@ func TestEveryVersion(t *testing.T) {
 				r.Topics[0].Partitions[0].Records = batch(1, 1, -1, -1, -1)
 			}
 			resp := c.ask(req)
-			if err := firstError(resp); err != nil && req.Key() != 20 {
+			disabled := slices.ContainsFunc(requestsForDisabled(), func(r kmsg.Request) bool { return r.Key() == req.Key() })
+			if err := firstError(resp); err != nil && req.Key() != 20 && !disabled {
 				t.Errorf("%s version %d: %v", a.name, v, err)
 			}
 		}
@@ -223,7 +240,7 @@ func TestApiVersions(t *testing.T) {
 	}
 	req.Version = 0
 	resp = parse(t, req, b).(*kmsg.ApiVersionsResponse)
-	if code(resp.ErrorCode) != codeUnsupportedVersion || len(resp.ApiKeys) != 33 {
+	if code(resp.ErrorCode) != codeUnsupportedVersion || len(resp.ApiKeys) != 45 {
 		t.Errorf("unknown version: %+v", resp)
 	}
 }

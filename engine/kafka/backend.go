@@ -61,6 +61,12 @@ type Backend interface {
 	DiskFull() bool
 }
 
+// DiskSizer is a Backend that knows the size of its disk.
+type DiskSizer interface {
+	// DiskSize returns the capacity in bytes of the disk that holds DataDir, or -1 if it is unknown.
+	DiskSize() int64
+}
+
 // Partition is one replica hosted here.
 type Partition interface {
 	// Append hands a checked batch to the log. A non-nil error means it was

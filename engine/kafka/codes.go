@@ -20,9 +20,11 @@ const (
 	codeInvalidTopic            code = 17
 	codeNotEnoughReplicas       code = 19
 	codeInvalidRequiredAcks     code = 21
+	codeInconsistentProtocol    code = 23
 	codeInvalidGroup            code = 24
 	codeRebalancing             code = 27
 	codeInvalidTimestamp        code = 32
+	codeIllegalSASLState        code = 34
 	codeUnsupportedVersion      code = 35
 	codeTopicExists             code = 36
 	codeInvalidPartitions       code = 37
@@ -34,7 +36,9 @@ const (
 	codeOutOfOrderSequence      code = 45
 	codeInvalidProdEpoch        code = 47
 	codeInvalidTxnState         code = 48
+	codeSecurityDisabled        code = 54
 	codeKafkaStorage            code = 56
+	codeTokenNotAllowed         code = 64
 	codeSessionNotFound         code = 70
 	codeFencedEpoch             code = 74
 	codeUnknownEpoch            code = 75
@@ -45,6 +49,8 @@ const (
 	codeElectionNotNeeded       code = 84
 	codeNoReassignment          code = 85
 	codeInvalidRecord           code = 87
+	codeResourceNotFound        code = 91
+	codeDuplicateResource       code = 92
 	codeUnknownTopicID          code = 100
 	codeBrokerNotRegistered     code = 102
 	codeEndpointMismatch        code = 114

@@ -25,7 +25,7 @@ func TestNamedAgain(t *testing.T) {
 	byID := kmsg.NewMetadataRequestTopic()
 	byID.TopicID = topic.id
 	md.Topics = append(md.Topics, md.Topics[0], byID, byID)
-	if got := c.ask(md).(*kmsg.MetadataResponse).Topics; len(got) != 2 || got[0].TopicID != topic.id || got[1].TopicID != topic.id {
+	if got := c.ask(md).(*kmsg.MetadataResponse).Topics; len(got) != 1 || got[0].TopicID != topic.id {
 		t.Errorf("a topic named twice by name and twice by id: %+v", got)
 	}
 	dc := request[*kmsg.DescribeConfigsRequest](topic)

@@ -69,6 +69,20 @@ func init() {
 		68:             {"ConsumerGroupHeartbeat", 0, 1, 0, shapeConsumerGroupHeartbeat, handleConsumerGroupHeartbeat},
 		69:             {"ConsumerGroupDescribe", 0, 1, 0, shapeConsumerGroupDescribe, handleConsumerGroupDescribe},
 		75:             {"DescribeTopicPartitions", 0, 0, 0, shapeDescribeTopicPartitions, handleDescribeTopicPartitions},
+
+		// The APIs of features that are off, in disabled.go.
+		17: {"SaslHandshake", 0, 1, 2, shapeHandshake, handleSASL},
+		29: {"DescribeAcls", 1, 3, 2, aclFilter, handleACLs},
+		30: {"CreateAcls", 1, 3, 2, shapeCreateACLs, handleACLs},
+		31: {"DeleteAcls", 1, 3, 2, shapeDeleteACLs, handleACLs},
+		36: {"SaslAuthenticate", 0, 2, 2, shapeLogin, handleSASL},
+		38: {"CreateDelegationToken", 1, 3, 2, shapeCreateToken, handleTokens},
+		39: {"RenewDelegationToken", 1, 2, 2, shapeChangeToken, handleTokens},
+		40: {"ExpireDelegationToken", 1, 2, 2, shapeChangeToken, handleTokens},
+		41: {"DescribeDelegationToken", 1, 3, 2, shapeListTokens, handleTokens},
+		48: {"DescribeClientQuotas", 0, 1, 1, shapeQuotas, handleQuotas},
+		50: {"DescribeUserScramCredentials", 0, 0, 0, shapeUsers, handleUsers},
+		66: {"ListTransactions", 0, 2, 0, shapeListTransactions, handleListTransactions},
 	}
 }
 

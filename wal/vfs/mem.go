@@ -391,6 +391,13 @@ func (m *Mem) Free(dir string) (int64, error) {
 	return max(0, m.room-m.used), nil
 }
 
+// Size implements Sizer.
+func (m *Mem) Size(string) (int64, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.room, nil
+}
+
 // Tree lists every file with its size, sorted by name: for tests and dumps.
 func (m *Mem) Tree() string {
 	m.mu.Lock()

@@ -98,14 +98,24 @@ func (osFS) Lock(name string) (io.Closer, error) {
 }
 
 func (osFS) Free(dir string) (int64, error) {
-	var st unix.Statfs_t
+	st, err := statfs(dir)
+	return int64(st.Bavail) * st.Bsize, err
+}
+
+// Size implements Sizer.
+func (osFS) Size(dir string) (int64, error) {
+	st, err := statfs(dir)
+	return int64(st.Blocks) * st.Bsize, err
+}
+
+func statfs(dir string) (st unix.Statfs_t, err error) {
 	for {
 		err := unix.Statfs(dir, &st)
 		if err == nil {
-			return int64(st.Bavail) * st.Bsize, nil
+			return st, nil
 		}
 		if err != unix.EINTR {
-			return 0, &fs.PathError{Op: "statfs", Path: dir, Err: err}
+			return unix.Statfs_t{}, &fs.PathError{Op: "statfs", Path: dir, Err: err}
 		}
 	}
 }

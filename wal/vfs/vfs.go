@@ -40,6 +40,12 @@ type FS interface {
 	Free(dir string) (int64, error)
 }
 
+// Sizer is an FS that knows its capacity.
+type Sizer interface {
+	// Size returns the capacity in bytes of the file system that holds dir.
+	Size(dir string) (int64, error)
+}
+
 // File is one open file. Offsets are explicit; there is no cursor. Calls may
 // be concurrent; what overlaps is the caller's business.
 type File interface {
