@@ -44,6 +44,7 @@ COUNTED   = { n=0; while IFS= read -r line; do case $$line in built) exit 0 ;; *
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 ERRCHECK    := github.com/kisielk/errcheck@v1.30.0
 INEFFASSIGN := github.com/gordonklaus/ineffassign@v0.2.0
+COPY_JARS   := org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies
 S3SERVER    := github.com/versity/versitygw/cmd/versitygw@v1.8.0
 
 # Packages that start goroutines or share memory: what `make race` runs.
@@ -117,6 +118,14 @@ test-buckets: ## back up to an S3 server and restore from it; the first time it 
 .PHONY: clients
 clients: build ## run Kafka clients as their users do, on one node and on three; ARGS="java kcat" runs these
 	$(GO) run ./internal/clients $(DYNO) bin/clients $(ARGS)
+
+# Apache Kafka for make conformance: an unpacked distribution, or else its jars from Maven.
+KAFKA := $(or $(KAFKA_HOME),$(CURDIR)/bin/kafka)
+
+.PHONY: conformance
+conformance: build-peers ## compare dyno's answers with Apache Kafka's, on one node and on three; ARGS="-seeds 2000", -seed N, -rewrite
+	$(if $(KAFKA_HOME),,mvn -q -B -f internal/conformance/pom.xml $(COPY_JARS) -DoutputDirectory="$(KAFKA)/libs")
+	KAFKA_HOME="$(KAFKA)" $(GO) test -count 1 -timeout 2h -v -run Live ./internal/conformance -peers "$(CURDIR)/bin/dyno-peers" $(ARGS)
 
 .PHONY: race
 race: ## run the tests of the concurrent packages under the race detector; RUN=regexp: these

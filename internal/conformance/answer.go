@@ -1,0 +1,314 @@
+package conformance
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"reflect"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// An answer is a response as text that two correct clusters agree on. Fields at their default are left out, and lists
+// of structs become maps, so their order does not count. Names and ids become the script's variables.
+
+// Answers that are no response.
+const (
+	answerClosed = "{Connection: closed}"
+	answerOpen   = "{Connection: open}" // after a Produce request with acks=0
+	answerWaits  = "{Connection: waits}"
+)
+
+func set(names string) map[string]bool {
+	m := map[string]bool{}
+	for name := range strings.FieldsSeq(names) {
+		m[name] = true
+	}
+	return m
+}
+
+var (
+	// ignored are free text, and facts of the machine.
+	ignored = set(`Version UnknownTags ThrottleMillis ErrorMessage Documentation Port Dir`)
+	// chosen are values that a cluster chooses. An answer tells only whether the field has a value.
+	chosen = set(`NodeID Leader ControllerID ClusterID Host Size LeaderEpoch Epoch ProducerID SessionID
+		FinalizedFeaturesEpoch TotalBytes UsableBytes`)
+	// nodeLists are reduced to their length.
+	nodeLists = set(`Brokers Replicas ISR OfflineReplicas`)
+	// identities are the fields that name an element of a list, in order of preference.
+	identities = strings.Fields(`ApiKey Topic TopicID Partition Group Key ResourceName Name MemberID RelativeOffset`)
+	// keptOnError are the scalars that clients read beside an error code.
+	keptOnError = set(`ErrorCode State`)
+)
+
+// answer reduces a response.
+func (s *session) answer(resp kmsg.Response) string {
+	return render(s.reduceStruct(reflect.ValueOf(resp).Elem()))
+}
+
+func (s *session) reduceStruct(v reflect.Value) tree {
+	zero := reflect.New(v.Type()).Elem()
+	setDefaults(zero)
+	code := int16(0)
+	if f := v.FieldByName("ErrorCode"); f.IsValid() {
+		code = int16(f.Int())
+	}
+	t := tree{}
+	for i := range v.NumField() {
+		name, field := v.Type().Field(i).Name, v.Field(i)
+		container := field.Kind() == reflect.Slice || field.Kind() == reflect.Struct
+		if ignored[name] || code != 0 && !container && !keptOnError[name] {
+			continue
+		}
+		value := s.reduce(v.Type().Name(), name, field)
+		if value != nil && render(value) != render(s.reduce(v.Type().Name(), name, zero.Field(i))) {
+			t[name] = value
+		}
+	}
+	return t
+}
+
+// reduce returns the value of a field of the struct named owner, or nil if the field is empty.
+func (s *session) reduce(owner, name string, v reflect.Value) any {
+	// Groups store these epochs for their clients, or count them as Kafka does.
+	exact := strings.HasPrefix(owner, "OffsetFetch") || strings.HasPrefix(owner, "ConsumerGroup")
+	switch {
+	case v.Kind() == reflect.Pointer && v.IsNil(), v.Kind() == reflect.Slice && v.Len() == 0:
+		return nil
+	case v.Kind() == reflect.Pointer:
+		return s.reduce(owner, name, v.Elem())
+	case v.Kind() == reflect.Struct:
+		return s.reduceStruct(v)
+	case v.Kind() == reflect.Array:
+		id := v.Interface().([16]byte)
+		if id == [16]byte{} {
+			return nil
+		}
+		return s.alias(cmp.Or(s.topicNames[id], "unknown"))
+	case v.Type() == reflect.TypeFor[[]byte]():
+		return s.reduceBytes(name, v.Bytes())
+	case v.Kind() == reflect.Slice:
+		return s.reduceList(owner, name, v)
+	case v.Kind() == reflect.String:
+		return s.reduceString(name, v.String())
+	case v.Kind() == reflect.Bool:
+		return v.Bool()
+	case name == "ErrorCode" && v.Int() != 0:
+		return kerr.TypedErrorForCode(int16(v.Int())).Message
+	case name == "SessionID" || name == "Size":
+		return v.Int() != 0
+	case (chosen[name] || name == "LeaderID") && !exact:
+		return v.Int() >= 0
+	case name == "Timestamp" || name == "LogAppendTime":
+		return s.reduceTime(v.Int())
+	}
+	return v.Int()
+}
+
+func (s *session) reduceString(name, text string) any {
+	switch {
+	case text == "":
+		return text
+	case chosen[name]:
+		return true
+	case name == "MemberID" || name == "LeaderID":
+		if _, known := s.members[text]; !known && len(text) >= 20 && !strings.HasPrefix(text, s.prefix) {
+			return "generated"
+		}
+		return cmp.Or(s.members[text], s.alias(text))
+	}
+	return s.alias(text)
+}
+
+// alias turns a name back into its variable.
+func (s *session) alias(text string) string {
+	if strings.HasPrefix(text, s.prefix+"long") {
+		return "$long" + strconv.Itoa(len(text))
+	}
+	return strings.ReplaceAll(text, s.prefix, "$")
+}
+
+func (s *session) reduceTime(ms int64) any {
+	const scripted = 1000 // Scripts add less than this to $time.
+	switch {
+	case ms >= s.timeMS && ms < s.timeMS+scripted:
+		return fmt.Sprintf("$time+%d", ms-s.timeMS)
+	case ms > s.timeMS:
+		return "later"
+	}
+	return ms
+}
+
+func (s *session) reduceList(owner, name string, v reflect.Value) any {
+	// Assignors are free in which partitions they give to a member.
+	assigned := name == "Partitions" && strings.Contains(owner, "Assignment") && !strings.HasPrefix(owner, "Alter")
+	switch {
+	case nodeLists[name] && v.Len() == len(s.cluster.brokers):
+		return "all"
+	case nodeLists[name] || assigned:
+		return v.Len()
+	case v.Type().Elem().Kind() != reflect.Struct:
+		var list []any
+		for i := range v.Len() {
+			list = append(list, s.reduce(owner, name, v.Index(i)))
+		}
+		slices.SortFunc(list, func(a, b any) int { return cmp.Compare(render(a), render(b)) })
+		return list
+	}
+	byKey := map[string][]tree{}
+	for i := range v.Len() {
+		if key, element := s.reduceElement(v.Index(i)); s.concerns(owner, key, element) {
+			byKey[key] = append(byKey[key], element)
+		}
+	}
+	t := tree{}
+	for key, elements := range byKey {
+		slices.SortFunc(elements, func(a, b tree) int { return cmp.Compare(render(a), render(b)) })
+		for i, element := range elements {
+			t[key+strings.Repeat("+", i)] = element // A repeated key gets a plus sign.
+		}
+	}
+	if len(t) == 0 {
+		return nil
+	}
+	return t
+}
+
+// reduceElement returns an element of a list and its identity.
+func (s *session) reduceElement(v reflect.Value) (key string, element tree) {
+	element = s.reduceStruct(v)
+	for _, name := range identities {
+		field := v.FieldByName(name)
+		if !field.IsValid() {
+			continue
+		}
+		if name == "ApiKey" {
+			delete(element, name)
+			return kmsg.NameForKey(int16(field.Int())), element
+		}
+		if id := s.reduce("", name, field); id != nil && id != "" {
+			delete(element, name)
+			return fmt.Sprint(id), element
+		}
+	}
+	return "_", element
+}
+
+var foreignName = regexp.MustCompile(`^(` + runPrefix + `\d+-|__consumer_offsets$)`)
+
+// concerns reports whether an element belongs into the answer. The topics and groups of other scenarios do not, and of
+// a new topic's configs only those that the request has set.
+func (s *session) concerns(owner, key string, element tree) bool {
+	if owner == "CreateTopicsResponseTopic" {
+		return element["Source"] == int64(kmsg.ConfigSourceDynamicTopicConfig)
+	}
+	return !foreignName.MatchString(key) && key != "_" || strings.Contains(s.sent, key) ||
+		key == "_" && owner != "ListGroupsResponse"
+}
+
+func (s *session) reduceBytes(name string, b []byte) any {
+	var payload interface{ ReadFrom([]byte) error }
+	switch name {
+	case "RecordBatches":
+		return s.reduceBatches(b)
+	case "ProtocolMetadata":
+		payload = new(kmsg.ConsumerMemberMetadata)
+	case "MemberAssignment":
+		payload = new(kmsg.ConsumerMemberAssignment)
+	}
+	if payload == nil || payload.ReadFrom(b) != nil {
+		return string(b)
+	}
+	t := s.reduceStruct(reflect.ValueOf(payload).Elem())
+	delete(t, "Generation") // Older versions of the payload have none.
+	return t
+}
+
+// reduceBatches describes whole batches. Clients ignore a partial batch at the end.
+func (s *session) reduceBatches(b []byte) any {
+	const lengthAt, lengthEnd = 8, 12
+	t := tree{}
+	for len(b) >= lengthEnd {
+		size := lengthEnd + int(binary.BigEndian.Uint32(b[lengthAt:]))
+		var batch kmsg.RecordBatch
+		if size > len(b) || batch.ReadFrom(b[:size]) != nil {
+			break
+		}
+		t[fmt.Sprint(batch.FirstOffset)] = fmt.Sprintf("%d records until %v attributes %d sequence %d",
+			batch.NumRecords, s.reduceTime(batch.MaxTimestamp), batch.Attributes, batch.FirstSequence)
+		b = b[size:]
+	}
+	if len(t) == 0 {
+		return nil
+	}
+	return t
+}
+
+var plainScalar = regexp.MustCompile(`^([A-Za-z$_/]([\w$./+ -]*[\w$.+])?|-?[1-9]\d{0,17}|0)$`)
+
+// render writes a value as YAML on one line, with sorted keys.
+func render(value any) string {
+	var parts []string
+	switch v := value.(type) {
+	case nil:
+		return "null"
+	case tree:
+		for _, key := range slices.Sorted(maps.Keys(v)) {
+			parts = append(parts, render(key)+": "+render(v[key]))
+		}
+		return "{" + strings.Join(parts, ", ") + "}"
+	case []any:
+		for _, element := range v {
+			parts = append(parts, render(element))
+		}
+		return "[" + strings.Join(parts, ", ") + "]"
+	case string:
+		if !plainScalar.MatchString(v) || strings.EqualFold(v, "null") {
+			return strconv.Quote(v)
+		}
+	}
+	return fmt.Sprint(value)
+}
+
+// mismatches lists the fields in which two answers differ, each as "path: Kafka X, dyno Y". If the error codes of a
+// struct differ, its other fields are not compared.
+func mismatches(kafka, dyno string) ([]string, error) {
+	if kafka == dyno {
+		return nil, nil
+	}
+	a, err := parseTree(kafka)
+	if err != nil {
+		return nil, err
+	}
+	b, err := parseTree(dyno)
+	return compare("", a, b), err
+}
+
+func compare(path string, kafka, dyno any) (list []string) {
+	a, aIsTree := kafka.(tree)
+	b, bIsTree := dyno.(tree)
+	if !aIsTree || !bIsTree {
+		if render(kafka) == render(dyno) {
+			return nil
+		}
+		return []string{fmt.Sprintf("%s: Kafka %s, dyno %s", path[1:], render(kafka), render(dyno))}
+	}
+	if a["Connection"] != b["Connection"] {
+		return []string{fmt.Sprintf("Connection: Kafka %s, dyno %s", render(a), render(b))}
+	}
+	if a["ErrorCode"] != b["ErrorCode"] {
+		return compare(path+"/ErrorCode", cmp.Or(a["ErrorCode"], "NONE"), cmp.Or(b["ErrorCode"], "NONE"))
+	}
+	both := maps.Clone(a)
+	maps.Copy(both, b)
+	for _, key := range slices.Sorted(maps.Keys(both)) {
+		list = append(list, compare(path+"/"+key, a[key], b[key])...)
+	}
+	return list
+}

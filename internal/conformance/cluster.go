@@ -1,0 +1,281 @@
+package conformance
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// settings are the broker configs that both systems must run with. One partition for groups gives all groups the same
+// coordinator.
+var settings = map[string]string{"offsets.topic.num.partitions": "1", "group.initial.rebalance.delay.ms": "0"}
+
+const (
+	// timeout bounds every wait for something that must happen.
+	timeout   = 40 * time.Second
+	pollEvery = 5 * time.Millisecond
+
+	// runPrefix and a number begin the name of each topic and group.
+	runPrefix = "run"
+)
+
+// cluster is a running cluster of either system.
+type cluster struct {
+	brokers []string // Node n listens at brokers[n-1].
+	runs    atomic.Int64
+}
+
+// conn is a connection with one request in flight at most.
+type conn struct {
+	net.Conn
+	clientID string
+	pending  kmsg.Request
+}
+
+func (c *cluster) dial(node int32, clientID string) (*conn, error) {
+	nc, err := net.DialTimeout("tcp", c.brokers[node-1], timeout)
+	return &conn{Conn: nc, clientID: clientID}, err
+}
+
+func (c *conn) send(req kmsg.Request) error {
+	c.pending = req
+	_, err := c.Write(kmsg.NewRequestFormatter(kmsg.FormatterClientID(c.clientID)).AppendRequest(nil, req, 1))
+	return err
+}
+
+// errDecode reports a response that clients could not read.
+var errDecode = errors.New("decode the response")
+
+func (c *conn) receive(wait time.Duration) (kmsg.Response, error) {
+	var size [4]byte
+	if err := c.SetReadDeadline(time.Now().Add(wait)); err != nil {
+		return nil, err
+	}
+	if _, err := io.ReadFull(c, size[:]); err != nil {
+		return nil, err
+	}
+	frame := make([]byte, binary.BigEndian.Uint32(size[:]))
+	if _, err := io.ReadFull(c, frame); err != nil {
+		return nil, err
+	}
+	resp, header := c.pending.ResponseKind(), 4
+	if resp.Key() != kmsg.ApiVersions.Int16() && resp.IsFlexible() {
+		header++ // There are no tagged fields.
+	}
+	if len(frame) < header+2 {
+		return nil, fmt.Errorf("%w: it has %d bytes", errDecode, len(frame))
+	}
+	body := frame[header:]
+	if resp.Key() == kmsg.ApiVersions.Int16() && int16(binary.BigEndian.Uint16(body)) == kerr.UnsupportedVersion.Code {
+		resp.SetVersion(0)
+	}
+	if err := resp.ReadFrom(body); err != nil {
+		return nil, fmt.Errorf("%w: %w", errDecode, err)
+	}
+	return resp, nil
+}
+
+// poll calls try until it returns nil.
+func poll(ctx context.Context, try func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	tick := time.NewTicker(pollEvery)
+	defer tick.Stop()
+	for {
+		err := try()
+		if err == nil {
+			return nil
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return errors.Join(err, ctx.Err())
+		}
+	}
+}
+
+// worker runs one scenario after the other. It has a connection to each node for the requests that are not compared.
+type worker struct {
+	cluster  *cluster
+	conns    []*conn
+	marker   string // the topic of barrier
+	barriers int
+}
+
+func (c *cluster) newWorker(ctx context.Context) (*worker, error) {
+	w := &worker{cluster: c, marker: fmt.Sprintf("%s%d-marker", runPrefix, c.runs.Add(1))}
+	for i := range c.brokers {
+		nc, err := c.dial(int32(i+1), "setup")
+		if err != nil {
+			return nil, errors.Join(err, w.Close())
+		}
+		w.conns = append(w.conns, nc)
+	}
+	if _, err := w.createTopic(ctx, w.marker, 1, nil); err != nil {
+		return nil, errors.Join(err, w.Close())
+	}
+	return w, nil
+}
+
+// Close closes the worker's connections.
+func (w *worker) Close() (err error) {
+	for _, c := range w.conns {
+		err = errors.Join(err, c.Close())
+	}
+	return err
+}
+
+func ask[R kmsg.Response](w *worker, node int32, req kmsg.Request) (resp R, err error) {
+	c := w.conns[node-1]
+	if err := c.send(req); err != nil {
+		return resp, err
+	}
+	r, err := c.receive(timeout)
+	if err != nil {
+		return resp, fmt.Errorf("%s: %w", kmsg.NameForKey(req.Key()), err)
+	}
+	return r.(R), nil
+}
+
+// barrier waits until every node has acted on all earlier changes of the metadata, which both systems spread
+// asynchronously. It makes a change of its own and waits until each node shows that change. Kafka shows a change before
+// it has acted on it, so there are two rounds.
+func (w *worker) barrier(ctx context.Context) error {
+	const key = "retention.bytes"
+	for range 2 {
+		w.barriers++
+		value := strconv.Itoa(w.barriers)
+		alter := &kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{
+			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: w.marker,
+			Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: key, Value: &value}},
+		}}}
+		if _, err := ask[*kmsg.AlterConfigsResponse](w, 1, alter); err != nil {
+			return err
+		}
+		describe := &kmsg.DescribeConfigsRequest{Version: 1, Resources: []kmsg.DescribeConfigsRequestResource{{
+			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: w.marker, ConfigNames: []string{key},
+		}}}
+		for i := range w.conns {
+			err := poll(ctx, func() error {
+				r, err := ask[*kmsg.DescribeConfigsResponse](w, int32(i+1), describe)
+				if err == nil && (len(r.Resources[0].Configs) == 0 || *r.Resources[0].Configs[0].Value != value) {
+					err = fmt.Errorf("node %d does not show %s=%s of topic %s", i+1, key, value, w.marker)
+				}
+				return err
+			})
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// groupBarrier commits an offset. Kafka shows a classic group that JoinGroup has created only after the coordinator's
+// next write.
+func (w *worker) groupBarrier(coordinator int32) error {
+	_, err := ask[*kmsg.OffsetCommitResponse](w, coordinator, &kmsg.OffsetCommitRequest{
+		Version: 5, Group: w.marker, Generation: -1,
+		Topics: []kmsg.OffsetCommitRequestTopic{{Topic: w.marker, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}}}},
+	})
+	return err
+}
+
+// createTopic creates a topic on all nodes and waits until node 1 leads its partitions.
+func (w *worker) createTopic(ctx context.Context, name string, partitions int, configs tree) (
+	*kmsg.MetadataResponseTopic, error,
+) {
+	t := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: -1, ReplicationFactor: -1}
+	offsets := kmsg.ListOffsetsRequestTopic{Topic: name}
+	for p := range int32(partitions) {
+		t.ReplicaAssignment = append(t.ReplicaAssignment,
+			kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: p, Replicas: []int32{1, 2, 3}[:len(w.conns)]})
+		offsets.Partitions = append(offsets.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p, Timestamp: -1})
+	}
+	for key, value := range configs {
+		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: new(fmt.Sprint(value))})
+	}
+	err := poll(ctx, func() error { // The nodes of a new cluster register one after the other.
+		r, err := ask[*kmsg.CreateTopicsResponse](w, 1, &kmsg.CreateTopicsRequest{
+			Version: 4, TimeoutMillis: int32(timeout.Milliseconds()), Topics: []kmsg.CreateTopicsRequestTopic{t}})
+		if err != nil {
+			return err
+		}
+		return kerr.ErrorForCode(r.Topics[0].ErrorCode)
+	})
+	if err == nil {
+		err = poll(ctx, func() error { return w.leads(offsets) })
+	}
+	if err == nil {
+		err = w.barrier(ctx)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("create topic %s: %w", name, err)
+	}
+	return w.describeTopic(name)
+}
+
+// leads returns nil if node 1 serves the partitions. If another node won the first election, leads asks for a new one.
+func (w *worker) leads(t kmsg.ListOffsetsRequestTopic) error {
+	r, err := ask[*kmsg.ListOffsetsResponse](w, 1,
+		&kmsg.ListOffsetsRequest{Version: 1, ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{t}})
+	if err != nil {
+		return err
+	}
+	for _, p := range r.Topics[0].Partitions {
+		if p.ErrorCode != 0 {
+			_, err := ask[*kmsg.ElectLeadersResponse](w, 1, &kmsg.ElectLeadersRequest{TimeoutMillis: 1000,
+				Topics: []kmsg.ElectLeadersRequestTopic{{Topic: t.Topic, Partitions: []int32{p.Partition}}}})
+			return errors.Join(kerr.ErrorForCode(p.ErrorCode), err)
+		}
+	}
+	return nil
+}
+
+func (w *worker) describeTopic(name string) (*kmsg.MetadataResponseTopic, error) {
+	r, err := ask[*kmsg.MetadataResponse](w, 1,
+		&kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{{Topic: &name}}})
+	if err != nil {
+		return nil, err
+	}
+	return &r.Topics[0], nil
+}
+
+// coordinator returns the node that coordinates all groups, once that node has loaded them.
+func (w *worker) coordinator(ctx context.Context) (node int32, err error) {
+	err = poll(ctx, func() error {
+		found, err := ask[*kmsg.FindCoordinatorResponse](w, 1, &kmsg.FindCoordinatorRequest{CoordinatorKey: w.marker})
+		if err != nil || found.ErrorCode != 0 {
+			return errors.Join(errors.New("find the coordinator"), err)
+		}
+		node = found.NodeID
+		r, err := ask[*kmsg.OffsetFetchResponse](w, node, &kmsg.OffsetFetchRequest{Version: 2, Group: w.marker})
+		if err != nil {
+			return err
+		}
+		return kerr.ErrorForCode(r.ErrorCode)
+	})
+	return node, err
+}
+
+// versions returns the APIs that the cluster advertises, by name.
+func (w *worker) versions() (map[string]kmsg.ApiVersionsResponseApiKey, error) {
+	r, err := ask[*kmsg.ApiVersionsResponse](w, 1, &kmsg.ApiVersionsRequest{})
+	if err != nil {
+		return nil, err
+	}
+	m := map[string]kmsg.ApiVersionsResponseApiKey{}
+	for _, k := range r.ApiKeys {
+		m[kmsg.NameForKey(k.ApiKey)] = k
+	}
+	return m, nil
+}

@@ -1,0 +1,297 @@
+package conformance
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+var (
+	peersProgram = flag.String("peers", "", "the program dyno-peers, which starts Kafka; without it, Kafka does not run")
+	rewrite      = flag.Bool("rewrite", false, "record Kafka's answers, and write the table in docs/kafka.md")
+	only         = flag.String("only", "", "run the scripted scenarios whose names match this regular expression")
+	firstSeed    = flag.Uint64("seed", 1, "the seed of the first random scenario")
+	seeds        = flag.Int("seeds", 500, "the number of random scenarios on each cluster")
+)
+
+const (
+	workers = 8
+	// A random request may get no answer, for example while it waits for other members. A
+	// mismatch is confirmed with the longer wait.
+	briefWait, confirmWait = time.Second, 4 * time.Second
+)
+
+// suite holds the scripts and the list of differences.
+type suite struct {
+	scripts     []*script
+	differences []difference
+
+	mu        sync.Mutex
+	explained map[*pattern]int
+}
+
+func load(t *testing.T) *suite {
+	s := &suite{explained: map[*pattern]int{}}
+	paths, err := filepath.Glob("testdata/*.txt")
+	must(t, err)
+	for _, path := range paths {
+		script, err := readScript(path)
+		must(t, err)
+		s.scripts = append(s.scripts, script)
+	}
+	s.differences, err = readDifferences()
+	must(t, err)
+	return s
+}
+
+func served(t *testing.T, dyno *cluster) map[string]kmsg.ApiVersionsResponseApiKey {
+	w, err := dyno.newWorker(t.Context())
+	must(t, err)
+	defer w.Close()
+	versions, err := w.versions()
+	must(t, err)
+	return versions
+}
+
+// jobs lists every run of the scripted scenarios on a cluster of that size.
+func (s *suite) jobs(nodes int, served map[string]kmsg.ApiVersionsResponseApiKey) (list []job) {
+	wanted := regexp.MustCompile(*only)
+	for _, script := range s.scripts {
+		for _, sc := range script.scenarios {
+			from, to := int16(-1), int16(-1)
+			if sc.each != "" {
+				from, to = served[sc.each].MinVersion, served[sc.each].MaxVersion
+			}
+			if sc.each == "Produce" {
+				from = 3 // Both systems advertise older versions and do not serve them.
+			}
+			for v := from; v <= to && (sc.nodes == 0 || sc.nodes == nodes); v++ {
+				if j := (job{sc, variant{nodes, v}, served, confirmWait}); wanted.MatchString(j.String()) {
+					list = append(list, j)
+				}
+			}
+		}
+	}
+	return list
+}
+
+// runAll runs jobs on a cluster and returns their answers. A job that fails has none.
+func runAll(t *testing.T, c *cluster, jobs []job) [][]string {
+	answers := make([][]string, len(jobs))
+	for _, alone := range []bool{true, false} {
+		queue := make(chan int, len(jobs))
+		for i, j := range jobs {
+			if exclusive(j.scenario) == alone {
+				queue <- i
+			}
+		}
+		close(queue)
+		var running sync.WaitGroup
+		count := min(workers, len(queue))
+		if alone {
+			count = min(1, count)
+		}
+		for range count {
+			w, err := c.newWorker(t.Context())
+			must(t, err)
+			running.Go(func() {
+				defer w.Close()
+				for i := range queue {
+					var err error
+					if answers[i], err = w.run(t.Context(), jobs[i]); err != nil {
+						t.Error(err)
+					}
+				}
+			})
+		}
+		running.Wait()
+	}
+	return answers
+}
+
+var changesState = regexp.MustCompile("ErrorCode|Connection|Generation")
+
+// unexplained returns the mismatches of a job that the list does not explain. A random scenario is compared up to its
+// first step after which the states of the two clusters may differ.
+func (s *suite) unexplained(t *testing.T, j job, kafka, dyno []string) (report []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i := range min(len(kafka), len(dyno)) {
+		st := j.steps[i]
+		list, err := mismatches(kafka[i], dyno[i])
+		must(t, err)
+		for _, m := range list {
+			m = fmt.Sprintf("%s v%d %s", st.api, j.versionOf(st), m)
+			if p := explain(s.differences, st.text, m); p != nil {
+				s.explained[p]++
+			} else {
+				report = append(report, fmt.Sprintf("%s\n    at %s", m, st.text))
+			}
+		}
+		if j.file == "random" && slices.ContainsFunc(list, changesState.MatchString) {
+			break
+		}
+	}
+	return report
+}
+
+func recorded(j job) (answers []string) {
+	for _, st := range j.steps {
+		answers = append(answers, st.recorded[j.variant])
+	}
+	return answers
+}
+
+// replay runs the scripts on dyno and compares with the recorded answers.
+func (s *suite) replay(t *testing.T, dyno *cluster, jobs []job) {
+	for i, answers := range runAll(t, dyno, jobs) {
+		if report := s.unexplained(t, jobs[i], recorded(jobs[i]), answers); len(report) > 0 {
+			t.Errorf("%v\n%s", jobs[i], strings.Join(report, "\n"))
+		}
+	}
+}
+
+// TestRecorded compares dyno with Kafka's recorded answers. It also checks that the scripts cover every API and version
+// that dyno serves, and that they show every difference that the list expects to see.
+func TestRecorded(t *testing.T) {
+	s := load(t)
+	for _, nodes := range clusterSizes {
+		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
+			dyno := startDyno(t, nodes)
+			jobs := s.jobs(nodes, served(t, dyno))
+			s.replay(t, dyno, jobs)
+			if *only == "" {
+				checkCoverage(t, jobs)
+			}
+		})
+	}
+	if *only != "" || strings.Contains(flag.Lookup("test.run").Value.String(), "/") {
+		return
+	}
+	for _, d := range s.differences {
+		for _, p := range d.Seen {
+			if s.explained[p] == 0 {
+				t.Errorf("differences.yaml, %q: no scripted scenario shows %s", d.What, p.Field)
+			}
+		}
+	}
+}
+
+func checkCoverage(t *testing.T, jobs []job) {
+	covered := map[string][]int16{}
+	for _, j := range jobs {
+		for _, st := range j.steps {
+			covered[st.api] = append(covered[st.api], j.versionOf(st))
+		}
+	}
+	for name, api := range jobs[0].served {
+		for v := api.MinVersion; v <= api.MaxVersion; v++ {
+			if !slices.Contains(covered[name], v) {
+				t.Errorf("no scenario sends %s v%d", name, v)
+			}
+		}
+	}
+}
+
+// TestLive runs the scripted and the random scenarios on Kafka and on dyno.
+func TestLive(t *testing.T) {
+	if *peersProgram == "" {
+		t.Skip("make conformance runs this test")
+	}
+	s := load(t)
+	for _, nodes := range clusterSizes {
+		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
+			kafka, dyno := startKafka(t, nodes), startDyno(t, nodes)
+			versions := served(t, dyno)
+			jobs := s.jobs(nodes, versions)
+			t.Logf("running %d scripted scenarios", len(jobs))
+			s.record(t, kafka, jobs)
+			s.replay(t, dyno, jobs)
+			t.Logf("running %d random scenarios from seed %d", *seeds, *firstSeed)
+			s.random(t, kafka, dyno, versions)
+		})
+	}
+	for _, d := range s.differences {
+		count := 0
+		for _, p := range d.Seen {
+			count += s.explained[p]
+		}
+		if count > 0 {
+			t.Logf("%6d fields differ deliberately: %s", count, d.What)
+		}
+	}
+}
+
+// record checks that Kafka gives the recorded answers, or records them.
+func (s *suite) record(t *testing.T, kafka *cluster, jobs []job) {
+	for i, answers := range runAll(t, kafka, jobs) {
+		for k, answer := range answers {
+			st := jobs[i].steps[k]
+			if old := st.recorded[jobs[i].variant]; old != answer && !*rewrite {
+				t.Errorf("%v: %s\nKafka answers %s\nthe record is %s", jobs[i], st.text, answer, old)
+			}
+			st.recorded[jobs[i].variant] = answer
+		}
+	}
+	for _, script := range s.scripts {
+		if *rewrite {
+			must(t, script.write())
+		}
+	}
+}
+
+func (s *suite) random(t *testing.T, kafka, dyno *cluster, served map[string]kmsg.ApiVersionsResponseApiKey) {
+	var jobs []job
+	for i := range uint64(*seeds) {
+		sc, err := randomScenario(*firstSeed+i, s.scripts, served)
+		must(t, err)
+		jobs = append(jobs, job{sc, variant{len(dyno.brokers), -1}, served, briefWait})
+	}
+	for _, confirming := range []bool{false, true} {
+		var again []job
+		want, got := runAll(t, kafka, jobs), runAll(t, dyno, jobs)
+		for i, j := range jobs {
+			report := s.unexplained(t, j, want[i], got[i])
+			if len(report) > 0 && confirming {
+				t.Errorf("%v\n%s\nThe scenario is:\n%s", j, strings.Join(report, "\n"), text(j.scenario))
+			} else if len(report) > 0 {
+				j.brief = confirmWait
+				again = append(again, j)
+			}
+		}
+		jobs = again
+	}
+}
+
+func text(sc *scenario) (lines string) {
+	for _, st := range sc.steps {
+		lines += "    | " + st.text + "\n"
+	}
+	return lines
+}
+
+// TestDocs checks that docs/kafka.md shows the list of differences.
+func TestDocs(t *testing.T) {
+	const path = "../../docs/kafka.md"
+	page, err := os.ReadFile(path)
+	must(t, err)
+	at := regexp.MustCompile(`(?m)^\| \| Apache Kafka \| dyno \| reason \|\n(\|.*\n)*`).FindIndex(page)
+	if at == nil {
+		t.Fatalf("%s has no table of differences", path)
+	}
+	want := string(page[:at[0]]) + table(load(t).differences) + string(page[at[1]:])
+	if *rewrite {
+		must(t, os.WriteFile(path, []byte(want), 0o644))
+	} else if want != string(page) {
+		t.Errorf("%s differs from differences.yaml; run go test ./internal/conformance -run Docs -rewrite", path)
+	}
+}

@@ -1,0 +1,229 @@
+# The deliberate differences between Apache Kafka and dyno. docs/kafka.md shows this list as a table.
+#
+# Add a difference only if no tested client notices it; otherwise fix dyno. "seen" lists the mismatches that a
+# difference explains: differences.go describes the patterns. A scripted scenario must show each pattern.
+
+- what: transactions
+  kafka: supported
+  dyno: >-
+    missing: AddPartitionsToTxn, AddOffsetsToTxn, EndTxn, WriteTxnMarkers, TxnOffsetCommit, DescribeTransactions and
+    DescribeProducers are not advertised, and a transactional id is refused
+  reason: not built yet
+  seen:
+    - field: ApiVersions v\d ApiKeys/(\w*Txn\w*|DescribeTransactions|DescribeProducers):.* dyno null
+    - step: 'TransactionalID: [^n"]|CoordinatorType: 1\b'
+      field: (InitProducerID|FindCoordinator) .*ErrorCode.* dyno (UNSUPPORTED_VERSION|INVALID_REQUEST)
+
+- what: share groups and streams groups
+  kafka: a preview, off by default
+  dyno: missing, with their APIs and group configs
+  reason: not built yet
+  seen:
+    - field: ApiVersions v\d ApiKeys/\w*Share\w*:.* dyno null
+    - field: DescribeConfigs .*/Configs/(share|streams)\..* dyno null
+
+- what: quotas and SCRAM users
+  kafka: can be set
+  dyno: none exist; AlterClientQuotas and AlterUserScramCredentials are not advertised
+  reason: not built yet
+  seen:
+    - field: ApiVersions v\d ApiKeys/(AlterClientQuotas|AlterUserSCRAMCredentials):.* dyno null
+
+- what: metadata
+  kafka: a quorum of controllers, with feature versions
+  dyno: >-
+    every node takes part; no features are listed, and DescribeQuorum, AddRaftVoter, RemoveRaftVoter, UnregisterBroker
+    and UpdateFeatures are not advertised
+  reason: '`dyno cluster` manages nodes and the cluster level'
+  seen:
+    - field: ApiVersions v\d ApiKeys/(DescribeQuorum|\w+RaftVoter|UnregisterBroker|UpdateFeatures):.* dyno null
+    - field: ApiVersions v\d (Finalized|Supported)Features\w*:.* dyno null
+
+- what: log directories and client metrics
+  kafka: several directories on a broker; subscriptions to client metrics
+  dyno: AlterReplicaLogDirs and ListConfigResources are not advertised
+  reason: a node has one directory and collects no client metrics
+  seen:
+    - field: ApiVersions v\d ApiKeys/(AlterReplicaLogDirs|ListConfigResources):.* dyno null
+
+- what: '`cleanup.policy`'
+  kafka: delete, compact, both or neither
+  dyno: delete
+  reason: compaction is not built yet
+  seen:
+    - step: cleanup\.policy
+      field: \w+ .*ErrorCode. Kafka NONE, dyno INVALID_CONFIG
+
+- what: '`acks=all`'
+  kafka: all in-sync replicas have the record, perhaps only in memory
+  dyno: a majority has synced the record to disk
+  reason: an acknowledged record survives a power cut
+
+- what: '`acks=1`'
+  kafka: the leader has the record in memory
+  dyno: the leader has synced the record to disk
+  reason: one sync serves all partitions, so it is cheap
+
+- what: '`min.insync.replicas`'
+  kafka: 1 by default, and stored as a cluster-wide config
+  dyno: the majority by default; a smaller value changes nothing
+  reason: Raft commits on a majority
+  seen:
+    - field: DescribeConfigs .*/min.insync.replicas/(Source|ConfigSynonyms)
+
+- what: unclean leader election
+  kafka: can be allowed
+  dyno: never happens, and the config is refused
+  reason: a leader must have all acknowledged records
+  seen:
+    - step: unclean\.leader\.election\.enable
+      field: \w+ .*ErrorCode. Kafka NONE, dyno INVALID_CONFIG
+
+- what: retention by time
+  kafka: follows the leader's clock
+  dyno: follows a clock that a majority of the nodes agrees on
+  reason: one wrong clock must not delete records
+
+- what: records without a timestamp
+  kafka: expire by their file's modification time
+  dyno: expire by when the leader first saw the last record of their file; a restart or a new leader resets that time
+  reason: replicas do not agree on modification times
+
+- what: overload
+  kafka: a throttle time
+  dyno: NOT_ENOUGH_REPLICAS, after which clients back off and retry
+  reason: a throttle time needs an accepted request
+
+- what: reading from the nearest replica
+  kafka: needs `replica.selector.class`
+  dyno: always on, for consumers that name their rack
+  reason: it needs no plugin
+
+- what: size limits
+  kafka: a batch must fit into `segment.bytes`; a request creates 10,000 partitions at most (POLICY_VIOLATION)
+  dyno: a batch has 32 MiB at most, whatever `segment.bytes` is; too many partitions are INVALID_PARTITIONS
+  reason: batches go through the shared log
+  seen:
+    - step: max\.message\.bytes
+      field: \w+ .*ErrorCode. Kafka NONE, dyno INVALID_CONFIG
+    - field: Produce .*ErrorCode. Kafka RECORD_LIST_TOO_LARGE, dyno NONE
+    - field: CreateTopics .*ErrorCode. Kafka POLICY_VIOLATION
+
+- what: fetch sessions
+  kafka: granted
+  dyno: declined, as by a broker whose session cache is full
+  reason: a session saves 33 bytes per partition and costs memory for each client
+  seen:
+    - field: Fetch v\d+ SessionID. Kafka true, dyno null
+
+- what: a repeated batch of an idempotent producer
+  kafka: the response has the batch's timestamp as its append time
+  dyno: the response has no append time unless the topic stamps one
+  reason: the first response has none either
+  seen:
+    - field: Produce .*/LogAppendTime. Kafka (\$time\+\d+|later), dyno null
+
+- what: a topic that Metadata creates
+  kafka: the first response is UNKNOWN_TOPIC_OR_PARTITION
+  dyno: the first response has the partitions
+  reason: it saves the client a retry
+  seen:
+    - field: Metadata .*ErrorCode. Kafka UNKNOWN_TOPIC_OR_PARTITION, dyno NONE
+
+- what: the topic name `__cluster_metadata`
+  kafka: reserved
+  dyno: free
+  reason: the metadata is not a topic
+  seen:
+    - field: CreateTopics v\d Topics/__cluster_metadata/
+
+- what: config keys
+  kafka: a broker accepts unknown keys; `num.partitions`, `default.replication.factor` and `auto.create.topics.enable` are read-only
+  dyno: unknown keys are refused; those three can change at run time; [configs.md](configs.md) has dyno's own keys
+  reason: a misspelled key must not pass silently
+  seen:
+    - field: DescribeConfigs .*/(num.partitions|default.replication.factor|auto.create.topics.enable)/ReadOnly
+    - step: 'ResourceType: 4.*(num\.partitions|unknown\.key)'
+      field: IncrementalAlterConfigs .*ErrorCode. Kafka (INVALID_REQUEST, dyno NONE|NONE, dyno INVALID_REQUEST)
+    - field: DescribeConfigs .*/Configs/(min.insync.sites|restore.source). Kafka null
+    - field: DescribeConfigs .*/ConfigSynonyms(/log.(retention|roll).(ms|hours))?.
+
+- what: timeouts in the configs of a group
+  kafka: a session from 45 to 60 s, a heartbeat from 5 to 15 s
+  dyno: a session from 1 s and a heartbeat from 0.1 s, both up to 30 minutes
+  reason: there are no broker configs for these bounds
+  seen:
+    - step: consumer\.(session\.timeout|heartbeat\.interval)\.ms
+      field: \w*AlterConfigs .*ErrorCode. Kafka INVALID_CONFIG, dyno NONE
+
+- what: a committed offset, read again
+  kafka: may be older for a moment after a failover
+  dyno: never goes back
+  reason: the coordinator confirms that it still leads
+
+- what: the delay of an offset commit
+  kafka: 5 ms, to batch commits
+  dyno: none; up to 10 ms while more than 32 commits of a node are in flight
+  reason: a single commit need not wait
+
+- what: the first rebalance of an empty group
+  kafka: waits 3 s for more members
+  dyno: waits 1 s (`group.initial.rebalance.delay.ms`)
+  reason: consumers start sooner
+
+- what: a static classic member restarts with other topics
+  kafka: keeps its old assignment
+  dyno: the group rebalances
+  reason: otherwise nobody reads the new topics
+  seen:
+    - step: 'InstanceID: \w.*Topics: \[\$t2\]'
+      field: JoinGroup v\d (Generation|SkipAssignment)
+
+- what: a fenced consumer joins again with its member id
+  kafka: may be fenced again, until its session ends
+  dyno: joins at once
+  reason: KIP-848 tells a fenced member to do this
+  seen:
+    - step: 'MemberEpoch: 0'
+      field: ConsumerGroupHeartbeat v\d ErrorCode. Kafka FENCED_MEMBER_EPOCH, dyno NONE
+
+- what: a consumer may have missed its assignment
+  kafka: repeats the assignment only for a heartbeat with all fields
+  dyno: also repeats it for a heartbeat in the previous epoch, after an error, and after a coordinator move
+  reason: otherwise a client that omits fields would not read its new partitions
+  seen:
+    - step: 'MemberEpoch: (\$\w+\.epoch-1|[1-9])'
+      field: ConsumerGroupHeartbeat v\d Assignment. Kafka null
+
+- what: a group or config resource that a request describes twice
+  kafka: described twice
+  dyno: described once, as it was first asked for
+  reason: a small request must not cause a huge response
+  seen:
+    - field: (DescribeGroups|ConsumerGroupDescribe|DescribeConfigs) v\d \w+/[^/]*\+. .*dyno null
+    - step: 'ResourceName: \$t,.*ResourceName: \$t,'
+      field: DescribeConfigs v\d Resources/\$t/Configs/
+
+- what: ApiVersions in an unknown version
+  kafka: the response lists only ApiVersions
+  dyno: the response lists all APIs
+  reason: it saves the client a round trip
+  seen:
+    - field: ApiVersions v99 ApiKeys/\w+. Kafka null
+
+- what: a request with several faults
+  kafka: checks in its own order; an unknown resource type fails a whole DescribeConfigs request
+  dyno: may report another of the faults in Produce; only the unknown resource fails
+  reason: the cheap checks come first
+  seen:
+    - field: Produce .*ErrorCode. Kafka \w{5,}, dyno (INVALID_REQUIRED_ACKS|MESSAGE_TOO_LARGE|UNKNOWN_TOPIC\w+)
+    - step: 'ResourceType: (0|1|3|99)\b'
+      field: DescribeConfigs .*ErrorCode. Kafka INVALID_REQUEST
+
+- what: invalid requests on which Kafka fails internally
+  kafka: UNKNOWN_SERVER_ERROR, or no response
+  dyno: an ordinary response, with a specific error if there is one
+  reason: the client learns what is wrong
+  seen:
+    - field: \w+ .*ErrorCode. Kafka UNKNOWN_SERVER_ERROR
+    - field: '(Produce|AlterConfigs) v\d+ Connection: Kafka \{Connection: waits\}'

@@ -1,0 +1,309 @@
+package conformance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+var (
+	groupAPIs = set(`OffsetCommit OffsetFetch OffsetDelete FindCoordinator JoinGroup SyncGroup Heartbeat LeaveGroup
+		DescribeGroups ListGroups DeleteGroups ConsumerGroupHeartbeat ConsumerGroupDescribe`)
+	// metadataAPIs may change the metadata, and are followed by a barrier.
+	metadataAPIs = set(`CreateTopics DeleteTopics CreatePartitions AlterConfigs IncrementalAlterConfigs Metadata
+		AlterPartitionAssignments ElectLeaders`)
+)
+
+// job is one run of a scenario.
+type job struct {
+	*scenario
+	variant
+	served map[string]kmsg.ApiVersionsResponseApiKey // by dyno
+	brief  time.Duration                             // how long a step with that option waits
+}
+
+func (j job) String() string {
+	if j.each == "" {
+		return j.file + ": " + j.name
+	}
+	return fmt.Sprintf("%s: %s (%s v%d)", j.file, j.name, j.each, j.version)
+}
+
+// versionOf returns the version in which the job sends a step.
+func (j job) versionOf(st *step) int16 {
+	switch {
+	case st.version >= 0:
+		return st.version
+	case st.api == j.each && slices.Contains(j.steps, st):
+		return j.version
+	}
+	return j.served[st.api].MaxVersion
+}
+
+// session is the state of a job on one cluster.
+type session struct {
+	*worker
+	job         job
+	prefix      string // of all names
+	timeMS      int64  // $time
+	coordinator int32
+	sent        string // the step whose answer is being reduced
+
+	clients    map[string]*conn // by client and node
+	async      map[string]*conn // by client
+	abandoned  []*conn
+	variables  map[string]any
+	members    map[string]string // variables by member id
+	topicIDs   map[string][16]byte
+	topicNames map[[16]byte]string
+}
+
+// run runs a job and returns an answer for each step. Steps without a response have an empty answer.
+func (w *worker) run(ctx context.Context, j job) (answers []string, err error) {
+	s := &session{
+		worker: w, job: j, prefix: fmt.Sprintf("%s%d-", runPrefix, w.cluster.runs.Add(1)),
+		timeMS: time.Now().Add(-10 * time.Minute).UnixMilli(), clients: map[string]*conn{}, async: map[string]*conn{},
+		members: map[string]string{}, topicIDs: map[string][16]byte{}, topicNames: map[[16]byte]string{},
+	}
+	s.variables = map[string]any{"$time": s.timeMS, "$nodes": int64(len(w.conns)), "$all": []any{1, 2, 3}[:len(w.conns)]}
+	defer func() { err = errors.Join(err, s.close()) }()
+	for _, st := range slices.Concat(j.setup, j.steps) {
+		answer, err := s.take(ctx, st)
+		if err == nil && st.api == "JoinGroup" {
+			err = s.groupBarrier(s.coordinator)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%v: %s: %w", j, st.text, err)
+		}
+		answers = append(answers, answer)
+	}
+	return answers[len(j.setup):], nil
+}
+
+// close closes the session's connections and deletes its topics.
+func (s *session) close() error {
+	for _, c := range s.clients {
+		s.abandoned = append(s.abandoned, c)
+	}
+	for _, c := range s.abandoned {
+		_ = c.Close() // The broker may have closed the connection.
+	}
+	req := &kmsg.DeleteTopicsRequest{Version: 1, TimeoutMillis: int32(timeout.Milliseconds())}
+	for name := range s.topicIDs {
+		if strings.HasPrefix(name, s.prefix) {
+			req.TopicNames = append(req.TopicNames, name)
+		}
+	}
+	if len(req.TopicNames) == 0 {
+		return nil
+	}
+	_, err := ask[*kmsg.DeleteTopicsResponse](s.worker, 1, req)
+	return err
+}
+
+// take runs one step.
+func (s *session) take(ctx context.Context, st *step) (answer string, err error) {
+	s.sent = st.text
+	switch {
+	case st.api == "topic":
+		return "", s.topic(ctx, st)
+	case st.api == "await" && s.async[st.client] == nil:
+		return "", fmt.Errorf("client %s has sent no async request", st.client)
+	case st.api == "await":
+		return s.receive(st, s.async[st.client])
+	case st.until != "":
+		var last string
+		// A cluster that never gives the expected answer is reported through its last answer.
+		_ = poll(ctx, func() error {
+			if last, err = s.exchange(ctx, st); err == nil && !strings.Contains(last, st.until) {
+				return errors.New("not yet")
+			}
+			return nil
+		})
+		return last, err
+	}
+	// Kafka fetches producer ids in the background, and asks clients to retry meanwhile.
+	_ = poll(ctx, func() error {
+		if answer, err = s.exchange(ctx, st); answer == "{ErrorCode: COORDINATOR_LOAD_IN_PROGRESS}" {
+			return errors.New(answer)
+		}
+		return nil
+	})
+	if err == nil && metadataAPIs[st.api] && !strings.Contains(st.body, "ValidateOnly: true") &&
+		(st.api != "Metadata" || strings.Contains(answer, "ErrorCode")) {
+		err = s.barrier(ctx)
+	}
+	return answer, err
+}
+
+func (s *session) topic(ctx context.Context, st *step) error {
+	partitions, err := strconv.Atoi(st.args[1])
+	if err != nil {
+		return err
+	}
+	configs, err := st.fields()
+	if err != nil {
+		return err
+	}
+	t, err := s.createTopic(ctx, s.prefix+st.args[0][1:], partitions, configs)
+	if err != nil {
+		return err
+	}
+	if len(t.Partitions) != partitions {
+		return fmt.Errorf("the new topic has %d partitions", len(t.Partitions))
+	}
+	s.learnTopic(t.Topic, t.TopicID)
+	s.variables["$epoch"] = int64(t.Partitions[0].LeaderEpoch)
+	return nil
+}
+
+// exchange sends the step's request and returns the answer.
+func (s *session) exchange(ctx context.Context, st *step) (string, error) {
+	req, err := s.request(st, s.job.versionOf(st))
+	if err != nil {
+		return "", err
+	}
+	c, err := s.connect(ctx, st)
+	if err != nil {
+		return "", err
+	}
+	err = c.send(req)
+	produce, _ := req.(*kmsg.ProduceRequest)
+	unanswered := produce != nil && produce.Acks == 0
+	if err == nil && unanswered { // The next response shows that the connection is still open.
+		err = c.send(&kmsg.ApiVersionsRequest{})
+	}
+	if err != nil {
+		s.abandon(c)
+		return answerClosed, nil
+	}
+	if st.async {
+		s.async[st.client] = c
+		return "", nil
+	}
+	answer, err := s.receive(st, c)
+	if unanswered && answer != answerClosed {
+		answer = answerOpen
+	}
+	return answer, err
+}
+
+// connect returns the client's connection to the node that the step is for.
+func (s *session) connect(ctx context.Context, st *step) (c *conn, err error) {
+	node := int32(1)
+	if groupAPIs[st.api] {
+		if s.coordinator == 0 {
+			if s.coordinator, err = s.worker.coordinator(ctx); err != nil {
+				return nil, err
+			}
+		}
+		node = s.coordinator
+	}
+	if st.elsewhere {
+		node = node%int32(len(s.conns)) + 1
+	}
+	key := fmt.Sprint(st.client, node)
+	if s.clients[key] == nil || s.clients[key] == s.async[st.client] {
+		if c, err = s.cluster.dial(node, st.client); err != nil {
+			return nil, err
+		}
+		s.abandon(s.clients[key]) // The connection waits for an answer, which await can still read.
+		s.clients[key] = c
+	}
+	return s.clients[key], nil
+}
+
+// abandon makes later steps use a new connection. The old connection stays open until the session ends.
+func (s *session) abandon(c *conn) {
+	for key := range s.clients {
+		if s.clients[key] == c {
+			delete(s.clients, key)
+			s.abandoned = append(s.abandoned, c)
+		}
+	}
+}
+
+func (s *session) receive(st *step, c *conn) (string, error) {
+	wait := timeout
+	if st.brief {
+		wait = s.job.brief
+	}
+	if s.async[st.client] == c {
+		delete(s.async, st.client)
+	}
+	resp, err := c.receive(wait)
+	switch {
+	case errors.Is(err, errDecode):
+		return "", err
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		s.abandon(c)
+		return answerWaits, nil
+	case err != nil:
+		s.abandon(c)
+		return answerClosed, nil
+	}
+	s.learn("$"+st.client, resp)
+	return s.answer(resp), nil
+}
+
+// learn sets a client's variables from a response, and notes the ids of topics.
+func (s *session) learn(client string, resp kmsg.Response) {
+	switch r := resp.(type) {
+	case *kmsg.JoinGroupResponse:
+		if r.ErrorCode == 0 || r.ErrorCode == kerr.MemberIDRequired.Code {
+			s.learnMember(client, r.MemberID, r.Generation)
+		}
+	case *kmsg.ConsumerGroupHeartbeatResponse:
+		if r.ErrorCode == 0 && r.MemberID != nil {
+			s.learnMember(client, *r.MemberID, r.MemberEpoch)
+		}
+		if r.Assignment != nil {
+			s.learnAssignment(client, r.Assignment)
+		}
+	case *kmsg.InitProducerIDResponse:
+		if r.ErrorCode == 0 {
+			s.variables[client+".producer"], s.variables[client+".epoch"] = r.ProducerID, int64(r.ProducerEpoch)
+		}
+	case *kmsg.MetadataResponse:
+		for _, t := range r.Topics {
+			s.learnTopic(t.Topic, t.TopicID)
+		}
+	case *kmsg.CreateTopicsResponse:
+		for _, t := range r.Topics {
+			s.learnTopic(&t.Topic, t.TopicID)
+		}
+	}
+}
+
+func (s *session) learnMember(client, id string, epoch int32) {
+	s.variables[client], s.variables[client+".epoch"] = id, int64(epoch)
+	if s.members[id] == "" {
+		s.members[id] = client
+	}
+}
+
+func (s *session) learnAssignment(client string, a *kmsg.ConsumerGroupHeartbeatResponseAssignment) {
+	owned := []any{}
+	for _, t := range a.Topics {
+		var partitions []any
+		for _, p := range t.Partitions {
+			partitions = append(partitions, p)
+		}
+		owned = append(owned, tree{"TopicID": s.topicNames[t.TopicID], "Partitions": partitions})
+	}
+	s.variables[client+".owned"] = owned
+}
+
+func (s *session) learnTopic(name *string, id [16]byte) {
+	if name != nil && id != [16]byte{} {
+		s.topicIDs[*name], s.topicNames[id] = id, *name
+	}
+}
