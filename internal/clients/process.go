@@ -96,8 +96,8 @@ func output(ctx context.Context, command ...string) (string, error) {
 	return strings.Join(all, "\n"), err
 }
 
-// settings of all nodes: members need not wait long for each other.
-const settings = "broker: {group.consumer.heartbeat.interval.ms: 1000}\n"
+// defaultSettings are those of all nodes: members need not wait long for each other.
+const defaultSettings = "broker: {group.consumer.heartbeat.interval.ms: 1000}\n"
 
 // cluster is `dyno up` on a directory of its own, which it leaves for who looks for a fault.
 type cluster struct {
@@ -109,10 +109,16 @@ type cluster struct {
 
 func newCluster(ctx context.Context, dyno, dir string, nodes int) (*cluster, error) {
 	port, err := freePort(nodes)
-	if err == nil { // an earlier one may have been interrupted
-		err = errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o755))
-	}
 	if err != nil {
+		return nil, err
+	}
+	return newClusterAt(ctx, dyno, dir, nodes, port, defaultSettings)
+}
+
+// newClusterAt starts a cluster whose first node listens at port. The settings are in the format of node.yaml.
+func newClusterAt(ctx context.Context, dyno, dir string, nodes, port int, settings string) (*cluster, error) {
+	// An earlier cluster may have been interrupted.
+	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o755)); err != nil {
 		return nil, err
 	}
 	file := filepath.Join(dir, "settings.yaml")
@@ -140,6 +146,53 @@ func (c *cluster) start(ctx context.Context) (err error) {
 	case <-c.up.ended:
 		return fmt.Errorf("the cluster ended before it began: %w", c.up.err)
 	}
+}
+
+// separate replaces `dyno up` by one `dyno serve` for each node, so that the nodes can be restarted one at a time.
+// If extraConfig is not nil, its result is appended to the configuration file of the node with that id.
+func (c *cluster) separate(ctx context.Context, dyno string, extraConfig func(id int) string) error {
+	if err := c.up.term(); err != nil { // it has written the nodes' configurations
+		return err
+	}
+	for _, n := range c.nodes {
+		config, err := os.ReadFile(n.Config)
+		if err != nil {
+			return err
+		}
+		if extraConfig != nil {
+			config = append(config, extraConfig(n.ID)...)
+		}
+		if err := errors.Join(os.WriteFile(n.Config, config, 0o600), n.start(ctx, dyno)); err != nil {
+			return err
+		}
+	}
+	for _, n := range c.nodes {
+		if err := n.ready(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// restartInTurn restarts the nodes of a separated cluster one after the other, rollRounds times. The nodes run until
+// ctx ends, and the wait for their readiness ends with waitCtx.
+func (c *cluster) restartInTurn(ctx, waitCtx context.Context, dyno string) error {
+	for range rollRounds {
+		for _, n := range c.nodes {
+			if err := errors.Join(n.run.term(), n.start(ctx, dyno), n.ready(waitCtx)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// stopNodes stops the nodes of a separated cluster.
+func (c *cluster) stopNodes() (err error) {
+	for _, n := range c.nodes {
+		err = errors.Join(err, n.run.term())
+	}
+	return err
 }
 
 // freePort is the first of free ports for that many nodes: dyno up takes those 100 and 200 above, too.

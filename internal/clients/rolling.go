@@ -27,18 +27,7 @@ func roll(ctx context.Context, out io.Writer, dyno, dir string, clients []*clien
 	if err != nil {
 		return 0, err
 	}
-	err = c.up.term() // it has written the nodes' configurations
-	for _, n := range c.nodes {
-		if err == nil {
-			err = n.start(ctx, dyno)
-		}
-	}
-	for _, n := range c.nodes {
-		if err == nil {
-			err = n.ready(ctx)
-		}
-	}
-	if err != nil {
+	if err := c.separate(ctx, dyno, nil); err != nil {
 		return 0, err
 	}
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
@@ -60,10 +49,7 @@ func roll(ctx context.Context, out io.Writer, dyno, dir string, clients []*clien
 		fmt.Fprintln(table)
 		s.fail(err)
 	}
-	for _, n := range c.nodes {
-		err = errors.Join(err, n.run.term())
-	}
-	return failed, errors.Join(err, table.Flush())
+	return failed, errors.Join(c.stopNodes(), table.Flush())
 }
 
 // roll gives the longest wait before the restarts, and that from the first one on.
@@ -81,12 +67,8 @@ func (s *session) roll(ctx context.Context, dyno string) (calm, rolling time.Dur
 			return calm, 0, err
 		}
 	}
-	for range rollRounds {
-		for _, n := range s.cluster.nodes {
-			if err := errors.Join(n.run.term(), n.start(ctx, dyno), n.ready(s.ctx)); err != nil {
-				return calm, 0, err
-			}
-		}
+	if err := s.cluster.restartInTurn(ctx, s.ctx, dyno); err != nil {
+		return calm, 0, err
 	}
 	if rolling, err = s.longest(2 * time.Second); err != nil { // leaders are still on their way
 		return calm, rolling, err
@@ -103,22 +85,30 @@ func (s *session) roll(ctx context.Context, dyno string) (calm, rolling time.Dur
 
 // node is one of a cluster, in a process of its own.
 type node struct {
-	Admin, Config string
-	run           *process
+	ID                   int
+	Kafka, Admin, Config string
+	run                  *process
 }
 
+func (n *node) logFile() string { return filepath.Join(filepath.Dir(n.Config), "dyno.log") }
+
 func (n *node) start(ctx context.Context, dyno string) (err error) {
-	serve := []string{"sh", "-c", `exec "$0" serve --config "$1" 2>>"$2"`, dyno, n.Config, filepath.Join(filepath.Dir(n.Config), "dyno.log")}
+	serve := []string{"sh", "-c", `exec "$0" serve --config "$1" 2>>"$2"`, dyno, n.Config, n.logFile()}
 	n.run, err = start(ctx, serve, func(string) {}, func(error) {})
 	return err
 }
 
 // ready returns when /readyz says yes.
 func (n *node) ready(ctx context.Context) error {
+	return awaitOK(ctx, "http://"+n.Admin+"/readyz", n.run)
+}
+
+// awaitOK polls a URL until the server answers with status 200, or until the server's process ends.
+func awaitOK(ctx context.Context, url string, server *process) error {
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		resp, err := http.Get("http://" + n.Admin + "/readyz")
+		resp, err := http.Get(url)
 		if err == nil {
 			_ = resp.Body.Close() // its code says all
 			if resp.StatusCode == http.StatusOK {
@@ -127,8 +117,8 @@ func (n *node) ready(ctx context.Context) error {
 		}
 		select {
 		case <-tick.C:
-		case <-n.run.ended:
-			return fmt.Errorf("%s: the node ended: %w", n.Config, n.run.err)
+		case <-server.ended:
+			return fmt.Errorf("wait for %s: %v ended: %w", url, server.cmd.Args, server.err)
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
