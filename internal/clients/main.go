@@ -1,11 +1,18 @@
-// Command clients runs everyday Kafka clients against clusters of `dyno up`, on one node and on
-// three, and restarts all nodes under them, at once and one after the other:
+// Command clients runs Kafka clients, and the test suites of Kafka clients, against clusters of dyno:
 //
-//	clients DYNO DIR [CLIENT...]
+//	clients DYNO DIR [NAME...]
 //
-// DYNO is the program, DIR keeps what the clients need. It prints a table of what worked and says
-// what it left out and why; it fails where a client that is there fails. Each client is a small
-// program (type client), so what is expected of all of them is written once (type session).
+// DYNO is the program, and DIR keeps what the clients need. A NAME is that of a client or of a check; without names,
+// all of them run. The command prints tables of what worked, and says what it left out and why. It fails if a client
+// that is installed fails.
+//
+// The name of a client runs that client on one node and on three, and restarts the nodes under it, all at once and
+// one after the other. Each client is a small program (type client), so what is expected of all clients is written
+// once (type session).
+//
+// The checks (type check) are the clients' own test suites (suite.go), every call of two admin clients (admin.go), and
+// consumers that commit while nodes restart or while their group changes its protocol (commits.go). The file
+// skipped.txt names each test and each admin call that does not run, with the reason. SUITE/TEST runs one test.
 package main
 
 import (
@@ -15,6 +22,7 @@ import (
 	"io"
 	"log"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -29,10 +37,14 @@ func main() {
 	switch {
 	case len(args) > 1 && args[0] == "franz-go":
 		err = franz(ctx, args[1], args[2:], os.Stdin, os.Stdout)
+	case len(args) == 4 && args[0] == isolatedCommand:
+		err = runIsolated(ctx, args[1], args[2], args[3])
+	case len(args) > 0 && args[0] == composeCommand:
+		err = compose(args[1:], os.Stdout)
 	case len(args) > 1:
 		err = run(ctx, args[0], args[1], args[2:])
 	default:
-		err = errors.New("usage: clients DYNO DIR [CLIENT...]")
+		err = errors.New("usage: clients DYNO DIR [NAME...]")
 	}
 	if err != nil {
 		log.Fatal(err)
@@ -44,6 +56,27 @@ func run(ctx context.Context, dyno, dir string, names []string) error {
 	if err != nil {
 		return err
 	}
+	if dyno, err = exec.LookPath(dyno); err != nil {
+		return err
+	}
+	if dyno, err = filepath.Abs(dyno); err != nil {
+		return err
+	}
+	clientNames, checks, err := choose(dir, names)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(os.MkdirAll(dir, 0o755), unpack(dir)); err != nil {
+		return err
+	}
+	if len(names) == 0 || len(clientNames) > 0 {
+		err = runClients(ctx, dyno, dir, clientNames)
+	}
+	return errors.Join(err, runChecks(ctx, os.Stdout, dyno, dir, checks))
+}
+
+// runClients takes the clients of these names, or all clients, through their sessions and a rolling restart.
+func runClients(ctx context.Context, dyno, dir string, names []string) error {
 	there, leftOut, err := find(ctx, dir, names)
 	if err != nil {
 		return err

@@ -1,0 +1,135 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"maps"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+)
+
+// check is a part of the run that has a name and one row in the summary table.
+type check struct {
+	name string
+	run  func(ctx context.Context, dyno, dir string) (tally, error)
+}
+
+// tally is the result of a check.
+type tally struct {
+	Subject  string         // the client and its version
+	Passed   int            // tests, calls or scenarios
+	Skipped  map[string]int // by the feature that skipped.txt gives
+	Failures []string
+}
+
+func (t *tally) skip(feature string) {
+	if t.Skipped == nil {
+		t.Skipped = map[string]int{}
+	}
+	t.Skipped[feature]++
+}
+
+func (t *tally) failf(format string, args ...any) {
+	t.Failures = append(t.Failures, fmt.Sprintf(format, args...))
+}
+
+// skippedByFeature returns a text such as "3 (ACLs 1, transactions 2)".
+func (t *tally) skippedByFeature() string {
+	total := 0
+	var parts []string
+	for _, feature := range slices.Sorted(maps.Keys(t.Skipped)) {
+		total += t.Skipped[feature]
+		parts = append(parts, fmt.Sprint(feature, " ", t.Skipped[feature]))
+	}
+	if total == 0 {
+		return "0"
+	}
+	return fmt.Sprintf("%d (%s)", total, strings.Join(parts, ", "))
+}
+
+// errLeftOut marks a check that cannot run on this machine. Such a check is reported, and fails only a run in which
+// no other check could run either.
+var errLeftOut = errors.New("left out")
+
+// allChecks returns the checks in the order in which they run.
+func allChecks() []check {
+	var checks []check
+	for _, s := range suites {
+		checks = append(checks, s.check(s.name))
+	}
+	return checks
+}
+
+// choose divides the names of the command line into names of clients and checks. No names mean all checks.
+func choose(dir string, names []string) (clientNames []string, checks []check, err error) {
+	all := allChecks()
+	if len(names) == 0 {
+		return nil, all, nil
+	}
+	clients, err := known(dir)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, name := range names {
+		if i := slices.IndexFunc(all, func(c check) bool { return c.name == name }); i >= 0 {
+			checks = append(checks, all[i])
+		} else if s, _ := findSuite(name); s != nil {
+			checks = append(checks, s.check(name))
+		} else if slices.ContainsFunc(clients, func(c *client) bool { return c.name == name }) {
+			clientNames = append(clientNames, name)
+		} else {
+			valid := list(clients)
+			for _, c := range all {
+				valid += ", " + c.name
+			}
+			return nil, nil, fmt.Errorf("no client or check is called %q: %s", name, valid)
+		}
+	}
+	return clientNames, checks, nil
+}
+
+// runChecks runs the checks one after the other, and prints the summary table and the failures.
+func runChecks(ctx context.Context, out io.Writer, dyno, dir string, checks []check) error {
+	if len(checks) == 0 {
+		return nil
+	}
+	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "\ncheck\tclient\ttime\tpassed\tfailed\tskipped")
+	var notes, failed []string
+	ran := 0
+	for i, c := range checks {
+		log.Printf("check %d of %d: %s", i+1, len(checks), c.name)
+		began := time.Now()
+		result, err := c.run(ctx, dyno, dir)
+		if errors.Is(err, errLeftOut) {
+			notes = append(notes, fmt.Sprintf("%s: %v\n", c.name, err))
+			continue
+		}
+		ran++
+		if err != nil {
+			result.failf("%v", err)
+		}
+		fmt.Fprintf(table, "%s\t%s\t%v\t%d\t%d\t%s\n", c.name, result.Subject, time.Since(began).Round(time.Second),
+			result.Passed, len(result.Failures), result.skippedByFeature())
+		for _, failure := range result.Failures {
+			notes = append(notes, fmt.Sprintf("FAIL %s: %s\n", c.name, failure))
+		}
+		if len(result.Failures) > 0 {
+			failed = append(failed, c.name)
+		}
+	}
+	err := table.Flush()
+	fmt.Fprint(out, strings.Join(notes, ""))
+	switch {
+	case len(failed) > 0:
+		return fmt.Errorf("checks failed: %s", strings.Join(failed, ", "))
+	case ran == 0:
+		return errors.New("no check can run on this machine")
+	}
+	return err
+}

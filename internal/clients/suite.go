@@ -1,0 +1,239 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// suite is the test suite of a Go client. The suite is fetched as a module and compiled without changes.
+//
+// The suites have fixed addresses such as localhost:9092, and they create and delete topics there. A suite and its
+// cluster therefore run in a network namespace of their own, from which no other server can be reached.
+type suite struct {
+	name        string
+	module      string
+	version     string
+	packages    []string // directories in the module whose tests use a broker
+	tags        string   // build tags
+	nodes       int
+	settings    string              // of all nodes, as the suite's own brokers are configured
+	nodeConfig  func(id int) string // further lines of one node's configuration; may be nil
+	env         []string
+	preludes    map[string]string // by top-level test: another test that has to run first, in the same process
+	concurrency int               // top-level tests that run at the same time
+	toxiproxy   bool              // the tests reach the nodes through Toxiproxy, and stop them with docker compose
+}
+
+// suitePort is the Kafka port of the first node in a suite's network namespace.
+const suitePort = 9092
+
+var suites = []*suite{
+	{
+		name: "franz-go-tests", module: "github.com/twmb/franz-go", version: franzVersion(),
+		packages: []string{"pkg/kgo"}, nodes: 3, settings: defaultSettings, concurrency: 4,
+		env: []string{"KGO_SEEDS=127.0.0.1:9092,127.0.0.1:9093,127.0.0.1:9094", "KGO_TEST_RECORDS=50000"},
+		// TestGroupSimple skips its KIP-848 subtest unless an earlier test has asked the broker for its versions.
+		preludes: map[string]string{"TestGroupSimple": "TestClient_ProduceLargeMessages"},
+	},
+	{
+		name: "sarama-tests", module: "github.com/IBM/sarama", version: "v1.62.0",
+		packages: []string{"."}, tags: "functional", nodes: 5, concurrency: 1, toxiproxy: true,
+		settings: "broker: {auto.create.topics.enable: false, group.initial.rebalance.delay.ms: 0}\n",
+		nodeConfig: func(id int) string {
+			return fmt.Sprintf("rack: \"%d\"\nadvertised_kafka: localhost:%d\n", id, proxyPort(id))
+		},
+		env: []string{"TOXIPROXY_ADDR=http://" + toxiproxyAddress, "KAFKA_VERSION=4.1.2"},
+	},
+	kafkaGoSuite("kafka-go-tests", "v0.4.51"),
+	kafkaGoSuite("kafka-go-0.4.47-tests", "v0.4.47"),
+}
+
+// kafkaGoSuite has one node, because the tests of kafka-go expect every leader and coordinator at localhost:9092.
+func kafkaGoSuite(name, version string) *suite {
+	return &suite{
+		name: name, module: "github.com/segmentio/kafka-go", version: version,
+		packages: []string{".", "compress", "sasl", "topics"}, nodes: 1, concurrency: 4,
+		settings:   "broker: {message.max.bytes: 33554432, group.initial.rebalance.delay.ms: 0}\n",
+		nodeConfig: func(int) string { return "advertised_kafka: localhost:9092\n" },
+		env:        []string{"KAFKA_VERSION=4.1.2"},
+	}
+}
+
+// findSuite resolves SUITE or SUITE/TEST. The suite is nil if there is none of that name.
+func findSuite(selection string) (s *suite, test string) {
+	name, test, _ := strings.Cut(selection, "/")
+	for _, s := range suites {
+		if s.name == name {
+			return s, test
+		}
+	}
+	return nil, ""
+}
+
+// check returns the check that compiles the suite and runs the selection, which is SUITE or SUITE/TEST.
+func (s *suite) check(selection string) check {
+	return check{selection, func(ctx context.Context, dyno, dir string) (tally, error) {
+		dir = filepath.Join(dir, s.name)
+		if err := s.build(ctx, dir); err != nil {
+			return tally{}, err
+		}
+		result, err := isolate(ctx, selection, dyno, dir)
+		result.Subject = filepath.Base(s.module) + " " + s.version
+		return result, err
+	}}
+}
+
+// build compiles one test program for each package into dir, and links dir/source to the module's files.
+func (s *suite) build(ctx context.Context, dir string) error {
+	log.Printf("  compiling the tests of %s %s", s.module, s.version)
+	source, err := fetchModule(ctx, dir, s.module, s.version)
+	if err != nil {
+		return err
+	}
+	for _, pkg := range s.packages {
+		_, err := goCommand(ctx, source, "test", "-c", "-vet=off", "-mod=mod", "-modfile", filepath.Join(dir, "go.mod"),
+			"-tags", s.tags, "-o", testProgram(dir, pkg), "./"+pkg)
+		if err != nil {
+			return err
+		}
+	}
+	if s.toxiproxy {
+		if err := buildToxiproxy(ctx, dir); err != nil {
+			return err
+		}
+	}
+	link := filepath.Join(dir, "source")
+	return errors.Join(os.RemoveAll(link), os.Symlink(source, link))
+}
+
+func testProgram(dir, pkg string) string {
+	return filepath.Join(dir, filepath.Base(filepath.Join("root", pkg))+".test")
+}
+
+// fetchModule downloads a module and returns its directory in the module cache. That directory is read-only, so the
+// module's go.mod and go.sum are copied to dir, where the go command may complete them.
+func fetchModule(ctx context.Context, dir, module, version string) (string, error) {
+	// This go.mod keeps the download from changing the go.sum of a module that contains dir.
+	modFile := filepath.Join(dir, "go.mod")
+	if err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(modFile, []byte("module fetch\n"), 0o644)); err != nil {
+		return "", err
+	}
+	answer, err := goCommand(ctx, dir, "mod", "download", "-json", module+"@"+version)
+	var download struct{ Dir, Error string }
+	if jsonErr := json.Unmarshal([]byte(answer), &download); jsonErr != nil {
+		return "", errors.Join(err, jsonErr)
+	}
+	if download.Dir == "" {
+		return "", fmt.Errorf("%w: download %s: %s", errLeftOut, module, download.Error)
+	}
+	for _, name := range []string{"go.mod", "go.sum"} {
+		text, err := os.ReadFile(filepath.Join(download.Dir, name))
+		if err != nil {
+			return "", err
+		}
+		if err := os.WriteFile(filepath.Join(dir, name), text, 0o644); err != nil {
+			return "", err
+		}
+	}
+	return download.Dir, nil
+}
+
+func goCommand(ctx context.Context, dir string, args ...string) (string, error) {
+	return output(ctx, append([]string{"env", "GOWORK=off", "go", "-C", dir}, args...)...)
+}
+
+// isolatedCommand is the first argument with which this program calls itself in a new network namespace.
+const isolatedCommand = "isolated-suite"
+
+// isolate calls runIsolated in a new network namespace. The user namespace makes that possible without privileges.
+func isolate(ctx context.Context, selection, dyno, dir string) (result tally, err error) {
+	self, err := os.Executable()
+	if err != nil {
+		return result, err
+	}
+	var answer strings.Builder
+	cmd := exec.CommandContext(ctx, self, isolatedCommand, selection, dyno, dir)
+	cmd.Stdout, cmd.Stderr = &answer, os.Stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{
+		Pdeathsig:   syscall.SIGTERM,
+		Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWNET,
+		UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}},
+		GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}},
+	}
+	if err := cmd.Start(); err != nil {
+		return result, fmt.Errorf("%w: create a network namespace: %w", errLeftOut, err)
+	}
+	err = cmd.Wait()
+	if answer.String() == noLoopback {
+		return result, fmt.Errorf("%w: this user may not configure a network namespace", errLeftOut)
+	}
+	if err != nil {
+		return result, fmt.Errorf("run the suite in its network namespace: %w", err)
+	}
+	err = json.Unmarshal([]byte(answer.String()), &result)
+	return result, err
+}
+
+// noLoopback is the output of runIsolated on a system that creates user namespaces but gives them no capabilities.
+const noLoopback = "no loopback interface"
+
+// runIsolated starts the cluster of a compiled suite, runs the selected tests and prints their tally as JSON.
+func runIsolated(ctx context.Context, selection, dyno, dir string) error {
+	s, only := findSuite(selection)
+	if s == nil {
+		return fmt.Errorf("no suite is called %q", selection)
+	}
+	skips, err := parseSkipList(skippedText, s.name)
+	if err != nil {
+		return err
+	}
+	if err := enableLoopback(); err != nil {
+		fmt.Fprint(os.Stdout, noLoopback)
+		return fmt.Errorf("enable the loopback interface: %w", err)
+	}
+	c, err := newClusterAt(ctx, dyno, filepath.Join(dir, "cluster"), s.nodes, suitePort, s.settings)
+	if err != nil {
+		return err
+	}
+	if err := c.separate(ctx, dyno, s.nodeConfig); err != nil {
+		return err
+	}
+	runner := &testRunner{suite: s, dir: dir, skips: skips, env: append(os.Environ(), s.env...)}
+	stop := c.stopNodes
+	if s.toxiproxy {
+		environment, err := startComposeEnvironment(ctx, dyno, dir, c)
+		if err != nil {
+			return err
+		}
+		runner.env, stop = append(runner.env, environment.pathVariable), environment.stop
+	}
+	result, err := runner.run(ctx, only)
+	if err := errors.Join(err, stop()); err != nil {
+		result.failf("%v", err)
+	}
+	return json.NewEncoder(os.Stdout).Encode(result)
+}
+
+// enableLoopback brings up the loopback interface, which is down in a new network namespace.
+func enableLoopback() error {
+	socket, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return err
+	}
+	request, err := unix.NewIfreq("lo")
+	if err == nil {
+		request.SetUint16(unix.IFF_UP | unix.IFF_LOOPBACK | unix.IFF_RUNNING)
+		err = unix.IoctlIfreq(socket, unix.SIOCSIFFLAGS, request)
+	}
+	return errors.Join(err, unix.Close(socket))
+}
