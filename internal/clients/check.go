@@ -58,7 +58,10 @@ var errLeftOut = errors.New("left out")
 
 // allChecks returns the checks in the order in which they run.
 func allChecks() []check {
-	var checks []check
+	checks := []check{
+		adminCheck("java"),
+		adminCheck("confluent-kafka"),
+	}
 	for _, s := range suites {
 		checks = append(checks, s.check(s.name))
 	}

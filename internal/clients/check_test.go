@@ -51,7 +51,7 @@ func TestSkipListNamesChecks(t *testing.T) {
 }
 
 func TestChoose(t *testing.T) {
-	clients, checks, err := choose(t.TempDir(), []string{"java", "kafka-go-tests", "sarama-tests/TestOne"})
+	clients, checks, err := choose(t.TempDir(), []string{"java", "java-admin", "sarama-tests/TestOne"})
 	if err != nil || !slices.Equal(clients, []string{"java"}) || len(checks) != 2 {
 		t.Errorf("got the clients %v, %d checks and the error %v", clients, len(checks), err)
 	}
@@ -78,6 +78,18 @@ func TestRunChecks(t *testing.T) {
 		if err := runChecks(t.Context(), &out, "", "", test.checks); (err == nil) != test.ok {
 			t.Errorf("%s: got %v after\n%s", name, err, &out)
 		}
+	}
+}
+
+func TestJudgeAdminCalls(t *testing.T) {
+	const common = "call good\ncall flaky\ncall once\ncall new\ncall acl\ncall served\ncall unlisted\n" +
+		"ok good\nok flaky\nrefused acl\nok served\nrefused unlisted\n"
+	outputs := map[int]string{1: common + "ok once", 3: common + "fail flaky got 1, want 2"}
+	result := judgeAdminCalls(outputs, skipList{"acl": "ACLs", "served": "quotas", "gone": "SASL"})
+	expectFailures(t, result, "flaky (nodes: 3): got 1, want 2", "once was not checked", "new was not checked",
+		"unlisted was not checked", "served passes", "lists gone")
+	if result.Passed != 1 || result.skippedByFeature() != "1 (ACLs 1)" {
+		t.Errorf("%d calls passed and %s were skipped", result.Passed, result.skippedByFeature())
 	}
 }
 

@@ -9,11 +9,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 )
 
 // The clients' programs, and what they need.
 //
-//go:embed kcat.sh client.py requirements.txt Client.java pom.xml
+//go:embed kcat.sh client.py admin_calls.py requirements.txt Client.java AdminCalls.java pom.xml
 var files embed.FS
 
 // client is a library, and the command of a program that does these jobs with it as its users do:
@@ -27,6 +28,7 @@ type client struct {
 	name       string
 	needs      *toolbox
 	command    []string
+	adminCalls []string // the command of the program that checks all admin calls (see adminCheck), or nil
 	version    string
 	noConsumer string // why it has no group.protocol=consumer
 	noAdmin    bool
@@ -55,20 +57,24 @@ func known(dir string) ([]*client, error) {
 		{python + "/bin/pip", "install", "--quiet", "--disable-pip-version-check", "-r", dir + "/requirements.txt"},
 	}}
 	copyJars := "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
-	maven := &toolbox{[]string{"java", "javac", "mvn"}, java, []string{"pom.xml", "Client.java"}, [][]string{
+	javaFiles := []string{"pom.xml", "Client.java", "AdminCalls.java"}
+	maven := &toolbox{[]string{"java", "javac", "mvn"}, java, javaFiles, [][]string{
 		{"mvn", "-q", "-B", "-f", dir + "/pom.xml", copyJars, "-DoutputDirectory=" + java},
-		{"javac", "-d", java, "-cp", java + "/*", dir + "/Client.java"},
+		{"javac", "-d", java, "-cp", java + "/*", dir + "/Client.java", dir + "/AdminCalls.java"},
 	}}
 	script := []string{python + "/bin/python", dir + "/client.py"}
+	jvm := []string{"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m",
+		"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", java + "/*:" + java}
 	return []*client{
 		{name: "franz-go", needs: &toolbox{}, command: []string{self, "franz-go"}},
 		{name: "kcat", needs: &toolbox{programs: []string{"kcat"}}, command: []string{"sh", dir + "/kcat.sh"},
 			noConsumer: "its librdkafka has none", noAdmin: true, mute: true,
 			drops: 1}, // a record that comes after the signal is committed and not printed
 		{name: "kafka-python", needs: pip, command: append(script[:2:2], "kafka-python"), noConsumer: "it has none"},
-		{name: "confluent-kafka", needs: pip, command: append(script[:2:2], "confluent-kafka"), repeats: true},
-		{name: "java", needs: maven, command: []string{"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m",
-			"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", java + "/*:" + java, "Client"}},
+		{name: "confluent-kafka", needs: pip, command: append(script[:2:2], "confluent-kafka"), repeats: true,
+			adminCalls: []string{script[0], dir + "/admin_calls.py"}},
+		{name: "java", needs: maven, command: slices.Concat(jvm, []string{"Client"}),
+			adminCalls: slices.Concat(jvm, []string{"AdminCalls"})},
 	}, nil
 }
 
