@@ -4,6 +4,7 @@ import java.util.*;
 import org.apache.kafka.clients.admin.*;
 import org.apache.kafka.clients.consumer.*;
 import org.apache.kafka.clients.producer.*;
+import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.errors.WakeupException;
 import org.apache.kafka.common.serialization.*;
 import org.apache.kafka.common.utils.AppInfoParser;
@@ -15,6 +16,7 @@ public class Client {
 			case "version" -> System.out.println("Java client " + AppInfoParser.getVersion());
 			case "produce" -> produce(a[1], a[2], a[3]);
 			case "consume" -> consume(a[1], a[2], a[3], Arrays.asList(a).subList(4, a.length));
+			case "strict-consume" -> consumeStrictly(a[1], a[2], a[3], a[4]);
 			case "admin" -> admin(a[1], a[2], a[3]);
 			default -> throw new IllegalArgumentException(a[0]);
 		}
@@ -56,9 +58,52 @@ public class Client {
 			}).start();
 			while (true)
 				for (var r : c.poll(Duration.ofSeconds(1)))
-					System.out.println(r.topic() + " " + r.partition() + " " + r.offset() + " " + r.key() + " " + r.value());
+					print(r);
 		} catch (WakeupException e) {
 			// asked to leave
+		}
+	}
+
+	static void print(ConsumerRecord<String, String> r) {
+		System.out.println(r.topic() + " " + r.partition() + " " + r.offset() + " " + r.key() + " " + r.value());
+	}
+
+	static volatile String lastInputLine = "pause"; // null after the end of the input
+
+	static void consumeStrictly(String brokers, String group, String protocol, String topic) {
+		var config = Map.<String, Object>of("bootstrap.servers", brokers, "group.id", group, "group.protocol", protocol,
+			"auto.offset.reset", "earliest", "enable.auto.commit", false);
+		var reader = new Thread(() -> {
+			new BufferedReader(new InputStreamReader(System.in)).lines().forEach(line -> lastInputLine = line);
+			lastInputLine = null;
+		});
+		reader.setDaemon(true);
+		reader.start();
+		try (var c = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
+			var processed = new HashMap<TopicPartition, OffsetAndMetadata>();
+			c.subscribe(List.of(topic), new ConsumerRebalanceListener() {
+				public void onPartitionsAssigned(Collection<TopicPartition> partitions) {}
+
+				public void onPartitionsRevoked(Collection<TopicPartition> partitions) {
+					c.commitSync(processed);
+					processed.keySet().removeAll(partitions);
+				}
+
+				public void onPartitionsLost(Collection<TopicPartition> partitions) {
+					System.err.println("lost " + partitions);
+					Runtime.getRuntime().halt(1);
+				}
+			});
+			while (lastInputLine != null) {
+				var records = c.poll(Duration.ofMillis(100));
+				for (var r : records)
+					print(r);
+				processed.putAll(records.nextOffsets());
+				if ("commit".equals(lastInputLine))
+					c.commitSync(processed);
+			}
+			c.commitSync(processed);
+			processed.clear();
 		}
 	}
 

@@ -61,6 +61,8 @@ func allChecks() []check {
 	checks := []check{
 		adminCheck("java"),
 		adminCheck("confluent-kafka"),
+		{"rolling-commits", rollingCommits},
+		{"migration", migration},
 	}
 	for _, s := range suites {
 		checks = append(checks, s.check(s.name))

@@ -55,7 +55,7 @@ func TestChoose(t *testing.T) {
 	if err != nil || !slices.Equal(clients, []string{"java"}) || len(checks) != 2 {
 		t.Errorf("got the clients %v, %d checks and the error %v", clients, len(checks), err)
 	}
-	if _, _, err := choose(t.TempDir(), []string{"jav"}); err == nil || !strings.Contains(err.Error(), "sarama-tests") {
+	if _, _, err := choose(t.TempDir(), []string{"jav"}); err == nil || !strings.Contains(err.Error(), "migration") {
 		t.Errorf("got %v, want an error that lists the valid names", err)
 	}
 }

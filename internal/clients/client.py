@@ -52,6 +52,38 @@ class Confluent:
                 tell(m.topic(), m.partition(), m.offset(), m.key(), m.value())
         c.close()
 
+    def strict_consume(self, brokers, group, protocol, topic):
+        from confluent_kafka import Consumer, KafkaError, KafkaException
+        c = Consumer({"bootstrap.servers": brokers, "group.id": group, "group.protocol": protocol,
+                      "auto.offset.reset": "earliest", "enable.auto.commit": False})
+        commands = ["pause"]
+        reader = threading.Thread(target=lambda: [commands.append(line.strip()) for line in sys.stdin], daemon=True)
+        reader.start()
+
+        def commit(*_):
+            try:
+                errors = [p.error for p in c.commit(asynchronous=False) if p.error]
+            except KafkaException as error:  # _NO_OFFSET means that nothing was read since the last commit
+                errors = [e for e in error.args if e.code() != KafkaError._NO_OFFSET]
+            if errors:
+                raise KafkaException(errors[0])
+
+        def lost(_, partitions):
+            raise RuntimeError(f"lost {partitions}")
+
+        c.subscribe([topic], on_revoke=commit, on_lost=lost)
+        while reader.is_alive():
+            m = c.poll(0.1)
+            while m is not None:  # take all fetched records before the next commit
+                if m.error():
+                    raise KafkaException(m.error())
+                tell(m.topic(), m.partition(), m.offset(), m.key(), m.value())
+                m = c.poll(0)
+            if commands[-1] == "commit":
+                commit()
+        commit()
+        c.close()
+
     def admin(self, brokers, group, topic):
         from confluent_kafka import ConsumerGroupTopicPartitions
         from confluent_kafka.admin import AdminClient, NewTopic
@@ -109,4 +141,4 @@ class KafkaPython:
 
 
 library, job, *arguments = sys.argv[1:]
-getattr({"confluent-kafka": Confluent, "kafka-python": KafkaPython}[library](), job)(*arguments)
+getattr({"confluent-kafka": Confluent, "kafka-python": KafkaPython}[library](), job.replace("-", "_"))(*arguments)

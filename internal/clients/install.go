@@ -24,6 +24,13 @@ var files embed.FS
 //	                                         acknowledged; with the codec "default" all settings are the library's own
 //	consume BROKERS GROUP PROTOCOL TOPIC...  say "TOPIC PARTITION OFFSET KEY VALUE" of each record until the input ends
 //	admin BROKERS GROUP TOPIC                make the topic, say "NODES SUM-OF-OFFSETS", delete the group and the topic
+//
+// The programs of strictClients have one more job:
+//
+//	strict-consume BROKERS GROUP PROTOCOL TOPIC
+//
+// It is consume without automatic commits. The member commits synchronously before it gives up partitions, and after
+// each poll between the input lines "commit" and "pause". It exits at the first error or lost partition.
 type client struct {
 	name       string
 	needs      *toolbox

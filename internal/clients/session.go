@@ -270,6 +270,11 @@ func (s *session) restart() error {
 	if err := s.shared("second"); err != nil {
 		return err
 	}
+	return s.awaitCommit(from)
+}
+
+// awaitCommit returns when the group has committed more than that many records.
+func (s *session) awaitCommit(from int64) error {
 	tick := time.NewTicker(askEvery)
 	defer tick.Stop()
 	for {
@@ -280,7 +285,8 @@ func (s *session) restart() error {
 		select {
 		case <-tick.C:
 		case <-s.ctx.Done():
-			return fmt.Errorf("%w; missing: a commit of more than %d records; there are %d (%v)", context.Cause(s.ctx), from, sum(offsets), err)
+			return fmt.Errorf("%w; missing: a commit of more than %d records; there are %d (%v)",
+				context.Cause(s.ctx), from, sum(offsets), err)
 		}
 	}
 }
