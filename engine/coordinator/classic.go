@@ -60,6 +60,7 @@ func (s *Shard) join(req *kmsg.JoinGroupRequest, c Client, answer chan joined) *
 	case session < set.SessionMin || session > set.SessionMax:
 		return refuse(codeInvalidSession)
 	}
+	req.Protocols = distinctProtocols(req.Protocols)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.state != nil {
@@ -69,11 +70,14 @@ func (s *Shard) join(req *kmsg.JoinGroupRequest, c Client, answer chan joined) *
 	if g == nil && req.MemberID != "" {
 		return refuse(codeUnknownMember)
 	}
+	if g == nil {
+		g = s.group(req.Group)
+		g.lingers = true
+	}
+	defer s.schedule(g)
 	if req.ProtocolType == "" || len(req.Protocols) == 0 {
 		return refuse(codeInconsistentProtocol)
 	}
-	g = s.group(req.Group)
-	defer s.schedule(g)
 	now := time.Now()
 	m := &member{id: req.MemberID, instance: req.InstanceID, client: c, session: session, rebalance: millis(req.RebalanceTimeoutMillis),
 		protocols: req.Protocols, seen: now}
@@ -116,15 +120,25 @@ func (s *Shard) join(req *kmsg.JoinGroupRequest, c Client, answer chan joined) *
 	return nil
 }
 
+// distinctProtocols drops protocols whose names came before. The group counts the members that support each name.
+func distinctProtocols(list []kmsg.JoinGroupRequestProtocol) []kmsg.JoinGroupRequestProtocol {
+	seen := map[string]bool{}
+	return slices.DeleteFunc(list, func(p kmsg.JoinGroupRequestProtocol) bool {
+		repeated := seen[p.Name]
+		seen[p.Name] = true
+		return repeated
+	})
+}
+
 // admits says whether the group can take m in, or back.
 func (g *group) admits(m *member, kind string, membersMax int, known bool) int16 {
 	switch {
+	case !g.speaks(kind, m.protocols):
+		return codeInconsistentProtocol
 	case m.id != "" && m.instance != nil && g.instances[*m.instance] == "":
 		return codeUnknownMember
 	case m.id != "" && m.instance != nil && g.instances[*m.instance] != m.id:
 		return codeFencedInstance
-	case !g.speaks(kind, m.protocols):
-		return codeInconsistentProtocol
 	case !known && (m.instance == nil || g.instances[*m.instance] == "") && len(g.members)+len(g.pending) >= membersMax:
 		return codeGroupFull
 	}
@@ -310,6 +324,8 @@ func (s *Shard) sync(req *kmsg.SyncGroupRequest, answer chan synced) *synced {
 	switch {
 	case code != codeNone:
 		return &synced{code: code}
+	case g.phase == joining && g.leader == "": // After a downgrade the member may know another protocol.
+		return &synced{code: codeRebalancing}
 	case req.ProtocolType != nil && *req.ProtocolType != g.kind, req.Protocol != nil && *req.Protocol != g.protocol:
 		return &synced{code: codeInconsistentProtocol}
 	}

@@ -43,7 +43,7 @@ type consumer struct {
 	away            bool // a static member that will be back within its session
 	held, revoking  shares
 	target          shares
-	told            bool // This coordinator has sent held to the client, and no write has failed since.
+	told            bool // This coordinator has sent held to the client.
 
 	seen   time.Time
 	revoke time.Time // the deadline for giving partitions back, or for a classic member's next request; may be zero
@@ -114,6 +114,11 @@ func (s *Shard) ConsumerHeartbeat(ctx context.Context, req *kmsg.ConsumerGroupHe
 		b.refuse(code, why)
 	} else if code := s.await(ctx, s.beat(b)); code != codeNone {
 		b.resp.ErrorCode, b.resp.Assignment = code, nil
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if g := s.consumerGroup(req.Group); g != nil && g.consumers[*b.resp.MemberID] != nil {
+			g.consumers[*b.resp.MemberID].told = false
+		}
 	}
 	return b.resp
 }
@@ -157,13 +162,21 @@ func (s *Shard) beat(b *beat) <-chan int16 {
 		return nil
 	}
 	if g := s.groups[b.Group]; b.MemberEpoch != epochJoin && (g == nil || !g.byCoordinator()) {
-		b.refuse(codeGroupNotFound, "there is no group "+b.Group+" of the consumer protocol")
+		code := int16(codeGroupNotFound)
+		if b.MemberEpoch > epochJoin { // The member was evicted, and must join again instead of failing.
+			code = codeUnknownMember
+		}
+		b.refuse(code, "there is no group "+b.Group+" of the consumer protocol")
 		return nil
 	}
 	g, w := s.group(b.Group), newBatch(s.cfg.NowMS())
 	defer s.schedule(g)
 	if g.phase != empty {
-		if err := s.upgrade(g, w, b.now, set.MembersMax); err != nil {
+		if _, replaces := g.instances[*cmp.Or(b.InstanceID, new(""))]; len(g.members) >= set.MembersMax && !replaces {
+			b.refuse(codeGroupFull, "the group has as many members as it may")
+			return nil
+		}
+		if err := s.upgrade(g, w, b.now); err != nil {
 			b.refuse(codeGroupNotFound, err.Error())
 			return nil
 		}
@@ -248,9 +261,6 @@ func (g *group) written(err error) {
 	g.writing--
 	if err != nil {
 		g.ahead, g.failed = true, err
-		for _, m := range g.consumers {
-			m.told = false
-		}
 	}
 	if g.writing > 0 {
 		return

@@ -30,7 +30,7 @@ func (p phase) String() string {
 type group struct {
 	name    string
 	offsets map[place]*kept
-	lingers bool // OffsetDelete has run. The group exists even without offsets, until it is deleted or expires.
+	lingers bool // As in Kafka, the group exists even without a record, until it is deleted or expires.
 
 	phase      phase
 	kind       string // protocol type: "consumer", "connect"; "" of a group that only has offsets

@@ -64,15 +64,12 @@ func (s *Shard) sharesOf(to shares, topic string, partitions []int32) {
 
 // upgrade turns a classic group with members into a consumer group. Each member keeps its partitions and its
 // generation. After an error the group is unchanged.
-func (s *Shard) upgrade(g *group, w *batch, now time.Time, membersMax int) error {
+func (s *Shard) upgrade(g *group, w *batch, now time.Time) error {
 	if !s.cfg.migrates() {
 		return errors.New("the group has classic members, and mixing the protocols needs dyno cluster upgrade")
 	}
 	if g.kind != kindConsumer {
 		return fmt.Errorf("the group's members use protocol type %q", g.kind)
-	}
-	if len(g.members) > membersMax {
-		return fmt.Errorf("the group has more than %d members", membersMax)
 	}
 	consumers := map[string]*consumer{}
 	for id, m := range g.members {
@@ -90,10 +87,11 @@ func (s *Shard) upgrade(g *group, w *batch, now time.Time, membersMax int) error
 		m.answerSync(synced{code: codeRebalancing})
 	}
 	clear(g.pending)
+	rebalancing := g.phase != stable
 	g.members, g.consumers, g.phase, g.planned, g.stored = map[string]*member{}, consumers, empty, nil, nil
 	g.epoch, g.savedEpoch, g.assignedEpoch = g.generation, g.generation, g.generation
 	g.version, g.topics, g.assignor = s.cfg.Version(), s.reads(g), assignorDefault
-	if !g.holdsAll(g.topics) || g.epoch == 0 {
+	if rebalancing || !g.holdsAll(g.topics) {
 		g.bump()
 	}
 	g.ahead = true // The log has no record of the consumers yet.
@@ -129,7 +127,11 @@ func (s *Shard) asConsumer(g *group, m *member) (*consumer, error) {
 	for _, t := range assignment.Topics {
 		s.sharesOf(c.held, t.Topic, t.Partitions)
 	}
-	c.target = maps.Clone(c.held)
+	c.target, c.revoking = maps.Clone(c.held), shares{}
+	for _, t := range subscription.OwnedPartitions { // A cooperative member reads these until it joins again.
+		s.sharesOf(c.revoking, t.Topic, t.Partitions)
+	}
+	maps.DeleteFunc(c.revoking, func(p share, _ bool) bool { return c.held[p] })
 	return c, nil
 }
 
@@ -144,17 +146,22 @@ func (g *group) onlyClassic() bool {
 }
 
 // downgrade turns a consumer group into a classic group if only classic members are left, and adds the records for that
-// to w. The members rebalance unless each of them holds its target.
+// to w. The members then rebalance, because the group needs a leader that watches its topics. The record has no leader,
+// which tells the next coordinator to rebalance too.
 func (s *Shard) downgrade(g *group, w *batch) {
 	if !g.onlyClassic() {
 		return
 	}
-	now, settled := time.Now(), g.consumerState() == "Stable"
+	now := time.Now()
+	g.topics = s.reads(g)
 	g.generation = g.savedEpoch
 	for id, c := range g.consumers {
+		owned := shares{} // Another upgrade may come before the member has given partitions back.
+		maps.Copy(owned, c.held)
+		maps.Copy(owned, c.revoking)
 		m := &member{
 			id: id, instance: c.instance, client: c.client, session: c.sessionOr(0), rebalance: c.rebalance,
-			part: g.classicAssignment(c), seen: now, asked: true,
+			part: g.classicAssignment(c, owned), seen: now, asked: true,
 		}
 		for _, p := range c.classic.Protocols {
 			m.protocols = append(m.protocols, kmsg.JoinGroupRequestProtocol{Name: p.Name, Metadata: p.Metadata})
@@ -165,27 +172,22 @@ func (s *Shard) downgrade(g *group, w *batch) {
 	clear(g.consumers)
 	g.epoch, g.savedEpoch, g.assignedEpoch, g.topics, g.ahead = 0, 0, 0, nil, false
 	g.phase, g.protocol, g.leader = stable, g.choose(), ""
-	if settled { // Without a leader, the record tells the next coordinator to rebalance, too.
-		g.leader = g.byID()[0].id
-	}
 	g.stored = g.record(w.nowMS)
 	w.add(epochKey(g.name), nil)
 	w.add(groupKey(g.name), g.stored)
-	if !settled {
-		s.rebalance(g, now)
-	}
+	s.rebalance(g, now)
 }
 
-// classicAssignment encodes the partitions that a classic member holds, in the version of its subscription.
-func (g *group) classicAssignment(m *consumer) []byte {
+// classicAssignment encodes partitions for a classic member, in the version of its subscription.
+func (g *group) classicAssignment(m *consumer, assigned shares) []byte {
 	const newestVersion = 3
 	var a kmsg.ConsumerMemberAssignment
 	if metadata := m.classic.Protocols[0].Metadata; len(metadata) >= 2 {
 		a.Version = min(int16(binary.BigEndian.Uint16(metadata)), newestVersion)
 	}
-	held := m.held.byTopic()
+	byTopic := assigned.byTopic()
 	for _, name := range slices.Sorted(maps.Keys(g.topics)) {
-		if partitions := held[g.topics[name].ID]; partitions != nil {
+		if partitions := byTopic[g.topics[name].ID]; partitions != nil {
 			a.Topics = append(a.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: name, Partitions: partitions})
 		}
 	}
@@ -194,15 +196,17 @@ func (g *group) classicAssignment(m *consumer) []byte {
 
 // sharesProtocol reports whether all classic members support one of the protocols. A downgrade needs such a protocol.
 func (g *group) sharesProtocol(protocols []kmsg.JoinGroupRequestProtocol) bool {
-	return slices.ContainsFunc(protocols, func(p kmsg.JoinGroupRequestProtocol) bool {
-		named := func(own classicProtocol) bool { return own.Name == p.Name }
-		for _, m := range g.consumers {
-			if m.classic != nil && !slices.ContainsFunc(m.classic.Protocols, named) {
-				return false
+	members, supporters := 0, map[string]int{}
+	for _, m := range g.consumers {
+		if m.classic != nil {
+			members++
+			for _, p := range m.classic.Protocols {
+				supporters[p.Name]++
 			}
 		}
-		return true
-	})
+	}
+	common := func(p kmsg.JoinGroupRequestProtocol) bool { return supporters[p.Name] == members }
+	return slices.ContainsFunc(protocols, common)
 }
 
 // joinConsumers answers a JoinGroup request to a consumer group. news is the member as the request describes it.
@@ -231,7 +235,7 @@ func (s *Shard) joinConsumers(g *group, req *kmsg.JoinGroupRequest, news *member
 		g.bump()
 	}
 	downgrades := news.instance != nil && g.onlyClassic() // A static member has restarted with the classic protocol.
-	if !changed || !downgrades {                          // Otherwise the downgrade starts a classic rebalance.
+	if !changed || !downgrades {
 		owned := shares{}
 		for _, t := range subscription.OwnedPartitions {
 			s.sharesOf(owned, t.Topic, t.Partitions)
@@ -310,7 +314,7 @@ func (s *Shard) syncConsumers(g *group, req *kmsg.SyncGroupRequest) *synced {
 		return &synced{code: m.askToJoin()}
 	}
 	m.revoke = time.Time{}
-	a := &synced{kind: kindConsumer, protocol: protocol, part: g.classicAssignment(m)}
+	a := &synced{kind: kindConsumer, protocol: protocol, part: g.classicAssignment(m, m.held)}
 	a.committed = s.settle(g, newBatch(s.cfg.NowMS()))
 	return a
 }

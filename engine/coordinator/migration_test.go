@@ -27,6 +27,14 @@ func (v *veteran) member() *client {
 	return &client{b: v.b, id: v.id, instance: v.instance, generation: v.epoch, topics: []string{"t"}}
 }
 
+func (v *veteran) joinRequest() *kmsg.JoinGroupRequest {
+	req := v.member().request()
+	owned := kmsg.ConsumerMemberMetadataOwnedPartition{Topic: "t", Partitions: v.has.byTopic()[topics["t"].ID]}
+	req.Protocols[0].Metadata = (&kmsg.ConsumerMemberMetadata{Version: 1, Topics: []string{"t"},
+		OwnedPartitions: []kmsg.ConsumerMemberMetadataOwnedPartition{owned}}).AppendTo(nil)
+	return req
+}
+
 // step sends a heartbeat, or joins and syncs. As the leader of a classic group, the member takes all partitions.
 func (v *veteran) step() {
 	if !v.joins {
@@ -39,11 +47,7 @@ func (v *veteran) step() {
 	if !v.cooperative {
 		v.has = nil
 	}
-	req := v.member().request()
-	owned := kmsg.ConsumerMemberMetadataOwnedPartition{Topic: "t", Partitions: v.has.byTopic()[topics["t"].ID]}
-	req.Protocols[0].Metadata = (&kmsg.ConsumerMemberMetadata{Version: 1, Topics: []string{"t"},
-		OwnedPartitions: []kmsg.ConsumerMemberMetadataOwnedPartition{owned}}).AppendTo(nil)
-	joined := v.b.Join(nil, req, Client{ID: "c"})
+	joined := v.b.Join(nil, v.joinRequest(), Client{ID: "c"})
 	if v.id, v.code = joined.MemberID, joined.ErrorCode; v.code != codeNone {
 		return
 	}
@@ -199,4 +203,18 @@ func TestMixedGroupUnderFaults(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestUpgradeDuringRevocation: a cooperative member still reads partitions that its leader has assigned to nobody.
+func TestUpgradeDuringRevocation(t *testing.T) {
+	inBubble(t, func(b *bench) {
+		old, young := b.veteran(true), b.reader("young", "t")
+		mixedRounds(t, 2, []*veteran{old})
+		joined := b.Join(nil, old.joinRequest(), Client{})
+		b.Sync(nil, &kmsg.SyncGroupRequest{Group: "g", MemberID: old.id, Generation: joined.Generation})
+		young.beat()
+		apart(t, []*reader{young, &old.reader})
+		old.has, old.joins = nil, true
+		even(t, 4, mixedRounds(t, 4, []*veteran{old}, young)...)
+	})
 }

@@ -81,11 +81,15 @@ func (s *Shard) commit(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitRes
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g, code := s.committer(req)
-	if code != codeNone || len(list) == 0 {
+	if code != codeNone {
 		return nil, code
 	}
-	if g == nil {
+	if g == nil && namesPartition(resp) {
 		g = s.group(req.Group)
+		g.lingers = len(list) == 0
+	}
+	if len(list) == 0 {
+		return nil, codeNone
 	}
 	defer s.schedule(g)
 	err := s.append(w, func(_ ids.Offset, err error) {
@@ -120,6 +124,18 @@ func (s *Shard) commit(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitRes
 		g.offsets[at].next = o
 	}
 	return list, codeNone
+}
+
+// namesPartition reports whether a request has named a partition that exists.
+func namesPartition(resp *kmsg.OffsetCommitResponse) bool {
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			if p.ErrorCode != codeUnknownTopic {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // asked are the offsets of a request that can be kept; the answer has the codes of all.
@@ -386,8 +402,12 @@ func (s *Shard) expire() {
 // drop deletes offsets. With orGroup it also deletes a group that then has neither offsets nor members. done, of
 // capacity 1, receives the result, unless drop returns an error.
 func (s *Shard) drop(g *group, list []place, orGroup bool, done chan<- int16) error {
-	whole := orGroup && g.vacant() && len(list) == len(g.offsets) &&
-		(g.stored != nil || g.savedEpoch != 0 || g.lingers)
+	last := orGroup && g.vacant() && len(list) == len(g.offsets)
+	whole := last && (g.stored != nil || g.savedEpoch != 0)
+	if last {
+		g.lingers = false
+		defer s.schedule(g)
+	}
 	if len(list) == 0 && !whole {
 		done <- codeNone
 		return nil
@@ -409,7 +429,7 @@ func (s *Shard) drop(g *group, list []place, orGroup bool, done chan<- int16) er
 			}
 		}
 		if whole && err == nil && g.vacant() && len(g.offsets) == 0 {
-			g.stored, g.savedEpoch, g.assignedEpoch, g.epoch, g.lingers = nil, 0, 0, 0, false
+			g.stored, g.savedEpoch, g.assignedEpoch, g.epoch = nil, 0, 0, 0
 		}
 		s.schedule(g)
 		done <- CodeOf(err)
