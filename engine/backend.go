@@ -45,7 +45,7 @@ func (b backend) Topics() []kafka.Topic {
 	list := b.meta.Image().Topics()
 	out := make([]kafka.Topic, len(list))
 	for i, t := range list {
-		out[i] = b.view(t)
+		out[i] = b.view(t, true)
 	}
 	return out
 }
@@ -56,7 +56,7 @@ func (b backend) Topic(name string) (kafka.Topic, bool) {
 	if !ok {
 		return kafka.Topic{}, false
 	}
-	return b.view(t), true
+	return b.view(t, true), true
 }
 
 // TopicByID implements kafka.Backend.
@@ -65,7 +65,7 @@ func (b backend) TopicByID(id ids.TopicID) (kafka.Topic, bool) {
 	if !ok {
 		return kafka.Topic{}, false
 	}
-	return b.view(t), true
+	return b.view(t, true), true
 }
 
 // electedLeader returns the leader that this node's replica knows or the leader in the metadata, whichever is of the
@@ -81,9 +81,9 @@ func (b backend) electedLeader(t *metadata.Topic, partition int) (ids.NodeID, id
 }
 
 // view returns a topic as Metadata answers it. A replica is offline, and is not named as leader, if its node is fenced
-// or not registered. During a partition's first election, view names the preferred replica, which is about to win:
-// Kafka never shows a new partition without a leader, and some clients fail if they see one.
-func (b backend) view(t *metadata.Topic) kafka.Topic {
+// or not registered. With forClients, a partition in its first election is shown with its preferred replica, which is
+// about to win: Kafka never shows a new partition without a leader, and some clients fail if they see one.
+func (b backend) view(t *metadata.Topic, forClients bool) kafka.Topic {
 	img := b.meta.Image()
 	out := kafka.Topic{
 		Name: t.Name, ID: t.ID, Internal: hosting.KeepsGroups(t.Name),
@@ -100,7 +100,7 @@ func (b backend) view(t *metadata.Topic) kafka.Topic {
 		v.Adding, v.Removing = p.Adding, p.Removing
 		v.ISR = p.ISR
 		v.Leader, v.Epoch = b.electedLeader(t, i)
-		if v.Leader == 0 && p.Term == 0 && len(v.Replicas) > 0 {
+		if forClients && v.Leader == 0 && p.Term == 0 && 2*len(v.Offline) < len(v.Replicas) {
 			v.Leader = v.Replicas[0]
 		}
 		if slices.Contains(v.Offline, v.Leader) {

@@ -85,7 +85,7 @@ func (n *Node) ClusterStatus() ClusterStatus {
 		at[s.Brokers[i].Node] = &s.Brokers[i]
 	}
 	for _, t := range img.Topics() {
-		view := backend{n}.view(t)
+		view := backend{n}.view(t, false)
 		for i := range view.Partitions {
 			v := &view.Partitions[i]
 			s.Partitions = append(s.Partitions, PartitionLayout{

@@ -1,28 +1,35 @@
 package engine
 
 import (
+	"errors"
+	"fmt"
+	"log/slog"
 	"slices"
+	"sync"
 	"testing"
+	"time"
 
 	"dyno/engine/coordinator"
 	"dyno/engine/ids"
 	"dyno/engine/kafka"
 	"dyno/engine/metadata"
+	"dyno/engine/transport/transporttest"
+	"dyno/wal/vfs"
 )
 
-// TestNewPartitionNamesALeader holds up a first election by stopping a node.
+// TestNewPartitionNamesALeader shows a partition that no replica has opened, so its first election has not begun.
 func TestNewPartitionNamesALeader(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3, byHand)
-	c.stop(3)
-	b := backend{c.nodes[0]}
-	if _, err := b.change(c.ctx(), &metadata.CreateTopic{
-		Name: "t", ID: ids.TopicID{1}, Partitions: [][]ids.NodeID{{1, 3}},
-	}); err != nil {
-		t.Fatal(err)
+	b := backend{newTestNode(t).node}
+	topic := &metadata.Topic{Partitions: []metadata.Partition{{Replicas: []metadata.Replica{{Node: 1}}}}}
+	if leader := b.view(topic, true).Partitions[0].Leader; leader != 1 {
+		t.Errorf("clients see leader %d, want 1", leader)
 	}
-	if topic, _ := b.Topic("t"); topic.Partitions[0].Leader != 1 {
-		t.Errorf("the new partition is %+v, want leader 1", topic.Partitions[0])
+	if leader := b.view(topic, false).Partitions[0].Leader; leader != 0 {
+		t.Errorf("the status shows leader %d, want none", leader)
+	}
+	topic.Partitions[0].Replicas = []metadata.Replica{{Node: 1}, {Node: 2}}
+	if leader := b.view(topic, true).Partitions[0].Leader; leader != 0 {
+		t.Errorf("without a majority clients see leader %d, want none", leader)
 	}
 }
 
@@ -41,4 +48,41 @@ func TestGroupsTopicGrows(t *testing.T) {
 		topic, _ := b.Topic(coordinator.Topic)
 		return !slices.ContainsFunc(topic.Partitions, func(p kafka.PartitionView) bool { return len(p.ISR) != 3 })
 	})
+}
+
+// BenchmarkCreateTopic creates topics of six partitions and three replicas, through each of three quiet nodes on the
+// real disk in turn. The target is 100 ms for each request.
+func BenchmarkCreateTopic(b *testing.B) {
+	var peers []Peer
+	for id := range ids.NodeID(3) {
+		peers = append(peers, Peer{Node: id + 1, Raft: transporttest.FreeAddr(b)})
+	}
+	nodes, errs := make([]*Node, len(peers)), make([]error, len(peers))
+	var starting sync.WaitGroup
+	for i, p := range peers {
+		cfg := Config{
+			DataDir: b.TempDir(), FS: vfs.OS(), Peers: peers, RaftAddr: p.Raft, KafkaAddr: transporttest.FreeAddr(b),
+			AdminAddr: "127.0.0.1:0", WAL: testLog(), Log: slog.New(slog.DiscardHandler),
+		}
+		starting.Go(func() {
+			if errs[i] = Format(cfg.FS, cfg.DataDir, "bed", p.Node); errs[i] == nil {
+				nodes[i], errs[i] = Open(cfg)
+				b.Cleanup(func() { _ = nodes[i].Close() })
+			}
+		})
+	}
+	if starting.Wait(); errors.Join(errs...) != nil {
+		b.Fatal(errs)
+	}
+	var times []time.Duration
+	for i := 0; b.Loop(); i++ {
+		start, topics := time.Now(), []kafka.NewTopic{{Name: fmt.Sprint("t", i), Partitions: 6, RF: 3}}
+		if err := (backend{nodes[i%len(nodes)]}).CreateTopics(b.Context(), topics, false)[0].Err; err != nil {
+			b.Fatal(err)
+		}
+		times = append(times, time.Since(start))
+	}
+	slices.Sort(times)
+	b.ReportMetric(times[len(times)/2].Seconds()*1000, "median-ms")
+	b.ReportMetric(times[len(times)-1].Seconds()*1000, "max-ms")
 }

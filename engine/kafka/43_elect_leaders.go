@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -36,7 +37,8 @@ func handleElectLeaders(c *conn, r kmsg.Request) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ElectLeadersResponse)
 	ctx, cancel := c.deadline(req.TimeoutMillis)
 	defer cancel()
-	if req.ElectionType != electPreferred && req.ElectionType != electUnclean {
+	named := func(t kmsg.ElectLeadersRequestTopic) bool { return len(t.Partitions) > 0 }
+	if req.ElectionType != electPreferred && req.ElectionType != electUnclean && slices.ContainsFunc(req.Topics, named) {
 		resp.ErrorCode = c.fail(codeInvalidRequest)
 	}
 	all := req.Topics == nil
