@@ -51,6 +51,7 @@ public class AdminCalls {
 		replicas();
 		liveGroups();
 		emptyGroups();
+		emptyListings();
 		refusals();
 		check("deleteTopics", () -> {
 			var other = admin.createTopics(List.of(new NewTopic(TOPIC + "-by-id", 1, (short) 1)));
@@ -327,6 +328,17 @@ public class AdminCalls {
 		}
 	}
 
+	/** These calls answer as on a Kafka cluster that has no quotas, no users and no transactions. */
+	static void emptyListings() {
+		check("describeClientQuotas", () ->
+			equal(Map.of(), admin.describeClientQuotas(ClientQuotaFilter.all()).entities().get()));
+		check("describeUserScramCredentials", () -> {
+			equal(Map.of(), admin.describeUserScramCredentials().all().get());
+			fails(ResourceNotFoundException.class, admin.describeUserScramCredentials(List.of("a")).description("a"));
+		});
+		check("listTransactions", () -> equal(0, admin.listTransactions().all().get().size()));
+	}
+
 	/** A call that needs a missing feature fails with an exception that says so, and does not time out. */
 	static void refusals() {
 		var acl = new AclBinding(new ResourcePattern(ResourceType.TOPIC, TOPIC, PatternType.LITERAL),
@@ -341,11 +353,8 @@ public class AdminCalls {
 		refused("expireDelegationToken", plaintext, () -> admin.expireDelegationToken(new byte[1]).expiryTimestamp());
 		refused("describeDelegationToken", plaintext, () -> admin.describeDelegationToken().delegationTokens());
 		var missing = UnsupportedVersionException.class;
-		refused("describeClientQuotas", missing, () -> admin.describeClientQuotas(ClientQuotaFilter.all()).entities());
-		refused("describeUserScramCredentials", missing, () -> admin.describeUserScramCredentials().all());
 		refused("describeMetadataQuorum", missing, () -> admin.describeMetadataQuorum().quorumInfo());
 		refused("describeProducers", missing, () -> admin.describeProducers(List.of(P0)).all());
-		refused("listTransactions", missing, () -> admin.listTransactions().all());
 		refused("listConfigResources", missing, () -> admin.listConfigResources().all());
 	}
 

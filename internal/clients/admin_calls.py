@@ -332,6 +332,7 @@ def delete_acls(call):
     fails(KafkaError.SECURITY_DISABLED, call([AclBindingFilter(*ACL)]))
 
 
-@refused
+@check
 def describe_user_scram_credentials(call):
-    fails(KafkaError._UNSUPPORTED_FEATURE, call())
+    equal({}, result(call()))
+    fails(KafkaError.RESOURCE_NOT_FOUND, call(["a"]))
