@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sys/unix"
 )
 
@@ -217,11 +219,32 @@ func runIsolated(ctx context.Context, selection, dyno, dir string) error {
 		}
 		runner.env, stop = append(runner.env, environment.pathVariable), environment.stop
 	}
-	result, err := runner.run(ctx, only)
+	var result tally
+	if err = loadCoordinators(ctx, c); err == nil {
+		result, err = runner.run(ctx, only)
+	}
 	if err := errors.Join(err, stop()); err != nil {
 		result.failf("%v", err)
 	}
 	return json.NewEncoder(os.Stdout).Encode(result)
+}
+
+// loadCoordinators makes the cluster create __consumer_offsets, and returns when the coordinators answer. Some tests
+// do not retry COORDINATOR_LOAD_IN_PROGRESS, which a new cluster of Apache Kafka returns too.
+func loadCoordinators(ctx context.Context, c *cluster) error {
+	cl, err := kgo.NewClient(seeds(c.brokers))
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	groups := make([]string, 500) // ten for each partition of the topic, on average
+	for i := range groups {
+		groups[i] = fmt.Sprint("absent-", i)
+	}
+	if err := kadm.NewClient(cl).FetchManyOffsets(ctx, groups...).Error(); err != nil {
+		return fmt.Errorf("load the group coordinators: %w", err)
+	}
+	return nil
 }
 
 // enableLoopback brings up the loopback interface, which is down in a new network namespace.
