@@ -358,7 +358,9 @@ func (s *Shard) comes(g *group, b *beat, w *batch, set Settings) *consumer {
 func (g *group) add(m *consumer) {
 	g.kind, g.generation, g.consumers[m.id] = kindConsumer, 0, m
 	g.setInstance(m, m.instance)
-	g.bump()
+	if g.epoch == 0 { // Otherwise its subscription begins the next epoch.
+		g.bump()
+	}
 }
 
 func (g *group) setInstance(m *consumer, instance *string) {

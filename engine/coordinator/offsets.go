@@ -40,7 +40,8 @@ func (s *Shard) Commit(ctx context.Context, req *kmsg.OffsetCommitRequest) *kmsg
 	}
 	for i := range resp.Topics {
 		for j := range resp.Topics[i].Partitions {
-			if p := &resp.Topics[i].Partitions[j]; p.ErrorCode == codeNone || refused && p.ErrorCode != codeUnknownTopic {
+			p := &resp.Topics[i].Partitions[j]
+			if p.ErrorCode == codeNone || refused && p.ErrorCode != codeUnknownTopic {
 				p.ErrorCode = code
 			}
 		}

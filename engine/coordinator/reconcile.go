@@ -12,10 +12,11 @@ import (
 func (s *Shard) aim(g *group) {
 	if v := s.cfg.Version(); g.topics == nil || v != g.version || g.epoch != g.savedEpoch || g.epoch != g.assignedEpoch {
 		g.version = v
-		if topics := s.reads(g); !maps.Equal(topics, g.topics) {
-			g.topics = topics
+		topics := s.reads(g)
+		if !maps.Equal(topics, g.topics) {
 			g.bump()
 		}
+		g.topics = topics
 	}
 	if g.assignedEpoch == g.epoch {
 		return
