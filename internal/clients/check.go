@@ -98,8 +98,9 @@ func choose(dir string, names []string) (clientNames []string, checks []check, e
 	return clientNames, checks, nil
 }
 
-// runChecks runs the checks one after the other, and prints the summary table and the failures.
-func runChecks(ctx context.Context, out io.Writer, dyno, dir string, checks []check) error {
+// runChecks runs the checks one after the other, and prints the summary table and the failures. A check that
+// cannot run on this machine is left out, unless the user has named the checks.
+func runChecks(ctx context.Context, out io.Writer, dyno, dir string, checks []check, named bool) error {
 	if len(checks) == 0 {
 		return nil
 	}
@@ -111,7 +112,7 @@ func runChecks(ctx context.Context, out io.Writer, dyno, dir string, checks []ch
 		log.Printf("check %d of %d: %s", i+1, len(checks), c.name)
 		began := time.Now()
 		result, err := c.run(ctx, dyno, dir)
-		if errors.Is(err, errLeftOut) {
+		if errors.Is(err, errLeftOut) && !named {
 			notes = append(notes, fmt.Sprintf("%s: %v\n", c.name, err))
 			continue
 		}

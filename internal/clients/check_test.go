@@ -75,9 +75,12 @@ func TestRunChecks(t *testing.T) {
 		"an error":         {[]check{returning(tally{}, errors.New("no cluster")), passes}, false},
 	} {
 		var out strings.Builder
-		if err := runChecks(t.Context(), &out, "", "", test.checks); (err == nil) != test.ok {
+		if err := runChecks(t.Context(), &out, "", "", test.checks, false); (err == nil) != test.ok {
 			t.Errorf("%s: got %v after\n%s", name, err, &out)
 		}
+	}
+	if runChecks(t.Context(), new(strings.Builder), "", "", []check{passes, leftOut}, true) == nil {
+		t.Error("a check that the user has named is left out without an error")
 	}
 }
 

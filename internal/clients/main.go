@@ -72,7 +72,7 @@ func run(ctx context.Context, dyno, dir string, names []string) error {
 	if len(names) == 0 || len(clientNames) > 0 {
 		err = runClients(ctx, dyno, dir, clientNames)
 	}
-	return errors.Join(err, runChecks(ctx, os.Stdout, dyno, dir, checks))
+	return errors.Join(err, runChecks(ctx, os.Stdout, dyno, dir, checks, len(names) > 0))
 }
 
 // runClients takes the clients of these names, or all clients, through their sessions and a rolling restart.
