@@ -116,7 +116,7 @@ test-buckets: ## back up to an S3 server and restore from it; the first time it 
 	DYNO_S3_SERVER="$(CURDIR)/bin/versitygw" $(GO) test -count 1 -timeout 5m -run 'TestS3$$' ./internal/backup
 
 .PHONY: clients
-clients: build ## run Kafka clients as their users do, on one node and on three; ARGS="java kcat" runs these
+clients: build ## run Kafka clients and their own test suites; ARGS="java sarama-tests" runs these
 	$(GO) run ./internal/clients $(DYNO) bin/clients $(ARGS)
 
 # Apache Kafka for make conformance: an unpacked distribution, or else its jars from Maven.

@@ -63,7 +63,8 @@ func handleListOffsets(c *conn, r kmsg.Request) kmsg.Response {
 	var wg sync.WaitGroup
 	for i := range req.Topics {
 		t := &req.Topics[i]
-		t.Partitions, _ = distinct(t.Partitions, func(p kmsg.ListOffsetsRequestTopicPartition) int32 { return p.Partition })
+		number := func(p kmsg.ListOffsetsRequestTopicPartition) int32 { return p.Partition }
+		t.Partitions, _ = distinct(t.Partitions, number)
 		rt := kmsg.NewListOffsetsResponseTopic()
 		rt.Topic, rt.Partitions = t.Topic, make([]kmsg.ListOffsetsResponseTopicPartition, len(t.Partitions))
 		for j := range t.Partitions {

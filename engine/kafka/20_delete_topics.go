@@ -39,7 +39,8 @@ func handleDeleteTopics(c *conn, r kmsg.Request) kmsg.Response {
 		return key{*cmp.Or(t.Topic, new("")), t.Topic != nil, t.TopicID}
 	}
 	topics, repeated := distinct(req.Topics, keyOf)
-	topics = slices.DeleteFunc(topics, func(t kmsg.DeleteTopicsRequestTopic) bool { // A name and an id may mean one topic.
+	// A name and an id may mean one topic.
+	topics = slices.DeleteFunc(topics, func(t kmsg.DeleteTopicsRequestTopic) bool {
 		found, ok := c.srv.cfg.Backend.TopicByID(t.TopicID)
 		byName := key{name: found.Name, named: true}
 		_, twice := repeated[byName]

@@ -71,7 +71,7 @@ func reassignment(b Backend, known []Broker, topic string, p *kmsg.AlterPartitio
 	}
 	var invalid error
 	if r.Nodes, invalid = replicaList(known, p.Replicas); invalid == nil && !keep {
-		return r, nil // The backend finds unknown partitions. A view of the topic for each partition would cost too much.
+		return r, nil // The backend finds unknown partitions without a view of the whole topic.
 	}
 	t, ok := b.Topic(topic)
 	switch {
@@ -80,7 +80,8 @@ func reassignment(b Backend, known []Broker, topic string, p *kmsg.AlterPartitio
 	case p.Partition < 0 || int(p.Partition) >= len(t.Partitions):
 		return r, ErrUnknownPartition
 	case keep && factor(&t.Partitions[p.Partition]) != len(p.Replicas):
-		return r, fmt.Errorf("%w: changed from %d to %d", ErrInvalidRF, factor(&t.Partitions[p.Partition]), len(p.Replicas))
+		have := factor(&t.Partitions[p.Partition])
+		return r, fmt.Errorf("%w: changed from %d to %d", ErrInvalidRF, have, len(p.Replicas))
 	}
 	return r, invalid
 }

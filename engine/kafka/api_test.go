@@ -152,7 +152,8 @@ func TestEveryVersion(t *testing.T) {
 				r.Topics[0].Partitions[0].Records = batch(1, 1, -1, -1, -1)
 			}
 			resp := c.ask(req)
-			disabled := slices.ContainsFunc(requestsForDisabled(), func(r kmsg.Request) bool { return r.Key() == req.Key() })
+			sameKey := func(r kmsg.Request) bool { return r.Key() == req.Key() }
+			disabled := slices.ContainsFunc(requestsForDisabled(), sameKey)
 			if err := firstError(resp); err != nil && req.Key() != 20 && !disabled {
 				t.Errorf("%s version %d: %v", a.name, v, err)
 			}

@@ -77,7 +77,8 @@ func (s *session) reduceStruct(v reflect.Value) tree {
 // reduce returns the value of a field of the struct named owner, or nil if the field is empty.
 func (s *session) reduce(owner, name string, v reflect.Value) any {
 	// Groups store these epochs for their clients, or count them as Kafka does.
-	exact := strings.HasPrefix(owner, "OffsetFetch") || strings.HasPrefix(owner, "ConsumerGroup")
+	exact := strings.HasPrefix(owner, "OffsetFetch") || strings.HasPrefix(owner, "ConsumerGroup") ||
+		name == "LeaderID" && strings.HasSuffix(owner, "CurrentLeader") // The scripts choose these leaders.
 	switch {
 	case v.Kind() == reflect.Pointer && v.IsNil(), v.Kind() == reflect.Slice && v.Len() == 0:
 		return nil
@@ -163,7 +164,9 @@ func (s *session) reduceList(owner, name string, v reflect.Value) any {
 	}
 	byKey := map[string][]tree{}
 	for i := range v.Len() {
-		if key, element := s.reduceElement(v.Index(i)); s.concerns(owner, key, element) {
+		key, element := s.reduceElement(v.Index(i))
+		empty := len(element) == 0 && v.Index(i).FieldByName("Partitions").IsValid() // a topic without partitions
+		if !empty && s.concerns(owner, key, element) {
 			byKey[key] = append(byKey[key], element)
 		}
 	}
@@ -240,6 +243,9 @@ func (s *session) reduceBatches(b []byte) any {
 		if size > len(b) || batch.ReadFrom(b[:size]) != nil {
 			break
 		}
+		if uint32(batch.CRC) != checksum(b[:size]) {
+			return "a batch with a wrong checksum"
+		}
 		t[fmt.Sprint(batch.FirstOffset)] = fmt.Sprintf("%d records until %v attributes %d sequence %d",
 			batch.NumRecords, s.reduceTime(batch.MaxTimestamp), batch.Attributes, batch.FirstSequence)
 		b = b[size:]
@@ -308,7 +314,19 @@ func compare(path string, kafka, dyno any) (list []string) {
 	both := maps.Clone(a)
 	maps.Copy(both, b)
 	for _, key := range slices.Sorted(maps.Keys(both)) {
-		list = append(list, compare(path+"/"+key, a[key], b[key])...)
+		// Repeated elements have no identity, so they are compared as a whole.
+		if _, repeated := both[key+"+"]; repeated && !strings.HasSuffix(key, "+") {
+			list = append(list, compare(path+"/"+key+"+", repetitions(a, key), repetitions(b, key))...)
+		} else if !strings.HasSuffix(key, "+") {
+			list = append(list, compare(path+"/"+key, a[key], b[key])...)
+		}
+	}
+	return list
+}
+
+func repetitions(t tree, key string) (list []any) {
+	for ; t[key] != nil; key += "+" {
+		list = append(list, t[key])
 	}
 	return list
 }

@@ -185,7 +185,9 @@ func (w *worker) barrier(ctx context.Context) error {
 func (w *worker) groupBarrier(coordinator int32) error {
 	_, err := ask[*kmsg.OffsetCommitResponse](w, coordinator, &kmsg.OffsetCommitRequest{
 		Version: 5, Group: w.marker, Generation: -1,
-		Topics: []kmsg.OffsetCommitRequestTopic{{Topic: w.marker, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}}}},
+		Topics: []kmsg.OffsetCommitRequestTopic{
+			{Topic: w.marker, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}}},
+		},
 	})
 	return err
 }
@@ -199,7 +201,8 @@ func (w *worker) createTopic(ctx context.Context, name string, partitions int, c
 	for p := range int32(partitions) {
 		t.ReplicaAssignment = append(t.ReplicaAssignment,
 			kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: p, Replicas: []int32{1, 2, 3}[:len(w.conns)]})
-		offsets.Partitions = append(offsets.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p, Timestamp: -1})
+		offsets.Partitions = append(offsets.Partitions,
+			kmsg.ListOffsetsRequestTopicPartition{Partition: p, Timestamp: -1})
 	}
 	for key, value := range configs {
 		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: new(fmt.Sprint(value))})

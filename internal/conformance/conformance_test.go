@@ -118,7 +118,7 @@ func runAll(t *testing.T, c *cluster, jobs []job) [][]string {
 	return answers
 }
 
-var changesState = regexp.MustCompile("ErrorCode|Connection|Generation")
+var changesState = regexp.MustCompile(`ErrorCode|Connection|Generation|\+:`)
 
 // unexplained returns the mismatches of a job that the list does not explain. A random scenario is compared up to its
 // first step after which the states of the two clusters may differ.
@@ -131,7 +131,7 @@ func (s *suite) unexplained(t *testing.T, j job, kafka, dyno []string) (report [
 		must(t, err)
 		for _, m := range list {
 			m = fmt.Sprintf("%s v%d %s", st.api, j.versionOf(st), m)
-			if p := explain(s.differences, st.text, m); p != nil {
+			if p := explain(s.differences, text(slices.Concat(j.setup, j.steps[:i])), st.text, m); p != nil {
 				s.explained[p]++
 			} else {
 				report = append(report, fmt.Sprintf("%s\n    at %s", m, st.text))
@@ -262,7 +262,7 @@ func (s *suite) random(t *testing.T, kafka, dyno *cluster, served map[string]kms
 		for i, j := range jobs {
 			report := s.unexplained(t, j, want[i], got[i])
 			if len(report) > 0 && confirming {
-				t.Errorf("%v\n%s\nThe scenario is:\n%s", j, strings.Join(report, "\n"), text(j.scenario))
+				t.Errorf("%v\n%s\nThe scenario is:\n%s", j, strings.Join(report, "\n"), text(j.steps))
 			} else if len(report) > 0 {
 				j.brief = confirmWait
 				again = append(again, j)
@@ -272,9 +272,9 @@ func (s *suite) random(t *testing.T, kafka, dyno *cluster, served map[string]kms
 	}
 }
 
-func text(sc *scenario) (lines string) {
-	for _, st := range sc.steps {
-		lines += "    | " + st.text + "\n"
+func text(steps []*step) (lines string) {
+	for _, st := range steps {
+		lines += st.text + "\n"
 	}
 	return lines
 }

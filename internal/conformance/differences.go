@@ -22,9 +22,10 @@ type difference struct {
 // pattern matches mismatches. Its fields are regular expressions.
 type pattern struct {
 	Step  string // matches the step's text, and matches all steps if it is empty
+	After string // matches the texts of the earlier steps, one on each line, if it is not empty
 	Field string // matches the API, its version, and the mismatch: "Fetch v7 SessionID: Kafka true, dyno null"
 
-	step, field *regexp.Regexp
+	step, after, field *regexp.Regexp
 }
 
 func readDifferences() (list []difference, err error) {
@@ -39,6 +40,9 @@ func readDifferences() (list []difference, err error) {
 			if p.step, err = regexp.Compile(p.Step); err != nil {
 				return nil, err
 			}
+			if p.after, err = regexp.Compile(p.After); err != nil {
+				return nil, err
+			}
 			if p.field, err = regexp.Compile("^(?:" + p.Field + ")"); err != nil {
 				return nil, err
 			}
@@ -48,10 +52,10 @@ func readDifferences() (list []difference, err error) {
 }
 
 // explain returns the pattern that matches a mismatch, or nil.
-func explain(list []difference, step, mismatch string) *pattern {
+func explain(list []difference, earlier, step, mismatch string) *pattern {
 	for _, d := range list {
 		for _, p := range d.Seen {
-			if p.step.MatchString(step) && p.field.MatchString(mismatch) {
+			if p.field.MatchString(mismatch) && p.step.MatchString(step) && p.after.MatchString(earlier) {
 				return p
 			}
 		}

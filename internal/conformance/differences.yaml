@@ -2,6 +2,7 @@
 #
 # Add a difference only if no tested client notices it; otherwise fix dyno. "seen" lists the mismatches that a
 # difference explains: differences.go describes the patterns. A scripted scenario must show each pattern.
+# Every random step has the option "brief", so a pattern can be narrow for the scripts and wider for random steps.
 
 - what: transactions
   kafka: supported
@@ -51,8 +52,8 @@
   dyno: delete
   reason: compaction is not built yet
   seen:
-    - step: cleanup\.policy
-      field: \w+ .*ErrorCode. Kafka NONE, dyno INVALID_CONFIG
+    - step: ^config cleanup\.policy|brief.*cleanup\.policy
+      field: \w+ v\d (Topics/\$t[478]|Resources/\$\w+)/ErrorCode. Kafka NONE, dyno INVALID_CONFIG
 
 - what: '`acks=all`'
   kafka: all in-sync replicas have the record, perhaps only in memory
@@ -73,11 +74,11 @@
 
 - what: unclean leader election
   kafka: can be allowed
-  dyno: never happens, and the config is refused
+  dyno: never happens; the value `true` is refused
   reason: a leader must have all acknowledged records
   seen:
-    - step: unclean\.leader\.election\.enable
-      field: \w+ .*ErrorCode. Kafka NONE, dyno INVALID_CONFIG
+    - step: ^config unclean\.leader\.election\.enable
+      field: CreateTopics v\d Topics/\$t3/ErrorCode. Kafka NONE, dyno INVALID_CONFIG
 
 - what: retention by time
   kafka: follows the leader's clock
@@ -104,10 +105,10 @@
   dyno: a batch has 32 MiB at most, whatever `segment.bytes` is; too many partitions are INVALID_PARTITIONS
   reason: batches go through the shared log
   seen:
-    - step: max\.message\.bytes
-      field: \w+ .*ErrorCode. Kafka NONE, dyno INVALID_CONFIG
+    - step: ^config max\.message\.bytes # The small log of the test lowers the limit.
+      field: CreateTopics v\d Topics/\$t[34]/ErrorCode. Kafka NONE, dyno INVALID_CONFIG
     - field: Produce .*ErrorCode. Kafka RECORD_LIST_TOO_LARGE, dyno NONE
-    - field: CreateTopics .*ErrorCode. Kafka POLICY_VIOLATION
+    - field: CreateTopics .*ErrorCode. Kafka POLICY_VIOLATION, dyno (INVALID_|TOPIC_ALREADY_EXISTS)
 
 - what: fetch sessions
   kafka: granted
@@ -123,12 +124,30 @@
   seen:
     - field: Produce .*/LogAppendTime. Kafka (\$time\+\d+|later), dyno null
 
+- what: a new idempotent producer begins with a sequence number above 0
+  kafka: accepted
+  dyno: OUT_OF_ORDER_SEQUENCE_NUMBER if the partition never held a record, or if an earlier batch was refused
+  reason: a retry of the earlier batch must keep its place in the order
+  seen:
+    - step: 'Producer: \$'
+      field: Produce .*ErrorCode. Kafka NONE, dyno OUT_OF_ORDER_SEQUENCE_NUMBER
+
+- what: a compressed batch with gaps in its offsets
+  kafka: renumbers the records if the topic has another codec
+  dyno: INVALID_RECORD
+  reason: no tested producer writes such a batch
+  seen:
+    - step: 'Gap: '
+      field: Produce .*ErrorCode. Kafka NONE, dyno INVALID_RECORD
+
 - what: a topic that Metadata creates
   kafka: the first response is UNKNOWN_TOPIC_OR_PARTITION
   dyno: the first response has the partitions
-  reason: it saves the client a retry
+  reason: it saves the client a retry; two tests of kafka-go expect the error
   seen:
-    - field: Metadata .*ErrorCode. Kafka UNKNOWN_TOPIC_OR_PARTITION, dyno NONE
+    - step: 'AllowAutoTopicCreation: true'
+      field: Metadata .*ErrorCode. Kafka UNKNOWN_TOPIC_OR_PARTITION, dyno NONE
+    - field: Metadata v[0-3] .*ErrorCode. Kafka UNKNOWN_TOPIC_OR_PARTITION, dyno NONE
 
 - what: the topic name `__cluster_metadata`
   kafka: reserved
@@ -146,14 +165,14 @@
     - step: 'ResourceType: 4.*(num\.partitions|unknown\.key)'
       field: IncrementalAlterConfigs .*ErrorCode. Kafka (INVALID_REQUEST, dyno NONE|NONE, dyno INVALID_REQUEST)
     - field: DescribeConfigs .*/Configs/(min.insync.sites|restore.source). Kafka null
-    - field: DescribeConfigs .*/ConfigSynonyms(/log.(retention|roll).(ms|hours))?.
+    - field: DescribeConfigs .*/((retention|segment).ms/ConfigSynonyms|ConfigSynonyms/log.(retention|roll).ms). Kafka null
 
 - what: timeouts in the configs of a group
   kafka: a session from 45 to 60 s, a heartbeat from 5 to 15 s
   dyno: a session from 1 s and a heartbeat from 0.1 s, both up to 30 minutes
   reason: there are no broker configs for these bounds
   seen:
-    - step: consumer\.(session\.timeout|heartbeat\.interval)\.ms
+    - step: '"44999"|brief.*consumer\.(session\.timeout|heartbeat\.interval)\.ms'
       field: \w*AlterConfigs .*ErrorCode. Kafka INVALID_CONFIG, dyno NONE
 
 - what: a committed offset, read again
@@ -171,13 +190,48 @@
   dyno: waits 1 s (`group.initial.rebalance.delay.ms`)
   reason: consumers start sooner
 
-- what: a static classic member restarts with other topics
-  kafka: keeps its old assignment
-  dyno: the group rebalances
+- what: a static classic member restarts
+  kafka: the member keeps its old client id, and its old assignment even if it reads other topics
+  dyno: the member has its new client id, and the group rebalances if it reads other topics
   reason: otherwise nobody reads the new topics
   seen:
-    - step: 'InstanceID: \w.*Topics: \[\$t2\]'
-      field: JoinGroup v\d (Generation|SkipAssignment)
+    - after: 'JoinGroup.*InstanceID: [^n]'
+      step: 'JoinGroup.*InstanceID: [^n].*Topics: (null|\[\]|\[\$t[^\]])'
+      field: JoinGroup v\d (Generation|SkipAssignment|LeaderID|Members|Connection)
+    - after: '(?s)JoinGroup.*InstanceID: [^n].*JoinGroup.*InstanceID: [^n]'
+      field: DescribeGroups .*/ClientID
+
+- what: the last member of the consumer protocol is static and restarts with the classic protocol
+  kafka: the group continues without a leader
+  dyno: the group rebalances
+  reason: only a leader notices new partitions
+  seen:
+    - after: 'ConsumerGroupHeartbeat.*InstanceID: [^n](?s:.*)JoinGroup.*InstanceID: [^n]'
+      field: '(SyncGroup|Heartbeat) .*dyno REBALANCE_IN_PROGRESS|JoinGroup v|(Describe|List)Groups .*(State|Protocol\w*):'
+
+- what: a consumer that was evicted, and whose group is gone or classic by now
+  kafka: GROUP_ID_NOT_FOUND
+  dyno: UNKNOWN_MEMBER_ID
+  reason: the consumer joins again instead of failing
+  seen:
+    - field: ConsumerGroupHeartbeat v\d ErrorCode. Kafka GROUP_ID_NOT_FOUND, dyno UNKNOWN_MEMBER_ID
+
+- what: a classic client asks an empty consumer group for a member id
+  kafka: the group becomes classic at once
+  dyno: the group becomes classic when the client has joined
+  reason: a client that never joins leaves the group as it was
+  seen:
+    - after: '(MemberEpoch: -1|LeaveGroup)(?s:.*)JoinGroup'
+      step: 'brief|^c: ListGroups'
+      field: (ConsumerGroupHeartbeat v\d MemberEpoch|ListGroups|(DescribeGroups|ConsumerGroupDescribe) .*ErrorCode)
+
+- what: a subscription by regular expression
+  kafka: the first heartbeat gets no partitions, because the expression is resolved in the background
+  dyno: the first heartbeat gets the partitions
+  reason: the coordinator already knows all topics
+  seen:
+    - step: 'SubscribedTopicRegex: [$_]'
+      field: ConsumerGroupHeartbeat v\d Assignment/Topics. Kafka null
 
 - what: a fenced consumer joins again with its member id
   kafka: may be fenced again, until its session ends
@@ -192,17 +246,16 @@
   dyno: also repeats it for a heartbeat in the previous epoch, after an error, and after a coordinator move
   reason: otherwise a client that omits fields would not read its new partitions
   seen:
-    - step: 'MemberEpoch: (\$\w+\.epoch-1|[1-9])'
+    - step: brief|epoch-1
       field: ConsumerGroupHeartbeat v\d Assignment. Kafka null
 
-- what: a group or config resource that a request describes twice
-  kafka: described twice
-  dyno: described once, as it was first asked for
-  reason: a small request must not cause a huge response
+- what: a topic, partition, group or resource that a request names twice
+  kafka: merges the entries of some APIs, and repeats those of others
+  dyno: describes a group or resource once, and answers each entry of a partition; Produce appends both batches
+  reason: a small request must not cause a huge response, and no batch is dropped silently
   seen:
-    - field: (DescribeGroups|ConsumerGroupDescribe|DescribeConfigs) v\d \w+/[^/]*\+. .*dyno null
-    - step: 'ResourceName: \$t,.*ResourceName: \$t,'
-      field: DescribeConfigs v\d Resources/\$t/Configs/
+    - step: 'brief|Groups: \[\$g, \$g\]|ResourceName: \$t,.*ResourceName: \$t,'
+      field: '(\w*Describe\w*|Produce|Fetch|Offset\w+|ListOffsets|Delete(Records|Topics)|ElectLeaders|\w*Alter\w+) v\d+ \w+/[^/]+(/Partitions/-?\d+)?\+: '
 
 - what: ApiVersions in an unknown version
   kafka: the response lists only ApiVersions
@@ -216,7 +269,8 @@
   dyno: may report another of the faults in Produce; only the unknown resource fails
   reason: the cheap checks come first
   seen:
-    - field: Produce .*ErrorCode. Kafka \w{5,}, dyno (INVALID_REQUIRED_ACKS|MESSAGE_TOO_LARGE|UNKNOWN_TOPIC\w+)
+    - step: 'brief|Acks: 2'
+      field: Produce .*ErrorCode. Kafka \w{5,}, dyno (INVALID_REQUIRED_ACKS|MESSAGE_TOO_LARGE|UNKNOWN_TOPIC\w+)
     - step: 'ResourceType: (0|1|3|99)\b'
       field: DescribeConfigs .*ErrorCode. Kafka INVALID_REQUEST
 
@@ -226,4 +280,5 @@
   reason: the client learns what is wrong
   seen:
     - field: \w+ .*ErrorCode. Kafka UNKNOWN_SERVER_ERROR
-    - field: '(Produce|AlterConfigs) v\d+ Connection: Kafka \{Connection: waits\}'
+    - step: 'Produce|AlterConfigs|Protocols: \[.*Name: .*Name: '
+      field: '(Produce|AlterConfigs|JoinGroup) v\d+ Connection: Kafka \{Connection: waits\}'

@@ -278,18 +278,24 @@ func (b *batches) AppendTo(dst []byte) []byte {
 		}
 		records, _ = compressor.Compress(new(bytes.Buffer), records)
 	}
-	const lengthEnd, crcAt, crcEnd, headerBytes = 12, 17, 21, 61
+	const lengthEnd, crcAt, headerBytes = 12, 17, 61
 	one := (&kmsg.RecordBatch{
 		FirstOffset: b.BaseOffset, Length: int32(headerBytes - lengthEnd + len(records)), PartitionLeaderEpoch: -1,
 		Magic: b.Magic, Attributes: b.Attributes, LastOffsetDelta: b.Count - 1 + b.ExtraDelta, FirstTimestamp: b.Time,
 		MaxTimestamp: b.Time + int64(b.Count) - 1, ProducerID: b.Producer, ProducerEpoch: b.Epoch,
 		FirstSequence: b.Sequence, NumRecords: b.Count + b.ExtraCount, Records: records,
 	}).AppendTo(nil)
-	crc := crc32.Checksum(one[crcEnd:], crc32.MakeTable(crc32.Castagnoli))
+	crc := checksum(one)
 	if b.BadCRC {
 		crc++
 	}
 	binary.BigEndian.PutUint32(one[crcAt:], crc)
 	all := bytes.Repeat(one, int(b.Copies))
 	return append(dst, all[:max(0, len(all)-int(b.Cut))]...)
+}
+
+// checksum computes the CRC of a batch.
+func checksum(batch []byte) uint32 {
+	const crcEnd = 21
+	return crc32.Checksum(batch[crcEnd:], crc32.MakeTable(crc32.Castagnoli))
 }

@@ -164,7 +164,8 @@ func configStep(words []string) string {
 	for i, value := range words[1:] {
 		value = strings.ReplaceAll(strings.Trim(value, `"`), "_", " ")
 		topics = append(topics, fmt.Sprintf(
-			"{Topic: $t%d, NumPartitions: 1, ReplicationFactor: 1, Configs: [{Name: %s, Value: %q}]}", i+1, words[0], value))
+			"{Topic: $t%d, NumPartitions: 1, ReplicationFactor: 1, Configs: [{Name: %s, Value: %q}]}",
+			i+1, words[0], value))
 	}
 	return "CreateTopics v4 {ValidateOnly: true, Topics: [" + strings.Join(topics, ", ") + "]}"
 }
