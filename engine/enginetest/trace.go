@@ -9,6 +9,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/transport"
+	"dyno/wal"
 )
 
 // traceMax is how many of the newest lines are kept.
@@ -28,7 +29,9 @@ type trace struct {
 func (t *trace) init() { t.hash = fnv.New64a() }
 
 func (t *trace) add(line string) {
-	t.hash.Write([]byte(line))
+	// After a power cut, the goroutines of a log race to report the failure. The cause that wins changes nothing else.
+	hashed, _, _ := strings.Cut(line, wal.ErrFailed.Error())
+	t.hash.Write([]byte(hashed))
 	t.hash.Write([]byte{'\n'})
 	t.keep(line)
 }
