@@ -51,7 +51,7 @@ const seedsMax = 60
 // firstSeeds says where the search begins for mutants that few seeds notice. It only saves time: if that seed does not
 // notice the mutant any more, all other seeds are tried.
 var firstSeeds = map[string]uint64{
-	"coordinator early-commit": 2, "coordinator early-grant": 14, "coordinator zombies": 28, "metadata remove-full": 12,
+	"coordinator early-commit": 2, "coordinator early-grant": 19, "coordinator zombies": 40, "metadata remove-full": 12,
 }
 
 // TestMutants wants each mutant to be noticed by one of the first seeds. Which one it is changes with
