@@ -67,7 +67,7 @@ func (s *Shard) join(req *kmsg.JoinGroupRequest, c Client, answer chan joined) *
 		return refuse(CodeOf(s.state))
 	}
 	g := s.groups[req.Group]
-	if g == nil && req.MemberID != "" {
+	if req.MemberID != "" && (g == nil || g.byCoordinator() && len(g.consumers)+len(g.pending) == 0) {
 		return refuse(codeUnknownMember)
 	}
 	if g == nil {

@@ -218,7 +218,12 @@ func (s *Shard) joinConsumers(g *group, req *kmsg.JoinGroupRequest, news *member
 		return refuse(codeInconsistentProtocol)
 	case req.MemberID == "" && req.InstanceID == nil && req.Version >= 4:
 		return &joined{code: codeMemberIDRequired, id: s.cfg.NewID()}
-	case subscription.ReadFrom(req.Protocols[0].Metadata) != nil:
+	case req.MemberID != "" && req.InstanceID != nil:
+		if _, code := g.findConsumer(req.MemberID, req.InstanceID); code != codeNone {
+			return refuse(code)
+		}
+	}
+	if subscription.ReadFrom(req.Protocols[0].Metadata) != nil {
 		return refuse(codeInconsistentProtocol)
 	}
 	w := newBatch(s.cfg.NowMS())
@@ -255,9 +260,6 @@ func (s *Shard) joinConsumers(g *group, req *kmsg.JoinGroupRequest, news *member
 
 // classicJoiner returns the consumer for a JoinGroup request, and adds it to the group if it is new.
 func (s *Shard) classicJoiner(g *group, w *batch, news *member, membersMax int) (*consumer, int16) {
-	if news.instance != nil && news.id != "" {
-		return g.findConsumer(news.id, news.instance)
-	}
 	if m := g.consumers[news.id]; m != nil {
 		return m, codeNone
 	}
