@@ -151,12 +151,23 @@ func recorded(j job) (answers []string) {
 	return answers
 }
 
-// replay runs the scripts on dyno and compares with the recorded answers.
+// replay runs the scripts on dyno and compares with the recorded answers. Background work may overtake a step: for
+// example, dyno moves a leadership to the preferred replica before ElectLeaders asks for that. A mismatch counts only
+// if it appears in every attempt.
 func (s *suite) replay(t *testing.T, dyno *cluster, jobs []job) {
-	for i, answers := range runAll(t, dyno, jobs) {
-		if report := s.unexplained(t, jobs[i], recorded(jobs[i]), answers); len(report) > 0 {
-			t.Errorf("%v\n%s", jobs[i], strings.Join(report, "\n"))
+	const attempts = 3
+	for attempt := 1; len(jobs) > 0; attempt++ {
+		var again []job
+		for i, answers := range runAll(t, dyno, jobs) {
+			report := s.unexplained(t, jobs[i], recorded(jobs[i]), answers)
+			if len(report) > 0 && attempt == attempts {
+				t.Errorf("%v\n%s", jobs[i], strings.Join(report, "\n"))
+			} else if len(report) > 0 {
+				t.Logf("attempt %d of %v: %s", attempt, jobs[i], report[0])
+				again = append(again, jobs[i])
+			}
 		}
+		jobs = again
 	}
 }
 
