@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"log/slog"
 	"testing"
 	"time"
 )
@@ -21,7 +22,8 @@ func FuzzLoad(f *testing.F) {
 	}
 	f.Add(w.bytes(), []byte{0, 1}, []byte{})
 	f.Fuzz(func(_ *testing.T, batch, key, value []byte) {
-		s := &Shard{groups: map[string]*group{}, foreign: map[string][]byte{}}
+		s := &Shard{cfg: Config{Logger: slog.New(slog.DiscardHandler)}, groups: map[string]*group{},
+			foreign: map[string][]byte{}}
 		_ = eachRecord(batch, s.load)
 		if len(key) >= 2 {
 			_ = s.load(key, value)
