@@ -13,9 +13,9 @@ import (
 	"dyno/engine/metadata"
 )
 
-// balancer has the controller even out the cluster by itself: when a node has joined, when one has been gone for so
-// long that its replicas are better made anew elsewhere, when replicas were lost for ever, and when the topic that
-// keeps groups can have more replicas.
+// balancer makes the controller rebalance the cluster automatically: when a node has joined, when a node has been down
+// so long that its replicas must be rebuilt on other nodes, when replicas were permanently lost, and when the topic
+// that keeps groups can have more replicas.
 type balancer struct {
 	node *Node
 

@@ -99,7 +99,8 @@ func (s *Shard) DescribeConsumers(name string) kmsg.ConsumerGroupDescribeRespons
 	resp.State, resp.Epoch, resp.AssignmentEpoch, resp.AssignorName = g.consumerState(), g.epoch, g.assignedEpoch, cmp.Or(g.assignor, assignorDefault)
 	for _, m := range g.sorted() {
 		r := kmsg.NewConsumerGroupDescribeResponseGroupMember()
-		r.MemberID, r.InstanceID, r.MemberEpoch, r.ClientID, r.ClientHost, r.SubscribedTopics = m.id, m.instance, m.shownEpoch(), m.client.ID, m.client.Host, m.names
+		r.MemberID, r.InstanceID, r.MemberEpoch = m.id, m.instance, m.shownEpoch()
+		r.ClientID, r.ClientHost, r.SubscribedTopics = m.client.ID, m.client.Host, m.names
 		if rack := m.rack; rack != "" { // the answer is written without the lock
 			r.RackID = &rack
 		}

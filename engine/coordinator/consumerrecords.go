@@ -72,8 +72,8 @@ func (g *group) epochRecord() []byte { return encode(savedEpoch{g.epoch, g.since
 
 func (m *consumer) record() []byte {
 	return encode(savedConsumer{Instance: m.instance, Rack: m.rack, Client: m.client, Names: m.names, Regex: m.regex, Assignor: m.assignor,
-		RebalanceMS: m.rebalance.Milliseconds(), Epoch: m.epoch, Previous: m.previous, Away: m.away, Held: m.held.save(), Revoking: m.revoking.save(),
-		Classic: m.classic})
+		RebalanceMS: m.rebalance.Milliseconds(), Epoch: m.epoch, Previous: m.previous, Away: m.away,
+		Held: m.held.save(), Revoking: m.revoking.save(), Classic: m.classic})
 }
 
 func (s shares) save() (out []savedShare) {

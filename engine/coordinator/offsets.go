@@ -325,7 +325,7 @@ func (s *Shard) committed(g *group, current bool) (list []kmsg.OffsetFetchReques
 	return list
 }
 
-// refreshTimeout bounds the wait for what the others know of topics.
+// refreshTimeout bounds the wait until this node has the cluster's current topic metadata.
 const refreshTimeout = 5 * time.Second
 
 // knowsTopics reports whether this node has heard of every topic that the shard has offsets of. A topic that it does

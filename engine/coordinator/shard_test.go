@@ -60,7 +60,8 @@ func (b *bench) open() {
 		Topics:   func(name string) (TopicInfo, bool) { i, ok := b.topics[name]; return i, ok },
 		Migrates: func() bool { return !b.oldLevel },
 		Refresh:  func(context.Context) error { return b.unsure },
-		Version:  func() uint64 { return uint64(len(b.topics)) }, PastMS: func() (int64, bool) { return time.Now().UnixMilli(), true }, Barrier: true,
+		Version:  func() uint64 { return uint64(len(b.topics)) },
+		PastMS:   func() (int64, bool) { return time.Now().UnixMilli(), true }, Barrier: true,
 		Names: func() []string { return slices.Sorted(maps.Keys(b.topics)) },
 		NewID: func() string { b.ids++; return fmt.Sprint(b.ids) }, Logger: slog.New(slog.DiscardHandler)})
 	synctest.Wait()
