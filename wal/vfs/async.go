@@ -14,22 +14,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// An asynchronous write is one operation of Linux AIO (io_submit(2)) whose end an eventfd
-// signals: the goroutine parks in the runtime's poller. A write that blocks its thread has the
-// runtime hand the thread's processor to another one, twice, and keeps its monitor awake,
-// 50,000 times a second; where requests are as many as cores can bear, they pay for it.
-// io_uring(7) would do the same, and many containers forbid it. A log's syncs stay blocking
-// calls: as asynchronous operations they take longer.
+// An asynchronous write is a Linux AIO operation (io_submit(2)) whose completion is signalled through an eventfd, so
+// the goroutine parks in the runtime's poller. A write that blocks its thread makes the runtime hand the thread's P to
+// another thread twice, and keeps the runtime's monitor thread waking 50,000 times a second. When the cores are
+// saturated, client requests pay for that. io_uring(7) would also avoid this, but many containers forbid it. The log's
+// syncs remain blocking calls, because they take longer as asynchronous operations.
 
-// asyncOpsMax is how many operations a context has room for.
+// asyncOpsMax is the maximum number of concurrent operations in one context.
 const asyncOpsMax = 16
 
-// asyncContext is an AIO context of the kernel for up to asyncOpsMax operations. It belongs to
-// the goroutine that took it.
+// asyncContext is a kernel AIO context for up to asyncOpsMax operations. It is owned by the goroutine that took it.
 type asyncContext struct {
 	context uintptr
 	event   *os.File // an eventfd
-	number  int      // its descriptor
+	eventFD int      // file descriptor of event
 	ops     [asyncOpsMax]iocb
 	done    [asyncOpsMax]ioEvent
 	count   [8]byte
@@ -37,7 +35,7 @@ type asyncContext struct {
 
 // iocb is struct iocb of linux/aio_abi.h, whose other fields stay zero.
 type iocb struct {
-	number  uint64 // comes back in the event
+	number  uint64 // operation number, returned in the event
 	_       uint64
 	opcode  uint16
 	_       int16
@@ -54,7 +52,7 @@ type iocb struct {
 type ioEvent struct {
 	number uint64
 	_      uint64
-	result int64 // bytes, or an errno below zero
+	result int64 // byte count, or a negated errno
 	_      int64
 }
 
@@ -64,16 +62,15 @@ const (
 	iocbEventFD = 1 // IOCB_FLAG_RESFD
 )
 
-// asyncContexts holds the contexts that are not in use; there are as many as files were ever
-// written to at once, two for each log, and up to batchReadersMax for reads. They stay: to end one
-// takes the kernel milliseconds.
+// asyncContexts holds the idle contexts. Their number is the peak number of concurrent users: two writers per log and
+// up to batchReadersMax readers. Contexts are never destroyed, because that takes the kernel milliseconds.
 var asyncContexts struct {
-	refused atomic.Bool // by the kernel: there are none here
+	refused atomic.Bool // AIO is not available on this system
 	mu      sync.Mutex
 	free    []*asyncContext // guarded by mu
 }
 
-// takeAsyncContext is nil where the kernel gives no such context.
+// takeAsyncContext returns an idle or new context, or nil if the kernel cannot provide one.
 func takeAsyncContext() *asyncContext {
 	if asyncContexts.refused.Load() {
 		return nil
@@ -88,8 +85,9 @@ func takeAsyncContext() *asyncContext {
 	asyncContexts.mu.Unlock()
 	a, err := newAsyncContext()
 	if err != nil {
-		// Other errors pass: the limit of contexts, or of descriptors.
-		if errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.EPERM) || errors.Is(err, unix.EACCES) || errors.Is(err, os.ErrNoDeadline) {
+		// Other errors, such as reaching the limit of contexts or descriptors, are temporary.
+		if errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.EPERM) || errors.Is(err, unix.EACCES) ||
+			errors.Is(err, os.ErrNoDeadline) {
 			asyncContexts.refused.Store(true)
 		}
 		return nil
@@ -97,7 +95,7 @@ func takeAsyncContext() *asyncContext {
 	return a
 }
 
-func (a *asyncContext) giveBack() {
+func (a *asyncContext) release() {
 	asyncContexts.mu.Lock()
 	defer asyncContexts.mu.Unlock()
 	asyncContexts.free = append(asyncContexts.free, a)
@@ -110,52 +108,54 @@ func newAsyncContext() (*asyncContext, error) {
 	}
 	fd, err := unix.Eventfd(0, unix.EFD_NONBLOCK|unix.EFD_CLOEXEC)
 	if err != nil {
-		_, _, _ = unix.Syscall(unix.SYS_IO_DESTROY, a.context, 0, 0) // the error that counts is on its way
+		_, _, _ = unix.Syscall(unix.SYS_IO_DESTROY, a.context, 0, 0) // best effort; err is returned
 		return nil, err
 	}
-	a.number, a.event = fd, os.NewFile(uintptr(fd), "eventfd")
+	a.eventFD, a.event = fd, os.NewFile(uintptr(fd), "eventfd")
 	if err := a.probe(); err != nil {
-		_ = a.event.Close() // as above
+		_ = a.event.Close() // best effort, as above
 		_, _, _ = unix.Syscall(unix.SYS_IO_DESTROY, a.context, 0, 0)
 		return nil, err
 	}
 	return a, nil
 }
 
-// probe checks that the end of an operation can be waited for, before one is under way.
+// probe checks, before any operation is submitted, that completions can be awaited.
 func (a *asyncContext) probe() error {
 	if err := a.event.SetReadDeadline(time.Time{}); err != nil {
-		return err // os.ErrNoDeadline: not in the poller
+		return err // os.ErrNoDeadline means that the eventfd is not in the poller
 	}
 	var atOnce unix.Timespec
-	_, _, errno := unix.Syscall6(unix.SYS_IO_GETEVENTS, a.context, 0, 1, uintptr(unsafe.Pointer(&a.done)), uintptr(unsafe.Pointer(&atOnce)), 0)
+	_, _, errno := unix.Syscall6(unix.SYS_IO_GETEVENTS, a.context, 0, 1, uintptr(unsafe.Pointer(&a.done)),
+		uintptr(unsafe.Pointer(&atOnce)), 0)
 	if errno != 0 {
 		return errno
 	}
 	return nil
 }
 
-// submit hands operation i over, a read or a write of p at off of fd. If it is false, the kernel
-// took nothing. With notify the eventfd counts its end.
+// submit starts operation i, a read or write of p at offset off of fd. It returns false if the kernel did not accept
+// the operation. If notify is set, completion is signalled on the eventfd.
 func (a *asyncContext) submit(i int, opcode uint16, fd int, p []byte, off int64, notify bool) bool {
 	a.ops[i] = iocb{
 		number: uint64(i), opcode: opcode, fd: uint32(fd),
 		buf: uint64(uintptr(unsafe.Pointer(&p[0]))), bytes: uint64(len(p)), off: off,
 	}
 	if notify {
-		a.ops[i].flags, a.ops[i].eventfd = iocbEventFD, uint32(a.number)
+		a.ops[i].flags, a.ops[i].eventfd = iocbEventFD, uint32(a.eventFD)
 	}
 	op := &a.ops[i]
-	// To hand it over may block, as on the journal: not a raw call.
+	// io_submit may block, for example on the journal, so RawSyscall cannot be used.
 	n, _, errno := unix.Syscall(unix.SYS_IO_SUBMIT, a.context, 1, uintptr(unsafe.Pointer(&op)))
 	return errno == 0 && n == 1
 }
 
-// reap blocks its thread until n operations have ended, whose events are done[:n].
+// reap blocks the thread until n operations have completed, and stores their events in done[:n].
 func (a *asyncContext) reap(n int) error {
 	for got := 0; got < n; {
 		left := uintptr(n - got)
-		c, _, errno := unix.Syscall6(unix.SYS_IO_GETEVENTS, a.context, left, left, uintptr(unsafe.Pointer(&a.done[got])), 0, 0)
+		c, _, errno := unix.Syscall6(unix.SYS_IO_GETEVENTS, a.context, left, left,
+			uintptr(unsafe.Pointer(&a.done[got])), 0, 0)
 		switch {
 		case errno == unix.EINTR:
 		case errno != 0:
@@ -169,15 +169,15 @@ func (a *asyncContext) reap(n int) error {
 	return nil
 }
 
-// pwriteAsync is pwrite(2) whose caller's thread does not wait. p must not lie on a
-// stack, which moves: what comes through File never does.
+// pwriteAsync is like pwrite(2), but does not block the caller's thread. p must not be on a stack, because stacks move;
+// a slice passed through the File interface always escapes to the heap.
 func pwriteAsync(fd int, p []byte, off int64) (int, error) {
 	a := takeAsyncContext()
 	if a == nil {
 		return unix.Pwrite(fd, p, off)
 	}
 	if !a.submit(0, iocbPwrite, fd, p, off, true) {
-		a.giveBack()
+		a.release()
 		return unix.Pwrite(fd, p, off)
 	}
 	_, err := io.ReadFull(a.event, a.count[:])
@@ -186,12 +186,12 @@ func pwriteAsync(fd int, p []byte, off int64) (int, error) {
 	}
 	runtime.KeepAlive(p)
 	if err != nil {
-		// The context is lost, for its operation may be under way. This error is not the
-		// disk's, so it is not wrapped.
+		// Abandon the context, because its operation may still be in flight. The error does not come from the disk, so
+		// it is not wrapped.
 		return 0, fmt.Errorf("wait for an asynchronous write: %v", err)
 	}
 	result := a.done[0].result
-	a.giveBack()
+	a.release()
 	if result < 0 {
 		return 0, unix.Errno(-result)
 	}

@@ -12,12 +12,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Asynchronous writes of several files at once must arrive whole, each in its file, with the
-// kernel's contexts and without; contexts are used again.
+// Concurrent asynchronous writes to several files must each arrive intact in the right file, with and without AIO
+// contexts. Contexts must be reused.
 func TestWriteAside(t *testing.T) {
 	defer asyncContexts.refused.Store(asyncContexts.refused.Load())
 	asyncContexts.mu.Lock()
-	asyncContexts.free = nil // of other tests
+	asyncContexts.free = nil // drop the contexts of other tests
 	asyncContexts.mu.Unlock()
 	const files, pages = 4, 50
 	for _, refused := range []bool{false, true} {
@@ -46,7 +46,7 @@ func TestWriteAside(t *testing.T) {
 				}
 				got := make([]byte, len(want))
 				if _, err := f.ReadAt(got, 0); err != nil || !bytes.Equal(got, want) {
-					t.Errorf("file %d, refused %v: other bytes than were written, %v", i, refused, err)
+					t.Errorf("file %d, refused %v: content differs from what was written, %v", i, refused, err)
 				}
 			})
 		}
@@ -57,12 +57,12 @@ func TestWriteAside(t *testing.T) {
 	n := len(asyncContexts.free)
 	asyncContexts.mu.Unlock()
 	if _, o := asyncFile(t); n < 1 || n > files {
-		t.Errorf("%d contexts for %d writers to a file system that takes direct writes: %v", n, files, o.directFD() >= 0)
+		t.Errorf("%d contexts for %d writers; direct I/O supported: %v", n, files, o.directFD() >= 0)
 	}
 }
 
-// asyncFile is an empty file, by name and open, on a system that has AIO contexts and direct
-// writes.
+// asyncFile returns the name and an open handle of an empty file. It skips the test if the system lacks AIO contexts or
+// direct writes.
 func asyncFile(t *testing.T) (string, *osFile) {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "f")
@@ -76,12 +76,12 @@ func asyncFile(t *testing.T) (string, *osFile) {
 	if a == nil || o.directFD() < 0 {
 		t.Skipf("no asynchronous writes here: contexts %v, direct writes %v", a != nil, o.directFD() >= 0)
 	}
-	a.giveBack()
+	a.release()
 	return name, o
 }
 
-// What the disk answers must come back as an error, whether the kernel refuses the
-// operation at once or its end tells.
+// A disk error must be returned, whether the kernel rejects the operation immediately or reports the error on
+// completion.
 func TestWriteAsideFails(t *testing.T) {
 	name, o := asyncFile(t)
 	reader, err := unix.Open(name, unix.O_RDONLY|unix.O_CLOEXEC, 0)
@@ -93,7 +93,11 @@ func TestWriteAsideFails(t *testing.T) {
 	for what, c := range map[string]struct {
 		fd  int
 		off int64
-	}{"before the file": {o.fd, -1}, "to a file open for reading": {reader, 0}, "to a place that is not aligned": {o.directFD(), 1}} {
+	}{
+		"before the file":                {o.fd, -1},
+		"to a file open for reading":     {reader, 0},
+		"to a place that is not aligned": {o.directFD(), 1},
+	} {
 		_, want := unix.Pwrite(c.fd, p, c.off)
 		if _, err := pwriteAsync(c.fd, p, c.off); want == nil || !errors.Is(err, want) {
 			t.Errorf("a write %s: %v, want %v", what, err, want)
@@ -101,9 +105,8 @@ func TestWriteAsideFails(t *testing.T) {
 	}
 }
 
-// The result of each write of a batch must be checked: the rest of a short one is written, one
-// that the file system does not take direct goes through the cache, and an error of the disk is
-// returned.
+// The result of each write of a batch must be checked: a short write is completed, a write that the file system rejects
+// for direct I/O goes through the page cache, and a disk error is returned.
 func TestWriteBatchResults(t *testing.T) {
 	name, o := asyncFile(t)
 	p := Aligned(3 * DirectAlign)
@@ -112,7 +115,7 @@ func TestWriteBatchResults(t *testing.T) {
 	}
 	for what, c := range map[string]struct {
 		result  int64
-		written int // bytes at the front that finishWrite leaves to the kernel
+		written int // leading bytes that the kernel has already written
 		err     error
 	}{
 		"whole":         {int64(len(p)), len(p), nil},
@@ -141,8 +144,7 @@ func TestWriteBatchResults(t *testing.T) {
 	}
 }
 
-// An error of the disk must come back from EndDirect, that of the write it belongs to,
-// and the batch goes on with the next write.
+// EndDirect must return the disk error of a failed write, and the file must accept further writes.
 func TestWriteBatchError(t *testing.T) {
 	_, o := asyncFile(t)
 	p := Aligned(3 * DirectAlign)
@@ -150,14 +152,14 @@ func TestWriteBatchError(t *testing.T) {
 		p[i] = byte(1 + i/DirectAlign)
 	}
 	page := func(i int) []byte { return p[i*DirectAlign : (i+1)*DirectAlign] }
-	const beyond = 1 << 62 // what any file system can hold
+	const beyond = 1 << 62 // larger than any file system allows
 	for i, off := range []int64{0, beyond, DirectAlign} {
 		if err := o.BeginDirect(page(i), off); err != nil {
-			t.Fatalf("write %d was not begun: %v", i, err)
+			t.Fatalf("write %d did not start: %v", i, err)
 		}
 	}
 	if o.batch.n != 3 {
-		t.Fatalf("%d writes are under way, want 3", o.batch.n)
+		t.Fatalf("%d writes are in flight, want 3", o.batch.n)
 	}
 	if err := o.EndDirect(); !errors.Is(err, unix.EFBIG) {
 		t.Errorf("a write at %d: %v", int64(beyond), err)
@@ -167,7 +169,7 @@ func TestWriteBatchError(t *testing.T) {
 	}
 	got := make([]byte, 3*DirectAlign)
 	if _, err := o.ReadAt(got, 0); err != nil || !bytes.Equal(got, slices.Concat(page(0), page(2), page(1))) {
-		t.Errorf("other bytes than were written, %v", err)
+		t.Errorf("content differs from what was written, %v", err)
 	}
 }
 

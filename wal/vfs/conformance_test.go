@@ -13,7 +13,7 @@ import (
 	"dyno/wal/vfs"
 )
 
-// TestConformance holds every file system to the same contract.
+// TestConformance checks every file system against the same contract.
 func TestConformance(t *testing.T) {
 	for name, open := range map[string]func(t *testing.T) (vfs.FS, string){
 		"os": func(t *testing.T) (vfs.FS, string) { return vfs.OS(), filepath.ToSlash(t.TempDir()) },
@@ -27,7 +27,8 @@ func TestConformance(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for what, test := range map[string]func(*testing.T, vfs.FS, string){
-				"names": testNames, "content": testContent, "pieces": testPieces, "sizes": testSizes, "direct": testDirect, "write batch": testDirectWriteBatch, "lock": testLock, "random": testRandom,
+				"names": testNames, "content": testContent, "pieces": testPieces, "sizes": testSizes,
+				"direct": testDirect, "write batch": testDirectWriteBatch, "lock": testLock, "random": testRandom,
 			} {
 				t.Run(what, func(t *testing.T) {
 					fsys, dir := open(t)
@@ -77,19 +78,19 @@ func content(t testing.TB, fsys vfs.FS, name string) string {
 
 func testNames(t *testing.T, fsys vfs.FS, dir string) {
 	must(t, fsys.MkdirAll(dir+"/a/b"))
-	must(t, fsys.MkdirAll(dir+"/a/b")) // no error when it is there
+	must(t, fsys.MkdirAll(dir+"/a/b")) // no error if it exists
 	write(t, create(t, fsys, dir+"/a/b/x"), 0, "x")
 	write(t, create(t, fsys, dir+"/a/b/y"), 0, "why")
 	if _, err := fsys.Create(dir + "/a/b/x"); !errors.Is(err, fs.ErrExist) {
 		t.Errorf("Create over a file: %v", err)
 	}
 	if _, err := fsys.Open(dir + "/a/b/z"); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("Open of nothing: %v", err)
+		t.Errorf("Open of a missing file: %v", err)
 	}
 	if _, err := fsys.Create(dir + "/none/z"); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("Create in no directory: %v", err)
+		t.Errorf("Create in a missing directory: %v", err)
 	}
-	must(t, fsys.Rename(dir+"/a/b/y", dir+"/a/b/x")) // over what is there
+	must(t, fsys.Rename(dir+"/a/b/y", dir+"/a/b/x")) // replaces the existing file
 	must(t, fsys.SyncDir(dir+"/a/b"))
 	if names, err := fsys.List(dir + "/a/b"); err != nil || !slices.Equal(names, []string{"x"}) {
 		t.Errorf("List = %q, %v", names, err)
@@ -102,22 +103,22 @@ func testNames(t *testing.T, fsys vfs.FS, dir string) {
 		t.Errorf("List = %q, %v", names, err)
 	}
 	if err := fsys.Remove(dir + "/a/none"); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("Remove of nothing: %v", err)
+		t.Errorf("Remove of a missing file: %v", err)
 	}
 	if err := fsys.Remove(dir + "/a"); err == nil {
-		t.Error("Remove of a directory that is not empty")
+		t.Error("Remove of a directory that is not empty succeeded")
 	}
 	must(t, fsys.Remove(dir+"/a/moved"))
 	if _, err := fsys.Stat(dir + "/a/moved"); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("Stat of what was removed: %v", err)
+		t.Errorf("Stat of a removed file: %v", err)
 	}
 	must(t, fsys.RemoveAll(dir+"/a"))
-	must(t, fsys.RemoveAll(dir+"/a")) // no error when it is gone
+	must(t, fsys.RemoveAll(dir+"/a")) // no error if it is missing
 	if _, err := fsys.List(dir + "/a"); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("List of nothing: %v", err)
+		t.Errorf("List of a missing directory: %v", err)
 	}
 	if err := fsys.SyncDir(dir + "/a"); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("SyncDir of nothing: %v", err)
+		t.Errorf("SyncDir of a missing directory: %v", err)
 	}
 }
 
@@ -137,7 +138,7 @@ func testContent(t *testing.T, fsys vfs.FS, dir string) {
 	if n, err := f.ReadAt(b, 9000); n != 0 || !errors.Is(err, io.EOF) {
 		t.Errorf("read beyond the end: %d, %v", n, err)
 	}
-	// A file that lost its name can be used until it is closed.
+	// A removed file can be used until it is closed.
 	must(t, fsys.Remove(dir+"/f"))
 	write(t, f, 1, "E")
 	if n, err := f.ReadAt(b[:4], 0); n != 4 || err != nil || string(b[:4]) != "hEad" {
@@ -145,8 +146,8 @@ func testContent(t *testing.T, fsys vfs.FS, dir string) {
 	}
 }
 
-// testDirect mixes direct and other calls, which see each other's bytes, up to and
-// over an end that is no page's.
+// testDirect mixes direct and buffered calls, which must see each other's writes. It reads up to and past a file end
+// that is not page-aligned.
 func testDirect(t *testing.T, fsys vfs.FS, dir string) {
 	f := create(t, fsys, dir+"/f")
 	page := func(c byte) []byte {
@@ -180,17 +181,17 @@ func testDirect(t *testing.T, fsys vfs.FS, dir string) {
 	}
 	defer func() {
 		if recover() == nil {
-			t.Error("ReadDirect took a place that is not aligned")
+			t.Error("ReadDirect accepted a misaligned offset")
 		}
 	}()
 	f.ReadDirect(got[:vfs.DirectAlign], 512)
 }
 
-// testDirectWriteBatch begins more writes than fit into one context, out of order and twice, with
-// other calls behind each end.
+// testDirectWriteBatch starts more writes than fit into one context, out of order and in two rounds, and makes other
+// calls after each EndDirect.
 func testDirectWriteBatch(t *testing.T, fsys vfs.FS, dir string) {
 	f := create(t, fsys, dir+"/f")
-	must(t, f.EndDirect()) // of nothing
+	must(t, f.EndDirect()) // no writes are in flight
 	const pages = 40
 	for round := range 2 {
 		want := make([]byte, 0, pages*vfs.DirectAlign)
@@ -212,7 +213,7 @@ func testDirectWriteBatch(t *testing.T, fsys vfs.FS, dir string) {
 	}
 }
 
-// testPieces writes more pieces than one system call takes.
+// testPieces writes more buffers than one system call accepts.
 func testPieces(t *testing.T, fsys vfs.FS, dir string) {
 	f := create(t, fsys, dir+"/f")
 	var bufs [][]byte
@@ -230,7 +231,7 @@ func testPieces(t *testing.T, fsys vfs.FS, dir string) {
 		t.Error("content differs")
 	}
 	if n, err := f.Writev(nil, 0); n != 0 || err != nil {
-		t.Errorf("Writev of nothing: %d, %v", n, err)
+		t.Errorf("Writev without buffers: %d, %v", n, err)
 	}
 }
 
@@ -242,7 +243,7 @@ func testSizes(t *testing.T, fsys vfs.FS, dir string) {
 	}
 	write(t, f, 4000, "abcdefgh")
 	must(t, f.Truncate(4004))
-	must(t, f.Truncate(4010)) // what was cut does not come back
+	must(t, f.Truncate(4010)) // truncated bytes do not reappear
 	if c := content(t, fsys, dir+"/f"); c[3998:] != "\x00\x00abcd\x00\x00\x00\x00\x00\x00" {
 		t.Errorf("content after cutting and growing: %q", c[3998:])
 	}

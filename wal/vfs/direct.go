@@ -12,17 +12,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// DirectAlign is what File.WriteDirect and ReadDirect ask of address, offset and
-// length: a multiple of it satisfies every disk.
+// DirectAlign is the alignment of address, offset and length that File.WriteDirect and File.ReadDirect require. It is
+// sufficient for every disk.
 const DirectAlign = 4096
 
 const hugePage = 2 << 20
 
-// Aligned makes a slice of n bytes, with at least as much capacity, whose address is a
-// multiple of DirectAlign. From 2 MiB on it lies in huge pages where the system
-// gives them: a disk takes a limited number of pieces of memory per request (254
-// of 4 KiB, virtio), and a direct write of 2 MiB took 480 us in small pages and
-// 265 us in huge ones.
+// Aligned returns a slice of n bytes whose address is a multiple of DirectAlign. Slices of 2 MiB or more use huge pages
+// if the system provides them, because a disk accepts a limited number of memory segments per request (254 of 4 KiB
+// with virtio). A direct write of 2 MiB took 480 us from small pages and 265 us from huge pages.
 func Aligned(n int) []byte {
 	align, room := DirectAlign, n
 	if n >= hugePage {
@@ -33,8 +31,8 @@ func Aligned(n int) []byte {
 	skip := (align - int(uintptr(unsafe.Pointer(&b[0]))%uintptr(align))) % align
 	b = b[skip : skip+room : skip+room]
 	if align == hugePage {
-		// Hints, both: what they do not get is speed. The second is for memory
-		// that the heap has used before, in small pages.
+		// Both calls are hints; a failure only costs speed. MADV_COLLAPSE handles memory that the heap has already
+		// mapped with small pages.
 		_ = unix.Madvise(b, unix.MADV_HUGEPAGE)
 		_ = unix.Madvise(b, unix.MADV_COLLAPSE)
 	}
@@ -43,10 +41,10 @@ func Aligned(n int) []byte {
 
 const zeroChunkBytes = 1 << 20
 
-// zeroes lie in a huge page. On a virtual disk all later writes to space that was filled
-// from small pages may take longer: against a raw loop the log writes 1 MiB at 0.75x then
-// and at 1.06x so (results/20261218.01-fsync-part and 20261218.02-fsync-part). A
-// likely cause, not shown, is that the host keeps a file in pages as large as its first writes.
+// zeroes returns a buffer of zeros in a huge page. On a virtual disk, all later writes to space that was zero-filled
+// from small pages may be slower: with 1 MiB writes, the log reached 0.75x the throughput of a raw loop with small
+// pages and 1.06x with a huge page (results/20261218.01-fsync-part and 20261218.02-fsync-part). A likely but unproven
+// cause is that the host caches a file in pages as large as its first writes.
 var zeroes = sync.OnceValue(func() []byte { return Aligned(hugePage)[:zeroChunkBytes] })
 
 // Zeros writes zeros to [off, off+n) of f; both must be multiples of
@@ -62,14 +60,14 @@ func Zeros(f File, off, n int64) error {
 	return nil
 }
 
-// OnDisk reads File past the page cache, which after a failed sync shows what the disk
-// does not have. One goroutine at a time reads.
+// OnDisk reads File with direct I/O, because after a failed sync the page cache may contain data that is not on the
+// disk. It is not safe for concurrent use.
 type OnDisk struct {
 	File File
-	room []byte // aligned; of the largest read so far
+	room []byte // aligned buffer, sized for the largest read so far
 }
 
-// ReadAt implements io.ReaderAt for any place and length.
+// ReadAt implements io.ReaderAt. The offset and length need not be aligned.
 func (d *OnDisk) ReadAt(p []byte, off int64) (int, error) {
 	begin := off / DirectAlign * DirectAlign
 	n := int((off + int64(len(p)) - begin + DirectAlign - 1) / DirectAlign * DirectAlign)
@@ -87,19 +85,20 @@ func (d *OnDisk) ReadAt(p []byte, off int64) (int, error) {
 	return c, nil
 }
 
-// misaligned panics where a caller of WriteDirect or ReadDirect broke its duty:
-// on a real disk the kernel would refuse only some of these calls.
-func misaligned(p []byte, off int64) {
-	if len(p) > 0 && (uintptr(unsafe.Pointer(&p[0]))%DirectAlign != 0 || len(p)%DirectAlign != 0 || off%DirectAlign != 0) {
+// mustBeAligned panics if the arguments of a direct read or write are not aligned. A real disk would reject only some
+// misaligned calls.
+func mustBeAligned(p []byte, off int64) {
+	if len(p) > 0 &&
+		(uintptr(unsafe.Pointer(&p[0]))%DirectAlign != 0 || len(p)%DirectAlign != 0 || off%DirectAlign != 0) {
 		panic(fmt.Sprintf("BUG: vfs: direct access to %d bytes at %d is not aligned", len(p), off))
 	}
 }
 
-// direct is the second descriptor of an osFile, because O_DIRECT holds for a
-// descriptor as a whole. It is opened by the first WriteDirect or ReadDirect.
+// direct is the second descriptor of an osFile, needed because O_DIRECT applies to a whole descriptor. The first
+// WriteDirect or ReadDirect opens it.
 type direct struct {
 	once sync.Once
-	fd   int // -1: this file system cannot
+	fd   int // -1 if the file system does not support direct I/O
 }
 
 func (o *osFile) directFD() int {
@@ -132,7 +131,7 @@ func (o *osFile) WriteAside(p []byte, off int64) (int, error) {
 }
 
 func (o *osFile) writeDirect(p []byte, off int64, pwrite func(fd int, p []byte, off int64) (int, error)) (int, error) {
-	misaligned(p, off)
+	mustBeAligned(p, off)
 	fd := o.directFD()
 	done := 0
 	for done < len(p) && fd >= 0 {
@@ -140,7 +139,7 @@ func (o *osFile) writeDirect(p []byte, off int64, pwrite func(fd int, p []byte, 
 		switch {
 		case errors.Is(err, unix.EINTR):
 		case errors.Is(err, unix.EINVAL), err == nil && (c == 0 || c%DirectAlign != 0):
-			fd = -1 // not here, or not in such pieces: through the cache
+			fd = -1 // direct I/O is unsupported or the write was partial; fall back to the page cache
 		case err != nil:
 			return done, &fs.PathError{Op: "pwrite", Path: o.f.Name(), Err: err}
 		default:
@@ -155,10 +154,10 @@ func (o *osFile) writeDirect(p []byte, off int64, pwrite func(fd int, p []byte, 
 	return done + c, err
 }
 
-// ReadDirect goes on through the cache where a direct read does not get on: at
-// the end of a file whose size is not a multiple of DirectAlign, too.
+// ReadDirect falls back to the page cache if a direct read makes no progress. That includes the end of a file whose
+// size is not a multiple of DirectAlign.
 func (o *osFile) ReadDirect(p []byte, off int64) (int, error) {
-	misaligned(p, off)
+	mustBeAligned(p, off)
 	fd := o.directFD()
 	done := 0
 	for done < len(p) && fd >= 0 {
@@ -170,7 +169,8 @@ func (o *osFile) ReadDirect(p []byte, off int64) (int, error) {
 		case err != nil:
 			return done, &fs.PathError{Op: "pread", Path: o.f.Name(), Err: err}
 		default:
-			if done += c; c == 0 || c%DirectAlign != 0 {
+			done += c
+			if c == 0 || c%DirectAlign != 0 {
 				fd = -1
 			}
 		}
@@ -184,7 +184,7 @@ func (o *osFile) ReadDirect(p []byte, off int64) (int, error) {
 }
 
 func (f *memFile) WriteDirect(p []byte, off int64) (int, error) {
-	misaligned(p, off)
+	mustBeAligned(p, off)
 	return f.WriteAt(p, off)
 }
 
@@ -199,7 +199,7 @@ func (x *faultyFile) WriteAside(p []byte, off int64) (int, error) {
 }
 
 func (x *faultyFile) writeDirect(p []byte, off int64, write func([]byte, int64) (int, error)) (int, error) {
-	misaligned(p, off)
+	mustBeAligned(p, off)
 	n, err := x.write([][]byte{p}, off, func() (int64, error) {
 		n, err := write(p, off)
 		return int64(n), err
@@ -208,11 +208,11 @@ func (x *faultyFile) writeDirect(p []byte, off int64, write func([]byte, int64) 
 }
 
 func (f *memFile) ReadDirect(p []byte, off int64) (int, error) {
-	misaligned(p, off)
+	mustBeAligned(p, off)
 	return f.read(p, off, f.n.stored)
 }
 
 func (x *faultyFile) ReadDirect(p []byte, off int64) (int, error) {
-	misaligned(p, off)
+	mustBeAligned(p, off)
 	return x.read(p, off, x.inner.ReadDirect)
 }

@@ -6,8 +6,7 @@ import (
 	"testing"
 )
 
-// Zeros must do the same on every disk and leave its
-// neighbours alone.
+// Zeros must behave the same on every disk and leave adjacent bytes unchanged.
 func TestZeros(t *testing.T) {
 	for _, c := range []struct{ off, n int64 }{{0, 4096}, {4096, 3 << 20}, {8192, 0}} {
 		for name, disk := range map[string]FS{"os": OS(), "mem": NewMem(1), "faulty": NewFaulty(NewMem(1), nil)} {
@@ -32,7 +31,7 @@ func TestZeros(t *testing.T) {
 				t.Fatal(err)
 			}
 			if !bytes.Equal(got, want) {
-				t.Errorf("%s [%d, +%d): other bytes than zeros there and 7 elsewhere", name, c.off, c.n)
+				t.Errorf("%s [%d, +%d): want zeros in the range and 7 elsewhere", name, c.off, c.n)
 			}
 			if err := f.Close(); err != nil {
 				t.Fatal(err)

@@ -9,7 +9,7 @@ import (
 // Op names one kind of call.
 type Op uint8
 
-// The calls a plan is asked about.
+// The operations that a Plan can intercept.
 const (
 	OpCreate Op = iota
 	OpOpen
@@ -36,30 +36,27 @@ type Call struct {
 	Name string // Rename: the new name
 	Off  int64  // reads and writes
 	Len  int64
-	All  int64 // how many calls there were, this one included
-	Nth  int64 // how many of this Op, this one included
+	All  int64 // number of calls so far, including this one
+	Nth  int64 // number of calls of this Op so far, including this one
 }
 
-// Fault is what happens instead of, or around, one call. The zero Fault lets
-// the call through.
+// Fault describes how one call is delayed, failed or corrupted. The zero Fault lets the call through.
 type Fault struct {
-	// Wait holds the call back until the channel is closed.
+	// Wait blocks the call until the channel is closed.
 	Wait <-chan struct{}
 	// Err is returned without making the call.
 	Err error
-	// Short lets the first Short bytes of a write in and then returns Err, or
-	// io.ErrShortWrite if that is nil; 0 means the write is not cut.
+	// Short, if not 0, writes only the first Short bytes and then returns Err, or io.ErrShortWrite if Err is nil.
 	Short int64
-	// Flip turns over bit Flip-1 of what a read returns; 0 means none.
+	// Flip, if not 0, inverts bit Flip-1 of the data that a read returns.
 	Flip int64
 }
 
-// Plan chooses the fault of a call. It is called concurrently and holds no
-// lock of the disk's, so it may itself use the inner disk (a power cut at the
-// n-th call).
+// Plan chooses the fault for a call. It is called concurrently and with no disk lock held, so it may use the inner
+// disk, for example to cut the power at the n-th call.
 type Plan func(Call) Fault
 
-// Faulty is a disk that fails where its plan says and counts every call.
+// Faulty is a disk that injects the faults its plan chooses, and counts every call.
 type Faulty struct {
 	inner FS
 	plan  Plan
@@ -93,8 +90,8 @@ func FailAfter(op Op, n int64, err error) Plan {
 	}
 }
 
-// Seeded fails calls of the given ops with probability p each, the same ones
-// for the same seed if the calls come in the same order.
+// Seeded fails each call of the given ops with probability p. The same seed fails the same calls if they arrive in the
+// same order.
 func Seeded(seed uint64, p float64, err error, ops ...Op) Plan {
 	var mu sync.Mutex
 	rng := rand.New(rand.NewPCG(seed, 0xfa17))
@@ -115,7 +112,7 @@ func Seeded(seed uint64, p float64, err error, ops ...Op) Plan {
 	}
 }
 
-// Gate holds back calls of one op while it is shut: a disk that hangs.
+// Gate blocks calls of one op while it is shut, which simulates a hanging disk.
 type Gate struct {
 	op Op
 
@@ -125,10 +122,10 @@ type Gate struct {
 	waiting chan struct{} // capacity 1: a call arrived at the shut gate
 }
 
-// NewGate makes an open gate for calls of op; hand its Plan to NewFaulty.
+// NewGate returns an open gate for calls of op. Pass its Plan method to NewFaulty.
 func NewGate(op Op) *Gate { return &Gate{op: op, waiting: make(chan struct{}, 1)} }
 
-// Shut holds back every call from now on.
+// Shut blocks all subsequent calls until Open.
 func (g *Gate) Shut() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -147,10 +144,10 @@ func (g *Gate) Open() {
 	}
 }
 
-// Waiting receives once a call was held back since the last receive.
+// Waiting returns a channel that is ready if a call was blocked since the last receive.
 func (g *Gate) Waiting() <-chan struct{} { return g.waiting }
 
-// Plan is the gate as a plan.
+// Plan is the gate's Plan function for NewFaulty.
 func (g *Gate) Plan(c Call) Fault {
 	if c.Op != g.op {
 		return Fault{}
@@ -167,21 +164,21 @@ func (g *Gate) Plan(c Call) Fault {
 	return Fault{Wait: g.shut}
 }
 
-// Count is how many calls of op there were, those that failed included.
+// Count returns the number of calls of op, including failed calls.
 func (f *Faulty) Count(op Op) int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.nth[op]
 }
 
-// Calls is how many calls there were in all.
+// Calls returns the total number of calls.
 func (f *Faulty) Calls() int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.all
 }
 
-func (f *Faulty) ask(op Op, name string, off, n int64) Fault {
+func (f *Faulty) nextFault(op Op, name string, off, n int64) Fault {
 	f.mu.Lock()
 	f.all++
 	f.nth[op]++
@@ -198,7 +195,7 @@ func (f *Faulty) ask(op Op, name string, off, n int64) Fault {
 }
 
 func (f *Faulty) file(op Op, name string, open func(string) (File, error)) (File, error) {
-	if fault := f.ask(op, name, 0, 0); fault.Err != nil {
+	if fault := f.nextFault(op, name, 0, 0); fault.Err != nil {
 		return nil, memErr("open", name, fault.Err)
 	}
 	file, err := open(name)
@@ -215,7 +212,7 @@ func (f *Faulty) Create(name string) (File, error) { return f.file(OpCreate, nam
 func (f *Faulty) Open(name string) (File, error) { return f.file(OpOpen, name, f.inner.Open) }
 
 func (f *Faulty) named(op Op, verb, name string, call func(string) error) error {
-	if fault := f.ask(op, name, 0, 0); fault.Err != nil {
+	if fault := f.nextFault(op, name, 0, 0); fault.Err != nil {
 		return memErr(verb, name, fault.Err)
 	}
 	return call(name)
@@ -244,7 +241,7 @@ func (f *Faulty) Rename(oldname, newname string) error {
 
 // List implements FS.
 func (f *Faulty) List(dir string) ([]string, error) {
-	if fault := f.ask(OpList, dir, 0, 0); fault.Err != nil {
+	if fault := f.nextFault(OpList, dir, 0, 0); fault.Err != nil {
 		return nil, memErr("list", dir, fault.Err)
 	}
 	return f.inner.List(dir)
@@ -252,7 +249,7 @@ func (f *Faulty) List(dir string) ([]string, error) {
 
 // Stat implements FS.
 func (f *Faulty) Stat(name string) (int64, error) {
-	if fault := f.ask(OpStat, name, 0, 0); fault.Err != nil {
+	if fault := f.nextFault(OpStat, name, 0, 0); fault.Err != nil {
 		return 0, memErr("stat", name, fault.Err)
 	}
 	return f.inner.Stat(name)
@@ -260,7 +257,7 @@ func (f *Faulty) Stat(name string) (int64, error) {
 
 // Lock implements FS.
 func (f *Faulty) Lock(name string) (io.Closer, error) {
-	if fault := f.ask(OpLock, name, 0, 0); fault.Err != nil {
+	if fault := f.nextFault(OpLock, name, 0, 0); fault.Err != nil {
 		return nil, memErr("lock", name, fault.Err)
 	}
 	return f.inner.Lock(name)
@@ -268,7 +265,7 @@ func (f *Faulty) Lock(name string) (io.Closer, error) {
 
 // Free implements FS.
 func (f *Faulty) Free(dir string) (int64, error) {
-	if fault := f.ask(OpFree, dir, 0, 0); fault.Err != nil {
+	if fault := f.nextFault(OpFree, dir, 0, 0); fault.Err != nil {
 		return 0, memErr("free", dir, fault.Err)
 	}
 	return f.inner.Free(dir)
@@ -279,7 +276,7 @@ type faultyFile struct {
 	f        *Faulty
 	name     string
 	inner    File
-	beginErr error // of a BeginDirect, for EndDirect
+	beginErr error // error from BeginDirect, to be returned by EndDirect
 }
 
 func (x *faultyFile) ReadAt(p []byte, off int64) (int, error) {
@@ -288,7 +285,7 @@ func (x *faultyFile) ReadAt(p []byte, off int64) (int, error) {
 
 // read makes the call, unless the plan has a fault for it.
 func (x *faultyFile) read(p []byte, off int64, call func([]byte, int64) (int, error)) (int, error) {
-	fault := x.f.ask(OpRead, x.name, off, int64(len(p)))
+	fault := x.f.nextFault(OpRead, x.name, off, int64(len(p)))
 	if fault.Err != nil {
 		return 0, memErr("read", x.name, fault.Err)
 	}
@@ -314,7 +311,7 @@ func (x *faultyFile) write(bufs [][]byte, off int64, call func() (int64, error))
 	for _, b := range bufs {
 		total += int64(len(b))
 	}
-	fault := x.f.ask(OpWrite, x.name, off, total)
+	fault := x.f.nextFault(OpWrite, x.name, off, total)
 	if fault.Short > 0 && fault.Short < total {
 		if fault.Err == nil {
 			fault.Err = io.ErrShortWrite
@@ -331,7 +328,7 @@ func (x *faultyFile) write(bufs [][]byte, off int64, call func() (int64, error))
 	return call()
 }
 
-// cut gives the first n bytes of bufs.
+// cut returns the first n bytes of bufs.
 func cut(bufs [][]byte, n int64) [][]byte {
 	var out [][]byte
 	for _, b := range bufs {
@@ -342,7 +339,7 @@ func cut(bufs [][]byte, n int64) [][]byte {
 }
 
 func (x *faultyFile) plain(op Op, verb string, off, n int64, call func() error) error {
-	if fault := x.f.ask(op, x.name, off, n); fault.Err != nil {
+	if fault := x.f.nextFault(op, x.name, off, n); fault.Err != nil {
 		return memErr(verb, x.name, fault.Err)
 	}
 	return call()

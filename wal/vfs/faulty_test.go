@@ -137,7 +137,8 @@ func TestPlans(t *testing.T) {
 	if got := count(vfs.FailAfter(vfs.OpDatasync, 47, syscall.EIO)); len(got) != 3 {
 		t.Errorf("FailAfter: %v", got)
 	}
-	a, b := count(vfs.Seeded(5, 0.2, syscall.EIO, vfs.OpDatasync)), count(vfs.Seeded(5, 0.2, syscall.EIO, vfs.OpDatasync))
+	a, b := count(vfs.Seeded(5, 0.2, syscall.EIO, vfs.OpDatasync)),
+		count(vfs.Seeded(5, 0.2, syscall.EIO, vfs.OpDatasync))
 	if len(a) == 0 || len(a) == 50 || len(a) != len(b) {
 		t.Errorf("Seeded: %v and %v", a, b)
 	}

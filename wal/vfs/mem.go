@@ -12,37 +12,34 @@ import (
 	"syscall"
 )
 
-// Mem is a disk in memory whose power can be cut. It keeps two states: what a
-// reader sees now, and what a power cut leaves behind for certain (bytes synced
-// by File.Datasync, names synced by FS.SyncDir). Crash makes a disk out of the
-// second and a seeded part of the rest.
+// Mem is an in-memory disk that can simulate power cuts. It keeps two states: the current state that readers see, and
+// the durable state (bytes synced by File.Datasync and names synced by FS.SyncDir). Crash builds a new disk from the
+// durable state and a random subset of the unsynced changes.
 //
-// Directories are names like files: one made by MkdirAll is durable after
-// SyncDir of its parent, and a lost directory takes everything in it along.
-// The roots "/" and "." always exist.
+// Directories are treated like files: a directory created by MkdirAll is durable after SyncDir of its parent, and
+// losing a directory loses everything in it. The roots "/" and "." always exist.
 type Mem struct {
 	mu sync.Mutex
-	// All below is guarded by mu, and so is every memInode.
+	// mu guards all fields below and every memInode.
 	rng    *rand.Rand
 	now    map[string]*memInode // names as a reader sees them
-	synced map[string]*memInode // names a power cut leaves
-	ops    []nameOp             // changes of now that synced lacks, oldest first
+	synced map[string]*memInode // names that survive a power cut
+	ops    []nameOp             // unsynced name changes, oldest first
 	locks  map[string]bool
-	room   int64 // bytes that files may hold together
+	room   int64 // capacity in bytes
 	used   int64
 	frozen bool
 }
 
-// nameOp is one change of names. A rename within one directory is one change,
-// between two directories it is two: each becomes durable with its directory.
+// nameOp is one change of directory entries. A rename within a directory is one change. A rename between directories is
+// two, each of which becomes durable with its directory.
 type nameOp struct {
 	add   string // "" for none
 	inode *memInode
 	del   string // "" for none
 }
 
-// NewMem makes an empty memory disk; seed drives what is left to chance when
-// Crash is given no seed of its own.
+// NewMem returns an empty in-memory disk. seed determines the outcome of CrashAny.
 func NewMem(seed uint64) *Mem {
 	m := &Mem{
 		rng:    rand.New(rand.NewPCG(seed, 0x6d656d)),
@@ -58,15 +55,15 @@ func NewMem(seed uint64) *Mem {
 	return m
 }
 
-// SetRoom sets how many bytes the files may hold together; what would grow
-// beyond fails with ENOSPC. It may be set below what is used.
+// SetRoom sets the capacity in bytes. Calls that would exceed it fail with ENOSPC. It may be set below the current
+// usage.
 func (m *Mem) SetRoom(bytes int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.room = bytes
 }
 
-// Freeze makes every change fail with ErrPowerCut from now on; reading goes on.
+// Freeze makes all later modifications fail with ErrPowerCut. Reads still succeed.
 func (m *Mem) Freeze() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -77,8 +74,8 @@ func memErr(op, name string, err error) error {
 	return &fs.PathError{Op: op, Path: name, Err: err}
 }
 
-// change checks that the disk may change; m.mu is held.
-func (m *Mem) change(op, name string) error {
+// checkWritable fails if the disk is frozen; m.mu is held.
+func (m *Mem) checkWritable(op, name string) error {
 	if m.frozen {
 		return memErr(op, name, ErrPowerCut)
 	}
@@ -94,8 +91,8 @@ func (m *Mem) lookup(op, name string) (*memInode, error) {
 	return n, nil
 }
 
-// parent checks that name's directory exists; m.mu is held.
-func (m *Mem) parent(op, name string) error {
+// checkParent checks that name's directory exists; m.mu is held.
+func (m *Mem) checkParent(op, name string) error {
 	d, ok := m.now[path.Dir(name)]
 	if !ok {
 		return memErr(op, name, fs.ErrNotExist)
@@ -111,10 +108,10 @@ func (m *Mem) Create(name string) (File, error) {
 	name = path.Clean(name)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if err := m.change("create", name); err != nil {
+	if err := m.checkWritable("create", name); err != nil {
 		return nil, err
 	}
-	if err := m.parent("create", name); err != nil {
+	if err := m.checkParent("create", name); err != nil {
 		return nil, err
 	}
 	if _, ok := m.now[name]; ok {
@@ -146,7 +143,7 @@ func (m *Mem) Remove(name string) error {
 	name = path.Clean(name)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if err := m.change("remove", name); err != nil {
+	if err := m.checkWritable("remove", name); err != nil {
 		return err
 	}
 	n, err := m.lookup("remove", name)
@@ -165,7 +162,7 @@ func (m *Mem) RemoveAll(name string) error {
 	name = path.Clean(name)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if err := m.change("remove", name); err != nil {
+	if err := m.checkWritable("remove", name); err != nil {
 		return err
 	}
 	m.removeTree(name)
@@ -185,7 +182,7 @@ func (m *Mem) removeTree(name string) {
 	m.unlink(name)
 }
 
-// unlink drops a name and, with the last name, the room it took; m.mu is held.
+// unlink removes a name, and frees the file's space if it was the last name; m.mu is held.
 func (m *Mem) unlink(name string) {
 	n := m.now[name]
 	delete(m.now, name)
@@ -194,7 +191,8 @@ func (m *Mem) unlink(name string) {
 }
 
 func (m *Mem) unref(n *memInode) {
-	if n.links--; n.links == 0 {
+	n.links--
+	if n.links == 0 {
 		m.used -= n.space()
 	}
 }
@@ -204,7 +202,7 @@ func (m *Mem) Rename(oldname, newname string) error {
 	oldname, newname = path.Clean(oldname), path.Clean(newname)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if err := m.change("rename", oldname); err != nil {
+	if err := m.checkWritable("rename", oldname); err != nil {
 		return err
 	}
 	n, err := m.lookup("rename", oldname)
@@ -214,7 +212,7 @@ func (m *Mem) Rename(oldname, newname string) error {
 	if n.dir {
 		return memErr("rename", oldname, syscall.EISDIR) // directories are never moved
 	}
-	if err := m.parent("rename", newname); err != nil {
+	if err := m.checkParent("rename", newname); err != nil {
 		return err
 	}
 	if oldname == newname {
@@ -254,7 +252,7 @@ func (m *Mem) MkdirAll(dir string) error {
 	if len(missing) == 0 {
 		return nil
 	}
-	if err := m.change("mkdir", dir); err != nil {
+	if err := m.checkWritable("mkdir", dir); err != nil {
 		return err
 	}
 	for _, d := range slices.Backward(missing) {
@@ -308,7 +306,7 @@ func (m *Mem) SyncDir(dir string) error {
 	dir = path.Clean(dir)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if err := m.change("syncdir", dir); err != nil {
+	if err := m.checkWritable("syncdir", dir); err != nil {
 		return err
 	}
 	if _, err := m.lookup("syncdir", dir); err != nil {
@@ -348,14 +346,14 @@ func (m *Mem) Lock(name string) (io.Closer, error) {
 	name = path.Clean(name)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if err := m.parent("lock", name); err != nil {
+	if err := m.checkParent("lock", name); err != nil {
 		return nil, err
 	}
 	if m.locks[name] {
 		return nil, fmt.Errorf("%s: %w", name, ErrLocked)
 	}
 	if _, ok := m.now[name]; !ok {
-		if err := m.change("lock", name); err != nil {
+		if err := m.checkWritable("lock", name); err != nil {
 			return nil, err
 		}
 		n := &memInode{links: 1}
@@ -398,7 +396,7 @@ func (m *Mem) Size(string) (int64, error) {
 	return m.room, nil
 }
 
-// Tree lists every file with its size, sorted by name: for tests and dumps.
+// Tree lists every file with its size, sorted by name, for tests and dumps.
 func (m *Mem) Tree() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()

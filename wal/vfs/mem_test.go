@@ -38,8 +38,8 @@ func TestCrashKeepsWhatWasSynced(t *testing.T) {
 	}
 }
 
-// TestCrashTearsSectors writes three sectors without a sync over synced ones:
-// every mixture of old and new comes up, and nothing else.
+// TestCrashTearsSectors overwrites three synced sectors without a sync. Crash must produce every combination of old and
+// new sectors, and nothing else.
 func TestCrashTearsSectors(t *testing.T) {
 	sectors := func(a, b, c string) string {
 		return strings.Repeat(a, 512) + strings.Repeat(b, 512) + strings.Repeat(c, 512)
@@ -49,10 +49,11 @@ func TestCrashTearsSectors(t *testing.T) {
 	write(t, f, 0, sectors("n", "n", "n"))
 	seen := outcomes(m, func(c *vfs.Mem) string {
 		s := content(t, c, "/a")
-		return s[:1] + s[512:513] + s[1024:1025] + map[bool]string{true: "", false: " torn inside"}[s == sectors(s[:1], s[512:513], s[1024:1025])]
+		return s[:1] + s[512:513] + s[1024:1025] +
+			map[bool]string{true: "", false: " torn inside"}[s == sectors(s[:1], s[512:513], s[1024:1025])]
 	})
 	if len(seen) != 8 {
-		t.Fatalf("%d of 8 mixtures: %v", len(seen), seen)
+		t.Fatalf("%d of 8 combinations: %v", len(seen), seen)
 	}
 }
 
@@ -77,7 +78,7 @@ func TestCrashLosesNames(t *testing.T) {
 	durableFile(t, m, "/stays", "1")
 	f := create(t, m, "/new")
 	write(t, f, 0, "2")
-	must(t, f.Datasync()) // the bytes, not the name
+	must(t, f.Datasync()) // syncs the bytes but not the name
 	must(t, m.Rename("/stays", "/moved"))
 	seen := outcomes(m, func(c *vfs.Mem) string {
 		names, err := c.List("/")
@@ -145,7 +146,7 @@ func TestPowerCutFreezes(t *testing.T) {
 		t.Errorf("rename: %v", err)
 	}
 	if got := content(t, m, "/a"); got != "x" {
-		t.Errorf("reads go on: %q", got)
+		t.Errorf("read from the frozen disk: %q", got)
 	}
 	k, err := c.Lock("/LOCK") // the copy starts unlocked
 	must(t, err)
@@ -166,7 +167,7 @@ func TestCrashUnderLoad(t *testing.T) {
 	}
 	for range 100 {
 		if c := content(t, m.CrashAny(), "/a"); strings.Trim(c, "xy") != "" {
-			t.Error("bytes that were never written")
+			t.Error("found bytes that were never written")
 		}
 	}
 	wg.Wait()
@@ -179,7 +180,7 @@ func TestRoom(t *testing.T) {
 	must(t, f.Allocate(0, 600))
 	g := create(t, m, "/b")
 	if _, err := g.WriteAt(make([]byte, 401), 0); !errors.Is(err, syscall.ENOSPC) {
-		t.Fatalf("write beyond the room: %v", err)
+		t.Fatalf("write beyond the capacity: %v", err)
 	}
 	write(t, g, 0, strings.Repeat("b", 400))
 	if free, err := m.Free("/"); err != nil || free != 0 {

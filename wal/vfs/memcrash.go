@@ -7,27 +7,25 @@ import (
 	"slices"
 )
 
-// Crash gives the disk as a power cut at this moment may leave it: all that was
-// synced, and of the rest what the seed chooses: any subset of the unsynced
-// 512-byte sectors of any file, in any of the versions that were written since
-// the sync; any subset of the unsynced changes of names; the old or the new
-// size. Sectors that were never overwritten keep their old content. The copy
-// starts unlocked, with nothing unsynced, and shares no state with m, which
-// goes on (see Freeze and PowerCut). It may be called at any moment.
+// Crash returns a copy of the disk as a power cut at this moment could leave it. All synced data survives. The seed
+// chooses which unsynced changes survive: any subset of each file's 512-byte sectors, in any version written since the
+// last sync; any subset of the name changes; and each file's old or new size. Sectors that were not overwritten keep
+// their old content. The copy has no locks and no unsynced data, and is independent of m, which stays usable (see
+// Freeze and PowerCut). Crash may be called at any time.
 func (m *Mem) Crash(seed uint64) *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.crash(seed)
 }
 
-// CrashAny is Crash with a seed drawn from the disk's own.
+// CrashAny is like Crash, with a seed drawn from the disk's own random source.
 func (m *Mem) CrashAny() *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.crash(m.rng.Uint64())
 }
 
-// PowerCut is Crash, with m frozen in the same instant.
+// PowerCut is like Crash, but atomically freezes m as well.
 func (m *Mem) PowerCut(seed uint64) *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -35,8 +33,7 @@ func (m *Mem) PowerCut(seed uint64) *Mem {
 	return m.crash(seed)
 }
 
-// A chance is how likely something unsynced survives. Nothing, everything and one half are the
-// cases that find most errors, so each is common.
+// chance returns the probability that an unsynced change survives. It favours 0, 1 and 0.5, which find the most bugs.
 func chance(rng *rand.Rand) float64 {
 	switch rng.IntN(4) {
 	case 0:
@@ -72,16 +69,15 @@ func (m *Mem) crash(seed uint64) *Mem {
 	return c
 }
 
-// put sets a name of a fresh disk as durable; a second name of one file (a
-// rename that half survived) becomes a file of its own, which no caller can
-// tell without writing through both.
+// put adds a durable name to a new disk. If a half-completed rename left a file with two names, each name gets its own
+// copy. A caller could notice that only by writing through both names.
 func (m *Mem) put(name string, n *memInode) {
 	n.links = 1
 	m.now[name], m.synced[name] = n, n
 	m.used += n.space()
 }
 
-// reachable says whether all directories above name are there.
+// reachable reports whether all ancestor directories of name exist.
 func reachable(names map[string]*memInode, name string) bool {
 	for d := path.Dir(name); ; d = path.Dir(d) {
 		n, ok := names[d]
@@ -94,7 +90,7 @@ func reachable(names map[string]*memInode, name string) bool {
 	}
 }
 
-// crash gives a copy of what is left of n.
+// crash returns a copy of n as it is after a power cut.
 func (n *memInode) crash(rng *rand.Rand) *memInode {
 	c := &memInode{dir: n.dir, size: n.syncedSize}
 	if n.dir {
@@ -146,7 +142,7 @@ func (n *memInode) tear(i int, p float64, rng *rand.Rand) *memPage {
 	return out
 }
 
-// Maps are walked in order, so that one seed makes one disk.
+// sortedNames and sortedPages give a fixed iteration order, so that a seed always produces the same disk.
 func sortedNames(names map[string]*memInode) []string {
 	return slices.Sorted(maps.Keys(names))
 }

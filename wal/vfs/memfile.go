@@ -8,7 +8,7 @@ import (
 
 const (
 	pageBytes   = 4096
-	sectorBytes = 512 // what a disk writes whole or not at all
+	sectorBytes = 512 // the unit that a disk writes atomically
 	// olderMax bounds how many superseded versions of an unsynced page are
 	// kept: a power cut may leave any version that was ever handed to the disk.
 	olderMax = 2
@@ -24,10 +24,10 @@ type memInode struct {
 	links int
 	size  int64
 	pages []*memPage         // as a reader sees it
-	owned map[int]bool       // pages that nothing else shares: may change in place
+	owned map[int]bool       // unshared pages, which may be modified in place
 	dirty map[int][]*memPage // unsynced pages, with up to olderMax older versions
 	lost  map[int]bool       // pages that only the page cache has, see Mem.Lose
-	holes map[int]bool       // pages that take no room, see Sparse
+	holes map[int]bool       // pages that use no space, see Sparse
 
 	syncedSize  int64
 	syncedPages []*memPage // never changed in place
@@ -40,7 +40,7 @@ func page(pages []*memPage, i int) *memPage {
 	return pages[i]
 }
 
-// own gives a page that may be changed, and notes it as unsynced.
+// own returns page i for modification, copying it if it is shared, and marks it as unsynced.
 func (n *memInode) own(i int) *memPage {
 	for len(n.pages) <= i {
 		n.pages = append(n.pages, nil)
@@ -142,12 +142,12 @@ func (f *memFile) check(op string, changes bool) error {
 		return memErr(op, f.name, syscall.EBADF)
 	}
 	if changes {
-		return f.m.change(op, f.name)
+		return f.m.checkWritable(op, f.name)
 	}
 	return nil
 }
 
-// grow takes room for a file of that size; m.mu is held.
+// grow reserves space for the file to reach size; m.mu is held.
 func (f *memFile) grow(op string, size int64) error {
 	more := size - f.n.size
 	if more <= 0 || f.n.links == 0 {

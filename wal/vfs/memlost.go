@@ -2,11 +2,9 @@ package vfs
 
 import "path"
 
-// Lose makes the unsynced bytes of a file what Linux makes of them when it cannot
-// write them back: they are not on the disk, and no later sync brings them there,
-// because their pages count as clean. The page cache still shows them, to ReadAt; not
-// to ReadDirect, and not after a power cut. A page that is written again goes to the
-// disk whole. For a Plan that fails a Datasync.
+// Lose simulates a failed writeback in Linux, for use in a Plan that fails a Datasync. The file's unsynced pages are
+// marked clean without being written, so no later sync writes them. ReadAt still sees them in the page cache, but
+// ReadDirect does not, and they do not survive a power cut. A page that is modified again is written in full.
 func (m *Mem) Lose(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -24,10 +22,10 @@ func (m *Mem) Lose(name string) error {
 	return nil
 }
 
-// cached is page i as the page cache shows it.
+// cached returns page i as it is in the page cache.
 func (n *memInode) cached(i int) *memPage { return page(n.pages, i) }
 
-// stored is page i as a direct read sees it: what is dirty is written back before.
+// stored returns page i as a direct read sees it, which is after dirty pages are written back.
 func (n *memInode) stored(i int) *memPage {
 	if n.lost[i] {
 		return page(n.syncedPages, i)

@@ -17,7 +17,7 @@ import (
 // iovecsMax is IOV_MAX on Linux: pwritev(2) refuses more in one call.
 const iovecsMax = 1024
 
-// OS is the real disk.
+// OS returns the operating system's file system.
 func OS() FS { return osFS{} }
 
 type osFS struct{}
@@ -120,8 +120,8 @@ func statfs(dir string) (st unix.Statfs_t, err error) {
 	}
 }
 
-// CopiesOnWrite says that the file system in which dir lies writes changed bytes to another
-// place, so that allocated space does not guarantee room for them.
+// CopiesOnWrite reports whether dir is on a copy-on-write file system, where preallocating space does not guarantee
+// that writes to it succeed.
 func CopiesOnWrite(fsys FS, dir string) bool {
 	const zfs, bcachefs = 0x2fc12fc1, 0xca451a4e
 	var st unix.Statfs_t
@@ -131,8 +131,8 @@ func CopiesOnWrite(fsys FS, dir string) bool {
 	return st.Type == unix.BTRFS_SUPER_MAGIC || st.Type == zfs || st.Type == bcachefs
 }
 
-// osFile keeps the descriptor beside the os.File: pwritev, fdatasync and
-// fallocate have no method there. The caller does not close a file in use.
+// osFile keeps the raw descriptor, because os.File has no methods for pwritev, fdatasync and fallocate. The caller must
+// not close a file that is in use.
 type osFile struct {
 	f      *os.File
 	fd     int
@@ -154,8 +154,7 @@ func (o *osFile) Size() (int64, error) {
 	return st.Size(), nil
 }
 
-// iovecs recycles the kernel's view of a write, so that a write allocates
-// nothing however many pieces it has.
+// iovecs pools iovec arrays, so that Writev does not allocate, regardless of the number of buffers.
 var iovecs = sync.Pool{New: func() any { return new([iovecsMax]unix.Iovec) }}
 
 func (o *osFile) Writev(bufs [][]byte, off int64) (int64, error) {
@@ -170,8 +169,8 @@ func (o *osFile) Writev(bufs [][]byte, off int64) (int64, error) {
 	return n, nil
 }
 
-// writev goes on after a short write and after an interrupted call, neither of
-// which is an error of the disk. i and skip say how far in bufs it is.
+// writev continues after short writes and interrupted calls, which are not disk errors. Its position in bufs is byte
+// skip of buffer i.
 func (o *osFile) writev(iov *[iovecsMax]unix.Iovec, bufs [][]byte, off int64) (total int64, err error) {
 	i, skip := 0, 0
 	for {
@@ -213,7 +212,7 @@ func (o *osFile) writev(iov *[iovecsMax]unix.Iovec, bufs [][]byte, off int64) (t
 
 func pwritev(fd int, iov []unix.Iovec, off int64) (int, error) {
 	for {
-		// The offset is split in two longs; on 64 bits the low one holds it.
+		// The offset is passed as two longs; on 64-bit systems the low one holds all of it.
 		n, _, errno := unix.Syscall6(unix.SYS_PWRITEV, uintptr(fd),
 			uintptr(unsafe.Pointer(&iov[0])), uintptr(len(iov)), uintptr(off), uintptr(uint64(off)>>32), 0)
 		if errno == 0 {
@@ -232,7 +231,7 @@ func (o *osFile) Datasync() error {
 			runtime.KeepAlive(o.f)
 			return nil
 		}
-		// An interrupted call synced nothing and forgot no error: not a retry.
+		// An interrupted call has synced nothing and consumed no error, so it is safe to repeat.
 		if err != unix.EINTR {
 			return &fs.PathError{Op: "fdatasync", Path: o.f.Name(), Err: err}
 		}
@@ -243,8 +242,7 @@ func (o *osFile) Allocate(off, n int64) error {
 	for {
 		err := unix.Fallocate(o.fd, 0, off, n)
 		if err == nil || err == unix.EOPNOTSUPP {
-			// Where the file system cannot reserve, the write itself tells
-			// about a full disk.
+			// If the file system cannot preallocate, a later write reports the full disk.
 			runtime.KeepAlive(o.f)
 			return nil
 		}

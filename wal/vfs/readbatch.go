@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 )
 
-// DirectRead is one read of ReadBatch. P and Off must be aligned as for ReadDirect, whose results N and Err are.
+// DirectRead is one read of ReadBatch. P and Off must be aligned as for ReadDirect. N and Err receive the results.
 type DirectRead struct {
 	P   []byte
 	Off int64
@@ -17,9 +17,9 @@ type DirectRead struct {
 	Err error
 }
 
-// ReadBatch does several direct reads of a file. A real disk gets up to 16 of them at a time, so that scattered reads
-// do not each wait for the disk's latency, or for a sync of another file. It blocks on I/O. After an error the memory
-// of the reads must not be reused.
+// ReadBatch performs several direct reads of a file. On a real disk, up to 16 are in flight at a time, so that
+// scattered reads do not each wait for the disk's latency or for a sync of another file. It blocks on I/O. After an
+// error, the buffers must not be reused.
 func ReadBatch(f File, reads []DirectRead) error {
 	for part := range slices.Chunk(reads, asyncOpsMax) {
 		if o, ok := f.(*osFile); ok && len(part) > 1 {
@@ -28,7 +28,7 @@ func ReadBatch(f File, reads []DirectRead) error {
 			}
 		}
 		for i := range part {
-			if r := &part[i]; r.N != len(r.P) { // ReadDirect knows what a short or a failed read means
+			if r := &part[i]; r.N != len(r.P) { // ReadDirect handles short and failed reads
 				r.N, r.Err = f.ReadDirect(r.P, r.Off)
 			}
 		}
@@ -36,7 +36,7 @@ func ReadBatch(f File, reads []DirectRead) error {
 	return nil
 }
 
-// batchReadersMax bounds the AIO contexts that reads take. A further reader does its reads one after the other.
+// batchReadersMax bounds the AIO contexts used for reads. Additional readers read sequentially.
 const batchReadersMax = 16
 
 var batchReaders atomic.Int64
@@ -54,7 +54,7 @@ func (o *osFile) readTogether(reads []DirectRead) error {
 	}
 	n := 0
 	for ; n < len(reads) && len(reads[n].P) > 0; n++ {
-		misaligned(reads[n].P, reads[n].Off)
+		mustBeAligned(reads[n].P, reads[n].Off)
 		if !a.submit(n, iocbPread, fd, reads[n].P, reads[n].Off, true) {
 			break
 		}
@@ -67,13 +67,13 @@ func (o *osFile) readTogether(reads []DirectRead) error {
 		err = a.reap(n)
 	}
 	runtime.KeepAlive(o.f)
-	if err != nil { // The context is lost, and the kernel may still write to the memory.
+	if err != nil { // Abandon the context; the kernel may still write to the buffers.
 		keepOrphan(reads)
 		return fmt.Errorf("wait for asynchronous reads: %v", err)
 	}
 	for _, e := range a.done[:n] {
 		reads[e.number].N = int(max(0, e.result))
 	}
-	a.giveBack()
+	a.release()
 	return nil
 }

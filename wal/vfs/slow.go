@@ -2,9 +2,8 @@ package vfs
 
 import "time"
 
-// Slow is a disk that takes longer by wait for each sync, of a file or of a directory: it shows
-// what a program does where syncs are dear, and changes nothing else. A sync waits before it
-// begins; those of several files wait side by side.
+// Slow wraps a disk so that each sync of a file or directory first sleeps for wait. It shows how a program behaves when
+// syncs are expensive, and changes nothing else. Syncs of different files sleep concurrently.
 func Slow(inner FS, wait time.Duration) FS { return &slow{inner, wait} }
 
 type slow struct {

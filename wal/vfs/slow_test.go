@@ -8,7 +8,7 @@ import (
 	"dyno/wal/vfs"
 )
 
-// TestSlow: syncs take longer, nothing else does.
+// TestSlow checks that only syncs take longer.
 func TestSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const wait = 5 * time.Millisecond

@@ -15,7 +15,7 @@ type Sparse interface {
 	// of DirectAlign. A power cut before Datasync may restore any of the old bytes. If the file system cannot punch
 	// holes, the error is errors.ErrUnsupported and nothing has changed.
 	Punch(off, n int64) error
-	// Space is the number of bytes that the file takes on the disk.
+	// Space returns the disk space that the file uses, in bytes.
 	Space() (int64, error)
 }
 
@@ -88,10 +88,10 @@ func (f *memFile) Space() (int64, error) {
 	return f.n.space(), nil
 }
 
-// space is the room that the file takes.
+// space returns the file's size without its holes.
 func (n *memInode) space() int64 { return n.size - int64(len(n.holes))*pageBytes }
 
-// fill takes room for the holes in [from, to); m.mu is held.
+// fill allocates space for the holes in [from, to); m.mu is held.
 func (f *memFile) fill(op string, from, to int64) error {
 	for i := int(from / pageBytes); len(f.n.holes) > 0 && int64(i)*pageBytes < to; i++ {
 		if !f.n.holes[i] {

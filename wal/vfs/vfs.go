@@ -1,42 +1,38 @@
-// Package vfs is the disk as an interface: what wal and engine/store need of a
-// file system and nothing more, so that the same code runs on a real disk, on
-// a memory disk whose power can be cut, and on disks that fail or are slow on
-// purpose.
+// Package vfs abstracts the file system operations that wal and engine/store need, so that the same code runs on a real
+// disk, on an in-memory disk that simulates power cuts, and on disks that are deliberately faulty or slow.
 //
-// It does not cache, retry or interpret errors. Paths are slash-separated; a
-// path is relative to nothing: the caller joins its directory.
+// It does not cache, retry or interpret errors. Paths are slash-separated, and there is no base directory: the caller
+// passes the full path.
 //
-// Durability contract, the same for every implementation: bytes written are
-// durable after File.Datasync returned nil; a created, renamed or removed name
-// is durable after SyncDir of its directory returned nil; nothing else is.
+// All implementations have the same durability contract. Written bytes are durable after File.Datasync returns nil. A
+// created, renamed or removed name is durable after SyncDir of its directory returns nil. Nothing else is durable.
 package vfs
 
 import "io"
 
 // FS is one file system. Implementations are safe for concurrent use.
 type FS interface {
-	// Create makes a new empty file for reading and writing; it fails with
-	// fs.ErrExist if the name is taken.
+	// Create creates an empty file for reading and writing. It fails with fs.ErrExist if the name is taken.
 	Create(name string) (File, error)
-	// Open opens an existing file for reading and writing; fs.ErrNotExist.
+	// Open opens an existing file for reading and writing. It fails with fs.ErrNotExist if the file is missing.
 	Open(name string) (File, error)
-	// Remove deletes a file; RemoveAll a tree, and a missing one is no error.
+	// Remove deletes a file. RemoveAll deletes a tree, and succeeds if the tree does not exist.
 	Remove(name string) error
 	RemoveAll(name string) error
-	// Rename moves a file over whatever has the new name, atomically.
+	// Rename atomically renames a file, replacing any file with the new name.
 	Rename(oldname, newname string) error
-	// MkdirAll makes a directory and its parents.
+	// MkdirAll creates a directory and its parents.
 	MkdirAll(dir string) error
-	// List gives the names (not paths) in dir, sorted.
+	// List returns the sorted base names in dir.
 	List(dir string) ([]string, error)
-	// Stat gives a file's size in bytes; fs.ErrNotExist.
+	// Stat returns a file's size in bytes. It fails with fs.ErrNotExist if the file is missing.
 	Stat(name string) (size int64, err error)
 	// SyncDir makes the names in dir durable.
 	SyncDir(dir string) error
-	// Lock takes an exclusive advisory lock on the named file, making it where
-	// needed; ErrLocked if another holder has it. Close releases it.
+	// Lock takes an exclusive advisory lock on the named file, creating the file if necessary. It fails with ErrLocked
+	// if the lock is already held. Close releases the lock.
 	Lock(name string) (io.Closer, error)
-	// Free gives the bytes that can still be written below dir.
+	// Free returns the free space, in bytes, of the file system that holds dir.
 	Free(dir string) (int64, error)
 }
 
@@ -46,45 +42,39 @@ type Sizer interface {
 	Size(dir string) (int64, error)
 }
 
-// File is one open file. Offsets are explicit; there is no cursor. Calls may
-// be concurrent; what overlaps is the caller's business.
+// File is an open file. Offsets are explicit; there is no cursor. Calls may be concurrent, but the caller must
+// coordinate access to overlapping ranges.
 type File interface {
 	io.ReaderAt
 	io.WriterAt
-	// Writev writes bufs one after another at off: pwritev(2), split as the
-	// platform's iovec limit demands. It does not retain or change bufs. On an
-	// error n says how many bytes went in.
+	// Writev writes bufs consecutively at off with pwritev(2), using several calls if the platform's iovec limit
+	// requires it. It does not retain or modify bufs. On an error, n is the number of bytes written.
 	Writev(bufs [][]byte, off int64) (n int64, err error)
-	// WriteDirect writes p at off past the page cache where the file system can,
-	// and through it where it cannot; durable after Datasync like any write.
-	// Address (see Aligned), length and off must be multiples of DirectAlign.
+	// WriteDirect writes p at off with direct I/O, or through the page cache if the file system does not support that.
+	// Like any write, it is durable after Datasync. The address (see Aligned), the length and off must be multiples of
+	// DirectAlign.
 	WriteDirect(p []byte, off int64) (n int, err error)
-	// WriteAside is an asynchronous WriteDirect for background work: the goroutine waits, but
-	// no thread does where the system can do that. After an error the write may still be under
-	// way and read p.
+	// WriteAside is WriteDirect for background work: it blocks the goroutine but, if the system supports asynchronous
+	// I/O, not its thread. After an error the write may still be in flight and read p.
 	WriteAside(p []byte, off int64) (n int, err error)
-	// BeginDirect is WriteDirect that may return before p is written, where the system
-	// can do that. EndDirect is owed after it, after an error too: p stays the file's
-	// until then, and before that what is under way may be neither read
-	// nor synced, nor the file closed. One goroutine at a time begins and ends.
+	// BeginDirect starts a WriteDirect and, if the system supports asynchronous I/O, returns before p is written. The
+	// caller must call EndDirect afterwards, even after an error. Until then it must not modify p, read or sync the
+	// range being written, or close the file. Only one goroutine at a time may use BeginDirect and EndDirect.
 	BeginDirect(p []byte, off int64) error
-	// EndDirect blocks until all that was begun is written, and returns the first
-	// error, after which a write may still be under way and read its p. Without
-	// anything begun it does nothing.
+	// EndDirect waits for all writes started by BeginDirect and returns the first error. After an error a write may
+	// still be in flight and read its buffer. If no write was started, EndDirect does nothing.
 	EndDirect() error
-	// ReadDirect is ReadAt past the page cache where the file system can, under
-	// the terms of WriteDirect: what is read once does not push out what is read
-	// often, and costs no page. It sees all that was written before it.
+	// ReadDirect is ReadAt with direct I/O, with the same alignment rules and fallback as WriteDirect. Data that is
+	// read only once thus does not evict frequently read data from the page cache. ReadDirect sees all earlier writes.
 	ReadDirect(p []byte, off int64) (n int, err error)
-	// Datasync makes all bytes written before the call durable: fdatasync(2),
-	// never fsync, and never retried: after an error what was written is lost
-	// or not, and only a new file tells.
+	// Datasync makes all previously written bytes durable. It uses fdatasync(2), never fsync, and does not retry: after
+	// an error it is unknown which writes reached the disk, and only a new file has a known state.
 	Datasync() error
-	// Truncate sets the size; growing reads as zeros.
+	// Truncate sets the file's size. Added bytes read as zeros.
 	Truncate(size int64) error
 	// Allocate reserves space for [off, off+n) without writing it: fallocate(2).
 	Allocate(off, n int64) error
-	// Size is the current size in bytes.
+	// Size returns the current size in bytes.
 	Size() (int64, error)
 	io.Closer
 }

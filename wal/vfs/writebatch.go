@@ -11,10 +11,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// writeBatch is the direct writes that BeginDirect has under way in one file. It belongs to the
-// goroutine that calls BeginDirect and EndDirect.
+// writeBatch holds the in-flight writes that BeginDirect started on one file. It is owned by the goroutine that calls
+// BeginDirect and EndDirect.
 type writeBatch struct {
-	a      *asyncContext // nil: nothing is under way
+	a      *asyncContext // nil if no write is in flight
 	n      int
 	writes [asyncOpsMax]pendingWrite
 }
@@ -25,8 +25,8 @@ type pendingWrite struct {
 	off int64
 }
 
-// add hands the write over, or is false where there is no context, no room in it, or
-// the kernel refuses the write.
+// add submits a write. It returns false if no context is available, the context is full, or the kernel rejects the
+// write.
 func (b *writeBatch) add(fd int, p []byte, off int64) bool {
 	if b.n == asyncOpsMax {
 		return false
@@ -44,8 +44,8 @@ func (b *writeBatch) add(fd int, p []byte, off int64) bool {
 	return true
 }
 
-// orphans keeps the memory of operations whose end cannot be waited for: if it were reused, its new
-// content could go to the disk, or be overwritten by a read.
+// orphans retains the buffers of operations whose completion cannot be awaited. If such a buffer were reused, a pending
+// write could store its new content, or a pending read could overwrite it.
 var orphans struct {
 	mu     sync.Mutex
 	memory []any // guarded by mu
@@ -58,7 +58,7 @@ func keepOrphan(memory any) {
 }
 
 func (o *osFile) BeginDirect(p []byte, off int64) error {
-	misaligned(p, off)
+	mustBeAligned(p, off)
 	if fd := o.directFD(); fd >= 0 && len(p) > 0 {
 		if o.batch == nil {
 			o.batch = &writeBatch{}
@@ -79,7 +79,7 @@ func (o *osFile) EndDirect() error {
 	a, n := b.a, b.n
 	b.a, b.n = nil, 0
 	if err := a.reap(n); err != nil {
-		// The context is lost, as in pwriteAsync, and the kernel may still read.
+		// Abandon the context, as in pwriteAsync. The kernel may still read the buffers.
 		keepOrphan(b)
 		o.batch = nil
 		return fmt.Errorf("wait for direct writes: %v", err)
@@ -92,11 +92,11 @@ func (o *osFile) EndDirect() error {
 		}
 		w.p = nil
 	}
-	a.giveBack()
+	a.release()
 	return first
 }
 
-// finishWrite checks a write's result and writes what is left of it.
+// finishWrite checks the result of an asynchronous write and writes any remainder synchronously.
 func (o *osFile) finishWrite(p []byte, off, result int64) error {
 	switch errno := unix.Errno(max(0, -result)); {
 	case result == int64(len(p)):
@@ -109,16 +109,16 @@ func (o *osFile) finishWrite(p []byte, off, result int64) error {
 	return err
 }
 
-// memWriteBatch is what BeginDirect has under way in one file of a Mem: every second write
-// arrives at once, the others with EndDirect. The memory must not change in between: a disk may
-// read it early or late.
+// memWriteBatch holds the in-flight writes that BeginDirect started on one file of a Mem. Writes alternate between
+// being applied immediately and being applied by EndDirect. The buffers must not change in between, because a real disk
+// may read them at any time.
 type memWriteBatch struct {
 	writes []pendingWrite
 	copies [][]byte // the bytes of each write when it began
 }
 
 func (f *memFile) BeginDirect(p []byte, off int64) error {
-	misaligned(p, off)
+	mustBeAligned(p, off)
 	b := &f.batch
 	b.writes, b.copies = append(b.writes, pendingWrite{p, off}), append(b.copies, bytes.Clone(p))
 	if len(b.writes)%2 == 0 {
@@ -132,7 +132,7 @@ func (f *memFile) EndDirect() error {
 	var errs []error
 	for i, w := range f.batch.writes {
 		if !bytes.Equal(w.p, f.batch.copies[i]) {
-			panic("BUG: vfs: what was begun to be written to " + f.name + " was changed before the end")
+			panic("BUG: vfs: buffer of a direct write to " + f.name + " was modified before EndDirect")
 		}
 		if i%2 == 1 {
 			_, err := f.WriteAt(w.p, w.off)
@@ -143,18 +143,19 @@ func (f *memFile) EndDirect() error {
 	return errors.Join(errs...)
 }
 
-// checkIdle panics while direct writes are under way: on a real disk that fault would show only
-// sometimes.
+// checkIdle panics if direct writes are in flight. On a real disk this bug would show only occasionally.
 func (f *memFile) checkIdle(what string) {
 	if len(f.batch.writes) > 0 {
-		panic("BUG: vfs: " + f.name + " is " + what + " while direct writes are under way")
+		panic("BUG: vfs: " + f.name + " is " + what + " while direct writes are in flight")
 	}
 }
 
-// BeginDirect keeps an error for EndDirect, which is where a disk reports it; the error of a
-// short write comes at once.
+// BeginDirect defers an injected error to EndDirect, where a real disk reports it. The error of a short write is
+// returned immediately.
 func (x *faultyFile) BeginDirect(p []byte, off int64) error {
-	n, err := x.writeDirect(p, off, func(p []byte, off int64) (int, error) { return len(p), x.inner.BeginDirect(p, off) })
+	n, err := x.writeDirect(p, off, func(p []byte, off int64) (int, error) {
+		return len(p), x.inner.BeginDirect(p, off)
+	})
 	if n > 0 {
 		return err
 	}
