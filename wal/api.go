@@ -6,24 +6,24 @@ import (
 	"dyno/wal/vfs"
 )
 
-// Kind says what a record does to its stream.
+// Kind is the operation that a record performs on its stream.
 type Kind uint8
 
-// The kinds of record. An Entry whose index is at or below the stream's last
-// index first drops everything from that index on, as Raft's log does.
+// Record kinds. As in a Raft log, an entry whose index is at or below the stream's last index first truncates the
+// stream from that index on.
 const (
 	KindEntry          Kind = 1 // Data is the entry at Index, written in Term
 	KindState          Kind = 2 // hard state: Term, Vote, Index as the commit index
 	KindTruncateAfter  Kind = 3 // Index is the last entry kept
 	KindTruncateBefore Kind = 4 // Index is the first entry kept, Term the term of entry Index-1
-	KindRemove         Kind = 5 // the stream and all it held is gone
+	KindRemove         Kind = 5 // deletes the stream and all its entries
 )
 
 // Record is one change to one stream.
 type Record struct {
-	Stream uint64 // whose log this is; 0 is invalid
+	Stream uint64 // stream ID; 0 is invalid
 	Kind   Kind
-	Type   uint8  // entries: the caller's own byte, kept as it is
+	Type   uint8  // entries only: an opaque byte for the caller's use
 	Index  uint64 // see Kind
 	Term   uint64 // see Kind
 	Vote   uint64 // KindState only
@@ -33,38 +33,34 @@ type Record struct {
 // State is the last hard state written to a stream.
 type State struct{ Term, Vote, Commit uint64 }
 
-// Append is one submission: records of any number of streams that become
-// durable together with everything submitted before them. It is not atomic: a
-// power cut before Done may leave the first few of its records and no others.
+// Append is one submission: records, of any number of streams, that become durable together with everything submitted
+// before them. It is not atomic: a power cut before Done may leave only a prefix of its records.
 type Append struct {
 	Records []Record
-	// Sync false means the records need their place in the order but no sync
-	// of their own: they are durable with what is synced next.
+	// Sync requests a sync. If it is false, the records are written in order and become durable with the next sync.
 	Sync bool
-	// Reserve lets the records go into the segment that is kept back for a full
-	// disk: votes, a leader's first entry, deletions. Without it an Append that
-	// would need that segment gets ErrDiskFull and nothing of it is written.
+	// Reserve allows the records to use the segment that is reserved for a full disk. It is meant for votes, a leader's
+	// first entry and deletions. Without Reserve, an Append that would need that segment fails with ErrDiskFull and
+	// none of its records are written.
 	Reserve bool
-	// Done is called exactly once on the flusher goroutine, in submission
-	// order, once the records (and all before them) are durable, or with the
-	// sticky error. With Sync false it is called once everything before is
-	// durable. It must not block. The log refers to Records and their Data
-	// until then; afterwards the Append may be used again.
+	// Done is called exactly once, on the flusher goroutine and in submission order, when the records and all earlier
+	// records are durable, or with the sticky error. If Sync is false, Done waits only for the syncs that other
+	// submissions requested. Done must not block. The log references Records and their Data until Done is called;
+	// afterwards the Append may be reused.
 	Done func(error)
 
 	sums     []uint32             // crc32c of each record's Data; set by Submit
-	few      [4]uint32            // backs sums of a small Append
+	few      [4]uint32            // backing array of sums for a small Append
 	deferSum bool                 // the flusher computes the checksum of the first record; set by Submit
-	bytes    int64                // what Records take in a segment; set by Submit
-	op       func(*flusher) error // the log's own work; nil for a caller's submission
+	bytes    int64                // encoded size of Records; set by Submit
+	op       func(*flusher) error // internal operation; nil for a caller's submission
 }
 
-// Info is what the log knows of one stream. The stream holds entries
-// [First, Last]; First == Last+1 means none.
+// Info describes one stream. The stream holds the entries [First, Last]; it is empty if First == Last+1.
 type Info struct {
 	First, Last uint64
 	LastTerm    uint64 // term of Last, or PrevTerm when there are no entries
-	PrevTerm    uint64 // term of entry First-1, kept when the log is cut
+	PrevTerm    uint64 // term of entry First-1, which survives truncation
 	State       State
 }
 
@@ -82,52 +78,50 @@ type SegmentInfo struct {
 	Runs  []Run
 }
 
-// Options configures Open. Zero values mean the defaults named here.
+// Options configures Open. A zero value selects the default that the field's comment gives.
 type Options struct {
-	FS           vfs.FS // vfs.OS()
+	FS           vfs.FS // default: vfs.OS()
 	Dir          string // required
-	SegmentBytes int64  // 64 MiB
-	// SpareSegments is how many segments are kept ready, and filled with zeros as far as there is time: 2.
+	SegmentBytes int64  // default: 64 MiB
+	// SpareSegments is the number of segments that are prepared in advance and, if time permits, zero-filled. Default:
+	// 2.
 	SpareSegments int
-	Space         Space // SpaceAuto
-	// RecycleMax is how many used segments are kept for reuse: 4. More are kept if they fit
-	// below the limit, see SetLimit.
+	Space         Space // default: SpaceAuto
+	// RecycleMax is the number of used segments that are kept for reuse. More are kept if they fit within the size
+	// limit; see SetLimit. Default: 4.
 	RecycleMax int
-	// QueueBytesMax bounds what is submitted and not yet written: half of a segment,
-	// at most 64 MiB. What is queued when the disk turns out to be full still has to
-	// fit into the reserve.
+	// QueueBytesMax bounds the bytes that are submitted but not yet written. Everything that is queued when the disk
+	// fills up must still fit into the reserve segment. Default: half a segment, at most 64 MiB.
 	QueueBytesMax int64
-	// WriteBytesMax bounds a frame, what is written and synced together: 4 MiB.
+	// WriteBytesMax bounds the size of a frame, the unit that is written and synced together. Default: 4 MiB.
 	WriteBytesMax int64
-	// Buffered writes through the page cache, payloads from the caller's own
-	// memory; otherwise frames are copied together and written past it: on a
-	// virtual machine a page new to the cache may cost a fault in the host, which is
-	// dearer than the copy.
+	// Buffered makes the log write through the page cache, passing large payloads directly from the caller's memory. By
+	// default each frame is copied into one buffer and written with direct I/O, because on a virtual machine a new page
+	// in the cache may cause a page fault in the host, which costs more than the copy.
 	Buffered bool
-	// ReadOnly opens the log as it is: no lock is taken, nothing is changed, no
-	// goroutine started; every change fails with ErrReadOnly.
+	// ReadOnly opens the log without taking the lock, modifying files or starting goroutines. Every write fails with
+	// ErrReadOnly.
 	ReadOnly bool
-	// HeadBytes of each entry, 255 at most, are kept in memory by Open for Heads, until
-	// DropHeads: 0. HeadsBytesMax bounds what all take: 128 MiB.
+	// HeadBytes is the length of the prefix of each entry that Open caches for Heads, until DropHeads is called.
+	// Default: 0; maximum: 255. HeadsBytesMax bounds the total size of the cached prefixes. Default: 128 MiB.
 	HeadBytes     int
 	HeadsBytesMax int64
-	// Notice, if set, is told of rare events (sync stalls, full disk, damage).
-	// It must not block.
+	// Notice, if set, is called for rare events such as a stalled sync, a full disk or corruption. It must not block.
 	Notice func(Notice)
-	// Progress, if set, hears from Open how many bytes of the log are read, of how
-	// many. It is called before each segment, on Open's goroutine.
+	// Progress, if set, receives the number of bytes that Open has read and the total. It is called before each
+	// segment, on Open's goroutine.
 	Progress func(done, total int64)
 
-	mut mutant // what a test breaks on purpose; 0 outside tests
-	// overlapBytesMin is the smallest piece of a frame that is written while the rest is
-	// encoded; tests make it a page.
+	mut mutant // faults injected by a test; 0 outside tests
+	// overlapBytesMin is the smallest piece of a frame that is written while the rest is still being encoded. Tests set
+	// it to one page.
 	overlapBytesMin int
-	// confirmAfter is how long the log is idle before it confirms its last
-	// frame: 2 ms. Tests set 1 (at once) or an hour (never).
+	// confirmAfter is how long the log must be idle before it confirms its last frame. Default: 2 ms. Tests set 1 ns
+	// (immediately) or an hour (never).
 	confirmAfter time.Duration
 }
 
-// Notice is one rare event of the log.
+// Notice describes a rare event in the log.
 type Notice struct {
 	Kind string // "sync_stall", "disk_full", "disk_room", "no_reserve", "no_descriptor", "torn_tail", "failed"
 	Text string

@@ -35,7 +35,7 @@ func dirFor(b *testing.B) string {
 type raw struct {
 	b       *testing.B
 	dir     string
-	written bool // into space that was written before; else fallocated only
+	written bool // write into previously written space instead of space that is only allocated
 	f       vfs.File
 	off     int64
 	made    int
@@ -43,7 +43,7 @@ type raw struct {
 
 const rawFileBytes = 256 << 20
 
-// next makes the file ready for a block of size bytes; the clock is stopped.
+// next prepares the file for a block of size bytes, with the benchmark timer stopped.
 func (r *raw) next(size int) {
 	if r.f != nil && r.off+int64(size) <= rawFileBytes {
 		return
@@ -106,8 +106,8 @@ func randomBytes(n int) []byte {
 	return p
 }
 
-// benchWAL keeps inflight appends of one entry each under way. Old segments are
-// released as it goes, so all but the first few segments are recycled ones.
+// benchWAL keeps inflight single-entry appends in flight. It releases old segments as it runs, so all but the first few
+// segments are recycled.
 func benchWAL(b *testing.B, size, inflight int, buffered bool) {
 	l := mustOpen(b, wal.Options{Dir: filepath.Join(dirFor(b), "wal"), SpareSegments: 3, Buffered: buffered})
 	data := randomBytes(size)
@@ -126,7 +126,7 @@ func benchWAL(b *testing.B, size, inflight int, buffered bool) {
 		}}
 		free <- s
 	}
-	// The engine's own goroutine does the same beside the load: cut, release.
+	// Truncate and release concurrently with the load, as the engine does.
 	index, cut := uint64(0), uint64(0)
 	cuts, reclaimed := make(chan uint64, 1), make(chan struct{})
 	go func() {
@@ -142,7 +142,7 @@ func benchWAL(b *testing.B, size, inflight int, buffered bool) {
 	b.ReportAllocs()
 	must(b, do(l, wal.Record{Stream: 1, Kind: wal.KindState, Term: 1}))
 	for tick := time.Tick(5 * time.Millisecond); l.Stats().SegmentsMade < 5; {
-		<-tick // the segment in use, the next one, the spares: filling them is not measured
+		<-tick // exclude zero-filling of the current segment, the next one and the spares
 	}
 	for b.Loop() {
 		s := <-free
@@ -219,7 +219,7 @@ func BenchmarkRecovery(b *testing.B) {
 	}
 }
 
-// dropCache takes every file of dir out of the page cache.
+// dropCache evicts every file in dir from the page cache.
 func dropCache(b *testing.B, dir string) {
 	ents, err := os.ReadDir(dir)
 	must(b, err)
@@ -232,8 +232,8 @@ func dropCache(b *testing.B, dir string) {
 	}
 }
 
-// BenchmarkAppenders has 64 goroutines append 1 KiB each and wait for it, on 64
-// streams: the cost of an append besides the disk is cpu-ns/op.
+// BenchmarkAppenders has 64 goroutines each append 1 KiB to its own stream and wait for it. cpu-ns/op is the cost of an
+// append excluding the disk.
 func BenchmarkAppenders(b *testing.B) {
 	l := mustOpen(b, wal.Options{Dir: filepath.Join(dirFor(b), "wal"), SpareSegments: 3})
 	data := randomBytes(1 << 10)
@@ -269,7 +269,7 @@ func BenchmarkAppenders(b *testing.B) {
 	b.ReportMetric(float64(st.Records)/float64(max(1, st.Syncs)), "records/sync")
 }
 
-// cpuTime is what the process has used so far, user and system.
+// cpuTime returns the user and system CPU time of the process so far.
 func cpuTime(b *testing.B) time.Duration {
 	var u unix.Rusage
 	must(b, unix.Getrusage(unix.RUSAGE_SELF, &u))

@@ -18,8 +18,8 @@ var (
 	crashSeed  = flag.Uint64("wal.seed", 0, "run this seed of TestPowerCut only")
 )
 
-// cutter cuts the power of a memory disk right before its n-th call, or kills
-// the process that uses it: then nothing that was written is lost, yet.
+// powerCutter cuts the power of an in-memory disk just before its n-th call, or kills the process that uses the disk. A
+// kill loses no written data until a later power cut.
 type powerCutter struct {
 	m    *vfs.Mem
 	at   int64
@@ -27,14 +27,14 @@ type powerCutter struct {
 	kill bool
 
 	mu   sync.Mutex
-	left *vfs.Mem // guarded by mu: what the cut left
+	left *vfs.Mem // guarded by mu; the disk after the cut
 }
 
 func (c *powerCutter) plan(call vfs.Call) vfs.Fault {
 	if call.All >= c.at && c.kill {
 		switch call.Op {
 		case vfs.OpRead, vfs.OpOpen, vfs.OpStat, vfs.OpList, vfs.OpLock:
-			return vfs.Fault{} // as on a frozen disk
+			return vfs.Fault{} // the disk is frozen and fails the call itself
 		}
 		return vfs.Fault{Err: vfs.ErrPowerCut}
 	}
@@ -60,8 +60,8 @@ func (c *powerCutter) remains() *vfs.Mem {
 	return c.left
 }
 
-// survived finds the point of history that the recovered log is at. It must not be before the
-// last acknowledged record.
+// survived finds the prefix of the history that matches the recovered log. The prefix must include the last
+// acknowledged record.
 func survived(l *wal.Log, d *load) (model, error) {
 	got, err := modelOf(l)
 	if err != nil {
@@ -79,13 +79,14 @@ func survived(l *wal.Log, d *load) (model, error) {
 		}
 	}
 	if why != "" {
-		return nil, fmt.Errorf("%d of %d records are acknowledged, but the log matches no state after that: (acknowledged and found) %s", d.acked, len(d.history), why)
+		return nil, fmt.Errorf("%d of %d records are acknowledged, but the log matches no state after that: "+
+			"(acknowledged and found) %s", d.acked, len(d.history), why)
 	}
 	return got, nil
 }
 
-// crashCycles opens, loads and ends one log a few times: mostly by a power cut, sometimes by
-// Close. Each cycle begins with recovery. mut may break the log. It returns what went wrong.
+// crashCycles opens, loads and stops one log several times, usually with a power cut and sometimes with Close. Each
+// cycle begins with recovery. mut may enable a mutant. It returns the first failure.
 func crashCycles(seed uint64, mut func(wal.Options) wal.Options) error {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	m := vfs.NewMem(seed)
@@ -110,7 +111,7 @@ func crashCycles(seed uint64, mut func(wal.Options) wal.Options) error {
 			}
 		}
 		if err != nil {
-			if errors.Is(err, vfs.ErrPowerCut) { // cut during recovery: what was acknowledged must still be there
+			if errors.Is(err, vfs.ErrPowerCut) { // cut during recovery; acknowledged records must still survive
 				m = c.remains()
 				continue
 			}
@@ -126,22 +127,22 @@ func crashCycles(seed uint64, mut func(wal.Options) wal.Options) error {
 			m = c.remains()
 		}
 		if cerr := l.Close(); clean && cerr != nil {
-			return fmt.Errorf("life %d: close: %w", cycle, cerr)
+			return fmt.Errorf("cycle %d: close: %w", cycle, cerr)
 		}
 		before = d
 		if clean {
 			d.acked = len(d.history)
 		}
-		if err := damaged(m, d, rng, mut); err != nil {
-			return fmt.Errorf("life %d, damaged: %w", cycle, err)
+		if err := checkBitFlip(m, d, rng, mut); err != nil {
+			return fmt.Errorf("cycle %d, after a bit flip: %w", cycle, err)
 		}
 	}
 	return nil
 }
 
-// damaged flips one bit below the log's durable watermark, on a copy of the disk. The log must
-// detect it, or still hold everything.
-func damaged(m *vfs.Mem, d *load, rng *rand.Rand, mut func(wal.Options) wal.Options) error {
+// checkBitFlip flips one bit below the log's durable watermark, on a copy of the disk. The log must either detect the
+// corruption or still hold all records.
+func checkBitFlip(m *vfs.Mem, d *load, rng *rand.Rand, mut func(wal.Options) wal.Options) error {
 	m = m.Crash(0)
 	name, pos, ok := wal.DurableByte(m, "/data/wal", rng.Uint64())
 	if !ok {
@@ -152,7 +153,7 @@ func damaged(m *vfs.Mem, d *load, rng *rand.Rand, mut func(wal.Options) wal.Opti
 	if err != nil {
 		var de *wal.DamageError
 		if !errors.As(err, &de) {
-			return fmt.Errorf("open says %w, not where the damage is", err)
+			return fmt.Errorf("open returned %w, which does not locate the corruption", err)
 		}
 		return nil
 	}
@@ -184,8 +185,8 @@ func flip(fs vfs.FS, name string, pos int64, mask byte) {
 
 func unbroken(o wal.Options) wal.Options { return o }
 
-// TestPowerCut cuts the power before any call to the disk, in several cycles of one log: all
-// that was acknowledged is there, in order, and nothing that was not submitted.
+// TestPowerCut cuts the power before random disk calls, over several cycles of one log. All acknowledged records must
+// survive in order, and no record may appear that was not submitted.
 func TestPowerCut(t *testing.T) {
 	if *crashSeed != 0 {
 		must(t, crashCycles(*crashSeed, unbroken))
@@ -198,30 +199,39 @@ func TestPowerCut(t *testing.T) {
 	}
 }
 
-// mutants are guarantees that are switched off, each with a seed of crashCycles that detects
-// it. Crash tests of other packages break the log by these names, too.
+// mutants lists the deliberate bugs, each with a seed of crashCycles that detects it. The crash tests of other packages
+// use the same names.
 var mutants = []struct {
 	what, name string
 	mut        func(wal.Options) wal.Options
 	seed       uint64
 }{
-	{"an fdatasync that is left out", "no-sync", func(o wal.Options) wal.Options { return wal.Mutant(o, wal.MutNoSync) }, 2},
-	{"damage below the durable watermark, taken for a tear", "no-watermark", func(o wal.Options) wal.Options { return wal.Mutant(o, wal.MutNoWatermark) }, 1},
-	{"a segment's name that is not synced", "no-dirsync", func(o wal.Options) wal.Options { return wal.Mutant(o, wal.MutNoDirSync) }, 10},
-	{"an fdatasync that is left out where space was only allocated", "fresh-no-sync", func(o wal.Options) wal.Options { return wal.Mutant(o, wal.MutFreshNoSync) }, 21},
-	{"a record of an older use of its segment", "no-seq", func(o wal.Options) wal.Options { return wal.Mutant(o, wal.MutNoSeq) }, 32},
+	{"an fdatasync that is left out", "no-sync", func(o wal.Options) wal.Options {
+		return wal.Mutant(o, wal.MutNoSync)
+	}, 2},
+	{"damage below the durable watermark, taken for a tear", "no-watermark", func(o wal.Options) wal.Options {
+		return wal.Mutant(o, wal.MutNoWatermark)
+	}, 1},
+	{"a segment's name that is not synced", "no-dirsync", func(o wal.Options) wal.Options {
+		return wal.Mutant(o, wal.MutNoDirSync)
+	}, 10},
+	{"an fdatasync that is left out where space was only allocated", "fresh-no-sync", func(o wal.Options) wal.Options {
+		return wal.Mutant(o, wal.MutFreshNoSync)
+	}, 21},
+	{"a record of an older use of its segment", "no-seq", func(o wal.Options) wal.Options {
+		return wal.Mutant(o, wal.MutNoSeq)
+	}, 32},
 }
 
 const (
-	// mutantTries is how often a seed is run: its outcome also depends on the scheduler. Each
-	// seed above detects its mutant at the first try in 40 of 40, with and without the race
-	// detector.
+	// mutantTries is how often a seed is run, because the outcome also depends on the scheduler. Each seed above
+	// detected its mutant on the first try in 40 of 40 runs, with and without the race detector.
 	mutantTries = 10
 	// searchMax bounds the seeds that are tried for one mutant.
 	searchMax = 200
 )
 
-// detects runs a seed until it fails and gives that error, nil if it never fails.
+// detects runs a seed up to mutantTries times and returns the first error, or nil if all runs pass.
 func detects(seed uint64, mut func(wal.Options) wal.Options) error {
 	for range mutantTries {
 		if err := crashCycles(seed, mut); err != nil {
@@ -231,29 +241,29 @@ func detects(seed uint64, mut func(wal.Options) wal.Options) error {
 	return nil
 }
 
-// wantDetected fails the test if no run of the seed fails; it then names a seed that does.
+// wantDetected fails the test if the seed does not detect the mutant, and then reports a seed that does.
 func wantDetected(t *testing.T, what string, seed uint64, mut func(wal.Options) wal.Options) {
 	t.Helper()
 	if err := detects(seed, mut); err != nil {
-		t.Logf("seed %d notices %s: %v", seed, what, err)
+		t.Logf("seed %d detects %s: %v", seed, what, err)
 		return
 	}
 	for other := range uint64(searchMax) {
 		if err := crashCycles(other+1, mut); err != nil {
-			t.Fatalf("seed %d does not notice %s any more: write down seed %d, which says: %v", seed, what, other+1, err)
+			t.Fatalf("seed %d no longer detects %s; use seed %d, which fails with: %v", seed, what, other+1, err)
 		}
 	}
-	t.Fatalf("no seed up to %d notices %s", searchMax, what)
+	t.Fatalf("no seed up to %d detects %s", searchMax, what)
 }
 
-// TestMutants shows that the crash test sees each guarantee: without it the seed listed for it
-// fails, and with it the same seed passes.
+// TestMutants checks that the crash test covers each guarantee: the listed seed must fail with the mutant and pass
+// without it.
 func TestMutants(t *testing.T) {
 	for _, m := range mutants {
 		t.Run(m.name, func(t *testing.T) {
 			wantDetected(t, m.what, m.seed, m.mut)
 			if err := crashCycles(m.seed, unbroken); err != nil {
-				t.Errorf("the real code fails there, too: %v", err)
+				t.Errorf("the seed also fails without the mutant: %v", err)
 			}
 		})
 	}

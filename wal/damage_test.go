@@ -11,7 +11,7 @@ import (
 	"dyno/wal/vfs"
 )
 
-// filled is a disk with a closed log of some segments, ten entries a frame.
+// filled returns a disk with a closed log of several segments, with ten entries per frame.
 func filled(t *testing.T) *vfs.Mem {
 	t.Helper()
 	m := vfs.NewMem(1)
@@ -25,8 +25,8 @@ func filled(t *testing.T) *vfs.Mem {
 
 func segment(n int) string { return fmt.Sprintf("/wal/%016x.wal", n) }
 
-// TestDamage breaks durable bytes in many places: each time Open names the file and the byte,
-// and changes nothing.
+// TestDamage corrupts durable bytes in various places. Each time, Open must report the file and position, and modify
+// nothing.
 func TestDamage(t *testing.T) {
 	for name, c := range map[string]struct {
 		damage func(m *vfs.Mem)
@@ -34,14 +34,24 @@ func TestDamage(t *testing.T) {
 		pos    int64
 		text   string
 	}{
-		"payload in a sealed segment": {func(m *vfs.Mem) { flip(m, segment(2), 80+48+500, 4) }, segment(2), 80, "payload does not match"},
-		"header in a sealed segment":  {func(m *vfs.Mem) { flip(m, segment(2), 80+30, 4) }, segment(2), 80, "header does not match"},
-		"first frame of a segment":    {func(m *vfs.Mem) { flip(m, segment(2), 50, 4) }, segment(2), 0, "first frame is bad"},
-		"payload in the tail":         {func(m *vfs.Mem) { flip(m, segment(4), 80+48+500, 4) }, segment(4), 80, "later frame says"},
-		"length in the tail":          {func(m *vfs.Mem) { flip(m, segment(4), 80+6, 4) }, segment(4), 80, "later frame says"},
-		"first frame of the tail":     {func(m *vfs.Mem) { flip(m, segment(4), 3, 4) }, segment(4), 0, "first frame is bad"},
-		"sealed segment lost":         {func(m *vfs.Mem) { must(t, m.Remove(segment(2))) }, segment(2), 0, "missing"},
-		"oldest segment lost":         {func(m *vfs.Mem) { must(t, m.Remove(segment(1))) }, segment(1), 0, "missing"},
+		"payload in a sealed segment": {func(m *vfs.Mem) {
+			flip(m, segment(2), 80+48+500, 4)
+		}, segment(2), 80, "payload does not match"},
+		"header in a sealed segment": {func(m *vfs.Mem) {
+			flip(m, segment(2), 80+30, 4)
+		}, segment(2), 80, "header does not match"},
+		"first frame of a segment": {func(m *vfs.Mem) { flip(m, segment(2), 50, 4) }, segment(2), 0,
+			"first frame is bad"},
+		"payload in the tail": {func(m *vfs.Mem) {
+			flip(m, segment(4), 80+48+500, 4)
+		}, segment(4), 80, "later frame shows"},
+		"length in the tail": {func(m *vfs.Mem) {
+			flip(m, segment(4), 80+6, 4)
+		}, segment(4), 80, "later frame shows"},
+		"first frame of the tail": {func(m *vfs.Mem) { flip(m, segment(4), 3, 4) }, segment(4), 0,
+			"first frame is bad"},
+		"sealed segment lost": {func(m *vfs.Mem) { must(t, m.Remove(segment(2))) }, segment(2), 0, "missing"},
+		"oldest segment lost": {func(m *vfs.Mem) { must(t, m.Remove(segment(1))) }, segment(1), 0, "missing"},
 		"sealed segment cut": {func(m *vfs.Mem) {
 			f, err := m.Open(segment(2))
 			must(t, err)
@@ -73,9 +83,8 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// TestTornTail cuts the log inside its last frame, which nothing confirms: that
-// frame is gone, all before it is there, and the log goes on in a new segment
-// without bringing anything back.
+// TestTornTail truncates the log inside its last, unconfirmed frame. That frame must be lost, all earlier frames must
+// survive, and the log must continue in a new segment without resurrecting any record.
 func TestTornTail(t *testing.T) {
 	for _, at := range []int64{1, 60, 100, 700, 2000} {
 		m := vfs.NewMem(1)
@@ -112,8 +121,7 @@ func TestTornTail(t *testing.T) {
 	}
 }
 
-// TestReadDamage: a bit that flips on the way from the disk is detected by the read it hits,
-// and by no other.
+// TestReadDamage checks that a bit flip during a read fails that read and no other.
 func TestReadDamage(t *testing.T) {
 	flipAt := int64(0)
 	fsys := vfs.NewFaulty(vfs.NewMem(1), func(c vfs.Call) vfs.Fault {
@@ -141,14 +149,14 @@ func TestReadDamage(t *testing.T) {
 	}
 }
 
-// TestGoesOn: only after a clean end does the log go on in the same segment. A
-// confirmed last frame is not enough: parts of a torn one may lie behind it.
+// TestGoesOn checks that the log continues in the same segment only after a clean shutdown. A confirmed last frame is
+// not enough, because parts of a torn frame may follow it.
 func TestGoesOn(t *testing.T) {
 	m := vfs.NewMem(1)
 	l := mustOpen(t, wal.ConfirmAfter(small(m, "/wal"), 1))
 	must(t, do(l, entry(1, 1, 1, 100)))
 	for l.Stats().Confirms == 0 {
-		runtime.Gosched() // it confirms its last frame when idle, in no time
+		runtime.Gosched() // an idle log confirms its last frame almost immediately
 	}
 	goesOn := func(m *vfs.Mem, want int64) {
 		t.Helper()
@@ -159,7 +167,7 @@ func TestGoesOn(t *testing.T) {
 			t.Errorf("%d segments, want %d", n, want)
 		}
 	}
-	for seed := range uint64(20) { // the confirmation survives some of them
+	for seed := range uint64(20) { // the confirmation survives with some seeds
 		goesOn(m.Crash(seed), 2)
 	}
 	must(t, l.Close())

@@ -1,31 +1,27 @@
-// Package wal is one log on disk that many streams share. Records of any number of streams
-// go into one sequence of segments, and one fdatasync makes all of them durable that arrived
-// during the one before it.
+// Package wal is an on-disk log that many streams share. The records of all streams go into one sequence of segments,
+// and each fdatasync makes durable all records that arrived during the previous one.
 //
-// It does not know what a stream is (a Raft group, here), what an entry means,
-// or which entries may be given up. It does not retry, repair or replicate, and
-// it does not cut atomic units larger than a record.
+// The package does not know what a stream is (in dyno, a Raft group), what an entry means, or which entries may be
+// deleted. It does not retry, repair or replicate, and it offers no atomic unit larger than a record.
 //
 // # The caller's duties, in order
 //
-//  1. Open. On ErrCorrupt (a *DamageError) do not start: what was durable is not
-//     there, and only other copies can mend it. On ErrFormat do not touch it.
-//  2. Submit, from any goroutine. Treat an Append as done when Done(nil) came,
-//     not before; after Done(err) with ErrFailed its outcome is unknown.
-//  3. Watch Failed and Full. After Failed stop everything that relies on the log.
-//     While Full submit only what may use the reserve (Append.Reserve).
-//  4. Keep Size in bounds: for the segment that Oldest names, cut
-//     (KindTruncateBefore) or copy (Rewrite) every run, then Release it. An Image
-//     reads its entries for that. To keep entries where they are, Share the segment
-//     first; see "Shared segments".
-//  5. Close, after the last Read.
+//  1. Call Open. On ErrCorrupt (a *DamageError), do not start: durable data was lost, and only other replicas can
+//     restore it. On ErrFormat, leave the directory untouched.
+//  2. Call Submit from any goroutine. An Append is complete only after Done(nil). After Done with ErrFailed, its
+//     outcome is unknown.
+//  3. Watch Failed and Full. After Failed, stop everything that relies on the log. While Full is true, submit only
+//     records that may use the reserve (Append.Reserve).
+//  4. Keep Size bounded: truncate (KindTruncateBefore) or copy (Rewrite) every run of the segment that Oldest returns,
+//     then Release the segment. An Image reads the segment's entries efficiently. To keep the entries in place, Share
+//     the segment first; see "Shared segments".
+//  5. Call Close after the last Read.
 //
 // # Goroutines
 //
-// The flusher (flusher.go) is the only writer of segments, of the index and of
-// the list of segments. The pool (pool.go) makes segments before they are needed.
-// Log owns both; Close waits for both. Open reads segments by as many goroutines as
-// there are processors, at least two, and waits for them.
+// The flusher (flusher.go) is the only goroutine that writes segments, the index and the list of segments. The pool
+// (pool.go) creates segments before they are needed. Log owns both goroutines, and Close waits for them. Open reads
+// segments with one goroutine per processor, at least two, and waits for them.
 //
 // # The directory
 //
@@ -34,33 +30,31 @@
 //	LOCK                   flock: one process at a time
 //	0000000000000001.wal   segment 1: the name is the sequence number in hex
 //	0000000000000001.shared  the same file after Share
-//	0000000000000001.packed  what was live of it after Pack
-//	spare-00000001         written from end to end once; becomes a segment
-//	*.tmp                  not whole yet; removed by Open
+//	0000000000000001.packed  its live extents after Pack
+//	spare-00000001         fully written at least once; becomes a segment
+//	*.tmp                  incomplete; removed by Open
 //
 // The version is 1 until the first segment is shared, and 2 from then on. The records of both
 // versions are the same.
 //
-// A segment is a file of SegmentBytes that is used over and over: renamed from spare to
-// segment, overwritten in place, renamed back. It comes with the bytes of its older uses.
+// A segment is a file of SegmentBytes that is recycled: a spare is renamed to a segment, overwritten in place, and
+// later renamed back. A recycled segment still contains stale bytes from its earlier uses.
 //
 // # Why space is prepared
 //
-// A sync is quicker where its data overwrites what was written before. The first write to
-// space that is only allocated changes the file system's metadata as well, and the sync
-// waits for that too. So the space of a new file is allocated first, and as far as there
-// is time, zeros are written to it before its records. The pool does that for the next
-// segments. The flusher does it behind the end of the log when nothing is queued, and
-// zeropolicy.go decides whether zeros wait for that.
+// A sync is faster if the data overwrites previously written space. The first write to unwritten space (space that is
+// allocated but was never written) also changes the file system's metadata, and the sync has to wait for that change.
+// The log therefore allocates each new file and, if time permits, fills it with zeros before writing records. The pool
+// zero-fills upcoming segments. The flusher zero-fills the rest of the current segment when nothing is queued.
+// zeropolicy.go decides whether the pool waits for an idle disk.
 //
-// Where there is no time, the log goes on in space that is only allocated. Either way the
-// rest of the file reads as zeros, so recovery need not know.
+// If there is no time for zero-filling, the log writes to unwritten space. In both cases the rest of the file reads as
+// zeros, so recovery need not distinguish them.
 //
-// The prepared space is a reserve, too: a full disk is met when a segment is made, not
-// when a record is written. A file system that cannot allocate, or that copies on write,
-// promises no room: there each segment is filled before it is used. On a disk that
-// promises more room than it has (thin provisioning) a record may be the first to meet its
-// end, and the log fails; with SpaceWritten zeros meet it first.
+// Prepared space is also a reservation: a full disk is detected when a segment is created, not when a record is
+// written. A file system that cannot preallocate, or that uses copy-on-write, guarantees no space, so on such a file
+// system each segment is zero-filled before use. On a thinly provisioned disk, a record may be the first write to run
+// out of space, and the log then fails. With SpaceWritten, zero-filling runs out of space first.
 //
 // # Records
 //
@@ -78,188 +72,176 @@
 //	40  u64  sequence number of the segment
 //	48       payload, then zeros to the next multiple of 8
 //
-// The header's checksum starts from crc32c(log id, sequence number), and is taken
-// while bytes 0..3 hold position/8. So a record counts at one place of one use of
-// one file of one log and nowhere else: neither stale bytes, nor a segment under
-// another's name, nor a payload that was made to look like records.
+// The header's checksum is seeded with crc32c(log id, sequence number) and is computed while bytes 0..3 hold
+// position/8. A record is therefore valid only at one position, in one use of one file of one log. This rejects stale
+// bytes, a segment under another segment's name, and a payload crafted to look like records.
 //
 //	kind                 index         term        payload
 //	 1  entry            its index     its term    Data
 //	 2  state            commit index  term        vote u64
 //	 3  truncate-after   last kept
-//	 4  truncate-before  first kept    of the one before it
+//	 4  truncate-before  first kept    term of the previous entry
 //	 5  remove
-//	16  moved            its index     its term    Data: a copy of an entry that stands
+//	16  moved            its index     its term    Data: a copy of an entry that is live
 //	32  flush            see below
 //
-// A moved record changes where an entry lies and nothing else. It is written only
-// if the entry stands at that point of the log, so replay needs no test for that;
-// and because the segment that held the original may be gone, replay accepts it
-// with a hole before it, and looks for holes at the end.
+// A moved record changes only the location of an entry. It is written only if the entry is live at that point of the
+// log, so replay need not check that. The segment that held the original may be gone, so replay accepts a gap before a
+// moved record and checks for gaps only at the end.
 //
 // # Frames
 //
-// What goes to the disk together is a frame: a flush record, then the records. It may
-// go in several writes side by side, so before its sync any part of it may be there.
+// A frame is the unit that is written to disk together: a flush record followed by the other records. A frame may be
+// split into several concurrent writes, so any part of it may be on disk before its sync.
 //
-//	index, term   the durable watermark: all before byte index of segment term was synced
-//	              before this frame was written
-//	payload  0 u64  oldest segment that counts
-//	         8 u64, 16 u64  segment and byte where the log before this segment
-//	                        ends (first frame of a segment, else 0)
-//	        24 u32  bytes of the records that follow
+//	index, term   the durable watermark: everything before byte index of segment term
+//	              was synced before this frame was written
+//	payload  0 u64  oldest segment that is not released
+//	         8 u64, 16 u64  segment and byte at which the previous segment ends
+//	                        (only in the first frame of a segment, otherwise 0)
+//	        24 u32  size of the records that follow
 //	        28 u32  flags: 1 = the log was closed after this frame; 2, in the first
-//	                frame of a segment = not all of its space was written before
+//	                frame of a segment = part of the segment was unwritten space
 //
-// The frame's bytes are followed by zeros to the end of the 4 KiB page, which the
-// next frame overwrites; unless Options.Buffered is set, a frame's write begins at
-// the page its first byte lies in and repeats, unchanged, what that page holds.
+// A frame is padded with zeros to the end of its 4 KiB page, and the next frame overwrites the padding. Unless
+// Options.Buffered is set, a frame's write starts at a page boundary and rewrites the earlier bytes of that page
+// unchanged.
 //
-// A frame without records states the watermark and nothing else. It is written when the log
-// has been idle for 2 ms (it confirms the frame before it, and is not synced), when a segment
-// is released, and at Close. The last 160 bytes of a segment are kept free for two.
+// A frame without records only stores the watermark. It is written when the log has been idle for 2 ms (this confirms
+// the previous frame and is not synced), when a segment is released, and at Close. The last 160 bytes of a segment are
+// reserved for two such frames.
 //
 // # Invariants
 //
-//	I1  A frame is written after all before its durable watermark was synced.
+//	I1  A frame is written only after everything below its durable watermark was synced.
 //	I2  A segment's name is durable before its first byte is written.
-//	I3  The first frame of a segment is written after the one before is synced to
-//	    its end. So "where the log before ends" is a durable watermark as well.
-//	I4  Done(nil) of an Append with Sync is called after a sync that began when
-//	    its records were written, and in order of submission.
-//	I5  Bytes below a durable watermark are never changed while their segment counts
+//	I3  The first frame of a segment is written only after the previous segment is fully
+//	    synced. The recorded end of the previous segment is thus a durable watermark too.
+//	I4  For an Append with Sync, Done(nil) is called after a sync that began after its
+//	    records were written. Done is called in submission order.
+//	I5  Bytes below a durable watermark never change until their segment is released
 //	    (a write may repeat them).
-//	I6  A segment's file is reused only after a synced frame said that the segment
-//	    does not count, and after its last reader left. The file of a shared segment
-//	    is reused, trimmed or deleted only after that, and only when the caller says so.
-//	I7  Sequence numbers grow and are never used twice, not even for a segment
-//	    that no record ever reached.
-//	I8  At most one goroutine writes to a segment, frame after frame: the bytes of one in any
-//	    order, all of them before its sync and before the next one.
-//	I9  Zeros are written only where no frame is: to a segment that is not in use, or
-//	    behind the end of the log.
+//	I6  A segment's file is reused only after a synced frame has recorded its release and
+//	    its last reader has finished. The file of a shared segment is reused, trimmed or
+//	    deleted only after that, and only at the caller's request.
+//	I7  Sequence numbers increase and are never reused, even if a segment never received
+//	    a record.
+//	I8  At most one goroutine writes to a segment, one frame at a time. A frame's bytes are
+//	    written in any order, but all of them before its sync and before the next frame.
+//	I9  Zeros never overwrite a frame: they go to a segment that is not in use, or past
+//	    the end of the log.
 //
-// What is assumed of the disk: fdatasync means it; a sector of 512 bytes is
-// written whole or not at all; writing a sector does not harm its neighbours.
-// Nothing is assumed of the order in which unsynced sectors or names survive.
+// The log assumes that fdatasync makes data durable, that a 512-byte sector is written atomically, and that writing a
+// sector does not damage its neighbours. It assumes nothing about which unsynced sectors or names survive a power cut.
 //
 // # Recovery
 //
 //	tail := the last segment whose first frame is valid
-//	end  := the first byte of it without a valid record
-//	if a valid flush record, beyond end or in a later segment, has a durable
-//	   watermark beyond end: damage
-//	from tail back to oldest, by what the first frames say: each segment must be
-//	   there and be valid, record by record, up to the byte where it is said to end;
-//	   else: damage
-//	apply the records, oldest segment first; no entry of a stream may be
-//	   missing in the end; sync the tail; go on in a new segment, or, after a clean end
-//	   or where there is no room for a new one, behind it
+//	end  := the first position in tail without a valid record
+//	if a valid flush record after end, or in a later segment, has a durable
+//	   watermark beyond end: report corruption
+//	follow the first frames from tail back to the oldest segment; each segment must
+//	   exist and contain only valid records up to its recorded end;
+//	   otherwise report corruption
+//	apply the records, oldest segment first, and check that no stream has a gap
+//	sync the tail
+//	continue in a new segment; after a clean shutdown, or if there is no space
+//	   for a new segment, continue in the tail
 //
-// Each record is read once, whole, so that its checksum is tested. Meanwhile the first bytes
-// of each entry are kept for callers that need no more for their replay (Options.HeadBytes,
-// Heads).
+// Each record is read once, in full, to verify its checksum. The same pass caches a prefix of each entry for callers
+// that need only the prefix for their replay (Options.HeadBytes, Heads).
 //
-// Why nothing acknowledged is lost. Let a be acknowledged, in segment s up to
-// byte b. By I4 the bytes up to b, and by I3 all segments before, are durable;
-// by I2 so is the name. If s is the tail, the scan reaches b: every record up to
-// there is valid. If a later segment t is the tail, its first frame was written, so
-// by I3 and I1 the chain back from t names s and an end at or beyond b. If s does
-// not count any more, I6 says that a frame said so, durably, before its file was
-// touched, and Release had made the index point elsewhere and copied states and
-// boundaries, durably, before that frame (two syncs: in one frame the statement
-// could survive a tear and the copies not).
+// Why no acknowledged record is lost. Suppose that an acknowledged record ends at byte b of segment s. The bytes up to
+// b are durable by I4, all earlier segments by I3, and the name of s by I2. If s is the tail, the scan reaches b,
+// because every record up to b is valid. If a later segment t is the tail, its first frame was written, so by I3 and I1
+// the chain back from t includes s with an end at or beyond b. If s was released, then by I6 a durable frame recorded
+// the release before the file was touched. Before that frame, the index had stopped pointing into s, and Release had
+// durably copied the hard states and truncation boundaries. This takes two syncs: in a single torn frame, the release
+// could survive without the copies.
 //
-// Why a torn tail is told from damage. What a power cut can take was written after the last
-// sync began. Let p be the end of what was synced. All frames written since have a durable
-// watermark of p at most (I1), whatever subset of them survives, in whatever order. The scan
-// cannot stop before p, so it stops at end >= p: no frame has a watermark beyond end, hence a
-// tear. Conversely, if a byte before p is bad and any frame written after the sync of p
-// survives, its watermark is p, beyond end: damage.
+// Why a torn tail can be distinguished from corruption. A power cut can lose only data written after the last sync
+// began. Let p be the end of the synced data. Every frame written since then has a durable watermark of at most p (I1),
+// whichever of these frames survive. The scan cannot stop before p, so it stops at end >= p. No frame has a watermark
+// beyond end, and recovery reports a torn tail. Conversely, if a byte before p is corrupt and any frame written after
+// the sync of p survives, that frame's watermark p is beyond end, and recovery reports corruption.
 //
-// What cannot be told: if the last frame that was synced is bad, and no later frame survives,
-// every reader takes that for a tear. It needs damage within 2 ms of the frame's sync and
-// before the next frame, or damage to the confirming frame as well. The loss of all files
-// behind the last synced byte is the same.
+// One case is ambiguous: if the last synced frame is corrupt and no later frame survives, it looks like a torn write.
+// This requires either corruption within 2 ms of the frame's sync and before the next frame, or corruption of the
+// confirming frame as well. Losing all files after the last synced byte has the same effect.
 //
-// Why nothing comes back. Records of an older use of a file carry another sequence number
-// (I7), and so another checksum. As for records of a torn frame of this use, the log never
-// goes on in a segment behind whose end something may lie. It goes on in a new one, whose
-// first frame says where the torn one ends, and every later recovery stops there. On a full
-// disk without a spare segment it first writes zeros, durably, over all that lies there.
+// Why stale records never reappear. Records from an earlier use of a file carry a different sequence number (I7) and
+// hence a different checksum. Records of a torn frame from the current use are harmless because the log never continues
+// in a segment that may have data past its end. It continues in a new segment, whose first frame records where the torn
+// segment ends, and every later recovery stops at that position. On a full disk without a spare segment, the log first
+// durably overwrites the rest of the torn segment with zeros.
 //
-// After a clean end nothing lies there, and the log goes on behind it, but only after a frame
-// that takes the clean end back was synced: if the next frame is torn, the end is not clean
-// any more. A file that a lost rename brings back under an old name is below oldest, or not in
-// the chain, or behind the tail with no valid first frame.
+// After a clean shutdown there is no data past the end, so the log continues in the same segment. It first syncs a
+// frame that revokes the clean-shutdown mark, so that a later torn frame cannot look like a clean end. If a lost rename
+// brings back a file under an old name, the file is below the oldest segment, or outside the chain, or after the tail
+// without a valid first frame.
 //
-// Streams that were removed, and entries that were cut, are dead by a later record. That
-// record can only be released after the segment it cuts, because segments are released
-// oldest first.
+// Removed streams and truncated entries are invalidated by a later record. Segments are released oldest first, so that
+// record outlives the records it invalidates.
 //
 // # Shared segments
 //
-// A caller that keeps entries for long need not copy them. It calls Share, stores the Places of
-// the entries durably, cuts the entries and releases the segment. The segment has then left the
-// log, but its file stays, and ReadShared reads it by position. The log does not know which bytes
-// are live. The caller frees dead bytes with Punch or Pack, and the whole file with Discard.
+// A caller that keeps entries for a long time need not copy them. It calls Share, durably stores the Places of the
+// entries, truncates the entries and releases the segment. The segment has then left the log, but its file remains, and
+// ReadShared reads it by position. The log does not know which bytes are live. The caller frees dead bytes with Punch
+// or Pack, and the whole file with Discard.
 //
 //	S1  A segment has its .shared name, durably, before Share returns. The rename is within one
 //	    directory, so a power cut leaves one name or the other.
 //	S2  A segment is shared only after a later segment has a durable frame. So the tail is never
-//	    shared, and Open learns from the tail which shared segments still count. It opens only
-//	    these, and treats them like any other segment.
+//	    shared, and Open learns from the tail which shared segments are not yet released. It
+//	    opens only those segments, and treats them like any other segment.
 //	S3  Open never reuses a file that has a .shared or .packed name.
 //	S4  A position in a segment never changes its meaning. A packed file begins with a table that
 //	    translates positions, so the caller's references need no update.
 //	S5  A packed file is synced, and its name is durable, before the original is removed.
 //
-// Why a stored Place stays readable. The bytes were durable when the segment was sealed (I3). The
-// caller stores the Place after Share, so the name is durable as well (S1). While the segment
-// counts, I5 protects the bytes. Afterwards only Punch, Pack and Discard touch the file (I6, S3).
-// Punch frees only whole pages that no live extent touches, so it does not matter which holes
-// survive a power cut. After a power cut in Pack the original, the packed file or both exist (S5),
-// and each has all live extents. A power cut may also undo a Discard: the file returns as a shared
-// segment without references, and the caller discards it again.
+// Why a stored Place stays readable. The bytes were durable when the segment was sealed (I3). The caller stores the
+// Place after Share, so the name is durable as well (S1). Until the segment is released, I5 protects the bytes.
+// Afterwards only Punch, Pack and Discard touch the file (I6, S3). Punch frees only whole pages that no live extent
+// touches, so it does not matter which holes survive a power cut. After a power cut during Pack, the original, the
+// packed file or both exist (S5), and each has all live extents. A power cut may also undo a Discard: the file
+// reappears as a shared segment without references, and the caller discards it again.
 //
-// A discarded file without holes becomes a spare. It is written space, so it needs no zeros.
+// A discarded file without holes becomes a spare. It is already fully written, so it needs no zero-filling.
 //
-// A packed file, little endian: magic "dyno-pak"; crc32c u32 of the rest of the table, which starts
-// from crc32c(log id, sequence number); the number of extents u32; for each extent, in ascending
-// order, its position u32 and its bytes u32; zeros to the end of the page; the extents back to back.
+// A packed file is little endian: magic "dyno-pak"; crc32c u32 of the rest of the table, seeded with crc32c(log id,
+// sequence number); the number of extents u32; for each extent, in ascending order, its position u32 and its size u32;
+// zeros to the end of the page; the extents back to back.
 //
 // # Failure
 //
-// After a failed write or fdatasync it is unknown what is on the disk, and the
-// kernel forgets the error with the first report. So the log ends: one sticky
-// error for all that waits and all that comes, nothing tried again. A full disk
-// is met when a spare is made, or filled, and ends nothing: Append without Reserve is refused
-// (ErrDiskFull) when only one segment is left, and the pool tries once a second.
+// After a failed write or fdatasync the content of the disk is unknown, and the kernel reports the error only once. The
+// log therefore fails permanently: all pending and future operations get the same sticky error, and nothing is retried.
+// A full disk is not fatal, because it is detected while a spare is created or zero-filled. When only one segment is
+// left, an Append without Reserve fails with ErrDiskFull, and the pool retries once a second.
 //
-// One segment is kept back, so that a full disk does not end the node: what Raft has
-// numbered must be stored. All that can be on its way at a time fits into that segment
-// (Options.QueueBytesMax, and DrainBytesMax of engine/multiraft). Changes of the metadata go
-// there, too: a flood of new topics could fill it, and end the node.
+// One segment is reserved so that a full disk does not stop the node: entries to which Raft has assigned an index must
+// be stored. All data that can be in flight at one time fits into that segment (Options.QueueBytesMax, and
+// DrainBytesMax in engine/multiraft). Metadata changes also use the reserve, so a flood of new topics could fill it and
+// stop the node.
 //
-// # Why it writes as it does
+// # Write strategy
 //
-// No timer gathers records. What arrives during a sync is the next frame, so frames grow
-// with the load and a lone record never waits. After several submissions were answered the
-// flusher yields once: what is submitted in answer joins the next frame.
+// There is no batching timer. The records that arrive during a sync form the next frame, so frames grow with the load
+// and a lone record never waits. After acknowledging several submissions the flusher yields once, so that submissions
+// triggered by those acknowledgements join the next frame.
 //
-// The flusher copies a frame's records together and writes them past the page cache. On a
-// virtual machine a page that is new to the cache may cost more than the copy. So written,
-// the log has 0.96x to 1.23x of what a raw loop has on written space
-// (20261220.01-fsync-part). Options.Buffered is for machines whose page cache is cheap.
+// The flusher copies a frame's records into one buffer and writes it with direct I/O. On a virtual machine, a new page
+// in the page cache may cost more than the copy. This way the log reaches 0.96x to 1.23x the throughput of a raw write
+// loop on previously written space (20261220.01-fsync-part). Options.Buffered is for machines whose page cache is
+// cheap.
 //
-// To write and sync by one call (RWF_DSYNC) gains nothing, as far as short windows on two
-// shared cores can show.
+// Writing and syncing in one call (RWF_DSYNC) showed no gain in short measurements on two shared cores.
 //
-// # What it costs
+// # Overhead
 //
-// Per record 48 bytes and up to 7 of padding, per frame 80 bytes and the rest of
-// a page; 8 bytes of memory per live entry and about 300 per stream. See
-// BenchmarkGroupCommit and BenchmarkRecovery.
+// Each record adds 48 bytes and up to 7 bytes of padding. Each frame adds 80 bytes and is padded to a full page. The
+// index uses 8 bytes of memory per live entry and about 300 per stream. See BenchmarkGroupCommit and BenchmarkRecovery.
 //
 // Read next: flusher.go (the loop), frame.go (the format), zeros.go, index.go, recover.go,
 // share.go, and crash_test.go and share_test.go, which cut the power at every call.

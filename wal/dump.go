@@ -8,17 +8,16 @@ import (
 	"dyno/wal/vfs"
 )
 
-// DumpOptions says how much Dump prints.
+// DumpOptions selects how much Dump prints.
 type DumpOptions struct {
-	Frames  bool   // every flush header
-	Records bool   // every record too
+	Frames  bool   // print every flush header
+	Records bool   // also print every record
 	Stream  uint64 // records of this stream only; 0 means all
 }
 
-// Dump prints what the log in dir holds: its segments in order, their frames
-// and records, and the verdict on its end. It takes no lock and changes
-// nothing; a log in use may look torn. Damage is printed where it is found and
-// returned as a *DamageError after all that can be read has been printed.
+// Dump prints the log in dir: its segments in order, their frames and records, and a verdict on how the log ends. It
+// takes no lock and modifies nothing, so a log that is in use may look torn. If Dump finds corruption, it reports the
+// position, prints everything else that is readable, and returns a *DamageError.
 func Dump(w io.Writer, fsys vfs.FS, dir string, opts DumpOptions) error {
 	o := Options{FS: fsys, Dir: dir, ReadOnly: true}
 	o.setDefaults()
@@ -31,13 +30,13 @@ func Dump(w io.Writer, fsys vfs.FS, dir string, opts DumpOptions) error {
 	if _, err := r.identify(); err != nil {
 		return fmt.Errorf("wal: dump %s: %w", dir, err)
 	}
-	defer r.abandon()
+	defer r.closeAll()
 	d := &dumper{w: w, r: r, opts: opts}
 	damage := d.run()
 	return errors.Join(damage, d.err)
 }
 
-// dumper prints; the first write error stays in err and silences the rest.
+// dumper holds the state of one Dump. It keeps the first write error in err and prints nothing after that.
 type dumper struct {
 	w    io.Writer
 	r    *recovery
@@ -79,12 +78,12 @@ func (d *dumper) run() error {
 		d.printf("verdict: DAMAGED: %v\n", damage)
 		return damage
 	}
-	d.printf("verdict: %s\n", r.ending())
+	d.printf("verdict: %s\n", r.describeEnd())
 	return nil
 }
 
-// ending says how the log ends.
-func (r *recovery) ending() string {
+// describeEnd describes how the log ends.
+func (r *recovery) describeEnd() string {
 	if r.tail < 0 {
 		return "empty"
 	}
@@ -92,28 +91,27 @@ func (r *recovery) ending() string {
 	alone := r.end.lastPos+flushBytes == r.end.end
 	switch {
 	case r.end.torn:
-		return fmt.Sprintf("torn tail: %s (%s); nothing behind it was durable", at, r.end.why)
+		return fmt.Sprintf("torn tail: %s (%s); nothing after it was durable", at, r.end.why)
 	case alone && r.end.last.flags&flagClean != 0:
 		return "closed cleanly: " + at
 	case alone && r.end.last.durable == point{r.all[r.tail].seq, r.end.lastPos}:
 		return "confirmed: " + at
 	}
-	return "not confirmed: " + at + "; damage to the last frame could not be told from a tear"
+	return "not confirmed: " + at + "; corruption of the last frame would look like a torn write"
 }
 
-// segment prints one file; counts says that it is part of the log, which then
-// ends in it at limit.
-func (d *dumper) segment(i int, s *segment, limit int64, counts bool) error {
+// segment prints one segment file. If inLog is set, the segment is part of the log and must end at limit.
+func (d *dumper) segment(i int, s *segment, limit int64, inLog bool) error {
 	ff := d.r.first[i]
 	if !ff.ok {
-		d.printf("segment %d: %d bytes, not begun\n", s.seq, s.size)
+		d.printf("segment %d: %d bytes, no valid first frame\n", s.seq, s.size)
 		return nil
 	}
-	if !counts && s.seq < d.r.oldest {
+	if !inLog && s.seq < d.r.oldest {
 		d.printf("segment %d: %d bytes, released\n", s.seq, s.size)
 		return nil
 	}
-	if !counts {
+	if !inLog {
 		limit = s.size
 	}
 	keep := keepRecords
@@ -132,10 +130,10 @@ func (d *dumper) segment(i int, s *segment, limit int64, counts bool) error {
 	if ff.flags&flagAllocated != 0 {
 		space = "allocated"
 	}
-	d.printf("segment %d: %d bytes of %s space, %d used, %d records, %s, oldest that counts %d\n",
+	d.printf("segment %d: %d bytes of %s space, %d used, %d records, %s, oldest unreleased segment %d\n",
 		s.seq, s.size, space, sc.end, len(sc.records), after, ff.oldest)
 	d.frames(&sc)
-	if counts && sc.end != limit {
+	if inLog && sc.end != limit {
 		e := &DamageError{File: s.name, Pos: sc.end, Reason: sc.why}
 		d.printf("  DAMAGE at byte %d: %s, but it was durable up to byte %d\n", sc.end, sc.why, limit)
 		return e
@@ -183,7 +181,7 @@ func (d *dumper) record(c *scannedRecord) {
 	}
 }
 
-// String names a kind as Dump prints it.
+// String returns the name that Dump prints for the kind.
 func (k Kind) String() string {
 	switch k {
 	case KindEntry:

@@ -11,12 +11,12 @@ func (w *flusher) add(a *Append) {
 	switch {
 	case err != nil:
 	case a.op != nil:
-		// The log's own work composes its records from what is visible, so all
-		// that came before must be.
+		// An internal operation builds its records from the visible state, so all earlier submissions must be visible
+		// first.
 		w.flush()
-		w.own = true
+		w.internal = true
 		err = a.op(w)
-		w.own = false
+		w.internal = false
 	default:
 		err = w.addRecords(a)
 	}
@@ -32,17 +32,18 @@ func (w *flusher) addRecords(a *Append) error {
 	}
 	for i := range a.Records {
 		r := &a.Records[i]
-		h := header{dataSum: a.sums[i], summed: i > 0 || !a.deferSum, kind: r.Kind, typ: r.Type, stream: r.Stream, index: r.Index, term: r.Term}
+		h := header{dataSum: a.sums[i], summed: i > 0 || !a.deferSum, kind: r.Kind, typ: r.Type, stream: r.Stream,
+			index: r.Index, term: r.Term}
 		if err := w.encode(&h, r.Data, r.Vote, a.Reserve); err != nil {
 			return err
 		}
 		w.sync = w.sync || a.Sync
 	}
-	w.sync = w.sync || a.Sync // one without records is a barrier
+	w.sync = w.sync || a.Sync // an Append without records acts as a barrier
 	return nil
 }
 
-// admit refuses what does not fit its streams or the disk; nothing of a refused
+// admit rejects a submission that does not continue its streams or does not fit on the disk. No record of a rejected
 // submission is written.
 func (w *flusher) admit(a *Append) error {
 	if err := w.reserveRoom(a); err != nil {
@@ -57,18 +58,18 @@ func (w *flusher) admit(a *Append) error {
 	return nil
 }
 
-// undoAdmit takes back what records noted about their streams. It first makes all that was
-// admitted before visible, so the expected state of a stream equals the visible one.
+// undoAdmit reverts the effect of records on the expected state of their streams. It first flushes all previously
+// admitted records, so that the expected state can be reset to the visible state.
 func (w *flusher) undoAdmit(records []Record) {
 	w.flush()
 	for i := range records {
 		st := w.stream(records[i].Stream)
 		st.nextFirst, st.nextLast, st.nextRemoved = st.first, st.last, !st.live
-		w.forget(st)
+		w.dropIfRemoved(st)
 	}
 }
 
-// stream finds or makes the stream with that id.
+// stream returns the stream with the given ID, creating it if necessary.
 func (w *flusher) stream(id uint64) *stream {
 	l := w.l
 	st := l.streams[id] // no lock: no other goroutine changes the map
@@ -81,8 +82,8 @@ func (w *flusher) stream(id uint64) *stream {
 	return st
 }
 
-// forget drops a stream that is removed, unless a record under way creates it again.
-func (w *flusher) forget(st *stream) {
+// dropIfRemoved deletes a removed stream from the map, unless a pending record recreates it.
+func (w *flusher) dropIfRemoved(st *stream) {
 	if st.live || !st.nextRemoved {
 		return
 	}
@@ -91,8 +92,7 @@ func (w *flusher) forget(st *stream) {
 	delete(w.l.streams, st.id)
 }
 
-// reserveRoom makes sure that every record of a has its place before the first
-// is written.
+// reserveRoom makes sure that there is segment space for every record of a before the first one is written.
 func (w *flusher) reserveRoom(a *Append) error {
 	if w.onReserve {
 		w.onReserve = w.l.pool.exhausted()
@@ -100,11 +100,11 @@ func (w *flusher) reserveRoom(a *Append) error {
 			return ErrDiskFull
 		}
 	}
-	frames := 4 + 2*a.bytes/w.l.opts.WriteBytesMax // more than half of each is full
+	frames := 4 + 2*a.bytes/w.l.opts.WriteBytesMax // an upper bound: on average, frames are at least half full
 	if w.seg != nil && w.pos+w.bytes+a.bytes+frames*flushBytes <= w.seg.size-tailBytes {
 		return nil
 	}
-	// The same steps that encode will take.
+	// Simulate the steps that encode will take.
 	pos, frame, size, taken := w.pos, w.bytes, int64(0), 0
 	if w.seg != nil {
 		size = w.seg.size
@@ -130,8 +130,8 @@ func (w *flusher) reserveRoom(a *Append) error {
 	return nil
 }
 
-// fits says whether a record goes into a frame of that size at pos. A record
-// larger than a write has a frame of its own.
+// fits reports whether a record fits into the frame at pos, given the current sizes of the frame and the segment. A
+// record larger than WriteBytesMax gets a frame of its own.
 func (w *flusher) fits(pos, frame int64, payload int, size int64) bool {
 	n := recordBytes(payload)
 	if frame > 0 && frame+n > w.l.opts.WriteBytesMax {
@@ -149,22 +149,21 @@ func payloadBytes(r *Record) int {
 	return len(r.Data)
 }
 
-// encode puts one record into the frame, flushing and changing segments as needed.
-// It sets h.size, and unless h.summed is set the checksum; a state record's payload is
-// the vote.
+// encode adds one record to the frame, flushing and rotating segments as needed. It sets h.size, and computes the
+// payload checksum unless h.summed is set. The payload of a state record is the vote.
 func (w *flusher) encode(h *header, data []byte, vote uint64, reserve bool) error {
 	if h.kind == KindState {
 		binary.LittleEndian.PutUint64(w.vote[:], vote)
 		data, h.dataSum, h.summed = w.vote[:], sum(w.vote[:]), true
 	}
 	n := len(data)
-	if err := w.open(n, reserve); err != nil {
+	if err := w.ensureFrame(n, reserve); err != nil {
 		return err
 	}
 	h.size = uint32(n)
 	pos, total := w.pos+w.bytes, recordBytes(n)
 	at := w.alloc(headerBytes)
-	if w.copies(total) {
+	if w.shouldCopy(total) {
 		if err := w.copyPayload(h, data); err != nil {
 			return err
 		}
@@ -179,28 +178,29 @@ func (w *flusher) encode(h *header, data []byte, vote uint64, reserve bool) erro
 	clear(w.alloc(int(total) - headerBytes - n))
 	w.bytes += total
 	w.payload += int64(n)
-	w.records = append(w.records, frameRecord{w.stream(h.stream), change{kind: h.kind, index: h.index, term: h.term, vote: vote,
-		at: entryPos{at: uint32(pos / alignBytes), size: h.size}}})
+	w.records = append(w.records, frameRecord{w.stream(h.stream), change{
+		kind: h.kind, index: h.index, term: h.term, vote: vote,
+		at: entryPos{at: uint32(pos / alignBytes), size: h.size},
+	}})
 	return nil
 }
 
-// copies says whether a payload is copied beside its header. A direct write
-// takes one aligned piece of memory, so there all are, but for a record that has
-// a frame of its own because it is larger than a write.
-func (w *flusher) copies(total int64) bool {
+// shouldCopy reports whether a payload is copied into the arena after its header. A direct write needs one aligned
+// buffer, so with direct I/O every payload is copied, except that of a record larger than WriteBytesMax.
+func (w *flusher) shouldCopy(total int64) bool {
 	if w.l.opts.Buffered {
 		return total <= copyBytesMax
 	}
 	return flushBytes+total <= w.l.opts.WriteBytesMax
 }
 
-// open makes sure that a frame is under way that takes a record with n bytes of
-// payload.
-func (w *flusher) open(n int, reserve bool) error {
+// ensureFrame makes sure that the current frame has space for a record with n bytes of payload, starting a new frame or
+// segment if necessary.
+func (w *flusher) ensureFrame(n int, reserve bool) error {
 	if w.bytes > 0 && !w.fits(w.pos, w.bytes, n, w.seg.size) {
 		w.flush()
-		if !w.own {
-			w.rest()
+		if !w.internal {
+			w.pause()
 		}
 	}
 	if err := w.l.Err(); err != nil {
@@ -210,36 +210,36 @@ func (w *flusher) open(n int, reserve bool) error {
 		return nil
 	}
 	if w.seg == nil || !w.fits(w.pos, 0, n, w.seg.size) {
-		if int64(n) > w.l.RecordBytesMax() { // of a log with larger segments before
-			return fmt.Errorf("an entry of %d bytes, at most %d fit: %w", n, w.l.RecordBytesMax(), ErrTooLarge)
+		if int64(n) > w.l.RecordBytesMax() { // the entry was written when the log had larger segments
+			return fmt.Errorf("entry of %d bytes exceeds the limit of %d: %w", n, w.l.RecordBytesMax(), ErrTooLarge)
 		}
 		if err := w.rotate(reserve); err != nil {
 			return err
 		}
 	}
-	w.begin()
+	w.beginFrame()
 	return nil
 }
 
-// begin starts a frame with room for its flush header, which write fills in.
-func (w *flusher) begin() {
+// beginFrame starts a frame and leaves space for its flush header, which write fills in.
+func (w *flusher) beginFrame() {
 	w.arena, w.iov = append(w.arena[:0], w.page...), w.iov[:0]
 	w.pieceStart = len(w.arena)
 	w.alloc(flushBytes)
 	w.bytes = flushBytes
 }
 
-// alloc gives the next n bytes of the arena.
+// alloc returns the next n bytes of the arena.
 func (w *flusher) alloc(n int) []byte {
 	k := len(w.arena)
 	if k+n > cap(w.arena) {
-		panic(fmt.Sprintf("BUG: wal: frame of %d bytes needs more than an arena of %d", w.bytes, cap(w.arena)))
+		panic(fmt.Sprintf("BUG: wal: frame of %d bytes overflows the arena of %d bytes", w.bytes, cap(w.arena)))
 	}
 	w.arena = w.arena[:k+n]
 	return w.arena[k : k+n : k+n]
 }
 
-// closePiece appends what lies in the arena behind the last piece to the frame's pieces.
+// closePiece appends the arena bytes that follow the last piece to w.iov.
 func (w *flusher) closePiece() {
 	if k := len(w.arena); k > w.pieceStart {
 		w.iov = append(w.iov, w.arena[w.pieceStart:k:k])
@@ -247,8 +247,8 @@ func (w *flusher) closePiece() {
 	}
 }
 
-// rotate goes over to a new segment. The old one is synced first, because the first frame of
-// the new one states where the old one ends, and recovery takes that as durable.
+// rotate switches to a new segment. It syncs the old segment first, because the first frame of the new segment records
+// where the old one ends, and recovery treats that position as durable.
 func (w *flusher) rotate(reserve bool) error {
 	if w.dirty {
 		if err := w.syncSegment(); err != nil {

@@ -7,7 +7,7 @@ import (
 	"dyno/wal/vfs"
 )
 
-// Mutant breaks the log that is opened with the options it returns.
+// Mutant returns o with the mutant m enabled.
 func Mutant(o Options, m mutant) Options {
 	o.mut = m
 	return o
@@ -47,7 +47,7 @@ func DurableByte(fsys vfs.FS, dir string, pick uint64) (name string, pos int64, 
 	if r.list() != nil || r.findTail() != nil || r.tail < 0 || r.linkSegments() != nil {
 		return "", 0, false
 	}
-	defer r.abandon()
+	defer r.closeAll()
 	p := r.end.last.durable
 	i := int(pick % uint64(len(r.chain)))
 	s, limit := r.all[r.chain[i]], r.limits[i]
@@ -63,7 +63,7 @@ func DurableByte(fsys vfs.FS, dir string, pick uint64) (name string, pos int64, 
 	return s.name, int64(pick>>8) % limit & (1<<62 - 1), true
 }
 
-// QueueLocked says whether submissions are blocked, and not only for a moment.
+// QueueLocked reports whether the queue's mutex is held for more than a moment.
 func QueueLocked(l *Log) bool {
 	for range 100 {
 		if l.queue.mu.TryLock() {
@@ -75,8 +75,8 @@ func QueueLocked(l *Log) bool {
 	return true
 }
 
-// ToPageEnd is the payload of one entry whose frame, and the confirmation behind it, end
-// where a page does.
+// ToPageEnd returns the payload size for which a single-entry frame and its confirmation end exactly at a page
+// boundary.
 func ToPageEnd(l *Log) int {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

@@ -15,7 +15,7 @@ import (
 	"dyno/wal/vfs"
 )
 
-// onSegments restricts a plan to calls on files of the log proper.
+// onSegments restricts a plan to calls on segment files.
 func onSegments(p vfs.Plan) vfs.Plan {
 	return func(c vfs.Call) vfs.Fault {
 		if !strings.HasSuffix(c.Name, ".wal") {
@@ -25,7 +25,7 @@ func onSegments(p vfs.Plan) vfs.Plan {
 	}
 }
 
-// counted numbers the calls it passes on to p by itself.
+// counted calls p for each call of op, with its own count of those calls.
 func counted(op vfs.Op, p func(nth int) vfs.Fault) vfs.Plan {
 	var mu sync.Mutex
 	n := 0
@@ -40,9 +40,8 @@ func counted(op vfs.Op, p func(nth int) vfs.Fault) vfs.Plan {
 	})
 }
 
-// TestFailureIsSticky: the first failed write or sync ends the log. Nothing is
-// tried again, all waiters and all that follow get the same error, and what was
-// acknowledged before is there after a reopen.
+// TestFailureIsSticky checks that the first failed write or sync fails the log permanently. Nothing is retried, all
+// pending and later submissions get the same error, and previously acknowledged records survive a reopen.
 func TestFailureIsSticky(t *testing.T) {
 	for name, c := range map[string]struct {
 		op    vfs.Op
@@ -85,7 +84,7 @@ func TestFailureIsSticky(t *testing.T) {
 			if err := l.Release(1); !errors.Is(err, wal.ErrFailed) {
 				t.Fatalf("release after the failure: %v", err)
 			}
-			wantEntries(t, l, 1, 1, 21, 1, 100) // reading goes on
+			wantEntries(t, l, 1, 1, 21, 1, 100) // reads still work
 			if err := l.Close(); !errors.Is(err, wal.ErrFailed) {
 				t.Fatalf("close: %v", err)
 			}
@@ -101,7 +100,7 @@ func TestFailureIsSticky(t *testing.T) {
 	}
 }
 
-// TestFailureReachesAllWaiters holds a sync back, queues behind it, lets it fail.
+// TestFailureReachesAllWaiters blocks a sync, queues submissions behind it, and then fails the sync.
 func TestFailureReachesAllWaiters(t *testing.T) {
 	gate := make(chan struct{})
 	held := make(chan struct{})
@@ -118,7 +117,8 @@ func TestFailureReachesAllWaiters(t *testing.T) {
 	must(t, do(l, entry(1, 1, 1, 100)))
 	errs := make(chan error, 100)
 	submit := func(i uint64) error {
-		return l.Submit(&wal.Append{Records: []wal.Record{entry(1, i, 1, 1000)}, Sync: i%2 == 0, Done: func(err error) { errs <- err }})
+		return l.Submit(&wal.Append{Records: []wal.Record{entry(1, i, 1, 1000)}, Sync: i%2 == 0,
+			Done: func(err error) { errs <- err }})
 	}
 	must(t, submit(2))
 	<-held
@@ -130,7 +130,7 @@ func TestFailureReachesAllWaiters(t *testing.T) {
 	for l.Stats().QueueFull == 0 {
 		select {
 		case err := <-blocked:
-			t.Fatalf("a full queue let a submission in: %v", err)
+			t.Fatalf("a full queue accepted a submission: %v", err)
 		default:
 		}
 	}
@@ -145,8 +145,7 @@ func TestFailureReachesAllWaiters(t *testing.T) {
 	}
 }
 
-// TestDoneWaitsForSync: no answer leaves before the sync is through, and none
-// before those submitted earlier.
+// TestDoneWaitsForSync checks that Done is called only after the sync completes, and in submission order.
 func TestDoneWaitsForSync(t *testing.T) {
 	g := vfs.NewGate(vfs.OpDatasync)
 	fsys := vfs.NewFaulty(vfs.NewMem(1), onSegments(g.Plan))
@@ -171,13 +170,13 @@ func TestDoneWaitsForSync(t *testing.T) {
 	}
 	select {
 	case i := <-order:
-		t.Fatalf("append %d was answered before its sync", i)
+		t.Fatalf("append %d was acknowledged before its sync", i)
 	default:
 	}
 	g.Open()
 	for want := range 6 {
 		if got := <-order; got != want {
-			t.Fatalf("answer %d came in place of %d", got, want)
+			t.Fatalf("append %d was acknowledged, want %d", got, want)
 		}
 	}
 }
@@ -189,7 +188,8 @@ func TestNoSyncNoSync(t *testing.T) {
 	before := l.Stats().Syncs
 	done := make(chan error, 1)
 	for range 10 {
-		must(t, l.Submit(&wal.Append{Records: []wal.Record{{Stream: 1, Kind: wal.KindState, Term: 1, Index: 1}}, Done: func(err error) { done <- err }}))
+		must(t, l.Submit(&wal.Append{Records: []wal.Record{{Stream: 1, Kind: wal.KindState, Term: 1, Index: 1}},
+			Done: func(err error) { done <- err }}))
 		must(t, <-done)
 	}
 	if n := l.Stats().Syncs; n != before {
@@ -201,8 +201,8 @@ func TestNoSyncNoSync(t *testing.T) {
 	}
 }
 
-// TestDiskFull fills the disk: new work is refused without harm, what may use
-// the reserve goes on, and room that comes back is used.
+// TestDiskFull fills the disk. New work must be rejected without harm, submissions with Reserve must succeed, and freed
+// space must be used again.
 func TestDiskFull(t *testing.T) {
 	m := vfs.NewMem(1)
 	o := small(m, "/wal")
@@ -220,7 +220,7 @@ func TestDiskFull(t *testing.T) {
 		t.Fatalf("entry %d: %v, Full %v", i, err, l.Full())
 	}
 	if l.Err() != nil {
-		t.Fatalf("a full disk ended the log: %v", l.Err())
+		t.Fatalf("a full disk failed the log: %v", l.Err())
 	}
 	if err := do(l, entry(1, i, 1, 9000)); !errors.Is(err, wal.ErrDiskFull) {
 		t.Fatalf("again: %v", err)
@@ -228,14 +228,15 @@ func TestDiskFull(t *testing.T) {
 	wantEntries(t, l, 1, 1, i, 1, 9000)
 	reserve := func(r wal.Record) error {
 		done := make(chan error, 1)
-		must(t, l.Submit(&wal.Append{Records: []wal.Record{r}, Sync: true, Reserve: true, Done: func(err error) { done <- err }}))
+		must(t, l.Submit(&wal.Append{Records: []wal.Record{r}, Sync: true, Reserve: true,
+			Done: func(err error) { done <- err }}))
 		return <-done
 	}
 	for k := uint64(0); k < 3; k++ {
-		must(t, reserve(entry(1, i+k, 1, 9000))) // runs over into the reserve
+		must(t, reserve(entry(1, i+k, 1, 9000))) // overflows into the reserve
 	}
 	if err := do(l, entry(2, 1, 1, 1)); !errors.Is(err, wal.ErrDiskFull) {
-		t.Fatalf("ordinary work in the reserve: %v", err)
+		t.Fatalf("append without Reserve while on the reserve: %v", err)
 	}
 	in, _ := l.Oldest()
 	must(t, reserve(wal.Record{Stream: 1, Kind: wal.KindTruncateBefore, Index: in.Runs[0].Last + 1, Term: 1}))
@@ -253,13 +254,13 @@ func TestDiskFull(t *testing.T) {
 	wantEntries(t, l, 1, in2.First, i+3, 1, 9000)
 }
 
-// TestOpenOnFullDisk: what is there can be read, and the log says it is full.
+// TestOpenOnFullDisk checks that a log on a full disk can be read and reports Full.
 func TestOpenOnFullDisk(t *testing.T) {
 	m := vfs.NewMem(1)
 	o := small(m, "/wal")
 	l := mustOpen(t, o)
 	must(t, do(l, entries(1, 1, 11, 1, 100)...))
-	c := m.Crash(3) // not closed cleanly: the next one needs a segment
+	c := m.Crash(3) // not closed cleanly, so the next Open needs a new segment
 	must(t, l.Close())
 	names, err := c.List("/wal")
 	must(t, err)
@@ -294,7 +295,7 @@ func TestLockOfOtherProcess(t *testing.T) {
 	if dir := os.Getenv("WAL_TEST_LOCKED"); dir != "" {
 		_, err := wal.Open(small(vfs.OS(), dir))
 		if !errors.Is(err, vfs.ErrLocked) {
-			t.Fatalf("open beside the other process: %v", err)
+			t.Fatalf("open while the other process holds the lock: %v", err)
 		}
 		return
 	}
@@ -332,11 +333,13 @@ func TestFormat(t *testing.T) {
 		text   string
 	}{
 		"newer": {func(b []byte) []byte { b[8] = 3; return b }, wal.ErrFormat,
-			"says version 3, this program knows 1 to 2 only"},
-		"foreign": {func(b []byte) []byte { return []byte("something else") }, wal.ErrFormat, "is not the mark of a dyno log"},
-		"empty":   {func(b []byte) []byte { return nil }, wal.ErrFormat, "is not the mark of a dyno log"},
-		"damaged": {func(b []byte) []byte { b[20] ^= 1; return b }, wal.ErrCorrupt, "checksum of the format mark"},
-		"cut":     {func(b []byte) []byte { return b[:30] }, wal.ErrCorrupt, "checksum of the format mark"},
+			"has version 3, but this program supports only versions 1 to 2"},
+		"foreign": {func(b []byte) []byte {
+			return []byte("something else")
+		}, wal.ErrFormat, "is not the format file of a dyno log"},
+		"empty":   {func(b []byte) []byte { return nil }, wal.ErrFormat, "is not the format file of a dyno log"},
+		"damaged": {func(b []byte) []byte { b[20] ^= 1; return b }, wal.ErrCorrupt, "checksum of the format file"},
+		"cut":     {func(b []byte) []byte { return b[:30] }, wal.ErrCorrupt, "checksum of the format file"},
 	} {
 		if err := mark(c.change); !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.text) {
 			t.Errorf("%s: %v", name, err)
@@ -348,7 +351,7 @@ func TestFormat(t *testing.T) {
 	must(t, err)
 	must(t, f.Close())
 	if _, err := wal.Open(small(m, "/wal")); !errors.Is(err, wal.ErrFormat) {
-		t.Errorf("segments without a mark: %v", err)
+		t.Errorf("segments without a FORMAT file: %v", err)
 	}
 }
 

@@ -8,65 +8,64 @@ import (
 	"dyno/wal/vfs"
 )
 
-// flusher is the log's writer: one goroutine, which owns every field here and
-// is the only one that changes the index and the list of segments.
+// flusher is the log's writer. It runs on one goroutine, which owns all its fields and is the only goroutine that
+// changes the index and the list of segments.
 //
 //	for set := take everything queued {
 //	    for each submission, in order:
-//	        check it against what was admitted before it
+//	        check it against the submissions admitted before it
 //	        encode its records into the frame; when the frame is full: flush
-//	    flush; rest if the log is beyond its limit (pace.go)
+//	    flush; pause if the log exceeds its size limit (pace.go)
 //	}
-//	flush = write the frame, or what is not written yet (overlap.go); one
+//	flush = write the frame, or its unwritten remainder (overlap.go); one
 //	        fdatasync if any submission of the frame asked for it; make the
 //	        records visible; call Done, in order
 //
-// No timer: what arrives during one sync is the next frame, so the batch grows with the load
-// and with the disk's slowness by itself. After confirmAfter without a submission the last
-// frame is confirmed by a frame without records that states the durable watermark (confirm),
-// without a sync. Confirming at once would cost a client that waits for each answer a tenth of
-// its rate (4 KiB, one in flight: 120 against 109 us).
+// There is no batching timer: the submissions that arrive during one sync form the next frame, so batches grow with the
+// load and with the disk's latency. After confirmAfter without a submission, confirm writes an empty, unsynced frame
+// that records the durable watermark. Confirming immediately would cost a client that waits for each acknowledgement a
+// tenth of its throughput (4 KiB, one in flight: 120 us instead of 109 us).
 type flusher struct {
 	l *Log
 
-	seg           *segment   // where the next frame goes; nil until the first one
-	next          []*segment // taken for a submission that needs several
-	pos           int64      // of the next frame in seg
-	prev          point      // where the log before seg ends; stated by seg's first frame
-	durable       point      // durable watermark: all before it is synced; every frame states it
-	oldest        uint64     // first segment that counts
-	dirty         bool       // written to seg since its last sync
-	intoAllocated bool       // some of that into space that is only allocated
-	// confirmed: the watermark on disk covers all that is durable.
+	seg           *segment   // current segment; nil before the first frame
+	next          []*segment // segments taken from the pool in advance by reserveRoom
+	pos           int64      // position of the next frame in seg
+	prev          point      // end of the previous segment; recorded in seg's first frame
+	durable       point      // durable watermark: everything before it is synced; recorded in every frame
+	oldest        uint64     // oldest segment that is not released
+	dirty         bool       // seg was written since its last sync
+	intoAllocated bool       // some of those writes went to unwritten space
+	// confirmed is true if the watermark on disk covers all durable data.
 	confirmed bool
-	onReserve bool          // seg is the one kept back for a full disk
-	owed      time.Duration // what rest has still to wait
-	paced     int64         // bytes of frames that rest knows of
-	own       bool          // the log's own work is being encoded: it does not rest
+	onReserve bool          // seg is the segment reserved for a full disk
+	pauseDue  time.Duration // pause time that is due but not yet taken
+	paced     int64         // frame bytes that pause has already accounted for
+	internal  bool          // an internal operation is being encoded; do not pause
 
 	// The frame being encoded, at pos.
-	bytes       int64         // its size so far, the flush header included; 0: no frame
-	arena       []byte        // what is copied: headers, payloads, padding; see newFlusher
+	bytes       int64         // size so far, including the flush header; 0 if there is no frame
+	arena       []byte        // buffer for headers, copied payloads and padding; see newFlusher
 	pieceStart  int           // arena[:pieceStart] is in iov already
 	iov         [][]byte      // the frame's pieces in order, the flush header first
-	sync        bool          // a submission in it asked for a sync
-	records     []frameRecord // its records
-	acks        []ack         // submissions that end with it
-	queuedBytes int64         // queue bytes that end with it
-	payload     int64         // payload bytes in it
-	overlapped  overlapped    // what of it is being written already; zero: nothing
+	sync        bool          // a submission in the frame requested a sync
+	records     []frameRecord // records in the frame
+	acks        []ack         // submissions that the frame completes
+	queuedBytes int64         // queue bytes of those submissions
+	payload     int64         // payload bytes in the frame
+	overlapped  overlapped    // the part whose write has already started; zero if none
 
-	overlaps bool // what was taken from the queue is one submission, a lone large record
+	overlaps bool // the current batch is a single large record, so writes may overlap with encoding
 
-	vote  [voteBytes]byte // scratch of encode
+	vote  [voteBytes]byte // scratch space for encode
 	stall *time.Timer     // reports a sync that hangs
 
-	// page is what the last page of seg holds before pos: a direct write begins
-	// at a page, so it writes these bytes again, unchanged. Empty when buffered.
+	// page holds the bytes of seg from the last page boundary up to pos. A direct write starts at a page boundary, so
+	// it rewrites these bytes unchanged. It is empty in buffered mode.
 	page []byte
 }
 
-// frameRecord is a record of the frame under way.
+// frameRecord is a record of the current frame.
 type frameRecord struct {
 	st *stream
 	change
@@ -79,16 +78,16 @@ type ack struct {
 
 var zeroPage [pageBytes]byte
 
-// stallAfter is how long a sync may take before the caller is told.
+// stallAfter is how long a sync may take before a sync_stall notice is sent.
 const stallAfter = time.Second
 
-// newFlusher makes the arena: a frame of WriteBytesMax with the page it begins
-// in and the page it ends in, aligned for a direct write.
+// newFlusher returns a flusher whose arena is aligned for direct I/O and holds a frame of WriteBytesMax plus the
+// partial pages at both ends.
 func newFlusher(l *Log) *flusher {
 	n := min(l.opts.WriteBytesMax, l.opts.SegmentBytes) + 4*pageBytes
 	w := &flusher{l: l, arena: vfs.Aligned(int(n))[:0], page: make([]byte, 0, pageBytes)}
 	w.stall = time.AfterFunc(stallAfter, func() {
-		l.opts.Notice(Notice{Kind: "sync_stall", Text: "a sync takes longer than " + stallAfter.String()})
+		l.opts.Notice(Notice{Kind: "sync_stall", Text: "sync is taking longer than " + stallAfter.String()})
 	})
 	w.stall.Stop()
 	return w
@@ -117,20 +116,20 @@ func (w *flusher) run() {
 			w.add(a)
 		}
 		w.flush()
-		w.rest()
+		w.pause()
 	}
-	w.end()
+	w.shutdown()
 }
 
-// flush ends the frame under way and answers all submissions that end with it.
+// flush commits the current frame and acknowledges the submissions that it completes.
 func (w *flusher) flush() {
 	if err := w.commit(); err != nil {
 		w.resetFrame()
 	}
-	w.answer()
+	w.acknowledge()
 }
 
-// commit writes the frame, syncs if it must, and makes its records visible.
+// commit writes the frame, syncs it if requested, and makes its records visible.
 func (w *flusher) commit() error {
 	if w.bytes > 0 {
 		if err := w.write(0); err != nil {
@@ -147,7 +146,7 @@ func (w *flusher) commit() error {
 	return nil
 }
 
-// write hands the frame to the disk.
+// write fills in the flush header and writes the frame.
 func (w *flusher) write(flags uint32) error {
 	if err := w.l.Err(); err != nil {
 		return err
@@ -163,7 +162,7 @@ func (w *flusher) write(flags uint32) error {
 	f.put(w.iov[0], w.seg.segKey, w.pos)
 	end := w.pos + w.bytes
 	w.l.ioStarted()
-	n, err := w.toDisk(end)
+	n, err := w.writePages(end)
 	w.l.ioDone()
 	if err != nil {
 		return w.l.fail("write", err)
@@ -187,11 +186,10 @@ func (w *flusher) write(flags uint32) error {
 	return nil
 }
 
-// toDisk writes the frame's pieces, up to end and zeros to the end of that page:
-// a page that is written whole needs not be read from the disk first, which
-// matters when a recycled segment has left the page cache. It returns the bytes
-// written.
-func (w *flusher) toDisk(end int64) (n int64, err error) {
+// writePages writes the frame, which ends at end, and pads it with zeros to the next page boundary. A full page need
+// not be read from disk before it is written, which matters when a recycled segment is no longer in the page cache. It
+// returns the number of bytes written.
+func (w *flusher) writePages(end int64) (n int64, err error) {
 	pad := (pageBytes - end%pageBytes) % pageBytes // segments are whole pages
 	if w.l.opts.Buffered || len(w.iov) > 1 {
 		if pad > 0 {
@@ -200,16 +198,15 @@ func (w *flusher) toDisk(end int64) (n int64, err error) {
 		n, err = w.seg.file.Writev(w.iov, w.pos)
 	} else {
 		clear(w.alloc(int(pad)))
-		n, err = w.direct(w.arena, w.pos-int64(len(w.page)))
+		n, err = w.writeDirect(w.arena, w.pos-int64(len(w.page)))
 	}
 	w.keepPage(end)
 	clear(w.iov)
 	return n, err
 }
 
-// direct writes p, whole pages, at off: in one call, unless some of it is being written
-// already.
-func (w *flusher) direct(p []byte, off int64) (int64, error) {
+// writeDirect writes the whole pages p at off. It uses a single call unless overlapped writes have already started.
+func (w *flusher) writeDirect(p []byte, off int64) (int64, error) {
 	if w.overlapped.to > 0 {
 		return int64(len(p)), w.finishOverlapped(off)
 	}
@@ -224,14 +221,13 @@ func (w *flusher) direct(p []byte, off int64) (int64, error) {
 	return int64(n), err
 }
 
-// keepPage takes the bytes of the page that the log now ends in from the pieces
-// just written.
+// keepPage copies the log's last partial page into w.page from the pieces that were just written.
 func (w *flusher) keepPage(end int64) {
 	if w.l.opts.Buffered {
 		return
 	}
 	need := end % pageBytes
-	if end-need < w.pos { // still the page the frame began in
+	if end-need < w.pos { // the frame ends in the page in which it began
 		need = end - w.pos
 	} else {
 		w.page = w.page[:0]
@@ -248,8 +244,7 @@ func (w *flusher) keepPage(end int64) {
 	}
 }
 
-// loadPage reads what keepPage would have kept, for a log that goes on in a segment of an
-// earlier process.
+// loadPage reads the last partial page into w.page when the log resumes in an existing segment.
 func (w *flusher) loadPage() error {
 	if w.l.opts.Buffered {
 		return nil
@@ -262,7 +257,7 @@ func (w *flusher) loadPage() error {
 	return nil
 }
 
-// syncSegment makes all that was written durable.
+// syncSegment makes all writes to the current segment durable.
 func (w *flusher) syncSegment() error {
 	if err := w.l.Err(); err != nil {
 		return err
@@ -295,7 +290,7 @@ func (w *flusher) datasync() (err error) {
 	return err
 }
 
-// publishMax bounds how long readers wait for the index.
+// publishMax is the number of records published per lock acquisition. It bounds how long readers wait for the index.
 const publishMax = 512
 
 // publish makes the records of the frame visible.
@@ -317,7 +312,7 @@ func (w *flusher) publish() {
 	}
 	if gone {
 		for i := range w.records {
-			w.forget(w.records[i].st)
+			w.dropIfRemoved(w.records[i].st)
 		}
 	}
 	w.resetFrame()
@@ -330,10 +325,10 @@ func (w *flusher) resetFrame() {
 	w.records, w.bytes, w.payload, w.sync = w.records[:0], 0, 0, false
 }
 
-// answer calls Done of every submission that is complete. With more than one submitter it then
-// yields: a submitter that submits again at once gets into the next frame instead of the one
-// after. A single submitter does not wait.
-func (w *flusher) answer() {
+// acknowledge calls Done for every completed submission. If there are several submitters, it then yields, so that a
+// submitter that resubmits immediately joins the next frame instead of the one after. With a single submitter it does
+// not yield.
+func (w *flusher) acknowledge() {
 	if len(w.acks) == 0 {
 		return
 	}
@@ -356,8 +351,8 @@ func (w *flusher) answer() {
 	}
 }
 
-// idleStep is what the log does when nothing is queued: it confirms its last frame, and then
-// writes zeros, a piece at a time, where its segment is only allocated.
+// idleStep runs when nothing is queued. It confirms the last frame, and on later calls zero-fills the unwritten part of
+// the segment, one piece per call.
 func (w *flusher) idleStep() {
 	if w.unconfirmed() {
 		w.confirm()
@@ -371,7 +366,7 @@ func (w *flusher) idleStep() {
 	w.l.ioStarted()
 	err := s.fillMore(s.file, zeroPieceBytes, s.size)
 	w.l.ioDone()
-	if noRoom(err) {
+	if isNoSpace(err) {
 		s.written = s.size // the segment stays usable, only slower
 		return
 	}
@@ -383,19 +378,19 @@ func (w *flusher) idleStep() {
 	if s.missing(s.size) == 0 {
 		w.l.counters.segmentsMade.Add(1)
 	}
-	w.l.queue.wake() // what is submitted meanwhile comes first
+	w.l.queue.wake() // schedule the next piece; new submissions take priority
 }
 
-// needsZeros says that a part of the segment is only allocated and has to be zeroed.
+// needsZeros reports whether the current segment has unwritten space that should be zero-filled.
 func (w *flusher) needsZeros() bool {
 	return w.seg != nil && w.seg.missing(w.seg.size) > 0 && w.l.opts.Space != SpaceAllocated && w.l.Err() == nil
 }
 
-// confirm states, when nothing is queued, that the last frame is durable: from
-// now on its damage cannot pass for a tear. The statement itself is not synced;
-// it reaches the disk with the next frame or when the system writes back.
+// confirm writes an empty frame which records that the previous frame is durable, so that corruption of that frame
+// cannot be mistaken for a torn write. The empty frame is not synced; it becomes durable with the next frame or through
+// writeback.
 func (w *flusher) confirm() {
-	w.begin()
+	w.beginFrame()
 	if w.write(0) != nil {
 		return
 	}
@@ -404,8 +399,8 @@ func (w *flusher) confirm() {
 	w.setEnd()
 }
 
-// end closes the log cleanly: it syncs everything and writes a last frame that says so.
-func (w *flusher) end() {
+// shutdown closes the log cleanly: it syncs everything and writes a final frame with flagClean.
+func (w *flusher) shutdown() {
 	for _, s := range w.next {
 		s.file.Close()
 	}
@@ -415,16 +410,17 @@ func (w *flusher) end() {
 	if w.dirty && w.syncSegment() != nil {
 		return
 	}
-	w.begin()
+	w.beginFrame()
 	if w.write(flagClean) == nil && w.syncSegment() == nil {
 		w.setEnd()
 	}
 }
 
-// unconfirmed says that something is durable beyond the watermark on disk, and that the segment
-// has room for the confirming frame beside that of a clean end.
+// unconfirmed reports whether there is durable data beyond the watermark on disk, and the segment has space for both a
+// confirming frame and a clean-shutdown frame.
 func (w *flusher) unconfirmed() bool {
-	return !w.confirmed && w.seg != nil && w.pos+2*flushBytes <= w.seg.size && w.durable == point{w.seg.seq, w.pos} && w.l.Err() == nil
+	return !w.confirmed && w.seg != nil && w.pos+2*flushBytes <= w.seg.size && w.durable == point{w.seg.seq, w.pos} &&
+		w.l.Err() == nil
 }
 
 func (w *flusher) setEnd() {

@@ -18,19 +18,19 @@ const (
 	formatName    = "FORMAT"
 	lockName      = "LOCK"
 	tmpSuffix     = ".tmp"
-	formatVersion = 1 // of a new directory
-	formatShared  = 2 // of a directory that may have shared segments
+	formatVersion = 1 // version of a new directory
+	formatShared  = 2 // version of a directory that may have shared segments
 	formatBytes   = 40
 )
 
 var formatMagic = [8]byte{'d', 'y', 'n', 'o', '-', 'w', 'a', 'l'}
 
-// logID is drawn once per directory. It enters every checksum, so neither a
-// segment of another log nor a payload made to look like a record passes.
+// logID is chosen at random once per directory. It seeds every header checksum, so that neither a segment of another
+// log nor a payload crafted to look like a record is accepted.
 type logID [16]byte
 
-// The FORMAT file: magic, version u32, 4 zero bytes, log id, 4 zero bytes, and
-// the crc32c of all that.
+// encodeFormat returns the content of the FORMAT file: magic, version u32, 4 zero bytes, log id, 4 zero bytes, and the
+// crc32c of the preceding bytes.
 func encodeFormat(id logID, version uint32) []byte {
 	b := make([]byte, formatBytes)
 	copy(b, formatMagic[:])
@@ -42,14 +42,14 @@ func encodeFormat(id logID, version uint32) []byte {
 
 func decodeFormat(name string, b []byte) (id logID, version uint32, err error) {
 	if len(b) < 12 || [8]byte(b[:8]) != formatMagic {
-		return id, 0, fmt.Errorf("%s is not the mark of a dyno log: %w", name, ErrFormat)
+		return id, 0, fmt.Errorf("%s is not the format file of a dyno log: %w", name, ErrFormat)
 	}
 	if version = binary.LittleEndian.Uint32(b[8:]); version < formatVersion || version > formatShared {
-		return id, 0, fmt.Errorf("%s says version %d, this program knows %d to %d only: %w",
+		return id, 0, fmt.Errorf("%s has version %d, but this program supports only versions %d to %d: %w",
 			name, version, formatVersion, formatShared, ErrFormat)
 	}
 	if len(b) != formatBytes || binary.LittleEndian.Uint32(b[36:]) != sum(b[:36]) {
-		return id, 0, &DamageError{File: name, Reason: "checksum of the format mark does not match"}
+		return id, 0, &DamageError{File: name, Reason: "checksum of the format file does not match"}
 	}
 	copy(id[:], b[16:32])
 	return id, version, nil
@@ -96,15 +96,15 @@ func writeFormat(fsys vfs.FS, dir string, id logID, version uint32) error {
 	return err
 }
 
-// syncAbove makes the names of dir and of all directories above it durable. It runs until the
-// FORMAT file exists, because a process that made one of them may have ended before its sync. A
-// directory that may not be read was not made by this log, nor was one on a file system that only
-// reads, where fsync gives EROFS or EINVAL (squashfs, proc). That the log's own disk syncs names is
-// seen when that file is written.
-func syncAbove(fsys vfs.FS, dir string) error {
+// syncParents makes the names of dir and all its ancestors durable. Open calls it as long as the FORMAT file does not
+// exist, because a process that created one of the directories may have died before syncing it. It ignores unreadable
+// directories and read-only file systems, where fsync returns EROFS or EINVAL (squashfs, proc): the log cannot have
+// created those directories. Writing the FORMAT file verifies that the log's own file system can sync directories.
+func syncParents(fsys vfs.FS, dir string) error {
 	for d := path.Clean(dir); d != path.Dir(d); d = path.Dir(d) {
 		err := fsys.SyncDir(path.Dir(d))
-		if err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, syscall.EINVAL) && !errors.Is(err, syscall.EROFS) {
+		if err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, syscall.EINVAL) &&
+			!errors.Is(err, syscall.EROFS) {
 			return err
 		}
 	}

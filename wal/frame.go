@@ -11,16 +11,16 @@ const (
 	alignBytes  = 8
 	flushBytes  = headerBytes + flushBody
 	flushBody   = 32
-	// tailBytes stays free at the end of a segment for the two flush headers without records
-	// that may follow its last flush: the one that confirms it and the clean end.
+	// tailBytes is reserved at the end of a segment for the two empty frames that may follow its last frame: the
+	// confirmation and the clean-shutdown mark.
 	tailBytes = 2 * flushBytes
 
 	// Kinds that only the log itself writes.
-	kindMoved Kind = 16 // an entry copied to the end of the log; changes where it lies and nothing else
+	kindMoved Kind = 16 // an entry copied to the end of the log; changes only its location
 	kindFlush Kind = 32 // opens a frame: Index and Term are the durable watermark, see flushHeader
 
 	flagClean     uint32 = 1 // the log was closed after this frame
-	flagAllocated uint32 = 2 // first frame: a part of the segment is only allocated
+	flagAllocated uint32 = 2 // only in a first frame: part of the segment is unwritten space
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -42,17 +42,16 @@ type header struct {
 	index   uint64
 	term    uint64
 
-	summed bool // dataSum is computed; not part of what is written
+	summed bool // dataSum has been computed; not stored on disk
 }
 
 func align(n int64) int64 { return (n + alignBytes - 1) &^ (alignBytes - 1) }
 
-// recordBytes is what a record with that many bytes of payload takes.
+// recordBytes returns the encoded size of a record with the given payload size.
 func recordBytes(payload int) int64 { return align(headerBytes + int64(payload)) }
 
-// put writes the header of the record at pos of segment seq into b[:headerBytes].
-// While the checksum is taken, its own place holds the position, so that one
-// pass over the header binds both.
+// put encodes the header of the record at pos of segment k into b[:headerBytes]. While the checksum is computed, the
+// checksum field holds the position, so one pass covers both the header and its position.
 func (h *header) put(b []byte, k segKey, pos int64) {
 	_ = b[headerBytes-1]
 	binary.LittleEndian.PutUint32(b[0:], uint32(pos/alignBytes))
@@ -66,8 +65,8 @@ func (h *header) put(b []byte, k segKey, pos int64) {
 	binary.LittleEndian.PutUint32(b[0:], crc32.Update(k.seed, castagnoli, b[:headerBytes]))
 }
 
-// get reads the header at pos and says whether it is one that was written
-// there, in this use of the segment. It does not look at the payload.
+// get decodes the header in b and reports whether it was written at pos during this use of the segment. It does not
+// verify the payload.
 func (h *header) get(b []byte, k segKey, pos int64) bool {
 	_ = b[headerBytes-1]
 	if binary.LittleEndian.Uint64(b[40:]) != k.seq && !k.anySeq {
@@ -92,7 +91,7 @@ func (h *header) get(b []byte, k segKey, pos int64) bool {
 	return true
 }
 
-// segKey is what binds a record to one use of one segment of one log.
+// segKey binds a record to one use of one segment of one log.
 type segKey struct {
 	seq    uint64
 	seed   uint32 // crc32c of the log id and seq
@@ -107,8 +106,7 @@ func newSegKey(id logID, seq uint64, mut mutant) segKey {
 	return segKey{seq: seq, seed: sum(b), anySeq: mut.has(mutNoSeq)}
 }
 
-// point is a place in the log: all bytes before off in segment seq, and all
-// segments before it.
+// point is a position in the log: byte off of segment seq.
 type point struct {
 	seq uint64
 	off int64
@@ -120,10 +118,10 @@ func (p point) after(q point) bool {
 
 // flushHeader is the record that opens each frame.
 type flushHeader struct {
-	durable point  // durable watermark: all before it was synced when this frame was written
-	oldest  uint64 // segments below hold nothing that counts
-	prev    point  // first frame of a segment: where the log before it ends
-	bytes   uint32 // of the records that follow in this frame
+	durable point  // durable watermark: everything before it was synced before this frame was written
+	oldest  uint64 // all segments below this one are released
+	prev    point  // only in a segment's first frame: the end of the previous segment
+	bytes   uint32 // size of the records that follow in this frame
 	flags   uint32
 }
 
@@ -138,8 +136,8 @@ func (f *flushHeader) put(b []byte, k segKey, pos int64) {
 	h.put(b, k, pos)
 }
 
-// body reads what follows a header of kindFlush whose payload is p.
-func (f *flushHeader) body(h *header, p []byte) {
+// decode fills f from a header of kindFlush and its payload p.
+func (f *flushHeader) decode(h *header, p []byte) {
 	*f = flushHeader{
 		durable: point{seq: h.term, off: int64(h.index)},
 		oldest:  binary.LittleEndian.Uint64(p[0:]),
@@ -149,7 +147,7 @@ func (f *flushHeader) body(h *header, p []byte) {
 	}
 }
 
-// get reads the flush header at pos, whole.
+// get decodes the flush record at pos and reports whether its header and payload are valid.
 func (f *flushHeader) get(b []byte, k segKey, pos int64) bool {
 	var h header
 	if len(b) < flushBytes || !h.get(b, k, pos) || h.kind != kindFlush || h.size != flushBody {
@@ -159,7 +157,7 @@ func (f *flushHeader) get(b []byte, k segKey, pos int64) bool {
 	if sum(p) != h.dataSum {
 		return false
 	}
-	f.body(&h, p)
+	f.decode(&h, p)
 	return true
 }
 

@@ -13,7 +13,7 @@ var fuzzID = logID{1, 2, 3}
 
 const fuzzSegment = segmentBytesMin
 
-// fuzzDisk is a disk with a log whose segments 1 and 2 hold these bytes.
+// fuzzDisk returns a disk with a log whose segments 1 and 2 contain the given bytes.
 func fuzzDisk(t testing.TB, segs ...[]byte) *vfs.Mem {
 	m := vfs.NewMem(1)
 	put := func(name string, b []byte, size int64) {
@@ -39,8 +39,7 @@ func fuzzDisk(t testing.TB, segs ...[]byte) *vfs.Mem {
 	return m
 }
 
-// mend walks b as records and makes their checksums right, so that what the
-// fuzzer wrote into headers and lengths gets past them.
+// mend walks b as records and fixes their checksums, so that fuzzed headers and lengths pass the checksum test.
 func mend(b []byte, seq uint64) {
 	k := newSegKey(fuzzID, seq, 0)
 	for pos := int64(0); pos+headerBytes <= int64(len(b)); {
@@ -62,7 +61,7 @@ func mend(b []byte, seq uint64) {
 	}
 }
 
-// holds checks a record by the words of the format, with no code of the log's.
+// holds validates a record according to the documented format, without using the log's code.
 func holds(b []byte, seq uint64, pos int64) bool {
 	table := crc32.MakeTable(crc32.Castagnoli)
 	seed := crc32.Checksum(binary.LittleEndian.AppendUint64(append([]byte(nil), fuzzID[:]...), seq), table)
@@ -76,7 +75,7 @@ func holds(b []byte, seq uint64, pos int64) bool {
 	return crc32.Checksum(b[pos+48:pos+48+n], table) == binary.LittleEndian.Uint32(hdr[8:])
 }
 
-// sampleSegments is a small log of two segments, to begin fuzzing from.
+// sampleSegments returns a small log of two segments as a seed for fuzzing.
 func sampleSegments(t testing.TB) (one, two []byte) {
 	m := fuzzDisk(t)
 	l, err := Open(Options{FS: m, Dir: "/wal", SegmentBytes: fuzzSegment, WriteBytesMax: writeBytesMin})
@@ -92,8 +91,10 @@ func sampleSegments(t testing.TB) (one, two []byte) {
 			t.Fatal(err)
 		}
 	}
-	submit(Record{Stream: 1, Kind: KindState, Term: 2, Vote: 3, Index: 1}, Record{Stream: 1, Kind: KindEntry, Index: 1, Term: 1, Data: []byte("one")})
-	submit(Record{Stream: 2, Kind: KindTruncateBefore, Index: 5, Term: 1}, Record{Stream: 2, Kind: KindEntry, Index: 5, Term: 2})
+	submit(Record{Stream: 1, Kind: KindState, Term: 2, Vote: 3, Index: 1},
+		Record{Stream: 1, Kind: KindEntry, Index: 1, Term: 1, Data: []byte("one")})
+	submit(Record{Stream: 2, Kind: KindTruncateBefore, Index: 5, Term: 1},
+		Record{Stream: 2, Kind: KindEntry, Index: 5, Term: 2})
 	submit(Record{Stream: 1, Kind: KindTruncateAfter, Index: 0}, Record{Stream: 2, Kind: KindRemove})
 	for i := range uint64(3) {
 		submit(Record{Stream: 3, Kind: KindEntry, Index: i + 1, Term: 1, Data: bytes.Repeat([]byte{byte(i)}, 30_000)})
@@ -119,8 +120,7 @@ func sampleSegments(t testing.TB) (one, two []byte) {
 	return read(segmentName(1)), read(segmentName(2))
 }
 
-// FuzzFrame scans arbitrary bytes: no panic, and no record whose checksums do
-// not hold.
+// FuzzFrame scans arbitrary bytes. The scan must not panic or accept a record with a bad checksum.
 func FuzzFrame(f *testing.F) {
 	one, two := sampleSegments(f)
 	f.Add(one, false)
@@ -147,12 +147,12 @@ func FuzzFrame(f *testing.F) {
 		}
 		for _, c := range r.records {
 			if !holds(whole, 1, c.at.pos()) {
-				t.Fatalf("the record at %d does not hold", c.at.pos())
+				t.Fatalf("the record at %d is invalid", c.at.pos())
 			}
 		}
 		for _, fr := range r.frames {
 			if !holds(whole, 1, fr.pos) {
-				t.Fatalf("the frame at %d does not hold", fr.pos)
+				t.Fatalf("the frame at %d is invalid", fr.pos)
 			}
 		}
 		if _, _, err := furthestDurable(s, &win, r.end); err != nil {
@@ -161,8 +161,8 @@ func FuzzFrame(f *testing.F) {
 	})
 }
 
-// FuzzRecovery opens a log of two arbitrary segments: it opens or says why not,
-// and what it then reads back holds; it goes on and is the same when reopened.
+// FuzzRecovery opens a log of two arbitrary segments. If Open succeeds, all entries must be readable, and the log must
+// accept writes and be unchanged after a reopen.
 func FuzzRecovery(f *testing.F) {
 	one, two := sampleSegments(f)
 	f.Add(one, two, false)
@@ -170,7 +170,8 @@ func FuzzRecovery(f *testing.F) {
 	f.Add(one, two[:100], true)
 	f.Add(one[:500], []byte{}, true)
 	f.Fuzz(func(t *testing.T, a, b []byte, mended bool) {
-		segs := [][]byte{append([]byte(nil), a[:min(len(a), fuzzSegment)]...), append([]byte(nil), b[:min(len(b), fuzzSegment)]...)}
+		segs := [][]byte{append([]byte(nil), a[:min(len(a), fuzzSegment)]...),
+			append([]byte(nil), b[:min(len(b), fuzzSegment)]...)}
 		if mended {
 			mend(segs[0], 1)
 			mend(segs[1], 2)
@@ -186,11 +187,11 @@ func FuzzRecovery(f *testing.F) {
 		}
 		l, err = Open(o)
 		if err != nil {
-			t.Fatalf("opened once, then: %v", err)
+			t.Fatalf("reopen: %v", err)
 		}
 		defer l.Close()
 		if again := readable(t, l); again != had {
-			t.Fatalf("%d entries, then %d", had, again)
+			t.Fatalf("%d entries before the reopen, %d after", had, again)
 		}
 	})
 }

@@ -1,18 +1,18 @@
 package wal
 
-// heads are the first bytes of entries, kept by Open. A caller that replays the log and needs
-// no more of each entry gets them without the disk, so a start reads its log once.
+// heads caches the first bytes of each entry during Open. A caller that needs only those bytes to replay the log gets
+// them without disk I/O, so startup reads the log only once.
 //
-// Entries [first, next) of a stream are kept without a hole. Entries that come when left is
-// used up are not kept, and must be read.
+// For each stream, a contiguous range of entries [first, next) is cached. Once the budget in left is exhausted, further
+// entries are not cached and must be read from disk.
 type heads struct {
-	each int   // bytes of an entry, at most
-	left int64 // bytes that may still be kept; never given back: an entry that is left out stays out
+	each int   // maximum bytes cached per entry
+	left int64 // remaining budget; never replenished, so caching does not resume after a skipped entry
 	runs map[uint64]*headRun
 }
 
-// headRun holds the heads of one stream: for each entry its type, the bytes kept and as many as
-// may be kept.
+// headRun holds the cached prefixes of one stream. Each entry has a fixed-size slot with its type, the length of the
+// prefix, and the prefix padded to heads.each bytes.
 type headRun struct {
 	first uint64
 	b     []byte
@@ -28,8 +28,8 @@ func (h *heads) stride() int { return headsMeta + h.each }
 
 func (h *heads) next(r *headRun) uint64 { return r.first + uint64(len(r.b)/h.stride()) }
 
-// apply follows stream.apply, so that heads holds the same entries as the stream. b is the
-// front of an entry's payload.
+// apply mirrors stream.apply, so that the cache holds the same entries as the stream. b is the prefix of an entry's
+// payload.
 func (h *heads) apply(id uint64, c *change, typ uint8, b []byte) {
 	r := h.runs[id]
 	switch c.kind {
@@ -40,14 +40,14 @@ func (h *heads) apply(id uint64, c *change, typ uint8, b []byte) {
 	case KindEntry:
 		h.cut(r, c.index)
 		h.add(id, c.index, typ, b)
-	case kindMoved: // the same entry again
+	case kindMoved: // a copy of an existing entry
 		if r == nil || c.index == h.next(r) {
 			h.add(id, c.index, typ, b)
 		}
 	}
 }
 
-// cut drops what is kept from index on.
+// cut drops the cached entries at and above index.
 func (h *heads) cut(r *headRun, index uint64) {
 	if r != nil && index < h.next(r) {
 		r.b = r.b[:h.stride()*int(max(index, r.first)-r.first)]
@@ -67,12 +67,12 @@ func (h *heads) add(id, index uint64, typ uint8, b []byte) {
 	r.b = append(append(append(r.b, typ, uint8(len(b))), b...), make([]byte, h.each-len(b))...)
 }
 
-// headsOnce bounds the records that one call of Heads gives.
-const headsOnce = 1024
+// headsPerCall bounds the number of records that one call of Heads returns.
+const headsPerCall = 1024
 
-// Heads gives entries [lo, hi) of a stream as Read does, but of their Data at most the first
-// Options.HeadBytes, and only what Open has kept: nothing where lo is not among it. The caller
-// asks again for what follows. It touches no disk, and the memory is shared.
+// Heads returns entries [lo, hi) of a stream like Read, but with Data truncated to Options.HeadBytes. It returns only
+// entries that Open cached: none if lo is not cached, and possibly fewer than requested, in which case the caller asks
+// again for the rest. It does no I/O. The returned Data is shared with the cache.
 func (l *Log) Heads(id, lo, hi uint64) []Record {
 	h := l.heads.Load()
 	if h == nil || h.runs[id] == nil {
@@ -89,17 +89,18 @@ func (l *Log) Heads(id, lo, hi uint64) []Record {
 		return nil
 	}
 	var out []Record
-	for hi = min(hi, h.next(r), st.last+1, lo+headsOnce); lo < hi; lo++ {
+	for hi = min(hi, h.next(r), st.last+1, lo+headsPerCall); lo < hi; lo++ {
 		term, ok := st.term(lo)
 		if !ok {
 			break
 		}
 		b := r.b[int(lo-r.first)*h.stride():]
 		end := headsMeta + int(b[1])
-		out = append(out, Record{Stream: id, Kind: KindEntry, Type: b[0], Index: lo, Term: term, Data: b[headsMeta:end:end]})
+		out = append(out,
+			Record{Stream: id, Kind: KindEntry, Type: b[0], Index: lo, Term: term, Data: b[headsMeta:end:end]})
 	}
 	return out
 }
 
-// DropHeads frees the memory of what Heads gives.
+// DropHeads frees the cache that Heads reads from.
 func (l *Log) DropHeads() { l.heads.Store(nil) }

@@ -9,44 +9,40 @@ import (
 	"dyno/wal/vfs"
 )
 
-// imagePieceBytes is how much of a segment an Image reads at a time: enough for
-// the disk's full rate, and short enough that a flush which comes meanwhile does
-// not wait long behind it.
+// imagePieceBytes is the size of an Image's reads. It is large enough for the disk's full throughput, and small enough
+// not to delay a concurrent flush for long.
 const imagePieceBytes = 1 << 20
 
-// Image is a sealed segment in memory, for a caller that empties it stream by stream:
-// the records of all streams lie mixed there, so what one stream needs is nearly all that the
-// next one needs. Each piece of the segment is read at most once, past the page cache, when an
-// entry in it is first asked for; what no entry lies in is not read. The zero Image is not
-// usable; see NewImage. Several goroutines may Read at a time, but not beside Load, Turn or Free.
+// Image caches a sealed segment in memory for a caller that empties the segment stream by stream. The records of all
+// streams are interleaved, so each stream needs nearly the same pages. Each piece of the segment is read at most once,
+// with direct I/O, when an entry in it is first requested; pieces without requested entries are not read. The zero
+// Image is not usable; see NewImage. Read may be called concurrently, but not concurrently with Load, Turn or Free.
 //
-// An Image holds no segment back. Reads hold the segments of the entries they
-// were asked for, as Log.Read does; and bytes that were read stay right
-// afterwards, because a sealed segment does not change, and a file that is used
-// again is another segment.
+// An Image does not pin a segment. Like Log.Read, Read pins the segments of the requested entries only while it runs.
+// Cached bytes stay valid afterwards, because a sealed segment never changes and a reused file is a different segment.
 type Image struct {
-	log  *Log
-	seg  *segment // nil: nothing is loaded
-	size int64    // of seg, in whole pages
-	got  []imagePiece
+	log    *Log
+	seg    *segment // nil if no segment is loaded
+	size   int64    // size of seg, rounded up to whole pages
+	pieces []imagePiece
 
 	mu  sync.Mutex // guards the allocation of buf
-	buf []byte     // aligned; position in seg = index
+	buf []byte     // aligned; indexed by position in seg
 }
 
 // imagePiece is the state of imagePieceBytes of an Image.
 type imagePiece struct {
-	reading sync.Mutex // makes readers of this piece wait for the reader that reads it from the disk
+	reading sync.Mutex // held while the piece is read from disk, so that other readers wait
 	read    bool       // guarded by reading
 }
 
-// NewImage makes an empty image: until Load its Read is Log.Read. It takes no
-// memory until the first entry is read.
+// NewImage returns an empty image. Until Load is called, its Read behaves like Log.Read. It allocates its buffer when
+// the first entry is read.
 func (l *Log) NewImage() *Image { return &Image{log: l} }
 
-// Load turns the image to the oldest sealed segment; ErrNotOldest for any other
-// one, and then the image is empty. For the same segment again it keeps what was
-// read. It reads nothing yet. All Data that Read gave before ceases to be valid.
+// Load points the image at segment seq, which must be the oldest sealed segment. Otherwise it returns ErrNotOldest and
+// leaves the image empty. Loading the same segment again keeps the cached pieces. Load does no I/O. It invalidates all
+// Data that Read returned earlier.
 func (m *Image) Load(seq uint64) error {
 	m.log.mu.RLock()
 	oldest := len(m.log.segs) > 0 && m.log.segs[0].seq == seq
@@ -58,24 +54,24 @@ func (m *Image) Load(seq uint64) error {
 	return nil
 }
 
-// Turn is like Load, for any sealed segment. If there is no such segment, it returns false and the image is empty.
+// Turn is like Load, but accepts any sealed segment. If there is no such segment, it returns false and leaves the image
+// empty.
 func (m *Image) Turn(seq uint64) bool {
 	s := m.log.sealed(seq)
 	if s != nil && s != m.seg {
-		m.got = make([]imagePiece, (s.size+imagePieceBytes-1)/imagePieceBytes)
-		m.size = pageCeil(s.size) // a segment that was cut, as by a torn tail, may end anywhere
+		m.pieces = make([]imagePiece, (s.size+imagePieceBytes-1)/imagePieceBytes)
+		m.size = pageCeil(s.size) // a truncated segment may end in the middle of a page
 	}
 	m.seg = s
 	return s != nil
 }
 
-// Free gives the memory back and leaves the image empty. All Data that Read gave
-// before ceases to be valid.
-func (m *Image) Free() { m.seg, m.buf, m.got = nil, nil, nil }
+// Free releases the memory and leaves the image empty. It invalidates all Data that Read returned earlier.
+func (m *Image) Free() { m.seg, m.buf, m.pieces = nil, nil, nil }
 
-// Read is Log.Read, with the same checks and errors, but for the memory: Data of
-// entries in the loaded segment points into the image and is valid, to be read
-// only, until the next Load or Free. It blocks on the disk, holding no lock.
+// Read is like Log.Read, with the same checks and errors, except that the Data of entries in the loaded segment points
+// into the image. That Data must not be modified and is valid until the next Load or Free. Read blocks on I/O without
+// holding the log's lock.
 func (m *Image) Read(id, lo, hi uint64, maxBytes int64) ([]Record, error) {
 	if lo >= hi {
 		return nil, nil
@@ -87,7 +83,7 @@ func (m *Image) Read(id, lo, hi uint64, maxBytes int64) ([]Record, error) {
 	defer m.log.unpin(locs)
 	out := make([]Record, 0, len(locs))
 	for rest := locs; len(rest) > 0; {
-		n := together(rest)
+		n := countSameSegment(rest)
 		part, err := m.readSegment(id, rest[:n])
 		if err != nil {
 			return nil, err
@@ -97,13 +93,13 @@ func (m *Image) Read(id, lo, hi uint64, maxBytes int64) ([]Record, error) {
 	return out, nil
 }
 
-// readSegment reads records that lie in one segment. A record that is damaged in the image may
-// still be whole in the page cache.
+// readSegment reads records that are all in one segment. If a record is corrupt in the image, it falls back to the page
+// cache, which may still have an intact copy.
 func (m *Image) readSegment(id uint64, locs []loc) ([]Record, error) {
 	if locs[0].seg != m.seg {
 		return m.log.readAll(id, locs)
 	}
-	out, err := m.take(id, locs)
+	out, err := m.readRecords(id, locs)
 	if err == nil {
 		return out, nil
 	}
@@ -113,8 +109,8 @@ func (m *Image) readSegment(id uint64, locs []loc) ([]Record, error) {
 	return nil, err
 }
 
-// together says how many of locs, from the first on, lie in one segment.
-func together(locs []loc) int {
+// countSameSegment returns the number of leading locs that are in the same segment.
+func countSameSegment(locs []loc) int {
 	n := 1
 	for n < len(locs) && locs[n].seg == locs[0].seg {
 		n++
@@ -122,27 +118,27 @@ func together(locs []loc) int {
 	return n
 }
 
-// take takes records out of the image.
-func (m *Image) take(id uint64, locs []loc) ([]Record, error) {
-	buf := m.memory()
+// readRecords returns records from the image, loading pieces as needed.
+func (m *Image) readRecords(id uint64, locs []loc) ([]Record, error) {
+	buf := m.buffer()
 	out := make([]Record, len(locs))
 	for i := range locs {
 		w := &locs[i]
 		for k := w.at.pos() / imagePieceBytes; k*imagePieceBytes < w.at.pos()+w.at.bytes(); k++ {
-			if err := m.need(buf, k); err != nil {
+			if err := m.loadPiece(buf, k); err != nil {
 				return nil, fmt.Errorf("wal: read stream %d: %w", id, err)
 			}
 		}
 		var err error
-		if out[i], err = check(id, w, buf, 0); err != nil {
+		if out[i], err = decodeRecord(id, w, buf, 0); err != nil {
 			return nil, err
 		}
 	}
 	return out, nil
 }
 
-// memory returns the image's buffer, and allocates it if it is too small for the segment.
-func (m *Image) memory() []byte {
+// buffer returns the image's buffer, reallocating it if it is too small for the segment.
+func (m *Image) buffer() []byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if int64(len(m.buf)) < m.size {
@@ -151,9 +147,9 @@ func (m *Image) memory() []byte {
 	return m.buf
 }
 
-// need reads piece k into buf unless it is there already.
-func (m *Image) need(buf []byte, k int64) error {
-	piece := &m.got[k]
+// loadPiece reads piece k into buf unless it is already loaded.
+func (m *Image) loadPiece(buf []byte, k int64) error {
+	piece := &m.pieces[k]
 	piece.reading.Lock()
 	defer piece.reading.Unlock()
 	if piece.read {
@@ -166,7 +162,7 @@ func (m *Image) need(buf []byte, k int64) error {
 		piece.read = true
 		return nil
 	case errors.Is(err, io.EOF):
-		return &DamageError{File: m.seg.name, Pos: at + int64(c), Reason: "the file ends before the segment does"}
+		return &DamageError{File: m.seg.name, Pos: at + int64(c), Reason: "the file ends before the end of the segment"}
 	}
 	return badSector(m.seg.name, at, err)
 }

@@ -15,8 +15,8 @@ import (
 	"dyno/wal/vfs"
 )
 
-// mixed fills segments with the entries of four streams in turn, of 1,000 bytes
-// each, until three are sealed. It gives the last index of all four.
+// mixed appends 1,000-byte entries to four streams in turn until three segments are sealed. It returns the last index,
+// which is the same for all streams.
 func mixed(t testing.TB, l *wal.Log) (last uint64) {
 	t.Helper()
 	for l.Stats().Segments < 4 {
@@ -59,8 +59,8 @@ func sameRecord(a, b wal.Record) bool {
 		a.Term == b.Term && a.Vote == b.Vote && bytes.Equal(a.Data, b.Data)
 }
 
-// ReadImage checks, within TestModel, that an image of the oldest segment
-// reads as the log does, whatever was done to the log since it was loaded.
+// ReadImage is an action of TestModel. It checks that an image of the oldest segment returns the same entries as the
+// log, whatever happened to the log since the image was loaded.
 func (p *logAndModel) ReadImage(t *rapid.T) {
 	if p.image == nil || rapid.Bool().Draw(t, "load") {
 		if p.image == nil {
@@ -80,8 +80,8 @@ func (p *logAndModel) ReadImage(t *rapid.T) {
 	}
 }
 
-// TestImageReadsOnce: reading all streams of a segment from its image reads the file once, and
-// a part without entries not at all.
+// TestImageReadsOnce checks that reading all streams from an image reads the file only once, and skips pieces without
+// requested entries.
 func TestImageReadsOnce(t *testing.T) {
 	var read atomic.Int64
 	fsys := vfs.NewFaulty(vfs.NewMem(1), func(c vfs.Call) vfs.Fault {
@@ -103,13 +103,13 @@ func TestImageReadsOnce(t *testing.T) {
 			if d := readsImage(m, r); d != "" {
 				t.Fatalf("stream %d: %s", r.Stream, d)
 			}
-			must(t, m.Load(in.Seq)) // the same one again: what was read stays
+			must(t, m.Load(in.Seq)) // loading the same segment keeps the cached pieces
 		}
 	}
 	if n := fsys.Count(vfs.OpRead) - calls; n != 3 || read.Load() != o.SegmentBytes {
 		t.Errorf("%d reads of %d bytes in all, want 3 of %d", n, read.Load(), o.SegmentBytes)
 	}
-	for _, r := range in.Runs { // the last entries lie in the last piece
+	for _, r := range in.Runs { // the last entries are in the last piece
 		must(t, do(l, wal.Record{Stream: r.Stream, Kind: wal.KindTruncateBefore, Index: r.Last, Term: 1}))
 	}
 	m.Free()
@@ -124,12 +124,11 @@ func TestImageReadsOnce(t *testing.T) {
 	}
 }
 
-// TestImageOfADamagedDisk: what the disk has lost and the page cache still holds is read
-// from there.
+// TestImageOfADamagedDisk checks that an image falls back to the page cache for data that is corrupt on disk.
 func TestImageOfADamagedDisk(t *testing.T) {
 	flipped := 0
 	l := mustOpen(t, small(vfs.NewFaulty(vfs.NewMem(1), func(c vfs.Call) vfs.Fault {
-		if c.Op == vfs.OpRead && c.Name == segment(1) && c.Off == 0 && c.Len == 64<<10 { // the image's
+		if c.Op == vfs.OpRead && c.Name == segment(1) && c.Off == 0 && c.Len == 64<<10 { // the image's read
 			flipped++
 			return vfs.Fault{Flip: 1 + 8*(32<<10)}
 		}
@@ -167,10 +166,10 @@ func readsImage(m *wal.Image, r wal.Run) string {
 	return ""
 }
 
-// TestImageDamage: what Log.Read would find the image finds, where it lies.
+// TestImageDamage checks that an image detects the same corruption as Log.Read, and reports its position.
 func TestImageDamage(t *testing.T) {
 	first := int64(80)          // the first record of the segment
-	second := first + 48 + 1000 // of stream 2; 1,000 is a multiple of 8
+	second := first + 48 + 1000 // belongs to stream 2; 1,000 is a multiple of 8
 	for name, c := range map[string]struct {
 		fault vfs.Fault
 		pos   int64
@@ -217,7 +216,7 @@ func errText(s string) error {
 	return errors.New(s)
 }
 
-// TestImageCutFile: a file that is shorter than it was is damage, at its end.
+// TestImageCutFile checks that a truncated file is reported as corrupt at its end.
 func TestImageCutFile(t *testing.T) {
 	mem := vfs.NewMem(1)
 	l := mustOpen(t, small(mem, "/wal"))
@@ -235,8 +234,8 @@ func TestImageCutFile(t *testing.T) {
 	}
 }
 
-// TestImageOddSize: a segment whose end is no page's, as one that was cut behind
-// its last record, is read like any other.
+// TestImageOddSize checks that a segment can be read if its size is not a multiple of the page size, as after
+// truncation at its last record.
 func TestImageOddSize(t *testing.T) {
 	eachFS(t, func(t *testing.T, fsys vfs.FS, dir string) {
 		o := small(fsys, dir)
@@ -257,8 +256,8 @@ func TestImageOddSize(t *testing.T) {
 	})
 }
 
-// TestImageOfReleased: what an image has given stays right when its segment is
-// released and the file used again; only the oldest segment can be loaded.
+// TestImageOfReleased checks that data from an image stays valid after its segment is released and the file is reused,
+// and that only the oldest segment can be loaded.
 func TestImageOfReleased(t *testing.T) {
 	o := small(vfs.NewMem(1), "/wal")
 	l := mustOpen(t, o)
@@ -282,7 +281,7 @@ func TestImageOfReleased(t *testing.T) {
 	if !sameRecord(got[0], entry(1, 1, 1, 1000)) {
 		t.Error("an entry from the image changed")
 	}
-	for id := uint64(1); id <= 4; id++ { // from where they lie now
+	for id := uint64(1); id <= 4; id++ { // reads from the new locations
 		info, _ := l.Info(id)
 		if d := readsImage(m, wal.Run{Stream: id, First: info.First, Last: info.Last}); d != "" {
 			t.Errorf("stream %d: %s", id, d)
@@ -293,7 +292,7 @@ func TestImageOfReleased(t *testing.T) {
 			t.Errorf("load of segment %d: %v", seq, err)
 		}
 	}
-	// The next one takes the place of the first, in the same memory.
+	// The next segment replaces the first in the same buffer.
 	next := oldest(t, l)
 	must(t, m.Load(next.Seq))
 	for _, r := range next.Runs {
@@ -301,8 +300,8 @@ func TestImageOfReleased(t *testing.T) {
 	}
 }
 
-// TestImageHoldsWhileReading: a segment that is released while a read of its image
-// is on the way to the disk is not used again before that has come back.
+// TestImageHoldsWhileReading checks that a segment released during a read of its image is not reused until the read
+// completes.
 func TestImageHoldsWhileReading(t *testing.T) {
 	gate := vfs.NewGate(vfs.OpRead)
 	l := mustOpen(t, small(vfs.NewFaulty(vfs.NewMem(1), gate.Plan), "/wal"))

@@ -5,7 +5,7 @@ import (
 	"sort"
 )
 
-// entryPos says where an entry lies in its segment: 8 bytes per entry.
+// entryPos is the location of an entry in its segment. It takes 8 bytes per entry.
 type entryPos struct {
 	at   uint32 // position / alignBytes
 	size uint32 // bytes of payload
@@ -14,8 +14,7 @@ type entryPos struct {
 func (e entryPos) pos() int64   { return int64(e.at) * alignBytes }
 func (e entryPos) bytes() int64 { return recordBytes(int(e.size)) }
 
-// run is a contiguous range of a stream's entries that lie in one segment and
-// were written in one term.
+// run is a contiguous range of a stream's entries that share one segment and one term.
 type run struct {
 	first uint64
 	term  uint64
@@ -25,33 +24,32 @@ type run struct {
 
 func (r *run) last() uint64 { return r.first + uint64(len(r.ents)) - 1 }
 
-// stream is what the log knows of one stream.
+// stream is the in-memory state and index of one stream.
 type stream struct {
 	id uint64
 
-	// Guarded by Log.mu; written by the flusher alone, so it reads them freely.
-	// Invariant outside replay: runs are contiguous and cover [first, last].
-	live        bool // false: created for a record under way, or removed
+	// Guarded by Log.mu. Only the flusher writes these fields, so it may read them without the lock. Except during
+	// replay, runs are contiguous and cover [first, last].
+	live        bool // false if the stream was removed, or its first record is still pending
 	first       uint64
 	last        uint64
 	prevTerm    uint64 // term of entry first-1
 	state       State
 	stateSeg    uint64 // segment of the latest state record, 0 for none
-	truncateSeg uint64 // segment of the latest KindTruncateBefore that holds, 0 for none
+	truncateSeg uint64 // segment of the latest effective KindTruncateBefore, 0 for none
 	runs        []run
 
-	// Owner: flusher. What the fields above will be once all records that were
-	// admitted are applied.
+	// Owned by the flusher: the values that the fields above will have once all admitted records are applied.
 	nextFirst   uint64
 	nextLast    uint64
 	nextRemoved bool
-	// Owner: flusher. The last segment that lists this stream.
+	// Owned by the flusher: the newest segment that lists this stream.
 	listed uint64
 }
 
 func newStream(id uint64) *stream { return &stream{id: id, first: 1, nextFirst: 1} }
 
-// change is one record that was written: what apply needs of it.
+// change holds the fields of a written record that apply needs.
 type change struct {
 	kind  Kind
 	index uint64
@@ -60,10 +58,9 @@ type change struct {
 	at    entryPos
 }
 
-// apply makes a written record count. Log.mu is held, or the log is being
-// replayed. Replay may begin in the middle: the records that a stream's first
-// entries came with may be gone with their segments while the moved entries
-// come later, so holes are allowed until checkContiguous looks for them.
+// apply updates the stream with a written record. The caller holds Log.mu or is replaying the log. Replay may start in
+// the middle of a stream: the segments with its first entries may be gone, and their moved copies come later. Gaps are
+// therefore allowed until checkContiguous runs.
 func (st *stream) apply(c *change, seg *segment) {
 	switch c.kind {
 	case KindEntry:
@@ -91,11 +88,11 @@ func (st *stream) apply(c *change, seg *segment) {
 	case KindRemove:
 		st.remove()
 	default:
-		panic(fmt.Sprintf("BUG: wal: apply of record kind %d", c.kind))
+		panic(fmt.Sprintf("BUG: wal: cannot apply record of kind %d", c.kind))
 	}
 }
 
-// listIn lists the stream in the segment its next record lies in.
+// listIn adds the stream to seg.streams unless it is already listed there.
 func (st *stream) listIn(seg *segment) {
 	if st.listed != seg.seq {
 		st.listed = seg.seq
@@ -103,7 +100,7 @@ func (st *stream) listIn(seg *segment) {
 	}
 }
 
-// push appends an entry behind all others.
+// push appends an entry to the stream.
 func (st *stream) push(c *change, seg *segment) {
 	seg.live++
 	seg.bytes += c.at.bytes()
@@ -117,13 +114,13 @@ func (st *stream) push(c *change, seg *segment) {
 	st.runs = append(st.runs, run{first: c.index, term: c.term, seg: seg, ents: []entryPos{c.at}})
 }
 
-// find gives the run that holds index, or the one before which it belongs.
+// find returns the run that contains index. If there is none, ok is false and i is the insertion position.
 func (st *stream) find(index uint64) (i int, ok bool) {
 	i = sort.Search(len(st.runs), func(i int) bool { return st.runs[i].last() >= index })
 	return i, i < len(st.runs) && st.runs[i].first <= index
 }
 
-// drop takes entries out of their segment's account.
+// drop subtracts ents from the live counts of the run's segment.
 func (r *run) drop(ents []entryPos) {
 	r.seg.live -= int64(len(ents))
 	for _, e := range ents {
@@ -150,8 +147,8 @@ func (st *stream) cutAfter(last uint64) {
 	st.last = last
 }
 
-// cutBefore drops all entries below c.index. One at or below first changes no
-// entries; at first it is the boundary written again.
+// cutBefore drops all entries below c.index. An index at or below st.first drops nothing; an index equal to st.first is
+// a rewritten boundary and updates truncateSeg.
 func (st *stream) cutBefore(c *change, seg *segment) {
 	if c.index < st.first {
 		return
@@ -184,8 +181,8 @@ func (st *stream) remove() {
 		nextFirst: st.nextFirst, nextLast: st.nextLast, nextRemoved: st.nextRemoved}
 }
 
-// move points entry c.index at its copy in seg. Copies come in index order, so
-// all but the first join the run before them.
+// move points entry c.index at its copy in seg. Copies arrive in index order, so all but the first extend the preceding
+// run.
 func (st *stream) move(c *change, seg *segment) {
 	st.last = max(st.last, c.index)
 	i, found := st.find(c.index)
@@ -205,7 +202,7 @@ func (st *stream) move(c *change, seg *segment) {
 	st.insert(i, run{first: c.index, term: c.term, seg: seg, ents: []entryPos{c.at}})
 }
 
-// removeEntry drops one entry of run i, splitting the run if it lies inside.
+// removeEntry drops one entry of run i, splitting the run if the entry is in the middle.
 func (st *stream) removeEntry(i int, index uint64) {
 	r := &st.runs[i]
 	k := index - r.first
@@ -217,8 +214,7 @@ func (st *stream) removeEntry(i int, index uint64) {
 	case k == 0:
 		*r = right
 	default:
-		// The full slice expression keeps a later append to the left part from
-		// running over the right one.
+		// The full slice expression prevents a later append to the left part from overwriting the right part.
 		r.ents = r.ents[:k:k]
 		if len(right.ents) > 0 {
 			st.insert(i+1, right)
@@ -247,7 +243,7 @@ func (st *stream) checkContiguous() error {
 	return nil
 }
 
-// term of entry index; ok is false outside [first-1, last].
+// term returns the term of entry index; ok is false outside [first-1, last].
 func (st *stream) term(index uint64) (term uint64, ok bool) {
 	if index == st.first-1 {
 		return st.prevTerm, true
@@ -267,7 +263,7 @@ func (st *stream) info() Info {
 	return in
 }
 
-// admit checks r against all that was admitted before it and notes its effect.
+// admit validates r against all previously admitted records and updates the stream's expected state.
 func (st *stream) admit(r *Record) error {
 	if st.nextRemoved && r.Kind != KindRemove {
 		st.nextFirst, st.nextLast, st.nextRemoved = 1, 0, false
@@ -275,12 +271,14 @@ func (st *stream) admit(r *Record) error {
 	switch r.Kind {
 	case KindEntry:
 		if r.Index < st.nextFirst || r.Index > st.nextLast+1 {
-			return fmt.Errorf("entry %d of stream %d, which holds [%d, %d]: %w", r.Index, r.Stream, st.nextFirst, st.nextLast, ErrGap)
+			return fmt.Errorf("append entry %d to stream %d, which holds [%d, %d]: %w",
+				r.Index, r.Stream, st.nextFirst, st.nextLast, ErrGap)
 		}
 		st.nextLast = r.Index
 	case KindTruncateAfter:
 		if r.Index+1 < st.nextFirst {
-			return fmt.Errorf("cut of stream %d after %d, which holds [%d, %d]: %w", r.Stream, r.Index, st.nextFirst, st.nextLast, ErrGap)
+			return fmt.Errorf("truncate stream %d after entry %d: stream holds [%d, %d]: %w",
+				r.Stream, r.Index, st.nextFirst, st.nextLast, ErrGap)
 		}
 		st.nextLast = min(st.nextLast, r.Index)
 	case KindTruncateBefore:

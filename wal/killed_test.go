@@ -13,8 +13,8 @@ import (
 	"dyno/wal/vfs"
 )
 
-// segmentSyncs is a plan that does something before the n-th sync of a segment of the
-// log, and lets no change through from then on.
+// segmentSyncs returns a plan that calls then before the n-th sync of a segment, and fails all modifications from that
+// point on.
 func segmentSyncs(n int64, then func()) vfs.Plan {
 	var syncs atomic.Int64
 	var over atomic.Bool
@@ -30,7 +30,7 @@ func segmentSyncs(n int64, then func()) vfs.Plan {
 	}
 }
 
-// often is n, and a quarter of it where time is short.
+// often returns n, or a quarter of n in short test runs.
 func often(n uint64) uint64 {
 	if testing.Short() {
 		return n / 4
@@ -38,23 +38,22 @@ func often(n uint64) uint64 {
 	return n
 }
 
-// TestKilledInClose kills a process that closes its log before the clean end is synced.
-// The next one reads that end from the page cache and goes on behind it, then the power is cut:
-// nothing durable is damaged.
+// TestKilledInClose kills a process during Close, before the clean-shutdown frame is synced. The next process reads
+// that frame from the page cache and continues after it, and then the power is cut. No durable data may be corrupted.
 func TestKilledInClose(t *testing.T) {
-	for size := range 64 { // moves the clean end through its sector
+	for size := range 64 { // moves the clean-shutdown frame through its sector
 		for run := range often(24) {
 			m, nth := vfs.NewMem(run), 1+int64(run%2)
 			l, err := wal.Open(small(vfs.NewFaulty(m, segmentSyncs(2, func() {})), "/wal"))
 			must(t, err)
 			must(t, do(l, entry(1, 1, 1, 1+8*size)))
 			if err := l.Close(); err == nil {
-				t.Fatal("it was not killed")
+				t.Fatal("the process was not killed")
 			}
 			var left *vfs.Mem
 			next, err := wal.Open(small(vfs.NewFaulty(m, segmentSyncs(nth, func() { left = m.PowerCut(run) })), "/wal"))
 			if err == nil {
-				_ = next.Close() // cut there, or not at all
+				_ = next.Close() // the power may be cut during Close
 			}
 			if left == nil {
 				left = m.PowerCut(run)
@@ -69,8 +68,8 @@ func TestKilledInClose(t *testing.T) {
 	}
 }
 
-// TestCutsOnFullDisk cuts the power again and again where no segment can be made: the
-// log goes on in the one it has, and nothing that a cut tore away comes back later.
+// TestCutsOnFullDisk repeatedly cuts the power on a disk with no space for a new segment. The log must continue in its
+// current segment, and no record lost in one cut may reappear later.
 func TestCutsOnFullDisk(t *testing.T) {
 	for seed := range often(150) {
 		rng := rand.New(rand.NewPCG(seed, 0))
@@ -93,7 +92,7 @@ func TestCutsOnFullDisk(t *testing.T) {
 				_ = l.Close() // as above
 			}
 			if errors.Is(err, wal.ErrDiskFull) {
-				break // the segment is
+				break // the segment is full
 			}
 			if !errors.Is(err, vfs.ErrPowerCut) && !errors.Is(err, wal.ErrFailed) {
 				t.Fatalf("%s: %v", r.what, err)
@@ -107,32 +106,32 @@ func TestCutsOnFullDisk(t *testing.T) {
 type onFullDisk struct {
 	t     *testing.T
 	what  string
-	want  [][]byte // by index, from 1 on, as written last
+	want  [][]byte // the latest data written for each index, starting at 1
 	acked int
 }
 
-// check holds the log against what was written. From now on the log ends where it does.
+// check compares the log with what was written, and then adopts the log's end as the expected end.
 func (r *onFullDisk) check(l *wal.Log) {
 	r.t.Helper()
 	info, _ := l.Info(1)
 	if got := int(info.Last); got < r.acked || got > len(r.want) {
-		r.t.Fatalf("%s: %d entries, %d were there or written, %d of them acknowledged", r.what, got, len(r.want), r.acked)
+		r.t.Fatalf("%s: %d entries, %d were there or written, %d of them acknowledged",
+			r.what, got, len(r.want), r.acked)
 	}
 	r.want = r.want[:info.Last]
 	for i, data := range r.want {
 		if got, err := l.Read(1, uint64(i)+1, uint64(i)+2, 1<<20); err != nil || string(got[0].Data) != string(data) {
-			r.t.Fatalf("%s: entry %d is another life's: %v", r.what, i+1, err)
+			r.t.Fatalf("%s: entry %d is stale data from an earlier run: %v", r.what, i+1, err)
 		}
 	}
 }
 
-// write appends entries, each once the log has confirmed the one before, until the power
-// goes.
+// write appends entries until the power is cut, waiting for the log to confirm each one.
 func (r *onFullDisk) write(l *wal.Log, rng *rand.Rand) error {
 	for {
 		size := 40 + 8*rng.IntN(16)
 		if rng.IntN(2) == 0 {
-			size = wal.ToPageEnd(l) // what comes next lies in a page that nothing else writes to
+			size = wal.ToPageEnd(l) // the next frame then starts in a page of its own
 		}
 		data := payload(1, uint64(len(r.want))+1, rng.Uint64N(1000), size)
 		r.want = append(r.want, data)

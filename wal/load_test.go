@@ -8,17 +8,17 @@ import (
 	"dyno/wal"
 )
 
-// load drives a log with random valid submissions from one goroutine. It records every
-// submitted record in order, and how many of them must outlive a power cut.
+// load drives a log with random valid submissions from one goroutine. It records every submitted record in order, and
+// how many of them must survive a power cut.
 type load struct {
 	rng  *rand.Rand
 	l    *wal.Log
-	base model // before the first record of history
-	now  model // after the last
+	base model // state before the first record of history
+	now  model // state after the last record
 
 	history []wal.Record
 	term    uint64
-	slots   chan struct{} // bounds what is in flight
+	slots   chan struct{} // bounds the submissions in flight
 
 	mu     sync.Mutex
 	acked  int // guarded by mu; this many records of history are acknowledged
@@ -26,7 +26,8 @@ type load struct {
 }
 
 func newLoad(l *wal.Log, base model, rng *rand.Rand) *load {
-	return &load{rng: rng, l: l, base: base, now: base.clone(), term: 1 + uint64(rng.IntN(1000)), slots: make(chan struct{}, 6)}
+	return &load{rng: rng, l: l, base: base, now: base.clone(), term: 1 + uint64(rng.IntN(1000)),
+		slots: make(chan struct{}, 6)}
 }
 
 func (d *load) submit(sync bool, rs ...wal.Record) error {
@@ -77,7 +78,7 @@ func (d *load) step() error {
 		first, last = s.first, s.last()
 	}
 	switch k := d.rng.IntN(100); {
-	case k < 60: // append, now and then over what is there
+	case k < 60: // append, sometimes overwriting existing entries
 		at := last + 1
 		if last >= first && d.rng.IntN(10) == 0 {
 			at = first + uint64(d.rng.IntN(int(last-first+1)))
@@ -89,10 +90,12 @@ func (d *load) step() error {
 		r := wal.Record{Stream: id, Kind: wal.KindState, Term: d.term, Vote: uint64(d.rng.IntN(5)), Index: last}
 		return d.submit(d.rng.IntN(2) == 0, r)
 	case k < 86:
-		return d.submit(true, wal.Record{Stream: id, Kind: wal.KindTruncateAfter, Index: first - 1 + uint64(d.rng.IntN(int(last-first+2)))})
+		return d.submit(true, wal.Record{Stream: id, Kind: wal.KindTruncateAfter,
+			Index: first - 1 + uint64(d.rng.IntN(int(last-first+2)))})
 	case k < 94:
 		at := first + uint64(d.rng.IntN(int(last-first+2)))
-		return d.submit(true, wal.Record{Stream: id, Kind: wal.KindTruncateBefore, Index: at, Term: d.now.termOf(id, at-1)})
+		return d.submit(true,
+			wal.Record{Stream: id, Kind: wal.KindTruncateBefore, Index: at, Term: d.now.termOf(id, at-1)})
 	case k < 95:
 		return d.submit(true, wal.Record{Stream: id, Kind: wal.KindRemove})
 	case k < 96:
@@ -103,8 +106,8 @@ func (d *load) step() error {
 	}
 }
 
-// some makes a few entries, mostly of one size, so that recycled segments have old records at
-// positions where new ones may begin.
+// some returns a few entries, mostly of one size, so that recycled segments have stale records at positions where new
+// ones may begin.
 func (d *load) some(id, at uint64) []wal.Record {
 	n := 1 + d.rng.IntN(4)
 	size := 600
@@ -117,7 +120,7 @@ func (d *load) some(id, at uint64) []wal.Record {
 	return entries(id, at, at+uint64(n), d.term, size)
 }
 
-// reclaim moves what the oldest segment holds, cuts some of it, and releases it.
+// reclaim rewrites or truncates the entries of the oldest segment, and releases it.
 func (d *load) reclaim() error {
 	in, ok := d.l.Oldest()
 	if !ok {
@@ -126,7 +129,8 @@ func (d *load) reclaim() error {
 	for _, r := range in.Runs {
 		if s := d.now[r.Stream]; s != nil && d.rng.IntN(3) == 0 && r.Last < s.last() {
 			at := max(s.first, r.Last+1)
-			if err := d.submit(true, wal.Record{Stream: r.Stream, Kind: wal.KindTruncateBefore, Index: at, Term: d.now.termOf(r.Stream, at-1)}); err != nil {
+			if err := d.submit(true, wal.Record{Stream: r.Stream, Kind: wal.KindTruncateBefore, Index: at,
+				Term: d.now.termOf(r.Stream, at-1)}); err != nil {
 				return err
 			}
 		} else if err := d.l.Rewrite(r.Stream, r.First, r.Last); err != nil {
@@ -134,12 +138,12 @@ func (d *load) reclaim() error {
 		}
 	}
 	if err := d.l.Release(in.Seq); err != nil && !errors.Is(err, wal.ErrLive) {
-		return err // live: what was to be cut was overwritten meanwhile
+		return err // ErrLive: the entries to truncate were overwritten in the meantime
 	}
 	return nil
 }
 
-// run makes n steps or stops at the first error, which a cut disk gives.
+// run performs n steps, or stops at the first error, such as a power cut.
 func (d *load) run(n int) error {
 	for range n {
 		err := d.step()

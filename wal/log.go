@@ -18,40 +18,39 @@ type Log struct {
 	id   logID
 	lock io.Closer // nil when read-only
 
-	version uint32 // of the directory's format; guarded by reclaim after Open
+	version uint32 // format version of the directory; guarded by reclaim after Open
 	shared  sharedSet
 
 	queue       *queue
 	pool        *pool
-	flusherDone chan struct{} // closed by the flusher as it ends
+	flusherDone chan struct{} // closed when the flusher exits
 	counters    counters
 	limit       atomic.Int64 // see SetLimit
 
 	failed   chan struct{}         // closed by fail, once
-	err      atomic.Pointer[error] // sticky; what failed says
+	err      atomic.Pointer[error] // sticky error; set before failed is closed
 	failOnce sync.Once
 
 	opened  time.Time
-	ioSince atomic.Int64 // ns after opened: when the write or sync under way began; 0: none is
-	ioTime  atomic.Int64 // ns that completed writes and syncs took
+	ioSince atomic.Int64 // start of the current write or sync, in ns since opened; 0 if idle
+	ioTime  atomic.Int64 // total duration of completed writes and syncs, in ns
 
 	closeOnce sync.Once
 	closeErr  error
 
-	heads atomic.Pointer[heads] // not changed after Open; nil: none are kept
+	heads atomic.Pointer[heads] // immutable after Open; nil if no prefixes are cached
 
-	reclaim sync.Mutex // one Release, Rewrite or Share composes at a time
+	reclaim sync.Mutex // serializes Release, Rewrite and Share
 
-	// Written by the flusher alone, which therefore reads without mu.
+	// Only the flusher writes the fields below, so it may read them without mu.
 	mu      sync.RWMutex
 	streams map[uint64]*stream
 	segs    []*segment // oldest first; the last is the head
 }
 
-// Open recovers the log in opts.Dir, making it where there is none, and starts
-// its two goroutines. It reads every record once: durable bytes that do not
-// match their checksum are a *DamageError (ErrCorrupt), a directory of another
-// format is ErrFormat, one in use is vfs.ErrLocked. It blocks on I/O.
+// Open recovers the log in opts.Dir, creating it if necessary, and starts its two goroutines. It reads every record
+// once and blocks on I/O. It returns a *DamageError (ErrCorrupt) if durable bytes fail their checksum, ErrFormat if the
+// directory has another format, and vfs.ErrLocked if the directory is in use.
 func Open(opts Options) (*Log, error) {
 	opts.setDefaults()
 	if err := opts.validate(); err != nil {
@@ -80,7 +79,7 @@ func Open(opts Options) (*Log, error) {
 	return l, nil
 }
 
-// open does everything but start the goroutines.
+// open locks the directory and recovers the log.
 func (l *Log) open(w *flusher) (err error) {
 	o := &l.opts
 	if !o.ReadOnly {
@@ -95,16 +94,14 @@ func (l *Log) open(w *flusher) (err error) {
 	return r.run()
 }
 
-// RecordBytesMax is the most bytes of Data that one record may have.
+// RecordBytesMax returns the maximum size of a record's Data.
 func (l *Log) RecordBytesMax() int64 {
 	return l.opts.SegmentBytes - tailBytes - flushBytes - headerBytes - alignBytes
 }
 
-// Submit queues a for writing and returns; a.Done tells the outcome. It blocks
-// while Options.QueueBytesMax is exceeded, so Done must not call it. It fails
-// with ErrInvalid, ErrTooLarge, ErrReadOnly, ErrClosed or ErrFailed, and then Done is
-// not called. Until Done the log refers to a.Records and their Data, which must
-// not change.
+// Submit queues a for writing; a.Done reports the outcome. Submit blocks while the queue exceeds Options.QueueBytesMax,
+// so Done must not call it. If Submit returns an error (ErrInvalid, ErrTooLarge, ErrReadOnly, ErrClosed or ErrFailed),
+// Done is not called. The caller must not modify a.Records or their Data until Done is called.
 func (l *Log) Submit(a *Append) error {
 	if err := l.check(a); err != nil {
 		return err
@@ -113,8 +110,8 @@ func (l *Log) Submit(a *Append) error {
 	return l.queue.put(a)
 }
 
-// check validates a and computes the checksums of its payloads, here and not on the flusher
-// (but see defersChecksum): submitters are many and wait anyway.
+// check validates a and computes the checksums of its payloads. Submitters do this instead of the flusher because they
+// run in parallel and have to wait anyway. See defersChecksum for the exception.
 func (l *Log) check(a *Append) error {
 	if l.opts.ReadOnly {
 		return ErrReadOnly
@@ -122,7 +119,8 @@ func (l *Log) check(a *Append) error {
 	limit := int(l.RecordBytesMax())
 	a.sums, a.bytes, a.deferSum = a.sums[:0], 0, l.defersChecksum(a)
 	if cap(a.sums) < len(a.Records) {
-		if a.sums = a.few[:0]; len(a.Records) > len(a.few) {
+		a.sums = a.few[:0]
+		if len(a.Records) > len(a.few) {
 			a.sums = make([]uint32, 0, len(a.Records))
 		}
 	}
@@ -132,7 +130,8 @@ func (l *Log) check(a *Append) error {
 			return err
 		}
 		if len(r.Data) > limit {
-			return fmt.Errorf("entry %d of stream %d has %d bytes, at most %d fit: %w", r.Index, r.Stream, len(r.Data), limit, ErrTooLarge)
+			return fmt.Errorf("entry %d of stream %d has %d bytes, the limit is %d: %w",
+				r.Index, r.Stream, len(r.Data), limit, ErrTooLarge)
 		}
 		if a.deferSum && i == 0 {
 			a.sums = append(a.sums, 0)
@@ -144,7 +143,7 @@ func (l *Log) check(a *Append) error {
 	return nil
 }
 
-// indexMax keeps arithmetic on indexes far from its end.
+// indexMax keeps index arithmetic far from overflow.
 const indexMax = 1 << 62
 
 func (r *Record) valid() error {
@@ -165,7 +164,7 @@ func (r *Record) valid() error {
 	return nil
 }
 
-// Info tells what the log holds of a stream; false if it holds nothing.
+// Info describes a stream. It returns false if the stream does not exist.
 func (l *Log) Info(id uint64) (Info, bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -176,7 +175,7 @@ func (l *Log) Info(id uint64) (Info, bool) {
 	return st.info(), true
 }
 
-// Streams lists the ids of all streams, in no order.
+// Streams returns the IDs of all streams, in no particular order.
 func (l *Log) Streams() []uint64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -189,7 +188,7 @@ func (l *Log) Streams() []uint64 {
 	return ids
 }
 
-// Size is the bytes that the segments holding records take on the disk.
+// Size returns the disk space used by the segments that hold records.
 func (l *Log) Size() int64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -203,12 +202,12 @@ func (l *Log) size() (n int64) {
 	return n
 }
 
-// Full says that the disk has no room for another segment: the caller refuses
-// new work before the log must.
+// Full reports whether the disk has no space for another segment. It lets the caller reject new work before the log has
+// to.
 func (l *Log) Full() bool { return l.pool.isFull() }
 
-// Stalled is how long the write, the sync or the making of a segment that is under way has
-// taken; 0 if none is. It never blocks.
+// Stalled returns how long the current write, sync or wait for a new segment has been running, or 0 if there is none.
+// It never blocks.
 func (l *Log) Stalled() time.Duration {
 	asked := l.ioSince.Load()
 	if asked == 0 {
@@ -217,17 +216,17 @@ func (l *Log) Stalled() time.Duration {
 	return time.Since(l.opened) - time.Duration(asked)
 }
 
-// ioStarted notes that a write or sync begins, ioDone that it has ended.
+// ioStarted and ioDone mark the start and the end of a write or sync.
 func (l *Log) ioStarted() { l.ioSince.Store(max(1, int64(time.Since(l.opened)))) }
 func (l *Log) ioDone() {
 	l.ioTime.Add(int64(l.Stalled()))
 	l.ioSince.Store(0)
 }
 
-// Failed is closed when the log has failed; Err then says why.
+// Failed returns a channel that is closed when the log fails. Err then returns the cause.
 func (l *Log) Failed() <-chan struct{} { return l.failed }
 
-// Err is nil, or the error that ended the log: ErrFailed with its cause.
+// Err returns ErrFailed, wrapped with its cause, if the log has failed, and nil otherwise.
 func (l *Log) Err() error {
 	if p := l.err.Load(); p != nil {
 		return *p
@@ -235,9 +234,8 @@ func (l *Log) Err() error {
 	return nil
 }
 
-// fail ends the log. What a failed write or sync left on the disk is unknown
-// and stays so (the kernel marks the pages clean and forgets), so nothing is
-// tried again: all that waits and all that comes gets the same error.
+// fail puts the log into a permanent error state. After a failed write or sync the content of the disk is unknown, and
+// the kernel marks the pages clean, so nothing is retried. All pending and future submissions get the same error.
 func (l *Log) fail(op string, err error) error {
 	l.failOnce.Do(func() {
 		sticky := fmt.Errorf("%w: %s: %w", ErrFailed, op, err)
@@ -250,9 +248,9 @@ func (l *Log) fail(op string, err error) error {
 	return l.Err()
 }
 
-// Close waits for all that was submitted, syncs, marks the end of the log as
-// clean and lets go of the directory. It returns the sticky error if there is
-// one; further calls return the same. Reads under way must have ended.
+// Close waits for all submissions, syncs, marks the log as cleanly closed and unlocks the directory. It returns the
+// sticky error if there is one. Later calls return the same result. All reads must have finished before Close is
+// called.
 func (l *Log) Close() error {
 	l.closeOnce.Do(func() {
 		l.queue.close(ErrClosed)

@@ -8,7 +8,7 @@ import (
 	"dyno/wal"
 )
 
-// model is the log as a plain map: the reference that tests compare the real one with.
+// model is the reference model of the log: a plain map of streams.
 type model map[uint64]*modelStream
 
 type modelEntry struct {
@@ -71,7 +71,7 @@ func (t model) apply(r wal.Record) {
 	}
 }
 
-// termOf is the term of an entry, or of the one before the first.
+// termOf returns the term of an entry, or of the entry just before the first.
 func (t model) termOf(id, index uint64) uint64 {
 	s := t[id]
 	switch {
@@ -112,20 +112,21 @@ func modelOf(l *wal.Log) (model, error) {
 			}
 			for _, r := range rs {
 				if term, err := l.Term(id, at); r.Index != at || err != nil || term != r.Term {
-					return nil, fmt.Errorf("stream %d: asked for %d, got %d of term %d (index says %d, %v)", id, at, r.Index, r.Term, term, err)
+					return nil, fmt.Errorf("stream %d: asked for %d, got %d of term %d (Term returns %d, %v)",
+						id, at, r.Index, r.Term, term, err)
 				}
 				s.entries = append(s.entries, modelEntry{r.Type, r.Term, string(r.Data)})
 				at++
 			}
 		}
 		if got := s.info(); got != in {
-			return nil, fmt.Errorf("stream %d: Info %+v, its entries make %+v", id, in, got)
+			return nil, fmt.Errorf("stream %d: Info %+v, but its entries imply %+v", id, in, got)
 		}
 	}
 	return t, nil
 }
 
-// diff tells the first difference, "" if there is none.
+// diff describes the first difference, or returns "" if there is none.
 func (t model) diff(u model) string {
 	if a, b := slices.Sorted(maps.Keys(t)), slices.Sorted(maps.Keys(u)); !slices.Equal(a, b) {
 		return fmt.Sprintf("streams %v and %v", a, b)
@@ -137,7 +138,8 @@ func (t model) diff(u model) string {
 		}
 		for i := range s.entries {
 			if s.entries[i] != o.entries[i] {
-				return fmt.Sprintf("stream %d entry %d differs: terms %d and %d", id, s.first+uint64(i), s.entries[i].term, o.entries[i].term)
+				return fmt.Sprintf("stream %d entry %d differs: terms %d and %d",
+					id, s.first+uint64(i), s.entries[i].term, o.entries[i].term)
 			}
 		}
 	}

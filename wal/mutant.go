@@ -1,16 +1,16 @@
 package wal
 
-// mutant names guarantees that are switched off, to show that the crash tests and the gate
-// detect it. Nothing outside tests can set one: see mutants_on.go.
+// mutant is a set of deliberate bugs, used to verify that the crash tests and the gate detect them. Only tests can
+// enable one; see mutants_on.go.
 type mutant uint32
 
 const (
 	mutNoSync      mutant = 1 << iota // the flusher does not fdatasync
-	mutNoWatermark                    // recovery ignores durable watermarks and takes every damage for a tear
+	mutNoWatermark                    // recovery ignores durable watermarks and treats all corruption as a torn write
 	mutNoDirSync                      // a segment's name is not made durable
-	mutNoSeq                          // a record of an older use of the file counts
-	mutFreshNoSync                    // no fdatasync where space is only allocated
-	mutZerosBehind                    // zeros are written over what the log wrote
+	mutNoSeq                          // records from an earlier use of the file are accepted
+	mutFreshNoSync                    // no fdatasync after writes to unwritten space
+	mutZerosBehind                    // zero-filling overwrites records
 
 	mutShareNoDirSync // the name of a shared segment is not made durable
 	mutReuseShared    // a shared segment is reused when it is released
@@ -22,11 +22,11 @@ const (
 	mutPackMoves      // positions are not translated in a packed segment
 	mutPackNoDirSync  // the original is removed before the name of the packed segment is durable
 
-	// These cost resources only; the exact counters of the gate must detect them.
+	// These mutants only waste resources; the gate's exact counters must detect them.
 	mutTwoSyncs  // each fdatasync is made twice
 	mutTwoWrites // a frame is written in two pieces, unless writes overlap
 
-	// This one costs time only; the benchmark of the gate must detect it.
+	// This mutant only wastes time; the gate's benchmark must detect it.
 	mutLockedSync // nothing can be submitted during a sync
 )
 

@@ -2,5 +2,5 @@
 
 package wal
 
-// forced is the mutant every log of this process has: none in a real build.
+// forced returns the mutants enabled for every log in this process. A normal build has none.
 func forced() mutant { return 0 }

@@ -32,7 +32,7 @@ var mutantNames = map[mutant]string{
 	mutLockedSync: "locked-sync",
 }
 
-// linked is the mutant that is active from the start of a program, set by the linker:
+// linked names the mutant that is active from program start. It is set by the linker:
 //
 //	go build -tags mutants -ldflags "-X dyno/wal.linked=locked-sync"
 var linked string
@@ -45,9 +45,8 @@ func init() {
 
 func forced() mutant { return mutant(forcedMutant.Load()) }
 
-// SetMutant breaks every log opened after the call in a way that mutantNames
-// names; "" disables it. It exists in builds with the tag mutants alone, for crash
-// tests and a gate that must turn red.
+// SetMutant enables the named mutant (see mutantNames) for every log opened afterwards; "" disables it. It exists only
+// in builds with the mutants tag, to verify that the crash tests and the gate fail.
 func SetMutant(name string) error {
 	if name == "" {
 		forcedMutant.Store(0)
@@ -59,5 +58,5 @@ func SetMutant(name string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("wal: no mutant is called %q", name)
+	return fmt.Errorf("wal: unknown mutant %q", name)
 }

@@ -9,8 +9,8 @@ import (
 	"dyno/wal/vfs"
 )
 
-// TestMutantsByName shows that a log broken by name is detected as one broken by option is: the
-// crash tests of other packages rely on that.
+// TestMutantsByName checks that a mutant enabled by name is detected like one enabled through Options. The crash tests
+// of other packages rely on that.
 func TestMutantsByName(t *testing.T) {
 	defer wal.SetMutant("")
 	if wal.SetMutant("no-such") == nil {
@@ -30,7 +30,7 @@ func TestMutantsLockSync(t *testing.T) {
 		var l *wal.Log
 		syncs, locked := 0, 0
 		fsys := vfs.NewFaulty(vfs.NewMem(1), counted(vfs.OpDatasync, func(int) vfs.Fault {
-			if l != nil { // not while it opens
+			if l != nil { // nil during Open
 				syncs++
 				if wal.QueueLocked(l) {
 					locked++
@@ -63,9 +63,9 @@ func TestMutantsShared(t *testing.T) {
 		"pack-moves",
 	} {
 		must(t, wal.SetMutant(name))
-		err := cutSharingEverywhere(200, unbroken) // ends at the first failure, with one of the first seeds
+		err := cutSharingEverywhere(200, unbroken) // stops at the first failure, which occurs with an early seed
 		if err == nil {
-			t.Errorf("no power cut notices %s", name)
+			t.Errorf("no power cut detects %s", name)
 		}
 		t.Logf("%s: %v", name, err)
 	}

@@ -11,11 +11,11 @@ import (
 
 const (
 	segmentBytesMin = 64 << 10
-	segmentBytesMax = 1 << 30 // record positions are kept in 32 bits of 8 bytes, and the scan in memory
+	segmentBytesMax = 1 << 30 // positions are 32-bit counts of 8 bytes, and a segment's scan is held in memory
 	writeBytesMin   = 64 << 10
 	pageBytes       = 4096
-	// copyBytesMax is the largest record that a buffered log copies together; a
-	// larger payload goes to the disk from the caller's own memory.
+	// copyBytesMax is the largest record that a buffered log copies into the frame. A larger payload is written
+	// directly from the caller's memory.
 	copyBytesMax = 4 << 10
 )
 
@@ -59,16 +59,17 @@ func (o *Options) validate() error {
 	case o.Dir == "":
 		return fmt.Errorf("wal: Options.Dir is required")
 	case o.SegmentBytes < segmentBytesMin || o.SegmentBytes > segmentBytesMax || o.SegmentBytes%pageBytes != 0:
-		return fmt.Errorf("wal: SegmentBytes %d is not a multiple of %d from %d to %d",
+		return fmt.Errorf("wal: SegmentBytes %d must be a multiple of %d between %d and %d",
 			o.SegmentBytes, pageBytes, segmentBytesMin, segmentBytesMax)
 	case o.SpareSegments < 1 || o.RecycleMax < 0:
-		return fmt.Errorf("wal: SpareSegments %d must be 1 or more, RecycleMax %d not negative", o.SpareSegments, o.RecycleMax)
+		return fmt.Errorf("wal: SpareSegments %d must be at least 1 and RecycleMax %d must not be negative",
+			o.SpareSegments, o.RecycleMax)
 	case int(o.Space) >= len(spaceNames):
-		return fmt.Errorf("wal: Space %d is none of %s", uint8(o.Space), strings.Join(spaceNames[:], ", "))
+		return fmt.Errorf("wal: Space %d must be one of %s", uint8(o.Space), strings.Join(spaceNames[:], ", "))
 	case o.HeadBytes < 0 || o.HeadBytes > math.MaxUint8:
-		return fmt.Errorf("wal: HeadBytes %d is not from 0 to %d", o.HeadBytes, math.MaxUint8)
+		return fmt.Errorf("wal: HeadBytes %d must be between 0 and %d", o.HeadBytes, math.MaxUint8)
 	case o.QueueBytesMax < 1 || o.WriteBytesMax < writeBytesMin:
-		return fmt.Errorf("wal: QueueBytesMax %d must be positive, WriteBytesMax %d at least %d",
+		return fmt.Errorf("wal: QueueBytesMax %d must be positive and WriteBytesMax %d must be at least %d",
 			o.QueueBytesMax, o.WriteBytesMax, writeBytesMin)
 	}
 	return nil

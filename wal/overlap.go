@@ -5,26 +5,26 @@ import (
 	"hash/crc32"
 )
 
-// Overlapped writes: of a large record that comes with little else, while no other submission
-// is queued, the disk writes the first pieces while the rest is copied. Each request costs a
-// processor some 15 us (measured, not recorded), so where submissions queue up a frame is one
-// request. The frame's head, its first page or two, goes last: only the end of the frame knows
-// what the flush header says, and the record gets its checksum while it is copied. To a power
-// cut it is one write: before the sync any part of it may be there.
+// This file implements overlapped writes. If a submission consists mostly of one large record and nothing else is
+// queued, the disk writes the first pieces of the record while the rest is still being copied. Each request costs about
+// 15 us of CPU time (measured, not recorded), so when submissions queue up, a frame is written with a single request.
+// The first page or two of the frame are written last, because the flush header and the record's checksum are known
+// only after the copy. Crash behaviour is the same as for a single write: any part of the frame may be on disk before
+// the sync.
 
 const (
 	// overlapBytesMin is the smallest piece that is written before its frame is complete.
 	overlapBytesMin = 128 << 10
-	// copyStepBytes of a payload are summed and copied in one step: what is copied comes
-	// from the processor's cache.
+	// copyStepBytes is how much of a payload is checksummed and then copied in one step, so that the copy reads from
+	// the CPU cache.
 	copyStepBytes = 32 << 10
 )
 
 // overlapped is the part of a frame whose write has begun: arena[from:to], whole pages.
 type overlapped struct{ from, to int }
 
-// singleLarge says whether a is one large record with little behind it, such as the state of
-// its stream.
+// singleLarge reports whether a consists of one large record followed by at most a few small ones, such as the stream's
+// hard state.
 func (o *Options) singleLarge(a *Append) bool {
 	if o.Buffered || len(a.Records) == 0 || len(a.Records[0].Data) < o.overlapBytesMin {
 		return false
@@ -36,15 +36,15 @@ func (o *Options) singleLarge(a *Append) bool {
 	return rest < int64(o.overlapBytesMin)
 }
 
-// defersChecksum says whether the flusher computes the checksum of a's first record while it
-// copies the payload, instead of Submit. That spares reading a large payload twice. While the
-// flusher is busy, Submit computes it.
+// defersChecksum reports whether the flusher, rather than Submit, computes the checksum of a's first record. The
+// flusher does so while copying, which avoids reading a large payload twice. If the flusher is busy, Submit computes
+// the checksum.
 func (l *Log) defersChecksum(a *Append) bool { return l.opts.singleLarge(a) && l.queue.idle() }
 
 // copyPayload copies the payload of h into the frame, and computes its checksum if Submit has
 // not.
 func (w *flusher) copyPayload(h *header, data []byte) error {
-	overlaps := w.overlaps && w.bytes == flushBytes // its header lies in the frame's first pages
+	overlaps := w.overlaps && w.bytes == flushBytes // the record's header is in the frame's first pages
 	if h.summed && !overlaps {
 		copy(w.alloc(len(data)), data)
 		return nil
@@ -66,9 +66,9 @@ func (w *flusher) copyPayload(h *header, data []byte) error {
 	return nil
 }
 
-// writeOverlapped begins to write the whole pages that are encoded and not under way. They must
-// be Options.overlapBytesMin or more, and as many as all pieces before, and half as many bytes
-// must still follow: so a large record has few pieces, and the last one is not a small rest.
+// writeOverlapped starts writing the whole pages that are encoded but not yet submitted. The piece must be at least
+// Options.overlapBytesMin and at least as large as all earlier pieces together, and the remaining payload (coming) must
+// be at least half of that minimum. A large record thus has few pieces, and the last piece is not tiny.
 func (w *flusher) writeOverlapped(coming int) error {
 	a := w.overlapped
 	if a.to == 0 {
@@ -88,8 +88,7 @@ func (w *flusher) writeOverlapped(coming int) error {
 	return nil
 }
 
-// finishOverlapped writes the rest of the frame, which lies at off with its first page, and
-// waits for all pieces.
+// finishOverlapped writes the rest of the frame, whose first page is at off, and waits for all pieces.
 func (w *flusher) finishOverlapped(off int64) error {
 	f, a := w.seg.file, w.overlapped
 	w.overlapped = overlapped{}
@@ -100,7 +99,7 @@ func (w *flusher) finishOverlapped(off int64) error {
 	return errors.Join(err, f.EndDirect())
 }
 
-// abortOverlapped waits for the pieces under way of a frame that is given up.
+// abortOverlapped waits for the in-flight writes of an abandoned frame.
 func (w *flusher) abortOverlapped() {
 	if w.overlapped.to > 0 {
 		w.overlapped = overlapped{}

@@ -13,7 +13,7 @@ import (
 	"dyno/wal/vfs"
 )
 
-// callsOf collects the writes and syncs of the log proper.
+// callsOf records the writes and syncs of segment files.
 func callsOf(m vfs.FS, fault func(c vfs.Call) vfs.Fault) (vfs.FS, func() []vfs.Call) {
 	var mu sync.Mutex
 	var calls []vfs.Call
@@ -36,28 +36,32 @@ func callsOf(m vfs.FS, fault func(c vfs.Call) vfs.Fault) (vfs.FS, func() []vfs.C
 
 func noFault(vfs.Call) vfs.Fault { return vfs.Fault{} }
 
-// TestOverlappedWrites: of a single large record the first pieces are written while the rest is
-// copied, each as large as all before it; the first page, which holds the flush header, is
-// written after them, and the sync comes last. Any other frame is one write.
+// TestOverlappedWrites checks the writes for a single large record. The first pieces are written while the rest is
+// copied, each as large as all earlier pieces together. The first page, with the flush header, is written after them,
+// and the sync comes last. Any other frame is a single write.
 func TestOverlappedWrites(t *testing.T) {
 	const page = 4096
 	for name, c := range map[string]struct {
 		records []wal.Record
 		want    []vfs.Call
-		before  int // payload of a record that lies before, 0: none
+		before  int // payload size of a preceding record; 0 for none
 	}{
 		"small": {entries(1, 1, 2, 1, 1000), []vfs.Call{{Off: 0, Len: page}}, 0},
 		"large": {entries(1, 1, 2, 1, 11*page), []vfs.Call{
-			{Off: page, Len: page}, {Off: 2 * page, Len: page}, {Off: 3 * page, Len: 2 * page}, {Off: 5 * page, Len: 4 * page},
-			// not the 2 pages that come next, for nothing follows them
+			{Off: page, Len: page}, {Off: 2 * page, Len: page}, {Off: 3 * page, Len: 2 * page},
+			{Off: 5 * page, Len: 4 * page},
+			// The next 2 pages are not written early, because nothing follows them.
 			{Off: 0, Len: page}, {Off: 9 * page, Len: 3 * page}}, 0},
 		// the frame begins at 4000: its record's header ends in the second page
 		"head of two pages": {entries(1, 1, 2, 1, 11*page), []vfs.Call{
-			{Off: 2 * page, Len: page}, {Off: 3 * page, Len: page}, {Off: 4 * page, Len: 2 * page}, {Off: 6 * page, Len: 4 * page},
+			{Off: 2 * page, Len: page}, {Off: 3 * page, Len: page}, {Off: 4 * page, Len: 2 * page},
+			{Off: 6 * page, Len: 4 * page},
 			{Off: 0, Len: 2 * page}, {Off: 10 * page, Len: 3 * page}}, 4000 - 136 - 80 - 48},
-		"with its state": {append(entries(1, 1, 2, 1, 11*page), wal.Record{Stream: 1, Kind: wal.KindState, Term: 1}), []vfs.Call{
-			{Off: page, Len: page}, {Off: 2 * page, Len: page}, {Off: 3 * page, Len: 2 * page}, {Off: 5 * page, Len: 4 * page},
-			{Off: 0, Len: page}, {Off: 9 * page, Len: 3 * page}}, 0},
+		"with its state": {append(entries(1, 1, 2, 1, 11*page), wal.Record{Stream: 1, Kind: wal.KindState, Term: 1}),
+			[]vfs.Call{
+				{Off: page, Len: page}, {Off: 2 * page, Len: page}, {Off: 3 * page, Len: 2 * page},
+				{Off: 5 * page, Len: 4 * page},
+				{Off: 0, Len: page}, {Off: 9 * page, Len: 3 * page}}, 0},
 		"two": {entries(1, 1, 3, 1, 5*page), []vfs.Call{{Off: 0, Len: 11 * page}}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -84,16 +88,16 @@ func TestOverlappedWrites(t *testing.T) {
 	}
 }
 
-// TestOverlappedReadsBack: a record of overlapped writes is read back unchanged, before and
-// after a reopen. So are large records with only half of that path: overlapped writes with a
-// checksum from Submit, and a deferred checksum in a frame of one write.
+// TestOverlappedReadsBack checks that a record written with overlapped writes reads back unchanged, before and after a
+// reopen. It also covers the mixed cases: overlapped writes with a checksum from Submit, and a deferred checksum in a
+// frame with a single write.
 func TestOverlappedReadsBack(t *testing.T) {
 	eachFS(t, func(t *testing.T, fs vfs.FS, dir string) {
 		const size = 12_000 // two fit the queue
 		for name, op := range map[string]vfs.Op{"summed by Submit": vfs.OpDatasync, "summed late": vfs.OpWrite} {
 			dir := dir + "-" + strings.ReplaceAll(name, " ", "-")
 			gate, held := make(chan struct{}), make(chan struct{})
-			var before atomic.Int64 // calls before the one that is held
+			var before atomic.Int64 // number of calls to let through before blocking one
 			before.Store(1 << 40)
 			fsys := vfs.NewFaulty(fs, onSegments(func(c vfs.Call) vfs.Fault {
 				if c.Op != op || before.Add(-1) != -1 {
@@ -110,16 +114,17 @@ func TestOverlappedReadsBack(t *testing.T) {
 			l := mustOpen(t, wal.ConfirmAfter(small(fsys, dir), confirm))
 			done := make(chan error, 3)
 			submit := func(index uint64) {
-				must(t, l.Submit(&wal.Append{Records: entries(1, index, index+1, 1, size), Sync: true, Done: func(err error) { done <- err }}))
+				must(t, l.Submit(&wal.Append{Records: entries(1, index, index+1, 1, size), Sync: true,
+					Done: func(err error) { done <- err }}))
 			}
 			if late {
-				before.Store(1) // the state's write; then comes the confirmation's, which is no submission
+				before.Store(1) // lets the state's write through and blocks the confirmation, which is not a submission
 				must(t, do(l, wal.Record{Stream: 1, Kind: wal.KindState, Term: 1}))
 				<-held
-				submit(1) // finds nothing queued, as the next does, and shares its frame
+				submit(1) // like the next one, finds the queue idle; they share a frame
 			} else {
 				before.Store(0)
-				submit(1) // is written in overlapping pieces, and its sync is held
+				submit(1) // written in overlapping pieces; its sync is blocked
 				<-held
 			}
 			submit(2)
@@ -136,9 +141,8 @@ func TestOverlappedReadsBack(t *testing.T) {
 	})
 }
 
-// TestOnlyFirstRecordOverlaps: a record behind a large one is not written early, even if enough
-// of both is encoded and enough is to come, because its header is not in the frame's first
-// page.
+// TestOnlyFirstRecordOverlaps checks that a record that follows a large one is not written early, even if it meets the
+// size thresholds, because its header is not in the frame's first page.
 func TestOnlyFirstRecordOverlaps(t *testing.T) {
 	o := wal.Options{FS: vfs.NewMem(1), Dir: "/wal", SegmentBytes: 1 << 20, SpareSegments: 1, WriteBytesMax: 1 << 20}
 	l := mustOpen(t, o)
@@ -151,12 +155,11 @@ func TestOnlyFirstRecordOverlaps(t *testing.T) {
 	}
 }
 
-// TestOverlappedWriteFails: a failed piece of a frame, whichever it is, ends the log, is not
-// tried again, and loses nothing that was acknowledged before. Whether its error comes at once
-// or at the end, nothing is under way when the file is closed (which the disk in memory
-// checks).
+// TestOverlappedWriteFails checks that a failure of any piece of a frame fails the log, is not retried, and loses no
+// acknowledged record. Whether the error is reported immediately or by EndDirect, no write may be in flight when the
+// file is closed (the in-memory disk checks that).
 func TestOverlappedWriteFails(t *testing.T) {
-	const pieces = 5 // of that record
+	const pieces = 5 // number of pieces in the record
 	for n := range 2*pieces + 1 {
 		nth := (n + 1) / 2 // 0: none fails
 		m := vfs.NewMem(1)
@@ -166,7 +169,7 @@ func TestOverlappedWriteFails(t *testing.T) {
 			if c.Op != vfs.OpWrite || writes.Add(1) != int64(nth) {
 				return vfs.Fault{}
 			}
-			return vfs.Fault{Err: syscall.EIO, Short: int64(n%2) * 512} // a short one fails at once
+			return vfs.Fault{Err: syscall.EIO, Short: int64(n%2) * 512} // a short write fails immediately
 		})
 		l := mustOpen(t, wal.ConfirmAfter(small(fsys, "/wal"), 1<<40))
 		must(t, do(l, entries(1, 1, 4, 1, 1000)...))
@@ -176,7 +179,7 @@ func TestOverlappedWriteFails(t *testing.T) {
 		seen := map[int64]bool{}
 		for i, c := range calls() {
 			if c.Op == vfs.OpDatasync && nth > 0 {
-				t.Errorf("piece %d: call %d behind the failure is a sync", nth, i)
+				t.Errorf("piece %d: call %d after the failure is a sync", nth, i)
 			}
 			if c.Op == vfs.OpWrite && seen[c.Off] {
 				t.Errorf("piece %d: written again at %d", nth, c.Off)

@@ -2,38 +2,40 @@ package wal
 
 import "time"
 
-// A log grows beyond its limit while its segments are emptied more slowly than it is written: both
-// want the same disk, and the flusher asks for more. So beyond the limit the flusher rests after each
-// frame, the longer the more the log has outgrown it, until both are equally fast:
+// A log exceeds its size limit if it is written faster than its segments are emptied: both compete for the same disk,
+// and the flusher issues more I/O. Above the limit, the flusher therefore pauses after each frame. The pauses grow with
+// the overshoot until the two rates match:
 //
-//	beyond the limit by    0 %   10 %       50 %      80 %      100 % and more
-//	bytes a second         any   450 MB/s   50 MB/s   20 MB/s   20 MB/s
+//	overshoot          0 %         10 %       50 %      80 %      100 % and more
+//	write rate limit   unlimited   450 MB/s   50 MB/s   20 MB/s   20 MB/s
 //
-// 100 % is as much again as the limit, and at least roomSegments. A small frame never rests long.
+// An overshoot of 100 % is the limit itself or overshootSegmentsMin segments, whichever is larger. The pause after a
+// small frame is always short.
 const (
-	paceHalf     = 50e6 // bytes a second half way
-	paceMin      = 20e6 // the least: whoever is to free the log may be unable to
-	roomSegments = 16
-	restMin      = time.Millisecond       // shorter rests are saved up
-	restMax      = 250 * time.Millisecond // well below an election timeout: heartbeats may wait behind it
+	paceHalf             = 50e6 // bytes per second at 50 % overshoot
+	paceMin              = 20e6 // minimum rate, because the caller may be unable to free space
+	overshootSegmentsMin = 16
+	pauseMin             = time.Millisecond // shorter pauses are accumulated
+	// well below the election timeout, because heartbeats may wait for a pause
+	pauseMax = 250 * time.Millisecond
 )
 
-// SetLimit names the size beyond which the log takes records more slowly, so that it does not grow much
-// beyond twice of it; 0 is for none. The log's own work cuts a rest short.
+// SetLimit sets the size above which the log throttles writes, so that it does not grow much beyond twice that size. 0
+// means no limit. Internal operations such as Release interrupt a pause.
 func (l *Log) SetLimit(bytes int64) { l.limit.Store(bytes) }
 
-// restFor is how long a log of that size rests after a frame.
-func restFor(frame, size, limit, segment int64) time.Duration {
+// pauseFor returns how long a log of the given size pauses after a frame.
+func pauseFor(frame, size, limit, segment int64) time.Duration {
 	over := float64(size - limit)
 	if limit == 0 || over <= 0 {
 		return 0
 	}
-	room := float64(max(limit, roomSegments*segment))
+	room := float64(max(limit, overshootSegmentsMin*segment))
 	return time.Duration(float64(frame) / max(paceMin, paceHalf*(room-over)/over) * float64(time.Second))
 }
 
-// rest waits after frames as long as the log's size asks for.
-func (w *flusher) rest() {
+// pause throttles the flusher for the frames written since the last call, if the log exceeds its size limit.
+func (w *flusher) pause() {
 	l := w.l
 	frames := l.counters.frameBytes.Load()
 	fresh := frames - w.paced
@@ -42,17 +44,18 @@ func (w *flusher) rest() {
 	if limit == 0 {
 		return
 	}
-	more := restFor(fresh, l.size(), limit, l.opts.SegmentBytes) // the flusher alone changes the list of segments
+	more := pauseFor(fresh, l.size(), limit, l.opts.SegmentBytes) // no lock: only the flusher changes l.segs
 	if more == 0 {
-		w.owed = 0
+		w.pauseDue = 0
 		return
 	}
-	if w.owed = min(w.owed+more, restMax); w.owed < restMin {
+	w.pauseDue = min(w.pauseDue+more, pauseMax)
+	if w.pauseDue < pauseMin {
 		return
 	}
 	start := time.Now()
-	l.queue.rest(w.owed)
+	l.queue.pause(w.pauseDue)
 	rested := time.Since(start)
-	w.owed = max(0, w.owed-rested)
+	w.pauseDue = max(0, w.pauseDue-rested)
 	l.counters.restTime.Add(int64(rested))
 }

@@ -8,8 +8,8 @@ import (
 	"dyno/wal"
 )
 
-// TestLimit: a log whose segments are emptied more slowly than the disk could write stays within twice its
-// limit, while what empties it does not wait; without a limit it grows.
+// TestLimit empties segments more slowly than the disk can write. With a limit, the log must stay within twice that
+// limit without delaying the goroutine that empties it. Without a limit, it must grow.
 func TestLimit(t *testing.T) {
 	for name, limit := range map[string]int64{"limit": 16 << 20, "none": 0} {
 		t.Run(name, func(t *testing.T) {
@@ -20,7 +20,8 @@ func TestLimit(t *testing.T) {
 					t.Fatal(err)
 				}
 				log.SetLimit(limit)
-				emptied, waited, slowest, end := make(chan struct{}), time.Duration(0), time.Duration(0), make(chan struct{})
+				emptied, waited, slowest, end := make(chan struct{}), time.Duration(0), time.Duration(0),
+					make(chan struct{})
 				go func() { // 40 segments a second
 					defer close(emptied)
 					tick := time.NewTicker(time.Second / 40)
@@ -33,7 +34,8 @@ func TestLimit(t *testing.T) {
 						}
 						if seg, ok := log.Oldest(); ok && log.Size() > 16<<20 {
 							start := time.Now()
-							if err := do(log, wal.Record{Stream: 1, Kind: wal.KindTruncateBefore, Index: seg.Runs[0].Last + 1, Term: 1}); err != nil {
+							if err := do(log, wal.Record{Stream: 1, Kind: wal.KindTruncateBefore,
+								Index: seg.Runs[0].Last + 1, Term: 1}); err != nil {
 								t.Error(err)
 							}
 							cut := time.Now()

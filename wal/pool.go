@@ -12,18 +12,16 @@ import (
 	"dyno/wal/vfs"
 )
 
-// roomRetry is how often a full disk is asked again when nothing was freed
-// through the log itself.
-const roomRetry = time.Second
+// diskFullRetry is how often the pool retries on a full disk if the log itself frees no segment.
+const diskFullRetry = time.Second
 
-// pool makes segments before they are needed. Its one goroutine allocates files,
-// writes zeros into them as far as there is time (zeros.go), takes back released
-// ones, and keeps one segment named, its name durable, and open: the flusher changes
-// over to it without a system call, however many zeros are still missing.
+// pool creates segments before they are needed. Its goroutine allocates files, zero-fills them if time permits
+// (zeros.go), and recycles released segments. It keeps one ready segment open under its durable final name, so that the
+// flusher can switch to it without a system call, even if zero-filling is incomplete.
 //
-// Invariant: a segment is handed out only if another one is left, or,
-// with Reserve, once the disk is known to be full; so a full disk still leaves
-// one, and Full says so before the first byte goes into it.
+// Invariant: a segment is handed out only if another one is left, or if the submission has Reserve and the disk is
+// known to be full. A full disk therefore still leaves one segment, and Full returns true before that segment is first
+// written.
 type pool struct {
 	l    *Log
 	wake chan struct{} // capacity 1; sender: kick
@@ -38,24 +36,25 @@ type pool struct {
 	released   []string // names of released segments, still under their old name
 	reusable   []string // names of discarded shared segments; the caller of FreeReusable bounds their number
 	nextSeq    uint64
-	nextNum    uint64 // of the next spare's name
-	full       bool   // the last attempt to make a file found the disk full
+	nextNum    uint64 // number in the next spare's name
+	full       bool   // the last attempt to create a file found the disk full
 	filling    bool   // zeros are being written to ready
 	wanted     bool   // the flusher waits in get
-	zeroedOnly bool   // only files that are zeroed to their end are handed out
+	zeroedOnly bool   // only fully zeroed files are handed out
 	err        error  // sticky
 	zeroPolicy zeroPolicy
 }
 
-// spare is a file that waits for its turn to be a segment.
+// spare is a prepared file that will become a segment.
 type spare struct {
-	name string   // in the directory; ends in tmpSuffix until it is zeroed
+	name string   // base name; ends in tmpSuffix until the file is zeroed
 	file vfs.File // nil: not open
 	zeros
 }
 
 func newPool(l *Log) *pool {
-	p := &pool{l: l, wake: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}), nextSeq: 1, nextNum: 1}
+	p := &pool{l: l, wake: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}), nextSeq: 1,
+		nextNum: 1}
 	p.changed.L = &p.mu
 	p.zeroedOnly = l.opts.Space == SpaceWritten
 	return p
@@ -68,13 +67,13 @@ func (p *pool) kick() {
 	}
 }
 
-// usable says whether the log may go on in a file as it is; p.mu is held.
+// usable reports whether a file can become a segment without further zero-filling; p.mu is held.
 func (p *pool) usable(z *zeros) bool { return !p.zeroedOnly || z.missing(p.l.opts.SegmentBytes) == 0 }
 
-// count is how many segments could be handed out; p.mu is held.
+// count returns the number of segments that could be handed out; p.mu is held.
 func (p *pool) count() int { return p.available(p.zeroedOnly) }
 
-// available counts the files, or only those that are zeroed to their end; p.mu is held.
+// available counts the pool's files, or only the fully zeroed ones if zeroedOnly is set; p.mu is held.
 func (p *pool) available(zeroedOnly bool) int {
 	n, size := len(p.released), p.l.opts.SegmentBytes
 	for _, s := range p.spares {
@@ -88,10 +87,10 @@ func (p *pool) available(zeroedOnly bool) int {
 	return n
 }
 
-// get hands out the ready segment. It waits while the pool makes one and fails
-// with ErrDiskFull if it cannot, or if only the reserve is left and the caller
-// may not use it. The last one is not handed out before the disk is known to be full: otherwise
-// submissions with Reserve would fill it while Full still says no.
+// get returns the ready segment, waiting for the pool to prepare one if necessary. It fails with ErrDiskFull if no
+// segment can be created, or if only the reserve is left and the caller may not use it. The last segment is handed out
+// only when the disk is known to be full; otherwise submissions with Reserve could fill it while Full still returns
+// false.
 func (p *pool) get(reserve bool) (*segment, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -123,28 +122,28 @@ func (p *pool) get(reserve bool) (*segment, error) {
 	}
 }
 
-// isFull says that only the reserve is left and no file can be made.
+// isFull reports whether at most the reserve is left and no file can be created.
 func (p *pool) isFull() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.full && p.count() < 2
 }
 
-// exhausted says that the last segment is handed out and no file can be made.
+// exhausted reports whether the last segment was handed out and no file can be created.
 func (p *pool) exhausted() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.full && p.count() == 0
 }
 
-// empty says that there is no segment at all.
+// empty reports whether the pool has no usable segment.
 func (p *pool) empty() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.count() == 0
 }
 
-// addReleased takes the file of a released segment, by its name in the directory.
+// addReleased adds the file of a released segment to the pool, by base name.
 func (p *pool) addReleased(name string) {
 	p.mu.Lock()
 	p.released = append(p.released, name)
@@ -152,7 +151,7 @@ func (p *pool) addReleased(name string) {
 	p.kick()
 }
 
-// addReusable takes the file of a discarded shared segment.
+// addReusable adds the file of a discarded shared segment to the pool.
 func (p *pool) addReusable(name string) {
 	p.mu.Lock()
 	p.reusable = append(p.reusable, name)
@@ -172,14 +171,15 @@ func (p *pool) takeReusable(keep int) (name string, ok bool) {
 	return name, true
 }
 
-// refill takes reusable files instead of new spares, and instead of spares that still lack zeros; p.mu is held.
+// refill queues reusable files for recycling while there are too few fully zeroed files. This avoids creating and
+// zero-filling new spares. p.mu is held.
 func (p *pool) refill() {
 	for len(p.reusable) > 0 && p.available(true) <= p.l.opts.SpareSegments {
 		p.released, p.reusable = append(p.released, p.reusable[0]), p.reusable[1:]
 	}
 }
 
-// fail ends all waiting; the first error stays.
+// fail wakes all waiters with err. Only the first error is kept.
 func (p *pool) fail(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -193,22 +193,23 @@ func (p *pool) fail(err error) {
 func (p *pool) run() {
 	defer close(p.done)
 	var retry, quiet <-chan time.Time
-	for late := false; ; {
+	for noFD := false; ; {
 		worked, err := p.step()
 		if err != nil && !vfs.NoDescriptor(err) {
-			p.l.fail("making a segment", err)
+			p.l.fail("create segment", err)
 			return
 		}
-		if err != nil && !late {
-			p.l.opts.Notice(Notice{Kind: "no_descriptor", Text: "too many open files for a new segment", Err: err})
+		if err != nil && !noFD {
+			p.l.opts.Notice(Notice{Kind: "no_descriptor", Text: "cannot create a segment: too many open files",
+				Err: err})
 		}
-		late = err != nil
-		worked = worked && !late
+		noFD = err != nil
+		worked = worked && !noFD
 		p.mu.Lock()
-		if (p.full || late) && retry == nil {
-			retry = time.After(roomRetry)
+		if (p.full || noFD) && retry == nil {
+			retry = time.After(diskFullRetry)
 		}
-		if !worked && !late && quiet == nil && p.needsZeros() {
+		if !worked && !noFD && quiet == nil && p.needsZeros() {
 			quiet = time.After(loadInterval)
 		}
 		p.mu.Unlock()
@@ -228,19 +229,19 @@ func (p *pool) run() {
 			quiet = nil
 		case <-retry:
 			retry = nil
-			if late || p.l.Err() != nil {
-				continue // step is tried again and needs the free descriptor
+			if noFD || p.l.Err() != nil {
+				continue // retry step first; add would use up the descriptor that step needs
 			}
 			if err := p.add(); err != nil && !vfs.NoDescriptor(err) {
-				p.l.fail("making a segment", err)
+				p.l.fail("create segment", err)
 				return
 			}
 		}
 	}
 }
 
-// step does the piece of work with the highest priority: name the next segment, take a file
-// back, make a spare, write zeros.
+// step performs the most urgent task. In order of priority, these are: prepare the next segment, recycle a released
+// file, create a spare, write zeros.
 func (p *pool) step() (worked bool, err error) {
 	p.mu.Lock()
 	p.refill()
@@ -265,9 +266,8 @@ func (p *pool) step() (worked bool, err error) {
 	return p.fill()
 }
 
-// next is the spare that could be the next segment now, a zeroed one if there is any.
-// While there is one, step does nothing else, so a spare that prepare has renamed and could not
-// open is next again. p.mu is held.
+// next returns the spare that should become the ready segment, preferring a zeroed one, or nil. While there is such a
+// spare, step does nothing else, so a spare that prepare renamed but could not open is picked again. p.mu is held.
 func (p *pool) next() (next *spare) {
 	if p.ready != nil {
 		return nil
@@ -283,16 +283,15 @@ func (p *pool) next() (next *spare) {
 	return next
 }
 
-// prepare gives a spare its place in the log. The name is durable
-// before the first record is: else a power cut could take the file, and all
-// that was acknowledged in it, back to being a spare.
+// prepare turns a spare into the ready segment. It makes the new name durable before any record is written. Otherwise a
+// power cut could undo the rename and lose all acknowledged records in the file.
 func (p *pool) prepare(sp *spare) error {
 	o := &p.l.opts
 	p.mu.Lock()
 	name, seq := path.Join(o.Dir, sp.name), p.nextSeq
 	p.mu.Unlock()
 	s := p.l.newSegment(seq, nil, o.SegmentBytes)
-	if name != s.name { // equal: it was renamed before, and no descriptor was free
+	if name != s.name { // equal if an earlier attempt renamed the file and then ran out of descriptors
 		if err := o.FS.Rename(name, s.name); err != nil {
 			return err
 		}
@@ -300,7 +299,8 @@ func (p *pool) prepare(sp *spare) error {
 		sp.name = path.Base(s.name)
 		p.mu.Unlock()
 	}
-	if sp.file != nil && sp.missing(o.SegmentBytes) > 0 { // its allocation must be durable: it may be the reserve
+	// The allocation must be durable, because this segment may become the reserve.
+	if sp.file != nil && sp.missing(o.SegmentBytes) > 0 {
 		if err := sp.file.Datasync(); err != nil {
 			return err
 		}
@@ -315,20 +315,20 @@ func (p *pool) prepare(sp *spare) error {
 		return err
 	}
 	if sp.file != nil {
-		sp.file.Close() // all that counts of it was synced
+		sp.file.Close() // everything that matters was synced
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	s.file, s.zeros = f, sp.zeros
-	p.forget(sp)
+	p.remove(sp)
 	p.nextSeq++
 	p.ready = s
 	p.changed.Broadcast()
 	return nil
 }
 
-// forget takes a spare off the list, or with nil the ready segment; p.mu is held.
-func (p *pool) forget(sp *spare) {
+// remove deletes sp from the list of spares, or drops the ready segment if sp is nil; p.mu is held.
+func (p *pool) remove(sp *spare) {
 	if sp == nil {
 		p.ready, p.filling = nil, false
 		return
@@ -336,11 +336,10 @@ func (p *pool) forget(sp *spare) {
 	p.spares = slices.DeleteFunc(p.spares, func(s *spare) bool { return s == sp })
 }
 
-// recycle makes a released segment a spare, or removes it when there are enough. The name need
-// not be durable: the log has said durably, before, that nothing in the file counts any more.
-// While no later segment has a name, the file keeps its own until prepare renames it: after a
-// power cut the names tell which numbers were used, and stale bytes in the file must never get
-// their own number again.
+// recycle turns a released segment into a spare, or deletes it if there are enough spares. The rename need not be
+// durable, because the log has already durably recorded the release. If no later segment has been named yet, the file
+// keeps its name until prepare renames it. After a power cut the names show which sequence numbers were used, and a
+// file with stale records must never get its old number again.
 func (p *pool) recycle(name string) error {
 	o := &p.l.opts
 	full := path.Join(o.Dir, name)
@@ -348,7 +347,7 @@ func (p *pool) recycle(name string) error {
 	if err != nil {
 		return err
 	}
-	// Many segments may be released at once. The log needs them again as far as it may grow.
+	// Many segments may be released at once. Keep as many as the log needs to grow back to its limit.
 	room := (p.l.limit.Load() - p.l.Size()) / o.SegmentBytes
 	p.mu.Lock()
 	keep := size == o.SegmentBytes && int64(len(p.spares)) < max(int64(o.SpareSegments+o.RecycleMax), room-1)
@@ -378,14 +377,14 @@ func (p *pool) recycle(name string) error {
 	return nil
 }
 
-// setFull notes whether the disk had room; p.mu is held.
+// setFull records whether the disk is full and sends a notice if that changed; p.mu is held.
 func (p *pool) setFull(full bool) {
 	if full != p.full {
 		p.full = full
 		if full {
-			p.l.opts.Notice(Notice{Kind: "disk_full", Text: "no room for a new segment", Err: ErrDiskFull})
+			p.l.opts.Notice(Notice{Kind: "disk_full", Text: "no space for a new segment", Err: ErrDiskFull})
 		} else {
-			p.l.opts.Notice(Notice{Kind: "disk_room", Text: "room for segments again"})
+			p.l.opts.Notice(Notice{Kind: "disk_room", Text: "space for segments is available again"})
 		}
 	}
 	p.changed.Broadcast()
@@ -412,7 +411,7 @@ func (p *pool) close() error {
 		p.ready = nil
 	}
 	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("wal: close what was kept ready: %w", err)
+		return fmt.Errorf("wal: close spare segments: %w", err)
 	}
 	return nil
 }

@@ -14,15 +14,15 @@ import (
 	"dyno/wal/vfs"
 )
 
-// TestNextSegmentBeforeSpare: a spare takes as long to fill as a segment takes
-// to write. The flusher must not wait for it while another spare is at hand.
+// TestNextSegmentBeforeSpare checks that the flusher does not wait for a spare to be zero-filled while another spare is
+// ready. Filling a spare takes as long as writing a segment.
 func TestNextSegmentBeforeSpare(t *testing.T) {
 	const piece, segment = 256 << 10, 16 << 20
 	var (
 		filling = make(chan struct{}) // the last spare is being filled
 		release = make(chan struct{})
-		renamed = make(chan string, 10) // segments that got their name
-		early   = make(chan bool, 1)    // the third had its name before the spare was full
+		renamed = make(chan string, 10) // spares that were renamed to segments
+		early   = make(chan bool, 1)    // the third segment was named before the spare was filled
 	)
 	const last = "spare-00000004.tmp"
 	fsys := vfs.NewFaulty(vfs.NewMem(1), func(c vfs.Call) vfs.Fault {
@@ -39,32 +39,34 @@ func TestNextSegmentBeforeSpare(t *testing.T) {
 		return vfs.Fault{}
 	})
 	l := mustOpen(t, wal.Options{FS: fsys, Dir: "/wal", SegmentBytes: segment, SpareSegments: 2})
-	must(t, do(l, entry(1, 1, 1, 1))) // takes the first; the second gets its name
+	must(t, do(l, entry(1, 1, 1, 1))) // takes the first segment; the second is named
 	<-filling
-	for i := range uint64(segment / (1 << 20)) { // takes the second
+	for i := range uint64(segment / (1 << 20)) { // takes the second segment
 		must(t, do(l, entry(1, 2+i, 1, 1<<20)))
 	}
 	close(release)
 	if !<-early {
-		t.Errorf("segments with a name while a spare is filled: %d, want 3: there was a spare for the next one", len(renamed))
+		t.Errorf("segments with a name while a spare is filled: %d, want 3: there was a spare for the next one",
+			len(renamed))
 	}
 }
 
-// TestZerosInPieces: a spare that is not needed yet is filled in small pieces, which delay a
-// commit for a moment only; the first spares are filled in large ones.
+// TestZerosInPieces checks that a spare that is not needed yet is filled in small pieces, which delay a commit only
+// briefly, and that the first spares are filled in large pieces.
 func TestZerosInPieces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const segment = 4 << 20
 		writes := map[string]int{}
 		fsys := vfs.NewFaulty(vfs.NewMem(1), func(c vfs.Call) vfs.Fault {
 			if name := path.Base(c.Name); c.Op == vfs.OpWrite && name != "FORMAT.tmp" {
-				writes[name]++ // by the pool's goroutine alone
+				writes[name]++ // only on the pool's goroutine
 			}
 			return vfs.Fault{}
 		})
 		l := mustOpen(t, wal.Options{FS: fsys, Dir: "/wal", SegmentBytes: segment, SpareSegments: 2})
-		synctest.Wait() // the spares are there
-		want := map[string]int{"0000000000000001.wal": segment >> 20, "spare-00000002.tmp": segment >> 20, "spare-00000003.tmp": segment / (256 << 10)}
+		synctest.Wait() // until the spares are ready
+		want := map[string]int{"0000000000000001.wal": segment >> 20, "spare-00000002.tmp": segment >> 20,
+			"spare-00000003.tmp": segment / (256 << 10)}
 		if !maps.Equal(writes, want) {
 			t.Errorf("writes of zeros by file: %v, want %v", writes, want)
 		}
@@ -72,17 +74,18 @@ func TestZerosInPieces(t *testing.T) {
 	})
 }
 
-// TestZerosAreSynced: a spare is never 8 MiB ahead of its last sync, and is synced
-// when it is whole.
+// TestZerosAreSynced checks that a spare never has more than 8 MiB of unsynced zeros, and is synced when it is
+// complete.
 func TestZerosAreSynced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const segment, most = 20 << 20, 8 << 20
 		dirty, syncs := map[string]int64{}, map[string]int{}
 		fsys := vfs.NewFaulty(vfs.NewMem(1), func(c vfs.Call) vfs.Fault {
-			switch name := path.Base(c.Name); { // by the pool's goroutine alone
+			switch name := path.Base(c.Name); { // only on the pool's goroutine
 			case name == "FORMAT.tmp":
 			case c.Op == vfs.OpWrite:
-				if dirty[name] += c.Len; dirty[name] > most {
+				dirty[name] += c.Len
+				if dirty[name] > most {
 					t.Errorf("%d bytes of %s are not synced", dirty[name], name)
 				}
 			case c.Op == vfs.OpDatasync:
@@ -94,8 +97,9 @@ func TestZerosAreSynced(t *testing.T) {
 			return vfs.Fault{}
 		})
 		l := mustOpen(t, wal.Options{FS: fsys, Dir: "/wal", SegmentBytes: segment, SpareSegments: 2})
-		synctest.Wait() // the spares are there
-		want := map[string]int{"0000000000000001.wal": 3, "spare-00000001.tmp": 1, "spare-00000002.tmp": 3, "spare-00000003.tmp": 3}
+		synctest.Wait() // until the spares are ready
+		want := map[string]int{"0000000000000001.wal": 3, "spare-00000001.tmp": 1, "spare-00000002.tmp": 3,
+			"spare-00000003.tmp": 3}
 		if !maps.Equal(syncs, want) {
 			t.Errorf("syncs by file: %v, want %v", syncs, want)
 		}
@@ -103,8 +107,8 @@ func TestZerosAreSynced(t *testing.T) {
 	})
 }
 
-// TestUnnamedSegmentIsTheEnd: no room to make the next segment's name durable is
-// not a full disk that may have room later, also while a spare is being filled.
+// TestUnnamedSegmentIsTheEnd checks that ENOSPC while making the next segment's name durable fails the log instead of
+// counting as a temporarily full disk, even while a spare is being filled.
 func TestUnnamedSegmentIsTheEnd(t *testing.T) {
 	const segment, last = 1 << 20, "spare-00000004.tmp"
 	filling, release := make(chan struct{}), make(chan struct{})
@@ -127,13 +131,13 @@ func TestUnnamedSegmentIsTheEnd(t *testing.T) {
 	close(release)
 	<-l.Failed()
 	if err := l.Err(); !strings.Contains(err.Error(), syscall.ENOSPC.Error()) {
-		t.Errorf("the reason is lost: %v", err)
+		t.Errorf("the error does not include ENOSPC: %v", err)
 	}
 }
 
-// TestReserveWaitsForTheFullDisk: while it is unknown whether the disk has room for a spare,
-// submissions with Reserve do not get the last segment. Once the disk is known to be full they
-// do, and Full says so before they have used it up.
+// TestReserveWaitsForTheFullDisk checks that submissions with Reserve do not get the last segment while it is unknown
+// whether the disk has space for a spare. They get it once the disk is known to be full, and Full returns true before
+// they have used it up.
 func TestReserveWaitsForTheFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var full atomic.Bool
@@ -145,27 +149,28 @@ func TestReserveWaitsForTheFullDisk(t *testing.T) {
 			return vfs.Fault{}
 		})
 		l := mustOpen(t, small(fsys, "/wal"))
-		synctest.Wait() // the spares are there
+		synctest.Wait() // until the spares are ready
 		full.Store(true)
 		ended := make(chan error, 1)
 		go func() {
 			var err error
 			for i := uint64(1); err == nil && !l.Full(); i++ {
 				done := make(chan error, 1)
-				err = l.Submit(&wal.Append{Records: []wal.Record{entry(1, i, 1, 8<<10)}, Sync: true, Reserve: true, Done: func(err error) { done <- err }})
+				err = l.Submit(&wal.Append{Records: []wal.Record{entry(1, i, 1, 8<<10)}, Sync: true, Reserve: true,
+					Done: func(err error) { done <- err }})
 				if err == nil {
 					err = <-done
 				}
 			}
 			ended <- err
 		}()
-		synctest.Wait() // it waits for a segment
+		synctest.Wait() // until the flusher waits for a segment
 		if l.Full() {
-			t.Error("full, before the disk was asked")
+			t.Error("Full is true before the allocation has failed")
 		}
 		close(release)
 		if err := <-ended; err != nil {
-			t.Errorf("what may use the reserve did not fit: %v", err)
+			t.Errorf("submission with Reserve failed: %v", err)
 		}
 		if !l.Full() || l.Err() != nil {
 			t.Errorf("full %v, %v", l.Full(), l.Err())
@@ -174,8 +179,8 @@ func TestReserveWaitsForTheFullDisk(t *testing.T) {
 	})
 }
 
-// TestNoDescriptor: where no file can be opened the log waits, reports that and its stall, and
-// goes on when one can.
+// TestNoDescriptor checks that if no file can be opened, the log waits, sends a notice, reports the stall, and resumes
+// once a descriptor is available.
 func TestNoDescriptor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var none atomic.Bool
@@ -192,7 +197,7 @@ func TestNoDescriptor(t *testing.T) {
 			}
 		}
 		l := mustOpen(t, o)
-		synctest.Wait() // the spares are there
+		synctest.Wait() // until the spares are ready
 		none.Store(true)
 		ended := make(chan error, 1)
 		go func() {
@@ -202,9 +207,9 @@ func TestNoDescriptor(t *testing.T) {
 			}
 			ended <- err
 		}()
-		<-time.After(5 * time.Second)
+		time.Sleep(5 * time.Second)
 		if s := l.Stalled(); s < 4*time.Second || told.Load() != 1 {
-			t.Errorf("stalled for %v, told %d times", s, told.Load())
+			t.Errorf("stalled for %v, %d notices", s, told.Load())
 		}
 		none.Store(false)
 		if err := <-ended; err != nil || l.Stalled() != 0 {
@@ -214,7 +219,7 @@ func TestNoDescriptor(t *testing.T) {
 	})
 }
 
-// few is a process with few descriptors.
+// few is a file system with a small limit on open descriptors.
 type few struct {
 	vfs.FS
 	open, most atomic.Int64
@@ -248,14 +253,14 @@ func (d *few) Open(name string) (vfs.File, error) {
 	return d.with(func() (vfs.File, error) { return d.FS.Open(name) })
 }
 
-// TestFewDescriptors: a log that waits for a descriptor goes on with the first one that is free.
+// TestFewDescriptors checks that a log that is waiting for a descriptor resumes as soon as one is free.
 func TestFewDescriptors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &few{FS: vfs.NewMem(1)}
 		d.most.Store(100)
 		l := mustOpen(t, wal.Options{FS: d, Dir: "/wal", SegmentBytes: 1 << 20})
 		must(t, do(l, entry(1, 1, 1, 100)))
-		<-time.After(time.Second)
+		time.Sleep(time.Second)
 		d.most.Store(d.open.Load())
 		var written atomic.Uint64
 		go func() {
@@ -263,12 +268,12 @@ func TestFewDescriptors(t *testing.T) {
 				written.Store(i)
 			}
 		}()
-		<-time.After(5 * time.Second)
+		time.Sleep(5 * time.Second)
 		before := written.Load()
 		d.most.Add(1)
-		<-time.After(5 * time.Second)
+		time.Sleep(5 * time.Second)
 		if after := written.Load(); after <= before {
-			t.Errorf("%d entries with what was free, %d with one more", before, after)
+			t.Errorf("%d entries with the original descriptor limit, %d with one more descriptor", before, after)
 		}
 		d.most.Store(1000)
 		must(t, l.Close())

@@ -9,15 +9,16 @@ import (
 	"dyno/wal/vfs"
 )
 
-// TestModel drives a log and a map with the same calls. In between it reopens, rewrites and
-// releases, which changes nothing in the map.
+// TestModel drives a log and a reference model with the same calls. It also reopens, rewrites and releases, which must
+// not change the log's content.
 func TestModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		m := vfs.NewMem(1)
 		o := small(m, "/wal")
 		o.SpareSegments = rapid.IntRange(1, 3).Draw(rt, "spares")
 		o.Buffered = rapid.Bool().Draw(rt, "buffered")
-		o.HeadBytes, o.HeadsBytesMax = rapid.IntRange(0, 200).Draw(rt, "head"), rapid.Int64Range(100, 20_000).Draw(rt, "heads")
+		o.HeadBytes, o.HeadsBytesMax = rapid.IntRange(0, 200).Draw(rt, "head"),
+			rapid.Int64Range(100, 20_000).Draw(rt, "heads")
 		p := &logAndModel{m: m, o: o, model: model{}, term: 1}
 		p.open(rt)
 		defer func() { p.l.Close() }()
@@ -33,7 +34,7 @@ type logAndModel struct {
 	model model
 	term  uint64
 
-	image *wal.Image // of l; nil until it is needed
+	image *wal.Image // image of l; nil until it is needed
 }
 
 func ok(t *rapid.T, err error) {
@@ -53,7 +54,8 @@ func (p *logAndModel) open(t *rapid.T) {
 				want := s.entries[at+uint64(i)-s.first]
 				front := want.data[:min(len(want.data), p.o.HeadBytes)]
 				if r.Index != at+uint64(i) || r.Type != want.typ || r.Term != want.term || string(r.Data) != front {
-					t.Fatalf("stream %d: the head at %d is %+v, want %d bytes of term %d", id, at+uint64(i), r, len(front), want.term)
+					t.Fatalf("stream %d: the head at %d is %+v, want %d bytes of term %d",
+						id, at+uint64(i), r, len(front), want.term)
 				}
 			}
 		}
@@ -94,7 +96,8 @@ func (p *logAndModel) Overwrite(t *rapid.T) {
 
 func (p *logAndModel) CutAfter(t *rapid.T) {
 	id, first, last := p.pick(t)
-	p.apply(t, wal.Record{Stream: id, Kind: wal.KindTruncateAfter, Index: rapid.Uint64Range(first-1, last+3).Draw(t, "at")})
+	p.apply(t, wal.Record{Stream: id, Kind: wal.KindTruncateAfter,
+		Index: rapid.Uint64Range(first-1, last+3).Draw(t, "at")})
 }
 
 func (p *logAndModel) CutBefore(t *rapid.T) {
@@ -149,7 +152,7 @@ func (p *logAndModel) Reopen(t *rapid.T) {
 	p.open(t)
 }
 
-// Crash cuts the power of an idle log: all is acknowledged.
+// Crash cuts the power of an idle log, in which all records are acknowledged.
 func (p *logAndModel) Crash(t *rapid.T) {
 	c := p.m.Crash(rapid.Uint64().Draw(t, "seed"))
 	ok(t, p.l.Close())
@@ -157,7 +160,7 @@ func (p *logAndModel) Crash(t *rapid.T) {
 	p.open(t)
 }
 
-// Check compares the two after each action.
+// Check compares the log with the model after each action.
 func (p *logAndModel) Check(t *rapid.T) {
 	got, err := modelOf(p.l)
 	ok(t, err)

@@ -5,21 +5,21 @@ import (
 	"time"
 )
 
-// queue holds what is submitted and not yet written, bounded in bytes. Any
-// goroutine puts, the flusher alone takes, always everything at once.
+// queue holds the submissions that are not yet written, bounded in bytes. Any goroutine may call put. Only the flusher
+// calls take, which drains the whole queue.
 type queue struct {
 	mu   sync.Mutex
 	room sync.Cond // waiters: put
 	work sync.Cond // waiter: the flusher
 	// guarded by mu
-	items  []*Append
-	bytes  int64 // of items and of what was taken and is not yet written
-	max    int64
-	closed error // put fails with it; take drains and then ends
-	woken  bool
-	own    bool // items has work of the log itself
-	high   int64
-	full   int64 // how often put had to wait
+	items    []*Append
+	bytes    int64 // size of items, plus submissions that were taken but not yet written
+	max      int64
+	closed   error // once set, put returns this error and take drains the queue
+	woken    bool
+	internal bool // items includes an internal operation
+	high     int64
+	full     int64 // how often put had to wait
 }
 
 func newQueue(bytesMax int64) *queue {
@@ -28,7 +28,7 @@ func newQueue(bytesMax int64) *queue {
 	return q
 }
 
-// put waits for room. A submission larger than the queue waits until the queue is empty.
+// put adds a to the queue, waiting for space. A submission larger than the queue waits until the queue is empty.
 func (q *queue) put(a *Append) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -44,16 +44,15 @@ func (q *queue) put(a *Append) error {
 	q.items = append(q.items, a)
 	q.bytes += a.bytes
 	q.high = max(q.high, q.bytes)
-	q.own = q.own || a.op != nil
-	if len(q.items) == 1 || q.own {
+	q.internal = q.internal || a.op != nil
+	if len(q.items) == 1 || q.internal {
 		q.work.Signal()
 	}
 	return nil
 }
 
-// take waits for work and hands out all of it, or nothing after a wake; ok is
-// false once the queue is closed and empty. used is the slice of the last take,
-// no longer needed.
+// take waits for submissions and returns all of them, or an empty set after wake. ok is false once the queue is closed
+// and empty. used is the result of the previous call, whose memory is reused.
 func (q *queue) take(used []*Append) (set []*Append, ok bool) {
 	clear(used)
 	q.mu.Lock()
@@ -68,12 +67,12 @@ func (q *queue) take(used []*Append) (set []*Append, ok bool) {
 		}
 		q.work.Wait()
 	}
-	set, q.items, q.woken, q.own = q.items, used[:0], false, false
+	set, q.items, q.woken, q.internal = q.items, used[:0], false, false
 	return set, true
 }
 
-// rest waits for d, or until the log's own work is queued, or the queue is closed.
-func (q *queue) rest(d time.Duration) {
+// pause waits until d has passed, an internal operation is queued, or the queue is closed.
+func (q *queue) pause(d time.Duration) {
 	over := false
 	timer := time.AfterFunc(d, func() {
 		q.mu.Lock()
@@ -84,12 +83,12 @@ func (q *queue) rest(d time.Duration) {
 	defer timer.Stop()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for !over && !q.own && q.closed == nil {
+	for !over && !q.internal && q.closed == nil {
 		q.work.Wait()
 	}
 }
 
-// wake makes take return, with nothing if nothing is queued.
+// wake makes take return even if the queue is empty.
 func (q *queue) wake() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -97,15 +96,15 @@ func (q *queue) wake() {
 	q.work.Signal()
 }
 
-// idle says whether the queue is empty and all that was taken from it is written. The log's own
-// work has no bytes and does not count.
+// idle reports whether the queue is empty and all taken submissions are written. Internal operations have no bytes and
+// are ignored.
 func (q *queue) idle() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.bytes == 0
 }
 
-// written gives room back and says whether more is queued.
+// written releases the given queue bytes and reports whether more submissions are queued.
 func (q *queue) written(bytes int64) (more bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -114,7 +113,7 @@ func (q *queue) written(bytes int64) (more bool) {
 	return len(q.items) > 0
 }
 
-// close refuses further submissions with err; the first err stays.
+// close makes further submissions fail with err. Only the first error is kept.
 func (q *queue) close(err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -7,14 +7,14 @@ import (
 )
 
 const (
-	// gapBytesMax is how much of other streams' records is read along between
-	// two wanted ones rather than read twice.
+	// gapBytesMax is the largest gap between two requested records that is read through rather than skipped with a
+	// second read.
 	gapBytesMax = 16 << 10
 	// spanBytesMax bounds one read of several records.
 	spanBytesMax = 1 << 20
 )
 
-// loc is where one entry lies.
+// loc is the location of one entry.
 type loc struct {
 	seg   *segment
 	index uint64
@@ -22,12 +22,10 @@ type loc struct {
 	at    entryPos
 }
 
-// Read gives the entries [lo, hi) of a stream, as many as fit in maxBytes of
-// Data, but at least one if there is any; hi beyond the last entry means up to
-// it. The memory is fresh and the caller's. Every record is checked against its
-// checksums: one that does not match is a *DamageError (ErrCorrupt). Below the
-// first entry it fails with ErrCompacted, beyond the last, or for an unknown
-// stream, with ErrUnavailable. It blocks on the disk, holding no lock.
+// Read returns the entries [lo, hi) of a stream, limited to maxBytes of Data but always at least one entry. hi may be
+// beyond the last entry. The caller owns the returned memory. Read verifies the checksums of every record and returns a
+// *DamageError (ErrCorrupt) on a mismatch. It returns ErrCompacted if lo is below the first entry, and ErrUnavailable
+// if lo is beyond the last entry or the stream is unknown. It blocks on I/O without holding a lock.
 func (l *Log) Read(id, lo, hi uint64, maxBytes int64) ([]Record, error) {
 	if lo >= hi {
 		return nil, nil
@@ -72,7 +70,7 @@ func (l *Log) locate(id, lo, hi uint64, maxBytes int64) ([]loc, error) {
 	return l.pin(locs), nil
 }
 
-// pin counts a reader in each segment of locs, once per stretch; l.mu is held.
+// pin increments the reader count of each segment in locs, once per run of consecutive locs; l.mu is held.
 func (l *Log) pin(locs []loc) []loc {
 	for i := range locs {
 		if i == 0 || locs[i].seg != locs[i-1].seg {
@@ -92,11 +90,11 @@ func (l *Log) unpin(locs []loc) {
 	}
 }
 
-// readAll reads the records at locs, neighbours together.
+// readAll reads the records at locs, combining nearby records into one read.
 func (l *Log) readAll(id uint64, locs []loc) ([]Record, error) {
 	out := make([]Record, 0, len(locs))
 	for len(locs) > 0 {
-		n := span(locs)
+		n := countNearby(locs)
 		start := locs[0].at.pos()
 		last := &locs[n-1].at
 		buf := make([]byte, last.pos()+headerBytes+int64(last.size)-start)
@@ -108,7 +106,7 @@ func (l *Log) readAll(id uint64, locs []loc) ([]Record, error) {
 			return nil, fmt.Errorf("wal: read stream %d: %w", id, badSector(seg.name, start, err))
 		}
 		for i := range locs[:n] {
-			r, err := check(id, &locs[i], buf, start)
+			r, err := decodeRecord(id, &locs[i], buf, start)
 			if err != nil {
 				return nil, err
 			}
@@ -119,8 +117,8 @@ func (l *Log) readAll(id uint64, locs []loc) ([]Record, error) {
 	return out, nil
 }
 
-// span says how many of locs are read in one go.
-func span(locs []loc) int {
+// countNearby returns the number of leading locs that can be read with one call.
+func countNearby(locs []loc) int {
 	start := locs[0].at.pos()
 	for i := 1; i < len(locs); i++ {
 		prev, next := &locs[i-1], &locs[i]
@@ -132,8 +130,8 @@ func span(locs []loc) int {
 	return len(locs)
 }
 
-// check takes one record out of buf, which was read at start.
-func check(id uint64, w *loc, buf []byte, start int64) (Record, error) {
+// decodeRecord verifies and returns the record at w from buf, which was read from position start.
+func decodeRecord(id uint64, w *loc, buf []byte, start int64) (Record, error) {
 	pos := w.at.pos()
 	b := buf[pos-start:]
 	var h header
@@ -142,7 +140,8 @@ func check(id uint64, w *loc, buf []byte, start int64) (Record, error) {
 	}
 	if h.stream != id || h.index != w.index || h.term != w.term || h.size != w.at.size {
 		return Record{}, &DamageError{File: w.seg.name, Pos: pos,
-			Reason: fmt.Sprintf("stream %d index %d found where stream %d index %d belongs", h.stream, h.index, id, w.index)}
+			Reason: fmt.Sprintf("found stream %d index %d, expected stream %d index %d",
+				h.stream, h.index, id, w.index)}
 	}
 	end := headerBytes + int(h.size)
 	data := b[headerBytes:end:end]
@@ -152,8 +151,8 @@ func check(id uint64, w *loc, buf []byte, start int64) (Record, error) {
 	return Record{Stream: id, Kind: KindEntry, Type: h.typ, Index: h.index, Term: h.term, Data: data}, nil
 }
 
-// Term gives the term of an entry, or of the one before the first: ErrCompacted
-// below that, ErrUnavailable beyond the last entry. It does not touch the disk.
+// Term returns the term of an entry, or of the entry just before the first. It returns ErrCompacted below that and
+// ErrUnavailable beyond the last entry. It does no I/O.
 func (l *Log) Term(id, index uint64) (uint64, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

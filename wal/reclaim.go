@@ -12,8 +12,8 @@ import (
 // moveBytesMax bounds how much Rewrite holds in memory at a time.
 const moveBytesMax = 1 << 20
 
-// Oldest tells what the oldest sealed segment still holds; its Runs are empty when Release can
-// have it as it is. It is false when there is only the segment that is written to.
+// Oldest describes the live entries of the oldest sealed segment. If Runs is empty, the segment can be released. Oldest
+// returns false if there is no sealed segment.
 func (l *Log) Oldest() (SegmentInfo, bool) { return l.Next(0) }
 
 // Next is like Oldest, for the first sealed segment whose number is above seq.
@@ -26,7 +26,7 @@ func (l *Log) Next(seq uint64) (SegmentInfo, bool) {
 	}
 	s := l.segs[at]
 	in := SegmentInfo{Seq: s.seq, Bytes: s.size}
-	seen := make(map[uint64]bool, len(s.streams)) // a stream that was removed and made again is listed twice
+	seen := make(map[uint64]bool, len(s.streams)) // a stream that was removed and recreated is listed twice
 	for _, id := range s.streams {
 		st := l.streams[id]
 		if st == nil || seen[id] {
@@ -53,9 +53,9 @@ func (l *Log) Next(seq uint64) (SegmentInfo, bool) {
 	return in, true
 }
 
-// submitOwn runs op on the flusher, in its place among the submissions, and
-// waits until all it wrote is durable.
-func (l *Log) submitOwn(op func(*flusher) error) error {
+// submitInternal runs op on the flusher, in order with the other submissions, and waits until everything it wrote is
+// durable.
+func (l *Log) submitInternal(op func(*flusher) error) error {
 	if l.opts.ReadOnly {
 		return ErrReadOnly
 	}
@@ -67,10 +67,9 @@ func (l *Log) submitOwn(op func(*flusher) error) error {
 	return <-done
 }
 
-// Rewrite copies the entries [first, last] of a stream to the end of the log, durably, so
-// that their old segment can be released. Entries keep index, term and type;
-// the stream reads the same before, after and meanwhile. Entries that are cut
-// or overwritten meanwhile, or are not there, are passed over. It blocks.
+// Rewrite durably copies the entries [first, last] of a stream to the end of the log, so that their old segment can be
+// released. The entries keep their index, term and type, and reads return the same results throughout. Entries that do
+// not exist, or are concurrently truncated or overwritten, are skipped. Rewrite blocks on I/O.
 func (l *Log) Rewrite(id, first, last uint64) error {
 	l.reclaim.Lock()
 	defer l.reclaim.Unlock()
@@ -105,16 +104,17 @@ func (l *Log) move(id uint64, locs []loc) error {
 	if err != nil {
 		return err
 	}
-	return l.submitOwn(func(w *flusher) error {
+	return l.submitInternal(func(w *flusher) error {
 		for i := range recs {
-			// Cut or overwritten since it was read? Then a copy would bring it back. Nothing
-			// can change between this check and the copy: only the flusher changes a stream,
-			// and all that was encoded before is visible.
-			if !l.streams[id].liesAt(&locs[i]) {
+			// Skip an entry that was truncated or overwritten since it was read, because a copy would resurrect it.
+			// Nothing can change between this check and the copy: only the flusher changes a stream, and all earlier
+			// records are visible.
+			if !l.streams[id].isAt(&locs[i]) {
 				continue
 			}
 			r := &recs[i]
-			h := header{dataSum: sum(r.Data), summed: true, kind: kindMoved, typ: r.Type, stream: id, index: r.Index, term: r.Term}
+			h := header{dataSum: sum(r.Data), summed: true, kind: kindMoved, typ: r.Type, stream: id, index: r.Index,
+				term: r.Term}
 			if err := w.encode(&h, r.Data, 0, true); err != nil {
 				return err
 			}
@@ -125,7 +125,7 @@ func (l *Log) move(id uint64, locs []loc) error {
 	})
 }
 
-func (st *stream) liesAt(w *loc) bool {
+func (st *stream) isAt(w *loc) bool {
 	if st == nil || !st.live {
 		return false
 	}
@@ -137,10 +137,10 @@ func (st *stream) liesAt(w *loc) bool {
 	return r.seg == w.seg && r.ents[w.index-r.first] == w.at
 }
 
-// Release gives up the oldest sealed segment: ErrNotOldest for any other one, ErrLive while the
-// index points into it. Hard states and boundaries whose latest record lies there are first
-// written again. It blocks until the log says durably that the segment does not count; its file
-// is then reused, unless it is shared. At most one Release or Rewrite works at a time.
+// Release removes the oldest sealed segment from the log. It returns ErrNotOldest for any other segment, and ErrLive if
+// the index still points into the segment. Hard states and truncation boundaries whose latest record is in the segment
+// are rewritten first. Release blocks until the release is durable; the file is then reused unless it is shared. Calls
+// of Release and Rewrite are serialized.
 func (l *Log) Release(seq uint64) error {
 	_, err := l.release(seq, seq)
 	return err
@@ -156,10 +156,9 @@ func (l *Log) release(first, last uint64) (int, error) {
 	defer l.reclaim.Unlock()
 	var free []*segment
 	var refused error
-	// Two steps, each durable: were the statement that the segment does not
-	// count in one frame with the copies, a torn frame could keep the first and
-	// lose the second.
-	err := l.submitOwn(func(w *flusher) error {
+	// The copies and the release are synced separately. If they shared a frame, a torn write could keep the release and
+	// lose the copies.
+	err := l.submitInternal(func(w *flusher) error {
 		free, refused = w.releasable(first, last)
 		for _, s := range free {
 			if err := w.saveStates(s); err != nil {
@@ -169,7 +168,7 @@ func (l *Log) release(first, last uint64) (int, error) {
 		return nil
 	})
 	if err == nil && len(free) > 0 {
-		err = l.submitOwn(func(w *flusher) error { return w.release(free) })
+		err = l.submitInternal(func(w *flusher) error { return w.release(free) })
 	}
 	if err != nil {
 		return 0, fmt.Errorf("wal: release segment %d: %w", last, err)
@@ -183,8 +182,8 @@ func (l *Log) release(first, last uint64) (int, error) {
 	return len(free), nil
 }
 
-// releasable returns the oldest segments in [first, last] that have no live entries, and the reason if these are not
-// all. A sealed segment gets no new entries, so the answer stays true.
+// releasable returns the longest prefix of the segments [first, last] that has no live entries, and an error if it
+// stops before last. A sealed segment gets no new entries, so the result stays valid.
 func (w *flusher) releasable(first, last uint64) (free []*segment, err error) {
 	segs := w.l.segs
 	if len(segs) < 2 || segs[0].seq < first || segs[0].seq > last || last >= segs[len(segs)-1].seq {
@@ -202,7 +201,7 @@ func (w *flusher) releasable(first, last uint64) (free []*segment, err error) {
 	return free, nil
 }
 
-// saveStates copies what s alone holds of its streams besides entries.
+// saveStates rewrites the hard states and truncation boundaries whose latest record is in s.
 func (w *flusher) saveStates(s *segment) error {
 	for _, id := range s.streams {
 		st := w.l.streams[id]
@@ -215,8 +214,8 @@ func (w *flusher) saveStates(s *segment) error {
 				return err
 			}
 		}
-		// A stream without entries, state and boundary exists only by records that were cut; a
-		// boundary keeps it in the log.
+		// A stream with no entries, hard state or boundary exists only through truncated records. Writing a boundary
+		// keeps the stream in the log.
 		bare := len(st.runs) == 0 && st.stateSeg == 0 && st.truncateSeg == 0
 		if st.truncateSeg == s.seq || bare {
 			h := header{kind: KindTruncateBefore, stream: id, index: st.first, term: st.prevTerm}
@@ -229,9 +228,9 @@ func (w *flusher) saveStates(s *segment) error {
 	return nil
 }
 
-// release writes a frame that says that the oldest segments, free, do not count, and syncs it.
+// release writes and syncs a frame that marks free, the oldest segments, as released.
 func (w *flusher) release(free []*segment) error {
-	if err := w.open(0, true); err != nil {
+	if err := w.ensureFrame(0, true); err != nil {
 		return err
 	}
 	l := w.l
@@ -250,19 +249,20 @@ func (w *flusher) release(free []*segment) error {
 	return nil
 }
 
-// reuse gives a released segment's file to the pool once it has no reader. The file of a shared segment is only closed.
+// reuse hands the file of a released segment to the pool once it has no readers. The file of a shared segment is only
+// closed.
 func (l *Log) reuse(s *segment) {
 	f := l.takeFile(s)
 	if f == nil {
 		return
 	}
-	f.Close() // not under l.mu; all that was written to it is synced
+	f.Close() // outside l.mu; all writes to the file are synced
 	if !l.keepShared(s) {
 		l.pool.addReleased(path.Base(s.name))
 	}
 }
 
-// keepShared says whether a segment that has left the log is shared, and notes that it has left.
+// keepShared reports whether a released segment is shared, and if so records that it has left the log.
 func (l *Log) keepShared(s *segment) bool {
 	f, shared := l.shared.get(s.seq)
 	if shared && f.inLog {
@@ -274,8 +274,8 @@ func (l *Log) keepShared(s *segment) bool {
 	return shared
 }
 
-// takeFile gives the file of a released segment to one caller; nil while it is
-// read, and to all others.
+// takeFile returns the file of a released segment to exactly one caller. It returns nil while the segment has readers,
+// and after the file was taken.
 func (l *Log) takeFile(s *segment) vfs.File {
 	l.mu.Lock()
 	defer l.mu.Unlock()

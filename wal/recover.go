@@ -21,38 +21,37 @@ type recovery struct {
 
 	all    []*segment // every segment file that was found, by sequence number
 	first  []firstFrame
-	tail   int // index into all: the last one whose first frame holds; -1 for none
+	tail   int // index in all of the last segment with a valid first frame; -1 if none
 	chain  []int
-	limits []int64 // of chain: where each segment ends
-	end    scanned // of the tail
+	limits []int64 // end position of each segment in chain
+	end    scanned // scan result of the tail
 	oldest uint64
-	win    window // past the page cache: where the log ends is decided by what is on the disk
+	win    window // uses direct I/O: the disk, not the page cache, determines where the log ends
 
 	packedTwice []uint64 // shared segments whose original was not removed after Pack
 }
 
-// firstFrame is the flush header at the start of a segment, if it holds.
+// firstFrame is the flush header at the start of a segment; ok is false if it is invalid.
 type firstFrame struct {
 	flushHeader
 	ok bool
 }
 
-// run reads the directory into the log and leaves it ready to go on.
+// run loads the directory into the log and prepares it for writing:
 //
-//  1. The tail is the last segment whose first frame holds. Its records are
-//     read up to the first that does not, and kept for 4.
-//  2. Does a flush header beyond that place state a durable watermark beyond it?
-//     Then it is damage, not a tear, and the log does not open.
-//  3. From the tail back, each first frame names the segment before it and
-//     where that one ends, down to the oldest that counts. Each must be there,
-//     and hold to the byte.
-//  4. The records of the chain are applied in order.
-//  5. What is not in the chain is free. Unless the tail ends with a clean end,
-//     or there is no room, the log goes on in a new segment.
+//  1. Find the tail, the last segment with a valid first frame. Read its records up to the first invalid one, and keep
+//     them for step 4.
+//  2. If a later flush header has a durable watermark beyond that position, the log is corrupt rather than torn, and
+//     Open fails.
+//  3. Follow the first frames from the tail back to the oldest unreleased segment. Each one names the previous segment
+//     and its end. Every segment in this chain must exist and be valid up to exactly that end.
+//  4. Apply the records of the chain in order.
+//  5. Free the segments outside the chain. Continue in a new segment, unless the log was closed cleanly or the disk is
+//     full.
 func (r *recovery) run() (err error) {
 	defer func() {
 		if err != nil {
-			r.abandon()
+			r.closeAll()
 		}
 	}()
 	fresh, err := r.identify()
@@ -74,10 +73,10 @@ func (r *recovery) run() (err error) {
 	return r.finish()
 }
 
-// abandon closes what a failed Open had opened.
-func (r *recovery) abandon() {
+// closeAll closes the files that a failed Open had opened.
+func (r *recovery) closeAll() {
 	for _, s := range r.all {
-		s.file.Close() // nothing was written through it, or the error is reported already
+		s.file.Close() // nothing was written, or the error is already reported
 	}
 	for _, s := range r.l.pool.spares {
 		if s.file != nil {
@@ -100,13 +99,13 @@ func (r *recovery) identify() (fresh bool, err error) {
 	}
 	for _, n := range names {
 		if n != lockName && !strings.HasSuffix(n, tmpSuffix) {
-			return false, fmt.Errorf("%s holds %s but no %s mark: %w", o.Dir, n, formatName, ErrFormat)
+			return false, fmt.Errorf("%s contains %s but no %s file: %w", o.Dir, n, formatName, ErrFormat)
 		}
 	}
 	if o.ReadOnly {
 		return false, err
 	}
-	if err := syncAbove(o.FS, o.Dir); err != nil {
+	if err := syncParents(o.FS, o.Dir); err != nil {
 		return false, err
 	}
 	if _, err := rand.Read(l.id[:]); err != nil {
@@ -151,7 +150,7 @@ func (r *recovery) list() error {
 	return nil
 }
 
-// add opens a segment, reads its first frame and puts both in their place in r.all and r.first.
+// add opens a segment, reads its first frame, and inserts them into r.all and r.first in sequence order.
 func (r *recovery) add(seq uint64, name string) error {
 	l := r.l
 	f, err := l.opts.FS.Open(name)
@@ -166,7 +165,7 @@ func (r *recovery) add(seq uint64, name string) error {
 		return err
 	}
 	l.pool.nextSeq = max(l.pool.nextSeq, seq+1)
-	r.win.reset(f, min(s.size, pageBytes)) // the first frame begins there, and no more is asked for
+	r.win.reset(f, min(s.size, pageBytes)) // only the first page is needed
 	b, err := r.win.at(0, flushBytes)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", name, badSector(name, 0, err))
@@ -200,7 +199,7 @@ func (r *recovery) addShared() error {
 	return nil
 }
 
-// findTail finds where the log ends and tells a tear from damage.
+// findTail finds the end of the log and distinguishes a torn write from corruption.
 func (r *recovery) findTail() (err error) {
 	r.tail = -1
 	for i := range r.all {
@@ -234,10 +233,12 @@ func (r *recovery) findTail() (err error) {
 			continue
 		}
 		e := &DamageError{File: s.name, Reason: fmt.Sprintf(
-			"the first frame is bad, but a later frame says that byte %d of segment %d was durable", best.off, best.seq)}
+			"the first frame is bad, but a later frame shows that byte %d of segment %d was durable", best.off,
+			best.seq)}
 		if i == r.tail {
 			e.Pos = end.off
-			e.Reason = fmt.Sprintf("%s, but a later frame says that byte %d of segment %d was durable", r.end.why, best.off, best.seq)
+			e.Reason = fmt.Sprintf("%s, but a later frame shows that byte %d of segment %d was durable",
+				r.end.why, best.off, best.seq)
 		}
 		return e
 	}
@@ -263,7 +264,8 @@ func (r *recovery) linkSegments() error {
 				Reason: fmt.Sprintf("missing, but segment %d follows it", r.all[i].seq)}
 		}
 		if !r.first[k].ok && !r.l.opts.mut.has(mutNoWatermark) {
-			return &DamageError{File: r.all[k].name, Reason: fmt.Sprintf("the first frame is bad, but segment %d follows it", r.all[i].seq)}
+			return &DamageError{File: r.all[k].name,
+				Reason: fmt.Sprintf("the first frame is bad, but segment %d follows it", r.all[i].seq)}
 		}
 		r.chain, r.limits = append(r.chain, k), append(r.limits, prev.off)
 		if !r.first[k].ok {
@@ -276,15 +278,14 @@ func (r *recovery) linkSegments() error {
 	return nil
 }
 
-// scanResult is one segment on its way from a reader to the index.
+// scanResult is the scan of one segment, passed from a reader goroutine to replay.
 type scanResult struct {
 	scanned
 	err error
 }
 
-// replay reads the segments of the chain, several at a time, and applies their
-// records in order. At most as many are read ahead as there are readers, so the
-// memory is that of the records of a few segments.
+// replay reads the segments of the chain in parallel and applies their records in order. It reads ahead by at most two
+// segments per reader, which bounds its memory use.
 func (r *recovery) replay() error {
 	if o := &r.l.opts; o.HeadBytes > 0 {
 		r.l.heads.Store(newHeads(o))
@@ -295,7 +296,7 @@ func (r *recovery) replay() error {
 		out[i] = make(chan scanResult, 1)
 	}
 	readers := min(n, max(2, runtime.GOMAXPROCS(0)))
-	work := make(chan int, n) // closed below; all of it fits
+	work := make(chan int, n) // buffered for all segments; closed below
 	tokens := make(chan struct{}, 2*readers)
 	stop := make(chan struct{})
 	finished := make(chan struct{}, readers)
@@ -330,12 +331,12 @@ func (r *recovery) replay() error {
 	return err
 }
 
-// read is one reader of replay.
+// read is the loop of one reader goroutine of replay.
 func (r *recovery) read(work <-chan int, tokens chan<- struct{}, stop <-chan struct{}, out []chan scanResult) {
 	var win window
 	for {
-		// The token first: a reader that holds one takes the lowest segment left, so the one
-		// that is waited for is always among those being read.
+		// Take the token before the work. A reader with a token takes the lowest remaining segment, so the segment that
+		// replay is waiting for is always being read.
 		select {
 		case tokens <- struct{}{}:
 		case <-stop:
@@ -346,20 +347,21 @@ func (r *recovery) read(work <-chan int, tokens chan<- struct{}, stop <-chan str
 			return
 		}
 		if r.chain[i] == r.tail {
-			out[i] <- scanResult{scanned: r.end} // it was read to find the log's end
+			out[i] <- scanResult{scanned: r.end} // findTail has already scanned it
 			continue
 		}
 		s := r.all[r.chain[i]]
 		sc, err := scan(s, &win, r.limits[i], keepRecords, r.l.opts.HeadBytes)
 		if err == nil && sc.end != r.limits[i] && !r.l.opts.mut.has(mutNoWatermark) {
 			err = &DamageError{File: s.name, Pos: sc.end,
-				Reason: fmt.Sprintf("%s, but the next segment says that this one was durable up to byte %d", sc.why, r.limits[i])}
+				Reason: fmt.Sprintf("%s, but the next segment shows that this one was durable up to byte %d",
+					sc.why, r.limits[i])}
 		}
 		out[i] <- scanResult{sc, err}
 	}
 }
 
-// apply makes the records of one segment count.
+// apply adds the records of one segment to the index.
 func (r *recovery) apply(i int, sc *scanned) error {
 	s, rest := r.all[r.chain[i]], sc.heads
 	for k := range sc.records {
@@ -374,7 +376,7 @@ func (r *recovery) apply(i int, sc *scanned) error {
 		}
 		if c.kind == KindRemove {
 			st.nextRemoved = true
-			r.w.forget(st)
+			r.w.dropIfRemoved(st)
 		}
 		st.nextRemoved = false
 	}
@@ -418,9 +420,9 @@ func (r *recovery) finish() error {
 	t := r.all[r.tail]
 	w.oldest = r.oldest
 	w.seg, w.pos = t, r.end.end
-	t.written, t.synced = t.size, t.size // which part is only allocated is not recorded
-	// What was read may be in the page cache only, left there by a process that
-	// was killed. It counts from now on, so it becomes durable first.
+	t.written, t.synced = t.size, t.size // the unwritten part is not recorded, so assume there is none
+	// A killed process may have left the recovered records in the page cache only. The log relies on them from now on,
+	// so make them durable first.
 	if err := t.file.Datasync(); err != nil {
 		return err
 	}
@@ -434,9 +436,8 @@ func (r *recovery) finish() error {
 	if r.end.torn {
 		l.opts.Notice(Notice{Kind: "torn_tail", Text: fmt.Sprintf("%s ends at byte %d: %s", t.name, w.pos, r.end.why)})
 	}
-	// A later frame must never make a record of the torn one valid again, so the
-	// log goes on in a new segment. w.prev says where this one ends. Where there is
-	// none, and no room for one, the rest of the segment is zeroed instead.
+	// A later frame must never make a record of the torn frame valid again, so the log continues in a new segment, and
+	// w.prev records where the tail ends. If there is no spare and no space for one, zero the rest of the tail instead.
 	if l.pool.empty() {
 		if err := l.pool.addUsable(); err != nil {
 			return err
@@ -453,8 +454,8 @@ func (r *recovery) finish() error {
 	return l.opts.FS.SyncDir(l.opts.Dir)
 }
 
-// checkRoom finds out, before the first record is written, whether the log goes on in its last
-// segment while the disk has no room for another.
+// checkRoom determines, before the first record is written, whether the log resumes in its last segment on a disk that
+// has no space for another. In that case the segment is the reserve.
 func (r *recovery) checkRoom() error {
 	o, p := &r.l.opts, r.l.pool
 	if !p.empty() {
@@ -471,18 +472,18 @@ func (r *recovery) checkRoom() error {
 	return nil
 }
 
-// clean says whether the log may go on where it ended.
+// clean reports whether the log was closed cleanly and can resume in the tail.
 func (r *recovery) clean() bool {
 	return r.end.last.flags&flagClean != 0 && r.end.lastPos+flushBytes == r.end.end && !r.end.torn && r.fits()
 }
 
-// fits says whether the last segment has room for the frame of resume.
+// fits reports whether the tail has space for the frame that resume writes.
 func (r *recovery) fits() bool {
 	t := r.all[r.tail]
 	return t.size == r.l.opts.SegmentBytes && r.end.end > 0 && r.end.end+flushBytes+tailBytes <= t.size
 }
 
-// zeroRest writes zeros, durably, over what the segment holds behind the log's end.
+// zeroRest durably overwrites the segment with zeros from the end of the log on.
 func (w *flusher) zeroRest() error {
 	whole := (w.pos + pageBytes - 1) / pageBytes * pageBytes
 	if _, err := w.seg.file.WriteAt(zeroPage[:whole-w.pos], w.pos); err != nil {
@@ -494,19 +495,18 @@ func (w *flusher) zeroRest() error {
 	return w.seg.file.Datasync()
 }
 
-// resume takes back, durably and before anything else, that the log ended clean here. Else a
-// power cut that loses the beginning of this process's first frame but not all of it would look
-// like the clean end again, and the next process would write in front of what is left, in the
-// same place with the same checksums:
+// resume syncs an empty frame that revokes the clean-shutdown mark, before anything else is written. Without it, a
+// power cut that loses only the beginning of this process's first frame would look like a clean shutdown again. The
+// next process would then write in front of the leftover records, whose positions and checksums are still valid:
 //
-//	life A          | … clean
-//	life B, torn    |            (lost)  stale record
-//	life C          |            frame of just that length, then the stale record
+//	process A       | … clean
+//	process B, torn |            (lost)  stale record
+//	process C       |            frame of exactly that length, then the stale record
 func (w *flusher) resume() error {
 	if err := w.loadPage(); err != nil {
 		return err
 	}
-	w.begin()
+	w.beginFrame()
 	if err := w.write(0); err != nil {
 		return err
 	}

@@ -10,9 +10,9 @@ import (
 	"dyno/wal"
 )
 
-// Process A ends the log cleanly. The first frame of process B is torn: its beginning is lost
-// and a later page is not. The first frame of process C ends where a record of the torn one
-// lies. Nothing of the torn one may count: see flusher.resume.
+// Process A closes the log cleanly. The first frame of process B is torn: its beginning is lost, but a later page
+// survives. The first frame of process C ends exactly where a record of the torn frame begins. No record of the torn
+// frame may be recovered; see flusher.resume.
 func TestTornAfterCleanEnd(t *testing.T) {
 	const flushHead, recordHead, page = 80, 48, 4096
 	tmp := t.TempDir()
@@ -24,26 +24,29 @@ func TestTornAfterCleanEnd(t *testing.T) {
 		return l
 	}
 	entry := func(index, term uint64, n int) wal.Record {
-		return wal.Record{Stream: 1, Kind: wal.KindEntry, Index: index, Term: term, Data: bytes.Repeat([]byte{byte(term)}, n)}
+		return wal.Record{Stream: 1, Kind: wal.KindEntry, Index: index, Term: term,
+			Data: bytes.Repeat([]byte{byte(term)}, n)}
 	}
 
-	l := open("a") // ends clean at byte 512
+	l := open("a") // closes cleanly at byte 512
 	must(t, do(l, entry(1, 1, 512-2*flushHead-recordHead)))
 	must(t, l.Close())
 	clean := readSegment(t, filepath.Join(tmp, "a"))
 
 	l = open("a")
-	durable := readSegment(t, filepath.Join(tmp, "a")) // what opening made durable stays
+	durable := readSegment(t, filepath.Join(tmp, "a")) // the data that Open synced survives
 	begin := 512
 	if !bytes.Equal(clean, durable) {
 		begin += flushHead
 	}
 	fill := page - begin - flushHead - recordHead
 	must(t, do(l, entry(2, 1, fill), entry(3, 1, 8)))
-	copyLog(t, filepath.Join(tmp, "a"), filepath.Join(tmp, "b"), func(b []byte) { copy(b[begin:page], durable[begin:page]) })
+	copyLog(t, filepath.Join(tmp, "a"), filepath.Join(tmp, "b"), func(b []byte) {
+		copy(b[begin:page], durable[begin:page])
+	})
 	must(t, l.Close())
 
-	l = open("b") // process C: its frame would end at the page where entry 3 of term 1 lies
+	l = open("b") // process C: its frame would end at the page with entry 3 of term 1
 	half := (fill - recordHead) / 16 * 8
 	must(t, do(l, entry(2, 2, half), entry(3, 2, fill-recordHead-half)))
 	copyLog(t, filepath.Join(tmp, "b"), filepath.Join(tmp, "c"), func([]byte) {})
@@ -65,11 +68,11 @@ func readSegment(t *testing.T, dir string) []byte {
 	return b
 }
 
-// copyLog copies a log's files, the first segment changed by change.
+// copyLog copies a log's files and applies mend to the first segment.
 func copyLog(t *testing.T, from, to string, mend func([]byte)) {
 	t.Helper()
 	must(t, os.MkdirAll(to, 0o755))
-	names, err := filepath.Glob(filepath.Join(from, "0*.wal")) // spares come and go meanwhile
+	names, err := filepath.Glob(filepath.Join(from, "0*.wal")) // skip spares, which change concurrently
 	must(t, err)
 	for _, name := range append(names, filepath.Join(from, "FORMAT")) {
 		b, err := os.ReadFile(name)

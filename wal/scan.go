@@ -11,15 +11,14 @@ import (
 // scanChunkBytes is how much is read from a segment at a time.
 const scanChunkBytes = 1 << 20
 
-// window reads a file front to back through one buffer. A record is always
-// whole in it.
+// window reads a file sequentially through one buffer, which grows to hold a whole record.
 type window struct {
 	f    io.ReaderAt
-	disk *vfs.OnDisk // where set, files are read past the page cache
+	disk *vfs.OnDisk // if set, files are read with direct I/O
 	size int64
 	buf  []byte // reused from file to file
 	off  int64  // position of buf[0]
-	have int    // bytes of buf that are read
+	have int    // number of valid bytes in buf
 }
 
 func (w *window) reset(f vfs.File, size int64) {
@@ -29,8 +28,8 @@ func (w *window) reset(f vfs.File, size int64) {
 	}
 }
 
-// at gives n bytes at pos, or as many as the file has. What it gave before is
-// overwritten. pos never goes back.
+// at returns n bytes at pos, or fewer at the end of the file. It invalidates the result of the previous call. pos must
+// not decrease between calls.
 func (w *window) at(pos int64, n int) ([]byte, error) {
 	if rest := w.size - pos; int64(n) > rest {
 		n = int(max(0, rest))
@@ -39,7 +38,7 @@ func (w *window) at(pos int64, n int) ([]byte, error) {
 	if skip+int64(n) <= int64(w.have) {
 		return w.buf[skip : skip+int64(n)], nil
 	}
-	// What is left of the buffer moves to its front, the rest is read behind.
+	// Move the remaining bytes to the front of the buffer and read more after them.
 	left := 0
 	if skip < int64(w.have) {
 		left = w.have - int(skip)
@@ -61,41 +60,40 @@ func (w *window) at(pos int64, n int) ([]byte, error) {
 		w.have = left
 		return nil, err
 	} else if k < want-left {
-		w.have = left + k // the file is shorter than it was: the rest is not there
+		w.have = left + k // the file has shrunk
 		n = min(n, w.have)
 	}
 	return w.buf[:n], nil
 }
 
-// scannedRecord is one record as a scan found it.
+// scannedRecord is one record found by a scan.
 type scannedRecord struct {
 	stream uint64
 	change
 	typ uint8
 }
 
-// scanned is what one pass over a segment found.
+// scanned is the result of one pass over a segment.
 type scanned struct {
 	records []scannedRecord
-	heads   []byte      // the first bytes of all entries, one after the other, only if asked for
-	frames  []frameInfo // only if asked for
-	end     int64       // position of the first thing that is no record
-	why     string      // what is there instead
+	heads   []byte      // concatenated prefixes of all entries, if requested
+	frames  []frameInfo // only with keepFrames
+	end     int64       // position of the first invalid record
+	why     string      // describes the bytes at end
 	last    flushHeader // the last flush header
 	lastPos int64
-	torn    bool // what lies at end was written in this use of the segment
+	torn    bool // the bytes at end were written during this use of the segment
 }
 
 // frameInfo is one frame, for Dump.
 type frameInfo struct {
 	flushHeader
 	pos     int64
-	records int // index into scanned.records of the first one
+	records int // index in scanned.records of the frame's first record
 }
 
-// scan reads the records of s up to limit or the first one that does not hold.
-// keep says what to keep of them: the records, or the frames too; and heads how many bytes
-// of an entry.
+// scan reads the records of s up to limit or the first invalid record. keep selects whether the result includes only
+// the records or also the frames. heads is the length of the prefix to keep of each entry.
 func scan(s *segment, win *window, limit int64, keep, heads int) (r scanned, err error) {
 	win.reset(s.file, min(limit, s.size))
 	for {
@@ -120,7 +118,7 @@ func scan(s *segment, win *window, limit int64, keep, heads int) (r scanned, err
 		if h.kind == kindFlush {
 			ok = ok && h.size == flushBody
 			if ok {
-				r.last.body(&h, b[headerBytes:])
+				r.last.decode(&h, b[headerBytes:])
 				r.lastPos = pos
 				if keep > keepRecords {
 					r.frames = append(r.frames, frameInfo{r.last, pos, len(r.records)})
@@ -133,14 +131,14 @@ func scan(s *segment, win *window, limit int64, keep, heads int) (r scanned, err
 			ok = false
 		}
 		if !ok {
-			r.why, r.torn = "a record that makes no sense", true
+			r.why, r.torn = "a record with invalid fields", true
 			return r, nil
 		}
 		r.end = pos + recordBytes(int(h.size))
 	}
 }
 
-// head is the front of an entry's payload, at most n bytes; empty for other records.
+// head returns at most the first n bytes of an entry's payload, or nil for other kinds of record.
 func (c *change) head(payload []byte, n int) []byte {
 	if c.kind != KindEntry && c.kind != kindMoved {
 		return nil
@@ -153,7 +151,7 @@ const (
 	keepFrames
 )
 
-// change reads a record of any kind but kindFlush.
+// change decodes and validates a record of any kind except kindFlush.
 func (h *header) change(payload []byte, pos int64) (c change, ok bool) {
 	c = change{kind: h.kind, index: h.index, term: h.term, at: entryPos{at: uint32(pos / alignBytes), size: h.size}}
 	ok = h.stream != 0 && h.index <= indexMax
@@ -174,7 +172,8 @@ func (h *header) change(payload []byte, pos int64) (c change, ok bool) {
 	return c, ok
 }
 
-// describeInvalid says what bytes that are no header look like.
+// describeInvalid describes bytes that are not a valid header, and reports whether they were written during this use of
+// the segment.
 func describeInvalid(b []byte, k segKey) (why string, torn bool) {
 	if len(b) < headerBytes {
 		return "the segment ends", false
@@ -184,14 +183,13 @@ func describeInvalid(b []byte, k segKey) (why string, torn bool) {
 	}
 	for _, c := range b {
 		if c != 0 {
-			return "bytes of an older use of the file", false
+			return "stale bytes from an earlier use of the file", false
 		}
 	}
 	return "zeros", false
 }
 
-// furthestDurable looks in s, from pos on, for valid flush headers, and gives the furthest
-// durable watermark among them.
+// furthestDurable searches s from pos on for valid flush headers and returns their highest durable watermark.
 func furthestDurable(s *segment, win *window, pos int64) (best point, found bool, err error) {
 	pos = align(pos)
 	win.reset(s.file, s.size)

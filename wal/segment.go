@@ -18,12 +18,12 @@ type segment struct {
 	// guarded by Log.mu
 	end     int64    // bytes of records
 	live    int64    // entries that the index points to
-	bytes   int64    // what they take
-	streams []uint64 // those that have or had records here, each once
+	bytes   int64    // encoded size of the live entries
+	streams []uint64 // streams that have or had records in this segment
 
-	// A released file goes to the pool with its last reader. readers grows only
-	// under Log.mu and while the index points here, so never after freed is set;
-	// the last of the two, the release or the reader, sees the other.
+	// A released file goes to the pool when its last reader finishes. readers is incremented only under Log.mu while
+	// the index points into the segment, so never after freed is set. Whichever comes last, the release or the last
+	// reader, sees the other's update and hands over the file.
 	readers atomic.Int32
 	freed   atomic.Bool
 }

@@ -13,19 +13,19 @@ import (
 	"dyno/wal/vfs"
 )
 
-// This file has the life cycle of a shared segment: Share, Release, Discard. See "Shared segments" in doc.go.
+// This file implements the life cycle of a shared segment: Share, Release, Discard. See "Shared segments" in doc.go.
 
 const (
 	sharedSuffix = ".shared"
 	packedSuffix = ".packed"
 )
 
-// Extent is a range of bytes of a segment, as the log wrote it.
+// Extent is a byte range of a segment, in the positions at which the log wrote it.
 type Extent struct{ Pos, Bytes int64 }
 
 func (e Extent) end() int64 { return e.Pos + e.Bytes }
 
-// Place says where the Data of an entry lies.
+// Place is the location of an entry's Data.
 type Place struct {
 	Index, Term uint64
 	Segment     uint64
@@ -37,7 +37,7 @@ type SharedSegment struct {
 	Seq uint64
 	// InLog means that the log still uses the segment, so the segment cannot be trimmed or discarded yet.
 	InLog bool
-	// Space is the number of bytes that the segment takes on the disk; 0 while InLog.
+	// Space is the disk space that the segment uses, in bytes; 0 while InLog.
 	Space int64
 }
 
@@ -102,8 +102,8 @@ func (l *Log) sharedPath(seq uint64, packed bool) string {
 	return path.Join(l.opts.Dir, sharedName(seq, packed))
 }
 
-// Places says where the entries [lo, hi) of a stream lie; hi may be beyond the last entry. It does not touch the disk.
-// Errors: as Read.
+// Places returns the locations of the entries [lo, hi) of a stream; hi may be beyond the last entry. It does no I/O and
+// returns the same errors as Read.
 func (l *Log) Places(id, lo, hi uint64) ([]Place, error) {
 	if lo >= hi {
 		return nil, nil
@@ -120,9 +120,9 @@ func (l *Log) Places(id, lo, hi uint64) ([]Place, error) {
 	return out, nil
 }
 
-// Share marks sealed segments, durably, so that their files are kept when the segments are released. After Share has
-// returned nil, the caller may store Places in these segments and read them with ReadShared, until it calls Discard.
-// Sharing a segment twice is allowed. The first call gives the directory format 2, which older programs refuse.
+// Share durably marks sealed segments so that their files are kept after they are released. Once Share has returned
+// nil, the caller may store Places in these segments and read them with ReadShared, until it calls Discard. Sharing a
+// segment twice is allowed. The first call upgrades the directory to format 2, which older programs reject.
 func (l *Log) Share(seqs ...uint64) error {
 	l.reclaim.Lock()
 	defer l.reclaim.Unlock()
@@ -138,7 +138,7 @@ func (l *Log) share(seqs []uint64) error {
 			return fmt.Errorf("segment %d is not sealed: %w", seq, ErrInvalid)
 		}
 	}
-	if err := l.submitOwn((*flusher).syncHead); err != nil {
+	if err := l.submitInternal((*flusher).syncHead); err != nil {
 		return err
 	}
 	o := &l.opts
@@ -170,10 +170,10 @@ func (w *flusher) syncHead() error {
 		return nil
 	}
 	w.sync = true
-	return w.open(0, true)
+	return w.ensureFrame(0, true)
 }
 
-// syncNames syncs the directory. A failed sync is never retried, so it ends the log.
+// syncNames syncs the directory. A failed sync is never retried, so it fails the log.
 func (l *Log) syncNames() error {
 	err := l.opts.FS.SyncDir(l.opts.Dir)
 	if err != nil && !vfs.NoDescriptor(err) {
@@ -193,7 +193,7 @@ func (l *Log) sealed(seq uint64) *segment {
 	return l.segs[i]
 }
 
-// NewestShared is the highest number of a shared segment; 0 if there is none.
+// NewestShared returns the highest sequence number of a shared segment, or 0 if there is none.
 func (l *Log) NewestShared() (newest uint64) {
 	l.shared.mu.Lock()
 	defer l.shared.mu.Unlock()
@@ -204,7 +204,7 @@ func (l *Log) NewestShared() (newest uint64) {
 }
 
 // Shared lists the shared segments, oldest first. It opens the files whose space it has not measured yet; a file that
-// cannot be measured counts as a whole segment. Shared, Punch, Pack and Discard are for one goroutine at a time.
+// cannot be measured counts as a whole segment. Shared, Punch, Pack and Discard must not be called concurrently.
 func (l *Log) Shared() []SharedSegment {
 	seqs := l.shared.list()
 	out := make([]SharedSegment, 0, len(seqs))
@@ -218,7 +218,7 @@ func (l *Log) Shared() []SharedSegment {
 	return out
 }
 
-// measure notes and returns the space that a released segment takes.
+// measure caches and returns the disk space that a released segment uses.
 func (l *Log) measure(seq uint64, f sharedFile) int64 {
 	file, err := l.opts.FS.Open(l.sharedPath(seq, f.packed))
 	if err != nil {
@@ -246,7 +246,7 @@ func (l *Log) released(seq uint64) (sharedFile, error) {
 	return f, nil
 }
 
-// Discard gives up a shared segment that was released. No durable reference to the segment may be left. A file without
+// Discard drops a shared segment that was released. No durable reference to the segment may remain. A file without
 // holes is kept, and becomes a new segment without zero-filling when the log needs one; see Reusable. Other files are
 // deleted.
 func (l *Log) Discard(seq uint64) error {
@@ -266,7 +266,7 @@ func (l *Log) Discard(seq uint64) error {
 	return nil
 }
 
-// isWhole says whether all space of a shared segment is reserved, so that records cannot meet a full disk in it.
+// isWhole reports whether a shared segment is fully allocated, so that writes to it cannot run out of space.
 func (l *Log) isWhole(seq uint64) bool {
 	file, err := l.opts.FS.Open(l.sharedPath(seq, false))
 	if err != nil {
@@ -282,7 +282,7 @@ func (l *Log) isWhole(seq uint64) bool {
 	return file.Allocate(0, size) == nil
 }
 
-// Reusable is the number of bytes in discarded segments that wait to be reused.
+// Reusable returns the total size of the discarded segments that are waiting to be reused.
 func (l *Log) Reusable() int64 {
 	l.pool.mu.Lock()
 	defer l.pool.mu.Unlock()

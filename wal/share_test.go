@@ -39,7 +39,8 @@ func (s *sharer) shareSealed() error {
 	for seg, ok := s.l.Oldest(); ok; seg, ok = s.l.Next(seg.Seq) {
 		seqs = append(seqs, seg.Seq)
 		for _, run := range seg.Runs {
-			if last = run.Last; first == 0 {
+			last = run.Last
+			if first == 0 {
 				first = run.First
 			}
 		}
@@ -59,7 +60,8 @@ func (s *sharer) shareSealed() error {
 	return err
 }
 
-// keep gives up the entries of a segment, except entries whose index is a multiple of every, and returns what is left.
+// keep drops the entries of a segment, except those whose index is a multiple of every, and returns the remaining
+// extents.
 func (s *sharer) keep(seq, every uint64) (live []wal.Extent) {
 	s.kept = slices.DeleteFunc(s.kept, func(p wal.Place) bool { return p.Segment == seq && p.Index%every != 0 })
 	for _, p := range s.kept {
@@ -112,7 +114,7 @@ func (s *sharer) check() error {
 			return fmt.Errorf("entry %d: %w", p.Index, err)
 		}
 		if !bytes.Equal(got[0].Data, payload(1, p.Index, 1, sharedEntryBytes)) {
-			return fmt.Errorf("entry %d in %s has other bytes", p.Index, got[0].File)
+			return fmt.Errorf("entry %d in %s has the wrong content", p.Index, got[0].File)
 		}
 	}
 	info, _ := s.l.Info(1)
@@ -124,8 +126,8 @@ func (s *sharer) check() error {
 	return err
 }
 
-// cutSharing cuts the power, or kills the process, at one call of play. It then checks the log, writes enough to reuse
-// every free segment, cuts the power and checks again. done says that play ended before that call.
+// cutSharing cuts the power, or kills the process, at one disk call of play. It then checks the log, writes enough to
+// reuse every free segment, cuts the power and checks again. done is true if play finished before that call.
 func cutSharing(at int64, seed uint64, kill bool, mut func(wal.Options) wal.Options) (done bool, err error) {
 	c := &powerCutter{m: vfs.NewMem(seed), at: at, seed: seed, kill: kill}
 	s := &sharer{}
@@ -209,7 +211,8 @@ func TestTrimFreesSpace(t *testing.T) {
 	})
 }
 
-// TestDiscardedIsReused: a whole segment is reused without zeros; a segment with holes is deleted.
+// TestDiscardedIsReused checks that a whole segment is reused without zero-filling, and that a segment with holes is
+// deleted.
 func TestDiscardedIsReused(t *testing.T) {
 	disk := vfs.NewMem(1)
 	s := sharing(t, small(disk, "/wal"))
@@ -230,7 +233,7 @@ func TestDiscardedIsReused(t *testing.T) {
 	}
 }
 
-// inLogIsKept: a segment cannot be trimmed or discarded before its release, also after a restart.
+// inLogIsKept checks that a segment cannot be trimmed or discarded before its release, even after a restart.
 func inLogIsKept(t *testing.T) error {
 	o := small(vfs.NewMem(1), "/wal")
 	s := &sharer{l: mustOpen(t, o)}
@@ -252,7 +255,7 @@ func inLogIsKept(t *testing.T) error {
 	return nil
 }
 
-// tailIsNotShared: the log opens after Share and a power cut, although no caller has synced the newest segment.
+// tailIsNotShared checks that the log opens after Share and a power cut, even if no caller synced the newest segment.
 func tailIsNotShared(t *testing.T) error {
 	disk := vfs.NewMem(1)
 	s := &sharer{l: mustOpen(t, small(disk, "/wal"))}
@@ -281,7 +284,7 @@ func TestSharedGuarantees(t *testing.T) {
 	}
 }
 
-// TestFormatRisesWithSharing: a log stays readable for older programs until it shares a segment.
+// TestFormatRisesWithSharing checks that a log stays readable by older programs until it shares a segment.
 func TestFormatRisesWithSharing(t *testing.T) {
 	disk := vfs.NewMem(1)
 	s := &sharer{l: mustOpen(t, small(disk, "/wal"))}
@@ -322,12 +325,13 @@ func TestSharedDamage(t *testing.T) {
 	for seq, want := range map[uint64]string{1: "missing", 2: "checksum", 3: "too short", 9: "checksum"} {
 		_, err := s.l.ReadShared(seq, []wal.Extent{{Pos: 128, Bytes: sharedEntryBytes}})
 		if !errors.Is(err, wal.ErrCorrupt) || !strings.Contains(err.Error(), want) {
-			t.Errorf("segment %d: got %v, want damage that says %q", seq, err, want)
+			t.Errorf("segment %d: got %v, want ErrCorrupt containing %q", seq, err, want)
 		}
 	}
 }
 
-// TestSharedWithoutLog: shared segments prove that there was a log, so a directory without one is not opened as empty.
+// TestSharedWithoutLog checks that a directory with only shared segments is not opened as an empty log: they prove that
+// a log existed.
 func TestSharedWithoutLog(t *testing.T) {
 	disk := vfs.NewMem(1)
 	must(t, sharing(t, small(disk, "/wal")).l.Close())
@@ -340,7 +344,8 @@ func TestSharedWithoutLog(t *testing.T) {
 	}
 }
 
-// TestTrimOnFullDisk: punching needs no room. Packing fails without room and leaves the segment as it was.
+// TestTrimOnFullDisk checks that punching needs no free space, and that packing fails without it and leaves the segment
+// unchanged.
 func TestTrimOnFullDisk(t *testing.T) {
 	disk := vfs.NewMem(1)
 	s := sharing(t, small(disk, "/wal"))
@@ -352,7 +357,8 @@ func TestTrimOnFullDisk(t *testing.T) {
 	must(t, s.check())
 }
 
-// TestNextListsStreamOnce: a stream that was removed and made again in one segment has its runs once.
+// TestNextListsStreamOnce checks that Next lists the runs of a stream only once if the stream was removed and recreated
+// in one segment.
 func TestNextListsStreamOnce(t *testing.T) {
 	l := mustOpen(t, small(vfs.NewMem(1), "/wal"))
 	must(t, do(l, entry(1, 1, 1, 10), entry(2, 1, 1, 10), wal.Record{Stream: 1, Kind: wal.KindRemove}))

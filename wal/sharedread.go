@@ -13,16 +13,16 @@ import (
 // Piece is an Extent that was read.
 type Piece struct {
 	Data []byte
-	// File and Pos say where Data lies on the disk today. A damaged piece can be replaced there.
+	// File and Pos are the current location of Data on disk. A corrupt piece can be repaired there.
 	File string
 	Pos  int64
 }
 
 // ReadShared reads extents of a shared segment into fresh memory. Any goroutine may call it.
 //
-// The log does not check the bytes, and does not keep the segment from being trimmed or discarded meanwhile. The caller
-// must check what it gets, and must check afterwards that it has not given up the extents. A segment that is missing or
-// too short is a *DamageError.
+// The log does not verify the bytes, and does not prevent the segment from being trimmed or discarded concurrently. The
+// caller must verify the data, and must check after the read that it still references the extents. If the segment is
+// missing or too short, ReadShared returns a *DamageError.
 func (l *Log) ReadShared(seq uint64, extents []Extent) ([]Piece, error) {
 	r, err := l.openShared(seq)
 	if err != nil {
@@ -39,8 +39,8 @@ type sharedReader struct {
 	table *packTable // nil unless the segment is packed
 }
 
-// openShared tries the names in the order in which a segment has them. Pack creates the second name before it removes
-// the first name, so a segment that is being packed is always found.
+// openShared tries the .shared name and then the .packed name. Pack creates the second before it removes the first, so
+// a segment that is being packed is always found.
 func (l *Log) openShared(seq uint64) (*sharedReader, error) {
 	for _, packed := range []bool{false, true} {
 		r := &sharedReader{name: l.sharedPath(seq, packed)}
@@ -70,15 +70,16 @@ func (r *sharedReader) translate(extents []Extent) ([]Extent, error) {
 	for i, e := range extents {
 		k := sort.Search(len(t.extents), func(k int) bool { return t.extents[k].Pos >= e.Pos })
 		if k == len(t.extents) || t.extents[k] != e {
-			return nil, &DamageError{File: r.name, Reason: fmt.Sprintf("bytes %d to %d were not packed", e.Pos, e.end())}
+			return nil, &DamageError{File: r.name,
+				Reason: fmt.Sprintf("bytes %d to %d were not packed", e.Pos, e.end())}
 		}
 		out[i] = Extent{t.at[k], e.Bytes}
 	}
 	return out, nil
 }
 
-// read reads neighbouring extents with one call, and hands all calls to the disk together. It bypasses the page cache:
-// around a batch lie other streams' batches, so the kernel's read-ahead would be wasted.
+// read combines nearby extents into one read and submits all reads together. It bypasses the page cache: a batch is
+// surrounded by other streams' batches, so the kernel's read-ahead would be wasted.
 func (r *sharedReader) read(extents []Extent) ([]Piece, error) {
 	extents, err := r.translate(extents)
 	if err != nil {
@@ -86,7 +87,7 @@ func (r *sharedReader) read(extents []Extent) ([]Piece, error) {
 	}
 	var reads []vfs.DirectRead
 	for rest := extents; len(rest) > 0; {
-		n := neighbours(rest)
+		n := countNearbyExtents(rest)
 		from, to := pageFloor(rest[0].Pos), pageCeil(rest[n-1].end())
 		reads, rest = append(reads, vfs.DirectRead{P: vfs.Aligned(int(to - from)), Off: from}), rest[n:]
 	}
@@ -96,7 +97,7 @@ func (r *sharedReader) read(extents []Extent) ([]Piece, error) {
 	out := make([]Piece, 0, len(extents))
 	for _, read := range reads {
 		rest := extents[len(out):]
-		for _, e := range rest[:neighbours(rest)] {
+		for _, e := range rest[:countNearbyExtents(rest)] {
 			from, to := e.Pos-read.Off, e.end()-read.Off
 			if to > int64(read.N) {
 				return nil, r.shortRead(read.Off+int64(read.N), read.Err)
@@ -107,8 +108,8 @@ func (r *sharedReader) read(extents []Extent) ([]Piece, error) {
 	return out, nil
 }
 
-// neighbours says how many extents, from the first on, are read with one call.
-func neighbours(extents []Extent) int {
+// countNearbyExtents returns the number of leading extents that can be read with one call.
+func countNearbyExtents(extents []Extent) int {
 	for i := 1; i < len(extents); i++ {
 		gap := extents[i].Pos - extents[i-1].end()
 		if gap < 0 || gap > gapBytesMax || extents[i].end()-extents[0].Pos > spanBytesMax {
@@ -127,7 +128,7 @@ func (r *sharedReader) readRange(pos, n int64) ([]byte, error) {
 	return buf, nil
 }
 
-// shortRead is the error of a read that ended early, at pos, with err.
+// shortRead returns the error for a read that stopped early at pos with err.
 func (r *sharedReader) shortRead(pos int64, err error) error {
 	if err == nil || errors.Is(err, io.EOF) {
 		return &DamageError{File: r.name, Pos: pos, Reason: "the shared segment is too short"}

@@ -5,31 +5,31 @@ import (
 	"time"
 )
 
-// Stats are counters since Open and a few sizes of now.
+// Stats holds counters since Open and a few current sizes.
 type Stats struct {
-	Submissions    int64 // Appends admitted, the log's own included
-	Records        int64 // written, flush headers not counted
+	Submissions    int64 // Appends processed, including internal operations
+	Records        int64 // records written, excluding flush headers
 	PayloadBytes   int64 // bytes of Data that were submitted and written
-	FrameBytes     int64 // by which the log grew: payload and framing, no page twice
-	WrittenBytes   int64 // all that went to segments: payload, framing, padding
-	ZeroBytes      int64 // zero-filled into new segments
-	AllocatedBytes int64 // of FrameBytes those that went into space that is only allocated
-	Writes         int64 // frames
+	FrameBytes     int64 // growth of the log: payload and framing, without padding or rewritten pages
+	WrittenBytes   int64 // bytes written to segments: payload, framing and padding
+	ZeroBytes      int64 // zeros written to new segments
+	AllocatedBytes int64 // the part of FrameBytes that went to unwritten space
+	Writes         int64 // frames written
 	Syncs          int64 // fdatasync calls on segments that hold records
 	SyncTime       time.Duration
 	SyncMax        time.Duration
-	Confirms       int64         // frames without records, which confirm the frame before
+	Confirms       int64         // empty frames written to confirm the previous frame
 	SegmentsMade   int64         // created and zero-filled
 	SegmentsReused int64         // recycled
 	Moved          int64         // entries rewritten to the end of the log
-	PackedBytes    int64         // copied by Pack
-	Refused        int64         // Appends refused with ErrDiskFull or ErrGap
-	QueueBytesHigh int64         // most bytes ever queued
+	PackedBytes    int64         // bytes copied by Pack
+	Refused        int64         // Appends rejected with ErrDiskFull or ErrGap
+	QueueBytesHigh int64         // peak size of the queue
 	QueueFull      int64         // how often Submit had to wait for room
-	RestTime       time.Duration // in which the log wrote nothing, being beyond its limit
+	RestTime       time.Duration // time spent pausing because the log exceeded its size limit
 	Streams        int64
-	Segments       int64 // that hold records
-	SegmentBytes   int64 // what their files take
+	Segments       int64 // segments that hold records
+	SegmentBytes   int64 // total size of those segments
 }
 
 // counters are the Stats that the flusher and the pool write.
@@ -44,12 +44,12 @@ type counters struct {
 func (c *counters) synced(d time.Duration) {
 	c.syncs.Add(1)
 	c.syncTime.Add(int64(d))
-	if int64(d) > c.syncMax.Load() { // one writer
+	if int64(d) > c.syncMax.Load() { // only the flusher writes syncMax
 		c.syncMax.Store(int64(d))
 	}
 }
 
-// Stats reads the counters. It does not block on I/O; any goroutine.
+// Stats returns the current counters. It does not block on I/O and is safe for concurrent use.
 func (l *Log) Stats() Stats {
 	c := &l.counters
 	s := Stats{

@@ -13,9 +13,8 @@ import (
 	"dyno/wal/vfs"
 )
 
-// TestConcurrent appends, overwrites, reads, rewrites and releases from many
-// goroutines at once, on segments that are reused all the time: no read may
-// ever see a record of another use of its file.
+// TestConcurrent appends, overwrites, reads, rewrites and releases from many goroutines while segments are constantly
+// reused. No read may return a record from another use of the file.
 func TestConcurrent(t *testing.T) {
 	eachFS(t, func(t *testing.T, fs vfs.FS, dir string) { testConcurrent(t, fs, dir, false) })
 	t.Run("buffered", func(t *testing.T) {
@@ -52,7 +51,7 @@ func testConcurrent(t *testing.T, fs vfs.FS, dir string, buffered bool) {
 	})
 	wg.Wait()
 	if l.Stats().SegmentsReused == 0 {
-		t.Error("no segment was reused: the test shows nothing")
+		t.Error("no segment was reused: the test is ineffective")
 	}
 	for range 2 {
 		for id := uint64(1); id <= streams; id++ {
@@ -67,8 +66,7 @@ func testConcurrent(t *testing.T, fs vfs.FS, dir string, buffered bool) {
 	}
 }
 
-// appendRounds keeps about thirty entries of a stream, and now and then writes
-// its last few once more.
+// appendRounds keeps about thirty entries in a stream, and occasionally overwrites the last few.
 func appendRounds(t *testing.T, l *wal.Log, id uint64, rounds int) (last uint64) {
 	for round := range rounds {
 		at := last + 1
@@ -81,7 +79,8 @@ func appendRounds(t *testing.T, l *wal.Log, id uint64, rounds int) (last uint64)
 			return last
 		}
 		if last > 30 && round%3 == 0 {
-			if err := do(l, wal.Record{Stream: id, Kind: wal.KindTruncateBefore, Index: last - 30, Term: 1}); err != nil {
+			if err := do(l,
+				wal.Record{Stream: id, Kind: wal.KindTruncateBefore, Index: last - 30, Term: 1}); err != nil {
 				t.Error(err)
 			}
 		}
@@ -97,7 +96,7 @@ func readSome(t *testing.T, l *wal.Log, id uint64, rng *rand.Rand) {
 	lo := in.First + rng.Uint64N(in.Last-in.First+1)
 	rs, err := l.Read(id, lo, in.Last+1, 1+rng.Int64N(20_000))
 	if errors.Is(err, wal.ErrCompacted) || errors.Is(err, wal.ErrUnavailable) {
-		return // cut meanwhile
+		return // truncated in the meantime
 	}
 	if err != nil {
 		t.Error(err)
@@ -105,7 +104,7 @@ func readSome(t *testing.T, l *wal.Log, id uint64, rng *rand.Rand) {
 	}
 	for i, r := range rs {
 		if w := payload(id, lo+uint64(i), 1, 700); string(r.Data) != string(w) {
-			t.Errorf("stream %d entry %d reads wrong", id, lo+uint64(i))
+			t.Errorf("stream %d entry %d has the wrong content", id, lo+uint64(i))
 		}
 	}
 }
@@ -125,8 +124,8 @@ func reclaimOne(t *testing.T, l *wal.Log) {
 	}
 }
 
-// TestReadHoldsSegment releases a segment while a read of it is held back, and
-// writes on: the file is not used again before the read is through.
+// TestReadHoldsSegment releases a segment while a read of it is blocked, and keeps writing. The file must not be reused
+// before the read completes.
 func TestReadHoldsSegment(t *testing.T) {
 	g := vfs.NewGate(vfs.OpRead)
 	l := mustOpen(t, small(vfs.NewFaulty(vfs.NewMem(1), g.Plan), "/wal"))
@@ -175,7 +174,7 @@ func TestManyStreams(t *testing.T) {
 	for seq := uint64(1); ; {
 		in, ok := l.Oldest()
 		if !ok || seq > 1 && in.Seq >= seq {
-			break // all that there was at first is released
+			break // all original segments are released
 		}
 		if seq == 1 {
 			seq = uint64(l.Stats().Segments) + 1
@@ -197,11 +196,12 @@ func TestManyStreams(t *testing.T) {
 	}
 }
 
-// TestAllocations: at steady state an append costs no memory of its own.
+// TestAllocations checks that an append does not allocate in the steady state.
 func TestAllocations(t *testing.T) {
 	l := mustOpen(t, wal.Options{FS: vfs.OS(), Dir: t.TempDir(), SegmentBytes: 8 << 20, SpareSegments: 1})
 	done := make(chan error, 1)
-	a := &wal.Append{Records: []wal.Record{entry(1, 1, 1, 1000), {Stream: 1, Kind: wal.KindState, Term: 1}}, Done: func(err error) { done <- err }}
+	a := &wal.Append{Records: []wal.Record{entry(1, 1, 1, 1000), {Stream: 1, Kind: wal.KindState, Term: 1}},
+		Done: func(err error) { done <- err }}
 	one := func() {
 		must(t, l.Submit(a))
 		must(t, <-done)
@@ -210,7 +210,7 @@ func TestAllocations(t *testing.T) {
 	for range 300 {
 		one()
 	}
-	// The index doubles its slice now and then: less than one in ten appends.
+	// The index occasionally doubles its slice, in fewer than one in ten appends.
 	if n := testing.AllocsPerRun(2000, one); n >= 1 {
 		t.Errorf("%v allocations per append", n)
 	}
@@ -250,7 +250,8 @@ func TestStats(t *testing.T) {
 		must(t, do(l, entry(1, 11, 1, 100)))
 		s := l.Stats()
 		s.SyncTime, s.SyncMax, s.SegmentsMade, s.ZeroBytes = 0, 0, 0, 0
-		want := wal.Stats{Submissions: 2, Records: 11, PayloadBytes: 1100, FrameBytes: 2*80 + 11*152, WrittenBytes: written, Writes: 2, Syncs: 2,
+		want := wal.Stats{Submissions: 2, Records: 11, PayloadBytes: 1100, FrameBytes: 2*80 + 11*152,
+			WrittenBytes: written, Writes: 2, Syncs: 2,
 			QueueBytesHigh: 1520, Streams: 1, Segments: 1, SegmentBytes: 64 << 10}
 		if s != want {
 			t.Errorf("got  %+v\nwant %+v", s, want)

@@ -13,16 +13,16 @@ import (
 
 // This file frees the dead parts of a shared segment: by punching holes, or by packing the live parts into a new file.
 
-// Punch frees all whole pages of a released shared segment that none of the live extents touches. No durable reference
-// to other bytes of the segment may be left. It needs no free space. It returns the space that the segment takes
+// Punch frees all whole pages of a released shared segment that no live extent touches. No durable reference to other
+// bytes of the segment may remain. Punch needs no free space. It returns the disk space that the segment uses
 // afterwards, or errors.ErrUnsupported if the file system cannot punch holes.
 func (l *Log) Punch(seq uint64, live []Extent) (space int64, err error) {
 	return l.trim("punch", seq, live, l.punch)
 }
 
-// Pack copies the live extents of a released shared segment to a new file and deletes the old file. ReadShared finds
-// the extents at their old positions. No durable reference to other bytes of the segment may be left. It needs free
-// space for the copy. It returns the space that the segment takes afterwards.
+// Pack copies the live extents of a released shared segment to a new file and deletes the old file. ReadShared still
+// finds the extents at their old positions. No durable reference to other bytes of the segment may remain. Pack needs
+// free space for the copy. It returns the disk space that the segment uses afterwards.
 func (l *Log) Pack(seq uint64, live []Extent) (space int64, err error) {
 	return l.trim("pack", seq, live, l.pack)
 }
@@ -40,7 +40,7 @@ func (l *Log) trim(
 	live = slices.SortedFunc(slices.Values(live), func(a, b Extent) int { return cmp.Compare(a.Pos, b.Pos) })
 	err = errors.Join(do(seq, r, live), r.file.Close())
 	f, _ := l.shared.get(seq)
-	space := l.measure(seq, f) // a failed attempt may have freed a part
+	space := l.measure(seq, f) // even a failed attempt may have freed some space
 	if err != nil {
 		return space, fmt.Errorf("wal: %s segment %d: %w", op, seq, err)
 	}
@@ -158,10 +158,10 @@ func totalBytes(extents []Extent) (n int64) {
 	return n
 }
 
-// packTable is the beginning of a packed segment; doc.go has its format.
+// packTable is the header of a packed segment; doc.go describes its format.
 type packTable struct {
-	extents []Extent // as the log wrote them, ascending
-	at      []int64  // where each extent lies in the packed file
+	extents []Extent // original extents, in ascending order
+	at      []int64  // position of each extent in the packed file
 }
 
 const (

@@ -11,10 +11,11 @@ import (
 	"dyno/wal/vfs"
 )
 
-// small are options for many short-lived logs.
-// small is a log of small segments, filled beforehand: then what is written to them is records.
+// small returns options for a log with small segments that are zero-filled in advance, so that all later writes to them
+// are records.
 func small(fs vfs.FS, dir string) wal.Options {
-	return wal.OverlapBytesMin(wal.Options{FS: fs, Dir: dir, SegmentBytes: 64 << 10, Space: wal.SpaceWritten, SpareSegments: 1, WriteBytesMax: 64 << 10}, 4096)
+	return wal.OverlapBytesMin(wal.Options{FS: fs, Dir: dir, SegmentBytes: 64 << 10, Space: wal.SpaceWritten,
+		SpareSegments: 1, WriteBytesMax: 64 << 10}, 4096)
 }
 
 func mustOpen(t testing.TB, o wal.Options) *wal.Log {
@@ -52,7 +53,8 @@ func payload(stream, index, term uint64, n int) []byte {
 }
 
 func entry(stream, index, term uint64, n int) wal.Record {
-	return wal.Record{Stream: stream, Kind: wal.KindEntry, Type: uint8(index), Index: index, Term: term, Data: payload(stream, index, term, n)}
+	return wal.Record{Stream: stream, Kind: wal.KindEntry, Type: uint8(index), Index: index, Term: term,
+		Data: payload(stream, index, term, n)}
 }
 
 func entries(stream, lo, hi, term uint64, n int) (rs []wal.Record) {
@@ -72,8 +74,10 @@ func wantEntries(t testing.TB, l *wal.Log, stream, lo, hi, term uint64, n int) {
 		}
 		for _, g := range got {
 			w := entry(stream, at, term, n)
-			if g.Stream != w.Stream || g.Kind != w.Kind || g.Type != w.Type || g.Index != w.Index || g.Term != w.Term || !bytes.Equal(g.Data, w.Data) {
-				t.Fatalf("entry %d reads as stream %d kind %d type %d index %d term %d, %d bytes", at, g.Stream, g.Kind, g.Type, g.Index, g.Term, len(g.Data))
+			if g.Stream != w.Stream || g.Kind != w.Kind || g.Type != w.Type || g.Index != w.Index || g.Term != w.Term ||
+				!bytes.Equal(g.Data, w.Data) {
+				t.Fatalf("entry %d reads as stream %d kind %d type %d index %d term %d, %d bytes",
+					at, g.Stream, g.Kind, g.Type, g.Index, g.Term, len(g.Data))
 			}
 			at++
 		}
@@ -99,7 +103,8 @@ func TestAppendReadReopen(t *testing.T) {
 			wantEntries(t, l, 7, 1, 301, 3, 900)
 			wantEntries(t, l, 8, 1, 301, 4, 20)
 			in, ok := l.Info(7)
-			if want := (wal.Info{First: 1, Last: 300, LastTerm: 3, State: wal.State{Term: 9, Vote: 2, Commit: 250}}); !ok || in != want {
+			if want := (wal.Info{First: 1, Last: 300, LastTerm: 3,
+				State: wal.State{Term: 9, Vote: 2, Commit: 250}}); !ok || in != want {
 				t.Fatalf("Info = %+v, want %+v", in, want)
 			}
 			must(t, l.Close())
@@ -116,7 +121,7 @@ func TestTruncateAndRemove(t *testing.T) {
 		o := small(fs, dir)
 		l := mustOpen(t, o)
 		must(t, do(l, entries(1, 1, 101, 1, 10)...))
-		must(t, do(l, entry(1, 51, 2, 10))) // overwrites 51..100
+		must(t, do(l, entry(1, 51, 2, 10))) // truncates 51..100
 		must(t, do(l, entries(1, 52, 61, 2, 10)...))
 		must(t, do(l, wal.Record{Stream: 1, Kind: wal.KindTruncateAfter, Index: 55}))
 		must(t, do(l, wal.Record{Stream: 1, Kind: wal.KindTruncateBefore, Index: 11, Term: 1}))
@@ -177,17 +182,19 @@ func TestRewriteAndRelease(t *testing.T) {
 				if r.Stream == 1 {
 					must(t, l.Rewrite(1, r.First, r.Last))
 				} else {
-					must(t, do(l, wal.Record{Stream: r.Stream, Kind: wal.KindTruncateBefore, Index: r.Last + 1, Term: 1}))
+					must(t, do(l,
+						wal.Record{Stream: r.Stream, Kind: wal.KindTruncateBefore, Index: r.Last + 1, Term: 1}))
 				}
 			}
 			if err := l.Release(in.Seq + 1); !errors.Is(err, wal.ErrNotOldest) {
-				t.Fatalf("release of the second: %v", err)
+				t.Fatalf("release of the second segment: %v", err)
 			}
 			must(t, l.Release(in.Seq))
 		}
 		for range 2 {
 			wantEntries(t, l, 1, 1, 21, 1, 100)
-			if in, _ := l.Info(9); in != (wal.Info{First: 77, Last: 76, LastTerm: 3, PrevTerm: 3, State: wal.State{Term: 4, Vote: 2, Commit: 5}}) {
+			if in, _ := l.Info(9); in != (wal.Info{First: 77, Last: 76, LastTerm: 3, PrevTerm: 3,
+				State: wal.State{Term: 4, Vote: 2, Commit: 5}}) {
 				t.Fatalf("Info(9) = %+v", in)
 			}
 			in, _ := l.Info(2)
@@ -229,7 +236,7 @@ func TestRefusals(t *testing.T) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}
 	}
-	// Refused as a whole: the good record before the bad one does not count.
+	// The submission is rejected as a whole, including the valid record before the invalid one.
 	if err := do(l, entry(1, 11, 1, 10), entry(1, 13, 1, 10)); !errors.Is(err, wal.ErrGap) {
 		t.Fatal(err)
 	}
@@ -237,7 +244,7 @@ func TestRefusals(t *testing.T) {
 		t.Fatalf("Last = %d after a refused submission", in.Last)
 	}
 	if _, ok := l.Info(2); ok {
-		t.Fatal("a refused submission made a stream")
+		t.Fatal("a refused submission created a stream")
 	}
 	must(t, do(l, entry(1, 11, 1, int(l.RecordBytesMax()))))
 	wantEntries(t, l, 1, 11, 12, 1, int(l.RecordBytesMax()))

@@ -5,24 +5,24 @@ import "time"
 const (
 	// loadInterval is how often the log checks whether the disk has time for zeros.
 	loadInterval = 20 * time.Millisecond
-	// The other mode is tried again after so many segments that the trial costs at most a
-	// hundredth, within these bounds.
+	// tryAfterMin and tryAfterMax bound the number of segments between trials of the other mode. Within these bounds,
+	// the interval is chosen so that trials cost at most 1 %.
 	tryAfterMin, tryAfterMax = 8, 256
-	// betterBy is how much cheaper the other mode must be.
+	// betterBy is the cost ratio that the other mode must reach to be adopted.
 	betterBy = 0.95
-	// settledMax is after how many segments the cost of a mode counts, whatever is left of the
-	// other mode.
+	// settledMax is the number of segments after which a mode's cost is measured even if the effects of the previous
+	// mode persist.
 	settledMax = 8
 )
 
-// sample is what the log has done up to a moment.
+// sample is a snapshot of the log's cumulative counters.
 type sample struct {
-	at        time.Duration // since Open
-	busy      time.Duration // of it the flusher waited for the disk, or for a segment
-	bytes     int64         // of frames
-	allocated int64         // of them, into space that is only allocated
-	zeros     int64         // bytes of them
-	frames    int64         // with records
+	at        time.Duration // time since Open
+	busy      time.Duration // time that the flusher waited for the disk or for a segment
+	bytes     int64         // frame bytes written
+	allocated int64         // frame bytes written to unwritten space
+	zeros     int64         // zero bytes written
+	frames    int64         // frames that contain records
 }
 
 func (l *Log) sample() sample {
@@ -32,35 +32,35 @@ func (l *Log) sample() sample {
 }
 
 func (s sample) since(t sample) sample {
-	return sample{s.at - t.at, s.busy - t.busy, s.bytes - t.bytes, s.allocated - t.allocated, s.zeros - t.zeros, s.frames - t.frames}
+	return sample{s.at - t.at, s.busy - t.busy, s.bytes - t.bytes, s.allocated - t.allocated, s.zeros - t.zeros,
+		s.frames - t.frames}
 }
 
-// loaded says that the log waited for the disk an eighth of the time or more: zeros
-// would make it wait longer.
+// loaded reports whether the log waited for the disk at least an eighth of the time, in which case zero-filling would
+// delay it further.
 func (s sample) loaded() bool { return 8*s.busy >= s.at }
 
-// zeroPolicy decides when zeros are written. It has two modes: whenever some are missing
-// (always), or only while the disk is idle. The first takes a part of the disk's bandwidth from the log, the
-// second makes it write to space that is only allocated, which is slower. Which costs more
-// depends on the disk and on the size of the frames, and shows in how long a byte of the log
-// takes. So while the disk limits the log, both modes are tried from time to time.
+// zeroPolicy decides when to zero-fill. It has two modes: whenever a file needs zeros (always), or only while the disk
+// is idle. The first mode takes disk bandwidth from the log. The second makes the log write to unwritten space, which
+// is slower. Which mode is cheaper depends on the disk and the frame size, and is measured as disk time per byte of
+// log. While the log is disk-bound, the policy therefore tries the other mode from time to time.
 type zeroPolicy struct {
 	always          bool
-	costs           [2]float64 // seconds per byte of the log, as last measured: not always, always
-	frame           int64      // mean bytes of a frame when the two were compared
+	costs           [2]float64 // last measured seconds per log byte; [0]: idle only, [1]: always
+	frame           int64      // mean frame size at the last trial
 	trying          bool       // the other mode is being tried
-	preferred       bool       // always, as the last trial decided
+	preferred       bool       // the value of always that the last trial chose
 	preferredStreak int        // trials in a row with that result
 	segments        int        // segments since always changed
 	retryAfter      int        // segments until the other mode is tried
-	last            sample     // as the log took its last segment
-	from            sample     // where the budget of zeros begins
-	seen            sample     // as of the last check
-	loaded          bool       // result of the last check
+	last            sample     // taken when the log last switched segments
+	from            sample     // start of the period over which zeros are budgeted
+	seen            sample     // taken at the last load check
+	loaded          bool       // result of the last load check
 }
 
-// zerosDue says whether zeros are to be written now. Beside a log under load at most as many
-// zeros are written as the log writes itself.
+// zerosDue reports whether zeros should be written now. While the log is under load, it allows at most as many zero
+// bytes as frame bytes.
 func (p *zeroPolicy) zerosDue(s sample) bool {
 	if d := s.since(p.seen); d.at >= loadInterval {
 		p.loaded, p.seen = d.loaded(), s
@@ -72,13 +72,13 @@ func (p *zeroPolicy) zerosDue(s sample) bool {
 	return p.always && d.zeros <= d.bytes
 }
 
-// segmentTaken is called for each segment that the log takes; missing says that one lacks
-// zeros. Where none does, and none were written either, both modes are the same.
+// segmentTaken is called whenever the log takes a segment from the pool. missing is true if any file still needs zeros.
+// If no file does and no zeros were written, the two modes behave alike and nothing is measured.
 func (p *zeroPolicy) segmentTaken(s sample, missing bool) {
 	d := s.since(p.last)
 	p.last = s
 	if !missing {
-		p.from = s // bytes written without need of zeros add nothing to their budget
+		p.from = s // bytes written while no zeros are needed do not add to the budget
 	}
 	if !missing && d.zeros == 0 || !d.loaded() || d.frames == 0 {
 		return
@@ -104,8 +104,8 @@ func (p *zeroPolicy) segmentTaken(s sample, missing bool) {
 	}
 }
 
-// typical says that d, the time of one segment, shows what the mode costs: after a change the
-// log first uses up the segments that the other mode left.
+// typical reports whether d, the sample of one segment, is representative of the current mode. After a mode change, the
+// log first uses up the segments that the previous mode prepared.
 func (p *zeroPolicy) typical(d sample) bool {
 	return p.always == (2*d.allocated < d.bytes) && p.always == (2*d.zeros >= d.bytes)
 }
@@ -116,15 +116,17 @@ func (p *zeroPolicy) toggle(trying bool) {
 
 // decide ends a trial in which a byte took ratio times as long as in the other mode.
 func (p *zeroPolicy) decide(ratio float64) {
-	if p.trying = false; ratio > betterBy {
+	p.trying = false
+	if ratio > betterBy {
 		p.toggle(false)
 	}
-	more := max(ratio, 1/ratio) - 1 // what the more expensive mode costs in excess, for two segments
+	more := max(ratio, 1/ratio) - 1 // relative extra cost of the worse mode; a trial lasts two segments
 	p.retryAfter = min(max(int(200*more), tryAfterMin), tryAfterMax)
 	if p.preferred != p.always {
 		p.preferred, p.preferredStreak = p.always, 0
 	}
-	if p.preferredStreak++; p.preferredStreak < 2 { // the disk may have been held up in one of the two segments
+	p.preferredStreak++
+	if p.preferredStreak < 2 { // a single result may be due to a disk stall, so repeat the trial soon
 		p.retryAfter = tryAfterMin
 	}
 }

@@ -5,15 +5,15 @@ import (
 	"time"
 )
 
-// TestZeroPolicyAfterAHiccup: a disk that stalls once, in whichever segment, does not make the log
-// keep the slower mode for long.
+// TestZeroPolicyAfterAHiccup checks that a single disk stall, in any segment, does not keep the log in the slower mode
+// for long.
 func TestZeroPolicyAfterAHiccup(t *testing.T) {
 	const segment, segments = 64 << 20, 600
-	for name, speed := range map[string][2]float64{ // MB/s: not always, always
+	for name, speed := range map[string][2]float64{ // MB/s in idle-only mode and in always mode
 		"allocated is faster": {249, 152},
 		"zeros are faster":    {18, 32},
 	} {
-		slower := speed[1] < speed[0] // always is
+		slower := speed[1] < speed[0] // always is the slower mode
 		for hit := range 12 {
 			for _, held := range []time.Duration{0, 200 * time.Millisecond, time.Second, 10 * time.Second} {
 				var p zeroPolicy
@@ -40,7 +40,8 @@ func TestZeroPolicyAfterAHiccup(t *testing.T) {
 					p.segmentTaken(s, true)
 				}
 				if wrong > segments/20 {
-					t.Errorf("%s, segment %d held up for %v: %d of %d segments the slower way", name, hit, held, wrong, segments)
+					t.Errorf("%s, segment %d held up for %v: %d of %d segments in the slower mode",
+						name, hit, held, wrong, segments)
 				}
 			}
 		}

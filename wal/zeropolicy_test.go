@@ -9,16 +9,16 @@ import (
 	"dyno/wal/vfs"
 )
 
-// speeds are what a disk does with writes of one size, in MB/s: in space that was
-// written before, in space that was only allocated, and with zeros.
+// speeds are a disk's write rates for one request size, in MB/s: to previously written space, to unwritten space, and
+// for zeros.
 type speeds struct{ written, allocated, zeros float64 }
 
-// timed is a disk that does one thing after the other, each in its time.
+// timed is a disk that serves one request at a time, at the configured speeds.
 type timed struct {
 	vfs.FS
 	speeds
 	turn  chan struct{}
-	files map[string]*int64 // by name: how far it was written
+	files map[string]*int64 // length of the written prefix, by file name
 }
 
 func newTimed(s speeds) *timed {
@@ -27,7 +27,7 @@ func newTimed(s speeds) *timed {
 
 func (d *timed) takes(n int64, speed float64) {
 	d.turn <- struct{}{}
-	<-time.After(time.Duration(float64(n) / speed * 1e3))
+	time.Sleep(time.Duration(float64(n) / speed * 1e3))
 	<-d.turn
 }
 
@@ -66,7 +66,7 @@ type timedFile struct {
 	written *int64
 }
 
-// WriteAside is how zeros are written.
+// WriteAside simulates zero-filling, its only use.
 func (f *timedFile) WriteAside(p []byte, off int64) (int, error) {
 	f.disk.takes(int64(len(p)), f.disk.zeros)
 	*f.written = max(*f.written, off+int64(len(p)))
@@ -83,8 +83,8 @@ func (f *timedFile) WriteDirect(p []byte, off int64) (int, error) {
 	return f.File.WriteDirect(p, off)
 }
 
-// TestZeroPolicy: under a load that the disk limits, the log finds by itself which mode of zeroing is
-// faster for its frames on this disk.
+// TestZeroPolicy checks that under a disk-bound load, the log finds the zero-filling mode that is faster for its frame
+// size and disk.
 func TestZeroPolicy(t *testing.T) {
 	const segment, segments, payload = 4 << 20, 60, 8 << 10
 	for name, c := range map[string]struct {
@@ -100,8 +100,9 @@ func TestZeroPolicy(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			took := func(space wal.Space) (d time.Duration) {
 				synctest.Test(t, func(t *testing.T) {
-					l := mustOpen(t, wal.Options{FS: newTimed(c.speeds), Dir: "/wal", SegmentBytes: segment, Space: space})
-					<-time.After(time.Second)
+					l := mustOpen(t,
+						wal.Options{FS: newTimed(c.speeds), Dir: "/wal", SegmentBytes: segment, Space: space})
+					time.Sleep(time.Second)
 					began := time.Now()
 					n := uint64(c.frame / payload)
 					for i := uint64(1); i < segments*segment/payload; i += n {
@@ -113,13 +114,13 @@ func TestZeroPolicy(t *testing.T) {
 				return d
 			}
 			auto, best := took(wal.SpaceAuto), took(c.best)
-			for range 2 { // the scheduler decides how large the first frames are, and seldom it misleads the log
+			for range 2 { // the scheduler determines the first frame sizes, which occasionally misleads the policy
 				if auto > best*5/4 {
 					auto = min(auto, took(wal.SpaceAuto))
 				}
 			}
 			if auto > best*5/4 {
-				t.Errorf("it took %v, and %v with the better way all the time", auto, best)
+				t.Errorf("auto took %v, the better fixed mode took %v", auto, best)
 			}
 		})
 	}

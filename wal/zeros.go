@@ -12,30 +12,27 @@ import (
 )
 
 const (
-	// zeroSyncBytes bounds what zero-filling leaves dirty, so that a commit that
-	// syncs meanwhile does not wait for all of a new segment.
+	// zeroSyncBytes bounds the unsynced zeros, so that a concurrent commit does not have to wait for a whole segment of
+	// zeros.
 	zeroSyncBytes = 8 << 20
-	// zeroPieceBytes is one write of zeros while two segments are whole, and
-	// zeroHurryBytes while one or none is. A disk that serves one request after the
-	// other holds a commit up for as long as a piece takes; large pieces are fewer
-	// calls for as many bytes, and much smaller ones cannot keep up with a log under load.
-	zeroPieceBytes = 256 << 10
-	zeroHurryBytes = 1 << 20
+	// zeroPieceBytes is the size of one write of zeros while at least two segments are fully zeroed; otherwise
+	// zeroUrgentBytes is used. On a disk that serves requests serially, each piece delays a commit. Larger pieces need
+	// fewer calls, and much smaller pieces cannot keep up with a log under load.
+	zeroPieceBytes  = 256 << 10
+	zeroUrgentBytes = 1 << 20
 )
 
-// Space is what the log is written into. The first write to space that is only
-// allocated changes the file system's metadata, too, so its sync takes longer; zeros
-// written beforehand take the disk's time themselves.
+// Space selects how segments are prepared. The first write to space that is allocated but unwritten also changes the
+// file system's metadata, so its sync takes longer. Zero-filling avoids that but uses disk time itself.
 type Space uint8
 
-// What a segment is before the log writes to it.
+// Ways to prepare a segment before the log writes to it.
 const (
-	// SpaceAuto writes zeros beforehand as far as there is time. Where the log is
-	// faster than they are, it goes on in what is only allocated, or has them written
-	// beside its own records, whichever the log measures to be faster.
+	// SpaceAuto zero-fills segments in advance if time permits. If zero-filling cannot keep up, the log either writes
+	// to unwritten space or zero-fills concurrently with its own writes, whichever it measures to be faster.
 	SpaceAuto      Space = iota
 	SpaceWritten         // every segment is filled with zeros before its first record
-	SpaceAllocated       // none is
+	SpaceAllocated       // segments are only allocated, not zero-filled
 )
 
 var spaceNames = [...]string{"auto", "written", "allocated"}
@@ -55,13 +52,13 @@ func (s *Space) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// zeros says how much of a file is written, from its beginning: with zeros or by the log.
-// Behind that it is only allocated, and also reads as zeros.
+// zeros tracks the length of the prefix of a file that has been written, with zeros or records. The rest of the file is
+// unwritten space, which also reads as zeros.
 type zeros struct{ written, synced int64 }
 
 func (z *zeros) missing(size int64) int64 { return size - z.written }
 
-// fillMore writes the next zeros, n bytes at most, and syncs every zeroSyncBytes.
+// fillMore writes at most n more zeros, and syncs every zeroSyncBytes and at the end of the file.
 func (z *zeros) fillMore(f vfs.File, n, size int64) error {
 	n = min(n, zeroSyncBytes-(z.written-z.synced), z.missing(size))
 	if err := vfs.Zeros(f, z.written, n); err != nil {
@@ -75,14 +72,14 @@ func (z *zeros) fillMore(f vfs.File, n, size int64) error {
 	return f.Datasync()
 }
 
-// writtenTo notes that the log has written up to pos.
+// writtenTo records that the log has written up to pos.
 func (z *zeros) writtenTo(pos, size int64) {
 	if end := min((pos+pageBytes-1)/pageBytes*pageBytes, size); end > z.written {
 		z.written, z.synced = end, end
 	}
 }
 
-// nextUnzeroed is the first file that lacks zeros: the ready segment, or a spare; p.mu is held.
+// nextUnzeroed returns the first file that needs zeros: the ready segment (with a nil spare) or a spare; p.mu is held.
 func (p *pool) nextUnzeroed() (*zeros, *spare) {
 	size := p.l.opts.SegmentBytes
 	if p.l.opts.Space == SpaceAllocated && !p.zeroedOnly {
@@ -99,13 +96,13 @@ func (p *pool) nextUnzeroed() (*zeros, *spare) {
 	return nil, nil
 }
 
-// needsZeros says whether a file lacks zeros; p.mu is held.
+// needsZeros reports whether any file needs zeros; p.mu is held.
 func (p *pool) needsZeros() bool {
 	z, _ := p.nextUnzeroed()
 	return z != nil
 }
 
-// add makes a spare that is only allocated. A full disk is no error but a state.
+// add allocates a new spare without zero-filling it. If the disk is full, it sets p.full and returns nil.
 func (p *pool) add() error {
 	o := &p.l.opts
 	p.mu.Lock()
@@ -120,7 +117,8 @@ func (p *pool) add() error {
 	defer p.mu.Unlock()
 	if !reserved && !p.zeroedOnly {
 		p.zeroedOnly = true
-		o.Notice(Notice{Kind: "no_reserve", Text: "the file system does not keep space for later: each segment is filled with zeros before it is used"})
+		o.Notice(Notice{Kind: "no_reserve",
+			Text: "the file system cannot reserve space; each segment is zero-filled before use"})
 	}
 	p.spares = append(p.spares, sp)
 	if !p.zeroedOnly {
@@ -129,8 +127,8 @@ func (p *pool) add() error {
 	return nil
 }
 
-// addUsable makes a spare that can be used at once, before the pool's goroutine runs. On a full
-// disk there is none.
+// addUsable creates a spare that can be used immediately, unless the disk is full. It is called before the pool's
+// goroutine starts.
 func (p *pool) addUsable() error {
 	err := p.add()
 	for err == nil && p.zeroedOnly && p.needsZeros() {
@@ -139,8 +137,8 @@ func (p *pool) addUsable() error {
 	return err
 }
 
-// allocate makes the file of s. It is reserved if what is written to it needs no more
-// room.
+// allocate creates and preallocates the file of s. reserved is true if writes to the file are guaranteed not to need
+// more space.
 func (s *spare) allocate(o *Options) (reserved bool, err error) {
 	if s.file, err = o.FS.Create(path.Join(o.Dir, s.name)); err != nil {
 		return false, err
@@ -148,20 +146,20 @@ func (s *spare) allocate(o *Options) (reserved bool, err error) {
 	if err := s.file.Allocate(0, o.SegmentBytes); err != nil {
 		return false, err
 	}
-	size, err := s.file.Size() // nothing was allocated where the file system cannot
+	size, err := s.file.Size() // the size stays 0 if the file system cannot preallocate
 	return size == o.SegmentBytes && !vfs.CopiesOnWrite(o.FS, o.Dir), err
 }
 
-// discard removes a file that could not be made or filled. A full disk is no error but a
-// state, also where the space was reported as reserved.
+// discard removes a file that could not be created or zero-filled because of err. If the disk is full, even though the
+// space may have been reported as reserved, it sets p.full and returns nil.
 func (p *pool) discard(f vfs.File, name string, err error) error {
 	if f != nil {
-		f.Close() // nothing in it counts
+		f.Close() // the content is not needed
 	}
 	if rerr := p.l.opts.FS.RemoveAll(path.Join(p.l.opts.Dir, name)); rerr != nil {
 		return errors.Join(err, rerr)
 	}
-	if !noRoom(err) {
+	if !isNoSpace(err) {
 		return err
 	}
 	p.mu.Lock()
@@ -170,11 +168,14 @@ func (p *pool) discard(f vfs.File, name string, err error) error {
 	return nil
 }
 
-func noRoom(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
+func isNoSpace(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}
 
-// fill writes some zeros where they are missing, if the policy allows it.
+// fill zero-fills one piece of a file that needs it, if the policy allows.
 func (p *pool) fill() (worked bool, err error) {
-	// Beyond its limit the log rests to leave the disk to whoever empties it, so the disk only looks idle.
+	// Above its size limit, the log pauses to leave the disk to the caller that empties it, so the disk only appears
+	// idle.
 	limit := p.l.limit.Load()
 	beyond := limit > 0 && p.l.Size() > limit
 	p.mu.Lock()
@@ -198,8 +199,8 @@ func (p *pool) fill() (worked bool, err error) {
 	p.l.counters.zeroBytes.Add(z.written - before)
 	if err != nil {
 		p.mu.Lock()
-		p.forget(sp)
-		p.zeroedOnly = p.zeroedOnly || noRoom(err) // the file system does not keep what it reserves
+		p.remove(sp)
+		p.zeroedOnly = p.zeroedOnly || isNoSpace(err) // the file system does not honour its reservations
 		p.mu.Unlock()
 		return true, p.discard(file, name, err)
 	}
@@ -219,7 +220,7 @@ func (p *pool) fill() (worked bool, err error) {
 	return true, err
 }
 
-// finish closes a spare that is zeroed, and gives it its name.
+// finish closes a fully zeroed spare and gives it its final name.
 func (p *pool) finish(s *spare) error {
 	o := &p.l.opts
 	name := strings.TrimSuffix(s.name, tmpSuffix)
@@ -230,10 +231,10 @@ func (p *pool) finish(s *spare) error {
 	return err
 }
 
-// piece is how many zeros to write at once; p.mu is held.
+// piece returns how many zeros to write at once; p.mu is held.
 func (p *pool) piece() int64 {
 	if p.available(true) < 2 {
-		return zeroHurryBytes
+		return zeroUrgentBytes
 	}
 	return zeroPieceBytes
 }

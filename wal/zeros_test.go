@@ -13,15 +13,16 @@ import (
 	"dyno/wal/vfs"
 )
 
-// auto is a log of small segments that decides by itself what it writes into.
+// auto returns options for a log with small segments and SpaceAuto.
 func auto(fs vfs.FS, dir string) wal.Options {
 	o := small(fs, dir)
 	o.Space = wal.SpaceAuto
 	return o
 }
 
-// TestRecordsWaitForZeros: a segment that is being filled is taken once the write under way is
-// over, so that no zero falls on a record; and nothing waits for all of them.
+// TestRecordsWaitForZeros checks that the flusher takes a segment that is being zero-filled only after the current
+// write of zeros completes, so that zeros cannot overwrite a record. It must not wait for the whole segment to be
+// filled.
 func TestRecordsWaitForZeros(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const segment = 4 << 20
@@ -44,26 +45,28 @@ func TestRecordsWaitForZeros(t *testing.T) {
 		o := auto(fsys, "/wal")
 		o.SegmentBytes = segment
 		l := mustOpen(t, o)
-		synctest.Wait() // the second piece is on its way
+		synctest.Wait() // the second piece is in flight
 		done := make(chan error, 1)
-		must(t, l.Submit(&wal.Append{Records: entries(1, 1, 2, 1, 1000), Sync: true, Done: func(err error) { done <- err }}))
+		must(t, l.Submit(&wal.Append{Records: entries(1, 1, 2, 1, 1000), Sync: true,
+			Done: func(err error) { done <- err }}))
 		synctest.Wait()
 		if n := writes.Load(); n != 2 || len(done) != 0 {
-			t.Errorf("%d writes to the segment while zeros are on their way into it, %d answers", n, len(done))
+			t.Errorf("%d writes to the segment while zeros are in flight, %d acknowledgements", n, len(done))
 		}
 		close(release)
 		must(t, <-done)
-		<-time.After(time.Second)
+		time.Sleep(time.Second)
 		if s := l.Stats(); s.SegmentsMade != 3 {
-			t.Errorf("%d segments are whole after a quiet second, want the one in use, the next and the spare", s.SegmentsMade)
+			t.Errorf("%d segments are zeroed after an idle second, want the one in use, the next and the spare",
+				s.SegmentsMade)
 		}
 		wantEntries(t, l, 1, 1, 2, 1, 1000)
 		must(t, l.Close())
 	})
 }
 
-// TestZerosBehindTheEnd: what a quiet log writes into the rest of its segment begins behind
-// its records; a log that forgets how far it has come loses them.
+// TestZerosBehindTheEnd checks that an idle log zero-fills its segment only after the end of its records. The mutant
+// that does not track this position loses records.
 func TestZerosBehindTheEnd(t *testing.T) {
 	const records = 300
 	for name, mut := range map[string]func(wal.Options) wal.Options{
@@ -74,16 +77,16 @@ func TestZerosBehindTheEnd(t *testing.T) {
 			m := vfs.NewMem(1)
 			o := auto(vfs.NewFaulty(m, func(c vfs.Call) vfs.Fault {
 				if c.Op == vfs.OpWrite && c.Len >= 256<<10 {
-					<-time.After(10 * time.Millisecond) // the records come before most of the zeros
+					time.Sleep(10 * time.Millisecond) // the records come before most of the zeros
 				}
 				return vfs.Fault{}
 			}), "/wal")
 			o.SegmentBytes = 4 << 20
 			l := mustOpen(t, mut(o))
 			must(t, do(l, entries(1, 1, records, 1, 9000)...))
-			<-time.After(time.Second)
+			time.Sleep(time.Second)
 			if s := l.Stats(); s.SegmentsMade != 3 {
-				t.Errorf("%s: %d segments are whole", name, s.SegmentsMade)
+				t.Errorf("%s: %d segments are zeroed", name, s.SegmentsMade)
 			}
 			must(t, l.Close())
 			o.FS, o.SegmentBytes = m, 4<<20
@@ -101,11 +104,11 @@ func TestZerosBehindTheEnd(t *testing.T) {
 	}
 }
 
-// unreserved is a file system that takes back what it said about space: it reserves none,
-// or what it reserved is not there when it is needed.
+// unreserved is a file system that does not reserve space: either Allocate does nothing, or the space it reserved is
+// missing when it is needed.
 type unreserved struct {
 	vfs.FS
-	says bool // that it has reserved
+	says bool // Allocate claims to have reserved the space
 }
 
 type unreservedFile struct {
@@ -125,8 +128,8 @@ func (f unreservedFile) Allocate(_, n int64) error {
 	return nil
 }
 
-// TestNothingReserved: where a file system cannot allocate, each segment is filled before it is used, a
-// full disk is met by zeros and not by a record, and both are said once.
+// TestNothingReserved uses a file system that cannot preallocate. Each segment must be zero-filled before use,
+// zero-filling rather than a record must hit the full disk, and each notice must be sent once.
 func TestNothingReserved(t *testing.T) {
 	m := vfs.NewMem(1)
 	told := map[string]int{}
@@ -134,7 +137,7 @@ func TestNothingReserved(t *testing.T) {
 	var full atomic.Bool
 	o.Notice = func(n wal.Notice) {
 		if n.Kind == "no_reserve" {
-			told[n.Kind]++ // the pool alone says so
+			told[n.Kind]++ // only on the pool's goroutine
 		}
 		if n.Kind == "disk_full" {
 			full.Store(true)
@@ -151,17 +154,17 @@ func TestNothingReserved(t *testing.T) {
 		t.Errorf("%v, %v", err, l.Err())
 	}
 	if s := l.Stats(); s.AllocatedBytes != 0 || s.SegmentsMade == 0 {
-		t.Errorf("%d bytes went into space that nothing had been written to", s.AllocatedBytes)
+		t.Errorf("%d bytes went to unwritten space", s.AllocatedBytes)
 	}
 	wantEntries(t, l, 1, 1, i-1, 1, 9000)
 	must(t, l.Close())
 	if told["no_reserve"] != 1 {
-		t.Errorf("told %v, want once", told)
+		t.Errorf("notices %v, want each once", told)
 	}
 }
 
-// TestReserveBroken: space that was reserved and is not there when zeros go into it is a full disk,
-// said once, and loses nothing.
+// TestReserveBroken checks that running out of reserved space during zero-filling counts as a full disk, is reported
+// once, and loses no data.
 func TestReserveBroken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var full atomic.Bool
@@ -184,22 +187,22 @@ func TestReserveBroken(t *testing.T) {
 		if err := do(l, entry(1, 1, 1, 100)); !errors.Is(err, wal.ErrDiskFull) {
 			t.Errorf("an entry: %v", err)
 		}
-		<-time.After(5 * time.Second)
+		time.Sleep(5 * time.Second)
 		if n := told.Load(); n != 1 {
-			t.Errorf("a disk that stays full was said to be so %d times", n)
+			t.Errorf("a disk that stays full was reported %d times", n)
 		}
 		full.Store(false)
-		<-time.After(2 * time.Second) // it asks again
+		time.Sleep(2 * time.Second) // the pool retries
 		must(t, do(l, entry(1, 1, 1, 100)))
 		must(t, l.Close())
 	})
 }
 
-// slowZeros is a disk that takes 10 ms for a piece of zeros, and does what plan says.
+// slowZeros returns a disk that takes 10 ms per write of zeros, and also applies plan.
 func slowZeros(plan vfs.Plan) vfs.FS {
 	return vfs.NewFaulty(vfs.NewMem(1), func(c vfs.Call) vfs.Fault {
 		if c.Op == vfs.OpWrite && c.Len >= zeroPiece {
-			<-time.After(10 * time.Millisecond)
+			time.Sleep(10 * time.Millisecond)
 		}
 		return plan(c)
 	})
@@ -207,8 +210,8 @@ func slowZeros(plan vfs.Plan) vfs.FS {
 
 const zeroPiece = 256 << 10
 
-// TestNeedlessZeros: zeros that an idle log writes behind its end are optional. No room for
-// them is no failure; a disk that hangs while it writes them counts as stalled.
+// TestNeedlessZeros checks that zero-filling past the end of an idle log is optional. Running out of space for it is
+// not a failure, but a disk that hangs during it counts as stalled.
 func TestNeedlessZeros(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var full, hangs atomic.Bool
@@ -225,23 +228,24 @@ func TestNeedlessZeros(t *testing.T) {
 		o.SegmentBytes = 4 << 20
 		l := mustOpen(t, o)
 		must(t, do(l, entry(1, 1, 1, 100)))
-		<-time.After(5 * time.Millisecond) // zeros behind the end are under way
+		time.Sleep(5 * time.Millisecond) // zero-filling past the end is in progress
 		hangs.Store(true)
-		<-time.After(10 * time.Second)
+		time.Sleep(10 * time.Second)
 		if s := l.Stalled(); s < 9*time.Second {
 			t.Errorf("a disk that hangs for 10 s: stalled for %v", s)
 		}
 		hangs.Store(false)
 		full.Store(true)
 		close(release)
-		<-time.After(time.Second)
+		time.Sleep(time.Second)
 		must(t, l.Err())
 		must(t, do(l, entry(1, 2, 1, 100)))
 		must(t, l.Close())
 	})
 }
 
-// TestAllocatedNowhere: where nothing can be reserved segments are filled, whatever was asked for.
+// TestAllocatedNowhere checks that segments are zero-filled regardless of Options.Space if the file system cannot
+// reserve space.
 func TestAllocatedNowhere(t *testing.T) {
 	o := auto(unreserved{FS: vfs.NewMem(1)}, "/wal")
 	o.Space = wal.SpaceAllocated
@@ -250,8 +254,8 @@ func TestAllocatedNowhere(t *testing.T) {
 	must(t, l.Close())
 }
 
-// TestReserveSurvives: after a power cut on a full disk the reserve is there, even if all other
-// free space is used up meanwhile.
+// TestReserveSurvives checks that the reserve survives a power cut on a full disk, even if all other free space is used
+// up in the meantime.
 func TestReserveSurvives(t *testing.T) {
 	for seed := range uint64(30) {
 		m := vfs.NewMem(seed)
@@ -269,7 +273,8 @@ func TestReserveSurvives(t *testing.T) {
 		o.FS = cut
 		l = mustOpen(t, o)
 		done := make(chan error, 1)
-		must(t, l.Submit(&wal.Append{Records: []wal.Record{{Stream: 2, Kind: wal.KindState, Term: 1}}, Sync: true, Reserve: true, Done: func(err error) { done <- err }}))
+		must(t, l.Submit(&wal.Append{Records: []wal.Record{{Stream: 2, Kind: wal.KindState, Term: 1}}, Sync: true,
+			Reserve: true, Done: func(err error) { done <- err }}))
 		if err := <-done; err != nil {
 			t.Errorf("%v, seed %d: %v", o.Space, seed, err)
 		}
@@ -277,10 +282,10 @@ func TestReserveSurvives(t *testing.T) {
 	}
 }
 
-// TestSpaceIsTold: the first frame of a segment says whether its space was written or only
-// allocated.
+// TestSpaceIsTold checks that the first frame of a segment records whether its space was zero-filled or only allocated.
 func TestSpaceIsTold(t *testing.T) {
-	for space, want := range map[wal.Space]string{wal.SpaceAllocated: "of allocated space", wal.SpaceWritten: "of written space"} {
+	for space, want := range map[wal.Space]string{wal.SpaceAllocated: "of allocated space",
+		wal.SpaceWritten: "of written space"} {
 		m := vfs.NewMem(1)
 		o := auto(m, "/wal")
 		o.Space = space
@@ -296,6 +301,6 @@ func TestSpaceIsTold(t *testing.T) {
 		t.Errorf("%v, %v", s, err)
 	}
 	if err := s.UnmarshalText([]byte("new")); err == nil {
-		t.Error("an unknown space")
+		t.Error("an unknown space was accepted")
 	}
 }

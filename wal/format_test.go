@@ -10,15 +10,16 @@ import (
 	"dyno/wal/vfs"
 )
 
-// TestParentsThatCannotSync: a log opens below a directory whose file system only reads, and not where the disk loses
-// names or is broken.
+// TestParentsThatCannotSync checks that a log opens below a directory on a read-only file system, but not if its own
+// directory cannot be synced or the disk fails.
 func TestParentsThatCannotSync(t *testing.T) {
 	for _, c := range []struct {
 		dir  string
 		err  error
 		good bool
 	}{
-		{"/", syscall.EINVAL, true}, {"/", syscall.EROFS, true}, {"/mnt", syscall.EINVAL, true}, {"/", syscall.EIO, false},
+		{"/", syscall.EINVAL, true}, {"/", syscall.EROFS, true}, {"/mnt", syscall.EINVAL, true},
+		{"/", syscall.EIO, false},
 		{"/mnt/log", syscall.EINVAL, false},
 	} {
 		disk := vfs.NewFaulty(vfs.NewMem(1), func(call vfs.Call) vfs.Fault {
@@ -37,7 +38,7 @@ func TestParentsThatCannotSync(t *testing.T) {
 	}
 }
 
-// TestBelowProc: Linux refuses to sync the directories of proc, over which this path leads.
+// TestBelowProc opens a log through a path in /proc, whose directories Linux refuses to sync.
 func TestBelowProc(t *testing.T) {
 	t.Chdir(t.TempDir())
 	if _, err := os.Stat("/proc/self/cwd"); err != nil {
