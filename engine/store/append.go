@@ -12,38 +12,36 @@ import (
 	"dyno/wal/vfs"
 )
 
-// writer is what is staged since the last checkpoint. Owner: the holder of Log.mu.
+// writer holds the changes staged since the last checkpoint. It is owned by the holder of Log.mu.
 type writer struct {
-	f          file // the file written to: summary and spans with what is staged
+	f          file // current file; its summary and spans include the staged entries
 	log, idx   vfs.File
-	durable    int64   // the index file is durable up to here
-	filled     []*file // begun or continued since the checkpoint, and full now
+	durable    int64   // the index file is durable up to this position
+	filled     []*file // files that became full since the checkpoint
 	open       []vfs.File
-	made       []*file // created since the checkpoint
+	created    []*file // files created since the checkpoint
 	build      builder
-	bufs       [][]byte // log bytes to write at logPos
+	bufs       [][]byte // batches to write at logPos
 	bufBytes   int64
 	logPos     int64
-	logStart   int64  // logPos at the start of the round
-	begunMS    int64  // time of the file's first batch that has one; 0 without
+	logStart   int64  // logPos at the last checkpoint
+	firstMS    int64  // first batch timestamp in the file; 0 if none
 	idxBuf     []byte // frames to write at f.idxBytes
-	syncFailed bool   // only Open finds out what is durable
+	syncFailed bool   // a sync failed, so only Open can determine what is durable
 }
 
 // writeBytesMax bounds one write to a log file.
 const writeBytesMax = 1 << 20
 
-// Append stages entries behind the last one staged or held: they are written,
-// not synced, and not visible before Checkpoint. Batches must begin at the
-// offset where the last one ended and are checked against their checksum. It
-// writes to the disk, and neither keeps nor changes the entries. After an error
-// nothing is staged any more: the log is as the last checkpoint left it.
-// Errors: ErrGap, ErrBadBatch, ErrFailed, ErrClosed, and those of the disk.
+// Append stages entries after the last staged or stored entry. They are written to disk but not synced, and are not
+// visible before Checkpoint. Each batch must begin at the offset where the previous one ended, and its checksum is
+// verified. Append neither retains nor modifies the entries. After an error, all staged entries are discarded and the
+// log is back at its last checkpoint. Errors: ErrGap, ErrBadBatch, ErrFailed, ErrClosed, and disk errors.
 func (l *Log) Append(entries []Entry) error {
 	return l.stageAll(len(entries), func(i int) error { return l.stage(&entries[i]) })
 }
 
-// Staged returns the boundary at the last entry that is staged or held.
+// Staged returns the boundary at the last staged or stored entry.
 func (l *Log) Staged() Boundary {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -55,7 +53,8 @@ func (l *Log) Staged() Boundary {
 	return Boundary{index, term, end}
 }
 
-// HasFilled says whether a file was filled since the last checkpoint. Such files stay open until the next one.
+// HasFilled reports whether a file became full since the last checkpoint. Such files stay open until the next
+// checkpoint.
 func (l *Log) HasFilled() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -66,13 +65,13 @@ func (l *Log) HasFilled() bool {
 func (l *Log) stageAll(n int, stage func(i int) error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.usable(); err != nil {
+	if err := l.checkUsable(); err != nil {
 		return err
 	}
 	if n == 0 {
 		return nil
 	}
-	err := l.ready(fileID{first: 1})
+	err := l.ensureWriter(fileID{first: 1})
 	for i := 0; i < n && err == nil; i++ {
 		err = stage(i)
 	}
@@ -85,20 +84,20 @@ func (l *Log) stageAll(n int, stage func(i int) error) error {
 	return nil
 }
 
-// ready opens the last file for writing, or makes the first, which begins at id.
-func (l *Log) ready(id fileID) error {
+// ensureWriter opens the last file for writing. If the log has no files, it creates the first one with the given id.
+func (l *Log) ensureWriter(id fileID) error {
 	if l.w != nil {
 		return nil
 	}
 	tail := l.view.Load().tail()
 	if tail == nil {
-		return l.begin(&writer{}, id)
+		return l.createFile(&writer{}, id)
 	}
 	w := &writer{f: *tail, durable: tail.idxBytes, logPos: tail.sum.logBytes, logStart: tail.sum.logBytes}
 	w.f.sum.runs, w.f.spans = slices.Clip(w.f.sum.runs), slices.Clip(w.f.spans)
 	w.f.sum.shared = slices.Clone(w.f.sum.shared) // the last element may grow
 	if i := slices.IndexFunc(w.f.spans, func(s span) bool { return s.maxMS > 0 }); i >= 0 {
-		w.begunMS = w.f.spans[i].maxMS
+		w.firstMS = w.f.spans[i].maxMS
 	}
 	var err error
 	if w.log, err = l.fs.Open(tail.key.path + logSuffix); err != nil {
@@ -114,15 +113,15 @@ func (l *Log) ready(id fileID) error {
 	return nil
 }
 
-// begin makes the file id and goes on with it in w, which becomes l.w.
-func (l *Log) begin(w *writer, id fileID) error {
+// createFile creates the file pair id, makes it the current file of w, and sets l.w to w.
+func (l *Log) createFile(w *writer, id fileID) error {
 	l.w = w
 	if err := l.makeDir(); err != nil {
 		return err
 	}
 	w.f = *l.newFile(id)
-	w.made = append(w.made, &file{id: id, key: w.f.key})
-	w.durable, w.logPos, w.logStart, w.begunMS = 0, 0, 0, 0
+	w.created = append(w.created, &file{id: id, key: w.f.key})
+	w.durable, w.logPos, w.logStart, w.firstMS = 0, 0, 0, 0
 	var err error
 	if w.log, err = l.fs.Create(w.f.key.path + logSuffix); err != nil {
 		return err
@@ -151,9 +150,9 @@ func (w *writer) startFrame() {
 	w.build.reset(w.f.sum.last+1, w.f.sum.lastTerm, w.f.sum.end, w.logPos+w.bufBytes)
 }
 
-// stage checks one entry and takes it.
+// stage validates one entry and stages it.
 func (l *Log) stage(e *Entry) error {
-	if err := l.w.follows(e.Index, e.Term); err != nil {
+	if err := l.w.checkNext(e.Index, e.Term); err != nil {
 		return err
 	}
 	var batch []byte
@@ -165,30 +164,30 @@ func (l *Log) stage(e *Entry) error {
 		batch = e.Data
 	}
 	m := e.meta()
-	return l.take(&m, batch)
+	return l.stageMeta(&m, batch)
 }
 
-// follows returns ErrGap unless an entry with this index and term can be the next one.
-func (w *writer) follows(index ids.LogIndex, term ids.Term) error {
+// checkNext returns ErrGap unless an entry with this index and term can be appended next.
+func (w *writer) checkNext(index ids.LogIndex, term ids.Term) error {
 	if last, lastTerm, _ := w.position(); index != last+1 || term < lastTerm {
 		return fmt.Errorf("%w: (%d, term %d) after (%d, term %d)", ErrGap, index, term, last, lastTerm)
 	}
 	return nil
 }
 
-// take stages the next entry. batch is what goes into the log file, if anything does.
-func (l *Log) take(m *meta, batch []byte) error {
+// stageMeta stages a validated entry. batch holds the bytes for the log file, or nil if there are none.
+func (l *Log) stageMeta(m *meta, batch []byte) error {
 	w := l.w
 	if m.segment != w.build.segment {
 		w.endFrame()
 	}
-	if !w.hasRoom(m, l.fileBytes.Load()) || w.lasts(m, l.fileMS.Load()) {
+	if !w.hasRoom(m, l.fileBytes.Load()) || w.exceedsTimeSpan(m, l.fileMS.Load()) {
 		if err := l.roll(); err != nil {
 			return err
 		}
 	}
-	if m.kind == entryBatch && w.begunMS == 0 {
-		w.begunMS = max(m.maxMS, 0)
+	if m.kind == entryBatch && w.firstMS == 0 {
+		w.firstMS = max(m.maxMS, 0)
 	}
 	if batch != nil {
 		w.bufs = append(w.bufs, batch)
@@ -208,11 +207,11 @@ func (l *Log) take(m *meta, batch []byte) error {
 	return nil
 }
 
-// idxBytesMax bounds an index file where it outgrows its data file: many
-// checkpoints with a large state, entries without batches.
+// idxBytesMax bounds an index file that grows faster than its data file, because of many checkpoints with a large state
+// or many entries without batches.
 const idxBytesMax = 16 << 20
 
-// hasRoom says whether an entry may go into the file; an empty file takes anything.
+// hasRoom reports whether the entry fits into the current file. An empty file accepts any entry.
 func (w *writer) hasRoom(m *meta, fileBytes int64) bool {
 	if last, _, _ := w.position(); last < w.f.id.first {
 		return true
@@ -224,18 +223,18 @@ func (w *writer) hasRoom(m *meta, fileBytes int64) bool {
 	return m.kind != entryBatch || used == 0 || used+m.bytes <= fileBytes
 }
 
-// timedFilesMax is how many files of a round may end by time: all stay open until its
-// checkpoint, which syncs each of them.
+// timedFilesMax bounds the number of files that are rolled by time between two checkpoints. All of them stay open until
+// the checkpoint, which syncs each one.
 const timedFilesMax = 32
 
-// lasts says whether the file would span more than fileMS with the entry: retention by time
-// keeps a file for as long as its newest batch.
-func (w *writer) lasts(m *meta, fileMS int64) bool {
-	return fileMS > 0 && w.begunMS > 0 && m.kind == entryBatch && m.maxMS-w.begunMS > fileMS &&
+// exceedsTimeSpan reports whether the entry would make the file span more than fileMS. The span is limited because
+// time-based retention keeps a file until its newest batch expires.
+func (w *writer) exceedsTimeSpan(m *meta, fileMS int64) bool {
+	return fileMS > 0 && w.firstMS > 0 && m.kind == entryBatch && m.maxMS-w.firstMS > fileMS &&
 		len(w.filled) < timedFilesMax
 }
 
-// position is the last entry taken and the offset after it.
+// position returns the index and term of the last staged entry and the offset after it.
 func (w *writer) position() (ids.LogIndex, ids.Term, ids.Offset) {
 	if w.build.count > 0 {
 		return w.build.last(), w.build.lastT, w.build.end
@@ -255,7 +254,7 @@ func (w *writer) endFrame() {
 	w.startFrame()
 }
 
-// frame appends a frame to what is to be written; sp, if given, learns where.
+// frame appends a frame to idxBuf. If sp is not nil, it records the frame's position and length in sp.
 func (w *writer) frame(kind byte, body []byte, sp *span) {
 	pos, before := w.f.idxBytes+int64(len(w.idxBuf)), len(w.idxBuf)
 	w.idxBuf = appendFrame(w.idxBuf, kind, pos, w.durable, body)
@@ -264,13 +263,13 @@ func (w *writer) frame(kind byte, body []byte, sp *span) {
 	}
 }
 
-// flush ends the frame and writes all that is held back.
+// flush ends the frame and writes all buffered data.
 func (w *writer) flush() error {
 	w.endFrame()
 	return w.write()
 }
 
-// write hands the bytes held back to the files.
+// write writes the buffered batches and frames to their files.
 func (w *writer) write() error {
 	if len(w.bufs) > 0 {
 		if err := w.writeLog(); err != nil {
@@ -290,8 +289,7 @@ func (w *writer) write() error {
 	return nil
 }
 
-// roll seals the file and begins the next; both become durable together with
-// the next checkpoint.
+// roll seals the current file and creates the next one. Both become durable with the next checkpoint.
 func (l *Log) roll() error {
 	w := l.w
 	w.endFrame()
@@ -302,7 +300,7 @@ func (l *Log) roll() error {
 	full := w.f
 	full.spans, full.idxBytes, full.kAt, full.kLen = nil, 0, 0, 0
 	w.filled = append(w.filled, &full)
-	return l.begin(w, fileID{first: full.sum.last + 1, prevTerm: full.sum.lastTerm, base: full.sum.end})
+	return l.createFile(w, fileID{first: full.sum.last + 1, prevTerm: full.sum.lastTerm, base: full.sum.end})
 }
 
 func (w *writer) close() error {
@@ -314,9 +312,8 @@ func (w *writer) close() error {
 	return first
 }
 
-// Discard drops what is staged: the log is as the last checkpoint left it.
-// Without anything staged, and after Close, it does nothing. It writes to the
-// disk. Errors: ErrFailed.
+// Discard drops the staged entries and returns the log to its last checkpoint. It does nothing if no entries are staged
+// or the log is closed. It writes to the disk. Errors: ErrFailed.
 func (l *Log) Discard() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -326,11 +323,10 @@ func (l *Log) Discard() error {
 	return nil
 }
 
-var errDiscard = errors.New("store: discard asked for")
+var errDiscard = errors.New("store: discard requested")
 
-// discard takes back all that is staged, because of cause: new files go, the
-// last file is cut to its checkpoint, durably. If that fails too the log is in
-// doubt and stays failed.
+// discard rolls back all staged changes and returns cause. It deletes new files and durably truncates the last file to
+// its checkpoint. If the rollback fails, the state of the files is unknown and the log fails permanently.
 func (l *Log) discard(cause error) error {
 	w := l.w
 	l.w = nil
@@ -338,10 +334,10 @@ func (l *Log) discard(cause error) error {
 		return cause
 	}
 	err := w.close()
-	for _, f := range slices.Backward(w.made) {
+	for _, f := range slices.Backward(w.created) {
 		err = firstError(err, removePair(l.fs, f.key.path))
 	}
-	if len(w.made) > 0 {
+	if len(w.created) > 0 {
 		err = firstError(err, l.fs.SyncDir(l.opt.Dir))
 	}
 	if tail := l.view.Load().tail(); tail != nil {
@@ -349,13 +345,13 @@ func (l *Log) discard(cause error) error {
 			cutFile(l.fs, tail.key.path+logSuffix, tail.sum.logBytes))
 	}
 	if err != nil {
-		return l.fail(fmt.Errorf("%w, then %w", cause, err))
+		return l.fail(fmt.Errorf("%w; rollback failed: %w", cause, err))
 	}
 	l.stagedSegments = nil
 	return cause
 }
 
-// removePair deletes the two files of a pair, as far as they exist.
+// removePair deletes the two files of a pair, ignoring missing files.
 func removePair(disk vfs.FS, path string) error {
 	for _, suffix := range []string{idxSuffix, logSuffix} {
 		if err := disk.Remove(path + suffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -365,14 +361,15 @@ func removePair(disk vfs.FS, path string) error {
 	return nil
 }
 
-// cutFile truncates a file to size, durably; it must have that much.
+// cutFile durably truncates a file to size. A file shorter than size is corrupt.
 func cutFile(disk vfs.FS, name string, size int64) (err error) {
 	have, err := disk.Stat(name)
 	if err != nil || have == size {
 		return err
 	}
 	if have < size {
-		return &CorruptError{File: name, Pos: have, What: fmt.Sprintf("file ends before byte %d, which a checkpoint covers", size)}
+		return &CorruptError{File: name, Pos: have,
+			What: fmt.Sprintf("file ends before byte %d, which a checkpoint covers", size)}
 	}
 	f, err := disk.Open(name)
 	if err != nil {
@@ -385,7 +382,7 @@ func cutFile(disk vfs.FS, name string, size int64) (err error) {
 	return f.Datasync()
 }
 
-// batchEnd is the offset after a batch that begins at base.
+// batchEnd returns the offset after a batch that begins at base.
 func batchEnd(b []byte, base ids.Offset) ids.Offset {
 	return base + ids.Offset(binary.BigEndian.Uint32(b[posLastDelta:])) + 1
 }

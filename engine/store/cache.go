@@ -9,23 +9,22 @@ import (
 	"dyno/wal/vfs"
 )
 
-// Cache bounds the open files of all logs that share it: each place holds a
-// data file, its index file and, for a full file, its spans. The one used
-// longest ago is closed first; files in use are never closed, so the bound is
-// exceeded, and counted, by as many readers as run at once. Safe for
-// concurrent use; it is empty again when all its logs are closed.
+// Cache bounds the open files of all logs that share it. Each slot holds a data file, its index file and, for a sealed
+// file, its spans. The least recently used slot is closed first. Files in use are never closed, so concurrent readers
+// can exceed the bound; CacheStats.OverMax counts such cases. A Cache is safe for concurrent use and is empty again
+// once all its logs are closed.
 type Cache struct {
 	mu    sync.Mutex
 	max   int
 	byKey map[*fileKey]*list.Element
-	lru   list.List // of *handle, the newest in front
+	lru   list.List // elements are *handle, most recently used first
 	stats CacheStats
 }
 
-// CacheStats are counters of a Cache, and Open, the places taken now.
+// CacheStats holds the counters of a Cache. Open is the number of slots currently occupied.
 type CacheStats struct{ Opens, Hits, Evictions, OverMax, Open uint64 }
 
-// NewCache makes a cache of max places; 0 means 256.
+// NewCache returns a cache with max slots; 0 means 256.
 func NewCache(max int) *Cache {
 	if max <= 0 {
 		max = 256
@@ -33,7 +32,7 @@ func NewCache(max int) *Cache {
 	return &Cache{max: max, byKey: map[*fileKey]*list.Element{}}
 }
 
-// Stats is a snapshot.
+// Stats returns a snapshot of the counters.
 func (c *Cache) Stats() CacheStats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -46,26 +45,26 @@ func (c *Cache) Stats() CacheStats {
 type fileKey struct {
 	fs   vfs.FS
 	path string // without suffix
-	gone bool   // guarded by Cache.mu: removed or closed, not to be cached
+	gone bool   // guarded by Cache.mu; the pair was removed or closed and must not be cached
 }
 
 // handle is an open pair of files. refs and cached are guarded by Cache.mu.
 type handle struct {
 	key      *fileKey
 	log, idx vfs.File
-	spans    atomic.Pointer[[]span] // of a full file, once loaded
+	spans    atomic.Pointer[[]span] // spans of a sealed file, once loaded
 	refs     int
 	cached   bool
 }
 
-// acquire opens the pair or takes it from the cache; release ends the use. It
-// reads the disk, without a lock.
+// acquire returns the cached handle for key, or opens the pair without holding the lock. The caller must release the
+// handle.
 func (c *Cache) acquire(key *fileKey) (*handle, error) {
-	if h := c.take(key); h != nil {
+	if h := c.get(key); h != nil {
 		return h, nil
 	}
 	log, idx, err := key.open()
-	if vfs.NoDescriptor(err) && c.shed() {
+	if vfs.NoDescriptor(err) && c.closeIdle() {
 		log, idx, err = key.open()
 	}
 	if err != nil {
@@ -91,8 +90,8 @@ func (k *fileKey) open() (log, idx vfs.File, err error) {
 	return log, idx, nil
 }
 
-// shed closes all that is not in use, and says whether there was any.
-func (c *Cache) shed() bool {
+// closeIdle closes all handles that are not in use and reports whether there were any.
+func (c *Cache) closeIdle() bool {
 	c.mu.Lock()
 	most := c.max
 	c.max = 0
@@ -103,7 +102,7 @@ func (c *Cache) shed() bool {
 	return len(victims) > 0
 }
 
-func (c *Cache) take(key *fileKey) *handle {
+func (c *Cache) get(key *fileKey) *handle {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	el, ok := c.byKey[key]
@@ -117,7 +116,7 @@ func (c *Cache) take(key *fileKey) *handle {
 	return h
 }
 
-// put adds h, or gives the one that is there already; and makes room.
+// put adds h, or returns the handle that is already cached for its key, and evicts as needed.
 func (c *Cache) put(h *handle) *handle {
 	c.mu.Lock()
 	c.stats.Opens++
@@ -134,12 +133,12 @@ func (c *Cache) put(h *handle) *handle {
 	return h
 }
 
-// evict takes out what is beyond max and not in use; needs mu.
+// evict removes unused handles until at most max remain, and returns them for closing; c.mu is held.
 func (c *Cache) evict() (victims []*handle) {
 	for el := c.lru.Back(); el != nil && c.lru.Len() > c.max; {
 		prev := el.Prev()
 		if h := el.Value.(*handle); h.refs == 0 {
-			c.out(el)
+			c.remove(el)
 			c.stats.Evictions++
 			victims = append(victims, h)
 		}
@@ -151,7 +150,7 @@ func (c *Cache) evict() (victims []*handle) {
 	return victims
 }
 
-func (c *Cache) out(el *list.Element) {
+func (c *Cache) remove(el *list.Element) {
 	h := el.Value.(*handle)
 	c.lru.Remove(el)
 	delete(c.byKey, h.key)
@@ -173,14 +172,14 @@ func (c *Cache) release(h *handle) {
 	closeAll(victims)
 }
 
-// drop forgets a pair that was removed or whose log is closed.
+// drop evicts a pair that was removed or whose log was closed.
 func (c *Cache) drop(key *fileKey) {
 	c.mu.Lock()
 	key.gone = true
 	var h *handle
 	if el, ok := c.byKey[key]; ok {
 		h = el.Value.(*handle)
-		c.out(el)
+		c.remove(el)
 		if h.refs > 0 {
 			h = nil // closed with the last release
 		}
@@ -191,7 +190,7 @@ func (c *Cache) drop(key *fileKey) {
 	}
 }
 
-// dropDir forgets all pairs of a directory whose log could not be opened.
+// dropDir evicts all pairs of a directory whose log could not be opened.
 func (c *Cache) dropDir(dir string) {
 	c.mu.Lock()
 	var keys []*fileKey
@@ -212,7 +211,7 @@ func (c *Cache) gone(key *fileKey) bool {
 	return key.gone
 }
 
-// close ends a pair that was only read: an error has no consequence.
+// close closes both files. They were only read, so errors can be ignored.
 func (h *handle) close() {
 	_ = h.log.Close()
 	_ = h.idx.Close()

@@ -7,32 +7,30 @@ import (
 	"dyno/wal/vfs"
 )
 
-// Checkpoint makes all that was appended durable and visible, with state beside
-// it: the caller's own bytes, given back by State. One sync per touched file,
-// one of the directory if it has new names, then the checkpoint record and its
-// sync. It writes to the disk and keeps no reference to state. A write that fails,
-// as on a full disk, discards what is staged, like one in Append. A sync that
-// fails leaves the log failed for ever: only Open finds out what is durable. Errors:
-// ErrFailed, ErrClosed, and those of the disk.
+// Checkpoint makes all staged entries durable and visible, and stores state with them. state is opaque, is not
+// retained, and is later returned by State. Checkpoint syncs each modified file, then the directory if it has new
+// names, and then writes and syncs the checkpoint record.
+//
+// If a write fails, for example on a full disk, the staged entries are discarded as in Append. If a sync fails, the log
+// fails permanently, and only Open can determine what is durable. Errors: ErrFailed, ErrClosed, and disk errors.
 func (l *Log) Checkpoint(state []byte) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.usable(); err != nil {
+	if err := l.checkUsable(); err != nil {
 		return err
 	}
-	if err := l.ready(fileID{first: 1}); err != nil {
+	if err := l.ensureWriter(fileID{first: 1}); err != nil {
 		return l.discard(err)
 	}
 	files := l.view.Load().files
 	if len(files) > 0 {
-		files = files[:len(files)-1] // the last one continues, in filled or in f
+		files = files[:len(files)-1] // the writer has the last file, in w.filled or w.f
 	}
 	return l.commit(files, state)
 }
 
-// commit ends the round: files are those before the ones the writer touched.
-// Before a sync failed all that is durable is known, so the round can be taken
-// back; after one nothing is.
+// commit writes a checkpoint and publishes the new view. files are the files that precede the writer's files. On an
+// error the staged changes are rolled back, unless a sync failed: then the durable state is unknown and the log fails.
 func (l *Log) commit(files []*file, state []byte) error {
 	w := l.w
 	err := l.syncAll()
@@ -41,7 +39,7 @@ func (l *Log) commit(files []*file, state []byte) error {
 		if forced().has(mutEarlyView) {
 			l.view.Store(&view{files: append(slices.Clip(files), &w.f)})
 		}
-		err = w.record(files, state)
+		err = w.writeCheckpoint(files, state)
 	}
 	if err != nil && !w.syncFailed {
 		return l.discard(fmt.Errorf("checkpoint of %s: %w", l.opt.Dir, err))
@@ -57,8 +55,8 @@ func (l *Log) commit(files []*file, state []byte) error {
 	return nil
 }
 
-// syncAll makes everything below the checkpoint record durable. The index file
-// written to last has its sync with the record itself.
+// syncAll makes everything that the checkpoint record will cover durable, except the current index file, which is
+// synced together with the record.
 func (l *Log) syncAll() error {
 	w := l.w
 	if err := w.flush(); err != nil {
@@ -68,25 +66,25 @@ func (l *Log) syncAll() error {
 		if f == w.idx || f == w.log && w.logPos == w.logStart {
 			continue
 		}
-		if err := w.synced(f.Datasync()); err != nil {
+		if err := w.noteSync(f.Datasync()); err != nil {
 			return err
 		}
 	}
-	if len(w.made) == 0 {
+	if len(w.created) == 0 {
 		return nil
 	}
-	return w.synced(l.fs.SyncDir(l.opt.Dir))
+	return w.noteSync(l.fs.SyncDir(l.opt.Dir))
 }
 
-// synced notes the outcome of a sync and gives it back. Without a descriptor for the
-// directory none was begun.
-func (w *writer) synced(err error) error {
+// noteSync records whether a sync failed and returns err. Failing to get a descriptor for the directory does not count,
+// because the sync never started.
+func (w *writer) noteSync(err error) error {
 	w.syncFailed = w.syncFailed || err != nil && !vfs.NoDescriptor(err)
 	return err
 }
 
-// record writes the checkpoint frame and syncs it.
-func (w *writer) record(files []*file, state []byte) error {
+// writeCheckpoint writes the checkpoint frame and syncs it.
+func (w *writer) writeCheckpoint(files []*file, state []byte) error {
 	c := checkpoint{first: w.f.id.first, sum: w.f.sum, state: state}
 	if len(files) > 0 {
 		c.first = files[0].id.first
@@ -97,11 +95,11 @@ func (w *writer) record(files []*file, state []byte) error {
 	if err := w.write(); err != nil {
 		return err
 	}
-	return w.synced(w.idx.Datasync())
+	return w.noteSync(w.idx.Datasync())
 }
 
-// State gives what the last Checkpoint was given; nil if there was none. It
-// reads the disk. Errors: ErrCorrupt and those of the disk.
+// State returns the state passed to the last Checkpoint, or nil if there was none. It reads the disk. Errors:
+// ErrCorrupt and disk errors.
 func (l *Log) State() ([]byte, error) {
 	if tail := l.view.Load().tail(); tail != nil {
 		return l.stateOf(tail)
@@ -109,7 +107,7 @@ func (l *Log) State() ([]byte, error) {
 	return nil, nil
 }
 
-// stateOf is the state of the checkpoint that tail is the last file of.
+// stateOf returns the state of the checkpoint whose last file is tail.
 func (l *Log) stateOf(tail *file) ([]byte, error) {
 	h, err := l.open(tail)
 	if err != nil {
@@ -119,11 +117,11 @@ func (l *Log) stateOf(tail *file) ([]byte, error) {
 	name := tail.key.path + idxSuffix
 	fr, err := frameAt(h.idx, tail.kAt, tail.kLen)
 	if err != nil {
-		return nil, damaged(name, tail.kAt, "checkpoint record", err)
+		return nil, readError(name, tail.kAt, "checkpoint record", err)
 	}
 	c, ok := parseCheckpoint(fr.body)
 	if !ok || fr.kind != kindCheckpoint {
-		return nil, &CorruptError{File: name, Pos: tail.kAt, What: "checkpoint record"}
+		return nil, &CorruptError{File: name, Pos: tail.kAt, What: "invalid checkpoint record"}
 	}
 	return c.state, nil
 }

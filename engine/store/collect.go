@@ -11,23 +11,24 @@ import (
 	"dyno/wal"
 )
 
-// Dead space is not freed at once, because a segment with holes cannot be reused without zero-filling, and under
-// uniform retention a partly dead segment is soon wholly dead. These constants bound the dead space.
+// Dead space is not freed immediately, because a segment with holes cannot be reused without zero-filling, and under
+// uniform retention a partly dead segment soon becomes entirely dead. These constants bound the dead space.
 const (
 	// deadMaxPunching and deadMaxPacking are the dead bytes that are tolerated per live byte, on a file system that
 	// can punch holes and on one that cannot. Packing copies the live bytes, so it waits longer.
 	deadMaxPunching = 0.2
 	deadMaxPacking  = 0.9
-	// deadShareMin is the part of a segment that must be dead before a thorough Collect trims the segment, and before
-	// the removal of a log has the segment packed.
+	// deadShareMin is the fraction of a segment that must be dead before a thorough Collect trims it, or the removal of
+	// a log causes it to be packed.
 	deadShareMin = 0.125
 	// trimsMax is how many segments one Collect trims, so that the caller's other work does not wait long.
 	trimsMax = 16
-	// settleTimesMax is how many times Shared.SettleTime a segment that keeps losing live bytes waits to be trimmed.
+	// settleTimesMax bounds how long trimming is postponed for a segment that keeps losing live bytes, as a multiple of
+	// Shared.SettleTime.
 	settleTimesMax = 20
 )
 
-// trimState is what Collect remembers of a segment.
+// trimState is the per-segment state that Collect keeps between calls.
 type trimState struct {
 	live    int64 // live bytes when the segment was last trimmed; 0 if it never was
 	packed  bool  // the last trim packed the segment
@@ -37,13 +38,13 @@ type trimState struct {
 	decline decline
 }
 
-// decline follows the live bytes of a segment from one Collect to the next.
+// decline tracks the live bytes of a segment from one Collect to the next.
 type decline struct {
 	live        int64
-	first, last time.Time // the start and the latest step of the decline; zero while live is settled
+	first, last time.Time // times of the first and the latest decrease; zero while live is stable
 }
 
-// ongoing notes the live bytes, and reports whether trimming should wait for them to settle.
+// ongoing records the live bytes and reports whether trimming should wait for them to settle.
 func (d *decline) ongoing(live int64, now time.Time, settle time.Duration) bool {
 	switch {
 	case live < d.live:
@@ -66,15 +67,15 @@ func (p partlyDead) deadShare() float64 { return float64(p.dead()) / float64(max
 
 // Collect frees space in the shared segments that have left the WAL:
 //
-//   - A segment that no log refers to is discarded. It waits to be reused as far as the dead space allows.
-//   - If the dead space exceeds its bound, the emptiest segments are trimmed: holes are punched, and if the file system
-//     cannot do that or the batches are too small for it, the segments are packed. A segment whose live bytes are
-//     still falling waits, see SettleTime.
+//   - A segment that no log refers to is discarded. Its file is kept for reuse if the bound on dead space allows.
+//   - If the dead space exceeds its bound, the emptiest segments are trimmed by punching holes. If the file system
+//     cannot punch holes or the batches are too small, the segments are packed instead. A segment whose live bytes are
+//     still decreasing is skipped; see SettleTime.
 //   - The segments of a removed log are trimmed regardless of the bound.
 //
-// A thorough Collect also frees what the bound tolerates; use it when the disk is nearly full. more says that work is
-// left for another call. Collect goes past a segment that fails, and returns the first error. It is for one goroutine
-// at a time, and costs nothing if no log has changed.
+// A thorough Collect also frees the dead space that the bound tolerates; use it when the disk is nearly full. more
+// reports that work remains for another call. If a segment fails, Collect continues with the next one and returns the
+// first error. It must not be called concurrently, and returns immediately if no log has changed.
 func (s *Shared) Collect(thorough bool) (more bool, err error) {
 	s.mu.Lock()
 	changed, stats := s.changed, s.stats
@@ -84,7 +85,7 @@ func (s *Shared) Collect(thorough bool) (more bool, err error) {
 	if !changed && !thorough {
 		return false, nil
 	}
-	// The segments are listed first: a reference to a released segment was in a view before the release.
+	// List the segments before the references: every reference to a released segment was in a view before the release.
 	segments := s.log.Shared()
 	c := collection{Shared: s, refs: s.references(), thorough: thorough}
 	c.stats = SharedStats{Discarded: stats.Discarded, Punched: stats.Punched, Packed: stats.Packed}
@@ -103,18 +104,18 @@ type collection struct {
 
 	stats        SharedStats
 	partly       []partlyDead
-	dead         int64 // bytes in partly
+	dead         int64 // dead bytes of the segments in partly
 	afterRemoval bool  // segments of a removed log were discarded
-	more         bool  // segments wait to be trimmed
-	again        bool  // the next Collect has to look again, even if no log changes
+	more         bool  // more segments are waiting to be trimmed
+	again        bool  // the next Collect must run even if no log changes
 }
 
-// discard gives up the segments without references, and lists the remaining segments in c.partly.
+// discard discards the segments without references, and lists the partly live segments in c.partly.
 func (c *collection) discard(segments []wal.SharedSegment) (first error) {
 	for _, seg := range segments {
 		live := c.refs.live[seg.Seq]
 		if c.refs.removed[seg.Seq] {
-			c.note(seg.Seq, func(t *trimState) { t.urgent = true })
+			c.updateTrim(seg.Seq, func(t *trimState) { t.urgent = true })
 		}
 		switch {
 		case seg.InLog && !forced().has(mutCollectInLog):
@@ -142,13 +143,13 @@ func (c *collection) discard(segments []wal.SharedSegment) (first error) {
 	return first
 }
 
-func (c *collection) note(seq uint64, change func(*trimState)) {
+func (c *collection) updateTrim(seq uint64, change func(*trimState)) {
 	t := c.trims[seq]
 	change(&t)
 	c.trims[seq] = t
 }
 
-// deadMax is the dead space that is tolerated.
+// deadMax returns the tolerated amount of dead space.
 func (c *collection) deadMax() int64 {
 	if forced().has(mutNoBound) {
 		return c.stats.SpaceBytes
@@ -159,12 +160,12 @@ func (c *collection) deadMax() int64 {
 	return int64(deadMaxPunching * float64(c.stats.LiveBytes))
 }
 
-// settled returns the segments that need not wait for their live bytes to settle, and the dead bytes of the segments
-// that wait.
+// settled returns the segments whose live bytes have settled or that cannot wait, and the dead bytes of the segments
+// that are still waiting.
 func (c *collection) settled() (list []partlyDead, waiting int64) {
 	now := c.now()
 	for _, p := range c.partly {
-		c.note(p.Seq, func(t *trimState) {
+		c.updateTrim(p.Seq, func(t *trimState) {
 			if t.decline.ongoing(p.live, now, c.SettleTime) && !t.urgent && !c.thorough {
 				waiting, c.again = waiting+p.dead(), true
 			} else {
@@ -175,8 +176,8 @@ func (c *collection) settled() (list []partlyDead, waiting int64) {
 	return list, waiting
 }
 
-// choose picks the segments to trim, the emptiest first. The dead bytes of segments that wait are a reason to trim only
-// segments that are mostly dead.
+// choose picks the segments to trim, emptiest first. Dead bytes in waiting segments count towards the excess only when
+// deciding about segments that are mostly dead.
 func (c *collection) choose() (chosen []partlyDead) {
 	slices.SortStableFunc(c.partly, func(a, b partlyDead) int { return cmp.Compare(b.deadShare(), a.deadShare()) })
 	settled, waiting := c.settled()
@@ -186,7 +187,7 @@ func (c *collection) choose() (chosen []partlyDead) {
 		due := false
 		switch {
 		case t.failed && !c.thorough, t.live == p.live && t.packed:
-		case t.live == p.live: // it was punched, and its batches are too small for that to free enough
+		case t.live == p.live: // already punched, but its batches are too small for holes to free enough
 			due = excess > 0 && float64(p.dead()) > deadMaxPunching*float64(p.live)
 		case t.urgent && !c.cannotPunch:
 			due = true
@@ -200,7 +201,9 @@ func (c *collection) choose() (chosen []partlyDead) {
 			chosen, excess = append(chosen, p), excess-p.dead()
 		default:
 			c.more = true
-			c.note(p.Seq, func(t *trimState) { t.urgent = t.urgent || c.thorough && p.deadShare() >= deadShareMin })
+			c.updateTrim(p.Seq, func(t *trimState) {
+				t.urgent = t.urgent || c.thorough && p.deadShare() >= deadShareMin
+			})
 		}
 	}
 	return chosen
@@ -216,15 +219,15 @@ func (c *collection) trim() error {
 	extents, first := c.refs.extents(wanted)
 	unreadable, couldPunch := first != nil, !c.cannotPunch
 	for _, p := range chosen {
-		if couldPunch && c.cannotPunch { // packing has other bounds, so the next Collect chooses again
+		if couldPunch && c.cannotPunch { // packing has different bounds, so let the next Collect choose again
 			break
 		}
 		var sum int64
 		for _, e := range extents[p.Seq] {
 			sum += e.Bytes
 		}
-		if sum != p.live && !forced().has(mutTrimIncomplete) { // bytes that are not listed may be live
-			c.note(p.Seq, func(t *trimState) { t.failed = unreadable })
+		if sum != p.live && !forced().has(mutTrimIncomplete) { // unlisted bytes may still be live
+			c.updateTrim(p.Seq, func(t *trimState) { t.failed = unreadable })
 			continue
 		}
 		first = firstError(first, c.trimOne(p, extents[p.Seq]))
@@ -246,7 +249,7 @@ func (c *collection) trimOne(p partlyDead, live []wal.Extent) error {
 		c.update(func() { c.sweep = c.sweep || c.thorough })
 		return nil
 	case err != nil:
-		c.note(p.Seq, func(t *trimState) { t.failed = true })
+		c.updateTrim(p.Seq, func(t *trimState) { t.failed = true })
 		return fmt.Errorf("free %d dead bytes, which needs room for %d live bytes if holes cannot be punched: %w",
 			p.dead(), p.live, err)
 	}
@@ -258,7 +261,7 @@ func (c *collection) trimOne(p partlyDead, live []wal.Extent) error {
 	return nil
 }
 
-// freeReusable deletes the discarded segments for which the dead space has no room.
+// freeReusable deletes as many discarded segments as needed to keep the dead space within its bound.
 func (c *collection) freeReusable() error {
 	if c.thorough || c.afterRemoval {
 		return c.log.FreeReusable(0)
@@ -266,7 +269,7 @@ func (c *collection) freeReusable() error {
 	return c.log.FreeReusable(c.deadMax() - c.dead)
 }
 
-// reportMissing reports each segment once that logs refer to and that does not exist.
+// reportMissing returns an error for segments that logs refer to but that do not exist. Each segment is reported once.
 func (c *collection) reportMissing(segments []wal.SharedSegment) error {
 	var missing []uint64
 	for seq := range c.refs.live {
@@ -275,7 +278,7 @@ func (c *collection) reportMissing(segments []wal.SharedSegment) error {
 		})
 		if !found && !c.trims[seq].missing {
 			missing = append(missing, seq)
-			c.note(seq, func(t *trimState) { t.missing = true })
+			c.updateTrim(seq, func(t *trimState) { t.missing = true })
 		}
 	}
 	maps.DeleteFunc(c.trims, func(seq uint64, t trimState) bool { return t.missing && c.refs.live[seq] == 0 })

@@ -17,9 +17,9 @@ import (
 type crashRun struct {
 	rng  *rand.Rand
 	l    *Log
-	m    *model // with what is staged
-	done *model // as of the last operation that returned
-	next *model // as the operation under way will leave it; nil if none is
+	m    *model // includes staged entries
+	done *model // state after the last completed operation
+	next *model // state after the current operation completes; nil if there is none
 	low  ids.Offset
 }
 
@@ -66,7 +66,7 @@ func (r *crashRun) step() error {
 	return nil
 }
 
-// verify accepts the state before or after the operation that was cut.
+// verify accepts the state before or after the interrupted operation.
 func (r *crashRun) verify(l *Log) (*model, error) {
 	try := func(m *model) error {
 		if m == nil {
@@ -74,7 +74,7 @@ func (r *crashRun) verify(l *Log) (*model, error) {
 		}
 		m = m.clone()
 		before, _ := l.Bounds()
-		if before != m.before && before.End > r.low { // a cut TruncateBefore may have gone through
+		if before != m.before && before.End > r.low { // an interrupted TruncateBefore may have taken effect
 			return fmt.Errorf("begins at %+v, want %+v", before, m.before)
 		}
 		if err := m.cutTo(before); err != nil {
@@ -96,8 +96,8 @@ func (r *crashRun) verify(l *Log) (*model, error) {
 	return r.m, nil
 }
 
-// live runs until the power is cut at the cut-th call, or for steps; ended says
-// that the cut was never reached.
+// live runs the given number of steps, or until the power is cut at disk call number cut. ended is true if the cut was
+// never reached.
 func live(r *crashRun, disk *vfs.Mem, cut int64, seed uint64, steps int) (after *vfs.Mem, ended bool, err error) {
 	faulty := vfs.NewFaulty(disk, func(c vfs.Call) vfs.Fault {
 		if c.All < cut {
@@ -124,7 +124,7 @@ func live(r *crashRun, disk *vfs.Mem, cut int64, seed uint64, steps int) (after 
 	return disk.PowerCut(seed), true, nil
 }
 
-// crashCycles runs several uses in a row, each with a power cut somewhere, and checks each.
+// lives opens and uses a log several times in a row, each time with a power cut, and checks it after each cut.
 func lives(seed uint64, cut int64) (ended bool, err error) {
 	rng := rand.New(rand.NewPCG(seed, uint64(cut)))
 	disk := vfs.NewMem(seed)
@@ -145,7 +145,7 @@ func lives(seed uint64, cut int64) (ended bool, err error) {
 		}
 		names, err := disk.List("p")
 		if want := 2 * len(l.Files()); len(names) != want && !(want == 0 && err != nil) {
-			return false, fmt.Errorf("life %d: %d files of %d are left: %v", life, len(names), want, names)
+			return false, fmt.Errorf("cycle %d: %d files of %d are left: %v", life, len(names), want, names)
 		}
 		if err := l.Close(); err != nil {
 			return false, err
@@ -184,9 +184,8 @@ func TestCrash(t *testing.T) {
 	t.Logf("%d power cuts", cuts)
 }
 
-// TestStaleCheckpoint cuts the power in a checkpoint, appends the same entries
-// again, as the mover does, and cuts it again before the second checkpoint record is written:
-// the first one must not become valid again.
+// TestStaleCheckpoint cuts the power during a checkpoint, appends the same entries again as the offloader does, and
+// cuts the power again before the second checkpoint record is written. The first record must not become valid again.
 func TestStaleCheckpoint(t *testing.T) {
 	for seed := range uint64(3000) {
 		if err := staleCheckpoint(seed); err != nil {
@@ -227,8 +226,8 @@ func staleCheckpoint(seed uint64) error {
 			return vfs.Fault{}
 		})
 	}
-	// Syncs of the first use: log and record of "one", log of "two", and the
-	// record of "two", where the power goes: the frames before it can be torn.
+	// The first run syncs the log and record of "one", the log of "two", and then the record of "two". The power is cut
+	// at that last sync, so the frames before the record can be torn.
 	l, err := Open(Options{FS: cut(4), Dir: "p"})
 	if err := firstError(err, l.Append(first), l.Checkpoint([]byte("one")), l.Append(again)); err != nil {
 		return err
@@ -254,14 +253,15 @@ func staleCheckpoint(seed uint64) error {
 	return done.check(l)
 }
 
-// TestCrashInRemoval cuts the power at every call of a removal: what Open finds then is
-// the whole log, or none, from which another one may begin.
+// TestCrashInRemoval cuts the power at every disk call of a removal. Open must then find either the whole log or an
+// empty, usable one.
 func TestCrashInRemoval(t *testing.T) {
 	for seed := range uint64(40) {
 		ended := false
 		for cut := int64(1); !ended; cut++ {
 			whole, over, err := removed(seed, cut)
-			if ended = over; err != nil {
+			ended = over
+			if err != nil {
 				t.Fatalf("seed %d, cut at call %d: %v", seed, cut, err)
 			}
 			if over && whole {
@@ -295,7 +295,8 @@ func removed(seed uint64, cut int64) (whole, over bool, err error) {
 	var after *vfs.Mem
 	calls := int64(0)
 	faulty := vfs.NewFaulty(disk, func(vfs.Call) vfs.Fault {
-		if calls++; calls < cut {
+		calls++
+		if calls < cut {
 			return vfs.Fault{}
 		}
 		if after == nil {
@@ -310,7 +311,7 @@ func removed(seed uint64, cut int64) (whole, over bool, err error) {
 			return false, over, err
 		}
 	}
-	for range 2 { // and once more
+	for range 2 { // the second round checks a reopen
 		if l, err = Open(Options{FS: after, Dir: "p", FileBytes: 900}); err != nil {
 			return false, over, err
 		}
@@ -332,9 +333,8 @@ func removed(seed uint64, cut int64) (whole, over bool, err error) {
 	return true, over, m.check(l)
 }
 
-// TestKilledCheckpoint kills the process in the sync of a checkpoint, which the next
-// process reads from the page cache. Its Open says how far the files reach, and by that
-// the log before them is cut: so they reach as far after a power cut.
+// TestKilledCheckpoint kills the process during the sync of a checkpoint, which the next process then reads from the
+// page cache. The WAL is truncated up to the end that Open reports, so that end must survive a power cut.
 func TestKilledCheckpoint(t *testing.T) {
 	for seed := range uint64(100) {
 		disk, m := vfs.NewMem(seed), &model{}
@@ -362,15 +362,16 @@ func TestKilledCheckpoint(t *testing.T) {
 			t.Fatal(err)
 		}
 		last := again.Last()
-		if cut, err := Open(Options{Dir: "p", FS: disk.PowerCut(seed), AtLeast: last}); err != nil || cut.Last() != last {
+		if cut, err := Open(Options{Dir: "p", FS: disk.PowerCut(seed), AtLeast: last}); err != nil ||
+			cut.Last() != last {
 			t.Fatalf("seed %d: the files ended at %d: %v", seed, last, err)
 		}
 	}
 }
 
-// TestLostCheckpoint fails each sync in turn, as Linux does: what was not written back
-// stays in the page cache, clean. The next Open in the same boot believes what the disk
-// has, goes on from there, and nothing of that is gone after a power cut.
+// TestLostCheckpoint fails each sync in turn the way Linux does: unwritten data stays in the page cache, marked clean.
+// The next Open in the same boot must trust only the disk, and everything it recovers or appends must survive a power
+// cut.
 func TestLostCheckpoint(t *testing.T) {
 	for nth := int64(1); ; nth++ {
 		disk, m := vfs.NewMem(1), &model{}
@@ -390,7 +391,7 @@ func TestLostCheckpoint(t *testing.T) {
 		}
 		if err == nil {
 			if nth < 16 {
-				t.Errorf("no more than %d syncs", nth-1)
+				t.Errorf("the test made only %d syncs", nth-1)
 			}
 			return
 		}

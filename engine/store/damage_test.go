@@ -39,7 +39,7 @@ func filled(t testing.TB, disk vfs.FS) *model {
 	return m
 }
 
-// readAll gives the files of a directory by name.
+// readAll returns the contents of a directory's files, by name.
 func readAll(t testing.TB, disk vfs.FS) map[string][]byte {
 	t.Helper()
 	names, err := disk.List("p")
@@ -87,8 +87,8 @@ func writeAll(t testing.TB, files map[string][]byte) *vfs.Mem {
 	return disk
 }
 
-// TestEveryBit flips each bit position of a byte in turn, byte by byte, in all
-// files: either the bit is padding and changes nothing, or the result is ErrCorrupt.
+// TestEveryBit flips a bit in every byte of every file, rotating through the bit positions. Either the byte is padding
+// and nothing changes, or the result is ErrCorrupt.
 func TestEveryBit(t *testing.T) {
 	disk := vfs.NewMem(1)
 	m := filled(t, disk)
@@ -107,7 +107,7 @@ func TestEveryBit(t *testing.T) {
 			}
 		}
 	}
-	// Each frame has seven bytes of padding at most; the reserved ones are covered.
+	// Each frame has at most seven bytes of padding; the checksum covers the reserved bytes.
 	if frames := 40; harmless > 7*frames {
 		t.Fatalf("%d bytes could change unnoticed", harmless)
 	}
@@ -128,7 +128,7 @@ func reread(t testing.TB, disk vfs.FS, m *model) error {
 	return m.check(l)
 }
 
-// TestMissing removes and cuts files.
+// TestMissing removes and truncates files.
 func TestMissing(t *testing.T) {
 	disk := vfs.NewMem(1)
 	m := filled(t, disk)
@@ -146,7 +146,7 @@ func TestMissing(t *testing.T) {
 	}
 }
 
-// TestAtLeast refuses a log that ends early and leaves it as it is.
+// TestAtLeast checks that Open rejects a log that ends too early, and leaves it unchanged.
 func TestAtLeast(t *testing.T) {
 	disk := vfs.NewMem(1)
 	m := filled(t, disk)
@@ -190,7 +190,7 @@ func FuzzFrames(f *testing.F) {
 		if _, err := durableBeyond(file, end, int64(len(b))); err != nil {
 			t.Fatal(err)
 		}
-		// Bodies as they come, without the checksum in the way.
+		// Also decode the input as a frame body, bypassing the checksum.
 		decodeAny(&frame{kind: kindEntries, body: b})
 		decodeAny(&frame{kind: kindCheckpoint, body: b})
 		decodeAny(&frame{kind: kindSeal, body: b})
@@ -203,7 +203,7 @@ func decodeAny(fr *frame) {
 	switch fr.kind {
 	case kindEntries:
 		if sp, _, ok := parseSpan(fr); ok {
-			if ms, ok := metas(&sp, fr.body); ok && int64(len(ms)) != sp.count {
+			if ms, ok := decodeMetas(&sp, fr.body); ok && int64(len(ms)) != sp.count {
 				panic("metas and span disagree")
 			}
 		}
@@ -216,11 +216,11 @@ func decodeAny(fr *frame) {
 	}
 }
 
-// Where no more files can be opened, unused ones are closed first.
+// When the process runs out of descriptors, the cache closes idle files.
 func TestFilesWithoutDescriptors(t *testing.T) {
 	disk := vfs.NewMem(1)
 	m := filled(t, disk)
-	var idle atomic.Bool // a descriptor that is held for nothing
+	var idle atomic.Bool // an idle file holds a descriptor
 	faulty := vfs.NewFaulty(disk, func(c vfs.Call) vfs.Fault {
 		if c.Op == vfs.OpOpen && idle.Swap(false) {
 			return vfs.Fault{Err: syscall.EMFILE}
@@ -228,7 +228,7 @@ func TestFilesWithoutDescriptors(t *testing.T) {
 		return vfs.Fault{}
 	})
 	l := mustOpen(t, faulty, 400)
-	l.opt.Cache.shed()
+	l.opt.Cache.closeIdle()
 	if _, err := l.ReadOffset(m.last().End-1, 1, true); err != nil {
 		t.Fatal(err)
 	}

@@ -6,21 +6,20 @@ import (
 	"dyno/wal/vfs"
 )
 
-// directBytesMin is the least that is written past the page cache: below it the
-// partial pages at both ends are most of it.
+// directBytesMin is the smallest write that uses direct I/O. In smaller writes, the partial pages at both ends
+// dominate.
 const directBytesMin = 64 << 10
 
-// staging recycles what direct writes are gathered in.
+// staging pools the aligned buffers for direct writes.
 var staging = sync.Pool{New: func() any {
 	b := vfs.Aligned(writeBytesMax)
 	return &b
 }}
 
-// writeLog writes the batches held back. Whole pages of a large write go past the
-// page cache: they are not read soon (the tail of a partition is read from
-// memory), each page of the cache costs more than its write does, and a sync of
-// all of them at once delays those of the shared log. The parts of a page at both
-// ends go through the cache, where the next write completes them.
+// writeLog writes the buffered batches. The whole pages of a large write use direct I/O, for three reasons: they will
+// not be read soon (the tail of a partition is served from memory), a page in the cache costs more than writing it, and
+// syncing many dirty pages at once delays the WAL's syncs. The partial pages at both ends go through the page cache,
+// where the next write completes them.
 func (w *writer) writeLog() error {
 	if w.bufBytes < directBytesMin {
 		_, err := w.log.Writev(w.bufs, w.logPos)
@@ -47,13 +46,13 @@ func (w *writer) writeLog() error {
 	return nil
 }
 
-// gatherer copies pieces together without changing their list.
+// gatherer copies consecutive bytes out of a list of buffers without modifying the list.
 type gatherer struct {
 	bufs [][]byte
-	skip int // bytes of bufs[0] that were taken
+	skip int // bytes of bufs[0] already copied
 }
 
-// next fills p with the bytes that follow; there must be as many.
+// next fills p with the next bytes. At least len(p) bytes must remain.
 func (g *gatherer) next(p []byte) []byte {
 	for at := 0; at < len(p); {
 		c := copy(p[at:], g.bufs[0][g.skip:])

@@ -8,8 +8,8 @@ import (
 	"dyno/wal/vfs"
 )
 
-// Appends of any size, below and above what is written past the page cache, read
-// back the same before and after the log is opened again.
+// Appends of any size, below and above the threshold for direct I/O, must read back unchanged before and after a
+// reopen.
 func TestLargeAppends(t *testing.T) {
 	for name, disk := range map[string]vfs.FS{"os": vfs.OS(), "mem": vfs.NewMem(1)} {
 		t.Run(name, func(t *testing.T) {

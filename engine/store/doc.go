@@ -1,132 +1,120 @@
-// Package store is the cold tier: the committed entries of one partition, moved out of the
-// shared log into files of its own, where consumers that lag and replicas that
-// lag read them, and where retention deletes them a file at a time. Large batches are not
-// copied: the partition's index refers to them in shared segments of the WAL.
+// Package store is the cold tier. It holds the committed entries of one partition after they have been moved out of the
+// WAL, in files that belong to that partition. Lagging consumers and replicas read these files, and retention deletes
+// them one at a time. Large batches are not copied: the partition's index refers to them in shared segments of the WAL.
 //
-// It knows no Raft and of Kafka only the header of a record batch: its length,
-// its offsets, its checksum. It does not decide what is moved or deleted, hold
-// uncommitted entries, start goroutines or cache data.
+// The package does not know Raft. Of Kafka it knows only the header of a record batch: its length, offsets and
+// checksum. It does not decide what is moved or deleted, hold uncommitted entries, start goroutines or cache data.
 //
 // # Duties of the caller, in order
 //
-//  1. Open with AtLeast, the last entry that must be here.
-//  2. Append or Refer to committed entries, each once, in order; then Checkpoint with the
-//     state that belongs to them. Only then may the source let them go.
-//  3. TruncateBefore when the log start moves, and call Shared.Collect regularly.
-//  4. After ErrFailed, open anew; after ErrCorrupt the replica is damaged.
+//  1. Call Open with AtLeast set to the last entry that the log must contain.
+//  2. Call Append or Refer for each committed entry, once and in order. Then call Checkpoint with the matching state.
+//     Only then may the source delete the entries.
+//  3. Call TruncateBefore when the log start advances, and call Shared.Collect regularly.
+//  4. After ErrFailed, reopen the log. After ErrCorrupt, the replica is damaged.
 //
 // # Files
 //
-// A directory per log, and in it pairs of files, named by the first log index
-// and the first offset, 20 digits each:
+// Each log has a directory with pairs of files, named after their first log index and first offset, 20 digits each:
 //
-//	<index>-<offset>.log   the batches that were copied, back to back and nothing
-//	                       else, so that a range of the file is what a fetch answers
-//	<index>-<offset>.idx   frames: what the log holds, entry by entry
+//	<index>-<offset>.log   the copied batches, back to back with nothing in between,
+//	                       so that a byte range can be returned as a fetch response
+//	<index>-<offset>.idx   frames that describe every entry of the log
 //
-// A frame, 8-byte aligned and big-endian: crc32c of all that follows (4), body
-// length (4), kind (1), version 1 (1), zeros (6), the frame's own position (8),
-// durable watermark (8), body, zeros up to 8. The watermark says how much of the file
-// was synced before the frame was written. Kinds:
+// A frame is 8-byte aligned and big-endian: crc32c of the following fields (4), body length (4), kind (1), version 1
+// (1), zeros (6), the frame's own position (8), durable watermark (8), body, zero padding to a multiple of 8. The
+// watermark is the number of bytes of the file that were synced before the frame was written. The kinds are:
 //
-//	H  head, first in each file: magic, first index, term of the entry before,
-//	   first offset
-//	E  up to 512 entries or about 64 KiB of batches. Fixed part: first index,
-//	   count, term before, first offset, end offset, position and bytes in the
-//	   log file, largest timestamp, last term. Then each entry: flags, the
-//	   difference of its term if that changed, its type if not 0, and for a batch
-//	   its bytes, last offset delta and difference of largest timestamp (varints),
-//	   for other data its length and the data itself: commands and membership
-//	   changes live here, so every entry comes back byte for byte
-//	R  up to 64 batches that lie in one shared segment. Like E, with the number of
-//	   the segment (8) after the fixed part; the bytes in the fixed part are the bytes
-//	   of the batches, and the log file does not grow. Each batch also has the
-//	   distance of its position from the end of the batch before it (varint)
-//	S  seal, last in a full file: its summary (last index and term, end offset,
-//	   bytes, largest timestamp, where each term begins), then segment (8) and
-//	   bytes (8) for each shared segment that the file refers to, and the frame's length,
-//	   so that Open finds it from the end and reads nothing else of a full file
+//	H  head, the first frame of each file: magic, first index, term of the previous
+//	   entry, first offset
+//	E  up to 512 entries or about 64 KiB of batches. The fixed part has the first
+//	   index, count, previous term, first offset, end offset, position and size in
+//	   the log file, largest timestamp and last term. Each entry then has flags, a
+//	   term delta if the term changed, and its type if not 0. A batch adds its size,
+//	   last offset delta and the delta of its largest timestamp (varints). Other
+//	   entries, such as commands and membership changes, add their length and data,
+//	   so every entry can be restored byte for byte
+//	R  up to 64 batches in one shared segment. Like E, with the segment number (8)
+//	   after the fixed part. The size in the fixed part is that of the batches, and
+//	   the log file does not grow. Each batch also has the distance from the end of
+//	   the previous batch to its own position (varint)
+//	S  seal, the last frame of a full file: the file's summary (last index and term,
+//	   end offset, size, largest timestamp, start of each term), then segment (8) and
+//	   bytes (8) for each shared segment that the file refers to, then the frame's
+//	   length, so that Open can find the seal from the end without scanning the file
 //	K  checkpoint: first index of the whole log, summary of this file, state
 //
-// Every byte of a batch is covered: its checksum covers all from byte 21 on, and
-// base offset, length, epoch and magic are compared with the index. All of it is
-// checked when a batch is copied, and on each read. The index has the position and length
-// of every batch, so a CorruptError names one batch, and a good copy can be written over it.
+// Every byte of a batch is verified: its checksum covers the bytes from 21 on, and the base offset, length, epoch and
+// magic are compared with the index. These checks run when a batch is copied and on every read. The index has the
+// position and length of every batch, so a CorruptError identifies a single batch, which can be overwritten with a good
+// copy.
 //
 // # Why it survives a power cut
 //
-// The last valid K is the log; what no K covers is removed by Open. The order:
+// The last valid K defines the log, and Open removes everything that it does not cover. The order of operations is:
 //
-//	Append      write batches to .log (whole pages of large appends past the page
-//	            cache, direct.go), then frames to .idx; no sync. A full file gets
-//	            its seal, the next is created.
-//	Checkpoint  1. sync each .log written to and each .idx that was sealed
+//	Append      write batches to .log (large appends use direct I/O, see direct.go),
+//	            then frames to .idx, without a sync. When a file is full, seal it
+//	            and create the next one.
+//	Checkpoint  1. sync each modified .log and each newly sealed .idx
 //	            2. if files were created, sync the directory
-//	            3. write K behind the frames of the last .idx, sync it
-//	            4. show the new state to readers
-//	Remove      a file named REMOVED first, see remove.go
-//	Truncate*   a K with the new first index, as above; then delete the files
-//	            below it; sync the directory
+//	            3. append K to the last .idx and sync it
+//	            4. publish the new view to readers
+//	Remove      first create a file named REMOVED, see remove.go
+//	Truncate*   write a K with the new first index, as above; then delete the
+//	            files below it and sync the directory
 //
-// A K that can be read entails that all it covers is durable: 1 and 2 were over
-// when it was written, and the frames before it in its own file carry their own
-// checksums; if one of them is torn the scan stops there and never sees that K.
+// If a scan reaches a valid K, everything that K covers is durable. Steps 1 and 2 finished before K was written, and
+// the preceding frames in its file have their own checksums: if one of them is torn, the scan stops before K.
 //
-// Killed between writing K and its sync, a process leaves a K that the next one reads
-// from the page cache. Open syncs an index file before it believes it: the log that
-// the entries came from is cut by what Open says (TestKilledCheckpoint). When a sync
-// fails, Linux keeps what it could not write as clean pages, which no later sync writes:
-// so Open reads that file past the page cache (TestLostCheckpoint).
+// A process that is killed between writing K and syncing it leaves K in the page cache, where the next process can read
+// it. Open syncs an index file before trusting it, because the WAL is truncated based on what Open reports
+// (TestKilledCheckpoint). After a failed sync, Linux keeps the unwritten data as clean pages, which no later sync
+// writes. Open therefore reads that file with direct I/O (TestLostCheckpoint).
 //
-// A round that was cut short leaves bytes and names behind the last K. Open cuts
-// the files to it and syncs the cut before it returns. Without that sync the
-// same entries, appended again, could meet the K of the cut round after a second
-// power cut: it is valid, it stands right behind frames equal to its own, and the
-// batches it covers were cut and written anew without a sync
-// (TestStaleCheckpoint). Newer files, which have no valid K, are removed; their
-// bytes do not change any more, so one that comes back is removed again.
+// An interrupted checkpoint leaves bytes and files after the last K. Open truncates the files to that K and syncs the
+// truncation before it returns. Without that sync, if the same entries were appended again, a second power cut could
+// bring back the interrupted K. It would be valid and directly follow frames identical to its own, but the batches it
+// covers would have been truncated and rewritten without a sync (TestStaleCheckpoint). Newer files, which have no valid
+// K, are removed. Their content no longer changes, so if one reappears it is removed again.
 //
-// Files below K's first index are leftovers of an unfinished Truncate, whatever
-// subset of them survived. All others must form a chain: each head states where
-// the file before must end.
+// Any files below K's first index are left over from an unfinished Truncate. The remaining files must form a chain: the
+// head of each file records where the previous file must end.
 //
-// Damage and tears are told apart like in package wal: a bad frame at or above
-// every watermark that follows it is a tear; one below a watermark was durable once
-// and is damage. No watermark covers the last round of a file, so a damaged
-// last K reads like a torn one. The caller knows better: what it does not hold
-// elsewhere must be here. That is AtLeast, and Open checks it, and everything
-// else that can be checked, before it changes anything.
+// Corruption is distinguished from torn writes as in package wal. An invalid frame at or above all later watermarks is
+// a torn write. An invalid frame below a later watermark was once durable and is corrupt. No watermark covers the last
+// checkpoint of a file, so a corrupt last K looks like a torn one. The caller resolves this with AtLeast: entries that
+// it no longer has elsewhere must be in this log. Open checks AtLeast, and everything else it can, before it modifies
+// anything.
 //
-// # Why shared segments keep what is live
+// # Why shared segments keep all live batches
 //
-// A reference is durable with its K, like a copied batch; the bytes were durable in the WAL
-// before. The indexes are the only record of what is live: Collect adds up the references in
-// the views of all logs, and frees the rest. That is safe for these reasons:
+// Like a copied batch, a reference becomes durable with its K; the referenced bytes are already durable in the WAL. The
+// indexes are the only record of which bytes are live: Collect adds up the references in the views of all logs and
+// frees everything else. This is safe for the following reasons:
 //
-//  1. Collect touches only segments that have left the WAL. A segment leaves after all
-//     checkpoints that refer to it, so it gets no new references.
-//  2. A view loses a file only after the K that drops the file is durable, and Open syncs a K
-//     before it believes it. So no power cut brings back a reference that a view lacks.
-//  3. A log whose view may lack references holds all segments that it could refer to. A log
-//     that was not opened holds all that exist, also if its directory is missing. A closed log
-//     holds its own segments, and a failed log the segments of its last round. The hold ends when the log is
-//     opened or removed.
-//  4. A segment is trimmed only if the extents read from the indexes add up to the bytes that
-//     the views state.
-//  5. A reader checks after its read that its file is still in the view (readShared).
+//  1. Collect touches only segments that have left the WAL. A segment leaves after all checkpoints that refer to it, so
+//     it gets no new references.
+//  2. A file is removed from a view only after the K that drops it is durable, and Open syncs a K before trusting it. A
+//     power cut therefore cannot bring back a reference that is missing from a view.
+//  3. A log whose view may be missing references pins all segments that it could refer to. A log that was not opened
+//     pins all existing segments, even if its directory is missing. A closed log pins its own segments, and a failed
+//     log pins the segments referenced since its last checkpoint. The pin (type hold) ends when the log is opened or
+//     removed.
+//  4. A segment is trimmed only if the extents read from the indexes add up to the byte count in the views.
+//  5. After each read, a reader checks that its file is still in the view (readShared).
 //
-// Dead space stays below 0.2 of the live bytes, or 0.9 if the file system cannot punch holes
-// (collect.go), apart from segments whose live bytes are still falling.
-// Memory grows by 16 bytes for each file and segment that the file refers to.
+// Dead space stays below 0.2 times the live bytes, or 0.9 times if the file system cannot punch holes (collect.go), not
+// counting segments whose live bytes are still decreasing. Each file uses 16 bytes of memory for each segment that it
+// refers to.
 //
 // # Invariants
 //
-//   - Readers see one checkpoint, an immutable view; the writer never changes
-//     bytes below it.
-//   - Only who holds Log.mu writes; readers take no lock over I/O.
-//   - After a failed sync it is unknown what the files hold: the log refuses all writes and
-//     never syncs the same descriptor again.
+//   - Readers see an immutable view of one checkpoint. The writer never changes bytes that the checkpoint covers.
+//   - Only the holder of Log.mu writes. Readers hold no lock during I/O.
+//   - After a failed sync the content of the files is unknown. The log rejects all writes and never syncs the same
+//     descriptor again.
 //
-// Read next: append.go, checkpoint.go, recover.go, collect.go; crash_test.go cuts the power
-// at every call of the disk.
+// Read next: append.go, checkpoint.go, recover.go, collect.go, and crash_test.go, which cuts the power at every disk
+// call.
 package store

@@ -9,68 +9,67 @@ import (
 	"dyno/engine/ids"
 )
 
-// Entry is one entry of the replicated log. It holds a record batch if Type is
-// 0 and Data begins below 0x80, as every batch with its base offset does;
-// anything else is kept as it is.
+// Entry is one entry of the replicated log. It holds a record batch if Type is 0 and the first byte of Data is below
+// 0x80, which is true of every batch because it starts with its base offset. Other data is stored verbatim.
 type Entry struct {
 	Index ids.LogIndex
 	Term  ids.Term
-	Type  uint8 // the log's own kind of entry, kept as it is
+	Type  uint8 // entry type of the replicated log; stored verbatim
 	Data  []byte
 }
 
 func (e *Entry) isBatch() bool { return e.Type == 0 && len(e.Data) > 0 && e.Data[0] < 0x80 }
 
-// What the store knows of a v2 record batch. Source: Kafka's DefaultRecordBatch.
+// The fields of a v2 record batch that the store uses. Source: Kafka's DefaultRecordBatch.
 const (
 	batchHeaderBytes = 61
 	posLength        = 8
 	posEpoch         = 12
 	posMagic         = 16
 	posCRC           = 17
-	posCovered       = 21 // the checksum covers from here on
+	posCovered       = 21 // first byte that the checksum covers
 	posLastDelta     = 23
 	posBaseTime      = 27
 	posMaxTime       = 35
 )
 
-// checkBatch says what is wrong with a batch that must begin at base and was
-// appended in term; "" if nothing. Base offset, length, epoch, magic and
-// checksum together cover every byte of it.
+// checkBatch validates a batch that must begin at base and was appended in term. It returns a description of the
+// problem, or "" if the batch is valid. The checks of base offset, length, epoch, magic and checksum together cover
+// every byte.
 func checkBatch(b []byte, base ids.Offset, term ids.Term) string {
 	switch {
 	case len(b) < batchHeaderBytes:
-		return fmt.Sprintf("batch of %d bytes", len(b))
+		return fmt.Sprintf("batch of %d bytes is shorter than its header", len(b))
 	case ids.Offset(binary.BigEndian.Uint64(b)) != base:
 		return fmt.Sprintf("batch with base offset %d instead of %d", int64(binary.BigEndian.Uint64(b)), base)
 	case int64(binary.BigEndian.Uint32(b[posLength:]))+posEpoch != int64(len(b)):
-		return "batch length"
+		return "batch length field does not match its size"
 	case uint64(binary.BigEndian.Uint32(b[posEpoch:])) != uint64(term):
-		return "leader epoch is not the term"
+		return "leader epoch of the batch does not match the entry's term"
 	case b[posMagic] != 2:
-		return "batch magic"
+		return "batch magic is not 2"
 	case binary.BigEndian.Uint32(b[posLastDelta:]) > math.MaxInt32:
-		return "last offset delta"
+		return "negative last offset delta"
 	case crc32.Checksum(b[posCovered:], castagnoli) != binary.BigEndian.Uint32(b[posCRC:]):
-		return "batch checksum"
+		return "batch checksum mismatch"
 	}
 	return ""
 }
 
-// meta is what an entries frame says of one entry.
+// meta describes one entry, as stored in an entries frame.
 type meta struct {
 	kind    byte
 	typ     uint8
 	term    ids.Term
-	bytes   int64 // batches
-	delta   int64 // batches: last offset delta
-	maxMS   int64 // batches
+	bytes   int64 // batches only: size
+	delta   int64 // batches only: last offset delta
+	maxMS   int64 // batches only: largest timestamp
 	payload []byte
-	segment uint64 // batches: the shared segment; 0 for the log file
-	pos     int64  // batches: position in that segment or file
+	segment uint64 // batches only: the shared segment, or 0 for the log file
+	pos     int64  // batches only: position in that segment or file
 }
 
-// meta describes an entry that was checked.
+// meta returns the description of a validated entry.
 func (e *Entry) meta() meta {
 	m := meta{kind: entryEmpty, typ: e.Type, term: e.Term}
 	switch {
@@ -83,34 +82,33 @@ func (e *Entry) meta() meta {
 	return m
 }
 
-// The kinds of entry in a frame, low bits of an entry's first byte.
+// The kinds of entry in a frame, stored in the low bits of the entry's first byte.
 const (
 	entryEmpty   = 0
 	entryBatch   = 1
 	entryPayload = 2
 	entryKinds   = 3
 
-	flagTerm = 4 // the term went up: difference follows
+	flagTerm = 4 // the term increased; the delta follows
 	flagType = 8 // a type follows
 )
 
-// span is an entries frame as known in memory: where it lies and what it
-// holds. [first, first+count) are log indexes, [base, end) offsets. The batches
-// lie in the log file from logPos on, or else in a shared segment.
+// span is the in-memory summary of an entries frame: its location, its log indexes [first, first+count) and its offsets
+// [base, end). The batches are either in the log file starting at logPos, or in a shared segment.
 type span struct {
-	pos, length   int64 // of the frame in the index file
+	pos, length   int64 // location of the frame in the index file
 	first         ids.LogIndex
 	count         int64
-	term          ids.Term // of the entry before first
+	term          ids.Term // term of the entry before first
 	base, end     ids.Offset
-	logPos, bytes int64  // bytes of the batches
-	segment       uint64 // 0: the batches lie in the log file
-	maxMS         int64  // noTime without batches
+	logPos, bytes int64  // position in the log file, and total size of the batches
+	segment       uint64 // 0 if the batches are in the log file
+	maxMS         int64  // noTime if there are no batches
 }
 
 const noTime = math.MinInt64
 
-const spanBytes = 72 // of the fixed part of an entries frame's body
+const spanBytes = 72 // size of the fixed part of an entries frame's body
 
 func (s *span) last() ids.LogIndex { return s.first + ids.LogIndex(s.count) - 1 }
 
@@ -120,10 +118,10 @@ type builder struct {
 	entries []byte
 	lastT   ids.Term
 	lastMS  int64
-	lastEnd int64 // in a shared segment, where the last batch ends
+	lastEnd int64 // end position of the previous batch in the shared segment
 }
 
-// Frame limits: a read decodes one frame, so it is kept small.
+// A read decodes a whole frame, so these limits keep frames small.
 const (
 	frameEntriesMax  = 512
 	frameLogBytesMax = 64 << 10
@@ -142,7 +140,7 @@ func (w *builder) full() bool {
 	return w.count >= frameEntriesMax || w.bytes >= frameLogBytesMax
 }
 
-// add takes an entry that was checked. All entries of a frame have the same segment.
+// add appends a validated entry. All entries of a frame must have the same segment.
 func (w *builder) add(m *meta) {
 	flags := m.kind
 	if m.term != w.lastT {
@@ -169,14 +167,15 @@ func (w *builder) add(m *meta) {
 	w.count++
 }
 
-// batchMS is the largest timestamp of a batch, in milliseconds.
+// batchMS returns the largest timestamp of a batch, in milliseconds.
 func batchMS(b []byte) int64 { return int64(binary.BigEndian.Uint64(b[posMaxTime:])) }
 
 func (w *builder) addBatch(m *meta) {
 	w.entries = binary.AppendUvarint(w.entries, uint64(m.bytes))
 	w.entries = binary.AppendUvarint(w.entries, uint64(m.delta))
 	w.entries = binary.AppendVarint(w.entries, m.maxMS-w.lastMS)
-	if w.segment = m.segment; m.segment != 0 {
+	w.segment = m.segment
+	if m.segment != 0 {
 		w.entries = binary.AppendVarint(w.entries, m.pos-w.lastEnd)
 		w.lastEnd = m.pos + m.bytes
 	}
@@ -186,7 +185,7 @@ func (w *builder) addBatch(m *meta) {
 	w.bytes += m.bytes
 }
 
-// kind is the kind of the frame that holds the span.
+// kind returns the kind of frame that holds the span.
 func (s *span) kind() byte {
 	if s.segment != 0 {
 		return kindRefs
@@ -194,7 +193,7 @@ func (s *span) kind() byte {
 	return kindEntries
 }
 
-// fixedBytes is the size of the fixed part of the frame's body.
+// fixedBytes returns the size of the fixed part of the frame's body.
 func (s *span) fixedBytes() int {
 	if s.segment != 0 {
 		return spanBytes + 8
@@ -202,7 +201,7 @@ func (s *span) fixedBytes() int {
 	return spanBytes
 }
 
-// body encodes the frame's body onto b.
+// body appends the encoded body of the frame to b.
 func (w *builder) body(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(w.first))
 	b = binary.BigEndian.AppendUint64(b, uint64(w.count))
@@ -219,8 +218,8 @@ func (w *builder) body(b []byte) []byte {
 	return append(b, w.entries...)
 }
 
-// parseSpan reads the fixed part of an entries frame; last is the term of its
-// last entry. The numbers are checked by the caller that chains the spans.
+// parseSpan decodes the fixed part of an entries frame; last is the term of its last entry. The caller checks that the
+// span continues the previous one.
 func parseSpan(f *frame) (s span, last ids.Term, ok bool) {
 	b := f.body
 	if len(b) < spanBytes {
@@ -236,9 +235,9 @@ func parseSpan(f *frame) (s span, last ids.Term, ok bool) {
 	return s, ids.Term(u(8)), ok && s.kind() == f.kind
 }
 
-// metas decodes the entries of a frame; ok false if they do not parse or do not
-// add up to what the fixed part says. It never panics.
-func metas(s *span, body []byte) (out []meta, ok bool) {
+// decodeMetas decodes the entries of a frame. ok is false if they are malformed or do not add up to the totals in the
+// fixed part. It never panics.
+func decodeMetas(s *span, body []byte) (out []meta, ok bool) {
 	d := fieldReader{b: body[s.fixedBytes():]}
 	out = make([]meta, 0, s.count)
 	term, ms := s.term, int64(0)
@@ -279,7 +278,7 @@ func metas(s *span, body []byte) (out []meta, ok bool) {
 	return out, end == s.end && bytes == s.bytes && len(d.b) == 0
 }
 
-// fieldReader reads a frame's variable fields; after an error it gives zeros.
+// fieldReader reads the variable-length fields of a frame. After an error it sets bad and returns zeros.
 type fieldReader struct {
 	b   []byte
 	bad bool

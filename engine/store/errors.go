@@ -8,39 +8,39 @@ import (
 )
 
 var (
-	// ErrCorrupt means bytes that a checkpoint covers do not hold what was
-	// written; a *CorruptError wraps it with the place.
+	// ErrCorrupt means that bytes covered by a checkpoint differ from what was written. A *CorruptError wraps it with
+	// the location.
 	ErrCorrupt = errors.New("store: corrupt")
-	// ErrCompacted means the entry asked for is below the first index.
+	// ErrCompacted means that the requested entry is below the first index.
 	ErrCompacted = errors.New("store: entries below the first index")
-	// ErrUnavailable means the entry asked for is beyond the last index.
+	// ErrUnavailable means that the requested entry is beyond the last index.
 	ErrUnavailable = errors.New("store: entries beyond the last index")
 	// ErrGap means an appended entry does not follow the last one.
 	ErrGap = errors.New("store: entry out of order")
-	// ErrBadBatch means an appended batch fails its own checksum or framing.
+	// ErrBadBatch means that an appended batch has a bad checksum or is malformed.
 	ErrBadBatch = errors.New("store: bad record batch")
-	// ErrFailed wraps the first error that left the files in doubt, for ever
-	// after it: only Open finds out what is there.
+	// ErrFailed wraps the first error that left the files in an unknown state. All later writes return it; reopen the
+	// log to recover.
 	ErrFailed = errors.New("store: failed")
 	// ErrClosed is returned after Close and Remove.
 	ErrClosed = errors.New("store: closed")
-	// ErrOptions means Options that make no sense.
+	// ErrOptions means that the Options are invalid.
 	ErrOptions = errors.New("store: bad options")
 )
 
-// CorruptError says where the damage is.
+// CorruptError is an ErrCorrupt with the location of the corrupt bytes.
 type CorruptError struct {
 	File string
 	Pos  int64
 	What string
-	// Entry is the index of the damaged batch, and [Base, End) are its offsets. A good copy of that entry has Bytes
-	// bytes and belongs at Pos of File. All are 0 if the damage is not in a batch.
+	// Entry is the log index of the corrupt batch, and [Base, End) are its offsets. To repair it, write a good copy of
+	// the entry, which is Bytes long, at Pos of File. These fields are 0 if the corruption is not in a batch.
 	Entry     ids.LogIndex
 	Base, End ids.Offset
 	Bytes     int64
 }
 
-// repairHint says what an operator can do about damaged batches.
+// repairHint tells the operator how to recover from corrupt batches.
 const repairHint = "move the replica to another node (dyno cluster move), or restore the file from a copy"
 
 func (e *CorruptError) Error() string {

@@ -11,7 +11,7 @@ import (
 // A frame is the unit of an index file, 8-byte aligned; see doc.go.
 const (
 	frameHeaderBytes = 32
-	frameBytesMax    = 64 << 20 // beyond this a length is not believed
+	frameBytesMax    = 64 << 20 // a larger length field is treated as invalid
 	frameVersion     = 1
 )
 
@@ -19,7 +19,7 @@ const (
 const (
 	kindHead       = 'H' // first frame of a file
 	kindEntries    = 'E'
-	kindRefs       = 'R' // entries whose batches lie in one shared segment
+	kindRefs       = 'R' // entries whose batches are in one shared segment
 	kindCheckpoint = 'K'
 	kindSeal       = 'S' // last frame of a file that is full
 )
@@ -57,7 +57,7 @@ func appendFrame(b []byte, kind byte, pos, durable int64, body []byte) []byte {
 // errFrame means there is no valid frame at a position.
 var errFrame = errors.New("no valid frame")
 
-// parseHeader reads a frame's header as far as it goes without the body.
+// parseHeader decodes and validates a frame header, except for the checksum, which needs the body.
 func parseHeader(h []byte, pos int64) (f frame, length int64, err error) {
 	f = frame{kind: h[8], pos: int64(binary.BigEndian.Uint64(h[16:])), durable: int64(binary.BigEndian.Uint64(h[24:]))}
 	length = int64(binary.BigEndian.Uint32(h[4:]))
@@ -67,8 +67,8 @@ func parseHeader(h []byte, pos int64) (f frame, length int64, err error) {
 	return f, length, nil
 }
 
-// readFrame reads the frame at pos from r, which stands there. errFrame means
-// that it is not one; io.EOF that the file ends; others are the disk's.
+// readFrame reads the frame at pos from r, which must be positioned there. It returns errFrame if the bytes are not a
+// valid frame, io.EOF at the end of the file, or a disk error.
 func readFrame(r io.Reader, pos int64) (frame, error) {
 	var head [frameHeaderBytes]byte
 	if n, err := io.ReadFull(r, head[:]); err != nil {
@@ -97,8 +97,8 @@ func readFrame(r io.Reader, pos int64) (frame, error) {
 	return f, nil
 }
 
-// readBody reads length bytes, or fewer where the file ends. A length that is
-// wrong must not cost its memory, so a large one grows with what is there.
+// readBody reads length bytes, or fewer at the end of the file. The length may be corrupt, so for a large length the
+// buffer grows only as data is read.
 func readBody(r io.Reader, length int64) ([]byte, error) {
 	if length > 1<<20 {
 		return io.ReadAll(io.LimitReader(r, length))
@@ -111,13 +111,13 @@ func readBody(r io.Reader, length int64) ([]byte, error) {
 	return b[:n], err
 }
 
-// frameAt reads the one frame at pos of length bytes as written, padding included.
+// frameAt reads the frame at pos. length is its size on disk, including padding.
 func frameAt(f io.ReaderAt, pos, length int64) (frame, error) {
 	return readFrame(io.NewSectionReader(f, pos, length), pos)
 }
 
-// scanFrames reads the frames of a file in order, until visit fails or no valid
-// frame follows; end is where the last one ended.
+// scanFrames calls visit for each frame of a file in order, until visit fails or no valid frame follows. end is the
+// position after the last frame that was visited successfully.
 func scanFrames(f io.ReaderAt, size int64, visit func(frame) error) (end int64, err error) {
 	r := bufio.NewReaderSize(io.NewSectionReader(f, 0, size), 256<<10)
 	for {
@@ -135,8 +135,8 @@ func scanFrames(f io.ReaderAt, size int64, visit func(frame) error) (end int64, 
 	}
 }
 
-// durableBeyond looks behind a bad frame at pos for a valid one that says that the
-// file was durable beyond pos: then what is bad there is damage, not a tear.
+// durableBeyond searches after the invalid frame at pos for a valid frame whose durable watermark is beyond pos. If
+// there is one, the frame at pos is corrupt rather than torn.
 func durableBeyond(f io.ReaderAt, pos, size int64) (bool, error) {
 	window := make([]byte, 64<<10)
 	for at := align(pos); at+frameHeaderBytes <= size; {

@@ -59,7 +59,7 @@ func missingIsKept(t *testing.T) error {
 	return n.check(0)
 }
 
-// failedIsKept: a checkpoint whose sync reported an error may be on the disk, so its references count.
+// failedIsKept: a checkpoint whose sync failed may still be on disk, so the segments it refers to must be kept.
 func failedIsKept(t *testing.T) error {
 	n := newSharedNode(t, 1)
 	n.write(0, 1, false, 25_000)
@@ -131,7 +131,7 @@ func inLogIsLeftAlone(t *testing.T) error {
 // droppedDurably: segments are kept until the checkpoint that drops their references is durable.
 func droppedDurably(t *testing.T) error {
 	n := newSharedNode(t, 1)
-	n.fill(20, 25_000) // more than the WAL takes as spares
+	n.fill(20, 25_000) // more segments than the WAL keeps as spares
 	var cut *vfs.Mem
 	n.setPlan(func(c vfs.Call) vfs.Fault {
 		if c.Op == vfs.OpWrite && strings.HasSuffix(c.Name, idxSuffix) { // the checkpoint record

@@ -29,7 +29,7 @@ func makeBatch(base ids.Offset, term ids.Term, n int, ms int64, size int) []byte
 
 // model is the reference model: all entries ever checkpointed or staged, in order.
 type model struct {
-	before  Boundary // of entries[0]
+	before  Boundary // boundary before entries[0]
 	entries []Entry
 	staged  int // how many entries at the end are not checkpointed
 	state   []byte
@@ -57,7 +57,7 @@ func (m *model) step(b Boundary, e *Entry) Boundary {
 	return b
 }
 
-// next makes an entry that follows: kind 0 empty, 1 batch, 2 command, 3 typed.
+// next adds and returns the next entry. kind is 0 for empty, 1 for a batch, 2 for a command, 3 for a typed entry.
 func (m *model) next(kind int, termUp bool, n int, ms int64, size int) Entry {
 	l := m.last()
 	e := Entry{Index: l.Index + 1, Term: max(l.Term, 1)}
@@ -77,14 +77,14 @@ func (m *model) next(kind int, termUp bool, n int, ms int64, size int) Entry {
 	return e
 }
 
-// checkpointed is the model without what is staged.
+// checkpointed returns the model without its staged entries.
 func (m *model) checkpointed() *model {
 	c := m.clone()
 	c.entries, c.staged = c.entries[:len(c.entries)-c.staged], 0
 	return c
 }
 
-// cutTo drops what lies at or below the boundary that a truncation chose.
+// cutTo drops the entries at or below the boundary that a truncation chose.
 func (m *model) cutTo(b Boundary) error {
 	at := m.before
 	i := 0
@@ -93,13 +93,13 @@ func (m *model) cutTo(b Boundary) error {
 		i++
 	}
 	if at != b {
-		return fmt.Errorf("boundary %+v is none of the log, which has %+v there", b, at)
+		return fmt.Errorf("boundary %+v does not match the model's boundary %+v", b, at)
 	}
 	m.before, m.entries = at, m.entries[i:]
 	return nil
 }
 
-// check compares all that a log shows with the model, which has nothing staged.
+// check compares the whole content of a log with the model, which must have no staged entries.
 func (m *model) check(l *Log) error {
 	before, last := l.Bounds()
 	if before != m.before || last != m.last() {

@@ -11,9 +11,9 @@ import (
 	"dyno/wal/vfs"
 )
 
-// Log is the cold tier of one partition. Append, Checkpoint, TruncateBefore,
-// TruncateAll, Close and Remove change it, one at a time; all else may run on
-// any goroutine beside them and sees what the last checkpoint covers.
+// Log is the cold tier of one partition. The methods that modify it (Append, Checkpoint, TruncateBefore, TruncateAll,
+// Close and Remove) are serialized. Reads may run concurrently with them on any goroutine, and see the log as of the
+// last checkpoint.
 type Log struct {
 	opt       Options
 	fileBytes atomic.Int64 // Options.FileBytes, until SetFileLimits
@@ -21,7 +21,7 @@ type Log struct {
 	fs        vfs.FS
 	view      atomic.Pointer[view]
 
-	// mu is held by what changes the log, over I/O: no reader takes it.
+	// mu is held by methods that modify the log, including during I/O. Readers do not take it.
 	mu     sync.Mutex
 	w      *writer // nil while nothing is staged
 	failed error
@@ -31,7 +31,7 @@ type Log struct {
 	stagedSegments *[]uint64
 }
 
-// staged returns the shared segments that were referred to since the last checkpoint. It needs l.mu.
+// staged returns the shared segments that were referred to since the last checkpoint; l.mu is held.
 func (l *Log) staged() []uint64 {
 	if l.stagedSegments == nil {
 		return nil
@@ -39,32 +39,32 @@ func (l *Log) staged() []uint64 {
 	return *l.stagedSegments
 }
 
-// SetFileLimits changes Options.FileBytes and FileMS from the next entry on; bytes
-// must be positive. Any goroutine may call.
+// SetFileLimits changes Options.FileBytes and Options.FileMS, starting with the next entry. bytes must be positive. It
+// is safe for concurrent use.
 func (l *Log) SetFileLimits(bytes, ms int64) {
 	l.fileBytes.Store(bytes)
 	l.fileMS.Store(ms)
 }
 
-// view is what readers see: one checkpoint. It is never changed.
+// view is the immutable state of the log at one checkpoint, as readers see it.
 type view struct {
 	files []*file // in order; none before the first checkpoint
 }
 
-// file is one pair of files as a checkpoint covers it. It is never changed; the
-// last one is replaced by each checkpoint.
+// file describes one pair of files as of a checkpoint. It is immutable; each checkpoint replaces the last file of the
+// view.
 type file struct {
 	id    fileID
 	key   *fileKey
 	sum   summary
-	spans []span // of the last file; nil for full ones, see handle
-	// idxBytes is where the index file's next frame goes; kAt and kLen are position and length
-	// of the last checkpoint. Of the last file only.
+	spans []span // only for the last file; the spans of sealed files are cached in their handle
+	// These fields are set only for the last file. idxBytes is the position of the index file's next frame. kAt and
+	// kLen are the position and length of the last checkpoint frame.
 	idxBytes, kAt, kLen int64
 }
 
-// Boundary is a position in the log: the entry at Index, of Term, and the
-// offset after all records up to it.
+// Boundary is a position in the log: an entry's Index and Term, and the offset after all records up to and including
+// that entry.
 type Boundary struct {
 	Index ids.LogIndex
 	Term  ids.Term
@@ -75,7 +75,7 @@ type Boundary struct {
 type FileInfo struct {
 	First, Last    ids.LogIndex
 	Base, End      ids.Offset
-	MaxTimestampMS int64 // -1 without records
+	MaxTimestampMS int64 // -1 if the file has no records
 	Bytes          int64
 }
 
@@ -91,7 +91,7 @@ func (v *view) tail() *file {
 	return v.files[len(v.files)-1]
 }
 
-// bounds gives the boundary before the first entry and the one at the last.
+// bounds returns the boundaries just before the first entry and at the last entry.
 func (v *view) bounds() (before, last Boundary) {
 	if len(v.files) == 0 {
 		return Boundary{}, Boundary{}
@@ -100,36 +100,35 @@ func (v *view) bounds() (before, last Boundary) {
 	return Boundary{id.first - 1, id.prevTerm, id.base}, Boundary{s.last, s.lastTerm, s.end}
 }
 
-// Bounds gives the boundary before the first entry, which outlives what is
-// truncated, and the one at the last. The log holds (before.Index, last.Index].
+// Bounds returns the boundaries just before the first entry and at the last entry. The log holds the entries
+// (before.Index, last.Index]. before is preserved when entries are truncated.
 func (l *Log) Bounds() (before, last Boundary) { return l.view.Load().bounds() }
 
-// First is the index of the first entry held; Last+1 if there is none.
+// First returns the index of the first entry, or Last+1 if the log is empty.
 func (l *Log) First() ids.LogIndex {
 	before, _ := l.Bounds()
 	return before.Index + 1
 }
 
-// Last is the index of the last entry held, or of the boundary without any.
+// Last returns the index of the last entry, or First-1 if the log is empty.
 func (l *Log) Last() ids.LogIndex {
 	_, last := l.Bounds()
 	return last.Index
 }
 
-// End gives Last and the offset after the last record.
+// End returns Last and the offset after the last record.
 func (l *Log) End() (ids.LogIndex, ids.Offset) {
 	_, last := l.Bounds()
 	return last.Index, last.End
 }
 
-// Start is the offset where the first batch held begins, or would.
+// Start returns the base offset of the first batch, or the end offset if the log is empty.
 func (l *Log) Start() ids.Offset {
 	before, _ := l.Bounds()
 	return before.End
 }
 
-// Term gives the term of entry i, from memory, for First()-1 <= i <= Last().
-// Errors: ErrCompacted, ErrUnavailable.
+// Term returns the term of entry i, for First()-1 <= i <= Last(). It does no I/O. Errors: ErrCompacted, ErrUnavailable.
 func (l *Log) Term(i ids.LogIndex) (ids.Term, error) {
 	v := l.view.Load()
 	before, last := v.bounds()
@@ -145,7 +144,7 @@ func (l *Log) Term(i ids.LogIndex) (ids.Term, error) {
 	return runs[sort.Search(len(runs), func(k int) bool { return runs[k].index > i })-1].term, nil
 }
 
-// at gives the file that holds entry i, which is in range.
+// at returns the file that holds entry i, which must be in range.
 func (v *view) at(i ids.LogIndex) *file {
 	return v.files[sort.Search(len(v.files), func(k int) bool { return v.files[k].id.first > i })-1]
 }
@@ -161,8 +160,7 @@ func (l *Log) Files() []FileInfo {
 	return out
 }
 
-// Close lets go of all files; what is staged and not checkpointed is lost.
-// Readers that run end as they would have.
+// Close closes all files. Entries that are staged but not checkpointed are lost. Reads in progress complete normally.
 func (l *Log) Close() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -186,7 +184,7 @@ func (l *Log) close() error {
 	return err
 }
 
-// Remove closes the log and deletes its directory, see Remove of the package.
+// Remove closes the log and deletes its directory; see the function Remove.
 func (l *Log) Remove() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -195,7 +193,8 @@ func (l *Log) Remove() error {
 	return firstError(err, l.opt.Shared.Remove(l.fs, l.opt.Dir))
 }
 
-// fail makes the log refuse all further writes. The disk may hold a checkpoint that the view lacks. It needs mu.
+// fail makes the log reject all further writes. The disk may have a checkpoint that is missing from the view. l.mu is
+// held.
 func (l *Log) fail(cause error) error {
 	l.failed = fmt.Errorf("%w: %w", ErrFailed, cause)
 	if !forced().has(mutForgetFailed) {
@@ -204,8 +203,8 @@ func (l *Log) fail(cause error) error {
 	return l.failed
 }
 
-// usable needs mu.
-func (l *Log) usable() error {
+// checkUsable returns an error if the log is closed or has failed; l.mu is held.
+func (l *Log) checkUsable() error {
 	if l.closed {
 		return ErrClosed
 	}
@@ -217,4 +216,4 @@ var _ interface {
 	ReadOffset(offset ids.Offset, maxBytes int, one bool) ([][]byte, error)
 	ByTime(ms int64, from ids.Offset) ([]byte, error)
 	MaxTime(from ids.Offset) ([]byte, error)
-} = (*Log)(nil) // what package partition needs of the cold tier
+} = (*Log)(nil) // the methods that package partition needs from the cold tier

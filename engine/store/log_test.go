@@ -42,7 +42,7 @@ func TestAppendRefuses(t *testing.T) {
 		if err := l.Append([]Entry{ok, bad}); !errors.Is(err, tc.err) {
 			t.Errorf("%s: %v", name, err)
 		}
-		// Nothing of the round is left, and the log goes on.
+		// The staged entries are gone, and the log is still usable.
 		if err := m.cutBack(1).check(l); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -55,15 +55,15 @@ func TestAppendRefuses(t *testing.T) {
 	}
 }
 
-// cutBack is the model with its first n entries, all checkpointed.
+// cutBack returns the model with only its first n entries, all checkpointed.
 func (m *model) cutBack(n int) *model {
 	c := m.clone()
 	c.entries, c.staged = c.entries[:n], 0
 	return c
 }
 
-// TestDiskFull runs out of space in the middle: the round is rolled back, and
-// with room again the same entries go in.
+// TestDiskFull runs out of space during an append. The staged entries must be rolled back, and must be accepted once
+// there is space again.
 func TestDiskFull(t *testing.T) {
 	disk, m := vfs.NewMem(1), &model{}
 	l := mustOpen(t, disk, 2000)
@@ -96,11 +96,11 @@ func TestDiskFull(t *testing.T) {
 	}
 }
 
-// TestFailedSync leaves the log failed for good; Open finds what is there.
+// TestFailedSync checks that a failed sync fails the log permanently, and that Open recovers the durable state.
 func TestFailedSync(t *testing.T) {
 	disk, m := vfs.NewMem(1), &model{}
 	boom := errors.New("boom")
-	faulty := vfs.NewFaulty(disk, vfs.FailNth(vfs.OpDatasync, 2, boom)) // the record's
+	faulty := vfs.NewFaulty(disk, vfs.FailNth(vfs.OpDatasync, 2, boom)) // the sync of the checkpoint record
 	l := mustOpen(t, faulty, 0)
 	e := m.next(1, false, 1, 5, 300)
 	if err := l.Append([]Entry{e}); err != nil {
@@ -137,14 +137,17 @@ func TestBounds(t *testing.T) {
 		do   func() error
 		want error
 	}{
-		"entries below":  {func() error { _, err := l.Entries(before.Index, last.Index, 1); return err }, ErrCompacted},
-		"entries beyond": {func() error { _, err := l.Entries(last.Index, last.Index+2, 1); return err }, ErrUnavailable},
-		"no entries":     {func() error { _, err := l.Entries(last.Index, last.Index, 1); return err }, ErrUnavailable},
-		"term below":     {func() error { _, err := l.Term(before.Index - 1); return err }, ErrCompacted},
-		"term beyond":    {func() error { _, err := l.Term(last.Index + 1); return err }, ErrUnavailable},
-		"offset below":   {func() error { _, err := l.ReadOffset(before.End-1, 1, true); return err }, ErrCompacted},
-		"cut back":       {func() error { return l.TruncateAll(before, nil) }, ErrGap},
-		"options":        {func() error { _, err := Open(Options{}); return err }, ErrOptions},
+		"entries below": {func() error { _, err := l.Entries(before.Index, last.Index, 1); return err }, ErrCompacted},
+		"entries beyond": {func() error {
+			_, err := l.Entries(last.Index, last.Index+2, 1)
+			return err
+		}, ErrUnavailable},
+		"no entries":   {func() error { _, err := l.Entries(last.Index, last.Index, 1); return err }, ErrUnavailable},
+		"term below":   {func() error { _, err := l.Term(before.Index - 1); return err }, ErrCompacted},
+		"term beyond":  {func() error { _, err := l.Term(last.Index + 1); return err }, ErrUnavailable},
+		"offset below": {func() error { _, err := l.ReadOffset(before.End-1, 1, true); return err }, ErrCompacted},
+		"cut back":     {func() error { return l.TruncateAll(before, nil) }, ErrGap},
+		"options":      {func() error { _, err := Open(Options{}); return err }, ErrOptions},
 	} {
 		if err := tc.do(); !errors.Is(err, tc.want) {
 			t.Errorf("%s: %v", name, err)
@@ -182,7 +185,7 @@ func TestRemove(t *testing.T) {
 	}
 }
 
-// TestFileVanishes tells a file that vanished from one that retention deleted.
+// TestFileVanishes checks that a missing file is distinguished from one that retention deleted.
 func TestFileVanishes(t *testing.T) {
 	disk := vfs.NewMem(1)
 	filled(t, disk)
@@ -195,7 +198,7 @@ func TestFileVanishes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := l.ReadOffset(0, 1, true); !errors.Is(err, ErrCorrupt) {
-		t.Fatalf("deleted by somebody: %v", err)
+		t.Fatalf("deleted externally: %v", err)
 	}
 	if _, err := l.TruncateBefore(old.sum.end); err != nil {
 		t.Fatal(err)
@@ -232,8 +235,8 @@ func TestOpenFiles(t *testing.T) {
 	}
 }
 
-// TestReaders reads while one writer appends, checkpoints and truncates: a
-// reader sees batches that fit or that they are gone, never anything else.
+// TestReaders reads while one writer appends, checkpoints and truncates. A reader must get either the right batches or
+// ErrCompacted.
 func TestReaders(t *testing.T) {
 	disk, m := vfs.NewMem(1), &model{}
 	l := mustOpen(t, disk, 3000)
@@ -358,8 +361,8 @@ func BenchmarkReadOffset(b *testing.B) {
 	b.SetBytes(bytes / int64(b.N))
 }
 
-// TestFileTimes: a file spans FileMS at most, also where it was closed in between, so
-// that retention by time is not held up by the newest batch of a slow partition.
+// TestFileTimes checks that a file spans at most FileMS, even across a reopen, so that the newest batch of a slow
+// partition does not delay time-based retention.
 func TestFileTimes(t *testing.T) {
 	disk := vfs.NewMem(1)
 	open := func() *Log {
@@ -392,14 +395,14 @@ func TestFileTimes(t *testing.T) {
 		got = append(got, f.MaxTimestampMS)
 	}
 	if want := []int64{1100, 1201, 5000}; !slices.Equal(got, want) {
-		t.Errorf("the newest records of the files are of %v, want %v", got, want)
+		t.Errorf("the newest records of the files have timestamps %v, want %v", got, want)
 	}
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// TestFileTimesBounded: however short FileMS is, a round has few files open.
+// TestFileTimesBounded checks that few files are open between two checkpoints, however short FileMS is.
 func TestFileTimesBounded(t *testing.T) {
 	l, err := Open(Options{FS: vfs.NewMem(1), Dir: "p", FileMS: 1})
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"dyno/wal/vfs"
 )
 
-// game is a log beside its model.
+// game pairs a log with its reference model.
 type game struct {
 	opt Options
 	l   *Log
@@ -38,7 +38,7 @@ func TestModel(t *testing.T) {
 			rt.Fatal(err)
 		}
 		if s := cache.Stats(); s.Open != 0 {
-			rt.Fatalf("%d places open after Close", s.Open)
+			rt.Fatalf("%d cache slots in use after Close", s.Open)
 		}
 	})
 }

@@ -7,22 +7,20 @@ import (
 	"dyno/wal/vfs"
 )
 
-// Options configures Open. Zero values mean the defaults named here.
+// Options configures Open. A zero value selects the default that the field's comment gives.
 type Options struct {
-	FS  vfs.FS // vfs.OS()
-	Dir string // required: of this log alone; its parent exists and is durable
-	// FileBytes is how large a data file gets before the next is begun, a
-	// batch more at most: 128 MiB.
+	FS  vfs.FS // default: vfs.OS()
+	Dir string // required; used only by this log; its parent must exist durably
+	// FileBytes is the size at which the log rolls to a new data file. A file exceeds it by at most one batch. Default:
+	// 128 MiB.
 	FileBytes int64
-	// FileMS is how much newer than its first batch a batch may be, by their own
-	// times in milliseconds, before the next file is begun: 0 for no limit. Between
-	// two checkpoints 32 files at most are begun for that.
+	// FileMS makes the log roll to a new file when a batch's timestamp is more than this many milliseconds after that
+	// of the file's first batch. 0 means no limit. At most 32 files are rolled by time between two checkpoints.
 	FileMS int64
-	// AtLeast is the last entry the log must have, 0 if none: the one before
-	// the first that the caller still holds elsewhere. Open fails with
-	// ErrCorrupt, and changes nothing, where the files end earlier.
+	// AtLeast is the last entry that the log must contain, or 0: the entry just before the first one that the caller
+	// still has elsewhere. If the files end earlier, Open fails with ErrCorrupt and modifies nothing.
 	AtLeast ids.LogIndex
-	// Cache holds the open files of several logs; nil makes one of its own.
+	// Cache holds the open files of several logs. If it is nil, the log gets its own cache.
 	Cache *Cache
 	// Shared lets the log refer to shared segments of the WAL. A log that has such references needs it to read them.
 	Shared *Shared
@@ -42,7 +40,8 @@ func (o *Options) setDefaults() {
 
 func (o *Options) validate() error {
 	if o.Dir == "" || o.FileBytes < 0 || o.FileMS < 0 {
-		return fmt.Errorf("%w: directory %q, file bytes %d, milliseconds %d", ErrOptions, o.Dir, o.FileBytes, o.FileMS)
+		return fmt.Errorf("%w: Dir %q must be set, FileBytes %d and FileMS %d must not be negative",
+			ErrOptions, o.Dir, o.FileBytes, o.FileMS)
 	}
 	return nil
 }

@@ -9,17 +9,18 @@ import (
 	"dyno/engine/ids"
 )
 
-// Outline is what a log holds as of a checkpoint, but for its batches. They are all entries that are not among Others, one
-// after the other, and each has the term of the entry before it: a term begins with an entry that is none. So a log can be made
-// again from an outline and the batches.
+// Outline is the content of a log at a checkpoint, without its batches. Every entry that is not in Others is a batch,
+// and has the term of the previous entry, because a term always begins with an entry that is not a batch. A log can
+// therefore be rebuilt from its outline and its batches.
 type Outline struct {
 	After, Last Boundary
-	Others      []Entry // in order; with their data
+	Others      []Entry // the entries that are not batches, in order and with their data
 	State       []byte  // see Checkpoint
 }
 
-// Outline gives the outline from the batch on that holds offset from, or of all that there is if that lies before it. It reads
-// the indexes, not the batches, and ends between two files when ctx does; any goroutine may call. Errors: as Entries.
+// Outline returns the outline of the log starting at the batch that contains offset from, or of the whole log if from
+// is before its start. It reads the indexes but not the batches, and checks ctx between files. It is safe for
+// concurrent use. Errors: as for Entries.
 func (l *Log) Outline(ctx context.Context, from ids.Offset) (o Outline, err error) {
 	v := l.view.Load()
 	if o.After, o.Last = v.bounds(); o.Last == (Boundary{}) {
@@ -37,13 +38,15 @@ func (l *Log) Outline(ctx context.Context, from ids.Offset) (o Outline, err erro
 			continue
 		}
 		before := f.id.prevTerm
-		err := l.use(f, func(h *handle, spans []span) error {
+		err := l.withFile(f, func(h *handle, spans []span) error {
 			return walk(f, h, spans, func(it *item) bool {
 				if !begun && it.kind == entryBatch && it.base+ids.Offset(it.delta) >= from {
 					begun, o.After = true, Boundary{Index: it.index - 1, Term: before, End: it.base}
 				}
-				if before = it.term; begun && it.kind != entryBatch {
-					o.Others = append(o.Others, Entry{Index: it.index, Term: it.term, Type: it.typ, Data: slices.Clone(it.payload)})
+				before = it.term
+				if begun && it.kind != entryBatch {
+					o.Others = append(o.Others,
+						Entry{Index: it.index, Term: it.term, Type: it.typ, Data: slices.Clone(it.payload)})
 				}
 				return true
 			})
@@ -58,9 +61,10 @@ func (l *Log) Outline(ctx context.Context, from ids.Offset) (o Outline, err erro
 	return o, nil
 }
 
-// Follow appends the entries of o behind the last one here, as far as the batches that it gets go, and makes them durable.
-// The first batch is the one at the end of the log, or at o.After where that is beyond it: then all that was here before is deleted.
-// A batch that is not the one that o was made with is refused. Errors: as Append and Checkpoint.
+// Follow rebuilds the log from o and batches: it appends the entries of o that follow the log's last entry, until the
+// batches run out, and makes them durable. batches must start at the end of the log. If o.After is beyond the end, they
+// must start at o.After, and all existing entries are deleted. A batch that does not match the outline is rejected.
+// Errors: as for Append and Checkpoint.
 func (l *Log) Follow(o *Outline, batches []byte) error {
 	_, at := l.Bounds()
 	if at.Index < o.After.Index {
@@ -87,7 +91,7 @@ func (l *Log) Follow(o *Outline, batches []byte) error {
 	return l.Checkpoint(o.State)
 }
 
-// cutBatch takes the first batch off b; nil where it is not whole.
+// cutBatch splits the first batch off b. one is nil if that batch is incomplete.
 func cutBatch(b []byte) (one, rest []byte) {
 	if len(b) < batchHeaderBytes {
 		return nil, b

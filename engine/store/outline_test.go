@@ -18,7 +18,7 @@ func outlined(t *testing.T) (*Log, *model) {
 		termUp := i%40 == 39
 		kind := 1
 		if termUp || i == 0 {
-			kind = 0 // as each leader begins
+			kind = 0 // every term begins with an empty entry
 		} else if i%17 == 0 {
 			kind = 2 + i%2
 		}
@@ -33,7 +33,7 @@ func outlined(t *testing.T) (*Log, *model) {
 	return l, m
 }
 
-// from gives the batches of a log from the one that holds an offset on.
+// from returns the batches of the log, starting with the batch that contains offset.
 func (m *model) from(offset ids.Offset) (out []byte) {
 	at := m.before.End
 	for _, b := range m.batches() {
@@ -44,7 +44,7 @@ func (m *model) from(offset ids.Offset) (out []byte) {
 	return out
 }
 
-// TestFollow makes a log again from its outline and its batches, a piece at a time, whole and from offsets on.
+// TestFollow rebuilds a log piece by piece from its outline and its batches, both in full and from various offsets.
 func TestFollow(t *testing.T) {
 	l, m := outlined(t)
 	end := m.last()
@@ -72,7 +72,7 @@ func TestFollow(t *testing.T) {
 				if other.Last() == at.Index {
 					t.Fatalf("nothing follows %+v", at)
 				}
-				if err := other.Close(); err != nil { // what is there is durable, and goes on
+				if err := other.Close(); err != nil { // the entries so far are durable, and Follow resumes after them
 					t.Fatal(err)
 				}
 				other = mustOpen(t, disk, 3000)
@@ -83,11 +83,11 @@ func TestFollow(t *testing.T) {
 		})
 	}
 	if o, err := l.Outline(t.Context(), end.End); err != nil || o.After != end || len(o.Others) > 0 {
-		t.Errorf("behind the end: %+v, %v", o, err)
+		t.Errorf("outline beyond the end: %+v, %v", o, err)
 	}
 }
 
-// TestFollowRefuses batches that another leader gave the same offsets.
+// TestFollowRefuses checks that Follow rejects batches that another leader wrote at the same offsets.
 func TestFollowRefuses(t *testing.T) {
 	l, m := outlined(t)
 	o, err := l.Outline(t.Context(), 0)
@@ -105,9 +105,9 @@ func TestFollowRefuses(t *testing.T) {
 	}
 	other := mustOpen(t, vfs.NewMem(2), 3000)
 	if err := other.Follow(&o, bytes.Join(batches, nil)); !errors.Is(err, ErrBadBatch) {
-		t.Errorf("a batch of an earlier term is taken: %v", err)
+		t.Errorf("a batch of an earlier term was accepted: %v", err)
 	}
 	if other.Last() != 0 {
-		t.Errorf("%d entries are left of what was refused", other.Last())
+		t.Errorf("%d entries remain after the rejected call", other.Last())
 	}
 }

@@ -12,25 +12,25 @@ import (
 	"dyno/engine/ids"
 )
 
-// damaged makes an error of reading what a checkpoint covers: bytes that are
-// missing or wrong are corruption, other errors are the disk's.
-func damaged(name string, pos int64, what string, err error) error {
+// readError wraps an error from reading checkpointed data. Missing or invalid bytes become a *CorruptError; other
+// errors come from the disk.
+func readError(name string, pos int64, what string, err error) error {
 	if errors.Is(err, errFrame) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return &CorruptError{File: name, Pos: pos, What: what + ": bytes are missing or fail their checksum"}
 	}
 	return fmt.Errorf("read %s of %s at byte %d: %w", what, name, pos, err)
 }
 
-// item is one entry found by the index.
+// item is an entry decoded from the index, with its log index and base offset.
 type item struct {
 	meta
 	index ids.LogIndex
 	base  ids.Offset
 }
 
-// open opens a file for reading, to be released; a file that retention deleted meanwhile is
-// ErrCompacted, any other deletion is damage. A file is marked as gone before it is deleted, so
-// the mark is there when it is missed.
+// open returns a handle for reading f, which the caller must release. It returns ErrCompacted if retention has deleted
+// the file; a file that is missing for any other reason is corruption. Retention marks a file as gone before deleting
+// it, so the two cases can be distinguished.
 func (l *Log) open(f *file) (*handle, error) {
 	h, err := l.opt.Cache.acquire(f.key)
 	switch {
@@ -42,8 +42,8 @@ func (l *Log) open(f *file) (*handle, error) {
 	return nil, &CorruptError{File: f.key.path, What: "file is missing"}
 }
 
-// use opens a file, with its spans, for as long as do runs.
-func (l *Log) use(f *file, do func(h *handle, spans []span) error) error {
+// withFile calls do with an open handle for f and the file's spans.
+func (l *Log) withFile(f *file, do func(h *handle, spans []span) error) error {
 	h, err := l.open(f)
 	if err != nil {
 		return err
@@ -56,10 +56,9 @@ func (l *Log) use(f *file, do func(h *handle, spans []span) error) error {
 	return do(h, spans)
 }
 
-// loadSpans gives a file's spans; those of a full file are read once per time
-// it is opened.
+// loadSpans returns the spans of a file. The spans of a sealed file are read once per handle.
 func loadSpans(f *file, h *handle) ([]span, error) {
-	if f.kLen > 0 { // the tail as of some checkpoint has its own
+	if f.kLen > 0 { // the last file of a view has its spans in memory
 		return f.spans, nil
 	}
 	if p := h.spans.Load(); p != nil {
@@ -73,8 +72,8 @@ func loadSpans(f *file, h *handle) ([]span, error) {
 	return spans, nil
 }
 
-// scanFull reads the index of a full file and checks it against its seal; each,
-// if set, is called with each entries frame.
+// scanFull reads the index of a sealed file and checks it against the seal. If each is not nil, it is called for every
+// entries frame.
 func scanFull(f *file, h *handle, each func(sp *span, body []byte) error) ([]span, error) {
 	name := f.key.path + idxSuffix
 	size, err := h.idx.Size()
@@ -93,7 +92,7 @@ func scanFull(f *file, h *handle, each func(sp *span, body []byte) error) ([]spa
 	}
 	if end != size || s.cur.last != f.sum.last || s.cur.end != f.sum.end || s.cur.logBytes != f.sum.logBytes ||
 		!slices.Equal(s.cur.shared, f.sum.shared) {
-		return nil, &CorruptError{File: name, Pos: end, What: "index does not reach what its seal says"}
+		return nil, &CorruptError{File: name, Pos: end, What: "index does not match its seal"}
 	}
 	return s.spans, nil
 }
@@ -119,15 +118,15 @@ func decodeSpan(f *file, h *handle, sp *span) ([]item, error) {
 	name := f.key.path + idxSuffix
 	fr, err := frameAt(h.idx, sp.pos, sp.length)
 	if err != nil {
-		return nil, damaged(name, sp.pos, "entries", err)
+		return nil, readError(name, sp.pos, "entries frame", err)
 	}
 	got, _, ok := parseSpan(&fr)
 	if !ok || got != *sp {
-		return nil, &CorruptError{File: name, Pos: sp.pos, What: "entries"}
+		return nil, &CorruptError{File: name, Pos: sp.pos, What: "invalid entries frame"}
 	}
-	ms, ok := metas(sp, fr.body)
+	ms, ok := decodeMetas(sp, fr.body)
 	if !ok {
-		return nil, &CorruptError{File: name, Pos: sp.pos, What: "entries do not add up"}
+		return nil, &CorruptError{File: name, Pos: sp.pos, What: "entries do not match the totals of their frame"}
 	}
 	items := make([]item, len(ms))
 	base := sp.base
@@ -173,7 +172,7 @@ func readLocal(f *file, h *handle, items []*item) ([][]byte, error) {
 	name, start, last := f.key.path+logSuffix, items[0].pos, items[len(items)-1]
 	buf := make([]byte, last.pos+last.bytes-start)
 	if got, err := h.log.ReadAt(buf, start); got < len(buf) {
-		return nil, damaged(name, start+int64(got), "batches", err)
+		return nil, readError(name, start+int64(got), "batches", err)
 	}
 	out := make([][]byte, len(items))
 	for i, it := range items {
@@ -185,33 +184,33 @@ func readLocal(f *file, h *handle, items []*item) ([][]byte, error) {
 	return out, nil
 }
 
-// check says what is wrong with the bytes that were read for the item; "" if nothing is.
+// check validates the bytes read for the item. It returns a description of the problem, or "" if they are valid.
 func (it *item) check(b []byte) string {
 	if what := checkBatch(b, it.base, it.term); what != "" {
 		return what
 	}
 	if batchEnd(b, it.base) != it.end() {
-		return "batch and index disagree on its records"
+		return "record count of the batch does not match the index"
 	}
-	// A reference to a batch whose header lacks its largest timestamp has the batch's first timestamp.
+	// If a referenced batch has no largest timestamp in its header, the index stores its first timestamp instead.
 	if it.maxMS != batchMS(b) && it.maxMS != int64(binary.BigEndian.Uint64(b[posBaseTime:])) {
-		return "batch and index disagree on its time"
+		return "timestamp of the batch does not match the index"
 	}
 	return ""
 }
 
-// end is the offset after a batch.
+// end returns the offset after the item's batch.
 func (it *item) end() ids.Offset { return it.base + ids.Offset(it.delta) + 1 }
 
-// corrupt reports damage to the item's batch.
+// corrupt returns a *CorruptError for the item's batch.
 func (it *item) corrupt(name string, pos int64, what string) error {
-	return &CorruptError{File: name, Pos: pos, What: what, Entry: it.index, Base: it.base, End: it.end(), Bytes: it.bytes}
+	return &CorruptError{File: name, Pos: pos, What: what, Entry: it.index, Base: it.base, End: it.end(),
+		Bytes: it.bytes}
 }
 
-// Entries returns entries [lo, hi) as they were appended, as many from lo on as
-// fit maxBytes of data, but at least one; possibly fewer, where a file ends. It
-// reads the disk; any goroutine may call; the data is the caller's own. Errors:
-// ErrCompacted, ErrUnavailable, ErrCorrupt.
+// Entries returns the entries [lo, hi) as they were appended, limited to maxBytes of data but always at least one
+// entry. It also stops at the end of a file. It reads the disk and is safe for concurrent use. The caller owns the
+// returned data. Errors: ErrCompacted, ErrUnavailable, ErrCorrupt.
 func (l *Log) Entries(lo, hi ids.LogIndex, maxBytes int64) ([]Entry, error) {
 	v := l.view.Load()
 	before, last := v.bounds()
@@ -223,7 +222,7 @@ func (l *Log) Entries(lo, hi ids.LogIndex, maxBytes int64) ([]Entry, error) {
 	}
 	f := v.at(lo)
 	var out []Entry
-	err := l.use(f, func(h *handle, spans []span) error {
+	err := l.withFile(f, func(h *handle, spans []span) error {
 		i := sort.Search(len(spans), func(i int) bool { return spans[i].last() >= lo })
 		var items []item
 		err := walk(f, h, spans[i:], func(it *item) bool {
@@ -257,11 +256,10 @@ func (l *Log) Entries(lo, hi ids.LogIndex, maxBytes int64) ([]Entry, error) {
 	return out, err
 }
 
-// ReadOffset returns batches, whole, from the one that holds offset on: as many
-// as fit maxBytes, and with one at least the first; possibly fewer, where a
-// file ends. None at the end of the log is no error. It reads the disk; any
-// goroutine may call; the batches are the caller's own. Errors: ErrCompacted
-// below the first file, ErrCorrupt.
+// ReadOffset returns whole batches, starting with the batch that contains offset, up to maxBytes or the end of a file.
+// If one is true, it returns the first batch even if that exceeds maxBytes. At the end of the log it returns no batches
+// and no error. It reads the disk and is safe for concurrent use. The caller owns the returned batches. Errors:
+// ErrCompacted if offset is below the first file, ErrCorrupt.
 func (l *Log) ReadOffset(offset ids.Offset, maxBytes int, one bool) ([][]byte, error) {
 	v := l.view.Load()
 	n := sort.Search(len(v.files), func(i int) bool { return v.files[i].sum.end > offset })
@@ -273,7 +271,7 @@ func (l *Log) ReadOffset(offset ids.Offset, maxBytes int, one bool) ([][]byte, e
 		return nil, ErrCompacted
 	}
 	var out [][]byte
-	err := l.use(f, func(h *handle, spans []span) error {
+	err := l.withFile(f, func(h *handle, spans []span) error {
 		i := sort.Search(len(spans), func(i int) bool { return spans[i].end > offset })
 		left := int64(maxBytes)
 		var items []item

@@ -12,13 +12,12 @@ import (
 	"dyno/wal/vfs"
 )
 
-// Open opens or makes the log in o.Dir: it finds the last checkpoint, removes
-// what none covers, durably, and checks that the files form one chain. It reads
-// the last index file whole, of the others head and seal. A log without a
-// checkpoint is empty: no file is made before the first Append.
+// Open opens or creates the log in o.Dir. It finds the last checkpoint, durably removes everything that the checkpoint
+// does not cover, and checks that the files form a chain. It reads the last index file in full, and only the head and
+// seal of the other index files. A log without a checkpoint is empty; no file is created before the first Append.
 //
-// A damaged last checkpoint looks like one torn by a power cut. AtLeast tells them apart.
-// Errors: ErrCorrupt with file and position, ErrOptions, those of the disk.
+// A corrupt last checkpoint looks like one that was torn by a power cut; AtLeast distinguishes the two. Errors:
+// ErrCorrupt with the file and position, ErrOptions, and disk errors.
 func Open(o Options) (*Log, error) {
 	o.setDefaults()
 	if err := o.validate(); err != nil {
@@ -30,7 +29,7 @@ func Open(o Options) (*Log, error) {
 	if err != nil {
 		o.Cache.dropDir(o.Dir)
 		if o.AtLeast > 0 {
-			o.Shared.unopened(o.Dir)
+			o.Shared.openFailed(o.Dir)
 		}
 		return nil, fmt.Errorf("open %s: %w", o.Dir, err)
 	}
@@ -39,15 +38,14 @@ func Open(o Options) (*Log, error) {
 	return l, nil
 }
 
-// recover is Open's work. Where a removal was cut short it is finished first. All reading and checking comes first, so that damage
-// is found with nothing changed:
+// recover implements Open. It first completes an interrupted removal, if there is one. It then does all reading and
+// checking before any modification, so that a corrupt log is left untouched:
 //
-//  1. from the newest file back: the first with a checkpoint is the tail; what is
-//     read of it is synced before;
-//  2. read head and seal of those between the checkpoint's first entry and the
-//     tail, and check the chain and what the caller expects;
-//  3. cut the tail to its checkpoint;
-//  4. remove what is newer, and what is older than the first entry.
+//  1. Find the tail: the newest file with a checkpoint. Each index file is synced before it is read.
+//  2. Read the head and seal of the files between the checkpoint's first entry and the tail. Check the chain and
+//     Options.AtLeast.
+//  3. Truncate the tail to its checkpoint.
+//  4. Remove the files after the tail and the files before the first entry.
 func (l *Log) recover() (*view, error) {
 	if err := l.finishRemoval(); err != nil {
 		return nil, err
@@ -64,7 +62,7 @@ func (l *Log) recover() (*view, error) {
 			return nil, err
 		}
 	}
-	// pairs[:n] are before the tail, the one at n; without a tail n is 0.
+	// The tail is pairs[n]. If there is no tail, n is 0.
 	v, gone := &view{}, pairs
 	if tail != nil {
 		keep := sort.Search(n, func(i int) bool { return pairs[i].first >= c.first })
@@ -74,7 +72,8 @@ func (l *Log) recover() (*view, error) {
 		}
 	}
 	if _, last := v.bounds(); last.Index < l.opt.AtLeast {
-		return nil, &CorruptError{File: l.opt.Dir, What: fmt.Sprintf("ends at entry %d, but must reach %d: a checkpoint is lost", last.Index, l.opt.AtLeast)}
+		return nil, &CorruptError{File: l.opt.Dir, What: fmt.Sprintf(
+			"log ends at entry %d, expected at least %d: a checkpoint was lost", last.Index, l.opt.AtLeast)}
 	}
 	if tail != nil {
 		if err := l.cutTail(tail); err != nil {
@@ -84,7 +83,7 @@ func (l *Log) recover() (*view, error) {
 	return v, l.sweep(gone, strays)
 }
 
-// list finds the pairs by rising first index; strays are files of no pair.
+// list returns the file pairs in order of first index. strays are files whose partner is missing.
 func (l *Log) list() (pairs []fileID, strays []string, err error) {
 	names, err := l.fs.List(l.opt.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -119,7 +118,7 @@ func (l *Log) list() (pairs []fileID, strays []string, err error) {
 	return pairs, strays, nil
 }
 
-// readTail scans an index file for its last checkpoint; nil if it has none.
+// readTail scans an index file for its last checkpoint. It returns a nil file if there is none.
 func (l *Log) readTail(name fileID) (*file, checkpoint, error) {
 	f := l.newFile(name)
 	h, err := l.opt.Cache.acquire(f.key)
@@ -127,9 +126,9 @@ func (l *Log) readTail(name fileID) (*file, checkpoint, error) {
 		return nil, checkpoint{}, err
 	}
 	defer l.opt.Cache.release(h)
-	// A process that was killed before the sync of a checkpoint ended leaves it in the
-	// page cache. It counts from now on, so it becomes durable first. One whose sync
-	// failed may be there for ever and never on the disk, so the disk is asked.
+	// If a process was killed while syncing a checkpoint, the checkpoint may be only in the page cache. The log relies
+	// on it from now on, so make it durable first. If the sync failed, the checkpoint may stay in the page cache and
+	// never reach the disk, so read with direct I/O.
 	disk := &vfs.OnDisk{File: h.idx}
 	if err := h.idx.Datasync(); err != nil {
 		return nil, checkpoint{}, err
@@ -145,7 +144,8 @@ func (l *Log) readTail(name fileID) (*file, checkpoint, error) {
 	}
 	if end < size {
 		if damage, err := durableBeyond(disk, end, size); err != nil || damage {
-			return nil, checkpoint{}, firstError(err, &CorruptError{File: f.key.path + idxSuffix, Pos: end, What: "bad frame below the durable watermark of a later one"})
+			return nil, checkpoint{}, firstError(err, &CorruptError{File: f.key.path + idxSuffix, Pos: end,
+				What: "bad frame below the durable watermark of a later frame"})
 		}
 	}
 	if s.found == nil {
@@ -161,13 +161,13 @@ func (l *Log) readTail(name fileID) (*file, checkpoint, error) {
 	return f, *s.found, nil
 }
 
-// tailScan follows the frames of an index file.
+// tailScan accumulates and validates the frames of an index file.
 type tailScan struct {
 	file    *file
-	cur     summary // as the frames add up, without runs
+	cur     summary // summary of the frames so far, without runs
 	spans   []span
 	found   *checkpoint
-	spansAt int // spans below found
+	spansAt int // number of spans that found covers
 }
 
 func (s *tailScan) visit(fr frame) error {
@@ -178,44 +178,45 @@ func (s *tailScan) visit(fr frame) error {
 	case fr.pos == 0 && fr.kind == kindHead:
 		id, ok := parseHead(fr.body, s.file.id)
 		if !ok {
-			return bad("head does not fit the file's name")
+			return bad("head frame does not match the file name")
 		}
 		s.file.id, s.cur.lastTerm = id, id.prevTerm
 	case fr.pos == 0:
-		return bad("file without a head")
+		return bad("file has no head frame")
 	case fr.kind == kindEntries, fr.kind == kindRefs:
 		sp, last, ok := parseSpan(&fr)
 		if !ok || !s.cur.continues(&sp) {
-			return bad("entries do not continue those before")
+			return bad("entries frame does not continue the previous frame")
 		}
 		s.cur.grow(&sp, last)
 		s.spans = append(s.spans, sp)
 	case fr.kind == kindCheckpoint:
 		c, ok := parseCheckpoint(fr.body)
 		if !ok || !c.sum.same(&s.cur) || c.first > s.file.id.first {
-			return bad("checkpoint does not fit the entries before it")
+			return bad("checkpoint does not match the preceding entries")
 		}
 		s.found, s.spansAt = &c, len(s.spans)
 		s.file.kAt, s.file.kLen, s.file.idxBytes = fr.pos, fr.end()-fr.pos, fr.end()
 	case fr.kind == kindSeal:
-		// The next file has to hold the checkpoint that covers it.
+		// The checkpoint that covers a seal must be in a later file.
 	default:
 		return bad(fmt.Sprintf("frame of unknown kind %d", fr.kind))
 	}
 	return nil
 }
 
-// continues says whether sp follows what s holds.
+// continues reports whether sp directly follows the entries that s summarizes.
 func (s *summary) continues(sp *span) bool {
 	return sp.first == s.last+1 && sp.term == s.lastTerm && sp.base == s.end && sp.logPos == s.logBytes
 }
 
-// same compares all but the runs.
+// same reports whether two summaries are equal, ignoring their runs and shared segments.
 func (s *summary) same(o *summary) bool {
-	return s.last == o.last && s.lastTerm == o.lastTerm && s.end == o.end && s.logBytes == o.logBytes && s.maxMS == o.maxMS
+	return s.last == o.last && s.lastTerm == o.lastTerm && s.end == o.end && s.logBytes == o.logBytes &&
+		s.maxMS == o.maxMS
 }
 
-// cutTail drops what the tail's checkpoint does not cover.
+// cutTail truncates the tail's files to their checkpoint.
 func (l *Log) cutTail(f *file) error {
 	if err := cutFile(l.fs, f.key.path+idxSuffix, f.idxBytes); err != nil {
 		return err
@@ -241,8 +242,8 @@ func (l *Log) sweep(pairs []fileID, strays []string) error {
 	return l.fs.SyncDir(l.opt.Dir)
 }
 
-// chain reads the full files before the tail and checks that each begins where
-// the one before ends, the first at index first.
+// chain reads the sealed files before the tail. It checks that the first file begins at index first and that each later
+// file begins where the previous one ends.
 func (l *Log) chain(old []fileID, tail *file, first ids.LogIndex) (*view, error) {
 	v := &view{}
 	for _, name := range old {
@@ -265,7 +266,7 @@ func (l *Log) chain(old []fileID, tail *file, first ids.LogIndex) (*view, error)
 	return v, nil
 }
 
-// readSealed reads head and seal of a full file.
+// readSealed reads the head and seal frames of a sealed file.
 func (l *Log) readSealed(name fileID) (*file, error) {
 	f := l.newFile(name)
 	h, err := l.opt.Cache.acquire(f.key)
@@ -280,11 +281,11 @@ func (l *Log) readSealed(name fileID) (*file, error) {
 	}
 	fr, err := frameAt(h.idx, 0, size)
 	if err != nil {
-		return nil, damaged(idxName, 0, "head", err)
+		return nil, readError(idxName, 0, "head", err)
 	}
 	id, ok := parseHead(fr.body, name)
 	if !ok || fr.kind != kindHead {
-		return nil, &CorruptError{File: idxName, What: "head"}
+		return nil, &CorruptError{File: idxName, What: "invalid head frame"}
 	}
 	f.id = id
 	if f.sum, err = readSeal(h, idxName, size); err != nil {
@@ -295,33 +296,34 @@ func (l *Log) readSealed(name fileID) (*file, error) {
 		return nil, err
 	}
 	if logSize != f.sum.logBytes {
-		return nil, &CorruptError{File: f.key.path + logSuffix, Pos: logSize, What: fmt.Sprintf("file of %d bytes sealed with %d", logSize, f.sum.logBytes)}
+		return nil, &CorruptError{File: f.key.path + logSuffix, Pos: logSize,
+			What: fmt.Sprintf("file has %d bytes, but its seal records %d", logSize, f.sum.logBytes)}
 	}
 	return f, nil
 }
 
-// readSeal finds the seal from the end of an index file.
+// readSeal reads the seal frame at the end of an index file.
 func readSeal(h *handle, name string, size int64) (summary, error) {
 	var foot [8]byte
 	if size < frameHeaderBytes {
-		return summary{}, &CorruptError{File: name, Pos: size, What: "no seal"}
+		return summary{}, &CorruptError{File: name, Pos: size, What: "seal frame is missing"}
 	}
 	if _, err := h.idx.ReadAt(foot[:], size-8); err != nil {
-		return summary{}, damaged(name, size-8, "seal", err)
+		return summary{}, readError(name, size-8, "seal", err)
 	}
 	d := fieldReader{b: foot[:]}
 	length := d.u64()
 	if length < frameHeaderBytes || length > uint64(size) {
-		return summary{}, &CorruptError{File: name, Pos: size - 8, What: "no seal"}
+		return summary{}, &CorruptError{File: name, Pos: size - 8, What: "seal frame is missing"}
 	}
 	at := size - int64(length)
 	fr, err := frameAt(h.idx, at, int64(length))
 	if err != nil {
-		return summary{}, damaged(name, at, "seal", err)
+		return summary{}, readError(name, at, "seal", err)
 	}
 	s, ok := parseSeal(fr.body)
 	if !ok || fr.kind != kindSeal || fr.end() != size {
-		return summary{}, &CorruptError{File: name, Pos: at, What: "seal"}
+		return summary{}, &CorruptError{File: name, Pos: at, What: "invalid seal frame"}
 	}
 	return s, nil
 }

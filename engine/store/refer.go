@@ -18,8 +18,8 @@ type Ref struct {
 	MaxTimestampMS int64
 }
 
-// errNotShared refuses references in a log that was opened without Options.Shared.
-var errNotShared = errors.New("store: the log has no shared segments")
+// errNotShared is returned for references in a log that was opened without Options.Shared.
+var errNotShared = errors.New("store: the log was opened without support for shared segments")
 
 // Refer is like Append for batches that are not copied: it stages only their index entries. The segments must be
 // shared (wal.Log.Share) and must stay in the WAL until Checkpoint or Discard has returned. The batches are not read
@@ -31,31 +31,31 @@ func (l *Log) Refer(refs []Ref) error {
 	return l.stageAll(len(refs), func(i int) error { return l.stageRef(&refs[i]) })
 }
 
-// stageRef checks one reference and takes it.
+// stageRef validates one reference and stages it.
 func (l *Log) stageRef(r *Ref) error {
 	m := meta{kind: entryBatch, term: ids.Term(r.Term), bytes: r.Bytes, delta: int64(r.End-r.Base) - 1,
 		maxMS: r.MaxTimestampMS, segment: r.Segment, pos: r.Pos}
-	if err := l.w.follows(ids.LogIndex(r.Index), m.term); err != nil {
+	if err := l.w.checkNext(ids.LogIndex(r.Index), m.term); err != nil {
 		return err
 	}
 	_, _, end := l.w.position()
 	if r.Base != end || m.delta < 0 || m.delta > math.MaxInt32 ||
 		m.bytes < batchHeaderBytes || m.segment == 0 || m.pos < 0 {
-		return fmt.Errorf("%w: reference %+v where offset %d is next", ErrBadBatch, *r, end)
+		return fmt.Errorf("%w: invalid reference %+v, next offset is %d", ErrBadBatch, *r, end)
 	}
 	if !slices.Contains(l.staged(), r.Segment) {
 		l.stagedSegments = new(append(l.staged(), r.Segment))
 	}
-	return l.take(&m, nil)
+	return l.stageMeta(&m, nil)
 }
 
-// segmentUse says how many bytes of a shared segment one file refers to.
+// segmentUse is the number of bytes of a shared segment that one file refers to.
 type segmentUse struct {
 	segment uint64
 	bytes   int64
 }
 
-// refer adds the batches of a reference frame. It changes s.shared in place.
+// refer adds the batches of a reference frame to the summary. It modifies s.shared in place.
 func (s *summary) refer(sp *span) {
 	s.sharedBytes += sp.bytes
 	if n := len(s.shared); n > 0 && s.shared[n-1].segment == sp.segment {
@@ -74,11 +74,11 @@ func (s *summary) appendShared(b []byte) []byte {
 	return b
 }
 
-// readShared reads batches that lie in one shared segment, and checks them.
+// readShared reads and validates batches that are all in one shared segment.
 //
 // Once retention has dropped f, the segment may be trimmed or reused at any moment, and the bytes may belong to another
-// partition. That happens only after the view has changed, so a view that still has f after the read proves that the
-// bytes were f's.
+// partition. That happens only after the view has changed, so if the view still contains f after the read, the bytes
+// belonged to f.
 func (l *Log) readShared(f *file, items []*item) ([][]byte, error) {
 	if l.opt.Shared == nil {
 		return nil, errNotShared
@@ -106,5 +106,5 @@ func (l *Log) readShared(f *file, items []*item) ([][]byte, error) {
 	return out, nil
 }
 
-// isEmpty says that the log has no files: it is new, or it was removed.
+// isEmpty reports whether the log has no files, because it is new or was removed.
 func (l *Log) isEmpty() bool { return len(l.view.Load().files) == 0 }

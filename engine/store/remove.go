@@ -9,22 +9,20 @@ import (
 	"dyno/wal/vfs"
 )
 
-// A log is deleted as a whole or not at all, as far as Open can see. A power cut in the
-// middle may leave any of its files, and a log that lacks one looks damaged; but the
-// directory may be needed again by then, for another replica. So the first thing that
-// is made durable is a file that says what the rest is: waste.
+// Deleting a log must appear atomic to Open. A power cut during deletion may leave any subset of the files, and a log
+// with missing files looks corrupt, yet another replica may need the directory by then. Deletion therefore first
+// creates a durable marker file, which declares the other files to be garbage:
 //
-//  1. write the file, sync the directory
-//  2. delete all others, sync the directory
-//  3. delete the file and the directory, sync its parent
+//  1. Create the marker and sync the directory.
+//  2. Delete all other files and sync the directory.
+//  3. Delete the marker and the directory, and sync the parent.
 //
-// A cut before 1 ends leaves the log as it was, or the file; Open goes on from there.
+// A power cut leaves either the intact log or the marker. If Open finds the marker, it completes the deletion.
 
-// removedName is the file's name.
+// removedName is the name of the marker file.
 const removedName = "REMOVED"
 
-// Remove deletes the log in dir, which must not be open; the deletion is durable when it
-// returns, and a missing log is no error. It writes to the disk.
+// Remove durably deletes the log in dir, which must not be open. It returns nil if the log does not exist.
 func Remove(f vfs.FS, dir string) error {
 	names, err := f.List(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -37,7 +35,7 @@ func Remove(f vfs.FS, dir string) error {
 	if err == nil {
 		err = mark.Close()
 	} else if errors.Is(err, fs.ErrExist) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
-		err = nil // without room for a name it goes without: deleting makes room
+		err = nil // on a full disk, continue without the marker: deleting frees space
 	}
 	if err == nil {
 		err = f.SyncDir(dir)
@@ -62,7 +60,7 @@ func Remove(f vfs.FS, dir string) error {
 	return f.SyncDir(path.Dir(dir))
 }
 
-// finishRemoval removes what a removal that was cut short left.
+// finishRemoval completes an interrupted Remove, if there is one.
 func (l *Log) finishRemoval() error {
 	if _, err := l.fs.Stat(path.Join(l.opt.Dir, removedName)); err != nil {
 		if errors.Is(err, fs.ErrNotExist) {

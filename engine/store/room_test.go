@@ -9,8 +9,8 @@ import (
 	"dyno/wal/vfs"
 )
 
-// A disk that is full when the checkpoint record is written takes the round
-// back; with room the log goes on, now and after a reopen.
+// If the disk is full when the checkpoint record is written, the staged entries are rolled back. Once there is space,
+// the log works again, also after a reopen.
 func TestCheckpointNoRoom(t *testing.T) {
 	m := vfs.NewMem(1)
 	opt := Options{FS: m, Dir: "/d/p", FileBytes: 1 << 20, Cache: NewCache(4)}
@@ -55,7 +55,8 @@ func TestCheckpointNoRoom(t *testing.T) {
 
 // A sync that fails leaves the log failed, whatever the error is.
 func TestCheckpointSyncFails(t *testing.T) {
-	l, err := Open(Options{FS: vfs.NewFaulty(vfs.NewMem(1), vfs.FailNth(vfs.OpDatasync, 1, syscall.ENOSPC)), Dir: "/d/p", FileBytes: 1 << 20, Cache: NewCache(4)})
+	l, err := Open(Options{FS: vfs.NewFaulty(vfs.NewMem(1), vfs.FailNth(vfs.OpDatasync, 1, syscall.ENOSPC)),
+		Dir: "/d/p", FileBytes: 1 << 20, Cache: NewCache(4)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +71,7 @@ func TestCheckpointSyncFails(t *testing.T) {
 	}
 }
 
-// Discard takes back what is staged, and no more.
+// Discard drops the staged entries and nothing else.
 func TestDiscard(t *testing.T) {
 	l, err := Open(Options{FS: vfs.NewMem(1), Dir: "/d/p", FileBytes: 1 << 20, Cache: NewCache(4)})
 	if err != nil {

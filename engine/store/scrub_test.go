@@ -27,7 +27,7 @@ func (l *Log) scrubFile(f *file) error {
 		_, err := scanFull(f, h, check)
 		return err
 	}
-	// The tail: its index goes on changing behind what this view covers.
+	// The tail's index keeps growing beyond the part that this view covers.
 	end, err := scanFrames(h.idx, f.idxBytes, func(frame) error { return nil })
 	if err == nil && end != f.idxBytes {
 		err = &CorruptError{File: f.key.path + idxSuffix, Pos: end, What: "frame"}

@@ -13,12 +13,12 @@ import (
 	"dyno/wal/vfs"
 )
 
-// Shared knows all logs of a node that may refer to shared segments of its WAL, so that Collect can free what none of
-// them refers to. It keeps nothing on the disk: the indexes of the logs are the only record of what is live.
+// Shared tracks all logs of a node that may refer to shared segments of its WAL, so that Collect can free unreferenced
+// bytes. It stores nothing on disk: the logs' indexes are the only record of which bytes are live.
 type Shared struct {
-	// SettleTime is how long the live bytes of a segment must have stopped falling before the segment is trimmed.
-	// Retention needs seconds to go through many partitions, and a segment that it is emptying needs no holes. Set it
-	// before the first Collect.
+	// SettleTime is how long the live bytes of a segment must have been stable before the segment is trimmed. Retention
+	// takes seconds to process many partitions, and punching holes in a segment that it is about to empty is wasted
+	// work. Set SettleTime before the first Collect.
 	SettleTime time.Duration
 
 	log *wal.Log
@@ -28,33 +28,33 @@ type Shared struct {
 	mu sync.Mutex
 	// guarded by mu
 	open map[string]*Log // by directory
-	// holds has the directories of logs that may have references beyond the views in open: logs that are not open, and
-	// logs that have failed.
+	// holds pins segments, by directory, for logs that may have references which are not in the views in open: logs
+	// that are not open and logs that have failed.
 	holds   map[string]hold
 	removed map[uint64]bool // segments that a removed log referred to
 	changed bool            // something may have become dead since the last Collect
 	sweep   bool            // the next Collect is thorough
 	stats   SharedStats
 
-	// owner: Collect
+	// Owned by Collect.
 	trims       map[uint64]trimState
 	cannotPunch bool
 }
 
-// hold keeps Collect away from segments.
+// hold pins segments so that Collect does not trim or discard them.
 type hold struct {
-	upTo     uint64   // all segments up to this one, if the references of the log are unknown
-	segments []uint64 // these segments
+	upTo     uint64   // pins all segments up to this one; used if the log's references are unknown
+	segments []uint64 // pins these specific segments
 }
 
 // SharedStats describes the shared segments that have left the WAL, as of the last Collect.
 type SharedStats struct {
 	Segments   int64
-	SpaceBytes int64 // on the disk, without segments that wait to be reused
-	LiveBytes  int64 // of batches that logs refer to
-	HeldBytes  int64 // of SpaceBytes, the bytes that are kept because a log is not open or has failed
+	SpaceBytes int64 // disk space, excluding segments that are waiting to be reused
+	LiveBytes  int64 // size of the batches that logs refer to
+	HeldBytes  int64 // the part of SpaceBytes that is pinned because a log is not open or has failed
 
-	Discarded, Punched, Packed int64 // segments, since NewShared
+	Discarded, Punched, Packed int64 // numbers of segments since NewShared
 }
 
 // NewShared prepares the logs in the subdirectories of root for sharing the segments of log. Until each of those logs
@@ -76,14 +76,14 @@ func NewShared(log *wal.Log, disk vfs.FS, root string) (*Shared, error) {
 	return s, nil
 }
 
-// Stats returns the figures of the last Collect. Any goroutine may call it.
+// Stats returns the statistics of the last Collect. It is safe for concurrent use.
 func (s *Shared) Stats() SharedStats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.stats
 }
 
-// update runs change under the lock and asks for a Collect. A nil Shared does nothing.
+// update runs change under the lock and marks s as changed for the next Collect. It does nothing if s is nil.
 func (s *Shared) update(change func()) {
 	if s == nil {
 		return
@@ -102,9 +102,9 @@ func (s *Shared) opened(l *Log) {
 	})
 }
 
-// unopened holds all segments for a log that should have entries and could not be opened. Its directory may be missing,
-// so that NewShared has not seen it, and may be restored later.
-func (s *Shared) unopened(dir string) {
+// openFailed pins all segments for a log that should have entries but could not be opened. NewShared may not have seen
+// the log because its directory is missing, and the directory may be restored later.
+func (s *Shared) openFailed(dir string) {
 	if s == nil || forced().has(mutForgetMissing) {
 		return
 	}
@@ -116,12 +116,12 @@ func (s *Shared) unopened(dir string) {
 	})
 }
 
-// failed holds the segments of a checkpoint that may be on the disk although the view lacks it. It needs l.mu.
+// failed pins the segments of a checkpoint that may be on disk but is not in the view; l.mu is held.
 func (s *Shared) failed(l *Log) {
 	s.update(func() { s.holds[path.Clean(l.opt.Dir)] = hold{segments: slices.Clone(l.staged())} })
 }
 
-// closed holds the segments of a log until the log is opened again or deleted. It needs l.mu.
+// closed pins the segments of a log until the log is reopened or deleted; l.mu is held.
 func (s *Shared) closed(l *Log) {
 	s.update(func() {
 		dir := path.Clean(l.opt.Dir)
@@ -141,12 +141,12 @@ func (s *Shared) closed(l *Log) {
 	})
 }
 
-// Changed tells the next Collect to look at all segments. The logs call it themselves; call it after sharing a segment,
-// which may get no reference at all.
+// Changed makes the next Collect examine all segments. Logs call it themselves. Call it after sharing a segment,
+// because the segment may never get a reference.
 func (s *Shared) Changed() { s.update(func() {}) }
 
-// Remove is the function Remove for a log that is not open. It also lets Collect free the log's part of the shared
-// segments. A nil Shared only deletes the log.
+// Remove deletes a log that is not open, like the function Remove, and lets Collect free the log's part of the shared
+// segments. If s is nil, it only deletes the log.
 func (s *Shared) Remove(disk vfs.FS, dir string) error {
 	if err := Remove(disk, dir); err != nil {
 		return err
@@ -162,12 +162,12 @@ func (s *Shared) Remove(disk vfs.FS, dir string) error {
 	return nil
 }
 
-// references is what all logs referred to at one moment.
+// references is a snapshot of the references of all logs.
 type references struct {
 	views   []logView
 	live    map[uint64]int64 // bytes by segment
-	heldTo  uint64           // segments up to this one may have references that live lacks
-	held    map[uint64]bool  // so may these segments
+	heldTo  uint64           // segments up to this one may have references that are missing from live
+	held    map[uint64]bool  // further segments that may have such references
 	removed map[uint64]bool  // see Shared.removed
 }
 
@@ -201,8 +201,8 @@ func (s *Shared) references() *references {
 	return r
 }
 
-// extents reads from the indexes where the live batches of some segments lie. If an index cannot be read, the extents
-// of its segments are incomplete, which shows in their sum.
+// extents reads the locations of the live batches in the given segments from the indexes. If an index cannot be read,
+// the extents of its segments are incomplete, which the caller detects from their total size.
 func (r *references) extents(segments map[uint64]bool) (map[uint64][]wal.Extent, error) {
 	out := map[uint64][]wal.Extent{}
 	wanted := func(u segmentUse) bool { return segments[u.segment] }
@@ -212,14 +212,14 @@ func (r *references) extents(segments map[uint64]bool) (map[uint64][]wal.Extent,
 			if !slices.ContainsFunc(f.sum.shared, wanted) {
 				continue
 			}
-			err := v.log.use(f, func(h *handle, spans []span) error {
+			err := v.log.withFile(f, func(h *handle, spans []span) error {
 				spans = slices.DeleteFunc(slices.Clone(spans), func(sp span) bool { return !segments[sp.segment] })
 				return walk(f, h, spans, func(it *item) bool {
 					out[it.segment] = append(out[it.segment], wal.Extent{Pos: it.pos, Bytes: it.bytes})
 					return true
 				})
 			})
-			if !errors.Is(err, ErrCompacted) { // a file that retention has just deleted asks for another Collect
+			if !errors.Is(err, ErrCompacted) { // retention just deleted the file, which triggers another Collect
 				first = firstError(first, err)
 			}
 		}

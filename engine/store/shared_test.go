@@ -57,7 +57,8 @@ func (n *sharedNode) start(logs int) {
 		return vfs.Fault{}
 	})
 	var err error
-	n.wal, err = wal.Open(wal.Options{FS: n.disk, Dir: "/wal", SegmentBytes: testSegmentBytes, Space: wal.SpaceAllocated})
+	n.wal, err = wal.Open(wal.Options{FS: n.disk, Dir: "/wal", SegmentBytes: testSegmentBytes,
+		Space: wal.SpaceAllocated})
 	n.must(err)
 	n.shared, err = NewShared(n.wal, n.disk, "/parts")
 	n.must(err)
@@ -91,7 +92,8 @@ func (n *sharedNode) submit(records ...wal.Record) {
 func (n *sharedNode) write(p, kind int, termUp bool, size int) {
 	e := n.models[p].next(kind, termUp, 3, int64(1000*p+len(n.models[p].entries)), size)
 	n.submit(wal.Record{
-		Stream: uint64(p + 1), Kind: wal.KindEntry, Type: e.Type, Index: uint64(e.Index), Term: uint64(e.Term), Data: e.Data,
+		Stream: uint64(p + 1), Kind: wal.KindEntry, Type: e.Type, Index: uint64(e.Index), Term: uint64(e.Term),
+		Data: e.Data,
 	})
 }
 
@@ -133,7 +135,7 @@ func (n *sharedNode) offload(refer func() bool) (failed error) {
 	return failed
 }
 
-// expire drops the files of a partition that end at or below a part of its offsets.
+// expire drops the files of a partition that end at or below the given fraction of its offsets.
 func (n *sharedNode) expire(p int, part float64) {
 	_, err := n.logs[p].TruncateBefore(ids.Offset(part * float64(n.models[p].last().End)))
 	n.must(err)
@@ -144,11 +146,12 @@ func (n *sharedNode) expire(p int, part float64) {
 func (n *sharedNode) collect(thorough bool) (first error) {
 	for range 100 {
 		more, err := n.shared.Collect(thorough)
-		if first, thorough = firstError(first, err), false; !more {
+		first, thorough = firstError(first, err), false
+		if !more {
 			return first
 		}
 	}
-	n.t.Fatal("Collect does not come to an end")
+	n.t.Fatal("Collect never finishes")
 	return nil
 }
 
@@ -161,7 +164,7 @@ func (n *sharedNode) check(partitions ...int) error {
 	return nil
 }
 
-// space is what the shared segments take on the disk, measured there.
+// space returns the disk space that the shared segments use, measured on the disk.
 func (n *sharedNode) space() (all int64) {
 	names, err := n.mem.List("/wal")
 	n.must(err)
@@ -270,9 +273,9 @@ func TestTrimWaitsForRetention(t *testing.T) {
 	const partitions, settle = 8, 3 * time.Second
 	for _, c := range []struct {
 		name    string
-		expired int           // partitions, one after the other
-		step    time.Duration // between two partitions
-		rest    time.Duration // before the last Collect
+		expired int           // number of partitions that expire, one after another
+		step    time.Duration // time between two partitions
+		rest    time.Duration // time before the last Collect
 		holes   bool
 	}{
 		{"all partitions expire", partitions, time.Second, settle, false},
@@ -326,7 +329,8 @@ func TestRemoveFreesSpace(t *testing.T) {
 	}
 }
 
-// TestFailedLogHoldsLittle: a log that has failed on a full disk does not keep other logs' space from being freed.
+// TestFailedLogHoldsLittle checks that a log that failed on a full disk does not prevent freeing the space of other
+// logs.
 func TestFailedLogHoldsLittle(t *testing.T) {
 	n := newSharedNode(t, 2)
 	n.fill(10, 25_000)
@@ -347,7 +351,8 @@ func TestFailedLogHoldsLittle(t *testing.T) {
 	}
 }
 
-// TestPackNeedsRoom: without holes and without room the error says how much room is needed, and a later try succeeds.
+// TestPackNeedsRoom checks that if holes cannot be punched and the disk is full, the error states the space needed, and
+// a later attempt succeeds.
 func TestPackNeedsRoom(t *testing.T) {
 	n := newSharedNode(t, 2)
 	n.setPlan(cannotPunch)
@@ -377,8 +382,8 @@ func (n *sharedNode) flip(name string, pos int64) {
 	n.must(errors.Join(err, f.Close()))
 }
 
-// TestDamagedBatchCanBeReplaced: the error names one batch and its place, also in a packed segment. The other batches
-// stay readable, and writing a good copy to that place repairs the log.
+// TestDamagedBatchCanBeReplaced checks that the error identifies one batch and its location, even in a packed segment.
+// The other batches stay readable, and writing a good copy to that location repairs the log.
 func TestDamagedBatchCanBeReplaced(t *testing.T) {
 	for _, suffix := range []string{".shared", ".packed"} {
 		n := newSharedNode(t, 2)

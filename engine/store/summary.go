@@ -10,16 +10,16 @@ import (
 	"dyno/engine/ids"
 )
 
-// run is a stretch of entries of one term: the first one's index, and the
-// offset of the first record at or after it.
+// run is a range of entries with the same term. It stores the index of the first entry and the offset of the first
+// record at or after that entry.
 type run struct {
 	index  ids.LogIndex
 	term   ids.Term
 	offset ids.Offset
 }
 
-// fileID is what a file's name and its head frame say: the first index, the
-// term of the entry before it, and the offset of its first record.
+// fileID identifies a file by its first index, the term of the previous entry, and the offset of its first record. The
+// head frame stores all three; the file name omits the term.
 type fileID struct {
 	first    ids.LogIndex
 	prevTerm ids.Term
@@ -34,7 +34,7 @@ const (
 	headMagic = "dynoL1\x00\x01"
 )
 
-// parseName reads a file name without its suffix.
+// parseName parses a file name without its suffix.
 func parseName(name string) (fileID, bool) {
 	a, b, ok := strings.Cut(name, "-")
 	first, err1 := strconv.ParseUint(a, 10, 64)
@@ -59,25 +59,26 @@ func parseHead(body []byte, name fileID) (fileID, bool) {
 	return id, ok
 }
 
-// summary is what a file holds up to some point.
+// summary describes the content of a file up to some frame.
 type summary struct {
-	last     ids.LogIndex // first-1 without entries
+	last     ids.LogIndex // first-1 if there are no entries
 	lastTerm ids.Term
 	end      ids.Offset
 	logBytes int64
-	maxMS    int64 // noTime without batches
+	maxMS    int64 // noTime if there are no batches
 	runs     []run
 
-	// A checkpoint does not store these: they follow from the frames before it.
+	// A checkpoint does not store these fields; they are derived from the preceding frames.
 	shared      []segmentUse
 	sharedBytes int64
 }
 
-// batchBytes is the size of all batches, wherever they lie.
+// batchBytes returns the total size of the batches, both copied and referenced.
 func (s *summary) batchBytes() int64 { return s.logBytes + s.sharedBytes }
 
 func (s *summary) append(b []byte) []byte {
-	for _, v := range [...]uint64{uint64(s.last), uint64(s.lastTerm), uint64(s.end), uint64(s.logBytes), uint64(s.maxMS), uint64(len(s.runs))} {
+	for _, v := range [...]uint64{uint64(s.last), uint64(s.lastTerm), uint64(s.end), uint64(s.logBytes),
+		uint64(s.maxMS), uint64(len(s.runs))} {
 		b = binary.BigEndian.AppendUint64(b, v)
 	}
 	for _, r := range s.runs {
@@ -102,8 +103,7 @@ func (d *fieldReader) summary() (s summary) {
 	return s
 }
 
-// grow adds a frame's span, of which last is the last term and terms the
-// metas' terms where they change.
+// grow adds the span of a frame to the summary. last is the term of the span's last entry.
 func (s *summary) grow(sp *span, last ids.Term) {
 	s.last, s.lastTerm, s.end = sp.last(), last, sp.end
 	if sp.segment != 0 {
@@ -114,10 +114,10 @@ func (s *summary) grow(sp *span, last ids.Term) {
 	s.maxMS = max(s.maxMS, sp.maxMS)
 }
 
-// checkpoint is the body of a checkpoint frame: what the whole log holds from
-// first on, the file's summary, and the state.
+// checkpoint is the body of a checkpoint frame: the first index of the whole log, the summary of the current file, and
+// the caller's state.
 type checkpoint struct {
-	first ids.LogIndex // of the log; older files are leftovers
+	first ids.LogIndex // first index of the log; older files are leftovers
 	sum   summary
 	state []byte
 }
@@ -135,8 +135,8 @@ func parseCheckpoint(body []byte) (checkpoint, bool) {
 	return c, !d.bad
 }
 
-// sealBody ends in the frame's length, so that the frame is found from the
-// file's end.
+// sealBody encodes the body of a seal frame. It ends with the frame's length, so that the frame can be found from the
+// end of the file.
 func sealBody(s *summary) []byte {
 	b := s.appendShared(s.append(nil))
 	return binary.BigEndian.AppendUint64(b, uint64(frameHeaderBytes+len(b)+8))

@@ -2,9 +2,8 @@ package store
 
 import "dyno/engine/ids"
 
-// ByTime returns the first batch that ends after from and whose largest
-// timestamp is at least ms; nil if there is none. It reads the disk; any
-// goroutine may call; the batch is the caller's own. Errors: ErrCorrupt.
+// ByTime returns the first batch that ends after from and whose largest timestamp is at least ms, or nil if there is
+// none. It reads the disk and is safe for concurrent use. The caller owns the returned batch. Errors: ErrCorrupt.
 func (l *Log) ByTime(ms int64, from ids.Offset) ([]byte, error) {
 	for _, f := range l.view.Load().files {
 		if f.sum.end <= from || f.sum.maxMS < ms || f.sum.maxMS == noTime {
@@ -17,9 +16,9 @@ func (l *Log) ByTime(ms int64, from ids.Offset) ([]byte, error) {
 	return nil, nil
 }
 
-// byTime looks in one file.
+// byTime is ByTime for one file.
 func (l *Log) byTime(f *file, ms int64, from ids.Offset) (found []byte, err error) {
-	err = l.use(f, func(h *handle, spans []span) error {
+	err = l.withFile(f, func(h *handle, spans []span) error {
 		for i := range spans {
 			sp := &spans[i]
 			if sp.end <= from || sp.maxMS < ms || sp.maxMS == noTime {
@@ -52,8 +51,8 @@ func (l *Log) byTime(f *file, ms int64, from ids.Offset) (found []byte, err erro
 	return found, err
 }
 
-// MaxTime returns the first batch with the largest timestamp among those that
-// end after from; nil if there is none. As ByTime otherwise.
+// MaxTime returns the first batch with the largest timestamp among the batches that end after from, or nil if there is
+// none. In other respects it is like ByTime.
 func (l *Log) MaxTime(from ids.Offset) ([]byte, error) {
 	best := int64(noTime)
 	for _, f := range l.view.Load().files {
@@ -75,10 +74,10 @@ func (l *Log) MaxTime(from ids.Offset) ([]byte, error) {
 	return l.ByTime(best, from)
 }
 
-// maxTime is the largest timestamp of a file's batches that end after from.
+// maxTime returns the largest timestamp of the file's batches that end after from.
 func (l *Log) maxTime(f *file, from ids.Offset) (best int64, err error) {
 	best = noTime
-	err = l.use(f, func(h *handle, spans []span) error {
+	err = l.withFile(f, func(h *handle, spans []span) error {
 		for i := range spans {
 			sp := &spans[i]
 			if sp.base >= from {

@@ -7,18 +7,17 @@ import (
 	"dyno/engine/ids"
 )
 
-// ErrStaged refuses to delete files while entries are not checkpointed.
+// ErrStaged is returned for a truncation while there are entries that are not checkpointed.
 var ErrStaged = errors.New("store: entries are staged: checkpoint first")
 
-// TruncateBefore deletes the data files that end at or below offset, whole
-// ones only, and keeps the boundary before the first entry left. If that is all
-// of them an empty file at the last boundary takes their place. It reports how
-// many bytes of batches went. It writes to the disk;
-// readers of a deleted file get ErrCompacted. Errors: ErrStaged, and as Checkpoint.
+// TruncateBefore deletes the data files that end at or below offset, and preserves the boundary before the first
+// remaining entry. If it deletes all files, it creates an empty file at the last boundary. It returns the total size of
+// the deleted batches. It writes to the disk. Readers of a deleted file get ErrCompacted. Errors: ErrStaged, and as for
+// Checkpoint.
 func (l *Log) TruncateBefore(offset ids.Offset) (freed int64, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.usable(); err != nil {
+	if err := l.checkUsable(); err != nil {
 		return 0, err
 	}
 	files := l.view.Load().files
@@ -30,7 +29,7 @@ func (l *Log) TruncateBefore(offset ids.Offset) (freed int64, err error) {
 	if n == 0 {
 		return 0, nil
 	}
-	if err := l.idle(); err != nil {
+	if err := l.checkIdle(); err != nil {
 		return 0, err
 	}
 	state, err := l.State()
@@ -41,7 +40,7 @@ func (l *Log) TruncateBefore(offset ids.Offset) (freed int64, err error) {
 		s := files[n-1].sum
 		return freed, l.restart(fileID{first: s.last + 1, prevTerm: s.lastTerm, base: s.end}, state)
 	}
-	if err := l.ready(fileID{}); err != nil {
+	if err := l.ensureWriter(fileID{}); err != nil {
 		return 0, l.discard(err)
 	}
 	if err := l.commit(files[n:len(files)-1], state); err != nil {
@@ -50,32 +49,32 @@ func (l *Log) TruncateBefore(offset ids.Offset) (freed int64, err error) {
 	return freed, l.remove(files[:n])
 }
 
-// TruncateAll deletes all entries and goes on behind at, which must not lie
-// before the last one: what a replica does that was given a snapshot. state
-// takes the place of the last checkpoint's. Errors: ErrGap, and as Checkpoint.
+// TruncateAll deletes all entries and restarts the log after at, which must not be before the last entry. A replica
+// calls it when it receives a snapshot. state replaces the state of the last checkpoint. Errors: ErrGap, and as for
+// Checkpoint.
 func (l *Log) TruncateAll(at Boundary, state []byte) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.idle(); err != nil {
+	if err := l.checkIdle(); err != nil {
 		return err
 	}
 	_, last := l.view.Load().bounds()
 	if at.Index < last.Index || at.Term < last.Term || at.End < last.End || at.Index == last.Index && at != last {
-		return fmt.Errorf("%w: cut at %+v, the log ends at %+v", ErrGap, at, last)
+		return fmt.Errorf("%w: cannot restart at %+v, the log ends at %+v", ErrGap, at, last)
 	}
 	return l.restart(fileID{first: at.Index + 1, prevTerm: at.Term, base: at.End}, state)
 }
 
-// restart makes id the only file.
+// restart replaces all files with one empty file that has the given id.
 func (l *Log) restart(id fileID, state []byte) error {
 	old := l.view.Load().files
 	if tail := l.view.Load().tail(); tail != nil && tail.id == id {
-		// It is there already, and empty: what is before it can go.
-		if err := l.ready(id); err != nil {
+		// The file already exists and is empty, so only the earlier files need to be deleted.
+		if err := l.ensureWriter(id); err != nil {
 			return l.discard(err)
 		}
 		old = old[:len(old)-1]
-	} else if err := l.begin(&writer{}, id); err != nil {
+	} else if err := l.createFile(&writer{}, id); err != nil {
 		return l.discard(err)
 	}
 	if err := l.commit(nil, state); err != nil {
@@ -84,8 +83,7 @@ func (l *Log) restart(id fileID, state []byte) error {
 	return l.remove(old)
 }
 
-// remove deletes files that no checkpoint covers any more. A power cut in
-// between leaves some of them, which Open takes for the leftovers they are.
+// remove deletes files that the checkpoint no longer covers. If a power cut leaves some of them, Open deletes them.
 func (l *Log) remove(files []*file) error {
 	for _, f := range files {
 		l.opt.Cache.drop(f.key)
@@ -99,9 +97,9 @@ func (l *Log) remove(files []*file) error {
 	return l.fs.SyncDir(l.opt.Dir)
 }
 
-// idle needs mu.
-func (l *Log) idle() error {
-	if err := l.usable(); err != nil {
+// checkIdle returns an error if the log is not usable or has staged entries; l.mu is held.
+func (l *Log) checkIdle() error {
+	if err := l.checkUsable(); err != nil {
 		return err
 	}
 	if l.w != nil {
