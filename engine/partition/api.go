@@ -7,24 +7,24 @@ import (
 	"dyno/engine/replica"
 )
 
-// Append is one record batch on its way into a partition: the Kafka front fills the first
-// block, the second holds the answer once Reply was called. It embeds replica.Proposal, so a
-// batch costs one object on its whole way.
+// Append is a request to add one record batch to a partition. The Kafka layer fills in the first group of fields; the
+// second group holds the result when Reply is called. Append embeds replica.Proposal, so a batch needs only one object
+// on the whole produce path.
 //
-// Waiter must be the Append itself at every Wait, also WaitNone: Partition.Stamp finds the
-// Append through it. Bind sets it.
+// Waiter must be the Append itself for every value of Wait, including WaitNone, because Partition.Stamp finds the
+// Append through it. Bind sets Waiter.
 type Append struct {
 	replica.Proposal           // Data is exactly one v2 record batch, checked by ParseBatch
-	Batch            BatchInfo // what ParseBatch found in Data
+	Batch            BatchInfo // the header that ParseBatch returned for Data
 	Reply            Reply     // nil for acks=0
-	OnlyTerm         ids.Term  // not 0: only into the log of this term's leader
+	OnlyTerm         ids.Term  // if not 0, only the leader of this term may accept the batch
 
 	Base         ids.Offset // offset of the batch's first record
 	LogStart     ids.Offset
 	AppendTimeMS int64 // -1 unless the topic stamps log append time
-	Err          error // nil: what Wait asks for holds
+	Err          error // nil if the guarantee that Wait requested was met
 
-	next *Append // owner: the partition's worker; next duplicate that waits for the same batch
+	next *Append // next duplicate waiting for the same batch; owned by the partition's worker
 }
 
 // Reply receives the outcome of an Append once, on the group's worker goroutine;
@@ -44,19 +44,18 @@ type BatchInfo struct {
 	Records         int32
 }
 
-// ReadArgs asks for committed batches from Offset on.
+// ReadArgs requests committed batches starting at Offset.
 type ReadArgs struct {
 	Offset   ids.Offset
 	MaxBytes int // soft limit
-	// One makes the first batch come whole even when it is beyond MaxBytes.
+	// One returns the first batch even if it exceeds MaxBytes.
 	One bool
-	// Committed leaves out what is at or above the last stable offset
-	// (read_committed); otherwise the high watermark is the limit.
+	// Committed limits the read to the last stable offset (read_committed) instead of the high watermark.
 	Committed bool
 }
 
-// ReadResult is what a read saw; the offsets are one consistent view. Batches
-// are shared with the log: never change them.
+// ReadResult is the result of a read. The offsets are a consistent snapshot. Batches are shared with the log and must
+// not be modified.
 type ReadResult struct {
 	Batches [][]byte
 	Bytes   int
@@ -68,67 +67,67 @@ type Offsets struct {
 	LogStart, LastStable, HighWatermark, LogEnd ids.Offset
 }
 
-// EpochEnd answers OffsetForLeaderEpoch: the largest epoch at or below the one
-// asked for and the first offset after it; both -1 where nothing is known.
+// EpochEnd is the result of OffsetForLeaderEpoch: the largest epoch at or below the requested one, and the first offset
+// after that epoch. Both are -1 if the epoch is unknown.
 type EpochEnd struct {
 	Epoch ids.LeaderEpoch
 	End   ids.Offset
 }
 
-// TimedOffset answers ListOffsets by timestamp; Offset -1 means none.
+// TimedOffset is the result of ListOffsets by timestamp. Offset is -1 if no record matches.
 type TimedOffset struct {
 	Offset      ids.Offset
 	TimestampMS int64
 	Epoch       ids.LeaderEpoch
 }
 
-// Settings are the topic configs a partition obeys.
+// Settings are the topic configs that apply to a partition.
 type Settings struct {
-	RetentionMS       int64 // -1 for ever
-	RetentionBytes    int64 // -1 no limit
-	SegmentBytes      int64 // of cold files: what retention deletes at a time
-	SegmentMS         int64 // from the first to the last record of such a file; 0 no limit
+	RetentionMS       int64 // -1 for no limit
+	RetentionBytes    int64 // -1 for no limit
+	SegmentBytes      int64 // size of a cold file, the unit that retention deletes
+	SegmentMS         int64 // maximum time span of a cold file; 0 for no limit
 	MaxMessageBytes   int
-	MinInsyncReplicas int    // 0: the majority of the replicas
-	MinInsyncSites    int    // that must hold a record before it is shown; 0 is 1
+	MinInsyncReplicas int    // 0 means a majority of the replicas
+	MinInsyncSites    int    // sites that must store a record before it is visible; 0 means 1
 	CompressionType   string // producer, uncompressed, gzip, snappy, lz4, zstd
-	CompressionLevel  int    // of that codec, where a batch is recompressed; 0 the usual one
+	CompressionLevel  int    // used when a batch is recompressed; 0 for the codec's default
 	AppendTime        bool   // message.timestamp.type=LogAppendTime
-	FutureMS          int64  // how far ahead a producer's own time may be; 0 no limit
-	PastMS            int64  // how far behind it may be; 0 and math.MaxInt64 no limit
-	Restoring         bool   // it takes batches of ParseRestored alone
+	FutureMS          int64  // how far in the future a record's timestamp may be; 0 for no limit
+	PastMS            int64  // how far in the past it may be; 0 or math.MaxInt64 for no limit
+	Restoring         bool   // only batches that pass ParseRestored are accepted
 }
 
 var (
-	// ErrOffsetOutOfRange: below the log start or above the high watermark.
+	// ErrOffsetOutOfRange means that an offset is below the log start or above the high watermark.
 	ErrOffsetOutOfRange = errors.New("offset out of range")
-	// ErrCorruptBatch: the batch's checksum or framing does not hold.
+	// ErrCorruptBatch means that a batch has a bad checksum or is malformed.
 	ErrCorruptBatch = errors.New("corrupt record batch")
-	// ErrOldMagic: a message set of magic 0 or 1.
+	// ErrOldMagic is returned for a message set with magic 0 or 1.
 	ErrOldMagic = errors.New("record format before v2")
-	// ErrInvalidBatch: well framed, but not what a producer may send.
+	// ErrInvalidBatch is returned for a well-formed batch that a producer may not send.
 	ErrInvalidBatch = errors.New("invalid record batch")
-	// ErrTimestamp: a record's time is further ahead than message.timestamp.after.max.ms,
-	// or further behind than message.timestamp.before.max.ms.
+	// ErrTimestamp means that a record's timestamp is further in the future than message.timestamp.after.max.ms, or
+	// further in the past than message.timestamp.before.max.ms.
 	ErrTimestamp = errors.New("timestamp out of range")
-	// ErrBatchTooLarge: above max.message.bytes.
+	// ErrBatchTooLarge means that a batch exceeds max.message.bytes.
 	ErrBatchTooLarge = errors.New("record batch too large")
-	// ErrOutOfOrderSequence: an idempotent producer skipped or went back.
+	// ErrOutOfOrderSequence means that an idempotent producer's sequence number skipped ahead or went back.
 	ErrOutOfOrderSequence = errors.New("out of order sequence number")
-	// ErrProducerFenced: the producer's epoch is older than one seen.
+	// ErrProducerFenced means that a newer epoch of the producer has been seen.
 	ErrProducerFenced = errors.New("invalid producer epoch")
-	// ErrFencedEpoch and ErrUnknownEpoch: the client's leader epoch is older
-	// or newer than the partition's.
+	// ErrFencedEpoch means that the client's leader epoch is older than the partition's, and ErrUnknownEpoch that it is
+	// newer.
 	ErrFencedEpoch  = errors.New("fenced leader epoch")
 	ErrUnknownEpoch = errors.New("unknown leader epoch")
-	// ErrDamaged: an applied entry does not fit the log before it. The
-	// replica's log is not what it must be, and the group has to stop.
+	// ErrDamaged means that an applied entry is inconsistent with the preceding log. The replica's log is corrupt, and
+	// the group must stop.
 	ErrDamaged = errors.New("partition damaged")
-	// ErrCheckpoint: the state blob of a checkpoint cannot be read.
+	// ErrCheckpoint means that the state blob of a checkpoint cannot be decoded.
 	ErrCheckpoint = errors.New("partition checkpoint unreadable")
-	// ErrRestoring: the topic takes what is restored, and serves nobody until that is over.
+	// ErrRestoring means that the topic accepts only restored batches and serves no clients until the restore ends.
 	ErrRestoring = errors.New("the topic is being restored")
-	// ErrNotEnoughReplicas: fewer in-sync replicas than min.insync.replicas, or on fewer sites
-	// than min.insync.sites.
+	// ErrNotEnoughReplicas means that there are fewer in-sync replicas than min.insync.replicas, or that they span
+	// fewer sites than min.insync.sites.
 	ErrNotEnoughReplicas = errors.New("not enough replicas")
 )

@@ -28,7 +28,7 @@ const (
 	posRecords   = 57
 	headerBytes  = 61
 
-	lengthOverhead = 12 // bytes in front of what the length field counts
+	lengthOverhead = 12 // bytes that the length field does not count
 )
 
 // Attribute bits of a v2 record batch.
@@ -41,21 +41,18 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// ParseBatch checks that b is exactly one v2 record batch as a producer may
-// send it, its CRC32C included, and returns its header. Every record is walked, so
-// that nothing enters the log that a consumer cannot read, and the largest timestamp
-// is that of the records: where the header claims another one (some clients send
-// -1), it is corrected in b, with the checksum. Compressed records are left to
-// Recompress. It does not block or retain b, and never panics.
+// ParseBatch checks that b is exactly one v2 record batch that a producer may send, verifies its CRC32C, and returns
+// its header. It walks every record, so that no batch enters the log that a consumer cannot read. If the largest
+// timestamp in the header differs from that of the records (some clients send -1), ParseBatch corrects the header and
+// the checksum in b. Compressed records are checked by Recompress instead. ParseBatch does not block or retain b, and
+// never panics.
 //
-// Errors: ErrOldMagic; ErrCorruptBatch where bytes are missing or do not match
-// their checksum; ErrInvalidBatch for more than one batch, a base offset other
-// than 0, counts that disagree, control, transactional or log-append-time
-// batches, an unknown codec, or a producer id without epoch and sequence.
-// Source: Kafka 4.0 LogValidator.validateBatch, UnifiedLog.analyzeAndValidateRecords.
+// Errors: ErrOldMagic; ErrCorruptBatch if bytes are missing or the checksum does not match; ErrInvalidBatch for more
+// than one batch, a base offset other than 0, inconsistent counts, control, transactional or log-append-time batches,
+// an unknown codec, or a producer id without epoch and sequence. Source: Kafka 4.0 LogValidator.validateBatch,
+// UnifiedLog.analyzeAndValidateRecords.
 //
-// Differs from Kafka: transactional batches are refused, there are no
-// transactions yet.
+// Differs from Kafka: transactional batches are rejected, because transactions are not supported.
 func ParseBatch(b []byte) (BatchInfo, error) {
 	if err := checkFrame(b); err != nil {
 		return BatchInfo{}, err
@@ -74,10 +71,11 @@ func ParseBatch(b []byte) (BatchInfo, error) {
 	return in, nil
 }
 
-// latest is the largest timestamp of a batch, given the largest delta of its records.
+// latest returns the largest timestamp of a batch, given the largest timestamp delta of its records.
 func (in *BatchInfo) latest(delta int64) int64 { return max(in.BaseTimestampMS+delta, noTime) }
 
-// setLatest makes that the header's. Source: Kafka's DefaultRecordBatch.setMaxTimestamp.
+// setLatest stores the largest timestamp in the header and updates the checksum. Source: Kafka's
+// DefaultRecordBatch.setMaxTimestamp.
 func (in *BatchInfo) setLatest(b []byte, delta int64) {
 	if ms := in.latest(delta); ms != in.MaxTimestampMS {
 		in.MaxTimestampMS = ms
@@ -92,7 +90,7 @@ func checkFrame(b []byte) error {
 		return fmt.Errorf("%w: no batch", ErrInvalidBatch)
 	}
 	if len(b) <= posMagic {
-		return fmt.Errorf("%w: %d bytes", ErrCorruptBatch, len(b))
+		return fmt.Errorf("%w: %d bytes are too short for a batch header", ErrCorruptBatch, len(b))
 	}
 	switch magic := b[posMagic]; magic {
 	case 0, 1:
@@ -104,18 +102,18 @@ func checkFrame(b []byte) error {
 	n := int64(int32(binary.BigEndian.Uint32(b[posLength:]))) + lengthOverhead
 	switch {
 	case n < headerBytes || n > int64(len(b)):
-		return fmt.Errorf("%w: %d bytes announced, %d there", ErrCorruptBatch, n, len(b))
+		return fmt.Errorf("%w: invalid batch length %d, received %d bytes", ErrCorruptBatch, n, len(b))
 	case n < int64(len(b)):
 		return fmt.Errorf("%w: %d bytes after the first batch", ErrInvalidBatch, int64(len(b))-n)
 	}
 	want := binary.BigEndian.Uint32(b[posCRC:])
 	if got := crc32.Checksum(b[posAttrs:], castagnoli); got != want {
-		return fmt.Errorf("%w: checksum %08x, stated %08x", ErrCorruptBatch, got, want)
+		return fmt.Errorf("%w: computed checksum %08x, header has %08x", ErrCorruptBatch, got, want)
 	}
 	return nil
 }
 
-// checkInfo checks that the fields make sense for a batch from a producer.
+// checkInfo checks that the header fields are valid for a batch from a producer.
 func checkInfo(b []byte, in BatchInfo) error {
 	var what string
 	switch {
@@ -126,7 +124,7 @@ func checkInfo(b []byte, in BatchInfo) error {
 	case in.Attributes&attrControl != 0:
 		what = "control batch from a producer"
 	case in.Attributes&attrTransactional != 0:
-		what = "transactional batch"
+		what = "transactional batches are not supported"
 	case in.Attributes&attrAppendTime != 0:
 		what = "log append time set by a producer"
 	case Codec(in.Attributes&attrCodec) > CodecZstd:
@@ -141,8 +139,8 @@ func checkInfo(b []byte, in BatchInfo) error {
 	return fmt.Errorf("%w: %s", ErrInvalidBatch, what)
 }
 
-// varint reads a zigzag varint; w <= 0 means there is none. One and two bytes,
-// nearly all record lengths and deltas, skip the general loop.
+// varint decodes a zigzag varint; w <= 0 means that b has no valid varint. It has a fast path for one and two bytes,
+// which cover nearly all record lengths and deltas.
 func varint(b []byte) (v int64, w int) {
 	if len(b) > 1 {
 		if b[0] < 0x80 {
@@ -156,7 +154,7 @@ func varint(b []byte) (v int64, w int) {
 	return binary.Varint(b)
 }
 
-// readInfo reads the header of a batch whose frame was checked before.
+// readInfo decodes the header of a batch that has passed checkFrame.
 func readInfo(b []byte) BatchInfo {
 	_ = b[headerBytes-1]
 	return BatchInfo{
@@ -172,7 +170,7 @@ func readInfo(b []byte) BatchInfo {
 	}
 }
 
-// BatchRange gives the offsets of a whole batch as it is stored, [base, end).
+// BatchRange returns the offsets [base, end) of a complete stored batch.
 func BatchRange(b []byte) (base, end ids.Offset) { return baseOffset(b), endOffset(b) }
 
 func baseOffset(b []byte) ids.Offset { return ids.Offset(binary.BigEndian.Uint64(b[posBase:])) }
@@ -181,16 +179,15 @@ func leaderEpoch(b []byte) ids.LeaderEpoch {
 	return ids.LeaderEpoch(binary.BigEndian.Uint32(b[posEpoch:]))
 }
 
-// stamp writes base offset and leader epoch into b; the checksum still holds.
+// stamp writes the base offset and leader epoch into b. The checksum does not cover them.
 func stamp(b []byte, base ids.Offset, epoch ids.LeaderEpoch) {
 	binary.BigEndian.PutUint64(b[posBase:], uint64(base))
 	binary.BigEndian.PutUint32(b[posEpoch:], uint32(epoch))
 }
 
-// SetAppendTime makes b a batch with log append time: all its records carry
-// nowMS. It changes b in place, its CRC included (a second pass over the
-// batch), and returns the header as it is now. b must have passed ParseBatch.
-// Source: Kafka's DefaultRecordBatch.setMaxTimestamp.
+// SetAppendTime marks b as using log append time, so that all its records have the timestamp nowMS. It modifies b in
+// place, recomputes the CRC (a second pass over the batch), and returns the updated header. b must have passed
+// ParseBatch. Source: Kafka's DefaultRecordBatch.setMaxTimestamp.
 func SetAppendTime(b []byte, nowMS int64) BatchInfo {
 	attrs := binary.BigEndian.Uint16(b[posAttrs:]) | attrAppendTime
 	binary.BigEndian.PutUint16(b[posAttrs:], attrs)

@@ -44,8 +44,14 @@ func TestParseBatchRefuses(t *testing.T) {
 		{"magic 1", func(b []byte) []byte { b[posMagic] = 1; return b }, ErrOldMagic},
 		{"magic 1, short", func(b []byte) []byte { b[posMagic] = 1; return b[:20] }, ErrOldMagic},
 		{"magic 3", func(b []byte) []byte { b[posMagic] = 3; return b }, ErrCorruptBatch},
-		{"negative length", func(b []byte) []byte { binary.BigEndian.PutUint32(b[posLength:], math.MaxUint32); return b }, ErrCorruptBatch},
-		{"small length", func(b []byte) []byte { binary.BigEndian.PutUint32(b[posLength:], 48); return b }, ErrCorruptBatch},
+		{"negative length", func(b []byte) []byte {
+			binary.BigEndian.PutUint32(b[posLength:], math.MaxUint32)
+			return b
+		}, ErrCorruptBatch},
+		{"small length", func(b []byte) []byte {
+			binary.BigEndian.PutUint32(b[posLength:], 48)
+			return b
+		}, ErrCorruptBatch},
 		{"bit of the body", func(b []byte) []byte { b[len(b)-1] ^= 1; return b }, ErrCorruptBatch},
 		{"bit of the checksum", func(b []byte) []byte { b[posCRC] ^= 1; return b }, ErrCorruptBatch},
 		{"two batches", func(b []byte) []byte { return append(b, b...) }, ErrInvalidBatch},
@@ -55,14 +61,22 @@ func TestParseBatchRefuses(t *testing.T) {
 		{"transactional", put16(posAttrs, attrTransactional), ErrInvalidBatch},
 		{"append time", put16(posAttrs, attrAppendTime), ErrInvalidBatch},
 		{"codec 5", put16(posAttrs, 5), ErrInvalidBatch},
-		{"no records", func(b []byte) []byte { return put32(posRecords, 0)(put32(posLastDelta, math.MaxUint32)(b)) }, ErrInvalidBatch},
+		{"no records", func(b []byte) []byte {
+			return put32(posRecords, 0)(put32(posLastDelta, math.MaxUint32)(b))
+		}, ErrInvalidBatch},
 		{"counts disagree", put32(posRecords, 4), ErrInvalidBatch},
-		{"more records than there are", func(b []byte) []byte { return put32(posRecords, 4)(put32(posLastDelta, 3)(b)) }, ErrInvalidBatch},
-		{"fewer records than there are", func(b []byte) []byte { return put32(posRecords, 2)(put32(posLastDelta, 1)(b)) }, ErrInvalidBatch},
+		{"more records than there are", func(b []byte) []byte {
+			return put32(posRecords, 4)(put32(posLastDelta, 3)(b))
+		}, ErrInvalidBatch},
+		{"fewer records than there are", func(b []byte) []byte {
+			return put32(posRecords, 2)(put32(posLastDelta, 1)(b))
+		}, ErrInvalidBatch},
 		{"count of 2^31-1", func(b []byte) []byte {
 			return put32(posRecords, math.MaxInt32)(put32(posLastDelta, math.MaxInt32-1)(b))
 		}, ErrInvalidBatch},
-		{"count overflows", func(b []byte) []byte { return put32(posRecords, 1<<31)(put32(posLastDelta, math.MaxInt32)(b)) }, ErrInvalidBatch},
+		{"count overflows", func(b []byte) []byte {
+			return put32(posRecords, 1<<31)(put32(posLastDelta, math.MaxInt32)(b))
+		}, ErrInvalidBatch},
 		{"producer -2", func(b []byte) []byte {
 			return put32(posProducer, math.MaxUint32)(put32(posProducer+4, math.MaxUint32-1)(b))
 		}, ErrInvalidBatch},
@@ -118,7 +132,7 @@ func FuzzParseBatch(f *testing.F) {
 		f.Add(b)
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if len(b) >= headerBytes { // most inputs have a bad checksum: look behind it too
+		if len(b) >= headerBytes { // most inputs have a bad checksum, so also try with a correct one
 			fixed := append([]byte(nil), b...)
 			binary.BigEndian.PutUint64(fixed, 0)
 			binary.BigEndian.PutUint32(fixed[posLength:], uint32(len(fixed)-lengthOverhead))
@@ -130,12 +144,12 @@ func FuzzParseBatch(f *testing.F) {
 	})
 }
 
-// parseAndUse runs what takes a batch that passed.
+// parseAndUse parses b and, if it is valid, runs the functions that accept a parsed batch.
 func parseAndUse(t *testing.T, b []byte) {
 	in, err := ParseBatch(b)
 	if err != nil {
 		if !errors.Is(err, ErrInvalidBatch) && !errors.Is(err, ErrCorruptBatch) && !errors.Is(err, ErrOldMagic) {
-			t.Fatalf("unnamed error %v", err)
+			t.Fatalf("error without a known sentinel: %v", err)
 		}
 		return
 	}

@@ -10,11 +10,11 @@ import (
 
 var errDeleted = errors.New("file deleted")
 
-// passedLog deletes its first file under the first look-up by time: the log
-// start passes it, then reading it fails.
+// passedLog deletes its first file during the first lookup by time: the log start advances past the file, and then
+// reading it fails.
 type passedLog struct {
 	movingLog
-	pass func() // nil once it happened
+	pass func() // nil after it was called
 }
 
 func (w *passedLog) read(from ids.Offset, b []byte, err error) ([]byte, error) {
@@ -36,12 +36,12 @@ func (w *passedLog) MaxTime(from ids.Offset) ([]byte, error) {
 	return w.read(from, b, err)
 }
 
-// TestByTimePassed lets retention delete what a look-up by time is about to
-// read: the answer is that of the log as it is now.
+// TestByTimePassed lets retention delete the batch that a lookup by time is about to read. The result must reflect the
+// log after the deletion.
 func TestByTimePassed(t *testing.T) {
 	for name, c := range map[string]struct {
 		look  func(p *Partition) (TimedOffset, error)
-		moves bool // the log start moves before the file goes
+		moves bool // the log start advances before the file is deleted
 		want  ids.Offset
 		err   error
 	}{

@@ -8,24 +8,24 @@ import (
 	"dyno/engine/ids"
 )
 
-// The state blob, kept with each checkpoint of the cold tier, big-endian:
+// The state blob is stored with each checkpoint of the cold tier. It is big-endian:
 //
 //	version 1 (1), seen index (8), log start (8), clock ms (8)
 //	epochs (4), each: epoch (4), start offset (8)
 //	producers (4), least recently active first, each:
 //	    id (8), seen ms (8), epoch (2), memos (1), each, oldest first:
 //	        base (8), max ms (8), first sequence (4), last offset delta (4)
-//	crc32c of all before (4)
+//	crc32c of the preceding bytes (4)
 //
-// It holds what cannot be read back from the batches, as of the entry seen:
-// the last one applied when State was called. the cold tier ends at or before it, so after
-// a restart the entries between are applied again on top of a state that
-// already has them. That converges because producers, clock and log start skip
-// every entry at or below seen (they were part of the blob), while offsets,
-// index and epochs are rebuilt from the cold tier's end on (a table entry that exists is
-// kept). All entries up to seen are committed, so the entries applied again
-// are the same ones. Until they are applied this replica cannot lead, as
-// leading needs an entry of its own term applied, which comes after them.
+// The blob holds the state that cannot be recovered from the batches, as of the seen index: the last entry that was
+// applied when State was called. The cold tier ends at or before that entry, so after a restart the entries in between
+// are applied again to a state that already includes them.
+//
+// This converges. The producers, the clock and the log start ignore every entry at or below seen, because the blob
+// includes it. The offsets, the index and the epochs are rebuilt from the end of the cold tier, and existing epoch
+// entries are kept. All entries up to seen are committed, so the replayed entries are the same as before. The replica
+// cannot lead until it has replayed them, because a leader must first apply an entry of its own term, which comes
+// later.
 const (
 	stateVersion  = 1
 	stateHeader   = 25
@@ -34,16 +34,17 @@ const (
 	memoBytes     = 24
 )
 
-// State encodes what a checkpoint of the cold tier must keep beside the batches, as of the
-// last entry applied. Call it after the entries were written to the cold tier and before
-// Checkpoint. Any goroutine may call; it waits for a running Apply.
+// State encodes the state that a checkpoint of the cold tier must store with the batches, as of the last applied entry.
+// Call it after writing the entries to the cold tier and before Checkpoint. It is safe for concurrent use and waits for
+// a running Apply.
 func (p *Partition) State() []byte {
 	p.applying.Lock()
 	defer p.applying.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	t := &p.producers
-	b := make([]byte, 0, stateHeader+8+len(p.epochs)*epochBytes+len(t.slots)*(producerBytes+rememberedBatches*memoBytes)+4)
+	b := make([]byte, 0,
+		stateHeader+8+len(p.epochs)*epochBytes+len(t.slots)*(producerBytes+rememberedBatches*memoBytes)+4)
 	b = append(b, stateVersion)
 	b = binary.BigEndian.AppendUint64(b, uint64(max(p.applied, p.seen)))
 	b = binary.BigEndian.AppendUint64(b, uint64(p.start))
@@ -76,8 +77,7 @@ func (t *producers) encode(b []byte) []byte {
 	return b
 }
 
-// restore reads what State wrote; nil or empty is the state of an empty log.
-// It never panics.
+// restore decodes a blob from State. An empty blob is the state of an empty log. restore never panics.
 func (p *Partition) restore(b []byte) error {
 	if len(b) == 0 {
 		return nil
@@ -93,7 +93,7 @@ func (p *Partition) restore(b []byte) error {
 	for n := d.count(epochBytes); n > 0; n-- {
 		e := epochStart{ids.LeaderEpoch(d.u32()), ids.Offset(d.u64())}
 		if e.epoch <= last || e.start < 0 {
-			return fmt.Errorf("%w: epoch %d at %d after epoch %d", ErrCheckpoint, e.epoch, e.start, last)
+			return fmt.Errorf("%w: invalid epoch %d at offset %d after epoch %d", ErrCheckpoint, e.epoch, e.start, last)
 		}
 		last = e.epoch
 		p.epochs = append(p.epochs, e)
@@ -109,16 +109,16 @@ func (p *Partition) restore(b []byte) error {
 
 func openState(b []byte) (*decoder, error) {
 	if len(b) < stateHeader+12 || b[0] != stateVersion {
-		return nil, fmt.Errorf("%w: %d bytes, version %d", ErrCheckpoint, len(b), b[0])
+		return nil, fmt.Errorf("%w: too short or unknown version (%d bytes, version %d)", ErrCheckpoint, len(b), b[0])
 	}
 	body := b[:len(b)-4]
 	if crc32.Checksum(body, castagnoli) != binary.BigEndian.Uint32(b[len(body):]) {
-		return nil, fmt.Errorf("%w: checksum", ErrCheckpoint)
+		return nil, fmt.Errorf("%w: checksum mismatch", ErrCheckpoint)
 	}
 	return &decoder{b: body[1:]}, nil
 }
 
-// decode reads one producer and makes it the newest.
+// decode reads one producer and adds it as the most recently active.
 func (t *producers) decode(d *decoder) {
 	id, seen, epoch, n := ids.ProducerID(d.u64()), int64(d.u64()), int16(d.u16()), d.u8()
 	if _, known := t.slots[id]; known || id < 0 || epoch < 0 || n == 0 || n > rememberedBatches {
@@ -129,13 +129,14 @@ func (t *producers) decode(d *decoder) {
 	p := t.touch(id)
 	p.seenMS, p.epoch = seen, epoch
 	for ; n > 0; n-- {
-		m := batchMemo{base: ids.Offset(d.u64()), maxMS: int64(d.u64()), firstSeq: int32(d.u32()), delta: int32(d.u32())}
+		m := batchMemo{base: ids.Offset(d.u64()), maxMS: int64(d.u64()), firstSeq: int32(d.u32()),
+			delta: int32(d.u32())}
 		d.bad = d.bad || m.base < 0 || m.firstSeq < 0 || m.delta < 0
 		p.add(m)
 	}
 }
 
-// decoder reads fixed-size fields; after the end it gives zeros and notes it.
+// decoder reads fixed-size fields. Past the end of the data it sets short and returns zeros.
 type decoder struct {
 	b          []byte
 	short, bad bool
@@ -156,7 +157,7 @@ func (d *decoder) u16() uint16 { return binary.BigEndian.Uint16(d.take(2)) }
 func (d *decoder) u32() uint32 { return binary.BigEndian.Uint32(d.take(4)) }
 func (d *decoder) u64() uint64 { return binary.BigEndian.Uint64(d.take(8)) }
 
-// count reads a number of items of at least size bytes each.
+// count reads an item count and checks that the remaining data can hold that many items of at least size bytes.
 func (d *decoder) count(size int) int {
 	n := int(d.u32())
 	if n > len(d.b)/size {
@@ -166,9 +167,8 @@ func (d *decoder) count(size int) int {
 	return n
 }
 
-// Moved says that all entries up to and with upTo are in the cold tier, checkpointed:
-// reads of their batches go there from now on. Call it before the log lets the
-// entries go. Any goroutine may call.
+// Moved records that all entries up to and including upTo are checkpointed in the cold tier, so that their batches are
+// read from there. Call it before the entries are truncated from the log. It is safe for concurrent use.
 func (p *Partition) Moved(upTo ids.LogIndex) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -32,8 +32,8 @@ func someState(t testing.TB) (*fakeLog, []byte) {
 	return l, l.p.State()
 }
 
-// TestStateTwice restores a state whose entries are applied again only in part:
-// the state taken then still is the one of the entry it had seen.
+// TestStateTwice restores a state and replays only some of its entries. State must still return the state as of the
+// seen index.
 func TestStateTwice(t *testing.T) {
 	l, state := someState(t)
 	for n := range len(l.entries) + 1 {
@@ -45,10 +45,11 @@ func TestStateTwice(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := p.State(); !bytes.Equal(got, state) {
-			t.Fatalf("after %d entries again:\n%x, want\n%x", n, got, state)
+			t.Fatalf("after %d replayed entries:\n%x, want\n%x", n, got, state)
 		}
-		if o := p.Offsets(); o.LogStart > o.HighWatermark || o.LastStable > o.HighWatermark || o.HighWatermark > o.LogEnd {
-			t.Fatalf("after %d entries again: %+v", n, o)
+		if o := p.Offsets(); o.LogStart > o.HighWatermark || o.LastStable > o.HighWatermark ||
+			o.HighWatermark > o.LogEnd {
+			t.Fatalf("after %d replayed entries: %+v", n, o)
 		}
 	}
 }
@@ -69,7 +70,7 @@ func TestHeadsSuffice(t *testing.T) {
 	}
 }
 
-// startsAt is the cold tier whose oldest files were deleted.
+// startsAt is a cold tier whose oldest files were deleted.
 type startsAt struct {
 	*model
 	start ids.Offset
@@ -77,9 +78,8 @@ type startsAt struct {
 
 func (c startsAt) Start() ids.Offset { return c.start }
 
-// TestStartOfFiles: files were deleted after the state beside them was taken, and
-// the node stopped. Until the command that moved the log start is applied again
-// no reader may be sent to deleted offsets.
+// TestStartOfFiles restarts a partition whose files were deleted after its state was saved. Until the command that
+// advanced the log start is replayed, no reader may be directed to deleted offsets.
 func TestStartOfFiles(t *testing.T) {
 	l := newFakeLog(t, Config{})
 	l.lead()
@@ -106,7 +106,7 @@ func TestStartOfFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(p.State(), l.p.State()) {
-		t.Error("the command applied again gives another state")
+		t.Error("replaying the command changed the state")
 	}
 }
 
@@ -157,8 +157,7 @@ func TestConfig(t *testing.T) {
 	}
 }
 
-// racedLog moves everything to the cold tier within the first reads of the log, which were
-// planned before.
+// racedLog moves all entries to the cold tier during the first reads of the log, after those reads were planned.
 type racedLog struct {
 	movingLog
 	p    *Partition

@@ -21,8 +21,8 @@ const (
 	CodecZstd
 )
 
-// CodecOf gives the codec of a topic's compression.type; ok false for
-// "producer" and anything unknown: batches stay as they are.
+// CodecOf returns the codec for a topic's compression.type. ok is false for "producer" and for unknown values, which
+// leave batches unchanged.
 func CodecOf(compressionType string) (c Codec, ok bool) {
 	switch compressionType {
 	case "uncompressed":
@@ -39,7 +39,7 @@ func CodecOf(compressionType string) (c Codec, ok bool) {
 	return 0, false
 }
 
-// compress appends src in codec's form to dst; see rank for level.
+// compress appends src, compressed with codec, to dst. See rank for the meaning of level.
 func compress(dst []byte, codec Codec, level int, src []byte) ([]byte, error) {
 	switch codec {
 	case CodecNone:
@@ -52,7 +52,7 @@ func compress(dst []byte, codec Codec, level int, src []byte) ([]byte, error) {
 		if all, ok := w.(*zstd.Encoder); ok {
 			return all.EncodeAll(src, dst), nil
 		}
-		return drain(dst, w.(streamWriter), src)
+		return encodeStream(dst, w.(streamWriter), src)
 	}
 	return nil, fmt.Errorf("%w: unknown codec %d", ErrInvalidBatch, codec)
 }
@@ -63,8 +63,8 @@ type streamWriter interface {
 	Reset(io.Writer)
 }
 
-// drain runs src through a stream encoder.
-func drain(dst []byte, w streamWriter, src []byte) ([]byte, error) {
+// encodeStream compresses src with a stream encoder and appends the result to dst.
+func encodeStream(dst []byte, w streamWriter, src []byte) ([]byte, error) {
 	buf := bytes.NewBuffer(dst)
 	w.Reset(buf)
 	if _, err := w.Write(src); err != nil {

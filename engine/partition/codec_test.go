@@ -17,7 +17,8 @@ import (
 	"dyno/engine/ids"
 )
 
-var codecs = map[Codec]string{CodecNone: "uncompressed", CodecGzip: "gzip", CodecSnappy: "snappy", CodecLZ4: "lz4", CodecZstd: "zstd"}
+var codecs = map[Codec]string{CodecNone: "uncompressed", CodecGzip: "gzip", CodecSnappy: "snappy", CodecLZ4: "lz4",
+	CodecZstd: "zstd"}
 
 func TestCodecOf(t *testing.T) {
 	for c, name := range codecs {
@@ -36,7 +37,8 @@ func TestCodecOf(t *testing.T) {
 func consume(t testing.TB, b []byte) []*kgo.Record {
 	t.Helper()
 	rp := &kmsg.FetchResponseTopicPartition{Partition: 0, HighWatermark: 1 << 40, RecordBatches: b}
-	fp, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Topic: "t", Partition: 0, Offset: int64(baseOffset(b))},
+	fp, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Topic: "t", Partition: 0,
+		Offset: int64(baseOffset(b))},
 		rp, kgo.DefaultDecompressor(), nil)
 	if fp.Err != nil {
 		t.Fatal(fp.Err)
@@ -44,8 +46,7 @@ func consume(t testing.TB, b []byte) []*kgo.Record {
 	return fp.Records
 }
 
-// TestRecompress takes batches of several sizes through all pairs of codecs and
-// reads each with kgo.
+// TestRecompress converts batches of several sizes between all pairs of codecs and reads each result with kgo.
 func TestRecompress(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for _, size := range []int{1, 100, 40 << 10, 200 << 10} {
@@ -89,8 +90,10 @@ func checkRecords(t *testing.T, got []*kgo.Record, s shape, base int64, epoch in
 		t.Fatalf("%d records, want %d", len(got), len(s.recs))
 	}
 	for i, r := range got {
-		if r.Offset != base+int64(i) || r.LeaderEpoch != epoch || string(r.Value) != s.recs[i].value || r.Timestamp.UnixMilli() != s.recs[i].ms {
-			t.Fatalf("record %d: offset %d epoch %d time %v, %d bytes", i, r.Offset, r.LeaderEpoch, r.Timestamp, len(r.Value))
+		if r.Offset != base+int64(i) || r.LeaderEpoch != epoch || string(r.Value) != s.recs[i].value ||
+			r.Timestamp.UnixMilli() != s.recs[i].ms {
+			t.Fatalf("record %d: offset %d epoch %d time %v, %d bytes",
+				i, r.Offset, r.LeaderEpoch, r.Timestamp, len(r.Value))
 		}
 	}
 }
@@ -103,7 +106,7 @@ func TestRecompressSame(t *testing.T) {
 	}
 }
 
-// TestRecompressRefuses meets records that are not what the header says.
+// TestRecompressRefuses checks that records that do not match the header are rejected.
 func TestRecompressRefuses(t *testing.T) {
 	s := plain(3)
 	for c := CodecGzip; c <= CodecZstd; c++ {
@@ -123,7 +126,7 @@ func TestRecompressRefuses(t *testing.T) {
 	}
 }
 
-// TestBomb bounds what a small batch can inflate to.
+// TestBomb checks that the decompressed size of a small batch is bounded.
 func TestBomb(t *testing.T) {
 	zeros := make([]byte, recompressBytesMax+1)
 	for c := CodecGzip; c <= CodecZstd; c++ {
@@ -142,7 +145,7 @@ func TestBomb(t *testing.T) {
 	}
 }
 
-// TestBareSnappy reads what clients without xerial's stream send.
+// TestBareSnappy reads raw snappy blocks without xerial framing.
 func TestBareSnappy(t *testing.T) {
 	s := plain(5)
 	b := append(s.encode()[:headerBytes], s2.EncodeSnappy(nil, rawRecords(s.recs))...)
@@ -156,10 +159,11 @@ func TestBareSnappy(t *testing.T) {
 	}
 }
 
-// TestRealClient takes the batches that kgo's producer really sends, in all
-// codecs, through ParseBatch, Stamp and Apply, and reads them with kgo.
+// TestRealClient passes batches captured from kgo's producer, in all codecs, through ParseBatch, Stamp and Apply, and
+// reads them with kgo.
 func TestRealClient(t *testing.T) {
-	for _, codec := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()} {
+	for _, codec := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(),
+		kgo.Lz4Compression(), kgo.ZstdCompression()} {
 		batches := capture(t, codec)
 		l := newFakeLog(t, Config{})
 		l.lead()
@@ -195,7 +199,7 @@ const clientRecords = 100
 func value(i int) string     { return fmt.Sprint(i, strings.Repeat(" value", i)) }
 func clientTime(i int) int64 { return 1_700_000_000_000 + int64(i) }
 
-// capture gives the batches of a kgo producer, in order.
+// capture returns the batches that a kgo producer sends, in order.
 func capture(t *testing.T, codec kgo.CompressionCodec) (batches [][]byte) {
 	t.Helper()
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
@@ -210,7 +214,7 @@ func capture(t *testing.T, codec kgo.CompressionCodec) (batches [][]byte) {
 				batches = append(batches, bytes.Clone(rp.Records))
 			}
 		}
-		return nil, nil, false // kfake answers
+		return nil, nil, false // let kfake handle the request
 	})
 	cl, err := kgo.NewClient(kgo.SeedBrokers(cluster.ListenAddrs()...), kgo.DefaultProduceTopic("t"),
 		kgo.ProducerBatchCompression(codec), kgo.ProducerBatchMaxBytes(4096), kgo.ProducerLinger(0))

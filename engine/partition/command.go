@@ -14,30 +14,29 @@ import (
 //	kind 1, version 1: body = log start offset, 8 bytes big-endian
 //	kind 2, version 1: body = the leader's clock in ms, 8 bytes big-endian
 //
-// A replica that meets a kind or version it does not know stops: to skip it
-// would let replicas of two releases diverge.
+// A replica that encounters an unknown kind or version stops, because skipping the command would let replicas of
+// different releases diverge.
 const (
 	commandBit   = 0x80
 	kindLogStart = 1
 	kindClock    = 2
 
 	commandVersion = 1
-	commandBytes   = 10 // of both kinds
+	commandBytes   = 10 // size of a command of either kind
 )
 
-// isCommand says whether an entry's non-empty data is a command.
+// isCommand reports whether an entry's non-empty data is a command.
 func isCommand(data []byte) bool { return data[0]&commandBit != 0 }
 
-// LogStartCommand encodes the proposal that moves the log start to offset, for
-// DeleteRecords and retention: it is proposed by the leader like a batch (with
-// any Waiter), so that all replicas agree. Stamp refuses an offset above the
-// high watermark with ErrOffsetOutOfRange; one below the log start is a no-op.
+// LogStartCommand encodes a command that advances the log start to offset, for DeleteRecords and retention. The leader
+// proposes it like a batch (with any Waiter), so that all replicas agree. Stamp rejects an offset above the high
+// watermark with ErrOffsetOutOfRange. An offset below the log start has no effect.
 func LogStartCommand(offset ids.Offset) []byte {
 	return encodeCommand(kindLogStart, uint64(offset))
 }
 
-// ClockCommand encodes the proposal that states the leader's wall clock: what
-// forgets idle producers on all replicas alike. See Housekeep.
+// ClockCommand encodes a command that carries the leader's wall clock time, so that all replicas expire idle producers
+// identically. See Housekeep.
 func ClockCommand(nowMS int64) []byte { return encodeCommand(kindClock, uint64(nowMS)) }
 
 func encodeCommand(kind uint8, value uint64) []byte {
@@ -55,14 +54,14 @@ type command struct {
 // parseCommand decodes data; it never panics. Errors: ErrInvalidBatch.
 func parseCommand(data []byte) (command, error) {
 	if len(data) != commandBytes || data[0]&commandBit == 0 {
-		return command{}, fmt.Errorf("%w: %d bytes are no command", ErrInvalidBatch, len(data))
+		return command{}, fmt.Errorf("%w: entry of %d bytes is not a command", ErrInvalidBatch, len(data))
 	}
 	c := command{kind: data[0] &^ commandBit, value: int64(binary.BigEndian.Uint64(data[2:]))}
 	if c.kind != kindLogStart && c.kind != kindClock || data[1] != commandVersion {
-		return command{}, fmt.Errorf("%w: command %d version %d is not known", ErrInvalidBatch, c.kind, data[1])
+		return command{}, fmt.Errorf("%w: unknown command %d version %d", ErrInvalidBatch, c.kind, data[1])
 	}
 	if c.value < 0 {
-		return command{}, fmt.Errorf("%w: command %d with %d", ErrInvalidBatch, c.kind, c.value)
+		return command{}, fmt.Errorf("%w: command %d has negative value %d", ErrInvalidBatch, c.kind, c.value)
 	}
 	return c, nil
 }

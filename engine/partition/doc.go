@@ -1,37 +1,31 @@
-// Package partition gives a replicated log the meaning of a Kafka partition:
-// offsets, high watermark, leader epochs, idempotent producers, log start and
-// retention. A Partition is the state machine that a replica drives, and what
-// the protocol front reads.
+// Package partition implements a Kafka partition on top of a replicated log: offsets, high watermark, leader epochs,
+// idempotent producers, log start and retention. A Partition is the state machine that a replica drives and that the
+// Kafka layer reads.
 //
-// It does not decide leadership, replicate, write files, keep clocks or start
-// goroutines; it takes no batch apart beyond its header, save for look-ups by
-// timestamp and Recompress.
+// The package does not elect leaders, replicate, write files, read the clock or start goroutines. It looks beyond a
+// batch's header only to validate its records, to look up timestamps and to recompress.
 //
 // # Duties of the caller, in order
 //
-//  1. New with the cold tier (files) and the state of its last checkpoint; Attach with the reader
-//     of the log; hand the Partition to the replica as its StateMachine with
-//     Applied as the index to go on from.
-//  2. For each produced batch: ParseBatch, where the topic demands it Recompress
-//     and SetAppendTime, then an Append with Data, Wait and Reply set; Bind it
-//     and propose what Bind returns. Also with acks=0 the Append is its own
-//     Waiter: Stamp finds the way back from the proposal by p.Waiter.(*Append),
-//     which costs no allocation and no table. Tell Refused of each batch that
-//     was refused, by whichever part.
-//  3. For a log start or clock, propose the encoded command with any Waiter.
-//  4. To move entries to the cold tier: write them there, take State, checkpoint both,
-//     Moved, and only then let the log drop them.
-//  5. Every few minutes on the leader: Housekeep, and propose what it returns.
+//  1. Call New with the cold tier and the state of its last checkpoint, then Attach with a reader for the log. Pass the
+//     Partition to the replica as its StateMachine, with Applied as the index to resume from.
+//  2. For each produced batch, call ParseBatch and, if the topic requires it, Recompress and SetAppendTime. Fill in an
+//     Append with Data, Wait and Reply, and propose the result of Bind. The Append is its own Waiter even with acks=0:
+//     Stamp gets from the proposal to the Append through p.Waiter.(*Append), which needs no allocation or lookup table.
+//     Call Refused for every rejected batch, whichever component rejected it.
+//  3. To change the log start or the clock, propose the encoded command with any Waiter.
+//  4. To move entries to the cold tier, write them there, call State, checkpoint the entries with that state, and call
+//     Moved. Only then may the log drop the entries.
+//  5. Every few minutes on the leader, call Housekeep and propose the commands it returns.
 //
-// Stamp, Unstamp, Lead, Follow, Apply and Applied belong to the group's worker.
-// Everything else may be called from any goroutine, and only Read, ByTime, MaxTime
-// and Housekeep may read the disk, with no lock held.
+// Only the group's worker may call Stamp, Unstamp, Lead, Follow, Apply and Applied. All other methods may be called
+// from any goroutine. Only Read, ByTime, MaxTime and Housekeep may read the disk, and they hold no lock while doing so.
 //
-// # What it costs to check a batch
+// # Cost of validating a batch
 //
-// The connection's reader pays for it, at most as many compressed ones at a time as there are
-// processors. JSON lines of 1,000 bytes on a Xeon of 2 GHz that had other work, the best of
-// eight runs of go test -run '^$' -bench Check -count 8 ./engine/partition, in µs:
+// Validation runs on the connection's reader goroutine, with at most one compressed batch per processor at a time. The
+// table shows microseconds per batch of 1,000-byte JSON lines on a 2 GHz Xeon that had other load. Each figure is the
+// best of eight runs of go test -run '^$' -bench Check -count 8 ./engine/partition.
 //
 //	records        16 KiB    1 MiB
 //	uncompressed        3      160
@@ -40,20 +34,20 @@
 //	zstd               93    9,200
 //	gzip              310   14,000
 //
-// Memory follows the data: a decoder gets 1 MiB (lz4 a block, up to 4 MiB) for the asking, and more
-// only for records that are there, up to a window of 128 MiB and 256 MiB of records in all.
+// Memory use depends on the actual data, not on the sizes that headers claim. A decoder initially gets 1 MiB (for lz4,
+// one block of up to 4 MiB). It gets more only as records are decoded, up to a window of 128 MiB and 256 MiB of records
+// in total.
 //
 // # Invariants
 //
-//   - Offsets are dense: a batch begins where the one before it ends, whatever
-//     entries without records lie between. Apply checks it.
-//   - LogStart <= LastStable <= HighWatermark <= LogEnd, as shown by Offsets.
-//   - What Apply builds (producers, epochs, log start, index) depends on the
-//     entries alone, so it is the same on every replica. Only what is stamped
-//     and not applied belongs to one leader, and it can be dropped without trace.
-//   - Below the first offset of the hot index batches are read from the cold tier, from it
-//     on by log index; Moved shifts the border, and a reader that looked before
-//     the shift and reads after it looks again.
+//   - Offsets are dense: each batch begins where the previous one ends, regardless of any entries without records in
+//     between. Apply checks this.
+//   - Offsets always returns LogStart <= LastStable <= HighWatermark <= LogEnd.
+//   - The state that Apply builds (producers, epochs, log start, index) depends only on the entries, so it is the same
+//     on every replica. Only the state of stamped but unapplied batches is specific to a leader, and it can be dropped
+//     completely.
+//   - Batches below the first offset of the hot index are read from the cold tier; later batches are read from the log
+//     by index. Moved advances this boundary, and a read that races with Moved repeats its lookup.
 //
 // Read next: machine.go (the life of a batch), pending.go (why rollback is
 // exact), checkpoint.go (why a restart converges).

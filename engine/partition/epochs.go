@@ -6,18 +6,17 @@ import (
 	"dyno/engine/ids"
 )
 
-// epochStart says at which offset a leader epoch begins.
+// epochStart is the offset at which a leader epoch begins.
 type epochStart struct {
 	epoch ids.LeaderEpoch
 	start ids.Offset
 }
 
-// epochs is the leader-epoch table, by rising epoch and rising start; an epoch
-// without records is dropped by the next one. Source: KIP-101 and Kafka's
-// LeaderEpochFileCache.
+// epochs is the leader epoch table, in ascending order of epoch and start. An epoch without records is dropped when the
+// next one begins. Source: KIP-101 and Kafka's LeaderEpochFileCache.
 type epochs []epochStart
 
-// latest is the newest epoch, -1 if none.
+// latest returns the newest epoch, or -1 if there is none.
 func (t epochs) latest() ids.LeaderEpoch {
 	if len(t) == 0 {
 		return -1
@@ -25,7 +24,7 @@ func (t epochs) latest() ids.LeaderEpoch {
 	return t[len(t)-1].epoch
 }
 
-// assign opens epoch at start, unless it is open already.
+// assign records that epoch begins at start, unless it is not newer than the latest epoch.
 func (t *epochs) assign(epoch ids.LeaderEpoch, start ids.Offset) {
 	if epoch <= t.latest() {
 		return
@@ -37,7 +36,7 @@ func (t *epochs) assign(epoch ids.LeaderEpoch, start ids.Offset) {
 	*t = append((*t)[:keep], epochStart{epoch, start})
 }
 
-// cut drops what lies below the log start; the epoch that holds it begins there.
+// cut drops the epochs that end at or below the log start, and makes the first remaining epoch begin there.
 func (t *epochs) cut(start ids.Offset) {
 	i := 0
 	for i+1 < len(*t) && (*t)[i+1].start <= start {
@@ -51,9 +50,8 @@ func (t *epochs) cut(start ids.Offset) {
 	}
 }
 
-// end answers OffsetForLeaderEpoch. Source: LeaderEpochFileCache.endOffsetFor:
-// the latest epoch ends at the log end; an epoch beyond it is unknown; one
-// below the table ends where the table begins.
+// end implements OffsetForLeaderEpoch. The latest epoch ends at the log end, a newer epoch is unknown, and an epoch
+// older than the table ends where the table begins. Source: LeaderEpochFileCache.endOffsetFor.
 func (t epochs) end(epoch ids.LeaderEpoch, logEnd ids.Offset) EpochEnd {
 	if len(t) == 0 || epoch < 0 || epoch > t.latest() {
 		return EpochEnd{Epoch: -1, End: -1}
@@ -61,7 +59,9 @@ func (t epochs) end(epoch ids.LeaderEpoch, logEnd ids.Offset) EpochEnd {
 	if epoch == t.latest() {
 		return EpochEnd{Epoch: epoch, End: logEnd}
 	}
-	i, _ := slices.BinarySearchFunc(t, epoch+1, func(e epochStart, x ids.LeaderEpoch) int { return int(e.epoch) - int(x) })
+	i, _ := slices.BinarySearchFunc(t, epoch+1, func(e epochStart, x ids.LeaderEpoch) int {
+		return int(e.epoch) - int(x)
+	})
 	if i == 0 {
 		return EpochEnd{Epoch: epoch, End: t[0].start}
 	}

@@ -73,17 +73,17 @@ func (s shape) encode() []byte {
 	return b
 }
 
-// reCRC sets the checksum a changed batch needs.
+// reCRC recomputes the checksum of a modified batch.
 func reCRC(b []byte) {
 	binary.BigEndian.PutUint32(b[posCRC:], crc32.Checksum(b[posAttrs:], crc32.MakeTable(crc32.Castagnoli)))
 }
 
-// outcome counts the answers to an Append.
+// outcome counts the replies to an Append.
 type outcome struct{ answers int }
 
 func (o *outcome) Appended(*Append) { o.answers++ }
 
-// newAppend wraps a batch as the front does.
+// newAppend wraps a batch as the Kafka layer does.
 func newAppend(t interface{ Fatalf(string, ...any) }, data []byte) *Append {
 	in, err := ParseBatch(data)
 	if err != nil {
@@ -95,7 +95,7 @@ func newAppend(t interface{ Fatalf(string, ...any) }, data []byte) *Append {
 	return a
 }
 
-// fakeLog is a log of one voter: everything stamped can be committed at once.
+// fakeLog is a log with a single voter, so every stamped proposal can be committed immediately.
 type fakeLog struct {
 	t       testing.TB
 	p       *Partition
@@ -141,7 +141,7 @@ func (l *fakeLog) apply(e replica.Entry) {
 	}
 }
 
-// stamp hands a batch in; it is kept until commit.
+// stamp stamps a batch and keeps it until commit.
 func (l *fakeLog) stamp(a *Append) error {
 	err := answered(a, l.p.Stamp(l.term, 0, &a.Proposal))
 	if err == nil {
@@ -150,7 +150,7 @@ func (l *fakeLog) stamp(a *Append) error {
 	return err
 }
 
-// commit applies the n oldest stamped proposals and answers them.
+// commit applies the n oldest stamped proposals and notifies their waiters.
 func (l *fakeLog) commit(n int) {
 	for _, pr := range l.stamped[:n] {
 		l.apply(replica.Entry{Term: l.term, Data: pr.Data})
@@ -182,8 +182,8 @@ func (l *fakeLog) put(s shape) *Append {
 	return a
 }
 
-// answered does what the replica does with a duplicate of what is applied: its waiter is
-// answered without the state machine.
+// answered mimics the replica's handling of a duplicate of an applied batch: it notifies the waiter without involving
+// the state machine.
 func answered(a *Append, err error) error {
 	if err == replica.ErrAgain {
 		a.Proposed(&a.Proposal, nil)

@@ -7,41 +7,40 @@ import (
 	"dyno/engine/ids"
 )
 
-// hotBatch locates one applied batch relative to its chunk: 24 bytes each.
+// hotBatch locates one applied batch relative to its chunk. It takes 24 bytes.
 type hotBatch struct {
 	offset uint32 // base offset
 	index  uint32 // log index
-	end    uint32 // bytes of the chunk's batches up to and with this one
-	maxMS  int64  // its largest timestamp
+	end    uint32 // cumulative size of the chunk's batches, including this one
+	maxMS  int64  // largest timestamp of the batch
 }
 
 const chunkBatches = 512
 
-// hotChunk is up to chunkBatches batches in a row.
+// hotChunk holds up to chunkBatches consecutive batches.
 type hotChunk struct {
-	offset  ids.Offset // of the first batch
+	offset  ids.Offset // base offset of the first batch
 	index   ids.LogIndex
-	before  int64 // bytes of all batches before the chunk, counted from the first ever
+	before  int64 // total size of all batches ever added before this chunk
 	maxMS   int64
 	batches []hotBatch
 }
 
-// hotIndex finds the applied batches that are not in the cold tier by offset: where each
-// begins, at which log index, how large it is and how new. Chunked, so that it
-// grows without copying and shrinks from the front. A batch ends where the
-// next begins, the last one at end: offsets are dense.
+// hotIndex indexes, by offset, the applied batches that are not in the cold tier. It stores the base offset, log index,
+// size and largest timestamp of each batch. It is split into chunks, so that it grows without copying and shrinks from
+// the front. Offsets are dense, so each batch ends where the next begins, and the last one at end.
 type hotIndex struct {
 	chunks []*hotChunk
-	end    ids.Offset // after the last batch
-	bytes  int64      // of all batches ever added
+	end    ids.Offset // offset after the last batch
+	bytes  int64      // total size of all batches ever added
 }
 
-// add appends a batch; base must be end.
+// add appends a batch; base must equal x.end.
 func (x *hotIndex) add(index ids.LogIndex, base, end ids.Offset, bytes int, maxMS int64) {
 	c := x.tail()
 	if c == nil || !c.fits(index, base, x.bytes+int64(bytes)) {
 		c = &hotChunk{offset: base, index: index, before: x.bytes, maxMS: math.MinInt64}
-		if len(x.chunks) > 0 { // a busy partition: the chunk will be filled
+		if len(x.chunks) > 0 { // a busy partition will fill the chunk, so preallocate it
 			c.batches = make([]hotBatch, 0, chunkBatches)
 		}
 		x.chunks = append(x.chunks, c)
@@ -60,16 +59,16 @@ func (x *hotIndex) tail() *hotChunk {
 	return x.chunks[len(x.chunks)-1]
 }
 
-// fits says whether the differences to the chunk's start fit their fields.
+// fits reports whether the chunk has a free slot and the batch's relative values fit into 32 bits.
 func (c *hotChunk) fits(index ids.LogIndex, base ids.Offset, bytes int64) bool {
 	return len(c.batches) < chunkBatches && base-c.offset <= math.MaxUint32 &&
 		index-c.index <= math.MaxUint32 && bytes-c.before <= math.MaxUint32
 }
 
-// hotPos names a batch: its chunk and its place there.
+// hotPos identifies a batch by its chunk and its position in that chunk.
 type hotPos struct{ chunk, batch int }
 
-// first is the offset where the index begins; end if it is empty.
+// first returns the first offset of the index, or end if the index is empty.
 func (x *hotIndex) first() ids.Offset {
 	if len(x.chunks) == 0 {
 		return x.end
@@ -77,19 +76,19 @@ func (x *hotIndex) first() ids.Offset {
 	return x.chunks[0].offset
 }
 
-// find gives the batch that holds offset; first() <= offset < end must hold.
+// find returns the batch that contains offset, which must be in [first(), end).
 func (x *hotIndex) find(offset ids.Offset) hotPos {
 	c := sort.Search(len(x.chunks), func(i int) bool { return x.chunks[i].offset > offset }) - 1
 	return hotPos{c, x.chunks[c].find(uint32(min(offset-x.chunks[c].offset, math.MaxUint32)))}
 }
 
-// find gives the last batch at or below the relative offset.
+// find returns the last batch that begins at or below the relative offset.
 func (c *hotChunk) find(rel uint32) int {
 	return sort.Search(len(c.batches), func(i int) bool { return c.batches[i].offset > rel }) - 1
 }
 
-// within gives the last batch from at on, below limit, such that the batches
-// from at to it have at most maxBytes; ok false if not even the first fits.
+// within returns the last batch of the longest range that starts at at, stays below offset limit and totals at most
+// maxBytes. ok is false if even the first batch does not fit.
 func (x *hotIndex) within(at hotPos, limit ids.Offset, maxBytes int64) (last hotPos, ok bool) {
 	top := x.start(at) + maxBytes
 	for last = at; ; {
@@ -105,7 +104,7 @@ func (x *hotIndex) within(at hotPos, limit ids.Offset, maxBytes int64) (last hot
 	}
 }
 
-// back steps one batch back from p; ok false if that is before at.
+// back returns the batch before p, or false if p equals at.
 func (x *hotIndex) back(p, at hotPos) (hotPos, bool) {
 	if p == at {
 		return at, false
@@ -116,7 +115,7 @@ func (x *hotIndex) back(p, at hotPos) (hotPos, bool) {
 	return hotPos{p.chunk - 1, len(x.chunks[p.chunk-1].batches) - 1}, true
 }
 
-// start is the number of bytes before a batch.
+// start returns the total size of all batches before p.
 func (x *hotIndex) start(p hotPos) int64 {
 	c := x.chunks[p.chunk]
 	if p.batch == 0 {
@@ -125,7 +124,7 @@ func (x *hotIndex) start(p hotPos) int64 {
 	return c.before + int64(c.batches[p.batch-1].end)
 }
 
-// size is the number of bytes of a batch.
+// size returns the size of the batch at p.
 func (x *hotIndex) size(p hotPos) int64 {
 	c := x.chunks[p.chunk]
 	return c.before + int64(c.batches[p.batch].end) - x.start(p)
@@ -141,7 +140,7 @@ func (x *hotIndex) offset(p hotPos) ids.Offset {
 	return c.offset + ids.Offset(c.batches[p.batch].offset)
 }
 
-// byTime gives the first batch from at on whose largest timestamp is at least ms.
+// byTime returns the first batch at or after at whose largest timestamp is at least ms.
 func (x *hotIndex) byTime(at hotPos, ms int64) (hotPos, bool) {
 	for ; at.chunk < len(x.chunks); at = (hotPos{at.chunk + 1, 0}) {
 		c := x.chunks[at.chunk]
@@ -157,7 +156,7 @@ func (x *hotIndex) byTime(at hotPos, ms int64) (hotPos, bool) {
 	return hotPos{}, false
 }
 
-// largest is the largest timestamp from at on.
+// largest returns the largest timestamp of the batches at or after at.
 func (x *hotIndex) largest(at hotPos) int64 {
 	best := int64(math.MinInt64)
 	for ; at.chunk < len(x.chunks); at = (hotPos{at.chunk + 1, 0}) {
@@ -173,7 +172,7 @@ func (x *hotIndex) largest(at hotPos) int64 {
 	return best
 }
 
-// drop forgets all batches at log indexes up to and with upTo.
+// drop removes all batches with a log index up to and including upTo.
 func (x *hotIndex) drop(upTo ids.LogIndex) {
 	n := sort.Search(len(x.chunks), func(i int) bool { return x.chunks[i].index > upTo })
 	if n == 0 {
@@ -188,7 +187,7 @@ func (x *hotIndex) drop(upTo ids.LogIndex) {
 	x.chunks = append([]*hotChunk(nil), x.chunks[n:]...)
 }
 
-// cut forgets the batches that end at or below the log start.
+// cut removes the batches that end at or below the log start.
 func (x *hotIndex) cut(start ids.Offset) {
 	switch {
 	case start >= x.end:
@@ -198,14 +197,15 @@ func (x *hotIndex) cut(start ids.Offset) {
 	}
 }
 
-// from is the chunk without its first k batches.
+// from returns a copy of the chunk without its first k batches.
 func (c *hotChunk) from(k int) *hotChunk {
 	z, before := c.batches[k], c.batches[k-1].end
 	d := &hotChunk{offset: c.offset + ids.Offset(z.offset), index: c.index + ids.LogIndex(z.index),
 		before: c.before + int64(before), maxMS: math.MinInt64, batches: make([]hotBatch, 0, cap(c.batches))}
 	for _, b := range c.batches[k:] {
 		d.maxMS = max(d.maxMS, b.maxMS)
-		d.batches = append(d.batches, hotBatch{offset: b.offset - z.offset, index: b.index - z.index, end: b.end - before, maxMS: b.maxMS})
+		d.batches = append(d.batches,
+			hotBatch{offset: b.offset - z.offset, index: b.index - z.index, end: b.end - before, maxMS: b.maxMS})
 	}
 	return d
 }

@@ -21,8 +21,8 @@ type plainBatch struct {
 	bytes, ms int64
 }
 
-// TestHotIndex compares the chunks with a plain list; steps are sometimes huge,
-// so that differences do not fit a chunk.
+// TestHotIndex compares the chunked index with a plain list. Some steps are huge, so that relative values overflow a
+// chunk's fields.
 func TestHotIndex(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		x, w := hotIndex{}, plainIndex{}
@@ -84,7 +84,8 @@ func (w *plainIndex) check(rt *rapid.T, x *hotIndex) {
 	b := w.batches[i]
 	at := x.find(b.base + (b.end-b.base-1)/2)
 	if x.offset(at) != b.base || x.index(at) != b.index || x.size(at) != b.bytes {
-		rt.Fatalf("offset %d found at %d, index %d, %d bytes; want %+v", b.base, x.offset(at), x.index(at), x.size(at), b)
+		rt.Fatalf("offset %d found at %d, index %d, %d bytes; want %+v",
+			b.base, x.offset(at), x.index(at), x.size(at), b)
 	}
 	w.checkWithin(rt, x, at, i)
 	ms := rapid.Int64Range(-1, 2001).Draw(rt, "ms")
@@ -115,6 +116,7 @@ func (w *plainIndex) checkWithin(rt *rapid.T, x *hotIndex, at hotPos, i int) {
 		k++
 	}
 	if ok != (k > i) || ok && x.offset(last) != w.batches[k-1].base {
-		rt.Fatalf("within %d bytes and offset %d from batch %d: %+v, %v; want up to batch %d", budget, limit, i, last, ok, k)
+		rt.Fatalf("within %d bytes and offset %d from batch %d: %+v, %v; want up to batch %d",
+			budget, limit, i, last, ok, k)
 	}
 }

@@ -15,34 +15,32 @@ import (
 )
 
 const (
-	// recompressBytesMax bounds the records that Recompress holds in memory.
+	// recompressBytesMax bounds the decompressed size of the records that Recompress holds in memory.
 	recompressBytesMax = 64 << 20
-	// inflatedBytesMax bounds the records of one batch that are read as a stream.
+	// inflatedBytesMax bounds the decompressed size of a batch that is read as a stream.
 	inflatedBytesMax = 256 << 20
-	// windowBytesMax is the most that a batch may ask its readers to keep, a window of
-	// zstd or a block of snappy: what zstd's level 22 uses, and the most that its own decoder
-	// allows by default.
+	// windowBytesMax is the largest zstd window or snappy block that a batch may require. It is the window of zstd
+	// level 22, and the default limit of zstd's reference decoder.
 	windowBytesMax = 128 << 20
-	// grantedBytes is the memory that a decoder gets at once. It gets more only as data
-	// arrives: see inflateZstd and snappyBytes.
-	grantedBytes = 1 << 20
-	zstdBlockMax = 128 << 10 // RFC 8878, 3.1.1.2.4
+	// initialDecoderBytes is the memory that a decoder gets up front. It gets more only as data is decoded; see
+	// inflateZstd and snappyBytes.
+	initialDecoderBytes = 1 << 20
+	zstdBlockMax        = 128 << 10 // RFC 8878, 3.1.1.2.4
 	// pooledBytesMax bounds the buffer that a decoder in a pool may keep.
 	pooledBytesMax = 4 << 20
 )
 
-// Decoders are costly to make, so they are kept: each with its window.
+// Decoders are expensive to create, so they are pooled together with their windows.
 var (
 	gzipReaders  = sync.Pool{New: func() any { return new(gzip.Reader) }}
 	lz4Readers   = sync.Pool{New: func() any { return lz4.NewReader(nil) }}
-	zstdReaders  = sync.Pool{New: func() any { return newZstdReader(grantedBytes) }}
+	zstdReaders  = sync.Pool{New: func() any { return newZstdReader(initialDecoderBytes) }}
 	snappyBlocks = sync.Pool{New: func() any { return new([]byte) }}
 )
 
-// inflate lets use read src, decompressed, as a stream, which ends in an error
-// beyond limit bytes. Memory follows what is decoded, not what a header claims of
-// it. use may be called again, to read from the beginning. Errors: those of use;
-// ErrInvalidBatch where src does not decompress, ErrBatchTooLarge.
+// inflate calls use with a reader for the decompressed content of src. The reader fails after limit bytes. Memory use
+// depends on the decoded data, not on the sizes that headers claim. use may be called again, with a reader that starts
+// over. Errors: those returned by use, ErrInvalidBatch if src cannot be decompressed, and ErrBatchTooLarge.
 func inflate(codec Codec, src []byte, limit int64, use func(io.Reader) error) error {
 	in := bytes.NewReader(src)
 	defer in.Reset(nil) // the pooled reader does not keep src
@@ -71,8 +69,8 @@ func inflate(codec Codec, src []byte, limit int64, use func(io.Reader) error) er
 	return fmt.Errorf("%w: unknown codec %d", ErrInvalidBatch, codec)
 }
 
-// inflated is a decoder's output: it fails, rather than ends, when more than left
-// bytes come, and keeps the first error.
+// inflated wraps a decoder. It returns an error, not io.EOF, if the output exceeds left bytes, and it keeps the first
+// error.
 type inflated struct {
 	r    io.Reader
 	left int64
@@ -84,52 +82,54 @@ func (s *inflated) Read(p []byte) (int, error) {
 		return 0, s.err
 	}
 	n, err := s.r.Read(p)
-	if s.left -= int64(n); s.left < 0 {
+	s.left -= int64(n)
+	if s.left < 0 {
 		n, err = 0, ErrBatchTooLarge
 	}
 	s.err = err
 	return n, err
 }
 
-// run calls use. An error of the decoder takes the place of the one that use makes of it.
+// run calls use. An error from the decoder takes precedence over the error that use returns.
 func (s *inflated) run(use func(io.Reader) error) error {
 	err := use(s)
 	switch {
 	case s.err == nil || s.err == io.EOF:
 		return err
 	case errors.Is(s.err, ErrBatchTooLarge):
-		return fmt.Errorf("%w: its records are larger than can be looked into", ErrBatchTooLarge)
+		return fmt.Errorf("%w: decompressed records exceed the size limit", ErrBatchTooLarge)
 	}
-	return fmt.Errorf("%w: its records do not decompress: %w", ErrInvalidBatch, s.err)
+	return fmt.Errorf("%w: decompress records: %w", ErrInvalidBatch, s.err)
 }
 
-// inflateZstd begins with a small window, whatever the frame asks for: the highest
-// levels claim 128 MiB also for a few bytes, and a decoder would hold them. Only a
-// frame that refers farther back than the window reaches really has so much data;
-// it is read again with a larger one. So is a second frame, which no client is known to send:
-// it gets the window that it claims.
+// inflateZstd starts with a small window, regardless of the frame header: the highest compression levels declare 128
+// MiB even for a few bytes, and a decoder would allocate all of it. If the frame refers further back than the window,
+// it really has that much data and is decoded again with a larger window. The same retry gives a second frame the
+// window that it declares, although no known client sends one.
 func inflateZstd(src []byte, limit int64, use func(io.Reader) error) error {
-	for window := uint64(grantedBytes); ; window = min(4*window, windowBytesMax) {
+	for window := uint64(initialDecoderBytes); ; window = min(4*window, windowBytesMax) {
 		head, rest, claimed := narrowZstd(src, window)
 		if claimed > windowBytesMax {
-			return fmt.Errorf("%w: a zstd window of %d bytes, at most %d are read", ErrInvalidBatch, claimed, windowBytesMax)
+			return fmt.Errorf("%w: zstd window of %d bytes exceeds the limit of %d",
+				ErrInvalidBatch, claimed, windowBytesMax)
 		}
 		d, back := zstdReader(window)
 		out := &inflated{r: d, left: limit}
 		out.err = d.Reset(io.MultiReader(bytes.NewReader(head), bytes.NewReader(rest)))
 		err := out.run(use)
 		back()
-		far := limit-out.left+zstdBlockMax > int64(window) // where it failed the window was full
+		far := limit-out.left+zstdBlockMax > int64(window) // the window was full when decoding stopped
 		wider := far && window < claimed || errors.Is(out.err, zstd.ErrWindowSizeExceeded)
-		if out.err == nil || out.err == io.EOF || errors.Is(out.err, ErrBatchTooLarge) || !wider || window == windowBytesMax {
+		if out.err == nil || out.err == io.EOF || errors.Is(out.err, ErrBatchTooLarge) || !wider ||
+			window == windowBytesMax {
 			return err
 		}
 	}
 }
 
-// zstdReader gives a decoder for windows of up to that size, and the function that returns it.
+// zstdReader returns a decoder for windows of up to the given size, and a function that releases it.
 func zstdReader(window uint64) (d *zstd.Decoder, back func()) {
-	if window > grantedBytes {
+	if window > initialDecoderBytes {
 		d = newZstdReader(window)
 		return d, d.Close
 	}
@@ -148,15 +148,14 @@ func newZstdReader(window uint64) *zstd.Decoder {
 	return d
 }
 
-// narrowZstd makes the first frame of src one with a window of at most the given
-// size, a power of two: head, then rest. claimed is the window that it asks for.
-// Source: RFC 8878, 3.1.1.1.
+// narrowZstd rewrites the first frame header of src so that its window is at most window, a power of two. The rewritten
+// input is head followed by rest. claimed is the window that the original frame declares. Source: RFC 8878, 3.1.1.1.
 func narrowZstd(src []byte, window uint64) (head, rest []byte, claimed uint64) {
-	const single = 1 << 5 // the window is the content, whose size follows the dictionary's id
+	const single = 1 << 5 // Single_Segment_flag: the window is the content size, which follows the dictionary ID
 	var h [17]byte
 	copy(h[:], src)
 	if binary.LittleEndian.Uint32(h[:]) != 0xfd2fb528 || len(src) < 6 {
-		return nil, src, windowBytesMax // none, or what comes before one
+		return nil, src, windowBytesMax // not a frame, or a skippable frame
 	}
 	flags, at := h[4], 5
 	switch {

@@ -9,26 +9,26 @@ import (
 	"dyno/engine/replica"
 )
 
-// Stamp implements replica.StateMachine for batches (p.Waiter is the *Append,
-// at every Wait) and commands (any Waiter). A batch gets the next offset and
-// the term as leader epoch, written into p.Data. A duplicate of an applied
-// batch gives replica.ErrAgain, one of a stamped batch is answered together with it and gives
-// replica.ErrParked. Other errors: replica.ErrNotLeader, replica.ErrOverloaded,
-// ErrProducerFenced, ErrOutOfOrderSequence, ErrInvalidBatch, ErrOffsetOutOfRange. It allocates
-// nothing on success beyond the amortised growth of its queue.
+// Stamp implements replica.StateMachine. For a batch, pr.Waiter must be its *Append, whatever the value of Wait; a
+// command may have any Waiter. Stamp writes the next offset, and the term as leader epoch, into the batch in pr.Data.
+// For a duplicate of an applied batch it returns replica.ErrAgain. For a duplicate of a stamped batch it returns
+// replica.ErrParked, and the duplicate completes together with the original. Other errors: replica.ErrNotLeader,
+// replica.ErrOverloaded, ErrProducerFenced, ErrOutOfOrderSequence, ErrInvalidBatch, ErrOffsetOutOfRange. On success it
+// allocates only for the amortised growth of its queue.
 func (p *Partition) Stamp(term ids.Term, nowMS int64, pr *replica.Proposal) error {
 	if !p.leading || term != p.term {
 		return replica.ErrNotLeader
 	}
 	if len(pr.Data) == 0 {
-		return fmt.Errorf("%w: empty", ErrInvalidBatch)
+		return fmt.Errorf("%w: empty proposal", ErrInvalidBatch)
 	}
 	if isCommand(pr.Data) {
 		return p.stampCommand(pr)
 	}
 	a, ok := pr.Waiter.(*Append)
 	if !ok || len(pr.Data) < headerBytes {
-		return fmt.Errorf("%w: %d bytes from %T", ErrInvalidBatch, len(pr.Data), pr.Waiter)
+		return fmt.Errorf("%w: proposal of %d bytes with waiter %T is not a batch",
+			ErrInvalidBatch, len(pr.Data), pr.Waiter)
 	}
 	if a.OnlyTerm != 0 && a.OnlyTerm != term {
 		return replica.ErrNotLeader
@@ -39,13 +39,15 @@ func (p *Partition) Stamp(term ids.Term, nowMS int64, pr *replica.Proposal) erro
 func (p *Partition) stampBatch(a *Append, data []byte, nowMS int64) error {
 	in := readInfo(data)
 	if in.LastOffsetDelta < 0 {
-		return fmt.Errorf("%w: last offset delta %d", ErrInvalidBatch, in.LastOffsetDelta)
+		return fmt.Errorf("%w: negative last offset delta %d", ErrInvalidBatch, in.LastOffsetDelta)
 	}
-	if base := baseOffset(data); leaderEpoch(data) == restoredEpoch && base != p.next && !forced().has(mutRestoreAnywhere) {
-		return fmt.Errorf("%w: a restored batch begins at %d, and the log ends at %d", ErrOffsetOutOfRange, base, p.next)
+	if base := baseOffset(data); leaderEpoch(data) == restoredEpoch && base != p.next &&
+		!forced().has(mutRestoreAnywhere) {
+		return fmt.Errorf("%w: restored batch begins at offset %d, but the log ends at %d",
+			ErrOffsetOutOfRange, base, p.next)
 	}
 	if in.ProducerID >= 0 {
-		check, original, memo, err := sequence(&in, &p.pending, &p.producers)
+		check, original, memo, err := checkSequence(&in, &p.pending, &p.producers)
 		if check == unknownProducer || errors.Is(err, ErrOutOfOrderSequence) {
 			err = p.checkGap(&in, nowMS, err)
 		}
@@ -57,7 +59,8 @@ func (p *Partition) stampBatch(a *Append, data []byte, nowMS int64) error {
 		case check == duplicateApplied:
 			return p.answerDuplicate(a, memo)
 		case check == duplicatePending && (a.Copies > 1 || a.Shown):
-			return fmt.Errorf("%w: the original waits for more replicas, or another site", replica.ErrOverloaded)
+			return fmt.Errorf("%w: duplicate of a batch that is still waiting for more replicas or another site",
+				replica.ErrOverloaded)
 		case check == duplicatePending:
 			return p.park(a, original)
 		}
@@ -79,16 +82,16 @@ func (p *Partition) stampBatch(a *Append, data []byte, nowMS int64) error {
 	return nil
 }
 
-// checkGap decides on a batch that does not follow the known state of its producer; err is set
-// where there is state. A producer without state may begin at any sequence, because state
-// expires. It may not begin behind its own refused batch, and in a partition that never held a
-// record it begins at 0: no state can have expired there. Source: KAFKA-15591.
+// checkGap validates a batch that does not follow the known state of its producer. err is the sequence error if the
+// producer has state, and nil otherwise. A producer without state may start at any sequence, because its state may have
+// expired. There are two exceptions: it may not skip its own refused batch, and it must start at 0 in a partition that
+// never held a record, where no state can have expired. Source: KAFKA-15591.
 func (p *Partition) checkGap(in *BatchInfo, nowMS int64, err error) error {
-	if why := p.refused.missing(in, nowMS); why != nil {
+	if why := p.refused.checkPredecessor(in, nowMS); why != nil {
 		return why
 	}
 	if err == nil && p.next == 0 && in.BaseSequence != 0 {
-		return fmt.Errorf("%w: producer %d begins at %d in a partition that never held a record",
+		return fmt.Errorf("%w: producer %d starts at sequence %d instead of 0 in a partition that never held a record",
 			ErrOutOfOrderSequence, in.ProducerID, in.BaseSequence)
 	}
 	return err
@@ -107,7 +110,8 @@ func (p *Partition) answerDuplicate(a *Append, m *batchMemo) error {
 func (p *Partition) park(a *Append, original *stamped) error {
 	if p.pending.parked >= p.parkedMax {
 		p.parkedFull.Add(1)
-		return fmt.Errorf("%w: %d duplicates wait for their original", replica.ErrOverloaded, p.pending.parked)
+		return fmt.Errorf("%w: %d duplicate batches are already waiting for their originals",
+			replica.ErrOverloaded, p.pending.parked)
 	}
 	a.LogStart = p.start
 	p.pending.park(original, a)
@@ -120,19 +124,18 @@ func (p *Partition) stampCommand(pr *replica.Proposal) error {
 		return err
 	}
 	if hw := p.index.end; c.kind == kindLogStart && ids.Offset(c.value) > hw {
-		return fmt.Errorf("%w: log start %d, high watermark %d", ErrOffsetOutOfRange, c.value, hw)
+		return fmt.Errorf("%w: log start %d is above the high watermark %d", ErrOffsetOutOfRange, c.value, hw)
 	}
 	p.pending.push(stamped{base: p.next, producer: ids.NoProducer, delta: -1})
 	return nil
 }
 
-// Unstamp implements replica.StateMachine. Duplicates parked on a proposal that is taken back
-// are answered with replica.ErrDropped.
+// Unstamp implements replica.StateMachine. Duplicates parked on a withdrawn proposal fail with replica.ErrDropped.
 func (p *Partition) Unstamp(n int) {
 	for ; n > 0; n-- {
 		s := p.pending.popBack()
 		p.setNext(s.base)
-		p.pending.answer(&s, replica.ErrDropped)
+		p.pending.completeParked(&s, replica.ErrDropped)
 	}
 }
 
@@ -142,18 +145,17 @@ func (p *Partition) Lead(term ids.Term) {
 	p.leading, p.term = true, term
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.shown.before = p.index.end
+	p.visibility.inherited = p.index.end
 }
 
-// Follow implements replica.StateMachine. Watchers are woken, too: they have to wait at the new
-// leader.
+// Follow implements replica.StateMachine. It also wakes the watchers, because they must move to the new leader.
 func (p *Partition) Follow() {
 	p.leading = false
 	p.rollback()
 	p.watch.wake()
 }
 
-// rollback drops all that is stamped and not applied.
+// rollback drops all proposals that are stamped but not applied.
 func (p *Partition) rollback() {
 	if forced().has(mutKeepProducers) {
 		kept := maps.Clone(p.pending.last)
@@ -161,19 +163,19 @@ func (p *Partition) rollback() {
 	}
 	for p.pending.len() > 0 {
 		s := p.pending.popFront()
-		p.pending.answer(&s, replica.ErrNotLeader)
+		p.pending.completeParked(&s, replica.ErrNotLeader)
 	}
 	p.setNext(p.index.end)
 }
 
-// Restore implements replica.StateMachine: the partition begins again where Cold ends, with
-// state, which State of another replica gave. The high watermark never goes back. Errors:
-// ErrCheckpoint, ErrDamaged.
+// Restore implements replica.StateMachine. It resets the partition to the end of Cold, using state, which another
+// replica's State returned. The high watermark never decreases. Errors: ErrCheckpoint, ErrDamaged.
 func (p *Partition) Restore(state []byte) error {
 	if forced().has(mutEmptyRestore) {
 		state = nil
 	}
-	fresh, err := New(Config{Cold: p.cold, State: state, ProducersMax: p.producers.max, ProducerExpiryMS: p.producers.expiryMS})
+	fresh, err := New(Config{Cold: p.cold, State: state, ProducersMax: p.producers.max,
+		ProducerExpiryMS: p.producers.expiryMS})
 	if err != nil {
 		return err
 	}
@@ -182,33 +184,33 @@ func (p *Partition) Restore(state []byte) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if fresh.applied < p.applied || fresh.index.end < p.index.end {
-		return fmt.Errorf("%w: a snapshot at index %d, offset %d behind %d, %d", ErrDamaged, fresh.applied, fresh.index.end, p.applied, p.index.end)
+		return fmt.Errorf("%w: snapshot at index %d, offset %d is older than applied index %d, offset %d",
+			ErrDamaged, fresh.applied, fresh.index.end, p.applied, p.index.end)
 	}
 	p.producers, p.index, p.epochs = fresh.producers, fresh.index, fresh.epochs
 	p.applied, p.seen, p.start, p.moved = fresh.applied, fresh.seen, fresh.start, fresh.moved
-	p.shown.end, p.shown.held, p.shown.size = p.index.end, nil, 0
+	p.visibility.end, p.visibility.held, p.visibility.size = p.index.end, nil, 0
 	p.setNext(p.index.end)
 	p.watch.wake()
 	return nil
 }
 
-// Applied implements replica.StateMachine. Worker only.
+// Applied implements replica.StateMachine. Only the worker may call it.
 func (p *Partition) Applied() ids.LogIndex { return p.applied }
 
-// HeadBytes is how much of an entry's data Apply looks at: the rest may be missing.
+// HeadBytes is the length of the prefix of an entry's data that Apply reads. The rest may be missing.
 const HeadBytes = headerBytes
 
-// applyChunk bounds how many entries are published under one hold of mu.
+// applyChunk bounds how many entries are published per acquisition of mu.
 const applyChunk = 256
 
-// Apply implements replica.StateMachine: it moves the high watermark over the
-// batches in entries, keeps the producer table and epochs, executes commands
-// and wakes watchers once. Errors: ErrDamaged.
+// Apply implements replica.StateMachine. It advances the high watermark past the batches in entries, updates the
+// producer table and the epochs, executes commands, and wakes the watchers once. Errors: ErrDamaged.
 //
 //	for each chunk of entries:
-//	    check order, offsets and frame; note producers; release pending items
+//	    check order, offsets and frame; update producers; release pending items
 //	    lock mu: add to the index, epochs, log start; high watermark = end
-//	answer parked duplicates; wake watchers
+//	complete parked duplicates; wake watchers
 func (p *Partition) Apply(entries []replica.Entry) error {
 	p.applying.Lock()
 	before := p.index.end
@@ -224,7 +226,7 @@ func (p *Partition) Apply(entries []replica.Entry) error {
 		p.setNext(p.index.end)
 	}
 	for i := range p.freed {
-		p.pending.answer(&p.freed[i], nil)
+		p.pending.completeParked(&p.freed[i], nil)
 		p.freed[i] = stamped{}
 	}
 	p.freed = p.freed[:0]
@@ -234,17 +236,17 @@ func (p *Partition) Apply(entries []replica.Entry) error {
 	return err
 }
 
-// applySome needs applying. Only the worker changes what mu guards here, so it
-// may read index.end before it takes mu.
+// applySome applies one chunk of entries; p.applying is held. Only the worker changes index.end, so it may read that
+// field before locking mu.
 func (p *Partition) applySome(entries []replica.Entry) error {
 	end := p.index.end
 	for i := range entries {
 		e := &entries[i]
 		if e.Index != p.applied+ids.LogIndex(i)+1 {
-			return fmt.Errorf("%w: entry %d after %d", ErrDamaged, e.Index, p.applied+ids.LogIndex(i))
+			return fmt.Errorf("%w: entry %d does not follow entry %d", ErrDamaged, e.Index, p.applied+ids.LogIndex(i))
 		}
 		var err error
-		if end, err = p.check(e, end); err != nil {
+		if end, err = p.checkEntry(e, end); err != nil {
 			return err
 		}
 	}
@@ -259,9 +261,9 @@ func (p *Partition) applySome(entries []replica.Entry) error {
 	return nil
 }
 
-// check takes one entry into what mu does not guard; end is the offset it must
-// begin at, and the result the offset after it.
-func (p *Partition) check(e *replica.Entry, end ids.Offset) (ids.Offset, error) {
+// checkEntry validates one entry and applies it to the state that mu does not guard. end is the offset at which the
+// entry must begin. It returns the offset after the entry.
+func (p *Partition) checkEntry(e *replica.Entry, end ids.Offset) (ids.Offset, error) {
 	if len(e.Data) == 0 {
 		return end, nil
 	}
@@ -281,7 +283,8 @@ func (p *Partition) check(e *replica.Entry, end ids.Offset) (ids.Offset, error) 
 		return end, nil
 	}
 	if len(e.Data) < headerBytes || baseOffset(e.Data) != end {
-		return end, fmt.Errorf("%w: entry %d, %d bytes, does not continue at offset %d", ErrDamaged, e.Index, len(e.Data), end)
+		return end, fmt.Errorf("%w: entry %d (%d bytes) is not a batch that begins at offset %d",
+			ErrDamaged, e.Index, len(e.Data), end)
 	}
 	in := readInfo(e.Data)
 	if in.LastOffsetDelta < 0 {
@@ -294,14 +297,15 @@ func (p *Partition) check(e *replica.Entry, end ids.Offset) (ids.Offset, error) 
 	return end + ids.Offset(in.LastOffsetDelta) + 1, nil
 }
 
-// release takes the stamped item of an entry of this leader's own term out of pending.
+// release removes the pending item for an entry of the leader's own term.
 func (p *Partition) release(e *replica.Entry, end ids.Offset) error {
 	if p.pending.len() == 0 {
-		return fmt.Errorf("%w: entry %d of term %d was never stamped here", ErrDamaged, e.Index, e.Term)
+		return fmt.Errorf("%w: entry %d of term %d was not stamped by this leader", ErrDamaged, e.Index, e.Term)
 	}
 	s := p.pending.popFront()
 	if s.base != end || (s.delta < 0) != isCommand(e.Data) {
-		return fmt.Errorf("%w: entry %d was stamped at offset %d, comes at %d", ErrDamaged, e.Index, s.base, end)
+		return fmt.Errorf("%w: entry %d was stamped at offset %d but is applied at offset %d",
+			ErrDamaged, e.Index, s.base, end)
 	}
 	if s.parked != nil {
 		p.freed = append(p.freed, s)
@@ -309,7 +313,7 @@ func (p *Partition) release(e *replica.Entry, end ids.Offset) error {
 	return nil
 }
 
-// publish takes one checked entry into what readers see; needs mu.
+// publish applies a validated entry to the state that readers see; p.mu is held.
 func (p *Partition) publish(e *replica.Entry) error {
 	if epoch := e.Term.Epoch(); epoch > p.epochs.latest() {
 		p.epochs.assign(epoch, p.index.end)
@@ -327,11 +331,11 @@ func (p *Partition) publish(e *replica.Entry) error {
 	in := readInfo(e.Data)
 	base := p.index.end
 	p.index.add(e.Index, base, base+ids.Offset(in.LastOffsetDelta)+1, in.Bytes, latestKnown(e.Data))
-	p.shown.hold(e.Index, p.index.end, in.Bytes)
+	p.visibility.hold(e.Index, p.index.end, in.Bytes)
 	return nil
 }
 
-// setStart moves the log start up; needs mu.
+// setStart advances the log start; p.mu is held.
 func (p *Partition) setStart(start ids.Offset) {
 	if start > p.start {
 		p.start = start

@@ -101,7 +101,7 @@ func TestDuplicates(t *testing.T) {
 	}
 	twice := newAppend(t, idem(7, 0, 5, 1).encode())
 	if err := l.stamp(twice); err != replica.ErrParked || twice.Reply.(*outcome).answers != 0 {
-		t.Fatalf("duplicate of a stamped batch: %v, told %d", err, twice.Reply.(*outcome).answers)
+		t.Fatalf("duplicate of a stamped batch: %v, %d replies", err, twice.Reply.(*outcome).answers)
 	}
 	l.commit(1)
 	if twice.Reply.(*outcome).answers != 1 || twice.Base != spec.Base || twice.Err != nil {
@@ -113,7 +113,7 @@ func TestSequenceErrors(t *testing.T) {
 	l := newFakeLog(t, Config{})
 	l.lead()
 	l.put(plain(1))
-	l.put(idem(7, 3, 100, 5)) // unknown, where others have written: any sequence
+	l.put(idem(7, 3, 100, 5)) // an unknown producer may start at any sequence in a non-empty partition
 	for _, tc := range []struct {
 		name string
 		s    shape
@@ -185,7 +185,7 @@ func TestParkedFail(t *testing.T) {
 		tc.end(l)
 		for _, a := range parked {
 			if a.Reply.(*outcome).answers != 1 || !errors.Is(a.Err, tc.err) {
-				t.Errorf("%s: told %d, %v", name, a.Reply.(*outcome).answers, a.Err)
+				t.Errorf("%s: %d replies, %v", name, a.Reply.(*outcome).answers, a.Err)
 			}
 		}
 		if o := l.p.Offsets(); o.LogEnd != 0 {
@@ -194,8 +194,8 @@ func TestParkedFail(t *testing.T) {
 	}
 }
 
-// TestEpochsApart repeats a range of sequences of an older epoch in a newer one:
-// it is no duplicate, stamped or applied.
+// TestEpochsApart reuses the sequences of an older producer epoch in a newer one. The batch must not count as a
+// duplicate, whether the original is stamped or applied.
 func TestEpochsApart(t *testing.T) {
 	for _, commit := range []int{0, 1, 2} {
 		l := newFakeLog(t, Config{})
@@ -312,13 +312,13 @@ func TestApplyRefuses(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if o := p.Offsets(); o.HighWatermark != 1 || p.Applied() != 1 {
-			t.Errorf("%s: moved on to %+v, %d", name, o, p.Applied())
+			t.Errorf("%s: advanced to %+v, %d", name, o, p.Applied())
 		}
 	}
 	l := newFakeLog(t, Config{})
 	l.lead()
 	if err := l.p.Apply([]replica.Entry{{Index: 2, Term: 1, Data: at(0, plain(1))}}); !errors.Is(err, ErrDamaged) {
-		t.Errorf("entry of the own term that was never stamped: %v", err)
+		t.Errorf("entry of the leader's own term that was never stamped: %v", err)
 	}
 }
 
@@ -359,8 +359,7 @@ func TestWatch(t *testing.T) {
 	}
 }
 
-// TestHotPathAllocates asserts that stamping and applying allocate nothing but
-// the index as it grows.
+// TestHotPathAllocates checks that stamping and applying allocate only for the growth of the index.
 func TestHotPathAllocates(t *testing.T) {
 	l := newFakeLog(t, Config{})
 	l.lead()
@@ -369,7 +368,7 @@ func TestHotPathAllocates(t *testing.T) {
 		b.step()
 	}
 	if n := testing.AllocsPerRun(5*chunkBatches, b.step); n > 0.1 {
-		t.Fatalf("%v allocations a batch", n)
+		t.Fatalf("%v allocations per batch", n)
 	}
 }
 
@@ -383,7 +382,8 @@ type cycle struct {
 }
 
 func newCycle(t testing.TB, l *fakeLog) *cycle {
-	return &cycle{t: t, p: l.p, a: newAppend(t, idem(1, 0, 0, 16).encode()), e: []replica.Entry{{Index: l.p.Applied(), Term: 1}}}
+	return &cycle{t: t, p: l.p, a: newAppend(t, idem(1, 0, 0, 16).encode()),
+		e: []replica.Entry{{Index: l.p.Applied(), Term: 1}}}
 }
 
 func (c *cycle) step() {
@@ -425,7 +425,8 @@ func BenchmarkReadHot(b *testing.B) {
 	b.SetBytes(int64(res.Bytes))
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
-		if _, err := l.p.Read(ReadArgs{Offset: ids.Offset(i * 997 % 60000), MaxBytes: 64 << 10, One: true}); err != nil {
+		if _, err := l.p.Read(ReadArgs{Offset: ids.Offset(i * 997 % 60000), MaxBytes: 64 << 10,
+			One: true}); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -6,8 +6,7 @@ import (
 	"testing"
 )
 
-// TestMain gives the comparisons with reference models more rounds than rapid's default of 100,
-// unless the command line says how many.
+// TestMain raises rapid's number of checks above its default of 100, unless the command line sets it.
 func TestMain(m *testing.M) {
 	flag.Parse()
 	set := false

@@ -18,23 +18,23 @@ import (
 type model struct {
 	entries []replica.Entry // committed; entries[i] has index i+1
 	stamped []*modelStamp
-	moved   int // so many entries are in the cold tier
+	moved   int // number of entries in the cold tier
 	term    ids.Term
 	leading bool
 	limits  Config
 }
 
-// modelStamp is what was stamped and not applied.
+// modelStamp is a proposal that is stamped but not applied.
 type modelStamp struct {
 	pr     *replica.Proposal
 	in     BatchInfo
 	parked []*Append
 }
 
-// modelProducer is the state of a producer by the entries: all its applied batches.
+// modelProducer is the state of a producer as derived from the entries: all its applied batches.
 type modelProducer struct {
 	batches []modelBatch
-	wrote   int // entry number of the last
+	wrote   int // entry number of its last batch
 	seen    int64
 	ticked  bool
 }
@@ -111,8 +111,8 @@ func (s *modelState) batch(i int, in BatchInfo, limit int) {
 	}
 }
 
-// decide says what Stamp must do with a batch: an error, the stamped batch it
-// repeats, or the applied one.
+// decide returns the expected result of Stamp for a batch: the applied batch that it duplicates, the stamped batch that
+// it duplicates, or an error.
 func (w *model) decide(s *modelState, in BatchInfo) (again *modelBatch, pendant *modelStamp, err error) {
 	var all []BatchInfo
 	var applied []modelBatch
@@ -230,7 +230,7 @@ func (w *model) MaxTime(from ids.Offset) (best []byte, _ error) {
 	return best, nil
 }
 
-// hotModel is the log above what was moved.
+// hotModel is the part of the log that is not in the cold tier.
 type hotModel struct{ w *model }
 
 func (h hotModel) Read(lo, hi ids.LogIndex, maxBytes int64) (out []replica.Entry, _ error) {
@@ -246,12 +246,12 @@ func (h hotModel) Read(lo, hi ids.LogIndex, maxBytes int64) (out []replica.Entry
 	return out, nil
 }
 
-// pair runs both side by side.
+// partitionAndModel drives a partition and its model with the same operations.
 type partitionAndModel struct {
 	*model
 	p          *Partition
 	rt         *rapid.T
-	checkpoint []byte // the state kept with what was moved
+	checkpoint []byte // the state stored with the cold tier
 }
 
 func (r *partitionAndModel) open(state []byte) {
@@ -284,7 +284,7 @@ func (r *partitionAndModel) commit(es ...replica.Entry) {
 	r.apply(r.entries[n:])
 }
 
-// draw makes a batch: mostly in sequence or a repetition, sometimes wild.
+// draw generates a batch: usually in sequence or a duplicate, sometimes arbitrary.
 func (r *partitionAndModel) draw(s *modelState) shape {
 	rt := r.rt
 	if rapid.IntRange(0, 4).Draw(rt, "plain") == 0 {
@@ -304,7 +304,8 @@ func (r *partitionAndModel) draw(s *modelState) shape {
 	}
 	n := rapid.IntRange(1, 3).Draw(rt, "records")
 	if len(known) == 0 {
-		return r.times(idem(id, int16(rapid.IntRange(0, 2).Draw(rt, "epoch")), rapid.SampledFrom([]int32{0, 0, 7, 1<<31 - 2}).Draw(rt, "seq"), n))
+		return r.times(idem(id, int16(rapid.IntRange(0, 2).Draw(rt, "epoch")),
+			rapid.SampledFrom([]int32{0, 0, 7, 1<<31 - 2}).Draw(rt, "seq"), n))
 	}
 	last := known[len(known)-1]
 	switch rapid.IntRange(0, 11).Draw(rt, "how") {
@@ -314,7 +315,8 @@ func (r *partitionAndModel) draw(s *modelState) shape {
 	case 4:
 		return r.times(idem(id, last.ProducerEpoch+1, rapid.SampledFrom([]int32{0, 0, 1}).Draw(rt, "seq"), n))
 	case 5:
-		return r.times(idem(id, int16(rapid.IntRange(0, 3).Draw(rt, "epoch")), rapid.SampledFrom([]int32{0, 1, 2, 5}).Draw(rt, "seq"), n))
+		return r.times(idem(id, int16(rapid.IntRange(0, 3).Draw(rt, "epoch")),
+			rapid.SampledFrom([]int32{0, 1, 2, 5}).Draw(rt, "seq"), n))
 	default:
 		next := int32((int64(last.BaseSequence) + int64(last.Records)) % (1 << 31))
 		return r.times(idem(id, last.ProducerEpoch, next, n))
@@ -341,7 +343,7 @@ func (r *partitionAndModel) stamp() {
 	case again != nil:
 		want = replica.ErrParked
 		if told != 1 || a.Base != again.base || a.Err != nil {
-			r.rt.Fatalf("duplicate told %d times, base %d, want %d", told, a.Base, again.base)
+			r.rt.Fatalf("duplicate got %d replies, base %d, want %d", told, a.Base, again.base)
 		}
 		told = 0
 	case pendant != nil:
@@ -354,7 +356,7 @@ func (r *partitionAndModel) stamp() {
 		r.stamped = append(r.stamped, &modelStamp{pr: &a.Proposal, in: a.Batch})
 	}
 	if !errors.Is(err, want) || err == nil && want != nil || told != 0 {
-		r.rt.Fatalf("stamp %+v: %v, want %v; told %d", a.Batch, err, want, told)
+		r.rt.Fatalf("stamp %+v: %v, want %v; %d replies", a.Batch, err, want, told)
 	}
 }
 
@@ -369,19 +371,20 @@ func (r *partitionAndModel) stampCommand(data []byte) {
 	r.stamped = append(r.stamped, &modelStamp{pr: pr, in: BatchInfo{ProducerID: ids.NoProducer}})
 }
 
-// answered checks the parked duplicates of stamps that came to an end.
+// answered checks the replies to the duplicates parked on completed stamps.
 func (r *partitionAndModel) answered(sts []*modelStamp, want error) {
 	for _, st := range sts {
 		for _, a := range st.parked {
-			if a.Reply.(*outcome).answers != 1 || !errors.Is(a.Err, want) || want == nil && (a.Err != nil || a.Base != baseOffset(st.pr.Data)) {
-				r.rt.Fatalf("parked duplicate told %d times: base %d, %v", a.Reply.(*outcome).answers, a.Base, a.Err)
+			if a.Reply.(*outcome).answers != 1 || !errors.Is(a.Err, want) ||
+				want == nil && (a.Err != nil || a.Base != baseOffset(st.pr.Data)) {
+				r.rt.Fatalf("parked duplicate got %d replies: base %d, %v", a.Reply.(*outcome).answers, a.Base, a.Err)
 			}
 		}
 	}
 }
 
-// ops are the moves of the game. Names that differ in their number are the same
-// move: rapid draws each name as often as any other.
+// ops returns the actions of the state machine test. rapid draws all names equally often, so an action is listed under
+// several numbered names to give it more weight.
 func (r *partitionAndModel) ops() map[string]func(*rapid.T) {
 	ops := map[string]func(*rapid.T){"rare": r.rare, "commit1": r.commitSome, "commit2": r.commitSome}
 	for i := range 5 {
@@ -426,8 +429,8 @@ func (r *partitionAndModel) rare(rt *rapid.T) {
 	}
 }
 
-// restart opens the partition from the last checkpoint, which is at or behind
-// what was applied, and lets it lead again.
+// restart reopens the partition from the last checkpoint, which may lag the applied entries, and makes it the leader
+// again.
 func (r *partitionAndModel) restart() {
 	lost := r.stamped
 	r.p.Follow()
@@ -437,8 +440,8 @@ func (r *partitionAndModel) restart() {
 	r.election(0)
 }
 
-// election ends the leadership; of what was stamped the first survive entries
-// are committed all the same, by the next leader, which may be this one.
+// election ends the leadership. The next leader, which may be the same replica, still commits the first survive stamped
+// entries.
 func (r *partitionAndModel) election(survive int) {
 	lost := r.stamped
 	r.stamped = nil
@@ -471,7 +474,7 @@ func (r *partitionAndModel) check() {
 	}
 }
 
-// checkState compares with a replica that only ever applied.
+// checkState compares the state with that of a replica that never led.
 func (r *partitionAndModel) checkState() {
 	clean, err := New(r.limits)
 	if err == nil {
@@ -507,7 +510,8 @@ func (r *partitionAndModel) checkRead(s *modelState) {
 		want = append(want, b)
 	}
 	if err != nil || fmt.Sprintf("%x", res.Batches) != fmt.Sprintf("%x", want) {
-		r.rt.Fatalf("read %d, %d bytes, one %v: %d batches, want %d, %v", at, maxBytes, one, len(res.Batches), len(want), err)
+		r.rt.Fatalf("read %d, %d bytes, one %v: %d batches, want %d, %v",
+			at, maxBytes, one, len(res.Batches), len(want), err)
 	}
 }
 
@@ -536,8 +540,7 @@ func (r *partitionAndModel) checkTimes(s *modelState) {
 	}
 }
 
-// checkEpochs asks for every epoch and compares with the offset at which the
-// next one that has records, or the latest, begins.
+// checkEpochs checks that every epoch ends at the start of the next epoch that has records or is the latest.
 func (r *partitionAndModel) checkEpochs(s *modelState, logEnd ids.Offset) {
 	for e := ids.LeaderEpoch(-1); e <= r.term.Epoch()+1; e++ {
 		want := EpochEnd{-1, -1}
@@ -555,10 +558,9 @@ func (r *partitionAndModel) checkEpochs(s *modelState, logEnd ids.Offset) {
 	}
 }
 
-// epochEnd is for an epoch below the latest.
+// epochEnd returns the expected EpochEnd for an epoch below the latest.
 func (r *partitionAndModel) epochEnd(s *modelState, e ids.LeaderEpoch) EpochEnd {
-	// What the log start cut off is gone from the table, but the epoch that
-	// holds the log start.
+	// Epochs below the log start are dropped from the table, except the epoch that contains the log start.
 	table := slices.Clone(s.epochs)
 	for len(table) > 1 && table[1].start <= s.start {
 		table = table[1:]
@@ -573,8 +575,7 @@ func (r *partitionAndModel) epochEnd(s *modelState, e ids.LeaderEpoch) EpochEnd 
 	return out
 }
 
-// TestModel plays random stamps, drops, elections, applies, moves to the cold tier and
-// restarts against the model.
+// TestModel runs random stamps, drops, elections, applies, moves to the cold tier and restarts against the model.
 func TestModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		r := &partitionAndModel{rt: rt, model: &model{limits: Config{ProducersMax: 3, ProducerExpiryMS: 200}}}

@@ -2,23 +2,23 @@ package partition
 
 import "bytes"
 
-// mutant names guarantees that are switched off, to show that a simulation, or the gate,
-// detects it. Nothing outside tests can set one: see mutants_on.go.
+// mutant is a set of deliberate bugs, used to verify that a simulation or the gate detects them. Only tests can enable
+// one; see mutants_on.go.
 type mutant uint32
 
 const (
 	mutKeepProducers   mutant = 1 << iota // rolled-back batches stay in the producer state
-	mutEmptyRestore                       // a snapshot is taken without its state
-	mutRestoreAnywhere                    // a restored batch is taken wherever the log ends
+	mutEmptyRestore                       // a snapshot is restored without its state
+	mutRestoreAnywhere                    // a restored batch is accepted regardless of its base offset
 
-	// These cost resources only; the exact counters of the gate must detect them.
+	// These mutants only waste resources; the gate's exact counters must detect them.
 	mutAllocate  // one more allocation for each batch that is stamped
-	mutLeak      // a batch that was stamped is kept
-	mutDrip      // so is 1 KiB for each 1,000 records
-	mutCopyReads // what is read is copied, so many times
+	mutLeak      // every stamped batch is leaked
+	mutDrip      // 1 KiB is leaked per 1,000 records
+	mutCopyReads // every batch that is read is copied forcedCopies times
 )
 
-// copied is a copy of a copy.
+// copied implements mutCopyReads: it copies b forcedCopies times, at least once.
 func copied(b []byte) []byte {
 	for range max(1, forcedCopies()) {
 		b = bytes.Clone(b)

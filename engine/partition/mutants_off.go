@@ -2,16 +2,16 @@
 
 package partition
 
-// forced is the mutant every partition of this process has: none in a real build.
+// forced returns the mutants enabled for every partition in this process. A normal build has none.
 func forced() mutant { return 0 }
 
-// waste is what mutAllocate does.
+// waste is the stub for mutAllocate.
 func waste() {}
 
-// leak is what mutLeak does.
+// leak is the stub for mutLeak.
 func leak(*Append) {}
 
-// drip is what mutDrip does.
+// drip is the stub for mutDrip.
 func drip(int32) {}
 
 func forcedCopies() int64 { return 0 }

@@ -12,7 +12,7 @@ import (
 
 var (
 	forcedMutant atomic.Uint32
-	copies       atomic.Int64 // of mutCopyReads; 0 is one
+	copies       atomic.Int64 // number of copies for mutCopyReads; 0 means 1
 )
 
 var mutantNames = map[string]mutant{
@@ -23,26 +23,26 @@ var mutantNames = map[string]mutant{
 // wasted keeps the compiler from removing what waste allocates.
 var wasted *stamped
 
-// waste is what mutAllocate does.
+// waste implements mutAllocate.
 func waste() { wasted = new(stamped) }
 
-// leaked keeps what leak was given; in a ring, so that it costs no allocation.
+// leaked retains the batches passed to leak. It is a ring, so that leaking does not allocate.
 var leaked struct {
 	kept [1 << 20]atomic.Pointer[Append]
 	next atomic.Uint64
 }
 
-// leak is what mutLeak does.
+// leak implements mutLeak.
 func leak(a *Append) { leaked.kept[leaked.next.Add(1)%uint64(len(leaked.kept))].Store(a) }
 
-// dripped is what drip keeps, and records those that it kept nothing for yet.
+// dripped holds the memory that drip has leaked, and the number of records since the last leak.
 var dripped struct {
 	mu      sync.Mutex
 	kept    [][]byte // guarded by mu
 	records int32    // guarded by mu
 }
 
-// drip is what mutDrip does.
+// drip implements mutDrip.
 func drip(records int32) {
 	dripped.mu.Lock()
 	defer dripped.mu.Unlock()
@@ -51,7 +51,7 @@ func drip(records int32) {
 	}
 }
 
-// linked is the mutant that is active from the start of a program, set by the linker:
+// linked names the mutant that is active from program start. It is set by the linker:
 //
 //	go build -tags mutants -ldflags "-X dyno/engine/partition.linked=copy-reads:2"
 var linked string
@@ -66,18 +66,18 @@ func forced() mutant { return mutant(forcedMutant.Load()) }
 
 func forcedCopies() int64 { return copies.Load() }
 
-// SetMutant breaks every partition of the process in the way of that name, see mutantNames;
-// "copy-reads:N" makes N copies, and "" disables it. It exists in builds with the tag mutants alone,
-// for simulations and a gate that must turn red.
+// SetMutant enables the named mutant (see mutantNames) for every partition in the process. "copy-reads:N" makes N
+// copies, and "" disables the mutant. SetMutant exists only in builds with the mutants tag, to verify that the
+// simulations and the gate fail.
 func SetMutant(name string) error {
 	name, text, sized := strings.Cut(name, ":")
 	m, ok := mutantNames[name]
 	if !ok && name != "" {
-		return fmt.Errorf("partition: no mutant is called %q", name)
+		return fmt.Errorf("partition: unknown mutant %q", name)
 	}
 	n, err := strconv.ParseInt(text, 10, 64)
 	if sized && (m != mutCopyReads || err != nil || n <= 0) {
-		return fmt.Errorf("partition: mutant %s has no size %q", name, text)
+		return fmt.Errorf("partition: mutant %s does not accept the size %q", name, text)
 	}
 	copies.Store(n)
 	forcedMutant.Store(uint32(m))

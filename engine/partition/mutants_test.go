@@ -7,8 +7,8 @@ import (
 	"unsafe"
 )
 
-// TestMutantsCopyReads counts the copies by what a read allocates, and by the bytes not
-// being those of the log.
+// TestMutantsCopyReads counts the copies from the allocations of a read, and checks that the result does not alias the
+// log's memory.
 func TestMutantsCopyReads(t *testing.T) {
 	defer func() {
 		if err := SetMutant(""); err != nil {
@@ -35,13 +35,13 @@ func TestMutantsCopyReads(t *testing.T) {
 			t.Fatal(err)
 		}
 		if unsafe.SliceData(read()) == shared {
-			t.Errorf("%s: the bytes are those of the log", c.name)
+			t.Errorf("%s: the result aliases the log's memory", c.name)
 		}
 		if n := testing.AllocsPerRun(100, func() { read() }) - plainly; n != c.copies {
 			t.Errorf("%s: %v more allocations, want %v", c.name, n, c.copies)
 		}
 	}
 	if SetMutant("copy-reads:0") == nil || SetMutant("allocate:2") == nil {
-		t.Error("a size that cannot be was accepted")
+		t.Error("an invalid size was accepted")
 	}
 }

@@ -15,7 +15,7 @@ type HotBatch struct {
 }
 
 // HotBatches lists the batches among the entries [first, last] from memory, so that the cold tier can refer to them
-// without reading them. Batches below the log start may be missing. Any goroutine may call it.
+// without reading them. Batches below the log start may be missing. It is safe for concurrent use.
 func (p *Partition) HotBatches(first, last ids.LogIndex) (out []HotBatch) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -32,7 +32,7 @@ func (p *Partition) HotBatches(first, last ids.LogIndex) (out []HotBatch) {
 	return out
 }
 
-// after is the offset after a batch.
+// after returns the offset after the batch at p.
 func (x *hotIndex) after(p hotPos) ids.Offset {
 	switch {
 	case p.batch+1 < len(x.chunks[p.chunk].batches):
@@ -43,9 +43,9 @@ func (x *hotIndex) after(p hotPos) ids.Offset {
 	return x.end
 }
 
-// Expired returns the last applied entry up to which all records lie below the log start, and the offset after those
-// records. Such entries need not be kept. ok is false if the log start lies in the cold tier. Any goroutine may call
-// it; it waits for a running Apply.
+// Expired returns the last applied entry up to which all records are below the log start, and the offset after those
+// records. These entries need not be kept. ok is false if the log start is in the cold tier. Expired is safe for
+// concurrent use and waits for a running Apply.
 func (p *Partition) Expired() (last ids.LogIndex, end ids.Offset, ok bool) {
 	p.applying.Lock()
 	defer p.applying.Unlock()

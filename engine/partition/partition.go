@@ -9,26 +9,25 @@ import (
 	"dyno/engine/replica"
 )
 
-// Hot gives the log entries that are not in the cold tier.
+// Hot reads the log entries that are not in the cold tier.
 type Hot interface {
-	// Read returns entries from lo on, in order and without gaps, up to and
-	// without hi, all of them applied: as many as fit maxBytes, but at least
-	// one, also while the drain that applied them is not over. It may read the disk.
-	// replica.ErrCompacted means lo was cut from the log. Safe for concurrent use.
+	// Read returns consecutive entries from [lo, hi), starting at lo, limited to maxBytes but always at least one
+	// entry. All requested entries have been applied, although the worker's drain that applied them may still be
+	// running. Read may read the disk. It returns replica.ErrCompacted if lo was truncated from the log. It is safe for
+	// concurrent use.
 	Read(lo, hi ids.LogIndex, maxBytes int64) ([]replica.Entry, error)
 }
 
-// Cold is the cold tier, the files of batches moved out of the log; engine/store's Log is one.
-// All methods but End and Start may read the disk; all are safe for concurrent use. Batches are
-// checked against their checksum.
+// Cold is the cold tier: the files with the batches that were moved out of the log. engine/store's Log implements it.
+// All methods are safe for concurrent use, and all except End and Start may read the disk. The checksums of returned
+// batches are verified.
 type Cold interface {
-	// End gives the last log index held, 0 if none ever was, and the offset
-	// after the last batch.
+	// End returns the last log index, or 0 if no entry was ever stored, and the offset after the last batch.
 	End() (ids.LogIndex, ids.Offset)
-	// Start is the offset where the first batch held begins, or would.
+	// Start returns the base offset of the first batch, or the end offset if there is none.
 	Start() ids.Offset
-	// ReadOffset returns the batches from the one that holds offset on, whole,
-	// as many as fit maxBytes; with one, at least the first. None is no error.
+	// ReadOffset returns whole batches, starting with the batch that contains offset, up to maxBytes. If one is true,
+	// it returns the first batch even if that exceeds maxBytes. An empty result is not an error.
 	ReadOffset(offset ids.Offset, maxBytes int, one bool) ([][]byte, error)
 	// ByTime returns the first batch that ends after from and whose largest
 	// timestamp is at least ms; nil if there is none.
@@ -38,22 +37,22 @@ type Cold interface {
 	MaxTime(from ids.Offset) ([]byte, error)
 }
 
-// Config configures New. Zero values mean the defaults named here.
+// Config configures New. A zero value selects the default that the field's comment gives.
 type Config struct {
 	Settings Settings
-	// Cold is the partition's cold tier; nil means the log is never moved.
+	// Cold is the partition's cold tier. It may be nil if entries are never moved out of the log.
 	Cold Cold
-	// State is what State gave when Cold was checkpointed last; nil if never.
+	// State is the result of Partition.State that was stored with Cold's last checkpoint, or nil.
 	State []byte
-	// ProducersMax bounds the idempotent producers remembered: 16384.
+	// ProducersMax bounds the number of idempotent producers that are tracked. Default: 16384.
 	ProducersMax int
-	// ProducerExpiryMS forgets a producer that did not write for so long:
-	// 86,400,000 (a day). Source: Kafka's producer.id.expiration.ms.
+	// ProducerExpiryMS is the idle time after which a producer's state expires. Default: 86,400,000 (one day). Source:
+	// Kafka's producer.id.expiration.ms.
 	ProducerExpiryMS int64
-	// ParkedMax bounds the duplicates waiting for their original: 1024.
+	// ParkedMax bounds the number of duplicates that are waiting for their original batch. Default: 1024.
 	ParkedMax int
-	// ParkedFull counts the duplicates refused with ErrOverloaded because of
-	// ParkedMax. Partitions may share it, and it outlives them; nil if it is not needed.
+	// ParkedFull counts the duplicates that were rejected with ErrOverloaded because of ParkedMax. The counter may be
+	// shared between partitions and outlive them. It may be nil.
 	ParkedFull *atomic.Uint64
 }
 
@@ -79,8 +78,8 @@ func (c *Config) validate() error {
 	return nil
 }
 
-// Partition is the Kafka view of one replicated log, and the state machine
-// that the replica drives. See the package documentation for who calls what.
+// Partition is the Kafka view of one replicated log, and the state machine that the replica drives. The package
+// documentation lists which goroutines may call each method.
 type Partition struct {
 	settings   atomic.Pointer[Settings]
 	parkedMax  int
@@ -89,47 +88,46 @@ type Partition struct {
 	watch      watchers
 	refused    refusals
 
-	// Owner: the worker.
+	// Owned by the worker.
 	leading bool
 	term    ids.Term
-	next    ids.Offset // the offset that Stamp gives next
+	next    ids.Offset // the offset that Stamp assigns next
 	pending pending
-	freed   []stamped // applied with duplicates parked: answered after publishing
+	freed   []stamped // applied items with parked duplicates, which are completed after publishing
 
-	// logEnd is next for readers on other goroutines.
+	// logEnd is a copy of next for readers on other goroutines.
 	logEnd atomic.Int64
 
-	// applying is held by the worker for one Apply, by State for one call: it
-	// guards what entries build and only the worker reads otherwise.
-	// Lock order: applying, then mu.
+	// applying guards the applied state below, which other goroutines read only rarely. The worker holds it during
+	// Apply. Lock order: applying, then mu.
 	applying  sync.Mutex
 	producers producers
 	applied   ids.LogIndex
-	seen      ids.LogIndex // State covered entries up to here: see checkpoint.go
+	seen      ids.LogIndex // the restored state includes the entries up to this index; see checkpoint.go
 
-	// mu guards what readers look up; it is held for a search or for a chunk of
-	// entries, never over I/O.
-	mu     sync.Mutex
-	hot    Hot
-	index  hotIndex // index.end is the end of what is applied
-	shown  shown
-	epochs epochs
+	// mu guards the state that readers use. It is held for one lookup or one chunk of entries, never during I/O.
+	mu         sync.Mutex
+	hot        Hot
+	index      hotIndex // index.end is the offset after the last applied batch
+	visibility visibility
+	epochs     epochs
 
-	sightings []sighting // ascending; see dateUntimed
-	start     ids.Offset
-	moved     ids.LogIndex
+	observations []observation // ascending; see dateUntimed
+	start        ids.Offset
+	moved        ids.LogIndex
 }
 
-// New makes a partition from what the cold tier holds: the entries above it have to be
-// applied again. Attach comes before the first Read. Errors: ErrCheckpoint.
+// New returns a partition that starts at the end of the cold tier; later entries must be applied again. Call Attach
+// before the first Read. Errors: ErrCheckpoint.
 func New(c Config) (*Partition, error) {
 	c.setDefaults()
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
-	p := &Partition{parkedMax: c.ParkedMax, parkedFull: c.ParkedFull, cold: c.Cold, pending: newPending(), shown: shown{upTo: replica.ShowAll},
-		producers: newProducers(c.ProducersMax, c.ProducerExpiryMS)}
-	p.producers.forgot = p.refused.expire
+	p := &Partition{parkedMax: c.ParkedMax, parkedFull: c.ParkedFull, cold: c.Cold, pending: newPending(),
+		visibility: visibility{upTo: replica.ShowAll},
+		producers:  newProducers(c.ProducersMax, c.ProducerExpiryMS)}
+	p.producers.onForget = p.refused.expire
 	p.SetSettings(c.Settings)
 	if c.Cold != nil {
 		p.applied, p.index.end = c.Cold.End()
@@ -139,48 +137,47 @@ func New(c Config) (*Partition, error) {
 		return nil, err
 	}
 	if c.Cold != nil {
-		// Files were deleted after State was taken: the command that moved the
-		// log start is applied again, but reads below it must fail until then.
+		// Files may have been deleted after State was called. The command that advanced the log start will be applied
+		// again, but until then reads of the deleted offsets must fail too.
 		p.setStart(c.Cold.Start())
 	}
 	p.setNext(p.index.end)
 	return p, nil
 }
 
-// Attach sets where entries are read that are not in the cold tier.
+// Attach sets the reader for the entries that are not in the cold tier.
 func (p *Partition) Attach(h Hot) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.hot = h
 }
 
-// Settings are the topic's configs in force: shared, never change them.
-// SetSettings replaces them. Neither blocks; any goroutine may call.
+// Settings returns the topic's current configs, which are shared and must not be modified. SetSettings replaces them.
+// Both are safe for concurrent use and do not block.
 func (p *Partition) Settings() *Settings { return p.settings.Load() }
 
 func (p *Partition) SetSettings(s Settings)  { p.settings.Store(&s) }
 func (p *Partition) setNext(next ids.Offset) { p.next = next; p.logEnd.Store(int64(next)) }
 
-// Offsets are the current bounds. LogEnd counts what a leader stamped and not yet
-// committed; on a follower it is the end of what is applied. Any goroutine may call.
+// Offsets returns the current bounds. On a leader, LogEnd includes batches that are stamped but not yet committed. On a
+// follower it is the end of the applied batches. Offsets is safe for concurrent use.
 func (p *Partition) Offsets() Offsets {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.offsets()
 }
 
-// offsets needs mu. After a restart the log start can be known ahead of the
-// entries that are applied again: it shows as the high watermark until then.
-// Without transactions all that is committed is stable.
+// offsets implements Offsets; p.mu is held. After a restart, the restored log start can be ahead of the entries
+// replayed so far, so it is capped at the high watermark. Without transactions, every committed record is stable.
 func (p *Partition) offsets() Offsets {
 	hw := p.highWatermark()
 	return Offsets{LogStart: min(p.start, hw), LastStable: hw, HighWatermark: hw,
 		LogEnd: max(hw, ids.Offset(p.logEnd.Load()))}
 }
 
-// EpochEnd answers OffsetForLeaderEpoch: the largest epoch at or below the one
-// asked for and where it ends (exclusive). The latest epoch ends at the log
-// end. Any goroutine may call. Source: KIP-101, KIP-320.
+// EpochEnd implements OffsetForLeaderEpoch. It returns the largest epoch at or below the requested one, and its
+// exclusive end offset. The latest epoch ends at the log end. EpochEnd is safe for concurrent use. Source: KIP-101,
+// KIP-320.
 func (p *Partition) EpochEnd(epoch ids.LeaderEpoch) EpochEnd {
 	p.mu.Lock()
 	defer p.mu.Unlock()

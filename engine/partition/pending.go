@@ -8,31 +8,29 @@ import (
 	"dyno/engine/replica"
 )
 
-// stamped is one proposal that got its place in the log and is not applied.
+// stamped is a proposal that has been assigned its position in the log but is not yet applied.
 type stamped struct {
-	base     ids.Offset // the next offset before it
+	base     ids.Offset // the log end before this proposal
 	producer ids.ProducerID
-	prev     uint64 // number of the producer's stamped batch before this one; gone when below head
+	prev     uint64 // item number of the producer's previous stamped batch; no longer live if below head
 	parked   *Append
 	firstSeq int32
 	delta    int32 // last offset delta; -1 for a command, which takes no offsets
 	epoch    int16
 }
 
-// pending is the speculative state of a leader: what was stamped and not yet
-// applied, in log order, on top of the applied state. Items are numbered without end; [head,
-// tail) are live. All that Stamp must know of a producer beyond the applied table is its last
-// live item, and items of one producer are chained through prev. So rollback is exact by
-// construction: to drop the newest item restores the state before it, to drop all restores the
-// applied state, and nothing is copied or undone.
+// pending is the speculative state of a leader: the proposals that are stamped but not yet applied, in log order, on
+// top of the applied state. Items have increasing numbers, and [head, tail) are live. Beyond the applied producer
+// table, Stamp needs only a producer's last live item, and the items of one producer are chained through prev. Rollback
+// is therefore exact by construction: dropping the newest item restores the previous state, and dropping all items
+// restores the applied state, without copying or undoing anything.
 //
-// Its length is bounded by the replica's limit on uncommitted bytes.
-// Owner: the group's worker.
+// The replica's limit on uncommitted bytes bounds the number of items. pending is owned by the group's worker.
 type pending struct {
 	ring       []stamped // len is a power of two
 	head, tail uint64    // numbers start at 1, so that prev 0 means none
 	last       map[ids.ProducerID]uint64
-	parked     int // duplicates kept
+	parked     int // number of parked duplicates
 }
 
 func newPending() pending {
@@ -43,7 +41,7 @@ func (q *pending) len() int { return int(q.tail - q.head) }
 
 func (q *pending) at(n uint64) *stamped { return &q.ring[n&uint64(len(q.ring)-1)] }
 
-// newest is the last live item of a producer, nil if there is none.
+// newest returns the last live item of a producer, or nil if there is none.
 func (q *pending) newest(id ids.ProducerID) *stamped {
 	if n, ok := q.last[id]; ok {
 		return q.at(n)
@@ -51,7 +49,7 @@ func (q *pending) newest(id ids.ProducerID) *stamped {
 	return nil
 }
 
-// push adds an item behind all others.
+// push appends an item.
 func (q *pending) push(s stamped) {
 	if q.len() == len(q.ring) {
 		q.grow()
@@ -72,7 +70,7 @@ func (q *pending) grow() {
 	q.ring = ring
 }
 
-// popFront takes the oldest item out: it was applied.
+// popFront removes and returns the oldest item.
 func (q *pending) popFront() stamped {
 	s := *q.at(q.head)
 	if s.producer >= 0 && q.last[s.producer] == q.head {
@@ -83,7 +81,7 @@ func (q *pending) popFront() stamped {
 	return s
 }
 
-// popBack takes the newest item out: the log refused it.
+// popBack removes and returns the newest item, after the log rejected it.
 func (q *pending) popBack() stamped {
 	if q.len() == 0 {
 		panic("BUG: Unstamp of more proposals than were stamped")
@@ -113,14 +111,14 @@ func (q *pending) duplicate(in *BatchInfo) *stamped {
 	return nil
 }
 
-// park keeps a with s, to be answered together.
+// park attaches the duplicate a to s, so that both complete together.
 func (q *pending) park(s *stamped, a *Append) {
 	a.next, s.parked = s.parked, a
 	q.parked++
 }
 
-// answer answers the duplicates parked on s.
-func (q *pending) answer(s *stamped, err error) {
+// completeParked completes the duplicates parked on s with err.
+func (q *pending) completeParked(s *stamped, err error) {
 	for a := s.parked; a != nil; {
 		next := a.next
 		a.next = nil
@@ -139,18 +137,17 @@ const (
 	inSequence       sequenceCheck = iota // append it
 	duplicateApplied                      // duplicate of an applied batch
 	duplicatePending                      // duplicate of a stamped batch
-	unknownProducer                       // nothing is known of the producer
+	unknownProducer                       // the producer has no state
 )
 
-// sequence decides on a batch of an idempotent producer, against the stamped
-// batches and, below them, the applied ones. For a duplicate exactly one of the other results
-// is set. A batch in sequence cannot be one that is remembered: six batches would have to span
-// all 2^31 sequences.
+// checkSequence checks a batch of an idempotent producer against the stamped batches and then the applied ones. For a
+// duplicate, it also returns either the stamped item or the memo of the original. A batch that is in sequence cannot be
+// a duplicate of a remembered batch, because six batches would have to span all 2^31 sequence numbers.
 //
-// Errors: ErrProducerFenced, ErrOutOfOrderSequence. Source: Kafka 4.0
-// ProducerAppendInfo.checkProducerEpoch and checkSequence: a new epoch of a known
-// producer begins at 0. Where a producer without state may begin, checkGap says.
-func sequence(in *BatchInfo, q *pending, t *producers) (sequenceCheck, *stamped, *batchMemo, error) {
+// A new epoch of a known producer must start at sequence 0. checkGap decides where a producer without state may start.
+// Errors: ErrProducerFenced, ErrOutOfOrderSequence. Source: Kafka 4.0 ProducerAppendInfo.checkProducerEpoch and
+// checkSequence.
+func checkSequence(in *BatchInfo, q *pending, t *producers) (sequenceCheck, *stamped, *batchMemo, error) {
 	spec, done := q.newest(in.ProducerID), t.find(in.ProducerID)
 	var epoch int16
 	var lastSeq int32
@@ -164,13 +161,13 @@ func sequence(in *BatchInfo, q *pending, t *producers) (sequenceCheck, *stamped,
 	}
 	switch {
 	case in.ProducerEpoch < epoch:
-		return 0, nil, nil, fmt.Errorf("%w: producer %d has epoch %d, the batch %d",
+		return 0, nil, nil, fmt.Errorf("%w: producer %d has epoch %d, but the batch has epoch %d",
 			ErrProducerFenced, in.ProducerID, epoch, in.ProducerEpoch)
 	case in.ProducerEpoch > epoch:
 		if in.BaseSequence == 0 {
 			return inSequence, nil, nil, nil
 		}
-		return 0, nil, nil, fmt.Errorf("%w: producer %d begins epoch %d at %d",
+		return 0, nil, nil, fmt.Errorf("%w: producer %d starts epoch %d at sequence %d instead of 0",
 			ErrOutOfOrderSequence, in.ProducerID, in.ProducerEpoch, in.BaseSequence)
 	case follows(lastSeq, in.BaseSequence):
 		return inSequence, nil, nil, nil
@@ -183,11 +180,11 @@ func sequence(in *BatchInfo, q *pending, t *producers) (sequenceCheck, *stamped,
 			return duplicateApplied, nil, m, nil
 		}
 	}
-	return 0, nil, nil, fmt.Errorf("%w: producer %d sent %d after %d",
+	return 0, nil, nil, fmt.Errorf("%w: producer %d sent sequence %d after sequence %d",
 		ErrOutOfOrderSequence, in.ProducerID, in.BaseSequence, lastSeq)
 }
 
-// follows says whether next comes right after last, with the wrap to 0.
+// follows reports whether sequence next directly follows last, allowing for the wrap to 0.
 func follows(last, next int32) bool {
 	return int64(next) == int64(last)+1 || next == 0 && last == math.MaxInt32
 }

@@ -6,15 +6,15 @@ import (
 	"dyno/engine/ids"
 )
 
-// rememberedBatches is how many batches of a producer can be recognised when
-// they come again. Source: Kafka's ProducerStateEntry.NUM_BATCHES_TO_RETAIN;
-// it bounds max.in.flight.requests.per.connection of idempotent producers.
+// rememberedBatches is the number of recent batches per producer whose duplicates can be detected. It bounds
+// max.in.flight.requests.per.connection for idempotent producers. Source: Kafka's
+// ProducerStateEntry.NUM_BATCHES_TO_RETAIN.
 const rememberedBatches = 5
 
 // unticked marks a producer that wrote since the last tick.
 const unticked = math.MinInt64
 
-// batchMemo is what is kept of one applied batch.
+// batchMemo is the metadata kept for one applied batch to detect duplicates.
 type batchMemo struct {
 	base     ids.Offset
 	maxMS    int64
@@ -26,8 +26,8 @@ type batchMemo struct {
 // newest memo is at (head+n-1)%5.
 type producer struct {
 	id           ids.ProducerID
-	seenMS       int64 // the first tick after its last batch, or unticked
-	newer, older int32 // slots, in order of the last write; none at the ends
+	seenMS       int64 // time of the first tick after its last batch, or unticked
+	newer, older int32 // neighbouring slots in order of last write; none at the ends of the list
 	epoch        int16
 	n, head      uint8
 	memos        [rememberedBatches]batchMemo
@@ -35,15 +35,15 @@ type producer struct {
 
 const none = int32(-1)
 
-// producers is the table of idempotent producers as all applied entries left
-// it: a function of the entries alone, so it is the same on every replica.
+// producers is the table of idempotent producers after all applied entries. It depends only on the entries, so it is
+// the same on every replica.
 //
-// A producer is forgotten when more than max others wrote since, or when a clock command, by
-// which the leader regularly states its time, finds that it did not write for expiryMS. Differs
-// from Kafka: there each broker holds its own clock against the last batch's timestamp
-// (ProducerStateManager.isProducerExpired); replicas would not agree, and one wrong timestamp
-// from a client could make the partition forget producers that are alive and so let duplicates
-// in.
+// A producer is evicted when max other producers have written after it, or when a clock command, which carries the
+// leader's time, shows that it has been idle for expiryMS.
+//
+// Differs from Kafka, where each broker compares its own clock with the timestamp of the last batch
+// (ProducerStateManager.isProducerExpired). With that rule replicas would disagree, and one wrong client timestamp
+// could expire active producers and let duplicates in.
 type producers struct {
 	slots          map[ids.ProducerID]int32
 	all            []producer
@@ -52,7 +52,7 @@ type producers struct {
 	clockMS        int64
 	max            int
 	expiryMS       int64
-	forgot         func(ids.ProducerID) // hears of each that is forgotten; may be nil
+	onForget       func(ids.ProducerID) // called for each evicted producer; may be nil
 }
 
 func newProducers(limit int, expiryMS int64) producers {
@@ -60,8 +60,7 @@ func newProducers(limit int, expiryMS int64) producers {
 		max: limit, expiryMS: expiryMS}
 }
 
-// find gives the state of a producer, nil if there is none. The pointer holds
-// until the next apply.
+// find returns the state of a producer, or nil if there is none. The pointer is valid until the next apply.
 func (t *producers) find(id ids.ProducerID) *producer {
 	if s, ok := t.slots[id]; ok {
 		return &t.all[s]
@@ -69,7 +68,7 @@ func (t *producers) find(id ids.ProducerID) *producer {
 	return nil
 }
 
-// last is the newest remembered batch.
+// last returns the newest remembered batch.
 func (p *producer) last() *batchMemo {
 	return &p.memos[(p.head+p.n-1)%rememberedBatches]
 }
@@ -86,7 +85,7 @@ func (p *producer) duplicate(firstSeq, delta int32) *batchMemo {
 	return nil
 }
 
-// apply notes an applied batch of an idempotent producer.
+// apply records an applied batch of an idempotent producer.
 func (t *producers) apply(in *BatchInfo, base ids.Offset) {
 	p := t.touch(in.ProducerID)
 	if p.epoch != in.ProducerEpoch {
@@ -99,7 +98,7 @@ func (t *producers) apply(in *BatchInfo, base ids.Offset) {
 	}
 }
 
-// add remembers m and forgets the oldest memo where there is no room.
+// add appends m, dropping the oldest memo if the ring is full.
 func (p *producer) add(m batchMemo) {
 	if p.n == rememberedBatches {
 		p.head = (p.head + 1) % rememberedBatches
@@ -109,8 +108,8 @@ func (p *producer) add(m batchMemo) {
 	p.n++
 }
 
-// tick applies the leader's time: a producer that wrote since the last tick counts as active
-// until now, and one that did not write for expiryMS is forgotten.
+// tick applies the leader's time. Producers that wrote since the last tick are marked as active now, and producers that
+// have been idle for expiryMS are evicted.
 func (t *producers) tick(ms int64) {
 	t.clockMS = max(t.clockMS, ms)
 	for s := t.newest; s != none && t.all[s].seenMS == unticked; s = t.all[s].older {
@@ -121,7 +120,7 @@ func (t *producers) tick(ms int64) {
 	}
 }
 
-// touch finds or makes the producer and makes it the newest.
+// touch returns the producer, creating it if necessary, and marks it as the most recently active.
 func (t *producers) touch(id ids.ProducerID) *producer {
 	s, ok := t.slots[id]
 	switch {
@@ -145,7 +144,7 @@ func (t *producers) touch(id ids.ProducerID) *producer {
 	return p
 }
 
-// slot takes a free slot.
+// slot allocates a slot.
 func (t *producers) slot() int32 {
 	if n := len(t.free); n > 0 {
 		s := t.free[n-1]
@@ -172,8 +171,8 @@ func (t *producers) unlink(s int32) {
 
 // forget drops the producer in slot s.
 func (t *producers) forget(s int32) {
-	if t.forgot != nil {
-		t.forgot(t.all[s].id)
+	if t.onForget != nil {
+		t.onForget(t.all[s].id)
 	}
 	t.unlink(s)
 	delete(t.slots, t.all[s].id)

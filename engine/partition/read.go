@@ -8,20 +8,19 @@ import (
 	"dyno/engine/replica"
 )
 
-// readRetryMax bounds how often one Read repeats the look-up because the entries moved to the
-// cold tier before the read.
+// readRetryMax bounds how often one Read repeats its lookup because the entries moved to the cold tier in the meantime.
 const readRetryMax = 8
 
-// Read returns committed batches from the one that holds args.Offset on, whole,
-// below the high watermark (or the last stable offset). It may read the disk;
-// any goroutine may call. The batches are shared with the log: never change
-// them. At the high watermark it returns none and no error. The offsets in the
-// result hold even with an error. Errors: ErrOffsetOutOfRange below the log
-// start and above the high watermark, and those of Hot and Cold.
+// Read returns whole committed batches, starting with the batch that contains args.Offset and ending below the high
+// watermark (or the last stable offset). At the high watermark it returns no batches and no error. It may read the disk
+// and is safe for concurrent use. The batches are shared with the log and must not be modified. The offsets in the
+// result are valid even if there is an error. Errors: ErrOffsetOutOfRange below the log start or above the high
+// watermark, and errors from Hot and Cold.
 func (p *Partition) Read(args ReadArgs) (ReadResult, error) {
 	res := ReadResult{Offsets: p.Offsets()}
 	if args.Offset < res.LogStart || args.Offset > res.HighWatermark {
-		return res, fmt.Errorf("%w: %d, the log holds [%d, %d)", ErrOffsetOutOfRange, args.Offset, res.LogStart, res.HighWatermark)
+		return res, fmt.Errorf("%w: %d, the log holds [%d, %d)",
+			ErrOffsetOutOfRange, args.Offset, res.LogStart, res.HighWatermark)
 	}
 	limit := res.HighWatermark
 	if args.Committed {
@@ -31,7 +30,7 @@ func (p *Partition) Read(args ReadArgs) (ReadResult, error) {
 	for try := 0; at < limit && (one || res.Bytes < args.MaxBytes); {
 		sp := p.plan(at, limit, args.MaxBytes-res.Bytes, one)
 		batches, err := p.fetch(&sp)
-		if err != nil && try < readRetryMax && p.changed(&sp) {
+		if err != nil && try < readRetryMax && p.movedSince(&sp) {
 			try++
 			continue
 		}
@@ -42,7 +41,7 @@ func (p *Partition) Read(args ReadArgs) (ReadResult, error) {
 			if !one {
 				break
 			}
-			return p.readFailed(res, at, fmt.Errorf("%w: no batch there", ErrDamaged))
+			return p.readFailed(res, at, fmt.Errorf("%w: no batch contains the offset", ErrDamaged))
 		}
 		for _, b := range batches {
 			if forced().has(mutCopyReads) {
@@ -53,14 +52,14 @@ func (p *Partition) Read(args ReadArgs) (ReadResult, error) {
 		}
 		at, one = endOffset(batches[len(batches)-1]), false
 		if !sp.cold {
-			break // a hot read is cut by size, not by where the entries lie
+			break // a hot read already returns everything that fits
 		}
 	}
 	return res, nil
 }
 
-// readFailed turns an error below a log start that moved meanwhile into ErrOffsetOutOfRange.
-// Batches that were read are returned; the next read meets the error.
+// readFailed handles an error at offset at. If batches were already read, it returns them and leaves the error to the
+// next read. If the log start has advanced past at, it returns ErrOffsetOutOfRange.
 func (p *Partition) readFailed(res ReadResult, at ids.Offset, err error) (ReadResult, error) {
 	if len(res.Batches) > 0 {
 		return res, nil
@@ -72,19 +71,19 @@ func (p *Partition) readFailed(res ReadResult, at ids.Offset, err error) (ReadRe
 	return res, fmt.Errorf("read offset %d: %w", at, err)
 }
 
-// span is where a read has to go: the cold tier or [lo, hi) of the log.
+// span is the plan for one read: either from the cold tier, or from the log entries [lo, hi).
 type span struct {
 	cold   bool
 	empty  bool
 	lo, hi ids.LogIndex
-	bytes  int64        // of the batches in [lo, hi); in the cold tier the budget
-	base   ids.Offset   // of the first batch; in the cold tier the offset asked for
+	bytes  int64        // size of the batches in [lo, hi); for the cold tier, the byte limit
+	base   ids.Offset   // base offset of the first batch; for the cold tier, the requested offset
 	one    bool         // cold tier only
-	moved  ids.LogIndex // as it was at the look-up
+	moved  ids.LogIndex // Partition.moved at the time of the lookup
 	hot    Hot
 }
 
-// plan looks offset up; it must be below the high watermark.
+// plan looks up offset, which must be below the high watermark.
 func (p *Partition) plan(offset, limit ids.Offset, budget int, one bool) span {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -105,19 +104,19 @@ func (p *Partition) plan(offset, limit ids.Offset, budget int, one bool) span {
 	return sp
 }
 
-// changed says whether batches moved to the cold tier since the look-up.
-func (p *Partition) changed(sp *span) bool {
+// movedSince reports whether batches moved to the cold tier after sp was planned.
+func (p *Partition) movedSince(sp *span) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.moved != sp.moved
 }
 
-// commandSlackBytes lets commands between the batches fit a hot read.
+// commandSlackBytes is added to the size limit of a hot read, to allow for commands between the batches.
 const commandSlackBytes = 4096
 
 var errNoCold = errors.New("offset is below the log and there is no cold tier")
 
-// fetch reads what was planned, without a lock.
+// fetch performs a planned read without holding a lock.
 func (p *Partition) fetch(sp *span) ([][]byte, error) {
 	if sp.empty {
 		return nil, nil
@@ -141,10 +140,10 @@ func (p *Partition) fetch(sp *span) ([][]byte, error) {
 	return batches, checkRead(sp, entries, batches)
 }
 
-// checkRead is the other half of the checks in Apply: the entries returned are those that were
-// looked up.
+// checkRead verifies that the log returned the entries that were looked up. It complements the checks in Apply.
 func checkRead(sp *span, entries []replica.Entry, batches [][]byte) error {
-	if len(batches) == 0 || entries[0].Index != sp.lo || len(batches[0]) < headerBytes || baseOffset(batches[0]) != sp.base {
+	if len(batches) == 0 || entries[0].Index != sp.lo || len(batches[0]) < headerBytes ||
+		baseOffset(batches[0]) != sp.base {
 		return fmt.Errorf("%w: log index %d does not hold offset %d", ErrDamaged, sp.lo, sp.base)
 	}
 	return nil

@@ -8,15 +8,17 @@ import (
 	"io"
 )
 
-// Recompress gives b with its records in codec, as a topic's compression.type demands; b itself
-// if it is already. level is that of Kafka's compression.*.level, 0 the usual one. Whatever the
-// codec was, the records are checked as ParseBatch checks those that are not compressed.
-// Offsets, timestamps and producer fields are kept, length and checksum are set again; a new
-// slice has no spare capacity. It runs for as long as the codecs take, so not on a worker; any
-// goroutine may call. b must have passed ParseBatch; it is not kept, and its largest timestamp
-// may be corrected in it. Errors: ErrInvalidBatch for records that do not decompress or do not
-// match the header, ErrBatchTooLarge for more than 64 MiB of them, or 256 MiB where the codec
-// stays. Source: Kafka's LogValidator.validateMessagesAndAssignOffsetsCompressed.
+// Recompress returns b with its records compressed with codec, as a topic's compression.type requires, or b itself if
+// it already uses that codec. level is Kafka's compression.*.level, or 0 for the default. In either case, compressed
+// records are validated as ParseBatch validates uncompressed ones. Offsets, timestamps and producer fields are
+// preserved, and the length and checksum are recomputed. A new slice has no spare capacity.
+//
+// b must have passed ParseBatch. It is not retained, but its largest timestamp may be corrected in place. Recompress is
+// safe for concurrent use, but is too slow to run on a worker.
+//
+// Errors: ErrInvalidBatch if the records cannot be decompressed or do not match the header; ErrBatchTooLarge if they
+// exceed 64 MiB, or 256 MiB if the codec does not change. Source: Kafka's
+// LogValidator.validateMessagesAndAssignOffsetsCompressed.
 func Recompress(b []byte, codec Codec, level int) ([]byte, BatchInfo, error) {
 	in := readInfo(b)
 	from := Codec(in.Attributes & attrCodec)
@@ -49,10 +51,10 @@ func Recompress(b []byte, codec Codec, level int) ([]byte, BatchInfo, error) {
 	return out, readInfo(out), nil
 }
 
-var errOffsets = fmt.Errorf("%w: the offsets of its records are not 0, 1, 2 and so on", ErrInvalidBatch)
+var errOffsets = fmt.Errorf("%w: record offset deltas are not consecutive from 0", ErrInvalidBatch)
 
-// checkCompressed checks the records of a batch that stays as it is, without
-// holding them.
+// checkCompressed validates the records of a batch that is not recompressed, streaming them instead of holding them in
+// memory.
 func checkCompressed(b []byte, in *BatchInfo) error {
 	if in.Attributes&attrCodec == 0 {
 		return nil
@@ -69,7 +71,7 @@ func checkCompressed(b []byte, in *BatchInfo) error {
 	})
 }
 
-// inflateAll decompresses src into memory; with CodecNone it is src.
+// inflateAll decompresses src into memory. With CodecNone it returns src.
 func inflateAll(codec Codec, src []byte) (out []byte, err error) {
 	if codec == CodecNone {
 		return src, nil

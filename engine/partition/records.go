@@ -12,32 +12,32 @@ import (
 	"dyno/engine/ids"
 )
 
-// A record: length, attributes (1), timestamp delta, offset delta, key, value,
-// number of headers, and of each its key and value. All numbers are varints; key and value
-// follow their length, which is negative for null. Source: Kafka's DefaultRecord.
+// A record consists of its length, attributes (1 byte), timestamp delta, offset delta, key, value, number of headers,
+// and the key and value of each header. All numbers are varints. Keys and values are preceded by their length, which is
+// negative for null. Source: Kafka's DefaultRecord.
 
 var (
-	errCut    = errors.New("it does not fit")
-	errRecord = errors.New("its fields do not add up to its length")
+	errTruncated = errors.New("record is truncated or has an invalid length")
+	errRecord    = errors.New("record fields do not match the record length")
 )
 
-// walk is how far the records of a batch are checked.
+// walk is the progress of validating a batch's records.
 type walk struct {
 	at     int   // position of the next record
-	i      int32 // its number
+	i      int32 // number of the next record
 	latest int64 // largest timestamp delta
 	dense  bool  // the offset deltas are 0, 1, 2 and so on
 }
 
 func newWalk() walk { return walk{latest: math.MinInt64, dense: true} }
 
-// add takes a record that was checked.
+// add accounts for a validated record.
 func (w *walk) add(time, offset int64) {
 	w.latest, w.dense = max(w.latest, time), w.dense && offset == int64(w.i)
 	w.i++
 }
 
-func (w *walk) wrong(n int32, err error) error {
+func (w *walk) recordError(n int32, err error) error {
 	return fmt.Errorf("%w: record %d of %d: %w", ErrInvalidBatch, w.i, n, err)
 }
 
@@ -47,7 +47,7 @@ func walkRecords(b []byte, n int32) (w walk, err error) {
 	for w.fastRecords(b, n); w.i < n; w.fastRecords(b, n) {
 		next, time, offset, err := parseRecord(b, w.at)
 		if err != nil {
-			return w, w.wrong(n, err)
+			return w, w.recordError(n, err)
 		}
 		w.at = next
 		w.add(time, offset)
@@ -58,13 +58,12 @@ func walkRecords(b []byte, n int32) (w walk, err error) {
 	return w, nil
 }
 
-// fastRecords goes on to record n, or to the first one that parseRecord has to check: with a
-// number that takes more than three bytes, close to the end of b, or broken. It is the
-// hot path, and so one loop without calls. How many bytes a number takes is a
-// branch and no arithmetic: a processor guesses it and reads on.
+// fastRecords advances to record n, or to the first record that needs parseRecord because it has a varint longer than
+// three bytes, is close to the end of b, or is malformed. This is the hot path, so it is a single loop without calls.
+// Varint lengths are decoded with branches rather than arithmetic, so that the CPU can predict them and read ahead.
 func (w *walk) fastRecords(b []byte, n int32) {
 	at, i, latest, dense := w.at, w.i, w.latest, w.dense
-	alike, stride := ^uint64(0), 0 // no word has these bits under plainAlike
+	alike, stride := ^uint64(0), 0 // initially no masked word matches
 	for ; i < n && len(b)-at >= 16; i++ {
 		word := binary.LittleEndian.Uint64(b[at:])
 		if word&plainAlike == alike && len(b)-at >= stride && b[at+stride-1] == 0 {
@@ -103,25 +102,26 @@ func (w *walk) fastRecords(b []byte, n int32) {
 	w.at, w.i, w.latest, w.dense = at, i, latest, dense
 }
 
-// The first word of a plain record, one without key whose value has 64 to 8,191 bytes: two
-// bytes of size, the attributes, a byte for either delta, the null key, two bytes for the
-// length of the value, no headers. One that is plainAlike the plain one before it has the same
-// length and is valid if it also ends without headers. So the next address does not wait for
-// the size to be read, and the walk costs no more than one over the sizes alone.
+// These masks apply to the first 8 bytes of a plain record: one with no key, no headers and a value of 64 to 8,191
+// bytes. The 8 bytes hold the size (2), the attributes, the two deltas (1 each), the null key and the value length (2).
+// A record that matches the previous plain record under plainAlike has the same length, and is valid if it also ends
+// without headers. The address of the next record then does not depend on decoding the size, so validation costs no
+// more than reading only the sizes.
 const (
 	plainMask  = 0x80_80_ff_80_80_00_80_80
 	plainShape = 0x00_80_01_00_00_00_00_80
 	plainAlike = 0xff_ff_ff_80_80_00_ff_ff
 
-	plainFields = 7 // bytes behind the size and beside the value
+	plainFields = 7 // bytes of a plain record besides its size and its value
 )
 
-// shortHeaders gives the position of the last byte of a record's headers, which begin
-// at p with their number; or one before b.
+// shortHeaders returns the position of the last byte of a record's headers, whose count is at p. It returns -1 if the
+// headers are invalid or need the slow path.
 func shortHeaders(b []byte, p int) int {
-	// Doubled, as a varint has it, their number is that of their keys and values.
+	// Zigzag encoding doubles the header count, which gives the number of keys plus values.
 	left := b[p]
-	if p++; left&1 != 0 || left >= 0x80 {
+	p++
+	if left&1 != 0 || left >= 0x80 {
 		return -1
 	}
 	for ; left > 0; left-- {
@@ -129,7 +129,8 @@ func shortHeaders(b []byte, p int) int {
 			return -1
 		}
 		size, next := shortNumber(b, p)
-		if p = next; size&1 == 0 {
+		p = next
+		if size&1 == 0 {
 			p += int(size >> 1)
 		} else if left&1 == 0 { // a header needs a key
 			return -1
@@ -141,8 +142,7 @@ func shortHeaders(b []byte, p int) int {
 	return p - 1
 }
 
-// shortNumber reads a varint of one to three bytes; v is not below shortEnd if it has
-// more.
+// shortNumber decodes a varint of one to three bytes. If the varint is longer, v is at least shortEnd.
 func shortNumber(b []byte, at int) (v uint64, next int) {
 	if v = uint64(b[at]); v < 0x80 {
 		return v, at + 1
@@ -157,11 +157,11 @@ const shortEnd = 1 << 21
 
 func unzigzag(v uint64) int64 { return int64(v>>1) ^ -int64(v&1) }
 
-// parseRecord reads the record at a position and gives the position behind it.
+// parseRecord parses the record at position at and returns the position after it.
 func parseRecord(b []byte, at int) (next int, time, offset int64, err error) {
 	size, w := varint(b[at:])
 	if w <= 0 || size <= 0 || size > int64(len(b)-at-w) {
-		return 0, 0, 0, errCut
+		return 0, 0, 0, errTruncated
 	}
 	next = at + w + int(size)
 	f := fields{b: b[at+w : next], left: size}
@@ -169,11 +169,11 @@ func parseRecord(b []byte, at int) (next int, time, offset int64, err error) {
 	return next, time, offset, err
 }
 
-// fields are what is left of a record: bytes of b, or of r where it is too large for
-// one piece. After an error they are zeros.
+// fields reads the remaining fields of a record from b, or from r if the record is too large for one buffer. After an
+// error it returns zeros.
 type fields struct {
 	b    []byte
-	r    *bufio.Reader // nil: b holds all
+	r    *bufio.Reader // nil if b holds the whole record
 	left int64
 	err  error
 }
@@ -218,7 +218,7 @@ func (f *fields) varint() int64 {
 	return v
 }
 
-// skip passes n bytes; a negative n is the length of null.
+// skip skips n bytes. A negative n is the length of a null field and skips nothing.
 func (f *fields) skip(n int64) {
 	switch {
 	case f.err != nil || n <= 0:
@@ -234,12 +234,11 @@ func (f *fields) skip(n int64) {
 	f.left -= n
 }
 
-// windows hold what is inflated of a batch at a time.
+// windows pools the buffers through which decompressed records are read.
 var windows = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, 64<<10) }}
 
-// readRecords lets use read the records of a batch as a stream, inflated where they
-// are compressed. use may be called again, to read from the first one on. Errors:
-// those of use, ErrInvalidBatch, ErrBatchTooLarge.
+// readRecords calls use with a reader for the decompressed records of a batch. use may be called again, with a reader
+// that starts over. Errors: those returned by use, ErrInvalidBatch, ErrBatchTooLarge.
 func readRecords(b []byte, use func(r *bufio.Reader) error) error {
 	codec := Codec(readInfo(b).Attributes & attrCodec)
 	return inflate(codec, b[headerBytes:], inflatedBytesMax, func(in io.Reader) error {
@@ -251,13 +250,12 @@ func readRecords(b []byte, use func(r *bufio.Reader) error) error {
 	})
 }
 
-// nextRecord reads a record. One that is larger than the window goes through it
-// field by field.
+// nextRecord reads one record. A record larger than the buffer is read field by field.
 func nextRecord(r *bufio.Reader) (time, offset int64, err error) {
-	head, _ := r.Peek(binary.MaxVarintLen64) // fewer at the end
+	head, _ := r.Peek(binary.MaxVarintLen64) // may return fewer bytes at the end of the stream
 	size, w := varint(head)
 	if w <= 0 || size <= 0 {
-		return 0, 0, errCut
+		return 0, 0, errTruncated
 	}
 	if size > int64(r.Size()-w) {
 		_, _ = r.Discard(w)
@@ -266,7 +264,7 @@ func nextRecord(r *bufio.Reader) (time, offset int64, err error) {
 	}
 	b, err := r.Peek(w + int(size))
 	if err != nil {
-		return 0, 0, errCut
+		return 0, 0, errTruncated
 	}
 	_, time, offset, err = parseRecord(b, 0)
 	_, _ = r.Discard(len(b))
@@ -277,21 +275,22 @@ func nextRecord(r *bufio.Reader) (time, offset int64, err error) {
 func walkStream(r *bufio.Reader, n int32) (w walk, err error) {
 	w = newWalk()
 	for w.i < n {
-		_, _ = r.Peek(1) // fills the window
+		_, _ = r.Peek(1) // fills the buffer
 		b, _ := r.Peek(r.Buffered())
 		w.at = 0
 		w.fastRecords(b, n)
-		if _, _ = r.Discard(w.at); w.i == n {
+		_, _ = r.Discard(w.at)
+		if w.i == n {
 			break
 		}
 		time, offset, err := nextRecord(r)
 		if err != nil {
-			return w, w.wrong(n, err)
+			return w, w.recordError(n, err)
 		}
 		w.add(time, offset)
 	}
 	if _, err := r.ReadByte(); err != io.EOF {
-		return w, fmt.Errorf("%w: more follows after the last of %d records", ErrInvalidBatch, n)
+		return w, fmt.Errorf("%w: unexpected data after the last of %d records", ErrInvalidBatch, n)
 	}
 	return w, nil
 }
@@ -310,10 +309,11 @@ func scanTimes(b []byte, f func(offset ids.Offset, ms int64) bool) error {
 			if in.Attributes&attrAppendTime != 0 {
 				ms = in.MaxTimestampMS
 			}
-			if i < reported { // read again
+			if i < reported { // already reported before the stream restarted
 				continue
 			}
-			if reported++; !f(baseOffset(b)+ids.Offset(offset), ms) {
+			reported++
+			if !f(baseOffset(b)+ids.Offset(offset), ms) {
 				return nil
 			}
 		}
@@ -321,8 +321,8 @@ func scanTimes(b []byte, f func(offset ids.Offset, ms int64) bool) error {
 	})
 }
 
-// firstAt finds the first record of b at or after from with a timestamp of at
-// least ms. Records that cannot be read, which no consumer can read either, are skipped.
+// firstAt returns the first record of b at or after from with a timestamp of at least ms. It ignores unreadable
+// records, which consumers cannot read either.
 func firstAt(b []byte, ms int64, from ids.Offset) (found TimedOffset, ok bool) {
 	_ = scanTimes(b, func(offset ids.Offset, at int64) bool {
 		if ok = offset >= from && at >= ms; ok {
@@ -333,7 +333,7 @@ func firstAt(b []byte, ms int64, from ids.Offset) (found TimedOffset, ok bool) {
 	return found, ok
 }
 
-// newest finds the first record of b with b's largest timestamp, as far as b can be read.
+// newest returns the first record with the largest timestamp among the readable records of b at or after from.
 func newest(b []byte, from ids.Offset) TimedOffset {
 	best := TimedOffset{Offset: -1}
 	_ = scanTimes(b, func(offset ids.Offset, at int64) bool {

@@ -17,17 +17,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// oddRecords are records of all shapes: null, empty and long fields, headers,
-// timestamps that go back, and more records than two bytes can number.
+// oddRecords returns records of all shapes: null, empty and long fields, headers, decreasing timestamps, and offset
+// deltas that need more than two bytes.
 func oddRecords(n int) []byte {
 	var b []byte
 	for i := range n {
-		r := kmsg.Record{TimestampDelta64: int64(i%7) * 300 * int64(1-i%3), OffsetDelta: int32(i), Value: make([]byte, i%11*9)}
+		r := kmsg.Record{TimestampDelta64: int64(i%7) * 300 * int64(1-i%3), OffsetDelta: int32(i),
+			Value: make([]byte, i%11*9)}
 		if i%5 == 0 {
 			r.Key, r.Value = make([]byte, i%200), nil
 		}
 		for h := range i % 4 {
-			r.Headers = append(r.Headers, kmsg.Header{Key: strings.Repeat("k", h*40), Value: [][]byte{nil, {}, make([]byte, 70)}[i%3]})
+			r.Headers = append(r.Headers,
+				kmsg.Header{Key: strings.Repeat("k", h*40), Value: [][]byte{nil, {}, make([]byte, 70)}[i%3]})
 		}
 		r.Length = int32(len(r.AppendTo(nil)) - 1)
 		b = r.AppendTo(b)
@@ -35,8 +37,8 @@ func oddRecords(n int) []byte {
 	return b
 }
 
-// alikeRecords are plain records of one size, some with headers in place of a part of the
-// value: the walk takes each for one like that before it as long as it can.
+// alikeRecords returns plain records of equal size, in some of which headers replace part of the value. They exercise
+// the fast path for records that match their predecessor.
 func alikeRecords(n int) []byte {
 	var b []byte
 	for i := range n {
@@ -50,8 +52,8 @@ func alikeRecords(n int) []byte {
 	return b
 }
 
-// TestWalks has the fast walk, the one record by record and that of a stream judge
-// the same records, whole and with a byte changed.
+// TestWalks checks that the fast walk, the record-by-record walk and the stream walk agree, on intact records and with
+// one byte changed.
 func TestWalks(t *testing.T) {
 	slow := func(b []byte, n int32) (w walk, err error) {
 		for w = newWalk(); w.i < n && err == nil; {
@@ -61,7 +63,7 @@ func TestWalks(t *testing.T) {
 			}
 		}
 		if err == nil && w.at != len(b) {
-			err = errCut
+			err = errTruncated
 		}
 		return w, err
 	}
@@ -78,7 +80,7 @@ func TestWalks(t *testing.T) {
 		}
 		if i%4 > 0 {
 			at := rng.IntN(len(b))
-			if i%8 > 4 { // near the end of a record and the front of the next one
+			if i%8 > 4 { // near the end of a record or the start of the next one
 				at = min(len(b)-1, at/79*79+rng.IntN(10))
 			}
 			b[at] = byte(rng.Uint32())
@@ -98,11 +100,11 @@ func TestWalks(t *testing.T) {
 		}
 	}
 	if whole < 5000 || whole > 19_000 {
-		t.Errorf("%d of 20000 were whole", whole)
+		t.Errorf("%d of 20000 inputs were valid", whole)
 	}
 }
 
-// wrap puts compressed records behind the header of a batch of n records.
+// wrap prepends the header of a batch of n records to compressed records.
 func wrap(codec Codec, payload []byte, n int) []byte {
 	b := append(plain(1).encode()[:headerBytes], payload...)
 	binary.BigEndian.PutUint32(b[posLength:], uint32(len(b)-lengthOverhead))
@@ -113,7 +115,7 @@ func wrap(codec Codec, payload []byte, n int) []byte {
 	return b
 }
 
-// packed is what clients send of records: each codec in its forms.
+// packed compresses records in every codec and format that clients send.
 func packed(t *testing.T, records []byte) map[string][]byte {
 	out := map[string][]byte{"bare snappy": append([]byte{byte(CodecSnappy)}, s2.EncodeSnappy(nil, records)...)}
 	for c := CodecGzip; c <= CodecZstd; c++ {
@@ -126,15 +128,16 @@ func packed(t *testing.T, records []byte) map[string][]byte {
 	return out
 }
 
-// TestCompressedRefused has compressed records disagree with their header, or not
-// decompress: nothing of it may be acknowledged.
+// TestCompressedRefused checks that compressed records are rejected if they do not match their header or cannot be
+// decompressed.
 func TestCompressedRefused(t *testing.T) {
 	recs := plain(5).recs
 	good := rawRecords(recs)
-	large := rawRecords([]rec{{ms: 1, value: strings.Repeat("x", 100<<10)}, {ms: 2, value: "y"}, {ms: 3}, {ms: 4}, {ms: 5}})
-	swapped := append(rawRecords(recs[:1]), good...) // number 0 twice
+	large := rawRecords([]rec{{ms: 1, value: strings.Repeat("x", 100<<10)}, {ms: 2, value: "y"}, {ms: 3}, {ms: 4},
+		{ms: 5}})
+	swapped := append(rawRecords(recs[:1]), good...) // offset delta 0 occurs twice
 	short := bytes.Clone(good)
-	short[len(short)-1] = 2 // headers that are not there
+	short[len(short)-1] = 2 // claims headers that do not exist
 	for name, tc := range map[string]struct {
 		records []byte
 		n       int
@@ -176,8 +179,8 @@ func TestCompressedRefused(t *testing.T) {
 	}
 }
 
-// TestLatestTimestamp: a batch's largest timestamp is that of its records, whatever its
-// header claims and in whatever codec it comes and stays.
+// TestLatestTimestamp checks that a batch's largest timestamp is taken from its records, regardless of its header and
+// of the source and target codecs.
 func TestLatestTimestamp(t *testing.T) {
 	s := plain(3)
 	s.recs[0].ms, s.recs[1].ms, s.recs[2].ms = 5000, 9000, 4000
@@ -195,7 +198,8 @@ func TestLatestTimestamp(t *testing.T) {
 				}
 				b, in, err := Recompress(b, to, 0)
 				if err != nil || in.MaxTimestampMS != 9000 || readInfo(b) != in || checkFrame(b) != nil {
-					t.Fatalf("%s to %s with %d: %+v, %v, frame %v", codecs[from], codecs[to], claim, in, err, checkFrame(b))
+					t.Fatalf("%s to %s with %d: %+v, %v, frame %v",
+						codecs[from], codecs[to], claim, in, err, checkFrame(b))
 				}
 			}
 		}
@@ -206,7 +210,7 @@ func TestLatestTimestamp(t *testing.T) {
 	}
 }
 
-// allocated is what f allocates, in bytes.
+// allocated returns the number of bytes that f allocates.
 func allocated(f func()) uint64 {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -215,19 +219,19 @@ func allocated(f func()) uint64 {
 	return after.TotalAlloc - before.TotalAlloc
 }
 
-// storedZstd is a frame of one block as it is, behind the given frame header.
+// storedZstd returns a frame with the given header and one uncompressed block.
 func storedZstd(header []byte, data []byte) []byte {
 	b := append([]byte{0x28, 0xb5, 0x2f, 0xfd}, header...)
 	size := len(data)<<3 | 1
 	return append(append(b, byte(size), byte(size>>8), byte(size>>16)), data...)
 }
 
-// TestZstdWindow: windows of up to 128 MiB are legal, also for a few bytes, and cost
-// what the data does.
+// TestZstdWindow checks that windows of up to 128 MiB are accepted, even for a few bytes, and that memory use depends
+// only on the data.
 func TestZstdWindow(t *testing.T) {
 	recs := plain(5)
 	data := rawRecords(recs.recs)
-	content := binary.LittleEndian.AppendUint64([]byte{3<<6 | 1<<5}, 100<<20) // all of 100 MiB is one segment
+	content := binary.LittleEndian.AppendUint64([]byte{3<<6 | 1<<5}, 100<<20) // a single segment of 100 MiB
 	for name, tc := range map[string]struct {
 		frame []byte
 		err   error
@@ -239,8 +243,10 @@ func TestZstdWindow(t *testing.T) {
 		"144 MiB":                     {storedZstd([]byte{0, 17<<3 | 1}, data), ErrInvalidBatch},
 		"2 GiB":                       {storedZstd([]byte{0, 21 << 3}, data), ErrInvalidBatch},
 		"a content that is not there": {storedZstd(content, data), ErrInvalidBatch},
-		"a second frame of 2 MiB":     {append(storedZstd([]byte{0, 0}, data[:20]), storedZstd([]byte{0, 11 << 3}, data[20:])...), nil},
-		"a second frame of 144 MiB":   {append(storedZstd([]byte{0, 0}, data[:20]), storedZstd([]byte{0, 17<<3 | 1}, data[20:])...), ErrInvalidBatch},
+		"a second frame of 2 MiB": {append(storedZstd([]byte{0, 0}, data[:20]),
+			storedZstd([]byte{0, 11 << 3}, data[20:])...), nil},
+		"a second frame of 144 MiB": {append(storedZstd([]byte{0, 0}, data[:20]),
+			storedZstd([]byte{0, 17<<3 | 1}, data[20:])...), ErrInvalidBatch},
 	} {
 		b := wrap(CodecZstd, tc.frame, 5)
 		for _, to := range []Codec{CodecZstd, CodecGzip} {
@@ -261,7 +267,8 @@ func TestZstdFarBack(t *testing.T) {
 	rng := rand.NewChaCha8([32]byte{1})
 	_, _ = rng.Read(noise)
 	records := rawRecords([]rec{{ms: 1, value: "small"}, {ms: 2, value: string(noise)}, {ms: 3, value: string(noise)}})
-	enc, err := zstd.NewWriter(nil, zstd.WithWindowSize(16<<20), zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedBestCompression))
+	enc, err := zstd.NewWriter(nil, zstd.WithWindowSize(16<<20), zstd.WithEncoderConcurrency(1),
+		zstd.WithEncoderLevel(zstd.SpeedBestCompression))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -280,37 +287,44 @@ func TestZstdFarBack(t *testing.T) {
 	if err != nil || in.MaxTimestampMS != 1002 {
 		t.Fatalf("%+v, %v", in, err)
 	}
-	if late, err := TimestampsOutside(b, 0, 10, 9); err != nil || !slices.Equal(late, []int32{0, 1, 2}) { // each once, though it is read again
+	// Each record is reported once, although the stream is restarted.
+	if late, err := TimestampsOutside(b, 0, 10, 9); err != nil || !slices.Equal(late, []int32{0, 1, 2}) {
 		t.Errorf("records %v, %v", late, err)
 	}
 }
 
-// TestSnappyClaim: memory is made for what a block holds, not for what it claims.
+// TestSnappyClaim checks that memory is allocated for a block's real size, not its declared size.
 func TestSnappyClaim(t *testing.T) {
 	block := s2.EncodeSnappy(nil, rawRecords(plain(5).recs))
 	_, w := binary.Uvarint(block)
 	claim := append(binary.AppendUvarint(nil, 200<<20), block[w:]...)
-	for _, b := range [][]byte{claim, slices.Concat(xerialMagic, make([]byte, 8), binary.BigEndian.AppendUint32(nil, uint32(len(claim))), claim)} {
+	for _, b := range [][]byte{claim,
+		slices.Concat(xerialMagic, make([]byte, 8), binary.BigEndian.AppendUint32(nil, uint32(len(claim))), claim)} {
 		var err error
-		if n := allocated(func() { _, _, err = Recompress(wrap(CodecSnappy, b, 5), CodecSnappy, 0) }); n > 1<<20 || !errors.Is(err, ErrInvalidBatch) {
+		if n := allocated(func() {
+			_, _, err = Recompress(wrap(CodecSnappy, b, 5), CodecSnappy, 0)
+		}); n > 1<<20 || !errors.Is(err, ErrInvalidBatch) {
 			t.Errorf("%d bytes allocated, %v", n, err)
 		}
 	}
 }
 
-// TestSnappyBlockTooLarge: a block is held whole, and so no larger than a window of zstd.
+// TestSnappyBlockTooLarge checks that a block, which is held in memory in full, has the same size limit as a zstd
+// window.
 func TestSnappyBlockTooLarge(t *testing.T) {
 	const copies = windowBytesMax / 64
 	block := append(binary.AppendUvarint(nil, 1+copies*64), 0, 'x')
-	block = append(block, bytes.Repeat([]byte{63<<2 | 2, 1, 0}, copies)...) // 64 bytes again, from one back
+	// each element copies 64 bytes from distance 1
+	block = append(block, bytes.Repeat([]byte{63<<2 | 2, 1, 0}, copies)...)
 	var err error
-	if n := allocated(func() { _, _, err = Recompress(wrap(CodecSnappy, block, 5), CodecSnappy, 0) }); n > 32<<20 || !errors.Is(err, ErrBatchTooLarge) {
+	if n := allocated(func() {
+		_, _, err = Recompress(wrap(CodecSnappy, block, 5), CodecSnappy, 0)
+	}); n > 32<<20 || !errors.Is(err, ErrBatchTooLarge) {
 		t.Errorf("%d MiB allocated, %v", n>>20, err)
 	}
 }
 
-// BenchmarkCheck is what checking a batch costs, by codec and size: its frame, its
-// records and their largest timestamp.
+// BenchmarkCheck measures the validation of a batch (framing, records and largest timestamp) by codec and size.
 func BenchmarkCheck(b *testing.B) {
 	words := strings.Fields("ok error timeout GET POST /v1/orders /v1/users eu-west-1 us-east-1 null true false")
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -319,7 +333,8 @@ func BenchmarkCheck(b *testing.B) {
 		for i := range kib {
 			line := fmt.Appendf(nil, `{"id":%d,"took":%d`, rng.Uint64(), rng.IntN(1000))
 			for len(line) < 1000 {
-				line = fmt.Appendf(line, `,"%s":"%s %d"`, words[rng.IntN(len(words))], words[rng.IntN(len(words))], rng.IntN(10_000))
+				line = fmt.Appendf(line, `,"%s":"%s %d"`, words[rng.IntN(len(words))], words[rng.IntN(len(words))],
+					rng.IntN(10_000))
 			}
 			s.recs = append(s.recs, rec{ms: 1000 + int64(i), value: string(line)})
 		}

@@ -11,40 +11,38 @@ import (
 )
 
 const (
-	// refusedMax bounds the producers whose refused batches a partition remembers; beyond it
-	// one is forgotten for each new one.
+	// refusedMax bounds the number of producers whose refused batches a partition tracks. At the limit, each new entry
+	// evicts an arbitrary one.
 	refusedMax = 4096
-	// refusedHoldMS is how long a producer's later batches wait for a refused one:
-	// a client that retries has done so by then.
+	// refusedHoldMS is how long a producer's later batches are rejected after a refused batch. A client that retries
+	// will have done so by then.
 	refusedHoldMS = 60_000
 )
 
-// refusals are the first refused batches of producers that were not sent again yet. An
-// idempotent producer has up to five batches in flight. Where one is refused, those behind it
-// must not be accepted before its retry: for a producer without state any sequence counts as
-// the first, and the refused one would be out of order for ever. It also helps where the
-// producer's state shows the gap: the later batches get the same temporary error as the first.
+// refusals tracks, for each producer, the first refused batch that has not been resent yet. An idempotent producer has
+// up to five batches in flight. If one is refused, the later ones must not be accepted before its retry: a producer
+// without state may start at any sequence, so the refused batch would be permanently out of order. refusals also helps
+// if the producer has state and the gap is detectable: the later batches get the same retriable error as the first.
 //
-// It belongs to one node, not to the log. A refusal is forgotten when a batch at or behind it
-// is applied, under any leader.
+// This state is local to the node and is not replicated. A refusal is cleared when a batch with the same or a later
+// sequence is applied, under any leader.
 type refusals struct {
-	n  atomic.Int32 // len(m): while nothing is refused, all it costs is one load a batch
+	n  atomic.Int32 // len(m); while it is 0, each batch costs only one atomic load
 	mu sync.Mutex
 	m  map[ids.ProducerID]refusal // guarded by mu; nil while empty
 }
 
 type refusal struct {
-	err    error // for the later batches, too; nil: they are out of order
-	heldMS int64 // when a later batch first waited for it; 0: none did
+	err    error // returned for later batches; if nil, they get ErrOutOfOrderSequence
+	heldMS int64 // when a later batch was first rejected because of this refusal; 0 if none was
 	seq    int32
 	epoch  int16
 }
 
-// Refused notes that b was refused with err, before Append or by its answer; b may hold
-// anything. Batches behind it from the same idempotent producer wait until it is sent again,
-// see refusals. It says whether another refused batch had to be forgotten for that. It does not
-// block or keep b; any goroutine may call, and it must be called before the producer's next
-// batch.
+// Refused records that batch b was refused with err, either before it was proposed or in its reply. b need not be
+// valid. Later batches from the same idempotent producer are rejected until b is resent; see refusals. Refused reports
+// whether it had to evict another refusal. It must be called before the producer's next batch is proposed. It does not
+// block or retain b, and is safe for concurrent use.
 func (p *Partition) Refused(b []byte, err error) (forgot bool) {
 	if len(b) < headerBytes || b[posMagic] != 2 {
 		return false
@@ -53,8 +51,8 @@ func (p *Partition) Refused(b []byte, err error) (forgot bool) {
 	if in.ProducerID < 0 || in.ProducerEpoch < 0 || in.BaseSequence < 0 {
 		return false
 	}
-	if !temporary(err) {
-		err = nil // it may name a thousand records
+	if !isRetriable(err) {
+		err = nil // do not retain err, which may list a thousand records
 	}
 	return p.refused.add(&in, err)
 }
@@ -64,7 +62,7 @@ func (r *refusals) add(in *BatchInfo, err error) (forgot bool) {
 	defer r.mu.Unlock()
 	e, ok := r.m[in.ProducerID]
 	switch {
-	case ok && (e.epoch > in.ProducerEpoch || e.epoch == in.ProducerEpoch && behind(in.BaseSequence, e.seq)):
+	case ok && (e.epoch > in.ProducerEpoch || e.epoch == in.ProducerEpoch && seqAfter(in.BaseSequence, e.seq)):
 		return false
 	case r.m == nil:
 		r.m = map[ids.ProducerID]refusal{}
@@ -80,16 +78,15 @@ func (r *refusals) add(in *BatchInfo, err error) (forgot bool) {
 	return forgot
 }
 
-// missing says why the batch in must wait for one before it; nil if none is
-// known to be missing.
-func (r *refusals) missing(in *BatchInfo, nowMS int64) error {
+// checkPredecessor returns an error if an earlier batch of the same producer was refused and has not been resent.
+func (r *refusals) checkPredecessor(in *BatchInfo, nowMS int64) error {
 	if r.n.Load() == 0 {
 		return nil
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	e, ok := r.m[in.ProducerID]
-	if !ok || e.epoch != in.ProducerEpoch || !behind(in.BaseSequence, e.seq) {
+	if !ok || e.epoch != in.ProducerEpoch || !seqAfter(in.BaseSequence, e.seq) {
 		return nil
 	}
 	if e.heldMS == 0 || nowMS < e.heldMS {
@@ -103,22 +100,24 @@ func (r *refusals) missing(in *BatchInfo, nowMS int64) error {
 	case e.err != nil:
 		return e.err
 	}
-	return fmt.Errorf("%w: producer %d sent %d, and %d before it was refused", ErrOutOfOrderSequence, in.ProducerID, in.BaseSequence, e.seq)
+	return fmt.Errorf("%w: producer %d sent sequence %d, but its earlier batch with sequence %d was refused",
+		ErrOutOfOrderSequence, in.ProducerID, in.BaseSequence, e.seq)
 }
 
-// applied forgets the refusal that the batch in has resolved.
+// applied clears the producer's refusal if the applied batch resolves it.
 func (r *refusals) applied(in *BatchInfo) {
 	if r.n.Load() == 0 {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if e, ok := r.m[in.ProducerID]; ok && (e.epoch < in.ProducerEpoch || e.epoch == in.ProducerEpoch && !behind(e.seq, in.BaseSequence)) {
+	if e, ok := r.m[in.ProducerID]; ok &&
+		(e.epoch < in.ProducerEpoch || e.epoch == in.ProducerEpoch && !seqAfter(e.seq, in.BaseSequence)) {
 		r.forget(in.ProducerID)
 	}
 }
 
-// expire forgets a producer's refusal with its state: whatever it sends then is its first batch.
+// expire clears a producer's refusal when its state expires. Its next batch then counts as its first.
 func (r *refusals) expire(id ids.ProducerID) {
 	if r.n.Load() == 0 {
 		return
@@ -128,22 +127,24 @@ func (r *refusals) expire(id ids.ProducerID) {
 	r.forget(id)
 }
 
-// forget needs mu.
+// forget deletes a producer's refusal; r.mu is held.
 func (r *refusals) forget(id ids.ProducerID) {
 	delete(r.m, id)
-	if r.n.Store(int32(len(r.m))); len(r.m) == 0 {
+	r.n.Store(int32(len(r.m)))
+	if len(r.m) == 0 {
 		r.m = nil
 	}
 }
 
-// temporary says that a batch was refused for want of room or of replicas in
-// sync, which every client takes as "nothing was written, send it again".
-func temporary(err error) bool {
-	return errors.Is(err, replica.ErrOverloaded) || errors.Is(err, replica.ErrDiskFull) || errors.Is(err, ErrNotEnoughReplicas)
+// isRetriable reports whether a batch was refused for lack of capacity or of in-sync replicas. All clients take these
+// errors to mean that nothing was written and the batch can be resent.
+func isRetriable(err error) bool {
+	return errors.Is(err, replica.ErrOverloaded) || errors.Is(err, replica.ErrDiskFull) ||
+		errors.Is(err, ErrNotEnoughReplicas)
 }
 
-// behind says whether sequence a comes after b; they wrap at 2^31.
-func behind(a, b int32) bool {
+// seqAfter reports whether sequence a comes after b. Sequences wrap at 2^31.
+func seqAfter(a, b int32) bool {
 	d := (a - b) & (1<<31 - 1)
 	return d != 0 && d < 1<<30
 }

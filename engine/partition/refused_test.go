@@ -8,14 +8,13 @@ import (
 	"dyno/engine/replica"
 )
 
-// send is what a test has a producer send, and what must become of it.
+// send is a batch that a test producer sends, with its expected result.
 type send struct {
 	s    shape
 	want error
 }
 
-// sendAll stamps and commits each in turn, and tells of what was refused, as the
-// front does.
+// sendAll stamps and commits each batch in turn, and calls Refused for rejected batches as the Kafka layer does.
 func (l *fakeLog) sendAll(nowMS int64, all []send) {
 	l.t.Helper()
 	for i, x := range all {
@@ -33,15 +32,15 @@ func (l *fakeLog) sendAll(nowMS int64, all []send) {
 	}
 }
 
-// TestFirstSequence: where a partition never held a record only sequence 0 may
-// begin; where one was, also if it is deleted, any may.
+// TestFirstSequence checks that a producer must start at sequence 0 in a partition that never held a record. Once it
+// has held one, even a deleted one, any sequence is allowed.
 func TestFirstSequence(t *testing.T) {
 	l := newFakeLog(t, Config{})
 	l.lead()
 	l.sendAll(1, []send{
-		{idem(7, 0, 2, 1), ErrOutOfOrderSequence}, // its first batch was lost before it came here
-		{idem(8, 0, 0, 1), nil},                   // somebody else writes meanwhile
-		{idem(7, 0, 4, 1), ErrOutOfOrderSequence}, // in flight behind the one that was refused
+		{idem(7, 0, 2, 1), ErrOutOfOrderSequence}, // its first batch was lost before reaching the partition
+		{idem(8, 0, 0, 1), nil},                   // another producer writes in between
+		{idem(7, 0, 4, 1), ErrOutOfOrderSequence}, // was in flight after the refused batch
 		{idem(7, 0, 0, 2), nil},
 		{idem(7, 0, 2, 1), nil},
 		{idem(7, 0, 3, 2), nil},
@@ -52,9 +51,8 @@ func TestFirstSequence(t *testing.T) {
 	l.sendAll(1, []send{{idem(9, 0, 77, 1), nil}, {idem(10, 3, 5, 1), nil}})
 }
 
-// TestRefusedFirst refuses the first batch of a producer, for any reason, where
-// others have written: no later one gets in before it comes again, whole or in
-// parts.
+// TestRefusedFirst refuses a producer's first batch, for various reasons, in a non-empty partition. No later batch may
+// be accepted until the first is resent, whole or in parts.
 func TestRefusedFirst(t *testing.T) {
 	for why, later := range map[error]error{
 		ErrBatchTooLarge:      ErrOutOfOrderSequence,
@@ -78,28 +76,29 @@ func TestRefusedFirst(t *testing.T) {
 			{plain(2), nil},
 			{idem(7, 0, 5, 1), nil}, // the first half
 			{idem(7, 0, 7, 1), ErrOutOfOrderSequence},
-			{idem(7, 0, 6, 1), nil}, // the second one
+			{idem(7, 0, 6, 1), nil}, // the second half
 			{idem(7, 0, 7, 1), nil},
 			{idem(7, 0, 8, 1), nil},
 		})
 		if n := l.p.refused.n.Load(); n != 0 {
-			t.Errorf("%v: %d are remembered though all was written", why, n)
+			t.Errorf("%v: %d refusals remain although all batches were written", why, n)
 		}
 	}
 }
 
-// TestRefusedKnown gives the later batches of a producer that has state the
-// reason of the first, if that one passes.
+// TestRefusedKnown checks that the later batches of a producer with state get the error of the refused batch, if that
+// error is retriable.
 func TestRefusedKnown(t *testing.T) {
 	l := newFakeLog(t, Config{})
 	l.lead()
 	l.put(idem(7, 0, 0, 3))
 	l.p.Refused(idem(7, 0, 3, 1).encode(), replica.ErrDiskFull)
-	l.sendAll(1, []send{{idem(7, 0, 4, 1), replica.ErrDiskFull}, {idem(7, 0, 3, 1), nil}, {idem(7, 0, 4, 1), nil}, {idem(7, 0, 9, 1), ErrOutOfOrderSequence}})
+	l.sendAll(1, []send{{idem(7, 0, 4, 1), replica.ErrDiskFull}, {idem(7, 0, 3, 1), nil}, {idem(7, 0, 4, 1), nil},
+		{idem(7, 0, 9, 1), ErrOutOfOrderSequence}})
 }
 
-// TestRefusedRolledBack has a leader lose what it stamped of a new producer and
-// lead again before the next batch comes, which was on its way all the time.
+// TestRefusedRolledBack has a leader roll back a new producer's stamped batch and regain leadership before the next
+// batch, which was already in flight, arrives.
 func TestRefusedRolledBack(t *testing.T) {
 	l := newFakeLog(t, Config{})
 	l.lead()
@@ -115,7 +114,7 @@ func TestRefusedRolledBack(t *testing.T) {
 	l.sendAll(1, []send{{idem(7, 0, 2, 1), ErrOutOfOrderSequence}, {idem(7, 0, 0, 2), nil}, {idem(7, 0, 2, 1), nil}})
 }
 
-// TestRefusedForgotten checks every end of a refusal besides the batch itself.
+// TestRefusedForgotten checks every way to clear a refusal other than resending the batch.
 func TestRefusedForgotten(t *testing.T) {
 	for name, end := range map[string]func(l *fakeLog, late *[]send) (nowMS int64){
 		"time":         func(*fakeLog, *[]send) int64 { return 5 + refusedHoldMS },
@@ -155,10 +154,11 @@ func TestRefusedMax(t *testing.T) {
 			forgot++
 		}
 	}
-	for _, b := range [][]byte{nil, make([]byte, 60), make([]byte, 100), plain(1).encode()} { // what has no producer
+	for _, b := range [][]byte{nil, make([]byte, 60), make([]byte, 100), plain(1).encode()} {
+		// inputs without a producer
 		l.p.Refused(b, ErrCorruptBatch)
 	}
 	if n := len(l.p.refused.m); n != refusedMax || forgot != refusedMax {
-		t.Errorf("%d are remembered, %d were forgotten", n, forgot)
+		t.Errorf("%d refusals are tracked, %d were evicted", n, forgot)
 	}
 }

@@ -9,26 +9,26 @@ import (
 	"dyno/engine/ids"
 )
 
-// A topic that is being restored (Settings.Restoring) takes batches as another cluster stored
-// them, at the offsets that they had there, and from nobody else. Restore prepares them for that:
+// A topic that is being restored (Settings.Restoring) accepts only batches that another cluster stored, at their
+// original offsets. Restore prepares such batches:
 //
-//   - The leader epoch, which leaders set and producers leave at 0 or -1, says that a batch comes
-//     from a backup: so no producer writes into such a topic by accident.
-//   - The base offset must be where the log ends, so a batch that is sent twice is taken once.
-//   - Producer and sequence are taken out: the new cluster gives the same ids to others.
+//  - A special leader epoch marks the batch as coming from a backup. Producers leave that field at 0 or -1, so no
+//    producer writes to the topic by accident.
+//  - The base offset must equal the log end, so a batch that is sent twice is accepted only once.
+//  - The producer ID and sequence are cleared, because the new cluster assigns the same IDs to other producers.
 //
-// A partition whose first records were deleted begins with a Gap: batches without records, which
-// span the missing offsets. For all else they are batches like others, so no file, snapshot or
-// replica has to know of them, and they leave as others do once the log start is above them.
+// A partition whose first records were deleted begins with a Gap: batches without records that span the missing
+// offsets. They are ordinary batches in every other respect, so files, snapshots and replicas need no special handling,
+// and they are deleted once the log start passes them.
 
-// restoredEpoch is in the leader epoch of a batch that is to be restored.
+// restoredEpoch is the leader epoch that marks a batch to be restored.
 const restoredEpoch = 0x72657374 // "rest"
 
-// restoredMax is above all offsets that are taken, so that none overflows.
+// restoredMax is the largest base offset accepted for a restored batch, which prevents overflow.
 const restoredMax = math.MaxInt64 / 2
 
-// First gives the first batch of b, as any cluster stored it, and its header. It is a part of b, and nil where it is cut
-// off. Any goroutine may call. Errors: ErrOldMagic and ErrCorruptBatch.
+// First returns the first stored batch in b, as a subslice of b, and its header. It returns nil if that batch is
+// incomplete. It is safe for concurrent use. Errors: ErrOldMagic and ErrCorruptBatch.
 func First(b []byte) (one []byte, in BatchInfo, err error) {
 	if len(b) < lengthOverhead {
 		return nil, in, nil
@@ -44,8 +44,8 @@ func First(b []byte) (one []byte, in BatchInfo, err error) {
 	return one, in, err
 }
 
-// Restore makes b, a whole batch as a cluster stored it, one that ParseRestored takes. It changes b in
-// place. b must have a header. Any goroutine may call.
+// Restore modifies b, a complete stored batch, in place so that ParseRestored accepts it. b must include a full header.
+// Restore is safe for concurrent use.
 func Restore(b []byte) {
 	binary.BigEndian.PutUint32(b[posEpoch:], restoredEpoch)
 	for i := posProducer; i < posRecords; i++ {
@@ -54,8 +54,8 @@ func Restore(b []byte) {
 	binary.BigEndian.PutUint32(b[posCRC:], crc32.Checksum(b[posAttrs:], castagnoli))
 }
 
-// Gap gives the first of the batches without records that span the offsets [from, to), and where it ends. Any goroutine may
-// call.
+// Gap returns the first of the empty batches that span the offsets [from, to), and its end offset. It is safe for
+// concurrent use.
 func Gap(from, to ids.Offset) (b []byte, end ids.Offset) {
 	end = min(to, from+math.MaxInt32)
 	b = make([]byte, headerBytes)
@@ -70,9 +70,8 @@ func Gap(from, to ids.Offset) (b []byte, end ids.Offset) {
 	return b, end
 }
 
-// ParseRestored is ParseBatch for a topic that is being restored: b must come from Restore or Gap.
-// It does not change b. Errors: ErrRestoring for a batch of a producer; ErrCorruptBatch,
-// ErrOldMagic and ErrInvalidBatch as there.
+// ParseRestored is ParseBatch for a topic that is being restored: b must come from Restore or Gap. It does not modify
+// b. Errors: ErrRestoring for a producer's batch; ErrCorruptBatch, ErrOldMagic and ErrInvalidBatch as for ParseBatch.
 func ParseRestored(b []byte) (BatchInfo, error) {
 	if err := checkFrame(b); err != nil {
 		return BatchInfo{}, err
@@ -84,21 +83,21 @@ func ParseRestored(b []byte) (BatchInfo, error) {
 	var what string
 	switch {
 	case uint64(baseOffset(b)) > restoredMax:
-		what = "base offset"
+		what = "base offset is out of range"
 	case in.LastOffsetDelta < 0 || in.Records < 0 || in.Records > 0 && int64(in.Records) != int64(in.LastOffsetDelta)+1,
 		in.Records == 0 && len(b) > headerBytes:
 		what = "record count and last offset delta disagree"
 	case in.Attributes&(attrControl|attrTransactional) != 0:
-		what = "transactions"
+		what = "transactions are not supported"
 	case Codec(in.Attributes&attrCodec) > CodecZstd:
 		what = "unknown compression codec"
 	case in.ProducerID != ids.NoProducer:
-		what = "a producer"
+		what = "producer id is set"
 	case in.Attributes&attrCodec == 0:
 		_, err := walkRecords(b[headerBytes:], in.Records)
 		return in, err
 	default:
 		return in, nil
 	}
-	return in, fmt.Errorf("%w: restored: %s", ErrInvalidBatch, what)
+	return in, fmt.Errorf("%w: restored batch: %s", ErrInvalidBatch, what)
 }

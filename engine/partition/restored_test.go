@@ -10,7 +10,7 @@ import (
 	"dyno/engine/replica"
 )
 
-// restored is an Append as the front makes it in a topic that is being restored.
+// restored returns an Append as the Kafka layer builds it for a topic that is being restored.
 func restored(t *testing.T, data []byte) *Append {
 	t.Helper()
 	in, err := ParseRestored(data)
@@ -31,8 +31,8 @@ func again(t *testing.T, l *fakeLog, sent []byte) {
 	}
 }
 
-// TestRestore: a log that begins above 0 gets its batches back at their offsets, each once, and
-// nothing is known of their producers.
+// TestRestore checks that a log that starts above offset 0 gets each batch back once, at its original offset and
+// without producer state.
 func TestRestore(t *testing.T) {
 	old, l := newFakeLog(t, Config{}), newFakeLog(t, Config{})
 	old.lead()
@@ -51,7 +51,7 @@ func TestRestore(t *testing.T) {
 	var sent [][]byte
 	for i := range 3 {
 		b := bytes.Clone(old.put(idem(7, 2, int32(2*i), 2)).Data)
-		stamp(b, begin+ids.Offset(2*i), 9) // as if it had been stored there
+		stamp(b, begin+ids.Offset(2*i), 9) // as if the old cluster had stored it at this offset
 		Restore(b)
 		sent = append(sent, bytes.Clone(b))
 		if err := l.stamp(restored(t, b)); err != nil {
@@ -76,10 +76,10 @@ func TestRestore(t *testing.T) {
 			t.Errorf("batch %d is at %d, or has changed", i, baseOffset(b))
 		}
 	}
-	l.put(idem(7, 0, 400, 1)) // somebody else, who has the id now
+	l.put(idem(7, 0, 400, 1)) // a different producer that now has this ID
 }
 
-// TestRestoreRefuses: what does not come from a backup, or is broken.
+// TestRestoreRefuses checks that batches are rejected if they are malformed or do not come from a backup.
 func TestRestoreRefuses(t *testing.T) {
 	good := func() []byte { b := plain(2).encode(); Restore(b); return b }
 	if _, err := ParseRestored(good()); err != nil {
@@ -96,7 +96,11 @@ func TestRestoreRefuses(t *testing.T) {
 		{"far away", func(b []byte) []byte { b[posBase] = 0x7f; return b }, ErrInvalidBatch},
 		{"below 0", func(b []byte) []byte { b[posBase] = 0x80; return b }, ErrInvalidBatch},
 		{"a producer id", func(b []byte) []byte { b[posProducer] = 0; reCRC(b); return b }, ErrInvalidBatch},
-		{"transactional", func(b []byte) []byte { b[posAttrs+1] |= attrTransactional; reCRC(b); return b }, ErrInvalidBatch},
+		{"transactional", func(b []byte) []byte {
+			b[posAttrs+1] |= attrTransactional
+			reCRC(b)
+			return b
+		}, ErrInvalidBatch},
 		{"a record more", func(b []byte) []byte { b[posRecords+3]++; reCRC(b); return b }, ErrInvalidBatch},
 		{"records in a gap", func(b []byte) []byte { b[posRecords+3] = 0; reCRC(b); return b }, ErrInvalidBatch},
 	} {
@@ -105,6 +109,6 @@ func TestRestoreRefuses(t *testing.T) {
 		}
 	}
 	if _, err := ParseBatch(good()); err != nil {
-		t.Errorf("elsewhere it is a batch like others: %v", err)
+		t.Errorf("a topic that is not being restored must treat it as an ordinary batch: %v", err)
 	}
 }

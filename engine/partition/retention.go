@@ -6,11 +6,11 @@ import (
 	"dyno/engine/ids"
 )
 
-// LogFile is a range of the log that retention keeps or drops as a whole: a
-// file of the cold tier, or a range that is not moved there yet.
+// LogFile is a range of the log that retention keeps or drops as a whole: a file of the cold tier, or a range that has
+// not been moved there yet.
 type LogFile struct {
 	Base, End      ids.Offset // End is exclusive
-	MaxTimestampMS int64      // negative: none known
+	MaxTimestampMS int64      // negative if unknown
 	Bytes          int64
 }
 
@@ -18,14 +18,12 @@ func (f *LogFile) old(s *Settings, nowMS int64) bool {
 	return s.RetentionMS >= 0 && f.MaxTimestampMS >= 0 && nowMS-f.MaxTimestampMS > s.RetentionMS
 }
 
-// Retain gives the log start that retention asks for: files holds the whole
-// log in order, oldest first, and start is the log start now. Files go while
-// their newest record is older than RetentionMS, and while the log without
-// them still has RetentionBytes. It is a pure function; the result is never
-// below start. Source: Kafka's UnifiedLog.deleteRetentionMsBreachedSegments and
-// deleteRetentionSizeBreachedSegments.
+// Retain returns the new log start that retention requires, which is never below the current log start, start. files
+// covers the whole log, oldest first. Files are dropped from the front as long as their newest record is older than
+// RetentionMS, and then as long as the remaining files still total at least RetentionBytes. Retain is a pure function.
+// Source: Kafka's UnifiedLog.deleteRetentionMsBreachedSegments and deleteRetentionSizeBreachedSegments.
 //
-// Files without timestamps stay as far as time goes; Housekeep gives them one.
+// Files without a timestamp never expire by time; Housekeep assigns them a timestamp.
 func Retain(s *Settings, start ids.Offset, files []LogFile, nowMS int64) ids.Offset {
 	for len(files) > 0 && files[0].End <= start {
 		files = files[1:]
@@ -52,14 +50,14 @@ func Retain(s *Settings, start ids.Offset, files []LogFile, nowMS int64) ids.Off
 	return start
 }
 
-// hotFileBytesMin is the least size of a hot file, except for the last one and those that end
-// by time.
+// hotFileBytesMin is the minimum size of a hot file, except for the last file and for files that are split by time.
 const hotFileBytesMin = 1 << 20
 
-// fileMSMin is how often retention runs: shorter files would only add to their number.
+// fileMSMin is the minimum time span of a file. It equals the interval at which retention runs, because shorter files
+// would not be deleted any sooner.
 const fileMSMin = 30_000
 
-// FileMS is the time that a file spans, or a range that is not in files yet; 0 for no limit.
+// FileMS returns the maximum time span of a cold file or a hot range, or 0 for no limit.
 func (s *Settings) FileMS() int64 {
 	if s.SegmentMS <= 0 {
 		return 0
@@ -67,14 +65,13 @@ func (s *Settings) FileMS() int64 {
 	return max(s.SegmentMS, fileMSMin)
 }
 
-// hotFiles cuts the hot range as files are cut: by bytes, and by the time from the first record
-// to the last. A hot file is whole chunks of the index, except where one chunk spans too much
-// time.
+// hotFiles splits the batches that are not in the cold tier into ranges that retention treats as files, by size and by
+// time span. Each range consists of whole index chunks, unless a single chunk spans too much time.
 func (p *Partition) hotFiles() []LogFile {
 	most := p.Settings().FileMS()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	cut := fileGrouper{mostMS: most}
+	cut := fileGrouper{maxSpanMS: most}
 	for i, c := range p.index.chunks {
 		end := p.index.end
 		if i+1 < len(p.index.chunks) {
@@ -97,7 +94,7 @@ func (p *Partition) hotFiles() []LogFile {
 	return cut.files
 }
 
-// HotBytes is the size of the batches that are not in files yet.
+// HotBytes returns the total size of the batches that are not in the cold tier yet.
 func (p *Partition) HotBytes() int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -109,29 +106,30 @@ func (p *Partition) HotBytes() int64 {
 
 // fileGrouper joins consecutive ranges into hot files.
 type fileGrouper struct {
-	mostMS  int64 // 0: no limit
-	files   []LogFile
-	begunMS int64 // first timestamp of the last file; 0 without
+	maxSpanMS int64 // 0 for no limit
+	files     []LogFile
+	startMS   int64 // first timestamp of the last file; 0 if none
 }
 
 func (c *fileGrouper) add(next LogFile, firstMS int64) {
 	last := len(c.files) - 1
-	if last < 0 || c.files[last].Bytes >= hotFileBytesMin || c.mostMS > 0 && c.begunMS > 0 && next.MaxTimestampMS-c.begunMS > c.mostMS {
+	if last < 0 || c.files[last].Bytes >= hotFileBytesMin ||
+		c.maxSpanMS > 0 && c.startMS > 0 && next.MaxTimestampMS-c.startMS > c.maxSpanMS {
 		next.MaxTimestampMS = max(next.MaxTimestampMS, -1)
-		c.files, c.begunMS = append(c.files, next), max(firstMS, 0)
+		c.files, c.startMS = append(c.files, next), max(firstMS, 0)
 		return
 	}
 	f := &c.files[last]
 	f.End, f.Bytes, f.MaxTimestampMS = next.End, f.Bytes+next.Bytes, max(f.MaxTimestampMS, next.MaxTimestampMS)
-	if c.begunMS == 0 {
-		c.begunMS = max(firstMS, 0)
+	if c.startMS == 0 {
+		c.startMS = max(firstMS, 0)
 	}
 }
 
-// fixTimestamps makes sure that no file counts as older than the beginning of its last batch,
-// or as one without timestamps although its batches have some: files know the times that
-// headers claim, and stored headers may claim none. It reads the last batch of the files that
-// would be deleted.
+// fixTimestamps corrects the timestamps of files that retention would delete or that have no timestamp, by reading
+// their last batch. A file's timestamp comes from its batch headers, and stored headers may lack a largest timestamp.
+// After the correction, no such file appears older than the first record of its last batch, or appears to have no
+// timestamp although its batches have one.
 func (p *Partition) fixTimestamps(files []LogFile, nowMS int64) {
 	s := p.Settings()
 	if nowMS <= 0 || s.RetentionMS < 0 {
@@ -148,8 +146,8 @@ func (p *Partition) fixTimestamps(files []LogFile, nowMS int64) {
 	}
 }
 
-// fixFileTimestamp reads from the first batch on where the last one lacks its largest time: producers may
-// send times in any order, so an old batch may follow a young one.
+// fixFileTimestamp corrects the timestamp of one file from its last batch. If that batch lacks a largest timestamp, it
+// also scans the earlier batches, because producers may send timestamps in any order and an earlier batch may be newer.
 func (p *Partition) fixFileTimestamp(f *LogFile, s *Settings, nowMS int64) {
 	b, err := p.batchAt(f.End - 1)
 	if err != nil {
@@ -162,7 +160,7 @@ func (p *Partition) fixFileTimestamp(f *LogFile, s *Settings, nowMS int64) {
 	for at := max(f.Base, p.Offsets().LogStart); at < f.End && f.old(s, nowMS); {
 		res, err := p.Read(ReadArgs{Offset: at, MaxBytes: 1 << 20, One: true})
 		if err != nil {
-			f.MaxTimestampMS = -1 // not known: the file stays
+			f.MaxTimestampMS = -1 // unknown, so the file is kept
 			return
 		}
 		for _, b := range res.Batches {
@@ -173,20 +171,20 @@ func (p *Partition) fixFileTimestamp(f *LogFile, s *Settings, nowMS int64) {
 	}
 }
 
-// sighting says that the log had reached an offset at a time.
-type sighting struct {
+// observation records that the log had reached offset end at time ms.
+type observation struct {
 	end ids.Offset
 	ms  int64
 }
 
-// sightingsPerRetention bounds the sightings of a partition. Records without a timestamp may stay longer by that part
-// of the retention time.
-const sightingsPerRetention = 16
+// observationsPerRetention bounds the number of observations per retention period. Records without a timestamp may be
+// kept longer by one such interval.
+const observationsPerRetention = 16
 
-// dateUntimed gives each file without a timestamp the time at which this replica first saw all of it.
+// dateUntimed assigns each file without a timestamp the time at which this replica first saw the whole file.
 //
-// Differs from Kafka, which takes the file's modification time: replicas do not agree on that. The sightings are kept
-// in memory, so the time starts again with a restart or another leader.
+// Differs from Kafka, which uses the file's modification time: replicas do not agree on that. Observations are kept
+// only in memory, so the retention period starts over after a restart or a leader change.
 func (p *Partition) dateUntimed(files []LogFile, start ids.Offset, nowMS int64) (dated bool) {
 	keepMS := p.Settings().RetentionMS
 	untimed := func(f LogFile) bool { return f.MaxTimestampMS < 0 && f.Bytes > 0 }
@@ -195,29 +193,28 @@ func (p *Partition) dateUntimed(files []LogFile, start ids.Offset, nowMS int64) 
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.sightings = slices.DeleteFunc(p.sightings, func(s sighting) bool { return s.end <= start })
-	last, end := len(p.sightings)-1, files[len(files)-1].End
-	if last < 0 || p.sightings[last].end < end && nowMS-p.sightings[last].ms >= keepMS/sightingsPerRetention {
-		p.sightings = append(p.sightings, sighting{end, nowMS})
+	p.observations = slices.DeleteFunc(p.observations, func(s observation) bool { return s.end <= start })
+	last, end := len(p.observations)-1, files[len(files)-1].End
+	if last < 0 || p.observations[last].end < end && nowMS-p.observations[last].ms >= keepMS/observationsPerRetention {
+		p.observations = append(p.observations, observation{end, nowMS})
 	}
 	for i, f := range files {
-		if k := slices.IndexFunc(p.sightings, func(s sighting) bool { return s.end >= f.End }); untimed(f) && k >= 0 {
-			files[i].MaxTimestampMS, dated = p.sightings[k].ms, true
+		k := slices.IndexFunc(p.observations, func(s observation) bool { return s.end >= f.End })
+		if untimed(f) && k >= 0 {
+			files[i].MaxTimestampMS, dated = p.observations[k].ms, true
 		}
 	}
 	return dated
 }
 
-// clockShare is the part of the producers' expiry after which the leader states
-// its clock again, so that expiry is exact to this part.
-const clockShare = 24
+// clockTicksPerExpiry is the number of clock commands that the leader proposes per producer expiry period. It
+// determines the precision of expiry.
+const clockTicksPerExpiry = 24
 
-// Housekeep gives the commands a leader should propose now, none most of the
-// time: a new log start as retention asks for, given the files of the cold tier in order,
-// and its clock while there are producers to forget. A partition without producers gets no
-// clock commands. nowMS is a time that has certainly passed, 0 where none is known: then only
-// bytes count. Call it every few minutes at least; it may read the disk, and any goroutine may
-// call.
+// Housekeep returns the commands that a leader should propose now, usually none: a new log start if retention requires
+// one, and a clock command if the partition has producers that may expire. cold lists the files of the cold tier in
+// order. nowMS must be a time that has certainly passed, or 0 if none is known, in which case only size-based retention
+// applies. Call Housekeep at least every few minutes. It may read the disk and is safe for concurrent use.
 func (p *Partition) Housekeep(nowMS int64, cold []LogFile) [][]byte {
 	var out [][]byte
 	o := p.Offsets()
@@ -225,16 +222,16 @@ func (p *Partition) Housekeep(nowMS int64, cold []LogFile) [][]byte {
 	cold = slices.Clone(cold)
 	p.fixTimestamps(cold, nowMS)
 	files := append(cold, p.hotFiles()...)
-	if p.dateUntimed(files, start, nowMS) { // Retention may now reach files behind those that were checked.
+	if p.dateUntimed(files, start, nowMS) { // Retention may now reach files after those that were checked.
 		p.fixTimestamps(files[:len(cold)], nowMS)
 	}
 	if to := Retain(p.Settings(), start, files, nowMS); min(to, o.HighWatermark) > start {
-		out = append(out, LogStartCommand(min(to, o.HighWatermark))) // what nobody has seen stays
+		out = append(out, LogStartCommand(min(to, o.HighWatermark))) // never delete records that are not visible yet
 	}
 	p.applying.Lock()
 	defer p.applying.Unlock()
 	t := &p.producers
-	if len(t.slots) > 0 && nowMS-t.clockMS >= max(t.expiryMS/clockShare, 1) {
+	if len(t.slots) > 0 && nowMS-t.clockMS >= max(t.expiryMS/clockTicksPerExpiry, 1) {
 		out = append(out, ClockCommand(nowMS))
 	}
 	return out

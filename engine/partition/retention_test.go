@@ -21,26 +21,28 @@ func TestRetain(t *testing.T) {
 		files     []LogFile
 		want      ids.Offset
 	}{
-		"for ever":                     {-1, -1, 1 << 40, 0, files, 0},
-		"nothing old":                  {1000, -1, 500, 0, files, 0},
-		"one old":                      {100, -1, 300, 0, files, 10},
-		"exactly as old is kept":       {100, -1, 200, 0, files, 0},
-		"a newer one shields":          {100, -1, 350, 0, files, 10},
-		"all but the last":             {100, -1, 450, 0, files, 30},
-		"all":                          {100, -1, 501, 0, files, 40},
-		"zero time":                    {0, -1, 401, 0, files, 40},
-		"bytes not reached":            {-1, 3500, 0, 0, files, 0},
-		"bytes not without a file":     {-1, 2501, 0, 0, files, 0},
-		"bytes exactly":                {-1, 2500, 0, 0, files, 10},
-		"few bytes":                    {-1, 600, 0, 0, files, 20},
-		"no bytes":                     {-1, 0, 0, 0, files, 40},
-		"both":                         {100, 1500, 300, 0, files, 20},
-		"start inside":                 {-1, 2500, 0, 5, files, 10},
-		"start counts what is left":    {-1, 2500, 0, 10, files, 10},
-		"start beyond all":             {0, 0, 1 << 40, 40, files, 40},
-		"no files":                     {0, 0, 1 << 40, 7, nil, 7},
-		"without timestamps time ends": {0, -1, 1 << 40, 0, []LogFile{{Base: 0, End: 5, MaxTimestampMS: -1, Bytes: 9}}, 0},
-		"without timestamps by bytes":  {-1, 0, 1 << 40, 0, []LogFile{{Base: 0, End: 5, MaxTimestampMS: -1, Bytes: 9}}, 5},
+		"for ever":                  {-1, -1, 1 << 40, 0, files, 0},
+		"nothing old":               {1000, -1, 500, 0, files, 0},
+		"one old":                   {100, -1, 300, 0, files, 10},
+		"exactly as old is kept":    {100, -1, 200, 0, files, 0},
+		"a newer one shields":       {100, -1, 350, 0, files, 10},
+		"all but the last":          {100, -1, 450, 0, files, 30},
+		"all":                       {100, -1, 501, 0, files, 40},
+		"zero time":                 {0, -1, 401, 0, files, 40},
+		"bytes not reached":         {-1, 3500, 0, 0, files, 0},
+		"bytes not without a file":  {-1, 2501, 0, 0, files, 0},
+		"bytes exactly":             {-1, 2500, 0, 0, files, 10},
+		"few bytes":                 {-1, 600, 0, 0, files, 20},
+		"no bytes":                  {-1, 0, 0, 0, files, 40},
+		"both":                      {100, 1500, 300, 0, files, 20},
+		"start inside":              {-1, 2500, 0, 5, files, 10},
+		"start counts what is left": {-1, 2500, 0, 10, files, 10},
+		"start beyond all":          {0, 0, 1 << 40, 40, files, 40},
+		"no files":                  {0, 0, 1 << 40, 7, nil, 7},
+		"without timestamps time ends": {0, -1, 1 << 40, 0,
+			[]LogFile{{Base: 0, End: 5, MaxTimestampMS: -1, Bytes: 9}}, 0},
+		"without timestamps by bytes": {-1, 0, 1 << 40, 0,
+			[]LogFile{{Base: 0, End: 5, MaxTimestampMS: -1, Bytes: 9}}, 5},
 	} {
 		s := &Settings{RetentionMS: tc.ms, RetentionBytes: tc.bytes}
 		if got := Retain(s, tc.start, tc.files, tc.now); got != tc.want {
@@ -49,7 +51,7 @@ func TestRetain(t *testing.T) {
 	}
 }
 
-// TestUntimedFilesExpire: a file without a timestamp is as old as the leader's first sight of it.
+// TestUntimedFilesExpire checks that the age of a file without a timestamp counts from when the leader first saw it.
 func TestUntimedFilesExpire(t *testing.T) {
 	p := newFakeLog(t, Config{Settings: Settings{RetentionMS: 1600, RetentionBytes: -1}}).p
 	for _, step := range []struct {
@@ -71,13 +73,13 @@ func TestUntimedFilesExpire(t *testing.T) {
 	}
 }
 
-// TestHousekeep lets a leader's commands run through the log.
+// TestHousekeep applies the commands that Housekeep returns to the log.
 func TestHousekeep(t *testing.T) {
 	l := newFakeLog(t, Config{Settings: Settings{RetentionMS: -1, RetentionBytes: -1}, ProducerExpiryMS: 2400})
 	l.lead()
 	for i := range int32(2 * chunkBatches) {
 		s := idem(7, 0, 2*i, 2)
-		s.recs[1].value = string(make([]byte, 2000)) // stretches of a chunk each
+		s.recs[1].value = string(make([]byte, 2000)) // makes each chunk a hot file of its own
 		l.put(s)
 	}
 	run := func(nowMS int64, want ...[]byte) {
@@ -103,7 +105,7 @@ func TestHousekeep(t *testing.T) {
 	}
 	run(7400, ClockCommand(7400)) // the producer wrote before 5000: 2400 ms ago
 	if n := len(l.p.producers.slots); n != 0 {
-		t.Fatalf("%d producers after their time", n)
+		t.Fatalf("%d producers remain after their expiry", n)
 	}
 	run(90000)
 	l.p.SetSettings(Settings{RetentionMS: -1, RetentionBytes: 1 << 20})
@@ -117,7 +119,7 @@ func TestHousekeep(t *testing.T) {
 	run(90000)
 }
 
-// TestFileMS: files are not cut finer than retention looks at them.
+// TestFileMS checks that a file's time span is never shorter than the interval at which retention runs.
 func TestFileMS(t *testing.T) {
 	for ms, want := range map[int64]int64{0: 0, 1: fileMSMin, 100: fileMSMin, fileMSMin + 1: fileMSMin + 1} {
 		if got := (&Settings{SegmentMS: ms}).FileMS(); got != want {
@@ -126,8 +128,8 @@ func TestFileMS(t *testing.T) {
 	}
 }
 
-// TestRetainSlow: the newest record of a slow partition holds back the older ones for
-// SegmentMS at most, however few they are.
+// TestRetainSlow checks that the newest record of a slow partition delays the deletion of older records by at most
+// SegmentMS, however few they are.
 func TestRetainSlow(t *testing.T) {
 	const day = 24 * 60 * 60 * 1000
 	l := newFakeLog(t, Config{Settings: Settings{RetentionMS: day, RetentionBytes: -1}})
@@ -155,8 +157,8 @@ func TestRetainSlow(t *testing.T) {
 	}
 }
 
-// TestAppendTimeCounts: with log append time it does not matter how far ahead the
-// producer's clock is, for retention and for the largest timestamp.
+// TestAppendTimeCounts checks that with log append time, the producer's clock affects neither retention nor the largest
+// timestamp.
 func TestAppendTimeCounts(t *testing.T) {
 	l := newFakeLog(t, Config{Settings: Settings{RetentionMS: 1000, RetentionBytes: -1}})
 	for i, ahead := range []int64{1 << 50, 1 << 40} {

@@ -9,9 +9,8 @@ import (
 	"github.com/klauspost/compress/s2"
 )
 
-// Kafka's snappy is xerial's stream: a header, then blocks of up to 32 KiB,
-// each behind its compressed length. Older clients send one bare block. Source:
-// snappy-java's SnappyOutputStream.
+// Kafka uses xerial's snappy stream format: a header, then blocks of up to 32 KiB, each preceded by its compressed
+// length. Older clients send a single raw block. Source: snappy-java's SnappyOutputStream.
 var xerialMagic = []byte{0x82, 'S', 'N', 'A', 'P', 'P', 'Y', 0}
 
 const (
@@ -32,15 +31,15 @@ func compressXerial(dst, src []byte) []byte {
 	return dst
 }
 
-// snappyReader decompresses block by block. A block is held whole, as its copies
-// may reach back to its begin.
+// snappyReader decompresses block by block. It holds a whole block in memory, because back-references may reach the
+// start of the block.
 type snappyReader struct {
 	src    []byte // compressed, not read yet
 	xerial bool
 	begun  bool
 	limit  int64
-	buf    *[]byte // of snappyBlocks: the block being read
-	out    []byte  // what is left of it
+	buf    *[]byte // buffer from snappyBlocks that holds the current block
+	out    []byte  // unread part of the current block
 }
 
 func (s *snappyReader) close() {
@@ -60,11 +59,12 @@ func (s *snappyReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// next decompresses the next block; io.EOF after the last one.
+// next decompresses the next block. It returns io.EOF after the last one.
 func (s *snappyReader) next() error {
 	if !s.begun {
 		s.begun = true
-		if s.xerial = bytes.HasPrefix(s.src, xerialMagic); s.xerial {
+		s.xerial = bytes.HasPrefix(s.src, xerialMagic)
+		if s.xerial {
 			s.src = s.src[min(len(s.src), xerialHeaderBytes):]
 		}
 	}
@@ -85,8 +85,8 @@ func (s *snappyReader) next() error {
 		return err
 	}
 	n := int64(claimed)
-	if n > grantedBytes && snappyBytes(block) != n {
-		return fmt.Errorf("a block of %d bytes claims %d", len(block), n)
+	if n > initialDecoderBytes && snappyBytes(block) != n {
+		return fmt.Errorf("snappy block of %d bytes does not decompress to its declared size %d", len(block), n)
 	}
 	if n > min(s.limit, windowBytesMax) {
 		return ErrBatchTooLarge
@@ -98,15 +98,15 @@ func (s *snappyReader) next() error {
 	return err
 }
 
-// snappyBytes adds up what a block's elements decompress to; -1 if it is none. Source:
-// snappy's format_description.txt.
+// snappyBytes computes the decompressed size of a block from its elements, or returns -1 if the block is malformed.
+// Source: snappy's format_description.txt.
 func snappyBytes(b []byte) int64 {
 	n := int64(0)
 	_, head := binary.Uvarint(b)
 	for b = b[max(head, 0):]; len(b) > 0; {
 		size, skip := int64(b[0]>>2)+1, 1
 		switch b[0] & 3 {
-		case 0: // a literal; from 60 on its length takes 1 to 4 bytes
+		case 0: // a literal; above 60 bytes, its length follows in 1 to 4 bytes
 			if more := int(size - 60); more > 0 {
 				var le [4]byte
 				copy(le[:], b[1:min(1+more, len(b))])

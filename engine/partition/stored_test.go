@@ -8,9 +8,8 @@ import (
 	"dyno/engine/replica"
 )
 
-// storedLog is a log of batches of three records a second apart, of which all but the
-// fourth claim -1 as their largest timestamp, as they came before that was put right.
-// The first moved are in the cold tier.
+// storedLog returns a log of batches with three records each, a second apart. All but the fourth batch have -1 as their
+// largest timestamp, like batches that were stored without correction. The first moved batches are in the cold tier.
 func storedLog(t *testing.T, moved int) (*Partition, [][]byte) {
 	t.Helper()
 	return storedAt(t, moved, 0, 10_000, 20_000, 30_000, 40_000, 50_000, 60_000, 70_000, 80_000)
@@ -49,7 +48,7 @@ func storedAt(t *testing.T, moved int, times ...int64) (*Partition, [][]byte) {
 	return p, w.batches(0, len(times))
 }
 
-// TestStoredTimes looks for every time in a log whose headers claim none.
+// TestStoredTimes looks up every timestamp in a log whose headers lack a largest timestamp.
 func TestStoredTimes(t *testing.T) {
 	for _, moved := range []int{0, 1, 3, 4, 5, 9} {
 		p, _ := storedLog(t, moved)
@@ -70,12 +69,12 @@ func TestStoredTimes(t *testing.T) {
 	}
 }
 
-// TestStoredRetention deletes them when they are old, and not before.
+// TestStoredRetention checks that such batches are deleted when they expire, and not before.
 func TestStoredRetention(t *testing.T) {
 	for _, moved := range []int{0, 9} {
 		p, _ := storedLog(t, moved)
 		var files []LogFile
-		if moved > 0 { // the third file knows the time of its first batch only
+		if moved > 0 { // the third file knows only the timestamp of its first batch
 			files = []LogFile{{0, 6, -1, 100}, {6, 9, -1, 100}, {9, 27, 32_000, 100}}
 		}
 		for _, x := range []struct {
@@ -83,7 +82,7 @@ func TestStoredRetention(t *testing.T) {
 			want ids.Offset
 		}{{80_000 + 5000, 9}, {80_000 + 5001, 27}, {0, 0}} {
 			if moved == 0 && x.want == 9 {
-				x.want = 0 // one stretch
+				x.want = 0 // the whole log is one hot file
 			}
 			got := ids.Offset(0)
 			for _, c := range p.Housekeep(x.now, files) {
@@ -98,8 +97,8 @@ func TestStoredRetention(t *testing.T) {
 	}
 }
 
-// TestStoredBackfill: a batch with old times that came last has no young one deleted
-// before it, nor does the next file keep what is old.
+// TestStoredBackfill checks that a last batch with old timestamps does not cause an earlier, newer batch to be deleted,
+// and that the next file does not keep expired batches alive.
 func TestStoredBackfill(t *testing.T) {
 	p, _ := storedAt(t, 4, 1000, 50_000, 2000, 60_000)
 	files := []LogFile{{0, 9, -1, 100}, {9, 12, 62_000, 100}}

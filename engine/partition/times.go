@@ -6,19 +6,19 @@ import (
 	"dyno/engine/ids"
 )
 
-// noOffset is the answer where no record fits.
+// noOffset is the result if no record matches.
 var noOffset = TimedOffset{Offset: -1, TimestampMS: -1, Epoch: -1}
 
-// ByTime finds the first committed record, by offset, with a timestamp of at
-// least ms; Offset -1 if there is none. It may read the disk and inflate a
-// batch; any goroutine may call. Source: Kafka's LogSegment.findOffsetByTimestamp.
+// ByTime returns the first committed record, in offset order, with a timestamp of at least ms. Offset is -1 if there is
+// none. ByTime may read the disk and decompress a batch, and is safe for concurrent use. Source: Kafka's
+// LogSegment.findOffsetByTimestamp.
 func (p *Partition) ByTime(ms int64) (TimedOffset, error) {
 	from := p.Offsets().LogStart
 	for {
 		found, next, err := p.byTime(ms, from)
 		switch now := p.Offsets().LogStart; {
 		case err != nil && from < now:
-			from = now // the log start has moved: what was read is deleted
+			from = now // the log start advanced past the batch being read
 		case err != nil || next < 0:
 			return found, err
 		default:
@@ -27,8 +27,8 @@ func (p *Partition) ByTime(ms int64) (TimedOffset, error) {
 	}
 }
 
-// byTime searches the first batch from offset from on that may hold the record; next is
-// where to go on, -1 if the answer is found.
+// byTime searches the first batch at or after from that may contain the record. next is the offset at which to
+// continue, or -1 if the search is finished.
 func (p *Partition) byTime(ms int64, from ids.Offset) (found TimedOffset, next ids.Offset, err error) {
 	end := p.Offsets().HighWatermark
 	b, err := p.lookup(from, func(c Cold) ([]byte, error) { return c.ByTime(ms, from) },
@@ -39,24 +39,24 @@ func (p *Partition) byTime(ms int64, from ids.Offset) (found TimedOffset, next i
 	if b != nil {
 		end = baseOffset(b)
 	}
-	found, ok, err := p.byBegin(ms, from, end)
+	found, ok, err := p.byBaseTime(ms, from, end)
 	if ok || err != nil || b == nil {
 		return found, -1, err
 	}
 	if found, ok = firstAt(b, ms, from); ok {
 		return found, -1, nil
 	}
-	return noOffset, endOffset(b), nil // the header claims a record that is not there
+	return noOffset, endOffset(b), nil // no record matches although the header's timestamp does
 }
 
-// lacksMaxTime says whether a header states a largest timestamp before its first record's:
-// so do batches that were stored as some clients send them, with -1. ParseBatch lets no
-// new ones in. With log append time only the largest counts.
+// lacksMaxTime reports whether the header's largest timestamp is below its first timestamp. Some clients send -1, and
+// such batches may be in stored logs; ParseBatch corrects new ones. With log append time, only the largest timestamp
+// matters.
 func (in *BatchInfo) lacksMaxTime() bool {
 	return in.MaxTimestampMS < in.BaseTimestampMS && in.Attributes&attrAppendTime == 0
 }
 
-// latestKnown is the largest timestamp that a batch's header guarantees.
+// latestKnown returns the largest timestamp that a batch's header guarantees.
 func latestKnown(b []byte) int64 {
 	in := readInfo(b)
 	if in.lacksMaxTime() {
@@ -65,9 +65,10 @@ func latestKnown(b []byte) int64 {
 	return in.MaxTimestampMS
 }
 
-// byBegin does what ByTime does in [from, end), where no header claims such a record,
-// if the last batch there lacks its largest time: by the times at which batches begin, which rise.
-func (p *Partition) byBegin(ms int64, from, end ids.Offset) (found TimedOffset, ok bool, err error) {
+// byBaseTime searches [from, end), where no header has a matching largest timestamp. If the last batch in that range
+// lacks its largest timestamp, it does a binary search on the batches' base timestamps, which it assumes to be
+// ascending.
+func (p *Partition) byBaseTime(ms int64, from, end ids.Offset) (found TimedOffset, ok bool, err error) {
 	if from >= end {
 		return noOffset, false, nil
 	}
@@ -78,7 +79,7 @@ func (p *Partition) byBegin(ms int64, from, end ids.Offset) (found TimedOffset, 
 	if in := readInfo(b); !in.lacksMaxTime() {
 		return noOffset, false, nil
 	}
-	lo, hi := from, end // lo will be where the first batch begins that begins at ms or later
+	lo, hi := from, end // find the first batch whose base timestamp is at least ms
 	for lo < hi {
 		if b, err = p.batchAt(lo + (hi-lo)/2); err != nil {
 			return noOffset, false, err
@@ -89,7 +90,7 @@ func (p *Partition) byBegin(ms int64, from, end ids.Offset) (found TimedOffset, 
 			hi = max(lo, baseOffset(b))
 		}
 	}
-	for at := max(from, lo-1); at <= lo && at < end; at++ { // the one before may reach that far
+	for at := max(from, lo-1); at <= lo && at < end; at++ { // the previous batch may also contain a match
 		if b, err = p.batchAt(at); err != nil {
 			return noOffset, false, err
 		}
@@ -100,11 +101,11 @@ func (p *Partition) byBegin(ms int64, from, end ids.Offset) (found TimedOffset, 
 	return noOffset, false, nil
 }
 
-// batchAt reads the batch that holds a committed offset. Errors: ErrOffsetOutOfRange.
+// batchAt reads the batch that contains a committed offset. Errors: ErrOffsetOutOfRange.
 func (p *Partition) batchAt(offset ids.Offset) ([]byte, error) {
 	res, err := p.Read(ReadArgs{Offset: offset, MaxBytes: 1, One: true})
 	if err == nil && len(res.Batches) == 0 {
-		err = fmt.Errorf("%w: no batch at %d", ErrOffsetOutOfRange, offset)
+		err = fmt.Errorf("%w: no batch at offset %d", ErrOffsetOutOfRange, offset)
 	}
 	if err != nil {
 		return nil, err
@@ -112,16 +113,15 @@ func (p *Partition) batchAt(offset ids.Offset) ([]byte, error) {
 	return res.Batches[0], nil
 }
 
-// MaxTime finds the record with the largest timestamp, the first of several;
-// Offset -1 if the log is empty. It may read the disk and inflate a batch; any
-// goroutine may call. Source: KIP-734.
+// MaxTime returns the first record with the largest timestamp. Offset is -1 if the log is empty. MaxTime may read the
+// disk and decompress a batch, and is safe for concurrent use. Source: KIP-734.
 func (p *Partition) MaxTime() (TimedOffset, error) {
 	from := p.Offsets().LogStart
 	best := noOffset
 	for {
 		b, err := p.largest(from)
 		if now := p.Offsets().LogStart; err != nil && from < now {
-			from, best = now, noOffset // the log start passed: what was looked at is deleted
+			from, best = now, noOffset // the log start advanced past the batches examined so far
 			continue
 		}
 		if b == nil || err != nil {
@@ -133,15 +133,14 @@ func (p *Partition) MaxTime() (TimedOffset, error) {
 		if baseOffset(b) >= from {
 			return best, nil
 		}
-		// The log start lies within b, and the timestamp that made it the
-		// largest may lie before: another batch may be it.
+		// The log start is inside b, and b's largest timestamp may belong to a deleted record, so a later batch may
+		// have the maximum.
 		from = endOffset(b)
 	}
 }
 
-// largest gives the first batch with the largest timestamp among those that end
-// after from; nil if there is none. the cold tier is asked last, so that what moves there
-// meanwhile is seen at least once.
+// largest returns the first batch with the largest timestamp among the batches that end after from, or nil if there is
+// none. It queries the cold tier last, so that a batch that moves there concurrently is seen at least once.
 func (p *Partition) largest(from ids.Offset) ([]byte, error) {
 	hot, err := p.lookup(from, func(Cold) ([]byte, error) { return nil, nil },
 		func(x *hotIndex, at hotPos) (hotPos, bool) { return x.byTime(at, x.largest(at)) })
@@ -150,7 +149,7 @@ func (p *Partition) largest(from ids.Offset) ([]byte, error) {
 	}
 	cold, err := p.cold.MaxTime(from)
 	if err != nil {
-		return nil, fmt.Errorf("largest timestamp: %w", err)
+		return nil, fmt.Errorf("find largest timestamp: %w", err)
 	}
 	if cold != nil && (hot == nil || latestKnown(cold) >= latestKnown(hot)) {
 		return cold, nil
@@ -158,8 +157,8 @@ func (p *Partition) largest(from ids.Offset) ([]byte, error) {
 	return hot, nil
 }
 
-// lookup finds one batch at or behind from: in the cold tier if cold finds one there, else
-// through the hot index. It looks again where batches move to the cold tier meanwhile.
+// lookup returns one batch at or after from. It tries cold on the cold tier first, and then hot on the hot index. It
+// retries if batches move to the cold tier concurrently.
 func (p *Partition) lookup(from ids.Offset, cold func(Cold) ([]byte, error),
 	hot func(*hotIndex, hotPos) (hotPos, bool)) ([]byte, error) {
 	for try := 0; ; try++ {
@@ -170,20 +169,20 @@ func (p *Partition) lookup(from ids.Offset, cold func(Cold) ([]byte, error),
 				return b, err
 			}
 		}
-		if sp.empty && !p.changed(&sp) {
+		if sp.empty && !p.movedSince(&sp) {
 			return nil, nil
 		}
 		if !sp.empty {
 			b, err := p.fetchOne(sp)
-			if err == nil || try == readRetryMax || !p.changed(&sp) {
+			if err == nil || try == readRetryMax || !p.movedSince(&sp) {
 				return b, err
 			}
 		}
 	}
 }
 
-// planHot plans to read the batch that hot picks from the one at from on; cold
-// says that the cold tier has to be asked first.
+// planHot plans a read of the batch that hot selects, starting at offset from. The plan's cold field is set if the cold
+// tier must be searched first.
 func (p *Partition) planHot(from ids.Offset, hot func(*hotIndex, hotPos) (hotPos, bool)) span {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -200,7 +199,7 @@ func (p *Partition) planHot(from ids.Offset, hot func(*hotIndex, hotPos) (hotPos
 	return sp
 }
 
-// fetchOne reads the one batch that was planned.
+// fetchOne reads the single batch that sp describes.
 func (p *Partition) fetchOne(sp span) ([]byte, error) {
 	sp.cold = false
 	batches, err := p.fetch(&sp)
@@ -210,7 +209,7 @@ func (p *Partition) fetchOne(sp span) ([]byte, error) {
 	return batches[0], nil
 }
 
-// endOffset is the offset after a batch.
+// endOffset returns the offset after a batch.
 func endOffset(b []byte) ids.Offset {
 	return baseOffset(b) + ids.Offset(readInfo(b).LastOffsetDelta) + 1
 }

@@ -11,18 +11,16 @@ type watchers struct {
 	chs []chan<- struct{}
 }
 
-// Watch sends to ch, without blocking, once for each Apply that advanced the
-// high watermark and when leadership ends here, until Unwatch. ch needs a
-// capacity of 1, so that a wake is kept until it is seen; the partition never
-// closes it. Register before reading the offsets: otherwise an advance in between is missed.
-// Any goroutine may call.
+// Watch registers ch until Unwatch. The partition does a non-blocking send on ch whenever the high watermark advances
+// and when this replica stops leading. ch needs a capacity of 1 so that no wakeup is lost; the partition never closes
+// it. Call Watch before reading the offsets, or an advance in between is missed. Watch is safe for concurrent use.
 func (p *Partition) Watch(ch chan<- struct{}) {
 	p.watch.mu.Lock()
 	defer p.watch.mu.Unlock()
 	p.watch.chs = append(p.watch.chs, ch)
 }
 
-// Unwatch ends what one Watch(ch) began; a wake may still be in ch.
+// Unwatch undoes one call of Watch(ch). A wakeup may still be buffered in ch.
 func (p *Partition) Unwatch(ch chan<- struct{}) {
 	w := &p.watch
 	w.mu.Lock()

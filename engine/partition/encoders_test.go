@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestLevels: a higher level makes a batch smaller, and none changes its records.
+// TestLevels checks that a higher level makes a batch smaller, and that no level changes its records.
 func TestLevels(t *testing.T) {
 	s := plain(300)
 	for i := range s.recs {
@@ -22,11 +22,12 @@ func TestLevels(t *testing.T) {
 			}
 			size[level] = len(b)
 			if back, _, err := Recompress(b, CodecNone, 0); err != nil || !bytes.Equal(back, want) {
-				t.Errorf("codec %d at level %d does not give the records back: %v", codec, level, err)
+				t.Errorf("codec %d at level %d does not preserve the records: %v", codec, level, err)
 			}
 		}
 		if size[levels[1]] >= size[levels[0]] {
-			t.Errorf("codec %d: %d bytes at level %d, %d at %d", codec, size[levels[0]], levels[0], size[levels[1]], levels[1])
+			t.Errorf("codec %d: %d bytes at level %d, %d at %d",
+				codec, size[levels[0]], levels[0], size[levels[1]], levels[1])
 		}
 	}
 }

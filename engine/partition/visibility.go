@@ -1,0 +1,101 @@
+package partition
+
+import (
+	"dyno/engine/ids"
+	"dyno/engine/replica"
+)
+
+// visibility tracks which committed records readers may see, for partitions that hold some of them back; see
+// replica.Shower. It is guarded by Partition.mu.
+type visibility struct {
+	upTo ids.LogIndex // last visible entry; replica.ShowAll if all are visible
+	end  ids.Offset   // the high watermark that readers see; unused with ShowAll
+	held []heldBatch  // applied batches after upTo, in order
+	size int64        // total size of held, in bytes
+	// inherited is the committed end offset at the time this replica became leader. The previous leader may have made
+	// the records below it visible.
+	inherited ids.Offset
+}
+
+type heldBatch struct {
+	index ids.LogIndex
+	end   ids.Offset
+	size  int
+}
+
+// Show implements replica.Shower.
+func (p *Partition) Show(upTo ids.LogIndex) {
+	if p.showUpTo(upTo) {
+		p.watch.wake()
+	}
+}
+
+func (p *Partition) showUpTo(upTo ids.LogIndex) (advanced bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	before, s := p.highWatermark(), &p.visibility
+	if s.upTo == replica.ShowAll {
+		s.end = before
+	}
+	n := 0
+	for ; n < len(s.held) && s.held[n].index <= upTo; n++ {
+		s.end = s.held[n].end
+		s.size -= int64(s.held[n].size)
+	}
+	s.held = s.held[n:]
+	if len(s.held) == 0 {
+		s.held = nil
+	}
+	s.upTo = upTo
+	return p.highWatermark() > before
+}
+
+// hold records an applied batch, holding it back if it is not visible yet; Partition.mu is held.
+func (s *visibility) hold(index ids.LogIndex, end ids.Offset, size int) {
+	switch {
+	case s.upTo == replica.ShowAll:
+	case index <= s.upTo:
+		s.end = end
+	default:
+		s.held = append(s.held, heldBatch{index, end, size})
+		s.size += int64(size)
+	}
+}
+
+// highWatermark returns the offset after the last visible record; p.mu is held.
+func (p *Partition) highWatermark() ids.Offset {
+	if p.visibility.upTo == replica.ShowAll {
+		return p.index.end
+	}
+	return p.visibility.end
+}
+
+// ShowsAllBefore reports whether all records that the previous leader may have made visible are visible on this
+// replica. It is safe for concurrent use.
+func (p *Partition) ShowsAllBefore() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.highWatermark() >= p.visibility.inherited
+}
+
+// GiveUpBefore makes ShowsAllBefore return true until this replica next becomes leader.
+func (p *Partition) GiveUpBefore() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.visibility.inherited = 0
+}
+
+// HeldBytes returns the total size of the batches that are committed but not yet visible. It is safe for concurrent
+// use.
+func (p *Partition) HeldBytes() int64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.visibility.size
+}
+
+// Shown returns the index of the last entry that readers may see. It is safe for concurrent use.
+func (p *Partition) Shown() ids.LogIndex {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.visibility.upTo
+}
