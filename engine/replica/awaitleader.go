@@ -2,45 +2,46 @@ package replica
 
 import "dyno/engine/ids"
 
-// A leader that steps down mostly learns within milliseconds who leads now: after a transfer
-// from the new leader's first message. Until then it keeps what it has not answered, and what
-// still comes, so that the refusal can name the new leader. A client that gets no name asks for
-// the leader too early, and again only after its own backoff, up to seconds.
+// awaitingLeader holds rejected proposals until the error can name the new leader.
 //
-//	stepDown: rolled back, waiters kept       they will be refused, only the answer waits
-//	Process ends with a leader known          the owner publishes that leader
-//	the next Process begins                   the waiters are refused with its name
+// A leader that steps down usually learns its successor within milliseconds; after a transfer, the new leader's first
+// message identifies it. Until then the replica holds its unanswered proposals and any new ones. A client whose error
+// names no leader looks the leader up too early, and retries only after its own backoff, which can take seconds.
 //
-// After awaitLeaderTicks they are refused without a name.
+//	stepDown                           proposals are rolled back, but their waiters are not yet notified
+//	Process ends with a known leader   the owner publishes that leader
+//	the next Process begins            the waiters fail with an error that names the leader
+//
+// After awaitLeaderTicks the waiters fail even if no leader is known.
 type awaitingLeader struct {
 	waitQueue
-	until uint64        // tick at which waiting ends
-	shown ids.ReplicaID // leader as of the end of the last Process; 0 since the step down
+	until     uint64        // tick at which the wait times out
+	published ids.ReplicaID // leader at the end of the last Process; reset to 0 by stepDown
 }
 
 const (
 	awaitLeaderTicks = 5
-	// awaitLeaderMax bounds the proposals that are kept after the step down. Those before it
-	// are bounded by the limits of a leader.
+	// awaitLeaderMax limits the proposals that are accepted after the step down. Earlier proposals are already bounded
+	// by the leader's own limits.
 	awaitLeaderMax = 1024
 )
 
-// awaitLeader takes the unanswered proposals of l, in order.
+// awaitLeader moves all proposals from l to awaitingLeader, in order.
 func (r *Replica) awaitLeader(l *waitQueue) {
 	for l.len() > 0 {
 		r.awaitingLeader.push(l.pop())
 	}
 }
 
-// mayAwaitLeader says whether a new proposal may wait for the leader's name.
+// mayAwaitLeader reports whether a new proposal may wait until the new leader is known.
 func (r *Replica) mayAwaitLeader() bool {
 	return r.role.Leader == 0 && r.lastContact.now < r.awaitingLeader.until && r.awaitingLeader.len() < awaitLeaderMax
 }
 
-// refuseAwaiting refuses the waiting proposals when the leader's name is known or the time is
-// over. Called at the beginning of Process.
+// refuseAwaiting fails the waiting proposals once the new leader is known or the wait has timed out. Process calls it
+// first.
 func (r *Replica) refuseAwaiting() {
-	if r.awaitingLeader.len() > 0 && (r.awaitingLeader.shown != 0 || r.lastContact.now >= r.awaitingLeader.until) {
+	if r.awaitingLeader.len() > 0 && (r.awaitingLeader.published != 0 || r.lastContact.now >= r.awaitingLeader.until) {
 		r.awaitingLeader.failAll(r.notLeader())
 	}
 }

@@ -7,13 +7,14 @@ import (
 	"dyno/engine/ids"
 )
 
-// Limiter limits how fast lagging replicas are sent what they lack. It must not block.
+// Limiter limits the rate at which a leader sends entries and snapshots to lagging replicas. Its methods must not
+// block.
 type Limiter interface {
-	// Allow says whether anything may be sent now.
+	// Allow reports whether anything may be sent now.
 	Allow() bool
-	// Clip gives the end of the part of entries [lo, hi) that may be read at once.
+	// Clip returns the exclusive end of the prefix of entries [lo, hi) that may be read in one call.
 	Clip(lo, hi ids.LogIndex) ids.LogIndex
-	// Sent counts bytes that were sent.
+	// Sent records that this many bytes were sent.
 	Sent(bytes int64)
 }
 
@@ -26,33 +27,33 @@ type Prefetcher interface {
 	Prefetched(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry, error)
 }
 
-// Heartbeat makes a leader send its next heartbeat now. Raft then retries to send entries to each peer that answers.
+// Heartbeat makes a leader send its next heartbeat now. Raft then retries sending entries to each peer that responds.
 func (r *Replica) Heartbeat() {
 	if r.err == nil && r.raftLeads() && !r.quiet {
-		r.step(&raftpb.Message{Type: raftpb.MsgBeat, From: raft.LocalAppendThread}) // only a local sender may ask
+		// Raft accepts MsgBeat only from a local sender.
+		r.step(&raftpb.Message{Type: raftpb.MsgBeat, From: raft.LocalAppendThread})
 	}
 }
 
-// A peer that lacks more than what is in memory catches up at the rate of Config.CatchUp.
-// Raft reads what it sends in the middle of a step, so the limit applies to reading: Entries
-// gives none, against the contract of raft.Storage. Raft v3.6.0 then sends an empty append, or
-// nothing, does not advance, and asks again at the peer's next answer to a heartbeat.
-// TestCatchUpPaused in multiraft checks that.
+// A peer that needs entries that are no longer in memory catches up at the rate that Config.CatchUp allows. Raft reads
+// the entries to send in the middle of a step, so the limit is enforced on the read: Entries returns no entries, which
+// violates the contract of raft.Storage. Raft v3.6.0 then sends an empty append or nothing, does not advance the peer's
+// progress, and retries on the peer's next heartbeat response. TestCatchUpPaused in multiraft checks this behaviour.
 //
-// Every other read of the storage must succeed: a leader reads to send and to apply, and only
-// Ready applies.
+// All other storage reads must succeed. A leader reads entries either to send them or to apply them, and it reads
+// entries to apply only inside Ready.
 
-// catchUpPaused says whether a leader must wait before it sends entries from lo on.
+// catchUpPaused reports whether a leader must wait before it sends the entries starting at lo.
 func (s *storage) catchUpPaused(lo ids.LogIndex) bool {
 	return s.isCatchUp(lo) && !s.limiter.Allow()
 }
 
-// isCatchUp says whether entries from lo on are read for a peer that catches up.
+// isCatchUp reports whether the entries starting at lo are being read for a peer that is catching up.
 func (s *storage) isCatchUp(lo ids.LogIndex) bool {
 	return s.limiter != nil && !s.applying && s.leads() && !s.log.InMemory(lo)
 }
 
-// countCatchUp passes the size of entries that are sent to the limiter.
+// countCatchUp reports the size of entries to the limiter if they were read for a peer that is catching up.
 func (s *storage) countCatchUp(lo ids.LogIndex, entries []raftpb.Entry) {
 	if !s.isCatchUp(lo) {
 		return
@@ -64,7 +65,7 @@ func (s *storage) countCatchUp(lo ids.LogIndex, entries []raftpb.Entry) {
 	s.limiter.Sent(bytes)
 }
 
-// raftLeads says whether Raft leads at this moment; observe may not have seen it yet.
+// raftLeads reports whether the RawNode is the leader right now. Replica.role may lag behind until observe runs.
 func (r *Replica) raftLeads() bool {
 	return r.node != nil && r.node.BasicStatus().RaftState == raft.StateLeader
 }

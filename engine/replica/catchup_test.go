@@ -28,7 +28,8 @@ type coldLog struct{ *MemoryLog }
 
 func (coldLog) InMemory(ids.LogIndex) bool { return false }
 
-// TestCatchUpLimit: only what a leader reads to send waits for the limiter and is counted.
+// TestCatchUpLimit checks that the limiter delays and counts only the entries that a leader reads in order to send
+// them.
 func TestCatchUpLimit(t *testing.T) {
 	log, pace, leads := NewMemoryLog(), &fakeLimiter{}, true
 	log.Append([]raftpb.Entry{{Index: 1, Term: 1, Data: []byte("four")}})
@@ -44,7 +45,7 @@ func TestCatchUpLimit(t *testing.T) {
 	}
 	read("a leader that must wait", 0, 0)
 	if _, err := s.Snapshot(); !errors.Is(err, raft.ErrSnapshotTemporarilyUnavailable) {
-		t.Errorf("a snapshot that must wait: %v", err)
+		t.Errorf("throttled snapshot: %v", err)
 	}
 	leads = false
 	read("a follower", 1, 0)
@@ -55,11 +56,11 @@ func TestCatchUpLimit(t *testing.T) {
 	s.log, pace.may = coldLog{log}, true
 	read("a leader that may", 1, 4)
 	if snap, err := s.Snapshot(); err != nil || len(snap.Data) == 0 || pace.sent != 9 {
-		t.Errorf("a snapshot that may go: %v, %d bytes counted", err, pace.sent)
+		t.Errorf("allowed snapshot: %v, %d bytes counted", err, pace.sent)
 	}
 }
 
-// TestCatchUpReadsFew: as many entries are read for a peer as the limiter says, and all at once to apply them.
+// TestCatchUpReadsFew checks that Clip limits reads for a peer, but not reads of entries to apply.
 func TestCatchUpReadsFew(t *testing.T) {
 	const all = 10 * fakeClip
 	log := NewMemoryLog()

@@ -11,10 +11,11 @@ import (
 	"dyno/wal"
 )
 
-// TestNoChangeBeforeTheCommitOfTheLast: wherever a power cut ends an append, the rest holds no
-// membership change without the commit index of the one before.
+// TestNoChangeBeforeTheCommitOfTheLast checks that no prefix of an append contains a membership change without the
+// commit index of the previous change.
 func TestNoChangeBeforeTheCommitOfTheLast(t *testing.T) {
-	rep, err := replica.New(replica.Config{Group: 1, ID: 2, Voters: []ids.ReplicaID{1, 2, 3}}, replica.NewMemoryLog(), replicatest.NewMachine())
+	rep, err := replica.New(replica.Config{Group: 1, ID: 2, Voters: []ids.ReplicaID{1, 2, 3}}, replica.NewMemoryLog(),
+		replicatest.NewMachine())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,18 +39,18 @@ func TestNoChangeBeforeTheCommitOfTheLast(t *testing.T) {
 	if err := rep.Process(1, &out); err != nil {
 		t.Fatal(err)
 	}
-	var end, last, commit uint64 // the newest entry, the newest change, what is known to be committed
+	var end, last, commit uint64 // last entry, last membership change and commit index in the prefix
 	changes := 0
 	for _, r := range out.Records {
 		switch {
 		case r.Kind == wal.KindState:
 			if commit = r.Index; commit > end {
-				t.Errorf("the commit index %d stands before its entry", commit)
+				t.Errorf("the commit index %d is written before its entry", commit)
 			}
 			continue
 		case r.Type != uint8(raftpb.EntryNormal):
 			if commit < last {
-				t.Errorf("the change at %d stands before the word that %d is committed", r.Index, last)
+				t.Errorf("the change at %d is written before commit index %d", r.Index, last)
 			}
 			last = r.Index
 			changes++

@@ -10,76 +10,73 @@ import (
 	"dyno/engine/ids"
 )
 
-// Config configures one Replica. Zero values mean the defaults named here.
+// Config configures one Replica. A zero value selects the default given in the field's comment.
 type Config struct {
 	Group ids.GroupID   // required
 	ID    ids.ReplicaID // required
-	// Voters and Learners are the members of the group as of the state
-	// machine's applied index. They are not read from the log: the caller takes them from the
-	// metadata.
+	// Voters and Learners are the members of the group as of the state machine's applied index. They are not read from
+	// the log; the caller takes them from the metadata.
 	Voters   []ids.ReplicaID
 	Learners []ids.ReplicaID
-	// Members, where set, takes the place of both: a membership that was kept
-	// with the state machine's state, of its entry or a later one. Changes up to
-	// Members.At are not applied again.
+	// Members, if set, overrides Voters and Learners. It is the membership that was stored with the state machine's
+	// state, and may come from a later entry than that state. Changes up to Members.At are not applied again.
 	Members *Members
-	// Since is the first id of the members of a group that was renewed, see renew.go; 0: it never was.
+	// Since is the first replica id assigned when the group was last renewed (see renew.go). Lower ids belong to former
+	// members. It is 0 if the group was never renewed.
 	Since ids.ReplicaID
-	// Term is one that the group has had, which the replica may not know of.
+	// Term is a term that the group is known to have reached. If the stored term is lower, the replica starts at Term.
 	Term ids.Term
 
-	ElectionTicks  int // ticks without a leader before an election: 30
-	HeartbeatTicks int // ticks between heartbeats: 5
+	ElectionTicks  int // ticks without a leader before an election; default 30
+	HeartbeatTicks int // ticks between heartbeats; default 5
 
-	// QuietTicks is how long a group must be idle before it goes quiet, see quiet.go; 0 means
-	// never. The owner must then report nodes that are gone.
+	// QuietTicks is how long a group must be idle before it goes quiet (see quiet.go); 0 means never. If it is set, the
+	// owner must report failed nodes with PeerDown.
 	QuietTicks int
 
-	MessageBytesMax     int64 // entries in one message to a peer: 256 KiB
-	InflightMessagesMax int   // unanswered appends to one peer: 256
-	InflightBytesMax    int64 // the same in bytes: 8 MiB
-	// UncommittedBytesMax bounds what a leader has proposed and not yet
-	// applied; more waits in the queue: 32 MiB. One entry always fits.
+	MessageBytesMax     int64 // limit on the entries in one message to a peer; default 256 KiB
+	InflightMessagesMax int   // limit on unacknowledged appends to one peer; default 256
+	InflightBytesMax    int64 // limit on unacknowledged bytes to one peer; default 8 MiB
+	// UncommittedBytesMax limits the bytes that a leader has proposed but not yet applied. Further proposals wait in
+	// the queue. A single entry always fits. The default is 32 MiB.
 	UncommittedBytesMax int64
-	ApplyBytesMax       int64 // entries handed to one Apply: 4 MiB
-	// QueueBytesMax bounds the proposals that wait for room or for the end of
-	// an election; beyond it they fail with ErrOverloaded: 32 MiB.
+	ApplyBytesMax       int64 // limit on the entries passed to one Apply call; default 4 MiB
+	// QueueBytesMax limits the proposals that wait for space in the uncommitted log or for an election to end. Further
+	// proposals fail with ErrOverloaded. The default is 32 MiB.
 	QueueBytesMax int64
-	ReadsMax      int // unanswered ReadIndex calls: 10,000
-	// ProposeSeparately gives every entry a MsgProp of its own instead of one for all that
-	// wait: a configuration of an experiment.
+	ReadsMax      int // limit on pending ReadIndex calls; default 10,000
+	// ProposeSeparately uses one MsgProp per entry instead of one for all queued entries. It exists for an experiment.
 	ProposeSeparately bool
 
-	// Replay gives committed entries from lo on, some or all of [lo, hi), or nothing, which
-	// leaves them to Raft. Of their Data there need be no more than the state machine's Apply
-	// looks at. Called by New alone. nil: Raft reads the log.
+	// Replay returns a prefix of the committed entries [lo, hi). If it returns no entries, Raft reads the rest from the
+	// log. Each entry's Data may be truncated to the part that StateMachine.Apply reads. Only New calls Replay. If
+	// Replay is nil, Raft reads all entries from the log.
 	Replay func(lo, hi ids.LogIndex) ([]raftpb.Entry, error)
 
-	// Sites is as SetSites has it.
+	// Sites is the initial value for SetSites.
 	Sites Sites
 
-	// Take gives a snapshot of the state machine, at or beyond the entry before
-	// the log's first, on the owner's goroutine and without I/O. nil: a replica that lacks
-	// entries which were deleted everywhere stays behind.
+	// Take returns a snapshot of the state machine whose index is at least Log.First()-1. It runs on the owner's
+	// goroutine and must not do I/O. If Take is nil, a replica that needs entries that were deleted everywhere never
+	// catches up.
 	Take func() (Snapshot, error)
-	// SnapshotTicks is how long a peer may take to answer a snapshot before it
-	// is asked anew: 100.
+	// SnapshotTicks is the interval at which a leader retries snapshots that peers have not acknowledged. The default
+	// is 100.
 	SnapshotTicks int
 
-	// CatchUp limits what peers are sent that lack more than what is in memory, and
-	// snapshots; nil: no limit.
+	// CatchUp limits the rate at which a leader sends snapshots, and entries that are no longer in memory. Nil means no
+	// limit.
 	CatchUp Limiter
 
-	// VotePromise is how long a voter gives no vote after it has answered a leader's heartbeat
-	// round, so that the leader holds a lease and can read locally: see lease.go. All voters of
-	// a group must have the same value, at all times. 0: no leases.
+	// VotePromise is how long a voter refuses to vote after it has responded to a leader's heartbeat round. It gives
+	// the leader a lease for local reads; see lease.go. All voters of a group must always use the same value. Zero
+	// disables leases.
 	VotePromise time.Duration
-	// Clock is a monotonic clock that also runs while the machine sleeps; required with
-	// VotePromise. Called on the owner's goroutine.
+	// Clock is a monotonic clock that keeps running while the machine is suspended. It is required if VotePromise is
+	// set, and is called on the owner's goroutine.
 	Clock func() time.Duration
 
-	// ReadSeed makes the contexts of ReadIndex differ from those of earlier starts of this
-	// replica: the start time will do.
+	// ReadSeed makes ReadIndex contexts unique across restarts of this replica. The start time is a suitable value.
 	ReadSeed uint64
 }
 
@@ -111,17 +108,19 @@ func (c *Config) validate() error {
 	case len(c.Voters) == 0 && c.Members == nil:
 		return fmt.Errorf("group %d: no voters", c.Group)
 	case slices.Contains(c.Voters, 0) || slices.Contains(c.Learners, 0):
-		return fmt.Errorf("group %d: replica id 0 among the members", c.Group)
+		return fmt.Errorf("group %d: members include the invalid replica id 0", c.Group)
 	case c.HeartbeatTicks < 1 || c.ElectionTicks <= c.HeartbeatTicks:
-		return fmt.Errorf("group %d: election ticks %d must exceed heartbeat ticks %d, both at least 1",
+		return fmt.Errorf("group %d: ElectionTicks (%d) must exceed HeartbeatTicks (%d), and both must be positive",
 			c.Group, c.ElectionTicks, c.HeartbeatTicks)
 	case c.MessageBytesMax < 1 || c.InflightBytesMax < c.MessageBytesMax || c.InflightMessagesMax < 1:
-		return fmt.Errorf("group %d: in-flight limits %d messages, %d bytes must hold a message of %d bytes",
+		return fmt.Errorf("group %d: in-flight limits (%d messages, %d bytes) must allow one message of %d bytes",
 			c.Group, c.InflightMessagesMax, c.InflightBytesMax, c.MessageBytesMax)
 	case c.VotePromise < 0 || c.VotePromise > 0 && c.Clock == nil:
-		return fmt.Errorf("group %d: a vote promise of %v needs a clock", c.Group, c.VotePromise)
+		return fmt.Errorf("group %d: invalid VotePromise %v: it must be 0, or positive with a Clock", c.Group,
+			c.VotePromise)
 	case c.UncommittedBytesMax < 1 || c.ApplyBytesMax < 1 || c.QueueBytesMax < 1 || c.ReadsMax < 1:
-		return fmt.Errorf("group %d: limits must be positive", c.Group)
+		return fmt.Errorf("group %d: UncommittedBytesMax, ApplyBytesMax, QueueBytesMax and ReadsMax must be positive",
+			c.Group)
 	}
 	return nil
 }

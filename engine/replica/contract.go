@@ -6,37 +6,36 @@ import (
 	"dyno/engine/ids"
 )
 
-// Entry is one entry of a replicated log as a state machine sees it. Data is
-// empty for the entries Raft writes for itself (a new leader's first entry,
-// membership changes); they still move the applied index.
+// Entry is one entry of a replicated log, as passed to a state machine. Data is empty for Raft's internal entries (a
+// new leader's first entry and membership changes), which still advance the applied index.
 type Entry struct {
 	Index ids.LogIndex
 	Term  ids.Term
-	Data  []byte // shared with the log and its readers: never change it
+	Data  []byte // shared with the log and its readers; must not be modified
 }
 
-// Wait says when a proposal's waiter is answered.
+// Wait selects when a proposal's waiter is notified.
 type Wait uint8
 
 const (
-	WaitNone    Wait = iota // never: no waiter
-	WaitDurable             // this replica's log holds it durably
-	WaitCommit              // committed, durable here, and applied
+	WaitNone    Wait = iota // never; the proposal has no waiter
+	WaitDurable             // when the entry is durable in this replica's log
+	WaitCommit              // when the entry is committed, locally durable and applied
 )
 
-// Proposal asks for one entry. The memory of Data passes to the replica with
-// Propose and becomes the log entry itself, without a copy.
+// Proposal is a request to append one entry. Propose takes ownership of Data, which becomes the log entry without being
+// copied.
 type Proposal struct {
 	Data   []byte
 	Wait   Wait
 	Waiter Waiter // nil with WaitNone
-	// Reserve lets the entry into a full log's reserve: deletions, retention,
-	// what a node needs to start. Few and small, or the reserve ends, too.
+	// Reserve allows the entry to use the reserved space of a full log. It is for deletions, retention and the entries
+	// that a node needs to start. Such entries must be few and small, or the reserve runs out as well.
 	Reserve bool
-	// Copies is how many voters must hold the entry durably before WaitCommit is
-	// answered, where that is more than a majority; see copies.go.
+	// Copies is the number of voters that must have stored the entry durably before a WaitCommit waiter is notified. It
+	// matters only if it exceeds a majority; see copies.go.
 	Copies int
-	// Shown has WaitCommit wait until the state machine may show the entry, see sites.go.
+	// Shown makes a WaitCommit waiter also wait until the entry is visible to readers; see visibility.go.
 	Shown bool
 
 	// Set by the replica before the waiter is called.
@@ -44,77 +43,71 @@ type Proposal struct {
 	Term  ids.Term
 }
 
-// Waiter receives the outcome of one proposal, once, on the worker goroutine; it
-// must not block. A nil error means that what Wait asks for holds. After
-// ErrNotLeader, ErrStopped or a failed log the entry may still be committed
-// later: the outcome is unknown, not negative.
+// Waiter receives the outcome of one proposal. Proposed is called once, on the worker goroutine, and must not block. A
+// nil error means that the condition selected by Wait holds. After ErrNotLeader, ErrStopped or a log failure the
+// outcome is unknown: the entry may still be committed later.
 type Waiter interface{ Proposed(p *Proposal, err error) }
 
-// StateMachine is what a group replicates. All methods run on the group's
-// worker goroutine; none may block or do I/O.
+// StateMachine is the state that a group replicates. All methods run on the group's worker goroutine and must not block
+// or do I/O.
 type StateMachine interface {
-	// Stamp admits p to the log of this leader in term: it checks p against
-	// everything stamped and not yet applied, and finishes p.Data in place
-	// (base offset, leader epoch). nowMS is wall-clock milliseconds. An error
-	// refuses p and is handed to its waiter, except ErrParked: the state
-	// machine keeps p and answers the waiter itself; and ErrAgain: what p asks for
-	// is applied already, so its waiter hears no error, once there are Copies; and one made
-	// with Unconfirmed, which is reported only after a majority has confirmed this leader.
+	// Stamp admits p to the log of this leader in term. It validates p, taking into account all proposals that are
+	// stamped but not yet applied, and completes p.Data in place (base offset, leader epoch). nowMS is the wall-clock
+	// time in milliseconds. An error rejects p and is passed to its waiter, with these exceptions:
+	//   - ErrParked: the state machine keeps p and notifies the waiter itself.
+	//   - ErrAgain: p duplicates an applied entry. Its waiter succeeds once p.Copies is satisfied.
+	//   - An error wrapped by Unconfirmed is reported only after a majority has confirmed this leader.
 	Stamp(term ids.Term, nowMS int64, p *Proposal) error
-	// Unstamp takes back the last n stamped proposals: the log refused them.
+	// Unstamp rolls back the last n stamped proposals because the log rejected them.
 	Unstamp(n int)
-	// Lead says this replica leads term and has applied that term's first
-	// entry: Stamp may follow. Follow says it does not lead (any more): all
-	// that is stamped and not applied is rolled back, parked proposals are
-	// answered with ErrNotLeader.
+	// Lead is called when this replica is the leader in term and has applied the first entry of that term. Stamp may be
+	// called from then on. Follow is called when the replica stops leading. It must roll back all proposals that are
+	// stamped but not applied, and fail parked proposals with ErrNotLeader.
 	Lead(term ids.Term)
 	Follow()
-	// Apply applies committed entries, in order, without gaps. The slice is
-	// used again after the call; Data is shared and stays. An error is fatal
-	// for the group: it stops and is reported as damaged.
+	// Apply applies committed entries in order and without gaps. The slice is reused after the call; each entry's Data
+	// is shared and remains valid. An error is fatal: the group stops and is reported as damaged.
 	Apply(entries []Entry) error
-	// Applied is the index of the last entry applied. It is also called once
-	// before the worker has the group, when the replica is made.
+	// Applied returns the index of the last applied entry. New also calls it once, before a worker owns the group.
 	Applied() ids.LogIndex
-	// Restore replaces the whole state by that of a snapshot, which its owner
-	// has made durable before; afterwards Applied is at or beyond the
-	// snapshot's index. An error is fatal for the group.
+	// Restore replaces the whole state with the state from a snapshot that the owner has already made durable.
+	// Afterwards Applied must be at least the snapshot's index. An error is fatal for the group.
 	Restore(state []byte) error
 }
 
-// Snapshot is a state from which the entries after Index lead to the same state
-// as the whole log: what a replica is sent that lacks entries which were deleted everywhere.
-// The state may be of a later entry than Index, if applying the entries in between again does
-// not change it.
+// Snapshot is the state that a leader sends to a replica that needs entries that were deleted everywhere. Applying the
+// entries after Index to it gives the same result as applying the whole log. State may include entries after Index,
+// provided that applying them again has no effect.
 type Snapshot struct {
 	Index ids.LogIndex // inclusive
-	Term  ids.Term     // of the entry at Index
+	Term  ids.Term     // term of the entry at Index
 	State []byte
-	// Members is the membership that came with it; set where one is installed.
+	// Members is the membership that was sent with the snapshot. It is set only on the receiver.
 	Members Members
 }
 
 var (
-	// ErrNotLeader refuses a proposal or read that only the leader serves; a
-	// *NotLeaderError wraps it with the leader's id where that is known.
+	// ErrNotLeader is returned for a proposal or read that only the leader can serve. A *NotLeaderError matches it and
+	// carries the leader's id, if known.
 	ErrNotLeader = errors.New("not the leader of the group")
-	// ErrParked: see StateMachine.Stamp.
-	ErrParked = errors.New("kept by the state machine")
-	// ErrAgain: see StateMachine.Stamp.
-	ErrAgain = errors.New("applied already")
-	// ErrOverloaded means a queue or the uncommitted log is full; try again.
+	// ErrParked is returned by StateMachine.Stamp if the state machine keeps the proposal and notifies the waiter
+	// itself.
+	ErrParked = errors.New("proposal parked by the state machine")
+	// ErrAgain is returned by StateMachine.Stamp if the proposal duplicates an applied entry.
+	ErrAgain = errors.New("proposal already applied")
+	// ErrOverloaded means a queue or the uncommitted log is full. The caller may retry.
 	ErrOverloaded = errors.New("overloaded")
-	// ErrDropped means Raft refused the proposal (no leader, limits).
+	// ErrDropped means Raft rejected the proposal because there is no leader or a limit was reached.
 	ErrDropped = errors.New("proposal dropped")
 	// ErrStopped means the group or node is shutting down.
 	ErrStopped = errors.New("group stopped")
 	// ErrDamaged means the group lost its log or failed to apply.
 	ErrDamaged = errors.New("group damaged")
-	// ErrTimeout means the answer did not come in time; the outcome is open.
+	// ErrTimeout means the operation timed out. Its outcome is unknown.
 	ErrTimeout = errors.New("timed out")
-	// ErrCompacted means the entries asked for were cut from the log.
+	// ErrCompacted means the requested entries were truncated from the front of the log.
 	ErrCompacted = errors.New("entries compacted")
-	// ErrDiskFull means the log has no room for new records.
+	// ErrDiskFull means the log has no space for new records.
 	ErrDiskFull = errors.New("disk full")
 )
 

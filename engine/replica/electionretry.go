@@ -2,16 +2,15 @@ package replica
 
 import "dyno/engine/ids"
 
-// A follower whose leader's process has ended need not wait for its election
-// timeout: it forgets the leader, so that it gives its vote at once (CheckQuorum
-// and PreVote refuse a vote while a leader is known), and asks for votes itself
-// after a while that differs from that of the others. If the hint is wrong, the leader's next
-// message makes it known again, and voters that still hear the leader refuse their votes.
+// If the leader's process has died, a follower need not wait for its election timeout. It forgets the leader so that it
+// can grant votes immediately (CheckQuorum and PreVote reject vote requests while a leader is known). It then campaigns
+// after a delay that differs for each follower. If the leader is in fact alive, its next message makes it known again,
+// and the voters that still hear from it reject the vote requests.
 
 // electionRetry counts the ticks to the next campaign.
 type electionRetry struct {
-	in   int // 0: no campaign is planned
-	left int // left
+	in   int // ticks until the next campaign; 0 if none is scheduled
+	left int // remaining campaigns
 }
 
 const (
@@ -19,8 +18,8 @@ const (
 	electionRetryTicks = 6 // ticks between two campaigns
 )
 
-// PeerDown says that the process of a peer seems to have ended. Where it led,
-// this replica asks for votes after that many ticks, 1 or more.
+// PeerDown reports that the process of peer appears to have died. If peer is the leader, this replica campaigns after
+// the given number of ticks, which must be at least 1.
 func (r *Replica) PeerDown(peer ids.ReplicaID, ticks int) {
 	if r.err != nil || r.singleVoter.on || r.incoming != nil || r.role.State == Leader || r.role.Leader != peer {
 		return

@@ -24,7 +24,7 @@ func TestStepDownFailsWaitersAndRollsBack(t *testing.T) {
 	s.net.Isolate(old.id)
 	old.propose(4)
 	mine := s.open[len(s.open)-4:]
-	for old.rep.Role().State == replica.Leader { // CheckQuorum ends it
+	for old.rep.Role().State == replica.Leader { // CheckQuorum makes it step down
 		old.rep.Tick()
 		old.process()
 		for len(old.disk) > 0 {
@@ -34,7 +34,7 @@ func TestStepDownFailsWaitersAndRollsBack(t *testing.T) {
 	if n := old.sm.Stamped(); n != 0 {
 		t.Errorf("%d stamped proposals were not rolled back", n)
 	}
-	old.propose(2) // these wait for the next leader's name, too
+	old.propose(2) // these also wait until the next leader is known
 	old.process()
 	mine = append(mine, s.open[len(s.open)-2:]...)
 	for _, w := range mine {
@@ -42,7 +42,7 @@ func TestStepDownFailsWaitersAndRollsBack(t *testing.T) {
 			t.Errorf("%s: answered before the leader could be named: %v", w.data, w.err)
 		}
 	}
-	for range 5 { // and no longer
+	for range 5 { // the wait times out after 5 ticks
 		old.rep.Tick()
 	}
 	old.process()
@@ -63,7 +63,7 @@ func TestTransferHoldsProposalsAndMovesLeadership(t *testing.T) {
 	if err := old.rep.Transfer(to); err != nil {
 		t.Fatal(err)
 	}
-	old.propose(2) // raft takes no proposals: they wait, and are refused with the new leader's name
+	old.propose(2) // these wait during the transfer, then fail with the new leader's id
 	s.settle(60)
 	if s.leader() == old || ids.ReplicaID(s.leader().id) != to {
 		t.Fatalf("leader %d, want %d", s.leader().id, to)
@@ -80,8 +80,8 @@ func TestTransferHoldsProposalsAndMovesLeadership(t *testing.T) {
 	s.check()
 }
 
-// TestPeerDown: with a leader that is known to be gone the others elect one long
-// before their timeout of 10 ticks; a wrong hint has no lasting effect.
+// TestPeerDown checks that followers that are told that their leader is down elect a new one well before the election
+// timeout of 10 ticks. A wrong hint must have no lasting effect.
 func TestPeerDown(t *testing.T) {
 	s := newSim(t, 11, 3)
 	s.settle(60)
@@ -152,7 +152,7 @@ func TestFollowerReads(t *testing.T) {
 	if r.n != 0 {
 		t.Fatalf("a leader without a quorum answered %d", r.index)
 	}
-	s.settle(100) // the read finds the leader again, with another context
+	s.settle(100) // the read is retried with a new context
 	if r.n != 1 || r.err != nil {
 		t.Fatalf("%d answers, %v", r.n, r.err)
 	}
@@ -169,7 +169,8 @@ func TestJointChangeOfMembers(t *testing.T) {
 	s.nodes = append(s.nodes, n)
 	n.wire = s.net.Node(4)
 	n.wire.Start(n)
-	rep, err := replica.New(replica.Config{Group: 1, ID: 4, Voters: []ids.ReplicaID{1, 2, 3}, ElectionTicks: 10, HeartbeatTicks: 2}, n.log, n.sm)
+	rep, err := replica.New(replica.Config{Group: 1, ID: 4, Voters: []ids.ReplicaID{1, 2, 3}, ElectionTicks: 10,
+		HeartbeatTicks: 2}, n.log, n.sm)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -197,7 +198,7 @@ func TestJointChangeOfMembers(t *testing.T) {
 	}
 	follower := s.nodes[gone-1]
 	if err := follower.rep.ChangeMembers(raftpb.ConfChangeV2{}); !errors.Is(err, replica.ErrNotLeader) {
-		t.Fatalf("change by one that left: %v", err)
+		t.Fatalf("membership change on a removed replica: %v", err)
 	}
 	s.leader().propose(2)
 	s.settle(20)
@@ -206,13 +207,14 @@ func TestJointChangeOfMembers(t *testing.T) {
 	}
 }
 
-// contexts are those of the ReadIndex attempts that n sends in one Process.
+// contexts returns the contexts of the ReadIndex attempts that n sends in one Process.
 func (n *simNode) contexts() (list []string) {
 	if err := n.rep.Process(0, &n.out); err != nil {
 		n.s.t.Fatal(err)
 	}
 	for i := range n.out.Messages {
-		if m := &n.out.Messages[i]; m.Type == raftpb.MsgHeartbeat && len(m.Context) > 0 && m.To == n.out.Messages[0].To {
+		if m := &n.out.Messages[i]; m.Type == raftpb.MsgHeartbeat && len(m.Context) > 0 &&
+			m.To == n.out.Messages[0].To {
 			list = append(list, string(m.Context))
 		}
 	}
@@ -237,10 +239,10 @@ func TestEveryReadAttemptHasItsOwnContext(t *testing.T) {
 	}
 	for range 3 {
 		n := s.leader()
-		for range 3 { // nothing answers: each read is an attempt
+		for range 3 { // there are no responses, so each read starts a new attempt
 			try(n)
 		}
-		n.crash() // and the next start of the same replica uses others
+		n.crash() // the restarted replica must use different contexts
 		s.settle(100)
 	}
 	if attempts != 9 {
@@ -260,9 +262,8 @@ func TestANewTermIsStoredBeforeItIsAnswered(t *testing.T) {
 	}
 }
 
-// TestCopies: a proposal that asks for more copies than the majority is applied
-// with the others and answered when the copies are there; a duplicate of it waits
-// as well; a leadership that ends fails both.
+// TestCopies checks that a proposal that requires more copies than a majority is applied normally, but completes only
+// once the copies exist. A duplicate of it waits too, and both fail when the leadership ends.
 func TestCopies(t *testing.T) {
 	s := newSim(t, 21, 3)
 	s.settle(60)
@@ -293,8 +294,8 @@ func TestCopies(t *testing.T) {
 	if all.answers != 0 || l.rep.Applied() < 3 {
 		t.Fatalf("%d answers with two of three copies, applied %d", all.answers, l.rep.Applied())
 	}
-	if two.answers != 0 { // behind one that waits: answers keep the order of the log
-		t.Fatal("an answer passed one that waits")
+	if two.answers != 0 { // waiters are notified in log order, so this one waits too
+		t.Fatal("a proposal completed before an earlier one that is waiting for copies")
 	}
 	s.net.Heal(slow.id)
 	s.settle(5)
@@ -316,7 +317,7 @@ func TestCopies(t *testing.T) {
 		l.rep.Tick()
 		l.process()
 	}
-	for range 5 { // it waits for the next leader's name, in vain
+	for range 5 { // the wait for the next leader times out
 		l.rep.Tick()
 	}
 	l.process()
@@ -327,8 +328,7 @@ func TestCopies(t *testing.T) {
 	s.check()
 }
 
-// Most ticks need no Process: only those on which a leader sends a heartbeat or a follower's
-// election timeout ends do.
+// Most ticks need no Process. The exceptions are a leader's heartbeat and a follower's election timeout.
 func TestTickAsksForATurn(t *testing.T) {
 	s := newSim(t, 23, 3)
 	s.settle(60)

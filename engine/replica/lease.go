@@ -9,70 +9,66 @@ import (
 	"dyno/engine/ids"
 )
 
-// Leader leases: a leader that knows that no other one can be elected yet answers reads
-// locally, without asking a majority each time. Off unless Config.VotePromise is set; every
-// voter of the group must always have the same value.
+// lease holds the state of leader leases. A leader that knows that no other leader can be elected yet serves reads
+// locally, without contacting a majority each time. Leases are off unless Config.VotePromise is set. Every voter of the
+// group must always use the same value.
 //
-//	leader                              voter
-//	clock s; a ReadIndex round -------> clock h: promised = h + VotePromise: no vote
-//	  <------------------- its answer   and no candidacy before that
-//	a majority has answered:
-//	lease until s + leaseOf(VotePromise)
+//	leader                                  voter
+//	at time s, starts a ReadIndex round --> at time h, promises not to vote or campaign
+//	                                    <-- before h + VotePromise, and responds
+//	once a majority has responded, holds
+//	a lease until s + leaseOf(VotePromise)
 //
-// Why no other leader is elected before that:
+// No other leader is elected during the lease, for these reasons:
 //
-//  1. Clocks run at most LeaseDriftMax too fast or too slow, and never back. So a lease
-//     ends, in true time, VotePromise/(1+LeaseDriftMax) after s at the latest, and a promise
-//     holds at least as long after h, which is after s.
-//  2. A new leader needs a vote of a member of the majority that answered; see 5 for a
-//     membership that changes. If that vote came before h, the voter had a higher term
-//     and would not have answered. If it comes after h, the promise has ended. The
-//     leader's own vote ends its leadership, and so the lease, before it is given.
-//  3. The promise is kept here and not by Raft, whose own (CheckQuorum: no vote while a
-//     leader is known) is forgotten with the leader: by ForgetLeader (electionretry.go), by any
-//     message of a higher term, with a restart. And it is kept by the clock: ticks may
-//     come in bursts, and a quiet group has none. So a group may go quiet with a lease.
-//     A replica that starts does not know what it promised: it promises anew. The
-//     candidate's own vote counts like any other: Tick and Campaign wait as well.
-//  4. A leadership transfer is an election inside the promise: the leader told the candidate to
-//     campaign (MsgTimeoutNow), the candidate says so, and voters ignore their promise for it.
-//     So a leader has no lease from that message on until its term ends, even if the transfer
-//     fails, because the message may arrive late; in another term it is void. Nor does a leader
-//     read locally while a transfer is pending.
-//  5. A change of membership ends the lease, when it is proposed and when it is applied here,
-//     and voids the rounds under way. So those who answered are a majority of the newest
-//     membership M that this leader has applied, on both sides of a joint one. Others may be
-//     one change behind or ahead of it, and memberships next to each other always have
-//     majorities with a common member. Two behind, no candidate is elected: it lacks the entry
-//     of M, which a majority of those one behind holds (flushBefore). Two ahead is impossible:
-//     this leader asks for a change when it has applied the one before.
+//  1. Clocks run at most LeaseDriftMax too fast or too slow, and never backwards. In true time, a lease therefore ends
+//     at most VotePromise/(1+LeaseDriftMax) after s. A promise lasts at least that long after h, and h is after s.
+//  2. A new leader needs a vote from a member of the majority that responded (see 5 for membership changes). If that
+//     vote came before h, the voter had a higher term and would not have responded. If it comes after h, the promise
+//     has expired. If the leader itself votes, it first steps down, which ends the lease.
+//  3. This package enforces the promise, not Raft. Raft's own rule (CheckQuorum: no vote while a leader is known)
+//     lapses whenever the leader is forgotten: through ForgetLeader (electionretry.go), any message with a higher term,
+//     or a restart. The promise is measured by the clock, because ticks may arrive in bursts and a quiet group gets
+//     none. A group may therefore go quiet while its leader holds a lease. A restarted replica does not remember its
+//     promise, so it makes a new one. A candidate's vote for itself counts like any other vote, so Tick and Campaign
+//     also wait for the promise to expire.
+//  4. A leadership transfer holds an election while promises are in force. The leader tells the target to campaign
+//     (MsgTimeoutNow), the target marks its vote requests as a transfer, and voters ignore their promise for such
+//     requests. So a leader has no lease from that message until the end of its term. This holds even if the transfer
+//     fails, because the message may arrive late; it has no effect in a later term. A leader also serves no local reads
+//     while a transfer is pending.
+//  5. A membership change ends the lease and invalidates the rounds in flight, both when the leader proposes it and
+//     when the leader applies it. So the voters that responded are a majority of the newest membership M that this
+//     leader has applied (of both sides, if M is joint). Other replicas may be one change behind or ahead of M, and the
+//     majorities of consecutive memberships always intersect. A candidate that is two changes behind cannot win: it
+//     lacks the entry for M, which a majority of the preceding membership has stored (flushBefore). No replica can be
+//     two changes ahead, because this leader proposes a change only after it has applied the previous one.
 //
-// What a read is answered with was committed when the clock was read, and the clock is
-// read after the read has come in. So it does not matter how long the process is
-// stopped between that and the answer: nothing that was acknowledged before the read
-// came in is missing. A clock that was read before would not do.
+// A read returns data that was committed when the clock was read, and the clock is read after the read request has
+// arrived. So the process may be paused for any time between reading the clock and responding: the response still
+// includes every write that was acknowledged before the request arrived. A clock value from before the request arrived
+// would not guarantee this.
 //
-// What remains: a clock whose rate is off by more than LeaseDriftMax, or that stands
-// still while the process's machine does, and goes on from there.
+// Leases are unsafe if a clock's rate is off by more than LeaseDriftMax, or if the clock stops while the machine is
+// suspended and then resumes from the same value.
 //
 // Source: Raft thesis section 6.4.1, with the promise made explicit.
 type lease struct {
-	until        time.Duration // leader: valid before that; 0: no lease
-	epoch        uint64        // rounds that began in another epoch give no lease
-	transferTerm ids.Term      // in this term another replica was told to take over
+	until        time.Duration // leader: when the lease expires; 0 if there is none
+	epoch        uint64        // rounds started in an earlier epoch do not extend the lease
+	transferTerm ids.Term      // last term in which this leader sent MsgTimeoutNow
 
-	promised time.Duration // voter: gives no vote before that; 0: no promise
+	promised time.Duration // voter: when the promise not to vote expires; 0 if there is none
 	ticks    int           // ticks passed to Raft since the promise
 }
 
-// LeaseDriftMax is how much faster or slower than true time a clock may run. Crystals
-// are off by some 1e-4, and a disciplined clock is slewed by 5e-4 (ntpd) to 0.083
-// (chronyd, by default).
+// LeaseDriftMax is the largest tolerated relative error of a clock's rate. Crystal oscillators are off by about 1e-4. A
+// disciplined clock is slewed by up to 5e-4 (ntpd) or 0.083 (chronyd's default).
 const LeaseDriftMax = 0.1
 
-// leaseOf is how long a lease lasts that rests on a promise.
+// leaseOf returns the duration of a lease that is backed by vote promises of the given duration.
 func leaseOf(promise time.Duration) time.Duration {
-	if forced().has(mutLongLease) {
+	if activeMutant().has(mutLongLease) {
 		promise *= 8
 	}
 	return time.Duration(float64(promise) * (1 - LeaseDriftMax) / (1 + LeaseDriftMax))
@@ -80,14 +76,14 @@ func leaseOf(promise time.Duration) time.Duration {
 
 func (r *Replica) leases() bool { return r.cfg.VotePromise > 0 }
 
-// promiseVote promises to give no vote for VotePromise from now on.
+// promiseVote promises not to vote for the next VotePromise.
 func (r *Replica) promiseVote() {
-	if r.leases() && !forced().has(mutVoteInLease) {
+	if r.leases() && !activeMutant().has(mutVoteInLease) {
 		r.lease.promised, r.lease.ticks = r.cfg.Clock()+r.cfg.VotePromise, 0
 	}
 }
 
-// votePromised says whether a promise holds.
+// votePromised reports whether a promise not to vote is in force.
 func (r *Replica) votePromised() bool {
 	if r.lease.promised != 0 && r.cfg.Clock() >= r.lease.promised {
 		r.lease.promised = 0
@@ -95,8 +91,8 @@ func (r *Replica) votePromised() bool {
 	return r.lease.promised != 0
 }
 
-// onHeartbeatRound makes the promise that a round of the leader asks for. Raft has just
-// answered it: the answer carries the context of the round.
+// onHeartbeatRound makes a vote promise if m is a ReadIndex heartbeat from the current leader. Raft has just responded
+// to m, and the response carries the round's context.
 func (r *Replica) onHeartbeatRound(m *raftpb.Message) {
 	if !r.leases() || len(m.Context) == 0 || r.err != nil {
 		return
@@ -106,18 +102,16 @@ func (r *Replica) onHeartbeatRound(m *raftpb.Message) {
 	}
 }
 
-// refusesVote says that m asks for a vote although a promise holds.
+// refusesVote reports whether the vote request m must be ignored because a promise is in force.
 func (r *Replica) refusesVote(m *raftpb.Message) bool {
 	return r.votePromised() && !bytes.Equal(m.Context, []byte(campaignTransfer))
 }
 
-// campaignTransfer is the context that Raft puts into the vote requests of a candidate that its
-// leader told to campaign.
+// campaignTransfer is the context that Raft sets on the vote requests of a leadership transfer's target.
 const campaignTransfer = "CampaignTransfer"
 
-// mayTick says whether Raft may have a tick. One that would make it ask for votes
-// waits until the promise has ended: Raft does that ElectionTicks after the leader was
-// heard or later.
+// mayTick reports whether a tick may be passed to Raft. Raft campaigns no earlier than ElectionTicks after it last
+// heard from the leader. Ticks that could trigger a campaign are withheld until the promise has expired.
 func (r *Replica) mayTick() bool {
 	if !r.votePromised() || r.raftLeads() {
 		return true
@@ -129,36 +123,36 @@ func (r *Replica) mayTick() bool {
 	return true
 }
 
-// dropLease ends the lease and voids the rounds that are under way.
+// dropLease ends the lease and invalidates the rounds in flight.
 func (r *Replica) dropLease() {
 	r.lease.until = 0
 	r.lease.epoch++
 }
 
-// noteTransfer notes the message that starts a leadership transfer. It counts even if the
-// transfer was given up.
+// noteTransfer records the term if m starts a leadership transfer. The leader then has no lease in that term, even if
+// the transfer is aborted.
 func (r *Replica) noteTransfer(m *raftpb.Message) {
-	if m.Type == raftpb.MsgTimeoutNow && !forced().has(mutLeaseKept) {
+	if m.Type == raftpb.MsgTimeoutNow && !activeMutant().has(mutLeaseKept) {
 		r.lease.transferTerm = ids.Term(m.Term)
 	}
 }
 
-// mayLease says whether this replica may have a lease.
+// mayLease reports whether this replica may hold a lease.
 func (r *Replica) mayLease() bool {
-	transferring := r.transferring && !forced().has(mutLeaseKept)
+	transferring := r.transferring && !activeMutant().has(mutLeaseKept)
 	return r.leases() && r.leading() && !transferring && r.lease.transferTerm != r.role.Term
 }
 
-// extendLease extends the lease after a majority has answered a round.
+// extendLease extends the lease after a majority has responded to a round.
 func (r *Replica) extendLease(a *readAttempt) {
 	if a.leased && a.epoch == r.lease.epoch && r.mayLease() {
-		r.lease.until = max(r.lease.until, a.began+leaseOf(r.cfg.VotePromise))
+		r.lease.until = max(r.lease.until, a.startedAt+leaseOf(r.cfg.VotePromise))
 	}
 }
 
-// readByLease answers all waiting reads if the lease holds, and begins a round when less than
-// half of it is left. The commit index is what observe saw in this call of Process, and the
-// reads that wait came in before the clock is read.
+// readByLease serves all waiting reads if the lease is valid, and reports whether it did. It starts a new round if less
+// than half of the lease remains. It uses the commit index that observe saw in this call of Process. All waiting reads
+// arrived before the clock is read.
 func (r *Replica) readByLease() bool {
 	if !r.mayLease() {
 		return false
@@ -173,7 +167,7 @@ func (r *Replica) readByLease() bool {
 	rd.waiting = nil
 	rd.applied(r.applied)
 	if left < leaseOf(r.cfg.VotePromise)/2 && len(rd.attempts) == 0 {
-		r.ask(nil)
+		r.startReadAttempt(nil)
 	}
 	return true
 }

@@ -12,16 +12,16 @@ import (
 
 const (
 	promise   = 1100 * time.Millisecond
-	leaseTime = 900 * time.Millisecond // the lease that a vote promise gives with LeaseDriftMax
+	leaseTime = 900 * time.Millisecond // lease duration for the vote promise, after allowing for LeaseDriftMax
 )
 
-// leasing is a cluster with leases whose leader has no lease yet.
+// leasing returns a cluster with leases enabled, and its leader, which has no lease yet.
 func leasing(t *testing.T) (*sim, *simNode) {
 	t.Helper()
 	s := newSim(t, 31, 3, promise)
 	s.settle(60)
 	if s.leader() != nil {
-		t.Fatal("a replica voted before what it may have promised in an earlier life had ended")
+		t.Fatal("a replica voted before the promise that it makes at startup had expired")
 	}
 	s.now += promise
 	s.settle(60)
@@ -30,7 +30,7 @@ func leasing(t *testing.T) (*sim, *simNode) {
 	return s, s.leader()
 }
 
-// read asks n, which answers before the network does anything, or does not.
+// read starts a read on n and processes it, without delivering any messages.
 func (n *simNode) read() *readWaiter {
 	r := &readWaiter{}
 	n.rep.ReadIndex(r)
@@ -38,14 +38,14 @@ func (n *simNode) read() *readWaiter {
 	return r
 }
 
-// round lets a round of the leader's be answered.
+// round delivers the leader's heartbeat round and the responses.
 func (s *sim) round() {
 	for range 3 {
 		s.net.Advance(time.Millisecond)
 	}
 }
 
-// leased fails unless n answers by its lease, or does not.
+// leased checks whether n serves a read from its lease, and fails the test if that differs from want.
 func (n *simNode) leased(what string, want bool) {
 	n.s.t.Helper()
 	before := n.rep.Stats().LeaseReads
@@ -58,12 +58,12 @@ func (n *simNode) leased(what string, want bool) {
 	}
 }
 
-// TestLease: a lease counts from the beginning of its round, is renewed while it is
-// used, and ends with the clock alone.
+// TestLease checks that a lease is measured from the start of its round, is renewed while in use, and expires by the
+// clock alone.
 func TestLease(t *testing.T) {
 	s, l := leasing(t)
 	l.leased("before any round", false)
-	s.now += 100 * time.Millisecond // the answers take their time
+	s.now += 100 * time.Millisecond // the responses are delayed
 	s.round()
 	s.now += leaseTime - 101*time.Millisecond
 	asked := l.rep.Stats().Reads
@@ -82,7 +82,7 @@ func TestLease(t *testing.T) {
 	l.leased("when it is over", false)
 	s.round()
 	l.leased("after another round", true)
-	for range 40 { // nothing happens: the group goes quiet, and the promise goes on
+	for range 40 { // the idle group goes quiet while the promise stays in force
 		s.settle(1)
 	}
 	if !l.rep.Quiet() {
@@ -96,7 +96,7 @@ func TestLease(t *testing.T) {
 	}
 }
 
-// TestLeaseEnds: what ends a lease before its time, and for how long.
+// TestLeaseEnds checks which events end a lease early, and whether it can be regained.
 func TestLeaseEnds(t *testing.T) {
 	step := func(n *simNode, m raftpb.Message) {
 		m.To = uint64(n.id)
@@ -104,10 +104,11 @@ func TestLeaseEnds(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		happen func(s *sim, l, f *simNode)
-		again  bool // a round gives another one in the same term
+		again  bool // a new round grants another lease in the same term
 	}{
 		"a transfer": {func(_ *sim, l, f *simNode) { _ = l.rep.Transfer(ids.ReplicaID(f.id)) }, false},
-		"a transfer to one that lags": {func(s *sim, l, f *simNode) { // it is never sent, and the transfer is given up
+		"a transfer to one that lags": {func(s *sim, l, f *simNode) {
+			// MsgTimeoutNow is never sent, and the transfer is aborted.
 			l.propose(1)
 			_ = l.rep.Transfer(ids.ReplicaID(f.id))
 		}, true},
@@ -120,7 +121,8 @@ func TestLeaseEnds(t *testing.T) {
 			l.process() // the lease holds until the message is sent
 		}, false},
 		"a change of members": {func(s *sim, l, _ *simNode) {
-			cc := raftpb.ConfChangeV2{Changes: []raftpb.ConfChangeSingle{{Type: raftpb.ConfChangeAddLearnerNode, NodeID: 9}}}
+			cc := raftpb.ConfChangeV2{Changes: []raftpb.ConfChangeSingle{{Type: raftpb.ConfChangeAddLearnerNode,
+				NodeID: 9}}}
 			if err := l.rep.ChangeMembers(cc); err != nil {
 				s.t.Fatal(err)
 			}
@@ -140,7 +142,7 @@ func TestLeaseEnds(t *testing.T) {
 			s.round()
 			l.leased("before", true)
 			s.now += leaseTime - time.Millisecond
-			l.leased("at its end", true) // which begins a round
+			l.leased("at its end", true) // this read starts a new round
 			s.net.Isolate(f.id)
 			c.happen(s, l, f)
 			l.leased("afterwards", false)
@@ -148,7 +150,7 @@ func TestLeaseEnds(t *testing.T) {
 			if l.rep.Role().State != replica.Leader {
 				return
 			}
-			for range 15 { // a transfer that fails is given up
+			for range 15 { // long enough for a failed transfer to be aborted
 				for _, n := range s.nodes {
 					n.rep.Tick()
 					n.process()
@@ -158,7 +160,7 @@ func TestLeaseEnds(t *testing.T) {
 					s.round()
 				}
 			}
-			s.now += leaseTime // what began before is over
+			s.now += leaseTime // any earlier lease has expired
 			l.read()
 			s.round()
 			l.leased("after a round", c.again)
@@ -166,8 +168,8 @@ func TestLeaseEnds(t *testing.T) {
 	}
 }
 
-// TestLeaseNotOfOldRound: a round gives nothing that began before a change of members,
-// and what a round has given ends when the change is applied.
+// TestLeaseNotOfOldRound checks that a round that started before a membership change grants no lease, and that applying
+// the change ends an existing lease.
 func TestLeaseNotOfOldRound(t *testing.T) {
 	s, l := leasing(t)
 	l.read() // not answered yet
@@ -193,7 +195,7 @@ func TestLeaseNotOfOldRound(t *testing.T) {
 	l.leased("when it is", false)
 }
 
-// TestLeaseCountsFromItsBegin: how long the answers to a round took is not given on top.
+// TestLeaseCountsFromItsBegin checks that the response time of a round does not extend the lease.
 func TestLeaseCountsFromItsBegin(t *testing.T) {
 	s, l := leasing(t)
 	l.read()
@@ -213,9 +215,10 @@ func TestLeaseOfEarlierTerm(t *testing.T) {
 	l.leased("before", true)
 	s.net.Heal(free.id)
 	s.net.Isolate(promised.id)
-	l.rep.Step(&raftpb.Message{Type: raftpb.MsgAppResp, From: uint64(free.id), To: uint64(l.id), Term: uint64(l.rep.Role().Term) + 1})
+	l.rep.Step(&raftpb.Message{Type: raftpb.MsgAppResp, From: uint64(free.id), To: uint64(l.id),
+		Term: uint64(l.rep.Role().Term) + 1})
 	l.process()
-	free.rep.PeerDown(ids.ReplicaID(l.id), 50) // it knows no leader, and waits
+	free.rep.PeerDown(ids.ReplicaID(l.id), 50) // it forgets the leader but does not campaign yet
 	l.rep.Campaign()
 	l.process()
 	for range 10 {
@@ -234,7 +237,7 @@ func TestLeaseOfEarlierTerm(t *testing.T) {
 	l.leased("after a round", true)
 }
 
-// voter is a follower that has answered a heartbeat round, cut off from the others.
+// voter is a partitioned follower that has responded to a heartbeat round.
 type voter struct {
 	*simNode
 	leader, other uint64
@@ -250,12 +253,13 @@ func votingFollower(t *testing.T) voter {
 	return voter{f, uint64(l.id), uint64(s.nodes[f.id%3].id)}
 }
 
-const foreignTerm = 9 // in which another replica asks for votes
+const foreignTerm = 9 // term of the vote requests from another replica
 
-// asked sends a vote request and lets three ticks pass. It counts an answer as 1 and a vote
-// request of f itself as 100.
+// asked sends f a vote request and ticks it three times. It returns 1 for each vote response from f plus 100 for each
+// vote request from f.
 func (f voter) asked(kind raftpb.MessageType) (n int) {
-	f.rep.Step(&raftpb.Message{Type: kind, From: f.other, To: uint64(f.id), Term: foreignTerm, Index: 100, LogTerm: foreignTerm})
+	f.rep.Step(&raftpb.Message{Type: kind, From: f.other, To: uint64(f.id), Term: foreignTerm, Index: 100,
+		LogTerm: foreignTerm})
 	for len(f.disk) > 0 {
 		f.sync()
 	}
@@ -280,8 +284,8 @@ func (f voter) asked(kind raftpb.MessageType) (n int) {
 	return n
 }
 
-// TestVotePromise: a voter that has answered a heartbeat round votes for no replica, itself
-// included, until the promise has ended by the clock, whatever messages it gets.
+// TestVotePromise checks that a voter that has responded to a heartbeat round votes for no replica, including itself,
+// until the promise has expired by the clock, regardless of the messages that it receives.
 func TestVotePromise(t *testing.T) {
 	for name, happen := range map[string]func(f voter){
 		"nothing":       func(voter) {},
@@ -301,22 +305,23 @@ func TestVotePromise(t *testing.T) {
 			f := votingFollower(t)
 			happen(f)
 			if n := f.asked(raftpb.MsgPreVote); n != 0 {
-				t.Errorf("%d at once", n)
+				t.Errorf("vote message score %d right after the promise, want 0", n)
 			}
 			f.s.now += promise - 1
 			if n := f.asked(raftpb.MsgPreVote); n != 0 || f.rep.Role().State != replica.Follower {
-				t.Errorf("%d at its end, %v", n, f.rep.Role())
+				t.Errorf("vote message score %d just before the promise expires, want 0; role %v", n, f.rep.Role())
 			}
 			if n := f.asked(raftpb.MsgVote); n != 0 || f.rep.Role().Term == foreignTerm {
-				t.Errorf("%d, and the question was heard: %v", n, f.rep.Role())
+				t.Errorf("a vote request had an effect during the promise: vote message score %d, role %v", n,
+					f.rep.Role())
 			}
 			f.s.now++
 			free := 0
-			for range 30 { // Raft has some patience with its leader, and with a candidate
+			for range 30 { // Raft's own timeouts must also expire
 				free += f.asked(raftpb.MsgPreVote)
 			}
 			if free == 0 {
-				t.Error("nothing when it is over")
+				t.Error("no vote messages after the promise expired")
 			}
 		})
 	}
@@ -326,10 +331,11 @@ func TestVotePromise(t *testing.T) {
 func TestVotePromiseOfTransfer(t *testing.T) {
 	f := votingFollower(t)
 	f.rep.Step(&raftpb.Message{
-		Type: raftpb.MsgVote, From: f.other, To: uint64(f.id), Term: foreignTerm, Index: 100, LogTerm: foreignTerm, Context: []byte("CampaignTransfer"),
+		Type: raftpb.MsgVote, From: f.other, To: uint64(f.id), Term: foreignTerm, Index: 100, LogTerm: foreignTerm,
+		Context: []byte("CampaignTransfer"),
 	})
 	if f.process(); f.rep.Role().Term != foreignTerm {
-		t.Errorf("it was not heard: %+v", f.rep.Role())
+		t.Errorf("the transfer's vote request was ignored: %+v", f.rep.Role())
 	}
 }
 

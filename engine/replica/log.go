@@ -11,61 +11,57 @@ import (
 	"dyno/engine/ids"
 )
 
-// ErrUnavailable means entries beyond the end of the log were asked for.
+// ErrUnavailable means the requested entries are beyond the end of the log.
 var ErrUnavailable = errors.New("entries beyond the last index")
 
-// HardState is what a replica must remember besides its entries.
+// HardState is the state that a replica must persist in addition to its entries.
 type HardState struct {
 	Term   ids.Term
 	Vote   ids.ReplicaID
 	Commit ids.LogIndex
 }
 
-// Log is a replica's view of its durable log. The replica writes through
-// Output.Records; Append only informs the view of what was handed out. Entries that
-// are not yet durable count in First and Last, but need not be readable: Raft
-// keeps them itself until then. Called on the owner's goroutine only. Every
-// implementation passes replicatest.RunLog.
+// Log is a replica's view of its durable log. The replica writes through Output.Records; Append only tells the view
+// which entries are being written. First and Last include entries that are not yet durable, but such entries need not
+// be readable, because Raft keeps them in memory until they are. The methods are called only on the owner's goroutine.
+// Every implementation must pass replicatest.RunLog.
 type Log interface {
-	// State is the hard state found when the log was opened.
+	// State returns the hard state that was found when the log was opened.
 	State() HardState
-	// First and Last bound the entries: First is the oldest that Entries can
-	// give, Last the newest passed to Append. Empty: First == Last+1.
+	// First returns the index of the oldest entry that Entries can return. Last returns the index of the newest entry
+	// passed to Append. In an empty log, First == Last+1.
 	First() ids.LogIndex
 	Last() ids.LogIndex
-	// Term gives the term of an entry in [First-1, Last]; outside it fails with
-	// ErrCompacted or ErrUnavailable. Term(0) is 0.
+	// Term returns the term of an entry in [First-1, Last]. Outside that range it fails with ErrCompacted or
+	// ErrUnavailable. Term(0) is 0.
 	Term(i ids.LogIndex) (ids.Term, error)
-	// Entries gives entries of [lo, hi), at least one, at most bytesMax bytes
-	// of Data beyond the first, and possibly fewer than would fit. The slice is
-	// never changed afterwards and has no spare capacity. Fails with
-	// ErrCompacted below First and with ErrUnavailable beyond Last.
+	// Entries returns a non-empty prefix of [lo, hi). Unless it is a single entry, the prefix has at most bytesMax
+	// bytes of Data, and it may be shorter than the limit allows. The slice is never modified afterwards and has no
+	// spare capacity. Entries fails with ErrCompacted below First and with ErrUnavailable beyond Last.
 	Entries(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry, error)
-	// InMemory says whether Entries from i on reads no disk. i is in [First, Last].
+	// InMemory reports whether the entries starting at i can be read without disk I/O. i must be in [First, Last].
 	InMemory(i ids.LogIndex) bool
-	// Append says that these consecutive entries follow in the log; an entry at
-	// or below Last drops everything from that index on. The slice is kept and
-	// must not be changed.
+	// Append adds consecutive entries to the view. If the first index is at or below Last, the existing entries from
+	// that index on are replaced. The view retains the slice, so the caller must not modify it.
 	Append(entries []raftpb.Entry)
-	// Reset empties the view: the log goes on after index, an entry of term.
+	// Reset empties the view. The log continues after the entry with the given index and term.
 	Reset(index ids.LogIndex, term ids.Term)
 }
 
-// storage shows a Log to Raft. An error other than the two Raft expects is
-// kept, because Raft answers it with a panic; see Replica.guard.
+// storage adapts a Log to raft.Storage. Raft panics on any error other than ErrCompacted and ErrUnavailable, so storage
+// records such an error for Replica.guard.
 type storage struct {
 	log  Log
 	hard raftpb.HardState
 	conf raftpb.ConfState
 	err  error
-	take func() (Snapshot, error) // nil: no snapshots
-	// confAt is the entry that conf is of: in a snapshot conf may be newer than
-	// its index.
+	take func() (Snapshot, error) // nil disables snapshots
+	// confAt is the index of the entry that produced conf. In a snapshot it may be higher than the snapshot's index.
 	confAt ids.LogIndex
 
-	limiter  Limiter     // nil: no limit; see catchup.go
-	leads    func() bool // whether Raft leads now
-	applying bool        // Raft reads what it applies, not what it sends
+	limiter  Limiter     // nil means no limit; see catchup.go
+	leads    func() bool // reports whether Raft is currently the leader
+	applying bool        // Raft is reading entries to apply them, not to send them
 }
 
 func (s *storage) InitialState() (raftpb.HardState, raftpb.ConfState, error) {
@@ -98,29 +94,10 @@ func (s *storage) Entries(lo, hi, maxSize uint64) ([]raftpb.Entry, error) {
 	}
 	entries, err := s.log.Entries(from, ids.LogIndex(hi), limit)
 	if (errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)) && s.isCatchUp(from) {
-		return nil, nil // asked again, like what waits for the limiter
+		return nil, nil // Raft retries later, as it does when the limiter delays a read
 	}
 	s.countCatchUp(from, entries)
 	return entries, s.translate(err)
-}
-
-// Snapshot is what Raft asks for when a follower needs entries that are gone. It
-// says temporarily unavailable where there is none to give, and is asked again.
-func (s *storage) Snapshot() (raftpb.Snapshot, error) {
-	if s.take == nil || s.limiter != nil && !s.limiter.Allow() {
-		return raftpb.Snapshot{}, raft.ErrSnapshotTemporarilyUnavailable
-	}
-	snap, err := s.take()
-	if err != nil || snap.Index == 0 || snap.Index+1 < s.log.First() {
-		return raftpb.Snapshot{}, raft.ErrSnapshotTemporarilyUnavailable
-	}
-	if forced().has(mutSnapHigh) {
-		snap.Index++
-	}
-	if s.limiter != nil {
-		s.limiter.Sent(int64(len(snap.State)))
-	}
-	return s.pack(&snap), nil
 }
 
 func (s *storage) translate(err error) error {
@@ -138,12 +115,11 @@ func (s *storage) translate(err error) error {
 	return err
 }
 
-// load reads the hard state and reconciles it with the log and with what the
-// state machine has applied.
+// load reads the hard state and reconciles it with the log and the state machine's applied index.
 func (s *storage) load(applied ids.LogIndex) error {
 	first, last, hard := s.log.First(), s.log.Last(), s.log.State()
 	if applied > last || applied+1 < first {
-		return fmt.Errorf("%w: the state machine applied index %d, the log holds [%d, %d]",
+		return fmt.Errorf("%w: applied index %d does not match the log's range [%d, %d]",
 			ErrDamaged, applied, first, last)
 	}
 	if hard.Commit > last {
@@ -151,10 +127,11 @@ func (s *storage) load(applied ids.LogIndex) error {
 	}
 	lastTerm, err := s.log.Term(last)
 	if err != nil {
-		return fmt.Errorf("term of the last index %d: %w", last, err)
+		return fmt.Errorf("read term of the last index %d: %w", last, err)
 	}
-	// The commit index is written lazily; what was applied was committed. A term that lags its
-	// entries was lost with the end of the last, unanswered append, together with its vote.
+	// The commit index is written lazily, but every applied entry was committed. If the stored term is behind the last
+	// entry's term, the hard state at the end of the last append was lost. That append was never acknowledged, so its
+	// vote can be dropped too.
 	hard.Commit = max(hard.Commit, applied)
 	if hard.Term < lastTerm {
 		hard.Term, hard.Vote = lastTerm, 0

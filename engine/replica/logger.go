@@ -2,8 +2,8 @@ package replica
 
 import "fmt"
 
-// logger discards what Raft would log: the owner sees the same events as data (Role, errors).
-// What Raft calls a panic is one.
+// logger discards Raft's log output, because the owner sees the same events as data (Role and errors). The Fatal and
+// Panic methods panic.
 type logger struct{}
 
 func (logger) Debug(...any)            {}

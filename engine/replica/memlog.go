@@ -7,8 +7,8 @@ import (
 	"dyno/wal"
 )
 
-// MemoryLog is a Log in memory, for tests and simulations: entries passed to Append can be read
-// at once, records passed to Save survive Reopen.
+// MemoryLog is an in-memory Log for tests and simulations. Entries passed to Append are readable immediately. Only
+// records passed to Save survive Reopen.
 type MemoryLog struct {
 	first   ids.LogIndex
 	prev    ids.Term // term of entry first-1
@@ -23,15 +23,14 @@ type MemoryLog struct {
 	opened HardState
 }
 
-// NewMemoryLog makes an empty log.
+// NewMemoryLog returns an empty log.
 func NewMemoryLog() *MemoryLog {
 	l := &MemoryLog{first: 1}
 	l.disk.first = 1
 	return l
 }
 
-// Save makes records durable. Records of other kinds than entries, states and
-// truncations from the front are not for it.
+// Save makes records durable. It supports only entries, hard states and truncations, and panics on other kinds.
 func (l *MemoryLog) Save(records []wal.Record) {
 	d := &l.disk
 	for i := range records {
@@ -50,12 +49,12 @@ func (l *MemoryLog) Save(records []wal.Record) {
 			d.entries = d.entries[min(len(d.entries), int(rec.Index-uint64(d.first))):]
 			d.first, d.prev = ids.LogIndex(rec.Index), ids.Term(rec.Term)
 		default:
-			panic("BUG: record kind not for a memory log")
+			panic("BUG: MemoryLog.Save: unsupported record kind")
 		}
 	}
 }
 
-// Reopen gives the log a restarted replica finds: what was saved.
+// Reopen returns the log as a restarted replica would find it, containing only the saved records.
 func (l *MemoryLog) Reopen() *MemoryLog {
 	n := &MemoryLog{first: l.disk.first, prev: l.disk.prev, disk: l.disk, opened: l.disk.state}
 	n.entries = l.disk.entries[:len(l.disk.entries):len(l.disk.entries)]
@@ -66,7 +65,7 @@ func (l *MemoryLog) Reopen() *MemoryLog {
 func (l *MemoryLog) Cut(first ids.LogIndex) {
 	term, err := l.Term(first - 1)
 	if err != nil {
-		panic("BUG: cut outside the log")
+		panic("BUG: MemoryLog.Cut: index is outside the log")
 	}
 	l.entries = l.entries[first-l.first:]
 	l.first, l.prev = first, term
@@ -119,8 +118,8 @@ func (l *MemoryLog) Append(entries []raftpb.Entry) {
 	l.entries = append(l.entries[:keep:keep], entries...)
 }
 
-// Limit cuts entries to at most bytesMax bytes of Data, but keeps the first,
-// and takes its spare capacity away. Exported for implementations of Log.
+// Limit returns the longest prefix of entries with at most bytesMax bytes of Data, but at least one entry. The result
+// has no spare capacity. Limit is exported for implementations of Log.
 func Limit(entries []raftpb.Entry, bytesMax int64) []raftpb.Entry {
 	n, size := 0, int64(0)
 	for n < len(entries) {

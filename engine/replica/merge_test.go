@@ -6,8 +6,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// TestAcknowledgementsMerge: one answer replaces those before it which it implies,
-// and no other.
+// TestAcknowledgementsMerge checks that an acknowledgement replaces exactly the earlier ones that it implies.
 func TestAcknowledgementsMerge(t *testing.T) {
 	ack := func(to, term, index uint64) raftpb.Message {
 		return raftpb.Message{Type: raftpb.MsgAppResp, To: to, Term: term, Index: index}

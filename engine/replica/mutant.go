@@ -1,31 +1,30 @@
 package replica
 
-// mutant names guarantees that are switched off, to show that the simulation in
-// engine/enginetest, or the gate, detects it. Nothing outside tests can set one: see
-// mutants_on.go.
+// mutant is a set of deliberate bugs. They prove that the simulation in engine/enginetest, or the performance gate,
+// detects such bugs. Only builds with the mutants tag can enable one; see mutants_on.go.
 type mutant uint32
 
 const (
-	mutEarlyAck        mutant = 1 << iota // WaitCommit is answered when this log alone has the entry
-	mutNoVote                             // the vote is not part of the append
+	mutEarlyAck        mutant = 1 << iota // WaitCommit succeeds once only the leader has stored the entry
+	mutNoVote                             // the vote is not persisted
 	mutIndexOnly                          // waiters outlive the term they were bound in
-	mutReuseRead                          // all ReadIndex attempts have the same context
-	mutEarlyLead                          // Lead comes with the election, before the term's first entry is applied
-	mutSnapHigh                           // a snapshot says that it is of the entry after its own
-	mutLearnerVotes                       // a learner is a voter from the start
+	mutReuseRead                          // all ReadIndex attempts use the same context
+	mutEarlyLead                          // Lead is called before the term's first entry is applied
+	mutSnapHigh                           // a snapshot's index is one too high
+	mutLearnerVotes                       // a new learner is added as a voter
 	mutQuietLag                           // a group goes quiet while a member lacks entries
-	mutCopiesSent                         // a copy counts when it is sent
-	mutFewCopies                          // the commit is answered, whatever copies were asked for
-	mutOneSite                            // what is committed is shown, whatever sites hold it
+	mutCopiesSent                         // a copy counts as durable as soon as it is sent
+	mutFewCopies                          // Proposal.Copies is ignored
+	mutOneSite                            // committed entries are visible regardless of Sites.Min
 	mutNoRemovalNotice                    // a removed member does not report that its removal is committed
 	mutLongLease                          // a lease outlasts the vote promises behind it
 	mutLeaseKept                          // a leader keeps its lease during a leadership transfer
 	mutVoteInLease                        // voters vote although they promised not to
-	mutKeepSuffix                         // the disk keeps entries that the leader's log contradicts
+	mutKeepSuffix                         // the disk keeps entries that conflict with the leader's log
 
-	// These cost resources only; the exact counters of the gate must detect them.
-	mutOneByOne  // each proposal is a message of its own
-	mutMoreState // the hard state is written again and again: 3 % more bytes of each entry
+	// These mutants only waste resources. The gate's exact counters must detect them.
+	mutOneByOne  // each proposal gets its own message
+	mutMoreState // the hard state is written repeatedly, adding 3% to each entry
 )
 
 func (m mutant) has(x mutant) bool { return m&x != 0 }

@@ -2,5 +2,5 @@
 
 package replica
 
-// forced is the mutant every replica of this process has: none in a real build.
-func forced() mutant { return 0 }
+// activeMutant returns the mutant that is enabled for all replicas of this process. A normal build has none.
+func activeMutant() mutant { return 0 }

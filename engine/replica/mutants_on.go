@@ -43,15 +43,15 @@ func init() {
 	}
 }
 
-func forced() mutant { return mutant(forcedMutant.Load()) }
+func activeMutant() mutant { return mutant(forcedMutant.Load()) }
 
-// SetMutant breaks every replica of the process in the way of that name, see
-// mutantNames and mutant.go; "" disables it. It exists in builds with the tag mutants
-// alone, for simulations and a gate that must turn red.
+// SetMutant enables the named mutant for all replicas of the process (see mutantNames and mutant.go). An empty name
+// disables it. SetMutant exists only in builds with the mutants tag, which check that the simulations and the gate
+// fail.
 func SetMutant(name string) error {
 	m, ok := mutantNames[name]
 	if !ok && name != "" {
-		return fmt.Errorf("replica: no mutant is called %q", name)
+		return fmt.Errorf("replica: unknown mutant %q", name)
 	}
 	forcedMutant.Store(uint32(m))
 	return nil

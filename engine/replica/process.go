@@ -11,33 +11,33 @@ import (
 	"dyno/wal"
 )
 
-// Output collects what any number of replicas want done. The owner empties it with Reset and
-// uses it again.
+// Output collects the messages, records and snapshots that any number of replicas produce. The owner clears it with
+// Reset and reuses it.
 type Output struct {
-	// Full is set by the owner: the log has no room, so queued proposals fail
-	// with ErrDiskFull. Raft's own records still come.
+	// Full is set by the owner when the log has no space. Queued proposals without Reserve then fail with ErrDiskFull.
+	// Raft's own records are still produced.
 	Full bool
-	// ProposeMax is set by the owner: once Proposed has reached it, proposals stay
-	// queued and Later is set; 0 is no limit. The owner takes back Proposed and Later.
+	// ProposeMax is set by the owner; 0 means no limit. Once Proposed reaches it, proposals stay queued and Later is
+	// set. The owner resets Proposed and Later.
 	ProposeMax, Proposed int64 // bytes
 	Later                bool
-	// Messages go to other replicas (To) of the same group, at once.
+	// Messages must be sent immediately to other replicas (To) of the same group.
 	Messages []raftpb.Message
-	// Records go to the log in one append, synced, in this order.
+	// Records must be written to the log in this order, in one synced append.
 	Records []wal.Record
-	// Stored must come back through Replica.Stored once Records and all that
-	// was appended before them are durable. It may be there without Records.
+	// Stored must be passed back to Replica.Stored once Records and all earlier appends are durable. It may be
+	// non-empty even if Records is empty.
 	Stored []Stored
-	// Snapshots must be made durable, on another goroutine, and answered with
-	// Replica.Installed: at most one for each replica.
+	// Snapshots must be made durable on another goroutine, and the result reported with Replica.Installed. There is at
+	// most one per replica.
 	Snapshots []Incoming
 }
 
-// limited says that no more is to be proposed.
+// limited reports whether Proposed has reached ProposeMax.
 func (o *Output) limited() bool { return o.ProposeMax > 0 && o.Proposed >= o.ProposeMax }
 
-// ResetMessages takes all but Records out of o and keeps their memory, for
-// an owner that must know which replica they came from.
+// ResetMessages clears Messages, Stored and Snapshots but keeps their memory. An owner calls it after each replica if
+// it must know which replica produced them.
 func (o *Output) ResetMessages() {
 	clear(o.Messages)
 	clear(o.Stored)
@@ -52,33 +52,32 @@ func (o *Output) Reset() {
 	o.Records = o.Records[:0]
 }
 
-// Stored is what must wait until an append is durable.
+// Stored holds the work that must wait until an append is durable.
 type Stored struct {
-	last      ids.LogIndex // of the append; 0 if it held no entries
+	last      ids.LogIndex // index of the append's last entry; 0 if it had no entries
 	term      ids.Term
 	responses []raftpb.Message
 }
 
-// Process runs Raft until it has nothing more to do: committed entries are applied and
-// answered, queued proposals and reads are handed on, and what must be sent or
-// stored is added to out. A replica that is damaged by it, or already stopped,
-// adds nothing and returns Err.
+// Process runs Raft until it has no more work. It applies committed entries, notifies their waiters, passes queued
+// proposals and reads to Raft, and adds the resulting messages and records to out. If the replica is already stopped,
+// or becomes damaged during the call, Process returns Err.
 func (r *Replica) Process(nowMS int64, out *Output) error {
 	r.refuseAwaiting()
 	err := r.process(nowMS, out)
-	r.awaitingLeader.shown = r.role.Leader
+	r.awaitingLeader.published = r.role.Leader
 	return err
 }
 
 func (r *Replica) process(nowMS int64, out *Output) error {
 	for r.err == nil && !r.singleVoter.on && r.incoming == nil {
 		r.observe()
-		r.pump(nowMS, out)
-		r.askReads()
+		r.proposeQueued(nowMS, out)
+		r.startReads()
 		if r.err != nil {
 			break
 		}
-		r.showHeld()
+		r.advanceVisibleIndex()
 		r.answerCopied()
 		if !r.node.HasReady() {
 			r.enterSingleVoter()
@@ -86,7 +85,7 @@ func (r *Replica) process(nowMS int64, out *Output) error {
 			r.sendRemovalNotices(out)
 			return nil
 		}
-		r.fail(r.ready(out))
+		r.fail(r.handleReady(out))
 	}
 	if r.err == nil && r.singleVoter.on {
 		r.processSingleVoter(nowMS, out)
@@ -94,14 +93,12 @@ func (r *Replica) process(nowMS int64, out *Output) error {
 	return r.err
 }
 
-// ready takes one Ready. Raft has put MsgStorageAppend and MsgStorageApply
-// behind the messages to peers.
+// handleReady processes one Ready. Raft puts MsgStorageAppend and MsgStorageApply after the messages to peers.
 //
-// Differs from Raft's library, which lets a candidate ask for votes while its own is
-// on its way to the disk: where the others are a majority without it, it would lead a term that
-// it forgets in a power cut, and win the same votes for the same term again, with another log.
-// So MsgVote waits for the append that holds the candidate's own.
-func (r *Replica) ready(out *Output) error {
+// Unlike the Raft library, it holds back MsgVote until the append with the candidate's own vote is durable. Otherwise
+// the other voters could form a majority and elect the candidate, which could then forget the term in a power cut and
+// win the same votes for the same term again, with a different log.
+func (r *Replica) handleReady(out *Output) error {
 	return r.guard(func() error {
 		r.store.applying = true
 		rd := r.node.Ready()
@@ -110,7 +107,7 @@ func (r *Replica) ready(out *Output) error {
 			a := r.reads.confirmed(rd.ReadStates[i].RequestCtx, ids.LogIndex(rd.ReadStates[i].Index))
 			r.extendLease(&a)
 		}
-		var asked []raftpb.Message // for votes
+		var asked []raftpb.Message // vote requests, held back until the append is durable
 		for i := range rd.Messages {
 			m := &rd.Messages[i]
 			switch m.Type {
@@ -118,7 +115,7 @@ func (r *Replica) ready(out *Output) error {
 				asked = append(asked, *m)
 			case raftpb.MsgStorageAppend:
 				if m.Snapshot != nil && !raft.IsEmptySnap(*m.Snapshot) {
-					if err := r.receive(m, out); err != nil {
+					if err := r.receiveSnapshot(m, out); err != nil {
 						return err
 					}
 					continue
@@ -131,13 +128,13 @@ func (r *Replica) ready(out *Output) error {
 					return err
 				}
 				if r.store.confAt != before {
-					// A start knows no membership beyond the commit index, and no later append
-					// may store that index soon.
+					// A restarted replica recovers membership changes only up to the stored commit index. Store that
+					// index now, because the next append may not come soon.
 					r.Flush(out)
 				}
 			default:
 				r.noteTransfer(m)
-				r.tellShown(m)
+				r.attachVisibleIndex(m)
 				if !superseded(m, rd.Messages[i+1:]) {
 					out.Messages = append(out.Messages, *m)
 				}
@@ -148,9 +145,9 @@ func (r *Replica) ready(out *Output) error {
 	})
 }
 
-// append turns a MsgStorageAppend into records. The hard state follows the entries it may refer
-// to: a prefix of the append never holds a commit index beyond its entries. Nor does it hold a
-// membership change without the commit index that goes with it, see flushBefore.
+// append converts a MsgStorageAppend into records. The hard state is written after the entries it may refer to, so no
+// prefix of the append has a commit index beyond its entries. A prefix also never has a membership change without the
+// commit index that was sent with it; see flushBefore.
 func (r *Replica) append(m *raftpb.Message, out *Output) {
 	if m.Term != 0 {
 		r.newest = raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
@@ -168,28 +165,29 @@ func (r *Replica) append(m *raftpb.Message, out *Output) {
 	}
 }
 
-// record puts entries into out and into the view of the log, which keeps them.
+// record adds entries to out and to the log view, which retains the slice.
 func (r *Replica) record(entries []raftpb.Entry, out *Output) {
 	for i := range entries {
 		e := &entries[i]
 		if e.Type != raftpb.EntryNormal {
 			r.flushBefore(e.Index, out)
 		}
-		if forced().has(mutKeepSuffix) && e.Index <= uint64(r.store.log.Last()) {
+		if activeMutant().has(mutKeepSuffix) && e.Index <= uint64(r.store.log.Last()) {
 			continue
 		}
 		out.Records = append(out.Records, wal.Record{
-			Stream: uint64(r.cfg.Group), Kind: wal.KindEntry, Type: uint8(e.Type), Index: e.Index, Term: e.Term, Data: e.Data,
+			Stream: uint64(r.cfg.Group), Kind: wal.KindEntry, Type: uint8(e.Type), Index: e.Index, Term: e.Term,
+			Data: e.Data,
 		})
-		if forced().has(mutMoreState) {
+		if activeMutant().has(mutMoreState) {
 			r.saveAgain(len(e.Data), out)
 		}
 	}
 	r.store.log.Append(entries)
 }
 
-// Flush adds the hard state to out if its commit index moved since it was last
-// stored: for a clean stop, so that the next start knows it at once.
+// Flush adds the hard state to out if its commit index has advanced since it was last stored. The owner calls it on a
+// clean shutdown, so that the commit index is known immediately after the restart.
 func (r *Replica) Flush(out *Output) {
 	if r.newest.Term != 0 {
 		r.flush(out)
@@ -198,18 +196,17 @@ func (r *Replica) Flush(out *Output) {
 
 func (r *Replica) flush(out *Output) {
 	state := r.newest
-	if uint64(r.shown) < state.Commit { // see sites.go
+	if uint64(r.visibleIndex) < state.Commit { // see visibility.go
 		// A snapshot may bring a membership that is ahead of the log.
-		state.Commit = min(state.Commit, max(r.saved.Commit, uint64(r.shown), uint64(r.store.confAt)))
+		state.Commit = min(state.Commit, max(r.saved.Commit, uint64(r.visibleIndex), uint64(r.store.confAt)))
 	}
 	r.save(state, out)
 }
 
-// flushBefore puts the commit index in front of the membership change at index. A leader
-// proposes a change after it has applied the one before, and sends that commit index with it. A
-// replica must not have the second without knowing that the first holds: it would start with
-// the membership before both. A majority of that may have no common member with a majority of
-// the membership after both, and could elect it.
+// flushBefore writes the commit index ahead of the membership change at index. A leader proposes a change only after it
+// has applied the previous one, and sends that commit index along. A replica must not store the second change without
+// knowing that the first is committed, or it would restart with the membership from before both. A majority of that old
+// membership need not intersect a majority of the newest membership, and could elect the replica.
 func (r *Replica) flushBefore(index uint64, out *Output) {
 	state := r.newest
 	state.Commit = min(state.Commit, index-1)
@@ -224,7 +221,7 @@ func (r *Replica) save(state raftpb.HardState, out *Output) {
 	}
 	r.saved = state
 	vote := state.Vote
-	if forced().has(mutNoVote) {
+	if activeMutant().has(mutNoVote) {
 		vote = 0
 	}
 	out.Records = append(out.Records, wal.Record{
@@ -233,18 +230,19 @@ func (r *Replica) save(state raftpb.HardState, out *Output) {
 	})
 }
 
-// saveAgain repeats the hard state, 56 bytes in the log, as often as makes 3 % of an
-// entry. Only a mutant does.
+// saveAgain repeats the hard state record (56 bytes in the log) until the copies add up to 3% of an entry's size. Only
+// mutMoreState uses it.
 func (r *Replica) saveAgain(bytes int, out *Output) {
 	for left := bytes * 3 / 100; left > 0 && r.saved.Term != 0; left -= 56 {
 		out.Records = append(out.Records, wal.Record{
-			Stream: uint64(r.cfg.Group), Kind: wal.KindState, Term: r.saved.Term, Vote: r.saved.Vote, Index: r.saved.Commit,
+			Stream: uint64(r.cfg.Group), Kind: wal.KindState, Term: r.saved.Term, Vote: r.saved.Vote,
+			Index: r.saved.Commit,
 		})
 	}
 }
 
-// Stored says that the append s came with, and all before it, are durable. Its
-// messages to peers are added to out.
+// Stored tells the replica that the append that produced s, and all earlier appends, are durable. It adds the messages
+// that waited for the append to out.
 func (r *Replica) Stored(s *Stored, out *Output) {
 	if r.err != nil {
 		return
@@ -256,7 +254,7 @@ func (r *Replica) Stored(s *Stored, out *Output) {
 	r.observe()
 	if s.last != 0 && r.role.State == Leader && s.term == r.role.Term {
 		r.durable.answerTo(s.last)
-		if forced().has(mutEarlyAck) {
+		if activeMutant().has(mutEarlyAck) {
 			r.committed.answerTo(s.last)
 		}
 	}
@@ -271,7 +269,7 @@ func (r *Replica) Stored(s *Stored, out *Output) {
 	}
 }
 
-// apply does what a MsgStorageApply asks for.
+// apply handles a MsgStorageApply.
 func (r *Replica) apply(m *raftpb.Message) error {
 	if err := r.applyEntries(m.Entries); err != nil {
 		return err
@@ -284,7 +282,7 @@ func (r *Replica) apply(m *raftpb.Message) error {
 	return nil
 }
 
-// applyEntries hands committed entries to the state machine and answers for them.
+// applyEntries passes committed entries to the state machine and notifies their waiters.
 func (r *Replica) applyEntries(list []raftpb.Entry) error {
 	own, bytes := false, int64(0)
 	r.entries = r.entries[:0]

@@ -7,25 +7,25 @@ import (
 	"dyno/engine/ids"
 )
 
-// Progress is what a leader knows of one member of its group.
+// Progress is a leader's view of one member of its group.
 type Progress struct {
 	ID      ids.ReplicaID
-	Match   ids.LogIndex // newest entry it is known to hold durably, inclusive
-	Silent  int          // ticks since it answered last; 0 for the leader itself
+	Match   ids.LogIndex // index of the last entry that the member is known to have stored durably
+	Silent  int          // ticks since the member last responded; 0 for the leader itself
 	Learner bool
 }
 
-// lastContact is when each peer last answered, in ticks. A newly elected leader counts from its
-// election.
+// lastContact tracks the tick at which each peer last responded. A new leader treats its election as the last contact
+// with every peer.
 type lastContact struct {
 	now  uint64
-	from uint64 // since when this replica leads
+	from uint64 // tick at which this replica became the leader
 	last []peerContact
 }
 
 type peerContact struct{ peer, at uint64 }
 
-func (h *lastContact) note(peer uint64) {
+func (h *lastContact) record(peer uint64) {
 	for i := range h.last {
 		if h.last[i].peer == peer {
 			h.last[i].at = h.now
@@ -35,8 +35,8 @@ func (h *lastContact) note(peer uint64) {
 	h.last = append(h.last, peerContact{peer, h.now})
 }
 
-// silent is how long ago a peer answered.
-func (h *lastContact) silent(peer uint64) int {
+// ticksSince returns the number of ticks since peer last responded.
+func (h *lastContact) ticksSince(peer uint64) int {
 	at := h.from
 	for _, p := range h.last {
 		if p.peer == peer {
@@ -46,8 +46,8 @@ func (h *lastContact) silent(peer uint64) int {
 	return int(h.now - at)
 }
 
-// Progress adds what a leader knows of each member to into, in no order; nothing
-// where this replica does not lead.
+// Progress appends the progress of each member to into, in no particular order. It appends nothing if this replica is
+// not the leader.
 func (r *Replica) Progress(into []Progress) []Progress {
 	switch {
 	case r.err != nil || r.role.State != Leader:
@@ -58,7 +58,7 @@ func (r *Replica) Progress(into []Progress) []Progress {
 	r.node.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
 		p := Progress{ID: ids.ReplicaID(id), Match: ids.LogIndex(pr.Match), Learner: kind == raft.ProgressTypeLearner}
 		if id != uint64(r.cfg.ID) {
-			p.Silent = r.lastContact.silent(id)
+			p.Silent = r.lastContact.ticksSince(id)
 		}
 		into = append(into, p)
 	})

@@ -6,13 +6,12 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// errFull answers a proposal that Raft dropped although room was counted.
+// errFull is the error for a proposal that Raft dropped even though hasRoom allowed it.
 var errFull = fmt.Errorf("%w: %w", ErrOverloaded, ErrDropped)
 
-// Propose takes all proposals that one drain of the owner's mailbox brought; the next Process
-// stamps them and hands them to Raft as one message, as far as the uncommitted log has room.
-// The rest waits, in order, for room or for Lead. The slice is not kept, the proposals are,
-// until their waiter is answered.
+// Propose queues all proposals from one drain of the owner's mailbox. The next Process stamps as many as fit into the
+// uncommitted log and passes them to Raft as one message. The rest wait, in order, for space or for Lead. Propose does
+// not retain the slice, but it retains each proposal until its waiter is notified.
 func (r *Replica) Propose(drain []*Proposal) {
 	if r.err != nil {
 		for _, p := range drain {
@@ -22,7 +21,7 @@ func (r *Replica) Propose(drain []*Proposal) {
 	}
 	r.Wake()
 	r.observe()
-	// afterRefused holds for the rest of this drain and, once, for the next.
+	// afterRefused stays set for the rest of this drain and for the next drain, but no longer.
 	carried, refused := r.afterRefused, false
 	for _, p := range drain {
 		if r.enqueue(p) {
@@ -32,10 +31,10 @@ func (r *Replica) Propose(drain []*Proposal) {
 	r.afterRefused = refused && !carried
 }
 
-// enqueue refuses what the queue has no room for, and everything behind it that was sent before
-// its proposer can know: the rest of the drain, and the next one. If a small batch passed a
-// refused large one, it would be the first known batch of a new idempotent producer, and the
-// large one would be out of order for ever.
+// enqueue queues or rejects p, and reports whether it rejected p with ErrOverloaded. After one proposal does not fit,
+// the rest of that drain and the whole next drain are rejected too, because they were sent before the proposer could
+// learn of the rejection. Otherwise a small batch could overtake a rejected large one and become the first known batch
+// of a new idempotent producer. The large batch would then be permanently out of order.
 func (r *Replica) enqueue(p *Proposal) (refused bool) {
 	size := int64(len(p.Data))
 	switch {
@@ -54,10 +53,9 @@ func (r *Replica) enqueue(p *Proposal) (refused bool) {
 	return false
 }
 
-// pump proposes what waits, as far as it may; nowMS is the wall clock in
-// milliseconds. With out.Full set the log has room for Reserve proposals only; at
-// out.ProposeMax the rest waits.
-func (r *Replica) pump(nowMS int64, out *Output) {
+// proposeQueued proposes as many queued proposals as the limits allow. nowMS is the wall-clock time in milliseconds. If
+// out.Full is set, only Reserve proposals are accepted. Once out.ProposeMax is reached, the rest stay queued.
+func (r *Replica) proposeQueued(nowMS int64, out *Output) {
 	switch {
 	case r.queue.len() == 0 || !r.leading() || r.transferring:
 	default:
@@ -74,7 +72,7 @@ func (r *Replica) pump(nowMS int64, out *Output) {
 	}
 }
 
-// failUnreserved refuses what may not go into a full log's reserve.
+// failUnreserved fails the queued proposals that may not use the reserved space of a full log.
 func (r *Replica) failUnreserved() {
 	for n := r.queue.len(); n > 0; n-- {
 		p := r.queue.pop()
@@ -87,13 +85,12 @@ func (r *Replica) failUnreserved() {
 	}
 }
 
-// stamp moves proposals from the queue to stamped, in order, while there is
-// room. One that does not fit stops all behind it: a producer's sequence must
-// not get a hole because a small batch passed a large one. With ProposeSeparately it stops
-// after one.
+// stamp moves proposals from the queue to stamped, in order, while they fit. It stops at the first one that does not
+// fit, because a small batch that overtook a large one would leave a gap in a producer's sequence numbers. With
+// ProposeSeparately it stops after one proposal.
 func (r *Replica) stamp(nowMS int64, out *Output) {
 	bytes := int64(0)
-	for r.queue.len() > 0 && !out.limited() && r.room(bytes, int64(len(r.queue.front().Data))) {
+	for r.queue.len() > 0 && !out.limited() && r.hasRoom(bytes, int64(len(r.queue.front().Data))) {
 		p := r.queue.pop()
 		r.queueBytes -= int64(len(p.Data))
 		if err := r.sm.Stamp(r.leadTerm, nowMS, p); err != nil {
@@ -114,21 +111,21 @@ func (r *Replica) stamp(nowMS int64, out *Output) {
 		out.Proposed += int64(len(p.Data))
 		r.stamped = append(r.stamped, p)
 		r.props = append(r.props, raftpb.Entry{Data: p.Data})
-		if r.cfg.ProposeSeparately || forced().has(mutOneByOne) {
+		if r.cfg.ProposeSeparately || activeMutant().has(mutOneByOne) {
 			return
 		}
 	}
 }
 
-// room mirrors Raft's limit on the uncommitted log: anything fits into an empty
-// one, after that the sum counts. Counting here keeps a proposal that would be
-// dropped from being stamped at all.
-func (r *Replica) room(taken, size int64) bool {
+// hasRoom reports whether a proposal of size bytes fits into the uncommitted log. It mirrors Raft's limit: any entry
+// fits into an empty log, and otherwise the total size counts. Checking here avoids stamping a proposal that Raft would
+// drop.
+func (r *Replica) hasRoom(taken, size int64) bool {
 	used := r.uncommitted + taken
 	return used == 0 || size == 0 || used+size <= r.cfg.UncommittedBytesMax
 }
 
-// propose gives everything stamped its place in the log.
+// propose appends all stamped proposals to the log.
 func (r *Replica) propose(out *Output) {
 	if r.singleVoter.on {
 		r.proposeSingleVoter(out)
@@ -140,8 +137,8 @@ func (r *Replica) propose(out *Output) {
 	r.props, r.stamped = r.props[:0], r.stamped[:0]
 }
 
-// proposeRaft steps all of it as one MsgProp. Raft writes index and term into
-// our slice and copies the entries from it, so the slice is used again.
+// proposeRaft passes all stamped proposals to Raft in one MsgProp. Raft writes the index and term into r.props and
+// copies the entries out of it, so the slice can be reused.
 func (r *Replica) proposeRaft() {
 	m := raftpb.Message{Type: raftpb.MsgProp, From: uint64(r.cfg.ID), Entries: r.props}
 	var dropped error
@@ -152,7 +149,8 @@ func (r *Replica) proposeRaft() {
 	case dropped != nil:
 		r.stats.Dropped += uint64(len(r.stamped))
 		r.sm.Unstamp(len(r.stamped))
-		if r.observe(); r.role.State == Leader {
+		r.observe()
+		if r.role.State == Leader {
 			r.refuse(errFull)
 		} else {
 			r.refuse(r.notLeader())

@@ -10,64 +10,61 @@ import (
 	"dyno/engine/ids"
 )
 
-// A group in which nothing happens goes quiet: no ticks, no heartbeats, no cost.
-// Its leader says so in a heartbeat of a kind of its own, once every member holds
-// everything and has heard that it is committed:
+// An idle group goes quiet: it gets no ticks, sends no heartbeats and uses no CPU. The leader announces this with a
+// specially marked heartbeat, once every member has all entries and knows that they are committed:
 //
-//	leader                                  follower
+//	leader                                   follower
 //	idle for QuietTicks, all members match
-//	heartbeat marked quiet, commit=last ->  last == commit == applied == that: quiet
-//	quiet                                   otherwise: an ordinary heartbeat, whose
-//	                                        answer has the mark and wakes the leader
+//	sends a quiet heartbeat, commit=last  -> goes quiet if its last, commit and applied indexes equal commit;
+//	goes quiet                               otherwise handles it as an ordinary heartbeat, and the marked
+//	                                         response wakes the leader
 //
-// Anything wakes a member: a proposal, a read, a message of a peer, a hint that a
-// node is gone. A quiet follower knows its leader and does not count time, so it
-// refuses votes as one does that has just heard the leader. That is right as long as the
-// leader's node is up. The owner monitors nodes for all groups at once, see package multiraft;
-// PeerDown ends it.
+// A proposal, a read, a message from a peer or a hint that a node is down wakes a member. A quiet follower remembers
+// its leader and counts no time, so it rejects vote requests as if it had just heard from the leader. This is correct
+// as long as the leader's node is up. The owner monitors nodes for all groups at once (see package multiraft) and calls
+// PeerDown when a node fails.
 //
-// A read of a quiet leader wakes the group only while it lasts. It asks a majority as any read
-// does, and then the leader tells all members to be quiet again:
+// A read on a quiet leader wakes the group only for the duration of the read. The leader confirms the read with a
+// majority as usual, and then tells all members to go quiet again:
 //
-//	quiet leader                            quiet follower
-//	ReadIndex: heartbeat with a context ->  answers, awake
-//	majority: answered          <-
-//	heartbeat marked quiet              ->  quiet
-//	quiet
+//	quiet leader                             quiet follower
+//	ReadIndex: heartbeat with a context   -> wakes up and responds
+//	a majority responded: read is served  <-
+//	sends a quiet heartbeat               -> goes quiet
+//	goes quiet
 //
-// A member that does not answer such a read does not keep the group awake: the owner's
-// monitoring of nodes wakes a quiet group. Otherwise thousands of partitions whose end offsets
-// are read once would all send heartbeats until they are idle again, and delay those of other
-// groups.
+// A member that does not respond to such a read does not keep the group awake, because the owner's node monitor wakes
+// quiet groups when necessary. Otherwise one read of the end offsets of thousands of partitions would make all of them
+// send heartbeats until they are idle again, and delay the heartbeats of other groups.
 //
-// Safety does not rest on any of this: a quiet member is one whose clock stands still.
+// Safety does not depend on any of this. To Raft, a quiet member is a member whose clock has stopped.
 
-// quietContext is the context of a heartbeat that makes members quiet. Contexts of ReadIndex
-// have 24 bytes.
+// quietContext is the context of a heartbeat that tells members to go quiet. It cannot collide with a ReadIndex
+// context, which has 24 bytes.
 var quietContext = []byte("quiet")
 
-// Quiet says that the replica has gone quiet.
+// Quiet reports whether the replica has gone quiet.
 func (r *Replica) Quiet() bool { return r.quiet }
 
-// Wake ends quiet: the replica needs ticks again.
+// Wake takes the replica out of the quiet state, so that it needs ticks again.
 func (r *Replica) Wake() { r.quiet, r.readWake, r.idle = false, false, 0 }
 
-// wakeToRead is Wake for a read: a quiet leader goes quiet again right after it.
+// wakeToRead is like Wake, but a quiet leader goes quiet again as soon as the read completes.
 func (r *Replica) wakeToRead() {
 	woke := (r.quiet || r.readWake) && r.role.State == Leader
 	r.Wake()
 	r.readWake = woke
 }
 
-// readDone says that a leader woke only to read and has done so.
+// readDone reports whether the leader woke up only for reads and all of them have completed.
 func (r *Replica) readDone() bool {
 	return r.readWake && r.Pending() == 0 && len(r.reads.attempts) == 0
 }
 
-// tickQuiet counts idle ticks of a leader and decides whether the group may go quiet; the next
-// Process tells the members.
+// tickQuiet counts a leader's idle ticks and decides whether the group may go quiet. The next Process notifies the
+// members.
 func (r *Replica) tickQuiet() {
-	if r.cfg.QuietTicks == 0 || r.alone() || r.role.State != Leader {
+	if r.cfg.QuietTicks == 0 || r.onlyMember() || r.role.State != Leader {
 		return
 	}
 	if r.idle++; r.idle < r.cfg.QuietTicks || r.idle%r.cfg.HeartbeatTicks != 0 {
@@ -76,21 +73,21 @@ func (r *Replica) tickQuiet() {
 	r.goingQuiet = r.mayQuiet()
 }
 
-// mayQuiet says whether there is nothing left to do, for this leader or any
-// member.
+// mayQuiet reports whether neither this leader nor any other member has work left.
 func (r *Replica) mayQuiet() bool {
 	last := r.store.log.Last()
-	if !r.leading() || r.transferring || r.commit != last || r.applied != last || r.shown < last || r.Pending() > 0 || len(r.conf.VotersOutgoing) > 0 {
+	if !r.leading() || r.transferring || r.commit != last || r.applied != last || r.visibleIndex < last ||
+		r.Pending() > 0 || len(r.conf.VotersOutgoing) > 0 {
 		return false
 	}
-	if forced().has(mutQuietLag) {
+	if activeMutant().has(mutQuietLag) {
 		return true
 	}
 	same := true
 	r.node.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
-		// Each must have answered since the leader woke: a silent member keeps it awake, so
-		// that CheckQuorum holds. Not if it woke only to read, see above.
-		silent := !r.readWake && r.lastContact.silent(id) >= min(r.idle, 2*r.cfg.HeartbeatTicks+1)
+		// Every member must have responded since the leader woke up. An unresponsive member keeps the leader awake, so
+		// that CheckQuorum works. This does not apply if the leader woke up only for a read.
+		silent := !r.readWake && r.lastContact.ticksSince(id) >= min(r.idle, 2*r.cfg.HeartbeatTicks+1)
 		if id != uint64(r.cfg.ID) && (ids.LogIndex(pr.Match) != last || silent) {
 			same = false
 		}
@@ -98,7 +95,7 @@ func (r *Replica) mayQuiet() bool {
 	return same
 }
 
-// sendQuiet tells the members and goes quiet. Raft has no messages to send.
+// sendQuiet tells the members to go quiet, and then goes quiet itself. It is called when Raft has no messages to send.
 func (r *Replica) sendQuiet(out *Output) {
 	if !r.goingQuiet && !r.readDone() {
 		return
@@ -112,18 +109,18 @@ func (r *Replica) sendQuiet(out *Output) {
 			return
 		}
 		commit := uint64(r.commit)
-		if forced().has(mutQuietLag) {
+		if activeMutant().has(mutQuietLag) {
 			commit = min(commit, pr.Match)
 		}
-		m := raftpb.Message{Type: raftpb.MsgHeartbeat, From: uint64(r.cfg.ID), To: id, Term: uint64(r.role.Term), Commit: commit, Context: quietContext}
-		r.tellShown(&m)
+		m := raftpb.Message{Type: raftpb.MsgHeartbeat, From: uint64(r.cfg.ID), To: id, Term: uint64(r.role.Term),
+			Commit: commit, Context: quietContext}
+		r.attachVisibleIndex(&m)
 		out.Messages = append(out.Messages, m)
 	})
 	r.quiet, r.readWake = true, false
 }
 
-// onQuiet handles a heartbeat with quietContext; false where it must be handled as an ordinary
-// one.
+// onQuiet handles a heartbeat with quietContext. It returns false if m must be handled as an ordinary heartbeat.
 func (r *Replica) onQuiet(m *raftpb.Message) bool {
 	r.observe()
 	commit := ids.LogIndex(m.Commit)
@@ -132,6 +129,6 @@ func (r *Replica) onQuiet(m *raftpb.Message) bool {
 	return r.quiet
 }
 
-// isQuiet recognises such a heartbeat, and an answer to one: Raft sends the context of a
-// heartbeat back. To Raft it is the context of an unknown read.
+// isQuiet reports whether m is a quiet heartbeat or the response to one, since Raft echoes a heartbeat's context. Raft
+// treats the context as that of an unknown read.
 func isQuiet(m *raftpb.Message) bool { return bytes.Equal(m.Context, quietContext) }

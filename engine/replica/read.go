@@ -7,17 +7,16 @@ import (
 	"dyno/engine/ids"
 )
 
-// ReadWaiter receives the outcome of ReadIndex once, on the owner's goroutine; it
-// must not block. With a nil error everything that was acknowledged anywhere
-// before ReadIndex was called is at or below index, and this replica has
-// applied index.
+// ReadWaiter receives the outcome of ReadIndex. ReadReady is called once, on the owner's goroutine, and must not block.
+// If err is nil, this replica has applied index, and every write that any replica acknowledged before the ReadIndex
+// call is at or below index.
 type ReadWaiter interface {
 	ReadReady(index ids.LogIndex, err error)
 }
 
-// reads are the ReadIndex calls of one replica. All that wait when an attempt
-// starts share it. An attempt whose answer was lost (a message dropped, a
-// leader gone) is made again with another context.
+// reads tracks the pending ReadIndex calls of one replica. All calls that are waiting when an attempt starts share that
+// attempt. If an attempt gets no response (a message was dropped or the leader failed), it is retried with a new
+// context.
 //
 // Source: Raft thesis section 6.4.
 type reads struct {
@@ -25,7 +24,7 @@ type reads struct {
 
 	waiting       []ReadWaiter
 	attempts      []readAttempt
-	awaitingApply []confirmedRead // confirmed, not yet applied here
+	awaitingApply []confirmedRead // confirmed but not yet applied locally
 }
 
 type readAttempt struct {
@@ -33,10 +32,10 @@ type readAttempt struct {
 	age     int // ticks
 	waiters []ReadWaiter
 
-	// A round of a leader, and what a lease needs to know of it; see lease.go.
-	leased bool
-	began  time.Duration
-	epoch  uint64
+	// These fields are used to extend the leader's lease when the attempt succeeds; see lease.go.
+	leased    bool
+	startedAt time.Duration
+	epoch     uint64
 }
 
 type confirmedRead struct {
@@ -44,9 +43,9 @@ type confirmedRead struct {
 	waiters []ReadWaiter
 }
 
-// ReadIndex asks for an index that a linearizable read must have seen. On a
-// follower the leader is asked. It does not time out by itself: CancelRead.
-// Fails with ErrOverloaded beyond ReadsMax, and with the reason of a stop.
+// ReadIndex requests the index that a linearizable read must observe. A follower forwards the request to the leader.
+// There is no timeout; use CancelRead to give up. The waiter fails with ErrOverloaded if ReadsMax reads are pending,
+// and with Err if the replica has stopped.
 func (r *Replica) ReadIndex(w ReadWaiter) {
 	switch {
 	case r.err != nil:
@@ -60,7 +59,7 @@ func (r *Replica) ReadIndex(w ReadWaiter) {
 	}
 }
 
-// CancelRead forgets w; it gets no answer any more.
+// CancelRead cancels the read of w, which is then never notified.
 func (r *Replica) CancelRead(w ReadWaiter) {
 	r.reads.waiting = without(r.reads.waiting, w)
 	for i := range r.reads.attempts {
@@ -80,10 +79,9 @@ func without(list []ReadWaiter, w ReadWaiter) []ReadWaiter {
 	return list
 }
 
-// askReads starts an attempt for all that wait, if a leader is known. A
-// leader asks itself only after Lead: before it, its commit index may be behind
-// what its predecessor acknowledged.
-func (r *Replica) askReads() {
+// startReads starts an attempt for all waiting reads, if a leader is known. A leader waits for Lead first, because
+// until then its commit index may be behind the writes that its predecessor acknowledged.
+func (r *Replica) startReads() {
 	if len(r.reads.waiting) == 0 || r.role.Leader == 0 || r.role.State == Leader && !r.leading() {
 		return
 	}
@@ -92,18 +90,19 @@ func (r *Replica) askReads() {
 	}
 	waiters := r.reads.waiting
 	r.reads.waiting = nil
-	r.ask(waiters)
+	r.startReadAttempt(waiters)
 }
 
-// ask starts an attempt for waiters.
-func (r *Replica) ask(waiters []ReadWaiter) {
+// startReadAttempt starts one ReadIndex attempt for waiters.
+func (r *Replica) startReadAttempt(waiters []ReadWaiter) {
 	rd := &r.reads
-	if rd.seq++; forced().has(mutReuseRead) {
+	rd.seq++
+	if activeMutant().has(mutReuseRead) {
 		rd.seq = 1
 	}
 	a := readAttempt{seq: rd.seq, waiters: waiters, epoch: r.lease.epoch}
 	if r.leases() && r.role.State == Leader {
-		a.leased, a.began = true, r.cfg.Clock() // before another replica can receive it
+		a.leased, a.startedAt = true, r.cfg.Clock() // must be read before any peer can receive the round
 	}
 	rd.attempts = append(rd.attempts, a)
 	r.stats.Reads++
@@ -111,14 +110,14 @@ func (r *Replica) ask(waiters []ReadWaiter) {
 	r.fail(r.guard(func() error { r.node.ReadIndex(context); return nil }))
 }
 
-// readsTooEarly says that this leader is the only voter and may not know yet what its
-// predecessor acknowledged: Raft would answer its learners from a commit index that is too old.
+// readsTooEarly reports whether this replica is the only voter and has not yet applied an entry of its term. Raft would
+// answer learners' reads with a commit index that may be behind the writes that the previous leader acknowledged.
 func (r *Replica) readsTooEarly() bool {
 	r.observe()
 	return r.sole && !r.leading()
 }
 
-// context is unique among all replicas of the group and all their starts.
+// context returns a ReadIndex context that is unique across all replicas of the group and their restarts.
 func (rd *reads) context(seq uint64) []byte {
 	b := make([]byte, 0, 24)
 	b = binary.BigEndian.AppendUint64(b, rd.replica)
@@ -137,7 +136,7 @@ func (rd *reads) len() int {
 	return n
 }
 
-// requeue takes every attempt back: its leader is gone.
+// requeue moves the reads of all attempts back to waiting, because the leader has changed.
 func (rd *reads) requeue() {
 	for i := range rd.attempts {
 		rd.waiting = append(rd.waiting, rd.attempts[i].waiters...)
@@ -145,11 +144,11 @@ func (rd *reads) requeue() {
 	rd.attempts = nil
 }
 
-// tick takes back attempts that were not answered within patience ticks.
-func (rd *reads) tick(patience int) {
+// tick requeues the reads of attempts that got no response within timeout ticks.
+func (rd *reads) tick(timeout int) {
 	keep := rd.attempts[:0]
 	for _, a := range rd.attempts {
-		if a.age++; a.age < patience {
+		if a.age++; a.age < timeout {
 			keep = append(keep, a)
 		} else {
 			rd.waiting = append(rd.waiting, a.waiters...)
@@ -159,8 +158,8 @@ func (rd *reads) tick(patience int) {
 	rd.attempts = keep
 }
 
-// confirmed says a quorum knew the leader as such after the attempt with
-// context began, when its commit index was index. It gives that attempt.
+// confirmed records that a quorum confirmed the leader after the attempt with this context started, when the commit
+// index was index. It returns the attempt, or the zero value if the context is unknown.
 func (rd *reads) confirmed(context []byte, index ids.LogIndex) (a readAttempt) {
 	if len(context) != 24 || binary.BigEndian.Uint64(context) != rd.replica ||
 		binary.BigEndian.Uint64(context[8:]) != rd.seed {
@@ -179,7 +178,7 @@ func (rd *reads) confirmed(context []byte, index ids.LogIndex) (a readAttempt) {
 	return a
 }
 
-// applied answers the reads whose index is applied.
+// applied completes the reads whose index has been applied.
 func (rd *reads) applied(applied ids.LogIndex) {
 	if len(rd.awaitingApply) == 0 {
 		return

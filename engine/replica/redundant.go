@@ -2,12 +2,12 @@ package replica
 
 import "go.etcd.io/raft/v3/raftpb"
 
-// Raft announces each new commit index with an append without entries, and followers acknowledge it. With small
-// batches these are half of all messages. A replica does not send a message that tells its receiver nothing. To Raft
-// that is a lost message, so safety does not depend on this file.
+// Raft announces each new commit index with an empty append, which followers acknowledge. With small batches these are
+// half of all messages. A replica therefore drops messages that carry no new information. To Raft this looks like
+// message loss, so safety does not depend on this file.
 
-// superseded says that a later message tells m's receiver all that m does: an acknowledgement is of everything up to
-// its index, and every append carries the commit index.
+// superseded reports whether a later message gives m's receiver all the information in m. An acknowledgement covers all
+// entries up to its index, and every append carries the commit index.
 func superseded(m *raftpb.Message, later []raftpb.Message) bool {
 	if !isAck(m) && !isEmptyAppend(m) {
 		return false
@@ -24,20 +24,21 @@ func superseded(m *raftpb.Message, later []raftpb.Message) bool {
 func isAck(m *raftpb.Message) bool         { return m.Type == raftpb.MsgAppResp && !m.Reject }
 func isEmptyAppend(m *raftpb.Message) bool { return m.Type == raftpb.MsgApp && len(m.Entries) == 0 }
 
-// lastAck is the acknowledgement that a follower has sent last, as long as only empty appends have arrived since.
+// lastAck is the last acknowledgement that a follower sent. Any incoming message other than an empty append clears it.
 //
-// If that acknowledgement was lost, the leader finds the follower behind when it answers the next heartbeat, and sends
-// an empty append. The heartbeat has cleared lastAck by then, so the follower acknowledges again.
+// If the acknowledgement was lost, the next heartbeat response makes the leader send an empty append to the follower,
+// which appears to be behind. The heartbeat has cleared lastAck by then, so the follower acknowledges again.
 type lastAck struct{ to, term, index uint64 }
 
-// received notes a message of a peer.
+// received updates a for an incoming message.
 func (a *lastAck) received(m *raftpb.Message) {
 	if !isEmptyAppend(m) {
 		*a = lastAck{}
 	}
 }
 
-// repeats says that m acknowledges nothing new. Otherwise it notes that m is sent.
+// repeats reports whether m is an acknowledgement that adds nothing to the last one. It records any other
+// acknowledgement as sent.
 func (a *lastAck) repeats(m *raftpb.Message) bool {
 	if !isAck(m) {
 		return false

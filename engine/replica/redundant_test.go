@@ -8,8 +8,8 @@ import (
 	"dyno/engine/replica"
 )
 
-// TestRepeatedAcknowledgement: a follower does not acknowledge a new commit index, but it repeats its acknowledgement
-// when a leader that has lost it asks after a heartbeat, or sends the entries again.
+// TestRepeatedAcknowledgement checks that a follower does not acknowledge a new commit index. It must repeat a lost
+// acknowledgement when the leader probes after a heartbeat or resends the entries.
 func TestRepeatedAcknowledgement(t *testing.T) {
 	s := newSim(t, 3, 3)
 	s.settle(60)

@@ -9,38 +9,37 @@ import (
 	"dyno/engine/ids"
 )
 
-// A member that was removed, and knows it, does not campaign. The remaining members may not
-// know yet that its removal is committed, if only that commit index was lost with the leader.
-// Then they need its vote, and it must refuse a candidate that lacks entries which it has
-// itself, because those may be committed, too. The group would never have a leader again.
+// A member that knows it was removed does not campaign. The remaining members may not know that the removal is
+// committed, if the commit index was lost when the leader crashed. They then still need the removed member's vote. But
+// the removed member must reject a candidate that lacks some of its entries, because those entries may be committed
+// too. The group would never elect a leader again:
 //
-//	leader 1 (of 1, 2)          member 2                    node 1 again
-//	"remove 2" committed ----->  applies it: out
-//	sends x, y before its own
-//	sync ----------------------> has x, y
-//	power cut                                               has "remove 2", not x, y, and
-//	                                                        not that the removal holds
-//	                             <---- asks 2 for its vote  (the members are 1, 2)
-//	                             refuses: x, y
-//	                             and tells: committed ----> applies it: the only member
+//	node 1 (leader of 1, 2)                        node 2
+//	commits "remove 2"                       ----> applies its removal
+//	sends x, y before syncing them           ----> stores x, y
+//	loses power; restarts with "remove 2",
+//	but without x, y or the commit index
+//	requests a vote (the members are 1, 2)   ----> rejects it, because node 1 lacks x, y
+//	applies "remove 2"; is the only member   <---- sends a notice that "remove 2" is committed
 //
-// So it answers such a vote request with what it knows besides: that the entry of its removal
-// is committed. That stays true for ever, whichever replica reports it. A replica with that
-// very entry may apply it, and decides by the new membership from then on.
+// So a removed member responds to a vote request with a notice that the entry that removed it is committed. A committed
+// entry stays committed, so it does not matter which replica reports it. A replica that has the same entry may apply it
+// and use the new membership from then on.
 
-// committedContext is the context of a message that says that the entry at Index, of LogTerm,
-// is committed. Its kind is MsgApp: Raft takes it for one without entries.
+// committedContext marks a notice that the entry with the message's Index and LogTerm is committed. The notice has type
+// MsgApp, so Raft treats it as an empty append.
 var committedContext = []byte("committed")
 
-// removed says whether this replica is no member, as far as it has applied the log.
+// removed reports whether this replica is no longer a member as of its applied index.
 func (r *Replica) removed() bool {
 	id := uint64(r.cfg.ID)
-	return !slices.Contains(r.conf.Voters, id) && !slices.Contains(r.conf.VotersOutgoing, id) && !slices.Contains(r.conf.Learners, id)
+	return !slices.Contains(r.conf.Voters, id) && !slices.Contains(r.conf.VotersOutgoing, id) &&
+		!slices.Contains(r.conf.Learners, id)
 }
 
-// noteVoteRequest notes the candidate that must be told.
+// noteVoteRequest queues a removal notice for the sender of m if this replica was removed.
 func (r *Replica) noteVoteRequest(m *raftpb.Message) {
-	if forced().has(mutNoRemovalNotice) {
+	if activeMutant().has(mutNoRemovalNotice) {
 		return
 	}
 	if r.store.confAt > 0 && r.removed() && !slices.Contains(r.removalNotices, m.From) {
@@ -48,7 +47,7 @@ func (r *Replica) noteVoteRequest(m *raftpb.Message) {
 	}
 }
 
-// sendRemovalNotices tells those candidates.
+// sendRemovalNotices adds the queued removal notices to out.
 func (r *Replica) sendRemovalNotices(out *Output) {
 	if len(r.removalNotices) == 0 {
 		return
@@ -65,8 +64,7 @@ func (r *Replica) sendRemovalNotices(out *Output) {
 	r.removalNotices = r.removalNotices[:0]
 }
 
-// onCommittedNotice takes the notice that an entry is committed, if this replica has that entry
-// and knows no leader.
+// onCommittedNotice commits the entry named in the notice m, if this replica has that entry and knows no leader.
 func (r *Replica) onCommittedNotice(m *raftpb.Message) {
 	r.observe()
 	at := ids.LogIndex(m.Index)
@@ -80,7 +78,7 @@ func (r *Replica) onCommittedNotice(m *raftpb.Message) {
 	own.Term, own.Context = uint64(r.role.Term), nil
 	r.step(&own)
 	if r.err == nil {
-		r.fail(r.guard(func() error { return r.node.ForgetLeader() })) // its sender is no leader
+		r.fail(r.guard(func() error { return r.node.ForgetLeader() })) // the sender is not a leader
 	}
 }
 

@@ -10,37 +10,37 @@ import (
 	"dyno/engine/ids"
 )
 
-// A group that has lost the majority of its members for ever goes on with those that are left, once an
-// operator says so (metadata.NodesLost). They get new ids, and are its members from then on:
+// If a group has permanently lost a majority of its members, an operator can force recovery from the survivors
+// (metadata.NodesLost). This is called renewing the group. The survivors get new ids and become the only members:
 //
-//	members   1, 2, 3    the nodes of 2 and 3 are lost
-//	then      12         Config.Since = 12
+//	before   members 1, 2, 3    the nodes of 2 and 3 are lost
+//	after    member 12          Config.Since = 12
 //
-// They keep their log and state. Messages to their old ids are dropped (package multiraft), so members that were
-// given up by mistake cannot reach them. A change of the membership that is in the log from before, and names
-// older ids, changes nothing any more.
+// The survivors keep their logs and state. Package multiraft drops messages to their old ids, so members that were
+// wrongly declared lost cannot reach them. Membership changes in the log that refer to old ids are ignored.
 //
-// What was committed is on a majority of the old members, so on one of the new ones, if on any that is left.
-// It leads only if each election needs them all: with one or two.
+// A committed entry is on a majority of the old members. If any of those replicas survives, it is one of the new
+// members. The new group starts with at most two voters. Every election then needs all of their votes, so the replica
+// with the most up-to-date log wins.
 
-// RenewedMax is how many members a renewed group may begin with.
+// RenewedMax is the maximum number of initial members of a renewed group.
 const RenewedMax = 2
 
-// Renew has the replica go on as the member id of a group that begins again with voters. Their ids are since
-// and above, and all older ones below. The group has had the term.
+// Renew restarts the replica under a new id, as a member of a renewed group with the given voters. All new ids are at
+// least since, and all old ids are below it. term is a term that the group is known to have reached.
 func (r *Replica) Renew(id, since ids.ReplicaID, voters []ids.ReplicaID, term ids.Term) error {
 	if r.err != nil {
 		return r.err
 	}
 	if r.incoming != nil {
-		return fmt.Errorf("%w: group %d installs a snapshot", ErrOverloaded, r.cfg.Group)
+		return fmt.Errorf("%w: group %d is installing a snapshot", ErrOverloaded, r.cfg.Group)
 	}
 	r.singleVoter, r.electionRetry = singleVoter{}, electionRetry{}
 	r.cfg.ID, r.cfg.Since, r.reads.replica = id, since, uint64(id)
 	m := Members{Voters: voters}
 	r.setConf(m.conf(), 0)
 	r.store.hard = r.newest
-	r.store.know(term)
+	r.store.advanceTerm(term)
 	r.newest = r.store.hard
 	r.fail(r.restart())
 	r.Wake()
@@ -48,7 +48,7 @@ func (r *Replica) Renew(id, since ids.ReplicaID, voters []ids.ReplicaID, term id
 	return r.err
 }
 
-// restart makes Raft's node anew, on the current log and membership.
+// restart creates a new RawNode from the current log and membership.
 func (r *Replica) restart() error {
 	r.store.hard, r.store.conf = r.newest, r.conf
 	return r.guard(func() (err error) {
@@ -59,25 +59,28 @@ func (r *Replica) restart() error {
 	})
 }
 
-// know notes a term that the group has had: its next one is higher. The vote in a term that the replica did not
-// know of is free.
-func (s *storage) know(term ids.Term) {
+// advanceTerm raises the hard state's term to term, so that the next election uses a higher one. It clears the vote,
+// because the replica has not voted in a term that it did not know of.
+func (s *storage) advanceTerm(term ids.Term) {
 	if s.hard.Term < uint64(term) {
 		s.hard.Term, s.hard.Vote = uint64(term), 0
 	}
 }
 
-// outdated takes out of a membership change what names members from before the group was renewed, and says
-// whether nothing is left.
-func (r *Replica) outdated(cc *raftpb.ConfChangeV2) bool {
+// dropOutdatedChanges removes from cc the changes that refer to members from before the group was renewed. It reports
+// whether cc must be skipped because nothing is left to apply.
+func (r *Replica) dropOutdatedChanges(cc *raftpb.ConfChangeV2) bool {
 	if r.cfg.Since == 0 {
 		return false
 	}
-	cc.Changes = slices.DeleteFunc(cc.Changes, func(c raftpb.ConfChangeSingle) bool { return ids.ReplicaID(c.NodeID) < r.cfg.Since })
+	cc.Changes = slices.DeleteFunc(cc.Changes, func(c raftpb.ConfChangeSingle) bool {
+		return ids.ReplicaID(c.NodeID) < r.cfg.Since
+	})
 	return len(cc.Changes) == 0 && len(r.conf.VotersOutgoing) == 0
 }
 
-// From says whether the membership is that of a group since it was renewed, or one that never was.
+// From reports whether all voters have ids of at least since, which means that the membership does not predate the
+// group's last renewal. It is always true if since is 0.
 func (m *Members) From(since ids.ReplicaID) bool {
 	return !slices.ContainsFunc(m.Voters, func(id ids.ReplicaID) bool { return id < since })
 }

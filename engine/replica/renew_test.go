@@ -11,10 +11,10 @@ import (
 	"dyno/engine/replica"
 )
 
-// renewed is the first id of members of a renewed group here: that of node 1 is renewed+1.
+// renewed is the base of the replica ids after the renewal. Node 1 gets id renewed+1.
 const renewed = 100
 
-// run lets some of the nodes live for a while.
+// run drives the given nodes for a number of rounds.
 func (s *sim) run(nodes []*simNode, rounds int) {
 	for range rounds {
 		for _, n := range nodes {
@@ -28,8 +28,8 @@ func (s *sim) run(nodes []*simNode, rounds int) {
 	}
 }
 
-// TestRenew: two of five members are left, one of them with less, and with a membership change in the log that
-// names old members. They go on with all that was committed.
+// TestRenew renews a group from two of its five members. One survivor is behind, and the log contains a membership
+// change that refers to old members. The renewed group must keep all committed entries.
 func TestRenew(t *testing.T) {
 	s := newSim(t, 24, 5)
 	s.settle(60)
@@ -54,7 +54,7 @@ func TestRenew(t *testing.T) {
 		t.Fatal(err)
 	}
 	left := []*simNode{less, more}
-	s.run(left, 2) // nobody answers
+	s.run(left, 2) // the lost members do not respond
 	s.net.Heal(less.id)
 	voters := []ids.ReplicaID{renewed + ids.ReplicaID(less.id), renewed + ids.ReplicaID(more.id)}
 	for i, n := range left {
@@ -65,7 +65,8 @@ func TestRenew(t *testing.T) {
 	committed := len(s.committed)
 	s.run(left, 60)
 	if more.rep.Role().State != replica.Leader || len(s.committed) <= committed {
-		t.Fatalf("the one that has more is %v after %d entries, %d more", more.rep.Role(), committed, len(s.committed)-committed)
+		t.Fatalf("the replica with the longer log is %v after %d entries, %d more", more.rep.Role(), committed,
+			len(s.committed)-committed)
 	}
 	if term := more.rep.Role().Term; term <= 40 {
 		t.Errorf("term %d after 40", term)

@@ -8,10 +8,10 @@ import (
 	"dyno/engine/ids"
 )
 
-// replay applies what the log knows to be committed, before Raft is made. Raft would read all
-// of it twice, once to look for membership changes before it campaigns and once to have it
-// applied; what Config.Replay gives may need no reading at all. It ends before a membership
-// change that is not part of the membership yet: from there on Raft applies the log.
+// replay applies the entries that are known to be committed, before the RawNode is created. Raft would read them twice:
+// once to look for membership changes before it campaigns, and once to apply them. Config.Replay may not need to read
+// the disk at all. replay stops before the first membership change that the current membership does not include, and
+// Raft applies the rest.
 func (r *Replica) replay() error {
 	commit := ids.LogIndex(r.store.hard.Commit)
 	for r.cfg.Replay != nil && r.applied < commit {

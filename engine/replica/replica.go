@@ -23,24 +23,24 @@ func (s State) String() string {
 	return [...]string{"follower", "pre-candidate", "candidate", "leader"}[s]
 }
 
-// Role is what a replica is at one moment.
+// Role is a replica's Raft state, term and leader at one point in time.
 type Role struct {
 	State  State
 	Term   ids.Term
-	Leader ids.ReplicaID // 0: unknown
+	Leader ids.ReplicaID // 0 if unknown
 }
 
-// Stats count what happened since New.
+// Stats holds counters that start at zero in New.
 type Stats struct {
-	Proposals uint64 // MsgProps stepped
-	Proposed  uint64 // entries in them
-	Dropped   uint64 // entries Raft refused
+	Proposals uint64 // MsgProp messages passed to Raft
+	Proposed  uint64 // entries in those messages
+	Dropped   uint64 // entries that Raft dropped
 	Overload  uint64 // proposals refused because the queue was full
 	Reads     uint64 // ReadIndex attempts
-	ReadsFull uint64 // ReadIndex calls refused: ReadsMax
-	// LeaseReads are ReadIndex calls that a leader answered by its lease.
+	ReadsFull uint64 // ReadIndex calls rejected because of ReadsMax
+	// LeaseReads counts the ReadIndex calls that a leader served from its lease.
 	LeaseReads uint64
-	Snapshots  uint64 // installed here
+	Snapshots  uint64 // snapshots installed on this replica
 }
 
 // Replica is one member of one group. See the package comment for the duties of
@@ -51,67 +51,67 @@ type Replica struct {
 	store       *storage
 	sm          StateMachine
 	conf        raftpb.ConfState
-	sole        bool // the only voter is this replica
+	sole        bool // this replica is the only voter
 	singleVoter singleVoter
 
-	role         Role     // as observe last saw it
-	transferring bool     // a leadership transfer is under way: Raft takes no proposals
-	leadTerm     ids.Term // term of the last call of sm.Lead; 0 while it does not lead
+	role         Role     // as of the last call to observe
+	transferring bool     // a leadership transfer is in progress, so Raft accepts no proposals
+	leadTerm     ids.Term // term passed to sm.Lead; 0 when not leading
 	applied      ids.LogIndex
 	commit       ids.LogIndex
 
-	queue          waitQueue // wait for Lead or for room
+	queue          waitQueue // proposals waiting for Lead or for space
 	queueBytes     int64
-	afterRefused   bool  // proposals come behind a refused one, see enqueue
-	uncommitted    int64 // mirrors Raft's own count, see room
+	afterRefused   bool  // an earlier proposal was rejected; see enqueue
+	uncommitted    int64 // mirrors Raft's uncommitted size; see hasRoom
 	stamped        []*Proposal
-	props          []raftpb.Entry // scratch of propose, in step with stamped
-	lastContact    lastContact    // when each peer last answered
+	props          []raftpb.Entry // scratch buffer for propose, parallel to stamped
+	lastContact    lastContact    // when each peer last responded
 	lastAck        lastAck
-	quiet          bool                    // no ticks until something happens
-	goingQuiet     bool                    // the next Process tells the members
-	readWake       bool                    // awake only to read
-	idle           int                     // ticks in which nothing was asked of this leader
-	electionRetry  electionRetry           // campaigns after the leader seems to be gone
-	unconfirmed    []*unconfirmedRejection // rejections that wait to be confirmed, see unconfirmed.go
-	removalNotices []uint64                // candidates to tell that this replica was removed, see removed.go
-	incoming       *installing             // a snapshot the owner installs; nothing else happens meanwhile
-	durable        waitQueue               // WaitDurable, by index
-	committed      waitQueue               // WaitCommit, by index
-	awaitingCopies waitQueue               // committed and applied, waits for more copies
-	awaitingLeader awaitingLeader          // refused proposals that wait for the new leader's name
+	quiet          bool                    // the replica needs no ticks until it is woken
+	goingQuiet     bool                    // the next Process tells the members to go quiet
+	readWake       bool                    // the leader woke up only to serve reads
+	idle           int                     // ticks since this leader was last woken
+	electionRetry  electionRetry           // schedules campaigns after PeerDown
+	unconfirmed    []*unconfirmedRejection // rejections awaiting confirmation; see unconfirmed.go
+	removalNotices []uint64                // candidates to send a removal notice to; see removed.go
+	incoming       *pendingSnapshot        // snapshot being installed; the replica is paused meanwhile
+	durable        waitQueue               // WaitDurable proposals, in index order
+	committed      waitQueue               // WaitCommit proposals, in index order
+	awaitingCopies waitQueue               // applied proposals waiting for more copies or visibility
+	awaitingLeader awaitingLeader          // rejected proposals waiting until the new leader is known
 	reads          reads
 	lease          lease
 	sites          Sites
-	shown          ids.LogIndex // the state machine's readers see entries up to here
+	visibleIndex   ids.LogIndex // last index that the state machine's readers may see
 
-	newest raftpb.HardState // latest from Raft
-	saved  raftpb.HardState // latest in Records
+	newest raftpb.HardState // latest hard state from Raft
+	saved  raftpb.HardState // latest hard state added to Output.Records
 
-	entries []Entry // scratch of apply
-	err     error   // sticky: damaged or stopped
+	entries []Entry // scratch buffer for applyEntries
+	err     error   // set permanently once the replica is damaged or stopped
 	stats   Stats
 }
 
-// New makes the replica of cfg.ID on what log holds, or an empty one. It reads
-// the log but writes nothing; a sole voter should Campaign next. Fails with
-// ErrDamaged where log and state machine do not fit each other.
+// New creates the replica cfg.ID from the contents of log, which may be empty. It reads the log but writes nothing. A
+// sole voter should call Campaign next. New fails with ErrDamaged if the log and the state machine are inconsistent.
 func New(cfg Config, log Log, sm StateMachine) (*Replica, error) {
 	cfg.setDefaults()
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	r := &Replica{cfg: cfg, sm: sm, applied: sm.Applied(), shown: ShowAll}
+	r := &Replica{cfg: cfg, sm: sm, applied: sm.Applied(), visibleIndex: ShowAll}
 	members := cfg.Members
 	if members == nil {
 		members = &Members{Voters: cfg.Voters, Learners: cfg.Learners}
 	}
 	r.conf = members.conf()
-	r.store = &storage{log: log, conf: r.conf, confAt: members.At, take: cfg.Take, limiter: cfg.CatchUp, leads: r.raftLeads}
+	r.store = &storage{log: log, conf: r.conf, confAt: members.At, take: cfg.Take, limiter: cfg.CatchUp,
+		leads: r.raftLeads}
 	if err := r.store.load(r.applied); err != nil {
 		return nil, fmt.Errorf("group %d: %w", cfg.Group, err)
 	}
-	r.store.know(cfg.Term)
+	r.store.advanceTerm(cfg.Term)
 	if err := r.replay(); err != nil {
 		return nil, fmt.Errorf("group %d: %w", cfg.Group, err)
 	}
@@ -127,7 +127,7 @@ func New(cfg Config, log Log, sm StateMachine) (*Replica, error) {
 	r.reads.seed, r.reads.replica = cfg.ReadSeed, uint64(cfg.ID)
 	r.observe()
 	if cfg.Sites.Min > 1 {
-		r.show(max(r.applied, r.commit)) // see sites.go: no more was known to be committed before it stopped
+		r.setVisibleIndex(max(r.applied, r.commit)) // the stored commit index records visibility; see visibility.go
 	}
 	r.SetSites(cfg.Sites)
 	r.promiseVote()
@@ -155,7 +155,7 @@ func (r *Replica) raftConfig() *raft.Config {
 	}
 }
 
-func raw(list []ids.ReplicaID) []uint64 {
+func toRaftIDs(list []ids.ReplicaID) []uint64 {
 	out := make([]uint64, len(list))
 	for i, id := range list {
 		out[i] = uint64(id)
@@ -163,40 +163,40 @@ func raw(list []ids.ReplicaID) []uint64 {
 	return out
 }
 
-// Role is the replica's role as of the last Process.
+// Role returns the replica's role as of the last Process.
 func (r *Replica) Role() Role { return r.role }
 
-// Err is why the replica takes nothing any more, nil while it works.
+// Err returns the error that stopped the replica, or nil while it is running.
 func (r *Replica) Err() error { return r.err }
 
-// Commit and Applied are the commit and the applied index, both inclusive.
+// Commit and Applied return the commit index and the applied index. Both are inclusive.
 func (r *Replica) Commit() ids.LogIndex  { return r.commit }
 func (r *Replica) Applied() ids.LogIndex { return r.applied }
 
-// Sole says whether this replica is the only voter of its group.
+// Sole reports whether this replica is the only voter of its group.
 func (r *Replica) Sole() bool { return r.sole }
 
-// Stats gives a copy of the counters.
+// Stats returns a copy of the counters.
 func (r *Replica) Stats() Stats { return r.stats }
 
-// Pending counts proposals and reads without an answer.
+// Pending returns the number of proposals and reads that have not completed.
 func (r *Replica) Pending() int {
-	return r.queue.len() + r.durable.len() + r.committed.len() + r.awaitingCopies.len() + r.awaitingLeader.len() + r.reads.len()
+	return r.queue.len() + r.durable.len() + r.committed.len() + r.awaitingCopies.len() + r.awaitingLeader.len() +
+		r.reads.len()
 }
 
-// NeedsTick says whether time matters to the replica: not to a leader that is its group's only
-// member and sends no heartbeats; unless a read still waits for members that were removed, and
-// has to be started again.
+// NeedsTick reports whether the owner must call Tick. A quiet replica needs no ticks. Neither does a leader that is its
+// group's only member, unless a read attempt is still waiting for removed members and must be retried.
 func (r *Replica) NeedsTick() bool {
-	idle := r.quiet || r.alone() && r.role.State == Leader && len(r.reads.attempts) == 0
+	idle := r.quiet || r.onlyMember() && r.role.State == Leader && len(r.reads.attempts) == 0
 	return r.err == nil && r.incoming == nil && !idle
 }
 
-// alone says whether the group has no other member.
-func (r *Replica) alone() bool { return r.sole && len(r.conf.Learners) == 0 }
+// onlyMember reports whether the group has no other voter or learner.
+func (r *Replica) onlyMember() bool { return r.sole && len(r.conf.Learners) == 0 }
 
-// Tick passes one tick of time and says whether Process is due. Most ticks of most
-// members change a counter and nothing else.
+// Tick advances the replica's time by one tick and reports whether Process must be called. Most ticks only increment a
+// counter.
 func (r *Replica) Tick() (due bool) {
 	if r.err != nil || r.incoming != nil {
 		return false
@@ -209,20 +209,19 @@ func (r *Replica) Tick() (due bool) {
 	r.tickElectionRetry()
 	r.tickQuiet()
 	r.reads.tick(2 * r.cfg.HeartbeatTicks)
-	// Raft gives a transfer up without a Ready.
-	return r.err != nil || r.goingQuiet || r.transferring || r.alone() || r.Pending() > 0 || r.node.HasReady()
+	// Raft aborts a leadership transfer without producing a Ready.
+	return r.err != nil || r.goingQuiet || r.transferring || r.onlyMember() || r.Pending() > 0 || r.node.HasReady()
 }
 
-// Step takes a message of a peer. Messages Raft does not want are ignored, as
-// are all while a snapshot is installed (they come again), or while the replica is its group's
-// only member.
+// Step handles a message from a peer. Messages that Raft rejects are ignored. All messages are ignored while a snapshot
+// is being installed (the peer resends them) and while the single-voter path is active.
 func (r *Replica) Step(m *raftpb.Message) {
 	if r.err != nil || r.singleVoter.on || r.incoming != nil || raft.IsLocalMsg(m.Type) {
 		return
 	}
 	r.lastAck.received(m)
 	if !isCommittedNotice(m) {
-		r.hearShown(m)
+		r.adoptVisibleIndex(m)
 	}
 	switch {
 	case m.Type == raftpb.MsgHeartbeat && isQuiet(m):
@@ -230,23 +229,24 @@ func (r *Replica) Step(m *raftpb.Message) {
 			return
 		}
 	case m.Type == raftpb.MsgHeartbeatResp && !isQuiet(m):
-		// It may have been sent before this leader went quiet.
+		// The response may have been sent before this leader went quiet, so it does not wake the leader.
 	default:
 		r.Wake()
 	}
 	switch {
 	case m.Type == raftpb.MsgReadIndex && r.readsTooEarly():
-		return // the follower asks again
+		return // the learner retries
 	case isCommittedNotice(m):
 		r.onCommittedNotice(m)
 		return
 	case m.Type == raftpb.MsgPreVote || m.Type == raftpb.MsgVote:
-		if r.noteVoteRequest(m); r.refusesVote(m) {
+		r.noteVoteRequest(m)
+		if r.refusesVote(m) {
 			return
 		}
 	}
 	if m.Type == raftpb.MsgAppResp || m.Type == raftpb.MsgHeartbeatResp {
-		r.lastContact.note(m.From)
+		r.lastContact.record(m.From)
 	}
 	r.step(m)
 	if m.Type == raftpb.MsgHeartbeat {
@@ -254,25 +254,23 @@ func (r *Replica) Step(m *raftpb.Message) {
 	}
 }
 
-// step hands m to Raft. Raft's refusals (an unknown peer, a proposal without a
-// leader) need no action.
+// step passes m to Raft. Raft's errors (an unknown peer, a proposal without a leader) need no handling.
 func (r *Replica) step(m *raftpb.Message) {
 	r.fail(r.guard(func() error { _ = r.node.Step(*m); return nil }))
 }
 
-// Unreachable says messages to a peer were dropped: Raft probes it before it
-// sends more.
+// Unreachable tells the replica that messages to peer were dropped. Raft probes the peer before it sends more entries.
 func (r *Replica) Unreachable(peer ids.ReplicaID) {
 	if r.err == nil {
 		r.Wake()
 		r.node.ReportUnreachable(uint64(peer))
-		r.node.ReportSnapshot(uint64(peer), raft.SnapshotFailure) // if that is what was dropped
+		r.node.ReportSnapshot(uint64(peer), raft.SnapshotFailure) // in case a snapshot was dropped
 	}
 }
 
-// Campaign starts an election now, without waiting for the timeout; one that has promised not
-// to vote (lease.go) waits until the promise ends, and campaigns then unless there is a leader.
-// A candidate does not start again: its own vote, and those of others, may wait for a disk.
+// Campaign starts an election without waiting for the election timeout. A replica that has promised not to vote
+// (lease.go) campaigns when the promise expires, unless there is a leader by then. A candidate does not restart its
+// election, because its own vote and the other votes may still be waiting for a sync.
 func (r *Replica) Campaign() {
 	if r.err != nil || r.singleVoter.on {
 		return
@@ -289,8 +287,8 @@ func (r *Replica) Campaign() {
 	}
 }
 
-// Transfer transfers leadership to a peer; it is over when Role changes, or given
-// up by Raft after an election timeout. Fails with ErrNotLeader elsewhere.
+// Transfer starts a leadership transfer to a peer. The transfer is complete when Role changes; Raft aborts it after an
+// election timeout. Transfer fails with ErrNotLeader if this replica is not the leader.
 func (r *Replica) Transfer(to ids.ReplicaID) error {
 	if r.err != nil {
 		return r.err
@@ -303,8 +301,8 @@ func (r *Replica) Transfer(to ids.ReplicaID) error {
 	return r.guard(func() error { r.node.TransferLeader(uint64(to)); return nil })
 }
 
-// RequestTransfer is Transfer on any member: a follower passes the request on to its leader;
-// the message may be lost. Fails with ErrNotLeader where no leader is known.
+// RequestTransfer is like Transfer but works on any member. A follower forwards the request to its leader, and that
+// message may be lost. RequestTransfer fails with ErrNotLeader if no leader is known.
 func (r *Replica) RequestTransfer(to ids.ReplicaID) error {
 	if r.err != nil {
 		return r.err
@@ -317,9 +315,8 @@ func (r *Replica) RequestTransfer(to ids.ReplicaID) error {
 	return r.guard(func() error { r.node.TransferLeader(uint64(to)); return nil })
 }
 
-// Stop ends the replica: everything unanswered is failed with err, and every
-// later call is refused with it. Idempotent. What was handed out in Records may
-// still become durable.
+// Stop stops the replica. All pending proposals and reads, and all later calls, fail with err. Stop is idempotent.
+// Records that were already added to an Output may still become durable.
 func (r *Replica) Stop(err error) {
 	if r.err != nil {
 		return
@@ -348,20 +345,20 @@ func (r *Replica) fail(err error) {
 	}
 }
 
-// guard runs f. An error of the storage under Raft, which Raft mostly answers
-// with a panic, becomes ErrDamaged; any other panic is a bug and goes on.
+// guard runs f and converts a storage error into ErrDamaged, recovering from the panic that Raft usually raises for it.
+// Any other panic is a bug and propagates.
 func (r *Replica) guard(f func() error) (err error) {
 	defer func() {
 		if r.store.err != nil {
 			_ = recover()
-			err = fmt.Errorf("%w: group %d: read its log: %w", ErrDamaged, r.cfg.Group, r.store.err)
+			err = fmt.Errorf("%w: group %d: read log: %w", ErrDamaged, r.cfg.Group, r.store.err)
 		}
 	}()
 	return f()
 }
 
-// observe compares Raft's role with the one last seen and acts on the change.
-// It runs before anything that depends on leadership.
+// observe compares Raft's role with r.role and handles any change. It must run before any code that depends on
+// leadership.
 func (r *Replica) observe() {
 	if r.singleVoter.on {
 		return
@@ -382,7 +379,7 @@ func (r *Replica) observe() {
 	if role.State == Leader && (was.State != Leader || role.Term != was.Term) {
 		r.uncommitted = 0
 		r.lastContact.from, r.lastContact.last = r.lastContact.now, r.lastContact.last[:0]
-		if forced().has(mutEarlyLead) {
+		if activeMutant().has(mutEarlyLead) {
 			r.leadTerm = role.Term
 			r.sm.Lead(r.leadTerm)
 		}
@@ -401,16 +398,16 @@ var states = [...]State{
 	raft.StateLeader:       Leader,
 }
 
-// stepDown ends a leadership: what was stamped is rolled back before any entry
-// of the next leader is applied. Its waiters are answered soon, see awaitingLeader.
+// stepDown handles the loss of leadership. Stamped proposals are rolled back before any entry of the next leader is
+// applied. Their waiters fail shortly afterwards; see awaitingLeader.
 func (r *Replica) stepDown() {
 	if r.leadTerm != 0 {
 		r.leadTerm = 0
 		r.sm.Follow()
 	}
-	r.awaitingLeader.shown, r.awaitingLeader.until = 0, r.lastContact.now+awaitLeaderTicks
+	r.awaitingLeader.published, r.awaitingLeader.until = 0, r.lastContact.now+awaitLeaderTicks
 	r.awaitLeader(&r.durable)
-	if !forced().has(mutIndexOnly) {
+	if !activeMutant().has(mutIndexOnly) {
 		r.awaitLeader(&r.awaitingCopies)
 		r.awaitLeader(&r.committed)
 	}
@@ -419,11 +416,11 @@ func (r *Replica) stepDown() {
 
 func (r *Replica) notLeader() error { return &NotLeaderError{Leader: r.role.Leader} }
 
-// mayLead says whether proposals may wait here for a leadership that is about
-// to begin: that of a leader before Lead, or of the only voter there is.
+// mayLead reports whether proposals may be queued on this replica. That is the case if it is the leader, even before
+// Lead, or if it is the only voter and therefore about to become the leader.
 func (r *Replica) mayLead() bool { return r.sole || r.role.State == Leader }
 
-// leading says whether Stamp may be called.
+// leading reports whether Stamp may be called.
 func (r *Replica) leading() bool {
 	return r.leadTerm != 0 && r.leadTerm == r.role.Term && r.role.State == Leader
 }

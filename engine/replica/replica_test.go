@@ -25,7 +25,8 @@ type soloNode struct {
 	out replica.Output
 }
 
-func newSoloNode(t *testing.T, log *replica.MemoryLog, sm *replicatest.Machine, change func(*replica.Config)) *soloNode {
+func newSoloNode(t *testing.T, log *replica.MemoryLog, sm *replicatest.Machine,
+	change func(*replica.Config)) *soloNode {
 	t.Helper()
 	cfg := replica.Config{Group: 1, ID: 1, Voters: []ids.ReplicaID{1}}
 	if change != nil {
@@ -54,7 +55,7 @@ func (s *soloNode) lead() {
 	}
 }
 
-// process calls Process, which leaves what must be stored in out.
+// process calls Process, which leaves the records to store in out.
 func (s *soloNode) process() error { return s.rep.Process(1, &s.out) }
 
 // run processes and stores until nothing is left.
@@ -68,7 +69,7 @@ func (s *soloNode) run() {
 	}
 }
 
-// store makes what out holds durable.
+// store makes the records in out durable.
 func (s *soloNode) store() {
 	s.log.Save(s.out.Records)
 	stored := slices.Clone(s.out.Stored)
@@ -126,7 +127,7 @@ func TestAnswersFollowTheLogAndTheCommit(t *testing.T) {
 	s.run()
 	wantErr(t, wc, nil)
 	if wd.Index() != 2 || wc.Index() != 3 || commit.Term != 1 {
-		t.Fatalf("places %d and %d in term %d", wd.Index(), wc.Index(), commit.Term)
+		t.Fatalf("indexes %d and %d in term %d", wd.Index(), wc.Index(), commit.Term)
 	}
 	if got := fmt.Sprint(s.sm.Data()); got != "[d c n]" {
 		t.Fatalf("applied %s", got)
@@ -152,7 +153,8 @@ func TestACommitIndexAloneCostsNoAppend(t *testing.T) {
 }
 
 func TestProposalsWaitForTheElection(t *testing.T) {
-	s := newSoloNode(t, replica.NewMemoryLog(), replicatest.NewMachine(), func(c *replica.Config) { c.QueueBytesMax = 3 })
+	s := newSoloNode(t, replica.NewMemoryLog(), replicatest.NewMachine(),
+		func(c *replica.Config) { c.QueueBytesMax = 3 })
 	early := s.propose("a", "b", "c", "d") // Machine panics if one is stamped before Lead
 	wantErr(t, early[3], replica.ErrOverloaded)
 	s.lead()
@@ -164,10 +166,11 @@ func TestProposalsWaitForTheElection(t *testing.T) {
 	}
 }
 
-// A small proposal must not pass a large one that was refused: not in the same
-// drain, and not in the next, which may hold what was sent before the refusal.
+// A small proposal must not overtake a large one that was rejected. This applies to the same drain and to the next one,
+// which may contain proposals that were sent before the rejection.
 func TestNothingPassesARefusedProposal(t *testing.T) {
-	s := newSoloNode(t, replica.NewMemoryLog(), replicatest.NewMachine(), func(c *replica.Config) { c.QueueBytesMax = 6 })
+	s := newSoloNode(t, replica.NewMemoryLog(), replicatest.NewMachine(),
+		func(c *replica.Config) { c.QueueBytesMax = 6 })
 	early := s.propose("aaaa", "BBBB", "c")
 	wantErr(t, early[1], replica.ErrOverloaded)
 	wantErr(t, early[2], replica.ErrOverloaded)
@@ -182,7 +185,7 @@ func TestTheUncommittedLogIsBounded(t *testing.T) {
 	s := fresh(t, func(c *replica.Config) { c.UncommittedBytesMax, c.QueueBytesMax = 10, 12 })
 	w := s.propose("aaaa", "bbbb", "cccc", "dddd", "eeee", "ffff")
 	_ = s.process()
-	// Two fit the log, three the queue behind it; the sixth is refused.
+	// Two proposals fit into the log and three into the queue. The sixth is rejected.
 	if n := s.sm.Stamped(); n != 2 {
 		t.Fatalf("%d stamped, want 2", n)
 	}
@@ -219,7 +222,7 @@ func TestStampRefusesAndParks(t *testing.T) {
 	wantErr(t, w[1], broken)
 	wantErr(t, w[3], nil)
 	if w[2].Answered() {
-		t.Fatal("a parked proposal is the state machine's to answer")
+		t.Fatal("the replica answered a parked proposal, which only the state machine may do")
 	}
 	if got := fmt.Sprint(s.sm.Data()); got != "[a b]" {
 		t.Fatalf("applied %s", got)
@@ -239,7 +242,8 @@ func TestFullLogProposesNothing(t *testing.T) {
 }
 
 func TestStopFailsEverythingOnce(t *testing.T) {
-	s := newSoloNode(t, replica.NewMemoryLog(), replicatest.NewMachine(), func(c *replica.Config) { c.UncommittedBytesMax = 1 })
+	s := newSoloNode(t, replica.NewMemoryLog(), replicatest.NewMachine(),
+		func(c *replica.Config) { c.UncommittedBytesMax = 1 })
 	s.lead()
 	w := s.propose("a", "b")
 	_ = s.process()
@@ -249,7 +253,7 @@ func TestStopFailsEverythingOnce(t *testing.T) {
 	for _, w := range w {
 		wantErr(t, w, replica.ErrStopped)
 	}
-	s.store() // comes back late: nothing may happen
+	s.store() // a late Stored must have no effect
 	if err := s.process(); !errors.Is(err, replica.ErrStopped) || len(s.out.Records) != 0 {
 		t.Fatalf("Process after Stop: %v, %d records", err, len(s.out.Records))
 	}
@@ -266,7 +270,7 @@ func TestAnApplyErrorIsTheEnd(t *testing.T) {
 	wantErr(t, w[0], replica.ErrDamaged)
 	wantErr(t, w[0], s.sm.Broken)
 	if err := s.rep.Err(); !errors.Is(err, replica.ErrDamaged) {
-		t.Fatalf("the replica goes on: %v", err)
+		t.Fatalf("the replica did not stop as damaged: %v", err)
 	}
 }
 
@@ -336,14 +340,15 @@ func TestNewRefusesWhatDoesNotFit(t *testing.T) {
 	}
 }
 
-// A restart may find a commit index that lags far behind what was acknowledged,
-// since it is written lazily; the state machine may be ahead of it.
+// The commit index is written lazily, so after a restart it may be far behind the acknowledged writes. The state
+// machine may be ahead of it.
 func TestRestartWithALaggingCommitIndex(t *testing.T) {
 	s := fresh(t, nil)
 	s.propose("a", "b", "c")
 	s.run()
 	if state := s.log.Reopen().State(); state.Commit >= s.rep.Commit() {
-		t.Fatalf("commit index %d on disk, %d in memory: nothing lags here", state.Commit, s.rep.Commit())
+		t.Fatalf("commit index %d on disk, %d in memory: the test needs the stored index to lag", state.Commit,
+			s.rep.Commit())
 	}
 	for name, sm := range map[string]*replicatest.Machine{"empty": replicatest.NewMachine(), "ahead": s.sm.Restart()} {
 		t.Run(name, func(t *testing.T) {
@@ -366,8 +371,8 @@ func (r *readWaiter) ReadReady(index ids.LogIndex, err error) {
 	r.index, r.err, r.n = index, err, r.n+1
 }
 
-// Raft alone answers a sole voter's ReadIndex from a commit index that may be
-// behind what was acknowledged before the restart.
+// Raft on its own would answer a sole voter's ReadIndex from a commit index that may be behind the writes acknowledged
+// before the restart.
 func TestReadsWaitForTheFirstEntryOfTheTerm(t *testing.T) {
 	s := fresh(t, nil)
 	s.propose("a", "b", "c")
@@ -400,7 +405,7 @@ func TestReadsAreBoundedCancelledAndFailed(t *testing.T) {
 	s.rep.CancelRead(a)
 	s.rep.Stop(replica.ErrStopped)
 	if a.n != 0 || b.n != 1 || !errors.Is(b.err, replica.ErrStopped) {
-		t.Fatalf("cancelled read heard %d times, the other %v", a.n, b.err)
+		t.Fatalf("the cancelled read was notified %d times; the other read got %v", a.n, b.err)
 	}
 	s.rep.ReadIndex(c)
 	if c.n != 2 || !errors.Is(c.err, replica.ErrStopped) {
@@ -408,11 +413,10 @@ func TestReadsAreBoundedCancelledAndFailed(t *testing.T) {
 	}
 }
 
-// The reason for a fresh context per attempt, in raft v3.6.0 itself: node 1
-// leads and reads with a context. Node 2's acknowledgement suffices, node 3's is
-// still on its way when 2 and 3 elect another leader and commit more. The old
-// leader, which knows nothing of it, reads again. With the context used before,
-// the late acknowledgement of the first read answers the second one.
+// This test shows, with raft v3.6.0 itself, why each attempt needs a new context. Node 1 leads and starts a read. Node
+// 2's acknowledgement completes it. Node 3's acknowledgement is still in flight when nodes 2 and 3 elect another leader
+// and commit more entries. Node 1 is unaware of this and starts another read. If it reuses the context, the late
+// acknowledgement of the first read confirms the second.
 func TestReusedReadContextIsStale(t *testing.T) {
 	for _, c := range []struct {
 		second string
@@ -433,7 +437,8 @@ func TestReusedReadContextIsStale(t *testing.T) {
 		step(t, node, ack)
 		stale := node.HasReady() && len(node.Ready().ReadStates) == 1
 		if stale != c.stale {
-			t.Errorf("second read with context %q answered by an old acknowledgement: %v, want %v", c.second, stale, c.stale)
+			t.Errorf("second read with context %q answered by an old acknowledgement: %v, want %v", c.second, stale,
+				c.stale)
 		}
 	}
 }

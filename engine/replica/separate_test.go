@@ -8,8 +8,8 @@ import (
 	"dyno/engine/replica/replicatest"
 )
 
-// TestSingleProposalsOfADrain: all that waits is one proposal to Raft, and with
-// ProposeSeparately each entry is one, in the same order.
+// TestSingleProposalsOfADrain checks that all queued entries become one Raft proposal. With ProposeSeparately, each
+// entry becomes its own proposal, in the same order.
 func TestSingleProposalsOfADrain(t *testing.T) {
 	for _, single := range []bool{false, true} {
 		sm := replicatest.NewMachine()
@@ -20,7 +20,7 @@ func TestSingleProposalsOfADrain(t *testing.T) {
 		if err := s.process(); err != nil {
 			t.Fatal(err)
 		}
-		if n := len(s.out.Records); n < 4 { // one append, however many proposals
+		if n := len(s.out.Records); n < 4 { // one append regardless of the number of proposals
 			t.Errorf("separate %v: %d records of the first Process", single, n)
 		}
 		s.run()

@@ -19,23 +19,22 @@ import (
 	"dyno/wal"
 )
 
-// sim is a cluster of one group on one goroutine: network, disks and clock are
-// under its control, so a seed is a run. Disks are slow: an append is durable
-// when the sim says so, and a crash loses those that are not.
+// sim runs one group on one goroutine. It controls the network, disks and clock, so a seed determines the whole run. An
+// append becomes durable only when sim syncs it, and a crash loses the unsynced appends.
 type sim struct {
 	t     testing.TB
 	rng   *rand.Rand
 	net   *transport.Network
 	nodes []*simNode
 
-	committed   []replica.Entry // what any node applied, by index-1
-	acked       map[string]bool // WaitCommit answered nil
+	committed   []replica.Entry // entries applied by any node, by index-1
+	acked       map[string]bool // proposals whose WaitCommit succeeded
 	open        []*simWaiter    // every proposal ever made
 	reads       []*simRead
-	votePromise time.Duration // of all voters; 0: no leases
-	now         time.Duration // the clock of all, moved by the test
+	votePromise time.Duration // used by all voters; 0 disables leases
+	now         time.Duration // shared clock, advanced by the test
 	quiet       int           // ticks that a quiet node did not need
-	history     []string      // one line per thing that matters, for replay
+	history     []string      // one line per significant event, to compare runs
 }
 
 type simNode struct {
@@ -49,8 +48,8 @@ type simNode struct {
 	disk []simAppend // submitted, not durable, oldest first
 	down bool
 
-	incoming []replica.Snapshot // handed out, not installed
-	last     replica.Snapshot   // installed last: its state outlives a crash
+	incoming []replica.Snapshot // snapshots that are not installed yet
+	last     replica.Snapshot   // last installed snapshot; its state survives a crash
 	installs int
 }
 
@@ -74,12 +73,12 @@ func (w *simWaiter) Proposed(p *replica.Proposal, err error) {
 	if err == nil && w.wait == replica.WaitCommit {
 		w.s.acked[w.data] = true
 		if int(p.Index) > len(w.s.committed) || string(w.s.committed[p.Index-1].Data) != w.data {
-			w.s.t.Fatalf("answered %s at index %d, which is not what is committed there", w.data, p.Index)
+			w.s.t.Fatalf("answered %s at index %d, but a different entry is committed at that index", w.data, p.Index)
 		}
 	}
 }
 
-// simRead expects to see at least what was committed when it began.
+// simRead must see at least the entries that were committed when it started.
 type simRead struct {
 	s       *sim
 	floor   int
@@ -90,12 +89,13 @@ func (r *simRead) ReadReady(index ids.LogIndex, err error) {
 	r.answers++
 	r.s.note("read %d %v", index, err)
 	if err == nil && int(index) < r.floor {
-		r.s.t.Fatalf("stale read: index %d, but %d was applied somewhere before it began", index, r.floor)
+		r.s.t.Fatalf("stale read: index %d, but %d was applied on some node before the read started", index, r.floor)
 	}
 }
 
 func newSim(t testing.TB, seed uint64, nodes int, promise ...time.Duration) *sim {
-	s := &sim{t: t, votePromise: append(promise, 0)[0], rng: rand.New(rand.NewPCG(seed, 1)), net: transport.NewNetwork(seed), acked: map[string]bool{}}
+	s := &sim{t: t, votePromise: append(promise, 0)[0], rng: rand.New(rand.NewPCG(seed, 1)),
+		net: transport.NewNetwork(seed), acked: map[string]bool{}}
 	for i := range nodes {
 		n := &simNode{s: s, id: ids.NodeID(i + 1), log: replica.NewMemoryLog(), sm: replicatest.NewMachine()}
 		n.sm.Seen = s.seen
@@ -111,7 +111,7 @@ func (s *sim) note(format string, args ...any) {
 	s.history = append(s.history, fmt.Sprintf(format, args...))
 }
 
-// seen checks that all nodes apply the same.
+// seen checks that all nodes apply the same entries.
 func (s *sim) seen(e replica.Entry) {
 	if int(e.Index) == len(s.committed)+1 {
 		s.committed = append(s.committed, e)
@@ -129,7 +129,7 @@ func (n *simNode) take() (replica.Snapshot, error) {
 	return replica.Snapshot{Index: at, Term: term, State: n.sm.State()}, err
 }
 
-// compact cuts the log at what is applied.
+// compact truncates the log up to the applied index.
 func (n *simNode) compact() {
 	at := n.sm.Applied()
 	if at < n.log.First() {
@@ -139,16 +139,17 @@ func (n *simNode) compact() {
 	if err != nil {
 		n.s.t.Fatal(err)
 	}
-	n.disk = append(n.disk, simAppend{records: []wal.Record{{Kind: wal.KindTruncateBefore, Index: uint64(at) + 1, Term: uint64(term)}}})
+	n.disk = append(n.disk,
+		simAppend{records: []wal.Record{{Kind: wal.KindTruncateBefore, Index: uint64(at) + 1, Term: uint64(term)}}})
 	n.log.Cut(at + 1)
 	n.s.note("compact %d to %d", n.id, at)
 }
 
-// realign does what an owner does that finds a snapshot's state beside an older
-// log.
+// realign resets the log if it is older than the installed snapshot, as an owner does at startup.
 func (n *simNode) realign() {
 	if n.sm.Applied() > n.log.Last() {
-		n.log.Save([]wal.Record{{Kind: wal.KindTruncateBefore, Index: uint64(n.last.Index) + 1, Term: uint64(n.last.Term)}})
+		n.log.Save([]wal.Record{{Kind: wal.KindTruncateBefore, Index: uint64(n.last.Index) + 1,
+			Term: uint64(n.last.Term)}})
 		n.log = n.log.Reopen()
 	}
 }
@@ -174,8 +175,7 @@ func (n *simNode) start() {
 	n.rep, n.down = rep, false
 }
 
-// crash loses what is not durable; the state machine keeps a checkpoint, or
-// starts from nothing.
+// crash discards the unsynced appends. The state machine restarts either from a checkpoint or empty.
 func (n *simNode) crash() {
 	n.s.note("crash %d", n.id)
 	n.wire.Close()
@@ -263,7 +263,7 @@ func (n *simNode) propose(count int) {
 	n.process()
 }
 
-// step does one random thing.
+// step performs one random action.
 func (s *sim) step() {
 	n := s.nodes[s.rng.IntN(len(s.nodes))]
 	if n.down {
@@ -304,7 +304,7 @@ func (s *sim) step() {
 	}
 }
 
-// settle heals everything and lets the cluster come to rest.
+// settle heals all faults and lets the cluster converge.
 func (s *sim) settle(rounds int) {
 	s.net.SetLinks(transport.Link{})
 	for range rounds {
@@ -336,7 +336,7 @@ func (s *sim) leader() *simNode {
 	return nil
 }
 
-// check is what must hold at rest.
+// check verifies the invariants of a converged cluster.
 func (s *sim) check() {
 	final := map[string]int{}
 	for _, e := range s.committed {
@@ -346,7 +346,7 @@ func (s *sim) check() {
 	}
 	for data := range s.acked {
 		if final[data] != 1 {
-			s.t.Errorf("%s was acknowledged and is %d times in the log", data, final[data])
+			s.t.Errorf("%s was acknowledged and appears %d times in the log", data, final[data])
 		}
 	}
 	for _, w := range s.open {
@@ -364,7 +364,7 @@ func (s *sim) check() {
 			s.t.Errorf("node %d applied %d of %d", n.id, got, len(s.committed))
 		}
 		if n.rep.Pending() != 0 {
-			s.t.Errorf("node %d: %d pending at rest", n.id, n.rep.Pending())
+			s.t.Errorf("node %d: %d requests pending after the cluster converged", n.id, n.rep.Pending())
 		}
 	}
 }
@@ -380,7 +380,7 @@ func (s *sim) hash() uint64 {
 func simulate(t *testing.T, seed uint64, nodes, steps int) *sim {
 	cryptotest.SetGlobalRandom(t, seed) // raft's election jitter
 	s := newSim(t, seed, nodes)
-	for range 2 { // the second time out of a rest, in which groups have gone quiet
+	for range 2 { // the second pass starts with quiet groups
 		s.net.SetLinks(transport.Link{
 			DelayMin: time.Millisecond, DelayMax: 4 * time.Millisecond, Loss: 0.02, Duplicate: 0.02, Reorder: 0.1,
 		})
@@ -418,9 +418,11 @@ func TestSimulation(t *testing.T) {
 		}
 	}
 	if acked == 0 || failed == 0 || installs == 0 || quiet == 0 {
-		t.Fatalf("%d acknowledged, %d failed, %d snapshots, %d quiet ticks: the simulation shows nothing", acked, failed, installs, quiet)
+		t.Fatalf("%d acknowledged, %d failed, %d snapshots, %d quiet ticks: the simulation covers too little", acked,
+			failed, installs, quiet)
 	}
-	t.Logf("%d proposals acknowledged, %d failed, %d snapshots installed, %d quiet ticks", acked, failed, installs, quiet)
+	t.Logf("%d proposals acknowledged, %d failed, %d snapshots installed, %d quiet ticks", acked, failed, installs,
+		quiet)
 }
 
 func TestSimulationReplays(t *testing.T) {

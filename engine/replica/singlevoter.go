@@ -8,41 +8,39 @@ import (
 	"dyno/engine/ids"
 )
 
-// singleVoter is the path of a group with one member. Its leader decides alone: an entry has
-// its place when it is proposed and is committed when it is durable, so Raft is asked nothing
-// between two elections.
+// singleVoter is the fast path for a group with one member. The leader needs no quorum: an entry gets its index when it
+// is proposed and is committed when it is durable. So Raft is not involved between elections.
 //
-//	stamped -> index, term, record     (the log has it in this order)
-//	Stored  -> committed up to there -> applied by the next Process
+//	stamped -> gets an index and term, and is added to Output.Records in log order
+//	Stored  -> committed up to that index -> applied by the next Process
 //
-// Raft's node is not used meanwhile: it led when this path began and knows no later entry. It
-// is created again from the log, and campaigns, when this path ends.
+// The RawNode is unused while this path is active. It was the leader when the path was entered and knows no later
+// entries. When the path is left, the RawNode is recreated from the log and campaigns.
 //
-// Why: Raft allocates a Ready for an append and one for its commit, 4 to 5 of the
-// 6 objects that a produced batch cost a broker that is alone.
+// The path exists because Raft allocates one Ready for an append and one for its commit. These account for 4 to 5 of
+// the 6 objects that a single broker would otherwise allocate per produced batch.
 type singleVoter struct {
 	on    bool
-	never bool // a membership change was proposed: Raft must decide
+	never bool // a membership change was proposed, so the path stays disabled
 
-	last, durable ids.LogIndex     // newest entry placed, and durable
-	open          [][]raftpb.Entry // placed and not applied, a slice per append
+	last, durable ids.LogIndex     // last index assigned, and last index that is durable
+	open          [][]raftpb.Entry // entries appended but not applied, one slice per append
 	head          int              // open[:head] is applied
 }
 
-// enterSingleVoter begins this path as soon as Raft has nothing under way: the leader's log
-// is committed and applied to its end.
+// enterSingleVoter enables the fast path if Raft has no work in flight, that is, if the leader's whole log is committed
+// and applied.
 func (r *Replica) enterSingleVoter() {
-	if r.singleVoter.never || !r.alone() || !r.leading() || r.transferring ||
+	if r.singleVoter.never || !r.onlyMember() || !r.leading() || r.transferring ||
 		r.applied != r.store.log.Last() || r.reads.len() > 0 {
 		return
 	}
 	r.singleVoter.on, r.singleVoter.last, r.singleVoter.durable = true, r.applied, r.applied
 }
 
-// leaveSingleVoter starts Raft again on the current log. The replica is a follower
-// until it has won its own vote. What is placed and not yet durable lies in the
-// log before that vote, so it is durable before anything is committed again; its waiters get
-// ErrNotLeader, as after any lost leadership.
+// leaveSingleVoter restarts Raft on the current log. The replica is not the leader until its vote for itself is
+// durable. Entries that are appended but not yet durable precede that vote in the log, so they are durable before
+// anything else is committed. Their waiters get ErrNotLeader, as after any loss of leadership.
 func (r *Replica) leaveSingleVoter() {
 	r.singleVoter = singleVoter{never: true}
 	r.fail(r.restart())
@@ -50,13 +48,14 @@ func (r *Replica) leaveSingleVoter() {
 	r.observe()
 }
 
-// processSingleVoter is Process while this path is on.
+// processSingleVoter implements Process on the fast path.
 func (r *Replica) processSingleVoter(nowMS int64, out *Output) {
-	if r.applySingleVoter(); r.err != nil {
+	r.applySingleVoter()
+	if r.err != nil {
 		return
 	}
-	r.pump(nowMS, out)
-	r.showHeld()
+	r.proposeQueued(nowMS, out)
+	r.advanceVisibleIndex()
 	r.answerCopied()
 	if rd := &r.reads; len(rd.waiting) > 0 {
 		r.stats.Reads++
@@ -66,7 +65,7 @@ func (r *Replica) processSingleVoter(nowMS int64, out *Output) {
 	}
 }
 
-// proposeSingleVoter gives everything stamped its place in the log and adds it to out.
+// proposeSingleVoter assigns indexes to all stamped proposals and adds their records to out.
 func (r *Replica) proposeSingleVoter(out *Output) {
 	s := &r.singleVoter
 	for i := range r.props {
@@ -81,17 +80,17 @@ func (r *Replica) proposeSingleVoter(out *Output) {
 	out.Stored = append(out.Stored, Stored{last: s.last, term: r.role.Term})
 }
 
-// storedSingleVoter is Stored while this path is on.
+// storedSingleVoter implements Stored on the fast path.
 func (r *Replica) storedSingleVoter(s *Stored) {
 	if s.term != r.role.Term || s.last <= r.singleVoter.durable {
-		return // from before this path began
+		return // the append predates the fast path
 	}
 	r.singleVoter.durable, r.commit = s.last, s.last
 	r.newest.Commit = uint64(s.last)
 	r.durable.answerTo(s.last)
 }
 
-// applySingleVoter applies what has become durable.
+// applySingleVoter applies the entries that have become durable.
 func (r *Replica) applySingleVoter() {
 	s := &r.singleVoter
 	for s.head < len(s.open) && idxOf(&s.open[s.head][len(s.open[s.head])-1]) <= s.durable {

@@ -11,7 +11,7 @@ import (
 	"dyno/engine/replica/replicatest"
 )
 
-// quietLog and quietMachine keep nothing after their switch is set.
+// quietLog and quietMachine stop storing data once their flag is set, so that they do not allocate.
 type quietLog struct {
 	*replica.MemoryLog
 	on bool
@@ -42,8 +42,8 @@ func (m *quietMachine) Stamp(term ids.Term, nowMS int64, p *replica.Proposal) er
 	return m.Machine.Stamp(term, nowMS, p)
 }
 
-// TestSingleVoterAllocatesLittle: an append and its commit cost one member the slice
-// that the log keeps, and nothing of Raft's.
+// TestSingleVoterAllocatesLittle checks that on the fast path an append and its commit allocate only the slice that the
+// log retains.
 func TestSingleVoterAllocatesLittle(t *testing.T) {
 	log, sm := &quietLog{MemoryLog: replica.NewMemoryLog()}, &quietMachine{Machine: replicatest.NewMachine()}
 	rep, err := replica.New(replica.Config{Group: 1, ID: 1, Voters: []ids.ReplicaID{1}}, log, sm)
@@ -77,8 +77,8 @@ func TestSingleVoterAllocatesLittle(t *testing.T) {
 	}
 }
 
-// TestSingleVoterEndsWithAChangeOfMembers: appends under way when the second member is
-// asked for are not lost, and from then on Raft decides.
+// TestSingleVoterEndsWithAChangeOfMembers checks that appends in flight survive the addition of a second member, and
+// that Raft takes over from then on.
 func TestSingleVoterEndsWithAChangeOfMembers(t *testing.T) {
 	s := newSim(t, 3, 1)
 	first := s.nodes[0]
@@ -87,15 +87,17 @@ func TestSingleVoterEndsWithAChangeOfMembers(t *testing.T) {
 	first.propose(3)
 	s.settle(5)
 	first.propose(2) // in flight
-	change := raftpb.ConfChangeV2{Changes: []raftpb.ConfChangeSingle{{Type: raftpb.ConfChangeAddLearnerNode, NodeID: 2}}}
+	change := raftpb.ConfChangeV2{Changes: []raftpb.ConfChangeSingle{{Type: raftpb.ConfChangeAddLearnerNode,
+		NodeID: 2}}}
 	if err := first.rep.ChangeMembers(change); !errors.Is(err, replica.ErrNotLeader) {
-		t.Fatalf("a change while alone: %v", err)
+		t.Fatalf("membership change on the only member: %v", err)
 	}
 	n := &simNode{s: s, id: 2, log: replica.NewMemoryLog(), sm: replicatest.NewMachine()}
 	n.sm.Seen = s.seen
 	n.wire = s.net.Node(2)
 	n.wire.Start(n)
-	rep, err := replica.New(replica.Config{Group: 1, ID: 2, Voters: []ids.ReplicaID{1}, ElectionTicks: 10, HeartbeatTicks: 2}, n.log, n.sm)
+	rep, err := replica.New(replica.Config{Group: 1, ID: 2, Voters: []ids.ReplicaID{1}, ElectionTicks: 10,
+		HeartbeatTicks: 2}, n.log, n.sm)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,9 +6,10 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// TestStoredCommit: what is stored is never beyond the log, though a snapshot may bring a membership that is.
+// TestStoredCommit checks that the stored commit index never exceeds the log, even if a snapshot's membership index
+// does.
 func TestStoredCommit(t *testing.T) {
-	r := &Replica{newest: raftpb.HardState{Term: 1, Commit: 20}, shown: 5, store: &storage{confAt: 90}}
+	r := &Replica{newest: raftpb.HardState{Term: 1, Commit: 20}, visibleIndex: 5, store: &storage{confAt: 90}}
 	var out Output
 	r.Flush(&out)
 	if len(out.Records) != 1 || out.Records[0].Index != 20 {

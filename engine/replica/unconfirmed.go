@@ -6,13 +6,13 @@ import (
 	"dyno/engine/ids"
 )
 
-// Unconfirmed rejections: a replaced leader that does not know it yet lacks the entries of its
-// successor. It may reject a valid proposal for that reason, and the producer would give up
-// although nothing is wrong. So a rejection that depends on the content of the log waits, like
-// a linearizable read, until a majority has confirmed this leader. If the leadership ends
-// before that, the answer is ErrNotLeader.
+// A deposed leader that has not noticed it yet lacks its successor's entries. It may therefore reject a valid proposal,
+// and the producer would give up for no reason. So a rejection that depends on the contents of the log is delayed, like
+// a linearizable read, until a majority has confirmed this leader. If the leadership ends first, the proposal fails
+// with ErrNotLeader.
 
-// Unconfirmed makes err such a rejection, for StateMachine.Stamp to return.
+// Unconfirmed wraps an error for StateMachine.Stamp to return. The proposal's waiter receives err only after a majority
+// has confirmed this leader.
 func Unconfirmed(err error) error { return unconfirmedError{err} }
 
 type unconfirmedError struct{ error }
@@ -45,7 +45,7 @@ func (d *unconfirmedRejection) ReadReady(_ ids.LogIndex, err error) {
 	d.p.Refuse(err)
 }
 
-// dropUnconfirmed ends the wait when the leadership ends: the proposals get ErrNotLeader.
+// dropUnconfirmed cancels the pending confirmations when the leadership ends. Their proposals fail with ErrNotLeader.
 func (r *Replica) dropUnconfirmed() {
 	for _, d := range r.unconfirmed {
 		r.CancelRead(d)

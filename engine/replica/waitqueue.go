@@ -5,7 +5,7 @@ import "dyno/engine/ids"
 // waitQueue is a queue of proposals. Its memory never shrinks.
 type waitQueue struct {
 	list []*Proposal
-	head int // list[:head] is taken out
+	head int // list[:head] has been popped
 }
 
 func (l *waitQueue) len() int { return len(l.list) - l.head }
@@ -14,8 +14,8 @@ func (l *waitQueue) front() *Proposal { return l.list[l.head] }
 
 func (l *waitQueue) push(p *Proposal) {
 	if l.head > 0 && len(l.list) == cap(l.list) {
-		// Move up rather than let append grow: amortised, because at least
-		// half of the list must leave before it is full again.
+		// Shift the elements to the front instead of growing the slice. The cost is amortised, because this happens
+		// only when at least half of the elements have been popped.
 		if n := l.len(); n <= len(l.list)/2 {
 			copy(l.list, l.list[l.head:])
 			clear(l.list[n:])
@@ -34,9 +34,9 @@ func (l *waitQueue) pop() *Proposal {
 	return p
 }
 
-// answerTo answers all with Index <= index. Waiters are in ascending order of index, and all
-// were proposed in one term: the queue is emptied when that leadership ends. So (index, term)
-// is unique although only the index is compared.
+// answerTo reports success to all waiters with Index <= index. The queue is in ascending index order, and all of its
+// proposals are from one term because it is emptied when the leadership ends. So comparing the index alone is enough to
+// identify an entry.
 func (l *waitQueue) answerTo(index ids.LogIndex) {
 	for l.len() > 0 && l.front().Index <= index {
 		p := l.pop()
@@ -52,8 +52,8 @@ func (l *waitQueue) failAll(err error) {
 	}
 }
 
-// Refuse answers p's waiter, if it has one, with err. It is for callers whose proposal never
-// reached a replica.
+// Refuse notifies p's waiter, if it has one, with err. It is exported for callers whose proposal never reached a
+// replica.
 func (p *Proposal) Refuse(err error) {
 	if p.Waiter != nil && p.Wait != WaitNone {
 		p.Waiter.Proposed(p, err)

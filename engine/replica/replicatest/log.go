@@ -12,18 +12,17 @@ import (
 	"dyno/wal"
 )
 
-// Disk is a log that can be made durable, cut and opened again: what a view
-// (replica.Log) is a view of.
+// Disk is the durable storage behind a replica.Log view. It can be written, truncated and reopened.
 type Disk interface {
-	// Open gives the view that a start finds. Views opened before are dead.
+	// Open returns the view that a restarted replica would find. It invalidates earlier views.
 	Open() replica.Log
-	// Save makes records durable; their entries were passed to the view before.
+	// Save makes records durable. Their entries have already been appended to the view.
 	Save(records []wal.Record)
-	// Cut makes first the oldest entry, durably and in the view.
+	// Cut removes the entries before first, both durably and from the view.
 	Cut(first ids.LogIndex)
 }
 
-// RunLog runs the contract of replica.Log against a fresh disk per test.
+// RunLog tests the contract of replica.Log. Each subtest uses a new Disk from fresh.
 func RunLog(t *testing.T, fresh func(t *testing.T) Disk) {
 	for name, test := range map[string]func(*logTest){
 		"empty":                       (*logTest).empty,
@@ -47,7 +46,7 @@ type logTest struct {
 	log  replica.Log
 }
 
-// add appends entries [lo, hi] of a term to the view, and to the disk if save.
+// add appends entries [lo, hi] with the given term to the view, and also to the disk if save is set.
 func (l *logTest) add(lo, hi ids.LogIndex, term ids.Term, save bool) {
 	var entries []raftpb.Entry
 	var records []wal.Record
@@ -58,11 +57,12 @@ func (l *logTest) add(lo, hi ids.LogIndex, term ids.Term, save bool) {
 	}
 	l.log.Append(entries)
 	if save {
-		l.disk.Save(append(records, wal.Record{Kind: wal.KindState, Term: uint64(term), Vote: 1, Index: uint64(lo - 1)}))
+		l.disk.Save(append(records,
+			wal.Record{Kind: wal.KindState, Term: uint64(term), Vote: 1, Index: uint64(lo - 1)}))
 	}
 }
 
-// expect reads everything in pieces of every size and compares.
+// expect reads the log in ranges of every size and checks that it starts at first and has the given terms.
 func (l *logTest) expect(first ids.LogIndex, terms ...ids.Term) {
 	l.t.Helper()
 	last := first + ids.LogIndex(len(terms)) - 1
@@ -77,10 +77,12 @@ func (l *logTest) expect(first ids.LogIndex, terms ...ids.Term) {
 			for at := lo; at < hi; {
 				got, err := l.log.Entries(at, hi, 1<<40)
 				if err != nil || len(got) == 0 || len(got) > int(hi-at) || cap(got) != len(got) {
-					l.t.Fatalf("entries [%d, %d): %d with room for %d, %v", at, hi, len(got), cap(got), err)
+					l.t.Fatalf("entries [%d, %d): got %d entries, capacity %d, error %v", at, hi, len(got), cap(got),
+						err)
 				}
 				for _, e := range got {
-					if want := fmt.Sprintf("%d/%d", at, terms[at-first]); string(e.Data) != want || e.Index != uint64(at) {
+					if want := fmt.Sprintf("%d/%d", at, terms[at-first]); string(e.Data) != want ||
+						e.Index != uint64(at) {
 						l.t.Fatalf("entry %d is %q at %d, want %q", at, e.Data, e.Index, want)
 					}
 					at++
@@ -93,7 +95,7 @@ func (l *logTest) expect(first ids.LogIndex, terms ...ids.Term) {
 	_, termBeyond := l.log.Term(last + 1)
 	if !errors.Is(beyond, replica.ErrUnavailable) || !errors.Is(termBeyond, replica.ErrUnavailable) ||
 		first <= last && !errors.Is(below, replica.ErrCompacted) {
-		l.t.Fatalf("outside the log: %v, %v, %v", below, beyond, termBeyond)
+		l.t.Fatalf("wrong errors for reads outside the log: %v, %v, %v", below, beyond, termBeyond)
 	}
 	if _, err := l.log.Term(first - 1); err != nil {
 		l.t.Fatalf("term of the entry before the first: %v", err)
@@ -155,7 +157,7 @@ func (l *logTest) keepsWhatWasRead() {
 	before := fmt.Sprint(got)
 	l.add(3, 8, 2, true)
 	if fmt.Sprint(got) != before {
-		l.t.Fatal("a slice handed out was written to")
+		l.t.Fatal("a slice returned by Entries was modified by a later Append")
 	}
 	_ = append(got, raftpb.Entry{Index: 99})
 	l.expect(1, 1, 1, 2, 2, 2, 2, 2, 2)

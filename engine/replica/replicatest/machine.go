@@ -1,6 +1,5 @@
-// Package replicatest holds what tests of replicas share: a state machine that
-// checks how it is called, a waiter that checks that it is answered once, and
-// the contract of replica.Log as a test.
+// Package replicatest provides helpers for replica tests: a state machine that checks how it is called, a waiter that
+// checks that it is notified only once, and a contract test for replica.Log.
 package replicatest
 
 import (
@@ -12,35 +11,35 @@ import (
 	"dyno/engine/replica"
 )
 
-// Machine is a state machine that keeps the data it applied. It panics when it
-// is not called as replica.StateMachine says. Safe for concurrent use.
+// Machine is a state machine that records the data it applies. It panics if its caller violates the contract of
+// replica.StateMachine. It is safe for concurrent use.
 type Machine struct {
-	// Refuse, if set, is asked first by Stamp; Broken, if set, fails Apply.
-	// Set them before the machine is used, or under Do.
+	// Refuse, if set, is called by Stamp and may reject the proposal. Broken, if set, is returned by Apply. Set both
+	// before the machine is used, or inside Do.
 	Refuse func(p *replica.Proposal) error
 	Broken error
 	// Seen, if set, is called for every entry applied.
 	Seen func(e replica.Entry)
 
-	mu      sync.Mutex // guards everything
+	mu      sync.Mutex // guards all fields
 	applied ids.LogIndex
 	data    []string
-	stamped []string // not yet applied, as leader
-	term    ids.Term // leading
+	stamped []string // stamped as leader but not yet applied
+	term    ids.Term // term passed to Lead; 0 when not leading
 	calls   []string
 }
 
-// NewMachine makes an empty machine.
+// NewMachine returns an empty machine.
 func NewMachine() *Machine { return &Machine{} }
 
-// Do runs f while no method runs.
+// Do runs f while holding the machine's lock.
 func (s *Machine) Do(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f()
 }
 
-// Data is what was applied, in order, without Raft's own entries.
+// Data returns the applied data in order, without Raft's internal entries.
 func (s *Machine) Data() (list []string) {
 	s.Do(func() { list = append(list, s.data...) })
 	return list
@@ -52,14 +51,13 @@ func (s *Machine) Calls() (list []string) {
 	return list
 }
 
-// Stamped counts what is stamped and not applied.
+// Stamped returns the number of proposals that are stamped but not applied.
 func (s *Machine) Stamped() (n int) {
 	s.Do(func() { n = len(s.stamped) })
 	return n
 }
 
-// Restart gives the machine a restart finds that had a checkpoint at its
-// applied index.
+// Restart returns a copy of the machine as if it had been restarted from a checkpoint at its applied index.
 func (s *Machine) Restart() *Machine {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -138,7 +136,7 @@ func (s *Machine) Apply(entries []replica.Entry) error {
 	return nil
 }
 
-// State gives the machine as bytes for Restore.
+// State returns the machine's state, encoded for Restore.
 func (s *Machine) State() []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -177,26 +175,26 @@ func (s *Machine) Applied() ids.LogIndex {
 	return s.applied
 }
 
-// Waiter is a replica.Waiter for one proposal. A second answer panics.
+// Waiter is a replica.Waiter for one proposal. It panics if it is notified twice.
 type Waiter struct {
-	done chan struct{} // closed by the answer
-	err  error         // valid after done
+	done chan struct{} // closed by Proposed
+	err  error         // valid once done is closed
 	p    *replica.Proposal
 }
 
-// NewWaiter makes one.
+// NewWaiter returns a waiter that has not been notified.
 func NewWaiter() *Waiter { return &Waiter{done: make(chan struct{})} }
 
 // Proposed implements replica.Waiter.
 func (w *Waiter) Proposed(p *replica.Proposal, err error) {
 	w.p, w.err = p, err
-	close(w.done) // panics on a second answer
+	close(w.done) // panics on a second call
 }
 
-// Done is closed by the answer.
+// Done returns a channel that is closed when the waiter is notified.
 func (w *Waiter) Done() <-chan struct{} { return w.done }
 
-// Answered says whether the answer is there.
+// Answered reports whether the waiter has been notified.
 func (w *Waiter) Answered() bool {
 	select {
 	case <-w.done:
@@ -206,13 +204,13 @@ func (w *Waiter) Answered() bool {
 	}
 }
 
-// Err waits for the answer.
+// Err waits for the outcome and returns its error.
 func (w *Waiter) Err() error {
 	<-w.done
 	return w.err
 }
 
-// Index waits for the answer and gives the entry's place; 0 if it got none.
+// Index waits for the outcome and returns the entry's index, or 0 if none was assigned.
 func (w *Waiter) Index() ids.LogIndex {
 	<-w.done
 	return w.p.Index

@@ -8,8 +8,8 @@ import (
 	"dyno/engine/replica"
 )
 
-// TestSitesAfterLeaderWithout: a leader obeys the sites that it was told of, also if the one before it did
-// not know them and had it show everything.
+// TestSitesAfterLeaderWithout checks that a leader enforces its site requirement even if the previous leader did not
+// know the requirement and made all entries visible.
 func TestSitesAfterLeaderWithout(t *testing.T) {
 	s := newSim(t, 22, 3)
 	s.settle(60)

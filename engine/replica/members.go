@@ -11,39 +11,39 @@ import (
 	"dyno/engine/ids"
 )
 
-// Members is the membership of a group. Outgoing is not empty while a joint
-// change is under way. Equal memberships encode to equal JSON.
+// Members is the membership of a group. Outgoing is non-empty while a joint change is in progress. Equal memberships
+// encode to equal JSON.
 type Members struct {
 	Voters       []ids.ReplicaID `json:"voters"`
 	Learners     []ids.ReplicaID `json:"learners,omitempty"`
 	Outgoing     []ids.ReplicaID `json:"outgoing,omitempty"`
 	LearnersNext []ids.ReplicaID `json:"learners_next,omitempty"`
 	AutoLeave    bool            `json:"auto_leave,omitempty"`
-	// At is the entry that made it so, 0 for the members the group began with.
+	// At is the index of the entry that produced this membership, or 0 for the group's initial membership.
 	At ids.LogIndex `json:"at,omitempty"`
 }
 
-// Members is the membership as of the applied index.
+// Members returns the membership as of the applied index.
 func (r *Replica) Members() Members { return membersOf(&r.conf, r.store.confAt) }
 
-// MembersAt is Members().At.
+// MembersAt returns Members().At.
 func (r *Replica) MembersAt() ids.LogIndex { return r.store.confAt }
 
 func membersOf(c *raftpb.ConfState, at ids.LogIndex) Members {
 	return Members{
-		Voters: typed(c.Voters), Learners: typed(c.Learners), Outgoing: typed(c.VotersOutgoing),
-		LearnersNext: typed(c.LearnersNext), AutoLeave: c.AutoLeave, At: at,
+		Voters: toReplicaIDs(c.Voters), Learners: toReplicaIDs(c.Learners), Outgoing: toReplicaIDs(c.VotersOutgoing),
+		LearnersNext: toReplicaIDs(c.LearnersNext), AutoLeave: c.AutoLeave, At: at,
 	}
 }
 
 func (m *Members) conf() raftpb.ConfState {
 	return raftpb.ConfState{
-		Voters: raw(m.Voters), Learners: raw(m.Learners), VotersOutgoing: raw(m.Outgoing),
-		LearnersNext: raw(m.LearnersNext), AutoLeave: m.AutoLeave,
+		Voters: toRaftIDs(m.Voters), Learners: toRaftIDs(m.Learners), VotersOutgoing: toRaftIDs(m.Outgoing),
+		LearnersNext: toRaftIDs(m.LearnersNext), AutoLeave: m.AutoLeave,
 	}
 }
 
-func typed(list []uint64) []ids.ReplicaID {
+func toReplicaIDs(list []uint64) []ids.ReplicaID {
 	if len(list) == 0 {
 		return nil
 	}
@@ -54,33 +54,33 @@ func typed(list []uint64) []ids.ReplicaID {
 	return out
 }
 
-// Pack puts a membership before a state machine's state, if it is not the one that
-// the group began with, so that both are kept together:
+// Pack prepends the membership to a state machine's state, so that both are stored together. The group's initial
+// membership is encoded with length 0.
 //
-//	length of the membership (4, little-endian), membership (JSON), state
+//	length of the membership (4 bytes, little-endian), membership (JSON), state
 //
-// The membership may be of a later entry than the state: both were true once
-// everything up to there was committed.
+// The membership may come from a later entry than the state. Both are valid because all entries up to the later index
+// are committed.
 func (m *Members) Pack(state []byte) []byte {
 	var conf []byte
 	if m.At != 0 {
 		var err error
 		if conf, err = json.Marshal(m); err != nil {
-			panic(fmt.Sprintf("BUG: membership %+v: %v", m, err))
+			panic(fmt.Sprintf("BUG: encode membership %+v: %v", m, err))
 		}
 	}
 	out := binary.LittleEndian.AppendUint32(make([]byte, 0, 4+len(conf)+len(state)), uint32(len(conf)))
 	return append(append(out, conf...), state...)
 }
 
-// UnpackMembers takes apart what Pack put together: nil and nothing of nothing, nil
-// for the membership that the group began with. The state is part of b.
+// UnpackMembers decodes the output of Pack into the membership and the state. The membership is nil if it is the
+// group's initial membership. Both results are nil if b is empty. The state aliases b.
 func UnpackMembers(b []byte) (*Members, []byte, error) {
 	if len(b) == 0 {
 		return nil, nil, nil
 	}
 	if len(b) < 4 || uint64(binary.LittleEndian.Uint32(b)) > uint64(len(b)-4) {
-		return nil, nil, fmt.Errorf("membership and state in %d bytes", len(b))
+		return nil, nil, fmt.Errorf("decode membership: input of %d bytes is truncated", len(b))
 	}
 	n := binary.LittleEndian.Uint32(b)
 	conf, state := b[4:4+n], b[4+n:]
@@ -89,15 +89,15 @@ func UnpackMembers(b []byte) (*Members, []byte, error) {
 	}
 	m := new(Members)
 	if err := json.Unmarshal(conf, m); err != nil {
-		return nil, nil, fmt.Errorf("membership: %w", err)
+		return nil, nil, fmt.Errorf("decode membership: %w", err)
 	}
 	return m, state, nil
 }
 
-// ChangeMembers proposes a membership change; it holds once Members shows it. Only a leader
-// takes it, and one at a time: Raft turns a second one into an empty entry. The only member of
-// a group must first win an election again and fails with ErrNotLeader until then: ask again.
-// Raft thesis section 4.3 (joint consensus).
+// ChangeMembers proposes a membership change. The change has taken effect once Members returns it. Only the leader
+// accepts changes, one at a time: Raft turns a second change into an empty entry. The only member of a group must first
+// win a new election and returns ErrNotLeader until then, so the caller must retry. See section 4.3 of the Raft thesis
+// (joint consensus).
 func (r *Replica) ChangeMembers(cc raftpb.ConfChangeV2) error {
 	if r.err != nil {
 		return r.err
@@ -131,15 +131,16 @@ func (r *Replica) applyConf(e *raftpb.Entry) error {
 		cc = one.AsV2()
 	}
 	if err != nil {
-		return fmt.Errorf("%w: group %d: membership change at index %d: %w", ErrDamaged, r.cfg.Group, e.Index, err)
+		return fmt.Errorf("%w: group %d: decode membership change at index %d: %w", ErrDamaged, r.cfg.Group, e.Index,
+			err)
 	}
 	if idxOf(e) <= r.store.confAt {
-		return nil // part of the membership already, see snapshot.go
+		return nil // the membership already includes this change; see snapshotsend.go
 	}
-	if r.outdated(&cc) {
+	if r.dropOutdatedChanges(&cc) {
 		return nil
 	}
-	if forced().has(mutLearnerVotes) {
+	if activeMutant().has(mutLearnerVotes) {
 		for i := range cc.Changes {
 			if cc.Changes[i].Type == raftpb.ConfChangeAddLearnerNode {
 				cc.Changes[i].Type = raftpb.ConfChangeAddNode

@@ -8,7 +8,8 @@ import (
 
 // TestPackMembers: a packed membership and state unpack unchanged; a truncated one is refused.
 func TestPackMembers(t *testing.T) {
-	for _, m := range []Members{{}, {Voters: []ids.ReplicaID{1, 7}, Learners: []ids.ReplicaID{9}, AutoLeave: true, At: 12}} {
+	for _, m := range []Members{{},
+		{Voters: []ids.ReplicaID{1, 7}, Learners: []ids.ReplicaID{9}, AutoLeave: true, At: 12}} {
 		b := m.Pack([]byte("state"))
 		got, state, err := UnpackMembers(b)
 		if err != nil || string(state) != "state" || (got == nil) != (m.At == 0) || got != nil && got.At != m.At {
@@ -16,12 +17,12 @@ func TestPackMembers(t *testing.T) {
 		}
 		for n := 1; n < 4; n++ {
 			if _, _, err := UnpackMembers(b[:n]); err == nil {
-				t.Errorf("%d bytes were taken", n)
+				t.Errorf("a truncated input of %d bytes was accepted", n)
 			}
 		}
 		if m.At != 0 {
 			if _, _, err := UnpackMembers(b[:8]); err == nil {
-				t.Error("half a membership was taken")
+				t.Error("a truncated membership was accepted")
 			}
 		}
 	}

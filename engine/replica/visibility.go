@@ -1,0 +1,137 @@
+package replica
+
+import (
+	"math"
+	"slices"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+
+	"dyno/engine/ids"
+)
+
+// A topic may require that a record reaches several sites before it is readable or acknowledged (min.insync.sites).
+// Raft is unaware of this: it elects and commits as usual, and members apply all committed entries. Only the visible
+// index, the last entry that the state machine exposes to readers, is held back:
+//
+//   - The leader advances it to the newest committed entry that voters on enough sites have stored. It sends the index
+//     to followers in RejectHint, a field that Raft does not use in a leader's messages.
+//   - A follower uses the visible index that the leader sends.
+//   - A restarted member recovers it from the hard state. The stored commit index is never higher than the visible
+//     index, unless a membership change requires that.
+//
+// So if N sites are required, a record that has been read survives the loss of N-1 sites. There is one exception: a
+// member that stores a membership change and then restarts exposes all entries that were committed before the change.
+
+// Sites maps the members of a group to their sites, and sets how many sites must store an entry before it becomes
+// visible. The zero value imposes no requirement.
+type Sites struct {
+	Min int // required number of sites; a commit alone guarantees 1
+	Of  map[ids.ReplicaID]string
+}
+
+// count returns the number of distinct sites that have members.
+func (s *Sites) count() int {
+	named := map[string]bool{}
+	for _, site := range s.Of {
+		named[site] = true
+	}
+	return len(named)
+}
+
+// VisibilityLimiter is a state machine that can hide applied entries from its readers.
+type VisibilityLimiter interface {
+	// Show lets readers see the entries up to and including upTo. It runs on the worker goroutine. upTo never
+	// decreases, except from ShowAll.
+	Show(upTo ids.LogIndex)
+}
+
+// Shower is an alias of VisibilityLimiter.
+//
+// Deprecated: Use VisibilityLimiter.
+type Shower = VisibilityLimiter
+
+// ShowAll is the visible index of a group without a site requirement: all applied entries are visible.
+const ShowAll = ids.LogIndex(math.MaxUint64)
+
+// SetSites changes the site requirement. It takes effect with the next Process.
+func (r *Replica) SetSites(s Sites) {
+	s.Min = min(s.Min, s.count()) // never wait for more sites than the group has
+	r.sites = s
+	if s.Min > 1 && r.visibleIndex == ShowAll {
+		r.setVisibleIndex(r.applied) // entries that were visible stay visible
+	}
+}
+
+func (r *Replica) setVisibleIndex(upTo ids.LogIndex) {
+	if upTo == r.visibleIndex {
+		return
+	}
+	r.visibleIndex = upTo
+	if s, ok := r.sm.(VisibilityLimiter); ok {
+		s.Show(upTo)
+	}
+}
+
+// advanceVisibleIndex updates the visible index if this replica is the leader.
+func (r *Replica) advanceVisibleIndex() {
+	switch {
+	case r.role.State != Leader:
+	case r.sites.Min <= 1 || activeMutant().has(mutOneSite):
+		r.setVisibleIndex(ShowAll)
+	default:
+		if r.visibleIndex == ShowAll { // set by a previous leader that did not know the topic's requirement
+			r.setVisibleIndex(r.applied)
+		}
+		if r.visibleIndex < r.commit {
+			r.setVisibleIndex(max(r.visibleIndex, min(r.siteReplicatedIndex(), r.commit)))
+		}
+	}
+}
+
+// siteReplicatedIndex returns the index of the newest entry that voters on enough sites have stored durably.
+func (r *Replica) siteReplicatedIndex() ids.LogIndex {
+	if r.singleVoter.on {
+		return 0 // there is one site, but more are required
+	}
+	best := map[string]ids.LogIndex{}
+	r.node.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
+		if site, ok := r.sites.Of[ids.ReplicaID(id)]; ok && slices.Contains(r.conf.Voters, id) { // skip outgoing voters
+			best[site] = max(best[site], ids.LogIndex(pr.Match))
+		}
+	})
+	if len(best) < r.sites.Min {
+		return 0
+	}
+	held := make([]ids.LogIndex, 0, len(best))
+	for _, index := range best {
+		held = append(held, index)
+	}
+	slices.Sort(held)
+	return held[len(held)-r.sites.Min]
+}
+
+// attachVisibleIndex adds the visible index to m if m is a message from a leader to a follower.
+func (r *Replica) attachVisibleIndex(m *raftpb.Message) {
+	if r.visibleIndex != ShowAll && fromLeader(m) {
+		m.RejectHint = uint64(r.visibleIndex) + 1
+	}
+}
+
+// adoptVisibleIndex adopts the visible index in m if m is from a leader whose term is not stale.
+func (r *Replica) adoptVisibleIndex(m *raftpb.Message) {
+	switch {
+	case !fromLeader(m) || ids.Term(m.Term) < r.role.Term:
+	case m.RejectHint == 0:
+		r.setVisibleIndex(ShowAll)
+	case r.visibleIndex == ShowAll:
+		r.setVisibleIndex(max(r.applied, ids.LogIndex(m.RejectHint-1)))
+	default:
+		r.setVisibleIndex(max(r.visibleIndex, ids.LogIndex(m.RejectHint-1)))
+	}
+}
+
+func fromLeader(m *raftpb.Message) bool {
+	return m.Type == raftpb.MsgApp || m.Type == raftpb.MsgHeartbeat || m.Type == raftpb.MsgSnap
+}
