@@ -5,16 +5,15 @@ import (
 	"dyno/wal"
 )
 
-// batch is one append of one worker: the records of all groups that it processed in a drain,
-// and what waits for them to be durable. Batches are reused, so an append costs no allocation
-// of its own.
+// batch is one append by one worker. It holds the records of all groups processed in a drain, and the work that waits
+// for them to be durable. Batches are reused, so an append does not allocate.
 //
-// Owner: the worker, except between Submit and Done, when it is the log's.
+// The worker owns a batch, except between Submit and Done, when the log owns it.
 type batch struct {
 	append wal.Append
 	stored []storedFor
 	calls  []func()
-	err    error // of Done
+	err    error // error passed to Done
 }
 
 type storedFor struct {
@@ -22,7 +21,7 @@ type storedFor struct {
 	s     replica.Stored
 }
 
-// newBatch takes a batch from the free list.
+// newBatch returns a batch from the free list, or allocates one.
 func (w *worker) newBatch() *batch {
 	if n := len(w.free); n > 0 {
 		b := w.free[n-1]
@@ -38,10 +37,10 @@ func (w *worker) newBatch() *batch {
 	return b
 }
 
-// freeMax bounds the free list: more in flight than that is rare.
+// freeMax bounds the free list. More batches than this are rarely in flight.
 const freeMax = 64
 
-// clear empties a batch that was not submitted, or is done.
+// clear empties a batch that is not in flight.
 func (b *batch) clear() {
 	clear(b.append.Records)
 	clear(b.stored)

@@ -8,15 +8,14 @@ import (
 	"dyno/engine/replica/replicatest"
 )
 
-// TestProposalsGatherBehindAnAppend: while an append is under way, a few
-// proposals wait for its end and become one append; a write's worth does not
-// wait, and the first one after a pause never does.
+// TestProposalsGatherBehindAnAppend checks that a few proposals wait for the append in flight and then share one
+// append. Proposals that reach gatherBytes do not wait, and neither does the first proposal after a pause.
 func TestProposalsGatherBehindAnAppend(t *testing.T) {
 	log := NewMemoryLog()
 	m := single(t, log)
 	g := open(t, m, 1, replicatest.NewMachine())
 	want(t, propose(t, g, "warm", replica.WaitCommit), nil)
-	asleep := func() { // the worker has run what it was woken for, and holds
+	asleep := func() { // waits until the worker is idle with an append in flight
 		g.w.box.mu.Lock()
 		defer g.w.box.mu.Unlock()
 		for !g.w.box.appending {
@@ -27,7 +26,7 @@ func TestProposalsGatherBehindAnAppend(t *testing.T) {
 	log.Hold()
 	waiters := []*replicatest.Waiter{propose(t, g, "first", replica.WaitCommit)}
 	for log.Held() < 1 {
-	} // the worker may have held still for the append before
+	} // the appending flag may still be set for the previous append
 	asleep()
 	for range 20 {
 		waiters = append(waiters, propose(t, g, "small", replica.WaitCommit))
@@ -40,7 +39,7 @@ func TestProposalsGatherBehindAnAppend(t *testing.T) {
 	}
 	waiters = append(waiters, propose(t, g, strings.Repeat("x", gatherBytes), replica.WaitCommit))
 	for log.Held() < 2 {
-	} // a write's worth goes at once
+	} // gatherBytes of proposals are submitted immediately
 	before := m.Stats().Records
 	log.Release(-1)
 	for _, w := range waiters {
@@ -51,8 +50,8 @@ func TestProposalsGatherBehindAnAppend(t *testing.T) {
 	}
 }
 
-// TestGatheredProposalsAreNotForgotten: those that came after the worker took the
-// box and before it said that no append is under way any more.
+// TestGatheredProposalsAreNotForgotten covers proposals that arrive after the worker has taken the mailbox but before
+// it reports that no append is in flight.
 func TestGatheredProposalsAreNotForgotten(t *testing.T) {
 	b := mailbox{wake: make(chan struct{}, 1), max: 1 << 20}
 	b.setAppending(true)
@@ -64,6 +63,6 @@ func TestGatheredProposalsAreNotForgotten(t *testing.T) {
 	}
 	b.setAppending(false)
 	if len(b.wake) != 1 {
-		t.Error("the worker sleeps and proposals wait")
+		t.Error("the worker was not woken for the queued proposals")
 	}
 }

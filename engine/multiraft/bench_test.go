@@ -11,8 +11,8 @@ import (
 	"dyno/wal"
 )
 
-// instantLog makes everything durable at once and keeps nothing: what a
-// benchmark over it measures is consensus alone. Reads must hit the tail.
+// instantLog completes every append immediately and stores nothing, so a benchmark measures only consensus. All reads
+// must hit the tail cache.
 type instantLog struct{}
 
 func (instantLog) Submit(a *wal.Append) error { a.Done(nil); return nil }
@@ -24,7 +24,7 @@ func (instantLog) Info(uint64) (wal.Info, bool)        { return wal.Info{}, fals
 func (instantLog) Full() bool                          { return false }
 func (instantLog) Stalled() time.Duration              { return 0 }
 
-// counter is the cheapest state machine there is.
+// counter is a minimal state machine.
 type counter struct{ applied ids.LogIndex }
 
 func (c *counter) Stamp(ids.Term, int64, *replica.Proposal) error { return nil }
@@ -53,9 +53,8 @@ func (b *barrier) Proposed(_ *replica.Proposal, err error) {
 	}
 }
 
-// inline gives a manager whose one worker is not running: the benchmark does
-// its drains itself, so that a drain has exactly the size asked for and no
-// scheduler is in the way.
+// inline returns a manager whose only worker is not running. The benchmark calls drain itself, so each drain has
+// exactly the requested size and the scheduler does not interfere.
 func inline(tb testing.TB) (*worker, *Group) {
 	m, err := New(Config{Node: 1, Log: instantLog{}, Workers: 1, TailBytes: 1 << 20})
 	if err != nil {
@@ -67,7 +66,7 @@ func inline(tb testing.TB) (*worker, *Group) {
 	w := m.newWorker()
 	w.current = w.newBatch()
 	m.workers[0], m.closed = w, false
-	m.quiet.Store(false)
+	m.stopping.Store(false)
 	g, err := m.Open(spec(1), &counter{})
 	if err != nil {
 		tb.Fatal(err)
@@ -120,7 +119,8 @@ func BenchmarkProposeDrain(b *testing.B) {
 	}
 }
 
-// The whole way with goroutines, one proposal in flight: two wake-ups each.
+// BenchmarkProposeRoundTrip measures the full path with goroutines and one proposal in flight, which costs two
+// wake-ups.
 func BenchmarkProposeRoundTrip(b *testing.B) {
 	m := single(b, instantLog{}, func(c *Config) { c.TailBytes = 1 << 20 })
 	g := open(b, m, 1, &counter{})
@@ -137,14 +137,13 @@ func BenchmarkProposeRoundTrip(b *testing.B) {
 	}
 }
 
-// Raft's own seven allocations per drain are all there are: the Proposal itself
-// is its maker's.
+// A drain makes only Raft's own seven allocations. The caller allocates the Proposal itself.
 func TestAllocationsPerProposal(t *testing.T) {
 	for n, most := range map[int]float64{8: 1, 64: 0.25} {
 		w, g := inline(t)
 		bar := &barrier{done: make(chan struct{}, 1)}
 		list := drainOf(n)
-		for range 2000 { // until the tail evicts as it fills
+		for range 2000 { // warm up until the tail cache evicts as fast as it fills
 			proposeDrain(w, g, bar, list)
 		}
 		got := testing.AllocsPerRun(500, func() { proposeDrain(w, g, bar, list) }) / float64(n)

@@ -8,10 +8,9 @@ import (
 	"dyno/engine/replica"
 )
 
-// Call runs f on the group's worker, between two drains, and returns when f has run: for state
-// that only the worker may touch, such as a state machine's snapshot. f must not block. It
-// fails with ErrStopped after Close, and with ErrTimeout when ctx ends first; then f may still
-// run.
+// Call runs f on the group's worker and waits for it to return. Use it to access state that only the worker may touch,
+// such as a state machine's snapshot. f must not block. Call fails with ErrStopped after Close. It fails with
+// ErrTimeout if ctx ends first, in which case f may still run.
 func (g *Group) Call(ctx context.Context, f func()) error {
 	ran := make(chan struct{})
 	if !g.w.box.call(func() { f(); close(ran) }) {
@@ -25,21 +24,21 @@ func (g *Group) Call(ctx context.Context, f func()) error {
 	}
 }
 
-// Lead is what a leader knows of its group at one moment.
+// Lead is a leader's view of its group at one point in time.
 type Lead struct {
 	Term    ids.Term
 	Commit  ids.LogIndex
-	Members []replica.Progress // in no order
+	Members []replica.Progress // in no particular order
 }
 
-// Led calls f for each group that this node leads, on the group's worker, between two drains.
-// The members' slice is reused. f must not block and may run on several goroutines at once. Led
-// returns when all workers are done, and fails as Call does.
+// Led calls f for each group that this node leads, on the group's worker. Lead.Members is reused after f returns. f
+// must not block and may run on several goroutines concurrently. Led returns when all workers have finished, and fails
+// like Call.
 func (m *Manager) Led(ctx context.Context, f func(*Group, Lead)) error {
-	through := make(chan struct{}, len(m.workers))
+	finished := make(chan struct{}, len(m.workers))
 	asked := 0
 	for _, w := range m.workers {
-		look := func() {
+		visit := func() {
 			var scratch []replica.Progress
 			for _, g := range w.groups {
 				role := g.role.Load() // most groups of a node are led elsewhere
@@ -50,18 +49,19 @@ func (m *Manager) Led(ctx context.Context, f func(*Group, Lead)) error {
 					f(g, Lead{role.Term, ids.LogIndex(g.commit.Load()), scratch})
 				}
 			}
-			through <- struct{}{}
+			finished <- struct{}{}
 		}
-		if !w.box.call(look) {
+		if !w.box.call(visit) {
 			return replica.ErrStopped
 		}
 		asked++
 	}
 	for range asked {
 		select {
-		case <-through:
+		case <-finished:
 		case <-ctx.Done():
-			return fmt.Errorf("%w: polling the groups that node %d leads: %w", replica.ErrTimeout, m.cfg.Node, context.Cause(ctx))
+			return fmt.Errorf("%w: list the groups led by node %d: %w", replica.ErrTimeout, m.cfg.Node,
+				context.Cause(ctx))
 		}
 	}
 	return nil

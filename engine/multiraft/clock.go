@@ -10,38 +10,36 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// The time that several nodes agree on. Every heartbeat carries its sender's wall clock; a
-// receiver counts ticks from there, so that a jump of its own clock does not change its view of
-// the others.
+// This file estimates the cluster time from the wall clocks of all nodes. Every heartbeat carries its sender's wall
+// clock. The receiver extrapolates that value by counting ticks, so a jump of its own clock does not affect its
+// estimate of the other clocks.
 //
-// With n clocks in order, this node's among them, the middle ones are the clocks
-// (n-1)/2 and n/2, the same one where n is odd. While fewer clocks are wrong than
-// right, every clock between the middle ones is at or between right ones.
+// Sort the n known clocks, including this node's. The median range runs from clock (n-1)/2 to clock n/2, which are the
+// same clock if n is odd. As long as a majority of the clocks is correct, every time in the median range lies between
+// two correct clocks or equals one.
 //
-// Consensus does not use wall clocks: only ticks count there.
+// Consensus does not use wall clocks. It only counts ticks.
 
-// ClockSlack is how far this node's clock may be off the middle ones and still be
-// taken as it is: clocks are disciplined to far less, and what is known of the others is as old
-// as the last heartbeat.
+// ClockSlack is how far this node's clock may be outside the median range of all clocks and still be used unchanged.
+// Disciplined clocks are far more accurate, but the estimate of another node's clock is as old as its last heartbeat.
 const ClockSlack = 10 * time.Second
 
-// Clock is the time as Manager.Clock knows it, in milliseconds since 1970.
+// Clock is the cluster time returned by Manager.Clock. Times are in milliseconds since the Unix epoch.
 type Clock struct {
-	// Now is this node's wall clock, or the nearest of the middle ones where it is
-	// off them by more than ClockSlack.
+	// Now is this node's wall clock. If that clock is more than ClockSlack outside the median range of all clocks, Now
+	// is the nearest end of the range.
 	Now int64
-	// Past is a time that has certainly passed, as long as fewer clocks are wrong
-	// than right: the earlier of Now and the lower middle one.
+	// Past is a time that has certainly passed, provided that a majority of the clocks is correct. It is the earlier of
+	// Now and the lower end of the median range.
 	Past int64
-	// Off is how far this node's clock is ahead of the nearest of the middle ones.
+	// Off is how far this node's clock is ahead of the median range. It is negative if the clock is behind.
 	Off time.Duration
-	// Sure says that a majority of the nodes was heard recently: Past holds. A node
-	// that is alone has only its own clock, and is sure of it.
+	// Sure reports that recent clock values of a majority of the nodes are known, so Past is reliable. It is always
+	// true in a single-node cluster.
 	Sure bool
 }
 
-// Clock compares this node's clock with those of the others. It never blocks; any
-// goroutine may call.
+// Clock compares this node's clock with the clocks of the other nodes. It never blocks and is safe for concurrent use.
 func (m *Manager) Clock() Clock {
 	own := m.cfg.NowMS()
 	others := m.monitor.list()
@@ -64,19 +62,19 @@ func (m *Manager) Clock() Clock {
 	return c
 }
 
-// clockAt is what another node's clock showed at a tick.
+// clockAt is another node's wall clock, with the local tick at which it was received.
 type clockAt struct {
 	ms   int64
 	tick uint64
 }
 
-// heartbeat is what nodes send each other: a Raft heartbeat of no group, with the sender's
-// wall clock in milliseconds as its index.
+// heartbeat returns a node-level heartbeat: a Raft heartbeat for group 0 whose Index is the sender's wall clock in
+// milliseconds.
 func (a *nodeMonitor) heartbeat() []transport.Envelope {
 	return []transport.Envelope{{Message: raftpb.Message{Type: raftpb.MsgHeartbeat, Index: uint64(a.m.cfg.NowMS())}}}
 }
 
-// onHeartbeat takes the clock out of a heartbeat.
+// onHeartbeat records the sender's wall clock from a node-level heartbeat.
 func (a *nodeMonitor) onHeartbeat(from ids.NodeID, m *raftpb.Message) {
 	for _, n := range a.list() {
 		if n.id == from && m.Index != 0 {

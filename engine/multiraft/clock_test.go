@@ -7,8 +7,8 @@ import (
 	"dyno/engine/ids"
 )
 
-// TestClock compares a node's clock at 100 hours with those of others, in hours;
-// -1 stands for a node that was not heard.
+// TestClock compares a node's clock, set to 100 hours, with the clocks of other nodes, given in hours. The value -1
+// means a node without a recent heartbeat.
 func TestClock(t *testing.T) {
 	const hour = int64(time.Hour / time.Millisecond)
 	for _, c := range []struct {
@@ -18,12 +18,12 @@ func TestClock(t *testing.T) {
 	}{
 		{nil, 100, 100, true},
 		{[]int64{100, 100}, 100, 100, true},
-		{[]int64{3, 3}, 3, 3, true},         // this one is ahead
-		{[]int64{300, 300}, 300, 300, true}, // this one is behind
+		{[]int64{3, 3}, 3, 3, true},         // this node is ahead
+		{[]int64{300, 300}, 300, 300, true}, // this node is behind
 		{[]int64{100, 3}, 100, 100, true},
 		{[]int64{100, 300}, 100, 100, true},
 		{[]int64{100, -1}, 100, 100, true},
-		{[]int64{3, -1}, 100, 3, true}, // one of two: which, nobody knows
+		{[]int64{3, -1}, 100, 3, true}, // one of two clocks is wrong, but it is unknown which
 		{[]int64{300, -1}, 100, 100, true},
 		{[]int64{-1, -1}, 100, 100, false},
 		{[]int64{100}, 100, 100, true},
@@ -49,14 +49,16 @@ func TestClock(t *testing.T) {
 			m.monitor.nodes = append(m.monitor.nodes, n)
 		}
 		got := m.Clock()
-		if got.Now != c.now*hour || got.Past != c.past*hour || got.Sure != c.sure || got.Off != time.Duration(got.Off/time.Hour)*time.Hour {
+		if got.Now != c.now*hour || got.Past != c.past*hour || got.Sure != c.sure ||
+			got.Off != time.Duration(got.Off/time.Hour)*time.Hour {
 			t.Errorf("others at %v: now %v, past %v, sure %v, off %v; want %d, %d, %v", c.others,
-				float64(got.Now)/float64(hour), float64(got.Past)/float64(hour), got.Sure, got.Off, c.now, c.past, c.sure)
+				float64(got.Now)/float64(hour), float64(got.Past)/float64(hour), got.Sure, got.Off, c.now, c.past,
+				c.sure)
 		}
 	}
 }
 
-// A clock that is off by no more than ClockSlack is taken as it is.
+// A clock that is off by no more than ClockSlack is used unchanged.
 func TestClockSlack(t *testing.T) {
 	for _, off := range []time.Duration{-ClockSlack - 1e6, -ClockSlack, 0, ClockSlack, ClockSlack + 1e6} {
 		m := &Manager{cfg: Config{NowMS: func() int64 { return 1e12 + off.Milliseconds() }, Tick: TickDefault}}

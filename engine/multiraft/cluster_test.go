@@ -18,18 +18,18 @@ import (
 	"dyno/engine/transport"
 )
 
-// cluster is three nodes with the same groups, over an in-memory network and
-// logs in memory, inside a synctest bubble: time is fake and costs nothing.
+// cluster is three nodes with the same groups, an in-memory network and in-memory logs. It runs in a synctest bubble,
+// so time is simulated.
 type cluster struct {
 	t      *testing.T
 	quiet  int // QuietTicks
 	net    *transport.Network
 	groups int
 	nodes  [3]*node
-	change func(*Config) // of every start from now on; nil: nothing
+	change func(*Config) // if set, modifies the config of every later start
 
 	mu        sync.Mutex
-	committed [][]string // per group, what any node applied
+	committed [][]string // per group, the entries that any node has applied
 	acked     []map[string]bool
 }
 
@@ -37,7 +37,7 @@ type node struct {
 	id   ids.NodeID
 	log  *MemoryLog
 	wire transport.Transport
-	mu   sync.Mutex // guards m: clients read it while it restarts
+	mu   sync.Mutex // guards m, which clients read during restarts
 	m    *Manager
 	sms  []*replicatest.Machine
 }
@@ -59,7 +59,8 @@ func newCluster(t *testing.T, seed uint64, groups int, quietTicks ...int) *clust
 
 func (c *cluster) start(n *node) {
 	n.wire = c.net.Node(n.id)
-	cfg := Config{Node: n.id, Log: n.log, Transport: n.wire, Workers: 2, TailBytes: 4096, Replica: replica.Config{QuietTicks: c.quiet}}
+	cfg := Config{Node: n.id, Log: n.log, Transport: n.wire, Workers: 2, TailBytes: 4096,
+		Replica: replica.Config{QuietTicks: c.quiet}}
 	if c.change != nil {
 		c.change(&cfg)
 	}
@@ -106,8 +107,7 @@ func (c *cluster) seen(g int) func(e replica.Entry) {
 	}
 }
 
-// crash takes a node down without a clean stop, and starts it again: what its log
-// holds back is lost.
+// crash stops a node without a clean shutdown and restarts it. Its held appends are lost.
 func (c *cluster) crash(n *node) {
 	c.kill(n)
 	c.start(n)
@@ -143,7 +143,7 @@ func (c *cluster) close() {
 	c.net.Close()
 }
 
-// client proposes to a group until stop, wherever it finds a leader.
+// client proposes to the current leader of a group until stop.
 func (c *cluster) client(g, id int, stop <-chan struct{}) {
 	target := id % 3
 	for i := 0; ; i++ {
@@ -160,7 +160,7 @@ func (c *cluster) client(g, id int, stop <-chan struct{}) {
 			err = group.Propose(&replica.Proposal{Data: []byte(data), Wait: replica.WaitCommit, Waiter: w})
 		}
 		if err == nil {
-			err = w.Err() // every waiter is answered, or the test hangs
+			err = w.Err() // the test hangs if a waiter is never notified
 		}
 		if err == nil {
 			c.mu.Lock()
@@ -178,9 +178,10 @@ func (c *cluster) client(g, id int, stop <-chan struct{}) {
 	}
 }
 
-func pause(d time.Duration) { <-time.After(d) }
+// pause sleeps on the clock of the synctest bubble.
+func pause(d time.Duration) { time.Sleep(d) }
 
-// rest waits until all nodes have applied the same in all groups.
+// rest waits until all nodes have applied the same entries in all groups.
 func (c *cluster) rest() {
 	for {
 		same := true
@@ -209,7 +210,8 @@ func (c *cluster) check() (acked int) {
 		}
 		for d := range c.acked[g] {
 			if final[d] != len(c.nodes) {
-				c.t.Errorf("group %d: %s was acknowledged and is %d times on %d nodes", g, d, final[d], len(c.nodes))
+				c.t.Errorf("group %d: %s was acknowledged and appears %d times on %d nodes", g, d, final[d],
+					len(c.nodes))
 			}
 		}
 		acked += len(c.acked[g])
@@ -219,7 +221,7 @@ func (c *cluster) check() (acked int) {
 
 func TestClusterUnderFaults(t *testing.T) {
 	seeds := uint64(4)
-	if testing.Short() { // as under the race detector
+	if testing.Short() { // race detector runs use -short
 		seeds = 2
 	}
 	for seed := range seeds {
@@ -234,7 +236,8 @@ func clusterUnderFaults(t *testing.T, seed uint64) {
 	const groups = 12
 	c := newCluster(t, seed, groups, 10*int(seed%2)) // with and without quiet groups
 	rng := rand.New(rand.NewPCG(seed, 9))
-	lossy := transport.Link{DelayMin: time.Millisecond, DelayMax: 5 * time.Millisecond, Loss: 0.02, Duplicate: 0.01, Reorder: 0.05}
+	lossy := transport.Link{DelayMin: time.Millisecond, DelayMax: 5 * time.Millisecond, Loss: 0.02, Duplicate: 0.01,
+		Reorder: 0.05}
 	c.net.SetLinks(lossy)
 	stop := make(chan struct{})
 	var clients sync.WaitGroup
@@ -263,7 +266,8 @@ func clusterUnderFaults(t *testing.T, seed uint64) {
 		c.net.Heal(n.id)
 		n.log.Release(-1)
 	}
-	c.net.SetLinks(transport.Link{DelayMin: time.Millisecond, DelayMax: time.Millisecond}) // none at all would stop fake time
+	// Without any delay, simulated time would never advance.
+	c.net.SetLinks(transport.Link{DelayMin: time.Millisecond, DelayMax: time.Millisecond})
 	pause(3 * time.Second)
 	close(stop)
 	clients.Wait()
@@ -322,14 +326,15 @@ func TestReadIndexOnEveryNode(t *testing.T) {
 		c.net.Isolate(2)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if _, err := c.nodes[1].m.Group(1).ReadIndex(ctx); !errors.Is(err, replica.ErrTimeout) || !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := c.nodes[1].m.Group(1).ReadIndex(ctx); !errors.Is(err, replica.ErrTimeout) ||
+			!errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("read without a quorum: %v", err)
 		}
 		c.close()
 	})
 }
 
-// eventLog keeps what it hears.
+// eventLog records the events that it receives.
 type eventLog struct {
 	mu   sync.Mutex
 	list []events.Event

@@ -13,75 +13,72 @@ import (
 	"dyno/wal"
 )
 
-// Log is what the manager needs of the shared log; *wal.Log has these methods,
-// see there. Safe for concurrent use.
+// Log is the subset of *wal.Log that the manager uses; the methods are documented there. It must be safe for concurrent
+// use.
 type Log interface {
 	Submit(a *wal.Append) error
 	Read(stream, lo, hi uint64, maxBytes int64) ([]wal.Record, error)
 	Term(stream, index uint64) (uint64, error)
 	Info(stream uint64) (wal.Info, bool)
-	// Full says that no new segment can be made: only Raft's own records may
-	// still be appended, into the reserve.
+	// Full reports whether no new segment can be created. Only the log's reserve is then available for appends.
 	Full() bool
-	// Stalled is how long the log's write or sync under way has taken; 0 if none is.
+	// Stalled returns how long the current write or sync has been running, or 0 if there is none.
 	Stalled() time.Duration
 }
 
-// Cold holds the entries of one group that were moved out of the log, below its
-// first. Safe for concurrent use; it may read a disk, and then delays the worker while a peer
-// catches up from it.
+// Cold stores the older entries of one group, which were offloaded from the shared log. It must be safe for concurrent
+// use. Its methods may read from disk, which delays the worker if the worker is the caller.
 type Cold interface {
-	// First is the oldest entry held, 0 if there is none. The entries from it
-	// up to the first of the log are all there.
+	// First returns the index of the oldest stored entry, or 0 if there is none. Cold has every entry from that index
+	// up to the first entry in the shared log.
 	First() ids.LogIndex
-	// Term gives the term of an entry in [First-1, first of the log).
+	// Term returns the term of an entry in [First-1, first index in the shared log).
 	Term(i ids.LogIndex) (ids.Term, error)
-	// Entries gives KindEntry records of [lo, hi), at least one, at most
-	// maxBytes beyond the first. The slice passes to the caller.
+	// Entries returns a non-empty prefix of [lo, hi) as KindEntry records. Unless it is a single entry, the prefix has
+	// at most maxBytes bytes. The caller owns the returned slice.
 	Entries(lo, hi ids.LogIndex, maxBytes int64) ([]wal.Record, error)
 }
 
-// Config configures a Manager. Zero values mean the defaults named here.
+// Config configures a Manager. A zero value selects the default given in the field's comment.
 type Config struct {
 	Node ids.NodeID // required
 	Log  Log        // required; closed by the caller after the manager
-	// Transport reaches the other nodes; nil on a node that is alone. The
-	// manager starts it, the caller closes it, after the manager.
+	// Transport connects to the other nodes. It is nil in a single-node cluster. The manager starts it, and the caller
+	// closes it after closing the manager.
 	Transport transport.Transport
-	Listener  events.Listener // events.Discard
+	Listener  events.Listener // default events.Discard
 
-	// Workers is half of GOMAXPROCS, at least 1 and at most 16: each more is one more
-	// wake-up for a sync, and workers do not limit a broker.
+	// Workers is the number of worker goroutines. The default is half of GOMAXPROCS, at least 1 and at most 16. Each
+	// additional worker costs one more wake-up per sync, and workers are not a broker's bottleneck.
 	Workers int
-	Tick    time.Duration // 20 ms
-	// Poll, where set, is how often a worker polls its mailbox, instead of being woken: a
-	// configuration of an experiment, see poll.go.
+	Tick    time.Duration // default 20 ms
+	// Poll, if set, makes workers poll their mailboxes at this interval instead of being woken. It exists for an
+	// experiment; see poll.go.
 	Poll time.Duration
-	// Replica is the template for every group's replica: its limits and ticks.
+	// Replica is the template for the limits and tick counts of every group's replica.
 	Replica replica.Config
-	// TailBytes bounds the entries kept in memory for all groups: 64 MiB.
+	// TailBytes limits the entries cached in memory for all groups together. The default is 64 MiB.
 	TailBytes int64
-	// MailboxBytesMax bounds what waits for one worker, proposals and messages
-	// of peers each; beyond it proposals fail with ErrOverloaded and messages
-	// are dropped: 64 MiB.
+	// MailboxBytesMax limits the proposals and, separately, the peer messages queued for one worker. Beyond it,
+	// proposals fail with ErrOverloaded and messages are dropped. The default is 64 MiB.
 	MailboxBytesMax int64
-	// DrainBytesMax bounds what the drains of all workers together bring into the log
-	// at once, proposals and entries of peers each; one beyond it is taken for each
-	// worker. A drain first checks whether the log is full, so that much and what the
-	// log has queued must fit into its reserve. 0: no limit.
+	// DrainBytesMax limits the bytes that all workers together add to the log in one drain each. It applies separately
+	// to proposals and to entries from peers, and each worker may exceed its share by one proposal or message. A worker
+	// checks for a full log only at the start of a drain, so this amount plus the log's own queue must fit into the
+	// log's reserve. Zero means no limit.
 	DrainBytesMax int64
-	// EntryBytesMax bounds the data of one proposal, below what one record of
-	// the log may hold: 32 MiB.
+	// EntryBytesMax limits the data of one proposal. It must be below the log's maximum record size. The default is 32
+	// MiB.
 	EntryBytesMax int
-	// CatchUpBytesPerSecond limits what this node sends to replicas that catch up, see
-	// limiter.go; 0: no limit. A replica that lacks more than what is in memory gets its new
-	// entries that way, too: below what clients write it never catches up.
+	// CatchUpBytesPerSecond limits the rate at which this node sends data to replicas that are catching up (see
+	// limiter.go). Zero means no limit. The limit applies to all entries that are no longer in memory, so a replica
+	// never catches up if the limit is below the clients' write rate.
 	CatchUpBytesPerSecond int64
-	// Clock is a monotonic clock: the time since any moment. Called by any goroutine.
-	// Default: that of package time, which stands still while the machine sleeps.
+	// Clock is a monotonic clock with an arbitrary origin. It must be safe for concurrent use. The default is the
+	// monotonic clock of package time, which stops while the machine is suspended.
 	Clock func() time.Duration
-	// NowMS is the wall clock in milliseconds handed to StateMachine.Stamp, and sent to the
-	// other nodes: time.Now. Called by any goroutine.
+	// NowMS returns the wall-clock time in milliseconds. It is passed to StateMachine.Stamp and sent to the other
+	// nodes. It must be safe for concurrent use. The default is based on time.Now.
 	NowMS func() int64
 }
 
@@ -105,8 +102,8 @@ func (c *Config) setDefaults() {
 		c.EntryBytesMax = 32 << 20
 	}
 	if c.Clock == nil {
-		began := time.Now()
-		c.Clock = func() time.Duration { return time.Since(began) }
+		start := time.Now()
+		c.Clock = func() time.Duration { return time.Since(start) }
 	}
 	if c.NowMS == nil {
 		c.NowMS = func() int64 { return time.Now().UnixMilli() }
@@ -115,7 +112,7 @@ func (c *Config) setDefaults() {
 
 const workersMax = 16
 
-// TickDefault is the length of a tick, in which Raft's time is counted.
+// TickDefault is the default length of a tick, Raft's unit of time.
 const TickDefault = 20 * time.Millisecond
 
 func (c *Config) validate() error {
@@ -125,19 +122,21 @@ func (c *Config) validate() error {
 	case c.Log == nil:
 		return errors.New("a log is required")
 	case c.Workers < 1 || c.Workers > 1024:
-		return fmt.Errorf("workers %d outside [1, 1024]", c.Workers)
+		return fmt.Errorf("worker count %d is outside [1, 1024]", c.Workers)
 	case c.Tick < time.Millisecond:
 		return fmt.Errorf("tick %v is below a millisecond", c.Tick)
 	case c.Poll < 0:
 		return fmt.Errorf("poll interval %v is negative", c.Poll)
-	case c.TailBytes < 0 || c.MailboxBytesMax < 1 || c.DrainBytesMax < 0 || c.EntryBytesMax < 1 || c.CatchUpBytesPerSecond < 0:
-		return fmt.Errorf("limits of %d tail bytes, %d mailbox bytes, %d bytes a drain, %d entry bytes, %d bytes per second must be positive",
-			c.TailBytes, c.MailboxBytesMax, c.DrainBytesMax, c.EntryBytesMax, c.CatchUpBytesPerSecond)
+	case c.TailBytes < 0 || c.MailboxBytesMax < 1 || c.DrainBytesMax < 0 || c.EntryBytesMax < 1 ||
+		c.CatchUpBytesPerSecond < 0:
+		return fmt.Errorf("invalid limits: TailBytes (%d), DrainBytesMax (%d) and CatchUpBytesPerSecond (%d) "+
+			"must not be negative; MailboxBytesMax (%d) and EntryBytesMax (%d) must be positive",
+			c.TailBytes, c.DrainBytesMax, c.CatchUpBytesPerSecond, c.MailboxBytesMax, c.EntryBytesMax)
 	}
 	return nil
 }
 
-// Member is one replica of a group and the node it lives on.
+// Member is one replica of a group and the node that hosts it.
 type Member struct {
 	Replica ids.ReplicaID
 	Node    ids.NodeID
@@ -149,44 +148,44 @@ type Member struct {
 // applied index.
 type Spec struct {
 	Group   ids.GroupID
-	Replica ids.ReplicaID // the member that lives here
+	Replica ids.ReplicaID // id of this node's replica
 	Members []Member
-	// Conf, where set, is the membership that was kept with the state machine's
-	// state; Members are then only where to find members.
+	// Conf, if set, is the membership that was stored with the state machine's state. Members is then used only to map
+	// replicas to nodes.
 	Conf *replica.Members
-	// Since and Term are as replica.Config has them.
+	// Since is the first replica id assigned at the group's last renewal, and Term is a term that the group is known to
+	// have reached. See replica.Config.
 	Since ids.ReplicaID
 	Term  ids.Term
-	// VotePromise is replica.Config.VotePromise, measured by Config.Clock: the same on all
-	// nodes, at all times. 0: no leases.
+	// VotePromise is replica.Config.VotePromise, measured by Config.Clock. All nodes must always use the same value.
+	// Zero disables leases.
 	VotePromise time.Duration
 	Sites       replica.Sites // see Group.SetSites
-	Cold        Cold          // nil: the log holds everything there is
-	// Heads gives KindEntry records of [lo, hi) without the disk, as much of their Data as
-	// the state machine's Apply looks at, or nothing where it has none: what is replayed when
-	// the group opens. nil: Raft reads its log.
+	Cold        Cold          // nil if the shared log has all entries
+	// Heads supplies the entries that are replayed when the group is opened, without reading the disk. It returns
+	// KindEntry records for a prefix of [lo, hi), with Data truncated to the part that StateMachine.Apply reads. If it
+	// returns nothing, the entries are read from the log. If Heads is nil, Raft replays the log itself.
 	Heads func(lo, hi ids.LogIndex) []wal.Record
-	// Snapshots serve a peer that lacks entries which were deleted; nil: it stays behind.
+	// Snapshots is used for peers that need deleted entries. If it is nil, such peers never catch up.
 	Snapshots Snapshots
 }
 
-// Snapshots makes and keeps the snapshots of one group.
+// Snapshots creates and installs the snapshots of one group.
 type Snapshots interface {
-	// Take gives a snapshot of what is applied, see replica.Config.Take. Called
-	// on the worker; it must not block.
+	// Take returns a snapshot of the applied state; see replica.Config.Take. It is called on the worker and must not
+	// block.
 	Take() (replica.Snapshot, error)
-	// Install makes a snapshot durable that a peer sent: afterwards Cold ends at
-	// its index, and a start finds its state. It may block. The group does
-	// nothing else meanwhile. After replica.ErrDiskFull it is called again, after
-	// replica.ErrStopped nothing is left to do, any other error ends the group.
+	// Install makes a snapshot from a peer durable. Afterwards Cold ends at the snapshot's index, and a restart
+	// recovers the snapshot's state. Install may block; the group is paused meanwhile. The call is retried after
+	// replica.ErrDiskFull and abandoned after replica.ErrStopped. Any other error stops the group.
 	Install(s replica.Snapshot) error
 }
 
-// ErrExists means the group is open here as another replica.
+// ErrExists means the group is already open on this node with a different replica id.
 var ErrExists = errors.New("group is open as another replica")
 
-// ErrTooLarge means a proposal is above EntryBytesMax.
+// ErrTooLarge means a proposal exceeds EntryBytesMax.
 var ErrTooLarge = errors.New("entry too large")
 
-// ErrNoGroup means the group is not open here.
+// ErrNoGroup means the group is not open on this node.
 var ErrNoGroup = errors.New("no such group")

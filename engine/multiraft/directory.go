@@ -9,26 +9,23 @@ import (
 	"dyno/engine/ids"
 )
 
-// Directory finds what belongs to a partition, by topic id or topic name, as
-// every produce and fetch request does for every partition it names. Lookups
-// take no lock, write nothing shared and allocate nothing; writes are rare, take
-// a mutex and copy.
+// Directory maps a partition, identified by topic id or topic name, to a value. Every produce and fetch request looks
+// up each of its partitions. Lookups take no lock, write no shared memory and do not allocate. Writes are rare; they
+// take a mutex and copy the data.
 //
-// Both indexes lead to the same topic object, whose slice of partitions is
-// replaced as a whole. The proof for the indexes is at table; this one is
-// for the partitions and for a topic that goes away:
+// Both indexes point to the same topic object, whose slice of partitions is replaced as a whole. The comment on table
+// shows why the indexes are safe. The following covers the partition slice and the removal of a topic:
 //
 //	Remove of the last partition (under mu)   lookup
-//	1 parts = empty                           a  t = table.Load()
-//	2 table without the topic                 b  topic found in t
+//	1  parts = empty                          a  t = table.Load()
+//	2  table without the topic                b  topic found in t
 //	                                          c  topic.parts.Load()
 //
-// c sees a whole slice whatever its place among 1 and 2, because a slice is
-// never written to after its pointer was stored. A lookup that found the topic
-// in the old table (a before 2, c after 1) sees no partition and returns nil, as if it had come
-// later; with c before 1 it is as if it had come earlier. A topic object is never used again: a
-// topic that is created again under its old name has another id and another object, so a stale
-// a can not lead to a new partition.
+// Step c sees a complete slice however it interleaves with 1 and 2, because a slice is never modified after its pointer
+// is stored. If a precedes 2 and c follows 1, the lookup finds the topic but no partition, and returns nil as if it had
+// run after Remove. If c precedes 1, the result is as if the lookup had run before Remove. Topic objects are never
+// reused: a topic that is recreated under its old name has a new id and a new object. So a stale table from step a
+// cannot lead to a new partition.
 type Directory[T any] struct {
 	seed   maphash.Seed
 	byID   shards[topic[T]]
@@ -39,12 +36,12 @@ type Directory[T any] struct {
 
 type topic[T any] struct {
 	id    ids.TopicID
-	parts atomic.Pointer[[]*T] // by partition; nil where there is none here
+	parts atomic.Pointer[[]*T] // indexed by partition; nil for partitions not on this node
 	name  string
-	live  int // guarded by Directory.mu: entries of parts that are not nil
+	live  int // number of non-nil entries in parts; guarded by Directory.mu
 }
 
-// NewDirectory makes an empty directory.
+// NewDirectory returns an empty directory.
 func NewDirectory[T any]() *Directory[T] {
 	d := &Directory[T]{seed: maphash.MakeSeed()}
 	d.byID.init()
@@ -52,17 +49,17 @@ func NewDirectory[T any]() *Directory[T] {
 	return d
 }
 
-// ByID finds by topic id; nil if there is nothing.
+// ByID returns the value for partition p of the topic with the given id, or nil if there is none.
 func (d *Directory[T]) ByID(id ids.TopicID, p ids.Partition) *T {
 	return d.topicByID(id).part(p)
 }
 
-// ByName finds by topic name; nil if there is nothing.
+// ByName returns the value for partition p of the named topic, or nil if there is none.
 func (d *Directory[T]) ByName(name string, p ids.Partition) *T {
 	return d.topicByName(maphash.String(d.seed, name), name).part(p)
 }
 
-// ByNameBytes is ByName for a name that still lies in a request's buffer.
+// ByNameBytes is like ByName, but takes the name as bytes so that it need not be copied out of a request buffer.
 func (d *Directory[T]) ByNameBytes(name []byte, p ids.Partition) *T {
 	hash := maphash.Bytes(d.seed, name)
 	t := d.byName.of(hash).Load()
@@ -71,7 +68,7 @@ func (d *Directory[T]) ByNameBytes(name []byte, p ids.Partition) *T {
 		if s.v == nil {
 			return nil
 		}
-		if s.hash == hash && s.v.name == string(name) { // compares, does not convert
+		if s.hash == hash && s.v.name == string(name) { // the comparison does not allocate a string
 			return s.v.part(p)
 		}
 	}
@@ -103,20 +100,19 @@ func (t *topic[T]) part(p ids.Partition) *T {
 		return nil
 	}
 	parts := *t.parts.Load()
-	if uint64(p) >= uint64(len(parts)) { // a negative one is huge
+	if uint64(p) >= uint64(len(parts)) { // also rejects a negative p
 		return nil
 	}
 	return parts[p]
 }
 
-// hashID folds the two halves before it mixes: ids are random, but nothing
-// breaks if they are not.
+// hashID hashes both halves of id. Topic ids are random, but the hash does not rely on that.
 func hashID(id ids.TopicID) uint64 {
 	return mix(binary.LittleEndian.Uint64(id[:8]) ^ mix(binary.LittleEndian.Uint64(id[8:])))
 }
 
-// Put makes v what is found for a partition. name must be the topic's name,
-// the same each time, and no other topic may have it. p must not be negative.
+// Put sets the value for a partition. name must be the same in every call for a topic, and no other topic may have that
+// name. p must not be negative.
 func (d *Directory[T]) Put(id ids.TopicID, name string, p ids.Partition, v *T) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -137,7 +133,8 @@ func (d *Directory[T]) Put(id ids.TopicID, name string, p ids.Partition, v *T) {
 	t.parts.Store(&parts)
 }
 
-// Remove forgets a partition, and its topic with the last one. A missing partition is no error.
+// Remove deletes a partition, and deletes its topic if that was the last partition. It does nothing if the partition is
+// absent.
 func (d *Directory[T]) Remove(id ids.TopicID, p ids.Partition) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

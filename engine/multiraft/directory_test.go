@@ -49,9 +49,8 @@ func TestDirectoryAgainstMap(t *testing.T) {
 	})
 }
 
-// Readers run against a writer that makes and removes topics. Each value holds
-// its own key, so a reader that got another topic's value sees it. Partition 0
-// of topic 0 is never removed and must always be found.
+// Readers run concurrently with a writer that creates and removes topics. Each value contains its own key, so a reader
+// can detect a value from another topic. Partition 0 of topic 0 is never removed and must always be found.
 func TestDirectoryRace(t *testing.T) {
 	type value struct {
 		topic int

@@ -1,62 +1,56 @@
-// Package multiraft runs all Raft groups of one node: it owns every goroutine
-// of consensus, gives each replica its turn, and turns the output of all of
-// them into one append to the shared log and one batch per peer.
+// Package multiraft runs all Raft groups of one node. It owns all consensus goroutines, schedules the replicas on them,
+// and combines the replicas' output into one append to the shared log and one batch of messages per peer.
 //
-// It does not decide which groups exist (metadata does), what their entries
-// mean (StateMachine), how bytes reach a disk (package wal) or another node
-// (package transport).
+// It does not decide which groups exist (package metadata), what their entries mean (replica.StateMachine), or how
+// bytes reach a disk (package wal) or another node (package transport).
 //
-// The caller's duties: open the log, New, Open for each group the metadata
-// names, and at the end Close, then close the transport and the log. When
-// Failed is closed, the log is dead: end the process.
+// The caller opens the log, calls New, and calls Open for each group in the metadata. To shut down, it calls Close and
+// then closes the transport and the log. If the Failed channel is closed, the log has failed and the process must exit.
 //
 // # Goroutines
 //
-//   - W workers. A group belongs to worker (id mod W) for ever; its replica, its
-//     log view's writing side and its state machine are touched by that worker
-//     alone. A worker sleeps until its mailbox fills; it polls only for
-//     an experiment (Config.Poll).
-//   - One ticker, which sleeps without a timer while no group needs time and there
-//     are no other nodes. A sole voter that leads needs none, and none does an idle
-//     group that has gone quiet; other nodes are watched for all groups at once.
-//   - One for each snapshot that is being installed, at most one a group.
-//   - At most one for each worker that reads the disk for peers that catch up (readahead.go).
+//   - W workers. A group is permanently assigned to worker (id mod W). Only that worker accesses the group's replica
+//     and state machine, and writes to its log view. A worker sleeps until something arrives in its mailbox, and then
+//     processes the whole mailbox; this is called a drain. Workers poll only in an experiment (Config.Poll).
+//   - One ticker. It sleeps without a timer while no group needs ticks and there are no other nodes. Neither a
+//     single-member group with a leader nor a quiet group needs ticks. Other nodes are monitored for all groups at
+//     once.
+//   - One goroutine for each snapshot that is being installed, at most one per group.
+//   - At most one goroutine per worker that reads the disk for peers that are catching up (readahead.go).
 //
-// The log's flusher only posts a finished append to the worker's mailbox.
+// The log's flusher only posts a completed append to the worker's mailbox.
 //
-// No timer gathers proposals. What arrives while a worker or the disk is busy is the next
-// batch, so batches grow with the load and a lone record never waits. A timer gains only
-// where more clients write to one partition than it waits for (20261128.02-batching-part).
+// There is no batching timer. Proposals that arrive while a worker or the disk is busy form the next batch, so batches
+// grow with the load and a single record never waits. A timer helps only if one partition has more writers than the
+// timer's batch size (20261128.02-batching-part).
 //
 // # Invariants
 //
-//   - One append per worker and drain, however many groups it serves. Appends
-//     of one worker finish in the order of submission.
-//   - No answer that rests on an append leaves before the log reported it
-//     durable: proposals, votes and acknowledgements to peers alike.
-//   - Read gives applied entries only, so nothing it shows is ever replaced.
-//   - A failed append is the end: all groups stop, all waiters hear of it, and
-//     nothing is tried again.
+//   - A worker submits one append per drain, regardless of the number of groups. The appends of one worker complete in
+//     submission order.
+//   - A response that depends on an append is sent only after the log has reported that append durable. This applies to
+//     proposals, votes and acknowledgements to peers.
+//   - Read is used only for applied entries, so the entries that it returns are never replaced.
+//   - A failed append is fatal: all groups stop, all waiters get an error, and nothing is retried.
 //
 // # Membership
 //
-// A group begins with Spec.Members, which the reader of the metadata gives at every
-// Open; changes are entries of its log. Group.Members is what became of it. Once
-// the log is cut it must be kept with the state machine's state and given back as
-// Spec.Conf.
+// A group starts with Spec.Members, which the caller takes from the metadata on every Open. Membership changes are
+// entries in the group's log, and Group.Members returns the resulting membership. Once the log has been truncated, the
+// caller must store that membership with the state machine's state and pass it to Open as Spec.Conf.
 //
 // # Full disk
 //
-// When Log.Full says that no further segment can be made, Propose fails with
-// ErrDiskFull, what is queued fails with it, and entries of peers are dropped as
-// if the network had lost them, but for a few at first and the metadata's: without these
-// a node with a full disk could not start beside others, and no topic be deleted to make
-// room. All appends may use the log's reserve, so what Raft has already taken and its own
-// votes, first entries and deletions still find room, and reading goes on. An append that
-// finds even the reserve full is a failed log: so each drain looks at Full first and then
-// takes at most DrainBytesMax; what waits beyond that comes with the next ones. At the
-// moment the disk gets full, no more is on its way than that and the log's own queue.
+// When Log.Full reports that no further segment can be created, new and queued proposals fail with ErrDiskFull. Entries
+// from peers are dropped as if the network had lost them, except for the metadata group's entries and a small initial
+// allowance. Without these exceptions a node with a full disk could not start in a cluster, and no topic could be
+// deleted to free space.
 //
-// Read next: worker.go for a drain, group.go for what callers see, grouplog.go
-// for reading back, directory.go for the map on the produce path.
+// All appends may use the log's reserve. So there is still space for entries that Raft has already accepted, for votes,
+// for a new leader's first entry and for deletions, and reads keep working. If the reserve runs out, the log fails. To
+// prevent that, each drain checks Full first and then accepts at most DrainBytesMax, leaving the rest for later drains.
+// When the disk becomes full, at most that amount plus the log's own queue is in flight.
+//
+// Read next: worker.go for a drain, group.go for the API, grouplog.go for reading entries, directory.go for the lookup
+// on the produce path, and snapshotsend.go and snapshotinstall.go for snapshots.
 package multiraft

@@ -20,40 +20,39 @@ type Group struct {
 	w    *worker
 	spec Spec
 	log  *groupLog
-	id   atomic.Uint64 // of the replica: spec.Replica until Renew
+	id   atomic.Uint64 // replica id: spec.Replica until Renew changes it
 
-	// Owner: the worker.
+	// These fields are owned by the worker.
 	rep     *replica.Replica
-	waiting []*replica.Proposal // this drain's
+	waiting []*replica.Proposal // proposals from the current drain
 	touched bool
 	ticking bool
-	counted replica.Stats // what the worker's counters hold of this group
+	counted replica.Stats // replica stats already added to the worker's counters
 	windows []*window     // see readahead.go
 
-	// Written by the worker after each drain of the mailbox, read by any goroutine.
+	// These fields are written by the worker after each drain and may be read by any goroutine.
 	role            atomic.Pointer[replica.Role]
 	commit, applied atomic.Uint64
 	damage          atomic.Pointer[error]
 	conf            atomic.Pointer[replica.Members]
 
-	members          atomic.Pointer[[]Member] // the members' nodes; replaced by SetMembers
+	members          atomic.Pointer[[]Member] // maps members to nodes; replaced by SetMembers
 	learnedAddresses atomic.Pointer[[]Member] // see learnAddress
 
-	opened  chan struct{} // closed when Open has ended; then openErr is set
+	opened  chan struct{} // closed when Open has finished and openErr is valid
 	openErr error
 	removed bool // guarded by m.mu
 }
 
-// ID is the group's id.
+// ID returns the group's id.
 func (g *Group) ID() ids.GroupID { return g.spec.Group }
 
-// Replica is the id of the member that lives on this node.
+// Replica returns the id of this node's replica.
 func (g *Group) Replica() ids.ReplicaID { return ids.ReplicaID(g.id.Load()) }
 
-// Propose hands p to the group's worker and returns at once; p's waiter gets the outcome. An
-// error means p was refused here and its waiter is not called: ErrOverloaded (the worker's
-// mailbox is full), ErrDiskFull, ErrTooLarge or ErrStopped. Proposals of one goroutine keep
-// their order.
+// Propose queues p for the group's worker and returns immediately. The outcome goes to p's waiter. If Propose returns
+// an error, p was rejected and its waiter is not called. The error is ErrOverloaded (the worker's mailbox is full),
+// ErrDiskFull, ErrTooLarge or ErrStopped. Proposals from one goroutine keep their order.
 func (g *Group) Propose(p *replica.Proposal) error {
 	if err := g.admit(p); err != nil {
 		return err
@@ -63,20 +62,19 @@ func (g *Group) Propose(p *replica.Proposal) error {
 
 func (g *Group) admit(p *replica.Proposal) error {
 	switch {
-	case g.m.quiet.Load():
+	case g.m.stopping.Load():
 		return replica.ErrStopped
 	case len(p.Data) > g.m.cfg.EntryBytesMax:
-		return fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(p.Data), g.m.cfg.EntryBytesMax)
+		return fmt.Errorf("%w: %d bytes, the limit is %d", ErrTooLarge, len(p.Data), g.m.cfg.EntryBytesMax)
 	case !p.Reserve && g.m.full.Load() && g.m.cfg.Log.Full(): // a worker found the log full, and it still is
 		return replica.ErrDiskFull
 	}
 	return nil
 }
 
-// ProposeAll is Propose of a list that one drain takes as a whole, so that it is one
-// proposal to Raft as far as there is room. Refused proposals get the error as their outcome.
-// It is for few and large lists: they do not count towards what may wait in the mailbox. The
-// list may be used again after the call.
+// ProposeAll queues a list of proposals for a single drain, so that they become one Raft proposal as far as the limits
+// allow. If a proposal is rejected, its waiter gets the error. The proposals do not count towards the mailbox limit, so
+// ProposeAll is meant for infrequent, large lists. The caller may reuse the slice after the call.
 func (g *Group) ProposeAll(list []*replica.Proposal) {
 	taken := make([]*replica.Proposal, 0, len(list))
 	for _, p := range list {
@@ -95,12 +93,11 @@ func (g *Group) ProposeAll(list []*replica.Proposal) {
 	}
 }
 
-// Read gives entries of [lo, hi): at least one, at most maxBytes bytes of data
-// beyond the first, and possibly fewer than would fit; none where the log ends
-// at or before lo. What the state machine has applied never changes: ask for no
-// more than that (Status shows the applied index only after the drain, so use the state
-// machine's own). The entries are shared with the log. It may read the disk. Fails with
-// ErrCompacted below Bounds.
+// Read returns a prefix of the entries [lo, hi). It returns no entries if the log ends before lo, and otherwise at
+// least one. Unless it is a single entry, the prefix has at most maxBytes bytes of data, and it may be shorter than the
+// limit allows. Only applied entries never change, so the caller must not ask for more. Use the state machine's own
+// applied index for that, because Status is updated only after a drain. The entries' data is shared with the log. Read
+// may read from disk. It fails with ErrCompacted if lo is below Bounds.
 func (g *Group) Read(lo, hi ids.LogIndex, maxBytes int64) ([]replica.Entry, error) {
 	hi = min(hi, g.log.end())
 	if lo == 0 {
@@ -112,17 +109,16 @@ func (g *Group) Read(lo, hi ids.LogIndex, maxBytes int64) ([]replica.Entry, erro
 	return g.log.read(lo, hi, maxBytes)
 }
 
-// Bounds are the oldest entry that can be read and the newest in the log, both
-// inclusive; first == last+1 when there is none. The newest may not be applied.
+// Bounds returns the indexes of the oldest readable entry and the newest entry in the log. If the log is empty, first
+// == last+1. The newest entry may not be applied yet.
 func (g *Group) Bounds() (first, last ids.LogIndex) { return g.log.bounds() }
 
-// Term gives the term of an entry that the log or Cold holds, or of the one
-// before the first. Worker only, as within Call.
+// Term returns the term of an entry in the log or in Cold, or of the entry just before the first. It may be called only
+// on the worker, for example inside Call.
 func (g *Group) Term(i ids.LogIndex) (ids.Term, error) { return g.log.Term(i) }
 
-// ReadIndex returns an index that a linearizable read must have seen; this
-// replica has applied it. On a follower it asks the leader. It blocks until the
-// answer is there or ctx ends, which gives ErrTimeout.
+// ReadIndex returns the index that a linearizable read must observe, once this replica has applied it. A follower asks
+// the leader for the index. ReadIndex fails with ErrTimeout if ctx ends first.
 func (g *Group) ReadIndex(ctx context.Context) (ids.LogIndex, error) {
 	r := &readCall{answer: make(chan readAnswer, 1)}
 	ask := func() {
@@ -151,13 +147,13 @@ type readAnswer struct {
 // ReadReady implements replica.ReadWaiter.
 func (r *readCall) ReadReady(index ids.LogIndex, err error) { r.answer <- readAnswer{index, err} }
 
-// Compact makes first the oldest entry in the shared log, durably; it returns
-// when that is so. What is below must be applied, and be in Cold if it is still
-// to be read. Not for the worker goroutine: it blocks.
+// Compact removes the entries before first from the shared log and waits until that is durable. These entries must be
+// applied, and must be in Cold if they are to stay readable. Compact blocks, so it must not be called on the worker
+// goroutine.
 func (g *Group) Compact(first ids.LogIndex) error { return g.BeginCompact(first)() }
 
-// BeginCompact begins what Compact does; wait, for one call, returns when it is done. Several
-// groups that begin together share a sync.
+// BeginCompact starts a Compact and returns a function that waits for its result. The function must be called at most
+// once. Compactions of several groups that start together share a sync.
 func (g *Group) BeginCompact(first ids.LogIndex) (wait func() error) {
 	result := make(chan error, 1)
 	ok := g.w.box.call(func() {
@@ -177,12 +173,13 @@ func (g *Group) BeginCompact(first ids.LogIndex) (wait func() error) {
 // compact runs on the worker.
 func (g *Group) compact(first ids.LogIndex) error {
 	switch err := g.rep.Err(); {
-	case g.w.groups[g.spec.Group] != g: // removed; a record would create its stream again
+	case g.w.groups[g.spec.Group] != g: // the group was removed; a record would recreate its stream
 		return replica.ErrStopped
-	case err != nil && !errors.Is(err, replica.ErrDamaged): // a damaged one would pin the log for ever
+	case err != nil && !errors.Is(err, replica.ErrDamaged): // a damaged replica may compact, or it would pin the log
 		return err
 	case first > g.rep.Applied()+1:
-		return fmt.Errorf("compact group %d to %d: only %d is applied", g.spec.Group, first, g.rep.Applied())
+		return fmt.Errorf("compact group %d to index %d: applied index is only %d", g.spec.Group, first,
+			g.rep.Applied())
 	case first <= g.log.first:
 		return nil
 	}
@@ -197,9 +194,8 @@ func (g *Group) compact(first ids.LogIndex) error {
 	return nil
 }
 
-// Stop ends the replica with err, which should wrap ErrDamaged, until the node restarts. It
-// does not wait for that. Not for a leader: the other members of a quiet group would not
-// notice.
+// Stop stops the replica with err, which should wrap ErrDamaged, until the node restarts. It does not wait for the
+// replica to stop. Do not call it on a leader, because the other members of a quiet group would not notice.
 func (g *Group) Stop(err error) {
 	g.w.box.call(func() {
 		g.rep.Stop(err)
@@ -215,8 +211,8 @@ func (g *Group) Campaign() {
 	})
 }
 
-// Transfer transfers leadership to another voter; it returns when that has begun.
-// Watch Status for the end. Fails with ErrNotLeader elsewhere.
+// Transfer starts a leadership transfer to another voter and returns once it has started. Watch Status for its
+// completion. Transfer fails with ErrNotLeader if this replica is not the leader.
 func (g *Group) Transfer(to ids.ReplicaID) error {
 	result := make(chan error, 1)
 	ok := g.w.box.call(func() {
@@ -229,8 +225,8 @@ func (g *Group) Transfer(to ids.ReplicaID) error {
 	return <-result
 }
 
-// RequestTransfer asks the leader to transfer leadership to another voter; it
-// returns when that was asked. Fails with ErrNotLeader where no leader is known.
+// RequestTransfer asks the leader to transfer leadership to another voter, and returns without waiting for a response.
+// It fails with ErrNotLeader if no leader is known.
 func (g *Group) RequestTransfer(to ids.ReplicaID) error {
 	result := make(chan error, 1)
 	ok := g.w.box.call(func() {
@@ -243,8 +239,8 @@ func (g *Group) RequestTransfer(to ids.ReplicaID) error {
 	return <-result
 }
 
-// Status is a view of a group. Its parts are read one after the other: they may
-// be of two moments next to each other, but each only ever grows.
+// Status is the state of a group. Its fields are not read atomically, so they may come from slightly different times,
+// but each of them only moves forward.
 type Status struct {
 	Group   ids.GroupID
 	Replica ids.ReplicaID
@@ -253,7 +249,7 @@ type Status struct {
 	Damage                       error        // why the replica stopped; nil while it runs
 }
 
-// Status gives the state of this node's replica. It never blocks.
+// Status returns the state of this node's replica. It never blocks.
 func (g *Group) Status() Status {
 	s := Status{Group: g.spec.Group, Replica: g.Replica(), Role: *g.role.Load()}
 	s.Applied, s.Commit = ids.LogIndex(g.applied.Load()), ids.LogIndex(g.commit.Load())
@@ -266,8 +262,8 @@ func (g *Group) Status() Status {
 
 // publish updates the status after Process, and sends rare events to the listener.
 func (g *Group) publish(err error) {
-	// The membership first: a reader of the applied index must not miss an applied change of
-	// members.
+	// Publish the membership first, so that a reader who sees the new applied index also sees all membership changes up
+	// to it.
 	if at := g.rep.MembersAt(); at != g.conf.Load().At {
 		conf := g.rep.Members()
 		g.conf.Store(&conf)
@@ -275,7 +271,7 @@ func (g *Group) publish(err error) {
 	g.applied.Store(uint64(g.rep.Applied()))
 	g.commit.Store(uint64(g.rep.Commit()))
 	if err != nil && g.damage.Load() == nil {
-		damage := err // not err itself: it would be on the heap in every call
+		damage := err // taking the address of err would allocate on every call
 		g.damage.Store(&damage)
 		if errors.Is(err, replica.ErrDamaged) {
 			g.m.cfg.Listener.Event(events.ReplicaDamaged{Group: g.spec.Group, Replica: g.Replica(), Err: err})
@@ -286,7 +282,7 @@ func (g *Group) publish(err error) {
 	if now == was {
 		return
 	}
-	role := now // likewise
+	role := now // taking the address of now would allocate on every call
 	g.role.Store(&role)
 	g.reportRole(was, now)
 }
@@ -301,7 +297,7 @@ func (g *Group) reportRole(was, now replica.Role) {
 		to.Event(events.BecameLeader{Group: g.spec.Group, Replica: g.Replica(), Term: now.Term})
 	case led && !leads:
 		if now.Term == was.Term && slices.Contains(g.conf.Load().Voters, g.Replica()) {
-			g.w.counts.abandoned.Add(1) // there is no new leader, and it was not removed
+			g.w.counts.abandoned.Add(1) // stepped down without a new term and without being removed
 		}
 		to.Event(events.BecameFollower{Group: g.spec.Group, Replica: g.Replica(), Term: now.Term, Leader: now.Leader})
 	}
@@ -310,21 +306,22 @@ func (g *Group) reportRole(was, now replica.Role) {
 	}
 }
 
-// NodeOf is the node of a member; 0 if it is none.
+// NodeOf returns the node that hosts replica r, or 0 if it is unknown.
 func (g *Group) NodeOf(r ids.ReplicaID) ids.NodeID { return g.nodeOf(uint64(r)) }
 
-// nodeOf is the node of a member, or a learned address; 0 if there is none. Groups are small.
+// nodeOf looks a replica up among the members and then among the learned addresses. It returns 0 if the replica is
+// unknown. Groups are small, so a linear search suffices.
 func (g *Group) nodeOf(member uint64) ids.NodeID {
-	if node := placeOf(*g.members.Load(), ids.ReplicaID(member)); node != 0 {
+	if node := nodeIn(*g.members.Load(), ids.ReplicaID(member)); node != 0 {
 		return node
 	}
 	if list := g.learnedAddresses.Load(); list != nil {
-		return placeOf(*list, ids.ReplicaID(member))
+		return nodeIn(*list, ids.ReplicaID(member))
 	}
 	return 0
 }
 
-func placeOf(list []Member, r ids.ReplicaID) ids.NodeID {
+func nodeIn(list []Member, r ids.ReplicaID) ids.NodeID {
 	for i := range list {
 		if list[i].Replica == r {
 			return list[i].Node
@@ -333,12 +330,12 @@ func placeOf(list []Member, r ids.ReplicaID) ids.NodeID {
 	return 0
 }
 
-// learnedAddressesMax bounds the replicas that a group remembers beside its members.
+// learnedAddressesMax limits the number of non-member replicas whose nodes a group remembers.
 const learnedAddressesMax = 8
 
-// learnAddress remembers the node of a sender that is no known member. A node that was down
-// learns of new members of the metadata group only from that group, so it must be able to
-// answer a leader that it does not know yet. Any goroutine may call.
+// learnAddress records the node of a sender that is not a known member. A node that was down learns about new members
+// of the metadata group only from that group, so it must be able to respond to a leader that it does not know yet.
+// learnAddress is safe for concurrent use.
 func (g *Group) learnAddress(r ids.ReplicaID, node ids.NodeID) {
 	for r != 0 && g.nodeOf(uint64(r)) == 0 {
 		old := g.learnedAddresses.Load()

@@ -13,17 +13,16 @@ import (
 	"dyno/wal"
 )
 
-// groupLog is the view of one group's log: newest entries in memory, then the
-// shared log, then what was moved to Cold.
+// groupLog is the view of one group's log. The newest entries are cached in memory, older ones are read from the shared
+// log, and the oldest from Cold.
 //
 //	Cold.First      first             front of runs        last
 //	|---- Cold ------|---- log (wal) ----|------ runs -------|
 //	                 |<--------- also in the log ------------>|
 //
-// Worker and readers: append, evict and cut run on the worker alone, so the worker reads
-// without the lock; other goroutines hold it for reading. The lock is never held over a read of
-// the log or of Cold. Entries once handed out are never changed: a truncation makes shorter
-// slices, it does not write into them.
+// Append, evict and cut run only on the worker, so the worker reads without the lock. Other goroutines take the read
+// lock. The lock is never held while reading from the log or from Cold. Entries that have been returned are never
+// modified: a truncation shortens slices without writing to them.
 type groupLog struct {
 	stream uint64
 	log    Log
@@ -36,12 +35,12 @@ type groupLog struct {
 	prev     ids.Term     // term of entry first-1
 	last     ids.LogIndex
 	lastTerm ids.Term
-	runs     []entryRun // contiguous, ascending, the last ends at last
+	runs     []entryRun // contiguous and ascending; the final run ends at last
 	seq      uint64
-	gen      uint64 // counts the times that entries were replaced or dropped at the end
+	gen      uint64 // incremented whenever entries at the end are replaced or dropped
 }
 
-// entryRun is the entries of one append.
+// entryRun holds the entries of one append.
 type entryRun struct {
 	seq     uint64
 	entries []raftpb.Entry // shared with Raft
@@ -56,7 +55,8 @@ func openGroupLog(group ids.GroupID, log Log, cold Cold, t *tailCache) *groupLog
 		l.first, l.prev = max(1, ids.LogIndex(info.First)), ids.Term(info.PrevTerm)
 		l.last, l.lastTerm = ids.LogIndex(info.Last), ids.Term(info.LastTerm)
 		l.opened = replica.HardState{
-			Term: ids.Term(info.State.Term), Vote: ids.ReplicaID(info.State.Vote), Commit: ids.LogIndex(info.State.Commit),
+			Term: ids.Term(info.State.Term), Vote: ids.ReplicaID(info.State.Vote),
+			Commit: ids.LogIndex(info.State.Commit),
 		}
 	}
 	return l
@@ -80,7 +80,7 @@ func (l *groupLog) oldest(first ids.LogIndex) ids.LogIndex {
 // Last implements replica.Log.
 func (l *groupLog) Last() ids.LogIndex { return l.last }
 
-// bounds is First and Last for readers on other goroutines.
+// bounds returns First and Last. It may be called from any goroutine.
 func (l *groupLog) bounds() (first, last ids.LogIndex) {
 	l.mu.RLock()
 	first, last = l.first, l.last
@@ -88,7 +88,7 @@ func (l *groupLog) bounds() (first, last ids.LogIndex) {
 	return l.oldest(first), last
 }
 
-// end is the index after the newest entry, for readers on other goroutines.
+// end returns the index after the newest entry. It may be called from any goroutine.
 func (l *groupLog) end() ids.LogIndex {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -108,17 +108,17 @@ func (l *groupLog) Term(i ids.LogIndex) (ids.Term, error) {
 		return 0, replica.ErrCompacted
 	case i < l.first:
 		term, err := l.cold.Term(i)
-		return term, l.wrap("cold term", i, err)
+		return term, l.wrap("read offloaded term", i, err)
 	}
 	if k := l.find(i); k >= 0 {
 		r := &l.runs[k]
 		return ids.Term(r.entries[i-r.first()].Term), nil
 	}
 	term, err := l.log.Term(l.stream, uint64(i))
-	return ids.Term(term), l.wrap("term", i, err)
+	return ids.Term(term), l.wrap("read term", i, err)
 }
 
-// find gives the run that holds i, or -1. i must be at or below last.
+// find returns the position in runs of the run that contains i, or -1. i must not exceed last.
 func (l *groupLog) find(i ids.LogIndex) int {
 	if len(l.runs) == 0 || i < l.runs[0].first() {
 		return -1
@@ -131,7 +131,7 @@ func (l *groupLog) Entries(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry,
 	if lo > l.last || hi > l.last+1 {
 		return nil, replica.ErrUnavailable
 	}
-	if lo < l.First() { // a run in memory may begin below it
+	if lo < l.First() { // a cached run may start below First
 		return nil, replica.ErrCompacted
 	}
 	if k := l.find(lo); k >= 0 {
@@ -140,9 +140,9 @@ func (l *groupLog) Entries(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry,
 	return l.storedEntries(lo, hi, l.first, l.front(), bytesMax)
 }
 
-// storedEntries is stored, for Raft. Any goroutine may call it.
+// storedEntries is like readStored but returns Raft entries. It may be called from any goroutine.
 func (l *groupLog) storedEntries(lo, hi, first, front ids.LogIndex, bytesMax int64) ([]raftpb.Entry, error) {
-	records, err := l.stored(lo, hi, first, front, bytesMax)
+	records, err := l.readStored(lo, hi, first, front, bytesMax)
 	if err != nil {
 		return nil, err
 	}
@@ -161,7 +161,7 @@ func raftEntries(records []wal.Record) []raftpb.Entry {
 // InMemory implements replica.Log.
 func (l *groupLog) InMemory(i ids.LogIndex) bool { return i >= l.front() }
 
-// front is the first index that is in memory, last+1 if none is.
+// front returns the first index that is cached in memory, or last+1 if the cache is empty.
 func (l *groupLog) front() ids.LogIndex {
 	if len(l.runs) == 0 {
 		return l.last + 1
@@ -169,8 +169,8 @@ func (l *groupLog) front() ids.LogIndex {
 	return l.runs[0].first()
 }
 
-// cached gives entries from memory: a part of run k itself if that will do,
-// which costs nothing, otherwise a copy from several runs.
+// cached returns entries from memory. If run k contains the whole range, the result is a subslice of it and needs no
+// allocation. Otherwise the entries are copied from several runs.
 func (l *groupLog) cached(k int, lo, hi ids.LogIndex, bytesMax int64) []raftpb.Entry {
 	r := &l.runs[k]
 	part := r.entries[lo-r.first() : min(hi, r.end())-r.first()]
@@ -186,18 +186,18 @@ func (l *groupLog) cached(k int, lo, hi ids.LogIndex, bytesMax int64) []raftpb.E
 	return replica.Limit(out, bytesMax)
 }
 
-// stored reads records of [lo, hi) below front, where memory begins.
-func (l *groupLog) stored(lo, hi, first, front ids.LogIndex, bytesMax int64) ([]wal.Record, error) {
+// readStored reads records of [lo, hi) from the shared log or from Cold. It stops at front, the first cached index.
+func (l *groupLog) readStored(lo, hi, first, front ids.LogIndex, bytesMax int64) ([]wal.Record, error) {
 	hi = min(hi, front)
 	if lo >= first {
 		records, err := l.log.Read(l.stream, uint64(lo), uint64(hi), bytesMax)
-		return records, l.wrap("read", lo, err)
+		return records, l.wrap("read entries", lo, err)
 	}
 	if l.cold == nil {
 		return nil, replica.ErrCompacted
 	}
 	records, err := l.cold.Entries(lo, min(hi, first), bytesMax)
-	return records, l.wrap("cold read", lo, err)
+	return records, l.wrap("read offloaded entries", lo, err)
 }
 
 func (l *groupLog) wrap(op string, i ids.LogIndex, err error) error {
@@ -207,10 +207,10 @@ func (l *groupLog) wrap(op string, i ids.LogIndex, err error) error {
 	case errors.Is(err, wal.ErrCompacted), errors.Is(err, replica.ErrCompacted):
 		return replica.ErrCompacted
 	}
-	return fmt.Errorf("%s group %d index %d: %w", op, l.stream, i, err)
+	return fmt.Errorf("%s of group %d at index %d: %w", op, l.stream, i, err)
 }
 
-// Append implements replica.Log: entries follow in the log, or replace its end.
+// Append implements replica.Log. The entries extend the log or replace its tail.
 func (l *groupLog) Append(entries []raftpb.Entry) {
 	bytes := int64(0)
 	for i := range entries {
@@ -229,10 +229,10 @@ func (l *groupLog) Append(entries []raftpb.Entry) {
 	l.tail.add(tailRun{l, seq, bytes})
 }
 
-// entryBytes is the memory of an entry besides its data.
+// entryBytes is the memory that an entry uses in addition to its data.
 const entryBytes = 56
 
-// dropFrom removes everything in memory from index lo on.
+// dropFrom removes the cached entries with index lo or higher.
 func (l *groupLog) dropFrom(lo ids.LogIndex) {
 	l.gen++
 	n := len(l.runs)
@@ -258,17 +258,16 @@ func (l *groupLog) evict(seq uint64) {
 	l.mu.Unlock()
 }
 
-// dropRuns forgets the n oldest runs. Moving the others is cheap: the slice
-// header moves, and append copies what is left when it runs out of room.
+// dropRuns removes the n oldest runs. It only reslices; append copies the remaining runs when the capacity runs out.
 func (l *groupLog) dropRuns(n int) {
 	clear(l.runs[:n])
-	if l.runs = l.runs[n:]; len(l.runs) == 0 {
+	l.runs = l.runs[n:]
+	if len(l.runs) == 0 {
 		l.runs = nil
 	}
 }
 
-// cut makes first the oldest entry in the shared log; prev is the term of the
-// one before.
+// cut makes first the oldest entry in the shared log. prev is the term of entry first-1.
 func (l *groupLog) cut(first ids.LogIndex, prev ids.Term) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -293,8 +292,8 @@ func (l *groupLog) Reset(index ids.LogIndex, term ids.Term) {
 	}
 }
 
-// read gives entries of [lo, hi) to a reader on any goroutine; hi-1 must be
-// applied, so that nothing it sees is ever replaced.
+// read returns a prefix of the entries [lo, hi). It may be called from any goroutine. Entry hi-1 must be applied, so
+// that none of the returned entries is ever replaced.
 func (l *groupLog) read(lo, hi ids.LogIndex, bytesMax int64) ([]replica.Entry, error) {
 	l.mu.RLock()
 	first, front := l.first, l.front()
@@ -314,7 +313,7 @@ func (l *groupLog) read(lo, hi ids.LogIndex, bytesMax int64) ([]replica.Entry, e
 		}
 		return out, nil
 	}
-	records, err := l.stored(lo, hi, first, front, bytesMax)
+	records, err := l.readStored(lo, hi, first, front, bytesMax)
 	if err != nil {
 		return nil, err
 	}
@@ -326,7 +325,7 @@ func (l *groupLog) read(lo, hi ids.LogIndex, bytesMax int64) ([]replica.Entry, e
 	return out, nil
 }
 
-// entry hides the data of Raft's own entries from readers, as Apply does.
+// entry builds a replica.Entry. It omits the data of Raft's internal entries, as for Apply.
 func entry(kind uint8, index, term uint64, data []byte) replica.Entry {
 	if kind != uint8(raftpb.EntryNormal) {
 		data = nil

@@ -15,8 +15,8 @@ import (
 	"dyno/wal/vfs"
 )
 
-// viewDisk is a groupLog over some log, as a replicatest.Disk. The stream is
-// not the first, and another one is between.
+// viewDisk adapts a groupLog to replicatest.Disk. Its stream is not the first one, and its records are interleaved with
+// those of another stream.
 type viewDisk struct {
 	t    *testing.T
 	log  Log
@@ -91,7 +91,7 @@ func TestTailKeepsTheNewestWithinItsBytes(t *testing.T) {
 	if a.front() != 46 || b.front() != 46 {
 		t.Fatalf("memory begins at %d and %d, want 46", a.front(), b.front())
 	}
-	// b goes on alone: what a has in memory is the oldest now.
+	// Only b appends from here on, so a's cached entries become the oldest.
 	for i := range 10 {
 		b.Append([]raftpb.Entry{{Index: uint64(i + 51), Term: 1, Data: make([]byte, 100)}})
 	}
@@ -166,9 +166,9 @@ func TestReadGoesThroughMemoryLogAndCold(t *testing.T) {
 		t.Fatal("compacted beyond what is applied")
 	}
 	if err := g.Compact(5); err != nil {
-		t.Fatalf("compacting what is gone: %v", err)
+		t.Fatalf("compact to an index that is already compacted: %v", err)
 	}
-	// A restart from a checkpoint at the end finds the same.
+	// A restart from a checkpoint at the end of the log must read the same entries.
 	m.Close()
 	m = single(t, log)
 	if g, err = m.Open(s, sm.Restart()); err != nil {

@@ -5,38 +5,37 @@ import (
 	"time"
 )
 
-// catchUpLimiter limits what this node sends to replicas that catch up, all groups and peers
-// together: snapshots, and entries that are no longer in memory, so that reading and
-// sending them leaves disk and network to those who are up to date. It is a token bucket of
-// bytes that fills at rate up to burst. A read or a snapshot is taken whole, and may leave the
-// bucket below zero. The next read waits until that debt is paid, see readahead.go.
+// catchUpLimiter limits the snapshots and uncached entries that this node sends to replicas that are catching up,
+// across all groups and peers. This leaves disk and network bandwidth for the replicas that are up to date. It is a
+// token bucket of bytes that fills at rate, up to burst. A read or a snapshot is charged in full and may leave the
+// bucket negative. The next read waits until that debt is paid; see readahead.go.
 type catchUpLimiter struct {
 	clock func() time.Duration
 	rate  float64 // bytes per second
 	burst float64
 
-	mu      sync.Mutex // guards what follows: all workers share the bucket
-	bytes   float64    // in the bucket; below zero after a large message
+	mu      sync.Mutex // guards the fields below; all workers share the bucket
+	bytes   float64    // tokens in the bucket; negative after a large message
 	at      time.Duration
-	limited bool          // requests are refused since since
-	since   time.Duration // likewise
+	limited bool          // requests are currently being throttled
+	since   time.Duration // when the current throttling started
 	waited  time.Duration
 	sent    uint64
 	waits   uint64
 }
 
 const (
-	// burstSeconds of the rate may be read at once. A burst delays the producers' syncs on both nodes, but without
-	// one a slow read could not be made up for.
+	// burstSeconds is the bucket's capacity, in seconds of the rate. A burst delays the producers' syncs on both nodes,
+	// but without one the time lost to a slow read could not be made up.
 	burstSeconds = 0.05
-	// snapshotDebtSeconds of the rate is the debt up to which snapshots are sent. Reads keep the bucket in debt all
-	// the time, and must not starve snapshots.
+	// snapshotDebtSeconds is the debt, in seconds of the rate, up to which snapshots are still sent. Reads keep the
+	// bucket permanently in debt and must not starve snapshots.
 	snapshotDebtSeconds = 0.25
-	// pauseMax bounds one pause, after which the worker decides again what to read.
+	// pauseMax bounds one pause. After each pause the worker decides again what to read.
 	pauseMax = time.Second
 )
 
-// newCatchUpLimiter makes a full bucket. A rate of 0 limits nothing.
+// newCatchUpLimiter returns a limiter with a full bucket. A rate of 0 means no limit.
 func newCatchUpLimiter(bytesPerSecond int64, clock func() time.Duration) *catchUpLimiter {
 	p := &catchUpLimiter{clock: clock, rate: float64(bytesPerSecond), at: clock()}
 	p.burst = max(1, p.rate*burstSeconds)
@@ -44,8 +43,8 @@ func newCatchUpLimiter(bytesPerSecond int64, clock func() time.Duration) *catchU
 	return p
 }
 
-// Reserve takes the most that a read may return out of the bucket, so that workers cannot all begin a read on the same
-// budget; Settle must follow. If the bucket is empty, Reserve takes nothing and returns how long to wait.
+// Reserve charges the maximum size of a read in advance, so that several workers cannot start reads on the same budget.
+// The caller must then call Settle. If the bucket is empty, Reserve charges nothing and returns how long to wait.
 func (p *catchUpLimiter) Reserve(bytes int64) (pause time.Duration) {
 	return min(p.take(bytes), pauseMax)
 }
@@ -58,10 +57,11 @@ func (p *catchUpLimiter) Settle(reserved, read int64) {
 	p.sent += uint64(read)
 }
 
-// Allow says whether a snapshot may be sent.
+// Allow reports whether a snapshot may be sent.
 func (p *catchUpLimiter) Allow() bool { return p.take(0).Seconds() < snapshotDebtSeconds }
 
-// take takes bytes out of a bucket that is not empty. Otherwise it returns the time until the bucket has something.
+// take charges bytes and returns 0 if the bucket is not empty. Otherwise it returns the time until the bucket has
+// tokens again.
 func (p *catchUpLimiter) take(bytes int64) time.Duration {
 	if p.rate == 0 {
 		return 0
@@ -86,7 +86,7 @@ func (p *catchUpLimiter) take(bytes int64) time.Duration {
 	return time.Duration(min(-p.bytes/p.rate, time.Hour.Seconds())*float64(time.Second)) + time.Microsecond
 }
 
-// Sent takes bytes out of it.
+// Sent charges bytes to the bucket unconditionally.
 func (p *catchUpLimiter) Sent(bytes int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -94,14 +94,14 @@ func (p *catchUpLimiter) Sent(bytes int64) {
 	p.sent += uint64(bytes)
 }
 
-// CatchUp is what a node sent to replicas that lack what is no longer in memory.
+// CatchUp holds statistics about the data that a node sent to replicas that were catching up.
 type CatchUp struct {
-	Bytes  uint64        // of snapshots and entries
-	Waits  uint64        // times the limit stopped it
-	Waited time.Duration // for how long, in all
+	Bytes  uint64        // bytes of snapshots and entries
+	Waits  uint64        // number of times that sending was throttled
+	Waited time.Duration // total time spent throttled
 }
 
-// CatchUp gives what was sent since New. Any goroutine may call.
+// CatchUp returns the catch-up statistics since New. It is safe for concurrent use.
 func (m *Manager) CatchUp() CatchUp {
 	p := m.catchUpLimiter
 	p.mu.Lock()

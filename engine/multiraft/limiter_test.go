@@ -16,8 +16,8 @@ import (
 	"dyno/wal"
 )
 
-// TestCatchUpLimiter: unused budget is kept up to the burst, a message is not cut, and a debt
-// is paid back before the next one.
+// TestCatchUpLimiter checks that unused budget accumulates up to the burst, that a message is charged in full, and that
+// a debt is paid before the next read.
 func TestCatchUpLimiter(t *testing.T) {
 	now := time.Duration(0)
 	p := newCatchUpLimiter(1000, func() time.Duration { return now })
@@ -27,7 +27,7 @@ func TestCatchUpLimiter(t *testing.T) {
 			t.Errorf("at %v: reads wait %v, snapshots are allowed: %v", now, p.Reserve(0), p.Allow())
 		}
 	}
-	pass(time.Hour, 0, true) // 50 bytes and not more
+	pass(time.Hour, 0, true) // the bucket is capped at 50 bytes
 	first, second := p.Reserve(150), p.Reserve(150)
 	if first > 0 || second.Round(time.Millisecond) != 100*time.Millisecond {
 		t.Errorf("two reads at once wait %v and %v", first, second)
@@ -40,26 +40,26 @@ func TestCatchUpLimiter(t *testing.T) {
 	pass(52*time.Millisecond, 0, true)
 	p.Sent(5002)
 	pass(0, pauseMax, false)
-	now += time.Second // no request arrives, and the wait counts until the next one
+	now += time.Second // the wait is counted until the next request, even if that comes late
 	m := &Manager{catchUpLimiter: p}
 	if c := m.CatchUp(); c.Bytes != 5352 || c.Waits != 3 || c.Waited != 1302*time.Millisecond {
 		t.Errorf("counted %+v", c)
 	}
 	free := newCatchUpLimiter(0, func() time.Duration { return now })
 	if free.Sent(1 << 40); !free.Allow() {
-		t.Error("no limit, and it limits")
+		t.Error("a limiter with rate 0 throttled a request")
 	}
 }
 
 const (
 	paceGroups = 3
 	paceRate   = 1 << 20
-	paceCount  = 200 // entries of paceEntry bytes, a group
+	paceCount  = 200 // entries per group, of paceEntry bytes each
 	paceEntry  = 10 << 10
 )
 
-// lagging is a cluster in which every node has changed to a limit of paceRate and the
-// third one is down and lacks much in every group.
+// lagging returns a cluster whose nodes have a catch-up limit of paceRate. The third node is down and far behind in
+// every group.
 func lagging(t *testing.T) *cluster {
 	t.Helper()
 	c := newCluster(t, 21, paceGroups)
@@ -70,7 +70,7 @@ func lagging(t *testing.T) *cluster {
 	c.kill(c.nodes[2])
 	for g := 1; g <= paceGroups; g++ {
 		for propose(t, c.leader(g, c.nodes[:2]...), "first", replica.WaitCommit).Err() != nil {
-			pause(10 * time.Millisecond) // it had not noticed yet
+			pause(10 * time.Millisecond) // the old leader had not stepped down yet
 		}
 		for range paceCount {
 			want(t, propose(t, c.leader(g, c.nodes[:2]...), strings.Repeat("x", paceEntry), replica.WaitCommit), nil)
@@ -79,7 +79,7 @@ func lagging(t *testing.T) *cluster {
 	return c
 }
 
-// caughtUp is what the first two nodes have sent together.
+// caughtUp returns the combined catch-up statistics of the first two nodes.
 func (c *cluster) caughtUp() (all CatchUp) {
 	for _, n := range c.nodes[:2] {
 		s := n.m.CatchUp()
@@ -88,12 +88,12 @@ func (c *cluster) caughtUp() (all CatchUp) {
 	return all
 }
 
-// behind says whether a node lacks anything.
+// behind reports whether a node is missing any committed entry.
 func (c *cluster) behind(n *node) bool {
 	for g := 1; g <= paceGroups; g++ {
 		c.mu.Lock()
 		committed := len(c.committed[g])
-		c.mu.Unlock() // a state machine that applies holds its own lock and takes this one
+		c.mu.Unlock() // Apply takes c.mu while it holds the state machine's lock
 		if int(n.sms[g].Applied()) < committed {
 			return true
 		}
@@ -101,8 +101,8 @@ func (c *cluster) behind(n *node) bool {
 	return false
 }
 
-// TestCatchUpPaused: a node that comes back is sent what it lacks at the pace that
-// was set, all its groups together, while the others go on at full speed.
+// TestCatchUpPaused checks that a restarted node catches up at the configured rate, summed over all groups, while live
+// traffic continues at full speed.
 func TestCatchUpPaused(t *testing.T) {
 	const lacks = paceGroups * paceCount * paceEntry
 	cryptotest.SetGlobalRandom(t, 21)
@@ -111,7 +111,7 @@ func TestCatchUpPaused(t *testing.T) {
 		defer c.close()
 		before, start := c.caughtUp(), time.Now()
 		for c.start(c.nodes[2]); c.behind(c.nodes[2]); pause(10 * time.Millisecond) {
-			// Each of the two nodes has a limit of its own, and may go too far by a message.
+			// Each of the two nodes has its own limit, and may exceed it by one message.
 			most := 2 * (paceRate*burstSeconds + 256<<10 + paceRate*time.Since(start).Seconds())
 			if n := c.caughtUp().Bytes - before.Bytes; float64(n) > most {
 				t.Fatalf("%d bytes after %v", n, time.Since(start))
@@ -133,8 +133,8 @@ func TestCatchUpPaused(t *testing.T) {
 	})
 }
 
-// TestCatchUpAppliesAll: a limit that lets nothing through stops what is sent, not
-// what a node reads to apply it itself.
+// TestCatchUpAppliesAll checks that an exhausted limit blocks the entries sent to peers, but not the entries that a
+// node reads in order to apply them.
 func TestCatchUpAppliesAll(t *testing.T) {
 	cryptotest.SetGlobalRandom(t, 22)
 	synctest.Test(t, func(t *testing.T) {
@@ -151,7 +151,7 @@ func TestCatchUpAppliesAll(t *testing.T) {
 		pause(2 * time.Second)
 		for _, n := range c.nodes {
 			if lags := n == c.nodes[2]; c.behind(n) != lags {
-				t.Errorf("node %d lacks something: %v", n.id, !lags)
+				t.Errorf("node %d is behind: %v", n.id, !lags)
 			}
 		}
 	})
@@ -172,7 +172,8 @@ func (l slowLog) Read(id, lo, hi uint64, maxBytes int64) ([]wal.Record, error) {
 	return l.Log.Read(id, lo, hi, maxBytes)
 }
 
-// laggingBehindSlowDisks is lagging without a limit, on the logs that it returns a handle of.
+// laggingBehindSlowDisks is like lagging, but uses slow logs and no rate limit. It also returns a handle that controls
+// the logs.
 func laggingBehindSlowDisks(t *testing.T) (*cluster, slowLog) {
 	c, disk := lagging(t), slowLog{delay: &atomic.Int64{}, err: &atomic.Pointer[error]{}}
 	c.change = func(cfg *Config) { cfg.Log = slowLog{cfg.Log, disk.delay, disk.err} }
@@ -187,7 +188,7 @@ func laggingBehindSlowDisks(t *testing.T) (*cluster, slowLog) {
 	return c, disk
 }
 
-// TestCatchUpReadsInBackground: proposals do not wait for the reads of a peer that catches up.
+// TestCatchUpReadsInBackground checks that proposals do not wait for the reads for a peer that is catching up.
 func TestCatchUpReadsInBackground(t *testing.T) {
 	const delay = 30 * time.Millisecond
 	cryptotest.SetGlobalRandom(t, 23)
@@ -251,7 +252,7 @@ func TestCatchUpReadFails(t *testing.T) {
 	})
 }
 
-// TestWindowsExpire: what was read for a peer that has gone does not stay in memory.
+// TestWindowsExpire checks that entries read ahead for a peer are freed after the peer goes down.
 func TestWindowsExpire(t *testing.T) {
 	cryptotest.SetGlobalRandom(t, 25)
 	synctest.Test(t, func(t *testing.T) {
@@ -279,8 +280,8 @@ func TestWindowsExpire(t *testing.T) {
 	})
 }
 
-// TestProbeIsReadOnce: when Raft asks for the same entries again, as it does while it probes, nothing is read again.
-// The repeats count against the limit, and a peer that never takes the entries holds no memory.
+// TestProbeIsReadOnce checks that entries are not read again when Raft requests them repeatedly while it probes a peer.
+// The resends count against the limit, and a peer that never accepts the entries holds no memory.
 func TestProbeIsReadOnce(t *testing.T) {
 	m := &Manager{catchUpLimiter: newCatchUpLimiter(0, func() time.Duration { return 0 })}
 	g := &Group{m: m, w: &worker{}, log: &groupLog{last: 2}, rep: &replica.Replica{}}

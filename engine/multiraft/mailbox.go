@@ -9,20 +9,20 @@ import (
 	"dyno/engine/transport"
 )
 
-// inbox is everything that arrived for one worker since its last drain.
+// inbox holds everything that arrived for one worker since its last drain.
 type inbox struct {
-	done     []*batch // in the order of submission
+	done     []*batch // completed appends, in submission order
 	calls    []func()
 	messages []message
 	props    []proposal
-	tick     bool // at least one tick passed; more than one counts as one
+	tick     bool // at least one tick has passed; several count as one
 
 	messageBytes, propBytes int64
 }
 
 type message struct {
 	group *Group
-	m     raftpb.Message // MsgUnreachable with From set stands for a report
+	m     raftpb.Message // a MsgUnreachable reports that the peer in From is unreachable
 }
 
 type proposal struct {
@@ -38,33 +38,32 @@ func (in *inbox) reset() {
 	*in = inbox{done: in.done[:0], calls: in.calls[:0], messages: in.messages[:0], props: in.props[:0]}
 }
 
-// mailbox is how other goroutines reach a worker. The worker takes all of it at
-// once; a putter wakes it only when the box was empty, so that a busy worker
-// costs its senders one short lock and nothing else. A few proposals alone do not
-// wake it while an append of its own is under way: they are the next append, and
-// the end of this one wakes it.
+// mailbox passes work from other goroutines to a worker. The worker takes the whole contents at once. A sender wakes
+// the worker only if the mailbox was empty, so sending to a busy worker costs only one short lock. While the worker has
+// an append in flight, a few proposals alone do not wake it. They go into the next append, when the completion of the
+// current one wakes the worker.
 type mailbox struct {
-	wake chan struct{} // capacity 1; sent to by putters; never closed
-	// ended is sent to, beside wake, when an append of the worker is done: everything else
-	// waits for the next poll. nil unless the worker polls.
-	ended chan struct{} // capacity 1; never closed
+	wake chan struct{} // capacity 1; signalled by senders; never closed
+	// appendDone is signalled, in addition to wake, when one of the worker's appends completes. All other work waits
+	// for the next poll. It is nil unless the worker polls.
+	appendDone chan struct{} // capacity 1; never closed
 
-	mu        sync.Mutex // guards what follows
+	mu        sync.Mutex // guards the fields below
 	in        inbox
 	filled    bool // the worker was woken since the last take
-	appending bool // an append is under way: see gatherBytes
-	closed    bool // the worker has ended
+	appending bool // an append is in flight; see gatherBytes
+	closed    bool // the worker has exited
 	max       int64
 
 	refused, dropped uint64
 }
 
-// gatherBytes is how many bytes of proposals wake a worker whose append is under
-// way: enough for a write of its own.
+// gatherBytes is the size of queued proposals that wakes a worker even though it has an append in flight. It is enough
+// to justify a separate write.
 const gatherBytes = 256 << 10
 
-// put runs add under the lock and wakes the worker if the box was empty. It does nothing and
-// returns false when the worker has ended.
+// put runs add under the lock and wakes the worker if the mailbox was empty. If the worker has exited, put does nothing
+// and returns false.
 func (b *mailbox) put(add func(in *inbox)) bool {
 	b.mu.Lock()
 	if b.closed {
@@ -94,15 +93,15 @@ func (b *mailbox) call(f func()) bool {
 
 func (b *mailbox) stored(done *batch) {
 	b.put(func(in *inbox) { in.done = append(in.done, done) })
-	if b.ended != nil {
+	if b.appendDone != nil {
 		select {
-		case b.ended <- struct{}{}:
+		case b.appendDone <- struct{}{}:
 		default:
 		}
 	}
 }
 
-// tick puts a tick and what follows from it as one.
+// tick queues a tick and the given calls atomically.
 func (b *mailbox) tick(calls ...func()) {
 	b.put(func(in *inbox) {
 		in.tick = true
@@ -110,7 +109,7 @@ func (b *mailbox) tick(calls ...func()) {
 	})
 }
 
-// propose is put without a closure, for the hot path.
+// propose queues a proposal. It is on the hot path, so it avoids the closure that put needs.
 func (b *mailbox) propose(g *Group, p *replica.Proposal) error {
 	size := int64(len(p.Data))
 	b.mu.Lock()
@@ -133,7 +132,7 @@ func (b *mailbox) propose(g *Group, p *replica.Proposal) error {
 	return nil
 }
 
-// message puts a peer's message, or drops it when too much is queued: Raft sends it again.
+// message queues a peer's message, or drops it if the mailbox is full. Raft resends dropped messages.
 func (b *mailbox) message(g *Group, m *raftpb.Message) {
 	size := transport.Size(m)
 	b.mu.Lock()
@@ -147,8 +146,8 @@ func (b *mailbox) message(g *Group, m *raftpb.Message) {
 	b.unlockAndWake()
 }
 
-// take swaps the filled inbox for an empty one. With leave set the messages of peers
-// stay, because earlier ones are not stepped yet, and the worker is woken for them.
+// take swaps the filled inbox for an empty one. The worker sets leave if it still has earlier peer messages to step.
+// New peer messages then stay in the mailbox, and the worker is woken again for them.
 func (b *mailbox) take(empty inbox, leave bool) inbox {
 	b.mu.Lock()
 	full := b.in
@@ -163,11 +162,11 @@ func (b *mailbox) take(empty inbox, leave bool) inbox {
 	return full
 }
 
-// wakeUp wakes the worker without anything in the box.
+// wakeUp wakes the worker without queuing anything.
 func (b *mailbox) wakeUp() { b.put(func(*inbox) {}) }
 
-// setAppending notes whether an append of the worker is under way. When none is, it wakes the
-// worker for proposals that gathered meanwhile.
+// setAppending records whether the worker has an append in flight. If it has none, setAppending wakes the worker for
+// any proposals that are queued.
 func (b *mailbox) setAppending(held bool) {
 	b.mu.Lock()
 	b.appending = held

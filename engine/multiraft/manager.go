@@ -22,31 +22,31 @@ import (
 // Manager runs all groups of one node. See the package comment.
 type Manager struct {
 	cfg     Config
-	started uint64 // distinguishes this start from earlier ones, see replica.Config.ReadSeed
+	started uint64 // distinguishes this start from earlier ones; see replica.Config.ReadSeed
 	workers []*worker
 	ticker  *ticker
 
-	quiet  atomic.Bool           // refuse proposals
-	full   atomic.Bool           // Log.Full as a worker last saw it
-	dead   atomic.Pointer[error] // why the log is dead
-	failed chan struct{}         // closed by fail
+	stopping atomic.Bool           // set by Close; new proposals are rejected
+	full     atomic.Bool           // Log.Full as a worker last saw it
+	logErr   atomic.Pointer[error] // why the log failed; nil while it works
+	failed   chan struct{}         // closed by fail
 
 	groups shards[Group] // lock-free to read, written under mu
 
-	strays atomic.Uint64 // messages for groups or replicas that are not here
+	strays atomic.Uint64 // messages for groups or replicas that are not on this node
 
 	mu      sync.Mutex             // guards open and closed, and writing to groups
-	open    map[ids.GroupID]*Group // also those that are being opened or removed
+	open    map[ids.GroupID]*Group // includes groups that are being opened or removed
 	closed  bool
 	closing chan struct{} // closed when Close begins
-	ended   chan struct{} // closed when Close has ended
+	ended   chan struct{} // closed when Close has finished
 
 	catchUpLimiter *catchUpLimiter
 	monitor        nodeMonitor
-	background     sync.WaitGroup // goroutines that install a snapshot, one for a group, or read ahead, one for a worker
+	background     sync.WaitGroup // goroutines that install snapshots or read ahead
 }
 
-// New starts the workers of a node without groups. Close ends them.
+// New returns a Manager without groups and starts its workers. Close stops them.
 func New(cfg Config) (*Manager, error) {
 	cfg.setDefaults()
 	if err := cfg.validate(); err != nil {
@@ -54,8 +54,8 @@ func New(cfg Config) (*Manager, error) {
 	}
 	m := &Manager{
 		cfg: cfg, open: map[ids.GroupID]*Group{}, started: uint64(time.Now().UnixNano()),
-		failed: make(chan struct{}), closing: make(chan struct{}), ended: make(chan struct{}), ticker: newTicker(cfg.Tick),
-		catchUpLimiter: newCatchUpLimiter(cfg.CatchUpBytesPerSecond, cfg.Clock),
+		failed: make(chan struct{}), closing: make(chan struct{}), ended: make(chan struct{}),
+		ticker: newTicker(cfg.Tick), catchUpLimiter: newCatchUpLimiter(cfg.CatchUpBytesPerSecond, cfg.Clock),
 	}
 	m.monitor.m = m
 	m.ticker.monitor = &m.monitor
@@ -74,14 +74,13 @@ func New(cfg Config) (*Manager, error) {
 	return m, nil
 }
 
-// Open starts this node's replica of a group and returns once it runs, which
-// does not mean that it has a leader: proposals may follow at once and wait for
-// it. A group that was never here starts empty, with Spec.Members; one that was
-// goes on from its log, with sm.Applied as its applied index. Opening what is
-// open returns it. A sole voter campaigns at once.
+// Open starts this node's replica of a group and returns once it is running. The group may not have a leader yet. A
+// sole voter campaigns immediately, and its proposals wait for the election. A group that is new to this node starts
+// with an empty log and Spec.Members. An existing group resumes from its log, with sm.Applied as its applied index. If
+// the group is already open, Open returns it.
 //
-// Fails with ErrDamaged where log and sm do not fit, with ErrExists if another
-// replica of the group is open here.
+// Open fails with ErrDamaged if the log and sm are inconsistent, and with ErrExists if another replica of the group is
+// open on this node.
 func (m *Manager) Open(spec Spec, sm replica.StateMachine) (*Group, error) {
 	g := &Group{m: m, w: m.worker(spec.Group), spec: spec, opened: make(chan struct{})}
 	g.id.Store(uint64(spec.Replica))
@@ -97,7 +96,8 @@ func (m *Manager) Open(spec Spec, sm replica.StateMachine) (*Group, error) {
 	return g, nil
 }
 
-// register claims the group's id for g, or waits for the Open that has it.
+// register claims the group's id for g. If another Open has claimed it, register waits for that call and returns its
+// group.
 func (m *Manager) register(g *Group) (*Group, error) {
 	m.mu.Lock()
 	if m.closed {
@@ -119,12 +119,13 @@ func (m *Manager) register(g *Group) (*Group, error) {
 	case removed:
 		return nil, fmt.Errorf("open group %d: it is being removed: %w", g.spec.Group, replica.ErrStopped)
 	case old.Replica() != g.spec.Replica:
-		return nil, fmt.Errorf("open group %d as replica %d: %w %d", g.spec.Group, g.spec.Replica, ErrExists, old.Replica())
+		return nil, fmt.Errorf("open group %d as replica %d: %w %d", g.spec.Group, g.spec.Replica, ErrExists,
+			old.Replica())
 	}
 	return old, nil
 }
 
-// open builds the replica and hands it to the worker.
+// open creates the replica and passes it to the worker.
 func (g *Group) open(sm replica.StateMachine) error {
 	cfg := g.m.cfg.Replica
 	cfg.Group, cfg.ID, cfg.ReadSeed = g.spec.Group, g.spec.Replica, g.m.started
@@ -143,7 +144,8 @@ func (g *Group) open(sm replica.StateMachine) error {
 		}
 	}
 	g.log = openGroupLog(g.spec.Group, g.m.cfg.Log, g.spec.Cold, &g.w.tail)
-	if cfg.Replay = nil; g.spec.Heads != nil {
+	cfg.Replay = nil
+	if g.spec.Heads != nil {
 		cfg.Replay = g.replay
 	}
 	rep, err := replica.New(cfg, g.log, sm)
@@ -168,7 +170,7 @@ func (g *Group) open(sm replica.StateMachine) error {
 	return nil
 }
 
-// replay gives what the group opens with: replica.Config.Replay.
+// replay implements replica.Config.Replay.
 func (g *Group) replay(lo, hi ids.LogIndex) ([]raftpb.Entry, error) {
 	records := g.spec.Heads(lo, hi)
 	if len(records) == 0 {
@@ -177,10 +179,10 @@ func (g *Group) replay(lo, hi ids.LogIndex) ([]raftpb.Entry, error) {
 	return raftEntries(records), nil
 }
 
-// replayBytesMax is how much of a log is read at a time when a group opens.
+// replayBytesMax limits the size of one log read while a group is being opened.
 const replayBytesMax = 4 << 20
 
-// start runs on the worker, before anything else of the group.
+// start runs on the worker, before any other work for the group.
 func (g *Group) start() {
 	w := g.w
 	w.groups[g.spec.Group] = g
@@ -195,7 +197,7 @@ func (g *Group) start() {
 	w.touch(g)
 }
 
-// Group finds an open group, nil if there is none. Lock-free.
+// Group returns the open group with the given id, or nil. It is lock-free.
 func (m *Manager) Group(id ids.GroupID) *Group {
 	hash := mix(uint64(id))
 	t := m.groups.of(hash).Load()
@@ -213,8 +215,8 @@ func (m *Manager) worker(id ids.GroupID) *worker {
 	return m.workers[uint64(id)%uint64(len(m.workers))]
 }
 
-// Remove stops this node's replica of a group and wipes its log. It returns
-// when that is durable; ctx ends the waiting only. Fails with ErrNoGroup.
+// Remove stops this node's replica of a group, deletes its log, and waits until the deletion is durable. Cancelling ctx
+// ends the wait but not the removal. Remove fails with ErrNoGroup if the group is not open.
 func (m *Manager) Remove(ctx context.Context, id ids.GroupID) error {
 	m.mu.Lock()
 	g := m.open[id]
@@ -224,7 +226,7 @@ func (m *Manager) Remove(ctx context.Context, id ids.GroupID) error {
 	}
 	g.removed = true
 	m.mu.Unlock()
-	<-g.opened // soon: opening waits for nothing
+	<-g.opened // brief, because Open does not wait for other work
 	if g.openErr != nil {
 		return fmt.Errorf("remove group %d: %w", id, ErrNoGroup)
 	}
@@ -236,12 +238,12 @@ func (m *Manager) Remove(ctx context.Context, id ids.GroupID) error {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
-		return fmt.Errorf("remove group %d goes on: %w", id, context.Cause(ctx))
+		return fmt.Errorf("remove group %d: still in progress: %w", id, context.Cause(ctx))
 	}
 }
 
-// remove runs on the worker. The record that wipes the stream follows all that
-// the group has in flight, so nothing of it comes back.
+// remove runs on the worker. The record that deletes the stream is written after all of the group's records in flight,
+// so none of them can recreate it.
 func (g *Group) remove(done chan error) {
 	w := g.w
 	g.rep.Stop(replica.ErrStopped)
@@ -265,7 +267,7 @@ func (m *Manager) forget(g *Group) {
 	delete(m.open, g.spec.Group)
 }
 
-// List gives the state of all open groups, by id.
+// List returns the status of all open groups, sorted by id.
 func (m *Manager) List() []Status {
 	var list []Status
 	m.groups.each(func(g *Group) { list = append(list, g.Status()) })
@@ -276,12 +278,12 @@ func (m *Manager) List() []Status {
 // Health counts the open groups by the state of this node's replica.
 type Health struct {
 	Leaders, Followers, Candidates int
-	NoLeader                       int // among followers and candidates: members of their group that know no leader
+	NoLeader                       int // followers and candidates that are members but know no leader
 	Damaged, Stopped               int
-	Failure                        error // of the log; nil while it works
+	Failure                        error // why the log failed; nil while it works
 }
 
-// Health counts what List gives.
+// Health returns a summary of the statuses in List.
 func (m *Manager) Health() Health {
 	h := Health{Failure: m.failure()}
 	m.groups.each(func(g *Group) {
@@ -300,31 +302,32 @@ func (m *Manager) Health() Health {
 		default:
 			h.Candidates++
 		}
-		if conf := g.Members(); s.Leader == 0 && (slices.Contains(conf.Voters, s.Replica) || slices.Contains(conf.Learners, s.Replica)) {
+		if conf := g.Members(); s.Leader == 0 &&
+			(slices.Contains(conf.Voters, s.Replica) || slices.Contains(conf.Learners, s.Replica)) {
 			h.NoLeader++
 		}
 	})
 	return h
 }
 
-// Failed is closed when the log has failed: all groups have stopped and the
-// process should end. Failure gives the reason.
+// Failed returns a channel that is closed when the log has failed. All groups then stop, and the process should exit.
+// Failure returns the reason.
 func (m *Manager) Failed() <-chan struct{} { return m.failed }
 
-// Failure is why the log is dead, nil while it works.
+// Failure returns the error with which the log failed, or nil while it works.
 func (m *Manager) Failure() error { return m.failure() }
 
 func (m *Manager) failure() error {
-	if p := m.dead.Load(); p != nil {
+	if p := m.logErr.Load(); p != nil {
 		return *p
 	}
 	return nil
 }
 
-// fail stops everything: the log is dead and must not be trusted again.
+// fail stops all groups because the log has failed and can no longer be trusted.
 func (m *Manager) fail(err error) {
 	err = fmt.Errorf("%w: log of node %d failed: %w", replica.ErrDamaged, m.cfg.Node, err)
-	if !m.dead.CompareAndSwap(nil, &err) {
+	if !m.logErr.CompareAndSwap(nil, &err) {
 		return
 	}
 	close(m.failed)
@@ -334,11 +337,10 @@ func (m *Manager) fail(err error) {
 	}
 }
 
-// Close refuses everything new, fails what is unanswered with ErrStopped, waits
-// for the appends in flight and ends all goroutines. Idempotent. The log must
-// still work, or fail what it was given: close it afterwards.
+// Close rejects new requests, fails pending ones with ErrStopped, waits for the appends in flight and stops all
+// goroutines. It is idempotent. The log must still complete or fail the submitted appends, so close the log afterwards.
 func (m *Manager) Close() error {
-	m.quiet.Store(true)
+	m.stopping.Store(true)
 	m.mu.Lock()
 	first := !m.closed
 	m.closed = true
@@ -360,7 +362,7 @@ func (m *Manager) Close() error {
 	return m.failure()
 }
 
-// handler takes the messages of the transport.
+// handler receives messages from the transport.
 type handler struct{ m *Manager }
 
 // Receive implements transport.Handler.
@@ -385,20 +387,20 @@ func (h handler) Receive(from ids.NodeID, batch []transport.Envelope) {
 // Down implements transport.Observer.
 func (h handler) Down(node ids.NodeID) { h.m.NodeDown(node) }
 
-// NodeDown is a hint that another node is down: replicas whose leader is there forget it and
-// ask for votes soon. If the hint is wrong, voters that still hear the leader refuse their
-// votes, and its next message makes it known again. It does not wait.
+// NodeDown is a hint that another node is down. Replicas whose leader is on that node forget the leader and campaign
+// soon. If the hint is wrong, the voters that still hear from the leader reject the vote requests, and the leader's
+// next message makes it known again. NodeDown does not block.
 func (m *Manager) NodeDown(node ids.NodeID) {
 	for _, w := range m.workers {
-		w.box.call(func() { w.lost(node) })
+		w.box.call(func() { w.nodeDown(node) })
 	}
 }
 
-// electionStaggerTicks is how much later each next voter asks for votes.
+// electionStaggerTicks is the delay between the campaigns of consecutive voters after their leader's node went down.
 const electionStaggerTicks = 5
 
-// rankWithout is the place of this node's replica among the voters that do not
-// live on node; voter is false where it is none.
+// rankWithout returns the position of this node's replica among the voters that are not on the given node. voter is
+// false if this node's replica is not a voter.
 func (g *Group) rankWithout(node ids.NodeID) (rank int, voter bool) {
 	for _, m := range *g.members.Load() {
 		switch {

@@ -26,7 +26,7 @@ func TestOpenIsIdempotentAndRemoveWipes(t *testing.T) {
 	g := open(t, m, 1, replicatest.NewMachine())
 	want(t, propose(t, g, "x", replica.WaitCommit), nil)
 	if again := open(t, m, 1, replicatest.NewMachine()); again != g || m.Group(1) != g {
-		t.Fatal("opening an open group gave another one")
+		t.Fatal("opening an open group returned a different group")
 	}
 	other := spec(1)
 	other.Replica, other.Members = 2, []Member{{Replica: 2, Node: 1}}
@@ -37,13 +37,13 @@ func TestOpenIsIdempotentAndRemoveWipes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, ok := log.Info(1); ok || m.Group(1) != nil || len(m.List()) != 0 {
-		t.Fatal("something of the group is left")
+		t.Fatal("the group still exists after Remove")
 	}
 	want(t, propose(t, g, "late", replica.WaitCommit), replica.ErrStopped)
 	if err := m.Remove(t.Context(), 1); !errors.Is(err, ErrNoGroup) {
 		t.Fatalf("removing it again: %v", err)
 	}
-	// The same id starts from nothing.
+	// Reopening the same id starts with an empty log.
 	sm := replicatest.NewMachine()
 	want(t, propose(t, open(t, m, 1, sm), "y", replica.WaitCommit), nil)
 	if got := fmt.Sprint(sm.Data()); got != "[y]" {
@@ -80,7 +80,7 @@ func TestOpenRefusesWhatDoesNotFit(t *testing.T) {
 	if _, err := m.Open(Spec{Group: 1, Replica: 1}, replicatest.NewMachine()); err == nil {
 		t.Fatal("opened a group without members")
 	}
-	open(t, m, 1, replicatest.NewMachine()) // the failures left nothing behind
+	open(t, m, 1, replicatest.NewMachine()) // the failed calls did not leave the group registered
 }
 
 func TestDamageStopsOneGroupOnly(t *testing.T) {
@@ -119,7 +119,7 @@ func TestFullDiskRefusesProduceOnly(t *testing.T) {
 	want(t, propose(t, g, "x", replica.WaitCommit), nil)
 	log.SetFull(true)
 	p := &replica.Proposal{Data: []byte("y"), Wait: replica.WaitCommit, Waiter: replicatest.NewWaiter()}
-	// The first may reach the worker, which publishes that the log is full.
+	// The first proposal may reach the worker, which then publishes that the log is full.
 	if err := g.Propose(p); err == nil {
 		want(t, p.Waiter.(*replicatest.Waiter), replica.ErrDiskFull)
 	}
@@ -140,7 +140,7 @@ func TestFullDiskRefusesProduceOnly(t *testing.T) {
 type fillingLog struct {
 	*MemoryLog
 	armed atomic.Bool
-	bytes atomic.Int64 // appended since
+	bytes atomic.Int64 // bytes appended since arm
 }
 
 func (l *fillingLog) Submit(a *wal.Append) error {
@@ -153,7 +153,7 @@ func (l *fillingLog) Submit(a *wal.Append) error {
 	return l.MemoryLog.Submit(a)
 }
 
-// hold keeps the group's worker from taking its mailbox until it is let go.
+// hold blocks the group's worker until the returned function is called.
 func hold(t *testing.T, g *Group) (let func()) {
 	t.Helper()
 	held, gate := make(chan struct{}), make(chan struct{})
@@ -162,8 +162,8 @@ func hold(t *testing.T, g *Group) (let func()) {
 	return func() { close(gate) }
 }
 
-// A disk that gets full meets at most what one drain takes, however much waits: the
-// rest of the proposals are refused, and the rest of a leader's entries dropped.
+// A disk that becomes full receives at most one drain's worth of data, however much is queued. The remaining proposals
+// are rejected, and the remaining entries from a leader are dropped.
 func TestDrainIsBounded(t *testing.T) {
 	const each, most = 100, 250
 	log := &fillingLog{MemoryLog: NewMemoryLog()}
@@ -199,7 +199,7 @@ func TestDrainIsBounded(t *testing.T) {
 	want(t, propose(t, groups[2], "z", replica.WaitCommit), nil)
 }
 
-// What a drain leaves comes with the next ones, in order, without another wake-up.
+// Later drains process the deferred proposals in order, without an external wake-up.
 func TestDrainsFollowEachOther(t *testing.T) {
 	m := single(t, NewMemoryLog(), func(c *Config) { c.DrainBytesMax, c.Workers = 10, 1 })
 	sm := replicatest.NewMachine()
@@ -218,22 +218,24 @@ func TestDrainsFollowEachOther(t *testing.T) {
 		t.Errorf("applied %s", got)
 	}
 	if n := m.Stats().Appends; n < 25 {
-		t.Errorf("%d appends, of which none takes more than two of 50", n)
+		t.Errorf("%d appends, want at least 25 for 50 proposals at two per append", n)
 	}
 }
 
-// Entries of a leader that one drain does not take are stepped by the next, in order.
+// Entries from a leader that do not fit into one drain are stepped in the next, in order.
 func TestDrainsOfEntries(t *testing.T) {
 	log := &fillingLog{MemoryLog: NewMemoryLog()}
 	m := single(t, log, func(c *Config) { c.DrainBytesMax, c.Workers = 250, 1 })
-	g, err := m.Open(Spec{Group: ids.MetadataGroup + 1, Replica: 1, Members: []Member{{Replica: 1, Node: 1}, {Replica: 2, Node: 2}}}, replicatest.NewMachine())
+	g, err := m.Open(Spec{Group: ids.MetadataGroup + 1, Replica: 1,
+		Members: []Member{{Replica: 1, Node: 1}, {Replica: 2, Node: 2}}}, replicatest.NewMachine())
 	if err != nil {
 		t.Fatal(err)
 	}
 	entries := func(from, to uint64) {
 		for i := from; i <= to; i++ {
-			g.w.box.message(g, &raftpb.Message{Type: raftpb.MsgApp, From: 2, To: 1, Term: 1, Index: i - 1, LogTerm: min(i-1, 1),
-				Entries: []raftpb.Entry{{Term: 1, Index: i, Data: make([]byte, 100)}}})
+			g.w.box.message(g,
+				&raftpb.Message{Type: raftpb.MsgApp, From: 2, To: 1, Term: 1, Index: i - 1, LogTerm: min(i-1, 1),
+					Entries: []raftpb.Entry{{Term: 1, Index: i, Data: make([]byte, 100)}}})
 		}
 	}
 	let := hold(t, g)
@@ -246,16 +248,15 @@ func TestDrainsOfEntries(t *testing.T) {
 	entries(11, 20)
 	log.armed.Store(true)
 	let()
-	for m.Stats().NoRoom < 5 && t.Context().Err() == nil { // nothing but the worker itself wakes it for them
+	for m.Stats().NoRoom < 5 && t.Context().Err() == nil { // the worker must wake itself for the deferred messages
 		runtime.Gosched()
 	}
-	if s := g.Status(); s.Last != 15 || log.bytes.Load() > 700 { // three of the drain under way, two into the reserve
+	if s := g.Status(); s.Last != 15 || log.bytes.Load() > 700 { // three from the current drain, two in the reserve
 		t.Errorf("the log ends at %d, %d bytes were appended to a full disk, want 15", s.Last, log.bytes.Load())
 	}
 }
 
-// Messages that stay in the box because there are earlier ones wake the worker, which
-// may have nothing else to do by then.
+// Messages that stay in the mailbox behind earlier ones must wake the worker, which may otherwise be idle by then.
 func TestMessagesThatStayWake(t *testing.T) {
 	b := mailbox{wake: make(chan struct{}, 1), max: 1 << 20}
 	b.message(nil, &raftpb.Message{Type: raftpb.MsgApp})
@@ -266,15 +267,15 @@ func TestMessagesThatStayWake(t *testing.T) {
 	select {
 	case <-b.wake:
 	default:
-		t.Error("nobody is woken for them")
+		t.Error("the worker was not woken for the remaining messages")
 	}
 	if in := b.take(inbox{}, false); len(in.messages) != 1 || in.messageBytes == 0 {
 		t.Errorf("%d messages of %d bytes", len(in.messages), in.messageBytes)
 	}
 }
 
-// openFull opens a group while the disk is full: its election is Raft's own and
-// finds room. Then there is room again.
+// openFull opens a group while the disk is full, and then frees the disk. The election succeeds because Raft's own
+// records may use the reserve.
 func openFull(t *testing.T, m *Manager, log *MemoryLog, id ids.GroupID) *Group {
 	g := open(t, m, id, replicatest.NewMachine())
 	if _, err := g.ReadIndex(t.Context()); err != nil {
@@ -292,7 +293,7 @@ func TestLimitsOfPropose(t *testing.T) {
 	if err := g.Propose(big); !errors.Is(err, ErrTooLarge) {
 		t.Fatalf("too large: %v", err)
 	}
-	// The worker is kept busy, so the box fills.
+	// Keep the worker busy so that the mailbox fills.
 	busy, free := make(chan struct{}), make(chan struct{})
 	g.w.box.call(func() { close(busy); <-free })
 	<-busy
@@ -336,14 +337,14 @@ func TestCloseFailsWhatWaits(t *testing.T) {
 	w := propose(t, g, "y", replica.WaitCommit)
 	closed := make(chan error, 1)
 	go func() { closed <- m.Close() }()
-	want(t, w, replica.ErrStopped) // although the log still holds it back
+	want(t, w, replica.ErrStopped) // even though the log still holds the append
 	log.Release(-1)
 	if err := <-closed; err != nil {
 		t.Fatal(err)
 	}
 }
 
-// A node of quiet sole voters does nothing at all as time passes.
+// A node whose groups each have a single member does no work while it is idle.
 func TestQuietSoleVotersAreNotWoken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := single(t, NewMemoryLog())
@@ -391,7 +392,7 @@ func TestBatchesShareOneAppend(t *testing.T) {
 	}
 }
 
-// The whole way over the real log: open, propose, restart, remove.
+// This test covers open, propose, restart and remove on the real log.
 func TestOverTheSharedLog(t *testing.T) {
 	fs := vfs.NewMem(1)
 	start := func() (*wal.Log, *Manager) {
@@ -416,8 +417,9 @@ func TestOverTheSharedLog(t *testing.T) {
 				want(t, w, nil)
 			}
 			data := sm.Data()
-			if len(data) != (life+1)*(each+1) || data[len(data)-1] != "end" || data[each/2] != fmt.Sprint("0-", each/2) {
-				t.Fatalf("life %d group %d: %d entries applied", life, id+1, len(data))
+			if len(data) != (life+1)*(each+1) || data[len(data)-1] != "end" ||
+				data[each/2] != fmt.Sprint("0-", each/2) {
+				t.Fatalf("incarnation %d group %d: %d entries applied", life, id+1, len(data))
 			}
 			for lo, hi := ids.LogIndex(1), g.Status().Applied+1; lo < hi; {
 				entries, err := g.Read(lo, hi, 4096)

@@ -9,12 +9,12 @@ import (
 	"dyno/engine/replica"
 )
 
-// Members is the membership of the group as this replica has applied it. It never
-// blocks; it is shared, change nothing.
+// Members returns the group's membership as of this replica's applied index. It never blocks. The result is shared and
+// must not be modified.
 func (g *Group) Members() *replica.Members { return g.conf.Load() }
 
-// SetMembers sets the nodes of the members, including those that are about to join. The slice
-// passes to the group.
+// SetMembers sets the nodes of the members, including those that are about to join. The group takes ownership of the
+// slice.
 func (g *Group) SetMembers(list []Member) {
 	if slices.Equal(list, *g.members.Load()) {
 		return
@@ -23,8 +23,9 @@ func (g *Group) SetMembers(list []Member) {
 	g.m.monitor.addNodes(list)
 }
 
-// Renew has this node's replica go on as the member id of a group that begins again with voters: see
-// replica.Replica.Renew. It returns when that is so, and is for a group that has no majority any more.
+// Renew restarts this node's replica under a new id, as a member of a renewed group with the given voters; see
+// replica.Replica.Renew. It is for a group that has permanently lost its majority. Renew returns once the replica has
+// restarted.
 func (g *Group) Renew(id, since ids.ReplicaID, voters []ids.ReplicaID, term ids.Term) error {
 	result := make(chan error, 1)
 	ok := g.w.box.call(func() {
@@ -48,16 +49,15 @@ func (g *Group) Renew(id, since ids.ReplicaID, voters []ids.ReplicaID, term ids.
 
 // Change is one change of a group's membership.
 type Change struct {
-	Learn  []ids.ReplicaID // become learners: they are sent the log and do not vote
+	Learn  []ids.ReplicaID // become learners, which receive the log but do not vote
 	Vote   []ids.ReplicaID // become voters
-	Remove []ids.ReplicaID // are members no more
+	Remove []ids.ReplicaID // leave the group
 }
 
-// ChangeMembers proposes a change; it holds once Members shows it. Only a leader
-// takes it: ErrNotLeader elsewhere. One change is under way at a time; another one
-// proposed meanwhile comes to nothing, so look and ask again. Several changes at
-// once are made jointly, and the joint state is left by itself (Raft thesis
-// section 4.3). It blocks until the leader has taken it.
+// ChangeMembers proposes a change and blocks until the leader has accepted the proposal. The change has taken effect
+// once Members returns it. ChangeMembers fails with ErrNotLeader if this replica is not the leader. Only one change can
+// be in progress. A second one is silently ignored, so the caller must check Members and retry. A change of several
+// members uses joint consensus, and Raft leaves the joint state automatically (Raft thesis section 4.3).
 func (g *Group) ChangeMembers(c Change) error {
 	var cc raftpb.ConfChangeV2
 	add := func(kind raftpb.ConfChangeType, list []ids.ReplicaID) {
@@ -79,9 +79,8 @@ func (g *Group) ChangeMembers(c Change) error {
 	return <-result
 }
 
-// ReadChange gives what an entry of the log with that type and data (wal.Record)
-// changes in its group's membership; false where it is no such entry. An empty Change
-// leaves a joint one.
+// ReadChange decodes the membership change in a log entry with the given type and data (see wal.Record). ok is false if
+// the entry is not a membership change. An empty Change means that the group leaves the joint state.
 func ReadChange(kind uint8, data []byte) (c Change, ok bool, err error) {
 	var cc raftpb.ConfChangeV2
 	switch raftpb.EntryType(kind) {
@@ -108,8 +107,8 @@ func ReadChange(kind uint8, data []byte) (c Change, ok bool, err error) {
 	return c, true, err
 }
 
-// SetSites says where the members are, and on how many sites an entry must be before the state machine
-// shows it. The map is not to be changed afterwards.
+// SetSites sets the members' sites and the number of sites that must store an entry before it becomes visible. The map
+// must not be modified afterwards.
 func (g *Group) SetSites(s replica.Sites) {
 	g.w.box.call(func() {
 		g.rep.SetSites(s)

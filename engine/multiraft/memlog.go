@@ -8,11 +8,10 @@ import (
 	"dyno/wal"
 )
 
-// MemoryLog is a Log in memory, for tests and simulations: an append is durable
-// at once, or when the test allows it (Hold, Release). Reads see what is
-// durable and nothing else. Crash gives the log that a restart would find.
+// MemoryLog is an in-memory Log for tests and simulations. An append is durable immediately, unless the test delays it
+// with Hold and Release. Reads see only durable records. Crash returns the log as a restart would find it.
 type MemoryLog struct {
-	mu      sync.Mutex // guards what follows; not held while Done is called
+	mu      sync.Mutex // guards the fields below; not held while Done is called
 	streams map[uint64]*memoryStream
 	held    []*wal.Append
 	hold    bool
@@ -27,7 +26,7 @@ type memoryStream struct {
 	state       wal.State
 }
 
-// NewMemoryLog makes an empty log.
+// NewMemoryLog returns an empty log.
 func NewMemoryLog() *MemoryLog { return &MemoryLog{streams: map[uint64]*memoryStream{}} }
 
 // Submit implements Log.
@@ -55,15 +54,14 @@ func (l *MemoryLog) Hold() {
 	l.mu.Unlock()
 }
 
-// Held counts the appends held back.
+// Held returns the number of appends that are waiting for Release.
 func (l *MemoryLog) Held() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.held)
 }
 
-// Release makes the n oldest of the appends held back durable, and with n < 0
-// all of them, after which nothing is held any more.
+// Release makes the n oldest held appends durable. If n is negative, it releases all of them and ends the Hold.
 func (l *MemoryLog) Release(n int) {
 	for {
 		l.mu.Lock()
@@ -81,7 +79,7 @@ func (l *MemoryLog) Release(n int) {
 	}
 }
 
-// Fail fails what is held back and everything after it.
+// Fail fails all held appends and all later ones with err.
 func (l *MemoryLog) Fail(err error) {
 	l.mu.Lock()
 	held := l.held
@@ -92,8 +90,8 @@ func (l *MemoryLog) Fail(err error) {
 	}
 }
 
-// Crash gives a log that holds what is durable. What is held back is lost; the old log fails
-// it, so that its waiters can end.
+// Crash returns a new log with the durable contents of l. Held appends are lost; l fails them so that their waiters
+// return.
 func (l *MemoryLog) Crash() *MemoryLog {
 	l.Fail(fmt.Errorf("%w: crashed", wal.ErrFailed))
 	l.mu.Lock()
@@ -107,7 +105,7 @@ func (l *MemoryLog) Crash() *MemoryLog {
 	return n
 }
 
-// SetFull sets what Full says; appends are taken all the same.
+// SetFull sets the result of Full. The log still accepts appends.
 func (l *MemoryLog) SetFull(full bool) {
 	l.mu.Lock()
 	l.full = full
@@ -124,7 +122,7 @@ func (l *MemoryLog) Full() bool {
 	return l.full
 }
 
-// Syncs counts the appends that became durable.
+// Syncs returns the number of appends that became durable.
 func (l *MemoryLog) Syncs() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -220,7 +218,7 @@ func (l *MemoryLog) Info(stream uint64) (wal.Info, bool) {
 	return info, true
 }
 
-// Streams lists the streams that exist, in no order.
+// Streams returns the existing streams in no particular order.
 func (l *MemoryLog) Streams() []uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()

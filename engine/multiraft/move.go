@@ -7,50 +7,45 @@ import (
 	"dyno/engine/replica"
 )
 
-// Move is a membership on its way: what the members of a group are, what they are
-// to be, and what the leader knows of them. It is a value; Next only decides, so any leader can
-// take the next step and no step is lost or done twice:
+// Move describes a replica reassignment in progress: the group's current members, its target members, and the leader's
+// view of their progress. Next is a pure function of these values, so any leader can take the next step, and no step is
+// lost or repeated. The steps are:
 //
-//	learner         those that join are sent the log and do not vote
-//	caught up       they lack at most Lag entries
-//	joint change    they vote, those that leave do not (Raft thesis section 4.3)
-//	barrier         an entry on top of it is committed
-//	done
+//  1. Add the joining replicas as learners, which receive the log but do not vote.
+//  2. Wait until they are at most Lag entries behind.
+//  3. Promote them and remove the leaving voters in one joint change (Raft thesis section 4.3).
+//  4. Commit a barrier entry after that change.
 //
-// No voter is removed before the remaining members can decide without it: a majority of them
-// answers and lacks little. A leader never asks for its own removal. It transfers leadership to
-// a member that stays; where there is none yet, the joining members first become voters beside
-// it. So a group does not lose its leader in a move.
+// No voter is removed until a majority of the target voters is responsive and caught up. A leader never proposes its
+// own removal. It transfers leadership to a voter that stays; if there is no such voter yet, the joining replicas are
+// promoted first. So a move never leaves the group without a leader.
 type Move struct {
 	Self     ids.ReplicaID      // the leader
-	Have     *replica.Members   // as it has applied them
-	Want     []ids.ReplicaID    // the voters to be
-	Observe  []ids.ReplicaID    // the learners to be, for good
-	Progress []replica.Progress // of each member
+	Have     *replica.Members   // the leader's applied membership
+	Want     []ids.ReplicaID    // the target voters
+	Observe  []ids.ReplicaID    // the target permanent learners
+	Progress []replica.Progress // progress of each member
 	Commit   ids.LogIndex
-	Lag      ids.LogIndex    // entries that a caught-up member may lack
-	Silence  int             // ticks that it may have been silent
-	Barred   []ids.ReplicaID // replicas that should not lead: their nodes take nothing new
+	Lag      ids.LogIndex    // how many entries a caught-up member may be behind
+	Silence  int             // maximum ticks since a caught-up member's last response
+	Barred   []ids.ReplicaID // replicas that should not lead because their nodes accept no new work
 }
 
-// Step is what a leader does next for a Move: at most one of its fields is set,
-// none where something is under way that ends by itself.
+// Step is the leader's next action for a Move. At most one field is set. If none is set, the leader only has to wait.
 type Step struct {
-	Change   *Change       // ask the group for it
-	Transfer ids.ReplicaID // transfer the leadership: this leader is to leave the group
-	// Barrier asks for an entry that changes nothing, and to wait until it is
-	// committed. With it a majority stores that everything before it is: the
-	// membership that was applied last holds for members that start again, before a
-	// member that left is deleted. A joint change leaves by itself, with the next
-	// entry that is applied.
+	Change   *Change       // membership change to propose
+	Transfer ids.ReplicaID // replica to transfer leadership to, because this leader is leaving
+	// Barrier tells the leader to propose a no-op entry and wait until it is committed. A majority has then stored a
+	// commit index that covers all earlier entries. This ensures that restarted members recover the latest membership
+	// before the replica of a removed member is deleted. Applying the entry also makes Raft leave a joint
+	// configuration.
 	Barrier bool
-	// Done is Barrier, and the move is over if the membership is still the same when
-	// it is committed. A new leader may have a change of its predecessor in its log
-	// that it has not applied yet.
+	// Done is like Barrier, and the move is complete if the membership is unchanged once the barrier is committed. The
+	// check is needed because a new leader's log may contain an unapplied change from its predecessor.
 	Done bool
 }
 
-// Next gives the next step.
+// Next returns the next step.
 func (m *Move) Next() Step {
 	if len(m.Have.Outgoing) > 0 {
 		return Step{Barrier: true}
@@ -62,10 +57,10 @@ func (m *Move) Next() Step {
 		case slices.Contains(m.Have.Voters, id):
 		case !slices.Contains(m.Have.Learners, id):
 			c.Learn = append(c.Learn, id)
-		case m.CaughtUp(id) || forced().has(mutEarlyPromote):
+		case m.CaughtUp(id) || activeMutant().has(mutEarlyPromote):
 			c.Vote = append(c.Vote, id)
 		default:
-			waits = true // it is being sent the log
+			waits = true // the learner is still catching up
 		}
 	}
 	var demoted []ids.ReplicaID
@@ -87,7 +82,8 @@ func (m *Move) Next() Step {
 			c.Remove = append(c.Remove, id)
 		}
 	}
-	if c.Learn = demoted; len(c.Vote)+len(c.Remove)+len(c.Learn) == 0 {
+	c.Learn = demoted
+	if len(c.Vote)+len(c.Remove)+len(c.Learn) == 0 {
 		return Step{Done: true}
 	}
 	if slices.Contains(c.Remove, m.Self) || slices.Contains(c.Learn, m.Self) {
@@ -95,17 +91,19 @@ func (m *Move) Next() Step {
 			return Step{Transfer: to}
 		}
 		if len(c.Vote) == 0 {
-			return Step{} // the remaining members lack too much to take over
+			return Step{} // no remaining voter is ready to take over
 		}
 		c.Remove, c.Learn = nil, nil
 	}
-	if (len(c.Learn) > 0 || slices.ContainsFunc(c.Remove, func(id ids.ReplicaID) bool { return slices.Contains(m.Have.Voters, id) })) && !m.canContinue() {
+	isVoter := func(id ids.ReplicaID) bool { return slices.Contains(m.Have.Voters, id) }
+	if (len(c.Learn) > 0 || slices.ContainsFunc(c.Remove, isVoter)) && !m.canContinue() {
 		return Step{}
 	}
 	return Step{Change: &c}
 }
 
-// canContinue says whether the future voters can go on without the others.
+// canContinue reports whether a majority of the target voters is caught up, so that the group stays available without
+// the leaving voters.
 func (m *Move) canContinue() bool {
 	able := 0
 	for _, id := range m.Want {
@@ -116,7 +114,7 @@ func (m *Move) canContinue() bool {
 	return 2*able > len(m.Want)
 }
 
-// successor is a voter that stays and can take over, 0 for none.
+// successor returns a voter that stays in the group and can take over the leadership, or 0 if there is none.
 func (m *Move) successor() ids.ReplicaID {
 	for _, id := range m.Want {
 		if slices.Contains(m.Have.Voters, id) && m.CaughtUp(id) && !slices.Contains(m.Barred, id) {
@@ -126,8 +124,8 @@ func (m *Move) successor() ids.ReplicaID {
 	return 0
 }
 
-// CaughtUp says whether a member lacks little and has answered lately. One that this leader has heard nothing of may
-// not be there yet, however short the log is.
+// CaughtUp reports whether a member is at most Lag entries behind and has responded recently. A member that has
+// acknowledged nothing to this leader is never caught up, even if the log is short, because it may not exist yet.
 func (m *Move) CaughtUp(id ids.ReplicaID) bool {
 	for i := range m.Progress {
 		if p := &m.Progress[i]; p.ID == id {

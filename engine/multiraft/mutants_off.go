@@ -2,8 +2,8 @@
 
 package multiraft
 
-// forced is the mutant every group of this process has: none in a real build.
-func forced() mutant { return 0 }
+// activeMutant returns the mutant that is enabled for all groups of this process. A normal build has none.
+func activeMutant() mutant { return 0 }
 
-// linger does not, in a real build.
+// linger does nothing in a normal build.
 func (b *mailbox) linger() {}

@@ -28,17 +28,16 @@ func init() {
 	}
 }
 
-func forced() mutant { return mutant(forcedMutant.Load()) }
+func activeMutant() mutant { return mutant(forcedMutant.Load()) }
 
-// SetMutant breaks every group of the process in the named way: "early-promote", or
-// "linger:NS", by which proposals wait so long for more of them; "" disables it. It
-// exists in builds with the tag mutants alone, for simulations and a gate that must
-// turn red.
+// SetMutant enables the named mutant for all groups of the process: "early-promote", or "linger:NS", which delays
+// proposals by NS nanoseconds. An empty name disables it. SetMutant exists only in builds with the mutants tag, which
+// check that the simulations and the gate fail.
 func SetMutant(name string) error {
 	name, text, _ := strings.Cut(name, ":")
 	m, ok := mutantNames[name]
 	if !ok && name != "" {
-		return fmt.Errorf("multiraft: no mutant is called %q", name)
+		return fmt.Errorf("multiraft: unknown mutant %q", name)
 	}
 	size, err := strconv.ParseInt(text, 10, 64)
 	if m == mutLinger && (err != nil || size <= 0) {
@@ -49,7 +48,7 @@ func SetMutant(name string) error {
 	return nil
 }
 
-// linger lets proposals gather before the worker takes them.
+// linger sleeps to let proposals accumulate before the worker takes them.
 func (b *mailbox) linger() {
 	b.mu.Lock()
 	proposed := len(b.in.props) > 0

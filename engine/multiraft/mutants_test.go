@@ -11,7 +11,7 @@ import (
 	"dyno/engine/replica/replicatest"
 )
 
-// TestMutantsLinger counts how long proposals wait, in time that only passes by waiting.
+// TestMutantsLinger measures how long proposals wait, in simulated time.
 func TestMutantsLinger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		defer func() {
@@ -38,7 +38,7 @@ func TestMutantsLinger(t *testing.T) {
 			}
 		}
 		if SetMutant("linger") == nil || SetMutant("no-such:1") == nil {
-			t.Error("a mutant without its size, or of no name, was accepted")
+			t.Error("a mutant without a duration or with an unknown name was accepted")
 		}
 		m.Close()
 	})

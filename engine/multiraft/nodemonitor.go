@@ -11,37 +11,37 @@ import (
 	"dyno/engine/transport"
 )
 
-// nodeMonitor watches the other nodes for all groups at once: groups that are quiet do not
-// watch their leader themselves. Each node sends a heartbeat to every node that shares a group
-// with it, and any message from a node shows that it is up. A node that is silent for downTicks
-// counts as down: groups that it led elect another leader, and groups that this node leads with
-// it wake, so that their own rules hold again.
+// nodeMonitor detects failed nodes on behalf of all groups, because quiet groups do not monitor their leaders. Each
+// node sends heartbeats to every node that shares a group with it, and any message from a node proves that it is up. A
+// node that sends nothing for downTicks is considered down. The groups that it led then elect new leaders. Groups that
+// this node leads, and that have a member on the failed node, wake up so that Raft's own timeouts apply again.
 //
-// Its time is the ticker's, which runs as long as there are other nodes.
+// The ticker drives the monitor, and keeps running as long as there are other nodes.
 type nodeMonitor struct {
 	m                 *Manager
 	now               atomic.Uint64 // ticks
-	watching          atomic.Bool   // there are others
-	heartbeatsStopped atomic.Bool   // this node sends nothing: written by the goroutine that passes the ticks
+	watching          atomic.Bool   // there are other nodes to monitor
+	heartbeatsStopped atomic.Bool   // this node sends no messages; written only by tick
 
-	mu    sync.Mutex // guards nodes; the list itself is never changed
+	mu    sync.Mutex // guards nodes, which is copy-on-write
 	nodes []*neighbor
 }
 
 // neighbor is another node.
 type neighbor struct {
-	id    ids.NodeID
-	heard atomic.Uint64 // tick
-	down  atomic.Bool   // written by the goroutine that passes the ticks
-	lost  atomic.Uint64 // times it fell silent; likewise
-	clock atomic.Pointer[clockAt]
+	id        ids.NodeID
+	lastHeard atomic.Uint64 // tick of the last message from the node
+	down      atomic.Bool   // written only by tick
+	timesDown atomic.Uint64 // how often the node went down; written only by tick
+	clock     atomic.Pointer[clockAt]
 }
 
 const downTicks = 30 // the election timeout of a group
 
-// heartbeatTicks is between two heartbeats: hardly anything else wakes an idle node, and a silent one is
-// missed after three. Where ticks are longer there are fewer: other nodes may have the usual ones. A tick
-// that is longer than all of that never comes by itself: see Manager.Tick.
+// heartbeatTicks returns the number of ticks between node-level heartbeats. The interval is long because heartbeats are
+// almost the only thing that wakes an idle node; a node is down after three missed heartbeats. With longer ticks the
+// count is lower, because other nodes may use the default tick. A tick longer than the whole interval means that a
+// simulation drives the clock; see Manager.Tick.
 func (c *Config) heartbeatTicks() int {
 	const usual = 10
 	if n := int(usual * TickDefault / c.Tick); n > 0 {
@@ -50,12 +50,11 @@ func (c *Config) heartbeatTicks() int {
 	return usual
 }
 
-// stopHeartbeatsAfter is how long a write or sync may take before the node stops its
-// heartbeats. The groups that such a node leads cannot commit, and as long as it is heard no
-// other leader is elected.
+// stopHeartbeatsAfter is how long a write or sync may take before the node stops sending heartbeats. The groups that
+// such a node leads cannot commit, and they elect no new leader while its heartbeats keep arriving.
 const stopHeartbeatsAfter = 2 * time.Second
 
-// checkDisk stops the heartbeats of a node whose log has failed or hangs.
+// checkDisk stops the heartbeats if the log has failed or is stalled.
 func (a *nodeMonitor) checkDisk() {
 	stalled := a.m.cfg.Log.Stalled()
 	hangs := stalled >= stopHeartbeatsAfter
@@ -75,7 +74,7 @@ func (a *nodeMonitor) addNodes(members []Member) {
 			continue
 		}
 		n := &neighbor{id: m.Node}
-		n.heard.Store(a.now.Load())
+		n.lastHeard.Store(a.now.Load())
 		a.nodes = append(slices.Clone(a.nodes), n)
 		if a.watching.CompareAndSwap(false, true) {
 			a.m.ticker.kick()
@@ -83,8 +82,8 @@ func (a *nodeMonitor) addNodes(members []Member) {
 	}
 }
 
-// KeepNodes has the manager forget all nodes but those of members: clocks and silences of those that the cluster has no more do not count.
-// Any goroutine may call.
+// KeepNodes stops monitoring all nodes except those of members, so that the clocks and failures of nodes that have left
+// the cluster are ignored. It is safe for concurrent use.
 func (m *Manager) KeepNodes(members []Member) {
 	a := &m.monitor
 	a.mu.Lock()
@@ -103,16 +102,17 @@ func (a *nodeMonitor) list() []*neighbor {
 	return a.nodes
 }
 
-// heardFrom notes that a node is up.
+// heardFrom records that a message arrived from a node.
 func (a *nodeMonitor) heardFrom(id ids.NodeID) {
 	for _, n := range a.list() {
 		if n.id == id {
-			n.heard.Store(a.now.Load())
+			n.lastHeard.Store(a.now.Load())
 		}
 	}
 }
 
-// tick passes ticks, at most those between two heartbeats, and gives the nodes that have just gone down.
+// tick advances the monitor by the given number of ticks, at most one heartbeat interval. It returns the nodes that
+// have just gone down.
 func (a *nodeMonitor) tick(ticks int) (lost []ids.NodeID) {
 	a.checkDisk()
 	now := a.now.Add(uint64(ticks))
@@ -122,14 +122,14 @@ func (a *nodeMonitor) tick(ticks int) (lost []ids.NodeID) {
 		if heartbeatDue && a.m.cfg.Transport != nil && !a.heartbeatsStopped.Load() {
 			a.m.cfg.Transport.Send(n.id, transport.Control, a.heartbeat())
 		}
-		silent := now - n.heard.Load()
+		silent := now - n.lastHeard.Load()
 		switch {
 		case silent < downTicks:
 			if n.down.CompareAndSwap(true, false) {
 				a.m.cfg.Listener.Event(events.NodeHeard{Peer: n.id})
 			}
 		case n.down.CompareAndSwap(false, true):
-			n.lost.Add(1)
+			n.timesDown.Add(1)
 			a.m.cfg.Listener.Event(events.NodeSilent{Peer: n.id, For: time.Duration(silent) * a.m.cfg.Tick})
 			lost = append(lost, n.id)
 		}
@@ -140,29 +140,29 @@ func (a *nodeMonitor) tick(ticks int) (lost []ids.NodeID) {
 // Neighbor is the state of another node as seen from this one.
 type Neighbor struct {
 	Node   ids.NodeID
-	Silent bool   // not heard for an election timeout
-	Lost   uint64 // times it fell silent
+	Silent bool   // no message has arrived for an election timeout
+	Lost   uint64 // how often the node has become silent
 }
 
-// Neighbors gives the nodes that share a group with this one, in no order.
+// Neighbors returns the nodes that share a group with this node, in no particular order.
 func (m *Manager) Neighbors() []Neighbor {
 	var out []Neighbor
 	for _, n := range m.monitor.list() {
-		out = append(out, Neighbor{Node: n.id, Silent: n.down.Load(), Lost: n.lost.Load()})
+		out = append(out, Neighbor{Node: n.id, Silent: n.down.Load(), Lost: n.timesDown.Load()})
 	}
 	return out
 }
 
-// nodesLost gives the calls that tell w's groups of nodes that are down.
-func (w *worker) nodesLost(nodes []ids.NodeID) (calls []func()) {
+// nodeDownCalls returns mailbox calls that run nodeDown for each of the nodes.
+func (w *worker) nodeDownCalls(nodes []ids.NodeID) (calls []func()) {
 	for _, node := range nodes {
-		calls = append(calls, func() { w.lost(node) })
+		calls = append(calls, func() { w.nodeDown(node) })
 	}
 	return calls
 }
 
-// lost tells the groups that have a member on a node that the node is down.
-func (w *worker) lost(node ids.NodeID) {
+// nodeDown tells the worker's groups that have a member on node that the node is down.
+func (w *worker) nodeDown(node ids.NodeID) {
 	for _, g := range w.byID() {
 		peer := g.replicaOn(node)
 		if peer == 0 {

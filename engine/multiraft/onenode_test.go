@@ -69,7 +69,7 @@ func TestSingleVoterSlice(t *testing.T) {
 	m := single(t, log)
 	sm := replicatest.NewMachine()
 	g := open(t, m, 7, sm)
-	// No waiting for the election: proposals wait for it themselves.
+	// There is no need to wait for the election, because the proposals are queued until it ends.
 	want(t, propose(t, g, "a", replica.WaitCommit), nil)
 	want(t, propose(t, g, "b", replica.WaitDurable), nil)
 	want(t, propose(t, g, "c", replica.WaitCommit), nil)
@@ -90,8 +90,8 @@ func TestSingleVoterSlice(t *testing.T) {
 	}
 }
 
-// shown returns when the status shows all that was answered: the drain that answers updates it
-// at its end, and a call runs in a later one.
+// shown waits until Status reflects all completed proposals. A drain updates the status at its end, and the call runs
+// in a later drain.
 func shown(g *Group) {
 	done := make(chan struct{})
 	g.w.box.call(func() { close(done) })
@@ -108,8 +108,7 @@ func TestNothingIsAnsweredBeforeTheLogSaysSo(t *testing.T) {
 	log.Hold()
 	durable := propose(t, g, "durable", replica.WaitDurable)
 	commit := propose(t, g, "commit", replica.WaitCommit)
-	// The worker has seen both once a call that follows them was run and a
-	// drain later has begun.
+	// The worker has processed both proposals once a later call has run and another drain has started.
 	shown(g)
 	shown(g)
 	if log.Held() == 0 {
@@ -140,9 +139,9 @@ func TestRestartFindsEverything(t *testing.T) {
 			want(t, propose(t, g, all[len(all)-1], replica.WaitCommit), nil)
 		}
 		if got := fmt.Sprint(sm.Data()); got != fmt.Sprint(all) {
-			t.Fatalf("life %d: applied %s, want %s", life, got, all)
+			t.Fatalf("incarnation %d: applied %s, want %s", life, got, all)
 		}
-		if life%2 == 0 { // a crash, otherwise a clean stop
+		if life%2 == 0 { // alternate between a crash and a clean stop
 			log = log.Crash()
 			m.Close()
 		} else if err := m.Close(); err != nil {
@@ -175,8 +174,8 @@ func TestFailedLogFailsAll(t *testing.T) {
 	}
 }
 
-// A reader is woken from inside Apply, before the drain is over: what was
-// applied must be there for it, or it sleeps until the next entry.
+// A reader may be woken from inside Apply, before the drain ends. The applied entries must already be readable, or the
+// reader would sleep until the next entry.
 func TestReadFindsWhatApplyWakesFor(t *testing.T) {
 	m := single(t, NewMemoryLog())
 	var g atomic.Pointer[Group]

@@ -1,28 +1,27 @@
 package multiraft
 
-// A worker that polls is a configuration of an experiment (Config.Poll). It differs from the
-// others only in when it takes its mailbox:
+// Polling workers exist for an experiment (Config.Poll). They differ from normal workers only in when they read the
+// mailbox:
 //
-//	proposals, messages of peers, ticks, calls   at the next poll
-//	the end of an append of its own              at once: it is the rest of a poll,
-//	                                             in which the baseline broker waits for its disk
+//   - Proposals, peer messages, ticks and calls wait for the next poll.
+//   - A completed append is handled immediately, because the baseline broker waits for its disk within the same poll.
 //
-// So an answer with one voter takes one poll, and with more voters one at the leader, one at a
-// follower, and one at the leader again.
+// So a proposal waits for one poll in a group with one voter. With more voters it waits for three: at the leader, at a
+// follower, and at the leader again.
 
-// poll waits for the time of the next poll and takes the mailbox whole, or for the
-// end of an append and takes no more than that.
+// poll waits for the next poll and takes the whole mailbox. If an append completes first, it takes only the completed
+// appends.
 func (w *worker) poll() {
 	select {
 	case <-w.pollTicker.C:
 		w.counts.polls.Add(1)
 		w.in = w.box.take(w.in, false)
-	case <-w.box.ended:
+	case <-w.box.appendDone:
 		w.in = w.box.takeDone(w.in)
 	}
 }
 
-// takeDone takes the finished appends and leaves everything else.
+// takeDone takes the completed appends and leaves everything else in the mailbox.
 func (b *mailbox) takeDone(empty inbox) inbox {
 	b.mu.Lock()
 	defer b.mu.Unlock()

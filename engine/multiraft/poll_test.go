@@ -9,8 +9,8 @@ import (
 	"dyno/engine/replica/replicatest"
 )
 
-// TestAWorkerThatPollsLooksWhenItIsTime: a hundred times a second at an interval of
-// 10 ms, and at nothing in between but the end of its own appends. As shipped it never polls.
+// TestAWorkerThatPollsLooksWhenItIsTime checks that a worker with a 10 ms interval polls a hundred times a second, and
+// handles only its own completed appends in between.
 func TestAWorkerThatPollsLooksWhenItIsTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const every = 10 * time.Millisecond
@@ -18,32 +18,32 @@ func TestAWorkerThatPollsLooksWhenItIsTime(t *testing.T) {
 		m := single(t, log, func(c *Config) { c.Workers, c.Poll = 2, every })
 		g := open(t, m, 1, replicatest.NewMachine())
 		want(t, propose(t, g, "warm", replica.WaitCommit), nil)
-		pause(every / 2) // between two polls from here on
+		pause(every / 2) // run halfway between polls from here on
 		before := m.Stats()
 		pause(time.Second)
 		if n := m.Stats().Polls - before.Polls; n != 200 {
-			t.Errorf("two workers looked %d times in a second", n)
+			t.Errorf("two workers polled %d times in a second", n)
 		}
 		log.Hold()
 		waiter := propose(t, g, "x", replica.WaitCommit)
 		pause(every/2 - time.Millisecond)
 		if n := log.Held(); n != 0 {
-			t.Errorf("%d appends before the next look", n)
+			t.Errorf("%d appends before the next poll", n)
 		}
 		pause(2 * time.Millisecond)
 		if n := log.Held(); n != 1 {
-			t.Fatalf("%d appends after the look", n)
+			t.Fatalf("%d appends after the poll", n)
 		}
 		begun := time.Now()
 		next := propose(t, g, "y", replica.WaitCommit)
 		log.Release(1)
 		want(t, waiter, nil)
 		if d := time.Since(begun); d != 0 {
-			t.Errorf("the end of an append was seen after %v: it is part of the look that made it", d)
+			t.Errorf("a completed append was handled after %v, want immediately", d)
 		}
 		synctest.Wait()
 		if n := log.Held(); n != 0 {
-			t.Errorf("%d appends: the end of one was a look at everything", n)
+			t.Errorf("%d appends: a completed append made the worker take the whole mailbox", n)
 		}
 		log.Release(-1)
 		want(t, next, nil)
@@ -58,14 +58,13 @@ func TestAWorkerAsShippedDoesNotPoll(t *testing.T) {
 		begun := time.Now()
 		want(t, propose(t, g, "x", replica.WaitCommit), nil)
 		if d := time.Since(begun); d != 0 || m.Stats().Polls != 0 {
-			t.Errorf("answered after %v with %d looks by time", d, m.Stats().Polls)
+			t.Errorf("answered after %v with %d polls", d, m.Stats().Polls)
 		}
 		m.Close()
 	})
 }
 
-// TestProposeAllIsOneProposal: what is proposed together is one proposal, and refused ones
-// get the error.
+// TestProposeAllIsOneProposal checks that a list becomes one Raft proposal, and that rejected proposals get an error.
 func TestProposeAllIsOneProposal(t *testing.T) {
 	m := single(t, NewMemoryLog(), func(c *Config) { c.EntryBytesMax = 10 })
 	g := open(t, m, 1, replicatest.NewMachine())
@@ -100,7 +99,7 @@ func TestProposeAllIsOneProposal(t *testing.T) {
 		}
 		want(t, w, nil)
 	}
-	// The last answer may come before its drain is counted.
+	// The last waiter may be notified before the drain updates the counters.
 	if _, err := g.ReadIndex(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 	"dyno/engine/replica"
 )
 
-// leads counts the groups that a node leads and that are quiet on it.
+// leads returns how many groups the node leads, and how many groups are quiet on it.
 func (n *node) leads(t *testing.T, groups int) (leaders, quiet int) {
 	t.Helper()
 	for g := 1; g <= groups; g++ {
@@ -31,8 +31,7 @@ func (n *node) leads(t *testing.T, groups int) (leaders, quiet int) {
 	return leaders, quiet
 }
 
-// TestQuiet: idle groups cost no message of theirs and no tick; a proposal wakes one group and
-// leaves the others quiet.
+// TestQuiet checks that idle groups send no messages and get no ticks, and that a proposal wakes only its own group.
 func TestQuiet(t *testing.T) {
 	cryptotest.SetGlobalRandom(t, 4)
 	synctest.Test(t, func(t *testing.T) {
@@ -50,7 +49,7 @@ func TestQuiet(t *testing.T) {
 			if _, quiet := n.leads(t, groups); quiet != groups {
 				t.Errorf("node %d: %d of %d groups are quiet", n.id, quiet, groups)
 			}
-			if ticking := n.m.ticker.needing.Load(); ticking != 0 {
+			if ticking := n.m.ticker.tickingGroups.Load(); ticking != 0 {
 				t.Errorf("node %d: %d groups tick", n.id, ticking)
 			}
 		}
@@ -75,9 +74,8 @@ func TestQuiet(t *testing.T) {
 	})
 }
 
-// TestQuietRead: a read of quiet groups costs as much as there are groups, a heartbeat, its
-// answer and the word to be quiet for each follower, and leaves all quiet. A leader that was
-// replaced while quiet does not answer.
+// TestQuietRead checks that a read of a quiet group costs three messages per follower (a heartbeat, its response and a
+// quiet heartbeat) and leaves the group quiet. A leader that was replaced while quiet must not serve the read.
 func TestQuietRead(t *testing.T) {
 	cryptotest.SetGlobalRandom(t, 6)
 	synctest.Test(t, func(t *testing.T) {
@@ -113,10 +111,10 @@ func TestQuietRead(t *testing.T) {
 			}
 		}
 		c.net.Isolate(led.m.cfg.Node)
-		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second) // the others elect meanwhile
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second) // the other nodes elect a leader meanwhile
 		defer cancel()
 		if at, err := led.ReadIndex(ctx); err == nil {
-			t.Errorf("a leader that reaches nobody answered with index %d", at)
+			t.Errorf("a partitioned leader served a read with index %d", at)
 		}
 		c.net.Heal(led.m.cfg.Node)
 		pause(5 * time.Second)

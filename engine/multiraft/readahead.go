@@ -11,16 +11,18 @@ import (
 	"dyno/engine/replica"
 )
 
-// A worker never reads the disk for a peer that catches up, because all of the worker's groups would wait. When Raft
-// asks for entries that are not in memory, it gets what a window has read ahead, possibly nothing:
+// A worker never reads the disk for a peer that is catching up, because that would block all of the worker's groups.
+// When Raft asks for entries that are not in memory, it gets the entries that a window has read ahead, which may be
+// none:
 //
-//	Raft asks       the window is queued; Raft sends no entries
-//	a goroutine     waits for the limiter, and reads one message's worth of entries
-//	the worker      adds the entries to the window, and sends a heartbeat if Raft is waiting
-//	the peer        answers the heartbeat, and Raft asks again
+//  1. Raft asks for entries. The window is queued, and Raft sends no entries.
+//  2. A background goroutine waits for the limiter and reads one message's worth of entries.
+//  3. The worker adds the entries to the window, and sends a heartbeat if Raft is waiting for them.
+//  4. The peer responds to the heartbeat, and Raft asks again.
 //
-// A worker has one read under way at a time, and its windows take turns. The entries therefore reach disks and network
-// as an even stream of small pieces, between which the producers' writes get through. The worker owns all state here.
+// A worker has one read in flight at a time, and its windows take turns. The entries therefore reach the disks and the
+// network as a steady stream of small pieces, interleaved with the producers' writes. The worker owns all state in this
+// file.
 
 const (
 	// windowsMax is how many peers of a group can catch up at different positions without displacing each other.
@@ -28,32 +30,34 @@ const (
 	// windowReadsMax is how many reads a window may be ahead of its peer. It begins with one read, because Raft may
 	// only be probing, and doubles while the peer consumes them. A distant peer needs many to fill its connection.
 	windowReadsMax = 32
-	// aheadBytesMax bounds the entries in all windows of a worker. Beyond it only a window that Raft waits for is read.
+	// aheadBytesMax bounds the entries in all windows of a worker. Above it, only windows that Raft is waiting for are
+	// read.
 	aheadBytesMax = 32 << 20
-	// windowIdleTicks is after how many ticks a window that Raft does not use is dropped.
+	// windowIdleTicks is the number of ticks after which an unused window is dropped.
 	windowIdleTicks = 50
-	// sendsMax is how often a window hands out the same entries. A peer that still has not taken them, as with a full
-	// disk, gets nothing until the window expires. Its entries are then read again, within the limit.
+	// sendsMax is how often a window returns the same entries. A peer that still has not accepted them, for example
+	// because its disk is full, gets nothing until the window expires. The entries are then read again, subject to the
+	// rate limit.
 	sendsMax = 3
-	// scatteredMax bounds the entries of one read of the shared log: they may lie far apart, and cost a read of the
-	// disk each.
+	// scatteredMax bounds the entries in one read from the shared log. They may be far apart and cost one disk read
+	// each.
 	scatteredMax = 32
 )
 
 // window is a range of entries that is read ahead for one peer.
 type window struct {
 	group   *Group
-	gen     uint64         // groupLog.gen when the window began
+	gen     uint64         // groupLog.gen when the window was created
 	next    ids.LogIndex   // the entry that Raft last asked for
-	entries []raftpb.Entry // from next on
-	err     error          // why the entries after these cannot be read
+	entries []raftpb.Entry // buffered entries, starting at next
+	err     error          // error from reading the entries that follow
 	limit   ids.LogIndex   // Raft has asked for entries below this index
-	chunk   int64          // bytes of one read
-	depth   int64          // reads that the window may be ahead
-	bytes   int64          // of entries
-	sends   int            // how often the entries from next on were handed out
+	chunk   int64          // size of one read in bytes
+	depth   int64          // how many reads the window may be ahead
+	bytes   int64          // total size of entries
+	sends   int            // how often the entries starting at next were returned
 
-	waiting bool // Raft has asked and got nothing
+	waiting bool // Raft asked for entries and got none
 	queued  bool // the window is in the queue, or is being read
 	idle    int  // ticks since Raft last asked
 	dropped bool
@@ -63,13 +67,13 @@ func (win *window) end() ids.LogIndex { return win.next + ids.LogIndex(len(win.e
 
 // readAhead is the state of a worker's windows.
 type readAhead struct {
-	windows []*window // of all groups
+	windows []*window // windows of all groups
 	queue   []*window // at most one element for each window
 	reading bool
-	bytes   int64 // of the entries in windows
+	bytes   int64 // total size of the entries in all windows
 }
 
-// catchUp is a Group as the Prefetcher of its replica.
+// catchUp adapts a Group to replica.Prefetcher.
 type catchUp Group
 
 var _ replica.Prefetcher = (*catchUp)(nil)
@@ -79,7 +83,7 @@ func (c *catchUp) Allow() bool { return c.m.catchUpLimiter.Allow() }
 
 // Clip implements replica.Limiter.
 func (c *catchUp) Clip(lo, hi ids.LogIndex) ids.LogIndex {
-	if lo < c.log.first { // a partition's files have small entries side by side
+	if lo < c.log.first { // offloaded entries are contiguous in the partition's files
 		return hi
 	}
 	return min(hi, lo+scatteredMax)
@@ -88,9 +92,9 @@ func (c *catchUp) Clip(lo, hi ids.LogIndex) ids.LogIndex {
 // Sent implements replica.Limiter, for snapshots.
 func (c *catchUp) Sent(bytes int64) { c.m.catchUpLimiter.Sent(bytes) }
 
-// Prefetched implements replica.Prefetcher. Entries stay in their window until Raft asks for later ones: it sends the
-// same entries again at each heartbeat while it probes a peer. If that needed a read, and thus another heartbeat, two
-// such peers would keep each other's reads going.
+// Prefetched implements replica.Prefetcher. Entries stay in their window until Raft asks for later ones, because Raft
+// resends the same entries on each heartbeat while it probes a peer. If each resend needed a read, and thus another
+// heartbeat, two such peers would trigger each other's reads endlessly.
 func (c *catchUp) Prefetched(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry, error) {
 	w := c.w
 	win := w.windowAt((*Group)(c), lo)
@@ -104,7 +108,9 @@ func (c *catchUp) Prefetched(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entr
 		return nil, nil
 	}
 	out := replica.Limit(win.entries[:min(len(win.entries), int(hi-lo))], bytesMax)
-	if win.sends > 0 { // The read has paid for the first send only. A window whose repeats never fit expires.
+	// The read was charged for the first send only, so charge each resend. If the limiter never allows the resend, the
+	// window expires.
+	if win.sends > 0 {
 		bytes := dataBytes(out)
 		if c.m.catchUpLimiter.Reserve(bytes) > 0 {
 			return nil, nil
@@ -112,7 +118,8 @@ func (c *catchUp) Prefetched(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entr
 		c.m.catchUpLimiter.Settle(bytes, bytes)
 	}
 	win.limit, win.chunk, win.idle = hi, bytesMax, 0
-	if win.waiting = len(out) == 0; win.waiting && win.err != nil {
+	win.waiting = len(out) == 0
+	if win.waiting && win.err != nil {
 		w.dropWindow(win)
 		return nil, win.err
 	}
@@ -123,7 +130,8 @@ func (c *catchUp) Prefetched(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entr
 	return slices.Clip(slices.Clone(out)), nil // the window clears its own copy
 }
 
-// windowAt returns the group's window that has entry lo or reads it next, and makes one if there is none.
+// windowAt returns the group's window that contains entry lo or will read it next. It creates a window if there is
+// none.
 func (w *worker) windowAt(g *Group, lo ids.LogIndex) *window {
 	for _, win := range g.windows {
 		if win.gen == g.log.gen && win.next <= lo && lo <= win.end() {
@@ -176,8 +184,8 @@ func (w *worker) expireWindows() {
 	})
 }
 
-// wants says whether a window should be read further.
-func (w *worker) wants(win *window) bool {
+// shouldRead reports whether more entries should be read into a window.
+func (w *worker) shouldRead(win *window) bool {
 	g := win.group
 	if win.dropped || win.err != nil || win.sends == sendsMax || win.gen != g.log.gen || g.rep.Err() != nil ||
 		win.end() >= min(win.limit, g.log.front()) {
@@ -186,20 +194,21 @@ func (w *worker) wants(win *window) bool {
 	return win.waiting || win.bytes < win.depth*win.chunk && w.ahead.bytes < aheadBytesMax
 }
 
-// request queues a window that should be read further.
+// request queues a window if it needs more entries.
 func (w *worker) request(win *window) {
-	if !win.queued && w.wants(win) {
+	if !win.queued && w.shouldRead(win) {
 		win.queued, w.ahead.queue = true, append(w.ahead.queue, win)
 	}
 }
 
-// startRead starts the next read, unless one is under way. It is called at the end of a drain.
+// startRead starts the next read, unless one is in flight. It is called at the end of a drain.
 func (w *worker) startRead() {
 	a := &w.ahead
 	for !a.reading && !w.closing && len(a.queue) > 0 {
 		win := a.queue[0]
 		a.queue[0], a.queue = nil, a.queue[1:]
-		if win.queued = w.wants(win); !win.queued {
+		win.queued = w.shouldRead(win)
+		if !win.queued {
 			continue
 		}
 		a.reading = true
@@ -209,7 +218,7 @@ func (w *worker) startRead() {
 			var entries []raftpb.Entry
 			var err error
 			if pause := w.m.catchUpLimiter.Reserve(bytesMax); pause > 0 {
-				w.m.wait(pause) // the window is queued again, and may have been dropped meanwhile
+				w.m.sleep(pause) // endRead requeues the window unless it was dropped meanwhile
 			} else {
 				entries, err = log.storedEntries(lo, hi, first, front, bytesMax)
 				w.m.catchUpLimiter.Settle(bytesMax, dataBytes(entries))
@@ -219,7 +228,7 @@ func (w *worker) startRead() {
 	}
 }
 
-// endRead takes the outcome of a read of the entries from lo on.
+// endRead handles the result of reading the entries starting at lo.
 func (w *worker) endRead(win *window, lo ids.LogIndex, entries []raftpb.Entry, err error) {
 	g := win.group
 	w.ahead.reading, win.queued = false, false
@@ -227,7 +236,8 @@ func (w *worker) endRead(win *window, lo ids.LogIndex, entries []raftpb.Entry, e
 	case win.dropped || win.gen != g.log.gen || lo != win.end():
 		return
 	case errors.Is(err, replica.ErrCompacted), errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
-		return // the entries have moved, or a file cannot be opened now; Raft asks again after its next heartbeat
+		// The entries were offloaded or deleted, or no file descriptor is free. Raft retries after its next heartbeat.
+		return
 	case len(entries) == 0 && err == nil: // the limiter has paused the read, so the window keeps its turn
 		win.queued, w.ahead.queue = true, slices.Insert(w.ahead.queue, 0, win)
 		return

@@ -14,7 +14,7 @@ type counters struct {
 	snapshots, sentSnapshots, elected, abandoned             atomic.Uint64
 }
 
-// add counts what a replica did since the last call.
+// add adds the change in a replica's stats since the last call.
 func (c *counters) add(last *replica.Stats, now replica.Stats) {
 	if *last == now {
 		return
@@ -30,33 +30,33 @@ func (c *counters) add(last *replica.Stats, now replica.Stats) {
 	*last = now
 }
 
-// Stats count what all workers did since New.
+// Stats holds the counters of all workers since New.
 type Stats struct {
 	Drains    uint64 // times a worker emptied its mailbox
 	Polls     uint64 // times a worker polled; see Config.Poll
-	Appends   uint64 // submissions to the log: syncs asked for
-	Records   uint64 // in them
-	Messages  uint64 // sent to peers
-	Proposals uint64 // MsgProps: Proposed/Proposals is the batch size
-	Proposed  uint64 // entries in them
+	Appends   uint64 // appends submitted to the log, each of which requests a sync
+	Records   uint64 // records in those appends
+	Messages  uint64 // messages sent to peers
+	Proposals uint64 // MsgProp messages; Proposed/Proposals is the mean batch size
+	Proposed  uint64 // entries in those messages
 	Reads     uint64 // ReadIndex attempts
-	// LeaseReads are ReadIndex calls answered by a lease, without an attempt.
+	// LeaseReads counts the ReadIndex calls that were served from a lease, without an attempt.
 	LeaseReads uint64
-	Snapshots  uint64 // installed
-	SentSnaps  uint64 // sent to peers
-	Elected    uint64 // leaderships won here
-	Abandoned  uint64 // leaderships given up because no majority answered
+	Snapshots  uint64 // snapshots installed
+	SentSnaps  uint64 // snapshots sent to peers
+	Elected    uint64 // elections won by this node
+	Abandoned  uint64 // leaderships given up because no majority responded
 
-	Refused   uint64 // proposals refused: a mailbox was full
-	Overload  uint64 // proposals refused: a group's queue was full
-	Dropped   uint64 // proposals Raft refused
-	ReadsFull uint64 // ReadIndex calls refused: too many wait
-	Lost      uint64 // messages of peers dropped: a mailbox was full
-	NoRoom    uint64 // appends of peers dropped: the disk is full
-	Strays    uint64 // messages of peers for groups that are not here
+	Refused   uint64 // proposals rejected because a mailbox was full
+	Overload  uint64 // proposals rejected because a group's queue was full
+	Dropped   uint64 // proposals dropped by Raft
+	ReadsFull uint64 // ReadIndex calls rejected because too many were pending
+	Lost      uint64 // peer messages dropped because a mailbox was full
+	NoRoom    uint64 // appends from peers dropped because the disk was full
+	Strays    uint64 // peer messages for groups that are not on this node
 }
 
-// Stats sums up the counters.
+// Stats returns the sum of all workers' counters.
 func (m *Manager) Stats() Stats {
 	s := Stats{Strays: m.strays.Load()}
 	for _, w := range m.workers {

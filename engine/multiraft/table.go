@@ -2,22 +2,20 @@ package multiraft
 
 import "sync/atomic"
 
-// table is an immutable open-addressing hash table of pointers, at most half
-// full. Readers take it from an atomic pointer; a writer, holding the owner's
-// mutex, publishes another one.
+// table is an immutable open-addressing hash table of pointers that is at most half full. Readers load it from an
+// atomic pointer. A writer holds the owner's mutex and publishes a modified copy.
 //
-// Why no reader can see an unfinished table:
+// A reader never sees an incomplete table:
 //
 //	writer (under mu)                 reader
 //	1 old = p.Load()
 //	2 t = copy of old, changed        a  t = p.Load()
 //	3 p.Store(t)                      b  probe t
 //
-// t is not written to after 3, and a that sees 3 sees everything before it (the
-// Go memory model makes an atomic store happen before the load that observes
-// it). An a between 1 and 3 gets old, which is complete too. What a reader found may have been
-// removed meanwhile, as if it had looked a moment earlier, so the value itself must tell that
-// it is removed.
+// t is not modified after step 3. If step a observes step 3, it also observes all earlier writes, because in the Go
+// memory model an atomic store happens before the load that observes it. If step a runs between 1 and 3, it gets old,
+// which is also complete. A reader may find a value that has just been removed, so the value itself must indicate that
+// it was removed.
 type table[T any] struct {
 	mask uint64
 	slot []slot[T]
@@ -26,11 +24,11 @@ type table[T any] struct {
 
 type slot[T any] struct {
 	hash uint64
-	v    *T // nil: free
+	v    *T // nil if the slot is free
 }
 
-// shards is a table in parts, so that a write copies little. The top bits of
-// the hash choose the part, the low ones the slot.
+// shards is a table split into shards, so that a write copies little. The top bits of the hash select the shard, and
+// the low bits select the slot.
 type shards[T any] [1 << shardBits]atomic.Pointer[table[T]]
 
 const shardBits = 6
@@ -44,7 +42,7 @@ func (s *shards[T]) init() {
 
 func (s *shards[T]) of(hash uint64) *atomic.Pointer[table[T]] { return &s[hash>>(64-shardBits)] }
 
-// insert adds v; the caller made sure it is not there.
+// insert adds v, which must not be present already.
 func (s *shards[T]) insert(hash uint64, v *T) {
 	p := s.of(hash)
 	old := p.Load()
@@ -71,7 +69,7 @@ func (t *table[T]) put(e slot[T]) {
 	t.n++
 }
 
-// remove takes v out, if it is there.
+// remove deletes v if it is present.
 func (s *shards[T]) remove(hash uint64, v *T) {
 	p := s.of(hash)
 	old := p.Load()
@@ -84,7 +82,7 @@ func (s *shards[T]) remove(hash uint64, v *T) {
 	p.Store(t)
 }
 
-// each calls f for everything that is there.
+// each calls f for every value.
 func (s *shards[T]) each(f func(v *T)) {
 	for i := range s {
 		for _, e := range s[i].Load().slot {

@@ -1,18 +1,15 @@
 package multiraft
 
-// tailCache bounds the bytes of the newest entries that the groups of one worker keep in
-// memory. The oldest go first, whichever group they belong to: a group that is busy has its
-// tail in memory, one that is idle costs nothing.
-//
-// Owner: the worker.
+// tailCache limits the total size of the recent entries that the groups of one worker cache in memory. It evicts the
+// oldest entries first, across all groups. So a busy group has its tail in memory, and an idle group uses none. The
+// worker owns the cache.
 type tailCache struct {
 	max, bytes int64
 	fifo       []tailRun
 	head       int // fifo[:head] was evicted
 }
 
-// tailRun names one run of a groupLog. A run that a truncation has removed
-// meanwhile is not found any more, which is fine.
+// tailRun identifies one run of a groupLog. If a truncation has already removed the run, evicting it does nothing.
 type tailRun struct {
 	log   *groupLog
 	seq   uint64

@@ -7,28 +7,28 @@ import (
 	"time"
 )
 
-// ticker passes time to the workers while any group needs it, and to the node monitor while
-// there are other nodes. With neither it sleeps without a timer.
+// ticker sends ticks to the workers while any group needs them, and to the node monitor while there are other nodes.
+// Otherwise it sleeps without a timer.
 type ticker struct {
-	every   time.Duration
-	workers []*worker
-	monitor *nodeMonitor
-	needing atomic.Int64  // groups in the ticking lists of all workers
-	wake    chan struct{} // capacity 1; sender: add; never closed
-	stop    chan struct{} // closed by close
-	done    chan struct{} // closed by run
+	every         time.Duration
+	workers       []*worker
+	monitor       *nodeMonitor
+	tickingGroups atomic.Int64  // groups in the ticking lists of all workers
+	wake          chan struct{} // capacity 1; signalled by kick; never closed
+	stop          chan struct{} // closed by close
+	done          chan struct{} // closed by run
 }
 
 func newTicker(every time.Duration) *ticker {
 	return &ticker{every: every, wake: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{})}
 }
 
-// add changes how many groups need ticks. Called by the workers.
+// add adds n to the number of groups that need ticks. The workers call it.
 func (t *ticker) add(n int) {
 	if n == 0 {
 		return
 	}
-	if now := t.needing.Add(int64(n)); n > 0 && now == int64(n) {
+	if now := t.tickingGroups.Add(int64(n)); n > 0 && now == int64(n) {
 		t.kick()
 	}
 }
@@ -45,7 +45,7 @@ func (t *ticker) run() {
 	pprof.SetGoroutineLabels(pprof.WithLabels(context.Background(), pprof.Labels("raft-ticker", t.every.String())))
 	clock := time.NewTimer(time.Hour)
 	defer clock.Stop()
-	passed := time.Now() // up to when time was passed on
+	passed := time.Now() // time up to which ticks have been delivered
 	for {
 		ticks := t.next()
 		if ticks == 0 {
@@ -56,7 +56,7 @@ func (t *ticker) run() {
 		select {
 		case <-t.stop:
 			return
-		case <-t.wake: // a group or the node monitor needs ticks from here on
+		case <-t.wake: // a group or the node monitor has started to need ticks
 			if ticks = min(ticks, int(time.Since(passed)/t.every)); ticks == 0 {
 				continue
 			}
@@ -65,20 +65,20 @@ func (t *ticker) run() {
 			passed = time.Now()
 		}
 		lost := t.monitor.tick(ticks)
-		if len(lost) == 0 && t.needing.Load() == 0 {
+		if len(lost) == 0 && t.tickingGroups.Load() == 0 {
 			continue
 		}
 		for _, w := range t.workers {
-			w.box.tick(w.nodesLost(lost)...)
+			w.box.tick(w.nodeDownCalls(lost)...)
 		}
 	}
 }
 
-// next is how many ticks may pass in one step: one while a group needs them, those between two
-// heartbeats while only other nodes are watched, and 0 for no clock at all.
+// next returns the number of ticks to deliver in the next step. It is 1 while a group needs ticks, one heartbeat
+// interval while only the node monitor does, and 0 if no timer is needed.
 func (t *ticker) next() int {
 	switch {
-	case t.needing.Load() > 0:
+	case t.tickingGroups.Load() > 0:
 		return 1
 	case t.monitor.watching.Load():
 		return t.monitor.m.cfg.heartbeatTicks()
@@ -86,13 +86,13 @@ func (t *ticker) next() int {
 	return 0
 }
 
-// Tick passes one tick to the groups that need time, beside the manager's own
-// clock: for a simulation that controls time and makes Config.Tick longer than itself. It does
-// not wait; ticks that come before a worker looks count as one.
+// Tick sends one tick to the groups that need ticks, in addition to the manager's own ticker. It is for simulations
+// that control time and set Config.Tick to longer than they run. Tick does not block. Several ticks that arrive before
+// a worker's next drain count as one.
 func (m *Manager) Tick() {
 	lost := m.monitor.tick(1)
 	for _, w := range m.workers {
-		w.box.tick(w.nodesLost(lost)...)
+		w.box.tick(w.nodeDownCalls(lost)...)
 	}
 }
 

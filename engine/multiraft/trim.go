@@ -6,13 +6,12 @@ import (
 	"dyno/engine/transport"
 )
 
-// TrimMemory has the workers free the memory of lists that grew under load:
-// a thousand groups that elect their leaders at once put ten thousand messages
-// into one drain, and reused lists keep their capacity. It is for an idle node; on a busy one
-// the lists would grow again at once. It does not wait for the workers.
+// TrimMemory asks the workers to free the slices that grew under load. For example, a thousand simultaneous elections
+// put ten thousand messages into one drain, and the reused slices keep that capacity. Call it on an idle node; on a
+// busy node the slices would grow again immediately. It does not wait for the workers.
 func (m *Manager) TrimMemory() {
 	for _, w := range m.workers {
-		w.box.call(func() { w.trimming = true }) // in the middle of a drain
+		w.box.call(func() { w.trimming = true }) // runs during a drain, so only set a flag
 	}
 }
 
@@ -31,5 +30,6 @@ func (b *mailbox) trimMemory() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	in := &b.in
-	in.done, in.calls, in.messages, in.props = slices.Clone(in.done), slices.Clone(in.calls), slices.Clone(in.messages), slices.Clone(in.props)
+	in.done, in.calls = slices.Clone(in.done), slices.Clone(in.calls)
+	in.messages, in.props = slices.Clone(in.messages), slices.Clone(in.props)
 }

@@ -12,14 +12,14 @@ import (
 	"dyno/engine/transport"
 )
 
-// TrimMemory frees what a load peak made large, in both halves of the mailbox and in the
-// outgoing lists, and loses nothing that is queued.
+// TrimMemory frees the slices that grew during a load peak, in both mailbox buffers and in the outgoing queues, without
+// losing queued work.
 func TestTrimMemory(t *testing.T) {
 	const burst = 10_000
 	m := single(t, NewMemoryLog())
 	g := open(t, m, 1, replicatest.NewMachine())
 	w := g.w
-	room := func() (in, out int) { // of the fuller half, and of the lanes
+	room := func() (in, out int) { // capacity of the larger mailbox buffer and of the lanes
 		if err := g.Call(t.Context(), func() {
 			w.box.mu.Lock()
 			defer w.box.mu.Unlock()
@@ -41,7 +41,7 @@ func TestTrimMemory(t *testing.T) {
 			w.box.message(g, &raftpb.Message{Type: raftpb.MsgHeartbeat, From: 99})
 		}
 	}
-	if err := g.Call(t.Context(), func() { // no drain takes a part of the peak
+	if err := g.Call(t.Context(), func() { // block the worker so that one drain gets the whole peak
 		stuff()
 		lanes := new([transport.Lanes][]transport.Envelope)
 		lanes[transport.Control] = make([]transport.Envelope, 0, burst)
@@ -53,11 +53,11 @@ func TestTrimMemory(t *testing.T) {
 		t.Fatal(err)
 	}
 	if in, out := room(); in < burst || out < burst {
-		t.Fatalf("room for %d and %d: the burst was none", in, out)
+		t.Fatalf("capacities %d and %d: the burst did not grow the slices", in, out)
 	}
 	m.TrimMemory()
 	var meanwhile []*replicatest.Waiter
-	if err := g.Call(t.Context(), func() { // in the box while the worker trims after this drain
+	if err := g.Call(t.Context(), func() { // still queued when the worker trims after this drain
 		w.trimming = true
 		for i := range 100 {
 			meanwhile = append(meanwhile, propose(t, g, fmt.Sprint(i), replica.WaitCommit))
@@ -69,11 +69,11 @@ func TestTrimMemory(t *testing.T) {
 		want(t, p, nil)
 	}
 	if in, out := room(); in > burst/10 || out > 0 {
-		t.Errorf("room for %d messages in and %d out is kept", in, out)
+		t.Errorf("capacity for %d incoming and %d outgoing messages was not freed", in, out)
 	}
 	m.TrimMemory()
 	if err := m.Close(); err != nil {
 		t.Fatal(err)
 	}
-	m.TrimMemory() // the workers have ended
+	m.TrimMemory() // must be safe after the workers have exited
 }

@@ -12,30 +12,29 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"dyno/engine/events"
 	"dyno/engine/ids"
 	"dyno/engine/replica"
 	"dyno/engine/transport"
 )
 
-// worker runs the replicas of its share of the groups on one goroutine. A drain:
+// worker runs the replicas of a subset of the groups on one goroutine. Each iteration, called a drain, has these steps:
 //
-//	take the mailbox whole
-//	for each finished append: answer WaitDurable, step its responses
-//	run calls, step messages, tick, sort proposals by group
-//	for each group touched: Propose, Process   (commit -> apply -> answer inside)
-//	send messages to peers                  (before the local sync)
-//	submit ONE append with the records of all groups
+//  1. Take the whole mailbox.
+//  2. For each completed append, notify its WaitDurable waiters and step its responses.
+//  3. Run the calls, step the messages, tick, and sort the proposals by group.
+//  4. Call Propose and Process for each affected group. Process applies committed entries and notifies waiters.
+//  5. Send the messages to peers, before the local sync.
+//  6. Submit one append with the records of all groups.
 //
-// Whatever arrives meanwhile is the next drain, which begins at the latest when
-// the append is durable: batches grow with load, and nothing waits for a timer.
+// Work that arrives meanwhile goes into the next drain, which starts no later than when the append is durable. So
+// batches grow with the load, and nothing waits for a timer.
 type worker struct {
 	m    *Manager
 	box  mailbox
-	done chan struct{} // closed when the goroutine ends
+	done chan struct{} // closed when the goroutine exits
 
-	// Owner: the goroutine.
-	in         inbox // scratch for take
+	// These fields are owned by the worker's goroutine.
+	in         inbox // reused buffer for mailbox.take
 	out        replica.Output
 	current    *batch // collects this drain's records
 	inflight   []*batch
@@ -48,16 +47,16 @@ type worker struct {
 	tail       tailCache
 	closing    bool
 	trimming   bool         // see TrimMemory
-	pollTicker *time.Ticker // of a worker that polls; nil otherwise
+	pollTicker *time.Ticker // nil unless the worker polls
 	counts     counters
 
-	// What a drain leaves to the next one, see Config.DrainBytesMax.
-	later     []*Group  // that have more to propose
-	unstepped []message // of peers; those in the box come after them
+	// Work that is deferred to the next drain; see Config.DrainBytesMax.
+	deferred  []*Group  // groups that have more to propose
+	unstepped []message // peer messages; they precede those still in the mailbox
 
 	ahead readAhead
 
-	reserveUsed int64 // bytes of leaders' entries taken since the disk became full, see usesReserve
+	reserveUsed int64 // bytes accepted from leaders since the disk became full; see usesReserve
 }
 
 func (m *Manager) newWorker() *worker {
@@ -65,8 +64,8 @@ func (m *Manager) newWorker() *worker {
 	w.box.wake = make(chan struct{}, 1)
 	w.box.max = m.cfg.MailboxBytesMax
 	if m.cfg.Poll > 0 {
-		w.box.ended = make(chan struct{}, 1)
-	} else if most := m.cfg.DrainBytesMax; most > 0 { // a worker that polls takes all there is
+		w.box.appendDone = make(chan struct{}, 1)
+	} else if most := m.cfg.DrainBytesMax; most > 0 { // a polling worker has no limit per drain
 		w.out.ProposeMax = max(1, most/int64(m.cfg.Workers))
 	}
 	w.tail.max = m.cfg.TailBytes / int64(m.cfg.Workers)
@@ -92,7 +91,7 @@ func (w *worker) run(n int) {
 		w.box.setAppending(len(w.inflight) > 0)
 		if w.closing && len(w.inflight) == 0 {
 			w.box.close()
-			// What was put since take is refused like everything after it.
+			// Reject the work that arrived since the last take. The closed mailbox rejects anything later.
 			rest := w.box.take(inbox{}, false)
 			w.refuse(&rest)
 			return
@@ -100,14 +99,14 @@ func (w *worker) run(n int) {
 	}
 }
 
-// await takes the mailbox as soon as it is not empty.
+// await waits until the mailbox is non-empty and takes its contents.
 func (w *worker) await() {
 	if w.pollTicker != nil {
 		w.poll()
 		return
 	}
 	<-w.box.wake
-	if forced().has(mutLinger) {
+	if activeMutant().has(mutLinger) {
 		w.box.linger()
 	}
 	w.in = w.box.take(w.in, len(w.unstepped) > 0)
@@ -115,7 +114,8 @@ func (w *worker) await() {
 
 func (w *worker) drain(in *inbox) {
 	w.counts.drains.Add(1)
-	if w.out.Full = w.m.cfg.Log.Full(); w.out.Full != w.m.full.Load() {
+	w.out.Full = w.m.cfg.Log.Full()
+	if w.out.Full != w.m.full.Load() {
 		w.m.full.Store(w.out.Full)
 	}
 	if !w.out.Full {
@@ -123,7 +123,7 @@ func (w *worker) drain(in *inbox) {
 	}
 	now := w.m.cfg.NowMS()
 	for _, b := range in.done {
-		w.completed(b)
+		w.completeBatch(b)
 	}
 	for _, f := range in.calls {
 		f()
@@ -140,23 +140,23 @@ func (w *worker) drain(in *inbox) {
 	}
 	w.processTouched(now)
 	w.startRead()
-	if len(w.later)+len(w.unstepped) > 0 {
+	if len(w.deferred)+len(w.unstepped) > 0 {
 		w.box.wakeUp()
 	}
 }
 
-// resume touches the groups that had more to propose than the last drain took.
+// resume schedules the groups that had more proposals than the last drain could accept.
 func (w *worker) resume() {
-	for _, g := range w.later {
-		if w.groups[g.spec.Group] == g { // it may be gone
+	for _, g := range w.deferred {
+		if w.groups[g.spec.Group] == g { // the group may have been removed
 			w.touch(g)
 		}
 	}
-	clear(w.later)
-	w.later = w.later[:0]
+	clear(w.deferred)
+	w.deferred = w.deferred[:0]
 }
 
-// stepAll steps the messages of peers in order, as many as the drain may take.
+// stepAll steps peer messages in order, up to the drain's byte limit, and keeps the rest for the next drain.
 func (w *worker) stepAll(in *inbox) {
 	list := in.messages
 	if len(w.unstepped) > 0 {
@@ -168,8 +168,8 @@ func (w *worker) stepAll(in *inbox) {
 	w.unstepped = left
 }
 
-// step steps messages until their entries are as many bytes as the drain may take,
-// and says how many.
+// step steps messages until the size of their entries reaches the drain's byte limit. It returns the number of messages
+// that it consumed.
 func (w *worker) step(list []message) int {
 	bytes, most := int64(0), w.out.ProposeMax
 	for i := range list {
@@ -185,14 +185,15 @@ func (w *worker) step(list []message) int {
 		bytes += size
 		switch {
 		case largest > w.m.cfg.EntryBytesMax:
-			// The log would refuse it, and with it all groups.
-			g.rep.Stop(fmt.Errorf("%w: group %d: the leader has an entry of %d bytes, this node's log takes %d: give all nodes segments of one size",
+			// The log would reject the entry, and a failed append stops all groups.
+			g.rep.Stop(fmt.Errorf("%w: group %d: the leader sent an entry of %d bytes, but this node's limit is %d: "+
+				"configure the same segment size on all nodes",
 				replica.ErrDamaged, g.spec.Group, largest, w.m.cfg.EntryBytesMax))
 		case m.Type == raftpb.MsgUnreachable:
 			g.rep.Unreachable(ids.ReplicaID(m.From))
 		case w.out.Full && m.Type == raftpb.MsgApp && !w.usesReserve(g, size):
-			// No room for the entries: as if the message was lost. The leader sends them again;
-			// heartbeats are still answered.
+			// There is no space for the entries, so drop the message. The leader resends them later. Heartbeats still
+			// get a response.
 			w.counts.full.Add(1)
 			continue
 		default:
@@ -203,11 +204,11 @@ func (w *worker) step(list []message) int {
 	return len(list)
 }
 
-// usesReserve says whether entries of a leader, of so many bytes, go into the reserve of a full
-// disk. The metadata's do: a starting node waits for them, and deleting a topic frees space. So
-// does a new leader's first entry, which is empty: without it the group cannot serve reads.
-// Other entries may use as many bytes as a drain takes, each time the disk becomes full: so
-// commands that delete records get through even where all disks are full.
+// usesReserve reports whether size bytes of entries from a leader may use the reserve of a full disk. The metadata
+// group's entries always may, because a starting node waits for them and deleting a topic frees space. So may a new
+// leader's empty first entry, without which the group cannot serve reads. Other entries share an allowance of one
+// drain's byte limit each time the disk becomes full. This lets commands that delete records commit even if all disks
+// are full.
 func (w *worker) usesReserve(g *Group, size int64) bool {
 	if g.spec.Group == ids.MetadataGroup || size == 0 {
 		return true
@@ -219,7 +220,7 @@ func (w *worker) usesReserve(g *Group, size int64) bool {
 	return true
 }
 
-// tick passes time to the groups it matters to; the others leave the list.
+// tick ticks the groups that need ticks and removes the other groups from w.ticking.
 func (w *worker) tick() {
 	w.expireWindows()
 	keep := w.ticking[:0]
@@ -246,8 +247,8 @@ func (w *worker) touch(g *Group) {
 	}
 }
 
-// processTouched processes all touched groups until none is left. It loops more than once when
-// an append without records is reported back to Raft at once.
+// processTouched processes all touched groups until none is left. It needs more than one pass if a batch has no records
+// and is therefore reported to Raft as stored immediately.
 func (w *worker) processTouched(now int64) {
 	for len(w.touched) > 0 {
 		for _, g := range w.touched {
@@ -270,7 +271,7 @@ func (w *worker) processGroup(g *Group, now int64) {
 	err := g.rep.Process(now, &w.out)
 	if w.out.Later {
 		w.out.Later = false
-		w.later = append(w.later, g)
+		w.deferred = append(w.deferred, g)
 	}
 	w.collect(g)
 	g.publish(err)
@@ -281,25 +282,25 @@ func (w *worker) processGroup(g *Group, now int64) {
 	}
 }
 
-// collect takes the output of g to where it is sent and stored from.
+// collect moves g's output into the current batch and the per-peer message queues, and starts installing any snapshot.
 func (w *worker) collect(g *Group) {
 	for i := range w.out.Stored {
 		w.current.stored = append(w.current.stored, storedFor{g, w.out.Stored[i]})
 	}
 	for i := range w.out.Snapshots {
-		w.m.install(g, w.out.Snapshots[i].Snapshot)
+		w.m.installSnapshot(g, w.out.Snapshots[i].Snapshot)
 	}
 	for i := range w.out.Messages {
-		w.post(g, &w.out.Messages[i])
+		w.queueMessage(g, &w.out.Messages[i])
 	}
 	w.out.ResetMessages()
 }
 
-// post puts a message of g where it is sent from.
-func (w *worker) post(g *Group, m *raftpb.Message) {
+// queueMessage adds a message from g to the outgoing batch for the receiver's node.
+func (w *worker) queueMessage(g *Group, m *raftpb.Message) {
 	node := g.nodeOf(m.To)
 	if node == 0 {
-		return // left the group
+		return // the receiver has left the group
 	}
 	lanes := w.peers[node]
 	if lanes == nil {
@@ -309,17 +310,14 @@ func (w *worker) post(g *Group, m *raftpb.Message) {
 		w.order = slices.Insert(w.order, at, node)
 	}
 	if m.Type == raftpb.MsgSnap {
-		w.counts.sentSnapshots.Add(1)
-		w.m.cfg.Listener.Event(events.SnapshotSent{
-			Group: g.spec.Group, To: ids.ReplicaID(m.To), Peer: node, Index: ids.LogIndex(m.Snapshot.Metadata.Index), Bytes: int64(len(m.Snapshot.Data)),
-		})
+		w.reportSnapshotSent(g, node, m)
 	}
 	lane := transport.LaneOf(m)
 	lanes[lane] = append(lanes[lane], transport.Envelope{Group: g.spec.Group, Message: *m})
 }
 
-// send hands each peer one batch per lane: one frame carries the heartbeats of
-// all groups. The order of peers is fixed, so that a simulation replays.
+// send sends each peer one batch per lane, so one frame carries the heartbeats of all groups. The order of peers is
+// fixed to keep simulations reproducible.
 func (w *worker) send() {
 	for _, node := range w.order {
 		lanes := w.peers[node]
@@ -338,8 +336,8 @@ func (w *worker) send() {
 	}
 }
 
-// submit appends what this drain collected. Responses without records need no
-// append: they wait for the last one in flight, or for nothing.
+// submit appends the records from this drain to the log. Responses without records need no append of their own. They
+// wait for the last append in flight, or are delivered immediately if there is none.
 func (w *worker) submit() {
 	b := w.current
 	switch {
@@ -352,7 +350,7 @@ func (w *worker) submit() {
 		if err := w.m.cfg.Log.Submit(&b.append); err != nil {
 			w.inflight = w.inflight[:len(w.inflight)-1]
 			w.m.fail(err)
-			w.failed(b)
+			w.failBatch(b)
 		}
 	case len(b.stored) == 0 && len(b.calls) == 0:
 	case len(w.inflight) > 0:
@@ -366,8 +364,8 @@ func (w *worker) submit() {
 	}
 }
 
-// completed takes a finished append: they finish in the order of submission.
-func (w *worker) completed(b *batch) {
+// completeBatch handles a completed append. Appends complete in submission order.
+func (w *worker) completeBatch(b *batch) {
 	if len(w.inflight) == 0 || w.inflight[0] != b {
 		panic("BUG: log finished appends out of order")
 	}
@@ -376,7 +374,7 @@ func (w *worker) completed(b *batch) {
 	w.inflight = w.inflight[:n]
 	if b.err != nil {
 		w.m.fail(b.err)
-		w.failed(b)
+		w.failBatch(b)
 		return
 	}
 	w.deliver(b)
@@ -395,8 +393,8 @@ func (w *worker) deliver(b *batch) {
 	w.release(b)
 }
 
-// failed is the end of every group of this worker: its log is dead.
-func (w *worker) failed(b *batch) {
+// failBatch handles a failed append by stopping all groups of this worker.
+func (w *worker) failBatch(b *batch) {
 	w.stopAll(w.m.failure())
 	for _, f := range b.calls {
 		f()
@@ -407,17 +405,18 @@ func (w *worker) failed(b *batch) {
 func (w *worker) stopAll(err error) {
 	for _, g := range w.byID() {
 		g.rep.Stop(err)
-		w.touch(g) // publish
+		w.touch(g) // publishes the error
 	}
 }
 
-// byID gives the groups in a fixed order: so that a stop does the same in every run of a
-// simulation.
+// byID returns the worker's groups sorted by id, which keeps simulations reproducible.
 func (w *worker) byID() []*Group {
-	return slices.SortedFunc(maps.Values(w.groups), func(a, b *Group) int { return cmp.Compare(a.spec.Group, b.spec.Group) })
+	return slices.SortedFunc(maps.Values(w.groups), func(a, b *Group) int {
+		return cmp.Compare(a.spec.Group, b.spec.Group)
+	})
 }
 
-// close stops all groups; the goroutine ends when nothing is in flight.
+// close stops all groups. The goroutine exits once no append is in flight.
 func (w *worker) close() {
 	for _, g := range w.byID() {
 		if g.rep.Err() == nil {
@@ -430,7 +429,7 @@ func (w *worker) close() {
 	w.closing = true
 }
 
-// refuse answers what arrives after the end.
+// refuse rejects the proposals and runs the calls that arrived after the last drain.
 func (w *worker) refuse(in *inbox) {
 	for _, p := range in.props {
 		p.p.Refuse(replica.ErrStopped)
