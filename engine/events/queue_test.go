@@ -24,7 +24,7 @@ func TestQueueKeepsOrderNeverBlocksAndCountsDrops(t *testing.T) {
 	g := &gate{open: make(chan struct{})}
 	q := NewQueue(g)
 	const sent = 3 * QueueMax
-	for i := range sent { // the listener hangs: this must return all the same
+	for i := range sent { // must not block although the listener does
 		q.Event(LeaderChanged{Term: ids.Term(i)})
 	}
 	close(g.open)
@@ -34,16 +34,19 @@ func TestQueueKeepsOrderNeverBlocksAndCountsDrops(t *testing.T) {
 		t.Fatalf("%d delivered + %d dropped, want %d in all", len(g.seen), q.Dropped(), sent)
 	}
 	if q.Dropped() == 0 || len(g.seen) < QueueMax {
-		t.Fatalf("delivered %d, dropped %d: want at least %d delivered, some dropped", len(g.seen), q.Dropped(), QueueMax)
+		t.Fatalf("delivered %d, dropped %d: want at least %d delivered, some dropped", len(g.seen), q.Dropped(),
+			QueueMax)
 	}
 	for i, e := range g.seen[1:] {
 		if g.seen[i].(LeaderChanged).Term >= e.(LeaderChanged).Term {
 			t.Fatalf("event %d out of order: %v after %v", i+1, e, g.seen[i])
 		}
 	}
+	delivered, dropped := len(g.seen), q.Dropped()
 	q.Event(DiskRoom{})
-	if got := q.Dropped(); got == 0 || len(g.seen) > sent {
-		t.Fatal("an event after Close was not dropped")
+	if len(g.seen) != delivered || q.Dropped() != dropped+1 {
+		t.Fatalf("after an event on a closed queue: delivered %d, dropped %d; want %d, %d",
+			len(g.seen), q.Dropped(), delivered, dropped+1)
 	}
 }
 
@@ -54,7 +57,7 @@ func TestNamesAreDistinct(t *testing.T) {
 		LogFailed{}, DiskFull{}, DiskRoom{}, SnapshotSent{}, SnapshotApplied{}, DrainPhase{},
 	} {
 		if e.Name() == "" || seen[e.Name()] {
-			t.Errorf("%T: name %q is empty or taken", e, e.Name())
+			t.Errorf("%T: name %q is empty or not unique", e, e.Name())
 		}
 		seen[e.Name()] = true
 		Discard.Event(e)
