@@ -1,9 +1,7 @@
-// Package events names the rare things that happen to a node: a leader change,
-// a damaged replica, a stalled sync. Each is a type of its own and goes to one
-// Listener; they are no log lines, and nothing on a hot path is an event.
+// Package events defines the infrequent events of a node, such as a leader change, a damaged replica or a stalled sync.
+// Each event has its own type and is delivered to one Listener. Events are not log lines, and hot paths emit none.
 //
-// A Listener is called on the goroutine where the event happened, so it must
-// not block; Queue makes any function one that cannot.
+// A Listener is called on the goroutine that emits the event, so it must not block. Wrap a slow Listener in a Queue.
 package events
 
 import (
@@ -12,14 +10,14 @@ import (
 	"dyno/engine/ids"
 )
 
-// Event is one of the types of this package.
+// Event is implemented by all event types of this package.
 type Event interface {
-	// Name is the type's name in snake case, for logs and metrics.
+	// Name returns the type's name in snake case, for logs and metrics.
 	Name() string
 }
 
-// Listener gets events. Event must not block and may be called from several
-// goroutines; the events of one group come in order.
+// Listener receives events. Event must not block and may be called from several goroutines. The events of one group
+// arrive in order.
 type Listener interface{ Event(e Event) }
 
 // Discard is the listener that ignores all events.
@@ -29,29 +27,29 @@ type discard struct{}
 
 func (discard) Event(Event) {}
 
-// BecameLeader: this node's replica won the election of Term.
+// BecameLeader is emitted when this node's replica wins the election for Term.
 type BecameLeader struct {
 	Group   ids.GroupID
 	Replica ids.ReplicaID
 	Term    ids.Term
 }
 
-// BecameFollower: this node's replica led and does not any more.
+// BecameFollower is emitted when this node's replica stops being the leader.
 type BecameFollower struct {
 	Group   ids.GroupID
 	Replica ids.ReplicaID
 	Term    ids.Term
-	Leader  ids.ReplicaID // 0: unknown
+	Leader  ids.ReplicaID // 0 if unknown
 }
 
-// LeaderChanged: the leader that this node's replica knows has changed.
+// LeaderChanged is emitted when the leader known to this node's replica changes.
 type LeaderChanged struct {
 	Group  ids.GroupID
 	Term   ids.Term
-	Leader ids.ReplicaID // 0: none known
+	Leader ids.ReplicaID // 0 if unknown
 }
 
-// ISRChanged: the leader on this node has published the in-sync replicas.
+// ISRChanged is emitted when a leader on this node has published a partition's in-sync replicas.
 type ISRChanged struct {
 	Topic     ids.TopicID
 	Partition ids.Partition
@@ -59,67 +57,66 @@ type ISRChanged struct {
 	ISR       []ids.NodeID
 }
 
-// ReplicaDamaged: the replica stopped and must be replaced.
+// ReplicaDamaged is emitted when a replica has stopped and must be replaced.
 type ReplicaDamaged struct {
 	Group   ids.GroupID
 	Replica ids.ReplicaID
 	Err     error
 }
 
-// NodeSilent: another node was not heard for an election timeout. Its groups elect other
-// leaders.
+// NodeSilent is emitted when no message has arrived from another node for an election timeout. The groups that it led
+// elect new leaders.
 type NodeSilent struct {
 	Peer ids.NodeID
 	For  time.Duration
 }
 
-// NodeHeard: a silent node is heard again.
+// NodeHeard is emitted when a message arrives from a node that was silent.
 type NodeHeard struct{ Peer ids.NodeID }
 
-// SyncStalled: a sync of the log takes longer than it should.
+// SyncStalled is emitted when a sync of the log takes unusually long.
 type SyncStalled struct{}
 
-// Muted: a write or sync of the log takes so long that the node has stopped its heartbeats.
+// Muted is emitted when a write or sync of the log has taken so long that the node stops sending heartbeats.
 type Muted struct{ For time.Duration }
 
-// LogFailed: the log of this node has failed; all its groups stopped.
+// LogFailed is emitted when this node's log has failed. All of the node's groups stop.
 type LogFailed struct{ Err error }
 
-// DiskFull: no new log segment could be made; produce is refused.
+// DiskFull is emitted when no new log segment can be created. Produce requests are then rejected.
 type DiskFull struct{ Err error }
 
-// DiskRoom: the disk has room again.
+// DiskRoom is emitted when a full disk has free space again.
 type DiskRoom struct{}
 
-// SnapshotSent: a replica lacks entries that its leader has no more, and is sent
-// where the log begins, with the state there. Again if it got lost.
+// SnapshotSent is emitted when a leader sends a snapshot to a replica that needs entries that the leader has deleted.
+// The snapshot contains the start of the log and the state at that point. The event is repeated for each retry.
 type SnapshotSent struct {
 	Group ids.GroupID
 	To    ids.ReplicaID
-	Peer  ids.NodeID // the node of To
+	Peer  ids.NodeID // node that hosts To
 	Index ids.LogIndex
 	Bytes int64
 }
 
-// SnapshotApplied is the receiving side of SnapshotSent.
+// SnapshotApplied is emitted when this node's replica has installed a snapshot from its leader.
 type SnapshotApplied struct {
 	Group ids.GroupID
 	Index ids.LogIndex
 	Bytes int64
 }
 
-// MemberChanged: the state of another node in gossip has changed. It decides
-// nothing.
+// MemberChanged is emitted when the gossip state of another node changes. It is informational only.
 type MemberChanged struct {
 	Node  ids.NodeID
 	State string // "alive", "suspect", "dead", "left"
-	Peer  string // its address for peers
+	Peer  string // the node's peer address
 }
 
-// DrainPhase: a graceful shutdown entered a phase.
+// DrainPhase is emitted when a graceful shutdown enters a new phase.
 type DrainPhase struct {
 	Phase string // "fence", "wait", "transfer", "leave", "linger"
-	Left  int    // groups still to do
+	Left  int    // groups that remain to be handled
 }
 
 func (BecameLeader) Name() string    { return "became_leader" }

@@ -4,24 +4,23 @@ import (
 	"sync"
 )
 
-// QueueMax is how many events a Queue holds before it drops.
+// QueueMax is the number of events that a Queue buffers before it drops new ones.
 const QueueMax = 1024
 
-// Queue hands events to a slow Listener on a goroutine of its own, in order.
-// When QueueMax are waiting, new ones are dropped and counted: the events that
-// led to the trouble are worth more than those that followed.
+// Queue delivers events to a slow Listener in order, on a separate goroutine. When QueueMax events are pending, new
+// events are dropped and counted, because the events that led to a problem are more useful than those that followed it.
 type Queue struct {
 	to   Listener
-	wake chan struct{} // capacity 1; sender: Event and Close; never closed
+	wake chan struct{} // capacity 1; signalled by Event and Close; never closed
 	done chan struct{} // closed by run
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	waiting []Event
 	dropped uint64
 	closed  bool
 }
 
-// NewQueue starts the goroutine that calls to; Close ends it.
+// NewQueue returns a Queue that delivers events to the given listener. Close stops its goroutine.
 func NewQueue(to Listener) *Queue {
 	q := &Queue{to: to, wake: make(chan struct{}, 1), done: make(chan struct{})}
 	go q.run()
@@ -41,15 +40,14 @@ func (q *Queue) Event(e Event) {
 	q.signal()
 }
 
-// Dropped counts the events that were lost.
+// Dropped returns the number of dropped events.
 func (q *Queue) Dropped() uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.dropped
 }
 
-// Close waits until everything queued was delivered. Idempotent. The listener
-// must not call it.
+// Close waits until all queued events have been delivered. It is idempotent. The listener must not call it.
 func (q *Queue) Close() {
 	q.mu.Lock()
 	q.closed = true
