@@ -1,38 +1,37 @@
-// Package variants holds the deliberately bad produce paths of the experiments rwlock and
-// batching: what an earlier broker did, done honestly. A node takes one only where its
-// configuration says OnlyToMeasure, and without one nothing here runs: the shipped path pays
-// a nil check for each batch. They are settings of the one binary, so that two
-// configurations differ by the setting and nothing else.
+// Package variants implements the deliberately slow produce paths of the rwlock and batching experiments. They
+// faithfully reproduce the design of an earlier broker. A node uses a variant only if its configuration sets
+// OnlyToMeasure. Otherwise no code in this package runs, and the production path pays one nil check per batch. The
+// variants are settings of the same binary, so that two configurations differ in nothing but the setting.
 //
-// It knows neither Raft nor Kafka and measures nothing. It counts (Stats), so that an
-// experiment can check that a path did what its name says.
+// The package knows nothing about Raft or Kafka and measures nothing. It only keeps counters (Stats), so that an
+// experiment can check that a variant behaved as intended.
 //
 // The settings of Config are independent:
 //
-//	Lock     what a request holds while it is handed to its group (lock.go)
-//	Batch    how requests become proposals (gather.go; single: replica.Config.ProposeSeparately)
-//	Poll     when a worker looks (multiraft.Config.Poll)
-//	Sync     how many entries share a sync (sync.go)
-//	Nested   a commit in the metadata group before the answer (produce.go)
-//	SyncWait how much longer a sync of the log takes (vfs.Slow): not for these
-//	         experiments, but a disk that this machine does not have
+//	Lock      the lock that a request holds while it is passed to its group (lock.go)
+//	Batch     how requests become proposals (batcher.go; for "single", replica.Config.ProposeSeparately)
+//	Poll      when a worker reads its mailbox (multiraft.Config.Poll)
+//	Sync      how many entries share a sync (sync.go)
+//	Nested    whether each response waits for a commit in the metadata group (produce.go)
+//	SyncWait  a delay added to each sync of the log (vfs.Slow); it simulates a slower disk
+//	          and is not part of these two experiments
 //
-// A slow path does the work it stands for. It waits for a timer only where that is its rule:
-// Batch timer and window, Poll, SyncWait, and the writer of Lock read-writer. The experiments
-// compare all replicas byte for byte after each window (GET /checksum of the admin page), so
-// a slow path cannot be a wrong one.
+// A slow path really does the work that it models. It waits for a timer only if the timer is part of the modelled
+// design: Batch timer and window, Poll, SyncWait, and the writer of Lock read-writer. The experiments compare all
+// replicas byte for byte after each measurement window (GET /checksum on the admin page), which verifies that the slow
+// paths are also correct.
 //
-// The way of a request, outermost first:
+// A request passes through these steps:
 //
-//	Append        lock enter
-//	                gather, or hand over at once
-//	              lock handed                        (read and mutex let go here)
-//	  …committed and applied…
-//	Reply         nested commit
-//	              lock answered                      (exclusive and partition let go here)
-//	              the front's own Reply
+//	Append   lock.enter
+//	         buffer the request, or propose it immediately
+//	         lock.proposed                (releases the read and mutex locks)
+//	  ...the entry is committed and applied...
+//	Reply    nested commit
+//	         lock.answered                (releases the exclusive and partition locks)
+//	         the Kafka front end's own Reply
 //
-// The caller: Check, then New, Open the log through EachSync if Sync asks for it, one interceptor
-// for each partition, Close when nothing is appended any more. Close waits for the
-// goroutines: the writer of Lock read-writer, nested commits, a sync for each entry.
+// The caller calls Check and then New, wraps the log in EachSync if Sync requires it, and creates one Interceptor per
+// partition. It calls Close after the last append. Close waits for the package's goroutines: the writer of Lock
+// read-writer, the nested commits, and the goroutine of EachSync.
 package variants

@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// lock is what a request goes through. For each request, in this order:
+// lock is a locking strategy. Its methods are called for each request, in this order:
 //
-//	enter     before it is proposed; may block
-//	handed    it was proposed, or refused
-//	answered  its outcome is known; on any goroutine
+//	enter     before the request is proposed; may block
+//	proposed  after it was proposed or rejected
+//	answered  once its outcome is known; on any goroutine
 type lock interface {
 	enter(s *Interceptor)
-	handed(s *Interceptor)
+	proposed(s *Interceptor)
 	answered(s *Interceptor)
 	close()
 }
@@ -23,7 +23,7 @@ func newLock(kind Lock) lock {
 	case LockRead:
 		return &readLock{}
 	case LockReadWriter:
-		return newWrittenLock()
+		return newReadWriterLock()
 	case LockMutex:
 		return &mutexLock{}
 	case LockExclusive:
@@ -37,7 +37,7 @@ func newLock(kind Lock) lock {
 type noLock struct{}
 
 func (noLock) enter(*Interceptor)    {}
-func (noLock) handed(*Interceptor)   {}
+func (noLock) proposed(*Interceptor) {}
 func (noLock) answered(*Interceptor) {}
 func (noLock) close()                {}
 
@@ -46,26 +46,26 @@ type readLock struct {
 	mu sync.RWMutex
 }
 
-func (l *readLock) enter(*Interceptor)  { l.mu.RLock() }
-func (l *readLock) handed(*Interceptor) { l.mu.RUnlock() }
+func (l *readLock) enter(*Interceptor)    { l.mu.RLock() }
+func (l *readLock) proposed(*Interceptor) { l.mu.RUnlock() }
 
-// writtenLock is a readLock whose value is regularly replaced, like an optional part of a
-// server that is set at run time.
-type writtenLock struct {
+// readWriterLock is a readLock whose protected value is replaced periodically, like an optional server component that
+// is set at run time.
+type readWriterLock struct {
 	readLock
-	value  uint64 // guarded by mu: what the lock is there for
+	value  uint64 // the value that mu protects
 	writes atomic.Uint64
 	stop   chan struct{} // closed by close
-	done   chan struct{} // closed when the writer has ended
+	done   chan struct{} // closed when the writer has exited
 }
 
-func newWrittenLock() *writtenLock {
-	l := &writtenLock{stop: make(chan struct{}), done: make(chan struct{})}
+func newReadWriterLock() *readWriterLock {
+	l := &readWriterLock{stop: make(chan struct{}), done: make(chan struct{})}
 	go l.write()
 	return l
 }
 
-func (l *writtenLock) write() {
+func (l *readWriterLock) write() {
 	defer close(l.done)
 	tick := time.NewTicker(WriterEvery)
 	defer tick.Stop()
@@ -82,7 +82,7 @@ func (l *writtenLock) write() {
 	}
 }
 
-func (l *writtenLock) close() {
+func (l *readWriterLock) close() {
 	close(l.stop)
 	<-l.done
 }
@@ -92,11 +92,11 @@ type mutexLock struct {
 	mu sync.Mutex
 }
 
-func (l *mutexLock) enter(*Interceptor)  { l.mu.Lock() }
-func (l *mutexLock) handed(*Interceptor) { l.mu.Unlock() }
+func (l *mutexLock) enter(*Interceptor)    { l.mu.Lock() }
+func (l *mutexLock) proposed(*Interceptor) { l.mu.Unlock() }
 
-// exclusiveLock is let go by the goroutine that brings the answer, never by the one
-// that waits for it: a Mutex belongs to no goroutine.
+// exclusiveLock is unlocked by the goroutine that delivers the response, not by the one that locked it. This is allowed
+// because a Mutex is not tied to a goroutine.
 type exclusiveLock struct {
 	noLock
 	mu sync.Mutex

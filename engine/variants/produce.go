@@ -9,14 +9,14 @@ import (
 	"dyno/engine/replica"
 )
 
-// Group is where a partition's proposals go; see multiraft.Group.
+// Group receives a partition's proposals; see multiraft.Group.
 type Group interface {
 	Propose(p *replica.Proposal) error
 	ProposeAll(list []*replica.Proposal)
 }
 
-// Produce is the variant of one node's produce path: its lock, its gathering and its
-// nested commits. Its methods may be called by any goroutine.
+// Produce is one node's variant of the produce path, with its locking, batching and nested commits. It is safe for
+// concurrent use.
 type Produce struct {
 	cfg    Config
 	lock   lock
@@ -25,17 +25,17 @@ type Produce struct {
 	requests atomic.Uint64
 	nested   atomic.Uint64
 
-	mu           sync.Mutex     // guards seats and closed
-	interceptors []*Interceptor // those that gather
+	mu           sync.Mutex     // guards interceptors and closed
+	interceptors []*Interceptor // only those that have a batcher
 	closed       bool
-	work         sync.WaitGroup // nested commits, one goroutine each: as many as requests are under way
+	work         sync.WaitGroup // one goroutine per nested commit, so at most one per request in flight
 	ctx          context.Context
-	cancel       context.CancelFunc // of commits that are still under way at Close
+	cancel       context.CancelFunc // cancels the nested commits that are in flight at Close
 }
 
-// New makes the variant that cfg asks for; nil where it changes nothing of the path from
-// the front to a group. commit commits one entry through the metadata group and
-// returns when that is done, or ctx has ended. Close ends it.
+// New returns the variant that cfg selects, or nil if cfg does not change the path from the Kafka front end to a group.
+// The commit function must commit one entry in the metadata group and return when that is done or its context has
+// ended. The caller must Close the result.
 func New(cfg Config, commit func(context.Context) error) *Produce {
 	gathers := cfg.Batch == BatchTimer || cfg.Batch == BatchWindow
 	if cfg.Lock == LockNone && !cfg.Nested && !gathers {
@@ -46,8 +46,7 @@ func New(cfg Config, commit func(context.Context) error) *Produce {
 	return p
 }
 
-// Close proposes what is gathered, gives nested commits up and waits for every
-// goroutine. Idempotent.
+// Close proposes the buffered requests, cancels the nested commits and waits for all goroutines. It is idempotent.
 func (p *Produce) Close() error {
 	if p == nil {
 		return nil
@@ -60,7 +59,7 @@ func (p *Produce) Close() error {
 		return nil
 	}
 	for _, s := range interceptors {
-		s.gather.close()
+		s.batcher.close()
 	}
 	p.cancel()
 	p.work.Wait()
@@ -68,21 +67,21 @@ func (p *Produce) Close() error {
 	return nil
 }
 
-// Interceptor takes the batches of one partition on their way to its group.
+// Interceptor applies the variant to the batches of one partition before they reach its group.
 type Interceptor struct {
-	p      *Produce
-	group  Group
-	gather *gather    // nil: each request is proposed at once
-	mu     sync.Mutex // of LockPartition: held while a batch is under way
+	p       *Produce
+	group   Group
+	batcher *batcher   // nil if each request is proposed immediately
+	mu      sync.Mutex // for LockPartition; held while a batch is in flight
 }
 
-// Interceptor makes the interceptor of one partition; nil of a nil Produce.
+// Interceptor returns a new interceptor for one partition, or nil if p is nil.
 func (p *Produce) Interceptor(group Group) *Interceptor {
 	if p == nil {
 		return nil
 	}
-	s := &Interceptor{p: p, group: group, gather: newGather(p.cfg.Batch, group)}
-	if s.gather != nil {
+	s := &Interceptor{p: p, group: group, batcher: newBatcher(p.cfg.Batch, group)}
+	if s.batcher != nil {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.interceptors = append(p.interceptors, s)
@@ -90,20 +89,20 @@ func (p *Produce) Interceptor(group Group) *Interceptor {
 	return s
 }
 
-// Append hands a batch to its group as Group.Propose does, with what the variant adds before
-// that. It may block: for as long as other requests hold the lock.
+// Append passes a batch to its group like Group.Propose, after the variant's locking and batching. It blocks while
+// other requests hold the lock.
 func (s *Interceptor) Append(a *partition.Append) error {
 	s.p.requests.Add(1)
 	s.p.lock.enter(s)
 	own := a.Reply
-	a.Reply = &answer{interceptor: s, own: own}
+	a.Reply = &replyWrapper{interceptor: s, own: own}
 	var err error
-	if s.gather != nil {
-		err = s.gather.add(a.Bind())
+	if s.batcher != nil {
+		err = s.batcher.add(a.Bind())
 	} else {
 		err = s.group.Propose(a.Bind())
 	}
-	s.p.lock.handed(s)
+	s.p.lock.proposed(s)
 	if err != nil {
 		a.Reply = own
 		s.p.lock.answered(s)
@@ -111,16 +110,16 @@ func (s *Interceptor) Append(a *partition.Append) error {
 	return err
 }
 
-// answer takes a batch's outcome before its waiter.
-type answer struct {
+// replyWrapper intercepts a batch's outcome before the original Reply receives it.
+type replyWrapper struct {
 	interceptor *Interceptor
 	own         partition.Reply
 }
 
 // Appended implements partition.Reply.
-func (r *answer) Appended(a *partition.Append) {
+func (r *replyWrapper) Appended(a *partition.Append) {
 	p := r.interceptor.p
-	if !p.cfg.Nested || a.Err != nil || !p.begin() {
+	if !p.cfg.Nested || a.Err != nil || !p.addWork() {
 		r.finish(a)
 		return
 	}
@@ -135,8 +134,8 @@ func (r *answer) Appended(a *partition.Append) {
 	}()
 }
 
-// begin enters a goroutine into work, unless Close waits for it already.
-func (p *Produce) begin() bool {
+// addWork adds a goroutine to p.work. It returns false if Close has already been called.
+func (p *Produce) addWork() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
@@ -146,7 +145,7 @@ func (p *Produce) begin() bool {
 	return true
 }
 
-func (r *answer) finish(a *partition.Append) {
+func (r *replyWrapper) finish(a *partition.Append) {
 	a.Reply = r.own
 	r.interceptor.p.lock.answered(r.interceptor)
 	if r.own != nil {
@@ -154,28 +153,28 @@ func (r *answer) finish(a *partition.Append) {
 	}
 }
 
-// Stats count what a variant did.
+// Stats holds the counters of a variant.
 type Stats struct {
-	Requests uint64 // batches that went through it
-	Nested   uint64 // commits in the metadata group before an answer
-	Writes   uint64 // the lock was taken for writing
-	ByTime   uint64 // gathered batches that the timer ended
-	ByNumber uint64 // gathered batches that were full
+	Requests uint64 // batches that passed through the variant
+	Nested   uint64 // nested commits completed in the metadata group
+	Writes   uint64 // write-lock acquisitions
+	ByTime   uint64 // buffered batches flushed by the timer
+	ByNumber uint64 // buffered batches flushed because they were full
 }
 
-// Stats sums up the counters; zeros of a nil Produce.
+// Stats returns the counters. They are all zero if p is nil.
 func (p *Produce) Stats() Stats {
 	if p == nil {
 		return Stats{}
 	}
 	s := Stats{Requests: p.requests.Load(), Nested: p.nested.Load()}
-	if l, ok := p.lock.(*writtenLock); ok {
+	if l, ok := p.lock.(*readWriterLock); ok {
 		s.Writes = l.writes.Load()
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, interceptor := range p.interceptors {
-		byTime, byNumber := interceptor.gather.counts()
+		byTime, byNumber := interceptor.batcher.counts()
 		s.ByTime, s.ByNumber = s.ByTime+byTime, s.ByNumber+byNumber
 	}
 	return s

@@ -6,40 +6,38 @@ import (
 	"dyno/wal"
 )
 
-// Log is what EachSync needs of the shared log; see wal.Log.
+// Log is the subset of *wal.Log that EachSync uses.
 type Log interface {
 	Submit(a *wal.Append) error
 }
 
-// eachWaiting bounds the queued appends; a submitter waits for room.
-const eachWaiting = 1024
+// eachSyncQueueMax bounds the queued appends. Submit blocks while the queue is full.
+const eachSyncQueueMax = 1024
 
-// EachSync gives each entry an append and a sync of its own: the next is submitted
-// when the one before is durable. An Append need not be atomic (wal.Append), so it may
-// be cut anywhere; a hard state stays with the entry before it.
+// EachSync gives each entry its own append and sync, and submits an entry only after the previous one is durable. A
+// wal.Append need not be atomic, so it may be split anywhere. A hard state record stays with the preceding entry.
 type EachSync struct {
 	log  Log
-	in   chan *wal.Append // capacity eachWaiting; senders: Submit; closed by Close
-	done chan struct{}    // closed when the goroutine has ended
+	in   chan *wal.Append // written by Submit; closed by Close
+	done chan struct{}    // closed when the goroutine has exited
 	once sync.Once
 }
 
-// NewEachSync starts its goroutine; Close ends it.
+// NewEachSync returns an EachSync and starts its goroutine. Close stops the goroutine.
 func NewEachSync(log Log) *EachSync {
-	e := &EachSync{log: log, in: make(chan *wal.Append, eachWaiting), done: make(chan struct{})}
+	e := &EachSync{log: log, in: make(chan *wal.Append, eachSyncQueueMax), done: make(chan struct{})}
 	go e.run()
 	return e
 }
 
-// Submit implements Log. It may wait for room. Done is called on a goroutine of
-// EachSync or of the log, in the order of submission. It never fails: an error of the
-// log goes to Done. Not after Close.
+// Submit implements Log. It blocks while the queue is full and always returns nil; errors from the log go to Done. Done
+// is called on the goroutine of EachSync, in submission order. Submit must not be called after Close.
 func (e *EachSync) Submit(a *wal.Append) error {
 	e.in <- a
 	return nil
 }
 
-// Close returns when everything submitted is durable, or has failed. Idempotent.
+// Close waits until all submitted appends are durable or have failed. It is idempotent.
 func (e *EachSync) Close() error {
 	e.once.Do(func() { close(e.in) })
 	<-e.done
@@ -49,23 +47,23 @@ func (e *EachSync) Close() error {
 func (e *EachSync) run() {
 	defer close(e.done)
 	for a := range e.in {
-		err := e.parts(a)
+		err := e.submitParts(a)
 		if a.Done != nil {
 			a.Done(err)
 		}
 	}
 }
 
-// parts submits one entry after the other and waits for each; the first error ends it.
-func (e *EachSync) parts(a *wal.Append) error {
+// submitParts submits the entries of a one at a time and waits for each. It stops at the first error.
+func (e *EachSync) submitParts(a *wal.Append) error {
 	for rest := a.Records; len(rest) > 0; {
 		n := entryEnd(rest)
-		through := make(chan error, 1)
-		part := &wal.Append{Records: rest[:n], Sync: a.Sync, Reserve: a.Reserve, Done: func(err error) { through <- err }}
+		done := make(chan error, 1)
+		part := &wal.Append{Records: rest[:n], Sync: a.Sync, Reserve: a.Reserve, Done: func(err error) { done <- err }}
 		if err := e.log.Submit(part); err != nil {
 			return err
 		}
-		if err := <-through; err != nil {
+		if err := <-done; err != nil {
 			return err
 		}
 		rest = rest[n:]
@@ -73,7 +71,7 @@ func (e *EachSync) parts(a *wal.Append) error {
 	return nil
 }
 
-// entryEnd is how many records the first part has: up to the second entry.
+// entryEnd returns the number of records before the second entry in list, or len(list) if there is no second entry.
 func entryEnd(list []wal.Record) int {
 	entries := 0
 	for i := range list {

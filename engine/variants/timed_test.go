@@ -14,9 +14,10 @@ import (
 	"dyno/wal"
 )
 
-func pause(d time.Duration) { <-time.After(d) } // on the bubble's clock
+// pause sleeps on the clock of the synctest bubble.
+func pause(d time.Duration) { time.Sleep(d) }
 
-// TestTheWriterWritesAHundredTimesASecond: that is its rule.
+// TestTheWriterWritesAHundredTimesASecond checks that the writer acquires the lock once every WriterEvery.
 func TestTheWriterWritesAHundredTimesASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(Config{Lock: LockReadWriter}, nil)
@@ -30,8 +31,8 @@ func TestTheWriterWritesAHundredTimesASecond(t *testing.T) {
 	})
 }
 
-// TestGatherEndsByNumberOrByTime: the timer's batches have 100 requests or waited for
-// 100 ms, the window's waited in any case.
+// TestGatherEndsByNumberOrByTime checks that BatchTimer flushes after 100 requests or 100 ms, and that BatchWindow
+// always waits for 100 ms.
 func TestGatherEndsByNumberOrByTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, c := range []struct {
@@ -62,7 +63,7 @@ func TestGatherEndsByNumberOrByTime(t *testing.T) {
 			if got := p.Stats(); got != c.by {
 				t.Errorf("%s: counted %+v, want %+v", c.kind, got, c.by)
 			}
-			_ = s.Append(batch(h)) // the next batch has a window of its own
+			_ = s.Append(batch(h)) // the next batch starts a new window
 			pause(WindowWait - time.Millisecond)
 			if got := p.Stats(); got.ByTime != c.by.ByTime {
 				t.Errorf("%s: a second batch ended early", c.kind)
@@ -71,7 +72,7 @@ func TestGatherEndsByNumberOrByTime(t *testing.T) {
 				t.Error(err)
 			}
 			if got := g.batches(); !strings.HasSuffix(got, " 1]") {
-				t.Errorf("%s: Close handed over no batch of 1: %s", c.kind, got)
+				t.Errorf("%s: Close did not flush the last request: %s", c.kind, got)
 			}
 			if err := s.Append(batch(h)); !errors.Is(err, replica.ErrStopped) {
 				t.Errorf("%s: after Close: %v", c.kind, err)
@@ -80,8 +81,8 @@ func TestGatherEndsByNumberOrByTime(t *testing.T) {
 	})
 }
 
-// TestNestedCommitBeforeTheAnswer: one for each request that has succeeded, and the
-// answer, with the lock, only after it.
+// TestNestedCommitBeforeTheAnswer checks that each successful request makes one nested commit, and that the response
+// and the lock release wait for that commit.
 func TestNestedCommitBeforeTheAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		commits := 0
@@ -109,7 +110,7 @@ func TestNestedCommitBeforeTheAnswer(t *testing.T) {
 		one(nil)
 		pause(time.Second - time.Millisecond)
 		if h.n.Load() != 0 || s.mu.TryLock() {
-			t.Fatal("answered, or the lock let go, before the nested commit")
+			t.Fatal("the request was answered or the lock released before the nested commit")
 		}
 		pause(2 * time.Millisecond)
 		one(nil) // its commit fails
@@ -122,7 +123,7 @@ func TestNestedCommitBeforeTheAnswer(t *testing.T) {
 			t.Errorf("%d answers, %d commits, counted %+v", h.n.Load(), commits, p.Stats())
 		}
 		one(nil)
-		if err := p.Close(); err != nil { // gives the one under way up
+		if err := p.Close(); err != nil { // cancels the commit in flight
 			t.Error(err)
 		}
 		if err, _ := h.err.Load().(error); h.n.Load() != 4 || !errors.Is(err, context.Canceled) {
@@ -135,7 +136,7 @@ func TestNestedCommitBeforeTheAnswer(t *testing.T) {
 type slowLog struct {
 	fails int // which append fails; 0: none
 
-	mu    sync.Mutex // guards what follows
+	mu    sync.Mutex // guards the fields below
 	parts []string
 	done  []string
 }
@@ -165,8 +166,8 @@ func (l *slowLog) Submit(a *wal.Append) error {
 	return nil
 }
 
-// TestEachEntryHasASync: one append for each entry, one after the other, the state
-// with the entry before it; an error ends what it belongs to.
+// TestEachEntryHasASync checks that each entry gets its own append, in sequence, and that a hard state stays with the
+// preceding entry. An error fails only the original append that contains the entry.
 func TestEachEntryHasASync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &slowLog{fails: 5}
@@ -190,7 +191,7 @@ func TestEachEntryHasASync(t *testing.T) {
 		if parts, done := l.told(); parts != `["1:0 " "1:1 2:2 "]` || done != "[]" {
 			t.Errorf("after one sync and a half: appends %s, done %s", parts, done)
 		}
-		submit("c", wal.KindEntry, wal.KindEntry, wal.KindEntry) // its second fails
+		submit("c", wal.KindEntry, wal.KindEntry, wal.KindEntry) // the second entry fails
 		if err := e.Close(); err != nil {
 			t.Error(err)
 		}

@@ -20,7 +20,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func TestAnArmIsRefusedWithoutTheWord(t *testing.T) {
 	configs := []Config{
 		{Lock: LockRead}, {Lock: LockReadWriter}, {Lock: LockMutex}, {Lock: LockExclusive}, {Lock: LockPartition},
-		{Batch: BatchSingle}, {Batch: BatchTimer}, {Batch: BatchWindow}, {Poll: Poll10ms}, {Sync: SyncEach}, {Nested: true}, {SyncWait: 5 * time.Millisecond},
+		{Batch: BatchSingle}, {Batch: BatchTimer}, {Batch: BatchWindow}, {Poll: Poll10ms}, {Sync: SyncEach},
+		{Nested: true}, {SyncWait: 5 * time.Millisecond},
 	}
 	for _, c := range configs {
 		if err := c.Check(); !errors.Is(err, ErrRefused) {
@@ -34,9 +35,11 @@ func TestAnArmIsRefusedWithoutTheWord(t *testing.T) {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
-	for _, c := range []Config{{Lock: "rw"}, {Batch: "all"}, {Poll: "5ms"}, {Sync: "none"}, {SyncWait: -1}, {SyncWait: SyncWaitMax + 1}} {
-		if c.OnlyToMeasure = true; !errors.Is(c.Check(), ErrRefused) {
-			t.Errorf("%+v is no variant, and was not refused", c)
+	for _, c := range []Config{{Lock: "rw"}, {Batch: "all"}, {Poll: "5ms"}, {Sync: "none"}, {SyncWait: -1},
+		{SyncWait: SyncWaitMax + 1}} {
+		c.OnlyToMeasure = true
+		if !errors.Is(c.Check(), ErrRefused) {
+			t.Errorf("%+v is not a valid variant but was accepted", c)
 		}
 	}
 	for _, c := range []Config{{}, {OnlyToMeasure: true}} {
@@ -46,17 +49,17 @@ func TestAnArmIsRefusedWithoutTheWord(t *testing.T) {
 	}
 	var none *Produce
 	if none.Interceptor(nil) != nil || none.Stats() != (Stats{}) || none.Close() != nil {
-		t.Error("without an variant there is something")
+		t.Error("a nil Produce must return a nil Interceptor, zero Stats and no error from Close")
 	}
 }
 
-// fakeGroup takes proposals; a test answers them.
+// fakeGroup collects proposals for the test to complete.
 type fakeGroup struct {
 	inside func() // runs within Propose
 
-	mu    sync.Mutex // guards what follows
+	mu    sync.Mutex // guards the fields below
 	open  []*replica.Proposal
-	lists []int // lengths of what ProposeAll brought
+	lists []int // lengths of the lists passed to ProposeAll
 	fails error
 }
 
@@ -79,7 +82,7 @@ func (g *fakeGroup) ProposeAll(list []*replica.Proposal) {
 	g.lists = append(g.lists, len(list))
 }
 
-// take gives what was proposed since it was asked last.
+// take returns the proposals received since its last call.
 func (g *fakeGroup) take() (list []*replica.Proposal) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -87,7 +90,7 @@ func (g *fakeGroup) take() (list []*replica.Proposal) {
 	return list
 }
 
-// await takes n proposals, or as many as there are once give says so.
+// await waits for at least n proposals and returns them.
 func (g *fakeGroup) await(n int) (list []*replica.Proposal) {
 	for len(list) < n {
 		list = append(list, g.take()...)
@@ -96,14 +99,14 @@ func (g *fakeGroup) await(n int) (list []*replica.Proposal) {
 	return list
 }
 
-// batches are the lengths of what came together.
+// batches returns the lengths of the lists passed to ProposeAll.
 func (g *fakeGroup) batches() string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return fmt.Sprint(g.lists)
 }
 
-// heard counts answers.
+// heard counts responses.
 type heard struct {
 	n   atomic.Int64
 	err atomic.Value
@@ -136,7 +139,7 @@ func variant(t *testing.T, c Config) *Produce {
 
 const several = 8
 
-// Locks that are let go with the hand-over let all requests under way at once.
+// Locks that are released after Propose allow all requests to be in flight at once.
 func TestLocksOfTheHandOver(t *testing.T) {
 	for _, kind := range []Lock{LockRead, LockReadWriter, LockMutex} {
 		g, h := &fakeGroup{}, &heard{}
@@ -159,7 +162,7 @@ func TestLocksOfTheHandOver(t *testing.T) {
 	}
 }
 
-// A read lock lets several propose at once, a mutex one after the other.
+// A read lock allows concurrent proposals, and a mutex serializes them.
 func TestWhoHandsOverAtOnce(t *testing.T) {
 	for kind, shared := range map[Lock]bool{LockRead: true, LockReadWriter: true, LockMutex: false} {
 		var in, most atomic.Int64
@@ -168,7 +171,7 @@ func TestWhoHandsOverAtOnce(t *testing.T) {
 			for was := most.Load(); n > was && !most.CompareAndSwap(was, n); was = most.Load() {
 			}
 			for tries := 0; shared && most.Load() < 2 && tries < 1_000_000 || !shared && tries < 100; tries++ {
-				runtime.Gosched() // until another one is there, or long enough for it to come
+				runtime.Gosched() // wait for another proposer to enter, if the lock allows it
 			}
 			in.Add(-1)
 		}}
@@ -187,8 +190,7 @@ func TestWhoHandsOverAtOnce(t *testing.T) {
 	}
 }
 
-// Locks that are held until the answer let one request under way: of the node, or of
-// each partition.
+// Locks that are held until the response allow only one request in flight, per node or per partition.
 func TestLocksHeldUntilTheAnswer(t *testing.T) {
 	for kind, most := range map[Lock]int{LockExclusive: 1, LockPartition: 2} {
 		g, h := &fakeGroup{}, &heard{}
@@ -205,10 +207,10 @@ func TestLocksHeldUntilTheAnswer(t *testing.T) {
 		for left := 2 * several; left > 0; {
 			list := g.await(most)
 			for range 100 {
-				runtime.Gosched() // time for others, which must not use it
+				runtime.Gosched() // give other requests a chance to wrongly pass the lock
 			}
 			if more := g.take(); len(list)+len(more) != most {
-				t.Fatalf("%s: %d requests under way, want %d", kind, len(list)+len(more), most)
+				t.Fatalf("%s: %d requests in flight, want %d", kind, len(list)+len(more), most)
 			}
 			for _, p := range list {
 				p.Waiter.Proposed(p, nil)
@@ -222,7 +224,7 @@ func TestLocksHeldUntilTheAnswer(t *testing.T) {
 	}
 }
 
-// What the group refuses leaves no lock behind, and its waiter hears nothing.
+// If the group rejects a request, the lock is released and the waiter is not called.
 func TestARefusalLetsTheLockGo(t *testing.T) {
 	for _, kind := range []Lock{LockRead, LockReadWriter, LockMutex, LockExclusive, LockPartition} {
 		g, h := &fakeGroup{fails: replica.ErrOverloaded}, &heard{}
@@ -237,7 +239,7 @@ func TestARefusalLetsTheLockGo(t *testing.T) {
 			}
 		}
 		if h.n.Load() != 0 {
-			t.Errorf("%s: %d answers to what was refused", kind, h.n.Load())
+			t.Errorf("%s: %d responses to rejected requests", kind, h.n.Load())
 		}
 	}
 }

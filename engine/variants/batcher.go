@@ -1,0 +1,92 @@
+package variants
+
+import (
+	"sync"
+	"time"
+
+	"dyno/engine/replica"
+)
+
+// batcher buffers the proposals of one partition until there are enough of them or the first has waited long enough.
+// The Kafka server's limit on requests in flight bounds its size.
+type batcher struct {
+	limit int // number of proposals that completes a batch; 0 means only the timer does
+	to    Group
+
+	mu     sync.Mutex // guards the fields below
+	list   []*replica.Proposal
+	timer  *time.Timer
+	closed bool
+
+	byTime, byNumber uint64 // batches flushed by the timer and by reaching limit
+}
+
+func newBatcher(kind Batch, to Group) *batcher {
+	switch kind {
+	case BatchTimer:
+		return &batcher{to: to, limit: TimerEntries}
+	case BatchWindow:
+		return &batcher{to: to}
+	}
+	return nil
+}
+
+// add buffers p. It fails with ErrStopped after close.
+func (g *batcher) add(p *replica.Proposal) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.closed {
+		return replica.ErrStopped
+	}
+	g.list = append(g.list, p)
+	switch {
+	case len(g.list) == g.limit:
+		g.byNumber++
+		g.timer.Stop()
+		g.flush()
+	case len(g.list) > 1:
+	case g.timer == nil:
+		g.timer = time.AfterFunc(WindowWait, g.onTimeout)
+	default:
+		g.timer.Reset(WindowWait)
+	}
+	return nil
+}
+
+// onTimeout flushes the batch when the timer fires. If the timer fires while a full batch is being flushed, it may
+// flush the next batch early. This is rare, and no batch is ever flushed late.
+func (g *batcher) onTimeout() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if len(g.list) > 0 {
+		g.byTime++
+		g.flush()
+	}
+}
+
+// flush proposes the buffered list. It runs under the lock so that batches keep their order. ProposeAll only adds the
+// list to a mailbox and does not block.
+func (g *batcher) flush() {
+	g.to.ProposeAll(g.list)
+	clear(g.list)
+	g.list = g.list[:0]
+}
+
+// close flushes the buffered proposals and rejects later ones.
+func (g *batcher) close() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.closed = true
+	if g.timer != nil {
+		g.timer.Stop()
+	}
+	if len(g.list) > 0 {
+		g.flush()
+	}
+}
+
+func (g *batcher) counts() (byTime, byNumber uint64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.byTime, g.byNumber
+}
