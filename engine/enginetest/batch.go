@@ -11,32 +11,32 @@ import (
 	"dyno/engine/partition"
 )
 
-// Positions within a v2 record batch; everything from attrsAt on is as the
-// producer made it. Source: Kafka's DefaultRecordBatch.
+// Byte positions within a v2 record batch. The broker does not modify the bytes from attrsAt on. Source: Kafka's
+// DefaultRecordBatch.
 const (
 	crcAt       = 17
 	attrsAt     = 21
 	sequenceAt  = 53
 	headerBytes = 61
-	// uncountedBytes come before what the length field counts.
+	// uncountedBytes is the size of the prefix that the length field does not count.
 	uncountedBytes = 12
 )
 
-// Batch says what to put into one record batch.
+// Batch describes the contents of one record batch.
 type Batch struct {
-	Producer ids.ProducerID // ids.NoProducer: not idempotent
+	Producer ids.ProducerID // ids.NoProducer for a non-idempotent batch
 	Epoch    int16
 	Sequence int32
 	TimeMS   int64
 	Values   []string // one record each
 }
 
-// Encode makes the batch as a producer sends it.
+// Encode returns the batch in the wire format that a producer sends.
 func (b *Batch) Encode() []byte {
 	var records []byte
 	for i, v := range b.Values {
 		r := kmsg.Record{OffsetDelta: int32(i), Value: []byte(v)}
-		body := r.AppendTo(nil)[1:] // without the length, which is 0 and one byte
+		body := r.AppendTo(nil)[1:] // skip the length, which is 0 and takes one byte
 		r.Length = int32(len(body))
 		records = r.AppendTo(records)
 	}
@@ -53,8 +53,8 @@ func (b *Batch) Encode() []byte {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// header reads what the checks need of a batch: the base offset and leader epoch that the
-// leader wrote, and what the producer wrote.
+// header decodes the batch header fields that the checks need: the base offset that the leader assigned and the
+// producer's fields.
 func header(data []byte) (base ids.Offset, in partition.BatchInfo) {
 	base = ids.Offset(binary.BigEndian.Uint64(data))
 	in.LastOffsetDelta = int32(binary.BigEndian.Uint32(data[attrsAt+2:]))
@@ -65,7 +65,7 @@ func header(data []byte) (base ids.Offset, in partition.BatchInfo) {
 	return base, in
 }
 
-// text is the values of a batch's records, cut short enough for a line.
+// text returns the values of a batch's records, truncated to fit on a line.
 func text(data []byte) string {
 	if len(data) <= headerBytes {
 		return ""
@@ -85,4 +85,4 @@ func text(data []byte) string {
 	return strings.Join(values, ",")
 }
 
-const textMax = 16 // of each value
+const textMax = 16 // bytes of each value that text keeps

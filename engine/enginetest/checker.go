@@ -12,38 +12,38 @@ import (
 	"dyno/engine/replica"
 )
 
-// checker has what the cluster has committed so far, and reports everything that contradicts
-// it. Guarded by Cluster.mu.
+// checker records everything that the cluster has committed and reports any observation that contradicts it. It is
+// guarded by Cluster.mu.
 type checker struct {
 	c          *Cluster
 	logs       []partLog
 	violations []string
-	snapshots  int // installed
+	snapshots  int // number of snapshots installed
 }
 
-// partLog is one partition: what any node ever applied. Nothing in it changes.
+// partLog is the append-only record of all entries that any node has applied for one partition.
 type partLog struct {
-	entries []replica.Entry            // by index-1
-	sums    []uint32                   // by index-1: chained over entries[:i+1]
-	ends    []ids.Offset               // by index-1: the high watermark after it
-	batches []placed                   // by offset
-	members []membership               // by at
-	past    map[ids.ReplicaID]pastLog  // of replicas that are gone
-	changes map[place]multiraft.Change // of members, whether they were ever committed or not
+	entries []replica.Entry              // by index-1
+	sums    []uint32                     // by index-1: checksum of entries[:i+1]
+	ends    []ids.Offset                 // by index-1: high watermark after the entry
+	batches []committedBatch             // sorted by offset
+	members []membership                 // sorted by at
+	past    map[ids.ReplicaID]pastLog    // logs of replicas that were removed or lost
+	changes map[entryID]multiraft.Change // all submitted membership changes, committed or not
 	leaders map[ids.Term]leadership
-	acked   ids.Offset // after the last batch that was acknowledged with acks=all
-	seen    ids.Offset // the largest high watermark that a replica showed
-	latest  ids.Offset // the largest answer to a linearizable read
+	acked   ids.Offset // end offset of the last batch acknowledged with acks=all
+	seen    ids.Offset // largest high watermark that any replica has exposed
+	latest  ids.Offset // largest result of a linearizable read
 }
 
-// leadership is the leader of a term: a node in one of its incarnations.
+// leadership identifies the leader of a term by node and incarnation.
 type leadership struct {
 	node        ids.NodeID
 	incarnation int
 }
 
-// placed is a batch that is committed.
-type placed struct {
+// committedBatch is the offset range and log index of a committed batch.
+type committedBatch struct {
 	base, end ids.Offset
 	index     ids.LogIndex
 }
@@ -52,7 +52,7 @@ func (l *checker) init(c *Cluster) {
 	l.c = c
 	l.logs = make([]partLog, c.cfg.Partitions)
 	for p := range l.logs {
-		l.logs[p].leaders, l.logs[p].changes = map[ids.Term]leadership{}, map[place]multiraft.Change{}
+		l.logs[p].leaders, l.logs[p].changes = map[ids.Term]leadership{}, map[entryID]multiraft.Change{}
 		l.logs[p].past = map[ids.ReplicaID]pastLog{}
 		var voters []ids.ReplicaID
 		for _, r := range c.Placed(p).Replicas {
@@ -62,11 +62,10 @@ func (l *checker) init(c *Cluster) {
 	}
 }
 
-// violationsMax bounds what is kept: the first one matters.
+// violationsMax bounds the recorded violations. Usually only the first one matters.
 const violationsMax = 20
 
-// Violation records that something happened that must never happen. Any goroutine, but not from
-// within the checker.
+// Violation records a violated invariant. It may be called from any goroutine, but not from within the checker.
 func (c *Cluster) Violation(format string, args ...any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -81,22 +80,22 @@ func (l *checker) violation(format string, args ...any) {
 	}
 }
 
-// Violations tells what went wrong so far, oldest first.
+// Violations returns the violations recorded so far, oldest first.
 func (c *Cluster) Violations() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return append([]string(nil), c.checker.violations...)
 }
 
-// committed is the newest index that any node applied.
+// committed returns the highest index of partition p that any node has applied.
 func (c *Cluster) committed(p int) ids.LogIndex {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return ids.LogIndex(len(c.logs[p].entries))
 }
 
-// leads checks that a term has one leader.
-func (c *Cluster) leads(n ids.NodeID, p int, term ids.Term) {
+// checkLeader checks that a term has only one leader.
+func (c *Cluster) checkLeader(n ids.NodeID, p int, term ids.Term) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	l := &c.logs[p]
@@ -110,9 +109,9 @@ func (c *Cluster) leads(n ids.NodeID, p int, term ids.Term) {
 	l.leaders[term] = now
 }
 
-// applied takes what one replica is about to apply. It runs on the node's
-// worker, before any waiter is answered.
-func (c *Cluster) applied(m *machine, entries []replica.Entry) {
+// checkApply checks and records the entries that a replica is about to apply. It runs on the node's worker, before any
+// waiter is notified.
+func (c *Cluster) checkApply(m *machine, entries []replica.Entry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	l := &c.logs[m.p]
@@ -121,30 +120,33 @@ func (c *Cluster) applied(m *machine, entries []replica.Entry) {
 		m.sum = chain(m.sum, e)
 		if int(e.Index) == len(l.entries)+1 {
 			l.add(e, m.sum)
-			c.trace.add(fmt.Sprintf("commit %d: p%d %s", m.n.id, m.p, c.line(m.p, e)))
+			c.trace.add(fmt.Sprintf("commit %d: p%d %s", m.n.id, m.p, c.entryText(m.p, e)))
 			continue
 		}
 		if int(e.Index) > len(l.entries) {
-			c.violation("node %d applied p%d %d/%d after %d", m.n.id, m.p, e.Index, e.Term, len(l.entries))
+			c.violation("node %d applied p%d %d/%d, but only %d entries are committed", m.n.id, m.p, e.Index, e.Term,
+				len(l.entries))
 			return
 		}
-		if was := &l.entries[e.Index-1]; was.Term != e.Term || !bytes.Equal(was.Data, e.Data) || l.sums[e.Index-1] != m.sum {
-			c.violation("node %d applied p%d %d/%d %q, and %d/%d %q was committed there", m.n.id, m.p,
+		if was := &l.entries[e.Index-1]; was.Term != e.Term || !bytes.Equal(was.Data, e.Data) ||
+			l.sums[e.Index-1] != m.sum {
+			c.violation("node %d applied p%d %d/%d %q, but %d/%d %q was committed at that index", m.n.id, m.p,
 				e.Index, e.Term, text(e.Data), was.Index, was.Term, text(was.Data))
 		}
 		c.trace.add(fmt.Sprintf("apply %d: p%d %d/%d", m.n.id, m.p, e.Index, e.Term))
 	}
 }
 
-// began takes over a replica that does not begin at the first entry: its files or
-// a snapshot say where.
-func (c *Cluster) began(m *machine) {
+// checkInitialState checks the state that a replica has loaded from its files or from a snapshot, and initializes its
+// checksum.
+func (c *Cluster) checkInitialState(m *machine) {
 	at, hw := m.Applied(), m.Offsets().HighWatermark
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	l := &c.logs[m.p]
 	if int(at) > len(l.entries) {
-		c.violation("node %d p%d begins behind entry %d of %d", m.n.id, m.p, at, len(l.entries))
+		c.violation("node %d p%d starts at applied index %d, but only %d entries are committed", m.n.id, m.p, at,
+			len(l.entries))
 		return
 	}
 	end := ids.Offset(0)
@@ -152,37 +154,38 @@ func (c *Cluster) began(m *machine) {
 		m.sum, end = l.sums[at-1], l.ends[at-1]
 	}
 	if hw != end || hw < m.hw {
-		c.violation("node %d p%d begins behind entry %d: high watermark %d after %d, committed up to %d", m.n.id, m.p, at, hw, m.hw, end)
+		c.violation("node %d p%d starts at applied index %d with high watermark %d (previous %d, committed end %d)",
+			m.n.id, m.p, at, hw, m.hw, end)
 	}
 	m.hw = hw
 }
 
-// shown looks at the high watermark when a replica has applied all up to index.
-func (c *Cluster) shown(m *machine, index ids.LogIndex) {
+// checkHighWatermark checks the high watermark of a replica that has applied all entries up to index.
+func (c *Cluster) checkHighWatermark(m *machine, index ids.LogIndex) {
 	hw := m.Offsets().HighWatermark
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	end := c.logs[m.p].ends[index-1]
 	if hw != end && (c.cfg.MinSites <= 1 || hw > end) || hw < m.hw {
-		c.violation("node %d p%d: high watermark %d after %d, committed up to %d", m.n.id, m.p, hw, m.hw, end)
+		c.violation("node %d p%d: wrong high watermark %d (previous %d, committed end %d)", m.n.id, m.p, hw, m.hw, end)
 	}
 	m.hw = hw
-	c.onSites(m, hw)
+	c.checkSites(m, hw)
 }
 
-// onSites checks what is shown for the first time: enough sites must hold it.
-func (c *Cluster) onSites(m *machine, hw ids.Offset) {
+// checkSites checks that enough sites store each batch when it first becomes visible.
+func (c *Cluster) checkSites(m *machine, hw ids.Offset) {
 	l := &c.logs[m.p]
 	for l.seen < hw && c.cfg.MinSites > 1 {
 		place, e, _ := l.at(l.seen)
 		holds, sites := c.holder(m.p, e), map[string]bool{}
-		for id := range c.where {
-			if c.Placed(m.p).On(c.where[id]) == id && holds(id) {
-				sites[site(c.where[id])] = true
+		for id := range c.replicaNode {
+			if c.Placed(m.p).On(c.replicaNode[id]) == id && holds(id) {
+				sites[site(c.replicaNode[id])] = true
 			}
 		}
 		if len(sites) < c.cfg.MinSites {
-			c.violation("node %d p%d shows offset %d, which %d sites hold", m.n.id, m.p, l.seen, len(sites))
+			c.violation("node %d p%d exposes offset %d, but only %d sites store it", m.n.id, m.p, l.seen, len(sites))
 		}
 		l.seen = place.end
 	}
@@ -195,7 +198,7 @@ func site(n ids.NodeID) string {
 	return "a"
 }
 
-// sites says where replicas are.
+// sites returns the site configuration for the given replicas.
 func (c *Cluster) sites(list []metadata.Replica) replica.Sites {
 	s := replica.Sites{Min: c.cfg.MinSites, Of: map[ids.ReplicaID]string{}}
 	for _, r := range list {
@@ -212,7 +215,7 @@ func chain(sum uint32, e *replica.Entry) uint32 {
 	return crc32.Update(crc32.Update(sum, castagnoli, b[:]), castagnoli, e.Data)
 }
 
-// add is the first time that e is seen applied.
+// add records e when it is applied for the first time on any node.
 func (l *partLog) add(e *replica.Entry, sum uint32) {
 	end := ids.Offset(0)
 	if n := len(l.ends); n > 0 {
@@ -221,9 +224,9 @@ func (l *partLog) add(e *replica.Entry, sum uint32) {
 	if len(e.Data) >= headerBytes {
 		base, in := header(e.Data)
 		end = base + ids.Offset(in.LastOffsetDelta) + 1
-		l.batches = append(l.batches, placed{base, end, e.Index})
+		l.batches = append(l.batches, committedBatch{base, end, e.Index})
 	}
-	if change, ok := l.changes[place{e.Index, e.Term}]; ok {
+	if change, ok := l.changes[entryID{e.Index, e.Term}]; ok {
 		now := l.members[len(l.members)-1]
 		l.members = append(l.members, now.after(change, e.Index))
 	}
@@ -232,8 +235,8 @@ func (l *partLog) add(e *replica.Entry, sum uint32) {
 	l.ends = append(l.ends, end)
 }
 
-// line is one committed entry in words.
-func (c *Cluster) line(p int, e *replica.Entry) string {
+// entryText formats one committed entry for the trace.
+func (c *Cluster) entryText(p int, e *replica.Entry) string {
 	conf := c.logs[p].inForce(e.Index)
 	switch {
 	case conf.at == e.Index:
@@ -247,8 +250,8 @@ func (c *Cluster) line(p int, e *replica.Entry) string {
 	return fmt.Sprintf("%d/%d offset %d+%d %s", e.Index, e.Term, base, in.Records, text(e.Data))
 }
 
-// at finds the committed batch that holds an offset.
-func (l *partLog) at(o ids.Offset) (placed, *replica.Entry, bool) {
+// at returns the committed batch that contains offset o.
+func (l *partLog) at(o ids.Offset) (committedBatch, *replica.Entry, bool) {
 	lo, hi := 0, len(l.batches)
 	for lo < hi {
 		if mid := (lo + hi) / 2; l.batches[mid].end <= o {
@@ -258,32 +261,33 @@ func (l *partLog) at(o ids.Offset) (placed, *replica.Entry, bool) {
 		}
 	}
 	if lo == len(l.batches) || l.batches[lo].base > o {
-		return placed{}, nil, false
+		return committedBatch{}, nil, false
 	}
 	return l.batches[lo], &l.entries[l.batches[lo].index-1], true
 }
 
-// acknowledged checks a successful answer to an append of acks=all.
-func (c *Cluster) acknowledged(u *Put) {
+// checkAck checks a successful response to an append with acks=all.
+func (c *Cluster) checkAck(u *Put) {
 	a, p := &u.Append, u.p
 	l := &c.logs[p]
 	place, e, ok := l.at(a.Base)
 	if !ok || place.base != a.Base || !bytes.Equal(e.Data[attrsAt:], a.Data[attrsAt:]) {
-		c.violation("node %d acknowledged %s at offset %d of p%d, which is not what is committed there", u.n.id, text(a.Data), a.Base, p)
+		c.violation("node %d acknowledged %s at offset %d of p%d, but that batch is not committed at that offset",
+			u.n.id, text(a.Data), a.Base, p)
 		return
 	}
 	if in, ok := c.durableEnough(p, u, e); !ok {
-		c.violation("node %d acknowledged %s at offset %d of p%d to who wants %d copies, which the logs of nodes %s hold; %s",
-			u.n.id, text(a.Data), a.Base, p, a.Copies, c.nodeText(p, slices.DeleteFunc(in.all(), func(id ids.ReplicaID) bool { return !c.holder(p, e)(id) })), c.memberText(p, in))
+		holders := slices.DeleteFunc(in.all(), func(id ids.ReplicaID) bool { return !c.holder(p, e)(id) })
+		c.violation("node %d acknowledged %s at offset %d of p%d (%d copies required), but only nodes %s store it; %s",
+			u.n.id, text(a.Data), a.Base, p, a.Copies, c.nodeText(p, holders), c.memberText(p, in))
 	}
 	l.acked = max(l.acked, place.end)
 }
 
-// durableEnough says whether an acknowledged entry is on enough logs: on a majority of the
-// voters, or of both sides while a change is under way, and on as many voters as were asked
-// for. It also gives the last membership that it checked. The leader may have decided under any
-// membership since the request came in; a duplicate may have been decided earlier, under the
-// membership of its original.
+// durableEnough reports whether an acknowledged entry is stored by a majority of the voters (of both sides during a
+// joint change), and by at least the requested number of copies. It also returns the last membership that it checked.
+// The leader may have acknowledged the entry under any membership since the request arrived. A duplicate may have been
+// decided earlier, under the membership of its original.
 func (c *Cluster) durableEnough(p int, u *Put, e *replica.Entry) (in *membership, ok bool) {
 	l, from := &c.logs[p], u.since
 	if u.Index != e.Index {
@@ -300,14 +304,13 @@ func (c *Cluster) durableEnough(p int, u *Put, e *replica.Entry) (in *membership
 	return in, false
 }
 
-// LogText is the committed log of a partition, and how far each replica has
-// applied it with which checksum.
+// LogText formats the committed log of a partition, followed by each replica's applied index and checksum.
 func (c *Cluster) LogText(p int) (out string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	l := &c.logs[p]
 	for i := range l.entries {
-		out += c.line(p, &l.entries[i]) + "\n"
+		out += c.entryText(p, &l.entries[i]) + "\n"
 	}
 	for _, n := range c.holders(p) {
 		m := n.parts[p]

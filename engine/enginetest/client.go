@@ -12,24 +12,24 @@ import (
 	"dyno/engine/replica"
 )
 
-// ErrNoNode is what a client gets from a node that is down or has no replica.
-var ErrNoNode = errors.New("no replica there")
+// ErrNoNode is returned by a node that is down or has no replica of the partition.
+var ErrNoNode = errors.New("node is down or has no replica of the partition")
 
-// Put is one batch on its way to one node. Append's fields hold the answer once
-// Answered says so.
+// Put is a request to append one batch on one node. The fields of Append hold the response once Answered reports that
+// it is done.
 type Put struct {
 	partition.Append
 	n *Node
 	p int
 
-	since   ids.LogIndex // of the node's membership when it was asked
+	since   ids.LogIndex // index of the node's membership when the request was made
 	answers int          // guarded by Cluster.mu
 }
 
 var _ partition.Reply = (*Put)(nil)
 
-// Propose sends data, which is the batch as Encode made it and passes to the
-// log, to this node's replica of a partition.
+// Propose sends data, a batch from Batch.Encode, to this node's replica of partition p. The log takes ownership of
+// data.
 func (n *Node) Propose(p int, data []byte, wait replica.Wait) (*Put, error) {
 	put, err := n.propose(p, data, wait)
 	n.c.settle()
@@ -69,21 +69,22 @@ func (u *Put) Appended(a *partition.Append) {
 		c.violation("node %d answered %s of p%d %d times", u.n.id, text(a.Data), u.p, u.answers)
 	case a.Err != nil:
 	case a.Wait == replica.WaitCommit:
-		c.acknowledged(u)
+		c.checkAck(u)
 	case a.Index > 0 && !u.n.store.holds(uint64(group(u.p)), uint64(a.Index), uint64(a.Term)):
-		c.violation("node %d answered acks=1 for %s of p%d, which its log does not hold", u.n.id, text(a.Data), u.p)
+		c.violation("node %d acknowledged %s of p%d with acks=1, but its log does not contain it", u.n.id, text(a.Data),
+			u.p)
 	}
 }
 
-// Answered says whether the answer is there; then err is what it says.
+// Answered reports whether the response has arrived. If it has, err is its error.
 func (u *Put) Answered() (err error, done bool) {
 	u.n.c.mu.Lock()
 	defer u.n.c.mu.Unlock()
 	return u.Err, u.answers > 0
 }
 
-// Read reads committed batches from an offset on, and judges them. It returns
-// the offset after the last one, and the high watermark.
+// Read reads committed batches starting at an offset and checks them against the committed log. It returns the offset
+// after the last batch and the high watermark.
 func (n *Node) Read(p int, from ids.Offset, maxBytes int) (next, hw ids.Offset, err error) {
 	if !n.up || n.parts[p] == nil {
 		return from, 0, ErrNoNode
@@ -91,7 +92,8 @@ func (n *Node) Read(p int, from ids.Offset, maxBytes int) (next, hw ids.Offset, 
 	res, err := n.parts[p].Read(partition.ReadArgs{Offset: from, MaxBytes: maxBytes, One: true})
 	n.c.mu.Lock()
 	defer n.c.mu.Unlock()
-	n.c.trace.add(fmt.Sprintf("read %d: p%d from %d: %d batches, hw %d, %v", n.id, p, from, len(res.Batches), res.HighWatermark, err))
+	n.c.trace.add(fmt.Sprintf("read %d: p%d from %d: %d batches, hw %d, %v", n.id, p, from, len(res.Batches),
+		res.HighWatermark, err))
 	if err != nil {
 		if !errors.Is(err, partition.ErrOffsetOutOfRange) || from >= res.LogStart && from <= res.HighWatermark {
 			n.c.violation("node %d p%d: read from %d, high watermark %d: %v", n.id, p, from, res.HighWatermark, err)
@@ -102,26 +104,28 @@ func (n *Node) Read(p int, from ids.Offset, maxBytes int) (next, hw ids.Offset, 
 	for _, b := range res.Batches {
 		place, e, ok := n.c.logs[p].at(next)
 		if !ok || !bytes.Equal(e.Data, b) || place.end > res.HighWatermark {
-			n.c.violation("node %d p%d: read %q at offset %d with high watermark %d, which is not what is committed there",
+			n.c.violation(
+				"node %d p%d: read %q at offset %d with high watermark %d, but that batch is not committed there",
 				n.id, p, text(b), next, res.HighWatermark)
 			return next, res.HighWatermark, nil
 		}
 		next = place.end
 	}
 	if len(res.Batches) == 0 && from < res.HighWatermark {
-		n.c.violation("node %d p%d: read from %d gave nothing, high watermark %d", n.id, p, from, res.HighWatermark)
+		n.c.violation("node %d p%d: read from %d returned no batches, high watermark %d", n.id, p, from,
+			res.HighWatermark)
 	}
 	return next, res.HighWatermark, nil
 }
 
-// Latest is a linearizable read of the end of a partition, as ListOffsets asks
-// for it: ReadIndex, then the high watermark.
+// Latest is a linearizable read of a partition's end offset. Like ListOffsets, it calls ReadIndex and then reads the
+// high watermark.
 type Latest struct {
 	n      *Node
-	m      *machine // of the incarnation that was asked
+	m      *machine // the replica that received the request
 	p      int
-	floor  ids.LogIndex // what was applied anywhere when it was asked
-	end    ids.Offset   // what was acknowledged or answered by then
+	floor  ids.LogIndex // highest index applied on any node when the read started
+	end    ids.Offset   // highest offset acknowledged or read when the read started
 	cancel context.CancelFunc
 
 	result chan latestResult // capacity 1
@@ -136,7 +140,7 @@ type latestResult struct {
 	err   error
 }
 
-// Latest asks; Done says whether the answer is there.
+// Latest starts a linearizable read of partition p. Done reports when it has completed.
 func (n *Node) Latest(p int) (*Latest, error) {
 	if !n.up || n.parts[p] == nil {
 		return nil, ErrNoNode
@@ -148,7 +152,7 @@ func (n *Node) Latest(p int) (*Latest, error) {
 	c.mu.Unlock()
 	var ctx context.Context
 	ctx, r.cancel = context.WithCancel(context.Background())
-	c.note("ask  %d: p%d latest", n.id, p) // first: the worker may have more to say, at once
+	c.note("ask  %d: p%d latest", n.id, p) // before the read starts, because the worker may also add trace lines
 	go r.ask(ctx, n.parts[p].Group)
 	c.reads = append(c.reads, r)
 	c.settle()
@@ -160,17 +164,17 @@ func (r *Latest) ask(ctx context.Context, g *multiraft.Group) {
 	r.result <- latestResult{index, err}
 }
 
-// Done says whether the answer is there.
+// Done reports whether the read has completed.
 func (r *Latest) Done() bool { return r.done }
 
-// Cancel gives the question up.
+// Cancel cancels the read.
 func (r *Latest) Cancel() {
 	r.cancel()
 	r.n.c.settle()
 }
 
-// finishReads looks for answers in the order of the questions, when all is
-// quiet: which of several goroutines ran first does not matter.
+// finishReads collects the completed reads in the order in which they started. It runs when all goroutines are blocked,
+// so their scheduling does not affect the result.
 func (c *Cluster) finishReads() {
 	left := c.reads[:0]
 	for _, r := range c.reads {
@@ -200,7 +204,8 @@ func (r *Latest) finish(res latestResult) {
 	}
 	c.trace.add(fmt.Sprintf("tell %d: p%d ends at offset %d, index %d", r.n.id, r.p, r.HW, r.Index))
 	if r.Index < r.floor || r.HW < r.end {
-		c.violation("node %d p%d: a linearizable read saw index %d and offset %d; before it began, %d was applied and %d acknowledged",
+		c.violation("node %d p%d: stale linearizable read: got index %d and offset %d, "+
+			"but index %d was applied and offset %d was acknowledged before it started",
 			r.n.id, r.p, r.Index, r.HW, r.floor, r.end)
 	}
 	c.logs[r.p].latest = max(c.logs[r.p].latest, r.HW)

@@ -14,41 +14,41 @@ import (
 	"dyno/engine/transport"
 )
 
-// Config describes a cluster. Zero values mean the defaults named here.
+// Config describes a cluster. A zero value selects the default given in the field's comment.
 type Config struct {
-	Nodes      int // 3
-	Partitions int // 1
-	Replicas   int // of each partition: 3, or all nodes if there are fewer
-	// Seed drives the network and what a power cut leaves.
+	Nodes      int // default 3
+	Partitions int // default 1
+	Replicas   int // per partition; default 3, or Nodes if that is lower
+	// Seed drives the network and determines which unsynced data survives a power cut.
 	Seed uint64
-	// ByHand keeps every append until Node.Pass; otherwise only a node that was
-	// told to Hold keeps them, and all others are passed on at once.
+	// ByHand makes every node hold its appends until Node.Pass. Otherwise appends are written immediately, except on
+	// nodes where Hold was called.
 	ByHand bool
-	// SegmentBytes of each node's log: 256 KiB.
+	// SegmentBytes is the segment size of each node's log. The default is 256 KiB.
 	SegmentBytes int64
-	// TailBytes of entries that each node keeps in memory: 32 KiB.
+	// TailBytes limits the entries that each node caches in memory. The default is 32 KiB.
 	TailBytes int64
-	// Files lets nodes move entries to files, drop them there, and send
-	// snapshots; each file is FileBytes large: 1 KiB.
+	// Files lets nodes offload entries to files, delete them from there, and send snapshots. FileBytes is the size of
+	// each file; the default is 1 KiB.
 	Files     bool
 	FileBytes int64
 	// NoHoles gives the logs a file system that cannot punch holes, so shared segments are packed.
 	NoHoles bool
-	// Lag is how many entries a learner may lack that is to vote: 16.
+	// Lag is how many entries a learner may be behind when it is promoted. The default is 16.
 	Lag ids.LogIndex
-	// MinInsync is how many voters must hold what is acknowledged with acks=all,
-	// where that is more than a majority; 0: the majority.
+	// MinInsync is how many voters must store a batch before it is acknowledged with acks=all. Values up to a majority,
+	// including 0, require a majority.
 	MinInsync int
-	// MinSites is on how many sites an entry must be before it is shown; 0: see replica.Sites. Node 2
-	// is a site of its own.
+	// MinSites is how many sites must store an entry before it becomes visible; see replica.Sites. Node 2 is in one
+	// site and all other nodes are in another.
 	MinSites int
-	// VotePromise is that of every voter, see replica.Config; 0: no leases. Each node's
-	// clock then has a rate of its own.
+	// VotePromise is every voter's replica.Config.VotePromise; 0 disables leases. To test leases, the nodes' clocks run
+	// at different rates.
 	VotePromise time.Duration
-	// Replica is the template of every replica: elections after 10 ticks,
-	// heartbeats every 2, a lost snapshot sent anew after 50, 8 KiB of entries
-	// in a message and 16 KiB under way to a peer: segments are small, and what is
-	// under way when a disk becomes full must find room in the reserve.
+	// Replica is the template for every replica. The defaults are an election timeout of 10 ticks, a heartbeat every 2
+	// ticks, a snapshot retry every 50 ticks, 8 KiB of entries per message and 16 KiB in flight per peer. The byte
+	// limits are low because segments are small, and the data in flight when a disk becomes full must fit into the
+	// reserve.
 	Replica replica.Config
 }
 
@@ -75,40 +75,40 @@ func def[T int | int64](p *T, value T) {
 	}
 }
 
-// Cluster is N nodes, the network between them, and what they must never do.
-// All its methods, and those of its nodes, are for one goroutine: the one that
-// began the bubble.
+// Cluster consists of the nodes, the network between them, and the invariant checker. Its methods and those of its
+// nodes must be called from the goroutine that started the synctest bubble.
 type Cluster struct {
-	cfg   Config
-	net   *transport.Network
-	nodes []*Node
-	nowMS atomic.Int64 // the wall clock of all nodes
-	born  time.Time    // of the bubble's clock, from which those that leases go by begin
+	cfg       Config
+	net       *transport.Network
+	nodes     []*Node
+	nowMS     atomic.Int64 // the wall clock of all nodes
+	createdAt time.Time    // bubble time at New; the origin of the nodes' lease clocks
 
-	meta  *metadata.State              // the placement of replicas
-	where map[ids.ReplicaID]ids.NodeID // every replica there ever was
-	moved int                          // moves that came to an end
+	meta        *metadata.State              // the placement of replicas
+	replicaNode map[ids.ReplicaID]ids.NodeID // node of every replica that ever existed
+	moved       int                          // number of completed moves
 
 	sharing atomic.Bool // see ShareSegments
 
-	leaseReads uint64 // in ended incarnations
+	leaseReads uint64 // total of all incarnations that have ended
 
-	usual transport.Link         // of every way
-	cuts  map[[2]ids.NodeID]bool // ways that are cut, from and to
-	reads []*Latest              // asked and not answered, in order
+	defaultLink transport.Link         // behaviour of every link that is not cut
+	cuts        map[[2]ids.NodeID]bool // links that are cut, keyed by sender and receiver
+	reads       []*Latest              // pending reads, in start order
 
-	mu sync.Mutex // guards what follows: workers write it, one at a time
+	mu sync.Mutex // guards the fields below, which workers write
 	trace
 	checker
 	reclaimed reclaimed
 }
 
-// New starts all nodes. There is no leader yet: see Node.Campaign and Node.Tick.
+// New creates a cluster and starts all nodes. There is no leader yet; see Node.Campaign and Node.Tick.
 func New(cfg Config) *Cluster {
 	cfg.setDefaults()
-	c := &Cluster{cfg: cfg, born: time.Now(), net: transport.NewNetwork(cfg.Seed), cuts: map[[2]ids.NodeID]bool{}, where: map[ids.ReplicaID]ids.NodeID{}}
+	c := &Cluster{cfg: cfg, createdAt: time.Now(), net: transport.NewNetwork(cfg.Seed), cuts: map[[2]ids.NodeID]bool{},
+		replicaNode: map[ids.ReplicaID]ids.NodeID{}}
 	c.trace.init()
-	c.begin()
+	c.initMetadata()
 	c.checker.init(c)
 	c.nowMS.Store(1_000_000)
 	for i := range cfg.Nodes {
@@ -120,7 +120,7 @@ func New(cfg Config) *Cluster {
 	return c
 }
 
-// Close stops all nodes, so that every goroutine of the bubble ends.
+// Close stops all nodes, so that every goroutine in the bubble exits.
 func (c *Cluster) Close() {
 	for _, n := range c.nodes {
 		if n.up {
@@ -130,19 +130,18 @@ func (c *Cluster) Close() {
 	c.net.Close()
 }
 
-// Node gives a node by its id, from 1.
+// Node returns the node with the given id. Ids start at 1.
 func (c *Cluster) Node(id ids.NodeID) *Node { return c.nodes[id-1] }
 
-// Nodes gives all nodes, by id.
+// Nodes returns all nodes, sorted by id.
 func (c *Cluster) Nodes() []*Node { return c.nodes }
 
-// group is the Raft group of a partition: the metadata group would be the first.
+// group returns the Raft group id of partition p. The ids follow that of the metadata group.
 func group(p int) ids.GroupID { return ids.MetadataGroup + 1 + ids.GroupID(p) }
 
 func partitionOf(g ids.GroupID) int { return int(g - ids.MetadataGroup - 1) }
 
-// Replicas gives the nodes that hold a partition, as the metadata says, those that
-// join and those that leave among them.
+// Replicas returns the nodes that host partition p according to the metadata, including joining and leaving replicas.
 func (c *Cluster) Replicas(p int) (list []*Node) {
 	for _, r := range c.Placed(p).Replicas {
 		list = append(list, c.Node(r.Node))
@@ -150,7 +149,7 @@ func (c *Cluster) Replicas(p int) (list []*Node) {
 	return list
 }
 
-// holders gives the nodes that hold a partition or should, by id.
+// holders returns the nodes that host partition p or are assigned to it, sorted by id.
 func (c *Cluster) holders(p int) (list []*Node) {
 	placed := c.Placed(p)
 	for _, n := range c.nodes {
@@ -161,8 +160,7 @@ func (c *Cluster) holders(p int) (list []*Node) {
 	return list
 }
 
-// Leader is the node that leads a partition in the highest term, nil if none
-// thinks it does.
+// Leader returns the node that leads partition p in the highest term, or nil if no node considers itself the leader.
 func (c *Cluster) Leader(p int) (leader *Node) {
 	best := ids.Term(0)
 	for _, n := range c.nodes {
@@ -173,11 +171,10 @@ func (c *Cluster) Leader(p int) (leader *Node) {
 	return leader
 }
 
-// settle waits until nothing moves, passes on what need not be held, and looks
-// for reads that were answered.
+// settle waits until the cluster is idle, writes the appends that need not be held, and collects completed reads.
 func (c *Cluster) settle() {
 	for {
-		c.still()
+		c.waitIdle()
 		if !c.passOne() {
 			break
 		}
@@ -201,28 +198,28 @@ func (c *Cluster) passOne() bool {
 	return false
 }
 
-// Advance moves the network's clock, the bubble's clock and that of the logs,
-// and delivers what falls due, one batch at a time. No node ticks.
+// Advance advances the clocks of the network, the bubble and the logs by d. It delivers the messages that become due,
+// one batch at a time. It does not tick any node.
 func (c *Cluster) Advance(d time.Duration) {
 	c.net.Advance(d)
-	c.wait(d)
+	c.sleep(d)
 	c.settle()
 }
 
-// wait lets time pass inside the bubble: logs confirm what they wrote last.
-func (c *Cluster) wait(d time.Duration) {
+// sleep advances the bubble's clock, which lets the logs confirm their last write.
+func (c *Cluster) sleep(d time.Duration) {
 	c.nowMS.Add(d.Milliseconds())
-	<-time.After(d)
-	c.still()
+	time.Sleep(d)
+	c.waitIdle()
 }
 
-// still waits until nothing moves.
-func (c *Cluster) still() {
+// waitIdle waits until all goroutines are blocked, and then checks each replica's membership.
+func (c *Cluster) waitIdle() {
 	synctest.Wait()
 	for _, n := range c.nodes {
 		if n.up {
 			n.recycling.finish()
-			n.store.look()
+			n.store.sampleFull()
 			for p := range c.cfg.Partitions {
 				if m := n.parts[p]; m != nil {
 					c.checkMembers(m)
@@ -232,12 +229,12 @@ func (c *Cluster) still() {
 	}
 }
 
-// Stabilize delivers messages, and those sent in answer, until there are none.
+// Stabilize delivers messages and their responses until none are left.
 func (c *Cluster) Stabilize() {
 	c.settle()
 	for {
 		before := c.net.Stats()
-		c.Advance(max(c.usual.DelayMax, time.Millisecond))
+		c.Advance(max(c.defaultLink.DelayMax, time.Millisecond))
 		after := c.net.Stats()
 		if before == after {
 			return
@@ -245,41 +242,40 @@ func (c *Cluster) Stabilize() {
 	}
 }
 
-// SetLinks makes all ways that are not cut behave like l.
+// SetLinks makes all links that are not cut behave like l.
 func (c *Cluster) SetLinks(l transport.Link) {
-	c.usual = l
-	c.apply()
+	c.defaultLink = l
+	c.applyLinks()
 }
 
-// Cut cuts the way from one node to another, in that direction only.
+// Cut cuts the link from one node to another, in that direction only.
 func (c *Cluster) Cut(from, to ids.NodeID) {
 	c.cuts[[2]ids.NodeID{from, to}] = true
-	c.apply()
+	c.applyLinks()
 }
 
 // Join undoes Cut.
 func (c *Cluster) Join(from, to ids.NodeID) {
 	delete(c.cuts, [2]ids.NodeID{from, to})
-	c.apply()
+	c.applyLinks()
 }
 
-// Heal joins everything.
+// Heal restores all links.
 func (c *Cluster) Heal() {
 	clear(c.cuts)
-	c.apply()
+	c.applyLinks()
 }
 
-func (c *Cluster) apply() {
-	c.net.SetLinks(c.usual)
+func (c *Cluster) applyLinks() {
+	c.net.SetLinks(c.defaultLink)
 	for way := range c.cuts {
 		c.net.SetLink(way[0], way[1], transport.Link{Cut: true})
 	}
 }
 
-// Rest brings everything back: links, nodes, disks. It lets time pass, tick by
-// tick, until every move is over and every partition has a leader and all its
-// replicas have applied the same; each round calls also, which says whether it, too,
-// is content. It gives up after so many rounds.
+// Rest repairs all links, nodes and disks, and then ticks the cluster until it has converged: all moves are complete,
+// every partition has a leader, and all replicas have applied the same entries. Rest calls also in each round and
+// continues until it returns true as well. It returns an error after the given number of rounds.
 func (c *Cluster) Rest(rounds int, also func() bool) error {
 	c.Heal()
 	c.SetLinks(transport.Link{})
@@ -290,7 +286,7 @@ func (c *Cluster) Rest(rounds int, also func() bool) error {
 			n.Start()
 		}
 	}
-	c.Advance(2 * time.Second) // a log that was full has looked for room
+	c.Advance(2 * time.Second) // lets a full log find the free space
 	for range rounds {
 		for _, n := range c.nodes {
 			n.Tick()
@@ -304,16 +300,16 @@ func (c *Cluster) Rest(rounds int, also func() bool) error {
 				leader.Step(p)
 			}
 		}
-		if content := also(); content && c.same() {
+		if content := also(); content && c.converged() {
 			return nil
 		}
 	}
-	return fmt.Errorf("no rest after %d rounds:\n%s", rounds, c.StatusText())
+	return fmt.Errorf("cluster did not converge after %d rounds:\n%s", rounds, c.StatusText())
 }
 
-// same says whether no move is under way, all replicas have applied and show all that is
-// committed, and every partition has a leader.
-func (c *Cluster) same() bool {
+// converged reports whether no move is in progress, every partition has a leader, and all replicas have applied and
+// exposed all committed entries.
+func (c *Cluster) converged() bool {
 	for p := range c.cfg.Partitions {
 		leader, end := false, c.committed(p)
 		if c.Placed(p).Target != nil {
@@ -327,7 +323,8 @@ func (c *Cluster) same() bool {
 			if !ok {
 				continue
 			}
-			if o := n.parts[p].Offsets(); st.Applied != end || st.Last != end || n.store.waiting() > 0 || o.HighWatermark != o.LogEnd {
+			if o := n.parts[p].Offsets(); st.Applied != end || st.Last != end || n.store.waiting() > 0 ||
+				o.HighWatermark != o.LogEnd {
 				return false
 			}
 			leader = leader || st.State == replica.Leader
@@ -339,18 +336,20 @@ func (c *Cluster) same() bool {
 	return true
 }
 
-// StatusText is one line a node and partition.
+// StatusText returns one status line per partition and node.
 func (c *Cluster) StatusText() (text string) {
 	for p := range c.cfg.Partitions {
 		for _, n := range c.holders(p) {
 			st, ok := n.Status(p)
 			if !ok {
-				text += fmt.Sprintf("p%d node %d: %s\n", p, n.id, map[bool]string{true: "not open", false: "down"}[n.up])
+				text += fmt.Sprintf("p%d node %d: %s\n", p, n.id,
+					map[bool]string{true: "not open", false: "down"}[n.up])
 				continue
 			}
 			o := n.parts[p].Offsets()
 			text += fmt.Sprintf("p%d node %d: %s term=%d leader=%d commit=%d applied=%d last=%d hw=%d leo=%d",
-				p, n.id, st.State, st.Term, c.where[st.Leader], st.Commit, st.Applied, st.Last, o.HighWatermark, o.LogEnd)
+				p, n.id, st.State, st.Term, c.replicaNode[st.Leader], st.Commit, st.Applied, st.Last, o.HighWatermark,
+				o.LogEnd)
 			if held := n.store.waiting(); held > 0 {
 				text += fmt.Sprintf(" held=%d", held)
 			}

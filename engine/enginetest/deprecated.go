@@ -12,7 +12,7 @@ import (
 	"dyno/wal"
 )
 
-// Cold presents the files of a partition, given by its number, to its Raft group.
+// Cold adapts the files of the partition with the given number to multiraft.Cold.
 //
 // Deprecated: A Node attaches the files of its replicas itself.
 type Cold struct {
@@ -33,8 +33,8 @@ func (c Cold) Entries(lo, hi ids.LogIndex, maxBytes int64) ([]wal.Record, error)
 	return c.cold().Entries(lo, hi, maxBytes)
 }
 
-// Move brings a partition's entries up to last into its files, all or none, with its
-// state. read gives some of them, from next on.
+// Move atomically copies a partition's entries up to last, and its state, to its files. read must return one or more
+// entries starting at next.
 //
 // Deprecated: Use Node.ToFiles, which runs the offloader of a broker.
 func Move(p *partition.Partition, g *multiraft.Group, files *store.Log, last ids.LogIndex,

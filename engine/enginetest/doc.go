@@ -1,77 +1,68 @@
-// Package enginetest runs a whole cluster in one process where nothing happens
-// by itself: network, disks, clocks and power are in the hands of the test, so
-// a fault scenario can be played step by step (testdata/*.txt) and a seed is a run
-// (Simulate).
+// Package enginetest runs a deterministic cluster in one process. The test controls the network, disks, clocks and
+// power, and nothing happens unless the test triggers it. So a fault scenario can be played step by step
+// (testdata/*.txt), and a seed fully determines a simulation (Simulate).
 //
-// It does not replace anything above the disk: each Node is a real
-// multiraft.Manager on a real wal.Log, with the replicas of package hosting and the
-// offloader and retention of package reclaim. What is underneath is ours: the disk is wal/vfs memory that forgets
-// what was not synced when its power is cut, the network is transport.Network.
-// It has no metadata group and no Kafka front. Who replicates what stands in a
-// metadata.State that is always there: Reassign moves replicas, Wipe takes a node's
-// disks and readmits it, nodes see it when the test wants (moves.go).
+// Everything above the disk is production code: each Node is a real multiraft.Manager on a real wal.Log, with the
+// replicas of package hosting and the offloader and retention of package reclaim. The disk is an in-memory file system
+// (wal/vfs) that loses unsynced data in a power cut, and the network is a transport.Network. There is no metadata group
+// and no Kafka front end. Replica placement is kept in one metadata.State that is always available. Reassign moves
+// replicas, Wipe erases a node's disks and readmits the node, and the test decides when each node sees these changes
+// (moves.go).
 //
-// Nodes are not made by engine.Open, as those of package simulation are: a worker that is held and
-// an append that waits for the test would have to be looked for on the way of every record.
+// Unlike package simulation, this package does not create nodes with engine.Open. Doing so would require hooks for
+// pausing workers and holding appends on the path of every record.
 //
 // # The caller's duties, in order
 //
-//  1. Be inside a testing/synctest bubble, on the goroutine that began it, after
-//     testing/cryptotest.SetGlobalRandom outside of it: Raft draws its election
-//     jitter from crypto/rand.
-//  2. New; then stimuli, one at a time: each returns when all is quiet again.
-//  3. Look at Violations: what must never happen is checked all the time.
-//  4. Close, which lets every goroutine end.
+//  1. Call testing/cryptotest.SetGlobalRandom, because Raft draws its election jitter from crypto/rand. Then start a
+//     testing/synctest bubble and stay on its root goroutine.
+//  2. Call New, then apply stimuli one at a time. Each call returns when the cluster is idle again.
+//  3. Check Violations. The invariants are checked continuously.
+//  4. Call Close, which lets every goroutine exit.
 //
-// # Why a seed is a run
+// # Why a seed determines a run
 //
-// A node has one worker. A stimulus touches one node: one batch of messages is
-// delivered, one node ticks, one append reaches one disk, one proposal is made.
-// After it synctest.Wait returns when every goroutine waits for something only
-// the test can bring; then the next one is chosen. So no two goroutines of
-// different nodes ever race, and the order of everything that shares a source
-// of chance (the network's, crypto/rand's) is fixed. What a stimulus puts into a
-// mailbox in several pieces is put while the worker is held (Node.atOnce), or it
-// would be up to the scheduler how many of them one drain sees.
+// A node has one worker. A stimulus affects one node: it delivers one batch of messages, ticks the node, writes one
+// append to disk, or makes one proposal. After a stimulus, synctest.Wait returns once every goroutine is blocked on
+// something that only the test can provide. Only then is the next stimulus chosen. So goroutines of different nodes
+// never race, and the shared random sources (the network's and crypto/rand) are used in a fixed order. If a stimulus
+// adds several items to a mailbox, the worker is paused meanwhile (Node.atOnce). Otherwise the scheduler would decide
+// how many of them one drain sees.
 //
-// Between manager and log stands a heldLog: it keeps every append until it is
-// passed on. A slow disk, a crash before the sync and a power cut in the middle
-// of a write (Node.Tear) are therefore choices of the test.
+// A heldLog between the manager and the log holds every append until the test passes it on. So the test can simulate a
+// slow disk, a crash before the sync, or a power cut in the middle of a write (Node.Tear).
 //
-// # What is checked all the time
+// # Invariants that are checked continuously
 //
-//   - A committed entry is the same on every node, in every life of it.
-//   - A term has at most one leader, which leads it in one life.
-//   - An answer to acks=all speaks of a committed batch that a majority of the
-//     voters hold durably, or of both sides while a change of members is under way,
-//     and as many voters as min.insync.replicas asks for; one to acks=1 of a batch in
+//   - A committed entry is the same on every node and in every incarnation of that node.
+//   - A term has at most one leader, and only one incarnation of that node leads it.
+//   - A batch that is acknowledged with acks=all is committed. It is durable on a majority of the voters (of both sides
+//     during a joint change) and on at least min.insync.replicas voters. A batch that is acknowledged with acks=1 is in
 //     the leader's log.
-//   - What a replica takes for the membership is what the committed entries make of it,
-//     by rules of the checker's own (members.go). No replica that lacks much is made a voter.
-//   - A group goes quiet only when every member holds everything.
-//   - A high watermark never goes back within a life, and shows nothing that is
-//     not committed.
-//   - A linearizable read sees what was applied anywhere before it was asked.
-//   - No replica is damaged, no log is corrupt, no waiter is told twice.
+//   - Each replica's membership matches the one that the checker derives independently from the committed entries
+//     (members.go). A replica that is far behind is never promoted to voter.
+//   - A group goes quiet only when every member has all entries.
+//   - A high watermark never decreases within an incarnation and never exposes uncommitted records.
+//   - A linearizable read sees every entry that any node applied before the read started.
+//   - No replica is damaged, no log is corrupt, and no waiter is notified twice.
 //
 // # Running it
 //
-//	go test ./engine/enginetest -run TestTranscripts -rewrite   the transcripts anew
+//	go test ./engine/enginetest -run TestTranscripts -rewrite
 //	DYNO_SIM_SEEDS=1000 go test ./engine/enginetest -run 'TestSim$' -v -timeout 60m
 //	DYNO_SIM_SEED=7 DYNO_SIM_TRACE=300 go test ./engine/enginetest -run 'TestSim$' -v
 //	go test -tags mutants ./engine/enginetest -run TestSimMutants -v
 //
-// The second plays so many seeds, the third one of them and shows the end of what
-// happened if it fails; DYNO_SIM_ONLY='p3 .*voters|plan|wipe' shows no more than that.
-// TestSimVariants takes the same variables: other numbers of nodes, narrow queues, nodes that
-// offload entries to files or share segments (from the start, or from midway), delete records and
-// send snapshots, replicas that move from node to node,
-// min.insync.replicas above the majority, and leases, by clocks that run as fast or as
-// slow as they may.
+// The first command regenerates the transcripts. The second runs 1000 seeds. The third runs one seed and, if it fails,
+// prints the last 300 lines of its trace; DYNO_SIM_ONLY='p3 .*voters|plan|wipe' limits the trace to matching lines. The
+// fourth checks that the simulation detects deliberate bugs.
 //
-// What clients saw in a run is checked to be linearizable as well
-// (linearizable_test.go).
+// TestSimVariants takes the same variables. Its variants cover other cluster sizes, small queues, offloading to files,
+// shared segments (from the start or from midway), record deletion and snapshots, replica moves, min.insync.replicas
+// above the majority, and leases with the maximum clock drift.
 //
-// Read next: testdata/basic.txt and new-member.txt, then cluster.go, node.go, replicas.go,
-// checker.go, moves.go, files.go, sim.go.
+// The clients' history of each run is also checked for linearizability (linearizable_test.go).
+//
+// Read next: testdata/basic.txt and new-member.txt, then cluster.go, node.go, replicas.go, checker.go, moves.go,
+// files.go, sim.go.
 package enginetest

@@ -7,24 +7,25 @@ import (
 	"dyno/engine/transport"
 )
 
-// calm is a good network.
-var calm = transport.Link{DelayMin: 500 * time.Microsecond, DelayMax: 1500 * time.Microsecond}
+// healthyLink is the behaviour of a link without faults.
+var healthyLink = transport.Link{DelayMin: 500 * time.Microsecond, DelayMax: 1500 * time.Microsecond}
 
-// linkFaults are the kinds of a bad network.
+// linkFaults lists the kinds of network fault.
 var linkFaults = map[string]transport.Link{
 	"loss":      {DelayMin: 500 * time.Microsecond, DelayMax: 2 * time.Millisecond, Loss: 0.15},
 	"delay":     {DelayMin: 5 * time.Millisecond, DelayMax: 60 * time.Millisecond},
 	"duplicate": {DelayMin: 500 * time.Microsecond, DelayMax: 4 * time.Millisecond, Duplicate: 0.25},
 	"reorder":   {DelayMin: 500 * time.Microsecond, DelayMax: 12 * time.Millisecond, Reorder: 0.3},
-	"storm":     {DelayMin: 500 * time.Microsecond, DelayMax: 20 * time.Millisecond, Loss: 0.05, Duplicate: 0.1, Reorder: 0.2},
+	"storm": {DelayMin: 500 * time.Microsecond, DelayMax: 20 * time.Millisecond, Loss: 0.05, Duplicate: 0.1,
+		Reorder: 0.2},
 }
 
-// faultKinds are the kinds of fault with their weights. Each returns false if
-// it cannot happen now.
+// faultKinds lists the kinds of fault with their weights. inject returns false if no fault is to be counted, usually
+// because it is not possible right now.
 var faultKinds = []struct {
 	name   string
 	weight int
-	happen func(s *Sim) bool
+	inject func(s *Sim) bool
 }{
 	{"crash", 6, (*Sim).crash},
 	{"power cut", 4, (*Sim).powerCut},
@@ -33,11 +34,11 @@ var faultKinds = []struct {
 	{"clean restart", 2, (*Sim).cleanRestart},
 	{"way cut", 6, (*Sim).cutOne},
 	{"node cut off", 6, (*Sim).cutOff},
-	{"loss", 3, func(s *Sim) bool { return s.change("loss") }},
-	{"delay", 3, func(s *Sim) bool { return s.change("delay") }},
-	{"duplicate", 3, func(s *Sim) bool { return s.change("duplicate") }},
-	{"reorder", 3, func(s *Sim) bool { return s.change("reorder") }},
-	{"storm", 3, func(s *Sim) bool { return s.change("storm") }},
+	{"loss", 3, func(s *Sim) bool { return s.degradeLinks("loss") }},
+	{"delay", 3, func(s *Sim) bool { return s.degradeLinks("delay") }},
+	{"duplicate", 3, func(s *Sim) bool { return s.degradeLinks("duplicate") }},
+	{"reorder", 3, func(s *Sim) bool { return s.degradeLinks("reorder") }},
+	{"storm", 3, func(s *Sim) bool { return s.degradeLinks("storm") }},
 	{"slow disk", 6, (*Sim).slowDisk},
 	{"full disk", 3, (*Sim).fullDisk},
 	{"transfer", 6, (*Sim).transfer},
@@ -45,13 +46,13 @@ var faultKinds = []struct {
 	{"clock jump", 4, (*Sim).clockJump},
 	{"false alarm", 4, (*Sim).falseAlarm},
 	{wiped, 6, (*Sim).wipe},
-	{lull, 4, (*Sim).rest},
+	{lull, 4, (*Sim).pauseClients},
 }
 
-// lull is no fault: clients do nothing for a while, and groups may go quiet.
+// lull is not a fault. It pauses the clients for a while, so that groups can go quiet.
 const lull = "lull"
 
-// FaultKinds names every kind of fault.
+// FaultKinds returns the names of all kinds of fault.
 func FaultKinds() (names []string) {
 	for _, m := range faultKinds {
 		if m.name != lull {
@@ -61,7 +62,7 @@ func FaultKinds() (names []string) {
 	return names
 }
 
-// fault lets one thing go wrong.
+// fault injects one random fault.
 func (s *Sim) fault() {
 	total := 0
 	for _, m := range faultKinds {
@@ -73,14 +74,14 @@ func (s *Sim) fault() {
 			continue
 		}
 		s.c.note("fault: %s", m.name)
-		if m.happen(s) {
+		if m.inject(s) {
 			s.res.Faults[m.name]++
 		}
 		return
 	}
 }
 
-// victim is a node, and half of the time one that leads.
+// victim picks a random node. Half of the time it picks a partition's leader.
 func (s *Sim) victim() *Node {
 	if s.rng.IntN(2) == 0 {
 		if n := s.c.Leader(s.rng.IntN(s.cfg.Partitions)); n != nil {
@@ -90,16 +91,15 @@ func (s *Sim) victim() *Node {
 	return s.c.nodes[s.rng.IntN(s.cfg.Nodes)]
 }
 
-// while is how long a fault lasts, in steps: a moment, or too short for an
-// election, or long enough.
-func (s *Sim) while() int {
+// faultDuration picks the duration of a fault in steps: very brief, too short for an election, or long enough for one.
+func (s *Sim) faultDuration() int {
 	switch s.rng.IntN(6) {
 	case 0:
 		return 1 + s.rng.IntN(10)
 	case 1, 2:
 		return 1 + s.rng.IntN(100)
 	case 3:
-		if s.cfg.Files { // what it misses is to be gone when it comes back
+		if s.cfg.Files { // long enough for the entries that a node misses to be deleted
 			return 1000 + s.rng.IntN(3000)
 		}
 	}
@@ -107,7 +107,7 @@ func (s *Sim) while() int {
 }
 
 func (s *Sim) startLater(n *Node) {
-	s.after(s.while(), func() {
+	s.after(s.faultDuration(), func() {
 		if !n.up {
 			n.Start()
 		}
@@ -120,7 +120,7 @@ func (s *Sim) crash() bool {
 		return false
 	}
 	n.Crash()
-	for _, o := range s.c.nodes { // its connections are closed, which is heard or not
+	for _, o := range s.c.nodes { // each node may or may not notice the closed connections
 		if s.rng.IntN(2) == 0 {
 			o.Suspect(n.id)
 		}
@@ -168,7 +168,7 @@ func (s *Sim) cleanRestart() bool {
 		return false
 	}
 	if err := n.Stop(); err != nil {
-		s.c.Violation("node %d does not stop: %v", n.id, err)
+		s.c.Violation("stop node %d: %v", n.id, err)
 	}
 	s.startLater(n)
 	return true
@@ -183,7 +183,7 @@ func (s *Sim) cutOne() bool {
 		a, b = b, a
 	}
 	s.c.Cut(a, b)
-	s.after(s.while(), func() { s.c.Join(a, b) })
+	s.after(s.faultDuration(), func() { s.c.Join(a, b) })
 	return true
 }
 
@@ -198,7 +198,7 @@ func (s *Sim) cutOff() bool {
 			s.c.Cut(n.id, a)
 		}
 	}
-	s.after(s.while(), func() {
+	s.after(s.faultDuration(), func() {
 		for _, n := range s.c.nodes {
 			s.c.Join(a, n.id)
 			s.c.Join(n.id, a)
@@ -207,12 +207,12 @@ func (s *Sim) cutOff() bool {
 	return true
 }
 
-func (s *Sim) change(kind string) bool {
+func (s *Sim) degradeLinks(kind string) bool {
 	if s.cfg.Nodes == 1 {
 		return false
 	}
 	s.c.SetLinks(linkFaults[kind])
-	s.after(s.while(), func() { s.c.SetLinks(calm) })
+	s.after(s.faultDuration(), func() { s.c.SetLinks(healthyLink) })
 	return true
 }
 
@@ -223,7 +223,7 @@ func (s *Sim) slowDisk() bool {
 	}
 	incarnation := n.incarnation
 	n.Hold()
-	s.after(s.while(), func() {
+	s.after(s.faultDuration(), func() {
 		if n.up && n.incarnation == incarnation {
 			n.slow = false
 		}
@@ -231,15 +231,15 @@ func (s *Sim) slowDisk() bool {
 	return true
 }
 
-// fullDisk leaves a node with the segments it has: it takes no new batches and
-// no entries of others when these are full, but its votes find room.
+// fullDisk prevents a node from creating segments. Once its existing segments are full, it rejects new batches and
+// entries from peers, but can still store its votes.
 func (s *Sim) fullDisk() bool {
 	n := s.victim()
 	if !n.up {
 		return false
 	}
 	n.FillDisk()
-	s.after(s.while(), n.FreeDisk)
+	s.after(s.faultDuration(), n.FreeDisk)
 	return true
 }
 
@@ -256,9 +256,9 @@ func (s *Sim) transfer() bool {
 	return true
 }
 
-// isolate cuts the messages to a node that may read by its lease, so that it does not learn of
-// a new leader, and with both also the messages from it. It goes on for a while, and what it
-// answers alone must be right.
+// isolate drops the messages to a node that may hold a lease, so that it does not learn of a new leader. If mute is
+// set, it also drops the node's outgoing messages. The node keeps running, and the reads that it serves locally must
+// still be correct.
 func (s *Sim) isolate(n *Node, mute bool) {
 	if !s.cfg.Leases || s.rng.IntN(4) == 0 {
 		return
@@ -268,27 +268,28 @@ func (s *Sim) isolate(n *Node, mute bool) {
 			if o == n {
 				continue
 			}
-			if f(o.id, n.id); mute {
+			f(o.id, n.id)
+			if mute {
 				f(n.id, o.id)
 			}
 		}
 	}
 	each(s.c.Cut)
-	s.after(100+s.while(), func() { each(s.c.Join) })
+	s.after(100+s.faultDuration(), func() { each(s.c.Join) })
 }
 
-// election lets one node campaign, or two at once.
+// election makes one or two replicas campaign at the same time.
 func (s *Sim) election() bool {
-	p, began := s.rng.IntN(s.cfg.Partitions), false
+	p, started := s.rng.IntN(s.cfg.Partitions), false
 	for range 1 + s.rng.IntN(2) {
 		if s.anyReplica(p).Campaign(p) {
-			began = true
+			started = true
 		}
 	}
-	return began
+	return started
 }
 
-// clockJump lets one node's clock run ahead: many ticks, and nothing else.
+// clockJump makes one node's clock run ahead by giving it many ticks in a row.
 func (s *Sim) clockJump() bool {
 	n := s.victim()
 	if !n.up {
@@ -300,7 +301,7 @@ func (s *Sim) clockJump() bool {
 	return true
 }
 
-// falseAlarm reports to a node, or to all, that another one is down.
+// falseAlarm tells some or all nodes that another node is down, whether or not it is.
 func (s *Sim) falseAlarm() bool {
 	about, all, told := s.victim(), s.rng.IntN(2) == 0, false
 	for _, n := range s.c.nodes {
@@ -315,7 +316,7 @@ func (s *Sim) falseAlarm() bool {
 	return told
 }
 
-func (s *Sim) rest() bool {
-	s.idle = s.step + 2*s.while()
+func (s *Sim) pauseClients() bool {
+	s.idle = s.step + 2*s.faultDuration()
 	return false
 }

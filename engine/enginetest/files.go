@@ -25,21 +25,20 @@ import (
 // and a replica that lacks dropped entries gets a snapshot. Each goroutine that writes files waits at
 // the node's gate before each piece of work, so the test decides when the work happens.
 
-// gate holds the goroutines of one node that write files.
+// gate blocks a node's file-writing goroutines until the test grants them a turn.
 type gate struct {
 	mu      sync.Mutex
 	waiting []*gateWaiter
 	shut    error
 }
 
-// gateWaiter is one goroutine that waits.
+// gateWaiter is one goroutine that is blocked at the gate.
 type gateWaiter struct {
 	p  int        // the partition it works for, or offloaderTurn
 	ok chan error // capacity 1
 }
 
-// await returns when the test lets the caller go on, or with an error when the
-// node is down.
+// await blocks until the test grants the caller a turn. It returns an error if the node is down.
 func (g *gate) await(p int) error {
 	g.mu.Lock()
 	if g.shut != nil {
@@ -65,7 +64,7 @@ func (g *gate) next() *gateWaiter {
 	return t
 }
 
-// close lets all go with an error.
+// close releases all current and future waiters with err.
 func (g *gate) close(err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -89,8 +88,8 @@ func (n *Node) Grant() bool {
 	return true
 }
 
-// grant holds the worker while the offloader runs, so that all cuts that the offloader asks for
-// reach the worker in one drain.
+// grant releases the next waiter. It pauses the worker while the offloader runs, so that all truncations that the
+// offloader requests reach the worker in one drain.
 func (n *Node) grant() bool {
 	t := n.gate.next()
 	switch {
@@ -105,7 +104,7 @@ func (n *Node) grant() bool {
 }
 
 // gatedReplicas makes the offloader wait at the gate each time it looks up a replica. Each pass of a
-// round begins with such lookups, so the pass begins when the test says so.
+// round begins with such lookups, so the test controls when the pass starts.
 type gatedReplicas struct {
 	*hosting.Manager
 	gate *gate
@@ -130,7 +129,7 @@ func (c *Cluster) ShareSegments() {
 	c.sharing.Store(true)
 }
 
-// reclaimed counts what the rounds of the offloaders have done.
+// reclaimed accumulates the counters of all offloader rounds.
 type reclaimed struct {
 	released, sharedBytes int64
 	discarded, trimmed    int64 // shared segments
@@ -158,15 +157,15 @@ func (n *Node) startReclaim() {
 	n.retention = reclaim.NewRetention(n.replicas, unknownTime{}, n.storage.Logger)
 }
 
-// unknownTime is a clock by which nothing expires. Retention then proposes no command and never waits
-// for a commit; only DeleteRecords moves a log start.
+// unknownTime is a clock under which nothing expires. Retention therefore proposes no command and never waits for a
+// commit; only DeleteRecords advances a log start.
 type unknownTime struct{}
 
 // Clock implements reclaim.Clock.
 func (unknownTime) Clock() multiraft.Clock { return multiraft.Clock{} }
 
-// offload runs work on a goroutine, after the next Grant. It reports whether it began: a node has
-// one offloader, which does one thing at a time. An error of work is a violation.
+// offload runs work on a new goroutine after the next Grant. It reports whether the work was started; a node has one
+// offloader, which runs one task at a time. An error from work is a violation.
 func (n *Node) offload(what string, work func() error) bool {
 	if !n.up || !n.c.cfg.Files || n.offloading {
 		return false
@@ -188,8 +187,8 @@ func (n *Node) offload(what string, work func() error) bool {
 	return true
 }
 
-// ToFiles begins to copy the applied entries of a partition to its files. The copy waits for Grant,
-// and the cut from the log waits for an append. It reports whether it began.
+// ToFiles starts copying the applied entries of a partition to its files, and reports whether it did. The copy waits
+// for Grant, and the truncation of the log waits for an append.
 func (n *Node) ToFiles(p int) bool {
 	m := n.parts[p]
 	return m != nil && n.offload(fmt.Sprintf("p%d to files", p), func() error {
@@ -204,9 +203,8 @@ func (n *Node) ToFiles(p int) bool {
 	})
 }
 
-// Reclaim begins a round of the offloader, which empties and releases the sealed segments of the log
-// and frees the dead space of shared segments. Each step waits for Grant or for an append. It
-// reports whether it began.
+// Reclaim starts a round of the offloader, and reports whether it did. The round empties and releases the log's sealed
+// segments and frees the dead space in shared segments. Each step waits for Grant or for an append.
 func (n *Node) Reclaim() bool {
 	return n.offload("reclaim", func() error {
 		n.addReclaimed(&n.c.reclaimed, -1)
@@ -218,9 +216,9 @@ func (n *Node) Reclaim() bool {
 	})
 }
 
-// isRetried reports whether a fault of the simulation explains the error of a round: a slow disk
-// delays the removal of a replica, or the disk is full. An error from freeing the space of a shared
-// segment has only the text of its cause.
+// isRetried reports whether a simulated fault explains the error of a round: either a slow disk delays the removal of a
+// replica, or the disk is full. An error from freeing space in a shared segment does not wrap its cause, so it is
+// matched by text.
 func isRetried(err error) bool {
 	return errors.Is(err, wal.ErrLive) || errors.Is(err, wal.ErrDiskFull) ||
 		strings.Contains(err.Error(), syscall.ENOSPC.Error())
@@ -242,8 +240,8 @@ func (n *Node) Retain(p int) bool {
 	return freed > 0
 }
 
-// DeleteRecords asks this node, which should lead, to move the log start up.
-// The outcome has no waiter: Apply shows it.
+// DeleteRecords asks this node, which should be the leader, to advance the log start to offset. It does not wait for
+// the outcome; the change takes effect when the command is applied.
 func (n *Node) DeleteRecords(p int, offset ids.Offset) error {
 	if !n.up || n.parts[p] == nil {
 		return ErrNoNode

@@ -10,17 +10,15 @@ import (
 	"dyno/engine/ids"
 )
 
-// The model of one partition, for a client: a list of batches that only grows.
+// Clients see a partition as an append-only list of batches:
 //
-//	produce  appends a batch at the end; answered: at the offset in the answer.
-//	         Not answered: where the last read of all found it, at some time; or
-//	         never, if that read did not
-//	latest   returns the end of the list
-//	fetch    shows batches at their offsets; it may end before the list does,
-//	         because a follower may lag behind
+//   - A produce appends a batch. If it is acknowledged, the batch is at the acknowledged offset. Otherwise it was
+//     appended at some unknown time, at the offset where the final full read found it, or never if that read did not
+//     find it.
+//   - A latest request returns the end of the list.
+//   - A fetch returns batches at their offsets. It may stop before the end of the list, because a follower may lag.
 //
-// A state is the newest batch, which knows the one before it, so that states
-// share what they have in common.
+// A state is the newest batch with a pointer to its predecessor, so that states share their common prefix.
 type logState struct {
 	before *logState
 	number int64
@@ -56,7 +54,7 @@ var partitionModel = porcupine.Model{
 	DescribeOperation: func(input, _ any) string { return fmt.Sprintf("%+v", *input.(*Event)) },
 }
 
-// shows says whether the log holds what a fetch returned, where it returned it.
+// shows reports whether the log contains the batches that a fetch returned, at the same offsets.
 func (s *logState) shows(e *Event) bool {
 	if len(e.Values) == 0 {
 		return true
@@ -79,9 +77,9 @@ func (s *logState) shows(e *Event) bool {
 	return true
 }
 
-// operations is the history of one partition. Its last event reads all that there
-// is, so the outcome of what was never answered is known in the end, if not when.
-// Without that, each such batch would double what the checker has to try.
+// operations returns the history of one partition. Its last event reads the whole partition, so the outcome of each
+// unacknowledged produce is known, although its time is not. Otherwise each such batch would double the checker's
+// search space.
 func operations(history []Event, p int) (list []porcupine.Operation) {
 	records, found := map[int64]int32{}, map[int64]ids.Offset{}
 	var last *Event
@@ -114,17 +112,16 @@ func operations(history []Event, p int) (list []porcupine.Operation) {
 			}
 			e.Offset, returns = base, int64(2*last.End+1)
 		}
-		list = append(list, porcupine.Operation{ClientId: e.Client, Input: &e, Call: int64(2 * e.Start), Return: returns})
+		list = append(list,
+			porcupine.Operation{ClientId: e.Client, Input: &e, Call: int64(2 * e.Start), Return: returns})
 	}
 	return list
 }
 
-// allAcksAll says whether all that is written to a partition waits for the
-// commit: acks=1 is not linearizable.
+// allAcksAll reports whether all producers of a partition use acks=all. Writes with acks=1 are not linearizable.
 func allAcksAll(p int) bool { return p%4 != 3 }
 
-// linearizable checks what clients saw of a run against the model, and returns
-// how many operations that were.
+// linearizable checks the clients' history of a run against the model, and returns the number of operations checked.
 func linearizable(t *testing.T, r *SimResult, partitions int) (n int) {
 	t.Helper()
 	for p := range partitions {
@@ -140,24 +137,25 @@ func linearizable(t *testing.T, r *SimResult, partitions int) (n int) {
 	return n
 }
 
-// TestModelNotices: a history with one answer changed is not accepted.
+// TestModelNotices checks that the model rejects a history in which one response was altered.
 func TestModelNotices(t *testing.T) {
 	r := play(t, SimConfig{Seed: 100, Operations: 600})
 	check := func() porcupine.CheckResult {
 		return porcupine.CheckOperationsTimeout(partitionModel, operations(r.History, 0), time.Minute)
 	}
 	if res := check(); res != porcupine.Ok {
-		t.Fatalf("as it was: %s", res)
+		t.Fatalf("unaltered history: %s", res)
 	}
 	for kind, what := range map[EventKind]string{Produced: "an offset", Fetched: "a batch", Told: "an end"} {
 		i := len(r.History) - 1
-		for ; r.History[i].Partition != 0 || r.History[i].Kind != kind || r.History[i].End == 0 || kind == Fetched && len(r.History[i].Values) == 0; i-- {
+		for ; r.History[i].Partition != 0 || r.History[i].Kind != kind || r.History[i].End == 0 ||
+			kind == Fetched && len(r.History[i].Values) == 0; i-- {
 		}
 		was := r.History[i]
 		switch kind {
 		case Fetched:
 			r.History[i].Values = append([]int64{-1}, was.Values[1:]...)
-		case Told: // long out of date; one batch before might be right
+		case Told: // make it very stale; one batch earlier could still be valid
 			r.History[i].Offset = 0
 		default:
 			r.History[i].Offset--

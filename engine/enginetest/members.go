@@ -12,18 +12,17 @@ import (
 	"dyno/wal"
 )
 
-// membership is the set of voters of a partition from one committed entry on. The checker
-// works it out from the log alone, by rules of its own (Raft thesis section 4.3), and
-// compares it with what the nodes believe.
+// membership is a partition's membership starting at one committed entry. The checker derives it from the log alone,
+// with its own implementation of section 4.3 of the Raft thesis, and compares it with each replica's view.
 type membership struct {
-	at       ids.LogIndex // the entry that made it so; 0: the partition began with it
+	at       ids.LogIndex // index of the entry that produced it; 0 for the initial membership
 	voters   []ids.ReplicaID
-	outgoing []ids.ReplicaID // not empty: joint, both must agree
+	outgoing []ids.ReplicaID // non-empty in a joint configuration, which needs both majorities
 	learners []ids.ReplicaID
-	next     []ids.ReplicaID // become learners when the joint change is over
+	next     []ids.ReplicaID // voters that become learners when the joint change ends
 }
 
-// after is the membership that entry at makes of m.
+// after returns the membership that results from applying change c, at index at, to m.
 func (m *membership) after(c multiraft.Change, at ids.LogIndex) membership {
 	n := membership{
 		at: at, voters: slices.Clone(m.voters), outgoing: slices.Clone(m.outgoing),
@@ -52,7 +51,7 @@ func (m *membership) after(c multiraft.Change, at ids.LogIndex) membership {
 	return n
 }
 
-// with and without give ascending lists of their own.
+// with returns the sorted union of list and more in a new slice.
 func with(list, more []ids.ReplicaID) []ids.ReplicaID {
 	list = slices.Concat(list, more)
 	slices.Sort(list)
@@ -63,12 +62,12 @@ func without(list, less []ids.ReplicaID) []ids.ReplicaID {
 	return slices.DeleteFunc(slices.Clone(list), func(id ids.ReplicaID) bool { return slices.Contains(less, id) })
 }
 
-// all are the members of every kind.
+// all returns the voters, outgoing voters and learners.
 func (m *membership) all() []ids.ReplicaID {
 	return with(slices.Concat(m.voters, m.outgoing), m.learners)
 }
 
-// quorum says whether those for whom holds is true decide.
+// quorum reports whether the replicas for which holds is true form a quorum.
 func (m *membership) quorum(holds func(ids.ReplicaID) bool) bool {
 	return majority(m.voters, holds) && (len(m.outgoing) == 0 || majority(m.outgoing, holds))
 }
@@ -86,7 +85,7 @@ func count(list []ids.ReplicaID, holds func(ids.ReplicaID) bool) (n int) {
 	return n
 }
 
-// same says whether a replica believes in it.
+// same reports whether m equals a replica's membership o.
 func (m *membership) same(o *replica.Members) bool {
 	return slices.Equal(m.voters, sorted(o.Voters)) && slices.Equal(m.outgoing, sorted(o.Outgoing)) &&
 		slices.Equal(m.learners, sorted(o.Learners)) && slices.Equal(m.next, sorted(o.LearnersNext))
@@ -94,7 +93,7 @@ func (m *membership) same(o *replica.Members) bool {
 
 func sorted(list []ids.ReplicaID) []ids.ReplicaID { return slices.Sorted(slices.Values(list)) }
 
-// memberText names the nodes of a membership of p.
+// memberText formats a membership of partition p, with node ids in place of replica ids.
 func (c *Cluster) memberText(p int, m *membership) string {
 	text := "voters " + c.nodeText(p, m.voters)
 	if len(m.outgoing) > 0 {
@@ -109,13 +108,13 @@ func (c *Cluster) memberText(p int, m *membership) string {
 	return text
 }
 
-// nodeText names the nodes of replicas of p, ascending, and which of these replicas
-// are lost with a node's disks.
+// nodeText formats the sorted node ids of replicas of partition p. It marks the replicas that were lost with a node's
+// disks.
 func (c *Cluster) nodeText(p int, list []ids.ReplicaID) string {
 	lost := c.Placed(p).Lost
 	names := make([]string, 0, len(list))
 	for _, id := range list {
-		name := fmt.Sprint(c.where[id])
+		name := fmt.Sprint(c.replicaNode[id])
 		if slices.ContainsFunc(lost, func(r metadata.Replica) bool { return r.ID == id }) {
 			name += "(lost)"
 		}
@@ -125,9 +124,9 @@ func (c *Cluster) nodeText(p int, list []ids.ReplicaID) string {
 	return strings.Join(names, ",")
 }
 
-// submitted notes the membership changes among records that a node's log is given:
-// when one is committed, the checker must know what it says.
-func (c *Cluster) submitted(records []wal.Record) {
+// recordChanges remembers the membership changes among the records submitted to a node's log. The checker needs a
+// change's contents when its entry is committed.
+func (c *Cluster) recordChanges(records []wal.Record) {
 	for i := range records {
 		r := &records[i]
 		if r.Kind != wal.KindEntry || r.Type == 0 {
@@ -137,21 +136,21 @@ func (c *Cluster) submitted(records []wal.Record) {
 		p := partitionOf(ids.GroupID(r.Stream))
 		c.mu.Lock()
 		if err != nil {
-			c.violation("p%d %d/%d is a membership change that cannot be read: %v", p, r.Index, r.Term, err)
+			c.violation("p%d %d/%d is a membership change that cannot be decoded: %v", p, r.Index, r.Term, err)
 		} else if ok {
-			c.logs[p].changes[place{ids.LogIndex(r.Index), ids.Term(r.Term)}] = change
+			c.logs[p].changes[entryID{ids.LogIndex(r.Index), ids.Term(r.Term)}] = change
 		}
 		c.mu.Unlock()
 	}
 }
 
-// place is where an entry is.
-type place struct {
+// entryID identifies an entry by index and term.
+type entryID struct {
 	index ids.LogIndex
 	term  ids.Term
 }
 
-// inForce is the membership that entry index finds or makes.
+// inForce returns the membership after the entry at index.
 func (l *partLog) inForce(index ids.LogIndex) *membership {
 	i := len(l.members) - 1
 	for l.members[i].at > index {
@@ -160,7 +159,7 @@ func (l *partLog) inForce(index ids.LogIndex) *membership {
 	return &l.members[i]
 }
 
-// between are the memberships from the one of entry from up to that of entry to.
+// between returns all memberships that are in force at some index in [from, to].
 func (l *partLog) between(from, to ids.LogIndex) []membership {
 	lo, hi := 0, len(l.members)
 	for lo+1 < hi && l.members[lo+1].at <= from {
@@ -172,8 +171,7 @@ func (l *partLog) between(from, to ids.LogIndex) []membership {
 	return l.members[lo:hi]
 }
 
-// checkMembers compares the membership of a replica with the checker's; what
-// it took already is not looked at again.
+// checkMembers compares a replica's membership with the checker's, unless it is unchanged since the last check.
 func (c *Cluster) checkMembers(m *machine) {
 	conf := m.Group.Members()
 	if conf == m.conf {
@@ -184,15 +182,15 @@ func (c *Cluster) checkMembers(m *machine) {
 	defer c.mu.Unlock()
 	l := &c.logs[m.p]
 	if in := l.inForce(conf.At); in.at != conf.At || !in.same(conf) {
-		c.violation("node %d p%d takes %+v for the membership; entry %d made it %+v", m.n.id, m.p, *conf, in.at, *in)
+		c.violation("node %d p%d has membership %+v, but entry %d produced %+v", m.n.id, m.p, *conf, in.at, *in)
 	}
 }
 
-// holder says whether a replica's log holds an entry of p durably, or did so when the
-// replica was removed or lost: it may have said so before.
+// holder returns a function that reports whether a replica has stored entry e of partition p durably. For a removed or
+// lost replica it uses the log as of that time, because the replica may have acknowledged the entry earlier.
 func (c *Cluster) holder(p int, e *replica.Entry) func(ids.ReplicaID) bool {
 	return func(id ids.ReplicaID) bool {
-		if n := c.Node(c.where[id]); n.has[p] == id {
+		if n := c.Node(c.replicaNode[id]); n.has[p] == id {
 			return n.store.holds(uint64(group(p)), uint64(e.Index), uint64(e.Term))
 		}
 		past := c.logs[p].past[id]
@@ -201,12 +199,12 @@ func (c *Cluster) holder(p int, e *replica.Entry) func(ids.ReplicaID) bool {
 	}
 }
 
-// quiet checks, on the worker of a leader that says its group goes quiet, that no member
-// lacks anything.
-func (c *Cluster) quiet(n *Node, p int) {
+// checkQuiet checks that every member has all entries. It runs on the worker of a leader that is sending a quiet
+// heartbeat.
+func (c *Cluster) checkQuiet(n *Node, p int) {
 	m := n.parts[p]
 	if m == nil {
-		return // it is being removed
+		return // the replica is being removed
 	}
 	at := m.Applied()
 	c.mu.Lock()
@@ -215,20 +213,20 @@ func (c *Cluster) quiet(n *Node, p int) {
 	holds := c.holder(p, &l.entries[at-1])
 	for _, id := range l.inForce(at).all() {
 		if !holds(id) {
-			c.violation("node %d says that p%d goes quiet, and node %d lacks entry %d", n.id, p, c.where[id], at)
+			c.violation("node %d tells p%d to go quiet, but node %d lacks entry %d", n.id, p, c.replicaNode[id], at)
 		}
 	}
 }
 
-// pastLog is what a replica held durably that is no more: all below first, and then
-// entries of these terms.
+// pastLog describes the durable log of a replica that no longer exists. The replica had all entries below first,
+// followed by entries with these terms.
 type pastLog struct {
 	first ids.LogIndex
 	terms []ids.Term
 }
 
-// passes keeps what a node holds of a partition, before it goes.
-func (c *Cluster) passes(n *Node, p int) {
+// savePastLog records a node's durable log of a partition before the replica is deleted.
+func (c *Cluster) savePastLog(n *Node, p int) {
 	past := pastLog{first: 1}
 	if info, ok := n.store.Info(uint64(group(p))); ok {
 		past.first = max(1, ids.LogIndex(info.First))

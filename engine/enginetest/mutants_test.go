@@ -13,8 +13,7 @@ import (
 	"dyno/wal"
 )
 
-// mutants are guarantees that are switched off, each with a seed of TestSim that
-// notices.
+// mutants lists the deliberate bugs, each with a simulation seed that detects it.
 var mutants = []struct {
 	what, name string
 	set        func(string) error
@@ -32,7 +31,8 @@ var mutants = []struct {
 	{"references to a segment that was not shared", "not-shared", reclaim.SetMutant, sharing.with(0)},
 	{"live records that are skipped as expired", "skip-live", reclaim.SetMutant, sharing.with(0)},
 	{"a learner counted as a voter", "learner-votes", replica.SetMutant, SimConfig{Seed: 0, Moves: true}},
-	{"a learner that votes before it has caught up", "early-promote", multiraft.SetMutant, SimConfig{Seed: 0, Moves: true}},
+	{"a learner that votes before it has caught up", "early-promote", multiraft.SetMutant,
+		SimConfig{Seed: 0, Moves: true}},
 	{"a group that goes quiet while a member lacks entries", "quiet-lag", replica.SetMutant, SimConfig{Seed: 3}},
 	{"a copy that counts when it is sent", "copies-sent", replica.SetMutant, SimConfig{Seed: 0, MinInsync: 3}},
 	{"an answer before min.insync.replicas hold it", "few-copies", replica.SetMutant, SimConfig{Seed: 0, MinInsync: 3}},
@@ -44,10 +44,10 @@ var mutants = []struct {
 		SimConfig{Seed: 10, Moves: true, Nodes: 3, Replicas: 1, Partitions: 2, Faults: 40}},
 }
 
-// leasing reads by leases.
+// leasing enables lease reads.
 var leasing = SimConfig{Leases: true, Partitions: 2, Faults: 40}
 
-// filing sends snapshots.
+// filing enables offloading to files, and thus snapshots.
 var filing = SimConfig{Files: true, Sharing: ShareNever, Partitions: 2, TailBytes: 2 << 10}
 
 // sharing keeps batches in shared segments.
@@ -61,10 +61,9 @@ func (c SimConfig) with(seed uint64) SimConfig {
 // searchMax bounds the seeds that are tried for one mutant.
 const searchMax = 200
 
-// TestSimMutants wants each mutant to be caught by its seed, and the real code to
-// pass there. A change of the real code moves what a seed does, so a seed may
-// cease to notice: then others are tried, and the test names the one to write
-// above and fails until it is.
+// TestSimMutants checks that each mutant is caught by its seed, and that the real code passes with that seed. A code
+// change alters what a seed does, so a seed may stop catching its mutant. The test then searches for another seed, and
+// fails until the table above is updated with it.
 func TestSimMutants(t *testing.T) {
 	for _, m := range mutants {
 		t.Run(m.name, func(t *testing.T) {
@@ -74,14 +73,14 @@ func TestSimMutants(t *testing.T) {
 				v = violationsOf(t, cfg, m.name, m.set)
 			}
 			if len(v) == 0 {
-				t.Fatalf("no seed below %d notices %s", searchMax, m.what)
+				t.Fatalf("no seed below %d detects %s", searchMax, m.what)
 			}
 			if cfg.Seed != m.cfg.Seed {
-				t.Errorf("seed %d does not notice %s any more: write down seed %d", m.cfg.Seed, m.what, cfg.Seed)
+				t.Errorf("seed %d no longer detects %s: change it to seed %d", m.cfg.Seed, m.what, cfg.Seed)
 			}
 			t.Logf("%s is caught by seed %d: %s", m.what, cfg.Seed, v[0])
 			if v := violationsOf(t, cfg, "", m.set); len(v) > 0 {
-				t.Errorf("so is the real code: %s", v[0])
+				t.Errorf("the real code also fails with this seed: %s", v[0])
 			}
 		})
 	}

@@ -21,50 +21,49 @@ import (
 	"dyno/wal/vfs"
 )
 
-// Node is one node of a Cluster. It has incarnations: Start begins one on what the disk holds,
-// Stop, Crash and PowerCut end it.
+// Node is one node of a Cluster. Each Start begins a new incarnation from the contents of the disks. Stop, Crash and
+// PowerCut end the incarnation.
 type Node struct {
 	c           *Cluster
 	id          ids.NodeID
-	mem         *vfs.Mem // the log's disk; another one after each power cut
-	disk        *vfs.Mem // that of the partitions' files, likewise
+	mem         *vfs.Mem // the log's disk; replaced after each power cut
+	disk        *vfs.Mem // the disk of the partitions' files; replaced after each power cut
 	incarnation int
 	up          bool
-	slow        bool // appends wait for Pass although the cluster is not ByHand; until the next Start
+	slow        bool // set by Hold: appends wait for Pass; cleared by Start
 
 	recycling recycling
 
-	rate float64 // of its clock, in true seconds; see drift
+	rate float64 // clock rate relative to true time; see drift
 
-	wiped int                   // how often its disks were taken away
-	has   map[int]ids.ReplicaID // whose log is on the disk, by partition
+	wiped int                   // number of times that the disks were erased
+	has   map[int]ids.ReplicaID // replica whose log is on the disk, by partition
 
-	// Of this incarnation; store stays readable after its end.
+	// These fields belong to the current incarnation. store stays readable after the incarnation ends.
 	power    *power
 	store    *heldLog
 	wire     *wire
-	handler  transport.Handler // the manager's
+	handler  transport.Handler // the manager's handler
 	mgr      *multiraft.Manager
 	storage  *hosting.Storage
 	replicas *hosting.Manager
 	parts    map[int]*machine // by partition
-	image    *metadata.Image  // as it has seen it
-	leaving  map[int]*machine // replicas that are being removed, likewise
+	image    *metadata.Image  // latest metadata that the node has seen
+	leaving  map[int]*machine // replicas that are being removed, by partition
 
-	// Of this incarnation; see files.go.
+	// These fields also belong to the current incarnation; see files.go.
 	gate       *gate
 	offloader  *reclaim.Offloader
 	retention  *reclaim.Retention
-	background sync.WaitGroup // the goroutines that offload and that remove replicas
-	offloading bool           // changes when all is quiet, or under Cluster.mu
+	background sync.WaitGroup // goroutines that offload entries or remove replicas
+	offloading bool           // modified under Cluster.mu or while the cluster is idle
 }
 
-// forEver is longer than any simulation lasts, and a small multiple of it still
-// is a Duration.
-const forEver = 10 * 365 * 24 * time.Hour
+// forever is longer than any simulation, but a small multiple of it still fits in a Duration.
+const forever = 10 * 365 * 24 * time.Hour
 
-// headsBytesMax is for some 130 entries: what a start replays comes from the heads of
-// batches, or from the log, or from one after the other.
+// headsBytesMax is enough for about 130 entries, so a restart may replay from the cached batch heads, from the log, or
+// from both in turn.
 const headsBytesMax = 8 << 10
 
 func newNode(c *Cluster, id ids.NodeID) *Node {
@@ -74,15 +73,15 @@ func newNode(c *Cluster, id ids.NodeID) *Node {
 	return n
 }
 
-// drift is the rate of a node's clock: as fast or as slow as it may be, or right, and
-// different for the nodes of a cluster.
+// drift returns the rate of a node's clock: the fastest allowed, the slowest allowed, or exact. Nodes with consecutive
+// ids get different rates.
 func drift(seed uint64, id ids.NodeID) float64 {
 	return 1 + replica.LeaseDriftMax*float64(int((seed>>2+uint64(id))%3)-1)
 }
 
-// clock is the node's monotonic clock. It goes on while the node is down.
+// clock is the node's monotonic clock. It keeps running while the node is down.
 func (n *Node) clock() time.Duration {
-	return time.Duration(n.rate * float64(time.Since(n.c.born)))
+	return time.Duration(n.rate * float64(time.Since(n.c.createdAt)))
 }
 
 // filesDir is the parent of the partitions' directories.
@@ -96,22 +95,22 @@ func (n *Node) newDisks(seed uint64) {
 	}
 }
 
-// ID is the node's id, from 1.
+// ID returns the node's id. Ids start at 1.
 func (n *Node) ID() ids.NodeID { return n.id }
 
-// Up says whether the node runs.
+// Up reports whether the node is running.
 func (n *Node) Up() bool { return n.up }
 
-// Start begins an incarnation on what the disk holds. What cannot start is a violation,
-// and the node stays down.
+// Start begins a new incarnation from the contents of the disks. A failure to start is a violation, and the node then
+// stays down.
 func (n *Node) Start() {
 	n.incarnation++
 	n.slow = false
 	n.mem.SetRoom(plenty)
-	n.c.wait(time.Microsecond) // starts are distinguished by their time
+	n.c.sleep(time.Microsecond) // each start needs a distinct timestamp
 	n.c.note("start %d", n.id)
 	if err := n.start(); err != nil {
-		n.c.Violation("node %d does not start: %v", n.id, err)
+		n.c.Violation("start node %d: %v", n.id, err)
 	}
 	n.c.settle()
 }
@@ -127,11 +126,11 @@ func (n *Node) start() error {
 		return err
 	}
 	defer log.DropHeads()
-	synctest.Wait() // the pool has made its segments
+	synctest.Wait() // wait until the log's pool has created its segments
 	n.store = &heldLog{HeldLog: HeldLog{Log: log}, c: n.c}
 	n.wire = &wire{Transport: n.c.net.Node(n.id), n: n}
 	n.mgr, err = multiraft.New(multiraft.Config{
-		Node: n.id, Log: n.store, Transport: n.wire, Listener: listener{n}, Workers: 1, Tick: forEver,
+		Node: n.id, Log: n.store, Transport: n.wire, Listener: listener{n}, Workers: 1, Tick: forever,
 		Replica: n.c.cfg.Replica, TailBytes: n.c.cfg.TailBytes, NowMS: n.c.nowMS.Load, Clock: n.clock,
 	})
 	if err != nil {
@@ -145,7 +144,7 @@ func (n *Node) start() error {
 	n.up, n.parts, n.leaving, n.image = true, map[int]*machine{}, map[int]*machine{}, n.c.meta.Image()
 	for p := range n.c.cfg.Partitions {
 		if id := n.has[p]; id != 0 && id != placedIn(n.image, p).On(n.id) {
-			n.c.passes(n, p)
+			n.c.savePastLog(n, p)
 		}
 	}
 	if err := n.storage.RemoveLeftovers(n.image, n.id); err != nil {
@@ -163,15 +162,15 @@ func (n *Node) start() error {
 	return nil
 }
 
-// Crash ends the process as kill -9 does: what was written stays.
+// Crash ends the incarnation like kill -9. Data that was already written survives.
 func (n *Node) Crash() {
 	n.c.note("crash %d", n.id)
 	n.power.cut()
 	n.end()
 }
 
-// PowerCut ends the incarnation and takes from the disk what was not synced, or the
-// part of it that the seed chooses.
+// PowerCut ends the incarnation and discards unsynced data from the disks. The seed determines which part of that data
+// is lost.
 func (n *Node) PowerCut(seed uint64) {
 	n.c.note("power cut %d", n.id)
 	n.mem, n.disk = n.mem.PowerCut(seed), n.disk.PowerCut(seed+1)
@@ -179,8 +178,8 @@ func (n *Node) PowerCut(seed uint64) {
 	n.end()
 }
 
-// Tear cuts the power while the oldest append that waits is written and not yet
-// synced. It says whether there was one.
+// Tear cuts the power after the oldest held append has been written but before it is synced. It reports whether there
+// was such an append.
 func (n *Node) Tear(seed uint64) bool {
 	a := n.store.next()
 	if a == nil {
@@ -189,17 +188,17 @@ func (n *Node) Tear(seed uint64) bool {
 	n.power.hold()
 	n.store.pass(a)
 	synctest.Wait()
-	n.c.note("tear %d: %s", n.id, n.c.records(a.Records))
+	n.c.note("tear %d: %s", n.id, n.c.recordsText(a.Records))
 	n.PowerCut(seed)
 	return true
 }
 
-// end stops what is left of an incarnation whose disk is gone. Appends end in the
-// order in which they were submitted: first the one that may hang in a sync.
+// end shuts down an incarnation whose disks have failed. Appends must complete in submission order, so it first
+// releases the append that may be blocked in a sync.
 func (n *Node) end() {
 	n.recycling.on.Store(false)
 	n.up = false
-	_ = n.wire.Close() // in memory: it cannot fail
+	_ = n.wire.Close() // an in-memory transport cannot fail to close
 	n.store.refuse(errDown)
 	n.power.release()
 	n.c.settle()
@@ -207,22 +206,21 @@ func (n *Node) end() {
 	n.c.settle()
 	n.gate.close(errDown)
 	n.c.settle()
-	_ = n.mgr.Close() // its log has failed, and the error says so
+	_ = n.mgr.Close() // returns the expected log failure
 	n.c.leaseReads += n.mgr.Stats().LeaseReads
 	n.background.Wait()
-	_ = n.store.Log.Close() // likewise
+	_ = n.store.Log.Close() // returns the expected log failure
 	_ = n.replicas.Close()
 	n.c.settle()
 }
 
-// Stop ends the incarnation cleanly: all that was submitted becomes durable, and the log has a
-// clean end.
+// Stop ends the incarnation cleanly. All submitted appends become durable, and the log is closed normally.
 func (n *Node) Stop() error {
 	n.c.note("stop %d", n.id)
 	for n.Release(); n.Grant(); n.Release() {
 	}
 	n.recycling.on.Store(false)
-	_ = n.wire.Close() // in memory: it cannot fail
+	_ = n.wire.Close() // an in-memory transport cannot fail to close
 	ended := make(chan error, 1)
 	go func() { ended <- n.mgr.Close() }()
 	for synctest.Wait(); n.store.waiting() > 0; synctest.Wait() {
@@ -244,15 +242,13 @@ func (n *Node) Tick() {
 	n.c.settle()
 }
 
-// FillDisk leaves no room on the log's disk for another segment, until there is
-// room again.
+// FillDisk leaves no space for another segment on the log's disk, until FreeDisk or Start.
 func (n *Node) FillDisk() {
 	n.c.note("full %d", n.id)
 	n.mem.SetRoom(0)
 }
 
-// FreeDisk undoes FillDisk. The log looks for room once a second, and when
-// something is released.
+// FreeDisk undoes FillDisk. The log checks for free space once a second and whenever a segment is released.
 func (n *Node) FreeDisk() {
 	n.c.note("room %d", n.id)
 	n.mem.SetRoom(plenty)
@@ -260,21 +256,20 @@ func (n *Node) FreeDisk() {
 
 const plenty = 1 << 40
 
-// Hold keeps appends from the disk until Pass or Release.
+// Hold delays the node's appends until Pass or Release is called.
 func (n *Node) Hold() { n.slow = true }
 
-// Release passes on everything that waits, and ends Hold.
+// Release writes all held appends and ends Hold.
 func (n *Node) Release() {
 	n.slow = false
 	for n.Pass() {
 	}
 }
 
-// Waiting counts the appends that wait to be passed on.
+// Waiting returns the number of held appends.
 func (n *Node) Waiting() int { return n.store.waiting() }
 
-// Pass lets the oldest append that waits become durable. It says whether there
-// was one.
+// Pass makes the oldest held append durable. It reports whether there was one.
 func (n *Node) Pass() bool {
 	if n.store.waiting() == 0 {
 		return false
@@ -286,11 +281,11 @@ func (n *Node) Pass() bool {
 
 func (n *Node) pass() {
 	a := n.store.next()
-	n.c.note("disk %d: %s", n.id, n.c.records(a.Records))
+	n.c.note("disk %d: %s", n.id, n.c.recordsText(a.Records))
 	n.store.pass(a)
 }
 
-// Campaign starts an election of a partition now. It says whether the node holds it.
+// Campaign starts an election for partition p. It reports whether the node is up and has a replica of p.
 func (n *Node) Campaign(p int) bool {
 	if !n.up || n.parts[p] == nil {
 		return false
@@ -300,7 +295,7 @@ func (n *Node) Campaign(p int) bool {
 	return true
 }
 
-// Transfer hands the leadership of a partition to another node.
+// Transfer starts a transfer of the leadership of partition p to another node.
 func (n *Node) Transfer(p int, to ids.NodeID) error {
 	if !n.up || n.parts[p] == nil {
 		return ErrNoNode
@@ -310,8 +305,8 @@ func (n *Node) Transfer(p int, to ids.NodeID) error {
 	return err
 }
 
-// Suspect tells the node that another one seems to be gone, as a transport does
-// when a connection was closed. It may be wrong.
+// Suspect tells the node that another node appears to be down, as a transport does when a connection closes. The hint
+// may be wrong.
 func (n *Node) Suspect(other ids.NodeID) {
 	o, ok := n.handler.(transport.Observer)
 	if !ok || !n.up {
@@ -322,8 +317,8 @@ func (n *Node) Suspect(other ids.NodeID) {
 	n.c.settle()
 }
 
-// Status is what the node's replica of a partition is; false if there is none,
-// or the node is down.
+// Status returns the status of the node's replica of partition p. It returns false if the node is down or has no such
+// replica.
 func (n *Node) Status(p int) (multiraft.Status, bool) {
 	if !n.up || n.parts[p] == nil {
 		return multiraft.Status{}, false
@@ -331,13 +326,13 @@ func (n *Node) Status(p int) (multiraft.Status, bool) {
 	return n.parts[p].Group.Status(), true
 }
 
-// atOnce runs f while the worker is held, so that all f puts into its mailbox is
-// one drain.
+// atOnce runs f while the worker is paused, so that one drain processes everything that f adds to the mailbox.
 func (n *Node) atOnce(f func()) {
 	var any *multiraft.Group
 	for p := range n.c.cfg.Partitions {
-		if any = n.mgr.Group(group(p)); any != nil {
-			break // one worker for all of them
+		any = n.mgr.Group(group(p))
+		if any != nil {
+			break // all groups share one worker
 		}
 	}
 	if any == nil {
@@ -345,13 +340,13 @@ func (n *Node) atOnce(f func()) {
 		return
 	}
 	held, free := make(chan struct{}), make(chan struct{})
-	go func() { _ = any.Call(context.Background(), func() { close(held); <-free }) }() // it runs: the node is up
+	go func() { _ = any.Call(context.Background(), func() { close(held); <-free }) }() // cannot fail: the node is up
 	<-held
 	f()
 	close(free)
 }
 
-// wire is a node's way to the network: what arrives is a stimulus.
+// wire is a node's transport. It turns each incoming batch of messages into a stimulus.
 type wire struct {
 	transport.Transport
 	n *Node
@@ -360,8 +355,8 @@ type wire struct {
 // Send implements transport.Transport.
 func (w *wire) Send(to ids.NodeID, lane transport.Lane, batch []transport.Envelope) {
 	for i := range batch {
-		if saysQuiet(&batch[i]) {
-			w.n.c.quiet(w.n, partitionOf(batch[i].Group))
+		if isQuietHeartbeat(&batch[i]) {
+			w.n.c.checkQuiet(w.n, partitionOf(batch[i].Group))
 		}
 	}
 	w.Transport.Send(to, lane, batch)
@@ -373,7 +368,7 @@ func (w *wire) Start(h transport.Handler) {
 	w.Transport.Start(&inbound{w.n, h})
 }
 
-// inbound is called by Cluster.Advance, so on the test's goroutine.
+// inbound is the handler for incoming messages. Cluster.Advance calls it on the test's goroutine.
 type inbound struct {
 	n *Node
 	h transport.Handler
@@ -382,7 +377,7 @@ type inbound struct {
 // Receive implements transport.Handler.
 func (in *inbound) Receive(from ids.NodeID, batch []transport.Envelope) {
 	for i := range batch {
-		in.n.c.message(from, in.n.id, &batch[i])
+		in.n.c.traceMessage(from, in.n.id, &batch[i])
 	}
 	in.n.atOnce(func() { in.h.Receive(from, batch) })
 	in.n.c.settle()
@@ -394,7 +389,7 @@ func (in *inbound) Unreachable(to ids.NodeID, g ids.GroupID, r ids.ReplicaID) {
 	in.n.c.settle()
 }
 
-// listener gets the events of one node.
+// listener receives the events of one node.
 type listener struct{ n *Node }
 
 // Event implements events.Listener.
@@ -403,26 +398,27 @@ func (l listener) Event(e events.Event) {
 	switch e := e.(type) {
 	case events.BecameLeader:
 		c.note("lead %d: leads p%d in term %d", id, partitionOf(e.Group), e.Term)
-		c.leads(id, partitionOf(e.Group), e.Term)
+		c.checkLeader(id, partitionOf(e.Group), e.Term)
 	case events.BecameFollower:
 		c.note("lead %d: no longer leads p%d, term %d", id, partitionOf(e.Group), e.Term)
 	case events.ReplicaDamaged:
 		if !l.n.up {
-			return // its log is gone, that is all
+			return // expected, because the node's log was shut down
 		}
 		c.Violation("node %d: replica of p%d is damaged: %v", id, partitionOf(e.Group), e.Err)
 	}
 }
 
-// records is an append in words: entries index/term, and the hard state.
-func (c *Cluster) records(list []wal.Record) (text string) {
+// recordsText formats an append for the trace: entries as index/term, hard states and truncations.
+func (c *Cluster) recordsText(list []wal.Record) (text string) {
 	for i := range list {
 		r := &list[i]
 		switch r.Kind {
 		case wal.KindEntry:
 			text += fmt.Sprintf(" p%d entry %d/%d", partitionOf(ids.GroupID(r.Stream)), r.Index, r.Term)
 		case wal.KindState:
-			text += fmt.Sprintf(" p%d state term=%d vote=%d commit=%d", partitionOf(ids.GroupID(r.Stream)), r.Term, c.where[ids.ReplicaID(r.Vote)], r.Index)
+			text += fmt.Sprintf(" p%d state term=%d vote=%d commit=%d", partitionOf(ids.GroupID(r.Stream)), r.Term,
+				c.replicaNode[ids.ReplicaID(r.Vote)], r.Index)
 		case wal.KindTruncateBefore:
 			text += fmt.Sprintf(" p%d cut before %d", partitionOf(ids.GroupID(r.Stream)), r.Index)
 		case wal.KindTruncateAfter:

@@ -10,47 +10,46 @@ import (
 	"dyno/engine/replica"
 )
 
-// producer is an idempotent client of one partition: it has several batches
-// under way at once, and when one of them fails or is not answered, it sends all
-// of them again, in order, until each is acknowledged.
+// producer is an idempotent client of one partition. It has several batches in flight. If one of them fails or times
+// out, it resends all of them in order until each is acknowledged.
 type producer struct {
 	s      *Sim
 	id     ids.ProducerID
 	part   int
 	wait   replica.Wait
 	epoch  int16
-	next   int32   // sequence of the next record
-	open   []*sent // not acknowledged, in order
-	known  bool    // the log has a batch of this epoch: more than one may be under way
-	all    []*sent // acknowledged, acks=all
-	lost   []*sent // of earlier epochs, never acknowledged
-	target *Node   // where the leader is thought to be
-	again  bool    // what is open must be sent again
-	// patience is how many steps it waits for an answer.
-	patience int
+	next   int32        // sequence number of the next record
+	open   []*sentBatch // unacknowledged batches, in order
+	known  bool         // the log has a batch of this epoch, so several may be in flight
+	all    []*sentBatch // batches acknowledged with acks=all
+	lost   []*sentBatch // unacknowledged batches of earlier epochs
+	target *Node        // presumed leader
+	again  bool         // the open batches must be resent
+	// timeout is the number of steps that the producer waits for a response.
+	timeout int
 }
 
-// sent is one batch and the attempts to get it into the log.
-type sent struct {
+// sentBatch is one batch and the attempts to append it.
+type sentBatch struct {
 	data    []byte
 	epoch   int16
 	records int32
 	number  int64
 	event   int    // index into the history
-	try     *Put   // under way; nil: none
-	since   int    // step in which try began
-	old     []*Put // given up, but they may still be answered
+	try     *Put   // attempt in flight, or nil
+	since   int    // step at which try started
+	old     []*Put // abandoned attempts, which may still get a response
 	acked   bool
 	base    ids.Offset
 }
 
 const (
-	underWayMax = 4
+	inFlightMax = 4
 	// numberAt precedes a batch's number in its values.
 	numberAt = "#"
 )
 
-// act does what a client would do next.
+// act performs the producer's next action.
 func (p *producer) act() {
 	p.collect()
 	switch {
@@ -59,12 +58,12 @@ func (p *producer) act() {
 		p.restart()
 	case p.again:
 		p.resend()
-	case len(p.open) < underWayMax && (p.known || len(p.open) == 0):
+	case len(p.open) < inFlightMax && (p.known || len(p.open) == 0):
 		p.send(p.create())
 	}
 }
 
-// drain is act without new batches; true when nothing is open.
+// drain is like act but creates no new batches. It reports whether all batches are acknowledged.
 func (p *producer) drain() bool {
 	p.collect()
 	if p.again {
@@ -73,12 +72,12 @@ func (p *producer) drain() bool {
 	return len(p.open) == 0
 }
 
-// create makes the next batch.
-func (p *producer) create() *sent {
+// create builds the next batch and records it in the history.
+func (p *producer) create() *sentBatch {
 	s := p.s
 	s.numbers[p.part]++
 	b := Batch{Producer: p.id, Epoch: p.epoch, Sequence: p.next, TimeMS: 1000}
-	x := &sent{epoch: p.epoch, number: s.numbers[p.part]}
+	x := &sentBatch{epoch: p.epoch, number: s.numbers[p.part]}
 	for i := range 1 + s.rng.IntN(3) {
 		v := fmt.Sprintf("%d/%d%s%d", p.id, p.next+int32(i), numberAt, x.number)
 		b.Values = append(b.Values, v+strings.Repeat(".", s.rng.IntN(400)))
@@ -93,13 +92,14 @@ func (p *producer) create() *sent {
 	if p.wait == replica.WaitCommit {
 		x.event = len(s.res.History)
 		s.res.History = append(s.res.History, Event{
-			Partition: p.part, Client: int(p.id), Start: s.step, Kind: Produced, Value: x.number, Records: x.records, Offset: -1,
+			Partition: p.part, Client: int(p.id), Start: s.step, Kind: Produced, Value: x.number, Records: x.records,
+			Offset: -1,
 		})
 	}
 	return x
 }
 
-// number is what create put into a batch.
+// number returns the batch number that create encoded in data.
 func number(data []byte) (n int64) {
 	t := string(data[headerBytes:])
 	if i := strings.Index(t, numberAt); i >= 0 {
@@ -113,26 +113,25 @@ func number(data []byte) (n int64) {
 	return n
 }
 
-// send makes an attempt for x at the target. A node that is down is found out at
-// once.
-func (p *producer) send(x *sent) {
+// send sends x to the target node. The attempt fails immediately if that node is down.
+func (p *producer) send(x *sentBatch) {
 	put, err := p.target.Propose(p.part, append([]byte(nil), x.data...), p.wait)
-	p.began(x, put, err)
+	p.recordAttempt(x, put, err)
 }
 
-func (p *producer) began(x *sent, put *Put, err error) {
+func (p *producer) recordAttempt(x *sentBatch, put *Put, err error) {
 	if err != nil {
-		p.refused(err)
+		p.countDiskFull(err)
 		p.again = true
 		if errors.Is(err, ErrNoNode) && p.target.up {
-			p.target = p.s.anyReplica(p.part) // it does not hold the partition, or not yet
+			p.target = p.s.anyReplica(p.part) // the node has no replica of the partition, or not yet
 		}
 		return
 	}
 	x.try, x.since = put, p.s.step
 }
 
-// collect looks for answers.
+// collect handles the responses that have arrived.
 func (p *producer) collect() {
 	late := false
 	for _, x := range p.open {
@@ -153,7 +152,7 @@ func (p *producer) collect() {
 			x.try = nil
 			p.failed(x, err)
 		default:
-			late = late || p.s.step-x.since > p.patience
+			late = late || p.s.step-x.since > p.timeout
 		}
 	}
 	left := p.open[:0]
@@ -168,7 +167,7 @@ func (p *producer) collect() {
 	}
 }
 
-func (p *producer) acknowledged(x *sent, u *Put) {
+func (p *producer) acknowledged(x *sentBatch, u *Put) {
 	if x.acked {
 		if x.base != u.Base {
 			p.s.c.Violation("p%d: batch #%d was acknowledged at offsets %d and %d", p.part, x.number, x.base, u.Base)
@@ -186,37 +185,38 @@ func (p *producer) acknowledged(x *sent, u *Put) {
 	e.End, e.Offset = p.s.step, u.Base
 }
 
-// failed decides what an error means for what is open.
-func (p *producer) failed(x *sent, err error) {
-	p.refused(err)
+// failed handles the error of an attempt to send x.
+func (p *producer) failed(x *sentBatch, err error) {
+	p.countDiskFull(err)
 	p.again = true
 	var nl *replica.NotLeaderError
 	switch {
 	case errors.As(err, &nl) && nl.Leader != 0:
-		p.target = p.s.c.Node(p.s.c.where[nl.Leader])
+		p.target = p.s.c.Node(p.s.c.replicaNode[nl.Leader])
 	case errors.Is(err, partition.ErrOutOfOrderSequence) && x != p.first():
-		// The one before it was refused: so was this one, rightly.
+		// This rejection is correct, because the preceding batch was rejected too.
 	case errors.Is(err, partition.ErrOutOfOrderSequence), errors.Is(err, partition.ErrProducerFenced):
 		if p.wait == replica.WaitCommit {
-			p.s.c.Violation("p%d: batch #%d of producer %d, sent in order with acks=all: %v", p.part, x.number, p.id, err)
+			p.s.c.Violation("p%d: batch #%d of producer %d, sent in order with acks=all: %v", p.part, x.number, p.id,
+				err)
 			return
 		}
-		// A leader lost what was acknowledged with acks=1: begin again.
+		// A batch that was acknowledged with acks=1 was lost in a leader change, so start a new epoch.
 		p.restart()
 	default:
 		p.target = p.s.anyReplica(p.part)
 	}
 }
 
-// refused counts what a full disk refused.
-func (p *producer) refused(err error) {
+// countDiskFull counts the attempts that a full disk rejected.
+func (p *producer) countDiskFull(err error) {
 	if errors.Is(err, replica.ErrDiskFull) {
 		p.s.res.NoRoom++
 	}
 }
 
-// first is the oldest batch that is not acknowledged.
-func (p *producer) first() *sent {
+// first returns the oldest unacknowledged batch.
+func (p *producer) first() *sentBatch {
 	for _, x := range p.open {
 		if !x.acked {
 			return x
@@ -225,7 +225,7 @@ func (p *producer) first() *sent {
 	return nil
 }
 
-// giveUp stops waiting for everything that is under way.
+// giveUp abandons all attempts in flight and picks a new target.
 func (p *producer) giveUp() {
 	for _, x := range p.open {
 		if x.try != nil {
@@ -236,15 +236,15 @@ func (p *producer) giveUp() {
 	p.target = p.s.anyReplica(p.part)
 }
 
-// restart is a client that begins anew and never learns what became of what it
-// had sent: all of it is in the log, or the first part of it, or nothing.
+// restart simulates a client restart with a new epoch. The client never learns the outcome of its open batches. The log
+// may contain any prefix of them.
 func (p *producer) restart() {
 	p.s.res.Unknown += len(p.open)
 	p.lost = append(p.lost, p.open...)
 	p.epoch, p.next, p.open, p.known, p.again = p.epoch+1, 0, nil, false, false
 }
 
-// resend sends everything open again, in order, once nothing is under way.
+// resend resends all open batches in order, once no attempt is in flight.
 func (p *producer) resend() {
 	for _, x := range p.open {
 		if x.try != nil {
@@ -271,18 +271,20 @@ func (p *producer) resend() {
 	target.atOnce(func() {
 		for _, x := range list {
 			put, err := target.propose(p.part, append([]byte(nil), x.data...), p.wait)
-			p.began(x, put, err)
+			p.recordAttempt(x, put, err)
 		}
 	})
 	p.s.c.settle()
 }
 
-// verify checks that all that was acknowledged is in the log, in order.
+// verify checks that every acknowledged batch is in the log at its offset, and that every abandoned attempt got a
+// response.
 func (p *producer) verify() {
 	for _, x := range p.all {
 		place, e, ok := p.s.c.logs[p.part].at(x.base)
 		if !ok || place.base != x.base || string(e.Data[attrsAt:]) != string(x.data[attrsAt:]) {
-			p.s.c.Violation("p%d: batch #%d was acknowledged at offset %d and is not there", p.part, x.number, x.base)
+			p.s.c.Violation("p%d: batch #%d was acknowledged at offset %d but is not in the log at that offset", p.part,
+				x.number, x.base)
 		}
 	}
 	for _, x := range append(p.all, p.lost...) {

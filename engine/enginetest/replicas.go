@@ -32,7 +32,7 @@ func (n *Node) startHosting() error {
 	return nil
 }
 
-// spec describes a partition as this node has seen it in the metadata.
+// spec describes partition p according to the metadata that this node has seen.
 func (n *Node) spec(p int) hosting.Spec {
 	placed, cfg := placedIn(n.image, p), &n.c.cfg
 	return hosting.Spec{
@@ -49,8 +49,8 @@ func (n *Node) open(p int) error {
 	return err
 }
 
-// checkedGroups stands between the hosting.Manager and the multiraft.Manager of one incarnation. It
-// connects each replica to the checker and to the gate.
+// checkedGroups sits between the hosting.Manager and the multiraft.Manager of one incarnation. It connects each replica
+// to the checker and to the gate.
 type checkedGroups struct {
 	n   *Node
 	mgr *multiraft.Manager
@@ -61,7 +61,7 @@ func (g checkedGroups) Open(spec multiraft.Spec, sm replica.StateMachine) (*mult
 	m := &machine{StateMachine: sm.(hosting.StateMachine), n: g.n, p: partitionOf(spec.Group), id: spec.Replica}
 	spec.Snapshots = gatedSnapshots{spec.Snapshots, m}
 	g.n.has[m.p] = m.id
-	g.n.c.began(m)
+	g.n.c.checkInitialState(m)
 	group, err := g.mgr.Open(spec, m)
 	if err == nil {
 		g.n.parts[m.p] = m
@@ -78,29 +78,29 @@ func (g checkedGroups) Remove(ctx context.Context, id ids.GroupID) error {
 	return g.n.gate.await(partitionOf(id))
 }
 
-// machine is the partition of one incarnation, whose applied entries the checker compares.
+// machine wraps a partition's state machine in one incarnation and passes its applied entries to the checker.
 type machine struct {
 	hosting.StateMachine
 	n   *Node
 	p   int
 	id  ids.ReplicaID
 	hw  ids.Offset
-	sum uint32 // chained over what was applied
+	sum uint32 // checksum of all applied entries
 
-	conf    *replica.Members // as the checker last saw it
-	barrier *barrier         // that a move waits for
+	conf    *replica.Members // membership that the checker last verified
+	barrier *barrier         // barrier that a move is waiting for
 }
 
 var _ replica.StateMachine = (*machine)(nil)
 
-// Apply implements replica.StateMachine. The checker gets the entries first:
-// what waited for them is answered from within.
+// Apply implements replica.StateMachine. The checker sees the entries first, because Partition.Apply notifies their
+// waiters.
 func (m *machine) Apply(entries []replica.Entry) error {
-	m.n.c.applied(m, m.whole(entries))
+	m.n.c.checkApply(m, m.withFullData(entries))
 	if err := m.Partition.Apply(entries); err != nil {
 		return err
 	}
-	m.n.c.shown(m, entries[len(entries)-1].Index)
+	m.n.c.checkHighWatermark(m, entries[len(entries)-1].Index)
 	return nil
 }
 
@@ -109,25 +109,25 @@ func (m *machine) Restore(state []byte) error {
 	if err := m.StateMachine.Restore(state); err != nil {
 		return err
 	}
-	m.n.c.began(m)
+	m.n.c.checkInitialState(m)
 	return nil
 }
 
-// Show implements replica.Shower.
+// Show implements replica.VisibilityLimiter.
 func (m *machine) Show(upTo ids.LogIndex) {
 	m.Partition.Show(upTo)
 	if at := m.Applied(); at > 0 {
-		m.n.c.shown(m, at)
+		m.n.c.checkHighWatermark(m, at)
 	}
 }
 
-// whole gives entries with all their data, of which a start replays the heads.
-func (m *machine) whole(entries []replica.Entry) []replica.Entry {
+// withFullData returns entries with their complete data. During a restart, the replay passes only the batch heads.
+func (m *machine) withFullData(entries []replica.Entry) []replica.Entry {
 	entries = slices.Clone(entries)
 	for i := range entries {
 		e := &entries[i]
 		if len(e.Data) != partition.HeadBytes {
-			continue // a batch has at least a record
+			continue // a complete batch is longer, because it has at least one record
 		}
 		r, err := m.n.store.Read(uint64(group(m.p)), uint64(e.Index), uint64(e.Index)+1, 1)
 		if err == nil && bytes.HasPrefix(r[0].Data, e.Data) {

@@ -12,120 +12,117 @@ import (
 	"dyno/engine/replica"
 )
 
-// SimConfig is one run of a simulation. Zero values mean the defaults named
-// here.
+// SimConfig configures one simulation run. A zero value selects the default given in the field's comment.
 type SimConfig struct {
 	Seed       uint64
-	Nodes      int // 3; with moves 3 to 5
-	Partitions int // 4
-	Replicas   int // 3, or all nodes if there are fewer
-	// Operations and Faults are how many there are at least: 2,000 and 20.
+	Nodes      int // default 3, or 3 to 5 with moves
+	Partitions int // default 4
+	Replicas   int // default 3, or Nodes if that is lower
+	// Operations and Faults are the minimum numbers of client operations and faults. The defaults are 2,000 and 20.
 	Operations, Faults int
-	SegmentBytes       int64          // 64 KiB, the smallest there is
-	TailBytes          int64          // 32 KiB
+	SegmentBytes       int64          // default 64 KiB, the minimum
+	TailBytes          int64          // default 32 KiB
 	Replica            replica.Config // see Config
-	// Files moves entries to files and deletes the oldest, so that replicas that
-	// lag are given snapshots.
+	// Files offloads entries to files and deletes the oldest ones, so that lagging replicas need snapshots.
 	Files bool
-	// Sharing says when nodes with Files begin to share segments. By default the seed chooses.
+	// Sharing selects when nodes with Files start to share segments. By default the seed decides.
 	Sharing Sharing
-	// Moves lets replicas move from node to node, and nodes lose their disks. A third
-	// of the seeds do it anyhow.
+	// Moves enables replica moves and disk wipes. A third of the seeds enable them anyway.
 	Moves bool
-	// MinInsync: see Config.
+	// MinInsync is Config.MinInsync.
 	MinInsync int
-	// MinSites: see Config. Nobody asks for the latest offset then: a follower may show less.
+	// MinSites is Config.MinSites. If it is set, clients do not read the latest offset, because a follower may expose a
+	// lower one.
 	MinSites int
-	// Leases lets leaders read by leases, which rest on vote promises of leasePromise. More
-	// is read then, and half of it from nodes that think they lead.
+	// Leases enables leader leases with vote promises of leasePromise. Clients then make more linearizable reads, and
+	// send half of them to nodes that consider themselves the leader.
 	Leases bool
-	// Messages keeps every message in the trace, Only no more than what matches.
+	// Messages adds every message to the trace. Only, if set, limits the trace to matching lines.
 	Messages bool
 	Only     *regexp.Regexp
 }
 
-// Sharing says when a simulation calls Cluster.ShareSegments.
+// Sharing selects when a simulation calls Cluster.ShareSegments.
 type Sharing int
 
 // The values of Sharing.
 const (
-	ShareBySeed Sharing = iota // one of the other values
+	ShareBySeed Sharing = iota // the seed picks one of the other values
 	ShareAlways
 	ShareMidway // after a third of the operations
 	ShareNever
 )
 
-// SimResult is what a run did.
+// SimResult holds the counters and outcome of a simulation run.
 type SimResult struct {
 	Operations  int // new batches, reads and linearizable reads
-	Acked       int // batches of acks=all that were acknowledged
-	Retries     int // batches sent again
+	Acked       int // batches acknowledged with acks=all
+	Retries     int // batches resent
 	Unknown     int // batches whose outcome their client never learned
-	NoRoom      int // attempts that a full disk refused
-	Entries     int // committed, in all partitions
-	Quiets      int // heartbeats by which a group went quiet
-	LeaseReads  int // linearizable reads that a leader answered alone
-	Filed       int // brought to files: times begun
-	Released    int // segments of the log that were emptied
-	SharedBytes int // of batches that stayed in shared segments
-	Discarded   int // shared segments that became wholly dead
+	NoRoom      int // attempts rejected because of a full disk
+	Entries     int // committed entries in all partitions
+	Quiets      int // quiet heartbeats delivered
+	LeaseReads  int // linearizable reads served from a lease
+	Filed       int // offloads to files that were started
+	Released    int // log segments that were emptied and released
+	SharedBytes int // bytes of batches that stayed in shared segments
+	Discarded   int // shared segments discarded because no live data was left
 	Trimmed     int // shared segments that were punched or packed
-	Snapshots   int // installed
-	MovesBegun  int // of replicas
-	MovesDone   int // less than that where one was changed on its way, or cancelled
+	Snapshots   int // snapshots installed
+	MovesBegun  int // replica moves started
+	MovesDone   int // replica moves completed; excludes changed and cancelled moves
 	Faults      map[string]int
 	Steps       int
-	Hash        uint64 // of everything that happened
+	Hash        uint64 // hash of the whole trace
 	Violations  []string
-	Trace       []string // its end
-	History     []Event  // what clients saw, for a check of its own
+	Trace       []string // the last lines of the trace
+	History     []Event  // client operations, for the linearizability check
 }
 
-// Event is one operation as its client saw it. Times are steps of the
-// simulation; End 0 means the client never learned the outcome.
+// Event is one operation as seen by its client. Start and End are simulation steps. End is 0 if the client never
+// learned the outcome.
 type Event struct {
 	Partition  int
 	Client     int
 	Start, End int
 	Kind       EventKind
 	Value      int64      // Produced: the batch's number, unique in the partition
-	Offset     ids.Offset // Produced: where it begins, -1 if that is not known. Fetched: from where. Told: the end
-	Records    int32      // Produced
-	Next       ids.Offset // Fetched: the offset after what was read
-	Values     []int64    // Fetched: the batches read
+	Offset     ids.Offset // Produced: base offset, or -1 if unknown; Fetched: first offset; Told: end offset
+	Records    int32      // Produced: number of records
+	Next       ids.Offset // Fetched: the offset after the last batch read
+	Values     []int64    // Fetched: the numbers of the batches read
 }
 
-// EventKind is what a client asked for.
+// EventKind is the type of a client operation.
 type EventKind uint8
 
 // The kinds of Event.
 const (
-	Produced EventKind = iota // with acks=all, idempotent
+	Produced EventKind = iota // an idempotent produce with acks=all
 	Fetched
-	Told // the latest offset
+	Told // a linearizable read of the latest offset
 )
 
-// Sim is a cluster whose network, disks, clocks, clients and faults are
-// chosen by one random source.
+// Sim drives a cluster whose network, disks, clocks, clients and faults are all controlled by one random source.
 type Sim struct {
-	cfg    SimConfig
-	rng    *rand.Rand
-	c      *Cluster
-	step   int
-	moves  bool
-	wiping *Node // to be wiped, see wipeNow
-	idle   int   // clients do nothing before this step
-	harsh  int   // faults in a thousand steps: some seeds have long good times
-	res    SimResult
-	later  []repair // by due time
+	cfg       SimConfig
+	rng       *rand.Rand
+	c         *Cluster
+	step      int
+	moves     bool
+	wiping    *Node // node that is about to be wiped; see wipeNow
+	idle      int   // clients are paused until this step
+	faultRate int   // faults per thousand steps; varies by seed
+	res       SimResult
+	later     []repair // scheduled repairs
 
 	producers []*producer
 	readers   []*reader
-	latest    []*asked
-	numbers   []int64 // of the last batch per partition
+	latest    []*pendingRead
+	numbers   []int64 // number of the last batch, per partition
 }
 
-// repair is the end of a fault.
+// repair is a scheduled action that ends a fault.
 type repair struct {
 	due int
 	f   func()
@@ -134,10 +131,10 @@ type repair struct {
 // stepsMax bounds a run that makes no progress.
 const stepsMax = 400_000
 
-// Simulate plays one seed. The caller is in a bubble, with crypto/rand seeded.
+// Simulate runs one seed. The caller must be in a synctest bubble and must have seeded crypto/rand.
 func Simulate(cfg SimConfig) *SimResult {
 	rng := rand.New(rand.NewPCG(cfg.Seed, 0x73696d))
-	cfg.Moves = (rng.IntN(3) == 0 || cfg.Moves) && cfg.MinSites == 0 // they would leave a site
+	cfg.Moves = (rng.IntN(3) == 0 || cfg.Moves) && cfg.MinSites == 0 // a move could leave a site without a replica
 	if cfg.Moves && cfg.Nodes == 0 {
 		cfg.Nodes = 3 + rng.IntN(3)
 	}
@@ -152,14 +149,15 @@ func Simulate(cfg SimConfig) *SimResult {
 	def(&cfg.Faults, 20)
 	s := &Sim{cfg: cfg, rng: rng, moves: cfg.Moves && cfg.Nodes > 1}
 	s.res.Faults = map[string]int{}
-	s.harsh = 2 + s.rng.IntN(7)
+	s.faultRate = 2 + s.rng.IntN(7)
 	if s.cfg.Replica.QuietTicks == 0 && s.rng.IntN(2) == 0 {
 		s.cfg.Replica.QuietTicks = 1 + s.rng.IntN(5)
 	}
 	s.c = New(Config{
 		Nodes: cfg.Nodes, Partitions: cfg.Partitions, Replicas: cfg.Replicas, Seed: s.rng.Uint64() >> 8,
-		ByHand: true, SegmentBytes: cfg.SegmentBytes, TailBytes: cfg.TailBytes, Replica: s.cfg.Replica, Files: cfg.Files,
-		MinInsync: cfg.MinInsync, MinSites: cfg.MinSites, VotePromise: cfg.promise(), NoHoles: noHoles,
+		ByHand: true, SegmentBytes: cfg.SegmentBytes, TailBytes: cfg.TailBytes, Replica: s.cfg.Replica,
+		Files: cfg.Files, MinInsync: cfg.MinInsync, MinSites: cfg.MinSites, VotePromise: cfg.promise(),
+		NoHoles: noHoles,
 	})
 	defer func() {
 		s.c.Close()
@@ -168,8 +166,8 @@ func Simulate(cfg SimConfig) *SimResult {
 	s.c.ShowMessages(cfg.Messages)
 	s.c.ShowOnly(cfg.Only)
 	s.numbers = make([]int64, cfg.Partitions)
-	s.c.SetLinks(calm)
-	s.clients()
+	s.c.SetLinks(healthyLink)
+	s.createClients()
 	s.play()
 	s.finish()
 	s.res.Steps, s.res.Hash, s.res.Snapshots = s.step, s.c.Hash(), s.c.snapshots
@@ -181,7 +179,7 @@ func Simulate(cfg SimConfig) *SimResult {
 	return &s.res
 }
 
-// leasePromise is some elections long: without the promise an election would end in time.
+// leasePromise lasts for several elections, so a new leader could be elected during a lease if voters ignored it.
 const leasePromise = 80 * time.Millisecond
 
 func (c *SimConfig) promise() time.Duration {
@@ -191,11 +189,12 @@ func (c *SimConfig) promise() time.Duration {
 	return 0
 }
 
-// clients are two producers a partition, of acks=1 for every fourth partition and
-// of acks=all for the others, and a reader at each node that may hold it.
-func (s *Sim) clients() {
+// createClients creates two producers per partition, and a reader on each node that may host the partition. Every
+// fourth partition uses acks=1, and the others use acks=all.
+func (s *Sim) createClients() {
 	for i := range 2 * s.cfg.Partitions {
-		p := &producer{s: s, id: ids.ProducerID(1000 + i), part: i % s.cfg.Partitions, wait: replica.WaitCommit, patience: 100 + s.rng.IntN(900)}
+		p := &producer{s: s, id: ids.ProducerID(1000 + i), part: i % s.cfg.Partitions, wait: replica.WaitCommit,
+			timeout: 100 + s.rng.IntN(900)}
 		if p.part%4 == 3 {
 			p.wait = replica.WaitDurable
 		}
@@ -213,15 +212,15 @@ func (s *Sim) clients() {
 	}
 }
 
-// play runs until there were enough operations and faults, or something that
-// must not happen did.
+// play runs until there have been enough operations and faults, or until an invariant is violated.
 func (s *Sim) play() {
 	for s.res.Operations < s.cfg.Operations || s.faults() < s.cfg.Faults {
 		if s.step++; s.step > stepsMax {
-			s.c.Violation("no progress: %d operations and %d faults after %d steps", s.res.Operations, s.faults(), s.step)
+			s.c.Violation("no progress: %d operations and %d faults after %d steps", s.res.Operations, s.faults(),
+				s.step)
 		}
 		s.repair()
-		s.one()
+		s.stimulate()
 		if s.step%64 == 0 && len(s.c.Violations()) > 0 {
 			return
 		}
@@ -235,11 +234,11 @@ func (s *Sim) faults() (n int) {
 	return n
 }
 
-// one is one stimulus.
-func (s *Sim) one() {
+// stimulate applies one random stimulus.
+func (s *Sim) stimulate() {
 	n := s.c.nodes[s.rng.IntN(s.cfg.Nodes)]
 	if s.cfg.Files && s.rng.IntN(12) == 0 {
-		s.tend(n)
+		s.reclaimStep(n)
 		return
 	}
 	if s.moves && s.rng.IntN(16) == 0 {
@@ -257,15 +256,15 @@ func (s *Sim) one() {
 		if n.up && n.Waiting() > 0 && (!n.slow || s.rng.IntN(20) == 0) {
 			n.Pass()
 		}
-	case r < 1000-s.harsh:
+	case r < 1000-s.faultRate:
 		s.operate()
 	default:
 		s.fault()
 	}
 }
 
-// tend does a piece of the work that keeps a node's log short.
-func (s *Sim) tend(n *Node) {
+// reclaimStep performs one random step of offloading, retention or record deletion on a node.
+func (s *Sim) reclaimStep(n *Node) {
 	due := s.cfg.Sharing == ShareAlways || s.cfg.Sharing == ShareMidway && 3*s.res.Operations >= s.cfg.Operations
 	if due && !s.c.sharing.Load() {
 		s.c.ShareSegments()
@@ -296,18 +295,18 @@ func (s *Sim) tend(n *Node) {
 		if s.rng.IntN(2) == 0 {
 			offset = o.LogStart + ids.Offset(s.rng.Int64N(int64(o.HighWatermark-o.LogStart)+1))
 		}
-		_ = leader.DeleteRecords(p, offset) // Apply shows whether it was refused
+		_ = leader.DeleteRecords(p, offset) // a rejected deletion simply has no effect
 	}
 }
 
-// operate lets one client do something.
+// operate lets a random client perform one action.
 func (s *Sim) operate() {
 	if s.step < s.idle {
 		return
 	}
 	switch r := s.rng.IntN(100); {
 	case s.cfg.Leases && r%4 == 0:
-		s.ask()
+		s.startRead()
 	case r < 70:
 		s.producers[s.rng.IntN(len(s.producers))].act()
 	case r < 88:
@@ -315,11 +314,11 @@ func (s *Sim) operate() {
 			s.res.Operations++
 		}
 	default:
-		s.ask()
+		s.startRead()
 	}
 }
 
-// after runs f some steps from now.
+// after schedules f to run in the given number of steps.
 func (s *Sim) after(steps int, f func()) {
 	s.later = append(s.later, repair{s.step + steps, f})
 }
@@ -335,14 +334,13 @@ func (s *Sim) repair() {
 	}
 }
 
-// anyReplica is one of the nodes that hold a partition.
+// anyReplica picks a random node that hosts partition p.
 func (s *Sim) anyReplica(p int) *Node {
 	list := s.c.Replicas(p)
 	return list[s.rng.IntN(len(list))]
 }
 
-// finish repairs everything, lets every client come to an end, and checks what
-// can only be checked at rest.
+// finish repairs all faults, lets all clients finish, and runs the checks that need a converged cluster.
 func (s *Sim) finish() {
 	if len(s.c.Violations()) > 0 {
 		return
@@ -354,7 +352,7 @@ func (s *Sim) finish() {
 			s.step++
 			content = p.drain() && content
 		}
-		return s.answered() && content
+		return s.collectReads() && content
 	})
 	if err != nil {
 		s.c.Violation("%v", err)
@@ -369,10 +367,10 @@ type reader struct {
 	p    int
 	next ids.Offset
 	hw   ids.Offset
-	m    *machine // that it read from last
+	m    *machine // replica that served the last read
 }
 
-// act reads on, or anywhere. It reports whether it asked.
+// act reads from the reader's position or from a random offset. It reports whether it made a request.
 func (r *reader) act(s *Sim) bool {
 	if !r.n.up || r.n.parts[r.p] == nil {
 		return false
@@ -384,21 +382,22 @@ func (r *reader) act(s *Sim) bool {
 	s.step++
 	next, hw, err := r.n.Read(r.p, from, 1+s.rng.IntN(8<<10))
 	if r.m == r.n.parts[r.p] && hw < r.hw {
-		s.c.Violation("node %d p%d: a reader saw high watermark %d after %d", r.n.id, r.p, hw, r.hw)
+		s.c.Violation("node %d p%d: a reader saw the high watermark decrease to %d from %d", r.n.id, r.p, hw, r.hw)
 	}
 	r.m, r.hw = r.n.parts[r.p], hw
 	if err == nil && from == r.next {
 		r.next = next
 	}
 	if err == nil {
-		s.fetched(r, from, next)
+		s.recordFetch(r, from, next)
 	}
 	return true
 }
 
-// fetched keeps a read for the history.
-func (s *Sim) fetched(r *reader, from, next ids.Offset) {
-	e := Event{Partition: r.p, Client: 100 + int(r.n.id), Start: s.step, End: s.step, Kind: Fetched, Offset: from, Next: next}
+// recordFetch adds a read to the history.
+func (s *Sim) recordFetch(r *reader, from, next ids.Offset) {
+	e := Event{Partition: r.p, Client: 100 + int(r.n.id), Start: s.step, End: s.step, Kind: Fetched, Offset: from,
+		Next: next}
 	for o := from; o < next; {
 		place, entry, _ := s.c.logs[r.p].at(o)
 		if o == from {
@@ -410,26 +409,26 @@ func (s *Sim) fetched(r *reader, from, next ids.Offset) {
 	s.res.History = append(s.res.History, e)
 }
 
-// asked is a linearizable read under way.
-type asked struct {
+// pendingRead is a linearizable read in progress.
+type pendingRead struct {
 	*Latest
 	client, since int
 }
 
-// askedMax bounds the questions that are open at once.
-const askedMax = 12
+// pendingReadsMax bounds the linearizable reads in progress.
+const pendingReadsMax = 12
 
-// ask begins a linearizable read at any node.
-func (s *Sim) ask() {
-	s.answered()
-	if len(s.latest) >= askedMax {
+// startRead starts a linearizable read on a random replica.
+func (s *Sim) startRead() {
+	s.collectReads()
+	if len(s.latest) >= pendingReadsMax {
 		s.latest[0].Cancel()
 		return
 	}
 	p := s.rng.IntN(s.cfg.Partitions)
 	n := s.anyReplica(p)
 	if s.cfg.Leases && s.rng.IntN(2) == 0 {
-		n = s.thinksItLeads(p, n)
+		n = s.oldestLeader(p, n)
 	}
 	if !n.up || n.parts[p] == nil || s.cfg.MinSites > 0 {
 		return
@@ -437,16 +436,15 @@ func (s *Sim) ask() {
 	s.step++
 	r, err := n.Latest(p)
 	if err != nil {
-		s.c.Violation("ask node %d: %v", n.id, err)
+		s.c.Violation("start a linearizable read on node %d: %v", n.id, err)
 		return
 	}
 	s.res.Operations++
-	s.latest = append(s.latest, &asked{r, 200 + s.res.Operations, s.step})
+	s.latest = append(s.latest, &pendingRead{r, 200 + s.res.Operations, s.step})
 }
 
-// thinksItLeads is a node that does, of several the one that is right the least, or
-// other where none does.
-func (s *Sim) thinksItLeads(p int, other *Node) *Node {
+// oldestLeader returns the node that considers itself the leader of p in the lowest term, or other if there is none.
+func (s *Sim) oldestLeader(p int, other *Node) *Node {
 	lowest := ids.Term(math.MaxUint64)
 	for _, n := range s.c.nodes {
 		if st, ok := n.Status(p); ok && st.State == replica.Leader && st.Term < lowest {
@@ -456,8 +454,8 @@ func (s *Sim) thinksItLeads(p int, other *Node) *Node {
 	return other
 }
 
-// answered takes the answers that are there and says whether none is missing.
-func (s *Sim) answered() bool {
+// collectReads adds the completed linearizable reads to the history and reports whether none is pending.
+func (s *Sim) collectReads() bool {
 	left := s.latest[:0]
 	for _, a := range s.latest {
 		switch {
@@ -474,49 +472,48 @@ func (s *Sim) answered() bool {
 	return len(left) == 0
 }
 
-// verify looks at the cluster at rest: all replicas hold the same, every batch
-// that was acknowledged is there, once and in order, and can be read.
+// verify checks the converged cluster. All replicas must have the same contents, and every acknowledged batch must be
+// readable and in the log exactly once, in order.
 func (s *Sim) verify() {
 	for p := range s.cfg.Partitions {
 		l := &s.c.logs[p]
 		s.res.Entries += len(l.entries)
 		for _, n := range s.c.Replicas(p) {
 			if m := n.parts[p]; m.sum != l.sums[len(l.sums)-1] {
-				s.c.Violation("node %d p%d: checksum %08x, the log's is %08x", n.id, p, m.sum, l.sums[len(l.sums)-1])
+				s.c.Violation("node %d p%d: checksum %08x, want %08x", n.id, p, m.sum, l.sums[len(l.sums)-1])
 			}
 			if first := s.c.Replicas(p)[0]; !bytes.Equal(n.parts[p].State(), first.parts[p].State()) {
-				s.c.Violation("p%d: nodes %d and %d have different state:\n%x\n%x", p, first.id, n.id, first.parts[p].State(), n.parts[p].State())
+				s.c.Violation("p%d: nodes %d and %d have different state:\n%x\n%x", p, first.id, n.id,
+					first.parts[p].State(), n.parts[p].State())
 			}
 			s.readAll(n, p)
 		}
-		s.sequences(p)
-		s.settled(p)
+		s.checkSequences(p)
+		s.checkFinalMembers(p)
 		s.step++
-		s.fetched(&reader{n: s.c.Replicas(p)[0], p: p}, 0, l.ends[len(l.ends)-1])
+		s.recordFetch(&reader{n: s.c.Replicas(p)[0], p: p}, 0, l.ends[len(l.ends)-1])
 	}
 	for _, p := range s.producers {
 		p.verify()
 	}
 }
 
-// readAll reads a whole partition; Read compares it with what is committed. The
-// history ends with such a read.
+// readAll reads a whole partition from one node. Node.Read compares the result with the committed log.
 func (s *Sim) readAll(n *Node, p int) {
 	end := s.c.logs[p].ends[len(s.c.logs[p].ends)-1]
 	for o := n.parts[p].Offsets().LogStart; o < end; {
 		next, _, err := n.Read(p, o, 1+s.rng.IntN(64<<10))
 		if err != nil || next == o {
-			s.c.Violation("node %d p%d: read %d of %d: %v", n.id, p, o, end, err)
+			s.c.Violation("node %d p%d: read at offset %d, log ends at %d: %v", n.id, p, o, end, err)
 			return
 		}
 		o = next
 	}
 }
 
-// sequences checks that no idempotent batch is twice in the log or out of order,
-// and that within an epoch of a producer with acks=all none is missing before
-// another.
-func (s *Sim) sequences(p int) {
+// checkSequences checks that no idempotent batch is duplicated or out of order in the log. For producers with acks=all,
+// it also checks that an epoch starts at sequence 0.
+func (s *Sim) checkSequences(p int) {
 	type seen struct {
 		epoch int16
 		next  int32
@@ -528,10 +525,10 @@ func (s *Sim) sequences(p int) {
 		follows := known && in.ProducerEpoch == was.epoch && in.BaseSequence == was.next
 		begins := (!known || in.ProducerEpoch > was.epoch) && in.BaseSequence == 0
 		if s.producer(in.ProducerID).wait != replica.WaitCommit {
-			begins = !known || in.ProducerEpoch > was.epoch // what came before may be lost
+			begins = !known || in.ProducerEpoch > was.epoch // the first batches of the epoch may have been lost
 		}
 		if !follows && !begins {
-			s.c.Violation("p%d offset %d: producer %d epoch %d sequence %d, where epoch %d sequence %d is next",
+			s.c.Violation("p%d offset %d: producer %d epoch %d sequence %d, want epoch %d sequence %d",
 				p, place.base, in.ProducerID, in.ProducerEpoch, in.BaseSequence, was.epoch, was.next)
 		}
 		of[in.ProducerID] = seen{in.ProducerEpoch, in.BaseSequence + in.Records}
@@ -540,7 +537,7 @@ func (s *Sim) sequences(p int) {
 
 func (s *Sim) producer(id ids.ProducerID) *producer { return s.producers[id-1000] }
 
-// String is one line.
+// String summarizes the result in one line.
 func (r *SimResult) String() string {
 	return fmt.Sprintf("%d operations, %d batches acknowledged, %d sent again, %d unknown, %d refused by a full disk, "+
 		"%d entries, %d quiet, %d read by lease, %d to files, %d segments released, %d bytes shared, "+

@@ -14,7 +14,7 @@ import (
 	"dyno/engine/replica"
 )
 
-// play runs one seed in a bubble of its own.
+// play runs one seed in its own synctest bubble.
 func play(t *testing.T, cfg SimConfig) (r *SimResult) {
 	if only := os.Getenv("DYNO_SIM_ONLY"); only != "" {
 		cfg.Only = regexp.MustCompile(only)
@@ -24,8 +24,8 @@ func play(t *testing.T, cfg SimConfig) (r *SimResult) {
 	return r
 }
 
-// must wants no violation and a linearizable history, or shows the end of the
-// trace. It returns how many operations were checked against the model.
+// must checks that the run had no violation and a linearizable history, and prints the end of the trace otherwise. It
+// returns the number of operations checked against the model.
 func must(t *testing.T, cfg SimConfig, r *SimResult) (checked int) {
 	t.Helper()
 	if len(r.Violations) == 0 {
@@ -41,7 +41,8 @@ func must(t *testing.T, cfg SimConfig, r *SimResult) (checked int) {
 	for _, v := range r.Violations {
 		t.Error(v)
 	}
-	t.Fatalf("replay with DYNO_SIM_SEED=%d go test ./engine/enginetest -run '%s$'", cfg.Seed, strings.Split(t.Name(), "/")[0])
+	t.Fatalf("replay with DYNO_SIM_SEED=%d go test ./engine/enginetest -run '%s$'", cfg.Seed,
+		strings.Split(t.Name(), "/")[0])
 	return 0
 }
 
@@ -54,8 +55,7 @@ func number0(name string, other int) int {
 	return other
 }
 
-// seeds are those to run: one that was asked for, as many as were asked for, or
-// a few.
+// seeds returns the seeds to run: the one in DYNO_SIM_SEED, or DYNO_SIM_SEEDS consecutive seeds, or a few by default.
 func seeds(few int) (list []uint64) {
 	if s, err := strconv.ParseUint(os.Getenv("DYNO_SIM_SEED"), 10, 64); err == nil {
 		return []uint64{s}
@@ -69,10 +69,9 @@ func seeds(few int) (list []uint64) {
 	return list
 }
 
-// TestSim plays random operations and faults and wants nothing that must not
-// happen. DYNO_SIM_SEED=n plays one seed, DYNO_SIM_SEEDS=n that many from DYNO_SIM_FROM,
-// DYNO_SIM_TRACE=n shows so many lines of a failed one, DYNO_SIM_ONLY=regexp those that
-// match.
+// TestSim runs random operations and faults and checks that no invariant is violated. DYNO_SIM_SEED=n runs one seed,
+// and DYNO_SIM_SEEDS=n runs n seeds starting at DYNO_SIM_FROM. DYNO_SIM_TRACE=n prints n trace lines of a failed run,
+// and DYNO_SIM_ONLY=regexp limits the trace to matching lines.
 func TestSim(t *testing.T) {
 	total, checked, start := &SimResult{Faults: map[string]int{}}, 0, time.Now()
 	list := seeds(5)
@@ -88,18 +87,19 @@ func TestSim(t *testing.T) {
 			return
 		}
 	}
-	t.Logf("%d seeds in %v: %d operations (%d checked to be linearizable), %d batches acknowledged, %d sent again, %d unknown, %d refused by a full disk, %d entries, %d quiet, %d of %d moves of replicas done, %d faults",
-		len(list), time.Since(start).Round(time.Millisecond), total.Operations, checked, total.Acked, total.Retries, total.Unknown, total.NoRoom, total.Entries, total.Quiets, total.MovesDone, total.MovesBegun, total.faults())
+	t.Logf("%d seeds in %v: %d operations (%d checked to be linearizable), %d batches acknowledged, %d sent again, "+
+		"%d unknown, %d refused by a full disk, %d entries, %d quiet, %d of %d moves of replicas done, %d faults",
+		len(list), time.Since(start).Round(time.Millisecond), total.Operations, checked, total.Acked, total.Retries,
+		total.Unknown, total.NoRoom, total.Entries, total.Quiets, total.MovesDone, total.MovesBegun, total.faults())
 	for _, kind := range FaultKinds() {
 		t.Logf("  %-22s %d", kind, total.Faults[kind])
 		if len(list) >= 5 && total.Faults[kind] == 0 {
-			t.Errorf("no seed had a %s", kind)
+			t.Errorf("no seed injected the fault %q", kind)
 		}
 	}
 }
 
-// variants are other shapes of a cluster, and one in which everything is narrow:
-// queues, messages and memory.
+// variants lists other cluster configurations, including some with very small queues, messages and caches.
 var variants = map[string]SimConfig{
 	"one node":                 {Nodes: 1, Partitions: 2},
 	"five nodes":               {Nodes: 5, Replicas: 3},
@@ -125,11 +125,11 @@ var variants = map[string]SimConfig{
 }
 
 var narrow = replica.Config{
-	MessageBytesMax: 600, InflightBytesMax: 2000, InflightMessagesMax: 4, UncommittedBytesMax: 2000, QueueBytesMax: 1500, ApplyBytesMax: 800,
+	MessageBytesMax: 600, InflightBytesMax: 2000, InflightMessagesMax: 4, UncommittedBytesMax: 2000,
+	QueueBytesMax: 1500, ApplyBytesMax: 800,
 }
 
-// TestSimVariants plays the same on other clusters. DYNO_SIM_SEEDS and
-// DYNO_SIM_SEED count for it as well.
+// TestSimVariants runs the simulation on each of the variants. DYNO_SIM_SEEDS and DYNO_SIM_SEED apply to it as well.
 func TestSimVariants(t *testing.T) {
 	for name, cfg := range variants {
 		t.Run(name, func(t *testing.T) {
@@ -145,11 +145,12 @@ func TestSimVariants(t *testing.T) {
 					if cfg.Files && r.Released == 0 {
 						t.Error("no offloader released a segment")
 					}
-					if shared := r.SharedBytes > 0; cfg.Sharing == ShareAlways && !shared || cfg.Sharing == ShareNever && shared {
+					if shared := r.SharedBytes > 0; cfg.Sharing == ShareAlways && !shared ||
+						cfg.Sharing == ShareNever && shared {
 						t.Errorf("%d bytes stayed in shared segments", r.SharedBytes)
 					}
 					if cfg.Leases && r.LeaseReads == 0 {
-						t.Error("no read went by a lease")
+						t.Error("no read was served from a lease")
 					}
 				})
 				if t.Failed() {
@@ -182,7 +183,7 @@ func (r *SimResult) faults() (n int) {
 	return n
 }
 
-// TestSimReplays: a seed is a run, to the last message.
+// TestSimReplays checks that a seed determines the whole run, down to each message.
 func TestSimReplays(t *testing.T) {
 	files := variants["shared segments"]
 	files.Seed, files.Operations = 11, 800

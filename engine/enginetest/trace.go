@@ -12,24 +12,25 @@ import (
 	"dyno/wal"
 )
 
-// traceMax is how many of the newest lines are kept.
+// traceMax is the minimum number of recent lines that the trace keeps.
 const traceMax = 4000
 
-// trace is what happened, a line each. Its hash is that of the whole run: two
-// runs with the same hash did the same. Guarded by Cluster.mu.
+// trace records one line per event. Its hash covers the whole run, so two runs with the same hash behaved identically.
+// It is guarded by Cluster.mu.
 type trace struct {
 	hash     hash.Hash64
 	lines    []string       // newest last, at most 2*traceMax
-	only     *regexp.Regexp // keep lines that match; nil: all
-	messages bool           // put messages into lines, not into the hash alone
+	only     *regexp.Regexp // if set, only matching lines are kept
+	messages bool           // add messages to lines, not only to the hash
 	buf      []byte
-	quiets   int // heartbeats that say quiet
+	quiets   int // number of quiet heartbeats
 }
 
 func (t *trace) init() { t.hash = fnv.New64a() }
 
 func (t *trace) add(line string) {
-	// After a power cut, the goroutines of a log race to report the failure. The cause that wins changes nothing else.
+	// After a power cut, a log's goroutines race to report the failure. Which cause is reported has no other effect, so
+	// it is not hashed.
 	hashed, _, _ := strings.Cut(line, wal.ErrFailed.Error())
 	t.hash.Write([]byte(hashed))
 	t.hash.Write([]byte{'\n'})
@@ -46,22 +47,21 @@ func (t *trace) keep(line string) {
 	t.lines = append(t.lines, line)
 }
 
-// note adds a line. Any goroutine.
+// note adds a line to the trace. It may be called from any goroutine.
 func (c *Cluster) note(format string, args ...any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.trace.add(fmt.Sprintf(format, args...))
 }
 
-// ShowMessages puts every message that is delivered into the trace; without it
-// they are in the hash only.
+// ShowMessages sets whether delivered messages appear in the trace. They are included in the hash either way.
 func (c *Cluster) ShowMessages(on bool) { c.trace.messages = on }
 
-// ShowOnly keeps lines that match; nil: all. What is hashed does not change.
+// ShowOnly limits the trace to matching lines; nil keeps all lines. It does not affect the hash.
 func (c *Cluster) ShowOnly(lines *regexp.Regexp) { c.trace.only = lines }
 
-// message notes one message that is about to be delivered.
-func (c *Cluster) message(from, to ids.NodeID, e *transport.Envelope) {
+// traceMessage records a message that is about to be delivered.
+func (c *Cluster) traceMessage(from, to ids.NodeID, e *transport.Envelope) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	t, m := &c.trace, &e.Message
@@ -74,20 +74,23 @@ func (c *Cluster) message(from, to ids.NodeID, e *transport.Envelope) {
 		reject = 1
 	}
 	t.buf = t.buf[:0]
-	for _, x := range []uint64{uint64(from), uint64(to), uint64(e.Group), uint64(m.Type), m.Term, m.LogTerm, m.Index, m.Commit, last, uint64(reject)} {
+	for _, x := range []uint64{uint64(from), uint64(to), uint64(e.Group), uint64(m.Type), m.Term, m.LogTerm, m.Index,
+		m.Commit, last, uint64(reject)} {
 		t.buf = append(t.buf, byte(x), byte(x>>8), byte(x>>16), byte(x>>24))
 	}
 	t.hash.Write(t.buf)
-	if saysQuiet(e) {
+	if isQuietHeartbeat(e) {
 		t.quiets++
 	}
 	if !t.messages || strings.HasPrefix(m.Type.String(), "MsgHeartbeat") {
 		return
 	}
-	line := fmt.Sprintf("net  %d->%d: p%d %s term=%d", from, to, partitionOf(e.Group), strings.TrimPrefix(m.Type.String(), "Msg"), m.Term)
+	line := fmt.Sprintf("net  %d->%d: p%d %s term=%d", from, to, partitionOf(e.Group),
+		strings.TrimPrefix(m.Type.String(), "Msg"), m.Term)
 	switch {
 	case len(m.Entries) > 0:
-		line += fmt.Sprintf(" after=%d/%d entries=%d..%d commit=%d", m.Index, m.LogTerm, m.Entries[0].Index, last, m.Commit)
+		line += fmt.Sprintf(" after=%d/%d entries=%d..%d commit=%d", m.Index, m.LogTerm, m.Entries[0].Index, last,
+			m.Commit)
 	case m.Index > 0 || m.LogTerm > 0:
 		line += fmt.Sprintf(" at=%d/%d commit=%d", m.Index, m.LogTerm, m.Commit)
 	}
@@ -97,20 +100,21 @@ func (c *Cluster) message(from, to ids.NodeID, e *transport.Envelope) {
 	t.keep(line)
 }
 
-// saysQuiet recognises the heartbeat by which a group goes quiet. An answer to one has the same
-// context, and its sender does not go quiet.
-func saysQuiet(e *transport.Envelope) bool {
+// isQuietHeartbeat reports whether e tells its receiver to go quiet. The response has the same context but does not
+// count, because its sender stays awake.
+func isQuietHeartbeat(e *transport.Envelope) bool {
 	return e.Message.Type.String() == "MsgHeartbeat" && string(e.Message.Context) == "quiet"
 }
 
-// Hash is the hash of everything noted so far.
+// Hash returns the hash of the trace so far.
 func (c *Cluster) Hash() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.trace.hash.Sum64()
 }
 
-// Lines takes the lines that were noted since the last call, at most traceMax.
+// Lines returns and clears the lines recorded since the last call. Only the most recent 2*traceMax lines or fewer are
+// kept.
 func (c *Cluster) Lines() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -16,8 +16,7 @@ import (
 	"dyno/engine/transport"
 )
 
-// TestTranscripts plays testdata/*.txt: the text below a command is what the
-// cluster did. Write it anew with
+// TestTranscripts runs testdata/*.txt. The text below each command is the expected trace. Regenerate it with
 //
 //	go test ./engine/enginetest -run TestTranscripts -rewrite
 func TestTranscripts(t *testing.T) {
@@ -35,47 +34,47 @@ func TestTranscripts(t *testing.T) {
 	})
 }
 
-// transcript is one transcript under way.
+// transcript is the state of one running transcript.
 type transcript struct {
 	t *testing.T
 	d *datadriven.TestData
 	c *Cluster
 
 	reads   []*Latest
-	unaware map[ids.NodeID]bool // nodes that see no newer metadata
+	unaware map[ids.NodeID]bool // nodes that do not receive metadata updates
 }
 
-// commands is the language of the transcripts. Each does one thing; what follows
-// from it is let happen (Stabilize) unless the command is said not to.
+// commands lists the commands of a transcript. Unless noted otherwise, the cluster is stabilized after each command.
 var commands = map[string]func(s *transcript) string{
-	"cluster":    (*transcript).cluster,   // nodes=3 partitions=1 replicas=3 files=off lag=16 min-insync=0: a new one
-	"show":       (*transcript).show,      // messages=on|off
-	"elect":      (*transcript).elect,     // node=1 partition=0
-	"transfer":   (*transcript).transfer,  // from=1 to=2 partition=0
-	"propose":    (*transcript).propose,   // node=1 partition=0 acks=all|1 producer=7 seq=0, values=a,b fill=0 (bytes, to make it long)
+	"cluster":  (*transcript).cluster,  // nodes=3 partitions=1 replicas=3 files=off lag=16 min-insync=0
+	"show":     (*transcript).show,     // messages=on|off
+	"elect":    (*transcript).elect,    // node=1 partition=0
+	"transfer": (*transcript).transfer, // from=1 to=2 partition=0
+	// node=1 partition=0 acks=all|1 producer=7 seq=0 values=a,b fill=0 (bytes of padding)
+	"propose":    (*transcript).propose,
 	"read":       (*transcript).read,      // node=1 partition=0 offset=0
 	"read-index": (*transcript).readIndex, // node=1 partition=0
-	"partition":  (*transcript).partition, // a=1 b=2,3: both ways are cut
-	"cut":        (*transcript).cut,       // from=1 to=2: that way is cut
+	"partition":  (*transcript).partition, // a=1 b=2,3: cut both directions
+	"cut":        (*transcript).cut,       // from=1 to=2: cut one direction
 	"heal":       (*transcript).heal,      //
-	"hold":       (*transcript).hold,      // node=2: its appends wait
-	"pass":       (*transcript).pass,      // node=2: one of them goes to the disk
-	"release":    (*transcript).release,   // node=2: all of them, and no more waiting
+	"hold":       (*transcript).hold,      // node=2: hold its appends
+	"pass":       (*transcript).pass,      // node=2: write one held append
+	"release":    (*transcript).release,   // node=2: write all held appends and stop holding
 	"crash":      (*transcript).crash,     // node=1|all: kill -9
 	"power-cut":  (*transcript).powerCut,  // node=1|all seed=1
 	"tear":       (*transcript).tear,      // node=1 seed=1: power cut in the middle of a held append
-	"stop":       (*transcript).stop,      // node=1|all: cleanly
+	"stop":       (*transcript).stop,      // node=1|all: clean shutdown
 	"restart":    (*transcript).restart,   // node=1|all
-	"to-files":   (*transcript).toFiles,   // node=1|all: what is applied goes to the files, and out of the log
-	"move":       (*transcript).move,      // nodes=1,2,4 unaware=3: where the replicas are to be; some nodes do not see it
-	"cancel":     (*transcript).cancel,    // the move under way is cancelled
+	"to-files":   (*transcript).toFiles,   // node=1|all: offload the applied entries to files
+	"move":       (*transcript).move,      // nodes=1,2,4 unaware=3: set the target; node 3 does not see it
+	"cancel":     (*transcript).cancel,    // cancel the move in progress
 	"step":       (*transcript).step,      // n=1: the leader takes the next step of the move
-	"see":        (*transcript).see,       // node=3: it is aware from now on
-	"learner":    (*transcript).learner,   // node=4: a move that adds it, and the first step
-	"promote":    (*transcript).finish,    // all steps there are
-	"remove":     (*transcript).remove,    // node=3: a move without it, and all steps
-	"wipe":       (*transcript).wipe,      // node=3: it loses its disks, and is readmitted
-	"delete":     (*transcript).delete,    // node=1 offset=4: the log start moves up, on the leader
+	"see":        (*transcript).see,       // node=3: it receives metadata updates again
+	"learner":    (*transcript).learner,   // node=4: start a move that adds it, and take the first step
+	"promote":    (*transcript).finish,    // take all remaining steps
+	"remove":     (*transcript).remove,    // node=3: run a whole move that removes it
+	"wipe":       (*transcript).wipe,      // node=3: erase its disks and readmit it
+	"delete":     (*transcript).delete,    // node=1 offset=4: advance the log start on the leader
 	"retain":     (*transcript).retain,    // node=1|all: files below the log start are deleted
 	"suspect":    (*transcript).suspect,   // node=2 of=1: it gets a hint that node 1 is down
 	"tick":       (*transcript).tick,      // n=1 node=all
@@ -84,7 +83,7 @@ var commands = map[string]func(s *transcript) string{
 	"log":        func(s *transcript) string { return s.c.LogText(s.number("partition", 0)) },
 }
 
-// hidden are the kinds of line that a transcript does not show.
+// hidden lists the prefixes of the trace lines that transcripts omit.
 var hidden = []string{"put ", "ask ", "read "}
 
 func (s *transcript) run(t *testing.T, d *datadriven.TestData) string {
@@ -123,7 +122,7 @@ func startsWith(line string, list []string) bool {
 	return false
 }
 
-// arg gives an argument, or other if it is not there.
+// arg returns the value of an argument, or other if it is missing.
 func (s *transcript) arg(key, other string) string {
 	for _, a := range s.d.CmdArgs {
 		if a.Key == key {
@@ -141,7 +140,7 @@ func (s *transcript) number(key string, other int) int {
 	return n
 }
 
-// list reads "1,2" as nodes; "all" is all of them.
+// list parses an argument such as "1,2" or "all" into nodes.
 func (s *transcript) list(key string) (nodes []*Node) {
 	text := s.arg(key, "all")
 	if text == "all" {
@@ -192,7 +191,8 @@ func (s *transcript) transfer() string {
 }
 
 func (s *transcript) propose() string {
-	b := Batch{Producer: ids.ProducerID(s.number("producer", int(ids.NoProducer))), Sequence: -1, Epoch: -1, TimeMS: 1000}
+	b := Batch{Producer: ids.ProducerID(s.number("producer", int(ids.NoProducer))), Sequence: -1, Epoch: -1,
+		TimeMS: 1000}
 	if b.Producer != ids.NoProducer {
 		b.Epoch, b.Sequence = 0, int32(s.number("seq", 0))
 	}
@@ -256,7 +256,7 @@ func (s *transcript) heal() string {
 	return ""
 }
 
-// each runs f for the nodes named that are up, or down.
+// each runs f for the named nodes that are up, or for those that are down if up is false.
 func (s *transcript) each(up bool, f func(n *Node)) string {
 	for _, n := range s.list("node") {
 		if n.Up() == up {
@@ -338,7 +338,7 @@ func (s *transcript) move() string {
 
 func (s *transcript) cancel() string { return s.reassign(nil) }
 
-// advance takes one step and lets follow what follows.
+// advance takes one step of the move and lets the cluster stabilize.
 func (s *transcript) advance() bool {
 	leader, did := s.c.Leader(s.number("partition", 0)), false
 	if leader != nil {
@@ -358,7 +358,7 @@ func (s *transcript) step() string {
 
 func (s *transcript) learner() string {
 	p := s.number("partition", 0)
-	if out := s.reassign(append(slices.Clone(s.c.goal(p)), s.node().ID())); out != "" {
+	if out := s.reassign(append(slices.Clone(s.c.targetNodes(p)), s.node().ID())); out != "" {
 		return out
 	}
 	s.advance()
@@ -367,13 +367,14 @@ func (s *transcript) learner() string {
 
 func (s *transcript) remove() string {
 	p, gone := s.number("partition", 0), s.node().ID()
-	if out := s.reassign(slices.DeleteFunc(slices.Clone(s.c.goal(p)), func(n ids.NodeID) bool { return n == gone })); out != "" {
+	remaining := slices.DeleteFunc(slices.Clone(s.c.targetNodes(p)), func(n ids.NodeID) bool { return n == gone })
+	if out := s.reassign(remaining); out != "" {
 		return out
 	}
 	return s.finish()
 }
 
-// finish takes all steps there are.
+// finish takes all remaining steps of the move.
 func (s *transcript) finish() string {
 	for range 20 {
 		if s.c.Placed(s.number("partition", 0)).Target == nil {
@@ -381,7 +382,7 @@ func (s *transcript) finish() string {
 		}
 		s.advance()
 	}
-	return "it is not over\n"
+	return "the move is not complete\n"
 }
 
 func (s *transcript) wipe() string {

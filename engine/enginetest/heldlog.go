@@ -13,17 +13,17 @@ import (
 	"dyno/wal/vfs"
 )
 
-// errDown is what a node that lost its power or was killed answers.
+// errDown is returned by a node that has lost power or was killed.
 var errDown = errors.New("the node is down")
 
-// power is the disk of one incarnation of a node: once off, every change
-// fails, and while it hangs no sync ends.
+// power simulates the power supply of the disks in one incarnation of a node. After cut, every modification fails.
+// Between hold and release, syncs block.
 type power struct {
 	noHoles bool // see Config.NoHoles
 
 	mu   sync.Mutex
 	off  bool
-	hang chan struct{} // closed by release; nil: syncs go through
+	hang chan struct{} // closed by release; nil if syncs do not block
 }
 
 // plan implements vfs.Plan.
@@ -51,7 +51,7 @@ func (p *power) hold() {
 	p.hang = make(chan struct{})
 }
 
-// cut fails every change from now on. A sync that hangs goes on hanging.
+// cut makes every later modification fail. A sync that is blocked stays blocked.
 func (p *power) cut() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -67,9 +67,9 @@ func (p *power) release() {
 	}
 }
 
-// recycling delays the recycling of released segments until nothing else moves. The log recycles on a
-// goroutine of its own, while the offloader continues to work in the same directory. Otherwise the
-// scheduler would order their calls, and so decide what a power cut leaves.
+// recycling delays the recycling of released segments until all other goroutines are blocked. The log recycles on its
+// own goroutine while the offloader works in the same directory. Without the delay, the scheduler would determine the
+// order of their calls, and thus what survives a power cut.
 type recycling struct {
 	on   atomic.Bool   // set while the node is up
 	turn chan struct{} // unbuffered
@@ -85,7 +85,7 @@ func (r *recycling) plan(next vfs.Plan) vfs.Plan {
 	}
 }
 
-// finish lets all waiting segments be recycled. Nothing may move when it is called.
+// finish lets all waiting segments be recycled. All other goroutines must be blocked when it is called.
 func (r *recycling) finish() {
 	for {
 		select {
@@ -97,10 +97,9 @@ func (r *recycling) finish() {
 	}
 }
 
-// HeldLog is a log as a manager sees it: appends wait here until they are
-// passed on, one at a time and in order. So messages of a drain arrive before its sync
-// is done, as in production, what comes meanwhile gathers, and what one sync makes durable
-// is not up to the scheduler. Everything else is the log's.
+// HeldLog wraps a log for a manager and holds its appends until they are passed on, one at a time and in order. As in
+// production, a drain's messages then arrive before its sync completes, and new proposals accumulate meanwhile. The
+// contents of each sync do not depend on the scheduler. All other methods go directly to the log.
 type HeldLog struct {
 	*wal.Log
 
@@ -118,7 +117,7 @@ func (s *HeldLog) Submit(a *wal.Append) error {
 	return nil
 }
 
-// Pass hands the oldest append to the log, and says whether there was one.
+// Pass submits the oldest held append to the log and reports whether there was one.
 func (s *HeldLog) Pass() bool {
 	a := s.next()
 	if a != nil {
@@ -127,14 +126,14 @@ func (s *HeldLog) Pass() bool {
 	return a != nil
 }
 
-// waiting counts the appends that are not passed on.
+// waiting returns the number of held appends.
 func (s *HeldLog) waiting() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.held)
 }
 
-// next takes the oldest append, nil if there is none.
+// next removes and returns the oldest held append, or nil if there is none.
 func (s *HeldLog) next() *wal.Append {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -146,35 +145,35 @@ func (s *HeldLog) next() *wal.Append {
 	return a
 }
 
-// pass hands a to the log, which ends it on a goroutine of its own.
+// pass submits a to the log, which completes it on another goroutine.
 func (s *HeldLog) pass(a *wal.Append) {
 	if err := s.Log.Submit(a); err != nil {
 		a.Done(err)
 	}
 }
 
-// heldLog is that of a node, which may die.
+// heldLog is the HeldLog of a Node. It fails all appends once the node is down.
 type heldLog struct {
 	HeldLog
 	c    *Cluster
-	dead error // every append fails with it; guarded by mu
+	dead error // if set, every append fails with it; guarded by mu
 	full atomic.Bool
 }
 
-// Full implements multiraft.Log with what was so when everything stood still last:
-// the log learns of a full disk on a goroutine of its own, beside the worker that
-// asks, and a simulation must not depend on which is first.
+// Full implements multiraft.Log. It returns the value from the last time that the cluster was idle. The log detects a
+// full disk on its own goroutine, concurrently with the worker that calls Full, and a simulation must not depend on
+// which runs first.
 func (s *heldLog) Full() bool { return s.full.Load() }
 
-// Stalled implements multiraft.Log: the simulation's time is not the disk's.
+// Stalled implements multiraft.Log. It returns 0 because simulated time says nothing about the disk's speed.
 func (s *heldLog) Stalled() time.Duration { return 0 }
 
-// look notes whether the log is full, while nothing moves.
-func (s *heldLog) look() { s.full.Store(s.Log.Full()) }
+// sampleFull records whether the log is full. It is called while the cluster is idle.
+func (s *heldLog) sampleFull() { s.full.Store(s.Log.Full()) }
 
 // Submit implements multiraft.Log.
 func (s *heldLog) Submit(a *wal.Append) error {
-	s.c.submitted(a.Records)
+	s.c.recordChanges(a.Records)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.dead != nil {
@@ -184,22 +183,22 @@ func (s *heldLog) Submit(a *wal.Append) error {
 	return nil
 }
 
-// refuse fails everything from now on.
+// refuse makes all later appends fail with err.
 func (s *heldLog) refuse(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.dead = err
 }
 
-// drop fails what is held; refuse comes first.
+// drop fails all held appends. It must be called after refuse.
 func (s *heldLog) drop() {
 	for a := s.next(); a != nil; a = s.next() {
 		a.Done(s.dead)
 	}
 }
 
-// holds says whether the node has the entry durably: in the log, or cut from it,
-// which happens only when the files have it or a snapshot covers it.
+// holds reports whether the node has stored the entry durably. An entry that was truncated from the front of the log
+// counts, because that happens only when the files contain it or a snapshot covers it.
 func (s *heldLog) holds(stream, index, term uint64) bool {
 	got, err := s.Term(stream, index)
 	return err == nil && got == term || errors.Is(err, wal.ErrCompacted)

@@ -8,16 +8,16 @@ import (
 	"dyno/engine/metadata"
 )
 
-// moveReplicas does one part of a move: the metadata gets another plan, a node sees it, or the
-// leader takes a step. Any of them may come late, or while nodes are down, and a former leader
-// may still try.
+// moveReplicas performs one part of a move: it changes the target in the metadata, lets a node see the metadata, or
+// lets the leader take a step. Each part may happen late or while nodes are down, and a former leader may still attempt
+// a step.
 func (s *Sim) moveReplicas(n *Node) {
 	p := s.rng.IntN(s.cfg.Partitions)
 	switch r := s.rng.IntN(20); {
 	case s.wiping != nil && r < 6:
 		s.wipeNow()
 	case r < 1 && s.wiping == nil:
-		s.plan(p)
+		s.planMove(p)
 	case r < 8:
 		n.See()
 	case r < 11:
@@ -29,19 +29,19 @@ func (s *Sim) moveReplicas(n *Node) {
 	}
 }
 
-// plan begins a move, or changes the one that is under way, or takes it back.
-func (s *Sim) plan(p int) {
+// planMove starts a move, or changes or cancels the move in progress.
+func (s *Sim) planMove(p int) {
 	under := s.c.Placed(p).Target != nil
 	if under && s.rng.IntN(3) != 0 {
 		return
 	}
 	var nodes []ids.NodeID
 	if !under || s.rng.IntN(2) == 0 {
-		nodes = s.somewhere()
+		nodes = s.pickNodes()
 	}
 	was := s.c.Placed(p).Move
 	if err := s.c.Reassign(p, nodes); err != nil {
-		s.c.Violation("p%d to nodes %v: %v", p, nodes, err)
+		s.c.Violation("reassign p%d to nodes %v: %v", p, nodes, err)
 		return
 	}
 	if now := s.c.Placed(p); now.Target != nil && now.Move != was {
@@ -49,9 +49,8 @@ func (s *Sim) plan(p int) {
 	}
 }
 
-// somewhere gives nodes for the replicas of a partition, mostly as many as it began
-// with.
-func (s *Sim) somewhere() (nodes []ids.NodeID) {
+// pickNodes picks random target nodes for a partition. The number of nodes is usually the initial replication factor.
+func (s *Sim) pickNodes() (nodes []ids.NodeID) {
 	many := s.c.cfg.Replicas
 	switch s.rng.IntN(8) {
 	case 0:
@@ -67,10 +66,10 @@ func (s *Sim) somewhere() (nodes []ids.NodeID) {
 	return nodes
 }
 
-// wiped is the fault that wipeNow counts, when it happens.
+// wiped is the name of the fault that wipeNow counts.
 const wiped = "wiped disks"
 
-// wipe chooses a node that is to lose its disks.
+// wipe picks a node whose disks wipeNow erases later.
 func (s *Sim) wipe() bool {
 	if s.moves && s.wiping == nil {
 		s.wiping = s.victim()
@@ -78,9 +77,9 @@ func (s *Sim) wipe() bool {
 	return false
 }
 
-// wipeNow takes that node's disks away as soon as the metadata says that the others
-// can go on without it: not while its replicas move, so no move begins meanwhile; never
-// where they are too few. The node comes back as other replicas.
+// wipeNow erases the disks of the node that wipe picked, once the metadata allows it. While the node's replicas are
+// moving, the wipe stays pending and no new move starts. If too few other replicas would remain, the wipe is abandoned.
+// The node restarts with new replica ids.
 func (s *Sim) wipeNow() {
 	n := s.wiping
 	if !n.up {
@@ -96,15 +95,15 @@ func (s *Sim) wipeNow() {
 	}
 }
 
-// settled checks that the voters of a partition at rest are those that the metadata
-// names, and that there are no other members.
-func (s *Sim) settled(p int) {
+// checkFinalMembers checks that the voters of a converged partition are the replicas in the metadata, and that there
+// are no other members.
+func (s *Sim) checkFinalMembers(p int) {
 	var want []ids.ReplicaID
 	for _, r := range s.c.Placed(p).Replicas {
 		want = append(want, r.ID)
 	}
 	in := s.c.logs[p].members[len(s.c.logs[p].members)-1]
 	if !slices.Equal(in.voters, with(nil, want)) || len(in.outgoing)+len(in.learners)+len(in.next) > 0 {
-		s.c.Violation("p%d at rest has the members %+v, the metadata says %v", p, in, want)
+		s.c.Violation("p%d converged with members %+v, but the metadata has %v", p, in, want)
 	}
 }
