@@ -13,44 +13,42 @@ import (
 
 // Produce (0): versions 3-13, advertised from 0 (see versions.go).
 //
-// Behaviour, with the class of Kafka 4.0 it follows:
-//   - A partition takes exactly one v2 batch. No whole batch, magic 0 or 1, more than
-//     one: INVALID_RECORD; zstd before version 7: UNSUPPORTED_COMPRESSION_TYPE
-//     (ProduceRequest.validateRecords). Versions 0-2 end the connection, as they
-//     do there.
-//   - Bad checksum or framing: CORRUPT_MESSAGE; above max.message.bytes:
-//     MESSAGE_TOO_LARGE (UnifiedLog.analyzeAndValidateRecords).
-//   - Records that do not decompress, or are not what the header says of them:
-//     INVALID_RECORD; the largest timestamp is taken from them (LogValidator).
-//   - A timestamp further in the future than message.timestamp.after.max.ms, or in
-//     the past than message.timestamp.before.max.ms: INVALID_TIMESTAMP, with the
-//     records that have one (LogValidator.validateTimestamp): retention by time would
-//     keep all that follows it.
-//   - acks other than -1, 0, 1: INVALID_REQUIRED_ACKS for every partition
-//     (ReplicaManager.appendRecords).
-//   - acks=0: no reply; an error closes the connection (KafkaApis.
-//     handleProduceRequest). It waits for the local log like acks=1 before its
-//     bytes leave the limits, so a client that never waits is held back by TCP:
-//     at Acks0BytesMax of all such clients, for what the log refuses at acks=0 is
-//     lost.
-//   - The timeout is the client's: what the log has not answered by then is
-//     REQUEST_TIMED_OUT, and the batch may still be committed.
-//   - Compressed records are checked, and topic compression.type and
-//     message.timestamp.type applied, here on the connection's reader: on the log's goroutines it would delay others.
-//   - A partition led elsewhere: NOT_LEADER_OR_FOLLOWER with the leader and its
-//     address from version 10 on (KIP-951).
-//   - A topic that is being restored takes the batches of dyno restore alone, see
-//     partition.ParseRestored. Others are KAFKA_STORAGE_ERROR, which clients try again.
-//   - After a batch of an idempotent producer was refused, for whatever reason, its later ones wait until that one is sent again (Partition.Refused).
+// Behaviour, with the Kafka 4.0 class that each rule follows:
+//   - A partition accepts exactly one v2 batch. An incomplete batch, magic 0 or 1, or several batches are
+//     INVALID_RECORD. zstd before version 7 is UNSUPPORTED_COMPRESSION_TYPE (ProduceRequest.validateRecords). Versions
+//     0-2 close the connection, as in Kafka.
+//   - A bad checksum or bad framing is CORRUPT_MESSAGE. A batch above max.message.bytes is MESSAGE_TOO_LARGE
+//     (UnifiedLog.analyzeAndValidateRecords).
+//   - Records that do not decompress or do not match the batch header are INVALID_RECORD. The batch's largest timestamp
+//     is recomputed from its records (LogValidator).
+//   - A timestamp beyond message.timestamp.after.max.ms or message.timestamp.before.max.ms is INVALID_TIMESTAMP, and
+//     the response lists the offending records (LogValidator.validateTimestamp). A timestamp far in the future would
+//     stop time-based retention from deleting any later record.
+//   - If acks is not -1, 0 or 1, every partition gets INVALID_REQUIRED_ACKS (ReplicaManager.appendRecords).
+//   - With acks=0 there is no response, and an error closes the connection (KafkaApis.handleProduceRequest). As with
+//     acks=1, the request counts against the byte limits until the local log has stored it, so TCP backpressure slows a
+//     client that never waits. All acks=0 requests also share the limit Acks0BytesMax, because a batch that the log
+//     rejects cannot be retried.
+//   - The client sets the timeout. A partition whose append has not completed by then gets REQUEST_TIMED_OUT, and its
+//     batch may still be committed.
+//   - The connection's reader validates compressed records and applies the topic's compression.type and
+//     message.timestamp.type. On the log's goroutines this work would delay other clients.
+//   - If another node leads the partition, the error is NOT_LEADER_OR_FOLLOWER. From version 10 the response includes
+//     the leader and its address (KIP-951).
+//   - A topic that is being restored accepts only batches from dyno restore (see partition.ParseRestored). Other
+//     batches get KAFKA_STORAGE_ERROR, which clients retry.
+//   - After a batch of an idempotent producer is rejected for any reason, the producer's later batches are not accepted
+//     until it resends the rejected batch (Partition.Refused).
 //
-// Differs from Kafka: acks=1 is answered when the leader's log is durable, not
-// when it lies in the page cache. A frame that does not decode closes the
-// connection before anything of it is appended. A partition named twice gets
-// two batches. Transactional batches are INVALID_TXN_STATE: no transactions yet.
-// Produce is carried out when it is read, other requests when they are at the head of the
-// connection's queue: a Produce sent behind an unanswered CreateTopics may be too early.
+// Differs from Kafka:
+//   - acks=1 is acknowledged when the batch is durable on the leader, not when it is in the page cache.
+//   - A frame that cannot be decoded closes the connection before any of its batches is appended.
+//   - If a request lists a partition twice, both batches are appended.
+//   - Transactional batches are INVALID_TXN_STATE, because transactions are not supported yet.
+//   - Produce is executed as soon as it is read, while other requests run when they reach the head of the connection's
+//     queue. A Produce pipelined behind a CreateTopics may therefore run before the topic exists.
 //
-// The hot path, per request; the marked lines are all it allocates:
+// The hot path for one request follows. Only the marked lines allocate.
 //
 //	reader:  walk the body once: bounds, number of partitions   no side effect
 //	         new(produce) with room for one partition           1 allocation
@@ -58,49 +56,47 @@ import (
 //	         for each partition:
 //	           Backend.Partition(name or id)                    lock-free
 //	           ParseBatch: the only pass over the bytes (CRC, records)
-//	           Recompress, if it is compressed or must be: at the codec's cost
-//	           Partition.Append(&part.Append)                   one object
+//	           Recompress, if it is compressed or must be       allocates in the codec
+//	           Partition.Append(&part.Append)                   reuses the same object
 //	         push to the ring
-//	log:     Appended → done → the last one wakes the writer, if it waits for this request
-//	writer:  reply into the chunk, writev
+//	log:     Appended; the last call wakes the writer if it waits for this request
+//	writer:  encode the response into the chunk, writev
 //
-// The bytes: socket → slab (read(2)) → … the same bytes … → the log's pwritev.
-// The one user-space copy there can be is that of slab.go.
+// Batches are read from the socket into a slab, and the log's pwritev writes those same bytes. slab.go describes the
+// only user-space copy that can occur.
 
-// produce is one request between reader and writer.
+// produce is a Produce request that has been read and not yet answered.
 type produce struct {
 	header
 	c        *conn
 	acks     int16
 	deadline time.Duration // server time
-	bytes    int64         // taken from the broker's budget
+	bytes    int64         // reserved in the broker's budget
 
-	// pending counts the partitions that the log has not answered, plus one while the reader
-	// still hands them over.
+	// pending counts the appends that have not completed, plus one while the reader is still submitting them.
 	pending atomic.Int32
-	parts   []produced
-	one     [1]produced
+	parts   []producePart
+	one     [1]producePart
 }
 
-// produced is one partition's batch of a request. The embedded Append is the
-// log's until answered is set.
-type produced struct {
+// producePart is the batch for one partition of a request. The log owns the embedded Append until answered is set.
+type producePart struct {
 	partition.Append
 	req  *produce
-	part Partition // nil where it was refused before the look-up
+	part Partition // nil if the batch was rejected before its partition was found
 
-	topic  []byte // name, bytes of the slab; or
+	topic  []byte // topic name, a slice of the slab; nil if the request uses topic ids
 	id     ids.TopicID
 	index  ids.Partition
-	first  int32 // on a topic's first partition: its partitions in this request
-	code   code  // refused by this package; owner: reader, then writer
-	reason error // cause of code; nil without one
+	first  int32 // set on a topic's first partition: the number of its partitions in the request
+	code   code  // error code; owned by the reader, then by the writer
+	reason error // the error behind code, or nil
 
 	answered atomic.Bool
 }
 
-// Appended implements partition.Reply. It is on the log's goroutine.
-func (d *produced) Appended(*partition.Append) {
+// Appended implements partition.Reply. It runs on the log's goroutine.
+func (d *producePart) Appended(*partition.Append) {
 	if d.Err != nil {
 		d.refused(d.Err)
 	}
@@ -108,9 +104,8 @@ func (d *produced) Appended(*partition.Append) {
 	d.req.partitionDone()
 }
 
-// partitionDone takes one from pending; the last one gives the request's bytes back to
-// the broker's budgets and wakes the writer. Nothing else gives them back, not a
-// client's deadline nor the end of its connection: the log holds them until then.
+// partitionDone decrements pending. The last call releases the request's bytes from the broker's budgets and wakes the
+// writer. A timeout or a closed connection does not release the bytes, because the log still holds the batches.
 func (p *produce) partitionDone() {
 	if p.pending.Add(-1) > 0 {
 		return
@@ -126,22 +121,23 @@ func (p *produce) partitionDone() {
 
 func (p *produce) done() bool { return p.pending.Load() <= 0 }
 
-// produceBody walks the body of a Produce. With parts nil it only checks and
-// counts; with parts it fills in topic, index and Data of each.
+// produceBody summarizes the body of a Produce request.
 type produceBody struct {
 	acks     int16
 	timeout  int32
 	parts    int
 	txn      bool
-	trailing int // bytes behind the last field
+	trailing int // number of bytes after the last field
 }
 
-func walkProduce(h header, body []byte, parts []produced) (out produceBody, ok bool) {
+// walkProduce decodes the body of a Produce request. If parts is nil, it only validates the body and counts the
+// partitions. Otherwise it also fills in the topic, index and Data of each part.
+func walkProduce(h header, body []byte, parts []producePart) (out produceBody, ok bool) {
 	d := dec{b: body}
 	flex := h.flexible
 	out.txn = d.nullable(flex) != nil
 	out.acks, out.timeout = d.i16(), d.i32()
-	topics := d.count(flex, 3) // the shortest: an empty name and no partitions
+	topics := d.count(flex, 3) // the shortest topic has an empty name and no partitions
 	for ; topics > 0 && !d.bad; topics-- {
 		var name []byte
 		var id ids.TopicID
@@ -171,16 +167,15 @@ func walkProduce(h header, body []byte, parts []produced) (out produceBody, ok b
 	return out, !d.bad
 }
 
-// produce hands the batches of one request to the log. ok is false where the
-// body does not decode, and where the connection ended while a request at acks=0
-// waited; nothing was appended then.
+// produce submits the batches of one request to the log. ok is false, and nothing was appended, if the body cannot be
+// decoded or the connection closed while an acks=0 request waited for its budget.
 func (c *conn) produce(h header, body []byte, bytes int) (p *produce, ok bool) {
 	in, ok := walkProduce(h, body, nil)
 	if !ok || in.parts > c.srv.cfg.RequestPartitionsMax {
 		return nil, false
 	}
-	if in.acks == 0 && !c.takeAcks0(int64(bytes)) {
-		c.closeFor(closedDrain) // unless it ended for another reason
+	if in.acks == 0 && !c.reserveAcks0(int64(bytes)) {
+		c.closeFor(closedDrain) // keeps an earlier close reason
 		return nil, false
 	}
 	p = &produce{
@@ -189,9 +184,9 @@ func (c *conn) produce(h header, body []byte, bytes int) (p *produce, ok bool) {
 	}
 	p.parts = p.one[:]
 	if in.parts != 1 {
-		p.parts = make([]produced, in.parts)
+		p.parts = make([]producePart, in.parts)
 	}
-	if in.trailing > 0 { // The log keeps the batches in memory, and counts only their bytes.
+	if in.trailing > 0 { // The log would keep the trailing bytes alive without counting them.
 		body = slices.Clone(body[:len(body)-in.trailing])
 	}
 	walkProduce(h, body, p.parts)
@@ -205,8 +200,8 @@ func (c *conn) produce(h header, body []byte, bytes int) (p *produce, ok bool) {
 	return p, true
 }
 
-// append checks one batch and hands it to its partition, or stores the reason in d.
-func (p *produce) append(d *produced) {
+// append validates one batch and submits it to its partition. On failure it stores the error in d.
+func (p *produce) append(d *producePart) {
 	d.req = p
 	d.AppendTimeMS = -1
 	d.code, d.reason = p.check(d)
@@ -218,13 +213,13 @@ func (p *produce) append(d *produced) {
 
 // refused reports the refusal to the partition, so that no later batch of the same idempotent
 // producer is accepted before this one is sent again.
-func (d *produced) refused(err error) {
+func (d *producePart) refused(err error) {
 	if d.part != nil && d.part.Refused(d.Data, err) {
 		d.req.c.srv.count.refusalsForgotten.Add(1)
 	}
 }
 
-func (p *produce) check(d *produced) (code, error) {
+func (p *produce) check(d *producePart) (code, error) {
 	if p.acks < -1 || p.acks > 1 {
 		return codeInvalidRequiredAcks, nil
 	}
@@ -256,9 +251,9 @@ func (p *produce) check(d *produced) (code, error) {
 	return p.appendTo(part, d)
 }
 
-// restore takes a batch as another cluster stored it, for a topic that is being restored. Its configs
-// hold for what comes later.
-func (p *produce) restore(part Partition, d *produced) (c code, err error) {
+// restore appends a batch exactly as another cluster stored it, for a topic that is being restored. The topic's configs
+// apply only to batches produced after the restore.
+func (p *produce) restore(part Partition, d *producePart) (c code, err error) {
 	if d.Batch, err = partition.ParseRestored(d.Data); err == nil && p.c.srv.cfg.Backend.DiskFull() {
 		err = replica.ErrDiskFull
 	}
@@ -268,8 +263,8 @@ func (p *produce) restore(part Partition, d *produced) (c code, err error) {
 	return p.appendTo(part, d)
 }
 
-// appendTo hands a checked batch to its partition.
-func (p *produce) appendTo(part Partition, d *produced) (code, error) {
+// appendTo submits a validated batch to its partition.
+func (p *produce) appendTo(part Partition, d *producePart) (code, error) {
 	d.Wait = replica.WaitDurable
 	if p.acks == -1 {
 		d.Wait = replica.WaitCommit
@@ -277,22 +272,22 @@ func (p *produce) appendTo(part Partition, d *produced) (code, error) {
 	d.Reply = d
 	p.pending.Add(1)
 	if err := part.Append(&d.Append); err != nil {
-		p.pending.Add(-1) // never the last one: the reader still counts
+		p.pending.Add(-1) // cannot reach zero, because the reader still holds its count
 		return codeOf(err), err
 	}
 	p.c.srv.count.batches.Add(1)
 	return codeNone, nil
 }
 
-// find looks the partition up: the hot path.
-func (p *produce) find(d *produced) (Partition, error) {
+// find looks up the partition. It is on the hot path.
+func (p *produce) find(d *producePart) (Partition, error) {
 	if p.version >= 13 {
 		return p.c.srv.cfg.Backend.PartitionByID(d.id, d.index)
 	}
 	return p.c.srv.cfg.Backend.Partition(d.topic, d.index)
 }
 
-// Where the attributes of a v2 batch are, and two bits of them.
+// Field positions and attribute bits of a v2 batch.
 const (
 	posLength      = 8
 	posMagic       = 16
@@ -303,8 +298,8 @@ const (
 	zstdMinVersion = 7
 )
 
-// checkVersion refuses batches that this request version may not carry, where ParseBatch would
-// accept them or return another error.
+// checkVersion rejects batches that this request version may not carry. It covers the cases in which ParseBatch would
+// accept the batch or return a different error than Kafka.
 func checkVersion(b []byte, version int16) code {
 	switch {
 	case len(b) <= posMagic:
@@ -312,7 +307,7 @@ func checkVersion(b []byte, version int16) code {
 	case b[posMagic] != 2 || len(b) < posAttributes+2:
 		return codeNone
 	case int(int32(binary.BigEndian.Uint32(b[posLength:]))) > len(b)-posLength-4:
-		return codeInvalidRecord // Kafka finds no batch in bytes that end early.
+		return codeInvalidRecord // Kafka treats a truncated batch as a missing batch.
 	case b[posAttributes+1]&attrTxn != 0:
 		return codeInvalidTxnState
 	case b[posAttributes+1]&attrCodecMask == codecZstd && version < zstdMinVersion:
@@ -321,8 +316,8 @@ func checkVersion(b []byte, version int16) code {
 	return codeNone
 }
 
-// replyProduce writes the reply to p into the buffer. It returns false where
-// the connection must end: an error with acks=0.
+// replyProduce writes the response to p into the output buffer. It returns false if the connection must close, which
+// happens when an acks=0 request failed.
 func (c *conn) replyProduce(p *produce) bool {
 	failed := p.outcome()
 	if p.acks == 0 {
@@ -336,8 +331,8 @@ func (c *conn) replyProduce(p *produce) bool {
 	return true
 }
 
-// outcome sets the code of each partition and says whether one failed. One that the log has not
-// answered is timed out; a later answer is ignored. With acks=0 that is no failure: the client
+// outcome sets each partition's error code and reports whether any partition failed. An append that has not completed
+// is reported as timed out, and its later result is ignored. With acks=0 a timeout is not a failure, because the client
 // does not wait.
 func (p *produce) outcome() (failed bool) {
 	for i := range p.parts {
@@ -386,7 +381,7 @@ func (p *produce) encode(o *out) {
 	o.end()
 }
 
-func (p *produce) encodePartition(o *out, d *produced, lead *leaders) {
+func (p *produce) encodePartition(o *out, d *producePart, lead *leaders) {
 	flex := p.flexible
 	base, start, stamped := ids.Offset(-1), ids.Offset(-1), int64(-1)
 	if d.code == codeNone {

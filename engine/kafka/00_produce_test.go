@@ -39,14 +39,14 @@ func TestProduceEveryVersion(t *testing.T) {
 		}
 		got := topic.parts[0].last()
 		if !bytes.Equal(got[21:], b[21:]) {
-			t.Fatalf("version %d: the log holds other bytes", v)
+			t.Fatalf("version %d: the log holds different bytes than were sent", v)
 		}
 		next += 3
 	}
 }
 
-// TestProduceErrors gives each kind of bad batch and checks the code, and that
-// the next good one is still served.
+// TestProduceErrors sends each kind of bad batch. It checks the error code, and that the next valid batch is still
+// accepted.
 func TestProduceErrors(t *testing.T) {
 	s, n, addr := start(t)
 	topic := n.add("t", 1)
@@ -107,8 +107,7 @@ func TestProduceErrors(t *testing.T) {
 	}
 }
 
-// TestProduceRefusals covers what the node or partition says, before and after
-// the append.
+// TestProduceRefusals covers errors from the node and the partition, before and after the append.
 func TestProduceRefusals(t *testing.T) {
 	_, n, addr := start(t)
 	topic := n.add("t", 2)
@@ -173,14 +172,15 @@ func TestProduceLeaderHint(t *testing.T) {
 		}
 		if v == 9 {
 			if len(r.Brokers) != 0 {
-				t.Error("version 9 has no brokers")
+				t.Error("a version 9 response must not list brokers")
 			}
 			continue
 		}
 		if rp.CurrentLeader.LeaderID != 2 || rp.CurrentLeader.LeaderEpoch != 5 {
 			t.Errorf("version %d: leader %+v", v, rp.CurrentLeader)
 		}
-		if len(r.Brokers) != 1 || r.Brokers[0].NodeID != 2 || r.Brokers[0].Host != "elsewhere" || *r.Brokers[0].Rack != "r" {
+		if len(r.Brokers) != 1 || r.Brokers[0].NodeID != 2 || r.Brokers[0].Host != "elsewhere" ||
+			*r.Brokers[0].Rack != "r" {
 			t.Errorf("version %d: brokers %+v", v, r.Brokers)
 		}
 	}
@@ -224,8 +224,8 @@ func TestProduceSeveral(t *testing.T) {
 	}
 }
 
-// TestProduceOrder pipelines requests whose answers come out of order: replies
-// leave in order, and none before its turn.
+// TestProduceOrder pipelines requests whose appends complete out of order, and checks that the responses are sent in
+// request order.
 func TestProduceOrder(t *testing.T) {
 	_, n, addr := start(t)
 	topic := n.add("t", 2)
@@ -244,7 +244,7 @@ func TestProduceOrder(t *testing.T) {
 		c.send(r)
 	}
 	for range 3 {
-		<-arrived // they were read although the first is not answered
+		<-arrived // later requests were read although the first is unanswered
 	}
 	slow.let()
 	for i, r := range reqs {
@@ -257,8 +257,8 @@ func TestProduceOrder(t *testing.T) {
 	}
 }
 
-// TestProduceUnacked checks that acks=0 is silent, and that an error closes the
-// connection: at once, and when the log says so later.
+// TestProduceUnacked checks that acks=0 gets no response, and that both an immediate error and a later error from the
+// log close the connection.
 func TestProduceUnacked(t *testing.T) {
 	s, n, addr := start(t)
 	topic := n.add("t", 1)
@@ -281,8 +281,8 @@ func TestProduceUnacked(t *testing.T) {
 	}
 }
 
-// TestProduceAdapts checks compression.type and log append time: the log holds
-// the batch as the topic wants it, and the client hears the time.
+// TestProduceAdapts checks that compression.type and LogAppendTime are applied to the stored batch, and that the
+// response has the append time.
 func TestProduceAdapts(t *testing.T) {
 	_, n, addr := start(t)
 	topic := n.add("t", 1)

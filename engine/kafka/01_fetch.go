@@ -10,47 +10,44 @@ import (
 
 // Fetch (1): versions 4-18.
 //
-// Behaviour, with the class of Kafka 4.0 it follows:
-//   - Only committed records are returned, up to the high watermark, or the
-//     last stable offset with read_committed (ReplicaManager.readFromLog).
-//   - The first batch of the first partition that has one is returned whole
-//     however large it is; MaxBytes and the partition's own limit hold beyond
-//     it (minOneMessage).
-//   - It waits for MinBytes until MaxWait, woken once per commit. An error in
-//     any partition ends the wait.
-//   - An offset below the log start or above the log end: OFFSET_OUT_OF_RANGE;
-//     between high watermark and log end: nothing yet. Above the log end of a
-//     replica that may not know all that is committed: OFFSET_NOT_AVAILABLE.
-//   - The leader epoch of the request is checked: FENCED_LEADER_EPOCH,
-//     UNKNOWN_LEADER_EPOCH; the epoch last fetched, where given, is compared
-//     with the log's and answered by the diverging epoch (KIP-595).
-//   - Fetch sessions (KIP-227) are declined by session id 0; a request within a
-//     session is FETCH_SESSION_ID_NOT_FOUND (FetchManager.newContext). They save a client 33 bytes for each partition that it asks for, and cost the broker memory for each client.
-//   - From version 11 on a consumer is served by followers, too, and shown the
-//     one in its rack (KIP-392): see fetch_follower.go.
-//   - A topic that is being restored: KAFKA_STORAGE_ERROR, until it is whole.
-//   - Otherwise a partition led elsewhere: NOT_LEADER_OR_FOLLOWER with the leader
-//     and its address from version 16 on (KIP-951).
+// Behaviour, with the Kafka 4.0 class that each rule follows:
+//   - Only committed records are returned: up to the high watermark, or up to the last stable offset with
+//     read_committed (ReplicaManager.readFromLog).
+//   - The first batch of the response is returned whole, however large it is. MaxBytes and the per-partition limit
+//     apply to the batches after it (minOneMessage).
+//   - The request waits up to MaxWait for MinBytes and is woken once per commit. An error in any partition ends the
+//     wait.
+//   - An offset below the log start or above the log end is OFFSET_OUT_OF_RANGE. An offset between the high watermark
+//     and the log end returns no records. If the replica may not have all committed records, an offset above its log
+//     end is OFFSET_NOT_AVAILABLE.
+//   - A wrong leader epoch is FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH. If the request has a last fetched epoch that
+//     does not match the log, the response contains the diverging epoch (KIP-595).
+//   - Fetch sessions (KIP-227) are declined by returning session id 0, and a request within a session gets
+//     FETCH_SESSION_ID_NOT_FOUND (FetchManager.newContext). Sessions would save 33 bytes per requested partition, but
+//     would cost broker memory for every client.
+//   - From version 11, followers also serve consumers, and the leader redirects a consumer to a replica in its rack
+//     (KIP-392). See fetch_follower.go.
+//   - A topic that is being restored returns KAFKA_STORAGE_ERROR until the restore is complete.
+//   - Otherwise, if another node leads the partition, the error is NOT_LEADER_OR_FOLLOWER. From version 16 the response
+//     includes the leader and its address (KIP-951).
 //
-// Differs from Kafka: a leader serves a request from a replica as one from a
-// consumer: replication has its own protocol. The answer is built when the request is at the
-// head of the connection's queue, so several fetches on one connection are served one after the
-// other, each with the newest data, and only one answer is held in memory.
+// Differs from Kafka: a leader treats a request from a replica like one from a consumer, because replication has its
+// own protocol. The response is built when the request reaches the head of the connection's queue. Pipelined fetches
+// are therefore served one at a time, each with the newest data, and only one response is held in memory.
 //
-// Batches go from the log's memory to the socket by reference, in one writev
-// with the headers between them.
+// Batches are not copied: one writev sends them from the log's memory, interleaved with the response's headers.
 
-// fetch is a decoded request with room for its answer.
+// fetch holds a decoded Fetch request and its results.
 type fetch struct {
 	maxWait         time.Duration
 	minBytes        int
 	maxBytes        int
 	committed       bool
 	session, sepoch int32
-	noBudget        bool   // no room in the broker's budget: nothing is read
-	full            bool   // there is more than maxBytes
-	anyReplica      bool   // from a consumer that followers may serve
-	rack            []byte // the consumer's; empty none
+	noBudget        bool   // the broker's fetch budget is exhausted, so nothing is read
+	full            bool   // more data is available than the size limits allow
+	anyReplica      bool   // the request is from a consumer that followers may serve
+	rack            []byte // the consumer's rack, or empty
 
 	topics []fetchTopic
 	parts  []fetchPart // of all topics, in order
@@ -65,22 +62,22 @@ type fetchTopic struct {
 type fetchPart struct {
 	topic     *fetchTopic
 	index     ids.Partition
-	epoch     ids.LeaderEpoch // the client's; -1 none
-	lastEpoch ids.LeaderEpoch // of the record before offset; -1 none
+	epoch     ids.LeaderEpoch // the leader epoch that the client expects, or -1
+	lastEpoch ids.LeaderEpoch // epoch of the record before offset, or -1
 	offset    ids.Offset
 	max       int
 
-	part       Partition  // nil where code is set at once
-	follower   bool       // part is led elsewhere, and serves as follower
-	notHereYet bool       // offset is not here yet, and code says so
-	preferred  ids.NodeID // where the consumer should read instead; -1 here
+	part       Partition  // nil if the lookup failed
+	follower   bool       // this node serves part as a follower
+	delayError bool       // code is a temporary error, which is returned only after the wait
+	preferred  ids.NodeID // the replica that the consumer should read from instead, or -1
 	code       code
 	res        partition.ReadResult
-	diverged   partition.EpochEnd // Epoch -1: not
+	diverged   partition.EpochEnd // Epoch is -1 if the logs have not diverged
 }
 
-// parseFetch decodes the body of a Fetch; nothing refers to body afterwards.
-func parseFetch(h header, body []byte, most int) (*fetch, bool) {
+// parseFetch decodes the body of a Fetch request. The result does not alias body.
+func parseFetch(h header, body []byte, partitionsMax int) (*fetch, bool) {
 	v, flex := h.version, h.flexible
 	d := dec{b: append([]byte(nil), body...)}
 	replica := int32(-1)
@@ -94,7 +91,7 @@ func parseFetch(h header, body []byte, most int) (*fetch, bool) {
 		f.session, f.sepoch = d.i32(), d.i32()
 	}
 	n := d.count(flex, 3)
-	if n > most {
+	if n > partitionsMax {
 		return nil, false
 	}
 	f.topics = make([]fetchTopic, 0, max(n, 0))
@@ -107,7 +104,7 @@ func parseFetch(h header, body []byte, most int) (*fetch, bool) {
 			t.name = d.str(flex)
 		}
 		t.parts = max(d.count(flex, 16), 0)
-		if len(f.parts)+t.parts > most {
+		if len(f.parts)+t.parts > partitionsMax {
 			return nil, false
 		}
 		f.parseParts(&d, h, t)
@@ -140,8 +137,8 @@ func (f *fetch) parseParts(d *dec, h header, t *fetchTopic) {
 	}
 }
 
-// parseRest reads the topics to forget (there are no sessions), the rack and,
-// from version 15 on, the id of a replica; -1 is a consumer.
+// parseRest skips the forgotten topics, which only sessions use, and reads the rack. From version 15 it also returns
+// the id of the requesting replica, which is -1 for a consumer.
 func (f *fetch) parseRest(d *dec, h header) (replica int32) {
 	if h.version >= 7 {
 		for n := d.count(h.flexible, 3); n > 0 && !d.bad; n-- {
@@ -166,7 +163,7 @@ func (f *fetch) parseRest(d *dec, h header) (replica int32) {
 	return -1
 }
 
-// runFetch answers a Fetch; it may wait and read the disk.
+// runFetch answers a Fetch request. It may wait and may read from disk.
 func (c *conn) runFetch(k *call) {
 	f := k.fetch
 	if f.sepoch > 0 || f.sepoch < -1 {
@@ -187,7 +184,7 @@ func (c *conn) runFetch(k *call) {
 	f.encode(k.header, &c.wr.out, c.srv.cfg.Backend, codeNone)
 }
 
-// find looks the partitions up on node self.
+// find looks up the requested partitions on node self.
 func (f *fetch) find(b Backend, self ids.NodeID, version int16) {
 	for i := range f.parts {
 		p := &f.parts[i]
@@ -208,8 +205,8 @@ func (f *fetch) find(b Backend, self ids.NodeID, version int16) {
 	}
 }
 
-// checkLeader says whether this node leads p in the epoch a client believes in
-// (-1: it does not say).
+// checkLeader returns codeNone if this node leads p in the epoch that the client expects. An epoch of -1 is not
+// checked.
 func checkLeader(p Partition, self ids.NodeID, epoch ids.LeaderEpoch) code {
 	node, now := p.Leader()
 	switch {
@@ -223,8 +220,9 @@ func checkLeader(p Partition, self ids.NodeID, epoch ids.LeaderEpoch) code {
 	return codeNone
 }
 
-// read reads all partitions anew. failed says that one has an error or something else to answer
-// at once. An offset that is not here yet is answered only after the wait, as it may arrive.
+// read reads all partitions, replacing earlier results. failed reports whether a partition has an error, a diverging
+// epoch or a redirect that must be returned immediately. A temporary error does not count, because it may clear during
+// the wait.
 func (f *fetch) read() (bytes int, failed bool) {
 	f.full = false
 	for i := range f.parts {
@@ -235,18 +233,18 @@ func (f *fetch) read() (bytes int, failed bool) {
 			bytes += p.res.Bytes
 			f.full = f.full || p.more(f.committed)
 		}
-		failed = failed || p.code != codeNone && !p.notHereYet || p.diverged.Epoch >= 0 || p.preferred >= 0
+		failed = failed || p.code != codeNone && !p.delayError || p.diverged.Epoch >= 0 || p.preferred >= 0
 	}
 	return bytes, failed
 }
 
-// enough says that there is nothing to wait for: what a client wants at least may be
-// more than it takes.
+// enough reports whether the fetch can be answered without waiting. This includes a full response, because a client's
+// MinBytes may exceed its size limits.
 func (f *fetch) enough(bytes int, failed bool) bool {
 	return bytes >= f.minBytes || failed || f.noBudget || f.full
 }
 
-// more says that the partition has batches after what was read.
+// more reports whether the partition has further batches after those that were read.
 func (p *fetchPart) more(committed bool) bool {
 	next, end := p.offset, p.res.HighWatermark
 	if committed {
@@ -258,8 +256,8 @@ func (p *fetchPart) more(committed bool) bool {
 	return p.code == codeNone && p.diverged.Epoch < 0 && p.preferred < 0 && next < end
 }
 
-// read reads one partition: at most left bytes, or a whole first batch where
-// nothing was found yet.
+// read reads at most left bytes from one partition. If first is true, the response has no batch yet, and the first
+// batch is read whole regardless of the limit.
 func (p *fetchPart) read(f *fetch, left int, first bool) {
 	p.diverged = partition.EpochEnd{Epoch: -1, End: -1}
 	if p.preferred >= 0 {
@@ -267,8 +265,8 @@ func (p *fetchPart) read(f *fetch, left int, first bool) {
 		return
 	}
 	if p.lastEpoch >= 0 {
-		if p.offsetMissing() { // and would look like a truncated log
-			p.code, p.notHereYet = codeOffsetNotAvailable, true
+		if p.offsetMissing() { // The epoch check would mistake this for a truncated log.
+			p.code, p.delayError = codeOffsetNotAvailable, true
 			return
 		}
 		end := p.part.EpochEnd(p.lastEpoch)
@@ -287,7 +285,7 @@ func (p *fetchPart) read(f *fetch, left int, first bool) {
 		p.res = partition.ReadResult{Offsets: p.part.Offsets()}
 		return
 	}
-	notHereYet := p.mayLackCommitted() // before the read: a missing entry may arrive during it
+	mayLack := p.mayLackCommitted() // check before the read, because the replica may catch up during it
 	var err error
 	p.res, err = p.part.Read(partition.ReadArgs{
 		Offset: p.offset, MaxBytes: max(limit, 0), One: first, Committed: f.committed,
@@ -295,13 +293,13 @@ func (p *fetchPart) read(f *fetch, left int, first bool) {
 	if errors.Is(err, partition.ErrOffsetOutOfRange) {
 		if o := p.part.Offsets(); p.offset >= o.LogStart && p.offset <= o.LogEnd {
 			p.res, err = partition.ReadResult{Offsets: o}, nil
-		} else if notHereYet && p.offset > o.HighWatermark {
-			p.code, p.notHereYet = codeOffsetNotAvailable, true
+		} else if mayLack && p.offset > o.HighWatermark {
+			p.code, p.delayError = codeOffsetNotAvailable, true
 			return
 		}
 	}
 	p.code = codeOfRead(err)
-	p.notHereYet = p.code == codeKafkaStorage // Java asks again at once, and would do so for as long as it lasts
+	p.delayError = p.code == codeKafkaStorage // Otherwise the Java client would retry in a busy loop.
 }
 
 // dropBatches drops the batches that were read.
@@ -311,12 +309,12 @@ func (f *fetch) dropBatches() {
 	}
 }
 
-// backlogMax is how much may wait behind a long poll, because it counts against the limits:
-// beyond that the poll ends, or a few clients could use up the limits.
+// backlogMax limits the bytes of requests queued behind a long poll. Above the limit the poll ends early. Queued
+// requests count against the broker's budget, so a few clients could otherwise exhaust it.
 const backlogMax = 1 << 20
 
-// waitFetch waits until there are MinBytes, an error, or no time left. It also ends when the
-// client disconnects or sends many more requests, and when the server drains.
+// waitFetch waits until MinBytes are available, an error occurs or the deadline passes. It also returns if the client
+// disconnects, the backlog exceeds backlogMax, or the server drains.
 func (c *conn) waitFetch(f *fetch, end time.Duration) {
 	wake := make(chan struct{}, 1)
 	parts := f.distinct()
@@ -329,7 +327,7 @@ func (c *conn) waitFetch(f *fetch, end time.Duration) {
 		}
 	}()
 	for {
-		for i := range f.parts { // leadership may be lost while it waits
+		for i := range f.parts { // leadership may have been lost during the wait
 			f.parts[i].check(f, c.srv.self)
 		}
 		f.dropBatches()
@@ -341,8 +339,8 @@ func (c *conn) waitFetch(f *fetch, end time.Duration) {
 	}
 }
 
-// awaitCommit waits until there may be more to read, or no time is left; false where the poll
-// should end.
+// awaitCommit waits until there may be more to read or the time left has passed. It returns false if the poll should
+// end.
 func (c *conn) awaitCommit(wake chan struct{}, left time.Duration) bool {
 	over := c.after(left)
 	for c.ring.backlog() <= backlogMax {
@@ -351,7 +349,7 @@ func (c *conn) awaitCommit(wake chan struct{}, left time.Duration) bool {
 			return true
 		case <-over:
 			return true
-		case <-c.ring.pushed: // the writer checks the ring before it sleeps
+		case <-c.ring.pushed: // safe to consume, because the writer checks the ring before it sleeps
 		case <-c.eof:
 			return false
 		case <-c.dead:
@@ -361,8 +359,8 @@ func (c *conn) awaitCommit(wake chan struct{}, left time.Duration) bool {
 	return false
 }
 
-// distinct lists the partitions, each once however often it is named: each commit
-// wakes all that watch.
+// distinct returns the requested partitions without duplicates. Every commit wakes all watchers, so a partition should
+// be watched only once.
 func (f *fetch) distinct() []Partition {
 	if len(f.parts) == 1 {
 		return []Partition{f.parts[0].part}
@@ -379,7 +377,7 @@ func (f *fetch) distinct() []Partition {
 	return parts
 }
 
-// encode writes the reply, batches by reference.
+// encode writes the response. Batches are added by reference.
 func (f *fetch) encode(h header, o *out, b Backend, top code) {
 	v, flex := h.version, h.flexible
 	o.begin(h.correlation, flex)
@@ -438,8 +436,7 @@ func (p *fetchPart) encode(f *fetch, v int16, flex bool, o *out, b Backend, lead
 	}
 }
 
-// encodeTags writes the tagged fields of a partition: diverging epoch 0,
-// current leader 1.
+// encodeTags writes a partition's tagged fields: the diverging epoch (tag 0) or the current leader (tag 1).
 func (p *fetchPart) encodeTags(v int16, o *out, b Backend, lead *leaders) {
 	var at leaderAt
 	if v >= 16 && (p.code == codeNotLeader || p.code == codeFencedEpoch) {

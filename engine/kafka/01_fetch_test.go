@@ -44,7 +44,8 @@ func TestFetchEveryVersion(t *testing.T) {
 			req := fetchFrom(v, topic, 0, 2)
 			req.IsolationLevel = committed
 			p := part1(t, c.ask(req))
-			if p.ErrorCode != 0 || p.HighWatermark != 5 || p.LastStableOffset != 5 || !bytes.Equal(p.RecordBatches, want) {
+			if p.ErrorCode != 0 || p.HighWatermark != 5 || p.LastStableOffset != 5 ||
+				!bytes.Equal(p.RecordBatches, want) {
 				t.Fatalf("version %d: %+v", v, p)
 			}
 			if (p.AbortedTransactions == nil) != (committed == 0) {
@@ -58,6 +59,8 @@ func TestFetchEveryVersion(t *testing.T) {
 }
 
 func TestFetchErrors(t *testing.T) {
+	type fetchReq = kmsg.FetchRequest
+	type partReq = kmsg.FetchRequestTopicPartition
 	_, n, addr := start(t)
 	topic := n.add("t", 1)
 	p := topic.parts[0]
@@ -71,18 +74,18 @@ func TestFetchErrors(t *testing.T) {
 		edit    edit
 		want    code
 	}{
-		{"below the start", 12, func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) { p.FetchOffset = 0 }, codeOffsetOutOfRange},
-		{"negative", 4, func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) { p.FetchOffset = -1 }, codeOffsetOutOfRange},
-		{"at the high watermark", 12, func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) { p.FetchOffset = 3 }, codeNone},
-		{"at the log end", 12, func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) { p.FetchOffset = 4 }, codeNone},
-		{"beyond the log end", 12, func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) { p.FetchOffset = 5 }, codeOffsetOutOfRange},
-		{"old epoch", 12, func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) { p.CurrentLeaderEpoch = 4 }, codeFencedEpoch},
-		{"right epoch", 9, func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) { p.CurrentLeaderEpoch = 5 }, codeNone},
-		{"new epoch", 9, func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) { p.CurrentLeaderEpoch = 6 }, codeUnknownEpoch},
-		{"no such partition", 4, func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) { p.Partition = 3 }, codeUnknownPartition},
-		{"no such topic", 4, func(r *kmsg.FetchRequest, _ *kmsg.FetchRequestTopicPartition) { r.Topics[0].Topic = "u" }, codeUnknownPartition},
-		{"no such id", 13, func(r *kmsg.FetchRequest, _ *kmsg.FetchRequestTopicPartition) { r.Topics[0].TopicID[3] = 77 }, codeUnknownTopicID},
-		{"unknown last epoch", 12, func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) { p.LastFetchedEpoch = 3 }, codeOffsetOutOfRange},
+		{"below the start", 12, func(_ *fetchReq, p *partReq) { p.FetchOffset = 0 }, codeOffsetOutOfRange},
+		{"negative", 4, func(_ *fetchReq, p *partReq) { p.FetchOffset = -1 }, codeOffsetOutOfRange},
+		{"at the high watermark", 12, func(_ *fetchReq, p *partReq) { p.FetchOffset = 3 }, codeNone},
+		{"at the log end", 12, func(_ *fetchReq, p *partReq) { p.FetchOffset = 4 }, codeNone},
+		{"beyond the log end", 12, func(_ *fetchReq, p *partReq) { p.FetchOffset = 5 }, codeOffsetOutOfRange},
+		{"old epoch", 12, func(_ *fetchReq, p *partReq) { p.CurrentLeaderEpoch = 4 }, codeFencedEpoch},
+		{"right epoch", 9, func(_ *fetchReq, p *partReq) { p.CurrentLeaderEpoch = 5 }, codeNone},
+		{"new epoch", 9, func(_ *fetchReq, p *partReq) { p.CurrentLeaderEpoch = 6 }, codeUnknownEpoch},
+		{"no such partition", 4, func(_ *fetchReq, p *partReq) { p.Partition = 3 }, codeUnknownPartition},
+		{"no such topic", 4, func(r *fetchReq, _ *partReq) { r.Topics[0].Topic = "u" }, codeUnknownPartition},
+		{"no such id", 13, func(r *fetchReq, _ *partReq) { r.Topics[0].TopicID[3] = 77 }, codeUnknownTopicID},
+		{"unknown last epoch", 12, func(_ *fetchReq, p *partReq) { p.LastFetchedEpoch = 3 }, codeOffsetOutOfRange},
 	}
 	for _, x := range tests {
 		req := fetchFrom(x.version, topic, 0, 2)
@@ -98,7 +101,8 @@ func TestFetchErrors(t *testing.T) {
 	}
 	req := fetchFrom(12, topic, 0, 9)
 	req.Topics[0].Partitions[0].LastFetchedEpoch = 7
-	if got := part1(t, c.ask(req)); got.ErrorCode != 0 || got.DivergingEpoch.Epoch != 5 || got.DivergingEpoch.EndOffset != 4 {
+	if got := part1(t, c.ask(req)); got.ErrorCode != 0 || got.DivergingEpoch.Epoch != 5 ||
+		got.DivergingEpoch.EndOffset != 4 {
 		t.Errorf("diverging: %+v", got)
 	}
 	req = fetchFrom(12, topic, 0, 2)
@@ -121,8 +125,8 @@ func TestFetchErrors(t *testing.T) {
 	}
 }
 
-// TestFetchLimits checks the byte limits over several partitions and that one
-// batch comes whole however small they are.
+// TestFetchLimits checks the byte limits across several partitions, and that the first batch is returned whole however
+// small the limits are.
 func TestFetchLimits(t *testing.T) {
 	_, n, addr := start(t)
 	topic := n.add("t", 3)
@@ -166,7 +170,7 @@ func TestFetchLimits(t *testing.T) {
 	}
 }
 
-// watched waits until n readers watch p. It needs no clock: Watch tells.
+// watched waits until n readers watch p. Watch signals each change, so it does not poll.
 func watched(t testing.TB, p *fakePart, n int) {
 	t.Helper()
 	for {
@@ -186,28 +190,29 @@ func watched(t testing.TB, p *fakePart, n int) {
 	}
 }
 
-// TestFetchAsksForMoreThanItTakes checks that a fetch whose least is above its most
-// does not wait for what would never come.
+// TestFetchAsksForMoreThanItTakes checks that a fetch whose MinBytes exceeds its size limit does not wait for bytes
+// that it could never return.
 func TestFetchAsksForMoreThanItTakes(t *testing.T) {
 	inTime(t, Config{}, func(t *testing.T, s *Server, n *fakeNode, dial func() net.Conn) {
 		topic := n.add("t", 1)
 		fill(topic.parts[0], 20)
 		for _, most := range []struct{ all, part int32 }{{1000, 1 << 20}, {1 << 20, 1000}} {
 			req := fetchFrom(12, topic, 0, 0)
-			req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.Topics[0].Partitions[0].PartitionMaxBytes = 60_000, 1<<20, most.all, most.part
+			req.MaxWaitMillis, req.MinBytes = 60_000, 1<<20
+			req.MaxBytes, req.Topics[0].Partitions[0].PartitionMaxBytes = most.all, most.part
 			from := time.Now()
 			if p := part1(t, dialled(t, dial()).ask(req)); len(p.RecordBatches) == 0 || len(p.RecordBatches) > 1000 {
-				t.Errorf("%d bytes came", len(p.RecordBatches))
+				t.Errorf("got %d bytes", len(p.RecordBatches))
 			}
 			if took := time.Since(from); took != 0 {
-				t.Errorf("at most %+v: it took %v", most, took)
+				t.Errorf("limits %+v: the fetch took %v", most, took)
 			}
 		}
 	})
 }
 
-// TestFetchLongPoll checks that a fetch waits, is woken once per commit, and
-// does not hold up the work of requests behind it.
+// TestFetchLongPoll checks that a fetch waits, is woken once per commit, and does not delay the appends of later
+// requests.
 func TestFetchLongPoll(t *testing.T) {
 	_, n, addr := start(t)
 	topic := n.add("t", 1)
@@ -228,7 +233,7 @@ func TestFetchLongPoll(t *testing.T) {
 	p.mu.Unlock()
 	prod := produceTo(9, topic, 0, -1, batch(1, 100, -1, -1, -1))
 	c.send(prod)
-	<-arrived // behind a waiting fetch on the same connection
+	<-arrived // the Produce is queued behind a waiting fetch on the same connection
 
 	p.mu.Lock()
 	p.hook = nil
@@ -248,22 +253,21 @@ func TestFetchLongPoll(t *testing.T) {
 	}
 }
 
-// TestFetchWaitEnds checks what ends a wait early: lost leadership, a client
-// that is gone, and a server that closes.
+// TestFetchWaitEnds checks that a wait ends early on lost leadership, a client disconnect and a server shutdown.
 func TestFetchWaitEnds(t *testing.T) {
 	s, n, addr := start(t)
 	topic := n.add("t", 1)
 	p := topic.parts[0]
 	wait := func() (*raw, *kmsg.FetchRequest) {
 		c := dial(t, addr)
-		req := fetchFrom(10, topic, 0, 0) // which no follower serves
+		req := fetchFrom(10, topic, 0, 0) // followers do not serve version 10
 		req.MaxWaitMillis = 1 << 30
 		c.send(req)
 		watched(t, p, 1)
 		return c, req
 	}
 	c, req := wait()
-	p.lead(2) // Watch also tells when leadership ends
+	p.lead(2) // Watch also fires when leadership ends
 	if got := part1(t, c.recv(req, 1)); code(got.ErrorCode) != codeNotLeader {
 		t.Errorf("leadership lost: %+v", got)
 	}

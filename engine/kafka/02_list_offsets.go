@@ -12,27 +12,27 @@ import (
 
 // ListOffsets (2): versions 1-10.
 //
-// Behaviour, after ReplicaManager.fetchOffset and UnifiedLog.fetchOffsetByTimestamp
-// of Kafka 4.0, by timestamp:
-//   - -1 latest: the high watermark, or the last stable offset with
-//     read_committed, after this node made sure that it still leads (ReadIndex, or its lease).
-//   - -2 earliest, and -4 earliest local (version 8): the log start.
-//   - -3 (version 7): offset and timestamp of the record with the largest one.
-//   - -5 latest tiered (version 9): -1, there is no tiered storage.
-//   - others: the first record at or after it; offset and timestamp -1: none.
+// Behaviour follows ReplicaManager.fetchOffset and UnifiedLog.fetchOffsetByTimestamp of Kafka 4.0. The result depends
+// on the requested timestamp:
+//   - -1 (latest): the high watermark, or the last stable offset with read_committed. The node first confirms its
+//     leadership by ReadIndex or its lease.
+//   - -2 (earliest) and -4 (earliest local, from version 8): the log start.
+//   - -3 (from version 7): the offset and timestamp of the record with the largest timestamp.
+//   - -5 (latest tiered, from version 9): -1, because there is no tiered storage.
+//   - Any other: the first record at or after the timestamp. If there is none, offset and timestamp are -1.
 //
-// That check takes a round trip to a majority, so partitions are answered together; otherwise a
-// client that asks for 300 would wait for 300 round trips.
+// Confirming leadership takes a round trip to a quorum, so partitions are handled concurrently. Otherwise a request for
+// 300 partitions would wait for 300 round trips.
 //
-// A special timestamp before its version: UNSUPPORTED_VERSION. A partition
-// named twice: INVALID_REQUEST. Leader and leader epoch are checked as in Fetch.
+// A special timestamp in a version that lacks it is UNSUPPORTED_VERSION. A duplicate partition is INVALID_REQUEST. The
+// leader and leader epoch are checked as in Fetch.
 var shapeListOffsets = []field{
 	is(kindI32), is(kindI8).from(2),
 	array(is(kindString), array(is(kindI32), is(kindI32).from(4), is(kindI64))),
 	is(kindI32).from(10),
 }
 
-// Timestamps with a meaning of their own. Source: Kafka's ListOffsetsRequest.
+// Special timestamps. Source: Kafka's ListOffsetsRequest.
 const (
 	timeLatest        = -1
 	timeEarliest      = -2
@@ -41,8 +41,8 @@ const (
 	timeLatestTiered  = -5
 )
 
-// listedAtOnce bounds the partitions of one request that are answered together.
-const listedAtOnce = 128
+// listOffsetsConcurrency limits how many partitions of one request are handled concurrently.
+const listOffsetsConcurrency = 128
 
 func handleListOffsets(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.ListOffsetsRequest)
@@ -59,7 +59,7 @@ func handleListOffsets(c *conn, r kmsg.Request) kmsg.Response {
 			times[seenKey{t.Topic, p.Partition}]++
 		}
 	}
-	turns := make(chan struct{}, listedAtOnce)
+	slots := make(chan struct{}, listOffsetsConcurrency)
 	var wg sync.WaitGroup
 	for i := range req.Topics {
 		t := &req.Topics[i]
@@ -74,10 +74,10 @@ func handleListOffsets(c *conn, r kmsg.Request) kmsg.Response {
 				rp.ErrorCode = c.fail(codeInvalidRequest)
 				continue
 			}
-			turns <- struct{}{}
+			slots <- struct{}{}
 			wg.Go(func() {
 				rp.ErrorCode = c.fail(c.listOffset(ctx, req, t.Topic, p, rp))
-				<-turns
+				<-slots
 			})
 		}
 		resp.Topics = append(resp.Topics, rt)
@@ -89,10 +89,10 @@ func handleListOffsets(c *conn, r kmsg.Request) kmsg.Response {
 func (c *conn) listOffset(ctx context.Context, req *kmsg.ListOffsetsRequest, topic string,
 	p *kmsg.ListOffsetsRequestTopicPartition, rp *kmsg.ListOffsetsResponseTopicPartition,
 ) code {
-	if !timeKnown(p.Timestamp, req.Version) {
+	if !timestampSupported(p.Timestamp, req.Version) {
 		return codeUnsupportedVersion
 	}
-	part, e := c.led(topic, p.Partition, p.CurrentLeaderEpoch)
+	part, e := c.leaderPartition(topic, p.Partition, p.CurrentLeaderEpoch)
 	if e != codeNone {
 		return e
 	}
@@ -104,9 +104,9 @@ func (c *conn) listOffset(ctx context.Context, req *kmsg.ListOffsetsRequest, top
 	return codeNone
 }
 
-// timeKnown says whether a version may ask for a timestamp. Source:
+// timestampSupported reports whether a request of this version may ask for ts. Source:
 // KafkaApis.isListOffsetsTimestampUnsupported.
-func timeKnown(ts int64, version int16) bool {
+func timestampSupported(ts int64, version int16) bool {
 	switch ts {
 	case timeMax:
 		return version >= 7
@@ -120,7 +120,7 @@ func timeKnown(ts int64, version int16) bool {
 
 func (c *conn) offsetAt(ctx context.Context, part Partition, ts int64, committed bool) (partition.TimedOffset, error) {
 	if ts != timeLatest && ts != timeLatestTiered && !settled(part) {
-		// The record, or the log's new start, may be committed and not applied here.
+		// The record, or a new log start, may be committed but not yet applied on this node.
 		if _, err := part.Latest(ctx); err != nil {
 			return partition.TimedOffset{}, err
 		}
@@ -139,7 +139,7 @@ func (c *conn) offsetAt(ctx context.Context, part Partition, ts int64, committed
 	case timeLatestTiered:
 		return partition.TimedOffset{Offset: -1, TimestampMS: -1, Epoch: -1}, nil
 	}
-	if err := c.acquire(ctx, c.srv.searchDecoders); err != nil { // the batch in question may be compressed
+	if err := c.acquire(ctx, c.srv.searchDecoders); err != nil { // the search may have to decompress a batch
 		return partition.TimedOffset{}, err
 	}
 	defer release(c.srv.searchDecoders)
@@ -149,8 +149,8 @@ func (c *conn) offsetAt(ctx context.Context, part Partition, ts int64, committed
 	return part.ByTime(ts)
 }
 
-// epochAt is the epoch of the record at start: the earliest epoch that ends
-// behind it, by bisection over the epoch table; -1 where nothing is known.
+// epochAt returns the leader epoch of the record at start, or -1 if it is unknown. It searches the epoch table for the
+// earliest epoch that ends after start.
 func epochAt(part Partition, start ids.Offset, now ids.LeaderEpoch) ids.LeaderEpoch {
 	lo, hi := ids.LeaderEpoch(0), now
 	for lo < hi {
@@ -167,8 +167,8 @@ func epochAt(part Partition, start ids.Offset, now ids.LeaderEpoch) ids.LeaderEp
 	return -1
 }
 
-// led finds a partition that this node leads in the epoch the client means.
-func (c *conn) led(topic string, p int32, epoch int32) (Partition, code) {
+// leaderPartition looks up a partition and checks that this node leads it in the epoch that the client expects.
+func (c *conn) leaderPartition(topic string, p int32, epoch int32) (Partition, code) {
 	part, err := c.srv.cfg.Backend.Partition([]byte(topic), ids.Partition(p))
 	if err != nil {
 		return nil, codeOf(err)
@@ -176,8 +176,8 @@ func (c *conn) led(topic string, p int32, epoch int32) (Partition, code) {
 	return part, checkLeader(part, c.srv.self, ids.LeaderEpoch(epoch))
 }
 
-// seen remembers which partitions, or other items, a request has named: a reply is larger than
-// its request, so nothing is answered twice.
+// seen records the partitions or other items that a request has already listed. Duplicates are answered only once,
+// because an item is larger in the response than in the request.
 type seen map[seenKey]struct{}
 
 type seenKey struct {

@@ -11,24 +11,21 @@ import (
 
 // Metadata (3): versions 0-13.
 //
-// Behaviour, after KafkaApis.handleTopicMetadataRequest of Kafka 4.0:
-//   - No list of topics (null, or empty in version 0) asks for all; an empty
-//     list for none.
-//   - Unknown topics are made where the broker allows it and the request does
-//     (from version 4 it may say no). The answer waits until they are there.
-//   - Bad name: INVALID_TOPIC_EXCEPTION. Unknown name: UNKNOWN_TOPIC_OR_PARTITION;
-//     unknown id (version 12): UNKNOWN_TOPIC_ID. Ids in versions 10 and 11 are
-//     INVALID_REQUEST.
-//   - A topic that is named again is answered once.
-//   - A partition without a leader is LEADER_NOT_AVAILABLE, leader -1.
-//   - Fenced brokers are left out, unless all are: the cluster stops or starts. librdkafka forgets
-//     brokers that are not named, and would have none to ask for minutes.
-//   - A request for authorised operations (from version 8) gets all of them: there is no authoriser.
+// Behaviour follows KafkaApis.handleTopicMetadataRequest of Kafka 4.0:
+//   - A null topic list, or an empty one in version 0, requests all topics. Otherwise an empty list requests none.
+//   - Unknown topics are created if the broker allows it and the request does not opt out, which it can from version 4.
+//     The response waits until they exist.
+//   - An invalid name is INVALID_TOPIC_EXCEPTION, an unknown name is UNKNOWN_TOPIC_OR_PARTITION, and an unknown id
+//     (from version 12) is UNKNOWN_TOPIC_ID. Ids in versions 10 and 11 are INVALID_REQUEST.
+//   - A duplicate topic is answered once.
+//   - A partition without a leader has LEADER_NOT_AVAILABLE and leader -1.
+//   - Fenced brokers are omitted unless all brokers are fenced, as happens when the cluster stops or starts. librdkafka
+//     forgets unlisted brokers, and would then have no broker to contact for minutes.
+//   - A request for authorized operations (from version 8) gets all operations, because there is no authorizer.
 //
-// Differs from Kafka: a topic made by this request is answered with its
-// partitions, not with an error to ask again.
+// Differs from Kafka: a topic that this request creates is returned with its partitions, not with a retriable error.
 var shapeMetadata = []field{
-	{kind: kindArray, gone: 1, of: metadataTopic},
+	{kind: kindArray, removed: 1, of: metadataTopic},
 	{kind: kindNullArray, min: 1, of: metadataTopic},
 	is(kindI8).from(4), is(kindI8).from(8).until(11), is(kindI8).from(8),
 }
@@ -43,7 +40,8 @@ func handleMetadata(c *conn, r kmsg.Request) kmsg.Response {
 	if resp.ClusterID == nil { // The whole request is invalid.
 		return resp
 	}
-	if resp.AuthorizedOperations = noOperations; req.IncludeClusterAuthorizedOperations {
+	resp.AuthorizedOperations = noOperations
+	if req.IncludeClusterAuthorizedOperations {
 		resp.AuthorizedOperations = clusterOperations
 	}
 	for i := range resp.Topics {
@@ -105,7 +103,7 @@ func (c *conn) metadata(req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 func hasID(t kmsg.MetadataRequestTopic) bool     { return t.TopicID != [16]byte{} }
 func lacksName(t kmsg.MetadataRequestTopic) bool { return hasID(t) || t.Topic == nil }
 
-// firstTopic is first for a topic, by name or by id.
+// firstTopic reports whether t, identified by name or id, occurs for the first time.
 func (s seen) firstTopic(t *kmsg.MetadataRequestTopic) bool {
 	if t.TopicID != [16]byte{} || t.Topic == nil {
 		return s.first(string(t.TopicID[:]), 1)
@@ -113,7 +111,7 @@ func (s seen) firstTopic(t *kmsg.MetadataRequestTopic) bool {
 	return s.first(*t.Topic, 0)
 }
 
-// metadataOf answers for one topic of the request.
+// metadataOf returns the metadata of one requested topic.
 func metadataOf(b Backend, t *kmsg.MetadataRequestTopic) (kmsg.MetadataResponseTopic, code) {
 	none := kmsg.NewMetadataResponseTopic()
 	none.Topic, none.TopicID = t.Topic, t.TopicID
@@ -138,8 +136,8 @@ func metadataOf(b Backend, t *kmsg.MetadataRequestTopic) (kmsg.MetadataResponseT
 	return none, codeUnknownPartition
 }
 
-// autoCreate makes the unknown topics of a request where that is allowed, and
-// returns why one could not be made.
+// autoCreate creates the request's unknown topics if auto-creation is allowed. It returns the error code of each topic
+// that could not be created.
 func (c *conn) autoCreate(req *kmsg.MetadataRequest) map[string]code {
 	on, partitions, rf := c.srv.cfg.Backend.AutoCreate()
 	if !on || req.Version >= 4 && !req.AllowAutoTopicCreation {
@@ -164,7 +162,7 @@ func (c *conn) autoCreate(req *kmsg.MetadataRequest) map[string]code {
 	defer cancel()
 	failed := map[string]code{}
 	for _, r := range c.srv.cfg.Backend.CreateTopics(ctx, missing, false) {
-		// Another request created it, or the answer is on its way: the client asks again.
+		// A concurrent request may have created the topic. If the outcome is unknown, make the client retry.
 		switch e := codeOf(r.Err); e {
 		case codeNone, codeTopicExists:
 		case codeRequestTimedOut, codeNotLeader:
@@ -176,10 +174,9 @@ func (c *conn) autoCreate(req *kmsg.MetadataRequest) map[string]code {
 	return failed
 }
 
-// Authorised operations as bits. Source: Kafka's AclOperation, and AclEntry for which
-// there are: of a topic read, write, create, delete, alter, describe, describe configs
-// and alter configs; of the cluster create, alter, describe, cluster action, describe
-// configs, alter configs and idempotent write.
+// Authorized operations as bit sets. A topic has read, write, create, delete, alter, describe, describe configs and
+// alter configs. The cluster has create, alter, describe, cluster action, describe configs, alter configs and
+// idempotent write. Source: Kafka's AclOperation and AclEntry.
 const (
 	noOperations      = -1 << 31 // not requested
 	topicOperations   = 1<<3 | 1<<4 | 1<<5 | 1<<6 | 1<<7 | 1<<8 | 1<<10 | 1<<11
@@ -211,7 +208,7 @@ func nodes(in []ids.NodeID) []int32 {
 	return out
 }
 
-// orNone is Kafka's id of a node, -1 for none.
+// orNone converts a node id to a Kafka broker id. The zero id becomes -1.
 func orNone(n ids.NodeID) int32 {
 	if n == 0 {
 		return -1
@@ -219,7 +216,7 @@ func orNone(n ids.NodeID) int32 {
 	return int32(n)
 }
 
-// orNull is nil for an empty string.
+// orNull returns a pointer to s, or nil if s is empty.
 func orNull(s string) *string {
 	if s == "" {
 		return nil
@@ -227,8 +224,8 @@ func orNull(s string) *string {
 	return &s
 }
 
-// validTopicName follows Kafka's Topic.validate: 1 to 249 of [a-zA-Z0-9._-],
-// neither "." nor "..".
+// validTopicName follows Kafka's Topic.validate: a name has 1 to 249 characters from [a-zA-Z0-9._-], and is neither "."
+// nor "..".
 func validTopicName(s string) bool {
 	if s == "" || s == "." || s == ".." || len(s) > 249 {
 		return false

@@ -4,9 +4,9 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 
 // OffsetCommit (8): versions 2-9.
 //
-// Behaviour, after GroupCoordinatorService.commitOffsets of Kafka 4.0: a member commits in the
-// generation that it is in; who is in no group commits with generation -1, while the group has no
-// members. An offset of a topic or partition that there is not: UNKNOWN_TOPIC_OR_PARTITION.
+// Behaviour follows GroupCoordinatorService.commitOffsets of Kafka 4.0. A member commits with its current generation. A
+// client outside the group commits with generation -1, which is allowed only while the group has no members. An unknown
+// topic or partition is UNKNOWN_TOPIC_OR_PARTITION.
 var shapeOffsetCommit = []field{
 	is(kindString), is(kindI32), is(kindString), is(kindNullString).from(7), is(kindI64).until(5),
 	array(is(kindString), array(is(kindI32), is(kindI64), is(kindI32).from(6), is(kindNullString))),
@@ -23,7 +23,7 @@ func handleOffsetCommit(c *conn, r kmsg.Request) kmsg.Response {
 	resp := s.Commit(ctx, req)
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			c.told(p.ErrorCode)
+			c.countError(p.ErrorCode)
 		}
 	}
 	return resp
@@ -31,12 +31,13 @@ func handleOffsetCommit(c *conn, r kmsg.Request) kmsg.Response {
 
 func refusedCommit(c *conn, req *kmsg.OffsetCommitRequest, e int16) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
-	c.told(e)
+	c.countError(e)
 	for _, t := range req.Topics {
 		rt := kmsg.NewOffsetCommitResponseTopic()
 		rt.Topic = t.Topic
 		for _, p := range t.Partitions {
-			rt.Partitions = append(rt.Partitions, kmsg.OffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: e})
+			rt.Partitions = append(rt.Partitions,
+				kmsg.OffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: e})
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}

@@ -4,17 +4,18 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 
 // OffsetFetch (9): versions 1-9.
 //
-// Behaviour, after GroupCoordinatorService.fetchOffsets of Kafka 4.0: offset -1 where nothing was
-// committed, also for topics that there are not; without topics (null, from version 2) all that the
-// group has. From version 8 several groups are asked for at once.
+// Behaviour follows GroupCoordinatorService.fetchOffsets of Kafka 4.0. The offset is -1 if none was committed or the
+// topic does not exist. A null topic list (from version 2) requests all offsets of the group. From version 8 a request
+// may list several groups.
 //
-// Differs from Kafka: the coordinator makes sure that it still leads before it answers, so no
-// offset is older than one that was read before.
+// Differs from Kafka: the coordinator confirms its leadership before it answers, so a read never returns an older
+// commit than an earlier read did.
 var shapeOffsetFetch = []field{
 	is(kindString).until(8),
 	array(is(kindString), list(kindI32)).until(2),
 	nullArray(is(kindString), list(kindI32)).from(2).until(8),
-	array(is(kindString), is(kindNullString).from(9), is(kindI32).from(9), nullArray(is(kindString), list(kindI32))).from(8),
+	array(is(kindString), is(kindNullString).from(9), is(kindI32).from(9),
+		nullArray(is(kindString), list(kindI32))).from(8),
 	is(kindI8).from(7),
 }
 
@@ -28,36 +29,42 @@ func handleOffsetFetch(c *conn, r kmsg.Request) kmsg.Response {
 		return resp
 	}
 	one := kmsg.NewOffsetFetchRequestGroup()
-	if one.Group = req.Group; req.Topics != nil {
+	one.Group = req.Group
+	if req.Topics != nil {
 		one.Topics = []kmsg.OffsetFetchRequestGroupTopic{}
 	}
 	for _, t := range req.Topics {
 		one.Topics = append(one.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: t.Topic, Partitions: t.Partitions})
 	}
 	g := c.offsets(&one)
-	if resp.ErrorCode = g.ErrorCode; g.ErrorCode != 0 {
-		g.Topics = failed(one.Topics, g.ErrorCode)
+	resp.ErrorCode = g.ErrorCode
+	if g.ErrorCode != 0 {
+		g.Topics = failedPartitions(one.Topics, g.ErrorCode)
 	}
 	for _, t := range g.Topics {
 		rt := kmsg.NewOffsetFetchResponseTopic()
 		rt.Topic = t.Topic
 		for _, p := range t.Partitions {
 			rt.Partitions = append(rt.Partitions, kmsg.OffsetFetchResponseTopicPartition{
-				Partition: p.Partition, Offset: p.Offset, LeaderEpoch: p.LeaderEpoch, Metadata: p.Metadata, ErrorCode: p.ErrorCode})
+				Partition: p.Partition, Offset: p.Offset, LeaderEpoch: p.LeaderEpoch, Metadata: p.Metadata,
+				ErrorCode: p.ErrorCode})
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
 	return resp
 }
 
-// failed answers for each partition: version 1 has no other place for an error, and some clients look at no other. Without it they take
-// a group that cannot be read for one that has never committed.
-func failed(asked []kmsg.OffsetFetchRequestGroupTopic, code int16) (out []kmsg.OffsetFetchResponseGroupTopic) {
+// failedPartitions repeats a group's error code for each requested partition. Version 1 has no top-level error code,
+// and some clients ignore it in later versions. They would mistake an unreadable group for one that has never
+// committed.
+func failedPartitions(asked []kmsg.OffsetFetchRequestGroupTopic,
+	code int16) (out []kmsg.OffsetFetchResponseGroupTopic) {
 	for _, t := range asked {
 		rt := kmsg.NewOffsetFetchResponseGroupTopic()
 		rt.Topic = t.Topic
 		for _, p := range t.Partitions {
-			rt.Partitions = append(rt.Partitions, kmsg.OffsetFetchResponseGroupTopicPartition{Partition: p, Offset: -1, LeaderEpoch: -1, Metadata: new(string), ErrorCode: code})
+			rt.Partitions = append(rt.Partitions, kmsg.OffsetFetchResponseGroupTopicPartition{Partition: p, Offset: -1,
+				LeaderEpoch: -1, Metadata: new(string), ErrorCode: code})
 		}
 		out = append(out, rt)
 	}
@@ -67,11 +74,12 @@ func failed(asked []kmsg.OffsetFetchRequestGroupTopic, code int16) (out []kmsg.O
 func (c *conn) offsets(req *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
 	resp := kmsg.NewOffsetFetchResponseGroup()
 	s, e := c.shard(req.Group)
-	if resp.Group, resp.ErrorCode = req.Group, e; e == 0 {
+	resp.Group, resp.ErrorCode = req.Group, e
+	if e == 0 {
 		ctx, cancel := c.deadline(-1)
 		defer cancel()
 		resp = s.Offsets(ctx, req)
 	}
-	c.told(resp.ErrorCode)
+	c.countError(resp.ErrorCode)
 	return resp
 }

@@ -9,20 +9,20 @@ import (
 
 // FindCoordinator (10): versions 0-6.
 //
-// Behaviour, after KafkaApis.handleFindCoordinatorRequest of Kafka 4.0: the leader of the partition
-// that keeps the group, COORDINATOR_NOT_AVAILABLE while there is none. From version 4 several are
-// asked for at once. librdkafka takes version 0 as the sign of a broker that knows lz4.
+// Behaviour follows KafkaApis.handleFindCoordinatorRequest of Kafka 4.0. The coordinator is the leader of the partition
+// that stores the group. If that partition has no leader, the error is COORDINATOR_NOT_AVAILABLE. From version 4 a
+// request may list several groups. librdkafka enables lz4 only if the broker supports version 0.
 //
-// Differs from Kafka: who asks for one group waits up to a second while its coordinator is elected,
-// see coordinatorPatience. There are no transactions and no share groups yet. Who asks for their
-// coordinator is told so by INVALID_REQUEST, which clients take as final.
+// Differs from Kafka: a request for a single group waits up to a second while its coordinator is elected (see
+// coordinatorWait). Transactions and share groups are not supported yet. A request for their coordinator gets
+// INVALID_REQUEST, which clients do not retry.
 var shapeFindCoordinator = []field{is(kindString).until(4), is(kindI8).from(1), list(kindString).from(4)}
 
-// coordinatorPatience is how long a client that asks for one group waits while its coordinator is
-// elected: who is refused comes again later each time. Who asks for many is told what is known.
-const coordinatorPatience = time.Second
+// coordinatorWait is how long a request for a single group waits for a coordinator to be elected. Waiting is faster
+// than failing, because clients back off longer after each failure. A request for several groups does not wait.
+const coordinatorWait = time.Second
 
-const coordinatorOfGroup = 0 // the type of key. Source: Kafka's FindCoordinatorRequest.CoordinatorType
+const coordinatorOfGroup = 0 // key type. Source: Kafka's FindCoordinatorRequest.CoordinatorType
 
 func handleFindCoordinator(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.FindCoordinatorRequest)
@@ -30,21 +30,23 @@ func handleFindCoordinator(c *conn, r kmsg.Request) kmsg.Response {
 	ctx, cancel := c.deadline(-1)
 	defer cancel()
 	if req.Version < 4 {
-		one := c.coordinator(ctx, req.CoordinatorType, req.CoordinatorKey, coordinatorPatience)
-		resp.ErrorCode, resp.ErrorMessage, resp.NodeID, resp.Host, resp.Port = one.ErrorCode, one.ErrorMessage, one.NodeID, one.Host, one.Port
+		one := c.coordinator(ctx, req.CoordinatorType, req.CoordinatorKey, coordinatorWait)
+		resp.ErrorCode, resp.ErrorMessage = one.ErrorCode, one.ErrorMessage
+		resp.NodeID, resp.Host, resp.Port = one.NodeID, one.Host, one.Port
 		return resp
 	}
-	patience := coordinatorPatience
+	maxWait := coordinatorWait
 	if len(req.CoordinatorKeys) > 1 {
-		patience = 0
+		maxWait = 0
 	}
 	for _, key := range req.CoordinatorKeys {
-		resp.Coordinators = append(resp.Coordinators, c.coordinator(ctx, req.CoordinatorType, key, patience))
+		resp.Coordinators = append(resp.Coordinators, c.coordinator(ctx, req.CoordinatorType, key, maxWait))
 	}
 	return resp
 }
 
-func (c *conn) coordinator(ctx context.Context, kind int8, key string, patience time.Duration) kmsg.FindCoordinatorResponseCoordinator {
+func (c *conn) coordinator(ctx context.Context, kind int8, key string,
+	maxWait time.Duration) kmsg.FindCoordinatorResponseCoordinator {
 	one := kmsg.NewFindCoordinatorResponseCoordinator()
 	one.Key, one.NodeID, one.Port = key, -1, -1
 	refuse := func(e code, why string) kmsg.FindCoordinatorResponseCoordinator {
@@ -53,11 +55,11 @@ func (c *conn) coordinator(ctx context.Context, kind int8, key string, patience 
 	}
 	switch {
 	case kind != coordinatorOfGroup:
-		return refuse(codeInvalidRequest, "this broker has consumer groups, and no transactions or share groups")
+		return refuse(codeInvalidRequest, "this broker supports consumer groups, but not transactions or share groups")
 	case c.srv.cfg.Groups == nil:
-		return refuse(codeCoordinatorNotAvailable, "this broker coordinates no groups")
+		return refuse(codeCoordinatorNotAvailable, "this broker has no group coordinator")
 	}
-	b, err := c.srv.cfg.Groups.Coordinator(ctx, key, patience)
+	b, err := c.srv.cfg.Groups.Coordinator(ctx, key, maxWait)
 	if err != nil {
 		return refuse(codeCoordinatorNotAvailable, err.Error())
 	}

@@ -9,12 +9,13 @@ func handleHeartbeat(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.HeartbeatRequest)
 	resp := req.ResponseKind().(*kmsg.HeartbeatResponse)
 	s, e := c.shard(req.Group)
-	if resp.ErrorCode = e; e == 0 {
+	resp.ErrorCode = e
+	if e == 0 {
 		resp = s.Heartbeat(req)
 	}
-	if resp.ErrorCode == int16(codeCoordinatorLoading) { // sessions begin anew once it knows them
+	if resp.ErrorCode == int16(codeCoordinatorLoading) { // sessions restart when loading has finished
 		resp.ErrorCode = 0
 	}
-	c.told(resp.ErrorCode)
+	c.countError(resp.ErrorCode)
 	return resp
 }

@@ -2,11 +2,11 @@ package kafka
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// SyncGroup (14): versions 0-5. The answer comes once the leader has brought the assignment and a
-// majority has it on disk. See coordinator/classic.go.
+// SyncGroup (14): versions 0-5. The response is sent once the group leader has submitted the assignment and a quorum
+// has stored it. See coordinator/classic.go.
 var shapeSyncGroup = []field{
-	is(kindString), is(kindI32), is(kindString), is(kindNullString).from(3), is(kindNullString).from(5), is(kindNullString).from(5),
-	array(is(kindString), is(kindBytes)),
+	is(kindString), is(kindI32), is(kindString), is(kindNullString).from(3),
+	is(kindNullString).from(5), is(kindNullString).from(5), array(is(kindString), is(kindBytes)),
 }
 
 func handleSyncGroup(c *conn, r kmsg.Request) kmsg.Response {
@@ -16,12 +16,13 @@ func handleSyncGroup(c *conn, r kmsg.Request) kmsg.Response {
 	if req.Version >= 5 && (req.ProtocolType == nil || req.Protocol == nil) {
 		e = int16(codeInconsistentProtocol)
 	}
-	if resp.ErrorCode = e; e == 0 {
+	resp.ErrorCode = e
+	if e == 0 {
 		resp = s.Sync(c.eof, req)
 	}
-	if resp.ErrorCode == int16(codeCoordinatorLoading) { // which Java does not expect here
+	if resp.ErrorCode == int16(codeCoordinatorLoading) { // the Java client does not expect this code here
 		resp.ErrorCode = int16(codeRebalancing)
 	}
-	c.told(resp.ErrorCode)
+	c.countError(resp.ErrorCode)
 	return resp
 }

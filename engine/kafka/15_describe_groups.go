@@ -4,9 +4,9 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 
 // DescribeGroups (15): versions 0-6.
 //
-// Behaviour, after GroupMetadataManager.describeGroups of Kafka 4.0: a group that there is not is
-// "Dead", and from version 6 GROUP_ID_NOT_FOUND. What members read is told of a stable group. Without
-// an authorizer everybody may do everything.
+// Behaviour follows GroupMetadataManager.describeGroups of Kafka 4.0. An unknown group has the state "Dead", and from
+// version 6 the error GROUP_ID_NOT_FOUND. Member subscriptions are returned only for a stable group. All operations are
+// authorized, because there is no authorizer.
 var shapeDescribeGroups = []field{list(kindString), is(kindI8).from(3)}
 
 // groupOperations are READ, DESCRIBE, DELETE, DESCRIBE_CONFIGS and ALTER_CONFIGS, as bits. Source:
@@ -23,13 +23,14 @@ func handleDescribeGroups(c *conn, r kmsg.Request) kmsg.Response {
 		}
 		g := kmsg.NewDescribeGroupsResponseGroup()
 		s, e := c.shard(name)
-		if g.Group, g.ErrorCode = name, e; e == 0 {
+		g.Group, g.ErrorCode = name, e
+		if e == 0 {
 			g = s.Describe(name, req.Version)
 		}
 		if req.IncludeAuthorizedOperations && g.ErrorCode == 0 {
 			g.AuthorizedOperations = groupOperations
 		}
-		c.told(g.ErrorCode)
+		c.countError(g.ErrorCode)
 		resp.Groups = append(resp.Groups, g)
 	}
 	return resp

@@ -8,8 +8,8 @@ import (
 	"dyno/engine/coordinator"
 )
 
-// ListGroups (16): versions 0-5. Each broker names the groups that it coordinates: clients ask all.
-// From version 4 by state, from version 5 by type.
+// ListGroups (16): versions 0-5. Each broker lists only the groups that it coordinates, so clients query every broker.
+// Groups can be filtered by state from version 4, and by type from version 5.
 var shapeListGroups = []field{list(kindString).from(4), list(kindString).from(5)}
 
 func handleListGroups(c *conn, r kmsg.Request) kmsg.Response {
@@ -20,15 +20,17 @@ func handleListGroups(c *conn, r kmsg.Request) kmsg.Response {
 	}
 	shards, err := c.srv.cfg.Groups.Shards()
 	for _, s := range shards {
-		groups, lost := s.List(req.StatesFilter, req.TypesFilter)
-		if lost != nil && !errors.Is(lost, coordinator.ErrLost) { // another node tells of those
-			err = lost
+		groups, listErr := s.List(req.StatesFilter, req.TypesFilter)
+		// A lost shard's groups are listed by their new coordinator.
+		if listErr != nil && !errors.Is(listErr, coordinator.ErrLost) {
+			err = listErr
 		}
 		resp.Groups = append(resp.Groups, groups...)
 	}
-	if resp.ErrorCode = coordinator.CodeOf(err); err != nil {
+	resp.ErrorCode = coordinator.CodeOf(err)
+	if err != nil {
 		resp.Groups = nil
 	}
-	c.told(resp.ErrorCode)
+	c.countError(resp.ErrorCode)
 	return resp
 }

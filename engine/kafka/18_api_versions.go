@@ -6,15 +6,13 @@ import (
 
 // ApiVersions (18): versions 0-4.
 //
-// Behaviour, after RequestContext.parseRequest and KafkaApis.
-// handleApiVersionsRequest of Kafka 4.0: a version that is not known is
-// answered in version 0 with UNSUPPORTED_VERSION and this API's own range (the
-// whole list here, which clients take as well), without looking at the body.
-// From version 3 the client's software name and version must be of
-// [a-zA-Z0-9.-] and not empty: else INVALID_REQUEST. The reply has the old
-// header in every version.
+// Behaviour follows RequestContext.parseRequest and KafkaApis.handleApiVersionsRequest of Kafka 4.0. A request of an
+// unknown version gets a version 0 response with UNSUPPORTED_VERSION, and its body is ignored. Kafka lists only this
+// API's version range in that response; dyno lists all APIs, which clients also accept. From version 3 the client's
+// software name and version must be non-empty and consist of [a-zA-Z0-9.-], or the error is INVALID_REQUEST. The
+// response uses the non-flexible header in every version.
 //
-// Differs from Kafka: no features are listed, there are none to negotiate.
+// Differs from Kafka: no features are listed, because there are none to negotiate.
 var shapeApiVersions = []field{is(kindString).from(3), is(kindString).from(3)}
 
 func handleApiVersions(c *conn, r kmsg.Request) kmsg.Response {
@@ -24,7 +22,8 @@ func handleApiVersions(c *conn, r kmsg.Request) kmsg.Response {
 	case req.Version > apis[keyApiVersions].max:
 		resp.Version = 0
 		resp.ErrorCode = c.fail(codeUnsupportedVersion)
-	case req.Version >= 3 && !(softwareName(req.ClientSoftwareName) && softwareName(req.ClientSoftwareVersion)):
+	case req.Version >= 3 &&
+		!(validSoftwareName(req.ClientSoftwareName) && validSoftwareName(req.ClientSoftwareVersion)):
 		resp.ErrorCode = c.fail(codeInvalidRequest)
 		return resp
 	}
@@ -43,9 +42,9 @@ func handleApiVersions(c *conn, r kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// softwareName follows the pattern of Kafka's ApiVersionsRequest:
+// validSoftwareName reports whether s matches the pattern of Kafka's ApiVersionsRequest:
 // [a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?
-func softwareName(s string) bool {
+func validSoftwareName(s string) bool {
 	if s == "" || !alnum(s[0]) || !alnum(s[len(s)-1]) {
 		return false
 	}

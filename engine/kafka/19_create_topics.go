@@ -14,14 +14,15 @@ import (
 
 // CreateTopics (19): versions 2-7.
 //
-// Behaviour, after ReplicationControlManager.createTopics of Kafka 4.0: bad
-// name INVALID_TOPIC_EXCEPTION, known TOPIC_ALREADY_EXISTS, no partitions or
-// below -1 INVALID_PARTITIONS, replication factor 0, below -1 or above the
-// brokers INVALID_REPLICATION_FACTOR, an assignment together with counts or
-// with gaps INVALID_REQUEST or INVALID_REPLICA_ASSIGNMENT, bad configs
-// INVALID_CONFIG; a name twice in a request INVALID_REQUEST. From version 5 the reply has
-// partitions, replication factor and configs. validate_only checks and makes nothing. Any
-// broker answers: it forwards to the metadata leader.
+// Behaviour follows ReplicationControlManager.createTopics of Kafka 4.0:
+//   - An invalid name is INVALID_TOPIC_EXCEPTION, and an existing topic is TOPIC_ALREADY_EXISTS.
+//   - A partition count of 0 or below -1 is INVALID_PARTITIONS.
+//   - A replication factor of 0, below -1 or above the number of brokers is INVALID_REPLICATION_FACTOR.
+//   - An assignment combined with counts is INVALID_REQUEST. An assignment with gaps is INVALID_REPLICA_ASSIGNMENT.
+//   - A bad config is INVALID_CONFIG, and a duplicate name is INVALID_REQUEST.
+//
+// From version 5 the response includes the partition count, replication factor and configs. With validate_only nothing
+// is created. Any broker accepts the request and forwards it to the metadata leader.
 var shapeCreateTopics = []field{
 	array(is(kindString), is(kindI32), is(kindI16),
 		array(is(kindI32), list(kindI32)),
@@ -41,11 +42,12 @@ func handleCreateTopics(c *conn, r kmsg.Request) kmsg.Response {
 	for i := range topics {
 		t, err := newTopic(&topics[i])
 		if repeated[t.Name] {
-			err = fmt.Errorf("%w: topic %q is named twice", ErrInvalidRequest, t.Name)
+			err = fmt.Errorf("%w: topic %q is listed more than once", ErrInvalidRequest, t.Name)
 		} else if err != nil && !errors.Is(err, ErrInvalidTopic) {
 			err = cmp.Or(c.checkNameAndConfigs(ctx, t), err)
 		}
-		if results[i] = (TopicResult{Name: t.Name, Err: err}); err == nil {
+		results[i] = TopicResult{Name: t.Name, Err: err}
+		if err == nil {
 			ask, slot = append(ask, t), append(slot, i)
 		}
 	}
@@ -61,7 +63,7 @@ func handleCreateTopics(c *conn, r kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// distinct returns the first element of each key, and the keys that occur more than once. It changes list.
+// distinct returns the first element for each key, and the keys that occur more than once. It modifies list.
 func distinct[T any, K comparable](list []T, key func(T) K) (first []T, repeated map[K]bool) {
 	repeated = map[K]bool{}
 	return slices.DeleteFunc(list, func(element T) bool {
@@ -81,7 +83,7 @@ func (c *conn) checkNameAndConfigs(ctx context.Context, t NewTopic) error {
 	return nil
 }
 
-// newTopic reads and checks one topic of a request.
+// newTopic converts and validates one topic of a request.
 func newTopic(t *kmsg.CreateTopicsRequestTopic) (NewTopic, error) {
 	n := NewTopic{Name: t.Topic, Partitions: t.NumPartitions, RF: t.ReplicationFactor}
 	n.Configs = make(map[string]*string, len(t.Configs))
@@ -95,13 +97,15 @@ func newTopic(t *kmsg.CreateTopicsRequestTopic) (NewTopic, error) {
 		return n, checkCounts(n.Partitions, n.RF)
 	}
 	if n.Partitions != -1 || n.RF != -1 {
-		return n, fmt.Errorf("%w: both an assignment and counts", ErrInvalidRequest)
+		return n, fmt.Errorf("%w: a replica assignment cannot be combined with a partition count or replication factor",
+			ErrInvalidRequest)
 	}
 	n.Assignment = make([][]ids.NodeID, len(t.ReplicaAssignment))
 	for i := range t.ReplicaAssignment {
 		a := &t.ReplicaAssignment[i]
 		if a.Partition < 0 || int(a.Partition) >= len(n.Assignment) || n.Assignment[a.Partition] != nil {
-			return n, fmt.Errorf("%w: partitions must be 0 to %d, each once", ErrInvalidReplicas, len(n.Assignment)-1)
+			return n, fmt.Errorf("%w: partitions 0 to %d must each be listed exactly once", ErrInvalidReplicas,
+				len(n.Assignment)-1)
 		}
 		if len(a.Replicas) == 0 {
 			return n, fmt.Errorf("%w: partition %d has no replica", ErrInvalidReplicas, a.Partition)
@@ -142,13 +146,13 @@ func (c *conn) createdTopic(rt *kmsg.CreateTopicsResponseTopic, r *TopicResult) 
 	for i := range r.Configs {
 		e, rc := &r.Configs[i], &rt.Configs[i]
 		rc.Default()
-		rc.Name, rc.Value, rc.ReadOnly = e.Name, e.shown(), e.ReadOnly
+		rc.Name, rc.Value, rc.ReadOnly = e.Name, e.visibleValue(), e.ReadOnly
 		rc.Source, rc.IsSensitive = int8(e.Source), e.Secret
 	}
 }
 
-// shown is a config's value for a client: nil where it is secret.
-func (e *ConfigEntry) shown() *string {
+// visibleValue returns the config's value for a response, or nil if the value is secret.
+func (e *ConfigEntry) visibleValue() *string {
 	if e.Secret {
 		return nil
 	}

@@ -10,10 +10,9 @@ import (
 
 // DeleteTopics (20): versions 1-6.
 //
-// Behaviour, after ControllerApis.deleteTopics of Kafka 4.0: by name, from
-// version 6 by name or id. Unknown: UNKNOWN_TOPIC_OR_PARTITION or
-// UNKNOWN_TOPIC_ID; both name and id, neither, or one twice: INVALID_REQUEST.
-// The answer waits until the deletion is committed.
+// Behaviour follows ControllerApis.deleteTopics of Kafka 4.0. Topics are identified by name, or from version 6 by name
+// or id. An unknown topic is UNKNOWN_TOPIC_OR_PARTITION or UNKNOWN_TOPIC_ID. A duplicate topic, or one with both or
+// neither of name and id, is INVALID_REQUEST. The response waits until the deletion is committed.
 var shapeDeleteTopics = []field{
 	array(is(kindNullString), is(kindUUID)).from(6),
 	list(kindString).until(6),
@@ -39,7 +38,7 @@ func handleDeleteTopics(c *conn, r kmsg.Request) kmsg.Response {
 		return key{*cmp.Or(t.Topic, new("")), t.Topic != nil, t.TopicID}
 	}
 	topics, repeated := distinct(req.Topics, keyOf)
-	// A name and an id may mean one topic.
+	// A name and an id may refer to the same topic.
 	topics = slices.DeleteFunc(topics, func(t kmsg.DeleteTopicsRequestTopic) bool {
 		found, ok := c.srv.cfg.Backend.TopicByID(t.TopicID)
 		byName := key{name: found.Name, named: true}
@@ -55,7 +54,7 @@ func handleDeleteTopics(c *conn, r kmsg.Request) kmsg.Response {
 		k, withID := keyOf(t), t.TopicID != [16]byte{}
 		var res TopicResult
 		if k.named == withID || repeated[k] {
-			res.Err = fmt.Errorf("%w: a topic needs a name or an id, once", ErrInvalidRequest)
+			res.Err = fmt.Errorf("%w: each topic must be listed once, either by name or by id", ErrInvalidRequest)
 		} else {
 			res = c.srv.cfg.Backend.DeleteTopic(ctx, k.name, t.TopicID)
 		}

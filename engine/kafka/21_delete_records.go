@@ -9,10 +9,9 @@ import (
 
 // DeleteRecords (21): versions 0-2.
 //
-// Behaviour, after ReplicaManager.deleteRecords of Kafka 4.0: moves a
-// partition's log start to an offset, -1 for the high watermark, and answers
-// with the new one once that is committed. Beyond the high watermark, or below
-// -1: OFFSET_OUT_OF_RANGE. Only the leader does it.
+// Behaviour follows ReplicaManager.deleteRecords of Kafka 4.0. The leader advances a partition's log start to the given
+// offset, or to the high watermark for -1, and returns the new log start once it is committed. An offset above the high
+// watermark or below -1 is OFFSET_OUT_OF_RANGE.
 var shapeDeleteRecords = []field{
 	array(is(kindString), array(is(kindI32), is(kindI64))), is(kindI32),
 }
@@ -30,7 +29,7 @@ func handleDeleteRecords(c *conn, r kmsg.Request) kmsg.Response {
 			p := &t.Partitions[j]
 			rp := kmsg.NewDeleteRecordsResponseTopicPartition()
 			rp.Partition, rp.LowWatermark = p.Partition, -1
-			part, e := c.led(t.Topic, p.Partition, -1)
+			part, e := c.leaderPartition(t.Topic, p.Partition, -1)
 			if t.Topic == coordinator.Topic && e != codeUnknownPartition {
 				e = codeInvalidTopic
 			}

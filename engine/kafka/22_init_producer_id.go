@@ -4,15 +4,12 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 
 // InitProducerId (22): versions 0-5.
 //
-// Behaviour, after KafkaApis.handleInitProducerIdRequest and
-// TransactionCoordinator.handleInitProducerId of Kafka 4.0: without a
-// transactional id every request gets a new producer id with epoch 0, also one
-// that names the id it has; half an id (producer id without epoch, or the
-// reverse) and an empty transactional id are INVALID_REQUEST.
+// Behaviour follows KafkaApis.handleInitProducerIdRequest and TransactionCoordinator.handleInitProducerId of Kafka 4.0.
+// A request without a transactional id always gets a new producer id with epoch 0, even if it carries its current id. A
+// producer id without an epoch, an epoch without a producer id, and an empty transactional id are INVALID_REQUEST.
 //
-// Differs from Kafka: a transactional id is UNSUPPORTED_VERSION, which clients
-// take as final: there are no transactions yet (and no FindCoordinator by which
-// a client would get here).
+// Differs from Kafka: transactions are not supported yet, so a transactional id is UNSUPPORTED_VERSION, which clients
+// do not retry. A transactional client normally fails earlier, at FindCoordinator.
 var shapeInitProducerID = []field{
 	is(kindNullString), is(kindI32), is(kindI64).from(3), is(kindI16).from(3),
 }
@@ -33,15 +30,15 @@ func handleInitProducerID(c *conn, r kmsg.Request) kmsg.Response {
 	ctx, cancel := c.deadline(-1)
 	defer cancel()
 	id, err := c.srv.cfg.Backend.NewProducerID(ctx)
-	if resp.ErrorCode = c.fail(retriable(codeOf(err))); err == nil {
+	resp.ErrorCode = c.fail(retriable(codeOf(err)))
+	if err == nil {
 		resp.ProducerID, resp.ProducerEpoch = int64(id), 0
 	}
 	return resp
 }
 
-// retriable turns what a client of InitProducerId would take as final, though
-// it is only the metadata leader that is missing, into the code Kafka answers
-// while no id can be had.
+// retriable maps the errors caused by a missing metadata leader to the code that Kafka returns while it cannot allocate
+// an id. Clients would treat the original codes as fatal for InitProducerId.
 func retriable(e code) code {
 	switch e {
 	case codeNotLeader, codeRequestTimedOut, codeNotEnoughReplicas:

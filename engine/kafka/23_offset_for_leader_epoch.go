@@ -11,25 +11,23 @@ import (
 
 // OffsetForLeaderEpoch (23): versions 2-4.
 //
-// Behaviour, after ReplicaManager.lastOffsetForLeaderEpoch of Kafka 4.0: the
-// largest epoch at or below the one asked for and the first offset after it,
-// both -1 where nothing is known. Leader and current epoch are checked as in
-// Fetch.
+// Behaviour follows ReplicaManager.lastOffsetForLeaderEpoch of Kafka 4.0. The response has the largest epoch at or
+// below the requested epoch, and the first offset after that epoch. Both are -1 if they are unknown. The leader and
+// current epoch are checked as in Fetch.
 //
-// Differs from Kafka: a leader that has applied nothing of its own term yet waits until it
-// has, a second at most, and then answers OFFSET_NOT_AVAILABLE, at which clients ask
-// again. The end of its log is not known to it, and an end that is too early is a
-// truncation to them.
+// Differs from Kafka: a leader that has not yet applied an entry of its own term does not know where its log ends, and
+// clients would take an end offset that is too low for a truncation. Such a leader waits up to a second for the entry,
+// and otherwise returns OFFSET_NOT_AVAILABLE, which clients retry.
 var shapeEpochEnd = []field{
 	is(kindI32).from(3),
 	array(is(kindString), array(is(kindI32), is(kindI32), is(kindI32))),
 }
 
-// settleMost is how long a new leader may keep a request waiting for its first entry.
-const settleMost = time.Second
+// settleTimeout is how long a request waits for a new leader to apply its first entry.
+const settleTimeout = time.Second
 
 func handleEpochEnd(c *conn, r kmsg.Request) kmsg.Response {
-	ctx, cancel := context.WithTimeout(c.ctx, settleMost)
+	ctx, cancel := context.WithTimeout(c.ctx, settleTimeout)
 	defer cancel()
 	req := r.(*kmsg.OffsetForLeaderEpochRequest)
 	resp := req.ResponseKind().(*kmsg.OffsetForLeaderEpochResponse)
@@ -41,7 +39,7 @@ func handleEpochEnd(c *conn, r kmsg.Request) kmsg.Response {
 			p := &t.Partitions[j]
 			rp := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
 			rp.Partition, rp.LeaderEpoch, rp.EndOffset = p.Partition, -1, -1
-			part, e := c.led(t.Topic, p.Partition, p.CurrentLeaderEpoch)
+			part, e := c.leaderPartition(t.Topic, p.Partition, p.CurrentLeaderEpoch)
 			if e == codeNone && !settled(part) {
 				if _, err := part.Latest(ctx); err != nil || !settled(part) {
 					e = codeOffsetNotAvailable

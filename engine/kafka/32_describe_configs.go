@@ -12,16 +12,14 @@ import (
 
 // DescribeConfigs (32): versions 1-4.
 //
-// Behaviour, after ConfigHelper.describeConfigs of Kafka 4.0: every key of a
-// topic, of this broker or of a consumer group with its effective value, source, type and, on
-// demand, documentation and all the values that lie below it; a list of names that
-// is not empty picks from it, an unknown name is left out. Unknown topic:
-// UNKNOWN_TOPIC_OR_PARTITION, a name that none can have: INVALID_TOPIC_EXCEPTION;
-// other resource types, another broker and one whose name is no number:
-// INVALID_REQUEST. Secret values are null.
+// Behaviour follows ConfigHelper.describeConfigs of Kafka 4.0. The response lists every key of a topic, this broker or
+// a consumer group with its effective value, source and type. Documentation and synonyms are included on request. A
+// non-empty list of names filters the keys, and unknown names are ignored. Secret values are null.
 //
-// Differs from Kafka: a resource that is named again is answered once, with what was
-// first asked of it.
+// An unknown topic is UNKNOWN_TOPIC_OR_PARTITION, and an invalid topic name is INVALID_TOPIC_EXCEPTION. Another
+// resource type, another broker, or a broker name that is not a number is INVALID_REQUEST.
+//
+// Differs from Kafka: if a request lists a resource more than once, only the first occurrence is answered.
 var shapeDescribeConfigs = []field{
 	array(is(kindI8), is(kindString), nullList(kindString)),
 	is(kindI8), is(kindI8).from(3),
@@ -65,23 +63,23 @@ func configsOf(b Backend, kind int8, name string) ([]ConfigEntry, error) {
 		}
 		return b.TopicConfigs(name)
 	case resourceBroker:
-		node, err := brokerName(name)
+		node, err := parseBrokerName(name)
 		if err != nil {
 			return nil, err
 		}
 		return b.BrokerConfigs(node)
 	case resourceGroup:
 		if name == "" {
-			return nil, fmt.Errorf("%w: a group needs a name", ErrInvalidRequest)
+			return nil, fmt.Errorf("%w: the group name is empty", ErrInvalidRequest)
 		}
 		return b.GroupConfigs(name), nil
 	}
 	return nil, fmt.Errorf("%w: resource type %d has no configs", ErrInvalidRequest, kind)
 }
 
-// brokerName reads a broker resource's name: its id; empty means the defaults
-// of all brokers, node 0.
-func brokerName(s string) (ids.NodeID, error) {
+// parseBrokerName parses the name of a broker resource, which is the broker's id. An empty name stands for the defaults
+// of all brokers and is returned as node 0.
+func parseBrokerName(s string) (ids.NodeID, error) {
 	if s == "" {
 		return 0, nil
 	}
@@ -94,7 +92,7 @@ func brokerName(s string) (ids.NodeID, error) {
 
 func describe(e *ConfigEntry, req *kmsg.DescribeConfigsRequest) kmsg.DescribeConfigsResponseResourceConfig {
 	rc := kmsg.NewDescribeConfigsResponseResourceConfig()
-	rc.Name, rc.Value, rc.ReadOnly = e.Name, e.shown(), e.ReadOnly
+	rc.Name, rc.Value, rc.ReadOnly = e.Name, e.visibleValue(), e.ReadOnly
 	rc.Source, rc.IsSensitive = kmsg.ConfigSource(e.Source), e.Secret
 	rc.IsDefault = e.Source == SourceDefault
 	rc.ConfigType = kmsg.ConfigType(e.Type)
@@ -107,7 +105,8 @@ func describe(e *ConfigEntry, req *kmsg.DescribeConfigsRequest) kmsg.DescribeCon
 		}
 		from := &e.Synonyms[i]
 		s := kmsg.NewDescribeConfigsResponseResourceConfigConfigSynonym()
-		if s.Name, s.Source = from.Name, kmsg.ConfigSource(from.Source); !e.Secret {
+		s.Name, s.Source = from.Name, kmsg.ConfigSource(from.Source)
+		if !e.Secret {
 			s.Value = &from.Value
 		}
 		rc.ConfigSynonyms = append(rc.ConfigSynonyms, s)

@@ -8,13 +8,12 @@ import (
 
 // AlterConfigs (33): versions 0-2.
 //
-// Behaviour, after ConfigurationControlManager.legacyAlterConfigs of Kafka 4.0: the
-// configs named become all that are set on a topic or broker; those that it has
-// beside them are deleted. Errors as in IncrementalAlterConfigs, which has taken its
-// place: two clients that read, change and write undo each other's work here.
+// Behaviour follows ConfigurationControlManager.legacyAlterConfigs of Kafka 4.0. The request replaces all configs of a
+// topic or broker, so keys that it does not list are deleted. Two clients that read, modify and write can therefore
+// undo each other's changes. IncrementalAlterConfigs supersedes this API and has the same errors.
 //
-// Differs from Kafka: restore.source stays, as clients that do not know of it must not
-// open a topic that is half restored.
+// Differs from Kafka: restore.source is not deleted, so a client that does not know the key cannot open a partly
+// restored topic by accident.
 var shapeAlterConfigs = []field{
 	array(is(kindI8), is(kindString), array(is(kindString), is(kindNullString))),
 	is(kindI8),
@@ -38,23 +37,25 @@ func handleAlterConfigs(c *conn, r kmsg.Request) kmsg.Response {
 			ops[j] = ConfigOp{Name: q.Configs[j].Name, Op: opSet, Value: q.Configs[j].Value}
 		}
 		on := resource{int8(q.ResourceType), q.ResourceName}
-		err := on.alter(ctx, c.srv.cfg.Backend, append(ops, on.others(c.srv.cfg.Backend, ops)...), times[on], req.ValidateOnly)
+		err := on.alter(ctx, c.srv.cfg.Backend, append(ops, on.deleteOthers(c.srv.cfg.Backend, ops)...), times[on],
+			req.ValidateOnly)
 		rr.ErrorCode, rr.ErrorMessage = c.fail(codeOf(err)), message(err)
 		resp.Resources = append(resp.Resources, rr)
 	}
 	return resp
 }
 
-// others deletes what is set on the resource itself and not in ops. Of one that
-// cannot be read there is nothing: alter says why.
-func (r resource) others(b Backend, ops []ConfigOp) (out []ConfigOp) {
+// deleteOthers returns a delete operation for each config that is set on the resource itself and is not in ops. It
+// returns nothing if the resource cannot be read; alter reports that error.
+func (r resource) deleteOthers(b Backend, ops []ConfigOp) (out []ConfigOp) {
 	own := []ConfigSource{SourceTopic, SourceBroker, SourceGroup}
 	if r.name == "" {
 		own = []ConfigSource{SourceAllBrokers}
 	}
 	entries, _ := configsOf(b, r.kind, r.name)
 	for _, e := range entries {
-		if slices.Contains(own, e.Source) && e.Name != "restore.source" && !slices.ContainsFunc(ops, func(op ConfigOp) bool { return op.Name == e.Name }) {
+		if slices.Contains(own, e.Source) && e.Name != "restore.source" &&
+			!slices.ContainsFunc(ops, func(op ConfigOp) bool { return op.Name == e.Name }) {
 			out = append(out, ConfigOp{Name: e.Name, Op: opDelete})
 		}
 	}

@@ -8,9 +8,9 @@ import (
 	"dyno/engine/ids"
 )
 
-// DescribeLogDirs (35): versions 1-4. A node has one directory. The size of a replica is that of its
-// records, in the log that all share or in files of its own. Without topics (null) all are told; a
-// partition that is not here is left out.
+// DescribeLogDirs (35): versions 1-4. A node has one directory. A replica's size is the size of its records, whether
+// they are in the shared log or in the replica's own files. A null topic list requests all topics. Partitions that this
+// node does not host are omitted.
 var shapeDescribeLogDirs = []field{nullArray(is(kindString), list(kindI32))}
 
 func handleDescribeLogDirs(c *conn, r kmsg.Request) kmsg.Response {

@@ -10,12 +10,10 @@ import (
 
 // CreatePartitions (37): versions 0-3.
 //
-// Behaviour, after ReplicationControlManager.createPartitions of Kafka 4.0:
-// the total count must be above the present one, else INVALID_PARTITIONS; a
-// topic twice is INVALID_REQUEST; validate_only checks and makes nothing. Where
-// the replicas of the new partitions are given, they are for each of them, as many
-// as the topic has of the others, on brokers that are there:
-// INVALID_REPLICA_ASSIGNMENT.
+// Behaviour follows ReplicationControlManager.createPartitions of Kafka 4.0. The new count must exceed the current
+// count, or the error is INVALID_PARTITIONS. A duplicate topic is INVALID_REQUEST. With validate_only nothing is
+// created. An explicit assignment must cover every new partition, match the topic's replication factor and use only
+// registered brokers, or the error is INVALID_REPLICA_ASSIGNMENT.
 var shapeCreatePartitions = []field{
 	array(is(kindString), is(kindI32), nullArray(list(kindI32))),
 	is(kindI32), is(kindI8),
@@ -39,7 +37,7 @@ func handleCreatePartitions(c *conn, r kmsg.Request) kmsg.Response {
 		}
 		var err error
 		if repeated[t.Topic] {
-			err = fmt.Errorf("%w: topic %q is named twice", ErrInvalidRequest, t.Topic)
+			err = fmt.Errorf("%w: topic %q is listed more than once", ErrInvalidRequest, t.Topic)
 		} else {
 			err = c.srv.cfg.Backend.CreatePartitions(ctx, t.Topic, t.Count, to, req.ValidateOnly)
 		}

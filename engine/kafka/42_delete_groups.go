@@ -2,7 +2,7 @@ package kafka
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// DeleteGroups (42): versions 0-2. A group that has members: NON_EMPTY_GROUP.
+// DeleteGroups (42): versions 0-2. Deleting a group that has members fails with NON_EMPTY_GROUP.
 var shapeDeleteGroups = []field{list(kindString)}
 
 func handleDeleteGroups(c *conn, r kmsg.Request) kmsg.Response {
@@ -17,10 +17,11 @@ func handleDeleteGroups(c *conn, r kmsg.Request) kmsg.Response {
 		}
 		g := kmsg.NewDeleteGroupsResponseGroup()
 		s, e := c.shard(name)
-		if g.Group, g.ErrorCode = name, e; e == 0 {
+		g.Group, g.ErrorCode = name, e
+		if e == 0 {
 			g.ErrorCode = s.Delete(ctx, name)
 		}
-		c.told(g.ErrorCode)
+		c.countError(g.ErrorCode)
 		resp.Groups = append(resp.Groups, g)
 	}
 	return resp

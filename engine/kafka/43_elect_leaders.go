@@ -12,16 +12,14 @@ import (
 
 // ElectLeaders (43): versions 0-2.
 //
-// Behaviour, after ReplicationControlManager.electLeaders of Kafka 4.0: makes
-// the preferred replica of each partition named its leader. Null topics name
-// all partitions; then those that it leads already are left out of the answer,
-// which for a partition named is ELECTION_NOT_NEEDED. The election goes on
-// where the time is over first: REQUEST_TIMED_OUT.
+// Behaviour follows ReplicationControlManager.electLeaders of Kafka 4.0. The preferred replica of each listed partition
+// becomes its leader. If it already leads, the error is ELECTION_NOT_NEEDED. A null topic list selects all partitions,
+// and the response then omits those that need no election. On timeout the error is REQUEST_TIMED_OUT, but the election
+// continues.
 //
-// Differs from Kafka: a partition that has no leader gets none by an unclean
-// election (type 1), but ELIGIBLE_LEADERS_NOT_AVAILABLE: a replica that may lack
-// acknowledged records never leads. The elections are made one after the other,
-// each in the time that is left.
+// Differs from Kafka: an unclean election (type 1) for a leaderless partition fails with
+// ELIGIBLE_LEADERS_NOT_AVAILABLE, because a replica that may lack acknowledged records must never lead. Elections run
+// sequentially and share the request's timeout.
 var shapeElectLeaders = []field{
 	is(kindI8).from(1), nullArray(is(kindString), list(kindI32)), is(kindI32),
 }
@@ -38,13 +36,14 @@ func handleElectLeaders(c *conn, r kmsg.Request) kmsg.Response {
 	ctx, cancel := c.deadline(req.TimeoutMillis)
 	defer cancel()
 	named := func(t kmsg.ElectLeadersRequestTopic) bool { return len(t.Partitions) > 0 }
-	if req.ElectionType != electPreferred && req.ElectionType != electUnclean && slices.ContainsFunc(req.Topics, named) {
+	if req.ElectionType != electPreferred && req.ElectionType != electUnclean &&
+		slices.ContainsFunc(req.Topics, named) {
 		resp.ErrorCode = c.fail(codeInvalidRequest)
 	}
 	all := req.Topics == nil
 	topics := req.Topics
 	if all {
-		topics = everyPartition(c.srv.cfg.Backend)
+		topics = allPartitions(c.srv.cfg.Backend)
 	}
 	for i := range topics {
 		t := &topics[i]
@@ -67,24 +66,24 @@ func handleElectLeaders(c *conn, r kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// elect has one leader elected. Refusals are given for each partition because the response has
-// no message of its own.
+// elect runs the election for one partition. Even an invalid request is reported per partition, because the response
+// has no top-level error message.
 func (c *conn) elect(ctx context.Context, how int8, topic string, p ids.Partition) error {
 	switch how {
 	case electPreferred:
 	case electUnclean:
-		return needsNone(c.srv.cfg.Backend, topic, p)
+		return refuseUnclean(c.srv.cfg.Backend, topic, p)
 	default:
 		return fmt.Errorf("%w: unknown election type %d", ErrInvalidRequest, how)
 	}
 	if err := ctx.Err(); err != nil {
-		return err // no time is left: the rest is answered without a call
+		return err // after the timeout, the remaining partitions fail without a backend call
 	}
 	return c.srv.cfg.Backend.ElectLeader(ctx, topic, p)
 }
 
-// needsNone says why there is no unclean election.
-func needsNone(b Backend, topic string, p ids.Partition) error {
+// refuseUnclean returns the error for an unclean election, which is never performed.
+func refuseUnclean(b Backend, topic string, p ids.Partition) error {
 	t, ok := b.Topic(topic)
 	switch {
 	case !ok:
@@ -94,11 +93,12 @@ func needsNone(b Backend, topic string, p ids.Partition) error {
 	case t.Partitions[p].Leader != 0:
 		return ErrElectionNotNeeded
 	}
-	return fmt.Errorf("%w: an unclean election would lose acknowledged records and is never made; start the replicas that are missing", ErrEligibleNotAvailable)
+	return fmt.Errorf("%w: unclean elections are not supported because they lose acknowledged records; start the "+
+		"missing replicas", ErrEligibleNotAvailable)
 }
 
-// everyPartition names all there are.
-func everyPartition(b Backend) []kmsg.ElectLeadersRequestTopic {
+// allPartitions lists every partition of every topic.
+func allPartitions(b Backend) []kmsg.ElectLeadersRequestTopic {
 	topics := b.Topics()
 	out := make([]kmsg.ElectLeadersRequestTopic, len(topics))
 	for i := range topics {

@@ -9,13 +9,13 @@ import (
 
 // IncrementalAlterConfigs (44): versions 0-1.
 //
-// Behaviour, after ConfigAdminManager.preprocess and ConfigurationControlManager.
-// incrementalAlterConfigs of Kafka 4.0: set, delete, append and subtract on single
-// keys of a topic, broker or consumer group; a resource changes whole or not at all. What is not set
-// can be deleted. Unknown keys and values out of range of a topic: INVALID_CONFIG, of
-// a broker INVALID_REQUEST; so is a key or resource that is named twice, an unknown
-// operation, a set without value, an empty topic name, another broker and another
-// resource type.
+// Behaviour follows ConfigAdminManager.preprocess and ConfigurationControlManager.incrementalAlterConfigs of Kafka 4.0.
+// The operations set, delete, append and subtract apply to single keys of a topic, broker or consumer group. Each
+// resource changes atomically. Deleting an unset key succeeds.
+//
+// An unknown key or an out-of-range value is INVALID_CONFIG for a topic and INVALID_REQUEST for a broker.
+// INVALID_REQUEST is also returned for a duplicate key or resource, an unknown operation, a set without a value, an
+// empty topic name, another broker, and another resource type.
 var shapeIncrementalAlterConfigs = []field{
 	array(is(kindI8), is(kindString), array(is(kindString), is(kindI8), is(kindNullString))),
 	is(kindI8),
@@ -46,16 +46,16 @@ func handleIncrementalAlterConfigs(c *conn, r kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// resource is what has configs: a topic, a broker, or a consumer group.
+// resource identifies an owner of configs: a topic, a broker or a consumer group.
 type resource struct {
 	kind int8
 	name string
 }
 
-// alter changes a resource that the request names so many times.
+// alter applies ops to the resource. times is how often the request lists the resource.
 func (r resource) alter(ctx context.Context, b Backend, ops []ConfigOp, times int, validate bool) error {
 	if times > 1 {
-		return fmt.Errorf("%w: resource %q is named twice", ErrInvalidRequest, r.name)
+		return fmt.Errorf("%w: resource %q is listed more than once", ErrInvalidRequest, r.name)
 	}
 	names := make(map[string]struct{}, len(ops))
 	for _, op := range ops {
@@ -68,26 +68,28 @@ func (r resource) alter(ctx context.Context, b Backend, ops []ConfigOp, times in
 		}
 	}
 	if len(names) < len(ops) {
-		return fmt.Errorf("%w: a config is named twice", ErrInvalidRequest)
+		return fmt.Errorf("%w: a config key is listed more than once", ErrInvalidRequest)
 	}
 	switch r.kind {
 	case resourceTopic:
 		if r.name == "" {
-			return fmt.Errorf("%w: configs for all topics are those of the brokers", ErrInvalidRequest)
+			return fmt.Errorf("%w: the topic name is empty; set defaults for all topics as broker configs",
+				ErrInvalidRequest)
 		}
 		if !validTopicName(r.name) {
 			return fmt.Errorf("%w: %q", ErrInvalidTopic, r.name)
 		}
 		return b.AlterTopicConfigs(ctx, r.name, ops, validate)
 	case resourceBroker:
-		node, err := brokerName(r.name)
+		node, err := parseBrokerName(r.name)
 		if err != nil {
 			return err
 		}
 		return b.AlterBrokerConfigs(ctx, node, ops, validate)
 	case resourceGroup:
 		if r.name == "" {
-			return fmt.Errorf("%w: a group needs a name; what counts for all is in the nodes' configuration files", ErrInvalidRequest)
+			return fmt.Errorf("%w: the group name is empty; set defaults for all groups in the nodes' "+
+				"configuration files", ErrInvalidRequest)
 		}
 		return b.AlterGroupConfigs(ctx, r.name, ops, validate)
 	}

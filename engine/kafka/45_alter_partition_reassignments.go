@@ -11,13 +11,13 @@ import (
 
 // AlterPartitionReassignments (45): versions 0-1.
 //
-// Behaviour, after ReplicationControlManager.alterPartitionReassignments of
-// Kafka 4.1: gives each partition named a new list of replicas, the preferred
-// leader first, instead of what was asked for before; a null list cancels what
-// is under way, NO_REASSIGNMENT_IN_PROGRESS where nothing is. The answer comes
-// when the change is recorded. An empty list, a broker twice or one that is not
-// registered: INVALID_REPLICA_ASSIGNMENT. Version 1 may forbid to change the
-// number of replicas: INVALID_REPLICATION_FACTOR (KIP-860).
+// Behaviour follows ReplicationControlManager.alterPartitionReassignments of Kafka 4.1. Each listed partition gets a
+// new replica list, preferred leader first, which replaces any reassignment in progress. A null list cancels the
+// reassignment, or fails with NO_REASSIGNMENT_IN_PROGRESS if there is none. The response is sent once the change is
+// recorded.
+//
+// An empty list, a duplicate broker or an unregistered broker is INVALID_REPLICA_ASSIGNMENT. A version 1 request may
+// forbid changing the number of replicas; such a change is then INVALID_REPLICATION_FACTOR (KIP-860).
 var shapeAlterReassignments = []field{
 	is(kindI32), is(kindI8).from(1),
 	array(is(kindString), array(is(kindI32), nullList(kindI32))),
@@ -34,7 +34,7 @@ func handleAlterReassignments(c *conn, r kmsg.Request) kmsg.Response {
 	keep := req.Version >= 1 && !req.AllowReplicationFactorChange
 	var errs []error
 	var ask []Reassignment
-	var slot []int // in errs, of what is asked for
+	var slot []int // for each element of ask, its index in errs
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		for j := range t.Partitions {
@@ -63,15 +63,17 @@ func handleAlterReassignments(c *conn, r kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// reassignment reads what is asked for one partition; keep forbids another number of replicas.
-func reassignment(b Backend, known []Broker, topic string, p *kmsg.AlterPartitionAssignmentsRequestTopicPartition, keep bool) (Reassignment, error) {
+// reassignment converts and validates the request for one partition. If keep is true, the number of replicas must not
+// change.
+func reassignment(b Backend, known []Broker, topic string, p *kmsg.AlterPartitionAssignmentsRequestTopicPartition,
+	keep bool) (Reassignment, error) {
 	r := Reassignment{Topic: topic, Partition: ids.Partition(p.Partition)}
 	if p.Replicas == nil {
 		return r, nil
 	}
 	var invalid error
 	if r.Nodes, invalid = replicaList(known, p.Replicas); invalid == nil && !keep {
-		return r, nil // The backend finds unknown partitions without a view of the whole topic.
+		return r, nil // The backend detects unknown partitions without building a view of the whole topic.
 	}
 	t, ok := b.Topic(topic)
 	switch {
@@ -79,29 +81,30 @@ func reassignment(b Backend, known []Broker, topic string, p *kmsg.AlterPartitio
 		return r, ErrUnknownTopic
 	case p.Partition < 0 || int(p.Partition) >= len(t.Partitions):
 		return r, ErrUnknownPartition
-	case keep && factor(&t.Partitions[p.Partition]) != len(p.Replicas):
-		have := factor(&t.Partitions[p.Partition])
-		return r, fmt.Errorf("%w: changed from %d to %d", ErrInvalidRF, have, len(p.Replicas))
+	case keep && targetReplicaCount(&t.Partitions[p.Partition]) != len(p.Replicas):
+		have := targetReplicaCount(&t.Partitions[p.Partition])
+		return r, fmt.Errorf("%w: the request does not allow a change from %d to %d", ErrInvalidRF, have,
+			len(p.Replicas))
 	}
 	return r, invalid
 }
 
-// replicaList checks a list of replicas against the brokers there are.
+// replicaList validates a replica list against the registered brokers.
 func replicaList(known []Broker, in []int32) ([]ids.NodeID, error) {
 	if len(in) == 0 {
-		return nil, fmt.Errorf("%w: no replicas", ErrInvalidReplicas)
+		return nil, fmt.Errorf("%w: the replica list is empty", ErrInvalidReplicas)
 	}
-	// Before the search for duplicates, which is quadratic: no more than there
-	// are brokers can be right.
+	// Check the length first, because the search for duplicates is quadratic.
 	if len(in) > len(known) {
-		return nil, fmt.Errorf("%w: %d replicas, there are %d brokers", ErrInvalidReplicas, len(in), len(known))
+		return nil, fmt.Errorf("%w: %d replicas requested, but only %d brokers are registered", ErrInvalidReplicas,
+			len(in), len(known))
 	}
 	out := make([]ids.NodeID, 0, len(in))
 	for _, r := range in {
 		n := ids.NodeID(r)
 		switch {
 		case slices.Contains(out, n):
-			return nil, fmt.Errorf("%w: broker %d twice", ErrInvalidReplicas, r)
+			return nil, fmt.Errorf("%w: broker %d is listed more than once", ErrInvalidReplicas, r)
 		case !slices.ContainsFunc(known, func(br Broker) bool { return br.ID == n }):
 			return nil, fmt.Errorf("%w: broker %d is not registered", ErrInvalidReplicas, r)
 		}
@@ -110,8 +113,8 @@ func replicaList(known []Broker, in []int32) ([]ids.NodeID, error) {
 	return out, nil
 }
 
-// factor is the number of replicas after the reassignment that is under way.
-func factor(v *PartitionView) int {
+// targetReplicaCount returns the number of replicas that remain after any reassignment in progress.
+func targetReplicaCount(v *PartitionView) int {
 	n := 0
 	for _, r := range v.Replicas {
 		if !slices.Contains(v.Removing, r) {

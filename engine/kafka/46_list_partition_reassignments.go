@@ -4,12 +4,11 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 
 // ListPartitionReassignments (46): version 0.
 //
-// Behaviour, after ReplicationControlManager.listPartitionReassignments of
-// Kafka 4.0: tells, of the partitions named or with null topics of all, those
-// whose replicas are being changed. All others, also those that do not exist,
-// are left out; no code says so.
+// Behaviour follows ReplicationControlManager.listPartitionReassignments of Kafka 4.0. The response lists the requested
+// partitions that are being reassigned. A null topic list requests all partitions. Other partitions, including unknown
+// ones, are omitted without an error.
 //
-// Differs from Kafka: a topic that is named again is answered once.
+// Differs from Kafka: a duplicate topic is answered once.
 var shapeListReassignments = []field{
 	is(kindI32), nullArray(is(kindString), list(kindI32)),
 }
@@ -49,8 +48,7 @@ func handleListReassignments(c *conn, r kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// appendReassignment adds partition p of views, if it is there and its replicas
-// are being changed.
+// appendReassignment appends partition p of views if it exists and is being reassigned.
 func appendReassignment(to []kmsg.ListPartitionReassignmentsResponseTopicPartition, views []PartitionView, p int32,
 ) []kmsg.ListPartitionReassignmentsResponseTopicPartition {
 	if p < 0 || int(p) >= len(views) {

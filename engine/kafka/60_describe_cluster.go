@@ -4,9 +4,9 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 
 // DescribeCluster (60): versions 0-2.
 //
-// Behaviour, after KafkaApis.handleDescribeCluster of Kafka 4.0: cluster id,
-// controller, brokers and, on demand, all operations; fenced ones only where version 2 asks for them. Asked
-// for controllers: MISMATCHED_ENDPOINT_TYPE, another endpoint type:
+// Behaviour follows KafkaApis.handleDescribeCluster of Kafka 4.0. The response has the cluster id, the controller and
+// the brokers. On request it includes the authorized operations, which are all operations, and from version 2 the
+// fenced brokers. A request for controller endpoints is MISMATCHED_ENDPOINT_TYPE, and an unknown endpoint type is
 // UNSUPPORTED_ENDPOINT_TYPE.
 var shapeDescribeCluster = []field{is(kindI8), is(kindI8).from(1), is(kindI8).from(2)}
 
@@ -19,7 +19,8 @@ const (
 func handleDescribeCluster(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.DescribeClusterRequest)
 	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
-	if resp.ClusterAuthorizedOperations = noOperations; req.IncludeClusterAuthorizedOperations {
+	resp.ClusterAuthorizedOperations = noOperations
+	if req.IncludeClusterAuthorizedOperations {
 		resp.ClusterAuthorizedOperations = clusterOperations
 	}
 	switch {

@@ -2,8 +2,8 @@ package kafka
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// ConsumerGroupHeartbeat (68): versions 0-1. The answer comes once what it changes is on the disks of a
-// majority. See coordinator/consumer.go.
+// ConsumerGroupHeartbeat (68): versions 0-1. The response is sent once a quorum has stored the changes that the
+// heartbeat caused. See coordinator/consumer.go.
 var shapeConsumerGroupHeartbeat = []field{
 	is(kindString), is(kindString), is(kindI32), is(kindNullString), is(kindNullString), is(kindI32),
 	nullList(kindString), is(kindNullString).from(1), is(kindNullString),
@@ -14,11 +14,12 @@ func handleConsumerGroupHeartbeat(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.ConsumerGroupHeartbeatRequest)
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
 	s, e := c.shard(req.Group)
-	if resp.ErrorCode = e; e == 0 {
+	resp.ErrorCode = e
+	if e == 0 {
 		ctx, cancel := c.deadline(-1)
 		defer cancel()
 		resp = s.ConsumerHeartbeat(ctx, req, c.client())
 	}
-	c.told(resp.ErrorCode)
+	c.countError(resp.ErrorCode)
 	return resp
 }

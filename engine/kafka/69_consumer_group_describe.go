@@ -2,8 +2,8 @@ package kafka
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// ConsumerGroupDescribe (69): versions 0-1. A group that there is not, or whose members use the classic
-// protocol: GROUP_ID_NOT_FOUND, upon which clients ask by DescribeGroups.
+// ConsumerGroupDescribe (69): versions 0-1. An unknown group or a classic group is GROUP_ID_NOT_FOUND, which makes
+// clients fall back to DescribeGroups.
 var shapeConsumerGroupDescribe = []field{list(kindString), is(kindI8)}
 
 func handleConsumerGroupDescribe(c *conn, r kmsg.Request) kmsg.Response {
@@ -19,13 +19,14 @@ func handleConsumerGroupDescribe(c *conn, r kmsg.Request) kmsg.Response {
 		if name == "" {
 			e = int16(codeInvalidGroup)
 		}
-		if g.Group, g.ErrorCode = name, e; e == 0 {
+		g.Group, g.ErrorCode = name, e
+		if e == 0 {
 			g = s.DescribeConsumers(name)
 		}
 		if req.IncludeAuthorizedOperations && g.ErrorCode == 0 {
 			g.AuthorizedOperations = groupOperations
 		}
-		c.told(g.ErrorCode)
+		c.countError(g.ErrorCode)
 		resp.Groups = append(resp.Groups, g)
 	}
 	return resp

@@ -8,12 +8,13 @@ import (
 
 // DescribeTopicPartitions (75): version 0.
 //
-// Behaviour, after DescribeTopicPartitionsRequestHandler of Kafka 4.0: topics in the order of their names,
-// all where none is named, at most as many partitions as the client wants and 2,000. The rest comes with
-// the cursor that the answer ends with. There are no eligible leaders beside the in-sync replicas.
-var shapeDescribeTopicPartitions = []field{array(is(kindString)), is(kindI32), {kind: kindNullStruct, of: []field{is(kindString), is(kindI32)}}}
+// Behaviour follows DescribeTopicPartitionsRequestHandler of Kafka 4.0. Topics are returned sorted by name, and an
+// empty list requests all topics. A response has at most 2,000 partitions, or fewer if the client asks, and ends with a
+// cursor for the next page. The lists of eligible leader replicas are always empty.
+var shapeDescribeTopicPartitions = []field{array(is(kindString)), is(kindI32),
+	{kind: kindNullStruct, of: []field{is(kindString), is(kindI32)}}}
 
-const describedAtOnce = 2000
+const describePartitionsMax = 2000
 
 func handleDescribeTopicPartitions(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.DescribeTopicPartitionsRequest)
@@ -36,12 +37,13 @@ func handleDescribeTopicPartitions(c *conn, r kmsg.Request) kmsg.Response {
 		}
 	}
 	slices.Sort(names)
-	left, from := min(max(int(req.ResponsePartitionLimit), 1), describedAtOnce), int32(0)
+	left, from := min(max(int(req.ResponsePartitionLimit), 1), describePartitionsMax), int32(0)
 	for _, name := range slices.Compact(names) {
 		if req.Cursor != nil && name < req.Cursor.Topic {
 			continue
 		}
-		if from = 0; req.Cursor != nil && name == req.Cursor.Topic {
+		from = 0
+		if req.Cursor != nil && name == req.Cursor.Topic {
 			from = req.Cursor.Partition
 		}
 		if left == 0 {
@@ -50,7 +52,8 @@ func handleDescribeTopicPartitions(c *conn, r kmsg.Request) kmsg.Response {
 		}
 		t, whole := c.describeTopic(name, from, left)
 		resp.Topics = append(resp.Topics, t)
-		if left -= len(t.Partitions); !whole {
+		left -= len(t.Partitions)
+		if !whole {
 			resp.NextCursor = cursorAt(name, from+int32(len(t.Partitions)))
 			break
 		}
@@ -64,8 +67,10 @@ func cursorAt(topic string, partition int32) *kmsg.DescribeTopicPartitionsRespon
 	return &next
 }
 
-// describeTopic tells of at most so many partitions, and whether those were the last.
-func (c *conn) describeTopic(name string, from int32, most int) (out kmsg.DescribeTopicPartitionsResponseTopic, whole bool) {
+// describeTopic describes up to limit partitions of a topic, starting at from. whole reports whether no partitions
+// remain after them.
+func (c *conn) describeTopic(name string, from int32, limit int) (out kmsg.DescribeTopicPartitionsResponseTopic,
+	whole bool) {
 	out = kmsg.NewDescribeTopicPartitionsResponseTopic()
 	out.Topic, out.AuthorizedOperations = &name, topicOperations
 	t, ok := c.srv.cfg.Backend.Topic(name)
@@ -80,12 +85,12 @@ func (c *conn) describeTopic(name string, from int32, most int) (out kmsg.Descri
 	seen := topicMetadata(t)
 	out.TopicID, out.IsInternal = seen.TopicID, seen.IsInternal
 	rest := seen.Partitions[min(int(from), len(seen.Partitions)):]
-	for _, p := range rest[:min(most, len(rest))] {
+	for _, p := range rest[:min(limit, len(rest))] {
 		rp := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()
 		rp.ErrorCode, rp.Partition, rp.LeaderID, rp.LeaderEpoch = p.ErrorCode, p.Partition, p.Leader, p.LeaderEpoch
 		rp.Replicas, rp.ISR, rp.OfflineReplicas = p.Replicas, p.ISR, p.OfflineReplicas
-		rp.EligibleLeaderReplicas, rp.LastKnownELR = []int32{}, []int32{} // Java does not bear null
+		rp.EligibleLeaderReplicas, rp.LastKnownELR = []int32{}, []int32{} // the Java client fails on null
 		out.Partitions = append(out.Partitions, rp)
 	}
-	return out, len(rest) <= most
+	return out, len(rest) <= limit
 }

@@ -9,13 +9,13 @@ import (
 	"dyno/engine/partition"
 )
 
-// adapt checks the records of a compressed batch and makes d's batch what the topic's
-// configs ask for. compression.type other than "producer" recompresses a batch of
-// another codec: a new slice. message.timestamp.type=LogAppendTime stamps the time of
-// now: a second pass over the bytes. A batch that has become too large is refused, as
-// Kafka's UnifiedLog does after recompression. The producer's own timestamps are checked
-// against message.timestamp.after.max.ms and message.timestamp.before.max.ms.
-func (d *produced) adapt(set *partition.Settings) (code, error) {
+// adapt validates the records of a compressed batch and applies the topic's configs to d's batch:
+//   - A compression.type other than "producer" recompresses a batch with a different codec into a new slice. If the
+//     result is too large it is rejected, as in Kafka's UnifiedLog.
+//   - message.timestamp.type=LogAppendTime sets the current time, which takes a second pass over the bytes.
+//   - Otherwise the producer's timestamps are checked against message.timestamp.after.max.ms and
+//     message.timestamp.before.max.ms.
+func (d *producePart) adapt(set *partition.Settings) (code, error) {
 	from := partition.Codec(d.Batch.Attributes & attrCodecMask)
 	to, ok := partition.CodecOf(set.CompressionType)
 	if !ok {
@@ -46,7 +46,7 @@ func (d *produced) adapt(set *partition.Settings) (code, error) {
 }
 
 // checkTimestamps compares every record's timestamp with the clock.
-func checkTimestamps(d *produced, set *partition.Settings, now int64) error {
+func checkTimestamps(d *producePart, set *partition.Settings, now int64) error {
 	from, to := int64(math.MinInt64), int64(math.MaxInt64)
 	if set.PastMS > 0 {
 		from = now - set.PastMS
@@ -60,43 +60,43 @@ func checkTimestamps(d *produced, set *partition.Settings, now int64) error {
 	defer release(d.req.c.srv.produceDecoders)
 	bad, err := partition.TimestampsOutside(d.Data, from, to, recordErrorsMax)
 	if len(bad) > 0 {
-		err = &recordErrors{bad, fmt.Errorf("%w: record %d of the batch is the first: want %d to %d ms", partition.ErrTimestamp, bad[0], from, to)}
+		err = &recordErrors{bad, fmt.Errorf("%w: record %d of the batch is the first outside the range %d to %d ms",
+			partition.ErrTimestamp, bad[0], from, to)}
 	}
 	return err
 }
 
-// recordErrorsMax is how many records of a refused batch are named: a reply stays
-// small however many fit into a compressed batch.
+// recordErrorsMax limits how many records of a rejected batch the response lists. It keeps the response small even if a
+// compressed batch holds very many records.
 const recordErrorsMax = 1000
 
-// recordErrors is an error that single records of a batch cause, named by their positions in
-// it.
+// recordErrors is an error caused by individual records of a batch, which it identifies by index.
 type recordErrors struct {
-	places []int32
+	indexes []int32
 	error
 }
 
 func (e *recordErrors) Unwrap() error { return e.error }
 
-// recordErrors writes the records that reason names; for most errors there are none, and the
-// batch fails as a whole.
+// recordErrors writes the list of records that caused reason. For most errors the list is empty, because the batch
+// fails as a whole.
 func (o *out) recordErrors(flexible bool, reason error) {
 	named, ok := errors.AsType[*recordErrors](reason)
 	if !ok {
 		o.count(flexible, 0)
 		return
 	}
-	o.count(flexible, len(named.places))
-	for _, p := range named.places {
+	o.count(flexible, len(named.indexes))
+	for _, p := range named.indexes {
 		o.i32(p)
-		o.null(flexible) // the message is the batch's
+		o.null(flexible) // no per-record message; the partition has one
 		o.tags(flexible)
 	}
 }
 
-// inFuture says whether ms is in the future. Reading the clock costs more than the rest of the
-// check, so the last reading serves for nearly every batch. A clock that was ahead and is set
-// back leaves the limit looser by as much until a restart.
+// inFuture reports whether ms is in the future. Reading the clock costs more than the rest of the check, so it first
+// compares with the last reading, which suffices for nearly every batch. If the clock was ahead and is set back, the
+// limit stays looser by that amount until a restart.
 func (s *Server) inFuture(ms int64) bool {
 	if ms <= s.lastNowMS.Load() {
 		return false
@@ -106,8 +106,7 @@ func (s *Server) inFuture(ms int64) bool {
 	return ms > now
 }
 
-// recompress waits for a decoder slot, checks b's records and compresses them with another
-// codec.
+// recompress waits for a decoder slot, validates b's records and compresses them with the given codec.
 func (c *conn) recompress(b []byte, to partition.Codec, level int) ([]byte, partition.BatchInfo, error) {
 	if err := c.acquire(c.ctx, c.srv.produceDecoders); err != nil {
 		return nil, partition.BatchInfo{}, err
@@ -116,9 +115,9 @@ func (c *conn) recompress(b []byte, to partition.Codec, level int) ([]byte, part
 	return partition.Recompress(b, to, level)
 }
 
-// semaphore bounds the batches that are decompressed at a time, to the number of processors:
-// each can take 64 MiB of records or a window of 128 MiB, which are in no budget. Producers
-// have a semaphore of their own, because a search by time also waits for the disk.
+// semaphore limits concurrent decompressions to the number of processors. Each can use 64 MiB for records or 128 MiB
+// for a window, and no budget covers that memory. Produce and searches by timestamp use separate semaphores, because a
+// search also waits for the disk.
 type semaphore chan struct{}
 
 // acquire waits until this connection may decompress a batch.

@@ -18,7 +18,7 @@ import (
 
 func str(s string) *string { return &s }
 
-// requests makes one filled request of every API for topic t.
+// requests returns one populated request of every API for topic t.
 func requests(t *fakeTopic) []kmsg.Request {
 	lo := kmsg.NewPtrListOffsetsRequest()
 	lo.ReplicaID, lo.TimeoutMillis = -1, 1000
@@ -56,7 +56,7 @@ func requests(t *fakeTopic) []kmsg.Request {
 	return slices.Concat(all, requestsToMove(t), requestsOfGroups(t), requestsForDisabled())
 }
 
-// requestsForDisabled makes the requests for features that are off. Most of them are answered with an error.
+// requestsForDisabled returns the requests for disabled features. Most of them are answered with an error.
 func requestsForDisabled() []kmsg.Request {
 	return []kmsg.Request{
 		&kmsg.SASLHandshakeRequest{Mechanism: "PLAIN"}, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("x")},
@@ -72,12 +72,12 @@ func requestsForDisabled() []kmsg.Request {
 	}
 }
 
-// requestsToMove makes those that say where the replicas and the leader are.
+// requestsToMove returns the requests that reassign replicas and elect leaders.
 func requestsToMove(t *fakeTopic) []kmsg.Request {
 	return []kmsg.Request{electIn(t.name, 0), reassignIn(t.name, 0, 1), listIn(t.name, 0)}
 }
 
-// requestsAbout makes those that administer a topic that is there.
+// requestsAbout returns the requests that administer an existing topic.
 func requestsAbout(t *fakeTopic) []kmsg.Request {
 	dr := kmsg.NewPtrDeleteRecordsRequest()
 	drt := kmsg.NewDeleteRecordsRequestTopic()
@@ -117,7 +117,8 @@ func requestsAbout(t *fakeTopic) []kmsg.Request {
 
 	ld, dp := kmsg.NewPtrDescribeLogDirsRequest(), kmsg.NewPtrDescribeTopicPartitionsRequest()
 	ld.Topics = []kmsg.DescribeLogDirsRequestTopic{{Topic: t.name, Partitions: []int32{0}}}
-	dp.Topics, dp.Cursor = []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: t.name}}, &kmsg.DescribeTopicPartitionsRequestCursor{Topic: t.name}
+	dp.Topics, dp.Cursor = []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: t.name}},
+		&kmsg.DescribeTopicPartitionsRequestCursor{Topic: t.name}
 
 	return []kmsg.Request{ld, dp, dr, ip, oe, dc, cp, ac, alterOf(resourceTopic, t.name, "retention.ms=8")}
 }
@@ -132,8 +133,8 @@ func request[R kmsg.Request](t *fakeTopic) R {
 	panic("BUG: no such request")
 }
 
-// TestEveryVersion sends a filled request of every served version of every API
-// and decodes the reply with kmsg: every byte of both must be accounted for.
+// TestEveryVersion sends a populated request in every served version of every API, and decodes the response with kmsg.
+// Every byte of the request and the response must be consumed.
 func TestEveryVersion(t *testing.T) {
 	_, n, addr := start(t, withGroups(t))
 	topic := n.add("t", 1)
@@ -166,8 +167,7 @@ func TestEveryVersion(t *testing.T) {
 	}
 }
 
-// firstError digs the first error code out of the replies that have it one or
-// two levels down.
+// firstError returns the first error code of a response, including codes nested one or two levels deep.
 func firstError(r kmsg.Response) error {
 	var codes []int16
 	switch r := r.(type) {
@@ -224,7 +224,8 @@ func TestApiVersions(t *testing.T) {
 	resp := c.ask(req).(*kmsg.ApiVersionsResponse)
 	for _, k := range resp.ApiKeys {
 		a := apis[k.ApiKey]
-		if k.MaxVersion != a.max || k.ApiKey != keyProduce && k.MinVersion != a.min || k.ApiKey == keyProduce && k.MinVersion != 0 {
+		if k.MaxVersion != a.max || k.ApiKey != keyProduce && k.MinVersion != a.min ||
+			k.ApiKey == keyProduce && k.MinVersion != 0 {
 			t.Errorf("%s is advertised as %d-%d", a.name, k.MinVersion, k.MaxVersion)
 		}
 	}
@@ -246,7 +247,7 @@ func TestApiVersions(t *testing.T) {
 	}
 }
 
-// TestKadm runs the admin client over everything it has for these APIs.
+// TestKadm exercises these APIs through the kadm admin client.
 func TestKadm(t *testing.T) {
 	_, n, addr := start(t)
 	adm := kadm.NewClient(client(t, addr))
@@ -266,10 +267,12 @@ func TestKadm(t *testing.T) {
 	if r, _ := adm.CreateTopic(ctx, 1, 3, nil, "c"); !errors.Is(r.Err, kerr.InvalidReplicationFactor) {
 		t.Errorf("replication factor above brokers: %v", r.Err)
 	}
-	if r, _ := adm.CreateTopic(ctx, 1, 1, map[string]*string{"no.such.key": str("1")}, "c"); !errors.Is(r.Err, kerr.InvalidConfig) {
+	unknownKey := map[string]*string{"no.such.key": str("1")}
+	if r, _ := adm.CreateTopic(ctx, 1, 1, unknownKey, "c"); !errors.Is(r.Err, kerr.InvalidConfig) {
 		t.Errorf("unknown config: %v", r.Err)
 	}
-	if r, err := adm.CreatePartitions(ctx, 2, "a"); err != nil || r["a"].Err != nil || len(n.find("a").view().Partitions) != 5 {
+	if r, err := adm.CreatePartitions(ctx, 2, "a"); err != nil || r["a"].Err != nil ||
+		len(n.find("a").view().Partitions) != 5 {
 		t.Errorf("create partitions: %v %+v", err, r)
 	}
 	fill(n.find("a").parts[1], 4)
@@ -304,10 +307,12 @@ func TestKadm(t *testing.T) {
 		t.Errorf("describe broker: %v %+v", err, broker)
 	}
 	meta, err := adm.Metadata(ctx)
-	if err != nil || meta.Cluster != "fake-cluster" || meta.Controller != 1 || len(meta.Brokers) != 1 || len(meta.Topics) != 2 {
+	if err != nil || meta.Cluster != "fake-cluster" || meta.Controller != 1 || len(meta.Brokers) != 1 ||
+		len(meta.Topics) != 2 {
 		t.Errorf("metadata: %v %+v", err, meta)
 	}
-	if r, err := adm.DeleteTopics(ctx, "b", "nope"); err != nil || r["b"].Err != nil || !errors.Is(r["nope"].Err, kerr.UnknownTopicOrPartition) {
+	if r, err := adm.DeleteTopics(ctx, "b", "nope"); err != nil || r["b"].Err != nil ||
+		!errors.Is(r["nope"].Err, kerr.UnknownTopicOrPartition) {
 		t.Errorf("delete: %v %+v", err, r)
 	}
 }
@@ -326,13 +331,13 @@ func TestMetadata(t *testing.T) {
 	byID := func(id ids.TopicID) kmsg.MetadataRequestTopic { return kmsg.MetadataRequestTopic{TopicID: id} }
 	for v := int16(0); v <= 13; v++ {
 		if got := len(ask(v, false).Topics); got != 2 {
-			t.Errorf("version %d: all topics are %d", v, got)
+			t.Errorf("version %d: a request for all topics returned %d", v, got)
 		}
 		if v > 0 {
 			req := kmsg.NewPtrMetadataRequest()
 			req.Version, req.Topics = v, []kmsg.MetadataRequestTopic{}
 			if got := len(c.ask(req).(*kmsg.MetadataResponse).Topics); got != 0 {
-				t.Errorf("version %d: no topics are %d", v, got)
+				t.Errorf("version %d: a request for no topics returned %d", v, got)
 			}
 		}
 	}
@@ -367,12 +372,13 @@ func TestMetadata(t *testing.T) {
 	topic.parts[0].mu.Lock()
 	topic.parts[0].leader = 0
 	topic.parts[0].mu.Unlock()
-	if p := ask(9, false, named("t")).Topics[0].Partitions[0]; code(p.ErrorCode) != codeLeaderNotAvailable || p.Leader != -1 {
+	if p := ask(9, false, named("t")).Topics[0].Partitions[0]; code(p.ErrorCode) != codeLeaderNotAvailable ||
+		p.Leader != -1 {
 		t.Errorf("without leader: %+v", p)
 	}
 }
 
-// A client that is told of no broker may have none to ask for the next answer.
+// Metadata must list some broker, or the client may have none to send its next request to.
 func TestMetadataNamesBrokers(t *testing.T) {
 	_, n, addr := start(t)
 	c := dial(t, addr)
@@ -383,7 +389,7 @@ func TestMetadataNamesBrokers(t *testing.T) {
 		req := kmsg.NewPtrMetadataRequest()
 		req.Version = 9
 		if got := c.ask(req).(*kmsg.MetadataResponse).Brokers; len(got) != want {
-			t.Errorf("one broker is fenced, the other: %v; told of %+v", fenced, got)
+			t.Errorf("second broker also fenced: %v; got brokers %+v", fenced, got)
 		}
 	}
 }
@@ -416,13 +422,13 @@ func TestListOffsets(t *testing.T) {
 	req := request[*kmsg.ListOffsetsRequest](topic)
 	req.Version = 5
 	req.Topics = append(req.Topics, req.Topics[0])
-	if got := c.ask(req).(*kmsg.ListOffsetsResponse).Topics[1].Partitions[0]; code(got.ErrorCode) != codeInvalidRequest {
-		t.Errorf("named twice: %+v", got)
+	got := c.ask(req).(*kmsg.ListOffsetsResponse).Topics[1].Partitions[0]
+	if code(got.ErrorCode) != codeInvalidRequest {
+		t.Errorf("duplicate partition: %+v", got)
 	}
 }
 
-// TestListOffsetsTogether: each partition has to hear from a majority, and none
-// waits for another to have heard.
+// TestListOffsetsTogether checks that the partitions of one request confirm their leadership concurrently.
 func TestListOffsetsTogether(t *testing.T) {
 	const partitions = 9
 	_, n, addr := start(t)
@@ -446,7 +452,8 @@ func TestListOffsetsTogether(t *testing.T) {
 			}
 		}
 		one := (*list)[0]
-		if one.Partition, one.Timestamp = int32(i), timeLatest; i > 0 {
+		one.Partition, one.Timestamp = int32(i), timeLatest
+		if i > 0 {
 			*list = append(*list, one)
 		}
 	}

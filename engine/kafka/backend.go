@@ -7,39 +7,39 @@ import (
 	"dyno/engine/partition"
 )
 
-// Backend is what the protocol front needs of the node behind it. All methods
-// are safe for concurrent use; those with a context may block, the others must
-// not. Errors are mapped to Kafka codes in errors.go by errors.Is.
+// Backend is the interface that the server needs from its node. All methods are safe for concurrent use. Methods that
+// take a context may block, and other methods must not. errors.go maps the returned errors to Kafka codes with
+// errors.Is.
 type Backend interface {
-	// Cluster is the broker registry as this node sees it now; Self never changes.
+	// Cluster returns this node's current view of the broker registry. Self never changes.
 	Cluster() Cluster
-	// Topics lists all topics by name; Topic and TopicByID find one.
+	// Topics returns all topics, sorted by name. Topic and TopicByID look up a single topic.
 	Topics() []Topic
 	Topic(name string) (Topic, bool)
 	TopicByID(id ids.TopicID) (Topic, bool)
 
-	// Partition and PartitionByID find a partition hosted on this node: the
-	// hot path, lock-free and without allocation. ErrUnknownTopic,
-	// ErrUnknownPartition, or ErrNotLeader for one hosted elsewhere.
+	// Partition and PartitionByID look up a partition hosted on this node. They are on the hot path, so they do not
+	// lock or allocate. They fail with ErrUnknownTopic or ErrUnknownPartition, or with ErrNotLeader if the partition is
+	// hosted elsewhere.
 	Partition(topic []byte, p ids.Partition) (Partition, error)
 	PartitionByID(id ids.TopicID, p ids.Partition) (Partition, error)
 
-	// CreateTopics makes topics, one result a topic in order. With validate
-	// true it only checks.
+	// CreateTopics creates topics and returns one result per topic, in order. If validate is true, it only validates
+	// the request.
 	CreateTopics(ctx context.Context, topics []NewTopic, validate bool) []TopicResult
 	DeleteTopic(ctx context.Context, name string, id ids.TopicID) TopicResult
-	// CreatePartitions makes count the number of a topic's partitions; assignment,
-	// where not nil, lists the replicas of each new one.
+	// CreatePartitions raises a topic's partition count to count. If assignment is not nil, it lists the replicas of
+	// each new partition.
 	CreatePartitions(ctx context.Context, topic string, count int32, assignment [][]ids.NodeID, validate bool) error
 
-	// Reassign gives partitions other replicas, and an error for each that keeps its own: ErrUnknownTopic, ErrUnknownPartition,
-	// ErrInvalidReplicas, and ErrNoReassignment where there is nothing to cancel. It returns when the changes are recorded: the
-	// replicas move afterwards, and PartitionView shows it until they have.
+	// Reassign changes the replicas of partitions and returns one result per partition: nil, ErrUnknownTopic,
+	// ErrUnknownPartition, ErrInvalidReplicas, or ErrNoReassignment if there is nothing to cancel. It returns once the
+	// changes are recorded. The replicas move afterwards, and PartitionView shows the reassignment until it is
+	// complete.
 	Reassign(ctx context.Context, list []Reassignment) []error
-	// ElectLeader makes a partition's preferred replica its leader and returns
-	// when it leads. ErrUnknownTopic, ErrUnknownPartition, ErrElectionNotNeeded
-	// where it leads already, ErrPreferredNotAvailable where it cannot lead now,
-	// ErrEligibleNotAvailable where no replica can.
+	// ElectLeader makes a partition's preferred replica its leader and waits until it leads. It returns
+	// ErrElectionNotNeeded if the replica already leads, ErrPreferredNotAvailable if it cannot lead now, and
+	// ErrEligibleNotAvailable if no replica can. It may also return ErrUnknownTopic or ErrUnknownPartition.
 	ElectLeader(ctx context.Context, topic string, p ids.Partition) error
 
 	// TopicConfigs and BrokerConfigs list every key with its effective value.
@@ -47,17 +47,17 @@ type Backend interface {
 	BrokerConfigs(node ids.NodeID) ([]ConfigEntry, error)
 	AlterTopicConfigs(ctx context.Context, topic string, ops []ConfigOp, validate bool) error
 	AlterBrokerConfigs(ctx context.Context, node ids.NodeID, ops []ConfigOp, validate bool) error
-	// GroupConfigs and AlterGroupConfigs are for consumer groups, which need not exist.
+	// GroupConfigs and AlterGroupConfigs read and change a consumer group's configs. The group need not exist.
 	GroupConfigs(group string) []ConfigEntry
 	AlterGroupConfigs(ctx context.Context, group string, ops []ConfigOp, validate bool) error
 
-	// NewProducerID allocates an id that no producer ever had.
+	// NewProducerID allocates a producer id that has never been used.
 	NewProducerID(ctx context.Context) (ids.ProducerID, error)
-	// AutoCreate says whether Metadata may make topics, and their shape.
+	// AutoCreate reports whether Metadata may create topics, and returns their partition count and replication factor.
 	AutoCreate() (on bool, partitions int32, rf int16)
-	// DataDir is where records are kept, and how many bytes are free there; -1 not known.
+	// DataDir returns the data directory and its free space in bytes, which is -1 if unknown.
 	DataDir() (path string, free int64)
-	// DiskFull says that produce must be refused; reads go on.
+	// DiskFull reports whether Produce must be rejected for lack of space. Reads are still served.
 	DiskFull() bool
 }
 
@@ -67,41 +67,39 @@ type DiskSizer interface {
 	DiskSize() int64
 }
 
-// Partition is one replica hosted here.
+// Partition is a partition replica hosted on this node.
 type Partition interface {
-	// Append hands a checked batch to the log. A non-nil error means it was
-	// refused and Reply is never called.
+	// Append submits a validated batch to the log. If it returns an error, the batch was rejected and Reply is never
+	// called.
 	Append(a *partition.Append) error
-	// Refused reports each batch that was refused, by this package, by Append or by its answer,
-	// before the client's next one is handed over; b may be anything, and is not kept. It says
-	// whether another refusal was forgotten for it.
+	// Refused must be called for every rejected batch before the client's next batch is submitted, whether this
+	// package, Append or the log's reply rejected it. b may be malformed and is not retained. Refused reports whether
+	// the partition had to forget an earlier rejection to record this one.
 	Refused(b []byte, err error) (forgot bool)
-	// Settings are the topic's configs in force.
+	// Settings returns the topic's effective configs.
 	Settings() *partition.Settings
-	// Leader is the replica's leader as known here; 0 unknown. This node is a
-	// follower where it is another one: it serves reads all the same, up to the
-	// high watermark it knows.
+	// Leader returns the partition's leader as known to this node, or 0 if it is unknown. A follower still serves
+	// reads, up to its own high watermark.
 	Leader() (node ids.NodeID, epoch ids.LeaderEpoch)
-	// Read returns committed batches; it may read the disk.
+	// Read returns committed batches. It may read from disk.
 	Read(args partition.ReadArgs) (partition.ReadResult, error)
-	// Bytes is the size of all batches.
+	// Bytes returns the total size of the stored batches.
 	Bytes() int64
-	// Offsets are the current bounds.
+	// Offsets returns the current bounds of the log.
 	Offsets() partition.Offsets
 	// Watch sends to ch, without blocking, after each advance of the high
 	// watermark, until Unwatch. ch needs a capacity of 1.
 	Watch(ch chan<- struct{})
 	Unwatch(ch chan<- struct{})
-	// Latest confirms leadership (ReadIndex) and gives the offsets then.
+	// Latest confirms leadership with ReadIndex and then returns the offsets.
 	Latest(ctx context.Context) (partition.Offsets, error)
-	// ByTime finds the first record at or after a timestamp in ms; MaxTime the
-	// record with the largest timestamp.
+	// ByTime finds the first record at or after a timestamp. MaxTime finds the record with the largest timestamp.
 	ByTime(timestampMS int64) (partition.TimedOffset, error)
 	MaxTime() (partition.TimedOffset, error)
 	// EpochEnd answers OffsetForLeaderEpoch.
 	EpochEnd(epoch ids.LeaderEpoch) partition.EpochEnd
-	// DeleteRecords moves the log start to offset (-1: the high watermark),
-	// and returns the new log start once that is committed.
+	// DeleteRecords advances the log start to offset, or to the high watermark if offset is -1. It returns the new log
+	// start once the change is committed.
 	DeleteRecords(ctx context.Context, offset ids.Offset) (ids.Offset, error)
 }
 
@@ -109,7 +107,7 @@ type Partition interface {
 type Cluster struct {
 	ID         string
 	Self       ids.NodeID
-	Controller ids.NodeID // 0 unknown
+	Controller ids.NodeID // 0 if unknown
 	Brokers    []Broker
 }
 
@@ -120,7 +118,7 @@ type Broker struct {
 	Port   int32
 	Rack   string
 	Fenced bool
-	// Draining says that it takes nothing new: its disk is full, or it is about to leave.
+	// Draining is true if the broker accepts no new data because its disk is full or it is about to leave.
 	Draining bool
 }
 
@@ -132,18 +130,18 @@ type Topic struct {
 	Partitions []PartitionView
 }
 
-// PartitionView is what Metadata answers for a partition.
+// PartitionView is a partition's state as reported by Metadata.
 type PartitionView struct {
-	Leader                 ids.NodeID // 0: none
+	Leader                 ids.NodeID // 0 if there is no leader
 	Epoch                  ids.LeaderEpoch
 	Replicas, ISR, Offline []ids.NodeID
-	// Adding and Removing are empty unless a reassignment is under way; those in Adding and
-	// Removing are in Replicas, too, as in Kafka.
+	// Adding and Removing are empty unless a reassignment is in progress. As in Kafka, Replicas includes the nodes of
+	// both lists.
 	Adding, Removing []ids.NodeID
 }
 
-// NewTopic asks for a topic. Assignment, where given, lists the replicas of
-// each partition and excludes Partitions and RF; -1 means the broker's default.
+// NewTopic describes a topic to create. Partitions and RF are -1 for the broker's default. If Assignment is set, it
+// lists the replicas of each partition, and Partitions and RF must be -1.
 type NewTopic struct {
 	Name       string
 	Partitions int32
@@ -158,22 +156,22 @@ type TopicResult struct {
 	ID         ids.TopicID
 	Partitions int32
 	RF         int16
-	Configs    []ConfigEntry // as TopicConfigs gives them, also where it was only checked
+	Configs    []ConfigEntry // as TopicConfigs would return them; also set in validate mode
 	Err        error
 }
 
-// ConfigEntry is one key of a topic or broker.
+// ConfigEntry is one config key of a topic, broker or consumer group.
 type ConfigEntry struct {
 	Name, Value      string
 	Source           ConfigSource
 	ReadOnly, Secret bool
 	Type             int8 // Kafka's config type code
 	Doc              string
-	// Synonyms are all values there are for it, the one in force first.
+	// Synonyms lists the key's values from all sources, starting with the effective value.
 	Synonyms []ConfigSynonym
 }
 
-// ConfigSynonym is a value with the name it was set by.
+// ConfigSynonym is a config value, with the key and source that set it.
 type ConfigSynonym struct {
 	Name, Value string
 	Source      ConfigSource
@@ -182,7 +180,7 @@ type ConfigSynonym struct {
 // ConfigSource is Kafka's code for where a value comes from.
 type ConfigSource int8
 
-// The sources dyno has.
+// The config sources that dyno uses.
 const (
 	SourceTopic      ConfigSource = 1
 	SourceBroker     ConfigSource = 2
@@ -206,8 +204,9 @@ type ConfigOp struct {
 	Value *string
 }
 
-// Reassignment makes nodes, in this order, the replicas of a partition, the preferred leader first; nil cancels what is under way. The
-// list is not empty, names no node twice and only registered ones; it replaces any earlier request, and belongs to the backend from then on.
+// Reassignment sets the replicas of a partition to Nodes, preferred leader first, and replaces any earlier request. Nil
+// Nodes cancels the reassignment in progress. Otherwise Nodes is not empty and contains distinct, registered nodes. The
+// backend takes ownership of the slice.
 type Reassignment struct {
 	Topic     string
 	Partition ids.Partition

@@ -13,9 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// TestBadFrames sends what is not a request and checks that the connection is
-// closed for the right reason, that a neighbour does not notice, and that what
-// came before it is answered.
+// TestBadFrames sends invalid frames. It checks that the connection is closed for the right reason, that earlier
+// requests are answered, and that other connections are unaffected.
 func TestBadFrames(t *testing.T) {
 	s, n, addr := start(t, func(c *Config) { c.FrameBytesMax, c.PlainFrameBytesMax = 1<<20, 64<<10 })
 	topic := n.add("t", 1)
@@ -83,7 +82,8 @@ func TestBadFrames(t *testing.T) {
 	}
 }
 
-// TestTrailingBytes: every API ignores bytes behind the last field, but they count against the size limit.
+// TestTrailingBytes checks that every API ignores bytes after the last field, and that they count against the size
+// limit.
 func TestTrailingBytes(t *testing.T) {
 	_, n, addr := start(t, func(c *Config) { c.FrameBytesMax, c.PlainFrameBytesMax = 64<<10, 64<<10 })
 	topic := n.add("t", 1)
@@ -104,8 +104,8 @@ func TestTrailingBytes(t *testing.T) {
 	}
 }
 
-// TestTruncated cuts a good stream of requests at every byte: what was whole
-// is answered, the rest is dropped.
+// TestTruncated cuts a valid stream of requests at every byte. Complete requests must be answered, and the rest
+// dropped.
 func TestTruncated(t *testing.T) {
 	_, n, addr := start(t)
 	topic := n.add("t", 1)
@@ -127,8 +127,7 @@ func TestTruncated(t *testing.T) {
 	}
 }
 
-// TestHalfClosed checks that a client which stops sending still gets all the
-// answers it is owed.
+// TestHalfClosed checks that a client that closes its sending side still gets all pending responses.
 func TestHalfClosed(t *testing.T) {
 	_, n, addr := start(t)
 	topic := n.add("t", 1)
@@ -206,11 +205,11 @@ func TestDeadlines(t *testing.T) {
 					if _, err := nc.Write([]byte{b}); err != nil {
 						return
 					}
-					<-time.After(time.Second)
+					time.Sleep(time.Second)
 				}
 			}()
 			closedAfter(t, s, nc, "slow_frame", from, cfg.FrameTimeout)
-			<-time.After(2 * time.Second)
+			time.Sleep(2 * time.Second)
 		})
 	})
 	t.Run("silent", func(t *testing.T) {
@@ -238,7 +237,7 @@ func TestDeadlines(t *testing.T) {
 		inTime(t, cfg, func(t *testing.T, s *Server, n *fakeNode, dial func() net.Conn) {
 			c := dialled(t, dial())
 			c.send(request[*kmsg.MetadataRequest](n.add("t", 1)))
-			<-time.After(31 * time.Second)
+			time.Sleep(31 * time.Second)
 			synctest.Wait()
 			if s.Snapshot().Closed["replies_not_read"] != 1 {
 				t.Errorf("closed for %v", s.Snapshot().Closed)
@@ -247,8 +246,8 @@ func TestDeadlines(t *testing.T) {
 	})
 }
 
-// TestProduceTimeout checks that a Produce is answered at its time, each in its
-// turn, and that late answers of the log do no harm.
+// TestProduceTimeout checks that each Produce is answered in order at its deadline, and that late append results are
+// harmless.
 func TestProduceTimeout(t *testing.T) {
 	inTime(t, Config{}, func(t *testing.T, s *Server, n *fakeNode, dial func() net.Conn) {
 		topic := n.add("t", 2)
@@ -271,7 +270,8 @@ func TestProduceTimeout(t *testing.T) {
 			t.Errorf("first: code %d after %v", e, time.Since(from))
 		}
 		ps := c.recv(both, 2).(*kmsg.ProduceResponse).Topics[0].Partitions
-		if code(ps[0].ErrorCode) != codeRequestTimedOut || ps[1].ErrorCode != 0 || time.Since(from) != 1500*time.Millisecond {
+		if code(ps[0].ErrorCode) != codeRequestTimedOut || ps[1].ErrorCode != 0 ||
+			time.Since(from) != 1500*time.Millisecond {
 			t.Errorf("second: %+v after %v", ps, time.Since(from))
 		}
 		if e, _ := code1(t, c.recv(now, 3)); e != codeRequestTimedOut {
@@ -287,8 +287,8 @@ func TestProduceTimeout(t *testing.T) {
 	})
 }
 
-// TestProduceTimeoutOfIdleWriter: a Produce times out on time, whether the alarm that an earlier request has left fires
-// before its timeout, after it, or has fired already.
+// TestProduceTimeoutOfIdleWriter checks that a Produce times out on time, whether an earlier request's alarm fires
+// before its deadline, fires after it, or has already fired.
 func TestProduceTimeoutOfIdleWriter(t *testing.T) {
 	for _, timeouts := range [][]int32{{1000, 5000}, {5000, 1000}, {1000, 1000, 1000}} {
 		inTime(t, Config{}, func(t *testing.T, s *Server, n *fakeNode, dial func() net.Conn) {
@@ -313,7 +313,8 @@ func TestProduceTimeoutOfIdleWriter(t *testing.T) {
 	}
 }
 
-// TestProduceWakesWriterOnce: while the writer's alarm is set, only the log's answer to a Produce wakes the writer.
+// TestProduceWakesWriterOnce checks that while the writer's alarm is set, a Produce wakes the writer only when its
+// append completes.
 func TestProduceWakesWriterOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeNode(t)
@@ -329,29 +330,30 @@ func TestProduceWakesWriterOnce(t *testing.T) {
 		if after := len(c.ring.pushed) + len(c.wake); before != 0 || after != 1 {
 			t.Errorf("%d wake-ups before the answer and %d after it, want 0 and 1", before, after)
 		}
-		// The answer comes before the reader has pushed the request. A writer in awaitProduce hears only wake.
+		// The append completes before the reader has pushed the request. A writer in awaitProduce listens only to wake.
 		e, _, _ := c.ring.first()
 		c.ring.pop()
 		<-c.wake
-		if c.enqueue(e); len(c.wake) != 1 {
+		c.enqueue(e)
+		if len(c.wake) != 1 {
 			t.Error("an answered request did not wake the writer")
 		}
 	})
 }
 
-// TestFrameBehindAWait: a frame that has begun behind a request which the broker keeps
-// waiting has its time from then on.
+// TestFrameBehindAWait checks that FrameTimeout does not run while the broker itself blocks an earlier request.
 func TestFrameBehindAWait(t *testing.T) {
 	cfg := Config{FrameTimeout: 30 * time.Second, Acks0BytesMax: 4 << 10}
 	inTime(t, cfg, func(t *testing.T, s *Server, n *fakeNode, dial func() net.Conn) {
 		topic := n.add("t", 1)
-		topic.parts[0].hold = true // nothing is answered, so the second has no room
-		first, second := produceTo(9, topic, 0, 0, batch(1, 3000, -1, -1, -1)), produceTo(9, topic, 0, 0, batch(1, 2000, -1, -1, -1))
+		topic.parts[0].hold = true // no append completes, so the second request must wait
+		first, second := produceTo(9, topic, 0, 0, batch(1, 3000, -1, -1, -1)),
+			produceTo(9, topic, 0, 0, batch(1, 2000, -1, -1, -1))
 		version := kmsg.NewPtrApiVersionsRequest()
 		third := frame(version, 3)
 		c := dialled(t, dial())
 		go func() { _, _ = c.nc.Write(slices.Concat(frame(first, 1), frame(second, 2), third[:len(third)-1])) }()
-		<-time.After(2 * cfg.FrameTimeout)
+		time.Sleep(2 * cfg.FrameTimeout)
 		topic.parts[0].let()
 		synctest.Wait()
 		c.write(third[len(third)-1:])

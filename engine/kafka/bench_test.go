@@ -11,8 +11,8 @@ import (
 	"dyno/engine/partition"
 )
 
-// instant is a Backend with one partition that answers every append at once
-// and keeps nothing: what is left to measure is the front.
+// instant is a Backend with one partition that completes every append immediately and stores nothing, so that
+// benchmarks measure only this package.
 type instant struct {
 	*fakeNode
 	part instantPart
@@ -34,9 +34,8 @@ func (p *instantPart) Append(a *partition.Append) error {
 	return nil
 }
 
-// producePath is the whole way of a Produce through the front but the
-// socket: frame out of the slab, header, decode, checksum, append, answer,
-// reply.
+// producePath returns a function that runs the whole Produce path except for the socket: framing, header, decoding,
+// checksum, append, completion and response.
 func producePath(t testing.TB, version int16, parts, records, payload int) (run func(), bytesEach int) {
 	node := &instant{fakeNode: newFakeNode(t)}
 	node.part.set = partition.Settings{MaxMessageBytes: 1 << 20, CompressionType: "producer"}
@@ -62,8 +61,8 @@ func producePath(t testing.TB, version int16, parts, records, payload int) (run 
 	}, len(f)
 }
 
-// TestProduceAllocs holds the front to its bound: at most two allocations for
-// a record batch (the slab is not counted), and one for each further one.
+// TestProduceAllocs checks the allocation limit: at most two for the first batch, not counting the slab, and one for
+// each further batch.
 func TestProduceAllocs(t *testing.T) {
 	if testing.CoverMode() != "" || raceEnabled {
 		t.Skip("instrumentation allocates")
@@ -75,7 +74,8 @@ func TestProduceAllocs(t *testing.T) {
 		}{{1, 1}, {2, 2}, {10, 2}} {
 			run, _ := producePath(t, version, x.parts, 16, 1024)
 			if got := testing.AllocsPerRun(200, run); got > x.most {
-				t.Errorf("version %d, %d batches: %.1f allocations a request, at most %.0f", version, x.parts, got, x.most)
+				t.Errorf("version %d, %d batches: %.1f allocations per request, want at most %.0f", version, x.parts,
+					got, x.most)
 			}
 		}
 	}
@@ -101,12 +101,12 @@ func BenchmarkProduce(b *testing.B) {
 	}
 }
 
-// BenchmarkProduceDecode is the decoder alone, without the checksum.
+// BenchmarkProduceDecode measures only the decoder, without the checksum.
 func BenchmarkProduceDecode(b *testing.B) {
 	topic := &fakeTopic{name: "benchmark"}
 	body := produceTo(9, topic, 0, -1, batch(16, 1024, 7, 0, 0)).AppendTo(nil)
 	h := header{version: 9, flexible: true}
-	parts := make([]produced, 1)
+	parts := make([]producePart, 1)
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, ok := walkProduce(h, body, nil); !ok {
@@ -116,8 +116,7 @@ func BenchmarkProduceDecode(b *testing.B) {
 	}
 }
 
-// BenchmarkFetch is a Fetch of ten small batches from memory to the reply's
-// pieces.
+// BenchmarkFetch measures a Fetch of ten small batches, from memory to the response buffers.
 func BenchmarkFetch(b *testing.B) {
 	n := newFakeNode(b)
 	topic := n.add("benchmark", 1)
@@ -138,8 +137,8 @@ func BenchmarkFetch(b *testing.B) {
 	}
 }
 
-// BenchmarkLoopback has a franz-go client produce records of 1 KiB over
-// loopback to a node that answers at once: client and front share the cores.
+// BenchmarkLoopback produces 1 KiB records with franz-go over loopback to a node that answers immediately. The client
+// and the server share the cores.
 func BenchmarkLoopback(b *testing.B) {
 	node := &instant{fakeNode: newFakeNode(b)}
 	node.part.set = partition.Settings{MaxMessageBytes: 1 << 20, CompressionType: "producer"}
@@ -154,7 +153,8 @@ func BenchmarkLoopback(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer s.Close()
-	cl := client(b, l.Addr().String(), kgo.DefaultProduceTopic("benchmark"), kgo.ProducerBatchCompression(kgo.NoCompression()),
+	cl := client(b, l.Addr().String(), kgo.DefaultProduceTopic("benchmark"),
+		kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.ProducerLinger(0), kgo.MaxBufferedRecords(10_000))
 	value := make([]byte, 1<<10)
 	b.SetBytes(1 << 10)

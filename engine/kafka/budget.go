@@ -5,23 +5,22 @@ import (
 	"sync/atomic"
 )
 
-// budget bounds the bytes of requests being worked on in the whole broker.
-// Taking and giving back are one atomic each; only a caller that finds it exhausted takes the
-// lock. Giving back never blocks longer than a list is cut.
+// budget limits the bytes that requests hold across the whole broker. Reserving and releasing each take one atomic
+// operation, and the lock is used only when the budget is exhausted. A release blocks only for as long as an update of
+// the waiter list takes.
 //
-// No wake-up is lost: a waiter enters the list and then tries once more; release first
-// subtracts and then reads the list. Whichever of the two comes second sees the other's write
-// (both are sequentially consistent).
+// No wake-up is lost. A waiter joins the list and then retries, while release subtracts and then reads the list. The
+// atomics are sequentially consistent, so the later of the two sees the other's write.
 type budget struct {
 	max  int64
 	used atomic.Int64
 
 	waiting atomic.Int32
 	mu      sync.Mutex
-	list    []chan struct{} // guarded by mu; each of capacity 1
+	list    []chan struct{} // waiters, each of capacity 1; guarded by mu
 }
 
-// try takes n bytes if they fit, or if nothing else is taken.
+// try reserves n bytes and reports whether it succeeded. An empty budget admits any n.
 func (b *budget) try(n int64) bool {
 	for {
 		u := b.used.Load()
@@ -34,8 +33,8 @@ func (b *budget) try(n int64) bool {
 	}
 }
 
-// wait registers ch for one signal at the next release. The caller must try
-// once more before it waits, and leave when it gives up.
+// wait registers ch to be signalled on every release. The caller must call try again before it blocks, and must call
+// cancelWait when it is done.
 func (b *budget) wait(ch chan struct{}) {
 	b.mu.Lock()
 	b.list = append(b.list, ch)
@@ -43,8 +42,8 @@ func (b *budget) wait(ch chan struct{}) {
 	b.mu.Unlock()
 }
 
-// leave takes ch out of the list.
-func (b *budget) leave(ch chan struct{}) {
+// cancelWait removes ch from the waiter list.
+func (b *budget) cancelWait(ch chan struct{}) {
 	b.mu.Lock()
 	for i := range b.list {
 		if b.list[i] == ch {
@@ -56,7 +55,7 @@ func (b *budget) leave(ch chan struct{}) {
 	b.mu.Unlock()
 }
 
-// release gives n bytes back and wakes all that wait.
+// release returns n bytes to the budget and wakes all waiters.
 func (b *budget) release(n int64) {
 	b.used.Add(-n)
 	if b.waiting.Load() == 0 {

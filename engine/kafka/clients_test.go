@@ -47,7 +47,8 @@ func TestFranzRoundTrip(t *testing.T) {
 				n.add(topic, 1)
 				const records = 500
 				ctx := within(t, 10*time.Second)
-				cl := client(t, addr, append([]kgo.Opt{kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(c)}, opts...)...)
+				cl := client(t, addr,
+					append([]kgo.Opt{kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(c)}, opts...)...)
 				for i := range records {
 					cl.Produce(ctx, kgo.StringRecord(value(i)), func(_ *kgo.Record, err error) {
 						if err != nil {
@@ -68,7 +69,7 @@ func value(i int) string {
 	return fmt.Sprintf("record %d of a compressible payload payload payload", i)
 }
 
-// consume reads records values from partition 0 of topic and checks each.
+// consume reads the given number of records from partition 0 of topic and checks each value.
 func consume(t testing.TB, addr, topic string, records int, opts ...kgo.Opt) {
 	t.Helper()
 	ctx := within(t, 10*time.Second)

@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	closeLogEvery    = 10 * time.Second // between two lines about the same cause
-	clientIDBytesMax = 100              // in a line
+	closeLogEvery    = 10 * time.Second // minimum interval between log lines with the same cause
+	clientIDBytesMax = 100              // longer client ids are truncated in the log
 )
 
-// closeCauses has the reasons that an operator should hear of.
+// closeCauses describes the close reasons that are worth logging.
 var closeCauses = [reasonCount]string{
 	closedSlow:      "the request did not arrive in time",
 	closedTooLarge:  "the request is too large",
@@ -33,8 +33,8 @@ type closeLog struct {
 	skipped [reasonCount]int
 }
 
-// write logs one closed connection. request is what has arrived of the frame that caused it, without the length prefix;
-// it may be empty.
+// write logs one closed connection. request is the received part of the offending frame, without the length prefix. It
+// may be empty.
 func (l *closeLog) write(log *slog.Logger, why reason, client net.Conn, request []byte) {
 	if log == nil || closeCauses[why] == "" {
 		return
@@ -43,14 +43,15 @@ func (l *closeLog) write(log *slog.Logger, why reason, client net.Conn, request 
 	if !due {
 		return
 	}
-	attrs := append([]any{"cause", closeCauses[why], "address", client.RemoteAddr().String()}, describeRequest(request)...)
+	attrs := append([]any{"cause", closeCauses[why], "address", client.RemoteAddr().String()},
+		describeRequest(request)...)
 	if skipped > 0 {
 		attrs = append(attrs, "not_logged", skipped)
 	}
 	log.Warn("closed a client's connection", attrs...)
 }
 
-// due says whether a line may be written, and how many were skipped since the last one.
+// due reports whether a line may be logged now, and returns how many lines were skipped since the last one.
 func (l *closeLog) due(why reason) (skipped int, due bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -63,8 +64,8 @@ func (l *closeLog) due(why reason) (skipped int, due bool) {
 	return skipped, true
 }
 
-// describeRequest names the API and the client of a request. It quotes nothing of another protocol, which may hold a
-// secret.
+// describeRequest returns log attributes for a request's API and client id. It returns nothing for bytes of another
+// protocol, which may contain a secret.
 func describeRequest(request []byte) []any {
 	d := dec{b: request}
 	key, version := d.i16(), d.i16()

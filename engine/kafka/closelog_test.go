@@ -19,7 +19,7 @@ func TestClosedConnectionIsLogged(t *testing.T) {
 	binary.BigEndian.PutUint32(cut, uint32(len(cut)-4))
 	for _, c := range []struct {
 		request []byte
-		want    string // at the end of the line
+		want    string // expected suffix of the line
 	}{
 		{cut, `api=Metadata version=4 client=test`},
 		{frame(&kmsg.EndTxnRequest{Version: 1}, 1), `api=EndTxn version=1 client=test`},
@@ -49,7 +49,7 @@ func TestReconnectingClientCannotFloodTheLog(t *testing.T) {
 		for range 1001 {
 			l.write(log, closedGarbage, client, nil)
 			l.write(log, closedByClient, client, nil)
-			<-time.After(closeLogEvery / 1000)
+			time.Sleep(closeLogEvery / 1000)
 		}
 		if got := out.String(); strings.Count(got, "\n") != 2 || !strings.HasSuffix(got, "not_logged=999\n") {
 			t.Errorf("got:\n%s", got)

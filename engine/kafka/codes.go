@@ -3,7 +3,7 @@ package kafka
 // code is a Kafka error code. The values are those of Kafka's Errors enum.
 type code int16
 
-// The codes this front answers with.
+// The error codes that this package returns.
 const (
 	codeUnknownServer           code = -1
 	codeNone                    code = 0

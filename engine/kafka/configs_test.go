@@ -36,7 +36,8 @@ func TestDescribeConfigs(t *testing.T) {
 	}{
 		{resourceTopic, "t", codeNone}, {resourceTopic, "u", codeUnknownPartition},
 		{resourceTopic, "", codeInvalidTopic}, {resourceTopic, "a b", codeInvalidTopic},
-		{resourceBroker, "1", codeNone}, {resourceBroker, "2", codeInvalidRequest}, {resourceBroker, "one", codeInvalidRequest},
+		{resourceBroker, "1", codeNone}, {resourceBroker, "2", codeInvalidRequest},
+		{resourceBroker, "one", codeInvalidRequest},
 		{resourceGroup, "g", codeNone}, {resourceGroup, "", codeInvalidRequest}, {3, "t", codeInvalidRequest},
 	} {
 		if r := ask(describeOf(x.kind, x.name)); code(r.ErrorCode) != x.want {
@@ -45,7 +46,8 @@ func TestDescribeConfigs(t *testing.T) {
 	}
 	for names, want := range map[string]int{"": 1, "retention.ms": 1, "no.such.key": 0} {
 		req := describeOf(resourceTopic, "t")
-		if req.Resources[0].ConfigNames = []string{}; names != "" {
+		req.Resources[0].ConfigNames = []string{}
+		if names != "" {
 			req.Resources[0].ConfigNames = []string{names}
 		}
 		if got := len(ask(req).Configs); got != want {
@@ -53,12 +55,13 @@ func TestDescribeConfigs(t *testing.T) {
 		}
 	}
 	s := ask(describeOf(resourceTopic, "t")).Configs[0].ConfigSynonyms
-	if len(s) != 2 || s[0].Name != "retention.ms" || s[1].Name != "log.retention.ms" || s[1].Source != kmsg.ConfigSource(SourceDefault) {
+	if len(s) != 2 || s[0].Name != "retention.ms" || s[1].Name != "log.retention.ms" ||
+		s[1].Source != kmsg.ConfigSource(SourceDefault) {
 		t.Errorf("synonyms %+v", s)
 	}
 }
 
-// alterOf sets configs of one resource, "key=value" each.
+// alterOf builds an AlterConfigs request for one resource from "key=value" pairs.
 func alterOf(kind kmsg.ConfigResourceType, name string, set ...string) *kmsg.AlterConfigsRequest {
 	req := kmsg.NewPtrAlterConfigsRequest()
 	q := kmsg.NewAlterConfigsRequestResource()
@@ -66,7 +69,8 @@ func alterOf(kind kmsg.ConfigResourceType, name string, set ...string) *kmsg.Alt
 	for _, s := range set {
 		k, v, valued := strings.Cut(s, "=")
 		e := kmsg.NewAlterConfigsRequestResourceConfig()
-		if e.Name = k; valued {
+		e.Name = k
+		if valued {
 			e.Value = &v
 		}
 		q.Configs = append(q.Configs, e)
@@ -75,7 +79,7 @@ func alterOf(kind kmsg.ConfigResourceType, name string, set ...string) *kmsg.Alt
 	return req
 }
 
-// TestAlterConfigs: the configs named take the place of all that were set.
+// TestAlterConfigs checks that the listed configs replace all earlier ones.
 func TestAlterConfigs(t *testing.T) {
 	_, n, addr := start(t)
 	topic := n.add("t", 1)
@@ -89,7 +93,7 @@ func TestAlterConfigs(t *testing.T) {
 		t.Helper()
 		r := c.ask(req).(*kmsg.AlterConfigsResponse).Resources[0]
 		if (r.ErrorMessage == nil) != (r.ErrorCode == 0) {
-			t.Errorf("code %d without words, or words without a code", r.ErrorCode)
+			t.Errorf("code %d: want an error message if and only if the code is not 0", r.ErrorCode)
 		}
 		return code(r.ErrorCode)
 	}
@@ -99,10 +103,10 @@ func TestAlterConfigs(t *testing.T) {
 	dry := alterOf(resourceTopic, "t")
 	dry.ValidateOnly = true
 	if e := alter(dry); e != codeNone || len(conf()) != 1 {
-		t.Errorf("only checked: code %d, %v", e, conf())
+		t.Errorf("validate only: code %d, %v", e, conf())
 	}
 	if e := alter(alterOf(resourceTopic, "t")); e != codeNone || len(conf()) != 0 {
-		t.Errorf("none named: code %d, %v are left", e, conf())
+		t.Errorf("empty request: code %d, %v are left", e, conf())
 	}
 	twice := alterOf(resourceTopic, "t")
 	twice.Resources = append(twice.Resources, twice.Resources[0])
@@ -125,7 +129,7 @@ func TestAlterConfigs(t *testing.T) {
 	}
 }
 
-// Without an authoriser all operations are allowed, and a request for them says so.
+// Without an authorizer, a request for the authorized operations returns all operations.
 func TestAuthorizedOperations(t *testing.T) {
 	_, n, addr := start(t)
 	n.add("t", 1)
@@ -137,8 +141,10 @@ func TestAuthorizedOperations(t *testing.T) {
 		}
 		md := kmsg.NewPtrMetadataRequest()
 		md.Version, md.IncludeClusterAuthorizedOperations, md.IncludeTopicAuthorizedOperations = 10, asked, asked
-		if r := c.ask(md).(*kmsg.MetadataResponse); r.AuthorizedOperations != cluster || r.Topics[0].AuthorizedOperations != topic {
-			t.Errorf("metadata: %d and %d, want %d and %d", r.AuthorizedOperations, r.Topics[0].AuthorizedOperations, cluster, topic)
+		if r := c.ask(md).(*kmsg.MetadataResponse); r.AuthorizedOperations != cluster ||
+			r.Topics[0].AuthorizedOperations != topic {
+			t.Errorf("metadata: %d and %d, want %d and %d", r.AuthorizedOperations, r.Topics[0].AuthorizedOperations,
+				cluster, topic)
 		}
 		dc := kmsg.NewPtrDescribeClusterRequest()
 		dc.IncludeClusterAuthorizedOperations = asked
@@ -148,7 +154,7 @@ func TestAuthorizedOperations(t *testing.T) {
 	}
 }
 
-// Java's client reads the configs of a topic that was only checked, too.
+// The Java client also reads the configs from a validate-only response.
 func TestCreateTopicsTellsConfigs(t *testing.T) {
 	_, n, addr := start(t)
 	c := dial(t, addr)
@@ -157,7 +163,7 @@ func TestCreateTopicsTellsConfigs(t *testing.T) {
 		req.Version, req.ValidateOnly = 7, only
 		r := c.ask(req).(*kmsg.CreateTopicsResponse).Topics[0]
 		if r.ErrorCode != 0 || len(r.Configs) != 1 || r.Configs[0].Name != "retention.ms" {
-			t.Errorf("only checked: %v: %+v", only, r)
+			t.Errorf("validate only = %v: %+v", only, r)
 		}
 	}
 }
@@ -177,7 +183,7 @@ func TestCreatePartitionsWhere(t *testing.T) {
 		return code(c.ask(req).(*kmsg.CreatePartitionsResponse).Topics[0].ErrorCode)
 	}
 	if e := ask(3, 3); e != codeInvalidReplicas {
-		t.Errorf("replicas for one of two: code %d", e)
+		t.Errorf("assignment for one of two new partitions: code %d", e)
 	}
 	e := ask(3, 3, 1)
 	n.mu.Lock()
@@ -187,8 +193,8 @@ func TestCreatePartitionsWhere(t *testing.T) {
 	}
 }
 
-// TestTimesListed: a batch that is refused for its times names the records, and
-// where there is a limit for old ones each record is looked at.
+// TestTimesListed checks that a batch with invalid timestamps is rejected with a list of the offending records, and
+// that every record is checked if there is a limit on old timestamps.
 func TestTimesListed(t *testing.T) {
 	now := atomic.Int64{}
 	now.Store(10_000)
@@ -207,13 +213,15 @@ func TestTimesListed(t *testing.T) {
 		now, future, past int64
 		want              []int32
 	}{
-		{10_000, 5000, math.MaxInt64, nil}, {500, 502, 0, []int32{3, 4}}, {2000, 0, 998, []int32{0, 1}}, {2000, 0, 1000, nil},
+		{10_000, 5000, math.MaxInt64, nil}, {500, 502, 0, []int32{3, 4}}, {2000, 0, 998, []int32{0, 1}},
+		{2000, 0, 1000, nil},
 	} {
 		now.Store(x.now)
 		topic.parts[0].change(func(s *partition.Settings) { s.FutureMS, s.PastMS = x.future, x.past })
 		e, got := send()
 		if !slices.Equal(got, x.want) || (e == codeInvalidTimestamp) != (x.want != nil) {
-			t.Errorf("at %d, %d ahead, %d behind: code %d, records %v, want %v", x.now, x.future, x.past, e, got, x.want)
+			t.Errorf("at %d, %d ahead, %d behind: code %d, records %v, want %v", x.now, x.future, x.past, e, got,
+				x.want)
 		}
 	}
 }

@@ -17,22 +17,21 @@ import (
 //	reader: socket → slab → frames → Produce to the log, calls to the ring
 //	writer: head of the ring → wait for its outcome or run it → reply → socket
 //
-// The reader never waits for an answer and the writer never for a request but
-// the next one in order, so a slow answer holds up the replies behind it (the
-// protocol wants them in order) but not the work behind it. The reader stops
-// for the limits of Config; TCP tells the client.
+// The reader never waits for a response, and the writer waits only for the next request in order. A slow request
+// therefore delays the responses after it, which the protocol requires to be in order, but not the appends after it.
+// The reader pauses at the limits in Config, and TCP backpressure then slows the client.
 //
-// The connection is ended by the reader, which closes the ring (client gone, drain, a frame
-// that cannot be answered): the writer answers what is in it and closes the
-// socket. Or the writer, or Server.Close, by kill: everything at once.
+// A connection ends in one of two ways. If the client disconnects, the server drains or a frame is invalid, the reader
+// closes the ring; the writer then answers the queued requests and closes the socket. Alternatively, the writer or
+// Server.Close calls kill, which stops everything immediately.
 type conn struct {
 	srv *Server
 	nc  net.Conn
 
 	ring *ring
-	eof  chan struct{} // closed by the reader when it ends: stop long polls
+	eof  chan struct{} // closed when the reader exits, which ends long polls
 	dead chan struct{} // closed by kill
-	// ctx is for Backend calls; it ends with dead.
+	// ctx is the context for Backend calls. It is cancelled when dead is closed.
 	ctx    context.Context
 	cancel context.CancelFunc
 
@@ -40,31 +39,31 @@ type conn struct {
 	// awaitProduce and enqueue.
 	awaited atomic.Pointer[produce]
 	wake    chan struct{}
-	wakeBy  atomic.Int64 // when wr.alarm fires, as srv.now; 0: it is not set
+	wakeBy  atomic.Int64 // when wr.alarm fires, in srv.now time; 0 if it is not set
 
-	cause    atomic.Int32 // 1 + the first reason to end, 0 before
+	cause    atomic.Int32 // 1 + the first close reason, or 0 while the connection is open
 	killed   atomic.Bool
-	answered atomic.Int64 // when something was last written to the client, as srv.now; 0: never
+	answered atomic.Int64 // time of the last write to the client, in srv.now time; 0 if none
 
 	rd struct { // owner: reader
 		slab
-		at       time.Duration // of the last read that brought bytes
-		begun    time.Duration // the read that brought the first byte of the frame not whole yet
-		deadline time.Duration // set on the socket
-		room     chan struct{} // capacity 1; sender: the budget that is waited for
-		taken    int           // from the broker's budget for the frame not whole yet
-		claimed  int           // from that of such frames
+		at       time.Duration // time of the last read that returned bytes
+		begun    time.Duration // time when the first byte of the incomplete frame arrived
+		deadline time.Duration // the socket's current read deadline
+		room     chan struct{} // capacity 1; signalled by the budget that the reader waits for
+		taken    int           // bytes reserved in srv.budget for the incomplete frame
+		claimed  int           // bytes reserved in srv.partial for the incomplete frame
 		refused  []byte        // the frame that could not be decoded
 	}
 	wr struct { // owner: writer
 		out
-		timer    *time.Timer   // of a Fetch; nil until one waits
-		alarm    *time.Timer   // of the timeouts of Produce; it stays set from one request to the next
-		fetched  int64         // of the reply to a Fetch not written yet, in the broker's budget
-		room     chan struct{} // capacity 1; sender: that budget; nil until waited for
-		deadline time.Duration // set on the socket
-		step     net.Buffers   // of what is being written
-		client   string        // the client's name for itself, in the request that is being answered
+		timer    *time.Timer   // timer for Fetch waits; created on first use
+		alarm    *time.Timer   // timer for Produce timeouts; stays set between requests
+		fetched  int64         // bytes reserved in srv.fetches for the unsent Fetch response
+		room     chan struct{} // capacity 1; signalled by srv.fetches; created on first use
+		deadline time.Duration // the socket's current write deadline
+		step     net.Buffers   // the buffers of the write in progress
+		client   string        // client id of the request that is being answered
 	}
 }
 
@@ -82,41 +81,42 @@ func newConn(s *Server, nc net.Conn) *conn {
 	return c
 }
 
-// closeFor keeps the first reason for the connection's end.
+// closeFor records why the connection is closing. Only the first reason is kept.
 func (c *conn) closeFor(closeReason reason) { c.cause.CompareAndSwap(0, 1+int32(closeReason)) }
 
 func (c *conn) closeReason() reason { return reason(max(c.cause.Load()-1, 0)) }
 
-// kill ends the connection at once. It is idempotent; any goroutine may call
-// it.
+// kill closes the connection immediately. It is idempotent and safe to call from any goroutine.
 func (c *conn) kill(closeReason reason) {
 	c.closeFor(closeReason)
 	if c.killed.CompareAndSwap(false, true) {
 		c.srv.count.closed[c.closeReason()].Add(1)
 		close(c.dead)
 		c.cancel()
-		if c.srv.draining.Load() && c.rests() {
+		if c.srv.draining.Load() && c.isQuiet() {
 			reset(c.nc)
 		}
 		_ = c.nc.Close()
 	}
 }
 
-// restAfter is how long ago the last reply left where nothing is on its way to the client any more.
-const restAfter = 50 * time.Millisecond
+// quietAfter is how long after the last write we assume that no response is still in transit.
+const quietAfter = 50 * time.Millisecond
 
-// rests says that the client has nothing to read.
-func (c *conn) rests() bool {
+// isQuiet reports whether the client should have received all responses by now.
+func (c *conn) isQuiet() bool {
 	last := time.Duration(c.answered.Load())
-	return last == 0 || c.srv.now()-last >= restAfter
+	return last == 0 || c.srv.now()-last >= quietAfter
 }
 
-// reset makes Close end nc with a reset instead of an end of stream. A client that has just
-// connected to a stopping node takes a reset for a lost connection and retries. It takes an end
-// of stream for a broker that it cannot talk to (such as one that wants TLS), and fails its
-// requests. A client that does not look at a connection between its requests, such as franz-go, can
-// write the next one behind an end of stream, and must then wait before it tries again: it cannot
-// know that nobody read it. Behind a reset it cannot write, and takes a new connection at once.
+// reset makes Close end nc with a TCP RST instead of a FIN, which helps clients in two ways when a node stops.
+//
+// A client that has just connected treats a reset as a lost connection and retries. It treats EOF as an incompatible
+// broker, such as one that requires TLS, and fails its requests.
+//
+// A client that does not watch idle connections, such as franz-go, can write its next request after a FIN. It cannot
+// know that the request was never read, so it must back off before retrying. After a reset the write fails, and the
+// client reconnects immediately.
 func reset(nc net.Conn) {
 	if t, ok := nc.(*tls.Conn); ok {
 		nc = t.NetConn()
@@ -126,7 +126,7 @@ func reset(nc net.Conn) {
 	}
 }
 
-// stopReading makes the reader end; what it has read is still answered.
+// stopReading makes the reader exit. Requests that it has already read are still answered.
 func (c *conn) stopReading() {
 	c.closeFor(closedDrain)
 	_ = c.nc.SetReadDeadline(time.Unix(1, 0))
@@ -152,7 +152,7 @@ func (c *conn) read() {
 		for ; ; served = true {
 			f, ok, err := c.rd.frame(c.srv.limit)
 			if err != nil {
-				c.closeFor(whyNotFrame(err))
+				c.closeFor(frameCloseReason(err))
 				return
 			}
 			if !ok {
@@ -163,7 +163,7 @@ func (c *conn) read() {
 			}
 		}
 		if served {
-			c.rd.begun = c.srv.now() // a frame that has begun behind them waited for this reader
+			c.rd.begun = c.srv.now() // the time spent on earlier frames does not count against the next frame
 		}
 		if !c.fill() {
 			return
@@ -171,7 +171,7 @@ func (c *conn) read() {
 	}
 }
 
-// handshake makes the TLS handshake, within the time of one frame.
+// handshake performs the TLS handshake, which must complete within FrameTimeout.
 func (c *conn) handshake() bool {
 	t, ok := c.nc.(*tls.Conn)
 	if !ok {
@@ -188,7 +188,7 @@ func (c *conn) handshake() bool {
 
 const groupFrameBytesMax = 16 << 20
 
-// limit is the largest frame of a request with this key and version.
+// limit returns the maximum frame size for a request with this key and version.
 func (s *Server) limit(key, version int16) (int, error) {
 	switch {
 	case !served(key, version):
@@ -201,9 +201,9 @@ func (s *Server) limit(key, version int16) (int, error) {
 	return s.cfg.PlainFrameBytesMax, nil
 }
 
-var errNotServed = errors.New("api key or version not served")
+var errNotServed = errors.New("unsupported API key or version")
 
-func whyNotFrame(err error) reason {
+func frameCloseReason(err error) reason {
 	switch {
 	case errors.Is(err, errNotServed):
 		return closedVersion
@@ -213,15 +213,15 @@ func whyNotFrame(err error) reason {
 	return closedGarbage
 }
 
-// fill reads once from the socket; false ends the reader.
+// fill reads once from the socket. It returns false if the reader must exit.
 func (c *conn) fill() bool {
 	if n := c.rd.claim(); n > 0 && c.rd.taken == 0 {
 		n = weight(c.rd.buf[c.rd.r+prefixBytes:], n)
-		if !c.claim(n) || !c.take(n) {
+		if !c.reservePartial(n) || !c.reserve(n) {
 			c.closeFor(closedDrain)
 			return false
 		}
-		c.rd.begun = c.srv.now() // the wait was not the client's
+		c.rd.begun = c.srv.now() // waiting for the budget does not count against the client
 	}
 	before := c.rd.moved
 	buf := c.rd.space()
@@ -251,7 +251,7 @@ func (c *conn) fill() bool {
 	}
 }
 
-// readFailed says whether the reader must end after err.
+// readFailed reports whether the reader must exit after err.
 func (c *conn) readFailed(err error) bool {
 	switch {
 	case err == nil:
@@ -260,7 +260,7 @@ func (c *conn) readFailed(err error) bool {
 		c.closeFor(closedDrain)
 	case errors.Is(err, os.ErrDeadlineExceeded) && c.rd.partial():
 		c.closeFor(closedSlow)
-	case errors.Is(err, os.ErrDeadlineExceeded) && c.ring.busy() > 0:
+	case errors.Is(err, os.ErrDeadlineExceeded) && c.ring.length() > 0:
 		return false
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		c.closeFor(closedIdle)
@@ -272,9 +272,8 @@ func (c *conn) readFailed(err error) bool {
 	return true
 }
 
-// setReadDeadline keeps the socket's deadline within an eighth of the one that
-// holds: the frame's, if one has begun, or the idle one. Setting it costs a
-// timer, so not every read does.
+// setReadDeadline sets the socket's read deadline: FrameTimeout if a frame has begun, and IdleTimeout otherwise.
+// Setting a deadline updates a timer, so the current one is kept if it is early by at most an eighth of the timeout.
 func (c *conn) setReadDeadline() {
 	d := c.srv.cfg.IdleTimeout
 	want := c.srv.now() + d
@@ -289,8 +288,7 @@ func (c *conn) setReadDeadline() {
 	_ = c.nc.SetReadDeadline(c.srv.start.Add(want))
 }
 
-// admit waits until the limits let a request of n bytes in. It returns false
-// where the connection ends first.
+// admit waits until the limits allow a request of n bytes. It returns false if the connection closes first.
 func (c *conn) admit(n int) bool {
 	for first := true; c.ring.full(n); first = false {
 		if first {
@@ -305,19 +303,18 @@ func (c *conn) admit(n int) bool {
 			return false
 		}
 	}
-	if !c.take(n) {
+	if !c.reserve(n) {
 		return false
 	}
-	c.rd.taken = 0 // the request's from now on
+	c.rd.taken = 0 // the request now owns the reservation
 	c.srv.partial.release(int64(c.rd.claimed))
 	c.rd.claimed = 0
 	return true
 }
 
-// claim waits until the budget of frames that are not whole yet holds the n bytes
-// of the one that has begun, so that announced lengths alone leave room in the broker's budget
-// for other connections. It returns false where the connection ends first.
-func (c *conn) claim(n int) bool {
+// reservePartial reserves n bytes in the budget for incomplete frames, waiting if necessary. This budget keeps frames
+// that are only announced from filling the broker's budget. It returns false if the connection closes first.
+func (c *conn) reservePartial(n int) bool {
 	if !c.srv.partial.try(int64(n)) {
 		c.srv.count.waitedPartialBytes.Add(1)
 		if !c.await(&c.srv.partial, int64(n)) {
@@ -328,11 +325,10 @@ func (c *conn) claim(n int) bool {
 	return true
 }
 
-// take waits until the broker's budget holds n bytes for the frame being read.
-// A big frame takes all of its bytes before a slab is made for it: if it took
-// them as they come, several half-read frames could hold the whole budget and
-// wait for each other. It returns false where the connection ends first.
-func (c *conn) take(n int) bool {
+// reserve raises the current frame's reservation in the broker's budget to n bytes, waiting if necessary. A large frame
+// reserves its full size before its slab is allocated. If it reserved bytes as they arrived, several half-read frames
+// could fill the budget and deadlock. It returns false if the connection closes first.
+func (c *conn) reserve(n int) bool {
 	more := int64(n - c.rd.taken)
 	if more <= 0 {
 		return true
@@ -347,9 +343,9 @@ func (c *conn) take(n int) bool {
 	return true
 }
 
-// takeAcks0 waits until the budget of acks=0 holds n bytes. It returns false
-// where the connection ends first.
-func (c *conn) takeAcks0(n int64) bool {
+// reserveAcks0 reserves n bytes in the acks=0 budget, waiting if necessary. It returns false if the connection closes
+// first.
+func (c *conn) reserveAcks0(n int64) bool {
 	if c.srv.acks0.try(n) {
 		return true
 	}
@@ -357,10 +353,10 @@ func (c *conn) takeAcks0(n int64) bool {
 	return c.await(&c.srv.acks0, n)
 }
 
-// await takes n bytes from a budget that had no room for them.
+// await blocks until it has reserved n bytes in b. It returns false if the connection closes first.
 func (c *conn) await(b *budget, n int64) bool {
 	b.wait(c.rd.room)
-	defer b.leave(c.rd.room)
+	defer b.cancelWait(c.rd.room)
 	for !b.try(n) {
 		if c.srv.draining.Load() {
 			return false
@@ -374,7 +370,7 @@ func (c *conn) await(b *budget, n int64) bool {
 	return true
 }
 
-// timeout turns a client's milliseconds into a duration within bounds.
+// timeout converts a client's timeout to a duration between 0 and TimeoutMax.
 func (s *Server) timeout(ms int32) time.Duration {
 	return min(max(time.Duration(ms)*time.Millisecond, 0), s.cfg.TimeoutMax)
 }

@@ -2,22 +2,22 @@ package kafka
 
 import "sync/atomic"
 
-// reason says why a connection ended.
+// reason is the cause of a closed connection.
 type reason uint8
 
 const (
 	closedByClient reason = iota
 	closedIdle
-	closedSlow      // a started frame did not become whole in time
-	closedTooLarge  // a frame beyond its limit
-	closedGarbage   // not the Kafka protocol, or a body that does not decode
-	closedVersion   // an API key or version that is not served
-	closedNoReader  // replies were not taken in time
+	closedSlow      // a frame did not arrive completely in time
+	closedTooLarge  // a frame exceeded its size limit
+	closedGarbage   // not the Kafka protocol, or a body that cannot be decoded
+	closedVersion   // unsupported API key or version
+	closedNoReader  // the client did not read its responses in time
 	closedUnacked   // a Produce with acks=0 failed
 	closedLimit     // too many connections
 	closedNetwork   // read or write error
 	closedDrain     // the server shut down
-	closedHandshake // TLS
+	closedHandshake // the TLS handshake failed
 	reasonCount
 )
 
@@ -26,7 +26,7 @@ var reasonNames = [reasonCount]string{
 	"replies_not_read", "acks0_error", "connection_limit", "network", "drain", "tls_handshake",
 }
 
-// counters is what the front counts; Snapshot reads it.
+// counters holds the server's counters. Snapshot reads them.
 type counters struct {
 	requests [apiKeyMax + 1]atomic.Int64
 	errors   [codeMax - codeMin + 1]atomic.Int64
@@ -56,35 +56,34 @@ func (c *counters) failedN(e code, n int64) {
 	c.errors[e-codeMin].Add(n)
 }
 
-// Stats is what the front has counted since it was started; only Connections,
-// BytesInFlight and FetchBytesInFlight are values of the moment.
+// Stats holds the server's statistics. Connections and the fields ending in InFlight are gauges. All other fields count
+// from the start of the server.
 type Stats struct {
 	Requests map[string]int64 // by API
-	Errors   map[int16]int64  // by Kafka error code, one each topic or partition answered
+	Errors   map[int16]int64  // by Kafka error code, counted per topic or partition in a response
 	Closed   map[string]int64 // connections, by reason
 
 	BytesIn, BytesOut       int64
 	Reads, Writes           int64 // system calls on sockets (not with TLS)
-	BytesMoved              int64 // of frames that began at the end of a slab
+	BytesMoved              int64 // copied because a frame began near the end of a slab
 	Batches                 int64 // record batches handed to the log
 	ProduceTimeouts         int64 // partitions answered with REQUEST_TIMED_OUT
 	Accepted, Connections   int64
 	BytesInFlight           int64
-	ConnectionLimitWaits    int64 // reading stopped: InflightMax or InflightBytesMax
-	BrokerBytesLimitWaits   int64 // reading stopped: BrokerBytesMax
-	Acks0BytesInFlight      int64 // of the moment, too
-	Acks0BytesLimitWaits    int64 // reading stopped: Acks0BytesMax
-	PartialBytesInFlight    int64 // of the moment, too
-	PartialBytesLimitWaits  int64 // reading stopped: PartialBytesMax
-	FetchBytesInFlight      int64 // of the moment, too
-	FetchBytesLimitWaits    int64 // a Fetch waited: FetchBrokerBytesMax
-	RecompressWaits         int64 // a batch waited for its turn to be inflated
-	RefusalsForgotten       int64 // a partition knew of too many refused batches
+	ConnectionLimitWaits    int64 // times a reader paused at InflightMax or InflightBytesMax
+	BrokerBytesLimitWaits   int64 // times a reader paused at BrokerBytesMax
+	Acks0BytesInFlight      int64 // bytes counted against Acks0BytesMax
+	Acks0BytesLimitWaits    int64 // times a reader paused at Acks0BytesMax
+	PartialBytesInFlight    int64 // bytes counted against PartialBytesMax
+	PartialBytesLimitWaits  int64 // times a reader paused at PartialBytesMax
+	FetchBytesInFlight      int64 // bytes counted against FetchBrokerBytesMax
+	FetchBytesLimitWaits    int64 // times a Fetch waited at FetchBrokerBytesMax
+	RecompressWaits         int64 // times a batch waited for a decoder slot
+	RefusalsForgotten       int64 // rejections that a partition forgot because it tracked too many
 	ConnectionsLimitRefused int64
 }
 
-// Snapshot returns what was counted. Any goroutine may call it; it does not
-// block.
+// Snapshot returns the current statistics. It is safe for concurrent use and does not block.
 func (s *Server) Snapshot() Stats {
 	c := &s.count
 	st := Stats{

@@ -29,7 +29,10 @@ func TestDescribeLogDirs(t *testing.T) {
 	if got := sizes(nil); !slices.Equal(got, []int64{7, 7, 7}) {
 		t.Errorf("all: %v", got)
 	}
-	if got := sizes([]kmsg.DescribeLogDirsRequestTopic{{Topic: "a", Partitions: []int32{1, 9}}, {Topic: "c", Partitions: []int32{0}}}); !slices.Equal(got, []int64{7}) {
+	some := []kmsg.DescribeLogDirsRequestTopic{
+		{Topic: "a", Partitions: []int32{1, 9}}, {Topic: "c", Partitions: []int32{0}},
+	}
+	if got := sizes(some); !slices.Equal(got, []int64{7}) {
 		t.Errorf("one: %v", got)
 	}
 }
@@ -48,7 +51,7 @@ func TestDescribeTopicPartitions(t *testing.T) {
 		for _, rt := range resp.Topics {
 			for _, p := range rt.Partitions {
 				if p.EligibleLeaderReplicas == nil || p.LastKnownELR == nil {
-					t.Error("null, which Java does not bear")
+					t.Error("got a null list, on which the Java client fails")
 				}
 				got = append(got, *rt.Topic+string(rune('0'+p.Partition)))
 			}
@@ -57,9 +60,10 @@ func TestDescribeTopicPartitions(t *testing.T) {
 			break
 		}
 		if turn == 4 {
-			t.Fatal("it does not end")
+			t.Fatal("pagination does not terminate")
 		}
-		req.Cursor = &kmsg.DescribeTopicPartitionsRequestCursor{Topic: resp.NextCursor.Topic, Partition: resp.NextCursor.Partition}
+		req.Cursor = &kmsg.DescribeTopicPartitionsRequestCursor{Topic: resp.NextCursor.Topic,
+			Partition: resp.NextCursor.Partition}
 	}
 	if want := []string{"a0", "a1", "a2", "a3", "a4", "b0"}; !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)

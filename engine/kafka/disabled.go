@@ -46,7 +46,7 @@ func handleACLs(c *conn, req kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// handleTokens answers the APIs of delegation tokens (38 to 41) as on a connection without authentication.
+// handleTokens answers the delegation token APIs (38 to 41) as Kafka does on an unauthenticated connection.
 func handleTokens(c *conn, req kmsg.Request) kmsg.Response {
 	resp, e := req.ResponseKind(), c.fail(codeTokenNotAllowed)
 	switch resp := resp.(type) {
@@ -78,20 +78,20 @@ func handleSASL(c *conn, req kmsg.Request) kmsg.Response {
 func handleUsers(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.DescribeUserSCRAMCredentialsRequest)
 	resp := req.ResponseKind().(*kmsg.DescribeUserSCRAMCredentialsResponse)
-	places := map[string]int{}
+	indexes := map[string]int{}
 	for _, user := range req.Users {
-		if i, repeated := places[user.Name]; repeated {
+		if i, repeated := indexes[user.Name]; repeated {
 			resp.Results[i].ErrorCode = c.fail(codeDuplicateResource)
 			continue
 		}
-		places[user.Name] = len(resp.Results)
+		indexes[user.Name] = len(resp.Results)
 		resp.Results = append(resp.Results,
 			kmsg.DescribeUserSCRAMCredentialsResponseResult{User: user.Name, ErrorCode: c.fail(codeResourceNotFound)})
 	}
 	return resp
 }
 
-// handleQuotas answers DescribeClientQuotas (48): no quota exists. The list is not null, which would mean an error.
+// handleQuotas answers DescribeClientQuotas (48) with an empty list. A null list would indicate an error.
 func handleQuotas(_ *conn, req kmsg.Request) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeClientQuotasResponse)
 	resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{}

@@ -1,57 +1,50 @@
-// Package kafka answers the Kafka protocol: a listener, its connections, and
-// one file for each API, named by its key.
+// Package kafka implements the server side of the Kafka protocol: a listener, its connections, and one file per API,
+// named after the API key.
 //
-// It does not know Raft, logs, files or metadata: all it needs of the node
-// stands in Backend and Partition (backend.go), and of other packages it uses
-// the types of a batch on its way (partition.Append) and what an acknowledgement
-// waits for (replica.Wait). Consumer groups are kept by package coordinator, to which their
-// requests are handed whole. There are no transactions.
+// The package knows nothing about Raft, logs, files or metadata. It reaches the node through the Backend and Partition
+// interfaces (backend.go). Consumer group requests are passed whole to package coordinator. Transactions are not
+// supported.
 //
-// Of partition.Append it uses the type itself, not an interface of its own, so that one
-// object goes from the socket to the answer.
+// It uses the concrete types partition.Append, a batch being appended, and replica.Wait, the condition for its
+// acknowledgement. This lets a single object carry a batch from the socket to the response.
 //
 // # The caller's duties, in order
 //
-//  1. Open everything Backend stands for.
-//  2. Serve(Config{Listener, Backend}): it answers from then on.
-//  3. Close, before what Backend stands for is closed: it waits for answers.
+//  1. Open the components behind Backend.
+//  2. Call Serve(Config{Listener, Backend}). The server answers requests from then on.
+//  3. Call Close before closing the components behind Backend, because Close waits for pending responses.
 //
 // # One connection
 //
-//	reader: socket → slab.go → frame → request.go ─┬ Produce: to the log at once
-//	                                               └ others: a decoded call
-//	                                   ring.go: both, in the order of arrival
-//	writer: the ring's head: wait for its outcome, or run it → out.go → one writev
+//	reader: socket → slab.go → frame → request.go ─┬ Produce: submitted to the log immediately
+//	                                               └ other requests: decoded into a call
+//	                                   ring.go: queues both in arrival order
+//	writer: head of the ring: wait for its result, or run it → out.go → one writev
 //
-// Requests are pipelined: the reader does not wait for answers. Replies leave
-// in the order of requests, as the protocol wants. A call runs on the writer
-// when its turn comes, so a Fetch that waits holds up the replies behind it on
-// its own connection and nothing else.
+// Requests are pipelined: the reader does not wait for responses. Responses are sent in request order, as the protocol
+// requires. The writer runs a call when it reaches the head of the ring, so a waiting Fetch delays only the later
+// responses on its own connection.
 //
 // # Invariants
 //
-//   - Nothing of a request takes effect before all of it was decoded.
-//   - Every error a Backend answers with becomes a Kafka code other than 0, in
-//     errors.go and nowhere else.
-//   - A batch's bytes are not copied between read(2) and the log, but for what
-//     slab.go says; they belong to the log once Append took them.
-//   - Everything a client can make grow has a limit in Config and a counter in
-//     Stats: at a limit the connection is not read from, so TCP holds the client
-//     back; it is closed where it breaks the protocol or a deadline.
-//   - A connection has two goroutines, owned by Server; Close waits for them.
-//     Only a ListOffsets request starts more, at most listedAtOnce at a time, and
-//     waits for them; no timer and no other request or wait does. Server's own are the
-//     one that accepts and, during Close, one that waits for the connections.
+//   - A request has no effect until it has been decoded completely.
+//   - Every Backend error becomes a non-zero Kafka code, and only errors.go does this mapping.
+//   - A batch is not copied between read(2) and the log, except as described in slab.go. The log owns the bytes once
+//     Append has accepted them.
+//   - Every resource that a client can consume has a limit in Config and a counter in Stats. At a limit the server
+//     stops reading from the connection, so TCP backpressure slows the client. A client that violates the protocol or
+//     misses a deadline is disconnected.
+//   - A connection has two goroutines, which Server owns and Close waits for. Only ListOffsets starts more, at most
+//     listOffsetsConcurrency at a time, and it waits for them. Server itself has one goroutine that accepts connections
+//     and, during Close, one that waits for them to end.
 //
-// Limits count a batch's bytes for as long as anything holds them, even after its client
-// is gone, and all clients share them. So a partition that cannot commit takes room from
-// every client until its leader gives up.
+// A batch counts against the limits for as long as it is held, even after its client is gone, and all clients share the
+// limits. A partition that cannot commit therefore reduces the budget of every client until its leader steps down.
 //
 // # Adding an API
 //
-// An API is a file named by its key, with the shape of its request and a function that
-// answers it, and a row in the table of versions.go. CONTRIBUTING.md has the steps.
+// An API needs a file named after its key, containing the request's shape and a handler, and a row in the table in
+// versions.go. CONTRIBUTING.md lists the steps.
 //
-// Read next: 00_produce.go (the hot path in pseudo-code), conn.go, then
-// versions.go for the table of APIs.
+// Read next: 00_produce.go (the hot path in pseudo-code), conn.go, then versions.go for the table of APIs.
 package kafka

@@ -28,7 +28,7 @@ func TestDocs(t *testing.T) {
 	}
 	for _, row := range got {
 		if !slices.Contains(want, row) {
-			t.Errorf("docs/kafka.md has the row %s, which is not as served", row)
+			t.Errorf("docs/kafka.md has the row %s, which does not match the served APIs", row)
 		}
 	}
 }

@@ -10,12 +10,12 @@ import (
 	"time"
 )
 
-// TestDrainResets: a connection that a drain ends ends with a reset, unless an answer may be on its way.
-// Behind a reset clients ask again at once. An end of stream as the first thing read makes them give up, and
-// one that is found later makes franz-go wait.
+// TestDrainResets checks that a drain closes a connection with a reset, unless a response may be in transit. After a
+// reset, clients retry immediately. EOF on a new connection makes them give up, and a later EOF makes franz-go back
+// off.
 func TestDrainResets(t *testing.T) {
 	for what, c := range map[string]struct {
-		answered time.Duration // since the server began
+		answered time.Duration // relative to the server's start
 		want     error
 	}{
 		"nothing was answered": {0, syscall.ECONNRESET},

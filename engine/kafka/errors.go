@@ -9,7 +9,7 @@ import (
 	"dyno/engine/replica"
 )
 
-// Errors a Backend answers with; replica and partition errors are mapped too.
+// Errors that a Backend returns. It may also return errors of the packages replica and partition.
 var (
 	ErrUnknownTopic     = errors.New("unknown topic")
 	ErrUnknownPartition = errors.New("unknown partition")
@@ -23,19 +23,18 @@ var (
 	ErrPolicy           = errors.New("policy violation")
 	ErrUnknownBroker    = errors.New("unknown broker")
 
-	ErrNoReassignment        = errors.New("no reassignment is under way")
-	ErrElectionNotNeeded     = errors.New("no election is needed: the partition has its leader")
+	ErrNoReassignment        = errors.New("no reassignment is in progress")
+	ErrElectionNotNeeded     = errors.New("no election is needed: the partition already has the requested leader")
 	ErrPreferredNotAvailable = errors.New("the preferred replica cannot lead now")
 	ErrEligibleNotAvailable  = errors.New("no replica can lead now")
 )
 
-// codeOf maps an error to the Kafka code a client is answered with, by
-// errors.Is, the first match from the top. nil is codeNone, and nothing else
-// is: an unknown error is codeUnknownServer, so that no failure is ever answered as a success.
+// codeOf maps an error to the Kafka code for the response. It uses the first entry of errorCodes that matches by
+// errors.Is. Only nil maps to codeNone. An unknown error maps to codeUnknownServer, so a failure is never reported as a
+// success.
 //
-// Differs from Kafka: ErrOverloaded is NOT_ENOUGH_REPLICAS, the code that every
-// client takes as "nothing was written, back off and send again" (Kafka answers
-// overload by a throttle time, which needs an accepted request).
+// Differs from Kafka: ErrOverloaded is NOT_ENOUGH_REPLICAS, which every client treats as "nothing was written, back off
+// and retry". Kafka signals overload with a throttle time, which requires accepting the request.
 func codeOf(err error) code {
 	if err == nil {
 		return codeNone
@@ -63,7 +62,7 @@ var errorCodes = []struct {
 	{replica.ErrUnavailable, codeOffsetNotAvailable},
 
 	{partition.ErrOffsetOutOfRange, codeOffsetOutOfRange},
-	{partition.ErrBatchTooLarge, codeMessageTooLarge}, // also of one that is too large to decompress
+	{partition.ErrBatchTooLarge, codeMessageTooLarge}, // includes a batch that is too large to decompress
 	{partition.ErrCorruptBatch, codeCorruptMessage},
 	{partition.ErrOldMagic, codeInvalidRecord},
 	{partition.ErrInvalidBatch, codeInvalidRecord},
@@ -74,7 +73,7 @@ var errorCodes = []struct {
 	{partition.ErrUnknownEpoch, codeUnknownEpoch},
 	{partition.ErrNotEnoughReplicas, codeNotEnoughReplicas},
 	{partition.ErrDamaged, codeKafkaStorage},
-	{partition.ErrRestoring, codeKafkaStorage}, // clients of all kinds try again
+	{partition.ErrRestoring, codeKafkaStorage}, // all clients retry this code
 	{partition.ErrCheckpoint, codeKafkaStorage},
 
 	{ErrUnknownTopic, codeUnknownPartition},
@@ -98,8 +97,8 @@ var errorCodes = []struct {
 	{os.ErrDeadlineExceeded, codeRequestTimedOut},
 }
 
-// codeOfRead is codeOf for reads of the log: an error without a code of its own comes from the
-// storage, whose errors this package does not know.
+// codeOfRead is codeOf for log reads. It reports an unknown error as a storage error, because this package does not
+// know the storage layer's errors.
 func codeOfRead(err error) code {
 	if c := codeOf(err); c != codeUnknownServer {
 		return c
@@ -115,7 +114,7 @@ func codeOfTopic(err error, byID bool) code {
 	return codeOf(err)
 }
 
-// message is the text for a response's error message field, nil without error.
+// message returns the text for a response's error message field, or nil if err is nil.
 func message(err error) *string {
 	if err == nil {
 		return nil

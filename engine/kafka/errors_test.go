@@ -17,8 +17,7 @@ import (
 	"dyno/engine/replica"
 )
 
-// sentinels lists every exported error a Backend may answer with, and the name
-// Kafka gives the code a client must see.
+// sentinels lists every exported error that a Backend may return, with Kafka's name for the expected code.
 var sentinels = map[string]struct {
 	err  error
 	name string
@@ -65,7 +64,7 @@ var sentinels = map[string]struct {
 	"kafka.ErrElectionNotNeeded":     {ErrElectionNotNeeded, "ELECTION_NOT_NEEDED"},
 	"kafka.ErrPreferredNotAvailable": {ErrPreferredNotAvailable, "PREFERRED_LEADER_NOT_AVAILABLE"},
 	"kafka.ErrEligibleNotAvailable":  {ErrEligibleNotAvailable, "ELIGIBLE_LEADERS_NOT_AVAILABLE"},
-	"kafka.ErrConfig":                {ErrConfig, "UNKNOWN_SERVER_ERROR"}, // of Serve
+	"kafka.ErrConfig":                {ErrConfig, "UNKNOWN_SERVER_ERROR"}, // returned only by Serve
 }
 
 func TestErrorCodes(t *testing.T) {
@@ -81,16 +80,18 @@ func TestErrorCodes(t *testing.T) {
 	if got := codeOf(&replica.NotLeaderError{Leader: 3}); got != codeNotLeader {
 		t.Errorf("NotLeaderError: %d", got)
 	}
-	if got := codeOf(fmt.Errorf("%w: %w", partition.ErrCorruptBatch, partition.ErrBatchTooLarge)); got != codeMessageTooLarge {
-		t.Errorf("a batch too large to look into: %d", got) // a client splits it; a corrupt one it sends again
+	// A client splits a large batch, but resends a corrupt one.
+	both := fmt.Errorf("%w: %w", partition.ErrCorruptBatch, partition.ErrBatchTooLarge)
+	if got := codeOf(both); got != codeMessageTooLarge {
+		t.Errorf("a batch too large to decompress: got code %d", got)
 	}
 	if codeOf(nil) != codeNone || codeOf(errFake) != codeUnknownServer {
-		t.Error("nil and only nil is no error")
+		t.Error("only nil may map to codeNone")
 	}
 }
 
-// TestErrorCodesComplete reads the sources of the packages whose errors reach
-// the front: a sentinel that is missing in the table above fails it.
+// TestErrorCodesComplete parses the packages whose errors reach this package, and fails if a sentinel error is missing
+// from the table above.
 func TestErrorCodesComplete(t *testing.T) {
 	for _, dir := range []string{"../replica", "../partition", "."} {
 		files, err := filepath.Glob(filepath.Join(dir, "*.go"))

@@ -8,21 +8,21 @@ import (
 	"dyno/engine/ids"
 )
 
-// settle puts this node into a rack and adds brokers.
+// settle sets this node's rack and adds brokers.
 func (n *fakeNode) settle(rack string, others ...Broker) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.rack, n.others = rack, others
 }
 
-// place gives a partition its replicas, all in sync.
+// place sets a partition's replicas, all in sync.
 func (p *fakePart) place(replicas ...ids.NodeID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.replicas, p.isr = replicas, replicas
 }
 
-// with changes a partition that is served already.
+// with modifies a partition that is already being served.
 func (p *fakePart) with(f func(*fakePart)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

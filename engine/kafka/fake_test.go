@@ -17,8 +17,8 @@ import (
 	"dyno/engine/replica"
 )
 
-// fakeNode is a Backend over an in-memory log: one worker goroutine answers
-// the appends in order, as a group's worker does.
+// fakeNode is a Backend with an in-memory log. One goroutine completes the appends in order, as a Raft group's worker
+// does.
 type fakeNode struct {
 	mu      sync.Mutex
 	topics  map[string]*fakeTopic
@@ -27,10 +27,10 @@ type fakeNode struct {
 	auto    bool
 	full    bool
 	addr    *net.TCPAddr
-	rack    string            // of this node
-	fenced  bool              // this node, as the other one is
-	others  []Broker          // beside 1 and 2
-	configs map[string]string // of the broker
+	rack    string            // this node's rack
+	fenced  bool              // this node is fenced, like broker 2
+	others  []Broker          // brokers besides 1 and 2
+	configs map[string]string // broker configs
 
 	answers chan *partition.Append // sender: Append; closed by close
 	done    chan struct{}
@@ -63,15 +63,15 @@ type fakePart struct {
 	held      []*partition.Append
 	refuse    error
 	answerErr error
-	readErr   error // of Read, ByTime and MaxTime
+	readErr   error // returned by Read, ByTime and MaxTime
 	reads     int
 	hook      func(*partition.Append)
-	refused   []int32                     // first sequences of what was told to be refused
-	confirm   func(context.Context) error // what Latest waits for
+	refused   []int32                     // base sequences of the batches passed to Refused
+	confirm   func(context.Context) error // Latest blocks on this
 
 	away             bool            // hosted elsewhere
-	stuck            bool            // elections do not end
-	known            ids.LeaderEpoch // the newest in the log
+	stuck            bool            // elections never complete
+	known            ids.LeaderEpoch // the newest epoch in the log
 	replicas, isr    []ids.NodeID
 	adding, removing []ids.NodeID
 }
@@ -112,14 +112,14 @@ func (n *fakeNode) add(name string, parts int) *fakeTopic {
 	return t
 }
 
-// find is a topic that must be there.
+// find returns a topic that must exist.
 func (n *fakeNode) find(name string) *fakeTopic {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.topics[name]
 }
 
-// allowAuto lets Metadata make topics.
+// allowAuto lets Metadata create topics.
 func (n *fakeNode) allowAuto() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -133,7 +133,7 @@ func (n *fakeNode) newPart() *fakePart {
 	return p
 }
 
-// change makes new settings of the old ones.
+// change modifies a copy of the partition's settings and installs it.
 func (p *fakePart) change(f func(*partition.Settings)) {
 	s := *p.set.Load()
 	f(&s)
@@ -158,8 +158,9 @@ func (t *fakeTopic) view() Topic {
 	v := Topic{Name: t.name, ID: t.id}
 	for _, p := range t.parts {
 		p.mu.Lock()
-		v.Partitions = append(v.Partitions, PartitionView{Leader: p.leader, Epoch: p.epoch, Replicas: p.replicas, ISR: p.isr,
-			Adding: p.adding, Removing: p.removing})
+		v.Partitions = append(v.Partitions,
+			PartitionView{Leader: p.leader, Epoch: p.epoch, Replicas: p.replicas, ISR: p.isr,
+				Adding: p.adding, Removing: p.removing})
 		p.mu.Unlock()
 	}
 	return v
@@ -272,7 +273,8 @@ func (n *fakeNode) DeleteTopic(_ context.Context, name string, id ids.TopicID) T
 	return TopicResult{Name: t.name, ID: t.id}
 }
 
-func (n *fakeNode) CreatePartitions(_ context.Context, topic string, count int32, assignment [][]ids.NodeID, validate bool) error {
+func (n *fakeNode) CreatePartitions(_ context.Context, topic string, count int32, assignment [][]ids.NodeID,
+	validate bool) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	t := n.topics[topic]
@@ -315,8 +317,7 @@ func (n *fakeNode) DiskFull() bool {
 	return n.full
 }
 
-// Append admits a batch; it is answered by the worker, or by let where the
-// partition holds its answers back.
+// Append accepts a batch. The worker completes it, or let does if the partition holds appends.
 func (p *fakePart) Append(a *partition.Append) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -343,7 +344,7 @@ func (p *fakePart) Append(a *partition.Append) error {
 	return nil
 }
 
-// Refused notes the word; what follows of it is the partition's own.
+// Refused only records the call. The real partition's reaction is not simulated.
 func (p *fakePart) Refused(b []byte, _ error) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -384,7 +385,7 @@ func (p *fakePart) admit(a *partition.Append) error {
 	return nil
 }
 
-// last is a copy of the newest batch.
+// last returns a copy of the newest batch.
 func (p *fakePart) last() []byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -407,7 +408,7 @@ func (p *fakePart) wake() {
 	}
 }
 
-// let answers what was held back.
+// let completes the held appends.
 func (p *fakePart) let() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -548,5 +549,5 @@ func (p *fakePart) DeleteRecords(_ context.Context, o ids.Offset) (ids.Offset, e
 	return p.start, nil
 }
 
-// errFake is an error that the front has no code for.
-var errFake = errors.New("nobody foresaw this")
+// errFake is an error that has no Kafka code.
+var errFake = errors.New("unexpected error")

@@ -2,31 +2,30 @@ package kafka
 
 import "time"
 
-// What the replies to Fetch hold is bounded for the whole broker by Config.FetchBrokerBytesMax.
-// A Fetch takes the most it may be answered with before it reads, keeps what it has read, and
-// gives that back when its reply was written. A Fetch that waits for room holds none: earlier
-// replies are flushed first, and a long poll drops what it has before it reads again.
+// Config.FetchBrokerBytesMax limits the total size of the broker's Fetch responses. Before reading, a Fetch reserves
+// its maximum response size. It then shrinks the reservation to the bytes that it read, and releases those after the
+// response is written. A Fetch holds no reservation while it waits for the budget: earlier responses are flushed first,
+// and a long poll drops its batches before it reads again.
 
-// most is what f may be answered with, as far as its limits tell; a first batch
-// beyond them is counted once it is read.
-func (f *fetch) most() int64 {
+// maxReplyBytes returns the largest response that f's limits allow. An oversized first batch is accounted for after it
+// has been read.
+func (f *fetch) maxReplyBytes() int64 {
 	n := 0
 	for i := range f.parts {
-		if n += max(f.parts[i].max, 0); n >= f.maxBytes {
+		n += max(f.parts[i].max, 0)
+		if n >= f.maxBytes {
 			return int64(f.maxBytes)
 		}
 	}
 	return int64(n)
 }
 
-// readFetch reads all partitions of f within the broker's budget, for which it
-// waits until end at most. Where there is no room by then, or the connection
-// ends first, f has no batches, as if nothing had come yet: the client asks
-// again.
+// readFetch reads all partitions of f within the broker's fetch budget, and waits for the budget until end. If the wait
+// times out or the connection closes, f gets no batches, as if there were no new records, and the client fetches again.
 func (c *conn) readFetch(f *fetch, end time.Duration) (bytes int, failed bool) {
-	c.dropFetched()
-	n := f.most()
-	f.noBudget = !c.takeFetch(n, end)
+	c.releaseFetched()
+	n := f.maxReplyBytes()
+	f.noBudget = !c.reserveFetch(n, end)
 	if f.noBudget {
 		n = 0
 	}
@@ -36,16 +35,15 @@ func (c *conn) readFetch(f *fetch, end time.Duration) (bytes int, failed bool) {
 	return bytes, failed
 }
 
-// dropFetched gives back what the last Fetch holds; its batches must have been
-// written or be dropped.
-func (c *conn) dropFetched() {
+// releaseFetched releases the last Fetch's reservation. Its batches must have been written or be about to be dropped.
+func (c *conn) releaseFetched() {
 	if n := c.wr.fetched; n != 0 {
 		c.wr.fetched = 0
 		c.srv.fetches.release(n)
 	}
 }
 
-func (c *conn) takeFetch(n int64, end time.Duration) bool {
+func (c *conn) reserveFetch(n int64, end time.Duration) bool {
 	b := &c.srv.fetches
 	if b.try(n) {
 		return true
@@ -55,7 +53,7 @@ func (c *conn) takeFetch(n int64, end time.Duration) bool {
 		c.wr.room = make(chan struct{}, 1)
 	}
 	b.wait(c.wr.room)
-	defer b.leave(c.wr.room)
+	defer b.cancelWait(c.wr.room)
 	for !b.try(n) {
 		left := end - c.srv.now()
 		if left <= 0 {

@@ -12,14 +12,13 @@ import (
 	"dyno/engine/partition"
 )
 
-// TestFetchBudget has a client that takes its reply late: the bytes of it stay
-// taken, another waits for them as long as its request may wait, is answered
-// without batches then, and with them once there is room.
+// TestFetchBudget uses a client that reads its response late, so that its bytes stay reserved. A second fetch waits for
+// the budget until MaxWait and returns no batches. Once the budget is free, it returns batches.
 func TestFetchBudget(t *testing.T) {
 	cfg := Config{FetchBrokerBytesMax: 4000}
 	inTime(t, cfg, func(t *testing.T, s *Server, n *fakeNode, dial func() net.Conn) {
 		topic := n.add("t", 1)
-		fill(topic.parts[0], 20) // some 170 bytes each
+		fill(topic.parts[0], 20) // about 170 bytes each
 		ask := func(wait int32) *kmsg.FetchRequest {
 			req := fetchFrom(12, topic, 0, 0)
 			req.MaxWaitMillis, req.MaxBytes = wait, 3000
@@ -27,14 +26,14 @@ func TestFetchBudget(t *testing.T) {
 		}
 		a, b := dialled(t, dial()), dialled(t, dial())
 		a.send(ask(0))
-		synctest.Wait() // a pipe has no buffer: the reply is not written
+		synctest.Wait() // a pipe has no buffer, so the response stays unsent
 		held := s.Snapshot().FetchBytesInFlight
 		if held < 2000 || held > 3000 {
-			t.Fatalf("%d bytes are taken for a reply of at most 3000", held)
+			t.Fatalf("%d bytes are reserved for a reply of at most 3000", held)
 		}
 		from := time.Now()
 		if p := part1(t, b.ask(ask(700))); p.ErrorCode != 0 || p.HighWatermark != 20 || len(p.RecordBatches) != 0 {
-			t.Errorf("without room: %+v", p)
+			t.Errorf("with an exhausted budget: %+v", p)
 		}
 		if took := time.Since(from); took != 700*time.Millisecond || s.Snapshot().FetchBytesLimitWaits != 1 {
 			t.Errorf("answered after %v, %d waits", took, s.Snapshot().FetchBytesLimitWaits)
@@ -42,21 +41,21 @@ func TestFetchBudget(t *testing.T) {
 		b.send(ask(5000))
 		synctest.Wait()
 		if p := part1(t, a.recv(ask(0), 1)); len(p.RecordBatches) != int(held) {
-			t.Errorf("%d bytes came, %d were taken", len(p.RecordBatches), held)
+			t.Errorf("got %d bytes, but %d were reserved", len(p.RecordBatches), held)
 		}
 		if p := part1(t, b.recv(ask(5000), 2)); len(p.RecordBatches) != int(held) {
-			t.Errorf("with room: %d bytes", len(p.RecordBatches))
+			t.Errorf("with a free budget: got %d bytes", len(p.RecordBatches))
 		}
 		synctest.Wait()
 		if left := s.Snapshot().FetchBytesInFlight; left != 0 {
-			t.Errorf("%d bytes are still taken", left)
+			t.Errorf("%d bytes are still reserved", left)
 		}
 	})
 }
 
-// TestFetchBudgetPolls checks that long polls without data hold nothing, so
-// that there can be more of them than replies, and that a batch beyond every
-// limit is counted with its true size and given back when its client goes.
+// TestFetchBudgetPolls checks that long polls without data reserve nothing, so there can be more polls than the budget
+// allows responses. It also checks that an oversized batch counts with its real size and is released when its client
+// disconnects.
 func TestFetchBudgetPolls(t *testing.T) {
 	inTime(t, Config{FetchBrokerBytesMax: 1000}, func(t *testing.T, s *Server, n *fakeNode, dial func() net.Conn) {
 		topic := n.add("t", 1)
@@ -70,7 +69,7 @@ func TestFetchBudgetPolls(t *testing.T) {
 		}
 		synctest.Wait()
 		if got := s.Snapshot(); got.FetchBytesInFlight != 0 {
-			t.Fatalf("%d bytes are taken by polls", got.FetchBytesInFlight)
+			t.Fatalf("%d bytes are reserved by polls", got.FetchBytesInFlight)
 		}
 		p := topic.parts[0]
 		p.mu.Lock()
@@ -81,21 +80,20 @@ func TestFetchBudgetPolls(t *testing.T) {
 		p.mu.Unlock()
 		synctest.Wait()
 		if got := s.Snapshot().FetchBytesInFlight; got != int64(len(a.Data)) {
-			t.Errorf("%d bytes are taken for a batch of %d", got, len(a.Data))
+			t.Errorf("%d bytes are reserved for a batch of %d", got, len(a.Data))
 		}
 		for _, c := range all {
 			_ = c.nc.Close()
 			synctest.Wait()
 		}
 		if got := s.Snapshot().FetchBytesInFlight; got != 0 {
-			t.Errorf("%d bytes are taken for clients that went", got)
+			t.Errorf("%d bytes are reserved for disconnected clients", got)
 		}
 	})
 }
 
-// TestRecompressTurns checks that a Produce waits for a free slot to recompress,
-// that one which need not does not, and that a connection that ends stops
-// waiting.
+// TestRecompressTurns checks that a Produce waits for a decoder slot only if it needs one, and that closing the
+// connection ends the wait.
 func TestRecompressTurns(t *testing.T) {
 	inTime(t, Config{DrainTimeout: time.Second}, func(t *testing.T, s *Server, n *fakeNode, dial func() net.Conn) {
 		topic := n.add("t", 2)
@@ -112,7 +110,7 @@ func TestRecompressTurns(t *testing.T) {
 		a.send(to(0))
 		synctest.Wait()
 		if got := s.Snapshot(); got.RecompressWaits != 1 || got.Batches != 0 {
-			t.Fatalf("%d wait, %d were handed over", got.RecompressWaits, got.Batches)
+			t.Fatalf("%d requests wait, and %d batches were appended", got.RecompressWaits, got.Batches)
 		}
 		if e, _ := code1(t, b.ask(to(1))); e != codeNone {
 			t.Errorf("nothing to recompress: code %d", e)
@@ -121,10 +119,10 @@ func TestRecompressTurns(t *testing.T) {
 		offsets.Version = 7
 		offsets.Topics[0].Partitions[0].Timestamp = 1
 		d := dialled(t, dial())
-		d.send(offsets) // inflates what it finds
+		d.send(offsets) // decompresses the batch that it finds
 		synctest.Wait()
 		if got := s.Snapshot().RecompressWaits; got != 2 {
-			t.Errorf("%d wait, want the search by time, too", got)
+			t.Errorf("%d requests wait, want the search by timestamp to wait too", got)
 		}
 		_ = d.nc.Close()
 		synctest.Wait()
@@ -141,8 +139,7 @@ func TestRecompressTurns(t *testing.T) {
 	})
 }
 
-// TestReadErrors checks that what a read of the log fails with is told as the
-// storage's, unless it has a code of its own.
+// TestReadErrors checks that a failed log read is reported as a storage error, unless the error has its own code.
 func TestReadErrors(t *testing.T) {
 	_, n, addr := start(t)
 	topic := n.add("t", 1)
@@ -157,7 +154,8 @@ func TestReadErrors(t *testing.T) {
 		topic.parts[0].mu.Lock()
 		topic.parts[0].readErr = err
 		topic.parts[0].mu.Unlock()
-		if p := part1(t, c.ask(fetchFrom(12, topic, 0, 0))); code(p.ErrorCode) != want && err != partition.ErrOffsetOutOfRange {
+		if p := part1(t, c.ask(fetchFrom(12, topic, 0, 0))); code(p.ErrorCode) != want &&
+			err != partition.ErrOffsetOutOfRange {
 			t.Errorf("fetch, %v: code %d, want %d", err, p.ErrorCode, want)
 		}
 		for _, ts := range []int64{1, timeMax} {

@@ -7,40 +7,39 @@ import (
 	"dyno/engine/partition"
 )
 
-// How a consumer reads from the nearest replica (KIP-392), with Fetch from
-// version 11 on: older ones, and replicas, are served by the leader alone.
+// This file lets a consumer read from the nearest replica (KIP-392). It applies to Fetch from version 11. Older
+// versions and requests from replicas are served only by the leader.
 //
 //	consumer, rack r -> leader:    PreferredReadReplica n, no records
 //	consumer         -> n:         records up to n's own high watermark
 //
-// The leader names another replica where a live broker that is nearer to the consumer's rack, and not
-// draining, holds a replica in sync: the same rack is nearer than another one on the same site
-// (ids.Site). It does so only for an offset between log start and high watermark: others are answered
-// by the leader itself, which alone knows that an offset is out of range (ReplicaManager's
-// findPreferredReadReplica with RackAwareReplicaSelector).
+// The leader redirects the consumer if a nearer broker is live, is not draining and has an in-sync replica. The
+// consumer's own rack is nearest, followed by other racks on the same site (ids.Site). The leader redirects only for
+// offsets between the log start and the high watermark, because only the leader knows whether an offset is out of range
+// (ReplicaManager's findPreferredReadReplica with RackAwareReplicaSelector).
 //
-// A follower serves with a rack or without, and while no leader is known. An
-// offset beyond its high watermark it may not have yet: OFFSET_NOT_AVAILABLE,
-// never OFFSET_OUT_OF_RANGE, at which clients would reset their position. So does
-// a new leader until an entry of its own term is applied: before, its high
-// watermark may be behind the one that its predecessor showed (KIP-207 has the
-// same for ListOffsets). Below the log start: OFFSET_OUT_OF_RANGE. Leader epochs
-// are checked as on the leader (KIP-320), against the newest that it knows.
+// A follower serves consumers with or without a rack, even while no leader is known. An offset above its high watermark
+// may simply not have been replicated yet. It therefore returns OFFSET_NOT_AVAILABLE, and not OFFSET_OUT_OF_RANGE,
+// which would make clients reset their position. A new leader does the same until it has applied an entry of its own
+// term, because its high watermark may still be below its predecessor's (KIP-207 has this rule for ListOffsets). An
+// offset below the log start is OFFSET_OUT_OF_RANGE. A follower checks leader epochs as the leader does (KIP-320),
+// against the newest epoch that it knows.
 //
-// Differs from Kafka: among several replicas in the rack the first in the order of the in-sync set is
-// taken, not the one that lags least: only the group knows how far each is. OFFSET_NOT_AVAILABLE is answered when the request's time is over, not at once: the
-// leader's high watermark is ahead by a message, and consumers at the end of the log would go
-// back and forth between the two meanwhile. Reads by rack need no configuration
-// (replica.selector.class).
+// Differs from Kafka:
+//   - If the rack has several replicas, the first one in the ISR is chosen instead of the most caught-up one, because
+//     only the Raft group knows each replica's progress.
+//   - OFFSET_NOT_AVAILABLE is returned when the request's wait expires, not immediately. The leader's high watermark is
+//     one message ahead of the follower's, so consumers at the end of the log would otherwise bounce between the two.
+//   - Reading by rack needs no configuration (replica.selector.class).
 
-// preferReplicas finds for each partition led here whether another replica is nearer to the
-// consumer. It allocates: it runs only where a rack is named.
+// preferReplicas looks for a replica nearer to the consumer for each partition that this node leads. It allocates, so
+// it runs only if the request has a rack.
 func (f *fetch) preferReplicas(b Backend) {
 	near := nearBrokers(b.Cluster(), f.rack)
 	if len(near[0])+len(near[1]) == 0 {
 		return
 	}
-	var of *fetchTopic // the topic of view: partitions come topic by topic
+	var of *fetchTopic // the topic that view caches; partitions are grouped by topic
 	var view Topic
 	for i := range f.parts {
 		p := &f.parts[i]
@@ -51,7 +50,7 @@ func (f *fetch) preferReplicas(b Backend) {
 			of, view = p.topic, topicOf(b, p.topic)
 		}
 		if int(p.index) >= len(view.Partitions) {
-			continue // deleted meanwhile
+			continue // deleted concurrently
 		}
 		if o := p.part.Offsets(); p.offset >= o.LogStart && p.offset <= o.HighWatermark {
 			p.preferred = nearest(&view.Partitions[p.index], near)
@@ -69,9 +68,9 @@ func topicOf(b Backend, t *fetchTopic) Topic {
 	return found
 }
 
-// nearBrokers are the live brokers that are nearer to a rack than this one: those in the rack itself,
-// and those on its site. One that takes no records, as with a full disk, would show
-// consumers an end that does not move.
+// nearBrokers returns the live brokers that are nearer to rack than this broker: first those in the rack, then those on
+// its site. It skips draining brokers. A broker that accepts no records, for example with a full disk, would show
+// consumers a log that never grows.
 func nearBrokers(cl Cluster, rack []byte) (near [2][]ids.NodeID) {
 	for i, same := range []func(string) bool{
 		func(r string) bool { return r == string(rack) },
@@ -91,9 +90,8 @@ func nearBrokers(cl Cluster, rack []byte) (near [2][]ids.NodeID) {
 	return near
 }
 
-// nearest is the first of near that is in sync, -1 if none. Those that come or
-// go in a reassignment are passed over: before the first ISR update all replicas count as in
-// sync.
+// nearest returns the nearest in-sync replica among near, or -1 if there is none. It skips replicas that a reassignment
+// adds or removes, because all replicas count as in sync before the first ISR update.
 func nearest(v *PartitionView, near [2][]ids.NodeID) ids.NodeID {
 	for _, list := range near {
 		for _, n := range v.ISR {
@@ -105,37 +103,36 @@ func nearest(v *PartitionView, near [2][]ids.NodeID) ids.NodeID {
 	return -1
 }
 
-// check says whether this node may serve p in the epoch that the client
-// believes in, as leader or as follower.
+// check determines whether this node may serve p, as leader or follower, in the epoch that the client expects. It sets
+// p.code accordingly.
 func (p *fetchPart) check(f *fetch, self ids.NodeID) {
-	p.code, p.follower, p.notHereYet = checkLeader(p.part, self, p.epoch), false, false
+	p.code, p.follower, p.delayError = checkLeader(p.part, self, p.epoch), false, false
 	if p.code == codeNotLeader && f.anyReplica {
 		p.code, p.follower = codeNone, true
 	}
 	if p.code == codeNone && p.part.Settings().Restoring {
-		p.code, p.notHereYet = codeOf(partition.ErrRestoring), true // as for damage, see fetchPart.read
+		p.code, p.delayError = codeOf(partition.ErrRestoring), true // delayed like a storage error; see fetchPart.read
 	}
 }
 
-// offsetMissing says whether p's offset is beyond a high watermark that may be behind
-// what is committed: a follower's, or that of a leader whose epoch table has not
-// reached its own epoch.
+// offsetMissing reports whether p's offset is above a high watermark that may be stale. That applies to a follower, and
+// to a leader whose epoch table does not contain its own epoch yet.
 func (p *fetchPart) offsetMissing() bool {
 	return p.offset > p.part.Offsets().HighWatermark && p.mayLackCommitted()
 }
 
-// mayLackCommitted says whether the high watermark may be behind what is committed.
+// mayLackCommitted reports whether this replica's high watermark may be behind the committed offset.
 func (p *fetchPart) mayLackCommitted() bool { return p.follower || !settled(p.part) }
 
-// settled says whether a leader has applied an entry of its own term. Before, it may
-// lack what its predecessor committed: its log seems to end too early.
+// settled reports whether a leader has applied an entry of its own term. Until then it may not have applied everything
+// that its predecessor committed, so its log appears too short.
 func settled(part Partition) bool {
 	_, epoch := part.Leader()
 	return part.EpochEnd(epoch).Epoch >= epoch
 }
 
-// replicaTag reads the tagged fields that end a Fetch from version 15 on: field
-// 1 is the replica that asks (KIP-903), id and epoch; -1 without it.
+// replicaTag reads the tagged fields that end a Fetch request from version 15. Tag 1 holds the requesting replica's id
+// and epoch (KIP-903). It returns the id, or -1 if the tag is absent.
 func (d *dec) replicaTag() (replica int32) {
 	replica = -1
 	n := d.uvarint()

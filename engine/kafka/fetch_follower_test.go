@@ -11,11 +11,12 @@ import (
 	"dyno/engine/ids"
 )
 
-// racks puts this node into rack a, live brokers into b (3, 4) and c (5, 6),
-// and one that is fenced, 7, into d; broker 2 is fenced in r.
+// racks puts this node into rack a, the live brokers 3 and 4 into b, the live brokers 5 and 6 into c, and the fenced
+// broker 7 into d. Broker 2 is fenced and in rack r.
 func racks(t testing.TB) (*fakeNode, *fakeTopic, *raw) {
 	_, n, addr := start(t)
-	n.settle("a", Broker{ID: 3, Rack: "b"}, Broker{ID: 4, Rack: "b"}, Broker{ID: 5, Rack: "c"}, Broker{ID: 6, Rack: "c"},
+	n.settle("a", Broker{ID: 3, Rack: "b"}, Broker{ID: 4, Rack: "b"}, Broker{ID: 5, Rack: "c"},
+		Broker{ID: 6, Rack: "c"},
 		Broker{ID: 7, Rack: "d", Fenced: true})
 	topic := n.add("t", 1)
 	p := topic.parts[0]
@@ -25,7 +26,7 @@ func racks(t testing.TB) (*fakeNode, *fakeTopic, *raw) {
 	return n, topic, dial(t, addr)
 }
 
-// ownedBy says in a Fetch that a replica sends it.
+// ownedBy marks a Fetch as sent by a replica.
 func ownedBy(req *kmsg.FetchRequest, replica int32) *kmsg.FetchRequest {
 	req.ReplicaID = replica
 	req.ReplicaState.ID, req.ReplicaState.Epoch = replica, -1
@@ -35,7 +36,7 @@ func ownedBy(req *kmsg.FetchRequest, replica int32) *kmsg.FetchRequest {
 	return req
 }
 
-// TestFetchPrefers checks which replica a leader shows to a consumer.
+// TestFetchPrefers checks to which replica a leader redirects a consumer.
 func TestFetchPrefers(t *testing.T) {
 	_, topic, c := racks(t)
 	p := topic.parts[0]
@@ -84,8 +85,8 @@ func TestFetchPrefers(t *testing.T) {
 	}
 }
 
-// TestFetchPrefersChanges follows the in-sync set, a reassignment and the
-// leader; an answer that points elsewhere does not wait.
+// TestFetchPrefersChanges checks that redirects follow changes of the ISR, a reassignment and the leader, and that a
+// redirect does not wait.
 func TestFetchPrefersChanges(t *testing.T) {
 	_, topic, c := racks(t)
 	for _, x := range []struct {
@@ -103,7 +104,9 @@ func TestFetchPrefersChanges(t *testing.T) {
 		{"nobody has looked", 1, nil, nil, nil, 0, -1},
 		{"led elsewhere", 3, []ids.NodeID{1, 3}, nil, nil, 0, -1},
 	} {
-		topic.parts[0].with(func(p *fakePart) { p.leader, p.isr, p.adding, p.removing = x.leader, x.isr, x.coming, x.leaving })
+		topic.parts[0].with(func(p *fakePart) {
+			p.leader, p.isr, p.adding, p.removing = x.leader, x.isr, x.coming, x.leaving
+		})
 		req := fetchFrom(13, topic, 0, 5)
 		req.Rack, req.MaxWaitMillis = "b", x.wait
 		if got := part1(t, c.ask(req)); got.PreferredReadReplica != x.want || got.ErrorCode != 0 {
@@ -112,7 +115,7 @@ func TestFetchPrefersChanges(t *testing.T) {
 	}
 }
 
-// TestFetchFromFollower checks whom a follower serves, and with what.
+// TestFetchFromFollower checks which requests a follower serves, and what it returns.
 func TestFetchFromFollower(t *testing.T) {
 	n, topic, c := racks(t)
 	p := topic.parts[0]
@@ -135,12 +138,13 @@ func TestFetchFromFollower(t *testing.T) {
 				}
 				continue
 			}
-			if got.ErrorCode != 0 || got.HighWatermark != 3 || got.PreferredReadReplica != -1 || !bytes.Equal(got.RecordBatches, want) {
+			if got.ErrorCode != 0 || got.HighWatermark != 3 || got.PreferredReadReplica != -1 ||
+				!bytes.Equal(got.RecordBatches, want) {
 				t.Errorf("version %d, rack %q: %+v", v, rack, got)
 			}
 		}
 		if got := ask(v, 2, func(r *kmsg.FetchRequest) { ownedBy(r, 5) }); code(got.ErrorCode) != codeNotLeader {
-			t.Errorf("version %d, a replica asks: %+v", v, got)
+			t.Errorf("version %d, request from a replica: %+v", v, got)
 		}
 	}
 	epoch := func(now, last int32) func(*kmsg.FetchRequest) {
@@ -178,8 +182,8 @@ func TestFetchFromFollower(t *testing.T) {
 	}
 }
 
-// TestFetchNewLeader checks that a leader which has not applied an entry of its
-// own epoch calls no offset out of range.
+// TestFetchNewLeader checks that a leader does not report an offset as out of range before it has applied an entry of
+// its own epoch.
 func TestFetchNewLeader(t *testing.T) {
 	_, topic, c := racks(t)
 	p := topic.parts[0]
@@ -197,9 +201,8 @@ func TestFetchNewLeader(t *testing.T) {
 	}
 }
 
-// TestOffsetsOfNewLeader: a leader that has not applied an entry of its own epoch does
-// not tell where its log ends, and looks for a time only once it has all that is
-// committed.
+// TestOffsetsOfNewLeader checks that a leader does not report its log end before it has applied an entry of its own
+// epoch, and searches by timestamp only once it has all committed records.
 func TestOffsetsOfNewLeader(t *testing.T) {
 	_, topic, c := racks(t)
 	p := topic.parts[0]
@@ -215,17 +218,19 @@ func TestOffsetsOfNewLeader(t *testing.T) {
 			p.confirm = func(context.Context) error { waited.Add(1); return nil }
 		})
 		end := c.ask(ends).(*kmsg.OffsetForLeaderEpochResponse).Topics[0].Partitions[0]
-		if known == 0 && (code(end.ErrorCode) != codeOffsetNotAvailable || end.EndOffset != -1) || known == 1 && (end.ErrorCode != 0 || end.EndOffset != 5) {
+		if known == 0 && (code(end.ErrorCode) != codeOffsetNotAvailable || end.EndOffset != -1) ||
+			known == 1 && (end.ErrorCode != 0 || end.EndOffset != 5) {
 			t.Errorf("epoch %d known: %+v", known, end)
 		}
-		if got := c.ask(times).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]; got.ErrorCode != 0 || waited.Load() != 2*(1-int32(known)) {
+		if got := c.ask(times).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]; got.ErrorCode != 0 ||
+			waited.Load() != 2*(1-int32(known)) {
 			t.Errorf("epoch %d known, by time: %+v, waited %d times", known, got, waited.Load())
 		}
 	}
 }
 
-// TestFetchWaitsOnFollower checks that a long poll outlives the leadership and
-// ends with what the follower applies, also where it lacked the offset at first.
+// TestFetchWaitsOnFollower checks that a long poll survives a loss of leadership and returns the records that the
+// follower applies, even if the follower did not have the offset at first.
 func TestFetchWaitsOnFollower(t *testing.T) {
 	_, topic, c := racks(t)
 	p := topic.parts[0]
@@ -255,14 +260,14 @@ func TestFetchWaitsOnFollower(t *testing.T) {
 	if got := part1(t, c.recv(req, 3)); code(got.ErrorCode) != codeFencedEpoch {
 		t.Errorf("an epoch that ended: %+v", got)
 	}
-	req.MaxWaitMillis, req.Topics[0].Partitions[0].FetchOffset, req.Topics[0].Partitions[0].CurrentLeaderEpoch = 10, 99, -1
+	req.MaxWaitMillis = 10
+	req.Topics[0].Partitions[0].FetchOffset, req.Topics[0].Partitions[0].CurrentLeaderEpoch = 99, -1
 	if got := part1(t, c.ask(req)); code(got.ErrorCode) != codeOffsetNotAvailable {
 		t.Errorf("after the wait: %+v", got)
 	}
 }
 
-// TestFetchRackAllocs holds a Fetch without a rack to what it took before there
-// were racks: nothing is looked up for it.
+// TestFetchRackAllocs checks that a Fetch without a rack allocates nothing for replica selection.
 func TestFetchRackAllocs(t *testing.T) {
 	if testing.CoverMode() != "" || raceEnabled {
 		t.Skip("instrumentation allocates")

@@ -12,16 +12,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// fuzzConn is a connection without a socket: requests go in, no answers come out.
+// fuzzConn returns a connection without a socket. It accepts requests and sends no responses.
 func fuzzConn(n *fakeNode) *conn {
-	s := &Server{cfg: Config{Backend: n, InflightMax: 4}, self: 1, produceDecoders: make(semaphore, 1), searchDecoders: make(semaphore, 1)}
+	s := &Server{cfg: Config{Backend: n, InflightMax: 4}, self: 1, produceDecoders: make(semaphore, 1),
+		searchDecoders: make(semaphore, 1)}
 	s.cfg.setDefaults()
 	s.budget.max, s.acks0.max = s.cfg.BrokerBytesMax, s.cfg.Acks0BytesMax
-	return &conn{srv: s, ring: newRing(4, 1<<30), wake: make(chan struct{}, 1), dead: make(chan struct{}), eof: make(chan struct{})}
+	return &conn{srv: s, ring: newRing(4, 1<<30), wake: make(chan struct{}, 1), dead: make(chan struct{}),
+		eof: make(chan struct{})}
 }
 
-// FuzzRequest takes any bytes as one frame: it is answered or refused, without
-// a panic, and for memory in proportion to its size.
+// FuzzRequest handles arbitrary bytes as one frame. The frame must be answered or rejected without a panic, using
+// memory proportional to its size.
 func FuzzRequest(f *testing.F) {
 	n := newFakeNode(f)
 	topic := n.add("t", 1)
@@ -61,8 +63,7 @@ func FuzzRequest(f *testing.F) {
 	})
 }
 
-// answer runs what a request became and checks that the reply is one that
-// kmsg can read.
+// answer runs a decoded request and checks that kmsg can decode the response.
 func answer(t *testing.T, c *conn, e entry) {
 	var h header
 	switch {
@@ -95,8 +96,7 @@ func answer(t *testing.T, c *conn, e entry) {
 	parse(t, req, reply[8:])
 }
 
-// FuzzProduceDecode compares the hand-written decoder with kmsg's: they accept
-// the same bodies and see the same in them.
+// FuzzProduceDecode checks that the hand-written decoder and kmsg accept the same bodies and decode the same values.
 func FuzzProduceDecode(f *testing.F) {
 	n := newFakeNode(f)
 	topic := n.add("t", 1)
@@ -121,7 +121,7 @@ func FuzzProduceDecode(f *testing.F) {
 		req.Version = version
 		err := req.ReadFrom(body)
 		if again := req.AppendTo(nil); err == nil && !bytes.Equal(again, body) {
-			return // padded varints, repeated tags, bytes left over: kmsg takes them, too
+			return // kmsg also accepts padded varints, repeated tags and trailing bytes
 		}
 		if ok != (err == nil) {
 			t.Fatalf("accepted: %v, kmsg: %v", ok, err)
@@ -132,7 +132,7 @@ func FuzzProduceDecode(f *testing.F) {
 	})
 }
 
-// hugeTags says that body may announce more tagged fields than it has bytes.
+// hugeTags reports whether body may announce more tagged fields than it has bytes.
 func hugeTags(body []byte) bool {
 	for i := range body {
 		if v, n := binary.Uvarint(body[i:min(len(body), i+5)]); n > 2 && v > 1<<16 {
@@ -144,7 +144,7 @@ func hugeTags(body []byte) bool {
 
 func same(t *testing.T, h header, body []byte, in produceBody, req *kmsg.ProduceRequest) {
 	t.Helper()
-	parts := make([]produced, in.parts)
+	parts := make([]producePart, in.parts)
 	walkProduce(h, body, parts)
 	if in.acks != req.Acks || in.timeout != req.TimeoutMillis || in.txn != (req.TransactionID != nil) {
 		t.Fatalf("%+v, kmsg %+v", in, req)
@@ -154,7 +154,8 @@ func same(t *testing.T, h header, body []byte, in produceBody, req *kmsg.Produce
 		for j := range rt.Partitions {
 			rp, p := &rt.Partitions[j], &parts[0]
 			parts = parts[1:]
-			if string(p.topic) != rt.Topic || p.id != rt.TopicID || int32(p.index) != rp.Partition || !bytes.Equal(p.Data, rp.Records) {
+			if string(p.topic) != rt.Topic || p.id != rt.TopicID || int32(p.index) != rp.Partition ||
+				!bytes.Equal(p.Data, rp.Records) {
 				t.Fatalf("topic %q partition %d: %q %d", rt.Topic, rp.Partition, p.topic, p.index)
 			}
 			if (p.first > 0) != (j == 0) || p.first > 0 && int(p.first) != len(rt.Partitions) {
@@ -167,7 +168,7 @@ func same(t *testing.T, h header, body []byte, in produceBody, req *kmsg.Produce
 	}
 }
 
-// TestWriteSeeds writes the seed corpus; DYNO_SEEDS=1 asks for it.
+// TestWriteSeeds writes the seed corpus if DYNO_SEEDS=1.
 func TestWriteSeeds(t *testing.T) {
 	if os.Getenv("DYNO_SEEDS") == "" {
 		t.Skip("DYNO_SEEDS is not set")
@@ -179,7 +180,8 @@ func TestWriteSeeds(t *testing.T) {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(filepath.Join(dir, "seed-"+strconv.Itoa(i)), []byte("go test fuzz v1\n"+text), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, "seed-"+strconv.Itoa(i)), []byte("go test fuzz v1\n"+text),
+			0o644); err != nil {
 			t.Fatal(err)
 		}
 	}

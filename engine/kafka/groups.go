@@ -8,18 +8,18 @@ import (
 	"dyno/engine/coordinator"
 )
 
-// Groups says who coordinates consumer groups. It is safe for concurrent use.
+// Groups locates the coordinators of consumer groups. It is safe for concurrent use.
 type Groups interface {
-	// Coordinator is the broker that coordinates a group. The first call makes the topic that
-	// keeps groups. An error means that nobody does now, nor did within patience.
-	Coordinator(ctx context.Context, group string, patience time.Duration) (Broker, error)
-	// Shard coordinates the group on this node. Errors: coordinator.ErrLost, coordinator.ErrLoading.
+	// Coordinator returns the broker that coordinates a group. The first call creates the offsets topic. It returns an
+	// error if the group still has no coordinator after maxWait.
+	Coordinator(ctx context.Context, group string, maxWait time.Duration) (Broker, error)
+	// Shard returns the local shard that coordinates a group, or coordinator.ErrLost or coordinator.ErrLoading.
 	Shard(group string) (*coordinator.Shard, error)
-	// Shards are all of this node. Error: coordinator.ErrLoading.
+	// Shards returns all shards on this node, or coordinator.ErrLoading.
 	Shards() ([]*coordinator.Shard, error)
 }
 
-// shard finds what coordinates a group, or the code that says why it is not here.
+// shard returns the local shard that coordinates a group, or an error code.
 func (c *conn) shard(group string) (*coordinator.Shard, int16) {
 	if c.srv.cfg.Groups == nil {
 		return nil, int16(codeNotCoordinator)
@@ -28,10 +28,10 @@ func (c *conn) shard(group string) (*coordinator.Shard, int16) {
 	return s, coordinator.CodeOf(err)
 }
 
-// told counts a code that a group answered with.
-func (c *conn) told(e int16) { c.srv.count.failed(code(e)) }
+// countError counts an error code that the coordinator returned.
+func (c *conn) countError(e int16) { c.srv.count.failed(code(e)) }
 
-// client is who sends the requests of this connection, as Kafka names it.
+// client returns the id and host of this connection's client, in Kafka's format.
 func (c *conn) client() coordinator.Client {
 	host, _, err := net.SplitHostPort(c.nc.RemoteAddr().String())
 	if err != nil {

@@ -29,7 +29,7 @@ func (g fakeGroups) Shards() ([]*coordinator.Shard, error) {
 	return []*coordinator.Shard{g.shard}, g.shard.State()
 }
 
-// withGroups has a server coordinate groups.
+// withGroups configures a server with a group coordinator.
 func withGroups(t testing.TB) func(*Config) {
 	return func(c *Config) {
 		n := c.Backend.(*fakeNode)
@@ -43,20 +43,22 @@ func withGroups(t testing.TB) func(*Config) {
 				return coordinator.TopicInfo{ID: v.ID, Partitions: len(v.Partitions)}, ok
 			},
 			Settings: func() coordinator.Settings {
-				return coordinator.Settings{SessionMin: time.Second, SessionMax: time.Hour, MembersMax: 10, MetadataBytesMax: 100,
-					Retention: time.Hour, ConsumerSession: time.Minute, HeartbeatInterval: 100 * time.Millisecond}
+				return coordinator.Settings{SessionMin: time.Second, SessionMax: time.Hour, MembersMax: 10,
+					MetadataBytesMax: 100, Retention: time.Hour, ConsumerSession: time.Minute,
+					HeartbeatInterval: 100 * time.Millisecond}
 			}})
 		t.Cleanup(s.Close)
 		c.Groups = fakeGroups{n, s}
 	}
 }
 
-// requestsOfGroups makes one of each API that is about groups.
+// requestsOfGroups returns one request of each group API.
 func requestsOfGroups(t *fakeTopic) []kmsg.Request {
 	offset := kmsg.NewOffsetCommitRequestTopicPartition()
 	offset.Offset, offset.Metadata = 5, str("m")
 	commit := kmsg.NewPtrOffsetCommitRequest()
-	commit.Group, commit.Topics = "alone", []kmsg.OffsetCommitRequestTopic{{Topic: t.name, Partitions: []kmsg.OffsetCommitRequestTopicPartition{offset}}}
+	commit.Group, commit.Topics = "alone",
+		[]kmsg.OffsetCommitRequestTopic{{Topic: t.name, Partitions: []kmsg.OffsetCommitRequestTopicPartition{offset}}}
 	fetch := kmsg.NewPtrOffsetFetchRequest()
 	fetch.Group, fetch.Topics = "alone", []kmsg.OffsetFetchRequestTopic{{Topic: t.name, Partitions: []int32{0}}}
 	one := kmsg.NewOffsetFetchRequestGroup()
@@ -72,29 +74,33 @@ func requestsOfGroups(t *fakeTopic) []kmsg.Request {
 	sync.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{{MemberID: "nobody", MemberAssignment: []byte{1}}}
 	beat, leave := kmsg.NewPtrHeartbeatRequest(), kmsg.NewPtrLeaveGroupRequest()
 	beat.Group, beat.MemberID = "g", "nobody"
-	leave.Group, leave.MemberID, leave.Members = "g", "nobody", []kmsg.LeaveGroupRequestMember{{MemberID: "nobody", Reason: str("tired")}}
+	leave.Group, leave.MemberID, leave.Members = "g", "nobody",
+		[]kmsg.LeaveGroupRequestMember{{MemberID: "nobody", Reason: str("tired")}}
 	describe, list := kmsg.NewPtrDescribeGroupsRequest(), kmsg.NewPtrListGroupsRequest()
 	describe.Groups, describe.IncludeAuthorizedOperations = []string{"alone"}, true
 	list.StatesFilter, list.TypesFilter = []string{"Empty"}, []string{"classic"}
 	drop, forget := kmsg.NewPtrDeleteGroupsRequest(), kmsg.NewPtrOffsetDeleteRequest()
 	drop.Groups = []string{"nobody"}
 	forget.Group = "alone"
-	forget.Topics = []kmsg.OffsetDeleteRequestTopic{{Topic: t.name, Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{Partition: 3}}}}
+	forget.Topics = []kmsg.OffsetDeleteRequestTopic{{Topic: t.name,
+		Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{Partition: 3}}}}
 	consumer, consumers := kmsg.NewPtrConsumerGroupHeartbeatRequest(), kmsg.NewPtrConsumerGroupDescribeRequest()
 	consumer.Group, consumer.MemberID, consumer.RebalanceTimeoutMillis = "new", "m", 10_000
 	consumer.SubscribedTopicNames, consumer.Topics = []string{t.name}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	consumers.Groups, consumers.IncludeAuthorizedOperations = []string{"new"}, true
-	return []kmsg.Request{commit, fetch, find, join, sync, beat, leave, describe, list, drop, forget, consumer, consumers}
+	return []kmsg.Request{commit, fetch, find, join, sync, beat, leave, describe, list, drop, forget, consumer,
+		consumers}
 }
 
-// TestGroupOfAClient: a library that knows nothing of this broker joins, reads, commits and leaves.
+// TestGroupOfAClient checks that an unmodified client library can join, read, commit and leave.
 func TestGroupOfAClient(t *testing.T) {
 	_, n, addr := start(t, withGroups(t))
 	fill(n.add("t", 2).parts[0], 3)
 	ctx := within(t, 30*time.Second)
 	adm := kadm.NewClient(client(t, addr))
-	for _, again := range []int{3, 0} { // what the first one has committed the second one does not get
-		c := client(t, addr, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	for _, again := range []int{3, 0} { // the second client must not see records that the first has committed
+		c := client(t, addr, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"),
+			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 		for read := 0; read < again; {
 			read += c.PollFetches(ctx).NumRecords()
 		}
@@ -121,9 +127,10 @@ func TestGroupOfAClient(t *testing.T) {
 	}
 }
 
-// TestOffsetsOfAGroupElsewhere: clients of all ages hear that a group cannot be read here, and none takes it for one without offsets.
+// TestOffsetsOfAGroupElsewhere checks that every OffsetFetch version reports an error for a group that is coordinated
+// elsewhere, so that no client mistakes it for a group without offsets.
 func TestOffsetsOfAGroupElsewhere(t *testing.T) {
-	_, n, addr := start(t) // it coordinates no group
+	_, n, addr := start(t) // a server without a coordinator
 	topic, c := n.add("t", 1), dial(t, addr)
 	for version := int16(1); version <= 7; version++ {
 		req := kmsg.NewPtrOffsetFetchRequest()
@@ -131,7 +138,8 @@ func TestOffsetsOfAGroupElsewhere(t *testing.T) {
 		req.Group, req.Topics = "g", []kmsg.OffsetFetchRequestTopic{{Topic: topic.name, Partitions: []int32{0}}}
 		resp := c.ask(req).(*kmsg.OffsetFetchResponse)
 		want := int16(codeNotCoordinator)
-		if len(resp.Topics) != 1 || resp.Topics[0].Partitions[0].ErrorCode != want || resp.Topics[0].Partitions[0].Offset != -1 || version > 1 && resp.ErrorCode != want {
+		if len(resp.Topics) != 1 || resp.Topics[0].Partitions[0].ErrorCode != want ||
+			resp.Topics[0].Partitions[0].Offset != -1 || version > 1 && resp.ErrorCode != want {
 			t.Errorf("version %d: %+v", version, resp)
 		}
 	}

@@ -7,20 +7,20 @@ import (
 	"dyno/engine/ids"
 )
 
-// leaders collects, for one reply, the leaders of partitions that this node does not lead, so
-// that the client can go there at once (KIP-951).
+// leaders collects the leaders of the partitions in one response that this node does not lead, so that the client can
+// switch to them without a metadata request (KIP-951).
 type leaders struct {
 	nodes []ids.NodeID
-	views map[string]Topic // by name, or by the bytes of the id: building one takes all its partitions
+	views map[string]Topic // cache by topic name or id bytes, because building a view visits every partition
 }
 
-// leaderAt is a partition's leader as in a Metadata response; node 0: unknown.
+// leaderAt is a partition's leader and epoch, as in a Metadata response. node is 0 if the leader is unknown.
 type leaderAt struct {
 	node  ids.NodeID
 	epoch ids.LeaderEpoch
 }
 
-// find looks a partition's leader up, by id where the topic has no name.
+// find looks up a partition's leader by topic name, or by id if topic is nil.
 func (l *leaders) find(b Backend, topic []byte, id ids.TopicID, p ids.Partition) leaderAt {
 	key := topic
 	if topic == nil {
@@ -36,7 +36,7 @@ func (l *leaders) find(b Backend, topic []byte, id ids.TopicID, p ids.Partition)
 		if l.views == nil {
 			l.views = map[string]Topic{}
 		}
-		l.views[string(key)] = t // one that is not there has no partitions
+		l.views[string(key)] = t // an unknown topic is cached with no partitions
 	}
 	if p < 0 || int(p) >= len(t.Partitions) {
 		return leaderAt{}
@@ -45,7 +45,7 @@ func (l *leaders) find(b Backend, topic []byte, id ids.TopicID, p ids.Partition)
 	return leaderAt{v.Leader, v.Epoch}
 }
 
-// tag writes the tagged field CurrentLeader with its number.
+// tag writes the tagged field CurrentLeader under the given tag number.
 func (l *leaders) tag(o *out, number uint32, at leaderAt) {
 	if !slices.Contains(l.nodes, at.node) {
 		l.nodes = append(l.nodes, at.node)
@@ -57,7 +57,7 @@ func (l *leaders) tag(o *out, number uint32, at leaderAt) {
 	o.tags(true)
 }
 
-// encode ends a reply: the tagged field NodeEndpoints where leaders were named.
+// encode writes the response's final tagged fields. They contain NodeEndpoints if the response named any leader.
 func (l *leaders) encode(o *out, flexible bool, b Backend) {
 	if len(l.nodes) == 0 {
 		o.tags(flexible)
@@ -71,13 +71,13 @@ func (l *leaders) encode(o *out, flexible bool, b Backend) {
 			n++
 		}
 	}
-	if n == 0 { // the metadata knows none of them any more
+	if n == 0 { // none of the leaders is registered any more
 		o.tags(flexible)
 		return
 	}
 	body = append(binary.AppendUvarint(nil, uint64(n+1)), body...)
-	o.uvarint(1) // tagged fields
-	o.uvarint(0) // number
+	o.uvarint(1) // number of tagged fields
+	o.uvarint(0) // tag of NodeEndpoints
 	o.uvarint(uint32(len(body)))
 	o.grow(len(body))
 	o.chunk = append(o.chunk, body...)

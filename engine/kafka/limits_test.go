@@ -21,7 +21,7 @@ import (
 	"dyno/engine/partition"
 )
 
-// TestConfig checks that what cannot work is refused by name.
+// TestConfig checks that an invalid Config is rejected with ErrConfig.
 func TestConfig(t *testing.T) {
 	n := newFakeNode(t)
 	listen := func() net.Listener {
@@ -47,9 +47,8 @@ func TestConfig(t *testing.T) {
 	}
 }
 
-// TestStalledReader has a client that sends requests and never reads replies.
-// The server must stop reading from it, keep its memory bounded, and serve
-// others meanwhile.
+// TestStalledReader uses a client that sends requests and never reads responses. The server must stop reading from it,
+// keep its memory bounded, and keep serving other clients.
 func TestStalledReader(t *testing.T) {
 	s, n, addr := start(t, func(c *Config) { c.InflightMax, c.InflightBytesMax = 16, 1<<20 })
 	topic := n.add("t", 1)
@@ -64,14 +63,17 @@ func TestStalledReader(t *testing.T) {
 	runtime.GC()
 	runtime.ReadMemStats(&before)
 	sent := 0
-	for { // until TCP holds the client back
+	for { // until TCP backpressure blocks the client
 		_ = stalled.nc.SetWriteDeadline(time.Now().Add(300 * time.Millisecond))
 		k, err := stalled.nc.Write(req)
-		if sent += k; err != nil {
+		sent += k
+		if err != nil {
 			break
 		}
 	}
-	for from := time.Now(); s.Snapshot().ConnectionLimitWaits == 0; <-time.After(time.Millisecond) {
+	poll := time.NewTicker(time.Millisecond) // the counter has no event to wait for
+	defer poll.Stop()
+	for from := time.Now(); s.Snapshot().ConnectionLimitWaits == 0; <-poll.C {
 		if time.Since(from) > time.Minute {
 			t.Fatalf("after %d bytes the server still reads", sent)
 		}
@@ -79,7 +81,7 @@ func TestStalledReader(t *testing.T) {
 	other := dial(t, addr)
 	for range 50 {
 		if e, _ := code1(t, other.ask(produceTo(9, topic, 0, -1, batch(1, 100, -1, -1, -1)))); e != 0 {
-			t.Fatalf("the neighbour: code %d", e)
+			t.Fatalf("another client: code %d", e)
 		}
 	}
 	var after runtime.MemStats
@@ -90,8 +92,8 @@ func TestStalledReader(t *testing.T) {
 	}
 }
 
-// TestInflightLimit checks that no more than InflightMax requests are taken
-// from one connection, and that the rest follows once they are answered.
+// TestInflightLimit checks that at most InflightMax requests are admitted from one connection, and that the remaining
+// requests follow once those are answered.
 func TestInflightLimit(t *testing.T) {
 	inTime(t, Config{InflightMax: 3}, func(t *testing.T, s *Server, n *fakeNode, dial func() net.Conn) {
 		topic := n.add("t", 1)
@@ -109,7 +111,7 @@ func TestInflightLimit(t *testing.T) {
 		held := len(p.held)
 		p.mu.Unlock()
 		if held != 3 || s.Snapshot().ConnectionLimitWaits != 1 {
-			t.Errorf("%d requests were taken in, %d waits", held, s.Snapshot().ConnectionLimitWaits)
+			t.Errorf("%d requests were admitted, %d waits", held, s.Snapshot().ConnectionLimitWaits)
 		}
 		p.let()
 		for i := range 10 {
@@ -120,8 +122,8 @@ func TestInflightLimit(t *testing.T) {
 	})
 }
 
-// TestAcks0Limit checks that clients that wait for no answer are held back
-// together at Acks0BytesMax, and that nothing of theirs is lost or refused.
+// TestAcks0Limit checks that acks=0 clients share the limit Acks0BytesMax, and that none of their batches is lost or
+// rejected.
 func TestAcks0Limit(t *testing.T) {
 	const most = 600 // a few requests; all of them are read at once
 	inTime(t, Config{Acks0BytesMax: most}, func(t *testing.T, s *Server, n *fakeNode, dial func() net.Conn) {
@@ -129,7 +131,7 @@ func TestAcks0Limit(t *testing.T) {
 		p := topic.parts[0]
 		p.hold = true
 		req := produceTo(9, topic, 0, 0, batch(1, 1, -1, -1, -1))
-		want := most / (len(frame(req, 1)) - 4) // without its length
+		want := most / (len(frame(req, 1)) - 4) // excluding the length prefix
 		var all []byte
 		for i := range 10 {
 			all = append(all, frame(req, int32(i+1))...)
@@ -142,8 +144,10 @@ func TestAcks0Limit(t *testing.T) {
 		p.mu.Lock()
 		held := len(p.held)
 		p.mu.Unlock()
-		if st := s.Snapshot(); held != want || want < 2 || st.Acks0BytesLimitWaits != 2 || st.Acks0BytesInFlight > most {
-			t.Errorf("%d requests were taken in, want %d; %d waits, %d bytes", held, want, st.Acks0BytesLimitWaits, st.Acks0BytesInFlight)
+		if st := s.Snapshot(); held != want || want < 2 || st.Acks0BytesLimitWaits != 2 ||
+			st.Acks0BytesInFlight > most {
+			t.Errorf("%d requests were admitted, want %d; %d waits, %d bytes", held, want, st.Acks0BytesLimitWaits,
+				st.Acks0BytesInFlight)
 		}
 		p.let()
 		synctest.Wait()
@@ -153,13 +157,13 @@ func TestAcks0Limit(t *testing.T) {
 			t.Errorf("after twenty records at acks=0: code %d, offset %d", e, got.BaseOffset)
 		}
 		if st := s.Snapshot(); st.Acks0BytesInFlight != 0 {
-			t.Errorf("%d bytes are never given back", st.Acks0BytesInFlight)
+			t.Errorf("%d bytes were never released", st.Acks0BytesInFlight)
 		}
 	})
 }
 
-// TestBrokerLimit checks that the bytes of all connections together are
-// bounded, and that a connection held back goes on when another is answered.
+// TestBrokerLimit checks the byte limit across all connections, and that a paused connection resumes when another
+// connection's request is answered.
 func TestBrokerLimit(t *testing.T) {
 	inTime(t, Config{BrokerBytesMax: 3000}, func(t *testing.T, s *Server, n *fakeNode, dial func() net.Conn) {
 		topic := n.add("t", 1)
@@ -175,7 +179,7 @@ func TestBrokerLimit(t *testing.T) {
 		held := len(p.held)
 		p.mu.Unlock()
 		if held != 1 || s.Snapshot().BrokerBytesLimitWaits != 1 {
-			t.Errorf("%d requests were taken in, %d waits", held, s.Snapshot().BrokerBytesLimitWaits)
+			t.Errorf("%d requests were admitted, %d waits", held, s.Snapshot().BrokerBytesLimitWaits)
 		}
 		p.let()
 		for _, c := range []*raw{a, b} {
@@ -184,13 +188,13 @@ func TestBrokerLimit(t *testing.T) {
 			}
 		}
 		if left := s.Snapshot().BytesInFlight; left != 0 {
-			t.Errorf("%d bytes are still taken", left)
+			t.Errorf("%d bytes are still reserved", left)
 		}
 	})
 }
 
-// TestBytesStayWithTheLog checks that a request counts for as long as the log has
-// it: neither a client that does not wait nor one that goes away makes room.
+// TestBytesStayWithTheLog checks that a request counts against the budget for as long as the log holds it, even if the
+// client times out or disconnects.
 func TestBytesStayWithTheLog(t *testing.T) {
 	for _, acks := range []int16{0, 1, -1} {
 		t.Run(fmt.Sprint("acks ", acks), func(t *testing.T) {
@@ -218,21 +222,22 @@ func TestBytesStayWithTheLog(t *testing.T) {
 					want[1] = want[0]
 				}
 				if st := s.Snapshot(); [2]int64{st.BytesInFlight, st.Acks0BytesInFlight} != want {
-					t.Errorf("the log has %d bytes, %d are taken, %d of them at acks=0", 2*size, st.BytesInFlight, st.Acks0BytesInFlight)
+					t.Errorf("the log has %d bytes, %d are reserved, %d of them at acks=0", 2*size, st.BytesInFlight,
+						st.Acks0BytesInFlight)
 				}
 				p.let()
 				synctest.Wait()
 				if st := s.Snapshot(); st.BytesInFlight != 0 || st.Acks0BytesInFlight != 0 {
-					t.Errorf("the log has answered, and %d bytes are taken, %d of them at acks=0", st.BytesInFlight, st.Acks0BytesInFlight)
+					t.Errorf("the log has answered, and %d bytes are reserved, %d of them at acks=0", st.BytesInFlight,
+						st.Acks0BytesInFlight)
 				}
 			})
 		})
 	}
 }
 
-// TestDecodedRequestsCountMore checks that requests which are decoded count as what
-// they become, so that a client which waits in a long poll cannot have much more
-// decoded behind it than its limit says.
+// TestDecodedRequestsCountMore checks that requests count with their decoded size, so that the requests queued behind a
+// long poll cannot use much more memory than the limit.
 func TestDecodedRequestsCountMore(t *testing.T) {
 	inTime(t, Config{InflightBytesMax: 1 << 20}, func(t *testing.T, s *Server, n *fakeNode, dial func() net.Conn) {
 		topic := n.add("t", 1)
@@ -254,14 +259,15 @@ func TestDecodedRequestsCountMore(t *testing.T) {
 			}
 		}()
 		synctest.Wait()
-		if got := s.Snapshot(); got.BytesInFlight > 1<<20+fetchFactor*int64(len(frame(poll, 1))) || got.BytesInFlight < 1<<19 || got.ConnectionLimitWaits != 1 {
-			t.Errorf("%d bytes are taken, %d waits", got.BytesInFlight, got.ConnectionLimitWaits)
+		if got := s.Snapshot(); got.BytesInFlight > 1<<20+fetchFactor*int64(len(frame(poll, 1))) ||
+			got.BytesInFlight < 1<<19 || got.ConnectionLimitWaits != 1 {
+			t.Errorf("%d bytes are reserved, %d waits", got.BytesInFlight, got.ConnectionLimitWaits)
 		}
 	})
 }
 
-// TestMuchBehindAPoll checks that a long poll ends when the client has sent much behind it,
-// which would take the room of others until then.
+// TestMuchBehindAPoll checks that a long poll ends early if many requests are queued behind it, because they use budget
+// that other clients need.
 func TestMuchBehindAPoll(t *testing.T) {
 	inTime(t, Config{}, func(t *testing.T, s *Server, n *fakeNode, dial func() net.Conn) {
 		topic := n.add("t", 1)
@@ -282,7 +288,7 @@ func TestMuchBehindAPoll(t *testing.T) {
 		}
 		c.recv(poll, 1)
 		if took := time.Since(began); took > 0 {
-			t.Errorf("the poll went on for %v", took)
+			t.Errorf("the poll lasted %v", took)
 		}
 	})
 }
@@ -300,8 +306,8 @@ func TestConnectionLimit(t *testing.T) {
 	}
 }
 
-// TestCloseDrains checks that Close lets what was read be answered, and that a
-// log that never answers holds it up for DrainTimeout only.
+// TestCloseDrains checks that Close answers requests that were already read, and that a stuck log delays it by at most
+// DrainTimeout.
 func TestCloseDrains(t *testing.T) {
 	inTime(t, Config{}, func(t *testing.T, s *Server, n *fakeNode, dial func() net.Conn) {
 		topic := n.add("t", 1)
@@ -313,7 +319,7 @@ func TestCloseDrains(t *testing.T) {
 		synctest.Wait()
 		closed := make(chan error)
 		go func() { closed <- s.Close() }()
-		<-time.After(time.Second)
+		time.Sleep(time.Second)
 		p.let()
 		if e, _ := code1(t, c.recv(req, 1)); e != 0 {
 			t.Errorf("code %d", e)
@@ -338,8 +344,8 @@ func TestCloseDrains(t *testing.T) {
 	})
 }
 
-// TestAppendWhileClosing closes the server under load: every request is
-// answered or its connection closed, nothing leaks (TestMain looks).
+// TestAppendWhileClosing closes the server under load. Every request must be answered or have its connection closed.
+// TestMain checks for leaks.
 func TestAppendWhileClosing(t *testing.T) {
 	s, n, addr := start(t)
 	topic := n.add("t", 1)
@@ -414,7 +420,7 @@ func TestTLS(t *testing.T) {
 	consume(t, addr, "t", 2000, dialTLS)
 	c := dial(t, addr)
 	c.write([]byte("GET / HTTP/1.0\r\n\r\n"))
-	for { // the handshake's alert, then the end
+	for { // read the TLS alert, then EOF
 		if _, err := c.r.ReadByte(); err != nil {
 			break
 		}

@@ -38,7 +38,7 @@ func listIn(topic string, parts ...int32) *kmsg.ListPartitionReassignmentsReques
 	return req
 }
 
-// three brokers: 1 here, 2 fenced, 3 live.
+// startThree starts a server in a cluster of three brokers: 1 is this node, 2 is fenced and 3 is live.
 func startThree(t *testing.T) (*fakeNode, *raw) {
 	_, n, addr := start(t)
 	n.settle("", Broker{ID: 3, Host: "third", Port: 9, Rack: "r"})
@@ -63,7 +63,8 @@ func TestElectLeaders(t *testing.T) {
 		req.Topics = append(req.Topics, electIn("unknown", 0).Topics...)
 		req.Version = v
 		r := c.ask(req).(*kmsg.ElectLeadersResponse)
-		if r.ErrorCode != 0 || len(r.Topics) != 2 || len(r.Topics[0].Partitions) != 7 || len(r.Topics[1].Partitions) != 1 {
+		if r.ErrorCode != 0 || len(r.Topics) != 2 || len(r.Topics[0].Partitions) != 7 ||
+			len(r.Topics[1].Partitions) != 1 {
 			t.Fatalf("version %d: %+v", v, r)
 		}
 		got := append(r.Topics[0].Partitions, r.Topics[1].Partitions...)
@@ -89,12 +90,12 @@ func TestElectLeaders(t *testing.T) {
 		}
 		req.Topics = []kmsg.ElectLeadersRequestTopic{}
 		if r = c.ask(req).(*kmsg.ElectLeadersResponse); len(r.Topics) != 0 {
-			t.Errorf("version %d: no topics are %+v", v, r)
+			t.Errorf("version %d: a request for no topics returned %+v", v, r)
 		}
 	}
 }
 
-// TestElectLeadersRefused checks what never elects, and a time that ends.
+// TestElectLeadersRefused checks invalid election types and a timeout.
 func TestElectLeadersRefused(t *testing.T) {
 	n, c := startThree(t)
 	topic := n.add("t", 2)
@@ -109,7 +110,8 @@ func TestElectLeadersRefused(t *testing.T) {
 				req.Topics = nil
 			}
 			ps := c.ask(req).(*kmsg.ElectLeadersResponse).Topics[0].Partitions
-			if len(ps) != 2 || code(ps[1].ErrorCode) != codeInvalidRequest || !strings.Contains(*ps[1].ErrorMessage, word) {
+			if len(ps) != 2 || code(ps[1].ErrorCode) != codeInvalidRequest ||
+				!strings.Contains(*ps[1].ErrorMessage, word) {
 				t.Errorf("type %d: %+v", how, ps)
 			}
 		}
@@ -119,16 +121,15 @@ func TestElectLeadersRefused(t *testing.T) {
 	req.TimeoutMillis = 10
 	for _, p := range c.ask(req).(*kmsg.ElectLeadersResponse).Topics[0].Partitions {
 		if code(p.ErrorCode) != codeRequestTimedOut {
-			t.Errorf("out of time: %+v", p)
+			t.Errorf("after the timeout: %+v", p)
 		}
 	}
 	if leader, _ := topic.parts[1].Leader(); leader != 1 {
-		t.Errorf("an election began when the time was over: %d leads", leader)
+		t.Errorf("an election began after the timeout: %d leads", leader)
 	}
 }
 
-// An unclean election is not needed where there is a leader, and not made where
-// there is none.
+// An unclean election is unnecessary if the partition has a leader, and is rejected if it has none.
 func TestElectUnclean(t *testing.T) {
 	n, c := startThree(t)
 	n.add("t", 2).parts[1].lead(0)
@@ -171,7 +172,7 @@ func TestReassign(t *testing.T) {
 		for i, x := range []struct {
 			req              *kmsg.AlterPartitionAssignmentsRequest
 			want             code
-			replicas, ad, re []ids.NodeID // of t-1 afterwards
+			replicas, ad, re []ids.NodeID // expected for t-1 afterwards
 		}{
 			{reassignIn("t", 1), codeNoReassignment, []ids.NodeID{1}, nil, nil},
 			{reassignIn("t", 1, 3, 3), codeInvalidReplicas, []ids.NodeID{1}, nil, nil},
@@ -192,7 +193,8 @@ func TestReassign(t *testing.T) {
 				t.Errorf("version %d, step %d: code %d, want %d", v, i, e, x.want)
 			}
 			now := topic.view().Partitions[1]
-			if x.replicas != nil && !(slices.Equal(now.Replicas, x.replicas) && slices.Equal(now.Adding, x.ad) && slices.Equal(now.Removing, x.re)) {
+			if x.replicas != nil && !(slices.Equal(now.Replicas, x.replicas) && slices.Equal(now.Adding, x.ad) &&
+				slices.Equal(now.Removing, x.re)) {
 				t.Errorf("version %d, step %d: %+v", v, i, now)
 			}
 		}
@@ -201,7 +203,7 @@ func TestReassign(t *testing.T) {
 		if e, _ := ask(empty); e != codeInvalidReplicas {
 			t.Errorf("version %d, no replicas: code %d", v, e)
 		}
-		for _, p := range []string{"t", "u", "x"} { // those that do not exist have one, too
+		for _, p := range []string{"t", "u", "x"} { // unknown topics get a result too
 			late := reassignIn(p, 0, 3)
 			late.Version, late.TimeoutMillis = v, 0
 			if e, _ := ask(late); e != codeRequestTimedOut {
@@ -227,7 +229,7 @@ func TestListReassignments(t *testing.T) {
 	all := listIn("")
 	all.Topics = nil
 	if got := list(all); len(got) != 0 {
-		t.Errorf("nothing is under way: %+v", got)
+		t.Errorf("without a reassignment in progress: %+v", got)
 	}
 	c.ask(reassignIn("a", 1, 3, 1))
 	c.ask(reassignIn("a", 2, 3))
@@ -241,10 +243,11 @@ func TestListReassignments(t *testing.T) {
 		t.Fatalf("named: %+v", got)
 	}
 	p := got[0].Partitions[0]
-	if p.Partition != 2 || !slices.Equal(p.Replicas, []int32{3, 1}) || !slices.Equal(p.AddingReplicas, []int32{3}) || !slices.Equal(p.RemovingReplicas, []int32{1}) {
+	if p.Partition != 2 || !slices.Equal(p.Replicas, []int32{3, 1}) || !slices.Equal(p.AddingReplicas, []int32{3}) ||
+		!slices.Equal(p.RemovingReplicas, []int32{1}) {
 		t.Errorf("named: %+v", p)
 	}
-	if f := factor(&a.view().Partitions[1]); f != 2 {
+	if f := targetReplicaCount(&a.view().Partitions[1]); f != 2 {
 		t.Errorf("factor %d", f)
 	}
 	c.ask(reassignIn("a", 2))
@@ -253,11 +256,11 @@ func TestListReassignments(t *testing.T) {
 	}
 	all.Topics = []kmsg.ListPartitionReassignmentsRequestTopic{}
 	if got := list(all); len(got) != 0 {
-		t.Errorf("no topics are %+v", got)
+		t.Errorf("a request for no topics returned %+v", got)
 	}
 }
 
-// TestKadmMoves runs the admin client over these APIs.
+// TestKadmMoves exercises these APIs through the kadm admin client.
 func TestKadmMoves(t *testing.T) {
 	_, n, addr := start(t)
 	n.settle("", Broker{ID: 3, Host: "third", Port: 9})

@@ -2,7 +2,7 @@
 
 package kafka
 
-// injectRequest and injectBatch do nothing in a real build.
+// injectRequest and injectBatch do nothing in a production build.
 func injectRequest() {}
 
 func injectBatch(int32) {}

@@ -10,20 +10,20 @@ import (
 	"time"
 )
 
-// mutant names useless work of this package, to show that the gate detects it.
+// mutant selects an artificial slowdown, which is used to show that the performance gate detects regressions.
 type mutant uint32
 
 const (
-	mutSpinBatch  mutant = 1 << iota // CPU time for each batch that is produced
-	mutSpinRecord                    // CPU time for each record of one
-	mutDelay                         // one Produce in a hundred is held up, and what its connection sends after it
+	mutSpinBatch  mutant = 1 << iota // burns CPU time for each produced batch
+	mutSpinRecord                    // burns CPU time for each produced record
+	mutDelay                         // delays one Produce in a hundred, and the later requests on its connection
 )
 
 func (m mutant) has(x mutant) bool { return m&x != 0 }
 
 var mutantNames = map[string]mutant{"spin-batch": mutSpinBatch, "spin-record": mutSpinRecord, "delay": mutDelay}
 
-// linked is the mutant that is active from the start of a program, set by the linker:
+// linked is the mutant that is active at program start. The linker sets it:
 //
 //	go build -tags mutants -ldflags "-X dyno/engine/kafka.linked=spin-record:250"
 var linked string
@@ -34,29 +34,28 @@ func init() {
 	}
 }
 
-// injected is the current mutant and what it has done.
+// injected holds the active mutant and its counters.
 var injected struct {
 	mutant     atomic.Uint32
 	size       atomic.Int64 // ns
-	iterations atomic.Int64 // of the loop of spin, for size
+	iterations atomic.Int64 // number of spin iterations that take size ns
 	produces   atomic.Int64
 
-	spun   atomic.Int64 // turns
+	spun   atomic.Int64 // total spin iterations executed
 	delays atomic.Int64
 }
 
-// delayEvery is how many requests there are to one that is delayed.
+// delayEvery is the number of requests per delayed request.
 const delayEvery = 100
 
-// SetMutant makes every server of the process do useless work: "spin-batch:NS"
-// and "spin-record:NS" so many nanoseconds of CPU time for each batch and record
-// that is produced, "delay:NS" holds up one Produce in a hundred; "" disables it. It
-// exists in builds with the tag mutants alone.
+// SetMutant slows down every server in the process. "spin-batch:NS" and "spin-record:NS" burn NS nanoseconds of CPU
+// time per produced batch or record. "delay:NS" delays one Produce in a hundred. "" disables the mutant. SetMutant
+// exists only in builds with the mutants tag.
 func SetMutant(name string) error {
 	name, text, _ := strings.Cut(name, ":")
 	m, ok := mutantNames[name]
 	if !ok && name != "" {
-		return fmt.Errorf("kafka: no mutant is called %q", name)
+		return fmt.Errorf("kafka: unknown mutant %q", name)
 	}
 	size, err := strconv.ParseInt(text, 10, 64)
 	if ok && (err != nil || size <= 0) {
@@ -90,8 +89,8 @@ func injectBatch(records int32) {
 	}
 }
 
-// iterationNS measures what one iteration of spin takes: the best of several tries, since
-// whatever else runs can only make one longer.
+// iterationNS measures the duration of one spin iteration. It takes the fastest of several runs, because other load can
+// only slow a run down.
 func iterationNS() float64 {
 	const iterations = 200_000
 	best := time.Hour
@@ -103,15 +102,14 @@ func iterationNS() float64 {
 	return float64(best) / iterations
 }
 
-// spin keeps a core busy for a number of iterations, each of which needs the one before:
-// the same work whatever else runs. A loop until a time has come would end early
-// where the thread is preempted.
+// spin keeps a core busy for a number of dependent iterations, so the amount of work is independent of other load. A
+// loop that ran until a deadline would do less work if its thread were preempted.
 func spin(iterations int64) {
 	x := uint64(iterations)
 	for range iterations {
 		x = x*6364136223846793005 + 1442695040888963407
 	}
-	if x != 0 { // always, which the compiler cannot know
+	if x != 0 { // always true, but keeps the compiler from removing the loop
 		injected.spun.Add(iterations)
 	}
 }

@@ -4,7 +4,7 @@ package kafka
 
 import "testing"
 
-// TestMutants counts what each mutant wastes.
+// TestMutants counts the extra work of each mutant.
 func TestMutants(t *testing.T) {
 	defer func() {
 		if err := SetMutant(""); err != nil {
@@ -17,7 +17,7 @@ func TestMutants(t *testing.T) {
 	const requests, records = 200, 3
 	for _, m := range []struct {
 		name  string
-		turns int64 // as many times as the loop of one size
+		turns int64 // expected spins, in multiples of the iterations for one size
 		delay int64
 	}{
 		{"", 0, 0},
@@ -33,7 +33,8 @@ func TestMutants(t *testing.T) {
 				t.Fatalf("%s: code %d", m.name, e)
 			}
 		}
-		if got, want := injected.spun.Load(), m.turns*injected.iterations.Load(); m.turns > 0 && got != want || m.turns == 0 && got != 0 {
+		got, want := injected.spun.Load(), m.turns*injected.iterations.Load()
+		if m.turns > 0 && got != want || m.turns == 0 && got != 0 {
 			t.Errorf("%q: %d turns for %d batches of %d records, want %d", m.name, got, requests, records, want)
 		}
 		if got := injected.delays.Load(); got != m.delay {

@@ -10,25 +10,24 @@ import (
 // out collects replies as a list of byte slices for one writev: small fields
 // are copied into chunks, record batches go by reference.
 //
-// Invariant: a chunk never moves while a frame is open, so that the frame's
-// length can be filled in at its end. grow keeps it: where a chunk has no room
-// left, the next one begins. The owner is the connection's writer goroutine.
+// Invariant: a chunk is never reallocated while a frame is open, so that the frame's length can be filled in
+// afterwards. When a chunk is full, grow starts a new one instead. The connection's writer goroutine owns out.
 type out struct {
 	bufs  net.Buffers // closed pieces, in order
-	chunk []byte      // open piece is chunk[cut:]
+	chunk []byte      // the open piece is chunk[cut:]
 	cut   int
 	total int    // bytes in bufs
-	refs  int    // bytes taken by reference, within total
-	begun int    // waiting at the open frame's first byte
+	refs  int    // the part of total that was added by reference
+	begun int    // value of waiting() at the start of the open frame
 	size  []byte // length field of the open frame
-	// sizeAt is where size lies in the chunk it was begun in.
+	// sizeAt is the position of size in the chunk in which the frame began.
 	sizeAt int
 
-	spare []byte // first chunk, reused after reset
+	spare []byte // chunk that is reused after reset
 }
 
-// Sizes of reply chunks, bytes: the one kept for ever, and what a kept one may
-// have grown to at most.
+// chunkBytes is the initial size of a chunk, and chunkBytesKept is the size of the largest chunk that is kept for
+// reuse.
 const (
 	chunkBytes     = 4 << 10
 	chunkBytesKept = 64 << 10
@@ -58,7 +57,7 @@ func (o *out) close() {
 	o.cut = len(o.chunk)
 }
 
-// ref adds b by reference; it must not change before the next reset.
+// ref adds b by reference. b must not change until the next reset.
 func (o *out) ref(b []byte) {
 	if len(b) == 0 {
 		return
@@ -69,17 +68,17 @@ func (o *out) ref(b []byte) {
 	o.refs += len(b)
 }
 
-// waiting is the number of bytes collected.
+// waiting returns the number of buffered bytes.
 func (o *out) waiting() int { return o.total + len(o.chunk) - o.cut }
 
-// reset forgets all pieces and keeps one chunk for the next ones.
+// reset discards all pieces and keeps one chunk for reuse.
 func (o *out) reset(backing net.Buffers) {
 	clear(backing)
 	*o = out{bufs: backing[:0], chunk: o.spare[:0], spare: o.spare}
 }
 
-// begin opens a reply frame: length, correlation id and, in a flexible header,
-// no tags.
+// begin opens a response frame. It writes a placeholder for the length, the correlation id and, in a flexible header,
+// an empty list of tagged fields.
 func (o *out) begin(correlation int32, flexible bool) {
 	o.grow(9)
 	o.begun = o.waiting()
@@ -92,14 +91,14 @@ func (o *out) begin(correlation int32, flexible bool) {
 	}
 }
 
-// end closes the frame: its length is known now.
+// end closes the frame and fills in its length.
 func (o *out) end() {
 	binary.BigEndian.PutUint32(o.size[:4], uint32(o.waiting()-o.begun-4))
 	o.size = nil
 }
 
-// appender adds what f appends to a slice, for encoders that know no out. It
-// may follow begin only: f may move the chunk, and the length field with it.
+// appender lets an append-style encoder write into the chunk. It must be called directly after begin, because f may
+// reallocate the chunk, which must then contain the length field.
 func (o *out) appender(f func([]byte) []byte) {
 	o.chunk = f(o.chunk)
 	o.size = o.chunk[o.sizeAt:]
@@ -162,7 +161,7 @@ func (o *out) null(flexible bool) {
 	}
 }
 
-// topic writes a topic's name or, from the version that has ids, its id.
+// topic writes a topic's id if withID is true, and its name otherwise.
 func (o *out) topic(flexible, withID bool, name []byte, id ids.TopicID) {
 	if !withID {
 		o.str(flexible, name)

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// raw is a client that sends exactly what a test says.
+// raw is a client that sends exactly the bytes that a test specifies.
 type raw struct {
 	t    testing.TB
 	nc   net.Conn
@@ -32,7 +32,7 @@ func dial(t testing.TB, addr string) *raw {
 	return dialled(t, nc)
 }
 
-// dialled makes a client of a connection.
+// dialled wraps a connection in a raw client.
 func dialled(t testing.TB, nc net.Conn) *raw { return &raw{t: t, nc: nc, r: bufio.NewReader(nc)} }
 
 // frame encodes a request with its header and length.
@@ -69,8 +69,7 @@ func (c *raw) next(corr int32) ([]byte, error) {
 	return b[4:], nil
 }
 
-// recv reads the reply to req, the corr-th request; every byte of it must be
-// accounted for.
+// recv reads the response to req, whose correlation id is corr. Decoding must consume every byte.
 func (c *raw) recv(req kmsg.Request, corr int32) kmsg.Response {
 	c.t.Helper()
 	b, err := c.next(corr)
@@ -93,7 +92,8 @@ func parse(t testing.TB, req kmsg.Request, b []byte) kmsg.Response {
 		t.Fatalf("reply to key %d version %d: %v", req.Key(), req.GetVersion(), err)
 	}
 	if again := resp.AppendTo(nil); len(again) != len(b) {
-		t.Fatalf("reply to key %d version %d has %d bytes, kmsg writes %d for it", req.Key(), req.GetVersion(), len(b), len(again))
+		t.Fatalf("reply to key %d version %d has %d bytes, kmsg writes %d for it", req.Key(), req.GetVersion(), len(b),
+			len(again))
 	}
 	return resp
 }
@@ -114,7 +114,7 @@ func (c *raw) closed() {
 	}
 }
 
-// batch makes a v2 batch of records records, for producer pid (-1 none).
+// batch builds a v2 batch with the given number of records. pid is the producer id, or -1.
 func batch(records int, payload int, pid int64, epoch int16, seq int32) []byte {
 	b := kmsg.RecordBatch{
 		PartitionLeaderEpoch: -1, Magic: 2, LastOffsetDelta: int32(records - 1),
@@ -130,7 +130,7 @@ func batch(records int, payload int, pid int64, epoch int16, seq int32) []byte {
 	return seal(&b)
 }
 
-// seal encodes b with its right length and checksum.
+// seal encodes b with the correct length and checksum.
 func seal(b *kmsg.RecordBatch) []byte {
 	out := b.AppendTo(nil)
 	binary.BigEndian.PutUint32(out[8:], uint32(len(out)-12))

@@ -11,21 +11,27 @@ import (
 	"dyno/engine/replica"
 )
 
-// TestRefusedIsTold: whatever a batch is refused for, its partition hears of it
-// before the producer's next one is appended.
+// TestRefusedIsTold checks that for every cause of a rejection, Refused is called before the producer's next batch is
+// appended.
 func TestRefusedIsTold(t *testing.T) {
 	good := func(seq int32) []byte { return batch(2, 10, 7, 0, seq) }
 	change := func(f func(b []byte)) func(*fakeNode, *fakePart) []byte {
 		return func(*fakeNode, *fakePart) []byte { b := good(0); f(b); return b }
 	}
 	for name, first := range map[string]func(n *fakeNode, p *fakePart) []byte{
-		"refused at once":    func(_ *fakeNode, p *fakePart) []byte { p.refuse = replica.ErrOverloaded; return good(0) },
-		"refused by the log": func(_ *fakeNode, p *fakePart) []byte { p.answerErr = replica.ErrNotLeader; return good(0) },
-		"disk full":          func(n *fakeNode, _ *fakePart) []byte { n.full = true; return good(0) },
-		"too large":          func(*fakeNode, *fakePart) []byte { return batch(2, 600_000, 7, 0, 0) },
-		"bad checksum":       change(func(b []byte) { b[len(b)-1]++ }),
-		"control":            change(func(b []byte) { b[22] |= 0x20; recrc(b) }),
-		"transaction":        change(func(b []byte) { b[22] |= 0x10; recrc(b) }),
+		"refused at once": func(_ *fakeNode, p *fakePart) []byte {
+			p.refuse = replica.ErrOverloaded
+			return good(0)
+		},
+		"refused by the log": func(_ *fakeNode, p *fakePart) []byte {
+			p.answerErr = replica.ErrNotLeader
+			return good(0)
+		},
+		"disk full":    func(n *fakeNode, _ *fakePart) []byte { n.full = true; return good(0) },
+		"too large":    func(*fakeNode, *fakePart) []byte { return batch(2, 600_000, 7, 0, 0) },
+		"bad checksum": change(func(b []byte) { b[len(b)-1]++ }),
+		"control":      change(func(b []byte) { b[22] |= 0x20; recrc(b) }),
+		"transaction":  change(func(b []byte) { b[22] |= 0x10; recrc(b) }),
 		"in the future": func(_ *fakeNode, p *fakePart) []byte {
 			p.change(func(s *partition.Settings) { s.FutureMS = 1000 })
 			b := good(0)
@@ -44,21 +50,21 @@ func TestRefusedIsTold(t *testing.T) {
 				p.mu.Unlock()
 				n.mu.Unlock()
 				if e, _ := code1(t, c.ask(produceTo(9, topic, 0, -1, b))); e == codeNone {
-					t.Fatal("it was not refused")
+					t.Fatal("the batch was not refused")
 				}
 				synctest.Wait()
 				p.mu.Lock()
 				defer p.mu.Unlock()
 				if !slices.Equal(p.refused, []int32{0}) {
-					t.Errorf("the partition heard of %v, want sequence 0", p.refused)
+					t.Errorf("Refused was called for %v, want sequence 0", p.refused)
 				}
 			})
 		})
 	}
 }
 
-// TestRefusedInOneRequest refuses the first of two batches of one request: the
-// word is there when the second one comes.
+// TestRefusedInOneRequest rejects the first of two batches in one request, and checks that Refused is called before the
+// second is appended.
 func TestRefusedInOneRequest(t *testing.T) {
 	_, n, addr := start(t)
 	topic := n.add("t", 1)
@@ -77,6 +83,6 @@ func TestRefusedInOneRequest(t *testing.T) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(known) != 1 || !slices.Equal(known[0], []int32{3}) {
-		t.Errorf("when the second came the partition knew of %v", known)
+		t.Errorf("at the second append, Refused had been called for %v", known)
 	}
 }

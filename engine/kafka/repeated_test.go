@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -15,7 +16,7 @@ import (
 	"dyno/engine/partition"
 )
 
-// What is named again and again is answered once: a small request asks for no large reply.
+// Duplicates in a request are answered once, so a small request cannot cause a large response.
 func TestNamedAgain(t *testing.T) {
 	_, n, addr := start(t)
 	topic := n.add("t", 1)
@@ -36,7 +37,7 @@ func TestNamedAgain(t *testing.T) {
 	}
 }
 
-// fetchAgain makes a Fetch that names a partition n times and waits.
+// fetchAgain builds a long poll that lists the same partition n times.
 func fetchAgain(topic *fakeTopic, n int) *kmsg.FetchRequest {
 	req := fetchFrom(12, topic, 0, 0)
 	req.MaxWaitMillis = 10_000
@@ -46,7 +47,7 @@ func fetchAgain(topic *fakeTopic, n int) *kmsg.FetchRequest {
 	return req
 }
 
-// A long poll watches a partition once, however often it names it.
+// A long poll watches a partition once, however often the request lists it.
 func TestWatchedOnce(t *testing.T) {
 	_, n, addr := start(t)
 	topic := n.add("t", 1)
@@ -67,7 +68,7 @@ func TestWatchedOnce(t *testing.T) {
 	}
 }
 
-// countingNode counts how often a topic's view is made.
+// countingNode counts how often a topic's view is built.
 type countingNode struct {
 	*fakeNode
 	views atomic.Int32
@@ -78,7 +79,7 @@ func (n *countingNode) Topic(name string) (Topic, bool) {
 	return n.fakeNode.Topic(name)
 }
 
-// Naming the leaders of many partitions takes one look-up of their topic.
+// Reporting the leaders of many partitions looks up their topic only once.
 func TestLeadersOfOneTopic(t *testing.T) {
 	var counting *countingNode
 	_, n, addr := start(t, func(c *Config) {
@@ -102,11 +103,11 @@ func TestLeadersOfOneTopic(t *testing.T) {
 		}
 	}
 	if got := counting.views.Load(); got != 1 {
-		t.Errorf("the topic was looked at %d times", got)
+		t.Errorf("the topic was looked up %d times", got)
 	}
 }
 
-// A Produce of many partitions counts for what it takes in memory until it is answered.
+// A Produce with many partitions counts with its size in memory until it is answered.
 func TestManyPartitionsCount(t *testing.T) {
 	s, n, addr := start(t, func(c *Config) { c.InflightBytesMax = 1 << 20 })
 	topic := n.add("t", 1)
@@ -120,7 +121,7 @@ func TestManyPartitionsCount(t *testing.T) {
 	var before, after runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&before)
-	for { // until TCP holds the client back
+	for { // until TCP backpressure blocks the client
 		_ = c.nc.SetWriteDeadline(time.Now().Add(300 * time.Millisecond))
 		if _, err := c.nc.Write(one); err != nil {
 			break
@@ -129,11 +130,12 @@ func TestManyPartitionsCount(t *testing.T) {
 	runtime.GC()
 	runtime.ReadMemStats(&after)
 	if grown := int64(after.HeapAlloc) - int64(before.HeapAlloc); grown > 16<<20 {
-		t.Errorf("%d MB for a client that does not read; %d requests wait", grown>>20, s.Snapshot().ConnectionLimitWaits)
+		t.Errorf("%d MB for a client that does not read; %d requests wait", grown>>20,
+			s.Snapshot().ConnectionLimitWaits)
 	}
 }
 
-// A record from the future would keep all that follows it from retention.
+// A record with a future timestamp would stop retention from deleting any later record.
 func TestTimesAhead(t *testing.T) {
 	now := atomic.Int64{}
 	now.Store(1_000_000)
@@ -144,7 +146,8 @@ func TestTimesAhead(t *testing.T) {
 	at := func(ms int64) code {
 		t.Helper()
 		b := batch(1, 1, -1, -1, -1)
-		binary.BigEndian.PutUint64(b[27:], uint64(ms)) // the record's; the header claims to have none
+		// the record's timestamp; the header's maximum says there is none
+		binary.BigEndian.PutUint64(b[27:], uint64(ms))
 		binary.BigEndian.PutUint64(b[35:], ^uint64(0))
 		e, _ := code1(t, c.ask(produceTo(9, topic, 0, -1, recrc(b))))
 		return e
@@ -153,7 +156,8 @@ func TestTimesAhead(t *testing.T) {
 		t.Errorf("without a limit: code %d", e)
 	}
 	p.change(func(s *partition.Settings) { s.FutureMS = 5000 })
-	for ms, want := range map[int64]code{1_005_000: codeNone, 1_005_001: codeInvalidTimestamp, 1 << 50: codeInvalidTimestamp, -1: codeNone} {
+	for ms, want := range map[int64]code{1_005_000: codeNone, 1_005_001: codeInvalidTimestamp,
+		1 << 50: codeInvalidTimestamp, -1: codeNone} {
 		if e := at(ms); e != want {
 			t.Errorf("%d ms at 1,000,000: code %d, want %d", ms, e, want)
 		}
@@ -168,9 +172,10 @@ func TestTimesAhead(t *testing.T) {
 	}
 }
 
-// A client on a slow link gets a reply that takes longer than WriteTimeout.
+// A client on a slow link receives a response even if that takes longer than WriteTimeout.
 func TestSlowLink(t *testing.T) {
-	inTime(t, Config{WriteTimeout: 30 * time.Second, FetchBytesMax: 8 << 20}, func(t *testing.T, s *Server, n *fakeNode, dial func() net.Conn) {
+	cfg := Config{WriteTimeout: 30 * time.Second, FetchBytesMax: 8 << 20}
+	inTime(t, cfg, func(t *testing.T, s *Server, n *fakeNode, dial func() net.Conn) {
 		topic := n.add("t", 1)
 		p := topic.parts[0]
 		big := batch(1, 5<<20, -1, -1, -1)
@@ -182,21 +187,24 @@ func TestSlowLink(t *testing.T) {
 		_ = c.nc.SetDeadline(time.Time{})
 		c.send(fetchFrom(12, topic, 0, 0))
 		begun, got := time.Now(), 0
-		buf := make([]byte, 64<<10) // in a second: a step takes 16
+		buf := make([]byte, 64<<10) // read per second, so one write step takes 16 s
 		for got < len(big) {
-			<-time.After(time.Second)
+			time.Sleep(time.Second)
+			synctest.Wait() // a write deadline at this instant must fire before the read
 			k, err := io.ReadFull(c.nc, buf[:min(len(buf), len(big)-got)])
-			if got += k; err != nil {
+			got += k
+			if err != nil {
 				t.Fatalf("after %v and %d bytes: %v", time.Since(begun), got, err)
 			}
 		}
 	})
 }
 
-// A replica that takes no records is never the nearest one: its end does not move.
+// A draining broker is never chosen as the nearest replica, because its log does not grow.
 func TestNearBrokersTakeNewRecords(t *testing.T) {
-	cl := Cluster{Self: 1, Brokers: []Broker{{ID: 1}, {ID: 2, Rack: "r"}, {ID: 3, Rack: "r", Draining: true}, {ID: 4, Rack: "r", Fenced: true}}}
+	cl := Cluster{Self: 1, Brokers: []Broker{{ID: 1}, {ID: 2, Rack: "r"}, {ID: 3, Rack: "r", Draining: true},
+		{ID: 4, Rack: "r", Fenced: true}}}
 	if got := nearBrokers(cl, []byte("r")); len(got[0]) != 1 || got[0][0] != 2 {
-		t.Errorf("near are %v, want 2", got)
+		t.Errorf("nearby brokers are %v, want 2", got)
 	}
 }

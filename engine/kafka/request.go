@@ -9,37 +9,37 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// header is what a request begins with (header versions 1 and 2).
+// header is a request header of version 1 or 2.
 type header struct {
 	key, version int16
 	correlation  int32
-	flexible     bool // of the body
+	flexible     bool // the body uses the flexible encoding
 }
 
-// parseHeader reads the header of a frame and returns the body behind it. The
-// frame is at least eight bytes long and its key and version are served.
+// parseHeader parses a frame's header and returns the body after it. The frame must be at least eight bytes long, with
+// a supported key and version.
 func parseHeader(f []byte) (h header, body []byte, ok bool) {
 	d := dec{b: f}
 	h.key, h.version, h.correlation = d.i16(), d.i16(), d.i32()
 	h.flexible = h.version >= apis[h.key].flexible
 	d.nullable(false) // client id
 	if h.key == keyApiVersions && h.version > apis[h.key].max {
-		return h, nil, !d.bad // whatever follows is of an unknown version
+		return h, nil, !d.bad // the rest has an unknown format
 	}
 	d.tags(h.flexible)
 	return h, d.b, !d.bad
 }
 
-// clientOf is the client's name in a header that was parsed.
+// clientOf returns the client id of a frame whose header has been validated.
 func clientOf(f []byte) string {
 	d := dec{b: f[8:]}
 	return string(d.nullable(false))
 }
 
-// waitsWith is what a request of n bytes, taken for some more, counts while it waits. Members of a
-// group wait for each other, minutes if need be: theirs count for what they are, or a large group
-// would leave no room for anybody.
-func (c *conn) waitsWith(req kmsg.Request, n, taken int) int {
+// shrinkReservation reduces the reservation of a decoded JoinGroup or SyncGroup request of n bytes from taken to its
+// estimated real size, and returns the new reservation. Group members may wait minutes for each other, so a large group
+// could otherwise exhaust the budget. Other requests keep their reservation.
+func (c *conn) shrinkReservation(req kmsg.Request, n, taken int) int {
 	const element = 100
 	switch req := req.(type) {
 	case *kmsg.JoinGroupRequest:
@@ -57,27 +57,25 @@ func (c *conn) waitsWith(req kmsg.Request, n, taken int) int {
 // call is a request that the writer runs when it is at the head of the queue.
 type call struct {
 	header
-	client string // what the client calls itself
+	client string // client id from the header
 	req    kmsg.Request
-	fetch  *fetch // instead of req
+	fetch  *fetch // set instead of req for a Fetch
 }
 
-// How many times its frame a request is taken to be in memory once it is decoded:
-// an element of a list is two or three bytes long where it is shortest, and up to a
-// hundred as a struct. A partition of a Fetch has 16 bytes at least, and 160 as a
-// struct; thousands of consumers wait with theirs. Batches of a Produce stay what
-// they are.
+// These factors estimate a decoded request's memory as a multiple of its frame size. A list element takes as little as
+// two or three bytes on the wire, and up to a hundred as a struct. A Fetch partition takes at least 16 bytes on the
+// wire and 160 as a struct; it has its own, lower factor because thousands of consumers may have a Fetch waiting.
+// Produce batches are not decoded and do not grow.
 const (
 	decodedFactor = 32
 	fetchFactor   = 10
 )
 
-// producedBytes is what each further partition of a Produce takes beside its batch,
-// which may be none.
-const producedBytes = int(unsafe.Sizeof(produced{}))
+// producePartBytes is the memory that each additional partition of a Produce takes, apart from its batch, which may be
+// empty.
+const producePartBytes = int(unsafe.Sizeof(producePart{}))
 
-// weight is what a frame of n bytes counts against the limits of bytes. head is
-// its begin.
+// weight returns how much a frame of n bytes counts against the byte limits. head is the start of the frame.
 func weight(head []byte, n int) int {
 	switch int16(binary.BigEndian.Uint16(head)) {
 	case keyProduce:
@@ -88,9 +86,8 @@ func weight(head []byte, n int) int {
 	return decodedFactor * n
 }
 
-// request takes one frame in: a Produce goes to the log now, anything else is
-// decoded, so that nothing refers to the slab, and waits in the ring. It
-// returns false where the connection must end.
+// request handles one frame. A Produce is submitted to the log immediately. Any other request is decoded, so that it no
+// longer refers to the slab, and is queued in the ring. request returns false if the connection must close.
 func (c *conn) request(f []byte) bool {
 	bytes := weight(f, len(f))
 	if !c.admit(bytes) {
@@ -103,7 +100,7 @@ func (c *conn) request(f []byte) bool {
 	case !ok:
 	case h.key == keyProduce:
 		if e.prod, ok = c.produce(h, body, bytes); ok {
-			e.bytes += max(0, len(e.prod.parts)-1) * producedBytes // until it is answered
+			e.bytes += max(0, len(e.prod.parts)-1) * producePartBytes // counted until the response is written
 		}
 	case h.key == keyFetch:
 		e.call = &call{header: h}
@@ -111,7 +108,7 @@ func (c *conn) request(f []byte) bool {
 	default:
 		e.call = &call{header: h, client: clientOf(f)}
 		if e.call.req, ok = decode(h, body); ok {
-			e.bytes = c.waitsWith(e.call.req, len(f), bytes)
+			e.bytes = c.shrinkReservation(e.call.req, len(f), bytes)
 		}
 	}
 	if !ok {
@@ -125,7 +122,7 @@ func (c *conn) request(f []byte) bool {
 	return true
 }
 
-// decode decodes a request by kmsg after its shape was checked.
+// decode checks a request's shape and then decodes it with kmsg.
 func decode(h header, body []byte) (kmsg.Request, bool) {
 	req := kmsg.RequestForKey(h.key)
 	if h.key == keyApiVersions && h.version > apis[h.key].max {
@@ -138,12 +135,12 @@ func decode(h header, body []byte) (kmsg.Request, bool) {
 		return nil, false
 	}
 	if h.key == keyJoinGroup || h.key == keySyncGroup {
-		body = bytes.Clone(body) // kmsg copies strings, and leaves byte strings where they are
+		body = bytes.Clone(body) // kmsg copies strings, but byte slices would alias the slab
 	}
 	return req, req.ReadFrom(body) == nil
 }
 
-// run answers a call into the reply buffer. It is on the writer and may block.
+// run executes a call and writes its response to the output buffer. It runs on the writer and may block.
 func (c *conn) run(k *call) {
 	if k.fetch != nil {
 		c.runFetch(k)
@@ -151,15 +148,15 @@ func (c *conn) run(k *call) {
 	}
 	c.wr.client = k.client
 	resp := apis[k.key].handle(c, k.req)
-	// ApiVersions keeps the old header for ever, so that a client that does not
-	// know the broker's versions can read it (KIP-511).
+	// ApiVersions always uses the non-flexible header, so that a client can read the response before it knows the
+	// broker's versions (KIP-511).
 	c.wr.begin(k.correlation, resp.IsFlexible() && k.key != keyApiVersions)
 	c.wr.appender(resp.AppendTo)
 	c.wr.end()
 }
 
-// deadline gives the context for a Backend call that may take ms milliseconds,
-// or the configured time where the request says nothing (ms < 0).
+// deadline returns the context for a Backend call with a timeout of ms milliseconds. If ms is negative, the timeout is
+// Config.RequestTimeout.
 func (c *conn) deadline(ms int32) (context.Context, context.CancelFunc) {
 	d := c.srv.cfg.RequestTimeout
 	if ms >= 0 {

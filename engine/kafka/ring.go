@@ -2,24 +2,23 @@ package kafka
 
 import "sync"
 
-// entry is one request on its way: either a Produce, which was handed to the
-// log when it was read, or a call, which the writer runs when it is at the head.
+// entry is a pending request. It is either a Produce, which was submitted to the log when it was read, or a call, which
+// the writer runs when it reaches the head of the ring.
 type entry struct {
 	prod  *produce
 	call  *call
-	bytes int // of its frame, and of what many partitions take beside it
+	bytes int // the request's weight, plus the overhead of additional Produce partitions
 }
 
-// ring holds the requests of one connection from being read to being
-// answered, in order. One goroutine (the reader) reserves and pushes, one (the
-// writer) looks at the head and pops it.
+// ring queues a connection's requests in order until they are answered. Only the reader pushes, and only the writer
+// peeks and pops.
 type ring struct {
 	mu          sync.Mutex
-	q           []entry       // circular; len is the limit; guarded by mu
+	q           []entry       // circular buffer whose capacity is the limit on entries; guarded by mu
 	head, n     int           // guarded by mu
-	bytes       int64         // of all entries; guarded by mu
-	max         int64         // limit of bytes
-	closed      bool          // nothing more is pushed; guarded by mu
+	bytes       int64         // total of all entries; guarded by mu
+	max         int64         // limit on bytes
+	closed      bool          // no more entries will be pushed; guarded by mu
 	pushed      chan struct{} // capacity 1; sender: reader
 	popped      chan struct{} // capacity 1; sender: writer
 	readerWaits bool          // the reader waits for popped; guarded by mu
@@ -32,8 +31,8 @@ func newRing(entries int, bytes int64) *ring {
 	}
 }
 
-// full says whether an entry of so many bytes must wait; the writer will then
-// signal popped. An entry alone always fits.
+// full reports whether an entry of the given size must wait. If so, the writer signals popped after its next pop. An
+// empty ring accepts any entry.
 func (r *ring) full(bytes int) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -41,7 +40,7 @@ func (r *ring) full(bytes int) bool {
 	return r.readerWaits
 }
 
-// behind is how many bytes wait behind the head.
+// backlog returns the bytes queued behind the head.
 func (r *ring) backlog() int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -51,7 +50,7 @@ func (r *ring) backlog() int64 {
 	return r.bytes - int64(r.q[r.head].bytes)
 }
 
-// push adds e and says whether e is the head; full has said there is room.
+// push appends e and reports whether e is the head. The caller must have checked full.
 func (r *ring) push(e entry) (head bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -64,7 +63,7 @@ func (r *ring) push(e entry) (head bool) {
 	return r.n == 1
 }
 
-// widen doubles the slots in use, up to the limit. mu is held.
+// widen doubles the length of q, up to the limit. mu must be held.
 func (r *ring) widen() {
 	if r.n == cap(r.q) {
 		panic("BUG: push into a full ring")
@@ -75,7 +74,7 @@ func (r *ring) widen() {
 	r.q, r.head = q, 0
 }
 
-// close says that nothing more will be pushed.
+// close marks that no more entries will be pushed.
 func (r *ring) close() {
 	r.mu.Lock()
 	r.closed = true
@@ -83,8 +82,7 @@ func (r *ring) close() {
 	signal(r.pushed)
 }
 
-// first returns the head without taking it; done says that there will never be
-// one again.
+// first returns the head without removing it. done reports whether the ring is empty and closed.
 func (r *ring) first() (e entry, ok, done bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -94,7 +92,7 @@ func (r *ring) first() (e entry, ok, done bool) {
 	return r.q[r.head], true, false
 }
 
-// pop takes the head away.
+// pop removes the head.
 func (r *ring) pop() {
 	r.mu.Lock()
 	r.bytes -= int64(r.q[r.head].bytes)
@@ -109,14 +107,14 @@ func (r *ring) pop() {
 	}
 }
 
-// busy is the number of entries.
-func (r *ring) busy() int {
+// length returns the number of entries.
+func (r *ring) length() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.n
 }
 
-// signal sends to a channel of capacity 1 unless a signal is there already.
+// signal sends to a channel of capacity 1 unless a signal is already pending.
 func signal(ch chan struct{}) {
 	select {
 	case ch <- struct{}{}:

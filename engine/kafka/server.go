@@ -18,31 +18,31 @@ import (
 type Server struct {
 	cfg             Config
 	self            ids.NodeID
-	budget          budget    // of requests
-	fetches         budget    // of replies to Fetch
-	acks0           budget    // of requests to Produce with acks=0, which are in the first too
-	partial         budget    // of big frames that are not whole yet, which are in the first too
-	produceDecoders semaphore // to inflate what producers send
-	searchDecoders  semaphore // to inflate what a search by time finds
+	budget          budget    // for all requests
+	fetches         budget    // for Fetch responses
+	acks0           budget    // for acks=0 requests, which also count against budget
+	partial         budget    // for large incomplete frames, which also count against budget
+	produceDecoders semaphore // limits decompression for Produce
+	searchDecoders  semaphore // limits decompression for searches by timestamp
 	count           counters
 	closeLog        closeLog
 	start           time.Time
 
-	ctx       context.Context // ends when the drain is over; calls run under it
+	ctx       context.Context // parent context of all calls; cancelled when the drain ends
 	cancel    context.CancelFunc
 	draining  atomic.Bool
-	lastNowMS atomic.Int64 // a time that has been, ms: see early
+	lastNowMS atomic.Int64 // the last wall clock reading; see inFuture
 
 	wg     sync.WaitGroup
 	mu     sync.Mutex
 	conns  map[*conn]struct{} // guarded by mu
 	closed bool               // guarded by mu
 	once   sync.Once
-	err    error // of Close
+	err    error // result of Close
 }
 
-// Serve starts answering on cfg.Listener and returns at once. The listener is
-// the server's from then on, also when an error is returned.
+// Serve starts serving on cfg.Listener and returns immediately. It takes ownership of the listener, even if it returns
+// an error.
 func Serve(cfg Config) (*Server, error) {
 	cfg.setDefaults()
 	if err := cfg.validate(); err != nil {
@@ -64,10 +64,9 @@ func Serve(cfg Config) (*Server, error) {
 // Addr is where the server listens.
 func (s *Server) Addr() net.Addr { return s.cfg.Listener.Addr() }
 
-// Close stops accepting and reading, lets what was read be answered for
-// DrainTimeout (long polls are answered at once), closes all connections and
-// waits for every goroutine. It is idempotent; any goroutine may call it. The
-// Backend must still answer while it runs.
+// Close stops accepting connections and reading requests. It waits up to DrainTimeout for pending responses, and
+// answers long polls immediately. It then closes all connections and waits for every goroutine. The Backend must keep
+// working until Close returns. Close is idempotent and safe for concurrent use.
 func (s *Server) Close() error {
 	s.once.Do(func() {
 		s.draining.Store(true)
@@ -83,7 +82,7 @@ func (s *Server) Close() error {
 		s.mu.Unlock()
 
 		drained := make(chan struct{})
-		go func() { // ends with the last connection, which the kill below forces
+		go func() { // exits with the last connection, at the latest after the kill below
 			s.wg.Wait()
 			close(drained)
 		}()
@@ -105,11 +104,11 @@ func (s *Server) Close() error {
 	return s.err
 }
 
-// now is the time since the server started: one word, monotonic.
+// now returns the monotonic time since the server started, which fits in one word.
 func (s *Server) now() time.Duration { return time.Since(s.start) }
 
-// accept owns the listener. A failing Accept (out of descriptors) is tried
-// again after a pause that doubles up to a second, as net/http does.
+// accept runs the accept loop. As in net/http, a failed Accept (for example, out of file descriptors) is retried with
+// exponential backoff of up to a second.
 func (s *Server) accept() {
 	defer s.wg.Done()
 	pause := 5 * time.Millisecond
@@ -132,12 +131,11 @@ func (s *Server) accept() {
 	}
 }
 
-// serve starts the goroutines of one connection, or closes it where there are
-// too many.
+// serve starts a connection's goroutines, or closes the connection if there are too many.
 func (s *Server) serve(nc net.Conn) {
 	s.count.accepted.Add(1)
 	if t, ok := nc.(*net.TCPConn); ok {
-		_ = t.SetNoDelay(true) // Go's default, said here because the latency rests on it
+		_ = t.SetNoDelay(true) // Go's default, set explicitly because latency depends on it
 	}
 	c := newConn(s, nc)
 	s.mu.Lock()
@@ -161,15 +159,15 @@ func (s *Server) serve(nc net.Conn) {
 	go c.write()
 }
 
-// forget takes a connection out; its writer calls it last.
-func (s *Server) forget(c *conn) {
+// unregister removes a connection from the server. It is the last action of the connection's writer.
+func (s *Server) unregister(c *conn) {
 	s.mu.Lock()
 	delete(s.conns, c)
 	s.mu.Unlock()
 	s.count.connections.Add(-1)
 }
 
-// wrap puts TLS over a connection where it is asked for.
+// wrap wraps a connection in TLS if TLS is configured.
 func (s *Server) wrap(nc net.Conn) net.Conn {
 	if s.cfg.TLS == nil {
 		return nc

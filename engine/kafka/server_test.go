@@ -9,7 +9,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// start serves a fake node on loopback and returns both and the address.
+// start serves a fake node on loopback, and returns the server, the node and the address.
 func start(t testing.TB, change ...func(*Config)) (*Server, *fakeNode, string) {
 	t.Helper()
 	n := newFakeNode(t)
@@ -31,7 +31,8 @@ func start(t testing.TB, change ...func(*Config)) (*Server, *fakeNode, string) {
 			t.Error(err)
 		}
 		if left := s.Snapshot(); left.BytesInFlight != 0 || left.FetchBytesInFlight != 0 || left.Connections != 0 {
-			t.Errorf("after Close %d bytes are in flight on %d connections", left.BytesInFlight+left.FetchBytesInFlight, left.Connections)
+			t.Errorf("after Close %d bytes are in flight on %d connections", left.BytesInFlight+left.FetchBytesInFlight,
+				left.Connections)
 		}
 	})
 	return s, n, l.Addr().String()

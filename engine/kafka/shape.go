@@ -12,30 +12,30 @@ const (
 	kindString
 	kindNullString
 	kindBytes      // not null
-	kindNullStruct // of of, behind a byte that is negative for null
-	kindArray      // of of; not null
-	kindNullArray  // of of
+	kindNullStruct // a struct with the fields in field.of, after a byte that is negative for null
+	kindArray      // a non-null array of the elements in field.of
+	kindNullArray  // a nullable array of the elements in field.of
 )
 
-// field is one field of a request, present in versions from min on and, where
-// gone is not 0, below gone.
+// field describes one field of a request. The field exists from version min. If removed is not 0, it exists only below
+// that version.
 type field struct {
-	kind      kind
-	min, gone int16
-	of        []field // elements of an array: structures, or one bare field
-	bare      bool    // the elements are of[0] themselves, without tags
+	kind         kind
+	min, removed int16
+	of           []field // the fields of a struct or of an array element
+	bare         bool    // the elements are plain values of type of[0], without tagged fields
 }
 
-// elementsMax bounds the array elements of one request together: decoded they
-// take a few hundred bytes each at most.
+// elementsMax limits the total number of array elements in one request. A decoded element takes at most a few hundred
+// bytes.
 const elementsMax = 200_000
 
-// checkShape says whether body begins with a whole request of the shape: every length within what is there, and a
-// bounded number of elements. It returns that request. Trailing bytes are ignored, as Kafka does; librdkafka sends
-// some.
+// checkShape reports whether body begins with a complete request of the given shape, and returns that request. Every
+// length must fit within body, and the number of elements must not exceed elementsMax. As in Kafka, trailing bytes are
+// ignored; librdkafka sends some.
 //
-// kmsg decodes only what passed. It believes the number of tagged fields: six bytes that announce four billion keep it
-// in a loop for seconds (v1.15.0, internalReadTags).
+// This check must run before kmsg decodes the request, because kmsg trusts the number of tagged fields. Six bytes that
+// announce four billion fields keep it looping for seconds (v1.15.0, internalReadTags).
 func checkShape(shape []field, version int16, flexible bool, body []byte) (request []byte, ok bool) {
 	w := shapeWalker{dec: dec{b: body}, version: version, flexible: flexible}
 	w.fields(shape)
@@ -53,7 +53,7 @@ type shapeWalker struct {
 func (w *shapeWalker) fields(fs []field) {
 	for i := range fs {
 		f := &fs[i]
-		if w.version >= f.min && (f.gone == 0 || w.version < f.gone) {
+		if w.version >= f.min && (f.removed == 0 || w.version < f.removed) {
 			w.field(f)
 		}
 	}
@@ -108,4 +108,4 @@ func list(k kind) field             { return field{kind: kindArray, of: []field{
 func nullList(k kind) field         { return field{kind: kindNullArray, of: []field{{kind: k}}, bare: true} }
 func is(k kind) field               { return field{kind: k} }
 func (f field) from(v int16) field  { f.min = v; return f }
-func (f field) until(v int16) field { f.gone = v; return f }
+func (f field) until(v int16) field { f.removed = v; return f }

@@ -5,47 +5,46 @@ import (
 	"errors"
 )
 
-// slab is what a connection reads into: a large byte slice owned by the
-// garbage collector, filled from the front. Frames are cut out of it without a
-// copy; record batches keep it alive for as long as the log or a reader needs
-// them, it is never given back. Slabs that count their references would spare the
-// collector work, and one missed release would corrupt acknowledged data. A slab
-// holds no pointers, so marking it costs nothing.
+// slab is a connection's read buffer: a large, garbage-collected byte slice that is filled from the front. Frames are
+// sliced out of it without copying. Record batches keep the slab alive for as long as the log or a reader needs them,
+// and it is never returned to a pool. Reference counting would save GC work, but one counting mistake would corrupt
+// acknowledged data. A slab contains no pointers, so the GC does not scan it.
 //
-//	space  → where the next read(2) goes; several frames may come with one
-//	frame  → the next whole frame, if there is one
+//	space  → returns the buffer for the next read(2), which may receive several frames
+//	frame  → returns the next complete frame, if there is one
 //
-// No batch is copied between slabs, but for a frame that is larger than those
-// before it: near the end of a slab, where the next frame would not fit, a read
-// ends where the frame under way ends, and the next one begins a new slab. usual decides what
-// "would not fit". A frame above half a slab gets one of its own, exactly as large, and while
-// such are usual a frame's head is read alone first. Above ownBytes, and four times the largest
-// frame this connection has really sent, its slab grows eightfold at a time as its bytes
-// arrive, so that an announced length alone reserves little. TestSlabCopies states what is left
-// to copy: the head of a frame with a slab of its own, and below 1 % of frames of random size.
+// A frame is copied between slabs only if it is larger than the recent frames. When a frame of the expected size would
+// no longer fit into the slab, the read stops at the end of the current frame, and the next frame starts a new slab.
+//
+// A frame larger than half a slab gets a dedicated slab of exactly its size. While such frames are common, each frame's
+// head is read separately first. If a frame exceeds both ownBytes and four times the largest frame that the connection
+// has sent, its slab grows eightfold at a time as the bytes arrive. An announced length alone therefore allocates
+// little memory.
+//
+// TestSlabCopies checks the remaining copies: the head of a frame that gets a dedicated slab, and less than 1% of
+// frames of random size.
 type slab struct {
 	buf     []byte
-	r, w    int   // buf[r:w] is read from the socket and not yet cut into frames
-	kept    bool  // frames cut from buf may be in use: it must not be reused
-	size    int   // of the next shared slab
+	r, w    int   // buf[r:w] has been read from the socket and not yet returned as frames
+	kept    bool  // frames from buf may still be in use, so buf must not be reused
+	size    int   // size of the next shared slab
 	max     int   // SlabBytes
 	moved   int64 // bytes copied so far
-	own     bool  // buf is for one big frame alone
-	largest int   // frame so far
-	// usual is the size that the next frame is expected to stay within: that of
-	// the largest one of late, forgotten by a thirty-second with each smaller frame.
-	usual int
+	own     bool  // buf is dedicated to one large frame
+	largest int   // size of the largest frame so far
+	// expected is the predicted upper bound of the next frame's size. It is the size of the largest recent frame, and
+	// decays by 1/32 with each smaller frame.
+	expected int
 }
 
 const (
 	slabBytesMin = 16 << 10
-	readBytesMax = 64 << 10 // of one read(2) that may go beyond the frame under way
+	readBytesMax = 64 << 10 // limit for a read(2) that may extend beyond the current frame
 	ownBytes     = 2 << 20
-	// readBytesMin is the smallest rest of a slab worth a read(2).
+	// readBytesMin is the smallest remainder of a slab that is worth a read(2).
 	readBytesMin = 4 << 10
 	prefixBytes  = 4
-	// headBytes is how much of a frame its limits can be told from: the prefix,
-	// API key and version.
+	// headBytes is how much of a frame is needed to determine its size limit: the length prefix, API key and version.
 	headBytes = prefixBytes + 4
 )
 
@@ -54,9 +53,8 @@ var (
 	errFrameTooSmall = errors.New("frame too small")
 )
 
-// frame cuts the next whole frame, without its length prefix. ok is false
-// where more bytes are needed. limit gives the largest frame for an API key
-// and version, or an error.
+// frame returns the next complete frame, without its length prefix. ok is false if more bytes are needed. limit returns
+// the maximum frame size for an API key and version, or an error.
 func (s *slab) frame(limit func(key, version int16) (int, error)) (f []byte, ok bool, err error) {
 	b := s.buf[s.r:s.w]
 	if len(b) < headBytes {
@@ -66,11 +64,11 @@ func (s *slab) frame(limit func(key, version int16) (int, error)) (f []byte, ok 
 	if n < headBytes { // key, version, correlation id
 		return nil, false, errFrameTooSmall
 	}
-	most, err := limit(int16(binary.BigEndian.Uint16(b[4:])), int16(binary.BigEndian.Uint16(b[6:])))
+	maxBytes, err := limit(int16(binary.BigEndian.Uint16(b[4:])), int16(binary.BigEndian.Uint16(b[6:])))
 	if err != nil {
 		return nil, false, err
 	}
-	if n > int64(most) {
+	if n > int64(maxBytes) {
 		return nil, false, errFrameTooLarge
 	}
 	end := prefixBytes + int(n)
@@ -79,15 +77,14 @@ func (s *slab) frame(limit func(key, version int16) (int, error)) (f []byte, ok 
 	}
 	s.r += end
 	s.largest = max(s.largest, end)
-	s.usual = max(end, s.usual-s.usual/32)
+	s.expected = max(end, s.expected-s.expected/32)
 	return b[prefixBytes:end:end], true, nil
 }
 
-// partial says whether the next frame has begun.
+// partial reports whether part of the next frame has arrived.
 func (s *slab) partial() bool { return s.r < s.w }
 
-// space returns where the next read goes, never empty. frame must have been
-// asked before.
+// space returns the buffer for the next read, which is never empty. The caller must call frame first.
 func (s *slab) space() []byte {
 	need := s.need()
 	if s.r == s.w && !s.kept && !s.own {
@@ -102,7 +99,7 @@ func (s *slab) space() []byte {
 	case s.big():
 		end = s.r + need
 	default:
-		end = max(s.r+need, min(s.w+readBytesMax, len(s.buf)-s.usual))
+		end = max(s.r+need, min(s.w+readBytesMax, len(s.buf)-s.expected))
 	}
 	if s.w >= end {
 		panic("BUG: no room to read into")
@@ -110,11 +107,11 @@ func (s *slab) space() []byte {
 	return s.buf[s.w:end]
 }
 
-// big says that frames that get a slab of their own are usual.
-func (s *slab) big() bool { return s.usual > s.max/2 }
+// big reports whether the next frame is expected to need a dedicated slab.
+func (s *slab) big() bool { return s.expected > s.max/2 }
 
-// room says whether the frame that has begun, or else one of the usual size,
-// fits into the slab at hand.
+// room reports whether the current slab has room for the incomplete frame or, if there is none, for a frame of the
+// expected size.
 func (s *slab) room(need int) bool {
 	switch {
 	case s.own:
@@ -122,11 +119,11 @@ func (s *slab) room(need int) bool {
 	case s.partial() || s.big() || s.w == 0:
 		return s.r+need <= len(s.buf)
 	}
-	return len(s.buf)-s.w >= max(s.usual, readBytesMin)
+	return len(s.buf)-s.w >= max(s.expected, readBytesMin)
 }
 
-// claim is the size of the begun frame if it gets a slab of its own, else 0:
-// what space is about to reserve for it, at once or in steps.
+// claim returns the size of the incomplete frame if it needs a dedicated slab, and 0 otherwise. space allocates that
+// many bytes, either at once or in steps.
 func (s *slab) claim() int {
 	if n := s.need(); n > s.max/2 {
 		return n - prefixBytes
@@ -134,7 +131,7 @@ func (s *slab) claim() int {
 	return 0
 }
 
-// need is how many bytes the frame that has begun takes as far as is known.
+// need returns the size of the incomplete frame, or headBytes if its head has not arrived yet.
 func (s *slab) need() int {
 	if s.w-s.r < headBytes {
 		return headBytes
@@ -142,7 +139,7 @@ func (s *slab) need() int {
 	return prefixBytes + int(binary.BigEndian.Uint32(s.buf[s.r:]))
 }
 
-// move takes the begun frame of need bytes to a place with room for it.
+// move copies the incomplete frame, whose size is need, to the start of a slab with room for more of it.
 func (s *slab) move(need int) {
 	have := s.buf[s.r:s.w]
 	own := need > s.max/2
@@ -151,9 +148,9 @@ func (s *slab) move(need int) {
 	case own:
 		size = min(need, max(ownBytes, 8*len(have), 4*s.largest)+headBytes)
 	case s.big():
-		size = max(slabBytesMin, need) // for the head of a frame that gets its own
+		size = max(slabBytesMin, need) // only for the head of a frame that will get a dedicated slab
 	default:
-		for size < min(s.max, max(need, s.usual)) {
+		for size < min(s.max, max(need, s.expected)) {
 			size = min(2*size, s.max)
 		}
 	}

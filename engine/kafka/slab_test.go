@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// frames makes n frames with random bodies up to most bytes.
+// frames builds n frames with random bodies of up to most bytes.
 func frames(rng *rand.Rand, n, most int) (all [][]byte, stream []byte) {
 	for range n {
 		f := make([]byte, 8+rng.IntN(most))
@@ -24,8 +24,8 @@ func frames(rng *rand.Rand, n, most int) (all [][]byte, stream []byte) {
 
 func anyFrame(int16, int16) (int, error) { return 1 << 30, nil }
 
-// TestSlab feeds random frames in random portions: each comes out whole, and
-// one that is kept is never overwritten by what follows.
+// TestSlab feeds random frames in random portions. Each frame must come out intact, and a kept frame must never be
+// overwritten.
 func TestSlab(t *testing.T) {
 	for seed := range uint64(48) {
 		rng := rand.New(rand.NewPCG(seed, 1))
@@ -72,12 +72,12 @@ func TestSlab(t *testing.T) {
 	}
 }
 
-// TestSlabCopies states how much is copied in user space between two slabs when
-// every read fills the room: once the size of the frames is known, nothing of
-// one that fits a shared slab, and its head alone of a larger one.
+// TestSlabCopies checks how much is copied between slabs when every read fills its buffer. Once the frame size is
+// known, a frame that fits into a shared slab is not copied, and only the head of a larger frame is.
 func TestSlabCopies(t *testing.T) {
 	for _, x := range []struct{ frame, most int }{
-		{1 << 10, 0}, {16 << 10, 0}, {100 << 10, 0}, {127 << 10, 0}, {300 << 10, headBytes}, {1 << 20, headBytes}, {8 << 20, headBytes},
+		{1 << 10, 0}, {16 << 10, 0}, {100 << 10, 0}, {127 << 10, 0}, {300 << 10, headBytes}, {1 << 20, headBytes},
+		{8 << 20, headBytes},
 	} {
 		known := max(8, 2*slabBytesMin/x.frame) // frames until their size is known
 		n := max(2*known, (8<<20)/x.frame)
@@ -86,7 +86,8 @@ func TestSlabCopies(t *testing.T) {
 			sizes[i] = x.frame
 		}
 		if moved, reads := copies(t, sizes, known); moved > int64((n-known)*x.most) {
-			t.Errorf("frames of %d: %d bytes of each were moved, at most %d are meant", x.frame, moved/int64(n-known), x.most)
+			t.Errorf("frames of %d: %d bytes of each were moved, want at most %d", x.frame, moved/int64(n-known),
+				x.most)
 		} else {
 			t.Logf("frames of %d: %.2f reads each", x.frame, float64(reads)/float64(n))
 		}
@@ -104,8 +105,8 @@ func TestSlabCopies(t *testing.T) {
 	}
 }
 
-// copies cuts frames of those sizes, all kept, out of a stream, and counts the
-// bytes moved after the first skip frames and the reads.
+// copies reads frames of the given sizes from a stream and keeps them all. It returns the bytes copied after the first
+// skip frames, and the number of reads.
 func copies(t *testing.T, sizes []int, skip int) (moved int64, reads int) {
 	t.Helper()
 	var stream []byte
@@ -125,7 +126,8 @@ func copies(t *testing.T, sizes []int, skip int) (moved int64, reads int) {
 				break
 			}
 			s.kept = true
-			if cut++; cut == skip {
+			cut++
+			if cut == skip {
 				before = s.moved
 			}
 		}
@@ -137,8 +139,8 @@ func copies(t *testing.T, sizes []int, skip int) (moved int64, reads int) {
 	return s.moved - before, reads
 }
 
-// TestSlabMemory checks that an announced length alone reserves little, and
-// that a connection which keeps nothing stays with its first slab.
+// TestSlabMemory checks that an announced length alone allocates little, and that a connection that keeps no frames
+// reuses its first slab.
 func TestSlabMemory(t *testing.T) {
 	s := slab{size: slabBytesMin, max: 256 << 10}
 	s.w += copy(s.space(), []byte{0x06, 0, 0, 0, 0, 0, 0, 9}) // 96 MiB
@@ -163,7 +165,7 @@ func TestSlabMemory(t *testing.T) {
 		}
 	}
 	if &s.buf[0] != first {
-		t.Error("a slab nobody keeps was not reused")
+		t.Error("a slab without kept frames was not reused")
 	}
 }
 

@@ -2,7 +2,7 @@ package kafka
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// API keys that code names; all of them stand in the table below.
+// The API keys that code refers to by name. The table below lists all supported keys.
 const (
 	keyProduce     = 0
 	keyFetch       = 1
@@ -13,25 +13,23 @@ const (
 	apiKeyMax = 75
 )
 
-// api is one row of the table of what is served.
+// api describes one supported API.
 type api struct {
 	name     string
 	min, max int16
 	// flexible is the first version with compact lengths and tagged fields.
 	flexible int16
-	// shape describes the request, so that it can be checked before kmsg decodes
-	// it; handle answers it on the connection's writer. Both nil for Produce and
-	// Fetch, which have codecs of their own.
+	// shape describes the request, so that it can be checked before kmsg decodes it. handle answers the request on the
+	// connection's writer. Both are nil for Produce and Fetch, which have their own codecs.
 	shape  []field
 	handle func(c *conn, req kmsg.Request) kmsg.Response
 }
 
-// apis is the table by API key; rows without a name are not served. From
-// Kafka 4.0's floor (KIP-896) to the newest version whose every field is
-// honoured. Source: the request schemas of Kafka 4.0.
+// apis lists the supported APIs by key. Rows without a name are unsupported. Each version range runs from Kafka 4.0's
+// minimum (KIP-896) to the newest version whose fields are all implemented. Source: the request schemas of Kafka 4.0.
 //
-// Produce is advertised from version 0 and served from 3, as Kafka 4.0 does for
-// the sake of librdkafka before 2.8 (KAFKA-18659).
+// As in Kafka 4.0, Produce is advertised from version 0 but served only from version 3, for compatibility with
+// librdkafka before 2.8 (KAFKA-18659).
 var apis [apiKeyMax + 1]api
 
 func init() {
@@ -61,16 +59,17 @@ func init() {
 		37:             {"CreatePartitions", 0, 3, 2, shapeCreatePartitions, handleCreatePartitions},
 		42:             {"DeleteGroups", 0, 2, 2, shapeDeleteGroups, handleDeleteGroups},
 		43:             {"ElectLeaders", 0, 2, 2, shapeElectLeaders, handleElectLeaders},
-		44:             {"IncrementalAlterConfigs", 0, 1, 1, shapeIncrementalAlterConfigs, handleIncrementalAlterConfigs},
-		45:             {"AlterPartitionReassignments", 0, 1, 0, shapeAlterReassignments, handleAlterReassignments},
-		46:             {"ListPartitionReassignments", 0, 0, 0, shapeListReassignments, handleListReassignments},
-		47:             {"OffsetDelete", 0, 0, 1, shapeOffsetDelete, handleOffsetDelete},
-		60:             {"DescribeCluster", 0, 2, 0, shapeDescribeCluster, handleDescribeCluster},
-		68:             {"ConsumerGroupHeartbeat", 0, 1, 0, shapeConsumerGroupHeartbeat, handleConsumerGroupHeartbeat},
-		69:             {"ConsumerGroupDescribe", 0, 1, 0, shapeConsumerGroupDescribe, handleConsumerGroupDescribe},
-		75:             {"DescribeTopicPartitions", 0, 0, 0, shapeDescribeTopicPartitions, handleDescribeTopicPartitions},
 
-		// The APIs of features that are off, in disabled.go.
+		44: {"IncrementalAlterConfigs", 0, 1, 1, shapeIncrementalAlterConfigs, handleIncrementalAlterConfigs},
+		45: {"AlterPartitionReassignments", 0, 1, 0, shapeAlterReassignments, handleAlterReassignments},
+		46: {"ListPartitionReassignments", 0, 0, 0, shapeListReassignments, handleListReassignments},
+		47: {"OffsetDelete", 0, 0, 1, shapeOffsetDelete, handleOffsetDelete},
+		60: {"DescribeCluster", 0, 2, 0, shapeDescribeCluster, handleDescribeCluster},
+		68: {"ConsumerGroupHeartbeat", 0, 1, 0, shapeConsumerGroupHeartbeat, handleConsumerGroupHeartbeat},
+		69: {"ConsumerGroupDescribe", 0, 1, 0, shapeConsumerGroupDescribe, handleConsumerGroupDescribe},
+		75: {"DescribeTopicPartitions", 0, 0, 0, shapeDescribeTopicPartitions, handleDescribeTopicPartitions},
+
+		// APIs of disabled features; see disabled.go.
 		17: {"SaslHandshake", 0, 1, 2, shapeHandshake, handleSASL},
 		29: {"DescribeAcls", 1, 3, 2, aclFilter, handleACLs},
 		30: {"CreateAcls", 1, 3, 2, shapeCreateACLs, handleACLs},
@@ -86,13 +85,11 @@ func init() {
 	}
 }
 
-// served says whether a request of this key and version is answered. Every
-// version of ApiVersions is: see handleApiVersions. Negative versions are not:
-// they cannot be told from garbage.
+// served reports whether a request with this key and version is answered. ApiVersions is answered in every version (see
+// handleApiVersions), except for negative versions, which are indistinguishable from garbage.
 //
-// Kafka closes the connection for all others, too: SocketServer's
-// parseRequestHeader throws InvalidRequestException, processException closes
-// the channel. So Produce 0 to 2, though advertised, end the connection.
+// Any other request closes the connection, including the advertised Produce versions 0 to 2. Kafka does the same:
+// SocketServer's parseRequestHeader throws InvalidRequestException, and processException closes the channel.
 func served(key, version int16) bool {
 	if key < 0 || key > apiKeyMax || apis[key].name == "" {
 		return false

@@ -2,10 +2,9 @@ package kafka
 
 import "encoding/binary"
 
-// dec reads the protocol's primitives from b. After the first value that does
-// not fit it stays bad and returns zeros; every count is checked against the
-// bytes that are left before anything is allocated or looped over. What it
-// returns are slices of b.
+// dec decodes the protocol's primitive types from b. After the first error it sets bad and returns only zero values.
+// Every count is checked against the remaining bytes before it is used for an allocation or a loop. Returned slices
+// alias b.
 type dec struct {
 	b   []byte
 	bad bool
@@ -16,7 +15,7 @@ func (d *dec) fail() {
 	d.b = nil
 }
 
-// span takes the next n bytes.
+// span consumes and returns the next n bytes.
 func (d *dec) span(n int) []byte {
 	if n < 0 || n > len(d.b) {
 		d.fail()
@@ -73,8 +72,8 @@ func (d *dec) uvarint() uint32 {
 	return 0
 }
 
-// size reads the length of a string (two bytes) or of an array or byte string
-// (four), or its compact form; -1 means null, below -1 is bad.
+// size reads the length of a string (two bytes), of an array or byte string (four bytes), or the compact form of
+// either. A length of -1 means null, and a smaller length is an error.
 func (d *dec) size(flexible bool, width int) int {
 	var n int
 	switch {
@@ -92,10 +91,10 @@ func (d *dec) size(flexible bool, width int) int {
 	return n
 }
 
-// str reads a string; null is bad.
+// str reads a string. Null is an error.
 func (d *dec) str(flexible bool) []byte { return d.span(d.size(flexible, 2)) }
 
-// nullable reads a nullable string; null is nil.
+// nullable reads a nullable string and returns nil for null.
 func (d *dec) nullable(flexible bool) []byte {
 	if n := d.size(flexible, 2); n >= 0 {
 		return d.span(n)
@@ -103,7 +102,7 @@ func (d *dec) nullable(flexible bool) []byte {
 	return nil
 }
 
-// bytes reads nullable bytes; null is nil.
+// bytes reads a nullable byte string and returns nil for null.
 func (d *dec) bytes(flexible bool) []byte {
 	if n := d.size(flexible, 4); n >= 0 {
 		return d.span(n)
@@ -111,9 +110,8 @@ func (d *dec) bytes(flexible bool) []byte {
 	return nil
 }
 
-// count reads the length of an array whose elements take at least min bytes
-// each, so that what follows cannot ask for more memory than it sent bytes
-// for; -1 means null.
+// count reads the length of an array whose elements take at least min bytes each, and returns -1 for null. It fails if
+// the remaining input is too short for that many elements, so a small request cannot cause a large allocation.
 func (d *dec) count(flexible bool, min int) int {
 	n := d.size(flexible, 4)
 	if n > 0 && n > len(d.b)/min {
@@ -135,7 +133,7 @@ func (d *dec) tags(flexible bool) {
 		return
 	}
 	n := d.uvarint()
-	if int64(n) > int64(len(d.b)/2) { // a tag is two bytes or more
+	if int64(n) > int64(len(d.b)/2) { // a tagged field takes at least two bytes
 		d.fail()
 		return
 	}

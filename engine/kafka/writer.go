@@ -8,17 +8,15 @@ import (
 	"time"
 )
 
-// flushBytes is how much is collected before it is written although more
-// replies are ready.
+// flushBytes is the buffer size at which the writer flushes even if more responses are ready.
 const flushBytes = 256 << 10
 
-// write is the writer goroutine: it answers the ring's head again and again.
-// All replies that are ready leave in one writev; nothing stays in the buffer
-// when it goes to sleep.
+// write is the writer goroutine. It answers the request at the head of the ring in a loop. All ready responses are sent
+// in one writev, and the buffer is always flushed before the writer sleeps.
 func (c *conn) write() {
 	defer c.srv.wg.Done()
 	pprof.SetGoroutineLabels(pprof.WithLabels(c.ctx, pprof.Labels("dyno", "kafka writer")))
-	defer c.leave()
+	defer c.cleanup()
 	for {
 		e, ok, done := c.ring.first()
 		switch {
@@ -48,9 +46,8 @@ func (c *conn) write() {
 	}
 }
 
-// leave closes the socket, waits for the reader and gives back what the
-// calls still in the ring took from the broker's budget.
-func (c *conn) leave() {
+// cleanup closes the socket, waits for the reader, and releases the reservations of the calls that remain in the ring.
+func (c *conn) cleanup() {
 	c.kill(closedByClient)
 	<-c.eof
 	c.srv.closeLog.write(c.srv.cfg.Log, c.closeReason(), c.nc, c.offendingRequest())
@@ -64,16 +61,16 @@ func (c *conn) leave() {
 		}
 		c.ring.pop()
 	}
-	c.dropFetched()
+	c.releaseFetched()
 	if c.wr.timer != nil {
 		c.wr.timer.Stop()
 	}
 	c.wr.alarm.Stop()
-	c.srv.forget(c)
+	c.srv.unregister(c)
 }
 
-// offendingRequest returns what has arrived of the request that ended the connection, if one did. The reader must have
-// ended.
+// offendingRequest returns the received part of the request that caused the connection to close, if any. The reader
+// must have exited.
 func (c *conn) offendingRequest() []byte {
 	why := c.closeReason()
 	if c.rd.refused != nil || why == closedNoReader || why == closedUnacked {
@@ -82,11 +79,11 @@ func (c *conn) offendingRequest() []byte {
 	return c.rd.buf[min(c.rd.r+prefixBytes, c.rd.w):c.rd.w]
 }
 
-// enqueue gives a request to the writer. It runs on the reader.
+// enqueue passes a request to the writer. It runs on the reader.
 //
-// A Produce does not wake an idle writer whose alarm fires before the request's timeout: the log's answer wakes the
-// writer, once for each request instead of twice. No wake-up is lost. The reader pushes and then reads wakeBy, and the
-// writer clears wakeBy and then reads the ring. For awaited, see awaitProduce.
+// A Produce does not wake an idle writer if the writer's alarm fires before the request's deadline. The completed
+// append wakes the writer instead, so it wakes once per request and not twice. No wake-up is lost: the reader pushes
+// and then reads wakeBy, while the writer clears wakeBy and then reads the ring. For awaited, see awaitProduce.
 func (c *conn) enqueue(e entry) {
 	if head, p := c.ring.push(e), e.prod; head && p != nil && c.wakesBy(p.deadline) {
 		c.awaited.Store(p)
@@ -98,13 +95,13 @@ func (c *conn) enqueue(e entry) {
 	signal(c.ring.pushed)
 }
 
-// wakesBy says whether the writer's alarm is set to the deadline or earlier.
+// wakesBy reports whether the writer's alarm is set to fire at or before the deadline.
 func (c *conn) wakesBy(deadline time.Duration) bool {
 	at := time.Duration(c.wakeBy.Load())
 	return at != 0 && at <= deadline
 }
 
-// sleep waits for the next request, or for the answer to a request that did not wake the writer.
+// sleep waits for the next request, or for the completion of a Produce that did not wake the writer.
 func (c *conn) sleep() bool {
 	select {
 	case <-c.ring.pushed:
@@ -117,9 +114,8 @@ func (c *conn) sleep() bool {
 	return true
 }
 
-// awaitProduce waits until the log has answered p or p's time is over, and
-// writes out what is ready before it sleeps. It returns false where the
-// connection ends first.
+// awaitProduce waits until p's appends complete or p times out. It flushes ready responses before it blocks. It returns
+// false if the connection closes first.
 //
 // No wake-up is lost: the writer stores awaited and then reads p; the last Appended marks p
 // done and then reads awaited. Both are sequentially consistent, so at least one sees the
@@ -153,7 +149,7 @@ func (c *conn) awaitProduce(p *produce) bool {
 	return true
 }
 
-// after sets the timer of fetches to d.
+// after resets the Fetch timer to d and returns its channel.
 func (c *conn) after(d time.Duration) <-chan time.Time {
 	if c.wr.timer == nil {
 		c.wr.timer = time.NewTimer(d)
@@ -163,8 +159,7 @@ func (c *conn) after(d time.Duration) <-chan time.Time {
 	return c.wr.timer.C
 }
 
-// flush writes all replies collected. It returns false, and kills the
-// connection, where a step of them does not leave within WriteTimeout.
+// flush writes all buffered responses. If the write fails or times out, it kills the connection and returns false.
 func (c *conn) flush() bool {
 	c.wr.close()
 	if len(c.wr.bufs) == 0 {
@@ -173,9 +168,9 @@ func (c *conn) flush() bool {
 	all, total := c.wr.bufs, c.wr.total
 	err := c.send(all)
 	c.wr.reset(all)
-	c.dropFetched()
+	c.releaseFetched()
 	if err != nil {
-		c.kill(whyNotWritten(err))
+		c.kill(writeCloseReason(err))
 		return false
 	}
 	c.answered.Store(int64(c.srv.now()))
@@ -184,15 +179,15 @@ func (c *conn) flush() bool {
 	return true
 }
 
-// stepBytes leave within WriteTimeout, or the client has stopped reading. A client on a slow
-// link still gets a large reply, but within sendTimeouts times that: the reply is held until
-// then, and clients do not wait for minutes.
+// Each stepBytes of output must be sent within WriteTimeout, or we assume that the client has stopped reading. This
+// lets a client on a slow link receive a large response. The whole response must be sent within sendTimeouts times
+// WriteTimeout, because it occupies memory until then and clients do not wait for minutes anyway.
 const (
 	stepBytes    = 1 << 20
 	sendTimeouts = 4
 )
 
-// send writes bufs, step by step.
+// send writes bufs in steps of stepBytes.
 func (c *conn) send(bufs net.Buffers) error {
 	until := c.srv.now() + sendTimeouts*c.srv.cfg.WriteTimeout
 	for len(bufs) > 0 {
@@ -200,7 +195,7 @@ func (c *conn) send(bufs net.Buffers) error {
 		for ; n < len(bufs) && left > 0; n++ {
 			left -= len(bufs[n])
 		}
-		var rest []byte // of the last buffer, which may reach beyond the step
+		var rest []byte // the part of the last buffer that lies beyond this step
 		if last := bufs[n-1]; left < 0 {
 			rest, bufs[n-1] = last[len(last)+left:], last[:len(last)+left]
 		}
@@ -221,8 +216,8 @@ func (c *conn) send(bufs net.Buffers) error {
 	return nil
 }
 
-// writeAll writes bufs: by writev on a TCP connection; through one buffer where
-// each slice would be a TLS record of its own.
+// writeAll writes bufs. It uses writev on a TCP connection. On a TLS connection it copies through one buffer, so that
+// each slice does not become a separate TLS record.
 func writeAll(nc net.Conn, bufs *net.Buffers) error {
 	if _, ok := nc.(*tls.Conn); !ok {
 		_, err := bufs.WriteTo(nc)
@@ -237,7 +232,7 @@ func writeAll(nc net.Conn, bufs *net.Buffers) error {
 	return w.Flush()
 }
 
-func whyNotWritten(err error) reason {
+func writeCloseReason(err error) reason {
 	if t, ok := err.(net.Error); ok && t.Timeout() {
 		return closedNoReader
 	}
