@@ -10,21 +10,21 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// The type of group that ListGroups tells, and the protocol type of those that read topics.
+// The group types that ListGroups reports, and the protocol type of groups that consume topics.
 const (
 	typeClassic  = "classic"
 	typeConsumer = "consumer"
 	kindConsumer = "consumer"
 )
 
-// The types of member that ConsumerGroupDescribe tells.
+// The member types that ConsumerGroupDescribe reports.
 const (
 	memberTypeClassic  = 0
 	memberTypeConsumer = 1
 )
 
-// Describe answers for one group of a DescribeGroups request. As in Kafka, only a stable group
-// shows its protocol and the subscriptions of its members.
+// Describe returns one group's part of a DescribeGroups response. As in Kafka, the protocol and the members'
+// subscriptions are included only for a stable group.
 func (s *Shard) Describe(name string, version int16) kmsg.DescribeGroupsResponseGroup {
 	resp := kmsg.NewDescribeGroupsResponseGroup()
 	resp.Group = name
@@ -35,10 +35,10 @@ func (s *Shard) Describe(name string, version int16) kmsg.DescribeGroupsResponse
 		return resp
 	}
 	g := s.groups[name]
-	if g == nil || g.byCoordinator() {
+	if g == nil || g.usesConsumerProtocol() {
 		resp.State = "Dead"
 		if version >= 6 {
-			why := "there is no group " + name + " of the classic protocol"
+			why := "group " + name + " does not exist or does not use the classic protocol"
 			resp.ErrorCode, resp.ErrorMessage = codeGroupNotFound, &why
 		}
 		return resp
@@ -50,7 +50,7 @@ func (s *Shard) Describe(name string, version int16) kmsg.DescribeGroupsResponse
 	for _, m := range g.byID() {
 		r := kmsg.NewDescribeGroupsResponseGroupMember()
 		r.MemberID, r.InstanceID, r.ClientID, r.ClientHost = m.id, m.instance, m.client.ID, m.client.Host
-		r.MemberAssignment = m.part
+		r.MemberAssignment = m.assignment
 		if g.phase == stable {
 			r.ProtocolMetadata = m.metadata(g.protocol)
 		}
@@ -59,12 +59,12 @@ func (s *Shard) Describe(name string, version int16) kmsg.DescribeGroupsResponse
 	return resp
 }
 
-// byCoordinator says that the group's members use the consumer protocol, or did when it had some.
-func (g *group) byCoordinator() bool {
+// usesConsumerProtocol reports whether the group uses the consumer protocol or, if it is empty, last used it.
+func (g *group) usesConsumerProtocol() bool {
 	return len(g.consumers) > 0 || g.phase == empty && g.savedEpoch != 0
 }
 
-// consumerState is Kafka's name for where a group by the consumer protocol is.
+// consumerState returns Kafka's name for the state of a group that uses the consumer protocol.
 func (g *group) consumerState() string {
 	switch {
 	case len(g.consumers) == 0:
@@ -80,7 +80,7 @@ func (g *group) consumerState() string {
 	return "Stable"
 }
 
-// DescribeConsumers answers for one group of a ConsumerGroupDescribe request.
+// DescribeConsumers returns one group's part of a ConsumerGroupDescribe response.
 func (s *Shard) DescribeConsumers(name string) kmsg.ConsumerGroupDescribeResponseGroup {
 	resp := kmsg.NewConsumerGroupDescribeResponseGroup()
 	resp.Group = name
@@ -91,31 +91,32 @@ func (s *Shard) DescribeConsumers(name string) kmsg.ConsumerGroupDescribeRespons
 		return resp
 	}
 	g := s.groups[name]
-	if g == nil || !g.byCoordinator() {
-		why := "there is no group " + name + " of the consumer protocol"
+	if g == nil || !g.usesConsumerProtocol() {
+		why := "group " + name + " does not exist or does not use the consumer protocol"
 		resp.ErrorCode, resp.ErrorMessage = codeGroupNotFound, &why
 		return resp
 	}
-	resp.State, resp.Epoch, resp.AssignmentEpoch, resp.AssignorName = g.consumerState(), g.epoch, g.assignedEpoch, cmp.Or(g.assignor, assignorDefault)
+	resp.State, resp.Epoch, resp.AssignmentEpoch = g.consumerState(), g.epoch, g.assignedEpoch
+	resp.AssignorName = cmp.Or(g.assignor, assignorDefault)
 	for _, m := range g.sorted() {
 		r := kmsg.NewConsumerGroupDescribeResponseGroupMember()
-		r.MemberID, r.InstanceID, r.MemberEpoch = m.id, m.instance, m.shownEpoch()
+		r.MemberID, r.InstanceID, r.MemberEpoch = m.id, m.instance, m.clientEpoch()
 		r.ClientID, r.ClientHost, r.SubscribedTopics = m.client.ID, m.client.Host, m.names
-		if rack := m.rack; rack != "" { // the answer is written without the lock
+		if rack := m.rack; rack != "" { // copy, because the response is encoded without the lock
 			r.RackID = &rack
 		}
 		r.SubscribedTopicRegex, r.MemberType = new(m.regex), memberTypeConsumer
 		if m.classic != nil {
 			r.MemberType = memberTypeClassic
 		}
-		r.Assignment, r.TargetAssignment = g.named(m.held), g.named(m.target)
+		r.Assignment, r.TargetAssignment = g.namedAssignment(m.held), g.namedAssignment(m.target)
 		resp.Members = append(resp.Members, r)
 	}
 	return resp
 }
 
-// named lists partitions with the names of their topics.
-func (g *group) named(s shares) kmsg.Assignment {
+// namedAssignment converts a set of partitions to an assignment that includes the topic names.
+func (g *group) namedAssignment(s partitionSet) kmsg.Assignment {
 	out, by := kmsg.NewAssignment(), s.byTopic()
 	for name, info := range g.topics {
 		if list := by[info.ID]; list != nil {
@@ -127,7 +128,8 @@ func (g *group) named(s shares) kmsg.Assignment {
 	return out
 }
 
-// List names the groups in one of states and of types; an empty list is all.
+// List returns the groups that have one of the given states and one of the given types. An empty filter matches all
+// groups.
 func (s *Shard) List(states, types []string) ([]kmsg.ListGroupsResponseGroup, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -137,10 +139,10 @@ func (s *Shard) List(states, types []string) ([]kmsg.ListGroupsResponseGroup, er
 	var out []kmsg.ListGroupsResponseGroup
 	for _, g := range s.groups {
 		state, kind := g.phase.String(), typeClassic
-		if g.byCoordinator() {
+		if g.usesConsumerProtocol() {
 			state, kind = g.consumerState(), typeConsumer
 		}
-		if len(states) > 0 && !named(states, state) || len(types) > 0 && !named(types, kind) {
+		if len(states) > 0 && !containsFold(states, state) || len(types) > 0 && !containsFold(types, kind) {
 			continue
 		}
 		r := kmsg.NewListGroupsResponseGroup()
@@ -151,12 +153,12 @@ func (s *Shard) List(states, types []string) ([]kmsg.ListGroupsResponseGroup, er
 	return out, nil
 }
 
-// named finds a name as people write it.
-func named(list []string, name string) bool {
+// containsFold reports whether list contains name, ignoring case and surrounding spaces.
+func containsFold(list []string, name string) bool {
 	return slices.ContainsFunc(list, func(s string) bool { return strings.EqualFold(strings.TrimSpace(s), name) })
 }
 
-// Delete deletes a group without members, and its offsets.
+// Delete deletes an empty group and its offsets. It returns a Kafka error code.
 func (s *Shard) Delete(ctx context.Context, name string) int16 {
 	done := make(chan int16, 1)
 	if code := s.delete(name, done); code != codeNone {
@@ -179,14 +181,14 @@ func (s *Shard) delete(name string, done chan<- int16) int16 {
 	}
 	defer s.schedule(g)
 	clear(g.pending)
-	all := make([]place, 0, len(g.offsets))
+	all := make([]topicPartition, 0, len(g.offsets))
 	for p := range g.offsets {
 		all = append(all, p)
 	}
 	return CodeOf(s.drop(g, all, true, done))
 }
 
-// DeleteOffsets answers an OffsetDelete request: offsets of topics that members read stay.
+// DeleteOffsets answers an OffsetDelete request. Offsets of topics that a member subscribes to are not deleted.
 func (s *Shard) DeleteOffsets(ctx context.Context, req *kmsg.OffsetDeleteRequest) *kmsg.OffsetDeleteResponse {
 	resp := req.ResponseKind().(*kmsg.OffsetDeleteResponse)
 	done := make(chan int16, 1)
@@ -211,7 +213,7 @@ func (s *Shard) deleteOffsets(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDe
 		return codeNonEmptyGroup
 	}
 	reads, all := g.subscribed()
-	var list []place
+	var list []topicPartition
 	for _, t := range req.Topics {
 		info, _ := s.cfg.Topics(t.Topic)
 		rt := kmsg.NewOffsetDeleteResponseTopic()
@@ -219,7 +221,7 @@ func (s *Shard) deleteOffsets(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDe
 		for _, p := range t.Partitions {
 			rp := kmsg.NewOffsetDeleteResponseTopicPartition()
 			rp.Partition = p.Partition
-			at := place{t.Topic, p.Partition}
+			at := topicPartition{t.Topic, p.Partition}
 			switch {
 			case p.Partition < 0 || int(p.Partition) >= info.Partitions:
 				rp.ErrorCode = codeUnknownTopic
@@ -236,13 +238,14 @@ func (s *Shard) deleteOffsets(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDe
 		done <- codeNone
 		return codeNone
 	}
-	g.lingers = true
+	g.retained = true
 	return CodeOf(s.drop(g, list, false, done))
 }
 
-// subscribed are the topics that members read; all where what one of them said cannot be read.
+// subscribed returns the topics that the members subscribe to. If a subscription is unknown or cannot be decoded, all
+// is true, and the caller must assume that every topic is in use.
 func (g *group) subscribed() (topics map[string]bool, all bool) {
-	if len(g.consumers) > 0 && g.topics == nil { // a new coordinator has not heard of any yet
+	if len(g.consumers) > 0 && g.topics == nil { // a new coordinator has not resolved the subscriptions yet
 		return nil, true
 	}
 	topics = map[string]bool{}
@@ -251,11 +254,11 @@ func (g *group) subscribed() (topics map[string]bool, all bool) {
 	}
 	for _, m := range g.members {
 		for _, p := range m.protocols {
-			var said kmsg.ConsumerMemberMetadata
-			if g.kind != kindConsumer || said.ReadFrom(p.Metadata) != nil {
+			var subscription kmsg.ConsumerMemberMetadata
+			if g.kind != kindConsumer || subscription.ReadFrom(p.Metadata) != nil {
 				return nil, true
 			}
-			for _, t := range said.Topics {
+			for _, t := range subscription.Topics {
 				topics[t] = true
 			}
 		}
@@ -263,7 +266,7 @@ func (g *group) subscribed() (topics map[string]bool, all bool) {
 	return topics, false
 }
 
-// Stats counts what the shard holds and has done.
+// Stats holds a shard's current size and its counters.
 type Stats struct {
 	Groups, Members, Offsets int
 	Counts
@@ -274,13 +277,13 @@ func (c *Counts) Add(o Counts) {
 	c.Commits, c.Rebalances, c.Expired = c.Commits+o.Commits, c.Rebalances+o.Rebalances, c.Expired+o.Expired
 }
 
-// Add adds another shard.
+// Add adds the statistics of another shard.
 func (s *Stats) Add(o Stats) {
 	s.Groups, s.Members, s.Offsets = s.Groups+o.Groups, s.Members+o.Members, s.Offsets+o.Offsets
 	s.Counts.Add(o.Counts)
 }
 
-// Stats never blocks for long.
+// Stats returns the shard's statistics. It blocks only briefly.
 func (s *Shard) Stats() Stats {
 	s.mu.Lock()
 	defer s.mu.Unlock()

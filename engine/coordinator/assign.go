@@ -7,14 +7,14 @@ import (
 	"strings"
 )
 
-// assignors give each member of a group its target. They are as stable as they can be: who has a
-// partition keeps it, unless others have fewer.
+// assignors holds the server-side assignors by name. An assignor sets the target of each member. Assignments are as
+// sticky as possible: a member keeps a partition unless the balance requires moving it.
 var assignors = map[string]func(g *group){"uniform": assignUniform, "range": assignRange}
 
 const assignorDefault = "uniform"
 
-// wanted is the assignor that most members ask for.
-func (g *group) wanted() string {
+// preferredAssignor returns the assignor that most members request.
+func (g *group) preferredAssignor() string {
 	votes := map[string]int{}
 	for _, m := range g.consumers {
 		if m.assignor != "" {
@@ -30,8 +30,8 @@ func (g *group) wanted() string {
 	return best
 }
 
-// sorted lists the members by instance, and those without by id: who is started anew under another
-// id gets what it had.
+// sorted returns the members ordered by instance id, or by member id if they have no instance id. A static member that
+// restarts with a new member id thus keeps its position and its partitions.
 func (g *group) sorted() []*consumer {
 	name := func(m *consumer) string {
 		if m.instance != nil {
@@ -39,41 +39,43 @@ func (g *group) sorted() []*consumer {
 		}
 		return m.id
 	}
-	return slices.SortedFunc(maps.Values(g.consumers), func(a, b *consumer) int { return strings.Compare(name(a), name(b)) })
+	return slices.SortedFunc(maps.Values(g.consumers), func(a, b *consumer) int {
+		return strings.Compare(name(a), name(b))
+	})
 }
 
-// assignRange gives each member a run of each topic's partitions, so that the same partitions of
-// two topics lie with one member.
+// assignRange gives each member a contiguous range of each topic's partitions, so that equally numbered partitions of
+// two topics go to the same member.
 func assignRange(g *group) {
 	members := g.sorted()
 	for _, m := range members {
-		m.target = shares{}
+		m.target = partitionSet{}
 	}
 	for name, info := range g.topics {
 		readers := slices.DeleteFunc(slices.Clone(members), func(m *consumer) bool { return !m.subscribes(name) })
 		for i, m := range readers {
 			for p := i * info.Partitions / len(readers); p < (i+1)*info.Partitions/len(readers); p++ {
-				m.target[share{info.ID, int32(p)}] = true
+				m.target[partitionID{info.ID, int32(p)}] = true
 			}
 		}
 	}
 }
 
-// assignUniform gives all members as many partitions as they can have alike.
+// assignUniform spreads the partitions over the members as evenly as their subscriptions allow.
 func assignUniform(g *group) {
 	members := g.sorted()
-	reads, alike := g.readers(members)
-	names, all := map[share]string{}, []share{}
+	reads, alike := g.subscriptions(members)
+	names, all := map[partitionID]string{}, []partitionID{}
 	for _, name := range slices.Sorted(maps.Keys(g.topics)) {
 		for p := range g.topics[name].Partitions {
-			at := share{g.topics[name].ID, int32(p)}
+			at := partitionID{g.topics[name].ID, int32(p)}
 			names[at], all = name, append(all, at)
 		}
 	}
-	given := make(map[share]bool, len(all))
+	given := make(map[partitionID]bool, len(all))
 	for _, m := range members {
-		if m.target == nil { // this node has just come to coordinate the group
-			m.target = shares{}
+		if m.target == nil { // this node has just become the group's coordinator
+			m.target = partitionSet{}
 			maps.Copy(m.target, m.held)
 		}
 		for p := range m.target {
@@ -84,27 +86,27 @@ func assignUniform(g *group) {
 			}
 		}
 	}
-	free := slices.DeleteFunc(all, func(p share) bool { return given[p] })
+	free := slices.DeleteFunc(all, func(p partitionID) bool { return given[p] })
 	if alike {
-		level(members, free, len(names))
+		distributeEvenly(members, free, len(names))
 		return
 	}
 	for _, p := range free {
-		if m := fewest(members, func(m *consumer) bool { return reads[m][names[p]] }); m != nil {
+		if m := leastLoaded(members, func(m *consumer) bool { return reads[m][names[p]] }); m != nil {
 			m.target[p] = true
 		}
 	}
-	balance(members, func(m *consumer, p share) bool { return reads[m][names[p]] })
+	balance(members, func(m *consumer, p partitionID) bool { return reads[m][names[p]] })
 }
 
-// readers are the topics that each member reads, and whether all read the same. They are found once
-// for each thing that members say: mostly all say one.
-func (g *group) readers(members []*consumer) (reads map[*consumer]map[string]bool, alike bool) {
-	type said struct{ names, regex string }
-	found := map[said]map[string]bool{}
+// subscriptions returns the topics that each member subscribes to, and whether all members subscribe to the same
+// topics. Each distinct subscription is resolved once; usually there is only one.
+func (g *group) subscriptions(members []*consumer) (reads map[*consumer]map[string]bool, alike bool) {
+	type subscription struct{ names, regex string }
+	found := map[subscription]map[string]bool{}
 	reads, alike = make(map[*consumer]map[string]bool, len(members)), true
 	for _, m := range members {
-		key := said{strings.Join(m.names, "\x00"), m.regex}
+		key := subscription{strings.Join(m.names, "\x00"), m.regex}
 		if found[key] == nil {
 			found[key] = map[string]bool{}
 			for name := range g.topics {
@@ -119,13 +121,14 @@ func (g *group) readers(members []*consumer) (reads map[*consumer]map[string]boo
 	return reads, alike
 }
 
-// level gives members that all read the same count partitions within one of each other: who has
-// more than its part gives back, who has less gets what is free.
-func level(members []*consumer, free []share, count int) {
+// distributeEvenly spreads count partitions over members with identical subscriptions, so that their totals differ by
+// at most one. Members above their quota release partitions, and members below it take free partitions.
+func distributeEvenly(members []*consumer, free []partitionID, count int) {
 	if len(members) == 0 {
 		return
 	}
-	slices.SortStableFunc(members, func(a, b *consumer) int { return len(b.target) - len(a.target) }) // who has more keeps more
+	// The members that have the most partitions get the larger quotas.
+	slices.SortStableFunc(members, func(a, b *consumer) int { return len(b.target) - len(a.target) })
 	quota := func(i int) int {
 		if i < count%len(members) {
 			return count/len(members) + 1
@@ -150,31 +153,32 @@ func level(members []*consumer, free []share, count int) {
 	}
 }
 
-// list is in order.
-func (s shares) list() []share {
-	return slices.SortedFunc(maps.Keys(s), func(a, b share) int {
+// list returns the partitions in sorted order.
+func (s partitionSet) list() []partitionID {
+	return slices.SortedFunc(maps.Keys(s), func(a, b partitionID) int {
 		return cmp.Or(slices.Compare(a.topic[:], b.topic[:]), cmp.Compare(a.partition, b.partition))
 	})
 }
 
-// fewest is the member with the smallest target of those that may, nil if none may.
-func fewest(members []*consumer, may func(*consumer) bool) (best *consumer) {
+// leastLoaded returns the eligible member with the smallest target, or nil if no member is eligible.
+func leastLoaded(members []*consumer, eligible func(*consumer) bool) (best *consumer) {
 	for _, m := range members {
-		if may(m) && (best == nil || len(m.target) < len(best.target)) {
+		if eligible(m) && (best == nil || len(m.target) < len(best.target)) {
 			best = m
 		}
 	}
 	return best
 }
 
-// balance moves partitions to members that have at least two fewer, while there are any: each move
-// makes the sum of the squares of what they have smaller, so it ends.
-func balance(members []*consumer, may func(*consumer, share) bool) {
+// balance repeatedly moves a partition to a member that has at least two partitions fewer than its owner. It terminates
+// because each move reduces the sum of the squared target sizes.
+func balance(members []*consumer, eligible func(*consumer, partitionID) bool) {
 	for moved := true; moved; {
 		moved = false
 		for _, m := range members {
 			for _, p := range m.target.list() {
-				if to := fewest(members, func(o *consumer) bool { return may(o, p) }); to != nil && len(to.target)+1 < len(m.target) {
+				to := leastLoaded(members, func(o *consumer) bool { return eligible(o, p) })
+				if to != nil && len(to.target)+1 < len(m.target) {
 					delete(m.target, p)
 					to.target[p], moved = true, true
 				}

@@ -11,31 +11,31 @@ import (
 	"dyno/engine/ids"
 )
 
-// The classic protocol, in which a member assigns the partitions:
+// This file implements the classic protocol, in which one of the members assigns the partitions:
 //
-//	JoinGroup   all members come; when they are here, or time is over, a generation begins. One of
-//	            them, the leader, is told who the others are and what they want to read.
-//	SyncGroup   the leader brings the assignment; once it is committed each member gets its part.
-//	Heartbeat   keeps a member in, and tells it of the next rebalance.
+//	JoinGroup   A generation begins when all members have joined or the rebalance times out. One
+//	            member, the leader, receives the list of members and their subscriptions.
+//	SyncGroup   The leader submits the assignment. Once it is committed, each member gets its part.
+//	Heartbeat   Keeps a member's session alive and notifies the member of a rebalance.
 //
-// Behaviour, after GroupMetadataManager's classic groups of Kafka 4.0, whose order of checks
-// decides which error a client gets.
+// The behaviour follows the classic groups of Kafka 4.0's GroupMetadataManager. This includes the order of the checks,
+// which determines the error that a client gets.
 
-// Join answers a JoinGroup request. It waits until the generation begins, or gone is closed: the
-// client is, or the node stops.
+// Join answers a JoinGroup request. It blocks until the next generation begins or gone is closed. The caller closes
+// gone when the client disconnects or the node stops.
 func (s *Shard) Join(gone <-chan struct{}, req *kmsg.JoinGroupRequest, c Client) *kmsg.JoinGroupResponse {
 	resp := req.ResponseKind().(*kmsg.JoinGroupResponse)
-	answer := make(chan joined, 1)
+	answer := make(chan joinResult, 1)
 	if now := s.join(req, c, answer); now != nil {
 		answer <- *now
 	}
-	var a joined
+	var a joinResult
 	select {
 	case a = <-answer:
 	case <-gone:
-		a = joined{code: codeNotCoordinator, id: req.MemberID}
-	case <-s.ctx.Done(): // the log answers nobody any more
-		a = joined{code: codeNotCoordinator, id: req.MemberID}
+		a = joinResult{code: codeNotCoordinator, id: req.MemberID}
+	case <-s.ctx.Done(): // pending appends are no longer reported
+		a = joinResult{code: codeNotCoordinator, id: req.MemberID}
 	}
 	a.code = cmp.Or(a.code, s.await(s.ctx, a.committed))
 	resp.ErrorCode, resp.MemberID, resp.Generation = a.code, a.id, -1
@@ -50,10 +50,11 @@ func (s *Shard) Join(gone <-chan struct{}, req *kmsg.JoinGroupRequest, c Client)
 	return resp
 }
 
-// join takes a member in. It gives the answer where there is one at once; answer gets it later.
-func (s *Shard) join(req *kmsg.JoinGroupRequest, c Client, answer chan joined) *joined {
+// join adds a member to its group. It returns the result if it is available immediately. Otherwise it returns nil, and
+// the result is sent to answer later.
+func (s *Shard) join(req *kmsg.JoinGroupRequest, c Client, answer chan joinResult) *joinResult {
 	set, session := s.cfg.Settings(), millis(req.SessionTimeoutMillis)
-	refuse := func(code int16) *joined { return &joined{code: code, id: req.MemberID} }
+	refuse := func(code int16) *joinResult { return &joinResult{code: code, id: req.MemberID} }
 	switch {
 	case !validGroup(req.Group):
 		return refuse(codeInvalidGroup)
@@ -67,20 +68,20 @@ func (s *Shard) join(req *kmsg.JoinGroupRequest, c Client, answer chan joined) *
 		return refuse(CodeOf(s.state))
 	}
 	g := s.groups[req.Group]
-	if req.MemberID != "" && (g == nil || g.byCoordinator() && len(g.consumers)+len(g.pending) == 0) {
+	if req.MemberID != "" && (g == nil || g.usesConsumerProtocol() && len(g.consumers)+len(g.pending) == 0) {
 		return refuse(codeUnknownMember)
 	}
 	if g == nil {
 		g = s.group(req.Group)
-		g.lingers = true
+		g.retained = true
 	}
 	defer s.schedule(g)
 	if req.ProtocolType == "" || len(req.Protocols) == 0 {
 		return refuse(codeInconsistentProtocol)
 	}
 	now := time.Now()
-	m := &member{id: req.MemberID, instance: req.InstanceID, client: c, session: session, rebalance: millis(req.RebalanceTimeoutMillis),
-		protocols: req.Protocols, seen: now}
+	m := &member{id: req.MemberID, instance: req.InstanceID, client: c, session: session,
+		rebalance: millis(req.RebalanceTimeoutMillis), protocols: req.Protocols, lastSeen: now}
 	if req.Version == 0 {
 		m.rebalance = m.session
 	}
@@ -104,9 +105,9 @@ func (s *Shard) join(req *kmsg.JoinGroupRequest, c Client, answer chan joined) *
 		}
 	case m.id == "":
 		m.id = c.ID + "-" + s.cfg.NewID()
-		if req.Version >= 4 { // it comes again with the name, so that none is left of a lost answer (KIP-394)
+		if req.Version >= 4 { // The client must rejoin with this id, so a lost response leaves no member (KIP-394).
 			g.pending[m.id] = now.Add(session)
-			return &joined{code: codeMemberIDRequired, id: m.id}
+			return &joinResult{code: codeMemberIDRequired, id: m.id}
 		}
 	}
 	delete(g.pending, m.id)
@@ -120,7 +121,7 @@ func (s *Shard) join(req *kmsg.JoinGroupRequest, c Client, answer chan joined) *
 	return nil
 }
 
-// distinctProtocols drops protocols whose names came before. The group counts the members that support each name.
+// distinctProtocols drops protocols with duplicate names, because the group counts the members that support each name.
 func distinctProtocols(list []kmsg.JoinGroupRequestProtocol) []kmsg.JoinGroupRequestProtocol {
 	seen := map[string]bool{}
 	return slices.DeleteFunc(list, func(p kmsg.JoinGroupRequestProtocol) bool {
@@ -130,10 +131,10 @@ func distinctProtocols(list []kmsg.JoinGroupRequestProtocol) []kmsg.JoinGroupReq
 	})
 }
 
-// admits says whether the group can take m in, or back.
+// admits returns codeNone if m may join or rejoin the group, and otherwise the error code.
 func (g *group) admits(m *member, kind string, membersMax int, known bool) int16 {
 	switch {
-	case !g.speaks(kind, m.protocols):
+	case !g.isCompatible(kind, m.protocols):
 		return codeInconsistentProtocol
 	case m.id != "" && m.instance != nil && g.instances[*m.instance] == "":
 		return codeUnknownMember
@@ -145,26 +146,27 @@ func (g *group) admits(m *member, kind string, membersMax int, known bool) int16
 	return codeNone
 }
 
-// rejoin has a member that is known come again: for a rebalance, with another subscription, or
-// because an answer was lost.
-func (s *Shard) rejoin(g *group, m, news *member, answer chan joined, now time.Time) *joined {
+// rejoin handles a JoinGroup from an existing member. A member rejoins for a rebalance, to change its subscription, or
+// because it missed a response.
+func (s *Shard) rejoin(g *group, m, incoming *member, answer chan joinResult, now time.Time) *joinResult {
 	lost := g.phase == completing || g.phase == stable && g.leader != m.id
-	if lost && m.same(news.protocols) {
-		m.seen = now
-		a := g.joined(m)
+	if lost && m.same(incoming.protocols) {
+		m.lastSeen = now
+		a := g.joinResult(m)
 		return &a
 	}
-	m.answerJoin(joined{code: codeRebalancing}) // on a connection that it has given up
-	m.session, m.rebalance, m.protocols, m.client, m.seen, m.joining = news.session, news.rebalance, news.protocols, news.client, now, answer
+	m.answerJoin(joinResult{code: codeRebalancing}) // answers an earlier request that the client has abandoned
+	m.session, m.rebalance, m.protocols = incoming.session, incoming.rebalance, incoming.protocols
+	m.client, m.lastSeen, m.joining = incoming.client, now, answer
 	s.rebalance(g, now)
 	return nil
 }
 
-// replace gives the place of a static member to one that was started anew in its stead (KIP-345).
-// Nothing moves where it wants what the old one did.
-func (s *Shard) replace(g *group, old, m *member, answer chan joined, now time.Time, skips bool) *joined {
-	old.answerJoin(joined{code: codeFencedInstance})
-	old.answerSync(synced{code: codeFencedInstance})
+// replace replaces a static member with its restarted instance (KIP-345). A stable group does not rebalance if the
+// subscription is unchanged.
+func (s *Shard) replace(g *group, old, m *member, answer chan joinResult, now time.Time, skips bool) *joinResult {
+	old.answerJoin(joinResult{code: codeFencedInstance})
+	old.answerSync(syncResult{code: codeFencedInstance})
 	delete(g.members, old.id)
 	g.members[m.id], g.instances[*m.instance] = m, m.id
 	led := g.leader == old.id
@@ -172,17 +174,18 @@ func (s *Shard) replace(g *group, old, m *member, answer chan joined, now time.T
 		g.leader = m.id
 	}
 	before := &member{protocols: old.protocols}
-	m.part, m.asked = old.part, true
-	if g.phase != stable || g.choose() != g.protocol || !reads(g.kind, before.metadata(g.protocol), m.metadata(g.protocol)) {
-		m.joining, m.asked = answer, false
+	m.assignment, m.hasSynced = old.assignment, true
+	if g.phase != stable || g.selectProtocol() != g.protocol ||
+		!sameSubscription(g.kind, before.metadata(g.protocol), m.metadata(g.protocol)) {
+		m.joining, m.hasSynced = answer, false
 		s.rebalance(g, now)
 		return nil
 	}
-	a := g.joined(m)
+	a := g.joinResult(m)
 	switch {
 	case led && skips:
 		a.skip = true
-	case led: // an older client would assign anew: it is told of another leader (KIP-814)
+	case led: // An older client would reassign the partitions, so name a different leader (KIP-814).
 		a.leader, a.members = old.id, nil
 	}
 	if err := s.store(g, func(err error) { a.code = CodeOf(err); answer <- a }); err != nil {
@@ -192,49 +195,51 @@ func (s *Shard) replace(g *group, old, m *member, answer chan joined, now time.T
 	return nil
 }
 
-// joined is what a member is told of the generation.
-func (g *group) joined(m *member) joined {
-	a := joined{id: m.id, leader: g.leader, generation: g.generation, kind: g.kind, protocol: g.protocol}
+// joinResult returns m's JoinGroup result for the current generation.
+func (g *group) joinResult(m *member) joinResult {
+	a := joinResult{id: m.id, leader: g.leader, generation: g.generation, kind: g.kind, protocol: g.protocol}
 	if m.id == g.leader {
 		for _, o := range g.byID() {
-			a.members = append(a.members, kmsg.JoinGroupResponseMember{MemberID: o.id, InstanceID: o.instance, ProtocolMetadata: o.metadata(g.protocol)})
+			a.members = append(a.members, kmsg.JoinGroupResponseMember{MemberID: o.id, InstanceID: o.instance,
+				ProtocolMetadata: o.metadata(g.protocol)})
 		}
 	}
 	return a
 }
 
-// rebalance begins one, or sees whether the one under way can end: who is missing has as long as
-// the slowest member may take. mu is held.
+// rebalance starts a rebalance if none is in progress, and completes it if all members have joined. Missing members
+// have until the longest rebalance timeout of any member. mu must be held.
 func (s *Shard) rebalance(g *group, now time.Time) {
 	if g.phase != joining {
 		for _, m := range g.members {
-			m.answerSync(synced{code: codeRebalancing})
+			m.answerSync(syncResult{code: codeRebalancing})
 		}
-		g.first = g.phase == empty
+		g.initial = g.phase == empty
 		g.phase, g.planned = joining, nil
-		g.more = g.patience()
-		if g.first { // others are likely to come, too: see late
-			wait := min(s.cfg.Settings().InitialDelay, g.more)
-			g.gather, g.more, g.grown = now.Add(wait), g.more-wait, false
+		g.delayLeft = g.rebalanceTimeout()
+		if g.initial { // more members are likely to follow; see handleDeadlines
+			wait := min(s.cfg.Settings().InitialDelay, g.delayLeft)
+			g.joinDeadline, g.delayLeft, g.grown = now.Add(wait), g.delayLeft-wait, false
 		} else {
-			g.gather = now.Add(g.more)
+			g.joinDeadline = now.Add(g.delayLeft)
 		}
 	}
-	if !g.first && len(g.pending) == 0 && !slices.ContainsFunc(g.byID(), func(m *member) bool { return m.joining == nil }) {
-		s.generate(g, now)
+	if !g.initial && len(g.pending) == 0 &&
+		!slices.ContainsFunc(g.byID(), func(m *member) bool { return m.joining == nil }) {
+		s.startGeneration(g, now)
 	}
 }
 
-// generate begins the next generation with those who have come. Static members keep their place
-// until their session ends.
-func (s *Shard) generate(g *group, now time.Time) {
+// startGeneration starts the next generation with the members that have joined. Static members that have not joined
+// stay in the group until their sessions expire.
+func (s *Shard) startGeneration(g *group, now time.Time) {
 	for id, m := range g.members {
 		if m.joining == nil && m.instance == nil {
 			delete(g.members, id)
 		}
 	}
 	if len(g.members) == 0 {
-		s.vacate(g)
+		s.makeEmpty(g)
 		return
 	}
 	if m := g.members[g.leader]; m == nil || m.joining == nil {
@@ -245,31 +250,32 @@ func (s *Shard) generate(g *group, now time.Time) {
 				break
 			}
 		}
-		if g.leader == "" { // only static members, and none of them is here: their sessions decide
-			g.gather = now.Add(max(g.patience(), time.Second))
+		if g.leader == "" { // only absent static members remain; wait until they rejoin or expire
+			g.joinDeadline = now.Add(max(g.rebalanceTimeout(), time.Second))
 			return
 		}
 	}
 	g.generation++
 	s.counts.Rebalances++
-	g.phase, g.first, g.protocol = completing, false, g.choose()
-	g.sync = now.Add(max(g.patience(), time.Second))
+	g.phase, g.initial, g.protocol = completing, false, g.selectProtocol()
+	g.syncDeadline = now.Add(max(g.rebalanceTimeout(), time.Second))
 	for _, m := range g.byID() {
-		m.asked = m.joining == nil // a static one that is away
+		m.hasSynced = m.joining == nil // expect no SyncGroup from an absent static member
 		if m.joining != nil {
-			m.seen = now
-			m.answerJoin(g.joined(m))
+			m.lastSeen = now
+			m.answerJoin(g.joinResult(m))
 		}
 	}
 }
 
-// vacate makes a group one without members.
-func (s *Shard) vacate(g *group) {
+// makeEmpty moves a group that has lost its last member to the empty phase.
+func (s *Shard) makeEmpty(g *group) {
 	g.generation++
-	g.phase, g.first, g.protocol, g.leader, g.planned, g.sinceMS = empty, false, "", "", nil, s.cfg.NowMS()
-	unwritten := func(err error) { // the next coordinator waits for its members in vain, and then does the same
+	g.phase, g.initial, g.protocol, g.leader, g.planned, g.sinceMS = empty, false, "", "", nil, s.cfg.NowMS()
+	// A failed write is harmless: the next coordinator expires the old members and then empties the group.
+	unwritten := func(err error) {
 		if err != nil {
-			s.cfg.Logger.Warn("an empty consumer group was not written down", "group", g.name, "err", err)
+			s.cfg.Logger.Warn("failed to store an empty consumer group", "group", g.name, "err", err)
 		}
 	}
 	if err := s.store(g, unwritten); err != nil {
@@ -277,44 +283,44 @@ func (s *Shard) vacate(g *group) {
 	}
 }
 
-// store has the group as it is kept; done is called with mu held, unless there is an error.
+// store appends the group's record to the log. done is called with mu held, unless store returns an error.
 func (s *Shard) store(g *group, done func(err error)) error {
 	w := newBatch(s.cfg.NowMS())
 	g.stored = g.record(w.nowMS)
 	w.add(groupKey(g.name), g.stored)
-	if g.savedEpoch != 0 { // it was one by the consumer protocol
+	if g.savedEpoch != 0 { // the group previously used the consumer protocol
 		w.add(epochKey(g.name), nil)
 		g.epoch, g.savedEpoch, g.assignedEpoch = 0, 0, 0
 	}
 	return s.append(w, func(_ ids.Offset, err error) { done(err) })
 }
 
-// Sync answers a SyncGroup request once the leader's assignment is committed, or gone is closed.
+// Sync answers a SyncGroup request. It blocks until the leader's assignment is committed or gone is closed.
 func (s *Shard) Sync(gone <-chan struct{}, req *kmsg.SyncGroupRequest) *kmsg.SyncGroupResponse {
 	resp := req.ResponseKind().(*kmsg.SyncGroupResponse)
-	answer := make(chan synced, 1)
+	answer := make(chan syncResult, 1)
 	if now := s.sync(req, answer); now != nil {
 		answer <- *now
 	}
-	var a synced
+	var a syncResult
 	select {
 	case a = <-answer:
 	case <-gone:
-		a = synced{code: codeNotCoordinator}
+		a = syncResult{code: codeNotCoordinator}
 	case <-s.ctx.Done():
-		a = synced{code: codeNotCoordinator}
+		a = syncResult{code: codeNotCoordinator}
 	}
 	if code := s.await(s.ctx, a.committed); code != codeNone {
-		a = synced{code: code}
+		a = syncResult{code: code}
 	}
-	resp.ErrorCode, resp.MemberAssignment = a.code, a.part
+	resp.ErrorCode, resp.MemberAssignment = a.code, a.assignment
 	if a.code == codeNone {
 		resp.ProtocolType, resp.Protocol = &a.kind, &a.protocol
 	}
 	return resp
 }
 
-func (s *Shard) sync(req *kmsg.SyncGroupRequest, answer chan synced) *synced {
+func (s *Shard) sync(req *kmsg.SyncGroupRequest, answer chan syncResult) *syncResult {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if g := s.consumerGroup(req.Group); g != nil {
@@ -323,21 +329,21 @@ func (s *Shard) sync(req *kmsg.SyncGroupRequest, answer chan synced) *synced {
 	g, m, code := s.member(req.Group, req.MemberID, req.InstanceID, req.Generation)
 	switch {
 	case code != codeNone:
-		return &synced{code: code}
-	case g.phase == joining && g.leader == "": // After a downgrade the member may know another protocol.
-		return &synced{code: codeRebalancing}
+		return &syncResult{code: code}
+	case g.phase == joining && g.leader == "": // After a downgrade the member may expect a different protocol.
+		return &syncResult{code: codeRebalancing}
 	case req.ProtocolType != nil && *req.ProtocolType != g.kind, req.Protocol != nil && *req.Protocol != g.protocol:
-		return &synced{code: codeInconsistentProtocol}
+		return &syncResult{code: codeInconsistentProtocol}
 	}
 	defer s.schedule(g)
-	m.seen, m.asked = time.Now(), true
+	m.lastSeen, m.hasSynced = time.Now(), true
 	switch g.phase {
 	case joining:
-		return &synced{code: codeRebalancing}
+		return &syncResult{code: codeRebalancing}
 	case stable:
-		return &synced{kind: g.kind, protocol: g.protocol, part: m.part}
+		return &syncResult{kind: g.kind, protocol: g.protocol, assignment: m.assignment}
 	}
-	m.answerSync(synced{code: codeRebalancing}) // on a connection that it has given up
+	m.answerSync(syncResult{code: codeRebalancing}) // answers an earlier request that the client has abandoned
 	m.syncing = answer
 	if m.id == g.leader && g.planned == nil {
 		g.planned = map[string][]byte{}
@@ -358,11 +364,11 @@ func (s *Shard) sync(req *kmsg.SyncGroupRequest, answer chan synced) *synced {
 	return nil
 }
 
-// assign gives everybody their part, or begins anew where it could not be written down.
+// assign sends each member its assignment. If the assignment could not be stored, it starts a new rebalance instead.
 func (s *Shard) assign(g *group, err error) {
 	if err != nil {
 		for _, m := range g.members {
-			m.answerSync(synced{code: CodeOf(err)})
+			m.answerSync(syncResult{code: CodeOf(err)})
 		}
 		s.rebalance(g, time.Now())
 		return
@@ -370,16 +376,16 @@ func (s *Shard) assign(g *group, err error) {
 	g.phase = stable
 	now := time.Now()
 	for id, m := range g.members {
-		m.part = g.planned[id]
+		m.assignment = g.planned[id]
 		if m.syncing != nil {
-			m.seen = now
-			m.answerSync(synced{kind: g.kind, protocol: g.protocol, part: m.part})
+			m.lastSeen = now
+			m.answerSync(syncResult{kind: g.kind, protocol: g.protocol, assignment: m.assignment})
 		}
 	}
 	g.planned = nil
 }
 
-// consumerGroup returns the group if it has members of the consumer protocol, or nil; mu is held.
+// consumerGroup returns the group if it has members of the consumer protocol, or nil. mu must be held.
 func (s *Shard) consumerGroup(name string) *group {
 	if g := s.groups[name]; s.state == nil && g != nil && len(g.consumers) > 0 {
 		return g
@@ -387,7 +393,7 @@ func (s *Shard) consumerGroup(name string) *group {
 	return nil
 }
 
-// member finds who sends a request in a generation; mu is held.
+// member looks up the sender of a request and checks its generation. mu must be held.
 func (s *Shard) member(group, id string, instance *string, generation int32) (*group, *member, int16) {
 	if !validGroup(group) {
 		return nil, nil, codeInvalidGroup
@@ -427,17 +433,19 @@ func (s *Shard) Heartbeat(req *kmsg.HeartbeatRequest) *kmsg.HeartbeatResponse {
 		return resp
 	}
 	g, m, code := s.member(req.Group, req.MemberID, req.InstanceID, req.Generation)
-	if resp.ErrorCode = code; code != codeNone {
+	resp.ErrorCode = code
+	if code != codeNone {
 		return resp
 	}
-	m.seen = time.Now()
+	m.lastSeen = time.Now()
 	if g.phase == joining {
 		resp.ErrorCode = codeRebalancing
 	}
 	return resp
 }
 
-// Leave answers a LeaveGroup request. The removal of consumers is committed by then.
+// Leave answers a LeaveGroup request. In a group that uses the consumer protocol, it waits until the removal is
+// committed.
 func (s *Shard) Leave(req *kmsg.LeaveGroupRequest) *kmsg.LeaveGroupResponse {
 	resp := req.ResponseKind().(*kmsg.LeaveGroupResponse)
 	members := req.Members
@@ -452,7 +460,7 @@ func (s *Shard) Leave(req *kmsg.LeaveGroupRequest) *kmsg.LeaveGroupResponse {
 	return resp
 }
 
-// leave removes members and fills in the response. It returns the result of settle, or nil.
+// leave removes members and fills in the response. It returns the result of persist, or nil.
 func (s *Shard) leave(name string, members []kmsg.LeaveGroupRequestMember, resp *kmsg.LeaveGroupResponse) <-chan int16 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -477,8 +485,9 @@ func (s *Shard) leave(name string, members []kmsg.LeaveGroupRequestMember, resp 
 		case g.members[id] != nil:
 			s.remove(g, time.Now(), g.members[id])
 		case pending:
-			if delete(g.pending, id); g.phase == joining {
-				s.rebalance(g, time.Now()) // nobody else may be missing
+			delete(g.pending, id)
+			if g.phase == joining {
+				s.rebalance(g, time.Now()) // the rebalance may have waited only for this member
 			}
 		default:
 			code = codeUnknownMember
@@ -492,7 +501,7 @@ func (s *Shard) leave(name string, members []kmsg.LeaveGroupRequestMember, resp 
 	return s.evict(g, slices.Collect(maps.Keys(consumers))...)
 }
 
-// leaver returns the id of a member that is to leave. A static member may be named by its instance alone.
+// leaver returns the id of the member to remove. A static member may be identified by its instance id alone.
 func (g *group) leaver(id string, instance *string) (string, int16) {
 	if _, pending := g.pending[id]; pending || instance == nil {
 		return id, codeNone
@@ -507,11 +516,11 @@ func (g *group) leaver(id string, instance *string) (string, int16) {
 	}
 }
 
-// remove takes members out of the group, and has the others share what they read.
+// remove removes members from the group and starts a rebalance.
 func (s *Shard) remove(g *group, now time.Time, list ...*member) {
 	for _, m := range list {
-		m.answerJoin(joined{code: codeUnknownMember})
-		m.answerSync(synced{code: codeUnknownMember})
+		m.answerJoin(joinResult{code: codeUnknownMember})
+		m.answerSync(syncResult{code: codeUnknownMember})
 		delete(g.members, m.id)
 		if m.instance != nil && g.instances[*m.instance] == m.id {
 			delete(g.instances, *m.instance)
@@ -520,15 +529,15 @@ func (s *Shard) remove(g *group, now time.Time, list ...*member) {
 	s.rebalance(g, now)
 }
 
-// late does what a group's time has come for; mu is held.
-func (s *Shard) late(g *group, now time.Time) {
-	absent := (g.phase == completing || g.phase == stable && g.waitsForSync()) && !now.Before(g.sync)
+// handleDeadlines handles a group's expired session, sync and join deadlines. mu must be held.
+func (s *Shard) handleDeadlines(g *group, now time.Time) {
+	absent := (g.phase == completing || g.phase == stable && g.waitsForSync()) && !now.Before(g.syncDeadline)
 	if absent {
-		g.sync = now.Add(max(g.patience(), time.Second))
+		g.syncDeadline = now.Add(max(g.rebalanceTimeout(), time.Second))
 	}
 	var gone []*member
 	for _, m := range g.byID() {
-		if !m.waits() && now.Sub(m.seen) >= m.session || absent && !m.asked {
+		if !m.waits() && now.Sub(m.lastSeen) >= m.session || absent && !m.hasSynced {
 			gone = append(gone, m)
 		}
 	}
@@ -536,26 +545,26 @@ func (s *Shard) late(g *group, now time.Time) {
 		s.counts.Expired += uint64(len(gone))
 		s.remove(g, now, gone...)
 	}
-	s.silent(g, now)
+	s.expireConsumers(g, now)
 	pending := len(g.pending)
 	maps.DeleteFunc(g.pending, func(_ string, until time.Time) bool { return !now.Before(until) })
 	if g.phase != joining {
 		return
 	}
 	switch {
-	case now.Before(g.gather):
+	case now.Before(g.joinDeadline):
 		if len(g.pending) < pending {
-			s.rebalance(g, now) // nobody else may be missing
+			s.rebalance(g, now) // the rebalance may have waited only for the expired ids
 		}
-	case g.first && g.grown && g.more > 0: // somebody came meanwhile: more may follow
-		wait := min(s.cfg.Settings().InitialDelay, g.more)
-		g.gather, g.more, g.grown = now.Add(wait), g.more-wait, false
+	case g.initial && g.grown && g.delayLeft > 0: // a member joined during the initial delay, so extend the delay
+		wait := min(s.cfg.Settings().InitialDelay, g.delayLeft)
+		g.joinDeadline, g.delayLeft, g.grown = now.Add(wait), g.delayLeft-wait, false
 	default:
-		s.generate(g, now)
+		s.startGeneration(g, now)
 	}
 }
 
-// groupBytesMax is what a record's key can hold of a name.
+// groupBytesMax is the length of the longest group name that fits into a record's key.
 const groupBytesMax = 32767
 
 func validGroup(name string) bool { return name != "" && len(name) <= groupBytesMax }

@@ -7,7 +7,7 @@ import (
 	"dyno/engine/replica"
 )
 
-// Kafka's error codes that groups answer with.
+// The Kafka error codes that the coordinator returns.
 const (
 	codeNone                 = 0
 	codeUnknownTopic         = 3
@@ -37,15 +37,16 @@ const (
 	codeInvalidRegex         = 128
 )
 
-// CodeOf says what a client is told of an error of the log or of this package: to try again
-// here, or to look for the coordinator.
+// CodeOf maps an error of the log or of this package to a Kafka error code. Most codes make the client either retry on
+// this node or look up the coordinator again.
 func CodeOf(err error) int16 {
 	switch {
 	case err == nil:
 		return codeNone
 	case errors.Is(err, ErrLoading):
 		return codeLoading
-	case errors.Is(err, ErrLost), errors.Is(err, replica.ErrNotLeader), errors.Is(err, replica.ErrStopped), errors.Is(err, replica.ErrDropped):
+	case errors.Is(err, ErrLost), errors.Is(err, replica.ErrNotLeader), errors.Is(err, replica.ErrStopped),
+		errors.Is(err, replica.ErrDropped):
 		return codeNotCoordinator
 	case errors.Is(err, partition.ErrBatchTooLarge):
 		return codeInvalidCommitSize

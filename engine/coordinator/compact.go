@@ -9,30 +9,28 @@ import (
 )
 
 const (
-	// compactAfter is how many times what is alive the log may hold, and compactLeast what it may
-	// hold in any case.
-	compactAfter = 4
-	compactLeast = 1 << 20
-	// compactBatch is about how much is written in one piece: requests wait meanwhile.
+	// The log is compacted when it reaches both compactRatio times the size of its live records and compactBytesMin.
+	compactRatio    = 4
+	compactBytesMin = 1 << 20
+	// compactBatch is the approximate number of bytes rewritten in one step. Requests are blocked during a step.
 	compactBatch = 256 << 10
-	// compactPatience bounds the wait for a majority.
-	compactPatience = 30 * time.Second
+	// compactTimeout limits how long a compaction waits for its records to be committed.
+	compactTimeout = 30 * time.Second
 )
 
-// compact writes all that is alive again, if the log holds much else, and cuts the log before that.
+// compact rewrites all live records and truncates the log before them, if most of the log is obsolete.
 //
-// A key is written with what the log holds of it last, or will hold. So it does not matter that
-// requests go on between two pieces: what they change comes behind the cut, and so does what they
-// make.
+// Each key is rewritten with its latest value, including a value whose append is still pending. Requests may therefore
+// run between two steps: any record that they change or create is appended after the truncation point.
 func (s *Shard) compact() error {
 	s.mu.Lock()
-	due := s.state == nil && s.written >= max(compactLeast, compactAfter*s.alive)
+	due := s.state == nil && s.written >= max(compactBytesMin, compactRatio*s.liveBytes)
 	before := s.written
 	s.mu.Unlock()
 	if !due {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, compactPatience)
+	ctx, cancel := context.WithTimeout(s.ctx, compactTimeout)
 	defer cancel()
 	cut, names, err := s.rewrite(ctx, nil)
 	for len(names) > 0 && err == nil {
@@ -47,26 +45,26 @@ func (s *Shard) compact() error {
 		s.written += before
 		return err
 	}
-	s.alive = s.written
+	s.liveBytes = s.written
 	return nil
 }
 
-// rewrite writes the first of the groups again, about compactBatch of them, and gives where that
-// stands and the groups that are left. nil begins with all.
+// rewrite performs one compaction step. It appends the records of the first groups in names, about compactBatch bytes,
+// and returns the offset of the first batch and the remaining groups. Nil names starts a compaction of all groups.
 func (s *Shard) rewrite(ctx context.Context, names []string) (at ids.Offset, left []string, err error) {
 	s.mu.Lock()
-	if s.state != nil { // it knows no groups any more: the log would be cut before they are written
+	if s.state != nil { // A stopped shard has dropped its groups, so truncating the log would lose them.
 		defer s.mu.Unlock()
 		return 0, nil, s.state
 	}
-	r := &rewriting{s: s, w: newBatch(s.cfg.NowMS()), written: make(chan error, 1)}
+	r := &rewriter{s: s, w: newBatch(s.cfg.NowMS()), written: make(chan error, 1)}
 	if names == nil {
 		s.written = 0
 		for name := range s.groups {
 			names = append(names, name)
 		}
 		slices.Sort(names)
-		r.add(groupKey(""), nil) // says nothing: there is a batch to cut before where no group is left
+		r.add(groupKey(""), nil) // a no-op record, which provides a truncation point even without groups
 		for key, value := range s.foreign {
 			r.add([]byte(key), value)
 		}
@@ -88,24 +86,25 @@ func (s *Shard) rewrite(ctx context.Context, names []string) (at ids.Offset, lef
 	}
 }
 
-// rewriting cuts records into batches; the shard's mutex is held whenever it is used.
-type rewriting struct {
+// rewriter collects records into batches and appends them. It is used only with the shard's mutex held.
+type rewriter struct {
 	s       *Shard
 	w       *batch
-	base    ids.Offset // of the first batch
+	base    ids.Offset // offset of the first batch
 	batches int
-	ended   int // see end
+	ended   int // number of calls to end
 	err     error
 	written chan error // capacity 1
 }
 
-func (r *rewriting) add(key, value []byte) {
-	if r.w.add(key, value); len(r.w.b) >= compactBatch {
+func (r *rewriter) add(key, value []byte) {
+	r.w.add(key, value)
+	if len(r.w.b) >= compactBatch {
 		r.flush()
 	}
 }
 
-func (r *rewriting) flush() {
+func (r *rewriter) flush() {
 	if r.w.n == 0 {
 		return
 	}
@@ -123,18 +122,20 @@ func (r *rewriting) flush() {
 	r.w = newBatch(r.w.nowMS)
 }
 
-// end counts what has ended: the batches, and rewrite's own work.
-func (r *rewriting) end(err error) {
+// end is called once per completed batch, and once by rewrite when it has added all records. The last call sends the
+// first error, or nil, to written.
+func (r *rewriter) end(err error) {
 	if r.err == nil {
 		r.err = err
 	}
-	if r.ended++; r.ended == r.batches+1 {
+	r.ended++
+	if r.ended == r.batches+1 {
 		r.written <- r.err
 	}
 }
 
-// write adds all that is to be kept of a group.
-func (g *group) write(r *rewriting) {
+// write adds all live records of the group to r.
+func (g *group) write(r *rewriter) {
 	if g.stored != nil {
 		r.add(groupKey(g.name), g.stored)
 	}
@@ -145,7 +146,7 @@ func (g *group) write(r *rewriting) {
 		r.add(consumerKey(g.name, id), m.record())
 	}
 	for p, k := range g.offsets {
-		if o := k.newest(); !o.gone {
+		if o := k.newest(); !o.tombstone {
 			r.add(offsetKey(g.name, p), o.record())
 		}
 	}

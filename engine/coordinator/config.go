@@ -10,34 +10,34 @@ import (
 	"dyno/engine/ids"
 )
 
-// Topic is where groups are kept.
+// Topic is the internal topic that stores groups and their offsets.
 const Topic = "__consumer_offsets"
 
-// Config of a Shard. All fields are required, but for Own and Migrates.
+// Config configures a Shard. All fields are required except Own and Migrates.
 type Config struct {
 	Log Log
-	// Settings are read with each request: brokers can be told new ones at run time.
+	// Settings returns the broker configs. It is called for each request, because they can change at run time.
 	Settings func() Settings
-	// Own puts in place what one group has of its own; may be nil.
+	// Own applies a group's config overrides to the settings. It may be nil.
 	Own func(group string, of *Settings)
 	// Migrates reports whether a group may have members of both protocols. An older dyno cannot read the records of
-	// such a group. Nil means no.
+	// such a group. Nil is treated as false.
 	Migrates func() bool
-	// Topics finds a topic by name, as this node sees it now.
+	// Topics looks up a topic by name in this node's current metadata.
 	Topics func(name string) (TopicInfo, bool)
-	// Refresh makes Topics complete as of the call: it waits until this node knows every committed change of them.
+	// Refresh waits until Topics reflects every topic change that was committed before the call.
 	Refresh func(ctx context.Context) error
-	// Names lists all topics that a regular expression may mean.
+	// Names lists the topics that a regular expression subscription may match.
 	Names func() []string
-	// Version changes with whatever Topics and Names tell.
+	// Version returns a number that changes whenever the results of Topics or Names change.
 	Version func() uint64
-	// NowMS is the wall clock, for what is written down; waits go by the monotonic one. PastMS is the
-	// time that has passed for certain, by which offsets expire; false where it is not known.
+	// NowMS returns the wall clock time for stored timestamps; timeouts use the monotonic clock. PastMS returns a time
+	// that has certainly passed, which is used to expire offsets, or false if no such time is known.
 	NowMS  func() int64
 	PastMS func() (int64, bool)
-	// Barrier has what an earlier shard of the same term handed to the log come into it first.
+	// Barrier makes the shard wait, before it loads, for the pending appends of an earlier shard of the same term.
 	Barrier bool
-	// NewID gives a name that no member ever had.
+	// NewID returns a unique member id.
 	NewID  func() string
 	Logger *slog.Logger
 }
@@ -48,7 +48,7 @@ type TopicInfo struct {
 	Partitions int
 }
 
-// Settings are the broker configs that groups obey.
+// Settings holds the broker configs that apply to groups.
 type Settings struct {
 	SessionMin, SessionMax time.Duration // group.min.session.timeout.ms, group.max.session.timeout.ms
 	// InitialDelay is how long the first member of an empty group waits for others:
@@ -58,11 +58,11 @@ type Settings struct {
 	MetadataBytesMax int           // offset.metadata.max.bytes
 	Retention        time.Duration // offsets.retention.minutes
 
-	// Of the consumer protocol: group.consumer.session.timeout.ms, group.consumer.heartbeat.interval.ms.
+	// For the consumer protocol: group.consumer.session.timeout.ms and group.consumer.heartbeat.interval.ms.
 	ConsumerSession, HeartbeatInterval time.Duration
 }
 
-// settings are those of one group.
+// settings returns the settings for one group, including its overrides.
 func (c *Config) settings(group string) Settings {
 	set := c.Settings()
 	if c.Own != nil {
@@ -71,40 +71,39 @@ func (c *Config) settings(group string) Settings {
 	return set
 }
 
-// Log is the partition that keeps a shard's records.
+// Log is the partition that stores a shard's records.
 type Log interface {
-	// Append hands one record batch over, which is the log's from then on. Batches come into the
-	// log in the order of the calls. done is called once unless there is an error, on a goroutine
-	// that must not be held up: with nil once a majority has the batch on its disks. After an
-	// error the batch may still come into the log.
+	// Append submits one record batch and takes ownership of it. Batches are appended in call order. Unless Append
+	// returns an error, it calls done exactly once, and done must not block. done receives nil once a quorum has the
+	// batch on disk. After an error the batch may still be committed.
 	Append(batch []byte, done func(base ids.Offset, err error)) error
-	// Read gives committed batches from an offset on, one at least unless there is none.
+	// Read returns committed batches starting at from. It returns at least one batch if there is any.
 	Read(from ids.Offset) ([][]byte, error)
-	// Bounds makes sure that this node leads and gives the first offset, and the one after the
-	// last that is committed.
+	// Bounds confirms that this node is the leader. It returns the first offset and the offset after the last committed
+	// record.
 	Bounds(ctx context.Context) (start, end ids.Offset, err error)
-	// Cut has the log forget what lies before an offset.
+	// Cut deletes the records before an offset.
 	Cut(ctx context.Context, before ids.Offset) error
 }
 
-// ErrLost says that another node coordinates the group, or soon will.
+// ErrLost means that another node coordinates the group, or soon will.
 var ErrLost = errors.New("this node does not coordinate the group")
 
-// ErrLoading says that a shard still reads its log.
-var ErrLoading = errors.New("the group's coordinator reads its log")
+// ErrLoading means that the shard is still loading its log.
+var ErrLoading = errors.New("the group coordinator is still loading")
 
-// PartitionOf is the partition, of so many, that keeps a group. Source: Kafka's
-// GroupCoordinatorService.partitionFor, which takes Java's hash of a string.
+// PartitionOf returns the partition that stores a group, given the partition count of Topic. Source: Kafka's
+// GroupCoordinatorService.partitionFor, which uses Java's String.hashCode.
 func PartitionOf(group string, partitions int) ids.Partition {
 	var hash int32
 	for _, unit := range utf16.Encode([]rune(group)) {
 		hash = 31*hash + int32(unit)
 	}
 	if hash < 0 {
-		hash = max(-hash, 0) // the smallest one has no opposite
+		hash = max(-hash, 0) // negating math.MinInt32 overflows
 	}
 	return ids.Partition(int(hash) % partitions)
 }
 
-// Client is who sends a request.
+// Client identifies the sender of a request.
 type Client struct{ ID, Host string }

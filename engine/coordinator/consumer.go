@@ -15,51 +15,52 @@ import (
 	"dyno/engine/ids"
 )
 
-// The consumer protocol (KIP-848), in which the coordinator assigns the partitions, and each member
-// comes to its part by itself, one heartbeat after the other:
+// This file implements the consumer protocol (KIP-848). The coordinator assigns the partitions, and each member
+// converges on its assignment independently, one step per heartbeat:
 //
-//	epoch     of the group: grows with each member that comes, goes, or reads something else
-//	target    what a member is to have in that epoch (assign.go)
-//	revoking  what it has to give back first: it keeps its epoch until it says that it has
-//	held      what it may read: a partition is added once nobody else has it
+//	epoch     The group's epoch, which grows when a member joins, leaves or changes its subscription.
+//	target    The partitions that a member should own in that epoch (assign.go).
+//	revoking  The partitions that it must release first. It stays in its old epoch until it has done so.
+//	held      The partitions that it may read. A partition is added once no other member owns it.
 //
-// Behaviour, after GroupMetadataManager.consumerGroupHeartbeat and CurrentAssignmentBuilder of Kafka
-// 4.1. Such a group may also have classic members: see migration.go.
+// The behaviour follows GroupMetadataManager.consumerGroupHeartbeat and CurrentAssignmentBuilder of Kafka 4.1. Such a
+// group may also have classic members; see migration.go.
 
-// consumer is a member by that protocol.
+// consumer is a member of a group that uses the consumer protocol.
 type consumer struct {
 	id        string
-	instance  *string // of a static member
+	instance  *string // instance id of a static member, or nil
 	rack      string
 	client    Client
-	names     []string // of the topics that it reads, ascending
-	regex     string   // what other topics are called that it reads; "" none
+	names     []string // subscribed topic names, sorted
+	regex     string   // subscribed topic pattern, or empty
 	match     *regexp.Regexp
-	assignor  string        // that it wants; "" any
-	rebalance time.Duration // the most time that it takes to give partitions back
+	assignor  string        // requested assignor, or empty for any
+	rebalance time.Duration // rebalance timeout: the time allowed for releasing partitions
 	classic   *classicState // nil unless the member uses the classic protocol
 
 	epoch, previous int32
-	away            bool // a static member that will be back within its session
-	held, revoking  shares
-	target          shares
-	told            bool // This coordinator has sent held to the client.
+	away            bool // a static member has left temporarily, and may return until its session expires
+	held, revoking  partitionSet
+	target          partitionSet
+	heldSent        bool // this coordinator has sent held to the client
 
-	seen   time.Time
-	revoke time.Time // the deadline for giving partitions back, or for a classic member's next request; may be zero
+	lastSeen time.Time
+	deadline time.Time // for releasing partitions, or for a classic member's next request; may be zero
 }
 
-// share is a partition as a member has it, shares a set of them that is never changed.
+// partitionID identifies a partition by topic id. partitionSet is a set of partitions. A member's held and revoking
+// sets are replaced instead of modified.
 type (
-	share struct {
+	partitionID struct {
 		topic     ids.TopicID
 		partition int32
 	}
-	shares map[share]bool
+	partitionSet map[partitionID]bool
 )
 
-// meets says whether both have a partition in common.
-func (s shares) meets(o shares) bool {
+// intersects reports whether s and o have a partition in common.
+func (s partitionSet) intersects(o partitionSet) bool {
 	for p := range s {
 		if o[p] {
 			return true
@@ -68,8 +69,8 @@ func (s shares) meets(o shares) bool {
 	return false
 }
 
-// within says whether o has all of s.
-func (s shares) within(o shares) bool {
+// subsetOf reports whether o contains every partition of s.
+func (s partitionSet) subsetOf(o partitionSet) bool {
 	for p := range s {
 		if !o[p] {
 			return false
@@ -78,73 +79,77 @@ func (s shares) within(o shares) bool {
 	return true
 }
 
-// Epochs that stand for something else in a request. Source: Kafka's ConsumerGroupHeartbeatRequest.
+// Member epochs with a special meaning in a request. Source: Kafka's ConsumerGroupHeartbeatRequest.
 const (
 	epochJoin  = 0
 	epochLeave = -1
 	epochAway  = -2
 )
 
-// beat is a heartbeat on its way.
-type beat struct {
+// heartbeat is a ConsumerGroupHeartbeat request that is being handled.
+type heartbeat struct {
 	*kmsg.ConsumerGroupHeartbeatRequest
 	client Client
 	now    time.Time
-	owned  shares // what the client has; nil: it does not say
+	owned  partitionSet // the partitions that the client owns; nil if the request omits them
 	resp   *kmsg.ConsumerGroupHeartbeatResponse
 
 	regexErr error // set by check; an unknown or fenced member is reported first
 }
 
-func (b *beat) refuse(code int16, why string) { b.resp.ErrorCode, b.resp.ErrorMessage = code, &why }
+func (b *heartbeat) refuse(code int16, why string) {
+	b.resp.ErrorCode, b.resp.ErrorMessage = code, &why
+}
 
-// ConsumerHeartbeat answers a ConsumerGroupHeartbeat request once what it changes is committed.
-func (s *Shard) ConsumerHeartbeat(ctx context.Context, req *kmsg.ConsumerGroupHeartbeatRequest, c Client) *kmsg.ConsumerGroupHeartbeatResponse {
-	b := &beat{ConsumerGroupHeartbeatRequest: req, client: c, now: time.Now(), resp: req.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)}
+// ConsumerHeartbeat answers a ConsumerGroupHeartbeat request. It waits until the resulting changes are committed.
+func (s *Shard) ConsumerHeartbeat(ctx context.Context, req *kmsg.ConsumerGroupHeartbeatRequest,
+	c Client) *kmsg.ConsumerGroupHeartbeatResponse {
+	b := &heartbeat{ConsumerGroupHeartbeatRequest: req, client: c, now: time.Now(),
+		resp: req.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)}
 	b.resp.MemberID = &req.MemberID
 	if req.Topics != nil {
-		b.owned = shares{}
+		b.owned = partitionSet{}
 		for _, t := range req.Topics {
 			for _, p := range t.Partitions {
-				b.owned[share{t.TopicID, p}] = true
+				b.owned[partitionID{t.TopicID, p}] = true
 			}
 		}
 	}
 	if code, why := b.check(); code != codeNone {
 		b.refuse(code, why)
-	} else if code := s.await(ctx, s.beat(b)); code != codeNone {
+	} else if code := s.await(ctx, s.applyHeartbeat(b)); code != codeNone {
 		b.resp.ErrorCode, b.resp.Assignment = code, nil
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if g := s.consumerGroup(req.Group); g != nil && g.consumers[*b.resp.MemberID] != nil {
-			g.consumers[*b.resp.MemberID].told = false
+			g.consumers[*b.resp.MemberID].heldSent = false
 		}
 	}
 	return b.resp
 }
 
 // check returns the error of a request that is invalid in any state of the group.
-func (b *beat) check() (code int16, why string) {
+func (b *heartbeat) check() (code int16, why string) {
 	blank := func(s *string) bool { return s != nil && strings.TrimSpace(*s) == "" }
 	joins := b.MemberEpoch == epochJoin
 	switch {
 	case !validGroup(b.Group) || blank(&b.Group):
-		return codeInvalidRequest, "a group needs a name"
+		return codeInvalidRequest, "the group id is blank or too long"
 	case blank(&b.MemberID) && (b.Version >= 1 || b.MemberEpoch > epochJoin || b.MemberEpoch == epochLeave):
-		return codeInvalidRequest, "a member needs an id"
+		return codeInvalidRequest, "the member id must not be empty"
 	case blank(b.InstanceID) || blank(b.RackID):
 		return codeInvalidRequest, "an instance id or a rack must not be empty"
 	case b.MemberEpoch < epochAway, b.MemberEpoch == epochAway && b.InstanceID == nil:
-		return codeInvalidRequest, "there is no such member epoch"
+		return codeInvalidRequest, "the member epoch must be at least -1, or -2 for a static member"
 	case joins && (b.RebalanceTimeoutMillis <= 0 || b.SubscribedTopicNames == nil && b.SubscribedTopicRegex == nil):
-		return codeInvalidRequest, "a member that joins must name its topics and its rebalance timeout"
+		return codeInvalidRequest, "a joining member must send its subscription and rebalance timeout"
 	case joins && (b.Topics == nil || len(b.Topics) > 0):
-		return codeInvalidRequest, "a member that joins must send an empty list of partitions"
+		return codeInvalidRequest, "a joining member must send an empty list of partitions"
 	case b.ServerAssignor != nil && assignors[*b.ServerAssignor] == nil:
-		return codeUnsupportedAssignor, "there are the assignors uniform and range"
+		return codeUnsupportedAssignor, "unsupported assignor: use uniform or range"
 	}
 	if b.SubscribedTopicRegex != nil {
-		_, b.regexErr = wholeName(*b.SubscribedTopicRegex)
+		_, b.regexErr = compileTopicRegex(*b.SubscribedTopicRegex)
 	}
 	if joins && b.regexErr != nil {
 		return codeInvalidRegex, b.regexErr.Error()
@@ -152,8 +157,8 @@ func (b *beat) check() (code int16, why string) {
 	return codeNone, ""
 }
 
-// beat applies a heartbeat. It returns the result of settle, or nil if it has refused the heartbeat.
-func (s *Shard) beat(b *beat) <-chan int16 {
+// applyHeartbeat applies a heartbeat. It returns the result of persist, or nil if it rejected the heartbeat.
+func (s *Shard) applyHeartbeat(b *heartbeat) <-chan int16 {
 	set := s.cfg.settings(b.Group)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -161,19 +166,19 @@ func (s *Shard) beat(b *beat) <-chan int16 {
 		b.refuse(CodeOf(s.state), s.state.Error())
 		return nil
 	}
-	if g := s.groups[b.Group]; b.MemberEpoch != epochJoin && (g == nil || !g.byCoordinator()) {
+	if g := s.groups[b.Group]; b.MemberEpoch != epochJoin && (g == nil || !g.usesConsumerProtocol()) {
 		code := int16(codeGroupNotFound)
 		if b.MemberEpoch > epochJoin { // The member was evicted, and must join again instead of failing.
 			code = codeUnknownMember
 		}
-		b.refuse(code, "there is no group "+b.Group+" of the consumer protocol")
+		b.refuse(code, "group "+b.Group+" does not exist or does not use the consumer protocol")
 		return nil
 	}
 	g, w := s.group(b.Group), newBatch(s.cfg.NowMS())
 	defer s.schedule(g)
 	if g.phase != empty {
 		if _, replaces := g.instances[*cmp.Or(b.InstanceID, new(""))]; len(g.members) >= set.MembersMax && !replaces {
-			b.refuse(codeGroupFull, "the group has as many members as it may")
+			b.refuse(codeGroupFull, "the group has reached its maximum size")
 			return nil
 		}
 		if err := s.upgrade(g, w, b.now); err != nil {
@@ -182,49 +187,50 @@ func (s *Shard) beat(b *beat) <-chan int16 {
 		}
 	}
 	if b.MemberEpoch < 0 {
-		s.goes(g, b, w)
-	} else if m := s.comes(g, b, w, set); m != nil {
+		s.leaveConsumer(g, b, w)
+	} else if m := s.findOrJoin(g, b, w, set); m != nil {
 		s.step(g, m, b, w)
 		b.resp.HeartbeatIntervalMillis = int32(set.HeartbeatInterval.Milliseconds())
 	}
 	if b.resp.ErrorCode != codeNone && w.n == 0 {
 		return nil
 	}
-	return s.settle(g, w)
+	return s.persist(g, w)
 }
 
 // step takes a member one step towards its target, and fills in the response.
-func (s *Shard) step(g *group, m *consumer, b *beat, w *batch) {
+func (s *Shard) step(g *group, m *consumer, b *heartbeat, w *batch) {
 	before, held, revoking := m.record(), m.held, m.revoking
-	lost := !m.told || b.MemberEpoch != m.epoch // The client may have missed an assignment.
+	lost := !m.heldSent || b.MemberEpoch != m.epoch // The client may have missed an assignment.
 	m.classic = nil
 	if m.subscribe(b.ConsumerGroupHeartbeatRequest) {
 		g.bump()
 	}
-	s.aim(g)
+	s.updateTargets(g)
 	m.reconcile(b.owned, g)
-	if m.seen = b.now; len(m.revoking) == 0 {
-		m.revoke = time.Time{}
-	} else if m.revoke.IsZero() || !maps.Equal(revoking, m.revoking) {
-		m.revoke = b.now.Add(m.rebalance)
+	m.lastSeen = b.now
+	if len(m.revoking) == 0 {
+		m.deadline = time.Time{}
+	} else if m.deadline.IsZero() || !maps.Equal(revoking, m.revoking) {
+		m.deadline = b.now.Add(m.rebalance)
 	}
 	if after := m.record(); !bytes.Equal(before, after) || b.MemberEpoch == epochJoin {
 		w.add(consumerKey(g.name, m.id), after)
 	}
-	id := m.id // the answer is written without the lock
+	id := m.id // copy, because the response is encoded without the lock
 	b.resp.MemberID, b.resp.MemberEpoch = &id, m.epoch
 	// A client sends all fields after it has lost a response.
 	full := b.RebalanceTimeoutMillis != -1 && b.owned != nil &&
 		(b.SubscribedTopicNames != nil || b.SubscribedTopicRegex != nil)
 	if lost || full || b.MemberEpoch == epochJoin || !maps.Equal(held, m.held) {
-		b.resp.Assignment, m.told = m.held.response(), true
+		b.resp.Assignment, m.heldSent = m.held.response(), true
 	}
 }
 
-// settle hands the changes of a consumer group to the log. The channel receives one code, once all changes so far are
-// committed: even a request that changes nothing may reveal an earlier change. If the log refuses a change, the group
-// is ahead of the log, and the next call writes the whole group.
-func (s *Shard) settle(g *group, w *batch) <-chan int16 {
+// persist appends the changes of a consumer group to the log. The returned channel receives one code once all changes
+// so far are committed, because even a request that changes nothing may reveal an earlier change. If the log rejects a
+// change, the group is ahead of the log, and the next call writes the whole group.
+func (s *Shard) persist(g *group, w *batch) <-chan int16 {
 	if g.ahead {
 		for id := range g.dropped {
 			w.add(consumerKey(g.name, id), nil)
@@ -256,7 +262,7 @@ func (s *Shard) settle(g *group, w *batch) <-chan int16 {
 	return done
 }
 
-// written tells all who wait once nothing is on its way to the log any more.
+// written records the result of one append. When no append is pending any more, it notifies all waiting requests.
 func (g *group) written(err error) {
 	g.writing--
 	if err != nil {
@@ -268,13 +274,14 @@ func (g *group) written(err error) {
 	for _, done := range g.waiting {
 		done <- CodeOf(g.failed)
 	}
-	if g.waiting = nil; g.failed == nil {
+	g.waiting = nil
+	if g.failed == nil {
 		g.dropped = nil
 	}
 	g.failed = nil
 }
 
-// findConsumer finds a member by its id. If the request names an instance, the member must be that instance.
+// findConsumer finds a member by its id. If the request has an instance id, the member must hold that instance.
 func (g *group) findConsumer(id string, instance *string) (*consumer, int16) {
 	m := g.consumers[id]
 	if instance != nil {
@@ -300,26 +307,27 @@ func (g *group) staticConsumer(instance *string) *consumer {
 	return nil
 }
 
-// sender finds the member of a heartbeat that does not join, or refuses the heartbeat.
-func (g *group) sender(b *beat) *consumer {
+// sender returns the existing member that sent a heartbeat, or rejects the heartbeat and returns nil.
+func (g *group) sender(b *heartbeat) *consumer {
 	m, code := g.findConsumer(b.MemberID, b.InstanceID)
 	switch code {
 	case codeUnknownMember:
-		b.refuse(code, "there is no such member")
+		b.refuse(code, "the member id is not in the group")
 	case codeFencedInstance:
-		b.refuse(code, "another member has taken over the instance")
+		b.refuse(code, "another member has taken over the instance id")
 	}
 	return m
 }
 
-// comes finds the member of a heartbeat, or adds it. It returns nil if it has refused the heartbeat.
-func (s *Shard) comes(g *group, b *beat, w *batch, set Settings) *consumer {
+// findOrJoin returns the member that sent a heartbeat, and adds it if it is joining. It returns nil if it rejected the
+// heartbeat.
+func (s *Shard) findOrJoin(g *group, b *heartbeat, w *batch, set Settings) *consumer {
 	refuse := func(code int16, why string) *consumer { b.refuse(code, why); return nil }
 	if b.MemberEpoch != epochJoin {
 		m := g.sender(b)
-		// The previous epoch is valid if the client has missed only a response that took nothing away.
-		if m != nil && b.MemberEpoch != m.shownEpoch() &&
-			(m.away || b.MemberEpoch != m.previous || b.owned == nil || !b.owned.within(m.held)) {
+		// The previous epoch is accepted if the client only missed a response that revoked no partition.
+		if m != nil && b.MemberEpoch != m.clientEpoch() &&
+			(m.away || b.MemberEpoch != m.previous || b.owned == nil || !b.owned.subsetOf(m.held)) {
 			return refuse(codeFencedMemberEpoch, "the member epoch is stale: give up all partitions and join again")
 		}
 		if m != nil && b.regexErr != nil {
@@ -334,15 +342,15 @@ func (s *Shard) comes(g *group, b *beat, w *batch, set Settings) *consumer {
 	m, old := g.consumers[id], g.staticConsumer(b.InstanceID)
 	switch {
 	case old != nil && old != m && !old.away && old.classic == nil:
-		return refuse(codeUnreleasedInstance, "another member has the instance, and has to leave first")
-	case old != nil && old != m: // The instance is back under another id, and gets the partitions that it had.
+		return refuse(codeUnreleasedInstance, "the instance id is in use by another member, which must leave first")
+	case old != nil && old != m: // The instance has returned with a new member id, and keeps its partitions.
 		if m != nil {
-			g.without(w, m)
+			g.removeConsumers(w, m)
 		}
 		g.rename(w, old, id)
 		m = old
 	case m == nil && len(g.consumers) >= set.MembersMax:
-		return refuse(codeGroupFull, "the group has as many members as it may")
+		return refuse(codeGroupFull, "the group has reached its maximum size")
 	case m == nil:
 		m = &consumer{id: id, instance: b.InstanceID}
 		g.add(m)
@@ -367,7 +375,8 @@ func (g *group) setInstance(m *consumer, instance *string) {
 	if m.instance != nil && g.instances[*m.instance] == m.id {
 		delete(g.instances, *m.instance)
 	}
-	if m.instance = instance; instance != nil {
+	m.instance = instance
+	if instance != nil {
 		g.instances[*instance] = m.id
 	}
 }
@@ -380,8 +389,8 @@ func (g *group) rename(w *batch, m *consumer, id string) {
 	g.consumers[id], g.instances[*m.instance] = m, id
 }
 
-// subscribe takes over what a heartbeat says of its member, and says whether others may get another
-// part for it.
+// subscribe updates the member from a heartbeat. It reports whether the subscription changed, which requires a new
+// assignment.
 func (m *consumer) subscribe(b *kmsg.ConsumerGroupHeartbeatRequest) (changed bool) {
 	if b.RebalanceTimeoutMillis > 0 {
 		m.rebalance = millis(b.RebalanceTimeoutMillis)
@@ -389,11 +398,12 @@ func (m *consumer) subscribe(b *kmsg.ConsumerGroupHeartbeatRequest) (changed boo
 	if b.RackID != nil {
 		m.rack = *b.RackID
 	}
-	if b.ServerAssignor != nil { // As in Kafka, the choice counts from the next rebalance on.
+	if b.ServerAssignor != nil { // As in Kafka, the choice takes effect at the next rebalance.
 		m.assignor = *b.ServerAssignor
 	}
 	if b.SubscribedTopicNames != nil {
-		if names := slices.Compact(slices.Sorted(slices.Values(b.SubscribedTopicNames))); !slices.Equal(names, m.names) {
+		names := slices.Compact(slices.Sorted(slices.Values(b.SubscribedTopicNames)))
+		if !slices.Equal(names, m.names) {
 			m.names, changed = names, true
 		}
 	}
@@ -404,35 +414,38 @@ func (m *consumer) subscribe(b *kmsg.ConsumerGroupHeartbeatRequest) (changed boo
 	return changed
 }
 
-// compile makes match of regex, which was checked.
+// compile sets match from regex, which has already been validated.
 func (m *consumer) compile() {
-	if m.match = nil; m.regex != "" {
-		m.match, _ = wholeName(m.regex)
+	m.match = nil
+	if m.regex != "" {
+		m.match, _ = compileTopicRegex(m.regex)
 	}
 }
 
-// wholeName reads an expression of Kafka's kind (RE2), which matches a name as a whole.
-func wholeName(regex string) (*regexp.Regexp, error) { return regexp.Compile("^(?:" + regex + ")$") }
+// compileTopicRegex compiles an RE2 expression so that it must match a whole topic name, as in Kafka.
+func compileTopicRegex(regex string) (*regexp.Regexp, error) {
+	return regexp.Compile("^(?:" + regex + ")$")
+}
 
-// goes takes a member out, or notes that a static one will be back.
-func (s *Shard) goes(g *group, b *beat, w *batch) {
+// leaveConsumer removes the member that sent a heartbeat, or marks a static member as temporarily away.
+func (s *Shard) leaveConsumer(g *group, b *heartbeat, w *batch) {
 	m := g.sender(b)
 	switch {
 	case m == nil:
 		return
 	case b.MemberEpoch == epochAway:
-		m.away, m.seen = true, b.now
-		m.revoking, m.revoke = nil, time.Time{} // it reads nothing any more
+		m.away, m.lastSeen = true, b.now
+		m.revoking, m.deadline = nil, time.Time{} // it has stopped reading
 		w.add(consumerKey(g.name, m.id), m.record())
 	default:
-		g.without(w, m)
+		g.removeConsumers(w, m)
 		s.downgrade(g, w)
 	}
 	b.resp.MemberEpoch = b.MemberEpoch
 }
 
-// without takes members out of the group: others get what they had.
-func (g *group) without(w *batch, list ...*consumer) {
+// removeConsumers removes members and starts a new epoch, in which their partitions are reassigned.
+func (g *group) removeConsumers(w *batch, list ...*consumer) {
 	for _, m := range list {
 		delete(g.consumers, m.id)
 		g.setInstance(m, nil)
@@ -451,11 +464,12 @@ func (g *group) drop(w *batch, id string) {
 	g.dropped[id] = true
 }
 
-// bump begins the group's next epoch, once for all that a request changes. An epoch that has targets is never reused.
+// bump starts the group's next epoch. Several calls for one request advance the epoch only once. An epoch for which
+// targets were computed is never reused.
 func (g *group) bump() { g.epoch = max(g.savedEpoch, g.assignedEpoch) + 1 }
 
-// response lists them by topic.
-func (s shares) response() *kmsg.ConsumerGroupHeartbeatResponseAssignment {
+// response converts the partitions to the assignment of a heartbeat response.
+func (s partitionSet) response() *kmsg.ConsumerGroupHeartbeatResponseAssignment {
 	out := kmsg.NewConsumerGroupHeartbeatResponseAssignment()
 	for topic, list := range s.byTopic() {
 		t := kmsg.NewConsumerGroupHeartbeatResponseAssignmentTopic()
@@ -465,7 +479,7 @@ func (s shares) response() *kmsg.ConsumerGroupHeartbeatResponseAssignment {
 	return &out
 }
 
-func (s shares) byTopic() map[ids.TopicID][]int32 {
+func (s partitionSet) byTopic() map[ids.TopicID][]int32 {
 	out := map[ids.TopicID][]int32{}
 	for p := range s {
 		out[p.topic] = append(out[p.topic], p.partition)
@@ -476,34 +490,34 @@ func (s shares) byTopic() map[ids.TopicID][]int32 {
 	return out
 }
 
-// shownEpoch is the member's epoch as its client knows it.
-func (m *consumer) shownEpoch() int32 {
+// clientEpoch returns the member's epoch as its client knows it.
+func (m *consumer) clientEpoch() int32 {
 	if m.away {
 		return epochAway
 	}
 	return m.epoch
 }
 
-// reader finds who commits or reads offsets by the consumer protocol.
-func (g *group) reader(id string, epoch int32) (*consumer, int16) {
+// checkMember looks up the member that commits or fetches offsets in a consumer group, and checks its epoch.
+func (g *group) checkMember(id string, epoch int32) (*consumer, int16) {
 	m := g.consumers[id]
 	switch {
 	case m == nil:
 		return nil, codeUnknownMember
 	case epoch != m.epoch && m.classic != nil:
 		return nil, codeIllegalGeneration
-	case epoch != m.shownEpoch():
+	case epoch != m.clientEpoch():
 		return nil, codeStaleMemberEpoch
 	}
 	return m, codeNone
 }
 
-// silent takes out the members whose time is over: they said nothing, or give nothing back.
-func (s *Shard) silent(g *group, now time.Time) {
+// expireConsumers evicts the members whose session has expired or that did not release partitions in time.
+func (s *Shard) expireConsumers(g *group, now time.Time) {
 	session := s.cfg.settings(g.name).ConsumerSession
 	var gone []*consumer
 	for _, m := range g.consumers {
-		if now.Sub(m.seen) >= m.sessionOr(session) || !m.revoke.IsZero() && !now.Before(m.revoke) {
+		if now.Sub(m.lastSeen) >= m.sessionOr(session) || !m.deadline.IsZero() && !now.Before(m.deadline) {
 			gone = append(gone, m)
 		}
 	}
@@ -514,10 +528,10 @@ func (s *Shard) silent(g *group, now time.Time) {
 	s.evict(g, gone...)
 }
 
-// evict removes members that have not sent a heartbeat to leave. It returns the result of settle.
+// evict removes members other than through a leave heartbeat. It returns the result of persist.
 func (s *Shard) evict(g *group, members ...*consumer) <-chan int16 {
 	w := newBatch(s.cfg.NowMS())
-	g.without(w, members...)
+	g.removeConsumers(w, members...)
 	s.downgrade(g, w)
-	return s.settle(g, w)
+	return s.persist(g, w)
 }

@@ -14,8 +14,8 @@ import (
 	"dyno/engine/ids"
 )
 
-// reader is a member by the consumer protocol, as a library plays it: it gives back what it is no
-// longer told, says so with the next heartbeat, and only then gets something else.
+// reader simulates a client of the consumer protocol. It releases the partitions that are no longer assigned to it,
+// reports that in its next heartbeat, and only then receives new partitions.
 type reader struct {
 	b        *bench
 	id       string
@@ -23,8 +23,8 @@ type reader struct {
 	topics   []string
 	regex    *string
 	epoch    int32
-	has      shares
-	say      bool // what it has, with the next heartbeat
+	has      partitionSet
+	say      bool // the next heartbeat must report the owned partitions
 	code     int16
 }
 
@@ -33,7 +33,7 @@ func (r *reader) beat() {
 	req.Version, req.Group, req.MemberID, req.InstanceID, req.MemberEpoch = 1, "g", r.id, r.instance, r.epoch
 	if r.epoch == epochJoin {
 		req.RebalanceTimeoutMillis, req.SubscribedTopicNames, req.SubscribedTopicRegex = 20_000, r.topics, r.regex
-		r.has = shares{}
+		r.has = partitionSet{}
 	}
 	if r.say || r.epoch == epochJoin {
 		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
@@ -44,17 +44,17 @@ func (r *reader) beat() {
 	resp := r.b.ConsumerHeartbeat(r.b.t.Context(), req, Client{"c", "/127.0.0.1"})
 	if r.code = resp.ErrorCode; r.code != codeNone {
 		if r.code == codeFencedMemberEpoch || r.code == codeUnknownMember {
-			r.epoch, r.has = epochJoin, shares{}
+			r.epoch, r.has = epochJoin, partitionSet{}
 		}
 		r.say = true
 		return
 	}
 	r.epoch, r.say = resp.MemberEpoch, false
 	if resp.Assignment != nil {
-		told := shares{}
+		told := partitionSet{}
 		for _, t := range resp.Assignment.Topics {
 			for _, p := range t.Partitions {
-				told[share{t.TopicID, p}] = true
+				told[partitionID{t.TopicID, p}] = true
 			}
 		}
 		r.say = !maps.Equal(told, r.has)
@@ -62,7 +62,7 @@ func (r *reader) beat() {
 	}
 }
 
-// rounds has all members send heartbeats, in turn, and checks that no partition is with two of them.
+// rounds makes all members send heartbeats in turn, and checks that no partition has two owners.
 func rounds(t *testing.T, n int, list ...*reader) {
 	t.Helper()
 	for range n {
@@ -76,18 +76,18 @@ func rounds(t *testing.T, n int, list ...*reader) {
 
 func apart(t *testing.T, list []*reader) {
 	t.Helper()
-	owner := map[share]string{}
+	owner := map[partitionID]string{}
 	for _, r := range list {
 		for p := range r.has {
 			if owner[p] != "" {
-				t.Fatalf("%v is with %s and %s", p, owner[p], r.id)
+				t.Fatalf("%v is owned by both %s and %s", p, owner[p], r.id)
 			}
 			owner[p] = r.id
 		}
 	}
 }
 
-// even says that all partitions of the topics are with somebody, and nobody has two more than another.
+// even checks that every partition has an owner, and that the members' partition counts differ by at most one.
 func even(t *testing.T, partitions int, list ...*reader) {
 	t.Helper()
 	least, most, all := partitions, 0, 0
@@ -95,7 +95,7 @@ func even(t *testing.T, partitions int, list ...*reader) {
 		least, most, all = min(least, len(r.has)), max(most, len(r.has)), all+len(r.has)
 	}
 	if all != partitions || most-least > 1 {
-		t.Errorf("%d of %d partitions are read, %d to %d by a member", all, partitions, least, most)
+		t.Errorf("%d of %d partitions are owned, %d to %d per member", all, partitions, least, most)
 	}
 }
 
@@ -111,10 +111,10 @@ func TestConsumersComeToTheirParts(t *testing.T) {
 		had := one.has
 		rounds(t, 3, one, two)
 		even(t, 4, one, two)
-		if !one.has.within(had) {
-			t.Error("a member got others for those it had")
+		if !one.has.subsetOf(had) {
+			t.Error("a member's partitions were exchanged for different ones")
 		}
-		b.open() // the next coordinator moves nothing
+		b.open() // a coordinator change must not move any partition
 		before := one.has
 		rounds(t, 3, one, two)
 		if !maps.Equal(before, one.has) || one.code != codeNone {
@@ -123,21 +123,22 @@ func TestConsumersComeToTheirParts(t *testing.T) {
 		rounds(t, 3, one, two, three)
 		even(t, 4, one, two, three)
 		rounds(t, 46, one, three) // two is silent for longer than its session
-		two.has = shares{}
+		two.has = partitionSet{}
 		rounds(t, 2, one, three)
 		even(t, 4, one, three)
 		one.epoch = epochLeave
 		one.beat()
-		one.has = shares{}
+		one.has = partitionSet{}
 		rounds(t, 2, three)
 		even(t, 4, three)
-		if got := b.DescribeConsumers("g"); got.State != "Stable" || len(got.Members) != 1 || len(got.Members[0].Assignment.TopicPartitions[0].Partitions) != 4 {
+		if got := b.DescribeConsumers("g"); got.State != "Stable" || len(got.Members) != 1 ||
+			len(got.Members[0].Assignment.TopicPartitions[0].Partitions) != 4 {
 			t.Errorf("described as %+v", got)
 		}
 	})
 }
 
-// TestConsumersReadWhatMatches: topics that come later, too.
+// TestConsumersReadWhatMatches checks that a regex subscription also matches topics that are created later.
 func TestConsumersReadWhatMatches(t *testing.T) {
 	inBubble(t, func(b *bench) {
 		name := "n.*"
@@ -151,8 +152,9 @@ func TestConsumersReadWhatMatches(t *testing.T) {
 		bad := "("
 		two := b.reader("two")
 		two.regex = &bad
-		if two.beat(); two.code != codeInvalidRegex {
-			t.Errorf("a broken expression: %d", two.code)
+		two.beat()
+		if two.code != codeInvalidRegex {
+			t.Errorf("invalid regex: got code %d", two.code)
 		}
 	})
 }
@@ -166,23 +168,25 @@ func TestStaticConsumerComesBack(t *testing.T) {
 		had := one.has
 		again := b.reader("again", "t")
 		again.instance = &name
-		if again.beat(); again.code != codeUnreleasedInstance {
-			t.Errorf("an instance that is in use: %d", again.code)
+		again.beat()
+		if again.code != codeUnreleasedInstance {
+			t.Errorf("instance id in use: got code %d", again.code)
 		}
 		one.epoch = epochAway
 		one.beat()
 		rounds(t, 3, two)
 		if len(two.has) != 2 {
-			t.Error("what a static member has went to others while it is away")
+			t.Error("a static member's partitions were reassigned while it was away")
 		}
 		rounds(t, 1, two, again)
 		if !maps.Equal(again.has, had) {
-			t.Errorf("it gets %v back, had %v", again.has, had)
+			t.Errorf("the returning member got %v, want %v", again.has, had)
 		}
 	})
 }
 
-// TestStaticConsumerLeavesWhatItOwes: one that closes instead of giving back keeps nothing from its next owner.
+// TestStaticConsumerLeavesWhatItOwes checks that a static member that closes during a revocation does not withhold the
+// revoked partitions from their next owner.
 func TestStaticConsumerLeavesWhatItOwes(t *testing.T) {
 	inBubble(t, func(b *bench) {
 		name := "i"
@@ -190,18 +194,18 @@ func TestStaticConsumerLeavesWhatItOwes(t *testing.T) {
 		one.instance = &name
 		rounds(t, 2, one)
 		two.beat()
-		one.beat() // hears that it has to give two back
-		one.epoch, one.has = epochAway, shares{}
+		one.beat() // is told to release two partitions
+		one.epoch, one.has = epochAway, partitionSet{}
 		one.beat()
 		rounds(t, 2, two)
 		if len(two.has) != 2 {
-			t.Errorf("the other one has %d of 2 partitions", len(two.has))
+			t.Errorf("the second member has %d of 2 partitions", len(two.has))
 		}
 	})
 }
 
-// TestGroupChangesItsProtocol: offsets of topics that are read stay, whoever coordinates; and a group that has gone back to the classic protocol
-// is one.
+// TestGroupChangesItsProtocol checks that offsets of subscribed topics cannot be deleted, even after a coordinator
+// change, and that a group that returns to the classic protocol is described as classic.
 func TestGroupChangesItsProtocol(t *testing.T) {
 	inBubble(t, func(b *bench) {
 		one := b.reader("one", "t")
@@ -209,9 +213,10 @@ func TestGroupChangesItsProtocol(t *testing.T) {
 		b.open()
 		req := kmsg.NewPtrOffsetDeleteRequest()
 		req.Group = "g"
-		req.Topics = []kmsg.OffsetDeleteRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{Partition: 0}}}}
+		req.Topics = []kmsg.OffsetDeleteRequestTopic{{Topic: "t",
+			Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{Partition: 0}}}}
 		if got := b.DeleteOffsets(b.t.Context(), req); got.Topics[0].Partitions[0].ErrorCode != codeSubscribed {
-			t.Errorf("the offset of a topic that is read is deleted: %+v", got)
+			t.Errorf("the offset of a subscribed topic was deleted: %+v", got)
 		}
 		one.epoch = epochLeave
 		one.beat()
@@ -227,8 +232,8 @@ func TestGroupChangesItsProtocol(t *testing.T) {
 	})
 }
 
-// TestConsumersAtRandom: members come, go, fall silent, read other topics, and the coordinator moves.
-// At no time is a partition with two of them, and in the end all are shared.
+// TestConsumersAtRandom randomly makes members join, leave, hang and change subscriptions, and moves the coordinator.
+// No partition may ever have two owners, and in the end every partition must have one.
 func TestConsumersAtRandom(t *testing.T) {
 	for seed := range uint64(20) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -238,7 +243,8 @@ func TestConsumersAtRandom(t *testing.T) {
 				for i := range 300 {
 					switch k := random.IntN(20); {
 					case k == 0 && len(list) < 8:
-						list = append(list, b.reader(fmt.Sprint("m", i), [][]string{{"t"}, {"t", "u"}, {"u"}}[random.IntN(3)]...))
+						list = append(list,
+							b.reader(fmt.Sprint("m", i), [][]string{{"t"}, {"t", "u"}, {"u"}}[random.IntN(3)]...))
 					case k == 1 && len(list) > 0:
 						at := random.IntN(len(list))
 						list[at].epoch = epochLeave
@@ -246,11 +252,12 @@ func TestConsumersAtRandom(t *testing.T) {
 						list = slices.Delete(list, at, at+1)
 					case k == 2:
 						b.open()
-					case k == 3 && len(list) > 0: // it hangs: its library gives all up by the end of the session
+					case k == 3 && len(list) > 0:
+						// the member hangs; its client drops all partitions when the session expires
 						at := random.IntN(len(list))
 						r := list[at]
 						list = slices.Delete(list, at, at+1)
-						r.has = shares{}
+						r.has = partitionSet{}
 						rounds(t, 45, list...)
 						list = append(list, r)
 					}
@@ -268,57 +275,59 @@ func TestConsumersAtRandom(t *testing.T) {
 					all += len(r.has)
 				}
 				if all != 5 {
-					t.Errorf("%d of 5 partitions are read", all)
+					t.Errorf("%d of 5 partitions are owned", all)
 				}
 			})
 		})
 	}
 }
 
-// TestConsumersOutliveAFullLog: what the log did not take is written with the next heartbeat, and
-// nobody else notices.
+// TestConsumersOutliveAFullLog checks that a change that the log rejected is written with the next heartbeat, and that
+// other members are unaffected.
 func TestConsumersOutliveAFullLog(t *testing.T) {
 	inBubble(t, func(b *bench) {
 		one, two := b.reader("one", "t"), b.reader("two", "t")
 		rounds(t, 3, one, two)
 		three := b.reader("three", "t")
 		b.log.Refuse(errors.New("no room"))
-		if three.beat(); three.code != codeNotAvailable {
-			t.Errorf("a member that cannot be written down: %d", three.code)
+		three.beat()
+		if three.code != codeNotAvailable {
+			t.Errorf("join with a full log: got code %d", three.code)
 		}
 		two.epoch = epochLeave
 		two.beat()
 		if b.State() != nil || one.epoch == 0 {
-			t.Fatal("all groups were given up")
+			t.Fatal("the shard stopped")
 		}
 		b.log.Refuse(nil)
-		two.has = shares{}
+		two.has = partitionSet{}
 		rounds(t, 3, one, three)
 		even(t, 4, one, three)
 		b.open()
 		rounds(t, 3, one, three)
 		even(t, 4, one, three)
 		if got := b.DescribeConsumers("g"); len(got.Members) != 2 {
-			t.Errorf("%d members", len(got.Members))
+			t.Errorf("the group has %d members", len(got.Members))
 		}
 	})
 }
 
-// TestRevocationsHaveTheirOwnTime: a member that gives back some partitions in time, and hears of
-// others with the same heartbeat, has as long for those.
+// TestRevocationsHaveTheirOwnTime checks that each revocation gets the full rebalance timeout, even if it is announced
+// in the heartbeat that completes the previous one.
 func TestRevocationsHaveTheirOwnTime(t *testing.T) {
 	inBubble(t, func(b *bench) {
 		one, two := b.reader("one", "t"), b.reader("two", "t")
 		rounds(t, 2, one)
 		two.beat()
-		one.beat() // is told to give back two
+		one.beat() // is told to release two partitions
 		pass(18 * time.Second)
 		b.reader("three", "t").beat()
 		b.reader("four", "t").beat()
-		one.beat() // has, and is told to give back one more
+		one.beat() // has released them, and is told to release one more
 		pass(5 * time.Second)
-		if one.beat(); one.code != codeNone {
-			t.Errorf("it was taken out: %d", one.code)
+		one.beat()
+		if one.code != codeNone {
+			t.Errorf("the member was evicted: code %d", one.code)
 		}
 	})
 }

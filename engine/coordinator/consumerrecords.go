@@ -11,14 +11,14 @@ import (
 	"dyno/engine/ids"
 )
 
-// What is kept of a group by the consumer protocol: its epoch, and each member. Kafka's records of
-// it are of a dozen kinds and for its coordinator alone; these have kinds that it does not use, and
-// are JSON:
+// A group that uses the consumer protocol is stored as one record for its epoch and one record per member. Kafka uses a
+// dozen record kinds for this, which only its own coordinator reads. dyno's records have JSON values and kinds that
+// Kafka does not use. The key is:
 //
-//	key    kind (2), length of the group's name (2), its name, for a member its id
+//	kind (2 bytes), length of the group name (2 bytes), group name, member id (only for a member)
 const (
-	kindEpoch    = 32001
-	kindConsumed = 32002
+	kindEpoch  = 32001
+	kindMember = 32002
 )
 
 func epochKey(group string) []byte {
@@ -28,34 +28,34 @@ func epochKey(group string) []byte {
 
 func consumerKey(group, id string) []byte {
 	b := append(epochKey(group), id...)
-	binary.BigEndian.PutUint16(b, kindConsumed)
+	binary.BigEndian.PutUint16(b, kindMember)
 	return b
 }
 
-// savedEpoch is the value of an epoch's record, savedConsumer of a member's.
+// savedEpoch is the value of an epoch record, and savedConsumer is the value of a member record.
 type savedEpoch struct {
 	Epoch   int32 `json:"epoch"`
-	SinceMS int64 `json:"since_ms,omitempty"` // without members
+	SinceMS int64 `json:"since_ms,omitempty"` // when a member last left; offsets of an empty group expire from then
 }
 
 type savedConsumer struct {
-	Instance    *string      `json:"instance,omitempty"`
-	Rack        string       `json:"rack,omitempty"`
-	Client      Client       `json:"client"`
-	Names       []string     `json:"topics,omitempty"`
-	Regex       string       `json:"regex,omitempty"`
-	Assignor    string       `json:"assignor,omitempty"`
-	RebalanceMS int64        `json:"rebalance_ms"`
-	Epoch       int32        `json:"epoch"`
-	Previous    int32        `json:"previous,omitempty"`
-	Away        bool         `json:"away,omitempty"`
-	Held        []savedShare `json:"held,omitempty"`
-	Revoking    []savedShare `json:"revoking,omitempty"`
+	Instance    *string           `json:"instance,omitempty"`
+	Rack        string            `json:"rack,omitempty"`
+	Client      Client            `json:"client"`
+	Names       []string          `json:"topics,omitempty"`
+	Regex       string            `json:"regex,omitempty"`
+	Assignor    string            `json:"assignor,omitempty"`
+	RebalanceMS int64             `json:"rebalance_ms"`
+	Epoch       int32             `json:"epoch"`
+	Previous    int32             `json:"previous,omitempty"`
+	Away        bool              `json:"away,omitempty"`
+	Held        []savedPartitions `json:"held,omitempty"`
+	Revoking    []savedPartitions `json:"revoking,omitempty"`
 
 	Classic *classicState `json:"classic,omitempty"` // from cluster level 6 on
 }
 
-type savedShare struct {
+type savedPartitions struct {
 	Topic      []byte  `json:"topic"`
 	Partitions []int32 `json:"partitions"`
 }
@@ -63,7 +63,7 @@ type savedShare struct {
 func encode(v any) []byte {
 	b, err := json.Marshal(v)
 	if err != nil {
-		panic("BUG: a record of a group does not encode: " + err.Error())
+		panic("BUG: encode group record: " + err.Error())
 	}
 	return b
 }
@@ -71,44 +71,44 @@ func encode(v any) []byte {
 func (g *group) epochRecord() []byte { return encode(savedEpoch{g.epoch, g.sinceMS}) }
 
 func (m *consumer) record() []byte {
-	return encode(savedConsumer{Instance: m.instance, Rack: m.rack, Client: m.client, Names: m.names, Regex: m.regex, Assignor: m.assignor,
-		RebalanceMS: m.rebalance.Milliseconds(), Epoch: m.epoch, Previous: m.previous, Away: m.away,
-		Held: m.held.save(), Revoking: m.revoking.save(), Classic: m.classic})
+	return encode(savedConsumer{Instance: m.instance, Rack: m.rack, Client: m.client, Names: m.names, Regex: m.regex,
+		Assignor: m.assignor, RebalanceMS: m.rebalance.Milliseconds(), Epoch: m.epoch, Previous: m.previous,
+		Away: m.away, Held: m.held.save(), Revoking: m.revoking.save(), Classic: m.classic})
 }
 
-func (s shares) save() (out []savedShare) {
+func (s partitionSet) save() (out []savedPartitions) {
 	for topic, list := range s.byTopic() {
-		out = append(out, savedShare{topic[:], list})
+		out = append(out, savedPartitions{topic[:], list})
 	}
-	slices.SortFunc(out, func(a, b savedShare) int { return slices.Compare(a.Topic, b.Topic) })
+	slices.SortFunc(out, func(a, b savedPartitions) int { return slices.Compare(a.Topic, b.Topic) })
 	return out
 }
 
-func restoreShares(list []savedShare) shares {
-	out := shares{}
+func restorePartitions(list []savedPartitions) partitionSet {
+	out := partitionSet{}
 	for _, t := range list {
 		var id ids.TopicID
 		copy(id[:], t.Topic)
 		for _, p := range t.Partitions {
-			out[share{id, p}] = true
+			out[partitionID{id, p}] = true
 		}
 	}
 	return out
 }
 
-// resume restores the targets of a group that was read from the log, which does not keep them. The members of a stable
-// group hold their targets, so the group keeps its epoch and no commit becomes stale. Any other group needs a new
-// epoch: other targets in the same epoch could give a partition to two members.
+// resume restores the targets of a loaded group, because the log does not store them. The members of a stable group
+// hold exactly their targets, so the group keeps its epoch and no commit becomes stale. Any other group needs a new
+// epoch, because different targets in the same epoch could give a partition to two members.
 func (s *Shard) resume(g *group) {
 	if len(g.consumers) == 0 {
 		return
 	}
-	version, topics := s.cfg.Version(), s.reads(g)
+	version, topics := s.cfg.Version(), s.subscribedTopics(g)
 	if !g.holdsAll(topics) {
 		g.bump()
 		return
 	}
-	g.version, g.topics, g.assignedEpoch, g.assignor = version, topics, g.epoch, g.wanted()
+	g.version, g.topics, g.assignedEpoch, g.assignor = version, topics, g.epoch, g.preferredAssignor()
 	for _, m := range g.consumers {
 		m.target = maps.Clone(m.held) // An assignor changes targets in place.
 	}
@@ -134,10 +134,10 @@ func (g *group) holdsAll(topics map[string]TopicInfo) bool {
 	return missing == 0
 }
 
-// loadConsumer takes one of these records into the state.
+// loadConsumer applies an epoch record or a member record to the shard's state.
 func (s *Shard) loadConsumer(kind int, key, value []byte) error {
 	if len(key) < 4 || int(binary.BigEndian.Uint16(key[2:])) > len(key)-4 {
-		return fmt.Errorf("%w: its key", errRecord)
+		return fmt.Errorf("%w: key of %d bytes is too short", errRecord, len(key))
 	}
 	n := 4 + int(binary.BigEndian.Uint16(key[2:]))
 	g, id := s.group(string(key[4:n])), string(key[n:])
@@ -145,7 +145,7 @@ func (s *Shard) loadConsumer(kind int, key, value []byte) error {
 		var v savedEpoch
 		if value != nil {
 			if err := json.Unmarshal(value, &v); err != nil {
-				return fmt.Errorf("%w: an epoch: %w", errRecord, err)
+				return fmt.Errorf("%w: decode epoch of group %q: %w", errRecord, g.name, err)
 			}
 			g.kind = kindConsumer
 			g.dropMembers()
@@ -162,14 +162,15 @@ func (s *Shard) loadConsumer(kind int, key, value []byte) error {
 	}
 	var v savedConsumer
 	if err := json.Unmarshal(value, &v); err != nil {
-		return fmt.Errorf("%w: a member: %w", errRecord, err)
+		return fmt.Errorf("%w: decode member %q of group %q: %w", errRecord, id, g.name, err)
 	}
 	if v.Classic != nil && len(v.Classic.Protocols) == 0 {
-		return fmt.Errorf("%w: a classic member has no protocol", errRecord)
+		return fmt.Errorf("%w: classic member %q of group %q has no protocol", errRecord, id, g.name)
 	}
-	m := &consumer{id: id, instance: v.Instance, rack: v.Rack, client: v.Client, names: v.Names, regex: v.Regex, assignor: v.Assignor,
-		rebalance: time.Duration(v.RebalanceMS) * time.Millisecond, epoch: v.Epoch, previous: v.Previous, away: v.Away,
-		held: restoreShares(v.Held), revoking: restoreShares(v.Revoking), classic: v.Classic}
+	m := &consumer{id: id, instance: v.Instance, rack: v.Rack, client: v.Client, names: v.Names, regex: v.Regex,
+		assignor: v.Assignor, rebalance: time.Duration(v.RebalanceMS) * time.Millisecond, epoch: v.Epoch,
+		previous: v.Previous, away: v.Away, held: restorePartitions(v.Held), revoking: restorePartitions(v.Revoking),
+		classic: v.Classic}
 	m.compile()
 	g.consumers[id] = m
 	if m.instance != nil {

@@ -1,42 +1,41 @@
-// Package coordinator keeps consumer groups: who their members are, what each of them reads, and
-// how far the group has come.
+// Package coordinator manages consumer groups: their members, the partitions that each member reads, and their
+// committed offsets.
 //
-// It knows no sockets, no Raft and no files. A Shard is handed requests of the Kafka protocol by
-// package kafka, and a Log by the node: one partition of the topic __consumer_offsets. It makes no
-// assignment of partitions by itself where members use the classic protocol: one of them does.
+// The package knows nothing about sockets, Raft or files. A Shard receives Kafka requests from package kafka. The node
+// gives it a Log, which is one partition of the topic __consumer_offsets. With the classic protocol a member assigns
+// the partitions, and with the consumer protocol the shard does.
 //
 // # The caller's duties, in order
 //
-//  1. Open a Shard for each partition of the topic that this node leads, in the term in which it
-//     leads: Log refuses what comes in another one.
-//  2. Hand it the requests of all groups whose PartitionOf is that partition, with all their memory:
-//     what members say is kept as it came.
-//  3. Close it when the node leads no more. Whoever waits is told to look for the next coordinator.
+//  1. Open a Shard for each partition of the topic that this node leads. A Shard is valid for one leadership term, and
+//     its Log must reject appends in any other term.
+//  2. Pass it the requests of all groups that PartitionOf maps to that partition. The Shard retains parts of a request
+//     without copying them, so do not reuse the request's memory.
+//  3. Close it when the node loses leadership. Waiting clients get NOT_COORDINATOR.
 //
-// # What is kept, and where
+// # Storage
 //
-// The state of a shard is a function of the records in its partition, in Kafka's own format
-// (records.go), so another node that comes to lead reads them and goes on: members keep their
-// places, and a rebalance that was under way begins again. Nothing is told to a client that a
-// majority has not on its disks:
+// A shard's state is a function of the records in its partition. Offsets and classic groups use Kafka's record format
+// (records.go), and groups of the consumer protocol use dyno's own (consumerrecords.go). A new leader loads the records
+// and takes over: members stay in their groups, and an unfinished rebalance restarts. A commit or an assignment is
+// acknowledged only after a quorum has it on disk:
 //
-//	OffsetCommit, SyncGroup of the leader -> record -> Log.Append -> committed -> state, answer
+//	OffsetCommit, SyncGroup of the leader -> record -> Log.Append -> committed -> state, response
 //
-// The log would grow for ever. Once it holds several times what is alive, all that is alive is
-// written again and the log is cut before that (compact.go).
+// When the log is several times as large as its live records, the shard rewrites the live records and truncates the log
+// before them (compact.go).
 //
-// Each shard has three goroutines, owned by it: one does what time brings (sessions, rebalances), one
-// passes on what the log answers, one deletes what is old and keeps the log small. Close waits for
-// them.
+// Each shard owns three goroutines. One handles session and rebalance deadlines, one delivers the results of appends,
+// and one expires offsets and compacts the log. Close waits for them.
 //
 // # Invariants
 //
-//   - One mutex guards all groups of a shard. It is held over no I/O and no wait.
-//   - Records are handed to the log under that mutex, so their order is that of the changes.
-//   - An assignment is answered in one generation only, and only once it is committed.
-//   - Offsets that were read are never behind what was read before: a shard makes sure that it
-//     still leads before it answers.
-//   - What clients can make grow has a limit in Settings, or expires.
+//   - One mutex guards all groups of a shard. It is never held during I/O or a wait.
+//   - Records are submitted to the log under that mutex, so they are in the same order as the changes.
+//   - An assignment is returned only in its own generation, and only after it is committed.
+//   - An offset fetch never returns an older commit than an earlier fetch did, because the shard confirms its
+//     leadership before it answers.
+//   - All state that clients can create either has a limit in Settings or expires.
 //
-// Read next: classic.go (the life of a generation), then offsets.go.
+// Read next: classic.go (the life cycle of a generation), then offsets.go.
 package coordinator

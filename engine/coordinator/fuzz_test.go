@@ -6,16 +6,17 @@ import (
 	"time"
 )
 
-// FuzzLoad takes any bytes as a batch of the log, and as one record: it is read or refused, without a
-// panic, and what was read can be gone on with.
+// FuzzLoad loads arbitrary bytes as a batch and as a single record. Loading may fail but must not panic, and the loaded
+// state must be usable.
 func FuzzLoad(f *testing.F) {
-	g := &group{name: "g", kind: kindConsumer, members: map[string]*member{"m": {id: "m", session: time.Second}}, epoch: 3}
-	m := &consumer{id: "m", names: []string{"t"}, held: shares{share{partition: 1}: true}}
+	g := &group{name: "g", kind: kindConsumer, members: map[string]*member{"m": {id: "m", session: time.Second}},
+		epoch: 3}
+	m := &consumer{id: "m", names: []string{"t"}, held: partitionSet{partitionID{partition: 1}: true}}
 	o := &offset{at: 7, metadata: "m"}
 	w := newBatch(1)
 	for _, r := range [][2][]byte{
 		{groupKey("g"), g.record(1)}, {epochKey("g"), g.epochRecord()}, {consumerKey("g", "m"), m.record()},
-		{offsetKey("g", place{"t", 1}), o.record()}, {offsetKey("g", place{"t", 1}), nil},
+		{offsetKey("g", topicPartition{"t", 1}), o.record()}, {offsetKey("g", topicPartition{"t", 1}), nil},
 	} {
 		w.add(r[0], r[1])
 		f.Add([]byte{}, r[0], r[1])
@@ -30,7 +31,7 @@ func FuzzLoad(f *testing.F) {
 		}
 		for _, g := range s.groups {
 			g.start(time.Now())
-			g.next(time.Second)
+			g.nextDeadline(time.Second)
 			assignUniform(g)
 			g.consumerState()
 		}

@@ -11,98 +11,98 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// phase is where a group is in the life of a generation.
+// phase is the state of a classic group.
 type phase int8
 
 const (
-	empty      phase = iota // without members, perhaps with offsets
-	joining                 // members come for the next generation
-	completing              // they have its number, and wait for the leader's assignment
+	empty      phase = iota // no members, but possibly offsets
+	joining                 // members are joining the next generation
+	completing              // the generation has begun, and members wait for the leader's assignment
 	stable
 )
 
-// String is Kafka's name of it.
+// String returns Kafka's name for the phase.
 func (p phase) String() string {
 	return [...]string{"Empty", "PreparingRebalance", "CompletingRebalance", "Stable"}[p]
 }
 
-// group is one consumer group. All of it is guarded by the shard's mutex.
+// group is one consumer group. The shard's mutex guards all fields.
 type group struct {
-	name    string
-	offsets map[place]*kept
-	lingers bool // As in Kafka, the group exists even without a record, until it is deleted or expires.
+	name     string
+	offsets  map[topicPartition]*offsetState
+	retained bool // As in Kafka, the group exists even without a record, until it is deleted or expires.
 
 	phase      phase
-	kind       string // protocol type: "consumer", "connect"; "" of a group that only has offsets
-	protocol   string // that all members of the generation speak
+	kind       string // protocol type, such as "consumer" or "connect"; empty if the group only has offsets
+	protocol   string // the generation's protocol, which all members support
 	generation int32
-	leader     string // member who assigns
-	sinceMS    int64  // of the phase, where it is empty
+	leader     string // id of the member that assigns the partitions
+	sinceMS    int64  // when the group became empty
 	members    map[string]*member
-	instances  map[string]string    // static members: their ids by instance
-	pending    map[string]time.Time // ids that were given out and not used yet, until when
+	instances  map[string]string    // member ids of static members, by instance id
+	pending    map[string]time.Time // expiry times of member ids that were issued but have not joined yet
 
-	gather  time.Time // joining: until when
-	more    time.Duration
-	grown   bool              // a member came since gather was set; only while first
-	first   bool              // joining, out of an empty group: others are waited for
-	planned map[string][]byte // completing: what the leader said, until it is committed
-	sync    time.Time         // completing: until when members have to ask for their part
-	stored  []byte            // the group's record that was handed to the log last; nil: none
+	joinDeadline time.Time         // end of the joining phase
+	delayLeft    time.Duration     // how much longer the initial delay may be extended
+	grown        bool              // a member joined during the current initial delay
+	initial      bool              // this is an empty group's first rebalance, which waits for more members
+	planned      map[string][]byte // the leader's assignment by member id, until it is committed
+	syncDeadline time.Time         // members must send SyncGroup by this time
+	stored       []byte            // the group record last submitted to the log, or nil
 
-	// By the consumer protocol; see consumer.go. instances and kind are used by both.
+	// State of the consumer protocol; see consumer.go. Both protocols use instances and kind.
 	consumers     map[string]*consumer
-	epoch         int32                // of the group
-	savedEpoch    int32                // in the log
-	assignedEpoch int32                // that the members' targets are of
-	topics        map[string]TopicInfo // that members read, as of then
+	epoch         int32                // the group's current epoch
+	savedEpoch    int32                // the epoch last submitted to the log
+	assignedEpoch int32                // the epoch for which the targets were computed
+	topics        map[string]TopicInfo // the subscribed topics as of version
 	assignor      string
-	version       uint64          // of the topics that there were, as of then
-	writing       int             // batches on their way to the log
-	waiting       []chan<- int16  // heartbeats that hear of the last of them
-	failed        error           // of one of them
-	ahead         bool            // the log lacks something
-	dropped       map[string]bool // members whose deletion it may lack
+	version       uint64          // value of Config.Version when topics was resolved
+	writing       int             // number of pending appends
+	waiting       []chan<- int16  // requests that wait for the pending appends
+	failed        error           // error of a failed append, until the waiters are notified
+	ahead         bool            // the group has changes that the log lacks
+	dropped       map[string]bool // removed members whose tombstones the log may lack
 
-	place int // in the agenda, -1: not there
-	due   time.Time
+	heapIndex int // index in the deadline heap, or -1
+	due       time.Time
 }
 
-// member is one member by the classic protocol.
+// member is a member of a classic group.
 type member struct {
-	id        string
-	instance  *string // of a static member
-	client    Client
-	session   time.Duration // it is gone after so long without a word
-	rebalance time.Duration // the most time that it takes to join again
-	protocols []kmsg.JoinGroupRequestProtocol
-	part      []byte // its assignment
+	id         string
+	instance   *string // instance id of a static member, or nil
+	client     Client
+	session    time.Duration // session timeout
+	rebalance  time.Duration // rebalance timeout: the time allowed for rejoining
+	protocols  []kmsg.JoinGroupRequestProtocol
+	assignment []byte
 
-	seen    time.Time   // it said something
-	joining chan joined // capacity 1; it waits for the generation; nil: it does not
-	syncing chan synced // capacity 1; it waits for its assignment; nil: it does not
-	asked   bool        // for its part of this generation
+	lastSeen  time.Time       // time of the last request, which starts the session timeout
+	joining   chan joinResult // capacity 1; non-nil while a JoinGroup request waits
+	syncing   chan syncResult // capacity 1; non-nil while a SyncGroup request waits
+	hasSynced bool            // no SyncGroup is outstanding for this generation
 }
 
-// joined answers JoinGroup, synced SyncGroup.
-type joined struct {
+// joinResult is the result of a JoinGroup request, and syncResult is the result of a SyncGroup request.
+type joinResult struct {
 	code           int16
 	id, leader     string
 	generation     int32
 	kind, protocol string
-	skip           bool // a leader that came back has nothing to assign
+	skip           bool // the leader has restarted and must not compute a new assignment
 	members        []kmsg.JoinGroupResponseMember
-	committed      <-chan int16 // If it is not nil, the answer waits for the log.
+	committed      <-chan int16 // if not nil, the response must wait for this commit
 }
 
-type synced struct {
+type syncResult struct {
 	code           int16
 	kind, protocol string
-	part           []byte
-	committed      <-chan int16 // If it is not nil, the answer waits for the log.
+	assignment     []byte
+	committed      <-chan int16 // if not nil, the response must wait for this commit
 }
 
-func (m *member) answerJoin(a joined) {
+func (m *member) answerJoin(a joinResult) {
 	if m.joining != nil {
 		a.id = m.id
 		m.joining <- a
@@ -110,26 +110,26 @@ func (m *member) answerJoin(a joined) {
 	}
 }
 
-func (m *member) answerSync(a synced) {
+func (m *member) answerSync(a syncResult) {
 	if m.syncing != nil {
 		m.syncing <- a
 		m.syncing = nil
 	}
 }
 
-// waits says that the member cannot say anything: it waits for an answer.
+// waits reports whether the member is waiting for a response, in which case it cannot send heartbeats.
 func (m *member) waits() bool { return m.joining != nil || m.syncing != nil }
 
-// same says whether a member came back with what it had.
+// same reports whether protocols equals the member's current protocols, including their metadata.
 func (m *member) same(protocols []kmsg.JoinGroupRequestProtocol) bool {
 	return slices.EqualFunc(m.protocols, protocols, func(a, b kmsg.JoinGroupRequestProtocol) bool {
 		return a.Name == b.Name && slices.Equal(a.Metadata, b.Metadata)
 	})
 }
 
-// reads says whether a member wants to read the same as another one, by what each said with a protocol. Clients also tell what they had, and in
-// which generation.
-func reads(kind string, one, other []byte) bool {
+// sameSubscription reports whether two protocol metadata values subscribe to the same topics. For consumers it ignores
+// the other fields, such as the owned partitions and the generation.
+func sameSubscription(kind string, one, other []byte) bool {
 	var a, b kmsg.ConsumerMemberMetadata
 	if kind != kindConsumer || a.ReadFrom(one) != nil || b.ReadFrom(other) != nil {
 		return string(one) == string(other)
@@ -139,7 +139,7 @@ func reads(kind string, one, other []byte) bool {
 	return slices.Equal(a.Topics, b.Topics)
 }
 
-// metadata is what the member said with a protocol.
+// metadata returns the metadata that the member sent for a protocol.
 func (m *member) metadata(protocol string) []byte {
 	for _, p := range m.protocols {
 		if p.Name == protocol {
@@ -149,8 +149,8 @@ func (m *member) metadata(protocol string) []byte {
 	return nil
 }
 
-// common are the protocols that all members speak.
-func (g *group) common() map[string]bool {
+// commonProtocols returns the protocols that all members support.
+func (g *group) commonProtocols() map[string]bool {
 	speakers, all := map[string]int{}, map[string]bool{}
 	for _, m := range g.members {
 		for _, p := range m.protocols {
@@ -165,21 +165,24 @@ func (g *group) common() map[string]bool {
 	return all
 }
 
-// speaks says whether a member that speaks protocols can be in the group: all have one in common.
-func (g *group) speaks(kind string, protocols []kmsg.JoinGroupRequestProtocol) bool {
+// isCompatible reports whether a member with this protocol type and these protocols may join. It must share a protocol
+// with all existing members.
+func (g *group) isCompatible(kind string, protocols []kmsg.JoinGroupRequestProtocol) bool {
 	if len(g.members) == 0 {
 		return true
 	}
-	all := g.common()
-	return g.kind == kind && slices.ContainsFunc(protocols, func(p kmsg.JoinGroupRequestProtocol) bool { return all[p.Name] })
+	all := g.commonProtocols()
+	return g.kind == kind &&
+		slices.ContainsFunc(protocols, func(p kmsg.JoinGroupRequestProtocol) bool { return all[p.Name] })
 }
 
-// choose is the protocol that most members like best among those that all speak; of equals the
-// first by name. Source: Kafka's ClassicGroup.selectProtocol.
-func (g *group) choose() (best string) {
-	all, votes := g.common(), map[string]int{}
+// selectProtocol returns the protocol that most members prefer among those that all support. Ties are broken by name.
+// Source: Kafka's ClassicGroup.selectProtocol.
+func (g *group) selectProtocol() (best string) {
+	all, votes := g.commonProtocols(), map[string]int{}
 	for _, m := range g.members {
-		if i := slices.IndexFunc(m.protocols, func(p kmsg.JoinGroupRequestProtocol) bool { return all[p.Name] }); i >= 0 {
+		i := slices.IndexFunc(m.protocols, func(p kmsg.JoinGroupRequestProtocol) bool { return all[p.Name] })
+		if i >= 0 {
 			votes[m.protocols[i].Name]++
 		}
 	}
@@ -191,15 +194,15 @@ func (g *group) choose() (best string) {
 	return best
 }
 
-// patience is how long the slowest member may need to come again.
-func (g *group) patience() (most time.Duration) {
+// rebalanceTimeout returns the longest rebalance timeout of any member.
+func (g *group) rebalanceTimeout() (most time.Duration) {
 	for _, m := range g.members {
 		most = max(most, m.rebalance)
 	}
 	return most
 }
 
-// byID lists the members in the order of their ids.
+// byID returns the members sorted by id.
 func (g *group) byID() []*member {
 	list := make([]*member, 0, len(g.members))
 	for _, m := range g.members {
@@ -209,8 +212,8 @@ func (g *group) byID() []*member {
 	return list
 }
 
-// next is when time will do something to the group.
-func (g *group) next(session time.Duration) (at time.Time, ok bool) {
+// nextDeadline returns the group's earliest deadline, if it has one.
+func (g *group) nextDeadline(session time.Duration) (at time.Time, ok bool) {
 	earlier := func(t time.Time) {
 		if !ok || t.Before(at) {
 			at, ok = t, true
@@ -218,13 +221,13 @@ func (g *group) next(session time.Duration) (at time.Time, ok bool) {
 	}
 	for _, m := range g.members {
 		if !m.waits() {
-			earlier(m.seen.Add(m.session))
+			earlier(m.lastSeen.Add(m.session))
 		}
 	}
 	for _, m := range g.consumers {
-		earlier(m.seen.Add(m.sessionOr(session)))
-		if !m.revoke.IsZero() {
-			earlier(m.revoke)
+		earlier(m.lastSeen.Add(m.sessionOr(session)))
+		if !m.deadline.IsZero() {
+			earlier(m.deadline)
 		}
 	}
 	for _, until := range g.pending {
@@ -232,43 +235,46 @@ func (g *group) next(session time.Duration) (at time.Time, ok bool) {
 	}
 	switch g.phase {
 	case joining:
-		earlier(g.gather)
+		earlier(g.joinDeadline)
 	case completing:
-		earlier(g.sync)
+		earlier(g.syncDeadline)
 	case stable:
 		if g.waitsForSync() {
-			earlier(g.sync)
+			earlier(g.syncDeadline)
 		}
 	}
 	return at, ok
 }
 
-// waitsForSync says that a member has not asked for its part of the generation.
+// waitsForSync reports whether a member has not yet sent SyncGroup in this generation.
 func (g *group) waitsForSync() bool {
 	for _, m := range g.members {
-		if !m.asked {
+		if !m.hasSynced {
 			return true
 		}
 	}
 	return false
 }
 
-// record is the group as it is kept: the generation that is stable, or an empty one.
+// record encodes the group for the log, either as a stable generation or as an empty group.
 func (g *group) record(nowMS int64) []byte {
-	v := kmsg.GroupMetadataValue{Version: groupVersion, ProtocolType: g.kind, Generation: g.generation, CurrentStateTimestamp: nowMS}
+	v := kmsg.GroupMetadataValue{Version: groupVersion, ProtocolType: g.kind, Generation: g.generation,
+		CurrentStateTimestamp: nowMS}
 	if len(g.members) > 0 {
 		v.Protocol, v.Leader = &g.protocol, &g.leader
 	}
 	longest := max(len(g.kind), len(g.protocol), len(g.leader))
 	for _, m := range g.byID() {
-		part := m.part
+		part := m.assignment
 		if g.planned != nil {
 			part = g.planned[m.id]
 		}
 		v.Members = append(v.Members, kmsg.GroupMetadataValueMember{
 			MemberID: m.id, InstanceID: m.instance, ClientID: m.client.ID, ClientHost: m.client.Host,
-			RebalanceTimeoutMillis: int32(m.rebalance.Milliseconds()), SessionTimeoutMillis: int32(m.session.Milliseconds()),
-			Subscription: m.metadata(g.protocol), Assignment: part,
+			RebalanceTimeoutMillis: int32(m.rebalance.Milliseconds()),
+			SessionTimeoutMillis:   int32(m.session.Milliseconds()),
+			Subscription:           m.metadata(g.protocol),
+			Assignment:             part,
 		})
 		longest = max(longest, len(m.id), len(m.client.ID), len(*cmp.Or(m.instance, new(string))))
 	}
@@ -278,11 +284,11 @@ func (g *group) record(nowMS int64) []byte {
 	return v.AppendTo(nil)
 }
 
-// restore makes the group what its record says, which is kept.
+// restore sets the group's state from its record, and retains the record.
 func (g *group) restore(record []byte) error {
 	var v kmsg.GroupMetadataValue
 	if err := v.ReadFrom(record); err != nil {
-		return fmt.Errorf("%w: a group: %w", errRecord, err)
+		return fmt.Errorf("%w: decode group %q: %w", errRecord, g.name, err)
 	}
 	g.stored = record
 	g.phase, g.kind, g.generation, g.sinceMS = empty, v.ProtocolType, v.Generation, v.CurrentStateTimestamp
@@ -295,7 +301,8 @@ func (g *group) restore(record []byte) error {
 	}
 	for i := range v.Members {
 		r := &v.Members[i]
-		m := &member{id: r.MemberID, instance: r.InstanceID, client: Client{r.ClientID, r.ClientHost}, part: r.Assignment, asked: true,
+		m := &member{id: r.MemberID, instance: r.InstanceID, client: Client{r.ClientID, r.ClientHost},
+			assignment: r.Assignment, hasSynced: true,
 			session: millis(r.SessionTimeoutMillis), rebalance: millis(r.RebalanceTimeoutMillis),
 			protocols: []kmsg.JoinGroupRequestProtocol{{Name: g.protocol, Metadata: r.Subscription}}}
 		g.members[m.id] = m
@@ -304,7 +311,7 @@ func (g *group) restore(record []byte) error {
 		}
 		g.phase = stable
 	}
-	if g.phase == stable { // The record of a downgrade may have failed.
+	if g.phase == stable { // The tombstones of a downgrade may be missing from the log.
 		clear(g.consumers)
 		g.epoch, g.savedEpoch = 0, 0
 	}
@@ -323,23 +330,24 @@ func (g *group) dropMembers() {
 	g.phase = empty
 }
 
-// blank says that nothing is known of the group.
+// blank reports whether the group has no state and can be dropped from memory.
 func (g *group) blank() bool {
 	return g.vacant() && len(g.pending) == 0 && len(g.offsets) == 0 && g.stored == nil && g.savedEpoch == 0 &&
-		!g.lingers
+		!g.retained
 }
 
-// vacant says that the group has no members. One that was given its id, and has not come with it, is none yet.
+// vacant reports whether the group has no members. Pending member ids do not count.
 func (g *group) vacant() bool { return g.phase == empty && len(g.consumers) == 0 }
 
-// start has the time of a group that was read from the log run from now on.
+// start restarts the timeouts of a group that was loaded from the log.
 func (g *group) start(now time.Time) {
 	for _, m := range g.members {
-		m.seen = now
+		m.lastSeen = now
 	}
 	for _, m := range g.consumers {
-		if m.seen = now; len(m.revoking) > 0 {
-			m.revoke = now.Add(m.rebalance)
+		m.lastSeen = now
+		if len(m.revoking) > 0 {
+			m.deadline = now.Add(m.rebalance)
 		}
 	}
 }

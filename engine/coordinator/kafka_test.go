@@ -18,8 +18,8 @@ func (r *reader) commit() int16 {
 	return (&client{b: r.b, id: r.id, instance: r.instance, generation: r.epoch}).commit("t", 0, 1)
 }
 
-// TestNextCoordinatorKeepsEpochs: a commit that crosses the first heartbeat to the next coordinator succeeds. A group
-// whose topic has grown meanwhile still gets the new partitions.
+// TestNextCoordinatorKeepsEpochs checks that a commit succeeds if it races with the first heartbeat to a new
+// coordinator. A group whose topic has grown in the meantime must still get the new partitions.
 func TestNextCoordinatorKeepsEpochs(t *testing.T) {
 	inBubble(t, func(b *bench) {
 		one, two := b.reader("one", "t"), b.reader("two", "t")
@@ -56,7 +56,8 @@ func TestAdministratorRemovesConsumers(t *testing.T) {
 			{client{id: "dynamic"}, codeNone},
 			{client{id: "dynamic"}, codeUnknownMember},
 		} {
-			if c.member.b = b; c.member.leave() != c.want {
+			c.member.b = b
+			if c.member.leave() != c.want {
 				t.Errorf("removing %q: want code %d", c.member.id, c.want)
 			}
 		}
@@ -66,7 +67,8 @@ func TestAdministratorRemovesConsumers(t *testing.T) {
 	})
 }
 
-// TestDeletedTopicIsNotListed: its offsets vanish at once, but not while this node may have missed a new topic.
+// TestDeletedTopicIsNotListed checks that a deleted topic's offsets disappear immediately, unless this node's metadata
+// is stale and the topic may be new.
 func TestDeletedTopicIsNotListed(t *testing.T) {
 	inBubble(t, func(b *bench) {
 		listed := func() int {
@@ -76,13 +78,16 @@ func TestDeletedTopicIsNotListed(t *testing.T) {
 			t.Fatal("a commit failed")
 		}
 		delete(b.topics, "u")
-		if b.unsure = errors.New("no majority"); listed() != 2 {
+		b.unsure = errors.New("no majority")
+		if listed() != 2 {
 			t.Error("a topic that may be new is not listed")
 		}
-		if b.unsure = nil; listed() != 1 || b.read("u", 0) != -1 {
+		b.unsure = nil
+		if listed() != 1 || b.read("u", 0) != -1 {
 			t.Error("a deleted topic has offsets")
 		}
-		if b.topics["t"] = (TopicInfo{ID: ids.TopicID{9}, Partitions: 2}); listed() != 0 {
+		b.topics["t"] = TopicInfo{ID: ids.TopicID{9}, Partitions: 2}
+		if listed() != 0 {
 			t.Error("a topic that was created again is listed")
 		}
 	})
@@ -97,11 +102,12 @@ func TestStaleNodeDeletesNoOffsets(t *testing.T) {
 		}
 		b.topics["t"], b.unsure = TopicInfo{ID: ids.TopicID{9}, Partitions: 4}, errors.New("no majority")
 		b.open()
-		pass(2 * houseEvery)
+		pass(2 * housekeepInterval)
 		if r := b.Offsets(b.t.Context(), &kmsg.OffsetFetchRequestGroup{Group: "g"}); r.ErrorCode != codeLoading {
 			t.Errorf("a client is not asked to retry: %+v", r)
 		}
-		if b.topics["t"], b.unsure = topics["t"], nil; b.read("t", 0) != 5 {
+		b.topics["t"], b.unsure = topics["t"], nil
+		if b.read("t", 0) != 5 {
 			t.Error("the offset is gone")
 		}
 	})
@@ -121,7 +127,8 @@ func TestStaticConsumerThatLeftCannotCommit(t *testing.T) {
 	})
 }
 
-// TestCommitNamesItsRetention: versions 2 to 4 say how long to keep an offset. The broker keeps offsets for an hour.
+// TestCommitNamesItsRetention checks the retention time that versions 2 to 4 can set per commit. The broker's default
+// in this test is an hour.
 func TestCommitNamesItsRetention(t *testing.T) {
 	inBubble(t, func(b *bench) {
 		for partition, keepMS := range []int64{600_000, -1, 7_200_000, math.MaxInt64} {

@@ -6,54 +6,56 @@ import (
 	"time"
 )
 
-// Linger has what the shards of a node write go to their logs together while many wait for it.
-// Each partition has a log of its own, so the commits of many groups come to every node one by one,
-// and cost it a sync each as fast as the disk can. Where few wait, nothing is held up: a client that
-// waits for each answer would wait longer. Safe for concurrent use.
+// Linger batches the log writes of a node's shards while many writes are outstanding. Each partition has its own log,
+// so the commits of many groups would otherwise reach every node one by one, and each would cost a sync. With few
+// outstanding writes nothing is delayed, because a delay would slow down a client that waits for each response. Linger
+// is safe for concurrent use.
 //
-// Differs from Kafka: there every write waits, for group.coordinator.append.linger.ms (5 ms in 4.0).
+// Differs from Kafka: Kafka delays every write by group.coordinator.append.linger.ms (5 ms in 4.0).
 type Linger struct {
 	unanswered atomic.Int64
 
-	mu      sync.Mutex // guards what follows
-	waiting []func()
-	many    time.Time      // there were many unanswered
-	timer   *time.Timer    // calls flush; nil: it never did
-	work    sync.WaitGroup // flush, once timer is set
-	closed  bool
+	mu       sync.Mutex // guards the fields below
+	waiting  []func()
+	lastBusy time.Time      // when unanswered last exceeded lingerThreshold
+	timer    *time.Timer    // calls flush; nil until a write is first delayed
+	work     sync.WaitGroup // tracks the scheduled flush
+	closed   bool
 }
 
 const (
-	lingerFor = 10 * time.Millisecond
-	// lingerFrom is how many unanswered writes are many.
-	lingerFrom = 32
-	// lingerOn is how long after that writes still wait: those who were answered come again.
-	lingerOn = 5 * lingerFor
+	lingerDelay = 10 * time.Millisecond
+	// lingerThreshold is the number of outstanding writes above which writes are delayed.
+	lingerThreshold = 32
+	// lingerHold is how long writes are still delayed after that, because the clients that were just answered will soon
+	// write again.
+	lingerHold = 5 * lingerDelay
 )
 
-// Do calls write, which hands a batch to a log and must not block: at once, or within lingerFor. The
-// calls keep their order. Answered has to be called once for each.
+// Do calls write, either immediately or within lingerDelay. write submits a batch to a log and must not block. Writes
+// keep their order. The caller must call Answered once for each write.
 func (l *Linger) Do(write func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
-	if l.unanswered.Add(1) > lingerFrom {
-		l.many = now
+	if l.unanswered.Add(1) > lingerThreshold {
+		l.lastBusy = now
 	}
-	if l.closed || len(l.waiting) == 0 && now.Sub(l.many) >= lingerOn {
+	if l.closed || len(l.waiting) == 0 && now.Sub(l.lastBusy) >= lingerHold {
 		write()
 		return
 	}
-	if l.waiting = append(l.waiting, write); len(l.waiting) == 1 {
+	l.waiting = append(l.waiting, write)
+	if len(l.waiting) == 1 {
 		l.work.Add(1)
-		l.timer = time.AfterFunc(lingerFor, func() {
+		l.timer = time.AfterFunc(lingerDelay, func() {
 			defer l.work.Done()
 			l.flush()
 		})
 	}
 }
 
-// Answered says that the log has answered a write. It never blocks.
+// Answered records that a write has completed. It never blocks.
 func (l *Linger) Answered() { l.unanswered.Add(-1) }
 
 func (l *Linger) flush() {
@@ -62,7 +64,7 @@ func (l *Linger) flush() {
 	l.write()
 }
 
-// write hands over what waits; mu is held.
+// write runs the delayed writes. mu must be held.
 func (l *Linger) write() {
 	for _, write := range l.waiting {
 		write()
@@ -71,10 +73,11 @@ func (l *Linger) write() {
 	l.waiting = l.waiting[:0]
 }
 
-// Close hands over what waits; later calls of Do do not wait. Idempotent.
+// Close runs the delayed writes. Later calls of Do are not delayed. Close is idempotent.
 func (l *Linger) Close() {
 	l.mu.Lock()
-	if l.closed = true; l.timer != nil && l.timer.Stop() {
+	l.closed = true
+	if l.timer != nil && l.timer.Stop() {
 		l.work.Done()
 	}
 	l.write()

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Few writes go at once, many together, and all in order.
+// Linger passes few writes through immediately, batches many writes, and always keeps their order.
 func TestLingerHoldsUpManyAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l Linger
@@ -24,7 +24,7 @@ func TestLingerHoldsUpManyAlone(t *testing.T) {
 			for range n {
 				l.Answered()
 			}
-			l.mu.Lock() // which write holds
+			l.mu.Lock() // write runs under this lock
 			defer l.mu.Unlock()
 			got, n = nil, 0
 		}
@@ -34,30 +34,30 @@ func TestLingerHoldsUpManyAlone(t *testing.T) {
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			if len(got) != count || !slices.IsSorted(got) {
-				t.Errorf("%s: %d of %d went, %v", what, len(got), n, got)
+				t.Errorf("%s: %d of %d writes ran: %v", what, len(got), n, got)
 			}
 		}
-		do(lingerFrom)
-		want("few", lingerFrom)
+		do(lingerThreshold)
+		want("few", lingerThreshold)
 		do(50)
-		want("many", lingerFrom)
-		pass(lingerFor)
-		want("many, after a while", lingerFrom+50)
+		want("many", lingerThreshold)
+		pass(lingerDelay)
+		want("many, after a while", lingerThreshold+50)
 		answer()
 		do(1)
 		want("one of many that come again", 0)
-		pass(lingerFor)
+		pass(lingerDelay)
 		want("one of many that come again, after a while", 1)
 		answer()
-		pass(lingerOn)
+		pass(lingerHold)
 		do(1)
 		want("one alone", 1)
-		do(lingerFrom)
-		want("before the end", lingerFrom)
+		do(lingerThreshold)
+		want("before the end", lingerThreshold)
 		l.Close()
-		want("at the end", lingerFrom+1)
+		want("at the end", lingerThreshold+1)
 		do(1)
-		want("after the end", lingerFrom+2)
+		want("after the end", lingerThreshold+2)
 		l.Close()
 		pass(time.Second)
 	})

@@ -17,7 +17,7 @@ import (
 // partitions. Its classic members reconcile through their own requests:
 //
 //	Heartbeat  answers REBALANCE_IN_PROGRESS when the member can take a step towards its target
-//	JoinGroup  takes that step at once; the generation in the answer is the member's epoch, and nobody is the leader
+//	JoinGroup  takes that step immediately; the response has the member's epoch as its generation, and no leader
 //	SyncGroup  returns the partitions that the member holds
 //
 // The first member of the consumer protocol upgrades a classic group. The group is downgraded when only classic members
@@ -53,11 +53,11 @@ func (m *consumer) sessionOr(ofGroup time.Duration) time.Duration {
 	return time.Duration(m.classic.SessionMS) * time.Millisecond
 }
 
-// sharesOf adds partitions of a topic to a set, if the topic exists.
-func (s *Shard) sharesOf(to shares, topic string, partitions []int32) {
+// addPartitions adds partitions of a topic to a set, if the topic exists.
+func (s *Shard) addPartitions(to partitionSet, topic string, partitions []int32) {
 	if info, ok := s.cfg.Topics(topic); ok {
 		for _, p := range partitions {
-			to[share{info.ID, p}] = true
+			to[partitionID{info.ID, p}] = true
 		}
 	}
 }
@@ -66,10 +66,10 @@ func (s *Shard) sharesOf(to shares, topic string, partitions []int32) {
 // generation. After an error the group is unchanged.
 func (s *Shard) upgrade(g *group, w *batch, now time.Time) error {
 	if !s.cfg.migrates() {
-		return errors.New("the group has classic members, and mixing the protocols needs dyno cluster upgrade")
+		return errors.New("the group has classic members, and mixing protocols requires running dyno cluster upgrade")
 	}
 	if g.kind != kindConsumer {
-		return fmt.Errorf("the group's members use protocol type %q", g.kind)
+		return fmt.Errorf("upgrade group to the consumer protocol: its members use protocol type %q", g.kind)
 	}
 	consumers := map[string]*consumer{}
 	for id, m := range g.members {
@@ -81,16 +81,16 @@ func (s *Shard) upgrade(g *group, w *batch, now time.Time) error {
 	}
 	for id, m := range g.members {
 		if m.waits() {
-			consumers[id].seen = now
+			consumers[id].lastSeen = now
 		}
-		m.answerJoin(joined{code: codeRebalancing})
-		m.answerSync(synced{code: codeRebalancing})
+		m.answerJoin(joinResult{code: codeRebalancing})
+		m.answerSync(syncResult{code: codeRebalancing})
 	}
 	clear(g.pending)
 	rebalancing := g.phase != stable
 	g.members, g.consumers, g.phase, g.planned, g.stored = map[string]*member{}, consumers, empty, nil, nil
 	g.epoch, g.savedEpoch, g.assignedEpoch = g.generation, g.generation, g.generation
-	g.version, g.topics, g.assignor = s.cfg.Version(), s.reads(g), assignorDefault
+	g.version, g.topics, g.assignor = s.cfg.Version(), s.subscribedTopics(g), assignorDefault
 	if rebalancing || !g.holdsAll(g.topics) {
 		g.bump()
 	}
@@ -107,12 +107,12 @@ func (s *Shard) asConsumer(g *group, m *member) (*consumer, error) {
 		metadata = m.protocols[0].Metadata
 	}
 	if err := subscription.ReadFrom(metadata); err != nil {
-		return nil, fmt.Errorf("read its subscription: %w", err)
+		return nil, fmt.Errorf("decode subscription: %w", err)
 	}
 	var assignment kmsg.ConsumerMemberAssignment
-	if len(m.part) > 0 {
-		if err := assignment.ReadFrom(m.part); err != nil {
-			return nil, fmt.Errorf("read its assignment: %w", err)
+	if len(m.assignment) > 0 {
+		if err := assignment.ReadFrom(m.assignment); err != nil {
+			return nil, fmt.Errorf("decode assignment: %w", err)
 		}
 	}
 	if len(assignment.UserData) > 0 {
@@ -122,16 +122,16 @@ func (s *Shard) asConsumer(g *group, m *member) (*consumer, error) {
 		id: m.id, instance: m.instance, client: m.client, rebalance: m.rebalance, classic: newClassicState(m),
 		names: slices.Compact(slices.Sorted(slices.Values(subscription.Topics))),
 		rack:  *cmp.Or(subscription.Rack, new("")),
-		epoch: g.generation, previous: g.generation, held: shares{}, seen: m.seen,
+		epoch: g.generation, previous: g.generation, held: partitionSet{}, lastSeen: m.lastSeen,
 	}
 	for _, t := range assignment.Topics {
-		s.sharesOf(c.held, t.Topic, t.Partitions)
+		s.addPartitions(c.held, t.Topic, t.Partitions)
 	}
-	c.target, c.revoking = maps.Clone(c.held), shares{}
+	c.target, c.revoking = maps.Clone(c.held), partitionSet{}
 	for _, t := range subscription.OwnedPartitions { // A cooperative member reads these until it joins again.
-		s.sharesOf(c.revoking, t.Topic, t.Partitions)
+		s.addPartitions(c.revoking, t.Topic, t.Partitions)
 	}
-	maps.DeleteFunc(c.revoking, func(p share, _ bool) bool { return c.held[p] })
+	maps.DeleteFunc(c.revoking, func(p partitionID, _ bool) bool { return c.held[p] })
 	return c, nil
 }
 
@@ -153,15 +153,15 @@ func (s *Shard) downgrade(g *group, w *batch) {
 		return
 	}
 	now := time.Now()
-	g.topics = s.reads(g)
+	g.topics = s.subscribedTopics(g)
 	g.generation = g.savedEpoch
 	for id, c := range g.consumers {
-		owned := shares{} // Another upgrade may come before the member has given partitions back.
+		owned := partitionSet{} // Another upgrade may come before the member has given partitions back.
 		maps.Copy(owned, c.held)
 		maps.Copy(owned, c.revoking)
 		m := &member{
 			id: id, instance: c.instance, client: c.client, session: c.sessionOr(0), rebalance: c.rebalance,
-			part: g.classicAssignment(c, owned), seen: now, asked: true,
+			assignment: g.classicAssignment(c, owned), lastSeen: now, hasSynced: true,
 		}
 		for _, p := range c.classic.Protocols {
 			m.protocols = append(m.protocols, kmsg.JoinGroupRequestProtocol{Name: p.Name, Metadata: p.Metadata})
@@ -171,7 +171,7 @@ func (s *Shard) downgrade(g *group, w *batch) {
 	}
 	clear(g.consumers)
 	g.epoch, g.savedEpoch, g.assignedEpoch, g.topics, g.ahead = 0, 0, 0, nil, false
-	g.phase, g.protocol, g.leader = stable, g.choose(), ""
+	g.phase, g.protocol, g.leader = stable, g.selectProtocol(), ""
 	g.stored = g.record(w.nowMS)
 	w.add(epochKey(g.name), nil)
 	w.add(groupKey(g.name), g.stored)
@@ -179,7 +179,7 @@ func (s *Shard) downgrade(g *group, w *batch) {
 }
 
 // classicAssignment encodes partitions for a classic member, in the version of its subscription.
-func (g *group) classicAssignment(m *consumer, assigned shares) []byte {
+func (g *group) classicAssignment(m *consumer, assigned partitionSet) []byte {
 	const newestVersion = 3
 	var a kmsg.ConsumerMemberAssignment
 	if metadata := m.classic.Protocols[0].Metadata; len(metadata) >= 2 {
@@ -209,15 +209,15 @@ func (g *group) sharesProtocol(protocols []kmsg.JoinGroupRequestProtocol) bool {
 	return slices.ContainsFunc(protocols, common)
 }
 
-// joinConsumers answers a JoinGroup request to a consumer group. news is the member as the request describes it.
-func (s *Shard) joinConsumers(g *group, req *kmsg.JoinGroupRequest, news *member, membersMax int) *joined {
+// joinConsumers answers a JoinGroup request to a consumer group. incoming is the member as the request describes it.
+func (s *Shard) joinConsumers(g *group, req *kmsg.JoinGroupRequest, incoming *member, membersMax int) *joinResult {
 	var subscription kmsg.ConsumerMemberMetadata
-	refuse := func(code int16) *joined { return &joined{code: code, id: req.MemberID} }
+	refuse := func(code int16) *joinResult { return &joinResult{code: code, id: req.MemberID} }
 	switch {
 	case !s.cfg.migrates() || req.ProtocolType != kindConsumer || !g.sharesProtocol(req.Protocols):
 		return refuse(codeInconsistentProtocol)
 	case req.MemberID == "" && req.InstanceID == nil && req.Version >= 4:
-		return &joined{code: codeMemberIDRequired, id: s.cfg.NewID()}
+		return &joinResult{code: codeMemberIDRequired, id: s.cfg.NewID()}
 	case req.MemberID != "" && req.InstanceID != nil:
 		if _, code := g.findConsumer(req.MemberID, req.InstanceID); code != codeNone {
 			return refuse(code)
@@ -227,43 +227,44 @@ func (s *Shard) joinConsumers(g *group, req *kmsg.JoinGroupRequest, news *member
 		return refuse(codeInconsistentProtocol)
 	}
 	w := newBatch(s.cfg.NowMS())
-	m, code := s.classicJoiner(g, w, news, membersMax)
+	m, code := s.classicJoiner(g, w, incoming, membersMax)
 	if code != codeNone {
 		return refuse(code)
 	}
-	m.classic, m.client, m.seen, m.away = newClassicState(news), news.client, news.seen, false
+	m.classic, m.client, m.lastSeen, m.away = newClassicState(incoming), incoming.client, incoming.lastSeen, false
 	changed := m.subscribe(&kmsg.ConsumerGroupHeartbeatRequest{
-		RebalanceTimeoutMillis: int32(news.rebalance.Milliseconds()), RackID: subscription.Rack,
+		RebalanceTimeoutMillis: int32(incoming.rebalance.Milliseconds()), RackID: subscription.Rack,
 		SubscribedTopicNames: append([]string{}, subscription.Topics...), SubscribedTopicRegex: new(""),
 	})
 	if changed {
 		g.bump()
 	}
-	downgrades := news.instance != nil && g.onlyClassic() // A static member has restarted with the classic protocol.
+	// A static member has restarted with the classic protocol.
+	downgrades := incoming.instance != nil && g.onlyClassic()
 	if !changed || !downgrades {
-		owned := shares{}
+		owned := partitionSet{}
 		for _, t := range subscription.OwnedPartitions {
-			s.sharesOf(owned, t.Topic, t.Partitions)
+			s.addPartitions(owned, t.Topic, t.Partitions)
 		}
-		s.aim(g)
+		s.updateTargets(g)
 		m.reconcile(owned, g)
 	}
-	m.revoke = news.seen.Add(m.rebalance) // The member must send SyncGroup by then.
+	m.deadline = incoming.lastSeen.Add(m.rebalance) // The member must send SyncGroup by then.
 	w.add(consumerKey(g.name, m.id), m.record())
-	a := &joined{id: m.id, generation: m.epoch, kind: kindConsumer, protocol: req.Protocols[0].Name}
+	a := &joinResult{id: m.id, generation: m.epoch, kind: kindConsumer, protocol: req.Protocols[0].Name}
 	if downgrades {
 		s.downgrade(g, w)
 	}
-	a.committed = s.settle(g, w)
+	a.committed = s.persist(g, w)
 	return a
 }
 
 // classicJoiner returns the consumer for a JoinGroup request, and adds it to the group if it is new.
-func (s *Shard) classicJoiner(g *group, w *batch, news *member, membersMax int) (*consumer, int16) {
-	if m := g.consumers[news.id]; m != nil {
+func (s *Shard) classicJoiner(g *group, w *batch, incoming *member, membersMax int) (*consumer, int16) {
+	if m := g.consumers[incoming.id]; m != nil {
 		return m, codeNone
 	}
-	m := &consumer{id: news.id, instance: news.instance}
+	m := &consumer{id: incoming.id, instance: incoming.instance}
 	if m.id == "" {
 		m.id = s.cfg.NewID()
 	}
@@ -289,35 +290,36 @@ func (g *group) classicConsumer(id string, instance *string, generation int32) (
 	case generation != m.epoch:
 		return nil, codeIllegalGeneration
 	}
-	m.seen = time.Now()
+	m.lastSeen = time.Now()
 	return m, codeNone
 }
 
 // askToJoin gives a classic member its rebalance timeout to send JoinGroup.
 func (m *consumer) askToJoin() int16 {
-	if m.revoke.IsZero() {
-		m.revoke = m.seen.Add(m.rebalance)
+	if m.deadline.IsZero() {
+		m.deadline = m.lastSeen.Add(m.rebalance)
 	}
 	return codeRebalancing
 }
 
 // syncConsumers answers a SyncGroup request to a consumer group.
-func (s *Shard) syncConsumers(g *group, req *kmsg.SyncGroupRequest) *synced {
+func (s *Shard) syncConsumers(g *group, req *kmsg.SyncGroupRequest) *syncResult {
 	defer s.schedule(g)
 	m, code := g.classicConsumer(req.MemberID, req.InstanceID, req.Generation)
 	if code != codeNone {
-		return &synced{code: code}
+		return &syncResult{code: code}
 	}
 	protocol := m.classic.Protocols[0].Name
-	if req.ProtocolType != nil && *req.ProtocolType != kindConsumer || req.Protocol != nil && *req.Protocol != protocol {
-		return &synced{code: codeInconsistentProtocol}
+	if req.ProtocolType != nil && *req.ProtocolType != kindConsumer ||
+		req.Protocol != nil && *req.Protocol != protocol {
+		return &syncResult{code: codeInconsistentProtocol}
 	}
 	if g.topics == nil || m.epoch < g.epoch && len(m.revoking) == 0 { // A new coordinator may not know the topics yet.
-		return &synced{code: m.askToJoin()}
+		return &syncResult{code: m.askToJoin()}
 	}
-	m.revoke = time.Time{}
-	a := &synced{kind: kindConsumer, protocol: protocol, part: g.classicAssignment(m, m.held)}
-	a.committed = s.settle(g, newBatch(s.cfg.NowMS()))
+	m.deadline = time.Time{}
+	a := &syncResult{kind: kindConsumer, protocol: protocol, assignment: g.classicAssignment(m, m.held)}
+	a.committed = s.persist(g, newBatch(s.cfg.NowMS()))
 	return a
 }
 
@@ -328,8 +330,8 @@ func (s *Shard) heartbeatConsumers(g *group, req *kmsg.HeartbeatRequest) int16 {
 	if code != codeNone {
 		return code
 	}
-	s.aim(g) // A topic may have changed.
-	if m.epoch < g.epoch || len(m.revoking) > 0 || !m.target.within(m.held) && len(g.taken(m)) == 0 {
+	s.updateTargets(g) // A topic may have changed.
+	if m.epoch < g.epoch || len(m.revoking) > 0 || !m.target.subsetOf(m.held) && len(g.taken(m)) == 0 {
 		return m.askToJoin()
 	}
 	return codeNone

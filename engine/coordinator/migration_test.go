@@ -16,7 +16,7 @@ import (
 type veteran struct {
 	reader
 	cooperative bool // It keeps its partitions while it joins.
-	joins       bool // with its next step
+	joins       bool // it joins in its next step
 }
 
 func (b *bench) veteran(cooperative bool) *veteran {
@@ -39,7 +39,8 @@ func (v *veteran) joinRequest() *kmsg.JoinGroupRequest {
 func (v *veteran) step() {
 	if !v.joins {
 		v.code = v.member().heartbeat()
-		if v.joins = v.code != codeNone; v.code == codeUnknownMember || v.code == codeIllegalGeneration {
+		v.joins = v.code != codeNone
+		if v.code == codeUnknownMember || v.code == codeIllegalGeneration {
 			v.has = nil
 		}
 		return
@@ -65,14 +66,14 @@ func (v *veteran) step() {
 		v.b.t.Fatal(err)
 	}
 	had := v.has
-	v.has = shares{}
+	v.has = partitionSet{}
 	for _, t := range assignment.Topics {
-		v.b.sharesOf(v.has, t.Topic, t.Partitions)
+		v.b.addPartitions(v.has, t.Topic, t.Partitions)
 	}
-	v.joins = !had.within(v.has) // It has revoked partitions.
+	v.joins = !had.subsetOf(v.has) // It has revoked partitions.
 }
 
-// mixedRounds lets all members take steps, and checks that no partition is with two members.
+// mixedRounds lets all members take steps, and checks that no partition has two owners.
 func mixedRounds(t *testing.T, n int, veterans []*veteran, readers ...*reader) (all []*reader) {
 	t.Helper()
 	all = slices.Clone(readers)
@@ -113,7 +114,8 @@ func TestMigration(t *testing.T) {
 			}
 			even(t, 4, mixedRounds(t, 6, old, young)...)
 			b.open()
-			if old[0].step(); old[0].code != codeNone || b.groupType() != typeConsumer {
+			old[0].step()
+			if old[0].code != codeNone || b.groupType() != typeConsumer {
 				t.Errorf("the next coordinator answers code %d for a %s group", old[0].code, b.groupType())
 			}
 			young.epoch = epochLeave
@@ -133,13 +135,15 @@ func TestMigrationNeedsTheLevel(t *testing.T) {
 		b.oldLevel = true
 		old, young := b.veteran(false), b.reader("young", "t")
 		mixedRounds(t, 2, []*veteran{old})
-		if young.beat(); young.code != codeGroupNotFound {
+		young.beat()
+		if young.code != codeGroupNotFound {
 			t.Errorf("a consumer joins classic members with code %d", young.code)
 		}
 		old.member().leave()
 		young.beat()
 		old = b.veteran(false)
-		if old.step(); young.code != codeNone || old.code != codeInconsistentProtocol {
+		old.step()
+		if young.code != codeNone || old.code != codeInconsistentProtocol {
 			t.Errorf("a classic member joins a consumer (code %d) with code %d", young.code, old.code)
 		}
 	})
@@ -158,7 +162,7 @@ func TestClassicMemberMustJoin(t *testing.T) {
 	})
 }
 
-// TestMixedGroupUnderFaults draws steps of members, moves of the coordinator and refusals of the log.
+// TestMixedGroupUnderFaults randomly interleaves member steps, coordinator changes and log failures.
 func TestMixedGroupUnderFaults(t *testing.T) {
 	for seed := range uint64(200) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -197,7 +201,8 @@ func TestMixedGroupUnderFaults(t *testing.T) {
 				even(t, 7, all...)
 				before := maps.Clone(all[0].has)
 				b.open()
-				if mixedRounds(t, 3, veterans, readers...); !maps.Equal(before, all[0].has) {
+				mixedRounds(t, 3, veterans, readers...)
+				if !maps.Equal(before, all[0].has) {
 					t.Errorf("the next coordinator changed %v to %v", before, all[0].has)
 				}
 			})
@@ -205,7 +210,8 @@ func TestMixedGroupUnderFaults(t *testing.T) {
 	}
 }
 
-// TestUpgradeDuringRevocation: a cooperative member still reads partitions that its leader has assigned to nobody.
+// TestUpgradeDuringRevocation upgrades a group while a cooperative member still reads partitions that the leader has
+// left unassigned.
 func TestUpgradeDuringRevocation(t *testing.T) {
 	inBubble(t, func(b *bench) {
 		old, young := b.veteran(true), b.reader("young", "t")

@@ -2,23 +2,23 @@ package coordinator
 
 import "maps"
 
-// mutant names guarantees that are switched off, to show that the simulation of whole nodes detects
-// it. Nothing outside tests can set one: see mutants_on.go.
+// mutant selects guarantees to disable, in order to show that the whole-node simulation detects the resulting bugs.
+// Only tests can set a mutant; see mutants_on.go.
 type mutant uint32
 
 const (
-	mutEarlyCommit mutant = 1 << iota // a commit is answered before the log holds it
-	mutUnread                         // a coordinator does not read the log before it answers
-	mutZombies                        // commits are taken from members of an old generation
-	mutEarlyGrant                     // a member gets a partition before another has given it back
+	mutEarlyCommit mutant = 1 << iota // a commit is acknowledged before it is in the log
+	mutUnread                         // a new coordinator does not load the log
+	mutZombies                        // commits from members of an old generation are accepted
+	mutEarlyGrant                     // a member gets a partition before its previous owner has released it
 	mutLeftOut                        // no member gets the last partition
 )
 
 func (m mutant) has(x mutant) bool { return m&x != 0 }
 
-// leaveOut is what mutLeftOut does.
+// leaveOut implements mutLeftOut.
 func (g *group) leaveOut() {
-	given := shares{}
+	given := partitionSet{}
 	for _, m := range g.consumers {
 		maps.Copy(given, m.target)
 	}

@@ -2,5 +2,5 @@
 
 package coordinator
 
-// forced is the mutant that every coordinator of this process has: none in a real build.
+// forced returns the mutant of every coordinator in this process. A production build has none.
 func forced() mutant { return 0 }

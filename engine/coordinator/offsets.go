@@ -13,20 +13,21 @@ import (
 	"dyno/engine/ids"
 )
 
-// kept is what the shard knows of one offset. It answers with what is committed; what is on its way
-// to the log is what compact has to write, for the log holds it already.
-type kept struct {
-	now  *offset // nil: none yet
-	next *offset // nil: nothing is on its way
+// offsetState holds a group's offset for one partition. Reads return the committed value. Compaction must write the
+// pending value, because that value is already ahead of the rewrite in the log.
+type offsetState struct {
+	committed *offset // nil before the first commit
+	pending   *offset // nil if no append is pending
 }
 
-// newest is what the log says, or will say.
-func (k *kept) newest() *offset { return cmp.Or(k.next, k.now) }
+// newest returns the value that the log has once all pending appends complete.
+func (k *offsetState) newest() *offset { return cmp.Or(k.pending, k.committed) }
 
-func (g *group) keep(p place, o *offset) { g.offsets[p] = &kept{now: o} }
-func (g *group) forget(p place)          { delete(g.offsets, p) }
+func (g *group) keep(p topicPartition, o *offset) { g.offsets[p] = &offsetState{committed: o} }
+func (g *group) forget(p topicPartition)          { delete(g.offsets, p) }
 
-// commitBytesMax bounds the records of one request: a long name of a group stands in each.
+// commitBytesMax limits the size of one request's records. They can be much larger than the request, because each
+// repeats the group name.
 const commitBytesMax = 8 << 20
 
 // Commit answers an OffsetCommit request once the offsets are committed.
@@ -34,7 +35,7 @@ func (s *Shard) Commit(ctx context.Context, req *kmsg.OffsetCommitRequest) *kmsg
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
 	done := make(chan int16, 1)
 	list, code := s.commit(req, resp, done)
-	refused := code != codeNone // The error of the group comes before that of an offset's metadata.
+	refused := code != codeNone // An error of the group takes precedence over a metadata error.
 	if code == codeNone && len(list) > 0 && !forced().has(mutEarlyCommit) {
 		code = s.await(ctx, done)
 	}
@@ -49,7 +50,7 @@ func (s *Shard) Commit(ctx context.Context, req *kmsg.OffsetCommitRequest) *kmsg
 	return resp
 }
 
-// await waits until the log has answered. It returns at once if done is nil.
+// await waits for the result of an append. It returns immediately if done is nil.
 func (s *Shard) await(ctx context.Context, done <-chan int16) int16 {
 	if done == nil {
 		return codeNone
@@ -64,11 +65,11 @@ func (s *Shard) await(ctx context.Context, done <-chan int16) int16 {
 	}
 }
 
-// commit hands the offsets of a request to the log, and gives those that are on their way. The
-// answer has a code for each partition that is refused alone.
-func (s *Shard) commit(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, done chan int16) (map[place]*offset, int16) {
+// commit submits a request's offsets to the log and returns them. Errors of individual partitions are set in resp.
+func (s *Shard) commit(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse,
+	done chan int16) (map[topicPartition]*offset, int16) {
 	w := newBatch(s.cfg.NowMS())
-	list := s.asked(req, resp, w.nowMS)
+	list := s.validOffsets(req, resp, w.nowMS)
 	bytes := 0
 	for at, o := range list {
 		bytes += len(req.Group) + len(at.topic) + len(o.metadata)
@@ -87,7 +88,7 @@ func (s *Shard) commit(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitRes
 	}
 	if g == nil && namesPartition(resp) {
 		g = s.group(req.Group)
-		g.lingers = len(list) == 0
+		g.retained = len(list) == 0
 	}
 	if len(list) == 0 {
 		return nil, codeNone
@@ -97,15 +98,15 @@ func (s *Shard) commit(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitRes
 		for at, o := range list {
 			k := g.offsets[at]
 			if k == nil {
-				continue // deleted meanwhile
+				continue // deleted concurrently
 			}
 			if err == nil {
-				k.now = o
+				k.committed = o
 			}
-			if k.next == o {
-				k.next = nil
+			if k.pending == o {
+				k.pending = nil
 			}
-			if k.now == nil && k.next == nil {
+			if k.committed == nil && k.pending == nil {
 				g.forget(at)
 			}
 		}
@@ -120,14 +121,14 @@ func (s *Shard) commit(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitRes
 	}
 	for at, o := range list {
 		if g.offsets[at] == nil {
-			g.offsets[at] = &kept{}
+			g.offsets[at] = &offsetState{}
 		}
-		g.offsets[at].next = o
+		g.offsets[at].pending = o
 	}
 	return list, codeNone
 }
 
-// namesPartition reports whether a request has named a partition that exists.
+// namesPartition reports whether the request listed at least one partition that exists.
 func namesPartition(resp *kmsg.OffsetCommitResponse) bool {
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
@@ -139,9 +140,11 @@ func namesPartition(resp *kmsg.OffsetCommitResponse) bool {
 	return false
 }
 
-// asked are the offsets of a request that can be kept; the answer has the codes of all.
-func (s *Shard) asked(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, nowMS int64) map[place]*offset {
-	list, metadataMax := map[place]*offset{}, s.cfg.Settings().MetadataBytesMax
+// validOffsets returns the valid offsets of a request. It adds every partition to resp, with an error code if it is
+// invalid.
+func (s *Shard) validOffsets(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse,
+	nowMS int64) map[topicPartition]*offset {
+	list, metadataMax := map[topicPartition]*offset{}, s.cfg.Settings().MetadataBytesMax
 	for _, t := range req.Topics {
 		info, known := s.cfg.Topics(t.Topic)
 		rt := kmsg.NewOffsetCommitResponseTopic()
@@ -162,7 +165,7 @@ func (s *Shard) asked(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResp
 			case len(o.metadata) > metadataMax:
 				rp.ErrorCode = codeOffsetMetadataLarge
 			default:
-				list[place{t.Topic, p.Partition}] = o
+				list[topicPartition{t.Topic, p.Partition}] = o
 			}
 			rt.Partitions = append(rt.Partitions, rp)
 		}
@@ -171,14 +174,14 @@ func (s *Shard) asked(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResp
 	return list
 }
 
-// consumerCommitVersion is the first version of OffsetCommit that knows the consumer protocol.
+// consumerCommitVersion is the first version of OffsetCommit that supports the consumer protocol.
 const consumerCommitVersion = 9
 
-// committer is the group that an OffsetCommit request may write to: its member does, or a client
-// that assigns itself partitions, while there are no members.
+// committer checks that an OffsetCommit request may write to its group, and returns the group. A member may commit. A
+// client that assigns its own partitions may commit only while the group has no members.
 func (s *Shard) committer(req *kmsg.OffsetCommitRequest) (*group, int16) {
 	switch {
-	case len(req.Group) > groupBytesMax: // Old clients that assign partitions themselves commit without a name.
+	case len(req.Group) > groupBytesMax: // An empty name is valid, because old standalone clients commit with it.
 		return nil, codeInvalidGroup
 	case s.state != nil:
 		return nil, CodeOf(s.state)
@@ -193,29 +196,29 @@ func (s *Shard) committer(req *kmsg.OffsetCommitRequest) (*group, int16) {
 	case g == nil && !alone:
 		return nil, codeIllegalGeneration
 	case g == nil:
-		return nil, codeNone // it begins with this
+		return nil, codeNone // this commit creates the group
 	case alone && g.vacant():
 		return g, codeNone
 	case len(g.consumers) > 0:
 		if m := g.consumers[req.MemberID]; m != nil && m.classic == nil && req.Version < consumerCommitVersion {
 			return nil, codeUnsupportedVersion
 		}
-		_, code := g.reader(req.MemberID, req.Generation)
+		_, code := g.checkMember(req.MemberID, req.Generation)
 		return g, code
 	}
 	g, m, code := s.member(req.Group, req.MemberID, req.InstanceID, req.Generation)
 	if code != codeNone {
 		return nil, code
 	}
-	m.seen = time.Now()
+	m.lastSeen = time.Now()
 	if g.phase == completing {
 		return nil, codeRebalancing
 	}
 	return g, codeNone
 }
 
-// Offsets answers for one group of an OffsetFetch request: of the topics that it names, or of all
-// that the group has.
+// Offsets returns one group's part of an OffsetFetch response. It covers the requested topics, or all offsets of the
+// group if the topic list is nil.
 func (s *Shard) Offsets(ctx context.Context, req *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
 	resp := kmsg.NewOffsetFetchResponseGroup()
 	resp.Group = req.Group
@@ -223,20 +226,20 @@ func (s *Shard) Offsets(ctx context.Context, req *kmsg.OffsetFetchRequestGroup) 
 		resp.ErrorCode = CodeOf(err)
 		return resp
 	}
-	// Another node may lead by now, and have newer ones.
+	// Confirm leadership, because a new leader may have newer offsets.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
 	if _, _, err := s.cfg.Log.Bounds(ctx); err != nil {
-		resp.ErrorCode = codeNotCoordinator // the one answer that every client takes for "ask again"
+		resp.ErrorCode = codeNotCoordinator // the only code that every client retries
 		return resp
 	}
 	current := s.knowsTopics(ctx, func() bool { return s.missesTopic(s.groups[req.Group], true) })
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// Whoever takes over a partition must begin behind what its last owner commits, even if that is on its
-	// way to the log while the new generation begins. Differs from Kafka, which answers at once.
-	if s.groups[req.Group].commits() {
+	// A partition's new owner must start at the previous owner's last commit, even if that commit is still pending when
+	// the new generation begins. Differs from Kafka, which answers immediately.
+	if s.groups[req.Group].hasPendingOffsets() {
 		if err := s.awaitSent(ctx); err != nil && s.state == nil {
 			resp.ErrorCode = codeNotCoordinator
 			return resp
@@ -247,13 +250,15 @@ func (s *Shard) Offsets(ctx context.Context, req *kmsg.OffsetFetchRequestGroup) 
 		return resp
 	}
 	g, topics := s.groups[req.Group], req.Topics
-	// With stale metadata a hidden offset may be valid. A client that is told of no offset would skip or repeat records.
+	// With stale metadata, a hidden offset may be valid. Reporting it as missing would make the client skip or repeat
+	// records.
 	if !current && s.missesTopic(g, false) {
 		resp.ErrorCode = codeLoading
 		return resp
 	}
-	if (req.MemberID != nil || req.MemberEpoch >= 0) && g != nil && g.byCoordinator() {
-		if _, resp.ErrorCode = g.reader(*cmp.Or(req.MemberID, new("")), req.MemberEpoch); resp.ErrorCode != codeNone {
+	if (req.MemberID != nil || req.MemberEpoch >= 0) && g != nil && g.usesConsumerProtocol() {
+		_, resp.ErrorCode = g.checkMember(*cmp.Or(req.MemberID, new("")), req.MemberEpoch)
+		if resp.ErrorCode != codeNone {
 			return resp
 		}
 	}
@@ -266,7 +271,7 @@ func (s *Shard) Offsets(ctx context.Context, req *kmsg.OffsetFetchRequestGroup) 
 		for _, p := range t.Partitions {
 			rp := kmsg.NewOffsetFetchResponseGroupTopicPartition()
 			rp.Partition, rp.Offset, rp.LeaderEpoch, rp.Metadata = p, -1, -1, new(string)
-			if o := s.offsetAt(g, place{t.Topic, p}, current); o != nil {
+			if o := s.offsetAt(g, topicPartition{t.Topic, p}, current); o != nil {
 				rp.Offset, rp.LeaderEpoch, rp.Metadata = o.at, o.epoch, &o.metadata
 			}
 			rt.Partitions = append(rt.Partitions, rp)
@@ -276,11 +281,11 @@ func (s *Shard) Offsets(ctx context.Context, req *kmsg.OffsetFetchRequestGroup) 
 	return resp
 }
 
-// commits says that an offset of the group is on its way to the log.
-func (g *group) commits() bool {
+// hasPendingOffsets reports whether an append of one of the group's offsets is pending. g may be nil.
+func (g *group) hasPendingOffsets() bool {
 	if g != nil {
 		for _, k := range g.offsets {
-			if k.next != nil {
+			if k.pending != nil {
 				return true
 			}
 		}
@@ -289,25 +294,25 @@ func (g *group) commits() bool {
 }
 
 // offsetAt returns a committed offset, or nil if there is none or its topic was deleted. current is the result of
-// knowsTopics: without it, a topic that this node does not know may be new.
-func (s *Shard) offsetAt(g *group, p place, current bool) *offset {
-	if g == nil || g.offsets[p] == nil || g.offsets[p].now == nil {
+// knowsTopics. If it is false, an unknown topic may be new rather than deleted.
+func (s *Shard) offsetAt(g *group, p topicPartition, current bool) *offset {
+	if g == nil || g.offsets[p] == nil || g.offsets[p].committed == nil {
 		return nil
 	}
-	o := g.offsets[p].now
-	if info, known := s.cfg.Topics(p.topic); o.stranger(info) || !known && current {
+	o := g.offsets[p].committed
+	if info, known := s.cfg.Topics(p.topic); o.isOfOtherTopic(info) || !known && current {
 		return nil
 	}
 	return o
 }
 
-// stranger says that an offset is of another topic than the one that has its name now.
-func (o *offset) stranger(info TopicInfo) bool {
+// isOfOtherTopic reports whether the offset belongs to a different topic with the same name as info.
+func (o *offset) isOfOtherTopic(info TopicInfo) bool {
 	var none ids.TopicID
 	return info.ID != none && o.topic != none && o.topic != info.ID
 }
 
-// committed lists what the group has offsets of.
+// committed lists the partitions for which the group has offsets.
 func (s *Shard) committed(g *group, current bool) (list []kmsg.OffsetFetchRequestGroupTopic) {
 	by := map[string][]int32{}
 	for p := range g.offsets {
@@ -328,9 +333,9 @@ func (s *Shard) committed(g *group, current bool) (list []kmsg.OffsetFetchReques
 // refreshTimeout bounds the wait until this node has the cluster's current topic metadata.
 const refreshTimeout = 5 * time.Second
 
-// knowsTopics reports whether this node has heard of every topic that the shard has offsets of. A topic that it does
-// not know is then deleted. It asks the cluster only if doubt, which is called with mu held, returns true. One answer
-// holds for the life of the shard, because a commit needs a topic that this node knows.
+// knowsTopics reports whether this node's metadata is new enough to cover every topic for which the shard has offsets.
+// If so, an unknown topic has been deleted. It refreshes the metadata only if doubt, which is called with mu held,
+// returns true. One refresh suffices for the life of the shard, because a commit is accepted only for a known topic.
 func (s *Shard) knowsTopics(ctx context.Context, doubt func() bool) bool {
 	s.mu.Lock()
 	ask := !s.topicsKnown.Load() && doubt()
@@ -349,7 +354,7 @@ func (s *Shard) knowsTopics(ctx context.Context, doubt func() bool) bool {
 func (s *Shard) missesTopic(g *group, current bool) bool {
 	if g != nil {
 		for p, k := range g.offsets {
-			if k.now != nil && s.offsetAt(g, p, current) == nil {
+			if k.committed != nil && s.offsetAt(g, p, current) == nil {
 				return true
 			}
 		}
@@ -357,10 +362,10 @@ func (s *Shard) missesTopic(g *group, current bool) bool {
 	return false
 }
 
-// expire drops the offsets that nobody has renewed for as long as they are kept, and those of
-// topics that are no more. Source: Kafka's OffsetExpirationCondition: of a group with members those of
-// topics that it reads stay, of one without all run from when the last member left. An offset that was
-// committed with a retention time expires at the end of that time instead.
+// expire deletes the offsets that have outlived the retention time, and the offsets of deleted topics. A group with
+// members keeps the offsets of its subscribed topics. In an empty group, retention starts when the last member left. An
+// offset that was committed with its own retention time expires after that time instead. Source: Kafka's
+// OffsetExpirationCondition.
 func (s *Shard) expire() {
 	nowMS, sure := s.cfg.PastMS()
 	keepMS := s.cfg.Settings().Retention.Milliseconds()
@@ -378,42 +383,43 @@ func (s *Shard) expire() {
 	}
 	for _, g := range s.groups {
 		reads, all := g.subscribed()
-		var old []place
+		var old []topicPartition
 		for p, k := range g.offsets {
-			if k.now == nil || k.next != nil {
+			if k.committed == nil || k.pending != nil {
 				continue
 			}
-			since := k.now.committedMS
+			since := k.committed.committedMS
 			if g.vacant() && g.kind != "" {
 				since = max(since, g.sinceMS)
 			}
 			deleted := current && s.offsetAt(g, p, true) == nil
 			busy := !g.vacant() && (all || reads[p.topic])
-			if deleted || !busy && nowMS >= cmp.Or(k.now.expireMS, since+keepMS) {
+			if deleted || !busy && nowMS >= cmp.Or(k.committed.expireMS, since+keepMS) {
 				old = append(old, p)
 			}
 		}
 		if err := s.drop(g, old, true, make(chan int16, 1)); err != nil {
-			s.cfg.Logger.Warn("old offsets of a consumer group were not deleted; it will be tried again", "group", g.name, "err", err)
+			s.cfg.Logger.Warn("failed to delete expired offsets of a consumer group; will retry", "group", g.name,
+				"err", err)
 			return
 		}
 	}
 }
 
-// drop deletes offsets. With orGroup it also deletes a group that then has neither offsets nor members. done, of
-// capacity 1, receives the result, unless drop returns an error.
-func (s *Shard) drop(g *group, list []place, orGroup bool, done chan<- int16) error {
+// drop deletes offsets. If orGroup is true, it also deletes a group that is left without offsets and members. Unless
+// drop returns an error, it sends the result to done, which must have a capacity of 1.
+func (s *Shard) drop(g *group, list []topicPartition, orGroup bool, done chan<- int16) error {
 	last := orGroup && g.vacant() && len(list) == len(g.offsets)
 	whole := last && (g.stored != nil || g.savedEpoch != 0)
 	if last {
-		g.lingers = false
+		g.retained = false
 		defer s.schedule(g)
 	}
 	if len(list) == 0 && !whole {
 		done <- codeNone
 		return nil
 	}
-	w, none := newBatch(s.cfg.NowMS()), &offset{gone: true}
+	w, none := newBatch(s.cfg.NowMS()), &offset{tombstone: true}
 	for _, p := range list {
 		w.add(offsetKey(g.name, p), nil)
 	}
@@ -423,8 +429,9 @@ func (s *Shard) drop(g *group, list []place, orGroup bool, done chan<- int16) er
 	}
 	err := s.append(w, func(_ ids.Offset, err error) {
 		for _, p := range list {
-			if k := g.offsets[p]; k != nil && k.next == none {
-				if k.next = nil; err == nil {
+			if k := g.offsets[p]; k != nil && k.pending == none {
+				k.pending = nil
+				if err == nil {
 					g.forget(p)
 				}
 			}
@@ -439,7 +446,7 @@ func (s *Shard) drop(g *group, list []place, orGroup bool, done chan<- int16) er
 		return err
 	}
 	for _, p := range list {
-		g.offsets[p].next = none
+		g.offsets[p].pending = none
 	}
 	return nil
 }

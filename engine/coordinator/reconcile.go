@@ -7,12 +7,12 @@ import (
 
 // This file moves the members of a consumer group towards their targets, so that no partition ever has two owners.
 
-// aim gives each member a target where the group, or the topics that it reads, are others than
-// before.
-func (s *Shard) aim(g *group) {
-	if v := s.cfg.Version(); g.topics == nil || v != g.version || g.epoch != g.savedEpoch || g.epoch != g.assignedEpoch {
+// updateTargets recomputes the members' targets if the group or its subscribed topics have changed.
+func (s *Shard) updateTargets(g *group) {
+	if v := s.cfg.Version(); g.topics == nil || v != g.version || g.epoch != g.savedEpoch ||
+		g.epoch != g.assignedEpoch {
 		g.version = v
-		topics := s.reads(g)
+		topics := s.subscribedTopics(g)
 		if !maps.Equal(topics, g.topics) {
 			g.bump()
 		}
@@ -21,7 +21,7 @@ func (s *Shard) aim(g *group) {
 	if g.assignedEpoch == g.epoch {
 		return
 	}
-	g.assignor = g.wanted()
+	g.assignor = g.preferredAssignor()
 	assignors[g.assignor](g)
 	if forced().has(mutLeftOut) {
 		g.leaveOut()
@@ -29,8 +29,8 @@ func (s *Shard) aim(g *group) {
 	g.assignedEpoch = g.epoch
 }
 
-// reads finds the topics that members read, of those that there are.
-func (s *Shard) reads(g *group) map[string]TopicInfo {
+// subscribedTopics returns the existing topics that the members subscribe to.
+func (s *Shard) subscribedTopics(g *group) map[string]TopicInfo {
 	out := map[string]TopicInfo{}
 	add := func(name string) {
 		if info, ok := s.cfg.Topics(name); ok {
@@ -56,19 +56,19 @@ func (s *Shard) reads(g *group) map[string]TopicInfo {
 	return out
 }
 
-// subscribes says whether a member reads a topic.
+// subscribes reports whether the member subscribes to a topic.
 func (m *consumer) subscribes(name string) bool {
 	_, ok := slices.BinarySearch(m.names, name)
 	return ok || m.match != nil && m.match.MatchString(name)
 }
 
-// reconcile takes the member one step towards its target. owned is what its client has; nil where
-// that does not say.
-func (m *consumer) reconcile(owned shares, g *group) {
-	if len(m.revoking) > 0 && (owned == nil || owned.meets(m.revoking)) {
-		return // it has not given back yet
+// reconcile moves the member one step towards its target. owned is the set of partitions that its client reports, or
+// nil if the request omits it.
+func (m *consumer) reconcile(owned partitionSet, g *group) {
+	if len(m.revoking) > 0 && (owned == nil || owned.intersects(m.revoking)) {
+		return // the client has not released the revoked partitions yet
 	}
-	keep, drop := shares{}, shares{}
+	keep, drop := partitionSet{}, partitionSet{}
 	for p := range m.held {
 		if m.target[p] {
 			keep[p] = true
@@ -76,7 +76,7 @@ func (m *consumer) reconcile(owned shares, g *group) {
 			drop[p] = true
 		}
 	}
-	if len(drop) > 0 && (owned == nil || owned.meets(drop)) {
+	if len(drop) > 0 && (owned == nil || owned.intersects(drop)) {
 		m.held, m.revoking = keep, drop
 		return
 	}
@@ -94,14 +94,14 @@ func (m *consumer) reconcile(owned shares, g *group) {
 	}
 }
 
-// taken is what of m's target others have, or have not given back yet.
-func (g *group) taken(m *consumer) shares {
-	out := shares{}
+// taken returns the partitions of m's target that other members still hold or have not released.
+func (g *group) taken(m *consumer) partitionSet {
+	out := partitionSet{}
 	for _, o := range g.consumers {
 		if o == m || forced().has(mutEarlyGrant) {
 			continue
 		}
-		for _, has := range []shares{o.held, o.revoking} {
+		for _, has := range []partitionSet{o.held, o.revoking} {
 			for p := range has {
 				if m.target[p] {
 					out[p] = true

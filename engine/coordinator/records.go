@@ -12,26 +12,26 @@ import (
 	"dyno/engine/ids"
 )
 
-// Records are those of Kafka's topic __consumer_offsets, so that tools read them. A key begins
-// with its kind; a null value says that what the key names is no more. Source: Kafka's
-// OffsetCommitKey, OffsetCommitValue, GroupMetadataKey, GroupMetadataValue.
+// The records use the format of Kafka's __consumer_offsets topic, so that existing tools can read them. A key begins
+// with its kind, and a null value is a tombstone. Source: Kafka's OffsetCommitKey, OffsetCommitValue, GroupMetadataKey
+// and GroupMetadataValue.
 const (
 	kindOffsetOld = 0
 	kindOffset    = 1
 	kindGroup     = 2
 
-	offsetVersion    = 4 // with the topic's id
+	offsetVersion    = 4 // includes the topic id
 	groupVersion     = 3 // as Kafka writes it; Burrow reads no later version
-	groupVersionLong = 4 // the first that has room for every name
+	groupVersionLong = 4 // the first version that allows strings above 32,767 bytes
 
-	// tagExpiry is dyno's tagged field of an offset: offset.expireMS. Kafka writes version 1 for that, which has no room
-	// for the topic's id. Readers skip a tag that they do not know.
+	// tagExpiry is dyno's tagged field for offset.expireMS. Kafka stores the expiry time by writing version 1, which
+	// has no topic id. Readers skip unknown tags.
 	tagExpiry = 32000
 )
 
-var errRecord = errors.New("a record of a group cannot be read")
+var errRecord = errors.New("invalid group record")
 
-// batch is a record batch that is being written.
+// batch is a record batch under construction.
 type batch struct {
 	b     []byte
 	n     int32
@@ -56,12 +56,12 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 func newBatch(nowMS int64) *batch { return &batch{b: make([]byte, batchHeadBytes, 512), nowMS: nowMS} }
 
-// add appends a record; value is nil where the key's thing is no more.
+// add appends a record. A nil value is a tombstone.
 func (w *batch) add(key, value []byte) {
 	body := make([]byte, 0, len(key)+len(value)+16)
 	body = append(body, 0)                       // attributes
-	body = binary.AppendVarint(body, 0)          // of the time
-	body = binary.AppendVarint(body, int64(w.n)) // of the offset
+	body = binary.AppendVarint(body, 0)          // timestamp delta
+	body = binary.AppendVarint(body, int64(w.n)) // offset delta
 	body = appendBytes(body, key)
 	body = appendBytes(body, value)
 	body = binary.AppendVarint(body, 0) // headers
@@ -77,7 +77,7 @@ func appendBytes(to, b []byte) []byte {
 	return append(binary.AppendVarint(to, int64(len(b))), b...)
 }
 
-// bytes ends the batch. It holds at least one record.
+// bytes completes the batch header and returns the batch, which must contain at least one record.
 func (w *batch) bytes() []byte {
 	b, be := w.b, binary.BigEndian
 	be.PutUint32(b[posLength:], uint32(len(b)-posEpoch))
@@ -93,10 +93,10 @@ func (w *batch) bytes() []byte {
 	return b
 }
 
-// eachRecord hands the records of a batch to use, with slices of it.
+// eachRecord calls use for each record of a batch. The key and value alias b.
 func eachRecord(b []byte, use func(key, value []byte) error) error {
 	if len(b) < batchHeadBytes || b[posAttributes+1]&7 != 0 {
-		return fmt.Errorf("%w: a batch of %d bytes, or a compressed one", errRecord, len(b))
+		return fmt.Errorf("%w: batch of %d bytes is truncated or compressed", errRecord, len(b))
 	}
 	d := decoder{b: b[batchHeadBytes:]}
 	for n := binary.BigEndian.Uint32(b[posRecords:]); n > 0; n-- {
@@ -115,8 +115,7 @@ func eachRecord(b []byte, use func(key, value []byte) error) error {
 	return nil
 }
 
-// decoder reads varints and what they are the length of; after the first that does not fit it is
-// bad, and gives nothing.
+// decoder reads varints and length-prefixed bytes. After the first error it sets bad and returns only zero values.
 type decoder struct {
 	b   []byte
 	bad bool
@@ -132,7 +131,7 @@ func (d *decoder) varint() int64 {
 	return v
 }
 
-// span takes n bytes; nil for a negative n, which stands for null.
+// span consumes and returns n bytes. A negative n means null, and returns nil.
 func (d *decoder) span(n int64) []byte {
 	switch {
 	case n < 0:
@@ -146,25 +145,26 @@ func (d *decoder) span(n int64) []byte {
 	return s
 }
 
-// place names what an offset is of.
-type place struct {
+// topicPartition identifies a partition by topic name.
+type topicPartition struct {
 	topic     string
 	partition int32
 }
 
-// offset is how far a group has read a partition.
+// offset is a group's committed position in a partition.
 type offset struct {
 	at          int64
-	epoch       int32 // of the leader that the record before was read from; -1 not told
+	epoch       int32 // leader epoch of the last consumed record, or -1 if unknown
 	metadata    string
 	committedMS int64
-	expireMS    int64       // if the client has said how long to keep the offset; else 0
-	topic       ids.TopicID // whose offset it is: one of the same name may come after it
-	gone        bool        // none: it is being deleted
+	expireMS    int64       // expiry time if the client set a retention time, or 0
+	topic       ids.TopicID // distinguishes the topic from a later one with the same name
+	tombstone   bool        // the offset is being deleted
 }
 
-func offsetKey(group string, p place) []byte {
-	return (&kmsg.OffsetCommitKey{Version: kindOffset, Group: group, Topic: p.topic, Partition: p.partition}).AppendTo(nil)
+func offsetKey(group string, p topicPartition) []byte {
+	key := kmsg.OffsetCommitKey{Version: kindOffset, Group: group, Topic: p.topic, Partition: p.partition}
+	return key.AppendTo(nil)
 }
 
 func (o *offset) record() []byte {
@@ -179,7 +179,7 @@ func (o *offset) record() []byte {
 func readOffset(value []byte) (*offset, error) {
 	var v kmsg.OffsetCommitValue
 	if err := v.ReadFrom(value); err != nil {
-		return nil, fmt.Errorf("%w: an offset: %w", errRecord, err)
+		return nil, fmt.Errorf("%w: decode offset: %w", errRecord, err)
 	}
 	if v.Version < 3 {
 		v.LeaderEpoch = -1
@@ -198,15 +198,15 @@ func groupKey(group string) []byte {
 	return (&kmsg.GroupMetadataKey{Version: kindGroup, Group: group}).AppendTo(nil)
 }
 
-// load takes one record into the state.
+// load applies one record to the shard's state.
 func (s *Shard) load(key, value []byte) error {
 	switch kind := binary.BigEndian.Uint16(key); kind {
 	case kindOffsetOld, kindOffset:
 		var k kmsg.OffsetCommitKey
 		if err := k.ReadFrom(key); err != nil {
-			return fmt.Errorf("%w: the key of an offset: %w", errRecord, err)
+			return fmt.Errorf("%w: decode offset key: %w", errRecord, err)
 		}
-		g, p := s.group(k.Group), place{k.Topic, k.Partition}
+		g, p := s.group(k.Group), topicPartition{k.Topic, k.Partition}
 		if value == nil {
 			g.forget(p)
 			return nil
@@ -219,18 +219,19 @@ func (s *Shard) load(key, value []byte) error {
 	case kindGroup:
 		var k kmsg.GroupMetadataKey
 		if err := k.ReadFrom(key); err != nil {
-			return fmt.Errorf("%w: the key of a group: %w", errRecord, err)
+			return fmt.Errorf("%w: decode group key: %w", errRecord, err)
 		}
 		if value == nil {
 			s.group(k.Group).stored = nil
 			s.group(k.Group).dropMembers()
 			return nil
 		}
-		if err := s.group(k.Group).restore(slices.Clone(value)); err != nil { // its members join anew, and the other groups are needed
-			s.cfg.Logger.Error("the members of a consumer group are forgotten", "group", k.Group, "err", err)
+		// A corrupt record must not block the other groups, and this group's members can rejoin.
+		if err := s.group(k.Group).restore(slices.Clone(value)); err != nil {
+			s.cfg.Logger.Error("failed to load a consumer group; its members must rejoin", "group", k.Group, "err", err)
 		}
 		return nil
-	case kindEpoch, kindConsumed:
+	case kindEpoch, kindMember:
 		return s.loadConsumer(int(kind), key, value)
 	default:
 		if value == nil {

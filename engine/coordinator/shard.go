@@ -2,7 +2,7 @@ package coordinator
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,95 +11,95 @@ import (
 	"dyno/engine/partition"
 )
 
-// Shard coordinates the groups of one partition, for as long as this node leads it in one term.
+// Shard coordinates the groups of one partition for one term of this node's leadership.
 type Shard struct {
-	cfg    Config
-	ctx    context.Context
-	cancel context.CancelFunc
-	work   sync.WaitGroup // run, deliver and housekeep
-	told   answers
-	wake   chan struct{} // capacity 1; sender: whoever has something to be done sooner
+	cfg     Config
+	ctx     context.Context
+	cancel  context.CancelFunc
+	work    sync.WaitGroup // run, deliver and housekeep
+	results resultQueue
+	wake    chan struct{} // capacity 1; signalled by schedule when the earliest deadline changes
 
 	topicsKnown atomic.Bool // see knowsTopics
 
-	mu      sync.Mutex
-	state   error // ErrLoading, then nil, in the end ErrLost
-	groups  map[string]*group
-	foreign map[string][]byte // records of a newer dyno by key: kept for it
-	due     agenda
-	written int64 // bytes in the log
-	alive   int64 // of those, what compact wrote last
-	counts  Counts
-	// Of the batches that the log took sent were handed over, and heard have been answered; a change of
-	// heard closes news, which is then made anew.
-	sent, heard uint64
-	news        chan struct{}
+	mu        sync.Mutex
+	state     error // ErrLoading, then nil, and finally ErrLost
+	groups    map[string]*group
+	foreign   map[string][]byte // records of a newer dyno version by key, which compaction preserves
+	due       deadlineHeap
+	written   int64 // size of the log in bytes
+	liveBytes int64 // bytes written by the last compaction
+	counts    Counts
+	// sent counts the batches that the log accepted, and completed counts those whose results were delivered. Whenever
+	// completed changes, progress is closed and replaced.
+	sent, completed uint64
+	progress        chan struct{}
 }
 
-// Counts of a shard since it was opened.
+// Counts holds a shard's counters since it was opened.
 type Counts struct {
-	Commits    uint64 // of offsets, requests that were answered without an error
-	Rebalances uint64 // generations that came to be
-	Expired    uint64 // members that fell silent
+	Commits    uint64 // successful OffsetCommit requests
+	Rebalances uint64 // generations started
+	Expired    uint64 // members removed after a timeout
 }
 
-// Open begins to read the log, and returns at once: requests hear ErrLoading meanwhile.
+// Open starts loading the log and returns immediately. Requests fail with ErrLoading until the log is loaded.
 func Open(cfg Config) *Shard {
-	s := &Shard{cfg: cfg, wake: make(chan struct{}, 1), news: make(chan struct{}),
+	s := &Shard{cfg: cfg, wake: make(chan struct{}, 1), progress: make(chan struct{}),
 		state: ErrLoading, groups: map[string]*group{}, foreign: map[string][]byte{}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.told.wake = make(chan struct{}, 1)
+	s.results.wake = make(chan struct{}, 1)
 	s.work.Go(s.run)
 	s.work.Go(s.deliver)
 	return s
 }
 
-// Close ends the shard. Who waits is told that it coordinates no more. Idempotent.
+// Close stops the shard. Waiting requests fail with NOT_COORDINATOR. Close is idempotent.
 func (s *Shard) Close() {
-	s.lose()
+	s.stop()
 	s.work.Wait()
 }
 
-// State is nil while the shard answers, ErrLoading before, ErrLost after.
+// State returns ErrLoading while the shard loads, nil while it serves requests, and ErrLost after it has stopped.
 func (s *Shard) State() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.state
 }
 
-// lose tells all who wait that the group is coordinated elsewhere, and ends the shard's work.
-func (s *Shard) lose() {
+// stop fails all waiting requests with NOT_COORDINATOR and cancels the shard's goroutines.
+func (s *Shard) stop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.lost()
+	s.stopLocked()
 }
 
-// lost is lose with mu held.
-func (s *Shard) lost() {
+// stopLocked is stop with mu held.
+func (s *Shard) stopLocked() {
 	s.state = ErrLost
 	for _, g := range s.groups {
 		for _, m := range g.members {
-			m.answerJoin(joined{code: codeNotCoordinator})
-			m.answerSync(synced{code: codeNotCoordinator})
+			m.answerJoin(joinResult{code: codeNotCoordinator})
+			m.answerSync(syncResult{code: codeNotCoordinator})
 		}
 	}
 	s.groups, s.due = map[string]*group{}, nil
 	s.cancel()
 }
 
-// loadAgain is how long after a log that could not be read it is tried again.
-const loadAgain = time.Second
+// loadRetryInterval is the delay before a failed load is retried.
+const loadRetryInterval = time.Second
 
-// run reads the log, and then does what time brings.
+// run loads the log and then handles the groups' deadlines.
 func (s *Shard) run() {
 	for err := s.read(); err != nil; err = s.read() {
 		if s.ctx.Err() != nil || CodeOf(err) == codeNotCoordinator {
-			s.lose()
+			s.stop()
 			return
 		}
-		s.cfg.Logger.Error("consumer groups cannot be read; it will be tried again", "err", err)
+		s.cfg.Logger.Error("failed to load consumer groups; will retry", "err", err)
 		select {
-		case <-time.After(loadAgain):
+		case <-time.After(loadRetryInterval):
 		case <-s.ctx.Done():
 		}
 	}
@@ -107,7 +107,7 @@ func (s *Shard) run() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
-		timer.Reset(s.tend())
+		timer.Reset(s.runDeadlines())
 		select {
 		case <-timer.C:
 		case <-s.wake:
@@ -117,12 +117,12 @@ func (s *Shard) run() {
 	}
 }
 
-// houseEvery is how often offsets are looked at that may have expired, and the log's size.
-const houseEvery = time.Minute
+// housekeepInterval is how often the shard checks for expired offsets and for a log that needs compaction.
+const housekeepInterval = time.Minute
 
-// housekeep deletes what is old, and keeps the log small.
+// housekeep periodically expires offsets and compacts the log.
 func (s *Shard) housekeep() {
-	tick := time.NewTicker(houseEvery)
+	tick := time.NewTicker(housekeepInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -132,7 +132,7 @@ func (s *Shard) housekeep() {
 		}
 		s.expire()
 		if err := s.compact(); err != nil && s.ctx.Err() == nil {
-			s.cfg.Logger.Warn("the log of consumer groups could not be made smaller; it will be tried again", "err", err)
+			s.cfg.Logger.Warn("failed to compact the consumer group log; will retry", "err", err)
 		}
 	}
 }
@@ -157,7 +157,7 @@ func (s *Shard) read() error {
 			return err
 		}
 		if len(batches) == 0 {
-			return errors.New("the log ends before its end")
+			return fmt.Errorf("load groups: no batch at offset %d, log ends at %d", at, end)
 		}
 		if at, err = s.loadAll(batches, at); err != nil {
 			return err
@@ -166,8 +166,7 @@ func (s *Shard) read() error {
 	return s.begin()
 }
 
-// barrier waits until a record is committed that says nothing, and so all that was handed to the
-// log before it.
+// barrier appends a no-op record and waits for its commit, which implies that all earlier appends have completed.
 func (s *Shard) barrier() error {
 	w, done := newBatch(s.cfg.NowMS()), make(chan error, 1)
 	w.add(groupKey(""), nil)
@@ -195,7 +194,7 @@ func (s *Shard) loadAll(batches [][]byte, at ids.Offset) (ids.Offset, error) {
 	return at, nil
 }
 
-// begin has everybody's time run from now on.
+// begin marks the shard as loaded and starts the members' timeouts.
 func (s *Shard) begin() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -219,38 +218,41 @@ func (s *Shard) begin() error {
 	return nil
 }
 
-// group finds or makes a group; mu is held.
+// group returns the named group, and creates it if necessary. mu must be held.
 func (s *Shard) group(name string) *group {
 	g := s.groups[name]
 	if g == nil {
-		g = &group{name: name, offsets: map[place]*kept{}, members: map[string]*member{}, instances: map[string]string{}, consumers: map[string]*consumer{}, pending: map[string]time.Time{}, place: -1}
+		g = &group{name: name, offsets: map[topicPartition]*offsetState{}, members: map[string]*member{},
+			instances: map[string]string{}, consumers: map[string]*consumer{}, pending: map[string]time.Time{},
+			heapIndex: -1}
 		s.groups[name] = g
 	}
 	return g
 }
 
-// append hands a batch to the log; mu is held. done is called with mu held, unless there is an
-// error or the shard is lost. A log of which this node is not the leader ends the shard.
+// append submits a batch to the log. mu must be held. done is called with mu held, unless append returns an error or
+// the shard stops first. The shard stops if the log reports that this node is not the leader.
 func (s *Shard) append(w *batch, done func(base ids.Offset, err error)) error {
 	if s.state != nil {
 		return s.state
 	}
 	b := w.bytes()
 	s.written += int64(len(b))
-	err := s.cfg.Log.Append(b, func(base ids.Offset, err error) { s.told.add(answer{base, err, done}) })
-	if s.check(err); err == nil {
+	err := s.cfg.Log.Append(b, func(base ids.Offset, err error) { s.results.add(appendResult{base, err, done}) })
+	s.check(err)
+	if err == nil {
 		s.sent++
 	}
 	return err
 }
 
-// awaitSent waits until all that was handed to the log is answered; mu is held, but for the waiting.
+// awaitSent waits until all appends submitted so far have completed. mu must be held, and is released during the wait.
 func (s *Shard) awaitSent(ctx context.Context) error {
-	for sent := s.sent; s.heard < sent && s.state == nil; {
-		news := s.news
+	for sent := s.sent; s.completed < sent && s.state == nil; {
+		progress := s.progress
 		s.mu.Unlock()
 		select {
-		case <-news:
+		case <-progress:
 		case <-ctx.Done():
 		}
 		s.mu.Lock()
@@ -261,21 +263,21 @@ func (s *Shard) awaitSent(ctx context.Context) error {
 	return s.state
 }
 
-// answers are those of the log that nobody has heard yet. The log's goroutine only leaves them here:
-// all partitions of the node would wait for the shard's mutex with it.
-type answers struct {
+// resultQueue holds append results that have not been delivered yet. The log's goroutine only enqueues them, because if
+// it waited for the shard's mutex, it would stall all partitions of the node.
+type resultQueue struct {
 	mu   sync.Mutex
-	list []answer
+	list []appendResult
 	wake chan struct{} // capacity 1; sender: add
 }
 
-type answer struct {
+type appendResult struct {
 	base ids.Offset
 	err  error
 	done func(base ids.Offset, err error)
 }
 
-func (t *answers) add(a answer) {
+func (t *resultQueue) add(a appendResult) {
 	t.mu.Lock()
 	t.list = append(t.list, a)
 	t.mu.Unlock()
@@ -285,7 +287,7 @@ func (t *answers) add(a answer) {
 	}
 }
 
-func (t *answers) take() []answer {
+func (t *resultQueue) take() []appendResult {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	list := t.list
@@ -293,32 +295,32 @@ func (t *answers) take() []answer {
 	return list
 }
 
-// deliver tells those who wait what the log has answered, in its order.
+// deliver runs the callbacks of completed appends, in log order.
 func (s *Shard) deliver() {
 	for {
 		select {
-		case <-s.told.wake:
+		case <-s.results.wake:
 		case <-s.ctx.Done():
 			return
 		}
-		list := s.told.take()
+		list := s.results.take()
 		s.mu.Lock()
 		for _, a := range list {
 			if s.state == nil {
-				s.heard++
+				s.completed++
 				a.done(a.base, a.err)
 				s.check(a.err)
 			}
 		}
-		close(s.news)
-		s.news = make(chan struct{})
+		close(s.progress)
+		s.progress = make(chan struct{})
 		s.mu.Unlock()
 	}
 }
 
-// check ends the shard where an error says that another node leads.
+// check stops the shard if err means that another node is the leader.
 func (s *Shard) check(err error) {
 	if s.state == nil && CodeOf(err) == codeNotCoordinator {
-		s.lost()
+		s.stopLocked()
 	}
 }

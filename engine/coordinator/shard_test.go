@@ -19,44 +19,47 @@ import (
 	"dyno/engine/ids"
 )
 
-// bench is a shard under test, with the settings that it obeys.
+// bench is a shard under test, with its settings.
 type bench struct {
 	*Shard
 	log    *coordinatortest.Log
 	set    Settings
-	topics map[string]TopicInfo // as this node knows them
-	unsure error                // why that may be old
+	topics map[string]TopicInfo // the topics that this node knows
+	unsure error                // the error that Refresh returns, if any
 	t      *testing.T
 
-	ids      int  // that were given to members
+	ids      int  // number of member ids issued
 	oldLevel bool // The cluster's level does not allow groups with members of both protocols.
 }
 
-// pass lets so much time go by in the bubble.
+// pass advances the synctest bubble's clock by d.
 func pass(d time.Duration) {
-	<-time.After(d)
-	synctest.Wait() // for what is due at the same instant
+	time.Sleep(d)
+	synctest.Wait() // let timers that are due at the same instant run
 }
 
 var topics = map[string]TopicInfo{"t": {ID: ids.TopicID{1}, Partitions: 4}, "u": {ID: ids.TopicID{2}, Partitions: 1}}
 
-// inBubble runs f with a shard that has read its log; all waits are over when it returns.
+// inBubble runs f in a synctest bubble with a loaded shard. No request is still waiting when it returns.
 func inBubble(t *testing.T, f func(b *bench)) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &bench{log: &coordinatortest.Log{}, t: t, topics: maps.Clone(topics), set: Settings{SessionMin: time.Second, SessionMax: time.Minute, InitialDelay: 3 * time.Second,
-			MembersMax: 100, MetadataBytesMax: 100, Retention: time.Hour, ConsumerSession: 45 * time.Second, HeartbeatInterval: 5 * time.Second}}
+		b := &bench{log: &coordinatortest.Log{}, t: t, topics: maps.Clone(topics),
+			set: Settings{SessionMin: time.Second, SessionMax: time.Minute, InitialDelay: 3 * time.Second,
+				MembersMax: 100, MetadataBytesMax: 100, Retention: time.Hour, ConsumerSession: 45 * time.Second,
+				HeartbeatInterval: 5 * time.Second}}
 		b.open()
 		defer func() { b.Close() }()
 		f(b)
 	})
 }
 
-// open opens the shard anew on what its log holds, as another node would.
+// open reopens the shard from its log, as a new coordinator would.
 func (b *bench) open() {
 	if b.Shard != nil {
 		b.Close()
 	}
-	b.Shard = Open(Config{Log: b.log, Settings: func() Settings { return b.set }, NowMS: func() int64 { return time.Now().UnixMilli() },
+	b.Shard = Open(Config{Log: b.log, Settings: func() Settings { return b.set },
+		NowMS:    func() int64 { return time.Now().UnixMilli() },
 		Topics:   func(name string) (TopicInfo, bool) { i, ok := b.topics[name]; return i, ok },
 		Migrates: func() bool { return !b.oldLevel },
 		Refresh:  func(context.Context) error { return b.unsure },
@@ -70,7 +73,7 @@ func (b *bench) open() {
 	}
 }
 
-// client is a member as a library plays it.
+// client simulates a client of the classic protocol.
 type client struct {
 	b          *bench
 	id         string
@@ -93,7 +96,7 @@ func (c *client) request() *kmsg.JoinGroupRequest {
 	return r
 }
 
-// join joins, and as the leader gives each member its own id as its part.
+// join joins and syncs. As the leader, it uses each member's id as that member's assignment.
 func (c *client) join() {
 	gone := make(chan struct{})
 	resp := c.b.Join(gone, c.request(), Client{"c", "/127.0.0.1"})
@@ -109,7 +112,8 @@ func (c *client) join() {
 	s.Version, s.Group, s.MemberID, s.InstanceID, s.Generation = 5, "g", c.id, c.instance, c.generation
 	if c.leader && !resp.SkipAssignment {
 		for _, m := range resp.Members {
-			s.GroupAssignment = append(s.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: m.MemberID, MemberAssignment: []byte(m.MemberID)})
+			s.GroupAssignment = append(s.GroupAssignment,
+				kmsg.SyncGroupRequestGroupAssignment{MemberID: m.MemberID, MemberAssignment: []byte(m.MemberID)})
 		}
 	}
 	got := c.b.Sync(gone, s)
@@ -141,16 +145,17 @@ func (c *client) commit(topic string, partition int32, at int64) int16 {
 	return c.b.Commit(c.b.t.Context(), r).Topics[0].Partitions[0].ErrorCode
 }
 
-// read is a committed offset, -1 if there is none.
+// read returns a committed offset, or -1 if there is none.
 func (b *bench) read(topic string, partition int32) int64 {
-	got := b.Offsets(b.t.Context(), &kmsg.OffsetFetchRequestGroup{Group: "g", MemberEpoch: -1, Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: topic, Partitions: []int32{partition}}}})
+	got := b.Offsets(b.t.Context(), &kmsg.OffsetFetchRequestGroup{Group: "g", MemberEpoch: -1,
+		Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: topic, Partitions: []int32{partition}}}})
 	if got.ErrorCode != codeNone {
 		b.t.Fatalf("offsets: code %d", got.ErrorCode)
 	}
 	return got.Topics[0].Partitions[0].Offset
 }
 
-// together has clients join at the same time and waits until all have their part.
+// together makes the clients join concurrently, and waits until all have their assignments.
 func together(list ...*client) {
 	var all sync.WaitGroup
 	for _, c := range list {
@@ -164,14 +169,15 @@ func (b *bench) stable(generation int32, list ...*client) {
 	leaders := 0
 	for _, c := range list {
 		if c.code != codeNone || c.generation != generation || c.part != c.id || c.heartbeat() != codeNone {
-			b.t.Errorf("%s: code %d, generation %d, part %q, heartbeat %d", c.id, c.code, c.generation, c.part, c.heartbeat())
+			b.t.Errorf("%s: code %d, generation %d, assignment %q, heartbeat %d", c.id, c.code, c.generation, c.part,
+				c.heartbeat())
 		}
 		if c.leader {
 			leaders++
 		}
 	}
 	if leaders != 1 {
-		b.t.Errorf("%d leaders", leaders)
+		b.t.Errorf("got %d leaders, want 1", leaders)
 	}
 }
 
@@ -180,7 +186,7 @@ func TestMembersComeAndGo(t *testing.T) {
 		one, two, three := b.client("t"), b.client("t"), b.client("t")
 		begun := time.Now()
 		together(one, two)
-		if took := time.Since(begun); took != 6*time.Second { // the delay, and once more, since another one came
+		if took := time.Since(begun); took != 6*time.Second { // the initial delay, extended once for the second member
 			t.Errorf("the first generation took %v", took)
 		}
 		b.stable(1, one, two)
@@ -189,28 +195,28 @@ func TestMembersComeAndGo(t *testing.T) {
 		third.Go(three.join)
 		synctest.Wait()
 		if one.heartbeat() != codeRebalancing || two.heartbeat() != codeRebalancing {
-			t.Error("members do not hear of the rebalance")
+			t.Error("members were not notified of the rebalance")
 		}
 		together(one, two)
 		third.Wait()
 		b.stable(2, one, two, three)
 
 		if code := two.leave(); code != codeNone {
-			t.Errorf("leave: %d", code)
+			t.Errorf("leave: code %d", code)
 		}
 		together(one, three)
 		b.stable(3, one, three)
 		if two.heartbeat() != codeUnknownMember {
-			t.Error("a member that left is known")
+			t.Error("a member that left is still in the group")
 		}
 
-		pass(9 * time.Second) // of the bubble's clock
+		pass(9 * time.Second) // on the bubble's clock
 		if one.heartbeat() != codeNone {
-			t.Error("heartbeat")
+			t.Error("heartbeat failed")
 		}
 		pass(2 * time.Second)
 		if one.heartbeat() != codeRebalancing || three.heartbeat() != codeUnknownMember {
-			t.Error("a silent member stays")
+			t.Error("a member without heartbeats did not expire")
 		}
 		one.join()
 		b.stable(4, one)
@@ -228,18 +234,18 @@ func TestStaticMemberComesBack(t *testing.T) {
 		again.instance = &name
 		again.join()
 		if again.code != codeNone || again.generation != 1 || again.part != one.part || two.heartbeat() != codeNone {
-			t.Errorf("%+v: others were disturbed", again)
+			t.Errorf("%+v: replacing a static member disturbed the group", again)
 		}
 		if code := one.heartbeat(); code != codeFencedInstance {
-			t.Errorf("the one it replaced hears %d", code)
+			t.Errorf("the replaced member got code %d", code)
 		}
-		other := b.client("t", "u") // reads something else: all are shared anew
+		other := b.client("t", "u") // a different subscription forces a rebalance
 		other.instance = &name
 		var wait sync.WaitGroup
 		wait.Go(other.join)
 		synctest.Wait()
 		if two.heartbeat() != codeRebalancing {
-			t.Error("another subscription moves nothing")
+			t.Error("a changed subscription caused no rebalance")
 		}
 		two.join()
 		wait.Wait()
@@ -247,10 +253,11 @@ func TestStaticMemberComesBack(t *testing.T) {
 	})
 }
 
-// TestLongNames: a group whose members have the longest names comes back with the next coordinator, and so do the others.
+// TestLongNames checks that a new coordinator loads a group whose members have very long names, and the other groups
+// too.
 func TestLongNames(t *testing.T) {
 	inBubble(t, func(b *bench) {
-		name := strings.Repeat("x", 32_750) // the member's id is longer than a short string can be
+		name := strings.Repeat("x", 32_750) // makes the member id too long for an int16 length
 		one := b.client("t")
 		one.instance = &name
 		one.join()
@@ -259,42 +266,44 @@ func TestLongNames(t *testing.T) {
 	})
 }
 
-// TestMemberToBe: one that was given its id, and never comes, changes nothing of an empty group.
+// TestMemberToBe checks that a client that gets a member id and never joins does not affect an empty group.
 func TestMemberToBe(t *testing.T) {
 	inBubble(t, func(b *bench) {
 		one := b.client("t")
 		one.join()
 		if one.commit("t", 0, 5) != codeNone {
-			t.Fatal("commit")
+			t.Fatal("commit failed")
 		}
-		for range 12 * 50 { // of the 60 minutes that offsets are kept
+		for range 12 * 50 { // 50 of the 60 minutes of offset retention
 			pass(5 * time.Second)
 			one.heartbeat()
 		}
 		one.leave()
 		pass(20 * time.Minute)
-		if got := b.Join(make(chan struct{}), b.client("t").request(), Client{"c", "/127.0.0.1"}); got.ErrorCode != codeMemberIDRequired {
-			t.Fatalf("join: %d", got.ErrorCode)
+		got := b.Join(make(chan struct{}), b.client("t").request(), Client{"c", "/127.0.0.1"})
+		if got.ErrorCode != codeMemberIDRequired {
+			t.Fatalf("join: code %d", got.ErrorCode)
 		}
 		b.expire()
 		if at := b.read("t", 0); at != 5 {
-			t.Errorf("offset 5 of a group that was left 20 minutes ago is %d", at)
+			t.Errorf("offset of a group that has been empty for 20 minutes is %d, want 5", at)
 		}
 		if code := b.client().commit("t", 0, 6); code != codeNone {
-			t.Errorf("a commit without a member: %d", code)
+			t.Errorf("a commit without a member: code %d", code)
 		}
 		if code := b.Delete(b.t.Context(), "g"); code != codeNone {
-			t.Errorf("delete: %d", code)
+			t.Errorf("delete: code %d", code)
 		}
 	})
 }
 
-// TestMemberWithoutItsPart: who joins, says that it lives, and never asks for its part does not keep it from the others.
+// TestMemberWithoutItsPart checks that a member that joins and sends heartbeats but never syncs is removed, so that
+// other members get its partitions.
 func TestMemberWithoutItsPart(t *testing.T) {
 	inBubble(t, func(b *bench) {
 		one, idle := b.client("t"), b.client("t")
 		var wait sync.WaitGroup
-		wait.Go(one.join) // the first one leads: it brings the parts
+		wait.Go(one.join) // the first member leads and submits the assignment
 		synctest.Wait()
 		wait.Go(func() {
 			gone := make(chan struct{})
@@ -310,66 +319,67 @@ func TestMemberWithoutItsPart(t *testing.T) {
 		one.join()
 		b.stable(2, one)
 		if code := idle.heartbeat(); code != codeUnknownMember {
-			t.Errorf("it is still there: %d", code)
+			t.Errorf("the member that never synced is still in the group: code %d", code)
 		}
 	})
 }
 
-// TestNextCoordinatorGoesOn: who reads the log knows the members and the offsets.
+// TestNextCoordinatorGoesOn checks that a new coordinator recovers members and offsets from the log.
 func TestNextCoordinatorGoesOn(t *testing.T) {
 	inBubble(t, func(b *bench) {
 		one, two := b.client("t"), b.client("t")
 		together(one, two)
 		if one.commit("t", 1, 7) != codeNone || one.commit("t", 1, 8) != codeNone || two.commit("t", 2, 9) != codeNone {
-			t.Fatal("commit")
+			t.Fatal("commit failed")
 		}
 		b.open()
 		b.stable(1, one, two)
 		if b.read("t", 1) != 8 || b.read("t", 2) != 9 || b.read("t", 3) != -1 {
 			t.Error("offsets are lost")
 		}
-		pass(11 * time.Second) // neither says a word
+		pass(11 * time.Second) // neither member sends a heartbeat
 		if one.heartbeat() != codeUnknownMember {
-			t.Error("silent members stay with the next coordinator")
+			t.Error("the new coordinator did not expire members without heartbeats")
 		}
 		if b.read("t", 1) != 8 {
-			t.Error("offsets went with the members")
+			t.Error("offsets were deleted when the members expired")
 		}
 	})
 }
 
-// TestOffsetsGoWithTheirTopic: a topic that is made again has no offset of the one before, and those of a deleted
-// topic are deleted, but not of one that this node may yet have to hear of.
+// TestOffsetsGoWithTheirTopic checks that a re-created topic does not inherit offsets. Offsets of a deleted topic are
+// deleted, but not while this node's metadata is stale and the topic may be new.
 func TestOffsetsGoWithTheirTopic(t *testing.T) {
 	inBubble(t, func(b *bench) {
 		if b.client().commit("t", 0, 5) != codeNone || b.client().commit("u", 0, 7) != codeNone {
-			t.Fatal("commit")
+			t.Fatal("commit failed")
 		}
 		b.topics["t"] = TopicInfo{ID: ids.TopicID{9}, Partitions: 4}
 		for range 2 {
 			if at := b.read("t", 0); at != -1 {
-				t.Errorf("the new topic begins at offset %d of the one before", at)
+				t.Errorf("the new topic inherited offset %d from the old topic", at)
 			}
 			b.open() // the next coordinator
 		}
-		pass(2 * houseEvery)
+		pass(2 * housekeepInterval)
 		delete(b.topics, "u")
 		b.unsure = errors.New("no majority")
 		b.open()
-		pass(2 * houseEvery)
+		pass(2 * housekeepInterval)
 		if at := b.read("u", 0); at != 7 {
-			t.Errorf("offset 7 of a topic that may be new is %d", at)
+			t.Errorf("offset of a topic that may be new is %d, want 7", at)
 		}
 		b.unsure = nil
-		b.read("u", 0) // the shard sees that
-		pass(2 * houseEvery)
+		b.read("u", 0) // makes the shard refresh its topics
+		pass(2 * housekeepInterval)
 		if kept := b.Stats().Offsets; kept != 0 {
 			t.Errorf("%d offsets of deleted topics are kept", kept)
 		}
 	})
 }
 
-// TestNothingIsToldBeforeItIsCommitted: neither a part nor an offset.
+// TestNothingIsToldBeforeItIsCommitted checks that neither an assignment nor an offset is returned before it is
+// committed.
 func TestNothingIsToldBeforeItIsCommitted(t *testing.T) {
 	inBubble(t, func(b *bench) {
 		b.log.Hold(true)
@@ -378,7 +388,7 @@ func TestNothingIsToldBeforeItIsCommitted(t *testing.T) {
 		wait.Go(one.join)
 		pass(time.Minute)
 		if one.part != "" {
-			t.Error("a part was told")
+			t.Error("an assignment was returned before its commit")
 		}
 		b.log.Release()
 		wait.Wait()
@@ -389,8 +399,8 @@ func TestNothingIsToldBeforeItIsCommitted(t *testing.T) {
 		synctest.Wait()
 		wait.Go(func() { read = b.read("t", 0) })
 		synctest.Wait()
-		if code != nothing || read != nothing { // nor an older one: the next owner would go back
-			t.Errorf("an offset was told: %d, %d", code, read)
+		if code != nothing || read != nothing { // an older offset would make the next owner repeat records
+			t.Errorf("answered before the commit: commit code %d, offset %d", code, read)
 		}
 		b.log.Release()
 		wait.Wait()
@@ -400,7 +410,7 @@ func TestNothingIsToldBeforeItIsCommitted(t *testing.T) {
 	})
 }
 
-// TestLostLeadership: all who wait or ask are sent to the next coordinator.
+// TestLostLeadership checks that waiting and new requests get NOT_COORDINATOR after leadership is lost.
 func TestLostLeadership(t *testing.T) {
 	inBubble(t, func(b *bench) {
 		one, two := b.client("t"), b.client("t")
@@ -409,11 +419,12 @@ func TestLostLeadership(t *testing.T) {
 		wait.Go(two.join)
 		synctest.Wait()
 		b.log.Lose()
-		if got := b.Offsets(b.t.Context(), &kmsg.OffsetFetchRequestGroup{Group: "g", MemberEpoch: -1}); got.ErrorCode != codeNotCoordinator {
-			t.Errorf("offsets may be old: code %d", got.ErrorCode)
+		got := b.Offsets(b.t.Context(), &kmsg.OffsetFetchRequestGroup{Group: "g", MemberEpoch: -1})
+		if got.ErrorCode != codeNotCoordinator {
+			t.Errorf("fetch of possibly stale offsets: got code %d", got.ErrorCode)
 		}
 		if code := one.commit("t", 0, 1); code != codeNotCoordinator {
-			t.Errorf("commit: %d", code)
+			t.Errorf("commit: code %d", code)
 		}
 		wait.Wait()
 		if two.code != codeNotCoordinator || one.heartbeat() != codeNotCoordinator || !errors.Is(b.State(), ErrLost) {
@@ -422,7 +433,7 @@ func TestLostLeadership(t *testing.T) {
 	})
 }
 
-// TestLogStaysSmall: the log is cut, and holds all that is alive.
+// TestLogStaysSmall checks that compaction truncates the log and keeps all live records.
 func TestLogStaysSmall(t *testing.T) {
 	inBubble(t, func(b *bench) {
 		one := b.client("t")
@@ -433,7 +444,7 @@ func TestLogStaysSmall(t *testing.T) {
 				t.Fatalf("commit %d: %d", i, code)
 			}
 		}
-		b.log.Hold(true) // one that is on its way as the log is written anew
+		b.log.Hold(true) // keep one commit pending during the compaction
 		var wait sync.WaitGroup
 		wait.Go(func() { one.commit("t", 1, 11) })
 		synctest.Wait()
@@ -450,17 +461,18 @@ func TestLogStaysSmall(t *testing.T) {
 		}
 		b.open()
 		if b.read("t", 0) != 9_999 || b.read("t", 1) != 11 || b.read("t", 3) != 33 || one.heartbeat() != codeNone {
-			t.Errorf("lost: %d, %d, %d, heartbeat %d", b.read("t", 0), b.read("t", 1), b.read("t", 3), one.heartbeat())
+			t.Errorf("state lost in compaction: offsets %d, %d, %d, heartbeat %d", b.read("t", 0), b.read("t", 1),
+				b.read("t", 3), one.heartbeat())
 		}
 	})
 }
 
-// TestLostShardCutsNothing: a shard that is lost while it writes its groups again has not written
-// them all, though none is left to write.
+// TestLostShardCutsNothing checks that a compaction fails if the shard stops in the middle. The shard then has no
+// groups left to rewrite, but has not rewritten them all.
 func TestLostShardCutsNothing(t *testing.T) {
 	inBubble(t, func(b *bench) {
 		b.client("t").commit("t", 0, 5)
-		b.lose()
+		b.stop()
 		for _, names := range [][]string{nil, {"g"}} {
 			if _, _, err := b.rewrite(b.t.Context(), names); !errors.Is(err, ErrLost) {
 				t.Errorf("%v: %v", names, err)

@@ -1,4 +1,4 @@
-// Package coordinatortest has a log in memory for tests of groups.
+// Package coordinatortest provides an in-memory log for tests of consumer groups.
 package coordinatortest
 
 import (
@@ -13,7 +13,7 @@ import (
 	"dyno/engine/replica"
 )
 
-// Log is a partition in memory. What is appended is committed at once, or by Release where it is held.
+// Log is an in-memory partition. It commits appends immediately, unless Hold makes them wait for Release.
 type Log struct {
 	mu      sync.Mutex
 	batches [][]byte
@@ -45,19 +45,19 @@ func (l *Log) Append(b []byte, done func(ids.Offset, error)) error {
 		done(base, nil)
 	})
 	if !l.held {
-		time.AfterFunc(0, l.Release) // not before the caller has let go of its locks
+		time.AfterFunc(0, l.Release) // asynchronously, because the caller still holds its locks
 	}
 	return nil
 }
 
-// Hold has batches wait for Release from now on, or no more.
+// Hold sets whether later appends wait for Release.
 func (l *Log) Hold(held bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.held = held
 }
 
-// Release commits what waits, in order.
+// Release commits the pending appends in order.
 func (l *Log) Release() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -70,21 +70,21 @@ func (l *Log) Release() {
 	}
 }
 
-// Lose makes another node lead.
+// Lose simulates a loss of leadership.
 func (l *Log) Lose() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lost = true
 }
 
-// Refuse has every append fail from now on; nil: none.
+// Refuse makes all later appends fail with err. A nil err lets them succeed again.
 func (l *Log) Refuse(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.refuse = err
 }
 
-// Bytes is the size of the log.
+// Bytes returns the size of the log.
 func (l *Log) Bytes() (n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -98,13 +98,16 @@ func (l *Log) Bytes() (n int) {
 func (l *Log) Read(from ids.Offset) ([][]byte, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	i := l.behind(from)
+	i := l.search(from)
 	return l.batches[i:min(i+1, len(l.batches))], nil
 }
 
-// behind is the first batch that ends behind an offset.
-func (l *Log) behind(at ids.Offset) int {
-	return sort.Search(len(l.batches), func(i int) bool { _, end := partition.BatchRange(l.batches[i]); return end > at })
+// search returns the index of the first batch that ends after an offset.
+func (l *Log) search(at ids.Offset) int {
+	return sort.Search(len(l.batches), func(i int) bool {
+		_, end := partition.BatchRange(l.batches[i])
+		return end > at
+	})
 }
 
 // Bounds implements coordinator.Log.
@@ -121,6 +124,6 @@ func (l *Log) Bounds(context.Context) (start, end ids.Offset, err error) {
 func (l *Log) Cut(_ context.Context, before ids.Offset) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.start, l.batches = before, l.batches[l.behind(before):]
+	l.start, l.batches = before, l.batches[l.search(before):]
 	return nil
 }
