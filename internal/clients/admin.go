@@ -50,14 +50,14 @@ func runAdminCalls(ctx context.Context, dyno, dir string, cl *client, nodes int)
 	if err != nil {
 		return "", err
 	}
-	callsCtx, cancel := context.WithTimeout(ctx, patience)
+	callsCtx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	text, err := output(callsCtx, slices.Concat(cl.adminCalls, []string{c.brokers, strconv.Itoa(nodes)})...)
 	return text, errors.Join(err, c.up.term())
 }
 
-// judgeAdminCalls takes the program's output by the number of nodes. Each call of the admin API must either pass on
-// all clusters or be on the skip list, and each name on the skip list must be a call.
+// judgeAdminCalls judges the program's outputs, which are keyed by the number of nodes. Each call of the admin API must
+// either pass on all clusters or be on the skip list, and each name on the skip list must be a call.
 func judgeAdminCalls(outputs map[int]string, skips skipList) (result tally) {
 	calls, failed := map[string]bool{}, map[string]bool{}
 	passedOn := map[string]map[int]bool{}

@@ -22,8 +22,8 @@ type check struct {
 // tally is the result of a check.
 type tally struct {
 	Subject  string         // the client and its version
-	Passed   int            // tests, calls or scenarios
-	Skipped  map[string]int // by the feature that skipped.txt gives
+	Passed   int            // number of tests, calls or scenarios
+	Skipped  map[string]int // by the missing feature that skipped.txt names
 	Failures []string
 }
 
@@ -52,8 +52,8 @@ func (t *tally) skippedByFeature() string {
 	return fmt.Sprintf("%d (%s)", total, strings.Join(parts, ", "))
 }
 
-// errLeftOut marks a check that cannot run on this machine. Such a check is reported, and fails only a run in which
-// no other check could run either.
+// errLeftOut marks a check that cannot run on this machine. Such a check is reported, but the run fails only if no
+// check could run.
 var errLeftOut = errors.New("left out")
 
 // allChecks returns the checks in the order in which they run.
@@ -70,13 +70,13 @@ func allChecks() []check {
 	return checks
 }
 
-// choose divides the names of the command line into names of clients and checks. No names mean all checks.
+// choose splits the command line's names into client names and checks. Without names it returns all checks.
 func choose(dir string, names []string) (clientNames []string, checks []check, err error) {
 	all := allChecks()
 	if len(names) == 0 {
 		return nil, all, nil
 	}
-	clients, err := known(dir)
+	clients, err := knownClients(dir)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -92,7 +92,7 @@ func choose(dir string, names []string) (clientNames []string, checks []check, e
 			for _, c := range all {
 				valid += ", " + c.name
 			}
-			return nil, nil, fmt.Errorf("no client or check is called %q: %s", name, valid)
+			return nil, nil, fmt.Errorf("unknown client or check %q; valid names are %s", name, valid)
 		}
 	}
 	return clientNames, checks, nil

@@ -80,7 +80,7 @@ func TestRunChecks(t *testing.T) {
 		}
 	}
 	if runChecks(t.Context(), new(strings.Builder), "", "", []check{passes, leftOut}, true) == nil {
-		t.Error("a check that the user has named is left out without an error")
+		t.Error("a check that the user has named was left out without an error")
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 	"go.uber.org/goleak"
 )
 
-// TestMain lets the test's program be the client, as clients is.
+// TestMain lets the test binary act as the franz-go client, as the clients command does.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == "franz-go" {
 		main()
@@ -19,7 +19,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// TestFranzGo needs Go alone. The others are run by make clients.
+// TestFranzGo needs only Go. make clients runs the other clients.
 func TestFranzGo(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs processes")

@@ -27,7 +27,7 @@ func rollingCommits(ctx context.Context, dyno, dir string) (tally, error) {
 	return runGroups(ctx, dyno, dir, "rolling-commits", protocols, func(c *cluster, sessions []*session) error {
 		together(sessions, []step{{"start", (*session).startGroup}, {"commit", (*session).startCommitLoop}})
 		log.Printf("  restarting each node %d times under %d groups", rollRounds, len(sessions))
-		waitCtx, cancel := context.WithTimeout(ctx, patience)
+		waitCtx, cancel := context.WithTimeout(ctx, stepTimeout)
 		defer cancel()
 		if err := c.restartInTurn(ctx, waitCtx, dyno); err != nil {
 			return err
@@ -59,7 +59,8 @@ var migrationSteps = []step{
 	{"stop the members", (*session).stopGroup},
 }
 
-// runGroups gives a scenario three nodes and one session for each strict client and protocol, and tallies the sessions.
+// runGroups runs a scenario on three nodes, with one session for each strict client and protocol, and tallies the
+// sessions.
 func runGroups(ctx context.Context, dyno, dir, name string, protocols []string,
 	scenario func(*cluster, []*session) error) (result tally, err error) {
 	clients, _, err := find(ctx, dir, strictClients)
@@ -123,7 +124,7 @@ func (s *session) startCommitLoop() error {
 	return errors.Join(s.tellMembers("commit"), s.awaitCommitOfAllSent())
 }
 
-// stopCommitLoop first requires that both members still read and commit.
+// stopCommitLoop checks that both members still read and commit, and then pauses their commits.
 func (s *session) stopCommitLoop() error {
 	if err := s.shared("first", "second"); err != nil {
 		return err
@@ -169,7 +170,7 @@ func redeploy(member, protocol, groupType string) step {
 	}}
 }
 
-// awaitGroupType returns when ListGroups reports that type for the session's group.
+// awaitGroupType waits until ListGroups reports the wanted type for the session's group.
 func (s *session) awaitGroupType(want string) error {
 	cl, err := kgo.NewClient(seeds(s.cluster.brokers))
 	if err != nil {

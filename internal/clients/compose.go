@@ -40,9 +40,10 @@ func buildToxiproxy(ctx context.Context, dir string) error {
 	return err
 }
 
-// composeEnvironment is Toxiproxy in front of a separated cluster, and a server that stops and starts the nodes.
+// composeEnvironment is Toxiproxy in front of a cluster with one process per node, and a server that stops and starts
+// the nodes.
 type composeEnvironment struct {
-	pathVariable string // PATH=..., with which the tests find a `docker` that calls compose
+	pathVariable string // a PATH=... setting under which `docker` runs compose
 	cluster      *cluster
 	toxiproxy    *process
 	server       *http.Server

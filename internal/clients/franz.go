@@ -14,10 +14,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// codecs by the number that a stored batch has of each.
+// codecs lists the compression codecs, indexed by their number in a batch's attributes.
 var codecs = []string{"none", "gzip", "snappy", "lz4", "zstd"}
 
-// franz does a job with franz-go.
+// franz runs a client job (see type client) with franz-go.
 func franz(ctx context.Context, job string, args []string, in io.Reader, out io.Writer) error {
 	if job == "version" {
 		_, err := fmt.Fprintln(out, "franz-go", franzVersion())
@@ -56,7 +56,7 @@ func franzVersion() string {
 			}
 		}
 	}
-	return "of an unknown version"
+	return "(unknown version)"
 }
 
 func codecOf(name string) kgo.Opt {
@@ -77,7 +77,8 @@ func produce(ctx context.Context, topic string, in io.Reader, out io.Writer, opt
 	lines := bufio.NewScanner(in)
 	for lines.Scan() {
 		key, value, _ := strings.Cut(lines.Text(), " ")
-		cl.Produce(ctx, &kgo.Record{Topic: topic, Key: []byte(key), Value: []byte(value)}, func(r *kgo.Record, err error) {
+		record := &kgo.Record{Topic: topic, Key: []byte(key), Value: []byte(value)}
+		cl.Produce(ctx, record, func(r *kgo.Record, err error) {
 			if err == nil {
 				_, err = fmt.Fprintln(out, string(r.Key))
 			}
@@ -89,7 +90,7 @@ func produce(ctx context.Context, topic string, in io.Reader, out io.Writer, opt
 	return errors.Join(lines.Err(), cl.Flush(ctx), context.Cause(ctx))
 }
 
-// consume is a member of a group for as long as in goes on.
+// consume reads as a member of a group until in ends.
 func consume(ctx context.Context, in io.Reader, out io.Writer, opts ...kgo.Opt) error {
 	cl, err := kgo.NewClient(opts...)
 	if err != nil {
@@ -98,8 +99,8 @@ func consume(ctx context.Context, in io.Reader, out io.Writer, opts ...kgo.Opt) 
 	defer cl.Close()
 	ctx, leave := context.WithCancel(ctx)
 	defer leave()
-	go func() { // ends with the input, and so with the program at the latest
-		_, _ = io.Copy(io.Discard, in) // an input that breaks has ended, too
+	go func() { // exits at the end of the input, or with the program
+		_, _ = io.Copy(io.Discard, in) // treat a read error as the end of the input
 		leave()
 	}()
 	for {
@@ -108,7 +109,7 @@ func consume(ctx context.Context, in io.Reader, out io.Writer, opts ...kgo.Opt) 
 			return nil
 		}
 		fetches.EachError(func(topic string, partition int32, err error) {
-			log.Println(topic, partition, err) // it tries again
+			log.Println(topic, partition, err) // the client retries
 		})
 		for _, r := range fetches.Records() {
 			if _, err := fmt.Fprintln(out, r.Topic, r.Partition, r.Offset, string(r.Key), string(r.Value)); err != nil {
@@ -118,8 +119,8 @@ func consume(ctx context.Context, in io.Reader, out io.Writer, opts ...kgo.Opt) 
 	}
 }
 
-// administrate makes a topic, says how many nodes there are and the sum of the group's offsets,
-// and deletes the group and the topic.
+// administrate creates a topic, deletes the group and the topic, and prints the number of nodes and the sum of the
+// group's offsets.
 func administrate(ctx context.Context, admin *kadm.Client, group, topic string, out io.Writer) error {
 	if _, err := admin.CreateTopic(ctx, 3, -1, nil, topic); err != nil {
 		return err

@@ -40,7 +40,7 @@ type testRunner struct {
 // goTest is a top-level test.
 type goTest struct{ pkg, name string }
 
-// run runs all tests that are not on the skip list. If only is not empty, run runs that test, listed or not.
+// run runs all tests that are not on the skip list. If only is not empty, it runs just that test, even if it is listed.
 func (r *testRunner) run(ctx context.Context, only string) (tally, error) {
 	logs := filepath.Join(r.dir, "logs")
 	if err := errors.Join(os.RemoveAll(logs), os.Mkdir(logs, 0o755)); err != nil {

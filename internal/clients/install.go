@@ -12,60 +12,62 @@ import (
 	"slices"
 )
 
-// The clients' programs, and what they need.
+// files holds the clients' programs and dependency lists.
 //
 //go:embed kcat.sh client.py admin_calls.py requirements.txt Client.java AdminCalls.java pom.xml
 var files embed.FS
 
-// client is a library, and the command of a program that does these jobs with it as its users do:
+// client is a Kafka library and the command of a small program that uses it like a typical application. The program
+// supports these jobs:
 //
-//	version                                  say its name and version
-//	produce BROKERS TOPIC CODEC              send each line of the standard input, "KEY VALUE", and say KEY once it is
-//	                                         acknowledged; with the codec "default" all settings are the library's own
-//	consume BROKERS GROUP PROTOCOL TOPIC...  say "TOPIC PARTITION OFFSET KEY VALUE" of each record until the input ends
-//	admin BROKERS GROUP TOPIC                make the topic, say "NODES SUM-OF-OFFSETS", delete the group and the topic
+//	version                                  print the library's name and version
+//	produce BROKERS TOPIC CODEC              send each input line, "KEY VALUE", and print KEY once it is
+//	                                         acknowledged; the codec "default" keeps all library defaults
+//	consume BROKERS GROUP PROTOCOL TOPIC...  print "TOPIC PARTITION OFFSET KEY VALUE" per record until the input ends
+//	admin BROKERS GROUP TOPIC                create the topic, print "NODES SUM-OF-OFFSETS", delete group and topic
 //
 // The programs of strictClients have one more job:
 //
 //	strict-consume BROKERS GROUP PROTOCOL TOPIC
 //
-// It is consume without automatic commits. The member commits synchronously before it gives up partitions, and after
-// each poll between the input lines "commit" and "pause". It exits at the first error or lost partition.
+// This job is like consume, but without automatic commits. The member commits synchronously before it gives up
+// partitions, and after each poll between the input lines "commit" and "pause". It exits at the first error or lost
+// partition.
 type client struct {
 	name       string
-	needs      *toolbox
+	needs      *dependencies
 	command    []string
-	adminCalls []string // the command of the program that checks all admin calls (see adminCheck), or nil
+	adminCalls []string // the program that checks all admin calls (see adminCheck), or nil
 	version    string
-	noConsumer string // why it has no group.protocol=consumer
+	noConsumer string // why group.protocol=consumer is not tested; empty if it is
 	noAdmin    bool
-	drops      int  // records that a member may lose as it leaves
-	mute       bool // its producer says nothing of acknowledgements
-	repeats    bool // its producer is not idempotent unless told so
+	drops      int  // number of records that a member may lose when it leaves
+	noAcks     bool // its producer does not report acknowledgements
+	repeats    bool // its producer is not idempotent by default
 }
 
-// toolbox is what a client needs.
-type toolbox struct {
-	programs []string // of the machine
-	dir      string   // for all that commands install; "" for nothing
-	files    []string // that say what, with versions
+// dependencies describes what a client needs and how to install it.
+type dependencies struct {
+	programs []string // must already be on the PATH
+	dir      string   // where commands install to; empty if there is nothing to install
+	files    []string // embedded files that determine the installed versions
 	commands [][]string
 }
 
-// known are all clients, with what they need below dir.
-func known(dir string) ([]*client, error) {
+// knownClients returns all clients. Their dependencies are installed below dir.
+func knownClients(dir string) ([]*client, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
 	python, java := filepath.Join(dir, "python"), filepath.Join(dir, "java")
-	pip := &toolbox{[]string{"python3"}, python, []string{"requirements.txt"}, [][]string{
+	pip := &dependencies{[]string{"python3"}, python, []string{"requirements.txt"}, [][]string{
 		{"python3", "-m", "venv", python},
 		{python + "/bin/pip", "install", "--quiet", "--disable-pip-version-check", "-r", dir + "/requirements.txt"},
 	}}
 	copyJars := "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
 	javaFiles := []string{"pom.xml", "Client.java", "AdminCalls.java"}
-	maven := &toolbox{[]string{"java", "javac", "mvn"}, java, javaFiles, [][]string{
+	maven := &dependencies{[]string{"java", "javac", "mvn"}, java, javaFiles, [][]string{
 		{"mvn", "-q", "-B", "-f", dir + "/pom.xml", copyJars, "-DoutputDirectory=" + java},
 		{"javac", "-d", java, "-cp", java + "/*", dir + "/Client.java", dir + "/AdminCalls.java"},
 	}}
@@ -73,11 +75,12 @@ func known(dir string) ([]*client, error) {
 	jvm := []string{"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m",
 		"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", java + "/*:" + java}
 	return []*client{
-		{name: "franz-go", needs: &toolbox{}, command: []string{self, "franz-go"}},
-		{name: "kcat", needs: &toolbox{programs: []string{"kcat"}}, command: []string{"sh", dir + "/kcat.sh"},
-			noConsumer: "its librdkafka has none", noAdmin: true, mute: true,
-			drops: 1}, // a record that comes after the signal is committed and not printed
-		{name: "kafka-python", needs: pip, command: append(script[:2:2], "kafka-python"), noConsumer: "it has none"},
+		{name: "franz-go", needs: &dependencies{}, command: []string{self, "franz-go"}},
+		{name: "kcat", needs: &dependencies{programs: []string{"kcat"}}, command: []string{"sh", dir + "/kcat.sh"},
+			noConsumer: "its librdkafka version does not support it", noAdmin: true, noAcks: true,
+			drops: 1}, // a record that arrives after the signal is committed but not printed
+		{name: "kafka-python", needs: pip, command: append(script[:2:2], "kafka-python"),
+			noConsumer: "not supported by the client"},
 		{name: "confluent-kafka", needs: pip, command: append(script[:2:2], "confluent-kafka"), repeats: true,
 			adminCalls: []string{script[0], dir + "/admin_calls.py"}},
 		{name: "java", needs: maven, command: slices.Concat(jvm, []string{"Client"}),
@@ -85,9 +88,9 @@ func known(dir string) ([]*client, error) {
 	}, nil
 }
 
-// prepare installs what the client needs, and asks it for its version.
+// prepare installs the client's dependencies and queries its version.
 func (c *client) prepare(ctx context.Context, dir string) error {
-	if err := c.needs.fill(ctx, dir); err != nil {
+	if err := c.needs.install(ctx, dir); err != nil {
 		return err
 	}
 	version, err := output(ctx, append(c.command[:len(c.command):len(c.command)], "version")...)
@@ -95,11 +98,11 @@ func (c *client) prepare(ctx context.Context, dir string) error {
 	return err
 }
 
-// fill installs unless the same was installed before.
-func (b *toolbox) fill(ctx context.Context, dir string) error {
+// install installs the dependencies, unless the same versions are already installed.
+func (b *dependencies) install(ctx context.Context, dir string) error {
 	for _, name := range b.programs {
 		if _, err := exec.LookPath(name); err != nil {
-			return fmt.Errorf("there is no %s", name)
+			return fmt.Errorf("%s is not installed", name)
 		}
 	}
 	if b.dir == "" {
@@ -121,8 +124,8 @@ func (b *toolbox) fill(ctx context.Context, dir string) error {
 		return err
 	}
 	for _, command := range b.commands {
-		if said, err := output(ctx, command...); err != nil {
-			return errors.Join(err, errors.New(lastWords(said)))
+		if out, err := output(ctx, command...); err != nil {
+			return errors.Join(err, errors.New(lastLines(out)))
 		}
 	}
 	return os.WriteFile(done, want, 0o644)

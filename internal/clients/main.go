@@ -2,13 +2,13 @@
 //
 //	clients DYNO DIR [NAME...]
 //
-// DYNO is the program, and DIR keeps what the clients need. A NAME is that of a client or of a check; without names,
-// all of them run. The command prints tables of what worked, and says what it left out and why. It fails if a client
-// that is installed fails.
+// DYNO is the dyno binary, and DIR holds the clients' dependencies. Each NAME selects a client or a check; without
+// names, all of them run. The command prints tables of the results, and lists what it left out and why. It fails if any
+// installed client fails.
 //
-// The name of a client runs that client on one node and on three, and restarts the nodes under it, all at once and
-// one after the other. Each client is a small program (type client), so what is expected of all clients is written
-// once (type session).
+// A selected client runs against one node and against three. The nodes are restarted while it runs, both all at once
+// and one at a time. Each client is a small program with a common interface (type client), so the expectations for all
+// clients are written once (type session).
 //
 // The checks (type check) are the clients' own test suites (suite.go), every call of two admin clients (admin.go), and
 // consumers that commit while nodes restart or while their group changes its protocol (commits.go). The file
@@ -75,23 +75,23 @@ func run(ctx context.Context, dyno, dir string, names []string) error {
 	return errors.Join(err, runChecks(ctx, os.Stdout, dyno, dir, checks, len(names) > 0))
 }
 
-// runClients takes the clients of these names, or all clients, through their sessions and a rolling restart.
+// runClients runs the named clients, or all clients, through their sessions and a rolling restart.
 func runClients(ctx context.Context, dyno, dir string, names []string) error {
-	there, leftOut, err := find(ctx, dir, names)
+	available, leftOut, err := find(ctx, dir, names)
 	if err != nil {
 		return err
 	}
 	failed := 0
 	for _, nodes := range []int{1, 3} {
-		sessions, err := runOn(ctx, dyno, filepath.Join(dir, "cluster"), nodes, there)
+		sessions, err := runOn(ctx, dyno, filepath.Join(dir, "cluster"), nodes, available)
 		if err != nil {
-			return fmt.Errorf("%d nodes: %w", nodes, err)
+			return fmt.Errorf("run clients on %d nodes: %w", nodes, err)
 		}
 		failed += report(os.Stdout, nodes, sessions)
 	}
-	waited, err := roll(ctx, os.Stdout, dyno, filepath.Join(dir, "cluster"), there)
+	waited, err := roll(ctx, os.Stdout, dyno, filepath.Join(dir, "cluster"), available)
 	if err != nil {
-		return fmt.Errorf("restarts: %w", err)
+		return fmt.Errorf("rolling restart: %w", err)
 	}
 	failed += waited
 	for _, what := range leftOut {
@@ -103,18 +103,19 @@ func runClients(ctx context.Context, dyno, dir string, names []string) error {
 	return nil
 }
 
-// find gives the clients of these names, or all, that are there or can be installed into dir, and what is left out.
-func find(ctx context.Context, dir string, names []string) (there []*client, leftOut []string, err error) {
+// find returns the named clients, or all clients, that are installed or can be installed into dir. leftOut describes
+// the clients and features that cannot be tested.
+func find(ctx context.Context, dir string, names []string) (available []*client, leftOut []string, err error) {
 	if err := errors.Join(os.MkdirAll(dir, 0o755), unpack(dir)); err != nil {
 		return nil, nil, err
 	}
-	all, err := known(dir)
+	all, err := knownClients(dir)
 	if err != nil {
 		return nil, nil, err
 	}
 	for _, name := range names {
 		if !slices.ContainsFunc(all, func(c *client) bool { return c.name == name }) {
-			return nil, nil, fmt.Errorf("no client is called %q: %s", name, list(all))
+			return nil, nil, fmt.Errorf("unknown client %q; valid names are %s", name, list(all))
 		}
 	}
 	for _, c := range all {
@@ -125,18 +126,18 @@ func find(ctx context.Context, dir string, names []string) (there []*client, lef
 			leftOut = append(leftOut, fmt.Sprintf("%s: %v", c.name, err))
 			continue
 		}
-		there = append(there, c)
+		available = append(available, c)
 		if c.noConsumer != "" {
 			leftOut = append(leftOut, fmt.Sprintf("%s with group.protocol=consumer: %s", c.name, c.noConsumer))
 		}
 		if c.noAdmin {
-			leftOut = append(leftOut, c.name+", admin: it has none")
+			leftOut = append(leftOut, c.name+", admin: not supported by the client")
 		}
 	}
-	if len(there) == 0 {
-		return nil, nil, fmt.Errorf("no client is there: %s", strings.Join(leftOut, "; "))
+	if len(available) == 0 {
+		return nil, nil, fmt.Errorf("no client is available: %s", strings.Join(leftOut, "; "))
 	}
-	return there, leftOut, nil
+	return available, leftOut, nil
 }
 
 func list(all []*client) string {
@@ -147,7 +148,7 @@ func list(all []*client) string {
 	return strings.Join(names, ", ")
 }
 
-// runOn takes all clients at once through all steps, on a new cluster in dir.
+// runOn runs all steps for all clients concurrently, on a new cluster in dir.
 func runOn(ctx context.Context, dyno, dir string, nodes int, clients []*client) ([]*session, error) {
 	c, err := newCluster(ctx, dyno, dir, nodes)
 	if err != nil {
@@ -181,7 +182,7 @@ func together(sessions []*session, steps []step) {
 	wg.Wait()
 }
 
-// report prints a table, and below it why a client failed. It gives how many did.
+// report prints a table of the results, followed by the reason for each failure. It returns the number of failures.
 func report(out io.Writer, nodes int, sessions []*session) int {
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(table, "nodes: %d\tprotocol", nodes)
@@ -196,7 +197,7 @@ func report(out io.Writer, nodes int, sessions []*session) int {
 			switch {
 			case err == nil:
 				cell = "ok"
-			case errors.Is(err, errNone), errors.Is(err, errNotReached):
+			case errors.Is(err, errUnsupported), errors.Is(err, errNotReached):
 				cell = "-"
 			default:
 				why = append(why, fmt.Sprintf("%s, %s, %s: %v\n", s.client.version, s.protocol, steps[i].name, err))
@@ -205,7 +206,7 @@ func report(out io.Writer, nodes int, sessions []*session) int {
 		}
 	}
 	fmt.Fprintln(table)
-	_ = table.Flush() // like that of every print: nobody reads it then
+	_ = table.Flush() // as with the other prints, there is nowhere to report a write error
 	fmt.Fprintln(out, strings.Join(why, ""))
 	return len(why)
 }

@@ -17,21 +17,22 @@ import (
 	"syscall"
 )
 
-// process is a program that is told to end by the end of its standard input.
+// process is a child program that exits when its standard input is closed.
 type process struct {
-	cmd   *exec.Cmd
-	in    io.WriteCloser
-	words bytes.Buffer  // its standard error; whole when it has ended
-	ended chan struct{} // closed by the goroutine that reads what it says
-	err   error         // valid after ended
+	cmd    *exec.Cmd
+	in     io.WriteCloser
+	stderr bytes.Buffer  // complete once the program has exited
+	ended  chan struct{} // closed after the program has exited and its output was read
+	err    error         // valid once ended is closed
 }
 
-// start runs a program, which is killed when ctx ends. Each line that it says goes to said, and
-// how it ended to gone; both run on a goroutine of its own that ends with the program.
-func start(ctx context.Context, command []string, said func(line string), gone func(error)) (*process, error) {
+// start runs a program, which is killed when ctx ends. It calls onLine for each line of standard output and onExit with
+// the exit error. Both run on a separate goroutine that ends with the program.
+func start(ctx context.Context, command []string, onLine func(line string), onExit func(error)) (*process, error) {
 	p := &process{cmd: exec.CommandContext(ctx, command[0], command[1:]...), ended: make(chan struct{})}
-	p.cmd.Stderr = &p.words
-	// Nothing outlives this program. The kernel goes by the thread that starts a child, and Go keeps its threads.
+	p.cmd.Stderr = &p.stderr
+	// No child may outlive this program. Pdeathsig is tied to the thread that starts the child, and Go keeps its
+	// threads.
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	in, err := p.cmd.StdinPipe()
 	if err != nil {
@@ -49,24 +50,24 @@ func start(ctx context.Context, command []string, said func(line string), gone f
 		defer close(p.ended)
 		lines := bufio.NewScanner(out)
 		for lines.Scan() {
-			said(lines.Text())
+			onLine(lines.Text())
 		}
 		if err := p.cmd.Wait(); err != nil {
-			p.err = fmt.Errorf("%s: %w: %s", filepath.Base(command[0]), err, lastWords(p.words.String()))
+			p.err = fmt.Errorf("%s: %w: %s", filepath.Base(command[0]), err, lastLines(p.stderr.String()))
 		}
-		gone(p.err)
+		onExit(p.err)
 	}()
 	return p, nil
 }
 
-// end closes the program's input and waits for its end.
+// end closes the program's input and waits for it to exit.
 func (p *process) end() error {
-	_ = p.in.Close() // of a program that has ended it is closed already
+	_ = p.in.Close() // already closed if the program has exited
 	<-p.ended
 	return p.err
 }
 
-// term ends the program by SIGTERM.
+// term stops the program with SIGTERM and waits for it to exit.
 func (p *process) term() error {
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		return err
@@ -74,8 +75,8 @@ func (p *process) term() error {
 	return p.end()
 }
 
-// lastWords are the lines that say most about a failure: the last ones without a stack.
-func lastWords(text string) string {
+// lastLines summarizes a failure by the last three lines of output that are not part of a stack trace.
+func lastLines(text string) string {
 	var lines []string
 	for line := range strings.Lines(text) {
 		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "at ") {
@@ -85,7 +86,7 @@ func lastWords(text string) string {
 	return strings.Join(lines[max(0, len(lines)-3):], " | ")
 }
 
-// output runs a program to its end and gives all that it said.
+// output runs a program to completion and returns its standard output.
 func output(ctx context.Context, command ...string) (string, error) {
 	var all []string
 	p, err := start(ctx, command, func(line string) { all = append(all, line) }, func(error) {})
@@ -96,10 +97,10 @@ func output(ctx context.Context, command ...string) (string, error) {
 	return strings.Join(all, "\n"), err
 }
 
-// defaultSettings are those of all nodes: members need not wait long for each other.
+// defaultSettings apply to all nodes. A short heartbeat interval makes rebalances fast.
 const defaultSettings = "broker: {group.consumer.heartbeat.interval.ms: 1000}\n"
 
-// cluster is `dyno up` on a directory of its own, which it leaves for who looks for a fault.
+// cluster runs `dyno up` in its own directory. The directory is kept afterwards for debugging.
 type cluster struct {
 	command []string
 	up      *process
@@ -130,28 +131,28 @@ func newClusterAt(ctx context.Context, dyno, dir string, nodes, port int, settin
 	return c, c.start(ctx)
 }
 
-// start returns when all nodes serve.
+// start starts the cluster and waits until all nodes serve requests.
 func (c *cluster) start(ctx context.Context) (err error) {
-	told := make(chan string, 1) // up says one line
-	c.up, err = start(ctx, c.command, func(line string) { told <- line }, func(error) {})
+	firstLine := make(chan string, 1) // dyno up prints one line
+	c.up, err = start(ctx, c.command, func(line string) { firstLine <- line }, func(error) {})
 	if err != nil {
 		return err
 	}
 	select {
-	case line := <-told:
+	case line := <-firstLine:
 		return json.Unmarshal([]byte(line), &struct {
 			Bootstrap *string
 			Nodes     *[]*node
 		}{&c.brokers, &c.nodes})
 	case <-c.up.ended:
-		return fmt.Errorf("the cluster ended before it began: %w", c.up.err)
+		return fmt.Errorf("start cluster: dyno up exited before it was ready: %w", c.up.err)
 	}
 }
 
 // separate replaces `dyno up` by one `dyno serve` for each node, so that the nodes can be restarted one at a time.
 // If extraConfig is not nil, its result is appended to the configuration file of the node with that id.
 func (c *cluster) separate(ctx context.Context, dyno string, extraConfig func(id int) string) error {
-	if err := c.up.term(); err != nil { // it has written the nodes' configurations
+	if err := c.up.term(); err != nil { // dyno up has written the nodes' configuration files
 		return err
 	}
 	for _, n := range c.nodes {
@@ -195,14 +196,15 @@ func (c *cluster) stopNodes() (err error) {
 	return err
 }
 
-// freePort is the first of free ports for that many nodes: dyno up takes those 100 and 200 above, too.
+// freePort returns the first of a range of free ports for the given number of nodes. dyno up also uses the ranges 100
+// and 200 higher, so those must be free too.
 func freePort(nodes int) (int, error) {
-	for i := range 30 { // from 23000 on, below those that outgoing connections take; others begin elsewhere
+	for i := range 30 { // stay below the ephemeral ports; the pid spreads concurrent runs
 		if port := 23000 + (os.Getpid()+i)%30*300; free(port, nodes) {
 			return port, nil
 		}
 	}
-	return 0, fmt.Errorf("no ports for %d nodes are free", nodes)
+	return 0, fmt.Errorf("found no free ports for %d nodes", nodes)
 }
 
 func free(port, nodes int) bool {

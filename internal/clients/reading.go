@@ -8,50 +8,50 @@ import (
 	"sync"
 )
 
-const partitions = 6 // of the topic that a group shares
+const partitions = 6 // of each group's topic
 
-// place is where a record lies.
-type place struct {
+// position identifies a record by topic, partition and offset.
+type position struct {
 	topic     string
 	partition int
 	offset    int64
 }
 
-// reading is what the members of a group have read.
+// reading holds the records that the members of a group have read.
 type reading struct {
-	news chan struct{} // capacity 1: something was read
+	progress chan struct{} // capacity 1; signalled when a record was read
 
 	mu     sync.Mutex
-	keys   map[place]int  // of each record; guarded by mu
-	latest map[int]latest // by partition; guarded by mu
-	again  int            // records read that had been read before; guarded by mu
-	wrong  error          // a line that is no record as it was sent; guarded by mu
+	keys   map[position]int // the key of each record; guarded by mu
+	latest map[int]latest   // by partition; guarded by mu
+	again  int              // number of records that were read more than once; guarded by mu
+	wrong  error            // set if a line does not match a sent record; guarded by mu
 }
 
-// latest is the last record of a partition, and who read it.
+// latest is the last record read from a partition, and the member that read it.
 type latest struct {
 	member string
 	key    int
 }
 
 func newReading() *reading {
-	return &reading{news: make(chan struct{}, 1), keys: map[place]int{}, latest: map[int]latest{}}
+	return &reading{progress: make(chan struct{}, 1), keys: map[position]int{}, latest: map[int]latest{}}
 }
 
-// value is what is sent with a key: worth compressing, even alone.
+// value returns the record value for a key. It is repetitive, so even a single record is worth compressing.
 func value(key int) string { return strings.Repeat(fmt.Sprintf("%d,", key), 100) }
 
-// by takes the lines of a member: topic, partition, offset, key and value.
+// by returns a handler for a member's output lines, which contain topic, partition, offset, key and value.
 func (r *reading) by(member string) func(line string) {
 	return func(line string) {
-		var at place
+		var at position
 		var key int
 		var text string
 		_, err := fmt.Sscan(line, &at.topic, &at.partition, &at.offset, &key, &text)
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if err != nil || text != value(key) {
-			r.wrong = fmt.Errorf("%s read %.80q", member, line)
+			r.wrong = fmt.Errorf("%s read an invalid record: %.80q", member, line)
 		}
 		if _, known := r.keys[at]; known {
 			r.again++
@@ -59,13 +59,14 @@ func (r *reading) by(member string) func(line string) {
 		r.keys[at] = key
 		r.latest[at.partition] = latest{member, key}
 		select {
-		case r.news <- struct{}{}:
+		case r.progress <- struct{}{}:
 		default:
 		}
 	}
 }
 
-// sharedBy says whether these members, and no others, read the records from a key on: each has partitions.
+// sharedBy reports whether every partition has been read up to at least key from, and whether exactly these members
+// read the latest records.
 func (r *reading) sharedBy(from int, members ...string) bool {
 	now := map[string]bool{}
 	for _, l := range r.latest {
@@ -77,9 +78,9 @@ func (r *reading) sharedBy(from int, members ...string) bool {
 	return len(r.latest) == partitions && slices.Equal(slices.Sorted(maps.Keys(now)), members)
 }
 
-// once says what is wrong where records are not in their partitions once each, in the order in which they were sent.
+// once returns an error unless every record is stored exactly once and each partition is in the order of sending.
 func (r *reading) once(sent int) error {
-	places := slices.SortedFunc(maps.Keys(r.keys), func(a, b place) int {
+	places := slices.SortedFunc(maps.Keys(r.keys), func(a, b position) int {
 		if a.partition != b.partition {
 			return a.partition - b.partition
 		}
@@ -99,7 +100,7 @@ func (r *reading) once(sent int) error {
 	return nil
 }
 
-// lost says how many records are not stored at all.
+// lost returns an error if any sent record is not stored.
 func (r *reading) lost(sent int) error {
 	stored := map[int]bool{}
 	for _, key := range r.keys {
@@ -112,5 +113,5 @@ func (r *reading) lost(sent int) error {
 }
 
 func (r *reading) String() string {
-	return fmt.Sprintf("%d records read, the last ones by partition %v", len(r.keys), r.latest)
+	return fmt.Sprintf("%d records read, latest by partition: %v", len(r.keys), r.latest)
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// read gives what a member says of records with these keys, at the offsets from 0 of each partition.
+// read returns a reading of records with these keys, starting at offset 0 in each partition.
 func read(r *reading, member string, partition int, keys ...int) {
 	for offset, key := range keys {
 		r.by(member)(fmt.Sprintln("t", partition, offset, key, value(key)))
@@ -15,7 +15,7 @@ func read(r *reading, member string, partition int, keys ...int) {
 
 func TestOnce(t *testing.T) {
 	for what, c := range map[string]struct {
-		keys []int // of one partition; another has 0, 2 and 4
+		keys []int // keys of one partition; a second partition has 0, 2 and 4
 		want string
 	}{
 		"once and in order":  {[]int{1, 3, 5}, ""},
@@ -42,10 +42,10 @@ func TestSharedBy(t *testing.T) {
 		read(r, []string{"a", "b"}[p%2], p, 10+p)
 	}
 	if !r.sharedBy(10, "a", "b") {
-		t.Errorf("each has read partitions: %v", r)
+		t.Errorf("sharedBy is false although every member has read a partition: %v", r)
 	}
 	if r.sharedBy(11, "a", "b") || r.sharedBy(10, "a") || r.sharedBy(10, "a", "b", "c") {
-		t.Error("a partition stands still, or a member too few or too many, and nobody says so")
+		t.Error("sharedBy is true despite a stalled partition, a missing member or an extra member")
 	}
 	if r.again != 0 || r.wrong != nil {
 		t.Errorf("read again: %d, wrong: %v", r.again, r.wrong)

@@ -15,13 +15,12 @@ import (
 
 const (
 	rollRounds = 3
-	waitMax    = 500 * time.Millisecond // for an acknowledgement, above what it takes where no node stops
-	defaults   = "default"              // the codec with which a producer is as its library ships it
+	waitMax    = 500 * time.Millisecond // allowed extra acknowledgement latency during restarts
+	defaults   = "default"              // the codec argument that keeps all of a library's defaults
 )
 
-// roll restarts the nodes of a new cluster one after the other, as a loop does that knows only SIGTERM and
-// /readyz, under a producer of each client in turn. It gives how many clients lost a record, met an error or
-// had to wait for long.
+// roll restarts the nodes of a new cluster one at a time, using only SIGTERM and /readyz. It repeats this under a
+// producer of each client. It returns the number of clients that lost a record, got an error or waited too long.
 func roll(ctx context.Context, out io.Writer, dyno, dir string, clients []*client) (failed int, err error) {
 	c, err := newCluster(ctx, dyno, dir, 3)
 	if err != nil {
@@ -31,15 +30,15 @@ func roll(ctx context.Context, out io.Writer, dyno, dir string, clients []*clien
 		return 0, err
 	}
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "longest wait for an acknowledgement\tall nodes run\tone after the other restarts")
+	fmt.Fprintln(table, "longest wait for an acknowledgement\twithout restarts\tduring a rolling restart")
 	for _, cl := range clients {
-		if cl.mute {
+		if cl.noAcks {
 			continue
 		}
 		s := newSession(ctx, cl, "rolling", c, len(c.nodes))
 		calm, rolling, err := s.roll(ctx, dyno)
 		if err == nil && rolling > calm+waitMax {
-			err = errors.New("too long")
+			err = fmt.Errorf("the restarts added more than %v", waitMax)
 		}
 		fmt.Fprintf(table, "%s\t%v\t%v", cl.version, calm.Round(time.Millisecond), rolling.Round(time.Millisecond))
 		if err != nil {
@@ -52,17 +51,17 @@ func roll(ctx context.Context, out io.Writer, dyno, dir string, clients []*clien
 	return failed, errors.Join(c.stopNodes(), table.Flush())
 }
 
-// roll gives the longest wait before the restarts, and that from the first one on.
+// roll returns the longest wait for an acknowledgement before the restarts, and the longest after they began.
 func (s *session) roll(ctx context.Context, dyno string) (calm, rolling time.Duration, err error) {
 	if err := s.makeTopic(); err != nil {
 		return 0, 0, err
 	}
 	s.waits = &waits{since: map[int]time.Time{}}
-	if s.producer, err = s.start("produce", []string{s.name(), defaults}, s.waits.heard); err != nil {
+	if s.producer, err = s.start("produce", []string{s.name(), defaults}, s.waits.acknowledged); err != nil {
 		return 0, 0, err
 	}
 	go s.send()
-	for range 2 { // the first records wait for the client's start
+	for range 2 { // discard the first round, which includes the client's startup
 		if calm, err = s.longest(2 * time.Second); err != nil {
 			return calm, 0, err
 		}
@@ -70,7 +69,7 @@ func (s *session) roll(ctx context.Context, dyno string) (calm, rolling time.Dur
 	if err := s.cluster.restartInTurn(ctx, s.ctx, dyno); err != nil {
 		return calm, 0, err
 	}
-	if rolling, err = s.longest(2 * time.Second); err != nil { // leaders are still on their way
+	if rolling, err = s.longest(2 * time.Second); err != nil { // include the leadership moves that follow
 		return calm, rolling, err
 	}
 	stored, err := s.written()
@@ -83,7 +82,7 @@ func (s *session) roll(ctx context.Context, dyno string) (calm, rolling time.Dur
 	return calm, rolling, stored.once(int(s.sent.Load()))
 }
 
-// node is one of a cluster, in a process of its own.
+// node is a cluster node that runs in its own process.
 type node struct {
 	ID                   int
 	Kafka, Admin, Config string
@@ -98,7 +97,7 @@ func (n *node) start(ctx context.Context, dyno string) (err error) {
 	return err
 }
 
-// ready returns when /readyz says yes.
+// ready waits until /readyz succeeds.
 func (n *node) ready(ctx context.Context) error {
 	return awaitOK(ctx, "http://"+n.Admin+"/readyz", n.run)
 }
@@ -110,7 +109,7 @@ func awaitOK(ctx context.Context, url string, server *process) error {
 	for {
 		resp, err := http.Get(url)
 		if err == nil {
-			_ = resp.Body.Close() // its code says all
+			_ = resp.Body.Close() // only the status code matters
 			if resp.StatusCode == http.StatusOK {
 				return nil
 			}
@@ -125,11 +124,11 @@ func awaitOK(ctx context.Context, url string, server *process) error {
 	}
 }
 
-// waits are those of a producer's records for their acknowledgements.
+// waits tracks how long a producer's records wait for their acknowledgements.
 type waits struct {
-	mu    sync.Mutex // guards what follows
+	mu    sync.Mutex // guards the fields below
 	since map[int]time.Time
-	most  time.Duration // of those that are over
+	most  time.Duration // the longest completed wait
 }
 
 func (w *waits) begin(key int) {
@@ -138,8 +137,9 @@ func (w *waits) begin(key int) {
 	w.since[key] = time.Now()
 }
 
-// heard takes a line of the producer. One that names no record that waits counts as the longest wait of all.
-func (w *waits) heard(line string) {
+// acknowledged handles an output line of the producer. A line that does not name a pending record counts as the longest
+// possible wait.
+func (w *waits) acknowledged(line string) {
 	key, err := strconv.Atoi(line)
 	if err != nil {
 		key = -1
@@ -150,7 +150,7 @@ func (w *waits) heard(line string) {
 	delete(w.since, key)
 }
 
-// longest is the longest wait since the last call until that time has passed.
+// longest sleeps for within, and returns the longest wait since the previous call, including waits still in progress.
 func (s *session) longest(within time.Duration) (time.Duration, error) {
 	select {
 	case <-time.After(within):

@@ -13,35 +13,35 @@ import (
 )
 
 const (
-	patience  = 4 * time.Minute // for a step, on a machine that is busy
-	sendEvery = 10 * time.Millisecond
-	askEvery  = 200 * time.Millisecond
-	perCodec  = 200 // records
+	stepTimeout = 4 * time.Minute // generous, because the machine may be busy
+	sendEvery   = 10 * time.Millisecond
+	askEvery    = 200 * time.Millisecond
+	perCodec    = 200 // records
 )
 
-// session is an application with one library: a producer that sends all the time, and one group
-// whose members come and go.
+// session simulates an application that uses one library: a producer that sends continuously, and one group whose
+// members join and leave.
 type session struct {
 	client   *client
-	protocol string // of the group: classic or consumer
+	protocol string // the group's protocol: classic or consumer
 	cluster  *cluster
 	nodes    int
 
 	ctx  context.Context
-	fail context.CancelCauseFunc // of a program that ended with an error
+	fail context.CancelCauseFunc // called when a program exits with an error
 
 	read     *reading
 	producer *process
 	members  map[string]*process
-	sent     atomic.Int64  // lines given to the producer: the key of the next one
-	waits    *waits        // of these lines for their acknowledgement; nil: nobody asks
-	stop     chan struct{} // closed to end the lines
-	stopped  chan struct{} // closed by the goroutine that sends them
-	results  []error       // of the steps
+	sent     atomic.Int64  // number of lines given to the producer, which is also the next key
+	waits    *waits        // acknowledgement latencies; nil if they are not measured
+	stop     chan struct{} // closed to stop send
+	stopped  chan struct{} // closed when send has returned
+	results  []error       // one per step
 	failed   bool
 }
 
-// step is something that users do with a client.
+// step is one typical use of a client.
 type step struct {
 	name string
 	do   func(*session) error
@@ -49,7 +49,7 @@ type step struct {
 
 const afterRestart = "restart" // all nodes are restarted before this step
 
-// steps in their order.
+// steps lists the steps in the order in which they run.
 var steps = []step{
 	{"codecs", (*session).codecs},
 	{"join, leave", (*session).joinAndLeave},
@@ -60,13 +60,13 @@ var steps = []step{
 }
 
 var (
-	errNone       = errors.New("the client has none")
-	errNotReached = errors.New("not reached")
+	errUnsupported = errors.New("not supported by the client")
+	errNotReached  = errors.New("not reached")
 )
 
 const (
 	classic  = "classic"  // the members assign the partitions
-	consumer = "consumer" // the coordinator does (KIP-848)
+	consumer = "consumer" // the coordinator assigns them (KIP-848)
 )
 
 func newSession(ctx context.Context, c *client, protocol string, on *cluster, nodes int) *session {
@@ -76,16 +76,17 @@ func newSession(ctx context.Context, c *client, protocol string, on *cluster, no
 	return s
 }
 
-// take goes through steps. After one that failed the others are not reached, and its programs are killed.
+// take runs steps in order. After a failure it kills the session's programs and marks the remaining steps as not
+// reached.
 func (s *session) take(steps []step) {
 	for _, step := range steps {
 		err := errNotReached
 		if !s.failed {
-			late := time.AfterFunc(patience, func() { s.fail(fmt.Errorf("not done within %v", patience)) })
+			late := time.AfterFunc(stepTimeout, func() { s.fail(fmt.Errorf("step timed out after %v", stepTimeout)) })
 			err = step.do(s)
 			late.Stop()
 		}
-		if err != nil && !errors.Is(err, errNone) {
+		if err != nil && !errors.Is(err, errUnsupported) {
 			s.failed = true
 			s.fail(err)
 		}
@@ -95,17 +96,17 @@ func (s *session) take(steps []step) {
 
 func (s *session) name() string { return s.client.name + "-" + s.protocol }
 
-func (s *session) start(job string, args []string, said func(string)) (*process, error) {
+func (s *session) start(job string, args []string, onLine func(string)) (*process, error) {
 	command := append(append([]string{}, s.client.command...), job, s.cluster.brokers)
-	return start(s.ctx, append(command, args...), said, func(err error) {
+	return start(s.ctx, append(command, args...), onLine, func(err error) {
 		if err != nil {
-			s.fail(err) // the first cause counts
+			s.fail(err) // only the first cause is kept
 		}
 	})
 }
 
-// await returns when done says so, which is asked each time that a member has read something. An
-// error says what was missing.
+// await waits until done returns true, and checks it whenever a member has read a record. what describes the condition
+// for the error message.
 func (s *session) await(r *reading, what string, done func() bool) error {
 	for {
 		r.mu.Lock()
@@ -115,17 +116,17 @@ func (s *session) await(r *reading, what string, done func() bool) error {
 			return wrong
 		}
 		select {
-		case <-r.news:
+		case <-r.progress:
 		case <-s.ctx.Done():
-			return fmt.Errorf("%w; missing: %s; %s", context.Cause(s.ctx), what, state)
+			return fmt.Errorf("%w; still waiting for: %s; %s", context.Cause(s.ctx), what, state)
 		}
 	}
 }
 
-// codecs sends records with each codec, reads them back, and looks at how they are stored.
+// codecs sends records with each codec, reads them back, and checks how they are stored.
 func (s *session) codecs() error {
 	if s.protocol != classic {
-		return errNone
+		return errUnsupported
 	}
 	var topics []string
 	for _, codec := range codecs {
@@ -136,7 +137,7 @@ func (s *session) codecs() error {
 		}
 		for key := range perCodec {
 			if _, err := fmt.Fprintln(p.in, key, value(key)); err != nil {
-				break // it has ended, and end says how
+				break // the producer has exited, and end returns its error
 			}
 		}
 		if err := p.end(); err != nil {
@@ -144,7 +145,8 @@ func (s *session) codecs() error {
 		}
 	}
 	r := newReading()
-	m, err := s.start("consume", append([]string{s.client.name + "-codecs", s.protocol}, topics...), r.by("it"))
+	m, err := s.start("consume", append([]string{s.client.name + "-codecs", s.protocol}, topics...),
+		r.by("the consumer"))
 	if err != nil {
 		return err
 	}
@@ -155,10 +157,10 @@ func (s *session) codecs() error {
 	return errors.Join(m.end(), s.stored(topics))
 }
 
-// stored says whether each topic has its codec in all batches: a text that comes back proves none.
+// stored checks that all batches of each topic use that topic's codec. Reading the values back does not prove that.
 func (s *session) stored(topics []string) error {
 	var wrong error
-	err := s.look(topics, func(r *kgo.Record) {
+	err := s.readAll(topics, func(r *kgo.Record) {
 		if got := codecs[r.Attrs.CompressionType()]; r.Topic != s.client.name+"-"+got {
 			wrong = fmt.Errorf("%s has records stored with codec %s", r.Topic, got)
 		}
@@ -166,8 +168,8 @@ func (s *session) stored(topics []string) error {
 	return errors.Join(err, wrong)
 }
 
-// look reads all that topics hold, without the client.
-func (s *session) look(topics []string, at func(*kgo.Record)) error {
+// readAll reads all records of the topics, independently of the client under test.
+func (s *session) readAll(topics []string, at func(*kgo.Record)) error {
 	cl, err := kgo.NewClient(seeds(s.cluster.brokers), kgo.ConsumeTopics(topics...))
 	if err != nil {
 		return err
@@ -182,7 +184,7 @@ func (s *session) look(topics []string, at func(*kgo.Record)) error {
 	for left > 0 {
 		fetches := cl.PollFetches(s.ctx)
 		if err := fetches.Err(); err != nil {
-			return fmt.Errorf("%d records of %v not read: %w", left, topics, err)
+			return fmt.Errorf("read topics %v: %d records remain: %w", topics, left, err)
 		}
 		fetches.EachRecord(at)
 		left -= fetches.NumRecords()
@@ -190,7 +192,7 @@ func (s *session) look(topics []string, at func(*kgo.Record)) error {
 	return nil
 }
 
-// joinAndLeave starts the producer and two members, one after the other; the first one leaves.
+// joinAndLeave starts the producer, lets two members join one after the other, and then stops the first member.
 func (s *session) joinAndLeave() error {
 	err := s.makeTopic()
 	if err != nil {
@@ -228,7 +230,7 @@ func (s *session) makeTopic() error {
 	return err
 }
 
-// send gives lines to the producer until stop is closed.
+// send writes lines to the producer until stop is closed.
 func (s *session) send() {
 	defer close(s.stopped)
 	tick := time.NewTicker(sendEvery)
@@ -244,7 +246,7 @@ func (s *session) send() {
 			s.waits.begin(key)
 		}
 		if _, err := fmt.Fprintln(s.producer.in, key, value(key)); err != nil {
-			return // the producer has ended, and says how
+			return // the producer has exited, and reports its own error
 		}
 		s.sent.Add(1)
 	}
@@ -255,7 +257,7 @@ func (s *session) join(member string) (err error) {
 	return err
 }
 
-// shared returns when these members have all partitions, and read what is sent from now on.
+// shared waits until these members share all partitions and have read newly sent records from each.
 func (s *session) shared(members ...string) error {
 	from := int(s.sent.Load())
 	return s.await(s.read, fmt.Sprint(members, " share all partitions"), func() bool {
@@ -263,8 +265,8 @@ func (s *session) shared(members ...string) error {
 	})
 }
 
-// restart sees that the producer and the member that stayed go on with the nodes that are back, and
-// that the member commits there.
+// restart checks that the producer and the remaining member resume after the cluster restart, and that the member
+// commits again.
 func (s *session) restart() error {
 	from := s.sent.Load()
 	if err := s.shared("second"); err != nil {
@@ -273,7 +275,7 @@ func (s *session) restart() error {
 	return s.awaitCommit(from)
 }
 
-// awaitCommit returns when the group has committed more than that many records.
+// awaitCommit waits until the group has committed more than from records.
 func (s *session) awaitCommit(from int64) error {
 	tick := time.NewTicker(askEvery)
 	defer tick.Stop()
@@ -285,13 +287,13 @@ func (s *session) awaitCommit(from int64) error {
 		select {
 		case <-tick.C:
 		case <-s.ctx.Done():
-			return fmt.Errorf("%w; missing: a commit of more than %d records; there are %d (%v)",
+			return fmt.Errorf("%w; still waiting for more than %d committed records, have %d (%v)",
 				context.Cause(s.ctx), from, sum(offsets), err)
 		}
 	}
 }
 
-// committed are the offsets of the group, asked for without the client.
+// committed fetches the group's offsets, independently of the client under test.
 func (s *session) committed() (kadm.OffsetResponses, error) {
 	cl, err := kgo.NewClient(seeds(s.cluster.brokers))
 	if err != nil {
@@ -306,8 +308,8 @@ func sum(offsets kadm.OffsetResponses) (records int64) {
 	return records
 }
 
-// secondRun ends the group, and starts it again: it goes on at what it has committed. That need not
-// be all that it has read: franz-go commits nothing when it is closed between two tries of a heartbeat.
+// secondRun stops the group and starts it again, and checks that it resumes at its committed offsets. These may be
+// behind what it has read, because franz-go does not commit if it is closed between two heartbeat retries.
 func (s *session) secondRun() error {
 	if err := s.members["second"].end(); err != nil {
 		return err
@@ -335,7 +337,7 @@ func (s *session) secondRun() error {
 	return err
 }
 
-// written ends the producer, and reads what is stored of it.
+// written stops the producer and reads back all stored records.
 func (s *session) written() (*reading, error) {
 	close(s.stop)
 	<-s.stopped
@@ -343,13 +345,13 @@ func (s *session) written() (*reading, error) {
 		return nil, err
 	}
 	stored := newReading()
-	return stored, s.look([]string{s.name()}, func(r *kgo.Record) {
+	return stored, s.readAll([]string{s.name()}, func(r *kgo.Record) {
 		stored.by("the log")(fmt.Sprintln(r.Topic, r.Partition, r.Offset, string(r.Key), string(r.Value)))
 	})
 }
 
-// once ends the producer: what it sent is stored once and in order, over the restart of all nodes, too,
-// and the members have read all of it.
+// once stops the producer. It checks that every record is stored once and in order, despite the restart of all nodes,
+// and that the members have read all records.
 func (s *session) once() error {
 	stored, err := s.written()
 	if err != nil {
@@ -366,21 +368,21 @@ func (s *session) once() error {
 	return s.members["third"].end()
 }
 
-// admin sees the nodes and what the group has committed, which is all that there is.
+// admin checks that the admin client sees all nodes, and that the group has committed every record.
 func (s *session) admin() error {
 	if s.client.noAdmin {
-		return errNone
+		return errUnsupported
 	}
-	said := ""
-	p, err := s.start("admin", []string{s.name(), s.name() + "-new"}, func(line string) { said = line })
+	got := ""
+	p, err := s.start("admin", []string{s.name(), s.name() + "-new"}, func(line string) { got = line })
 	if err != nil {
 		return err
 	}
 	if err := p.end(); err != nil {
 		return err
 	}
-	if want := strconv.Itoa(s.nodes) + " " + strconv.Itoa(int(s.sent.Load())); said != want {
-		return fmt.Errorf("nodes and records committed: %q, want %q", said, want)
+	if want := strconv.Itoa(s.nodes) + " " + strconv.Itoa(int(s.sent.Load())); got != want {
+		return fmt.Errorf("nodes and records committed: %q, want %q", got, want)
 	}
 	return nil
 }

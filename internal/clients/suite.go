@@ -28,7 +28,7 @@ type suite struct {
 	packages    []string // directories in the module whose tests use a broker
 	tags        string   // build tags
 	nodes       int
-	settings    string              // of all nodes, as the suite's own brokers are configured
+	settings    string              // for all nodes; mirrors the configuration of the suite's own brokers
 	nodeConfig  func(id int) string // further lines of one node's configuration; may be nil
 	env         []string
 	preludes    map[string]string // by top-level test: another test that has to run first, in the same process
@@ -193,7 +193,7 @@ const noLoopback = "no loopback interface"
 func runIsolated(ctx context.Context, selection, dyno, dir string) error {
 	s, only := findSuite(selection)
 	if s == nil {
-		return fmt.Errorf("no suite is called %q", selection)
+		return fmt.Errorf("unknown suite %q", selection)
 	}
 	skips, err := parseSkipList(skippedText, s.name)
 	if err != nil {
