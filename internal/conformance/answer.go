@@ -18,7 +18,7 @@ import (
 // An answer is a response as text that two correct clusters agree on. Fields at their default are left out, and lists
 // of structs become maps, so their order does not count. Names and ids become the script's variables.
 
-// Answers that are no response.
+// Answers for requests that got no response.
 const (
 	answerClosed = "{Connection: closed}"
 	answerOpen   = "{Connection: open}" // after a Produce request with acks=0
@@ -34,20 +34,20 @@ func set(names string) map[string]bool {
 }
 
 var (
-	// ignored are free text, and facts of the machine.
+	// ignored lists the fields that hold free text or depend on the machine.
 	ignored = set(`Version UnknownTags ThrottleMillis ErrorMessage Documentation Port Dir`)
-	// chosen are values that a cluster chooses. An answer tells only whether the field has a value.
+	// chosen lists the fields whose values a cluster chooses. An answer records only whether such a field is set.
 	chosen = set(`NodeID Leader ControllerID ClusterID Host Size LeaderEpoch Epoch ProducerID SessionID
 		FinalizedFeaturesEpoch TotalBytes UsableBytes`)
 	// nodeLists are reduced to their length.
 	nodeLists = set(`Brokers Replicas ISR OfflineReplicas`)
 	// identities are the fields that name an element of a list, in order of preference.
 	identities = strings.Fields(`ApiKey Topic TopicID Partition Group Key ResourceName Name MemberID RelativeOffset`)
-	// keptOnError are the scalars that clients read beside an error code.
+	// keptOnError lists the scalar fields that clients read even if there is an error code.
 	keptOnError = set(`ErrorCode State`)
 )
 
-// answer reduces a response.
+// answer reduces a response to its answer text.
 func (s *session) answer(resp kmsg.Response) string {
 	return render(s.reduceStruct(reflect.ValueOf(resp).Elem()))
 }
@@ -147,7 +147,7 @@ func (s *session) reduceTime(ms int64) any {
 }
 
 func (s *session) reduceList(owner, name string, v reflect.Value) any {
-	// Assignors are free in which partitions they give to a member.
+	// An assignor may give a member any partitions, so only their number is compared.
 	assigned := name == "Partitions" && strings.Contains(owner, "Assignment") && !strings.HasPrefix(owner, "Alter")
 	switch {
 	case nodeLists[name] && v.Len() == len(s.cluster.brokers):
@@ -205,8 +205,8 @@ func (s *session) reduceElement(v reflect.Value) (key string, element tree) {
 
 var foreignName = regexp.MustCompile(`^(` + runPrefix + `\d+-|__consumer_offsets$)`)
 
-// concerns reports whether an element belongs into the answer. The topics and groups of other scenarios do not, and of
-// a new topic's configs only those that the request has set.
+// concerns reports whether an element belongs in the answer. Topics and groups of other scenarios are excluded. A new
+// topic's configs are included only if the request set them.
 func (s *session) concerns(owner, key string, element tree) bool {
 	if owner == "CreateTopicsResponseTopic" {
 		return element["Source"] == int64(kmsg.ConfigSourceDynamicTopicConfig)

@@ -20,11 +20,11 @@ import (
 var settings = map[string]string{"offsets.topic.num.partitions": "1", "group.initial.rebalance.delay.ms": "0"}
 
 const (
-	// timeout bounds every wait for something that must happen.
+	// timeout limits every wait for an event that is expected to happen.
 	timeout   = 40 * time.Second
 	pollEvery = 5 * time.Millisecond
 
-	// runPrefix and a number begin the name of each topic and group.
+	// Each topic and group name begins with runPrefix and a number.
 	runPrefix = "run"
 )
 
@@ -34,7 +34,7 @@ type cluster struct {
 	runs    atomic.Int64
 }
 
-// conn is a connection with one request in flight at most.
+// conn is a connection with at most one request in flight.
 type conn struct {
 	net.Conn
 	clientID string
@@ -107,7 +107,7 @@ func poll(ctx context.Context, try func() error) error {
 type worker struct {
 	cluster  *cluster
 	conns    []*conn
-	marker   string // the topic of barrier
+	marker   string // the topic that the barrier method modifies
 	barriers int
 }
 

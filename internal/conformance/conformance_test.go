@@ -16,7 +16,7 @@ import (
 )
 
 var (
-	peersProgram = flag.String("peers", "", "the program dyno-peers, which starts Kafka; without it, Kafka does not run")
+	peersProgram = flag.String("peers", "", "the dyno-peers program, which starts Kafka; without it Kafka is skipped")
 	rewrite      = flag.Bool("rewrite", false, "record Kafka's answers, and write the table in docs/kafka.md")
 	only         = flag.String("only", "", "run the scripted scenarios whose names match this regular expression")
 	firstSeed    = flag.Uint64("seed", 1, "the seed of the first random scenario")
@@ -84,7 +84,7 @@ func (s *suite) jobs(nodes int, served map[string]kmsg.ApiVersionsResponseApiKey
 	return list
 }
 
-// runAll runs jobs on a cluster and returns their answers. A job that fails has none.
+// runAll runs jobs on a cluster and returns their answers. A failed job has no answers.
 func runAll(t *testing.T, c *cluster, jobs []job) [][]string {
 	answers := make([][]string, len(jobs))
 	for _, alone := range []bool{true, false} {

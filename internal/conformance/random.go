@@ -69,7 +69,7 @@ type generator struct {
 
 func pick[T any](g generator, list []T) T { return list[g.IntN(len(list))] }
 
-// randomScenario returns the scenario of a seed. Scenarios that use the whole cluster are not drawn from.
+// randomScenario returns the scenario for a seed. It is never based on a scenario that needs the whole cluster.
 func randomScenario(seed uint64, scripts []*script, served map[string]kmsg.ApiVersionsResponseApiKey) (
 	*scenario, error,
 ) {
@@ -107,7 +107,7 @@ func randomScenario(seed uint64, scripts []*script, served map[string]kmsg.ApiVe
 	return sc, nil
 }
 
-// exclusive reports whether a scenario touches what all scenarios share. Such scenarios run alone.
+// exclusive reports whether a scenario changes state that all scenarios share. Such scenarios run alone.
 func exclusive(sc *scenario) bool { return sc.file == "cluster" }
 
 func unsettled(steps []*step) bool { return len(steps) > 0 && steps[len(steps)-1].async }

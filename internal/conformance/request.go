@@ -41,7 +41,7 @@ var defaults = map[string]string{
 	"ConsumerGroupHeartbeat": asMember + "MemberEpoch: $me.epoch",
 }
 
-// payloads are the types that a script writes in the place of a field of bytes.
+// payloads maps a bytes field to the type that a script writes in its place.
 var payloads = map[string]reflect.Type{
 	"Records":          reflect.TypeFor[batches](),
 	"Metadata":         reflect.TypeFor[kmsg.ConsumerMemberMetadata](),
@@ -239,7 +239,7 @@ func (s *session) topicID(name string) (id [16]byte) {
 type batches struct {
 	Copies, Count, ValueBytes int32
 	Attributes                int16 // The lowest three bits are the codec.
-	Time                      int64 // of the first record; each further record is 1 ms later
+	Time                      int64 // timestamp of the first record; each further record is 1 ms later
 	Producer                  int64
 	Epoch                     int16
 	Sequence                  int32
@@ -250,7 +250,7 @@ type batches struct {
 	ExtraCount int32 // is added to the header's number of records
 	ExtraDelta int32 // is added to the header's last offset delta
 	Gap        int32 // is added to the offset delta of each record but the first
-	Cut        int32 // bytes are missing at the end
+	Cut        int32 // number of bytes removed from the end
 	BadCRC     bool
 }
 
@@ -267,7 +267,8 @@ var codecs = map[int16]kgo.CompressionCodec{
 func (b *batches) AppendTo(dst []byte) []byte {
 	var records []byte
 	for i := range b.Count {
-		r := kmsg.Record{TimestampDelta64: int64(i), OffsetDelta: i + min(i, 1)*b.Gap, Value: make([]byte, b.ValueBytes)}
+		r := kmsg.Record{TimestampDelta64: int64(i), OffsetDelta: i + min(i, 1)*b.Gap,
+			Value: make([]byte, b.ValueBytes)}
 		r.Length = int32(len(r.AppendTo(nil)) - 1)
 		records = r.AppendTo(records)
 	}

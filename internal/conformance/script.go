@@ -17,7 +17,7 @@ import (
 // scenario is a sequence of steps. The package comment describes its text.
 type scenario struct {
 	file, name string
-	each       string // the API in each of whose versions the scenario runs, or ""
+	each       string // the scenario runs once per version of this API; may be empty
 	nodes      int    // the only cluster size on which it runs, or 0
 	setup      []*step
 	steps      []*step
@@ -41,7 +41,7 @@ type step struct {
 // variant is one way to run a scenario.
 type variant struct {
 	nodes   int
-	version int16 // of scenario.each, or -1
+	version int16 // version of the API in scenario.each, or -1
 }
 
 // script is a file of scenarios. Its lines are kept so that write changes only the answers.

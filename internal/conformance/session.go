@@ -26,8 +26,8 @@ var (
 type job struct {
 	*scenario
 	variant
-	served map[string]kmsg.ApiVersionsResponseApiKey // by dyno
-	brief  time.Duration                             // how long a step with that option waits
+	served map[string]kmsg.ApiVersionsResponseApiKey // the APIs that dyno serves
+	brief  time.Duration                             // how long a step with the option brief waits
 }
 
 func (j job) String() string {
@@ -52,7 +52,7 @@ func (j job) versionOf(st *step) int16 {
 type session struct {
 	*worker
 	job         job
-	prefix      string // of all names
+	prefix      string // prefix of all topic and group names
 	timeMS      int64  // $time
 	coordinator int32
 	sent        string // the step whose answer is being reduced
@@ -73,7 +73,8 @@ func (w *worker) run(ctx context.Context, j job) (answers []string, err error) {
 		timeMS: time.Now().Add(-10 * time.Minute).UnixMilli(), clients: map[string]*conn{}, async: map[string]*conn{},
 		members: map[string]string{}, topicIDs: map[string][16]byte{}, topicNames: map[[16]byte]string{},
 	}
-	s.variables = map[string]any{"$time": s.timeMS, "$nodes": int64(len(w.conns)), "$all": []any{1, 2, 3}[:len(w.conns)]}
+	s.variables = map[string]any{"$time": s.timeMS, "$nodes": int64(len(w.conns)),
+		"$all": []any{1, 2, 3}[:len(w.conns)]}
 	defer func() { err = errors.Join(err, s.close()) }()
 	for _, st := range slices.Concat(j.setup, j.steps) {
 		answer, err := s.take(ctx, st)
