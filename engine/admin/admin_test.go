@@ -14,7 +14,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// fake gives configured answers.
+// fake is a Node that returns configured responses.
 type fake struct {
 	hello  func(Hello) (Welcome, error)
 	change func(context.Context, Change) (Changed, error)
@@ -31,7 +31,8 @@ func (f fake) Rejoin(_ context.Context, r Rejoin) (Rejoined, error) {
 	if r.Old == "" {
 		return Rejoined{}, &Error{Kind: Refused, Code: 14, Text: "not fenced"}
 	}
-	return Rejoined{Index: 9, Members: []Member{{Node: r.Node, Replica: 4}}, Initial: []Member{{Node: r.Node, Replica: 3}}}, nil
+	return Rejoined{Index: 9, Members: []Member{{Node: r.Node, Replica: 4}},
+		Initial: []Member{{Node: r.Node, Replica: 3}}}, nil
 }
 
 func (f fake) Rebalance(_ context.Context, r Rebalance) (Plan, error) {
@@ -51,13 +52,14 @@ func (f fake) Lose(_ context.Context, r Lost) (Loss, error) {
 }
 
 func (f fake) Outline(_ context.Context, r Outline) (Outlined, error) {
-	return Outlined{After: Position{Index: 1, Term: 2, End: r.From}, Others: []Entry{{Index: 2, Type: 3, Data: []byte("x")}}, State: make([]byte, 5<<20)}, nil
+	return Outlined{After: Position{Index: 1, Term: 2, End: r.From},
+		Others: []Entry{{Index: 2, Type: 3, Data: []byte("x")}}, State: make([]byte, 5<<20)}, nil
 }
 
 func (f fake) Hello(_ context.Context, h Hello) (Welcome, error)     { return f.hello(h) }
 func (f fake) Change(ctx context.Context, c Change) (Changed, error) { return f.change(ctx, c) }
 
-// pair serves f as node 7 and gives a client that knows its address.
+// pair serves f as node 7 and returns a client that knows its address.
 func pair(t *testing.T, f fake) *Client {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -84,7 +86,7 @@ func TestCalls(t *testing.T) {
 	c := pair(t, fake{
 		hello: func(h Hello) (Welcome, error) {
 			if h != (Hello{Cluster: "lab", Node: 3, Directory: "d"}) {
-				t.Errorf("heard %+v", h)
+				t.Errorf("the server received %+v", h)
 			}
 			return Welcome{Node: 7, State: Met, Directory: "other"}, nil
 		},
@@ -99,17 +101,21 @@ func TestCalls(t *testing.T) {
 		},
 	})
 	ctx := t.Context()
-	if w, err := c.Hello(ctx, 7, Hello{Cluster: "lab", Node: 3, Directory: "d"}); err != nil || w != (Welcome{Node: 7, State: Met, Directory: "other"}) {
+	if w, err := c.Hello(ctx, 7, Hello{Cluster: "lab", Node: 3, Directory: "d"}); err != nil ||
+		w != (Welcome{Node: 7, State: Met, Directory: "other"}) {
 		t.Errorf("%+v, %v", w, err)
 	}
-	if res, err := c.Change(ctx, 7, Change{Record: []byte("x")}); err != nil || res != (Changed{Index: 41, First: 1000}) {
+	if res, err := c.Change(ctx, 7, Change{Record: []byte("x")}); err != nil ||
+		res != (Changed{Index: 41, First: 1000}) {
 		t.Errorf("%+v, %v", res, err)
 	}
 	var told *Error
-	if _, err := c.Change(ctx, 7, Change{Record: []byte("led elsewhere")}); !errors.As(err, &told) || told.Kind != NotLeader || told.Leader != 2 {
+	if _, err := c.Change(ctx, 7, Change{Record: []byte("led elsewhere")}); !errors.As(err, &told) ||
+		told.Kind != NotLeader || told.Leader != 2 {
 		t.Errorf("%v", err)
 	}
-	if _, err := c.Change(ctx, 7, Change{Record: []byte("broken")}); !errors.As(err, &told) || told.Kind != Failed || told.Text != "broken" {
+	if _, err := c.Change(ctx, 7, Change{Record: []byte("broken")}); !errors.As(err, &told) || told.Kind != Failed ||
+		told.Text != "broken" {
 		t.Errorf("%v", err)
 	}
 	if err := c.Elect(ctx, 7, Elect{Topic: "t", Partition: 3}); err != nil {
@@ -118,7 +124,8 @@ func TestCalls(t *testing.T) {
 	if err := c.Elect(ctx, 7, Elect{Topic: "u"}); !errors.As(err, &told) || told.Kind != Unknown {
 		t.Errorf("%v", err)
 	}
-	if r, err := c.Rejoin(ctx, 7, Rejoin{Node: 3, Old: "d"}); err != nil || r.Index != 9 || r.Members[0] != (Member{3, 4}) || r.Initial[0] != (Member{3, 3}) {
+	if r, err := c.Rejoin(ctx, 7, Rejoin{Node: 3, Old: "d"}); err != nil || r.Index != 9 ||
+		r.Members[0] != (Member{3, 4}) || r.Initial[0] != (Member{3, 3}) {
 		t.Errorf("%+v, %v", r, err)
 	}
 	if _, err := c.Rejoin(ctx, 7, Rejoin{Node: 3}); !errors.As(err, &told) || told.Kind != Refused || told.Code != 14 {
@@ -127,13 +134,15 @@ func TestCalls(t *testing.T) {
 	if p, err := c.Rebalance(ctx, 7, Rebalance{Empty: []ids.NodeID{3}}); err != nil || p.Count != 1 {
 		t.Errorf("%+v, %v", p, err)
 	}
-	if l, err := c.Lose(ctx, 7, Lost{Nodes: []ids.NodeID{3}}); err != nil || len(l.Nodes) != 1 || l.Gone.Count != 12 || len(l.Gone.First) != namesMax {
+	if l, err := c.Lose(ctx, 7, Lost{Nodes: []ids.NodeID{3}}); err != nil || len(l.Nodes) != 1 || l.Gone.Count != 12 ||
+		len(l.Gone.First) != namesMax {
 		t.Errorf("loss %+v, %v", l, err)
 	}
 	if s, err := c.Sizes(ctx, 7); err != nil || s.Topics[0].Topic != (ids.TopicID{7}) || s.Topics[0].Bytes[1] != 5 {
 		t.Errorf("%+v, %v", s, err)
 	}
-	if o, err := c.Outline(ctx, 7, Outline{Group: 3, From: 4}); err != nil || o.After != (Position{1, 2, 4}) || string(o.Others[0].Data) != "x" || len(o.State) != 5<<20 {
+	if o, err := c.Outline(ctx, 7, Outline{Group: 3, From: 4}); err != nil || o.After != (Position{1, 2, 4}) ||
+		string(o.Others[0].Data) != "x" || len(o.State) != 5<<20 {
 		t.Errorf("%+v, %v", o.After, err)
 	}
 	if _, err := c.Hello(ctx, 8, Hello{}); !errors.Is(err, ErrUnreachable) {
@@ -141,8 +150,7 @@ func TestCalls(t *testing.T) {
 	}
 }
 
-// TestPatience: a node that does not answer costs the caller its own patience
-// only, and leaves the outcome open.
+// TestPatience checks that a call to an unresponsive node ends at the caller's deadline, with an unknown outcome.
 func TestPatience(t *testing.T) {
 	asked := make(chan struct{})
 	c := pair(t, fake{change: func(ctx context.Context, _ Change) (Changed, error) {

@@ -16,27 +16,28 @@ import (
 	"dyno/engine/ids"
 )
 
-// answerBytesMax bounds what a node answers. The largest is the state of a partition with thousands of producers.
-const answerBytesMax = 64 << 20
+// responseBytesMax bounds the size of a response. The largest response is the state of a partition with thousands of
+// producers.
+const responseBytesMax = 64 << 20
 
-// ClientConfig says how peers are reached. Dial may speak TLS.
+// ClientConfig configures how a Client reaches its peers. Dial may return TLS connections.
 type ClientConfig struct {
-	// Addr is the address book, asked at each call; it must not block.
+	// Addr returns the address of a node. It is called for every request and must not block.
 	Addr func(ids.NodeID) (addr string, ok bool)
-	Dial func(ctx context.Context, addr string) (net.Conn, error) // a plain TCP connection
+	Dial func(ctx context.Context, addr string) (net.Conn, error) // default: a plain TCP connection
 }
 
-// Client asks other nodes. Safe for concurrent use. It keeps one connection to
-// each address it was asked to reach.
+// Client sends requests to other nodes. It is safe for concurrent use. It keeps one connection to each address that it
+// has called.
 type Client struct {
 	cfg ClientConfig
 
-	mu     sync.Mutex // guards what follows; not held while anything is asked
+	mu     sync.Mutex // guards the fields below; not held during a call
 	conns  map[string]*grpc.ClientConn
 	closed bool
 }
 
-// NewClient makes a client without connections.
+// NewClient returns a client. Connections are opened on first use.
 func NewClient(cfg ClientConfig) *Client {
 	if cfg.Dial == nil {
 		cfg.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
@@ -47,7 +48,7 @@ func NewClient(cfg ClientConfig) *Client {
 	return &Client{cfg: cfg, conns: map[string]*grpc.ClientConn{}}
 }
 
-// Close ends all connections; calls under way fail. Idempotent.
+// Close closes all connections, which fails the calls in flight. It is idempotent.
 func (c *Client) Close() error {
 	c.mu.Lock()
 	conns := c.conns
@@ -62,42 +63,42 @@ func (c *Client) Close() error {
 	return first
 }
 
-// Hello greets a node.
+// Hello introduces the calling node to another node and returns what the cluster knows about the caller.
 func (c *Client) Hello(ctx context.Context, to ids.NodeID, h Hello) (Welcome, error) {
-	return ask[Welcome](ctx, c, to, "Hello", h)
+	return call[Welcome](ctx, c, to, "Hello", h)
 }
 
-// Rejoin asks a node to have the cluster take back the one that asks; it returns
-// when a majority has, or may return earlier with the outcome open.
+// Rejoin asks a node to have the cluster readmit the calling node. It returns when a majority has committed the change.
+// It may also return earlier, with an error that leaves the outcome unknown.
 func (c *Client) Rejoin(ctx context.Context, to ids.NodeID, r Rejoin) (Rejoined, error) {
-	return ask[Rejoined](ctx, c, to, "Rejoin", r)
+	return call[Rejoined](ctx, c, to, "Rejoin", r)
 }
 
-// Change forwards a record to the node that is believed to lead the metadata.
+// Change forwards a record to the node that is believed to lead the metadata group.
 func (c *Client) Change(ctx context.Context, to ids.NodeID, r Change) (Changed, error) {
-	return ask[Changed](ctx, c, to, "Change", r)
+	return call[Changed](ctx, c, to, "Change", r)
 }
 
-// Elect asks a node that holds a replica of a partition to make the preferred one
-// lead; it returns when that is so.
+// Elect asks a node that holds a replica of a partition to transfer leadership to the preferred replica. It returns
+// when the preferred replica leads.
 func (c *Client) Elect(ctx context.Context, to ids.NodeID, e Elect) error {
-	_, err := ask[struct{}](ctx, c, to, "Elect", e)
+	_, err := call[struct{}](ctx, c, to, "Elect", e)
 	return err
 }
 
-// Rebalance asks the controller for a plan.
+// Rebalance asks the controller to rebalance the cluster and returns the plan.
 func (c *Client) Rebalance(ctx context.Context, to ids.NodeID, r Rebalance) (Plan, error) {
-	return ask[Plan](ctx, c, to, "Rebalance", r)
+	return call[Plan](ctx, c, to, "Rebalance", r)
 }
 
-// Sizes asks a node how large its replicas are.
+// Sizes returns the sizes of the replicas on a node.
 func (c *Client) Sizes(ctx context.Context, to ids.NodeID) (Sizes, error) {
-	return ask[Sizes](ctx, c, to, "Sizes", struct{}{})
+	return call[Sizes](ctx, c, to, "Sizes", struct{}{})
 }
 
-// ask makes one call and waits for its answer or the end of ctx. Errors: *Error
-// as the node answered, or ErrUnreachable.
-func ask[Res any](ctx context.Context, c *Client, to ids.NodeID, name string, req any) (Res, error) {
+// call sends one request and waits until the response arrives or ctx is done. It returns the node's *Error if the node
+// rejected the request, and ErrUnreachable if no valid response arrived.
+func call[Res any](ctx context.Context, c *Client, to ids.NodeID, name string, req any) (Res, error) {
 	var res Res
 	conn, err := c.conn(to)
 	if err != nil {
@@ -113,13 +114,13 @@ func ask[Res any](ctx context.Context, c *Client, to ids.NodeID, name string, re
 	}
 	var r reply
 	if err := json.Unmarshal(out.Value, &r); err != nil {
-		return res, fmt.Errorf("%s to node %d: %w: its answer: %w", name, to, ErrUnreachable, err)
+		return res, fmt.Errorf("%s to node %d: %w: decode response: %w", name, to, ErrUnreachable, err)
 	}
 	if r.Error != nil {
 		return res, fmt.Errorf("%s to node %d: %w", name, to, r.Error)
 	}
 	if err := json.Unmarshal(r.Body, &res); err != nil {
-		return res, fmt.Errorf("%s to node %d: %w: its answer: %w", name, to, ErrUnreachable, err)
+		return res, fmt.Errorf("%s to node %d: %w: decode response body: %w", name, to, ErrUnreachable, err)
 	}
 	return res, nil
 }
@@ -127,7 +128,7 @@ func ask[Res any](ctx context.Context, c *Client, to ids.NodeID, name string, re
 func (c *Client) conn(to ids.NodeID) (*grpc.ClientConn, error) {
 	addr, ok := c.cfg.Addr(to)
 	if !ok {
-		return nil, fmt.Errorf("%w: no address of node %d", ErrUnreachable, to)
+		return nil, fmt.Errorf("%w: no address is known for node %d", ErrUnreachable, to)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -140,9 +141,9 @@ func (c *Client) conn(to ids.NodeID) (*grpc.ClientConn, error) {
 	retry := backoff.DefaultConfig
 	retry.BaseDelay, retry.MaxDelay = 50*time.Millisecond, time.Second
 	conn, err := grpc.NewClient("passthrough:///"+addr,
-		grpc.WithTransportCredentials(insecure.NewCredentials()), // Dial speaks TLS where it is asked for
+		grpc.WithTransportCredentials(insecure.NewCredentials()), // TLS, if configured, is done by Dial
 		grpc.WithContextDialer(c.cfg.Dial),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(answerBytesMax)),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax)),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry, MinConnectTimeout: time.Second}))
 	if err != nil {
 		return nil, fmt.Errorf("%w: node %d at %s: %w", ErrUnreachable, to, addr, err)

@@ -6,14 +6,15 @@ import (
 	"dyno/engine/ids"
 )
 
-// Outline asks what the files of a replica hold of the offsets [From, To) and behind, but for the record batches.
+// Outline requests the contents of a replica's files, except for the record batches, for the offsets [From, To) and all
+// later offsets.
 type Outline struct {
 	Group ids.GroupID `json:"group"`
 	From  ids.Offset  `json:"from"`
 	To    ids.Offset  `json:"to"`
 }
 
-// Outlined is a store.Outline: what that says of its fields holds here.
+// Outlined is the response to an Outline. Its fields correspond to those of store.Outline.
 type Outlined struct {
 	After  Position `json:"after"`
 	Last   Position `json:"last"`
@@ -22,14 +23,14 @@ type Outlined struct {
 	Sample []byte   `json:"sample,omitempty"` // the header of the last batch that begins before To
 }
 
-// Position is a place in a partition's log.
+// Position identifies an entry of a partition's log.
 type Position struct {
 	Index ids.LogIndex `json:"index"`
 	Term  ids.Term     `json:"term"`
 	End   ids.Offset   `json:"end"`
 }
 
-// Entry is one of a partition's log that is no record batch.
+// Entry is an entry of a partition's log that is not a record batch.
 type Entry struct {
 	Index ids.LogIndex `json:"index"`
 	Term  ids.Term     `json:"term"`
@@ -37,7 +38,7 @@ type Entry struct {
 	Data  []byte       `json:"data,omitempty"`
 }
 
-// Outline asks a node that has a replica of the group.
+// Outline fetches the outline of a group's log from a node that has a replica of the group.
 func (c *Client) Outline(ctx context.Context, to ids.NodeID, r Outline) (Outlined, error) {
-	return ask[Outlined](ctx, c, to, "Outline", r)
+	return call[Outlined](ctx, c, to, "Outline", r)
 }

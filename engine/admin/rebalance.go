@@ -2,59 +2,59 @@ package admin
 
 import "dyno/engine/ids"
 
-// Rebalance asks the controller to even out the cluster.
+// Rebalance asks the controller to balance replicas and leaders across the nodes.
 type Rebalance struct {
-	Empty  []ids.NodeID `json:"empty,omitempty"`   // nodes that are to hold nothing afterwards
-	DryRun bool         `json:"dry_run,omitempty"` // only tell the plan
-	Join   []ids.NodeID `json:"join,omitempty"`    // with DryRun: as if these nodes were there
-	// FewerRacks lets nodes be emptied although partitions are on fewer racks or sites afterwards.
+	Empty  []ids.NodeID `json:"empty,omitempty"`   // nodes to move all replicas off
+	DryRun bool         `json:"dry_run,omitempty"` // only return the plan
+	Join   []ids.NodeID `json:"join,omitempty"`    // with DryRun: plan as if these nodes had joined
+	// FewerRacks allows emptying nodes even if partitions then span fewer racks or sites.
 	FewerRacks bool `json:"fewer_racks,omitempty"`
 }
 
-// Plan is what a rebalance moves.
+// Plan describes the moves of a rebalance.
 type Plan struct {
-	Moves    []PlannedMove `json:"moves"`    // PlanMovesMax of them at most
-	Count    int           `json:"count"`    // all
-	Replicas int           `json:"replicas"` // that are copied to another node
-	Bytes    int64         `json:"bytes"`    // of these
-	Seconds  float64       `json:"seconds"`  // that it takes at the least, by the limit of what a node sends; 0: none is set
+	Moves    []PlannedMove `json:"moves"`    // at most PlanMovesMax
+	Count    int           `json:"count"`    // total number of moves, listed or not
+	Replicas int           `json:"replicas"` // number of replicas that are copied to another node
+	Bytes    int64         `json:"bytes"`    // total size of the copied replicas
+	Seconds  float64       `json:"seconds"`  // minimum duration at the nodes' send rate limit; 0 without a limit
 	Nodes    []PlannedNode `json:"nodes"`
 }
 
 // PlanMovesMax bounds the moves that a Plan lists.
 const PlanMovesMax = 1000
 
-// PlannedMove is one partition that gets other nodes, or another preferred leader.
+// PlannedMove assigns a partition to other nodes, or changes its preferred leader.
 type PlannedMove struct {
 	Topic     string        `json:"topic"`
 	Partition ids.Partition `json:"partition"`
 	From      []ids.NodeID  `json:"from"` // the preferred leader first
 	To        []ids.NodeID  `json:"to"`
-	Bytes     int64         `json:"bytes"` // of one replica
+	Bytes     int64         `json:"bytes"` // size of one replica
 }
 
-// PlannedNode is what a node holds before and after.
+// PlannedNode is a node's load before and after the rebalance.
 type PlannedNode struct {
 	Node   ids.NodeID `json:"node"`
 	Before Holding    `json:"before"`
 	After  Holding    `json:"after"`
 }
 
-// Holding is what one node has.
+// Holding is the load of one node.
 type Holding struct {
 	Replicas int   `json:"replicas"`
-	Leaders  int   `json:"leaders"` // preferred ones
+	Leaders  int   `json:"leaders"` // number of partitions whose preferred leader is this node
 	Bytes    int64 `json:"bytes"`
 }
 
-// Sizes are the bytes of the replicas on a node: by partition, 0 where it has none.
+// Sizes lists the sizes of the replicas on a node.
 type Sizes struct {
 	Topics []TopicSizes `json:"topics"`
-	Free   int64        `json:"free"` // bytes on the disk; below 0: unknown
+	Free   int64        `json:"free"` // free disk space in bytes; negative if unknown
 }
 
-// TopicSizes are those of one topic.
+// TopicSizes lists the sizes of one topic's replicas on a node.
 type TopicSizes struct {
 	Topic ids.TopicID `json:"topic"`
-	Bytes []int64     `json:"bytes"`
+	Bytes []int64     `json:"bytes"` // indexed by partition; 0 if the node has no replica
 }

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
-// Node answers requests of other nodes. Its methods are called concurrently; ctx
-// ends with the caller's patience. An error that is no *Error is returned as Failed.
+// Node handles the requests of other nodes. Its methods are called concurrently, and ctx is done when the caller
+// cancels or times out. An error that is not an *Error reaches the caller with Kind Failed.
 type Node interface {
 	Hello(ctx context.Context, h Hello) (Welcome, error)
 	Rejoin(ctx context.Context, r Rejoin) (Rejoined, error)
@@ -26,7 +26,7 @@ type Node interface {
 
 const service = "dyno.Admin"
 
-// reply is what goes back: a body or an error.
+// reply is the wire format of a response. It holds either a body or an error.
 type reply struct {
 	Body  json.RawMessage `json:"body,omitempty"`
 	Error *Error          `json:"error,omitempty"`
@@ -41,7 +41,9 @@ func Register(s *grpc.Server, n Node) {
 			method("Hello", Node.Hello),
 			method("Rejoin", Node.Rejoin),
 			method("Change", Node.Change),
-			method("Elect", func(n Node, ctx context.Context, e Elect) (struct{}, error) { return struct{}{}, n.Elect(ctx, e) }),
+			method("Elect", func(n Node, ctx context.Context, e Elect) (struct{}, error) {
+				return struct{}{}, n.Elect(ctx, e)
+			}),
 			method("Rebalance", Node.Rebalance),
 			method("Lose", Node.Lose),
 			method("Outline", Node.Outline),
@@ -50,7 +52,7 @@ func Register(s *grpc.Server, n Node) {
 	}, n)
 }
 
-// method makes a unary method of JSON bodies out of f.
+// method wraps f in a unary gRPC method with JSON bodies.
 func method[Req, Res any](name string, f func(Node, context.Context, Req) (Res, error)) grpc.MethodDesc {
 	return grpc.MethodDesc{
 		MethodName: name,
@@ -61,22 +63,22 @@ func method[Req, Res any](name string, f func(Node, context.Context, Req) (Res, 
 			}
 			var req Req
 			if err := json.Unmarshal(in.Value, &req); err != nil {
-				return nil, status.Errorf(codes.InvalidArgument, "%s: %v", name, err)
+				return nil, status.Errorf(codes.InvalidArgument, "decode %s request: %v", name, err)
 			}
 			res, err := f(srv.(Node), ctx, req)
-			return pack(res, err)
+			return encodeReply(res, err)
 		},
 	}
 }
 
-func pack(res any, err error) (*wrapperspb.BytesValue, error) {
+func encodeReply(res any, err error) (*wrapperspb.BytesValue, error) {
 	var r reply
 	if err != nil {
-		var told *Error
-		if !errors.As(err, &told) {
-			told = &Error{Kind: Failed, Text: err.Error()}
+		var adminErr *Error
+		if !errors.As(err, &adminErr) {
+			adminErr = &Error{Kind: Failed, Text: err.Error()}
 		}
-		r.Error = told
+		r.Error = adminErr
 	} else if r.Body, err = json.Marshal(res); err != nil {
 		return nil, status.Error(codes.Internal, err.Error())
 	}

@@ -1,0 +1,81 @@
+package admin
+
+import "dyno/engine/ids"
+
+// Hello is the request with which a node introduces itself, in particular when it starts with an empty log.
+type Hello struct {
+	Cluster   string     `json:"cluster"`
+	Node      ids.NodeID `json:"node"`
+	Directory string     `json:"directory"` // id generated when the data directory was formatted
+}
+
+// Welcome is the response to a Hello.
+type Welcome struct {
+	Node      ids.NodeID `json:"node"` // the responder
+	State     State      `json:"state"`
+	Directory string     `json:"directory,omitempty"` // with Met: the caller's directory id on record
+	Level     int        `json:"level,omitempty"`     // highest level that the responder can read; 0 means the first
+	// Term and Last identify the responder's newest metadata entry. They are set if State is Unsure.
+	Term ids.Term     `json:"term,omitempty"`
+	Last ids.LogIndex `json:"last,omitempty"`
+	// Place is the caller's membership in a metadata group that was recreated after losing its majority.
+	Place *Rejoined `json:"place,omitempty"`
+}
+
+// State is what the responder knows about the sender of a Hello.
+type State string
+
+// States of a Welcome. Met and New are confirmed by a majority.
+const (
+	Empty    State = "empty"    // the responder does not know of a cluster either
+	New      State = "new"      // the cluster has never seen the node id
+	Met      State = "met"      // the cluster has seen the node id before
+	Added    State = "added"    // the node was added and must now call Rejoin
+	Stranger State = "stranger" // the node is not a member: it was never added, or was removed
+	Unsure   State = "unsure"   // the responder could not reach a majority
+)
+
+// Rejoin asks the cluster to admit a node that was added or that has lost its log.
+type Rejoin struct {
+	Cluster   string     `json:"cluster"`
+	Node      ids.NodeID `json:"node"`
+	Directory string     `json:"directory"`       // id of the node's new data directory
+	Old       string     `json:"old,omitempty"`   // id of its previous data directory, if known
+	Level     int        `json:"level,omitempty"` // highest level that the node can read; 0 means the first
+}
+
+// Rejoined is the response to a Rejoin. Members is the target membership of the metadata group, including the node's
+// new replica. Initial is the membership that the group started with. Index is the metadata entry that made the change.
+type Rejoined struct {
+	Index   ids.LogIndex `json:"index"`
+	Members []Member     `json:"members"`
+	Initial []Member     `json:"initial"`
+	// Since is the first replica id of the group after it was recreated, or 0 if it never was.
+	Since ids.ReplicaID `json:"since,omitempty"`
+}
+
+// Member is a replica on a node.
+type Member struct {
+	Node    ids.NodeID    `json:"node"`
+	Replica ids.ReplicaID `json:"replica"`
+}
+
+// Change asks the leader of the metadata group to append a record.
+type Change struct {
+	Record []byte `json:"record"` // the encoded record, which includes its request id
+	// Reserve allows the record to use the log's reserved space when the disk is full.
+	Reserve bool `json:"reserve,omitempty"`
+}
+
+// Changed is the response to a Change that the leader has applied. A node sees the effect of the record once it has
+// applied the metadata log up to Index.
+type Changed struct {
+	Index ids.LogIndex `json:"index"`           // inclusive
+	First int64        `json:"first,omitempty"` // first id of an allocated block of producer ids
+}
+
+// Elect asks a node that holds a replica of the partition to transfer leadership to the preferred replica.
+type Elect struct {
+	Topic     string        `json:"topic"`
+	Partition ids.Partition `json:"partition"`
+}

@@ -1,0 +1,44 @@
+package admin
+
+import (
+	"context"
+
+	"dyno/engine/ids"
+)
+
+// Lost requests a forced recovery: the cluster is to continue without nodes that are permanently lost.
+type Lost struct {
+	Nodes  []ids.NodeID `json:"nodes"`
+	DryRun bool         `json:"dry_run,omitempty"` // only report which data may be lost
+}
+
+// Loss describes the data that may be lost in a forced recovery. Acknowledged writes are stored on a majority, so a
+// group that still has a majority loses nothing.
+type Loss struct {
+	Nodes    []ids.NodeID `json:"nodes"`
+	Metadata bool         `json:"metadata"` // recent topics, configs and reassignments may be lost
+	Gone     Partitions   `json:"gone"`     // no replica survives; these restart empty
+	Behind   Partitions   `json:"behind"`   // the newest records may be missing
+	Whole    int          `json:"whole"`    // number of partitions that lose replicas but no data
+}
+
+// Partitions holds a count of partitions and the names of the first few.
+type Partitions struct {
+	Count int      `json:"count"`
+	First []string `json:"first"`
+}
+
+const namesMax = 10
+
+// Add counts a partition, and records its name if there is room.
+func (p *Partitions) Add(name string) {
+	p.Count++
+	if len(p.First) < namesMax {
+		p.First = append(p.First, name)
+	}
+}
+
+// Lose forwards a forced recovery to the node with the most up-to-date metadata log.
+func (c *Client) Lose(ctx context.Context, to ids.NodeID, r Lost) (Loss, error) {
+	return call[Loss](ctx, c, to, "Lose", r)
+}
