@@ -1,19 +1,3 @@
-// Package placement decides which nodes hold the replicas of new partitions.
-//
-// It is a pure function of what it is given: no clock, no chance, no state, so
-// the same question has the same answer everywhere and a test can ask it all.
-// Balance says the same of partitions that exist. It does not move them, does not know Raft or Kafka, and
-// does not record its answer: the caller puts it into a metadata record.
-//
-// Its goals, by priority:
-//
-//  1. every partition has RF distinct nodes, none of them fenced;
-//  2. a partition spans as many sites as it can (see ids.Site), and then as many racks: min(RF, racks);
-//  3. preferred leaders (the first of each partition) are spread evenly: on a
-//     cluster that was even before, no node leads two more than another;
-//  4. replicas go to the node with the fewest among those that are left.
-//
-// Read next: metadata.CreateTopic, which takes the answer.
 package placement
 
 import (
@@ -24,35 +8,34 @@ import (
 	"dyno/engine/ids"
 )
 
-// Node is one candidate and what it holds already.
+// Node is a candidate node with its current load.
 type Node struct {
 	ID       ids.NodeID
 	Rack     string // each node with an empty rack counts as a rack and a site of its own
-	Fenced   bool   // gets nothing new
-	Leaves   bool   // is to be emptied; for Balance
-	Replicas int    // held now, of all topics
-	Leaders  int    // of those, how many it is the preferred leader of
+	Fenced   bool   // receives no new replicas
+	Leaves   bool   // is to be emptied; used only by Balance
+	Replicas int    // number of replicas on the node, over all topics
+	Leaders  int    // number of partitions whose preferred leader is this node
 }
 
-// View is the cluster as placement sees it, in any order; ids are distinct.
+// View lists the nodes of the cluster in any order. Their ids are distinct.
 type View struct{ Nodes []Node }
 
-// Request asks for partitions.
+// Request describes the partitions to place.
 type Request struct {
 	Partitions int // at least 1
 	RF         int // at least 1
 }
 
 var (
-	// ErrTooFewNodes means fewer nodes can take replicas than RF asks for.
+	// ErrTooFewNodes means that fewer than RF nodes can take replicas.
 	ErrTooFewNodes = errors.New("fewer brokers than the replication factor")
-	// ErrRequest means a count below 1.
-	ErrRequest = errors.New("bad placement request")
+	// ErrRequest means that the partition count or the replication factor is below 1.
+	ErrRequest = errors.New("invalid placement request")
 )
 
-// Assign gives the nodes of each partition, the preferred leader first. It
-// changes nothing in v. Cost: partitions × RF × nodes. ErrTooFewNodes,
-// ErrRequest.
+// Assign returns the nodes of each new partition, the preferred leader first. It does not modify v. Its cost is
+// O(partitions × RF × nodes). It fails with ErrTooFewNodes or ErrRequest.
 func Assign(v View, r Request) ([][]ids.NodeID, error) {
 	if r.Partitions < 1 || r.RF < 1 {
 		return nil, fmt.Errorf("%w: %d partitions, replication factor %d", ErrRequest, r.Partitions, r.RF)
@@ -64,10 +47,10 @@ func Assign(v View, r Request) ([][]ids.NodeID, error) {
 		}
 	}
 	if len(nodes) < r.RF {
-		return nil, fmt.Errorf("%w: %d of %d", ErrTooFewNodes, len(nodes), r.RF)
+		return nil, fmt.Errorf("%w: %d available, %d needed", ErrTooFewNodes, len(nodes), r.RF)
 	}
 	out := make([][]ids.NodeID, r.Partitions)
-	taken := make([]int, 0, r.RF) // indexes into nodes, of one partition
+	taken := make([]int, 0, r.RF) // the current partition's nodes, as indexes into nodes
 	for p := range out {
 		taken = append(taken[:0], pick(nodes, nil, byLeaders))
 		for len(taken) < r.RF {
@@ -83,8 +66,8 @@ func Assign(v View, r Request) ([][]ids.NodeID, error) {
 	return out, nil
 }
 
-// pick gives the best node that is not taken: one on a site not taken yet before all others, then one
-// in such a rack, then the order less.
+// pick returns the index of the best node that is not in taken. It prefers a node in an unused site, then a node in an
+// unused rack, and breaks ties with less.
 func pick(nodes []Node, taken []int, less func(a, b *Node) bool) int {
 	best, bestNew := -1, 0
 	for i := range nodes {

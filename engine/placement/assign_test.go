@@ -13,8 +13,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// model answers Assign in the dumbest way: sort all candidates anew for every
-// single replica and take the first.
+// model is a naive implementation of Assign. For every replica it sorts all candidates and takes the first.
 func model(v View, r Request) [][]ids.NodeID {
 	nodes := maps.Collect(func(yield func(ids.NodeID, Node) bool) {
 		for _, n := range v.Nodes {
@@ -43,7 +42,7 @@ func model(v View, r Request) [][]ids.NodeID {
 }
 
 func first(nodes map[ids.NodeID]Node, part []ids.NodeID, leader bool) ids.NodeID {
-	var keys [][4]int // old site or rack, leaders, replicas, id
+	var keys [][4]int // site or rack already used, leaders, replicas, id
 	for id, n := range nodes {
 		if slices.Contains(part, id) {
 			continue
@@ -102,7 +101,7 @@ func live(v View) map[ids.NodeID]Node {
 
 func itself(rack string) string { return rack }
 
-// racksOf counts the racks of some nodes, or with ids.Site their sites; an empty rack counts each time.
+// racksOf counts the racks of some nodes, or their sites if it is given ids.Site. Each empty rack counts separately.
 func racksOf(nodes map[ids.NodeID]Node, among []ids.NodeID, of func(string) string) int {
 	named, own := make(map[string]bool), 0
 	for _, id := range among {
@@ -130,7 +129,7 @@ func TestAssignAgainstTwin(t *testing.T) {
 			t.Fatal(err)
 		}
 		if want := model(v, r); !reflect.DeepEqual(got, want) {
-			t.Fatalf("got %v, the model says %v", got, want)
+			t.Fatalf("got %v, the model returns %v", got, want)
 		}
 		for p, part := range got {
 			if len(part) != r.RF || len(slices.Compact(slices.Sorted(slices.Values(part)))) != r.RF {
@@ -175,8 +174,9 @@ func TestAssignSpreads(t *testing.T) {
 		if s := spread(leaders); s > 1 {
 			t.Fatalf("leaders differ by %d: %v", s, leaders)
 		}
-		// Racks of unlike size pull replicas to the small ones, as goal 2 asks.
-		if s := spread(replicas); racksOf(live(v), slices.Collect(maps.Keys(leaders)), ids.Site) == len(v.Nodes) && s > 1 {
+		// With racks of unequal size, goal 2 puts more replicas on the nodes of the small racks.
+		if s := spread(replicas); racksOf(live(v), slices.Collect(maps.Keys(leaders)), ids.Site) == len(v.Nodes) &&
+			s > 1 {
 			t.Fatalf("replicas differ by %d: %v", s, replicas)
 		}
 	})

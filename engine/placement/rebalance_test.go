@@ -12,13 +12,13 @@ import (
 	"pgregory.net/rapid"
 )
 
-// load is what a placement comes to.
+// load is the score of a placement.
 type load struct {
 	stranded, narrow, uneven, moved, leaders int
 }
 
-// judge looks at a placement of parts: what is left on nodes that leave, racks and sites that are missing, how
-// much replicas and leaders differ between nodes, and how many replicas are new.
+// judge scores a placement of parts. It counts the replicas left on leaving nodes, the missing racks and sites, the
+// imbalance of replicas and leaders, and the copied replicas.
 func judge(v View, parts []Partition, at [][]ids.NodeID) (l load) {
 	replicas, leaders := map[ids.NodeID]int{}, map[ids.NodeID]int{}
 	rack, racks, sites, takes := map[ids.NodeID]string{}, map[string]bool{}, map[string]bool{}, []ids.NodeID{}
@@ -53,7 +53,7 @@ func judge(v View, parts []Partition, at [][]ids.NodeID) (l load) {
 	return l
 }
 
-// uneven sums up by how much more than one each two nodes differ.
+// uneven sums, over all pairs of nodes, the amount by which their counts differ by more than one.
 func uneven(nodes []ids.NodeID, has map[ids.NodeID]int) (sum int) {
 	for _, n := range nodes {
 		for _, o := range nodes {
@@ -82,7 +82,7 @@ func placements(v View, parts []Partition, at [][]ids.NodeID, f func([][]ids.Nod
 	choose(0, nil)
 }
 
-// fewestLeaders is how even preferred leaders can be when each of a partition's nodes may be the first.
+// fewestLeaders returns the lowest leader imbalance that is possible if any replica may be the preferred leader.
 func fewestLeaders(v View, parts []Partition, at [][]ids.NodeID, from int) int {
 	least := judge(v, parts, at).leaders
 	for p := from; p < len(at); p++ {
@@ -137,32 +137,36 @@ func TestBalanceBest(t *testing.T) {
 		best := load{stranded: 1 << 30}
 		placements(v, parts, nil, func(at [][]ids.NodeID) {
 			l := judge(v, parts, at)
-			if slices.Compare([]int{l.stranded, l.narrow, l.uneven, l.moved}, []int{best.stranded, best.narrow, best.uneven, best.moved}) < 0 {
+			if slices.Compare([]int{l.stranded, l.narrow, l.uneven, l.moved},
+				[]int{best.stranded, best.narrow, best.uneven, best.moved}) < 0 {
 				best = l
 			}
 		})
 		if got.stranded != best.stranded || got.narrow != best.narrow || got.uneven != best.uneven {
-			t.Fatalf("%+v, possible is %+v", got, best)
+			t.Fatalf("got %+v, the optimum is %+v", got, best)
 		}
 		if least := fewestLeaders(v, parts, apply(parts, Balance(v, parts)), 0); got.leaders != least {
-			t.Fatalf("leaders differ by %d more than one, possible is %d", got.leaders, least)
+			t.Fatalf("leader imbalance is %d, the optimum is %d", got.leaders, least)
 		}
 		if got.moved != best.moved {
-			t.Fatalf("%d replicas move, %d would do", got.moved, best.moved)
+			t.Fatalf("%d replicas move, %d would suffice", got.moved, best.moved)
 		}
 	})
 }
 
-// TestBalanceTrims: node 4 leaves, and its replica goes to the other site at once, so that the one on node 3 stays.
+// TestBalanceTrims checks that the replica of leaving node 4 moves directly to the other site, so that the replica on
+// node 3 stays.
 func TestBalanceTrims(t *testing.T) {
-	v := View{Nodes: []Node{{ID: 1, Rack: "a/1"}, {ID: 2, Rack: "b/1"}, {ID: 3, Rack: "a/2"}, {ID: 4, Rack: "a/1", Leaves: true}}}
+	v := View{Nodes: []Node{{ID: 1, Rack: "a/1"}, {ID: 2, Rack: "b/1"}, {ID: 3, Rack: "a/2"},
+		{ID: 4, Rack: "a/1", Leaves: true}}}
 	parts := []Partition{{Nodes: []ids.NodeID{4, 3}}}
 	if at := apply(parts, Balance(v, parts)); judge(v, parts, at) != (load{moved: 1}) {
-		t.Errorf("it is placed on %v, want nodes 2 and 3", at)
+		t.Errorf("the partition is placed on %v, want nodes 2 and 3", at)
 	}
 }
 
-// TestBalanceSenders: the leaders share what a new node is sent, since each has a limit of its own.
+// TestBalanceSenders checks that the copies for a new node are spread over the leaders, because each leader has its own
+// rate limit.
 func TestBalanceSenders(t *testing.T) {
 	v := View{Nodes: []Node{{ID: 1}, {ID: 2}, {ID: 3}, {ID: 4}}}
 	for seed := range uint64(20) {
@@ -185,7 +189,7 @@ func TestBalanceSenders(t *testing.T) {
 	}
 }
 
-// large is a cluster of 100,000 partitions to which half of its nodes are new.
+// large returns a cluster of 100,000 partitions in which half of the nodes are new.
 func large(racks int) (View, []Partition) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	var v View
@@ -206,8 +210,8 @@ func large(racks int) (View, []Partition) {
 	return v, parts
 }
 
-// weights are the bytes of each node that stays, and whether they differ by no more than a tenth of
-// what a node has on average, or the largest partition.
+// weights returns the bytes of each remaining node, and whether they differ by at most a tenth of the mean or the size
+// of the largest partition.
 func weights(v View, parts []Partition, at [][]ids.NodeID) (least, most int64, even bool) {
 	bytes, sum, largest := map[ids.NodeID]int64{}, int64(0), int64(0)
 	for p, nodes := range at {
@@ -228,7 +232,7 @@ func weights(v View, parts []Partition, at [][]ids.NodeID) (least, most int64, e
 	return least, most, most-least <= max(sum/count/10, largest)
 }
 
-// TestBalanceBytes: sizes that differ by orders of magnitude, on nodes of which some are new.
+// TestBalanceBytes balances partitions whose sizes differ by orders of magnitude, in a cluster with some new nodes.
 func TestBalanceBytes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var v View
