@@ -12,38 +12,38 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// silentMax ends an accepted connection that brings no packets: the node that dialled it
-// would have closed it by then.
-const silentMax = 3 * idleAfter
+// readIdleTimeout closes an accepted connection that carries no packets. The dialling node would have closed the
+// connection by then.
+const readIdleTimeout = 3 * idleAfter
 
-// accept is the acceptor goroutine. A listener that fails for a moment is its
-// owner's business; this one ends with it.
+// accept is the acceptor goroutine. It exits on the first error, because retrying temporary errors is the job of the
+// listener's owner.
 func (w *wire) accept() {
 	pprof.SetGoroutineLabels(pprof.WithLabels(w.ctx, pprof.Labels("dyno", "gossip acceptor")))
 	for {
 		c, err := w.g.cfg.Listener.Accept()
 		if err != nil {
 			if !errors.Is(err, net.ErrClosed) {
-				w.g.logs.warn("no node can connect any more", err)
+				w.g.logs.warn("listener failed; no longer accepting connections", err)
 			}
 			return
 		}
-		if !w.own(c) {
+		if !w.track(c) {
 			return
 		}
-		if !w.enter() {
-			w.g.refused("a connection is refused", ErrLimit, "from", c.RemoteAddr())
+		if !w.acquireSlot() {
+			w.g.refused("connection refused", ErrLimit, "from", c.RemoteAddr())
 			w.closeConn(c)
 			continue
 		}
 		w.wg.Go(func() {
-			defer w.exit()
+			defer w.releaseSlot()
 			w.serve(c)
 		})
 	}
 }
 
-func (w *wire) enter() bool {
+func (w *wire) acquireSlot() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.inbound >= w.g.cfg.ConnectionsMax {
@@ -53,21 +53,21 @@ func (w *wire) enter() bool {
 	return true
 }
 
-func (w *wire) exit() {
+func (w *wire) releaseSlot() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.inbound--
 }
 
-// serve answers a hello and reads packets, or hands the stream to memberlist.
+// serve performs the handshake. It then reads packets or hands the stream to memberlist.
 func (w *wire) serve(c net.Conn) {
 	pprof.SetGoroutineLabels(pprof.WithLabels(w.ctx, pprof.Labels("dyno", "gossip reader")))
 	_ = c.SetDeadline(time.Now().Add(helloTimeout))
-	kind, err := w.greet(c)
+	kind, err := w.answerHello(c)
 	_ = c.SetDeadline(time.Time{})
 	if err == nil && kind == streamConn {
 		w.g.count.streamsIn.Add(1)
-		w.hand(c)
+		w.handOver(c)
 		return
 	}
 	defer w.closeConn(c)
@@ -75,13 +75,12 @@ func (w *wire) serve(c net.Conn) {
 		err = w.readPackets(c)
 	}
 	if errors.Is(err, ErrMalformed) || errors.Is(err, ErrForeignCluster) {
-		w.g.refused("a connection is refused", err, "from", c.RemoteAddr())
+		w.g.refused("connection refused", err, "from", c.RemoteAddr())
 	}
 }
 
-// greet reads a hello and answers it. Errors: ErrForeignCluster, ErrMalformed, or
-// what the network says.
-func (w *wire) greet(c net.Conn) (kind byte, err error) {
+// answerHello reads a hello and answers it. It fails with ErrForeignCluster, ErrMalformed or a network error.
+func (w *wire) answerHello(c net.Conn) (kind byte, err error) {
 	var b [len(Magic) + 2 + clusterBytesMax]byte
 	head := b[:len(Magic)+2]
 	if _, err := io.ReadFull(c, head); err != nil {
@@ -108,7 +107,7 @@ func (w *wire) greet(c net.Conn) (kind byte, err error) {
 // readPackets hands packets to memberlist until the connection ends.
 func (w *wire) readPackets(c net.Conn) error {
 	for {
-		_ = c.SetReadDeadline(time.Now().Add(silentMax))
+		_ = c.SetReadDeadline(time.Now().Add(readIdleTimeout))
 		var head [2]byte
 		if _, err := io.ReadFull(c, head[:]); err != nil {
 			return err

@@ -7,8 +7,8 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// delegate has memberlist's callbacks. Its methods run on memberlist's
-// goroutines, most of them under its lock, so they call nothing of it.
+// delegate implements memberlist's callbacks. They run on memberlist's goroutines, most of them under its lock, so they
+// must not call back into memberlist.
 type delegate struct{ g *Gossip }
 
 var (
@@ -19,30 +19,29 @@ var (
 	_ memberlist.PingDelegate  = delegate{}
 )
 
-// NodeMeta implements memberlist.Delegate. check has seen to it that it fits.
+// NodeMeta implements memberlist.Delegate. Info.check has verified that the metadata fits the size limit.
 func (d delegate) NodeMeta(int) []byte {
 	d.g.mu.Lock()
 	defer d.g.mu.Unlock()
 	return d.g.self.appendMeta(nil)
 }
 
-// NotifyAlive implements memberlist.AliveDelegate: it refuses nodes that are not of this
-// cluster, and more members than the limit.
+// NotifyAlive implements memberlist.AliveDelegate. It rejects nodes of other clusters, and members beyond MembersMax.
 func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	err := d.check(n)
 	if err == nil {
 		err = d.admit(n.Name)
 	}
-	d.g.refused("a member is refused", err, "member", n.Name)
+	d.g.refused("member rejected", err, "member", n.Name)
 	return err
 }
 
-// NotifyMerge implements memberlist.MergeDelegate: a node that brings a member of another
-// cluster belongs to neither.
+// NotifyMerge implements memberlist.MergeDelegate. It rejects the whole member list of a node if the list contains a
+// member of another cluster.
 func (d delegate) NotifyMerge(list []*memberlist.Node) error {
 	for _, n := range list {
 		if err := d.check(n); errors.Is(err, ErrForeignCluster) {
-			d.g.refused("the members of another node are refused", err, "member", n.Name)
+			d.g.refused("member list of a peer rejected", err, "member", n.Name)
 			return err
 		}
 	}
@@ -63,11 +62,11 @@ func (d delegate) admit(name string) error {
 	if _, ok := d.g.admitted[name]; !ok && len(d.g.admitted) >= d.g.cfg.MembersMax {
 		return ErrLimit
 	}
-	d.g.admitted[name] = d.g.looks
+	d.g.admitted[name] = d.g.refreshes
 	return nil
 }
 
-// refused counts and logs what was not taken; err may be nil.
+// refused counts and logs a rejection. It does nothing if err is nil.
 func (g *Gossip) refused(what string, err error, args ...any) {
 	if err == nil {
 		return
@@ -81,7 +80,7 @@ func (d delegate) NotifyJoin(*memberlist.Node)   { d.g.kick() }
 func (d delegate) NotifyLeave(*memberlist.Node)  { d.g.kick() }
 func (d delegate) NotifyUpdate(*memberlist.Node) { d.g.kick() }
 
-// kick wakes run.
+// kick wakes the run goroutine.
 func (g *Gossip) kick() {
 	select {
 	case g.wake <- struct{}{}:
@@ -89,13 +88,13 @@ func (g *Gossip) kick() {
 	}
 }
 
-// NotifyPingComplete implements memberlist.PingDelegate: the probe under way ended.
+// NotifyPingComplete implements memberlist.PingDelegate. It records that no probe is in flight.
 func (d delegate) NotifyPingComplete(*memberlist.Node, time.Duration, []byte) {
 	d.g.wire.probeUntil.Store(0)
 }
 
-// AckPayload implements memberlist.PingDelegate, the others memberlist.Delegate:
-// nothing of ours goes that way.
+// AckPayload implements memberlist.PingDelegate, and the methods below it implement memberlist.Delegate. They do
+// nothing, because this package sends no payloads of its own.
 func (d delegate) AckPayload() []byte              { return nil }
 func (d delegate) NotifyMsg([]byte)                {}
 func (d delegate) GetBroadcasts(int, int) [][]byte { return nil }

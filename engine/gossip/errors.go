@@ -3,15 +3,14 @@ package gossip
 import "errors"
 
 var (
-	// ErrConfig is wrapped by every complaint of Start and Announce about what
-	// they were given.
-	ErrConfig = errors.New("gossip config")
-	// ErrForeignCluster: a connection or a member belongs to another cluster.
-	ErrForeignCluster = errors.New("belongs to another cluster")
-	// ErrMalformed: bytes that no node sends.
-	ErrMalformed = errors.New("malformed")
-	// ErrLimit: more members or connections than Config allows.
-	ErrLimit = errors.New("too many")
-	// ErrClosed: the gossip was closed.
+	// ErrConfig is wrapped by every error that Start and Announce return for invalid arguments.
+	ErrConfig = errors.New("invalid gossip config")
+	// ErrForeignCluster means that a connection or a member belongs to another cluster.
+	ErrForeignCluster = errors.New("peer belongs to another cluster")
+	// ErrMalformed means that the received data violates the protocol.
+	ErrMalformed = errors.New("malformed gossip data")
+	// ErrLimit means that there are more members or connections than Config allows, or that a packet is too large.
+	ErrLimit = errors.New("gossip limit exceeded")
+	// ErrClosed means that the Gossip was closed.
 	ErrClosed = errors.New("gossip closed")
 )

@@ -17,11 +17,12 @@ import (
 	"dyno/engine/ids"
 )
 
-// FuzzMeta: what a member says of itself is refused, or is what would be said again;
-// nothing of it can mark up a terminal.
+// FuzzMeta checks that a member's metadata is either rejected or survives a round trip, and that it contains no
+// terminal control characters.
 func FuzzMeta(f *testing.F) {
 	full := Info{
-		Cluster: "bed", Node: 3, Incarnation: 0x18c2f, Directory: "00ff", Peer: "host:9192", Kafka: "[::1]:9092", Admin: "a:1", Rack: "r",
+		Cluster: "bed", Node: 3, Incarnation: 0x18c2f, Directory: "00ff", Peer: "host:9192", Kafka: "[::1]:9092",
+		Admin: "a:1", Rack: "r",
 		Load: Load{1, 2, 3, 1 << 62},
 	}
 	meta := full.appendMeta(nil)
@@ -45,13 +46,14 @@ func FuzzMeta(f *testing.F) {
 			}
 		}
 		again, err := decode(i.name(), i.appendMeta(nil))
-		if i.Version = version; err != nil || again != i {
+		i.Version = version
+		if err != nil || again != i {
 			t.Fatalf("%+v became %+v, %v", i, again, err)
 		}
 	})
 }
 
-// FuzzSelf: the state of the members as memberlist gives it is read, or refused.
+// FuzzSelf checks that any push/pull response is either decoded or rejected.
 func FuzzSelf(f *testing.F) {
 	var b []byte
 	enc := codec.NewEncoderBytes(&b, &codec.MsgpackHandle{})
@@ -66,13 +68,13 @@ func FuzzSelf(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		nodes, err := readNodes(bytes.NewReader(b))
 		if err == nil {
-			fold(map[ids.NodeID]Member{}, nodes, time.Now())
+			mergeMembers(map[ids.NodeID]Member{}, nodes, time.Now())
 		}
 	})
 }
 
-// FuzzConn: whatever comes over a connection, the node stays up, and a connection
-// that says no proper hello brings nothing to memberlist.
+// FuzzConn checks that no input on a connection crashes the node, and that a connection without a valid hello delivers
+// nothing to memberlist.
 func FuzzConn(f *testing.F) {
 	f.Add([]byte("DYG1p\x03bed\x00\x01\x04"))
 	f.Add([]byte("DYG1s\x03bed\x06\x83"))
@@ -98,7 +100,7 @@ func FuzzConn(f *testing.F) {
 		before := g.Stats()
 		var wg sync.WaitGroup
 		wg.Go(func() {
-			if g.wire.own(there) {
+			if g.wire.track(there) {
 				g.wire.serve(there)
 			}
 		})
@@ -111,7 +113,7 @@ func FuzzConn(f *testing.F) {
 			return
 		}
 		if after := g.Stats(); after.PacketsIn != before.PacketsIn || after.StreamsIn != before.StreamsIn {
-			t.Fatalf("%q was let in", b)
+			t.Fatalf("%q was accepted", b)
 		}
 	})
 }

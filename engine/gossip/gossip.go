@@ -15,59 +15,58 @@ import (
 	"dyno/engine/ids"
 )
 
-// Seed is a node to be found at an address.
+// Seed is a known node and its peer address.
 type Seed struct {
 	Node ids.NodeID
 	Peer string // host:port
 }
 
-// Config of Start. A zero field means its default.
+// Config configures Start. A zero field selects the default, which is given in parentheses.
 type Config struct {
-	// Self is what this node says of itself, without its load; required.
+	// Self describes this node, except for its load. Required.
 	Self Info
-	// Listener brings connections that began with Magic; required. Close closes it.
+	// Listener accepts the connections that begin with Magic. Close closes it. Required.
 	Listener net.Listener
-	// Dial makes a connection to the port for peers of another node, where Magic is
-	// to be the first thing written. It must give up when ctx ends. Required.
+	// Dial connects to the peer port of another node; Magic is then the first data written. Dial must return when ctx
+	// is done. Required.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
-	// Seeds are the nodes that should be among the living; one that is not is dialled
-	// again and again. Required; it must not block. This node may be among them.
+	// Seeds returns the nodes that are expected to be alive, which may include this node. A seed that is not a live
+	// member is dialled repeatedly. Seeds must not block. Required.
 	Seeds func() []Seed
-	// Load is asked every loadEvery; nil for none. It must not block.
+	// Load returns this node's load. It is called every loadEvery and must not block. It may be nil.
 	Load func() Load
-	// Changed is called for every other member that joins or changes its state; may be nil. It
-	// must not block and must not call Close.
+	// Changed is called whenever another member joins or changes its state. It must not block and must not call Close.
+	// It may be nil.
 	Changed func(Member)
 
-	// ProbeInterval is the time between two probes of this node (1 s). It also scales
-	// how soon a member is suspect and dead, see the package comment.
+	// ProbeInterval is the time between two probes that this node sends (1 s). It also scales how soon a member is
+	// suspected and declared dead; see the package comment.
 	ProbeInterval time.Duration
-	// NewsInterval is the time between two rounds of news (500 ms).
+	// NewsInterval is the time between two rounds of gossiping updates (500 ms).
 	NewsInterval time.Duration
-	// MembersMax bounds the members, including recently ended incarnations (1024);
-	// ConnectionsMax the accepted connections (256).
+	// MembersMax bounds the number of members, including recently ended incarnations (1024). ConnectionsMax bounds the
+	// number of accepted connections (256).
 	MembersMax, ConnectionsMax int
 
-	Log *slog.Logger // slog.Default()
+	Log *slog.Logger // default: slog.Default()
 }
 
 const (
-	// loadEvery is how often the load is looked at.
+	// loadEvery is how often the load is sampled.
 	loadEvery = 10 * time.Second
-	// Close announces to the others that this node leaves for a round of news and a quarter,
-	// at least leaveMin and at most leaveMax, or until enough of them know; then
-	// what waits is sent, for flushMax.
+	// Close announces the node's departure until enough members have received it, or for 1.25 × NewsInterval, clamped
+	// to [leaveMin, leaveMax]. It then flushes the queued packets for at most flushMax.
 	leaveMin = 500 * time.Millisecond
 	leaveMax = time.Second
 	flushMax = 500 * time.Millisecond
 )
 
 func (c *Config) setDefaults() {
-	def(&c.ProbeInterval, time.Second)
-	def(&c.NewsInterval, 500*time.Millisecond)
-	def(&c.MembersMax, 1024)
-	def(&c.ConnectionsMax, 256)
-	def(&c.Log, slog.Default())
+	setDefault(&c.ProbeInterval, time.Second)
+	setDefault(&c.NewsInterval, 500*time.Millisecond)
+	setDefault(&c.MembersMax, 1024)
+	setDefault(&c.ConnectionsMax, 256)
+	setDefault(&c.Log, slog.Default())
 	if c.Load == nil {
 		c.Load = func() Load { return Load{} }
 	}
@@ -76,7 +75,7 @@ func (c *Config) setDefaults() {
 	}
 }
 
-func def[T comparable](v *T, d T) {
+func setDefault[T comparable](v *T, d T) {
 	var zero T
 	if *v == zero {
 		*v = d
@@ -85,7 +84,7 @@ func def[T comparable](v *T, d T) {
 
 func (c *Config) validate() error {
 	if c.Listener == nil || c.Dial == nil || c.Seeds == nil {
-		return fmt.Errorf("%w: no listener, dialler or seeds", ErrConfig)
+		return fmt.Errorf("%w: Listener, Dial and Seeds are required", ErrConfig)
 	}
 	if min(c.ProbeInterval, c.NewsInterval) < 0 || min(c.MembersMax, c.ConnectionsMax) < 0 {
 		return fmt.Errorf("%w: negative interval or limit", ErrConfig)
@@ -93,7 +92,7 @@ func (c *Config) validate() error {
 	return c.Self.check()
 }
 
-// Gossip is this node among the members of its cluster. Safe for concurrent use.
+// Gossip is this node's endpoint of the gossip protocol. It is safe for concurrent use.
 type Gossip struct {
 	cfg   Config
 	count counters
@@ -101,23 +100,22 @@ type Gossip struct {
 	wire  *wire
 	list  *memberlist.Memberlist
 
-	members atomic.Pointer[[]Member] // by node; replaced, never changed
+	members atomic.Pointer[[]Member] // sorted by node id; the slice is replaced, never modified
 	wake    chan struct{}            // capacity 1; sent to by delegate and wire; never closed
 	stop    chan struct{}            // closed by Close
-	wg      sync.WaitGroup           // run, joiner
+	wg      sync.WaitGroup           // the run and joiner goroutines
 	once    sync.Once
 
-	telling sync.Mutex // one call of UpdateNode at a time: it reads what another one writes
+	updateMu sync.Mutex // serializes calls of UpdateNode, which race with each other
 
-	mu       sync.Mutex // guards what follows; no call out under it
-	self     Info
-	looks    uint64            // rounds of run
-	admitted map[string]uint64 // admitted names, and before which round
+	mu        sync.Mutex // guards the fields below; never held while calling out
+	self      Info
+	refreshes uint64            // number of refreshes started
+	admitted  map[string]uint64 // admitted member names, with the value of refreshes at admission
 }
 
-// Start joins the gossip: this node announces itself and dials the seeds until Close. It does
-// not wait for other nodes. The listener is the gossip's from then on, also when an error is
-// returned. Errors: ErrConfig.
+// Start starts gossiping: the node announces itself and dials the seeds until Close. Start does not wait for other
+// nodes. It takes ownership of the listener, even if it returns an error. It fails with ErrConfig.
 func Start(c Config) (*Gossip, error) {
 	c.setDefaults()
 	if err := c.validate(); err != nil {
@@ -145,7 +143,7 @@ func Start(c Config) (*Gossip, error) {
 	return g, nil
 }
 
-// options is memberlist's configuration.
+// options returns memberlist's configuration.
 func (g *Gossip) options() *memberlist.Config {
 	o := memberlist.DefaultLANConfig()
 	o.Name = g.self.name()
@@ -155,15 +153,15 @@ func (g *Gossip) options() *memberlist.Config {
 	o.GossipInterval = g.cfg.NewsInterval
 	o.PushPullInterval, o.GossipToTheDeadTime = 30*g.cfg.ProbeInterval, 30*g.cfg.ProbeInterval
 	o.TCPTimeout = streamTimeout
-	o.DisableTcpPings = true // a stream reports nothing that a packet does not
-	// A probe lasts no longer than ProbeInterval, so that Close can wait for it. What
-	// this gives away is patience with others while this node itself is slow.
+	o.DisableTcpPings = true // packets already travel over TCP, so a fallback ping adds nothing
+	// Limit a probe to ProbeInterval, so that Close can wait for it. The cost is that this node does not extend its
+	// probe timeouts while it is slow itself.
 	o.AwarenessMaxMultiplier = 1
-	o.EnableCompression = false // little to gain, and less to decode
+	o.EnableCompression = false // compression would gain little and add decoding work
 	return o
 }
 
-// run keeps the list of members and the load.
+// run keeps the member list and the announced load up to date.
 func (g *Gossip) run() {
 	pprof.SetGoroutineLabels(pprof.WithLabels(context.Background(), pprof.Labels("dyno", "gossip")))
 	load := time.NewTicker(loadEvery)
@@ -177,12 +175,12 @@ func (g *Gossip) run() {
 		case <-g.stop:
 			return
 		}
-		g.look(table)
+		g.refresh(table)
 	}
 }
 
-// Announce changes what this node says of itself: Directory, Kafka, Admin and Rack.
-// The others get it with the next round of news; it does not wait for that. Errors: ErrConfig.
+// Announce updates this node's Directory, Kafka, Admin and Rack. Other nodes receive the update in the next gossip
+// round; Announce does not wait for that. It fails with ErrConfig.
 func (g *Gossip) Announce(i Info) error {
 	g.mu.Lock()
 	next := g.self
@@ -198,7 +196,7 @@ func (g *Gossip) Announce(i Info) error {
 	return err
 }
 
-// announceLoad sends the others a load that differs in its two leading digits.
+// announceLoad announces the load if it has changed. Byte values are first truncated to two significant digits.
 func (g *Gossip) announceLoad(l Load) {
 	l = Load{Leaders: l.Leaders, Replicas: l.Replicas, InBytes: twoDigits(l.InBytes), DiskFree: twoDigits(l.DiskFree)}
 	g.mu.Lock()
@@ -210,7 +208,7 @@ func (g *Gossip) announceLoad(l Load) {
 	}
 }
 
-// twoDigits keeps the two leading decimal digits of n.
+// twoDigits truncates n to two significant decimal digits.
 func twoDigits(n int64) int64 {
 	unit := int64(1)
 	for n/unit >= 100 {
@@ -219,23 +217,22 @@ func twoDigits(n int64) int64 {
 	return n / unit * unit
 }
 
-// updateMetadata hands this node's metadata to memberlist. Its error means that no member has it yet,
-// which needs no wait.
+// updateMetadata hands this node's metadata to memberlist. The error is ignored: it only means that the update has not
+// been broadcast yet, and there is no need to wait for that.
 func (g *Gossip) updateMetadata() {
-	g.telling.Lock()
-	defer g.telling.Unlock()
+	g.updateMu.Lock()
+	defer g.updateMu.Unlock()
 	_ = g.list.UpdateNode(time.Nanosecond)
 }
 
-// Close announces to the others that this node leaves, for 1.5 s at most, ends all
-// connections and waits for every goroutine. An unanswered probe makes it
-// wait up to ProbeInterval longer. Idempotent; the error is always nil.
+// Close announces this node's departure for at most 1.5 s, closes all connections and waits for every goroutine. An
+// unanswered probe can delay it by up to ProbeInterval more. Close is idempotent and always returns nil.
 func (g *Gossip) Close() error {
 	g.once.Do(func() {
-		// An error is that it ran out of time, which one round has not.
+		// Ignore a timeout: it is long enough for one gossip round to have been sent.
 		_ = g.list.Leave(min(max(g.cfg.NewsInterval*5/4, leaveMin), leaveMax))
 		close(g.stop)
-		g.logs.close() // memberlist complains of a wire that ends before it does
+		g.logs.close() // memberlist logs errors when the wire closes before it does
 		g.wire.leave(flushMax)
 		_ = g.list.Shutdown()
 		g.wg.Wait()

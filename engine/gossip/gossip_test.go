@@ -20,12 +20,12 @@ import (
 	"dyno/engine/ids"
 )
 
-// TestFind: three nodes find each other from the address of one, and learn what
-// each says of itself, then and later.
+// TestFind checks that three nodes discover each other from one seed, and receive each other's Info and its later
+// updates.
 func TestFind(t *testing.T) {
 	n := three(t)
 	if got := n[2].Members()[1].Info; got != n[1].self {
-		t.Errorf("node 3 holds of node 2: %+v, it says %+v", got, n[1].self)
+		t.Errorf("node 3 sees node 2 as %+v, want %+v", got, n[1].self)
 	}
 	if err := n[1].Announce(Info{Directory: "e", Kafka: "k:1", Admin: "a:1", Rack: "r2"}); err != nil {
 		t.Fatal(err)
@@ -35,24 +35,26 @@ func TestFind(t *testing.T) {
 	for _, at := range n {
 		until(t, "the news of node 2 arrives", func() bool {
 			m, ok := at.Lookup(2)
-			return ok && m.Directory == "e" && m.Kafka == "k:1" && m.Admin == "a:1" && m.Rack == "r2" && m.Load == want && m.Peer == n[1].addr
+			return ok && m.Directory == "e" && m.Kafka == "k:1" && m.Admin == "a:1" && m.Rack == "r2" &&
+				m.Load == want && m.Peer == n[1].addr
 		})
 	}
 	told := n[1].list.LocalNode().Meta
 	n[1].announceLoad(Load{Leaders: 3, Replicas: 5, InBytes: 123_999, DiskFree: 98_000_001})
 	if again := n[1].list.LocalNode().Meta; &told[0] != &again[0] {
-		t.Error("a load that hardly changed was news")
+		t.Error("a load that barely changed was announced")
 	}
 }
 
-// TestDeath: a node that dies is suspect first, then dead, and the others are not.
+// TestDeath checks that a crashed node becomes suspect and then dead, while the other nodes stay alive.
 func TestDeath(t *testing.T) {
-	// Long enough for a busy machine to see the suspicion before it is certain.
+	// The interval is long enough for a busy machine to see the suspect state before the dead state.
 	n := three(t, func(c *Config) { c.ProbeInterval = 2 * probe })
 	n[2].crash()
 	for _, at := range n[:2] {
 		until(t, "node 3 is dead", func() bool { return at.state(3) == Dead })
-		if got := at.states(3, n[2].addr); len(got) < 3 || !slices.Equal(got[len(got)-3:], []State{Alive, Suspect, Dead}) {
+		if got := at.states(3, n[2].addr); len(got) < 3 ||
+			!slices.Equal(got[len(got)-3:], []State{Alive, Suspect, Dead}) {
 			t.Errorf("node 3 was %v", got)
 		}
 		if m := at.Members()[2]; m.Since.Before(at.Members()[0].Since) || time.Since(m.Since) > time.Minute {
@@ -64,7 +66,7 @@ func TestDeath(t *testing.T) {
 	}
 }
 
-// TestLeave: a node that closes has left, without a failure detection.
+// TestLeave checks that a closed node is reported as left, without failure detection.
 func TestLeave(t *testing.T) {
 	n := three(t)
 	_ = n[2].Close()
@@ -74,11 +76,11 @@ func TestLeave(t *testing.T) {
 			t.Errorf("node 3 was %v", got)
 		}
 	}
-	_ = n[2].Close() // is idempotent
+	_ = n[2].Close() // Close is idempotent
 }
 
-// TestMove: a node that crashes and starts at another address is found there while
-// the others may still have its old incarnation, which must never hide the new one.
+// TestMove checks that a node that crashes and restarts at another address is found there. Its old incarnation, which
+// other nodes may still list, must never hide the new one.
 func TestMove(t *testing.T) {
 	n := three(t)
 	n[2].crash()
@@ -90,8 +92,10 @@ func TestMove(t *testing.T) {
 		})
 	}
 	until(t, "its old life is over", func() bool {
-		nodes, err := n[0].wire.askSelf()
-		return err == nil && slices.ContainsFunc(nodes, func(p pushNode) bool { return p.Name == n[2].self.name() && p.State == memberlist.StateDead })
+		nodes, err := n[0].wire.pullLocalState()
+		return err == nil && slices.ContainsFunc(nodes, func(p pushNode) bool {
+			return p.Name == n[2].self.name() && p.State == memberlist.StateDead
+		})
 	})
 	for _, at := range n[:2] {
 		if m, ok := at.Lookup(3); !ok || m.Peer != moved.addr {
@@ -100,8 +104,7 @@ func TestMove(t *testing.T) {
 	}
 }
 
-// TestSplit: nodes that were cut off from each other for so long that memberlist has
-// forgotten them meet again.
+// TestSplit checks that nodes reconnect after a partition so long that memberlist has forgotten them.
 func TestSplit(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits until the dead are forgotten")
@@ -115,7 +118,7 @@ func TestSplit(t *testing.T) {
 	until(t, "both are dead to each other", func() bool { return a.state(2) == Dead && b.state(1) == Dead })
 	for _, n := range []*node{a, b} {
 		until(t, "the dead are forgotten", func() bool {
-			nodes, err := n.wire.askSelf()
+			nodes, err := n.wire.pullLocalState()
 			return err == nil && len(nodes) == 1
 		})
 	}
@@ -125,31 +128,32 @@ func TestSplit(t *testing.T) {
 	b.knows(t, 1)
 }
 
-// TestForeign: a node of another cluster is refused with that reason, counted, and no member,
-// nor is anything of it, whichever of the two dialled.
+// TestForeign checks that a node of another cluster is refused with that reason and counted, and that neither side
+// lists the other, regardless of which side dialled.
 func TestForeign(t *testing.T) {
 	var said lines
 	a := start(t, "bed", 1, nil, said.log)
 	b := start(t, "other", 2, []Seed{{1, a.addr}}, said.log)
 	until(t, "node 2 is refused", func() bool { return a.Stats().Refused.ForeignCluster > 0 })
 	until(t, "both say so", func() bool {
-		return said.contain("a connection is refused", `belongs to another cluster: \"other\"`) && said.contain("a node refuses", "belongs to another cluster")
+		return said.contain("connection refused", `belongs to another cluster: \"other\"`) &&
+			said.contain("handshake with a peer failed", "belongs to another cluster")
 	})
 	if a.state(2) != "" || b.state(1) != "" {
 		t.Errorf("they know each other: %+v, %+v", a.Members(), b.Members())
 	}
 
-	// One that lies in its hello is refused for what it gossips.
+	// A node that lies in its hello is rejected because of its gossiped metadata.
 	was := a.Stats().Refused.ForeignCluster
-	sendPacket(t, dialAs(t, a, "bed", packetConn), aliveOf(t, Info{Cluster: "third", Node: 3, Incarnation: 1, Peer: "h:1"}))
+	sendPacket(t, dialAs(t, a, "bed", packetConn),
+		aliveOf(t, Info{Cluster: "third", Node: 3, Incarnation: 1, Peer: "h:1"}))
 	until(t, "the liar is refused", func() bool { return a.Stats().Refused.ForeignCluster > was })
 	if a.state(3) != "" {
 		t.Error("the liar is a member")
 	}
 }
 
-// TestNotify: what memberlist brings is checked whole (a merge) and one by one, and
-// members have a limit.
+// TestNotify checks that members are validated both in a merge and individually, and that MembersMax is enforced.
 func TestNotify(t *testing.T) {
 	a := start(t, "bed", 1, nil, func(c *Config) { c.MembersMax = 3 })
 	member := func(cluster string, id ids.NodeID) *memberlist.Node {
@@ -159,12 +163,16 @@ func TestNotify(t *testing.T) {
 	d := delegate{a.Gossip}
 	good, foreign, bad := member("bed", 2), member("other", 3), &memberlist.Node{Name: "web", Meta: []byte("x")}
 	if err := d.NotifyMerge([]*memberlist.Node{good, bad}); err != nil {
-		t.Errorf("merge with a member that makes no sense: %v", err)
+		t.Errorf("merge with a malformed member: %v", err)
 	}
 	if err := d.NotifyMerge([]*memberlist.Node{good, foreign}); !errors.Is(err, ErrForeignCluster) {
 		t.Errorf("merge with a foreign member: %v", err)
 	}
-	until(t, "node 1 has seen itself", func() bool { a.Gossip.mu.Lock(); defer a.Gossip.mu.Unlock(); return len(a.admitted) == 1 })
+	until(t, "node 1 has seen itself", func() bool {
+		a.Gossip.mu.Lock()
+		defer a.Gossip.mu.Unlock()
+		return len(a.admitted) == 1
+	})
 	for n, want := range map[*memberlist.Node]error{good: nil, foreign: ErrForeignCluster, bad: ErrMalformed} {
 		if err := d.NotifyAlive(n); !errors.Is(err, want) {
 			t.Errorf("%s: %v, want %v", n.Name, err, want)
@@ -175,8 +183,7 @@ func TestNotify(t *testing.T) {
 	}
 }
 
-// TestManyMembers: hundreds of members that do not answer cost neither
-// goroutines nor, beyond the limit, memory.
+// TestManyMembers checks that hundreds of unresponsive members cost no goroutines, and no memory beyond the limit.
 func TestManyMembers(t *testing.T) {
 	a := start(t, "bed", 1, nil, func(c *Config) { c.MembersMax = 200 })
 	until(t, "node 1 has seen itself", func() bool { return a.state(1) == Alive })
@@ -190,12 +197,12 @@ func TestManyMembers(t *testing.T) {
 	if n := len(a.Members()); n > 200 {
 		t.Errorf("%d members", n)
 	}
-	if n := runtime.NumGoroutine(); n > before+100 { // those that dial at the moment
+	if n := runtime.NumGoroutine(); n > before+100 { // allow for goroutines that are dialling
 		t.Errorf("%d goroutines, %d before", n, before)
 	}
 }
 
-// aliveOf is memberlist's message that says that a node is alive.
+// aliveOf returns memberlist's alive message for a node.
 func aliveOf(t *testing.T, i Info) []byte {
 	t.Helper()
 	var b []byte
@@ -213,7 +220,7 @@ func aliveOf(t *testing.T, i Info) []byte {
 	return append([]byte{4}, b...)
 }
 
-// TestClose: Close waits for an unanswered probe, and for streams that stay open.
+// TestClose checks that Close waits for an unanswered probe and for open streams.
 func TestClose(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for a probe of three seconds")
@@ -237,7 +244,7 @@ func TestClose(t *testing.T) {
 	}
 }
 
-// TestCloseHangsUp: Close does not wait for others to end what they have opened.
+// TestCloseHangsUp checks that Close does not wait for peers to close their connections.
 func TestCloseHangsUp(t *testing.T) {
 	a := start(t, "bed", 1, nil)
 	dialAs(t, a, "bed", packetConn)
@@ -252,8 +259,8 @@ func TestCloseHangsUp(t *testing.T) {
 	}
 }
 
-// TestCloseSends: what was to be sent when a node leaves is sent, also over a
-// connection that is being made.
+// TestCloseSends checks that packets queued when a node leaves are still sent, even if the connection is still being
+// opened.
 func TestCloseSends(t *testing.T) {
 	b := start(t, "bed", 2, nil)
 	gate := make(chan struct{})
@@ -276,40 +283,44 @@ func TestCloseSends(t *testing.T) {
 	}
 }
 
-// TestFold: of the incarnations of a node the latest that is alive counts, then the latest;
-// a state that stays keeps its time.
+// TestFold checks that the latest live incarnation of a node wins, or else the latest one, and that an unchanged state
+// keeps its timestamp.
 func TestFold(t *testing.T) {
 	life := func(inc uint64, peer string, state memberlist.NodeStateType) pushNode {
 		i := Info{Cluster: "bed", Node: 1, Incarnation: inc, Peer: peer}
 		return pushNode{Name: i.name(), Meta: i.appendMeta(nil), State: state}
 	}
-	alive, suspect, dead, left := memberlist.StateAlive, memberlist.StateSuspect, memberlist.StateDead, memberlist.StateLeft
+	alive, suspect := memberlist.StateAlive, memberlist.StateSuspect
+	dead, left := memberlist.StateDead, memberlist.StateLeft
 	begin := time.Unix(100, 0)
 	for what, c := range map[string]struct {
 		nodes []pushNode
 		peer  string
 		state State
 	}{
-		"one":                      {[]pushNode{life(1, "a:1", alive)}, "a:1", Alive},
-		"the later of two":         {[]pushNode{life(1, "a:1", alive), life(2, "b:1", alive)}, "b:1", Alive},
-		"in any order":             {[]pushNode{life(2, "b:1", alive), life(1, "a:1", alive)}, "b:1", Alive},
-		"suspect goes on":          {[]pushNode{life(1, "a:1", suspect), life(2, "b:1", dead)}, "a:1", Suspect},
-		"a dead one hides nothing": {[]pushNode{life(3, "c:1", left), life(1, "a:1", alive), life(2, "b:1", dead)}, "a:1", Alive},
-		"the later of the dead":    {[]pushNode{life(1, "a:1", dead), life(2, "b:1", left)}, "b:1", Left},
-		"no sense":                 {[]pushNode{{Name: "web"}, life(1, "a:1", dead), {Name: "1@a:1#9", State: 77}}, "a:1", Dead},
+		"one":              {[]pushNode{life(1, "a:1", alive)}, "a:1", Alive},
+		"the later of two": {[]pushNode{life(1, "a:1", alive), life(2, "b:1", alive)}, "b:1", Alive},
+		"in any order":     {[]pushNode{life(2, "b:1", alive), life(1, "a:1", alive)}, "b:1", Alive},
+		"suspect goes on":  {[]pushNode{life(1, "a:1", suspect), life(2, "b:1", dead)}, "a:1", Suspect},
+		"a dead one hides nothing": {[]pushNode{life(3, "c:1", left), life(1, "a:1", alive), life(2, "b:1", dead)},
+			"a:1", Alive},
+		"the later of the dead": {[]pushNode{life(1, "a:1", dead), life(2, "b:1", left)}, "b:1", Left},
+		"no sense": {[]pushNode{{Name: "web"}, life(1, "a:1", dead), {Name: "1@a:1#9", State: 77}},
+			"a:1", Dead},
 	} {
 		table := map[ids.NodeID]Member{}
-		changed := fold(table, c.nodes, begin)
+		changed := mergeMembers(table, c.nodes, begin)
 		if m := table[1]; len(changed) != 1 || m.Peer != c.peer || m.State != c.state || !m.Since.Equal(begin) {
 			t.Errorf("%s: %+v, changed %+v", what, m, changed)
 		}
-		if changed = fold(table, c.nodes, begin.Add(time.Hour)); len(changed) > 0 || !table[1].Since.Equal(begin) {
+		if changed = mergeMembers(table, c.nodes, begin.Add(time.Hour)); len(changed) > 0 ||
+			!table[1].Since.Equal(begin) {
 			t.Errorf("%s, again: %+v", what, changed)
 		}
 	}
 }
 
-// TestTrim: the member that has been gone longest is forgotten first, one that is up never.
+// TestTrim checks that the member that has been gone longest is deleted first, and that live members are never deleted.
 func TestTrim(t *testing.T) {
 	table := map[ids.NodeID]Member{}
 	for id := ids.NodeID(1); id <= 5; id++ {
@@ -328,7 +339,7 @@ func TestTrim(t *testing.T) {
 	}
 }
 
-// dialAs says hello as a node of a cluster would.
+// dialAs connects and sends the hello of a node of the given cluster.
 func dialAs(t *testing.T, to *node, cluster string, kind byte) net.Conn {
 	t.Helper()
 	c, err := net.Dial("tcp", to.addr)
@@ -354,8 +365,8 @@ func sendPacket(t *testing.T, c net.Conn, b []byte) {
 	}
 }
 
-// TestMalformed: what makes no sense ends its connection and is counted, or is
-// dropped by memberlist; the node stays up.
+// TestMalformed checks that malformed input either closes its connection and is counted, or is dropped by memberlist.
+// The node stays up.
 func TestMalformed(t *testing.T) {
 	a := start(t, "bed", 1, nil)
 	for _, hello := range []string{"DYG2p\x03bed", "DYG1x\x03bed", "DYG1p\x00"} {
@@ -367,7 +378,7 @@ func TestMalformed(t *testing.T) {
 			t.Fatal(err)
 		}
 		if b, err := io.ReadAll(c); err == nil && len(b) > 0 && b[0] == answerOK {
-			t.Errorf("%q was taken", hello)
+			t.Errorf("%q was accepted", hello)
 		}
 		_ = c.Close()
 	}
@@ -392,8 +403,8 @@ func TestMalformed(t *testing.T) {
 	b.knows(t, 1)
 }
 
-// TestConnectionsMax: one connection too many is closed, and its place is free
-// again when another one ends.
+// TestConnectionsMax checks that a connection over the limit is closed, and that a slot is freed when another
+// connection ends.
 func TestConnectionsMax(t *testing.T) {
 	a := start(t, "bed", 1, nil, func(c *Config) { c.ConnectionsMax = 2 })
 	first := dialAs(t, a, "bed", packetConn)
@@ -415,11 +426,10 @@ func TestConnectionsMax(t *testing.T) {
 	dialAs(t, a, "bed", packetConn)
 }
 
-// TestQueue: packets for a node that does not take them are dropped and counted,
-// and no caller waits.
+// TestQueue checks that packets for an unresponsive node are dropped and counted without blocking the caller.
 func TestQueue(t *testing.T) {
 	a := start(t, "bed", 1, nil)
-	silent, err := net.Listen("tcp", "127.0.0.1:0") // not accepted: no answer to the hello
+	silent, err := net.Listen("tcp", "127.0.0.1:0") // never accepts, so the hello gets no answer
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -431,10 +441,10 @@ func TestQueue(t *testing.T) {
 		}
 	}
 	if n := a.Stats().Overflowed; n != 10 {
-		t.Errorf("%d packets found no room, want 10", n)
+		t.Errorf("%d packets overflowed, want 10", n)
 	}
 	if _, err := a.wire.WriteToAddress([]byte{9}, memberlist.Address{Name: "web"}); !errors.Is(err, ErrMalformed) {
-		t.Errorf("a name that makes no sense: %v", err)
+		t.Errorf("malformed name: %v", err)
 	}
 	_ = a.Close()
 	if n := a.Stats().Lost; n != queuePackets {
@@ -445,13 +455,15 @@ func TestQueue(t *testing.T) {
 	}
 }
 
-// TestConfig: what others could not take is refused at the start.
+// TestConfig checks that Start rejects an invalid Config, including an Info that other nodes would reject.
 func TestConfig(t *testing.T) {
 	good := Info{Cluster: "c", Node: 1, Incarnation: 1, Peer: "h:1"}
 	for what, spoil := range map[string]func(*Info){
-		"no cluster": func(i *Info) { i.Cluster = "" }, "no node": func(i *Info) { i.Node = 0 }, "no life": func(i *Info) { i.Incarnation = 0 },
-		"no address": func(i *Info) { i.Peer = "" }, "a slash": func(i *Info) { i.Peer = "h/x:1" }, "an escape": func(i *Info) { i.Rack = "\x1b[2J" },
-		"too long": func(i *Info) { i.Rack = strings.Repeat("r", 500) },
+		"no cluster": func(i *Info) { i.Cluster = "" }, "no node": func(i *Info) { i.Node = 0 },
+		"no life":    func(i *Info) { i.Incarnation = 0 },
+		"no address": func(i *Info) { i.Peer = "" }, "a slash": func(i *Info) { i.Peer = "h/x:1" },
+		"an escape": func(i *Info) { i.Rack = "\x1b[2J" },
+		"too long":  func(i *Info) { i.Rack = strings.Repeat("r", 500) },
 	} {
 		i := good
 		spoil(&i)
@@ -459,7 +471,8 @@ func TestConfig(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := Start(Config{Self: i, Listener: l, Dial: (&node{}).dial, Seeds: func() []Seed { return nil }}); !errors.Is(err, ErrConfig) {
+		if _, err := Start(Config{Self: i, Listener: l, Dial: (&node{}).dial,
+			Seeds: func() []Seed { return nil }}); !errors.Is(err, ErrConfig) {
 			t.Errorf("%s: %v", what, err)
 		}
 		if _, err := l.Accept(); !errors.Is(err, net.ErrClosed) {
@@ -472,7 +485,7 @@ func TestConfig(t *testing.T) {
 	}
 }
 
-// lines collects what is logged.
+// lines collects log output.
 type lines struct {
 	mu   sync.Mutex
 	text strings.Builder // guarded by mu
@@ -486,7 +499,7 @@ func (l *lines) Write(b []byte) (int, error) {
 
 func (l *lines) log(c *Config) { c.Log = slog.New(slog.NewTextHandler(l, nil)) }
 
-// contain says that one line has all parts.
+// contain reports whether one line contains all parts.
 func (l *lines) contain(parts ...string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

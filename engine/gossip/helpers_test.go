@@ -12,28 +12,26 @@ import (
 	"dyno/engine/ids"
 )
 
-// probe is short, so that tests see a death soon, and long enough for a busy
-// machine not to suspect everybody.
+// probe is short, so that tests detect failures quickly, but long enough to avoid false suspicions on a busy machine.
 const probe = 200 * time.Millisecond
 
-// node is one Gossip under test, on a port of its own on loopback.
+// node is one Gossip under test, on its own loopback port.
 type node struct {
 	*Gossip
 	addr string
 
 	mu  sync.Mutex
-	cut bool // guarded by mu: it reaches no other node
+	cut bool // the node cannot reach other nodes; guarded by mu
 	saw []Member
 }
 
-// lives counts the nodes of the test process, so that each life is a later one.
+// lives counts the nodes started in this process, so that each gets a higher incarnation.
 var lives struct {
 	sync.Mutex
 	n uint64
 }
 
-// start runs a node of a cluster that knows seeds. Each set may change the
-// configuration first.
+// start starts a node with the given cluster and seeds. The functions in set may modify the configuration first.
 func start(t *testing.T, cluster string, id ids.NodeID, seeds []Seed, set ...func(*Config)) *node {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -47,7 +45,8 @@ func start(t *testing.T, cluster string, id ids.NodeID, seeds []Seed, set ...fun
 	n := &node{addr: l.Addr().String()}
 	c := Config{
 		Self: Info{
-			Cluster: cluster, Node: id, Incarnation: life, Directory: "d", Peer: n.addr, Admin: "127.0.0.1:1", Rack: "r",
+			Cluster: cluster, Node: id, Incarnation: life, Directory: "d", Peer: n.addr, Admin: "127.0.0.1:1",
+			Rack: "r",
 		},
 		Listener: l, Dial: n.dial, Seeds: func() []Seed { return seeds },
 		Changed:       n.changed,
@@ -82,7 +81,7 @@ func (n *node) isolate(on bool) {
 	n.mu.Lock()
 	n.cut = on
 	n.mu.Unlock()
-	if on { // the senders have connections still
+	if on { // close the senders' existing connections
 		n.wire.mu.Lock()
 		var open []net.Conn
 		for c := range n.wire.conns {
@@ -101,7 +100,7 @@ func (n *node) changed(m Member) {
 	n.saw = append(n.saw, m)
 }
 
-// states are those that Changed told of a life of a node, in order.
+// states returns the states that Changed reported for one incarnation of a node, in order.
 func (n *node) states(id ids.NodeID, peer string) (out []State) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -113,7 +112,7 @@ func (n *node) states(id ids.NodeID, peer string) (out []State) {
 	return out
 }
 
-// crash ends the node without a word to the others.
+// crash stops the node without announcing its departure.
 func (n *node) crash() {
 	n.once.Do(func() {
 		close(n.stop)
@@ -122,7 +121,7 @@ func (n *node) crash() {
 	})
 }
 
-// state is what n believes of a node; "" if it has never heard of it.
+// state returns n's view of a node's state, or "" if n does not know the node.
 func (n *node) state(id ids.NodeID) State {
 	for _, m := range n.Members() {
 		if m.Node == id {
@@ -142,12 +141,12 @@ func until(t testing.TB, what string, cond func() bool) {
 		select {
 		case <-tick.C:
 		case <-deadline.C:
-			t.Fatalf("never happened: %s", what)
+			t.Fatalf("timed out waiting for: %s", what)
 		}
 	}
 }
 
-// knows waits until n holds all these nodes alive.
+// knows waits until n considers all of the given nodes alive.
 func (n *node) knows(t testing.TB, list ...ids.NodeID) {
 	t.Helper()
 	for _, id := range list {
@@ -155,7 +154,7 @@ func (n *node) knows(t testing.TB, list ...ids.NodeID) {
 	}
 }
 
-// three starts nodes 1 to 3, of which the others know only the first.
+// three starts nodes 1 to 3, with node 1 as the only seed.
 func three(t *testing.T, set ...func(*Config)) [3]*node {
 	t.Helper()
 	var n [3]*node

@@ -6,14 +6,12 @@ import (
 	"time"
 )
 
-// joinMin is the first pause between two rounds of looking for seeds; it doubles up
-// to ten probes.
+// joinMin is the initial backoff between two rounds of dialling seeds. The backoff doubles up to 10 × ProbeInterval.
 const joinMin = 250 * time.Millisecond
 
-// join dials all seeds once, so that each gets this incarnation directly, then
-// those that are not among the living, again and again: memberlist itself never
-// dials nodes that were dead for long, so without this the halves of a split would not meet
-// again.
+// join dials all seeds once, so that each learns of this incarnation directly. It then keeps dialling the seeds that
+// are not live members. memberlist never dials a node that has been dead for long, so without this loop the two sides
+// of a network partition would never reconnect.
 func (g *Gossip) join() {
 	pprof.SetGoroutineLabels(pprof.WithLabels(context.Background(), pprof.Labels("dyno", "gossip joiner")))
 	timer := time.NewTimer(0)
@@ -31,8 +29,8 @@ func (g *Gossip) join() {
 	}
 }
 
-// dialSeeds tries each seed once, or each that is not among the living. A seed that
-// is down is not reported: members that know it share its state.
+// dialSeeds dials every seed if all is set, and otherwise only the seeds that are not live members. It does not report
+// a seed that is down, because the members that know the seed gossip its state.
 func (g *Gossip) dialSeeds(all bool) {
 	for _, s := range g.cfg.Seeds() {
 		_, here := g.Lookup(s.Node)
@@ -44,9 +42,10 @@ func (g *Gossip) dialSeeds(all bool) {
 			return
 		default:
 		}
-		// The slash divides name and address, and the address is a placeholder.
-		if _, err := g.list.Join([]string{seedName(s.Node, s.Peer) + "/" + nowhere}); err != nil {
-			g.cfg.Log.Debug("gossip: a seed is not reached", "node", g.cfg.Self.Node, "seed", s.Node, "at", s.Peer, "err", err)
+		// memberlist expects name/address. The address is a placeholder.
+		if _, err := g.list.Join([]string{seedName(s.Node, s.Peer) + "/" + placeholderAddr}); err != nil {
+			g.cfg.Log.Debug("gossip: seed is unreachable",
+				"node", g.cfg.Self.Node, "seed", s.Node, "at", s.Peer, "err", err)
 		}
 	}
 }

@@ -11,11 +11,10 @@ import (
 	"time"
 )
 
-// logs writes a warning at most once a minute for each text and reason, and takes
-// what memberlist logs.
+// logs rate-limits warnings to one a minute for each message and cause. It also receives memberlist's log output.
 type logs struct {
 	log    *slog.Logger
-	closed atomic.Bool // memberlist's timers may speak after its end
+	closed atomic.Bool // memberlist's timers may still log after it has shut down
 
 	mu   sync.Mutex
 	last map[logged]time.Time // guarded by mu
@@ -23,14 +22,14 @@ type logs struct {
 
 type logged struct {
 	what string
-	why  error // a sentinel, nil for any other
+	why  error // a sentinel error, or nil for any other error
 }
 
 const logEvery = time.Minute
 
 func newLogs(log *slog.Logger) *logs { return &logs{log: log, last: map[logged]time.Time{}} }
 
-// warn logs err after what, which is a constant; args are keys and values.
+// warn logs a warning with err. what must be a constant; args are slog keys and values.
 func (l *logs) warn(what string, err error, args ...any) {
 	key := logged{what: what}
 	for _, why := range []error{ErrForeignCluster, ErrMalformed, ErrLimit} {
@@ -38,13 +37,13 @@ func (l *logs) warn(what string, err error, args ...any) {
 			key.why = why
 		}
 	}
-	if l.news(key) {
+	if l.allow(key) {
 		l.log.Warn("gossip: "+what, append(args, "err", err)...)
 	}
 }
 
-// news says that a thing was not said for a while, and that it is now.
-func (l *logs) news(s logged) bool {
+// allow reports whether s has not been logged within logEvery. If so, it records s as logged now.
+func (l *logs) allow(s logged) bool {
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -55,25 +54,25 @@ func (l *logs) news(s logged) bool {
 	return true
 }
 
-// logger is where memberlist writes.
+// logger returns the logger for memberlist.
 func (l *logs) logger() *log.Logger { return log.New(l, "", 0) }
 
-// close drops what memberlist still has to say.
+// close discards all further output of memberlist.
 func (l *logs) close() { l.closed.Store(true) }
 
-// Write implements io.Writer: one line of memberlist, such as
-// "[WARN] memberlist: Refuting a suspect message (from: …)". Its levels are one too
-// high for this node, to which gossip is a hint; what is above debug comes once a
-// minute for each kind of line.
+// Write implements io.Writer. It receives one log line of memberlist, such as "[WARN] memberlist: Refuting a suspect
+// message (from: …)". The level is lowered by one, because gossip is only a hint to this node. Above debug level, each
+// kind of line is logged at most once a minute.
 func (l *logs) Write(line []byte) (int, error) {
 	level, text := parse(strings.TrimSpace(string(line)))
-	if !l.closed.Load() && l.log.Enabled(context.Background(), level) && (level == slog.LevelDebug || l.news(logged{what: logKey(text)})) {
+	if !l.closed.Load() && l.log.Enabled(context.Background(), level) &&
+		(level == slog.LevelDebug || l.allow(logged{what: logKey(text)})) {
 		l.log.Log(context.Background(), level, "memberlist: "+text)
 	}
 	return len(line), nil
 }
 
-// parse splits off memberlist's level and gives ours.
+// parse splits a line into its text and its level, lowered by one.
 func parse(line string) (slog.Level, string) {
 	level, text, _ := strings.Cut(line, " ")
 	text = strings.TrimPrefix(text, "memberlist: ")
@@ -88,7 +87,7 @@ func parse(line string) (slog.Level, string) {
 	return slog.LevelWarn, line
 }
 
-// logKey is a line up to what differs from one to the next.
+// logKey returns the constant prefix of a line, which identifies its kind.
 func logKey(text string) string {
 	if at := strings.IndexAny(text, "0123456789:('\""); at >= 0 {
 		return text[:at]

@@ -8,8 +8,8 @@ import (
 	"dyno/engine/ids"
 )
 
-// TestLogs: memberlist's lines come at levels of ours, once a minute for each kind,
-// and not after the end.
+// TestLogs checks that memberlist's lines are logged at our levels, at most once a minute for each kind, and not after
+// close.
 func TestLogs(t *testing.T) {
 	var said lines
 	l := newLogs(slog.New(slog.NewTextHandler(&said, nil)))
@@ -31,14 +31,14 @@ func TestLogs(t *testing.T) {
 	l.close()
 	to.Print("[ERR] memberlist: Failed to send gossip")
 	if said.contain("Failed to send gossip") {
-		t.Error("logged after the end")
+		t.Error("logged after close")
 	}
 }
 
-// TestQuiet: nodes that are up and find each other log nothing at all.
+// TestQuiet checks that healthy nodes log nothing.
 func TestQuiet(t *testing.T) {
 	var said lines
-	patient := func(c *Config) { c.ProbeInterval = 4 * probe } // a suspicion is reported
+	patient := func(c *Config) { c.ProbeInterval = 4 * probe } // a false suspicion would be logged
 	n := start(t, "bed", 1, nil, said.log, patient)
 	for id := ids.NodeID(2); id < 4; id++ {
 		start(t, "bed", id, []Seed{{1, n.addr}}, said.log, patient)
@@ -51,7 +51,8 @@ func TestQuiet(t *testing.T) {
 
 func TestKindOf(t *testing.T) {
 	for packet, want := range map[string]byte{
-		"": 255, "\x00x": pingMsg, "\x07\x02\x00\x01\x00\x01\x00\x04": pingMsg, "\x0c\x01\x02\x03\x04\x01": indirectPingMsg,
+		"": 255, "\x00x": pingMsg, "\x07\x02\x00\x01\x00\x01\x00\x04": pingMsg,
+		"\x0c\x01\x02\x03\x04\x01":                 indirectPingMsg,
 		"\x0c\x01\x02\x03\x04\x07\x01\x00\x01\x00": pingMsg, "\x07\xff": 255, "\x07": compoundMsg, "\x0c": crcMsg,
 	} {
 		if got := kindOf([]byte(packet)); got != want {

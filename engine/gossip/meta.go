@@ -15,14 +15,14 @@ import (
 	"dyno/engine/ids"
 )
 
-// Info is what a node says of itself.
+// Info is the information that a node gossips about itself.
 type Info struct {
 	Cluster string     `json:"cluster"`
 	Node    ids.NodeID `json:"node"`
-	// Incarnation distinguishes the starts of a node: a later one has a higher number.
+	// Incarnation distinguishes the starts of a node. A later start has a higher number.
 	Incarnation uint64 `json:"incarnation"`
 	Directory   string `json:"directory"` // id of its data directory
-	Version     uint8  `json:"version"`   // of what it gossips
+	Version     uint8  `json:"version"`   // version of its metadata format
 	Peer        string `json:"peer"`      // host:port for other nodes
 	Kafka       string `json:"kafka"`     // advertised; empty until it is known
 	Admin       string `json:"admin"`
@@ -32,24 +32,24 @@ type Info struct {
 
 // Load is how busy a node is.
 type Load struct {
-	Leaders  int64 `json:"leaders"`  // partitions that it leads
-	Replicas int64 `json:"replicas"` // that it holds
+	Leaders  int64 `json:"leaders"`  // number of partitions that the node leads
+	Replicas int64 `json:"replicas"` // number of replicas on the node
 	InBytes  int64 `json:"in_bytes_per_s"`
 	DiskFree int64 `json:"disk_free_bytes"`
 }
 
-// version is that of meta.
+// version is the version of the metadata format.
 const version = 1
 
-// name is memberlist's name for this incarnation of the node.
+// name returns memberlist's name for this incarnation of the node.
 func (i *Info) name() string {
 	return seedName(i.Node, i.Peer) + "#" + strconv.FormatUint(i.Incarnation, 16)
 }
 
-// seedName names a node at an address whose incarnation is not known.
+// seedName returns the name of a node whose incarnation is not known.
 func seedName(node ids.NodeID, addr string) string { return strconv.Itoa(int(node)) + "@" + addr }
 
-// parseName reads a name; inc is 0 where it has no incarnation.
+// parseName parses a member name. inc is 0 if the name has no incarnation.
 func parseName(name string) (node ids.NodeID, addr string, inc uint64, err error) {
 	id, rest, ok := strings.Cut(name, "@")
 	n, err := strconv.ParseInt(id, 10, 32)
@@ -68,8 +68,8 @@ func parseName(name string) (node ids.NodeID, addr string, inc uint64, err error
 	return ids.NodeID(n), addr, inc, nil
 }
 
-// checkAddr wants host:port without what a name gives a meaning to. memberlist
-// cuts at a slash.
+// checkAddr requires host:port without the separators of member names ('@' and '#') or a slash, at which memberlist
+// splits.
 func checkAddr(addr string) error {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil || host == "" || port == "" || strings.ContainsAny(addr, "/#@") || !printable(addr) {
@@ -78,7 +78,7 @@ func checkAddr(addr string) error {
 	return nil
 }
 
-// appendMeta encodes what the name does not say.
+// appendMeta encodes the fields that are not part of the name.
 func (i *Info) appendMeta(b []byte) []byte {
 	b = append(b, version)
 	for _, s := range []string{i.Cluster, i.Directory, i.Kafka, i.Admin, i.Rack} {
@@ -91,11 +91,12 @@ func (i *Info) appendMeta(b []byte) []byte {
 	return b
 }
 
-// check says whether others could take i.
+// check returns an error if other nodes would reject i.
 func (i *Info) check() error {
 	meta := i.appendMeta(nil)
 	if len(meta)+loadBytesMax > memberlist.MetaMaxSize || len(i.Cluster) > clusterBytesMax {
-		return fmt.Errorf("%w: cluster id, addresses and rack are longer than the %d bytes that gossip carries", ErrConfig, memberlist.MetaMaxSize)
+		return fmt.Errorf("%w: cluster id, addresses and rack exceed the metadata limit of %d bytes", ErrConfig,
+			memberlist.MetaMaxSize)
 	}
 	if _, err := decode(i.name(), meta); err != nil {
 		return fmt.Errorf("%w: %w", ErrConfig, err)
@@ -103,10 +104,10 @@ func (i *Info) check() error {
 	return nil
 }
 
-// loadBytesMax is how much four numbers may need.
+// loadBytesMax is the maximum encoded size of the four numbers of a Load.
 const loadBytesMax = 4 * binary.MaxVarintLen64
 
-// decode reads a member as memberlist hands it out. It keeps nothing of meta.
+// decode decodes a member's name and metadata. It does not retain meta.
 func decode(name string, meta []byte) (Info, error) {
 	var i Info
 	var err error
@@ -130,8 +131,8 @@ func decode(name string, meta []byte) (Info, error) {
 	return i, nil
 }
 
-// reader takes values off the front; after the first that is not there, bad is
-// set and all are zero.
+// reader consumes values from the front of a buffer. After the first invalid value, bad is set and all reads return
+// zero.
 type reader struct {
 	left []byte
 	bad  bool
@@ -158,7 +159,7 @@ func (r *reader) text() string {
 	return s
 }
 
-// printable says that a text may be shown on a terminal.
+// printable reports whether s is safe to print on a terminal.
 func printable(s string) bool {
 	return utf8.ValidString(s) && !strings.ContainsFunc(s, unicode.IsControl)
 }

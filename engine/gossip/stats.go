@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 )
 
-// counters is what a Gossip counts; Stats reads it.
+// counters holds the values that Stats returns.
 type counters struct {
 	packetsIn, packetsOut     atomic.Uint64
 	streamsIn, streamsOut     atomic.Uint64
@@ -25,20 +25,20 @@ func (c *counters) refuse(err error) {
 	}
 }
 
-// Stats is what was counted since the start.
+// Stats holds the counters since Start.
 type Stats struct {
 	PacketsIn, PacketsOut uint64
 	StreamsIn, StreamsOut uint64
-	Overflowed            uint64 // packets dropped because 64 waited for their member
-	Lost                  uint64 // packets dropped with a connection, or for want of one
-	DialsFailed           uint64 // of connections for packets
+	Overflowed            uint64 // packets dropped because the member's queue of 64 was full
+	Lost                  uint64 // packets dropped because the connection broke or could not be opened
+	DialsFailed           uint64 // failed dials of packet connections
 	Refused               Refused
 }
 
-// Refused counts connections and members that were not taken.
+// Refused counts rejected connections and members, by reason.
 type Refused struct{ ForeignCluster, Malformed, Limit uint64 }
 
-// Stats gives the counters; safe for concurrent use.
+// Stats returns a copy of the counters. It is safe for concurrent use.
 func (g *Gossip) Stats() Stats {
 	c := &g.count
 	return Stats{

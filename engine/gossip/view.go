@@ -16,43 +16,41 @@ import (
 	"dyno/engine/ids"
 )
 
-// memberlist reports members that come and go, but not those that it suspects, nor whether one
-// that went has died or left. Its answer to another node that compares all it knows (a
-// "push/pull") says all of it. So run asks as another node would, over a pipe in place of a
-// connection, with nothing to send in return: whenever a member comes or goes, and when news
-// leaves this node, for it passes on whatever it comes to believe. What it reads is the part of
-// memberlist's protocol that its versions keep among each other.
+// memberlist's callbacks report that a member joined or went away. They do not report suspicions, or whether a member
+// died or left. Its response to a full state exchange (a "push/pull") contains all of that. So the run goroutine starts
+// a push/pull as another node would, but over a pipe and with an empty state of its own. It does so whenever a member
+// joins or goes away, and whenever this node sends an update, because memberlist gossips every state change that it
+// accepts. The push/pull format is stable across memberlist versions.
 
-// State is what gossip believes of a member.
+// State is the state of a member according to gossip.
 type State string
 
 // States of a member.
 const (
 	Alive   State = "alive"
-	Suspect State = "suspect" // it does not answer, and has not objected yet
+	Suspect State = "suspect" // does not answer, and has not refuted the suspicion yet
 	Dead    State = "dead"
-	Left    State = "left" // it said so
+	Left    State = "left" // announced its departure
 )
 
-// States are all of them.
+// States lists all states.
 var States = []State{Alive, Suspect, Dead, Left}
 
-// live says that a member is up, as far as gossip knows.
+// live reports whether gossip considers the member to be up.
 func (s State) live() bool { return s == Alive || s == Suspect }
 
-// Member is a node as gossip believes it to be.
+// Member is a node and its state according to gossip.
 type Member struct {
 	Info
 	State State     `json:"state"`
-	Since time.Time `json:"since"` // of the state, as this node saw it
+	Since time.Time `json:"since"` // when this node first saw the current state
 }
 
-// Members gives the nodes of the cluster that this one has heard of, by id, itself
-// among them. One that is gone stays in the list. It never blocks. The list is
-// shared: change nothing.
+// Members returns all known nodes of the cluster, including this node, sorted by id. Nodes that died or left stay in
+// the list. Members never blocks. The list is shared and must not be modified.
 func (g *Gossip) Members() []Member { return *g.members.Load() }
 
-// Lookup gives a node that gossip does not believe to be gone. It never blocks.
+// Lookup returns the member for a node, if the node is alive or suspect. It never blocks.
 func (g *Gossip) Lookup(node ids.NodeID) (Member, bool) {
 	list := g.Members()
 	at, ok := slices.BinarySearchFunc(list, node, func(m Member, n ids.NodeID) int { return cmp.Compare(m.Node, n) })
@@ -62,26 +60,26 @@ func (g *Gossip) Lookup(node ids.NodeID) (Member, bool) {
 	return list[at], true
 }
 
-// look brings table, which is run's, in line with memberlist's view, publishes it, and reports
-// what changed.
-func (g *Gossip) look(table map[ids.NodeID]Member) {
+// refresh updates table from memberlist's state, publishes the member list and reports the changes. table is owned by
+// the run goroutine.
+func (g *Gossip) refresh(table map[ids.NodeID]Member) {
 	g.mu.Lock()
-	g.looks++
+	g.refreshes++
 	g.mu.Unlock()
-	nodes, err := g.wire.askSelf()
+	nodes, err := g.wire.pullLocalState()
 	if err != nil {
 		select {
 		case <-g.stop:
 		default:
-			g.logs.warn("the state of the members cannot be read", err)
+			g.logs.warn("failed to read member states", err)
 		}
 		return
 	}
-	changed := fold(table, nodes, time.Now())
+	changed := mergeMembers(table, nodes, time.Now())
 	trim(table, g.cfg.MembersMax)
 	list := slices.SortedFunc(maps.Values(table), func(a, b Member) int { return cmp.Compare(a.Node, b.Node) })
 	g.members.Store(&list)
-	g.forget(nodes)
+	g.pruneAdmitted(nodes)
 	for _, m := range changed {
 		if m.Node != g.cfg.Self.Node {
 			g.cfg.Changed(m)
@@ -89,30 +87,30 @@ func (g *Gossip) look(table map[ids.NodeID]Member) {
 	}
 }
 
-// forget makes room for others in place of those that memberlist has forgotten. Who
-// was let in while run looked may be missing from nodes.
-func (g *Gossip) forget(nodes []pushNode) {
+// pruneAdmitted frees the slots of the members that memberlist has forgotten. It keeps members admitted during the
+// current refresh, because nodes may not include them yet.
+func (g *Gossip) pruneAdmitted(nodes []pushNode) {
 	here := make(map[string]bool, len(nodes))
 	for i := range nodes {
 		here[nodes[i].Name] = true
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	maps.DeleteFunc(g.admitted, func(name string, look uint64) bool { return !here[name] && look < g.looks })
+	maps.DeleteFunc(g.admitted, func(name string, look uint64) bool { return !here[name] && look < g.refreshes })
 }
 
-// fold merges nodes into table and gives the members whose incarnation or state is new. Of
-// several incarnations of a node the latest counts, and one that goes on before any that ended.
-func fold(table map[ids.NodeID]Member, nodes []pushNode, now time.Time) (changed []Member) {
+// mergeMembers merges nodes into table and returns the members whose incarnation or state has changed. If a node has
+// several incarnations, a live one takes precedence, and then the latest.
+func mergeMembers(table map[ids.NodeID]Member, nodes []pushNode, now time.Time) (changed []Member) {
 	best := map[ids.NodeID]Member{}
 	for i := range nodes {
 		info, err := decode(nodes[i].Name, nodes[i].Meta)
 		state, ok := states[nodes[i].State]
 		if err != nil || !ok {
-			continue // delegate refuses it: it cannot be here
+			continue // cannot happen: delegate rejects such members
 		}
 		m := Member{Info: info, State: state, Since: now}
-		if b, ok := best[m.Node]; !ok || m.after(&b) {
+		if b, ok := best[m.Node]; !ok || m.supersedes(&b) {
 			best[m.Node] = m
 		}
 	}
@@ -129,18 +127,19 @@ func fold(table map[ids.NodeID]Member, nodes []pushNode, now time.Time) (changed
 }
 
 var states = map[memberlist.NodeStateType]State{
-	memberlist.StateAlive: Alive, memberlist.StateSuspect: Suspect, memberlist.StateDead: Dead, memberlist.StateLeft: Left,
+	memberlist.StateAlive: Alive, memberlist.StateSuspect: Suspect, memberlist.StateDead: Dead,
+	memberlist.StateLeft: Left,
 }
 
-// after says that m is newer than o, another incarnation of the same node.
-func (m *Member) after(o *Member) bool {
+// supersedes reports whether m takes precedence over o, another incarnation of the same node.
+func (m *Member) supersedes(o *Member) bool {
 	if m.State.live() != o.State.live() {
 		return m.State.live()
 	}
 	return m.Incarnation > o.Incarnation
 }
 
-// trim forgets the members that have been gone longest while there are more than limit.
+// trim shrinks table to limit entries by deleting the members that have been dead or gone the longest.
 func trim(table map[ids.NodeID]Member, limit int) {
 	for len(table) > limit {
 		var oldest *Member
@@ -156,7 +155,7 @@ func trim(table map[ids.NodeID]Member, limit int) {
 	}
 }
 
-// pushNode and pushHeader are memberlist's, as far as they are needed here.
+// pushNode and pushHeader mirror the fields of memberlist's push/pull messages that are needed here.
 type pushNode struct {
 	Name  string
 	Meta  []byte
@@ -168,17 +167,16 @@ type pushHeader struct {
 	Join                bool
 }
 
-// pushPull is the type of message that they come in.
+// pushPull is memberlist's message type for a push/pull.
 const pushPull = 6
 
-// askSelf asks memberlist for the state of all members. Errors: ErrClosed, or that
-// the answer cannot be read, which is a version of memberlist that this file does
-// not know.
-func (w *wire) askSelf() ([]pushNode, error) {
+// pullLocalState returns the state of all members from the local memberlist. It fails with ErrClosed, or with a
+// decoding error if memberlist has changed its format.
+func (w *wire) pullLocalState() ([]pushNode, error) {
 	here, there := net.Pipe()
 	defer here.Close()
 	_ = here.SetDeadline(time.Now().Add(streamTimeout))
-	if !w.own(there) || !w.hand(there) {
+	if !w.track(there) || !w.handOver(there) {
 		return nil, ErrClosed
 	}
 	var header []byte
@@ -194,7 +192,7 @@ func (w *wire) askSelf() ([]pushNode, error) {
 func readNodes(r io.Reader) ([]pushNode, error) {
 	in := bufio.NewReader(r)
 	if kind, err := in.ReadByte(); err != nil || kind != pushPull {
-		return nil, fmt.Errorf("%w: answer of kind %d: %w", ErrMalformed, kind, cmp.Or(err, ErrMalformed))
+		return nil, fmt.Errorf("%w: push/pull response of type %d: %w", ErrMalformed, kind, cmp.Or(err, ErrMalformed))
 	}
 	dec := codec.NewDecoder(in, &codec.MsgpackHandle{})
 	var h pushHeader

@@ -18,8 +18,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Magic is how each connection begins, from the side that dialled: a listener that
-// is shared recognises the protocol by it.
+// Magic is the first data that the dialling side sends. A shared listener uses it to recognise the protocol.
 const Magic = "DYG1"
 
 // Kinds of connection.
@@ -37,46 +36,46 @@ const (
 const (
 	clusterBytesMax = 255
 	packetBytesMax  = math.MaxUint16
-	// queuePackets is how many packets wait for one member.
+	// queuePackets is the capacity of the send queue for one member.
 	queuePackets = 64
-	// idleAfter closes a connection that carries no packets.
+	// idleAfter is how long a packet connection may be idle before the sender closes it.
 	idleAfter = 10 * time.Second
-	// helloTimeout is for the hello and its answer, dialling included.
+	// helloTimeout bounds the handshake, including dialling.
 	helloTimeout = 2 * time.Second
-	// streamTimeout bounds a stream; memberlist sees to that.
+	// streamTimeout bounds the lifetime of a stream. memberlist enforces it.
 	streamTimeout = 5 * time.Second
-	// writeTimeout ends a connection whose peer takes nothing.
+	// writeTimeout closes a connection whose peer has stopped reading.
 	writeTimeout = 2 * time.Second
 )
 
-// nowhere is the address that memberlist knows all members by: it wants an IP
-// address, we have host names and know members by name.
-const nowhere = "0.0.0.0:1"
+// placeholderAddr is the address of every member in memberlist. memberlist requires an IP address, but peers have host
+// names, and the wire routes by member name.
+const placeholderAddr = "0.0.0.0:1"
 
-// wire carries memberlist's packets and streams over connections to the port for
-// peers. It owns its connections and their goroutines.
+// wire carries memberlist's packets and streams over connections to the peer port. It owns these connections and their
+// goroutines.
 type wire struct {
 	g       *Gossip
-	packets chan *memberlist.Packet // no capacity; never closed
-	streams chan net.Conn           // no capacity; never closed
+	packets chan *memberlist.Packet // unbuffered; never closed
+	streams chan net.Conn           // unbuffered; never closed
 
-	ctx    context.Context // ends with Shutdown
+	ctx    context.Context // cancelled by Shutdown
 	cancel context.CancelFunc
-	wg     sync.WaitGroup // acceptor, readers, and the streams that memberlist has
+	wg     sync.WaitGroup // the acceptor, the readers, and the streams that memberlist holds
 
-	// Until when a goroutine of memberlist may wait for an answer to a probe, as
-	// Unix nanoseconds, 0 for none: its own probe, and one it makes for another
-	// member.
+	// These are the deadlines until which a memberlist goroutine may wait for the answer to a probe, in Unix
+	// nanoseconds, or 0 if none waits. probeUntil is for this node's own probe, and relayUntil for an indirect probe on
+	// behalf of another member.
 	probeUntil, relayUntil atomic.Int64
 
-	leaving chan struct{}  // closed by leave, under mu: senders send what waits, and nothing more comes
-	sending sync.WaitGroup // senders
+	leaving chan struct{}  // closed by leave, under mu; senders then drain their queues and exit
+	sending sync.WaitGroup // the sender goroutines
 
-	mu      sync.Mutex // guards what follows; not held over I/O
+	mu      sync.Mutex // guards the fields below; not held during I/O
 	left    bool       // leaving is closed
 	closed  bool
 	conns   map[net.Conn]struct{}
-	inbound int // accepted connections among them
+	inbound int // number of accepted connections being served
 	senders map[string]*sender
 }
 
@@ -101,16 +100,15 @@ func (w *wire) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 func (w *wire) PacketCh() <-chan *memberlist.Packet { return w.packets }
 func (w *wire) StreamCh() <-chan net.Conn           { return w.streams }
 
-// errUnnamed: memberlist was told to name members in all it sends.
-var errUnnamed = errors.New("BUG: a member without a name")
+// errUnnamed is returned by the methods without a member name, which memberlist never calls on a NodeAwareTransport.
+var errUnnamed = errors.New("BUG: memberlist addressed a member without its name")
 
 // WriteTo and DialTimeout implement memberlist.Transport.
 func (w *wire) WriteTo([]byte, string) (time.Time, error)           { return time.Time{}, errUnnamed }
 func (w *wire) DialTimeout(string, time.Duration) (net.Conn, error) { return nil, errUnnamed }
 
-// WriteToAddress implements memberlist.NodeAwareTransport: it queues a copy of b
-// for the member and does not wait. What finds no room is dropped. Errors:
-// ErrMalformed, ErrClosed.
+// WriteToAddress implements memberlist.NodeAwareTransport. It queues a copy of b for the member without blocking, and
+// drops the packet if the queue is full. It fails with ErrMalformed, ErrLimit or ErrClosed.
 func (w *wire) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
 	_, addr, _, err := parseName(a.Name)
 	if err != nil {
@@ -129,7 +127,7 @@ func (w *wire) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error)
 	if kindOf(b) == pingMsg {
 		w.probeUntil.Store(time.Now().Add(w.g.cfg.ProbeInterval).UnixNano())
 	}
-	if carriesNews(b) {
+	if carriesUpdates(b) {
 		w.g.kick()
 	}
 	s := w.senders[a.Name]
@@ -146,8 +144,8 @@ func (w *wire) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error)
 	return time.Now(), nil
 }
 
-// Types of memberlist's messages that say something of its goroutines, or nothing of
-// members.
+// These memberlist message types belong to probes or wrap other messages. The wire inspects them to track the probes in
+// flight and to recognise packets without membership updates.
 const (
 	pingMsg         = 0
 	indirectPingMsg = 1
@@ -157,12 +155,12 @@ const (
 	crcMsg          = 12 // crc u32, then the message
 )
 
-// carriesNews says that a packet is more than a probe or an answer to one.
-func carriesNews(b []byte) bool {
+// carriesUpdates reports whether a packet contains more than a probe or the answer to a probe.
+func carriesUpdates(b []byte) bool {
 	return len(b) > 0 && b[0] != pingMsg && b[0] != indirectPingMsg && b[0] != ackMsg && b[0] != nackMsg
 }
 
-// kindOf gives the type of the first message in a packet; 255 for none.
+// kindOf returns the type of the first message in a packet, or 255 if there is none.
 func kindOf(b []byte) byte {
 	if len(b) > 5 && b[0] == crcMsg {
 		b = b[5:]
@@ -176,7 +174,7 @@ func kindOf(b []byte) byte {
 	return b[0]
 }
 
-// sender sends packets to one member. It runs while there are any.
+// sender sends packets to one member. Its goroutine exits when the connection is idle or broken.
 type sender struct {
 	w          *wire
 	name, addr string
@@ -188,7 +186,7 @@ func (s *sender) run() {
 	c, err := s.w.dial(s.addr, packetConn, helloTimeout)
 	if err != nil {
 		s.w.g.count.dialsFailed.Add(1)
-		s.w.g.unreached(s.addr, err)
+		s.w.g.logDialError(s.addr, err)
 		s.end(true)
 		return
 	}
@@ -218,7 +216,7 @@ func (s *sender) run() {
 	}
 }
 
-// send writes one packet; false where that ended the sender.
+// send writes one packet. If the write fails, it ends the sender and returns false.
 func (s *sender) send(c net.Conn, frame []byte) bool {
 	_ = c.SetWriteDeadline(time.Now().Add(writeTimeout))
 	if _, err := c.Write(frame); err != nil {
@@ -230,8 +228,8 @@ func (s *sender) send(c net.Conn, frame []byte) bool {
 	return true
 }
 
-// end makes the next packet start another sender, and drops what waits; without
-// force it is false, and nothing changes, where something waits.
+// end unregisters the sender and drops its queued packets, so that the next packet starts a new sender. If packets are
+// queued and force is not set, end does nothing and returns false.
 func (s *sender) end(force bool) bool {
 	s.w.mu.Lock()
 	defer s.w.mu.Unlock()
@@ -251,7 +249,7 @@ func (w *wire) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (
 	}
 	c, err := w.dial(addr, streamConn, min(timeout, helloTimeout))
 	if err != nil {
-		w.g.unreached(addr, err)
+		w.g.logDialError(addr, err)
 		return nil, err
 	}
 	s, ok := w.lend(c)
@@ -263,8 +261,8 @@ func (w *wire) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (
 	return s, nil
 }
 
-// dial connects and says hello. The connection is w's; closeConn ends it. Errors:
-// ErrForeignCluster, ErrMalformed, ErrClosed, or what the network says.
+// dial connects and performs the handshake. The wire tracks the connection until closeConn. dial fails with
+// ErrForeignCluster, ErrMalformed, ErrClosed or a network error.
 func (w *wire) dial(addr string, kind byte, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(w.ctx, timeout)
 	defer cancel()
@@ -272,13 +270,13 @@ func (w *wire) dial(addr string, kind byte, timeout time.Duration) (net.Conn, er
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", addr, err)
 	}
-	if !w.own(c) {
+	if !w.track(c) {
 		return nil, ErrClosed
 	}
 	_ = c.SetDeadline(time.Now().Add(timeout))
 	if err := w.hello(c, kind); err != nil {
 		w.closeConn(c)
-		return nil, fmt.Errorf("hello to %s: %w", addr, err)
+		return nil, fmt.Errorf("handshake with %s: %w", addr, err)
 	}
 	_ = c.SetDeadline(time.Time{})
 	return c, nil
@@ -300,20 +298,18 @@ func (w *wire) hello(c net.Conn, kind byte) error {
 	case answerForeign:
 		return ErrForeignCluster
 	}
-	return fmt.Errorf("%w: answer %d", ErrMalformed, answer[0])
+	return fmt.Errorf("%w: handshake answer %d", ErrMalformed, answer[0])
 }
 
-// unreached logs why a node could not be talked to, if that is more than that it
-// is away.
-func (g *Gossip) unreached(addr string, err error) {
+// logDialError logs a failed handshake. It ignores the errors that only mean that the node is down.
+func (g *Gossip) logDialError(addr string, err error) {
 	if errors.Is(err, ErrForeignCluster) || errors.Is(err, ErrMalformed) {
-		g.logs.warn("a node refuses", err, "at", addr)
+		g.logs.warn("handshake with a peer failed", err, "at", addr)
 	}
 }
 
-// own makes a connection one that Shutdown ends; after that it ends it at once
-// and is false.
-func (w *wire) own(c net.Conn) bool {
+// track registers a connection for Shutdown to close. After Shutdown, it closes the connection and returns false.
+func (w *wire) track(c net.Conn) bool {
 	w.mu.Lock()
 	ok := !w.closed
 	if ok {
@@ -321,25 +317,25 @@ func (w *wire) own(c net.Conn) bool {
 	}
 	w.mu.Unlock()
 	if !ok {
-		hangUp(c)
+		closeNow(c)
 	}
 	return ok
 }
 
-// closeConn ends a connection.
+// closeConn untracks and closes a connection.
 func (w *wire) closeConn(c net.Conn) {
 	w.mu.Lock()
 	delete(w.conns, c)
 	w.mu.Unlock()
-	hangUp(c)
+	closeNow(c)
 }
 
-// hangUp closes a connection at once. The socket goes first: closing TLS in good
-// form may wait for a peer that takes nothing.
-func hangUp(c net.Conn) {
+// closeNow closes a connection without blocking. It closes the underlying socket first, because a graceful TLS close
+// can block on a peer that has stopped reading.
+func closeNow(c net.Conn) {
 	socket := c
 	for {
-		outer, ok := socket.(interface{ NetConn() net.Conn }) // TLS, and wrappers that follow it
+		outer, ok := socket.(interface{ NetConn() net.Conn }) // implemented by tls.Conn and similar wrappers
 		if !ok {
 			break
 		}
@@ -349,8 +345,8 @@ func hangUp(c net.Conn) {
 	_ = c.Close()
 }
 
-// lend makes an owned connection one that Shutdown waits for memberlist to close;
-// false after Shutdown.
+// lend wraps a tracked connection in a stream for memberlist. Shutdown waits until memberlist has closed the stream.
+// After Shutdown, lend returns false.
 func (w *wire) lend(c net.Conn) (*stream, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -361,7 +357,7 @@ func (w *wire) lend(c net.Conn) (*stream, bool) {
 	return &stream{Conn: c, w: w}, true
 }
 
-// stream is a connection that memberlist has: closed once, by its last user.
+// stream is a connection that memberlist holds. Only its first Close has an effect.
 type stream struct {
 	net.Conn
 	w    *wire
@@ -377,9 +373,8 @@ func (s *stream) Close() error {
 	return nil
 }
 
-// hand gives memberlist an owned connection; after Shutdown it ends it and is
-// false.
-func (w *wire) hand(c net.Conn) bool {
+// handOver passes a tracked connection to memberlist. After Shutdown, it closes the connection and returns false.
+func (w *wire) handOver(c net.Conn) bool {
 	s, ok := w.lend(c)
 	if !ok {
 		w.closeConn(c)
@@ -394,8 +389,7 @@ func (w *wire) hand(c net.Conn) bool {
 	}
 }
 
-// leave waits until all packets that wait were sent, or until time is up. Nothing
-// is sent after it.
+// leave stops accepting packets and waits at most limit for the queued packets to be sent.
 func (w *wire) leave(limit time.Duration) {
 	w.mu.Lock()
 	first := !w.left
@@ -415,8 +409,8 @@ func (w *wire) leave(limit time.Duration) {
 	}
 }
 
-// Shutdown implements memberlist.Transport: it ends all connections and waits for
-// their users, then for the probes under way.
+// Shutdown implements memberlist.Transport. It closes all connections, waits for the goroutines that use them, and then
+// waits for the probes in flight.
 func (w *wire) Shutdown() error {
 	w.leave(0)
 	w.mu.Lock()
@@ -425,7 +419,7 @@ func (w *wire) Shutdown() error {
 	w.mu.Unlock()
 	w.cancel()
 	for _, c := range conns {
-		hangUp(c)
+		closeNow(c)
 	}
 	_ = w.g.cfg.Listener.Close()
 	w.wg.Wait()
