@@ -8,37 +8,41 @@ import (
 	"dyno/engine/ids"
 )
 
-// Limits of the whole cluster, judged by apply and part of the record version.
+// Cluster-wide limits. Apply enforces them, so they are part of the record version.
 const (
 	ClusterPartitionsMax = 100_000
 	BrokersMax           = 1_000
 )
 
-// ChangeKind says what a Change is about.
+// ChangeKind identifies what a Change affects.
 type ChangeKind uint8
 
-// The kinds of change.
+// The kinds of change. Each comment names the fields of Change that are set.
 const (
 	ClusterMade      ChangeKind = iota + 1
-	BrokerChanged               // registered or fenced: Node, Broker
-	BrokerConfigsSet            // Node, 0 for all
+	BrokerChanged               // Node, Broker: a broker registered or changed its state
+	BrokerConfigsSet            // Node, or 0 for all nodes
 	TopicMade                   // Topic
-	TopicGone                   // Topic as it was
-	PartitionsAdded             // Topic, From: the first new one
+	TopicGone                   // Topic, as it was before the deletion
+	PartitionsAdded             // Topic, From: the first new partition
 	TopicConfigsSet             // Topic
-	ImageRestored               // a snapshot took the place of everything
-	ISRSet                      // Topic: leaders or in-sync replicas of its partitions
-	ReplicasSet                 // Topic: replicas of its partitions move, or have moved
-	MetaReplicasSet             // Node: it gets another replica of the metadata group
-	LevelRaised                 // of the cluster
-	GroupConfigsSet             // of a consumer group
+	ImageRestored               // a snapshot replaced the whole state
+	ISRSet                      // Topic: the leaders or ISRs of its partitions changed
+	ReplicasSet                 // Topic: a reassignment of its partitions started or finished
+	MetaReplicasSet             // Node: the members or voters of the metadata group changed because of it
+	LevelRaised                 // the cluster's level was raised
+	GroupConfigsSet             // the configs of a consumer group changed
 )
 
-var changeNames = [...]string{"", "cluster made", "broker changed", "broker configs set", "topic made", "topic gone", "partitions added", "topic configs set", "image restored", "isr set", "replicas set", "metadata replicas set", "level raised", "group configs set"}
+var changeNames = [...]string{
+	"", "cluster made", "broker changed", "broker configs set", "topic made", "topic gone", "partitions added",
+	"topic configs set", "image restored", "isr set", "replicas set", "metadata replicas set", "level raised",
+	"group configs set",
+}
 
 func (k ChangeKind) String() string { return changeNames[k] }
 
-// Change is one applied delta. Topic and Broker are part of an image: immutable.
+// Change describes one effect of an applied record. Topic and Broker belong to an Image and must not be modified.
 type Change struct {
 	Kind   ChangeKind
 	Index  ids.LogIndex
@@ -48,12 +52,11 @@ type Change struct {
 	Broker *Broker
 }
 
-// outcome is what apply answers to one record.
+// outcome is the result of applying one record.
 type outcome struct {
 	code  Code
 	first ids.ProducerID
-	// detail is for the proposer's error text. It is not replicated, so that
-	// its wording may change from build to build.
+	// detail is added to the proposer's error text. It is not replicated, so its wording may differ between builds.
 	detail string
 }
 
@@ -61,9 +64,8 @@ func refuse(err error, format string, args ...any) outcome {
 	return outcome{code: codeOf(err), detail: fmt.Sprintf(format, args...)}
 }
 
-// draft is the next image while entries are applied to it. It starts as a
-// shallow copy of the last one; a map is copied before its first change, so a
-// run of n entries copies each map once.
+// draft is the next image while entries are applied to it. It starts as a shallow copy of the previous image. Each map
+// is copied before its first change, so applying n entries copies a map at most once.
 type draft struct {
 	*Image
 	ownTopics, ownBrokers, ownConfigs, ownGroups bool
@@ -75,7 +77,7 @@ func newDraft(m *Image) *draft {
 	return &draft{Image: &next}
 }
 
-func own[K comparable, V any](m *map[K]V, owned *bool) {
+func copyOnWrite[K comparable, V any](m *map[K]V, owned *bool) {
 	if *owned {
 		return
 	}
@@ -85,16 +87,16 @@ func own[K comparable, V any](m *map[K]V, owned *bool) {
 	*m = c
 }
 
-func (d *draft) tell(c Change) {
+func (d *draft) emit(c Change) {
 	c.Index = d.Index
 	d.changes = append(d.changes, c)
 }
 
-// ownTopicMaps makes both maps of topics ours to change.
+// ownTopicMaps copies both topic maps, unless the draft already owns them.
 func (d *draft) ownTopicMaps() {
 	owned := d.ownTopics
-	own(&d.topics, &owned)
-	own(&d.names, &d.ownTopics)
+	copyOnWrite(&d.topics, &owned)
+	copyOnWrite(&d.names, &d.ownTopics)
 }
 
 func (d *draft) putTopic(t *Topic) {
@@ -103,9 +105,9 @@ func (d *draft) putTopic(t *Topic) {
 }
 
 func (d *draft) putBroker(b *Broker) {
-	own(&d.brokers, &d.ownBrokers)
+	copyOnWrite(&d.brokers, &d.ownBrokers)
 	d.brokers[b.Node] = b
-	d.tell(Change{Kind: BrokerChanged, Node: b.Node, Broker: b})
+	d.emit(Change{Kind: BrokerChanged, Node: b.Node, Broker: b})
 }
 
 func (r *ClusterCreated) apply(d *draft, atMS int64) outcome {
@@ -113,39 +115,41 @@ func (r *ClusterCreated) apply(d *draft, atMS int64) outcome {
 		return outcome{}
 	}
 	if d.Cluster.ID != "" {
-		return refuse(ErrForeignCluster, "%q, not %q", d.Cluster.ID, r.ClusterID)
+		return refuse(ErrForeignCluster, "log has cluster id %q, record has %q", d.Cluster.ID, r.ClusterID)
 	}
 	d.Cluster = Cluster{ID: r.ClusterID, Format: r.Format, CreatedMS: atMS, Replicas: slices.Clone(r.Replicas)}
 	for _, p := range r.Replicas {
 		d.nextReplica = max(d.nextReplica, p.ID+1)
 	}
-	d.tell(Change{Kind: ClusterMade})
+	d.emit(Change{Kind: ClusterMade})
 	return outcome{}
 }
 
 func (r *RegisterBroker) apply(d *draft, atMS int64) outcome {
 	if d.brokers[r.Node] == nil && len(d.brokers) >= BrokersMax {
-		return refuse(ErrTooMany, "%d brokers", BrokersMax)
+		return refuse(ErrTooMany, "at most %d brokers", BrokersMax)
 	}
 	if d.Stranger(r.Node) {
 		return refuse(ErrUnknownBroker, "node %d was removed, or never added", r.Node)
 	}
 	old := d.brokers[r.Node]
-	if old != nil && old.Awaited() && d.Level() >= LevelNodes { // Readmit comes first
-		return refuse(ErrOtherDirectory, "node %d was added anew: it has to begin with an empty directory", r.Node)
+	if old != nil && old.Awaited() && d.Level() >= LevelNodes { // the node must go through Readmit first
+		return refuse(ErrOtherDirectory, "node %d was newly added and must start with an empty directory", r.Node)
 	}
 	if old != nil && old.Directory != "" && old.Directory != r.Directory {
-		return refuse(ErrOtherDirectory, "node %d was registered with directory %s, not %s", r.Node, old.Directory, r.Directory)
+		return refuse(ErrOtherDirectory, "node %d was registered with directory %s, not %s", r.Node, old.Directory,
+			r.Directory)
 	}
-	joins, leaves := old != nil && !old.been(), d.IsLeaving(r.Node)
+	joins, leaves := old != nil && !old.hasRegistered(), d.IsLeaving(r.Node)
 	d.putBroker(&Broker{
 		Node: r.Node, Kafka: r.Kafka, Raft: r.Raft, Admin: r.Admin, Rack: r.Rack,
-		Incarnation: r.Incarnation, Directory: r.Directory, RegisteredMS: atMS, New: joins || old != nil && old.New, Emptied: old != nil && old.Emptied,
+		Incarnation: r.Incarnation, Directory: r.Directory, RegisteredMS: atMS,
+		New: joins || old != nil && old.New, Emptied: old != nil && old.Emptied,
 		Fenced: leaves, Draining: leaves,
 	})
-	if joins || old != nil && old.Fenced && d.mayElect() {
-		d.Cluster.Voters = d.elect(d.Cluster.Replicas)
-		d.tell(Change{Kind: MetaReplicasSet, Node: r.Node})
+	if joins || old != nil && old.Fenced && d.mayChooseVoters() {
+		d.Cluster.Voters = d.chooseVoters(d.Cluster.Replicas)
+		d.emit(Change{Kind: MetaReplicasSet, Node: r.Node})
 	}
 	return outcome{}
 }
@@ -166,15 +170,15 @@ func (r *FenceBroker) apply(d *draft, _ int64) outcome {
 	return outcome{}
 }
 
-// number gives groups and replica ids to new partitions, in order. It changes
-// nothing when it refuses.
-func (d *draft) number(assignment [][]ids.NodeID) ([]Partition, outcome) {
+// newPartitions creates partitions and allocates their group and replica ids in order. It changes nothing if it
+// refuses.
+func (d *draft) newPartitions(assignment [][]ids.NodeID) ([]Partition, outcome) {
 	if d.partitions+len(assignment) > ClusterPartitionsMax {
-		return nil, refuse(ErrTooMany, "%d partitions", ClusterPartitionsMax)
+		return nil, refuse(ErrTooMany, "at most %d partitions", ClusterPartitionsMax)
 	}
 	for p, nodes := range assignment {
 		for _, n := range nodes {
-			if !d.has(n) {
+			if !d.mayHoldReplicas(n) {
 				return nil, refuse(ErrUnknownBroker, "partition %d: node %d", p, n)
 			}
 		}
@@ -201,13 +205,13 @@ func (r *CreateTopic) apply(d *draft, atMS int64) outcome {
 	if d.topics[r.ID] != nil {
 		return refuse(ErrIDTaken, "%s", r.ID)
 	}
-	parts, out := d.number(r.Partitions)
+	parts, out := d.newPartitions(r.Partitions)
 	if out.code != 0 {
 		return out
 	}
 	t := &Topic{Name: r.Name, ID: r.ID, CreatedMS: atMS, Partitions: parts, Configs: r.Configs}
 	d.putTopic(t)
-	d.tell(Change{Kind: TopicMade, Topic: t})
+	d.emit(Change{Kind: TopicMade, Topic: t})
 	return outcome{}
 }
 
@@ -220,7 +224,7 @@ func (r *DeleteTopic) apply(d *draft, _ int64) outcome {
 	delete(d.topics, t.ID)
 	delete(d.names, collisionKey(t.Name))
 	d.partitions -= len(t.Partitions)
-	d.tell(Change{Kind: TopicGone, Topic: t})
+	d.emit(Change{Kind: TopicGone, Topic: t})
 	return outcome{}
 }
 
@@ -230,16 +234,16 @@ func (r *AddPartitions) apply(d *draft, _ int64) outcome {
 		return refuse(ErrUnknownTopic, "%s", r.ID)
 	}
 	if len(old.Partitions) != int(r.From) {
-		return refuse(ErrStalePartitions, "%q has %d, not %d", old.Name, len(old.Partitions), r.From)
+		return refuse(ErrStalePartitions, "%q has %d partitions, expected %d", old.Name, len(old.Partitions), r.From)
 	}
-	parts, out := d.number(r.Partitions)
+	parts, out := d.newPartitions(r.Partitions)
 	if out.code != 0 {
 		return out
 	}
 	t := *old
 	t.Partitions = append(slices.Clip(slices.Clone(old.Partitions)), parts...)
 	d.putTopic(&t)
-	d.tell(Change{Kind: PartitionsAdded, Topic: &t, From: r.From})
+	d.emit(Change{Kind: PartitionsAdded, Topic: &t, From: r.From})
 	return outcome{}
 }
 
@@ -249,9 +253,9 @@ func (r *SetTopicConfigs) apply(d *draft, _ int64) outcome {
 		return refuse(ErrUnknownTopic, "%s", r.ID)
 	}
 	t := *old
-	t.Configs = changed(old.Configs, r.Set, r.Delete)
+	t.Configs = mergeConfigs(old.Configs, r.Set, r.Delete)
 	d.putTopic(&t)
-	d.tell(Change{Kind: TopicConfigsSet, Topic: &t})
+	d.emit(Change{Kind: TopicConfigsSet, Topic: &t})
 	return outcome{}
 }
 
@@ -259,13 +263,13 @@ func (r *SetBrokerConfigs) apply(d *draft, _ int64) outcome {
 	if r.Node != 0 && d.brokers[r.Node] == nil {
 		return refuse(ErrUnknownBroker, "node %d", r.Node)
 	}
-	own(&d.configs, &d.ownConfigs)
-	if next := changed(d.configs[r.Node], r.Set, r.Delete); len(next) > 0 {
+	copyOnWrite(&d.configs, &d.ownConfigs)
+	if next := mergeConfigs(d.configs[r.Node], r.Set, r.Delete); len(next) > 0 {
 		d.configs[r.Node] = next
 	} else {
 		delete(d.configs, r.Node)
 	}
-	d.tell(Change{Kind: BrokerConfigsSet, Node: r.Node})
+	d.emit(Change{Kind: BrokerConfigsSet, Node: r.Node})
 	return outcome{}
 }
 
@@ -291,10 +295,10 @@ func (r *SetISR) apply(d *draft, _ int64) outcome {
 			t = d.topics[c.Topic]
 		}
 		if t == nil || int(c.Partition) >= len(t.Partitions) {
-			continue // deleted meanwhile
+			continue // the topic has been deleted since the report
 		}
-		next, news := c.over(&t.Partitions[c.Partition], r.Node)
-		if !news {
+		next, changed := c.applyTo(&t.Partitions[c.Partition], r.Node)
+		if !changed {
 			continue
 		}
 		if fresh[c.Topic] == nil {
@@ -308,14 +312,13 @@ func (r *SetISR) apply(d *draft, _ int64) outcome {
 	}
 	for _, t := range order {
 		d.putTopic(t)
-		d.tell(Change{Kind: ISRSet, Topic: t})
+		d.emit(Change{Kind: ISRSet, Topic: t})
 	}
 	return outcome{}
 }
 
-// over gives old updated by the leader's report; false where it has nothing
-// new.
-func (c *PartitionISR) over(old *Partition, leader ids.NodeID) (Partition, bool) {
+// applyTo returns old updated with the leader's report, and whether the report changed anything.
+func (c *PartitionISR) applyTo(old *Partition, leader ids.NodeID) (Partition, bool) {
 	next := *old
 	if c.Term < old.Term || c.Term == old.Term && old.Leader != leader {
 		return next, false
@@ -329,9 +332,9 @@ func (c *PartitionISR) over(old *Partition, leader ids.NodeID) (Partition, bool)
 	return next, !same || old.Leader != leader || old.Term != c.Term
 }
 
-// changed gives a copy of old with set and del worked in; nil when nothing is
-// left, as a decoded snapshot has it.
-func changed(old, set map[string]string, del []string) map[string]string {
+// mergeConfigs returns a copy of old with set added and del deleted. An empty result is nil, as it is after decoding a
+// snapshot.
+func mergeConfigs(old, set map[string]string, del []string) map[string]string {
 	next := make(map[string]string, len(old)+len(set))
 	maps.Copy(next, old)
 	maps.Copy(next, set)

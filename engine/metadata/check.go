@@ -10,18 +10,18 @@ import (
 	"dyno/engine/ids"
 )
 
-// topicNameMax is Kafka's limit (org.apache.kafka.common.internals.Topic): a
-// file name of 255 bytes less the room for "-" and a partition number.
+// topicNameMax is Kafka's limit (org.apache.kafka.common.internals.Topic): a file name of 255 bytes minus the room for
+// "-" and a partition number.
 const topicNameMax = 249
 
-// CheckTopicName applies Kafka's rules for topic names: 1 to 249 of [a-zA-Z0-9._-],
-// not "." or "..". ErrInvalidTopic.
+// CheckTopicName applies Kafka's rules for topic names: 1 to 249 characters of [a-zA-Z0-9._-], and not "." or "..". It
+// fails with ErrInvalidTopic.
 func CheckTopicName(name string) error {
 	switch {
 	case name == "":
-		return fmt.Errorf("%w: empty", ErrInvalidTopic)
+		return fmt.Errorf("%w: the name is empty", ErrInvalidTopic)
 	case name == "." || name == "..":
-		return fmt.Errorf("%w: %q is a directory", ErrInvalidTopic, name)
+		return fmt.Errorf("%w: %q is a reserved directory name", ErrInvalidTopic, name)
 	case len(name) > topicNameMax:
 		return fmt.Errorf("%w: %d characters, the limit is %d", ErrInvalidTopic, len(name), topicNameMax)
 	}
@@ -29,18 +29,18 @@ func CheckTopicName(name string) error {
 		c := name[i]
 		ok := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '.' || c == '_' || c == '-'
 		if !ok {
-			return fmt.Errorf("%w: %q: only letters, digits, '.', '_' and '-'", ErrInvalidTopic, name)
+			return fmt.Errorf("%w: %q: only letters, digits, '.', '_' and '-' are allowed", ErrInvalidTopic, name)
 		}
 	}
 	return nil
 }
 
-// collisionKey is equal for names that Kafka refuses side by side, because
-// metric names turn '.' into '_'.
+// collisionKey returns the same key for topic names that Kafka does not allow to coexist. They collide because metric
+// names replace '.' with '_'.
 func collisionKey(name string) string { return strings.ReplaceAll(name, ".", "_") }
 
-// firstReplicaMax bounds the replica ids that ClusterCreated may bring along, so
-// that the counter above them cannot run over.
+// firstReplicaMax bounds the replica ids in ClusterCreated, so that the id counter, which starts above them, cannot
+// overflow.
 const firstReplicaMax = 1 << 32
 
 func checkText(what, s string, min int) error {
@@ -60,7 +60,7 @@ func checkAddr(what, addr string) error {
 	return nil
 }
 
-// isPort is true for a decimal port, 0 included: tests bind to one.
+// isPort reports whether s is a decimal port number. Port 0 is allowed, because tests bind to it.
 func isPort(s string) bool {
 	n, err := strconv.ParseUint(s, 10, 16)
 	return err == nil && strconv.FormatUint(n, 10) == s
@@ -68,13 +68,12 @@ func isPort(s string) bool {
 
 func checkNode(n ids.NodeID) error {
 	if n <= 0 {
-		return fmt.Errorf("%w: node id %d", ErrInvalidRecord, n)
+		return fmt.Errorf("%w: node id %d is not positive", ErrInvalidRecord, n)
 	}
 	return nil
 }
 
-// checkAssignment wants at least one partition, and in each the same number of
-// distinct nodes.
+// checkAssignment requires at least one partition, and the same number of distinct nodes in every partition.
 func checkAssignment(parts [][]ids.NodeID) error {
 	if len(parts) < 1 || len(parts) > PartitionsMax {
 		return fmt.Errorf("%w: %d, want 1 to %d", ErrInvalidCount, len(parts), PartitionsMax)
@@ -85,15 +84,16 @@ func checkAssignment(parts [][]ids.NodeID) error {
 	}
 	for p, nodes := range parts {
 		if len(nodes) != rf {
-			return fmt.Errorf("%w: partition %d has %d replicas, partition 0 has %d", ErrInvalidReplicas, p, len(nodes), rf)
+			return fmt.Errorf("%w: partition %d has %d replicas, partition 0 has %d", ErrInvalidReplicas, p, len(nodes),
+				rf)
 		}
 		for i, n := range nodes {
 			if n <= 0 {
-				return fmt.Errorf("%w: partition %d: node %d", ErrInvalidReplicas, p, n)
+				return fmt.Errorf("%w: partition %d: node id %d is not positive", ErrInvalidReplicas, p, n)
 			}
 			for _, m := range nodes[:i] {
 				if m == n {
-					return fmt.Errorf("%w: partition %d names node %d twice", ErrInvalidReplicas, p, n)
+					return fmt.Errorf("%w: partition %d lists node %d twice", ErrInvalidReplicas, p, n)
 				}
 			}
 		}
@@ -101,8 +101,8 @@ func checkAssignment(parts [][]ids.NodeID) error {
 	return nil
 }
 
-// checkChange judges a set of configs and deletions against a table. What is
-// deleted need not be in it: a later build may have set it.
+// checkChange validates configs to set and to delete against a key table. A deleted key need not be in the table,
+// because a newer build may have set it.
 func checkChange(table []Key, set map[string]string, del []string) error {
 	for _, k := range slices.Sorted(maps.Keys(set)) {
 		if err := checkValue(table, k, set[k]); err != nil {
@@ -111,7 +111,7 @@ func checkChange(table []Key, set map[string]string, del []string) error {
 	}
 	for _, k := range del {
 		if _, both := set[k]; both {
-			return fmt.Errorf("%w: %q is set and deleted at once", ErrInvalidConfig, k)
+			return fmt.Errorf("%w: %q is both set and deleted", ErrInvalidConfig, k)
 		}
 	}
 	return nil
@@ -130,7 +130,8 @@ func (r *ClusterCreated) check() error {
 		}
 		for _, b := range r.Replicas[:i] {
 			if a.Node == b.Node || a.ID == b.ID {
-				return fmt.Errorf("%w: replica %d on node %d is named twice", ErrInvalidRecord, a.ID, a.Node)
+				return fmt.Errorf("%w: replica %d on node %d repeats a node or replica id", ErrInvalidRecord, a.ID,
+					a.Node)
 			}
 		}
 	}
@@ -173,7 +174,8 @@ func (r *AddPartitions) check() error {
 		return err
 	}
 	if r.From < 1 || int(r.From)+len(r.Partitions) > PartitionsMax {
-		return fmt.Errorf("%w: %d + %d, the limit is %d", ErrInvalidCount, r.From, len(r.Partitions), PartitionsMax)
+		return fmt.Errorf("%w: %d existing plus %d new, the limit is %d", ErrInvalidCount, r.From, len(r.Partitions),
+			PartitionsMax)
 	}
 	return nil
 }
@@ -216,13 +218,14 @@ func (r *SetISR) check() error {
 		return err
 	}
 	if n := len(r.Partitions); n < 1 || n > ISRChangesMax {
-		return fmt.Errorf("%w: in-sync replicas of %d partitions, want 1 to %d", ErrInvalidRecord, n, ISRChangesMax)
+		return fmt.Errorf("%w: ISR update for %d partitions, want 1 to %d", ErrInvalidRecord, n, ISRChangesMax)
 	}
 	for i := range r.Partitions {
 		p := &r.Partitions[i]
 		if p.Partition < 0 || p.Term == 0 || !slices.Contains(p.ISR, r.Node) || !slices.IsSorted(p.ISR) ||
 			len(slices.Compact(slices.Clone(p.ISR))) != len(p.ISR) {
-			return fmt.Errorf("%w: in-sync replicas %v of partition %d in term %d", ErrInvalidRecord, p.ISR, p.Partition, p.Term)
+			return fmt.Errorf("%w: in-sync replicas %v of partition %d in term %d", ErrInvalidRecord, p.ISR,
+				p.Partition, p.Term)
 		}
 	}
 	return nil
@@ -230,12 +233,12 @@ func (r *SetISR) check() error {
 
 func (r *Reassign) check() error {
 	if n := len(r.Partitions); n < 1 || n > PartitionsMax {
-		return fmt.Errorf("%w: replicas of %d partitions, want 1 to %d", ErrInvalidRecord, n, PartitionsMax)
+		return fmt.Errorf("%w: reassignment of %d partitions, want 1 to %d", ErrInvalidRecord, n, PartitionsMax)
 	}
 	for i := range r.Partitions {
 		p := &r.Partitions[i]
 		if p.Partition < 0 {
-			return fmt.Errorf("%w: partition %d", ErrInvalidRecord, p.Partition)
+			return fmt.Errorf("%w: partition %d is negative", ErrInvalidRecord, p.Partition)
 		}
 		if len(p.Nodes) == 0 {
 			continue
@@ -249,7 +252,7 @@ func (r *Reassign) check() error {
 
 func (r *Reassigned) check() error {
 	if r.Partition < 0 {
-		return fmt.Errorf("%w: partition %d", ErrInvalidRecord, r.Partition)
+		return fmt.Errorf("%w: partition %d is negative", ErrInvalidRecord, r.Partition)
 	}
 	return checkAssignment([][]ids.NodeID{r.Nodes})
 }

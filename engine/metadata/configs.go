@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// TopicKeys, BrokerKeys and GroupKeys are the tables, by name. They are shared: read only.
+// TopicKeys, BrokerKeys and GroupKeys return the key tables, sorted by name. The tables are shared and must not be
+// modified.
 func TopicKeys() []Key  { return topicKeys }
 func BrokerKeys() []Key { return brokerKeys }
 func GroupKeys() []Key  { return groupKeys }
@@ -21,14 +22,14 @@ func find(table []Key, name string) *Key {
 	return &table[i]
 }
 
-// checkValue judges one value. ErrInvalidConfig.
+// checkValue validates one config value. It fails with ErrInvalidConfig.
 func checkValue(table []Key, name, value string) error {
 	k := find(table, name)
 	if k == nil {
 		return fmt.Errorf("%w: unknown key %q", ErrInvalidConfig, name)
 	}
 	if len(value) > textBytesMax {
-		return fmt.Errorf("%w: %s: value of %d bytes", ErrInvalidConfig, name, len(value))
+		return fmt.Errorf("%w: %s: value of %d bytes is too long", ErrInvalidConfig, name, len(value))
 	}
 	if !k.accepts(strings.TrimSpace(value)) {
 		return fmt.Errorf("%w: %s=%s%s", ErrInvalidConfig, name, value, k.want())
@@ -36,7 +37,7 @@ func checkValue(table []Key, name, value string) error {
 	return nil
 }
 
-// accepts says whether v, without space around it, is a value of k.
+// accepts reports whether v is a valid value of k. The caller has trimmed the spaces around v.
 func (k *Key) accepts(v string) bool {
 	switch k.Type {
 	case TypeBool:
@@ -54,8 +55,8 @@ func (k *Key) accepts(v string) bool {
 		return err == nil && f >= float64(k.min) && f <= float64(k.max)
 	case TypeList:
 		parts := splitList(v)
-		if k.like != nil {
-			return k.like.MatchString(strings.Join(parts, ","))
+		if k.pattern != nil {
+			return k.pattern.MatchString(strings.Join(parts, ","))
 		}
 		return len(parts) > 0 && !slices.ContainsFunc(parts, func(p string) bool { return !k.allows(p) })
 	}
@@ -64,7 +65,7 @@ func (k *Key) accepts(v string) bool {
 
 func (k *Key) allows(v string) bool { return len(k.oneOf) == 0 || slices.Contains(k.oneOf, v) }
 
-// want describes the values that accepts takes.
+// want describes the valid values of k, as the suffix of an error message.
 func (k *Key) want() string {
 	most := k.max
 	if most == 0 && k.Type == TypeInt {
@@ -77,7 +78,7 @@ func (k *Key) want() string {
 		return ": want " + strings.Join(k.oneOf, ", ")
 	case k.Type == TypeBool:
 		return ": want true or false"
-	case k.like != nil:
+	case k.pattern != nil:
 		return ": want PARTITION:NODE,... or *"
 	case k.min == math.MinInt64:
 		return ": want a number"
@@ -87,7 +88,7 @@ func (k *Key) want() string {
 	return fmt.Sprintf(": want a number of at least %d", k.min)
 }
 
-// splitList gives the members of a list, none for an empty one.
+// splitList returns the elements of a comma-separated list, or nil if v is empty.
 func splitList(v string) []string {
 	if v == "" {
 		return nil
@@ -99,7 +100,7 @@ func splitList(v string) []string {
 	return parts
 }
 
-// OpKind is what an incremental change does, in Kafka's codes (AlterConfigOp).
+// OpKind is the operation of an incremental config change. Its values are Kafka's (AlterConfigOp).
 type OpKind int8
 
 // The kinds of incremental change (KIP-339). Append and Subtract are for lists.
@@ -114,15 +115,15 @@ const (
 type Op struct {
 	Name  string
 	Kind  OpKind
-	Value *string // nil only with OpDelete
+	Value *string // may be nil only with OpDelete
 }
 
-// ResolveOps turns incremental changes of topic or broker configs (table) into
-// what a record sets and deletes, given the values set now. To delete a key that
-// is unknown and not set succeeds, and is nothing to record: tools clean up after
-// themselves what they never set. Two racing appends to one list may lose one.
-// ErrInvalidOps for a key named twice, a missing value or an unknown kind;
-// ErrInvalidConfig for the rest.
+// ResolveOps converts incremental config changes into the keys that a record sets and deletes. table lists the valid
+// keys, and now holds the values currently set. Deleting a key that is unknown and not set succeeds and records
+// nothing, because tools clean up keys that they never set. If two appends to the same list race, one may be lost.
+//
+// It fails with ErrInvalidOps for a duplicate key, a missing value or an unknown operation, and with ErrInvalidConfig
+// otherwise.
 func ResolveOps(table []Key, now map[string]string, ops []Op) (set map[string]string, del []string, err error) {
 	set = make(map[string]string)
 	seen := make(map[string]bool)
@@ -131,9 +132,9 @@ func ResolveOps(table []Key, now map[string]string, ops []Op) (set map[string]st
 		old, kept := now[op.Name]
 		switch {
 		case seen[op.Name]:
-			return nil, nil, fmt.Errorf("%w: %q is named twice", ErrInvalidOps, op.Name)
+			return nil, nil, fmt.Errorf("%w: %q is listed twice", ErrInvalidOps, op.Name)
 		case op.Kind < OpSet || op.Kind > OpSubtract:
-			return nil, nil, fmt.Errorf("%w: operation %d on %q", ErrInvalidOps, op.Kind, op.Name)
+			return nil, nil, fmt.Errorf("%w: unknown operation %d on %q", ErrInvalidOps, op.Kind, op.Name)
 		case op.Kind == OpDelete:
 			if k != nil || kept {
 				del = append(del, op.Name)
@@ -143,7 +144,8 @@ func ResolveOps(table []Key, now map[string]string, ops []Op) (set map[string]st
 		case k == nil:
 			return nil, nil, fmt.Errorf("%w: unknown key %q", ErrInvalidConfig, op.Name)
 		case k.ReadOnly:
-			return nil, nil, fmt.Errorf("%w: %q can only be set in the node's configuration file", ErrInvalidConfig, op.Name)
+			return nil, nil, fmt.Errorf("%w: %q can only be set in the node's configuration file",
+				ErrInvalidConfig, op.Name)
 		case op.Kind == OpSet:
 			set[op.Name] = *op.Value
 		case k.Type != TypeList:
@@ -159,7 +161,7 @@ func ResolveOps(table []Key, now map[string]string, ops []Op) (set map[string]st
 	if err := checkChange(table, set, del); err != nil {
 		return set, del, err
 	}
-	return set, del, checkLags(set, changed(now, set, del))
+	return set, del, checkLags(set, mergeConfigs(now, set, del))
 }
 
 // checkLags refuses a change that sets a compaction lag and leaves the minimum above the maximum, as Kafka does.
@@ -173,7 +175,7 @@ func checkLags(set, next map[string]string) error {
 	return nil
 }
 
-// editList adds or removes the members named in change, keeping order.
+// editList adds the elements of change to the list old, or removes them from it. It preserves the order.
 func editList(old, change string, add bool) string {
 	parts := splitList(old)
 	for _, c := range splitList(change) {

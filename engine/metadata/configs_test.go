@@ -23,7 +23,7 @@ func TestTables(t *testing.T) {
 		for _, k := range table {
 			own := k.Name == MinInsyncKey || k.ReadOnly // defaults that mean "not set"
 			if err := checkValue(table, k.Name, k.Default); err != nil && !own {
-				t.Errorf("%s: its default: %v", k.Name, err)
+				t.Errorf("%s: invalid default: %v", k.Name, err)
 			}
 			if k.Doc == "" {
 				t.Errorf("%s: no doc", k.Name)
@@ -53,18 +53,23 @@ func TestResolveOps(t *testing.T) {
 		err  error
 	}{
 		{"nothing", nil, map[string]string{}, nil, nil},
-		{"set and delete", []Op{{"retention.bytes", OpSet, str("7")}, {"retention.ms", OpDelete, nil}}, map[string]string{"retention.bytes": "7"}, []string{"retention.ms"}, nil},
-		{"append what is there", []Op{{"cleanup.policy", OpAppend, str("delete")}}, map[string]string{"cleanup.policy": "delete"}, nil, nil},
+		{"set and delete", []Op{{"retention.bytes", OpSet, str("7")}, {"retention.ms", OpDelete, nil}},
+			map[string]string{"retention.bytes": "7"}, []string{"retention.ms"}, nil},
+		{"append what is there", []Op{{"cleanup.policy", OpAppend, str("delete")}},
+			map[string]string{"cleanup.policy": "delete"}, nil, nil},
 		{"append what dyno lacks", []Op{{"cleanup.policy", OpAppend, str("compact")}}, nil, nil, ErrInvalidConfig},
 		{"subtract the last", []Op{{"cleanup.policy", OpSubtract, str("delete")}}, nil, nil, ErrInvalidConfig},
-		{"subtract what is not there", []Op{{"cleanup.policy", OpSubtract, str("compact")}}, map[string]string{"cleanup.policy": "delete"}, nil, nil},
+		{"subtract what is not there", []Op{{"cleanup.policy", OpSubtract, str("compact")}},
+			map[string]string{"cleanup.policy": "delete"}, nil, nil},
 		{"append to a number", []Op{{"retention.ms", OpAppend, str("1")}}, nil, nil, ErrInvalidConfig},
 		{"unknown key", []Op{{"retention", OpSet, str("1")}}, nil, nil, ErrInvalidConfig},
 		{"twice", []Op{{"retention.ms", OpSet, str("1")}, {"retention.ms", OpDelete, nil}}, nil, nil, ErrInvalidOps},
-		{"delete what is not set", []Op{{"leader.replication.throttled.rate", OpDelete, nil}}, map[string]string{}, nil, nil},
+		{"delete what is not set", []Op{{"leader.replication.throttled.rate", OpDelete, nil}}, map[string]string{}, nil,
+			nil},
 		{"delete a later build's", []Op{{"later", OpDelete, nil}}, map[string]string{}, []string{"later"}, nil},
 		{"delete it twice", []Op{{"no.such", OpDelete, nil}, {"no.such", OpDelete, nil}}, nil, nil, ErrInvalidOps},
-		{"append to an empty list", []Op{{throttledLeaders, OpAppend, str("0:1")}}, map[string]string{throttledLeaders: "0:1"}, nil, nil},
+		{"append to an empty list", []Op{{throttledLeaders, OpAppend, str("0:1")}},
+			map[string]string{throttledLeaders: "0:1"}, nil, nil},
 		{"no value", []Op{{"retention.ms", OpSet, nil}}, nil, nil, ErrInvalidOps},
 		{"unknown kind", []Op{{"retention.ms", 9, str("1")}}, nil, nil, ErrInvalidOps},
 		{"bad value", []Op{{"retention.ms", OpSet, str("soon")}}, nil, nil, ErrInvalidConfig},
@@ -78,23 +83,29 @@ func TestResolveOps(t *testing.T) {
 			t.Errorf("%s: set %v, delete %v; want %v, %v", c.name, set, del, c.set, c.del)
 		}
 	}
-	if _, _, err := ResolveOps(BrokerKeys(), nil, []Op{{"broker.id", OpSet, str("1")}}); !errors.Is(err, ErrInvalidConfig) {
+	readOnly := []Op{{"broker.id", OpSet, str("1")}}
+	if _, _, err := ResolveOps(BrokerKeys(), nil, readOnly); !errors.Is(err, ErrInvalidConfig) {
 		t.Errorf("read-only key: %v", err)
 	}
-	if err := CheckStatic(map[string]string{"broker.id": "1", "num.partitions": "zero"}); !errors.Is(err, ErrInvalidConfig) {
+	static := map[string]string{"broker.id": "1", "num.partitions": "zero"}
+	if err := CheckStatic(static); !errors.Is(err, ErrInvalidConfig) {
 		t.Errorf("static configs: %v", err)
 	}
 }
 
-// Topic configs of Apache Kafka that change nothing in a topic without other configs,
-// each with a value that its tutorials and tools set and one that it refuses.
+// kafkaOnly lists the Kafka topic configs that have no effect on a topic without other configs. Each has a value that
+// Kafka's tutorials and tools set, and a value that Kafka rejects.
 var kafkaOnly = []struct{ name, value, bad string }{
 	{"compression.gzip.level", "9", "0"}, {"compression.lz4.level", "17", "18"}, {"compression.zstd.level", "-5", "23"},
-	{"delete.retention.ms", "100", "-1"}, {"file.delete.delay.ms", "0", "-1"}, {"flush.messages", "1", "0"}, {"flush.ms", "1000", "-1"},
-	{"follower.replication.throttled.replicas", "0:1,1:2", "0"}, {"leader.replication.throttled.replicas", "*", "*,0:1"},
+	{"delete.retention.ms", "100", "-1"}, {"file.delete.delay.ms", "0", "-1"}, {"flush.messages", "1", "0"},
+	{"flush.ms", "1000", "-1"},
+	{"follower.replication.throttled.replicas", "0:1,1:2", "0"},
+	{"leader.replication.throttled.replicas", "*", "*,0:1"},
 	{"index.interval.bytes", "0", "-1"}, {"local.retention.bytes", "-2", "-3"}, {"local.retention.ms", "1000", "-3"},
-	{"max.compaction.lag.ms", "1", "0"}, {"min.cleanable.dirty.ratio", "0.01", "1.1"}, {"min.compaction.lag.ms", "1", "-1"},
-	{"preallocate", "TRUE", "yes"}, {"remote.log.copy.disable", "true", "1"}, {"remote.log.delete.on.disable", "true", "1"},
+	{"max.compaction.lag.ms", "1", "0"}, {"min.cleanable.dirty.ratio", "0.01", "1.1"},
+	{"min.compaction.lag.ms", "1", "-1"},
+	{"preallocate", "TRUE", "yes"}, {"remote.log.copy.disable", "true", "1"},
+	{"remote.log.delete.on.disable", "true", "1"},
 	{"remote.storage.enable", "false", "true"}, {"segment.index.bytes", "4", "3"}, {"segment.jitter.ms", "1", "-1"},
 }
 
@@ -122,14 +133,15 @@ func TestKafkaOnlyKeys(t *testing.T) {
 	}
 	delete(top.Configs, "compression.type")
 	plain := v.TopicSettings(&Topic{Partitions: top.Partitions})
-	if plain.PastMS = 1000; v.TopicSettings(&top) != plain {
-		t.Errorf("%+v is obeyed, want %+v", v.TopicSettings(&top), plain)
+	plain.PastMS = 1000
+	if v.TopicSettings(&top) != plain {
+		t.Errorf("settings are %+v, want %+v", v.TopicSettings(&top), plain)
 	}
 }
 
-// TestOlderReaders: nodes are upgraded one by one, so a dyno whose tables lack a key
-// reads the records and snapshots that hold it. Its forms are repeated here: it takes
-// no field that it does not know, and looks at keys only where it proposes.
+// TestOlderReaders checks that an older dyno can read records and snapshots with config keys that it does not know, as
+// happens in a rolling upgrade. The test duplicates the older dyno's types. That version rejects unknown fields, but
+// checks config keys only when it proposes.
 func TestOlderReaders(t *testing.T) {
 	type topic struct {
 		Name       string            `json:"name"`
@@ -169,10 +181,10 @@ func TestOlderReaders(t *testing.T) {
 			Type string          `json:"type"`
 			Body json.RawMessage `json:"body"`
 		}
-		if err := strict(b, &e); err != nil || e.V != 1 || e.Type != x.rec.kind() {
+		if err := decodeStrict(b, &e); err != nil || e.V != 1 || e.Type != x.rec.kind() {
 			t.Fatalf("%s: %v", b, err)
 		}
-		if err := strict(e.Body, x.into); err != nil || !maps.Equal(x.got(x.into), set) {
+		if err := decodeStrict(e.Body, x.into); err != nil || !maps.Equal(x.got(x.into), set) {
 			t.Errorf("%s: %v", e.Body, err)
 		}
 	}
@@ -190,37 +202,39 @@ func TestOlderReaders(t *testing.T) {
 	if err := json.Unmarshal(b, &snap); err != nil || snap.V != 1 {
 		t.Fatalf("%s: %v", b, err)
 	}
-	if err := strict(snap.Topics[0], &old); err != nil || !maps.Equal(old.Configs, set) {
+	if err := decodeStrict(snap.Topics[0], &old); err != nil || !maps.Equal(old.Configs, set) {
 		t.Errorf("%s: %v", snap.Topics[0], err)
 	}
 }
 
-// TestBatchSizes: the error for a size that is too large names the largest valid one;
-// one that was set before is in force, and shown, as that one.
+// TestBatchSizes checks that the error for an oversized value includes the limit, and that an oversized value that is
+// already set is clamped to the limit.
 func TestBatchSizes(t *testing.T) {
 	v := View{Image: emptyImage(), BatchBytesMax: 5000, Static: map[string]string{"message.max.bytes": "6000"}}
 	for value, good := range map[string]bool{"5000": true, " 5001": false} {
 		err := v.CheckSizes(topicKeys, map[string]string{"max.message.bytes": value, "segment.bytes": "1073741824"})
-		if (err == nil) != good || !good && !(errors.Is(err, ErrInvalidConfig) && strings.Contains(err.Error(), "5000")) {
+		if (err == nil) != good ||
+			!good && !(errors.Is(err, ErrInvalidConfig) && strings.Contains(err.Error(), "5000")) {
 			t.Errorf("%s: %v", value, err)
 		}
 	}
 	own := Topic{Configs: map[string]string{"max.message.bytes": "104857600"}, Partitions: make([]Partition, 1)}
 	for _, top := range []*Topic{&own, {Partitions: own.Partitions}} {
 		if got := v.TopicSettings(top).MaxMessageBytes; got != 5000 {
-			t.Errorf("%v: %d bytes are in force", top.Configs, got)
+			t.Errorf("%v: effective limit is %d bytes", top.Configs, got)
 		}
 	}
 	var got []string
 	for _, l := range v.Layers(find(topicKeys, "max.message.bytes"), &own) {
 		got = append(got, l.Key.Name+"="+l.Value)
 	}
-	if want := []string{"max.message.bytes=5000", "message.max.bytes=5000", "message.max.bytes=5000"}; !slices.Equal(got, want) {
+	want := []string{"max.message.bytes=5000", "message.max.bytes=5000", "message.max.bytes=5000"}
+	if !slices.Equal(got, want) {
 		t.Errorf("layers %v, want %v", got, want)
 	}
 }
 
-// TestDocs: the page of configs has the tables as they are; -rewrite writes them.
+// TestDocs checks that docs/configs.md matches the key tables. With -rewrite it updates the page.
 func TestDocs(t *testing.T) {
 	const page = "../../docs/configs.md"
 	b, err := os.ReadFile(page)
@@ -243,7 +257,8 @@ func TestDocs(t *testing.T) {
 		groups += fmt.Sprintf("| `%s` | %s | %s |\n", k.Name, k.Default, k.Doc)
 	}
 	want := string(b)
-	for mark, table := range map[string]string{"topic configs": obeyed, "no effect": idle, "broker configs": brokers, "group configs": groups} {
+	for mark, table := range map[string]string{"topic configs": obeyed, "no effect": idle, "broker configs": brokers,
+		"group configs": groups} {
 		re := regexp.MustCompile(`(?s)(<!-- ` + mark + `[^\n]*-->\n).*?(<!-- end -->)`)
 		want = re.ReplaceAllString(want, "${1}"+strings.ReplaceAll(table, "$", "$$")+"${2}")
 	}
@@ -251,7 +266,7 @@ func TestDocs(t *testing.T) {
 		return
 	}
 	if f := flag.Lookup("rewrite"); f == nil || f.Value.String() != "true" {
-		t.Fatalf("%s is not as the tables: run this test with -rewrite", page)
+		t.Fatalf("%s does not match the key tables: run this test with -rewrite", page)
 	}
 	if err := os.WriteFile(page, []byte(want), 0o644); err != nil {
 		t.Fatal(err)

@@ -1,50 +1,43 @@
-// Package metadata is the cluster's metadata log as a state machine: topics,
-// the replicas of their partitions, brokers, configs and the id counters,
-// replicated by Raft group 1.
+// Package metadata is the state machine of the cluster's metadata log, which Raft group 1 replicates. It holds the
+// topics, the replicas of their partitions, the brokers, the configs and the id counters.
 //
-// It does not place replicas (engine/placement), open or remove them (the
-// assembly, told by Config.OnChange), elect anybody, keep a clock or draw
-// random numbers: ids and times stand in the records, chosen by the proposer,
-// and everything else follows from the records before. It knows no Kafka codes;
-// its sentinels are mapped by the assembly.
+// It does not place replicas (engine/placement does), open or remove them (package engine does, notified by
+// Config.OnChange), or elect leaders. It uses no clock and no random numbers: the proposer puts ids and times into the
+// records, and everything else follows from earlier records. It knows no Kafka error codes; package engine maps its
+// sentinel errors to them.
 //
 // The caller, in this order:
 //
-//  1. makes a State with New and hands it to the group manager as the state
-//     machine of ids.MetadataGroup, with Restore first where a snapshot exists;
-//  2. asks for a change with Prepare, proposes Pending.Proposal to the group and
-//     waits with Pending.Wait;
-//  3. after an unknown outcome (leadership lost, time-out) prepares the same
-//     record with the same RequestID again: it is applied once;
-//  4. reads through State.Image, an immutable picture that any goroutine may keep.
+//  1. creates a State with New, calls Restore if a snapshot exists, and hands the State to the group manager as the
+//     state machine of ids.MetadataGroup;
+//  2. prepares a change with Prepare, proposes Pending.Proposal to the group and waits with Pending.Wait;
+//  3. retries after an unknown outcome (lost leadership, timeout) with the same record and RequestID, so that the
+//     record is applied only once;
+//  4. reads through State.Image, which returns an immutable view that any goroutine may keep.
 //
-// Records are JSON: they are rare, and `dyno wal dump` shows them as they are. The decoder
-// refuses unknown fields, because a field that one replica drops is a difference.
+// Records are JSON, because they are rare and `dyno wal dump` can print them unchanged. The decoder rejects unknown
+// fields, because replicas would diverge if one of them dropped a field.
 //
-// # Who checks what
+// # Validation
 //
-// A record's form (names, counts, addresses) is part of the record version and
-// checked wherever a record is read. Config keys and values are checked against
-// the tables of this build by Prepare and by the leader's Stamp. What depends on
-// the cluster's state (does the topic exist, is the broker known) is decided
-// by Apply, on every replica alike, and the verdict reaches the proposer as the
-// error of Pending.Wait. So the rules that Apply follows are few and part of
-// the record version, while the tables may grow from build to build without
-// replicas disagreeing.
+// The static rules for a record (names, counts, addresses) are part of the record version, and are checked whenever a
+// record is decoded. Config keys and values are checked against this build's key tables by Prepare and by the leader's
+// Stamp. Conditions that depend on the cluster's state, such as whether a topic exists, are checked by Apply,
+// identically on every replica. The proposer receives the result as the error of Pending.Wait. Apply therefore follows
+// only a few rules, all part of the record version, and the key tables can grow from build to build without replicas
+// diverging.
 //
 // # Invariants
 //
-//   - Two States that applied the same entries have byte-equal snapshots; so
-//     have a State that replayed the whole log and one that took a snapshot and
-//     replayed the rest.
-//   - Group and replica ids are counted up and never reused: apply numbers the
-//     replicas of a new partition, in partition order, then replica order.
-//   - An entry that cannot be read (unknown type, newer version, garbage) stops
-//     the group; it is never skipped. None enters the log that a node of the cluster
-//     could not read: see level.go.
-//   - A request id is applied once as long as it is among the last
-//     RememberedMax; later repeats are judged by the state alone.
+//   - Two States that applied the same entries have byte-identical snapshots. This also holds if one State replayed the
+//     whole log and the other restored a snapshot and replayed the rest.
+//   - Group and replica ids increase and are never reused. Apply allocates the ids of new partitions in partition
+//     order, then in replica order.
+//   - An entry that cannot be decoded (unknown type, newer version, garbage) stops the group; it is never skipped. A
+//     record enters the log only if every node of the cluster can read it; see level.go.
+//   - A request is applied only once as long as its id is among the last RememberedMax. A later retry is treated as a
+//     new request and validated against the current state.
 //
-// Read next: records.go (what can be said), apply.go (what it does), image.go,
-// then testdata for whole conversations.
+// Read next: records.go (the record types), apply.go (their effects), image.go, and then the transcripts in testdata
+// for complete examples.
 package metadata

@@ -12,39 +12,39 @@ import (
 	"dyno/engine/ids"
 )
 
-// Source says where an effective value comes from, the strongest first.
+// Source identifies where an effective config value comes from.
 type Source uint8
 
-// The sources. Kafka's DescribeConfigs codes are the assembly's business.
+// The sources, in order of precedence except for SourceGroup. Package engine maps them to Kafka's DescribeConfigs
+// codes.
 const (
 	SourceTopic   Source = iota + 1 // set on the topic
 	SourceNode                      // set at run time for this node
 	SourceCluster                   // set at run time for all nodes
 	SourceStatic                    // the node's configuration file
-	SourceDefault                   // the table
-	SourceGroup                     // set on the consumer group: stronger than the node's
+	SourceDefault                   // the default in the key table
+	SourceGroup                     // set on the consumer group; overrides the node's value
 )
 
-// Value is one key with the value that it has somewhere: in force, or in one layer.
+// Value is a config key with either its effective value or its value in one layer.
 type Value struct {
 	Key    *Key
 	Value  string
 	Source Source
 }
 
-// View is whose eyes configs are seen with: those of a node with its static
-// configs (broker keys of its configuration file). Node 0 is none: it has what was
-// set for all.
+// View resolves configs as one node sees them. Static holds the broker configs from that node's configuration file.
+// With Node 0, per-node configs are ignored and only the cluster-wide ones apply.
 type View struct {
 	Image  *Image
 	Node   ids.NodeID
 	Static map[string]string
-	// BatchBytesMax is the largest batch that the node can take; 0 for no limit. A
-	// larger value of max.message.bytes is in force, and shown, as this one.
+	// BatchBytesMax is the largest batch that the node can accept, or 0 for no limit. A larger max.message.bytes is
+	// clamped to this value, both when it is enforced and when it is reported.
 	BatchBytesMax int64
 }
 
-// TopicConfigs lists every topic key with its effective value for t, by name.
+// TopicConfigs returns every topic key with its effective value for t, sorted by name.
 func (v View) TopicConfigs(t *Topic) []Value {
 	out := make([]Value, len(topicKeys))
 	for i := range topicKeys {
@@ -53,7 +53,7 @@ func (v View) TopicConfigs(t *Topic) []Value {
 	return out
 }
 
-// BrokerConfigs lists every broker key with its effective value, by name.
+// BrokerConfigs returns every broker key with its effective value, sorted by name.
 func (v View) BrokerConfigs() []Value {
 	out := make([]Value, len(brokerKeys))
 	for i := range brokerKeys {
@@ -62,11 +62,11 @@ func (v View) BrokerConfigs() []Value {
 	return out
 }
 
-// Broker gives the effective value of a broker key; an unknown name is our bug.
+// Broker returns the effective value of a broker key. It panics if the name is unknown.
 func (v View) Broker(name string) Value {
 	k := find(brokerKeys, name)
 	if k == nil {
-		panic("BUG: no broker config " + name)
+		panic("BUG: unknown broker config " + name)
 	}
 	return v.brokerValue(k)
 }
@@ -75,19 +75,18 @@ func (v View) topicValue(k *Key, t *Topic) Value {
 	for layer := range v.topicLayers(k, t) {
 		return Value{Key: k, Value: layer.Value, Source: layer.Source}
 	}
-	panic("BUG: no default of " + k.Name)
+	panic("BUG: no default for config " + k.Name)
 }
 
 func (v View) brokerValue(k *Key) Value {
 	for layer := range v.brokerLayers(k) {
 		return layer
 	}
-	panic("BUG: no default of " + k.Name)
+	panic("BUG: no default for config " + k.Name)
 }
 
-// Layers lists every value that key k has for t, or for the node where t is nil,
-// the one in force first: a topic's own, then those of the broker key that gives it
-// otherwise, down to the default.
+// Layers returns every value that key k has for topic t, or for the node if t is nil, in order of precedence. The
+// topic's own value comes first, then the values of the corresponding broker key, and the default last.
 func (v View) Layers(k *Key, t *Topic) []Value {
 	if t == nil {
 		return slices.Collect(v.brokerLayers(k))
@@ -97,7 +96,8 @@ func (v View) Layers(k *Key, t *Topic) []Value {
 
 func (v View) topicLayers(k *Key, t *Topic) iter.Seq[Value] {
 	return func(yield func(Value) bool) {
-		if s, ok := t.Configs[k.Name]; ok && checkValue(topicKeys, k.Name, s) == nil && !yield(v.bound(Value{k, s, SourceTopic})) {
+		if s, ok := t.Configs[k.Name]; ok && checkValue(topicKeys, k.Name, s) == nil &&
+			!yield(v.clamp(Value{k, s, SourceTopic})) {
 			return
 		}
 		if k.Broker == "" {
@@ -106,7 +106,7 @@ func (v View) topicLayers(k *Key, t *Topic) iter.Seq[Value] {
 		}
 		for b := range v.brokerLayers(find(brokerKeys, k.Broker)) {
 			if k.Name == MinInsyncKey && b.Int() == 0 {
-				b.Value = strconv.Itoa(t.least()/2 + 1)
+				b.Value = strconv.Itoa(t.minReplicas()/2 + 1)
 			}
 			if !yield(b) {
 				return
@@ -115,8 +115,8 @@ func (v View) topicLayers(k *Key, t *Topic) iter.Seq[Value] {
 	}
 }
 
-// brokerLayers asks the layers from the strongest on. A value that this build
-// does not accept (a later build's, or a bad file) counts as not set.
+// brokerLayers yields the values of a broker key in order of precedence. It skips values that this build does not
+// accept, which can come from a newer build or an invalid configuration file.
 func (v View) brokerLayers(k *Key) iter.Seq[Value] {
 	own := v.Image.configs[v.Node]
 	if v.Node == 0 {
@@ -131,49 +131,51 @@ func (v View) brokerLayers(k *Key) iter.Seq[Value] {
 			{v.Image.configs[0], SourceCluster},
 			{v.Static, SourceStatic},
 		} {
-			if s, ok := layer.set[k.Name]; ok && checkValue(brokerKeys, k.Name, s) == nil && !yield(v.bound(Value{k, s, layer.source})) {
+			if s, ok := layer.set[k.Name]; ok && checkValue(brokerKeys, k.Name, s) == nil &&
+				!yield(v.clamp(Value{k, s, layer.source})) {
 				return
 			}
 		}
-		yield(v.bound(Value{k, k.Default, SourceDefault}))
+		yield(v.clamp(Value{k, k.Default, SourceDefault}))
 	}
 }
 
-// bound lowers the size of a batch to what the node can take.
-func (v View) bound(val Value) Value {
+// clamp limits a batch size config to BatchBytesMax. It returns other configs unchanged.
+func (v View) clamp(val Value) Value {
 	if val.Key.batch && v.BatchBytesMax > 0 && val.Int() > v.BatchBytesMax {
 		val.Value = strconv.FormatInt(v.BatchBytesMax, 10)
 	}
 	return val
 }
 
-// CheckSizes refuses what bound would lower: the error names the largest
-// that works. ErrInvalidConfig.
+// CheckSizes rejects a batch size config above BatchBytesMax with ErrInvalidConfig. The error includes the limit.
 func (v View) CheckSizes(table []Key, set map[string]string) error {
 	for name, s := range set {
-		if k := find(table, name); k != nil && k.batch && (Value{Key: k, Value: s}).Int() > v.BatchBytesMax && v.BatchBytesMax > 0 {
-			return fmt.Errorf("%w: %s=%s: the largest batch that this node can take has %d bytes", ErrInvalidConfig, name, s, v.BatchBytesMax)
+		if k := find(table, name); k != nil && k.batch && (Value{Key: k, Value: s}).Int() > v.BatchBytesMax &&
+			v.BatchBytesMax > 0 {
+			return fmt.Errorf("%w: %s=%s: this node accepts batches of at most %d bytes", ErrInvalidConfig, name, s,
+				v.BatchBytesMax)
 		}
 	}
 	return nil
 }
 
-// Int is the value of a key whose type is a number.
+// Int returns the value of a numeric key. It panics if the value is not an integer.
 func (v Value) Int() int64 {
 	n, err := strconv.ParseInt(strings.TrimSpace(v.Value), 10, 64)
 	if err != nil {
-		panic("BUG: config " + v.Key.Name + " is no number: " + v.Value)
+		panic("BUG: config " + v.Key.Name + " is not a number: " + v.Value)
 	}
 	return n
 }
 
-// Bool is true for "true" in any case.
+// Bool reports whether the value is "true", ignoring case.
 func (v Value) Bool() bool { return strings.EqualFold(strings.TrimSpace(v.Value), "true") }
 
-// Settings are a topic's effective configs in the form a partition obeys.
+// Settings are a topic's effective configs, parsed for use by its partitions.
 type Settings struct {
-	RetentionMS       int64 // -1 for ever
-	RetentionBytes    int64 // -1 no limit
+	RetentionMS       int64 // -1 means no limit
+	RetentionBytes    int64 // -1 means no limit
 	SegmentBytes      int64
 	SegmentMS         int64
 	MaxMessageBytes   int
@@ -187,7 +189,7 @@ type Settings struct {
 	Restoring         bool // see RestoreKey
 }
 
-// TopicSettings gives the settings of t.
+// TopicSettings returns the settings of t.
 func (v View) TopicSettings(t *Topic) Settings {
 	get := func(name string) Value { return v.topicValue(find(topicKeys, name), t) }
 	codec, level := strings.TrimSpace(get("compression.type").Value), 0
@@ -208,13 +210,13 @@ func (v View) TopicSettings(t *Topic) Settings {
 		FutureMS:          max(get("message.timestamp.after.max.ms").Int(), 1), // 0 would mean no limit
 		PastMS:            max(get("message.timestamp.before.max.ms").Int(), 1),
 	}
-	if get(RestoreKey).Value != "" { // the records were taken once, and none may go before all are there
+	if get(RestoreKey).Value != "" {
+		// The records were accepted once already, and none may expire before the restore is complete.
 		s.Restoring, s.RetentionMS, s.RetentionBytes = !forced().has(mutRestoreOpen), -1, -1
 		s.MaxMessageBytes = int(cmp.Or(v.BatchBytesMax, math.MaxInt32))
 	}
 	return s
 }
 
-// CheckStatic judges the broker configs of a node's configuration file.
-// ErrInvalidConfig.
+// CheckStatic validates the broker configs of a node's configuration file. It fails with ErrInvalidConfig.
 func CheckStatic(static map[string]string) error { return checkChange(brokerKeys, static, nil) }

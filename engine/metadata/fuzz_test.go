@@ -9,15 +9,15 @@ import (
 	"dyno/engine/replica"
 )
 
-// FuzzDecode: any content of the log is refused with one of two errors, or
-// survives a round trip and applies without a panic; and the snapshot after it
-// reads back to the same bytes.
+// FuzzDecode checks that any log entry is either rejected with an expected error, or survives a round trip and applies
+// without a panic. The resulting snapshot must restore to the same bytes.
 func FuzzDecode(f *testing.F) {
 	records := []Record{
 		&ClusterCreated{ClusterID: "lab", Format: 1, Replicas: []Replica{{1, 1}}},
 		&RegisterBroker{Node: 1, Kafka: "k:1", Raft: "r:2", Admin: "a:3", Rack: "r", Incarnation: 1},
 		&FenceBroker{Node: 1, Incarnation: 1},
-		&CreateTopic{Name: "t", ID: ids.TopicID{1}, Partitions: [][]ids.NodeID{{1}}, Configs: map[string]string{"retention.ms": "1"}},
+		&CreateTopic{Name: "t", ID: ids.TopicID{1}, Partitions: [][]ids.NodeID{{1}},
+			Configs: map[string]string{"retention.ms": "1"}},
 		&DeleteTopic{ID: ids.TopicID{1}},
 		&AddPartitions{ID: ids.TopicID{2}, From: 1, Partitions: [][]ids.NodeID{{1}}},
 		&SetTopicConfigs{ID: ids.TopicID{2}, Set: map[string]string{"a": "b"}, Delete: []string{"c"}},
@@ -25,7 +25,8 @@ func FuzzDecode(f *testing.F) {
 		&AllocateProducerIDs{Node: 1, Count: 1},
 		&SetISR{Node: 1, Partitions: []PartitionISR{{Topic: ids.TopicID{1}, Term: 1, ISR: []ids.NodeID{1, 2}}}},
 		&Reassign{Partitions: []PartitionNodes{{Topic: ids.TopicID{1}, Nodes: []ids.NodeID{1}}}},
-		&ReassignedMany{Partitions: []Reassigned{{Move: 1, PartitionNodes: PartitionNodes{Topic: ids.TopicID{1}, Nodes: []ids.NodeID{1}}}}},
+		&ReassignedMany{Partitions: []Reassigned{{Move: 1,
+			PartitionNodes: PartitionNodes{Topic: ids.TopicID{1}, Nodes: []ids.NodeID{1}}}}},
 		&Reassigned{Move: 1, PartitionNodes: PartitionNodes{Topic: ids.TopicID{1}, Nodes: []ids.NodeID{1}}},
 		&Readmit{Node: 1, Directory: "d", Old: "c"},
 		&RaiseLevel{Level: 2, Nodes: []NodeLevel{{Node: 1, Incarnation: 1, Level: 2}}},
@@ -52,7 +53,7 @@ func FuzzDecode(f *testing.F) {
 			return
 		}
 		again, err := Encode(id, atMS, r)
-		if err != nil && !errors.Is(err, ErrTooLarge) { // escapes may make it longer
+		if err != nil && !errors.Is(err, ErrTooLarge) { // escaping may make the encoding longer
 			t.Fatal(err)
 		}
 		if err == nil {
@@ -92,8 +93,7 @@ func applyFuzzed(t *testing.T, b []byte) {
 	}
 }
 
-// FuzzRestore: a damaged snapshot is refused or gives a state that can be
-// written again.
+// FuzzRestore checks that a corrupt snapshot is either rejected or yields a state that can be snapshotted again.
 func FuzzRestore(f *testing.F) {
 	s := newStage()
 	for i, r := range []Record{
@@ -119,7 +119,7 @@ func FuzzRestore(f *testing.F) {
 				t.Fatalf("refused with %v", err)
 			}
 			if s.Applied() != 0 {
-				t.Fatal("a refused snapshot left a trace")
+				t.Fatal("a refused snapshot changed the state")
 			}
 			return
 		}
@@ -127,7 +127,7 @@ func FuzzRestore(f *testing.F) {
 			View{Image: s.Image(), Node: 1}.TopicSettings(topic)
 		}
 		if err := New(Config{}).Restore(snapshotOf(t, s)); err != nil {
-			t.Fatalf("written, but not read: %v", err)
+			t.Fatalf("cannot restore the new snapshot: %v", err)
 		}
 	})
 }

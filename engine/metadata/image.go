@@ -11,9 +11,8 @@ import (
 	"dyno/engine/ids"
 )
 
-// Image is the metadata after one applied entry. It and everything reached from
-// it is immutable: keep it as long as you like, change nothing. Safe for any
-// goroutine.
+// Image is the metadata as of one applied entry. An Image and everything reachable from it is immutable. Any goroutine
+// may keep and read it indefinitely, but must not modify it.
 type Image struct {
 	Index   ids.LogIndex // last entry applied
 	Cluster Cluster
@@ -21,37 +20,38 @@ type Image struct {
 	topics  map[ids.TopicID]*Topic
 	names   map[string]*Topic // by collisionKey
 	brokers map[ids.NodeID]*Broker
-	configs map[ids.NodeID]map[string]string // dynamic broker configs; 0 is for all
+	configs map[ids.NodeID]map[string]string // dynamic broker configs; key 0 holds the cluster-wide ones
 	groups  map[string]map[string]string     // configs of consumer groups
 
-	partitions   int // of all topics
+	partitions   int // total over all topics
 	nextGroup    ids.GroupID
 	nextReplica  ids.ReplicaID
 	nextProducer ids.ProducerID
 }
 
-// Cluster is what ClusterCreated said; ID is empty before it.
+// Cluster holds the cluster's identity and the membership of the metadata group. ID is empty until ClusterCreated is
+// applied.
 type Cluster struct {
 	ID        string    `json:"id"`
 	Format    int       `json:"format"`
 	CreatedMS int64     `json:"created_ms"`
-	Replicas  []Replica `json:"replicas"` // of the metadata group, as they are to be
-	// Initial are those that it began with, where they have changed since.
+	Replicas  []Replica `json:"replicas"` // target membership of the metadata group
+	// Initial is the membership that the group started with. It is set once the membership has changed.
 	Initial []Replica `json:"initial,omitempty"`
-	Level   int       `json:"level,omitempty"` // 0: it was never raised; see Image.Level
-	// Leaving are the replicas of nodes that are being removed: they may vote until the group has
-	// committed that it goes on without them. See RemoveNode.
+	Level   int       `json:"level,omitempty"` // 0 if it was never raised; see Image.Level
+	// Leaving are the replicas of nodes that are being removed. They may vote until the group has committed their
+	// removal. See RemoveNode.
 	Leaving []Replica `json:"leaving,omitempty"`
-	// Voters are the nodes whose replica of the metadata votes; nil: all.
+	// Voters are the nodes whose metadata replica votes. Nil means all nodes.
 	Voters []ids.NodeID `json:"voters,omitempty"`
-	// Since is the first id of the members since the group lost its majority; see NodesLost.
+	// Since is the first replica id of the group after it lost its majority and was recreated; see NodesLost.
 	Since ids.ReplicaID `json:"since,omitempty"`
 }
 
 // Broker is a registered node.
 type Broker struct {
 	Node         ids.NodeID `json:"node"`
-	Kafka        string     `json:"kafka"` // host:port, like Raft and Admin
+	Kafka        string     `json:"kafka"` // host:port, as are Raft and Admin
 	Raft         string     `json:"raft"`
 	Admin        string     `json:"admin"`
 	Rack         string     `json:"rack,omitempty"`
@@ -60,14 +60,14 @@ type Broker struct {
 	RegisteredMS int64      `json:"registered_ms"`
 	Fenced       bool       `json:"fenced,omitempty"`
 	Draining     bool       `json:"draining,omitempty"`
-	// New says that the node was added, and has not got its part yet; see Rebalanced.
+	// New is set if the node was added and has not received its share of the replicas yet; see Rebalanced.
 	New bool `json:"new,omitempty"`
-	// Emptied says that it is to hold nothing any more; see Empty.
+	// Emptied is set if the node should no longer hold any replicas; see Empty.
 	Emptied bool `json:"emptied,omitempty"`
 }
 
-// MayLead says whether the node may get new leaderships of what it holds, Taking whether it may get new
-// replicas, too.
+// MayLead reports whether the node may become the leader of more of its partitions. Taking reports whether it may also
+// receive new replicas.
 func (b *Broker) MayLead() bool { return !b.Fenced && !b.Draining }
 func (b *Broker) Taking() bool  { return b.MayLead() && !b.Emptied }
 
@@ -80,64 +80,64 @@ type Topic struct {
 	Configs    map[string]string `json:"configs,omitempty"` // set on the topic itself
 }
 
-// RF is the topic's replication factor: how many replicas new partitions get. Others may have fewer, or more.
+// RF returns the topic's replication factor, which is the number of replicas that new partitions get. Existing
+// partitions may have a different number.
 func (t *Topic) RF() (rf int) {
 	for i := range t.Partitions {
-		rf = max(rf, t.Partitions[i].Wanted, t.Partitions[i].settled())
+		rf = max(rf, t.Partitions[i].Wanted, t.Partitions[i].settledReplicas())
 	}
 	return rf
 }
 
-// least is how many replicas each partition has.
-func (t *Topic) least() (least int) {
+// minReplicas returns the smallest replica count among the topic's partitions.
+func (t *Topic) minReplicas() (least int) {
 	for i := range t.Partitions {
-		if n := t.Partitions[i].settled(); i == 0 || n < least {
+		if n := t.Partitions[i].settledReplicas(); i == 0 || n < least {
 			least = n
 		}
 	}
 	return least
 }
 
-// settled counts the replicas, without a move that is under way.
-func (p *Partition) settled() int {
+// settledReplicas returns the number of replicas, ignoring a move in progress.
+func (p *Partition) settledReplicas() int {
 	if p.Base != nil {
 		return len(p.Base)
 	}
 	return len(p.Replicas)
 }
 
-// Partition is one partition's group and members, the preferred leader first,
-// and its leader's last report: the leader and the nodes in sync. Before the first report
-// Leader is 0 and ISR empty.
+// Partition holds a partition's Raft group and replicas, the preferred leader first. Leader, Term and ISR come from the
+// leader's last report. Before the first report, Leader is 0 and ISR is empty.
 //
-// While replicas are moved, Replicas holds all of them, those that join and those
-// that leave; Target is what they will be, in order, Base what they were before the
-// first Reassign of the move, and Adding and Removing the difference. Which of them
-// vote meanwhile is known to the partition's group alone, until Reassigned.
+// During a move, Replicas includes both the joining and the leaving replicas. Target lists the nodes after the move, in
+// order, and Base the nodes before the move's first Reassign. Adding and Removing are the difference. Until Reassigned
+// is applied, only the partition's group knows which replicas vote.
 type Partition struct {
 	Group    ids.GroupID `json:"group"`
 	Replicas []Replica   `json:"replicas"`
-	// Initial are the members that the group began with, where they have changed
-	// since: a replica that starts with an empty log begins with them.
+	// Initial is the membership that the group started with. It is set once the membership has changed, because a
+	// replica that starts with an empty log bootstraps from it.
 	Initial  []Replica    `json:"initial,omitempty"`
 	Target   []ids.NodeID `json:"target,omitempty"`
 	Base     []ids.NodeID `json:"base,omitempty"`
 	Move     ids.LogIndex `json:"move,omitempty"` // the entry that set Target
 	Adding   []ids.NodeID `json:"adding,omitempty"`
 	Removing []ids.NodeID `json:"removing,omitempty"`
-	// Lost are replicas that Readmit replaced and that the group may still count.
+	// Lost are the replicas that Readmit replaced but that may still be members of the group.
 	Lost     []Replica    `json:"lost,omitempty"`
 	Leader   ids.NodeID   `json:"leader,omitempty"`
 	Term     ids.Term     `json:"term,omitempty"`
 	ISR      []ids.NodeID `json:"isr,omitempty"` // ascending
 	ISREpoch int32        `json:"isr_epoch,omitempty"`
-	// Since is the first id of the members since the partition lost its majority, Wanted how many replicas it
-	// had before, until it has as many again; see NodesLost.
+	// Since is the first replica id of the group after it lost its majority and was recreated. Wanted is the number of
+	// replicas that the partition had before nodes were lost; it is cleared when that number is restored. See
+	// NodesLost.
 	Since  ids.ReplicaID `json:"since,omitempty"`
 	Wanted int           `json:"wanted,omitempty"`
 }
 
-// On gives the replica that a node holds, 0 for none.
+// On returns the id of the replica on node n, or 0 if there is none.
 func (p *Partition) On(n ids.NodeID) ids.ReplicaID {
 	for _, r := range p.Replicas {
 		if r.Node == n {
@@ -166,7 +166,7 @@ func (m *Image) TopicByID(id ids.TopicID) (*Topic, bool) {
 	return t, ok
 }
 
-// Topics lists all topics by name. The slice is the caller's.
+// Topics returns all topics, sorted by name. The caller owns the slice.
 func (m *Image) Topics() []*Topic {
 	return slices.SortedFunc(maps.Values(m.topics), func(a, b *Topic) int { return strings.Compare(a.Name, b.Name) })
 }
@@ -177,26 +177,26 @@ func (m *Image) Broker(n ids.NodeID) (*Broker, bool) {
 	return b, ok
 }
 
-// Brokers lists the nodes that have been up by id. The slice is the caller's.
+// Brokers returns the nodes that have ever registered, sorted by id. The caller owns the slice.
 func (m *Image) Brokers() []*Broker {
-	return slices.DeleteFunc(m.nodes(), func(b *Broker) bool { return !b.been() })
+	return slices.DeleteFunc(m.nodes(), func(b *Broker) bool { return !b.hasRegistered() })
 }
 
-// Expected lists the nodes that were added and have never been up.
-func (m *Image) Expected() []*Broker { return slices.DeleteFunc(m.nodes(), (*Broker).been) }
+// Expected returns the nodes that were added but have never registered.
+func (m *Image) Expected() []*Broker { return slices.DeleteFunc(m.nodes(), (*Broker).hasRegistered) }
 
-// been says that the node has been up.
-func (b *Broker) been() bool { return b.Kafka != "" }
+// hasRegistered reports whether the node has ever registered.
+func (b *Broker) hasRegistered() bool { return b.Kafka != "" }
 
 func (m *Image) nodes() []*Broker {
 	return slices.SortedFunc(maps.Values(m.brokers), func(a, b *Broker) int { return cmp.Compare(a.Node, b.Node) })
 }
 
-// BrokerConfigs are the configs set at run time for one node, or with 0 for all.
+// BrokerConfigs returns the configs set at run time for node n, or the cluster-wide ones if n is 0.
 func (m *Image) BrokerConfigs(n ids.NodeID) map[string]string { return m.configs[n] }
 
-// CheckNewTopic says what apply would answer to a new topic of that name now:
-// ErrTopicExists, ErrNameCollision or nil.
+// CheckNewTopic checks whether a topic of that name could be created now. It returns ErrTopicExists, ErrNameCollision
+// or nil.
 func (m *Image) CheckNewTopic(name string) error {
 	old := m.names[collisionKey(name)]
 	switch {
@@ -208,21 +208,21 @@ func (m *Image) CheckNewTopic(name string) error {
 	return fmt.Errorf("%w: %q and %q", ErrNameCollision, name, old.Name)
 }
 
-// snapshot is an Image and the remembered requests as bytes hold them: every
-// list sorted, so that equal states give equal bytes. V is the cluster's level: fields
-// that came after the first one are left out before that.
+// snapshot is the serialized form of an Image and the remembered requests. Every list is sorted, so that equal states
+// encode to equal bytes. V is the cluster's level. A field that was introduced with a later level is omitted until the
+// cluster reaches that level.
 type snapshot struct {
-	V            int            `json:"v"`
-	Index        ids.LogIndex   `json:"index"`
-	Cluster      Cluster        `json:"cluster"`
-	Brokers      []*Broker      `json:"brokers"`
-	Configs      []nodeConfigs  `json:"broker_configs"`
-	Groups       []groupConfigs `json:"group_configs,omitempty"`
-	Topics       []*Topic       `json:"topics"`
-	NextGroup    ids.GroupID    `json:"next_group"`
-	NextReplica  ids.ReplicaID  `json:"next_replica"`
-	NextProducer ids.ProducerID `json:"next_producer"`
-	Remembered   []memory       `json:"remembered"` // oldest first
+	V            int              `json:"v"`
+	Index        ids.LogIndex     `json:"index"`
+	Cluster      Cluster          `json:"cluster"`
+	Brokers      []*Broker        `json:"brokers"`
+	Configs      []nodeConfigs    `json:"broker_configs"`
+	Groups       []groupConfigs   `json:"group_configs,omitempty"`
+	Topics       []*Topic         `json:"topics"`
+	NextGroup    ids.GroupID      `json:"next_group"`
+	NextReplica  ids.ReplicaID    `json:"next_replica"`
+	NextProducer ids.ProducerID   `json:"next_producer"`
+	Remembered   []appliedRequest `json:"remembered"` // oldest first
 }
 
 type nodeConfigs struct {
@@ -230,8 +230,8 @@ type nodeConfigs struct {
 	Set  map[string]string `json:"set"`
 }
 
-// encode gives the snapshot of m and the requests remembered with it.
-func (m *Image) encode(remembered []memory) ([]byte, error) {
+// encode returns the snapshot of m and the remembered requests.
+func (m *Image) encode(remembered []appliedRequest) ([]byte, error) {
 	s := snapshot{
 		V: m.Level(), Index: m.Index, Cluster: m.Cluster, Brokers: m.nodes(), Topics: m.Topics(), Groups: m.groupList(),
 		NextGroup: m.nextGroup, NextReplica: m.nextReplica, NextProducer: m.nextProducer, Remembered: remembered,
@@ -249,8 +249,8 @@ func (m *Image) encode(remembered []memory) ([]byte, error) {
 	return b, nil
 }
 
-// decodeImage reads what encode wrote. ErrNewer, ErrCorrupt.
-func decodeImage(b []byte) (*Image, []memory, error) {
+// decodeImage decodes a snapshot written by encode. It fails with ErrNewer or ErrCorrupt.
+func decodeImage(b []byte) (*Image, []appliedRequest, error) {
 	var v struct {
 		V int `json:"v"`
 	}
@@ -258,22 +258,23 @@ func decodeImage(b []byte) (*Image, []memory, error) {
 		return nil, nil, fmt.Errorf("%w: snapshot: %w", ErrCorrupt, err)
 	}
 	if v.V > LevelNewest {
-		return nil, nil, fmt.Errorf("%w: snapshot version %d, this dyno knows %d", ErrNewer, v.V, LevelNewest)
+		return nil, nil, fmt.Errorf("%w: snapshot version %d, this dyno supports up to %d", ErrNewer, v.V, LevelNewest)
 	}
 	var s snapshot
-	if err := strict(b, &s); err != nil {
+	if err := decodeStrict(b, &s); err != nil {
 		return nil, nil, fmt.Errorf("%w: snapshot: %w", ErrCorrupt, err)
 	}
 	m := emptyImage()
 	m.Index, m.Cluster = s.Index, s.Cluster
 	m.nextGroup, m.nextReplica, m.nextProducer = s.NextGroup, s.NextReplica, s.NextProducer
-	if s.V != m.Level() || m.nextGroup <= ids.MetadataGroup || m.nextReplica == 0 || m.nextProducer < 0 || len(s.Remembered) > RememberedMax {
-		return nil, nil, fmt.Errorf("%w: snapshot: counters out of range", ErrCorrupt)
+	if s.V != m.Level() || m.nextGroup <= ids.MetadataGroup || m.nextReplica == 0 || m.nextProducer < 0 ||
+		len(s.Remembered) > RememberedMax {
+		return nil, nil, fmt.Errorf("%w: snapshot: version or counters out of range", ErrCorrupt)
 	}
 	m.brokers = make(map[ids.NodeID]*Broker, len(s.Brokers))
 	for _, br := range s.Brokers {
 		if br == nil || m.brokers[br.Node] != nil {
-			return nil, nil, fmt.Errorf("%w: snapshot: broker is empty or named twice", ErrCorrupt)
+			return nil, nil, fmt.Errorf("%w: snapshot: empty or duplicate broker", ErrCorrupt)
 		}
 		m.brokers[br.Node] = br
 	}
@@ -288,7 +289,7 @@ func decodeImage(b []byte) (*Image, []memory, error) {
 	m.topics, m.names = make(map[ids.TopicID]*Topic, len(s.Topics)), make(map[string]*Topic, len(s.Topics))
 	for _, t := range s.Topics {
 		if t == nil || len(t.Partitions) == 0 || m.topics[t.ID] != nil || m.names[collisionKey(t.Name)] != nil {
-			return nil, nil, fmt.Errorf("%w: snapshot: topic is empty or named twice", ErrCorrupt)
+			return nil, nil, fmt.Errorf("%w: snapshot: empty or duplicate topic", ErrCorrupt)
 		}
 		m.topics[t.ID], m.names[collisionKey(t.Name)] = t, t
 		m.partitions += len(t.Partitions)

@@ -5,10 +5,10 @@ import (
 	"regexp"
 )
 
-// Type is a config's type, in Kafka's codes (ConfigDef.Type, DescribeConfigs).
+// Type is the type of a config. Its values are Kafka's (ConfigDef.Type, DescribeConfigs).
 type Type int8
 
-// The types dyno's configs have.
+// The types that dyno's configs use.
 const (
 	TypeBool   Type = 1
 	TypeString Type = 2
@@ -24,20 +24,20 @@ type Key struct {
 	Type    Type
 	Default string
 	Doc     string
-	// Broker is the broker key that gives a topic key's value where the topic
-	// has none; empty for broker keys, and where there is none.
+	// Broker is the broker key that supplies the value if the topic or group does not set this key. It is empty for
+	// broker keys and for keys without such a fallback.
 	Broker string
-	// ReadOnly keys come from the node's configuration file alone.
+	// ReadOnly keys can only be set in the node's configuration file.
 	ReadOnly bool
-	// NoEffect keys are those of Kafka that mean nothing here: they are taken, kept
-	// and shown, so that clients can set them as for Kafka, and Doc says why.
+	// NoEffect marks Kafka keys that have no effect in dyno; Doc explains why. They are accepted, stored and reported,
+	// so that clients can set them as they do for Kafka.
 	NoEffect bool
 
-	min, max int64          // numbers: the least value, and the largest where it is not 0
-	oneOf    []string       // what is allowed, of a list in each place
-	like     *regexp.Regexp // what a list must look like as a whole, which may be empty
-	why      string         // why no other value is allowed
-	batch    bool           // the size of a batch, which each node bounds: View.BatchBytesMax
+	min, max int64          // range of a number; max 0 means no upper bound
+	oneOf    []string       // allowed values; for a list, allowed elements
+	pattern  *regexp.Regexp // pattern that the whole list must match; it may allow an empty list
+	why      string         // the reason why values outside oneOf are not supported
+	batch    bool           // the value is a batch size, which View.BatchBytesMax limits
 }
 
 var (
@@ -50,148 +50,180 @@ var (
 )
 
 const (
-	whyDelete = "there is no compaction: records leave by retention.ms and retention.bytes"
-	whyClean  = "a replica that lacks acknowledged records never leads, for they would be lost"
-	whyLocal  = "there is no remote storage"
+	whyDelete = "dyno has no log compaction; records are deleted according to retention.ms and retention.bytes"
+	whyClean  = "a replica that lacks acknowledged records is never elected, because those records would be lost"
+	whyLocal  = "dyno has no remote storage"
 
 	longMax = "9223372036854775807"
 )
 
-// Keys of a cluster that evens itself out.
+// Keys for automatic rebalancing.
 const (
 	AutoRebalanceKey = "auto.rebalance.enable"
 	GoneKey          = "auto.rebalance.gone.ms"
 )
 
-// MinInsyncKey is the one key whose default depends on the topic: the majority
-// of its replicas.
+// MinInsyncKey is the only key whose default depends on the topic: the default is a majority of its replicas.
 const MinInsyncKey = "min.insync.replicas"
 
-// MinSitesKey needs LevelSites: an older leader would not obey it.
+// MinSitesKey requires LevelSites, because an older leader would not enforce it.
 const MinSitesKey = "min.insync.sites"
 
-// RestoreKey is set while dyno restore writes into a topic, and only when the topic is made. It needs
-// LevelSites: an older node would let clients read and write meanwhile.
+// RestoreKey is set while dyno restore writes into a topic. It can only be set when the topic is created. It requires
+// LevelSites, because an older node would let clients read and write during the restore.
 const RestoreKey = "restore.source"
 
-// topicKeys is sorted by name. Defaults are Kafka's (TopicConfig, LogConfig)
-// where the text does not say otherwise.
+// topicKeys is sorted by name. The defaults are Kafka's (TopicConfig, LogConfig) unless Doc states otherwise.
 var topicKeys = []Key{
-	{Name: "cleanup.policy", Broker: "log.cleanup.policy", Type: TypeList, Default: "delete", oneOf: deleteOnly, why: whyDelete,
-		Doc: "What happens to records past retention. Differs from Kafka: only delete."},
-	{Name: "compression.gzip.level", Broker: "compression.gzip.level", Type: TypeInt, Default: "-1", oneOf: gzipLevels, min: -1,
-		Doc: "Level at which batches are compressed anew where compression.type is gzip."},
+	{Name: "cleanup.policy", Broker: "log.cleanup.policy", Type: TypeList, Default: "delete", oneOf: deleteOnly,
+		why: whyDelete,
+		Doc: "What happens to records past retention. Differs from Kafka: only delete is supported."},
+	{Name: "compression.gzip.level", Broker: "compression.gzip.level", Type: TypeInt, Default: "-1", oneOf: gzipLevels,
+		min: -1,
+		Doc: "Compression level for recompressing batches if compression.type is gzip."},
 	{Name: "compression.lz4.level", Broker: "compression.lz4.level", Type: TypeInt, Default: "9", min: 1, max: 17,
-		Doc: "Level at which batches are compressed anew where compression.type is lz4."},
+		Doc: "Compression level for recompressing batches if compression.type is lz4."},
 	{Name: "compression.type", Broker: "compression.type", Type: TypeString, Default: "producer", oneOf: codecs,
-		Doc: "Codec of stored batches; producer keeps what the producer chose."},
-	{Name: "compression.zstd.level", Broker: "compression.zstd.level", Type: TypeInt, Default: "3", min: -131072, max: 22,
-		Doc: "Level at which batches are compressed anew where compression.type is zstd."},
+		Doc: "Codec of stored batches; the value producer keeps the producer's codec."},
+	{Name: "compression.zstd.level", Broker: "compression.zstd.level", Type: TypeInt, Default: "3", min: -131072,
+		max: 22,
+		Doc: "Compression level for recompressing batches if compression.type is zstd."},
 	{Name: "delete.retention.ms", Type: TypeLong, Default: "86400000", NoEffect: true,
-		Doc: "There is no compaction."},
+		Doc: "dyno has no log compaction."},
 	{Name: "file.delete.delay.ms", Type: TypeLong, Default: "60000", NoEffect: true,
-		Doc: "A file is deleted when nobody reads it any more."},
+		Doc: "A file is deleted as soon as it has no readers."},
 	{Name: "flush.messages", Type: TypeLong, Default: longMax, min: 1, NoEffect: true,
 		Doc: "Each record is synced before it is acknowledged."},
 	{Name: "flush.ms", Type: TypeLong, Default: longMax, NoEffect: true,
 		Doc: "Each record is synced before it is acknowledged."},
-	{Name: "follower.replication.throttled.replicas", Type: TypeList, like: throttled, NoEffect: true,
-		Doc: "Each node limits what it sends to replicas that are behind."},
+	{Name: "follower.replication.throttled.replicas", Type: TypeList, pattern: throttled, NoEffect: true,
+		Doc: "Each node limits its own send rate to lagging replicas."},
 	{Name: "index.interval.bytes", Type: TypeInt, Default: "4096", NoEffect: true,
-		Doc: "Every batch is in the index."},
-	{Name: "leader.replication.throttled.replicas", Type: TypeList, like: throttled, NoEffect: true,
-		Doc: "Each node limits what it sends to replicas that are behind."},
+		Doc: "Every batch is indexed."},
+	{Name: "leader.replication.throttled.replicas", Type: TypeList, pattern: throttled, NoEffect: true,
+		Doc: "Each node limits its own send rate to lagging replicas."},
 	{Name: "local.retention.bytes", Type: TypeLong, Default: "-2", min: -2, NoEffect: true,
-		Doc: "There is no remote storage: retention.bytes counts."},
+		Doc: "dyno has no remote storage, so retention.bytes applies."},
 	{Name: "local.retention.ms", Type: TypeLong, Default: "-2", min: -2, NoEffect: true,
-		Doc: "There is no remote storage: retention.ms counts."},
+		Doc: "dyno has no remote storage, so retention.ms applies."},
 	{Name: "max.compaction.lag.ms", Type: TypeLong, Default: longMax, min: 1, NoEffect: true,
-		Doc: "There is no compaction."},
+		Doc: "dyno has no log compaction."},
 	{Name: "max.message.bytes", Broker: "message.max.bytes", Type: TypeInt, Default: "1048588", batch: true,
 		Doc: "Largest record batch accepted, in bytes; 32 MiB at most."},
-	// Retention by time keeps all that follows the newest record, so one producer that sends
-	// microseconds would fill the disk.
+	// Time-based retention cannot delete past a record with a future timestamp. Without this limit, one producer that
+	// sends microseconds instead of milliseconds would fill the disk.
 	{Name: "message.timestamp.after.max.ms", Broker: "log.message.timestamp.after.max.ms",
 		Type: TypeLong, Default: "3600000",
-		Doc: "Milliseconds that a record's time may be ahead of the broker's clock, where it is the producer's."},
+		Doc: "How far a producer's timestamp may be ahead of the broker's clock, in milliseconds."},
 	{Name: "message.timestamp.before.max.ms", Broker: "log.message.timestamp.before.max.ms",
 		Type: TypeLong, Default: longMax,
-		Doc: "Milliseconds that a record's time may be behind the broker's clock, where it is the producer's."},
-	{Name: "message.timestamp.type", Broker: "log.message.timestamp.type", Type: TypeString, Default: "CreateTime", oneOf: timeKinds,
-		Doc: "Whether records keep the producer's time or get that of the append."},
+		Doc: "How far a producer's timestamp may be behind the broker's clock, in milliseconds."},
+	{Name: "message.timestamp.type", Broker: "log.message.timestamp.type", Type: TypeString, Default: "CreateTime",
+		oneOf: timeKinds,
+		Doc:   "Whether records keep the producer's timestamp or get the time of the append."},
 	{Name: "min.cleanable.dirty.ratio", Type: TypeDouble, Default: "0.5", max: 1, NoEffect: true,
-		Doc: "There is no compaction."},
+		Doc: "dyno has no log compaction."},
 	{Name: "min.compaction.lag.ms", Type: TypeLong, Default: "0", NoEffect: true,
-		Doc: "There is no compaction."},
+		Doc: "dyno has no log compaction."},
 	{Name: MinInsyncKey, Broker: MinInsyncKey, Type: TypeInt, Default: "0", min: 1,
-		Doc: "Replicas that must hold a record before acks=all is answered, at most the replication factor. " +
-			"Differs from Kafka: the default is the majority of the replicas."},
+		Doc: "Number of replicas that must store a record before acks=all is answered, at most the replication " +
+			"factor. Differs from Kafka: the default is a majority of the replicas."},
 	{Name: MinSitesKey, Broker: MinSitesKey, Type: TypeInt, Default: "1", min: 1,
-		Doc: "Sites that must hold a record before consumers see it and acks=all is answered. A site is what broker.rack has before its first slash."},
+		Doc: "Number of sites that must store a record before consumers see it and acks=all is answered. " +
+			"A node's site is the part of broker.rack before the first slash."},
 	{Name: "preallocate", Type: TypeBool, Default: "false", NoEffect: true,
-		Doc: "The log's space is always prepared."},
+		Doc: "The log is always preallocated."},
 	{Name: "remote.log.copy.disable", Type: TypeBool, Default: "false", NoEffect: true,
-		Doc: "There is no remote storage."},
+		Doc: "dyno has no remote storage."},
 	{Name: "remote.log.delete.on.disable", Type: TypeBool, Default: "false", NoEffect: true,
-		Doc: "There is no remote storage."},
+		Doc: "dyno has no remote storage."},
 	{Name: "remote.storage.enable", Type: TypeBool, Default: "false", oneOf: falseOnly, why: whyLocal,
-		Doc: "Whether old records go to a remote storage. Differs from Kafka: only false."},
+		Doc: "Whether old records move to remote storage. Differs from Kafka: only false is supported."},
 	{Name: RestoreKey, Type: TypeString,
-		Doc: "The backup that dyno restore is writing into the topic, which nobody else reads or writes until it is done. Only dyno restore sets it."},
+		Doc: "The backup that dyno restore is writing into the topic. Other clients cannot read or write the topic " +
+			"until the restore is done. Only dyno restore sets this config."},
 	{Name: "retention.bytes", Broker: "log.retention.bytes", Type: TypeLong, Default: "-1", min: math.MinInt64,
-		Doc: "Bytes a partition may hold before its oldest records go; -1 for no limit."},
+		Doc: "Bytes a partition may hold before its oldest records are deleted; -1 for no limit."},
 	{Name: "retention.ms", Broker: "log.retention.ms", Type: TypeLong, Default: "604800000", min: -1,
-		Doc: "Milliseconds a record is kept at least; -1 for ever."},
+		Doc: "Minimum time that a record is kept, in milliseconds; -1 for no limit."},
 	{Name: "segment.bytes", Broker: "log.segment.bytes", Type: TypeInt, Default: "1073741824", min: 1 << 20,
-		Doc: "Bytes of one file of a partition: what retention deletes at a time."},
+		Doc: "Size of one file of a partition, in bytes. Retention deletes whole files."},
 	{Name: "segment.index.bytes", Type: TypeInt, Default: "10485760", min: 4, NoEffect: true,
 		Doc: "An index grows with its file."},
 	{Name: "segment.jitter.ms", Type: TypeLong, Default: "0", NoEffect: true,
-		Doc: "Files of different partitions do not end at the same time."},
+		Doc: "Files of different partitions do not roll at the same time."},
 	{Name: "segment.ms", Broker: "log.roll.ms", Type: TypeLong, Default: "604800000", min: 1,
-		Doc: "Milliseconds from the first to the last record of one file of a partition: how much longer than retention.ms a record may stay. Less than 30000 counts as that."},
-	{Name: "unclean.leader.election.enable", Broker: "unclean.leader.election.enable", Type: TypeBool, Default: "false", oneOf: falseOnly, why: whyClean,
-		Doc: "Differs from Kafka: only false; a replica that lacks committed records is never elected."},
+		Doc: "Maximum time between the first and the last record of one file of a partition, in milliseconds. " +
+			"A record may outlive retention.ms by this much. Values below 30000 are treated as 30000."},
+	{Name: "unclean.leader.election.enable", Broker: "unclean.leader.election.enable", Type: TypeBool, Default: "false",
+		oneOf: falseOnly, why: whyClean,
+		Doc: "Differs from Kafka: only false is supported. A replica that lacks committed records is never elected."},
 }
 
 // brokerKeys is sorted by name. Differs from Kafka: auto.create.topics.enable,
 // num.partitions and default.replication.factor may change at run time.
 var brokerKeys = []Key{
-	{Name: "auto.create.topics.enable", Type: TypeBool, Default: "true", Doc: "Whether asking for a topic's metadata may create it."},
-	{Name: AutoRebalanceKey, Type: TypeBool, Default: "true", Doc: "Whether the cluster gives a node that joins its part by itself, and others what one holds that is gone."},
-	{Name: GoneKey, Type: TypeLong, Default: "1800000", min: 1000, Doc: "Milliseconds after which a node that does not answer counts as gone."},
+	{Name: "auto.create.topics.enable", Type: TypeBool, Default: "true",
+		Doc: "Whether a Metadata request may create a missing topic."},
+	{Name: AutoRebalanceKey, Type: TypeBool, Default: "true",
+		Doc: "Whether the cluster automatically moves replicas to a node that joins, and off a node that is gone."},
+	{Name: GoneKey, Type: TypeLong, Default: "1800000", min: 1000,
+		Doc: "Milliseconds after which an unresponsive node is considered gone."},
 	{Name: "broker.id", Type: TypeInt, Default: "-1", ReadOnly: true, Doc: "The node's id."},
 	{Name: "broker.rack", Type: TypeString, ReadOnly: true, Doc: "The node's rack."},
-	{Name: "compression.gzip.level", Type: TypeInt, Default: "-1", oneOf: gzipLevels, min: -1, Doc: "Default of the topic config of that name."},
-	{Name: "compression.lz4.level", Type: TypeInt, Default: "9", min: 1, max: 17, Doc: "Default of the topic config of that name."},
-	{Name: "compression.type", Type: TypeString, Default: "producer", oneOf: codecs, Doc: "Default of the topic config of that name."},
-	{Name: "compression.zstd.level", Type: TypeInt, Default: "3", min: -131072, max: 22, Doc: "Default of the topic config of that name."},
-	{Name: "default.replication.factor", Type: TypeInt, Default: "1", min: 1, Doc: "Replicas of topics that do not say."},
-	{Name: "follower.replication.throttled.rate", Type: TypeLong, Default: longMax, NoEffect: true, Doc: "Each node limits what it sends to replicas that are behind."},
-	{Name: "group.consumer.heartbeat.interval.ms", Type: TypeInt, Default: "5000", ReadOnly: true, min: 1, Doc: "How often members by the consumer protocol send a heartbeat."},
-	{Name: "group.consumer.session.timeout.ms", Type: TypeInt, Default: "45000", ReadOnly: true, min: 1, Doc: "After how long without a heartbeat they are taken out."},
-	{Name: "group.initial.rebalance.delay.ms", Type: TypeInt, Default: "1000", ReadOnly: true, Doc: "How long the first member of an empty group waits for others."},
-	{Name: "group.max.session.timeout.ms", Type: TypeInt, Default: "1800000", ReadOnly: true, min: 1, Doc: "The longest session that a member may ask for."},
-	{Name: "group.max.size", Type: TypeInt, Default: "10000", ReadOnly: true, min: 1, Doc: "Most members of one group."},
-	{Name: "group.min.session.timeout.ms", Type: TypeInt, Default: "6000", ReadOnly: true, min: 1, Doc: "The shortest session that a member may ask for."},
-	{Name: "leader.replication.throttled.rate", Type: TypeLong, Default: longMax, NoEffect: true, Doc: "Each node limits what it sends to replicas that are behind."},
-	{Name: "log.cleanup.policy", Type: TypeList, Default: "delete", oneOf: deleteOnly, why: whyDelete, Doc: "Default of cleanup.policy."},
+	{Name: "compression.gzip.level", Type: TypeInt, Default: "-1", oneOf: gzipLevels, min: -1,
+		Doc: "Default for the topic config of the same name."},
+	{Name: "compression.lz4.level", Type: TypeInt, Default: "9", min: 1, max: 17,
+		Doc: "Default for the topic config of the same name."},
+	{Name: "compression.type", Type: TypeString, Default: "producer", oneOf: codecs,
+		Doc: "Default for the topic config of the same name."},
+	{Name: "compression.zstd.level", Type: TypeInt, Default: "3", min: -131072, max: 22,
+		Doc: "Default for the topic config of the same name."},
+	{Name: "default.replication.factor", Type: TypeInt, Default: "1", min: 1,
+		Doc: "Replication factor of topics that are created without one."},
+	{Name: "follower.replication.throttled.rate", Type: TypeLong, Default: longMax, NoEffect: true,
+		Doc: "Each node limits its own send rate to lagging replicas."},
+	{Name: "group.consumer.heartbeat.interval.ms", Type: TypeInt, Default: "5000", ReadOnly: true, min: 1,
+		Doc: "How often members that use the consumer protocol send a heartbeat."},
+	{Name: "group.consumer.session.timeout.ms", Type: TypeInt, Default: "45000", ReadOnly: true, min: 1,
+		Doc: "How long a member that uses the consumer protocol may go without a heartbeat before it is removed."},
+	{Name: "group.initial.rebalance.delay.ms", Type: TypeInt, Default: "1000", ReadOnly: true,
+		Doc: "How long the first member of an empty group waits for more members to join."},
+	{Name: "group.max.session.timeout.ms", Type: TypeInt, Default: "1800000", ReadOnly: true, min: 1,
+		Doc: "The longest session timeout that a member may request."},
+	{Name: "group.max.size", Type: TypeInt, Default: "10000", ReadOnly: true, min: 1,
+		Doc: "Maximum number of members in a group."},
+	{Name: "group.min.session.timeout.ms", Type: TypeInt, Default: "6000", ReadOnly: true, min: 1,
+		Doc: "The shortest session timeout that a member may request."},
+	{Name: "leader.replication.throttled.rate", Type: TypeLong, Default: longMax, NoEffect: true,
+		Doc: "Each node limits its own send rate to lagging replicas."},
+	{Name: "log.cleanup.policy", Type: TypeList, Default: "delete", oneOf: deleteOnly, why: whyDelete,
+		Doc: "Default of cleanup.policy."},
 	{Name: "log.message.timestamp.after.max.ms", Type: TypeLong, Default: "3600000",
 		Doc: "Default of message.timestamp.after.max.ms."},
 	{Name: "log.message.timestamp.before.max.ms", Type: TypeLong, Default: longMax,
 		Doc: "Default of message.timestamp.before.max.ms."},
-	{Name: "log.message.timestamp.type", Type: TypeString, Default: "CreateTime", oneOf: timeKinds, Doc: "Default of message.timestamp.type."},
-	{Name: "log.retention.bytes", Type: TypeLong, Default: "-1", min: math.MinInt64, Doc: "Default of retention.bytes."},
+	{Name: "log.message.timestamp.type", Type: TypeString, Default: "CreateTime", oneOf: timeKinds,
+		Doc: "Default of message.timestamp.type."},
+	{Name: "log.retention.bytes", Type: TypeLong, Default: "-1", min: math.MinInt64,
+		Doc: "Default of retention.bytes."},
 	{Name: "log.retention.ms", Type: TypeLong, Default: "604800000", min: -1, Doc: "Default of retention.ms."},
 	{Name: "log.roll.ms", Type: TypeLong, Default: "604800000", min: 1, Doc: "Default of segment.ms."},
 	{Name: "log.segment.bytes", Type: TypeInt, Default: "1073741824", min: 1 << 20, Doc: "Default of segment.bytes."},
 	{Name: "message.max.bytes", Type: TypeInt, Default: "1048588", batch: true, Doc: "Default of max.message.bytes."},
-	{Name: MinInsyncKey, Type: TypeInt, Default: "0", Doc: "Default of the topic config of that name; 0 is the majority of the replicas."},
-	{Name: MinSitesKey, Type: TypeInt, Default: "1", min: 1, Doc: "Default of the topic config of that name."},
-	{Name: "num.partitions", Type: TypeInt, Default: "1", min: 1, Doc: "Partitions of topics that do not say."},
-	{Name: "offset.metadata.max.bytes", Type: TypeInt, Default: "4096", ReadOnly: true, Doc: "What a consumer may write beside an offset."},
-	{Name: "offsets.retention.minutes", Type: TypeInt, Default: "10080", ReadOnly: true, min: 1, Doc: "How long offsets are kept after the last member left."},
-	{Name: "offsets.topic.num.partitions", Type: TypeInt, Default: "50", ReadOnly: true, min: 1, Doc: "Partitions over which the coordinators of groups are spread, once the first group is made."},
-	{Name: "replica.alter.log.dirs.io.max.bytes.per.second", Type: TypeLong, Default: longMax, NoEffect: true, Doc: "A node has one directory."},
-	{Name: "unclean.leader.election.enable", Type: TypeBool, Default: "false", oneOf: falseOnly, why: whyClean, Doc: "Only false, see the topic config."},
+	{Name: MinInsyncKey, Type: TypeInt, Default: "0",
+		Doc: "Default for the topic config of the same name; 0 means a majority of the replicas."},
+	{Name: MinSitesKey, Type: TypeInt, Default: "1", min: 1, Doc: "Default for the topic config of the same name."},
+	{Name: "num.partitions", Type: TypeInt, Default: "1", min: 1,
+		Doc: "Partition count of topics that are created without one."},
+	{Name: "offset.metadata.max.bytes", Type: TypeInt, Default: "4096", ReadOnly: true,
+		Doc: "Maximum size of the metadata in an offset commit, in bytes."},
+	{Name: "offsets.retention.minutes", Type: TypeInt, Default: "10080", ReadOnly: true, min: 1,
+		Doc: "How long offsets are kept after the last member has left the group."},
+	{Name: "offsets.topic.num.partitions", Type: TypeInt, Default: "50", ReadOnly: true, min: 1,
+		Doc: "Number of partitions that group coordinators are spread over. Applied when the first group is created."},
+	{Name: "replica.alter.log.dirs.io.max.bytes.per.second", Type: TypeLong, Default: longMax, NoEffect: true,
+		Doc: "A node has only one data directory."},
+	{Name: "unclean.leader.election.enable", Type: TypeBool, Default: "false", oneOf: falseOnly, why: whyClean,
+		Doc: "Only false is supported; see the topic config."},
 }

@@ -7,28 +7,29 @@ import (
 	"dyno/engine/ids"
 )
 
-// A cluster's level says what all of its nodes can read. What an older dyno cannot read, a
-// record, an entry of a partition or a message to a peer, is written only once Image.Level is
-// that of the dyno which brought it. Levels only rise: see RaiseLevel.
+// A cluster's level identifies the formats that all of its nodes can read. A record, partition entry or peer message
+// that an older dyno cannot read is written only after Image.Level has reached the level that introduced it. Levels
+// only increase; see RaiseLevel.
 //
-// A level is also the version of the records and snapshots that came with it, so an older dyno
-// refuses those with ErrNewer. To add one: name it here, make it LevelNewest, and give the new
-// records a level method.
+// A level is also the version of the records and snapshots that it introduced, so an older dyno rejects them with
+// ErrNewer. To add a level, name it here, make it LevelNewest, and give the new records a level method.
 const (
-	LevelFirst   = 1 // of clusters that were never raised
-	LevelGroups  = 2 // SetGroupConfigs
-	LevelNodes   = 3 // AddNode, RemoveNode, NodeRemoved, Rebalanced
-	LevelSites   = 4 // Empty, NodesLost, ReassignedMany, MinSitesKey, RestoreKey; what apply does only from here on asks for it
-	LevelShared  = 5 // no record: nodes keep large batches in shared segments, which an older dyno cannot read
-	LevelMixed   = 6 // no record: a consumer group may have members of both protocols
+	LevelFirst  = 1 // the level of a cluster that was never upgraded
+	LevelGroups = 2 // SetGroupConfigs
+	LevelNodes  = 3 // AddNode, RemoveNode, NodeRemoved, Rebalanced
+	// LevelSites adds Empty, NodesLost, ReassignedMany, MinSitesKey and RestoreKey. It also enables some new behaviour
+	// of older records, whose apply methods check the level.
+	LevelSites   = 4
+	LevelShared  = 5 // no new record: large batches stay in shared segments, which an older dyno cannot read
+	LevelMixed   = 6 // no new record: a consumer group may have members of both protocols
 	LevelNewest  = LevelMixed
 	levelCommand = "dyno cluster upgrade"
 )
 
-// leveled is a record that came after the first level.
+// leveled is implemented by records that may require a level above LevelFirst.
 type leveled interface{ level() int }
 
-// levelOf is the level from which on every node reads r, and the version of its envelope.
+// levelOf returns the level that r requires, which is also the version of its envelope.
 func levelOf(r Record) int {
 	if l, ok := r.(leveled); ok {
 		return l.level()
@@ -36,7 +37,7 @@ func levelOf(r Record) int {
 	return LevelFirst
 }
 
-// levelOfConfigs is the level that configs need.
+// levelOfConfigs returns the level that the configs in set require.
 func levelOfConfigs(set map[string]string) int {
 	for _, key := range []string{MinSitesKey, RestoreKey} {
 		if _, ok := set[key]; ok {
@@ -50,46 +51,46 @@ func (r *CreateTopic) level() int      { return levelOfConfigs(r.Configs) }
 func (r *SetTopicConfigs) level() int  { return levelOfConfigs(r.Set) }
 func (r *SetBrokerConfigs) level() int { return levelOfConfigs(r.Set) }
 
-// Level is what all nodes can read, and will be able to read as long as the cluster lives.
+// Level returns the cluster's level. Every node can read that level, now and for the lifetime of the cluster.
 func (m *Image) Level() int { return max(m.Cluster.Level, LevelFirst) }
 
-// Upgrade says how the level can be raised; empty where this dyno knows no higher one.
+// Upgrade returns instructions for raising the level, or "" if this dyno knows no higher level.
 func (m *Image) Upgrade() string {
 	if m.Level() >= LevelNewest {
 		return ""
 	}
-	return fmt.Sprintf("once every node runs this version of dyno, %s raises the level to %d", levelCommand, LevelNewest)
+	return fmt.Sprintf("once every node runs this version of dyno, %s raises the level to %d", levelCommand,
+		LevelNewest)
 }
 
-// Allows keeps a record out of the log that a node could not read: ErrLevel, ErrRaise,
-// ErrStaleBroker. m is a leader's, who has applied all that came before its term.
+// Allows returns an error if some node could not read r: ErrLevel, ErrRaise or ErrStaleBroker. m must be the image of a
+// leader that has applied all entries of earlier terms.
 func (m *Image) Allows(r Record) error {
 	if raise, ok := r.(*RaiseLevel); ok {
 		return raise.Check(m)
 	}
 	if _, ok := r.(*NodesLost); ok {
-		return nil // the nodes that are left were asked
+		return nil // the proposer has checked the levels of the surviving nodes
 	}
 	if need := levelOf(r); need > m.Level() {
-		return fmt.Errorf("%w: the cluster has level %d, and %s needs %d: once every node runs this version of dyno, run: %s",
+		return fmt.Errorf(
+			"%w: the cluster has level %d, and %s needs %d: once every node runs this version of dyno, run: %s",
 			ErrLevel, m.Level(), r.kind(), need, levelCommand)
 	}
 	return nil
 }
 
-// RaiseLevel gives the cluster a higher level, for ever. Nodes are all that the cluster has,
-// with what each of them can read.
+// RaiseLevel raises the cluster's level permanently. Nodes lists every node of the cluster with the highest level that
+// it can read.
 //
-// Whether it may be written is asked before, see Check; what has come into the log is in force.
-// A node that is started with an older dyno after that stops with ErrNewer, at this record or
-// at a snapshot that follows it.
+// Check validates the record before it enters the log. Once it is in the log, it takes effect unconditionally. A node
+// that is later started with an older dyno stops with ErrNewer, at this record or at a later snapshot.
 type RaiseLevel struct {
 	Level int         `json:"level"`
 	Nodes []NodeLevel `json:"nodes"`
 }
 
-// NodeLevel is the highest level that a node can read, in the incarnation that it is registered
-// with.
+// NodeLevel is the highest level that one registered incarnation of a node can read.
 type NodeLevel struct {
 	Node        ids.NodeID `json:"node"`
 	Incarnation uint64     `json:"incarnation"`
@@ -101,14 +102,13 @@ func (r *RaiseLevel) level() int { return r.Level }
 
 func (r *RaiseLevel) check() error {
 	if r.Level <= LevelFirst || r.Level > LevelNewest || len(r.Nodes) > BrokersMax {
-		return fmt.Errorf("%w: level %d of %d nodes", ErrInvalidRecord, r.Level, len(r.Nodes))
+		return fmt.Errorf("%w: level %d with %d nodes", ErrInvalidRecord, r.Level, len(r.Nodes))
 	}
 	return nil
 }
 
-// Check says whether every node of the cluster m can read what the level brings. The error names
-// one that cannot, and what to do: ErrRaise, or ErrStaleBroker for a node that has started
-// again since it was asked.
+// Check verifies that every node of the cluster can read the new level. It fails with ErrRaise, or with ErrStaleBroker
+// if a node has restarted since it reported its level. The error names the node and the remedy.
 func (r *RaiseLevel) Check(m *Image) error {
 	for _, c := range m.Cluster.Replicas {
 		if m.brokers[c.Node] == nil {
@@ -121,7 +121,8 @@ func (r *RaiseLevel) Check(m *Image) error {
 		case i < 0 || r.Nodes[i].Incarnation != b.Incarnation:
 			return fmt.Errorf("%w: node %d: try again", ErrStaleBroker, b.Node)
 		case r.Nodes[i].Level < r.Level:
-			return fmt.Errorf("%w: node %d can read level %d, not %d: restart it with this version of dyno, then try again",
+			return fmt.Errorf(
+				"%w: node %d can read level %d, not %d: restart it with this version of dyno, then try again",
 				ErrRaise, b.Node, r.Nodes[i].Level, r.Level)
 		}
 	}
@@ -131,7 +132,7 @@ func (r *RaiseLevel) Check(m *Image) error {
 func (r *RaiseLevel) apply(d *draft, _ int64) outcome {
 	if r.Level > d.Level() {
 		d.Cluster.Level = r.Level
-		d.tell(Change{Kind: LevelRaised})
+		d.emit(Change{Kind: LevelRaised})
 	}
 	return outcome{}
 }

@@ -1,13 +1,13 @@
 package metadata
 
-// mutant names guarantees that are switched off, to show that the simulation of whole nodes notices.
-// Nothing outside tests can set one: see mutants_on.go.
+// mutant is a set of deliberate bugs, used to verify that the whole-node simulation detects them. Only tests can enable
+// one; see mutants_on.go.
 type mutant uint32
 
 const (
 	mutForgetLevel mutant = 1 << iota // snapshots lack the cluster's level
-	mutRemoveFull                     // a node is removed with all that it holds
-	mutFirstMove                      // of the moves of one record only the first is made
+	mutRemoveFull                     // a node is removed although it holds replicas
+	mutFirstMove                      // only the first move of a Reassign record is applied
 	mutRestoreOpen                    // a topic that is being restored serves all clients
 )
 

@@ -18,12 +18,12 @@ var mutantNames = map[string]mutant{
 
 func forced() mutant { return mutant(forcedMutant.Load()) }
 
-// SetMutant breaks all metadata of the process in the way of that name, see mutant.go; "" disables it.
-// It exists in builds with the tag mutants alone, for simulations that must turn red.
+// SetMutant enables the named mutant (see mutant.go) for the whole process; "" disables it. It exists only in builds
+// with the mutants tag, for simulations that are expected to fail.
 func SetMutant(name string) error {
 	m, ok := mutantNames[name]
 	if !ok && name != "" {
-		return fmt.Errorf("metadata: no mutant is called %q", name)
+		return fmt.Errorf("metadata: unknown mutant %q", name)
 	}
 	forcedMutant.Store(uint32(m))
 	return nil

@@ -7,22 +7,21 @@ import (
 	"dyno/engine/ids"
 )
 
-// AddNode gives a place to a node that the cluster has never met. It holds nothing, and is fenced
-// until it comes up; then Readmit makes it a member of the metadata group, like a node that has lost
-// its log.
+// AddNode adds a new node id to the cluster. The node holds no replicas and is fenced until it starts. Readmit then
+// makes it a member of the metadata group, in the same way as a node that has lost its log.
 type AddNode struct {
 	Node ids.NodeID `json:"node"`
 }
 
-// RemoveNode ends a node's place for ever. It is refused while the node holds replicas, and where
-// those that are up would be no majority of what is left. The node is fenced, and takes part in the
-// metadata group until that has changed its members: it may be needed for it. Then the leader says
-// NodeRemoved. A node that is added later under the same id is another one.
+// RemoveNode permanently removes a node. It is refused if the node holds replicas, or if the live voters would not be a
+// majority of the remaining voters. The node is fenced, but stays in the metadata group until the membership change is
+// committed, because its vote may be needed for that. The leader then proposes NodeRemoved. A node that is later added
+// with the same id is treated as a new node.
 type RemoveNode struct {
 	Node ids.NodeID `json:"node"`
 }
 
-// NodeRemoved says that the metadata group goes on without a node that was to be removed.
+// NodeRemoved completes a RemoveNode after the metadata group has committed the membership change.
 type NodeRemoved struct {
 	Node ids.NodeID `json:"node"`
 }
@@ -33,33 +32,34 @@ func (r *NodeRemoved) check() error { return checkNode(r.Node) }
 
 func (r *NodeRemoved) apply(d *draft, _ int64) outcome {
 	if d.IsLeaving(r.Node) {
-		d.forget(r.Node)
+		d.deleteNode(r.Node)
 	}
 	return outcome{}
 }
 
-// IsLeaving says that a node is being removed.
+// IsLeaving reports whether a node is being removed.
 func (m *Image) IsLeaving(n ids.NodeID) bool {
 	return slices.ContainsFunc(m.Cluster.Leaving, func(r Replica) bool { return r.Node == n })
 }
 
-// has says that a node may hold replicas: what one that is being removed got would be gone with it.
-func (m *Image) has(n ids.NodeID) bool {
+// mayHoldReplicas reports whether replicas may be assigned to a node. A node that is being removed is excluded, because
+// its replicas would be lost with it.
+func (m *Image) mayHoldReplicas(n ids.NodeID) bool {
 	return m.brokers[n] != nil && (!m.IsLeaving(n) || m.Level() < LevelSites)
 }
 
-// forget takes out all that there is of a node.
-func (d *draft) forget(n ids.NodeID) {
-	own(&d.brokers, &d.ownBrokers)
+// deleteNode deletes all state of a node.
+func (d *draft) deleteNode(n ids.NodeID) {
+	copyOnWrite(&d.brokers, &d.ownBrokers)
 	delete(d.brokers, n)
-	own(&d.configs, &d.ownConfigs)
+	copyOnWrite(&d.configs, &d.ownConfigs)
 	delete(d.configs, n)
 	d.Cluster.Leaving = slices.DeleteFunc(slices.Clone(d.Cluster.Leaving), func(r Replica) bool { return r.Node == n })
-	d.tell(Change{Kind: MetaReplicasSet, Node: n})
+	d.emit(Change{Kind: MetaReplicasSet, Node: n})
 }
 
-// Rebalanced says that the cluster was evened out: nodes which were new have got their part of the replicas, and others vote in the
-// place of those that are down.
+// Rebalanced records that the cluster was rebalanced. The listed new nodes have received their share of the replicas.
+// Metadata voters that are down are replaced by other nodes.
 type Rebalanced struct {
 	Nodes []ids.NodeID `json:"nodes"`
 }
@@ -71,7 +71,7 @@ func (r *Rebalanced) check() error { return checkNodes(r.Nodes) }
 
 func checkNodes(list []ids.NodeID) error {
 	if len(list) > BrokersMax {
-		return fmt.Errorf("%w: %d nodes", ErrInvalidRecord, len(list))
+		return fmt.Errorf("%w: %d nodes, the limit is %d", ErrInvalidRecord, len(list), BrokersMax)
 	}
 	return nil
 }
@@ -85,13 +85,13 @@ func (r *Rebalanced) apply(d *draft, _ int64) outcome {
 		}
 	}
 	if d.Level() >= LevelSites && len(d.Cluster.Leaving) == 0 && d.voterDown() {
-		d.Cluster.Voters = d.elect(d.Cluster.Replicas)
+		d.Cluster.Voters = d.chooseVoters(d.Cluster.Replicas)
 	}
 	return outcome{}
 }
 
-// Empty has nodes get nothing new, also after a restart: they are to be removed. Without nodes it takes
-// that back for all.
+// Empty marks nodes that are about to be removed. They receive no new replicas, even after a restart. An Empty record
+// without nodes clears the mark on all nodes.
 type Empty struct {
 	Nodes []ids.NodeID `json:"nodes,omitempty"`
 }
@@ -128,21 +128,21 @@ func (r *AddNode) apply(d *draft, _ int64) outcome {
 	case old != nil, d.MetadataOn(r.Node):
 		return refuse(ErrNodeExists, "node %d", r.Node)
 	case len(d.brokers) >= BrokersMax:
-		return refuse(ErrTooMany, "%d brokers", BrokersMax)
+		return refuse(ErrTooMany, "at most %d brokers", BrokersMax)
 	}
 	d.putBroker(&Broker{Node: r.Node, Fenced: true, Draining: true})
 	return outcome{}
 }
 
-// Awaited says that the node was added, and has not asked for its place yet.
-func (b *Broker) Awaited() bool { return b.Directory == "" && !b.been() }
+// Awaited reports whether the node was added but has not asked to join yet.
+func (b *Broker) Awaited() bool { return b.Directory == "" && !b.hasRegistered() }
 
-// MetadataOn says whether a node has a replica of the metadata.
+// MetadataOn reports whether a node has a replica of the metadata group.
 func (m *Image) MetadataOn(n ids.NodeID) bool {
 	return slices.ContainsFunc(m.Cluster.Replicas, func(r Replica) bool { return r.Node == n })
 }
 
-// Stranger says that the cluster has no place for a node: it was never added, or was removed.
+// Stranger reports whether a node is not a member of the cluster, because it was never added or was removed.
 func (m *Image) Stranger(n ids.NodeID) bool {
 	return m.Level() >= LevelNodes && m.brokers[n] == nil && !m.MetadataOn(n)
 }
@@ -170,29 +170,31 @@ func (r *RemoveNode) apply(d *draft, _ int64) outcome {
 		}
 	}
 	if 2*up <= len(voters) {
-		return refuse(ErrLastCopy, "%d of %d others that vote are up", up, len(voters))
+		return refuse(ErrLastCopy, "%d of the %d other voters are up", up, len(voters))
 	}
-	if !d.MetadataOn(r.Node) { // it was added, and has never come up
-		d.forget(r.Node)
+	if !d.MetadataOn(r.Node) { // the node was added but never started
+		d.deleteNode(r.Node)
 		return outcome{}
 	}
 	b := *old
 	b.Fenced, b.Draining = true, true
 	d.putBroker(&b)
 	left := other(d.Cluster.Replicas)
-	d.Cluster.Leaving = slices.DeleteFunc(slices.Clone(d.Cluster.Replicas), func(m Replica) bool { return m.Node != r.Node })
-	d.Cluster.Voters = d.elect(left)
+	d.Cluster.Leaving = slices.DeleteFunc(slices.Clone(d.Cluster.Replicas),
+		func(m Replica) bool { return m.Node != r.Node })
+	d.Cluster.Voters = d.chooseVoters(left)
 	d.setMetadata(left, r.Node)
 	return outcome{}
 }
 
-// HeldBy names the partitions that have a replica on the node, up to a few.
+// HeldBy returns the names of the first few partitions that have a replica on the node.
 func (m *Image) HeldBy(n ids.NodeID) []string {
-	var few names
+	var few nameList
 	for _, t := range m.Topics() {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			if p.On(n) != 0 || slices.Contains(p.Target, n) || slices.ContainsFunc(p.Lost, func(r Replica) bool { return r.Node == n }) {
+			if p.On(n) != 0 || slices.Contains(p.Target, n) ||
+				slices.ContainsFunc(p.Lost, func(r Replica) bool { return r.Node == n }) {
 				few.add(fmt.Sprintf("%s-%d", t.Name, i))
 			}
 		}
@@ -200,7 +202,7 @@ func (m *Image) HeldBy(n ids.NodeID) []string {
 	return few
 }
 
-// setMetadata makes list the members of the metadata group, because of a node.
+// setMetadata sets the members of the metadata group to list. n is the node that caused the change.
 func (d *draft) setMetadata(list []Replica, n ids.NodeID) {
 	if slices.Equal(list, d.Cluster.Replicas) {
 		return
@@ -209,5 +211,5 @@ func (d *draft) setMetadata(list []Replica, n ids.NodeID) {
 		d.Cluster.Initial = d.Cluster.Replicas
 	}
 	d.Cluster.Replicas = list
-	d.tell(Change{Kind: MetaReplicasSet, Node: n})
+	d.emit(Change{Kind: MetaReplicasSet, Node: n})
 }

@@ -8,7 +8,7 @@ import (
 	"dyno/engine/ids"
 )
 
-// growing is the metadata of a cluster that began with one node.
+// growing is the metadata of a cluster that started with one node.
 type growing struct {
 	*stage
 	t        *testing.T
@@ -33,11 +33,12 @@ func (g *growing) must(r Record) {
 
 func (g *growing) register(n ids.NodeID, rack string) {
 	g.t.Helper()
-	g.must(&RegisterBroker{Node: n, Kafka: "a:1", Raft: "a:2", Admin: "a:3", Rack: rack, Incarnation: 7, Directory: fmt.Sprint("d", n)})
+	g.must(&RegisterBroker{Node: n, Kafka: "a:1", Raft: "a:2", Admin: "a:3", Rack: rack, Incarnation: 7,
+		Directory: fmt.Sprint("d", n)})
 }
 
-// TestVotersBySite: of nine nodes on three sites five vote, and no site has a majority of them; also after
-// one has been away for so long that the others took its votes.
+// TestVotersBySite checks that five of nine nodes on three sites vote and that no site has a majority of the votes.
+// This must also hold after a site was down for so long that other sites took over its votes.
 func TestVotersBySite(t *testing.T) {
 	rack := func(n ids.NodeID) string { return fmt.Sprintf("%c/%d", 'a'+(n-1)/3, n) }
 	g := newGrowing(t, rack(1))
@@ -69,7 +70,8 @@ func TestVotersBySite(t *testing.T) {
 	votes("c is back", map[string]int{"a": 2, "b": 2, "c": 1})
 }
 
-// TestSecondNodeAsksAgain: the second node of a cluster crashes before it has anything, and asks with another directory.
+// TestSecondNodeAsksAgain checks that the second node of a cluster can ask to join with a new directory after it
+// crashed before storing anything.
 func TestSecondNodeAsksAgain(t *testing.T) {
 	g := newGrowing(t, "")
 	g.must(&AddNode{Node: 2})
@@ -78,7 +80,8 @@ func TestSecondNodeAsksAgain(t *testing.T) {
 	g.register(2, "")
 }
 
-// TestReassignedMany: one record ends several moves, each once, and none that has got another target meanwhile.
+// TestReassignedMany checks that one record completes several moves, each once, but not a move whose target has
+// changed.
 func TestReassignedMany(t *testing.T) {
 	g := newGrowing(t, "")
 	g.must(&AddNode{Node: 2})
@@ -92,11 +95,12 @@ func TestReassignedMany(t *testing.T) {
 	g.must(&Reassign{Partitions: []PartitionNodes{to(0, 2), to(1, 2), to(2, 2)}})
 	move := g.state.Image().Index
 	g.must(&Reassign{Partitions: []PartitionNodes{to(1, 2, 1)}})
-	g.must(&ReassignedMany{Partitions: []Reassigned{{move, to(0, 2)}, {move, to(0, 2)}, {move, to(1, 2)}, {move, to(2, 2)}, {move, to(3, 2)}}})
+	g.must(&ReassignedMany{Partitions: []Reassigned{{move, to(0, 2)}, {move, to(0, 2)}, {move, to(1, 2)},
+		{move, to(2, 2)}, {move, to(3, 2)}}})
 	topic, _ := g.state.Image().Topic("t")
 	for p, want := range []string{"1 []", "2 [2 1]", "1 []"} {
 		if is := topic.Partitions[p]; fmt.Sprint(len(is.Replicas), is.Target) != want || is.On(2) == 0 {
-			t.Errorf("partition %d is on %v, on its way to %v", p, is.Replicas, is.Target)
+			t.Errorf("partition %d is on %v, with target %v", p, is.Replicas, is.Target)
 		}
 	}
 }

@@ -8,31 +8,31 @@ import (
 	"dyno/engine/replica"
 )
 
-// Result is what a record that was applied gave back.
+// Result is the result of an applied record.
 type Result struct {
-	Index         ids.LogIndex   // a State that has applied it shows the outcome
-	FirstProducer ids.ProducerID // AllocateProducerIDs: the first of the block
+	Index         ids.LogIndex   // the effect is visible in any State that has applied this index
+	FirstProducer ids.ProducerID // for AllocateProducerIDs: the first id of the block
 }
 
-// Pending is a record on its way through the log. It is its proposal's waiter.
+// Pending is a record that is being proposed. It is the replica.Waiter of its own proposal.
 type Pending struct {
-	replica.Proposal          // hand &Proposal to the group, once
-	OnlyTerm         ids.Term // not 0: only into the log of this term's leader
+	replica.Proposal          // submit &Proposal to the group exactly once
+	OnlyTerm         ids.Term // if not 0, only the leader of this term accepts the record
 
 	id     RequestID
 	state  *State
-	done   chan struct{} // closed by Proposed; result and err are set before
+	done   chan struct{} // closed by Proposed after it has set result and err
 	result Result
 	err    error
 }
 
-// Prepare encodes a record for proposing. atMS is the wall clock in
-// milliseconds. Any goroutine may call it. Repeat an attempt whose outcome is
-// unknown with the same id and record. Errors are those of the record's form:
-// ErrInvalidTopic, ErrInvalidCount, ErrInvalidReplicas, ErrInvalidConfig,
-// ErrInvalidRecord, ErrTooLarge.
+// Prepare validates and encodes a record for proposing. atMS is the wall clock time in milliseconds. Any goroutine may
+// call it. To retry after an unknown outcome, use the same id and record.
+//
+// It fails with ErrInvalidTopic, ErrInvalidCount, ErrInvalidReplicas, ErrInvalidConfig, ErrInvalidRecord or
+// ErrTooLarge.
 func (s *State) Prepare(id RequestID, atMS int64, r Record) (*Pending, error) {
-	if err := checkForm(r); err != nil {
+	if err := validate(r); err != nil {
 		return nil, err
 	}
 	b, err := Encode(id, atMS, r)
@@ -42,8 +42,8 @@ func (s *State) Prepare(id RequestID, atMS int64, r Record) (*Pending, error) {
 	return s.pending(id, b), nil
 }
 
-// PrepareEncoded is Prepare for a record that another node has encoded. It keeps
-// b. ErrInvalidRecord where b is none.
+// PrepareEncoded is like Prepare for a record that another node has encoded. It retains b. It fails with
+// ErrInvalidRecord if b cannot be decoded.
 func (s *State) PrepareEncoded(b []byte) (*Pending, error) {
 	id, _, _, err := Decode(b)
 	if err != nil {
@@ -58,7 +58,7 @@ func (s *State) pending(id RequestID, b []byte) *Pending {
 	return p
 }
 
-// Proposed implements replica.Waiter: called once, on the worker.
+// Proposed implements replica.Waiter. It is called once, on the group's worker.
 func (p *Pending) Proposed(q *replica.Proposal, err error) {
 	p.result, p.err = p.outcome(err)
 	p.result.Index = q.Index
@@ -81,12 +81,11 @@ func (p *Pending) outcome(err error) (Result, error) {
 	return Result{FirstProducer: m.First}, nil
 }
 
-// Done is closed once the outcome is known.
+// Done returns a channel that is closed once the outcome is known.
 func (p *Pending) Done() <-chan struct{} { return p.done }
 
-// Wait blocks until the record is applied and gives its outcome, or until ctx
-// ends: then the outcome is open. The error is one that apply answers with (see
-// errors.go) or the group's.
+// Wait blocks until the record is applied and returns its result. If ctx is done first, the outcome is unknown. Other
+// errors come from Apply (see errors.go) or from the Raft group.
 func (p *Pending) Wait(ctx context.Context) (Result, error) {
 	select {
 	case <-p.done:

@@ -13,7 +13,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// genRecord draws from few names, ids and nodes, so that records meet.
+// genRecord draws from a small set of names, ids and nodes, so that records often conflict.
 func genRecord(t *rapid.T) Record {
 	node := ids.NodeID(rapid.IntRange(1, 4).Draw(t, "node"))
 	topic := ids.TopicID{15: byte(rapid.IntRange(1, 3).Draw(t, "topic"))}
@@ -31,24 +31,34 @@ func genRecord(t *rapid.T) Record {
 	}
 	switch rapid.IntRange(0, 10).Draw(t, "kind") {
 	case 0:
-		return &ClusterCreated{ClusterID: rapid.SampledFrom([]string{"lab", "lab", "other"}).Draw(t, "cluster"), Format: 1, Replicas: []Replica{{1, 1}}}
+		return &ClusterCreated{ClusterID: rapid.SampledFrom([]string{"lab", "lab", "other"}).Draw(t, "cluster"),
+			Format: 1, Replicas: []Replica{{1, 1}}}
 	case 1:
-		return &RegisterBroker{Node: node, Kafka: "k:1", Raft: "r:2", Admin: "a:3", Incarnation: rapid.Uint64Range(1, 2).Draw(t, "incarnation")}
+		return &RegisterBroker{Node: node, Kafka: "k:1", Raft: "r:2", Admin: "a:3",
+			Incarnation: rapid.Uint64Range(1, 2).Draw(t, "incarnation")}
 	case 2:
 		return &FenceBroker{Node: node, Incarnation: rapid.Uint64Range(1, 2).Draw(t, "incarnation")}
 	case 3, 4:
 		name := rapid.SampledFrom([]string{"a", "b", "a.b", "a_b", "c"}).Draw(t, "name")
-		return &CreateTopic{Name: name, ID: topic, Partitions: assignment(), Configs: configs("retention.ms", "segment.bytes")}
+		return &CreateTopic{Name: name, ID: topic, Partitions: assignment(),
+			Configs: configs("retention.ms", "segment.bytes")}
 	case 5:
 		return &DeleteTopic{ID: topic}
 	case 6:
-		return &AddPartitions{ID: topic, From: ids.Partition(rapid.IntRange(1, 4).Draw(t, "from")), Partitions: assignment()}
+		return &AddPartitions{ID: topic, From: ids.Partition(rapid.IntRange(1, 4).Draw(t, "from")),
+			Partitions: assignment()}
 	case 7:
 		if rapid.Bool().Draw(t, "broker") {
-			return &SetBrokerConfigs{Node: node - 1, Set: configs("num.partitions"), Delete: []string{"log.retention.ms"}}
+			return &SetBrokerConfigs{Node: node - 1, Set: configs("num.partitions"),
+				Delete: []string{"log.retention.ms"}}
 		}
 		return &SetTopicConfigs{ID: topic, Set: configs("retention.ms"), Delete: []string{"segment.bytes"}}
 	}
+	return genOtherRecord(t, node, topic)
+}
+
+// genOtherRecord draws the records for levels, lost nodes, moves, producer ids and ISRs.
+func genOtherRecord(t *rapid.T, node ids.NodeID, topic ids.TopicID) Record {
 	if rapid.IntRange(0, 9).Draw(t, "levels") == 0 {
 		return rapid.SampledFrom([]Record{
 			&RaiseLevel{Level: LevelGroups},
@@ -84,14 +94,15 @@ func genRecord(t *rapid.T) Record {
 	}}}
 }
 
-// genLog draws a log with repeated request ids and entries of Raft's own. Half
-// of the logs start with a cluster, for the rest to have effect.
+// genLog draws a log that includes duplicate request ids and empty Raft entries. Half of the logs start with
+// ClusterCreated, so that the other records take effect.
 func genLog(t *rapid.T) []replica.Entry {
 	records := rapid.SliceOfN(rapid.Custom(genRecord), 20, 80).Draw(t, "records")
 	if rapid.IntRange(0, 3).Draw(t, "seeded") > 0 {
 		head := []Record{&ClusterCreated{ClusterID: "lab", Format: 1, Replicas: []Replica{{1, 1}, {2, 2}, {3, 3}}}}
 		for n := range 4 {
-			head = append(head, &RegisterBroker{Node: ids.NodeID(n + 1), Kafka: "k:1", Raft: "r:2", Admin: "a:3", Incarnation: 1})
+			head = append(head,
+				&RegisterBroker{Node: ids.NodeID(n + 1), Kafka: "k:1", Raft: "r:2", Admin: "a:3", Incarnation: 1})
 		}
 		records = append(head, records...)
 	}
@@ -113,7 +124,7 @@ func genLog(t *rapid.T) []replica.Entry {
 	return log
 }
 
-// replay applies log in runs of the given length.
+// replay applies log in batches of the given length.
 func replay(t *rapid.T, s *State, log []replica.Entry, run int) {
 	for part := range slices.Chunk(log, run) {
 		if err := s.Apply(part); err != nil {
@@ -130,8 +141,8 @@ func snap(t *rapid.T, s *State) []byte {
 	return b
 }
 
-// TestSameLogSameBytes: replicas that apply the same entries, cut into runs of
-// any length, and one that starts from a snapshot, end with equal bytes.
+// TestSameLogSameBytes checks that replicas end with identical snapshots if they apply the same entries, in batches of
+// any length or starting from a snapshot.
 func TestSameLogSameBytes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		log := genLog(t)
@@ -140,7 +151,7 @@ func TestSameLogSameBytes(t *testing.T) {
 		replay(t, other, log, rapid.IntRange(1, 8).Draw(t, "run"))
 		want := snap(t, one)
 		if got := snap(t, other); !bytes.Equal(got, want) {
-			t.Fatalf("runs matter:\n%s\n%s", want, got)
+			t.Fatalf("the result depends on the batch length:\n%s\n%s", want, got)
 		}
 		cut := rapid.IntRange(0, len(log)).Draw(t, "cut")
 		first, second := New(Config{}), New(Config{})
@@ -158,8 +169,7 @@ func TestSameLogSameBytes(t *testing.T) {
 	})
 }
 
-// TestImagesKeep: an image never changes while it is in use, and the reported changes add up to
-// the newest image.
+// TestImagesKeep checks that a published image never changes, and that the reported changes add up to the newest image.
 func TestImagesKeep(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		held := make(map[ids.TopicID]*Topic)
@@ -197,11 +207,12 @@ func TestImagesKeep(t *testing.T) {
 		}
 		m := s.Image()
 		if len(held) != len(m.topics) || len(brokers) != len(m.brokers) {
-			t.Fatalf("told of %d topics and %d brokers, there are %d and %d", len(held), len(brokers), len(m.topics), len(m.brokers))
+			t.Fatalf("changes add up to %d topics and %d brokers, the image has %d and %d", len(held), len(brokers),
+				len(m.topics), len(m.brokers))
 		}
 		for id, topic := range held {
 			if m.topics[id] != topic {
-				t.Fatalf("topic %s is not the one told last", topic.Name)
+				t.Fatalf("topic %s differs from the last reported change", topic.Name)
 			}
 		}
 	})
@@ -215,7 +226,7 @@ func mustEncode(t *rapid.T, m *Image) []byte {
 	return b
 }
 
-// checkIDs wants every group and replica id once, below the counters.
+// checkIDs checks that group and replica ids are unique and below the counters.
 func checkIDs(t *rapid.T, m *Image) {
 	groups, replicas, n := map[ids.GroupID]bool{ids.MetadataGroup: true}, make(map[ids.ReplicaID]bool), 0
 	for _, r := range m.Cluster.Replicas {
@@ -225,12 +236,12 @@ func checkIDs(t *rapid.T, m *Image) {
 		for _, p := range topic.Partitions {
 			n++
 			if groups[p.Group] || p.Group >= m.nextGroup {
-				t.Fatalf("group %d twice or above %d", p.Group, m.nextGroup)
+				t.Fatalf("group %d is a duplicate or above %d", p.Group, m.nextGroup)
 			}
 			groups[p.Group] = true
 			for _, r := range p.Replicas {
 				if replicas[r.ID] || r.ID >= m.nextReplica {
-					t.Fatalf("replica %d twice or above %d", r.ID, m.nextReplica)
+					t.Fatalf("replica %d is a duplicate or above %d", r.ID, m.nextReplica)
 				}
 				replicas[r.ID] = true
 			}
@@ -241,11 +252,12 @@ func checkIDs(t *rapid.T, m *Image) {
 	}
 }
 
-// TestRememberedIsBounded: the oldest request is pushed out, in memory and in
-// the snapshot alike, and the one before stays.
+// TestRememberedIsBounded checks that the oldest request is evicted, both in memory and in the snapshot, and that the
+// second oldest stays.
 func TestRememberedIsBounded(t *testing.T) {
 	s := newStage()
-	if _, err := s.propose(1, 1, &ClusterCreated{ClusterID: "lab", Format: 1, Replicas: []Replica{{1, 1}}}); err != nil {
+	if _, err := s.propose(1, 1,
+		&ClusterCreated{ClusterID: "lab", Format: 1, Replicas: []Replica{{1, 1}}}); err != nil {
 		t.Fatal(err)
 	}
 	reg := &RegisterBroker{Node: 1, Kafka: "k:1", Raft: "r:2", Admin: "a:3", Incarnation: 1}
@@ -258,7 +270,7 @@ func TestRememberedIsBounded(t *testing.T) {
 		t.Error("the oldest request is still remembered")
 	}
 	if _, ok := s.state.recall(requestID(2)); !ok {
-		t.Error("the oldest but one is forgotten")
+		t.Error("the second oldest request was evicted")
 	}
 	restored := New(Config{})
 	if err := restored.Restore(snapshotOf(t, s.state)); err != nil {
@@ -271,7 +283,7 @@ func TestRememberedIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(snapshotOf(t, restored), snapshotOf(t, s.state)) {
-		t.Error("a full memory differs after a restore")
+		t.Error("a full request ring differs after a restore")
 	}
 	if len(restored.byID) != RememberedMax {
 		t.Errorf("%d requests remembered, want %d", len(restored.byID), RememberedMax)
@@ -282,7 +294,7 @@ func TestRememberedIsBounded(t *testing.T) {
 	}
 }
 
-// TestClusterLimits: what apply refuses for size.
+// TestClusterLimits checks that Apply enforces the cluster-wide limits.
 func TestClusterLimits(t *testing.T) {
 	s := newStage()
 	ask := 0
@@ -295,24 +307,28 @@ func TestClusterLimits(t *testing.T) {
 		t.Fatal(err)
 	}
 	for n := range BrokersMax {
-		if err := propose(&RegisterBroker{Node: ids.NodeID(n + 1), Kafka: "k:1", Raft: "r:2", Admin: "a:3"}); err != nil {
+		if err := propose(&RegisterBroker{Node: ids.NodeID(n + 1), Kafka: "k:1", Raft: "r:2",
+			Admin: "a:3"}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := propose(&RegisterBroker{Node: BrokersMax + 1, Kafka: "k:1", Raft: "r:2", Admin: "a:3"}); !errors.Is(err, ErrTooMany) {
+	extraBroker := &RegisterBroker{Node: BrokersMax + 1, Kafka: "k:1", Raft: "r:2", Admin: "a:3"}
+	if err := propose(extraBroker); !errors.Is(err, ErrTooMany) {
 		t.Errorf("broker beyond the limit: %v", err)
 	}
 	big := slices.Repeat([][]ids.NodeID{{1}}, PartitionsMax)
 	for n := range ClusterPartitionsMax / PartitionsMax {
-		if err := propose(&CreateTopic{Name: fmt.Sprint("t", n), ID: ids.TopicID{15: byte(n + 1)}, Partitions: big}); err != nil {
+		if err := propose(&CreateTopic{Name: fmt.Sprint("t", n), ID: ids.TopicID{15: byte(n + 1)},
+			Partitions: big}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	before := s.state.Image().nextGroup
-	if err := propose(&CreateTopic{Name: "more", ID: ids.TopicID{1}, Partitions: big[:1]}); !errors.Is(err, ErrTooMany) {
+	extraTopic := &CreateTopic{Name: "more", ID: ids.TopicID{1}, Partitions: big[:1]}
+	if err := propose(extraTopic); !errors.Is(err, ErrTooMany) {
 		t.Errorf("partition beyond the limit: %v", err)
 	}
 	if s.state.Image().nextGroup != before {
-		t.Error("a refused topic took group ids")
+		t.Error("a refused topic consumed group ids")
 	}
 }

@@ -8,17 +8,17 @@ import (
 	"dyno/engine/ids"
 )
 
-// Readmit takes in a node that was added, or back one whose log is lost: its directory is the new one, it
-// is fenced until it registers, and wherever it held a replica another one, with
-// an id that has never voted, takes the old one's place. Their groups' leaders
-// do the rest, as with Reassign; the old replicas never come back, because a
-// node takes part only with the directory that the metadata names.
+// Readmit admits a node that was added, or readmits a node that has lost its log. It records the node's new directory
+// and fences the node until it registers. Each of the node's replicas is replaced by a replica with a new id, which has
+// never voted. The leaders of the groups then change their memberships, as with Reassign. The old replicas never
+// return, because a node can only take part with the directory that the metadata records.
 //
-// It is refused while the others cannot go on without the node: with one or two replicas of a
-// partition no other node knows what was acknowledged. It is refused, too, while a replica of
-// the node is part of a move: which replicas vote is open until that is over, or cancelled.
-// Old proves that the node asks that had the directory before; without it the node must be
-// fenced, or two nodes of one id could be up at once.
+// Readmit is refused if the other replicas of some group are not a majority: if a partition has one or two replicas, no
+// other node is known to have all acknowledged records. It is also refused while a replica of the node is part of a
+// move, because the set of voters is unknown until the move finishes or is cancelled.
+//
+// Old is the node's previous directory id, which proves that the request comes from the same node. Without Old the node
+// must be fenced; otherwise two nodes with the same id could be up at once.
 type Readmit struct {
 	Node      ids.NodeID `json:"node"`
 	Directory string     `json:"directory"`
@@ -45,10 +45,10 @@ func (r *Readmit) apply(d *draft, _ int64) outcome {
 	case !old.Fenced && old.Directory != r.Old:
 		return refuse(ErrBrokerAlive, "node %d", r.Node)
 	}
-	if last := d.onlyOn(r.Node); len(last) > 0 {
+	if last := d.groupsNeeding(r.Node); len(last) > 0 {
 		return refuse(ErrLastCopy, "node %d: %s", r.Node, strings.Join(last, ", "))
 	}
-	if moving := d.moving(r.Node); len(moving) > 0 {
+	if moving := d.movingPartitions(r.Node); len(moving) > 0 {
 		return refuse(ErrMoving, "node %d: %s", r.Node, strings.Join(moving, ", "))
 	}
 	b := *old
@@ -63,32 +63,31 @@ func (r *Readmit) apply(d *draft, _ int64) outcome {
 	} else {
 		d.setMetadata(d.renumber(d.Cluster.Replicas, r.Node), r.Node)
 	}
-	for _, t := range d.Topics() { // by name: ids are given in an order that all replicas share
+	for _, t := range d.Topics() { // sorted by name, so that all replicas allocate the same ids
 		d.replace(t, r.Node)
 	}
 	return outcome{}
 }
 
-// CanSpare says that the others are all up, and would take the node back had it lost its
-// log: see Readmit.
+// CanSpare reports whether all other nodes are up and would readmit the node if it lost its log; see Readmit.
 func (m *Image) CanSpare(n ids.NodeID) bool {
 	for _, b := range m.Brokers() {
 		if b.Fenced && b.Node != n {
 			return false
 		}
 	}
-	return len(m.onlyOn(n)) == 0 && len(m.moving(n)) == 0
+	return len(m.groupsNeeding(n)) == 0 && len(m.movingPartitions(n)) == 0
 }
 
-// onlyOn names the groups whose voters other than the node's are no majority, up
-// to a few.
-func (m *Image) onlyOn(n ids.NodeID) (few names) {
-	if b := m.brokers[n]; (b == nil || b.been()) && minority(m.Voters(), n, nil) { // one that has never served may ask again
-		few.add("the metadata")
+// groupsNeeding returns the names of the first few groups that have no majority without node n.
+func (m *Image) groupsNeeding(n ids.NodeID) (few nameList) {
+	// A node that has never registered has not served the metadata group, so it may ask again.
+	if b := m.brokers[n]; (b == nil || b.hasRegistered()) && neededForMajority(m.Voters(), n, nil) {
+		few.add("the metadata group")
 	}
 	for _, t := range m.Topics() {
 		for i := range t.Partitions {
-			if p := &t.Partitions[i]; p.Base == nil && minority(p.Replicas, n, p.Lost) {
+			if p := &t.Partitions[i]; p.Base == nil && neededForMajority(p.Replicas, n, p.Lost) {
 				few.add(fmt.Sprintf("%s-%d", t.Name, i))
 			}
 		}
@@ -96,8 +95,8 @@ func (m *Image) onlyOn(n ids.NodeID) (few names) {
 	return few
 }
 
-// moving names the partitions that are moved to the node, from it, or beside it.
-func (m *Image) moving(n ids.NodeID) (few names) {
+// movingPartitions returns the names of the first few partitions that are being moved and have a replica on node n.
+func (m *Image) movingPartitions(n ids.NodeID) (few nameList) {
 	for _, t := range m.Topics() {
 		for i := range t.Partitions {
 			if p := &t.Partitions[i]; p.Base != nil && p.On(n) != 0 {
@@ -108,10 +107,10 @@ func (m *Image) moving(n ids.NodeID) (few names) {
 	return few
 }
 
-// names are the first few, for an error's text.
-type names []string
+// nameList collects the first few names for an error message.
+type nameList []string
 
-func (l *names) add(name string) {
+func (l *nameList) add(name string) {
 	const few = 5
 	if len(*l) < few {
 		*l = append(*l, name)
@@ -120,9 +119,9 @@ func (l *names) add(name string) {
 	}
 }
 
-// minority says whether the voters without node n are no majority. lost are replicas
-// whose place is not filled yet.
-func minority(list []Replica, n ids.NodeID, lost []Replica) bool {
+// neededForMajority reports whether node n is a voter in list and the other voters are not a majority. lost lists the
+// replicas whose replacement has not joined yet; their nodes do not count.
+func neededForMajority(list []Replica, n ids.NodeID, lost []Replica) bool {
 	voters, others, votes := 0, 0, false
 	for _, r := range list {
 		switch {
@@ -136,7 +135,7 @@ func minority(list []Replica, n ids.NodeID, lost []Replica) bool {
 	return votes && 2*others <= voters
 }
 
-// renumber gives list with a new id for the replica on node n.
+// renumber returns a copy of list with a new id for the replica on node n.
 func (d *draft) renumber(list []Replica, n ids.NodeID) []Replica {
 	next := slices.Clone(list)
 	for i := range next {
@@ -148,18 +147,18 @@ func (d *draft) renumber(list []Replica, n ids.NodeID) []Replica {
 	return next
 }
 
-// replace puts new replicas in the place of those that t has on node n.
+// replace replaces t's replicas on node n with new replicas.
 func (d *draft) replace(t *Topic, n ids.NodeID) {
 	next := *t
 	next.Partitions = slices.Clone(t.Partitions)
-	any := false
+	replaced := false
 	for i := range next.Partitions {
 		p := &next.Partitions[i]
 		lost := p.On(n)
 		if lost == 0 {
 			continue
 		}
-		any = true
+		replaced = true
 		if p.Initial == nil {
 			p.Initial = p.Replicas
 		}
@@ -176,8 +175,8 @@ func (d *draft) replace(t *Topic, n ids.NodeID) {
 		}
 		p.ISREpoch++
 	}
-	if any {
+	if replaced {
 		d.putTopic(&next)
-		d.tell(Change{Kind: ReplicasSet, Topic: &next})
+		d.emit(Change{Kind: ReplicasSet, Topic: &next})
 	}
 }

@@ -8,17 +8,18 @@ import (
 	"dyno/engine/ids"
 )
 
-// apply refuses all of r or takes all of it.
+// apply is atomic: it applies either all reassignments of r or none.
 func (r *Reassign) apply(d *draft, _ int64) outcome {
 	for i := range r.Partitions {
 		if out := r.Partitions[i].mayMove(d); out.code != 0 {
 			return out
 		}
 	}
-	var topics copies
+	var topics topicCopies
 	for _, c := range r.Partitions {
 		p := topics.partition(d, c.Topic, c.Partition)
-		if *p = d.retarget(*p, c.Nodes); forced().has(mutFirstMove) {
+		*p = d.retarget(*p, c.Nodes)
+		if forced().has(mutFirstMove) {
 			break
 		}
 	}
@@ -26,19 +27,20 @@ func (r *Reassign) apply(d *draft, _ int64) outcome {
 	return outcome{}
 }
 
-// copies are topics of which one record changes the replicas, each copied once.
-type copies struct {
+// topicCopies holds the topics whose replicas one record changes, so that each topic is copied only once.
+type topicCopies struct {
 	byID  map[ids.TopicID]*Topic
 	order []*Topic
 }
 
-// partition gives a partition that may be changed.
-func (c *copies) partition(d *draft, id ids.TopicID, p ids.Partition) *Partition {
+// partition returns a mutable copy of a partition.
+func (c *topicCopies) partition(d *draft, id ids.TopicID, p ids.Partition) *Partition {
 	t := c.byID[id]
 	if t == nil {
 		own := *d.topics[id]
 		own.Partitions = slices.Clone(own.Partitions)
-		if t = &own; c.byID == nil {
+		t = &own
+		if c.byID == nil {
 			c.byID = map[ids.TopicID]*Topic{}
 		}
 		c.byID[id], c.order = t, append(c.order, t)
@@ -46,10 +48,10 @@ func (c *copies) partition(d *draft, id ids.TopicID, p ids.Partition) *Partition
 	return &t.Partitions[p]
 }
 
-func (c *copies) put(d *draft) {
+func (c *topicCopies) put(d *draft) {
 	for _, t := range c.order {
 		d.putTopic(t)
-		d.tell(Change{Kind: ReplicasSet, Topic: t})
+		d.emit(Change{Kind: ReplicasSet, Topic: t})
 	}
 }
 
@@ -64,14 +66,15 @@ func (c *PartitionNodes) mayMove(d *draft) outcome {
 		return refuse(ErrNoReassignment, "%s-%d", t.Name, c.Partition)
 	}
 	for _, n := range c.Nodes {
-		if !d.has(n) {
+		if !d.mayHoldReplicas(n) {
 			return refuse(ErrUnknownBroker, "node %d", n)
 		}
 	}
 	return outcome{}
 }
 
-// Unmoved says whether a partition of t, which may be of an earlier image, has the same replicas and is on no other way.
+// Unmoved reports whether partition p has the same replicas and the same move in m as in t, which may come from an
+// earlier image.
 func (m *Image) Unmoved(t *Topic, p ids.Partition) bool {
 	now, ok := m.TopicByID(t.ID)
 	if !ok {
@@ -81,10 +84,10 @@ func (m *Image) Unmoved(t *Topic, p ids.Partition) bool {
 	return was.Move == is.Move && slices.Equal(was.Replicas, is.Replicas)
 }
 
-// retarget gives p on its way to nodes, or back to where it was before.
+// retarget returns p with nodes as its target. If nodes is empty, the target is the assignment before the current move.
 func (d *draft) retarget(p Partition, nodes []ids.NodeID) Partition {
 	if len(nodes) > 0 && len(nodes) < len(p.Replicas) {
-		p.Wanted = 0 // an operator wants fewer
+		p.Wanted = 0 // the operator has lowered the replica count
 	}
 	begins, base := p.Target == nil, p.Base
 	if base == nil {
@@ -119,13 +122,13 @@ func (d *draft) retarget(p Partition, nodes []ids.NodeID) Partition {
 	if len(adding) > 0 || len(removing) > 0 {
 		p.Base = base
 	} else if begins {
-		return p.settle() // another order, that is all
+		return p.finishMove() // only the order changes
 	}
-	return p // what the group has become since the move began, its leader knows
+	return p // only the leader knows how the membership has changed since the move began
 }
 
-// settle ends a move: the replicas are the target's.
-func (p Partition) settle() Partition {
+// finishMove completes a move: the target becomes the list of replicas.
+func (p Partition) finishMove() Partition {
 	var list []Replica
 	for _, n := range p.Target {
 		list = append(list, Replica{Node: n, ID: p.On(n)})
@@ -155,7 +158,7 @@ func (*ReassignedMany) level() int   { return LevelSites }
 
 func (r *ReassignedMany) check() error {
 	if n := len(r.Partitions); n < 1 || n > PartitionsMax {
-		return fmt.Errorf("%w: moves of %d partitions, want 1 to %d", ErrInvalidRecord, n, PartitionsMax)
+		return fmt.Errorf("%w: completed moves of %d partitions, want 1 to %d", ErrInvalidRecord, n, PartitionsMax)
 	}
 	for i := range r.Partitions {
 		if err := r.Partitions[i].check(); err != nil {
@@ -166,14 +169,15 @@ func (r *ReassignedMany) check() error {
 }
 
 func (r *ReassignedMany) apply(d *draft, _ int64) outcome {
-	var topics copies
+	var topics topicCopies
 	for _, c := range r.Partitions {
 		t := cmp.Or(topics.byID[c.Topic], d.topics[c.Topic])
-		if t == nil || int(c.Partition) >= len(t.Partitions) || !slices.Equal(t.Partitions[c.Partition].Target, c.Nodes) || t.Partitions[c.Partition].Move != c.Move {
-			continue // deleted, or on its way elsewhere by now
+		if t == nil || int(c.Partition) >= len(t.Partitions) ||
+			!slices.Equal(t.Partitions[c.Partition].Target, c.Nodes) || t.Partitions[c.Partition].Move != c.Move {
+			continue // the topic was deleted, or the partition has a newer target
 		}
 		p := topics.partition(d, c.Topic, c.Partition)
-		*p = p.settle()
+		*p = p.finishMove()
 	}
 	topics.put(d)
 	return outcome{}

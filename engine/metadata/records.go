@@ -11,21 +11,20 @@ import (
 	"dyno/engine/ids"
 )
 
-// Limits on what one record may hold.
+// Limits on the contents of one record.
 const (
 	RecordBytesMax   = 1 << 20 // one encoded record
-	PartitionsMax    = 10_000  // of one topic
-	ReplicasMax      = 15      // of one partition
+	PartitionsMax    = 10_000  // partitions of one topic
+	ReplicasMax      = 15      // replicas of one partition
 	ISRChangesMax    = 5_000   // partitions in one SetISR
-	ProducerBlockMax = 1 << 20 // producer ids handed out at once
+	ProducerBlockMax = 1 << 20 // producer ids allocated at once
 	textBytesMax     = 1024    // an address, rack, cluster id or config value
 )
 
-// RequestID names one request of one proposer, so that it can be repeated
-// safely. The zero value is invalid.
+// RequestID identifies one request, so that the proposer can retry it safely. The zero value is invalid.
 type RequestID [16]byte
 
-// String gives the id as 32 hex digits.
+// String returns the id as 32 hex digits.
 func (id RequestID) String() string { return hex.EncodeToString(id[:]) }
 
 // MarshalText implements encoding.TextMarshaler.
@@ -40,25 +39,25 @@ func (id *RequestID) UnmarshalText(b []byte) error {
 	return err
 }
 
-// Record is one change of the metadata: one of the types below.
+// Record is one change of the metadata. Only types of this package implement it.
 type Record interface {
 	kind() string
-	// check judges the form alone. Its rules are part of the record version:
-	// an entry that fails them cannot be decoded.
+	// check validates the record without looking at the state. Its rules are part of the record version: an entry that
+	// violates them cannot be decoded.
 	check() error
-	// apply changes d, or answers with one of the codes and changes nothing.
+	// apply either modifies d, or returns an error code and leaves d unchanged.
 	apply(d *draft, atMS int64) outcome
 }
 
-// tabled is a record whose form also depends on the tables of this build, which
-// are asked before a record enters the log and never after.
-type tabled interface{ checkTable() error }
+// tableChecker is implemented by records that must also be validated against this build's key tables. That check runs
+// only before the record enters the log.
+type tableChecker interface{ checkTable() error }
 
-func checkForm(r Record) error {
+func validate(r Record) error {
 	if err := r.check(); err != nil {
 		return err
 	}
-	if t, ok := r.(tabled); ok {
+	if t, ok := r.(tableChecker); ok {
 		return t.checkTable()
 	}
 	return nil
@@ -70,17 +69,16 @@ type Replica struct {
 	ID   ids.ReplicaID `json:"replica"`
 }
 
-// ClusterCreated is the first record: whose log this is, and the members of the
-// metadata group itself. A repeat for the same cluster changes nothing.
+// ClusterCreated is the first record. It holds the cluster id and the members of the metadata group. A duplicate for
+// the same cluster changes nothing.
 type ClusterCreated struct {
 	ClusterID string    `json:"cluster_id"`
 	Format    int       `json:"format"`
 	Replicas  []Replica `json:"replicas"`
 }
 
-// RegisterBroker says that a node is up at these addresses (host:port). It
-// replaces an older registration and lifts a fence. Incarnation is new at each
-// start of the node.
+// RegisterBroker records that a node is up at these addresses (host:port). It replaces an older registration and
+// unfences the node. Incarnation changes each time the node starts.
 type RegisterBroker struct {
 	Node        ids.NodeID `json:"node"`
 	Kafka       string     `json:"kafka"`
@@ -88,23 +86,23 @@ type RegisterBroker struct {
 	Admin       string     `json:"admin"`
 	Rack        string     `json:"rack,omitempty"`
 	Incarnation uint64     `json:"incarnation"`
-	// Directory was drawn when the node's data directory was formatted. A node
-	// that registers with another one than before has lost its votes and log.
+	// Directory is the id generated when the node's data directory was formatted. A node that registers with a
+	// different id than before has lost its votes and its log.
 	Directory string `json:"directory,omitempty"`
 }
 
-// FenceBroker says that a node is to get no new replicas or leaders, and that clients do not
-// see it, unless it has registered again since that incarnation.
+// FenceBroker fences a node: it receives no new replicas or leaderships, and is hidden from clients. The record is
+// refused if the node has since registered with another incarnation.
 type FenceBroker struct {
 	Node        ids.NodeID `json:"node"`
 	Incarnation uint64     `json:"incarnation"`
-	// Drain is said by a node that is going to stop: it gets nothing new, but
-	// clients still find what it leads.
+	// Drain is set by a node that is about to stop. The node receives no new replicas or leaderships, but stays visible
+	// to clients for the partitions that it leads.
 	Drain bool `json:"drain,omitempty"`
 }
 
-// CreateTopic makes a topic. Partitions lists the nodes of each partition, the
-// preferred leader first; apply numbers their groups and replicas.
+// CreateTopic creates a topic. Partitions lists the nodes of each partition, the preferred leader first. Apply
+// allocates the group and replica ids.
 type CreateTopic struct {
 	Name       string            `json:"name"`
 	ID         ids.TopicID       `json:"id"`
@@ -117,7 +115,7 @@ type DeleteTopic struct {
 	ID ids.TopicID `json:"id"`
 }
 
-// AddPartitions appends partitions to a topic that has exactly From of them.
+// AddPartitions appends partitions to a topic, which must currently have exactly From partitions.
 type AddPartitions struct {
 	ID         ids.TopicID    `json:"id"`
 	From       ids.Partition  `json:"from"`
@@ -139,17 +137,17 @@ type SetBrokerConfigs struct {
 	Delete []string          `json:"delete,omitempty"`
 }
 
-// AllocateProducerIDs takes a block of producer ids for a node to hand out;
-// Result.FirstProducer is the first. A block is never given twice.
+// AllocateProducerIDs allocates a block of producer ids for a node to hand out. Result.FirstProducer is the first id of
+// the block. No id is allocated twice.
 type AllocateProducerIDs struct {
 	Node  ids.NodeID `json:"node"`
 	Count int64      `json:"count"`
 }
 
-// SetISR is what a leader says of its partitions: that it leads, and which
-// replicas are in sync. A report of an older term is ignored.
+// SetISR is a leader's report that it leads the listed partitions, with their in-sync replicas. A report from an older
+// term is ignored.
 type SetISR struct {
-	Node       ids.NodeID     `json:"node"` // the leader of all of them
+	Node       ids.NodeID     `json:"node"` // the leader of all listed partitions
 	Partitions []PartitionISR `json:"partitions"`
 }
 
@@ -158,12 +156,12 @@ type PartitionISR struct {
 	Topic     ids.TopicID   `json:"topic"`
 	Partition ids.Partition `json:"partition"`
 	Term      ids.Term      `json:"term"`
-	ISR       []ids.NodeID  `json:"isr"` // ascending, the leader among them
+	ISR       []ids.NodeID  `json:"isr"` // ascending; includes the leader
 }
 
-// Reassign makes nodes, in order, the replicas of partitions, the preferred leader
-// first. The replicas that join get their ids; the move itself is the leader's
-// work, which ends with Reassigned. Without nodes a move under way is cancelled.
+// Reassign sets the target nodes of partitions, the preferred leader first, and allocates ids for the joining replicas.
+// Each partition's leader performs the move and completes it with Reassigned. An empty list of nodes cancels the move
+// in progress.
 type Reassign struct {
 	Partitions []PartitionNodes `json:"partitions"`
 }
@@ -175,9 +173,8 @@ type PartitionNodes struct {
 	Nodes     []ids.NodeID  `json:"nodes,omitempty"`
 }
 
-// Reassigned says that the members of a partition's group are by now those on
-// Nodes. It changes nothing unless that is the target still, of the move that
-// began at the entry Move.
+// Reassigned records that the members of a partition's group are now the replicas on Nodes. It is ignored unless Nodes
+// is still the target and Move is the index of the entry that set the target.
 type Reassigned struct {
 	Move ids.LogIndex `json:"move"`
 	PartitionNodes
@@ -197,7 +194,7 @@ func (*Reassign) kind() string            { return "reassign" }
 func (*Reassigned) kind() string          { return "reassigned" }
 func (*Readmit) kind() string             { return "readmit" }
 
-// newRecord gives an empty record of a kind, nil if the kind is unknown.
+// newRecord returns an empty record of the given kind, or nil if the kind is unknown.
 func newRecord(kind string) Record {
 	switch kind {
 	case "cluster_created":
@@ -248,8 +245,8 @@ func newRecord(kind string) Record {
 	return nil
 }
 
-// envelope is a record as the log holds it: JSON, so that a dump of the log can
-// be read without this package.
+// envelope is the format of a record in the log. It is JSON, so that a dump of the log can be read without this
+// package.
 type envelope struct {
 	V    int             `json:"v"`
 	ID   RequestID       `json:"id"`
@@ -258,8 +255,8 @@ type envelope struct {
 	Body json.RawMessage `json:"body"`
 }
 
-// Encode gives the log entry of a record. atMS is the proposer's wall clock in
-// milliseconds. ErrTooLarge, ErrInvalidRecord.
+// Encode returns the log entry for a record. atMS is the proposer's wall clock time in milliseconds. It fails with
+// ErrTooLarge or ErrInvalidRecord.
 func Encode(id RequestID, atMS int64, r Record) ([]byte, error) {
 	if id == (RequestID{}) {
 		return nil, fmt.Errorf("%w: no request id", ErrInvalidRecord)
@@ -278,14 +275,14 @@ func Encode(id RequestID, atMS int64, r Record) ([]byte, error) {
 	return b, nil
 }
 
-// Decode reads what Encode wrote; it does not retain b. ErrNewer for a version
-// or type that this build does not know, ErrCorrupt for anything else.
+// Decode decodes an entry written by Encode. It does not retain b. It fails with ErrNewer for a version or type that
+// this build does not know, with ErrTooLarge, or otherwise with ErrCorrupt.
 func Decode(b []byte) (id RequestID, atMS int64, r Record, err error) {
 	var e envelope
 	if len(b) > RecordBytesMax {
 		return id, 0, nil, fmt.Errorf("%w: %d bytes", ErrTooLarge, len(b))
 	}
-	// The version first and alone: a newer envelope may have other fields.
+	// Decode only the version first, because a newer envelope may have other fields.
 	var v struct {
 		V int `json:"v"`
 	}
@@ -293,9 +290,9 @@ func Decode(b []byte) (id RequestID, atMS int64, r Record, err error) {
 		return id, 0, nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	if v.V > LevelNewest {
-		return id, 0, nil, fmt.Errorf("%w: record version %d, this dyno knows %d", ErrNewer, v.V, LevelNewest)
+		return id, 0, nil, fmt.Errorf("%w: record version %d, this dyno supports up to %d", ErrNewer, v.V, LevelNewest)
 	}
-	if err := strict(b, &e); err != nil {
+	if err := decodeStrict(b, &e); err != nil {
 		return id, 0, nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	if e.ID == (RequestID{}) {
@@ -304,23 +301,23 @@ func Decode(b []byte) (id RequestID, atMS int64, r Record, err error) {
 	if r = newRecord(e.Type); r == nil {
 		return id, 0, nil, fmt.Errorf("%w: record type %q is unknown", ErrNewer, e.Type)
 	}
-	if err := strict(e.Body, r); err != nil {
+	if err := decodeStrict(e.Body, r); err != nil {
 		return id, 0, nil, fmt.Errorf("%w: %s: %w", ErrCorrupt, e.Type, err)
 	}
 	if err := r.check(); err != nil {
 		return id, 0, nil, fmt.Errorf("%w: %s: %w", ErrCorrupt, e.Type, err)
 	}
 	if e.V != levelOf(r) {
-		return id, 0, nil, fmt.Errorf("%w: %s in version %d", ErrCorrupt, e.Type, e.V)
+		return id, 0, nil, fmt.Errorf("%w: %s has version %d, want %d", ErrCorrupt, e.Type, e.V, levelOf(r))
 	}
 	return e.ID, e.AtMS, r, nil
 }
 
 var errTrailing = errors.New("more than one JSON value")
 
-// strict decodes one JSON value with no unknown fields and nothing behind it: a
-// field that this build would drop is a difference between replicas.
-func strict(b []byte, into any) error {
+// decodeStrict decodes exactly one JSON value, and rejects unknown fields and trailing data. Replicas would diverge if
+// this build silently dropped a field.
+func decodeStrict(b []byte, into any) error {
 	dec := json.NewDecoder(bytes.NewReader(b))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(into); err != nil {

@@ -11,37 +11,35 @@ import (
 	"dyno/engine/replica"
 )
 
-// RememberedMax is how many of the last request ids are known to be applied.
+// RememberedMax is the number of recent request ids that are kept for deduplication.
 const RememberedMax = 4096
 
-// memory is one applied request and what it was answered.
-type memory struct {
+// appliedRequest is the id and the outcome of an applied request.
+type appliedRequest struct {
 	ID     RequestID      `json:"id"`
 	Code   Code           `json:"code,omitempty"`
 	First  ids.ProducerID `json:"first,omitempty"`
-	detail string         // see outcome.detail; lost in a snapshot
+	detail string         // see outcome.detail; not stored in snapshots
 }
 
 // Config has the callbacks of a State.
 type Config struct {
-	// OnChange gets every applied change, in order and after Image shows it,
-	// once for each run of applied entries. It is called on the group's worker
-	// goroutine and must not block. During a replay it gets the whole history,
-	// deletions too. May be nil.
+	// OnChange receives all changes in order, once for each batch of applied entries, after they are visible through
+	// State.Image. It is called on the group's worker goroutine and must not block. During a replay it receives the
+	// whole history, including deletions. It may be nil.
 	OnChange func(*Image, []Change)
 }
 
-// State is the metadata state machine of one node; it implements
-// replica.StateMachine. Image, Applied, Await and Prepare are for any goroutine, all
-// else is for the group's worker alone.
+// State is the metadata state machine of one node. It implements replica.StateMachine. Any goroutine may call Image,
+// Applied, Await and Prepare. Only the group's worker may call the other methods.
 type State struct {
 	onChange func(*Image, []Change)
 	image    atomic.Pointer[Image]
 
-	// owner: worker
-	ring   [RememberedMax]memory // ring[n%RememberedMax] is the n-th request applied
-	count  uint64                // requests remembered so far; those below count-RememberedMax are pushed out
-	byID   map[RequestID]uint64  // request id -> n, of what the ring holds
+	// These fields are owned by the worker.
+	ring   [RememberedMax]appliedRequest // ring[n%RememberedMax] is the n-th request applied
+	count  uint64                        // total requests remembered; those below count-RememberedMax are evicted
+	byID   map[RequestID]uint64          // request id -> n, for the requests in ring
 	counts Counts
 
 	mu      sync.Mutex // guards waiters
@@ -54,29 +52,29 @@ type waiter struct {
 	done  chan struct{} // closed by publish
 }
 
-// Counts say what a State did since it was made.
+// Counts holds the counters of a State since it was created.
 type Counts struct {
-	Applied  uint64 // records that changed something or were found in order
-	Refused  uint64 // records answered with an error
-	Repeated uint64 // records that had been applied before
+	Applied  uint64 // records that succeeded, whether or not they changed anything
+	Refused  uint64 // records that were rejected with an error
+	Repeated uint64 // duplicates of records that were already applied
 }
 
 var _ replica.StateMachine = (*State)(nil)
 
-// New makes an empty State, as it is before the first entry.
+// New returns an empty State, to which no entry has been applied.
 func New(c Config) *State {
 	s := &State{onChange: c.OnChange, byID: make(map[RequestID]uint64)}
 	s.image.Store(emptyImage())
 	return s
 }
 
-// Image is the newest applied picture.
+// Image returns the image as of the last applied entry.
 func (s *State) Image() *Image { return s.image.Load() }
 
-// Applied is the index of the last entry applied.
+// Applied returns the index of the last applied entry.
 func (s *State) Applied() ids.LogIndex { return s.Image().Index }
 
-// publish makes m the newest picture.
+// publish makes m the current image and wakes the waiters whose index it has reached.
 func (s *State) publish(m *Image) {
 	s.image.Store(m)
 	s.mu.Lock()
@@ -90,11 +88,11 @@ func (s *State) publish(m *Image) {
 	})
 }
 
-// Await blocks until the entry at index is applied here, or ctx ends.
+// Await blocks until this node has applied the entry at index, or until ctx is done.
 func (s *State) Await(ctx context.Context, index ids.LogIndex) error {
 	w := waiter{index, make(chan struct{})}
 	s.mu.Lock()
-	if s.Applied() >= index { // under mu: a publish that comes later sees the waiter
+	if s.Applied() >= index { // checked under mu, so that a later publish sees the waiter
 		s.mu.Unlock()
 		return nil
 	}
@@ -111,12 +109,12 @@ func (s *State) Await(ctx context.Context, index ids.LogIndex) error {
 	}
 }
 
-// Counts gives the counters; worker only.
+// Counts returns the counters. Only the worker may call it.
 func (s *State) Counts() Counts { return s.counts }
 
-// Stamp keeps records out of the log that have a bad form, or that a node of the
-// cluster could not read, or that are for another term. It changes nothing in p: all other state is
-// judged by Apply, so nothing stamped needs to be tracked.
+// Stamp rejects a proposal if its record is invalid, if some node of the cluster could not read it, or if it is
+// restricted to another term. Stamp does not modify p. All checks that depend on other state are left to Apply, so
+// stamped proposals need no tracking.
 func (s *State) Stamp(term ids.Term, _ int64, p *replica.Proposal) error {
 	if w, ok := p.Waiter.(*Pending); ok && w.OnlyTerm != 0 && w.OnlyTerm != term {
 		return replica.ErrNotLeader
@@ -125,25 +123,24 @@ func (s *State) Stamp(term ids.Term, _ int64, p *replica.Proposal) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalidRecord, err)
 	}
-	if err := checkForm(r); err != nil {
+	if err := validate(r); err != nil {
 		return err
 	}
 	return s.Image().Allows(r)
 }
 
-// Unstamp has nothing to take back, see Stamp.
+// Unstamp does nothing, because Stamp keeps no state.
 func (s *State) Unstamp(int) {}
 
-// Lead has nothing to prepare: apply is the same on every replica.
+// Lead does nothing, because Apply is the same on leaders and followers.
 func (s *State) Lead(ids.Term) {}
 
-// Follow has nothing to roll back, see Stamp.
+// Follow does nothing, because Stamp keeps no state.
 func (s *State) Follow() {}
 
-// Apply applies entries and publishes one new image for all of them. It fails,
-// and the group stops, on an entry that cannot be read (ErrNewer, ErrCorrupt):
-// skipping it would part this replica from the others. What was applied before
-// that entry is published.
+// Apply applies entries and publishes one new image for all of them. If an entry cannot be decoded, Apply fails with
+// ErrNewer or ErrCorrupt and the group stops, because skipping the entry would make this replica diverge. The entries
+// before the failed one are still published.
 func (s *State) Apply(entries []replica.Entry) error {
 	d := newDraft(s.Image())
 	err := s.applyAll(d, entries)
@@ -186,11 +183,11 @@ func (s *State) applyOne(d *draft, id RequestID, atMS int64, r Record) {
 	} else {
 		s.counts.Refused++
 	}
-	s.remember(memory{ID: id, Code: out.code, First: out.first, detail: out.detail})
+	s.remember(appliedRequest{ID: id, Code: out.code, First: out.first, detail: out.detail})
 }
 
-// remember puts m in the place of the oldest.
-func (s *State) remember(m memory) {
+// remember adds m to the ring, evicting the oldest request if the ring is full.
+func (s *State) remember(m appliedRequest) {
 	slot := &s.ring[s.count%RememberedMax]
 	if s.count >= RememberedMax {
 		delete(s.byID, slot.ID)
@@ -200,28 +197,27 @@ func (s *State) remember(m memory) {
 	s.count++
 }
 
-// recall gives the outcome of a request, false if it is not remembered.
-func (s *State) recall(id RequestID) (memory, bool) {
+// recall returns the outcome of a request, or false if the request is not remembered.
+func (s *State) recall(id RequestID) (appliedRequest, bool) {
 	n, ok := s.byID[id]
 	if !ok {
-		return memory{}, false
+		return appliedRequest{}, false
 	}
 	return s.ring[n%RememberedMax], true
 }
 
-// Snapshot gives the whole state after Applied as bytes; equal states give
-// equal bytes. Worker only.
+// Snapshot encodes the whole state as of Applied. Equal states encode to equal bytes. Only the worker may call it.
 func (s *State) Snapshot() ([]byte, error) {
-	var kept []memory
+	var kept []appliedRequest
 	for n := s.count - min(s.count, RememberedMax); n < s.count; n++ {
 		kept = append(kept, s.ring[n%RememberedMax])
 	}
 	return s.Image().encode(kept)
 }
 
-// Restore replaces the whole state with a snapshot and tells OnChange one
-// ImageRestored. It does not retain b. ErrNewer and ErrCorrupt leave the state
-// as it was. Worker only, or before the group starts.
+// Restore replaces the whole state with a snapshot and reports one ImageRestored to OnChange. It does not retain b. If
+// it fails, with ErrNewer or ErrCorrupt, the state is unchanged. Once the group has started, only the worker may call
+// it.
 func (s *State) Restore(b []byte) error {
 	m, kept, err := decodeImage(b)
 	if err != nil {

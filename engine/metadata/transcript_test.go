@@ -17,18 +17,18 @@ import (
 
 // stage is one State and the log that was applied to it.
 type stage struct {
-	state *State
-	log   []replica.Entry
-	told  []string // changes since the last command
+	state   *State
+	log     []replica.Entry
+	changes []string // changes since the last command
 }
 
 func newStage() *stage {
 	s := &stage{}
-	s.state = New(Config{OnChange: s.hear})
+	s.state = New(Config{OnChange: s.onChange})
 	return s
 }
 
-func (s *stage) hear(m *Image, changes []Change) {
+func (s *stage) onChange(m *Image, changes []Change) {
 	for _, c := range changes {
 		text := fmt.Sprintf("  %s", c.Kind)
 		switch {
@@ -42,13 +42,13 @@ func (s *stage) hear(m *Image, changes []Change) {
 		case c.Kind == BrokerConfigsSet:
 			text += fmt.Sprintf(": node %d", c.Node)
 		}
-		s.told = append(s.told, fmt.Sprintf("%s (entry %d of %d)", text, c.Index, m.Index))
+		s.changes = append(s.changes, fmt.Sprintf("%s (entry %d of %d)", text, c.Index, m.Index))
 	}
 }
 
 func requestID(n int) RequestID { return RequestID{14: byte(n >> 8), 15: byte(n)} }
 
-// propose takes one record the whole way: prepare, stamp, apply, outcome.
+// propose takes one record through Prepare, Stamp and Apply, and returns its outcome.
 func (s *stage) propose(n int, atMS int64, r Record) (Result, error) {
 	p, err := s.state.Prepare(requestID(n), atMS, r)
 	if err != nil {
@@ -73,7 +73,7 @@ func (s *stage) apply(data []byte) error {
 	return err
 }
 
-// line runs "<request> <type> <json>" and gives the outcome.
+// line runs "<request> <type> <json>" and returns the outcome.
 func (s *stage) line(text string) string {
 	var n int
 	var kind string
@@ -81,7 +81,7 @@ func (s *stage) line(text string) string {
 		return err.Error()
 	}
 	r := newRecord(kind)
-	if err := strict([]byte(text[strings.Index(text, "{"):]), r); err != nil {
+	if err := decodeStrict([]byte(text[strings.Index(text, "{"):]), r); err != nil {
 		return err.Error()
 	}
 	res, err := s.propose(n, int64(1000*n), r)
@@ -100,7 +100,7 @@ func (s *stage) run(t *testing.T, d *datadriven.TestData) string {
 		var out []string
 		for _, l := range strings.Split(d.Input, "\n") {
 			out = append(out, s.line(l))
-			out, s.told = append(out, s.told...), nil
+			out, s.changes = append(out, s.changes...), nil
 		}
 		return strings.Join(out, "\n")
 	case "raw":
@@ -121,7 +121,8 @@ func (s *stage) run(t *testing.T, d *datadriven.TestData) string {
 		}
 		topic, _ := s.state.Image().Topic(d.CmdArgs[0].Key)
 		p := &topic.Partitions[part]
-		text := fmt.Sprintf("replicas %v initial %v\ntarget %v adding %v removing %v isr %v\n", p.Replicas, p.Initial, p.Target, p.Adding, p.Removing, p.ISR)
+		text := fmt.Sprintf("replicas %v initial %v\ntarget %v adding %v removing %v isr %v\n", p.Replicas, p.Initial,
+			p.Target, p.Adding, p.Removing, p.ISR)
 		if p.Base != nil {
 			text += fmt.Sprintf("base %v\n", p.Base)
 		}
@@ -140,12 +141,12 @@ func (s *stage) run(t *testing.T, d *datadriven.TestData) string {
 		b := snapshotOf(t, s.state)
 		log := s.log
 		*s = stage{log: log}
-		s.state = New(Config{OnChange: s.hear})
+		s.state = New(Config{OnChange: s.onChange})
 		if err := s.state.Restore(b); err != nil {
 			return err.Error()
 		}
-		out := strings.Join(s.told, "\n")
-		s.told = nil
+		out := strings.Join(s.changes, "\n")
+		s.changes = nil
 		return out
 	case "topic-configs":
 		top, ok := s.state.Image().Topic(d.CmdArgs[0].Key)
@@ -170,7 +171,7 @@ func (s *stage) cluster() string {
 	return text
 }
 
-// view reads "node=N" and static configs from the input, "key=value" a line.
+// view reads "node=N" and the static configs from the input, one "key=value" per line.
 func (s *stage) view(d *datadriven.TestData) View {
 	v := View{Image: s.state.Image(), Node: 1, Static: map[string]string{}}
 	for _, a := range d.CmdArgs {
@@ -223,8 +224,8 @@ func TestTranscripts(t *testing.T) {
 	})
 }
 
-// TestUnknownOutcome: what the group answers reaches the waiter as it is, and a
-// wait that ends early says that it knows nothing.
+// TestUnknownOutcome checks that the group's error reaches the waiter unchanged, and that a cancelled wait returns the
+// context's cause.
 func TestUnknownOutcome(t *testing.T) {
 	s := New(Config{})
 	p, err := s.Prepare(requestID(1), 1, &ClusterCreated{ClusterID: "c", Format: 1, Replicas: []Replica{{1, 1}}})

@@ -7,11 +7,11 @@ import (
 	"dyno/engine/ids"
 )
 
-// Every node has a replica of the metadata. In a cluster whose nodes have changed three of them vote,
-// from five nodes on five: more would make each change wait for more disks, and an even number stands
-// no more failures than one less. Where nodes have never changed, all vote.
+// Every node has a replica of the metadata. Until nodes are first added or removed, all replicas vote. After that,
+// three replicas vote, or five if the cluster has at least five nodes. More voters would make each change wait for more
+// disks, and an even number of voters tolerates no more failures than the odd number below it.
 
-func votersOf(nodes int) int {
+func voterCount(nodes int) int {
 	switch {
 	case nodes >= 5:
 		return 5
@@ -21,24 +21,25 @@ func votersOf(nodes int) int {
 	return nodes
 }
 
-// Voters are the members of the metadata group that vote, and Observers the others.
+// Voters returns the members of the metadata group that vote.
 func (m *Image) Voters() []Replica {
 	return slices.DeleteFunc(slices.Clone(m.Cluster.Replicas), func(r Replica) bool { return !m.Votes(r.Node) })
 }
 
-// Observers are the members of the metadata group that do not vote.
+// Observers returns the members of the metadata group that do not vote.
 func (m *Image) Observers() []Replica {
 	return slices.DeleteFunc(slices.Clone(m.Cluster.Replicas), func(r Replica) bool { return m.Votes(r.Node) })
 }
 
-// Votes says whether a node votes on the metadata.
+// Votes reports whether a node is a voter of the metadata group.
 func (m *Image) Votes(n ids.NodeID) bool {
 	return m.Cluster.Voters == nil || slices.Contains(m.Cluster.Voters, n)
 }
 
-// mayElect says that a node which comes back may get a vote, where that spreads them better: its site may
-// have lost them. While voters are down they keep theirs, as after a stop of all nodes.
-func (m *Image) mayElect() bool {
+// mayChooseVoters reports whether the voters may be chosen again when a node returns. That can improve their spread,
+// because the node's site may have lost its votes. The voters are not changed while any of them is down, as happens
+// after all nodes were stopped.
+func (m *Image) mayChooseVoters() bool {
 	return m.Level() >= LevelSites && m.Cluster.Voters != nil && len(m.Cluster.Leaving) == 0 && !m.voterDown()
 }
 
@@ -46,10 +47,10 @@ func (m *Image) voterDown() bool {
 	return slices.ContainsFunc(m.Voters(), func(r Replica) bool { b := m.brokers[r.Node]; return b != nil && b.Fenced })
 }
 
-// elect chooses who votes among the nodes of list: those that are up, from as many sites and racks as there are,
-// and of these who does already. Nil: all.
-func (m *Image) elect(list []Replica) (voters []ids.NodeID) {
-	count := votersOf(len(list))
+// chooseVoters chooses the voters among the nodes of list. It prefers nodes that are up, then a spread over as many
+// sites and racks as possible, then the current voters. It returns nil if all nodes vote.
+func (m *Image) chooseVoters(list []Replica) (voters []ids.NodeID) {
+	count := voterCount(len(list))
 	if count == len(list) {
 		return nil
 	}

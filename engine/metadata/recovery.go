@@ -8,21 +8,22 @@ import (
 	"dyno/engine/replica"
 )
 
-// NodesLost says that nodes are lost for ever, even if a majority went with them. An operator says so; what may be
-// lost is told before (engine/lost.go). The cluster has these nodes no more: should one come back with what it had,
-// it is a stranger.
+// NodesLost records an operator's declaration that nodes are permanently lost, even if they were a majority. Package
+// engine first reports which data may be lost. The nodes are removed from the cluster, and are rejected if they return
+// with their old data.
 //
-// A partition that has a majority left goes on without the others. One that has none begins again with what is left
-// (replica/renew.go), or empty. In both cases it gets as many replicas as before when there are nodes for them.
+// A partition that still has a majority continues without the lost replicas. A partition without a majority is
+// recreated from its surviving replicas (see replica.RenewedMax), or empty if none survive. In both cases its replica
+// count is restored once there are enough nodes.
 type NodesLost struct {
 	Nodes []ids.NodeID `json:"nodes"`
-	// Leads is the only member that the metadata group itself began again with, where it had no majority.
+	// Leads is set if the metadata group lost its majority. It is the only member of the recreated group.
 	Leads *Replica `json:"leads,omitempty"`
 }
 
-// What the lost nodes may have given out after those that are left heard of them last.
+// These margins cover the terms and producer ids that the lost nodes may have issued without the survivors' knowledge.
 const (
-	unseenTerms     = 1000    // of a partition: clients ignore a leader whose epoch is lower than one that they know
+	unseenTerms     = 1000    // per partition; clients ignore a leader whose epoch is lower than one they have seen
 	unseenProducers = 1 << 24 // producer ids
 )
 
@@ -30,8 +31,9 @@ func (*NodesLost) kind() string { return "nodes_lost" }
 func (*NodesLost) level() int   { return LevelSites }
 
 func (r *NodesLost) check() error {
-	if len(r.Nodes) == 0 || r.Leads != nil && (r.Leads.Node <= 0 || r.Leads.ID == 0 || slices.Contains(r.Nodes, r.Leads.Node)) {
-		return fmt.Errorf("%w: nodes %v are lost, and %v leads", ErrInvalidRecord, r.Nodes, r.Leads)
+	if len(r.Nodes) == 0 ||
+		r.Leads != nil && (r.Leads.Node <= 0 || r.Leads.ID == 0 || slices.Contains(r.Nodes, r.Leads.Node)) {
+		return fmt.Errorf("%w: lost nodes %v with surviving leader %v", ErrInvalidRecord, r.Nodes, r.Leads)
 	}
 	return checkNodes(r.Nodes)
 }
@@ -41,28 +43,29 @@ func (r *NodesLost) has(n ids.NodeID) bool { return slices.Contains(r.Nodes, n) 
 func (r *NodesLost) apply(d *draft, _ int64) outcome {
 	left := r.without(d.Cluster.Replicas)
 	if len(left) == 0 {
-		return refuse(ErrLastCopy, "no node is left")
+		return refuse(ErrLastCopy, "no node would be left")
 	}
-	if d.Cluster.Level < LevelSites { // those that are left can read it, and were asked
+	if d.Cluster.Level < LevelSites { // the proposer has checked that the survivors can read this level
 		d.Cluster.Level = LevelSites
-		d.tell(Change{Kind: LevelRaised})
+		d.emit(Change{Kind: LevelRaised})
 	}
-	if r.Leads != nil && r.Leads.ID >= d.nextReplica { // else the order came twice
+	if r.Leads != nil && r.Leads.ID >= d.nextReplica { // a lower id means that the request is a duplicate
 		r.renewMetadata(d, left)
 	} else {
 		r.leaveMetadata(d, left)
 	}
-	for _, t := range d.Topics() { // by name: ids are given in an order that all replicas share
+	for _, t := range d.Topics() { // sorted by name, so that all replicas allocate the same ids
 		next, changed := *t, false
 		next.Partitions = slices.Clone(t.Partitions)
 		for i := range next.Partitions {
-			if p := &next.Partitions[i]; slices.ContainsFunc(p.Replicas, func(m Replica) bool { return r.has(m.Node) }) {
-				*p, changed = r.goOn(d, *p), true
+			p := &next.Partitions[i]
+			if slices.ContainsFunc(p.Replicas, func(m Replica) bool { return r.has(m.Node) }) {
+				*p, changed = r.recoverPartition(d, *p), true
 			}
 		}
 		if changed {
 			d.putTopic(&next)
-			d.tell(Change{Kind: ReplicasSet, Topic: &next})
+			d.emit(Change{Kind: ReplicasSet, Topic: &next})
 		}
 	}
 	return outcome{}
@@ -72,7 +75,7 @@ func (r *NodesLost) without(list []Replica) []Replica {
 	return slices.DeleteFunc(slices.Clone(list), func(m Replica) bool { return r.has(m.Node) })
 }
 
-// renewMetadata makes the members that are left those of a group that has begun again.
+// renewMetadata makes the surviving nodes the members of the recreated metadata group, with new replica ids.
 func (r *NodesLost) renewMetadata(d *draft, left []Replica) {
 	d.nextReplica = max(d.nextReplica, r.Leads.ID+1)
 	for i := range left {
@@ -84,25 +87,25 @@ func (r *NodesLost) renewMetadata(d *draft, left []Replica) {
 		d.nextReplica++
 	}
 	for _, n := range r.Nodes {
-		d.forget(n)
+		d.deleteNode(n)
 	}
 	for _, m := range slices.Clone(d.Cluster.Leaving) {
-		d.forget(m.Node)
+		d.deleteNode(m.Node)
 	}
 	d.nextProducer += unseenProducers
 	d.Cluster.Since, d.Cluster.Initial, d.Cluster.Leaving = r.Leads.ID, []Replica{*r.Leads}, nil
-	d.Cluster.Voters = d.elect(left)
+	d.Cluster.Voters = d.chooseVoters(left)
 	d.setMetadata(left, r.Leads.Node)
 }
 
-// leaveMetadata has the metadata group go on without the lost members, as RemoveNode does.
+// leaveMetadata removes the lost nodes from a metadata group that still has a majority, as RemoveNode does.
 func (r *NodesLost) leaveMetadata(d *draft, left []Replica) {
 	for _, n := range r.Nodes {
 		old := d.brokers[n]
 		switch {
 		case old == nil || d.IsLeaving(n):
 		case !d.MetadataOn(n):
-			d.forget(n)
+			d.deleteNode(n)
 		default:
 			b := *old
 			b.Fenced, b.Draining = true, true
@@ -111,12 +114,12 @@ func (r *NodesLost) leaveMetadata(d *draft, left []Replica) {
 			d.Cluster.Leaving = append(slices.Clone(d.Cluster.Leaving), d.Cluster.Replicas[i])
 		}
 	}
-	d.Cluster.Voters = d.elect(left)
+	d.Cluster.Voters = d.chooseVoters(left)
 	d.setMetadata(left, r.Nodes[0])
 }
 
-// goOn gives a partition that has lost replicas.
-func (r *NodesLost) goOn(d *draft, p Partition) Partition {
+// recoverPartition returns the new state of a partition that had replicas on lost nodes.
+func (r *NodesLost) recoverPartition(d *draft, p Partition) Partition {
 	wanted := max(p.Wanted, len(p.Replicas))
 	if p.Base != nil {
 		wanted = max(p.Wanted, len(p.Base))
@@ -140,13 +143,14 @@ func (r *NodesLost) goOn(d *draft, p Partition) Partition {
 	return p
 }
 
-// Decides says whether a partition has a majority without the lost nodes: of the replicas that it had before a
-// move that is under way, of those that it will have, and of all but those that join.
+// Decides reports whether a partition still has a majority without the lost nodes. It needs a majority of all replicas
+// except the joining ones. During a move, it also needs a majority of both the old and the new replicas.
 func (r *NodesLost) Decides(m *Image, p *Partition) bool {
 	majority := func(nodes []ids.NodeID) bool {
 		up := 0
 		for _, n := range nodes {
-			if m.brokers[n] != nil && !r.has(n) && !slices.ContainsFunc(p.Lost, func(m Replica) bool { return m.Node == n }) {
+			if m.brokers[n] != nil && !r.has(n) &&
+				!slices.ContainsFunc(p.Lost, func(m Replica) bool { return m.Node == n }) {
 				up++
 			}
 		}
@@ -161,8 +165,8 @@ func (r *NodesLost) Decides(m *Image, p *Partition) bool {
 	return majority(all) && (p.Base == nil || majority(p.Base) && majority(p.Target))
 }
 
-// renew gives a partition that begins again with what is left of it: first the replicas in sync, then those that it had
-// before a move, then any. Where nothing is left, it begins empty.
+// renew recreates a partition from its surviving replicas. It prefers in-sync replicas, then replicas that predate a
+// move in progress, then any replica. If no replica survives, the partition restarts empty.
 func (r *NodesLost) renew(d *draft, p Partition, wanted int) Partition {
 	var nodes []ids.NodeID
 	for _, fits := range []func(ids.NodeID) bool{
@@ -178,7 +182,8 @@ func (r *NodesLost) renew(d *draft, p Partition, wanted int) Partition {
 	}
 	if len(nodes) == 0 {
 		left := r.without(d.Cluster.Replicas)
-		if some := slices.DeleteFunc(slices.Clone(left), func(m Replica) bool { b := d.brokers[m.Node]; return b != nil && b.Emptied }); len(some) > 0 {
+		emptied := func(m Replica) bool { b := d.brokers[m.Node]; return b != nil && b.Emptied }
+		if some := slices.DeleteFunc(slices.Clone(left), emptied); len(some) > 0 {
 			left = some
 		}
 		nodes = append(nodes, left[uint64(p.Group)%uint64(len(left))].Node)
@@ -194,11 +199,11 @@ func (r *NodesLost) renew(d *draft, p Partition, wanted int) Partition {
 	return next
 }
 
-// NextReplica is above all ids of replicas that were given out.
+// NextReplica returns an id that is greater than every replica id allocated so far.
 func (m *Image) NextReplica() ids.ReplicaID { return m.nextReplica }
 
-// Short gives the number of nodes that take replicas, if a partition has fewer than that, and than it had before nodes
-// were lost; else 0.
+// Short checks for a partition that has fewer replicas than before nodes were lost and that could get more now. If
+// there is one, Short returns the number of nodes that accept replicas. Otherwise it returns 0.
 func (m *Image) Short() (taking int) {
 	for _, b := range m.Brokers() {
 		if b.Taking() {
