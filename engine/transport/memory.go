@@ -9,51 +9,50 @@ import (
 	"dyno/engine/ids"
 )
 
-// QueueBytesMax is what a Network holds for one lane between two nodes before
-// it drops: 16 MiB. Networks may be given another.
+// QueueBytesMax is the default limit on the bytes that a Network queues for one lane between two nodes. Batches beyond
+// the limit are dropped. See SetQueueBytesMax.
 const QueueBytesMax = 16 << 20
 
-// Link is how the way from one node to another behaves. The zero value is
-// perfect: no delay, no loss.
+// Link describes the behaviour of the path from one node to another. The zero value is a perfect link without delay or
+// loss.
 type Link struct {
-	DelayMin, DelayMax time.Duration // of each batch, uniform
-	Loss               float64       // chance that a message is lost
-	Duplicate          float64       // chance that a message comes a second time
-	Reorder            float64       // chance that a batch may overtake others
-	Cut                bool          // everything is lost, silently
+	DelayMin, DelayMax time.Duration // delay of each batch, uniformly distributed
+	Loss               float64       // probability that a message is lost
+	Duplicate          float64       // probability that a message is delivered twice
+	Reorder            float64       // probability that a batch may overtake earlier batches
+	Cut                bool          // all messages are lost silently
 }
 
-// Network is a network in memory between any number of nodes, for tests. With
-// the same seed and the same calls it does the same things.
+// Network is an in-memory network between any number of nodes, for tests. It is deterministic for a given seed and
+// sequence of calls.
 //
-// It has a clock of its own: either the test moves it with Advance, and all
-// deliveries happen inside that call, on one goroutine; or Run moves it with
-// real time on a goroutine of its own, which under testing/synctest is the fake
-// time of the bubble.
+// It has its own clock, which is driven in one of two ways. With Advance, the test moves the clock, and all deliveries
+// happen inside that call. With Run, a goroutine moves the clock in real time, which under testing/synctest is the
+// bubble's fake time.
 //
-// Differs from a real network only where Link says so: Duplicate and Reorder
-// break what Transport guarantees, on purpose.
+// It behaves like a real transport, except that Link.Duplicate and Link.Reorder deliberately break the guarantees of
+// Transport.
 type Network struct {
-	mu       sync.Mutex // guards what follows; not held while a handler runs
-	idle     sync.Cond  // a handler returned
-	rng      *rand.Rand
-	now      time.Duration
-	seq      uint64
-	queue    deliveries
-	usual    Link
-	links    map[route]Link
-	nodes    map[ids.NodeID]*endpoint
-	queued   map[routeLane]int64
-	latest   map[routeLane]time.Duration // due time of the last batch in order
-	queueMax int64
-	counts   NetworkStats
+	mu          sync.Mutex // guards the fields below; not held while a handler runs
+	idle        sync.Cond  // signalled when a handler returns
+	rng         *rand.Rand
+	now         time.Duration
+	seq         uint64
+	queue       deliveries
+	defaultLink Link
+	links       map[route]Link
+	nodes       map[ids.NodeID]*endpoint
+	queued      map[routeLane]int64
+	latest      map[routeLane]time.Duration // due time of the last batch that was not reordered
+	queueMax    int64
+	counts      NetworkStats
 
-	wake chan struct{} // capacity 1; only with Run
+	wake chan struct{} // capacity 1; used only with Run
 	stop chan struct{} // closed by Close
-	done chan struct{} // closed by the goroutine; nil without Run
+	done chan struct{} // closed when Run's goroutine exits; nil without Run
 }
 
-// NetworkStats count messages.
+// NetworkStats counts messages.
 type NetworkStats struct{ Sent, Delivered, Lost, Duplicated, Overflowed uint64 }
 
 type route struct{ from, to ids.NodeID }
@@ -63,7 +62,7 @@ type routeLane struct {
 	lane Lane
 }
 
-// NewNetwork makes a network without nodes.
+// NewNetwork returns a network without nodes.
 func NewNetwork(seed uint64) *Network {
 	n := &Network{
 		rng: rand.New(rand.NewPCG(seed, seed)), links: map[route]Link{}, nodes: map[ids.NodeID]*endpoint{},
@@ -74,24 +73,23 @@ func NewNetwork(seed uint64) *Network {
 	return n
 }
 
-// SetQueueBytesMax changes how much is held per lane between two nodes.
+// SetQueueBytesMax sets the queue limit for each lane between two nodes.
 func (n *Network) SetQueueBytesMax(bytes int64) { n.locked(func() { n.queueMax = bytes }) }
 
-// SetLinks makes all ways behave like l, those set singly included.
+// SetLinks sets all links to l, including those set individually with SetLink.
 func (n *Network) SetLinks(l Link) {
 	n.locked(func() {
-		n.usual = l
+		n.defaultLink = l
 		clear(n.links)
 	})
 }
 
-// SetLink changes one way, in one direction. What is under way keeps its fate.
+// SetLink sets the link from one node to another, in that direction only. Messages in flight are not affected.
 func (n *Network) SetLink(from, to ids.NodeID, l Link) {
 	n.locked(func() { n.links[route{from, to}] = l })
 }
 
-// Isolate cuts a node off in both directions; Heal joins it again, with the
-// usual links.
+// Isolate cuts all links of a node, in both directions. Heal restores the default links.
 func (n *Network) Isolate(id ids.NodeID) { n.each(id, func(w route) { n.links[w] = Link{Cut: true} }) }
 
 // Heal undoes Isolate and SetLink for a node.
@@ -112,22 +110,22 @@ func (n *Network) locked(f func()) {
 	f()
 }
 
-// Stats gives a copy of the counters.
+// Stats returns a copy of the counters.
 func (n *Network) Stats() (s NetworkStats) {
 	n.locked(func() { s = n.counts })
 	return s
 }
 
-// Node gives a node's transport. A node that was closed may be made again: it
-// comes back like a restarted process.
+// Node returns a new transport for a node. It may be called again after the transport was closed, which simulates a
+// restart.
 func (n *Network) Node(id ids.NodeID) Transport {
 	e := &endpoint{net: n, id: id}
 	n.locked(func() { n.nodes[id] = e })
 	return e
 }
 
-// Advance moves the clock and delivers everything that falls due, in order, on
-// this goroutine. Not together with Run.
+// Advance moves the clock by d and delivers all due messages in order, on the calling goroutine. It must not be
+// combined with Run.
 func (n *Network) Advance(d time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -137,7 +135,7 @@ func (n *Network) Advance(d time.Duration) {
 	n.now = until
 }
 
-// Run moves the clock with real time until Close.
+// Run starts a goroutine that moves the clock in real time until Close.
 func (n *Network) Run() {
 	n.done = make(chan struct{})
 	go n.run(time.Now())
@@ -165,7 +163,7 @@ func (n *Network) run(start time.Time) {
 	}
 }
 
-// Close ends Run; nodes are closed by their owners.
+// Close stops Run. It does not close the nodes' transports.
 func (n *Network) Close() {
 	select {
 	case <-n.stop:
@@ -177,8 +175,7 @@ func (n *Network) Close() {
 	}
 }
 
-// deliver takes the next delivery that is due, if there is one, and unlocks
-// while the handler runs.
+// deliver performs the next due delivery and reports whether there was one. It releases n.mu while the handler runs.
 func (n *Network) deliver(until time.Duration) bool {
 	if len(n.queue) == 0 || n.queue[0].due > until {
 		return false
@@ -186,11 +183,11 @@ func (n *Network) deliver(until time.Duration) bool {
 	d := heap.Pop(&n.queue).(*delivery)
 	n.now = max(n.now, d.due)
 	if !d.report {
-		n.queued[d.way] -= d.bytes
+		n.queued[d.path] -= d.bytes
 	}
 	to := n.nodes[d.to]
 	if to == nil || to.closed || to.handler == nil {
-		return true // gone while it was under way
+		return true // the receiver was closed while the batch was in flight
 	}
 	to.busy++
 	n.mu.Unlock()
@@ -209,9 +206,9 @@ type endpoint struct {
 	net *Network
 	id  ids.NodeID
 
-	handler Handler // all guarded by net.mu
+	handler Handler // this field and those below are guarded by net.mu
 	closed  bool
-	busy    int // calls of handler under way
+	busy    int // number of handler calls in progress
 }
 
 // Start implements Transport.
@@ -249,11 +246,11 @@ func (e *endpoint) Send(to ids.NodeID, lane Lane, batch []Envelope) {
 	}
 }
 
-// send decides the fate of each message, and says whether anything was queued.
+// send applies the link's loss and duplication to each message, and reports whether anything was queued.
 func (n *Network) send(w route, lane Lane, batch []Envelope) bool {
 	link, ok := n.links[w]
 	if !ok {
-		link = n.usual
+		link = n.defaultLink
 	}
 	if link.Cut {
 		n.counts.Lost += uint64(len(batch))
@@ -278,8 +275,8 @@ func (n *Network) enqueue(w route, lane Lane, link Link, d *delivery) bool {
 	if len(d.batch) == 0 {
 		return false
 	}
-	d.from, d.to, d.way = w.from, w.to, routeLane{w, lane}
-	full := n.queued[d.way] > 0 && n.queued[d.way]+d.bytes > n.queueMax
+	d.from, d.to, d.path = w.from, w.to, routeLane{w, lane}
+	full := n.queued[d.path] > 0 && n.queued[d.path]+d.bytes > n.queueMax
 	if n.nodes[w.to] == nil || full {
 		if full {
 			n.counts.Overflowed += uint64(len(d.batch))
@@ -293,10 +290,10 @@ func (n *Network) enqueue(w route, lane Lane, link Link, d *delivery) bool {
 		due += time.Duration(n.rng.Int64N(int64(spread)))
 	}
 	if link.Reorder == 0 || n.rng.Float64() >= link.Reorder {
-		due = max(due, n.latest[d.way])
-		n.latest[d.way] = due
+		due = max(due, n.latest[d.path])
+		n.latest[d.path] = due
 	}
-	n.queued[d.way] += d.bytes
+	n.queued[d.path] += d.bytes
 	n.push(d, due)
 	return true
 }
@@ -307,11 +304,11 @@ func (n *Network) push(d *delivery, due time.Duration) {
 	heap.Push(&n.queue, d)
 }
 
-// delivery is a batch under way, or the report that it went nowhere.
+// delivery is a batch in flight, or the report to the sender that the batch was dropped.
 type delivery struct {
 	due      time.Duration
 	seq      uint64
-	way      routeLane
+	path     routeLane
 	from, to ids.NodeID
 	report   bool
 	batch    []Envelope
@@ -332,18 +329,18 @@ func (d *delivery) call(h Handler) {
 		group ids.GroupID
 		to    uint64
 	}
-	told := map[member]bool{}
+	reported := map[member]bool{}
 	for i := range d.batch {
 		e := &d.batch[i]
 		m := member{e.Group, e.Message.To}
-		if !told[m] {
-			told[m] = true
-			h.Unreachable(d.way.to, e.Group, ids.ReplicaID(m.to))
+		if !reported[m] {
+			reported[m] = true
+			h.Unreachable(d.path.to, e.Group, ids.ReplicaID(m.to))
 		}
 	}
 }
 
-// deliveries is a heap by due time, then by age.
+// deliveries is a heap ordered by due time, then by send order.
 type deliveries []*delivery
 
 func (q deliveries) Len() int      { return len(q) }

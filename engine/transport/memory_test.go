@@ -29,7 +29,7 @@ func TestMemoryKeepsTheContract(t *testing.T) {
 	})
 }
 
-// recorder writes down what arrives and when.
+// recorder records each message and its arrival time.
 type recorder struct {
 	net  *transport.Network
 	now  *time.Duration
@@ -68,15 +68,16 @@ func play(seed uint64, link transport.Link) (string, transport.NetworkStats) {
 }
 
 func TestMemoryReplaysFromItsSeed(t *testing.T) {
-	bad := transport.Link{DelayMin: time.Millisecond, DelayMax: 20 * time.Millisecond, Loss: 0.2, Duplicate: 0.1, Reorder: 0.3}
+	bad := transport.Link{DelayMin: time.Millisecond, DelayMax: 20 * time.Millisecond, Loss: 0.2, Duplicate: 0.1,
+		Reorder: 0.3}
 	one, stats := play(7, bad)
 	again, _ := play(7, bad)
 	other, _ := play(8, bad)
 	if one != again {
-		t.Error("the same seed gave another run")
+		t.Error("the same seed produced a different run")
 	}
 	if one == other {
-		t.Error("another seed gave the same run")
+		t.Error("another seed produced the same run")
 	}
 	if stats.Lost == 0 || stats.Duplicated == 0 || stats.Sent != 200 {
 		t.Errorf("stats %+v: nothing lost or duplicated", stats)
@@ -111,8 +112,8 @@ func TestMemoryCutAndHeal(t *testing.T) {
 	}
 }
 
-// TestLaneOf: an empty append goes with the entries unless it refers to the last one committed: it would
-// overtake those of a follower that is ahead of the commit, or behind it.
+// TestLaneOf checks that an empty append uses the bulk lane unless it refers to the last committed entry. On the
+// control lane it would overtake the entries in flight to a follower that is ahead of or behind the commit index.
 func TestLaneOf(t *testing.T) {
 	for index, want := range map[uint64]transport.Lane{4: transport.Bulk, 5: transport.Control, 6: transport.Bulk} {
 		if got := transport.LaneOf(&raftpb.Message{Type: raftpb.MsgApp, Index: index, Commit: 5}); got != want {

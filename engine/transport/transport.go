@@ -1,18 +1,15 @@
-// Package transport carries Raft messages between nodes: the contract, the
-// envelope and an in-memory network for tests. Package transporttest is the
-// contract as a test; every implementation passes it.
+// Package transport defines how Raft messages travel between nodes: the Transport interface, the Envelope, and an
+// in-memory network for tests. Package transporttest tests the contract, and every implementation passes those tests.
 //
-// A transport moves messages and knows nothing of what they mean. Raft expects
-// little of it, and it guarantees no more:
+// A transport does not interpret messages. It guarantees only the little that Raft needs:
 //
-//   - a message arrives at most once, whole, or not at all;
-//   - on one lane, the messages from one node to another arrive in the order in
-//     which they were sent;
-//   - Send never blocks and never calls back. What does not fit into the bytes a
-//     lane may queue for a peer is dropped and reported through Unreachable.
+//   - A message arrives intact and at most once, or not at all.
+//   - On one lane, the messages from one node to another arrive in the order in which they were sent.
+//   - Send never blocks and never calls the handler. Messages that exceed a lane's queue limit for a peer are dropped
+//     and reported through Unreachable.
 //
-// The caller's duties: Start once before Send; Close once at the end, after
-// which the handler is not called any more.
+// The caller must call Start once before Send, and Close once at the end. The handler is not called after Close
+// returns.
 package transport
 
 import (
@@ -24,13 +21,13 @@ import (
 	"dyno/engine/ids"
 )
 
-// Lane separates traffic that must not wait for each other.
+// Lane is a class of traffic. Messages on different lanes do not delay each other.
 type Lane uint8
 
 const (
-	Control  Lane = iota // votes, heartbeats, responses: never behind entries
-	Bulk                 // entries, and what refers to them
-	Snapshot             // catching up
+	Control  Lane = iota // votes, heartbeats and responses, which must not queue behind entries
+	Bulk                 // entries, and the empty appends that must stay in order with them
+	Snapshot             // snapshots, for replicas that are catching up
 	Lanes    = 3
 )
 
@@ -41,59 +38,59 @@ func (l Lane) String() string {
 	return [...]string{"control", "bulk", "snapshot"}[l]
 }
 
-// Envelope is one message of one group; From and To in it are replica ids.
+// Envelope is one message of one Raft group. Message.From and Message.To are replica ids.
 type Envelope struct {
 	Group   ids.GroupID
 	Message raftpb.Message
 }
 
-// Transport sends to other nodes. Safe for concurrent use.
+// Transport sends messages to other nodes. It is safe for concurrent use.
 type Transport interface {
-	// Start registers the handler of incoming messages; once, before the first Send.
+	// Start registers the handler of incoming messages. It must be called once, before the first Send.
 	Start(h Handler)
-	// Send queues batch for a node. The slice may be used again when Send
-	// returns; what the messages point to (entries, contexts) must never be
-	// changed. Messages of one call stay together as far as frames allow.
+	// Send queues batch for a node. The caller may reuse the slice after Send returns, but must never modify the data
+	// that the messages point to (entries, contexts). The messages of one call are sent together as far as the frame
+	// size allows.
 	Send(to ids.NodeID, lane Lane, batch []Envelope)
-	// Close stops everything, drops what is queued and waits for calls of the
-	// handler to return. Idempotent.
+	// Close stops the transport, drops the queued messages and waits for running handler calls to return. It is
+	// idempotent.
 	Close() error
 }
 
-// Handler gets what arrives. It is called from several goroutines, but never
-// from within Send, and must not block.
+// Handler receives incoming messages and reports of dropped messages. It is called from several goroutines, but never
+// from within Send. It must not block.
 type Handler interface {
-	// Receive takes what a node sent. The slice may be used again afterwards,
-	// what the messages point to may be kept and must not be changed.
+	// Receive delivers messages from a node. The transport may reuse the slice after Receive returns. The handler may
+	// keep the data that the messages point to, but must not modify it.
 	Receive(from ids.NodeID, batch []Envelope)
-	// Unreachable says that messages to a replica were dropped, at most once
-	// per call of Send and replica.
+	// Unreachable reports that messages to a replica were dropped. It is called at most once per replica for each call
+	// of Send.
 	Unreachable(to ids.NodeID, group ids.GroupID, replica ids.ReplicaID)
 }
 
-// Observer is a Handler that also gets nodes that seem to be down.
+// Observer is an optional interface of a Handler that wants to know when a node seems to be down.
 type Observer interface {
-	// Down says that a node closed what it had open to this one: its process has
-	// probably ended. It is a hint, may be wrong and may not come. It must not
-	// block, and may come while Receive runs.
+	// Down reports that a node has closed its connection to this node, so its process has probably exited. It is only a
+	// hint: it may be wrong, and it may not be called at all. It may run concurrently with Receive and must not block.
 	Down(node ids.NodeID)
 }
 
 // ErrClosed means the transport was closed.
 var ErrClosed = errors.New("transport closed")
 
-// LaneOf is the lane a message belongs on.
+// LaneOf returns the lane for a message.
 func LaneOf(m *raftpb.Message) Lane {
 	switch {
 	case m.Type == raftpb.MsgSnap:
 		return Snapshot
-	case m.Type == raftpb.MsgApp && (len(m.Entries) > 0 || m.Index != m.Commit): // else it would overtake entries that are on their way
+	case m.Type == raftpb.MsgApp && (len(m.Entries) > 0 || m.Index != m.Commit):
+		// On the control lane, such an append could overtake the entries that precede it.
 		return Bulk
 	}
 	return Control
 }
 
-// Size is roughly what a message costs in a queue, in bytes.
+// Size returns the approximate number of bytes that a message occupies in a queue.
 func Size(m *raftpb.Message) int64 {
 	const fixed = 64 // header fields of a message or an entry
 	n := int64(fixed + len(m.Context))

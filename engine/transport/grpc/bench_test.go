@@ -12,9 +12,9 @@ import (
 	"dyno/engine/transport"
 )
 
-// credit is a handler that gives one credit back for every so many messages.
+// credit is a handler that returns one credit after every per messages.
 type credit struct {
-	per, n int // n: owner: the stream's goroutine
+	per, n int // n is owned by the stream's goroutine
 	free   chan struct{}
 }
 
@@ -28,9 +28,8 @@ func (c *credit) Unreachable(ids.NodeID, ids.GroupID, ids.ReplicaID) {
 	panic("a message was dropped")
 }
 
-// BenchmarkSend sends batches from one node to another over loopback, an
-// operation being one batch, with at most 8 MiB or 32 batches under way. Bytes
-// are the payload's; allocations those of both sides.
+// BenchmarkSend sends batches from one node to another over loopback, with at most 8 MiB or 32 batches in flight. One
+// operation is one batch. Bytes count the payload, and allocations include both sides.
 func BenchmarkSend(b *testing.B) {
 	control := make([]transport.Envelope, 64)
 	for i := range control {
@@ -97,8 +96,7 @@ func benchmarkSend(b *testing.B, lane transport.Lane, batch []transport.Envelope
 	b.ReportMetric(float64(cpuTime(b)-before)/float64(b.N), "cpu-ns/op")
 }
 
-// cpuTime is what the process has used of all processors: unlike the time of
-// day, it means something on a machine that has other work.
+// cpuTime returns the CPU time of the process. Unlike wall time, it is meaningful on a busy machine.
 func cpuTime(b *testing.B) time.Duration {
 	var r syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &r); err != nil {
@@ -115,7 +113,8 @@ func BenchmarkLatency(b *testing.B) {
 			c := &credit{per: 1, free: make(chan struct{}, 1)}
 			to.Start(c)
 			from.Start(c)
-			batch := []transport.Envelope{{Group: 5, Message: raftpb.Message{Type: raftpb.MsgHeartbeat, From: 11, To: 22, Term: 7, Commit: 99}}}
+			batch := []transport.Envelope{{Group: 5,
+				Message: raftpb.Message{Type: raftpb.MsgHeartbeat, From: 11, To: 22, Term: 7, Commit: 99}}}
 			b.ReportAllocs()
 			before := cpuTime(b)
 			for b.Loop() {

@@ -9,36 +9,35 @@ import (
 	"dyno/engine/transport"
 )
 
-// The codecs have names of their own, which travel as the content subtype of a
-// call: the server finds the sender's form by it, and other services on the
-// same server keep the codec they have.
+// Each codec has its own name, which is sent as the content subtype of a call. The server uses it to select the
+// sender's format, and other services on the same server keep their own codec.
 const (
 	packedName = "dyno-raft"
 	stockName  = "dyno-raft-proto"
 )
 
-// gRPC takes codecs by name from init only. They have no state.
+// gRPC allows codecs to be registered only during init. The codecs are stateless.
 func init() {
 	encoding.RegisterCodecV2(packed{})
 	encoding.RegisterCodecV2(defaultCodec{})
 }
 
-// outgoing is what SendMsg gets. The batch is read before SendMsg returns; what
-// its messages point to, until the bytes are written.
+// outgoing is the argument of SendMsg. The batch slice is read only until SendMsg returns. The data that its messages
+// point to is read until gRPC has written it.
 type outgoing struct {
 	batch  []transport.Envelope
 	packer packer
-	bytes  int // of the gRPC message, once SendMsg has returned
+	bytes  int // size of the gRPC message; valid after SendMsg returns
 }
 
-// incoming is what RecvMsg fills. The batch is good until the next RecvMsg.
+// incoming is the argument of RecvMsg. Its batch is valid until the next RecvMsg.
 type incoming struct {
 	unpacker
 	bytes int
-	err   error // ErrMalformed, which RecvMsg only gives as text
+	err   error // the decoding error, which RecvMsg returns only as text
 }
 
-// packed is the codec that passes buffers.
+// packed is the codec that passes entry data to gRPC without copying it; see pack.go.
 type packed struct{}
 
 func (packed) Name() string { return packedName }
@@ -46,7 +45,7 @@ func (packed) Name() string { return packedName }
 func (packed) Marshal(v any) (mem.BufferSlice, error) {
 	out, ok := v.(*outgoing)
 	if !ok {
-		return nil, fmt.Errorf("BUG: %T is marshalled as %s", v, packedName)
+		return nil, fmt.Errorf("BUG: cannot marshal %T with codec %s", v, packedName)
 	}
 	bufs := out.packer.pack(out.batch)
 	out.bytes = bufs.Len()
@@ -56,14 +55,14 @@ func (packed) Marshal(v any) (mem.BufferSlice, error) {
 func (packed) Unmarshal(data mem.BufferSlice, v any) error {
 	in, ok := v.(*incoming)
 	if !ok {
-		return fmt.Errorf("BUG: %T is unmarshalled as %s", v, packedName)
+		return fmt.Errorf("BUG: cannot unmarshal into %T with codec %s", v, packedName)
 	}
 	in.bytes = data.Len()
 	in.err = in.unpack(data)
 	return in.err
 }
 
-// defaultCodec is the codec that does what gRPC's own does.
+// defaultCodec encodes as gRPC's standard protobuf codec would; see stock.go.
 type defaultCodec struct{}
 
 func (defaultCodec) Name() string { return stockName }
@@ -71,7 +70,7 @@ func (defaultCodec) Name() string { return stockName }
 func (defaultCodec) Marshal(v any) (mem.BufferSlice, error) {
 	out, ok := v.(*outgoing)
 	if !ok {
-		return nil, fmt.Errorf("BUG: %T is marshalled as %s", v, stockName)
+		return nil, fmt.Errorf("BUG: cannot marshal %T with codec %s", v, stockName)
 	}
 	bufs, err := marshalStock(out.batch)
 	out.bytes = bufs.Len()
@@ -81,7 +80,7 @@ func (defaultCodec) Marshal(v any) (mem.BufferSlice, error) {
 func (defaultCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	in, ok := v.(*incoming)
 	if !ok {
-		return fmt.Errorf("BUG: %T is unmarshalled as %s", v, stockName)
+		return fmt.Errorf("BUG: cannot unmarshal into %T with codec %s", v, stockName)
 	}
 	in.bytes = data.Len()
 	in.batch, in.err = unmarshalStock(in.batch[:0], data)

@@ -12,46 +12,41 @@ import (
 	"dyno/engine/transport"
 )
 
-// Config configures a Transport. Zero values mean the defaults named here.
+// Config configures a Transport. A zero field selects the default, which is given in parentheses.
 type Config struct {
 	Node      ids.NodeID // required
-	ClusterID string     // both sides of a stream must have the same
-	// Addr is the address book: required. Called before every attempt to reach
-	// a node, from several goroutines; must not block.
+	ClusterID string     // must be equal on both sides of a stream
+	// Addr returns the address of a node. It is called before every connection attempt, from several goroutines, and
+	// must not block. Required.
 	Addr func(ids.NodeID) (addr string, ok bool)
-	// Dial opens a connection: a plain net.Dialer. One that does TLS returns
-	// after the TLS handshake; gRPC adds none of its own. It must give up when
-	// ctx is done.
+	// Dial opens a connection (a plain net.Dialer). With TLS, it must complete the TLS handshake, because gRPC adds no
+	// TLS of its own. It must return when ctx is done.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 
-	// QueueBytesMax bounds what one lane holds for one peer, transport.Size
-	// being the measure, until gRPC has taken it; a single larger message may
-	// pass if the lane is empty: transport.QueueBytesMax.
+	// QueueBytesMax bounds the bytes of one lane to one peer that gRPC has not taken yet, measured by transport.Size
+	// (transport.QueueBytesMax). An empty lane accepts one message of any size.
 	QueueBytesMax int64
-	// MessageBytesMax is the largest gRPC message that is sent or accepted: 64
-	// MiB. An envelope needs its data, 160 bytes and 40 per entry.
+	// MessageBytesMax is the largest gRPC message that is sent or accepted (64 MiB). An envelope needs the size of its
+	// data, plus 160 bytes, plus 40 bytes per entry.
 	MessageBytesMax int
-	// FrameBytes is how full a gRPC message gets before the next begins; an
-	// envelope that is larger goes alone: 256 KiB.
+	// FrameBytes is the target size of a gRPC message (256 KiB). A larger envelope is sent in a message of its own.
 	FrameBytes int
-	// WindowBytes is how much of a stream the receiver may hold before Receive
-	// has taken it, beyond the message being read: 4 MiB.
+	// WindowBytes is the flow-control window of a stream: how much the receiver buffers in addition to the message
+	// being read (4 MiB).
 	WindowBytes int
-	// StreamsMax bounds the pairs of node and lane that ever had a stream here:
-	// 4096.
+	// StreamsMax bounds the number of distinct (node, lane) pairs that have ever opened a stream to this node (4096).
 	StreamsMax int
 
-	DialTimeout            time.Duration // for connection and handshake together: 3 s
-	BackoffMin, BackoffMax time.Duration // between attempts, with jitter: 20 ms, 1 s
-	// PingEvery and PingTimeout find a peer that vanished without closing: after 10 s
-	// without traffic, within 3 s. gRPC pings no more often than every 10 s.
+	DialTimeout            time.Duration // bounds connecting plus the handshake (3 s)
+	BackoffMin, BackoffMax time.Duration // backoff between attempts, with jitter (20 ms, 1 s)
+	// PingEvery and PingTimeout detect a peer that vanished without closing its connection. A ping is sent after
+	// PingEvery without traffic (10 s) and must be answered within PingTimeout (3 s). gRPC pings at most every 10 s.
 	PingEvery, PingTimeout time.Duration
 
-	// Stock sends envelopes the usual way of gRPC, as Protocol Buffers messages
-	// that raftpb's generated code marshals. For experiments. What is
-	// received is read in either form.
+	// Stock sends envelopes in the standard gRPC way, as Protocol Buffers messages marshalled by raftpb's generated
+	// code. It is meant for experiments. A receiver accepts both formats.
 	Stock bool
-	Log   *slog.Logger // none
+	Log   *slog.Logger // default: discard
 }
 
 func (c *Config) setDefaults() {
@@ -88,19 +83,21 @@ func (c *Config) validate() error {
 	case c.Node <= 0:
 		return fmt.Errorf("node id %d is invalid", c.Node)
 	case c.Addr == nil:
-		return errors.New("an address book is required")
+		return errors.New("missing Config.Addr")
 	case c.QueueBytesMax < 1:
-		return fmt.Errorf("limit of %d queued bytes must be positive", c.QueueBytesMax)
+		return fmt.Errorf("invalid QueueBytesMax %d: must be positive", c.QueueBytesMax)
 	case c.MessageBytesMax < 1<<10 || c.MessageBytesMax > 1<<30:
-		return fmt.Errorf("messages of %d bytes: at least 1 KiB, at most 1 GiB", c.MessageBytesMax)
+		return fmt.Errorf("invalid MessageBytesMax %d: must be from 1 KiB to 1 GiB", c.MessageBytesMax)
 	case c.FrameBytes < 1 || c.StreamsMax < 1:
-		return fmt.Errorf("frames of %d bytes and a limit of %d streams must be positive", c.FrameBytes, c.StreamsMax)
+		return fmt.Errorf("invalid FrameBytes %d or StreamsMax %d: both must be positive", c.FrameBytes, c.StreamsMax)
 	case c.WindowBytes < 64<<10 || c.WindowBytes > 1<<30:
-		return fmt.Errorf("window of %d bytes: at least 64 KiB, at most 1 GiB", c.WindowBytes)
+		return fmt.Errorf("invalid WindowBytes %d: must be from 64 KiB to 1 GiB", c.WindowBytes)
 	case c.DialTimeout <= 0 || c.PingEvery <= 0 || c.PingTimeout <= 0:
-		return fmt.Errorf("timeouts of %v for dialling, %v and %v for pings must be positive", c.DialTimeout, c.PingEvery, c.PingTimeout)
+		return fmt.Errorf("invalid DialTimeout %v, PingEvery %v or PingTimeout %v: all must be positive", c.DialTimeout,
+			c.PingEvery, c.PingTimeout)
 	case c.BackoffMin <= 0 || c.BackoffMax < c.BackoffMin:
-		return fmt.Errorf("backoff from %v to %v must be positive and ascend", c.BackoffMin, c.BackoffMax)
+		return fmt.Errorf("invalid backoff from %v to %v: want 0 < BackoffMin <= BackoffMax", c.BackoffMin,
+			c.BackoffMax)
 	}
 	return nil
 }

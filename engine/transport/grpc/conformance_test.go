@@ -20,7 +20,8 @@ func TestConformance(t *testing.T) {
 				var all []transport.Transport
 				for id := range n {
 					node := serve(t, listen(t, "127.0.0.1:0"), Config{
-						Node: ids.NodeID(id + 1), ClusterID: "c", Addr: b.addr, QueueBytesMax: queueBytesMax, Stock: stock,
+						Node: ids.NodeID(id + 1), ClusterID: "c", Addr: b.addr, QueueBytesMax: queueBytesMax,
+						Stock: stock,
 					})
 					b.set(ids.NodeID(id+1), node.addr)
 					all = append(all, node)

@@ -15,12 +15,11 @@ import (
 	"dyno/engine/transport"
 )
 
-// version is of the handshake and of both forms of messages.
+// version is the version of the handshake and of both message formats.
 const version = 1
 
-// The handshake is metadata: the caller's in the headers of the call, the
-// server's in the headers of its answer, and a refusal's kind in the trailer. A
-// value under a key with -bin may hold any bytes.
+// The handshake uses gRPC metadata. The client's hello is in the request headers, the server's hello in the response
+// headers, and the kind of a refusal in the trailer. A key that ends in -bin may have a binary value.
 const (
 	keyVersion = "dyno-version"
 	keyCluster = "dyno-cluster-bin"
@@ -30,7 +29,7 @@ const (
 	keyRefused = "dyno-refused"
 )
 
-// hello is what one side says first.
+// hello is the handshake message, which both sides send.
 type hello struct {
 	cluster  string
 	from, to ids.NodeID
@@ -44,16 +43,16 @@ func (h hello) metadata() metadata.MD {
 	)
 }
 
-// readHello reads what the other side said. Fails with ErrVersion, and nothing
-// else is looked at then: another version may have other keys.
+// readHello parses the other side's hello, and fails with ErrVersion if it is invalid. It checks the version first,
+// because another version may use other keys.
 func readHello(md metadata.MD) (h hello, err error) {
 	if v := first(md, keyVersion); v != strconv.Itoa(version) {
-		return h, fmt.Errorf("%w: %q here, %q there", ErrVersion, strconv.Itoa(version), v)
+		return h, fmt.Errorf("%w: this node has %q, the peer has %q", ErrVersion, strconv.Itoa(version), v)
 	}
 	number := func(key string, bits int) int64 {
 		n, e := strconv.ParseInt(first(md, key), 10, bits)
 		if e != nil || n < 0 {
-			err = fmt.Errorf("%w: %s is %q", ErrVersion, key, first(md, key))
+			err = fmt.Errorf("%w: invalid %s %q", ErrVersion, key, first(md, key))
 		}
 		return n
 	}
@@ -61,7 +60,7 @@ func readHello(md metadata.MD) (h hello, err error) {
 	h.from, h.to = ids.NodeID(number(keyFrom, 32)), ids.NodeID(number(keyTo, 32))
 	h.lane = transport.Lane(number(keyLane, 8))
 	if err == nil && (h.from < 1 || h.to < 1 || h.lane >= transport.Lanes) {
-		err = fmt.Errorf("%w: from node %d to node %d on %v", ErrVersion, h.from, h.to, h.lane)
+		err = fmt.Errorf("%w: invalid hello from node %d to node %d on %v", ErrVersion, h.from, h.to, h.lane)
 	}
 	return h, err
 }
@@ -73,31 +72,30 @@ func first(md metadata.MD, key string) string {
 	return ""
 }
 
-// accept checks what a caller said. Fails with ErrForeignCluster or
-// ErrWrongNode.
+// accept checks a client's hello. It fails with ErrForeignCluster or ErrWrongNode.
 func (h hello) accept(cluster string, node ids.NodeID) error {
 	if h.cluster != cluster {
-		return fmt.Errorf("%w: %q here, %q there", ErrForeignCluster, cluster, h.cluster)
+		return fmt.Errorf("%w: this node has %q, the peer has %q", ErrForeignCluster, cluster, h.cluster)
 	}
 	if h.to != node {
-		return fmt.Errorf("%w: this is node %d, meant is node %d", ErrWrongNode, node, h.to)
+		return fmt.Errorf("%w: this is node %d, but the caller wants node %d", ErrWrongNode, node, h.to)
 	}
 	return nil
 }
 
-// answers checks what a server said to h. Fails with ErrForeignCluster or
-// ErrWrongNode.
-func (h hello) answers(got hello) error {
+// checkAnswer checks the server's answer to h. It fails with ErrForeignCluster or ErrWrongNode.
+func (h hello) checkAnswer(got hello) error {
 	if got.cluster != h.cluster {
-		return fmt.Errorf("%w: %q here, %q there", ErrForeignCluster, h.cluster, got.cluster)
+		return fmt.Errorf("%w: this node has %q, the peer has %q", ErrForeignCluster, h.cluster, got.cluster)
 	}
 	if got.from != h.to || got.to != h.from || got.lane != h.lane {
-		return fmt.Errorf("%w: node %d on %v was called, node %d on %v answers", ErrWrongNode, h.to, h.lane, got.from, got.lane)
+		return fmt.Errorf("%w: called node %d on %v, but node %d on %v answered", ErrWrongNode, h.to, h.lane, got.from,
+			got.lane)
 	}
 	return nil
 }
 
-// refusals are the kinds that travel in a trailer, and their status.
+// refusals maps each kind of refusal, as named in the trailer, to its error and gRPC status code.
 var refusals = map[string]struct {
 	err  error
 	code codes.Code
@@ -110,7 +108,7 @@ var refusals = map[string]struct {
 	"replaced": {ErrReplaced, codes.Aborted},
 }
 
-// refusal makes a trailer and a status of why a stream ends.
+// refusal converts the error that ends a stream into a trailer and a gRPC status.
 func refusal(err error) (metadata.MD, error) {
 	for kind, r := range refusals {
 		if errors.Is(err, r.err) {
@@ -126,16 +124,16 @@ func refusal(err error) (metadata.MD, error) {
 	return nil, status.Error(codes.Unavailable, err.Error())
 }
 
-// readRefusal gives back what refusal was made of, or err if it was none.
+// readRefusal is the inverse of refusal. It returns err unchanged if the trailer has no refusal.
 func readRefusal(trailer metadata.MD, err error) error {
 	if r, ok := refusals[first(trailer, keyRefused)]; ok {
-		return fmt.Errorf("%w: the peer says: %s", r.err, status.Convert(err).Message())
+		return fmt.Errorf("%w: the peer reported: %s", r.err, status.Convert(err).Message())
 	}
 	return err
 }
 
-// Refuse makes a server that uses another transport report that to the callers of this
-// one: they fail with ErrOtherTransport. Before the server serves.
+// Refuse registers a service on a node that uses another transport, so that gRPC transports that call the node fail
+// with ErrOtherTransport. It must be called before the server starts serving.
 func Refuse(s *grpc.Server) {
 	s.RegisterService(&grpc.ServiceDesc{ServiceName: serviceName, HandlerType: (*any)(nil), Streams: []grpc.StreamDesc{{
 		StreamName: streamDesc.StreamName, ClientStreams: true, ServerStreams: true,

@@ -15,8 +15,8 @@ import (
 	"dyno/engine/transport"
 )
 
-// TestRefused: either side ends a handshake with the wrong peer; the reason is
-// typed, counted on both sides and logged once, however often it is tried.
+// TestRefused checks that either side rejects a handshake with the wrong peer. The error is typed, counted on both
+// sides, and logged only once despite retries.
 func TestRefused(t *testing.T) {
 	for name, c := range map[string]struct {
 		to      ids.NodeID
@@ -24,8 +24,9 @@ func TestRefused(t *testing.T) {
 		want    error
 		count   func(Stats) uint64
 	}{
-		"foreign cluster": {2, "other\nbinary\x00", ErrForeignCluster, func(s Stats) uint64 { return s.ForeignCluster }},
-		"wrong node":      {3, "c", ErrWrongNode, func(s Stats) uint64 { return s.WrongNode }},
+		"foreign cluster": {2, "other\nbinary\x00", ErrForeignCluster,
+			func(s Stats) uint64 { return s.ForeignCluster }},
+		"wrong node": {3, "c", ErrWrongNode, func(s Stats) uint64 { return s.WrongNode }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			said, heardOf := &lines{}, &lines{}
@@ -47,7 +48,8 @@ func TestRefused(t *testing.T) {
 			if n := c.count(to.Stats()); n < 3 {
 				t.Errorf("server counted %d", n)
 			}
-			if s, r := said.count("WARN no stream to peer"), heardOf.count("WARN peer was refused"); s != 1 || r != 1 {
+			if s, r := said.count("WARN stream to peer failed"),
+				heardOf.count("WARN peer was refused"); s != 1 || r != 1 {
 				t.Errorf("logged %d times by the caller, %d by the server", s, r)
 			}
 			if s := to.Stats(); s.Streams != 0 || s.Lanes[transport.Control].Received != 0 {
@@ -57,7 +59,7 @@ func TestRefused(t *testing.T) {
 	}
 }
 
-// sendUntil sends until an attempt to reach the node has failed once more.
+// sendUntil sends until one more connection attempt has failed.
 func sendUntil(from *Transport, to ids.NodeID, reports <-chan report) {
 	before := from.Stats().Failures
 	for from.Stats().Failures == before {
@@ -87,7 +89,7 @@ func TestVersion(t *testing.T) {
 	}
 }
 
-// TestAnswer: the caller does not take any server for its peer.
+// TestAnswer checks that the client verifies the server's identity.
 func TestAnswer(t *testing.T) {
 	for name, c := range map[string]struct {
 		answer metadata.MD
@@ -137,8 +139,8 @@ func TestAnswer(t *testing.T) {
 	}
 }
 
-// TestOtherTransport: a node that uses another transport says so, and is asked
-// no more often than any other that refuses.
+// TestOtherTransport checks that a node with another transport reports that, and that the client backs off as after any
+// refusal.
 func TestOtherTransport(t *testing.T) {
 	said := &lines{}
 	from, _, b := pair(t, func(c *Config) { c.Log = slog.New(said) })
@@ -163,13 +165,13 @@ func TestOtherTransport(t *testing.T) {
 	if err := from.Err(2, transport.Control); !errors.Is(err, ErrOtherTransport) {
 		t.Error(err)
 	}
-	if n := said.count("WARN no stream to peer"); n != 1 {
+	if n := said.count("WARN stream to peer failed"); n != 1 {
 		t.Errorf("logged %d times", n)
 	}
 }
 
-// TestUnreachable: a gRPC server that is no dyno, a port without a listener, a
-// node without an address, a peer that has not started.
+// TestUnreachable covers a gRPC server that is not a dyno, a port without a listener, a node without an address, and a
+// peer that has not started.
 func TestUnreachable(t *testing.T) {
 	from, to, b := pair(t, nil) // to is not started
 	lis := listen(t, "127.0.0.1:0")
@@ -192,7 +194,8 @@ func TestUnreachable(t *testing.T) {
 	b.set(4, other.Addr().String())
 	h := newHeard()
 	from.Start(h)
-	for node, want := range map[ids.NodeID]error{2: ErrUnreachable, 3: ErrUnreachable, 4: ErrUnreachable, 5: ErrNoAddress} {
+	for node, want := range map[ids.NodeID]error{2: ErrUnreachable, 3: ErrUnreachable, 4: ErrUnreachable,
+		5: ErrNoAddress} {
 		sendUntil(from, node, h.reports)
 		if err := from.Err(node, transport.Control); !errors.Is(err, want) {
 			t.Errorf("node %d: %v", node, err)
@@ -219,9 +222,10 @@ func TestStreamLimit(t *testing.T) {
 	}
 }
 
-// TestRefusal: every reason that travels comes back as what it was.
+// TestRefusal checks that every kind of refusal survives the round trip through the trailer.
 func TestRefusal(t *testing.T) {
-	for _, want := range []error{ErrForeignCluster, ErrWrongNode, ErrVersion, ErrOtherTransport, ErrStreamLimit, ErrReplaced} {
+	for _, want := range []error{ErrForeignCluster, ErrWrongNode, ErrVersion, ErrOtherTransport, ErrStreamLimit,
+		ErrReplaced} {
 		trailer, err := refusal(want)
 		if got := readRefusal(trailer, err); !errors.Is(got, want) {
 			t.Errorf("%v became %v", want, got)

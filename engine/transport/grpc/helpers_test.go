@@ -43,14 +43,15 @@ type node struct {
 	done   chan struct{} // closed when Serve has returned
 }
 
-// serve makes a node that listens on a listener and closes it with the test.
+// serve starts a node on a listener and stops it at the end of the test.
 func serve(t testing.TB, lis net.Listener, cfg Config) *node {
 	t.Helper()
 	tr, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &node{Transport: tr, addr: lis.Addr().String(), server: grpc.NewServer(ServerOptions(cfg)...), done: make(chan struct{})}
+	n := &node{Transport: tr, addr: lis.Addr().String(), server: grpc.NewServer(ServerOptions(cfg)...),
+		done: make(chan struct{})}
 	tr.Register(n.server)
 	go func() {
 		defer close(n.done)
@@ -76,8 +77,7 @@ func listen(t testing.TB, addr string) net.Listener {
 	return lis
 }
 
-// pair makes nodes 1 and 2 of one cluster, node 2 with its server; change
-// adapts the config of both.
+// pair creates nodes 1 and 2 of one cluster; only node 2 has a server. change modifies the config of both.
 func pair(t testing.TB, change func(*Config)) (from *Transport, to *node, b *book) {
 	t.Helper()
 	b = &book{}
@@ -96,7 +96,7 @@ func pair(t testing.TB, change func(*Config)) (from *Transport, to *node, b *boo
 	return from, to, b
 }
 
-// heard is a handler that passes on what it hears through channels.
+// heard is a handler that forwards its calls to channels.
 type heard struct {
 	got     chan transport.Envelope
 	reports chan report
@@ -104,7 +104,8 @@ type heard struct {
 }
 
 func newHeard() *heard {
-	return &heard{got: make(chan transport.Envelope, 1<<16), reports: make(chan report, 1<<16), down: make(chan ids.NodeID, 1<<10)}
+	return &heard{got: make(chan transport.Envelope, 1<<16), reports: make(chan report, 1<<16),
+		down: make(chan ids.NodeID, 1<<10)}
 }
 
 func (h *heard) Receive(_ ids.NodeID, batch []transport.Envelope) {
@@ -120,7 +121,7 @@ func (h *heard) Unreachable(to ids.NodeID, group ids.GroupID, replica ids.Replic
 // Down implements transport.Observer.
 func (h *heard) Down(node ids.NodeID) { h.down <- node }
 
-// lines is a log that keeps what it is told.
+// lines records log output.
 type lines struct {
 	mu   sync.Mutex
 	text []string // guarded by mu

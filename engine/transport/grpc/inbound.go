@@ -14,8 +14,8 @@ import (
 	"dyno/engine/transport"
 )
 
-// The service has one method, a stream from the caller; the server answers with
-// headers and at the end a status.
+// The service has one method, which streams messages from the client. The server sends only headers and the final
+// status.
 const (
 	serviceName = "dyno.Raft"
 	method      = "/" + serviceName + "/Stream"
@@ -26,39 +26,36 @@ var streamDesc = grpc.StreamDesc{
 	Handler: func(srv any, stream grpc.ServerStream) error { return srv.(*Transport).serve(stream) },
 }
 
-// toldMax bounds how many nodes' refusals are remembered so as to log each change
-// once.
-const toldMax = 1024
+// loggedRefusalsMax bounds the number of nodes whose last refusal is remembered to avoid logging it repeatedly.
+const loggedRefusalsMax = 1024
 
-// place is where the stream of one node on one lane is read; there is one at a
-// time. It stays when the stream ends.
-type place struct {
-	turn    chan struct{} // capacity 1; the stream whose token is in it may call Receive
+// slot serializes the inbound streams of one node and lane, so that only one is read at a time. It outlives the
+// streams.
+type slot struct {
+	token   chan struct{} // capacity 1; only the stream whose token is in it may call Receive
 	current *inbound      // the newest stream; guarded by Transport.mu
 }
 
-// inbound is one stream of a peer. Its handler, a goroutine of gRPC's server,
-// waits; receive, a goroutine of ours, reads: only so can a stream be ended from
-// here, since gRPC lets go of a read when the handler returns and no earlier.
+// inbound is one stream from a peer. Its gRPC handler only waits, and a separate goroutine, receive, does the reading.
+// This split lets this side end the stream, because gRPC unblocks a read only when the handler returns.
 //
-// A newer stream of the same node and lane replaces it, and nothing of the old
-// one is delivered after the first message of the new one:
+// A newer stream of the same node and lane replaces the old one. No message of the old stream is delivered after the
+// first message of the new one:
 //
-//  1. place makes the new one current and closes old.stop;
-//  2. receive of the old one looks at stop before each Receive, and gives its
-//     turn back only when it has returned from the last one;
-//  3. the new one answers the handshake and reads when it has the turn.
+//  1. install makes the new stream current and closes old.stop.
+//  2. The old stream's receive checks stop before each Receive, and releases the token only after its last Receive has
+//     returned.
+//  3. The new stream answers the handshake and starts reading only once it has the token.
 //
-// So the calls of Receive for one node and lane never overlap. When a stream has
-// the turn, an older one has given it back, or has yet to get it: then its stop
-// has been closed since the newer one was placed, and by 2 it calls Receive no
-// more.
+// So calls of Receive for one node and lane never overlap. When a stream has the token, each older stream has either
+// released it or not acquired it yet. In the second case, the older stream's stop was closed when the newer stream was
+// installed, so by step 2 it never calls Receive.
 type inbound struct {
 	hello
-	place *place
-	stop  chan struct{} // closed by place for the stream that replaces this one
-	done  chan struct{} // closed by receive
-	err   error         // why receive ended; after done
+	slot *slot
+	stop chan struct{} // closed by install when a newer stream replaces this one
+	done chan struct{} // closed by receive
+	err  error         // why receive exited; valid after done is closed
 }
 
 // serve is the handler of one stream.
@@ -69,15 +66,15 @@ func (t *Transport) serve(stream grpc.ServerStream) error {
 		t.counts.streams.Add(1)
 		defer t.counts.streams.Add(-1)
 		err = t.read(in, stream)
-		t.cfg.Log.Debug("stream of peer closed", "node", t.cfg.Node, "peer", in.from, "lane", in.lane, "err", err)
+		t.cfg.Log.Debug("inbound stream closed", "node", t.cfg.Node, "peer", in.from, "lane", in.lane, "err", err)
 	}
 	trailer, err := refusal(err)
 	stream.SetTrailer(trailer)
 	return err
 }
 
-// admit checks the handshake of a stream and makes it the current one of its
-// node and lane. On success the caller owes wg a Done.
+// admit checks the handshake of a stream and makes it the current stream of its node and lane. On success, the caller
+// must call t.wg.Done.
 func (t *Transport) admit(ctx context.Context) (in *inbound, err error) {
 	md, _ := metadata.FromIncomingContext(ctx)
 	h, err := readHello(md)
@@ -85,18 +82,18 @@ func (t *Transport) admit(ctx context.Context) (in *inbound, err error) {
 		err = h.accept(t.cfg.ClusterID, t.cfg.Node)
 	}
 	if err == nil {
-		in, err = t.place(h)
+		in, err = t.install(h)
 	}
 	t.counts.refused(err)
-	if t.changed(h.from, err) {
+	if t.isNewRefusal(h.from, err) {
 		t.cfg.Log.Warn("peer was refused", "node", t.cfg.Node, "peer", h.from, "lane", h.lane, "err", err)
 	}
 	return in, err
 }
 
-// place makes a stream the current one of its node and lane. Fails with
-// ErrStreamLimit, ErrClosed or because Start was not called.
-func (t *Transport) place(h hello) (*inbound, error) {
+// install makes a stream the current stream of its node and lane. It fails with ErrStreamLimit, transport.ErrClosed or
+// errNotStarted.
+func (t *Transport) install(h hello) (*inbound, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.ctx.Err() != nil {
@@ -106,15 +103,15 @@ func (t *Transport) place(h hello) (*inbound, error) {
 		return nil, errNotStarted
 	}
 	key := linkKey{h.from, h.lane}
-	p := t.places[key]
+	p := t.slots[key]
 	if p == nil {
-		if len(t.places) >= t.cfg.StreamsMax {
+		if len(t.slots) >= t.cfg.StreamsMax {
 			return nil, fmt.Errorf("%w: limit is %d", ErrStreamLimit, t.cfg.StreamsMax)
 		}
-		p = &place{turn: make(chan struct{}, 1)}
-		t.places[key] = p
+		p = &slot{token: make(chan struct{}, 1)}
+		t.slots[key] = p
 	}
-	in := &inbound{hello: h, place: p, stop: make(chan struct{}), done: make(chan struct{})}
+	in := &inbound{hello: h, slot: p, stop: make(chan struct{}), done: make(chan struct{})}
 	if p.current != nil {
 		close(p.current.stop)
 		t.counts.replaced.Add(1)
@@ -124,34 +121,35 @@ func (t *Transport) place(h hello) (*inbound, error) {
 	return in, nil
 }
 
-// changed says whether a refusal is of another kind than the node's last one.
-func (t *Transport) changed(from ids.NodeID, err error) bool {
+// isNewRefusal records the result of a node's handshake. It reports whether err is a refusal of a different kind than
+// the node's previous one.
+func (t *Transport) isNewRefusal(from ids.NodeID, err error) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch err {
-	case transport.ErrClosed, errNotStarted: // says nothing about the peer
+	case transport.ErrClosed, errNotStarted: // not caused by the peer
 		return false
 	case nil:
-		delete(t.told, from)
+		delete(t.loggedRefusals, from)
 		return false
 	}
 	kind := kindOf(err)
-	if t.told[from] == kind {
+	if t.loggedRefusals[from] == kind {
 		return false
 	}
-	if len(t.told) >= toldMax {
-		clear(t.told)
+	if len(t.loggedRefusals) >= loggedRefusalsMax {
+		clear(t.loggedRefusals)
 	}
-	t.told[from] = kind
+	t.loggedRefusals[from] = kind
 	return true
 }
 
-// read waits for the turn of a stream, answers the handshake, and for the end.
+// read waits for the stream's token, answers the handshake, starts receive, and waits for the stream to end.
 func (t *Transport) read(in *inbound, stream grpc.ServerStream) error {
 	defer t.leave(in)
 	ctx := stream.Context()
 	select {
-	case in.place.turn <- struct{}{}:
+	case in.slot.token <- struct{}{}:
 	case <-in.stop:
 		return ErrReplaced
 	case <-ctx.Done():
@@ -160,11 +158,11 @@ func (t *Transport) read(in *inbound, stream grpc.ServerStream) error {
 		return transport.ErrClosed
 	}
 	if err := stream.SendHeader(t.hello(in.from, in.lane).metadata()); err != nil {
-		<-in.place.turn
+		<-in.slot.token
 		return err
 	}
-	t.cfg.Log.Debug("stream of peer open", "node", t.cfg.Node, "peer", in.from, "lane", in.lane)
-	t.heard(in.from)
+	t.cfg.Log.Debug("inbound stream opened", "node", t.cfg.Node, "peer", in.from, "lane", in.lane)
+	t.heardFrom(in.from)
 	t.wg.Add(1)
 	go t.receive(in, stream)
 	select {
@@ -177,29 +175,28 @@ func (t *Transport) read(in *inbound, stream grpc.ServerStream) error {
 	}
 }
 
-// leave makes a stream that has ended no longer the current one.
+// leave removes a stream that has ended from its slot, unless it was already replaced.
 func (t *Transport) leave(in *inbound) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if in.place.current == in {
-		in.place.current = nil
+	if in.slot.current == in {
+		in.slot.current = nil
 	}
 }
 
-// receive hands what arrives to the handler until the stream ends. Back-pressure
-// is the stream's window: while Receive has not returned, nothing is read, and
-// the peer may send WindowBytes more. It has the turn and gives it back.
+// receive delivers messages to the handler until the stream ends, and then releases the token. The stream's window
+// provides backpressure: nothing is read while Receive runs, and the peer can send at most WindowBytes more.
 func (t *Transport) receive(in *inbound, stream grpc.ServerStream) {
 	defer t.wg.Done()
 	defer close(in.done)
-	defer func() { <-in.place.turn }()
+	defer func() { <-in.slot.token }()
 	pprof.SetGoroutineLabels(pprof.WithLabels(t.ctx, pprof.Labels("raft-transport-reader", label(in.from, in.lane))))
 	counts := &t.counts.lanes[in.lane]
 	var msg incoming
 	for {
 		if err := stream.RecvMsg(&msg); err != nil {
-			in.err = t.ended(in, msg.err, err)
-			t.down(in, msg.err)
+			in.err = t.recvError(in, msg.err, err)
+			t.reportDown(in, msg.err)
 			return
 		}
 		select {
@@ -217,12 +214,13 @@ func (t *Transport) receive(in *inbound, stream grpc.ServerStream) {
 	}
 }
 
-// ended says why no message came.
-func (t *Transport) ended(in *inbound, malformed, err error) error {
+// recvError returns the error that ends a stream after RecvMsg failed, or nil for a clean end.
+func (t *Transport) recvError(in *inbound, malformed, err error) error {
 	switch {
 	case malformed != nil:
 		t.counts.malformed.Add(1)
-		t.cfg.Log.Warn("peer sent a malformed message, stream closed", "node", t.cfg.Node, "peer", in.from, "lane", in.lane, "err", malformed)
+		t.cfg.Log.Warn("peer sent a malformed message, stream closed",
+			"node", t.cfg.Node, "peer", in.from, "lane", in.lane, "err", malformed)
 		return malformed
 	case errors.Is(err, io.EOF):
 		return nil
@@ -230,10 +228,10 @@ func (t *Transport) ended(in *inbound, malformed, err error) error {
 	return err
 }
 
-// down reports what the end of a stream means. A peer that is up does not end its
-// control lane, unless it was answered too late; and the next stream of that lane
-// waits for this one's turn, so Down never comes after what a restarted peer sent.
-func (t *Transport) down(in *inbound, malformed error) {
+// reportDown calls Observer.Down when a control stream ends. A live peer ends its control stream only if this node
+// answered too late. The lane's next stream waits for this stream's token, so Down is never reported after a message
+// from the restarted peer.
+func (t *Transport) reportDown(in *inbound, malformed error) {
 	if in.lane != transport.Control || malformed != nil {
 		return
 	}
@@ -247,7 +245,7 @@ func (t *Transport) down(in *inbound, malformed error) {
 	}
 }
 
-// hello is what this node says on a stream with another.
+// hello returns this node's hello for a stream with another node.
 func (t *Transport) hello(to ids.NodeID, lane transport.Lane) hello {
 	return hello{cluster: t.cfg.ClusterID, from: t.cfg.Node, to: to, lane: lane}
 }

@@ -11,48 +11,47 @@ import (
 	"dyno/engine/transport"
 )
 
-// link is the way to one peer on one lane: a queue, and one goroutine, the
-// writer, that opens the stream, hands the queue to it and opens another when
-// it has ended.
+// link sends the messages of one lane to one peer. It has a queue and one goroutine, the writer. The writer opens a
+// stream, sends the queue on it, and opens a new stream when the old one has ended. The states are:
 //
 //	idle     queue empty                → put wakes the writer
-//	opening  no stream, queue not empty → what comes is queued
-//	open     stream                     → what comes is queued, the writer sends
-//	down     an attempt failed          → what comes is dropped, for one backoff
+//	opening  no stream, queue not empty → new messages are queued
+//	open     stream open                → new messages are queued, the writer sends them
+//	down     an attempt failed          → new messages are dropped during the backoff
 //
-// Order is kept because one goroutine takes from the queue and sends on one
-// stream at a time, and never sends again what a stream may have taken.
+// Order is preserved because a single goroutine takes from the queue, sends on one stream at a time, and never resends
+// a message that a stream may have accepted.
 type link struct {
 	t    *Transport
 	to   ids.NodeID
 	lane transport.Lane
 	wake chan struct{} // capacity 1; sender: put
-	kick chan struct{} // capacity 1; sender: Transport.heard
+	kick chan struct{} // capacity 1; sender: Transport.heardFrom
 
 	mu    sync.Mutex
 	queue []transport.Envelope // guarded by mu
-	bytes int64                // of queue and of what the writer has in hand; guarded by mu
+	bytes int64                // size of queue plus the batch that the writer holds; guarded by mu
 	down  bool                 // guarded by mu
-	ended bool                 // what comes is forgotten; guarded by mu
+	ended bool                 // the writer has exited, so put discards messages; guarded by mu
 	open  bool                 // guarded by mu
-	err   error                // of the last attempt or stream, nil while open; guarded by mu
+	err   error                // error of the last attempt or stream, nil while open; guarded by mu
 
-	// Owner of what follows: the writer.
-	out      *outbound // nil unless open
-	spare    []transport.Envelope
-	attempts int   // that failed since a stream held
-	told     error // the kind of failure that was logged last
+	// The writer owns the fields below.
+	out        *outbound // nil unless open
+	spare      []transport.Envelope
+	attempts   int   // failed attempts since the last stable stream
+	loggedKind error // the kind of the last logged failure
 }
 
-// queueKeep is how many envelopes of room an empty queue keeps.
+// queueKeep is the largest capacity, in envelopes, of a queue slice that is kept for reuse.
 const queueKeep = 4096
 
 func newLink(t *Transport, to ids.NodeID, lane transport.Lane) *link {
 	return &link{t: t, to: to, lane: lane, wake: make(chan struct{}, 1), kick: make(chan struct{}, 1)}
 }
 
-// put queues what fits of a batch, from its start, and reports the rest. Does
-// not block; does not keep batch.
+// put queues the longest prefix of batch that fits and reports the rest as dropped. It does not block and does not
+// retain batch.
 func (l *link) put(batch []transport.Envelope) {
 	counts := &l.t.counts.lanes[l.lane]
 	l.mu.Lock()
@@ -90,7 +89,7 @@ func (l *link) put(batch []transport.Envelope) {
 	l.t.reports.add(l.to, batch[n:])
 }
 
-// run is the writer.
+// run is the writer goroutine.
 func (l *link) run() {
 	pprof.SetGoroutineLabels(pprof.WithLabels(l.t.ctx, pprof.Labels("raft-transport-writer", label(l.to, l.lane))))
 	for l.wait() {
@@ -109,8 +108,8 @@ func (l *link) run() {
 	l.queue, l.bytes = nil, 0
 }
 
-// wait returns once there is something to send, or false at Close. Meanwhile it
-// lets go of a stream that has ended.
+// wait blocks until there is something to send, and returns false after Close. While it waits, it cleans up the stream
+// if the stream ends.
 func (l *link) wait() bool {
 	for l.t.ctx.Err() == nil {
 		var gone chan struct{}
@@ -118,7 +117,7 @@ func (l *link) wait() bool {
 			gone = l.out.gone
 		}
 		select {
-		case <-gone: // before the queue: what waits is for the next stream
+		case <-gone: // checked before the queue, so that queued messages go to the next stream
 			l.lost()
 			continue
 		default:
@@ -149,7 +148,7 @@ func (l *link) take() []transport.Envelope {
 	return batch
 }
 
-// release says that bytes have left the link.
+// release subtracts bytes that were sent or dropped from the queued bytes.
 func (l *link) release(bytes int64) {
 	l.mu.Lock()
 	l.bytes -= bytes
@@ -157,7 +156,7 @@ func (l *link) release(bytes int64) {
 	l.t.counts.lanes[l.lane].queuedBytes.Add(-bytes)
 }
 
-// reuse gives the memory of a taken batch back to the queue.
+// reuse keeps the slice of a taken batch as the spare for the queue.
 func (l *link) reuse(batch []transport.Envelope) {
 	if cap(batch) <= queueKeep {
 		clear(batch)
@@ -165,8 +164,8 @@ func (l *link) reuse(batch []transport.Envelope) {
 	}
 }
 
-// flush sends what is queued. What cannot be sent because the stream ended is
-// reported; what was queued meanwhile waits for the next stream.
+// flush takes the queue and sends it. If the stream ends, the unsent messages are dropped and reported. Messages queued
+// in the meantime wait for the next stream.
 func (l *link) flush() {
 	batch := l.take()
 	defer l.reuse(batch)
@@ -194,8 +193,8 @@ func (l *link) flush() {
 	}
 }
 
-// frame gives how many envelopes, from the first, go into one gRPC message; 0 if
-// the first is too large for any.
+// frame returns how many envelopes from the front of batch go into one gRPC message. It returns 0 if the first envelope
+// is too large for any message.
 func (c *Config) frame(batch []transport.Envelope) (n int) {
 	bytes, entries := headBytes, 0
 	for n < len(batch) && n < envelopesMax {
@@ -211,7 +210,7 @@ func (c *Config) frame(batch []transport.Envelope) (n int) {
 	return n
 }
 
-// drop reports envelopes that the writer has in hand.
+// drop counts and reports envelopes that the writer has taken but cannot send.
 func (l *link) drop(batch []transport.Envelope) {
 	l.t.counts.lanes[l.lane].unsent.Add(uint64(len(batch)))
 	l.t.reports.add(l.to, batch)
@@ -225,7 +224,7 @@ func sizeOf(batch []transport.Envelope) (bytes int64) {
 	return bytes
 }
 
-// connect opens a stream, or backs off.
+// connect opens a stream. If that fails, it backs off and returns false.
 func (l *link) connect() bool {
 	out, err := l.t.open(l.to, l.lane)
 	if l.t.ctx.Err() != nil {
@@ -243,15 +242,14 @@ func (l *link) connect() bool {
 	l.out = out
 	l.t.counts.connects.Add(1)
 	l.setErr(nil)
-	l.t.cfg.Log.Info("stream to peer open", "node", l.t.cfg.Node, "peer", l.to, "lane", l.lane)
-	l.told = nil
-	l.t.heard(l.to)
+	l.t.cfg.Log.Info("stream to peer opened", "node", l.t.cfg.Node, "peer", l.to, "lane", l.lane)
+	l.loggedKind = nil
+	l.t.heardFrom(l.to)
 	return true
 }
 
-// lost lets go of a stream that has ended. One that did not hold for the longest
-// backoff counts as a failed attempt, so that a peer that accepts and hangs up,
-// or two nodes under one id, do not make a tight loop.
+// lost cleans up a stream that has ended. A stream that lasted less than BackoffMax counts as a failed attempt. This
+// prevents a tight loop if a peer accepts and closes immediately, or if two nodes have the same id.
 func (l *link) lost() {
 	out := l.out
 	l.out = nil
@@ -270,12 +268,10 @@ func (l *link) lost() {
 	l.setErr(err)
 }
 
-// failed drops what is queued and waits before the next attempt may begin. What
-// is sent meanwhile is dropped by put.
+// failed drops the queue and waits for the backoff. During the backoff, put drops new messages.
 //
-// A peer that was heard of ends the wait, if it was not reached: it came back.
-// After a refusal or a stream that did not hold it must not: then each lane's
-// success would call the next lane, and that one the first, without a pause.
+// If the peer was unreachable, a sign of life from it ends the backoff early. After a refusal or a short-lived stream
+// it must not, because the lanes would then wake each other in a loop without any pause.
 func (l *link) failed(err error) {
 	l.logFailure(err)
 	l.mu.Lock()
@@ -302,15 +298,15 @@ func (l *link) failed(err error) {
 	l.mu.Unlock()
 }
 
-// backoff is how long to wait after a number of failed attempts before: least
-// doubled with each, at most most, then by chance (in [0, 1)) down to half, so
-// that nodes do not come in step.
-func backoff(attempts int, least, most time.Duration, chance float64) time.Duration {
-	d := most
-	if attempts < 32 && least<<attempts > 0 {
-		d = min(d, least<<attempts)
+// backoff returns the delay after the given number of earlier failed attempts. The delay starts at minDelay, doubles
+// with each attempt and is capped at maxDelay. jitter, in [0, 1), then shortens it by up to half, so that nodes do not
+// retry in lockstep.
+func backoff(attempts int, minDelay, maxDelay time.Duration, jitter float64) time.Duration {
+	d := maxDelay
+	if attempts < 32 && minDelay<<attempts > 0 {
+		d = min(d, minDelay<<attempts)
 	}
-	return d - time.Duration(chance*float64(d/2))
+	return d - time.Duration(jitter*float64(d/2))
 }
 
 func (l *link) setErr(err error) {
@@ -322,16 +318,17 @@ func (l *link) setErr(err error) {
 // logFailure logs a failure unless the last one was of the same kind.
 func (l *link) logFailure(err error) {
 	kind := kindOf(err)
-	if kind != l.told {
-		l.t.cfg.Log.Warn("no stream to peer", "node", l.t.cfg.Node, "peer", l.to, "lane", l.lane, "err", err)
+	if kind != l.loggedKind {
+		l.t.cfg.Log.Warn("stream to peer failed", "node", l.t.cfg.Node, "peer", l.to, "lane", l.lane, "err", err)
 	}
-	l.told = kind
+	l.loggedKind = kind
 }
 
-// kindOf gives the sentinel that a reason is logged once for.
+// kindOf returns the sentinel error that classifies err for logging.
 func kindOf(err error) error {
 	for _, kind := range []error{
-		ErrForeignCluster, ErrWrongNode, ErrVersion, ErrOtherTransport, ErrStreamLimit, ErrReplaced, ErrMalformed, ErrNoAddress, ErrStreamLost,
+		ErrForeignCluster, ErrWrongNode, ErrVersion, ErrOtherTransport, ErrStreamLimit, ErrReplaced, ErrMalformed,
+		ErrNoAddress, ErrStreamLost,
 	} {
 		if errors.Is(err, kind) {
 			return kind

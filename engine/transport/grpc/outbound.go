@@ -18,12 +18,11 @@ import (
 	"dyno/engine/transport"
 )
 
-// outbound is one open stream to a peer, on a connection of its own. Its link's
-// writer owns it: open, send, close.
+// outbound is one open stream to a peer, on its own connection. The link's writer owns it and calls open, send and
+// close.
 //
-// The connection is dialled before gRPC is asked, and gRPC may take it once: so
-// every attempt asks the address book, fails with the error of the dialler, and
-// waits by the link's backoff instead of by gRPC's.
+// This package dials the connection itself and hands it to gRPC exactly once. So every attempt calls Config.Addr, fails
+// with the dialler's own error, and uses the link's backoff instead of gRPC's.
 type outbound struct {
 	raw    net.Conn
 	client *grpc.ClientConn
@@ -31,12 +30,12 @@ type outbound struct {
 	cancel context.CancelFunc
 	since  time.Time
 	msg    outgoing
-	gone   chan struct{} // closed by watch, when the stream has ended
-	err    error         // why; after gone
+	gone   chan struct{} // closed by watch when the stream has ended
+	err    error         // why the stream ended; valid after gone is closed
 }
 
-// open dials a node and shakes hands. It blocks for at most DialTimeout. Fails
-// with ErrNoAddress, ErrUnreachable or what the handshake fails with.
+// open dials a node and performs the handshake. It blocks for at most DialTimeout. It fails with ErrNoAddress,
+// ErrUnreachable or a handshake error.
 func (t *Transport) open(to ids.NodeID, lane transport.Lane) (*outbound, error) {
 	addr, ok := t.cfg.Addr(to)
 	if !ok {
@@ -55,7 +54,7 @@ func (t *Transport) open(to ids.NodeID, lane transport.Lane) (*outbound, error) 
 	}
 	var life context.Context
 	life, o.cancel = context.WithCancel(t.ctx)
-	stop := context.AfterFunc(ctx, o.cancel) // the deadline is for the handshake alone
+	stop := context.AfterFunc(ctx, o.cancel) // the deadline applies only to the handshake
 	if err = o.handshake(life, t.hello(to, lane), t.codecName()); err == nil && !stop() {
 		err = ctx.Err()
 	}
@@ -70,7 +69,8 @@ func (t *Transport) open(to ids.NodeID, lane transport.Lane) (*outbound, error) 
 	return o, nil
 }
 
-// handshakeError tells a deadline apart from what it caused.
+// handshakeError returns a refusal unchanged and wraps other errors in ErrUnreachable. If ctx has expired, it reports
+// the timeout instead of the error that the timeout caused.
 func handshakeError(ctx context.Context, err error) error {
 	for _, typed := range []error{ErrForeignCluster, ErrWrongNode, ErrVersion, ErrOtherTransport, ErrStreamLimit} {
 		if errors.Is(err, typed) {
@@ -83,9 +83,9 @@ func handshakeError(ctx context.Context, err error) error {
 	return fmt.Errorf("%w: handshake: %w", ErrUnreachable, err)
 }
 
-// client makes gRPC's side of a connection that is already there.
+// client creates a gRPC client on an established connection.
 func (t *Transport) client(raw net.Conn) (*grpc.ClientConn, error) {
-	once := make(chan net.Conn, 1) // the connection until it is taken
+	once := make(chan net.Conn, 1) // holds the connection until gRPC takes it
 	once <- raw
 	return grpc.NewClient("passthrough:///peer",
 		grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) {
@@ -93,7 +93,7 @@ func (t *Transport) client(raw net.Conn) (*grpc.ClientConn, error) {
 			case c := <-once:
 				return c, nil
 			default:
-				return nil, errors.New("connection is used up")
+				return nil, errors.New("connection has already been used; gRPC must not redial")
 			}
 		}),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
@@ -102,13 +102,14 @@ func (t *Transport) client(raw net.Conn) (*grpc.ClientConn, error) {
 		grpc.WithDisableServiceConfig(),
 		grpc.WithIdleTimeout(0),
 		grpc.WithMaxHeaderListSize(headersBytesMax),
-		grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: 2 * t.cfg.DialTimeout}), // that of open ends it before
+		// This timeout never fires, because the deadline in open is shorter.
+		grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: 2 * t.cfg.DialTimeout}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: t.cfg.PingEvery, Timeout: t.cfg.PingTimeout}),
 	)
 }
 
-// handshake opens the stream and waits for the answer of the other side. Nothing is
-// sent before it: what a refusing server would drop stays in the queue.
+// handshake opens the stream and waits for the server's answer. No message is sent before the answer, so messages that
+// a refusing server would drop stay in the queue.
 func (o *outbound) handshake(ctx context.Context, h hello, codec string) error {
 	var err error
 	ctx = metadata.NewOutgoingContext(ctx, h.metadata())
@@ -118,9 +119,9 @@ func (o *outbound) handshake(ctx context.Context, h hello, codec string) error {
 	}
 	header, err := o.stream.Header()
 	if err == nil && len(header[keyVersion]) == 0 {
-		// Refused, or not a dyno: the status says it.
+		// The peer refused the stream or is not a dyno. The status has the reason.
 		if err = o.stream.RecvMsg(&incoming{}); err == nil {
-			err = fmt.Errorf("%w: answer without handshake", ErrVersion)
+			err = fmt.Errorf("%w: the response has no handshake headers", ErrVersion)
 		}
 		return readRefusal(o.stream.Trailer(), err)
 	}
@@ -131,14 +132,15 @@ func (o *outbound) handshake(ctx context.Context, h hello, codec string) error {
 	if err != nil {
 		return err
 	}
-	return h.answers(got)
+	return h.checkAnswer(got)
 }
 
-// watch waits for the end of the stream, on a goroutine of its own: a server
-// sends nothing else. It ends with close at the latest.
+// watch runs on its own goroutine and waits for the stream to end; the server sends no messages on it. close makes it
+// exit.
 func (o *outbound) watch(to ids.NodeID, lane transport.Lane) {
 	defer close(o.gone)
-	pprof.SetGoroutineLabels(pprof.WithLabels(o.stream.Context(), pprof.Labels("raft-transport-watch", label(to, lane))))
+	pprof.SetGoroutineLabels(pprof.WithLabels(o.stream.Context(),
+		pprof.Labels("raft-transport-watch", label(to, lane))))
 	err := o.stream.RecvMsg(&incoming{})
 	if err == nil {
 		err = fmt.Errorf("%w: server sent a message", ErrMalformed)
@@ -146,9 +148,8 @@ func (o *outbound) watch(to ids.NodeID, lane transport.Lane) {
 	o.err = fmt.Errorf("%w: %w", ErrStreamLost, readRefusal(o.stream.Trailer(), err))
 }
 
-// send hands a batch to gRPC as one message. It blocks while the peer takes
-// nothing, until the stream ends. Gives the length of the message. Does not
-// keep batch.
+// send passes a batch to gRPC as one message and returns the message's size. If the peer is not reading, send blocks
+// until the stream ends. It does not retain batch.
 func (o *outbound) send(batch []transport.Envelope) (bytes int, err error) {
 	o.msg.batch = batch
 	err = o.stream.SendMsg(&o.msg)
@@ -156,10 +157,10 @@ func (o *outbound) send(batch []transport.Envelope) (bytes int, err error) {
 	return o.msg.bytes, err
 }
 
-// reasonWait is how long a failed send waits to learn why.
+// reasonWait is how long the writer waits for the stream's final status after a failed send.
 const reasonWait = 100 * time.Millisecond
 
-// reason gives why a stream ended, as far as that is known yet.
+// reason returns why the stream ended, or ErrStreamLost if that is not known within reasonWait.
 func (o *outbound) reason() error {
 	timer := time.NewTimer(reasonWait)
 	defer timer.Stop()
@@ -171,11 +172,11 @@ func (o *outbound) reason() error {
 	}
 }
 
-// close ends the stream and its connection, and waits for the watch. The
-// connection goes first: gRPC would wait for a peer that reads nothing.
+// close closes the stream and its connection, and waits for watch to exit. It closes the connection first, because gRPC
+// would block on a peer that has stopped reading.
 func (o *outbound) close() {
 	o.cancel()
-	_ = o.raw.Close() // it may be closed already; there is nothing to save
+	_ = o.raw.Close() // it may already be closed, and no data needs flushing
 	_ = o.client.Close()
 	<-o.gone
 }

@@ -10,15 +10,13 @@ import (
 	"dyno/engine/transport"
 )
 
-// The packed form, version 1. A gRPC message is
+// The packed format, version 1. A gRPC message is
 //
 //	header length, 4 bytes little-endian | header | blobs
 //
-// where the header is the envelopes without their bytes fields and the blobs
-// are those fields, in the order in which the header announces them, without
-// anything between them: so the sender can pass them on as they lie in memory,
-// and the receiver knows all lengths before it copies the first byte. Numbers
-// are unsigned varints unless a width is given.
+// The header holds the envelopes without their bytes fields. The blobs are those fields, concatenated in the order in
+// which the header lists them. So the sender can pass the blobs to gRPC without copying, and the receiver knows all
+// lengths before it copies the first byte. Numbers are unsigned varints unless a width is given.
 //
 //	envelope  group | type, 1 byte | flags, 1 byte | mask, 1 byte
 //	          | one number for each bit of mask, from the lowest: To, From,
@@ -26,15 +24,14 @@ import (
 //	          | length of Context, if hasContext
 //	          | number of entries, then the entries, if hasEntries
 //	          | length of the metadata, metadata in its own Protocol Buffers
-//	            form, length of Data plus one or 0 for nil, if hasSnapshot
+//	            format, length of Data plus one or 0 for nil, if hasSnapshot
 //	entry     kind, 1 byte: EntryType in the low two bits
-//	          | Term, if kind has ownTerm; else that of the entry before, of
-//	            the message for the first
-//	          | Index, if kind has ownIndex; else that of the entry before plus
-//	            one, of the message for the first
-//	          | length of Data, if kind has hasData; else Data is nil
+//	          | Term, if kind has ownTerm; the default is the previous entry's term
+//	          | Index, if kind has ownIndex; the default is the previous entry's index plus one
+//	          | length of Data, if kind has hasData; otherwise Data is nil
 //
-// Responses is for the local storage only and has no place in it.
+// For the first entry, the message's Term and Index take the place of the previous entry's. Message.Responses is only
+// for local storage and is not encoded.
 const (
 	isReject = 1 << iota
 	hasContext
@@ -52,40 +49,39 @@ const (
 )
 
 const (
-	// envelopesMax and entriesMax bound one gRPC message, on both sides: a few
-	// bytes of it become a few hundred in memory.
+	// envelopesMax and entriesMax bound one gRPC message, on both sides, because a few encoded bytes can expand to a
+	// few hundred bytes in memory.
 	envelopesMax = 4096
 	entriesMax   = 1 << 20
 	headBytes    = 4
-	// gatherBytes is from where on a blob is passed on as it lies; a shorter one
-	// is copied next to its neighbours, since gRPC's work for one more buffer
-	// costs more than the copy: 16 blobs of 512 B take 1.3 instead of 4.8 us to
-	// pack and to read as gRPC does, of 4 KiB 3.7 instead of 4.5 us.
+	// gatherBytes is the size from which a blob is passed by reference. Shorter blobs are copied together, because an
+	// additional buffer costs gRPC more than the copy. Packing 16 blobs and reading them as gRPC does takes 1.3 us with
+	// copying and 4.8 us without for blobs of 512 B, and 3.7 us and 4.5 us for blobs of 4 KiB.
 	gatherBytes = 4 << 10
 )
 
-// fields gives the numbers of a message in the order of the mask.
+// fields returns the numeric fields of a message in the order of the mask bits.
 func fields(m *raftpb.Message) [8]uint64 {
 	return [8]uint64{m.To, m.From, m.Term, m.LogTerm, m.Index, m.Commit, m.Vote, m.RejectHint}
 }
 
-// packer encodes envelopes into the buffers of one gRPC message. One goroutine
-// uses it; what pack returned belongs to gRPC and stays valid.
+// packer encodes envelopes into the buffers of one gRPC message. It is not safe for concurrent use. The buffers that
+// pack returns belong to gRPC and stay valid across calls.
 type packer struct {
 	pool  *scratch
-	head  []byte // header, after headBytes for its length
-	small []byte // short blobs one after another
+	head  []byte // headBytes for the length, then the header
+	small []byte // the short blobs, concatenated
 	parts []part
 }
 
-// part is small up to end, beyond the part before, then blob.
+// part is a long blob and its position among the short blobs: it is sent right after small[:end].
 type part struct {
 	end  int
-	blob []byte // as it lies in the message of the caller
+	blob []byte // refers to the caller's data
 }
 
-// pack encodes a batch. The buffers keep the blobs of the batch, which never
-// change, and scratch memory that goes back to the pool when gRPC frees them.
+// pack encodes a batch. The returned buffers refer to the batch's blobs, which are immutable, and to scratch memory,
+// which returns to the pool when gRPC frees the buffers.
 func (p *packer) pack(batch []transport.Envelope) mem.BufferSlice {
 	head, small := p.pool.Get(headBytes), p.pool.Get(0)
 	p.head, p.small, p.parts = *head, *small, p.parts[:0]
@@ -110,8 +106,8 @@ func (p *packer) pack(batch []transport.Envelope) mem.BufferSlice {
 	return out
 }
 
-// interleave appends the short blobs and the parts in their order, and takes
-// small over: each view holds a reference of its own.
+// interleave appends the short and the long blobs to out in wire order. It takes ownership of small; each slice of
+// small holds its own reference.
 func (p *packer) interleave(out mem.BufferSlice, small mem.Buffer) mem.BufferSlice {
 	at := 0
 	for _, part := range p.parts {
@@ -200,11 +196,11 @@ func (p *packer) entries(m *raftpb.Message) {
 	p.head = h
 }
 
-// snapshot is rare and its metadata small, so that has its generated form.
+// snapshot encodes a snapshot. Snapshots are rare and their metadata is small, so it uses the generated protobuf code.
 func (p *packer) snapshot(s *raftpb.Snapshot) {
 	meta, err := s.Metadata.Marshal()
 	if err != nil {
-		panic(fmt.Sprintf("BUG: snapshot metadata %v: %v", s.Metadata, err))
+		panic(fmt.Sprintf("BUG: marshal snapshot metadata %v: %v", s.Metadata, err))
 	}
 	h := binary.AppendUvarint(p.head, uint64(len(meta)))
 	h = append(h, meta...)
@@ -224,8 +220,7 @@ func (p *packer) blob(b []byte) {
 	p.parts = append(p.parts, part{end: len(p.small), blob: b})
 }
 
-// wireBound is at least what an envelope takes in a gRPC message, in either
-// form.
+// wireBound returns an upper bound on the encoded size of an envelope, in either format.
 func wireBound(m *raftpb.Message) int {
 	const envelope, entry = 160, 40
 	n := envelope + len(m.Context) + entry*len(m.Entries)
@@ -238,14 +233,15 @@ func wireBound(m *raftpb.Message) int {
 	return n
 }
 
-// check says what is wrong with a message that no node may send to another.
+// check returns an error if m must not be sent to another node.
 func check(m *raftpb.Message) error {
 	if len(m.Responses) > 0 || m.Type < 0 || m.Type > messageTypeMax {
-		return fmt.Errorf("message for the local storage: %v with %d responses", m.Type, len(m.Responses))
+		return fmt.Errorf("message of type %v with %d responses must not be sent to another node", m.Type,
+			len(m.Responses))
 	}
 	for i := range m.Entries {
 		if t := m.Entries[i].Type; t < 0 || t > entryTypeMax {
-			return fmt.Errorf("entry %d has type %d", m.Entries[i].Index, t)
+			return fmt.Errorf("entry %d has invalid type %d", m.Entries[i].Index, t)
 		}
 	}
 	return nil

@@ -14,7 +14,7 @@ import (
 	"dyno/engine/transport"
 )
 
-// form is one way to encode.
+// form is one of the wire formats.
 type form struct {
 	name   string
 	encode func(batch []transport.Envelope) mem.BufferSlice
@@ -53,7 +53,7 @@ func genNumber(t *rapid.T) uint64 {
 	return rapid.OneOf(rapid.Just(uint64(0)), rapid.Uint64Range(0, 300), rapid.Uint64()).Draw(t, "number")
 }
 
-// genBytes makes nil, empty, short and, for some, long bytes.
+// genBytes generates nil, empty, short and occasionally long byte slices.
 func genBytes(t *rapid.T, longest int) []byte {
 	switch n := rapid.IntRange(-1, longest).Draw(t, "length"); {
 	case n < 0:
@@ -93,8 +93,8 @@ func genMessage(t *rapid.T) raftpb.Message {
 	return m
 }
 
-// TestRoundTrip: what is decoded is what was encoded, however the network cuts
-// it, within the bound, and with memory of its own.
+// TestRoundTrip checks that a batch decodes to what was encoded, however the network splits it. The encoding must stay
+// within wireBound, and the result must not alias the input.
 func TestRoundTrip(t *testing.T) {
 	for _, f := range forms() {
 		t.Run(f.name, func(t *testing.T) {
@@ -163,7 +163,7 @@ func TestMalformed(t *testing.T) {
 	}
 }
 
-// TestLimits: neither form reads more envelopes than the other side may send.
+// TestLimits checks that neither format accepts more envelopes than a sender may put into one message.
 func TestLimits(t *testing.T) {
 	batch := make([]transport.Envelope, envelopesMax+1)
 	for _, f := range forms() {
@@ -210,12 +210,12 @@ func TestFrame(t *testing.T) {
 	}
 }
 
-// TestAllocs: the header of a frame and the blobs of an envelope are all that is
-// allocated.
+// TestAllocs checks that only the header of a frame and the blobs of an envelope are allocated.
 func TestAllocs(t *testing.T) {
 	control := make([]transport.Envelope, 64)
 	for i := range control {
-		control[i] = transport.Envelope{Group: 7, Message: raftpb.Message{Type: raftpb.MsgAppResp, From: 1, To: 2, Term: 3, Index: 4}}
+		control[i] = transport.Envelope{Group: 7,
+			Message: raftpb.Message{Type: raftpb.MsgAppResp, From: 1, To: 2, Term: 3, Index: 4}}
 	}
 	for name, c := range map[string]struct {
 		batch        []transport.Envelope
@@ -223,7 +223,7 @@ func TestAllocs(t *testing.T) {
 	}{
 		"control": {control, 1, 0},               // the list of buffers
 		"entry":   {entryBatch(64 << 10), 2, 2},  // the list and a buffer; the entry and its data
-		"short":   {entryBatch(1 << 10), 1.1, 2}, // now and then a block for the pool
+		"short":   {entryBatch(1 << 10), 1.1, 2}, // occasionally a new block for the pool
 	} {
 		f := forms()[0]
 		data := f.encode(c.batch)
@@ -239,7 +239,7 @@ func TestAllocs(t *testing.T) {
 	}
 }
 
-// TestCheck: what is not for other nodes is our bug, and malformed from others.
+// TestCheck checks that a local-only message is a bug when sent and malformed when received.
 func TestCheck(t *testing.T) {
 	from, _, _ := pair(t, nil)
 	from.Start(newHeard())
@@ -285,7 +285,7 @@ func FuzzUnpack(f *testing.F) {
 				}
 				continue
 			}
-			want := slices.Clone(got) // got is used again
+			want := slices.Clone(got) // got is reused
 			again, err := form.decode(form.encode(want))
 			if err != nil || len(want) > 0 && !reflect.DeepEqual(again, want) {
 				t.Fatalf("%s: %v\ngot %+v\nwant %+v", form.name, err, again, want)

@@ -2,5 +2,5 @@
 
 package grpctransport
 
-// raceEnabled: the race detector makes sync.Pool forget at random.
+// raceEnabled is true under the race detector, which makes sync.Pool drop items at random.
 const raceEnabled = true

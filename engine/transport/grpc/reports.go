@@ -9,17 +9,16 @@ import (
 	"dyno/engine/transport"
 )
 
-// reports calls Handler.Unreachable from a goroutine of its own, since Send may
-// not and a writer may be waiting for its peer.
+// reports calls Handler.Unreachable from its own goroutine, because Send must not call the handler and a writer may be
+// blocked on its peer.
 //
-// A replica that is already waiting to be reported is not added again: that
-// keeps "at most once per call of Send and replica", and bounds what waits by
-// the number of replicas of peers instead of by a limit that could lose a
-// report.
+// A replica that already has a pending report is not added again. This keeps the guarantee of at most one report per
+// replica and call of Send. It also bounds the pending reports by the number of remote replicas, so no limit is needed
+// that could lose a report.
 type reports struct {
 	mu      sync.Mutex
 	waiting []report            // guarded by mu
-	known   map[report]struct{} // those in waiting; guarded by mu
+	known   map[report]struct{} // the set of reports in waiting; guarded by mu
 	wake    chan struct{}       // capacity 1; sender: add
 }
 
@@ -33,7 +32,7 @@ func newReports() *reports {
 	return &reports{known: map[report]struct{}{}, wake: make(chan struct{}, 1)}
 }
 
-// add reports the replicas that batch was for. Does not block.
+// add queues a report for each replica that batch was addressed to. It does not block.
 func (r *reports) add(node ids.NodeID, batch []transport.Envelope) {
 	r.mu.Lock()
 	for i := range batch {

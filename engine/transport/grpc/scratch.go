@@ -3,19 +3,18 @@ package grpctransport
 import "sync"
 
 const (
-	// scratchBytes is what a new block has: above gRPC's threshold for buffers
-	// that are pooled at all (1 KiB), enough for the header of most messages.
+	// scratchBytes is the minimum size of a block. It is above gRPC's threshold for pooling a buffer (1 KiB), and large
+	// enough for the header of most messages.
 	scratchBytes = 4 << 10
 	// scratchKeepMax is the largest block that is kept.
 	scratchKeepMax = 256 << 10
 )
 
-// scratch lends out blocks of memory whose content is undefined. It implements
-// mem.BufferPool, so that gRPC gives back what it was handed, from whatever
-// goroutine wrote it to the network last.
+// scratch is a pool of memory blocks with undefined contents. It implements mem.BufferPool, so that gRPC returns a
+// block from whichever goroutine releases the last reference.
 type scratch struct{ blocks sync.Pool }
 
-// Get lends a block of length bytes, with room to append.
+// Get returns a block of the given length, usually with spare capacity.
 func (s *scratch) Get(length int) *[]byte {
 	b, _ := s.blocks.Get().(*[]byte)
 	if b == nil || cap(*b) < length {
@@ -26,7 +25,7 @@ func (s *scratch) Get(length int) *[]byte {
 	return b
 }
 
-// Put takes a block back; nothing may point into it any more.
+// Put returns a block to the pool. No references into the block may remain.
 func (s *scratch) Put(b *[]byte) {
 	if cap(*b) >= scratchBytes && cap(*b) <= scratchKeepMax {
 		s.blocks.Put(b)

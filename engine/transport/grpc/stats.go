@@ -10,24 +10,22 @@ import (
 	"dyno/engine/transport"
 )
 
-// Stats is what the transport has counted since New; only QueuedBytes,
-// Streams and Links are values of the moment.
+// Stats holds the counters since New. QueuedBytes, Streams and Links are current values.
 type Stats struct {
 	Lanes [transport.Lanes]LaneStats
 
 	Connects uint64 // streams opened to peers
-	Failures uint64 // attempts that opened none, refusals included
+	Failures uint64 // attempts that failed to open a stream, including refusals
 	Losses   uint64 // opened streams that ended before Close
-	Streams  int64  // of peers, being read
+	Streams  int64  // inbound streams that are open
 
-	// Handshakes that this side refused, as server or client, and those that
-	// the other side refused for the same reason.
+	// ForeignCluster, WrongNode and Version count the handshakes that either side refused for that reason.
 	ForeignCluster, WrongNode, Version uint64
-	StreamLimit                        uint64 // of peers, refused for their number
-	Replaced                           uint64 // of peers, by a newer one
-	Malformed                          uint64 // of peers, closed for a message
+	StreamLimit                        uint64 // streams refused because of StreamsMax
+	Replaced                           uint64 // inbound streams that a newer stream replaced
+	Malformed                          uint64 // inbound streams closed because of a malformed message
 
-	Links []LinkStats // those ever sent on, by node and lane
+	Links []LinkStats // every link that was ever used, sorted by node and lane
 }
 
 // LinkStats is the state of one lane to one node.
@@ -35,19 +33,19 @@ type LinkStats struct {
 	Node        ids.NodeID
 	Lane        transport.Lane
 	Open        bool  // a stream is open
-	QueuedBytes int64 // that wait, by transport.Size
+	QueuedBytes int64 // measured by transport.Size
 }
 
-// LaneStats counts one lane, all peers together. Bytes are those of gRPC
-// messages, without the framing below.
+// LaneStats holds the counters of one lane, summed over all peers. Byte counts are sizes of gRPC messages, without the
+// framing of the layers below.
 type LaneStats struct {
-	Sent, SentFrames, SentBytes             uint64 // handed to gRPC; envelopes, gRPC messages
+	Sent, SentFrames, SentBytes             uint64 // envelopes, gRPC messages and bytes handed to gRPC
 	Received, ReceivedFrames, ReceivedBytes uint64
-	// What Unreachable was called for, in envelopes.
-	Overflowed uint64 // beyond QueueBytesMax
-	TooLarge   uint64 // beyond MessageBytesMax
-	Unsent     uint64 // no stream, or lost while handing over
-	// QueuedBytes is what waits, by transport.Size.
+	// These count the envelopes that were dropped and reported through Unreachable.
+	Overflowed uint64 // the queue was at QueueBytesMax
+	TooLarge   uint64 // larger than MessageBytesMax
+	Unsent     uint64 // there was no stream, or it ended during the send
+	// QueuedBytes is the size of the queued messages, measured by transport.Size.
 	QueuedBytes int64
 }
 
@@ -67,7 +65,7 @@ type laneCounters struct {
 	queuedBytes                             atomic.Int64
 }
 
-// refused counts why a handshake failed.
+// refused counts a failed handshake by reason.
 func (c *counters) refused(err error) {
 	switch {
 	case errors.Is(err, ErrForeignCluster):
@@ -81,7 +79,7 @@ func (c *counters) refused(err error) {
 	}
 }
 
-// Stats gives a copy of the counters. Takes short locks; anyone may call it.
+// Stats returns a copy of the counters. It takes only short locks, and any goroutine may call it.
 func (t *Transport) Stats() Stats {
 	c := &t.counts
 	s := Stats{

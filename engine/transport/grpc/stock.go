@@ -10,14 +10,13 @@ import (
 	"dyno/engine/transport"
 )
 
-// The stock form is what protoc would make of
+// The stock format is what protoc would generate for
 //
 //	message Batch    { repeated Envelope envelopes = 1; }
 //	message Envelope { uint64 group = 1; raftpb.Message message = 2; }
 //
-// with raftpb's generated code for the message: each byte of an entry is copied
-// into the gRPC message, that into one buffer at the receiver, and from there
-// into the entry.
+// with raftpb's generated code for the message. Each byte of an entry is copied three times: into the gRPC message,
+// into one contiguous buffer at the receiver, and from there into the entry.
 const (
 	tagEnvelope = 1<<3 | 2
 	tagGroup    = 1 << 3
@@ -51,7 +50,7 @@ func marshalStock(batch []transport.Envelope) (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.NewBuffer(buf, pool)}, nil
 }
 
-// stockSizes gives the length of an Envelope and of the message in it.
+// stockSizes returns the encoded sizes of an Envelope and of the message in it.
 func stockSizes(e *transport.Envelope) (inner, message int) {
 	message = e.Message.Size()
 	return 1 + uvarintLen(uint64(e.Group)) + 1 + uvarintLen(uint64(message)) + message, message
@@ -65,7 +64,7 @@ func uvarintLen(v uint64) int {
 	return n
 }
 
-// unmarshalStock appends the envelopes of a message. Fails with ErrMalformed.
+// unmarshalStock decodes a gRPC message and appends its envelopes to batch. It fails with ErrMalformed.
 func unmarshalStock(batch []transport.Envelope, data mem.BufferSlice) ([]transport.Envelope, error) {
 	buf := data.MaterializeToBuffer(mem.DefaultBufferPool())
 	defer buf.Free()
@@ -96,7 +95,7 @@ func unmarshalStock(batch []transport.Envelope, data mem.BufferSlice) ([]transpo
 	return batch, nil
 }
 
-// field reads a tag and the bytes that follow it with their length.
+// field reads a length-delimited field with the given tag and returns a reader for its contents.
 func (r *reader) field(tag byte) reader {
 	if r.byte() != tag {
 		r.bad = true

@@ -32,8 +32,9 @@ func newAuthority(t *testing.T) *authority {
 		t.Fatal(err)
 	}
 	a := &authority{key: key, pool: x509.NewCertPool(), cert: &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "authority"}, IsCA: true, BasicConstraintsValid: true,
-		NotAfter: time.Now().Add(time.Hour), KeyUsage: x509.KeyUsageCertSign,
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "authority"}, IsCA: true,
+		BasicConstraintsValid: true,
+		NotAfter:              time.Now().Add(time.Hour), KeyUsage: x509.KeyUsageCertSign,
 	}}
 	a.cert = a.sign(t, a.cert, key)
 	a.pool.AddCert(a.cert)
@@ -53,7 +54,7 @@ func (a *authority) sign(t *testing.T, c *x509.Certificate, key *ecdsa.PrivateKe
 	return signed
 }
 
-// node makes a certificate that is good for both ends on loopback.
+// node creates a certificate that is valid for both client and server on loopback.
 func (a *authority) node(t *testing.T) tls.Certificate {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -67,8 +68,8 @@ func (a *authority) node(t *testing.T) tls.Certificate {
 	return tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key}
 }
 
-// TestMutualTLS: the assembly's dialler and listener do TLS on both sides; a
-// caller without a certificate of the authority is not let in.
+// TestMutualTLS checks that the transport works with a TLS dialler and listener, and that a client without a
+// certificate from the authority is rejected.
 func TestMutualTLS(t *testing.T) {
 	ca := newAuthority(t)
 	dialer := func(certs ...tls.Certificate) func(context.Context, string) (net.Conn, error) {

@@ -13,24 +13,24 @@ import (
 	"dyno/engine/transport"
 )
 
-// headersBytesMax bounds what the other side may say in a handshake.
+// headersBytesMax bounds the size of the other side's handshake headers.
 const headersBytesMax = 16 << 10
 
-// Transport implements transport.Transport over gRPC. Safe for concurrent use.
+// Transport implements transport.Transport over gRPC. It is safe for concurrent use.
 type Transport struct {
 	cfg     Config
-	ctx     context.Context // done at Close; all streams come from it
+	ctx     context.Context // cancelled by Close; the parent context of all outbound streams
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup // writers, reports, handlers and readers of streams
 	reports *reports
 	scratch scratch
 	counts  counters
 
-	mu      sync.RWMutex // guards what follows
-	handler transport.Handler
-	links   map[linkKey]*link
-	places  map[linkKey]*place
-	told    map[ids.NodeID]error // refusals that were logged
+	mu             sync.RWMutex // guards the fields below
+	handler        transport.Handler
+	links          map[linkKey]*link
+	slots          map[linkKey]*slot
+	loggedRefusals map[ids.NodeID]error // the kind of the last logged refusal, by node
 }
 
 type linkKey struct {
@@ -38,8 +38,8 @@ type linkKey struct {
 	lane transport.Lane
 }
 
-// New makes a transport that listens to nothing yet: Register, Start, and serve
-// the server. Starts no goroutine. Fails on a Config that makes no sense.
+// New validates cfg and returns a transport. It starts no goroutine. To receive messages, call Register and Start, and
+// then start the gRPC server.
 func New(cfg Config) (*Transport, error) {
 	cfg.setDefaults()
 	if err := cfg.validate(); err != nil {
@@ -47,19 +47,18 @@ func New(cfg Config) (*Transport, error) {
 	}
 	t := &Transport{
 		cfg: cfg, reports: newReports(),
-		links: map[linkKey]*link{}, places: map[linkKey]*place{}, told: map[ids.NodeID]error{},
+		links: map[linkKey]*link{}, slots: map[linkKey]*slot{}, loggedRefusals: map[ids.NodeID]error{},
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	return t, nil
 }
 
-// connIdleMax is how long a connection without a stream may stay.
+// connIdleMax is how long a connection without a stream stays open.
 const connIdleMax = 5 * time.Minute
 
-// ServerOptions are what the server given to Register must be made with: they
-// hold for everything else it serves. Messages up to MessageBytesMax and headers
-// up to 16 KiB are accepted, a stream's window is WindowBytes, clients may ping.
-// The codecs need no option: a call names its own.
+// ServerOptions returns the options that the server passed to Register must be created with. They also apply to the
+// server's other services. They allow messages up to MessageBytesMax, headers up to 16 KiB and client pings, and set a
+// stream's window to WindowBytes. The codecs need no option, because each call names its codec.
 func ServerOptions(cfg Config) []grpc.ServerOption {
 	cfg.setDefaults()
 	return []grpc.ServerOption{
@@ -67,26 +66,29 @@ func ServerOptions(cfg Config) []grpc.ServerOption {
 		grpc.MaxHeaderListSize(headersBytesMax),
 		grpc.StaticStreamWindowSize(int32(cfg.WindowBytes)),
 		grpc.StaticConnWindowSize(int32(cfg.WindowBytes)),
-		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: connIdleMax, Time: cfg.PingEvery, Timeout: cfg.PingTimeout}),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: cfg.PingEvery / 2, PermitWithoutStream: true}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{
+			MaxConnectionIdle: connIdleMax, Time: cfg.PingEvery, Timeout: cfg.PingTimeout,
+		}),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{
+			MinTime: cfg.PingEvery / 2, PermitWithoutStream: true,
+		}),
 	}
 }
 
-// Register adds the service to a server, before that serves. The server belongs
-// to the caller, who stops it after Close: a graceful stop would wait for
-// streams that only Close ends.
+// Register adds the service to a server that has not started serving yet. The caller owns the server and must stop it
+// after Close, because a graceful stop would wait for streams that only Close ends.
 func (t *Transport) Register(s *grpc.Server) {
 	s.RegisterService(&grpc.ServiceDesc{
 		ServiceName: serviceName, HandlerType: (*any)(nil), Streams: []grpc.StreamDesc{streamDesc},
 	}, t)
 }
 
-// Start implements transport.Transport. Streams that came before are refused.
+// Start implements transport.Transport. Streams that arrive before Start are refused.
 func (t *Transport) Start(h transport.Handler) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.handler != nil || h == nil {
-		panic("BUG: Start is called once, with a handler")
+		panic("BUG: Start called twice or with a nil handler")
 	}
 	t.handler = h
 	if t.ctx.Err() == nil {
@@ -94,15 +96,15 @@ func (t *Transport) Start(h transport.Handler) {
 	}
 }
 
-// Send implements transport.Transport. It takes two short locks. Panics on a
-// message that is meant for the local storage.
+// Send implements transport.Transport. It takes two short locks. It panics on a message that is meant for local
+// storage.
 func (t *Transport) Send(to ids.NodeID, lane transport.Lane, batch []transport.Envelope) {
 	if len(batch) == 0 {
 		return
 	}
 	for i := range batch {
 		if err := check(&batch[i].Message); err != nil {
-			panic(fmt.Sprintf("BUG: group %d sends to node %d: %v", batch[i].Group, to, err))
+			panic(fmt.Sprintf("BUG: invalid message of group %d to node %d: %v", batch[i].Group, to, err))
 		}
 	}
 	if l := t.link(linkKey{to, lane}); l != nil {
@@ -110,8 +112,7 @@ func (t *Transport) Send(to ids.NodeID, lane transport.Lane, batch []transport.E
 	}
 }
 
-// link gives the way to a peer and makes it when it is first needed; nil after
-// Close.
+// link returns the link for key, creating it on first use. After Close it creates no link and returns nil instead.
 func (t *Transport) link(key linkKey) *link {
 	t.mu.RLock()
 	l := t.links[key]
@@ -122,7 +123,7 @@ func (t *Transport) link(key linkKey) *link {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.handler == nil || key.lane >= transport.Lanes {
-		panic(fmt.Sprintf("BUG: Send before Start, or on %v", key.lane))
+		panic(fmt.Sprintf("BUG: Send before Start, or on invalid lane %v", key.lane))
 	}
 	if l = t.links[key]; l == nil && t.ctx.Err() == nil {
 		l = newLink(t, key.node, key.lane)
@@ -132,8 +133,8 @@ func (t *Transport) link(key linkKey) *link {
 	return l
 }
 
-// heard ends the waiting of all lanes to a node that was not reached.
-func (t *Transport) heard(node ids.NodeID) {
+// heardFrom ends the backoff of all lanes to a node that was unreachable.
+func (t *Transport) heardFrom(node ids.NodeID) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	for lane := range transport.Lane(transport.Lanes) {
@@ -146,9 +147,8 @@ func (t *Transport) heard(node ids.NodeID) {
 	}
 }
 
-// Err gives why the last stream to a node ended or was not opened: one of the
-// errors of this package; nil if it is open, or nothing was sent yet. Does not
-// block; anyone may call it.
+// Err returns why the last stream to a node ended or could not be opened, as one of this package's errors. It returns
+// nil if the stream is open or nothing has been sent yet. It does not block, and any goroutine may call it.
 func (t *Transport) Err(to ids.NodeID, lane transport.Lane) error {
 	t.mu.RLock()
 	l := t.links[linkKey{to, lane}]
@@ -161,11 +161,10 @@ func (t *Transport) Err(to ids.NodeID, lane transport.Lane) error {
 	return l.err
 }
 
-// Close implements transport.Transport. Streams of peers end, and later ones are
-// refused; it waits for everything that this package started, so it blocks while
-// the handler or Config.Dial does.
+// Close implements transport.Transport. It ends the inbound streams and refuses new ones. It waits for all goroutines
+// of this package, so it blocks while the handler or Config.Dial blocks.
 func (t *Transport) Close() error {
-	t.mu.Lock() // place and link look under it: none adds to wg once it waits
+	t.mu.Lock() // install and link check ctx under mu, so neither adds to wg after Wait has begun
 	t.cancel()
 	t.mu.Unlock()
 	t.wg.Wait()

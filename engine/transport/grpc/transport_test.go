@@ -27,21 +27,23 @@ func heartbeat(to ids.NodeID) []transport.Envelope {
 	return []transport.Envelope{{Group: 9, Message: raftpb.Message{Type: raftpb.MsgHeartbeat, From: 1, To: uint64(to)}}}
 }
 
-// numbered is a message with a number and some bytes.
+// numbered returns a message with the given number and payload size.
 func numbered(i, size int) []transport.Envelope {
 	batch := entryBatch(size)
 	batch[0].Message.Index = uint64(i)
 	return batch
 }
 
-// eventually waits until ok does; the test's own deadline ends it otherwise.
+// eventually polls until ok returns true. Only the test's timeout ends it otherwise.
 func eventually(ok func() bool) {
+	tick := time.NewTicker(time.Millisecond)
+	defer tick.Stop()
 	for !ok() {
-		<-time.After(time.Millisecond)
+		<-tick.C
 	}
 }
 
-// gate is a handler that waits in Receive until it may go on.
+// gate is a handler that blocks in Receive until it is released.
 type gate struct {
 	*heard
 	inside chan struct{} // one for each call of Receive
@@ -58,9 +60,8 @@ func (g *gate) Receive(from ids.NodeID, batch []transport.Envelope) {
 	g.heard.Receive(from, batch)
 }
 
-// TestRestart: a peer that went and came back under the same address gets what
-// is sent from then on, in order, and each message at most once; with a stream
-// that had not held for the backoff, and with one that had.
+// TestRestart checks that a peer that restarts at the same address receives all later messages, in order and at most
+// once. It covers a stream that lasted less than BackoffMax and one that lasted longer.
 func TestRestart(t *testing.T) {
 	for _, most := range []time.Duration{time.Second, time.Millisecond} {
 		t.Run(most.String(), func(t *testing.T) { restart(t, most) })
@@ -80,7 +81,8 @@ func restart(t *testing.T, backoffMax time.Duration) {
 	send()
 	<-first.got
 	if backoffMax == time.Millisecond {
-		<-time.After(2 * backoffMax)
+		opened := time.Now() // the stream must outlast BackoffMax
+		eventually(func() bool { return time.Since(opened) >= 2*backoffMax })
 	}
 	to.stop()
 
@@ -105,8 +107,7 @@ func restart(t *testing.T, backoffMax time.Duration) {
 	}
 }
 
-// TestComesBack: a peer that dials us is reached at once, however long the
-// backoff has still to go.
+// TestComesBack checks that a connection from a peer ends the backoff for that peer immediately.
 func TestComesBack(t *testing.T) {
 	var b book
 	cfg := Config{Node: 1, ClusterID: "c", Addr: b.addr, BackoffMin: time.Hour, BackoffMax: time.Hour}
@@ -139,8 +140,8 @@ func TestComesBack(t *testing.T) {
 	}
 }
 
-// TestReplaced: a newer stream of the same node and lane ends the older one,
-// waits until that is out of Receive, and nothing of it comes afterwards.
+// TestReplaced checks that a newer stream of the same node and lane ends the older one and waits for it to return from
+// Receive. No message of the older stream is delivered afterwards.
 func TestReplaced(t *testing.T) {
 	from, to, _ := pair(t, nil)
 	g := newGate()
@@ -189,8 +190,8 @@ func TestReplaced(t *testing.T) {
 	}
 }
 
-// TestOverflow: every message is delivered or counted as dropped and reported,
-// and the queue stays within its limit.
+// TestOverflow checks that every message is either delivered or counted and reported as dropped, and that the queue
+// stays within its limit.
 func TestOverflow(t *testing.T) {
 	const limit, size, sent = 256 << 10, 16 << 10, 1000
 	from, to, _ := pair(t, func(c *Config) { c.QueueBytesMax = limit })
@@ -223,8 +224,8 @@ func TestOverflow(t *testing.T) {
 	}
 }
 
-// TestReports: each replica of a batch that cannot be sent is reported once, and
-// nothing after Close.
+// TestReports checks that each replica of an unsendable batch is reported once, and that nothing is reported after
+// Close.
 func TestReports(t *testing.T) {
 	from, _, _ := pair(t, nil)
 	h := newHeard()
@@ -252,8 +253,8 @@ func TestReports(t *testing.T) {
 	}
 }
 
-// TestLargest: a message above the limit is dropped and reported, and what comes
-// after it goes on; a peer with a lower limit closes the stream.
+// TestLargest checks that a message above the limit is dropped and reported while later messages are delivered, and
+// that a peer with a lower limit closes the stream.
 func TestLargest(t *testing.T) {
 	for _, stock := range []bool{false, true} {
 		from, to, _ := pair(t, func(c *Config) { c.MessageBytesMax, c.Stock = 1<<20, stock })
@@ -275,12 +276,13 @@ func TestLargest(t *testing.T) {
 	to.Start(newHeard())
 	from.Send(2, transport.Bulk, numbered(1, 3<<19))
 	eventually(func() bool { return from.Err(2, transport.Bulk) != nil })
-	if err := from.Err(2, transport.Bulk); !errors.Is(err, ErrStreamLost) || !strings.Contains(err.Error(), "larger than max") {
+	if err := from.Err(2, transport.Bulk); !errors.Is(err, ErrStreamLost) ||
+		!strings.Contains(err.Error(), "larger than max") {
 		t.Error(err)
 	}
 }
 
-// raw is a codec that sends bytes as they are, under the name of ours.
+// raw is a codec that sends bytes unchanged, under the name of the packed codec.
 type raw struct{ packed }
 
 func (raw) Marshal(v any) (mem.BufferSlice, error) {
@@ -303,7 +305,7 @@ func rawStream(t *testing.T, to *node, md metadata.MD) grpc.ClientStream {
 	return stream
 }
 
-// TestMalformedStream: a malformed message ends its stream and no other.
+// TestMalformedStream checks that a malformed message ends only its own stream.
 func TestMalformedStream(t *testing.T) {
 	from, to, _ := pair(t, nil)
 	got := newHeard()
@@ -315,7 +317,8 @@ func TestMalformedStream(t *testing.T) {
 	if err := bad.SendMsg([]byte{9, 0, 0, 0, 1}); err != nil {
 		t.Fatal(err)
 	}
-	if err := bad.RecvMsg(&incoming{}); status.Code(err) != codes.Internal || !strings.Contains(err.Error(), ErrMalformed.Error()) {
+	if err := bad.RecvMsg(&incoming{}); status.Code(err) != codes.Internal ||
+		!strings.Contains(err.Error(), ErrMalformed.Error()) {
 		t.Errorf("the stream ended with %v", err)
 	}
 	from.Send(2, transport.Control, heartbeat(2))
@@ -326,8 +329,8 @@ func TestMalformedStream(t *testing.T) {
 	}
 }
 
-// TestDown: the end of a peer's control lane is reported, that of another, of a
-// replaced one or of our own doing is not.
+// TestDown checks that Down is reported when a peer's control stream ends, but not for another lane, a replaced stream
+// or a local close.
 func TestDown(t *testing.T) {
 	_, to, b := pair(t, nil)
 	got := newHeard()
@@ -358,7 +361,7 @@ func TestDown(t *testing.T) {
 	}
 }
 
-// TestLinks: what Stats says of a lane to a node is what it is.
+// TestLinks checks that Stats.Links reflects the state of each link.
 func TestLinks(t *testing.T) {
 	from, to, _ := pair(t, nil)
 	got := newHeard()
@@ -369,14 +372,15 @@ func TestLinks(t *testing.T) {
 	}
 	from.Send(2, transport.Bulk, heartbeat(2))
 	<-got.got
-	if links := from.Stats().Links; len(links) != 1 || links[0].Node != 2 || links[0].Lane != transport.Bulk || !links[0].Open {
+	if links := from.Stats().Links; len(links) != 1 || links[0].Node != 2 || links[0].Lane != transport.Bulk ||
+		!links[0].Open {
 		t.Errorf("with a stream: %+v", links)
 	}
 	to.stop()
 	eventually(func() bool { return !from.Stats().Links[0].Open })
 }
 
-// TestOtherServices: other services on the same server have their own codec.
+// TestOtherServices checks that other services on the same server keep their own codec.
 func TestOtherServices(t *testing.T) {
 	var b book
 	cfg := Config{Node: 1, ClusterID: "c", Addr: b.addr}
@@ -398,7 +402,8 @@ func TestOtherServices(t *testing.T) {
 		s.Stop()
 		<-done
 	}()
-	client, err := grpc.NewClient("passthrough:///"+lis.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	client, err := grpc.NewClient("passthrough:///"+lis.Addr().String(),
+		grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -408,8 +413,7 @@ func TestOtherServices(t *testing.T) {
 	}
 }
 
-// TestClose: Close waits for Receive, ends the streams of peers, and may be
-// called by many.
+// TestClose checks that Close waits for Receive, ends the inbound streams, and may be called concurrently.
 func TestClose(t *testing.T) {
 	from, to, _ := pair(t, nil)
 	g := newGate()
@@ -429,7 +433,7 @@ func TestClose(t *testing.T) {
 	}
 	eventually(func() bool { return to.ctx.Err() != nil })
 	if len(closed) > 0 {
-		t.Error("closed while the handler is called")
+		t.Error("Close returned while the handler was running")
 	}
 	close(g.open)
 	closing.Wait()
@@ -437,10 +441,10 @@ func TestClose(t *testing.T) {
 	if s := to.Stats(); s.Streams != 0 {
 		t.Errorf("%d streams after Close", s.Streams)
 	}
-	to.Send(2, transport.Bulk, heartbeat(2)) // nothing happens
+	to.Send(2, transport.Bulk, heartbeat(2)) // has no effect
 }
 
-// TestCloseWhileDialling: Close does not wait for a peer that does not answer.
+// TestCloseWhileDialling checks that Close does not wait for an unresponsive peer.
 func TestCloseWhileDialling(t *testing.T) {
 	dialling := make(chan struct{})
 	for name, dial := range map[string]func(ctx context.Context, _ string) (net.Conn, error){
@@ -476,7 +480,7 @@ func TestCloseWhileDialling(t *testing.T) {
 	}
 }
 
-// TestDialTimeout: a peer that takes the connection and says nothing is given up.
+// TestDialTimeout checks that the handshake times out if the peer accepts the connection but never answers.
 func TestDialTimeout(t *testing.T) {
 	from, _, b := pair(t, func(c *Config) { c.DialTimeout = 50 * time.Millisecond })
 	lis := listen(t, "127.0.0.1:0") // no accept loop
@@ -486,7 +490,8 @@ func TestDialTimeout(t *testing.T) {
 	from.Start(h)
 	from.Send(2, transport.Control, heartbeat(2))
 	<-h.reports
-	if err := from.Err(2, transport.Control); !errors.Is(err, ErrUnreachable) || !errors.Is(err, context.DeadlineExceeded) {
+	if err := from.Err(2, transport.Control); !errors.Is(err, ErrUnreachable) ||
+		!errors.Is(err, context.DeadlineExceeded) {
 		t.Error(err)
 	}
 }
@@ -528,7 +533,7 @@ func TestConfig(t *testing.T) {
 		cfg := good
 		change(&cfg)
 		if _, err := New(cfg); err == nil {
-			t.Errorf("%s is taken", name)
+			t.Errorf("%s was accepted", name)
 		}
 	}
 }

@@ -11,32 +11,30 @@ import (
 	"dyno/engine/transport"
 )
 
-// unpacker decodes the packed form. One goroutine uses it; its memory is used
-// again for the next message, except what the envelopes point to.
+// unpacker decodes the packed format. It is not safe for concurrent use. It reuses its memory for the next message,
+// except for the data that the envelopes point to.
 type unpacker struct {
 	batch   []transport.Envelope
-	entries int    // in this message
-	head    []byte // a header that lay in several buffers
-	lengths []int  // of the blobs of one envelope, -1 for nil
+	entries int    // number of entries in the current gRPC message
+	head    []byte // copy of a header that spanned several buffers
+	lengths []int  // blob lengths of the current envelope; -1 for a nil blob
 }
 
-// unpack decodes a gRPC message into u.batch, which is valid until the next
-// call; what its messages point to is memory of their own, one allocation for
-// the bytes of an envelope, so data may go back to its pool.
+// unpack decodes a gRPC message into u.batch, which is valid until the next call. The bytes fields are copied, into one
+// allocation per envelope, so data may return to its pool afterwards.
 //
-// Fails with ErrMalformed. It never allocates for lengths that data does not
-// have.
+// unpack fails with ErrMalformed. It never allocates for a length that exceeds the size of data.
 func (u *unpacker) unpack(data mem.BufferSlice) error {
 	u.batch, u.entries = u.batch[:0], 0
 	src := source{bufs: data, left: data.Len()}
 	var length [headBytes]byte
 	if src.left < headBytes {
-		return fmt.Errorf("%w: %d bytes", ErrMalformed, src.left)
+		return fmt.Errorf("%w: only %d bytes", ErrMalformed, src.left)
 	}
 	src.read(length[:])
 	n := int(binary.LittleEndian.Uint32(length[:]))
 	if n < 0 || n > src.left {
-		return fmt.Errorf("%w: header of %d bytes, %d are there", ErrMalformed, n, src.left)
+		return fmt.Errorf("%w: header of %d bytes, but only %d remain", ErrMalformed, n, src.left)
 	}
 	r := reader{b: u.header(&src, n)}
 	for len(r.b) > 0 {
@@ -54,7 +52,7 @@ func (u *unpacker) unpack(data mem.BufferSlice) error {
 	return nil
 }
 
-// header gives the next n bytes in one piece, as they lie if they do.
+// header returns the next n bytes as one slice. It copies them only if they span several buffers.
 func (u *unpacker) header(src *source, n int) []byte {
 	if b := src.peek(); len(b) >= n {
 		src.skip(n)
@@ -100,13 +98,13 @@ func (u *unpacker) envelope(e *transport.Envelope, r *reader, src *source) error
 		u.lengths = append(u.lengths, r.length(src.left+1)-1)
 	}
 	if r.bad {
-		return fmt.Errorf("%w: header", ErrMalformed)
+		return fmt.Errorf("%w: invalid envelope header", ErrMalformed)
 	}
 	return u.blobs(m, flags, src)
 }
 
 func (u *unpacker) readEntries(m *raftpb.Message, r *reader, left int) {
-	n := r.length(len(r.b)) // an entry has at least its kind
+	n := r.length(len(r.b)) // each entry takes at least one byte
 	u.entries += n
 	if r.bad || n == 0 || u.entries > entriesMax {
 		r.bad = true
@@ -136,15 +134,15 @@ func (u *unpacker) readEntries(m *raftpb.Message, r *reader, left int) {
 	}
 }
 
-// blobs copies the bytes fields of one envelope, whose lengths are known, into
-// one allocation: they are kept and dropped together.
+// blobs copies the bytes fields of one envelope, whose lengths are in u.lengths. They share one allocation, because
+// they have the same lifetime.
 func (u *unpacker) blobs(m *raftpb.Message, flags byte, src *source) error {
 	total := 0
 	for _, n := range u.lengths {
-		// No overflow: no length is above src.left, and it stops at the first
-		// sum that is.
-		if total += max(n, 0); total > src.left {
-			return fmt.Errorf("%w: blobs of %d bytes, %d are there", ErrMalformed, total, src.left)
+		// total cannot overflow: no length exceeds src.left, and the loop stops as soon as the sum does.
+		total += max(n, 0)
+		if total > src.left {
+			return fmt.Errorf("%w: blobs of %d bytes, but only %d remain", ErrMalformed, total, src.left)
 		}
 	}
 	all := make([]byte, total)
@@ -169,8 +167,7 @@ func (u *unpacker) blobs(m *raftpb.Message, flags byte, src *source) error {
 	return nil
 }
 
-// reader reads a header. After the first thing that is not there, bad is set
-// and everything is 0.
+// reader consumes values from a header. A truncated or invalid value sets bad and reads as zero.
 type reader struct {
 	b   []byte
 	bad bool
@@ -196,7 +193,7 @@ func (r *reader) uvarint() uint64 {
 	return v
 }
 
-// length reads a number that is at most limit.
+// length reads a number, and sets bad if it exceeds limit.
 func (r *reader) length(limit int) int {
 	v := r.uvarint()
 	if v > uint64(limit) {
@@ -218,12 +215,12 @@ func (r *reader) bytes(n int) []byte {
 
 // source reads through the buffers of a message without freeing them.
 type source struct {
-	bufs mem.BufferSlice // from the one being read
-	at   int             // in bufs[0]
+	bufs mem.BufferSlice // the unread buffers, starting with the current one
+	at   int             // read position in bufs[0]
 	left int
 }
 
-// peek gives what is left of the buffer being read, nil at the end.
+// peek returns the unread part of the current buffer, or nil at the end of the message.
 func (s *source) peek() []byte {
 	for len(s.bufs) > 0 {
 		if b := s.bufs[0].ReadOnlyData(); s.at < len(b) {
@@ -234,10 +231,10 @@ func (s *source) peek() []byte {
 	return nil
 }
 
-// skip goes on by n bytes of what peek gave.
+// skip consumes n bytes of the slice that peek returned.
 func (s *source) skip(n int) { s.at, s.left = s.at+n, s.left-n }
 
-// read fills dst, which is at most what is left.
+// read fills dst, which must not be longer than s.left.
 func (s *source) read(dst []byte) {
 	for len(dst) > 0 {
 		n := copy(dst, s.peek())

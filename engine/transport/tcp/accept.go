@@ -14,8 +14,8 @@ const (
 	acceptPauseMax = time.Second
 )
 
-// accept is the acceptor goroutine. A failing Accept (out of descriptors) is
-// tried again after a pause that doubles.
+// accept is the acceptor goroutine. If Accept fails, for example for lack of file descriptors, it retries with
+// exponential backoff.
 func (t *Transport) accept() {
 	pprof.SetGoroutineLabels(pprof.WithLabels(t.ctx, pprof.Labels("dyno", "transport acceptor")))
 	pause := acceptPauseMin
@@ -28,10 +28,12 @@ func (t *Transport) accept() {
 		case t.ctx.Err() != nil:
 			return
 		case errors.Is(err, net.ErrClosed):
-			t.logs.warn("no peer can connect any more", fmt.Errorf("%w: %w", errListener, err), "node", t.cfg.Node)
+			t.logs.warn("listener closed; no longer accepting peer connections", fmt.Errorf("%w: %w", errListener, err),
+				"node", t.cfg.Node)
 			return
 		default:
-			t.logs.warn("a connection is lost", fmt.Errorf("%w: %w", errListener, err), "node", t.cfg.Node)
+			t.logs.warn("failed to accept a peer connection", fmt.Errorf("%w: %w", errListener, err),
+				"node", t.cfg.Node)
 			sleep(t.ctx, pause)
 			pause = min(2*pause, acceptPauseMax)
 		}
@@ -47,17 +49,16 @@ func sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// admit starts the reader of a connection, or closes it where there are too
-// many.
+// admit starts the reader of a connection, or closes the connection if ConnectionsMax is reached.
 func (t *Transport) admit(nc net.Conn) {
 	if t.count.inbound.Add(1) > int64(t.cfg.ConnectionsMax) {
 		t.count.inbound.Add(-1)
 		t.count.refuse(errLimit)
-		t.logs.warn("a connection is refused", errLimit, "node", t.cfg.Node, "from", nc.RemoteAddr())
-		hangUp(nc)
+		t.logs.warn("peer connection refused", errLimit, "node", t.cfg.Node, "from", nc.RemoteAddr())
+		closeNow(nc)
 		return
 	}
-	if !t.own(nc) {
+	if !t.track(nc) {
 		t.count.inbound.Add(-1)
 		return
 	}

@@ -12,7 +12,7 @@ import (
 	"dyno/engine/transport"
 )
 
-// counting is a handler that counts what comes and signals when it is enough.
+// counting is a handler that counts messages and signals when a target is reached.
 type counting struct {
 	got, dropped atomic.Int64
 	wanted       atomic.Int64
@@ -30,7 +30,7 @@ func (c *counting) Receive(_ ids.NodeID, batch []transport.Envelope) {
 
 func (c *counting) Unreachable(ids.NodeID, ids.GroupID, ids.ReplicaID) { c.dropped.Add(1) }
 
-// waitFor returns when n messages came in all.
+// waitFor blocks until a total of n messages has arrived.
 func (c *counting) waitFor(n int64) {
 	c.wanted.Store(n)
 	for c.got.Load() < n {
@@ -38,8 +38,8 @@ func (c *counting) waitFor(n int64) {
 	}
 }
 
-// BenchmarkSend is one node sending to another over loopback, with at most
-// windowBytes not yet received; an operation is one message.
+// BenchmarkSend sends from one node to another over loopback, with at most windowBytes in flight. One operation is one
+// message.
 func BenchmarkSend(b *testing.B) {
 	const windowBytes = 4 << 20
 	for _, c := range []struct {
@@ -89,8 +89,8 @@ func BenchmarkSend(b *testing.B) {
 	}
 }
 
-// cpu is what the process has used, which other load on the machine does not
-// change: both nodes, and the kernel for them.
+// cpu returns the CPU time of the process, which covers both nodes and their system time. Other load on the machine
+// does not affect it.
 func cpu() int64 {
 	var u unix.Rusage
 	if err := unix.Getrusage(unix.RUSAGE_SELF, &u); err != nil {

@@ -18,7 +18,7 @@ import (
 	"dyno/engine/transport"
 )
 
-// number is small, large or somewhere between, all often enough.
+// number returns a random number that is often small, often large and often in between.
 func number(r *rand.Rand) uint64 { return r.Uint64() >> r.IntN(65) }
 
 func someBytes(r *rand.Rand, max int) []byte {
@@ -29,7 +29,7 @@ func someBytes(r *rand.Rand, max int) []byte {
 	return bytes.Repeat([]byte{byte(r.Uint32()), byte(r.Uint32()), byte(r.Uint32())}, n/3+1)[:n:n]
 }
 
-// randomMessage has every field that is sent between nodes, at random.
+// randomMessage returns a message with random values in every field that is sent between nodes.
 func randomMessage(r *rand.Rand) raftpb.Message {
 	m := raftpb.Message{
 		Type: raftpb.MessageType(r.IntN(24)), To: number(r), From: number(r), Term: number(r), LogTerm: number(r),
@@ -44,13 +44,15 @@ func randomMessage(r *rand.Rand) raftpb.Message {
 	if r.IntN(8) == 0 {
 		m.Snapshot = &raftpb.Snapshot{Data: someBytes(r, 5000), Metadata: raftpb.SnapshotMetadata{
 			Index: number(r), Term: number(r),
-			ConfState: raftpb.ConfState{Voters: []uint64{number(r), 2}, Learners: []uint64{3}, VotersOutgoing: []uint64{4}, LearnersNext: []uint64{5}, AutoLeave: true},
+			ConfState: raftpb.ConfState{Voters: []uint64{number(r), 2}, Learners: []uint64{3},
+				VotersOutgoing: []uint64{4}, LearnersNext: []uint64{5}, AutoLeave: true},
 		}}
 	}
 	if r.IntN(2) == 0 {
 		max := []int{2, 100, 3000, 100_000}[r.IntN(4)]
 		for i := range r.IntN(8) {
-			e := raftpb.Entry{Type: raftpb.EntryType(r.IntN(3)), Term: m.Term, Index: m.Index + uint64(i) + 1, Data: someBytes(r, max)}
+			e := raftpb.Entry{Type: raftpb.EntryType(r.IntN(3)), Term: m.Term, Index: m.Index + uint64(i) + 1,
+				Data: someBytes(r, max)}
 			if r.IntN(4) == 0 {
 				e.Term, e.Index = number(r), number(r)
 			}
@@ -60,8 +62,7 @@ func randomMessage(r *rand.Rand) raftpb.Message {
 	return m
 }
 
-// feed reads wire through a slab in pieces of random size, as a connection
-// does, and decodes what it finds.
+// feed reads wire through a slab in pieces of random size, as a connection does, and decodes the frames.
 func feed(r *rand.Rand, wire []byte, s *slab, got func([]transport.Envelope)) error {
 	var d decoder
 	for {
@@ -73,7 +74,7 @@ func feed(r *rand.Rand, wire []byte, s *slab, got func([]transport.Envelope)) er
 			if err := d.decode(f); err != nil {
 				return err
 			}
-			if d.kept {
+			if d.aliasesFrame {
 				s.keep()
 			}
 			got(d.batch)
@@ -88,9 +89,8 @@ func feed(r *rand.Rand, wire []byte, s *slab, got func([]transport.Envelope)) er
 	}
 }
 
-// TestDecodeIsTheInverse: what is encoded is decoded, whatever is copied into
-// the head and however the socket cuts it, and nothing that is handed out
-// changes later.
+// TestDecodeIsTheInverse checks that messages decode to what was encoded, for any inline threshold and any split into
+// reads, and that delivered data never changes afterwards.
 func TestDecodeIsTheInverse(t *testing.T) {
 	seeds := uint64(30)
 	if testing.Short() {
@@ -119,7 +119,7 @@ func TestDecodeIsTheInverse(t *testing.T) {
 	}
 }
 
-// TestEncoderDoesNotCopyData: a large entry leaves as the slice it is.
+// TestEncoderDoesNotCopyData checks that a large entry is sent from its original slice.
 func TestEncoderDoesNotCopyData(t *testing.T) {
 	e := encoder{inlineMax: inlineBytesMax, frameMax: frameBytesMaxMax}
 	env := appendOf(1, 1, 3*writeBytesMax/2)
@@ -134,8 +134,8 @@ func TestEncoderDoesNotCopyData(t *testing.T) {
 	}
 }
 
-// TestFramesStayApart: a frame is about frameBytesTarget unless it has one
-// message alone, and has at most frameMessagesMax.
+// TestFramesStayApart checks that a frame with several messages is about frameBytesTarget at most, and has at most
+// frameMessagesMax messages.
 func TestFramesStayApart(t *testing.T) {
 	var sent []transport.Envelope
 	for i := range uint64(4000) {
@@ -169,10 +169,10 @@ func TestCompact(t *testing.T) {
 	}
 }
 
-// TestTooLargeIsNamed: the encoder leaves out what no frame can hold, and
-// nothing else.
+// TestTooLargeIsNamed checks that the encoder omits exactly the messages that are too large for a frame.
 func TestTooLargeIsNamed(t *testing.T) {
-	sent := []transport.Envelope{heartbeat(1, 2, 1), appendOf(2, 1, 200_000), appendOf(3, 1, frameBytesMaxMin-headerBytes-10), heartbeat(4, 2, 2)}
+	sent := []transport.Envelope{heartbeat(1, 2, 1), appendOf(2, 1, 200_000),
+		appendOf(3, 1, frameBytesMaxMin-headerBytes-10), heartbeat(4, 2, 2)}
 	e := encoder{inlineMax: inlineBytesMax, frameMax: frameBytesMaxMin}
 	if n := e.pack(itemsOf(sent), 0); n != len(sent) {
 		t.Fatal(n)
@@ -209,12 +209,12 @@ func TestNoFormBetweenNodes(t *testing.T) {
 	}
 }
 
-// TestDamageIsSeen: a frame with any bit changed is not decoded.
+// TestDamageIsSeen checks that a frame with any flipped bit is rejected.
 func TestDamageIsSeen(t *testing.T) {
 	f := encoded(inlineAll, heartbeat(1, 2, 3), appendOf(2, 9, 50))
 	for i := range 8 * len(f) {
 		if i/8 >= 4 && i/8 < 8 {
-			continue // the length: another frame, or more bytes than there are
+			continue // skip the length field: changing it yields a different or incomplete frame
 		}
 		bad := bytes.Clone(f)
 		bad[i/8] ^= 1 << (i % 8)
@@ -225,8 +225,8 @@ func TestDamageIsSeen(t *testing.T) {
 	}
 }
 
-// TestHotPathAllocations: nothing to send a batch and to take heartbeats; one
-// allocation for the entries of a frame.
+// TestHotPathAllocations checks that encoding a batch and decoding heartbeats do not allocate, and that the entries of
+// a frame take one allocation.
 func TestHotPathAllocations(t *testing.T) {
 	for _, c := range []struct {
 		what string
@@ -265,9 +265,8 @@ func TestHotPathAllocations(t *testing.T) {
 	}
 }
 
-// FuzzDecode takes any bytes as what follows the checksum and the length of a
-// frame: it is decoded or refused without a panic and for memory in proportion,
-// and what is decoded is decoded again from its own encoding.
+// FuzzDecode uses arbitrary bytes as a frame with a valid checksum and length. The frame must be decoded or rejected
+// without a panic and with proportional memory use. Decoded messages must survive a round trip.
 func FuzzDecode(f *testing.F) {
 	f.Add(encoded(inlineAll, heartbeat(1, 2, 3))[8:])
 	f.Add(encoded(inlineAll, appendOf(1, 2, 30), heartbeat(1, 2, 3))[8:])
@@ -284,8 +283,9 @@ func FuzzDecode(f *testing.F) {
 		var d decoder
 		err := d.decode(frame)
 		runtime.ReadMemStats(&after)
-		// Growth of the batch doubles at worst.
-		if used, max := after.TotalAlloc-before.TotalAlloc, uint64(20*len(frame)+2*frameMessagesMax*200+1<<16); used > max {
+		// Growing the batch at most doubles its allocations.
+		used, max := after.TotalAlloc-before.TotalAlloc, uint64(20*len(frame)+2*frameMessagesMax*200+1<<16)
+		if used > max {
 			t.Errorf("%d bytes were allocated for a frame of %d", used, len(frame))
 		}
 		if err != nil {
@@ -297,20 +297,21 @@ func FuzzDecode(f *testing.F) {
 		for i := range d.batch {
 			for k := range d.batch[i].Message.Entries {
 				if d.batch[i].Message.Entries[k].Type > entryTypeMask {
-					t.Fatal("entry type")
+					t.Fatal("decoded an invalid entry type")
 				}
 			}
 		}
 		s := newSlab(frameBytesMaxMax)
 		var again []transport.Envelope
-		err = feed(rand.New(rand.NewPCG(1, 1)), encoded(inlineBytesMax, d.batch...), &s, func(batch []transport.Envelope) { again = append(again, batch...) })
+		err = feed(rand.New(rand.NewPCG(1, 1)), encoded(inlineBytesMax, d.batch...), &s,
+			func(batch []transport.Envelope) { again = append(again, batch...) })
 		if err != nil || !reflect.DeepEqual(again, d.batch) {
 			t.Fatalf("%v: %+v became %+v", err, d.batch, again)
 		}
 	})
 }
 
-// resealed puts the right length and checksum into a frame.
+// resealed sets the correct length and checksum in a frame.
 func resealed(f []byte) []byte {
 	if len(f) < headerBytes {
 		return f
@@ -320,7 +321,7 @@ func resealed(f []byte) []byte {
 	return f
 }
 
-// FuzzHello takes any bytes as the begin of a connection.
+// FuzzHello uses arbitrary bytes as the start of a connection.
 func FuzzHello(f *testing.F) {
 	f.Add(hello{cluster: testCluster, from: 1, to: 2, lane: 1}.append(nil))
 	f.Add([]byte("GET / HTTP/1.1\r\n\r\n"))
@@ -330,7 +331,7 @@ func FuzzHello(f *testing.F) {
 			t.Fatalf("%x is not %+v", b, h)
 		}
 		if a, err := readAnswer(bytes.NewReader(b)); err == nil && a.append(nil) == nil {
-			t.Fatal("answer")
+			t.Fatal("a decoded answer cannot be encoded")
 		}
 	})
 }
@@ -338,12 +339,21 @@ func FuzzHello(f *testing.F) {
 func TestMalformed(t *testing.T) {
 	good := encoded(inlineAll, appendOf(1, 2, 30))
 	for what, change := range map[string]func(f []byte) []byte{
-		"no message":            func(f []byte) []byte { binary.LittleEndian.PutUint32(f[8:], 0); return f[:headerBytes] },
-		"too many messages":     func(f []byte) []byte { binary.LittleEndian.PutUint32(f[8:], frameMessagesMax+1); return f },
-		"a message less":        func(f []byte) []byte { return f[:len(f)-1] },
-		"bytes too many":        func(f []byte) []byte { return append(f, 0) },
-		"entries too many":      func(f []byte) []byte { binary.LittleEndian.PutUint32(f[12:], 2); return f },
-		"entries beyond reason": func(f []byte) []byte { binary.LittleEndian.PutUint32(f[12:], math.MaxUint32); return f },
+		"no message": func(f []byte) []byte {
+			binary.LittleEndian.PutUint32(f[8:], 0)
+			return f[:headerBytes]
+		},
+		"too many messages": func(f []byte) []byte {
+			binary.LittleEndian.PutUint32(f[8:], frameMessagesMax+1)
+			return f
+		},
+		"a message less":   func(f []byte) []byte { return f[:len(f)-1] },
+		"bytes too many":   func(f []byte) []byte { return append(f, 0) },
+		"entries too many": func(f []byte) []byte { binary.LittleEndian.PutUint32(f[12:], 2); return f },
+		"entries beyond reason": func(f []byte) []byte {
+			binary.LittleEndian.PutUint32(f[12:], math.MaxUint32)
+			return f
+		},
 		"entries not announced": func(f []byte) []byte { binary.LittleEndian.PutUint32(f[12:], 0); return f },
 		"an unknown flag":       func(f []byte) []byte { f[headerBytes+1] |= 0x80; return f },
 	} {
@@ -354,8 +364,8 @@ func TestMalformed(t *testing.T) {
 	}
 }
 
-// TestLockstep: what was sent arrives as it was, in order, in frames of the size
-// that a connection has, and what is larger than a frame's target gets a frame of its own.
+// TestLockstep checks that messages arrive unchanged, in order and framed as on a real connection. A message larger
+// than frameBytesTarget gets its own frame.
 func TestLockstep(t *testing.T) {
 	l := NewLockstep()
 	var sent, got []transport.Envelope
@@ -380,7 +390,9 @@ func TestLockstep(t *testing.T) {
 	if d.Bytes != int64(len(wire)) || d.Messages != int64(len(sent)) || d.Frames != frames || frames < 2 {
 		t.Errorf("delivered %+v, a connection sends %d bytes in %d frames", d, len(wire), frames)
 	}
-	if d, err := l.Deliver(func([]transport.Envelope) { t.Error("something came again") }); err != nil || d != (Delivered{}) {
-		t.Errorf("nothing waits: %+v, %v", d, err)
+	if d, err := l.Deliver(func([]transport.Envelope) {
+		t.Error("a message was delivered twice")
+	}); err != nil || d != (Delivered{}) {
+		t.Errorf("Deliver on an empty lane: %+v, %v", d, err)
 	}
 }

@@ -10,47 +10,43 @@ import (
 	"dyno/engine/ids"
 )
 
-// Config of New. A zero field means its default.
+// Config configures New. A zero field selects the default, which is given in parentheses.
 type Config struct {
 	Node      ids.NodeID // required
 	ClusterID string     // required, at most 255 bytes; peers of another cluster are refused
-	// Listener is required; Close closes it. Connections that wrap others, here
-	// and of Dial, tell by NetConn what they wrap, or go without keep-alive.
+	// Listener is required, and Close closes it. If Listener or Dial return wrapped connections, the wrappers must
+	// expose the underlying connection through NetConn; otherwise keep-alive is not configured.
 	Listener net.Listener
-	// Addr is the address book, asked before each attempt to connect; required.
-	// It must not block.
+	// Addr returns the address of a node. It is called before each connection attempt and must not block. Required.
 	Addr func(ids.NodeID) (addr string, ok bool)
-	// Dial makes a connection; it must give up when ctx ends. The default is a
-	// plain net.Dialer.
+	// Dial opens a connection and must return when ctx is done. The default is a plain net.Dialer.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 
-	// QueueBytesMax bounds what waits for one lane of one peer, by
-	// transport.Size (64 MiB). A message alone may exceed it. A message without
-	// data counts as 64 bytes and takes 176.
+	// QueueBytesMax bounds the bytes queued for one lane of one peer, measured by transport.Size (64 MiB). A single
+	// message may exceed it. A message without data counts as 64 bytes but occupies 176.
 	QueueBytesMax int64
-	// FrameBytesMax is the largest frame taken from a peer, which learns it in
-	// the handshake (64 MiB; 128 KiB to 256 MiB). A message that needs a larger
-	// one is dropped by its sender.
+	// FrameBytesMax is the largest frame accepted from a peer (64 MiB; from 128 KiB to 256 MiB). The peer learns it in
+	// the handshake and drops any message that would need a larger frame.
 	FrameBytesMax int
-	// ConnectionsMax bounds the accepted connections, those in the handshake
-	// included (4096). One more is closed at once.
+	// ConnectionsMax bounds the accepted connections, including those still in the handshake (4096). Further
+	// connections are closed immediately.
 	ConnectionsMax int
 
-	// HandshakeTimeout is for a whole attempt to connect, dialling included, and
-	// on the other side from accept to the end of the hello (2 s).
+	// HandshakeTimeout bounds a whole connection attempt, including dialling (2 s). On the accepting side, it bounds
+	// the time until the hello has been read.
 	HandshakeTimeout time.Duration
-	// ReconnectMin and ReconnectMax bound the pause between two attempts, which
-	// doubles (50 ms, 1 s). Half of it is left to chance.
+	// ReconnectMin and ReconnectMax bound the exponential backoff between connection attempts (50 ms, 1 s). Jitter
+	// shortens each backoff by up to half.
 	ReconnectMin, ReconnectMax time.Duration
-	// WriteTimeout ends a connection whose peer does not take a write of up to
-	// 2 MiB, or acknowledges nothing, for so long (5 s).
+	// WriteTimeout closes a connection if a write of up to 2 MiB blocks for this long, or if the peer acknowledges no
+	// data for this long (5 s).
 	WriteTimeout time.Duration
-	// KeepAlive is how long a connection is silent before TCP asks whether the
-	// peer is still there: three times, each a third of it apart (10 s).
+	// KeepAlive is how long a connection may be idle before TCP sends keep-alive probes (10 s). Three probes are sent,
+	// KeepAlive/3 apart.
 	KeepAlive time.Duration
 
-	// Log gets refusals, broken frames and peers that connect and disconnect; each once
-	// per change, or once a minute (slog.Default()).
+	// Log receives refused connections, invalid frames and changes in the reachability of peers (slog.Default()). Each
+	// event is logged once per change, or at most once a minute.
 	Log *slog.Logger
 }
 
@@ -62,21 +58,21 @@ const (
 
 func (c *Config) setDefaults() {
 	if c.Dial == nil {
-		d := net.Dialer{KeepAlive: -1} // tune sets it
+		d := net.Dialer{KeepAlive: -1} // tune configures keep-alive
 		c.Dial = func(ctx context.Context, addr string) (net.Conn, error) { return d.DialContext(ctx, "tcp", addr) }
 	}
-	def(&c.QueueBytesMax, 64<<20)
-	def(&c.FrameBytesMax, 64<<20)
-	def(&c.ConnectionsMax, 4096)
-	def(&c.HandshakeTimeout, 2*time.Second)
-	def(&c.ReconnectMin, 50*time.Millisecond)
-	def(&c.ReconnectMax, time.Second)
-	def(&c.WriteTimeout, 5*time.Second)
-	def(&c.KeepAlive, 10*time.Second)
-	def(&c.Log, slog.Default())
+	setDefault(&c.QueueBytesMax, 64<<20)
+	setDefault(&c.FrameBytesMax, 64<<20)
+	setDefault(&c.ConnectionsMax, 4096)
+	setDefault(&c.HandshakeTimeout, 2*time.Second)
+	setDefault(&c.ReconnectMin, 50*time.Millisecond)
+	setDefault(&c.ReconnectMax, time.Second)
+	setDefault(&c.WriteTimeout, 5*time.Second)
+	setDefault(&c.KeepAlive, 10*time.Second)
+	setDefault(&c.Log, slog.Default())
 }
 
-func def[T comparable](v *T, d T) {
+func setDefault[T comparable](v *T, d T) {
 	var zero T
 	if *v == zero {
 		*v = d
@@ -86,17 +82,18 @@ func def[T comparable](v *T, d T) {
 func (c *Config) validate() error {
 	switch {
 	case c.Node <= 0:
-		return fmt.Errorf("%w: node %d", ErrConfig, c.Node)
+		return fmt.Errorf("%w: node id %d is not positive", ErrConfig, c.Node)
 	case c.ClusterID == "" || len(c.ClusterID) > clusterBytesMax:
 		return fmt.Errorf("%w: cluster id %q must have 1 to %d bytes", ErrConfig, c.ClusterID, clusterBytesMax)
 	case c.Listener == nil:
-		return fmt.Errorf("%w: no listener", ErrConfig)
+		return fmt.Errorf("%w: Listener is required", ErrConfig)
 	case c.Addr == nil:
-		return fmt.Errorf("%w: no address book", ErrConfig)
+		return fmt.Errorf("%w: Addr is required", ErrConfig)
 	case c.QueueBytesMax < 0 || c.ConnectionsMax < 0:
-		return fmt.Errorf("%w: negative limit", ErrConfig)
+		return fmt.Errorf("%w: QueueBytesMax and ConnectionsMax must not be negative", ErrConfig)
 	case c.FrameBytesMax < frameBytesMaxMin || c.FrameBytesMax > frameBytesMaxMax:
-		return fmt.Errorf("%w: FrameBytesMax %d is not in [%d, %d]", ErrConfig, c.FrameBytesMax, frameBytesMaxMin, frameBytesMaxMax)
+		return fmt.Errorf("%w: FrameBytesMax %d is not in [%d, %d]", ErrConfig, c.FrameBytesMax, frameBytesMaxMin,
+			frameBytesMaxMax)
 	case min(c.HandshakeTimeout, c.ReconnectMin, c.WriteTimeout, c.KeepAlive) < 0 || c.ReconnectMax < c.ReconnectMin:
 		return fmt.Errorf("%w: durations must be positive, and ReconnectMin at most ReconnectMax", ErrConfig)
 	}

@@ -45,12 +45,12 @@ func TestKeepsTheContractOverTLS(t *testing.T) {
 	transporttest.Run(t, factory(newAuthority(t).secure))
 }
 
-// TestTLSRefusesStrangers: without a certificate of the authority no client gets
-// as far as a handshake of ours.
+// TestTLSRefusesStrangers checks that a client without a certificate from the authority never reaches the transport's
+// handshake.
 func TestTLSRefusesStrangers(t *testing.T) {
 	b := newBook()
 	n1 := start(t, b, 1, anywhere, newAuthority(t).secure)
-	n2 := start(t, b, 2, anywhere, newAuthority(t).secure) // another one
+	n2 := start(t, b, 2, anywhere, newAuthority(t).secure) // a different authority
 	n2.Send(1, transport.Control, one(heartbeat(5, 1, 1)))
 	n2.wait(func() bool { return len(n2.told) > 0 })
 	eventually(t, "refused", func() bool { return n1.Stats().Refused.Garbage > 0 })
@@ -77,7 +77,9 @@ func newAuthority(t testing.TB) *authority {
 	return a
 }
 
-func (a *authority) sign(template, parent *x509.Certificate, with *ecdsa.PrivateKey) (*x509.Certificate, *ecdsa.PrivateKey) {
+func (a *authority) sign(
+	template, parent *x509.Certificate, with *ecdsa.PrivateKey,
+) (*x509.Certificate, *ecdsa.PrivateKey) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		a.t.Fatal(err)
@@ -98,9 +100,11 @@ func (a *authority) sign(template, parent *x509.Certificate, with *ecdsa.Private
 
 func (a *authority) config() *tls.Config {
 	cert, key := a.sign(&x509.Certificate{
-		SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: "node"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+		SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: "node"},
+		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+		NotBefore:   time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
+		KeyUsage:    x509.KeyUsageDigitalSignature,
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}, a.cert, a.key)
 	pool := x509.NewCertPool()
 	pool.AddCert(a.cert)
@@ -110,7 +114,7 @@ func (a *authority) config() *tls.Config {
 	}
 }
 
-// secure makes a node speak TLS in both directions.
+// secure configures a node to use TLS in both directions.
 func (a *authority) secure(c *Config) {
 	conf := a.config()
 	c.Listener = tls.NewListener(c.Listener, conf)

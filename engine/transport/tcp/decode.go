@@ -11,23 +11,22 @@ import (
 	"dyno/engine/transport"
 )
 
-// decoder makes messages of frames. Their data stays where it is in the frame;
-// all entries of a frame are one allocation.
+// decoder decodes frames into messages. The messages' data points into the frame, and all entries of a frame share one
+// allocation.
 //
-// It makes no memory that the bytes at hand do not justify: 48 bytes and a
-// length for an entry of at least 4, 8 for a member of a group, the rest bounded
-// by frameMessagesMax. FuzzDecode holds it to 20 bytes for each.
+// Allocations are proportional to the bytes received. An entry takes at least 4 bytes in the frame and needs 48 bytes
+// plus a length in memory. A group member in a snapshot needs 8 bytes. Everything else is bounded by frameMessagesMax.
+// FuzzDecode checks a bound of 20 allocated bytes per input byte.
 type decoder struct {
-	batch   []transport.Envelope // of the last frame; used again
-	kept    bool                 // it points into the frame
-	lengths []uint32             // of the entries of one message
+	batch        []transport.Envelope // the messages of the last frame; reused
+	aliasesFrame bool                 // batch holds references into the frame
+	lengths      []uint32             // data lengths of the current message's entries
 }
 
-// lengthsKeepMax is how many lengths' memory is kept without use.
+// lengthsKeepMax is the largest capacity of lengths that is kept between frames.
 const lengthsKeepMax = 64 << 10
 
-// decode checks a whole frame and leaves its messages in batch. Errors:
-// ErrCorrupt, ErrMalformed.
+// decode verifies and decodes a whole frame into d.batch. It fails with ErrCorrupt or ErrMalformed.
 func (d *decoder) decode(f []byte) error {
 	if binary.LittleEndian.Uint32(f) != crc32.Checksum(f[4:], castagnoli) {
 		return ErrCorrupt
@@ -50,25 +49,25 @@ func (d *decoder) decode(f []byte) error {
 		}
 	}
 	if len(r.b) > 0 || len(free) > 0 {
-		return fmt.Errorf("%w: %d bytes and %d entries too many", ErrMalformed, len(r.b), len(free))
+		return fmt.Errorf("%w: %d bytes and %d entries left over after the last message", ErrMalformed, len(r.b),
+			len(free))
 	}
 	return nil
 }
 
-// release forgets the last frame, so that it is not held while nothing comes.
+// release drops all references to the last frame, so that an idle connection does not pin it.
 func (d *decoder) release() {
 	if cap(d.batch) > itemsKeepMax && len(d.batch) < cap(d.batch)/4 {
 		d.batch = nil
 	}
 	clear(d.batch)
-	d.batch, d.kept = d.batch[:0], false
+	d.batch, d.aliasesFrame = d.batch[:0], false
 	if cap(d.lengths) > lengthsKeepMax {
 		d.lengths = nil
 	}
 }
 
-// message reads one message; its entries are the first ones of free, and it
-// returns the others.
+// message decodes one message. It takes the message's entries from the front of free and returns the rest of free.
 func (d *decoder) message(r *fields, env *transport.Envelope, free []raftpb.Entry) []raftpb.Entry {
 	head := r.bytes(2)
 	if r.bad || head[1]&^flagsAll != 0 {
@@ -80,7 +79,8 @@ func (d *decoder) message(r *fields, env *transport.Envelope, free []raftpb.Entr
 	m.Type = raftpb.MessageType(head[0])
 	m.Reject = flags&flagReject != 0
 	env.Group = ids.GroupID(r.uvarint())
-	m.To, m.From, m.Term, m.LogTerm, m.Index, m.Commit = r.uvarint(), r.uvarint(), r.uvarint(), r.uvarint(), r.uvarint(), r.uvarint()
+	m.To, m.From, m.Term = r.uvarint(), r.uvarint(), r.uvarint()
+	m.LogTerm, m.Index, m.Commit = r.uvarint(), r.uvarint(), r.uvarint()
 	if flags&flagRare != 0 {
 		m.Vote, m.RejectHint = r.uvarint(), r.uvarint()
 	}
@@ -113,11 +113,11 @@ func (d *decoder) message(r *fields, env *transport.Envelope, free []raftpb.Entr
 	for i, n := range d.lengths {
 		m.Entries[i].Data = r.bytes(uint64(n))
 	}
-	d.kept = d.kept || len(m.Entries) > 0 || len(m.Context) > 0 || m.Snapshot != nil
+	d.aliasesFrame = d.aliasesFrame || len(m.Entries) > 0 || len(m.Context) > 0 || m.Snapshot != nil
 	return free
 }
 
-// entries reads all of the entries but their data.
+// entries decodes the headers of the entries, but not their data.
 func (d *decoder) entries(r *fields, m *raftpb.Message) {
 	term, index := m.Term, m.Index
 	for i := range m.Entries {
@@ -127,7 +127,7 @@ func (d *decoder) entries(r *fields, m *raftpb.Message) {
 		}
 		w := binary.LittleEndian.Uint32(word)
 		index++
-		if w&entryOther != 0 {
+		if w&entryExplicit != 0 {
 			term, index = r.uvarint(), r.uvarint()
 		}
 		x := &m.Entries[i]
@@ -136,8 +136,7 @@ func (d *decoder) entries(r *fields, m *raftpb.Message) {
 	}
 }
 
-// fields reads from the front of b. Once something did not fit it is bad, and
-// everything read from then on is zero.
+// fields consumes values from the front of b. After the first truncated value, bad is set and all reads return zero.
 type fields struct {
 	b   []byte
 	bad bool
@@ -160,8 +159,8 @@ func (r *fields) uvarint() uint64 {
 	return v
 }
 
-// bytes is the next n bytes, nil if there are none. It cannot grow into what
-// follows.
+// bytes returns the next n bytes, or nil if n is 0 or too large. The capacity is limited to n, so that an append cannot
+// overwrite the following data.
 func (r *fields) bytes(n uint64) []byte {
 	if n > uint64(len(r.b)) {
 		r.fail()

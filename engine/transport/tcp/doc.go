@@ -1,86 +1,76 @@
-// Package tcp carries Raft messages between nodes in frames of our own over
-// TCP. It is the fast one of the transports: entries are never copied on the
-// way out of a node and never after read(2) on the way in.
+// Package tcp carries Raft messages between nodes over TCP, in a custom frame format. It is the faster of the two
+// transports: the sender does not copy large entries, and the receiver decodes entries in place after read(2).
 //
-// Pipelined and without TLS it carries 1.31x the records of package grpctransport, for
-// 1.38x less CPU a record (20261127.10-transport). That one is for clusters in which
-// everything must be gRPC. Both pass one contract, package transporttest.
+// Pipelined and without TLS, it carries 1.31x as many records as package grpctransport, with 1.38x less CPU per record
+// (20261127.10-transport). grpctransport is for clusters in which all traffic must be gRPC. Both pass the contract
+// tests in package transporttest.
 //
-// It does not know what a message means, where nodes live (Config.Addr says) or
-// what TLS is: Config.Listener and Config.Dial may hand out TLS connections.
+// The package does not interpret messages, resolve node addresses (Config.Addr does) or implement TLS. Config.Listener
+// and Config.Dial may return TLS connections.
 //
 // # The caller's duties, in order
 //
-//  1. New(Config): nothing runs yet; connections wait in the listener.
-//  2. Start(handler) once: from then on Receive and Unreachable are called, from
-//     several goroutines.
-//  3. Send as often as wanted. Close once at the end, not from the handler.
+//  1. Call New. Nothing runs yet, and incoming connections wait in the listener.
+//  2. Call Start once. From then on, several goroutines call the handler's Receive and Unreachable.
+//  3. Call Send as often as needed. Call Close once at the end, but not from the handler.
 //
-// # Who does what
+// # Goroutines
 //
-//	Send → queue.go (copy of the envelopes, bytes bounded) ─┐
-//	                                                        ▼
-//	writer, one per (peer, lane) with something to send or a connection:
-//	  lane.go: connect, take all that waits → encode.go: frames → outbound.go: writev
+//	Send → queue.go (copies the envelopes; bounded in bytes) ─┐
+//	                                                          ▼
+//	writer, one per (peer, lane) that has queued messages or a connection:
+//	  lane.go: connect, take the whole queue → encode.go: frames → outbound.go: writev
 //	acceptor: accept.go → handshake.go → inbound.go
 //	reader, one per accepted connection: socket → slab.go → decode.go → Receive;
-//	  at the end of a control lane Down, if the handler is an Observer
+//	  calls Down when a control lane closes, if the handler is an Observer
 //	reporter: report.go → Unreachable
 //
-// A connection belongs to one (peer, lane) and carries messages in one
-// direction, from the node that dialled. So a lane keeps its order, and one
-// that is full delays no other.
+// A connection belongs to one (peer, lane) and carries messages in one direction, from the node that dialled. Each lane
+// therefore preserves its order, and a full lane does not delay the other lanes.
 //
-// # A peer that cannot be reached
+// # Unreachable peers
 //
-// What is sent while there is no connection waits for the attempt to make one,
-// and is dropped and reported when that attempt fails. Attempts are made while
-// something waits: the first at once, then after ReconnectMin, doubled up to
-// ReconnectMax. A sign of life of the peer, a connection of its own or one of
-// another lane, ends the pause. So the first heartbeat after a peer's restart
-// is one that already waits; and what a lane holds for a dead peer is no older
-// than one pause and one attempt.
+// Messages sent while there is no connection wait for the next connection attempt. If the attempt fails, they are
+// dropped and reported. Attempts are made only while messages are queued. The first attempt is immediate, and the
+// backoff then doubles from ReconnectMin to ReconnectMax. The backoff ends early if the peer connects to this node or
+// another lane reaches the peer. So after a peer restarts, it immediately receives the heartbeat that is already
+// queued. Messages queued for a dead peer are never older than one backoff plus one attempt.
 //
 // # Format
 //
-// All numbers are little-endian; uv is a varint of encoding/binary. CRCs are
-// CRC-32C.
+// All numbers are little-endian; uv is a varint of encoding/binary. CRCs are CRC-32C.
 //
 //	hello    "DYN1" version u16, n u16, then n bytes:
-//	         from i32, to i32, lane u8, len u8, cluster id, crc u32 of all before
+//	         from i32, to i32, lane u8, len u8, cluster id, crc u32 of the preceding bytes
 //	answer   "DYN1" version u16, code u8, 0 u8, node i32, frame bytes max u32,
-//	         crc u32 of all before
-//	frame    crc u32 of all that follows, n u32, messages u32, entries u32,
+//	         crc u32 of the preceding bytes
+//	frame    crc u32 of the rest of the frame, n u32, messages u32, entries u32,
 //	         then n bytes: the messages
 //	message  type u8, flags u8,
 //	         group, to, from, term, log term, index, commit: uv each
 //	         [rare]      vote uv, reject hint uv
 //	         [context]   length uv
-//	         [snapshot]  length of its metadata uv, of its data uv
-//	         [entries]   count uv, then for each one
-//	                     u32: type (2 bits), other (1 bit), length of data (29 bits)
-//	                     [other] term uv, index uv
+//	         [snapshot]  metadata length uv, data length uv
+//	         [entries]   count uv, then for each entry
+//	                     u32: type (2 bits), explicit (1 bit), data length (29 bits)
+//	                     [explicit] term uv, index uv
 //	         context, metadata (protobuf), data of the snapshot, data of the entries
 //
-// An entry without the other bit has the term of the one before it and the next
-// index; the first one goes by the message's term and index. An empty byte
-// slice arrives as nil.
+// An entry without the explicit bit has the term of the previous entry and the next index. For the first entry, the
+// message's term and index take the place of the previous entry's. An empty byte slice arrives as nil.
 //
 // # Invariants
 //
-//   - Nothing of a frame is handed out before its CRC was right.
-//   - The From of Receive is the node of the handshake; a frame cannot name one.
-//   - Of two connections of one (peer, lane) the later wins: its hello is
-//     answered when the reader of the earlier one has ended, and a writer sends
-//     nothing before the answer. So no frame of the earlier one is delivered
-//     after one of the later.
-//   - Memory follows the bytes that came, not those that were announced: see
-//     slab.go and decode.go.
-//   - Everything that can grow has a limit in Config or here and a counter in
-//     Stats.
-//   - Goroutines: two, then two per outgoing connection (its writer and the
-//     watcher that sees its end) and one per accepted one. Close ends and awaits
-//     all of them.
+//   - No part of a frame is delivered before its CRC has been verified.
+//   - The from argument of Receive is the node id from the handshake. A frame cannot override it.
+//   - A new connection for a (peer, lane) replaces the old one. Its hello is answered only after the old connection's
+//     reader has exited, and a writer sends nothing before the answer. So no frame of the old connection is delivered
+//     after a frame of the new one.
+//   - Memory use is proportional to the bytes received, not to the lengths that a peer announces; see slab.go and
+//     decode.go.
+//   - Everything that can grow has a limit, in Config or in a constant, and a counter in Stats.
+//   - There are two goroutines, plus two per outgoing connection (the writer, and a watcher that detects when the peer
+//     closes it) and one per accepted connection. Close stops all of them and waits for them.
 //
 // Read next: transport.go, lane.go, encode.go.
 package tcp

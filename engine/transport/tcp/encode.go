@@ -11,50 +11,50 @@ import (
 	"dyno/engine/transport"
 )
 
-// encoder turns queued messages into frames, as pieces for one or more writev:
+// encoder encodes queued messages into frames, and returns them as pieces for one or more writev calls. One round is:
 //
-//	pack   messages → head (all that was made here) and cuts (data of others
-//	       that goes between two bytes of head)
-//	seal   checksums, then pieces
-//	reset
+//	pack   encodes messages into head (the bytes that the encoder produces) and
+//	       cuts (references to the caller's data, to be spliced into head)
+//	seal   computes the checksums and returns the pieces
+//	reset  prepares for the next round
 //
-// Data longer than inlineMax is never copied. Cuts hold places in head, not
-// slices of it: head moves when it grows.
+// Data longer than inlineMax is never copied. A cut stores an offset into head instead of a slice, because head is
+// reallocated as it grows.
 type encoder struct {
 	inlineMax int
-	frameMax  int // the largest frame the peer takes
+	frameMax  int // the largest frame that the peer accepts
 
-	head   []byte
-	cuts   []cut
-	frames []frame
-	loose  int // bytes in cuts
+	head     []byte
+	cuts     []cut
+	frames   []frame
+	cutBytes int // total bytes in cuts
 
-	refused []int    // items of the last pack that no frame can hold
-	pieces  [][]byte // of seal
+	refused []int    // indexes of the items in this round that are too large for a frame
+	pieces  [][]byte // the result of seal
 }
 
-// cut is data that goes where head[:at] ends.
+// cut is a slice of the caller's data that is sent right after head[:at].
 type cut struct {
 	at   int
 	data []byte
 }
 
-// frame is where one begins in head, cuts and loose.
-type frame struct{ head, cuts, loose int }
+// frame records the start of a frame: the values of len(head), len(cuts) and cutBytes before it.
+type frame struct{ head, cuts, cutBytes int }
 
 const (
-	// inlineBytesMax: copying so much costs no more than one iovec more.
+	// inlineBytesMax is the size up to which copying data costs no more than an additional iovec.
 	inlineBytesMax = 2 << 10
 	inlineAll      = math.MaxInt
-	// writeBytesMax ends a turn of pack, and bounds a piece.
+	// writeBytesMax bounds the size of a round and of a single piece.
 	writeBytesMax = 1 << 20
-	// cutsMax also ends a turn: with what lies between, IOV_MAX iovecs.
+	// cutsMax also ends a round. The cuts and the parts of head between them then need about IOV_MAX iovecs.
 	cutsMax = 500
-	// headKeepMax is how much of a large turn's memory is kept for the next.
+	// headKeepMax is the largest capacity of head that is kept for the next round.
 	headKeepMax = 2 << 20
 )
 
-func (e *encoder) bytes() int { return len(e.head) + e.loose }
+func (e *encoder) bytes() int { return len(e.head) + e.cutBytes }
 
 func (e *encoder) reset() {
 	clear(e.cuts)
@@ -63,11 +63,11 @@ func (e *encoder) reset() {
 		e.head = nil
 	}
 	e.head, e.cuts, e.frames, e.pieces = e.head[:0], e.cuts[:0], e.frames[:0], e.pieces[:0]
-	e.loose, e.refused = 0, e.refused[:0]
+	e.cutBytes, e.refused = 0, e.refused[:0]
 }
 
-// pack encodes items from i on until the turn is full, and returns the first
-// one left. Those that no frame can hold are named in refused.
+// pack encodes items, starting at i, until the round is full. It returns the index of the first item that it did not
+// process. Items that are too large for any frame are listed in e.refused.
 func (e *encoder) pack(items []item, i int) int {
 	for i < len(items) && e.bytes()+frameBytesTarget <= writeBytesMax && len(e.cuts) < cutsMax {
 		i = e.frame(items, i)
@@ -75,24 +75,24 @@ func (e *encoder) pack(items []item, i int) int {
 	return i
 }
 
-// frame encodes one frame of at least one message.
+// frame encodes one frame of at least one message, starting at item i. It returns the index of the next item.
 func (e *encoder) frame(items []item, i int) int {
-	f := frame{len(e.head), len(e.cuts), e.loose}
+	f := frame{len(e.head), len(e.cuts), e.cutBytes}
 	e.head = append(e.head, make([]byte, headerBytes)...)
 	messages, entries := 0, 0
 	for ; i < len(items) && messages < frameMessagesMax; i++ {
 		m := &items[i].envelope.Message
-		size := e.bytes() - (f.head + f.loose)
+		size := e.bytes() - (f.head + f.cutBytes)
 		if messages > 0 && size+int(items[i].bytes) > frameBytesTarget {
 			break
 		}
 		if payload(m) <= int64(e.frameMax) {
 			e.message(&items[i].envelope)
-			size = e.bytes() - (f.head + f.loose)
+			size = e.bytes() - (f.head + f.cutBytes)
 		} else {
-			size = math.MaxInt // not even encoded: its lengths may not fit their fields
+			size = math.MaxInt // do not encode it: its lengths might overflow their fields
 		}
-		if size > e.frameMax { // it gets a frame of its own: others stay below the target
+		if size > e.frameMax { // a message this large is alone in its frame, so the rollback loses no other
 			e.refused = append(e.refused, i)
 			e.rollback(f)
 			return i + 1
@@ -101,7 +101,7 @@ func (e *encoder) frame(items []item, i int) int {
 		entries += len(m.Entries)
 	}
 	h := e.head[f.head:]
-	binary.LittleEndian.PutUint32(h[4:], uint32(e.bytes()-(f.head+f.loose)-headerBytes))
+	binary.LittleEndian.PutUint32(h[4:], uint32(e.bytes()-(f.head+f.cutBytes)-headerBytes))
 	binary.LittleEndian.PutUint32(h[8:], uint32(messages))
 	binary.LittleEndian.PutUint32(h[12:], uint32(entries))
 	e.frames = append(e.frames, f)
@@ -110,10 +110,10 @@ func (e *encoder) frame(items []item, i int) int {
 
 func (e *encoder) rollback(f frame) {
 	clear(e.cuts[f.cuts:])
-	e.head, e.cuts, e.loose = e.head[:f.head], e.cuts[:f.cuts], f.loose
+	e.head, e.cuts, e.cutBytes = e.head[:f.head], e.cuts[:f.cuts], f.cutBytes
 }
 
-// payload is the bytes of a message that are not fields.
+// payload returns the size of a message's context, snapshot data and entry data.
 func payload(m *raftpb.Message) int64 {
 	n := int64(len(m.Context))
 	if m.Snapshot != nil {
@@ -129,7 +129,8 @@ func payload(m *raftpb.Message) int64 {
 func (e *encoder) message(env *transport.Envelope) {
 	m := &env.Message
 	if len(m.Responses) > 0 || uint32(m.Type) > math.MaxUint8 {
-		panic(fmt.Sprintf("BUG: %v of group %d with %d responses is no message between nodes", m.Type, env.Group, len(m.Responses)))
+		panic(fmt.Sprintf("BUG: %v of group %d with %d responses must not be sent to another node", m.Type, env.Group,
+			len(m.Responses)))
 	}
 	flags := flagsOf(m)
 	b := append(e.head, byte(m.Type), flags)
@@ -183,14 +184,14 @@ func flagsOf(m *raftpb.Message) (flags byte) {
 	return flags
 }
 
-// appendEntries appends all of the entries but their data.
+// appendEntries appends the headers of the entries, but not their data.
 func appendEntries(b []byte, m *raftpb.Message) []byte {
 	b = binary.AppendUvarint(b, uint64(len(m.Entries)))
 	term, index := m.Term, m.Index
 	for i := range m.Entries {
 		x := &m.Entries[i]
 		if uint32(x.Type) > entryTypeMask {
-			panic(fmt.Sprintf("BUG: entry %d of type %d", x.Index, x.Type))
+			panic(fmt.Sprintf("BUG: entry %d has invalid type %d", x.Index, x.Type))
 		}
 		word := uint32(len(x.Data))<<entryLengthShift | uint32(x.Type)
 		index++
@@ -199,18 +200,18 @@ func appendEntries(b []byte, m *raftpb.Message) []byte {
 			continue
 		}
 		term, index = x.Term, x.Index
-		b = binary.LittleEndian.AppendUint32(b, word|entryOther)
+		b = binary.LittleEndian.AppendUint32(b, word|entryExplicit)
 		b = binary.AppendUvarint(b, term)
 		b = binary.AppendUvarint(b, index)
 	}
 	return b
 }
 
-// marshal is protobuf: snapshots are rare, and their metadata knows its form.
+// marshal encodes snapshot metadata as protobuf. Snapshots are rare, so the generated code is fast enough.
 func marshal(m *raftpb.SnapshotMetadata) []byte {
 	b, err := m.Marshal()
 	if err != nil {
-		panic(fmt.Sprintf("BUG: snapshot metadata %+v: %v", m, err))
+		panic(fmt.Sprintf("BUG: marshal snapshot metadata %+v: %v", m, err))
 	}
 	return b
 }
@@ -221,11 +222,11 @@ func (e *encoder) data(b []byte) {
 		return
 	}
 	e.cuts = append(e.cuts, cut{len(e.head), b})
-	e.loose += len(b)
+	e.cutBytes += len(b)
 }
 
-// seal puts the checksums into the frames and returns everything in pieces of at most
-// writeBytesMax. They are good until reset; their writer may change the slice.
+// seal writes the checksums into the frames and returns the round as pieces of at most writeBytesMax. The pieces are
+// valid until reset. The caller may modify the outer slice.
 func (e *encoder) seal() [][]byte {
 	for i, f := range e.frames {
 		end := frame{len(e.head), len(e.cuts), 0}

@@ -3,51 +3,51 @@ package tcp
 import "errors"
 
 var (
-	// ErrConfig is wrapped by every complaint of New about its Config.
-	ErrConfig = errors.New("tcp transport config")
+	// ErrConfig is wrapped by every error that New returns for an invalid Config.
+	ErrConfig = errors.New("invalid tcp transport config")
 
-	// Why a peer cannot be talked to; Stats has the latest of each peer.
+	// The following errors explain why a peer is unreachable. Stats has the latest one for each peer.
 
-	// ErrForeignCluster: the node at that address belongs to another cluster.
+	// ErrForeignCluster means that the node at the address belongs to another cluster.
 	ErrForeignCluster = errors.New("peer belongs to another cluster")
-	// ErrWrongNode: another node than the expected one answers at that address.
+	// ErrWrongNode means that the node at the address is not the expected one.
 	ErrWrongNode = errors.New("another node listens at this address")
-	// ErrVersion: the peer does not speak our version of the protocol.
+	// ErrVersion means that the peer uses another version of the protocol.
 	ErrVersion = errors.New("peer speaks another protocol version")
-	// ErrProtocol: what answers is no transport, or the bytes were damaged.
+	// ErrProtocol means that the peer is not a TCP transport, or that the handshake was corrupted.
 	ErrProtocol = errors.New("peer does not speak this protocol")
-	// ErrOtherTransport: the peer carries Raft's messages another way.
-	ErrOtherTransport = errors.New("peer uses another transport; give all nodes of a cluster the same")
-	// ErrNoAddress: the address book does not know the node.
-	ErrNoAddress = errors.New("no address of this node")
+	// ErrOtherTransport means that the peer is configured with another Raft transport.
+	ErrOtherTransport = errors.New("peer uses another transport; configure the same transport on all nodes")
+	// ErrNoAddress means that Config.Addr does not know the node.
+	ErrNoAddress = errors.New("no address is known for the node")
 
-	// Why a reader gave up a connection.
+	// The following errors explain why a reader closed a connection.
 
-	// ErrCorrupt: the checksum of a frame is wrong.
+	// ErrCorrupt means that the checksum of a frame is wrong.
 	ErrCorrupt = errors.New("frame checksum mismatch")
-	// ErrMalformed: a frame with the right checksum says what no node sends.
+	// ErrMalformed means that a frame has a valid checksum but violates the format.
 	ErrMalformed = errors.New("malformed frame")
-	// ErrFrameTooLarge: a frame is larger than FrameBytesMax.
+	// ErrFrameTooLarge means that a frame is larger than FrameBytesMax.
 	ErrFrameTooLarge = errors.New("frame too large")
 )
 
-// Why a connection is given up without an answer.
+// These errors explain why a connection is closed without an answer to the peer.
 var (
-	errNotOurs  = errors.New("not this protocol")
-	errSlow     = errors.New("handshake took too long")
-	errLimit    = errors.New("too many connections")
-	errGone     = errors.New("closed before a handshake")
-	errStalled  = errors.New("peer takes nothing")
-	errListener = errors.New("accept")
+	errUnknownProtocol  = errors.New("unknown protocol")
+	errHandshakeTimeout = errors.New("handshake timed out")
+	errLimit            = errors.New("too many connections")
+	errClosedEarly      = errors.New("connection closed before the handshake")
+	errStalled          = errors.New("write timed out: the peer is not reading")
+	errListener         = errors.New("accept")
 )
 
 var reasons = []error{
 	ErrForeignCluster, ErrWrongNode, ErrVersion, ErrProtocol, ErrOtherTransport, ErrNoAddress,
 	ErrCorrupt, ErrMalformed, ErrFrameTooLarge,
-	errNotOurs, errSlow, errLimit, errGone, errStalled, errListener,
+	errUnknownProtocol, errHandshakeTimeout, errLimit, errClosedEarly, errStalled, errListener,
 }
 
-// reasonOf is the sentinel in err; nil where it is the network's.
+// reasonOf returns the sentinel error that err wraps, or nil for a network error.
 func reasonOf(err error) error {
 	for _, why := range reasons {
 		if errors.Is(err, why) {

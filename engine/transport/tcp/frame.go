@@ -6,22 +6,20 @@ import (
 )
 
 const (
-	// headerBytes: crc u32, bytes that follow u32, messages u32, entries u32.
+	// headerBytes is the size of a frame header: crc u32, body length u32, messages u32, entries u32.
 	headerBytes = 16
-	// frameBytesTarget is where a frame ends when another message waits. A
-	// larger frame has one message alone, so that what one group keeps does not
-	// hold another group's megabytes.
+	// frameBytesTarget is the size at which the encoder starts a new frame. A larger frame holds only one message, so
+	// that entries retained by one group do not pin megabytes of another group's data.
 	frameBytesTarget = 64 << 10
-	// frameMessagesMax bounds what a reader has to make of a frame.
+	// frameMessagesMax bounds the messages in a frame, and thus the memory needed to decode it.
 	frameMessagesMax = 1024
-	// messageBytesMin and entryBytesMin are the least a message and an entry
-	// take: counts that do not fit into a frame are refused before memory is
-	// made for them.
+	// messageBytesMin and entryBytesMin are the smallest encoded sizes of a message and of an entry. The decoder uses
+	// them to reject impossible counts before it allocates.
 	messageBytesMin = 9
 	entryBytesMin   = 4
 )
 
-// What a message has besides its numbers.
+// Message flags: Reject, and the optional parts that are present.
 const (
 	flagReject = 1 << iota
 	flagRare   // vote or reject hint
@@ -31,16 +29,16 @@ const (
 	flagsAll = 1<<iota - 1
 )
 
-// The flags word of an entry: its type, whether term and index follow, its length.
+// The header word of an entry holds its type, a bit that is set if term and index follow, and its data length.
 const (
 	entryTypeMask    = 1<<2 - 1
-	entryOther       = 1 << 2
+	entryExplicit    = 1 << 2
 	entryLengthShift = 3
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// frameBytes is the size of the frame whose header b begins with.
+// frameBytes returns the total size of the frame that starts with header.
 func frameBytes(header []byte) int64 {
 	return headerBytes + int64(binary.LittleEndian.Uint32(header[4:]))
 }

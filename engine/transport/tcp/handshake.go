@@ -14,12 +14,11 @@ import (
 	"dyno/engine/transport"
 )
 
-// Magic is how each connection begins, in both directions: a listener that is
-// shared recognises the protocol by it.
+// Magic is the first data on a connection, in both directions. A shared listener uses it to recognise the protocol.
 const Magic = "DYN1"
 
-// version of everything after Magic. The first 8 bytes of a hello and all of an
-// answer stay as they are in every version, so that a refusal can be read.
+// version is the protocol version. The first 8 bytes of a hello and the whole answer have the same layout in every
+// version, so that any peer can read a refusal.
 const version = 1
 
 const (
@@ -29,7 +28,7 @@ const (
 	answerBytes   = 20
 )
 
-// code is what a hello is answered with.
+// code is the status in the answer to a hello.
 type code uint8
 
 const (
@@ -41,7 +40,7 @@ const (
 	codeOtherTransport
 )
 
-// refusals are the errors of the codes.
+// refusals maps each refusal code to its error.
 var refusals = map[code]error{
 	codeForeignCluster: ErrForeignCluster,
 	codeWrongNode:      ErrWrongNode,
@@ -50,7 +49,7 @@ var refusals = map[code]error{
 	codeOtherTransport: ErrOtherTransport,
 }
 
-// codeOf is codeOK for nil and for what is not answered at all.
+// codeOf returns the refusal code for err. It returns codeOK for nil and for errors that get no answer.
 func codeOf(err error) code {
 	for c, e := range refusals {
 		if errors.Is(err, e) {
@@ -60,7 +59,7 @@ func codeOf(err error) code {
 	return codeOK
 }
 
-// hello is what a node that dialled says.
+// hello is the first message of the dialling node.
 type hello struct {
 	cluster  string
 	from, to ids.NodeID
@@ -79,25 +78,25 @@ func (h hello) append(b []byte) []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b[start:], castagnoli))
 }
 
-// readHello reads no byte beyond it. Errors: ErrVersion and ErrProtocol are to
-// be answered; errGone, errSlow and errNotOurs are not.
+// readHello reads a hello and nothing beyond it. The caller should answer ErrVersion and ErrProtocol. It should not
+// answer errClosedEarly, errHandshakeTimeout and errUnknownProtocol.
 func readHello(r io.Reader) (hello, error) {
 	var b [helloPrefix + helloBytesMax]byte
 	if n, err := io.ReadFull(r, b[:helloPrefix]); err != nil {
-		return hello{}, whyNoHello(b[:n], err)
+		return hello{}, helloReadError(b[:n], err)
 	}
 	n := int(binary.LittleEndian.Uint16(b[6:]))
 	switch v := binary.LittleEndian.Uint16(b[4:]); {
 	case string(b[:len(Magic)]) != Magic:
-		return hello{}, fmt.Errorf("%w: it begins with %q", errNotOurs, b[:len(Magic)])
+		return hello{}, fmt.Errorf("%w: connection begins with %q", errUnknownProtocol, b[:len(Magic)])
 	case v != version:
-		return hello{}, skip(r, n, fmt.Errorf("%w: %d instead of %d", ErrVersion, v, version))
+		return hello{}, skip(r, n, fmt.Errorf("%w: got version %d, want %d", ErrVersion, v, version))
 	case n < helloBytesMin || n > helloBytesMax:
 		return hello{}, skip(r, n, fmt.Errorf("%w: hello of %d bytes", ErrProtocol, n))
 	}
 	whole := b[:helloPrefix+n]
 	if _, err := io.ReadFull(r, whole[helloPrefix:]); err != nil {
-		return hello{}, whyNoHello(whole, err)
+		return hello{}, helloReadError(whole, err)
 	}
 	end := len(whole) - 4
 	h := hello{
@@ -108,42 +107,42 @@ func readHello(r io.Reader) (hello, error) {
 	}
 	if crc32.Checksum(whole[:end], castagnoli) != binary.LittleEndian.Uint32(whole[end:]) ||
 		len(h.cluster) != int(b[17]) || h.from <= 0 || h.lane >= transport.Lanes {
-		return hello{}, fmt.Errorf("%w: hello %x", ErrProtocol, whole)
+		return hello{}, fmt.Errorf("%w: invalid hello %x", ErrProtocol, whole)
 	}
 	return h, nil
 }
 
-// skip reads what is left of a hello that is refused: closing a socket with
-// bytes unread resets it, and the answer would be lost.
+// skip discards the rest of a refused hello. Closing a socket with unread data would reset the connection, and the
+// answer would be lost.
 func skip(r io.Reader, n int, refusal error) error {
 	if _, err := io.CopyN(io.Discard, r, int64(n)); err != nil {
-		return whyNoHello([]byte(Magic), err)
+		return helloReadError([]byte(Magic), err)
 	}
 	return refusal
 }
 
-func whyNoHello(got []byte, err error) error {
+func helloReadError(got []byte, err error) error {
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return errSlow
+		return errHandshakeTimeout
 	case len(got) == 0 && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)):
-		return fmt.Errorf("%w: %w", errGone, err)
+		return fmt.Errorf("%w: %w", errClosedEarly, err)
 	}
-	return fmt.Errorf("%w: %w", errNotOurs, err)
+	return fmt.Errorf("%w: %w", errUnknownProtocol, err)
 }
 
-// check says why a hello is refused.
+// check returns an error if the hello is meant for another cluster or another node.
 func (c *Config) check(h hello) error {
 	switch {
 	case h.cluster != c.ClusterID:
 		return fmt.Errorf("%w: %q", ErrForeignCluster, h.cluster)
 	case h.to != c.Node:
-		return fmt.Errorf("%w: node %d is looked for", ErrWrongNode, h.to)
+		return fmt.Errorf("%w: peer wants node %d, this is node %d", ErrWrongNode, h.to, c.Node)
 	}
 	return nil
 }
 
-// answer is what a hello is answered with.
+// answer is the response to a hello.
 type answer struct {
 	version  uint16
 	code     code
@@ -168,7 +167,7 @@ func readAnswer(r io.Reader) (answer, error) {
 	}
 	const end = answerBytes - 4
 	if string(b[:len(Magic)]) != Magic || crc32.Checksum(b[:end], castagnoli) != binary.LittleEndian.Uint32(b[end:]) {
-		return answer{}, fmt.Errorf("%w: answer %x", ErrProtocol, b)
+		return answer{}, fmt.Errorf("%w: invalid answer %x", ErrProtocol, b)
 	}
 	return answer{
 		version:  binary.LittleEndian.Uint16(b[4:]),
@@ -178,24 +177,23 @@ func readAnswer(r io.Reader) (answer, error) {
 	}, nil
 }
 
-// handshake makes the handshake of the side that dialled and returns the largest
-// frame the peer takes. Errors: ErrForeignCluster, ErrWrongNode, ErrVersion,
-// ErrProtocol, or what the network says.
+// handshake performs the dialling side of the handshake and returns the largest frame size that the peer accepts. It
+// fails with ErrForeignCluster, ErrWrongNode, ErrVersion, ErrProtocol, ErrOtherTransport or a network error.
 func handshake(nc net.Conn, h hello) (frameMax int, err error) {
 	if _, err := nc.Write(h.append(nil)); err != nil {
 		return 0, err
 	}
 	a, err := readAnswer(nc)
 	if err != nil {
-		return 0, fmt.Errorf("answer: %w", err)
+		return 0, fmt.Errorf("read answer: %w", err)
 	}
 	switch refusal := refusals[a.code]; {
 	case refusal != nil:
-		return 0, fmt.Errorf("%w: node %d with protocol version %d refuses", refusal, a.node, a.version)
+		return 0, fmt.Errorf("%w: refused by node %d with protocol version %d", refusal, a.node, a.version)
 	case a.code != codeOK || a.version != version || a.frameMax < frameBytesMaxMin || a.frameMax > frameBytesMaxMax:
-		return 0, fmt.Errorf("%w: answer %+v", ErrProtocol, a)
+		return 0, fmt.Errorf("%w: invalid answer %+v", ErrProtocol, a)
 	case a.node != h.to:
-		return 0, fmt.Errorf("%w: node %d answers", ErrWrongNode, a.node)
+		return 0, fmt.Errorf("%w: node %d answered, want node %d", ErrWrongNode, a.node, h.to)
 	}
 	return int(a.frameMax), nil
 }

@@ -42,8 +42,8 @@ func TestAcceptorRefuses(t *testing.T) {
 	}
 }
 
-// TestFutureVersion: a hello of a version that does not exist yet is answered
-// with ours, whatever follows its prefix.
+// TestFutureVersion checks that a hello with an unknown version is answered with our version, whatever follows its
+// prefix.
 func TestFutureVersion(t *testing.T) {
 	n := start(t, newBook(), 1, anywhere, nil)
 	nc := dialRaw(t, n.addr)
@@ -94,8 +94,7 @@ func TestConnectionsMax(t *testing.T) {
 	dialAs(t, n, 2, transport.Control)
 }
 
-// TestOtherTransport: a node that uses another transport reports that to peers that dial with
-// this one, and to no others.
+// TestOtherTransport checks that Refuse answers peers that dial with this transport, and no other clients.
 func TestOtherTransport(t *testing.T) {
 	b := newBook()
 	impostor(t, b, 2, func(nc net.Conn) { Refuse(nc, 2) })
@@ -111,7 +110,7 @@ func TestOtherTransport(t *testing.T) {
 	ended(t, nc)
 }
 
-// impostor answers each connection by hand.
+// impostor answers each connection with a scripted response.
 func impostor(t *testing.T, b *book, id ids.NodeID, answer func(nc net.Conn)) {
 	ln, err := net.Listen("tcp", anywhere)
 	if err != nil {
@@ -162,7 +161,7 @@ func TestDialerRefuses(t *testing.T) {
 		"hangs up": {func(nc net.Conn) { _, _ = readHello(nc) }, io.EOF},
 		"is silent": {func(nc net.Conn) {
 			_, _ = readHello(nc)
-			_, _ = nc.Read(make([]byte, 1)) // until the other side gives up
+			_, _ = nc.Read(make([]byte, 1)) // blocks until the other side closes
 		}, context.DeadlineExceeded},
 	} {
 		t.Run(what, func(t *testing.T) {
@@ -186,8 +185,8 @@ func TestDialerRefuses(t *testing.T) {
 	}
 }
 
-// TestRefusalIsOver: a refusal is reported, logged once, and over when the address
-// book is right.
+// TestRefusalIsOver checks that a refusal is reported and logged once, and that the error clears when the address is
+// corrected.
 func TestRefusalIsOver(t *testing.T) {
 	b := newBook()
 	log := &lines{}
@@ -212,12 +211,13 @@ func TestRefusalIsOver(t *testing.T) {
 	if err := n1.Stats().Peers[0].Err; err != nil {
 		t.Fatal(err)
 	}
-	if got := log.all(); len(got) != 2 || got[0] != "peer refuses" || got[1] != "peer is reached again" {
+	if got := log.all(); len(got) != 2 || got[0] != "handshake with peer failed" ||
+		got[1] != "peer is reachable again" {
 		t.Fatal(got)
 	}
 }
 
-// lines keeps the messages of a log.
+// lines records log messages.
 type lines struct {
 	mu   sync.Mutex
 	list []string

@@ -42,15 +42,14 @@ func (b *book) get(id ids.NodeID) (string, bool) {
 	return addr, ok
 }
 
-// node is a transport, what its handler heard, and where it listens.
+// node is a transport with its recording handler and its address.
 type node struct {
 	*Transport
 	*box
 	addr string
 }
 
-// start makes a node that listens on addr, stands in the book and is closed at
-// the end of the test.
+// start starts a node that listens on addr, adds it to the address book and closes it at the end of the test.
 func start(t testing.TB, b *book, id ids.NodeID, addr string, change func(*Config)) *node {
 	t.Helper()
 	cfg := config(t, b, id, addr)
@@ -81,14 +80,14 @@ func config(t testing.TB, b *book, id ids.NodeID, addr string) Config {
 	return Config{
 		Node: id, ClusterID: testCluster, Listener: ln, Addr: b.get, Log: slog.New(slog.DiscardHandler),
 		ReconnectMin: time.Millisecond, ReconnectMax: 20 * time.Millisecond,
-		// A busy machine is no broken peer.
+		// Use long timeouts, so that a busy machine does not look like a broken peer.
 		HandshakeTimeout: time.Minute, WriteTimeout: time.Minute,
 	}
 }
 
 const anywhere = "127.0.0.1:0"
 
-// box is a handler that keeps what it hears.
+// box is a handler that records its calls.
 type box struct {
 	mu      sync.Mutex
 	changed sync.Cond
@@ -97,7 +96,7 @@ type box struct {
 	batches []int
 	told    []report
 	down    []ids.NodeID
-	gate    sync.Mutex // held by a test that wants Receive to wait
+	gate    sync.Mutex // a test holds it to block Receive
 	entered int        // calls of Receive
 }
 
@@ -140,7 +139,7 @@ func (b *box) Down(id ids.NodeID) {
 	b.changed.Broadcast()
 }
 
-// wait returns when ok does, which is asked with mu held.
+// wait blocks until ok returns true. ok is called with mu held.
 func (b *box) wait(ok func() bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -151,7 +150,7 @@ func (b *box) wait(ok func() bool) {
 
 func (b *box) waitFor(n int) { b.wait(func() bool { return len(b.got) >= n }) }
 
-// eventually spins until ok: for counters, which have no notification.
+// eventually spins until ok returns true. It is for counters, which have no notification.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(time.Minute); !ok(); runtime.Gosched() {
@@ -162,10 +161,11 @@ func eventually(t testing.TB, what string, ok func() bool) {
 }
 
 func heartbeat(group ids.GroupID, to uint64, commit uint64) transport.Envelope {
-	return transport.Envelope{Group: group, Message: raftpb.Message{Type: raftpb.MsgHeartbeat, From: 1, To: to, Term: 7, Commit: commit}}
+	return transport.Envelope{Group: group,
+		Message: raftpb.Message{Type: raftpb.MsgHeartbeat, From: 1, To: to, Term: 7, Commit: commit}}
 }
 
-// appendOf is an append of one entry with size bytes, all of them i.
+// appendOf returns an append of one entry of size bytes, each with the value i.
 func appendOf(group ids.GroupID, i uint64, size int) transport.Envelope {
 	data := bytes.Repeat([]byte{byte(i)}, size)
 	return transport.Envelope{Group: group, Message: raftpb.Message{
@@ -176,7 +176,7 @@ func appendOf(group ids.GroupID, i uint64, size int) transport.Envelope {
 
 func one(e transport.Envelope) []transport.Envelope { return []transport.Envelope{e} }
 
-// dialAs connects to n by hand, says hello and expects to be taken.
+// dialAs opens a raw connection to n, sends a hello and expects it to be accepted.
 func dialAs(t testing.TB, n *node, from ids.NodeID, lane transport.Lane) net.Conn {
 	t.Helper()
 	nc := dialRaw(t, n.addr)
@@ -197,7 +197,7 @@ func dialRaw(t testing.TB, addr string) net.Conn {
 	return nc
 }
 
-// encoded is messages as the bytes on the wire.
+// encoded returns the wire encoding of messages.
 func encoded(inlineMax int, batch ...transport.Envelope) []byte {
 	e := encoder{inlineMax: inlineMax, frameMax: frameBytesMaxMax}
 	items := itemsOf(batch)
@@ -226,14 +226,14 @@ func write(t testing.TB, nc net.Conn, b []byte) {
 	}
 }
 
-// ended waits until the peer has ended nc.
+// ended waits until the peer has closed nc.
 func ended(t testing.TB, nc net.Conn) {
 	t.Helper()
 	var b [1]byte
 	if n, err := nc.Read(b[:]); n != 0 || err == nil {
 		t.Fatalf("read %d bytes, %v", n, err)
 	} else if ne, ok := err.(net.Error); ok && ne.Timeout() {
-		t.Fatal("the connection was not ended")
+		t.Fatal("the connection was not closed")
 	}
 }
 

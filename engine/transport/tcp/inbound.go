@@ -12,20 +12,19 @@ import (
 	"dyno/engine/transport"
 )
 
-// inbound is a connection a peer dialled: one lane from it. Its owner is its
-// reader.
+// inbound is an accepted connection, which carries one lane from one peer. Its reader goroutine owns it.
 type inbound struct {
-	t    *Transport
-	nc   net.Conn
-	way  route
-	slab slab
-	dec  decoder
+	t     *Transport
+	nc    net.Conn
+	route route
+	slab  slab
+	dec   decoder
 
-	stopped atomic.Bool   // it was replaced: nothing more is delivered
+	stopped atomic.Bool   // set when the connection is replaced; stops delivery
 	done    chan struct{} // closed when the reader has delivered its last frame
 }
 
-// route is what there is one connection of.
+// route identifies one lane from one peer. Each route has at most one active connection.
 type route struct {
 	from ids.NodeID
 	lane transport.Lane
@@ -46,7 +45,8 @@ func (t *Transport) serve(nc net.Conn) {
 		t.refuse(nc, h, err)
 		return
 	}
-	in := &inbound{t: t, nc: nc, way: route{h.from, h.lane}, slab: newSlab(t.cfg.FrameBytesMax), done: make(chan struct{})}
+	in := &inbound{t: t, nc: nc, route: route{h.from, h.lane}, slab: newSlab(t.cfg.FrameBytesMax),
+		done: make(chan struct{})}
 	t.replace(in)
 	defer t.leave(in)
 	_ = nc.SetDeadline(time.Now().Add(t.cfg.HandshakeTimeout))
@@ -60,66 +60,65 @@ func (t *Transport) serve(nc net.Conn) {
 	in.ended(in.read())
 }
 
-// ended says what the end of a connection means. A peer that is up does not
-// close its control lane, unless we took nothing for its WriteTimeout; and the
-// next connection of that lane waits for this one, so Down never comes after
-// what a restarted peer sent.
+// ended handles the end of a connection. A live peer closes its control lane only if this node has stopped reading for
+// the peer's WriteTimeout, so a closed control lane is reported as Down. The lane's next connection waits for this
+// reader, so Down is never reported after a message from the restarted peer.
 func (in *inbound) ended(err error) {
 	t := in.t
 	switch {
 	case t.ctx.Err() != nil:
 	case err != nil:
 		t.count.brokenFrame(err)
-		t.logs.warn("a connection is given up", err, "node", t.cfg.Node, "peer", in.way.from, "lane", in.way.lane)
-	case in.way.lane == transport.Control && !in.stopped.Load():
+		t.logs.warn("closing peer connection", err, "node", t.cfg.Node, "peer", in.route.from, "lane", in.route.lane)
+	case in.route.lane == transport.Control && !in.stopped.Load():
 		if o, ok := t.handler.(transport.Observer); ok {
-			o.Down(in.way.from)
+			o.Down(in.route.from)
 		}
 	}
 }
 
-// refuse answers a hello that is not accepted, if the peer can read the answer.
+// refuse counts and logs a rejected hello, and answers it if the peer speaks this protocol.
 func (t *Transport) refuse(nc net.Conn, h hello, err error) {
 	if t.ctx.Err() != nil {
 		return
 	}
 	t.count.refuse(err)
-	if errors.Is(err, errGone) {
-		return // looked whether the port is open
+	if errors.Is(err, errClosedEarly) {
+		return // only a check whether the port is open
 	}
-	t.logs.warn("a connection is refused", err, "node", t.cfg.Node, "from", nc.RemoteAddr(), "peer", h.from)
+	t.logs.warn("peer connection refused", err, "node", t.cfg.Node, "from", nc.RemoteAddr(), "peer", h.from)
 	if c := codeOf(err); c != codeOK {
-		_, _ = nc.Write(answer{version: version, code: c, node: t.cfg.Node, frameMax: uint32(t.cfg.FrameBytesMax)}.append(nil))
+		a := answer{version: version, code: c, node: t.cfg.Node, frameMax: uint32(t.cfg.FrameBytesMax)}
+		_, _ = nc.Write(a.append(nil))
 	}
 }
 
-// replace makes in the connection of its way and waits for the reader of the
-// one before it. That one may itself be waiting for its predecessor: done is
-// closed in order.
+// replace makes in the active connection of its route, and waits for the previous connection's reader to exit. That
+// reader may itself be waiting for its predecessor, so the done channels are closed in order.
 func (t *Transport) replace(in *inbound) {
 	t.mu.Lock()
-	old := t.ways[in.way]
-	t.ways[in.way] = in
+	old := t.inbounds[in.route]
+	t.inbounds[in.route] = in
 	t.mu.Unlock()
 	if old != nil {
 		old.stopped.Store(true)
 		t.count.replaced.Add(1)
-		hangUp(old.nc)
+		closeNow(old.nc)
 		<-old.done
 	}
 }
 
 func (t *Transport) leave(in *inbound) {
 	t.mu.Lock()
-	if t.ways[in.way] == in {
-		delete(t.ways, in.way)
+	if t.inbounds[in.route] == in {
+		delete(t.inbounds, in.route)
 	}
 	t.mu.Unlock()
 	close(in.done)
 }
 
-// read delivers frames until the connection ends. The error is about a frame;
-// an end of the connection is none.
+// read delivers frames until the connection ends. It returns an error only for an invalid frame, not for a closed or
+// broken connection.
 func (in *inbound) read() error {
 	for {
 		if ok, err := in.deliver(); !ok {
@@ -138,8 +137,7 @@ func (in *inbound) read() error {
 	}
 }
 
-// deliver hands out the whole frames that were read; ok is false where nothing
-// more is to be read.
+// deliver delivers the complete frames that have been read. ok is false if the reader must stop.
 func (in *inbound) deliver() (ok bool, err error) {
 	for !in.stopped.Load() && in.t.ctx.Err() == nil {
 		f, err := in.slab.frame()
@@ -149,12 +147,12 @@ func (in *inbound) deliver() (ok bool, err error) {
 		if err := in.dec.decode(f); err != nil {
 			return false, fmt.Errorf("frame of %d bytes: %w", len(f), err)
 		}
-		if in.dec.kept {
+		if in.dec.aliasesFrame {
 			in.slab.keep()
 		}
 		in.t.count.receivedFrames.Add(1)
 		in.t.count.receivedMessages.Add(uint64(len(in.dec.batch)))
-		in.t.handler.Receive(in.way.from, in.dec.batch)
+		in.t.handler.Receive(in.route.from, in.dec.batch)
 		in.dec.release()
 	}
 	return false, nil

@@ -12,17 +12,22 @@ import (
 	"dyno/engine/transport"
 )
 
-// TestBrokenFrames: a frame that is not right ends its connection and nothing
-// else, and nothing of it is delivered.
+// TestBrokenFrames checks that an invalid frame closes only its own connection, and that none of its messages is
+// delivered.
 func TestBrokenFrames(t *testing.T) {
 	good := encoded(inlineAll, heartbeat(1, 2, 1))
 	for what, c := range map[string]struct {
 		change func(f []byte) []byte
 		count  func(s Stats) uint64
 	}{
-		"corrupt":   {func(f []byte) []byte { f[len(f)-1] ^= 1; return f }, func(s Stats) uint64 { return s.Corrupt }},
-		"malformed": {func(f []byte) []byte { return resealed(append(f, 0)) }, func(s Stats) uint64 { return s.Malformed }},
-		"too large": {func(f []byte) []byte { binary.LittleEndian.PutUint32(f[4:], 1<<30); return f }, func(s Stats) uint64 { return s.FrameTooLarge }},
+		"corrupt": {func(f []byte) []byte { f[len(f)-1] ^= 1; return f }, func(s Stats) uint64 { return s.Corrupt }},
+		"malformed": {func(f []byte) []byte {
+			return resealed(append(f, 0))
+		}, func(s Stats) uint64 { return s.Malformed }},
+		"too large": {func(f []byte) []byte {
+			binary.LittleEndian.PutUint32(f[4:], 1<<30)
+			return f
+		}, func(s Stats) uint64 { return s.FrameTooLarge }},
 	} {
 		t.Run(what, func(t *testing.T) {
 			n := start(t, newBook(), 1, anywhere, nil)
@@ -34,14 +39,15 @@ func TestBrokenFrames(t *testing.T) {
 			write(t, other, good)
 			n.waitFor(2)
 			eventually(t, "the reader ends", func() bool { return n.Stats().Inbound == 1 })
-			if s := n.Stats(); c.count(s) != 1 || s.Corrupt+s.Malformed+s.FrameTooLarge != 1 || s.ReceivedMessages != 2 {
+			if s := n.Stats(); c.count(s) != 1 || s.Corrupt+s.Malformed+s.FrameTooLarge != 1 ||
+				s.ReceivedMessages != 2 {
 				t.Fatalf("%+v", s)
 			}
 		})
 	}
 }
 
-// TestTruncatedFrame: half a frame is nothing.
+// TestTruncatedFrame checks that a partial frame is not delivered.
 func TestTruncatedFrame(t *testing.T) {
 	n := start(t, newBook(), 1, anywhere, nil)
 	good := encoded(inlineAll, appendOf(1, 2, 3000))
@@ -50,12 +56,13 @@ func TestTruncatedFrame(t *testing.T) {
 	n.waitFor(1)
 	_ = nc.Close()
 	eventually(t, "the reader ends", func() bool { return n.Stats().Inbound == 0 })
-	if s := n.Stats(); s.ReceivedMessages != 1 || s.ReceivedBytes != uint64(len(good)+len(good)/2) || s.Corrupt+s.Malformed != 0 {
+	if s := n.Stats(); s.ReceivedMessages != 1 || s.ReceivedBytes != uint64(len(good)+len(good)/2) ||
+		s.Corrupt+s.Malformed != 0 {
 		t.Fatalf("%+v", s)
 	}
 }
 
-// TestSenderIsOfTheHandshake: what a message claims does not matter.
+// TestSenderIsOfTheHandshake checks that the sender comes from the handshake, not from the message.
 func TestSenderIsOfTheHandshake(t *testing.T) {
 	n := start(t, newBook(), 1, anywhere, nil)
 	e := heartbeat(1, 1, 1)
@@ -67,9 +74,8 @@ func TestSenderIsOfTheHandshake(t *testing.T) {
 	}
 }
 
-// TestLaterConnectionWins: the later connection of a (peer, lane) is answered
-// when the reader of the earlier one has ended. What the earlier one brought
-// and did not deliver is lost.
+// TestLaterConnectionWins checks that a new connection for a (peer, lane) is answered only after the old connection's
+// reader has exited. Undelivered frames of the old connection are lost.
 func TestLaterConnectionWins(t *testing.T) {
 	n := start(t, newBook(), 1, anywhere, nil)
 	early := dialAs(t, n, 2, transport.Control)
@@ -88,7 +94,7 @@ func TestLaterConnectionWins(t *testing.T) {
 	eventually(t, "replaced", func() bool { return n.Stats().Replaced == 1 })
 	select {
 	case err := <-greeted:
-		t.Error("answered while the earlier one delivers", err)
+		t.Error("the new connection was answered while the old one was delivering", err)
 	default:
 	}
 	n.gate.Unlock()
@@ -107,12 +113,11 @@ func TestLaterConnectionWins(t *testing.T) {
 	n.box.mu.Lock()
 	defer n.box.mu.Unlock()
 	if len(n.down) != 0 {
-		t.Fatal("a peer that came back is down")
+		t.Fatal("a peer that reconnected was reported as down")
 	}
 }
 
-// TestDown: the end of a peer's control lane is reported, that of another or of our
-// own doing is not.
+// TestDown checks that Down is reported when a peer closes its control lane, but not for another lane or a local close.
 func TestDown(t *testing.T) {
 	n := start(t, newBook(), 1, anywhere, nil)
 	_ = dialAs(t, n, 2, transport.Bulk).Close()
@@ -129,7 +134,7 @@ func TestDown(t *testing.T) {
 	}
 }
 
-// TestReceivedDataStays: entries may be kept although the connection goes on.
+// TestReceivedDataStays checks that retained entries stay intact while the connection receives more data.
 func TestReceivedDataStays(t *testing.T) {
 	b := newBook()
 	n1, n2 := start(t, b, 1, anywhere, nil), start(t, b, 2, anywhere, nil)
@@ -140,13 +145,14 @@ func TestReceivedDataStays(t *testing.T) {
 	}
 	n2.waitFor(sent)
 	for i := range n2.got {
-		if got, want := n2.got[i].Message.Entries[0].Data, appendOf(1, uint64(i), sizes[i%6]).Message.Entries[0].Data; !bytes.Equal(got, want) {
-			t.Fatalf("message %d has other data", i)
+		want := appendOf(1, uint64(i), sizes[i%6]).Message.Entries[0].Data
+		if got := n2.got[i].Message.Entries[0].Data; !bytes.Equal(got, want) {
+			t.Fatalf("message %d has the wrong data", i)
 		}
 	}
 }
 
-// TestOneBatchPerFrame: what was sent together arrives together.
+// TestOneBatchPerFrame checks that messages sent together arrive together.
 func TestOneBatchPerFrame(t *testing.T) {
 	b := newBook()
 	n1, n2 := start(t, b, 1, anywhere, nil), start(t, b, 2, anywhere, nil)
@@ -211,8 +217,7 @@ func TestConfig(t *testing.T) {
 	}
 }
 
-// TestCloseInEachState: before Start, twice, at once from several goroutines,
-// and with a message under way that is not taken.
+// TestCloseInEachState calls Close before Start, twice, concurrently, and while a write is blocked.
 func TestCloseInEachState(t *testing.T) {
 	tr, err := New(config(t, newBook(), 1, anywhere))
 	if err != nil {
@@ -241,7 +246,7 @@ func TestCloseInEachState(t *testing.T) {
 	}
 	wg.Wait()
 	if s := n1.Stats(); s.Outbound != 0 || len(n1.told) != 0 {
-		t.Errorf("%+v, told %v", s, n1.told)
+		t.Errorf("%+v, reports %v", s, n1.told)
 	}
 	n2.gate.Unlock()
 }

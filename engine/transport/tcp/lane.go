@@ -9,28 +9,27 @@ import (
 	"dyno/engine/transport"
 )
 
-// lane is one lane to one peer. Its writer runs while something waits or a
-// connection is up:
+// lane is one lane to one peer. Its writer goroutine runs while messages are queued or a connection is open:
 //
-//	for something waits:
-//	    until connected: pause → dial; failed: drop all that waits, longer pause
+//	while messages are queued:
+//	    until connected: back off → dial; on failure, drop the queue and increase the backoff
 //	    until the connection breaks:
-//	        take all that waits → frames → write     sleep where nothing waits
+//	        take the whole queue → encode frames → write; sleep while the queue is empty
 //
-// What the writer could not write because the connection broke is dropped and
-// reported; what it had not taken waits for the next connection.
+// When the connection breaks, the messages that the writer has taken but not written are dropped and reported. Messages
+// still in the queue wait for the next connection.
 type lane struct {
 	queue
 	t    *Transport
 	peer *peer
 	kind transport.Lane
 
-	connected atomic.Bool
-	resting   atomic.Bool // both lists are to go, see Rest
+	connected     atomic.Bool
+	trimRequested atomic.Bool // the writer should free both item slices; see TrimMemory
 
-	w struct { // owner: the writer; one follows another by queue.running
+	w struct { // owned by the writer; queue.running ensures that there is only one at a time
 		enc     encoder
-		items   []item // memory for take
+		items   []item // spare slice for take
 		retries backoff
 	}
 }
@@ -41,21 +40,21 @@ func newLane(t *Transport, p *peer, kind transport.Lane) *lane {
 	return l
 }
 
-// send queues a batch and reports what does not fit.
+// send queues a batch, and reports the messages that do not fit as dropped.
 func (l *lane) send(batch []transport.Envelope) {
 	n, start := l.put(batch)
 	if start && !l.t.spawn(l.write) {
-		return // closed meanwhile: this queue has no reader
+		return // the transport was closed concurrently, so there is no writer
 	}
 	if n == len(batch) {
 		return
 	}
 	l.t.count.overflowed.Add(uint64(len(batch) - n))
-	told := map[report]struct{}{}
+	dropped := map[report]struct{}{}
 	for i := range batch[n:] {
-		told[reportOf(l.peer.id, &batch[n+i])] = struct{}{}
+		dropped[reportOf(l.peer.id, &batch[n+i])] = struct{}{}
 	}
-	l.t.reports.add(told)
+	l.t.reports.add(dropped)
 }
 
 // write is the writer goroutine.
@@ -75,13 +74,12 @@ func (l *lane) write() {
 	}
 }
 
-// connect returns when there is a connection, or nil when nothing is left to
-// send or the transport is closed.
+// connect retries until it has a connection. It returns nil if nothing is left to send or the transport is closed.
 func (l *lane) connect() *outbound {
 	for {
 		pause, ok := l.pause(time.Now())
 		if !ok {
-			return nil // l.w is the next writer's from now on
+			return nil // from here on, l.w belongs to the next writer
 		}
 		if pause > 0 {
 			l.waitRetry(pause)
@@ -99,7 +97,7 @@ func (l *lane) connect() *outbound {
 	}
 }
 
-// waitRetry waits for d, or for a reason to check again.
+// waitRetry waits for d, or until the writer is woken or the transport is closed.
 func (l *lane) waitRetry(d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -110,7 +108,7 @@ func (l *lane) waitRetry(d time.Duration) {
 	}
 }
 
-// failed drops everything that waited for the attempt that failed.
+// failed handles a failed connection attempt. It starts the backoff and drops all queued messages.
 func (l *lane) failed(err error) {
 	l.t.count.attemptFailed(err)
 	l.peer.failed(err)
@@ -119,9 +117,8 @@ func (l *lane) failed(err error) {
 	l.w.items = nil
 }
 
-// lost decides when to connect again after a connection broke. One that lived
-// for a while is replaced at once; one that did not is no sign of health, and
-// neither is what kicks.
+// lost schedules the next attempt after a connection broke. A connection that lasted at least ReconnectMax is replaced
+// immediately. A shorter one counts as a failure, and a kick does not shorten the backoff that follows.
 func (l *lane) lost(c *outbound, err error) {
 	if l.t.ctx.Err() != nil {
 		return
@@ -129,17 +126,16 @@ func (l *lane) lost(c *outbound, err error) {
 	l.t.count.lost.Add(1)
 	if c.stalled(err) {
 		l.t.count.stalled.Add(1)
-		l.t.logs.warn("a connection is given up", errStalled, "node", l.t.cfg.Node, "peer", l.peer.id, "lane", l.kind)
+		l.t.logs.warn("closing peer connection", errStalled, "node", l.t.cfg.Node, "peer", l.peer.id, "lane", l.kind)
 	}
-	if time.Since(c.born) >= l.w.retries.max {
+	if time.Since(c.connectedAt) >= l.w.retries.max {
 		l.w.retries.reset()
 		return
 	}
 	l.postpone(time.Now().Add(l.w.retries.next(rand.Float64())), false)
 }
 
-// serve writes what waits until the connection breaks or the transport is
-// closed. The error is that of a write.
+// serve writes queued messages until the connection breaks or the transport is closed. It returns only write errors.
 func (l *lane) serve(c *outbound) error {
 	l.w.enc.frameMax, l.w.enc.inlineMax = c.frameMax, inlineBytesMax
 	if c.tcp == nil {
@@ -163,22 +159,23 @@ func (l *lane) serve(c *outbound) error {
 	return nil
 }
 
-// next takes what waits, in turn with the other of the two lists there are. Where
-// it is nothing, both go if the lane is to rest.
+// next takes the queued items. The queue and the writer swap two slices back and forth. If a trim was requested and the
+// queue is empty, both slices are freed.
 func (l *lane) next() []item {
-	resting := l.resting.Swap(false)
-	if resting {
+	trimRequested := l.trimRequested.Swap(false)
+	if trimRequested {
 		l.w.items = nil
 	}
 	items := l.take(l.w.items)
-	if l.w.items = items; resting || len(items) > 0 {
+	l.w.items = items
+	if trimRequested || len(items) > 0 {
 		l.w.items = nil
 	}
 	return items
 }
 
-// writeAll writes items in turns. Where one fails, its messages and those after
-// it are dropped: it is unknown how many of them arrived.
+// writeAll writes items in rounds. If a write fails, the messages of that round and all later ones are dropped and
+// reported; some of the round's messages may have arrived.
 func (l *lane) writeAll(c *outbound, items []item) error {
 	enc := &l.w.enc
 	for i := 0; i < len(items); {
@@ -206,28 +203,27 @@ func (l *lane) refuse(items []item) {
 		return
 	}
 	l.t.count.tooLarge.Add(uint64(len(refused)))
-	told := map[report]struct{}{}
+	dropped := map[report]struct{}{}
 	for _, i := range refused {
-		told[reportOf(l.peer.id, &items[i].envelope)] = struct{}{}
+		dropped[reportOf(l.peer.id, &items[i].envelope)] = struct{}{}
 	}
-	l.t.reports.add(told)
+	l.t.reports.add(dropped)
 }
 
-// drop reports and forgets items from i on. They are counted before the report,
-// and room in the queue.
+// drop drops and reports items[i:]. It updates the counter and frees the queue space before it reports.
 func (l *lane) drop(items []item, i int) {
 	l.t.count.unreachable.Add(uint64(len(items) - i))
 	l.release(sizeOf(items[i:]))
-	told := map[report]struct{}{}
+	dropped := map[report]struct{}{}
 	for k := i; k < len(items); k++ {
-		told[reportOf(l.peer.id, &items[k].envelope)] = struct{}{}
+		dropped[reportOf(l.peer.id, &items[k].envelope)] = struct{}{}
 	}
-	l.t.reports.add(told)
+	l.t.reports.add(dropped)
 	l.recycle(items)
 }
 
-// recycle keeps the memory of items for take, but nothing they point to. What a
-// load peak made large is freed when it is not used any more.
+// recycle clears items and keeps the slice for the next take. A slice that grew during a load peak is freed once it is
+// mostly unused.
 func (l *lane) recycle(items []item) {
 	if cap(items) > itemsKeepMax && len(items) < cap(items)/4 {
 		l.w.items = nil
@@ -244,15 +240,15 @@ func sizeOf(items []item) (n int64) {
 	return n
 }
 
-// backoff is the pause after a failure, doubled with each.
+// backoff is an exponential backoff between min and max.
 type backoff struct{ min, max, last time.Duration }
 
-// next is between half of the pause and all of it, as chance in [0, 1) says, so
-// that nodes that lost the same peer do not come back in step.
-func (b *backoff) next(chance float64) time.Duration {
+// next doubles the backoff and returns between half and all of it, depending on jitter in [0, 1). The jitter keeps
+// nodes that lost the same peer from reconnecting in lockstep.
+func (b *backoff) next(jitter float64) time.Duration {
 	b.last = min(max(b.min, 2*b.last), b.max)
 	half := b.last / 2
-	return half + time.Duration(chance*float64(b.last-half))
+	return half + time.Duration(jitter*float64(b.last-half))
 }
 
 func (b *backoff) reset() { b.last = 0 }

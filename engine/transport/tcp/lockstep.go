@@ -6,12 +6,11 @@ import (
 	"dyno/engine/transport"
 )
 
-// Lockstep is one lane from one node to another without sockets, goroutines and
-// time: what was sent waits until the owner delivers it, through the same encoder
-// and decoder, and in frames, as if a writer had found all of it waiting. It is
-// for replays that must do the same each time.
+// Lockstep simulates one lane between two nodes without sockets, goroutines or time, for deterministic replays. Sent
+// messages stay queued until the owner calls Deliver. They then pass through the real encoder and decoder, framed as if
+// a writer had found all of them in its queue.
 //
-// It has no handshake, bounds nothing and loses nothing. One goroutine at a time.
+// Lockstep has no handshake, no queue limit and no loss. It is not safe for concurrent use.
 type Lockstep struct {
 	items []item
 	enc   encoder
@@ -19,28 +18,29 @@ type Lockstep struct {
 	dec   decoder
 }
 
-// Delivered counts one delivery: Writes are the writev(2), Reads the read(2), and
-// Bytes what they carried, of a connection that does both whole.
+// Delivered holds the counters of one call of Deliver. Writes and Reads are the writev(2) and read(2) calls that a
+// connection without short writes or reads would need. Bytes is the amount of data transferred.
 type Delivered struct{ Messages, Frames, Writes, Reads, Bytes int64 }
 
-// NewLockstep makes a lane on which nothing waits.
+// NewLockstep returns an empty lane.
 func NewLockstep() *Lockstep {
-	return &Lockstep{enc: encoder{inlineMax: inlineBytesMax, frameMax: frameBytesMaxMax}, slab: newSlab(frameBytesMaxMax)}
+	return &Lockstep{enc: encoder{inlineMax: inlineBytesMax, frameMax: frameBytesMaxMax},
+		slab: newSlab(frameBytesMaxMax)}
 }
 
-// Send queues a batch under the terms of transport.Transport.
+// Send queues a batch. The rules of transport.Transport.Send apply.
 func (l *Lockstep) Send(batch []transport.Envelope) {
 	for i := range batch {
 		l.items = append(l.items, item{batch[i], transport.Size(&batch[i].Message)})
 	}
 }
 
-// Waiting is how many messages wait.
+// Waiting returns the number of queued messages.
 func (l *Lockstep) Waiting() int { return len(l.items) }
 
-// Deliver encodes all that waits, decodes it and calls take for each frame, under
-// the terms of transport.Handler.Receive; take must not Send on this lane. An error
-// means that a frame did not survive, or that a message is too large for any.
+// Deliver encodes and decodes all queued messages, and calls take for each frame. The rules of
+// transport.Handler.Receive apply to take, and take must not call Send on this lane. Deliver fails if a frame cannot be
+// decoded or a message is too large for a frame.
 func (l *Lockstep) Deliver(take func(batch []transport.Envelope)) (d Delivered, err error) {
 	for i := 0; i < len(l.items); {
 		i = l.enc.pack(l.items, i)
@@ -61,7 +61,8 @@ func (l *Lockstep) Deliver(take func(batch []transport.Envelope)) (d Delivered, 
 	return d, nil
 }
 
-// carry moves one piece into the reader's slab, as far as that has room each time.
+// carry copies one piece into the reader's slab, in as many reads as the slab requires, and delivers the complete
+// frames.
 func (l *Lockstep) carry(piece []byte, take func([]transport.Envelope), d *Delivered) error {
 	d.Bytes += int64(len(piece))
 	for len(piece) > 0 {
@@ -80,7 +81,7 @@ func (l *Lockstep) carry(piece []byte, take func([]transport.Envelope), d *Deliv
 			if err := l.dec.decode(f); err != nil {
 				return fmt.Errorf("frame of %d bytes: %w", len(f), err)
 			}
-			if l.dec.kept {
+			if l.dec.aliasesFrame {
 				l.slab.keep()
 			}
 			d.Messages += int64(len(l.dec.batch))

@@ -6,9 +6,8 @@ import (
 	"time"
 )
 
-// logs writes a warning at most once a minute for each text and reason: what a
-// peer does wrong, it does again and again. Both are constants, so there are
-// few.
+// logs rate-limits warnings to one a minute for each message and cause, because a faulty peer repeats its fault.
+// Messages and causes are constants, so the map stays small.
 type logs struct {
 	log *slog.Logger
 
@@ -18,14 +17,14 @@ type logs struct {
 
 type logged struct {
 	what string
-	why  error // a sentinel
+	why  error // a sentinel error
 }
 
 const logEvery = time.Minute
 
 func newLogs(log *slog.Logger) logs { return logs{log: log, last: map[logged]time.Time{}} }
 
-// warn logs err after what; args are keys and values.
+// warn logs a warning with err. what must be a constant; args are slog keys and values.
 func (l *logs) warn(what string, err error, args ...any) {
 	key, now := logged{what, reasonOf(err)}, time.Now()
 	l.mu.Lock()

@@ -12,22 +12,21 @@ import (
 	"dyno/engine/transport"
 )
 
-// outbound is a connection this node dialled: one lane to one peer. Its owner
-// is the lane's writer.
+// outbound is a dialled connection, which carries one lane to one peer. The lane's writer owns it.
 type outbound struct {
-	t        *Transport
-	nc       net.Conn
-	tcp      *net.TCPConn // nc if writev works on it, else nil
-	frameMax int          // the peer's
-	born     time.Time
-	deadline time.Time     // set on the socket
-	broken   chan struct{} // closed by watch
-	readErr  error         // of watch, set before that
-	bufs     net.Buffers   // of one write; here because WriteTo wants an address
+	t           *Transport
+	nc          net.Conn
+	tcp         *net.TCPConn // nc if it supports writev, otherwise nil
+	frameMax    int          // the peer's FrameBytesMax
+	connectedAt time.Time
+	deadline    time.Time     // the write deadline currently set on the socket
+	broken      chan struct{} // closed by watch
+	readErr     error         // set by watch before it closes broken
+	bufs        net.Buffers   // buffers of the current write; a field because WriteTo needs a pointer
 }
 
-// dial connects to a node and makes the handshake, within HandshakeTimeout.
-// Errors: ErrNoAddress, those of handshake, or what the network says.
+// dial connects to a node and performs the handshake, within HandshakeTimeout. It fails with ErrNoAddress, a handshake
+// error or a network error.
 func (t *Transport) dial(to ids.NodeID, lane transport.Lane) (*outbound, error) {
 	addr, ok := t.cfg.Addr(to)
 	if !ok {
@@ -40,7 +39,7 @@ func (t *Transport) dial(to ids.NodeID, lane transport.Lane) (*outbound, error) 
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", addr, err)
 	}
-	if !t.own(nc) {
+	if !t.track(nc) {
 		return nil, transport.ErrClosed
 	}
 	tune(nc, t.cfg.KeepAlive, t.cfg.WriteTimeout)
@@ -51,16 +50,15 @@ func (t *Transport) dial(to ids.NodeID, lane transport.Lane) (*outbound, error) 
 		return nil, fmt.Errorf("handshake with %s: %w", addr, err)
 	}
 	_ = nc.SetDeadline(time.Time{})
-	c := &outbound{t: t, nc: nc, frameMax: frameMax, born: time.Now(), broken: make(chan struct{})}
+	c := &outbound{t: t, nc: nc, frameMax: frameMax, connectedAt: time.Now(), broken: make(chan struct{})}
 	c.tcp, _ = nc.(*net.TCPConn)
 	t.count.outbound.Add(1)
 	go c.watch()
 	return c, nil
 }
 
-// watch waits for the peer to end the connection, which never sends anything.
-// Without it the first messages after a peer's restart would go into a socket
-// that the peer has already left, and be lost unnoticed.
+// watch blocks in a read until the peer closes the connection; the peer never sends data on it. Without watch, the
+// first messages after a peer's restart would be written to a dead socket and be lost unnoticed.
 func (c *outbound) watch() {
 	defer close(c.broken)
 	pprof.SetGoroutineLabels(pprof.WithLabels(c.t.ctx, pprof.Labels("dyno", "transport watcher")))
@@ -68,16 +66,16 @@ func (c *outbound) watch() {
 	_, c.readErr = c.nc.Read(b[:])
 }
 
-// close ends the connection and waits for watch.
+// close closes the connection and waits for watch to exit.
 func (c *outbound) close() {
 	c.t.closeConn(c.nc)
 	<-c.broken
 	c.t.count.outbound.Add(-1)
 }
 
-// stalled says that a closed connection broke, with err from write, because the
-// peer took nothing: by our deadline, or by TCP's own, whose error goes to
-// whichever of writer and watcher asks first.
+// stalled reports whether a closed connection broke because the peer stopped reading. err is the write error. The
+// timeout comes either from our write deadline or from TCP_USER_TIMEOUT. The kernel returns the latter to the writer or
+// the watcher, whichever calls first, so both errors are checked.
 func (c *outbound) stalled(err error) bool {
 	for _, err := range []error{err, c.readErr} {
 		if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
@@ -87,7 +85,7 @@ func (c *outbound) stalled(err error) bool {
 	return false
 }
 
-// connected is false once the peer has ended the connection.
+// connected reports whether the peer still has the connection open.
 func (c *outbound) connected() bool {
 	select {
 	case <-c.broken:
@@ -97,8 +95,8 @@ func (c *outbound) connected() bool {
 	}
 }
 
-// write writes pieces, about writeBytesMax at a time: by writev on a TCP
-// connection, else one by one (encoder.inlineMax sees to it that they are few).
+// write writes pieces, about writeBytesMax at a time. It uses writev on a TCP connection. On other connections it
+// writes the pieces one by one; encoder.inlineMax then keeps their number small.
 func (c *outbound) write(pieces [][]byte) error {
 	for len(pieces) > 0 {
 		n, bytes := 1, len(pieces[0])
@@ -124,8 +122,8 @@ func (c *outbound) write(pieces [][]byte) error {
 	return nil
 }
 
-// extendDeadline keeps the deadline of writes within an eighth of WriteTimeout:
-// setting it costs a timer, so not every write does.
+// extendDeadline keeps the write deadline between 7/8 of WriteTimeout and WriteTimeout from now. Setting a deadline
+// updates a timer, so it is not done for every write.
 func (c *outbound) extendDeadline() {
 	limit := c.t.cfg.WriteTimeout
 	now := time.Now()

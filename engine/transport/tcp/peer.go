@@ -7,14 +7,14 @@ import (
 	"dyno/engine/transport"
 )
 
-// peer is another node this one has sent to.
+// peer is a node that this node has sent messages to.
 type peer struct {
 	t     *Transport
 	id    ids.NodeID
 	lanes [transport.Lanes]*lane
 
 	mu  sync.Mutex
-	err error // guarded by mu: of the last attempt to connect, nil if it succeeded
+	err error // error of the last connection attempt, or nil; guarded by mu
 }
 
 func newPeer(t *Transport, id ids.NodeID) *peer {
@@ -25,14 +25,14 @@ func newPeer(t *Transport, id ids.NodeID) *peer {
 	return p
 }
 
-// reached says that l is connected: the other lanes may try at once.
+// reached records that l has connected, and ends the backoff of the other lanes.
 func (p *peer) reached(l *lane) {
 	p.mu.Lock()
 	was := p.err
 	p.err = nil
 	p.mu.Unlock()
 	if was != nil {
-		p.t.cfg.Log.Info("peer is reached again", "node", p.t.cfg.Node, "peer", p.id)
+		p.t.cfg.Log.Info("peer is reachable again", "node", p.t.cfg.Node, "peer", p.id)
 	}
 	for _, other := range p.lanes {
 		if other != l {
@@ -41,7 +41,7 @@ func (p *peer) reached(l *lane) {
 	}
 }
 
-// failed keeps why an attempt failed, and logs it if it is news.
+// failed records the error of a connection attempt, and logs it if the cause has changed.
 func (p *peer) failed(err error) {
 	p.mu.Lock()
 	was := p.err
@@ -50,9 +50,9 @@ func (p *peer) failed(err error) {
 	switch {
 	case was != nil && reasonOf(was) == reasonOf(err):
 	case codeOf(err) != codeOK:
-		p.t.cfg.Log.Warn("peer refuses", "node", p.t.cfg.Node, "peer", p.id, "err", err)
+		p.t.cfg.Log.Warn("handshake with peer failed", "node", p.t.cfg.Node, "peer", p.id, "err", err)
 	default:
-		p.t.cfg.Log.Info("peer is not reached", "node", p.t.cfg.Node, "peer", p.id, "err", err)
+		p.t.cfg.Log.Info("peer is unreachable", "node", p.t.cfg.Node, "peer", p.id, "err", err)
 	}
 }
 

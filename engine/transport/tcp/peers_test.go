@@ -10,8 +10,8 @@ import (
 	"dyno/engine/transport"
 )
 
-// TestRestartedPeer: a peer that comes back at its address is found again, and
-// the connection it left is seen to be dead before anything is sent on it.
+// TestRestartedPeer checks that the transport reconnects to a peer that restarts at the same address, and detects the
+// dead connection before it sends anything on it.
 func TestRestartedPeer(t *testing.T) {
 	b := newBook()
 	n1 := start(t, b, 1, anywhere, nil)
@@ -32,11 +32,10 @@ func TestRestartedPeer(t *testing.T) {
 	}
 }
 
-// forever is a pause that no test outlives.
+// forever is a backoff that is longer than any test.
 func forever(c *Config) { c.ReconnectMin, c.ReconnectMax = time.Hour, time.Hour }
 
-// gone makes n1 fail to reach node 2, and keep a message for it that waits for
-// the next attempt.
+// gone makes n1 fail to reach node 2, and queues a message for the next attempt.
 func gone(t *testing.T, n1 *node, lane transport.Lane) {
 	t.Helper()
 	n1.Send(2, lane, one(heartbeat(5, 22, 1)))
@@ -47,8 +46,8 @@ func gone(t *testing.T, n1 *node, lane transport.Lane) {
 	}
 }
 
-// TestSignOfLife: a peer that connects to us is worth an attempt at once, and
-// gets what waited for it.
+// TestSignOfLife checks that a connection from a peer ends the backoff, and that the peer then receives the queued
+// messages.
 func TestSignOfLife(t *testing.T) {
 	b := newBook()
 	n1 := start(t, b, 1, anywhere, forever)
@@ -63,8 +62,7 @@ func TestSignOfLife(t *testing.T) {
 	}
 }
 
-// TestLanesTellEachOther: one lane that reaches the peer ends the pause of the
-// others.
+// TestLanesTellEachOther checks that one lane reaching the peer ends the backoff of the other lanes.
 func TestLanesTellEachOther(t *testing.T) {
 	b := newBook()
 	n1 := start(t, b, 1, anywhere, forever)
@@ -76,8 +74,7 @@ func TestLanesTellEachOther(t *testing.T) {
 	n2.waitFor(2)
 }
 
-// TestWriterEndsWithItsPeer: nothing is left of a peer that is gone but its
-// counters.
+// TestWriterEndsWithItsPeer checks that only the counters remain of a peer that is gone.
 func TestWriterEndsWithItsPeer(t *testing.T) {
 	b := newBook()
 	n1 := start(t, b, 1, anywhere, nil)
@@ -91,7 +88,7 @@ func TestWriterEndsWithItsPeer(t *testing.T) {
 		return l.running
 	}
 	if !running() {
-		t.Fatal("no writer at a connection")
+		t.Fatal("an open connection has no writer")
 	}
 	_ = n2.Close()
 	eventually(t, "the writer ends", func() bool { return !running() })
@@ -109,8 +106,8 @@ func TestNoAddress(t *testing.T) {
 	}
 }
 
-// TestOverflow: what QueueBytesMax has no room for is counted, the rest of its
-// batch with it, and a replica is named once.
+// TestOverflow checks that a message beyond QueueBytesMax is dropped and counted together with the rest of its batch,
+// and that each replica is reported once.
 func TestOverflow(t *testing.T) {
 	b := newBook()
 	b.set(2, "nowhere")
@@ -136,7 +133,8 @@ func TestOverflow(t *testing.T) {
 	n1.Send(2, transport.Bulk, batch)
 	n1.wait(func() bool { return len(n1.told) == 2 })
 	s := n1.Stats()
-	if l := s.Peers[0].Lanes[transport.Bulk]; s.Overflowed != 16 || l.QueueMessages != 10 || l.QueueBytes != 10*size || l.Connected {
+	if l := s.Peers[0].Lanes[transport.Bulk]; s.Overflowed != 16 || l.QueueMessages != 10 || l.QueueBytes != 10*size ||
+		l.Connected {
 		t.Fatalf("%+v", s)
 	}
 	if l := s.Peers[0].Lanes[transport.Control]; l != (LaneStats{}) {
@@ -157,8 +155,8 @@ func TestOverflow(t *testing.T) {
 	}
 }
 
-// TestStalledPeer: a peer that takes nothing is given up after WriteTimeout,
-// and what was on the way to it is reported.
+// TestStalledPeer checks that the connection to a peer that stops reading is closed after WriteTimeout, and that the
+// messages in flight are reported.
 func TestStalledPeer(t *testing.T) {
 	b := newBook()
 	n1 := start(t, b, 1, anywhere, func(c *Config) {
@@ -182,12 +180,13 @@ func TestStalledPeer(t *testing.T) {
 	})
 }
 
-// TestTooLarge: what the peer would refuse is not sent, and harms nothing else.
+// TestTooLarge checks that a message above the peer's frame limit is dropped without affecting other messages.
 func TestTooLarge(t *testing.T) {
 	b := newBook()
 	n1 := start(t, b, 1, anywhere, nil)
 	n2 := start(t, b, 2, anywhere, func(c *Config) { c.FrameBytesMax = frameBytesMaxMin })
-	n1.Send(2, transport.Bulk, []transport.Envelope{heartbeat(1, 22, 1), appendOf(2, 7, frameBytesMaxMin), heartbeat(3, 22, 1)})
+	n1.Send(2, transport.Bulk,
+		[]transport.Envelope{heartbeat(1, 22, 1), appendOf(2, 7, frameBytesMaxMin), heartbeat(3, 22, 1)})
 	n2.waitFor(2)
 	n1.wait(func() bool { return len(n1.told) == 1 })
 	if n1.told[0] != (report{2, 2, 2}) || n2.got[0].Group != 1 || n2.got[1].Group != 3 {

@@ -7,40 +7,39 @@ import (
 	"dyno/engine/transport"
 )
 
-// item is a message that waits.
+// item is a queued message.
 type item struct {
 	envelope transport.Envelope
 	bytes    int64 // transport.Size
 }
 
-// queue is what waits for one lane of one peer, and what Send and the writer
-// must agree about: whether there is a writer, and when it may connect.
+// queue holds the pending messages of one lane to one peer. It also holds the state that Send and the writer share:
+// whether a writer is running, and when it may connect.
 //
-// No message is left without a writer: put sees running false and starts one,
-// or the writer holds the lock, sees that nothing waits and clears running.
+// A queued message always has a writer. put starts a writer if running is false, and the writer clears running only
+// after it has seen an empty queue under the lock.
 type queue struct {
 	max  int64
 	wake chan struct{} // capacity 1; senders: put, kick; never closed
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	waiting []item
-	bytes   int64 // of waiting, and of what the writer took and has not written
-	running bool  // there is a writer
+	bytes   int64 // size of waiting, plus the items that the writer has taken but not written
+	running bool  // a writer is running
 	closed  bool
-	// notBefore is when the next attempt to connect may be made. It is only
-	// there to spare a peer, hence:
+	// notBefore is the earliest time of the next connection attempt. The backoff only exists to spare the peer, so a
+	// sign of life from the peer (a kick) may end it early.
 	notBefore time.Time
-	kickable  bool // any message of the peer ends the pause
-	kicked    bool // there was one since the last attempt began
+	kickable  bool // a kick ends the current backoff
+	kicked    bool // there was a kick since the last attempt began
 }
 
-// itemsKeepMax is how many items' memory a lane keeps without use.
+// itemsKeepMax is the largest capacity of an item slice that a lane keeps while it is mostly unused.
 const itemsKeepMax = 1024
 
-// put queues what fits of batch and returns how many messages that are; start
-// says that the caller must start a writer. The rest of a batch is not tried
-// once a message does not fit: Raft could do little with what follows a gap.
-// An empty queue takes any one message.
+// put queues the longest prefix of batch that fits and returns its length. If start is true, the caller must start a
+// writer. put stops at the first message that does not fit, because Raft has little use for messages after a gap. An
+// empty queue accepts one message of any size.
 func (q *queue) put(batch []transport.Envelope) (n int, start bool) {
 	q.mu.Lock()
 	if q.closed {
@@ -72,7 +71,7 @@ func (q *queue) signal() {
 	}
 }
 
-// take swaps what waits for an empty slice. The bytes stay counted until
+// take returns the queued items and replaces them with the given empty slice. Their bytes count towards the limit until
 // release.
 func (q *queue) take(empty []item) []item {
 	q.mu.Lock()
@@ -87,12 +86,12 @@ func (q *queue) release(bytes int64) {
 	defer q.mu.Unlock()
 	q.bytes -= bytes
 	if q.bytes < 0 {
-		panic("BUG: more bytes left a queue than were put")
+		panic("BUG: released more bytes than were queued")
 	}
 }
 
-// pause says how long the writer must wait before it may connect. ok is false
-// where it must end: nothing waits, or the transport is closed.
+// pause returns how long the writer must wait before it may connect. ok is false if the writer must exit, because the
+// queue is empty or the transport is closed.
 func (q *queue) pause(now time.Time) (d time.Duration, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -106,8 +105,8 @@ func (q *queue) pause(now time.Time) (d time.Duration, ok bool) {
 	return d, true
 }
 
-// postpone sets when the next attempt to connect may be made. It yields to a
-// kick that came while the last one was under way.
+// postpone sets the earliest time of the next connection attempt. If kickable is set and a kick arrived during the last
+// attempt, the next attempt may start immediately.
 func (q *queue) postpone(until time.Time, kickable bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -117,7 +116,7 @@ func (q *queue) postpone(until time.Time, kickable bool) {
 	q.notBefore, q.kickable = until, kickable
 }
 
-// kick lets the writer connect at once, where a pause may be cut short.
+// kick ends the current backoff if it is kickable, and wakes the writer.
 func (q *queue) kick() {
 	q.mu.Lock()
 	q.kicked = true
@@ -128,7 +127,7 @@ func (q *queue) kick() {
 	q.signal()
 }
 
-// close makes the queue take nothing any more.
+// close discards the queued items and makes put drop all further messages.
 func (q *queue) close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -43,8 +43,8 @@ func TestQueueTakesOneOfAnySize(t *testing.T) {
 	}
 }
 
-// TestQueueWakes: only from empty to not empty, and never the writer that is
-// being started.
+// TestQueueWakes checks that put wakes the writer only when the queue becomes non-empty, and not when it starts a new
+// writer.
 func TestQueueWakes(t *testing.T) {
 	q := testQueue(1 << 20)
 	woken := func() bool {
@@ -58,16 +58,16 @@ func TestQueueWakes(t *testing.T) {
 	batch := one(heartbeat(1, 2, 3))
 	q.put(batch)
 	if woken() {
-		t.Error("by the first")
+		t.Error("woken by the message that started the writer")
 	}
 	q.take(nil)
 	q.put(batch)
 	if !woken() {
-		t.Error("not by the first after a take")
+		t.Error("not woken by the first message after a take")
 	}
 	q.put(batch)
 	if woken() {
-		t.Error("by the second")
+		t.Error("woken by the second message")
 	}
 }
 
@@ -75,18 +75,18 @@ func TestPauseAndKick(t *testing.T) {
 	at := time.Unix(1000, 0)
 	q := testQueue(1 << 20)
 	if _, ok := q.pause(at); ok {
-		t.Fatal("a writer without work goes on")
+		t.Fatal("a writer without work was not told to exit")
 	}
 	q.put(one(heartbeat(1, 2, 3)))
 	pause := func() time.Duration {
 		d, ok := q.pause(at)
 		if !ok {
-			t.Fatal("the writer ends")
+			t.Fatal("a writer with queued messages was told to exit")
 		}
 		return max(d, 0)
 	}
 	if pause() != 0 {
-		t.Fatal("waits before the first attempt")
+		t.Fatal("the writer must wait before the first attempt")
 	}
 	q.postpone(at.Add(time.Second), true)
 	if pause() != time.Second {
@@ -96,23 +96,23 @@ func TestPauseAndKick(t *testing.T) {
 	if pause() != 0 {
 		t.Fatal("a kick does not end the pause")
 	}
-	q.kick() // while the attempt is under way
+	q.kick() // during the attempt
 	q.postpone(at.Add(time.Second), true)
 	if pause() != 0 {
-		t.Fatal("the kick is forgotten")
+		t.Fatal("a kick during the attempt was lost")
 	}
 	q.postpone(at.Add(time.Second), true)
 	if pause() != time.Second {
-		t.Fatal("one kick is good for two attempts")
+		t.Fatal("one kick ended two backoffs")
 	}
 	q.postpone(at.Add(time.Second), false)
 	q.kick()
 	if pause() != time.Second {
-		t.Fatal("a kick ends the pause of a connection that does not last")
+		t.Fatal("a kick ended the backoff after a short-lived connection")
 	}
 }
 
-// Memory that a load peak made large is freed by the first use that needs little of it.
+// A slice that grew during a load peak is freed by the first use that needs little of it.
 func TestBurstIsForgotten(t *testing.T) {
 	const burst = 50_000
 	l, d := &lane{}, &decoder{}
@@ -128,13 +128,13 @@ func TestBurstIsForgotten(t *testing.T) {
 	}
 	l.recycle(make([]item, 1, itemsKeepMax))
 	if cap(l.w.items) != itemsKeepMax {
-		t.Error("a small list was given back")
+		t.Error("a small slice was freed")
 	}
 }
 
-// TrimMemory frees both lists of a lane; what waits meanwhile is taken all the same.
+// TrimMemory frees both slices of a lane. Messages queued in the meantime are still taken.
 func TestRestGivesBack(t *testing.T) {
-	large := func(n int) []item { return make([]item, n, itemsKeepMax) } // which no use gives back
+	large := func(n int) []item { return make([]item, n, itemsKeepMax) } // small enough for recycle to keep
 	for _, waiting := range []int{0, 3} {
 		l := &lane{}
 		l.w.items, l.waiting = large(0), large(waiting)
@@ -142,15 +142,16 @@ func TestRestGivesBack(t *testing.T) {
 			t.Fatalf("%d of %d taken, room for %d", got, waiting, cap(l.waiting))
 		}
 		l.w.items, l.waiting = large(0), large(waiting)
-		l.resting.Store(true)
-		if got := len(l.next()); got != waiting || cap(l.waiting) != 0 || cap(l.w.items) != 0 || l.resting.Load() {
-			t.Errorf("with %d that wait: %d are taken, room for %d and %d is kept", waiting, got, cap(l.waiting), cap(l.w.items))
+		l.trimRequested.Store(true)
+		if got := len(l.next()); got != waiting || cap(l.waiting) != 0 || cap(l.w.items) != 0 ||
+			l.trimRequested.Load() {
+			t.Errorf("%d queued: took %d, kept capacities %d and %d", waiting, got, cap(l.waiting),
+				cap(l.w.items))
 		}
 	}
 }
 
-// TrimMemory reaches every lane of a transport. These have no connection, so there is no writer
-// that has done it yet.
+// TrimMemory flags every lane of a transport. These lanes have no connection, so no writer clears the flag.
 func TestRestReachesTheLanes(t *testing.T) {
 	b := newBook()
 	n1, n2 := start(t, b, 1, anywhere, forever), start(t, b, 2, anywhere, nil)
@@ -158,8 +159,8 @@ func TestRestReachesTheLanes(t *testing.T) {
 	gone(t, n1, transport.Control)
 	n1.TrimMemory()
 	for kind, l := range n1.peers[2].lanes { // peers are not removed
-		if !l.resting.Load() {
-			t.Errorf("lane %d was not told", kind)
+		if !l.trimRequested.Load() {
+			t.Errorf("lane %d was not asked to trim", kind)
 		}
 	}
 	if err := n1.Close(); err != nil {

@@ -7,15 +7,15 @@ import (
 	"dyno/engine/ids"
 )
 
-// Refuse answers a connection that a transport of this package dialled, on a node
-// that uses another one, and closes it: the peer fails with ErrOtherTransport. It
-// blocks until the peer has said its hello, for 2 s at most.
+// Refuse rejects a connection from a TCP transport on a node that uses another transport. It answers the hello and
+// closes the connection, and the peer fails with ErrOtherTransport. Refuse waits at most 2 s for the hello.
 func Refuse(nc net.Conn, node ids.NodeID) {
-	defer hangUp(nc)
+	defer closeNow(nc)
 	var c Config
 	c.setDefaults()
 	_ = nc.SetDeadline(time.Now().Add(c.HandshakeTimeout))
 	if _, err := readHello(nc); err == nil || codeOf(err) != codeOK {
-		_, _ = nc.Write(answer{version: version, code: codeOtherTransport, node: node, frameMax: uint32(c.FrameBytesMax)}.append(nil))
+		a := answer{version: version, code: codeOtherTransport, node: node, frameMax: uint32(c.FrameBytesMax)}
+		_, _ = nc.Write(a.append(nil))
 	}
 }

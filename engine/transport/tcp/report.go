@@ -8,14 +8,13 @@ import (
 	"dyno/engine/transport"
 )
 
-// reporter reports dropped messages to the handler, on a goroutine of its own:
-// Send must not call back. A replica that is already queued for a report is not
-// named twice. Where a batch was dropped in parts, one for lack of room and one
-// with a connection, its replicas may be.
+// reporter reports dropped messages to the handler. It has its own goroutine, because Send must not call the handler. A
+// replica that already has a pending report is not added again. A replica may still be reported twice for one batch, if
+// part of the batch overflowed the queue and another part was lost with a connection.
 type reporter struct {
 	wake chan struct{} // capacity 1; sender: add; never closed
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	waiting map[report]struct{}
 	lost    uint64
 }
@@ -26,19 +25,19 @@ type report struct {
 	replica ids.ReplicaID
 }
 
-// reportsMax is how many reports wait before more are lost and counted. Raft
-// finds out by itself, from the answers that do not come.
+// reportsMax bounds the pending reports. Further reports are dropped and counted. Raft still notices the loss, because
+// the responses are missing.
 const reportsMax = 64 << 10
 
-// reportsKeepMax is how many reports' memory is kept without use.
+// reportsKeepMax is the largest map of reports that is kept for reuse.
 const reportsKeepMax = 1 << 10
 
 func newReporter() *reporter {
 	return &reporter{wake: make(chan struct{}, 1), waiting: map[report]struct{}{}}
 }
 
-// add takes all reports of one drop at once: the reporter must not take half of it, and name a
-// replica again with the other half.
+// add queues all reports for one drop atomically. Otherwise the reporter could take the first half, and then report a
+// replica again with the second half.
 func (r *reporter) add(drop map[report]struct{}) {
 	r.mu.Lock()
 	for id := range drop {
@@ -68,7 +67,7 @@ func (r *reporter) lostReports() uint64 {
 // report is the reporter goroutine.
 func (t *Transport) report() {
 	pprof.SetGoroutineLabels(pprof.WithLabels(t.ctx, pprof.Labels("dyno", "transport reporter")))
-	told := map[report]struct{}{}
+	taken := map[report]struct{}{}
 	r := t.reports
 	for {
 		select {
@@ -77,17 +76,17 @@ func (t *Transport) report() {
 			return
 		}
 		r.mu.Lock()
-		told, r.waiting = r.waiting, told
+		taken, r.waiting = r.waiting, taken
 		r.mu.Unlock()
-		for id := range told {
+		for id := range taken {
 			if t.ctx.Err() != nil {
 				return
 			}
 			t.handler.Unreachable(id.node, id.group, id.replica)
 		}
-		if len(told) > reportsKeepMax {
-			told = map[report]struct{}{} // clear keeps its memory
+		if len(taken) > reportsKeepMax {
+			taken = map[report]struct{}{} // clear would keep the map's memory
 		}
-		clear(told)
+		clear(taken)
 	}
 }

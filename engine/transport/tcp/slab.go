@@ -2,50 +2,47 @@ package tcp
 
 import "fmt"
 
-// slab is what a connection is read into: memory of the garbage collector,
-// filled from the front. Frames are cut out of it without a copy and live as
-// long as an entry is in use; it is never given back.
+// slab is the read buffer of a connection. It is filled from the front, and frames are sliced out of it without
+// copying. A buffer is never returned to a pool; the garbage collector frees it when no entry refers to it.
 //
-//	space  → where the next read(2) goes; several frames may come with one
-//	frame  → the next whole frame, if there is one
+//	space  returns the buffer for the next read(2), which may bring several frames
+//	frame  returns the next complete frame, if there is one
 //
-// A kept entry holds the whole slab, hence slabBytesMax, and slabs of quiet
-// connections begin small. A frame above half of that gets memory of its own,
-// exactly as large.
+// A retained entry pins the whole buffer. Buffers are therefore limited to slabBytesMax, and start small on a quiet
+// connection. A frame larger than half of slabBytesMax gets a dedicated buffer of exactly its size.
 //
-// Little is copied: near the end of a slab, where a frame of the usual size
-// would not fit any more, a read ends where the frame under way ends. While
-// frames with memory of their own are usual, their headers are read alone.
+// Two rules keep copying low. Near the end of a buffer, where a frame of typical size would no longer fit, a read stops
+// at the end of the current frame. And while typical frames need dedicated buffers, each header is read on its own.
 type slab struct {
 	frameMax int
 
-	buf   []byte
-	r, w  int    // buf[r:w] came from the socket and is not cut into frames yet
-	kept  bool   // frames cut from buf may be in use: it must not be used again
-	size  int    // of the next buf
-	usual int    // the largest frame of late, a thirty-second less with each smaller one
-	moved uint64 // bytes copied so far
+	buf     []byte
+	r, w    int    // buf[r:w] has been read but not yet returned as frames
+	kept    bool   // frames in buf may still be referenced, so buf must not be reused
+	size    int    // size of the next buf
+	typical int    // largest recent frame size; decays by 1/32 with each smaller frame
+	copied  uint64 // bytes copied so far
 
-	big  []byte // the frame under way, if it has memory of its own; it grows up to bigNeed
-	bigW int    // big[:bigW] came
-	// bigNeed is the size of that frame.
+	big  []byte // dedicated buffer of the current frame, if it has one; grows up to bigNeed
+	bigW int    // big[:bigW] has been read
+	// bigNeed is the total size of the frame in big.
 	bigNeed int
-	fromBig bool // the last frame was
+	fromBig bool // the last frame had a dedicated buffer
 }
 
 const (
 	slabBytesMin = 16 << 10
 	slabBytesMax = 256 << 10
 	bigBytesMin  = slabBytesMax / 2
-	// reserveBytes is what is made at once for a frame that was only announced;
-	// beyond that its memory doubles as its bytes arrive.
+	// reserveBytes bounds the initial allocation for a frame of which only the header has arrived. Beyond that, the
+	// buffer doubles as the bytes arrive.
 	reserveBytes = 4 << 20
 )
 
 func newSlab(frameMax int) slab { return slab{frameMax: frameMax, size: slabBytesMin} }
 
-// frame cuts the next whole frame, with its header; nil where more bytes are
-// needed. Errors: ErrFrameTooLarge.
+// frame returns the next complete frame, including its header, or nil if more bytes are needed. It fails with
+// ErrFrameTooLarge.
 func (s *slab) frame() ([]byte, error) {
 	if s.big != nil {
 		if s.bigW < s.bigNeed {
@@ -53,7 +50,7 @@ func (s *slab) frame() ([]byte, error) {
 		}
 		f := s.big
 		s.big, s.fromBig = nil, true
-		s.saw(len(f))
+		s.observe(len(f))
 		return f, nil
 	}
 	b := s.buf[s.r:s.w]
@@ -62,35 +59,35 @@ func (s *slab) frame() ([]byte, error) {
 	}
 	n := frameBytes(b)
 	if n > int64(s.frameMax) {
-		return nil, fmt.Errorf("%w: %d bytes", ErrFrameTooLarge, n)
+		return nil, fmt.Errorf("%w: %d bytes, the limit is %d", ErrFrameTooLarge, n, s.frameMax)
 	}
 	if int64(len(b)) >= n {
 		s.r += int(n)
 		s.fromBig = false
-		s.saw(int(n))
+		s.observe(int(n))
 		return b[:n:n], nil
 	}
 	if n > bigBytesMin {
 		s.bigNeed = int(n)
 		s.big = make([]byte, min(s.bigNeed, reserveBytes))
 		s.bigW = copy(s.big, b)
-		s.moved += uint64(s.bigW)
+		s.copied += uint64(s.bigW)
 		s.r = s.w
 	}
 	return nil, nil
 }
 
-func (s *slab) saw(n int) { s.usual = max(n, s.usual-s.usual/32) }
+func (s *slab) observe(n int) { s.typical = max(n, s.typical-s.typical/32) }
 
-// keep says that the last frame may stay in use.
+// keep records that the last frame may still be referenced.
 func (s *slab) keep() { s.kept = s.kept || !s.fromBig }
 
-// space is where the next read goes, never empty. frame must have returned nil.
+// space returns a non-empty buffer for the next read. The last call of frame must have returned nil.
 func (s *slab) space() []byte {
 	if s.big != nil {
 		if s.bigW == len(s.big) {
 			grown := make([]byte, min(s.bigNeed, 2*len(s.big)))
-			s.moved += uint64(copy(grown, s.big))
+			s.copied += uint64(copy(grown, s.big))
 			s.big = grown
 		}
 		return s.big[s.bigW:]
@@ -99,33 +96,33 @@ func (s *slab) space() []byte {
 		s.r, s.w = 0, 0
 	}
 	need := s.need()
-	want := need // what must fit from r on
-	if s.r == s.w && s.usual <= bigBytesMin {
-		want = max(need, s.usual)
+	want := need // bytes that must fit after r
+	if s.r == s.w && s.typical <= bigBytesMin {
+		want = max(need, s.typical)
 	}
 	if s.r+want > len(s.buf) {
-		s.renew(want)
+		s.relocate(want)
 	}
 	end := s.r + need
-	if s.usual <= bigBytesMin {
-		end = max(end, len(s.buf)-s.usual)
+	if s.typical <= bigBytesMin {
+		end = max(end, len(s.buf)-s.typical)
 	}
 	if end <= s.w {
-		panic("BUG: no room to read into")
+		panic("BUG: slab has no space for the next read")
 	}
 	return s.buf[s.w:end]
 }
 
-// need is the size of the frame under way as far as it is known.
+// need returns the size of the current frame, or headerBytes if its header is incomplete.
 func (s *slab) need() int {
 	if s.w-s.r < headerBytes {
 		return headerBytes
 	}
-	return int(frameBytes(s.buf[s.r:])) // at most bigBytesMin, frame saw to that
+	return int(frameBytes(s.buf[s.r:])) // at most bigBytesMin, because frame moves larger frames to big
 }
 
-// renew moves the frame under way to where at least want bytes fit.
-func (s *slab) renew(want int) {
+// relocate moves the current frame to the start of a buffer that holds at least want bytes.
+func (s *slab) relocate(want int) {
 	if s.kept {
 		s.size = min(2*s.size, slabBytesMax)
 	}
@@ -137,11 +134,11 @@ func (s *slab) renew(want int) {
 		to = make([]byte, s.size)
 	}
 	n := copy(to, s.buf[s.r:s.w])
-	s.moved += uint64(n)
+	s.copied += uint64(n)
 	s.buf, s.r, s.w, s.kept = to, 0, n, false
 }
 
-// filled says that n bytes were read into space.
+// filled records that n bytes were read into the buffer that space returned.
 func (s *slab) filled(n int) {
 	if s.big != nil {
 		s.bigW += n

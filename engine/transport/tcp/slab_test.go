@@ -10,16 +10,15 @@ import (
 	"dyno/engine/transport"
 )
 
-// TestSlabCopies: of frames of any size that fill the slabs, few bytes are
-// copied: the begin of a frame with memory of its own, and what begins where a
-// slab ends.
+// TestSlabCopies checks that few bytes are copied, for any frame size. Only the start of a frame with a dedicated
+// buffer, and a frame that starts at the end of a slab, are copied.
 func TestSlabCopies(t *testing.T) {
 	if testing.Short() {
 		t.Skip("reads 80 MiB")
 	}
 	for _, c := range []struct {
 		what     string
-		min, max int // of data
+		min, max int // size of the data
 		percent  float64
 	}{
 		{"one size of 1 KiB", 1 << 10, 1<<10 + 1, 0.5},
@@ -42,7 +41,7 @@ func TestSlabCopies(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		got := 100 * float64(s.moved) / float64(total)
+		got := 100 * float64(s.copied) / float64(total)
 		t.Logf("%s: %.2f %%", c.what, got)
 		if got > c.percent {
 			t.Errorf("%s: %.2f %% were copied, more than %v", c.what, got, c.percent)
@@ -50,8 +49,8 @@ func TestSlabCopies(t *testing.T) {
 	}
 }
 
-// TestSlabIsBounded: what one entry can hold is slabBytesMax, and heartbeats
-// need no more memory however many come.
+// TestSlabIsBounded checks that one entry pins at most slabBytesMax, and that any number of heartbeats needs no new
+// memory.
 func TestSlabIsBounded(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	s := newSlab(frameBytesMaxMax)
@@ -74,8 +73,8 @@ func TestSlabIsBounded(t *testing.T) {
 	}
 }
 
-// TestAnnouncedLengthReservesLittle: too long is refused at once, and what is
-// only announced gets reserveBytes.
+// TestAnnouncedLengthReservesLittle checks that an oversized frame is rejected immediately, and that a header alone
+// allocates at most reserveBytes.
 func TestAnnouncedLengthReservesLittle(t *testing.T) {
 	header := make([]byte, headerBytes)
 	binary.LittleEndian.PutUint32(header[4:], 64<<20)
@@ -93,7 +92,7 @@ func TestAnnouncedLengthReservesLittle(t *testing.T) {
 	s = newSlab(65 << 20)
 	err := feed(rand.New(rand.NewPCG(1, 1)), want, &s, func(b []transport.Envelope) {
 		if !bytes.Equal(b[0].Message.Entries[0].Data, appendOf(1, 7, 9<<20).Message.Entries[0].Data) {
-			t.Error("its bytes are others")
+			t.Error("the frame has the wrong contents")
 		}
 	})
 	if err != nil {

@@ -7,13 +7,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// socketOf is the TCP connection below nc, nil if there is none to be seen.
+// socketOf returns the TCP connection underlying nc, or nil if nc does not expose one.
 func socketOf(nc net.Conn) *net.TCPConn {
 	for {
 		switch c := nc.(type) {
 		case *net.TCPConn:
 			return c
-		case interface{ NetConn() net.Conn }: // TLS, and wrappers that follow it
+		case interface{ NetConn() net.Conn }: // implemented by tls.Conn and similar wrappers
 			nc = c.NetConn()
 		default:
 			return nil
@@ -21,14 +21,14 @@ func socketOf(nc net.Conn) *net.TCPConn {
 	}
 }
 
-// tune sets what latency and the discovery of dead peers rest on. It is best
-// effort: the write deadline and the handshake's hold without it.
+// tune sets the socket options for low latency and for detecting dead peers. It is best effort: the write and handshake
+// deadlines work without these options.
 func tune(nc net.Conn, keepAlive, unacknowledged time.Duration) {
 	c := socketOf(nc)
 	if c == nil {
 		return
 	}
-	_ = c.SetNoDelay(true) // Go's default, said here because the latency rests on it
+	_ = c.SetNoDelay(true) // Go's default, set explicitly because latency depends on it
 	_ = c.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: keepAlive, Interval: keepAlive / 3, Count: 3})
 	if raw, err := c.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) {
@@ -37,9 +37,9 @@ func tune(nc net.Conn, keepAlive, unacknowledged time.Duration) {
 	}
 }
 
-// hangUp closes a connection at once. The socket goes first: closing TLS in good
-// form may wait for a peer that takes nothing.
-func hangUp(nc net.Conn) {
+// closeNow closes a connection without blocking. It closes the underlying socket first, because a graceful TLS close
+// can block on a peer that has stopped reading.
+func closeNow(nc net.Conn) {
 	if c := socketOf(nc); c != nil {
 		_ = c.Close()
 	}

@@ -10,50 +10,49 @@ import (
 	"dyno/engine/transport"
 )
 
-// Stats count since New, but for what is a state: connections and Peers.
+// Stats holds the counters since New. Outbound, Inbound and Peers are current values.
 type Stats struct {
 	SentMessages, SentFrames, SentBytes             uint64 // bytes on the wire
 	ReceivedMessages, ReceivedFrames, ReceivedBytes uint64
 	Writes                                          uint64 // calls to write or writev
 	Reads                                           uint64
 
-	Overflowed  uint64 // messages that QueueBytesMax had no room for
-	Unreachable uint64 // messages dropped because their peer was not reached or was lost
+	Overflowed  uint64 // messages dropped because the queue was at QueueBytesMax
+	Unreachable uint64 // messages dropped because a connection failed or broke
 	TooLarge    uint64 // messages larger than the peer's FrameBytesMax
-	LostReports uint64 // calls of Unreachable that were not made
+	LostReports uint64 // calls of Unreachable that were skipped because too many were pending
 
-	Outbound, Inbound int64  // connections up now; Inbound with those in the handshake
-	Connects          uint64 // handshakes made as the side that dialled
-	ConnectsFailed    uint64 // attempts that failed, those in RefusedByPeers included
-	Accepted          uint64 // handshakes made as the other side
+	Outbound, Inbound int64  // open connections; Inbound includes those in the handshake
+	Connects          uint64 // successful outbound handshakes
+	ConnectsFailed    uint64 // failed connection attempts, including RefusedByPeers
+	Accepted          uint64 // successful inbound handshakes
 	Lost              uint64 // outbound connections that broke
-	Stalled           uint64 // those of Lost that broke by WriteTimeout
-	Replaced          uint64 // inbound connections that a later one replaced
+	Stalled           uint64 // the subset of Lost that hit WriteTimeout
+	Replaced          uint64 // inbound connections that a newer one replaced
 
-	Refused        Refusals // connections refused by us
-	RefusedByPeers Refusals // attempts to connect refused by a peer, or by us for its answer
-	// Corrupt, Malformed and FrameTooLarge count inbound connections given up.
+	Refused        Refusals // inbound connections that this node refused
+	RefusedByPeers Refusals // outbound attempts that the peer refused or answered incorrectly
+	// Corrupt, Malformed and FrameTooLarge count the inbound connections closed because of an invalid frame.
 	Corrupt, Malformed, FrameTooLarge uint64
 
-	Peers []PeerStats // those ever sent to, by id
+	Peers []PeerStats // every peer that was ever sent to, sorted by id
 }
 
-// Refusals count handshakes that failed, by reason.
+// Refusals counts failed handshakes by reason.
 type Refusals struct {
 	ForeignCluster, WrongNode, Version uint64
-	Garbage                            uint64 // not this protocol, or damaged
-	Slow                               uint64 // HandshakeTimeout
-	Limit                              uint64 // ConnectionsMax
-	Gone                               uint64 // closed without an answer
+	Garbage                            uint64 // another protocol, or corrupt data
+	Slow                               uint64 // HandshakeTimeout expired
+	Limit                              uint64 // ConnectionsMax was reached
+	Gone                               uint64 // the peer closed the connection before its hello
 }
 
 // PeerStats is the state of one peer.
 type PeerStats struct {
 	Node  ids.NodeID
 	Lanes [transport.Lanes]LaneStats
-	// Err says why the last attempt to connect failed, nil if it did not:
-	// ErrForeignCluster, ErrWrongNode, ErrVersion, ErrProtocol,
-	// ErrOtherTransport, ErrNoAddress, or what the network said.
+	// Err is the error of the last connection attempt, or nil if it succeeded. It is ErrForeignCluster, ErrWrongNode,
+	// ErrVersion, ErrProtocol, ErrOtherTransport, ErrNoAddress or a network error.
 	Err error
 }
 
@@ -61,16 +60,16 @@ type PeerStats struct {
 type LaneStats struct {
 	Connected     bool
 	QueueMessages int   // not yet taken by the writer
-	QueueBytes    int64 // not yet written, by transport.Size
+	QueueBytes    int64 // not yet written, measured by transport.Size
 }
 
-// Stats takes a copy of the counters. Any goroutine may call it.
+// Stats returns a copy of the counters. Any goroutine may call it.
 func (t *Transport) Stats() Stats {
 	c := &t.count
 	s := Stats{
 		SentMessages: c.sentMessages.Load(), SentFrames: c.sentFrames.Load(), SentBytes: c.sentBytes.Load(),
-		ReceivedMessages: c.receivedMessages.Load(), ReceivedFrames: c.receivedFrames.Load(), ReceivedBytes: c.receivedBytes.Load(),
-		Writes: c.writes.Load(), Reads: c.reads.Load(),
+		ReceivedMessages: c.receivedMessages.Load(), ReceivedFrames: c.receivedFrames.Load(),
+		ReceivedBytes: c.receivedBytes.Load(), Writes: c.writes.Load(), Reads: c.reads.Load(),
 		Overflowed: c.overflowed.Load(), Unreachable: c.unreachable.Load(), TooLarge: c.tooLarge.Load(),
 		LostReports: t.reports.lostReports(),
 		Outbound:    c.outbound.Load(), Inbound: c.inbound.Load(),
@@ -97,7 +96,7 @@ func (p *peer) stats() PeerStats {
 	return s
 }
 
-// counters are what Stats copies.
+// counters holds the values that Stats returns.
 type counters struct {
 	sentMessages, sentFrames, sentBytes             atomic.Uint64
 	receivedMessages, receivedFrames, receivedBytes atomic.Uint64
@@ -129,21 +128,21 @@ func (c *refusalCounters) add(err error) {
 		c.wrongNode.Add(1)
 	case errors.Is(err, ErrVersion):
 		c.version.Add(1)
-	case errors.Is(err, errSlow):
+	case errors.Is(err, errHandshakeTimeout):
 		c.slow.Add(1)
 	case errors.Is(err, errLimit):
 		c.limit.Add(1)
-	case errors.Is(err, errGone):
+	case errors.Is(err, errClosedEarly):
 		c.gone.Add(1)
 	default:
 		c.garbage.Add(1)
 	}
 }
 
-// refuse counts a connection that is not taken.
+// refuse counts a refused inbound connection.
 func (c *counters) refuse(err error) { c.refused.add(err) }
 
-// attemptFailed counts an attempt to connect.
+// attemptFailed counts a failed connection attempt.
 func (c *counters) attemptFailed(err error) {
 	c.connectsFailed.Add(1)
 	if codeOf(err) != codeOK {
@@ -151,7 +150,7 @@ func (c *counters) attemptFailed(err error) {
 	}
 }
 
-// brokenFrame counts an inbound connection that is given up.
+// brokenFrame counts an inbound connection that was closed because of an invalid frame.
 func (c *counters) brokenFrame(err error) {
 	switch {
 	case errors.Is(err, ErrCorrupt):

@@ -16,30 +16,29 @@ import (
 // connections and every goroutine of this package.
 type Transport struct {
 	cfg     Config
-	handler transport.Handler // set by Start, before any goroutine
+	handler transport.Handler // set by Start, before any goroutine starts
 	count   counters
 	reports *reporter
 	logs    logs
 
-	ctx    context.Context // ends with Close
+	ctx    context.Context // cancelled by Close
 	cancel context.CancelFunc
-	wg     sync.WaitGroup // every goroutine but watchers, which their writers await
+	wg     sync.WaitGroup // all goroutines except watchers, which their writers wait for
 	once   sync.Once
-	err    error // of Close
+	err    error // the result of Close
 
-	mu      sync.RWMutex // guards what follows; never held over I/O or a call of the handler
-	started bool
-	closed  bool
-	peers   map[ids.NodeID]*peer
-	conns   map[net.Conn]struct{} // all that Close must end
-	ways    map[route]*inbound
+	mu       sync.RWMutex // guards the fields below; never held during I/O or a handler call
+	started  bool
+	closed   bool
+	peers    map[ids.NodeID]*peer
+	conns    map[net.Conn]struct{} // open connections, for Close to close
+	inbounds map[route]*inbound
 }
 
 var _ transport.Transport = (*Transport)(nil)
 
-// New checks cfg and makes a transport that does nothing before Start. The
-// listener is the transport's from then on, also when an error is returned.
-// Errors: ErrConfig.
+// New validates cfg and returns a transport, which does nothing until Start. It takes ownership of the listener, even
+// if it returns an error. It fails with ErrConfig.
 func New(cfg Config) (*Transport, error) {
 	cfg.setDefaults()
 	if err := cfg.validate(); err != nil {
@@ -50,14 +49,13 @@ func New(cfg Config) (*Transport, error) {
 	}
 	t := &Transport{
 		cfg: cfg, reports: newReporter(), logs: newLogs(cfg.Log),
-		peers: map[ids.NodeID]*peer{}, conns: map[net.Conn]struct{}{}, ways: map[route]*inbound{},
+		peers: map[ids.NodeID]*peer{}, conns: map[net.Conn]struct{}{}, inbounds: map[route]*inbound{},
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	return t, nil
 }
 
-// Start implements transport.Transport: connections are accepted from then on.
-// After Close it does nothing.
+// Start implements transport.Transport. It starts accepting connections. After Close it does nothing.
 func (t *Transport) Start(h transport.Handler) {
 	t.mu.Lock()
 	again := t.started
@@ -70,9 +68,8 @@ func (t *Transport) Start(h transport.Handler) {
 	t.spawn(t.report)
 }
 
-// Send implements transport.Transport. It takes two locks for the time of a
-// copy of batch, and never waits for the network. After Close it drops batch
-// without a report.
+// Send implements transport.Transport. It takes two short locks, copies batch, and never waits for the network. After
+// Close it drops batch without a report.
 func (t *Transport) Send(to ids.NodeID, lane transport.Lane, batch []transport.Envelope) {
 	if len(batch) == 0 {
 		return
@@ -81,28 +78,28 @@ func (t *Transport) Send(to ids.NodeID, lane transport.Lane, batch []transport.E
 	p := t.peers[to]
 	t.mu.RUnlock()
 	if p == nil {
-		if p = t.meet(to); p == nil {
+		if p = t.addPeer(to); p == nil {
 			return
 		}
 	}
 	p.lanes[lane].send(batch)
 }
 
-// TrimMemory has the lanes free the memory that the largest load took: for a node
-// in which nothing happens. It does not wait for them.
+// TrimMemory asks the lanes to free the buffers that grew under load. It is meant for an idle node, and does not wait
+// for the lanes.
 func (t *Transport) TrimMemory() {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	for _, p := range t.peers {
 		for _, l := range p.lanes {
-			l.resting.Store(true)
+			l.trimRequested.Store(true)
 			l.signal()
 		}
 	}
 }
 
-// meet makes a peer; nil after Close.
-func (t *Transport) meet(id ids.NodeID) *peer {
+// addPeer returns the peer with the given id, creating it if necessary. It returns nil after Close.
+func (t *Transport) addPeer(id ids.NodeID) *peer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
@@ -117,8 +114,7 @@ func (t *Transport) meet(id ids.NodeID) *peer {
 	return t.peers[id]
 }
 
-// heardFrom says that a node is alive: if it is one that could not be reached,
-// it is worth another attempt now.
+// heardFrom ends the backoff of all lanes to a node that has just shown a sign of life.
 func (t *Transport) heardFrom(id ids.NodeID) {
 	t.mu.RLock()
 	p := t.peers[id]
@@ -131,9 +127,8 @@ func (t *Transport) heardFrom(id ids.NodeID) {
 	}
 }
 
-// Close implements transport.Transport. It ends all connections at once and
-// waits for every goroutine, calls of the handler included, so the handler must
-// not call it. The error is the listener's.
+// Close implements transport.Transport. It closes all connections immediately and waits for every goroutine, including
+// running handler calls, so the handler must not call it. It returns the error from closing the listener.
 func (t *Transport) Close() error {
 	t.once.Do(func() {
 		t.mu.Lock()
@@ -147,7 +142,7 @@ func (t *Transport) Close() error {
 		}
 		t.mu.Unlock()
 		for _, nc := range conns {
-			hangUp(nc)
+			closeNow(nc)
 		}
 		if err := t.cfg.Listener.Close(); !errors.Is(err, net.ErrClosed) {
 			t.err = err
@@ -157,7 +152,7 @@ func (t *Transport) Close() error {
 	return t.err
 }
 
-// spawn starts a goroutine that Close waits for; false after Close.
+// spawn starts a goroutine that Close waits for. After Close it does nothing and returns false.
 func (t *Transport) spawn(f func()) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -168,9 +163,8 @@ func (t *Transport) spawn(f func()) bool {
 	return true
 }
 
-// own makes a connection one that Close ends; after Close it ends it at once
-// and is false.
-func (t *Transport) own(nc net.Conn) bool {
+// track registers a connection for Close to close. After Close, it closes the connection and returns false.
+func (t *Transport) track(nc net.Conn) bool {
 	t.mu.Lock()
 	ok := !t.closed
 	if ok {
@@ -178,15 +172,15 @@ func (t *Transport) own(nc net.Conn) bool {
 	}
 	t.mu.Unlock()
 	if !ok {
-		hangUp(nc)
+		closeNow(nc)
 	}
 	return ok
 }
 
-// closeConn ends a connection.
+// closeConn untracks and closes a connection.
 func (t *Transport) closeConn(nc net.Conn) {
 	t.mu.Lock()
 	delete(t.conns, nc)
 	t.mu.Unlock()
-	hangUp(nc)
+	closeNow(nc)
 }

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// Ports that a test may stop listening on and take again: below those that the
-// kernel gives by itself, to listeners on port 0 and to connections that go out.
+// A test may close and reopen the ports in this range. They are below the ephemeral ports, which the kernel assigns to
+// listeners on port 0 and to outgoing connections.
 const (
 	firstPort = 10_000
 	portCount = 20_000
@@ -17,9 +17,8 @@ const (
 
 var portsTried atomic.Uint32
 
-// FreeAddr is a TCP address on loopback without a listener, and that stays
-// free while the test's own server is down: its host is this process's own, and
-// its port is given once.
+// FreeAddr returns an unused loopback TCP address that stays free while the test's server is down. The host is derived
+// from the process id, and each port is handed out only once.
 func FreeAddr(t testing.TB) string {
 	t.Helper()
 	pid := os.Getpid()

@@ -1,5 +1,4 @@
-// Package transporttest is the contract of a transport as a test: every
-// implementation runs it. What it checks is what package transport promises.
+// Package transporttest tests the guarantees that package transport documents. Every implementation runs these tests.
 package transporttest
 
 import (
@@ -15,12 +14,11 @@ import (
 	"dyno/engine/transport"
 )
 
-// Factory makes the transports of nodes 1 to n of one cluster, able to reach
-// each other, with lanes that queue at most queueBytesMax per peer. It
-// registers its own clean-up; the test closes the transports too.
+// Factory creates connected transports for nodes 1 to n of one cluster. Each lane queues at most queueBytesMax per
+// peer. The factory registers its own cleanup; the tests also close the transports.
 type Factory func(t *testing.T, n int, queueBytesMax int64) []transport.Transport
 
-// Run runs the contract.
+// Run runs the contract tests.
 func Run(t *testing.T, factory Factory) {
 	for name, test := range map[string]func(*testing.T, Factory){
 		"delivers whole messages on every lane": delivers,
@@ -41,14 +39,14 @@ type report struct {
 	replica ids.ReplicaID
 }
 
-// inbox is a handler that keeps what comes.
+// inbox is a handler that records messages and reports.
 type inbox struct {
 	mu      sync.Mutex
 	changed sync.Cond
 	got     []transport.Envelope
 	from    []ids.NodeID
 	reports []report
-	gate    sync.Mutex // held by a test that wants Receive to wait
+	gate    sync.Mutex // a test holds it to block Receive
 }
 
 func newInbox() *inbox {
@@ -66,7 +64,7 @@ func (in *inbox) Receive(from ids.NodeID, batch []transport.Envelope) {
 		in.got = append(in.got, batch[i])
 		in.from = append(in.from, from)
 	}
-	clear(batch) // it is the transport's again: its content must not matter
+	clear(batch) // the transport owns the slice again and must not rely on its contents
 	in.changed.Broadcast()
 }
 
@@ -77,7 +75,7 @@ func (in *inbox) Unreachable(to ids.NodeID, group ids.GroupID, replica ids.Repli
 	in.changed.Broadcast()
 }
 
-// first is the first report, empty if there is none yet.
+// first returns the first report, or the zero report if there is none yet.
 func (in *inbox) first() report {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -87,7 +85,7 @@ func (in *inbox) first() report {
 	return in.reports[0]
 }
 
-// wait returns when ok does; the test's own deadline ends it otherwise.
+// wait blocks until ok returns true. Only the test's timeout ends it otherwise.
 func (in *inbox) wait(ok func() bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -151,7 +149,7 @@ func keepsOrder(t *testing.T, factory Factory) {
 	boxes[1].wait(func() bool { return len(boxes[1].got) >= sent })
 	for i, e := range boxes[1].got {
 		if e.Message.Index != uint64(i) {
-			t.Fatalf("message %d came in place %d", e.Message.Index, i)
+			t.Fatalf("message %d arrived at position %d", e.Message.Index, i)
 		}
 	}
 }
@@ -178,7 +176,7 @@ func reportsGone(t *testing.T, factory Factory) {
 		t.Fatal(err)
 	}
 	want := report{node: 2, group: 5, replica: 22}
-	// A peer that has just gone may swallow a message or two unnoticed.
+	// The first few messages to a peer that has just closed may be lost without a report.
 	for i := 0; boxes[0].first() == (report{}); i++ {
 		nodes[0].Send(2, transport.Bulk, []transport.Envelope{{Group: 5, Message: message(22, i, 10)}})
 		runtime.Gosched()
@@ -192,7 +190,7 @@ func dropsOverflow(t *testing.T, factory Factory) {
 	const max, size, sent = 1 << 20, 64 << 10, 2000
 	nodes, boxes := start(t, factory, 2, max)
 	boxes[1].gate.Lock()
-	for i := range sent { // 125 MiB into 1 MiB: this must return
+	for i := range sent { // 125 MiB into a queue of 1 MiB: Send must not block
 		nodes[0].Send(2, transport.Bulk, []transport.Envelope{{Group: 1, Message: message(2, i, size)}})
 	}
 	boxes[1].gate.Unlock()
@@ -200,8 +198,9 @@ func dropsOverflow(t *testing.T, factory Factory) {
 	if r := boxes[0].first(); r != (report{2, 1, 2}) {
 		t.Fatalf("reported %+v", r)
 	}
-	// It works again, and the control lane never was in the way.
-	nodes[0].Send(2, transport.Control, []transport.Envelope{{Group: 9, Message: raftpb.Message{Type: raftpb.MsgHeartbeat, From: 1, To: 2}}})
+	// The transport still works after the overflow, and the control lane is unaffected.
+	nodes[0].Send(2, transport.Control,
+		[]transport.Envelope{{Group: 9, Message: raftpb.Message{Type: raftpb.MsgHeartbeat, From: 1, To: 2}}})
 	boxes[1].wait(func() bool {
 		for _, e := range boxes[1].got {
 			if e.Group == 9 {
@@ -274,7 +273,7 @@ func concurrent(t *testing.T, factory Factory) {
 			}
 			key := fmt.Sprint(in.from[k], e.Group, e.Message.Index)
 			if seen[key] {
-				t.Fatalf("message %s came twice", key)
+				t.Fatalf("message %s arrived twice", key)
 			}
 			seen[key] = true
 		}
