@@ -1,46 +1,56 @@
-// Package gate decides whether a commit does worse than another one, or than what
-// was written down, and says so to people and machines. It is a function: no clock,
-// no I/O, no goroutine; the same rule and evidence give the same decision. It does
-// not run anything.
+// Package gate decides whether a commit (head) performs worse than another commit or a stored baseline (base), and
+// formats the verdict for people and for CI systems. The package runs no benchmark, reads no clock, does no I/O and
+// starts no goroutine, so the same rule and evidence always produce the same decision.
 //
-//	Judge          decidetimes.go: the benchmark's gate, which compares times
-//	JudgeCounters  decidecounters.go: the counter gate, which compares exact counts of a replay
-//	Report         report.go: what is written, the same for both
+//	Judge          decide_timing.go: the timing gate, which compares benchmark measurements
+//	JudgeCounters  decide_counters.go: the counter gate, which compares the exact counts of a replay
+//	Report         report.go and render.go: the output of both gates
 //
-// Times come from blocks of runs that were measured in random order. What a caller does:
+// # Terms
 //
-//  1. Rule.Reachable refuses a rule that could never decide. How many blocks a rule
-//     takes follows from their noise, see size.go.
-//  2. Rule.Slot says, for the seed of this run and a number from 0, whether the
-//     next block compares base with head or base with base, and in which order. A
-//     block is four runs: ABBA or BAAB, each a fresh process with fresh data. Base
-//     and head are linked anew for each block, with layouts of their own.
-//  3. A block that was disturbed, or of which a run was invalid, is kept, with the reason
-//     in Redo, and measured again under the same number and order; for an invalid run alone
-//     it is Discarded, and the next one has another order.
-//  4. Redo says whether what was run again ends it all.
-//  5. Judge says what to do next (CONTINUE with what it needs) or gives a verdict.
-//     It may be called at any time; only the interim analyses of the rule decide.
-//  6. When it needs a confirmation, RandomOrder with another seed gives the orders.
+// A run measures one commit in fresh processes with fresh data. A block is four runs, two of base (A) and two of head
+// (B), in the order ABBA or BAAB. Both binaries are relinked for each block with a new random function layout. An A/A
+// block compares base with itself. A run is invalid if it produced no usable measurement, for example because the load
+// generator fell behind its schedule.
 //
-// What makes the decision trustworthy: swapping the labels A and B changes nothing
-// if the commits are alike, so the random order alone makes the distribution of the test.
-// It needs no normal, independent or steady noise, only an order that was obeyed. Judge
-// recomputes the order, so one that was not obeyed is found out. Evidence that contradicts
-// itself is ErrEvidence, never a verdict.
+// A block may take several attempts. An attempt is accepted if it is used in the analysis, and rejected otherwise. A
+// metric is bounded if the upper confidence bound of its regression is below Metric.Bound. A metric is a candidate for
+// FAIL if its regression is statistically significant and at least Metric.Effect.
 //
-// Noise never makes a PASS: a metric that scatters too much to be bounded ends as
-// INCONCLUSIVE, and is not left out.
+// # Using the timing gate
 //
-// An invalid run counts against its side, and its block is run again. Without that count a
-// head that fails where it is worst could pass. It does not count against the machine: a CI
-// job would try again, and a bisection skip the guilty commit.
+//  1. Call Rule.Reachable, which rejects a rule that could never reach a verdict. The number of blocks that a rule
+//     needs depends on their noise; see samplesize.go.
+//  2. Call Rule.Slot with the seed and the block number, counted from 0. It returns the order of the runs and whether
+//     the block is an A/A block.
+//  3. If the machine was disturbed during an attempt, or a run was invalid, keep the attempt in the evidence, store the
+//     reason in Block.Redo, and retry with the same block number and order. If an invalid run is the only reason, also
+//     set Block.Discarded; the retry then gets a new random order.
+//  4. Call Redo to find out whether the rejected attempts end the comparison.
+//  5. Call Judge. It returns either a verdict, or CONTINUE and the number of blocks that it needs. Judge may be called
+//     at any time, because it decides only at the interim analyses of the rule.
+//  6. If Judge needs confirmation blocks, get their orders from RandomOrder with a different seed.
 //
-// Runs that decide are never profiled, for a profile changes what is measured. The functions
-// behind a FAIL come from further blocks (bench/attribute).
+// # Why the decision is valid
 //
-// What it cannot promise: a drip of regressions below the effect of a metric
-// passes each time (stats.Changes over the history sees it); bounds presume that
-// the change is about the same in every block; a confirmation on the same machine
-// shares its faults, so say where it ran.
+// Judge uses a randomization test. If the commits perform equally, swapping the labels A and B changes nothing, so the
+// random order alone determines the distribution of the test statistic. The noise need not be normal, independent or
+// stationary. The only requirement is that the runs followed the random order, which Judge verifies by recomputing the
+// order from the seed. Inconsistent evidence results in ErrEvidence, never in a verdict.
+//
+// Noise never causes a PASS. A metric that is too noisy to be bounded is not ignored: it makes the verdict
+// INCONCLUSIVE.
+//
+// An invalid run is counted against its commit, and the block is retried. Without that count, a head whose worst runs
+// are invalid could pass. Head's excess invalid runs are not blamed on the machine, because a CI job would then retry,
+// and a bisection would skip the bad commit.
+//
+// The runs that decide the verdict are never profiled, because profiling changes the measurement. The functions
+// responsible for a FAIL are found with additional blocks (bench/attribute).
+//
+// # Limitations
+//
+// A series of regressions that are each smaller than Metric.Effect passes every time; stats.Changes detects such a
+// series in the history. The confidence bounds assume that the change is about the same in every block. A confirmation
+// on the same machine shares that machine's biases, so report which machine ran it.
 package gate

@@ -7,61 +7,60 @@ import (
 	"slices"
 )
 
-// ErrEvidence is evidence that a sound harness does not produce: an order that chance
-// did not give, a run of the wrong commit, a value that is missing, a block that is
-// missing or there twice. Nothing is judged then.
-var ErrEvidence = errors.New("evidence is not sound")
+// ErrEvidence means that a correct harness could not have produced the evidence. Examples are an order that does not
+// match the seed, a run of the wrong commit, a missing value, and a missing or duplicate block. No verdict is returned
+// for such evidence.
+var ErrEvidence = errors.New("inconsistent evidence")
 
-// Run is one process from its start to its end.
+// Run is one measurement of one commit.
 type Run struct {
-	// Commit is what the process said of itself, not what the plan had in mind.
+	// Commit is the commit of the binary that actually ran, which may differ from the planned commit.
 	Commit string
-	// Program is the hash of what ran. Runs of the same side of one block share it, and no
-	// other run has it: each side of a block is linked anew.
+	// Program is the hash of the binary that ran. Each side of a block is linked separately, so only runs of the same
+	// side of the same block share a hash.
 	Program string
-	// Dir is the directory that nothing but this run had, where it is told.
+	// Dir is the run's private data directory, or "" if it is not known.
 	Dir string
-	// At is when it began, in any unit: only the order within its block counts. Between
-	// blocks the clock may have been set.
+	// At is the start time, in any unit. It is compared only within a block, because the clock may have been adjusted
+	// between blocks.
 	At int64
-	// Values hold every metric of the rule; others are kept and not judged.
+	// Values must contain every metric of the rule. Other values are ignored.
 	Values map[string]float64
-	// Invalid says which run this is and why it says nothing of its program, if it does not;
-	// it needs no values then.
+	// Invalid is empty for a valid run. For an invalid run it names the run and the problem, and Values may be empty.
 	Invalid string
 }
 
-// Block is one try at four runs, in the order in which they ran.
+// Block is one attempt at a block: four runs, in the order in which they ran.
 type Block struct {
 	Number int
 	AA     bool
 	Order  Order
-	// Redo says why the block does not count; empty if it does. The reason is
-	// a disturbance, or an invalid run. It is not what a run said. The next block has the
-	// same number, and the same order unless this one was Discarded.
+	// Redo is the reason why the attempt was rejected, or "" if it was accepted. The reason is a disturbance of the
+	// machine or an invalid run, never a measured value. The retry has the same Number. It also has the same Order,
+	// unless this attempt was Discarded.
 	Redo string
-	// Discarded says that nothing but invalid runs keeps the block from counting.
+	// Discarded is true if invalid runs are the only reason for rejecting the attempt.
 	Discarded bool
-	// Cut says that the try ended in the middle, by a signal, the power or an error.
+	// Cut is true if a signal, a power failure or an error interrupted the attempt.
 	Cut  bool
-	Runs []Run // of a try that was disturbed they may be left out
+	Runs []Run // may be empty if the attempt was rejected
 }
 
-// side is 0 for a run of A and 1 for a run of B.
+// side returns 0 for a run of A and 1 for a run of B.
 func (b *Block) side(run int) int { return int(b.Order[run] - 'A') }
 
-// Evidence is all that was measured for one decision, failed tries included.
+// Evidence contains all measurements for one decision, including rejected attempts.
 type Evidence struct {
-	Base string // commits; the same for a trial of the gate itself
+	Base string // commit hash; equal to Head in a trial of the gate itself
 	Head string
-	Seed uint64 // of Rule.Slot
-	// ConfirmSeed is the seed of RandomOrder for the confirmation; it differs from Seed.
+	Seed uint64 // the seed for Rule.Slot
+	// ConfirmSeed is the seed for RandomOrder in the confirmation. It must differ from Seed.
 	ConfirmSeed uint64
-	Blocks      []Block // comparisons and A/A blocks, as they were made
-	Confirm     []Block // empty until one is needed
+	Blocks      []Block // base/head blocks and A/A blocks, in the order of measurement
+	Confirm     []Block // confirmation blocks; empty until Judge asks for them
 }
 
-// Counted is how many of those blocks count.
+// Counted returns the number of accepted attempts in blocks.
 func Counted(blocks []Block) (n int) {
 	for _, b := range blocks {
 		if b.Redo == "" {
@@ -71,7 +70,7 @@ func Counted(blocks []Block) (n int) {
 	return n
 }
 
-// Tried is how often a block was tried, and how many of these tries were discarded.
+// Tried returns the number of attempts at the block with the given number, and how many of them were discarded.
 func Tried(blocks []Block, number int) (tries, discarded int) {
 	for _, b := range blocks {
 		if b.Number == number {
@@ -83,96 +82,106 @@ func Tried(blocks []Block, number int) (tries, discarded int) {
 	return tries, discarded
 }
 
-// tries are those of sound evidence, sorted.
-type tries struct{ main, again staged }
+// attempts holds the attempts of validated evidence, by stage.
+type attempts struct{ main, confirmation stageAttempts }
 
-// staged are the tries of one list: those that count, and those that were set aside.
-type staged struct {
-	counted, aside []*Block
-	begun          int // blocks that were tried
+// stageAttempts holds the accepted and the rejected attempts of one stage.
+type stageAttempts struct {
+	accepted, rejected []*Block
+	begun              int // number of blocks with at least one attempt
 }
 
-// stuckAfter is how many blocks of one order, and none of the other, are taken for
-// an order that is not random: by chance once in half a million comparisons.
+// If stuckAfter or more blocks all have the same order, the order is assumed not to be random. By chance this happens
+// once in half a million comparisons.
 const stuckAfter = 20
 
-// check holds evidence against the rule and its random order: that each run was made by the
-// program of its side, at the place that chance gave it, in a directory of its own; that
-// both sides have their two runs; that every block was linked anew; that nothing was run
-// again once it counted. Error: ErrEvidence, with the first fault.
-func check(r Rule, e *Evidence) (*tries, error) {
+// validateEvidence checks the evidence against the rule and the random order. It verifies that:
+//   - each run used the binary of its side, at the position that the seed assigns, in its own directory;
+//   - each side has two runs in each block;
+//   - the binaries were relinked for each block;
+//   - no block was measured again after it was accepted.
+//
+// It returns ErrEvidence for the first violation.
+func validateEvidence(r Rule, e *Evidence) (*attempts, error) {
 	if e.Base == "" || e.Head == "" {
-		return nil, fmt.Errorf("%w: base %q, head %q", ErrEvidence, e.Base, e.Head)
+		return nil, fmt.Errorf("%w: missing commit: base %q, head %q", ErrEvidence, e.Base, e.Head)
 	}
 	if len(e.Confirm) > 0 && e.ConfirmSeed == e.Seed {
-		return nil, fmt.Errorf("%w: the confirmation has the seed of what it confirms", ErrEvidence)
+		return nil, fmt.Errorf("%w: the confirmation uses the same seed as the main blocks", ErrEvidence)
 	}
-	c := checker{rule: r, evidence: e, programs: map[string]party{}, dirs: map[string]bool{}}
-	t := &tries{}
-	err := c.stage(&t.main, "block", e.Blocks, func(n, discarded int) Slot { return r.Slot(e.Seed, n, discarded) })
+	c := checker{rule: r, evidence: e, programs: map[string]programOwner{}, dirs: map[string]bool{}}
+	t := &attempts{}
+	err := c.checkStage(&t.main, "block", e.Blocks, func(n, discarded int) Slot { return r.Slot(e.Seed, n, discarded) })
 	if err == nil {
-		err = c.stage(&t.again, "confirmation", e.Confirm, func(n, discarded int) Slot { return Slot{Order: RandomOrder(e.ConfirmSeed, n, discarded)} })
+		err = c.checkStage(&t.confirmation, "confirmation", e.Confirm, func(n, discarded int) Slot {
+			return Slot{Order: RandomOrder(e.ConfirmSeed, n, discarded)}
+		})
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrEvidence, err)
 	}
-	all := slices.Concat(t.main.counted, t.again.counted)
+	all := slices.Concat(t.main.accepted, t.confirmation.accepted)
 	if len(all) >= stuckAfter && !slices.ContainsFunc(all, func(b *Block) bool { return b.Order != all[0].Order }) {
-		return nil, fmt.Errorf("%w: all of %d blocks have the same order, which is not random", ErrEvidence, len(all))
+		return nil, fmt.Errorf("%w: all %d blocks have the same order, so the order is not random", ErrEvidence,
+			len(all))
 	}
 	return t, nil
 }
 
-// checker remembers what no two blocks may share.
+// checker tracks the binaries and directories seen so far, which must not be reused.
 type checker struct {
 	rule     Rule
 	evidence *Evidence
-	programs map[string]party
+	programs map[string]programOwner
 	dirs     map[string]bool
 }
 
-// party is who has a program of its own: a side of a block, and anew after each discarded try.
-type party struct {
+// programOwner identifies the runs that may share a binary: one side of one block. A discarded attempt is followed by a
+// new link, so it is part of the identity.
+type programOwner struct {
 	stage                   string
 	number, discarded, side int
 }
 
-// stage checks one list of tries. Numbers that must follow each other are what shows
-// a block that was dropped, or one that was measured again after its result was known.
-func (c *checker) stage(s *staged, name string, blocks []Block, slot func(number, discarded int) Slot) error {
-	discarded := 0 // tries at the next block
+// checkStage validates the attempts of one stage and sorts them into s. Block numbers must be consecutive. This detects
+// a block that was dropped, or that was measured again after its result was known.
+func (c *checker) checkStage(s *stageAttempts, name string, blocks []Block,
+	slot func(number, discarded int) Slot) error {
+	discarded := 0 // discarded attempts at the current block
 	for i := range blocks {
 		b := &blocks[i]
-		next := len(s.counted)
+		next := len(s.accepted)
 		want := slot(next, discarded)
 		var err error
 		switch {
 		case b.Number != next:
-			err = fmt.Errorf("the next one is %d: each is run until it counts, and then no more", next+1)
+			err = fmt.Errorf("out of sequence, expected block %d: a block is retried until it is accepted, and never "+
+				"after that", next+1)
 		case b.Order != want.Order || b.AA != want.AA:
-			err = fmt.Errorf("order %s, A/A block %v, where the seed says %s, %v", b.Order, b.AA, want.Order, want.AA)
+			err = fmt.Errorf("got order %s and A/A %v, but the seed gives order %s and A/A %v", b.Order, b.AA,
+				want.Order, want.AA)
 		default:
-			err = c.runs(b, party{stage: name, number: next, discarded: discarded})
+			err = c.checkRuns(b, programOwner{stage: name, number: next, discarded: discarded})
 		}
 		if err != nil {
 			return fmt.Errorf("%s %d: %w", name, b.Number+1, err)
 		}
 		switch s.begun = next + 1; {
 		case b.Redo == "":
-			s.counted, discarded = append(s.counted, b), 0
+			s.accepted, discarded = append(s.accepted, b), 0
 			continue
 		case b.Discarded:
 			discarded++
 		}
-		s.aside = append(s.aside, b)
+		s.rejected = append(s.rejected, b)
 	}
 	return nil
 }
 
-// runs checks those of one try.
-func (c *checker) runs(b *Block, of party) error {
+// checkRuns validates the runs of one attempt.
+func (c *checker) checkRuns(b *Block, of programOwner) error {
 	if n := len(b.Runs); n > len(b.Order) || n < len(b.Order) && !b.Cut && (n > 0 || b.Redo == "") {
-		return fmt.Errorf("%d runs of %d", n, len(b.Order))
+		return fmt.Errorf("got %d runs, want %d", n, len(b.Order))
 	}
 	began, invalid := int64(math.MinInt64), false
 	for i, r := range b.Runs {
@@ -184,46 +193,46 @@ func (c *checker) runs(b *Block, of party) error {
 		owner, known := c.programs[r.Program]
 		switch {
 		case r.Commit != commit:
-			return fmt.Errorf("run %d is of %q, %s says %q: the labels are wrong", i+1, r.Commit, b.Order, commit)
+			return fmt.Errorf("run %d measured commit %q, but order %s requires %q", i+1, r.Commit, b.Order, commit)
 		case b.Redo == "" && r.At <= began:
-			return fmt.Errorf("run %d began before the one in front of it", i+1)
+			return fmt.Errorf("run %d did not start after the previous run", i+1)
 		case known && owner != of:
-			return fmt.Errorf("run %d: %s was there before: each side of a block is linked anew", i+1, r.Program)
-		case i >= 2 && r.Program != b.Runs[3-i].Program: // either order is its own mirror
-			return fmt.Errorf("run %d has %s, its side had %s", i+1, r.Program, b.Runs[3-i].Program)
+			return fmt.Errorf("run %d reuses binary %s: each side of each block must be relinked", i+1, r.Program)
+		case i >= 2 && r.Program != b.Runs[3-i].Program: // both orders are palindromes
+			return fmt.Errorf("run %d used binary %s, but the other run of its side used %s", i+1, r.Program,
+				b.Runs[3-i].Program)
 		case r.Dir != "" && c.dirs[r.Dir]:
-			return fmt.Errorf("run %d had directory %q, which is not its own", i+1, r.Dir)
+			return fmt.Errorf("run %d reuses directory %q", i+1, r.Dir)
 		}
 		began, invalid = r.At, invalid || r.Invalid != ""
 		c.programs[r.Program], c.dirs[r.Dir] = of, true
 		for _, m := range c.rule.Metrics {
 			if v, ok := r.Values[m.Name]; r.Invalid == "" && (!ok || !positive(v)) {
-				return fmt.Errorf("run %d has %v for %s (there: %v)", i+1, v, m.Name, ok)
+				return fmt.Errorf("run %d has invalid value %v for %s (present: %v)", i+1, v, m.Name, ok)
 			}
 		}
 	}
 	if b.Redo == "" && (invalid || b.Discarded || b.Cut) || b.Discarded && !invalid {
-		return fmt.Errorf("set aside for %q, where a run that says nothing is %v", b.Redo, invalid)
+		return fmt.Errorf("rejection reason %q contradicts the attempt's state (has an invalid run: %v)", b.Redo,
+			invalid)
 	}
 	return nil
 }
 
-// sample is sound evidence in the form that is judged: per metric the values of
-// blocks, the logarithm of how much worse B was than A.
+// sample is validated evidence in the form that the tests use: for each metric, the log ratio of each accepted block.
 type sample struct {
-	*tries
+	*attempts
 	compared, aa, confirm [][]float64
 }
 
-// sound checks everything that evidence says about how it was made, and gives its
-// values. Error: ErrEvidence.
-func sound(r Rule, e *Evidence) (*sample, error) {
-	t, err := check(r, e)
+// newSample validates the evidence and computes its log ratios. Error: ErrEvidence.
+func newSample(r Rule, e *Evidence) (*sample, error) {
+	t, err := validateEvidence(r, e)
 	if err != nil {
 		return nil, err
 	}
 	var seen [][]float64 // all values of each block
-	for _, b := range slices.Concat(t.main.counted, t.again.counted) {
+	for _, b := range slices.Concat(t.main.accepted, t.confirmation.accepted) {
 		var values []float64
 		for _, run := range b.Runs {
 			for _, m := range r.Metrics {
@@ -231,7 +240,8 @@ func sound(r Rule, e *Evidence) (*sample, error) {
 			}
 		}
 		if slices.ContainsFunc(seen, func(v []float64) bool { return slices.Equal(v, values) }) {
-			return nil, fmt.Errorf("%w: every value of block %d, or its confirmation, is that of an earlier one", ErrEvidence, b.Number+1)
+			return nil, fmt.Errorf("%w: main or confirmation block %d duplicates all values of an earlier block",
+				ErrEvidence, b.Number+1)
 		}
 		seen = append(seen, values)
 	}
@@ -240,18 +250,19 @@ func sound(r Rule, e *Evidence) (*sample, error) {
 		for i, m := range r.Metrics {
 			for _, b := range blocks {
 				if b.AA == aa {
-					out[i] = append(out[i], b.worse(m))
+					out[i] = append(out[i], b.logRatio(m))
 				}
 			}
 		}
 		return out
 	}
-	return &sample{t, values(t.main.counted, false), values(t.main.counted, true), values(t.again.counted, false)}, nil
+	return &sample{t, values(t.main.accepted, false), values(t.main.accepted, true),
+		values(t.confirmation.accepted, false)}, nil
 }
 
-// worse is the value of a sound block: mean log B - mean log A, turned so that
-// positive is worse.
-func (b *Block) worse(m Metric) float64 {
+// logRatio returns mean(log B) - mean(log A) for an accepted block. The sign is chosen so that a positive value means
+// that B is worse.
+func (b *Block) logRatio(m Metric) float64 {
 	var logs [2]float64
 	for i, r := range b.Runs {
 		logs[b.side(i)] += math.Log(r.Values[m.Name])

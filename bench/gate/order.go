@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// Order is the order of the four runs of a block, A for base, B for head or, in a
-// A/A block, for base linked once more. Either order cancels a linear drift.
+// Order is the order of the four runs of a block. A is base. B is head, or a second link of base in an A/A block. Both
+// orders cancel a linear drift.
 type Order string
 
 const (
@@ -14,18 +14,19 @@ const (
 	BAAB Order = "BAAB"
 )
 
-// Streams of one seed, so that the A/A blocks tell nothing about the orders.
+// The orders and the positions of the A/A blocks use separate random streams, so that they are independent.
 const (
 	orderStream    = 1
 	aaStream       = 2
-	discardedShift = 8 // above the others
+	discardedShift = 8 // the number of discarded attempts goes into the higher bits of the stream
 )
 
-// RandomOrder is the order of the block with a number, from 0, of a run with a seed. The
-// seed comes from outside, is logged before the first run, and serves one run of
-// the gate, or one confirmation. A block is tried again in the order it had, but for one
-// that was discarded: discarded is how many tries before this one were, and each has an order
-// of its own, for what is told from them is how often which side's runs were invalid.
+// RandomOrder returns the order of the block with the given number, counted from 0. The caller chooses the seed, logs
+// it before the first run, and uses it for only one comparison or one confirmation.
+//
+// discarded is the number of earlier attempts at this block that were discarded. A retry normally keeps its order, but
+// a new order is drawn after each discarded attempt. The gate counts which side had the invalid runs in discarded
+// attempts, and that count is fair only if their orders are independent.
 func RandomOrder(seed uint64, number, discarded int) Order {
 	random := rand.New(rand.NewPCG(seed, orderStream|uint64(discarded)<<discardedShift))
 	for range number {
@@ -37,20 +38,20 @@ func RandomOrder(seed uint64, number, discarded int) Order {
 	return BAAB
 }
 
-// Slot is what the block with one number has to be.
+// Slot is the kind and the run order that the seed assigns to a block.
 type Slot struct {
 	AA    bool
 	Order Order
 }
 
-// Slot is what block number, from 0, of a run with this seed has to be, see RandomOrder. The
-// A/A blocks lie somewhere among the blocks of the first interim analysis, so they and what
-// they judge see the same machine.
+// Slot returns the assignment for the block with the given number; see RandomOrder for the arguments. The A/A blocks
+// are placed at random among the blocks of the first interim analysis, so that both kinds of block see the same machine
+// conditions.
 func (r Rule) Slot(seed uint64, number, discarded int) Slot {
 	aa := rand.New(rand.NewPCG(seed, aaStream)).Perm(r.Slots(r.Looks[0]))[:r.Nulls]
 	return Slot{AA: slices.Contains(aa, number), Order: RandomOrder(seed, number, discarded)}
 }
 
-// Slots is how many blocks are measured, A/A blocks included, until the interim analysis of
-// so many compared ones.
+// Slots returns the total number of blocks, including A/A blocks, that an interim analysis of the given number of
+// base/head blocks needs.
 func (r Rule) Slots(analysis int) int { return analysis + r.Nulls }

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// Either order is as likely, and tells nothing of the next block's, of the next seed's, or
-// of that after a discarded try.
+// Both orders are equally likely. The order is independent of the next block's, the next seed's, and the order after a
+// discarded attempt.
 func TestOrdersAreRandom(t *testing.T) {
 	const seeds, blocks = 1000, 4
 	for discarded := range 8 {
@@ -16,7 +16,8 @@ func TestOrdersAreRandom(t *testing.T) {
 			order := RandomOrder(seed, n, discarded)
 			for what, same := range map[string]bool{
 				"ABBA": order == ABBA, "as the next block": order == RandomOrder(seed, n+1, discarded),
-				"as the next seed": order == RandomOrder(seed+1, n, discarded), "as the next try": order == RandomOrder(seed, n, discarded+1),
+				"as the next seed": order == RandomOrder(seed+1, n, discarded),
+				"as the next try":  order == RandomOrder(seed, n, discarded+1),
 			} {
 				if same {
 					count[what]++
@@ -40,7 +41,7 @@ func TestSlotsHoldTheNullBlocks(t *testing.T) {
 		for n := range r.Slots(24) {
 			s := r.Slot(seed, n, 0)
 			if s.Order != RandomOrder(seed, n, 0) {
-				t.Fatal("an order is not the random one")
+				t.Fatal("Slot and RandomOrder return different orders")
 			}
 			if s.AA {
 				nulls++

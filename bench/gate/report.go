@@ -2,25 +2,25 @@ package gate
 
 import "math"
 
-// Verdict is what a decision comes to, or one row of a report.
+// Verdict is the outcome of a decision, or of one row of a report.
 type Verdict string
 
 const (
-	Pass         Verdict = "PASS"         // every metric is bounded
-	Fail         Verdict = "FAIL"         // a metric is worse, and a repetition agrees
-	Inconclusive Verdict = "INCONCLUSIVE" // neither within the blocks of the rule
-	Unmeasurable Verdict = "UNMEASURABLE" // the machine is not fit
+	Pass         Verdict = "PASS"         // every metric is within its bound
+	Fail         Verdict = "FAIL"         // a metric is worse, and the confirmation agrees
+	Inconclusive Verdict = "INCONCLUSIVE" // the rule's blocks were not enough for PASS or FAIL
+	Unmeasurable Verdict = "UNMEASURABLE" // the measurements are not usable
 	Continue     Verdict = "CONTINUE"     // no verdict yet, see Decision.Need
 
-	// Of rows alone:
-	Improved    Verdict = "IMPROVED"    // better; the baseline does not know it yet
+	// These verdicts apply only to rows:
+	Improved    Verdict = "IMPROVED"    // better than the baseline, which should be updated
 	Waived      Verdict = "WAIVED"      // worse, within what a waiver allows
-	Advisory    Verdict = "ADVISORY"    // told and not judged, Row.Note says why
+	Advisory    Verdict = "ADVISORY"    // reported but not judged; see Row.Note and Report.Notes
 	Quarantined Verdict = "QUARANTINED" // its repeats do not agree, so it is not judged
 )
 
-// Exit is the exit code of a command that ends with a verdict. A run that was stopped while
-// it still had to continue has shown nothing: 2.
+// Exit returns the process exit code for the verdict. CONTINUE means that the comparison was stopped before it reached
+// a verdict, so it has code 2, like INCONCLUSIVE.
 func (v Verdict) Exit() int {
 	switch v {
 	case Pass:
@@ -33,24 +33,24 @@ func (v Verdict) Exit() int {
 	return 2
 }
 
-// ReportSchema names the form of verdict.json.
+// ReportSchema identifies the format of verdict.json.
 const ReportSchema = "dyno.gate/1"
 
-// Report is what a check found, in the form that every check writes: as a table, as
-// verdict.json, as Markdown for a pull request and as JUnit XML (summary.go).
+// Report is the result of either gate. It can be rendered as a table, as verdict.json, as Markdown for a pull request
+// and as JUnit XML (render.go).
 type Report struct {
 	Schema  string   `json:"schema"`
-	Lane    string   `json:"lane"` // what was checked, see CheckName
+	Lane    string   `json:"lane"` // the kind of check; see CheckName
 	Verdict Verdict  `json:"verdict"`
 	Text    string   `json:"text"` // the verdict's reason, in a sentence
 	Base    Side     `json:"base"`
 	Head    Side     `json:"head"`
 	Rows    []Row    `json:"rows"`
-	Notes   []string `json:"notes,omitempty"` // what a reader must know, each a sentence
+	Notes   []string `json:"notes,omitempty"` // additional remarks, one sentence each
 }
 
-// CheckName is for people what results call a lane: what commits were checked by. Another
-// one is its own name.
+// CheckName returns the display name of a lane, which is the identifier of a kind of check in stored results. An
+// unknown lane is returned unchanged.
 func CheckName(lane string) string {
 	switch lane {
 	case "x":
@@ -63,15 +63,15 @@ func CheckName(lane string) string {
 	return lane
 }
 
-// Side is one of the two that were compared.
+// Side describes base or head.
 type Side struct {
-	Name   string `json:"name"`   // as the caller asked for it: a file, a revision, "this program"
-	Commit string `json:"commit"` // "unknown" where it is not
+	Name   string `json:"name"`   // a file, a revision or "this program"
+	Commit string `json:"commit"` // "unknown" if the commit is not known
 	Dirty  bool   `json:"dirty"`
 	Go     string `json:"go,omitempty"`
 }
 
-// Row is one metric of a check. A pointer is nil where there is no such value.
+// Row is the result for one metric. A pointer field is nil if the value is not available.
 type Row struct {
 	Name string   `json:"name"`
 	Unit string   `json:"unit"`
@@ -79,17 +79,17 @@ type Row struct {
 	Head *float64 `json:"head"`
 	// Change is the fraction by which head is larger: 0.02 is 2 % more.
 	Change *float64 `json:"change"`
-	// Interval is where the change lies, for checks that estimate it.
+	// Interval is the confidence interval of Change. It is nil for exact counts.
 	Interval *[2]float64 `json:"interval,omitempty"`
 	Verdict  Verdict     `json:"verdict"`
 	Note     string      `json:"note,omitempty"`
 }
 
-// stillMax is the change below which a row that passed is as it was: allocations of
-// the same code differ by a few.
-const stillMax = 0.0005
+// unchangedMax is the relative change below which a passing row is considered unchanged. It is not zero, because
+// allocation counts of the same code vary slightly.
+const unchangedMax = 0.0005
 
-// Still says that a row passed and that nothing about it is new.
+// Still reports whether the row passed without a note and without a noticeable change.
 func (r *Row) Still() bool {
-	return r.Verdict == Pass && r.Note == "" && (r.Change == nil || math.Abs(*r.Change) < stillMax)
+	return r.Verdict == Pass && r.Note == "" && (r.Change == nil || math.Abs(*r.Change) < unchangedMax)
 }

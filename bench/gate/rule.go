@@ -8,49 +8,48 @@ import (
 	"dyno/bench/stats"
 )
 
-// ErrRule is a rule that cannot decide: too few blocks for its error rates, or
-// limits that contradict each other.
+// ErrRule means that a rule cannot reach a verdict, because it has too few blocks for its error rates or has
+// inconsistent limits.
 var ErrRule = errors.New("rule cannot decide")
 
-// Metric is one quantity that is judged. Changes are told as how much worse head
-// is, as a fraction: 0.05 is 5 % more time, or for a throughput base/head - 1.
+// Metric is a quantity that the timing gate judges. A change is the fraction by which head is worse. For a time, 0.05
+// means 5 % more. For a throughput, the change is base/head - 1.
 type Metric struct {
 	Name   string  `json:"name"`
 	Higher bool    `json:"higher,omitempty"` // larger is better
-	Effect float64 `json:"effect"`           // FAIL needs an estimate of at least this
-	Bound  float64 `json:"bound"`            // PASS needs an upper bound below this
+	Effect float64 `json:"effect"`           // FAIL requires an estimated change of at least Effect
+	Bound  float64 `json:"bound"`            // PASS requires an upper confidence bound below Bound
 }
 
-// Rule is the whole procedure in numbers, fixed before the first run. What invalid runs do is
-// the same for every rule: see invalidMore and behindAt.
+// Rule holds the parameters of the timing gate. They are fixed before the first run. The limits on invalid runs are the
+// same for every rule; see invalidSurplusMax and behindThreshold.
 type Rule struct {
 	Metrics []Metric `json:"metrics"`
-	// Looks are the counts of compared blocks at which there is an interim analysis.
+	// Looks lists the numbers of base/head blocks after which an interim analysis is made.
 	Looks []int `json:"looks"`
-	// ByNoise has the noise of the first blocks fix which analyses are made: the first of
-	// Looks, and at most one more; see size.go.
+	// ByNoise selects the analyses based on the noise of the first blocks: the first of Looks, and at most one more.
+	// See samplesize.go.
 	ByNoise bool `json:"by_noise,omitempty"`
-	// Alpha is the chance of a candidate for FAIL among all metrics and analyses when
-	// nothing changed; each analysis has an equal part.
+	// Alpha is the probability that any metric becomes a candidate for FAIL at any analysis although nothing changed.
+	// It is divided equally among the analyses.
 	Alpha float64 `json:"alpha"`
-	// PassConfidence is the one-sided confidence of the upper bounds.
+	// PassConfidence is the one-sided confidence level of the upper bounds.
 	PassConfidence float64 `json:"pass_confidence"`
-	// Confirm is how many more blocks repeat a candidate, ConfirmAlpha the level at
-	// which they must agree.
+	// Confirm is the number of additional blocks that are run to confirm a candidate. ConfirmAlpha is the significance
+	// level of the confirmation.
 	Confirm      int     `json:"confirm"`
 	ConfirmAlpha float64 `json:"confirm_alpha"`
-	// Nulls is how many blocks compare base with itself. They show what the machine does
-	// to two equal programs, and decide nothing.
+	// Nulls is the number of A/A blocks. They show the machine's noise between two equal programs, and do not affect
+	// the verdict.
 	Nulls int `json:"nulls"`
-	// NullChance is written for scripts that read it. It is 1, because every value lies within Finding.NullRange.
+	// NullChance exists only for scripts that read the field. It is 1, because every value is within Finding.NullRange.
 	NullChance float64 `json:"null_chance"`
-	// RedoShare of the blocks of an analysis may be redone; more, and the machine is
-	// not fit.
+	// RedoShare is the maximum number of rejected attempts, as a fraction of the blocks of an analysis. With more
+	// rejected attempts the verdict is UNMEASURABLE.
 	RedoShare float64 `json:"redo_share"`
 }
 
-// Default is the rule that dyno is gated with. The figures are those of which the
-// simulations in this package tell the error rates.
+// Default returns the rule that dyno's gate uses. The simulations in this package's tests measure its error rates.
 func Default() Rule {
 	return Rule{
 		Metrics: []Metric{
@@ -70,39 +69,39 @@ func Default() Rule {
 	}
 }
 
-// Sustained is the throughput past the WAL budget. It joins the metrics of Default if both commits can be measured
-// there. Its limits are wider than the limits of a burst, because a saturated disk varies more than CPU time does.
+// Sustained returns the metric for throughput past the WAL budget. Callers add it to the metrics of Default if both
+// commits support that measurement. Its limits are wider than those for burst throughput, because the speed of a
+// saturated disk varies more than CPU time does.
 func Sustained() Metric {
 	return Metric{Name: "sustained_records_per_s", Higher: true, Effect: 0.10, Bound: 0.25}
 }
 
-// LookAlpha is the part of Alpha that each interim analysis may spend.
+// LookAlpha returns the significance level of each interim analysis.
 func (r Rule) LookAlpha() float64 { return r.Alpha / float64(len(r.Looks)) }
 
-// FalsePass is the most that the chance of a PASS can be when a metric is worse by
-// its bound: every analysis has one chance of 1-PassConfidence, also those that the noise
-// may not call for. It holds for each metric, and all have to pass.
+// FalsePass returns an upper limit on the probability of a PASS when a metric is worse by its bound. Each analysis of
+// the rule contributes 1-PassConfidence, including analyses that ByNoise may skip. The limit needs no adjustment for
+// multiple metrics, because all of them must pass.
 func (r Rule) FalsePass() float64 {
 	return min(1, float64(len(r.Looks))*(1-r.PassConfidence))
 }
 
-// IntervalConfidence is the confidence of a two-sided interval at one analysis. Which one
-// decides depends on what the blocks say, so each has its part: wherever it ends, the
-// interval holds with PassConfidence.
+// IntervalConfidence returns the confidence level of a two-sided interval at one analysis. The data determines which
+// analysis ends the comparison, so the error probability is divided among the analyses. The reported interval then has
+// a confidence of PassConfidence, whichever analysis it comes from.
 func (r Rule) IntervalConfidence() float64 {
 	return 1 - (1-r.PassConfidence)/float64(len(r.Looks))
 }
 
-// Reachable is nil if the rule can give each verdict. n blocks have 2^n sign
-// vectors, and each metric may top one of them, so nothing below metrics/2^n can
-// be told from chance: 11 blocks for four metrics at 1 % over three analyses.
-// Error: ErrRule.
+// Reachable returns ErrRule unless the rule can reach every verdict. With n blocks there are 2^n sign vectors, and each
+// metric may have its maximum at a different one, so the test can only resolve p-values of metrics/2^n or more. For
+// example, four metrics at an Alpha of 1 % over three analyses need 11 blocks.
 func (r Rule) Reachable() error {
-	if err := r.sensible(); err != nil {
+	if err := r.validate(); err != nil {
 		return err
 	}
 	if r.ByNoise {
-		r = r.until(len(r.Looks) - 1)
+		r = r.withLastLook(len(r.Looks) - 1)
 	}
 	metrics := float64(len(r.Metrics))
 	for _, c := range []struct {
@@ -110,36 +109,38 @@ func (r Rule) Reachable() error {
 		blocks int
 		chance float64
 	}{
-		{"a change at alpha divided by the analyses", r.Looks[0], r.LookAlpha() / metrics},
+		{"a significant change at each analysis", r.Looks[0], r.LookAlpha() / metrics},
 		{"a bound at pass_confidence", r.Looks[0], 1 - r.PassConfidence},
 		{"an interval at pass_confidence", r.Looks[0], (1 - r.IntervalConfidence()) / 2},
 		{"a confirmation at confirm_alpha", r.Confirm, r.ConfirmAlpha / metrics},
 	} {
 		if least := stats.LeastP(c.blocks); least > c.chance {
-			return fmt.Errorf("%w: %d blocks cannot show %s: the least chance is %.2g, wanted %.2g", ErrRule, c.blocks, c.what, least, c.chance)
+			return fmt.Errorf("%w: %d blocks cannot show %s: the smallest possible p-value is %.2g, need %.2g", ErrRule,
+				c.blocks, c.what, least, c.chance)
 		}
 	}
 	return nil
 }
 
-// sensible checks what does not need statistics.
-func (r Rule) sensible() error {
+// validate checks the ranges and the consistency of the rule's fields.
+func (r Rule) validate() error {
 	if len(r.Metrics) == 0 || len(r.Looks) == 0 {
-		return fmt.Errorf("%w: no metric or no analysis", ErrRule)
+		return fmt.Errorf("%w: at least one metric and one analysis are required", ErrRule)
 	}
 	named := make(map[string]bool)
 	for _, m := range r.Metrics {
 		if m.Name == "" || named[m.Name] {
-			return fmt.Errorf("%w: metric %q has no name or is there twice", ErrRule, m.Name)
+			return fmt.Errorf("%w: metric name %q is empty or duplicated", ErrRule, m.Name)
 		}
 		named[m.Name] = true
 		if !positive(m.Effect) || !positive(m.Bound) {
-			return fmt.Errorf("%w: metric %s: effect %v, bound %v", ErrRule, m.Name, m.Effect, m.Bound)
+			return fmt.Errorf("%w: metric %s: effect %v and bound %v must be positive", ErrRule, m.Name, m.Effect,
+				m.Bound)
 		}
 	}
 	for i, n := range r.Looks {
 		if n < 2 || i > 0 && n <= r.Looks[i-1] {
-			return fmt.Errorf("%w: analyses after %v blocks", ErrRule, r.Looks)
+			return fmt.Errorf("%w: looks %v must be increasing and at least 2", ErrRule, r.Looks)
 		}
 	}
 	for name, v := range map[string]float64{
@@ -151,28 +152,30 @@ func (r Rule) sensible() error {
 		}
 	}
 	if last := r.Looks[len(r.Looks)-1]; max(last, r.Confirm) > stats.FlipsMax {
-		return fmt.Errorf("%w: %d blocks, and %d to confirm: the test takes at most %d", ErrRule, last, r.Confirm, stats.FlipsMax)
+		return fmt.Errorf("%w: %d main blocks and %d confirmation blocks: the test supports at most %d of each",
+			ErrRule, last, r.Confirm, stats.FlipsMax)
 	}
 	if r.Confirm < 2 || r.Nulls < 0 {
-		return fmt.Errorf("%w: %d blocks to confirm, %d A/A blocks", ErrRule, r.Confirm, r.Nulls)
+		return fmt.Errorf("%w: got %d confirmation blocks and %d A/A blocks, want at least 2 and 0", ErrRule, r.Confirm,
+			r.Nulls)
 	}
 	return nil
 }
 
-// detectPower is the power that Detectable speaks of.
+// detectPower is the statistical power that Detectable assumes.
 const detectPower = 0.95
 
-// Detectable is the least change of a metric that an analysis of so many blocks (2 or
-// more) makes a candidate with 95 % power, when block values scatter with the
-// standard deviation sigma, in logarithms; as a fraction that head is worse. It
-// takes a t test with n-1 degrees of freedom at the level of the analysis divided by
-// the metrics: with t its critical value, the shift has to be
+// Detectable returns the smallest regression of m, as a fraction, that an analysis makes a candidate with 95 % power.
+// sigma is the standard deviation of the blocks' log ratios, and blocks (n) must be at least 2.
 //
-//	(t (1 - 1/(4(n-1))) + z(0.95) sqrt(1 + t^2/(2(n-1)))) sigma/sqrt(n),
+// The calculation assumes a t test with n-1 degrees of freedom, at the significance level of one analysis divided by
+// the number of metrics. If t is the critical value of that test, the shift must be at least
 //
-// and it must not be less than what brings the estimate over the effect as surely.
-// With heavier tails than normal it is somewhat optimistic. Source: Abramowitz and
-// Stegun 26.7.10, the normal approximation to the noncentral t.
+//	(t (1 - 1/(4(n-1))) + z(0.95) sqrt(1 + t^2/(2(n-1)))) sigma/sqrt(n).
+//
+// The shift must also be large enough for the estimate to exceed m.Effect with the same power. The result is somewhat
+// optimistic if the noise has heavier tails than a normal distribution. Source: Abramowitz and Stegun 26.7.10, the
+// normal approximation to the noncentral t.
 func (r Rule) Detectable(m Metric, sigma float64, blocks int) float64 {
 	df := float64(blocks - 1)
 	se := sigma / math.Sqrt(float64(blocks))

@@ -16,11 +16,12 @@ func TestReachable(t *testing.T) {
 		change func(r *Rule)
 		ok     bool
 	}{
-		"3 blocks":                 {func(r *Rule) { r.Looks = []int{3} }, false},
-		"10 blocks, three looks":   {func(r *Rule) { r.Looks = []int{10, 18, 24} }, false},
-		"11 blocks, three looks":   {func(r *Rule) { r.Looks = []int{11, 18, 24} }, true},
-		"10 blocks, one look":      {func(r *Rule) { r.Looks = []int{10} }, true},
-		"9 blocks for one metric":  {func(r *Rule) { r.Looks[0], r.Metrics = 9, r.Metrics[:1] }, false}, // they have no interval
+		"3 blocks":               {func(r *Rule) { r.Looks = []int{3} }, false},
+		"10 blocks, three looks": {func(r *Rule) { r.Looks = []int{10, 18, 24} }, false},
+		"11 blocks, three looks": {func(r *Rule) { r.Looks = []int{11, 18, 24} }, true},
+		"10 blocks, one look":    {func(r *Rule) { r.Looks = []int{10} }, true},
+		// too few for an interval
+		"9 blocks for one metric":  {func(r *Rule) { r.Looks[0], r.Metrics = 9, r.Metrics[:1] }, false},
 		"10 blocks for one metric": {func(r *Rule) { r.Looks[0], r.Metrics = 10, r.Metrics[:1] }, true},
 		"sure passes":              {func(r *Rule) { r.PassConfidence = 0.9999 }, false},
 		"a confirmation of 6":      {func(r *Rule) { r.Confirm = 6 }, false},
@@ -59,24 +60,23 @@ func TestRatesOfTheDefault(t *testing.T) {
 	if p := r.FalsePass(); math.Abs(p-0.03) > 1e-12 {
 		t.Errorf("false pass is %v", p)
 	}
-	// The table of 95 % power, with t for few blocks: at 24 blocks 4 % of scatter
-	// show 5 %.
+	// At 95 % power, using the t distribution, 24 blocks with 4 % noise detect a change of 5 %.
 	if d := r.Detectable(r.Metrics[0], 0.04, 24); d < 0.04 || d > 0.05 {
 		t.Errorf("detectable at 24 blocks: %v", d)
 	}
-	// The effect of the tail metric is what limits it when it hardly scatters.
+	// With very little noise, the detectable change of the tail latency is limited by its Effect.
 	if d := r.Detectable(r.Metrics[3], 0.001, 24); d < 0.1 || d > 0.101 {
 		t.Errorf("detectable below the effect: %v", d)
 	}
 }
 
-// The number of blocks follows from their noise: few where it is small, also beside a large
-// difference, and the most where it is large.
+// The number of blocks depends on the noise. Low noise needs few blocks, even if the difference is large, and high
+// noise needs the maximum.
 func TestNoiseFixesTheBlocks(t *testing.T) {
 	for name, c := range map[string]struct {
 		sigma  float64
 		worse  []float64
-		blocks []int // that may be the last
+		blocks []int // acceptable values for the last analysis
 	}{
 		"quiet":                      {0.01, nil, []int{12}},
 		"quiet, and half as fast":    {0.01, []float64{1, 0, 1, 0}, []int{12}},
@@ -89,25 +89,26 @@ func TestNoiseFixesTheBlocks(t *testing.T) {
 			r.Metrics[i].Effect, r.Metrics[i].Bound = 0.02, 0.05
 		}
 		e := simulation{rule: r, noise: normal(c.sigma), worse: c.worse}.start(9).evidence()
-		s, err := sound(r, e)
+		s, err := newSample(r, e)
 		if err != nil {
 			t.Fatal(err)
 		}
-		got := r.sized(s.compared)
-		if got.Looks[0] != 12 || !slices.Contains(c.blocks, got.Looks[len(got.Looks)-1]) || len(got.Looks) > 2 || got.ByNoise {
+		got := r.sizedForNoise(s.compared)
+		if got.Looks[0] != 12 || !slices.Contains(c.blocks, got.Looks[len(got.Looks)-1]) || len(got.Looks) > 2 ||
+			got.ByNoise {
 			t.Errorf("%s: looks at %v, want 12 and one of %v", name, got.Looks, c.blocks)
 		}
 		for i := range s.compared {
 			s.compared[i] = s.compared[i][:11]
 		}
-		if got := r.sized(s.compared); !slices.Equal(got.Looks, []int{12}) {
+		if got := r.sizedForNoise(s.compared); !slices.Equal(got.Looks, []int{12}) {
 			t.Errorf("%s: looks at %v before the first is due", name, got.Looks)
 		}
 	}
 }
 
-// Between two equal programs the order of a block gives its sign. No turn of any signs may
-// change how many blocks there are: else the test is not exact.
+// With two equal programs, the order of a block determines its sign. Flipping signs must not change the number of
+// blocks, or the test would not be exact.
 func TestSignsDoNotFixTheBlocks(t *testing.T) {
 	r := Default()
 	random := rand.New(rand.NewPCG(3, 0))
@@ -119,7 +120,7 @@ func TestSignsDoNotFixTheBlocks(t *testing.T) {
 				y[i] = append(y[i], sigma*random.NormFloat64())
 			}
 		}
-		want := r.sized(y).Looks
+		want := r.sizedForNoise(y).Looks
 		for n := range y[0] {
 			if random.IntN(2) == 0 {
 				for i := range y {
@@ -127,18 +128,19 @@ func TestSignsDoNotFixTheBlocks(t *testing.T) {
 				}
 			}
 		}
-		if got := r.sized(y).Looks; !slices.Equal(got, want) {
+		if got := r.sizedForNoise(y).Looks; !slices.Equal(got, want) {
 			t.Fatalf("looks at %v, with other signs at %v", got, want)
 		}
 	}
 }
 
-// A metric that is worse by its bound may pass at any analysis that noise can call for: what is
-// printed holds for all, however few were made.
+// A metric that is worse by its bound could pass at any analysis that the noise might select. The reported probability
+// therefore covers all analyses, even if fewer were made.
 func TestFalsePassOfAllAnalyses(t *testing.T) {
 	r := Default()
 	d := judged(t, r, simulation{rule: r, noise: normal(0.005)}.start(9).evidence())
 	if d.Verdict != Pass || len(d.Rule.Looks) != 1 || d.FalsePass != r.FalsePass() {
-		t.Errorf("%s after looks at %v, false in at most %v, want %v", d.Verdict, d.Rule.Looks, d.FalsePass, r.FalsePass())
+		t.Errorf("%s after looks at %v, false in at most %v, want %v", d.Verdict, d.Rule.Looks, d.FalsePass,
+			r.FalsePass())
 	}
 }

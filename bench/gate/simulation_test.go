@@ -7,15 +7,15 @@ import (
 	"testing"
 )
 
-// machine is what the metrics of one run have in common.
+// machine is the state that all metrics of one run share.
 type machine struct {
 	*rand.Rand
 	run    int     // from 0
-	common float64 // normal
+	common float64 // a normally distributed value
 }
 
-// noise is the logarithm of what disturbs a metric of one run. level is the metric's own, and
-// kept from run to run.
+// noise returns the logarithm of the disturbance of one metric in one run. level is the metric's own state, which
+// persists between runs.
 type noise func(m *machine, level *float64) float64
 
 func normal(sigma float64) noise {
@@ -29,8 +29,8 @@ func heavy(sigma float64) noise {
 	}
 }
 
-// drifting gets slower by 0.5 % a run, and finds its caches cold in the first run
-// of each block. A block cancels the first, and only the random order the second.
+// drifting gets 0.5 % slower with each run, and has cold caches in the first run of each block. The block design
+// cancels the drift, but only the random order cancels the cold start.
 func drifting(sigma float64) noise {
 	return func(m *machine, _ *float64) float64 {
 		cold := 0.0
@@ -49,7 +49,7 @@ func correlated(sigma float64) noise {
 	}
 }
 
-// stepping moves to another level for good before one run in ten.
+// stepping permanently shifts to a new level before one run in ten.
 func stepping(sigma float64) noise {
 	return func(m *machine, level *float64) float64 {
 		if m.IntN(10) == 0 {
@@ -59,7 +59,7 @@ func stepping(sigma float64) noise {
 	}
 }
 
-// together is what disturbs all metrics of a run alike, for the most part.
+// together is noise that is mostly shared by all metrics of a run.
 func together(sigma float64) noise {
 	return func(m *machine, _ *float64) float64 {
 		return sigma * (0.9*m.common + math.Sqrt(1-0.9*0.9)*m.NormFloat64())
@@ -68,12 +68,12 @@ func together(sigma float64) noise {
 
 var machines = []noise{normal(0.06), heavy(0.06), drifting(0.01), correlated(0.06), stepping(0.04), together(0.06)}
 
-// simulation is a harness that does what it should, on a machine made of noise.
+// simulation is a correct harness on a simulated noisy machine.
 type simulation struct {
 	rule    Rule
 	noise   noise
-	worse   []float64 // by metric, how much worse head really is; nil is not at all
-	again   []float64 // the same during the confirmation; nil is as before
+	worse   []float64 // head's true regression in each metric; nil means none
+	again   []float64 // the regression during the confirmation; nil means the same as worse
 	invalid func(r *rand.Rand, number, discarded int) (base, head int)
 
 	machine
@@ -85,17 +85,18 @@ func (s simulation) start(seed uint64) *simulation {
 	return &s
 }
 
-// block is one try at a block.
+// block simulates one attempt at a block.
 func (s *simulation) block(number, discarded int, slot Slot) Block {
 	b := Block{Number: number, AA: slot.AA, Order: slot.Order}
-	var invalid [2]int // runs that are still to come, by side
+	var invalid [2]int // invalid runs still to generate, by side
 	if s.invalid != nil {
 		invalid[0], invalid[1] = s.invalid(s.Rand, number, discarded)
 	}
 	first := s.run
 	for i := range b.Order {
 		side := b.side(i)
-		r := Run{Commit: "base", Program: fmt.Sprint("program ", first+side), At: int64(s.run), Values: map[string]float64{}}
+		r := Run{Commit: "base", Program: fmt.Sprint("program ", first+side), At: int64(s.run),
+			Values: map[string]float64{}}
 		if side == 1 && !b.AA {
 			r.Commit = "head"
 		}
@@ -120,7 +121,7 @@ func (s *simulation) block(number, discarded int, slot Slot) Block {
 	return b
 }
 
-// blocks are those numbers, each tried until it counts.
+// blocks simulates the given blocks, and retries each one until it is accepted.
 func (s *simulation) blocks(count int, slot func(number, discarded int) Slot) (blocks []Block) {
 	for n := range count {
 		for discarded := 0; Counted(blocks) <= n; discarded++ {
@@ -130,22 +131,26 @@ func (s *simulation) blocks(count int, slot func(number, discarded int) Slot) (b
 	return blocks
 }
 
-// evidence is everything up to the last analysis, and a confirmation, which Judge
-// takes notice of only if there is a candidate.
+// evidence returns all blocks up to the last analysis, plus confirmation blocks, which Judge uses only if there is a
+// candidate.
 func (s *simulation) evidence() *Evidence {
 	r, e := s.rule, &Evidence{Base: "base", Head: "head", Seed: s.Uint64(), ConfirmSeed: s.Uint64()}
-	e.Blocks = s.blocks(r.Slots(r.Looks[len(r.Looks)-1]), func(n, discarded int) Slot { return r.Slot(e.Seed, n, discarded) })
+	e.Blocks = s.blocks(r.Slots(r.Looks[len(r.Looks)-1]), func(n, discarded int) Slot {
+		return r.Slot(e.Seed, n, discarded)
+	})
 	if s.again != nil {
 		s.worse = s.again
 	}
-	e.Confirm = s.blocks(r.Confirm, func(n, discarded int) Slot { return Slot{Order: RandomOrder(e.ConfirmSeed, n, discarded)} })
+	e.Confirm = s.blocks(r.Confirm, func(n, discarded int) Slot {
+		return Slot{Order: RandomOrder(e.ConfirmSeed, n, discarded)}
+	})
 	return e
 }
 
 // sequential is a rule of three analyses, with A/A blocks.
 func sequential() Rule {
 	r := Default()
-	r.Metrics[2].Bound = 0.05 // as for CPU time: one size of effect for all of these
+	r.Metrics[2].Bound = 0.05 // as for CPU time, so that one effect size fits all of these metrics
 	r.Looks, r.ByNoise, r.Nulls, r.Confirm = []int{12, 18, 24}, false, 3, 12
 	return r
 }

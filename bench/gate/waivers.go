@@ -11,44 +11,42 @@ import (
 	"dyno/internal/textfile"
 )
 
-// Waiver allows one metric to be worse than the baseline, by so much, for a reason,
-// until a day.
+// Waiver temporarily allows one counter to exceed the baseline by a given amount.
 type Waiver struct {
 	Metric  string
-	Share   float64 // of the base; or
-	Value   float64 // in the metric's unit
+	Share   float64 // allowed increase as a fraction of the base; 0 if Value is set
+	Value   float64 // allowed increase in the metric's unit; 0 if Share is set
 	Reason  string
-	Expires time.Time // the first day, UTC, on which it does not hold
+	Expires time.Time // the first day (UTC) on which the waiver no longer applies
 }
 
-// waiverDaysMax is how long a waiver may hold: by then the baseline says it, or the
-// reason is gone.
+// waiverDaysMax is the maximum lifetime of a waiver. By then the regression should be fixed or be part of the baseline.
 const waiverDaysMax = 90
 
-// ErrWaiver means that the file of waivers is not as it must be.
+// ErrWaiver means that the waivers file is invalid.
 var ErrWaiver = errors.New("waivers")
 
-// waiversFile is the file of waivers.
+// waiversFile is the YAML schema of the waivers file.
 type waiversFile struct {
 	Waivers []struct {
-		Metric  string `yaml:"metric" doc:"which one, as the report names it"`
-		Allow   string `yaml:"allow" doc:"how much more than the base: 3%, or a number in the metric's unit"`
-		Reason  string `yaml:"reason" doc:"why"`
-		Expires string `yaml:"expires" doc:"the day on which it ends, such as 2027-01-31"`
+		Metric  string `yaml:"metric" doc:"name of the counter, as in the report"`
+		Allow   string `yaml:"allow" doc:"allowed increase: 3%, or a number in the metric's unit"`
+		Reason  string `yaml:"reason" doc:"why the increase is acceptable"`
+		Expires string `yaml:"expires" doc:"expiry date, such as 2027-01-31"`
 	} `yaml:"waivers"`
 }
 
-// ReadWaivers reads the file of waivers, whose name errors begin with:
+// ReadWaivers parses the waivers file in raw. name is the file name to use in errors. The format is:
 //
 //	waivers:
 //	  - metric: three/produce/wal-bytes
-//	    allow: 3%            # more than the base, or a number in the metric's unit
-//	    reason: the record header has a checksum of its own
-//	    expires: 2027-01-31  # does not hold on that day any more
+//	    allow: 3%            # allowed increase: a percentage, or a number in the metric's unit
+//	    reason: the record header has its own checksum
+//	    expires: 2027-01-31  # the first day on which the waiver no longer applies
 //
-// A waiver that has expired by now, names what known does not know, or holds for
-// more than 90 days is an error (ErrWaiver), as is anything else that is wrong: a
-// waiver that nobody looks at any more would excuse what it was not made for.
+// All errors wrap ErrWaiver. It is an error if a waiver has expired at now, expires more than 90 days after now, or
+// names a metric for which known returns false. These checks keep a forgotten waiver from hiding an unrelated
+// regression.
 func ReadWaivers(name string, raw []byte, known func(metric string) bool, now time.Time) ([]Waiver, error) {
 	var file waiversFile
 	doc, err := textfile.Parse(name, raw)
@@ -67,19 +65,19 @@ func ReadWaivers(name string, raw []byte, known func(metric string) bool, now ti
 			return fmt.Errorf("%w: %w", ErrWaiver, doc.Errorf(at, "%q: %w", x.Metric, fmt.Errorf(format, args...)))
 		}
 		if !known(w.Metric) {
-			return nil, fail("metric", "there is no such metric: take it out, or correct the name")
+			return nil, fail("metric", "no such metric: remove the waiver or correct the name")
 		}
 		if seen[w.Metric] {
-			return nil, fail("metric", "it is waived twice")
+			return nil, fail("metric", "the metric is waived twice")
 		}
 		seen[w.Metric] = true
 		if w.Reason == "" {
-			return nil, fail("reason", "it has no reason")
+			return nil, fail("reason", "the waiver has no reason")
 		}
-		if err := w.allow(x.Allow); err != nil {
+		if err := w.parseAllow(x.Allow); err != nil {
 			return nil, fail("allow", "%w", err)
 		}
-		if err := w.until(x.Expires, now); err != nil {
+		if err := w.parseExpiry(x.Expires, now); err != nil {
 			return nil, fail("expires", "%w", err)
 		}
 		out = append(out, w)
@@ -87,11 +85,11 @@ func ReadWaivers(name string, raw []byte, known func(metric string) bool, now ti
 	return out, nil
 }
 
-func (w *Waiver) allow(text string) error {
+func (w *Waiver) parseAllow(text string) error {
 	number, share := strings.CutSuffix(strings.TrimSpace(text), "%")
 	v, err := strconv.ParseFloat(strings.TrimSpace(number), 64)
 	if err != nil || !(v > 0) || math.IsInf(v, 0) {
-		return fmt.Errorf("allow: %q: want how much more is allowed, such as 3%% or 0.5", text)
+		return fmt.Errorf("allow: %q: want the allowed increase, such as 3%% or 0.5", text)
 	}
 	if share {
 		w.Share = v / 100
@@ -101,18 +99,19 @@ func (w *Waiver) allow(text string) error {
 	return nil
 }
 
-func (w *Waiver) until(text string, now time.Time) (err error) {
+func (w *Waiver) parseExpiry(text string, now time.Time) (err error) {
 	if w.Expires, err = time.Parse(time.DateOnly, text); err != nil {
-		return fmt.Errorf("expires: %q: want a day such as 2027-01-31", text)
+		return fmt.Errorf("expires: %q: want a date such as 2027-01-31", text)
 	}
 	switch {
 	case !now.Before(w.Expires):
-		return fmt.Errorf("it expired on %s: take it out and mend the metric, or write a new baseline", text)
+		return fmt.Errorf("the waiver expired on %s: remove it, and either fix the regression or write a new baseline",
+			text)
 	case w.Expires.Sub(now) > waiverDaysMax*24*time.Hour:
-		return fmt.Errorf("expires: %s: a waiver holds for %d days at most", text, waiverDaysMax)
+		return fmt.Errorf("expires: %s: a waiver may last %d days at most", text, waiverDaysMax)
 	}
 	return nil
 }
 
-// limit is how large a waived metric may be.
+// limit returns the highest value that the waiver allows.
 func (w *Waiver) limit(base float64) float64 { return base*(1+w.Share) + w.Value }

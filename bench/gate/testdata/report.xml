@@ -22,8 +22,8 @@
     <system-out>- → - (-)</system-out>
   </testcase>
   <testcase classname="gate.counters" name="one/move/read-calls">
-    <failure message="0 /1k records → 2 /1k records (from nothing)">0 /1k records → 2 /1k records (from nothing)</failure>
-    <system-out>0 /1k records → 2 /1k records (from nothing)</system-out>
+    <failure message="0 /1k records → 2 /1k records (from zero)">0 /1k records → 2 /1k records (from zero)</failure>
+    <system-out>0 /1k records → 2 /1k records (from zero)</system-out>
   </testcase>
   <testcase classname="gate.counters" name="t/throughput">
     <skipped message="INCONCLUSIVE: 100000 records/s → 101000 records/s (+1.00 % [-1.00, +3.00])">INCONCLUSIVE: 100000 records/s → 101000 records/s (+1.00 % [-1.00, +3.00])</skipped>

@@ -11,8 +11,8 @@ import (
 	"text/tabwriter"
 )
 
-// Table is the report for a terminal: the rows that moved or that something is to be
-// said of, or all, and the verdict as the last line.
+// Table renders the report for a terminal, with the verdict as the last line. Unless all is true, it omits the rows
+// that are unchanged and have no note.
 func (r *Report) Table(all bool) []byte {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "gate, %s\nbase: %s\nhead: %s\n\n", CheckName(r.Lane), r.Base.String(), r.Head.String())
@@ -28,9 +28,9 @@ func (r *Report) Table(all bool) []byte {
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", x.Name, x.value(x.Base), x.value(x.Head), x.change(), x.Verdict)
 	}
-	_ = t.Flush() // into memory: it cannot fail
+	_ = t.Flush() // writing to a buffer cannot fail
 	if rest := len(r.Rows) - shown; rest > 0 {
-		fmt.Fprintf(&b, "%d of %d metrics are as they were\n", rest, len(r.Rows))
+		fmt.Fprintf(&b, "%d of %d metrics are unchanged\n", rest, len(r.Rows))
 	}
 	for i := range r.Rows {
 		if x := &r.Rows[i]; x.Note != "" && (shown > 0 || all) {
@@ -44,7 +44,7 @@ func (r *Report) Table(all bool) []byte {
 	return b.Bytes()
 }
 
-// JSON is verdict.json. The error is that of a value which JSON does not have.
+// JSON returns the contents of verdict.json. It fails if a value is NaN or infinite.
 func (r *Report) JSON() ([]byte, error) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
@@ -54,12 +54,12 @@ func (r *Report) JSON() ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// Markdown is the report for a pull request: what moved at a glance, the rest folded
-// away.
+// Markdown renders the report for a pull request. Changed rows come first, and unchanged rows are in a collapsed
+// section.
 func (r *Report) Markdown() []byte {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "### Gate, %s: %s\n\n%s\n\nBase: %s. Head: %s.\n",
-		CheckName(r.Lane), r.Verdict, cell(r.Text), cell(r.Base.String()), cell(r.Head.String()))
+		CheckName(r.Lane), r.Verdict, escapeCell(r.Text), escapeCell(r.Base.String()), escapeCell(r.Head.String()))
 	var moved, still []*Row
 	for i := range r.Rows {
 		if x := &r.Rows[i]; x.Still() {
@@ -70,13 +70,13 @@ func (r *Report) Markdown() []byte {
 	}
 	markdownRows(&b, moved)
 	for _, n := range r.Notes {
-		fmt.Fprintf(&b, "\n- %s", cell(n))
+		fmt.Fprintf(&b, "\n- %s", escapeCell(n))
 	}
 	if len(r.Notes) > 0 {
 		b.WriteByte('\n')
 	}
 	if len(still) > 0 {
-		fmt.Fprintf(&b, "\n<details><summary>%d of %d metrics are as they were</summary>\n", len(still), len(r.Rows))
+		fmt.Fprintf(&b, "\n<details><summary>%d of %d metrics are unchanged</summary>\n", len(still), len(r.Rows))
 		markdownRows(&b, still)
 		b.WriteString("\n</details>\n")
 	}
@@ -94,18 +94,19 @@ func markdownRows(b *bytes.Buffer, rows []*Row) {
 			verdict = "**" + verdict + "**"
 		}
 		if x.Note != "" {
-			verdict += ": " + cell(x.Note)
+			verdict += ": " + escapeCell(x.Note)
 		}
-		fmt.Fprintf(b, "| %s | %s | %s | %s | %s |\n", cell(x.Name), x.value(x.Base), x.value(x.Head), x.change(), verdict)
+		fmt.Fprintf(b, "| %s | %s | %s | %s | %s |\n", escapeCell(x.Name), x.value(x.Base), x.value(x.Head), x.change(),
+			verdict)
 	}
 }
 
-// cell keeps a text within its cell and its line.
-func cell(s string) string {
+// escapeCell escapes s for use in a cell of a Markdown table.
+func escapeCell(s string) string {
 	return strings.NewReplacer("|", `\|`, "\n", " ", "<", "&lt;").Replace(s)
 }
 
-// The parts of JUnit's XML that CI systems show.
+// These types model the subset of JUnit XML that CI systems display.
 type (
 	junitSuite struct {
 		XMLName  xml.Name    `xml:"testsuite"`
@@ -124,25 +125,25 @@ type (
 		Skipped *junitText `xml:"skipped"`
 		Out     string     `xml:"system-out,omitempty"`
 	}
-	junitText struct { // some systems show the attribute, some the text
+	junitText struct { // some CI systems display the attribute, others the text
 		Message string `xml:"message,attr"`
 		Text    string `xml:",chardata"`
 	}
 )
 
-// JUnit is a test case a row, and one for the verdict: a FAIL is a failure,
-// UNMEASURABLE an error, what was not judged is skipped.
+// JUnit renders the report as JUnit XML, with one test case for the verdict and one for each row. FAIL becomes a
+// failure, UNMEASURABLE becomes an error, and a row that was not judged is skipped.
 func (r *Report) JUnit() ([]byte, error) {
 	s := junitSuite{Name: "gate, " + CheckName(r.Lane)}
 	s.add(junitCase{Name: "verdict"}, r.Verdict, r.Text)
 	for i := range r.Rows {
 		x := &r.Rows[i]
-		said := fmt.Sprintf("%s → %s (%s)", x.value(x.Base), x.value(x.Head), x.change())
-		why := said
+		values := fmt.Sprintf("%s → %s (%s)", x.value(x.Base), x.value(x.Head), x.change())
+		why := values
 		if x.Note != "" {
 			why += ": " + x.Note
 		}
-		s.add(junitCase{Name: x.Name, Out: said}, x.Verdict, why)
+		s.add(junitCase{Name: x.Name, Out: values}, x.Verdict, why)
 	}
 	kind, _, _ := strings.Cut(CheckName(r.Lane), " ")
 	for i := range s.Cases {
@@ -169,14 +170,14 @@ func (s *junitSuite) add(c junitCase, v Verdict, why string) {
 	s.Cases = append(s.Cases, c)
 }
 
-// String names a side: how it was asked for, and what it is.
+// String returns the side's name, commit and Go version.
 func (s Side) String() string {
 	commit := s.Commit
 	if len(commit) > shortHash {
 		commit = commit[:shortHash]
 	}
 	if s.Dirty {
-		commit += " and changes"
+		commit += " with uncommitted changes"
 	}
 	text := s.Name + ", commit " + commit
 	if s.Go != "" {
@@ -191,12 +192,12 @@ func (r *Row) value(v *float64) string {
 	if v == nil {
 		return "-"
 	}
-	return strings.TrimSpace(digits(*v) + " " + r.Unit)
+	return strings.TrimSpace(formatNumber(*v) + " " + r.Unit)
 }
 
-// digits gives five significant digits, or all before the point, without an exponent.
-func digits(v float64) string {
-	const significant, after = 5, 6 // the second bounds what is next to nothing
+// formatNumber formats v with five significant digits and no exponent. It never drops digits before the decimal point.
+func formatNumber(v float64) string {
+	const significant, after = 5, 6 // after limits the decimals of tiny values
 	decimals := after
 	if v != 0 {
 		decimals = min(max(significant-1-int(math.Floor(math.Log10(math.Abs(v)))), 0), after)
@@ -211,7 +212,7 @@ func digits(v float64) string {
 func (r *Row) change() string {
 	switch {
 	case r.Change == nil && r.Base != nil && r.Head != nil && *r.Head > 0:
-		return "from nothing"
+		return "from zero"
 	case r.Change == nil:
 		return "-"
 	case *r.Change == 0:

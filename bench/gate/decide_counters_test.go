@@ -10,7 +10,7 @@ import (
 	"dyno/bench/record"
 )
 
-// counted is a set with a counter of each kind; change changes it.
+// counted returns a set with one counter of each kind, modified by change.
 func counted(change func(s *counters.Set)) *counters.Set {
 	s := &counters.Set{
 		Schema: counters.Schema, Workload: "w", Commit: record.Commit{Hash: "abc"}, Go: "go1.26.8", Arch: "amd64",
@@ -33,13 +33,13 @@ func set(name string, count int64) func(*counters.Set) {
 	return func(s *counters.Set) { s.Find(name).Count = count }
 }
 
-// TestRules: each rule on both sides of its tolerance.
+// TestRules checks each rule just below and just above its tolerance.
 func TestRules(t *testing.T) {
 	for _, x := range []struct {
 		what    string
 		head    func(*counters.Set)
 		verdict Verdict
-		row     string // which one, and what it comes to
+		row     string // the row to check
 		state   Verdict
 	}{
 		{"nothing changed", nil, Pass, "three/produce/fsyncs", Pass},
@@ -52,14 +52,17 @@ func TestRules(t *testing.T) {
 		{"allocations within 1 %", set("three/produce/allocs", 34_330), Pass, "three/produce/allocs", Pass},
 		{"allocations above 1 %", set("three/produce/allocs", 34_350), Fail, "three/produce/allocs", Fail},
 		{"allocations that fell", set("three/produce/allocs", 33_000), Pass, "three/produce/allocs", Improved},
-		{"bytes allocated above 1 %", set("three/produce/alloc-bytes", 26_300_000), Fail, "three/produce/alloc-bytes", Fail},
-		{"next to no allocations: above 1 %, below the floor", set("one/move/allocs", 60), Pass, "one/move/allocs", Pass},
+		{"bytes allocated above 1 %", set("three/produce/alloc-bytes", 26_300_000), Fail, "three/produce/alloc-bytes",
+			Fail},
+		{"next to no allocations: above 1 %, below the floor", set("one/move/allocs", 60), Pass, "one/move/allocs",
+			Pass},
 		{"next to no allocations: above the floor", set("one/move/allocs", 80), Fail, "one/move/allocs", Fail},
 		{"one better does not pay for another", func(s *counters.Set) {
 			set("three/produce/fsyncs", 1)(s)
 			set("three/produce/wal-bytes", 18_000_000)(s)
 		}, Fail, "three/produce/wal-bytes", Fail},
-		{"a counter is gone", func(s *counters.Set) { s.Counters = s.Counters[:5] }, Unmeasurable, "one/move/read-calls", Unmeasurable},
+		{"a counter is gone", func(s *counters.Set) { s.Counters = s.Counters[:5] }, Unmeasurable,
+			"one/move/read-calls", Unmeasurable},
 		{"a counter is new", func(s *counters.Set) {
 			s.Counters = append(s.Counters, counters.Counter{Name: "one/move/fsyncs", Count: 1, Records: 1})
 		}, Pass, "one/move/fsyncs", Advisory},
@@ -80,22 +83,23 @@ func TestRules(t *testing.T) {
 		if x.verdict == Fail && !strings.Contains(r.Text, x.row) {
 			t.Errorf("%s: the verdict does not name %s: %s", x.what, x.row, r.Text)
 		}
-		if other := strings.HasPrefix(x.what, "another Go"); other != (len(r.Notes) == 1 && strings.Contains(r.Notes[0], "allocations are not judged")) {
+		if other := strings.HasPrefix(x.what,
+			"another Go"); other != (len(r.Notes) == 1 && strings.Contains(r.Notes[0], "allocations are not judged")) {
 			t.Errorf("%s: notes %q", x.what, r.Notes)
 		}
 	}
 }
 
-// TestOtherWorkload: nothing is compared.
+// TestOtherWorkload checks that sets from different workloads are not compared.
 func TestOtherWorkload(t *testing.T) {
 	r := JudgeCounters(Counters{Base: counted(nil), Head: counted(func(s *counters.Set) { s.Workload = "v" })})
-	if r.Verdict != Unmeasurable || len(r.Rows) > 0 || !strings.Contains(r.Text, writeAnew) {
+	if r.Verdict != Unmeasurable || len(r.Rows) > 0 || !strings.Contains(r.Text, writeBaselineCommand) {
 		t.Errorf("%+v", r)
 	}
 }
 
-// TestQuarantine: what does not repeat is named and not judged; the four that the
-// lane stands on make it unmeasurable, whatever else there is.
+// TestQuarantine checks that an unstable counter is reported but not judged. If it is one of the four core counters,
+// the verdict is UNMEASURABLE.
 func TestQuarantine(t *testing.T) {
 	without := func(name string) *counters.Set {
 		return counted(func(s *counters.Set) {
@@ -104,7 +108,8 @@ func TestQuarantine(t *testing.T) {
 	}
 	for _, m := range counters.Metrics() {
 		name := "three/produce/" + m.Name
-		r := JudgeCounters(Counters{Base: counted(nil), Head: without(name), Unequal: []counters.Unequal{{Name: name, Counts: []int64{1, 2, 1}, Core: m.Core}}})
+		r := JudgeCounters(Counters{Base: counted(nil), Head: without(name),
+			Unequal: []counters.Unequal{{Name: name, Counts: []int64{1, 2, 1}, Core: m.Core}}})
 		want := Pass
 		if slices.Contains([]string{"fsyncs", "wal-bytes", "raft-messages", "raft-bytes"}, m.Name) {
 			want = Unmeasurable
@@ -115,7 +120,7 @@ func TestQuarantine(t *testing.T) {
 	}
 }
 
-// A counter that rises and jitters does not hide behind its jitter.
+// An unstable counter fails if all of its repeats are above the base.
 func TestJitterAboveTheBaseFails(t *testing.T) {
 	const name = "one/move/read-calls"
 	base := counted(nil)
@@ -127,15 +132,17 @@ func TestJitterAboveTheBaseFails(t *testing.T) {
 		counts []int64
 		want   Verdict
 	}{{[]int64{n + 2, n + 1, n + 2}, Fail}, {[]int64{n + 1, n, n + 1}, Quarantined}} {
-		r := JudgeCounters(Counters{Base: base, Head: head, Unequal: []counters.Unequal{{Name: name, Counts: c.counts}}})
+		r := JudgeCounters(Counters{Base: base, Head: head,
+			Unequal: []counters.Unequal{{Name: name, Counts: c.counts}}})
 		last := r.Rows[len(r.Rows)-1]
-		if last.Name != name || last.Verdict != c.want || !strings.Contains(last.Note, "do not agree") || (r.Verdict == Fail) != (c.want == Fail) {
+		if last.Name != name || last.Verdict != c.want || !strings.Contains(last.Note, "do not agree") ||
+			(r.Verdict == Fail) != (c.want == Fail) {
 			t.Errorf("%d over %d: %s, %+v", c.counts, n, r.Verdict, last)
 		}
 	}
 }
 
-// Written often, a baseline does not climb by its tolerances.
+// Repeatedly rewriting the baseline does not let counters rise by their tolerances.
 func TestBaselineDoesNotCreep(t *testing.T) {
 	const bytes, syncs = "three/produce/wal-bytes", "three/produce/fsyncs"
 	was := counted(nil)
@@ -146,15 +153,15 @@ func TestBaselineDoesNotCreep(t *testing.T) {
 	}
 	now = counted(set(syncs, at(was, syncs)+1))
 	if got := at(Baseline(was, now), syncs); got != at(now, syncs) {
-		t.Errorf("a rise that is to be allowed is not written: %d", got)
+		t.Errorf("an increase beyond the tolerance was not written: %d", got)
 	}
 	now = counted(set(bytes, at(was, bytes)-1))
 	if got := at(Baseline(was, now), bytes); got != at(now, bytes) {
-		t.Errorf("a fall is not written: %d", got)
+		t.Errorf("a decrease was not written: %d", got)
 	}
 }
 
-// TestWaiver: it excuses as much as it says, of that metric, and is named.
+// TestWaiver checks that a waiver allows exactly its amount, applies only to its metric, and appears in the report.
 func TestWaiver(t *testing.T) {
 	day := time.Date(2027, 1, 31, 0, 0, 0, 0, time.UTC)
 	for _, x := range []struct {
@@ -172,21 +179,25 @@ func TestWaiver(t *testing.T) {
 		{"not needed", Waiver{Metric: "three/produce/fsyncs", Share: 0.05}, 920, Pass, Pass},
 	} {
 		x.waiver.Reason, x.waiver.Expires = "a checksum", day
-		r := JudgeCounters(Counters{Base: counted(nil), Head: counted(set("three/produce/fsyncs", x.syncs)), Waivers: []Waiver{x.waiver}})
-		if row := r.Rows[2]; r.Verdict != x.verdict || row.Verdict != x.state || x.state == Waived && row.Note != "until 2027-01-31: a checksum" {
+		r := JudgeCounters(Counters{Base: counted(nil), Head: counted(set("three/produce/fsyncs", x.syncs)),
+			Waivers: []Waiver{x.waiver}})
+		if row := r.Rows[2]; r.Verdict != x.verdict || row.Verdict != x.state ||
+			x.state == Waived && row.Note != "until 2027-01-31: a checksum" {
 			t.Errorf("%s: %s, %+v", x.what, r.Verdict, row)
 		}
 	}
 }
 
-// TestReadWaivers: a good one is read, and every other is an error that names it.
+// TestReadWaivers checks that a valid file is parsed, and that each invalid waiver causes a specific error.
 func TestReadWaivers(t *testing.T) {
 	now := time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
 	known := func(m string) bool { return m == "three/produce/fsyncs" || m == "one/fetch/allocs" }
-	good := "waivers:\n  - metric: three/produce/fsyncs\n    allow: 3%\n    reason: it must\n    expires: 2027-01-31\n" +
+	good := "waivers:\n  - metric: three/produce/fsyncs\n    allow: 3%\n    reason: it must\n    expires: " +
+		"2027-01-31\n" +
 		"  - metric: one/fetch/allocs\n    allow: 0.5\n    reason: it must\n    expires: 2026-12-02\n"
 	got, err := ReadWaivers("w.yaml", []byte(good), known, now)
-	if err != nil || len(got) != 2 || got[0].Share != 0.03 || got[0].Value != 0 || got[1].Value != 0.5 || got[0].Reason != "it must" {
+	if err != nil || len(got) != 2 || got[0].Share != 0.03 || got[0].Value != 0 || got[1].Value != 0.5 ||
+		got[0].Reason != "it must" {
 		t.Fatalf("%v: %+v", err, got)
 	}
 	for _, none := range []string{"", "# nothing\n", "waivers: []\n"} {
@@ -196,10 +207,10 @@ func TestReadWaivers(t *testing.T) {
 	}
 	for _, x := range []struct{ old, new, want string }{
 		{"2027-01-31", "2026-12-01", "expired on 2026-12-01"}, {"2027-01-31", "2027-06-01", "90 days at most"},
-		{"2027-01-31", "soon", "want a day"}, {"2027-01-31", "", "want a day"},
-		{"three/produce/fsyncs", "three/produce/fsync", `"three/produce/fsync": there is no such metric`},
+		{"2027-01-31", "soon", "want a date"}, {"2027-01-31", "", "want a date"},
+		{"three/produce/fsyncs", "three/produce/fsync", `"three/produce/fsync": no such metric`},
 		{"one/fetch/allocs", "three/produce/fsyncs", "waived twice"}, {"reason: it must", "reason: ''", "no reason"},
-		{"allow: 3%", "allow: -3%", "how much more is allowed"}, {"allow: 3%", "allow: much", "how much more is allowed"},
+		{"allow: 3%", "allow: -3%", "the allowed increase"}, {"allow: 3%", "allow: much", "the allowed increase"},
 		{"allow: 3%", "allow: 3%\n    because: no", "unknown key"}, {"waivers:", "waver:", "unknown key"},
 	} {
 		_, err := ReadWaivers("w.yaml", []byte(strings.Replace(good, x.old, x.new, 1)), known, now)

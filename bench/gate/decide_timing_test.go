@@ -10,12 +10,12 @@ import (
 	"testing"
 )
 
-// measured is evidence of a quiet machine, where head is worse by so much in each metric.
+// measured returns evidence from a quiet machine on which head is worse by the given fraction in each metric.
 func measured(sigma float64, worse ...float64) *Evidence {
 	return simulation{rule: sequential(), noise: normal(sigma), worse: worse}.start(5).evidence()
 }
 
-// until keeps the blocks up to an analysis, and so many of the confirmation.
+// until truncates the evidence to the given numbers of main and confirmation blocks.
 func until(e *Evidence, slots, confirm int) *Evidence {
 	cut := *e
 	cut.Blocks, cut.Confirm = e.Blocks[:slots], e.Confirm[:confirm]
@@ -33,7 +33,7 @@ func TestARegressionFailsOnceConfirmed(t *testing.T) {
 	e := measured(0.01, 0, 0, 0.05, 0)
 	want(t, judged(t, sequential(), until(e, 0, 0)), Continue, "15 more blocks")
 	d := judged(t, sequential(), until(e, 14, 0))
-	want(t, d, Continue, "1 more blocks until the interim analysis after 12")
+	want(t, d, Continue, "1 more blocks are needed for the interim analysis at 12 blocks")
 	if f := d.Findings[2]; d.Look != 0 || f.P != 0 || f.Change != 0 || d.Need.Blocks != 1 {
 		t.Errorf("figures before the first analysis: %+v", f)
 	}
@@ -47,10 +47,12 @@ func TestARegressionFailsOnceConfirmed(t *testing.T) {
 	d = judged(t, sequential(), until(e, 15, 12))
 	want(t, d, Fail, "records_per_s by +")
 	f := d.Findings[2]
-	if !f.Candidate || f.Improved || f.Bounded || math.Abs(f.Change-0.05) > 0.01 || !(f.Low < f.Change && f.Change < f.High && f.Low > 0.03 && f.High < 0.07 && f.Upper <= f.High) {
+	if !f.Candidate || f.Improved || f.Bounded || math.Abs(f.Change-0.05) > 0.01 ||
+		!(f.Low < f.Change && f.Change < f.High && f.Low > 0.03 && f.High < 0.07 && f.Upper <= f.High) {
 		t.Errorf("finding %+v", f)
 	}
-	if f.P > 0.0034 || f.PBetter < 0.9 || f.ConfirmP == 0 || f.ConfirmP > 0.05 || math.Abs(f.ConfirmChange-0.05) > 0.01 || math.Abs(f.Sigma-0.01) > 0.006 {
+	if f.P > 0.0034 || f.PBetter < 0.9 || f.ConfirmP == 0 || f.ConfirmP > 0.05 ||
+		math.Abs(f.ConfirmChange-0.05) > 0.01 || math.Abs(f.Sigma-0.01) > 0.006 {
 		t.Errorf("finding %+v", f)
 	}
 	for _, i := range []int{0, 1, 3} {
@@ -60,8 +62,7 @@ func TestARegressionFailsOnceConfirmed(t *testing.T) {
 	}
 }
 
-// What a comparison comes to, and what is found of each metric: bounded, worse, confirmed,
-// improved, or nothing.
+// TestVerdicts checks the verdict and each metric's finding: bounded, worse, confirmed, improved or none of these.
 func TestVerdicts(t *testing.T) {
 	for name, c := range map[string]struct {
 		sigma        float64
@@ -70,16 +71,22 @@ func TestVerdicts(t *testing.T) {
 		reason       string
 		found        string
 	}{
-		"nothing changed":                      {0.02, nil, nil, Pass, "at most 3 %", "b b b b"},
-		"1 % for sure":                         {0.003, []float64{0.01, 0, 0, 0}, nil, Pass, "bounded", "b b b b"},
-		"a tail that is 8 % worse":             {0.02, []float64{0, 0, 0, 0.08}, nil, Pass, "bounded", "b b b b"},
-		"better, a tail needs 10 %":            {0.01, []float64{-0.05, 0, -0.05, -0.05}, nil, Pass, "bounded", "bi b bi b"},
-		"3 % for sure, though below the bound": {0.004, []float64{0.03, 0, 0, 0}, nil, Fail, "worse: produce_cpu", "bwc b b b"},
-		"only one of two is confirmed":         {0.01, []float64{0.06, 0, 0.06, 0}, []float64{0, 0, 0.06, 0}, Fail, "worse: records_per_s by +", "w b wc b"},
-		"an alarm that does not repeat":        {0.01, []float64{0.06, 0, 0, 0}, make([]float64, 4), Inconclusive, "do not confirm", "w b b b"},
-		"noise":                                {0.3, nil, nil, Inconclusive, "produce_cpu_s_per_million, consume_cpu_s_per_million", "- - - -"},
+		"nothing changed":          {0.02, nil, nil, Pass, "at most 3 %", "b b b b"},
+		"1 % for sure":             {0.003, []float64{0.01, 0, 0, 0}, nil, Pass, "within its bound", "b b b b"},
+		"a tail that is 8 % worse": {0.02, []float64{0, 0, 0, 0.08}, nil, Pass, "within its bound", "b b b b"},
+		"better, a tail needs 10 %": {0.01, []float64{-0.05, 0, -0.05, -0.05}, nil, Pass, "within its bound",
+			"bi b bi b"},
+		"3 % for sure, though below the bound": {0.004, []float64{0.03, 0, 0, 0}, nil, Fail, "worse: produce_cpu",
+			"bwc b b b"},
+		"only one of two is confirmed": {0.01, []float64{0.06, 0, 0.06, 0}, []float64{0, 0, 0.06, 0}, Fail,
+			"worse: records_per_s by +", "w b wc b"},
+		"an alarm that does not repeat": {0.01, []float64{0.06, 0, 0, 0}, make([]float64, 4), Inconclusive,
+			"do not confirm", "w b b b"},
+		"noise": {0.3, nil, nil, Inconclusive,
+			"produce_cpu_s_per_million, consume_cpu_s_per_million", "- - - -"},
 	} {
-		d := judged(t, sequential(), simulation{rule: sequential(), noise: normal(c.sigma), worse: c.worse, again: c.again}.start(5).evidence())
+		d := judged(t, sequential(),
+			simulation{rule: sequential(), noise: normal(c.sigma), worse: c.worse, again: c.again}.start(5).evidence())
 		want(t, d, c.verdict, c.reason)
 		var found []string
 		for _, f := range d.Findings {
@@ -100,7 +107,7 @@ func TestVerdicts(t *testing.T) {
 	}
 }
 
-// What was measured after an interim analysis has no say in it.
+// Blocks measured after an interim analysis do not affect it.
 func TestLaterBlocksDoNotChangeAnAnalysis(t *testing.T) {
 	e := measured(0.02)
 	at12 := judged(t, sequential(), until(e, 15, 0))
@@ -117,8 +124,8 @@ func TestLaterBlocksDoNotChangeAnAnalysis(t *testing.T) {
 	}
 }
 
-// A burst in some runs makes those blocks be done again; what they measured has no
-// say, and too many of them end the run even if the rest would fail.
+// Blocks with a disturbance are retried, and their values are ignored. Too many retries end the comparison, even if the
+// remaining blocks would fail.
 func TestRedoneBlocks(t *testing.T) {
 	e := measured(0.01)
 	clean := judged(t, sequential(), e)
@@ -138,12 +145,12 @@ func TestRedoneBlocks(t *testing.T) {
 		return &dirty
 	}
 	d := judged(t, sequential(), until(redo(4), 19, 0))
-	want(t, d, Pass, "bounded")
+	want(t, d, Pass, "within its bound")
 	if d.Redone != 4 || !reflect.DeepEqual(d.Findings, clean.Findings) {
 		t.Errorf("%d redone, findings %+v", d.Redone, d.Findings)
 	}
 	want(t, judged(t, sequential(), until(redo(5), 20, 0)), Unmeasurable, "5 blocks of 15 had to be set aside: steal")
-	// At once, too: nobody need wait for the analysis.
+	// The verdict comes immediately, without waiting for the analysis.
 	want(t, judged(t, sequential(), until(redo(5), 9, 0)), Unmeasurable, "5 blocks of 15 had to be set aside: steal")
 
 	e = until(measured(0.01, 0.05, 0, 0, 0), 15, 0)
@@ -153,15 +160,15 @@ func TestRedoneBlocks(t *testing.T) {
 	want(t, judged(t, sequential(), e), Continue, "12 more blocks must confirm")
 }
 
-// Head that has more invalid runs than base does not pass: what is bounded may leave
-// out its worst. One block is chance, and what comes after an analysis changes nothing there.
+// Head does not pass if it has more invalid runs than base, because the valid runs may omit its worst results. A
+// difference of one block is tolerated as chance, and invalid runs after an analysis do not affect that analysis.
 func TestAHeadWithInvalidRunsDoesNotPass(t *testing.T) {
 	r := sequential()
 	r.Nulls = 0
 	for name, c := range map[string]struct {
-		more   map[int]int // by block, how many more runs of head are invalid
+		more   map[int]int // for each block, head's invalid runs minus base's
 		passes bool
-		redone int // head's speak against head, not against the machine
+		redone int // excludes attempts that count against head
 	}{
 		"never":            {nil, true, 0},
 		"once":             {map[int]int{1: 2}, true, 0},
@@ -182,9 +189,9 @@ func TestAHeadWithInvalidRunsDoesNotPass(t *testing.T) {
 			t.Errorf("%s: %d redone, want %d; decided at %d", name, d.Redone, c.redone, d.Look)
 		}
 		if c.passes {
-			want(t, d, Pass, "bounded")
+			want(t, d, Pass, "within its bound")
 		} else {
-			want(t, d, Inconclusive, "in 2 tries more of head's were invalid than of base's, in 0 more of base's")
+			want(t, d, Inconclusive, "more than base in 2 attempts, fewer in 0")
 		}
 	}
 }

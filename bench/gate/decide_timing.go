@@ -1,0 +1,240 @@
+package gate
+
+import (
+	"fmt"
+	"math"
+	"strings"
+
+	"dyno/bench/stats"
+)
+
+// Judge decides the verdict of the timing gate by applying rule r to all evidence so far. It evaluates the interim
+// analyses in order, and the first conclusive analysis determines the verdict. Each analysis uses a fixed number of
+// blocks and ignores later ones, so the verdict does not depend on when or how often Judge is called.
+//
+//	too many attempts were rejected                                       UNMEASURABLE
+//	at an interim analysis:
+//	  a metric is worse (p <= alpha/looks) by at least its Effect, and
+//	    the confirmation blocks agree                                     FAIL
+//	    the confirmation blocks do not agree                              INCONCLUSIVE
+//	  every upper confidence bound is below its metric's Bound, and head
+//	  had more invalid runs in at most one more attempt than base         PASS
+//	no analysis was conclusive                                            INCONCLUSIVE
+//
+// An invalid run yields no measurement, so its block is retried. If head caused the invalid runs, discarding them hides
+// its worst results. That is why PASS also limits head's invalid runs.
+//
+// FAIL is tested before PASS, so a significant regression of 3 % fails although it is below the bound of 5 %. An
+// unconfirmed candidate ends the comparison: either the machine or chance raised the alarm, and neither justifies a
+// PASS.
+//
+// Errors: ErrRule, ErrEvidence.
+func Judge(r Rule, e *Evidence) (*Decision, error) {
+	if err := r.Reachable(); err != nil {
+		return nil, err
+	}
+	s, err := newSample(r, e)
+	if err != nil {
+		return nil, err
+	}
+	j := judge{Rule: r.sizedForNoise(s.compared), Evidence: e, sample: s}
+	d := &Decision{Version: DecisionVersion, FalsePass: r.FalsePass(), Rule: j.Rule}
+	d.Redone, _ = countRedone(s.rejected())
+	for i, m := range r.Metrics {
+		d.Findings = append(d.Findings, Finding{
+			Metric: m.Name, Nulls: s.aa[i], NullRange: &[2]float64{-math.MaxFloat64, math.MaxFloat64},
+		})
+	}
+	if d.Reason = s.unmeasurableReason(r); d.Reason != "" {
+		d.Verdict = Unmeasurable
+		return d, nil
+	}
+	j.decide(d)
+	if d.Look > 0 {
+		j.describe(d)
+	}
+	return d, nil
+}
+
+// Decision is the outcome of Judge.
+type Decision struct {
+	Version int     `json:"version"`
+	Verdict Verdict `json:"verdict"`
+	Reason  string  `json:"reason"` // one sentence
+	Need    Need    `json:"need,omitzero"`
+	Look    int     `json:"look,omitempty"` // number of base/head blocks that Findings are based on
+	// FalsePass is an upper limit on the probability of a PASS when a metric is worse by its bound.
+	FalsePass float64 `json:"false_pass"`
+	// Redone is the number of rejected attempts, including those of the confirmation. It excludes interrupted attempts
+	// and attempts that count against head.
+	Redone   int       `json:"redone"`
+	Findings []Finding `json:"findings"`
+	Rule     Rule      `json:"rule"`
+}
+
+// DecisionVersion is the version of the JSON format of a Decision.
+const DecisionVersion = 1
+
+// Need is the number of additional accepted blocks that Judge needs for its next step: either main blocks, including
+// A/A blocks, or confirmation blocks.
+type Need struct {
+	Blocks  int `json:"blocks,omitempty"`
+	Confirm int `json:"confirm,omitempty"`
+}
+
+// Finding is the result for one metric at the latest interim analysis. Each change is the fraction by which head is
+// worse; a negative change means that head is better. Before the first analysis only the A/A values are set, because
+// preliminary figures would tempt the user to stop early.
+type Finding struct {
+	Metric string  `json:"metric"`
+	Change float64 `json:"change"` // Hodges-Lehmann estimate
+	Low    float64 `json:"low"`    // Low to High is the two-sided interval; see Rule.IntervalConfidence
+	High   float64 `json:"high"`
+	Upper  float64 `json:"upper"` // one-sided upper confidence bound at Rule.PassConfidence
+	// P and PBetter are the one-sided p-values for "head is worse" and "head is better". Both are adjusted for testing
+	// multiple metrics.
+	P       float64 `json:"p"`
+	PBetter float64 `json:"p_better"`
+	// Sigma is the standard deviation of the blocks' log ratios. Detectable is the smallest change that blocks with
+	// this noise detect with 95 % power.
+	Sigma      float64 `json:"sigma"`
+	Detectable float64 `json:"detectable"`
+	Bounded    bool    `json:"bounded"`             // Upper is below Metric.Bound
+	Candidate  bool    `json:"candidate"`           // significantly worse; fails if confirmed
+	Confirmed  bool    `json:"confirmed,omitempty"` // the confirmation agreed, so the metric fails
+	Improved   bool    `json:"improved"`            // significantly better by Metric.Effect; not confirmed
+	// ConfirmP and ConfirmChange are the p-value and the estimate from the confirmation blocks. They are 0 if this
+	// metric had no confirmation.
+	ConfirmP      float64 `json:"confirm_p,omitempty"`
+	ConfirmChange float64 `json:"confirm_change,omitempty"`
+	// Nulls are the log ratios of the A/A blocks.
+	Nulls []float64 `json:"nulls,omitempty"`
+	// NullRange exists only for scripts that read the field. The range is unlimited, because Nulls do not affect the
+	// verdict.
+	NullRange *[2]float64 `json:"null_range,omitempty"`
+}
+
+// judge holds the inputs of one decision.
+type judge struct {
+	Rule
+	*Evidence
+	*sample
+}
+
+// invalidSurplusMax limits head's invalid runs for a PASS. The attempts in which head had more invalid runs may
+// outnumber those in which base had more by this many, because a difference of one may be chance.
+const invalidSurplusMax = 1
+
+// decide runs the interim analyses in order, until one is conclusive or needs more blocks.
+func (j *judge) decide(d *Decision) {
+	for _, n := range j.Looks {
+		if missing := j.Slots(n) - len(j.main.accepted); missing > 0 {
+			d.Verdict, d.Need.Blocks = Continue, missing
+			d.Reason = fmt.Sprintf("%d more blocks are needed for the interim analysis at %d blocks", missing, n)
+			return
+		}
+		j.analyse(d, n)
+		if worse := d.metricNames(func(f *Finding) bool { return f.Candidate }); worse != "" {
+			j.confirmCandidates(d, worse)
+			return
+		}
+		open := d.metricNames(func(f *Finding) bool { return !f.Bounded })
+		base, head := countInvalid(j.main.rejected, j.Slots(n))
+		if open == "" && head <= base+invalidSurplusMax {
+			d.Verdict = Pass
+			d.Reason = fmt.Sprintf("every metric is within its bound after %d blocks; a regression as large as the "+
+				"bound passes with a probability of at most %.2g %%", n, 100*d.FalsePass)
+			return
+		}
+		d.Verdict, d.Reason = Inconclusive,
+			fmt.Sprintf("after %d blocks, a regression is neither shown nor ruled out for %s", n, open)
+		if open == "" {
+			d.Reason = fmt.Sprintf("every metric is within its bound after %d blocks, but head had too many invalid "+
+				"runs: more than base in %d attempts, fewer in %d", n, head, base)
+		}
+	}
+}
+
+// analyse computes the findings that determine the verdict from the given number of blocks.
+func (j *judge) analyse(d *Decision, blocks int) {
+	d.Look = blocks
+	p := stats.MaxT(j.firstValues(blocks, 1), j.Seed)
+	for i, m := range j.Metrics {
+		f, y := &d.Findings[i], j.compared[i][:blocks]
+		estimate, upper := stats.HodgesLehmann(y), stats.UpperBound(y, j.PassConfidence, j.Seed)
+		f.P, f.Change, f.Upper = p[i], math.Expm1(estimate), math.Expm1(upper)
+		f.Candidate = f.P <= j.LookAlpha() && estimate >= math.Log1p(m.Effect)
+		f.Bounded = upper < math.Log1p(m.Bound)
+	}
+}
+
+// firstValues returns, for each metric, the log ratios of the first blocks multiplied by sign.
+func (j *judge) firstValues(blocks int, sign float64) [][]float64 {
+	out := make([][]float64, len(j.compared))
+	for i, y := range j.compared {
+		for _, v := range y[:blocks] {
+			out[i] = append(out[i], sign*v)
+		}
+	}
+	return out
+}
+
+// confirmCandidates decides between FAIL and INCONCLUSIVE from the confirmation blocks, or asks for more of them. The
+// test is one-sided, and is adjusted only for the number of candidates.
+func (j *judge) confirmCandidates(d *Decision, names string) {
+	blocks := j.Rule.Confirm
+	if missing := blocks - len(j.confirm[0]); missing > 0 {
+		d.Verdict, d.Need.Confirm = Continue, missing
+		d.Reason = fmt.Sprintf("%s looks worse after %d blocks: %d more blocks must confirm it", names, d.Look, missing)
+		return
+	}
+	var candidates []*Finding
+	var again [][]float64
+	for i := range d.Findings {
+		if f := &d.Findings[i]; f.Candidate {
+			candidates, again = append(candidates, f), append(again, j.confirm[i][:blocks])
+		}
+	}
+	var worse []string
+	for i, p := range stats.MaxT(again, j.ConfirmSeed) {
+		f := candidates[i]
+		f.ConfirmP, f.ConfirmChange = p, math.Expm1(stats.HodgesLehmann(again[i]))
+		if f.Confirmed = p <= j.ConfirmAlpha; f.Confirmed {
+			// Report both estimates. The first tends to be too large, because the metric became a candidate for being
+			// large. The estimate from the confirmation has no such selection bias.
+			worse = append(worse,
+				fmt.Sprintf("%s by %+.2f %% at first and by %+.2f %%", f.Metric, 100*f.Change, 100*f.ConfirmChange))
+		}
+	}
+	if len(worse) == 0 {
+		d.Verdict, d.Reason = Inconclusive,
+			fmt.Sprintf("%s looked worse after %d blocks, but %d more do not confirm it", names, d.Look, blocks)
+		return
+	}
+	d.Verdict, d.Reason = Fail,
+		fmt.Sprintf("worse: %s in the %d confirmation blocks", strings.Join(worse, "; "), blocks)
+}
+
+// describe adds the statistics that are reported but do not affect the verdict.
+func (j *judge) describe(d *Decision) {
+	better := stats.MaxT(j.firstValues(d.Look, -1), j.Seed)
+	for i, m := range j.Metrics {
+		f, y := &d.Findings[i], j.compared[i][:d.Look]
+		low, high := stats.ShiftInterval(y, j.IntervalConfidence(), j.Seed)
+		_, f.Sigma = stats.MeanDeviation(y)
+		f.Low, f.High, f.PBetter = math.Expm1(low), math.Expm1(high), better[i]
+		f.Detectable = j.Detectable(m, f.Sigma, d.Look)
+		f.Improved = f.PBetter <= j.LookAlpha() && stats.HodgesLehmann(y) <= -math.Log1p(m.Effect)
+	}
+}
+
+// metricNames returns the comma-separated names of the metrics whose finding satisfies found.
+func (d *Decision) metricNames(found func(*Finding) bool) string {
+	var names []string
+	for i := range d.Findings {
+		if f := &d.Findings[i]; found(f) {
+			names = append(names, f.Metric)
+		}
+	}
+	return strings.Join(names, ", ")
+}

@@ -1,0 +1,115 @@
+package gate
+
+import (
+	"fmt"
+	"math"
+	"slices"
+)
+
+// Redo checks whether the rejected attempts end the comparison, regardless of the accepted blocks. If head had invalid
+// runs much more often than base, behind describes them. If too many attempts were rejected to reach any conclusion,
+// unfit is the reason. At most one of the two is set, and both are empty while retries are allowed. Error: ErrEvidence.
+func Redo(r Rule, e *Evidence) (behind, unfit string, err error) {
+	t, err := validateEvidence(r, e)
+	if err != nil {
+		return "", "", err
+	}
+	base, head := countInvalid(t.rejected(), math.MaxInt)
+	if head < behindThreshold(base) {
+		return "", t.unmeasurableReason(r), nil
+	}
+	last := ""
+	for _, b := range t.rejected() {
+		for i, run := range b.Runs {
+			if run.Invalid != "" && b.side(i) == 1 {
+				last = run.Invalid
+			}
+		}
+	}
+	return fmt.Sprintf("head had more invalid runs than base in %d attempts, and fewer in %d; last invalid run: %s",
+		head, base, last), "", nil
+}
+
+// rejected returns the rejected attempts of both stages.
+func (t *attempts) rejected() []*Block {
+	return slices.Concat(t.main.rejected, t.confirmation.rejected)
+}
+
+// invalidSurplus returns the number of head's invalid runs minus the number of base's. It returns 0 for an attempt that
+// was not Discarded, and for an A/A block, in which both sides are base.
+func (b *Block) invalidSurplus() (n int) {
+	for i, r := range b.Runs {
+		if b.Discarded && !b.AA && r.Invalid != "" {
+			n += 2*b.side(i) - 1
+		}
+	}
+	return n
+}
+
+// countInvalid returns the number of attempts in which base had more invalid runs, and the number in which head had
+// more. It considers only block numbers below slots.
+func countInvalid(rejected []*Block, slots int) (base, head int) {
+	for _, b := range rejected {
+		switch more := b.invalidSurplus(); {
+		case b.Number >= slots:
+		case more > 0:
+			head++
+		case more < 0:
+			base++
+		}
+	}
+	return base, head
+}
+
+// behindThreshold returns the number of attempts with more invalid runs of head at which head fails, given the number
+// of such attempts for base. Each discarded attempt has an independent random order, so with equal commits an invalid
+// run is equally likely to hit either side. One of two equal commits then reaches the threshold in 0.9 % of
+// comparisons, however common invalid runs are.
+func behindThreshold(base int) int { return 7 + 5*base }
+
+// interruptedMax is the maximum number of interrupted attempts in a comparison.
+const interruptedMax = 4
+
+// unmeasurableReason returns the reason why disturbances or interruptions prevent a verdict, or "" if they do not.
+func (t *attempts) unmeasurableReason(r Rule) string {
+	cut := 0
+	for _, b := range t.rejected() {
+		if b.Cut {
+			cut++
+		}
+	}
+	if cut > interruptedMax {
+		return fmt.Sprintf("%d blocks were interrupted, the limit is %d: interrupting blocks selectively could bias "+
+			"the result", cut, interruptedMax)
+	}
+	due := 0 // number of blocks that the upcoming interim analysis needs
+	for _, n := range r.Looks {
+		if due < t.main.begun {
+			due = r.Slots(n)
+		}
+	}
+	for _, s := range []struct {
+		rejected []*Block
+		of       int
+	}{{t.main.rejected, due}, {t.confirmation.rejected, r.Confirm}} {
+		if n, why := countRedone(s.rejected); n > int(r.RedoShare*float64(s.of)) {
+			return fmt.Sprintf("%d blocks of %d had to be set aside: %s", n, s.of, why)
+		}
+	}
+	return ""
+}
+
+// countRedone returns the number of rejected attempts that are blamed on the machine, and the reason for the last
+// completed rejected attempt. It does not count interrupted attempts, or attempts in which head had more invalid runs
+// than base.
+func countRedone(rejected []*Block) (n int, why string) {
+	for _, b := range rejected {
+		if b.Cut {
+			continue
+		}
+		if why = b.Redo; b.invalidSurplus() <= 0 {
+			n++
+		}
+	}
+	return n, why
+}

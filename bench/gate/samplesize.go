@@ -1,0 +1,66 @@
+package gate
+
+import (
+	"math"
+
+	"dyno/bench/stats"
+)
+
+// The maximum number of blocks in a comparison is chosen from the noise of the first blocks, before any test is made.
+//
+// The noise is estimated from the absolute values of the blocks' log ratios, ignoring their signs. If the two programs
+// are equal, the random order of a block determines the sign of its log ratio and has no effect on the absolute value.
+// The absolute values therefore do not reveal which side is better, and the signs stay random whatever sample size is
+// chosen. So the sign-flip test remains exact. All metrics of a block share its order, so their signs are flipped
+// together.
+//
+// If the programs differ, the absolute values depend slightly on the order. So if one metric did change, an unchanged
+// metric may become a candidate with a probability of up to twice Alpha: Alpha at the first analysis, and half of Alpha
+// at each of the two later ones. For the same reason, the probability of a false PASS must include every analysis of
+// the rule, even those that are skipped.
+
+// sizedForNoise returns the rule with the analyses that the noise of the first blocks requires. It keeps the first
+// analysis, and the earliest one that can detect a change as large as the bound of each metric, or the last one if none
+// can. Until there are enough blocks for the first analysis, the result has only that analysis.
+func (r Rule) sizedForNoise(compared [][]float64) Rule {
+	if !r.ByNoise {
+		return r
+	}
+	first, last := r.Looks[0], 0
+	for i, y := range compared {
+		if len(y) < first {
+			break
+		}
+		sigma := estimateNoise(y[:first])
+		for last < len(r.Looks)-1 &&
+			r.withLastLook(last).Detectable(r.Metrics[i], sigma, r.Looks[last]) > r.Metrics[i].Bound {
+			last++
+		}
+	}
+	return r.withLastLook(last)
+}
+
+// withLastLook returns the rule with only the first analysis and the analysis at index last.
+func (r Rule) withLastLook(last int) Rule {
+	analyses := []int{r.Looks[0]}
+	if last > 0 {
+		analyses = append(analyses, r.Looks[last])
+	}
+	r.Looks, r.ByNoise = analyses, false
+	return r
+}
+
+// estimateNoise estimates the standard deviation of y from its absolute values. It returns the smaller of two
+// estimates. If the sides are equal, the root mean square is the standard deviation. If the sides differ by much more
+// than the noise, the difference shifts all absolute values equally, so their spread measures only the noise. That
+// spread is divided by sqrt(1-2/pi), its expected ratio to the standard deviation for normal values with mean 0. In
+// both cases the smaller estimate is the more accurate.
+func estimateNoise(y []float64) float64 {
+	sizes, squares := make([]float64, len(y)), 0.0
+	for i, v := range y {
+		sizes[i] = math.Abs(v)
+		squares += v * v
+	}
+	_, spread := stats.MeanDeviation(sizes)
+	return min(math.Sqrt(squares/float64(len(y))), spread/math.Sqrt(1-2/math.Pi))
+}
