@@ -1,29 +1,27 @@
-// Package paired runs two programs against each other in blocks of four runs, in
-// random order, and keeps every run in a ledger.
+// Package paired compares two programs by running them in blocks of four runs in random order, and records every run in
+// a ledger file.
 //
-// It does not know what a run does: an Environment makes the programs and runs them. It
-// does not decide either: package gate has the random order, and is asked after each block
-// whether all is sound, what may be run again, what the blocks say and whether it needs more.
+// The package neither executes nor judges runs. An Environment builds and runs the programs. Package gate provides the
+// random order and defines the terms used here. After each block, gate validates the evidence, enforces the retry
+// limits, and either returns a verdict or asks for more blocks.
 //
-// A comparison, in order:
+// A comparison proceeds as follows:
 //
-//  1. OpenLedger goes on with the ledger of the same comparison or begins one; the
-//     seed of all that is left to chance stands in the ledger's head.
-//  2. Comparison.Run asks the Judge; while it wants blocks, the next of the Plan is run: its
-//     two programs are linked with layouts of their own, its four runs follow, or
-//     take turns, in random order, each in a fresh directory.
-//  3. After a block the signals of the machine are compared with the Limits. A
-//     block in which the clock was set back, or a limit of the caller was exceeded, is run
-//     again, in the same order; so is one that was cut off, four times at most. A try with
-//     an invalid run, one that says nothing of its program, is discarded: the next has an
-//     order of its own. Too many tries, and the machine is not fit. Discarded ones in which
-//     head had more invalid runs than base count against head instead: enough of them are
-//     the verdict, and of fewer the judge knows.
-//  4. Before the judge sees the ledger it is held against the plan, see Ledger.audit.
+//  1. OpenLedger resumes the ledger of the same comparison or creates a new one. The ledger's header stores the seed
+//     for all random choices.
+//  2. Comparison.Run runs the next block of the Plan for as long as the Judge asks for more. For each block, both
+//     programs are relinked with new function layouts. The four runs then execute in random order, sequentially or
+//     interleaved, each in a fresh directory.
+//  3. After each block, the machine's Signals are compared with the Limits. If the clock was set back or a limit was
+//     exceeded, the block is retried in the same order. An interrupted block is also retried, up to four times per
+//     comparison. An attempt with an invalid run is discarded, and its retry gets a new random order. Too many rejected
+//     attempts make the comparison unmeasurable. However, a discarded attempt in which head had more invalid runs than
+//     base counts against head instead of the machine. Enough such attempts make head fail, and the judge takes a
+//     smaller number into account.
+//  4. Before each call of the judge, Ledger.audit validates the ledger against the plan.
 //
-// Invariants: a block counts whole or not at all; a run that said something is
-// never left out for what it said; what is on the disk when Run is killed is enough to go
-// on, in the same order.
+// Invariants: a block is accepted completely or not at all. A valid run is never excluded because of its measured
+// values. If the process is killed, the ledger on disk is enough to resume the comparison in the same order.
 //
-// Read next: plan.go, ledger.go, try.go, run.go.
+// Read next: plan.go, ledger.go, attempt.go, run.go.
 package paired

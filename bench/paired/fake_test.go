@@ -16,9 +16,9 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// fake is an environment without programs: a run gives what its side is worth.
+// fake is an Environment without real programs. Each run returns the configured value of its side.
 type fake struct {
-	runs   []Turn // in the order they came
+	runs   []Turn // in the order of execution
 	links  []Slot
 	ahead  []Slot
 	probes int
@@ -26,11 +26,11 @@ type fake struct {
 	now    Reading
 	linked map[Side]string
 
-	// steal, if set, is the share stolen during the nth link's block, from 1.
+	// steal, if set, returns the fraction of CPU time stolen during the block of the nth link, counted from 1.
 	steal func(link int) float64
 	// before, if set, is called before the nth run, from 1; its error ends the run.
 	before func(n int) error
-	// spoil, if set, changes what a run gives.
+	// spoil, if set, modifies the outcome of a run.
 	spoil func(n int, t Turn, o *Outcome)
 }
 
@@ -81,7 +81,8 @@ func (f *fake) run(ctx context.Context, t Turn) (Outcome, error) {
 	f.now.Total += 2
 	f.now.Steal += 2 * share
 	f.dirs++
-	out := Outcome{Began: time.Unix(0, int64(f.now.Mono)), Seconds: 1, Program: f.linked[t.Side], Dir: fmt.Sprintf("%06d", f.dirs), Status: OK,
+	out := Outcome{Began: time.Unix(0, int64(f.now.Mono)), Seconds: 1, Program: f.linked[t.Side],
+		Dir: fmt.Sprintf("%06d", f.dirs), Status: OK,
 		Values: map[string]float64{"cpu": float64(n), "rate": t.Load["rate"]}}
 	if f.spoil != nil {
 		f.spoil(n, t, &out)
@@ -91,11 +92,11 @@ func (f *fake) run(ctx context.Context, t Turn) (Outcome, error) {
 
 func (f *fake) Look() Reading { return f.now }
 
-// Ahead notes what comes next, which Link is asked for then.
+// Ahead records the announced block, so that tests can compare it with the next call of Link.
 func (f *fake) Ahead(_ context.Context, s Slot, _ Assignment) { f.ahead = append(f.ahead, s) }
 
-// wants is a judge that decides nothing: it goes on until it has seen so many compared
-// blocks and so many of a confirmation, and keeps what it saw.
+// wants is a fake judge. It asks for blocks until it has seen the configured numbers of base/head blocks and
+// confirmation blocks, and keeps the evidence.
 type wants struct {
 	blocks, confirm int
 	seen            *gate.Evidence
@@ -113,12 +114,13 @@ func (w *wants) judge(r gate.Rule, e *gate.Evidence) (*gate.Decision, error) {
 	return d, nil
 }
 
-// strict limits are those of somebody who wants a quiet machine.
+// strict holds limits that require a quiet machine.
 var strict = Limits{Steal: 0.01, Foreign: 0.10, Memory: 0.05}
 
-var plan = Plan{Rule: gate.Rule{Metrics: []gate.Metric{{Name: "cpu"}, {Name: "rate", Higher: true}}, Looks: []int{6, 9}, Nulls: 2, Confirm: 3, RedoShare: 0.3}}
+var plan = Plan{Rule: gate.Rule{Metrics: []gate.Metric{{Name: "cpu"}, {Name: "rate", Higher: true}}, Looks: []int{6, 9},
+	Nulls: 2, Confirm: 3, RedoShare: 0.3}}
 
-// decided is how a comparison ends whose judge decided.
+// decided is the End of a comparison in which the judge reached a verdict.
 func decided(e End) bool { return e.Decision != nil && e.Unfit == "" && e.Broken == "" }
 
 func header(seed uint64) Header {
@@ -138,13 +140,13 @@ func run(t *testing.T, ctx context.Context, dir string, c *Comparison) (End, *Le
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { l.Close() })
-	c.Environment.(*fake).dirs = 1000 * len(l.Lines) // names are unique over invocations, as they must be
+	c.Environment.(*fake).dirs = 1000 * len(l.Lines) // directory names must be unique across invocations
 	c.Ledger = l
 	end, err := c.Run(ctx)
 	return end, l, err
 }
 
-// left is how many files lie in a directory.
+// left returns the number of files in a directory.
 func left(dir string) int {
 	entries, _ := os.ReadDir(dir)
 	return len(entries)

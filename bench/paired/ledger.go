@@ -16,51 +16,50 @@ import (
 )
 
 var (
-	// ErrHarness means that the ledger does not show what the plan and its random order
-	// demand: the comparison itself is wrong, whatever it says.
-	ErrHarness = errors.New("the comparison broke its own rules")
+	// ErrHarness means that the ledger does not match the plan and its random order. The comparison is then invalid,
+	// whatever it measured.
+	ErrHarness = errors.New("benchmark harness error")
 	// ErrOther means that a ledger belongs to another comparison, machine or seed.
 	ErrOther = errors.New("the ledger belongs to another comparison")
 )
 
-// Schema is the version of a ledger: one line of JSON for its Header, then one for
-// each Line.
+// Schema identifies the format of a ledger: one line of JSON for the Header, then one for each Line.
 const Schema = "dyno.paired/1"
 
-// Header says which comparison a ledger belongs to.
+// Header identifies the comparison that a ledger belongs to.
 type Header struct {
 	Schema      string          `json:"schema"`
 	Lane        string          `json:"lane"`
-	Base        string          `json:"base"`      // commits
-	Head        string          `json:"head"`      //
-	Lab         string          `json:"lab"`       // hash of the program that measures
-	Toolchain   string          `json:"toolchain"` // that built both sides
-	Config      json.RawMessage `json:"config"`    // plan, limits and load, as the caller writes them
+	Base        string          `json:"base"`      // commit hash
+	Head        string          `json:"head"`      // commit hash
+	Lab         string          `json:"lab"`       // hash of the binary that runs the comparison
+	Toolchain   string          `json:"toolchain"` // Go version that built both sides
+	Config      json.RawMessage `json:"config"`    // plan, limits and load, encoded by the caller
 	Fingerprint string          `json:"fingerprint"`
-	Seed        uint64          `json:"seed"` // of every order
+	Seed        uint64          `json:"seed"` // seed for all random orders
 	Began       time.Time       `json:"began"`
 }
 
-// key is the part of the header by which the same comparison finds its ledger.
+// key returns a hash of the fields that identify the comparison. It is part of the ledger's file name.
 func (h Header) key() string {
 	h.Schema, h.Fingerprint, h.Seed, h.Began = Schema, "", 0, time.Time{}
 	raw, err := json.Marshal(h)
 	if err != nil {
-		panic(fmt.Sprintf("BUG: a ledger's header does not encode: %v", err))
+		panic(fmt.Sprintf("BUG: encode ledger header: %v", err))
 	}
 	return fmt.Sprintf("%x", sha256.Sum256(raw))[:12]
 }
 
-// Elsewhere lists the ledgers in directory root that hold blocks of the comparison want,
-// measured by another build of the lab: OpenLedger does not go on with them.
+// Elsewhere returns the paths of the ledgers in root that contain blocks of the comparison want, but were written by a
+// different build of dyno (Header.Lab). OpenLedger does not resume these ledgers.
 func Elsewhere(root string, want Header) (paths []string) {
-	found, _ := filepath.Glob(ledgerPath(root, "*")) // the pattern is good
+	found, _ := filepath.Glob(ledgerPath(root, "*")) // the pattern is valid
 	mine := want.key()
 	want.Lab = ""
 	for _, path := range found {
 		raw, err := os.ReadFile(path)
 		if err != nil {
-			continue // as good as gone
+			continue // treat an unreadable ledger as missing
 		}
 		l, err := ReadLedger(raw)
 		if err != nil || l.Kept() == 0 || l.Header.key() == mine {
@@ -75,53 +74,53 @@ func Elsewhere(root string, want Header) (paths []string) {
 
 func ledgerPath(root, key string) string { return filepath.Join(root, ".paired-"+key+".jsonl") }
 
-// Line is one line of a ledger: exactly one field is set.
+// Line is one line of a ledger. Exactly one field is set.
 type Line struct {
-	Load   map[string]float64 `json:"load,omitempty"` // what all runs offer, as the probe found it
+	Load   map[string]float64 `json:"load,omitempty"` // the load of all runs, from Environment.Probe
 	Linked *Linked            `json:"linked,omitempty"`
 	Run    *Run               `json:"run,omitempty"`
 	Closed *Closed            `json:"closed,omitempty"`
 	Note   string             `json:"note,omitempty"`
 }
 
-// Linked begins a try at a block: its programs were made, its runs come next.
+// Linked records the start of an attempt at a block, after its programs were linked. The attempt's runs follow.
 type Linked struct {
 	Slot
-	Try      int             `json:"try"` // from 1
+	Try      int             `json:"try"` // attempt number, from 1
 	Layouts  map[Side]uint32 `json:"layouts"`
-	Programs map[Side]string `json:"programs"` // hashes
+	Programs map[Side]string `json:"programs"` // hashes of the binaries
 }
 
-// The states of a run, those of bench/record.
+// The statuses of a run. They equal the statuses in bench/record.
 const (
 	OK      = "ok"
-	Failed  = "failed"  // its side broke a promise
-	Invalid = "invalid" // it says nothing of its side
+	Failed  = "failed"  // the program violated a correctness guarantee
+	Invalid = "invalid" // the run produced no usable measurement
 )
 
 // Run is one finished run.
 type Run struct {
 	Slot
 	Try   int  `json:"try"`
-	Place int  `json:"place"` // in its block, 1 to 4
+	Place int  `json:"place"` // position in the block, 1 to 4
 	Side  Side `json:"side"`
 	Outcome
 }
 
-// Outcome is what a run was and gave.
+// Outcome describes how a run was executed and what it measured.
 type Outcome struct {
-	Program string             `json:"program"` // hash of what really ran
-	Dir     string             `json:"dir"`     // name of the directory it had to itself
+	Program string             `json:"program"` // hash of the binary that actually ran
+	Dir     string             `json:"dir"`     // name of the run's private directory
 	Began   time.Time          `json:"began"`
 	Seconds float64            `json:"seconds"`
 	Status  string             `json:"status"`
-	Problem string             `json:"problem,omitempty"` // why not OK
+	Problem string             `json:"problem,omitempty"` // the reason if Status is not OK
 	Values  map[string]float64 `json:"values"`
 }
 
-// Closed ends a try whose four runs are all there. With a reason in Redo or Discarded it
-// does not count and the block is run again: the machine was disturbed, or it was not
-// and a run was invalid.
+// Closed records the end of an attempt that completed all four runs. Redo is set if the machine was disturbed.
+// Discarded is set if the machine was not disturbed but a run was invalid. In both cases the attempt is rejected and
+// the block is retried.
 type Closed struct {
 	Slot
 	Try       int        `json:"try"`
@@ -132,21 +131,19 @@ type Closed struct {
 	At        time.Time  `json:"at"`
 }
 
-// Ledger is the file of one comparison. One goroutine owns it, under the lab lock.
+// Ledger is the journal file of one comparison. It is used by one goroutine, which must hold the lab lock.
 type Ledger struct {
 	Header Header
 	Lines  []Line
-	// Resumed is how many blocks an earlier invocation has left.
+	// Resumed is the number of accepted blocks that earlier invocations measured.
 	Resumed int
 
 	file *record.Journal
 }
 
-// OpenLedger goes on with the ledger of the same comparison in directory root, or
-// begins one. want carries everything but the seed, which is drawn where it is 0.
-// A ledger of another machine, or with another seed than the one asked for, is
-// refused; force goes on with it. Errors: ErrOther, ErrHarness where a ledger
-// cannot be read.
+// OpenLedger resumes the ledger of the comparison want in directory root, or creates one. If want.Seed is 0, a new
+// ledger gets a random seed. OpenLedger returns ErrOther if the existing ledger has a different seed than want, or if
+// it was started on a different machine and force is false. It returns ErrHarness if the ledger cannot be parsed.
 func OpenLedger(root string, want Header, force bool) (*Ledger, error) {
 	l := &Ledger{Header: want}
 	l.Header.Schema = Schema
@@ -177,43 +174,47 @@ func (l *Ledger) resume(where string, old []byte, want Header, force bool) error
 	}
 	l.Header, l.Lines = kept.Header, kept.Lines
 	if kept.Header.Fingerprint != want.Fingerprint {
-		note := fmt.Sprintf("begun on another machine (%s) than it goes on (%s)", kept.Header.Fingerprint, want.Fingerprint)
+		note := fmt.Sprintf("started on another machine (%s) than the current one (%s)", kept.Header.Fingerprint,
+			want.Fingerprint)
 		if !force {
-			return fmt.Errorf("%w: %s was %s: remove it to begin anew, or go on with --force", ErrOther, where, note)
+			return fmt.Errorf("%w: %s was %s: remove it to start over, or resume it with --force", ErrOther, where,
+				note)
 		}
 		l.Lines = append(l.Lines, Line{Note: note})
 		l.Header.Fingerprint = want.Fingerprint
 	}
 	if want.Seed != 0 && want.Seed != kept.Header.Seed {
-		return fmt.Errorf("%w: %s was begun with seed %d: remove it to begin anew with seed %d, or leave out --seed", ErrOther, where, kept.Header.Seed, want.Seed)
+		return fmt.Errorf("%w: %s was started with seed %d: remove it to start over with seed %d, or omit --seed",
+			ErrOther, where, kept.Header.Seed, want.Seed)
 	}
 	l.Resumed = l.Kept()
 	return nil
 }
 
-// ReadLedger reads a whole ledger. A last line that a crash tore is left out.
-// Error: ErrHarness.
+// ReadLedger parses a ledger. It ignores an incomplete last line, which a crash may leave. Error: ErrHarness.
 func ReadLedger(raw []byte) (*Ledger, error) {
 	l := &Ledger{}
 	var err error
-	l.Header, l.Lines, err = record.ReadJournal[Header, Line](raw, func(h *Header) error { return record.WantSchema(h.Schema, Schema) })
+	l.Header, l.Lines, err = record.ReadJournal[Header, Line](raw, func(h *Header) error {
+		return record.WantSchema(h.Schema, Schema)
+	})
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrHarness, err)
 	}
 	return l, nil
 }
 
-// add keeps one line; it is on the disk when add returns.
+// add appends a line to the ledger and syncs it.
 func (l *Ledger) add(line Line) error {
 	if err := l.file.Add(line); err != nil {
-		return fmt.Errorf("keep a run: %w", err)
+		return fmt.Errorf("append to ledger: %w", err)
 	}
 	l.Lines = append(l.Lines, line)
 	return nil
 }
 
-// Announce keeps the ledger from now on, also where nothing is measured: somebody was
-// told of its seed, and the same command goes on with it.
+// Announce makes Close keep the ledger even if nothing was measured. Call it once the seed has been shown to the user,
+// so that repeating the command resumes with the same seed.
 func (l *Ledger) Announce() error {
 	if len(l.Lines) > 0 {
 		return nil
@@ -221,20 +222,20 @@ func (l *Ledger) Announce() error {
 	return l.add(Line{Note: "announced"})
 }
 
-// Path is where the ledger lies.
+// Path returns the path of the ledger file.
 func (l *Ledger) Path() string { return l.file.Name() }
 
-// Close closes the file and leaves it, unless nothing was measured: what it says
-// of chance is then of no use to anybody.
+// Close closes the ledger file. It removes the file if the ledger has no lines, because an unused seed is not worth
+// keeping.
 func (l *Ledger) Close() error { return l.file.End(len(l.Lines) > 0) }
 
-// Done removes the ledger: what it says stands in a result now.
+// Done closes and removes the ledger. Call it after the ledger's contents have been stored in a result.
 func (l *Ledger) Done() error { return l.file.End(false) }
 
-// Text is the whole ledger as it stands on the disk.
+// Text returns the contents of the ledger file.
 func (l *Ledger) Text() ([]byte, error) { return os.ReadFile(l.Path()) }
 
-// Load is what all runs offer, as the probe found it; nil before it ran.
+// Load returns the load that the probe chose for all runs, or nil if the probe has not run yet.
 func (l *Ledger) Load() map[string]float64 {
 	for _, line := range l.Lines {
 		if line.Load != nil {
@@ -244,7 +245,7 @@ func (l *Ledger) Load() map[string]float64 {
 	return nil
 }
 
-// InvalidRuns is how many runs of each side said nothing, outside null blocks.
+// InvalidRuns returns the number of invalid runs of each side, excluding A/A blocks.
 func (l *Ledger) InvalidRuns(p *Plan) (base, head int) {
 	for _, line := range l.Lines {
 		switch r := line.Run; {

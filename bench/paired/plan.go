@@ -11,31 +11,30 @@ import (
 // Side is one of the two programs of a block.
 type Side string
 
-// The sides. In a null block both are linked from the base commit.
+// The sides of a block. In an A/A (null) block, both are linked from the base commit.
 const (
 	Base Side = "base"
 	Head Side = "head"
 )
 
-// Stage is what a block is for.
+// Stage is the phase of a comparison that a block belongs to.
 type Stage string
 
-// The stages. A confirmation repeats a finding with blocks of its own, whose order
-// has another seed.
+// The stages. The confirmation retests a suspected regression with new blocks, whose orders use a different seed.
 const (
 	Main    Stage = "main"
 	Confirm Stage = "confirm"
 )
 
-// runsPerBlock is how many runs a block has: two of each side.
+// runsPerBlock is the number of runs in a block: two of each side.
 const runsPerBlock = 4
 
-// Plan is which blocks a comparison may come to run.
+// Plan defines the blocks that a comparison may run.
 type Plan struct {
 	Rule gate.Rule
 }
 
-// Slot is one block of a plan.
+// Slot identifies one block of a plan.
 type Slot struct {
 	Stage  Stage `json:"stage"`
 	Number int   `json:"number"` // from 0 within its stage
@@ -48,16 +47,16 @@ func (s Slot) String() string {
 	return fmt.Sprintf("confirmation %d", s.Number+1)
 }
 
-// Assignment is what chance decides about a block.
+// Assignment holds the random choices for a block.
 type Assignment struct {
-	Null    bool // base against base, linked anew
+	Null    bool // an A/A block: base against a second link of base
 	Order   gate.Order
-	Layouts map[Side]uint32 // for the linker; above 0, and of no other block
+	Layouts map[Side]uint32 // function layout seeds for the linker; nonzero and unique to this block
 }
 
-// Assign decides by chance about a block; package gate has its order. That
-// depends on the seed, the slot and how many tries at it were discarded: so a block that is
-// run again for another reason has the order it had, also where another process goes on.
+// Assign returns the random choices for a block. They depend only on the seed, the slot and the number of discarded
+// attempts at the block. A block that is retried for any other reason therefore keeps its order, even if another
+// process resumes the comparison.
 func (p *Plan) Assign(seed uint64, s Slot, discarded int) Assignment {
 	a := Assignment{Layouts: map[Side]uint32{}}
 	if s.Stage == Main {
@@ -70,9 +69,9 @@ func (p *Plan) Assign(seed uint64, s Slot, discarded int) Assignment {
 	if discarded > 0 {
 		purpose = fmt.Sprintf("%s, void %d", purpose, discarded)
 	}
-	r := source(seed, purpose)
+	r := newRand(seed, purpose)
 	for i, side := range []Side{Base, Head} {
-		// The low bits tell blocks and sides apart, whatever chance does above them.
+		// The low bits make the layout unique to this block and side. The high bits are random.
 		own := uint32(2*s.Number + i)
 		if s.Stage == Confirm {
 			own += confirmLayouts
@@ -82,33 +81,32 @@ func (p *Plan) Assign(seed uint64, s Slot, discarded int) Assignment {
 	return a
 }
 
-// Null says whether a block compares base with itself.
+// Null reports whether a block compares base with itself.
 func (p *Plan) Null(seed uint64, s Slot) bool { return p.Assign(seed, s, 0).Null }
 
-// A layout is a draw and the number of who has it. BlocksMax keeps the numbers
-// within their bits.
+// A layout consists of a random number in the high bits, and the stage, block number and side in the low layoutBits.
+// BlocksMax ensures that the block number fits.
 const (
 	layoutBits     = 11
 	layoutDraws    = 1 << 19
 	confirmLayouts = 1 << (layoutBits - 1)
 
-	// BlocksMax is how many blocks a stage may have.
+	// BlocksMax is the maximum number of blocks in a stage.
 	BlocksMax = confirmLayouts / 2
 )
 
-// ConfirmSeed is the seed of the orders of a confirmation.
-func ConfirmSeed(seed uint64) uint64 { return source(seed, "confirmation").Uint64() }
+// ConfirmSeed derives the seed for the orders of the confirmation blocks.
+func ConfirmSeed(seed uint64) uint64 { return newRand(seed, "confirmation").Uint64() }
 
-// ProfileSeed is the seed of the blocks that are profiled after a comparison; never 0.
-func ProfileSeed(seed uint64) uint64 { return 1 + source(seed, "profiles").Uint64N(1<<63-1) }
+// ProfileSeed derives the seed for the blocks that are profiled after a comparison. The result is never 0.
+func ProfileSeed(seed uint64) uint64 { return 1 + newRand(seed, "profiles").Uint64N(1<<63-1) }
 
-// source is the chance of one purpose: the same for the same seed, unlike any
-// other's.
-func source(seed uint64, purpose string) *rand.Rand {
+// newRand returns a deterministic random generator for the seed. Generators for different purposes are independent.
+func newRand(seed uint64, purpose string) *rand.Rand {
 	return rand.New(rand.NewChaCha8(sha256.Sum256(fmt.Appendf(nil, "dyno paired %d %s", seed, purpose))))
 }
 
-// side is who runs at a place of the order, from 0.
+// side returns the side that runs at the given position of the order, counted from 0.
 func (a Assignment) side(place int) Side {
 	if a.Order[place] == 'A' {
 		return Base

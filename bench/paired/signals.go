@@ -11,22 +11,21 @@ import (
 	"dyno/bench/internal/machine"
 )
 
-// Reading is what the machine tells of itself at one moment, all of it counted
-// since boot. Of the programs under test it holds only what the machine does for them:
-// the kernel's own work, memory that gets scarce, a hypervisor that takes CPU from who
-// uses much. A program that costs more of that is set aside more often; between two
-// equal ones chance decides.
+// Reading is a snapshot of the machine's clocks and load counters. The counters are cumulative since boot. The programs
+// under test affect the disturbance signals only indirectly: through kernel work done on their behalf, memory pressure,
+// or a hypervisor that throttles busy guests. Blocks are rejected more often with a program that causes more of these
+// effects. With two equal programs, rejections are random.
 type Reading struct {
 	Wall, Mono, Boot time.Duration // CLOCK_REALTIME, CLOCK_MONOTONIC, CLOCK_BOOTTIME
-	Steal, Total     float64       // CPU seconds of all cores: taken by the hypervisor; in all
-	Busy             float64       // CPU seconds used here, by anybody
-	Own              float64       // CPU seconds of this process and of all it has waited for
-	// CPU, IO and Memory are the seconds in which some task waited for that
+	Steal, Total     float64       // CPU seconds of all cores: stolen by the hypervisor, and in total
+	Busy             float64       // CPU seconds used by all processes and the kernel
+	Own              float64       // CPU seconds of this process and of the children it has waited for
+	// CPU, IO and Memory are the seconds during which at least one task was stalled on that resource
 	// (Documentation/accounting/psi.rst, "some").
 	CPU, IO, Memory float64
 }
 
-// Look reads the machine. It does not block.
+// Look takes a Reading. It does not block.
 func Look() Reading {
 	p := machine.ReadPressures()
 	r := Reading{
@@ -48,55 +47,62 @@ func Look() Reading {
 func clock(id int32) time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(id, &ts); err != nil {
-		panic("BUG: clock " + strconv.Itoa(int(id)) + ": " + err.Error()) // on any Linux Go runs on
+		// these clocks exist on every Linux that Go supports
+		panic("BUG: clock " + strconv.Itoa(int(id)) + ": " + err.Error())
 	}
 	return time.Duration(ts.Nano())
 }
 
-// Signals are the differences of two readings, as shares of the time between them.
-// With Limits they decide whether a block is run again, beside its runs that said nothing.
+// Signals describe how much the machine was disturbed between two readings. A block is retried if its signals exceed
+// the Limits.
 type Signals struct {
 	Seconds float64 `json:"seconds"`
-	Steal   float64 `json:"steal"`   // of the CPU time
-	Foreign float64 `json:"foreign"` // of the CPU time: used by others and by the kernel for itself
-	CPU     float64 `json:"psi_cpu"` // of the time
+	Steal   float64 `json:"steal"`   // fraction of CPU time stolen by the hypervisor
+	Foreign float64 `json:"foreign"` // fraction of CPU time used by other processes and the kernel
+	CPU     float64 `json:"psi_cpu"` // CPU, IO and Memory are fractions of the elapsed time
 	IO      float64 `json:"psi_io"`
 	Memory  float64 `json:"psi_memory"`
-	// Step is how far the wall clock was set, Slept how long the machine stood still.
+	// Step is the amount by which the wall clock was adjusted. Slept is how long the machine was suspended.
 	Step  time.Duration `json:"step_ns"`
 	Slept time.Duration `json:"slept_ns"`
 }
 
-// Between compares two readings. A kernel that counts ticks may see others' share
-// slightly below 0, and waits that were read a moment later than the clock may last longer
-// than it says; shares stay within 0 and 1.
+// Between computes the signals between two readings. The fractions are clamped to the range 0 to 1, for two reasons.
+// With tick-based CPU accounting, the share of other processes can be slightly negative. Stall times are read at a
+// slightly different moment than the clock, so they can exceed the elapsed time.
 func Between(a, b Reading) Signals {
-	s := Signals{Seconds: (b.Mono - a.Mono).Seconds(), Step: (b.Wall - a.Wall) - (b.Boot - a.Boot), Slept: (b.Boot - a.Boot) - (b.Mono - a.Mono)}
+	s := Signals{Seconds: (b.Mono - a.Mono).Seconds(), Step: (b.Wall - a.Wall) - (b.Boot - a.Boot),
+		Slept: (b.Boot - a.Boot) - (b.Mono - a.Mono)}
 	if cpu := b.Total - a.Total; cpu > 0 {
 		s.Steal = (b.Steal - a.Steal) / cpu
 		s.Foreign = max(0, (b.Busy-a.Busy)-(b.Own-a.Own)) / cpu
 	}
 	if s.Seconds > 0 {
-		s.CPU, s.IO, s.Memory = min(1, (b.CPU-a.CPU)/s.Seconds), min(1, (b.IO-a.IO)/s.Seconds), min(1, (b.Memory-a.Memory)/s.Seconds)
+		s.CPU, s.IO, s.Memory = min(1, (b.CPU-a.CPU)/s.Seconds), min(1, (b.IO-a.IO)/s.Seconds),
+			min(1, (b.Memory-a.Memory)/s.Seconds)
 	}
 	return s
 }
 
-// Limits are the signals above which a block is run again. The zero value of a field is
-// its default. Of the shares that is 1, which nothing exceeds: what a machine takes from the
-// runs of a block in an order that chance decided is noise, and widens the interval. A
-// clock that stood still measures nothing. The wall clock measures no run: set forward, as it is
-// after a virtual machine was paused, it does no harm; set back, it loses the order of the runs.
+// Limits are the signal levels above which a block is retried. A zero field selects the default. The default for the
+// fractions is 1, which disables the limit: the runs are in random order, so other load on the machine only adds noise
+// and widens the confidence interval.
+//
+// A block is always retried if the machine was suspended, because its times are then meaningless. The wall clock is
+// used only to order the runs. A forward step, as after a pause of a virtual machine, is harmless, but a backward step
+// loses the order.
 type Limits struct {
-	Steal   float64       `json:"steal"`
-	Foreign float64       `json:"foreign"`
-	CPU     float64       `json:"psi_cpu"`
-	IO      float64       `json:"psi_io"`
-	Memory  float64       `json:"psi_memory"`
-	Step    time.Duration `json:"step_ns"` // of the clock, back: 50 ms, far above what slewing gives in a block
+	Steal   float64 `json:"steal"`
+	Foreign float64 `json:"foreign"`
+	CPU     float64 `json:"psi_cpu"`
+	IO      float64 `json:"psi_io"`
+	Memory  float64 `json:"psi_memory"`
+	// Step limits backward steps of the wall clock, and suspensions. The default of 50 ms is far more than slewing
+	// causes during a block.
+	Step time.Duration `json:"step_ns"`
 }
 
-// SetDefaults fills in what is not set.
+// SetDefaults replaces zero fields with their defaults.
 func (l *Limits) SetDefaults() {
 	for _, share := range []*float64{&l.Steal, &l.Foreign, &l.CPU, &l.IO, &l.Memory} {
 		*share = cmp.Or(*share, 1)
@@ -104,7 +110,7 @@ func (l *Limits) SetDefaults() {
 	l.Step = cmp.Or(l.Step, 50*time.Millisecond)
 }
 
-// exceeded names every limit that the signals are above; none means undisturbed.
+// exceeded describes each limit that the signals exceed. An empty result means that the machine was undisturbed.
 func (l *Limits) exceeded(s Signals) []string {
 	var why []string
 	for _, c := range []struct {
@@ -112,7 +118,8 @@ func (l *Limits) exceeded(s Signals) []string {
 		got, limit float64
 	}{
 		{"stolen by the hypervisor", s.Steal, l.Steal}, {"of the CPU used by other work", s.Foreign, l.Foreign},
-		{"of the time waited for CPU", s.CPU, l.CPU}, {"of the time waited for disks", s.IO, l.IO}, {"of the time waited for memory", s.Memory, l.Memory},
+		{"of the time waited for CPU", s.CPU, l.CPU}, {"of the time waited for disks", s.IO, l.IO},
+		{"of the time waited for memory", s.Memory, l.Memory},
 	} {
 		if c.got > c.limit {
 			why = append(why, fmt.Sprintf("%.1f %% %s, limit %.1f %%", 100*c.got, c.what, 100*c.limit))
@@ -122,7 +129,7 @@ func (l *Limits) exceeded(s Signals) []string {
 		why = append(why, fmt.Sprintf("the clock was set back by %v", -s.Step))
 	}
 	if s.Slept > l.Step {
-		why = append(why, fmt.Sprintf("the machine stood still for %v", s.Slept))
+		why = append(why, fmt.Sprintf("the machine was suspended for %v", s.Slept))
 	}
 	return why
 }

@@ -13,7 +13,7 @@ import (
 	"dyno/bench/gate"
 )
 
-// What a comparison that breaks its rules would write. Package gate has more of them.
+// These are ledgers that a faulty harness could write. The tests of package gate cover more faults.
 func TestFaultsOfTheLedgerAreNoticed(t *testing.T) {
 	f := &fake{steal: func(link int) float64 { return map[bool]float64{true: 0.05}[link == 2] }}
 	_, l, err := compare(t, t.Context(), t.TempDir(), f, &wants{blocks: 6})
@@ -27,44 +27,61 @@ func TestFaultsOfTheLedgerAreNoticed(t *testing.T) {
 	limits := strict
 	limits.SetDefaults()
 	for name, c := range map[string]struct {
-		plant func(l *Ledger, first, disturbed *try)
+		plant func(l *Ledger, first, disturbed *attempt)
 		word  string
 	}{
-		"nothing": {func(*Ledger, *try, *try) {}, ""},
-		"a run filed under the other side": {func(_ *Ledger, first, _ *try) {
+		"nothing": {func(*Ledger, *attempt, *attempt) {}, ""},
+		"a run filed under the other side": {func(_ *Ledger, first, _ *attempt) {
 			first.runs[0].Side = map[Side]Side{Base: Head, Head: Base}[first.runs[0].Side]
-		}, "labels are wrong"},
-		"another program than was linked": {func(_ *Ledger, first, _ *try) { first.runs[0].Program = "x" }, "labels are wrong"},
-		"runs without directories":        {func(_ *Ledger, first, _ *try) { first.runs[0].Dir, first.runs[1].Dir = "", "" }, "not its own"},
-		"an invalid run that counts":      {func(_ *Ledger, first, _ *try) { first.runs[0].Status = Invalid }, "a run that says nothing is true"},
-		"a metric missing":                {func(_ *Ledger, first, _ *try) { first.runs[0].Values = nil }, "for cpu"},
-		"runs from nowhere":               {func(l *Ledger, _, _ *try) { l.Lines = slices.Delete(l.Lines, 1, 2) }, "was not begun"},
-		"linked twice":                    {func(l *Ledger, _, _ *try) { l.Lines = slices.Insert(l.Lines, 1, l.Lines[1]) }, "does not follow"},
-		"layouts of choice":               {func(_ *Ledger, first, _ *try) { first.linked.Layouts = map[Side]uint32{Base: 1, Head: 2} }, "was drawn"},
-		"a good block set aside":          {func(_ *Ledger, first, _ *try) { first.closed.Redo = []string{"it looked odd"} }, "by its signals"},
-		"a disturbed block that counts":   {func(_ *Ledger, _, disturbed *try) { disturbed.closed.Redo = nil }, "by its signals"},
+		}, "but order"},
+		"another program than was linked": {func(_ *Ledger, first, _ *attempt) { first.runs[0].Program = "x" },
+			"but order"},
+		"runs without directories": {func(_ *Ledger, first, _ *attempt) {
+			first.runs[0].Dir, first.runs[1].Dir = "", ""
+		}, "reuses directory"},
+		"an invalid run that counts": {func(_ *Ledger, first, _ *attempt) {
+			first.runs[0].Status = Invalid
+		}, "has an invalid run: true"},
+		"a metric missing": {func(_ *Ledger, first, _ *attempt) { first.runs[0].Values = nil },
+			"for cpu"},
+		"runs from nowhere": {func(l *Ledger, _, _ *attempt) {
+			l.Lines = slices.Delete(l.Lines, 1, 2)
+		}, "has no link record"},
+		"linked twice": {func(l *Ledger, _, _ *attempt) {
+			l.Lines = slices.Insert(l.Lines, 1, l.Lines[1])
+		}, "is out of sequence"},
+		"layouts of choice": {func(_ *Ledger, first, _ *attempt) {
+			first.linked.Layouts = map[Side]uint32{Base: 1, Head: 2}
+		}, "do not match the seed"},
+		"a good block set aside": {func(_ *Ledger, first, _ *attempt) {
+			first.closed.Redo = []string{"it looked odd"}
+		}, "signals require"},
+		"a disturbed block that counts": {func(_ *Ledger, _, disturbed *attempt) { disturbed.closed.Redo = nil },
+			"signals require"},
 	} {
 		copied, err := ReadLedger(raw)
 		if err != nil {
 			t.Fatal(err)
 		}
-		tries := copied.tries()
+		tries := copied.attempts()
 		c.plant(copied, tries[0], tries[1])
-		if _, _, err := copied.audit(&plan, &limits); errors.Is(err, ErrHarness) != (c.word != "") || !strings.Contains(fmt.Sprint(err), c.word) {
+		if _, _, err := copied.audit(&plan, &limits); errors.Is(err, ErrHarness) != (c.word != "") ||
+			!strings.Contains(fmt.Sprint(err), c.word) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
 
-// A fault ends the comparison with the block that has it.
+// A fault ends the comparison right after the block that contains it.
 func TestAFaultEndsTheComparison(t *testing.T) {
 	f := &fake{spoil: func(n int, _ Turn, o *Outcome) { o.Program += map[bool]string{true: "x"}[n == 6] }}
-	if end, _, err := compare(t, t.Context(), t.TempDir(), f, &wants{blocks: 6}); !errors.Is(err, ErrHarness) || len(f.runs) != 2*runsPerBlock {
+	if end, _, err := compare(t, t.Context(), t.TempDir(), f, &wants{blocks: 6}); !errors.Is(err, ErrHarness) ||
+		len(f.runs) != 2*runsPerBlock {
 		t.Errorf("%+v, %v after %d runs", end, err, len(f.runs))
 	}
 }
 
-// Every comparison that is recorded is judged as it was, with the same figures.
+// Judging each recorded comparison again gives the same verdict and the same numbers.
 func TestRecordedComparisonsAreJudgedAsTheyWere(t *testing.T) {
 	paths, err := filepath.Glob("../../results/*/ledger.jsonl")
 	if err != nil || len(paths) == 0 {
@@ -91,7 +108,7 @@ func TestRecordedComparisonsAreJudgedAsTheyWere(t *testing.T) {
 			t.Fatalf("%s: %v", path, err)
 		}
 		p := &Plan{Rule: config.Rule}
-		// The first one that is recorded does not tell discarded tries from others.
+		// The oldest recorded ledger does not mark its discarded attempts.
 		e, err := l.evidence(p, &config.Limits)
 		if err != nil && !strings.Contains(path, "20261127.12") {
 			t.Errorf("%s: %v", path, err)
@@ -104,7 +121,7 @@ func TestRecordedComparisonsAreJudgedAsTheyWere(t *testing.T) {
 			return all
 		}
 		switch {
-		case was.Decision == nil && was.Verdict != gate.Unmeasurable: // a run ended it
+		case was.Decision == nil && was.Verdict != gate.Unmeasurable: // a failed or invalid run ended the comparison
 		case err != nil || d.Verdict != was.Verdict || l.Kept() != was.Blocks,
 			was.Decision == nil && d.Reason != was.Text,
 			was.Decision != nil && !slices.Equal(figures(d), figures(was.Decision)):

@@ -1,0 +1,183 @@
+package paired
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+
+	"dyno/bench/gate"
+	"dyno/bench/stats"
+)
+
+// attempt holds the ledger lines of one attempt at a block.
+type attempt struct {
+	Slot
+	number int // from 1
+	linked *Linked
+	runs   []*Run
+	closed *Closed // nil if the attempt was interrupted or is still running
+}
+
+// attempts groups the ledger's lines into attempts, in chronological order. A line that does not belong to the latest
+// attempt starts a new one.
+func (l *Ledger) attempts() (attempts []*attempt) {
+	at := func(s Slot, number int) *attempt {
+		if n := len(attempts); n == 0 || attempts[n-1].Slot != s || attempts[n-1].number != number ||
+			attempts[n-1].closed != nil {
+			attempts = append(attempts, &attempt{Slot: s, number: number})
+		}
+		return attempts[len(attempts)-1]
+	}
+	for _, line := range l.Lines {
+		switch k, r, c := line.Linked, line.Run, line.Closed; {
+		case k != nil:
+			attempts = append(attempts, &attempt{Slot: k.Slot, number: k.Try, linked: k})
+		case r != nil:
+			t := at(r.Slot, r.Try)
+			t.runs = append(t.runs, r)
+		case c != nil:
+			at(c.Slot, c.Try).closed = c
+		}
+	}
+	return attempts
+}
+
+func (t *attempt) accepted() bool {
+	return t.closed != nil && len(t.closed.Redo) == 0 && t.closed.Discarded == ""
+}
+
+// Kept returns the number of accepted blocks.
+func (l *Ledger) Kept() (n int) {
+	for _, t := range l.attempts() {
+		if t.accepted() {
+			n++
+		}
+	}
+	return n
+}
+
+// Redone returns the number of completed attempts that were rejected because of a disturbance or an invalid run.
+func (l *Ledger) Redone() (n int) {
+	for _, t := range l.attempts() {
+		if t.closed != nil && !t.accepted() {
+			n++
+		}
+	}
+	return n
+}
+
+// Foreign returns the median, over all completed attempts, of the fraction of CPU time that other processes used.
+func (l *Ledger) Foreign() float64 {
+	var shares []float64
+	for _, t := range l.attempts() {
+		if t.closed != nil {
+			shares = append(shares, t.closed.Signals.Foreign)
+		}
+	}
+	if len(shares) == 0 {
+		return 0
+	}
+	return stats.Median(shares)
+}
+
+// Stored returns the runs to include in a result, in chronological order: all runs of accepted blocks, and all failed
+// or invalid runs.
+func (l *Ledger) Stored() (runs []*Run) {
+	for _, t := range l.attempts() {
+		for _, r := range t.runs {
+			if r.Status != OK || t.accepted() {
+				runs = append(runs, r)
+			}
+		}
+	}
+	return runs
+}
+
+// audit converts the ledger into evidence for the judge, including rejected attempts, and validates it. Package gate
+// checks the evidence against the plan and its random order. audit also checks the layouts and the machine's signals,
+// which only the ledger contains. If the rejected attempts end the comparison, end has the reason. The first violation
+// is returned as ErrHarness.
+func (l *Ledger) audit(p *Plan, limits *Limits) (e *gate.Evidence, end End, err error) {
+	if e, err = l.evidence(p, limits); err == nil {
+		end.Behind, end.Unfit, err = gate.Redo(p.Rule, e)
+	}
+	if err != nil {
+		err = fmt.Errorf("%w: %w", ErrHarness, err)
+	}
+	return e, end, err
+}
+
+// evidence converts all attempts. It returns the complete evidence even if it also returns an error.
+func (l *Ledger) evidence(p *Plan, limits *Limits) (*gate.Evidence, error) {
+	e := &gate.Evidence{Base: l.Header.Base, Head: l.Header.Head, Seed: l.Header.Seed,
+		ConfirmSeed: ConfirmSeed(l.Header.Seed)}
+	var wrong error
+	for _, t := range l.attempts() {
+		blocks := stageBlocks(e, t.Stage)
+		attempts, discarded := gate.Tried(*blocks, t.Number)
+		assigned := p.Assign(l.Header.Seed, t.Slot, discarded)
+		if err := t.check(assigned, attempts+1, limits); err != nil && wrong == nil {
+			wrong = fmt.Errorf("%s: %w", t.Slot, err)
+		}
+		*blocks = append(*blocks, t.block(assigned, e))
+	}
+	return e, wrong
+}
+
+// stageBlocks returns the list in e that holds the blocks of the stage.
+func stageBlocks(e *gate.Evidence, stage Stage) *[]gate.Block {
+	if stage == Main {
+		return &e.Blocks
+	}
+	return &e.Confirm
+}
+
+// check validates the attempt against its random assignment and the machine's signals.
+func (t *attempt) check(assigned Assignment, number int, limits *Limits) error {
+	switch {
+	case t.linked == nil || t.number != number:
+		return fmt.Errorf("attempt %d has no link record or is out of sequence", t.number)
+	case !maps.Equal(t.linked.Layouts, assigned.Layouts):
+		return errors.New("the function layouts do not match the seed")
+	case t.closed == nil:
+		return nil
+	}
+	signals := t.closed.Signals
+	rejected, disturbed := len(t.closed.Redo) > 0, len(limits.exceeded(signals)) > 0
+	// The version of dyno that wrote the ledger may also have rejected forward steps of the clock.
+	if forward := signals.Step > limits.Step; rejected != disturbed && !(rejected && forward) {
+		return fmt.Errorf("the ledger records rejected=%v, but the attempt's signals require rejected=%v", rejected,
+			disturbed)
+	}
+	return nil
+}
+
+// block converts the attempt to a gate.Block. The commit of a run is derived from the binary that actually ran. It is
+// left empty if the run was out of order or used an unknown binary, so that package gate rejects the evidence.
+func (t *attempt) block(assigned Assignment, e *gate.Evidence) gate.Block {
+	b := gate.Block{Number: t.Number, AA: assigned.Null, Order: assigned.Order}
+	if t.closed == nil {
+		b.Cut, b.Redo = true, "the attempt was interrupted"
+	} else {
+		b.Order, b.Redo, b.Discarded = t.closed.Order, t.closed.Discarded, t.closed.Discarded != ""
+		if len(t.closed.Redo) > 0 {
+			b.Redo = t.closed.Redo[0]
+		}
+	}
+	for i, r := range t.runs {
+		run := gate.Run{At: r.Began.UnixNano(), Values: r.Values, Program: r.Program, Dir: cmp.Or(r.Dir, "none")}
+		if t.linked != nil && i < runsPerBlock && r.Place == i+1 && r.Side == assigned.side(i) &&
+			r.Program == t.linked.Programs[r.Side] {
+			run.Commit = e.Base
+			if r.Side == Head && !assigned.Null {
+				run.Commit = e.Head
+			}
+		}
+		if r.Status != OK {
+			run.Invalid = fmt.Sprintf("%s, run %d (%s): %s", r.Slot, r.Place, r.Side, r.Problem)
+		}
+		b.Runs = append(b.Runs, run)
+	}
+	return b
+}
