@@ -10,12 +10,11 @@ import (
 	"strings"
 )
 
-// WriteBench writes the run in the Go benchmark format, one line per good
-// repetition, for benchstat. Repetitions that were not OK are left out: a
-// comment cannot be expressed in the format, and run.json holds them. What differs from
-// run to run is in lines that benchstat does not read: by its configuration it would take
-// two results for two things, and not compare them.
-// Source: golang.org/design/14313-benchmark-format.
+// WriteBench writes the run in the Go benchmark format for benchstat, with one line for each OK repetition. Other
+// repetitions are omitted, because the format cannot annotate a result; run.json contains them. Values that differ
+// between runs, such as the commit, go into lines that benchstat ignores. As configuration lines, they would make
+// benchstat put two results in separate tables instead of comparing them. Source:
+// golang.org/design/14313-benchmark-format.
 func WriteBench(w io.Writer, run *Run) error {
 	b := bufio.NewWriter(w)
 	env := &run.Environment
@@ -31,7 +30,7 @@ func WriteBench(w io.Writer, run *Run) error {
 	for _, u := range run.Units {
 		writeUnit(b, u)
 	}
-	for _, line := range inOrder(run) {
+	for _, line := range benchLines(run) {
 		fmt.Fprintln(b, line.text)
 	}
 	return b.Flush()
@@ -49,8 +48,8 @@ func writeUnit(b *bufio.Writer, u Unit) {
 	fmt.Fprintln(b)
 }
 
-// benchUnit joins quantity and unit, since a benchmark line knows its values by
-// unit alone: "response_p99" in ns becomes "response_p99-ns".
+// benchUnit joins the quantity and its unit, because a benchmark line identifies its values only by unit. For example,
+// "response_p99" in ns becomes "response_p99-ns".
 func benchUnit(u Unit) string {
 	if u.Name == u.Unit {
 		return u.Unit
@@ -63,8 +62,8 @@ type benchLine struct {
 	text  string
 }
 
-// inOrder lists the good repetitions as they were measured.
-func inOrder(run *Run) []benchLine {
+// benchLines returns a line for each OK repetition, in the order of measurement.
+func benchLines(run *Run) []benchLine {
 	var lines []benchLine
 	for i := range run.Arms {
 		for _, rep := range run.Arms[i].Repetitions {
@@ -84,7 +83,7 @@ func inOrder(run *Run) []benchLine {
 	return lines
 }
 
-// benchName makes Produce/arm=half/size=1024 out of …-produce and an arm.
+// benchName builds a benchmark name such as Produce/arm=half/size=1024 from the result id and the arm.
 func benchName(id string, arm *Arm) string {
 	_, base, _ := strings.Cut(id, "-")
 	var b strings.Builder

@@ -14,38 +14,37 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The files of a result. Any other name may stand beside them.
+// The standard files of a result. A result may also contain other files.
 const (
 	RunFile    = "run.json"
 	BenchFile  = "bench.txt"
 	ReportFile = "report.html"
 )
 
-// Dir is a result directory that is being written. One goroutine owns it.
+// Dir is a result directory that is being written. It is not safe for concurrent use.
 type Dir struct {
 	id     string
 	path   string
 	sealed bool
 }
 
-// numbersMax is how many results a day can have: a night of trials makes some
-// hundreds.
+// numbersMax is the maximum number of results per day. A night of trials produces several hundred.
 const numbersMax = 999
 
-// CompareIDs is below 0 where the result a was made before b: by day, then by number.
-// As text, number 100 would lie between 10 and 11.
+// CompareIDs orders result ids by day, then by number. It returns a negative value if a was created before b. A plain
+// string comparison would sort number 100 between 10 and 11.
 func CompareIDs(a, b string) int {
 	dayA, restA, _ := strings.Cut(a, ".")
 	dayB, restB, _ := strings.Cut(b, ".")
 	numberA, nameA, _ := strings.Cut(restA, "-")
 	numberB, nameB, _ := strings.Cut(restB, "-")
-	return cmp.Or(cmp.Compare(dayA, dayB), cmp.Compare(len(numberA), len(numberB)), cmp.Compare(numberA, numberB), cmp.Compare(nameA, nameB))
+	return cmp.Or(cmp.Compare(dayA, dayB), cmp.Compare(len(numberA), len(numberB)), cmp.Compare(numberA, numberB),
+		cmp.Compare(nameA, nameB))
 }
 
-// Create makes root/YYYYMMDD.NN-name with the next free number of that day (UTC),
-// of two digits up to 99 and of three up to numbersMax. mkdir is the arbiter between
-// writers; a number is never given out twice while its directory stands, nor while
-// something of that number lies in one of the directories beside. Error: ErrFull.
+// Create creates the directory root/YYYYMMDD.NN-name, using the first free number of that day (UTC). The number has two
+// digits up to 99, and three digits up to numbersMax. A number is not reused while an entry with that number exists in
+// root or in one of the beside directories. Concurrent writers are serialized by mkdir. Error: ErrFull.
 func Create(root, name string, now time.Time, beside ...string) (*Dir, error) {
 	if !nameForm.MatchString(name) {
 		return nil, fmt.Errorf("create result: name %q must be lower-case letters, digits and dashes", name)
@@ -79,8 +78,9 @@ func Create(root, name string, now time.Time, beside ...string) (*Dir, error) {
 	return nil, fmt.Errorf("%w: %s in %s", ErrFull, day, filepath.Base(root))
 }
 
-// claim takes one number. Two names may race for it and mkdir cannot see that, so a lock name
-// without the suffix decides and goes away again: network file systems lock no directory by flock.
+// claim reserves a number and creates the result directory. Writers with different names may race for the same number,
+// and their directories would not collide. So claim first creates a temporary lock directory named after the number
+// alone. It does not use flock, which does not work for directories on network file systems.
 func claim(root, number, name string) (*Dir, error) {
 	lock := filepath.Join(root, "."+number)
 	if err := os.Mkdir(lock, 0o755); err != nil {
@@ -98,14 +98,14 @@ func claim(root, number, name string) (*Dir, error) {
 	return &Dir{id: id, path: path}, nil
 }
 
-// ID is the directory's name, which is the result's id.
+// ID returns the result's id, which is the name of the directory.
 func (d *Dir) ID() string { return d.id }
 
-// Path is where files of the result are written.
+// Path returns the path of the directory.
 func (d *Dir) Path() string { return d.path }
 
-// Create makes a new file of the result. A name that stands already fails with
-// fs.ErrExist; after Seal every name but report.html fails with ErrSealed.
+// Create creates a file in the result. It returns fs.ErrExist if the file exists. After Seal it returns ErrSealed for
+// every name except report.html.
 func (d *Dir) Create(name string) (*os.File, error) {
 	if d.sealed && name != ReportFile {
 		return nil, fmt.Errorf("create %s: %w", name, ErrSealed)
@@ -113,8 +113,8 @@ func (d *Dir) Create(name string) (*os.File, error) {
 	return os.OpenFile(filepath.Join(d.path, name), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
 }
 
-// Seal writes bench.txt and then run.json; after it the directory is a result.
-// run.json appears whole or not at all. Errors: ErrInvalid, ErrSealed.
+// Seal completes the result by writing bench.txt and then run.json. run.json is written atomically. Errors: ErrInvalid,
+// ErrSealed.
 func (d *Dir) Seal(run *Run) error {
 	if d.sealed {
 		return ErrSealed
@@ -143,13 +143,13 @@ func (d *Dir) Abandon() error {
 	return os.RemoveAll(d.path)
 }
 
-// Forget removes files of those names from dir, where they are. A directory of such a name
-// stays.
+// Forget removes the named files from dir. It ignores names that do not exist or are directories.
 func Forget(dir string, names ...string) error {
 	var errs []error
 	for _, name := range names {
 		path := filepath.Join(dir, name)
-		if err := unix.Unlink(path); err != nil && !errors.Is(err, fs.ErrNotExist) && err != unix.ENOTDIR && err != unix.EISDIR {
+		if err := unix.Unlink(path); err != nil && !errors.Is(err, fs.ErrNotExist) && err != unix.ENOTDIR &&
+			err != unix.EISDIR {
 			errs = append(errs, fmt.Errorf("remove %s: %w", path, err))
 		}
 	}

@@ -1,22 +1,19 @@
-// Package record is the written form of a measurement: the schema of run.json,
-// the directory a result lives in, the environment it was taken in, and the
-// fingerprint that says whether two results may be compared.
+// Package record stores measurement results. It defines the schema of run.json, the layout of a result directory, the
+// description of the machine, and the fingerprint that determines whether two results are comparable.
 //
-// It does not run, judge or draw anything; bench does.
+// It does not run, judge or plot measurements; package bench does.
 //
-// A writer's duties, in order:
+// To write a result:
 //
-//  1. Create makes the directory; its number is taken atomically, so two
-//     writers never share one.
-//  2. Capture and Probe describe the machine before the first measurement.
-//  3. Files go in with Dir.Create; a name is written once.
-//  4. Dir.Seal validates the Run and writes run.json last. A directory without
-//     run.json is no result: Dir.Abandon removes it.
+//  1. Call Create to create the directory. Its number is reserved atomically, so two writers never get the same number.
+//  2. Call Capture and Probe to describe the machine before the first measurement.
+//  3. Add files with Dir.Create. Each file can be created only once.
+//  4. Call Dir.Seal, which validates the Run and writes run.json last. A directory without run.json is not a result,
+//     and Dir.Abandon removes it.
 //
-// Invariants: a sealed directory is never changed, except that report.html may
-// be drawn again from the rest. Every value of every repetition names a
-// declared unit. No file holds a host name or an absolute path. A reader
-// refuses unknown fields and other schema versions instead of guessing.
+// Invariants: a sealed directory is never changed, except that report.html may be regenerated from the other files.
+// Every value of every repetition has a declared unit. No file contains a host name or an absolute path. Readers reject
+// unknown fields and other schema versions.
 //
-// Read next: run.go for the schema, bench/internal/machine/environment.go for what is captured.
+// Read next: run.go for the schema, and bench/internal/machine/environment.go for the description of the machine.
 package record

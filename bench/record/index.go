@@ -13,23 +13,22 @@ import (
 	"time"
 )
 
-// Entry is one line of the index of results.
+// Entry is one result in a listing.
 type Entry struct {
 	ID   string
 	Path string
 	Run  *Run  // nil when Err is set
-	Err  error // the result cannot be read: another schema version, damage
+	Err  error // set if the result is unreadable: corrupt, or of another schema version
 }
 
-// Name is the part of the id after the number.
+// Name returns the part of the id after the number.
 func (e Entry) Name() string {
 	_, name, _ := strings.Cut(e.ID, "-")
 	return name
 }
 
-// List reads every result below root, oldest first. A root that does not exist
-// has no results. Unreadable results are listed with their error; directories
-// without run.json (being written) are left out.
+// List reads all results in root, oldest first. It returns no entries if root does not exist. Unreadable results are
+// listed with their error. Directories without run.json are still being written and are skipped.
 func List(root string) ([]Entry, error) {
 	names, err := os.ReadDir(root)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -54,14 +53,13 @@ func List(root string) ([]Entry, error) {
 	return entries, nil
 }
 
-// IndexFile is the index of a root of results: one line of JSON for each, oldest
-// first, made from the results alone.
+// IndexFile is the name of the index in a results directory. It has one line of JSON for each result, oldest first, and
+// can be rebuilt from the results.
 const IndexFile = "INDEX.jsonl"
 
 const indexSchema = "dyno.index/1"
 
-// indexLine is one of its lines. Targets counts the experiment's targets by how they
-// were judged.
+// indexLine is one line of IndexFile. Targets counts the experiment's targets by outcome.
 type indexLine struct {
 	Schema      string         `json:"schema"`
 	ID          string         `json:"id"`
@@ -91,7 +89,7 @@ func newIndexLine(e Entry) indexLine {
 	return l
 }
 
-// IndexText is what IndexFile of that root holds; nothing where there are no results.
+// IndexText returns the contents of IndexFile for root. They are empty if root has no results.
 func IndexText(root string) ([]byte, error) {
 	entries, err := List(root)
 	if err != nil {
@@ -102,27 +100,26 @@ func IndexText(root string) ([]byte, error) {
 	enc.SetEscapeHTML(false)
 	for _, e := range entries {
 		if err := enc.Encode(newIndexLine(e)); err != nil {
-			return nil, fmt.Errorf("index of results: %w", err)
+			return nil, fmt.Errorf("encode result index: %w", err)
 		}
 	}
 	return b.Bytes(), nil
 }
 
-// WriteIndex writes IndexFile anew, whole or not at all. A root without results gets
-// none.
+// WriteIndex rewrites IndexFile atomically. It writes nothing if root has no results.
 func WriteIndex(root string) error {
 	text, err := IndexText(root)
 	if err != nil || len(text) == 0 {
 		return err
 	}
 	if err := WriteWhole(filepath.Join(root, IndexFile), text); err != nil {
-		return fmt.Errorf("index of results: %w", err)
+		return fmt.Errorf("write result index: %w", err)
 	}
 	return nil
 }
 
-// Sweep removes directories of results that were never sealed: of runs that were
-// killed. The caller holds the lab lock, so nobody is writing one.
+// Sweep removes unsealed result directories, which killed runs leave behind. The caller must hold the lab lock, so that
+// no result is being written.
 func Sweep(root string) error {
 	dirs, err := filepath.Glob(filepath.Join(root, "[0-9]*.[0-9][0-9]*-*"))
 	if err != nil {
@@ -140,9 +137,8 @@ func Sweep(root string) error {
 	return errors.Join(errs...)
 }
 
-// Latest returns the newest readable result of that name that was taken on the
-// machine with that fingerprint, judged OK and is like what like says; nil where there is
-// none. With a nil like any is.
+// Latest returns the newest readable result that has the given name, the given machine fingerprint and the verdict OK,
+// and for which like returns true. A nil like matches every result. Latest returns nil if no result matches.
 func Latest(root, name, fingerprint string, like func(*Run) bool) (*Entry, error) {
 	entries, err := List(root)
 	if err != nil {

@@ -10,10 +10,10 @@ import (
 	"path/filepath"
 )
 
-// Files of one JSON object a line come in two kinds. Some only grow: the history, the trials
-// of the gate. A Journal holds what an interruption must not cost, until a result does.
+// This file handles two kinds of JSON Lines file. Append-only files store the history and the gate's trials. A Journal
+// preserves measurements across interruptions until they are stored in a result.
 
-// AppendLine adds one line to a file that only grows, durably.
+// AppendLine appends one line of JSON to an append-only file and syncs the file.
 func AppendLine(path string, line any) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
@@ -22,8 +22,8 @@ func AppendLine(path string, line any) error {
 	return errors.Join((&Journal{f}).Add(line), f.Close())
 }
 
-// ReadLines reads every line of a file that only grows and checks it; none where there is no
-// file. An unknown field is an error. The error names the line.
+// ReadLines decodes every line of an append-only file and validates it with check. It returns no lines if the file does
+// not exist. An unknown field is an error. Decoding errors include the line number.
 func ReadLines[T any](path string, check func(*T) error) ([]T, error) {
 	raw, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -50,20 +50,20 @@ func decodeLines[T any](text []byte, name string, first int, check func(*T) erro
 	return lines, nil
 }
 
-// WantSchema refuses a line of another version.
+// WantSchema returns an error if got is not the wanted schema version.
 func WantSchema(got, want string) error {
 	if got != want {
-		return fmt.Errorf("schema %q, this program knows %q", got, want)
+		return fmt.Errorf("unsupported schema %q, want %q", got, want)
 	}
 	return nil
 }
 
-// Journal is an open file of lines: a head that says whose it is, then what was measured.
-// One goroutine owns it, under the lab lock.
+// Journal is an open JSON Lines file: a header that identifies the run, followed by its measurements. It is used by one
+// goroutine, which must hold the lab lock.
 type Journal struct{ *os.File }
 
-// StartJournal puts a file with a head and those lines in the place of what lies at path,
-// and keeps it open: a line torn by a crash must not stand in front of the next one.
+// StartJournal atomically replaces the file at path with head and lines, and opens it for appending. Rewriting the file
+// removes an incomplete last line left by a crash, which would corrupt the next line.
 func StartJournal[H, L any](path string, head H, lines []L) (*Journal, error) {
 	var text bytes.Buffer
 	enc := json.NewEncoder(&text)
@@ -72,7 +72,7 @@ func StartJournal[H, L any](path string, head H, lines []L) (*Journal, error) {
 		err = errors.Join(err, enc.Encode(line))
 	}
 	if err == nil {
-		err = os.MkdirAll(filepath.Dir(path), 0o755) // with --data elsewhere nobody has made it yet
+		err = os.MkdirAll(filepath.Dir(path), 0o755) // may not exist yet if --data points elsewhere
 	}
 	if err == nil {
 		err = WriteWhole(path, text.Bytes())
@@ -84,13 +84,13 @@ func StartJournal[H, L any](path string, head H, lines []L) (*Journal, error) {
 	return &Journal{f}, err
 }
 
-// ReadJournal reads the text of a journal. A last line that a crash tore is left out. An
-// unknown field is an error, which names the line; what stands before it is returned.
+// ReadJournal parses a journal. It ignores an incomplete last line, which a crash may leave. If a line is invalid or
+// has an unknown field, it returns the preceding lines and an error with the line number.
 func ReadJournal[H, L any](text []byte, check func(*H) error) (head H, lines []L, err error) {
 	end, whole := bytes.IndexByte(text, '\n')+1, bytes.LastIndexByte(text, '\n')+1
 	heads, err := decodeLines(text[:end], "the ledger", 1, check)
 	if err == nil && len(heads) == 0 {
-		err = errors.New("the ledger has no whole line")
+		err = errors.New("the ledger has no complete line")
 	}
 	if err != nil {
 		return head, nil, err
@@ -99,7 +99,7 @@ func ReadJournal[H, L any](text []byte, check func(*H) error) (head H, lines []L
 	return heads[0], lines, err
 }
 
-// Add keeps one line; it is on the disk when Add returns.
+// Add appends one line and syncs the file.
 func (j *Journal) Add(line any) error {
 	raw, err := json.Marshal(line)
 	if err != nil {
@@ -109,8 +109,8 @@ func (j *Journal) Add(line any) error {
 	return errors.Join(err, j.Sync())
 }
 
-// End closes the file, and removes it unless another invocation is to go on with it. The
-// second call does nothing.
+// End closes the file, and removes it unless keep is true. A later invocation can resume a kept journal. Calling End
+// again has no effect.
 func (j *Journal) End(keep bool) error {
 	err := j.Close()
 	if errors.Is(err, fs.ErrClosed) {
@@ -122,10 +122,10 @@ func (j *Journal) End(keep bool) error {
 	return err
 }
 
-// WriteWhole writes a file anew: the old one is there until the new one is on the disk, so
-// no end of the program, or of the power, costs both.
+// WriteWhole replaces a file atomically and durably. After a crash or a power failure, the file has either its old or
+// its new contents.
 func WriteWhole(path string, text []byte) error {
-	draft := path + ".new" // of a program that died here too
+	draft := path + ".new" // overwrites a draft left by an earlier crash
 	f, err := os.Create(draft)
 	if err != nil {
 		return err

@@ -13,8 +13,8 @@ type journalHead struct{ Whose string }
 
 type journalLine struct{ N int }
 
-// A journal that cannot be written anew stays as it was; a line that a crash tore is gone
-// when it goes on, and no other.
+// A journal that cannot be rewritten stays unchanged. Resuming a journal drops an incomplete last line and keeps all
+// other lines.
 func TestJournalGoesOn(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "new", "j")
 	for n := range 4 {
@@ -24,7 +24,7 @@ func TestJournalGoesOn(t *testing.T) {
 				t.Fatal(err)
 			}
 			if _, err := StartJournal(path, journalHead{"mine"}, []journalLine{}); err == nil {
-				t.Error("a journal was opened that cannot be written anew")
+				t.Error("StartJournal succeeded although the file cannot be rewritten")
 			}
 			if is, err := os.ReadFile(path); err != nil || !bytes.Equal(is, was) || os.Remove(inTheWay) != nil {
 				t.Errorf("%v, %q, want %q", err, is, was)
@@ -32,7 +32,8 @@ func TestJournalGoesOn(t *testing.T) {
 		}
 		old, _ := os.ReadFile(path)
 		head, lines, err := ReadJournal[journalHead, journalLine](old, nil)
-		if (err == nil) != (n > 0) || n > 0 && head.Whose != "mine" || !slices.Equal(lines, []journalLine{{0}, {1}, {2}}[:n]) {
+		if (err == nil) != (n > 0) || n > 0 && head.Whose != "mine" ||
+			!slices.Equal(lines, []journalLine{{0}, {1}, {2}}[:n]) {
 			t.Fatalf("%q: %v, %v, %v", old, head, lines, err)
 		}
 		j, err := StartJournal(path, journalHead{"mine"}, lines)

@@ -2,7 +2,7 @@ package record
 
 import "dyno/bench/internal/machine"
 
-// What a run says of the machine that it was taken on; see package machine.
+// These types describe the machine that a run was measured on; see package machine.
 type (
 	Environment = machine.Environment
 	Facts       = machine.Facts
@@ -11,15 +11,16 @@ type (
 	Probes      = machine.Probes
 )
 
-// Capture describes the machine and the file system dir lies on.
+// Capture describes the machine and the file system that contains dir.
 func Capture(dir string) (Environment, error) { return machine.Capture(dir) }
 
-// ReadPressures reads the machine's business now; zeros where it does not tell.
+// ReadPressures reads the machine's current load. Values that the kernel does not provide are zero.
 func ReadPressures() Pressures { return machine.ReadPressures() }
 
-// Probe measures in dir what two machines of equal facts may differ in, for a tenth of a second.
+// Probe runs short benchmarks in dir, which reveal speed differences between machines with equal Facts. It takes about
+// a tenth of a second.
 func Probe(dir string) (Probes, error) { return machine.Probe(dir) }
 
-// DiskWritten is how many bytes the block device under dir has written since boot; ok is
-// false where no device tells.
+// DiskWritten returns the number of bytes written since boot to the block device that contains dir. ok is false if no
+// device statistics are available.
 func DiskWritten(dir string) (bytes uint64, ok bool) { return machine.DiskWritten(dir) }

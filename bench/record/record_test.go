@@ -41,13 +41,15 @@ func sample(t *testing.T) *Run {
 		Arms: []Arm{{
 			Name: "saturate", Params: map[string]string{"size": "1024"},
 			Repetitions: []Repetition{
-				{Number: 1, Order: 2, Seed: 1, Status: OK, Values: map[string]float64{"throughput": 300123.5, "response_p99": 4.25e6, "lost": 0}},
+				{Number: 1, Order: 2, Seed: 1, Status: OK,
+					Values: map[string]float64{"throughput": 300123.5, "response_p99": 4.25e6, "lost": 0}},
 				{Number: 2, Order: 1, Seed: 2, Status: OK, Values: map[string]float64{"throughput": 299000, "lost": 0}},
 				{Number: 3, Order: 3, Seed: 3, Status: Invalid, Problem: "the generator was the bottleneck"},
 			},
 		}},
-		Verdict: Verdict{Result: OK, Text: "fine", Factors: []Factor{{Name: "itself", Measure: "lost", Arm: "saturate", Against: "saturate",
-			Ratio: 1, Low: 1, High: 1, Coverage: 0.5, Repetitions: 2, Claimed: 270}}},
+		Verdict: Verdict{Result: OK, Text: "fine",
+			Factors: []Factor{{Name: "itself", Measure: "lost", Arm: "saturate", Against: "saturate",
+				Ratio: 1, Low: 1, High: 1, Coverage: 0.5, Repetitions: 2, Claimed: 270}}},
 	}
 }
 
@@ -116,7 +118,7 @@ func TestBenchTextIsReadByBenchfmt(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := benchfmt.NewReader(&b, "bench.txt")
-	var got []string // as they were measured
+	var got []string // in the order of measurement
 	for r.Scan() {
 		switch rec := r.Result().(type) {
 		case *benchfmt.Result:
@@ -145,7 +147,7 @@ func TestBenchTextIsReadByBenchfmt(t *testing.T) {
 	}
 }
 
-// day is that of all results made here.
+// day is the date of all results in these tests.
 var day = time.Date(2026, 3, 4, 23, 0, 0, 0, time.UTC)
 
 func create(t *testing.T, root, name string) *Dir {
@@ -176,7 +178,7 @@ func TestNumbersAreTakenOnce(t *testing.T) {
 	seen := map[string]bool{}
 	for _, id := range ids {
 		if number := id[:min(11, len(id))]; seen[number] {
-			t.Errorf("number %s was given twice", number)
+			t.Errorf("number %s was assigned twice", number)
 		} else {
 			seen[number] = true
 		}
@@ -204,7 +206,7 @@ func TestNumbersRunOut(t *testing.T) {
 		ids = append(ids, id)
 	}
 	if !slices.IsSortedFunc(ids, CompareIDs) {
-		t.Error("the order of the ids is not that in which they were made")
+		t.Error("the ids are not sorted in creation order")
 	}
 	if _, err := Create(root, "y", day); !errors.Is(err, ErrFull) {
 		t.Errorf("got %v, want ErrFull", err)
@@ -214,8 +216,7 @@ func TestNumbersRunOut(t *testing.T) {
 	}
 }
 
-// A name is written once, a directory is a result from when it is sealed on, and only then
-// it stays.
+// A file can be created only once. A directory becomes a result when it is sealed, and only a sealed directory is kept.
 func TestLifeOfAResult(t *testing.T) {
 	root := t.TempDir()
 	d, given := create(t, root, "produce"), create(t, root, "produce")
@@ -258,7 +259,7 @@ func TestLifeOfAResult(t *testing.T) {
 	}
 }
 
-// The committed index is that of the committed results.
+// The committed index matches the committed results.
 func TestCommittedIndex(t *testing.T) {
 	root := filepath.Join("..", "..", "results")
 	want, err := IndexText(root)
@@ -270,7 +271,7 @@ func TestCommittedIndex(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(got, want) {
-		t.Errorf("%s is not that of the results below it: run `dyno report`", IndexFile)
+		t.Errorf("%s does not match the results: run `dyno report`", IndexFile)
 	}
 	if lines := bytes.Count(want, []byte{'\n'}); lines < 10 {
 		t.Errorf("an index of %d lines: want one for each recorded result", lines)
@@ -309,7 +310,8 @@ func TestIndexListsAndFindsLatest(t *testing.T) {
 	}
 	left, err := os.ReadDir(root)
 	if err != nil || len(left) != 5 {
-		t.Errorf("%d directories after the sweep, want the 4 with a run.json and the one of another form (%v)", len(left), err)
+		t.Errorf("%d directories after the sweep, want the 4 with a run.json and the one of another form (%v)",
+			len(left), err)
 	}
 	fp := entries[0].Run.Environment.Fingerprint
 	got, err := Latest(root, "produce", fp, nil)
@@ -324,14 +326,16 @@ func TestIndexListsAndFindsLatest(t *testing.T) {
 	}
 }
 
-// TestPlace: a path is found wherever a configuration may hold one, and nothing else is
-// taken for one.
+// TestPlace checks that an absolute path is found anywhere in a configuration, and that other text is not mistaken for
+// one.
 func TestPlace(t *testing.T) {
 	for text, want := range map[string]string{
 		"/": "/", "/some where/x": "/some where/x", "//host/x": "//host/x", "/~x": "/~x", "/\u00fcbung": "/\u00fcbung",
-		"peer_tls: {cert: /somewhere/cert.pem, key: k}": "/somewhere/cert.pem", "a=/x": "/x", "see `/x.y` there": "/x.y`",
-		"list: [/x]": "/x", "from file:///place/x on": "/place/x", `cert: "/x y"`: "/x", "cert:/x": "/x",
-		"": "", "all": "", "records/s": "", "1 / 2": "", "http://host/x": "", "three/produce/fsyncs": "", "../x": "", "-ldflags='-w -buildid='": "",
+		"peer_tls: {cert: /somewhere/cert.pem, key: k}": "/somewhere/cert.pem", "a=/x": "/x",
+		"see `/x.y` there": "/x.y`",
+		"list: [/x]":       "/x", "from file:///place/x on": "/place/x", `cert: "/x y"`: "/x", "cert:/x": "/x",
+		"": "", "all": "", "records/s": "", "1 / 2": "", "http://host/x": "", "three/produce/fsyncs": "", "../x": "",
+		"-ldflags='-w -buildid='": "",
 	} {
 		if got := Place(text); got != want {
 			t.Errorf("%q: got %q, want %q", text, got, want)

@@ -20,16 +20,16 @@ var (
 	ErrInvalid = errors.New("record: invalid result")
 	// ErrNotResult means the directory holds no run.json.
 	ErrNotResult = errors.New("record: not a result directory")
-	// ErrSealed means the directory already holds its run.json.
+	// ErrSealed means the directory already contains its run.json.
 	ErrSealed = errors.New("record: result is sealed")
 	// ErrFull means that a day's numbers are used up.
 	ErrFull = errors.New("record: no result number left today")
 )
 
-// Run is one result: everything that is needed to repeat it and to judge it.
+// Run is one result. It contains everything that is needed to repeat and to judge the measurement.
 type Run struct {
 	Schema string `json:"schema"`
-	ID     string `json:"id"`   // YYYYMMDD.NN-name, the directory's name; from 100 on NNN
+	ID     string `json:"id"`   // the directory name: YYYYMMDD.NN-name, or NNN from number 100
 	Kind   string `json:"kind"` // KindSuite, KindExperiment or KindComparison
 	// Question and Expectation were written before the run started.
 	Question    string         `json:"question"`
@@ -50,7 +50,7 @@ type Run struct {
 const (
 	KindSuite      = "suite"
 	KindExperiment = "experiment"
-	KindComparison = "comparison" // of two commits, in paired blocks
+	KindComparison = "comparison" // two commits, compared in paired blocks
 )
 
 // Commit is the source the measured program was built from.
@@ -71,8 +71,8 @@ type Unit struct {
 type Arm struct {
 	Name   string            `json:"name"` // unique within the run
 	Params map[string]string `json:"params"`
-	// Observed is what came of it in words, such as the state of the disk space
-	// written into: not part of what the arm is, so of no name.
+	// Observed describes conditions found during the run, such as the state of the disk space that was written to.
+	// Unlike Params, it does not define the arm and is not part of its benchmark name.
 	Observed    map[string]string `json:"observed,omitempty"`
 	Repetitions []Repetition      `json:"repetitions"`
 }
@@ -80,19 +80,18 @@ type Arm struct {
 // Repetition is one measurement in fresh processes and a fresh directory.
 type Repetition struct {
 	Number  int                `json:"number"` // from 1
-	Order   int                `json:"order"`  // place among all repetitions of the run, from 1
+	Order   int                `json:"order"`  // position among all repetitions of the run, from 1
 	Seed    uint64             `json:"seed"`
 	Seconds float64            `json:"seconds"`
 	Status  string             `json:"status"`            // OK, Failed or Invalid
-	Problem string             `json:"problem,omitempty"` // why not OK
+	Problem string             `json:"problem,omitempty"` // the reason if Status is not OK
 	Values  map[string]float64 `json:"values"`
 	// Series holds quantities over time, by Unit.Name: one value for each second of the load, including the warm-up.
 	Series map[string][]float64 `json:"series,omitempty"`
 }
 
-// The states of a repetition and of a verdict. Failed means the system under
-// test broke a promise; Invalid means the run says nothing about it, because
-// the generator or the machine was at fault.
+// The statuses of a repetition and of a verdict. Failed means that the system under test violated a guarantee. Invalid
+// means that the measurement is unusable because of the load generator or the machine.
 const (
 	OK      = "ok"
 	Failed  = "failed"
@@ -100,7 +99,7 @@ const (
 	Unclear = "unclear" // verdicts and targets only: the interval spans the target
 )
 
-// Verdict is what the run says, in words and per target.
+// Verdict is the conclusion of a run: a summary, and the outcome of each target.
 type Verdict struct {
 	Result  string   `json:"result"`
 	Text    string   `json:"text"`
@@ -109,65 +108,68 @@ type Verdict struct {
 	Fits    []Fit    `json:"fits,omitempty"`
 }
 
-// Fit is the Universal Scalability Law of one path, fitted to the throughput of all its
-// good repetitions over the number of producers (bench/stats.FitUSL has the formula and
-// its source). A range is left out where the repetitions are too few to know it.
+// Fit is the Universal Scalability Law for one path, fitted to the throughput of its OK repetitions as a function of
+// the number of producers. See bench/stats.FitUSL for the formula and its source. A range is nil if there are too few
+// repetitions to estimate it.
 type Fit struct {
 	Path       string      `json:"path"`
-	Where      string      `json:"where"`  // the load that all numbers of producers share
+	Where      string      `json:"where"`  // the load parameters common to all producer counts
 	Lambda     float64     `json:"lambda"` // throughput of one producer
 	Sigma      float64     `json:"sigma"`  // contention
 	Kappa      float64     `json:"kappa"`  // coherence
 	SigmaRange *[2]float64 `json:"sigma_range,omitempty"`
 	KappaRange *[2]float64 `json:"kappa_range,omitempty"`
-	Confidence float64     `json:"confidence"`     // of the ranges
-	Peak       float64     `json:"peak,omitempty"` // producers of the most throughput, where it is shown that there is a peak
-	Residuals  []Residual  `json:"residuals"`
+	Confidence float64     `json:"confidence"` // confidence level of the ranges
+	// Peak is the number of producers with the highest throughput. It is 0 unless the data shows a peak.
+	Peak      float64    `json:"peak,omitempty"`
+	Residuals []Residual `json:"residuals"`
 }
 
-// Residual is by what fraction one repetition was above the fit.
+// Residual is the fraction by which one repetition exceeded the fitted value.
 type Residual struct {
 	Producers float64 `json:"producers"`
 	Value     float64 `json:"value"`
 }
 
-// Factor is how many times what one arm has another one has: a finding, no promise.
+// Factor is the measured ratio between two arms. Unlike a Target, it is informational and cannot fail.
 type Factor struct {
 	Name        string  `json:"name"`
 	Measure     string  `json:"measure"` // a Unit.Name
 	Arm         string  `json:"arm"`
 	Against     string  `json:"against"`
 	Ratio       float64 `json:"ratio"` // median of the per-repetition ratios
-	Low         float64 `json:"low"`   // interval of that median
-	High        float64 `json:"high"`  //
+	Low         float64 `json:"low"`   // Low to High is the confidence interval of that median
+	High        float64 `json:"high"`
 	Coverage    float64 `json:"coverage"`
 	Repetitions int     `json:"repetitions"`
-	Claimed     float64 `json:"claimed,omitempty"` // what somebody else said it is
+	Claimed     float64 `json:"claimed,omitempty"` // the ratio that a third party has claimed
 }
 
-// Target is one thing that was promised, and what was found: a ratio between two
-// arms, or, without Against, a bound on what one arm measures.
+// Target is a performance goal and its measured outcome. The goal is a minimum ratio between two arms or, if Against is
+// empty, an upper bound on a value of one arm.
 type Target struct {
-	Name        string  `json:"name"`
-	Measure     string  `json:"measure"` // a Unit.Name
-	Arm         string  `json:"arm"`
-	Against     string  `json:"against,omitempty"`
-	AtLeast     float64 `json:"at_least,omitempty"` // of a ratio
-	AtMost      float64 `json:"at_most,omitempty"`  // of a bound, in the measure's unit; absent is 0
-	Worst       bool    `json:"worst,omitempty"`    // the bound is judged by the worst repetition, one that Failed among them
-	Ratio       float64 `json:"ratio,omitempty"`    // median of the per-repetition ratios
-	Value       float64 `json:"value,omitempty"`    // of a bound: median of the repetitions, or the worst
-	Low         float64 `json:"low"`                // interval of that median; range of the repetitions where Worst
-	High        float64 `json:"high"`               //
-	Coverage    float64 `json:"coverage"`           // of the interval, 0..1
+	Name    string  `json:"name"`
+	Measure string  `json:"measure"` // a Unit.Name
+	Arm     string  `json:"arm"`
+	Against string  `json:"against,omitempty"`
+	AtLeast float64 `json:"at_least,omitempty"` // the minimum of a ratio
+	AtMost  float64 `json:"at_most,omitempty"`  // the bound, in the measure's unit; 0 if absent
+	// Worst judges the bound by the worst repetition, including Failed repetitions, instead of by the median.
+	Worst bool    `json:"worst,omitempty"`
+	Ratio float64 `json:"ratio,omitempty"` // median of the per-repetition ratios
+	Value float64 `json:"value,omitempty"` // for a bound: the median or the worst repetition
+	// Low to High is the confidence interval of the median, or the range of the repetitions if Worst is set.
+	Low         float64 `json:"low"`
+	High        float64 `json:"high"`
+	Coverage    float64 `json:"coverage"` // coverage probability of the interval, 0 to 1
 	Repetitions int     `json:"repetitions"`
 	Result      string  `json:"result"`
 }
 
-// Bound says that the target is an absolute one.
+// Bound reports whether the target is an absolute bound instead of a ratio.
 func (t *Target) Bound() bool { return t.Against == "" }
 
-// Arm returns the arm of that name, nil where there is none.
+// Arm returns the arm with the given name, or nil if there is none.
 func (r *Run) Arm(name string) *Arm {
 	if i := slices.IndexFunc(r.Arms, func(a Arm) bool { return a.Name == name }); i >= 0 {
 		return &r.Arms[i]
@@ -183,8 +185,7 @@ func (r *Run) Unit(name string) (Unit, bool) {
 	return Unit{}, false
 }
 
-// Values collects one quantity over the arm's good repetitions, in order of
-// repetition. The slice is the caller's.
+// Values returns the values of one quantity in the arm's OK repetitions, in order. The caller owns the slice.
 func (a *Arm) Values(name string) []float64 {
 	var vs []float64
 	for _, rep := range a.Repetitions {
@@ -211,7 +212,7 @@ func Decode(r io.Reader) (*Run, error) {
 		return nil, fmt.Errorf("%w: %v", ErrInvalid, err)
 	}
 	if head.Schema != Schema {
-		return nil, fmt.Errorf("%w: it says %q, this dyno reads %q; use the dyno that wrote it",
+		return nil, fmt.Errorf("%w: the file has schema %q, but this dyno reads %q; use the dyno that wrote it",
 			ErrSchema, head.Schema, Schema)
 	}
 	dec := json.NewDecoder(bytes.NewReader(raw))
@@ -226,7 +227,7 @@ func Decode(r io.Reader) (*Run, error) {
 	return run, nil
 }
 
-// runBytesMax bounds what a reader takes in; a full experiment is below 1 MiB.
+// runBytesMax is the maximum size of a run.json that Decode accepts. A full experiment is below 1 MiB.
 const runBytesMax = 16 << 20
 
 // Encode validates r and writes it as indented JSON. Error: ErrInvalid.

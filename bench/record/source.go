@@ -6,31 +6,31 @@ import (
 	"strings"
 )
 
-// Source is the commit the running program was built from, as the toolchain
-// stamped it; "unknown" where it was built without version control.
+// Source returns the commit that the running binary was built from, as stamped by the toolchain. The hash is Unknown if
+// the binary was built without version control information.
 func Source() Commit {
 	info, _ := debug.ReadBuildInfo()
 	return commitOf(info)
 }
 
-// SourceOf tells what the Go program in a file was built from; a file that does
-// not tell is of an unknown commit.
+// SourceOf returns the commit that the Go binary at path was built from. The hash is Unknown if the file has no such
+// information.
 func SourceOf(path string) Commit {
 	info, _ := buildinfo.ReadFile(path)
 	return commitOf(info)
 }
 
-// Unknown is the hash of a program that was built without its commit.
+// Unknown is the commit hash of a binary that was built without version control information.
 const Unknown = "unknown"
 
-// Exact says whether the commit tells all of the source.
+// Exact reports whether the commit fully identifies the source: the hash is known and the tree was clean.
 func (c Commit) Exact() bool { return c.Hash != "" && c.Hash != Unknown && !c.Dirty }
 
-// stampFlag gives the commit to the linker, which knows no such variable and only writes
-// the flag down: `make build` uses it where Go itself finds no commit, or a wrong one.
+// stampFlag passes the commit to the linker. The variable does not exist, but the flag is recorded in the build
+// information. `make build` uses it when Go finds no commit or the wrong one.
 const stampFlag = "-X dyno/bench/record.commit="
 
-// commitOf reads what a program tells of itself; nil where it tells nothing.
+// commitOf extracts the commit from build information, which may be nil.
 func commitOf(info *debug.BuildInfo) Commit {
 	c := Commit{Hash: Unknown}
 	if info == nil {

@@ -13,7 +13,8 @@ import (
 )
 
 func TestSourceOfAnotherProgram(t *testing.T) {
-	info := &debug.BuildInfo{Settings: []debug.BuildSetting{{Key: "vcs.revision", Value: "abc"}, {Key: "vcs.modified", Value: "true"}}}
+	info := &debug.BuildInfo{Settings: []debug.BuildSetting{{Key: "vcs.revision", Value: "abc"},
+		{Key: "vcs.modified", Value: "true"}}}
 	if c := commitOf(info); c != (Commit{Hash: "abc", Dirty: true}) || c.Exact() {
 		t.Errorf("%+v", c)
 	}
@@ -21,7 +22,7 @@ func TestSourceOfAnotherProgram(t *testing.T) {
 	if c := commitOf(info); !c.Exact() {
 		t.Errorf("%+v is not exact", c)
 	}
-	// The test's own file tells what the running program tells.
+	// Reading the test binary's file gives the same commit as asking the running program.
 	if c := SourceOf(os.Args[0]); c != Source() {
 		t.Errorf("file %+v, process %+v", c, Source())
 	}
@@ -34,7 +35,7 @@ func TestSourceOfAnotherProgram(t *testing.T) {
 	}
 }
 
-// madeIn runs `make build` in a checkout and returns what its program was built from.
+// madeIn runs `make build` in a checkout and returns the commit of the resulting binary.
 func madeIn(t *testing.T, dir string) (c Commit, said string) {
 	t.Helper()
 	cmd := exec.Command("make", "build")
@@ -46,8 +47,8 @@ func madeIn(t *testing.T, dir string) (c Commit, said string) {
 	return SourceOf(filepath.Join(dir, "bin", "dyno")), string(out)
 }
 
-// The program that the Makefile builds knows its commit in checkouts of every kind, also
-// where a hook of another repository runs make, and whatever the user has set.
+// `make build` stamps the commit in every kind of checkout, regardless of the user's settings, and even if a hook of
+// another repository runs make.
 func TestMakeBuildTellsTheCommit(t *testing.T) {
 	makefile, err := os.ReadFile(filepath.Join("..", "..", "Makefile"))
 	if err != nil {
@@ -75,10 +76,11 @@ func TestMakeBuildTellsTheCommit(t *testing.T) {
 	gittest.Run(t, around, "init", "--quiet")
 	gittest.Run(t, around, "-c", "protocol.file.allow=always", "submodule", "--quiet", "add", repo, "dyno")
 	gittest.Run(t, around, "commit", "--quiet", "-m", "around")
-	t.Setenv("GIT_DIR", filepath.Join(around, ".git")) // as in its hooks
+	t.Setenv("GIT_DIR", filepath.Join(around, ".git")) // as git sets it for that repository's hooks
 	t.Setenv("GIT_INDEX_FILE", filepath.Join(around, ".git", "index"))
 	settings := filepath.Join(t.TempDir(), "settings")
-	if err := os.WriteFile(settings, []byte("[status]\n\tshowUntrackedFiles = no\n[log]\n\tshowSignature = true\n[color]\n\tui = always\n"), 0o644); err != nil {
+	if err := os.WriteFile(settings, []byte("[status]\n\tshowUntrackedFiles = no\n[log]\n\tshowSignature = "+
+		"true\n[color]\n\tui = always\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("GIT_CONFIG_GLOBAL", settings)
@@ -94,10 +96,11 @@ func TestMakeBuildTellsTheCommit(t *testing.T) {
 		}
 	}
 	t.Setenv("GIT_TEST_ASSUME_DIFFERENT_OWNER", "1")
-	if c, said := madeIn(t, repo); c != (Commit{}) || !strings.Contains(said, "git config --global --add safe.directory") {
+	if c, said := madeIn(t, repo); c != (Commit{}) ||
+		!strings.Contains(said, "git config --global --add safe.directory") {
 		t.Errorf("of another user: %+v\n%s", c, said)
 	}
-	// Who tells Go not to ask git gets a program all the same, with its commit where git answers.
+	// With Go's own VCS stamping disabled, the build still succeeds, and has the commit if git can provide it.
 	t.Setenv("GOFLAGS", "-buildvcs=false")
 	if c, said := madeIn(t, repo); c != (Commit{Hash: Unknown}) {
 		t.Errorf("of another user, git unasked: %+v\n%s", c, said)

@@ -15,9 +15,9 @@ var (
 	nameForm = regexp.MustCompile(`^[a-z0-9][a-z0-9-]*$`)
 	wordForm = regexp.MustCompile(`^\S+$`)
 	hashForm = regexp.MustCompile(`^([0-9a-f]{40}|unknown)$`)
-	// placeForm is an absolute path: all of a text that begins with one, a file as a URL, or
-	// a word that follows neither a word, as in records/s, nor a slash, as in http://host.
-	placeForm = regexp.MustCompile(`^(/.*)|file://(/[^\s"']*)|[^\w/.-](/[\pL\pN_.~-][^\s"',)\]}]*)`)
+	// absolutePath matches a text that starts with a slash, a file URL, or a path inside a text. The slash that starts
+	// such a path must not follow a word, as in records/s, or another slash, as in http://host.
+	absolutePath = regexp.MustCompile(`^(/.*)|file://(/[^\s"']*)|[^\w/.-](/[\pL\pN_.~-][^\s"',)\]}]*)`)
 )
 
 // Validate checks the run against the schema. Error: ErrInvalid, naming the
@@ -28,7 +28,7 @@ func (r *Run) Validate() error {
 			return err
 		}
 	}
-	return checkPlaces("config", r.Config)
+	return checkNoAbsolutePaths("config", r.Config)
 }
 
 func invalid(format string, args ...any) error {
@@ -42,32 +42,33 @@ func (r *Run) checkHead() error {
 	case !idForm.MatchString(r.ID):
 		return invalid("id %q is not YYYYMMDD.NN-name or YYYYMMDD.NNN-name", r.ID)
 	case r.Kind != KindSuite && r.Kind != KindExperiment && r.Kind != KindComparison:
-		return invalid("kind %q", r.Kind)
+		return invalid("unknown kind %q", r.Kind)
 	case r.Question == "" || r.Expectation == "":
 		return invalid("question and expectation must be stated")
 	case r.Started.IsZero():
 		return invalid("started is missing")
 	case !finite(r.Seconds) || r.Seconds < 0:
-		return invalid("seconds %v", r.Seconds)
+		return invalid("seconds must be finite and not negative, got %v", r.Seconds)
 	case !hashForm.MatchString(r.Commit.Hash):
-		return invalid("commit hash %q", r.Commit.Hash)
+		return invalid("malformed commit hash %q", r.Commit.Hash)
 	case len(r.Seeds) == 0:
 		return invalid("seeds are missing")
 	}
 	return checkEnvironment(&r.Environment)
 }
 
-// checkEnvironment wants a description that is whole and names no place of the machine.
+// checkEnvironment verifies that the environment is complete and contains no absolute path.
 func checkEnvironment(e *Environment) error {
 	if e.Fingerprint != e.Facts.Fingerprint() {
-		return invalid("fingerprint %q is not that of the facts, %q", e.Fingerprint, e.Facts.Fingerprint())
+		return invalid("fingerprint %q does not match the fingerprint of the facts, %q", e.Fingerprint,
+			e.Facts.Fingerprint())
 	}
 	if e.Go.Version == "" {
 		return invalid("the Go version is missing")
 	}
 	for _, v := range []string{e.Facts.MountOptions, e.Facts.CPU, e.Facts.Filesystem} {
 		if strings.HasPrefix(v, "/") || strings.Contains(v, "=/") {
-			return invalid("the environment holds an absolute path: %q", v)
+			return invalid("the environment contains an absolute path: %q", v)
 		}
 	}
 	return nil
@@ -82,7 +83,7 @@ func (r *Run) checkUnits() error {
 		case seen[u.Name]:
 			return invalid("unit of %q declared twice", u.Name)
 		case !slices.Contains([]string{"", "higher", "lower"}, u.Better):
-			return invalid("unit of %q: better %q", u.Name, u.Better)
+			return invalid("unit of %q: better is %q, want higher, lower or empty", u.Name, u.Better)
 		}
 		seen[u.Name] = true
 	}
@@ -97,12 +98,12 @@ func (r *Run) checkArms() error {
 	for i := range r.Arms {
 		arm := &r.Arms[i]
 		if arm.Name == "" || strings.ContainsAny(arm.Name, " \t\n") || seen[arm.Name] {
-			return invalid("arm name %q is empty, has spaces or stands twice", arm.Name)
+			return invalid("arm name %q is empty, contains spaces or is duplicated", arm.Name)
 		}
 		seen[arm.Name] = true
 		for key, value := range arm.Params {
 			if !nameForm.MatchString(key) || !wordForm.MatchString(value) || strings.Contains(value, "/") {
-				return invalid("arm %s: parameter %q=%q", arm.Name, key, value)
+				return invalid("arm %s: malformed parameter %q=%q", arm.Name, key, value)
 			}
 		}
 		for _, rep := range arm.Repetitions {
@@ -117,15 +118,17 @@ func (r *Run) checkArms() error {
 func (r *Run) checkRepetition(arm string, rep Repetition) error {
 	switch {
 	case rep.Number < 1 || rep.Order < 1:
-		return invalid("arm %s: number %d, order %d must be from 1", arm, rep.Number, rep.Order)
+		return invalid("arm %s: repetition number %d and order %d must be at least 1", arm, rep.Number, rep.Order)
 	case !slices.Contains([]string{OK, Failed, Invalid}, rep.Status):
-		return invalid("arm %s repetition %d: status %q", arm, rep.Number, rep.Status)
+		return invalid("arm %s repetition %d: unknown status %q", arm, rep.Number, rep.Status)
 	case (rep.Status == OK) != (rep.Problem == ""):
-		return invalid("arm %s repetition %d: status %q with problem %q", arm, rep.Number, rep.Status, rep.Problem)
+		return invalid("arm %s repetition %d: status %q contradicts problem %q", arm, rep.Number, rep.Status,
+			rep.Problem)
 	case rep.Status == OK && len(rep.Values) == 0:
-		return invalid("arm %s repetition %d: ok without a value", arm, rep.Number)
+		return invalid("arm %s repetition %d: status is ok but there are no values", arm, rep.Number)
 	case !finite(rep.Seconds) || rep.Seconds < 0:
-		return invalid("arm %s repetition %d: seconds %v", arm, rep.Number, rep.Seconds)
+		return invalid("arm %s repetition %d: seconds must be finite and not negative, got %v", arm, rep.Number,
+			rep.Seconds)
 	}
 	for name, v := range rep.Values {
 		if _, ok := r.Unit(name); !ok {
@@ -150,11 +153,11 @@ func (r *Run) checkRepetition(arm string, rep Repetition) error {
 func (r *Run) checkVerdict() error {
 	results := []string{OK, Failed, Invalid, Unclear}
 	if !slices.Contains(results, r.Verdict.Result) || r.Verdict.Text == "" {
-		return invalid("verdict %q with text %q", r.Verdict.Result, r.Verdict.Text)
+		return invalid("the verdict needs a known result and a text, got %q and %q", r.Verdict.Result, r.Verdict.Text)
 	}
 	for _, t := range r.Verdict.Targets {
 		if !slices.Contains(results, t.Result) {
-			return invalid("target %s: result %q", t.Name, t.Result)
+			return invalid("target %s: unknown result %q", t.Name, t.Result)
 		}
 		if err := r.checkSubject("target "+t.Name, t.Measure, t.Arm, cmp.Or(t.Against, t.Arm)); err != nil {
 			return err
@@ -168,13 +171,13 @@ func (r *Run) checkVerdict() error {
 			return err
 		}
 	}
-	if _, err := json.Marshal(r.Verdict); err != nil { // a number that is none
+	if _, err := json.Marshal(r.Verdict); err != nil { // fails for NaN and infinity
 		return invalid("verdict: %v", err)
 	}
 	return nil
 }
 
-// checkSubject refuses words about a quantity or an arm that the run does not have.
+// checkSubject verifies that the measure and the arms that a target or factor refers to exist in the run.
 func (r *Run) checkSubject(what, measure, arm, against string) error {
 	if _, ok := r.Unit(measure); !ok {
 		return invalid("%s: %q has no declared unit", what, measure)
@@ -185,10 +188,10 @@ func (r *Run) checkSubject(what, measure, arm, against string) error {
 	return nil
 }
 
-// Place is the first absolute path in a text of a configuration, "" where there is none. A
-// result that holds one is not valid.
+// Place returns the first absolute path in text, or "" if there is none. A result whose configuration contains an
+// absolute path is invalid.
 func Place(text string) string {
-	for _, found := range placeForm.FindStringSubmatch(text) {
+	for _, found := range absolutePath.FindStringSubmatch(text) {
 		if strings.HasPrefix(found, "/") {
 			return found
 		}
@@ -196,23 +199,23 @@ func Place(text string) string {
 	return ""
 }
 
-// checkPlaces refuses absolute paths anywhere in a free-form value: a result is
-// public and must not say where it was made.
-func checkPlaces(where string, v any) error {
+// checkNoAbsolutePaths rejects absolute paths anywhere in a free-form value. Results are published, so they must not
+// reveal the directories of the machine.
+func checkNoAbsolutePaths(where string, v any) error {
 	switch v := v.(type) {
 	case string:
 		if place := Place(v); place != "" {
-			return invalid("%s holds the absolute path %q", where, place)
+			return invalid("%s contains the absolute path %q", where, place)
 		}
 	case map[string]any:
 		for key, sub := range v {
-			if err := checkPlaces(where+"."+key, sub); err != nil {
+			if err := checkNoAbsolutePaths(where+"."+key, sub); err != nil {
 				return err
 			}
 		}
 	case []any:
 		for i, sub := range v {
-			if err := checkPlaces(fmt.Sprintf("%s[%d]", where, i), sub); err != nil {
+			if err := checkNoAbsolutePaths(fmt.Sprintf("%s[%d]", where, i), sub); err != nil {
 				return err
 			}
 		}
