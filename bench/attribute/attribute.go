@@ -1,23 +1,21 @@
-// Package attribute names the functions that made one of two programs slower, from
-// CPU profiles of paired blocks, and only where the difference exceeds noise.
+// Package attribute finds the functions that made head slower than base. It compares the CPU profiles of paired blocks,
+// and reports a function only if its increase exceeds the noise.
 //
-// It is pure: it takes no profile, runs nothing and writes no file; package bench
-// does. In order:
+// The package does not take profiles, run programs or write files; package bench does. Attribution has three steps:
 //
-//  1. Each profile becomes stacks of functions with CPU-seconds per million records
-//     (stacks.go). What a function of ours calls in libraries and in the runtime is
-//     its own cost: a copy is the fault of who asked for it, not of memmove.
-//  2. For each function, alone and with all that it calls, the block differences are
-//     tested by flipping signs, the whole list held to a false-discovery rate of 5 %.
-//  3. A rise that a caller or callee balances by a fall, or a function that is gone, is a
-//     cost that moved (shifts.go). Of the rest, what is left is named, each cost once.
+//  1. Each profile is converted into call stacks with costs in CPU-seconds per million records (stacks.go). Time in
+//     libraries and in the runtime is charged to the project function that called them. For example, a copy is charged
+//     to the caller of memmove.
+//  2. The per-block differences in each function's flat and cumulative cost are tested with a sign-flip test. The false
+//     discovery rate over all tests is limited to 5 %.
+//  3. An increase that is offset by a decrease in a caller, in a callee or in a removed function is a cost shift
+//     (shifts.go). The remaining increases are reported, and no cost is reported twice.
 //
-// The caller's duties: the blocks were run in an order that was drawn for each
-// block by itself, and both sides of all blocks did the same work.
+// The caller must randomize the run order of each block independently, and both sides of every block must do the same
+// work.
 //
-// Invariants: where both sides are the same program, something is named in at most
-// 5 of 100 attributions; renaming a function and moving code between a function and
-// what it calls name nothing.
+// Invariants: if both sides are the same program, at most 5 of 100 attributions report a function. Renaming a function,
+// or moving code between a caller and a callee, is not reported as a regression.
 //
 // Sources: FBDetect (SOSP 2024) for cost shifts; Benjamini and Hochberg, 1995.
 //
@@ -34,86 +32,84 @@ import (
 )
 
 var (
-	// ErrProfile means that a profile has no CPU time in it.
+	// ErrProfile means that a profile contains no CPU time.
 	ErrProfile = errors.New("not a CPU profile")
-	// ErrBlocks means that so few blocks cannot show anything.
+	// ErrBlocks means that the test does not support the number of blocks.
 	ErrBlocks = errors.New("too few blocks to attribute")
 )
 
-// Schema is the version of an Attribution's written form.
+// Schema identifies the JSON format of an Attribution.
 const Schema = "dyno.attribution/1"
 
-// FalseDiscoveries is the part of the named functions that may be expected to be
-// named by chance.
+// FalseDiscoveries is the false discovery rate: the expected fraction of reported functions that are false positives.
 const FalseDiscoveries = 0.05
 
 const (
-	confidence = 0.95 // of intervals
-	// testShare is the least part of all CPU time that a function must have, on
-	// average over both sides, to be looked at.
+	confidence = 0.95 // confidence level of the intervals
+	// testShare is the minimum fraction of the total CPU time, averaged over both sides, that a function needs to be
+	// tested.
 	testShare = 0.001
-	partsMax  = 3 // what is told of a function's insides
+	partsMax  = 3 // maximum length of Function.In
 )
 
-// Attribution is what the profiles say.
+// Attribution is the result of comparing the profiles.
 type Attribution struct {
 	Schema   string     `json:"schema"`
 	Blocks   int        `json:"blocks"`
-	Tested   int        `json:"tested"` // functions, alone and with what they call
-	Total    Change     `json:"total"`  // of all CPU time
-	Named    []Function `json:"named"`  // the largest rise first
+	Tested   int        `json:"tested"` // number of tests: flat and cumulative for each function
+	Total    Change     `json:"total"`  // change in total CPU time
+	Named    []Function `json:"named"`  // functions that got slower, largest increase first
 	Shifted  []Shift    `json:"shifted,omitempty"`
-	Renamed  []Rename   `json:"renamed,omitempty"`  // in older results; such a cost is Shifted
-	Profiles string     `json:"profiles,omitempty"` // where they lie; for the caller to fill in
-	Phase    string     `json:"phase,omitempty"`    // during which they were taken; for the caller
+	Renamed  []Rename   `json:"renamed,omitempty"`  // only in older results; renames are now in Shifted
+	Profiles string     `json:"profiles,omitempty"` // directory of the profiles; set by the caller
+	Phase    string     `json:"phase,omitempty"`    // benchmark phase that was profiled; set by the caller
 }
 
-// Change is a cost of both sides, in CPU-seconds per million records.
+// Change compares a cost between base and head, in CPU-seconds per million records.
 type Change struct {
 	Base float64 `json:"base"`
 	Head float64 `json:"head"`
-	// More is the estimate of head less base (Hodges and Lehmann), with its interval
-	// at 95 %.
+	// More is the Hodges-Lehmann estimate of head minus base. Low to High is its 95 % confidence interval.
 	More float64 `json:"more"`
 	Low  float64 `json:"low"`
 	High float64 `json:"high"`
-	P    float64 `json:"p"` // one-sided: that it did not rise
+	P    float64 `json:"p"` // one-sided p-value for an increase
 }
 
 // Function is one function that got slower.
 type Function struct {
 	Name string `json:"name"`
-	Was  string `json:"was,omitempty"` // its name on the base side
-	// Deep says that the function got slower as a whole, with no single function
-	// below it that could be named; Own then tells little.
+	Was  string `json:"was,omitempty"` // the function's name in base, if it was renamed
+	// Deep is true if the cumulative cost rose but no single callee accounts for the increase. Own is then of little
+	// use.
 	Deep bool    `json:"deep"`
-	Own  Change  `json:"own"`          // without the functions of ours that it calls
-	Cum  Change  `json:"cumulative"`   // with them
-	Q    float64 `json:"q"`            // p of its rise as it was tested, corrected for all that were
-	Rose Change  `json:"rose"`         // what is left of it, less what fell with it; it has no q of its own
-	From string  `json:"from"`         // the caller through which most of it comes
-	In   []Part  `json:"in,omitempty"` // where the rise lies
-	// Share is the part of the whole rise; 0 where that is within its noise: a share of
-	// what may be nothing has no meaning.
+	Own  Change  `json:"own"`          // flat cost: excludes callees within the project
+	Cum  Change  `json:"cumulative"`   // cumulative cost: includes all callees
+	Q    float64 `json:"q"`            // p-value of the increase, adjusted for multiple tests
+	Rose Change  `json:"rose"`         // net increase after subtracting related decreases; Q does not apply to it
+	From string  `json:"from"`         // the caller that contributes most to the increase
+	In   []Part  `json:"in,omitempty"` // the leaf functions that contribute most to the increase
+	// Share is the function's fraction of the total increase. It is 0 if the total increase is not significant, because
+	// the fraction would be meaningless.
 	Share   float64  `json:"share"`
-	Against []string `json:"against,omitempty"` // functions whose fall was taken off
+	Against []string `json:"against,omitempty"` // functions whose decrease was subtracted in Rose
 }
 
-// Part is one library's or the runtime's function below a named one.
+// Part is the increase in a leaf function, usually in a library or the runtime, that a reported function calls.
 type Part struct {
 	Name string  `json:"name"`
 	More float64 `json:"more"`
 }
 
-// Shift is a cost that moved.
+// Shift is a cost that moved between functions.
 type Shift struct {
 	To   string   `json:"to"`
 	From []string `json:"from"`
 	Rose float64  `json:"rose"`
-	Left float64  `json:"left"` // of the rise, after the falls
+	Left float64  `json:"left"` // the increase that remains after subtracting the decreases
 }
 
-// Rename is a function under its two names.
+// Rename holds the old and the new name of a function.
 type Rename struct {
 	Was string `json:"was"`
 	Now string `json:"now"`
@@ -124,45 +120,47 @@ type attributor struct {
 	*table
 	seed      uint64
 	functions []*function
-	critical  float64      // p-values up to it are findings
-	settled   map[int]bool // functions that are named, or whose cost moved
+	critical  float64      // largest p-value that counts as significant
+	settled   map[int]bool // functions that were reported or explained by a cost shift
 	out       *Attribution
 }
 
-// Attribute finds the functions that got slower. own is the prefix of the names of
-// functions to blame, such as "dyno/"; with "" every function is blamed for itself.
-// It changes nothing of what it is given. Errors: ErrBlocks, ErrProfile.
+// Attribute finds the functions that got slower. own is the name prefix of the project's functions, such as "dyno/". If
+// own is "", every function is charged only for its own time. Attribute does not modify its arguments. Errors:
+// ErrBlocks, ErrProfile.
 func Attribute(blocks []Block, own string, seed uint64) (*Attribution, error) {
 	if least := stats.LeastP(max(1, len(blocks))); least > FalseDiscoveries/10 || len(blocks) > stats.FlipsMax {
-		return nil, fmt.Errorf("%w: %d: want 8 to %d", ErrBlocks, len(blocks), stats.FlipsMax)
+		return nil, fmt.Errorf("%w: got %d, want 8 to %d", ErrBlocks, len(blocks), stats.FlipsMax)
 	}
-	t, err := read(blocks, own)
+	t, err := readProfiles(blocks, own)
 	if err != nil {
 		return nil, err
 	}
-	a := &attributor{table: t, seed: seed, functions: t.functions(), settled: map[int]bool{}, out: &Attribution{Schema: Schema, Blocks: len(blocks)}}
+	a := &attributor{table: t, seed: seed, functions: t.functions(), settled: map[int]bool{},
+		out: &Attribution{Schema: Schema, Blocks: len(blocks)}}
 	all := t.sum(func(*stack) bool { return true })
 	a.out.Total = a.change(all, all.rise())
 	alone, deep, q := a.test()
-	a.nameAlone(alone, q)
-	a.nameDeep(deep, q)
+	a.reportFlat(alone, q)
+	a.reportCumulative(deep, q)
 	slices.SortStableFunc(a.out.Named, func(x, y Function) int { return cmp.Compare(y.Rose.More, x.Rose.More) })
 	return a.out, nil
 }
 
-// change describes a cost whose block differences are diff.
+// change summarizes a cost whose per-block differences are diff.
 func (a *attributor) change(both sides, diff costs) Change {
-	c := Change{Base: both[0].mean(), Head: both[1].mean(), More: stats.HodgesLehmann(diff), P: stats.SignFlip(diff, a.seed)}
+	c := Change{Base: both[0].mean(), Head: both[1].mean(), More: stats.HodgesLehmann(diff),
+		P: stats.SignFlip(diff, a.seed)}
 	c.Low, c.High = stats.ShiftInterval(diff, confidence, a.seed)
 	return c
 }
 
-// tested are the functions that are looked at: the costliest, as many as so many
-// blocks can tell from chance when only one of them rose. Cost is that of both sides
-// together, so the choice knows nothing of the difference.
-func (a *attributor) tested() []*function {
+// selectFunctions returns the most expensive functions for testing. Their number is limited so that a single regressed
+// function can still be significant with this many blocks. The ranking uses the sum of both sides, so it is independent
+// of the difference that is tested.
+func (a *attributor) selectFunctions() []*function {
 	cost := func(f *function) float64 { return f.cum[0].mean() + f.cum[1].mean() }
-	list := mostFirst(slices.Clone(a.functions), cost)
+	list := sortDescending(slices.Clone(a.functions), cost)
 	floor, most := testShare*(a.out.Total.Base+a.out.Total.Head), int(FalseDiscoveries/stats.LeastP(a.blocks)/2)
 	n := 0
 	for n < min(len(list), most) && cost(list[n]) >= floor {
@@ -171,10 +169,10 @@ func (a *attributor) tested() []*function {
 	return list[:n]
 }
 
-// test finds what rose, alone and with what it calls, each the largest rise first.
-// q is by function, the two of them apart.
+// test returns the functions whose flat cost (alone) and whose cumulative cost (deep) rose significantly, largest
+// increase first. q maps function ids to adjusted p-values: q[0] for flat costs and q[1] for cumulative costs.
 func (a *attributor) test() (alone, deep []*function, q [2]map[int]float64) {
-	list := a.tested()
+	list := a.selectFunctions()
 	var p []float64
 	for _, f := range list {
 		p = append(p, stats.SignFlip(f.flat.rise(), a.seed), stats.SignFlip(f.cum.rise(), a.seed))
@@ -194,18 +192,18 @@ func (a *attributor) test() (alone, deep []*function, q [2]map[int]float64) {
 			deep = append(deep, f)
 		}
 	}
-	alone = mostFirst(alone, func(f *function) float64 { return f.flat.rise().mean() })
-	return alone, mostFirst(deep, func(f *function) float64 { return f.cum.rise().mean() }), q
+	alone = sortDescending(alone, func(f *function) float64 { return f.flat.rise().mean() })
+	return alone, sortDescending(deep, func(f *function) float64 { return f.cum.rise().mean() }), q
 }
 
-// mostFirst sorts functions by a figure.
-func mostFirst(list []*function, of func(*function) float64) []*function {
+// sortDescending sorts list in place by the given key, largest first, and returns it.
+func sortDescending(list []*function, of func(*function) float64) []*function {
 	slices.SortStableFunc(list, func(x, y *function) int { return cmp.Compare(of(y), of(x)) })
 	return list
 }
 
-// nameAlone names functions whose own cost rose by more than it took over.
-func (a *attributor) nameAlone(rising []*function, q [2]map[int]float64) {
+// reportFlat reports the functions whose flat cost rose by more than the cost that shifted to them.
+func (a *attributor) reportFlat(rising []*function, q [2]map[int]float64) {
 	for _, c := range a.shifts(rising) {
 		rose := a.change(c.rose.flat, c.diff)
 		if rose.P <= a.critical && rose.More > 0 {
@@ -232,15 +230,15 @@ func (a *attributor) nameAlone(rising []*function, q [2]map[int]float64) {
 	}
 }
 
-// nameDeep names functions that got slower with all that they call, where nothing
-// that is named already explains it: the innermost of each such chain. A rise that
-// the callers do not see was there before, somewhere else below them.
-func (a *attributor) nameDeep(rising []*function, q [2]map[int]float64) {
-	slices.Reverse(rising) // the smallest first: it lies below the others
+// reportCumulative reports the functions whose cumulative increase is not explained by a function that was already
+// reported. It reports only the innermost function of each call chain. If the cost of a function's callers did not
+// rise, the cost only moved between their callees and is not reported.
+func (a *attributor) reportCumulative(rising []*function, q [2]map[int]float64) {
+	slices.Reverse(rising) // smallest increase first, so that callees come before their callers
 	for _, f := range rising {
 		within := func(st *stack) bool { return slices.Contains(st.frames, f.id) && !a.explained(st) }
 		both := a.sum(within)
-		if stats.SignFlip(both.rise(), a.seed) > a.critical || !a.seenAbove(f) {
+		if stats.SignFlip(both.rise(), a.seed) > a.critical || !a.callersGotSlower(f) {
 			continue
 		}
 		out := a.describe(f, within)
@@ -249,15 +247,16 @@ func (a *attributor) nameDeep(rising []*function, q [2]map[int]float64) {
 	}
 }
 
-// explained says whether a stack's cost has been dealt with.
+// explained reports whether the stack's cost has already been attributed.
 func (a *attributor) explained(st *stack) bool {
 	return a.settled[st.frames[0]] ||
-		slices.ContainsFunc(a.out.Named, func(f Function) bool { return f.Deep && slices.Contains(st.frames, a.ids[f.Name]) })
+		slices.ContainsFunc(a.out.Named, func(f Function) bool {
+			return f.Deep && slices.Contains(st.frames, a.ids[f.Name])
+		})
 }
 
-// seenAbove says whether what calls f got slower as well; for what nothing calls,
-// whether all did.
-func (a *attributor) seenAbove(f *function) bool {
+// callersGotSlower reports whether the callers of f got slower too. If f has no callers, it tests the total cost.
+func (a *attributor) callersGotSlower(f *function) bool {
 	both := a.sum(func(st *stack) bool {
 		above := len(f.callers) == 0 || slices.ContainsFunc(st.frames, func(id int) bool { return f.callers[id] })
 		return above && !a.explained(st)
@@ -275,8 +274,8 @@ func (a *attributor) add(f Function, of *function) {
 	a.out.Named = append(a.out.Named, f)
 }
 
-// describe tells of a function what explains it: its rise within the stacks that
-// which chooses, by what really ran, and by who called.
+// describe builds the Function for f. It breaks the increase in the stacks selected by which down by leaf function and
+// by caller.
 func (a *attributor) describe(f *function, which func(*stack) bool) Function {
 	name := a.names[f.id]
 	out := Function{Name: name, Own: a.change(f.flat, f.flat.rise()), Cum: a.change(f.cum, f.cum.rise())}
@@ -291,21 +290,23 @@ func (a *attributor) describe(f *function, which func(*stack) bool) Function {
 			from[a.names[above[0]]] += more
 		}
 	}
-	for i, p := range byMore(inside) {
+	for i, p := range sortedParts(inside) {
 		if i < partsMax && p.More > 0 && p.Name != name {
 			out.In = append(out.In, p)
 		}
 	}
-	if callers := byMore(from); len(callers) > 0 {
+	if callers := sortedParts(from); len(callers) > 0 {
 		out.From = callers[0].Name
 	}
 	return out
 }
 
-func byMore(of map[string]float64) (parts []Part) {
+func sortedParts(of map[string]float64) (parts []Part) {
 	for name, more := range of {
 		parts = append(parts, Part{name, more})
 	}
-	slices.SortFunc(parts, func(x, y Part) int { return cmp.Or(cmp.Compare(y.More, x.More), cmp.Compare(x.Name, y.Name)) })
+	slices.SortFunc(parts, func(x, y Part) int {
+		return cmp.Or(cmp.Compare(y.More, x.More), cmp.Compare(x.Name, y.Name))
+	})
 	return parts
 }

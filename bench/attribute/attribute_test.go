@@ -15,11 +15,10 @@ import (
 	"dyno/internal/pproftest"
 )
 
-// program is what a program costs, by stack from the leaf to the root, in CPU-s per
-// million records.
+// program maps each call stack, written from the leaf to the root, to its cost in CPU-s per million records.
 type program map[string]float64
 
-// broker is a program like the broker's, of 10 CPU-s per million records.
+// broker returns a program that resembles the broker and costs 10 CPU-s per million records.
 func broker() program {
 	return program{
 		"runtime.memmove<dyno/wal.(*flusher).lay<dyno/wal.(*flusher).run":                                     1.0,
@@ -36,15 +35,15 @@ func broker() program {
 	}
 }
 
-// with is the program with other costs; a cost of 0 takes a stack away.
+// with returns a copy of the program with the given costs changed. A cost of 0 removes a stack.
 func (p program) with(changes program) program {
 	out := maps.Clone(p)
 	maps.Copy(out, changes)
 	return out
 }
 
-// measure takes a profile of a run over so many million records: samples of 10 ms
-// that chance spreads, and a run that is slower as a whole by drift.
+// measure simulates the profile of a run over the given millions of records. The 10 ms samples have Poisson noise, and
+// drift scales the cost of the whole run.
 func (p program) measure(r *rand.Rand, millions, drift float64) Side {
 	stacks, cpu := map[string]int64{}, 0.0
 	for _, k := range slices.Sorted(maps.Keys(p)) {
@@ -57,13 +56,13 @@ func (p program) measure(r *rand.Rand, millions, drift float64) Side {
 	return Side{Profiles: []*profile.Profile{pproftest.CPU(stacks)}, CPU: cpu / millions}
 }
 
-// poisson draws by the normal approximation, good enough for counts of samples.
+// poisson draws a Poisson variate using the normal approximation, which is accurate enough for sample counts.
 func poisson(r *rand.Rand, mean float64) int {
 	return max(0, int(math.Round(mean+math.Sqrt(mean)*r.NormFloat64())))
 }
 
-// blocks runs two programs against each other, over as many million records a side
-// and block as give some 2,500 samples, with a drift that both sides of a block share.
+// blocks simulates n blocks of base against head. Each side has about 2,500 samples per block, and both sides of a
+// block share the same drift.
 func blocks(seed uint64, n int, base, head program) (list []Block) {
 	r := rand.New(rand.NewPCG(seed, 7))
 	for range n {
@@ -91,8 +90,8 @@ func (a *Attribution) names() (names []string) {
 
 const parseStack = "dyno/engine/partition.ParseBatch<dyno/engine/kafka.(*conn).produce<dyno/engine/kafka.read"
 
-// TestAttribute plants 5 % of the whole in one function. It must be the first that is
-// named, always; of all that are named, 5 % may be so by chance.
+// TestAttribute adds 5 % of the total cost to one function. That function must always be reported first. Up to 5 % of
+// all reported functions may be false positives.
 func TestAttribute(t *testing.T) {
 	others, missed := 0, 0
 	for seed := range uint64(40) {
@@ -104,7 +103,7 @@ func TestAttribute(t *testing.T) {
 		others += len(a.Named) - 1
 		f := a.Named[0]
 		if f.Rose.Low > 0.5 || f.Rose.High < 0.5 {
-			missed++ // 5 % of intervals do
+			missed++ // expected for 5 % of the intervals
 		}
 		if math.Abs(f.Rose.More-0.5) > 0.15 {
 			t.Errorf("seed %d: rose by %.3f, planted 0.5", seed, f.Rose.More)
@@ -114,12 +113,12 @@ func TestAttribute(t *testing.T) {
 		}
 	}
 	if others > 8 || missed > 6 {
-		t.Errorf("%d others are named and %d intervals miss what was planted, in 40 attributions", others, missed)
+		t.Errorf("40 attributions had %d false positives, and %d intervals missed the planted cost", others, missed)
 	}
 }
 
-// TestNothing gives both sides the same program: at most 5 in 100 attributions may
-// name something. 200 of them with 10 expected: 22 is beyond 1 in 1,000.
+// TestNothing compares a program with itself. At most 5 % of the attributions may report a function, so 10 of 200 are
+// expected. The probability of 22 or more is below 1 in 1,000.
 func TestNothing(t *testing.T) {
 	const trials = 200
 	wrong := 0
@@ -130,11 +129,11 @@ func TestNothing(t *testing.T) {
 	}
 	t.Logf("%d of %d", wrong, trials)
 	if wrong > 21 {
-		t.Errorf("something is named in %d of %d attributions of a program to itself", wrong, trials)
+		t.Errorf("a function was reported in %d of %d attributions of a program to itself", wrong, trials)
 	}
 }
 
-// moved takes a stack to another name at the same cost.
+// moved renames stacks without changing their cost. pairs lists old and new stacks alternately.
 func moved(p program, pairs ...string) program {
 	out := p.with(nil)
 	for i := 0; i < len(pairs); i += 2 {
@@ -150,21 +149,28 @@ const (
 	record  = "dyno/engine/replica.(*Replica).record<dyno/engine/replica.(*Replica).Turn<dyno/engine/multiraft.run"
 )
 
-// TestMoved wants nobody blamed for cost that only has another name.
+// TestMoved checks that a cost that was only renamed or moved is not reported.
 func TestMoved(t *testing.T) {
 	all := 0
 	for i, c := range []struct {
 		name string
 		head program
 	}{
-		{"a leaf renamed", moved(broker(), parseStack, "dyno/engine/partition.Decode<dyno/engine/kafka.(*conn).produce<dyno/engine/kafka.read")},
-		{"a caller renamed", moved(broker(), layCopy, "runtime.memmove<dyno/wal.(*flusher).put<dyno/wal.(*flusher).run", layCRC, "dyno/wal.crc<dyno/wal.(*flusher).put<dyno/wal.(*flusher).run")},
-		{"a package renamed", moved(broker(), layCopy, "runtime.memmove<dyno/log.(*flusher).lay<dyno/log.(*flusher).run", layCRC, "dyno/log.crc<dyno/log.(*flusher).lay<dyno/log.(*flusher).run",
-			"syscall.Syscall6<dyno/wal.(*flusher).toDisk<dyno/wal.(*flusher).run", "syscall.Syscall6<dyno/log.(*flusher).toDisk<dyno/log.(*flusher).run")},
+		{"a leaf renamed", moved(broker(), parseStack,
+			"dyno/engine/partition.Decode<dyno/engine/kafka.(*conn).produce<dyno/engine/kafka.read")},
+		{"a caller renamed", moved(broker(), layCopy, "runtime.memmove<dyno/wal.(*flusher).put<dyno/wal.(*flusher).run",
+			layCRC, "dyno/wal.crc<dyno/wal.(*flusher).put<dyno/wal.(*flusher).run")},
+		{"a package renamed",
+			moved(broker(), layCopy, "runtime.memmove<dyno/log.(*flusher).lay<dyno/log.(*flusher).run", layCRC,
+				"dyno/log.crc<dyno/log.(*flusher).lay<dyno/log.(*flusher).run",
+				"syscall.Syscall6<dyno/wal.(*flusher).toDisk<dyno/wal.(*flusher).run",
+				"syscall.Syscall6<dyno/log.(*flusher).toDisk<dyno/log.(*flusher).run")},
 		{"a call dissolved", moved(broker(), record, "dyno/engine/replica.(*Replica).Turn<dyno/engine/multiraft.run")},
-		{"a call dissolved that calls", moved(broker(), layCopy, "runtime.memmove<dyno/wal.(*flusher).run", layCRC, "dyno/wal.crc<dyno/wal.(*flusher).run")},
+		{"a call dissolved that calls", moved(broker(), layCopy, "runtime.memmove<dyno/wal.(*flusher).run", layCRC,
+			"dyno/wal.crc<dyno/wal.(*flusher).run")},
 		{"split off", moved(broker(), parseStack, "dyno/engine/partition.checksum<"+parseStack)},
-		{"a function between", moved(broker(), layCopy, "runtime.memmove<dyno/wal.(*flusher).lay<dyno/wal.(*flusher).add<dyno/wal.(*flusher).run",
+		{"a function between", moved(broker(), layCopy,
+			"runtime.memmove<dyno/wal.(*flusher).lay<dyno/wal.(*flusher).add<dyno/wal.(*flusher).run",
 			layCRC, "dyno/wal.crc<dyno/wal.(*flusher).lay<dyno/wal.(*flusher).add<dyno/wal.(*flusher).run")},
 	} {
 		named := 0
@@ -176,15 +182,15 @@ func TestMoved(t *testing.T) {
 			}
 		}
 		if all += named; named > 3 {
-			t.Errorf("%s: somebody is blamed in %d of 10", c.name, named)
+			t.Errorf("%s: a function was reported in %d of 10 attributions", c.name, named)
 		}
 	}
-	if all > 9 { // chance may have its 5 % of 70: more than 9 are beyond 1 in 500
-		t.Errorf("somebody is blamed in %d of 70", all)
+	if all > 9 { // 5 % of 70 may be false positives; the probability of more than 9 is below 1 in 500
+		t.Errorf("a function was reported in %d of 70 attributions", all)
 	}
 }
 
-// many is the broker with a function whose sixty callees cost so much each.
+// many returns the broker program plus a function with sixty callees, each of which has the given cost.
 func many(cost float64) program {
 	p := broker()
 	for i := range 60 {
@@ -193,28 +199,35 @@ func many(cost float64) program {
 	return p
 }
 
-// TestWhatIsTold looks at the first function that is named.
+// TestWhatIsTold checks the details of the first reported function.
 func TestWhatIsTold(t *testing.T) {
-	const copied, decode = "runtime.memmove<bytes.Clone<" + parseStack, "dyno/engine/partition.Decode<dyno/engine/kafka.(*conn).produce<dyno/engine/kafka.read"
-	const turn, crc = "dyno/engine/replica.(*Replica).Turn<dyno/engine/multiraft.run", "dyno/wal.crc<dyno/wal.(*flusher).lay<dyno/wal.(*flusher).run"
+	const copied, decode = "runtime.memmove<bytes.Clone<" + parseStack,
+		"dyno/engine/partition.Decode<dyno/engine/kafka.(*conn).produce<dyno/engine/kafka.read"
+	const turn, crc = "dyno/engine/replica.(*Replica).Turn<dyno/engine/multiraft.run",
+		"dyno/wal.crc<dyno/wal.(*flusher).lay<dyno/wal.(*flusher).run"
 	near := func(rose Change, want, by float64) bool { return math.Abs(rose.More-want) <= by }
 	for name, c := range map[string]struct {
 		seed       uint64
 		base, head program
-		alone      bool // no other is named
+		alone      bool // no other function may be reported
 		want       string
 		told       func(a *Attribution, f *Function) bool
 	}{
-		"who asked for a copy is blamed, and the copy told": {3, broker(), broker().with(program{copied: 0.6}), true, "dyno/engine/partition.ParseBatch",
+		"who asked for a copy is blamed, and the copy told": {3, broker(), broker().with(program{copied: 0.6}), true,
+			"dyno/engine/partition.ParseBatch",
 			func(_ *Attribution, f *Function) bool { return len(f.In) > 0 && f.In[0].Name == "runtime.memmove" }},
-		"a new name, with the old one, and only what is more": {5, broker(), moved(broker(), parseStack, decode).with(program{decode: 2.1}), true, "dyno/engine/partition.Decode",
+		"a new name, with the old one, and only what is more": {5, broker(),
+			moved(broker(), parseStack, decode).with(program{decode: 2.1}), true, "dyno/engine/partition.Decode",
 			func(_ *Attribution, f *Function) bool {
 				return f.Was == "dyno/engine/partition.ParseBatch" && near(f.Rose, 0.5, 0.2)
 			}},
-		"work that moved into the caller, where it costs more": {6, broker(), moved(broker(), record, turn).with(program{turn: 1.4}), false, "dyno/engine/replica.(*Replica).Turn",
+		"work that moved into the caller, where it costs more": {6, broker(),
+			moved(broker(), record, turn).with(program{turn: 1.4}), false, "dyno/engine/replica.(*Replica).Turn",
 			func(_ *Attribution, f *Function) bool { return len(f.Against) > 0 && near(f.Rose, 0.7, 0.25) }},
-		"the function that callees share, of which none can be named": {8, many(0.02), many(0.025), false, "dyno/x.many", func(_ *Attribution, f *Function) bool { return f.Deep }},
-		"no share of a whole that did not move": {5, broker(), broker().with(program{parseStack: 2.1, crc: 0.3}), true, "dyno/engine/partition.ParseBatch",
+		"the function that callees share, of which none can be named": {8, many(0.02), many(0.025), false,
+			"dyno/x.many", func(_ *Attribution, f *Function) bool { return f.Deep }},
+		"no share of a whole that did not move": {5, broker(), broker().with(program{parseStack: 2.1, crc: 0.3}), true,
+			"dyno/engine/partition.ParseBatch",
 			func(a *Attribution, f *Function) bool {
 				return f.Share == 0 && !strings.Contains(a.Headline(), "of the rise")
 			}},
@@ -230,7 +243,7 @@ func TestWhatIsTold(t *testing.T) {
 	}
 }
 
-// TestRefused wants an error where nothing could come of it.
+// TestRefused checks the errors for too few blocks and for unusable profiles.
 func TestRefused(t *testing.T) {
 	if _, err := Attribute(blocks(1, 7, broker(), broker()), "dyno/", 1); !errors.Is(err, ErrBlocks) {
 		t.Errorf("7 blocks: %v", err)
@@ -247,19 +260,20 @@ func TestRefused(t *testing.T) {
 	}
 }
 
-// TestText wants the guilty function and its figures in both forms.
+// TestText checks that both output formats contain the regressed function and its numbers.
 func TestText(t *testing.T) {
 	a := attribute(t, 1, 12, broker(), broker().with(program{parseStack: 2.1}))
 	a.Phase = "produce"
 	for what, out := range map[string]string{"text": a.Text(), "Markdown": a.Markdown()} {
-		for _, want := range []string{"dyno/engine/partition.ParseBatch", "12 further blocks (produce)", "% of the rise"} {
+		for _, want := range []string{"dyno/engine/partition.ParseBatch", "12 further blocks (produce)",
+			"% of the rise"} {
 			if !strings.Contains(out, want) {
 				t.Errorf("%s has no %q:\n%s", what, want, out)
 			}
 		}
 	}
 	if !strings.Contains(a.Markdown(), `(\*conn).produce`) {
-		t.Errorf("names of methods are emphasis:\n%s", a.Markdown())
+		t.Errorf("method names are not escaped:\n%s", a.Markdown())
 	}
 	none := attribute(t, 1001, 12, broker(), broker())
 	if !strings.Contains(none.Headline(), "no function got slower") {

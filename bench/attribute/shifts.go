@@ -7,22 +7,21 @@ import (
 	"dyno/bench/stats"
 )
 
-// neighbourP is the p-value at which a neighbour counts as cheaper. Nothing is named
-// because of it: it can only clear a function.
+// neighbourP is the significance level for a decrease in a caller or callee. It is not adjusted for multiple tests,
+// because it can only prevent a function from being reported.
 const neighbourP = 0.05
 
-// cluster is functions whose costs moved between each other.
+// cluster is a group of functions between which cost has moved.
 type cluster struct {
-	rose   *function   // the one that would be named
-	others []*function // what its rise is set against
-	also   []*function // rose less than it, beside the same falls
-	diff   costs       // of all, head less base
+	rose   *function   // the function to report if an increase remains
+	others []*function // functions whose decreases offset the increase
+	also   []*function // functions with smaller increases that the same decreases offset
+	diff   costs       // head minus base, summed over all functions of the cluster
 }
 
-// shifts sets the rise of each function against falls of functions that it calls or
-// that call it, or whose place it took: code that was moved from one to the other, calls
-// that were dissolved or split off, and other names. rising is in order of size, the largest first; every
-// function is in one cluster at most.
+// shifts offsets each function's increase against decreases in its callers, its callees and the functions that it
+// replaced. This detects moved code, functions that were merged or split, and renames. rising must be sorted by
+// increase, largest first. Each function belongs to at most one cluster.
 func (a *attributor) shifts(rising []*function) []*cluster {
 	in := map[int]*cluster{}
 	var all []*cluster
@@ -33,9 +32,9 @@ func (a *attributor) shifts(rising []*function) []*cluster {
 			in[f.id] = c
 			all = append(all, c)
 		}
-		for _, g := range a.fallen(f) {
+		for _, g := range a.cheaperNeighbours(f) {
 			if stats.HodgesLehmann(c.diff) <= 0 {
-				break // covered
+				break // the increase is fully offset
 			}
 			other := in[g.id]
 			switch {
@@ -43,7 +42,7 @@ func (a *attributor) shifts(rising []*function) []*cluster {
 				c.others = append(c.others, g)
 				c.diff.add(g.flat.rise())
 				in[g.id] = c
-			case other != c && stats.HodgesLehmann(other.diff) < 0: // more fell there than rose
+			case other != c && stats.HodgesLehmann(other.diff) < 0: // that cluster has a net decrease left
 				other.others = append(other.others, c.others...)
 				other.also = append(append(other.also, c.rose), c.also...)
 				other.diff.add(c.diff)
@@ -58,8 +57,8 @@ func (a *attributor) shifts(rising []*function) []*cluster {
 	return all
 }
 
-// fallen are the neighbours of f that became cheaper, the largest fall first.
-func (a *attributor) fallen(f *function) (list []*function) {
+// cheaperNeighbours returns the callers, callees and predecessors of f whose flat cost fell, largest decrease first.
+func (a *attributor) cheaperNeighbours(f *function) (list []*function) {
 	for id, g := range a.functions {
 		if id == f.id || !f.callers[id] && !f.callees[id] && !a.replaced(g, f) {
 			continue
@@ -68,11 +67,11 @@ func (a *attributor) fallen(f *function) (list []*function) {
 			list = append(list, g)
 		}
 	}
-	return mostFirst(list, func(g *function) float64 { return -g.flat.rise().mean() })
+	return sortDescending(list, func(g *function) float64 { return -g.flat.rise().mean() })
 }
 
-// replaced says whether f may be g under another name: only base runs g, only head runs f,
-// and they have a caller in common or the same name in another package.
+// replaced reports whether f may be a renamed g. This requires that g appears only in base and f only in head, and that
+// they share a caller or have the same unqualified name.
 func (a *attributor) replaced(g, f *function) bool {
 	if g.cum[1].mean() > 0 || f.cum[0].mean() > 0 {
 		return false

@@ -9,23 +9,22 @@ import (
 	"github.com/google/pprof/profile"
 )
 
-// Side is one program's part of a block.
+// Side holds the measurements of one program in one block.
 type Side struct {
-	// Profiles are those of all brokers in all runs of the side.
+	// Profiles are the CPU profiles of all brokers in all runs of this side.
 	Profiles []*profile.Profile
-	// CPU is what the brokers of those runs used in all, in CPU-seconds per million
-	// records. The profiles are scaled to it, so it does not matter which part of a
-	// run they cover.
+	// CPU is the total CPU use of the brokers in those runs, in CPU-seconds per million records. The profiles are
+	// scaled to this total, so they need not cover a whole run.
 	CPU float64
 }
 
 // Block is one block of paired runs.
 type Block struct{ Base, Head Side }
 
-// stack is one way in which the CPU was reached, with its cost to both sides.
+// stack is one call stack and its cost on both sides.
 type stack struct {
-	frames []int  // functions, the one that is blamed first, then its callers
-	leaf   string // the function that really ran: a library's, perhaps
+	frames []int  // function ids: first the function that is charged, then its callers
+	leaf   string // the function that was executing, possibly in a library
 	cost   sides
 }
 
@@ -46,17 +45,17 @@ func minus(a, b costs) costs {
 	return d
 }
 
-// sides are what base and head cost, in CPU-seconds per million records.
+// sides holds the costs of base and head, in CPU-seconds per million records.
 type sides [2]costs
 
-func (t *table) none() sides { return sides{make(costs, t.blocks), make(costs, t.blocks)} }
+func (t *table) zeroCosts() sides { return sides{make(costs, t.blocks), make(costs, t.blocks)} }
 
 func (s sides) add(o sides) {
 	s[0].add(o[0])
 	s[1].add(o[1])
 }
 
-// rise is by how much head costs more.
+// rise returns head's cost minus base's cost for each block.
 func (s sides) rise() costs { return minus(s[1], s[0]) }
 
 func (c costs) mean() float64 {
@@ -67,9 +66,9 @@ func (c costs) mean() float64 {
 	return sum / float64(len(c))
 }
 
-// table is all stacks of all blocks.
+// table holds the stacks of all blocks.
 type table struct {
-	own    string // prefix of the functions to blame; "" all are
+	own    string // name prefix of the project's functions; "" matches all
 	blocks int
 	names  []string
 	ids    map[string]int
@@ -77,12 +76,12 @@ type table struct {
 	byKey  map[string]*stack
 }
 
-// read takes in all profiles. Error: ErrProfile.
-func read(blocks []Block, own string) (*table, error) {
+// readProfiles builds the table from the profiles of all blocks. Error: ErrProfile.
+func readProfiles(blocks []Block, own string) (*table, error) {
 	t := &table{own: own, blocks: len(blocks), ids: map[string]int{}, byKey: map[string]*stack{}}
 	for n := range blocks {
 		for i, side := range []*Side{&blocks[n].Base, &blocks[n].Head} {
-			if err := t.side(n, i, side); err != nil {
+			if err := t.addSide(n, i, side); err != nil {
 				return nil, fmt.Errorf("block %d: %w", n+1, err)
 			}
 		}
@@ -90,13 +89,13 @@ func read(blocks []Block, own string) (*table, error) {
 	return t, nil
 }
 
-func (t *table) side(block, side int, s *Side) error {
+func (t *table) addSide(block, side int, s *Side) error {
 	if !(s.CPU > 0) || math.IsInf(s.CPU, 1) {
-		return fmt.Errorf("%w: %v CPU-seconds per million records", ErrProfile, s.CPU)
+		return fmt.Errorf("%w: invalid total of %v CPU-seconds per million records", ErrProfile, s.CPU)
 	}
 	total := 0.0
 	for _, p := range s.Profiles {
-		at, err := cpuOf(p)
+		at, err := cpuIndex(p)
 		if err != nil {
 			return err
 		}
@@ -105,10 +104,10 @@ func (t *table) side(block, side int, s *Side) error {
 		}
 	}
 	if total == 0 {
-		return fmt.Errorf("%w: no sample in %d profiles", ErrProfile, len(s.Profiles))
+		return fmt.Errorf("%w: no samples in %d profiles", ErrProfile, len(s.Profiles))
 	}
 	for _, p := range s.Profiles {
-		at, _ := cpuOf(p)
+		at, _ := cpuIndex(p)
 		for _, sample := range p.Sample {
 			if v := float64(sample.Value[at]); v > 0 {
 				t.stack(sample).cost[side][block] += v / total * s.CPU
@@ -118,18 +117,18 @@ func (t *table) side(block, side int, s *Side) error {
 	return nil
 }
 
-// cpuOf is which value of a sample is CPU time.
-func cpuOf(p *profile.Profile) (int, error) {
+// cpuIndex returns the index of the CPU time among the values of a sample.
+func cpuIndex(p *profile.Profile) (int, error) {
 	for i, t := range p.SampleType {
 		if t.Type == "cpu" {
 			return i, nil
 		}
 	}
-	return 0, fmt.Errorf("%w: it has no values of type cpu", ErrProfile)
+	return 0, fmt.Errorf("%w: no sample type is named cpu", ErrProfile)
 }
 
-// stack is the entry of a sample's functions. Inlined calls are frames like others:
-// Go's profiles know them, so inlining by the compiler moves nothing here.
+// stack returns the table entry for the sample's call stack, creating it if necessary. Go profiles record inlined calls
+// as frames, so the compiler's inlining does not shift costs.
 func (t *table) stack(s *profile.Sample) *stack {
 	var names []string
 	for _, loc := range s.Location {
@@ -150,7 +149,7 @@ func (t *table) stack(s *profile.Sample) *stack {
 	if st := t.byKey[key]; st != nil {
 		return st
 	}
-	st := &stack{leaf: leaf, cost: t.none()}
+	st := &stack{leaf: leaf, cost: t.zeroCosts()}
 	for _, name := range names {
 		st.frames = append(st.frames, t.id(name))
 	}
@@ -171,9 +170,9 @@ func (t *table) id(name string) int {
 	return id
 }
 
-// sum adds up the stacks that which chooses.
+// sum returns the total cost of the stacks for which the predicate is true.
 func (t *table) sum(which func(*stack) bool) sides {
-	both := t.none()
+	both := t.zeroCosts()
 	for _, st := range t.stacks {
 		if which(st) {
 			both.add(st.cost)
@@ -182,20 +181,21 @@ func (t *table) sum(which func(*stack) bool) sides {
 	return both
 }
 
-// function is one function's cost and its neighbours.
+// function holds the costs, callers and callees of one function.
 type function struct {
 	id      int
-	flat    sides // alone
-	cum     sides // with all that it calls
+	flat    sides // cost without callees
+	cum     sides // cost including callees
 	callers map[int]bool
 	callees map[int]bool
 }
 
-// functions adds the stacks up by function.
+// functions aggregates the stacks by function.
 func (t *table) functions() []*function {
 	fs := make([]*function, len(t.names))
 	for id := range fs {
-		fs[id] = &function{id: id, flat: t.none(), cum: t.none(), callers: map[int]bool{}, callees: map[int]bool{}}
+		fs[id] = &function{id: id, flat: t.zeroCosts(), cum: t.zeroCosts(), callers: map[int]bool{},
+			callees: map[int]bool{}}
 	}
 	for _, st := range t.stacks {
 		for i, id := range st.frames {

@@ -6,14 +6,16 @@ import (
 	"text/tabwriter"
 )
 
-// listMax is how many named functions are printed; the written form has all.
+// listMax is the maximum number of functions that are printed. The JSON contains all of them.
 const listMax = 10
 
-// Headline is the attribution in a sentence.
+// Headline summarizes the attribution in one sentence.
 func (a *Attribution) Headline() string {
-	total := fmt.Sprintf("%+.3f CPU-s per million records (%+.3f to %+.3f) in all", a.Total.More, a.Total.Low, a.Total.High)
+	total := fmt.Sprintf("%+.3f CPU-s per million records (%+.3f to %+.3f) in total", a.Total.More, a.Total.Low,
+		a.Total.High)
 	if len(a.Named) == 0 {
-		return "no function got slower by more than noise; " + total + ": a change that waits instead of working does not show in a CPU profile"
+		return "no function got slower by more than noise; " + total +
+			"; a CPU profile does not show time spent waiting"
 	}
 	f := &a.Named[0]
 	of := ""
@@ -23,7 +25,7 @@ func (a *Attribution) Headline() string {
 	return fmt.Sprintf("%s got slower by %.3f CPU-s per million records%s; %s", f.Name, f.Rose.More, of, total)
 }
 
-// share is Share for people.
+// share formats Share as a percentage.
 func (f *Function) share() string {
 	if f.Share <= 0 {
 		return "-"
@@ -31,14 +33,14 @@ func (f *Function) share() string {
 	return fmt.Sprintf("%.0f %%", 100*f.Share)
 }
 
-// notes are what a row has no column for.
+// notes returns the details that have no column of their own.
 func (f *Function) notes() string {
 	var notes []string
 	if f.Was != "" {
 		notes = append(notes, "was "+f.Was)
 	}
 	if f.Deep {
-		notes = append(notes, "with what it calls")
+		notes = append(notes, "including callees")
 	}
 	for _, p := range f.In {
 		notes = append(notes, fmt.Sprintf("in %s %+.3f", p.Name, p.More))
@@ -47,43 +49,45 @@ func (f *Function) notes() string {
 		notes = append(notes, "from "+f.From)
 	}
 	if len(f.Against) > 0 {
-		notes = append(notes, "less the fall of "+strings.Join(f.Against, ", "))
+		notes = append(notes, "minus the decrease in "+strings.Join(f.Against, ", "))
 	}
 	return strings.Join(notes, "; ")
 }
 
-// listed are the functions that are printed.
+// listed returns the functions that are printed.
 func (a *Attribution) listed() []Function { return a.Named[:min(len(a.Named), listMax)] }
 
-// cells are a change in figures.
+// cells formats the estimate and its confidence interval.
 func (c *Change) cells() []string {
 	return []string{fmt.Sprintf("%+.3f", c.More), fmt.Sprintf("%+.3f to %+.3f", c.Low, c.High)}
 }
 
-// cells are a row's figures: by how much the function got slower, and how sure that is.
+// cells formats the function's increase, confidence interval, share and adjusted p-value.
 func (f *Function) cells() []string {
 	return append(f.Rose.cells(), f.share(), fmt.Sprintf("%.2g", f.Q))
 }
 
-// tail are the sentences below the table.
-func (a *Attribution) tail() (lines []string) {
+// footnotes returns the sentences that follow the table.
+func (a *Attribution) footnotes() (lines []string) {
 	if left := len(a.Named) - listMax; left > 0 {
-		lines = append(lines, fmt.Sprintf("%d more are in verdict.json.", left))
+		lines = append(lines, fmt.Sprintf("%d more functions are listed in verdict.json.", left))
 	}
 	for _, s := range a.Shifted {
 		if len(s.From) > 0 {
-			lines = append(lines, fmt.Sprintf("Not blamed: %.3f moved from %s to %s.", s.Rose, strings.Join(s.From, ", "), s.To))
+			lines = append(lines,
+				fmt.Sprintf("Not a regression: %.3f moved from %s to %s.", s.Rose, strings.Join(s.From, ", "), s.To))
 		}
 	}
 	for _, r := range a.Renamed {
-		lines = append(lines, fmt.Sprintf("Compared as one: %s, now %s.", r.Was, r.Now))
+		lines = append(lines, fmt.Sprintf("Compared as one function: %s, now %s.", r.Was, r.Now))
 	}
-	return append(lines, fmt.Sprintf("From the CPU profiles of %d further blocks (%s), %d comparisons; of the functions named, %.0f %% are expected to be so by chance.",
+	return append(lines, fmt.Sprintf("Based on the CPU profiles of %d further blocks (%s) and %d tests; "+
+		"up to %.0f %% of the listed functions are expected to be false positives.",
 		a.Blocks, a.Phase, a.Tested, 100*FalseDiscoveries))
 }
 
-// Table is the attribution as cells: a row for each function that is printed, one for
-// all CPU time, and the sentences that belong below. The caller owns what it gets.
+// Table returns the attribution as table cells, with one row for each printed function and one for the total CPU time.
+// below holds the footnotes. The caller owns the returned slices.
 func (a *Attribution) Table() (head []string, rows [][]string, below []string) {
 	row := func(name string, c *Change, cells ...string) {
 		rows = append(rows, append([]string{name, fmt.Sprintf("%.3f", c.Base), fmt.Sprintf("%.3f", c.Head)}, cells...))
@@ -92,10 +96,11 @@ func (a *Attribution) Table() (head []string, rows [][]string, below []string) {
 		row(f.Name, &f.Rose, append(f.cells(), f.notes())...)
 	}
 	row("all CPU time", &a.Total, append(a.Total.cells(), "", "", "")...)
-	return []string{"function", "base, CPU-s/M", "head", "more", "interval", "of the rise", "q", "notes"}, rows, a.tail()
+	return []string{"function", "base, CPU-s/M", "head", "increase", "interval", "of the rise", "q", "notes"}, rows,
+		a.footnotes()
 }
 
-// Text is the attribution for people.
+// Text renders the attribution for a terminal.
 func (a *Attribution) Text() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "where: %s\n", a.Headline())
@@ -109,29 +114,30 @@ func (a *Attribution) Text() string {
 			fmt.Fprintf(t, "\t\t\t\t  %s\n", notes)
 		}
 	}
-	_ = t.Flush() // memory takes all
-	fmt.Fprintf(&b, "  %s\n", strings.Join(a.tail(), "\n  "))
+	_ = t.Flush() // writing to a buffer cannot fail
+	fmt.Fprintf(&b, "  %s\n", strings.Join(a.footnotes(), "\n  "))
 	return b.String()
 }
 
-// Markdown is the attribution for a pull request.
+// Markdown renders the attribution for a pull request.
 func (a *Attribution) Markdown() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "#### Where\n\n%s.\n\n", escape(a.Headline()))
 	for i, f := range a.listed() {
 		if i == 0 {
-			fmt.Fprintf(&b, "| function | CPU-s per million records | interval | of the rise | q | |\n|---|---:|---:|---:|---:|---|\n")
+			fmt.Fprintf(&b, "| function | CPU-s per million records | interval | of the rise | q | |\n"+
+				"|---|---:|---:|---:|---:|---|\n")
 		}
 		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", f.Name, strings.Join(f.cells(), " | "), escape(f.notes()))
 	}
 	if len(a.Named) > 0 {
 		fmt.Fprintln(&b)
 	}
-	fmt.Fprintf(&b, "%s\n", escape(strings.Join(a.tail(), " ")))
+	fmt.Fprintf(&b, "%s\n", escape(strings.Join(a.footnotes(), " ")))
 	return b.String()
 }
 
-// escape keeps names of methods from being read as emphasis.
+// escape escapes Markdown syntax, so that method names such as (*T).m are not rendered with emphasis.
 func escape(s string) string {
 	return strings.NewReplacer("*", `\*`, "_", `\_`, "|", `\|`, "<", `\<`).Replace(s)
 }
