@@ -17,64 +17,63 @@ import (
 	"dyno/bench/stats"
 )
 
-// What a commit is judged by, as results name it.
+// The checks that can judge a commit, with the identifiers that results use for them.
 const (
 	byCounters = "x" // the counter gate
 	byTime     = "t" // the benchmark
 )
 
-// effortMax is how often the effort is doubled for a commit that stays unclear.
+// effortMax is the maximum number of times that the blocks are doubled for an unclear commit.
 const effortMax = 2
 
-// Config is one search for the commit that made something worse. The zero value
-// of a field is its default.
+// Config configures a search for the commit that caused a regression. A zero field selects the default.
 type Config struct {
-	Repo   string // a directory of the checkout: "."
-	Base   string // revision that is good; required
-	Head   string // revision that is bad: HEAD
-	Lane   string // byCounters or byTime: first the counters, which cost nothing
-	Metric string // the first that head fails by
-	Micro  bool   // of the benchmark: the work of one process
-	Config string // of the benchmark, which is all there is then: a file with settings of all brokers, as compare.Request has it
-	Blocks int    // of the benchmark, at first: 12
+	Repo   string // a directory in the checkout; default "."
+	Base   string // a good revision; required
+	Head   string // a bad revision; default HEAD
+	Lane   string // byCounters or byTime; default: the cheap counters first, then time
+	Metric string // the metric to follow; default: the first one that head fails
+	Micro  bool   // use the single-process microbenchmark instead of brokers
+	Config string // file with broker settings, as in compare.Request; implies byTime
+	Blocks int    // initial number of benchmark blocks; default 12
 	Limits paired.Limits
 
-	pkg    string                 // what tests replace, as the judges
-	judges map[string]commitJudge // by what they judge by
+	pkg    string                 // the package to build; tests replace it
+	judges map[string]commitJudge // the judge for each check; tests replace them
 }
 
-// Judged is what one commit came to.
+// Judged is the result for one commit.
 type Judged struct {
 	Answer Answer
-	Metric string  // that was looked at; the first that fails where none was asked for
-	Text   string  // its figures, or why there are none
-	Loss   float64 // of one that is bad by time: how much worse it is, as a fraction
+	Metric string  // the metric that was judged; the first failing one if none was requested
+	Text   string  // the measured values, or the reason why there are none
+	Loss   float64 // the regression as a fraction, if the benchmark found the commit bad
 }
 
-// commitJudge judges a commit against the base, with 2^effort times the effort; by
-// all metrics where metric is "".
+// commitJudge compares a commit with the base, using 2^effort times the initial number of blocks. If metric is "", it
+// judges all metrics.
 type commitJudge func(ctx context.Context, b *bisection, c build.Commit, metric string, effort int) (Judged, error)
 
-// ErrNotWorse means that head is not worse than base, as far as could be seen.
-var ErrNotWorse = errors.New("head is not seen to be worse than base")
+// ErrNotWorse means that no check found head to be worse than base.
+var ErrNotWorse = errors.New("head is not measurably worse than base")
 
-// Result is the end of a search: the commits of which the first is to blame,
-// one of them if all that mattered could be judged.
+// Result is the outcome of a search. The first bad commit is one of Candidates. There is exactly one candidate unless
+// commits next to it could not be judged.
 type Result struct {
 	Lane       string
 	Metric     string
 	Candidates []build.Line
-	Judged     []Judged // of the candidates; those that were not judged are Skip
+	Judged     []Judged // one for each candidate; Skip if the candidate was not judged
 }
 
-// bisection is a search in progress. One goroutine owns it.
+// bisection is a search in progress. It is not safe for concurrent use.
 type bisection struct {
 	cfg        *Config
 	opt        *lab.Options
 	repo       *build.Repo
 	base, head build.Commit
-	counted    *counters.Set // of base, once they are there
-	loss       float64       // of head by time, once it is known
+	counted    *counters.Set // base's counters; nil until they are measured
+	loss       float64       // head's timing regression; 0 until it is known
 }
 
 func newBisection(ctx context.Context, opt *lab.Options, cfg *Config) (_ *bisection, err error) {
@@ -85,18 +84,21 @@ func newBisection(ctx context.Context, opt *lab.Options, cfg *Config) (_ *bisect
 	case cfg.Base == "":
 		return nil, fmt.Errorf("%w: name a commit that was good: --base REV", process.ErrUsage)
 	case cfg.Lane != "" && cfg.Lane != byCounters && cfg.Lane != byTime:
-		return nil, fmt.Errorf("%w: nothing is checked by %q: there are %s (counters) and %s (time)", process.ErrUsage, cfg.Lane, byCounters, byTime)
+		return nil, fmt.Errorf("%w: unknown check %q: want %s (counters) or %s (time)", process.ErrUsage, cfg.Lane,
+			byCounters, byTime)
 	case cfg.Blocks<<effortMax > stats.FlipsMax || cfg.Blocks < 0:
-		return nil, fmt.Errorf("%w: %d blocks, doubled %d times: want at most %d", process.ErrUsage, cfg.Blocks, effortMax, stats.FlipsMax>>effortMax)
+		return nil, fmt.Errorf("%w: invalid block count %d: it may be doubled %d times, so the maximum is %d",
+			process.ErrUsage, cfg.Blocks, effortMax, stats.FlipsMax>>effortMax)
 	}
 	if cfg.Lane == "" && (cfg.Metric != "" || cfg.Config != "") {
 		cfg.Lane = byTime
-		if strings.Contains(cfg.Metric, "/") { // as all counters are named
+		if strings.Contains(cfg.Metric, "/") { // only counter names contain a slash
 			cfg.Lane = byCounters
 		}
 	}
 	if cfg.Config != "" && (cfg.Lane == byCounters || cfg.Micro) {
-		return nil, fmt.Errorf("%w: --config sets up brokers: leave out --check counters, --micro, and a counter as --metric", process.ErrUsage)
+		return nil, fmt.Errorf("%w: --config applies to brokers, so it cannot be combined with --check counters, "+
+			"--micro, or a counter as --metric", process.ErrUsage)
 	}
 	if cfg.judges == nil {
 		cfg.judges = map[string]commitJudge{byCounters: judgeByCounters, byTime: judgeByTime}
@@ -106,10 +108,11 @@ func newBisection(ctx context.Context, opt *lab.Options, cfg *Config) (_ *bisect
 	return b, err
 }
 
-// judge asks one judge about a commit, with twice the effort each time, until the answer is
-// clear; told hears every answer. A commit that does not build or start, or is too old to be
-// asked, is skipped; a base of that kind, or a full disk, is an error.
-func (b *bisection) judge(ctx context.Context, check string, c build.Commit, metric string, told func(Judged)) (j Judged, err error) {
+// judge judges a commit with one check. While the answer is Unclear, it retries with twice the effort, up to effortMax
+// times. It calls report with every answer. A commit that does not build, does not start or is too old for the check is
+// skipped. The same problem in base is an error, and so is a full disk.
+func (b *bisection) judge(ctx context.Context, check string, c build.Commit, metric string,
+	report func(Judged)) (j Judged, err error) {
 	for effort := 0; effort <= effortMax; effort++ {
 		j, err = b.cfg.judges[check](ctx, b, c, metric, effort)
 		var bad *benchmark.BadHead
@@ -119,33 +122,33 @@ func (b *bisection) judge(ctx context.Context, check string, c build.Commit, met
 		if err != nil {
 			return j, err
 		}
-		if told(j); j.Answer != Unclear {
+		report(j)
+		if j.Answer != Unclear {
 			break
 		}
 	}
 	return j, nil
 }
 
-// Step judges head alone, as `git bisect run` asks for one commit: Bad if a judge
-// says so, Good if all do, otherwise what kept it from an answer. It blocks for
-// minutes where it measures time. Errors: ErrUsage, those of bench/build and compare.Run.
+// Step judges only head, for use with `git bisect run`. The answer is Bad if any check finds head bad, and Good if all
+// checks find it good. Otherwise it is the first Unclear or Skip answer. Step blocks for minutes if it runs the
+// benchmark. Errors: ErrUsage, and the errors of bench/build and compare.Run.
 func Step(ctx context.Context, opt lab.Options, cfg Config) (Judged, error) {
 	b, err := newBisection(ctx, &opt, &cfg)
 	if err != nil {
 		return Judged{}, err
 	}
-	_, j, err := b.worse(ctx)
+	_, j, err := b.findRegression(ctx)
 	if errors.Is(err, ErrNotWorse) {
 		err = nil
 	}
 	return j, err
 }
 
-// Run finds the first commit after base, along first parents, that made head worse,
-// and tells each step. It looks for something that head fails by, a counter or
-// else a time, and follows that one metric. The checkout is left alone: commits are
-// built in trees that are gone when it returns. It blocks, for minutes a
-// step where it measures time. Errors: ErrUsage, ErrNotWorse, those of bench/build and compare.Run.
+// Run finds the first bad commit between base and head, following first parents, and prints each step. It looks for a
+// metric that head fails, trying the counters before the benchmark, and then bisects on that metric. Commits are built
+// in temporary trees, so the checkout is not modified. Each step takes minutes if it runs the benchmark. Errors:
+// ErrUsage, ErrNotWorse, and the errors of bench/build and compare.Run.
 func Run(ctx context.Context, opt lab.Options, cfg Config) (*Result, error) {
 	b, err := newBisection(ctx, &opt, &cfg)
 	if err != nil {
@@ -156,9 +159,9 @@ func Run(ctx context.Context, opt lab.Options, cfg Config) (*Result, error) {
 		return nil, err
 	}
 	if len(line) == 0 {
-		return nil, fmt.Errorf("%w: base and head are one commit", process.ErrUsage)
+		return nil, fmt.Errorf("%w: base and head are the same commit", process.ErrUsage)
 	}
-	check, worst, err := b.worse(ctx)
+	check, worst, err := b.findRegression(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -168,10 +171,11 @@ func Run(ctx context.Context, opt lab.Options, cfg Config) (*Result, error) {
 		judged[n] = Judged{Answer: Skip, Text: "not judged"}
 	}
 	judged[len(line)-1] = worst
-	b.say("%s is bad by %s: %s; %d commits to search", b.head.Short(), gate.CheckName(check), worst.Text, len(line))
+	b.printLine("%s is bad by %s: %s; %d commits to search", b.head.Short(), gate.CheckName(check), worst.Text,
+		len(line))
 	found, err := Search(len(line), func(n int) (_ Answer, err error) {
 		judged[n], err = b.judge(ctx, check, line[n].Commit, worst.Metric, func(j Judged) {
-			b.say("%s %s: %s: %s", line[n].Short(), j.Answer, line[n].Subject, j.Text)
+			b.printLine("%s %s: %s: %s", line[n].Short(), j.Answer, line[n].Subject, j.Text)
 		})
 		return judged[n].Answer, err
 	})
@@ -182,43 +186,45 @@ func Run(ctx context.Context, opt lab.Options, cfg Config) (*Result, error) {
 	for _, n := range found {
 		res.Candidates, res.Judged = append(res.Candidates, line[n]), append(res.Judged, judged[n])
 	}
-	b.tell(res)
+	b.printResult(res)
 	return res, nil
 }
 
-// worse finds the judge and the metric by which head is worse. Where no judge says so the
-// error is ErrNotWorse, and j what keeps head from being good, if anything does.
-func (b *bisection) worse(ctx context.Context) (_ string, j Judged, _ error) {
+// findRegression returns the check and the metric by which head is worse. If there is none, it returns ErrNotWorse, and
+// j holds the first answer other than Good, if any.
+func (b *bisection) findRegression(ctx context.Context) (_ string, j Judged, _ error) {
 	checks := []string{byCounters, byTime}
 	if b.cfg.Lane != "" {
 		checks = []string{b.cfg.Lane}
 	}
-	var said []string
+	var answers []string
 	for _, check := range checks {
 		next, err := b.judge(ctx, check, b.head, b.cfg.Metric, func(Judged) {})
 		if err != nil || next.Answer == Bad {
 			return check, next, err
 		}
-		said = append(said, fmt.Sprintf("%s: %s, %s", gate.CheckName(check), next.Answer, next.Text))
+		answers = append(answers, fmt.Sprintf("%s: %s, %s", gate.CheckName(check), next.Answer, next.Text))
 		if j.Answer == Good {
 			j = Judged{Answer: next.Answer, Metric: b.cfg.Metric, Text: next.Text}
 		}
 	}
-	return "", j, fmt.Errorf("%w: %s", ErrNotWorse, strings.Join(said, "; "))
+	return "", j, fmt.Errorf("%w: %s", ErrNotWorse, strings.Join(answers, "; "))
 }
 
-func (b *bisection) say(format string, args ...any) { fmt.Fprintf(b.opt.Out, format+"\n", args...) }
+func (b *bisection) printLine(format string, args ...any) {
+	fmt.Fprintf(b.opt.Out, format+"\n", args...)
+}
 
-// tell prints the end.
-func (b *bisection) tell(r *Result) {
+// printResult prints the outcome of the search.
+func (b *bisection) printResult(r *Result) {
 	last := len(r.Candidates) - 1
 	if last == 0 {
-		b.say("\nfirst bad commit: %s %s", r.Candidates[0].Hash, r.Candidates[0].Subject)
+		b.printLine("\nfirst bad commit: %s %s", r.Candidates[0].Hash, r.Candidates[0].Subject)
 	} else {
-		b.say("\nthe first bad commit is one of these:")
+		b.printLine("\nthe first bad commit is one of these:")
 		for i, c := range r.Candidates {
-			b.say("  %s %s (%s)", c.Hash, c.Subject, r.Judged[i].Answer)
+			b.printLine("  %s %s (%s)", c.Hash, c.Subject, r.Judged[i].Answer)
 		}
 	}
-	b.say("%s: %s", r.Metric, r.Judged[last].Text)
+	b.printLine("%s: %s", r.Metric, r.Judged[last].Text)
 }

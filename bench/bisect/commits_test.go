@@ -18,8 +18,8 @@ import (
 	"dyno/internal/gittest"
 )
 
-// slowRepo makes a repository with nine commits, c0 to c8, of a toy that costs 100 at
-// first and 110 from commit first on. It does not build at commits broken.
+// slowRepo creates a repository with nine commits, c0 to c8, of a toy program. Its cost is 100 before commit first and
+// 110 from then on. The commits in broken do not build.
 func slowRepo(t *testing.T, first int, broken ...int) *gittest.Repo {
 	t.Helper()
 	r := labtest.ToyRepo(t)
@@ -37,15 +37,15 @@ func slowRepo(t *testing.T, first int, broken ...int) *gittest.Repo {
 	return r
 }
 
-// byCost is a benchmark that builds a commit and asks it what it costs. It is unsure of
-// the commits in unsure, until the effort is that.
+// byCost returns a judge that builds a commit and reads the toy program's cost. For a commit in unsure, it returns
+// Unclear until the effort reaches the value in the map.
 func byCost(repo *gittest.Repo, unsure map[string]int) commitJudge {
 	return func(ctx context.Context, b *bisection, c build.Commit, metric string, effort int) (Judged, error) {
 		if need := unsure[repo.Git("log", "-1", "--format=%s", c.Hash)]; effort < need {
 			return Judged{Unclear, "cost", "who knows", 0}, nil
 		}
 		j := Judged{Answer: Good, Metric: "cost"}
-		err := b.program(ctx, c, func(path string) error {
+		err := b.withBinary(ctx, c, func(path string) error {
 			cost, _, err := labtest.ToyRun(ctx, path, func(int) (string, error) { return "", nil })
 			if cost > 100 {
 				j.Answer = Bad
@@ -57,17 +57,18 @@ func byCost(repo *gittest.Repo, unsure map[string]int) commitJudge {
 	}
 }
 
-// always is a judge that says the same of every commit.
+// always returns a judge that returns the same result for every commit.
 func always(j Judged, err error) commitJudge {
 	return func(context.Context, *bisection, build.Commit, string, int) (Judged, error) { return j, err }
 }
 
-// toyBisect prepares a search in which the costs are times, and no counter changes.
+// toyBisect prepares a search in which the toy's cost acts as the timing check and no counter changes.
 func toyBisect(t *testing.T, repo *gittest.Repo, unsure map[string]int) (lab.Options, Config) {
 	t.Helper()
 	opt := labtest.FakeLab(t, labtest.FakeGood)
 	t.Cleanup(func() { labtest.EmptyOrGone(t, opt.Results) })
-	return opt, Config{Repo: repo.Dir, Base: "c0", Head: "c8", pkg: "./toy", judges: map[string]commitJudge{byCounters: always(Judged{Answer: Good}, nil), byTime: byCost(repo, unsure)}}
+	return opt, Config{Repo: repo.Dir, Base: "c0", Head: "c8", pkg: "./toy",
+		judges: map[string]commitJudge{byCounters: always(Judged{Answer: Good}, nil), byTime: byCost(repo, unsure)}}
 }
 
 func subjects(r *Result) (out []string) {
@@ -77,14 +78,14 @@ func subjects(r *Result) (out []string) {
 	return out
 }
 
-// TestBisect walks a history with a commit that does not build and one that is unclear
-// at first, and finds the commit that costs more; the counters have nothing to say.
+// TestBisect finds the regressing commit in a history that has a commit that does not build and a commit that is
+// unclear at first. The counters show no change.
 func TestBisect(t *testing.T) {
 	for _, c := range []struct {
 		first  int
 		broken []int
 		unsure map[string]int
-		asked  int // about an unclear commit, without an answer
+		asked  int // expected number of Unclear answers
 		want   []string
 	}{
 		{5, []int{4}, map[string]int{"c5": 1}, 1, []string{"c4", "c5"}},
@@ -100,10 +101,12 @@ func TestBisect(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r.Lane != byTime || r.Metric != "cost" || !slices.Equal(subjects(r), c.want) {
-			t.Errorf("first bad %d: lane %s, %s, candidates %v, want %v", c.first, r.Lane, r.Metric, subjects(r), c.want)
+			t.Errorf("first bad %d: lane %s, %s, candidates %v, want %v", c.first, r.Lane, r.Metric, subjects(r),
+				c.want)
 		}
 		out := opt.Out.(*strings.Builder).String()
-		if !strings.HasSuffix(out, "cost: cost 110\n") || len(c.want) == 1 != strings.Contains(out, "first bad commit: "+r.Candidates[0].Hash) || strings.Count(out, "who knows") != c.asked {
+		if !strings.HasSuffix(out, "cost: cost 110\n") || len(c.want) == 1 != strings.Contains(out,
+			"first bad commit: "+r.Candidates[0].Hash) || strings.Count(out, "who knows") != c.asked {
 			t.Errorf("printed:\n%s", out)
 		}
 		if after := repo.Git("status", "--porcelain", "--branch"); after != before {
@@ -112,8 +115,8 @@ func TestBisect(t *testing.T) {
 	}
 }
 
-// TestWhatIsFollowed: a counter that changes is followed, and nothing else then; brokers
-// with settings have only times.
+// TestWhatIsFollowed checks that a changed counter is followed without running the benchmark, and that only the
+// benchmark is used if broker settings are given.
 func TestWhatIsFollowed(t *testing.T) {
 	repo := slowRepo(t, 5)
 	never := always(Judged{}, errors.New("the other judge was asked"))
@@ -121,34 +124,44 @@ func TestWhatIsFollowed(t *testing.T) {
 		lane   string
 		change func(*Config)
 	}{
-		{byCounters, func(c *Config) { c.judges = map[string]commitJudge{byCounters: byCost(repo, nil), byTime: never} }},
+		{byCounters, func(c *Config) {
+			c.judges = map[string]commitJudge{byCounters: byCost(repo, nil), byTime: never}
+		}},
 		{byTime, func(c *Config) { c.Config, c.judges[byCounters] = "settings.yaml", never }},
 	} {
 		opt, cfg := toyBisect(t, repo, nil)
 		c.change(&cfg)
-		if r, err := Run(t.Context(), opt, cfg); err != nil || r.Lane != c.lane || !slices.Equal(subjects(r), []string{"c5"}) {
+		if r, err := Run(t.Context(), opt, cfg); err != nil || r.Lane != c.lane ||
+			!slices.Equal(subjects(r), []string{"c5"}) {
 			t.Errorf("lane %s: %+v, %v", c.lane, r, err)
 		}
 	}
 }
 
-// TestRefused: what cannot be searched is said before a commit is built.
+// TestRefused checks that an invalid search is rejected.
 func TestRefused(t *testing.T) {
 	repo := slowRepo(t, 5)
 	for name, c := range map[string]struct {
 		change func(*Config)
 		want   error
 	}{
-		"nothing worse":                          {func(c *Config) { c.Head = "c4" }, ErrNotWorse},
-		"backwards":                              {func(c *Config) { c.Base, c.Head = "c8", "c0" }, build.ErrNoRevision},
-		"no base":                                {func(c *Config) { c.Base = "" }, process.ErrUsage},
-		"no lane":                                {func(c *Config) { c.Lane = "y" }, process.ErrUsage},
-		"one commit":                             {func(c *Config) { c.Base = "c8" }, process.ErrUsage},
-		"many blocks":                            {func(c *Config) { c.Blocks = 18 }, process.ErrUsage},
-		"settings of the counter gate":           {func(c *Config) { c.Config, c.Lane = "f", byCounters }, process.ErrUsage},
-		"settings of a counter":                  {func(c *Config) { c.Config, c.Metric = "f", "a/b" }, process.ErrUsage},
-		"settings without brokers":               {func(c *Config) { c.Config, c.Micro = "f", true }, process.ErrUsage},
-		"settings that the benchmark is to read": {func(c *Config) { c.Config, c.judges = "missing.yaml", nil }, process.ErrUsage},
+		"nothing worse": {func(c *Config) { c.Head = "c4" }, ErrNotWorse},
+		"backwards": {func(c *Config) { c.Base, c.Head = "c8", "c0" },
+			build.ErrNoRevision},
+		"no base":     {func(c *Config) { c.Base = "" }, process.ErrUsage},
+		"no lane":     {func(c *Config) { c.Lane = "y" }, process.ErrUsage},
+		"one commit":  {func(c *Config) { c.Base = "c8" }, process.ErrUsage},
+		"many blocks": {func(c *Config) { c.Blocks = 18 }, process.ErrUsage},
+		"settings of the counter gate": {func(c *Config) {
+			c.Config, c.Lane = "f", byCounters
+		}, process.ErrUsage},
+		"settings of a counter": {func(c *Config) {
+			c.Config, c.Metric = "f", "a/b"
+		}, process.ErrUsage},
+		"settings without brokers": {func(c *Config) { c.Config, c.Micro = "f", true }, process.ErrUsage},
+		"settings that the benchmark is to read": {func(c *Config) {
+			c.Config, c.judges = "missing.yaml", nil
+		}, process.ErrUsage},
 	} {
 		opt, cfg := toyBisect(t, repo, nil)
 		c.change(&cfg)
@@ -158,7 +171,7 @@ func TestRefused(t *testing.T) {
 	}
 }
 
-// TestStep gives the answers that git bisect run is told.
+// TestStep checks the answers for git bisect run.
 func TestStep(t *testing.T) {
 	repo := slowRepo(t, 5, 3)
 	for head, want := range map[string]Answer{"c8": Bad, "c4": Good, "c3": Skip, "c2": Unclear, "c1": Good} {
@@ -170,27 +183,31 @@ func TestStep(t *testing.T) {
 	}
 }
 
-// A base that cannot be judged, and a full disk, are no word on a commit.
+// A base that cannot be judged and a full disk are errors. They do not cause a commit to be skipped.
 func TestCommitsAloneAreSkipped(t *testing.T) {
 	head := &benchmark.BadHead{Err: build.ErrBuild}
-	for err, skip := range map[error]bool{head: true, build.ErrBuild: false, fmt.Errorf("%w: %w", process.ErrNoSpace, head): false} {
+	for err, skip := range map[error]bool{head: true, build.ErrBuild: false,
+		fmt.Errorf("%w: %w", process.ErrNoSpace, head): false} {
 		b := &bisection{cfg: &Config{judges: map[string]commitJudge{byTime: always(Judged{}, err)}}}
-		if j, got := b.judge(t.Context(), byTime, build.Commit{}, "", func(Judged) {}); (got == nil) != skip || skip && j.Answer != Skip {
+		if j, got := b.judge(t.Context(), byTime, build.Commit{}, "", func(Judged) {}); (got == nil) != skip ||
+			skip && j.Answer != Skip {
 			t.Errorf("%v: %+v, %v", err, j, got)
 		}
 	}
 }
 
-// TestJudgedCounters reads a report of the counter gate as an answer about one counter.
+// TestJudgedCounters checks the conversion of a counter report into an answer for one counter.
 func TestJudgedCounters(t *testing.T) {
 	one, two := 1.0, 2.0
 	r := &gate.Report{Verdict: gate.Fail, Text: "all", Rows: []gate.Row{
-		{Name: "three/a", Base: &one, Head: &one, Verdict: gate.Pass}, {Name: "three/b", Unit: "/record", Base: &one, Head: &two, Verdict: gate.Fail},
+		{Name: "three/a", Base: &one, Head: &one, Verdict: gate.Pass},
+		{Name: "three/b", Unit: "/record", Base: &one, Head: &two, Verdict: gate.Fail},
 		{Name: "three/c", Base: &one, Head: &two, Verdict: gate.Fail}, {Name: "three/d", Verdict: gate.Quarantined},
 	}}
 	for metric, want := range map[string]Judged{
 		"": {Bad, "three/b", "three/b from 1 to 2 /record", 0}, "three/a": {Good, "three/a", "three/a from 1 to 1 ", 0},
-		"three/c": {Bad, "three/c", "three/c from 1 to 2 ", 0}, "three/d": {Skip, "three/d", "three/d is not there on both sides", 0},
+		"three/c": {Bad, "three/c", "three/c from 1 to 2 ", 0},
+		"three/d": {Skip, "three/d", "three/d is missing in base or head", 0},
 		"three/e": {Skip, "three/e", "all", 0},
 	} {
 		if got := judgedCounters(r, metric); got != want {
@@ -205,12 +222,13 @@ func TestJudgedCounters(t *testing.T) {
 	}
 }
 
-// TestJudgedTime: what passes is good only if it is nearer to base than to what is
-// searched for.
+// TestJudgedTime checks that a passing commit is Good only if it is closer to base than to the regression.
 func TestJudgedTime(t *testing.T) {
 	d := func(change float64) *gate.Decision {
-		return &gate.Decision{Rule: gate.Rule{Metrics: []gate.Metric{{Name: "rate", Effect: 0.02}, {Name: "cpu", Effect: 0.02}}},
-			Findings: []gate.Finding{{Metric: "rate", Change: 0.5}, {Metric: "cpu", Change: change, ConfirmChange: 0.9 * change, Confirmed: true}}}
+		return &gate.Decision{Rule: gate.Rule{Metrics: []gate.Metric{{Name: "rate", Effect: 0.02},
+			{Name: "cpu", Effect: 0.02}}},
+			Findings: []gate.Finding{{Metric: "rate", Change: 0.5},
+				{Metric: "cpu", Change: change, ConfirmChange: 0.9 * change, Confirmed: true}}}
 	}
 	for _, c := range []struct {
 		name   string
@@ -222,12 +240,15 @@ func TestJudgedTime(t *testing.T) {
 		{"the same program", conclusion.Verdict{Verdict: gate.Pass, Identical: true}, "cpu", 0.025, Good},
 		{"passes near to the loss", conclusion.Verdict{Verdict: gate.Pass, Decision: d(0.019)}, "cpu", 0.025, Unclear},
 		{"passes near to base", conclusion.Verdict{Verdict: gate.Pass, Decision: d(0.009)}, "cpu", 0.025, Good},
-		{"passes, with a loss not known", conclusion.Verdict{Verdict: gate.Pass, Decision: d(0.012)}, "cpu", 0, Unclear},
+		{"passes, with a loss not known", conclusion.Verdict{Verdict: gate.Pass, Decision: d(0.012)}, "cpu", 0,
+			Unclear},
 		{"passes, and nothing is followed", conclusion.Verdict{Verdict: gate.Pass, Decision: d(0.012)}, "", 0, Good},
 		{"neither", conclusion.Verdict{Verdict: gate.Inconclusive, Decision: d(0.012)}, "cpu", 0.05, Unclear},
 		{"worse", conclusion.Verdict{Verdict: gate.Fail, Decision: d(0.05)}, "cpu", 0, Bad},
-		{"passes a large loss's half, and is worse than noise", conclusion.Verdict{Verdict: gate.Pass, Decision: d(0.019)}, "cpu", 0.1, Unclear},
-		{"cannot keep up, where a loss is followed", conclusion.Verdict{Verdict: gate.Fail, Behind: true}, "cpu", 0.05, Skip},
+		{"passes a large loss's half, and is worse than noise",
+			conclusion.Verdict{Verdict: gate.Pass, Decision: d(0.019)}, "cpu", 0.1, Unclear},
+		{"cannot keep up, where a loss is followed", conclusion.Verdict{Verdict: gate.Fail, Behind: true}, "cpu", 0.05,
+			Skip},
 		{"cannot keep up", conclusion.Verdict{Verdict: gate.Fail, Behind: true}, "cpu", 0, Bad},
 		{"lost records", conclusion.Verdict{Verdict: gate.Fail}, "cpu", 0, Skip},
 	} {
@@ -235,10 +256,12 @@ func TestJudgedTime(t *testing.T) {
 			t.Errorf("%s: %+v, want %s", c.name, got, c.want)
 		}
 	}
-	if got := judgedTime(&conclusion.Verdict{Verdict: gate.Pass, Decision: d(0.019)}, "cpu", 0.1, effortMax); got.Answer != Good {
+	if got := judgedTime(&conclusion.Verdict{Verdict: gate.Pass, Decision: d(0.019)}, "cpu", 0.1,
+		effortMax); got.Answer != Good {
 		t.Errorf("small beside the loss, after the last effort: %+v", got)
 	}
-	if got := judgedTime(&conclusion.Verdict{Verdict: gate.Fail, Decision: d(0.05)}, "", 0, 0); got.Metric != "cpu" || got.Loss != d(0.05).Findings[1].ConfirmChange {
+	if got := judgedTime(&conclusion.Verdict{Verdict: gate.Fail, Decision: d(0.05)}, "", 0, 0); got.Metric != "cpu" ||
+		got.Loss != d(0.05).Findings[1].ConfirmChange {
 		t.Errorf("%+v", got)
 	}
 }

@@ -16,48 +16,55 @@ import (
 	"dyno/bench/internal/lab"
 )
 
-// judgeByTime makes a comparison with base, by the one metric.
+// judgeByTime benchmarks the commit against base on the given metric.
 func judgeByTime(ctx context.Context, b *bisection, c build.Commit, metric string, effort int) (Judged, error) {
-	v, err := compare.Run(ctx, *b.opt, compare.Comparison{Request: compare.Request{Repo: b.cfg.Repo, Base: b.base.Hash, Head: c.Hash, Micro: b.cfg.Micro,
-		Config: b.cfg.Config, Metric: metric, Looks: []int{b.cfg.Blocks << effort}, Limits: b.cfg.Limits, Attribute: compare.AttributeNever}})
+	v, err := compare.Run(ctx, *b.opt, compare.Comparison{Request: compare.Request{Repo: b.cfg.Repo, Base: b.base.Hash,
+		Head: c.Hash, Micro: b.cfg.Micro,
+		Config: b.cfg.Config, Metric: metric, Looks: []int{b.cfg.Blocks << effort}, Limits: b.cfg.Limits,
+		Attribute: compare.AttributeNever}})
 	if err != nil {
 		return Judged{}, err
 	}
 	return judgedTime(v, metric, b.loss, effort), nil
 }
 
-// judgedTime reads the verdict of a comparison. What passes may still have lost less than
-// the bound of its metric, and head's own loss, which is searched for, may be no more: so
-// it is good only if it lies nearer to base than to either; after the last effort, when no
-// more will be known, than to head's loss. A commit that is behind for another reason than
-// the loss says nothing of it.
+// judgedTime converts the verdict of a comparison into an Answer. loss is head's regression, or 0 if it is not known
+// yet.
+//
+// A PASS alone does not make the commit Good, because the regression that is searched for may be smaller than the
+// metric's bound. The commit's change must also be less than half of loss and less than half of the metric's Effect. At
+// the last effort level only loss is used, because no more data will come.
+//
+// If a loss is being followed, a commit that fails because of invalid runs is skipped: that failure is a different
+// problem.
 func judgedTime(v *conclusion.Verdict, metric string, loss float64, effort int) Judged {
 	j := Judged{Answer: Unclear, Metric: metric, Text: v.Text}
 	switch {
 	case v.Verdict == gate.Pass:
-		if v.Decision == nil || !lost(v.Decision, metric, loss, effort) {
+		if v.Decision == nil || !hasRegression(v.Decision, metric, loss, effort) {
 			j.Answer = Good
 		}
 	case v.Behind && loss > 0:
 		j.Answer = Skip
 	case v.Behind:
 		j.Answer = Bad
-	case v.Verdict == gate.Fail && v.Decision == nil: // it broke a promise: not this matter
+	case v.Verdict == gate.Fail && v.Decision == nil: // a correctness violation, not the regression we are looking for
 		j.Answer = Skip
 	case v.Verdict == gate.Fail:
 		j.Answer = Bad
 		if f := compare.Blamed(v.Decision); f.Confirmed {
 			j.Metric, j.Loss = f.Metric, f.ConfirmChange
-			j.Text = fmt.Sprintf("%s worse by %+.1f %% (%+.1f to %+.1f %%)", f.Metric, 100*f.Change, 100*f.Low, 100*f.High)
+			j.Text = fmt.Sprintf("%s worse by %+.1f %% (%+.1f to %+.1f %%)", f.Metric, 100*f.Change, 100*f.Low,
+				100*f.High)
 		}
 	}
 	return j
 }
 
-// lost says whether a metric was found to be worse by more than half its effect, or half of
-// loss where that is known, and less or all there is to go by. Without a metric nothing is
-// followed yet.
-func lost(d *gate.Decision, metric string, loss float64, effort int) bool {
+// hasRegression reports whether the metric is worse by more than half of a limit. The limit is the smaller of loss and
+// the metric's Effect, or loss alone at the last effort level. If loss is not known, the limit is Effect. The result is
+// false if metric is "".
+func hasRegression(d *gate.Decision, metric string, loss float64, effort int) bool {
 	for i, f := range d.Findings {
 		if f.Metric == metric {
 			limit := cmp.Or(loss, d.Rule.Metrics[i].Effect)
@@ -70,11 +77,10 @@ func lost(d *gate.Decision, metric string, loss float64, effort int) bool {
 	return false
 }
 
-// bisectRepeats is how often a commit's replay is counted: two that agree.
+// bisectRepeats is the number of times that a commit's replay is run. The repeats must agree.
 const bisectRepeats = 2
 
-// judgeByCounters holds the counters of the commit's own replay against those of
-// base's.
+// judgeByCounters compares the counters of the commit's replay with those of base's replay.
 func judgeByCounters(ctx context.Context, b *bisection, c build.Commit, metric string, _ int) (Judged, error) {
 	if b.counted == nil {
 		set, _, err := b.count(ctx, b.base)
@@ -87,17 +93,19 @@ func judgeByCounters(ctx context.Context, b *bisection, c build.Commit, metric s
 	if err != nil {
 		return Judged{}, err
 	}
-	r := gate.JudgeCounters(gate.Counters{BaseName: b.base.Short(), HeadName: c.Short(), Base: b.counted, Head: head, Unequal: unequal})
+	r := gate.JudgeCounters(gate.Counters{BaseName: b.base.Short(), HeadName: c.Short(), Base: b.counted, Head: head,
+		Unequal: unequal})
 	return judgedCounters(r, metric), nil
 }
 
-// judgedCounters finds a counter in a report of the counter gate, or the first that fails.
+// judgedCounters converts a report of the counter gate into an Answer for the given counter. If metric is "", it uses
+// the first failing counter.
 func judgedCounters(r *gate.Report, metric string) Judged {
 	for _, row := range r.Rows {
 		if row.Name != metric && (metric != "" || row.Verdict != gate.Fail) {
 			continue
 		}
-		j := Judged{Answer: Good, Metric: row.Name, Text: row.Name + " is not there on both sides"}
+		j := Judged{Answer: Good, Metric: row.Name, Text: row.Name + " is missing in base or head"}
 		if row.Base != nil && row.Head != nil {
 			j.Text = fmt.Sprintf("%s from %.6g to %.6g %s", row.Name, *row.Base, *row.Head, row.Unit)
 		}
@@ -111,24 +119,25 @@ func judgedCounters(r *gate.Report, metric string) Judged {
 	}
 	j := Judged{Answer: Good, Metric: metric, Text: r.Text}
 	if metric != "" || r.Verdict == gate.Unmeasurable {
-		j.Answer = Skip // it has no such counter, or another workload
+		j.Answer = Skip // the commit lacks the counter or has a different workload
 	}
 	return j
 }
 
-// count builds a commit and counts its replay.
-func (b *bisection) count(ctx context.Context, c build.Commit) (set *counters.Set, unequal []counters.Unequal, err error) {
-	b.say("building %s and counting its replay", c.Short())
-	err = b.program(ctx, c, func(path string) (err error) {
+// count builds a commit, runs its replay and returns the counters.
+func (b *bisection) count(ctx context.Context, c build.Commit) (set *counters.Set, unequal []counters.Unequal,
+	err error) {
+	b.printLine("building %s and counting its replay", c.Short())
+	err = b.withBinary(ctx, c, func(path string) (err error) {
 		set, unequal, err = counters.Repeat(ctx, []string{path, "replay"}, bisectRepeats)
 		return err
 	})
 	return set, unequal, err
 }
 
-// program builds a commit, has use run it, and takes everything away again. It holds
-// the lab's lock meanwhile. Error: also *benchmark.BadHead.
-func (b *bisection) program(ctx context.Context, c build.Commit, use func(path string) error) (err error) {
+// withBinary builds a commit, calls use with the path of the binary, and removes the build. It holds the lab lock
+// throughout. A build or replay failure of a commit other than base is returned as *benchmark.BadHead.
+func (b *bisection) withBinary(ctx context.Context, c build.Commit, use func(path string) error) (err error) {
 	lock, err := lab.Acquire(b.opt.Lock)
 	if err != nil {
 		return err
@@ -151,7 +160,8 @@ func (b *bisection) program(ctx context.Context, c build.Commit, use func(path s
 	if err = tree.Link(ctx, 0, path); err == nil {
 		err = use(path)
 	}
-	if c.Hash != b.base.Hash && (errors.Is(err, build.ErrBuild) || errors.Is(err, counters.ErrReplay) || errors.Is(err, counters.ErrSet)) {
+	if c.Hash != b.base.Hash &&
+		(errors.Is(err, build.ErrBuild) || errors.Is(err, counters.ErrReplay) || errors.Is(err, counters.ErrSet)) {
 		err = &benchmark.BadHead{Err: err}
 	}
 	return err

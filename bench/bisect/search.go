@@ -1,33 +1,32 @@
-// Package bisect finds the first bad one of a line of commits, when an answer may cost
-// minutes, and may be that nobody can say.
+// Package bisect finds the first bad commit in a linear history. It is designed for tests that take minutes and may be
+// inconclusive.
 //
-// Run builds commits and judges them against a good one: by the exact counters of a
-// replay, or by time. Search knows no commit and measures nothing. git's own search moves
-// the checkout and cannot ask again with more effort.
+// Run builds commits and compares them with a good commit, using either the exact counters of a replay or the
+// benchmark. Search is the underlying binary search, and is independent of git and of measurements. The package does
+// not use git bisect, which modifies the checkout and cannot retry a commit with more effort.
 //
-// Invariants: every answer that is used was given by the judge; a commit that could
-// not be judged is named among the candidates and never taken for good or bad.
+// Invariants: the search uses only answers that the judge returned. A commit that could not be judged is never assumed
+// to be good or bad, and is listed as a candidate if it could be the first bad commit.
 package bisect
 
 import "fmt"
 
-// Answer is what a judge says of a commit.
+// Answer is a judge's verdict on a commit.
 type Answer int
 
 const (
 	Good Answer = iota
 	Bad
-	Unclear // with all the effort that there is
-	Skip    // it cannot be judged: it does not build, for instance
+	Unclear // the measurement was inconclusive
+	Skip    // the commit cannot be judged, for example because it does not build
 )
 
 func (a Answer) String() string { return [...]string{"good", "bad", "unclear", "skipped"}[a] }
 
-// Search looks for the first bad of n commits in order, of which the last is known to
-// be bad and the one before the first to be good: as git bisect does, by halves. Next
-// to a commit that cannot be judged it tries the nearest one that was not tried yet.
-// It returns the first bad commit: it alone, or also those before it that could not be
-// judged, oldest first. Errors: the judge's.
+// Search finds the first bad commit among n ordered commits by binary search. The last commit is known to be bad, and
+// the parent of the first is known to be good. If a commit cannot be judged, Search tries the nearest untried one. The
+// result is the earliest commit found to be bad, preceded by any unjudged commits directly before it, oldest first.
+// Search fails only if judge returns an error.
 func Search(n int, judge func(n int) (Answer, error)) (candidates []int, err error) {
 	good, bad, skipped := -1, n-1, make([]bool, n)
 	for next := nearest(good, bad, skipped); next >= 0; next = nearest(good, bad, skipped) {
@@ -50,8 +49,8 @@ func Search(n int, judge func(n int) (Answer, error)) (candidates []int, err err
 	return candidates, nil
 }
 
-// nearest is the commit strictly between good and bad that halves them best and was
-// not skipped; -1 if there is none.
+// nearest returns the unskipped commit between good and bad, exclusive, that is closest to their midpoint. It returns
+// -1 if there is none.
 func nearest(good, bad int, skipped []bool) int {
 	distance := func(i int) int { return max(i-(good+bad)/2, (good+bad)/2-i) }
 	best := -1

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// line is a judge of commits of which those from first on are bad, but for the odd ones.
+// line returns a judge that finds all commits from first on bad. It cannot judge the commits in odd.
 func line(first int, odd ...int) func(int) (Answer, error) {
 	return func(n int) (Answer, error) {
 		switch {
@@ -32,13 +32,14 @@ func TestFindsTheFirstBad(t *testing.T) {
 				t.Fatalf("%d commits, %d is the first bad: %v, %v", n, first, found, err)
 			}
 			if most := bits.Len(uint(n)); len(asked) > most || slices.Contains(asked, n-1) {
-				t.Errorf("%d commits: asked about %v, want at most %d, and not the last, which is known to be bad", n, asked, most)
+				t.Errorf("%d commits: asked about %v, want at most %d, and not the last, which is known to be bad", n,
+					asked, most)
 			}
 		}
 	}
 }
 
-// Commits that cannot be judged widen the answer only where they hide it.
+// Commits that cannot be judged add candidates only if they are adjacent to the first bad commit.
 func TestSkips(t *testing.T) {
 	for _, c := range []struct {
 		first     int
@@ -52,7 +53,8 @@ func TestSkips(t *testing.T) {
 		{9, []int{0, 1, 2, 3, 4, 5, 6, 7, 8}, []int{0, 1, 2, 3, 4, 5, 6, 7, 8, 9}},
 	} {
 		if found, err := Search(10, line(c.first, c.odd...)); err != nil || !slices.Equal(found, c.want) {
-			t.Errorf("first bad %d, %v cannot be judged: candidates %v, %v, want %v", c.first, c.odd, found, err, c.want)
+			t.Errorf("first bad %d, %v cannot be judged: candidates %v, %v, want %v", c.first, c.odd, found, err,
+				c.want)
 		}
 	}
 	broken := errors.New("no disk")
