@@ -44,14 +44,14 @@ func newToy(t *testing.T) toy {
 	return r
 }
 
-// commit commits main.go, and whatever else was written.
+// commit writes main.go and commits it together with all other changes.
 func (r toy) commit(tag, main string) {
 	r.T.Helper()
 	r.Write("cmd/toy/main.go", main)
 	r.Commit(tag)
 }
 
-// clone is another checkout, which knows this one as its remote.
+// clone returns a new clone that has this repository as its remote.
 func (r toy) clone(args ...string) toy {
 	r.T.Helper()
 	c := toy{&gittest.Repo{T: r.T, Dir: filepath.Join(r.T.TempDir(), "clone")}}
@@ -110,7 +110,8 @@ func TestDifference(t *testing.T) {
 	b := r.builder(t.TempDir())
 	base := r.link(b, "base", 0)
 	for _, c := range []struct{ rev, main, want string }{
-		{"comment", "// What this is for.\n" + strings.ReplaceAll(toyMain, "\tsum := 0\n", "\t// Nothing yet,\n\t// and more words.\n\tsum := 0 // so far\n"), ""},
+		{"comment", "// What this is for.\n" + strings.ReplaceAll(toyMain, "\tsum := 0\n",
+			"\t// Nothing yet,\n\t// and more words.\n\tsum := 0 // so far\n"), ""},
 		{"constant", strings.ReplaceAll(toyMain, "work(5)", "work(7)"), ".text"},
 		{"data", strings.ReplaceAll(toyMain, "{3, 1, 2}", "{3, 1, 4}"), "data"},
 		{"renamed", strings.ReplaceAll(toyMain, "work", "wurk"), "symbol"},
@@ -122,10 +123,10 @@ func TestDifference(t *testing.T) {
 		}
 	}
 	if _, err := Difference(base, filepath.Join(r.Dir, "go.mod")); err == nil {
-		t.Error("a file that is no program was compared")
+		t.Error("Difference accepted a file that is not a binary")
 	}
 	if out, err := exec.Command(base).CombinedOutput(); err != nil || strings.TrimSpace(string(out)) != "30" {
-		t.Errorf("the program says %q, %v", out, err)
+		t.Errorf("the program printed %q, %v", out, err)
 	}
 }
 
@@ -144,7 +145,7 @@ func TestLayoutFollowsItsSeed(t *testing.T) {
 		t.Error("one seed, two trees, two programs")
 	}
 	if program(8) == seven || program(0) == seven {
-		t.Error("another seed made the same program")
+		t.Error("a different layout seed produced the same binary")
 	}
 }
 
@@ -160,7 +161,8 @@ func TestWhatDoesNotBuildIsNamed(t *testing.T) {
 	r := newToy(t)
 	r.commit("broken", strings.ReplaceAll(toyMain, "sum := 0", "sum := nought"))
 	err := r.checkout(r.builder(t.TempDir()), "broken").Link(t.Context(), 0, filepath.Join(t.TempDir(), "out"))
-	if !errors.Is(err, ErrBuild) || !strings.Contains(err.Error(), "nought") || !strings.Contains(err.Error(), "broken (") {
+	if !errors.Is(err, ErrBuild) || !strings.Contains(err.Error(), "nought") ||
+		!strings.Contains(err.Error(), "broken (") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -174,7 +176,8 @@ func TestInterruption(t *testing.T) {
 	if _, err := b.Checkout(ctx, tree.Commit); !errors.Is(err, context.Canceled) {
 		t.Errorf("checkout: %v", err)
 	}
-	if err := tree.Link(ctx, 0, filepath.Join(t.TempDir(), "out")); !errors.Is(err, context.Canceled) || errors.Is(err, ErrBuild) {
+	if err := tree.Link(ctx, 0, filepath.Join(t.TempDir(), "out")); !errors.Is(err, context.Canceled) ||
+		errors.Is(err, ErrBuild) {
 		t.Errorf("link: %v", err)
 	}
 }
@@ -185,12 +188,14 @@ func TestRevisionsThatAreNotThere(t *testing.T) {
 	}
 	r := newToy(t)
 	for _, rev := range []string{"", "nobody", "--all", "HEAD~9"} {
-		if _, err := r.open().Resolve(t.Context(), rev); !errors.Is(err, ErrNoRevision) || strings.Contains(err.Error(), "shallow") {
+		if _, err := r.open().Resolve(t.Context(), rev); !errors.Is(err, ErrNoRevision) ||
+			strings.Contains(err.Error(), "shallow") {
 			t.Errorf("%q: %v", rev, err)
 		}
 	}
 	c := r.resolve("base")
-	if len(c.Hash) != 40 || c.Short() != "base ("+c.Hash[:10]+")" || (Commit{Hash: c.Hash, Name: c.Hash[:12]}).Short() != c.Hash[:10] {
+	if len(c.Hash) != 40 || c.Short() != "base ("+c.Hash[:10]+")" ||
+		(Commit{Hash: c.Hash, Name: c.Hash[:12]}).Short() != c.Hash[:10] {
 		t.Errorf("%+v is %q", c, c.Short())
 	}
 }
@@ -209,12 +214,17 @@ func TestDirtyTreesAreRefused(t *testing.T) {
 		{"a clean tree", func() {}, nil, ""},
 		{"a file that is no source", func() { r.Write("notes.txt", "mine") }, nil, ""},
 		{"a list that grew", func() { r.Write("results.jsonl", "{}\n{}\n") }, nil, ""},
-		{"a new source file", func() { r.Write("cmd/toy/new.go", "package main\n") }, ErrDirty, "new.go: commit them, or name the commit to measure with --head"},
+		{"a new source file", func() {
+			r.Write("cmd/toy/new.go", "package main\n")
+		}, ErrDirty, "new.go: commit them, or name the commit to measure with --head"},
 		{"a changed file", func() { r.Write("go.mod", "module toy\n\ngo 1.26\n\n// changed\n") }, ErrDirty, "go.mod"},
-		{"a file with another name", func() { r.Git("mv", "cmd/toy/old.go", "cmd/toy/older.go") }, ErrDirty, "cmd/toy/old.go, cmd/toy/older.go:"},
+		{"a file with another name", func() {
+			r.Git("mv", "cmd/toy/old.go", "cmd/toy/older.go")
+		}, ErrDirty, "cmd/toy/old.go, cmd/toy/older.go:"},
 	} {
 		c.change()
-		if err := r.open().RequireClean(t.Context()); !errors.Is(err, c.want) || err != nil && !strings.Contains(err.Error(), c.word) {
+		if err := r.open().RequireClean(t.Context()); !errors.Is(err, c.want) ||
+			err != nil && !strings.Contains(err.Error(), c.word) {
 			t.Errorf("%s: %v", c.what, err)
 		}
 		r.Git("reset", "--quiet", "--hard")

@@ -1,20 +1,18 @@
-// Package build makes programs out of two commits of one repository in such a way
-// that only the commits differ: the same toolchain, the same flags, paths of the
-// same length, and a function layout that is drawn anew with each link.
+// Package build builds binaries from two commits of a repository so that only the source code differs. Both builds use
+// the same toolchain, the same flags and paths of the same length. Each link can use a new random function layout.
 //
-// It does not measure or compare times and knows no broker; bench does.
+// The package does not run brokers or measure anything; package bench does.
 //
-// The caller's duties, in order:
+// To use it:
 //
-//  1. Find both commits; RequireClean where the commit that is checked out stands
-//     for what lies in the tree.
-//  2. NewBuilder takes a directory for the trees of the commits, which the caller removes.
-//  3. Checkout each commit, Link as often as wanted.
+//  1. Call Find to resolve both commits. Call RequireClean if the checked-out commit is meant to represent the working
+//     tree.
+//  2. Call NewBuilder with a directory for the source trees. The caller removes the directory afterwards.
+//  3. Call Checkout for each commit, and then Link as often as needed.
 //
-// Invariants: git answers alike under every setting of the user, and is run in one
-// place (tools.go). Nothing in the repository is written, unless a partial clone lacks
-// files of a commit that is to be built: then git fetches those, and nothing else is
-// ever fetched. No process outlives the call that started it.
+// Invariants: git is run in one place (tools.go), and its output does not depend on the user's configuration. The
+// repository is never modified, with one exception: if a partial clone lacks files of a commit that is being built, git
+// fetches those files. No process outlives the call that started it.
 //
 // Read next: tools.go, repo.go, tree.go, identity.go.
 package build

@@ -23,15 +23,16 @@ func file(t *testing.T, text string) string {
 	return path
 }
 
-// signer signs as gpg does, and finds every signature good.
+// signer is a fake gpg that accepts every signature.
 const signer = `#!/bin/sh
 case " $* " in
 *" --verify "*) echo "gpg: Good signature from somebody" >&2; printf '\n[GNUPG:] GOODSIG 1 somebody\n' ;;
-*) cat >/dev/null; printf -- '-----BEGIN PGP SIGNATURE-----\n\nabc\n-----END PGP SIGNATURE-----\n'; printf '\n[GNUPG:] SIG_CREATED \n' >&2 ;;
+*) cat >/dev/null; printf -- '-----BEGIN PGP SIGNATURE-----\n\nabc\n-----END PGP SIGNATURE-----\n'
+   printf '\n[GNUPG:] SIG_CREATED \n' >&2 ;;
 esac`
 
-// spiteful are settings that people have, at their most inconvenient; the verbs are for
-// a signer, for a program that nobody should run, and for a file of attributes.
+// spiteful is a git configuration with realistic but inconvenient settings. Its format verbs take a signer, a program
+// that must never run, and an attributes file.
 const spiteful = `
 [user]
 	useConfigOnly = true
@@ -88,7 +89,7 @@ const spiteful = `
 	detachedHead = true
 `
 
-// files lists the files below dir, each as say tells of it.
+// files lists the files below dir, using say to describe each one.
 func (r toy) files(dir string, say func(path string, d fs.DirEntry) (string, error)) string {
 	r.T.Helper()
 	var all strings.Builder
@@ -106,7 +107,7 @@ func (r toy) files(dir string, say func(path string, d fs.DirEntry) (string, err
 	return all.String()
 }
 
-// written tells when the files of the repository were written.
+// written lists the modification times of the repository's files.
 func (r toy) written() string {
 	return r.files(filepath.Join(r.Dir, ".git"), func(_ string, d fs.DirEntry) (string, error) {
 		info, err := d.Info()
@@ -117,7 +118,7 @@ func (r toy) written() string {
 	})
 }
 
-// told is everything that a repository is asked, as text.
+// told returns the results of all queries to a repository as text.
 func (r toy) told() string {
 	r.T.Helper()
 	ctx, repo, base, head := r.T.Context(), r.open(), r.resolve("base"), r.resolve("HEAD")
@@ -125,18 +126,20 @@ func (r toy) told() string {
 	text, fileErr := repo.File(ctx, base, "cmd/toy/main.go")
 	_, absent := repo.File(ctx, base, "no such file")
 	tree := r.checkout(r.builder(r.T.TempDir()), "HEAD")
-	if err := errors.Join(err, fileErr, os.RemoveAll(filepath.Join(tree.path, ".git"))); err != nil || !errors.Is(absent, fs.ErrNotExist) {
+	if err := errors.Join(err, fileErr, os.RemoveAll(filepath.Join(tree.path, ".git"))); err != nil ||
+		!errors.Is(absent, fs.ErrNotExist) {
 		r.T.Fatal(err, absent)
 	}
 	laidOut := r.files(tree.path, func(path string, _ fs.DirEntry) (string, error) {
 		text, err := os.ReadFile(path)
 		return fmt.Sprintf("%q", text), err
 	})
-	return fmt.Sprintln(base, head, lines, string(text), absent, repo.RequireClean(ctx), laidOut, tree.Link(ctx, 1, filepath.Join(r.T.TempDir(), "toy")))
+	return fmt.Sprintln(base, head, lines, string(text), absent, repo.RequireClean(ctx), laidOut,
+		tree.Link(ctx, 1, filepath.Join(r.T.TempDir(), "toy")))
 }
 
-// Every question has the same answer, whatever the user has set and wherever dyno is
-// started from; and nothing of the user's runs, or is written in the repository.
+// The results do not depend on the user's git settings or on the working directory. No program configured by the user
+// runs, and the repository is not modified.
 func TestSettingsOfTheUserChangeNothing(t *testing.T) {
 	r := newToy(t)
 	r.Write("büro.txt", "ä\n")
@@ -144,9 +147,10 @@ func TestSettingsOfTheUserChangeNothing(t *testing.T) {
 	sign := file(t, signer)
 	r.Git("add", "--all")
 	r.Git("-c", "gpg.program="+sign, "commit", "--quiet", "-S", "-m", "grün, signed")
-	r.Write("cmd/toy/büro.go", "package main\n") // which RequireClean names
+	r.Write("cmd/toy/büro.go", "package main\n") // RequireClean reports this file
 	plain := r.told()
-	if !strings.Contains(plain, "grün, signed") || !strings.Contains(plain, "cmd/toy/büro.go: commit them") || !strings.Contains(plain, "/go.mod \"module toy\\n") {
+	if !strings.Contains(plain, "grün, signed") || !strings.Contains(plain, "cmd/toy/büro.go: commit them") ||
+		!strings.Contains(plain, "/go.mod \"module toy\\n") {
 		t.Fatalf("told:\n%s", plain)
 	}
 
@@ -158,12 +162,15 @@ func TestSettingsOfTheUserChangeNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	t.Setenv("GIT_CONFIG_GLOBAL", file(t, fmt.Sprintf(spiteful, sign, nobody, hooks, file(t, "* text eol=crlf diff=words\n"))))
+	t.Setenv("GIT_CONFIG_GLOBAL",
+		file(t, fmt.Sprintf(spiteful, sign, nobody, hooks, file(t, "* text eol=crlf diff=words\n"))))
 	elsewhere := filepath.Join(t.TempDir(), "elsewhere")
-	for _, name := range []string{"GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE", "GIT_OBJECT_DIRECTORY", "GIT_COMMON_DIR"} {
+	for _, name := range []string{"GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE", "GIT_OBJECT_DIRECTORY",
+		"GIT_COMMON_DIR"} {
 		t.Setenv(name, elsewhere)
 	}
-	for name, value := range map[string]string{"GIT_PREFIX": "cmd/", "GIT_NAMESPACE": "other", "GIT_EXTERNAL_DIFF": nobody, "GIT_PAGER": nobody,
+	for name, value := range map[string]string{"GIT_PREFIX": "cmd/", "GIT_NAMESPACE": "other",
+		"GIT_EXTERNAL_DIFF": nobody, "GIT_PAGER": nobody,
 		"GIT_ICASE_PATHSPECS": "1", "LC_ALL": "de_DE.UTF-8", "LANGUAGE": "de"} {
 		t.Setenv(name, value)
 	}
@@ -172,15 +179,15 @@ func TestSettingsOfTheUserChangeNothing(t *testing.T) {
 		t.Errorf("with settings:\n%s\nwithout:\n%s", told, plain)
 	}
 	if after := r.written(); after != before {
-		t.Errorf("the repository was written:\n%s\nbefore:\n%s", after, before)
+		t.Errorf("the repository was modified:\n%s\nbefore:\n%s", after, before)
 	}
 	if said, err := os.ReadFile(ran); err == nil {
-		t.Errorf("programs of the user ran:\n%s", said)
+		t.Errorf("programs configured by the user ran:\n%s", said)
 	}
 }
 
-// builds fails the test if the checkout cannot be taken for what it is: head, of a clean
-// tree, which is built inside the checkout, as by default.
+// builds checks that the checkout resolves to the expected head, is clean, and builds in a directory inside the
+// checkout, as it does by default.
 func (r toy) builds(head string) {
 	r.T.Helper()
 	if err := r.open().RequireClean(r.T.Context()); err != nil {
@@ -192,7 +199,7 @@ func (r toy) builds(head string) {
 	r.link(r.builder(filepath.Join(r.Dir, "results")), "HEAD", 0)
 }
 
-// Wherever a checkout lies and whatever it is of, its own commit is built.
+// Every kind of checkout builds its own commit, regardless of its location.
 func TestCheckoutsOfEveryKind(t *testing.T) {
 	r := newToy(t)
 	r.Write("left/out.go", "package left\n")
@@ -211,7 +218,7 @@ func TestCheckoutsOfEveryKind(t *testing.T) {
 			c.Git("commit", "--quiet", "-m", "around")
 			c.Dir = filepath.Join(c.Dir, "third party/dyno")
 		},
-		"sparse": func(c toy) { // cmd/toy is not there, and is built
+		"sparse": func(c toy) { // cmd/toy is not checked out but must still build
 			c.Git("clone", "--quiet", "--sparse", r.Dir, ".")
 			c.Git("sparse-checkout", "set", "--sparse-index", "left")
 		},
@@ -229,7 +236,7 @@ func TestCheckoutsOfEveryKind(t *testing.T) {
 
 var inBackticks = regexp.MustCompile("`git (fetch [^`]*)`")
 
-// What a clone lacks is named with the command that brings it, and that command does.
+// If a clone lacks a commit, the error suggests a command, and that command fetches the commit.
 func TestWhatACloneLacks(t *testing.T) {
 	r := newToy(t)
 	r.commit("next", toyMain+"\n")
@@ -242,7 +249,7 @@ func TestWhatACloneLacks(t *testing.T) {
 		depth string
 		rev   string
 		want  string // the commit
-		then  string // names it after the command
+		then  string // the commit's name after the command has run
 	}{
 		{"--depth=1", "HEAD~1", base, "HEAD~1"},
 		{"--depth=1", base[:9], base, base[:9]},
@@ -255,7 +262,8 @@ func TestWhatACloneLacks(t *testing.T) {
 		clone := r.clone(c.depth)
 		_, err := clone.open().Resolve(t.Context(), c.rev)
 		way := inBackticks.FindStringSubmatch(fmt.Sprint(err))
-		if !errors.Is(err, ErrNoRevision) || way == nil || strings.Contains(err.Error(), "fetch-depth: 0") != (c.depth == "--depth=1") {
+		if !errors.Is(err, ErrNoRevision) || way == nil ||
+			strings.Contains(err.Error(), "fetch-depth: 0") != (c.depth == "--depth=1") {
 			t.Errorf("%s in a clone with %s: %v", c.rev, c.depth, err)
 			continue
 		}
@@ -264,12 +272,13 @@ func TestWhatACloneLacks(t *testing.T) {
 			t.Errorf("%s after git %s: %v", c.then, way[1], got)
 		}
 	}
-	if _, err := r.clone().open().Resolve(t.Context(), "side"); !errors.Is(err, ErrNoRevision) || !strings.Contains(err.Error(), "as origin/side") {
+	if _, err := r.clone().open().Resolve(t.Context(), "side"); !errors.Is(err, ErrNoRevision) ||
+		!strings.Contains(err.Error(), "as origin/side") {
 		t.Errorf("a branch that only the remote has: %v", err)
 	}
 }
 
-// The history of a shallow clone ends too early to search in.
+// History fails if a shallow clone lacks the commits between base and head.
 func TestHistoryOfAShallowClone(t *testing.T) {
 	r := newToy(t)
 	r.commit("next", toyMain+"\n")
@@ -277,20 +286,22 @@ func TestHistoryOfAShallowClone(t *testing.T) {
 	clone := r.clone("--depth=1")
 	clone.Git("fetch", "--quiet", "--depth=1", "origin", "tag", "base")
 	base, head := clone.resolve("base"), clone.resolve("HEAD")
-	if lines, err := clone.open().History(t.Context(), base, head); !errors.Is(err, ErrNoRevision) || !strings.Contains(err.Error(), "git fetch --unshallow") {
+	if lines, err := clone.open().History(t.Context(), base, head); !errors.Is(err, ErrNoRevision) ||
+		!strings.Contains(err.Error(), "git fetch --unshallow") {
 		t.Errorf("%v, %v", lines, err)
 	}
 	clone.Git("fetch", "--quiet", "--unshallow")
-	if lines, err := clone.open().History(t.Context(), base, head); err != nil || len(lines) != 2 || lines[0].Subject != "next" || lines[1].Subject != "last" {
+	if lines, err := clone.open().History(t.Context(), base, head); err != nil || len(lines) != 2 ||
+		lines[0].Subject != "next" || lines[1].Subject != "last" {
 		t.Errorf("%v, %v", lines, err)
 	}
-	if _, err := clone.open().History(t.Context(), head, base); !errors.Is(err, ErrNoRevision) || strings.Contains(err.Error(), "shallow") {
-		t.Errorf("the wrong way round: %v", err)
+	if _, err := clone.open().History(t.Context(), head, base); !errors.Is(err, ErrNoRevision) ||
+		strings.Contains(err.Error(), "shallow") {
+		t.Errorf("base and head swapped: %v", err)
 	}
 }
 
-// A partial clone asks its remote for the files of a commit that is built, and for
-// nothing else.
+// A partial clone fetches the files of a commit that is built, and nothing else.
 func TestPartialClone(t *testing.T) {
 	r := newToy(t)
 	r.Write("first.txt", "only at first\n")
@@ -302,14 +313,15 @@ func TestPartialClone(t *testing.T) {
 	clone.Git("config", "remote.origin.uploadpack", "echo once >>'"+asked+"'; git-upload-pack")
 	t.Setenv("GIT_CONFIG_GLOBAL", file(t, "[protocol \"file\"]\n\tallow = always\n"))
 	if _, err := clone.open().Resolve(t.Context(), strings.Repeat("a", 40)); !errors.Is(err, ErrNoRevision) {
-		t.Errorf("a hash of nothing: %v", err)
+		t.Errorf("a nonexistent hash: %v", err)
 	}
 	base := clone.resolve("base")
 	if said, err := os.ReadFile(asked); err == nil {
-		t.Errorf("the remote was asked for a name: %s", said)
+		t.Errorf("resolving a revision contacted the remote: %s", said)
 	}
 	b := clone.builder(t.TempDir())
-	if text, err := os.ReadFile(filepath.Join(clone.checkout(b, "next").path, "first.txt")); err != nil || string(text) != "only at first\n" {
+	if text, err := os.ReadFile(filepath.Join(clone.checkout(b, "next").path, "first.txt")); err != nil ||
+		string(text) != "only at first\n" {
 		t.Errorf("a file of the remote: %q, %v", text, err)
 	}
 	if said, err := os.ReadFile(asked); err != nil || string(said) != "once\n" {
@@ -318,27 +330,29 @@ func TestPartialClone(t *testing.T) {
 	if err := os.Rename(r.Dir, r.Dir+"-gone"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := b.Checkout(t.Context(), base); !errors.Is(err, ErrAbsent) || !strings.Contains(err.Error(), "see that `git fetch` works") {
+	if _, err := b.Checkout(t.Context(), base); !errors.Is(err, ErrAbsent) ||
+		!strings.Contains(err.Error(), "check that `git fetch` works") {
 		t.Errorf("without the remote: %v", err)
 	}
-	if _, err := clone.open().File(t.Context(), base, "cmd/toy/main.go"); !errors.Is(err, ErrAbsent) || errors.Is(err, fs.ErrNotExist) {
+	if _, err := clone.open().File(t.Context(), base, "cmd/toy/main.go"); !errors.Is(err, ErrAbsent) ||
+		errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("a file without the remote: %v", err)
 	}
 }
 
-// A checkout of another user is refused with git's reason and the command that allows
-// it. Nobody but that command allows it.
+// A checkout that another user owns is rejected with git's reason and the command that allows it. The package never
+// runs that command itself.
 func TestCheckoutOfAnotherUser(t *testing.T) {
 	r, settings := newToy(t), file(t, "")
 	t.Setenv("GIT_CONFIG_GLOBAL", settings)
-	t.Setenv("GIT_TEST_ASSUME_DIFFERENT_OWNER", "1") // git's own way to try this
+	t.Setenv("GIT_TEST_ASSUME_DIFFERENT_OWNER", "1") // git's own test hook for this case
 	_, err := Open(t.Context(), r.Dir)
 	allow := regexp.MustCompile("`git (config --global --add safe.directory .*)`").FindStringSubmatch(fmt.Sprint(err))
 	if !errors.Is(err, ErrOwner) || !strings.Contains(err.Error(), "dubious ownership") || allow == nil {
 		t.Fatalf("%v", err)
 	}
 	if text, err := os.ReadFile(settings); err != nil || len(text) > 0 {
-		t.Errorf("somebody allowed it: %s, %v", text, err)
+		t.Errorf("the checkout was marked as safe: %s, %v", text, err)
 	}
 	r.Git(strings.Fields(strings.Replace(allow[1], "--global", "--file "+settings, 1))...)
 	r.builds(r.Git("rev-parse", "HEAD"))

@@ -8,27 +8,28 @@ import (
 	"slices"
 )
 
-// apart are the sections that may differ between two programs that do the same:
-// tables of lines and names that only tracebacks and profiles read (comments move
-// lines), the table of modules that holds the lengths of those, the description of
-// the build, and what is not loaded at all.
-var apart = []string{".gopclntab", ".go.module", ".go.buildinfo", ".go.fipsinfo", ".note.go.buildid", ".note.gnu.build-id",
+// ignoredSections are the ELF sections that may differ between two equivalent binaries. They are the line and name
+// tables, which only tracebacks and profiles read and which change when comments move lines; the module table, which
+// stores the lengths of those tables; the build information; and sections that are not loaded.
+var ignoredSections = []string{".gopclntab", ".go.module", ".go.buildinfo", ".go.fipsinfo", ".note.go.buildid",
+	".note.gnu.build-id",
 	".symtab", ".strtab", ".shstrtab"}
 
-// Difference names the first difference between two programs that were linked with the
-// same layout; "" says that they run the same instructions on the same data: text, data
-// and symbols are equal. Line tables may differ, so an edit of comments alone makes no
-// difference, unless it makes them so much longer that what follows moves to another page:
-// that counts as one, which costs a comparison and says nothing wrong.
+// Difference describes the first difference between two binaries that were linked with the same layout. It returns ""
+// if their text, data and symbols are equal, so that they execute the same instructions on the same data.
+//
+// Line tables are ignored, so a change that touches only comments is normally not a difference. The exception is a line
+// table that grows enough to move later sections to another page. That false difference only costs an unnecessary
+// comparison.
 func Difference(a, b string) (string, error) {
-	const end = "nothing more"
-	x, err := loaded(a)
+	const end = "end of file"
+	x, err := describeImage(a)
 	if err != nil {
-		return "", fmt.Errorf("identity: %w", err)
+		return "", fmt.Errorf("read binary %s: %w", a, err)
 	}
-	y, err := loaded(b)
+	y, err := describeImage(b)
 	if err != nil {
-		return "", fmt.Errorf("identity: %w", err)
+		return "", fmt.Errorf("read binary %s: %w", b, err)
 	}
 	x, y = append(x, end), append(y, end)
 	for i := range min(len(x), len(y)) {
@@ -39,15 +40,17 @@ func Difference(a, b string) (string, error) {
 	return "", nil
 }
 
-// loaded lists what a program has in memory: each section with a hash of its contents, then
-// each symbol with its place, in the order of the file's tables.
-func loaded(path string) (parts []string, err error) {
+// describeImage describes the loaded parts of a binary: each section with a hash of its contents, then each symbol with
+// its offset. The order is that of the ELF tables.
+func describeImage(path string) (parts []string, err error) {
 	f, err := elf.Open(path)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = f.Close() }() // it was only read
-	counts := func(s *elf.Section) bool { return s.Flags&elf.SHF_ALLOC != 0 && !slices.Contains(apart, s.Name) }
+	defer func() { _ = f.Close() }() // the file is read-only
+	counts := func(s *elf.Section) bool {
+		return s.Flags&elf.SHF_ALLOC != 0 && !slices.Contains(ignoredSections, s.Name)
+	}
 	for _, s := range f.Sections {
 		if !counts(s) {
 			continue
@@ -69,7 +72,8 @@ func loaded(path string) (parts []string, err error) {
 			continue
 		}
 		in := f.Sections[s.Section]
-		parts = append(parts, fmt.Sprintf("symbol %s of %d bytes at %#x of %s", s.Name, s.Size, s.Value-in.Addr, in.Name))
+		parts = append(parts,
+			fmt.Sprintf("symbol %s of %d bytes at %#x of %s", s.Name, s.Size, s.Value-in.Addr, in.Name))
 	}
 	return parts, nil
 }

@@ -15,20 +15,19 @@ import (
 )
 
 var (
-	// ErrNoRepository means that the directory belongs to no git repository.
+	// ErrNoRepository means that the directory is not inside a git repository.
 	ErrNoRepository = errors.New("not a git repository")
-	// ErrOwner means that git refuses a checkout for its owner.
+	// ErrOwner means that git rejects the checkout because another user owns it.
 	ErrOwner = errors.New("git does not trust this checkout: it belongs to another user")
-	// ErrAbsent means that the clone lacks what its remote has.
+	// ErrAbsent means that a partial clone lacks objects and could not fetch them.
 	ErrAbsent = errors.New("not in this clone")
-	// ErrNoRevision means that the repository has no commit of that name.
+	// ErrNoRevision means that the repository has no commit with the given name.
 	ErrNoRevision = errors.New("no such commit")
-	// ErrDirty means that the tree holds changes that the commit does not.
+	// ErrDirty means that the working tree has uncommitted changes.
 	ErrDirty = errors.New("the tree has changes that are not committed")
 	// ErrBuild means that a commit does not compile or link.
 	ErrBuild = errors.New("does not build")
-	// ErrTool means that git or go is missing, or failed at something that is not
-	// the commit's fault.
+	// ErrTool means that git or go is not installed, or failed for a reason unrelated to the commit.
 	ErrTool = errors.New("could not prepare the build")
 )
 
@@ -38,12 +37,12 @@ type Repo struct{ root string }
 // Commit is one commit of a Repo.
 type Commit struct {
 	Hash string    // 40 hex digits
-	Name string    // as the caller named it
-	At   time.Time // when it was made
+	Name string    // the revision as the caller specified it
+	At   time.Time // commit time
 }
 
-// Short is the name for people: what was asked for, and the hash where that says
-// something else.
+// Short returns a display name: the revision as specified, followed by the abbreviated hash. If the revision is itself
+// a hash, it returns only the abbreviated hash.
 func (c Commit) Short() string {
 	short := c.Hash[:min(10, len(c.Hash))]
 	if strings.HasPrefix(c.Hash, c.Name) {
@@ -52,8 +51,7 @@ func (c Commit) Short() string {
 	return fmt.Sprintf("%s (%s)", c.Name, short)
 }
 
-// Open finds the repository that dir lies in. Errors: ErrNoRepository, ErrOwner,
-// ErrTool.
+// Open opens the repository that contains dir. Errors: ErrNoRepository, ErrOwner, ErrTool.
 func Open(ctx context.Context, dir string) (*Repo, error) {
 	root, err := runGit(ctx, dir, offline, "rev-parse", "--show-toplevel")
 	var said *toolError
@@ -66,8 +64,7 @@ func Open(ctx context.Context, dir string) (*Repo, error) {
 	return &Repo{root: strings.TrimSuffix(root, "\n")}, nil
 }
 
-// Find opens the repository that dir lies in, and resolves two revisions of it. Errors:
-// those of Open and Resolve.
+// Find opens the repository that contains dir and resolves two revisions. It returns the errors of Open and Resolve.
 func Find(ctx context.Context, dir, base, head string) (r *Repo, b, h Commit, err error) {
 	if r, err = Open(ctx, dir); err != nil {
 		return nil, b, h, err
@@ -81,26 +78,25 @@ func Find(ctx context.Context, dir, base, head string) (r *Repo, b, h Commit, er
 	return r, b, h, nil
 }
 
-// Resolve finds the commit that a revision names, in what the clone holds. The error
-// where it is not there names the command that brings it. Errors: ErrNoRevision,
-// ErrOwner, ErrTool.
+// Resolve resolves a revision to a commit without fetching. If the commit is missing, the error suggests a command that
+// fetches it. Errors: ErrNoRevision, ErrOwner, ErrTool.
 func (r *Repo) Resolve(ctx context.Context, rev string) (Commit, error) {
 	if rev == "" || strings.HasPrefix(rev, "-") {
 		return Commit{}, fmt.Errorf("%w: %q", ErrNoRevision, rev)
 	}
 	object, err := r.git(ctx, "rev-parse", "--verify", "--quiet", rev)
 	var found []Line
-	if err == nil { // a hash in full is taken as it is, there or not
+	if err == nil { // rev-parse accepts a full hash even if the object does not exist
 		found, err = r.list(ctx, "--no-walk", strings.TrimSpace(object))
 	}
 	var failed *toolError
 	switch {
 	case errors.As(err, &failed):
-		return Commit{}, r.missing(ctx, rev)
+		return Commit{}, r.missingRevisionError(ctx, rev)
 	case err != nil:
 		return Commit{}, err
 	case len(found) == 0:
-		return Commit{}, fmt.Errorf("%w: %s is something else", ErrNoRevision, rev)
+		return Commit{}, fmt.Errorf("%w: %s is not a commit", ErrNoRevision, rev)
 	}
 	found[0].Name = rev
 	return found[0].Commit, nil
@@ -108,19 +104,19 @@ func (r *Repo) Resolve(ctx context.Context, rev string) (Commit, error) {
 
 var abbreviated = regexp.MustCompile(`^[0-9a-f]{4,39}$`)
 
-// missing says that a revision is not there, and what brings it.
-func (r *Repo) missing(ctx context.Context, rev string) error {
-	ask := func(args ...string) string { // nothing where git does not say
+// missingRevisionError returns the error for a missing revision, with advice on how to fetch it.
+func (r *Repo) missingRevisionError(ctx context.Context, rev string) error {
+	ask := func(args ...string) string { // returns "" if git fails
 		out, _ := r.git(ctx, args...)
 		return strings.TrimSpace(out)
 	}
 	if known := ask("for-each-ref", "--count=1", "--format=%(refname:short)", "refs/remotes/*/"+rev); known != "" {
-		return fmt.Errorf("%w: this clone has %s as %s: name that", ErrNoRevision, rev, known)
+		return fmt.Errorf("%w: this clone has %s as %s: use that name", ErrNoRevision, rev, known)
 	}
-	said, hint := "this repository does not know "+rev, "see `git log`"
+	said, hint := "this repository does not contain "+rev, "see `git log`"
 	shallow := ask("rev-parse", "--is-shallow-repository") == "true"
 	if shallow {
-		said, hint = "this clone is shallow and does not hold "+rev, "in CI check out with fetch-depth: 0"
+		said, hint = "this clone is shallow and does not contain "+rev, "in CI check out with fetch-depth: 0"
 	}
 	remotes := strings.Fields(ask("remote"))
 	if len(remotes) == 0 {
@@ -133,14 +129,15 @@ func (r *Repo) missing(ctx context.Context, rev string) error {
 	_, err := r.git(ctx, "check-ref-format", "--allow-onelevel", rev)
 	switch {
 	case err == nil && !abbreviated.MatchString(rev):
-		return fmt.Errorf("%w: %s: `git fetch %s %s` brings it as FETCH_HEAD, if it is there; or %s", ErrNoRevision, said, remote, rev, hint)
+		return fmt.Errorf("%w: %s: `git fetch %s %s` fetches it as FETCH_HEAD if the remote has it; or %s",
+			ErrNoRevision, said, remote, rev, hint)
 	case shallow:
-		return fmt.Errorf("%w: %s: `git fetch --unshallow %s` brings it; %s", ErrNoRevision, said, remote, hint)
+		return fmt.Errorf("%w: %s: `git fetch --unshallow %s` fetches it; %s", ErrNoRevision, said, remote, hint)
 	}
 	return fmt.Errorf("%w: %s: %s, or `git fetch %s`", ErrNoRevision, said, hint, remote)
 }
 
-// File is a file of a commit, by its path from the root of the repository. Errors:
+// File returns the contents of a file in commit c. path is relative to the root of the repository. Errors:
 // fs.ErrNotExist, ErrAbsent, ErrOwner, ErrTool.
 func (r *Repo) File(ctx context.Context, c Commit, path string) ([]byte, error) {
 	found, err := r.gitContent(ctx, nil, "ls-tree", "-z", "--full-tree", c.Hash, "--", path)
@@ -157,12 +154,11 @@ func (r *Repo) File(ctx context.Context, c Commit, path string) ([]byte, error) 
 	return []byte(text), nil
 }
 
-// compiled are the extensions of new files that a build sees.
-var compiled = []string{".go", ".s", ".mod", ".sum", ".tmpl"}
+// sourceExtensions are the extensions of untracked files that can affect a build.
+var sourceExtensions = []string{".go", ".s", ".mod", ".sum", ".tmpl"}
 
-// RequireClean refuses a tree that differs from its commit in what a build sees:
-// tracked files, and files of source that git does not know. Errors: ErrDirty,
-// ErrTool.
+// RequireClean returns ErrDirty if the working tree has changes that can affect a build: modified tracked files or
+// untracked source files. It returns ErrTool if git fails.
 func (r *Repo) RequireClean(ctx context.Context) error {
 	out, err := r.git(ctx, "status", "--porcelain=v1", "-z", "--no-renames", "--untracked-files=all")
 	if err != nil {
@@ -174,7 +170,8 @@ func (r *Repo) RequireClean(ctx context.Context) error {
 			continue
 		}
 		state, name := line[:2], line[3:]
-		if slices.Contains(compiled, path.Ext(name)) || state != "??" && path.Ext(name) != ".jsonl" { // lists of results grow with each run, and are not built
+		// The .jsonl files are result lists. They grow with each run and do not affect the build.
+		if slices.Contains(sourceExtensions, path.Ext(name)) || state != "??" && path.Ext(name) != ".jsonl" {
 			changed = append(changed, name)
 		}
 	}
@@ -186,7 +183,8 @@ func (r *Repo) RequireClean(ctx context.Context) error {
 		more = fmt.Sprintf(" and %d more", len(changed)-3)
 		changed = changed[:3]
 	}
-	return fmt.Errorf("%w: %s%s: commit them, or name the commit to measure with --head (--head HEAD leaves them out)",
+	return fmt.Errorf(
+		"%w: %s%s: commit them, or name the commit to measure with --head (--head HEAD ignores the changes)",
 		ErrDirty, strings.Join(changed, ", "), more)
 }
 
@@ -196,16 +194,15 @@ type Line struct {
 	Subject string
 }
 
-// History lists what came after base up to head along first parents, oldest first: a
-// merge stands for all that it brought. base itself is not in it. Errors: ErrTool,
-// ErrOwner; ErrNoRevision where head does not come after base.
+// History returns the commits after base up to and including head, oldest first. It follows first parents, so a merge
+// commit represents its whole branch. Errors: ErrTool, ErrOwner, and ErrNoRevision if base is not an ancestor of head.
 func (r *Repo) History(ctx context.Context, base, head Commit) ([]Line, error) {
 	_, err := r.git(ctx, "merge-base", "--is-ancestor", base.Hash, head.Hash)
 	var exit *exec.ExitError
 	if errors.As(err, &exit) && exit.ExitCode() == 1 {
-		err = fmt.Errorf("%w: %s does not come before %s", ErrNoRevision, base.Short(), head.Short())
+		err = fmt.Errorf("%w: %s is not an ancestor of %s", ErrNoRevision, base.Short(), head.Short())
 		if shallow, _ := r.git(ctx, "rev-parse", "--is-shallow-repository"); shallow == "true\n" {
-			err = fmt.Errorf("%w, as far as this shallow clone knows: `git fetch --unshallow` brings the rest", err)
+			err = fmt.Errorf("%w in this shallow clone: run `git fetch --unshallow` to fetch the full history", err)
 		}
 		return nil, err
 	}
@@ -219,18 +216,19 @@ func (r *Repo) History(ctx context.Context, base, head Commit) ([]Line, error) {
 	return lines, nil
 }
 
-// list gives the commits that git rev-list selects.
+// list returns the commits that git rev-list selects with the given arguments.
 func (r *Repo) list(ctx context.Context, which ...string) ([]Line, error) {
-	out, err := r.git(ctx, slices.Concat([]string{"rev-list", "--encoding=UTF-8", "--format=%ct %s"}, which, []string{"--"})...)
+	out, err := r.git(ctx,
+		slices.Concat([]string{"rev-list", "--encoding=UTF-8", "--format=%ct %s"}, which, []string{"--"})...)
 	if err != nil {
 		return nil, err
 	}
 	var lines []Line
-	for pair := range slices.Chunk(slices.Collect(strings.Lines(out)), 2) { // "commit HASH" goes before each
+	for pair := range slices.Chunk(slices.Collect(strings.Lines(out)), 2) { // a "commit HASH" line precedes each entry
 		hash := strings.TrimSpace(strings.TrimPrefix(pair[0], "commit "))
 		at, subject, _ := strings.Cut(strings.TrimSuffix(pair[1], "\n"), " ")
 		l := Line{Commit: Commit{Hash: hash, Name: hash}, Subject: subject}
-		if seconds, err := strconv.ParseInt(at, 10, 64); err == nil { // some old imports have no time
+		if seconds, err := strconv.ParseInt(at, 10, 64); err == nil { // some old imported commits have no timestamp
 			l.At = time.Unix(seconds, 0).UTC()
 		}
 		lines = append(lines, l)

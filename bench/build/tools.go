@@ -13,30 +13,29 @@ import (
 	"time"
 )
 
-// wordsMax bounds what is kept of a tool's complaint.
-const wordsMax = 2 << 10
+// stderrBytesMax limits how much of a tool's error output is kept.
+const stderrBytesMax = 2 << 10
 
-// toolError is how a tool failed, with the beginning of what it said: a compiler
-// names the cause first.
+// toolError is the failure of an external tool. It keeps the start of the tool's error output, because a compiler
+// prints the root cause first.
 type toolError struct {
-	err  error
-	said string
+	err    error
+	stderr string
 }
 
 func (e *toolError) Error() string {
-	if e.said == "" {
+	if e.stderr == "" {
 		return e.err.Error()
 	}
-	return e.said
+	return e.stderr
 }
 
 func (e *toolError) Unwrap() error { return e.err }
 
-// output runs a tool in dir and returns what it prints, to the byte. The tool and what
-// it starts end with ctx: they are one session, and a tool that compiles has children.
-// A session of its own has no terminal, so whatever would ask for a password fails
-// instead of waiting. Errors: ctx's, ErrTool where there is no such tool, *toolError.
-func output(ctx context.Context, dir string, env []string, argv ...string) (string, error) {
+// runTool runs a tool in dir and returns its standard output unchanged. The tool runs in its own session, so that
+// cancelling ctx also kills its children, such as compilers. The session has no terminal, so a password prompt fails
+// instead of hanging. Errors: ctx.Err(), ErrTool if the tool is not installed, and *toolError.
+func runTool(ctx context.Context, dir string, env []string, argv ...string) (string, error) {
 	var out, errs bytes.Buffer
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = dir, env, &out, &errs
@@ -52,23 +51,25 @@ func output(ctx context.Context, dir string, env []string, argv ...string) (stri
 	case errors.Is(err, exec.ErrNotFound):
 		return "", fmt.Errorf("%w: %s is not installed", ErrTool, argv[0])
 	}
-	said := strings.TrimSpace(errs.String())
-	if len(said) > wordsMax {
-		said = said[:wordsMax] + " …"
+	stderr := strings.TrimSpace(errs.String())
+	if len(stderr) > stderrBytesMax {
+		stderr = stderr[:stderrBytesMax] + " …"
 	}
-	return "", &toolError{err, strings.ToValidUTF8(said, "?")}
+	return "", &toolError{err, strings.ToValidUTF8(stderr, "?")}
 }
 
-// gitLocal are the variables that tie git to one repository or to a part of it: it
-// sets them for its hooks, and every git started there would work on that one. What
-// holds settings (GIT_CONFIG_COUNT and its like) stays, since somebody may have
-// allowed a directory by it. Source: git rev-parse --local-env-vars, git(1).
-var gitLocal = []string{"GIT_DIR", "GIT_WORK_TREE", "GIT_IMPLICIT_WORK_TREE", "GIT_COMMON_DIR", "GIT_INDEX_FILE", "GIT_PREFIX",
-	"GIT_OBJECT_DIRECTORY", "GIT_ALTERNATE_OBJECT_DIRECTORIES", "GIT_SHALLOW_FILE", "GIT_GRAFT_FILE", "GIT_REPLACE_REF_BASE",
+// gitLocal lists the environment variables that bind git to one repository or to a part of it. Git sets them for its
+// hooks, so a git command started from a hook would otherwise use the wrong repository. Configuration variables such as
+// GIT_CONFIG_COUNT are not listed, because the user may rely on them to mark a directory as safe. Source: git rev-parse
+// --local-env-vars, git(1).
+var gitLocal = []string{"GIT_DIR", "GIT_WORK_TREE", "GIT_IMPLICIT_WORK_TREE", "GIT_COMMON_DIR", "GIT_INDEX_FILE",
+	"GIT_PREFIX",
+	"GIT_OBJECT_DIRECTORY", "GIT_ALTERNATE_OBJECT_DIRECTORIES", "GIT_SHALLOW_FILE", "GIT_GRAFT_FILE",
+	"GIT_REPLACE_REF_BASE",
 	"GIT_NO_REPLACE_OBJECTS", "GIT_NAMESPACE", "GIT_CONFIG",
 	"GIT_LITERAL_PATHSPECS", "GIT_GLOB_PATHSPECS", "GIT_NOGLOB_PATHSPECS", "GIT_ICASE_PATHSPECS"}
 
-// environ is this process's environment for a tool, with more settings.
+// environ returns this process's environment without the gitLocal variables, followed by more.
 func environ(more ...string) []string {
 	env := slices.DeleteFunc(os.Environ(), func(kv string) bool {
 		name, _, _ := strings.Cut(kv, "=")
@@ -77,57 +78,56 @@ func environ(more ...string) []string {
 	return append(env, more...)
 }
 
-// Settings of every git, whatever the user's are: messages in one language, no lock
-// that is only convenient, no hook, no daemon that watches files. What is asked has
-// one answer under any other setting: plumbing commands, with the format named.
+// These settings override the user's configuration for every git command. They disable translated messages, optional
+// locks, prompts, hooks and the file system monitor. Other settings cannot change the output, because this package uses
+// only plumbing commands with explicit formats.
 var (
 	gitEnv  = []string{"LC_ALL=C", "GIT_OPTIONAL_LOCKS=0", "GIT_TERMINAL_PROMPT=0"}
 	gitArgv = []string{"git", "-c", "core.hooksPath=/dev/null", "-c", "core.fsmonitor=false"}
 )
 
-// offline keeps git from asking a remote for what a partial clone lacks. Only newer
-// ones know the first variable (2.45).
+// offline prevents git from fetching objects that a partial clone lacks. The first variable requires git 2.45 or later.
 var offline = []string{"GIT_NO_LAZY_FETCH=1", "GIT_ALLOW_PROTOCOL="}
 
-// runGit is the one place that runs git: in dir, with more environment. It returns
-// what git printed, to the byte. Errors: ctx's, ErrTool where there is no git,
-// ErrOwner, *toolError.
+// runGit runs git in dir with the additional environment variables env, and returns its output unchanged. All git
+// commands go through this function. Errors: ctx.Err(), ErrTool if git is not installed, ErrOwner, and *toolError.
 func runGit(ctx context.Context, dir string, env []string, args ...string) (string, error) {
-	out, err := output(ctx, dir, environ(slices.Concat(gitEnv, env)...), slices.Concat(gitArgv, args)...)
+	out, err := runTool(ctx, dir, environ(slices.Concat(gitEnv, env)...), slices.Concat(gitArgv, args)...)
 	var failed *toolError
 	if errors.As(err, &failed) {
-		if refused := notOwned(failed.said); refused != nil {
+		if refused := ownershipError(failed.stderr); refused != nil {
 			return "", refused
 		}
 	}
 	return out, err
 }
 
-// notOwned is the error where git refuses a checkout for its owner; nil otherwise. Git
-// names the command that allows it.
-func notOwned(said string) error {
+// ownershipError returns ErrOwner if git's error output rejects the checkout because of its owner, and nil otherwise.
+// The error repeats the command that git suggests.
+func ownershipError(stderr string) error {
 	const allow = "git config --global --add safe.directory "
-	why, _, _ := strings.Cut(said, "\n")
-	_, dir, ok := strings.Cut(said, allow)
+	why, _, _ := strings.Cut(stderr, "\n")
+	_, dir, ok := strings.Cut(stderr, allow)
 	if !ok {
 		return nil
 	}
 	dir, _, _ = strings.Cut(dir, "\n")
-	return fmt.Errorf("%w (%s): if you trust what it holds, run `%s%s`", ErrOwner, why, allow, dir)
+	return fmt.Errorf("%w (%s): if you trust its contents, run `%s%s`", ErrOwner, why, allow, dir)
 }
 
-// git asks the repository about what is here: nothing is fetched.
+// git runs a git command in the repository without fetching anything.
 func (r *Repo) git(ctx context.Context, args ...string) (string, error) {
 	return runGit(ctx, r.root, offline, args...)
 }
 
-// gitContent is git for contents, which a partial clone may have left at its remote:
-// git itself brings them then, as for any checkout. Error: also ErrAbsent.
+// gitContent runs a git command that reads file contents. In a partial clone, git fetches missing contents from the
+// remote, as it does for any checkout. If that fetch fails, the error is ErrAbsent.
 func (r *Repo) gitContent(ctx context.Context, env []string, args ...string) (string, error) {
 	out, err := runGit(ctx, r.root, env, args...)
 	var failed *toolError
-	if errors.As(err, &failed) && strings.Contains(failed.said, "promisor remote") {
-		return "", fmt.Errorf("%w: this clone is partial, and git could not fetch what it left out: see that `git fetch` works (%w)", ErrAbsent, err)
+	if errors.As(err, &failed) && strings.Contains(failed.stderr, "promisor remote") {
+		return "", fmt.Errorf("%w: this clone is partial, and git could not fetch the missing objects: check that "+
+			"`git fetch` works (%w)", ErrAbsent, err)
 	}
 	return out, err
 }

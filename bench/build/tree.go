@@ -10,57 +10,58 @@ import (
 	"strings"
 )
 
-// Builder lays commits out and makes programs of them. It is used by one goroutine.
+// Builder checks out commits and builds binaries from them. It is not safe for concurrent use.
 type Builder struct {
 	repo      *Repo
-	dir       string // absolute; of the trees
-	pkg       string // to build, such as ./cmd/dyno
-	toolchain string // the one that builds all commits
+	dir       string // absolute path of the directory for the trees
+	pkg       string // the package to build, such as ./cmd/dyno
+	toolchain string // the Go version that builds all commits
 	trees     int
 }
 
-// Tree is a commit laid out as files.
+// Tree is a checked-out commit.
 type Tree struct {
 	Commit Commit
 	b      *Builder
 	path   string
-	tags   string   // for the build
+	tags   string   // build tags
 	sets   []string // "package.variable=value", for the linker
 }
 
-// Vary builds the tree from now on with build tags, and with string variables set by
-// the linker, each as "package.variable=value".
+// Vary sets the build tags and the linker variables for later calls of Link. Each element of sets has the form
+// "package.variable=value".
 func (t *Tree) Vary(tags string, sets ...string) { t.tags, t.sets = tags, sets }
 
-// NewBuilder builds package pkg of commits of repo, which are laid out in dir. Errors: ErrTool.
+// NewBuilder returns a Builder for package pkg of repo. Commits are checked out below dir. Error: ErrTool.
 func NewBuilder(ctx context.Context, repo *Repo, dir, pkg string) (*Builder, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrTool, err)
 	}
-	// What the repository's own go.mod asks for builds both sides: a commit that
-	// names another toolchain would be measured with another compiler.
-	version, err := output(ctx, repo.root, environ("GOWORK=off"), "go", "env", "GOVERSION")
+	// Build both sides with the toolchain that the checkout's go.mod selects. Otherwise a commit that names another
+	// toolchain would be measured with a different compiler.
+	version, err := runTool(ctx, repo.root, environ("GOWORK=off"), "go", "env", "GOVERSION")
 	if err != nil {
 		return nil, fmt.Errorf("%w: go env: %w", ErrTool, err)
 	}
 	return &Builder{repo: repo, dir: dir, pkg: pkg, toolchain: strings.TrimSpace(version)}, nil
 }
 
-// Toolchain is the version of Go that builds, such as go1.26.0.
+// Toolchain returns the Go version that builds the commits, such as go1.26.0.
 func (b *Builder) Toolchain() string { return b.toolchain }
 
-// Checkout lays a commit out as it stands there: no setting of the user changes a file,
-// and the repository learns nothing of it. Files that a partial clone lacks are fetched.
-// All trees of a builder have paths of one length. Errors: ErrAbsent, ErrOwner, ErrTool.
+// Checkout writes the files of a commit to a new directory, exactly as they were committed. It ignores the user's git
+// settings and does not register the tree in the repository. Files that a partial clone lacks are fetched. The paths of
+// all trees of a builder have the same length. Errors: ErrAbsent, ErrOwner, ErrTool.
 func (b *Builder) Checkout(ctx context.Context, c Commit) (*Tree, error) {
 	b.trees++
 	t := &Tree{Commit: c, b: b, path: filepath.Join(b.dir, fmt.Sprintf("tree%03d", b.trees))}
-	own := filepath.Join(t.path, ".git") // where no commit has a file
+	own := filepath.Join(t.path, ".git") // no commit can contain this path
 	err := os.MkdirAll(own, 0o755)
 	if err == nil {
 		_, err = b.repo.gitContent(ctx, []string{"GIT_INDEX_FILE=" + filepath.Join(own, "index")},
-			"--work-tree="+t.path, "-c", "core.attributesFile=/dev/null", "-c", "core.autocrlf=false", "-c", "core.eol=lf", "-c", "core.splitIndex=false",
+			"--work-tree="+t.path, "-c", "core.attributesFile=/dev/null", "-c", "core.autocrlf=false", "-c",
+			"core.eol=lf", "-c", "core.splitIndex=false",
 			"read-tree", "--reset", "-u", "--no-sparse-checkout", c.Hash)
 	}
 	if err != nil {
@@ -69,12 +70,12 @@ func (b *Builder) Checkout(ctx context.Context, c Commit) (*Tree, error) {
 	return t, nil
 }
 
-// Link builds the tree's program into the file out, with functions laid out in the
-// order that layout draws; 0 leaves them where the linker puts them. Compiled
-// packages come from Go's cache, so a second link costs seconds. Debug information
-// is left out: no instruction depends on it. The linker seldom collects its garbage,
-// for a comparison links two programs a block. Errors: ErrBuild, with what the
-// compiler said first.
+// Link builds the tree's binary and writes it to out. layout is the seed for a random order of the functions; 0 keeps
+// the linker's default order. If the build fails, the error is ErrBuild with the start of the compiler's output.
+//
+// A comparison links two binaries for each block, so Link must be fast. Compiled packages come from Go's build cache,
+// so relinking takes seconds. Debug information is omitted, which does not change the code. GOGC is raised so that the
+// linker collects garbage less often.
 func (t *Tree) Link(ctx context.Context, layout uint32, out string) error {
 	flags := "-w -buildid="
 	if layout != 0 {
@@ -87,7 +88,7 @@ func (t *Tree) Link(ctx context.Context, layout uint32, out string) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrTool, err)
 	}
-	_, err = output(ctx, t.path, environ("GOWORK=off", "GOGC=400", "GOTOOLCHAIN="+t.b.toolchain),
+	_, err = runTool(ctx, t.path, environ("GOWORK=off", "GOGC=400", "GOTOOLCHAIN="+t.b.toolchain),
 		"go", "build", "-trimpath", "-buildvcs=false", "-tags="+t.tags, "-ldflags="+flags, "-o", out, t.b.pkg)
 	var failed *toolError
 	if errors.As(err, &failed) {
