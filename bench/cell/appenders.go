@@ -12,51 +12,48 @@ import (
 
 // Log is a log under test.
 type Log interface {
-	// Append makes the records durable, in order, before it returns. stream says
-	// which partition they belong to; all records of one call share it. It is
-	// called by many goroutines at once in Usual mode, by one in Batched. The
-	// slices are the caller's again when it returns.
+	// Append makes the records durable, in order, before it returns. All records of one call belong to the partition
+	// given by stream. In Usual mode many goroutines call Append concurrently; in Batched mode only one does. Append
+	// must not retain the slices.
 	Append(stream int, records [][]byte) error
-	// Syncs is how many times the log has synced since it was opened.
+	// Syncs returns the number of syncs since the log was opened.
 	Syncs() int64
-	// Phase is the state of the space it writes into, for the record.
+	// Phase returns the state of the disk space that the log writes to. It is stored in the result.
 	Phase() string
 	Close() error
 }
 
 // System opens one kind of log and reads it back.
 type System struct {
-	// Open makes a new log for streams partitions in an empty directory, ready to
-	// take bytes of payload without preparing space in the measured time, as far
-	// as the system can do that.
+	// Open creates a log with the given number of streams in an empty directory. If the system supports it, Open
+	// prepares space for the given payload bytes, so that no preparation happens during the measurement.
 	Open func(ctx context.Context, dir string, streams int, bytes int64) (Log, error)
-	// ReadBack opens the closed log anew and yields its records, each stream in
-	// order. The slice is valid during the call only.
+	// ReadBack reopens the closed log and yields the records of each stream in order. The slice is valid only during
+	// the call of yield.
 	ReadBack func(dir string, streams int, yield func(stream int, record []byte) error) error
 }
 
-// The ways to call a log.
+// The modes of calling a log.
 const (
-	// Usual: each appender calls the log itself, as its interface offers.
+	// Usual means that each appender calls the log directly.
 	Usual = "usual"
-	// Batched: one caller drains the waiting records of all appenders whole and
-	// hands them over as one batch.
+	// Batched means that one goroutine collects the pending records of all appenders and appends them as one batch.
 	Batched = "batched"
 )
 
-// AppendSpec is a closed loop of appenders, each with one record in flight.
+// AppendSpec describes a closed-loop workload in which each appender has one record in flight.
 type AppendSpec struct {
 	Dir         string `json:"dir"`
 	System      string `json:"system"`
 	Mode        string `json:"mode"`
 	Appenders   int    `json:"appenders"`
-	Streams     int    `json:"streams"` // records go to them round robin; Batched takes 1
+	Streams     int    `json:"streams"` // records are distributed round-robin; must be 1 for Batched
 	RecordBytes int    `json:"record_bytes"`
-	Records     int64  `json:"records"` // in all; rounded down to a multiple of Appenders
+	Records     int64  `json:"records"` // total; rounded down to a multiple of Appenders
 	Seed        uint64 `json:"seed"`
 }
 
-// Appending makes the Work of an AppendSpec for the given systems.
+// Appending returns the Work that runs an AppendSpec on one of the given systems.
 func Appending(systems map[string]System) Work {
 	return func(ctx context.Context, raw json.RawMessage, s *Session) (any, error) {
 		var spec AppendSpec
@@ -81,22 +78,23 @@ func Appending(systems map[string]System) Work {
 func (spec *AppendSpec) check() error {
 	switch {
 	case spec.Appenders < 1 || spec.Streams < 1 || spec.RecordBytes < stampBytes:
-		return fmt.Errorf("%d appenders, %d streams, %d bytes", spec.Appenders, spec.Streams, spec.RecordBytes)
+		return fmt.Errorf("invalid spec: %d appenders, %d streams, %d bytes per record", spec.Appenders, spec.Streams,
+			spec.RecordBytes)
 	case spec.Records < int64(spec.Appenders):
-		return fmt.Errorf("%d records for %d appenders", spec.Records, spec.Appenders)
+		return fmt.Errorf("%d records are too few for %d appenders", spec.Records, spec.Appenders)
 	case spec.Mode != Usual && spec.Mode != Batched:
 		return fmt.Errorf("unknown mode %q", spec.Mode)
 	case spec.Mode == Batched && spec.Streams != 1:
-		return fmt.Errorf("a drained batch goes to one stream, not %d", spec.Streams)
+		return fmt.Errorf("batched mode requires one stream, got %d", spec.Streams)
 	}
 	return nil
 }
 
-// each is how many records one appender writes.
-func (spec *AppendSpec) each() int64 { return spec.Records / int64(spec.Appenders) }
+// recordsPerAppender returns the number of records that one appender writes.
+func (spec *AppendSpec) recordsPerAppender() int64 { return spec.Records / int64(spec.Appenders) }
 
-// place says where record i of appender a goes, and its number.
-func (spec *AppendSpec) place(a int, i int64) (stream int, number uint64) {
+// locate returns the stream and the global number of record i of appender a.
+func (spec *AppendSpec) locate(a int, i int64) (stream int, number uint64) {
 	number = uint64(i)*uint64(spec.Appenders) + uint64(a)
 	return int(number % uint64(spec.Streams)), number
 }
@@ -105,14 +103,14 @@ func (spec *AppendSpec) run(ctx context.Context, sys System, s *Session) (*Resul
 	if err := os.MkdirAll(spec.Dir, 0o755); err != nil {
 		return nil, err
 	}
-	log, err := sys.Open(ctx, spec.Dir, spec.Streams, spec.each()*int64(spec.Appenders*spec.RecordBytes))
+	log, err := sys.Open(ctx, spec.Dir, spec.Streams, spec.recordsPerAppender()*int64(spec.Appenders*spec.RecordBytes))
 	if err != nil {
 		return nil, fmt.Errorf("open: %w", err)
 	}
 	closed := false
 	defer func() {
 		if !closed {
-			_ = log.Close() // an earlier error is already on its way
+			_ = log.Close() // an earlier error is being returned
 		}
 	}()
 	if err := s.Await(ctx); err != nil {
@@ -137,7 +135,7 @@ func (spec *AppendSpec) measure(ctx context.Context, log Log) (*Result, error) {
 	defer cancel()
 	submit, finish := log.Append, func() {}
 	if spec.Mode == Batched {
-		d := newDrainer(log.Append)
+		d := newGroupCommitter(log.Append)
 		submit, finish = d.append, d.close
 	}
 	times := make([][]time.Duration, spec.Appenders)
@@ -147,7 +145,7 @@ func (spec *AppendSpec) measure(ctx context.Context, log Log) (*Result, error) {
 	synced := log.Syncs()
 	m := startMeter()
 	for a := range spec.Appenders {
-		times[a] = make([]time.Duration, 0, spec.each())
+		times[a] = make([]time.Duration, 0, spec.recordsPerAppender())
 		wg.Go(func() {
 			if errs[a] = spec.appender(ctx, a, p, submit, &times[a]); errs[a] != nil {
 				cancel()
@@ -155,7 +153,7 @@ func (spec *AppendSpec) measure(ctx context.Context, log Log) (*Result, error) {
 		})
 	}
 	wg.Wait()
-	ops := spec.each() * int64(spec.Appenders)
+	ops := spec.recordsPerAppender() * int64(spec.Appenders)
 	res := &Result{Ops: ops, Bytes: ops * int64(spec.RecordBytes), Phase: log.Phase()}
 	m.stop(res)
 	res.Syncs = log.Syncs() - synced
@@ -167,7 +165,7 @@ func (spec *AppendSpec) measure(ctx context.Context, log Log) (*Result, error) {
 	for _, ts := range times {
 		all = append(all, ts...)
 	}
-	res.latencies(all)
+	res.setLatencies(all)
 	return res, nil
 }
 
@@ -175,11 +173,11 @@ func (spec *AppendSpec) appender(ctx context.Context, a int, p *pattern,
 	submit func(int, [][]byte) error, times *[]time.Duration) error {
 	buf := p.record(nil, 0)
 	one := [][]byte{buf}
-	for i := range spec.each() {
+	for i := range spec.recordsPerAppender() {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		stream, number := spec.place(a, i)
+		stream, number := spec.locate(a, i)
 		p.stamp(buf, number)
 		begin := time.Now()
 		if err := submit(stream, one); err != nil {
@@ -190,8 +188,8 @@ func (spec *AppendSpec) appender(ctx context.Context, a int, p *pattern,
 	return nil
 }
 
-// verify reopens the log and demands every record, once, in its stream, those of
-// one appender in order, and nothing else.
+// verify reopens the log and checks that it contains exactly the records that were written. Each record must appear
+// once, in its own stream, and in the order in which its appender wrote it.
 func (spec *AppendSpec) verify(sys System, res *Result) error {
 	p := newPattern(spec.Seed, spec.RecordBytes)
 	seen := make([]bool, res.Ops)
@@ -207,11 +205,11 @@ func (spec *AppendSpec) verify(sys System, res *Result) error {
 		case n >= uint64(res.Ops):
 			return fmt.Errorf("record %d was never written", n)
 		case seen[n]:
-			return fmt.Errorf("record %d came back twice", n)
+			return fmt.Errorf("record %d was read back twice", n)
 		case int(n%uint64(spec.Streams)) != stream:
-			return fmt.Errorf("record %d came back in stream %d", n, stream)
+			return fmt.Errorf("record %d was read back from the wrong stream %d", n, stream)
 		case last[key] > n:
-			return fmt.Errorf("record %d came back after record %d of the same appender", n, last[key]-1)
+			return fmt.Errorf("record %d was read back after record %d of the same appender", n, last[key]-1)
 		}
 		seen[n], last[key] = true, n+1
 		res.Verified++
@@ -221,39 +219,39 @@ func (spec *AppendSpec) verify(sys System, res *Result) error {
 		return err
 	}
 	if res.Verified != res.Ops {
-		return fmt.Errorf("%d of %d records came back", res.Verified, res.Ops)
+		return fmt.Errorf("only %d of %d records were read back", res.Verified, res.Ops)
 	}
 	return nil
 }
 
-// drainer is a group commit: one caller that hands over what waits as one batch. It owns one
-// goroutine: close ends and joins it. While one batch becomes durable the next one gathers, as
-// in a Raft loop; there is no timer and no limit but the number of appenders.
-type drainer struct {
+// groupCommitter implements group commit: one goroutine passes all pending records to commit as one batch. The next
+// batch accumulates while the current one becomes durable, as in a Raft loop. There is no timer, and the batch size is
+// limited only by the number of appenders. close stops the goroutine and waits for it.
+type groupCommitter struct {
 	commit func(stream int, records [][]byte) error
 	ended  chan struct{} // closed by the goroutine
 	mu     sync.Mutex
-	wake   sync.Cond     // on mu; there is something in waits, or closed
+	wake   sync.Cond     // uses mu; signalled when waits is not empty or closed is set
 	waits  []pendingItem // guarded by mu
 	closed bool          // guarded by mu
-	done   sync.Pool     // of chan error, capacity 1, reused by one appender at a time
+	done   sync.Pool     // holds chan error of capacity 1, each used by one appender at a time
 }
 
 type pendingItem struct {
 	records [][]byte
-	done    chan error // capacity 1; the drainer sends, the appender receives
+	done    chan error // capacity 1; the groupCommitter sends, the appender receives
 }
 
-func newDrainer(commit func(int, [][]byte) error) *drainer {
-	d := &drainer{commit: commit, ended: make(chan struct{})}
+func newGroupCommitter(commit func(int, [][]byte) error) *groupCommitter {
+	d := &groupCommitter{commit: commit, ended: make(chan struct{})}
 	d.wake.L = &d.mu
 	d.done.New = func() any { return make(chan error, 1) }
 	go d.loop()
 	return d
 }
 
-// append hands over records and blocks until their batch is durable.
-func (d *drainer) append(_ int, records [][]byte) error {
+// append queues records and blocks until their batch is durable.
+func (d *groupCommitter) append(_ int, records [][]byte) error {
 	done := d.done.Get().(chan error)
 	d.mu.Lock()
 	d.waits = append(d.waits, pendingItem{records, done})
@@ -264,7 +262,7 @@ func (d *drainer) append(_ int, records [][]byte) error {
 	return err
 }
 
-func (d *drainer) loop() {
+func (d *groupCommitter) loop() {
 	defer close(d.ended)
 	var batch []pendingItem
 	var records [][]byte
@@ -290,7 +288,7 @@ func (d *drainer) loop() {
 }
 
 // close waits for the last batch. Appenders must have returned.
-func (d *drainer) close() {
+func (d *groupCommitter) close() {
 	d.mu.Lock()
 	d.closed = true
 	d.mu.Unlock()

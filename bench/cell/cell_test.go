@@ -22,7 +22,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// talk plays the parent: it sends one request, says go, and returns the result.
+// talk acts as the parent: it sends one request and GoLine, and returns the result.
 func talk(t *testing.T, work string, spec any, works map[string]Work) (*Result, error) {
 	t.Helper()
 	raw, err := json.Marshal(spec)
@@ -38,7 +38,7 @@ func talk(t *testing.T, work string, spec any, works map[string]Work) (*Result, 
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
-		_ = Serve(context.Background(), inR, outW, works) // told as an event
+		_ = Serve(context.Background(), inR, outW, works) // the error is also sent as an event
 		outW.Close()
 	}()
 	defer func() { inW.Close(); outR.Close(); <-served }()
@@ -71,7 +71,8 @@ func TestRawModes(t *testing.T) {
 		t.Run(mode, func(t *testing.T) {
 			spec := RawSpec{Dir: t.TempDir(), Mode: mode, WriteBytes: 8 << 10, TotalBytes: 20 * 8 << 10, Seed: 3}
 			res, err := talk(t, "raw", spec, map[string]Work{"raw": Raw})
-			if (mode == Direct || mode == DirectSync) && err != nil && strings.Contains(err.Error(), unix.EINVAL.Error()) {
+			if (mode == Direct || mode == DirectSync) && err != nil &&
+				strings.Contains(err.Error(), unix.EINVAL.Error()) {
 				t.Skip("the file system has no O_DIRECT")
 			}
 			if err != nil {
@@ -128,7 +129,7 @@ func TestLogsUnderAppenders(t *testing.T) {
 	for _, c := range []struct {
 		system, mode string
 		streams      int
-		perSync      int64 // records, at least
+		perSync      int64 // minimum number of records per sync
 	}{
 		{"files", Usual, 1, 2}, {"files", Usual, 5, 1}, {"files", Usual, 64, 1}, {"files", Batched, 1, 2},
 		{"dyno", Usual, 1, 2}, {"dyno", Usual, 40, 2}, {"dyno", Batched, 1, 2}, {"shipped", Usual, 1, 2},
@@ -148,7 +149,7 @@ func TestLogsUnderAppenders(t *testing.T) {
 	}
 }
 
-// memoryLog keeps records in memory; a fault changes what comes back.
+// memoryLog keeps records in memory, so that a test can corrupt them before they are read back.
 type memoryLog struct {
 	mu      sync.Mutex
 	records [][]byte
@@ -166,16 +167,16 @@ func (l *memoryLog) Syncs() int64  { return 0 }
 func (l *memoryLog) Phase() string { return "memory" }
 func (l *memoryLog) Close() error  { return nil }
 
-// A log whose space is not ready in time must not be measured as if it were.
+// A log whose space is not prepared in time must fail instead of being measured.
 func TestUnreadySpaceIsAnError(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // whose clock does not wait
+	synctest.Test(t, func(t *testing.T) { // the fake clock makes the timeout instant
 		log, err := wal.Open(wal.Options{Dir: t.TempDir(), SegmentBytes: 1 << 20, SpareSegments: 1})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer log.Close()
 		l := &walLog{log: log, streams: make([]walStream, 1)}
-		if err := l.settle(t.Context(), 7); err == nil || !strings.Contains(err.Error(), "not ready") {
+		if err := l.warmUp(t.Context(), 7); err == nil || !strings.Contains(err.Error(), "made no progress") {
 			t.Errorf("got %v", err)
 		}
 	})
@@ -183,15 +184,15 @@ func TestUnreadySpaceIsAnError(t *testing.T) {
 
 func TestVerifyCatchesEveryKindOfLie(t *testing.T) {
 	for name, fault := range map[string]func([][]byte) [][]byte{
-		"":            func(r [][]byte) [][]byte { return r },
-		"came back":   func(r [][]byte) [][]byte { return r[:len(r)-1] },
-		"twice":       func(r [][]byte) [][]byte { return append(r, r[5]) },
-		"never":       func(r [][]byte) [][]byte { return append(r, newPattern(9, 1024).record(nil, 1<<40)) },
-		"after":       func(r [][]byte) [][]byte { slices.Reverse(r); return r },
-		"changed":     func(r [][]byte) [][]byte { r[7][999] ^= 1; return r },
-		"foreign":     func(r [][]byte) [][]byte { r[7][9] ^= 1; return r },
-		"bytes came":  func(r [][]byte) [][]byte { r[7] = r[7][:500]; return r },
-		"in stream 1": func(r [][]byte) [][]byte { return r },
+		"":               func(r [][]byte) [][]byte { return r },
+		"only":           func(r [][]byte) [][]byte { return r[:len(r)-1] },
+		"twice":          func(r [][]byte) [][]byte { return append(r, r[5]) },
+		"never":          func(r [][]byte) [][]byte { return append(r, newPattern(9, 1024).record(nil, 1<<40)) },
+		"after":          func(r [][]byte) [][]byte { slices.Reverse(r); return r },
+		"corrupt":        func(r [][]byte) [][]byte { r[7][999] ^= 1; return r },
+		"another record": func(r [][]byte) [][]byte { r[7][9] ^= 1; return r },
+		"record length":  func(r [][]byte) [][]byte { r[7] = r[7][:500]; return r },
+		"wrong stream 1": func(r [][]byte) [][]byte { return r },
 	} {
 		log := &memoryLog{}
 		sys := System{
@@ -207,17 +208,17 @@ func TestVerifyCatchesEveryKindOfLie(t *testing.T) {
 		}
 		spec := AppendSpec{Dir: t.TempDir(), System: "memory", Mode: Usual, Appenders: 4, Streams: 1,
 			RecordBytes: 1024, Records: 40, Seed: 9}
-		if name == "in stream 1" {
+		if name == "wrong stream 1" {
 			spec.Streams = 2
 		}
 		_, err := talk(t, "append", spec, map[string]Work{"append": Appending(map[string]System{"memory": sys})})
 		switch {
 		case name == "" && err != nil:
-			t.Errorf("an honest log: %v", err)
+			t.Errorf("a correct log: %v", err)
 		case name != "" && (err == nil || !strings.Contains(err.Error(), name)):
 			t.Errorf("%s: got %v", name, err)
 		case name != "" && !strings.HasPrefix(err.Error(), Broken):
-			t.Errorf("%s: not told as broken: %v", name, err)
+			t.Errorf("%s: not reported as Broken: %v", name, err)
 		}
 	}
 }
@@ -240,8 +241,7 @@ func TestServeEndsWithItsParent(t *testing.T) {
 	}
 }
 
-// A work without an end of its own comes to its result when the parent says so,
-// and not before it has said go.
+// Open-ended work returns its result when the parent sends StopLine. StopLine is valid only after GoLine.
 func TestServeIsToldToStop(t *testing.T) {
 	endless := func(ctx context.Context, _ json.RawMessage, s *Session) (any, error) {
 		if err := s.Await(ctx); err != nil {
@@ -258,7 +258,7 @@ func TestServeIsToldToStop(t *testing.T) {
 		GoLine + "\n" + StopLine + "\n": true, StopLine + "\n" + GoLine + "\n": false, GoLine + "\nelse\n": false,
 	} {
 		in, parent := io.Pipe()
-		go func() { // ends when Serve has closed in
+		go func() { // ends when Serve closes its input
 			_, _ = io.WriteString(parent, `{"work":"endless","spec":{}}`+"\n"+said)
 			if !good {
 				parent.Close()

@@ -1,24 +1,20 @@
-// Package cell is what runs inside a measuring child process: one configuration (cell) of
-// an experiment, a fixed amount of work on one log in one fresh directory, and the
-// protocol by which the parent starts it, lets several begin together and hears
-// the result.
+// Package cell contains the code that runs in a measuring child process. A cell is one configuration of an experiment:
+// a fixed amount of work on one log in a fresh directory. The package also defines the protocol that the parent uses to
+// start children, synchronize their start and receive their results.
 //
-// It does not choose cells, repeat them or judge them; bench does. It depends on
-// nothing but dyno's wal and load generator, so that the peers' module (bench/peers)
-// can drive other logs and clusters through the very same code.
+// Package bench selects, repeats and judges cells. Package cell depends only on dyno's wal and load generator, so that
+// the module bench/peers can measure other logs and clusters with the same code.
 //
-// A child's life: the parent writes one Request line; the child prepares its
-// files, says "ready", waits for "go", works, verifies what it wrote by reading
-// it back from closed and reopened files, and says "result" or "error". The end
-// of the child's stdin means that the parent is gone: the work is cancelled.
+// The parent writes one Request line to the child's stdin. The child prepares its files, sends "ready" and waits for
+// "go". It then does the work, verifies the data by closing, reopening and reading the files, and sends "result" or
+// "error". If stdin is closed, the child assumes that the parent has exited and cancels the work.
 //
-// Invariants: only the time between "go" and the last durable write is counted;
-// preparation and verification are not. A result is reported only after every
-// record written was found again, once, with the bytes it was written with.
+// Invariants: only the time between "go" and the last durable write is measured, which excludes preparation and
+// verification. A result is reported only after every record has been read back exactly once and unchanged.
 //
-// Goroutines: Serve's listener, one for each appender, one or a few that read what an
-// appender wrote. The call that starts them waits for them.
+// Goroutines: Serve starts one that reads from the parent. Each appender has one, and so does each group committer. The
+// call that starts a goroutine waits for it, except that a log's group committers end in Close.
 //
-// Read next: protocol.go, raw.go (the loops everything is compared with),
-// appenders.go (the work shared by all logs), load.go (loads of clusters).
+// Read next: protocol.go, raw.go (the raw disk loops that serve as the baseline), appenders.go (the workload for all
+// logs), load.go (the workload for clusters).
 package cell

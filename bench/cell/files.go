@@ -12,21 +12,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Files is the contender of one shared log: a file per partition, each with its
-// own group commit (whoever comes while a sync runs is written by the next one).
-// Its files hold written space, the kindest state there is.
+// Files is the alternative to a shared log: one file per partition, each with its own group commit. Records that arrive
+// during a sync are written with the next sync. The files are written in full beforehand, which is the best case for
+// this design.
 //
-// A file is a row of records, each a little-endian uint32 of its length and its
-// bytes; Close cuts the file behind the last one.
+// A file is a sequence of records, each consisting of its length as a little-endian uint32 and its bytes. Close
+// truncates the file after the last record.
 var Files = System{Open: openFiles, ReadBack: readFiles}
 
 type fileLog []*filePart // by partition
 
 // filePart is the file of one partition, and the group commit that writes it.
 type filePart struct {
-	*drainer
+	*groupCommitter
 	f     *os.File
-	buf   []byte // owner: the drainer's goroutine, as of pos
+	buf   []byte // buf and pos are owned by the groupCommitter's goroutine
 	pos   int64
 	syncs atomic.Int64
 }
@@ -47,8 +47,7 @@ func (p *filePart) write(_ int, records [][]byte) error {
 	return unix.Fdatasync(fd)
 }
 
-// filesSlack is the space prepared beyond a partition's even share of the bytes,
-// for the length fields.
+// filesSlack is the space prepared for the length fields, in addition to a partition's share of the payload.
 const filesSlack = 64 << 10
 
 func openFiles(ctx context.Context, dir string, streams int, bytes int64) (Log, error) {
@@ -62,7 +61,7 @@ func openFiles(ctx context.Context, dir string, streams int, bytes int64) (Log, 
 		f, err := os.OpenFile(partPath(dir, i), os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
 		if err == nil {
 			p := &filePart{f: f}
-			p.drainer = newDrainer(p.write)
+			p.groupCommitter = newGroupCommitter(p.write)
 			l = append(l, p)
 			err = fill(f, old, size)
 		}
@@ -88,7 +87,7 @@ func (l fileLog) Syncs() (n int64) {
 	return n
 }
 
-// Close cuts each file to what was written and closes it.
+// Close truncates each file to the bytes written and closes it.
 func (l fileLog) Close() error {
 	var errs []error
 	for _, p := range l {
@@ -108,7 +107,7 @@ func readFiles(dir string, streams int, yield func(int, []byte) error) error {
 }
 
 func readPart(path string, yield func([]byte) error) error {
-	if err := forget(path); err != nil {
+	if err := dropCache(path); err != nil {
 		return err
 	}
 	raw, err := os.ReadFile(path)
@@ -117,7 +116,7 @@ func readPart(path string, yield func([]byte) error) error {
 	}
 	for len(raw) > 0 {
 		if len(raw) < 4 || len(raw)-4 < int(binary.LittleEndian.Uint32(raw)) {
-			return fmt.Errorf("%d bytes behind the last whole record", len(raw))
+			return fmt.Errorf("%d trailing bytes after the last complete record", len(raw))
 		}
 		n := int(binary.LittleEndian.Uint32(raw))
 		if err := yield(raw[4 : 4+n]); err != nil {

@@ -6,17 +6,16 @@ import (
 	"math/rand/v2"
 )
 
-// pattern makes payloads that cost almost nothing to make, do not compress and
-// are known in full to the verifier: one random body per seed, with the number
-// of the record stamped into every page of it. So no time of a measured loop
-// goes into checksums, and verification compares every byte.
+// pattern generates payloads that are cheap to produce, incompressible and reproducible by the verifier. Each seed has
+// one random body, and the record number is stamped into every page of it. The measured loop therefore computes no
+// checksums, and verification can still compare every byte.
 type pattern struct {
 	seed uint64
 	body []byte
 }
 
 const (
-	stampBytes  = 16 // number, seed
+	stampBytes  = 16 // record number and seed
 	patternPage = 4 << 10
 )
 
@@ -27,7 +26,7 @@ func newPattern(seed uint64, bytes int) *pattern {
 	return &pattern{seed: seed, body: body}
 }
 
-// stamp makes buf, which holds the body, the record of that number.
+// stamp writes the record number into buf, which must already contain the body.
 func (p *pattern) stamp(buf []byte, number uint64) {
 	for at := 0; at+stampBytes <= len(buf); at += patternPage {
 		binary.LittleEndian.PutUint64(buf[at:], number)
@@ -35,7 +34,7 @@ func (p *pattern) stamp(buf []byte, number uint64) {
 	}
 }
 
-// record appends the record of that number to buf.
+// record appends the record with the given number to buf.
 func (p *pattern) record(buf []byte, number uint64) []byte {
 	at := len(buf)
 	buf = append(buf, p.body...)
@@ -46,7 +45,7 @@ func (p *pattern) record(buf []byte, number uint64) []byte {
 // number checks every byte of a record and returns its number.
 func (p *pattern) number(got []byte) (uint64, error) {
 	if len(got) != len(p.body) {
-		return 0, fmt.Errorf("a record of %d bytes came back with %d", len(p.body), len(got))
+		return 0, fmt.Errorf("wrong record length: wrote %d bytes, read back %d", len(p.body), len(got))
 	}
 	n := binary.LittleEndian.Uint64(got)
 	for at := 0; at < len(got); at += patternPage {
@@ -55,11 +54,11 @@ func (p *pattern) number(got []byte) (uint64, error) {
 		if at+stampBytes <= len(got) {
 			from = at + stampBytes
 			if binary.LittleEndian.Uint64(got[at:]) != n || binary.LittleEndian.Uint64(got[at+8:]) != p.seed {
-				return 0, fmt.Errorf("record %d came back with a foreign page at byte %d", n, at)
+				return 0, fmt.Errorf("record %d contains a page of another record at byte %d", n, at)
 			}
 		}
 		if string(got[from:end]) != string(p.body[from:end]) {
-			return 0, fmt.Errorf("record %d came back changed after byte %d", n, from)
+			return 0, fmt.Errorf("record %d is corrupt after byte %d", n, from)
 		}
 	}
 	return n, nil

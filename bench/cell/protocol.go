@@ -14,7 +14,7 @@ import (
 
 // Request is the first line a parent writes to a child.
 type Request struct {
-	Work string          `json:"work"` // a key of the works given to Serve
+	Work string          `json:"work"` // a key in the works map passed to Serve
 	Spec json.RawMessage `json:"spec"`
 }
 
@@ -35,8 +35,8 @@ const (
 	Error    = "error"
 )
 
-// The codes of Event: an error that a full disk caused, a log that did not give
-// back what it took, and a system that stopped to answer.
+// The error codes of an Event: the disk is full (NoSpace), verification failed (Broken), or the system under test
+// stopped responding (Silent).
 const (
 	NoSpace = "no_space"
 	Broken  = "broken"
@@ -44,39 +44,38 @@ const (
 )
 
 var (
-	// ErrVerify means that what was written did not come back whole.
-	ErrVerify = errors.New("what was written did not come back")
-	// ErrSilent means that the system under test stopped to answer, so that the
-	// work could not be measured. It is no broken promise.
+	// ErrVerify means that the data read back differs from the data written.
+	ErrVerify = errors.New("data verification failed")
+	// ErrSilent means that the system under test stopped responding, so the work could not be measured. It is not a
+	// correctness violation.
 	ErrSilent = errors.New("no answer")
 )
 
-// GoLine lets a child that said Ready go on. StopLine ends one, in order, whose work
-// has no end of its own.
+// The parent sends GoLine to start a child that has reported Ready. It sends StopLine to stop open-ended work
+// gracefully.
 const (
 	GoLine   = "go"
 	StopLine = "stop"
 )
 
-// requestMax bounds one line of the protocol.
+// requestMax is the maximum length of a request line, in bytes.
 const requestMax = 1 << 20
 
 // Session is the child's side of one request.
 type Session struct {
 	out *json.Encoder
-	run <-chan struct{} // of capacity 1; filled by the reader of Serve when GoLine came
-	end <-chan struct{} // closed by it when StopLine came
+	run <-chan struct{} // capacity 1; listen sends on it for each GoLine
+	end <-chan struct{} // closed by listen on StopLine
 }
 
-// Stopped is closed when the parent asks for the end. The work then comes to its
-// result; a parent that is gone cancels the work's context instead.
+// Stopped returns a channel that is closed when the parent asks the work to stop. The work should then return its
+// result. If the parent exits instead, the work's context is cancelled.
 func (s *Session) Stopped() <-chan struct{} { return s.end }
 
-// Await tells the parent that preparation is over, or a round of the work, and
-// blocks until it says go.
+// Await tells the parent that the preparation or a round of work is done, and blocks until the parent sends GoLine.
 func (s *Session) Await(ctx context.Context) error {
 	if err := s.out.Encode(Event{Kind: Ready}); err != nil {
-		return fmt.Errorf("say ready: %w", err)
+		return fmt.Errorf("send ready event: %w", err)
 	}
 	select {
 	case <-s.run:
@@ -95,13 +94,12 @@ func (s *Session) Report(v any) error {
 	return s.out.Encode(Event{Kind: Progress, Progress: raw})
 }
 
-// Work runs one request. It calls Await before what is measured: once, or before
-// each of its rounds.
+// Work runs one request. It must call Await before the measured part, or before each round if there are several.
 type Work func(ctx context.Context, spec json.RawMessage, s *Session) (any, error)
 
-// Serve reads one request from in, runs it and writes events to out. It closes
-// in and returns when its reader has ended; the error is the work's own, which
-// the parent has been told. in must unblock on Close: see Stdin.
+// Serve reads one request from in, runs it and writes events to out. Before it returns, it closes in and waits for its
+// reader goroutine. An error of the work is both sent to the parent and returned. Closing in must unblock a pending
+// read; see Stdin.
 func Serve(ctx context.Context, in io.ReadCloser, out io.Writer, works map[string]Work) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -118,14 +116,14 @@ func Serve(ctx context.Context, in io.ReadCloser, out io.Writer, works map[strin
 		cancel(errors.New("the parent process is gone"))
 	}()
 	enc := json.NewEncoder(out)
-	err = answer(ctx, req, works, &Session{out: enc, run: run, end: end}, enc)
+	err = runRequest(ctx, req, works, &Session{out: enc, run: run, end: end}, enc)
 	in.Close()
 	<-read
 	return err
 }
 
-// listen passes on what the parent says, until it hangs up or says what it may not:
-// anything but GoLine first, a GoLine before the last one was taken.
+// listen forwards the parent's commands to run and end. It returns when the parent closes the pipe or violates the
+// protocol: the first command must be GoLine, and a GoLine must not arrive while the previous one is pending.
 func listen(lines *bufio.Reader, run chan<- struct{}, end chan<- struct{}) {
 	for began := false; ; began = true {
 		line, err := lines.ReadString('\n')
@@ -134,7 +132,7 @@ func listen(lines *bufio.Reader, run chan<- struct{}, end chan<- struct{}) {
 			run <- struct{}{}
 		case err == nil && line == StopLine+"\n" && began:
 			close(end)
-			_, _ = lines.ReadByte() // blocks until the parent hangs up
+			_, _ = lines.ReadByte() // blocks until the parent closes the pipe
 			return
 		default:
 			return
@@ -146,7 +144,8 @@ func readRequest(lines *bufio.Reader) (Request, error) {
 	var req Request
 	line, err := lines.ReadBytes('\n')
 	if err != nil || len(line) > requestMax {
-		return req, fmt.Errorf("read request: %w", errors.Join(err, errors.New("a parent process must send one line of JSON")))
+		return req, fmt.Errorf("read request: %w",
+			errors.Join(err, errors.New("a parent process must send one line of JSON")))
 	}
 	if err := json.Unmarshal(line, &req); err != nil {
 		return req, fmt.Errorf("read request: %w", err)
@@ -154,7 +153,7 @@ func readRequest(lines *bufio.Reader) (Request, error) {
 	return req, nil
 }
 
-func answer(ctx context.Context, req Request, works map[string]Work, s *Session, enc *json.Encoder) error {
+func runRequest(ctx context.Context, req Request, works map[string]Work, s *Session, enc *json.Encoder) error {
 	work, ok := works[req.Work]
 	err := fmt.Errorf("unknown work %q", req.Work)
 	var result any
@@ -182,7 +181,7 @@ func answer(ctx context.Context, req Request, works map[string]Work, s *Session,
 	return errors.Join(err, enc.Encode(event))
 }
 
-// Stdin is the process's standard input in a form whose Close unblocks a read.
+// Stdin returns the process's standard input as a reader whose Close unblocks a pending read.
 func Stdin() (io.ReadCloser, error) {
 	if err := unix.SetNonblock(0, true); err != nil {
 		return nil, fmt.Errorf("prepare standard input: %w", err)

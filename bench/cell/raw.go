@@ -14,19 +14,19 @@ import (
 	"dyno/wal/vfs"
 )
 
-// The states of the space a raw loop writes into.
+// The states of the disk space that a raw loop writes to.
 const (
 	Grow      = "grow"      // the file grows with each write
-	Fallocate = "fallocate" // reserved, never written
+	Fallocate = "fallocate" // allocated but never written
 	Zero      = "zero"      // written with zeros and synced
-	Recycled  = "recycled"  // held another file's data, renamed
-	Direct    = "direct"    // recycled, opened O_DIRECT|O_DSYNC
-	// DirectSync is written with zeros, opened O_DIRECT, synced by fdatasync.
+	Recycled  = "recycled"  // an old file that contains data and was renamed
+	Direct    = "direct"    // like Recycled, opened with O_DIRECT|O_DSYNC
+	// DirectSync is like Zero, but opened with O_DIRECT and synced with fdatasync.
 	DirectSync = "direct-sync"
 )
 
-// RawSpec is a loop of pwrite and fdatasync by one thread: what a disk gives a
-// log that does nothing else.
+// RawSpec describes a single-threaded loop of pwrite and fdatasync. It measures the disk performance available to a log
+// without any overhead.
 type RawSpec struct {
 	Dir        string `json:"dir"`
 	Mode       string `json:"mode"`
@@ -35,14 +35,15 @@ type RawSpec struct {
 	Seed       uint64 `json:"seed"`
 }
 
-// Raw is the Work of a RawSpec.
+// Raw is the Work that runs a RawSpec.
 func Raw(ctx context.Context, raw json.RawMessage, s *Session) (any, error) {
 	var spec RawSpec
 	if err := json.Unmarshal(raw, &spec); err != nil {
 		return nil, fmt.Errorf("raw loop: %w", err)
 	}
 	if spec.WriteBytes < patternPage || spec.WriteBytes%patternPage != 0 || spec.TotalBytes < int64(spec.WriteBytes) {
-		return nil, fmt.Errorf("raw loop: writes of %d bytes to a total of %d: want multiples of 4 KiB", spec.WriteBytes, spec.TotalBytes)
+		return nil, fmt.Errorf("raw loop: write size %d must be a multiple of 4 KiB and at most the total size %d",
+			spec.WriteBytes, spec.TotalBytes)
 	}
 	f, err := spec.prepare()
 	if err != nil {
@@ -64,7 +65,7 @@ func Raw(ctx context.Context, raw json.RawMessage, s *Session) (any, error) {
 
 func (spec *RawSpec) path() string { return filepath.Join(spec.Dir, "raw.log") }
 
-// prepare makes the file and the state of its space, all of it durable.
+// prepare creates the file, brings its space into the state spec.Mode, and syncs it.
 func (spec *RawSpec) prepare() (*os.File, error) {
 	if err := os.MkdirAll(spec.Dir, 0o755); err != nil {
 		return nil, err
@@ -121,8 +122,8 @@ func fill(f *os.File, block []byte, total int64) error {
 }
 
 func (spec *RawSpec) loop(ctx context.Context, f *os.File) (*Result, error) {
-	// O_DIRECT wants an aligned buffer, and a disk few pieces of memory: as dyno's log
-	// has it, in huge pages.
+	// O_DIRECT requires an aligned buffer, and disks are faster with contiguous memory. Use huge pages, as dyno's log
+	// does.
 	buf := vfs.Aligned(max(spec.WriteBytes, 2<<20))[:spec.WriteBytes]
 	p := newPattern(spec.Seed, spec.WriteBytes)
 	copy(buf, p.body)
@@ -148,7 +149,7 @@ func (spec *RawSpec) loop(ctx context.Context, f *os.File) (*Result, error) {
 		times = append(times, time.Since(begin))
 	}
 	m.stop(res)
-	res.latencies(times)
+	res.setLatencies(times)
 	return res, nil
 }
 
@@ -171,7 +172,7 @@ func pwrite(fd int, b []byte, off int64) error {
 
 // verify reads the file back from the device and compares every byte.
 func (spec *RawSpec) verify(ctx context.Context, res *Result) error {
-	if err := forget(spec.path()); err != nil {
+	if err := dropCache(spec.path()); err != nil {
 		return err
 	}
 	f, err := os.Open(spec.path())
@@ -186,10 +187,10 @@ func (spec *RawSpec) verify(ctx context.Context, res *Result) error {
 			return ctx.Err()
 		}
 		if _, err := io.ReadFull(f, buf); err != nil {
-			return fmt.Errorf("read write %d back: %w", i, err)
+			return fmt.Errorf("read back write %d: %w", i, err)
 		}
 		if n, err := p.number(buf); err != nil || n != uint64(i) {
-			return fmt.Errorf("write %d came back as %d: %w", i, n, err)
+			return fmt.Errorf("write %d was read back with number %d: %w", i, n, err)
 		}
 		res.Verified++
 	}

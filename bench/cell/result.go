@@ -13,16 +13,16 @@ import (
 type Result struct {
 	Ops        int64   `json:"ops"`      // records, or writes of a raw loop
 	Bytes      int64   `json:"bytes"`    // payload
-	Seconds    float64 `json:"seconds"`  // from go to the last durable byte
-	Syncs      int64   `json:"syncs"`    // as the log counts them
-	P50Ns      float64 `json:"p50_ns"`   // time one append waited to be durable
-	P99Ns      float64 `json:"p99_ns"`   //
-	CPUSeconds float64 `json:"cpu_s"`    // of the measured time, user and system
-	Verified   int64   `json:"verified"` // records found again after reopening; equals Ops
-	Phase      string  `json:"phase"`    // state of the space written into
+	Seconds    float64 `json:"seconds"`  // from GoLine to the last durable byte
+	Syncs      int64   `json:"syncs"`    // as counted by the log
+	P50Ns      float64 `json:"p50_ns"`   // median time for an append to become durable
+	P99Ns      float64 `json:"p99_ns"`   // 99th percentile of that time
+	CPUSeconds float64 `json:"cpu_s"`    // user and system time during the measurement
+	Verified   int64   `json:"verified"` // records read back after reopening; equals Ops
+	Phase      string  `json:"phase"`    // state of the disk space that was written to
 }
 
-// meter takes the differences of one measured stretch.
+// meter measures the elapsed time and the CPU time of an interval.
 type meter struct {
 	start time.Time
 	cpu   float64
@@ -32,14 +32,14 @@ func startMeter() meter {
 	return meter{start: time.Now(), cpu: cpuSeconds()}
 }
 
-// stop fills in everything that is a difference over the measured time.
+// stop stores the elapsed time and the CPU time in r.
 func (m meter) stop(r *Result) {
 	r.Seconds = time.Since(m.start).Seconds()
 	r.CPUSeconds = cpuSeconds() - m.cpu
 }
 
-// latencies sorts the waiting times of all appends and takes two of them.
-func (r *Result) latencies(times []time.Duration) {
+// setLatencies sorts times and stores their median and 99th percentile in r.
+func (r *Result) setLatencies(times []time.Duration) {
 	if len(times) == 0 {
 		return
 	}
@@ -56,9 +56,8 @@ func cpuSeconds() float64 {
 	return time.Duration(ru.Utime.Nano() + ru.Stime.Nano()).Seconds()
 }
 
-// forget drops a file's pages from the cache, so that verification reads the
-// device.
-func forget(path string) error {
+// dropCache evicts a file's pages from the page cache, so that verification reads from the device.
+func dropCache(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return fmt.Errorf("drop cache: %w", err)

@@ -11,11 +11,11 @@ import (
 	"dyno/wal"
 )
 
-// WAL is dyno's log with all space of the measured time written beforehand: one
-// segment holds it, as one prepared file holds a raw loop's.
+// WAL is dyno's log with all the space that the measurement needs written beforehand. The data fits into one segment,
+// just as the data of a raw loop fits into one prepared file.
 var WAL = System{
 	Open: func(ctx context.Context, dir string, streams int, bytes int64) (Log, error) {
-		// A quarter more covers framing and padding of records from 1 KiB up.
+		// An extra 25 % covers the framing and padding of records of 1 KiB or more.
 		const align = 1 << 20
 		size := (bytes+bytes/4)/align*align + 4*align
 		return openWAL(ctx, streams, PreFilled, wal.Options{Dir: walDir(dir), SegmentBytes: size, SpareSegments: 1})
@@ -23,8 +23,8 @@ var WAL = System{
 	ReadBack: readWAL,
 }
 
-// WALShipped is dyno's log with its default options: segments of 64 MiB, two of
-// them ready, and more filled with zeros while records come, as far as there is time.
+// WALShipped is dyno's log with its default options: segments of 64 MiB and two spare segments. Further segments are
+// filled with zeros during the measurement when there is time.
 var WALShipped = System{
 	Open: func(ctx context.Context, dir string, streams int, _ int64) (Log, error) {
 		return openWAL(ctx, streams, ZeroFilling, wal.Options{Dir: walDir(dir)})
@@ -32,7 +32,7 @@ var WALShipped = System{
 	ReadBack: readWAL,
 }
 
-// The phases of dyno's log in a cell.
+// The values of Log.Phase for dyno's log.
 const (
 	PreFilled   = "pre-filled"
 	ZeroFilling = "zero-filling"
@@ -44,16 +44,16 @@ type walLog struct {
 	log     *wal.Log
 	phase   string
 	streams []walStream
-	waits   sync.Pool // of *walWait
+	waits   sync.Pool // holds *walWait
 }
 
-// walStream hands out the indexes of one stream in the order of submission.
+// walStream assigns the indexes of one stream in the order of submission.
 type walStream struct {
 	mu   sync.Mutex
 	next uint64 // guarded by mu
 }
 
-// walWait is one submission, reused: the log may refer to it until Done.
+// walWait is a reusable submission. The log may refer to it until it calls Done.
 type walWait struct {
 	a    wal.Append
 	done chan error // capacity 1; sender: the flusher, receiver: Append
@@ -73,19 +73,18 @@ func openWAL(ctx context.Context, streams int, phase string, opts wal.Options) (
 	for i := range l.streams {
 		l.streams[i].next = 1
 	}
-	if err := l.settle(ctx, int64(opts.SpareSegments)); err != nil {
+	if err := l.warmUp(ctx, int64(opts.SpareSegments)); err != nil {
 		return nil, errors.Join(err, log.Close())
 	}
 	return l, nil
 }
 
-// settle brings the log to where a running one is: its first segment in use, as
-// many ready behind it as it keeps. The record that takes the first segment lies
-// in a stream of its own, which nobody reads. All of this is preparation.
-func (l *walLog) settle(ctx context.Context, spares int64) error {
+// warmUp brings the log into its running state before the measurement: the first segment is in use, and all spare
+// segments are ready. To start the first segment, it appends a record to an extra stream that is never read.
+func (l *walLog) warmUp(ctx context.Context, spares int64) error {
 	const (
 		look  = 20 * time.Millisecond
-		still = 250 // looks without a new zero: many times what one stretch of zeros takes
+		still = 250 // polls without progress; much longer than one write of zeros takes
 	)
 	first := make(chan error, 1)
 	err := l.log.Submit(&wal.Append{Sync: true, Done: func(err error) { first <- err },
@@ -103,7 +102,7 @@ func (l *walLog) settle(ctx context.Context, spares int64) error {
 	defer tick.Stop()
 	for zeros, same := int64(-1), 0; same < still; same++ {
 		s := l.log.Stats()
-		if s.SegmentsMade >= spares+2 { // the one in use, the next one, the spares
+		if s.SegmentsMade >= spares+2 { // the active segment, the next one and the spares
 			return nil
 		}
 		if s.ZeroBytes != zeros {
@@ -115,7 +114,7 @@ func (l *walLog) settle(ctx context.Context, spares int64) error {
 		case <-tick.C:
 		}
 	}
-	return fmt.Errorf("%d segments were made and no zero was written for %v: the space of the measured time is not ready",
+	return fmt.Errorf("prepare WAL space: only %d segments are ready, and zero-filling made no progress for %v",
 		l.log.Stats().SegmentsMade, still*look)
 }
 
@@ -153,7 +152,7 @@ func readWAL(dir string, streams int, yield func(int, []byte) error) (err error)
 		return err
 	}
 	for _, f := range files {
-		if err := forget(f); err != nil {
+		if err := dropCache(f); err != nil {
 			return err
 		}
 	}
@@ -184,7 +183,7 @@ func readStream(log *wal.Log, stream int, yield func(int, []byte) error) error {
 		}
 		for _, r := range records {
 			if r.Index != next {
-				return fmt.Errorf("index %d came back as %d", next, r.Index)
+				return fmt.Errorf("expected index %d, read back index %d", next, r.Index)
 			}
 			if err := yield(stream, r.Data); err != nil {
 				return err
