@@ -12,26 +12,26 @@ import (
 	"dyno/bench/record"
 )
 
-// Kind says how exact a metric is.
+// Kind is the category of a metric. It determines the unit and the tolerance.
 type Kind int
 
-// The kinds.
+// The kinds of metric.
 const (
-	Call  Kind = iota // a count of calls or messages, given for 1000 records
-	Bytes             // that leave the process or reach the disk
-	Alloc             // what the runtime allocates: it depends on the Go version
+	Call  Kind = iota // calls or messages, reported per 1000 records
+	Bytes             // bytes that are sent or that reach the disk
+	Alloc             // heap allocations, which depend on the Go version
 )
 
-// Metric describes one metric, in whatever cluster and phase.
+// Metric describes one metric, independent of workload and phase.
 type Metric struct {
-	Name  string // as the last part of Counter.Name
+	Name  string // the last part of Counter.Name
 	Unit  string
 	Kind  Kind
-	Core  bool   // it must repeat, or the replay is worth nothing
-	Blind string // what it does not see
+	Core  bool   // the replay is unusable unless this metric is deterministic
+	Blind string // what the metric does not capture; shown when it fails
 }
 
-// The metrics of the whole process.
+// The metrics that cover the whole process.
 const (
 	Allocs     = "allocs"
 	AllocBytes = "alloc-bytes"
@@ -40,54 +40,54 @@ const (
 
 var metrics = []Metric{
 	{Allocs, "allocs/record", Alloc, false,
-		"It is of the whole process, the replay's own share included, and says nothing of how large or long-lived they are."},
+		"Counts all allocations of the process, including the replay's own, regardless of size or lifetime."},
 	{AllocBytes, "B/record", Alloc, false,
-		"It does not see stacks, memory that is used again, or how long anything lives."},
+		"Excludes stacks and reused memory, and ignores object lifetimes."},
 	{KeptBytes, "B/record", Alloc, false,
-		"It does not see a leak of less than 384 KiB in all, which is 0.4 B a record of the soak, what grows with time alone, or stacks."},
+		"Misses stacks, growth that depends only on time, and leaks below 384 KiB (0.4 B per record of the soak)."},
 	{"fsyncs", "/1k records", Call, true,
-		"Each append is synced by itself here: it does not see how many share a sync under load, nor how long one takes."},
+		"The replay syncs each append separately, so this shows neither group commit under load nor sync latency."},
 	{"write-calls", "/1k records", Call, false,
-		"It does not see how the kernel or the disk cuts a call into requests."},
+		"Does not show how the kernel or the disk splits a call into requests."},
 	{"wal-bytes", "B/record", Bytes, true,
-		"It does not see the rest of a page that a write fills up or repeats: that is in disk-bytes."},
+		"Excludes page padding and rewritten parts of pages, which disk-bytes includes."},
 	{"disk-bytes", "B/record", Bytes, false,
-		"Pages that are written again count again, zero-filled segments too; it does not see the journal of a file system."},
+		"Includes rewritten pages and zero-filled segments, but not the file system's journal."},
 	{"read-calls", "/1k records", Call, false,
-		"It does not see whether a page was in the page cache."},
+		"Does not distinguish page cache hits from disk reads."},
 	{"read-bytes", "B/record", Bytes, false,
-		"It does not see readahead, nor whether a page was in the page cache."},
+		"Excludes readahead, and does not distinguish page cache hits from disk reads."},
 	{"raft-messages", "/1k records", Call, true,
-		"The network loses nothing and answers within a round: it does not see messages sent again."},
+		"Excludes retransmissions: the replay's network is lossless and delivers within one round."},
 	{"raft-bytes", "B/record", Bytes, true,
-		"It does not see TCP, TLS or handshakes, and a connection's writer finds all there is to send at once."},
+		"Excludes TCP, TLS and handshakes, and assumes that all pending messages are sent together."},
 	{"raft-frames", "/1k records", Call, false,
-		"A connection's writer finds all there is to send at once; under load it may find less, and make more frames."},
+		"The replay sends all pending messages together; real load may produce more, smaller frames."},
 	{"raft-proposals", "/1k records", Call, false,
-		"It does not see how many proposals meet in a mailbox under load: here all of a burst do."},
+		"The replay batches all proposals of a burst, so this does not show batching under real load."},
 	{"raft-entries", "/1k records", Call, false,
-		"It does not see entries that Raft makes by itself, such as a leader's first."},
+		"Excludes entries that Raft creates itself, such as a new leader's empty entry."},
 	{"round-trips", "/1k records", Call, false,
-		"It does not see what a client asks for besides: metadata, sessions, versions."},
+		"Excludes a client's other requests, such as those for metadata, sessions and API versions."},
 	{"front-reads", "/1k records", Call, false,
-		"A burst is there to be read whole: it does not see requests that come in pieces."},
+		"The replay delivers each burst at once, so this does not show requests that arrive in pieces."},
 	{"front-writes", "/1k records", Call, false,
-		"It does not see how the kernel cuts a write into packets."},
+		"Does not show how the kernel splits a write into packets."},
 	{"answer-bytes", "B/record", Bytes, false,
-		"It does not see TCP or TLS."},
+		"Excludes TCP and TLS overhead."},
 }
 
-// Metrics are all there are, in order.
+// Metrics returns all metrics in a fixed order.
 func Metrics() []Metric { return metrics }
 
 // Counter is one exact count of a replay.
 type Counter struct {
 	Name    string `json:"name"` // cluster/phase/metric, such as three/produce/fsyncs
 	Count   int64  `json:"count"`
-	Records int64  `json:"records"` // that passed meanwhile
+	Records int64  `json:"records"` // number of records processed during the phase
 }
 
-// Metric describes what c counts; ok is false where there is no such metric.
+// Metric returns the metric that c counts. ok is false if the metric is unknown.
 func (c *Counter) Metric() (m Metric, ok bool) {
 	name := c.Name[strings.LastIndexByte(c.Name, '/')+1:]
 	for _, m := range metrics {
@@ -98,7 +98,7 @@ func (c *Counter) Metric() (m Metric, ok bool) {
 	return Metric{}, false
 }
 
-// Value is the count in the metric's unit.
+// Value returns the count in the metric's unit.
 func (c *Counter) Value() float64 {
 	per := 1.0
 	if m, _ := c.Metric(); m.Kind == Call {
@@ -107,10 +107,10 @@ func (c *Counter) Value() float64 {
 	return float64(c.Count) * per / float64(c.Records)
 }
 
-// Schema names the form of a Set.
+// Schema identifies the JSON format of a Set.
 const Schema = "dyno.replay/1"
 
-// Set is all counters of one replay and what they depend on.
+// Set holds all counters of one replay, and the workload and build that they depend on.
 type Set struct {
 	Schema   string        `json:"schema"`
 	Workload string        `json:"workload"`
@@ -120,10 +120,10 @@ type Set struct {
 	Counters []Counter     `json:"counters"`
 }
 
-// ErrSet means that what was read is no set of counters.
-var ErrSet = errors.New("no set of counters")
+// ErrSet means that the input is not a valid counter set.
+var ErrSet = errors.New("invalid counter set")
 
-// Find gives a counter by name, nil if there is none.
+// Find returns the counter with the given name, or nil if there is none.
 func (s *Set) Find(name string) *Counter {
 	if i := slices.IndexFunc(s.Counters, func(c Counter) bool { return c.Name == name }); i >= 0 {
 		return &s.Counters[i]
@@ -131,23 +131,25 @@ func (s *Set) Find(name string) *Counter {
 	return nil
 }
 
-// Write writes the set as JSON with one counter a line, its value in words beside
-// it, so that a change of it is a change of that line.
+// Write writes the set as JSON. Each counter is on its own line together with its value per record, so that diffs are
+// easy to read.
 func (s *Set) Write(w io.Writer) error {
 	var b bytes.Buffer
 	head, err := json.Marshal(s.Commit)
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(&b, "{\n  \"schema\": %q,\n  \"workload\": %q,\n  \"commit\": %s,\n  \"go\": %q,\n  \"arch\": %q,\n  \"counters\": [\n",
+	fmt.Fprintf(&b, "{\n  \"schema\": %q,\n  \"workload\": %q,\n  \"commit\": %s,\n  \"go\": %q,\n  \"arch\": %q,\n  "+
+		"\"counters\": [\n",
 		s.Schema, s.Workload, head, s.Go, s.Arch)
 	for i := range s.Counters {
 		c := &s.Counters[i]
 		m, ok := c.Metric()
 		if !ok {
-			return fmt.Errorf("%w: %s is of no metric", ErrSet, c.Name)
+			return fmt.Errorf("%w: counter %s has an unknown metric", ErrSet, c.Name)
 		}
-		fmt.Fprintf(&b, "    {\"name\": %q, \"count\": %d, \"records\": %d, \"is\": \"%.4g %s\"}", c.Name, c.Count, c.Records, c.Value(), m.Unit)
+		fmt.Fprintf(&b, "    {\"name\": %q, \"count\": %d, \"records\": %d, \"is\": \"%.4g %s\"}", c.Name, c.Count,
+			c.Records, c.Value(), m.Unit)
 		if i < len(s.Counters)-1 {
 			b.WriteByte(',')
 		}
@@ -158,7 +160,7 @@ func (s *Set) Write(w io.Writer) error {
 	return err
 }
 
-// Read reads what Write wrote, and nothing after it. Error: ErrSet.
+// Read parses the output of Write and ignores any data after it. Error: ErrSet.
 func Read(r io.Reader) (*Set, error) {
 	var s Set
 	if err := json.NewDecoder(r).Decode(&s); err != nil {
@@ -171,22 +173,23 @@ func Read(r io.Reader) (*Set, error) {
 	for i := range s.Counters {
 		c := &s.Counters[i]
 		if _, ok := c.Metric(); !ok || c.Records <= 0 || c.Count < 0 || seen[c.Name] {
-			return nil, fmt.Errorf("%w: counter %q: %d for %d records", ErrSet, c.Name, c.Count, c.Records)
+			return nil, fmt.Errorf("%w: counter %q is unknown, duplicated or out of range (count %d, %d records)",
+				ErrSet, c.Name, c.Count, c.Records)
 		}
 		seen[c.Name] = true
 	}
 	return &s, nil
 }
 
-// Tolerances within which allocations of repeats count as the same, and above which
-// they count as more than a baseline's: a share, and a floor for what is next to
-// nothing, where a share would be noise.
+// Tolerances for allocation counters. They apply both between repeats and against the baseline. An increase counts only
+// if it exceeds both the relative tolerance and the absolute floor. The floor is needed because a relative change of a
+// value near zero is mostly noise.
 const (
 	AllocShare      = 0.01
-	AllocFloor      = 0.005 // allocations a record
-	AllocFloorBytes = 2.0   // bytes a record
-	// KeptFloor is in bytes, however many records there were: above what one slab of a
-	// connection is, 256 KiB, which an entry pins or not.
+	AllocFloor      = 0.005 // allocations per record
+	AllocFloorBytes = 2.0   // bytes per record
+	// KeptFloor is the tolerance for retained memory, in total bytes. It is larger than one 256 KiB slab of a
+	// connection, because a log entry may or may not pin a slab.
 	KeptFloor = 384 << 10
 )
 
@@ -194,24 +197,25 @@ const (
 type Unequal struct {
 	Name   string
 	Counts []int64
-	Core   bool // it must agree, or nothing can be said
+	Core   bool // see Metric.Core
 }
 
 func (u Unequal) String() string { return fmt.Sprintf("%s: %d", u.Name, u.Counts) }
 
-// Merge makes one set of the repeats of a replay. Counters that do not agree are
-// left out and named. Allocations agree within their tolerance, and the lowest
-// counts. An error means that the sets are not repeats of the same replay.
+// Merge combines the repeats of a replay into one set. Counters whose repeats disagree are omitted from the set and
+// returned separately. Allocation counters agree if they are within their tolerance, and the lowest count is used. An
+// error means that the sets are not repeats of the same replay.
 func Merge(sets []*Set) (*Set, []Unequal, error) {
 	if len(sets) == 0 {
-		return nil, nil, fmt.Errorf("%w: none given", ErrSet)
+		return nil, nil, fmt.Errorf("%w: no sets to merge", ErrSet)
 	}
 	out, first := *sets[0], sets[0]
 	out.Counters = nil
 	var bad []Unequal
 	for _, s := range sets[1:] {
-		if s.Workload != first.Workload || s.Go != first.Go || s.Arch != first.Arch || s.Commit != first.Commit || len(s.Counters) != len(first.Counters) {
-			return nil, nil, fmt.Errorf("%w: repeats of different replays", ErrSet)
+		if s.Workload != first.Workload || s.Go != first.Go || s.Arch != first.Arch || s.Commit != first.Commit ||
+			len(s.Counters) != len(first.Counters) {
+			return nil, nil, fmt.Errorf("%w: the sets come from different replays", ErrSet)
 		}
 	}
 	for i := range first.Counters {
@@ -220,7 +224,8 @@ func Merge(sets []*Set) (*Set, []Unequal, error) {
 		for _, s := range sets {
 			x := s.Find(c.Name)
 			if x == nil || x.Records != c.Records {
-				return nil, nil, fmt.Errorf("%w: repeats of different replays: %s", ErrSet, c.Name)
+				return nil, nil,
+					fmt.Errorf("%w: the sets come from different replays: counter %s does not match", ErrSet, c.Name)
 			}
 			counts = append(counts, x.Count)
 		}
@@ -236,8 +241,7 @@ func Merge(sets []*Set) (*Set, []Unequal, error) {
 	return &out, bad, nil
 }
 
-// Exceeds says whether an allocation counter is above another by more than the
-// tolerance.
+// Exceeds reports whether the allocation counter head is above base by more than the tolerance.
 func Exceeds(base, head *Counter) bool {
 	floor, share := AllocFloor, AllocShare
 	switch m, _ := base.Metric(); m.Name {

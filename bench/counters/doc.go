@@ -1,12 +1,12 @@
-// Package counters has exact counts of what the broker does for a record: a Set of them in a
-// file, what each Metric is, and Run, which has a process count them. The counter gate
-// (bench/gate) compares sets.
+// Package counters defines exact counts of the work that the broker does per record. A Set holds the counts and can be
+// stored in a file, a Metric describes one kind of count, and Run collects the counts from a child process. The counter
+// gate (bench/gate) compares two sets.
 //
-// It counts nothing itself and knows no broker: package replay below it plays the workload.
+// This package does not import the broker. The subpackage replay runs the workload and does the counting.
 //
-// # The caller's duties, in order
+// # Usage
 //
-//  1. Run, a few times, with a command that calls replay.Main: a fresh process each.
-//  2. Merge the sets; what does not agree is no count but a fault of the replay.
-//  3. Compare the set with another of the same Workload.
+//  1. Call Run several times with a command that calls replay.Main. Each call starts a fresh process.
+//  2. Merge the sets. A counter that differs between the repeats indicates a bug in the replay and is dropped.
+//  3. Compare the merged set with another set that has the same Workload.
 package counters

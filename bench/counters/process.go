@@ -9,27 +9,26 @@ import (
 	"os/exec"
 )
 
-// ErrReplay means that a replaying process failed.
+// ErrReplay means that the replay process failed.
 var ErrReplay = errors.New("the replay failed")
 
-// Run plays the workload in a process of its own, which command must make call
-// replay.Main, and reads its counters. It blocks for some seconds; the end of ctx kills the
-// process. Errors: ErrReplay, ErrSet, ctx's.
+// Run executes command, which must call replay.Main, and returns the counters that it prints. It blocks for several
+// seconds. Cancelling ctx kills the process. Errors: ErrReplay, ErrSet, ctx.Err().
 func Run(ctx context.Context, command []string) (*Set, error) {
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
-	var out, said bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &said
-	// A runtime that is told to trace or to check allocates and schedules in another way.
+	var out, stderr bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &stderr
+	// Override the runtime's debug settings, because tracing and checks change allocation and scheduling.
 	cmd.Env = append(os.Environ(), "GODEBUG=", "GOGC=off", "GOMEMLIMIT=off", "GOTRACEBACK=single")
 	if err := cmd.Run(); ctx.Err() != nil {
-		return nil, ctx.Err() // the process was killed for it
+		return nil, ctx.Err() // the cancellation killed the process
 	} else if err != nil {
-		return nil, fmt.Errorf("%w: %w: %s", ErrReplay, err, bytes.TrimSpace(said.Next(saidMax)))
+		return nil, fmt.Errorf("%w: %w: %s", ErrReplay, err, bytes.TrimSpace(stderr.Next(stderrBytesMax)))
 	}
 	return Read(&out)
 }
 
-// Repeat runs the replay so often and merges what was counted; see Run and Merge.
+// Repeat runs the replay the given number of times and merges the counters; see Run and Merge.
 func Repeat(ctx context.Context, command []string, times int) (*Set, []Unequal, error) {
 	sets := make([]*Set, times)
 	for i := range sets {
@@ -41,5 +40,5 @@ func Repeat(ctx context.Context, command []string, times int) (*Set, []Unequal, 
 	return Merge(sets)
 }
 
-// saidMax is how much is kept of what a process said: the rest is where its goroutines were.
-const saidMax = 1000
+// stderrBytesMax limits how much of the process's error output is kept. The rest is usually goroutine stacks.
+const stderrBytesMax = 1000

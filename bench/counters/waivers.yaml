@@ -1,8 +1,8 @@
-# Counters that may be above bench/counters/baseline.json, and until when:
+# Waivers allow a counter to exceed bench/counters/baseline.json until an expiry date. Example:
 #
 #   waivers:
 #     - metric: three/produce/wal-bytes
-#       allow: 3%             # more than the baseline, or a number in the metric's unit
-#       reason: why it is worth that
-#       expires: 2027-01-31   # from that day on it is an error; 90 days ahead at most
+#       allow: 3%             # allowed increase: a percentage, or a number in the metric's unit
+#       reason: why the increase is acceptable
+#       expires: 2027-01-31   # at most 90 days ahead; from this day on the waiver is an error
 waivers: []

@@ -11,12 +11,11 @@ import (
 	"dyno/engine/transport"
 )
 
-// cluster is some nodes and the network between them. Nothing moves but what its
-// methods move, and each returns when all is quiet again. One goroutine uses it:
-// the one that began the bubble.
+// cluster is a set of nodes and the network between them. It makes progress only inside its methods, and each method
+// returns once all goroutines are idle. Only the goroutine that started the synctest bubble may use it.
 type cluster struct{ nodes []*node }
 
-// tick is the length of one, as the engine's.
+// tick is the duration of a Raft tick, as in the engine.
 const tick = 20 * time.Millisecond
 
 // openCluster starts the nodes, with a leader for each partition: partition p
@@ -38,7 +37,7 @@ func openCluster(s shape) (*cluster, error) {
 	}
 	for p := range s.partitions {
 		if s := c.leader(p).parts[p].Group.Status(); s.State != replica.Leader {
-			return nil, fmt.Errorf("partition %d: node %d does not lead it but is %s", p, c.leader(p).id, s.State)
+			return nil, fmt.Errorf("partition %d: node %d should be the leader but is %s", p, c.leader(p).id, s.State)
 		}
 	}
 	return c, nil
@@ -46,9 +45,9 @@ func openCluster(s shape) (*cluster, error) {
 
 func (c *cluster) leader(p int) *node { return c.nodes[p%len(c.nodes)] }
 
-// run goes round until nothing waits: it delivers all that waits on the wires, way
-// by way, then lets each node's oldest append become durable. So messages leave
-// before the local sync, as in life, and a round is a round trip of the network.
+// run repeats rounds until nothing is pending. A round delivers the pending messages on every lane, and then lets each
+// node's oldest append become durable. Messages therefore leave before the local sync, as in a real cluster, and a
+// round corresponds to one network round trip.
 func (c *cluster) run() error {
 	for {
 		synctest.Wait()
@@ -68,7 +67,7 @@ func (c *cluster) run() error {
 	}
 }
 
-// deliverAll delivers what waits on each way, once.
+// deliverAll delivers the pending messages on each lane once.
 func (c *cluster) deliverAll() (moved bool, err error) {
 	for _, to := range c.nodes {
 		for _, from := range c.nodes {
@@ -78,7 +77,8 @@ func (c *cluster) deliverAll() (moved bool, err error) {
 					continue
 				}
 				moved = true
-				if to.atOnce(func() { err = to.end.receive(from.id, l) }); err != nil {
+				to.withWorkerPaused(func() { err = to.end.receive(from.id, l) })
+				if err != nil {
 					return moved, fmt.Errorf("from node %d to %d: %w", from.id, to.id, err)
 				}
 			}
@@ -96,12 +96,12 @@ func (c *cluster) failure() error {
 	return nil
 }
 
-// pass lets ticks pass, on all nodes, and what follows from each come to rest.
-func (c *cluster) pass(ticks int) error {
+// advanceTicks advances all nodes by the given number of ticks, and runs the cluster until it is idle after each tick.
+func (c *cluster) advanceTicks(ticks int) error {
 	for range ticks {
 		<-time.After(tick)
 		for _, n := range c.nodes {
-			n.atOnce(n.mgr.Tick)
+			n.withWorkerPaused(n.mgr.Tick)
 		}
 		if err := c.run(); err != nil {
 			return err
@@ -110,22 +110,24 @@ func (c *cluster) pass(ticks int) error {
 	return nil
 }
 
-// settleTicks after the last step let followers learn of the last commit.
+// settleTicks is the number of ticks after the last step that followers get to learn of the last commit.
 const settleTicks = 12
 
-// settle demands that every replica comes to have applied what its leader has.
+// settle advances time and then verifies that every replica has the same high watermark as its leader.
 func (c *cluster) settle() error {
-	if err := c.pass(settleTicks); err != nil {
+	if err := c.advanceTicks(settleTicks); err != nil {
 		return err
 	}
 	for p := range c.nodes[0].parts {
 		want := c.leader(p).parts[p].Offsets()
 		if want.HighWatermark != want.LogEnd {
-			return fmt.Errorf("partition %d: high watermark %d, log end %d", p, want.HighWatermark, want.LogEnd)
+			return fmt.Errorf("partition %d: high watermark %d has not reached log end %d", p, want.HighWatermark,
+				want.LogEnd)
 		}
 		for _, n := range c.nodes {
 			if got := n.parts[p].Offsets().HighWatermark; got != want.HighWatermark {
-				return fmt.Errorf("partition %d: node %d shows %d, the leader %d", p, n.id, got, want.HighWatermark)
+				return fmt.Errorf("partition %d: node %d has high watermark %d, but the leader has %d", p, n.id, got,
+					want.HighWatermark)
 			}
 		}
 	}

@@ -12,10 +12,9 @@ import (
 	"dyno/wal/vfs"
 )
 
-// disk is a file system in memory that counts calls and bytes and, once a file
-// exists, allocates nothing: blocks come from memory that was made before. It
-// forgets nothing and never fails but when it is full; power cuts are vfs.Mem's.
-// Paths are clean, as path.Join makes them.
+// disk is an in-memory file system that counts calls and bytes. Its blocks are preallocated, so reading and writing an
+// existing file allocates nothing. It never loses data, and fails only when it is full; vfs.Mem simulates power cuts.
+// Paths must be clean, as returned by path.Join.
 type disk struct {
 	mu sync.Mutex
 	// guarded by mu
@@ -25,13 +24,13 @@ type disk struct {
 	count diskCount
 }
 
-// diskCount is what a disk was asked for. Syncs are those of files and directories.
+// diskCount counts the operations on a disk. syncs includes both file and directory syncs.
 type diskCount struct{ reads, readBytes, writes, writtenBytes, syncs int64 }
 
 const (
 	blockBytes = 32 << 10
-	blocksMax  = 64   // of one file
-	diskBlocks = 2048 // 64 MiB, of which what is never written takes no memory
+	blocksMax  = 64   // per file
+	diskBlocks = 2048 // 64 MiB; blocks that are never written use no physical memory
 )
 
 // inode is a file's content; guarded by disk.mu.
@@ -56,7 +55,7 @@ func (d *disk) counts() diskCount {
 	return d.count
 }
 
-// find gives a file; d.mu is held.
+// find returns the inode of a file. d.mu must be held.
 func (d *disk) find(op, name string) (*inode, error) {
 	if n := d.files[name]; n != nil {
 		return n, nil
@@ -106,7 +105,7 @@ func (d *disk) Remove(name string) error {
 	return err
 }
 
-// RemoveAll implements vfs.FS for a file; nobody here removes a directory.
+// RemoveAll implements vfs.FS for files only. The replay never removes a directory.
 func (d *disk) RemoveAll(name string) error {
 	if err := d.Remove(name); !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -170,7 +169,7 @@ func (d *disk) sync() error {
 	return nil
 }
 
-// Lock implements vfs.FS: a disk has one user.
+// Lock implements vfs.FS. It does nothing, because each disk has only one user.
 func (d *disk) Lock(string) (io.Closer, error) { return io.NopCloser(nil), nil }
 
 // Free implements vfs.FS.
@@ -186,7 +185,7 @@ type file struct {
 	n *inode
 }
 
-// grow makes the file at least size long; d.mu is held.
+// grow extends the file to at least size bytes. d.mu must be held.
 func (f *file) grow(size int64) error {
 	for int64(len(f.n.blocks))*blockBytes < size {
 		last := len(f.d.free) - 1
@@ -200,7 +199,7 @@ func (f *file) grow(size int64) error {
 	return nil
 }
 
-// at is the file from off on, up to the end of a block.
+// at returns the file's bytes from off to the end of that block.
 func (n *inode) at(off int64) []byte { return n.blocks[off/blockBytes][off%blockBytes:] }
 
 func (f *file) ReadAt(p []byte, off int64) (n int, err error) {
@@ -251,7 +250,7 @@ func (f *file) EndDirect() error                             { return nil }
 func (f *file) Datasync() error                              { return f.d.sync() }
 func (f *file) Close() error                                 { return nil }
 
-// Truncate is for a log that is opened again, which none is here.
+// Truncate is needed only when a log is reopened, which the replay never does.
 func (f *file) Truncate(int64) error { return errors.ErrUnsupported }
 
 func (f *file) Allocate(off, n int64) error {

@@ -1,47 +1,43 @@
-// Package replay plays a fixed workload on a cluster in one process where nothing
-// happens by itself, and counts exactly what the broker does for it: fsyncs, writes,
-// bytes of the log, Raft's messages and bytes, allocations. The counts are the same
-// each time, so the counter gate (bench/gate) blocks on a single one more.
+// Package replay runs a fixed workload on a deterministic in-process cluster and counts exactly the work that the
+// broker does: fsyncs, writes, log bytes, Raft messages and bytes, and allocations. The counts are the same in every
+// run, so the counter gate (bench/gate) can fail on a single additional call.
 //
-// It measures no time, says nothing of how the same work is scheduled under load,
-// and knows no faults: engine/enginetest has those.
+// The replay does not measure time or show how the work is scheduled under real load. It injects no faults;
+// engine/enginetest does that.
 //
-// Main is the whole life of a process that does so; counters.Run starts one.
+// Main is the entry point of a replay process, and counters.Run starts such a process.
 //
-// # What is played
+// # Workloads
 //
-// A mixed workload runs on three nodes and on one node (workload.go). Two more workloads keep one
-// node in the steady state, with the offloader and retention at work (steady.go). Each node runs the
-// code of a broker:
+// A mixed workload runs on three nodes and on one node (workload.go). Two more workloads keep one node in the steady
+// state, with the offloader and retention at work (steady.go). Each node runs the real broker code:
 //
-//	requests as bytes → kafka.Server (decode, checks, encode) → hosting.Replica.Append
-//	→ multiraft worker turn → replica → wal.Log → apply → answer as bytes
+//	encoded requests → kafka.Server (decode, checks, encode) → hosting.Replica.Append
+//	→ multiraft worker turn → replica → wal.Log → apply → encoded responses
 //	frames of transport/tcp from node to node, encoded and decoded
 //	Fetch from memory, from the log and from partition files
 //	rounds of reclaim.Offloader and of reclaim.Retention
 //
-// These parts are left out, and so not counted: sockets and their goroutines, the control loops of
-// package engine (in-sync replicas, the schedule of the offloader and of retention), the metadata
-// group, gossip, and the system's disk (disk.go is memory). engine.Open would bring all of them
-// along, with timers whose work would hide one more allocation for a record.
+// These parts are omitted and therefore not counted: sockets and their goroutines, the control loops of package engine
+// (in-sync replicas, and the scheduling of the offloader and of retention), the metadata group, gossip, and the real
+// disk (disk.go is in memory). engine.Open would start all of them, and the work of their timers would hide one
+// additional allocation per record.
 //
-// Everything that was sent must be acknowledged and read back unchanged, or there
-// are no counts.
+// The replay fails unless every record is acknowledged and read back unchanged.
 //
-// # Why it is the same each time
+// # Determinism
 //
-// As in engine/enginetest: the process is a bubble of testing/synctest, a node has one
-// worker, and a stimulus touches one node. A burst of requests, a frame's messages or a
-// tick are put into the worker's mailbox while it is held (node.atOnce), appends reach
-// the log one by one when the replay passes them on (enginetest.HeldLog), and messages wait on a
-// lane until it delivers them (wires). After each synctest.Wait returns when
-// every goroutine waits for the replay. So what one drain, one sync and one frame hold
-// is not up to the scheduler. Time is the bubble's, and moves when the replay says so.
+// As in engine/enginetest, the cluster runs in a testing/synctest bubble, each node has one worker, and each stimulus
+// affects one node. A burst of requests, the messages of a frame, or a tick is put into the worker's mailbox while the
+// worker is paused (node.withWorkerPaused). Appends reach the log one at a time, when the replay releases them
+// (enginetest.HeldLog). Messages wait on a lane until the replay delivers them (endpoint). After each of these steps,
+// synctest.Wait blocks until every goroutine is idle. The contents of each mailbox drain, sync and frame therefore do
+// not depend on the scheduler. The bubble's fake clock advances only when the replay sleeps.
 //
-// Allocations are those of the whole process between two such moments, with one
-// processor and no garbage collection. The replay's own are few: disk and network
-// use memory that was made before; holding a worker costs two. What is kept is what
-// the heap holds after collections at the end, beyond what it held after the start.
+// Allocations are counted for the whole process between two idle points, with one processor and the garbage collector
+// disabled. The replay itself allocates little: the disk and the network use preallocated memory, and pausing a worker
+// costs two allocations. Retained memory (kept-bytes) is the growth of the live heap between the start and the end of a
+// workload.
 //
 // Read next: workload.go, cluster.go, node.go, then meter.go for how each metric is counted.
 package replay

@@ -12,27 +12,27 @@ import (
 	"dyno/bench/counters"
 )
 
-// processors that a replay runs on. Only a test wants more: the counts must be the same,
-// but for the allocations.
+// processors is the GOMAXPROCS of a replay. A test raises it to verify that all counts except allocations stay the
+// same.
 var processors = 1
 
-// Main is the whole life of a replaying process: it plays the workload once, writes
-// the counters to out and ends the process, with 0 if all went well. Nothing may run
-// beside it. What testing says to standard output comes after the counters.
+// Main is the entry point of a replay process. It runs the workload once, writes the counters to out and exits, with
+// status 0 on success. Nothing else may run in the process. Package testing prints its own output to standard output
+// after the counters.
 //
-// The bubble of testing/synctest, in which time stands still until every goroutine
-// waits, can only be had from testing; hence the dress of a test.
+// The replay needs a testing/synctest bubble, in which time stands still until every goroutine is blocked. A bubble
+// requires a *testing.T, so Main runs the replay as a test.
 func Main(out io.Writer) {
 	runtime.GOMAXPROCS(processors)
 	debug.SetGCPercent(-1)
-	debug.SetMemoryLimit(1 << 50) // whatever GOMEMLIMIT says
+	debug.SetMemoryLimit(1 << 50) // overrides GOMEMLIMIT
 	runtime.MemProfileRate = 0
 	run := func(t *testing.T) {
 		var s *counters.Set
 		var err error
 		synctest.Test(t, func(*testing.T) {
 			if s, err = Play(); err != nil {
-				// Said at once: goroutines that still wait make the bubble panic.
+				// Print the error now, because the bubble panics if goroutines are still blocked when it ends.
 				fmt.Fprintln(os.Stderr, "replay:", err)
 			}
 		})
@@ -43,5 +43,6 @@ func Main(out io.Writer) {
 			t.Fatal(err)
 		}
 	}
-	testing.Main(func(string, string) (bool, error) { return true, nil }, []testing.InternalTest{{Name: "replay", F: run}}, nil, nil)
+	testing.Main(func(string, string) (bool, error) { return true, nil },
+		[]testing.InternalTest{{Name: "replay", F: run}}, nil, nil)
 }

@@ -6,28 +6,28 @@ import (
 	"dyno/bench/counters"
 )
 
-// phase is a set of things that a cluster does. What cannot move in one is not counted
-// there, and neither are the writes that answers to pipelined Produce requests leave in: a
-// connection's writer may run after any of them, so their number is the scheduler's.
+// phase is a bit set of the activities of a cluster. A metric is counted only during the activities that can change it.
+// front-writes is not counted while producing: a connection's writer may run after any of the pipelined Produce
+// requests, so the number of writes depends on the scheduler.
 type phase int
 
 const (
 	producing phase = 1 << iota
-	copying         // while producing, to other nodes
+	copying         // replicating produced records to other nodes
 	fetching
 	reclaiming // the offloader or retention runs
 
 	serving = producing | fetching
 )
 
-// reading is how a metric is counted.
+// reading defines when and how a metric is counted.
 type reading struct {
 	metric string
 	when   phase
-	read   func(n *node) int64 // what a node has counted so far; nil: see meter
+	read   func(n *node) int64 // returns a node's cumulative count; nil for allocations, which meter reads itself
 }
 
-// readings are how all metrics but counters.KeptBytes are counted, see live.
+// readings defines all metrics except counters.KeptBytes, which liveHeapBytes measures.
 var readings = []reading{
 	{counters.Allocs, producing | fetching | reclaiming, nil},
 	{counters.AllocBytes, producing | fetching | reclaiming, nil},
@@ -48,15 +48,14 @@ var readings = []reading{
 	{"answer-bytes", serving, func(n *node) int64 { return n.front.Snapshot().BytesOut }},
 }
 
-// The first of readings, which are the whole process's.
+// The indexes in readings of the metrics that cover the whole process.
 const (
 	allocs = iota
 	allocBytes
 )
 
-// meter sums up what moves between start and stop, again and again. What is
-// allocated between is counted for the whole process: it is the replay's own, too,
-// as little as that is.
+// meter accumulates the counts of all intervals between start and stop. Allocations are counted for the whole process,
+// so they include the few that the replay itself makes.
 type meter struct {
 	c   *cluster
 	sum []int64 // by metric
@@ -65,8 +64,8 @@ type meter struct {
 
 func newMeter(c *cluster) *meter { return &meter{c: c, sum: make([]int64, len(readings))} }
 
-// start and stop stop the world for a moment, which moves nothing. Reading the
-// counters allocates, so it happens outside.
+// start and stop briefly stop the world, which does not change any count. Reading the nodes' counters allocates, so it
+// happens outside the interval in which allocations are counted.
 func (m *meter) start() {
 	m.read(-1)
 	runtime.ReadMemStats(&m.mem)
@@ -80,7 +79,7 @@ func (m *meter) stop() {
 	m.read(1)
 }
 
-// read adds what all nodes have counted so far, so many times.
+// read adds the cumulative counts of all nodes, multiplied by times, to the sums.
 func (m *meter) read(times int64) {
 	for i, x := range readings {
 		for _, n := range m.c.nodes {
@@ -91,26 +90,28 @@ func (m *meter) read(times int64) {
 	}
 }
 
-// add adds to a set what was counted in a phase.
+// add appends the counters that apply to phase p to s.
 func (m *meter) add(s *counters.Set, name string, p phase, records int64) {
 	if len(m.c.nodes) == 1 {
 		p &^= copying
 	}
 	for i, x := range readings {
 		if x.when&p != 0 {
-			s.Counters = append(s.Counters, counters.Counter{Name: name + "/" + x.metric, Count: m.sum[i], Records: records})
+			s.Counters = append(s.Counters,
+				counters.Counter{Name: name + "/" + x.metric, Count: m.sum[i], Records: records})
 		}
 	}
 }
 
-// addKept adds to a set what is kept of a stretch.
+// addKept appends a counter of retained bytes to s.
 func addKept(s *counters.Set, name string, bytes, records int64) {
-	s.Counters = append(s.Counters, counters.Counter{Name: name + "/" + counters.KeptBytes, Count: max(0, bytes), Records: records})
+	s.Counters = append(s.Counters,
+		counters.Counter{Name: name + "/" + counters.KeptBytes, Count: max(0, bytes), Records: records})
 }
 
-// live is how many bytes of the heap something still refers to. What waits to be used
-// again is let go of: a sync.Pool drops what was not used between two collections.
-func live() int64 {
+// liveHeapBytes returns the size of the reachable heap. It collects several times to exclude pooled objects, because a
+// sync.Pool drops an unused object only after two collections.
+func liveHeapBytes() int64 {
 	for range 3 {
 		runtime.GC()
 	}

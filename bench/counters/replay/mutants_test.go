@@ -32,15 +32,15 @@ func init() {
 	}
 }
 
-// mutants do more than they must for the same work, each with the counters that must
-// tell.
+// mutants lists planted faults that do unnecessary work, each with the counters that must detect it.
 var mutants = []struct {
 	what, name string
 	counters   []string
 }{
 	{"one more allocation for each batch", "allocate", []string{"three/produce/allocs", "one/produce/allocs"}},
 	{"an allocation in Replica.Append", "append-allocate", []string{"three/produce/allocs", "small/produce/allocs"}},
-	{"each segment is read three times", "three-reads", []string{"large/reclaim/read-bytes", "small/reclaim/read-bytes"}},
+	{"each segment is read three times", "three-reads",
+		[]string{"large/reclaim/read-bytes", "small/reclaim/read-bytes"}},
 	{"each sync twice", "two-syncs", []string{"three/produce/fsyncs"}},
 	{"a write of the log in two pieces", "two-writes", []string{"three/produce/write-calls"}},
 	{"3 % more bytes in the log", "more-state", []string{"three/produce/wal-bytes"}},
@@ -50,8 +50,8 @@ var mutants = []struct {
 	{"a message for each proposal", "one-by-one", []string{"three/produce/raft-messages"}},
 }
 
-// TestMutants wants the gate to fail for each mutant, naming those counters, and to pass
-// without.
+// TestMutants checks that the gate fails for each mutant and names the listed counters, and that it passes without a
+// mutant.
 func TestMutants(t *testing.T) {
 	base := replayed(t, "")
 	if r := judge(base, replayed(t, "")); r.Verdict != gate.Pass {
@@ -67,7 +67,7 @@ func TestMutants(t *testing.T) {
 		}
 		for _, name := range m.counters {
 			if r.Verdict != gate.Fail || failed[name] == "" {
-				t.Errorf("%s (%s): %s is not told: %s: %s", m.what, m.name, name, r.Verdict, r.Text)
+				t.Errorf("%s (%s): %s is not reported: %s: %s", m.what, m.name, name, r.Verdict, r.Text)
 			}
 		}
 		t.Logf("%s (%s): %v", m.what, m.name, failed)
@@ -78,7 +78,7 @@ func judge(base, head *counters.Set) *gate.Report {
 	return gate.JudgeCounters(gate.Counters{BaseName: "the real code", HeadName: "the mutant", Base: base, Head: head})
 }
 
-// replayed replays in a process of its own; see TestMain.
+// replayed runs the replay in a child process; see TestMain.
 func replayed(t *testing.T, mutant string) *counters.Set {
 	t.Helper()
 	t.Setenv(replay.ChildEnv, mutant)

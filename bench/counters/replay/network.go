@@ -11,35 +11,34 @@ import (
 	"dyno/engine/transport/tcp"
 )
 
-// conn is a client's connection to one node's Kafka front, in memory: what the
-// replay gives is there for the front to read, whole; what the front writes is
-// kept. It implements net.Conn for the front, and give and collect for the replay.
+// conn is an in-memory client connection to one node's Kafka server. The server uses it as a net.Conn. The replay calls
+// send to make a whole burst readable at once, and collect to get the server's output.
 type conn struct {
-	net.Conn // nil: the front asks for nothing that is not below
+	net.Conn // nil; the server calls only the methods defined below
 
 	mu      sync.Mutex
-	changed sync.Cond // there is something to read, or an end
+	changed sync.Cond // signalled when in or end is set
 	// guarded by mu
-	in  []byte // not read yet
-	out []byte // written and not taken; made before anything is counted
-	end error  // of reading
+	in  []byte // request bytes that the server has not read yet
+	out []byte // response bytes not yet collected; preallocated before counting starts
+	end error  // once set, Read returns this error
 
 	// owner: the replay
-	given    []*burst // and not answered
-	requests int64    // that were given
+	given    []*burst // bursts whose responses have not been collected
+	requests int64    // total number of requests sent
 }
 
-// answersMax is how many bytes of answers are held without an allocation.
-const answersMax = 8 << 20
+// responseBytesMax is the number of response bytes that a conn can buffer without allocating.
+const responseBytesMax = 8 << 20
 
 func newConn() *conn {
-	c := &conn{out: make([]byte, 0, answersMax), given: make([]*burst, 0, leaders)}
+	c := &conn{out: make([]byte, 0, responseBytesMax), given: make([]*burst, 0, leaders)}
 	c.changed.L = &c.mu
 	return c
 }
 
-// give lets the front read a burst, whose bytes must not change until they are answered.
-func (c *conn) give(b *burst) {
+// send makes a burst readable by the server. Its bytes must not change until the server has responded.
+func (c *conn) send(b *burst) {
 	c.given = append(c.given, b)
 	c.requests += int64(len(b.requests))
 	c.mu.Lock()
@@ -48,8 +47,8 @@ func (c *conn) give(b *burst) {
 	c.changed.Signal()
 }
 
-// collect gives what was given since the last time, and what the front has written; both are
-// good until the next give.
+// collect returns the bursts sent and the bytes that the server has written since the previous call. Both slices are
+// valid until the next send.
 func (c *conn) collect() (given []*burst, out []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -84,8 +83,7 @@ func (c *conn) Write(p []byte) (int, error) {
 // Close implements net.Conn.
 func (c *conn) Close() error { return c.stop(net.ErrClosed) }
 
-// SetReadDeadline implements net.Conn: a moment that has passed ends reading, any
-// other is never reached.
+// SetReadDeadline implements net.Conn. A deadline in the past makes reads fail. A future deadline is ignored.
 func (c *conn) SetReadDeadline(t time.Time) error {
 	if t.IsZero() || t.After(time.Now()) {
 		return nil
@@ -93,10 +91,10 @@ func (c *conn) SetReadDeadline(t time.Time) error {
 	return c.stop(os.ErrDeadlineExceeded)
 }
 
-// SetWriteDeadline implements net.Conn: no write waits.
+// SetWriteDeadline implements net.Conn. It does nothing, because writes never block.
 func (c *conn) SetWriteDeadline(time.Time) error { return nil }
 
-// stop ends reading.
+// stop makes all reads fail with err.
 func (c *conn) stop(err error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -105,9 +103,9 @@ func (c *conn) stop(err error) error {
 	return nil
 }
 
-// listener hands the front its one connection.
+// listener is a net.Listener that returns a single connection.
 type listener struct {
-	net.Listener // nil: the front does not ask for the address
+	net.Listener // nil; the server never calls Addr
 	conns        chan net.Conn
 }
 
@@ -125,20 +123,20 @@ func (l *listener) Accept() (net.Conn, error) {
 	return nil, net.ErrClosed
 }
 
-// Close implements net.Listener; the front calls it once.
+// Close implements net.Listener. The server calls it only once.
 func (l *listener) Close() error {
 	close(l.conns)
 	return nil
 }
 
-// endpoint is one node's end of the network: a tcp.Lockstep for each lane to another node.
-// What is sent waits until the replay delivers it.
+// endpoint is one node's end of the network. It has a tcp.Lockstep for each lane to each other node. Sent messages are
+// queued until the replay delivers them.
 type endpoint struct {
 	handler  transport.Handler // set by Start, before anything is delivered
 	received tcp.Delivered     // owner: the replay
 
 	mu    sync.Mutex
-	lanes [][transport.Lanes]*tcp.Lockstep // by receiver; guarded by mu but for a delivery, see waiting
+	lanes [][transport.Lanes]*tcp.Lockstep // by receiver; guarded by mu, except during a delivery (see waiting)
 }
 
 func newEndpoint(nodes int) *endpoint {
@@ -151,8 +149,8 @@ func newEndpoint(nodes int) *endpoint {
 	return e
 }
 
-// waiting gives a lane on which something waits, or nil. No node sends while that is
-// delivered: all goroutines wait, and the worker of the receiver is held.
+// waiting returns the given lane if it has pending messages, and nil otherwise. The lane can be delivered without the
+// lock, because no node sends during a delivery: all goroutines are idle, and the receiver's worker is paused.
 func (e *endpoint) waiting(to ids.NodeID, lane transport.Lane) *tcp.Lockstep {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -162,7 +160,7 @@ func (e *endpoint) waiting(to ids.NodeID, lane transport.Lane) *tcp.Lockstep {
 	return nil
 }
 
-// receive takes what waits on a lane from another node.
+// receive delivers the pending messages of a lane from another node to this node.
 func (e *endpoint) receive(from ids.NodeID, l *tcp.Lockstep) error {
 	d, err := l.Deliver(func(batch []transport.Envelope) { e.handler.Receive(from, batch) })
 	e.received.Messages += d.Messages
@@ -181,5 +179,5 @@ func (e *endpoint) Send(to ids.NodeID, lane transport.Lane, batch []transport.En
 	e.lanes[to-1][lane].Send(batch)
 }
 
-// Close implements transport.Transport; there is nothing to end.
+// Close implements transport.Transport. It does nothing.
 func (e *endpoint) Close() error { return nil }

@@ -22,9 +22,8 @@ import (
 	"dyno/wal"
 )
 
-// node is one broker without what a socket, a clock or chance would move: a Kafka
-// front on a connection in memory, the groups' manager with one worker, a log and
-// files on a disk in memory.
+// node is a broker without sockets, timers or randomness. It consists of a Kafka server on an in-memory connection, a
+// Raft group manager with one worker, and a log and partition files on an in-memory disk.
 type node struct {
 	id        ids.NodeID
 	disk      *disk
@@ -39,21 +38,21 @@ type node struct {
 	front     *kafka.Server
 	client    *conn
 
-	// The worker is held by a call that waits in it; see atOnce.
+	// These fields pause the worker by running a call that blocks in it; see withWorkerPaused.
 	ask, held, free chan struct{} // unbuffered
 	block           func()
-	holder          chan struct{} // closed when the holder has ended
+	holder          chan struct{} // closed when the pauseLoop goroutine has exited
 }
 
-// Sizes that make a short replay pass through all that a long run does: segments
-// fill up and are emptied, and a part of what is fetched has left the memory.
+// The sizes are small so that a short replay exercises the same paths as a long run: segments fill up and are emptied,
+// and some of the fetched data is no longer in memory.
 const (
 	segmentBytes = 1 << 20
 	tailBytes    = 768 << 10
-	// quietTicks as the engine sets it.
+	// quietTicks has the same value as in the engine.
 	quietTicks = 25
-	// forEver is longer than a replay, so that the manager's own clock never ticks.
-	forEver = 10 * 365 * 24 * time.Hour
+	// neverTick is longer than any replay, so that the manager's own ticker never fires.
+	neverTick = 10 * 365 * 24 * time.Hour
 )
 
 const topic = "replayed"
@@ -84,8 +83,8 @@ func (s *shape) spec(p int) hosting.Spec {
 	}
 }
 
-// openNode starts a node with a replica of every partition. After an error the
-// bubble's process is of no use.
+// openNode starts a node with a replica of every partition. It does not clean up after an error, so the process must
+// then exit.
 func openNode(id ids.NodeID, s *shape) (*node, error) {
 	n := &node{
 		id: id, disk: newDisk(), end: newEndpoint(s.nodes), client: newConn(), replicas: hosting.NewManager(),
@@ -95,10 +94,10 @@ func openNode(id ids.NodeID, s *shape) (*node, error) {
 	if err != nil {
 		return nil, err
 	}
-	synctest.Wait() // spares are made
+	synctest.Wait() // wait until the spare segments are ready
 	n.log = &enginetest.HeldLog{Log: log}
 	cfg := multiraft.Config{
-		Node: id, Log: n.log, Workers: 1, Tick: forEver, TailBytes: tailBytes,
+		Node: id, Log: n.log, Workers: 1, Tick: neverTick, TailBytes: tailBytes,
 		Replica: replica.Config{QuietTicks: quietTicks}, NowMS: func() int64 { return time.Now().UnixMilli() },
 		EntryBytesMax: int(log.RecordBytesMax()),
 	}
@@ -116,12 +115,12 @@ func openNode(id ids.NodeID, s *shape) (*node, error) {
 		return nil, err
 	}
 	n.block = func() { n.held <- struct{}{}; <-n.free }
-	go n.hold()
+	go n.pauseLoop()
 	return n, nil
 }
 
-// host opens the replicas, and creates the offloader and the retention. The budget of the WAL is
-// zero, so a round empties every sealed segment, and the WAL never slows appends down.
+// host opens the replicas, and creates the offloader and the retention. The WAL budget is zero, so a round empties
+// every sealed segment, and the WAL never throttles appends.
 func (n *node) host(s *shape) error {
 	storage := &hosting.Storage{
 		WAL: n.log.Log, FS: n.disk, Dir: "parts", Cache: store.NewCache(0),
@@ -151,18 +150,18 @@ func (n *node) host(s *shape) error {
 	return nil
 }
 
-// hold is a goroutine that holds the worker each time it is asked to.
-func (n *node) hold() {
+// pauseLoop runs in its own goroutine and pauses the worker each time it receives from n.ask.
+func (n *node) pauseLoop() {
 	defer close(n.holder)
 	for range n.ask {
-		// It cannot fail: the manager is closed after this goroutine has ended.
+		// The call cannot fail, because the manager is closed only after this goroutine has exited.
 		_ = n.parts[0].Group.Call(context.Background(), n.block)
 	}
 }
 
-// atOnce runs f while the worker waits, so that all that f brings is one drain of
-// its mailbox, whatever the scheduler does; then it waits until all is quiet.
-func (n *node) atOnce(f func()) {
+// withWorkerPaused runs f while the worker is paused, and then waits until all goroutines are idle. The worker
+// therefore finds everything that f caused in a single drain of its mailbox, regardless of scheduling.
+func (n *node) withWorkerPaused(f func()) {
 	n.ask <- struct{}{}
 	<-n.held
 	f()
@@ -171,7 +170,7 @@ func (n *node) atOnce(f func()) {
 	synctest.Wait()
 }
 
-// close ends the node.
+// close shuts the node down.
 func (n *node) close() error {
 	close(n.ask)
 	<-n.holder
@@ -183,9 +182,9 @@ func (n *node) close() error {
 	return errors.Join(err, <-ended, n.log.Close(), n.replicas.Close())
 }
 
-// backend is a node as its front sees it.
+// backend implements kafka.Backend for a node.
 type backend struct {
-	kafka.Backend // nil: what is not below
+	kafka.Backend // nil; the server calls only the methods defined below
 	n             *node
 }
 

@@ -9,19 +9,19 @@ import (
 	"dyno/engine/enginetest"
 )
 
-// The clusters that play the workload of workload.go.
+// The clusters that run the workload of workload.go.
 var (
 	threeNodes = shape{name: "three", nodes: 3, partitions: partitions, fileBytes: 128 << 10, retentionBytes: -1}
 	oneNode    = shape{name: "one", nodes: 1, partitions: partitions, fileBytes: 128 << 10, retentionBytes: -1}
 )
 
-// Play replays the workload on each cluster and returns the counters. It blocks
-// for a second or two. The caller is on the goroutine that began a synctest bubble,
-// in a process of which all that allocates is the replay; see Main. An error means
-// that a replay did not do what it must, whatever it cost.
+// Play runs all workloads and returns the counters, which takes a second or two. It must be called from the goroutine
+// that started a synctest bubble, and nothing else in the process may allocate; see Main. An error means that the
+// broker misbehaved. High counts never cause an error.
 func Play() (*counters.Set, error) {
 	w := newWorkload()
-	s := &counters.Set{Schema: counters.Schema, Workload: w.String(), Commit: record.Source(), Go: runtime.Version(), Arch: runtime.GOARCH}
+	s := &counters.Set{Schema: counters.Schema, Workload: w.String(), Commit: record.Source(), Go: runtime.Version(),
+		Arch: runtime.GOARCH}
 	for _, x := range []shape{threeNodes, oneNode} {
 		if err := play(s, x, w); err != nil {
 			return nil, fmt.Errorf("replay on %s: %w", x.name, err)
@@ -43,7 +43,7 @@ func play(s *counters.Set, on shape, w *workload) error {
 	if err != nil {
 		return err
 	}
-	began := live()
+	began := liveHeapBytes()
 	fetch := func(m *meter) error { return c.fetchAll(w, m) }
 	for _, x := range []struct {
 		name    string
@@ -51,9 +51,11 @@ func play(s *counters.Set, on shape, w *workload) error {
 		records int64
 		do      func(m *meter) error
 	}{
-		// The first is for what is used again: lists, caches, the runtime's own.
+		// The warm-up fills reusable memory: slices, caches and the runtime's own structures.
 		{"warm-up", 0, 0, func(m *meter) error { return c.produceAll(w.steps[:warmSteps], m) }},
-		{"produce", producing | copying, w.measured, func(m *meter) error { return c.produceAll(w.steps[warmSteps:], m) }},
+		{"produce", producing | copying, w.measured, func(m *meter) error {
+			return c.produceAll(w.steps[warmSteps:], m)
+		}},
 		{"settle", 0, 0, func(*meter) error { return c.settle() }},
 		{"fetch", fetching, w.records, fetch},
 		{"move", reclaiming, w.records, c.offload},
@@ -65,20 +67,20 @@ func play(s *counters.Set, on shape, w *workload) error {
 		}
 		m.add(s, on.name+"/"+x.name, x.phase, x.records)
 	}
-	addKept(s, on.name+"/whole", live()-began, w.records)
+	addKept(s, on.name+"/whole", liveHeapBytes()-began, w.records)
 	return c.close()
 }
 
-// The soak: a million small records through three nodes, to see what each leaves in
-// memory. The workload is too short for that: a connection's slab, which an entry may pin
-// or not, hides there what a leak of some bytes a record would leave.
+// The soak sends a million small records through three nodes to measure the memory retained per record. The main
+// workload is too short for that: a leak of a few bytes per record would be smaller than one slab of a connection,
+// which a log entry may or may not pin.
 const (
-	soakWarm    = 100  // more batches, until what is bounded is full
-	soakRecords = 1000 // of a batch
+	soakWarm    = 100  // warm-up batches, which fill all bounded buffers
+	soakRecords = 1000 // records per batch
 )
 
-// soakBatches are each a request to partition 0. Only a test wants fewer: the race detector
-// takes half a minute for them, and allocates by itself.
+// soakBatches is the number of measured batches, each sent in its own request to partition 0. Tests lower it under the
+// race detector, which needs half a minute for the full number and makes allocations of its own.
 var soakBatches = 1000
 
 func soak(s *counters.Set) error {
@@ -89,7 +91,7 @@ func soak(s *counters.Set) error {
 	m, began := newMeter(c), int64(0)
 	for i := range soakWarm + soakBatches {
 		if i == soakWarm {
-			began = live()
+			began = liveHeapBytes()
 		}
 		if err := c.produce(soakStep(i), m); err != nil {
 			return err
@@ -98,13 +100,14 @@ func soak(s *counters.Set) error {
 	if err := c.settle(); err != nil {
 		return err
 	}
-	addKept(s, "three/soak", live()-began, int64(soakBatches*soakRecords))
+	addKept(s, "three/soak", liveHeapBytes()-began, int64(soakBatches*soakRecords))
 	return c.close()
 }
 
-// soakStep is the ith batch, with a tick after it now and then.
+// soakStep returns the step that sends the ith batch. Every tickEvery-th step ends with a tick.
 func soakStep(i int) *step {
-	b := enginetest.Batch{Producer: producerID, Sequence: int32(i * soakRecords), TimeMS: 1_000_000 + int64(i), Values: make([]string, soakRecords)}
+	b := enginetest.Batch{Producer: producerID, Sequence: int32(i * soakRecords), TimeMS: 1_000_000 + int64(i),
+		Values: make([]string, soakRecords)}
 	for k := range b.Values {
 		b.Values[k] = fmt.Sprintf("%08d", i*soakRecords+k)
 	}

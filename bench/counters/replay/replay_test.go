@@ -12,18 +12,17 @@ import (
 	"dyno/bench/counters"
 )
 
-// ChildEnv makes this test's binary a replaying process, broken by the mutant of that name,
-// and procsEnv one on four processors.
+// ChildEnv makes the test binary run the replay, with the mutant that the variable names. procsEnv makes the replay use
+// four processors.
 const (
 	ChildEnv = "DYNO_REPLAY_CHILD"
 	procsEnv = "DYNO_REPLAY_PROCS"
 )
 
-// Mutate breaks this process in the way of that name; a real build has nothing to break.
+// Mutate enables the named mutant. A normal build contains no mutants.
 var Mutate func(name string) error
 
-// raced says whether this program has the race detector, which runs what is ready in an
-// order of chance and allocates by itself.
+// raced reports whether the race detector is enabled. It randomizes scheduling and makes allocations of its own.
 var raced = func() bool {
 	info, ok := debug.ReadBuildInfo()
 	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
@@ -48,8 +47,8 @@ func TestMain(m *testing.M) {
 	Main(os.Stdout)
 }
 
-// TestRepeats: two processes count the same, and what must move does. A third has goroutines
-// that really run at once, and none in a fixed order: all but its allocations are the same.
+// TestRepeats checks that two processes produce the same counts, and that every metric is counted. A third process runs
+// goroutines in parallel, and must produce the same counts except for allocations.
 func TestRepeats(t *testing.T) {
 	t.Setenv(ChildEnv, "")
 	play := func() *counters.Set {
@@ -59,9 +58,12 @@ func TestRepeats(t *testing.T) {
 		}
 		return s
 	}
-	exact := func(s *counters.Set) *counters.Set { // without allocations, and the soak, which counts nothing else
+	exact := func(s *counters.Set) *counters.Set { // omits allocations, and the soak, which counts only memory
 		s.Workload, _, _ = strings.Cut(s.Workload, ";")
-		s.Counters = slices.DeleteFunc(s.Counters, func(c counters.Counter) bool { m, _ := c.Metric(); return m.Kind == counters.Alloc })
+		s.Counters = slices.DeleteFunc(s.Counters, func(c counters.Counter) bool {
+			m, _ := c.Metric()
+			return m.Kind == counters.Alloc
+		})
 		return s
 	}
 	comparable := !raced && testing.CoverMode() == ""
@@ -73,7 +75,8 @@ func TestRepeats(t *testing.T) {
 	if err != nil || len(bad) > 0 {
 		t.Fatalf("%v: %v", err, bad)
 	}
-	for _, name := range []string{"three/produce/allocs", "three/produce/fsyncs", "three/produce/raft-bytes", "one/produce/wal-bytes",
+	for _, name := range []string{"three/produce/allocs", "three/produce/fsyncs", "three/produce/raft-bytes",
+		"one/produce/wal-bytes",
 		"three/fetch/read-calls", "three/fetch-moved/read-calls", "three/move/fsyncs", "one/fetch/allocs",
 		"large/reclaim/fsyncs", "large/reclaim/disk-bytes", "large/retention/fsyncs", "large/fetch/read-bytes",
 		"small/reclaim/read-bytes", "small/reclaim/disk-bytes", "small/retention/disk-bytes"} {
@@ -82,12 +85,15 @@ func TestRepeats(t *testing.T) {
 		}
 	}
 	for _, m := range counters.Metrics() {
-		if !slices.ContainsFunc(two.Counters, func(c counters.Counter) bool { x, _ := c.Metric(); return x == m }) && (comparable || m.Kind != counters.Alloc) {
-			t.Errorf("%s is counted nowhere", m.Name)
+		if !slices.ContainsFunc(two.Counters, func(c counters.Counter) bool {
+			x, _ := c.Metric()
+			return x == m
+		}) && (comparable || m.Kind != counters.Alloc) {
+			t.Errorf("%s is never counted", m.Name)
 		}
 	}
 	if merged.Find("one/produce/raft-messages") != nil {
-		t.Error("a node that is alone counts messages")
+		t.Error("a single node counts Raft messages")
 	}
 	t.Setenv(procsEnv, "yes")
 	if _, bad, err := counters.Merge([]*counters.Set{exact(merged), exact(play())}); err != nil || len(bad) > 0 {
@@ -95,7 +101,7 @@ func TestRepeats(t *testing.T) {
 	}
 }
 
-// A partition of which nothing comes is missed, not passed over.
+// A partition that returns no data must cause an error.
 func TestSilentPartitionIsMissed(t *testing.T) {
 	sent := map[int]uint32{1: 11, 2: 22}
 	end := func(int) int64 { return 5 }
@@ -109,7 +115,7 @@ func TestSilentPartitionIsMissed(t *testing.T) {
 		"cut short":   {map[int]int64{1: 5, 2: 4}, map[int]uint32{1: 11, 2: 22}, true},
 		"nothing":     {map[int]int64{1: 5, 2: 0}, map[int]uint32{1: 11}, true},
 	} {
-		err := readBack(c.next, c.sums, sent, end)
+		err := verifyFetched(c.next, c.sums, sent, end)
 		if (err != nil) != c.bad || err != nil && !strings.Contains(err.Error(), "partition 2") {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -20,8 +20,8 @@ import (
 // WAL segments, empties them, reads the new records back and enforces retention.
 type steadyLoad struct {
 	shape
-	batchRecords int // records of a batch
-	cycleRecords int // records of a cycle
+	batchRecords int // records per batch
+	cycleRecords int // records per cycle
 	warmCycles   int // cycles that are not counted; after them retention deletes files in each cycle
 }
 
@@ -40,7 +40,7 @@ var steadyLoads = []steadyLoad{
 }
 
 const (
-	steadyRecords  = 12 << 10 // that are counted
+	steadyRecords  = 12 << 10 // number of records in the measured cycles
 	steadyValueLen = 1 << 10
 )
 
@@ -54,7 +54,7 @@ func (l steadyLoad) String() string {
 type steadyRun struct {
 	steadyLoad
 	c        *cluster
-	sequence int32          // of the next record of each partition
+	sequence int32          // sequence number of each partition's next record
 	sent     map[int]uint32 // the checksum of each partition's batches; see batchSum
 	read     map[int]uint32 // the same checksum of the batches that were read back
 	next     map[int]int64  // the offset of each partition that is read next
@@ -160,8 +160,7 @@ func (c *cluster) retain(m *meter) error {
 	})
 }
 
-// background runs work for one node after the other, on a goroutine of its own, and drives the
-// cluster until the work is done.
+// background runs work for each node in turn on a separate goroutine, and drives the cluster until the work is done.
 func (c *cluster) background(m *meter, work func(*node) error) error {
 	m.start()
 	defer m.stop()
@@ -173,7 +172,7 @@ func (c *cluster) background(m *meter, work func(*node) error) error {
 				return err
 			}
 		}
-		err := errors.New("the work waits for something that does not come")
+		err := errors.New("background work is still blocked although the cluster is idle")
 		select {
 		case err = <-done:
 		default:
@@ -185,9 +184,9 @@ func (c *cluster) background(m *meter, work func(*node) error) error {
 	return nil
 }
 
-// pacedReplicas lets the offloader look up replicas only while the worker is held. All cuts that the
-// offloader asks for before it waits are then one drain of the worker's mailbox, and share one sync,
-// whatever the scheduler does.
+// pacedReplicas lets the offloader look up replicas only while the worker is paused. The worker then finds all log
+// truncations that the offloader requests in a single drain of its mailbox, and they share one sync regardless of
+// scheduling.
 type pacedReplicas struct {
 	*hosting.Manager
 	wake chan struct{} // unbuffered
@@ -211,7 +210,7 @@ func (p *pacedReplicas) resume(n *node) bool {
 	if !p.waiting {
 		return false
 	}
-	n.atOnce(func() {
+	n.withWorkerPaused(func() {
 		p.waiting, p.running = false, true
 		p.wake <- struct{}{}
 		synctest.Wait()

@@ -12,21 +12,21 @@ import (
 	"dyno/engine/ids"
 )
 
-// The workload, fixed by a seed: what one producer sends to a topic of partitions,
-// step by step. A step is a burst of pipelined requests to some of the leaders, all
-// before anything is answered; every tickEvery-th ends with a tick.
+// The workload is generated from a fixed seed. One producer sends to one topic in a series of steps. Each step sends a
+// burst of pipelined requests to some of the leaders before any response arrives. Every tickEvery-th step ends with a
+// tick.
 const (
 	partitions  = 9
-	leaders     = 3 // partition p belongs to leader p mod leaders, on however many nodes
+	leaders     = 3 // partition p belongs to leader p mod leaders, regardless of the number of nodes
 	warmSteps   = 30
 	steps       = 150
 	tickEvery   = 8
-	requestsMax = 4  // of a burst
-	batchesMax  = 3  // of a request, one a partition
-	recordsMax  = 12 // of a batch
+	requestsMax = 4  // per burst
+	batchesMax  = 3  // per request, each for a different partition
+	recordsMax  = 12 // per batch
 	valueMin    = 64
 	valueMax    = 1024
-	acksOneIn   = 8 // requests; the others ask for acks=all
+	acksOneIn   = 8 // one request in this many uses acks=1; the rest use acks=all
 	seed        = 1
 
 	produceVersion = 12
@@ -34,13 +34,13 @@ const (
 	producerID     = ids.ProducerID(4711)
 )
 
-// workload is all that is sent, and what must be read back.
+// workload holds all requests, and the checksums of the data that must be read back.
 type workload struct {
 	steps    []step
 	records  int64
-	measured int64          // of them, after the warm-up
+	measured int64          // number of records after the warm-up
 	sent     map[int]uint32 // checksum over all batches of a partition, see batchSum
-	sum      uint32         // over all frames: it names the workload
+	sum      uint32         // checksum of all frames; identifies the workload
 }
 
 type step struct {
@@ -49,14 +49,14 @@ type step struct {
 	tick    bool
 }
 
-// burst is requests to one leader, as bytes of one connection.
+// burst is a series of pipelined requests to one leader, and their encoding.
 type burst struct {
 	leader   int
 	frames   []byte
 	requests []kmsg.Request
 }
 
-// newWorkload makes the workload; it is the same each time.
+// newWorkload generates the workload. The result is always the same.
 func newWorkload() *workload {
 	w, r := &workload{sent: map[int]uint32{}}, rand.New(rand.NewPCG(seed, 0x7265706c6179))
 	var sequence [partitions]int32
@@ -71,12 +71,14 @@ func newWorkload() *workload {
 				req, n := w.request(r, leader, &sequence)
 				s.records += n
 				b.requests = append(b.requests, req)
-				b.frames = append(b.frames, kmsg.NewRequestFormatter().AppendRequest(nil, req, int32(len(b.requests)))...)
+				b.frames = append(b.frames,
+					kmsg.NewRequestFormatter().AppendRequest(nil, req, int32(len(b.requests)))...)
 			}
 			w.sum = crc32.Update(w.sum, castagnoli, b.frames)
 			s.bursts = append(s.bursts, b)
 		}
-		if w.records += s.records; i >= warmSteps {
+		w.records += s.records
+		if i >= warmSteps {
 			w.measured += s.records
 		}
 		w.steps = append(w.steps, s)
@@ -116,16 +118,16 @@ func (w *workload) request(r *rand.Rand, leader int, sequence *[partitions]int32
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// ownBytes are what a broker may write in a batch: offset, length, leader epoch,
-// magic and checksum. What follows is the producer's.
+// ownBytes is the length of the batch prefix that a broker may rewrite: offset, length, leader epoch, magic and
+// checksum. The remaining bytes are stored as the producer sent them.
 const ownBytes = 21
 
-// batchSum chains the producer's part of a batch to the checksum of those before.
+// batchSum extends the running checksum sum with the bytes of batch that the broker does not rewrite.
 func batchSum(sum uint32, batch []byte) uint32 {
 	return crc32.Update(sum, castagnoli, batch[ownBytes:])
 }
 
-// String names the workload, and so what counters may be compared with.
+// String identifies the workload. Counters are comparable only if this string is equal.
 func (w *workload) String() string {
 	return fmt.Sprintf("%d records in %d partitions, seed %d, %08x, steady state %v; then %d small ones",
 		w.records, partitions, seed, w.sum, steadyLoads, soakBatches*soakRecords)
