@@ -6,26 +6,26 @@ import (
 	"strconv"
 )
 
-// Axis maps values to the length of one side of a chart.
+// Axis maps values to positions along one side of a chart.
 type Axis struct {
 	Label    string
-	From, To float64 // From < To; both positive where Log
+	From, To float64 // From < To; both are positive if Log is set
 	Log      bool
 	Ticks    []Tick // in order
 }
 
-// Tick is a labelled place on an axis.
+// Tick is a labelled position on an axis.
 type Tick struct {
-	At    float64 // a value
+	At    float64 // in the units of the axis
 	Label string
 }
 
-// Scale makes an axis that holds low to high, as Linear and Log do.
+// Scale returns an axis that covers low to high. Linear and Log are Scales.
 type Scale func(label string, low, high float64) Axis
 
-// hold is an axis for values; none for no values. On a logarithmic one only what is
-// positive has a place.
-func (scale Scale) hold(label string, values []float64) Axis {
+// axisFor returns an axis that covers values, or an empty axis if there are none. A logarithmic scale ignores values
+// that are not positive.
+func (scale Scale) axisFor(label string, values []float64) Axis {
 	if scale("", 1, 2).Log {
 		values = slices.DeleteFunc(values, func(v float64) bool { return !(v > 0) })
 	}
@@ -35,9 +35,9 @@ func (scale Scale) hold(label string, values []float64) Axis {
 	return scale(label, slices.Min(values), slices.Max(values))
 }
 
-// share is how far along the axis a value lies, 0 to 1 within it. ok is false where it
-// has no place.
-func (a Axis) share(v float64) (_ float64, ok bool) {
+// position returns the position of v as a fraction of the axis, from 0 at From to 1 at To. ok is false if v cannot be
+// plotted.
+func (a Axis) position(v float64) (_ float64, ok bool) {
 	from, to := a.From, a.To
 	if a.Log {
 		if v <= 0 {
@@ -51,11 +51,10 @@ func (a Axis) share(v float64) (_ float64, ok bool) {
 	return (v - from) / (to - from), true
 }
 
-// headroom is the share of an axis that stays free above the largest value, so that no
-// mark lies on the frame.
+// headroom is the fraction of an axis that stays empty above the largest value, so that no mark touches the frame.
 const headroom = 0.04
 
-// Linear is an axis with round ticks that holds low to high; low 0 stays its end.
+// Linear returns a linear axis with round ticks that covers low to high. If low is 0, the axis starts at 0.
 func Linear(label string, low, high float64) Axis {
 	span := high - low
 	if span <= 0 {
@@ -76,10 +75,10 @@ func Linear(label string, low, high float64) Axis {
 	return a
 }
 
-// decadesOnly is from how many decades on a logarithmic axis names only powers of ten.
+// decadesOnly is the span, in decades, from which a logarithmic axis has ticks only at powers of ten.
 const decadesOnly = 2.5
 
-// logLabel says what an axis is, for ticks alone are easily overlooked.
+// logLabel adds "log scale" to a label, because readers easily miss it in the ticks.
 func logLabel(label string) string {
 	if label == "" {
 		return "log scale"
@@ -87,7 +86,7 @@ func logLabel(label string) string {
 	return label + ", log scale"
 }
 
-// Log is a logarithmic axis that holds low to high, both positive.
+// Log returns a logarithmic axis that covers low to high. Both must be positive.
 func Log(label string, low, high float64) Axis {
 	a := Axis{Label: logLabel(label), Log: true, From: roundBelow(low), To: roundAbove(high * (1 + headroom))}
 	plain := math.Log10(a.To/a.From) >= decadesOnly
@@ -107,8 +106,7 @@ func Log(label string, low, high float64) Axis {
 	return a
 }
 
-// Powers is a logarithmic axis from low to high whose ticks are low times powers of
-// base.
+// Powers returns a logarithmic axis from low to high whose ticks are at low times the powers of base.
 func Powers(label string, low, high, base float64) Axis {
 	a := Axis{Label: logLabel(label), Log: true, From: low / 1.15, To: high * 1.15}
 	for v := low; v <= high*1.001; v *= base {
@@ -121,7 +119,7 @@ func decadeBelow(v float64) float64 {
 	return math.Pow(10, math.Floor(math.Log10(v)+1e-9))
 }
 
-// roundAbove is the next of 1, 2, 5 times a power of ten, v itself included.
+// roundAbove rounds v up to 1, 2 or 5 times a power of ten.
 func roundAbove(v float64) float64 {
 	d := decadeBelow(v)
 	for _, m := range []float64{1, 2, 5} {
@@ -132,7 +130,7 @@ func roundAbove(v float64) float64 {
 	return 10 * d
 }
 
-// roundBelow is the one before, v itself included.
+// roundBelow rounds v down to 1, 2 or 5 times a power of ten.
 func roundBelow(v float64) float64 {
 	d := decadeBelow(v)
 	for _, m := range []float64{5, 2} {
@@ -143,7 +141,8 @@ func roundBelow(v float64) float64 {
 	return d
 }
 
-// Short writes three digits at most, 1500000 as 1.5M, and never an exponent.
+// Short formats v compactly and without an exponent. It uses three significant digits, so that 1500000 becomes 1.5M,
+// except that four-digit integers are written in full.
 func Short(v float64) string {
 	switch a := math.Abs(v); {
 	case a >= 999.5e6:

@@ -1,19 +1,17 @@
-// Package draw draws the charts of a report: pure functions from values to SVG that
-// stands in a page of HTML.
+// Package draw renders the charts of a report. Its functions are pure, and produce SVG for embedding in an HTML page.
 //
-// There are two forms. A Plot has two axes, with lines, marks, and bands behind them. A
-// Strip has one axis of values and a row for each thing that is compared: every value a
-// ring, the middle a diamond, its interval a bar. Both become a Figure, which carries the same in words
-// and as a table, for readers who cannot see it. Plot.Document draws a plot as an SVG file of its own.
+// There are two kinds of chart. A Plot has two axes and shows lines, marks and shaded bands. A Strip has one value axis
+// and a row for each compared item; it shows each value as a ring, the median as a diamond, and its interval as a bar.
+// Both produce a Figure, which also has a text description and a data table for readers who cannot see the chart.
+// Plot.Document renders a plot as a standalone SVG file.
 //
-// A library that draws in a canvas would need a script, and what it draws can neither be
-// read out nor reached with a key. Ten thousand marks are too many for SVG.
+// The package uses SVG because a canvas library would need a script, and its output would not be accessible to screen
+// readers or the keyboard. SVG does not scale to ten thousand marks.
 //
-// Colours and line styles are classes (see the style sheet of the page), so that light
-// and dark are the page's own. A series has a colour, a dash and a shape, so that none
-// of them is needed to tell it. Nothing is measured or decided here. Callers give
-// finite numbers; on a logarithmic axis what is not positive is left out.
+// Colours and line styles are CSS classes, so the page's style sheet controls the light and dark themes. Each series
+// has its own colour, dash pattern and mark shape, so readers do not depend on any one of them. The package does not
+// measure or judge anything. Callers must pass finite numbers. A logarithmic axis omits values that are not positive.
 //
-// Inside an SVG the plot area has the class "plot" and each mark the class "mark": a
-// test finds them in a browser, and no mark lies outside.
+// The plot area has the class "plot" and each mark has the class "mark". A browser test uses these classes to verify
+// that no mark is outside the plot area.
 package draw

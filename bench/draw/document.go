@@ -55,7 +55,7 @@ func (p *Plot) Document() []byte {
 	return []byte(s.end() + "\n")
 }
 
-// legend draws the named series in one row whose text stands on the baseline y.
+// legend draws the named series in one row, with the text baseline at y.
 func (s *sheet) legend(series []Series, y float64) {
 	const keyWidth, gap = 36, 20
 	x := s.margin
@@ -68,7 +68,7 @@ func (s *sheet) legend(series []Series, y float64) {
 	}
 }
 
-// wrap breaks text into lines of at most that many letters. A longer word gets a line of its own.
+// wrap breaks text into lines of at most the given number of letters. A longer word gets its own line.
 func wrap(text string, letters float64) (lines []string) {
 	for _, word := range strings.Fields(text) {
 		if last := len(lines) - 1; last >= 0 && float64(len(lines[last])+1+len(word)) <= letters {

@@ -15,7 +15,8 @@ import (
 
 func TestShort(t *testing.T) {
 	for v, want := range map[float64]string{
-		0: "0", 1: "1", -1.5: "-1.5", 0.05: "0.05", 1.2345: "1.23", 999.4: "999", 999.6: "1000", 1234: "1234", 12345: "12.3k", 99_960: "100k",
+		0: "0", 1: "1", -1.5: "-1.5", 0.05: "0.05", 1.2345: "1.23", 999.4: "999", 999.6: "1000", 1234: "1234",
+		12345: "12.3k", 99_960: "100k",
 		999_499: "999k", 999_600: "1M", 1_500_000: "1.5M", 2.5e9: "2.5G", 1e-7: "0.0000001", -12345: "-12.3k",
 	} {
 		if got := Short(v); got != want {
@@ -24,15 +25,14 @@ func TestShort(t *testing.T) {
 	}
 }
 
-// Whatever the range, an axis holds its values, has a few ticks in order and within it,
-// and no two ticks of one name.
+// For any range, an axis covers its values and has a few ordered ticks within its bounds, all with distinct labels.
 func TestAxesHoldTheirValues(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	check := func(name string, a Axis, low, high float64) {
 		t.Helper()
 		for _, v := range []float64{low, high} {
-			if s, ok := a.share(v); !ok || s < -1e-9 || s > 1+1e-9 {
-				t.Errorf("%s %v to %v: %v lies at %v of %v to %v", name, low, high, v, s, a.From, a.To)
+			if s, ok := a.position(v); !ok || s < -1e-9 || s > 1+1e-9 {
+				t.Errorf("%s %v to %v: %v is at position %v of %v to %v", name, low, high, v, s, a.From, a.To)
 			}
 		}
 		if len(a.Ticks) < 2 || len(a.Ticks) > 11 {
@@ -40,7 +40,7 @@ func TestAxesHoldTheirValues(t *testing.T) {
 		}
 		seen := map[string]bool{}
 		for _, tick := range a.Ticks {
-			if s, ok := a.share(tick.At); !ok || s < -1e-9 || s > 1+1e-9 || seen[tick.Label] {
+			if s, ok := a.position(tick.At); !ok || s < -1e-9 || s > 1+1e-9 || seen[tick.Label] {
 				t.Errorf("%s %v to %v: tick %+v at %v", name, low, high, tick, s)
 			}
 			seen[tick.Label] = true
@@ -57,13 +57,13 @@ func TestAxesHoldTheirValues(t *testing.T) {
 	check("Log", Log("", 5, 5), 5, 5)
 	check("Powers", Powers("", 1, 512, 4), 1, 512)
 	for _, v := range []float64{0, -1, math.NaN(), math.Inf(1)} {
-		if s, ok := Log("", 1, 10).share(v); ok {
-			t.Errorf("%v lies at %v of a logarithmic axis", v, s)
+		if s, ok := Log("", 1, 10).position(v); ok {
+			t.Errorf("%v is at position %v of a logarithmic axis", v, s)
 		}
 	}
 }
 
-// parsed fails the test unless an SVG is XML, and counts its elements by class.
+// parsed checks that an SVG is valid XML, and counts its elements by class.
 func parsed(t *testing.T, svg string) map[string]int {
 	t.Helper()
 	counts := map[string]int{}
@@ -90,20 +90,22 @@ func parsed(t *testing.T, svg string) map[string]int {
 }
 
 func TestPlot(t *testing.T) {
-	p := Plot{Title: "a <b> & c", Text: `say "it"`, X: Linear("s", 0, 3), Y: Log("ms", 1, 100), Rules: []Rule{{At: 10, Label: "<wanted>"}}, Series: []Series{
-		{Name: "one", Line: true, Dots: true, Points: []Point{{0, 1}, {1, 10}, {2, 0}, {3, 100}}}, // one has no place
-		{Hue: 1, Line: true, Points: []Point{{0, 2}, {3, 3}}},
-		{Name: "two", Hue: 8, Dots: true, Points: []Point{{1, 5}, {1, 6.126}}},
-		{Hue: 2, Line: true, Points: []Point{{1, 5}}},
-	}}
+	p := Plot{Title: "a <b> & c", Text: `say "it"`, X: Linear("s", 0, 3), Y: Log("ms", 1, 100),
+		Rules: []Rule{{At: 10, Label: "<wanted>"}}, Series: []Series{
+			// 0 cannot be plotted on a log axis
+			{Name: "one", Line: true, Dots: true, Points: []Point{{0, 1}, {1, 10}, {2, 0}, {3, 100}}},
+			{Hue: 1, Line: true, Points: []Point{{0, 2}, {3, 3}}},
+			{Name: "two", Hue: 8, Dots: true, Points: []Point{{1, 5}, {1, 6.126}}},
+			{Hue: 2, Line: true, Points: []Point{{1, 5}}},
+		}}
 	f := p.Figure()
 	got := parsed(t, string(f.SVG))
-	if got[".mark"] != 3+2+2 || got[".line"] != 2 || // no line of a single point
+	if got[".mark"] != 3+2+2 || got[".line"] != 2 || // a single point draws no line
 		got[".rule"] != 1 || got["title"] != 1 || got["desc"] != 1 {
 		t.Errorf("drawn %v", got)
 	}
 	if strings.Contains(string(f.SVG), "<b>") || strings.Contains(string(f.SVG), "<wanted>") {
-		t.Errorf("words were taken for markup:\n%s", f.SVG)
+		t.Errorf("text was not escaped:\n%s", f.SVG)
 	}
 	if len(f.Keys) != 2 || f.Keys[0].Name != "one" || f.Keys[1].Name != "two" {
 		t.Errorf("legend %v", f.Keys)
@@ -112,14 +114,16 @@ func TestPlot(t *testing.T) {
 	for _, r := range f.Data.Rows {
 		rows = append(rows, strings.Join(r, "|"))
 	}
-	if want := "0|1|;1|10|5, 6.13;2|0|;3|100|"; strings.Join(rows, ";") != want || strings.Join(f.Data.Head, "|") != "s|one|two" {
+	if want := "0|1|;1|10|5, 6.13;2|0|;3|100|"; strings.Join(rows, ";") != want ||
+		strings.Join(f.Data.Head, "|") != "s|one|two" {
 		t.Errorf("table %v, want %s", f.Data, want)
 	}
 }
 
-// Whatever is drawn has its place on fitted axes, and a series of nothing is left out.
+// Fitted axes cover everything that is drawn, and an empty series is removed.
 func TestFit(t *testing.T) {
-	p := Plot{Rules: []Rule{{At: -5}}, Series: []Series{{Name: "none"}, {Points: []Point{{1, 2}, {9, 20}}, Band: []Span{{1, 1, 30}}}}}
+	p := Plot{Rules: []Rule{{At: -5}},
+		Series: []Series{{Name: "none"}, {Points: []Point{{1, 2}, {9, 20}}, Band: []Span{{1, 1, 30}}}}}
 	p.Fit("x", Linear, "y", Linear)
 	if len(p.Series) != 1 || p.X.From > 1 || p.X.To < 9 || p.Y.From > -5 || p.Y.To < 30 {
 		t.Errorf("%d series, %+v, %+v", len(p.Series), p.X, p.Y)
@@ -130,9 +134,9 @@ func TestFit(t *testing.T) {
 	}
 }
 
-// A value further right is drawn further right, and one that is higher is drawn higher. A band
-// goes along its lower ends and back along its upper ones, without those that have no place; one of a
-// single place is none. It lies behind all lines.
+// Larger X values are drawn further right, and larger Y values higher. The outline of a band follows its lower ends and
+// returns along its upper ends, skipping spans that cannot be plotted. A single span draws no band. Bands are behind
+// all lines.
 func TestBand(t *testing.T) {
 	p := Plot{X: Linear("", 0, 10), Y: Log("", 1, 100), Series: []Series{
 		{Line: true, Points: []Point{{1, 1}, {9, 10}}}, // along the lower ends
@@ -146,7 +150,8 @@ func TestBand(t *testing.T) {
 	if strings.Index(svg, "band") > strings.Index(svg, "mark line") {
 		t.Error("the band hides a line")
 	}
-	d := regexp.MustCompile(`class="mark band f1" d="M([\d.]+) ([\d.]+)L([\d.]+) ([\d.]+)L([\d.]+) ([\d.]+)L([\d.]+) ([\d.]+)z"`).FindStringSubmatch(svg)
+	d := regexp.MustCompile(`class="mark band f1" d="M([\d.]+) ([\d.]+)L([\d.]+) ([\d.]+)` +
+		`L([\d.]+) ([\d.]+)L([\d.]+) ([\d.]+)z"`).FindStringSubmatch(svg)
 	if d == nil {
 		t.Fatalf("no band of four corners in\n%s", svg)
 	}
@@ -161,10 +166,11 @@ func TestBand(t *testing.T) {
 }
 
 func TestStrip(t *testing.T) {
-	p := Strip{Title: "t", Text: "w", X: Linear("", 0, 100), Rules: []Rule{{At: 50, Label: "half"}}, Wanted: "claimed", Rows: []Row{
-		{Name: "a", Dots: []float64{10, 20, 30}, Low: 10, Mid: 20, High: 30, Note: "20 (10 to 30)", Wanted: 70},
-		{Name: "b", Hue: 9, Dots: []float64{40}, Low: 40, Mid: 40, High: 40},
-	}}
+	p := Strip{Title: "t", Text: "w", X: Linear("", 0, 100), Rules: []Rule{{At: 50, Label: "half"}}, Wanted: "claimed",
+		Rows: []Row{
+			{Name: "a", Dots: []float64{10, 20, 30}, Low: 10, Mid: 20, High: 30, Note: "20 (10 to 30)", Wanted: 70},
+			{Name: "b", Hue: 9, Dots: []float64{40}, Low: 40, Mid: 40, High: 40},
+		}}
 	f := p.Figure()
 	got := parsed(t, string(f.SVG))
 	if got[".ring"] != 4 || got[".span"] != 1 || got[".mark"] != 4+1+2 || got[".rule"] != 1+2+1 {
@@ -181,14 +187,15 @@ func TestStrip(t *testing.T) {
 	}
 }
 
-// The shaded side is the wanted one, and what is wanted and found both lie within.
+// The side that meets the target is shaded, and both the target and the measured value are inside the chart.
 func TestSmall(t *testing.T) {
 	side := regexp.MustCompile(`class="side" d="M([\d.]+) 0H([\d.]+)V`)
 	for _, least := range []bool{true, false} {
 		svg := string(Small("t", 2, 3, 4, 1, least))
 		parsed(t, svg)
 		found := side.FindStringSubmatch(svg)
-		if found == nil || least && (found[1] != "8.0" || found[2] != "150") || !least && (found[1] != "0" || found[2] != "8.0") {
+		if found == nil || least && (found[1] != "8.0" || found[2] != "150") ||
+			!least && (found[1] != "0" || found[2] != "8.0") {
 			t.Errorf("least %v: %v in\n%s", least, found, svg)
 		}
 	}

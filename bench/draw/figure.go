@@ -9,14 +9,14 @@ import (
 	"strings"
 )
 
-// Figure is a chart, ready to stand in a page.
+// Figure is a rendered chart for embedding in a page.
 type Figure struct {
 	Title string
-	Text  string // what it shows, in words
+	Text  string // text description of the chart
 	SVG   template.HTML
-	Keys  []Key // what its colours, dashes and shapes stand for
-	Data  Table // the same as numbers
-	Wide  bool  // needs the whole width, and scrolls where that is too little
+	Keys  []Key // the legend
+	Data  Table // the chart's data as a table
+	Wide  bool  // uses the full page width, and scrolls if the page is too narrow
 }
 
 // Key is one entry of a legend.
@@ -25,21 +25,21 @@ type Key struct {
 	SVG  template.HTML
 }
 
-// NewKey is an entry of a legend whose picture is made of those shapes, 30 wide and 12 high.
+// NewKey returns a legend entry whose icon consists of the given SVG shapes, in a box 30 wide and 12 high.
 func NewKey(name, shapes string) Key {
 	const frame = `<svg class="key" viewBox="0 0 30 12" aria-hidden="true">`
-	return Key{name, template.HTML(frame + shapes + `</svg>`)} // shapes are numbers and classes
+	return Key{name, template.HTML(frame + shapes + `</svg>`)} // safe: shapes contain only numbers and class names
 }
 
-// Table is figures in rows; the first column names the row.
+// Table is a table of formatted values. The first column names the row.
 type Table struct {
 	Title string
 	Head  []string
 	Rows  [][]string
-	About map[string]string // what a row or a column is, by its name, where the name does not say it
+	About map[string]string // optional explanations, by row or column name
 }
 
-// Terms are the columns that About explains, and how.
+// Terms returns the name and the explanation of each column that has an entry in About.
 func (t Table) Terms() (list [][2]string) {
 	for _, name := range t.Head {
 		if about := t.About[name]; about != "" {
@@ -51,26 +51,26 @@ func (t Table) Terms() (list [][2]string) {
 
 // Series is one line, with or without a band behind it, or one set of marks.
 type Series struct {
-	Name       string // in the legend; "" keeps it out of there and of the table
-	Hue        int    // colour, dash and shape, from 0
+	Name       string // legend label; "" omits the series from the legend and the table
+	Hue        int    // index of the colour, dash pattern and shape, from 0
 	Line, Dots bool
 	Points     []Point
 	Band       []Span // shaded behind the line
 }
 
-// Span is what lies between two values at one X.
+// Span is a range of Y values at one X.
 type Span struct{ X, Low, High float64 }
 
-// Point is a place in the units of the axes.
+// Point is a position in the units of the axes.
 type Point struct{ X, Y float64 }
 
-// Rule is a dashed line across the plot at one value of the axis of values.
+// Rule is a dashed reference line across the chart at one position on the value axis.
 type Rule struct {
 	At    float64
 	Label string
 }
 
-// tabulate puts series side by side: a row for each X, with all their values there.
+// tabulate builds a table with a column for each named series and a row for each X.
 func tabulate(x string, series []Series) Table {
 	t := Table{Head: []string{x}}
 	cells := map[float64][][]string{}
@@ -99,29 +99,29 @@ func tabulate(x string, series []Series) Table {
 	return t
 }
 
-// A chart is Width units wide. That is about a phone's width, so text keeps its size
-// there.
+// Width is the width of a chart in SVG units. It is about the width of a phone screen, so text is not scaled down on
+// phones.
 const Width = 400
 
-// frame is the plot area in units.
+// frame is the plot area in SVG units.
 type frame struct{ left, right, top, bottom float64 }
 
 func (f frame) x(a Axis, v float64) (float64, bool) {
-	s, ok := a.share(v)
+	s, ok := a.position(v)
 	return f.left + s*(f.right-f.left), ok
 }
 
 func (f frame) y(a Axis, v float64) (float64, bool) {
-	s, ok := a.share(v)
+	s, ok := a.position(v)
 	return f.bottom - s*(f.bottom-f.top), ok
 }
 
-// sheet collects the text of one SVG.
+// sheet accumulates the markup of one SVG.
 type sheet struct {
 	strings.Builder
 	frame
-	width  float64 // of the whole SVG
-	margin float64 // left of the label of the vertical axis
+	width  float64 // width of the whole SVG
+	margin float64 // left margin of the vertical axis label
 }
 
 func (s *sheet) add(format string, args ...any) {
@@ -129,30 +129,32 @@ func (s *sheet) add(format string, args ...any) {
 	s.WriteByte('\n')
 }
 
-// text writes words; anchor is start, middle or end.
+// text adds a text element. anchor is "start", "middle" or "end".
 func (s *sheet) text(x, y float64, anchor, class, words string) {
-	s.add(`<text x="%.1f" y="%.1f" text-anchor="%s" class="%s">%s</text>`, x, y, anchor, class, html.EscapeString(words))
+	s.add(`<text x="%.1f" y="%.1f" text-anchor="%s" class="%s">%s</text>`, x, y, anchor, class,
+		html.EscapeString(words))
 }
 
-// begin opens a chart that can be reached with the keyboard and is read out as its
-// title and words.
+// begin opens an SVG element that is keyboard-focusable and has a title and description for screen readers.
 func (s *sheet) begin(title, words string, height float64) {
-	s.add(`<svg class="chart" viewBox="0 0 %d %.0f" role="img" tabindex="0"><title>%s</title><desc>%s</desc>`, Width, height,
+	s.add(`<svg class="chart" viewBox="0 0 %d %.0f" role="img" tabindex="0"><title>%s</title><desc>%s</desc>`, Width,
+		height,
 		html.EscapeString(title), html.EscapeString(words))
-	s.add(`<rect class="plot" x="%.1f" y="%.1f" width="%.1f" height="%.1f"/>`, s.left, s.top, s.right-s.left, s.bottom-s.top)
+	s.add(`<rect class="plot" x="%.1f" y="%.1f" width="%.1f" height="%.1f"/>`, s.left, s.top, s.right-s.left,
+		s.bottom-s.top)
 }
 
 func (s *sheet) end() template.HTML {
 	s.WriteString("</svg>")
-	return template.HTML(s.String()) // every text in it was escaped by text or begin
+	return template.HTML(s.String()) // safe: text and begin escape all text
 }
 
-// across draws the axis that runs from left to right, below the frame.
-func (s *sheet) across(a Axis) {
+// xAxis draws the horizontal axis below the frame.
+func (s *sheet) xAxis(a Axis) {
 	for _, t := range a.Ticks {
 		if x, ok := s.x(a, t.At); ok {
 			s.add(`<path class="grid" d="M%.1f %.1fV%.1f"/>`, x, s.top, s.bottom)
-			const letter = 3.5 // half as wide as one is
+			const letter = 3.5 // half the width of a letter
 			if half := letter * float64(len(t.Label)); x+half > s.width {
 				s.text(s.width-1, s.bottom+16, "end", "tick", t.Label)
 			} else {
@@ -163,8 +165,8 @@ func (s *sheet) across(a Axis) {
 	s.text(s.right, s.bottom+31, "end", "label", a.Label)
 }
 
-// up draws the axis that runs from bottom to top, left of the frame.
-func (s *sheet) up(a Axis) {
+// yAxis draws the vertical axis to the left of the frame.
+func (s *sheet) yAxis(a Axis) {
 	for _, t := range a.Ticks {
 		if y, ok := s.y(a, t.At); ok {
 			s.add(`<path class="grid" d="M%.1f %.1fH%.1f"/>`, s.left, y, s.right)
@@ -174,7 +176,7 @@ func (s *sheet) up(a Axis) {
 	s.text(s.margin, s.top-9, "start", "label", a.Label)
 }
 
-// hues is how many colours, dashes and shapes there are; more series begin again.
+// hues is the number of distinct colours, dash patterns and shapes. Further series reuse them.
 const hues = 7
 
 // shapes are the outlines of marks of radius 1, clockwise; the first is a circle.
@@ -184,11 +186,13 @@ var shapes = [hues][]Point{
 	{{0, -1.15}, {1.1, .85}, {-1.1, .85}},
 	{{0, -1.25}, {1.25, 0}, {0, 1.25}, {-1.25, 0}},
 	{{0, 1.15}, {-1.1, -.85}, {1.1, -.85}},
-	{{-.4, -1.2}, {.4, -1.2}, {.4, -.4}, {1.2, -.4}, {1.2, .4}, {.4, .4}, {.4, 1.2}, {-.4, 1.2}, {-.4, .4}, {-1.2, .4}, {-1.2, -.4}, {-.4, -.4}},
-	{{-1.1, -.6}, {-.6, -1.1}, {0, -.5}, {.6, -1.1}, {1.1, -.6}, {.5, 0}, {1.1, .6}, {.6, 1.1}, {0, .5}, {-.6, 1.1}, {-1.1, .6}, {-.5, 0}},
+	{{-.4, -1.2}, {.4, -1.2}, {.4, -.4}, {1.2, -.4}, {1.2, .4}, {.4, .4}, {.4, 1.2}, {-.4, 1.2}, {-.4, .4}, {-1.2, .4},
+		{-1.2, -.4}, {-.4, -.4}},
+	{{-1.1, -.6}, {-.6, -1.1}, {0, -.5}, {.6, -1.1}, {1.1, -.6}, {.5, 0}, {1.1, .6}, {.6, 1.1}, {0, .5}, {-.6, 1.1},
+		{-1.1, .6}, {-.5, 0}},
 }
 
-// outline is the path of a mark.
+// outline returns the SVG path of a mark.
 func outline(shape int, x, y, r float64) string {
 	points := shapes[shape%hues]
 	if points == nil {

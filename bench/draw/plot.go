@@ -11,12 +11,12 @@ type Plot struct {
 	Title, Text string
 	X, Y        Axis
 	Series      []Series
-	Rules       []Rule // values of Y
-	Data        Table  // empty: the points of the named series
+	Rules       []Rule // horizontal lines at values of Y
+	Data        Table  // if empty, a table is built from the named series
 }
 
-// Fit gives the plot axes that hold its points, bands and rules; without a scale x stays.
-// Series without a point are left out.
+// Fit sets the axes so that they cover all points, bands and rules. If across is nil, the X axis is left unchanged. Fit
+// removes series that have no points.
 func (p *Plot) Fit(x string, across Scale, y string, up Scale) {
 	p.Series = slices.DeleteFunc(p.Series, func(s Series) bool { return len(s.Points) == 0 })
 	var xs, ys []float64
@@ -31,8 +31,9 @@ func (p *Plot) Fit(x string, across Scale, y string, up Scale) {
 			ys = append(ys, b.Low, b.High)
 		}
 	}
-	if p.Y = up.hold(y, ys); across != nil {
-		p.X = across.hold(x, xs)
+	p.Y = up.axisFor(y, ys)
+	if across != nil {
+		p.X = across.axisFor(x, xs)
 	}
 }
 
@@ -56,8 +57,8 @@ func (p *Plot) Figure() Figure {
 
 // plot draws the axes, rules, bands and series of p into the frame.
 func (s *sheet) plot(p *Plot) {
-	s.up(p.Y)
-	s.across(p.X)
+	s.yAxis(p.Y)
+	s.xAxis(p.X)
 	for _, r := range p.Rules {
 		if y, ok := s.y(p.Y, r.At); ok {
 			s.add(`<path class="rule" d="M%.1f %.1fH%.1f"/>`, s.left, y, s.right)
@@ -95,7 +96,7 @@ func (s *sheet) series(line Series, x, y Axis) {
 	}
 }
 
-// band shades what a series spans, as far as it has a place.
+// band shades the band of a series. It skips spans that cannot be plotted.
 func (s *sheet) band(line Series, x, y Axis) {
 	var there, back []string
 	for _, b := range line.Band {
@@ -113,7 +114,7 @@ func (s *sheet) band(line Series, x, y Axis) {
 	}
 }
 
-// keyShapes draws a series as the legend has it.
+// keyShapes returns the legend icon of a series.
 func keyShapes(line Series) string {
 	shapes := ""
 	if line.Line {

@@ -6,42 +6,43 @@ import (
 	"strings"
 )
 
-// Strip is a chart with one axis of values and a row for each thing compared.
+// Strip is a chart with one value axis and a row for each compared item.
 type Strip struct {
 	Title, Text string
 	X           Axis
 	Rows        []Row
-	Rules       []Rule // values of X
-	Wanted      string // what Row.Wanted stands for, for the legend
+	Rules       []Rule // vertical lines at values of X
+	Wanted      string // legend label for Row.Wanted
 }
 
-// Row is one thing compared. Low <= Mid <= High.
+// Row is one compared item. Low <= Mid <= High.
 type Row struct {
 	Name           string
 	Hue            int
-	Dots           []float64 // every value
+	Dots           []float64 // the individual values
 	Low, Mid, High float64
-	Note           string  // the same in figures
-	Wanted         float64 // a value asked for or claimed; 0 means none
+	Note           string  // text shown at the right of the row, usually its numbers
+	Wanted         float64 // a target or claimed value; 0 means none
 }
 
 const (
 	rowHeight = 36
-	rowMiddle = 24 // where the marks lie in a row, below its name
+	rowMiddle = 24 // vertical offset of the marks within a row, below its name
 )
 
-// Fit gives the strip an axis that holds its rows and rules.
+// Fit sets the axis so that it covers all rows and rules.
 func (p *Strip) Fit(label string, scale Scale) {
 	var values []float64
 	for _, r := range p.Rules {
 		values = append(values, r.At)
 	}
 	for _, r := range p.Rows {
-		if values = append(append(values, r.Low, r.Mid, r.High), r.Dots...); r.Wanted != 0 {
+		values = append(append(values, r.Low, r.Mid, r.High), r.Dots...)
+		if r.Wanted != 0 {
 			values = append(values, r.Wanted)
 		}
 	}
-	p.X = scale.hold(label, values)
+	p.X = scale.axisFor(label, values)
 }
 
 // Figure draws the strip.
@@ -50,7 +51,7 @@ func (p *Strip) Figure() Figure {
 	bottom := top + rowHeight*float64(len(p.Rows)) + 6
 	s := sheet{frame: frame{left: 12, right: Width - 12, top: top, bottom: bottom}, width: Width}
 	s.begin(p.Title, p.Text, bottom+38)
-	s.across(p.X)
+	s.xAxis(p.X)
 	s.rules(p.Rules, p.X, len(p.Rows))
 	f := Figure{Title: p.Title, Text: p.Text, Data: Table{Head: []string{"", "middle", "low", "high", "values"}}}
 	for i, r := range p.Rows {
@@ -62,7 +63,8 @@ func (p *Strip) Figure() Figure {
 		for _, v := range r.Dots {
 			values = append(values, Short(v))
 		}
-		f.Data.Rows = append(f.Data.Rows, []string{r.Name, Short(r.Mid), Short(r.Low), Short(r.High), strings.Join(values, ", ")})
+		f.Data.Rows = append(f.Data.Rows,
+			[]string{r.Name, Short(r.Mid), Short(r.Low), Short(r.High), strings.Join(values, ", ")})
 	}
 	f.SVG = s.end()
 	f.Keys = []Key{
@@ -76,8 +78,8 @@ func (p *Strip) Figure() Figure {
 	return f
 }
 
-// rules draws a line for each rule: beside its label, and in each row where the marks
-// lie, so that it runs through no words.
+// rules draws each rule as short segments, one next to its label and one at the marks of each row, so that the line
+// crosses no text.
 func (s *sheet) rules(rules []Rule, a Axis, rows int) {
 	for i, r := range rules {
 		x, ok := s.x(a, r.At)
@@ -104,7 +106,8 @@ func (s *sheet) row(r Row, a Axis, y float64) {
 	low, ok := s.x(a, r.Low)
 	high, also := s.x(a, r.High)
 	if ok && also && r.High > r.Low {
-		s.add(`<path class="mark span c%d" d="M%.1f %.1fH%.1fM%.1f %.1fv8M%.1f %.1fv8"/>`, hue, low, y, high, low, y-4, high, y-4)
+		s.add(`<path class="mark span c%d" d="M%.1f %.1fH%.1fM%.1f %.1fv8M%.1f %.1fv8"/>`, hue, low, y, high, low, y-4,
+			high, y-4)
 	}
 	for _, v := range r.Dots {
 		if x, ok := s.x(a, v); ok {
@@ -116,13 +119,13 @@ func (s *sheet) row(r Row, a Axis, y float64) {
 	}
 }
 
-// nameRoom is how many letters a name may have beside a note.
+// nameRoom returns the number of letters of a name that fit next to the note.
 func nameRoom(note string) int {
-	const room, letter, bold = Width - 36, 6.4, 7.4 // units; about as wide as a letter is
+	const room, letter, bold = Width - 36, 6.4, 7.4 // SVG units; letter and bold are approximate letter widths
 	return int((room - letter*float64(len(note))) / bold)
 }
 
-// shorten cuts a name that would run into what stands beside it.
+// shorten truncates name to at most the given number of characters, ending it with an ellipsis.
 func shorten(name string, most int) string {
 	if r := []rune(name); len(r) > most && most > 1 {
 		return string(r[:most-1]) + "…"
@@ -130,9 +133,9 @@ func shorten(name string, most int) string {
 	return name
 }
 
-// Small draws one value with its interval and the line that was asked for, without an
-// axis: for a cell of a table that holds the figures. The side that was asked for is
-// shaded. least says that it is the one above.
+// Small draws one value with its interval and a line at the target value wanted. The chart has no axis, and is meant
+// for a table cell next to the numbers. The side of the line that meets the target is shaded: above it if least is
+// true, and below it otherwise.
 func Small(title string, low, mid, high, wanted float64, least bool) template.HTML {
 	const width, height = 150, 22
 	from, to := math.Min(low, wanted), math.Max(high, wanted)
@@ -141,7 +144,8 @@ func Small(title string, low, mid, high, wanted float64, least bool) template.HT
 		a.From, a.To = from-1, to+1
 	}
 	s := sheet{frame: frame{left: 8, right: width - 8, top: 0, bottom: height}}
-	s.add(`<svg class="small" viewBox="0 0 %d %d" role="img"><title>%s</title>`, width, height, template.HTMLEscapeString(title))
+	s.add(`<svg class="small" viewBox="0 0 %d %d" role="img"><title>%s</title>`, width, height,
+		template.HTMLEscapeString(title))
 	s.add(`<rect class="plot" x="0" y="0" width="%d" height="%d"/>`, width, height)
 	x, _ := s.x(a, wanted)
 	if least {
