@@ -1,10 +1,9 @@
-// Package flame draws a CPU profile as an icicle: the program's stacks from the top
-// down, each function as wide as the time it and what it called took.
+// Package flame renders CPU profiles as icicle graphs: flame graphs with the root at the top, in which the width of a
+// function is its cumulative time.
 //
-// Figure draws one profile, Difference two of them side by side in one picture. Both
-// are functions of profiles; nothing is read or run here but Read, which reads a file.
-// A picture is bounded: frames too narrow to be seen are drawn as one, and its text
-// alternative is the table of the functions that took most by themselves.
+// Figure renders one profile, and Difference renders two profiles as a differential graph. Only Read does I/O. The size
+// of a graph is bounded, because frames that are too narrow to see are merged. The text alternative of a graph is a
+// table of the functions with the highest flat time.
 package flame
 
 import (
@@ -23,43 +22,45 @@ import (
 	"dyno/bench/draw"
 )
 
-// Side is a profile and what all of it stands for.
+// Side is a profile and the total cost that it represents.
 type Side struct {
 	Name    string
 	Profile *profile.Profile
-	Cost    float64 // of the whole profile, in the unit of the picture; 0 means 100 %
+	Cost    float64 // cost of the whole profile in the graph's unit; 0 means 100 %
 }
 
-// Figure draws one profile. unit is that of head.Cost. Error: ErrEmpty.
+// Figure renders one profile. unit is the unit of head.Cost. Error: ErrEmpty.
 func Figure(title, unit string, head Side) (draw.Figure, error) {
 	if head.Cost <= 0 {
 		head.Cost, unit = 100, "%"
 	}
-	t := draw.Table{Title: "Functions that took most by themselves", Head: []string{"function", "itself, " + unit, "with what it calls, " + unit}}
-	return figure(title, "Each function is as wide as the time that it and what it called took. By themselves took most: ", unit, t, packageColours, head)
+	t := draw.Table{Title: "Functions with the highest flat time",
+		Head: []string{"function", "flat, " + unit, "cumulative, " + unit}}
+	return figure(title, "The width of a function is its time including callees. Highest flat time: ", unit, t,
+		packageColours, head)
 }
 
-// Difference draws two profiles in one: a function is as wide as it cost on average of
-// the two, red with a plus where head costs more, blue with a minus where it costs
-// less. Costs should be per unit of work: two profiles of different amounts of work
-// differ everywhere. Without both costs the profiles are compared as shares.
-// Error: ErrEmpty.
+// Difference renders two profiles in one graph. The width of a function is its mean cost in the two profiles. A
+// function is red with a plus sign if it costs more in head, and blue with a minus sign if it costs less. Costs should
+// be per unit of work, because profiles of different amounts of work differ everywhere. If either cost is missing, the
+// profiles are compared as percentages. Error: ErrEmpty.
 func Difference(title, unit string, base, head Side) (draw.Figure, error) {
 	if base.Cost <= 0 || head.Cost <= 0 {
 		base.Cost, head.Cost, unit = 100, 100, "%"
 	}
-	t := draw.Table{Title: "Functions that changed most by themselves",
-		Head: []string{"function", base.Name + ", itself, " + unit, head.Name, "change", "change with what it calls"}}
-	text := fmt.Sprintf("From %s to %s %s in all. Red with a plus: %s costs more. By themselves changed most: ", draw.Short(base.Cost), draw.Short(head.Cost), unit, head.Name)
+	t := draw.Table{Title: "Functions with the largest change in flat time",
+		Head: []string{"function", base.Name + ", flat, " + unit, head.Name, "change", "cumulative change"}}
+	text := fmt.Sprintf("The total went from %s to %s %s. Red with a plus: %s costs more. "+
+		"Largest changes in flat time: ", draw.Short(base.Cost), draw.Short(head.Cost), unit, head.Name)
 	return figure(title, text, unit, t, changeColours, base, head)
 }
 
-// figure draws one side or two, and adds the functions with most by themselves to the table,
-// the first of them also to the text.
+// figure renders one or two profiles. It adds the top functions by flat time to the table, and the first three also to
+// the text.
 func figure(title, text, unit string, t draw.Table, colours []colour, sides ...Side) (draw.Figure, error) {
 	p := painter{graph: newGraph(), unit: unit, both: len(sides) > 1}
 	for i, s := range sides {
-		if err := p.add(s.Profile, i+2-len(sides), s.Cost); err != nil { // one alone is head
+		if err := p.add(s.Profile, i+2-len(sides), s.Cost); err != nil { // a single profile is stored as head
 			return draw.Figure{}, fmt.Errorf("%s: %w", s.Name, err)
 		}
 		p.whole += s.Cost / float64(len(sides))
@@ -75,20 +76,21 @@ func figure(title, text, unit string, t draw.Table, colours []colour, sides ...S
 			words = append(words, fmt.Sprintf("%s %s %s", short(f.name), p.text(f.self), unit))
 		}
 	}
-	f := draw.Figure{Title: title, Wide: true, Data: t, Text: text + strings.Join(words, ", ") + ".", Keys: keys(colours)}
+	f := draw.Figure{Title: title, Wide: true, Data: t, Text: text + strings.Join(words, ", ") + ".",
+		Keys: keys(colours)}
 	f.SVG = p.paint(f.Title, f.Text)
 	return f, nil
 }
 
 const (
 	topMost   = 25
-	framesMax = 1200 // of one picture
+	framesMax = 1200 // per graph
 	depthMax  = 60
-	// shareMin is the least share of the whole that a frame is drawn with: under two
+	// shareMin is the width of the narrowest frame that is drawn, as a fraction of the total. That is less than two
 	// pixels on a wide screen.
 	shareMin = 0.0015
 
-	width     = 1000 // units
+	width     = 1000 // in SVG units
 	rowHeight = 17
 )
 
@@ -97,20 +99,20 @@ type frame struct {
 	name        string
 	all         sides
 	depth       int
-	from, width float64 // shares of the whole
+	from, width float64 // fractions of the total width
 }
 
-// painter makes frames of a graph and draws them.
+// painter lays out a graph as frames and renders them.
 type painter struct {
 	*graph
 	unit   string
-	whole  float64 // on average of the profiles
-	both   bool    // there are two
-	least  float64 // share
+	whole  float64 // mean total cost of the profiles
+	both   bool    // two profiles are compared
+	least  float64 // current minimum frame width, as a fraction of the total
 	frames []frame
 }
 
-// value is what is told of a cost: by how much it changed, where there are two profiles.
+// value returns the number to display: the change if there are two profiles, and the cost otherwise.
 func (p *painter) value(v sides) float64 {
 	if p.both {
 		return v[1] - v[0]
@@ -118,7 +120,7 @@ func (p *painter) value(v sides) float64 {
 	return v[1]
 }
 
-// text is the value for people.
+// text formats the value, with a sign if it is a change.
 func (p *painter) text(v sides) string {
 	sign := ""
 	if p.both && p.value(v) > 0 {
@@ -127,15 +129,17 @@ func (p *painter) text(v sides) string {
 	return sign + draw.Short(p.value(v))
 }
 
-// top lists the functions with most by themselves, the most first.
+// top returns the functions with the highest flat time, or the largest change in it, in descending order.
 func (p *painter) top() []*function {
 	most := func(f *function) float64 { return math.Abs(p.value(f.self)) }
-	out := slices.SortedFunc(maps.Values(p.functions), func(a, b *function) int { return cmp.Or(cmp.Compare(most(b), most(a)), cmp.Compare(a.name, b.name)) })
+	out := slices.SortedFunc(maps.Values(p.functions), func(a, b *function) int {
+		return cmp.Or(cmp.Compare(most(b), most(a)), cmp.Compare(a.name, b.name))
+	})
 	out = slices.DeleteFunc(out, func(f *function) bool { return most(f) <= 0 })
 	return out[:min(len(out), topMost)]
 }
 
-// size is a node's width as a share of the whole.
+// size returns the width of a node as a fraction of the total.
 func (p *painter) size(v sides) float64 {
 	if p.both {
 		return (v[0] + v[1]) / 2 / p.whole
@@ -143,11 +147,11 @@ func (p *painter) size(v sides) float64 {
 	return v[1] / p.whole
 }
 
-// paint lays the frames out, wider and wider ones alone until they are few enough.
+// paint renders the graph as SVG. It doubles the minimum frame width until there are at most framesMax frames.
 func (p *painter) paint(title, words string) template.HTML {
 	for p.least = shareMin; ; p.least *= 2 {
 		p.frames = p.frames[:0]
-		p.lay(p.root, 0, 0)
+		p.layOut(p.root, 0, 0)
 		if len(p.frames) <= framesMax {
 			break
 		}
@@ -158,25 +162,26 @@ func (p *painter) paint(title, words string) template.HTML {
 	}
 	var b strings.Builder
 	height := (deepest + 1) * rowHeight
-	fmt.Fprintf(&b, `<svg class="chart flame" viewBox="0 0 %d %d" role="img" tabindex="0"><title>%s</title><desc>%s</desc><rect class="plot" width="%d" height="%d"/>`,
+	fmt.Fprintf(&b, `<svg class="chart flame" viewBox="0 0 %d %d" role="img" tabindex="0">`+
+		`<title>%s</title><desc>%s</desc><rect class="plot" width="%d" height="%d"/>`,
 		width, height, html.EscapeString(title), html.EscapeString(words), width, height)
 	for i := range p.frames {
 		p.draw(&b, &p.frames[i])
 	}
 	b.WriteString("</svg>")
-	return template.HTML(b.String()) // every text in it was escaped
+	return template.HTML(b.String()) // safe: all text was escaped
 }
 
-// lay adds a node and what it called. What is too narrow is put together in one frame,
-// if that is wide enough.
-func (p *painter) lay(n *node, depth int, from float64) {
+// layOut adds the frames of a node and its callees. Callees that are too narrow are merged into one frame, which is
+// added only if it is wide enough.
+func (p *painter) layOut(n *node, depth int, from float64) {
 	p.frames = append(p.frames, frame{n.name, n.all, depth, from, p.size(n.all)})
 	if depth+1 >= depthMax {
 		return
 	}
 	var rest sides
 	count := 0
-	for _, name := range slices.Sorted(maps.Keys(n.children)) { // two drawings of one profile have the same order
+	for _, name := range slices.Sorted(maps.Keys(n.children)) { // sorted, so that the output is deterministic
 		c := n.children[name]
 		w := p.size(c.all)
 		if w < p.least {
@@ -184,19 +189,21 @@ func (p *painter) lay(n *node, depth int, from float64) {
 			count++
 			continue
 		}
-		p.lay(c, depth+1, from)
+		p.layOut(c, depth+1, from)
 		from += w
 	}
 	if w := p.size(rest); w >= p.least {
-		p.frames = append(p.frames, frame{fmt.Sprintf("(%d small ones)", count), rest, depth + 1, from, w})
+		p.frames = append(p.frames, frame{fmt.Sprintf("(%d small functions)", count), rest, depth + 1, from, w})
 	}
 }
 
 func (p *painter) draw(b *strings.Builder, f *frame) {
 	x, y, w := f.from*width, f.depth*rowHeight, f.width*width
-	told, label, class := fmt.Sprintf("%s: %s %s, %.1f %%", f.name, p.text(f.all), p.unit, 100*f.width), short(f.name), packageColour(f.name)
+	tooltip, label, class := fmt.Sprintf("%s: %s %s, %.1f %%", f.name, p.text(f.all), p.unit, 100*f.width),
+		short(f.name), packageColour(f.name)
 	if p.both {
-		told = fmt.Sprintf("%s: from %s to %s %s, %s", f.name, draw.Short(f.all[0]), draw.Short(f.all[1]), p.unit, p.text(f.all))
+		tooltip = fmt.Sprintf("%s: from %s to %s %s, %s", f.name, draw.Short(f.all[0]), draw.Short(f.all[1]), p.unit,
+			p.text(f.all))
 		switch class = changeColour(p.value(f.all) / p.whole); {
 		case strings.HasPrefix(class, "more"):
 			label = "+ " + label
@@ -205,8 +212,8 @@ func (p *painter) draw(b *strings.Builder, f *frame) {
 		}
 	}
 	fmt.Fprintf(b, `<g><title>%s</title><rect class="mark frame %s" x="%.1f" y="%d" width="%.1f" height="%d"/>`,
-		html.EscapeString(told), class, x, y, max(w-0.4, 0.4), rowHeight-1)
-	const letter = 6.4 // about as wide as one is
+		html.EscapeString(tooltip), class, x, y, max(w-0.4, 0.4), rowHeight-1)
+	const letter = 6.4 // approximate width of a letter
 	if room := int((w - 4) / letter); room >= 3 {
 		if r := []rune(label); len(r) > room {
 			label = string(r[:room-1]) + "…"
@@ -216,9 +223,9 @@ func (p *painter) draw(b *strings.Builder, f *frame) {
 	b.WriteString("</g>\n")
 }
 
-// short is a function's name without the path of its package.
+// short returns a function's name without the directory part of its package path.
 func short(name string) string {
-	if i := strings.IndexAny(name, "[("); i > 0 { // a slash in a type argument is not the path's
+	if i := strings.IndexAny(name, "[("); i > 0 { // ignore slashes in type arguments
 		return path.Base(name[:i]) + name[i:]
 	}
 	return path.Base(name)
@@ -228,23 +235,25 @@ type colour struct{ class, name string }
 
 var (
 	packageColours = []colour{{"own", "dyno"}, {"disk", "system calls"}, {"go", "Go's runtime"}, {"lib", "libraries"}}
-	changeColours  = []colour{{"more3", "+ costs more"}, {"same", "as before"}, {"less3", "− costs less"}}
+	changeColours  = []colour{{"more3", "+ costs more"}, {"same", "unchanged"}, {"less3", "− costs less"}}
 )
 
-// packageColour is by whose code a function is.
+// packageColour returns the CSS class for a function's origin: dyno, system calls, the runtime or a library.
 func packageColour(name string) string {
 	switch root, _, _ := strings.Cut(name, "/"); {
 	case root == "dyno" || strings.HasPrefix(name, "main."):
 		return "own"
 	case strings.Contains(name, "syscall."), strings.HasPrefix(name, "golang.org/x/sys/"):
 		return "disk"
-	case strings.HasPrefix(name, "runtime."), strings.HasPrefix(name, "internal/runtime"), strings.HasPrefix(name, "gc"):
+	case strings.HasPrefix(name, "runtime."), strings.HasPrefix(name, "internal/runtime"),
+		strings.HasPrefix(name, "gc"):
 		return "go"
 	}
 	return "lib"
 }
 
-// changeColour has three steps each way, from 0.2 %, 1 % and 4 % of the whole on.
+// changeColour returns the CSS class for a change. Each direction has three shades, which start at 0.2 %, 1 % and 4 %
+// of the total.
 func changeColour(change float64) string {
 	word := "more"
 	if change < 0 {

@@ -18,7 +18,8 @@ import (
 	"dyno/internal/pproftest"
 )
 
-var rects = regexp.MustCompile(`<g><title>([^<]*)</title><rect class="mark frame (\w+)" x="[\d.]+" y="(\d+)" width="([\d.]+)"`)
+var rects = regexp.MustCompile(
+	`<g><title>([^<]*)</title><rect class="mark frame (\w+)" x="[\d.]+" y="(\d+)" width="([\d.]+)"`)
 
 // rect is a frame as it was drawn.
 type rect struct {
@@ -26,7 +27,7 @@ type rect struct {
 	row, width float64
 }
 
-// drawn is the frames of a picture, and those that stand for one function by its name.
+// drawn returns all frames of a graph, and a map of the frames that represent a single function, by name.
 func drawn(t *testing.T, f draw.Figure) (all []rect, by map[string]rect) {
 	t.Helper()
 	by = map[string]rect{}
@@ -55,7 +56,8 @@ func TestFigure(t *testing.T) {
 	}
 	_, got := drawn(t, f)
 	for name, want := range map[string][2]float64{ // row and width
-		"all": {0, 1000}, "main.main": {1, 1000}, "dyno/engine.(*Node).run": {2, 800}, "dyno/engine.step": {3, 600}, "syscall.Syscall": {4, 600},
+		"all": {0, 1000}, "main.main": {1, 1000}, "dyno/engine.(*Node).run": {2, 800}, "dyno/engine.step": {3, 600},
+		"syscall.Syscall": {4, 600},
 	} {
 		if r := got[name]; r.row != want[0] || math.Abs(r.width-want[1]) > 0.5 {
 			t.Errorf("%s: %+v, want %v", name, r, want)
@@ -68,7 +70,7 @@ func TestFigure(t *testing.T) {
 	for _, r := range f.Data.Rows {
 		rows = append(rows, strings.Join(r, "|"))
 	}
-	// A function that calls itself counts once in what it took with what it called.
+	// A recursive function is counted once in its cumulative cost.
 	if want := "syscall.Syscall|3|3;a.rec|1|1;dyno/engine.(*Node).run|1|4"; strings.Join(rows, ";") != want {
 		t.Errorf("table %v, want %s", rows, want)
 	}
@@ -76,14 +78,16 @@ func TestFigure(t *testing.T) {
 
 func TestDifference(t *testing.T) {
 	base := pproftest.CPU(map[string]int64{"main.main;a.same": 50, "main.main;a.less": 40, "main.main;a.gone": 10})
-	// As many samples, but all of it stands for half as much again.
+	// The sample counts are equal, but the total cost is 50 % higher.
 	head := pproftest.CPU(map[string]int64{"main.main;a.same": 100, "main.main;a.less": 60, "main.main;a.more": 140})
-	f, err := Difference("t", "s", Side{Name: "base", Profile: base, Cost: 10}, Side{Name: "head", Profile: head, Cost: 15})
+	f, err := Difference("t", "s", Side{Name: "base", Profile: base, Cost: 10},
+		Side{Name: "head", Profile: head, Cost: 15})
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, got := drawn(t, f)
-	for name, want := range map[string]string{"a.same": "same", "a.less": "less3", "a.gone": "less3", "a.more": "more3", "main.main": "more3"} {
+	for name, want := range map[string]string{"a.same": "same", "a.less": "less3", "a.gone": "less3", "a.more": "more3",
+		"main.main": "more3"} {
 		if got[name].class != want {
 			t.Errorf("%s is %+v, want %s", name, got[name], want)
 		}
@@ -92,7 +96,7 @@ func TestDifference(t *testing.T) {
 		t.Errorf("a.more is %v wide", w)
 	}
 	if !strings.Contains(string(f.SVG), ">+ a.more<") || !strings.Contains(string(f.SVG), ">− a.less<") {
-		t.Errorf("the sign is told by colour alone:\n%s", f.SVG)
+		t.Errorf("only the colour shows the direction of a change:\n%s", f.SVG)
 	}
 	if r := strings.Join(f.Data.Rows[0], "|"); r != "a.more|0|7|+7|+7" {
 		t.Errorf("most changed: %s", r)
@@ -100,15 +104,15 @@ func TestDifference(t *testing.T) {
 	if r := f.Data.Rows[1]; r[0] != "a.gone" && r[0] != "a.less" {
 		t.Errorf("then: %v", r)
 	}
-	// Without costs the shares are compared.
+	// Without costs, the profiles are compared as percentages.
 	f, err = Difference("t", "s", Side{Profile: base}, Side{Profile: head, Cost: 15})
-	if err != nil || !strings.Contains(f.Text, "From 100 to 100 %") {
+	if err != nil || !strings.Contains(f.Text, "from 100 to 100 %") {
 		t.Errorf("%v, %v", f.Text, err)
 	}
 }
 
-// However many functions there are, and however deep they call each other, a picture
-// stays small, and what is left out of it is told in its width.
+// A graph stays small regardless of the number of functions and the stack depth. Omitted frames still contribute to the
+// width.
 func TestPicturesAreBounded(t *testing.T) {
 	stacks := map[string]int64{}
 	for i := range 20_000 {
@@ -134,7 +138,7 @@ func TestPicturesAreBounded(t *testing.T) {
 		}
 	}
 	if third < 990 || third > 1000 {
-		t.Errorf("the third row is %v wide: something was left out without a trace", third)
+		t.Errorf("the third row is %v wide: omitted frames are missing from the width", third)
 	}
 }
 
@@ -146,7 +150,7 @@ func TestTwoDrawingsAreAlike(t *testing.T) {
 	}
 	for range 5 {
 		if again, err := Figure("t", "s", Side{Profile: p}); err != nil || again.SVG != first.SVG {
-			t.Fatalf("another picture of the same profile: %v", err)
+			t.Fatalf("the same profile produced a different graph: %v", err)
 		}
 	}
 }
@@ -176,7 +180,7 @@ func TestRead(t *testing.T) {
 		t.Errorf("an empty profile: %v", err)
 	}
 	if _, err := Figure("t", "s", Side{Profile: pproftest.CPU(nil)}); !errors.Is(err, ErrEmpty) {
-		t.Errorf("a picture of nothing: %v", err)
+		t.Errorf("a graph of an empty profile: %v", err)
 	}
 	if err := os.WriteFile(path, []byte("no profile"), 0o600); err != nil {
 		t.Fatal(err)

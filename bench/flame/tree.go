@@ -10,10 +10,10 @@ import (
 	"github.com/google/pprof/profile"
 )
 
-// ErrEmpty says that a profile holds no samples that took anything.
+// ErrEmpty means that a profile has no samples with a positive value.
 var ErrEmpty = errors.New("the profile is empty")
 
-// profileBytesMax bounds what Read takes in; a CPU profile of a broker is below 1 MiB.
+// profileBytesMax is the maximum number of bytes that Read reads. A broker's CPU profile is below 1 MiB.
 const profileBytesMax = 64 << 20
 
 // Read reads a profile, compressed or not. Error: ErrEmpty.
@@ -33,7 +33,8 @@ func Read(path string) (*profile.Profile, error) {
 	return p, nil
 }
 
-// valueIndex is which value of a sample counts: CPU time where there is one.
+// valueIndex returns the index of the sample value to use: CPU time if the profile has it, and the last value
+// otherwise.
 func valueIndex(p *profile.Profile) int {
 	at := slices.IndexFunc(p.SampleType, func(t *profile.ValueType) bool { return t.Type == "cpu" })
 	if at < 0 {
@@ -50,16 +51,15 @@ func total(p *profile.Profile) (sum int64) {
 	return sum
 }
 
-// sides are what a frame costs in base and in head; base is 0 where one profile is
-// drawn.
+// sides holds a cost in base and in head. The base cost is 0 if only one profile is drawn.
 type sides [2]float64
 
 func (s *sides) add(o sides) { s[0], s[1] = s[0]+o[0], s[1]+o[1] }
 
-// node is a function as it was called on one path.
+// node is a function on one call path.
 type node struct {
 	name     string
-	all      sides // with what it called
+	all      sides // cumulative cost
 	children map[string]*node
 }
 
@@ -72,13 +72,13 @@ func (n *node) child(name string) *node {
 	return c
 }
 
-// function is one function over all its paths.
+// function holds the cumulative (all) and flat (self) cost of a function, summed over all call paths.
 type function struct {
 	name      string
 	all, self sides
 }
 
-// graph is the stacks of one or two profiles.
+// graph holds the call stacks of one or two profiles.
 type graph struct {
 	root      *node
 	functions map[string]*function
@@ -88,7 +88,7 @@ func newGraph() *graph {
 	return &graph{root: &node{name: "all", children: map[string]*node{}}, functions: map[string]*function{}}
 }
 
-// add puts the stacks of a side in. Its whole profile comes to cost.
+// add adds the stacks of a profile to the given side, scaled so that their total is cost.
 func (g *graph) add(p *profile.Profile, side int, cost float64) error {
 	whole := total(p)
 	if whole <= 0 {
@@ -106,7 +106,7 @@ func (g *graph) add(p *profile.Profile, side int, cost float64) error {
 func (g *graph) stack(names []string, v sides) {
 	n := g.root
 	n.all.add(v)
-	seen := map[string]bool{} // a function that calls itself counts once
+	seen := map[string]bool{} // a recursive function is counted once
 	for _, name := range names {
 		n = n.child(name)
 		n.all.add(v)
@@ -125,8 +125,8 @@ func (g *graph) stack(names []string, v sides) {
 	}
 }
 
-// names is a sample's stack from the outside in. A location lists what was inlined
-// into it first (profile.proto).
+// names returns the function names of a sample's stack, outermost first. Within a location, profile.proto lists inlined
+// functions before their callers.
 func names(s *profile.Sample) []string {
 	var out []string
 	for i := len(s.Location) - 1; i >= 0; i-- {
