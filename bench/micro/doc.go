@@ -1,20 +1,19 @@
-// Package micro is what one process of a broker does, measured in a process by
-// itself: a batch is decoded, records are appended to the log, a node of a cluster
-// of one takes records and gives them back over its own socket. All parts are done
-// a little in each of many rounds of some 10 ms, and the process waits for its turn
-// before each, so that two processes can be measured side by side.
+// Package micro is a microbenchmark of a broker that runs in a single process. It has four parts: decoding batches,
+// appending records to the log, and producing to and fetching from a single-node cluster over a socket. A run consists
+// of many rounds of about 10 ms, and each round does a little of every part. The process waits for its turn before each
+// round, so that two processes can be measured interleaved.
 //
-// It does not compare or judge; two commits are compared by running this package
-// of each. So it is part of what is measured, and its loops are short: fixed
-// numbers of records, requests that were encoded beforehand, a client that does no
-// more than count. Figures are CPU seconds of the whole process per million
-// records, and the rates that went with them. What the garbage collector takes is
-// booked on the part in which it happens to run. A tenth of the rounds at either end is
-// left out of a figure: what interrupts a shared machine falls on few of them. So a
-// cost that falls on fewer rounds than that is not seen here; the counter gate counts what is
-// allocated, written and synced.
+// The package does not compare or judge results. Two commits are compared by running each commit's own version of this
+// package. The benchmark code is therefore part of what is measured, and is kept minimal: record counts are fixed,
+// requests are encoded beforehand, and the client only counts.
 //
-// Goroutines: one for each appender of a round, which waits for them.
+// The results are the CPU-seconds of the whole process per million records, and the corresponding rates. Garbage
+// collection is charged to the part during which it happens to run. Each result is a trimmed mean that drops the
+// highest and the lowest 10 % of the rounds, because interruptions on a shared machine hit only a few rounds. A cost
+// that affects fewer than 10 % of the rounds is therefore not detected. The counter gate covers allocations, writes and
+// syncs.
+//
+// Goroutines: each round starts one goroutine per appender and waits for them.
 //
 // Read next: work.go, node.go.
 package micro

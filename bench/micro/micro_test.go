@@ -23,8 +23,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// serve runs one request as a child does and lets it go on whenever it is ready. It returns
-// the kinds of its events, and the result.
+// serve runs one request as a child process would, and sends GoLine whenever the work is ready. It returns the kinds of
+// the events and the result.
 func serve(t *testing.T, ctx context.Context, spec Spec) (kinds []string, res Result, err error) {
 	t.Helper()
 	raw, err := json.Marshal(spec)
@@ -48,7 +48,7 @@ func serve(t *testing.T, ctx context.Context, spec Spec) (kinds []string, res Re
 		}
 		switch kinds = append(kinds, e.Kind); e.Kind {
 		case cell.Ready:
-			_, _ = io.WriteString(parent, cell.GoLine+"\n") // an end of the child shows in err
+			_, _ = io.WriteString(parent, cell.GoLine+"\n") // if the child has ended, err reports it
 		case cell.Done:
 			if err := json.Unmarshal(e.Result, &res); err != nil {
 				t.Error(err)
@@ -78,7 +78,7 @@ func TestEveryPartIsMeasured(t *testing.T) {
 	}
 }
 
-// A run with a profile does nothing else than the part that it is of.
+// A profiled run executes only the profiled part.
 func TestProfiledPart(t *testing.T) {
 	spec := Spec{Dir: t.TempDir(), Seed: 1, Scale: rounds, Profile: filepath.Join(t.TempDir(), "cpu"), Part: "fetch"}
 	if _, res, err := serve(t, t.Context(), spec); err != nil || len(res.Values) != 2 || res.Values["fetch_cpu"] <= 0 {
@@ -89,12 +89,12 @@ func TestProfiledPart(t *testing.T) {
 	}
 	spec.Dir, spec.Part = t.TempDir(), "nap"
 	if _, _, err := serve(t, t.Context(), spec); err == nil {
-		t.Error("a part that nobody knows")
+		t.Error("an unknown part was accepted")
 	}
 }
 
-// What takes time from a tenth of the rounds, or less, does not show; what every round
-// costs does.
+// A cost that affects at most a tenth of the rounds is trimmed away. A cost that affects more rounds changes the
+// result.
 func TestInterruptedRounds(t *testing.T) {
 	r := &run{costs: map[string][]cost{}}
 	for i := range 20 {
@@ -112,7 +112,7 @@ func TestInterruptedRounds(t *testing.T) {
 		r.costs["append"][i].cpu += time.Duration(i%2) * time.Millisecond
 	}
 	if cpu := r.values()["append_cpu"]; math.Abs(cpu-10.5) > 0.01 {
-		t.Errorf("dearer by 1 ms every other round: %v CPU-s a million", cpu)
+		t.Errorf("1 ms slower in every other round: %v CPU-s a million", cpu)
 	}
 }
 
@@ -122,12 +122,12 @@ func TestErrorsAreTold(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, _, err := serve(t, t.Context(), Spec{Dir: dir, Scale: 1000}); err == nil {
-		t.Error("a node in a directory that is none")
+		t.Error("an invalid directory was accepted")
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, _, err := serve(t, ctx, Spec{Dir: t.TempDir()}); !errors.Is(err, context.Canceled) {
-		t.Errorf("a work that was cancelled: %v", err)
+		t.Errorf("cancelled work: %v", err)
 	}
 }
 
@@ -139,16 +139,16 @@ func TestSpanSeesWhatIsMissing(t *testing.T) {
 	}
 	two[7] = batchRecords // its base offset
 	both := append(append([]byte{}, one...), two...)
-	if n, err := span(both, 0); n != 2*batchRecords || err != nil {
+	if n, err := countRecords(both, 0); n != 2*batchRecords || err != nil {
 		t.Errorf("two batches: %d, %v", n, err)
 	}
-	if n, err := span(both[:len(both)-1], 0); n != batchRecords || err != nil {
-		t.Errorf("a batch cut short: %d, %v", n, err)
+	if n, err := countRecords(both[:len(both)-1], 0); n != batchRecords || err != nil {
+		t.Errorf("a truncated batch: %d, %v", n, err)
 	}
-	if _, err := span(two, 0); err == nil {
-		t.Error("a gap was not seen")
+	if _, err := countRecords(two, 0); err == nil {
+		t.Error("a gap was not detected")
 	}
-	if _, err := span(both, batchRecords); err == nil {
-		t.Error("a batch that came again was not seen")
+	if _, err := countRecords(both, batchRecords); err == nil {
+		t.Error("a duplicate batch was not detected")
 	}
 }

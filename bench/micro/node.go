@@ -29,49 +29,51 @@ import (
 
 const (
 	topic = "micro"
-	// The log of the node: all that a run writes fits into the first two segments,
-	// which are ready before it is measured.
+	// The node's log is sized so that a run fits into the first two segments, which are prepared before the
+	// measurement.
 	segmentBytes  = 24 << 20
 	spareSegments = 1
-	segmentsReady = spareSegments + 2 // the one in use, the next one, the spare
+	segmentsReady = spareSegments + 2 // the active segment, the next one and the spare
 	settleEvery   = 10 * time.Millisecond
 	settleWait    = 20 * time.Second
 	fetchBytes    = 1 << 20
 )
 
-// The last versions without tagged fields: the client decodes less.
+// These are the last API versions without tagged fields, so the client has less to decode.
 const (
 	versionProduce = 8
 	versionFetch   = 11
 )
 
-// node is a cluster of one in this process, and a client of it.
+// node is an in-process single-node cluster and a client connected to it.
 type node struct {
 	run    *run
 	engine *engine.Node
 	wire   *wire
 	hangUp func() bool
 	frames [][]byte // produce requests, used in turn
-	from   int64    // offset of what the last produce wrote
-	next   int64    // offset of what the next one writes
+	from   int64    // first offset that the latest produce wrote
+	next   int64    // first offset that the next produce writes
 }
 
-// openNode starts it and waits until it is ready. When ctx ends, its calls fail.
+// openNode starts the node and waits until it is ready. Cancelling ctx makes the node's methods fail.
 func (r *run) openNode(ctx context.Context) (_ *node, err error) {
 	dir := filepath.Join(r.spec.Dir, "node")
 	if err := engine.Format(vfs.OS(), dir, "micro", 1); err != nil {
 		return nil, err
 	}
 	n := &node{run: r}
-	n.engine, err = engine.Open(engine.Config{DataDir: dir, NodeID: 1, KafkaAddr: "127.0.0.1:0", AdminAddr: "127.0.0.1:0",
-		Log: slog.New(slog.DiscardHandler), WAL: engine.WALConfig{SegmentBytes: segmentBytes, SpareSegments: spareSegments}})
+	n.engine, err = engine.Open(engine.Config{DataDir: dir, NodeID: 1, KafkaAddr: "127.0.0.1:0",
+		AdminAddr: "127.0.0.1:0",
+		Log:       slog.New(slog.DiscardHandler),
+		WAL:       engine.WALConfig{SegmentBytes: segmentBytes, SpareSegments: spareSegments}})
 	if err != nil {
 		return nil, err
 	}
 	if n.wire, err = dial(n.engine.KafkaAddr()); err != nil {
 		return nil, errors.Join(err, n.engine.Close())
 	}
-	n.hangUp = context.AfterFunc(ctx, n.wire.close) // unblocks what waits for an answer
+	n.hangUp = context.AfterFunc(ctx, n.wire.close) // unblocks a pending read of a response
 	n.frames = n.requests()
 	if err := n.prepare(ctx); err != nil {
 		return nil, errors.Join(ctx.Err(), err, n.close())
@@ -85,8 +87,8 @@ func (n *node) close() error {
 	return n.engine.Close()
 }
 
-// prepare makes the topic, writes one batch once it has a leader, and waits for the
-// log's space.
+// prepare creates the topic, produces one batch once the partition has a leader, and waits until the log's segments are
+// prepared.
 func (n *node) prepare(ctx context.Context) error {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(n.engine.KafkaAddr()))
 	if err != nil {
@@ -98,7 +100,8 @@ func (n *node) prepare(ctx context.Context) error {
 	}
 	err = await(ctx, func() (bool, error) {
 		err := n.send(1)
-		if errors.Is(err, kerr.NotLeaderForPartition) || errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, kerr.LeaderNotAvailable) {
+		if errors.Is(err, kerr.NotLeaderForPartition) || errors.Is(err, kerr.UnknownTopicOrPartition) ||
+			errors.Is(err, kerr.LeaderNotAvailable) {
 			return false, nil
 		}
 		return err == nil, err
@@ -109,7 +112,7 @@ func (n *node) prepare(ctx context.Context) error {
 	return err
 }
 
-// await asks until the answer is yes.
+// await polls ask until it returns true or an error, or until settleWait has passed.
 func await(ctx context.Context, ask func() (bool, error)) error {
 	deadline := time.Now().Add(settleWait)
 	tick := time.NewTicker(settleEvery)
@@ -129,8 +132,8 @@ func await(ctx context.Context, ask func() (bool, error)) error {
 	}
 }
 
-// spaceReady says whether the node's log has made the segments that it keeps ready,
-// so that none is zero-filled while something is measured.
+// spaceReady reports whether the node's log has prepared all of its spare segments, so that no segment is zero-filled
+// during the measurement.
 func spaceReady(ctx context.Context, admin string) (bool, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+admin+"/metrics", nil)
 	if err != nil {
@@ -149,7 +152,7 @@ func spaceReady(ctx context.Context, admin string) (bool, error) {
 			return n >= segmentsReady, err
 		}
 	}
-	return false, errors.New("the node does not tell how many segments its log has made")
+	return false, errors.New("the node's metrics lack dyno_wal_segments_made_total")
 }
 
 // requests encodes a produce request for each batch.
@@ -170,7 +173,7 @@ func (n *node) requests() [][]byte {
 // produce writes the records of a round.
 func (n *node) produce() error { return n.send(produceRecords / batchRecords) }
 
-// send writes that many batches at acks=all, several requests in flight.
+// send produces the given number of batches with acks=all and several requests in flight.
 func (n *node) send(batches int) error {
 	for sent, answered := 0, 0; answered < batches; {
 		if sent < batches && sent-answered < produceInflight {
@@ -180,7 +183,7 @@ func (n *node) send(batches int) error {
 			sent++
 			continue
 		}
-		if err := produced(n.wire); err != nil {
+		if err := readProduceResponse(n.wire); err != nil {
 			return err
 		}
 		answered++
@@ -189,9 +192,9 @@ func (n *node) send(batches int) error {
 	return nil
 }
 
-// produced takes one answer.
-func produced(w *wire) error {
-	b, err := w.answer()
+// readProduceResponse reads one Produce response and returns its error.
+func readProduceResponse(w *wire) error {
+	b, err := w.readResponse()
 	if err != nil {
 		return err
 	}
@@ -202,7 +205,7 @@ func produced(w *wire) error {
 	return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
 }
 
-// fetch reads what the round before wrote, several times.
+// fetch reads the records of the previous round fetchPasses times.
 func (n *node) fetch() error {
 	for range fetchPasses {
 		if err := fetch(n.wire, n.from, n.next); err != nil {
@@ -212,7 +215,7 @@ func (n *node) fetch() error {
 	return nil
 }
 
-// fetch reads offsets [from, to), one request in flight.
+// fetch reads offsets [from, to) with one request in flight.
 func fetch(w *wire, from, to int64) error {
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.ReplicaID, req.MaxWaitMillis, req.MinBytes, req.MaxBytes = versionFetch, -1, 500, 1, fetchBytes
@@ -227,7 +230,7 @@ func fetch(w *wire, from, to int64) error {
 		if err := w.send(frame); err != nil {
 			return err
 		}
-		b, err := w.answer()
+		b, err := w.readResponse()
 		if err != nil {
 			return err
 		}
@@ -239,26 +242,27 @@ func fetch(w *wire, from, to int64) error {
 		if err := kerr.ErrorForCode(part.ErrorCode); err != nil {
 			return err
 		}
-		n, err := span(part.RecordBatches, from)
+		n, err := countRecords(part.RecordBatches, from)
 		if err != nil {
 			return fmt.Errorf("%w: %w", cell.ErrVerify, err)
 		}
 		if n == 0 {
-			return fmt.Errorf("%w: nothing at offset %d of %d", cell.ErrVerify, from, to)
+			return fmt.Errorf("%w: fetch returned no records at offset %d, before end offset %d", cell.ErrVerify, from,
+				to)
 		}
 		from += n
 	}
 	return nil
 }
 
-// offsetIn finds the fetch offset in an encoded request by the value it was given.
+// offsetIn returns the position of the fetch offset in an encoded request, by searching for its placeholder value.
 func offsetIn(frame []byte) int {
 	for i := range len(frame) - 7 {
 		if binary.BigEndian.Uint64(frame[i:]) == 0x0102030405060708 {
 			return i
 		}
 	}
-	panic("BUG: a fetch request without its offset")
+	panic("BUG: offset placeholder not found in fetch request")
 }
 
 // Positions within a v2 record batch. Source: Kafka's DefaultRecordBatch.
@@ -267,11 +271,11 @@ const (
 	posLastDelta = 23
 	headerBytes  = 61
 
-	lengthOverhead = 12 // bytes in front of what the length field counts
+	lengthOverhead = 12 // the offset and length fields, which the length excludes
 )
 
-// batchOf makes one batch as a producer without idempotence sends it, as of now: the
-// retention of the topic would take away what is old.
+// batchOf encodes one batch as a non-idempotent producer would. It uses the current time, because retention would
+// delete old records.
 func batchOf(source *rand.ChaCha8) []byte {
 	b := enginetest.Batch{Producer: ids.NoProducer, Epoch: -1, Sequence: -1, TimeMS: time.Now().UnixMilli()}
 	value := make([]byte, recordBytes)
@@ -282,10 +286,9 @@ func batchOf(source *rand.ChaCha8) []byte {
 	return b.Encode()
 }
 
-// span walks the batches of a fetched piece and returns how many records its whole
-// batches hold. They must follow each other from offset on; a last one that was cut
-// short is left out.
-func span(b []byte, offset int64) (records int64, err error) {
+// countRecords returns the number of records in the complete batches of fetched data. The batches must be contiguous
+// and start at offset. A truncated last batch is ignored.
+func countRecords(b []byte, offset int64) (records int64, err error) {
 	for len(b) >= headerBytes {
 		size := int(binary.BigEndian.Uint32(b[posLength:])) + lengthOverhead
 		if size > len(b) {
@@ -300,14 +303,14 @@ func span(b []byte, offset int64) (records int64, err error) {
 	return records, nil
 }
 
-// wire is a connection to a broker that does as little as it can.
+// wire is a minimal client connection to a broker.
 type wire struct {
 	nc   net.Conn
 	r    *bufio.Reader
 	form *kmsg.RequestFormatter
-	sent int32 // correlation ids given out
+	sent int32 // correlation id of the latest request
 	got  int32
-	buf  []byte // of the last answer
+	buf  []byte // holds the latest response
 }
 
 func dial(addr string) (*wire, error) {
@@ -315,7 +318,8 @@ func dial(addr string) (*wire, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &wire{nc: nc, r: bufio.NewReaderSize(nc, 1<<20), form: kmsg.NewRequestFormatter(kmsg.FormatterClientID("dyno-micro"))}, nil
+	return &wire{nc: nc, r: bufio.NewReaderSize(nc, 1<<20),
+		form: kmsg.NewRequestFormatter(kmsg.FormatterClientID("dyno-micro"))}, nil
 }
 
 func (w *wire) close() { w.nc.Close() }
@@ -323,7 +327,7 @@ func (w *wire) close() { w.nc.Close() }
 // frame encodes a request; its correlation id is filled in by send.
 func (w *wire) frame(req kmsg.Request) []byte { return w.form.AppendRequest(nil, req, 0) }
 
-// send writes a frame. Requests may be in flight at the same time.
+// send writes a request frame. Several requests may be in flight.
 func (w *wire) send(frame []byte) error {
 	w.sent++
 	binary.BigEndian.PutUint32(frame[8:], uint32(w.sent)) // size, key, version, correlation id
@@ -331,16 +335,16 @@ func (w *wire) send(frame []byte) error {
 	return err
 }
 
-// answer reads the answer to the oldest request in flight, without its header. It
-// is valid until the next one.
-func (w *wire) answer() ([]byte, error) {
+// readResponse reads the response to the oldest request in flight and returns it without its header. The bytes are
+// valid until the next call.
+func (w *wire) readResponse() ([]byte, error) {
 	var head [8]byte
 	if _, err := io.ReadFull(w.r, head[:]); err != nil {
 		return nil, err
 	}
 	w.got++
 	if id := int32(binary.BigEndian.Uint32(head[4:])); id != w.got {
-		return nil, fmt.Errorf("an answer to request %d, want one to %d", id, w.got)
+		return nil, fmt.Errorf("response has correlation id %d, want %d", id, w.got)
 	}
 	size := int(binary.BigEndian.Uint32(head[:])) - 4
 	if cap(w.buf) < size {

@@ -20,38 +20,37 @@ import (
 	"dyno/engine/partition"
 )
 
-// Spec asks for one run.
+// Spec describes one run.
 type Spec struct {
-	Dir  string `json:"dir"` // empty
+	Dir  string `json:"dir"` // an empty directory
 	Seed uint64 `json:"seed"`
-	// Scale divides the number of rounds; 0 means 1. A run that is scaled down shows
-	// that it works, and nothing else.
+	// Scale divides the number of rounds; 0 means 1. A scaled-down run is only a smoke test.
 	Scale int `json:"scale"`
-	// Profile, if set, is the file that gets a CPU profile of Part, the name of one: after
-	// the first round nothing else is done, and that more often, for a profile has a
-	// sample every 10 ms. What such a run measures is compared with nothing.
+	// Profile, if set, is the file that receives a CPU profile of the part named by Part. After the first round only
+	// that part runs, and it is repeated in each round because the profiler samples only every 10 ms. The results of a
+	// profiled run are not used for comparisons.
 	Profile string `json:"profile,omitempty"`
 	Part    string `json:"part,omitempty"`
 }
 
-// Result is what a run measured, by name. Began and Seconds are those of its rounds,
-// from the first to the last, with the waits in between.
+// Result holds the measurements of a run. Began and Seconds cover the time from the first round to the last, including
+// the waits between rounds.
 type Result struct {
 	Began   time.Time          `json:"began"`
 	Seconds float64            `json:"seconds"`
 	Values  map[string]float64 `json:"values"`
-	// Work is what a round does, in words: figures of another work are of another thing.
+	// Work describes the work of a round. Results are comparable only if Work is equal.
 	Work string `json:"work"`
 }
 
-// The sizes of a run. A round takes some 10 ms; the first is not booked.
+// The sizes of a run. A round takes about 10 ms. An additional first round is a warm-up and is not measured.
 const (
 	rounds  = 80
-	trimmed = 0.1 // of the rounds, at either end, that a figure leaves out
+	trimmed = 0.1 // fraction of the rounds dropped at each end by the trimmed mean
 
 	recordBytes     = 1 << 10
 	batchRecords    = 16
-	batchesMade     = 256 // different ones, used in turn
+	batchesMade     = 256 // number of distinct batches, used in rotation
 	decodeRecords   = 8_000
 	appendRecords   = 256
 	appenders       = 64
@@ -59,12 +58,11 @@ const (
 	produceInflight = 5
 	fetchPasses     = 12
 
-	profiledTimes = 5 // that a part is done in a round with a profile
+	profiledTimes = 5 // repetitions of the part in each round of a profiled run
 )
 
-// Work is the work of a child process. Before what is measured it reports nothing
-// but an empty progress, so that the parent can look at the process. It awaits its
-// turn before each round.
+// Work runs the microbenchmark in a child process. It first sends an empty progress event, so that the parent can
+// inspect the process. It then waits for its turn before each round.
 func Work(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, error) {
 	var spec Spec
 	if err := json.Unmarshal(raw, &spec); err != nil {
@@ -74,7 +72,7 @@ func Work(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, error
 		return nil, err
 	}
 	r := &run{spec: spec, batches: batchesOf(spec.Seed), costs: map[string][]cost{}}
-	res, err := r.all(ctx, s)
+	res, err := r.execute(ctx, s)
 	if err != nil {
 		return nil, fmt.Errorf("micro: %w", err)
 	}
@@ -84,12 +82,12 @@ func Work(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, error
 type run struct {
 	spec    Spec
 	batches [][]byte
-	costs   map[string][]cost // by part, of the rounds that are booked
+	costs   map[string][]cost // the cost of each measured round, by part
 }
 
 func (r *run) rounds() int { return max(1, rounds/max(1, r.spec.Scale)) }
 
-// logBytes is what the rounds append.
+// logBytes returns the number of bytes that all rounds append to the log.
 func (r *run) logBytes() int64 {
 	n := int64((1 + r.rounds()) * appendRecords * recordBytes)
 	if r.spec.Part == partAppend {
@@ -98,8 +96,8 @@ func (r *run) logBytes() int64 {
 	return n
 }
 
-// all prepares the parts and does the rounds.
-func (r *run) all(ctx context.Context, s *cell.Session) (res *Result, err error) {
+// execute prepares the parts and runs all rounds.
+func (r *run) execute(ctx context.Context, s *cell.Session) (res *Result, err error) {
 	log, err := cell.WAL.Open(ctx, filepath.Join(r.spec.Dir, "log"), 1, r.logBytes())
 	if err != nil {
 		return nil, fmt.Errorf("append: %w", err)
@@ -114,9 +112,9 @@ func (r *run) all(ctx context.Context, s *cell.Session) (res *Result, err error)
 		{"decode", decodeRecords, r.decode},
 		{"fetch", fetchPasses * produceRecords, n.fetch},
 		{partAppend, appendRecords, func() error { return r.append(log) }},
-		{"produce", produceRecords, n.produce}, // last: what it leaves to do is booked on nothing
+		{"produce", produceRecords, n.produce}, // last, so that its background work is not charged to another part
 	}
-	runtime.GC() // what was prepared is not booked
+	runtime.GC() // keep the garbage of the preparation out of the measurement
 	if err := s.Await(ctx); err != nil {
 		return nil, err
 	}
@@ -125,9 +123,9 @@ func (r *run) all(ctx context.Context, s *cell.Session) (res *Result, err error)
 		return nil, errors.Join(ctx.Err(), err)
 	}
 	if r.spec.Profile != "" {
-		err = r.profiled(parts, func(only []part) error { return r.booked(ctx, s, only) })
+		err = r.withProfile(parts, func(only []part) error { return r.measured(ctx, s, only) })
 	} else {
-		err = r.booked(ctx, s, parts)
+		err = r.measured(ctx, s, parts)
 	}
 	if err != nil {
 		return nil, err
@@ -136,8 +134,8 @@ func (r *run) all(ctx context.Context, s *cell.Session) (res *Result, err error)
 	return res, nil
 }
 
-// booked does the rounds that count, each in its turn.
-func (r *run) booked(ctx context.Context, s *cell.Session, parts []part) error {
+// measureRounds runs the measured rounds, and waits for its turn before each.
+func (r *run) measured(ctx context.Context, s *cell.Session, parts []part) error {
 	for range r.rounds() {
 		if err := s.Await(ctx); err != nil {
 			return err
@@ -149,11 +147,11 @@ func (r *run) booked(ctx context.Context, s *cell.Session, parts []part) error {
 	return nil
 }
 
-// profiled has do work with the part that the run's profile is of, and takes it meanwhile.
-func (r *run) profiled(parts []part, do func([]part) error) (err error) {
+// withProfile calls do with only the part named in the spec, and records a CPU profile meanwhile.
+func (r *run) withProfile(parts []part, do func([]part) error) (err error) {
 	at := slices.IndexFunc(parts, func(p part) bool { return p.name == r.spec.Part })
 	if at < 0 {
-		return fmt.Errorf("no part is called %q", r.spec.Part)
+		return fmt.Errorf("unknown part %q", r.spec.Part)
 	}
 	f, err := os.Create(r.spec.Profile)
 	if err != nil {
@@ -167,7 +165,7 @@ func (r *run) profiled(parts []part, do func([]part) error) (err error) {
 	return do([]part{parts[at].times(profiledTimes)})
 }
 
-// times is a part that is done n times in one.
+// times returns a part that repeats p n times.
 func (p part) times(n int) part {
 	once := p.do
 	return part{p.name, n * p.records, func() error {
@@ -180,59 +178,63 @@ func (p part) times(n int) part {
 	}}
 }
 
-// workOf names the parts in their order, with their sizes. Version is raised when a
-// part does something else with as many records.
+// workOf describes the parts and their sizes, in order. Increment version when the work of a part changes but its
+// record count does not.
 func workOf(parts []part) string {
 	const version = 2
 	text := fmt.Sprintf("version %d, %d rounds (%.0f %% at either end left out) of", version, rounds, 100*trimmed)
 	for i, p := range parts {
 		text += fmt.Sprintf("%s %s %d", []string{"", ","}[min(i, 1)], p.name, p.records)
 	}
-	return text + fmt.Sprintf(" records of %d B, %d a batch, %d requests in flight, %d appending", recordBytes, batchRecords, produceInflight, appenders)
+	return text + fmt.Sprintf(" records of %d B, %d a batch, %d requests in flight, %d appending", recordBytes,
+		batchRecords, produceInflight, appenders)
 }
 
 const partAppend = "append"
 
-// part is a stretch of work of a round.
+// part is one of the operations that a round measures.
 type part struct {
 	name    string
 	records int
 	do      func() error
 }
 
-// cost is what a part took in one round.
+// cost is the time that a part took in one round.
 type cost struct {
 	records   int
 	cpu, wall time.Duration
 }
 
-func (r *run) round(parts []part, booked bool) error {
+func (r *run) round(parts []part, measured bool) error {
 	for _, p := range parts {
 		began, cpu := time.Now(), cpuTime()
 		if err := p.do(); err != nil {
 			return fmt.Errorf("%s: %w", p.name, err)
 		}
-		if booked {
+		if measured {
 			r.costs[p.name] = append(r.costs[p.name], cost{p.records, cpuTime() - cpu, time.Since(began)})
 		}
 	}
 	return nil
 }
 
-// values are the CPU seconds per million records, and the records per second.
+// values returns the CPU-seconds per million records and the records per second of each part.
 func (r *run) values() map[string]float64 {
 	values := map[string]float64{}
 	for name, costs := range r.costs {
-		values[name+"_cpu"] = 1e6 * middle(costs, func(c cost) float64 { return c.cpu.Seconds() / float64(c.records) })
-		values[name+"_rate"] = 1 / middle(costs, func(c cost) float64 { return c.wall.Seconds() / float64(c.records) })
+		values[name+"_cpu"] = 1e6 * trimmedMean(costs, func(c cost) float64 {
+			return c.cpu.Seconds() / float64(c.records)
+		})
+		values[name+"_rate"] = 1 / trimmedMean(costs, func(c cost) float64 {
+			return c.wall.Seconds() / float64(c.records)
+		})
 	}
 	return values
 }
 
-// middle is the mean of a figure of the rounds without those trimmed at either end.
-// What a hypervisor takes is booked on the round it interrupts, some milliseconds at
-// once, and the noise of the mean is mostly that.
-func middle(costs []cost, of func(cost) float64) float64 {
+// trimmedMean returns the trimmed mean of a value over the rounds. Time stolen by a hypervisor is charged to the
+// interrupted round, several milliseconds at once, and would otherwise dominate the noise of the mean.
+func trimmedMean(costs []cost, of func(cost) float64) float64 {
 	figures := make([]float64, len(costs))
 	for i, c := range costs {
 		figures[i] = of(c)
@@ -247,7 +249,7 @@ func middle(costs []cost, of func(cost) float64) float64 {
 	return sum / float64(len(figures))
 }
 
-// cpuTime is what this process has used, user and system.
+// cpuTime returns the user and system CPU time of this process.
 func cpuTime() time.Duration {
 	var u unix.Rusage
 	if err := unix.Getrusage(unix.RUSAGE_SELF, &u); err != nil {
@@ -256,12 +258,12 @@ func cpuTime() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// decode checks batches as the broker does with what a producer sends.
+// decode validates batches, as the broker does for produced batches.
 func (r *run) decode() error {
 	for i := range decodeRecords / batchRecords {
 		info, err := partition.ParseBatch(r.batches[i%len(r.batches)])
 		if err == nil && info.Records != batchRecords {
-			err = fmt.Errorf("%w: %d records of %d", cell.ErrVerify, info.Records, batchRecords)
+			err = fmt.Errorf("%w: batch has %d records, want %d", cell.ErrVerify, info.Records, batchRecords)
 		}
 		if err != nil {
 			return err
@@ -270,7 +272,7 @@ func (r *run) decode() error {
 	return nil
 }
 
-// append has many goroutines make records durable in the log, each one at a time.
+// append appends records to the log from many goroutines, each with one record in flight.
 func (r *run) append(log cell.Log) error {
 	errs := make([]error, appenders)
 	var wg sync.WaitGroup
@@ -288,7 +290,7 @@ func (r *run) append(log cell.Log) error {
 	return errors.Join(errs...)
 }
 
-// batchesOf makes record batches with random payloads.
+// batchesOf generates record batches with random payloads.
 func batchesOf(seed uint64) [][]byte {
 	var key [32]byte
 	for i := range 8 {
