@@ -1,14 +1,12 @@
-// Package raftcell measures go.etcd.io/raft alone: what it costs a leader to take a
-// proposal and a follower to take an entry, three members in one goroutine, their logs
-// in memory and their messages handed over by reference.
+// Package raftcell measures go.etcd.io/raft in isolation: the leader's cost per proposal and a follower's cost per
+// entry. Three members run in one goroutine, with in-memory logs and messages passed by reference.
 //
-// It names none of the library's wire types and reads their fields whichever way a
-// version declares them, so one source measures several versions: it is built into
-// dyno with the version that dyno has, and into dyno-peers, another module, with that
-// module's.
+// The package names none of the library's wire types, and accesses their fields whether a version declares them as
+// values or as pointers. The same source therefore measures several versions of the library. It is built into dyno with
+// dyno's version, and into dyno-peers with the version of that module.
 //
-// It does not measure a disk, a network or an encoding; a whole broker is measured
-// elsewhere. Every entry is compared with what was proposed, at each member.
+// Disk, network and encoding costs are not included; other benchmarks measure a whole broker. Each member verifies
+// every entry against the proposal.
 package raftcell
 
 import (
@@ -33,37 +31,38 @@ import (
 // Work is the name of the measurement in requests to a child process.
 const Work = "raft"
 
-// Spec is one measurement.
+// Spec describes one measurement.
 type Spec struct {
-	SizeBytes int           `json:"size_bytes"` // of an entry, at least 8
+	SizeBytes int           `json:"size_bytes"` // size of an entry, at least 8
 	Run       time.Duration `json:"run_ns"`
 }
 
-// Result is what it gives. Times are ns of a core.
+// Result is the outcome of a measurement. Times are in nanoseconds on one core.
 type Result struct {
-	Version    string  `json:"version"` // of go.etcd.io/raft
+	Version    string  `json:"version"` // version of go.etcd.io/raft
 	Entries    int64   `json:"entries"`
-	ProposeNs  float64 `json:"propose_ns"`  // of one call of Propose
-	FollowNs   float64 `json:"follow_ns"`   // a follower's part of one entry: Step, Ready, append and Advance
-	AllocBytes float64 `json:"alloc_bytes"` // on the heap for each entry, all three members
+	ProposeNs  float64 `json:"propose_ns"`  // time per call of Propose
+	FollowNs   float64 `json:"follow_ns"`   // one follower's time per entry: Step, Ready, append and Advance
+	AllocBytes float64 `json:"alloc_bytes"` // heap bytes per entry, for all three members together
 }
 
 const (
-	members     = 3
-	roundBytes  = 1 << 20 // proposals of one round of messages
-	roundMost   = 64
-	inflightMax = 256
-	moduleName  = "go.etcd.io/raft/v3"
+	members           = 3
+	roundBytes        = 1 << 20 // bytes proposed per round of messages
+	roundProposalsMax = 64
+	inflightMax       = 256
+	moduleName        = "go.etcd.io/raft/v3"
 )
 
-// Measure is the work of a child process.
+// Measure is the cell.Work that runs a Spec in a child process.
 func Measure(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, error) {
 	var spec Spec
 	if err := json.Unmarshal(raw, &spec); err != nil {
 		return nil, fmt.Errorf("raft: %w", err)
 	}
 	if spec.SizeBytes < 8 || spec.Run <= 0 {
-		return nil, fmt.Errorf("raft: entries of %d bytes for %v", spec.SizeBytes, spec.Run)
+		return nil, fmt.Errorf("raft: invalid spec: entry size %d must be at least 8, and duration %v must be positive",
+			spec.SizeBytes, spec.Run)
 	}
 	g, err := newGroup(spec.SizeBytes)
 	if err != nil {
@@ -79,31 +78,33 @@ func Measure(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, er
 type member struct {
 	node  *raft.RawNode
 	store *raft.MemoryStorage
-	seen  int64 // entries that it has applied
+	seen  int64 // number of entries applied
 }
 
-// group is three of them. One goroutine owns it.
+// group is a Raft group of three members. It is not safe for concurrent use.
 type group struct {
 	list     []*member
-	payloads [][]byte // of the proposals of a round, each written anew
+	payloads [][]byte // the proposals of a round; reused in every round
 	sent     int64
 	propose  time.Duration
 	follow   time.Duration
 }
 
 func newGroup(size int) (*group, error) {
-	g := &group{payloads: make([][]byte, max(min(roundBytes/size, roundMost), 1))}
+	g := &group{payloads: make([][]byte, max(min(roundBytes/size, roundProposalsMax), 1))}
 	for i := range g.payloads {
 		g.payloads[i] = bytes.Repeat([]byte{byte(i + 1)}, size)
 	}
 	for id := range uint64(members) {
 		m := &member{store: raft.NewMemoryStorage()}
-		if err := begin(m.store); err != nil {
+		if err := bootstrap(m.store); err != nil {
 			return nil, err
 		}
 		var err error
-		m.node, err = raft.NewRawNode(&raft.Config{ID: id + 1, ElectionTick: 10, HeartbeatTick: 1, Storage: m.store, Applied: 1,
-			MaxSizePerMsg: 4 << 20, MaxInflightMsgs: inflightMax, Logger: &raft.DefaultLogger{Logger: log.New(io.Discard, "", 0)}})
+		m.node, err = raft.NewRawNode(&raft.Config{ID: id + 1, ElectionTick: 10, HeartbeatTick: 1, Storage: m.store,
+			Applied:       1,
+			MaxSizePerMsg: 4 << 20, MaxInflightMsgs: inflightMax,
+			Logger: &raft.DefaultLogger{Logger: log.New(io.Discard, "", 0)}})
 		if err != nil {
 			return nil, fmt.Errorf("raft: %w", err)
 		}
@@ -112,19 +113,19 @@ func newGroup(size int) (*group, error) {
 	if err := g.list[0].node.Campaign(); err != nil {
 		return nil, fmt.Errorf("raft: %w", err)
 	}
-	if err := g.turn(); err != nil {
+	if err := g.runUntilIdle(); err != nil {
 		return nil, err
 	}
 	if st := g.list[0].node.BasicStatus(); st.RaftState != raft.StateLeader {
-		return nil, errors.New("raft: nobody leads")
+		return nil, errors.New("raft: member 1 did not become the leader")
 	}
 	g.propose, g.follow = 0, 0
 	return g, nil
 }
 
-// begin gives a log the three members, as a snapshot at index 1.
-func begin(store *raft.MemoryStorage) error {
-	s, err := raft.NewMemoryStorage().Snapshot() // of another one, which a version may share with us
+// bootstrap initializes a log with a snapshot at index 1 that lists the three members.
+func bootstrap(store *raft.MemoryStorage) error {
+	s, err := raft.NewMemoryStorage().Snapshot() // use a separate storage, because some versions return shared data
 	if err != nil {
 		return fmt.Errorf("raft: %w", err)
 	}
@@ -137,7 +138,7 @@ func begin(store *raft.MemoryStorage) error {
 	return nil
 }
 
-// set and get reach a number that one version holds itself and another by a pointer.
+// set and get access a numeric field that is a value in some versions of the library and a pointer in others.
 func set(field any, v uint64) {
 	switch p := field.(type) {
 	case *uint64:
@@ -154,10 +155,10 @@ func get(field any) uint64 {
 	case **uint64:
 		return **p
 	}
-	panic(fmt.Sprintf("BUG: a number of type %T", field))
+	panic(fmt.Sprintf("BUG: unsupported field type %T", field))
 }
 
-// measure proposes for that long, a round at a time.
+// measure runs rounds of proposals for the given duration.
 func (g *group) measure(ctx context.Context, run time.Duration) (*Result, error) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -172,11 +173,13 @@ func (g *group) measure(ctx context.Context, run time.Duration) (*Result, error)
 	runtime.ReadMemStats(&after)
 	n := float64(g.sent)
 	return &Result{Version: cmp.Or(Version(moduleName), "unknown"), Entries: g.sent, ProposeNs: float64(g.propose) / n,
-		FollowNs: float64(g.follow) / n / (members - 1), AllocBytes: float64(after.TotalAlloc-before.TotalAlloc) / n}, nil
+			FollowNs:   float64(g.follow) / n / (members - 1),
+			AllocBytes: float64(after.TotalAlloc-before.TotalAlloc) / n},
+		nil
 }
 
-// round proposes every payload once and carries it to all members. What they did not
-// all apply is ErrVerify.
+// round proposes every payload once and replicates it to all members. It returns ErrVerify if a member did not apply
+// all entries.
 func (g *group) round() error {
 	for i, p := range g.payloads {
 		binary.LittleEndian.PutUint64(p, uint64(g.sent)+uint64(i))
@@ -190,7 +193,7 @@ func (g *group) round() error {
 	}
 	g.propose += time.Since(begun)
 	g.sent += int64(len(g.payloads))
-	if err := g.turn(); err != nil {
+	if err := g.runUntilIdle(); err != nil {
 		return err
 	}
 	for i, m := range g.list {
@@ -208,14 +211,14 @@ func (g *group) round() error {
 	return nil
 }
 
-// turn lets every member work until none has anything left to do.
-func (g *group) turn() error {
+// runUntilIdle processes the Readys of all members until none is left.
+func (g *group) runUntilIdle() error {
 	for busy := true; busy; {
 		busy = false
 		for i := range g.list {
 			for g.list[i].node.HasReady() {
 				busy = true
-				if err := g.ready(i); err != nil {
+				if err := g.handleReady(i); err != nil {
 					return err
 				}
 			}
@@ -224,9 +227,9 @@ func (g *group) turn() error {
 	return nil
 }
 
-// ready does one Ready of a member: to its log, its messages to the others, and what
-// is committed compared with what was proposed.
-func (g *group) ready(i int) error {
+// handleReady processes one Ready of member i. It appends the entries to the log, delivers the messages, and verifies
+// the committed entries against the proposals.
+func (g *group) handleReady(i int) error {
 	m := g.list[i]
 	begun := time.Now()
 	rd := m.node.Ready()
@@ -238,38 +241,39 @@ func (g *group) ready(i int) error {
 	if err := m.store.Append(rd.Entries); err != nil {
 		return fmt.Errorf("raft: append: %w", err)
 	}
-	g.spent(i, begun)
+	g.addFollowerTime(i, begun)
 	for _, msg := range rd.Messages {
 		to := int(get(&msg.To)) - 1
 		begun := time.Now()
 		if err := g.list[to].node.Step(msg); err != nil {
 			return fmt.Errorf("raft: step: %w", err)
 		}
-		g.spent(to, begun)
+		g.addFollowerTime(to, begun)
 	}
 	for _, e := range rd.CommittedEntries {
-		if len(e.Data) == 0 { // a new leader's
+		if len(e.Data) == 0 { // the empty entry of a new leader
 			continue
 		}
-		if want := g.payloads[m.seen%int64(len(g.payloads))]; binary.LittleEndian.Uint64(e.Data) != uint64(m.seen) || !bytes.Equal(e.Data, want) {
-			return fmt.Errorf("%w: entry %d of member %d is another one", cell.ErrVerify, m.seen, i+1)
+		if want := g.payloads[m.seen%int64(len(g.payloads))]; binary.LittleEndian.Uint64(e.Data) != uint64(m.seen) ||
+			!bytes.Equal(e.Data, want) {
+			return fmt.Errorf("%w: entry %d of member %d differs from the proposal", cell.ErrVerify, m.seen, i+1)
 		}
 		m.seen++
 	}
 	begun = time.Now()
 	m.node.Advance(rd)
-	g.spent(i, begun)
+	g.addFollowerTime(i, begun)
 	return nil
 }
 
-// spent counts what followers take; the first member leads.
-func (g *group) spent(member int, since time.Time) {
+// addFollowerTime adds the time elapsed since the given start to g.follow, unless member is the leader (index 0).
+func (g *group) addFollowerTime(member int, since time.Time) {
 	if member > 0 {
 		g.follow += time.Since(since)
 	}
 }
 
-// Version is that of a module, as this program was built; "" if it has none of it.
+// Version returns the version of a module that this binary was built with, or "" if it does not depend on the module.
 func Version(module string) string {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {

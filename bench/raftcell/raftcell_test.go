@@ -29,7 +29,7 @@ func TestEveryEntryReachesEveryMember(t *testing.T) {
 	}
 }
 
-// An entry that came out otherwise than it went in is found.
+// An entry that differs from its proposal is detected.
 func TestAnotherEntryIsFound(t *testing.T) {
 	g, err := newGroup(256)
 	if err != nil {
@@ -38,7 +38,7 @@ func TestAnotherEntryIsFound(t *testing.T) {
 	if err := g.round(); err != nil {
 		t.Fatal(err)
 	}
-	g.list[1].seen-- // as if it had applied one less
+	g.list[1].seen-- // as if the member had skipped an entry
 	if err := g.round(); !errors.Is(err, cell.ErrVerify) {
 		t.Errorf("a missing entry: %v", err)
 	}
