@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"dyno/bench/stats"
+	"dyno/internal/timeseries"
 )
 
 // Bottleneck is what limited a run.
@@ -224,6 +224,6 @@ func steadyState(perSecond []float64) Steady {
 	if len(perSecond) < steadyBatch*steadyAtLeast {
 		size = 1
 	}
-	cut, stable := stats.MSER(perSecond, size)
+	cut, stable := timeseries.MSER(perSecond, size)
 	return Steady{Checked: true, Stable: stable, TransientS: cut}
 }

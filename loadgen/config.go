@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"dyno/bench/stats"
+	"dyno/internal/timeseries"
 	"dyno/loadgen/internal/client"
 )
 
@@ -191,7 +191,7 @@ func (c *Config) setDefaults() {
 	c.RF = cmp.Or(c.RF, 1)
 	if c.UntilSteady && c.Records == 0 {
 		c.Duration = cmp.Or(c.Duration, untilSteadyDefault)
-		c.SteadyFor = cmp.Or(c.SteadyFor, max(min(steadyForDefault, c.Duration/2), stats.SteadyMin))
+		c.SteadyFor = cmp.Or(c.SteadyFor, max(min(steadyForDefault, c.Duration/2), timeseries.SteadyMin))
 	}
 	c.Verify = c.Verify || c.VerifyLive
 	if c.Records == 0 {
@@ -308,8 +308,8 @@ func (c *Config) validateUntilSteady() error {
 		return nil
 	case c.Records > 0:
 		return usage("until-steady and records exclude each other: give --duration as the limit")
-	case c.SteadyFor < stats.SteadyMin:
-		return usage("steady-for %v is too short to tell: want at least %v", c.SteadyFor, stats.SteadyMin)
+	case c.SteadyFor < timeseries.SteadyMin:
+		return usage("steady-for %v is too short to tell: want at least %v", c.SteadyFor, timeseries.SteadyMin)
 	case c.Duration < c.SteadyFor+2*collectEvery:
 		return usage("duration %v is too short to stay level for %v: want at least %v",
 			c.Duration, c.SteadyFor, c.SteadyFor+2*collectEvery)

@@ -8,7 +8,7 @@ import (
 
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
 
-	"dyno/bench/stats"
+	"dyno/internal/timeseries"
 )
 
 const (
@@ -104,19 +104,19 @@ func (s seconds) latencies(quantile func(*Quantiles) int64) []float64 {
 }
 
 // verdicts are the results of the test for throughput, p50 and p99.
-type verdicts [3]stats.Steadiness
+type verdicts [3]timeseries.Steadiness
 
 func (s seconds) test() verdicts {
 	return verdicts{
-		stats.ThroughputSteadiness(s.rates(), collectEvery),
-		stats.LatencySteadiness(s.latencies(func(q *Quantiles) int64 { return q.P50 }), collectEvery),
-		stats.LatencySteadiness(s.latencies(func(q *Quantiles) int64 { return q.P99 }), collectEvery),
+		timeseries.ThroughputSteadiness(s.rates(), collectEvery),
+		timeseries.LatencySteadiness(s.latencies(func(q *Quantiles) int64 { return q.P50 }), collectEvery),
+		timeseries.LatencySteadiness(s.latencies(func(q *Quantiles) int64 { return q.P99 }), collectEvery),
 	}
 }
 
 // steady reports whether no series shifts or drifts.
 func (v verdicts) steady() bool {
-	return !slices.ContainsFunc(v[:], func(s stats.Steadiness) bool { return s.Known() && !s.Steady() })
+	return !slices.ContainsFunc(v[:], func(s timeseries.Steadiness) bool { return s.Known() && !s.Steady() })
 }
 
 // lastStable returns the last range of at least stableMin of the n intervals in which every series is level, or 0, 0.
@@ -149,7 +149,7 @@ func (s seconds) levelFor(d time.Duration) bool {
 		return false
 	}
 	rates := s[from:].rates()
-	return rates[len(rates)-1] > dipBelow*stats.Median(rates)
+	return rates[len(rates)-1] > dipBelow*timeseries.Median(rates)
 }
 
 // steadiness tests the intervals of a window that began at origin. It returns nil, nil if they are too few.
@@ -161,7 +161,7 @@ func (s seconds) steadiness(origin int64, recordBytes float64) (*bool, *Steadine
 	span := func(from, to int) (time.Duration, time.Duration) {
 		return time.Duration(s[from].StartNs - origin), time.Duration(s[to-1].EndNs - origin)
 	}
-	phases := func(series stats.Steadiness, floor float64) []Phase {
+	phases := func(series timeseries.Steadiness, floor float64) []Phase {
 		list := []Phase{}
 		for _, p := range series.Phases {
 			from, to := span(p.From, p.To)
@@ -228,7 +228,7 @@ func (r *Result) writeSteadiness(w io.Writer) {
 	case r.varies:
 		fmt.Fprintln(w, "steady\tunknown: the schedule changes the rate")
 	case r.Steady == nil:
-		fmt.Fprintf(w, "steady\tunknown: the run is too short to tell (at least %v, more if noisy)\n", stats.SteadyMin)
+		fmt.Fprintf(w, "steady\tunknown: the run is too short to tell (at least %v, more if noisy)\n", timeseries.SteadyMin)
 	case *r.Steady:
 		fmt.Fprintln(w, "steady\tyes: no shift or drift in throughput or latency")
 	default:

@@ -1,25 +1,22 @@
-// Package stats holds the statistics of the lab:
+// Package stats contains the statistics of the benchmark lab:
 //
-//   - stats.go: what a few repetitions say; bootstrap.go: an interval of any statistic
-//   - pvalues.go: paired blocks in random order, of one metric and of several, and many
-//     p-values together; shift.go: how large the change is
-//   - distributions.go: counts of trials, and quantiles
-//   - series.go: where the warm-up ends, and where a history changed; usl.go: how
-//     throughput grows with load
-//   - steady.go: whether a series of throughputs or latencies is steady, and its phases;
-//     segmenter.go: the method
+//   - stats.go: summaries of a few repetitions
+//   - bootstrap.go: a confidence interval for any statistic
+//   - pvalues.go: p-values for randomised paired blocks, and corrections for multiple tests
+//   - shift.go: the estimated size of a change, with confidence bounds
+//   - distributions.go: binomial intervals and the quantiles of standard distributions
+//   - changes.go: change points in a history of results
+//   - usl.go: a model of how throughput grows with load
+//   - steady.go: the end of a warm-up and the phases of a series, re-exported from internal/timeseries
 //
-// The tests hold it against gonum, which nothing else imports: a report should not
-// change with a library.
+// The tests compare the results with gonum. Only the tests import gonum, so a library update cannot change a report.
 //
-// It decides nothing: bench/gate does. It has no clock, no I/O and no goroutine;
-// whatever draws does so from the seed it is given, and gives the same result for
-// the same arguments on every machine.
+// The package makes no pass or fail decisions; bench/gate does. It uses no clock, I/O or goroutines. Functions that
+// sample randomly take a seed, and return the same result for the same arguments on every machine.
 //
-// Callers pass finite values, at least one; paired tests take up to FlipsMax. Every
-// function leaves its arguments as they were and panics with "BUG:" on an empty slice,
-// because a measurement of nothing has no median. The tests of steadiness take any
-// length, and say when a series is too short.
+// Callers must pass at least one value, and all values must be finite. Paired tests accept up to FlipsMax values.
+// Functions leave their arguments unchanged, and panic with "BUG:" on an empty slice, which has no median. The
+// steadiness tests accept any length and report when a series is too short.
 //
-// Read next: SignFlip in pvalues.go, on which everything paired rests.
+// Read next: SignFlip in pvalues.go, the basis of all paired tests.
 package stats

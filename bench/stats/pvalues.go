@@ -6,6 +6,8 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+
+	"dyno/internal/timeseries"
 )
 
 // SignFlip is the one-sided p-value of paired block values whose signs were
@@ -48,12 +50,12 @@ func MaxT(metrics [][]float64, seed uint64) []float64 {
 	n := len(metrics[0])
 	observed, tables := make([]float64, len(metrics)), make([]subsets, len(metrics))
 	for i, y := range metrics {
-		mustHave(y)
+		timeseries.MustHave(y)
 		if len(y) != n {
 			panic("BUG: metrics with different numbers of blocks")
 		}
 		unit := scaled(y)
-		observed[i] = sum(unit)
+		observed[i] = timeseries.Sum(unit)
 		tables[i] = newSubsets(unit)
 	}
 	order := descending(observed)

@@ -4,6 +4,8 @@ import (
 	"math"
 	"math/bits"
 	"slices"
+
+	"dyno/internal/timeseries"
 )
 
 // HodgesLehmann is the median of the n(n+1)/2 Walsh averages (y[i]+y[j])/2, i <= j:
@@ -11,7 +13,7 @@ import (
 // are normal and much better when some are wild. Source: Hodges and Lehmann,
 // Estimates of Location Based on Rank Tests, 1963.
 func HodgesLehmann(y []float64) float64 {
-	mustHave(y)
+	timeseries.MustHave(y)
 	walsh := make([]float64, 0, len(y)*(len(y)+1)/2)
 	for i, a := range y {
 		for _, b := range y[i:] {
@@ -47,7 +49,7 @@ func ShiftInterval(y []float64, confidence float64, seed uint64) (low, high floa
 // is the k-th largest of all subset means, k = alpha (m+1) for m vectors. Source:
 // Hartigan, Using Subsample Values as Typical Values, 1969.
 func upper(y []float64, alpha float64, seed uint64) float64 {
-	mustHave(y)
+	timeseries.MustHave(y)
 	k := int(alpha*float64(flipCount(len(y))+1) + 1e-6)
 	if k < 1 {
 		return math.Inf(1)

@@ -2,23 +2,20 @@ package stats
 
 import (
 	"math"
-	"slices"
+
+	"dyno/internal/timeseries"
 )
 
-// Median is the middle value, or the mean of the two middle values.
-func Median(xs []float64) float64 { return Quantile(xs, 0.5) }
+// Median returns the middle value, or the mean of the two middle values.
+func Median(xs []float64) float64 { return timeseries.Median(xs) }
 
-// Quantile interpolates linearly between order statistics, q in [0, 1]
-// (Hyndman and Fan's type 7, the default of R and NumPy).
-func Quantile(xs []float64, q float64) float64 {
-	s := sorted(xs)
-	at := q * float64(len(s)-1)
-	below := int(at)
-	if below >= len(s)-1 {
-		return s[len(s)-1]
-	}
-	return s[below] + (at-float64(below))*(s[below+1]-s[below])
-}
+// Quantile returns the q-quantile of xs, for q in [0, 1]. It interpolates linearly between order statistics (Hyndman
+// and Fan's type 7, the default of R and NumPy).
+func Quantile(xs []float64, q float64) float64 { return timeseries.Quantile(xs, q) }
+
+// MeanDeviation returns the mean and the sample standard deviation (divisor n-1) of xs. The deviation of a single
+// value is NaN.
+func MeanDeviation(xs []float64) (mean, deviation float64) { return timeseries.MeanDeviation(xs) }
 
 // Interval is a two-sided interval of a median and the chance that it covers it.
 type Interval struct {
@@ -32,7 +29,7 @@ type Interval struct {
 // 0.75; 6 values: 0.969). Source: Hollander and Wolfe, Nonparametric
 // Statistical Methods, section 3.6.
 func MedianInterval(xs []float64, want float64) Interval {
-	s := sorted(xs)
+	s := timeseries.Sorted(xs)
 	n := len(s)
 	best := Interval{s[0], s[n-1], coverage(n, 1)}
 	for k := 2; 2*k <= n; k++ {
@@ -66,36 +63,4 @@ func Ratios(a, b []float64) []float64 {
 		}
 	}
 	return out
-}
-
-// MeanDeviation is the mean of xs and their standard deviation, with n-1 below the
-// root; the deviation of one value is NaN.
-func MeanDeviation(xs []float64) (mean, deviation float64) {
-	mustHave(xs)
-	mean = sum(xs) / float64(len(xs))
-	squares := 0.0
-	for _, x := range xs {
-		squares += (x - mean) * (x - mean)
-	}
-	return mean, math.Sqrt(squares / float64(len(xs)-1))
-}
-
-func mustHave(xs []float64) {
-	if len(xs) == 0 {
-		panic("BUG: statistics of no values")
-	}
-}
-
-func sorted(xs []float64) []float64 {
-	mustHave(xs)
-	s := slices.Clone(xs)
-	slices.Sort(s)
-	return s
-}
-
-func sum(xs []float64) (total float64) {
-	for _, x := range xs {
-		total += x
-	}
-	return total
 }

@@ -28,18 +28,6 @@ func about(t *testing.T, what string, got, trials int, chance float64) {
 	}
 }
 
-func TestQuantilesOfKnownValues(t *testing.T) {
-	xs := []float64{9, 1, 3, 7, 5}
-	near(t, "median", Median(xs), 5)
-	near(t, "even median", Median([]float64{4, 1, 3, 2}), 2.5)
-	near(t, "q=0", Quantile(xs, 0), 1)
-	near(t, "q=1", Quantile(xs, 1), 9)
-	near(t, "q=0.9", Quantile(xs, 0.9), 8.2) // R: quantile(c(9,1,3,7,5), .9)
-	if xs[0] != 9 {
-		t.Error("the argument was sorted in place")
-	}
-}
-
 // The published table of sign-test intervals (Hollander and Wolfe, table A.2).
 func TestMedianIntervalKnownCoverage(t *testing.T) {
 	for _, c := range []struct {

@@ -1,127 +1,33 @@
 package stats
 
 import (
-	"math"
-	"slices"
 	"time"
+
+	"dyno/internal/timeseries"
 )
 
-const (
-	// SteadyMin is the length of the shortest series that gets a verdict. The series also needs steadyPointsMin points.
-	SteadyMin       = 15 * time.Second
-	steadyPointsMin = 8
-	// steadyPointsMax bounds the quadratic search. Neighbouring points of a longer series are averaged first.
-	steadyPointsMax = 600
-	// jumpMax bounds the mean jump between neighbouring rates, as a share of the mean rate. Neighbouring points of a
-	// rougher series are averaged first.
-	jumpMax = 0.4
-
-	// throughputTolerance and latencyTolerance are the smallest ratios between two levels that matter.
-	throughputTolerance = 1.10
-	latencyTolerance    = 1.5
-)
+// SteadyMin is the minimum length of a series for a steadiness verdict.
+const SteadyMin = timeseries.SteadyMin
 
 // Phase is a stretch of a series that is level, or that drifts in one direction.
-type Phase struct {
-	From, To     int // the phase is series[From:To]
-	Mean, Median float64
-	// Drifts is true if the series rises or falls within the phase. Start and End are then the values of a fitted
-	// curve at the two ends of the phase. In a level phase both are the mean of a throughput or the median of a latency.
-	Drifts     bool
-	Start, End float64
-}
+type Phase = timeseries.Phase
 
-// Steadiness is a series divided into phases. Phases is empty if the series is too short to tell, which
-// also depends on its noise.
-type Steadiness struct {
-	Phases []Phase
-}
+// Steadiness is a series divided into phases. Phases is empty if the series is too short or too noisy for a verdict.
+type Steadiness = timeseries.Steadiness
 
-// Known reports whether the series was long enough for a verdict.
-func (s Steadiness) Known() bool { return len(s.Phases) > 0 }
-
-// Steady reports whether the whole series is one level phase.
-func (s Steadiness) Steady() bool { return len(s.Phases) == 1 && !s.Phases[0].Drifts }
-
-// LastLevel returns the last phase that does not drift. The series ended in a steady state only if that phase's To is
-// the length of the series.
-func (s Steadiness) LastLevel() (Phase, bool) {
-	for _, p := range slices.Backward(s.Phases) {
-		if !p.Drifts {
-			return p, true
-		}
-	}
-	return Phase{}, false
-}
-
-// ThroughputSteadiness divides a series of rates, one for each step of time, into phases. Two levels are different
-// phases if they are at least 10 % apart and the noise of the series cannot explain the difference. Stalls, and dips
-// after which the series returns to its level, are part of the phase around them. The rates must be finite and not
-// negative; the series may be empty. The type segmenter describes the method.
+// ThroughputSteadiness divides a series of rates, one for each time step, into phases. Two levels are different phases
+// if they are at least 10 % apart and noise cannot explain the difference. The rates must be finite and not negative.
+// See [timeseries.ThroughputSteadiness] for the details.
 func ThroughputSteadiness(rates []float64, step time.Duration) Steadiness {
-	return steadiness(rates, step, false)
+	return timeseries.ThroughputSteadiness(rates, step)
 }
 
-// LatencySteadiness is ThroughputSteadiness for a series of latencies, such as the p99 of each second. Two levels
-// must differ by a factor of 1.5, and a level is a median, because latencies have long tails.
+// LatencySteadiness is like ThroughputSteadiness for a series of latencies. Two levels must differ by a factor of 1.5.
 func LatencySteadiness(latencies []float64, step time.Duration) Steadiness {
-	return steadiness(latencies, step, true)
+	return timeseries.LatencySteadiness(latencies, step)
 }
 
-func steadiness(xs []float64, step time.Duration, latency bool) Steadiness {
-	if step <= 0 || slices.ContainsFunc(xs, func(x float64) bool { return !(x >= 0) || math.IsInf(x, 1) }) {
-		panic("BUG: steadiness needs a positive step and finite values that are not negative")
-	}
-	if len(xs) < steadyPointsMin || time.Duration(len(xs))*step < SteadyMin {
-		return Steadiness{}
-	}
-	level, tolerance := mean, throughputTolerance
-	if latency {
-		level, tolerance = Median, latencyTolerance
-	}
-	width := (len(xs) + steadyPointsMax - 1) / steadyPointsMax
-	for !latency && rough(coarsen(xs, width, mean)) {
-		width++
-		if len(xs)/width < steadyPointsMin {
-			return Steadiness{}
-		}
-	}
-	g := newSegmenter(coarsen(xs, width, level), step*time.Duration(width), tolerance)
-	var s Steadiness
-	for _, seg := range g.segments() {
-		p := Phase{From: seg.from * width, To: seg.to * width, Drifts: seg.drifts}
-		if seg.to == len(g.y) {
-			p.To = len(xs)
-		}
-		values := xs[p.From:p.To]
-		p.Mean, p.Median = mean(values), Median(values)
-		p.Start, p.End = level(values), level(values)
-		if p.Drifts {
-			first, last, _ := fitLine(g.y[seg.from:seg.to])
-			p.Start, p.End = math.Exp(first), math.Exp(last)
-		}
-		s.Phases = append(s.Phases, p)
-	}
-	return s
-}
-
-// rough reports whether the points of a series of rates jump so much that a single point says little about the level,
-// as when many steps have no record at all.
-func rough(rates []float64) bool {
-	var jumps float64
-	for i := 1; i < len(rates); i++ {
-		jumps += math.Abs(rates[i] - rates[i-1])
-	}
-	return jumps > jumpMax*sum(rates)
-}
-
-// coarsen replaces each width points by their level. It drops the points that do not fill a last group.
-func coarsen(xs []float64, width int, level func([]float64) float64) []float64 {
-	out := make([]float64, len(xs)/width)
-	for i := range out {
-		out[i] = level(xs[i*width : (i+1)*width])
-	}
-	return out
-}
-
-func mean(xs []float64) float64 { return sum(xs) / float64(len(xs)) }
+// MSER returns the number of leading values that belong to the warm-up, using batches of the given size (usually
+// five). If steady is false, the series is too short or was still changing, and cut is meaningless. See
+// [timeseries.MSER] for the method.
+func MSER(xs []float64, batch int) (cut int, steady bool) { return timeseries.MSER(xs, batch) }

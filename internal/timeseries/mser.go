@@ -1,0 +1,33 @@
+package timeseries
+
+// mserBatches is the minimum number of batches that MSER needs to detect a steady state.
+const mserBatches = 10
+
+// MSER returns the number of leading values that belong to the warm-up. It averages the values in batches of the given
+// size, and picks the cut that minimises the standard error of the remaining mean: the sum of (z - mean)^2 / k^2 over
+// the k remaining batch means z. A batch size of five (MSER-5) is usual. Values after the last full batch are ignored.
+//
+// steady is false if the cut is in the second half of the series, or if there are fewer than ten batches. The series
+// may then still have been changing when it ended, so cut is meaningless and the mean must not be quoted.
+//
+// Source: White, An Effective Truncation Heuristic for Bias Reduction, 1997; White, Cobb and Spratt, 2000. The rule
+// about the second half follows Hoad, Robinson and Davies, 2010.
+func MSER(xs []float64, batch int) (cut int, steady bool) {
+	z := make([]float64, len(xs)/batch)
+	for i := range z {
+		z[i] = Sum(xs[i*batch:(i+1)*batch]) / float64(batch)
+	}
+	if len(z) < mserBatches {
+		return 0, false
+	}
+	// A cut leaves at least five batches, because fewer batches could be similar by chance and have almost no error.
+	best, at := 0.0, 0
+	for d := 0; d <= len(z)-5; d++ {
+		_, deviation := MeanDeviation(z[d:])
+		k := float64(len(z) - d)
+		if e := deviation * deviation * (k - 1) / (k * k); d == 0 || e < best {
+			best, at = e, d
+		}
+	}
+	return at * batch, 2*at < len(z)
+}
