@@ -5,23 +5,21 @@ import (
 	"math/rand/v2"
 )
 
-// bootstrapDraws is how often the runs are drawn again. The limits of a 99 %
-// interval then have about ten draws beyond them.
+// bootstrapDraws is the number of resamples. It leaves about ten resamples beyond each limit of a 99 % interval.
 const bootstrapDraws = 1_999
 
-// Bootstrap is the BCa interval (bias-corrected, accelerated) of a statistic of
-// runs. A run is the unit that is drawn: what happened inside one run stays
-// together, so the runs may be whole histograms. confidence is in (0, 1);
-// statistic must not keep or change the slice it is given, and gives a finite
-// number. With fewer than three runs the interval is everything. It is an
-// approximation that covers too little with few runs; ShiftInterval is exact where
-// it applies.
+// Bootstrap returns the BCa (bias-corrected and accelerated) confidence interval of a statistic of runs. It resamples
+// whole runs, so the data within a run stays together and a run may be an entire histogram. confidence is in (0, 1).
+// statistic must return a finite number, and must not retain or modify its argument. With fewer than three runs the
+// interval is (-Inf, +Inf). The interval is approximate and too narrow if there are few runs; ShiftInterval is exact
+// for paired data.
 //
-// Of B draws it takes the quantiles Phi(z0 + (z0+z)/(1-a(z0+z))), z = the normal
-// quantile of either limit, z0 = that of the share of draws below the statistic, a
-// = skewness of the jackknife values over 6. Source: Efron, Better Bootstrap
-// Confidence Intervals, 1987; Efron and Tibshirani, An Introduction to the
-// Bootstrap, section 14.3.
+// Each limit is the quantile Phi(z0 + (z0+z)/(1-a(z0+z))) of the resampled statistics. Here z is the normal quantile of
+// the limit, z0 is the normal quantile of the share of resamples below the observed statistic, and a is the skewness of
+// the jackknife values divided by 6.
+//
+// Source: Efron, Better Bootstrap Confidence Intervals, 1987; Efron and Tibshirani, An Introduction to the Bootstrap,
+// section 14.3.
 func Bootstrap[T any](runs []T, statistic func([]T) float64, confidence float64, seed uint64) (low, high float64) {
 	if len(runs) < 3 {
 		return math.Inf(-1), math.Inf(1)
@@ -38,13 +36,13 @@ func Bootstrap[T any](runs []T, statistic func([]T) float64, confidence float64,
 	a := acceleration(runs, statistic)
 	limit := func(p float64) float64 {
 		z := z0 + NormalQuantile(p)
-		return Quantile(values, normalShare(z0+z/(1-a*z)))
+		return Quantile(values, normalCDF(z0+z/(1-a*z)))
 	}
 	return limit((1 - confidence) / 2), limit((1 + confidence) / 2)
 }
 
-// bias is the normal quantile of the share of values below the statistic, ties
-// counting half. A share of 0 or 1 is taken as half a draw away from it.
+// bias returns the normal quantile of the share of values below the observed statistic. A tie counts as one half. The
+// share is kept at least half a resample away from 0 and 1.
 func bias(values []float64, of float64) float64 {
 	below := 0.0
 	for _, v := range values {
@@ -59,7 +57,7 @@ func bias(values []float64, of float64) float64 {
 	return NormalQuantile(min(max(below, 0.5), n-0.5) / n)
 }
 
-// acceleration is the skewness of the statistic with each run left out, over 6.
+// acceleration returns the skewness of the leave-one-out (jackknife) values of the statistic, divided by 6.
 func acceleration[T any](runs []T, statistic func([]T) float64) float64 {
 	left, values := make([]T, 0, len(runs)), make([]float64, len(runs))
 	for i := range runs {

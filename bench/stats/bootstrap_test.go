@@ -8,7 +8,8 @@ import (
 
 // spatial is the spatial perception test of 26 children, Efron and Tibshirani,
 // table 14.1.
-var spatial = []float64{48, 36, 20, 29, 42, 42, 20, 42, 22, 41, 45, 14, 6, 0, 33, 28, 34, 4, 32, 24, 47, 41, 24, 26, 30, 41}
+var spatial = []float64{48, 36, 20, 29, 42, 42, 20, 42, 22, 41, 45, 14, 6, 0, 33, 28, 34, 4, 32, 24, 47, 41, 24, 26, 30,
+	41}
 
 func variance(xs []float64) float64 {
 	_, sd := MeanDeviation(xs)
@@ -16,8 +17,8 @@ func variance(xs []float64) float64 {
 	return sd * sd * (n - 1) / n
 }
 
-// The book has 171.5 for the variance and a 90 % BCa interval of 115.8 to 259.6,
-// where plain percentiles give 100.8 to 233.9 (table 14.2).
+// The book gives a variance of 171.5 and a 90 % BCa interval of 115.8 to 259.6. Plain percentiles give 100.8 to 233.9
+// (table 14.2).
 func TestBootstrapOfTheSpatialTest(t *testing.T) {
 	if v := variance(spatial); math.Abs(v-171.5) > 0.1 {
 		t.Fatalf("the variance is %v, the book has 171.5: the data are wrong", v)
@@ -40,9 +41,8 @@ func TestBootstrapOfDegenerateRuns(t *testing.T) {
 	near(t, "high", high, 4)
 }
 
-// A run is drawn whole: the share of late requests among all of those in a run,
-// where requests of one run are late together, must not look more certain than the
-// runs are.
+// Bootstrap resamples whole runs. Late requests are correlated within a run, so the interval of their share must
+// reflect the number of runs and not the number of requests.
 func TestBootstrapDrawsWholeRuns(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 1))
 	type run struct{ late, all float64 }

@@ -8,64 +8,59 @@ import (
 
 const (
 	changeDraws = 1_999
-	// changeP is the least surprise that counts as a change, changeSize the least
-	// step, as a ratio: below it nobody would act.
+	// changeP is the largest p-value that counts as a change. changeSize is the smallest ratio worth acting on.
 	changeP    = 0.001
 	changeSize = 1.02
-	// changeSide is how many points either side of a change must have.
+	// changeSide is the minimum number of points on each side of a change.
 	changeSide = 5
 )
 
-// ChangesLeast is the shortest history that can hold a change: 5 points of 14 can lie in
-// 2,002 ways, of which two split as well; of fewer points no split is rarer than one in a
-// thousand.
+// ChangesLeast is the length of the shortest history in which a change can be detected. There are 2,002 ways to choose
+// 5 of 14 points, and two of them split the history equally well. With fewer points, no split can reach p <= 0.001.
 const ChangesLeast = 14
 
-// Change is a place where a history moved: from the point At on, counted from 0,
-// it is around After, and back to the change before it was around Before; both are
-// medians. P is the p-value with which the place was found.
+// Change is a point at which a history moved to a new level. At is the zero-based index of the first point of the new
+// level. Before and After are the medians of the segments on either side, and P is the p-value of the change.
 type Change struct {
 	At            int
 	Before, After float64
 	P             float64
 }
 
-// Size is After/Before - 1.
+// Size returns After/Before - 1.
 func (c Change) Size() float64 { return c.After/c.Before - 1 }
 
-// Changes finds where a history of ratios moved to another level, in order. The
-// ratios are positive and taken against one pinned reference. A change is told
-// when p <= 0.001 and the medians on both sides differ by at least 2 %; a slow drip
-// of small steps shows as one or more changes that are as large together. The last
-// five points of a history cannot hold a change yet.
+// Changes returns, in order, the points at which a history of ratios moved to a new level. The ratios must be positive
+// and relative to one fixed baseline. A change is reported if p <= 0.001 and the medians on its two sides differ by at
+// least 2 %. A series of small steps appears as one or more changes of the same total size. No change can be detected
+// within the last five points.
 //
-// It is hierarchical E-divisive on the logarithms. A segment is split where the
-// energy distance between its two parts, n1 n2/(n1+n2) times
+// The method is hierarchical E-divisive on the logarithms. It splits a segment at the point that maximises the energy
+// distance between the two parts, which is n1 n2/(n1+n2) times
 //
 //	2 mean|x-y| - mean|x-x'| - mean|y-y'|
 //
-// is largest, if at most one in a thousand shuffles of the segment has a split as
-// good; then each part is looked at by itself. Splits that leave less than 2 %
-// between neighbours are taken back, smallest first. It was chosen over grouping
-// by description length since that presumes normal noise and gives no p-value,
-// while distances let an outlier count once and not squared. Shuffling presumes
-// that the points of one level are independent of each other. The work is
-// quadratic in the length, times 2,000 for each change.
+// The split is accepted if at most one in a thousand shuffles of the segment has an equally good split. Each part is
+// then searched recursively. Finally, splits whose neighbouring medians differ by less than 2 % are removed, smallest
+// first. Shuffling assumes that the points within a level are independent. The cost is quadratic in the length, times
+// 2,000 for each change.
 //
-// Source: Matteson and James, A Nonparametric Approach for Multiple Change Point
-// Analysis, 2014, with alpha = 1.
+// E-divisive was chosen over grouping by description length, which assumes normal noise and yields no p-value.
+// Distances also weigh an outlier linearly instead of quadratically.
+//
+// Source: Matteson and James, A Nonparametric Approach for Multiple Change Point Analysis, 2014, with alpha = 1.
 func Changes(ratios []float64, seed uint64) []Change {
 	logs := make([]float64, len(ratios))
 	for i, v := range ratios {
 		if !(v > 0) || math.IsInf(v, 1) {
-			panic("BUG: a ratio that is not positive")
+			panic("BUG: change detection needs finite positive ratios")
 		}
 		logs[i] = math.Log(v)
 	}
-	return large(ratios, divide(logs, 0, seed))
+	return dropSmallChanges(ratios, divide(logs, 0, seed))
 }
 
-// divide finds the changes of a segment whose first point is from.
+// divide returns the changes within a segment that starts at index from of the history.
 func divide(logs []float64, from int, seed uint64) []Change {
 	at, best := split(logs)
 	if at == 0 {
@@ -75,9 +70,10 @@ func divide(logs []float64, from int, seed uint64) []Change {
 	shuffled, as := slices.Clone(logs), 0
 	for range changeDraws {
 		r.Shuffle(len(shuffled), func(i, j int) { shuffled[i], shuffled[j] = shuffled[j], shuffled[i] })
-		if _, q := split(shuffled); q >= best*(1-tie) {
-			if as++; float64(as+1) > changeP*(changeDraws+1) {
-				return nil // it can no longer become significant
+		if _, q := split(shuffled); q >= best*(1-tieTolerance) {
+			as++
+			if float64(as+1) > changeP*(changeDraws+1) {
+				return nil // the split can no longer become significant
 			}
 		}
 	}
@@ -86,8 +82,8 @@ func divide(logs []float64, from int, seed uint64) []Change {
 	return append(found, divide(logs[at:], from+at, seed)...)
 }
 
-// split is the place with the largest scaled energy distance, 0 if the segment is
-// too short. Each step moves one point from the right to the left.
+// split returns the index with the largest scaled energy distance, or 0 if the segment is too short. Each iteration
+// moves one point from the right part to the left part.
 func split(x []float64) (at int, best float64) {
 	n := len(x)
 	var left, right, across float64 // sums of distances of pairs
@@ -117,8 +113,8 @@ func split(x []float64) (at int, best float64) {
 	return at, best
 }
 
-// large drops the changes below changeSize, smallest first, and fills in levels.
-func large(ratios []float64, changes []Change) []Change {
+// dropSmallChanges removes the changes below changeSize, smallest first, and sets Before and After.
+func dropSmallChanges(ratios []float64, changes []Change) []Change {
 	for {
 		smallest, at := math.Inf(1), -1
 		for i := range changes {

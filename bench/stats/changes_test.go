@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// history is a series around the given levels, each held for so many points.
+// history returns a noisy series that stays at each of the levels for held points.
 func history(r *rand.Rand, noise float64, held int, levels ...float64) []float64 {
 	var h []float64
 	for _, l := range levels {
@@ -25,21 +25,22 @@ func TestChangesFindsSteps(t *testing.T) {
 	}
 	for i, want := range []Change{{At: 30, Before: 1, After: 1.05}, {At: 60, Before: 1.05, After: 0.98}} {
 		c := found[i]
-		if math.Abs(float64(c.At-want.At)) > 2 || math.Abs(c.Before/want.Before-1) > 0.01 || math.Abs(c.After/want.After-1) > 0.01 || c.P > 0.001 {
+		if math.Abs(float64(c.At-want.At)) > 2 || math.Abs(c.Before/want.Before-1) > 0.01 ||
+			math.Abs(c.After/want.After-1) > 0.01 || c.P > 0.001 {
 			t.Errorf("found %+v, want %+v", c, want)
 		}
 	}
 	near(t, "size", Change{Before: 2, After: 3}.Size(), 0.5)
 }
 
-// Five steps of 1 % pass every comparison of neighbours; the history tells of them.
+// Five steps of 1 % each pass a comparison of neighbouring commits, but Changes detects their sum.
 func TestChangesSeesADrip(t *testing.T) {
 	r := rand.New(rand.NewPCG(2, 2))
 	found := Changes(history(r, 0.008, 20, 1, 1.01, 1.02, 1.03, 1.04, 1.05), 1)
 	grown := 1.0
 	for _, c := range found {
 		if c.Size() < 0.02 {
-			t.Errorf("a change of %v was told", c.Size())
+			t.Errorf("a change of %v was reported", c.Size())
 		}
 		grown *= 1 + c.Size()
 	}
@@ -48,8 +49,7 @@ func TestChangesSeesADrip(t *testing.T) {
 	}
 }
 
-// A certain step that nobody would act on is not told, and a larger one next to it
-// keeps its place.
+// A significant step below 2 % is not reported, and does not move the position of a larger step next to it.
 func TestChangesIgnoresSmallSteps(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 3))
 	if found := Changes(history(r, 0.002, 40, 1, 1.012), 1); len(found) != 0 {
@@ -61,7 +61,7 @@ func TestChangesIgnoresSmallSteps(t *testing.T) {
 	}
 }
 
-// One history in a thousand may be split by chance; outliers do not help.
+// About one in a thousand level histories is split by chance, and outliers do not raise that rate.
 func TestChangesOfNothing(t *testing.T) {
 	r := rand.New(rand.NewPCG(4, 4))
 	const histories = 300
@@ -82,7 +82,7 @@ func TestChangesOfNothing(t *testing.T) {
 	}
 }
 
-// split moves sums along; the twin computes each distance anew.
+// split updates its sums incrementally. The reference implementation recomputes every distance.
 func TestSplitIsTheEnergyDistance(t *testing.T) {
 	r := rand.New(rand.NewPCG(5, 5))
 	x := history(r, 0.3, 10, 1, 1.4)

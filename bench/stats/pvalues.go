@@ -10,39 +10,35 @@ import (
 	"dyno/internal/timeseries"
 )
 
-// SignFlip is the one-sided p-value of paired block values whose signs were
-// decided at random: the share of sign vectors under which the studentised mean is
-// at least as large as the observed one, which counts itself. Large positive
-// values are evidence. It needs no normality, independence or stationarity; it
-// needs that every sign really was random. The least it can be is 2^-len(y), or 1e-5
-// above 16 values, where seeded draws stand for all vectors.
+// SignFlip returns the one-sided p-value of paired block values whose signs were randomised. The p-value is the share
+// of sign vectors, including the observed vector, whose studentised mean is at least the observed mean. Large positive
+// values are evidence against the null hypothesis. The test does not assume normality, independence or stationarity,
+// but every sign must really have been random. The smallest possible result is 2^-len(y). Above 16 values the vectors
+// are sampled with the seed instead of enumerated, and the smallest result is 1e-5.
 //
-// Flipping signs leaves Q = sum of y^2 as it is, so with S = sum of y and n values
-// the studentised mean is t = u sqrt(n-1)/sqrt(1-u^2), u = S/sqrt(nQ), which grows
-// with S: comparing sums is comparing studentised means. Flipping the subset J
-// gives S - 2 sum(J).
+// Flipping signs does not change Q, the sum of y^2. With n values whose sum is S, the studentised mean is t = u
+// sqrt(n-1)/sqrt(1-u^2), with u = S/sqrt(nQ). Since t grows with S, comparing sums is equivalent to comparing
+// studentised means. Flipping the subset J changes the sum to S - 2 sum(J).
 //
-// Source: Fisher, The Design of Experiments, 1935, section 21; as a
-// re-randomisation test Edgington and Onghena, Randomization Tests, 2007.
+// Source: Fisher, The Design of Experiments, 1935, section 21. For its use as a re-randomisation test, see Edgington
+// and Onghena, Randomization Tests, 2007.
 func SignFlip(y []float64, seed uint64) float64 { return MaxT([][]float64{y}, seed)[0] }
 
-// LeastP is the least one-sided p-value that n paired values can reach: 2^-n up to
-// 16 values, 1e-5 above, where the draws may happen not to reach it. Two-sided, up
-// to 16 values, it is twice that.
-func LeastP(n int) float64 { return share(0, n) }
+// LeastP returns the smallest one-sided p-value that n paired values can reach. It is 2^-n for up to 16 values, and the
+// two-sided minimum is twice as large. For more values it is 1e-5, although a given sample of sign vectors may not
+// reach it.
+func LeastP(n int) float64 { return pValue(0, n) }
 
-// MaxT is one p-value for each metric, one-sided and adjusted so that the chance
-// of any false alarm among all of them is at most the level they are compared
-// with. metrics[i][b] is metric i in block b, positive is worse; every metric has
-// the same blocks. All metrics are flipped together, so what they have in common
-// is used: four copies of one metric cost nothing.
+// MaxT returns a one-sided p-value for each metric, adjusted for multiple testing: the probability of any false alarm
+// among the metrics is at most the significance level. metrics[i][b] is the value of metric i in block b, and positive
+// means worse. All metrics must have the same blocks. They are flipped together, so the adjustment accounts for their
+// correlation: four copies of one metric cost no power.
 //
-// It is the step-down maxT of Westfall and Young, Resampling-Based Multiple
-// Testing, 1993, algorithm 4.1: the largest statistic is compared with the largest
-// of all metrics under each sign vector, the next with the largest of the rest,
-// and no p-value is less than that of a larger statistic. Statistics are compared
-// as u = sum/sqrt(n Q), which orders metrics as the studentised mean does, see
-// SignFlip. A metric that is zero in every block has p = 1.
+// The method is the step-down maxT of Westfall and Young, Resampling-Based Multiple Testing, 1993, algorithm 4.1. Under
+// each sign vector, the largest observed statistic is compared with the maximum over all metrics, the second largest
+// with the maximum over the remaining metrics, and so on. A p-value is never less than the p-value of a larger
+// statistic. The statistic is u = sum/sqrt(n Q), which orders metrics like the studentised mean; see SignFlip. A metric
+// that is zero in every block has p = 1.
 func MaxT(metrics [][]float64, seed uint64) []float64 {
 	if len(metrics) == 0 {
 		return nil
@@ -54,14 +50,14 @@ func MaxT(metrics [][]float64, seed uint64) []float64 {
 		if len(y) != n {
 			panic("BUG: metrics with different numbers of blocks")
 		}
-		unit := scaled(y)
+		unit := unitVector(y)
 		observed[i] = timeseries.Sum(unit)
 		tables[i] = newSubsets(unit)
 	}
 	order := descending(observed)
 	extreme := make([]int, len(metrics))
-	// Unit vectors have magnitudes up to sqrt(n), which bounds the rounding.
-	slack := tie * math.Sqrt(float64(n))
+	// The magnitudes of a unit vector's elements sum to at most sqrt(n), which bounds the rounding error.
+	slack := tieTolerance * math.Sqrt(float64(n))
 	for j := range flips(n, seed) {
 		largest := math.Inf(-1)
 		for k := len(order) - 1; k >= 0; k-- {
@@ -74,17 +70,16 @@ func MaxT(metrics [][]float64, seed uint64) []float64 {
 	}
 	p, floor := make([]float64, len(metrics)), 0.0
 	for _, i := range order {
-		floor = max(floor, share(extreme[i], n))
+		floor = max(floor, pValue(extreme[i], n))
 		p[i] = floor
 	}
 	return p
 }
 
-// BenjaminiHochberg turns p-values into q-values: those with q <= 0.05 are a list
-// of which at most 5 % are expected to be false, if the p-values are independent
-// or positively dependent. q of the i-th smallest of m is the least of m p(j)/j
-// over j >= i, at most 1. Source: Benjamini and Hochberg, Controlling the False
-// Discovery Rate, 1995.
+// BenjaminiHochberg converts p-values to q-values. Among the tests with q <= 0.05, the expected share of false
+// discoveries is at most 5 %, provided that the p-values are independent or positively dependent. For the i-th smallest
+// of m p-values, q is the minimum of m p(j)/j over j >= i, capped at 1. Source: Benjamini and Hochberg, Controlling the
+// False Discovery Rate, 1995.
 func BenjaminiHochberg(p []float64) []float64 {
 	q, least := make([]float64, len(p)), 1.0
 	for above, i := range descending(p) {
@@ -95,8 +90,8 @@ func BenjaminiHochberg(p []float64) []float64 {
 	return q
 }
 
-// scaled is y divided by its length as a vector, or all zero if it has none.
-func scaled(y []float64) []float64 {
+// unitVector returns y divided by its Euclidean length, or all zeros if that length is zero.
+func unitVector(y []float64) []float64 {
 	q := 0.0
 	for _, v := range y {
 		q = math.Hypot(q, v)
@@ -110,7 +105,7 @@ func scaled(y []float64) []float64 {
 	return unit
 }
 
-// descending is the order of indexes that goes from the largest value down.
+// descending returns the indexes of xs, ordered from the largest value to the smallest.
 func descending(xs []float64) []int {
 	order := make([]int, len(xs))
 	for i := range order {
@@ -120,30 +115,30 @@ func descending(xs []float64) []int {
 	return order
 }
 
-// FlipsMax is the most paired values that a sign vector has room for.
+// FlipsMax is the maximum number of paired values, which is the number of bits in a sign vector.
 const FlipsMax = 64
 
 const (
-	// flipsEnumerated is the most values whose sign vectors are all looked at.
+	// flipsEnumerated is the maximum number of values for which all sign vectors are enumerated.
 	flipsEnumerated = 16
-	// flipsDrawn is how many sign vectors stand for all of them above that.
+	// flipsDrawn is the number of sign vectors that are sampled if there are more values.
 	flipsDrawn = 99_999
-	// tie is how far two sums of the same values may be apart by rounding alone,
-	// relative to the sum of their magnitudes.
-	tie = 1e-12
+	// tieTolerance is the largest rounding difference between two sums of the same values, relative to the sum of their
+	// magnitudes.
+	tieTolerance = 1e-12
 )
 
-// flips gives the sign vectors that n values are compared under, without the one
-// that was observed: all 2^n - 1 up to 16 values, else 99,999 seeded draws. A set
-// bit i says that value i is flipped; there are no others.
+// flips yields the sign vectors for n values. For up to 16 values it yields all 2^n - 1 vectors other than the observed
+// vector; for more it yields 99,999 seeded samples. Bit i is set if value i is flipped, and bits from n up are zero.
 func flips(n int, seed uint64) iter.Seq[uint64] {
 	if n > FlipsMax {
-		panic("BUG: more paired values than a sign vector holds")
+		panic("BUG: more than FlipsMax paired values")
 	}
 	return func(yield func(uint64) bool) {
 		r := rand.NewPCG(seed, uint64(n))
 		for v := range uint64(flipCount(n)) {
-			if v++; n > flipsEnumerated {
+			v++
+			if n > flipsEnumerated {
 				v = r.Uint64() >> (64 - n)
 			}
 			if !yield(v) {
@@ -153,7 +148,7 @@ func flips(n int, seed uint64) iter.Seq[uint64] {
 	}
 }
 
-// flipCount is the number of vectors that flips gives for n values.
+// flipCount returns the number of vectors that flips yields for n values.
 func flipCount(n int) int {
 	if n <= flipsEnumerated {
 		return 1<<n - 1
@@ -161,17 +156,15 @@ func flipCount(n int) int {
 	return flipsDrawn
 }
 
-// share turns a count of vectors that were at least as extreme into a p-value,
-// (r+1)/(m+1): the observed vector is one of those that chance could have
-// given. It is never zero, and exact whether the m others are all there are or a
-// sample of them. Source: Phipson and Smyth, Permutation P-values Should Never Be
-// Zero, 2010.
-func share(extreme, n int) float64 {
+// pValue returns (r+1)/(m+1), given that r of the m sign vectors were at least as extreme as the observed vector. The
+// added 1 counts the observed vector itself. The result is never zero, and is exact whether the vectors were enumerated
+// or sampled. Source: Phipson and Smyth, Permutation P-values Should Never Be Zero, 2010.
+func pValue(extreme, n int) float64 {
 	return float64(extreme+1) / float64(flipCount(n)+1)
 }
 
-// subsets holds the sums of all subsets of eight values at a time, so that the sum
-// over any subset is one look-up for each eight.
+// subsets stores the sums of all subsets of each group of eight values, so that summing any subset takes one lookup per
+// group.
 type subsets [][256]float64
 
 func newSubsets(y []float64) subsets {

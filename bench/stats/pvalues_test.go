@@ -34,7 +34,7 @@ func TestSignFlipReachesItsLeastValue(t *testing.T) {
 			near(t, "one-sided", SignFlip(y, 3), LeastP(n))
 			continue
 		}
-		// Some draws may be the observed signs: with 17 values 0.8 are expected.
+		// A sampled vector may equal the observed signs; with 17 values, 0.8 such samples are expected.
 		near(t, "least", LeastP(n), 1e-5)
 		if p := SignFlip(y, 3); p < 1e-5 || p > 6e-5 {
 			t.Errorf("%d values: p = %v", n, p)
@@ -43,8 +43,8 @@ func TestSignFlipReachesItsLeastValue(t *testing.T) {
 	near(t, "all zero", SignFlip([]float64{0, 0, 0, 0}, 1), 1)
 }
 
-// Draws stand for the enumeration within their standard error, repeat with their
-// seed, and differ without it.
+// The sampled p-value matches the enumerated p-value within its standard error. It is the same for the same seed and
+// differs for another seed.
 func TestDrawnFlipsApproachTheExactValue(t *testing.T) {
 	y := append(slices.Clone(darwin), -20, 31, -9) // 18 values
 	s, exact := newSubsets(y), 0
@@ -63,9 +63,8 @@ func TestDrawnFlipsApproachTheExactValue(t *testing.T) {
 	}
 }
 
-// Under the null the p-value is at most alpha in at most alpha of all trials,
-// whatever the values are, as long as their signs are random. With 10 values and
-// alpha 0.05 the test is exact but for the steps of 1/1024.
+// Under the null hypothesis, p <= alpha in at most a share alpha of the trials, for any values with random signs. With
+// 10 values and alpha 0.05, the test is exact up to steps of 1/1024.
 func TestSignFlipKeepsItsLevel(t *testing.T) {
 	r := rand.New(rand.NewPCG(5, 5))
 	const trials, alpha = 4000, 0.05
@@ -73,7 +72,7 @@ func TestSignFlipKeepsItsLevel(t *testing.T) {
 	for range trials {
 		y := make([]float64, 10)
 		for i := range y {
-			y[i] = math.Exp(2 * r.NormFloat64()) // wildly skewed before it has a sign
+			y[i] = math.Exp(2 * r.NormFloat64()) // heavily skewed before the sign is applied
 			if r.IntN(2) == 0 {
 				y[i] = -y[i]
 			}
@@ -85,8 +84,7 @@ func TestSignFlipKeepsItsLevel(t *testing.T) {
 	about(t, "alarms", alarms, trials, alpha)
 }
 
-// bookMaxT is the step-down procedure as the book writes it, with the studentised
-// mean of every flipped metric.
+// bookMaxT implements the step-down procedure literally, computing the studentised mean of every flipped metric.
 func bookMaxT(metrics [][]float64) []float64 {
 	studentised := func(y []float64, flips int) float64 {
 		y = slices.Clone(y)
@@ -101,7 +99,7 @@ func bookMaxT(metrics [][]float64) []float64 {
 	k, n := len(metrics), len(metrics[0])
 	p, floor := make([]float64, k), 0.0
 	for range k {
-		// The largest that is not done yet, against the largest of those.
+		// Compare the largest remaining statistic with the maximum over the remaining metrics.
 		at, done := -1, func(i int) bool { return p[i] > 0 }
 		for i, y := range metrics {
 			if !done(i) && (at < 0 || studentised(y, 0) > studentised(metrics[at], 0)) {
@@ -145,9 +143,8 @@ func TestMaxTAgreesWithTheBook(t *testing.T) {
 	near(t, "nothing happened", MaxT([][]float64{darwin, make([]float64, len(darwin))}, 1)[1], 1)
 }
 
-// Four null metrics: without the adjustment one in 18 trials would alarm at 1.4 %
-// each; with it the family keeps 5 %, and metrics that move together do not make
-// it lazy.
+// For four metrics under the null hypothesis, unadjusted tests at 1.4 % each would alarm in one of 18 trials. MaxT
+// keeps the family-wise rate at 5 %, and does not become conservative for correlated metrics.
 func TestMaxTKeepsTheFamilyLevel(t *testing.T) {
 	r := rand.New(rand.NewPCG(4, 4))
 	const trials, alpha = 3000, 0.05
@@ -175,10 +172,10 @@ func TestMaxTKeepsTheFamilyLevel(t *testing.T) {
 	}
 }
 
-// The example of the paper: fifteen comparisons, of which four are found at 5 %,
-// where Bonferroni finds three.
+// In the paper's example of fifteen comparisons, the procedure finds four at 5 %, while Bonferroni finds three.
 func TestBenjaminiHochbergOfThePaper(t *testing.T) {
-	p := []float64{0.0459, 0.0001, 0.0344, 0.0298, 0.0278, 0.0201, 0.0095, 0.0019, 0.0004, 0.3240, 0.4262, 0.5719, 0.6528, 0.7590, 1}
+	p := []float64{0.0459, 0.0001, 0.0344, 0.0298, 0.0278, 0.0201, 0.0095, 0.0019, 0.0004, 0.3240, 0.4262, 0.5719,
+		0.6528, 0.7590, 1}
 	q, found := BenjaminiHochberg(p), 0
 	for i := range q {
 		if q[i] <= 0.05 {

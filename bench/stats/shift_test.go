@@ -11,13 +11,13 @@ func TestHodgesLehmannOfKnownValues(t *testing.T) {
 	near(t, "two", HodgesLehmann([]float64{1, 4}), 2.5)
 	// Walsh averages of 1, 2, 10: 1 1.5 2 5.5 6 10, whose median is 3.75.
 	near(t, "three", HodgesLehmann([]float64{10, 1, 2}), 3.75)
-	// 120 Walsh averages; R: wilcox.test(darwin, conf.int = TRUE) says 24.5.
+	// There are 120 Walsh averages. In R, wilcox.test(darwin, conf.int = TRUE) returns 24.5.
 	if hl := HodgesLehmann(darwin); hl < 24 || hl > 25.5 {
 		t.Errorf("Darwin's plants: %v", hl)
 	}
 }
 
-// shifted is sign (y - by).
+// shifted returns sign * (y - by).
 func shifted(y []float64, by, sign float64) []float64 {
 	out := make([]float64, len(y))
 	for i, v := range y {
@@ -26,8 +26,8 @@ func shifted(y []float64, by, sign float64) []float64 {
 	return out
 }
 
-// The bound is where the test turns: a shift just inside is not rejected, one just
-// outside is. Inverting by bisection is the slow twin.
+// The test accepts a shift just inside the bound and rejects a shift just outside it. The reference implementation
+// inverts the test by bisection.
 func TestBoundsInvertTheTest(t *testing.T) {
 	r := rand.New(rand.NewPCG(6, 6))
 	for _, n := range []int{5, 8, 12} {
@@ -54,7 +54,7 @@ func TestBoundsInvertTheTest(t *testing.T) {
 	}
 }
 
-// 1-confidence that is a whole number of sixteenths, and rounding in the way.
+// If 1-confidence is an exact multiple of 1/16, rounding must not make the bound infinite.
 func TestBoundReachesWithTheLeastBlocks(t *testing.T) {
 	y := []float64{1, 2, 3, 4}
 	near(t, "1/16", UpperBound(y, 1-1.0/16, 1), 4)
@@ -64,8 +64,8 @@ func TestBoundReachesWithTheLeastBlocks(t *testing.T) {
 	}
 }
 
-// The interval covers the true shift as often as it says when values are symmetric
-// about it, heavy tails or not, enumerated or drawn.
+// The interval has its nominal coverage if the values are symmetric around the true shift, even with heavy tails, and
+// for both enumerated and sampled sign vectors.
 func TestShiftIntervalCovers(t *testing.T) {
 	r := rand.New(rand.NewPCG(8, 8))
 	for _, c := range []struct{ n, trials int }{{10, 1000}, {20, 20}} {
@@ -88,7 +88,7 @@ func TestShiftIntervalCovers(t *testing.T) {
 	}
 }
 
-// The bound of one metric at the last analysis of a gate, the dearest of what it does.
+// This is the most expensive computation of a gate: the bound of one metric at the last analysis.
 func BenchmarkUpperBound24(b *testing.B) {
 	y := append(append([]float64(nil), darwin...), darwin[:9]...)
 	for b.Loop() {

@@ -17,17 +17,16 @@ func Quantile(xs []float64, q float64) float64 { return timeseries.Quantile(xs, 
 // value is NaN.
 func MeanDeviation(xs []float64) (mean, deviation float64) { return timeseries.MeanDeviation(xs) }
 
-// Interval is a two-sided interval of a median and the chance that it covers it.
+// Interval is a two-sided confidence interval of a median.
 type Interval struct {
 	Low, High float64
-	Coverage  float64 // exact for independent values, 0..1
+	Coverage  float64 // probability that the interval contains the median; exact for independent values
 }
 
-// MedianInterval is the narrowest symmetric pair of order statistics that covers
-// the population median with at least the wanted chance. With too few values the
-// whole range is returned; Coverage then says what it really covers (3 values:
-// 0.75; 6 values: 0.969). Source: Hollander and Wolfe, Nonparametric
-// Statistical Methods, section 3.6.
+// MedianInterval returns the narrowest symmetric pair of order statistics that contains the population median with a
+// probability of at least want. If there are too few values, it returns their whole range, and Coverage is the actual
+// probability (0.75 for 3 values, 0.969 for 6). Source: Hollander and Wolfe, Nonparametric Statistical Methods, section
+// 3.6.
 func MedianInterval(xs []float64, want float64) Interval {
 	s := timeseries.Sorted(xs)
 	n := len(s)
@@ -42,7 +41,7 @@ func MedianInterval(xs []float64, want float64) Interval {
 	return best
 }
 
-// coverage is P(x(k) <= median <= x(n+1-k)) = 1 - 2 P(Binomial(n, 1/2) < k).
+// coverage returns P(x(k) <= median <= x(n+1-k)) = 1 - 2 P(Binomial(n, 1/2) < k).
 func coverage(n, k int) float64 {
 	tail, term := 0.0, math.Pow(0.5, float64(n))
 	for i := range k {
@@ -52,9 +51,8 @@ func coverage(n, k int) float64 {
 	return max(0, 1-2*tail)
 }
 
-// Ratios divides pair by pair: a[i]/b[i] for the repetitions that both have.
-// Repetitions of one number ran next to each other, so drift of the machine
-// cancels in the ratio. Pairs with a zero divisor are left out.
+// Ratios returns a[i]/b[i] for each index that both slices have, skipping pairs with a zero divisor. Repetitions with
+// the same index ran back to back, so machine drift cancels out in the ratio.
 func Ratios(a, b []float64) []float64 {
 	out := make([]float64, 0, min(len(a), len(b)))
 	for i := range min(len(a), len(b)) {

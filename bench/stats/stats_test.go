@@ -20,11 +20,11 @@ func closeTo(t *testing.T, what string, got, want, relative float64) {
 	}
 }
 
-// about wants what has a chance to come true that often, give or take 4 standard deviations.
+// about checks that an event with the given probability occurred as often as expected, within 4 standard deviations.
 func about(t *testing.T, what string, got, trials int, chance float64) {
 	t.Helper()
 	if want := chance * float64(trials); math.Abs(float64(got)-want) > 4*math.Sqrt(want*(1-chance)) {
-		t.Errorf("%s: %d in %d, promised %v", what, got, trials, chance)
+		t.Errorf("%s: %d in %d, want a rate of %v", what, got, trials, chance)
 	}
 }
 
@@ -54,8 +54,7 @@ func TestMedianIntervalKnownCoverage(t *testing.T) {
 	}
 }
 
-// The interval must cover the true median as often as it says, whatever the
-// distribution.
+// The interval must contain the true median with its stated coverage, for any distribution.
 func TestMedianIntervalCoversHeavyTails(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	const trials = 4000

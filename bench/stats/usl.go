@@ -8,12 +8,11 @@ import (
 	"slices"
 )
 
-// ErrUSL says that the points cannot carry a fit: fewer than three loads, or a
-// value that is not positive.
-var ErrUSL = errors.New("no scalability fit")
+// ErrUSL means that the points cannot be fitted: they have fewer than three distinct loads, or an invalid value.
+var ErrUSL = errors.New("cannot fit the scalability law")
 
-// USLPoint is the throughput X, in anything per second, that one run reached under
-// load N, which counts clients, partitions or requests in flight, from 1 up.
+// USLPoint is the throughput X that one run reached under load N. X is in any unit per second. N is the number of
+// clients, partitions or requests in flight, and is at least 1.
 type USLPoint struct{ N, X float64 }
 
 // USL is a fit of the Universal Scalability Law,
@@ -21,53 +20,51 @@ type USLPoint struct{ N, X float64 }
 //	X(N) = lambda N / (1 + sigma (N-1) + kappa N (N-1)).
 type USL struct {
 	Lambda float64 // throughput at N = 1
-	Sigma  float64 // contention: the share that is done one after the other
-	Kappa  float64 // coherence: the cost of every pair talking to each other
-	// SigmaRange and KappaRange are percentile bootstrap intervals over runs, low
-	// and high. They are 0 and +Inf with less than four runs more than loads.
+	Sigma  float64 // contention: the share of the work that is serialised
+	Kappa  float64 // coherence: the cost of pairwise communication
+	// SigmaRange and KappaRange are percentile bootstrap intervals over runs, as {low, high}. They are {0, +Inf} unless
+	// the number of runs exceeds the number of distinct loads by at least four.
 	SigmaRange, KappaRange [2]float64
-	// Peak is the load of the highest throughput, sqrt((1-sigma)/kappa), or 0 when
-	// KappaRange reaches 0: then the runs do not show that there is a peak.
+	// Peak is the load with the highest throughput, sqrt((1-sigma)/kappa). It is 0 if KappaRange includes 0, because
+	// the runs then do not show that a peak exists.
 	Peak float64
-	// Residuals are (X - fit)/fit of the points, in their order. A pattern in them
-	// says that the law does not describe the system, whatever the intervals say.
+	// Residuals holds (X - fit)/fit for each point, in input order. A pattern in the residuals means that the law does
+	// not describe the system, however narrow the intervals are.
 	Residuals []float64
 }
 
-// At is the fitted throughput under load n >= 1.
+// At returns the fitted throughput under load n >= 1.
 func (u USL) At(n float64) float64 {
 	return u.Lambda * n / (1 + u.Sigma*(n-1) + u.Kappa*n*(n-1))
 }
 
 const (
 	uslDraws = 999
-	// uslSpare is how many runs there must be beyond one for each load before the
-	// noise is known well enough for an interval.
+	// uslSpare is the number of runs, beyond one per load, needed to estimate the noise well enough for an interval.
 	uslSpare = 4
 )
 
-// FitUSL fits the law to runs at three loads or more. N/X = a + b(N-1) + c N(N-1)
-// is linear, so a, b, c >= 0 come from least squares with the active sets
-// enumerated, and lambda = 1/a, sigma = b/a, kappa = c/a are never negative. The
-// residuals are relative, because the noise of a throughput grows with it. For the
-// same reason the bootstrap gives every run the mean of its load and the deviation
-// of any run, in logarithms: the few runs of one load would know too little of
-// their own noise, and the largest load decides kappa nearly alone. confidence is
-// in (0, 1). Error: ErrUSL.
+// FitUSL fits the law to runs at three or more distinct loads. confidence is in (0, 1). It returns ErrUSL if the points
+// cannot be fitted.
 //
-// Source: Gunther, Guerrilla Capacity Planning, 2007; for the bootstrap Davison
-// and Hinkley, Bootstrap Methods and their Application, section 6.2.3, with the
-// deviations of n runs from their own mean widened by sqrt(n/(n-1)).
+// N/X = a + b(N-1) + c N(N-1) is linear in a, b and c. FitUSL finds a, b, c >= 0 by least squares, enumerating the
+// active sets, so lambda = 1/a, sigma = b/a and kappa = c/a are never negative. Residuals are relative because noise
+// grows with throughput. For the same reason the bootstrap works on logarithms. It replaces each run by the mean of its
+// load plus the deviation of a run drawn from all loads. Deviations are pooled because the few runs of one load
+// estimate their noise poorly, and the largest load determines kappa almost alone.
+//
+// Source: Gunther, Guerrilla Capacity Planning, 2007. The bootstrap follows Davison and Hinkley, Bootstrap Methods and
+// their Application, section 6.2.3, and scales the deviations of n runs from their mean by sqrt(n/(n-1)).
 func FitUSL(points []USLPoint, confidence float64, seed uint64) (USL, error) {
 	levels := make(map[float64][]int)
 	for i, p := range points {
 		if !(p.N >= 1 && p.X > 0) || math.IsInf(p.N, 0) || math.IsInf(p.X, 0) {
-			return USL{}, fmt.Errorf("%w: throughput %v under load %v", ErrUSL, p.X, p.N)
+			return USL{}, fmt.Errorf("%w: invalid point: throughput %v under load %v", ErrUSL, p.X, p.N)
 		}
 		levels[p.N] = append(levels[p.N], i)
 	}
 	if len(levels) < 3 {
-		return USL{}, fmt.Errorf("%w: %d loads, at least 3", ErrUSL, len(levels))
+		return USL{}, fmt.Errorf("%w: %d distinct loads, need at least 3", ErrUSL, len(levels))
 	}
 	u := solveUSL(points)
 	for _, p := range points {
@@ -101,8 +98,8 @@ func rangesUSL(points []USLPoint, levels map[float64][]int, confidence float64, 
 		[2]float64{Quantile(kappas, low), Quantile(kappas, high)}
 }
 
-// deviationsUSL is, in logarithms, the mean throughput under the load of each
-// point, and how far the runs of loads that have several are from it.
+// deviationsUSL returns, in logarithms, the mean throughput at each point's load, and the deviations from that mean for
+// all loads with more than one run.
 func deviationsUSL(points []USLPoint, levels map[float64][]int) (centre, deviations []float64) {
 	centre = make([]float64, len(points))
 	for _, p := range points {
@@ -114,7 +111,7 @@ func deviationsUSL(points []USLPoint, levels map[float64][]int) (centre, deviati
 			centre[i] = mean
 		}
 	}
-	for i, p := range points { // in the order of the points, not of the map
+	for i, p := range points { // iterate over the points, because map order is random
 		if n := float64(len(levels[p.N])); n > 1 {
 			deviations = append(deviations, math.Sqrt(n/(n-1))*(math.Log(p.X)-centre[i]))
 		}
@@ -122,10 +119,9 @@ func deviationsUSL(points []USLPoint, levels map[float64][]int) (centre, deviati
 	return centre, deviations
 }
 
-// solveUSL is the least-squares solution with a > 0 and the others not negative: without
-// a, the cost of a record alone, there is no law. The problem is convex, so the best
-// among the unconstrained solutions on each set of columns that are not negative is the
-// solution.
+// solveUSL returns the least-squares solution with a > 0 and b, c >= 0. The coefficient a is the cost of an uncontended
+// record, so every candidate includes it. The problem is convex, so it suffices to solve it without constraints on each
+// set of columns and pick the best non-negative solution.
 func solveUSL(points []USLPoint) USL {
 	one, all := make([]float64, len(points)), [3][]float64{}
 	for i, p := range points {
@@ -152,12 +148,10 @@ func solveUSL(points []USLPoint) USL {
 	return USL{Lambda: 1 / best[0], Sigma: best[1] / best[0], Kappa: best[2] / best[0]}
 }
 
-// leastSquares is the x that brings the sum of x[c] columns[c] closest to target,
-// and the sum of squares that is left. Columns are as long as target and linearly
-// independent. They are made orthogonal one after the other, which loses less
-// precision than the normal equations when columns differ by orders of magnitude.
-// Source: modified Gram-Schmidt, Björck, Numerical Methods for Least Squares
-// Problems, section 2.4.
+// leastSquares returns the x that brings the sum of x[c] columns[c] closest to target, and the residual sum of squares.
+// The columns must be linearly independent and as long as target. They are orthogonalised one at a time, which loses
+// less precision than the normal equations when columns differ by orders of magnitude. Source: modified Gram-Schmidt,
+// in Björck, Numerical Methods for Least Squares Problems, section 2.4.
 func leastSquares(columns [][]float64, target []float64) (x []float64, left float64) {
 	n := len(columns)
 	q, r := make([][]float64, n), make([][]float64, n)
@@ -171,9 +165,9 @@ func leastSquares(columns [][]float64, target []float64) (x []float64, left floa
 			q[c][i] /= r[c][c]
 		}
 		for k := c + 1; k < n; k++ {
-			r[c][k] = remove(q[k], q[c])
+			r[c][k] = projectOut(q[k], q[c])
 		}
-		x[c] = remove(rest, q[c])
+		x[c] = projectOut(rest, q[c])
 	}
 	for c := n - 1; c >= 0; c-- {
 		for k := c + 1; k < n; k++ {
@@ -184,8 +178,8 @@ func leastSquares(columns [][]float64, target []float64) (x []float64, left floa
 	return x, dot(rest, rest)
 }
 
-// remove takes from v its part along the unit vector u, and says how long it was.
-func remove(v, u []float64) float64 {
+// projectOut subtracts from v its component along the unit vector u, and returns the length of that component.
+func projectOut(v, u []float64) float64 {
 	along := dot(v, u)
 	for i := range v {
 		v[i] -= along * u[i]

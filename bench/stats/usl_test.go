@@ -45,10 +45,9 @@ func TestFitUSLRecoversTheLaw(t *testing.T) {
 	}
 }
 
-// The data of Gunther's book (specsdm91 of R's package usl), against the normal
-// equations solved in exact fractions. R finds sigma 0.0277 with absolute
-// residuals: the last three loads fall off more slowly than the law says, and the
-// residuals show it.
+// The data is from Gunther's book (specsdm91 in R's package usl). The expected values solve the normal equations in
+// exact fractions. R finds sigma 0.0277 because it uses absolute residuals. The last three loads fall off more slowly
+// than the law predicts, which shows in the residuals.
 func TestFitUSLOfSPEC(t *testing.T) {
 	got, err := FitUSL([]USLPoint{
 		{1, 64.9}, {18, 995.9}, {36, 1652.4}, {72, 1853.2}, {108, 1828.9}, {144, 1775}, {216, 1702.2},
@@ -64,7 +63,7 @@ func TestFitUSLOfSPEC(t *testing.T) {
 	}
 }
 
-// Noise must not make a cost negative, and a peak is claimed only where there is one.
+// Noise must not make a coefficient negative, and a peak is reported only if one exists.
 func TestFitUSLClaimsAPeakOnlyWhereThereIsOne(t *testing.T) {
 	r := rand.New(rand.NewPCG(2, 2))
 	const trials = 30
@@ -91,7 +90,7 @@ func TestFitUSLClaimsAPeakOnlyWhereThereIsOne(t *testing.T) {
 	if peaks < trials*9/10 {
 		t.Errorf("%d of %d peaks were found", peaks, trials)
 	}
-	// 2.5 % at most, as kappa = 0 is the edge; 4 of 30 have a chance of less than 1 %.
+	// The false peak rate is at most 2.5 %, because kappa = 0 is a boundary. So 4 in 30 has a probability below 1 %.
 	if invented > 3 {
 		t.Errorf("%d of %d fits claim a peak that is not there", invented, trials)
 	}
@@ -114,10 +113,10 @@ func TestFitUSLIntervalsCover(t *testing.T) {
 			kappa++
 		}
 	}
-	// A percentile bootstrap with 14 degrees of freedom promises 90 % only nearly.
+	// A percentile bootstrap with 14 degrees of freedom has only approximately 90 % coverage.
 	for what, got := range map[string]int{"sigma": sigma, "kappa": kappa} {
 		if got < trials*82/100 || got > trials*98/100 {
-			t.Errorf("%s is covered in %d of %d, promised 90 %%", what, got, trials)
+			t.Errorf("%s is covered in %d of %d, want 90 %%", what, got, trials)
 		}
 	}
 }

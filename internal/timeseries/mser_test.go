@@ -27,7 +27,9 @@ func TestMSERCutsTheWarmUp(t *testing.T) {
 		{"slow start of 60", 300, func(i int) float64 { return 100 - 60*math.Exp(-float64(i)/15) }, 35, 90, true},
 		{"step at 50", 300, func(i int) float64 { return 100 - 20*float64(max(0, min(1, 50-i))) }, 50, 150, true},
 		{"still rising", 200, func(i int) float64 { return float64(i) }, 0, 200, false},
-		{"step in the last third", 300, func(i int) float64 { return 100 + 20*float64(max(0, min(1, i-200))) }, 0, 300, false},
+		{"step in the last third", 300, func(i int) float64 {
+			return 100 + 20*float64(max(0, min(1, i-200)))
+		}, 0, 300, false},
 		{"ten batches that rise", 50, func(i int) float64 { return 100 + float64(i) }, 0, 50, false},
 		{"too short", 49, func(int) float64 { return 100 }, 0, 0, false},
 	} {

@@ -47,7 +47,7 @@ type segmenter struct {
 	sums      []float64 // sums[i] is the sum of y[:i]
 	shortest  int       // phaseMin in points
 	dip       int       // the longest dip in points
-	tolerance float64   // the logarithm of the smallest ratio that matters
+	tolerance float64   // logarithm of the smallest ratio that counts as a change
 }
 
 func newSegmenter(xs []float64, step time.Duration, tolerance float64) *segmenter {
@@ -80,7 +80,8 @@ func (g *segmenter) propose() []segment {
 	// The median jump between independent normal values is 0.95 standard deviations.
 	deviation := max(Median(jumps)/0.95, g.tolerance/10)
 	penalty := deviation * deviation * math.Log(float64(n))
-	cost, start := make([]float64, n+1), make([]int, n+1) // of the best partition of y[:i], and its last segment
+	// cost of the best partition of y[:i]; start of its last segment
+	cost, start := make([]float64, n+1), make([]int, n+1)
 	for to := 1; to <= n; to++ {
 		cost[to] = math.Inf(1)
 		for from := 0; from <= to-g.shortest; from++ {
@@ -124,8 +125,8 @@ func (g *segmenter) noise(list []segment) noise {
 	return noise{variance: variance, longRun: variance * (1 + correlation) / (1 - correlation)}
 }
 
-// contrast is the difference between the levels of two segments, divided by the smallest difference that both matters
-// and exceeds the noise. The segments differ if it is at least 1.
+// contrast returns the difference between the levels of two segments, divided by the smallest difference that exceeds
+// both the tolerance and the noise. The segments differ if the result is at least 1.
 func (g *segmenter) contrast(a, b segment, e noise) float64 {
 	wander := min(wanderShare*math.Sqrt(e.variance), wanderMax*g.tolerance)
 	variance := e.longRun*(1/float64(a.len())+1/float64(b.len())) + wander*wander
@@ -228,7 +229,8 @@ func (g *segmenter) drifts(s segment) bool {
 	return g.contrast(first, last, g.noise([]segment{first, {from: first.to, to: last.from}, last})) >= 1
 }
 
-// squaredError is the sum of the squared residuals of a segment, around a line if it drifts and else around its level.
+// squaredError returns the sum of a segment's squared residuals: around a line if it drifts, otherwise around its
+// level.
 func (g *segmenter) squaredError(s segment) float64 {
 	if s.drifts {
 		_, _, squares := fitLine(g.y[s.from:s.to])

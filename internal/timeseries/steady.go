@@ -16,7 +16,7 @@ const (
 	// rougher series are averaged first.
 	jumpMax = 0.4
 
-	// throughputTolerance and latencyTolerance are the smallest ratios between two levels that matter.
+	// throughputTolerance and latencyTolerance are the smallest ratios between two levels that count as a change.
 	throughputTolerance = 1.10
 	latencyTolerance    = 1.5
 )
@@ -26,13 +26,14 @@ type Phase struct {
 	From, To     int // the phase is series[From:To]
 	Mean, Median float64
 	// Drifts is true if the series rises or falls within the phase. Start and End are then the values of a fitted
-	// curve at the two ends of the phase. In a level phase both are the mean of a throughput or the median of a latency.
+	// curve at the two ends of the phase. In a level phase both are the mean of a throughput or the median of a
+	// latency.
 	Drifts     bool
 	Start, End float64
 }
 
-// Steadiness is a series divided into phases. Phases is empty if the series is too short to tell, which
-// also depends on its noise.
+// Steadiness is a series divided into phases. Phases is empty if the series is too short for a verdict. A noisy series
+// must be longer than a smooth series.
 type Steadiness struct {
 	Phases []Phase
 }
@@ -62,7 +63,7 @@ func ThroughputSteadiness(rates []float64, step time.Duration) Steadiness {
 	return steadiness(rates, step, false)
 }
 
-// LatencySteadiness is ThroughputSteadiness for a series of latencies, such as the p99 of each second. Two levels
+// LatencySteadiness is like ThroughputSteadiness for latencies, such as the p99 of each second. Two levels
 // must differ by a factor of 1.5, and a level is a median, because latencies have long tails.
 func LatencySteadiness(latencies []float64, step time.Duration) Steadiness {
 	return steadiness(latencies, step, true)
@@ -105,8 +106,8 @@ func steadiness(xs []float64, step time.Duration, latency bool) Steadiness {
 	return s
 }
 
-// rough reports whether the points of a series of rates jump so much that a single point says little about the level,
-// as when many steps have no record at all.
+// rough reports whether a series of rates jumps so much that single points do not indicate its level, for example
+// because many steps have no record.
 func rough(rates []float64) bool {
 	var jumps float64
 	for i := 1; i < len(rates); i++ {
@@ -115,7 +116,7 @@ func rough(rates []float64) bool {
 	return jumps > jumpMax*Sum(rates)
 }
 
-// coarsen replaces each width points by their level. It drops the points that do not fill a last group.
+// coarsen replaces each group of width points by its level. It drops an incomplete last group.
 func coarsen(xs []float64, width int, level func([]float64) float64) []float64 {
 	out := make([]float64, len(xs)/width)
 	for i := range out {

@@ -218,7 +218,8 @@ func TestErrorRates(t *testing.T) {
 				}
 			}
 			percent := 100 * float64(wrong) / trials
-			if row += fmt.Sprintf(" %g %% |", percent); percent > c.bounds[i] {
+			row += fmt.Sprintf(" %g %% |", percent)
+			if percent > c.bounds[i] {
 				t.Errorf("%s, %d s: %g %% wrong verdicts, want at most %g %%", c.name, n, percent, c.bounds[i])
 			}
 		}
