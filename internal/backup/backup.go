@@ -21,41 +21,43 @@ import (
 
 // Source configures Backup.
 type Source struct {
-	Client   []kgo.Opt      // where the cluster is, and how to log in
-	Topics   []string       // names, or patterns such as orders-*; none: all but __*
-	Exclude  []string       // of these, names or patterns of those that are left out
-	Progress func(Progress) // called once a second from one goroutine; nil: nobody
-	// ObjectBytes is the size from which on an object is stored: 32 MiB. Each of four partitions has one in memory.
+	Client   []kgo.Opt      // broker addresses and authentication
+	Topics   []string       // names or patterns such as orders-*; empty selects all topics except __*
+	Exclude  []string       // names or patterns to remove from that selection
+	Progress func(Progress) // optional; called once a second from one goroutine
+	// ObjectBytes is the target size of an object; the default is 32 MiB. Each of the four workers buffers one object.
 	ObjectBytes int
-	// Patience is how long a partition may have no leader that answers, and after which a topic that is not
-	// there any more counts as deleted: a minute.
-	Patience time.Duration
+	// RetryTimeout is how long requests are retried while a partition has no reachable leader. A topic that is missing
+	// for this long counts as deleted. The default is one minute.
+	RetryTimeout time.Duration
 }
 
-// Backup stores what the place does not have yet, and then a list of all that belongs to the backup:
+// Backup stores the records that the Place does not have yet, and then the manifest of the backup:
 //
-//	ask for the groups' offsets, then for the ends of all partitions
-//	for each partition: take over the objects that have what the cluster has, and store the rest
-//	store the list
+//	fetch the groups' offsets, then the end offsets of all partitions
+//	for each partition: reuse the objects that match the cluster's log, and store the remaining records
+//	store the manifest
 //
-// Bytes are those that were stored now. Errors: ErrUsage, ErrDamaged, and those of the cluster and the place.
+// It returns the manifest and the number of bytes stored by this call. It fails with ErrUsage, ErrDamaged, or an error
+// from the cluster or the Place.
 func Backup(ctx context.Context, to Place, src Source) (m *Manifest, bytes int64, err error) {
 	if src.ObjectBytes == 0 {
 		src.ObjectBytes = 32 << 20
 	}
-	src.Patience = cmp.Or(src.Patience, patience)
-	list, err := contents(ctx, to)
+	src.RetryTimeout = cmp.Or(src.RetryTimeout, defaultRetryTimeout)
+	list, err := listObjects(ctx, to)
 	if err != nil {
 		return nil, 0, err
 	}
-	c, all, err := reach(ctx, src.Client, src.Patience)
+	c, all, err := connect(ctx, src.Client, src.RetryTimeout)
 	if err != nil {
 		return nil, 0, err
 	}
 	defer c.cl.Close()
-	b := &copying{cluster: c, all: all.Topics, to: to, there: objects(list), size: src.ObjectBytes, m: &Manifest{Cluster: all.Cluster, Begun: time.Now().UTC()}}
+	b := &backupJob{cluster: c, all: all.Topics, to: to, existing: indexObjects(list), size: src.ObjectBytes,
+		m: &Manifest{Cluster: all.Cluster, Begun: time.Now().UTC()}}
 	b.m.Name = b.m.Begun.Format(timeLayout)
-	if err := b.follow(ctx, backups(list)); err != nil {
+	if err := b.checkPrevious(ctx, backupNames(list)); err != nil {
 		return nil, 0, err
 	}
 	records, err := b.plan(ctx, all, src)
@@ -63,31 +65,35 @@ func Backup(ctx context.Context, to Place, src Source) (m *Manifest, bytes int64
 		return nil, 0, err
 	}
 	stop := b.done.run(records, src.Progress)
-	err = each(ctx, b.m.Topics, b.copy)
+	err = forEachPartition(ctx, b.m.Topics, b.copy)
 	stop()
 	if err != nil {
-		return nil, 0, fmt.Errorf("%w; what is stored stays there, and the next backup goes on from it", err)
+		return nil, 0, fmt.Errorf("%w; the objects stored so far are kept, and the next backup resumes from them", err)
 	}
-	b.m.Topics = slices.DeleteFunc(b.m.Topics, func(t Topic) bool { _, gone := b.gone.Load(t.Name); return gone })
+	b.m.Topics = slices.DeleteFunc(b.m.Topics, func(t Topic) bool {
+		_, gone := b.deletedTopics.Load(t.Name)
+		return gone
+	})
 	b.m.boundGroups()
 	return b.m, b.done.bytes.Load(), b.m.store(ctx, to)
 }
 
-// copying is a backup at work.
-type copying struct {
+// backupJob is the state of a running backup.
+type backupJob struct {
 	*cluster
-	all   kadm.TopicDetails // as they were at first
-	to    Place
-	there map[string][]Object // by objectsDir, as they were at first
-	size  int
-	done  meter
-	ends  map[string][]int64 // where each partition is to end
-	gone  sync.Map           // names of topics that were deleted meanwhile
-	m     *Manifest          // whoever copies a partition owns it there; it ends where its objects do
+	all           kadm.TopicDetails // the topics at the start of the backup
+	to            Place
+	existing      map[string][]Object // the objects present at the start, keyed by objectsDir
+	size          int
+	done          meter
+	ends          map[string][]int64 // end offset to copy up to, by topic and partition
+	deletedTopics sync.Map           // names of the topics deleted during the backup
+	// Each Partition in m is owned by the worker that copies it. Its End advances as objects are added.
+	m *Manifest
 }
 
-// objects finds those that are whole, the newest of each partition first.
-func objects(list map[string]int64) map[string][]Object {
+// indexObjects groups the complete objects of a listing by partition directory, newest first.
+func indexObjects(list map[string]int64) map[string][]Object {
 	there := map[string][]Object{}
 	for name, size := range list {
 		var o Object
@@ -101,27 +107,29 @@ func objects(list map[string]int64) map[string][]Object {
 	return there
 }
 
-// follow checks that this backup can be the newest in its place.
-func (b *copying) follow(ctx context.Context, names []string) error {
+// checkPrevious checks that the newest existing backup is older than this backup and comes from the same cluster.
+func (b *backupJob) checkPrevious(ctx context.Context, names []string) error {
 	if len(names) == 0 {
 		return nil
 	}
 	name := names[len(names)-1]
 	if b.m.Name <= name {
-		return fmt.Errorf("the clock is wrong, here or where backup %s was made: that one would stay the newest", name)
+		return fmt.Errorf("existing backup %s is not older than the current time: check the clock here and on the "+
+			"machine that made it", name)
 	}
-	last, err := load(ctx, b.to, name)
+	last, err := loadManifest(ctx, b.to, name)
 	if err != nil {
-		return fmt.Errorf("%w: choose another place, or delete that file", err)
+		return fmt.Errorf("%w: choose another location, or delete that file", err)
 	}
 	if last.Cluster != b.m.Cluster {
-		return usage("the place has backups of cluster %s, and this is %s: choose another place", last.Cluster, b.m.Cluster)
+		return usage("the location has backups of cluster %s, but this is cluster %s: choose another location",
+			last.Cluster, b.m.Cluster)
 	}
 	return nil
 }
 
-// plan fills in the manifest, without objects, and counts the records.
-func (b *copying) plan(ctx context.Context, all kadm.Metadata, src Source) (records int64, err error) {
+// plan fills in the manifest, except for its objects, and returns the number of records to back up.
+func (b *backupJob) plan(ctx context.Context, all kadm.Metadata, src Source) (records int64, err error) {
 	var names []string
 	system := func(name string) bool { return strings.HasPrefix(name, "__") }
 	for _, t := range all.Topics.Sorted() {
@@ -129,17 +137,17 @@ func (b *copying) plan(ctx context.Context, all kadm.Metadata, src Source) (reco
 			names = append(names, t.Topic)
 		}
 	}
-	if names, err = choose(names, src.Topics); err != nil {
+	if names, err = selectTopics(names, src.Topics); err != nil {
 		return 0, err
 	}
-	for _, pattern := range src.Exclude { // A pattern without a match is no error: its topic may have been deleted.
+	for _, pattern := range src.Exclude { // A pattern may match nothing, because its topic may have been deleted.
 		out, err := matching(names, pattern)
 		if err != nil {
 			return 0, err
 		}
 		names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(out, name) })
 	}
-	if err := b.askGroups(ctx, all, names); err != nil {
+	if err := b.fetchGroups(ctx, all, names); err != nil {
 		return 0, err
 	}
 	starts, err := b.offsets(ctx, names, b.adm.ListStartOffsets)
@@ -156,7 +164,7 @@ func (b *copying) plan(ctx context.Context, all kadm.Metadata, src Source) (reco
 	for _, name := range names {
 		d := all.Topics[name]
 		t := Topic{Name: name, ID: fmt.Sprintf("%x", d.ID[:]), Partitions: make([]Partition, len(d.Partitions))}
-		if t.Configs, err = own(name, configs[name]); err != nil {
+		if t.Configs, err = explicitConfigs(name, configs[name]); err != nil {
 			return 0, err
 		}
 		t.Defaults = retentionDefaults(configs[name])
@@ -170,13 +178,14 @@ func (b *copying) plan(ctx context.Context, all kadm.Metadata, src Source) (reco
 	return records, nil
 }
 
-// offsets lists where the records of each partition begin, or end.
-func (b *copying) offsets(ctx context.Context, names []string, list func(context.Context, ...string) (kadm.ListedOffsets, error)) (map[string][]int64, error) {
+// offsets calls list, with retries, and returns the start or end offset of each partition by topic.
+func (b *backupJob) offsets(ctx context.Context, names []string,
+	list func(context.Context, ...string) (kadm.ListedOffsets, error)) (map[string][]int64, error) {
 	if len(names) == 0 {
 		return nil, nil
 	}
 	out := map[string][]int64{}
-	err := b.again(ctx, func() error {
+	err := b.retry(ctx, func() error {
 		all, err := list(ctx, names...)
 		if err == nil {
 			err = all.Error()
@@ -185,7 +194,8 @@ func (b *copying) offsets(ctx context.Context, names []string, list func(context
 			out[name] = make([]int64, len(b.all[name].Partitions))
 			for i := range out[name] {
 				o, ok := all.Lookup(name, int32(i))
-				if out[name][i] = o.Offset; !ok && err == nil {
+				out[name][i] = o.Offset
+				if !ok && err == nil {
 					err = errNoAnswer
 				}
 			}
@@ -195,51 +205,53 @@ func (b *copying) offsets(ctx context.Context, names []string, list func(context
 	return out, err
 }
 
-// foreign says why a topic cannot be taken.
-func foreign(topic, what string) error {
-	return fmt.Errorf("topic %s uses %s, which dyno has not: leave it out by --exclude %s", topic, what, topic)
+// unsupportedError returns the error for a topic that uses a feature that dyno lacks.
+func unsupportedError(topic, what string) error {
+	return fmt.Errorf("topic %s uses %s, which dyno does not support: skip it with --exclude %s", topic, what, topic)
 }
 
-// own are the configs that were set on a topic, if it can be taken.
-func own(topic string, all map[string]config) (map[string]string, error) {
+// explicitConfigs returns the configs that were set on a topic. It fails if the topic cannot be backed up.
+func explicitConfigs(topic string, all map[string]config) (map[string]string, error) {
 	set := map[string]string{}
 	for k, c := range all {
-		if c.own {
+		if c.explicit {
 			set[k] = c.value
 		}
 	}
 	switch {
 	case strings.Contains(all["cleanup.policy"].value, "compact"):
-		return nil, foreign(topic, "compaction")
+		return nil, unsupportedError(topic, "compaction")
 	case set[metadata.RestoreKey] != "":
-		return nil, fmt.Errorf("topic %s is being restored: wait for that, or leave it out by --exclude %s", topic, topic)
+		return nil, fmt.Errorf(
+			"topic %s is being restored: wait for the restore to finish, or skip it with --exclude %s", topic, topic)
 	}
 	return set, nil
 }
 
-// retentionDefaults returns the retention configs that were not set on the topic. Their source does not tell their
-// value: Kafka reports log.retention.hours as a default.
+// retentionDefaults returns the retention configs that were not set on the topic. A config whose source is "default"
+// can still differ between clusters, because Kafka reports log.retention.hours as a default.
 func retentionDefaults(all map[string]config) map[string]string {
 	defaults := map[string]string{}
 	for _, key := range []string{retentionKey, "retention.bytes"} {
-		if c := all[key]; !c.own && c.value != "" {
+		if c := all[key]; !c.explicit && c.value != "" {
 			defaults[key] = c.value
 		}
 	}
 	return defaults
 }
 
-// copy completes a partition, unless its topic is deleted meanwhile.
-func (b *copying) copy(ctx context.Context, p partRef) error {
-	if _, gone := b.gone.Load(p.topic.Name); gone {
+// copy backs up one partition. It skips the partition if the topic is deleted during the backup.
+func (b *backupJob) copy(ctx context.Context, p partRef) error {
+	if _, gone := b.deletedTopics.Load(p.topic.Name); gone {
 		return nil
 	}
 	err := b.reuse(ctx, p)
 	if err == nil {
 		err = b.add(ctx, p)
 	}
-	if (errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, kerr.UnknownTopicID)) && b.deleted(ctx, p.topic.Name) {
-		b.gone.Store(p.topic.Name, true)
+	if (errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, kerr.UnknownTopicID)) &&
+		b.isDeleted(ctx, p.topic.Name) {
+		b.deletedTopics.Store(p.topic.Name, true)
 		return nil
 	}
 	if err != nil {
@@ -248,14 +260,15 @@ func (b *copying) copy(ctx context.Context, p partRef) error {
 	return err
 }
 
-// reuse lists the objects that are there of what the partition has now. A cluster may have lost records and got others at the same
-// offsets. So it looks for the newest object that ends with a batch of the cluster, and goes back from there by what each object follows.
-func (b *copying) reuse(ctx context.Context, p partRef) error {
+// reuse adds to the manifest the existing objects that match the partition's current log. A cluster may have lost
+// records and then written different records at the same offsets. So reuse finds the newest object whose last batch the
+// cluster still has, and follows the Object.After links backwards from there.
+func (b *backupJob) reuse(ctx context.Context, p partRef) error {
 	type spot struct {
 		end  int64
 		last uint64
 	}
-	into, there, at := p.partition(), b.there[objectsDir(p.topic, p.index)], map[spot]Object{}
+	into, there, at := p.partition(), b.existing[objectsDir(p.topic, p.index)], map[spot]Object{}
 	for _, o := range there {
 		at[spot{o.End, o.Last}] = o
 	}
@@ -265,17 +278,18 @@ func (b *copying) reuse(ctx context.Context, p partRef) error {
 		}
 		data, err := b.fetch(ctx, p, last.End-1, 1)
 		if errors.Is(err, kerr.OffsetOutOfRange) {
-			return nil // retention is there by now
+			return nil // retention has deleted the batch in the meantime
 		}
 		if err != nil {
 			return err
 		}
-		if s, _, err := next(data); err != nil || s.id() != last.Last {
+		if s, _, err := nextBatch(data); err != nil || s.id() != last.Last {
 			continue
 		}
 		var list []Object
 		for o, ok := last, true; ok; o, ok = at[spot{o.Base, o.After}] {
-			if list = append(list, o); o.Base <= into.Start {
+			list = append(list, o)
+			if o.Base <= into.Start {
 				slices.Reverse(list)
 				into.Objects, into.End = list, last.End
 				b.done.records.Add(into.End - into.Start)
@@ -286,8 +300,8 @@ func (b *copying) reuse(ctx context.Context, p partRef) error {
 	return nil
 }
 
-// add stores what is missing of a partition.
-func (b *copying) add(ctx context.Context, p partRef) error {
+// add stores the records of a partition that no reused object covers.
+func (b *backupJob) add(ctx context.Context, p partRef) error {
 	for into := p.partition(); into.End < b.ends[p.topic.Name][p.index]; {
 		data, o, err := b.read(ctx, p)
 		if errors.Is(err, kerr.OffsetOutOfRange) {
@@ -309,29 +323,30 @@ func (b *copying) add(ctx context.Context, p partRef) error {
 	return nil
 }
 
-// deleted says whether the cluster has no such topic any more, or another one of that name.
-func (b *copying) deleted(ctx context.Context, topic string) bool {
+// isDeleted reports whether the topic was deleted, or replaced by a new topic of the same name.
+func (b *backupJob) isDeleted(ctx context.Context, topic string) bool {
 	now, err := b.adm.Metadata(ctx, topic)
 	t := now.Topics[topic]
 	return err == nil && (errors.Is(t.Err, kerr.UnknownTopicOrPartition) || t.Err == nil && t.ID != b.all[topic].ID)
 }
 
-// skip begins a partition anew where it begins now: retention has deleted what was to be read next.
-func (b *copying) skip(ctx context.Context, p partRef) error {
+// skip restarts the copy of a partition at its current log start, after retention deleted the next records to read.
+func (b *backupJob) skip(ctx context.Context, p partRef) error {
 	start, err := b.offset(ctx, p.topic.Name, int32(p.index), startOffset)
 	if err != nil {
 		return err
 	}
 	into := p.partition()
 	if start <= into.End {
-		return fmt.Errorf("the cluster has lost records: it begins at %d and has no offset %d", start, into.End)
+		return fmt.Errorf("the cluster has lost records: the partition starts at offset %d, but offset %d is out "+
+			"of range", start, into.End)
 	}
 	*into = Partition{Start: start, End: start}
 	return nil
 }
 
-// read fetches the next batches of a partition until they are large enough for an object, or all.
-func (b *copying) read(ctx context.Context, p partRef) (data []byte, o Object, err error) {
+// read fetches the next batches of a partition until they fill an object or reach the end offset.
+func (b *backupJob) read(ctx context.Context, p partRef) (data []byte, o Object, err error) {
 	into, end := p.partition(), b.ends[p.topic.Name][p.index]
 	o = Object{Base: -1, End: into.End, MaxMS: -1}
 	if n := len(into.Objects); n > 0 {
@@ -344,9 +359,9 @@ func (b *copying) read(ctx context.Context, p partRef) (data []byte, o Object, e
 			return nil, o, err
 		}
 		for len(got) > 0 && o.End < end {
-			var s stored
-			if s, got, err = next(got); errors.Is(err, errCut) {
-				break // as brokers end an answer
+			var s storedBatch
+			if s, got, err = nextBatch(got); errors.Is(err, errTruncated) {
+				break // a fetch response may end with a partial batch
 			}
 			if err != nil {
 				return nil, o, err
@@ -354,12 +369,13 @@ func (b *copying) read(ctx context.Context, p partRef) (data []byte, o Object, e
 			if s.end <= o.End {
 				continue
 			}
-			what := s.foreign()
-			if s.base > o.End || s.base < o.End && o.End > into.Start { // only where the partition begins may it be within a batch
+			what := s.unsupportedFeature()
+			// Only the log start may be inside a batch. Any other gap or overlap means that the log was compacted.
+			if s.base > o.End || s.base < o.End && o.End > into.Start {
 				what = "compaction"
 			}
 			if what != "" {
-				return nil, o, foreign(p.topic.Name, what)
+				return nil, o, unsupportedError(p.topic.Name, what)
 			}
 			if o.Base < 0 {
 				o.Base = s.base
@@ -367,20 +383,21 @@ func (b *copying) read(ctx context.Context, p partRef) (data []byte, o Object, e
 			data, o.End, o.MaxMS, o.Last = append(data, s.raw...), s.end, max(o.MaxMS, s.MaxTimestampMS), s.id()
 		}
 		if o.End == begun {
-			return nil, o, fmt.Errorf("the leader gives no whole batch with offset %d", begun)
+			return nil, o, fmt.Errorf("the leader returned no complete batch for offset %d", begun)
 		}
 	}
 	o.Bytes, o.SHA256 = int64(len(data)), hashOf(data)
 	return data, o, nil
 }
 
-// fetchBytes bounds one answer.
+// fetchBytes limits the size of a fetch response.
 const fetchBytes = 8 << 20
 
-// fetch reads batches from the one that holds offset at on: at most so many bytes, or one batch.
-func (b *copying) fetch(ctx context.Context, p partRef, at int64, most int32) (got []byte, err error) {
-	err = b.ask(ctx, p.topic.Name, int32(p.index), func(kadm.TopicID) kmsg.Request {
-		id := b.all[p.topic.Name].ID // another one of that name is another topic
+// fetch reads batches, starting with the batch that contains offset at. It returns up to most bytes, or one larger
+// batch.
+func (b *backupJob) fetch(ctx context.Context, p partRef, at int64, most int32) (got []byte, err error) {
+	err = b.requestLeader(ctx, p.topic.Name, int32(p.index), func(kadm.TopicID) kmsg.Request {
+		id := b.all[p.topic.Name].ID // use the original id, so that a recreated topic is not read
 		req, rt, rp := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
 		rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes = int32(p.index), at, most
 		rt.Topic, rt.TopicID, rt.Partitions = p.topic.Name, id, append(rt.Partitions, rp)
@@ -395,8 +412,9 @@ func (b *copying) fetch(ctx context.Context, p partRef, at int64, most int32) (g
 			return errNoAnswer
 		}
 		part := &resp.Topics[0].Partitions[0]
-		if got = part.RecordBatches; len(got) == 0 && part.ErrorCode == 0 {
-			return fmt.Errorf("the leader gives no records at offset %d", at)
+		got = part.RecordBatches
+		if len(got) == 0 && part.ErrorCode == 0 {
+			return fmt.Errorf("the leader returned no records at offset %d", at)
 		}
 		return kerr.ErrorForCode(part.ErrorCode)
 	})

@@ -27,7 +27,7 @@ func place(t *testing.T, dir string) backup.Place {
 	return p
 }
 
-// take makes a backup in small objects.
+// take makes a backup with small objects.
 func (c *cluster) take(to backup.Place, topics ...string) (*backup.Manifest, int64) {
 	c.t.Helper()
 	for ctx := soon(c.t); ; {
@@ -35,14 +35,15 @@ func (c *cluster) take(to backup.Place, topics ...string) (*backup.Manifest, int
 		if err == nil {
 			return m, bytes
 		}
-		if !strings.Contains(err.Error(), "is being restored") { // else a node has not heard of the end yet
+		if !strings.Contains(err.Error(), "is being restored") {
+			// that error means a node has not yet learned that the restore finished
 			c.t.Fatal(err)
 		}
 	}
 }
 
-// stored is what a backup has of each partition: bounds, and batches as ParseRestored takes them, so without their leaders' epochs
-// and producers.
+// stored returns each partition's bounds and batches from a backup. The batches are in the form that ParseRestored
+// accepts, without leader epochs and producer ids.
 func stored(t *testing.T, from backup.Place, m *backup.Manifest) map[string]string {
 	t.Helper()
 	out := map[string]string{}
@@ -50,7 +51,8 @@ func stored(t *testing.T, from backup.Place, m *backup.Manifest) map[string]stri
 		for i, p := range topic.Partitions {
 			var all []byte
 			for _, o := range p.Objects {
-				b, err := from.Get(t.Context(), fmt.Sprintf("records/%s/%s/%d/%s", topic.Name, topic.ID, i, o), o.Bytes+1)
+				b, err := from.Get(t.Context(), fmt.Sprintf("records/%s/%s/%d/%s", topic.Name, topic.ID, i, o),
+					o.Bytes+1)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -78,7 +80,7 @@ func same[T comparable](t *testing.T, what string, got, want map[string]T) {
 	}
 }
 
-// fill makes topics whose partitions begin at 0, within a batch, and at their end.
+// fill creates topics whose partitions start at 0, inside a batch, and at their end.
 func fill(c *cluster) {
 	c.topic("orders", 3, map[string]string{"retention.ms": "86400000", "min.insync.replicas": "1"})
 	c.topic("other", 1, nil)
@@ -92,15 +94,15 @@ func fill(c *cluster) {
 	c.commit("beyond", "other", 1000)
 }
 
-// TestRestore takes a backup into another cluster: batches, offsets, configs and groups are the same, also after a power cut of
-// all nodes and a move to others, with records in files and in the log.
+// TestRestore restores a backup into another cluster and compares batches, offsets, configs and groups. It compares
+// again after a power cut of all nodes and after moving the replicas, with records both in files and in the log.
 func TestRestore(t *testing.T) {
 	t.Parallel()
 	old, dir := start(t, 1, false), t.TempDir()
 	fill(old)
 	m, _ := old.take(place(t, dir))
 	if g := m.Groups[0]; g.Name != "beyond" || g.Offsets[0].Offset != 10 {
-		t.Errorf("a group stands behind the records: %+v", g)
+		t.Errorf("a group offset is beyond the records: %+v", g)
 	}
 	want := stored(t, place(t, dir), m)
 	records := old.read("orders", 0)
@@ -128,7 +130,8 @@ func TestRestore(t *testing.T) {
 		}
 		for i, r := range c.read("orders", 0) {
 			w := records[i]
-			if r.Offset != w.Offset || string(r.Key) != string(w.Key) || string(r.Value) != string(w.Value) || !r.Timestamp.Equal(w.Timestamp) || !reflect.DeepEqual(r.Headers, w.Headers) {
+			if r.Offset != w.Offset || string(r.Key) != string(w.Key) || string(r.Value) != string(w.Value) ||
+				!r.Timestamp.Equal(w.Timestamp) || !reflect.DeepEqual(r.Headers, w.Headers) {
 				t.Fatalf("%s: %v, want %v", when, r, w)
 			}
 		}
@@ -150,7 +153,7 @@ func TestRestore(t *testing.T) {
 	}
 }
 
-// move gives a partition to the next node, and waits until it is there.
+// move reassigns a partition to the next node and waits for the move to finish.
 func (c *cluster) move(topic string, part int32) {
 	c.t.Helper()
 	adm, ctx := c.admin(), soon(c.t)
@@ -171,12 +174,12 @@ func (c *cluster) move(topic string, part int32) {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			c.t.Fatalf("%s-%d does not get to node %d", topic, part, to)
+			c.t.Fatalf("%s-%d did not move to node %d", topic, part, to)
 		}
 	}
 }
 
-// TestFarOffsets: a partition begins behind more offsets than one batch can span, and stays there.
+// TestFarOffsets restores a partition whose log start is larger than one batch can span, and checks that it persists.
 func TestFarOffsets(t *testing.T) {
 	t.Parallel()
 	const far = 5_000_000_000
@@ -187,7 +190,8 @@ func TestFarOffsets(t *testing.T) {
 	list, err := json.Marshal(m)
 	if err == nil {
 		sum := sha256.Sum256(list)
-		err = place(t, dir).Put(t.Context(), "backups/"+m.Name+".json", fmt.Appendf(nil, `{"format":1,"sha256":"%x","backup":%s}`, sum, list))
+		err = place(t, dir).Put(t.Context(), "backups/"+m.Name+".json",
+			fmt.Appendf(nil, `{"format":1,"sha256":"%x","backup":%s}`, sum, list))
 	}
 	if err != nil {
 		t.Fatal(err)

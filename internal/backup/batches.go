@@ -10,42 +10,43 @@ import (
 	"dyno/engine/partition"
 )
 
-// stored is a record batch as it is stored.
-type stored struct {
+// storedBatch is a record batch in its stored form.
+type storedBatch struct {
 	partition.BatchInfo
 	raw       []byte
 	base, end int64
 }
 
-var errCut = errors.New("a batch is cut off")
+var errTruncated = errors.New("truncated record batch")
 
-// next takes the first batch off b. errCut where it is not whole.
-func next(b []byte) (s stored, rest []byte, err error) {
+// nextBatch splits the first batch off b. It returns errTruncated if the batch is incomplete.
+func nextBatch(b []byte) (s storedBatch, rest []byte, err error) {
 	if s.raw, s.BatchInfo, err = partition.First(b); err != nil {
 		return s, b, err
 	}
 	if s.raw == nil {
-		return s, b, errCut
+		return s, b, errTruncated
 	}
 	base, end := partition.BatchRange(s.raw)
-	if s.base, s.end = int64(base), int64(end); s.base < 0 || s.base > math.MaxInt64/2 || s.LastOffsetDelta < 0 {
-		err = fmt.Errorf("a batch spans the offsets [%d, %d)", s.base, s.end)
+	s.base, s.end = int64(base), int64(end)
+	if s.base < 0 || s.base > math.MaxInt64/2 || s.LastOffsetDelta < 0 {
+		err = fmt.Errorf("record batch has the invalid offset range [%d, %d)", s.base, s.end)
 	}
 	return s, b[len(s.raw):], err
 }
 
-// id tells a batch from all others: beside its records, it has their offset and who led the partition. Logs that have a batch in common
-// are the same before it.
-func (s *stored) id() uint64 {
+// id returns a hash that identifies the batch. It covers the records, their offset and the leader epoch, so two logs
+// that share a batch are identical up to that batch.
+func (s *storedBatch) id() uint64 {
 	sum := sha256.Sum256(s.raw)
 	return binary.BigEndian.Uint64(sum[:])
 }
 
-// attrTransactions are the bits of a batch that belongs to a transaction, or ends one.
+// attrTransactions masks the attribute bits of transactional batches and control batches.
 const attrTransactions = 0x30
 
-// foreign says what of a batch dyno has no place for; empty if nothing.
-func (s *stored) foreign() string {
+// unsupportedFeature returns the name of a feature that the batch uses and dyno lacks, or "".
+func (s *storedBatch) unsupportedFeature() string {
 	switch {
 	case s.Attributes&attrTransactions != 0:
 		return "transactions"

@@ -17,32 +17,32 @@ import (
 )
 
 const (
-	patience    = time.Minute // see Source.Patience
-	askEvery    = 100 * time.Millisecond
-	reachWithin = 10 * time.Second
-	// atOnce is how many partitions are copied at a time.
-	atOnce = 4
+	defaultRetryTimeout = time.Minute // default of Source.RetryTimeout
+	retryInterval       = 100 * time.Millisecond
+	connectTimeout      = 10 * time.Second
+	// copyWorkers is the number of partitions that are copied concurrently.
+	copyWorkers = 4
 )
 
-// cluster is a Kafka cluster and who leads there.
+// cluster is a client of a Kafka cluster, with a cache of its partition leaders.
 type cluster struct {
-	cl       *kgo.Client
-	adm      *kadm.Client
-	patience time.Duration
+	cl           *kgo.Client
+	adm          *kadm.Client
+	retryTimeout time.Duration
 
 	mu     sync.Mutex
-	topics kadm.TopicDetails // guarded by mu; as they were last asked for
+	topics kadm.TopicDetails // guarded by mu; the most recently fetched metadata
 }
 
-// reach makes a client and asks for all topics.
-func reach(ctx context.Context, opts []kgo.Opt, patience time.Duration) (*cluster, kadm.Metadata, error) {
+// connect creates a client and fetches the metadata of all topics.
+func connect(ctx context.Context, opts []kgo.Opt, retryTimeout time.Duration) (*cluster, kadm.Metadata, error) {
 	cl, err := kgo.NewClient(append(slices.Clip(opts), kgo.ClientID("dyno-backup"), kgo.RequiredAcks(kgo.AllISRAcks()),
-		kgo.MetadataMinAge(askEvery), kgo.DisableClientMetrics(), kgo.AlwaysRetryEOF())...)
+		kgo.MetadataMinAge(retryInterval), kgo.DisableClientMetrics(), kgo.AlwaysRetryEOF())...)
 	if err != nil {
 		return nil, kadm.Metadata{}, usage("%w", err)
 	}
-	c := &cluster{cl: cl, adm: kadm.NewClient(cl), patience: patience, topics: kadm.TopicDetails{}}
-	soon, cancel := context.WithTimeout(ctx, reachWithin)
+	c := &cluster{cl: cl, adm: kadm.NewClient(cl), retryTimeout: retryTimeout, topics: kadm.TopicDetails{}}
+	soon, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	err = cl.Ping(soon)
 	var all kadm.Metadata
@@ -59,7 +59,7 @@ func reach(ctx context.Context, opts []kgo.Opt, patience time.Duration) (*cluste
 	return c, all, nil
 }
 
-// leader gives the broker that led a partition when it was last asked for, and the topic's id.
+// leader returns the cached leader of a partition, or -1, and the topic's id.
 func (c *cluster) leader(topic string, part int32) (int32, kadm.TopicID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -81,11 +81,12 @@ func (c *cluster) refresh(ctx context.Context, topic string) error {
 	return now.Topics[topic].Err
 }
 
-// ask sends a partition's leader what request gives for the topic's id, again where it has moved or cannot
-// answer now. read takes the answer, and returns its error.
-func (c *cluster) ask(ctx context.Context, topic string, part int32, request func(kadm.TopicID) kmsg.Request, read func(kmsg.Response) error) error {
+// requestLeader sends a request to a partition's leader, and retries if the leader has moved or is unavailable. request
+// builds the request for the topic's id. read handles the response and returns the error in it.
+func (c *cluster) requestLeader(ctx context.Context, topic string, part int32, request func(kadm.TopicID) kmsg.Request,
+	read func(kmsg.Response) error) error {
 	first := true
-	return c.again(ctx, func() error {
+	return c.retry(ctx, func() error {
 		if !first {
 			if err := c.refresh(ctx, topic); err != nil {
 				return err
@@ -104,18 +105,18 @@ func (c *cluster) ask(ctx context.Context, topic string, part int32, request fun
 	})
 }
 
-// again calls work until it succeeds, fails for good, or has failed for too long.
-func (c *cluster) again(ctx context.Context, work func() error) error {
+// retry calls work until it succeeds, fails permanently, or the retry timeout expires.
+func (c *cluster) retry(ctx context.Context, work func() error) error {
 	for begun := time.Now(); ; {
 		err := work()
-		if err == nil || !passing(err) || time.Since(begun) > c.patience || !sleep(ctx, askEvery) {
+		if err == nil || !isRetriable(err) || time.Since(begun) > c.retryTimeout || !sleep(ctx, retryInterval) {
 			return err
 		}
 	}
 }
 
-// passing says that err may pass by itself.
-func passing(err error) bool {
+// isRetriable reports whether err may be transient.
+func isRetriable(err error) bool {
 	var answered *kerr.Error
 	if errors.As(err, &answered) {
 		return answered.Retriable
@@ -140,10 +141,11 @@ const (
 	startOffset = -2
 )
 
-// offset lists one of them for a partition.
+// offset returns the start or end offset of a partition; which is startOffset or endOffset.
 func (c *cluster) offset(ctx context.Context, topic string, part int32, which int64) (at int64, err error) {
-	err = c.ask(ctx, topic, part, func(kadm.TopicID) kmsg.Request {
-		req, rt, rp := kmsg.NewPtrListOffsetsRequest(), kmsg.NewListOffsetsRequestTopic(), kmsg.NewListOffsetsRequestTopicPartition()
+	err = c.requestLeader(ctx, topic, part, func(kadm.TopicID) kmsg.Request {
+		req, rt, rp := kmsg.NewPtrListOffsetsRequest(), kmsg.NewListOffsetsRequestTopic(),
+			kmsg.NewListOffsetsRequestTopicPartition()
 		rp.Partition, rp.Timestamp = part, which
 		rt.Topic, rt.Partitions = topic, append(rt.Partitions, rp)
 		req.ReplicaID, req.Topics = -1, append(req.Topics, rt)
@@ -164,38 +166,40 @@ func (c *cluster) offset(ctx context.Context, topic string, part int32, which in
 
 // config is one config of a topic.
 type config struct {
-	value string
-	own   bool // it was set, can be read, and belongs to the topic
+	value    string
+	explicit bool // set on the topic (see describe) and not sensitive
 }
 
-// describe gives the configs of topics, by topic and key. How long records are kept belongs to the topic also where it was set for all:
-// another cluster would delete them.
+// describe returns the configs of topics, by topic and key. A retention config counts as explicit even if it was set
+// for the whole cluster, because another cluster's retention might delete the records.
 func (c *cluster) describe(ctx context.Context, topics ...string) (map[string]map[string]config, error) {
 	if len(topics) == 0 {
 		return nil, nil
 	}
 	all, err := c.adm.DescribeTopicConfigs(ctx, topics...)
 	if err != nil {
-		return nil, fmt.Errorf("ask for the configs of topics: %w", err)
+		return nil, fmt.Errorf("describe topic configs: %w", err)
 	}
 	out := map[string]map[string]config{}
 	for _, t := range all {
 		if t.Err != nil {
-			return nil, fmt.Errorf("ask for the configs of topic %s: %w", t.Name, t.Err)
+			return nil, fmt.Errorf("describe the configs of topic %s: %w", t.Name, t.Err)
 		}
 		out[t.Name] = map[string]config{}
 		for _, c := range t.Configs {
-			own := c.Source == kmsg.ConfigSourceDynamicTopicConfig || strings.HasPrefix(c.Key, "retention.") && c.Source != kmsg.ConfigSourceDefaultConfig
+			own := c.Source == kmsg.ConfigSourceDynamicTopicConfig ||
+				strings.HasPrefix(c.Key, "retention.") && c.Source != kmsg.ConfigSourceDefaultConfig
 			out[t.Name][c.Key] = config{c.MaybeValue(), own && !c.Sensitive}
 		}
 	}
 	return out, nil
 }
 
-var errNoAnswer = errors.New("a broker left the partition out of its answer")
+var errNoAnswer = errors.New("the broker's response omits the partition")
 
-// choose gives the names that patterns like orders-* match, in order; all without patterns. Error: ErrUsage for one that matches none.
-func choose(names, patterns []string) (chosen []string, err error) {
+// selectTopics returns the sorted names that match a pattern such as orders-*, or all names if there are no patterns.
+// It returns ErrUsage if a pattern matches nothing.
+func selectTopics(names, patterns []string) (chosen []string, err error) {
 	if len(patterns) == 0 {
 		chosen = slices.Clone(names)
 	}
@@ -213,7 +217,7 @@ func choose(names, patterns []string) (chosen []string, err error) {
 	return slices.Compact(chosen), nil
 }
 
-// matching returns the names that a pattern matches. Error: ErrUsage for a malformed pattern.
+// matching returns the names that a pattern matches. It returns ErrUsage for a malformed pattern.
 func matching(names []string, pattern string) (found []string, err error) {
 	for _, name := range names {
 		ok, err := path.Match(pattern, name)
@@ -227,7 +231,7 @@ func matching(names []string, pattern string) (found []string, err error) {
 	return found, nil
 }
 
-// partRef is a partition of a topic of a manifest.
+// partRef refers to a partition in a manifest.
 type partRef struct {
 	topic *Topic
 	index int
@@ -236,13 +240,14 @@ type partRef struct {
 func (p partRef) partition() *Partition { return &p.topic.Partitions[p.index] }
 func (p partRef) String() string        { return fmt.Sprintf("%s-%d", p.topic.Name, p.index) }
 
-// each works on all partitions, atOnce at a time, until one fails, and gives the first error.
-func each(ctx context.Context, topics []Topic, work func(context.Context, partRef) error) error {
+// forEachPartition calls work for every partition, on copyWorkers goroutines. It stops at the first error and returns
+// it.
+func forEachPartition(ctx context.Context, topics []Topic, work func(context.Context, partRef) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	queue := make(chan partRef)
 	var workers sync.WaitGroup
-	for range atOnce {
+	for range copyWorkers {
 		workers.Go(func() {
 			for p := range queue {
 				if err := work(ctx, p); err != nil {

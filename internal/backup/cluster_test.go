@@ -22,7 +22,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// cluster is nodes in this process, each on a memory disk of its own.
+// cluster is a set of in-process nodes, each with its own in-memory disk.
 type cluster struct {
 	t     *testing.T
 	cfg   []engine.Config
@@ -30,7 +30,7 @@ type cluster struct {
 	nodes []*engine.Node
 }
 
-// start makes a cluster of n nodes. With small true their logs are so small that records move to files all the time.
+// start starts a cluster of n nodes. If small is true, their logs are so small that records constantly move to files.
 func start(t *testing.T, n int, small bool) *cluster {
 	t.Helper()
 	c := &cluster{t: t, nodes: make([]*engine.Node, n)}
@@ -41,13 +41,15 @@ func start(t *testing.T, n int, small bool) *cluster {
 	for i := range n {
 		mem := vfs.NewMem(uint64(i + 1))
 		cfg := engine.Config{
-			DataDir: "d/n", KafkaAddr: transporttest.FreeAddr(t), AdminAddr: transporttest.FreeAddr(t), RaftAddr: peers[i].Raft, FS: mem, Peers: peers,
+			DataDir: "d/n", KafkaAddr: transporttest.FreeAddr(t), AdminAddr: transporttest.FreeAddr(t),
+			RaftAddr: peers[i].Raft, FS: mem, Peers: peers,
 			WAL:    engine.WALConfig{SegmentBytes: 2 << 20, BudgetBytes: 1 << 30},
 			Gossip: engine.GossipConfig{NewsInterval: 20 * time.Millisecond},
 			Log:    slog.New(slog.DiscardHandler),
 		}
 		if small {
-			cfg.WAL = engine.WALConfig{SegmentBytes: 64 << 10, BudgetBytes: 128 << 10, SpareSegments: 1, MoveEvery: time.Millisecond, TailBytes: 32 << 10}
+			cfg.WAL = engine.WALConfig{SegmentBytes: 64 << 10, BudgetBytes: 128 << 10, SpareSegments: 1,
+				MoveEvery: time.Millisecond, TailBytes: 32 << 10}
 		}
 		if err := engine.Format(mem, cfg.DataDir, peers[0].Raft, peers[i].Node); err != nil {
 			t.Fatal(err)
@@ -59,7 +61,7 @@ func start(t *testing.T, n int, small bool) *cluster {
 	return c
 }
 
-// open starts all nodes at once: none serves before a majority runs.
+// open starts all nodes concurrently, because no node serves until a majority is running.
 func (c *cluster) open() {
 	c.t.Helper()
 	var wg sync.WaitGroup
@@ -75,7 +77,8 @@ func (c *cluster) open() {
 
 func (c *cluster) stop() {
 	for i, n := range c.nodes {
-		if c.nodes[i] = nil; n != nil {
+		c.nodes[i] = nil
+		if n != nil {
 			if err := n.Close(); err != nil {
 				c.t.Error(err)
 			}
@@ -83,7 +86,7 @@ func (c *cluster) stop() {
 	}
 }
 
-// cut takes the power of all nodes in one moment, and starts them again.
+// cut simulates a simultaneous power failure of all nodes, and restarts them.
 func (c *cluster) cut() {
 	for i := range c.mem {
 		c.mem[i] = c.mem[i].PowerCut(uint64(i))
@@ -134,10 +137,11 @@ func (c *cluster) topic(name string, partitions int32, configs map[string]string
 	}
 }
 
-// produce writes n records in batches of five, each batch with another codec.
+// produce writes n records in batches of five, rotating through the codecs.
 func (c *cluster) produce(topic string, part int32, n int) {
 	c.t.Helper()
-	codecs := []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()}
+	codecs := []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(),
+		kgo.Lz4Compression(), kgo.ZstdCompression()}
 	clients := make([]*kgo.Client, len(codecs))
 	for i, codec := range codecs {
 		clients[i] = c.client(kgo.ProducerBatchCompression(codec))
@@ -146,7 +150,8 @@ func (c *cluster) produce(topic string, part int32, n int) {
 	for at := 0; at < n; at += 5 {
 		var records []*kgo.Record
 		for i := at; i < min(at+5, n); i++ {
-			records = append(records, &kgo.Record{Topic: topic, Partition: part, Key: fmt.Append(nil, i), Value: bytes.Repeat([]byte{'v', byte(i)}, 150),
+			records = append(records, &kgo.Record{Topic: topic, Partition: part, Key: fmt.Append(nil, i),
+				Value:   bytes.Repeat([]byte{'v', byte(i)}, 150),
 				Headers: []kgo.RecordHeader{{Key: "h", Value: fmt.Append(nil, i)}}})
 		}
 		if err := clients[at/5%len(clients)].ProduceSync(soon(c.t), records...).FirstErr(); err != nil {
@@ -177,7 +182,7 @@ func (c *cluster) commit(group, topic string, offsets ...int64) {
 	}
 }
 
-// offsets are where a partition begins and ends.
+// offsets returns the start and end offset of a partition.
 func (c *cluster) offsets(topic string, part int32) (start, end int64) {
 	c.t.Helper()
 	adm := c.admin()
@@ -213,7 +218,7 @@ func (c *cluster) read(topic string, part int32) (all []*kgo.Record) {
 		}
 		for _, r := range fs.Records() {
 			if r.Offset != at {
-				c.t.Fatalf("%s-%d: offset %d comes at %d", topic, part, r.Offset, at)
+				c.t.Fatalf("%s-%d: got offset %d, want %d", topic, part, r.Offset, at)
 			}
 			all, at = append(all, r), at+1
 		}

@@ -11,10 +11,10 @@ import (
 	"strings"
 )
 
-// dir is a place in the file system. Nothing outside of it can be named.
+// dir is a Place in the file system. Object names cannot escape its root directory.
 type dir struct{ root *os.Root }
 
-// partSuffix is of files that are being written.
+// partSuffix marks a file that is still being written.
 const partSuffix = ".part"
 
 func openDir(name string, write bool) (Place, error) {
@@ -30,7 +30,7 @@ func openDir(name string, write bool) (Place, error) {
 	return dir{root}, nil
 }
 
-// Put writes beside the name and renames: what has the name is whole.
+// Put writes a temporary file and renames it, so a file with the final name is always complete.
 func (d dir) Put(_ context.Context, name string, data []byte) error {
 	if err := d.root.MkdirAll(path.Dir(name), 0o755); err != nil {
 		return err
@@ -48,7 +48,7 @@ func (d dir) Put(_ context.Context, name string, data []byte) error {
 		err = d.root.Rename(part, name)
 	}
 	if err != nil {
-		return errors.Join(err, d.root.Remove(part)) // it may hold a full disk's last space
+		return errors.Join(err, d.root.Remove(part)) // free the space, because the disk may be full
 	}
 	for at := name; at != "."; {
 		at = path.Dir(at)
@@ -59,7 +59,7 @@ func (d dir) Put(_ context.Context, name string, data []byte) error {
 	return nil
 }
 
-// sync makes the names in a directory durable.
+// sync makes the entries of a directory durable.
 func (d dir) sync(name string) error {
 	f, err := d.root.Open(name)
 	if err != nil {

@@ -1,30 +1,30 @@
-// Package backup copies topics of a Kafka cluster, and where its consumer groups stand, into a
-// place of their own, a directory or an S3 bucket, and from there into a dyno cluster.
+// Package backup copies the topics and consumer group offsets of a Kafka cluster to a Place, which is a directory or an
+// S3 bucket, and restores them from there into a dyno cluster.
 //
-// It sees a cluster only as addresses. It does not take batches apart beyond their header, change what
-// the source holds, or delete what a place has.
+// It reaches a cluster only through the Kafka protocol. It parses only the headers of record batches, never modifies
+// the source cluster, and never deletes objects from a Place.
 //
-// # What a place holds
+// # Layout of a Place
 //
-//	backups/<time>.json                        one for each finished backup: all that belongs to it; written last
-//	records/<topic>/<id>/<partition>/<name>    record batches as they were stored, back to back
+//	backups/<time>.json                        the manifest of a finished backup; written last
+//	records/<topic>/<id>/<partition>/<name>    an object: record batches in their stored form, back to back
 //
-// Objects are written once and never changed. The name says all that is to be known of one (Object), its checksum included, so a listing
-// shows what is there, and no run can spoil what another one relies on. A later backup takes over the objects whose records the cluster
-// still has, and adds what is new.
+// Objects are immutable. An object's name encodes all of its metadata, including its checksum (see Object). A listing
+// therefore describes the contents of a Place, and one run cannot damage the objects that another run relies on. A
+// later backup reuses the objects whose records the cluster still has, and adds the new records.
 //
 // # Goroutines
 //
-// Backup and Restore start some workers, each of which copies one partition at a time, and one goroutine that reports the
-// progress. All have ended when they return.
+// Backup and Restore start a few workers, each of which copies one partition at a time, and one goroutine that reports
+// progress. They wait for these goroutines before they return.
 //
 // # Invariants
 //
-//   - What a backup lists was stored whole before the list was written, and has the size and the SHA-256 that the
-//     list says. The list has a checksum of its own.
-//   - Groups are asked before the ends of partitions are, so no offset of a group lies beyond the records.
-//   - A topic that is being restored serves nobody (restore.source, see engine/metadata) until all of its
-//     records are acknowledged by a majority. Its log end says where to go on.
+//   - Every object in a manifest was stored completely before the manifest was written, and has the size and SHA-256
+//     that the manifest lists. The manifest has its own checksum.
+//   - Group offsets are fetched before the partitions' end offsets, so no group offset is beyond the backed-up records.
+//   - A topic that is being restored is closed to clients (restore.source, see engine/metadata) until a majority has
+//     acknowledged all of its records. An interrupted restore resumes from each partition's log end.
 //
-// Read next: backup.go, restore.go; engine/partition/restored.go has the other side of a restore.
+// Read next: backup.go and restore.go. The broker's side of a restore is in package engine/partition.
 package backup

@@ -12,8 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// TestRestoreKeepsRetention: a topic without configs keeps its records as long as it did in the old cluster, unless the
-// user names another value.
+// TestRestoreKeepsRetention: a topic without configs keeps the old cluster's retention, unless the user overrides it.
 func TestRestoreKeepsRetention(t *testing.T) {
 	t.Parallel()
 	c, dir := start(t, 1, false), t.TempDir()
@@ -67,7 +66,7 @@ func TestGroupsWithoutTheirTopic(t *testing.T) {
 	}
 }
 
-// TestActiveGroupIsRefusedFirst: a group that reads another topic stops a restore before the restore makes a topic.
+// TestActiveGroupIsRefusedFirst: a group that is consuming another topic fails the restore before any topic is created.
 func TestActiveGroupIsRefusedFirst(t *testing.T) {
 	t.Parallel()
 	c, dir := start(t, 1, false), t.TempDir()
@@ -85,7 +84,8 @@ func TestActiveGroupIsRefusedFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 	to := backup.Target{Client: c.opts(), Topics: []string{"lost"}}
-	if _, err := backup.Restore(soon(t), place(t, dir), to); err == nil || !strings.Contains(err.Error(), "stop their") {
+	if _, err := backup.Restore(soon(t), place(t, dir), to); err == nil ||
+		!strings.Contains(err.Error(), "stop their") {
 		t.Errorf("got %v", err)
 	}
 	if all, err := c.admin().ListTopics(soon(t)); err != nil || all.Has("lost") {
@@ -97,7 +97,7 @@ func TestActiveGroupIsRefusedFirst(t *testing.T) {
 	}
 }
 
-// TestDeletedTopic: a backup may still exclude it, and a restore names the older backup that has it.
+// TestDeletedTopic: a backup may exclude a deleted topic, and a restore names the older backup that contains it.
 func TestDeletedTopic(t *testing.T) {
 	t.Parallel()
 	c, dir := start(t, 1, false), t.TempDir()

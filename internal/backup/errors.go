@@ -6,18 +6,18 @@ import (
 )
 
 var (
-	// ErrUsage: the caller asked for what cannot be.
+	// ErrUsage means that the caller's arguments are invalid.
 	ErrUsage = errors.New("usage")
-	// ErrDamaged: an object of the backup is missing, cut off or changed.
+	// ErrDamaged means that an object of the backup is missing, truncated or modified.
 	ErrDamaged = errors.New("the backup is damaged")
-	// errMissing: a place has no object of that name.
-	errMissing = errors.New("it is missing")
+	// errMissing means that a Place has no object with the given name.
+	errMissing = errors.New("object not found")
 )
 
-// misuse is ErrUsage without the word.
-type misuse struct{ error }
+// usageError matches ErrUsage without adding "usage" to the message.
+type usageError struct{ error }
 
-func (misuse) Is(target error) bool { return target == ErrUsage }
-func (m misuse) Unwrap() error      { return m.error }
+func (usageError) Is(target error) bool { return target == ErrUsage }
+func (m usageError) Unwrap() error      { return m.error }
 
-func usage(format string, args ...any) error { return misuse{fmt.Errorf(format, args...)} }
+func usage(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }

@@ -23,13 +23,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// failing is a place that breaks down after some objects.
+// failing is a Place that fails after a number of objects.
 type failing struct {
 	backup.Place
 	mu    sync.Mutex
-	left  int      // guarded by mu; how many more Put and Get of records work
+	left  int      // guarded by mu; remaining Put and Get calls for records that succeed
 	put   []string // guarded by mu
-	short bool     // Get gives a byte less than there is
+	short bool     // Get drops the last byte
 	then  func()   // called once, instead of a failure
 }
 
@@ -73,7 +73,8 @@ func (f *failing) Get(ctx context.Context, name string, limit int64) ([]byte, er
 	return b, err
 }
 
-// TestBackupGoesOn: what was stored before a cut is kept, half of a backup is no backup, and the next one stores only what is new.
+// TestBackupGoesOn: an interrupted backup keeps its objects but cannot be restored, and the next backup stores only the
+// missing records.
 func TestBackupGoesOn(t *testing.T) {
 	t.Parallel()
 	c, dir := start(t, 1, false), t.TempDir()
@@ -83,7 +84,8 @@ func TestBackupGoesOn(t *testing.T) {
 	if !errors.Is(err, errBroken) {
 		t.Fatal(err)
 	}
-	if _, err := backup.Restore(soon(t), place(t, dir), backup.Target{Client: c.opts()}); !errors.Is(err, backup.ErrDamaged) || !strings.Contains(err.Error(), "not finished") {
+	if _, err := backup.Restore(soon(t), place(t, dir), backup.Target{Client: c.opts()}); !errors.Is(err,
+		backup.ErrDamaged) || !strings.Contains(err.Error(), "never finished") {
 		t.Errorf("restore half a backup: %v", err)
 	}
 	rest := &failing{Place: place(t, dir), left: 1000}
@@ -98,7 +100,7 @@ func TestBackupGoesOn(t *testing.T) {
 	want := stored(t, place(t, whole), all)
 	same(t, "in two parts", stored(t, place(t, dir), m), want)
 	if _, bytes := c.take(place(t, dir)); bytes != 0 {
-		t.Errorf("%d bytes are new where nothing is", bytes)
+		t.Errorf("%d bytes were stored although nothing is new", bytes)
 	}
 	c.produce("other", 0, 5)
 	c.begin("orders", 0, 400)
@@ -107,15 +109,16 @@ func TestBackupGoesOn(t *testing.T) {
 		t.Errorf("%d of %d bytes are new after five records", bytes, total)
 	}
 	if p := m.Topics[0].Partitions[0]; p.Start != 400 || p.Objects[0].End <= 400 {
-		t.Errorf("what retention deleted is still listed: %+v", p)
+		t.Errorf("records that retention deleted are still listed: %+v", p)
 	}
-	old, err := backup.Restore(soon(t), place(t, dir), backup.Target{Client: start(t, 1, false).opts(), Backup: all.Name})
+	old, err := backup.Restore(soon(t), place(t, dir),
+		backup.Target{Client: start(t, 1, false).opts(), Backup: all.Name})
 	if !errors.Is(err, backup.ErrUsage) {
-		t.Errorf("a backup of another place: %+v, %v", old, err)
+		t.Errorf("a backup in another location: %+v, %v", old, err)
 	}
 }
 
-// TestDeletedMeanwhile: a backup goes on without a topic that is deleted while it runs, also where another one gets its name.
+// TestDeletedMeanwhile: a backup skips a topic that is deleted while it runs, even if the topic is recreated.
 func TestDeletedMeanwhile(t *testing.T) {
 	t.Parallel()
 	c, dir := start(t, 1, false), t.TempDir()
@@ -128,7 +131,8 @@ func TestDeletedMeanwhile(t *testing.T) {
 		c.topic("other", 1, nil)
 		c.topic("more", 1, nil)
 	}}
-	m, _, err := backup.Backup(soon(t), to, backup.Source{Client: c.opts(), ObjectBytes: 500, Patience: time.Second})
+	m, _, err := backup.Backup(soon(t), to,
+		backup.Source{Client: c.opts(), ObjectBytes: 500, RetryTimeout: time.Second})
 	if err != nil || len(m.Topics) > 0 || len(m.Groups) > 0 {
 		t.Errorf("%+v, %v", m, err)
 	}
@@ -137,18 +141,21 @@ func TestDeletedMeanwhile(t *testing.T) {
 	}
 }
 
-// closed says that nobody can read a topic.
+// closed checks that clients cannot read a topic.
 func (c *cluster) closed(topic string) {
 	c.t.Helper()
-	cl := c.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().AtStart()}}), kgo.KeepRetryableFetchErrors())
+	cl := c.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().AtStart()}}),
+		kgo.KeepRetryableFetchErrors())
 	defer cl.Close()
 	for ctx := soon(c.t); ; {
 		fs := cl.PollFetches(ctx)
-		if fs.NumRecords() > 0 || !kerr.IsRetriable(fs.Err()) { // an election, for one, is waited for
+		if fs.NumRecords() > 0 || !kerr.IsRetriable(fs.Err()) { // retriable errors, such as an election, are allowed
 			c.t.Errorf("topic %s can be read while it is restored: %v, %d records", topic, fs.Err(), fs.NumRecords())
 			return
 		}
-		if slices.ContainsFunc(fs.Errors(), func(e kgo.FetchError) bool { return errors.Is(e.Err, kerr.KafkaStorageError) }) {
+		if slices.ContainsFunc(fs.Errors(), func(e kgo.FetchError) bool {
+			return errors.Is(e.Err, kerr.KafkaStorageError)
+		}) {
 			return
 		}
 	}
@@ -161,8 +168,11 @@ func (c *cluster) replicated(topic string, partitions int) {
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
 	for ctx := soon(c.t); ; {
-		all, err := engine.CompareReplicas(ctx, http.DefaultClient, c.nodes[0].AdminAddr(), topic, func(*engine.Compared) {})
-		if err == nil && len(all) == partitions && !slices.ContainsFunc(all, func(r engine.Compared) bool { return !r.Same || len(r.Replicas) != len(c.nodes) }) {
+		all, err := engine.CompareReplicas(ctx, http.DefaultClient, c.nodes[0].AdminAddr(), topic,
+			func(*engine.Compared) {})
+		if err == nil && len(all) == partitions && !slices.ContainsFunc(all, func(r engine.Compared) bool {
+			return !r.Same || len(r.Replicas) != len(c.nodes)
+		}) {
 			return
 		}
 		select {
@@ -173,7 +183,7 @@ func (c *cluster) replicated(topic string, partitions int) {
 	}
 }
 
-// TestRestoreGoesOn: topics stay closed while a restore is not finished, and it goes on from where it was, on all replicas.
+// TestRestoreGoesOn: topics stay closed during an unfinished restore, and a second attempt completes all replicas.
 func TestRestoreGoesOn(t *testing.T) {
 	t.Parallel()
 	old, dir := start(t, 1, false), t.TempDir()
@@ -181,10 +191,11 @@ func TestRestoreGoesOn(t *testing.T) {
 	m, _ := old.take(place(t, dir))
 	c := start(t, 3, true)
 	to := backup.Target{Client: c.opts(), Replicas: 3}
-	var consumer *kgo.Client // a member of a group, from when the group has its offsets
+	var consumer *kgo.Client // joins a group after the group's offsets are restored
 	for _, left := range []int{0, 5, 3} {
 		cut := &failing{Place: place(t, dir), left: left}
-		if _, err := backup.Restore(soon(t), cut, to); !errors.Is(err, errBroken) || !strings.Contains(err.Error(), "--backup "+m.Name) {
+		if _, err := backup.Restore(soon(t), cut, to); !errors.Is(err, errBroken) ||
+			!strings.Contains(err.Error(), "--backup "+m.Name) {
 			t.Fatal(err)
 		}
 		c.closed("orders")
@@ -204,19 +215,21 @@ func TestRestoreGoesOn(t *testing.T) {
 	}
 	fs := consumer.PollFetches(soon(t))
 	if first := fs.Records(); len(first) == 0 || first[0].Offset != 300 {
-		t.Errorf("a group that waited does not go on at offset 300: %v, %d records", fs.Err(), len(first))
+		t.Errorf("the waiting group did not resume at offset 300: %v, %d records", fs.Err(), len(first))
 	}
 	consumer.Close()
 	c.replicated("orders", 3)
 	again := t.TempDir()
 	got, _ := c.take(place(t, again))
-	same(t, "in four parts, with a power cut of all nodes", stored(t, place(t, again), got), stored(t, place(t, dir), m))
-	if _, err := backup.Restore(soon(t), place(t, dir), to); err == nil || !strings.Contains(err.Error(), "has these topics already: orders, other") {
-		t.Errorf("over topics that are there: %v", err)
+	same(t, "in four parts, with a power cut of all nodes", stored(t, place(t, again), got),
+		stored(t, place(t, dir), m))
+	if _, err := backup.Restore(soon(t), place(t, dir), to); err == nil ||
+		!strings.Contains(err.Error(), "has these topics already: orders, other") {
+		t.Errorf("restore over existing topics: %v", err)
 	}
 }
 
-// TestOpenedBefore: a restore that was cut off while it opened the topics leaves those that were open.
+// TestOpenedBefore: resuming a restore that was interrupted while opening topics leaves the open topics unchanged.
 func TestOpenedBefore(t *testing.T) {
 	t.Parallel()
 	c, dir := start(t, 1, false), t.TempDir()
@@ -228,7 +241,9 @@ func TestOpenedBefore(t *testing.T) {
 		t.Fatal(err)
 	}
 	to := backup.Target{Client: c.opts(), Configs: map[string]string{"min.insync.sites": "2"}}
-	if _, err := backup.Restore(soon(t), place(t, dir), to); err == nil || !strings.Contains(err.Error(), "make topic a") || !strings.Contains(err.Error(), "--config KEY=") || strings.Contains(err.Error(), "stay closed") {
+	if _, err := backup.Restore(soon(t), place(t, dir), to); err == nil ||
+		!strings.Contains(err.Error(), "create topic a") || !strings.Contains(err.Error(), "--config KEY=") ||
+		strings.Contains(err.Error(), "stay closed") {
 		t.Errorf("a config that one node cannot keep: %v", err)
 	}
 	to.Configs = map[string]string{"restore.source": ""}
@@ -244,16 +259,17 @@ func TestOpenedBefore(t *testing.T) {
 	}
 	m, _ := c.take(place(t, t.TempDir()))
 	if got := m.Topics[0].Configs["min.insync.replicas"]; got != "1" {
-		t.Errorf("min.insync.replicas is %s, which one replica never is", got)
+		t.Errorf("min.insync.replicas is %s, which one replica cannot satisfy", got)
 	}
 	c.topic("b", 1, map[string]string{"restore.source": newest(t, dir)})
 	r, err := backup.Restore(soon(t), place(t, dir), to)
-	if err != nil || len(r.Notes) != 1 || !strings.Contains(r.Notes[0], "topic a was there") || !slices.Equal(r.Topics, []string{"b"}) {
+	if err != nil || len(r.Notes) != 1 || !strings.Contains(r.Notes[0], "topic a already exists") ||
+		!slices.Equal(r.Topics, []string{"b"}) {
 		t.Errorf("%+v, %v", r, err)
 	}
 }
 
-// TestInTheWay: a topic that somebody else made beside those of a restore that was cut off is not taken for restored.
+// TestInTheWay: a topic that another client created after an interrupted restore is not mistaken for a restored topic.
 func TestInTheWay(t *testing.T) {
 	t.Parallel()
 	c, dir := start(t, 1, false), t.TempDir()
@@ -274,13 +290,14 @@ func TestInTheWay(t *testing.T) {
 		for name, configs := range topics {
 			c.topic(name, 1, configs)
 		}
-		if _, err := backup.Restore(soon(t), place(t, dir), backup.Target{Client: c.opts()}); err == nil || !strings.Contains(err.Error(), "has these topics already") {
+		if _, err := backup.Restore(soon(t), place(t, dir), backup.Target{Client: c.opts()}); err == nil ||
+			!strings.Contains(err.Error(), "has these topics already") {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
 }
 
-// newest is the name of the newest backup.
+// newest returns the name of the newest backup.
 func newest(t *testing.T, dir string) string {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(dir, "backups/*.json"))
@@ -290,7 +307,7 @@ func newest(t *testing.T, dir string) string {
 	return strings.TrimSuffix(filepath.Base(names[len(names)-1]), ".json")
 }
 
-// TestDamagedPlaces: what is wrong is told with its name, and before anything is written where a look at the sizes shows it.
+// TestDamagedPlaces: the error names the damaged object. Damage that shows in the sizes is reported before any write.
 func TestDamagedPlaces(t *testing.T) {
 	t.Parallel()
 	c, dir := start(t, 1, false), t.TempDir()
@@ -306,7 +323,7 @@ func TestDamagedPlaces(t *testing.T) {
 	}
 	object, manifest := objects[1], filepath.Join(dir, "backups", m.Name+".json")
 	change := func(b []byte) []byte { b = slices.Clone(b); b[len(b)/2] ^= 1; return b }
-	rewrite := func(b []byte) []byte { // its first batch is another one, and whole
+	rewrite := func(b []byte) []byte { // replaces the first batch with a different valid batch
 		b = slices.Clone(b)
 		partition.Restore(b[:12+int(binary.BigEndian.Uint32(b[8:]))])
 		return b
@@ -315,15 +332,16 @@ func TestDamagedPlaces(t *testing.T) {
 	for _, d := range []struct {
 		name  string
 		file  string
-		spoil func([]byte) []byte // nil: the file is gone
+		spoil func([]byte) []byte // nil removes the file
 		short bool
-		late  bool // it shows only when the object is read
+		late  bool // the damage is detected only when the object is read
 	}{
 		{name: "an object is gone", file: object},
 		{name: "an object is cut off", file: object, spoil: half},
 		{name: "an object has changed", file: object, spoil: change, late: true},
 		{name: "an object was replaced", file: object, spoil: rewrite, late: true},
-		{name: "the place gives less than it says", file: objects[0], spoil: slices.Clone[[]byte], short: true, late: true},
+		{name: "the place gives less than it says", file: objects[0], spoil: slices.Clone[[]byte], short: true,
+			late: true},
 		{name: "the list is cut off", file: manifest, spoil: half},
 		{name: "the list has changed", file: manifest, spoil: change},
 		{name: "the list says something else", file: manifest, spoil: func(b []byte) []byte {
@@ -333,8 +351,10 @@ func TestDamagedPlaces(t *testing.T) {
 	} {
 		mend := spoil(t, d.file, d.spoil)
 		begun := time.Now()
-		_, err = backup.Restore(soon(t), &failing{Place: place(t, dir), left: 1000, short: d.short}, backup.Target{Client: c.opts()})
-		if !errors.Is(err, backup.ErrDamaged) || !strings.Contains(err.Error(), filepath.Base(d.file)) || time.Since(begun) > 10*time.Second {
+		_, err = backup.Restore(soon(t), &failing{Place: place(t, dir), left: 1000, short: d.short},
+			backup.Target{Client: c.opts()})
+		if !errors.Is(err, backup.ErrDamaged) || !strings.Contains(err.Error(), filepath.Base(d.file)) ||
+			time.Since(begun) > 10*time.Second {
 			t.Errorf("%s: after %v: %v", d.name, time.Since(begun), err)
 		}
 		topics, err := c.admin().ListTopics(soon(t))
@@ -351,7 +371,7 @@ func TestDamagedPlaces(t *testing.T) {
 	}
 }
 
-// spoil changes a file, or removes it without a change; mend takes that back.
+// spoil changes a file, or removes it if change is nil. mend restores the file.
 func spoil(t *testing.T, file string, change func([]byte) []byte) (mend func()) {
 	t.Helper()
 	write := func(b []byte) {
@@ -371,7 +391,7 @@ func spoil(t *testing.T, file string, change func([]byte) []byte) (mend func()) 
 	return func() { write(good) }
 }
 
-// TestOldRecords: records that are past retention by now are not deleted as soon as they are back, unless the user says so.
+// TestOldRecords: records that are past their retention are not deleted right after a restore, unless the user asks.
 func TestOldRecords(t *testing.T) {
 	t.Parallel()
 	c, dir := start(t, 1, false), t.TempDir()
@@ -382,14 +402,14 @@ func TestOldRecords(t *testing.T) {
 	}
 	c.take(place(t, dir))
 	for _, run := range []struct {
-		cut     bool // a restore without configs is cut off before
+		cut     bool // first interrupt a restore without configs
 		configs map[string]string
 		want    string
 	}{
 		{want: "-1"},
 		{configs: map[string]string{"retention.ms": "5"}, want: "5"},
 		{cut: true, configs: map[string]string{"retention.ms": "7"}, want: "7"},
-		{configs: map[string]string{"retention.ms": ""}, want: "604800000"}, // as of all topics
+		{configs: map[string]string{"retention.ms": ""}, want: "604800000"}, // the cluster's default
 		{cut: true, configs: map[string]string{"retention.ms": ""}, want: "604800000"},
 	} {
 		if _, err := c.admin().DeleteTopics(soon(t), "t"); err != nil {
@@ -401,7 +421,8 @@ func TestOldRecords(t *testing.T) {
 				t.Fatal(err)
 			}
 			to.Replicas = 3
-			if _, err := backup.Restore(soon(t), place(t, dir), to); !errors.Is(err, backup.ErrUsage) || !strings.Contains(err.Error(), "made with 1 replicas: delete it to get 3") {
+			if _, err := backup.Restore(soon(t), place(t, dir), to); !errors.Is(err, backup.ErrUsage) ||
+				!strings.Contains(err.Error(), "created with 1 replicas: delete it to restore it with 3") {
 				t.Errorf("another number of replicas: %v", err)
 			}
 			to.Replicas = 1
@@ -415,7 +436,9 @@ func TestOldRecords(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if i := slices.IndexFunc(got[0].Configs, func(k kadm.Config) bool { return k.Key == "retention.ms" }); got[0].Configs[i].MaybeValue() != run.want {
+		if i := slices.IndexFunc(got[0].Configs, func(k kadm.Config) bool {
+			return k.Key == "retention.ms"
+		}); got[0].Configs[i].MaybeValue() != run.want {
 			t.Errorf("retention.ms is %s, want %s", got[0].Configs[i].MaybeValue(), run.want)
 		}
 	}

@@ -12,14 +12,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// groupsTopic keeps the groups: who leads a partition of it answers for the groups there.
+// groupsTopic stores the consumer groups. The leader of each of its partitions coordinates the groups stored there.
 const groupsTopic = "__consumer_offsets"
 
-// askGroups fills in the offsets of all consumer groups in the topics. A broker lists the groups that it leads, and
-// says nothing of groups that have no leader now. So the partitions of groupsTopic must have the same leaders before
-// and after. A user who may not describe that topic does not see it, and gets the groups without this check.
-func (b *copying) askGroups(ctx context.Context, all kadm.Metadata, topics []string) error {
-	err := b.again(ctx, func() (err error) {
+// fetchGroups adds to the manifest the offsets that consumer groups have committed in the given topics. A broker lists
+// only the groups that it coordinates, so a group that has no coordinator at that moment is silently omitted. To detect
+// this, the partitions of groupsTopic must have the same leader epochs before and after the listing. The check is
+// skipped if the user is not authorized to describe that topic.
+func (b *backupJob) fetchGroups(ctx context.Context, all kadm.Metadata, topics []string) error {
+	err := b.retry(ctx, func() (err error) {
 		if !all.Topics.Has(groupsTopic) {
 			b.m.Groups, err = b.listGroups(ctx, topics)
 			return err
@@ -33,7 +34,7 @@ func (b *copying) askGroups(ctx context.Context, all kadm.Metadata, topics []str
 		}
 		after, err := b.groupLeaders(ctx)
 		if err == nil && !maps.Equal(before, after) {
-			err = errors.New("their leaders have changed meanwhile")
+			err = errors.New("a group coordinator changed during the listing")
 		}
 		return err
 	})
@@ -43,8 +44,8 @@ func (b *copying) askGroups(ctx context.Context, all kadm.Metadata, topics []str
 	return err
 }
 
-// groupLeaders gives the leader epoch of each partition that keeps groups.
-func (b *copying) groupLeaders(ctx context.Context) (map[int32]int32, error) {
+// groupLeaders returns the leader epoch of each partition of groupsTopic.
+func (b *backupJob) groupLeaders(ctx context.Context) (map[int32]int32, error) {
 	ends, err := b.adm.ListEndOffsets(ctx, groupsTopic)
 	if err == nil {
 		err = ends.Error()
@@ -56,7 +57,7 @@ func (b *copying) groupLeaders(ctx context.Context) (map[int32]int32, error) {
 	return epochs, err
 }
 
-func (b *copying) listGroups(ctx context.Context, topics []string) (groups []Group, err error) {
+func (b *backupJob) listGroups(ctx context.Context, topics []string) (groups []Group, err error) {
 	list, err := b.adm.ListGroups(ctx)
 	if err != nil {
 		return nil, err
@@ -84,7 +85,8 @@ func (b *copying) listGroups(ctx context.Context, topics []string) (groups []Gro
 	return groups, nil
 }
 
-// boundGroups keeps groups within the records, as a consumer may write down any offset, and to the topics that are there.
+// boundGroups drops group offsets for partitions that are not in the manifest. It caps the remaining offsets at the
+// partition's end, because a consumer can commit any offset.
 func (m *Manifest) boundGroups() {
 	topics := map[string][]Partition{}
 	for _, t := range m.Topics {
@@ -92,7 +94,9 @@ func (m *Manifest) boundGroups() {
 	}
 	for i := range m.Groups {
 		g := &m.Groups[i]
-		g.Offsets = slices.DeleteFunc(g.Offsets, func(o GroupOffset) bool { return int(o.Partition) >= len(topics[o.Topic]) })
+		g.Offsets = slices.DeleteFunc(g.Offsets, func(o GroupOffset) bool {
+			return int(o.Partition) >= len(topics[o.Topic])
+		})
 		for j := range g.Offsets {
 			o := &g.Offsets[j]
 			o.Offset = min(o.Offset, topics[o.Topic][o.Partition].End)
@@ -111,13 +115,13 @@ func (g *Group) toCommit() kadm.Offsets {
 	return offsets
 }
 
-// checkGroups refuses, before anything is changed, if a group that needs offsets has members.
-func (r *restoring) checkGroups(ctx context.Context) error {
+// checkGroups fails if a group whose offsets must be restored has members. It runs before the restore changes anything.
+func (r *restoreJob) checkGroups(ctx context.Context) error {
 	if len(r.m.Groups) == 0 {
 		return nil
 	}
 	var listed kadm.ListedGroups
-	err := r.again(ctx, func() (err error) {
+	err := r.retry(ctx, func() (err error) {
 		listed, err = r.adm.ListGroups(ctx)
 		return err
 	})
@@ -127,23 +131,24 @@ func (r *restoring) checkGroups(ctx context.Context) error {
 	var active []string
 	for _, g := range r.m.Groups {
 		l, exists := listed[g.Name]
-		if exists && l.State != "Empty" && (len(r.made) == 0 || !r.hasOffsets(ctx, g.Name, g.toCommit())) {
+		if exists && l.State != "Empty" && (len(r.created) == 0 || !r.hasOffsets(ctx, g.Name, g.toCommit())) {
 			active = append(active, g.Name)
 		}
 	}
 	if len(active) > 0 {
 		return fmt.Errorf("these consumer groups have members, so their offsets cannot be restored: %s; "+
-			"stop their consumers, also those of other topics, and restore again", strings.Join(active, ", "))
+			"stop their consumers, including consumers of other topics, and restore again", strings.Join(active, ", "))
 	}
 	return nil
 }
 
-// commitGroups makes the groups of a backup go on where they were. A group that has members refuses.
-func (r *restoring) commitGroups(ctx context.Context) error {
+// commitGroups commits the offsets of the backup's groups. The broker rejects the commit for a group that has members.
+func (r *restoreJob) commitGroups(ctx context.Context) error {
 	for _, g := range r.m.Groups {
 		offsets := g.toCommit()
-		commit := func() error { return r.adm.CommitAllOffsets(ctx, g.Name, offsets) } // a broker may not know the topics yet
-		if err := r.again(ctx, commit); err != nil && !r.hasOffsets(ctx, g.Name, offsets) {
+		// The commit is retried because a broker may not know the new topics yet.
+		commit := func() error { return r.adm.CommitAllOffsets(ctx, g.Name, offsets) }
+		if err := r.retry(ctx, commit); err != nil && !r.hasOffsets(ctx, g.Name, offsets) {
 			return fmt.Errorf("set the offsets of consumer group %s, which must have no members: %w", g.Name, err)
 		}
 		r.groups++
@@ -151,8 +156,9 @@ func (r *restoring) commitGroups(ctx context.Context) error {
 	return nil
 }
 
-// hasOffsets says that a group is where it is to be: where a restore goes on, its members may wait for the topics already.
-func (r *restoring) hasOffsets(ctx context.Context, group string, want kadm.Offsets) bool {
+// hasOffsets reports whether a group already has the wanted offsets. When a restore is resumed, such a group may have
+// members that are waiting for the topics to open.
+func (r *restoreJob) hasOffsets(ctx context.Context, group string, want kadm.Offsets) bool {
 	have, err := r.adm.FetchOffsets(ctx, group)
 	same := err == nil
 	want.Each(func(w kadm.Offset) {

@@ -13,7 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// TestLostRecords: a cluster has lost records, and got others at their offsets. The next backup has those.
+// TestLostRecords: after a cluster loses records and writes new records at the same offsets, the next backup has the
+// new records.
 func TestLostRecords(t *testing.T) {
 	t.Parallel()
 	c, dir := start(t, 1, false), t.TempDir()
@@ -25,7 +26,7 @@ func TestLostRecords(t *testing.T) {
 	c.mem[0] = before
 	c.cut()
 	c.produce("t", 0, 150)
-	for range 2 { // the second one finds both
+	for range 2 { // the second backup finds both old and new objects
 		got, _ := c.take(place(t, dir))
 		whole := t.TempDir()
 		want, _ := c.take(place(t, whole))
@@ -34,8 +35,8 @@ func TestLostRecords(t *testing.T) {
 	}
 }
 
-// TestOnePlace: backups of some topics do not make those of all copy anew, restore says what its backup is without, and another cluster is
-// refused.
+// TestOnePlace: a partial backup does not force the next full backup to copy everything again. A restore names the
+// topics that its backup lacks, and a backup of a different cluster is rejected.
 func TestOnePlace(t *testing.T) {
 	t.Parallel()
 	c, dir := start(t, 1, false), t.TempDir()
@@ -43,25 +44,28 @@ func TestOnePlace(t *testing.T) {
 	c.take(place(t, dir))
 	part, _ := c.take(place(t, dir), "other")
 	other := start(t, 1, false)
-	if r, err := backup.Restore(soon(t), place(t, dir), backup.Target{Client: other.opts()}); err != nil || len(r.Notes) != 1 || !strings.Contains(r.Notes[0], part.Name+" is without these topics, of which others there may have records: orders;") {
+	if r, err := backup.Restore(soon(t), place(t, dir), backup.Target{Client: other.opts()}); err != nil ||
+		len(r.Notes) != 1 ||
+		!strings.Contains(r.Notes[0], part.Name+" lacks these topics, which other backups may contain: orders;") {
 		t.Errorf("%+v, %v", r, err)
 	}
 	if all, bytes := c.take(place(t, dir)); bytes > 0 || len(all.Topics) != 2 {
 		t.Errorf("%d bytes are new after a backup of one topic, topics %v", bytes, all.Topics)
 	}
 	_, _, err := backup.Backup(soon(t), place(t, dir), backup.Source{Client: other.opts()})
-	if !errors.Is(err, backup.ErrUsage) || !strings.Contains(err.Error(), "choose another place") {
+	if !errors.Is(err, backup.ErrUsage) || !strings.Contains(err.Error(), "choose another location") {
 		t.Errorf("another cluster: %v", err)
 	}
 	if err := place(t, dir).Put(t.Context(), "backups/99990101T000000.000Z.json", nil); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := backup.Backup(soon(t), place(t, dir), backup.Source{Client: c.opts()}); err == nil || !strings.Contains(err.Error(), "the clock is wrong") {
+	if _, _, err := backup.Backup(soon(t), place(t, dir), backup.Source{Client: c.opts()}); err == nil ||
+		!strings.Contains(err.Error(), "check the clock") {
 		t.Errorf("a backup of the future: %v", err)
 	}
 }
 
-// TestRetentionMeanwhile: a backup goes on where a partition begins now, if what it was to copy next is deleted.
+// TestRetentionMeanwhile: if retention deletes the next records to copy, the backup continues at the new log start.
 func TestRetentionMeanwhile(t *testing.T) {
 	t.Parallel()
 	c, dir := start(t, 1, false), t.TempDir()
@@ -76,11 +80,11 @@ func TestRetentionMeanwhile(t *testing.T) {
 		t.Errorf("it begins at %d", p.Start)
 	}
 	if _, bytes := c.take(place(t, dir)); bytes > 0 {
-		t.Errorf("%d bytes are new where nothing is", bytes)
+		t.Errorf("%d bytes were stored although nothing is new", bytes)
 	}
 }
 
-// TestKafka: topics of Kafka move to dyno. Those that it cannot keep are refused, and can be left out.
+// TestKafka migrates topics from Kafka to dyno. Topics with unsupported features are rejected and can be excluded.
 func TestKafka(t *testing.T) {
 	t.Parallel()
 	kafka, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "usual", "__own"))
@@ -109,12 +113,14 @@ func TestKafka(t *testing.T) {
 	src := backup.Source{Client: []kgo.Opt{kgo.SeedBrokers(kafka.ListenAddrs()...)}}
 	refused := func(why string) {
 		t.Helper()
-		if _, _, err := backup.Backup(soon(t), place(t, t.TempDir()), src); err == nil || !strings.HasPrefix(err.Error(), why) {
+		if _, _, err := backup.Backup(soon(t), place(t, t.TempDir()), src); err == nil ||
+			!strings.HasPrefix(err.Error(), why) {
 			t.Errorf("%v, want %s", err, why)
 		}
 	}
 	refused("topic latest uses compaction")
-	if _, err := adm.AlterTopicConfigs(soon(t), []kadm.AlterConfig{{Name: "cleanup.policy", Value: kadm.StringPtr("delete")}}, "latest"); err != nil {
+	if _, err := adm.AlterTopicConfigs(soon(t),
+		[]kadm.AlterConfig{{Name: "cleanup.policy", Value: kadm.StringPtr("delete")}}, "latest"); err != nil {
 		t.Fatal(err)
 	}
 	refused("copy latest-0 from offset 0: topic latest uses compaction") // its records are still missing
@@ -128,25 +134,27 @@ func TestKafka(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n := len(c.read("usual", 0)); n != 4 {
-		t.Errorf("%d records come back from Kafka", n)
+		t.Errorf("%d records were restored from Kafka", n)
 	}
 	writer, err := kgo.NewClient(kgo.SeedBrokers(kafka.ListenAddrs()...), kgo.TransactionalID("x"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer writer.Close()
-	err = errors.Join(writer.BeginTransaction(), writer.ProduceSync(soon(t), &kgo.Record{Topic: "usual"}).FirstErr(), writer.EndTransaction(soon(t), kgo.TryCommit))
+	err = errors.Join(writer.BeginTransaction(), writer.ProduceSync(soon(t), &kgo.Record{Topic: "usual"}).FirstErr(),
+		writer.EndTransaction(soon(t), kgo.TryCommit))
 	if err != nil {
 		t.Fatal(err)
 	}
 	refused("copy usual-0 from offset 0: topic usual uses transactions")
 	src.Exclude, src.Topics = nil, []string{"__*"}
-	if m, _, err := backup.Backup(soon(t), place(t, t.TempDir()), src); err != nil || len(m.Topics) != 1 || m.Topics[0].Name != "__own" {
+	if m, _, err := backup.Backup(soon(t), place(t, t.TempDir()), src); err != nil || len(m.Topics) != 1 ||
+		m.Topics[0].Name != "__own" {
 		t.Errorf("a topic whose name begins with __: %+v, %v", m, err)
 	}
 }
 
-// TestSameObject: backups that store the same at the same time do not disturb each other.
+// TestSameObject: concurrent backups can store the same object.
 func TestSameObject(t *testing.T) {
 	to, data := place(t, t.TempDir()), make([]byte, 1<<20)
 	var all sync.WaitGroup

@@ -14,10 +14,10 @@ import (
 	"time"
 )
 
-// Manifest is all that belongs to one backup.
+// Manifest lists the contents of one backup.
 type Manifest struct {
-	Name    string    `json:"name"`    // its time, which no other backup in the place has
-	Cluster string    `json:"cluster"` // id of the cluster that it was taken from
+	Name    string    `json:"name"`    // the start time; unique within the Place
+	Cluster string    `json:"cluster"` // id of the source cluster
 	Begun   time.Time `json:"begun"`
 	Topics  []Topic   `json:"topics"`
 	Groups  []Group   `json:"groups"`
@@ -34,20 +34,22 @@ type Topic struct {
 	Partitions []Partition       `json:"partitions"`
 }
 
-// Partition holds the records [Start, End). Its objects follow each other without gaps; the first one may begin
-// before Start, as batches are kept whole.
+// Partition holds the records [Start, End). Its objects are contiguous. The first object may begin before Start,
+// because batches are never split.
 type Partition struct {
 	Start   int64    `json:"start"`
 	End     int64    `json:"end"`
 	Objects []Object `json:"objects,omitempty"`
 }
 
-// Object has the batches that span the offsets [Base, End). All of this is its name, so a list of names says what is there.
+// Object describes a stored object, which contains the batches for the offsets [Base, End). Its name encodes all
+// fields.
 type Object struct {
 	Base, End int64
 	Bytes     int64
-	MaxMS     int64 // the largest timestamp; -1 without one
-	// After and Last tell the batch before this object and its last one from all others, see stored.id. After is 0 where a copy began.
+	MaxMS     int64 // the largest timestamp, or -1 if there is none
+	// After is the id of the batch that precedes this object, or 0 if a copy started here. Last is the id of the
+	// object's last batch. See storedBatch.id.
 	After, Last uint64
 	SHA256      string
 }
@@ -56,25 +58,27 @@ func (o Object) String() string {
 	return fmt.Sprintf("%020d-%d-%d-%d-%016x-%016x-%s", o.Base, o.End, o.Bytes, o.MaxMS, o.After, o.Last, o.SHA256)
 }
 
-// MarshalText gives the name.
+// MarshalText returns the object's name.
 func (o Object) MarshalText() ([]byte, error) { return []byte(o.String()), nil }
 
-// UnmarshalText reads a name.
+// UnmarshalText parses an object's name.
 func (o *Object) UnmarshalText(b []byte) error {
-	_, err := fmt.Sscanf(string(b), "%d-%d-%d-%d-%x-%x-%s", &o.Base, &o.End, &o.Bytes, &o.MaxMS, &o.After, &o.Last, &o.SHA256)
-	if err != nil || o.String() != string(b) || o.Base < 0 || o.End <= o.Base || o.Bytes <= 0 || o.Bytes > objectBytesMax || len(o.SHA256) != 2*sha256.Size {
-		return fmt.Errorf("no object is named %q", b)
+	_, err := fmt.Sscanf(string(b), "%d-%d-%d-%d-%x-%x-%s", &o.Base, &o.End, &o.Bytes, &o.MaxMS, &o.After, &o.Last,
+		&o.SHA256)
+	if err != nil || o.String() != string(b) || o.Base < 0 || o.End <= o.Base || o.Bytes <= 0 ||
+		o.Bytes > objectBytesMax || len(o.SHA256) != 2*sha256.Size {
+		return fmt.Errorf("invalid object name %q", b)
 	}
 	return nil
 }
 
-// Group is a consumer group, and the offsets that it goes on from.
+// Group is a consumer group and its committed offsets.
 type Group struct {
 	Name    string        `json:"name"`
 	Offsets []GroupOffset `json:"offsets"`
 }
 
-// GroupOffset is where a group stands in one partition.
+// GroupOffset is a group's committed offset in one partition.
 type GroupOffset struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
@@ -88,12 +92,12 @@ const (
 	recordsDir   = "records/"
 	backupSuffix = ".json"
 	timeLayout   = "20060102T150405.000Z"
-	// objectBytesMax is more than any object has: the target of a copy, and a batch.
+	// objectBytesMax is an upper bound on the size of an object, which is at most the target size plus one batch.
 	objectBytesMax = 1 << 30
 	listBytesMax   = 1 << 30
 )
 
-// envelope is what is stored of a manifest.
+// envelope is the stored form of a manifest.
 type envelope struct {
 	Format int             `json:"format"`
 	SHA256 string          `json:"sha256"` // of Backup
@@ -105,12 +109,12 @@ func hashOf(b []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// objectsDir is where the objects of a partition are.
+// objectsDir returns the name prefix of a partition's objects.
 func objectsDir(t *Topic, partition int) string {
 	return fmt.Sprintf(recordsDir+"%s/%s/%d/", t.Name, t.ID, partition)
 }
 
-// store writes a manifest that load takes.
+// store validates the manifest and writes it.
 func (m *Manifest) store(ctx context.Context, to Place) error {
 	if err := m.check(); err != nil {
 		return fmt.Errorf("BUG: %w", err)
@@ -129,8 +133,8 @@ func (m *Manifest) store(ctx context.Context, to Place) error {
 	return nil
 }
 
-// load reads a manifest. Errors: ErrDamaged, and those of the place.
-func load(ctx context.Context, from Place, backup string) (*Manifest, error) {
+// loadManifest reads and validates a manifest. It fails with ErrDamaged or an error from the Place.
+func loadManifest(ctx context.Context, from Place, backup string) (*Manifest, error) {
 	name := manifestName(backup)
 	b, err := from.Get(ctx, name, listBytesMax)
 	if err != nil {
@@ -144,10 +148,11 @@ func load(ctx context.Context, from Place, backup string) (*Manifest, error) {
 		return nil, bad(err)
 	}
 	if e.Format != format {
-		return nil, fmt.Errorf("%s has format %d, and this dyno reads %d: a newer one wrote it", name, e.Format, format)
+		return nil, fmt.Errorf("%s has format %d, but this dyno reads format %d: a newer version wrote it", name,
+			e.Format, format)
 	}
 	if hashOf(e.Backup) != e.SHA256 {
-		return nil, bad(errors.New("its checksum is wrong"))
+		return nil, bad(errors.New("checksum mismatch"))
 	}
 	m := new(Manifest)
 	if err = json.Unmarshal(e.Backup, m); err == nil {
@@ -169,8 +174,9 @@ func (m *Manifest) check() error {
 }
 
 func (t *Topic) check() error {
-	if t.Name == "" || t.Name == "." || t.Name == ".." || strings.ContainsAny(t.Name+t.ID, "/\\") || len(t.Partitions) == 0 {
-		return fmt.Errorf("topic %q", t.Name)
+	if t.Name == "" || t.Name == "." || t.Name == ".." || strings.ContainsAny(t.Name+t.ID, "/\\") ||
+		len(t.Partitions) == 0 {
+		return fmt.Errorf("topic %q has an invalid name or id, or no partitions", t.Name)
 	}
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
@@ -178,7 +184,8 @@ func (t *Topic) check() error {
 		for j := range p.Objects {
 			o := &p.Objects[j]
 			if o.Base > at || o.End <= at || j > 0 && (o.Base < at || o.After != p.Objects[j-1].Last) {
-				return fmt.Errorf("topic %s, partition %d: object %d does not follow at offset %d", t.Name, i, j, at)
+				return fmt.Errorf("topic %s, partition %d: object %d does not continue the partition at offset %d",
+					t.Name, i, j, at)
 			}
 			at = o.End
 		}
@@ -189,8 +196,8 @@ func (t *Topic) check() error {
 	return nil
 }
 
-// backups lists the finished ones, the newest last.
-func backups(list map[string]int64) (names []string) {
+// backupNames returns the names of the finished backups in a listing, oldest first.
+func backupNames(list map[string]int64) (names []string) {
 	for name := range list {
 		if short, ok := strings.CutPrefix(name, backupsDir); ok && path.Ext(short) == backupSuffix {
 			names = append(names, strings.TrimSuffix(short, backupSuffix))
@@ -200,10 +207,10 @@ func backups(list map[string]int64) (names []string) {
 	return names
 }
 
-// manifestName is where the manifest of a finished backup is.
+// manifestName returns the object name of a backup's manifest.
 func manifestName(backup string) string { return backupsDir + backup + backupSuffix }
 
-// names are those of the topics, in order.
+// names returns the topic names in manifest order.
 func (m *Manifest) names() (list []string) {
 	for i := range m.Topics {
 		list = append(list, m.Topics[i].Name)
@@ -211,7 +218,7 @@ func (m *Manifest) names() (list []string) {
 	return list
 }
 
-// Totals are what a backup has: records counted by offsets, and their bytes as they are stored.
+// Totals returns the number of partitions, records and stored bytes in the backup. Records are counted by offset range.
 func (m *Manifest) Totals() (partitions int, records, bytes int64) {
 	for i := range m.Topics {
 		partitions += len(m.Topics[i].Partitions)

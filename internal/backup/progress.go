@@ -5,17 +5,17 @@ import (
 	"time"
 )
 
-// Progress is how far a backup or a restore is.
+// Progress reports how much of a backup or restore is done.
 type Progress struct {
 	Records int64 `json:"records"` // copied so far, counted by their offsets
 	Of      int64 `json:"of"`
-	Bytes   int64 `json:"bytes"` // of those, as they are stored
+	Bytes   int64 `json:"bytes"` // stored size of the copied records
 }
 
-// meter counts, and reports once a second.
+// meter counts the copied records and bytes.
 type meter struct{ records, bytes atomic.Int64 }
 
-// run reports until stop is called, which returns after the last report.
+// run calls report once a second until stop is called. stop waits for the last report to finish.
 func (m *meter) run(of int64, report func(Progress)) (stop func()) {
 	if report == nil {
 		return func() {}

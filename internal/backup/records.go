@@ -2,30 +2,30 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
 	"dyno/engine/ids"
 )
 
-// Records reads the newest backup of a place by offsets. It is an engine.Backup. Safe for concurrent use.
+// Records reads the newest backup in a Place by offset. It implements engine.Backup and is safe for concurrent use.
 type Records struct {
 	from   Place
 	topics map[string]*Topic // by id
 }
 
-// OpenRecords loads what the newest backup has. Errors: ErrUsage where there is none, ErrDamaged, and those of the place.
+// OpenRecords loads the manifest of the newest backup. It returns ErrUsage if there is no backup, and may also fail
+// with ErrDamaged or an error from the Place.
 func OpenRecords(ctx context.Context, from Place) (*Records, error) {
 	list, err := from.List(ctx, backupsDir)
 	if err != nil {
 		return nil, fmt.Errorf("list the backups: %w", err)
 	}
-	names := backups(list)
+	names := backupNames(list)
 	if len(names) == 0 {
 		return nil, usage("there is no backup")
 	}
-	m, err := load(ctx, from, names[len(names)-1])
+	m, err := loadManifest(ctx, from, names[len(names)-1])
 	if err != nil {
 		return nil, err
 	}
@@ -36,7 +36,7 @@ func OpenRecords(ctx context.Context, from Place) (*Records, error) {
 	return r, nil
 }
 
-// partition gives one that has records.
+// partition looks up a partition. ok is false if the backup has no records for it.
 func (r *Records) partition(topic ids.TopicID, p ids.Partition) (ref partRef, ok bool) {
 	t := r.topics[topic.String()]
 	if t == nil || int(p) >= len(t.Partitions) || len(t.Partitions[p].Objects) == 0 {
@@ -45,7 +45,7 @@ func (r *Records) partition(topic ids.TopicID, p ids.Partition) (ref partRef, ok
 	return partRef{t, int(p)}, true
 }
 
-// Range gives the offsets that the backup has of a partition; 0 and 0 where it has none.
+// Range returns the range of offsets that the backup has for a partition, or 0, 0 if it has none.
 func (r *Records) Range(topic ids.TopicID, p ids.Partition) (from, to ids.Offset) {
 	ref, ok := r.partition(topic, p)
 	if !ok {
@@ -55,12 +55,12 @@ func (r *Records) Range(topic ids.TopicID, p ids.Partition) (from, to ids.Offset
 	return ids.Offset(part.Objects[0].Base), ids.Offset(part.End)
 }
 
-// Read gives batches as they were stored, from the one on that has offset at, to the end of its object. Errors: ErrDamaged, and those of
-// the place.
+// Read returns stored batches, from the batch that contains offset at to the end of its object. It fails with
+// ErrDamaged or an error from the Place.
 func (r *Records) Read(ctx context.Context, topic ids.TopicID, p ids.Partition, at ids.Offset) ([]byte, error) {
 	ref, ok := r.partition(topic, p)
 	if !ok {
-		return nil, errors.New("the backup has nothing of this partition")
+		return nil, fmt.Errorf("the backup has no records for partition %d of topic %s", p, topic)
 	}
 	objects := ref.partition().Objects
 	i := slices.IndexFunc(objects, func(o Object) bool { return o.End > int64(at) })
@@ -69,7 +69,7 @@ func (r *Records) Read(ctx context.Context, topic ids.TopicID, p ids.Partition, 
 	}
 	data, err := ref.read(ctx, r.from, &objects[i])
 	for err == nil {
-		s, rest, bad := next(data)
+		s, rest, bad := nextBatch(data)
 		if bad == nil && s.end > int64(at) {
 			return data, nil
 		}

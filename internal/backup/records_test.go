@@ -10,7 +10,7 @@ import (
 	"dyno/internal/backup"
 )
 
-// counted counts what is read of a backup.
+// counted is a Place that counts reads.
 type counted struct {
 	engine.Backup
 	bytes atomic.Int64
@@ -22,7 +22,7 @@ func (c *counted) Read(ctx context.Context, topic ids.TopicID, p ids.Partition, 
 	return b, err
 }
 
-// TestRecords: replicas that move to other nodes take their records out of a backup, and are the same there.
+// TestRecords: replicas that move to other nodes fetch their records from a backup, and end up identical.
 func TestRecords(t *testing.T) {
 	t.Parallel()
 	c, dir := start(t, 3, true), t.TempDir()

@@ -21,49 +21,50 @@ import (
 // Target configures Restore.
 type Target struct {
 	Client   []kgo.Opt
-	Backup   string            // its name; empty: the newest
-	Topics   []string          // names, or patterns; none: all
-	Replicas int               // of each partition; 0: as it had, but no more than there are nodes
-	Configs  map[string]string // in place of what the topics had; an empty value leaves one out
-	Progress func(Progress)    // called once a second from one goroutine; nil: nobody
+	Backup   string            // name of the backup; empty selects the newest
+	Topics   []string          // names or patterns; empty selects all topics
+	Replicas int               // replication factor; 0 keeps the original, capped at the number of nodes
+	Configs  map[string]string // overrides of the topics' configs; an empty value removes the config
+	Progress func(Progress)    // optional; called once a second from one goroutine
 }
 
-// Restored is what a restore has done.
+// Restored summarises a finished restore.
 type Restored struct {
 	Backup     string
 	Topics     []string
 	Partitions int
-	Records    int64 // counted by offsets, also those that were there from a restore that was cut off
-	Bytes      int64 // written now
+	Records    int64 // counted by offset range; includes records written by an earlier, interrupted restore
+	Bytes      int64 // written by this call
 	Groups     int
-	Notes      []string // what the user should know of single topics
+	Notes      []string // messages for the user about individual topics
 }
 
-// Restore makes the topics of a backup in a dyno cluster that lacks them:
+// Restore recreates the topics of a backup in a dyno cluster that does not have them:
 //
-//	check that every object is there and has its size, and that no topic or active group is in the way
-//	make all topics, closed to everybody else by metadata.RestoreKey
+//	check that every object exists with the right size, and that no topic or active group conflicts
+//	create all topics, closed to other clients by metadata.RestoreKey
 //	commit the groups' offsets
-//	for each partition: from its log end on, write the batches at their offsets; move the log start
+//	for each partition: append the batches after its log end at their original offsets; move the log start
 //	open all topics
 //
-// Where it is cut off, the topics stay closed, and the same call goes on. Errors: ErrUsage, ErrDamaged, and those of the
-// cluster and the place.
+// If Restore is interrupted, the topics stay closed, and calling it again with the same arguments resumes the restore.
+// It fails with ErrUsage, ErrDamaged, or an error from the cluster or the Place.
 func Restore(ctx context.Context, from Place, to Target) (*Restored, error) {
 	if _, ok := to.Configs[metadata.RestoreKey]; ok {
-		return nil, usage("%s is not yours to set: it keeps clients out until the topics are whole", metadata.RestoreKey)
+		return nil, usage("config %s is reserved: it keeps clients out until the topics are fully restored",
+			metadata.RestoreKey)
 	}
-	r := &restoring{from: from, to: to}
-	if err := r.choose(ctx); err != nil {
+	r := &restoreJob{from: from, to: to}
+	if err := r.selectBackup(ctx); err != nil {
 		return nil, err
 	}
-	c, all, err := reach(ctx, to.Client, patience)
+	c, all, err := connect(ctx, to.Client, defaultRetryTimeout)
 	if err != nil {
 		return nil, err
 	}
 	defer c.cl.Close()
 	r.cluster = c
-	if err := r.findMade(ctx, all); err != nil {
+	if err := r.findUnfinished(ctx, all); err != nil {
 		return nil, err
 	}
 	r.m.boundGroups()
@@ -77,14 +78,15 @@ func Restore(ctx context.Context, from Place, to Target) (*Restored, error) {
 	}
 	if err == nil {
 		stop := r.done.run(records, to.Progress)
-		err = each(ctx, r.m.Topics, r.write)
+		err = forEachPartition(ctx, r.m.Topics, r.write)
 		stop()
 	}
 	if err == nil {
 		err = r.open(ctx)
 	}
-	if err != nil && len(r.made) > 0 {
-		err = fmt.Errorf("%w; topics that are not whole stay closed until a restore with --backup %s completes them, or you delete them", err, r.m.Name)
+	if err != nil && len(r.created) > 0 {
+		err = fmt.Errorf("%w; incomplete topics stay closed until you resume the restore with --backup %s or "+
+			"delete them", err, r.m.Name)
 	}
 	if err != nil {
 		return nil, err
@@ -92,24 +94,24 @@ func Restore(ctx context.Context, from Place, to Target) (*Restored, error) {
 	return &Restored{r.m.Name, r.m.names(), parts, records, r.done.bytes.Load(), r.groups, r.notes}, nil
 }
 
-// choose loads the backup that is asked for, with the topics that are, and compares it with what is there.
-func (r *restoring) choose(ctx context.Context) error {
-	list, err := contents(ctx, r.from)
+// selectBackup loads the requested manifest, restricts it to the requested topics, and checks that their objects exist.
+func (r *restoreJob) selectBackup(ctx context.Context) error {
+	list, err := listObjects(ctx, r.from)
 	if err != nil {
 		return err
 	}
-	names := backups(list)
+	names := backupNames(list)
 	switch {
 	case len(names) == 0 && len(list) > 0:
-		return fmt.Errorf("%w: it is not finished: run dyno backup again", ErrDamaged)
+		return fmt.Errorf("%w: it was never finished: run dyno backup again", ErrDamaged)
 	case len(names) == 0:
 		return usage("there is no backup")
 	case r.to.Backup != "" && !slices.Contains(names, r.to.Backup):
 		return usage("there is no backup %s; the newest is %s", r.to.Backup, names[len(names)-1])
 	}
-	r.m, err = load(ctx, r.from, cmp.Or(r.to.Backup, names[len(names)-1]))
+	r.m, err = loadManifest(ctx, r.from, cmp.Or(r.to.Backup, names[len(names)-1]))
 	if errors.Is(err, ErrDamaged) && len(names) > 1 {
-		err = fmt.Errorf("%w; --backup takes another one: there are %s", err, strings.Join(names, ", "))
+		err = fmt.Errorf("%w; choose another backup with --backup (available: %s)", err, strings.Join(names, ", "))
 	}
 	if err != nil {
 		return err
@@ -118,7 +120,7 @@ func (r *restoring) choose(ctx context.Context) error {
 	if len(r.to.Topics) == 0 {
 		r.noteOthers(list, topics)
 	}
-	if topics, err = choose(topics, r.to.Topics); err != nil {
+	if topics, err = selectTopics(topics, r.to.Topics); err != nil {
 		return fmt.Errorf("backup %s: %w%s", r.m.Name, err, r.otherBackup(ctx, names))
 	}
 	r.m.Topics = slices.DeleteFunc(r.m.Topics, func(t Topic) bool { return !slices.Contains(topics, t.Name) })
@@ -137,22 +139,22 @@ func (r *restoring) choose(ctx context.Context) error {
 	return nil
 }
 
-// otherBackup returns a hint that names the newest backup that has all topics asked for, or "".
-func (r *restoring) otherBackup(ctx context.Context, backups []string) string {
+// otherBackup returns a hint that names the newest backup with all requested topics, or "".
+func (r *restoreJob) otherBackup(ctx context.Context, backups []string) string {
 	for _, name := range slices.Backward(backups) {
-		m, err := load(ctx, r.from, name)
+		m, err := loadManifest(ctx, r.from, name)
 		if err == nil {
-			_, err = choose(m.names(), r.to.Topics)
+			_, err = selectTopics(m.names(), r.to.Topics)
 		}
 		if err == nil {
-			return fmt.Sprintf("; --backup %s has what --topic names", name)
+			return fmt.Sprintf("; --backup %s has the requested topics", name)
 		}
 	}
 	return ""
 }
 
-// noteOthers names topics that the place has records of, and the backup has not.
-func (r *restoring) noteOthers(list map[string]int64, topics []string) {
+// noteOthers adds a note about topics that have objects in the Place but are not in this backup.
+func (r *restoreJob) noteOthers(list map[string]int64, topics []string) {
 	others := map[string]bool{}
 	for name := range list {
 		if rest, ok := strings.CutPrefix(name, recordsDir); ok {
@@ -164,27 +166,28 @@ func (r *restoring) noteOthers(list map[string]int64, topics []string) {
 		delete(others, t)
 	}
 	if len(others) > 0 {
-		r.notes = append(r.notes, fmt.Sprintf("backup %s is without these topics, of which others there may have records: %s; --backup takes another one",
+		r.notes = append(r.notes, fmt.Sprintf(
+			"backup %s lacks these topics, which other backups may contain: %s; choose another backup with --backup",
 			r.m.Name, strings.Join(slices.Sorted(maps.Keys(others)), ", ")))
 	}
 }
 
-// restoring is a restore at work.
-type restoring struct {
+// restoreJob is the state of a running restore.
+type restoreJob struct {
 	*cluster
-	from   Place
-	to     Target
-	m      *Manifest
-	done   meter
-	groups int
-	made   map[string]bool // which topics are there
-	notes  []string
+	from    Place
+	to      Target
+	m       *Manifest
+	done    meter
+	groups  int
+	created map[string]bool // the topics that this restore or an interrupted attempt has created
+	notes   []string
 }
 
-// findMade finds the topics that a restore of this backup has made and not finished. Any other topic of the backup is in the way, unless
-// that restore had opened it before it was cut off.
-func (r *restoring) findMade(ctx context.Context, all kadm.Metadata) error {
-	r.made = map[string]bool{}
+// findUnfinished finds the topics that an interrupted restore of this backup left closed. Any other existing topic of
+// the backup is a conflict, unless the interrupted restore had already opened it.
+func (r *restoreJob) findUnfinished(ctx context.Context, all kadm.Metadata) error {
+	r.created = map[string]bool{}
 	var there, whole []string
 	for _, t := range r.m.Topics {
 		if all.Topics.Has(t.Name) {
@@ -198,30 +201,33 @@ func (r *restoring) findMade(ctx context.Context, all kadm.Metadata) error {
 	for _, name := range there {
 		switch source := configs[name][metadata.RestoreKey].value; source {
 		case r.m.Name:
-			r.made[name] = true
+			r.created[name] = true
 		case "":
 			whole = append(whole, name)
 		default:
-			return fmt.Errorf("topic %s is half restored from backup %s: go on with --backup %s, or delete it", name, source, source)
+			return fmt.Errorf("topic %s is partially restored from backup %s: resume with --backup %s, or delete "+
+				"the topic", name, source, source)
 		}
 	}
-	opened, err := r.opened(ctx, whole)
+	opened, err := r.wereOpened(ctx, whole)
 	if err != nil {
 		return err
 	}
 	if !opened {
-		return fmt.Errorf("the cluster has these topics already: %s; delete them, or choose others by --topic", strings.Join(whole, ", "))
+		return fmt.Errorf("the cluster has these topics already: %s; delete them, or choose other topics with --topic",
+			strings.Join(whole, ", "))
 	}
 	for _, name := range whole {
-		r.notes = append(r.notes, fmt.Sprintf("topic %s was there and is left as it is", name))
+		r.notes = append(r.notes, fmt.Sprintf("topic %s already exists and was left unchanged", name))
 	}
 	r.m.Topics = slices.DeleteFunc(r.m.Topics, func(t Topic) bool { return slices.Contains(whole, t.Name) })
 	return nil
 }
 
-// opened says whether a restore that was cut off may have opened these topics: it opens all in order, once they are made and whole.
-func (r *restoring) opened(ctx context.Context, topics []string) (bool, error) {
-	if len(topics) > 0 && (len(r.made) == 0 || len(r.made)+len(topics) < len(r.m.Topics)) {
+// wereOpened reports whether an interrupted restore can have opened these topics. A restore opens topics in manifest
+// order, and only after all of them are complete.
+func (r *restoreJob) wereOpened(ctx context.Context, topics []string) (bool, error) {
+	if len(topics) > 0 && (len(r.created) == 0 || len(r.created)+len(topics) < len(r.m.Topics)) {
 		return false, nil
 	}
 	for i, name := range topics {
@@ -238,39 +244,40 @@ func (r *restoring) opened(ctx context.Context, topics []string) (bool, error) {
 	return true, nil
 }
 
-// create makes the topics that are missing, once the cluster has said of each that it can. They get as many replicas as they had, but no
-// more than there are nodes.
-func (r *restoring) create(ctx context.Context, all kadm.Metadata) error {
+// create validates all missing topics with the cluster, and then creates them. By default a topic keeps its replication
+// factor, capped at the number of nodes.
+func (r *restoreJob) create(ctx context.Context, all kadm.Metadata) error {
 	replicas := func(t *Topic) int { return cmp.Or(r.to.Replicas, min(t.Replicas, len(all.Brokers))) }
 	for i := range r.m.Topics {
 		t := &r.m.Topics[i]
-		if r.made[t.Name] {
-			if err := r.adapt(ctx, t.Name, len(all.Topics[t.Name].Partitions[0].Replicas)); err != nil {
+		if r.created[t.Name] {
+			if err := r.updateConfigs(ctx, t.Name, len(all.Topics[t.Name].Partitions[0].Replicas)); err != nil {
 				return err
 			}
 			continue
 		}
-		if err := r.topic(ctx, r.adm.ValidateCreateTopics, t, replicas(t)); err != nil {
+		if err := r.createTopic(ctx, r.adm.ValidateCreateTopics, t, replicas(t)); err != nil {
 			return err
 		}
 	}
 	for i := range r.m.Topics {
 		t := &r.m.Topics[i]
-		if !r.made[t.Name] {
-			if err := r.topic(ctx, r.adm.CreateTopics, t, replicas(t)); err != nil {
+		if !r.created[t.Name] {
+			if err := r.createTopic(ctx, r.adm.CreateTopics, t, replicas(t)); err != nil {
 				return err
 			}
-			r.made[t.Name] = true
+			r.created[t.Name] = true
 		}
-		if err := r.again(ctx, func() error { return r.refresh(ctx, t.Name) }); err != nil {
+		if err := r.retry(ctx, func() error { return r.refresh(ctx, t.Name) }); err != nil {
 			return fmt.Errorf("find topic %s: %w", t.Name, err)
 		}
 	}
 	return nil
 }
 
-// topic makes one topic, or asks whether that can be.
-func (r *restoring) topic(ctx context.Context, do func(context.Context, int32, int16, map[string]*string, ...string) (kadm.CreateTopicResponses, error),
+// createTopic creates or only validates a topic, depending on do.
+func (r *restoreJob) createTopic(ctx context.Context,
+	do func(context.Context, int32, int16, map[string]*string, ...string) (kadm.CreateTopicResponses, error),
 	t *Topic, replicas int,
 ) error {
 	all, err := do(ctx, int32(len(t.Partitions)), int16(replicas), r.configs(t, replicas), t.Name)
@@ -278,35 +285,37 @@ func (r *restoring) topic(ctx context.Context, do func(context.Context, int32, i
 		err = fmt.Errorf("%w %s", one.Err, one.ErrMessage)
 	}
 	if err != nil {
-		err = fmt.Errorf("make topic %s: %w", t.Name, err)
+		err = fmt.Errorf("create topic %s: %w", t.Name, err)
 	}
 	if errors.Is(err, kerr.InvalidConfig) {
-		err = fmt.Errorf("%w; --config KEY=VALUE replaces a config, --config KEY= leaves it out", err)
+		err = fmt.Errorf("%w; --config KEY=VALUE replaces a config, and --config KEY= removes it", err)
 	}
 	return err
 }
 
-// configs are those that a topic is made with.
-func (r *restoring) configs(t *Topic, replicas int) map[string]*string {
+// configs returns the configs with which a topic is created.
+func (r *restoreJob) configs(t *Topic, replicas int) map[string]*string {
 	set := map[string]*string{metadata.RestoreKey: &r.m.Name}
 	for k, v := range t.Configs {
 		if n, err := strconv.Atoi(v); k == metadata.MinInsyncKey && err == nil && n > replicas {
-			v = strconv.Itoa(replicas) // or nobody could write to it
+			v = strconv.Itoa(replicas) // otherwise the topic would reject all writes
 		}
 		set[k] = &v
 	}
 	for k, v := range r.to.Configs {
-		if set[k] = &v; v == "" {
+		set[k] = &v
+		if v == "" {
 			delete(set, k)
 		}
 	}
 	return set
 }
 
-// adapt sets the configs that the user asks for on a half restored topic. Another number of replicas is refused.
-func (r *restoring) adapt(ctx context.Context, topic string, replicas int) error {
+// updateConfigs applies the user's configs to a partially restored topic. It rejects a different replication factor.
+func (r *restoreJob) updateConfigs(ctx context.Context, topic string, replicas int) error {
 	if r.to.Replicas != 0 && r.to.Replicas != replicas {
-		return usage("topic %s was made with %d replicas: delete it to get %d", topic, replicas, r.to.Replicas)
+		return usage("topic %s was created with %d replicas: delete it to restore it with %d", topic, replicas,
+			r.to.Replicas)
 	}
 	var ops []kadm.AlterConfig
 	for k, v := range r.to.Configs {
@@ -319,14 +328,14 @@ func (r *restoring) adapt(ctx context.Context, topic string, replicas int) error
 	if len(ops) == 0 {
 		return nil
 	}
-	if err := r.again(ctx, func() error { return r.alter(ctx, topic, ops) }); err != nil {
+	if err := r.retry(ctx, func() error { return r.alter(ctx, topic, ops) }); err != nil {
 		return fmt.Errorf("set the configs of topic %s: %w", topic, err)
 	}
 	return nil
 }
 
-// open gives all topics to their users.
-func (r *restoring) open(ctx context.Context) error {
+// open makes all restored topics available to clients.
+func (r *restoreJob) open(ctx context.Context) error {
 	for i := range r.m.Topics {
 		t := &r.m.Topics[i]
 		ops, err := r.retention(ctx, t)
@@ -334,14 +343,14 @@ func (r *restoring) open(ctx context.Context) error {
 			return err
 		}
 		ops = append(ops, kadm.AlterConfig{Op: kadm.DeleteConfig, Name: metadata.RestoreKey})
-		if err := r.again(ctx, func() error { return r.alter(ctx, t.Name, ops) }); err != nil {
+		if err := r.retry(ctx, func() error { return r.alter(ctx, t.Name, ops) }); err != nil {
 			return fmt.Errorf("open topic %s: %w", t.Name, err)
 		}
 	}
 	return nil
 }
 
-func (r *restoring) alter(ctx context.Context, topic string, ops []kadm.AlterConfig) error {
+func (r *restoreJob) alter(ctx context.Context, topic string, ops []kadm.AlterConfig) error {
 	all, err := r.adm.AlterTopicConfigs(ctx, ops, topic)
 	if err != nil {
 		return err
@@ -355,12 +364,12 @@ func (r *restoring) alter(ctx context.Context, topic string, ops []kadm.AlterCon
 
 const retentionKey = "retention.ms"
 
-// retention returns the changes that keep the records of a restored topic: the old cluster's defaults where the new
-// cluster has other values, and no time limit if the backup is so old that a partition would lose all its records at
-// once. A config that the user has named stays as it is.
-func (r *restoring) retention(ctx context.Context, t *Topic) (ops []kadm.AlterConfig, err error) {
+// retention returns the config changes that keep a restored topic's records from expiring early. It sets the old
+// cluster's defaults if the new cluster's values differ. It also removes the time limit if a partition would otherwise
+// lose all its records at once. It does not change a config that the user has set.
+func (r *restoreJob) retention(ctx context.Context, t *Topic) (ops []kadm.AlterConfig, err error) {
 	var all map[string]map[string]config
-	err = r.again(ctx, func() (err error) { // The broker that is asked may not know the topic yet.
+	err = r.retry(ctx, func() (err error) { // The broker may not know the new topic yet.
 		all, err = r.describe(ctx, t.Name)
 		return err
 	})
@@ -376,8 +385,9 @@ func (r *restoring) retention(ctx context.Context, t *Topic) (ops []kadm.AlterCo
 	keep := cmp.Or(set[retentionKey], configs[retentionKey].value)
 	if r.to.Configs[retentionKey] == "" && t.expires(keep) {
 		set[retentionKey] = "-1"
-		r.notes = append(r.notes, fmt.Sprintf("topic %s keeps its records for ever, as %s=%s would delete all records "+
-			"of a partition now: set it again once they are read", t.Name, retentionKey, keep))
+		r.notes = append(r.notes, fmt.Sprintf("topic %s now has unlimited retention, because %s=%s would delete all "+
+			"records of a partition at once: set it again after the records have been read", t.Name, retentionKey,
+			keep))
 	}
 	for _, key := range slices.Sorted(maps.Keys(set)) {
 		ops = append(ops, kadm.AlterConfig{Op: kadm.SetConfig, Name: key, Value: kadm.StringPtr(set[key])})
@@ -394,7 +404,7 @@ func (t *Topic) expires(retentionMS string) bool {
 	})
 }
 
-// newest is the largest timestamp in a partition, -1 without one.
+// newest returns the largest timestamp in the partition, or -1 if there is none.
 func (p *Partition) newest() (ms int64) {
 	ms = -1
 	for _, o := range p.Objects {

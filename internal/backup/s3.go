@@ -20,30 +20,34 @@ import (
 	"dyno/internal/awskeys"
 )
 
-// bucket is a place in S3, or in what speaks its protocol.
+// bucket is a Place in S3 or an S3-compatible store.
 type bucket struct {
 	cl           *minio.Client
 	name, prefix string
-	patience     time.Duration // with a server that makes no progress, or is busy
+	timeout      time.Duration // how long to wait for a stalled or busy server
 }
 
-// amazon is where buckets are if nobody says otherwise.
-const amazon = "https://s3.amazonaws.com"
+// defaultEndpoint is the endpoint of Amazon S3.
+const defaultEndpoint = "https://s3.amazonaws.com"
 
-// triesMax is how often the library sends a request, within about two seconds, before its error counts. See whileBusy.
-const triesMax = 5
+// attemptsMax is how many times the S3 library sends a request, within about two seconds, before it returns the error.
+// See also retryWhileBusy.
+const attemptsMax = 5
 
-// openS3 opens bucket/prefix. The endpoint is a URL; without one it is that of AWS_ENDPOINT_URL, or Amazon's. Keys
-// come from the environment or the shared credentials file, and from nowhere else.
+// openS3 opens bucket/prefix. endpoint is a URL, and defaults to AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL or Amazon S3.
+// The keys come only from the environment or the shared credentials file.
 func openS3(ctx context.Context, where, endpoint string) (Place, error) {
 	if strings.Contains(where, "@") {
-		return nil, usage("want s3://bucket/prefix, and keys in the environment") // there may be some in it
+		// The location may contain keys, so the error omits it.
+		return nil, usage("invalid S3 location: want s3://bucket/prefix, with the keys in the environment")
 	}
 	name, prefix, _ := strings.Cut(where, "/")
-	endpoint = cmp.Or(endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), amazon)
+	endpoint = cmp.Or(endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), defaultEndpoint)
 	at, err := url.Parse(endpoint)
-	if err != nil || at.Host == "" || at.User != nil || at.Scheme != "http" && at.Scheme != "https" || strings.Trim(at.Path, "/") != "" {
-		return nil, usage("want an endpoint like https://s3.example.com:9000") // it may hold a password
+	if err != nil || at.Host == "" || at.User != nil || at.Scheme != "http" && at.Scheme != "https" ||
+		strings.Trim(at.Path, "/") != "" {
+		// The endpoint may contain a password, so the error omits it.
+		return nil, usage("invalid endpoint: want a URL like https://s3.example.com:9000")
 	}
 	keys, err := awskeys.Find("", "")
 	if err != nil {
@@ -51,7 +55,7 @@ func openS3(ctx context.Context, where, endpoint string) (Place, error) {
 	}
 	cl, err := minio.New(at.Host, &minio.Options{
 		Creds:  credentials.NewStaticV4(keys.Access, keys.Secret, keys.Token),
-		Secure: at.Scheme == "https", MaxRetries: triesMax,
+		Secure: at.Scheme == "https", MaxRetries: attemptsMax,
 		Region: cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
 	})
 	if err != nil {
@@ -59,33 +63,34 @@ func openS3(ctx context.Context, where, endpoint string) (Place, error) {
 	}
 	there, err := cl.BucketExists(ctx, name)
 	if err == nil && !there {
-		err = usage("there is no bucket %s at %s: make it first", name, at.Host)
+		err = usage("there is no bucket %s at %s: create it first", name, at.Host)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open s3://%s at %s: %w", name, at.Host, err)
 	}
-	return &bucket{cl: cl, name: name, prefix: strings.Trim(prefix, "/"), patience: time.Minute}, nil
+	return &bucket{cl: cl, name: name, prefix: strings.Trim(prefix, "/"), timeout: time.Minute}, nil
 }
 
 func (b *bucket) key(name string) string { return path.Join(b.prefix, name) }
 
-// watched ends what makes no progress for as long as patience: a server may stop in the middle of an object, and keep the connection.
-type watched struct {
+// watchdog is a context that is cancelled when a request makes no progress for bucket.timeout. A server can stall in
+// the middle of an object and keep the connection open.
+type watchdog struct {
 	context.Context
 	cancel context.CancelCauseFunc
 	timer  *time.Timer
 	every  time.Duration
 }
 
-var errStalled = errors.New("the server does not go on")
+var errStalled = errors.New("the server stalled: no progress before the timeout")
 
-func (b *bucket) watch(ctx context.Context) *watched {
+func (b *bucket) watch(ctx context.Context) *watchdog {
 	ctx, cancel := context.WithCancelCause(ctx)
-	return &watched{ctx, cancel, time.AfterFunc(b.patience, func() { cancel(errStalled) }), b.patience}
+	return &watchdog{ctx, cancel, time.AfterFunc(b.timeout, func() { cancel(errStalled) }), b.timeout}
 }
 
-// end gives the reason of an error.
-func (w *watched) end(err error) error {
+// end stops the watchdog and returns err, or errStalled if the watchdog caused the failure.
+func (w *watchdog) end(err error) error {
 	w.timer.Stop()
 	if err != nil && context.Cause(w) == errStalled {
 		err = errStalled
@@ -94,10 +99,10 @@ func (w *watched) end(err error) error {
 	return err
 }
 
-// reader reports each read.
+// reader resets the watchdog on every read.
 type reader struct {
 	io.Reader
-	on *watched
+	on *watchdog
 }
 
 func (r reader) Read(b []byte) (int, error) {
@@ -105,31 +110,31 @@ func (r reader) Read(b []byte) (int, error) {
 	return r.Reader.Read(b)
 }
 
-// progress is told of the bytes that an upload has sent. Reads of the source do not show them, because the library
-// buffers the object.
-type progress struct{ on *watched }
+// progress resets the watchdog whenever an upload has sent bytes. Reads of the source do not show progress, because the
+// library buffers the object.
+type progress struct{ on *watchdog }
 
 func (p progress) Read(sent []byte) (int, error) {
 	p.on.timer.Reset(p.on.every)
 	return len(sent), nil
 }
 
-// whileBusy repeats a request for as long as patience while the server asks its clients to slow down.
-func (b *bucket) whileBusy(ctx context.Context, request func() error) error {
+// retryWhileBusy retries a request for up to bucket.timeout while the server asks clients to slow down.
+func (b *bucket) retryWhileBusy(ctx context.Context, request func() error) error {
 	for begun := time.Now(); ; {
 		err := request()
 		var answer minio.ErrorResponse
 		busy := errors.As(err, &answer) &&
 			(answer.StatusCode == http.StatusServiceUnavailable || answer.StatusCode == http.StatusTooManyRequests)
-		if !busy || time.Since(begun) >= b.patience || !sleep(ctx, time.Second) {
+		if !busy || time.Since(begun) >= b.timeout || !sleep(ctx, time.Second) {
 			return err
 		}
 	}
 }
 
-// Put sends one request, which the server takes whole or not at all.
+// Put uploads the object in a single request, which the server applies atomically.
 func (b *bucket) Put(ctx context.Context, name string, data []byte) error {
-	return b.whileBusy(ctx, func() error {
+	return b.retryWhileBusy(ctx, func() error {
 		w := b.watch(ctx)
 		_, err := b.cl.PutObject(w, b.name, b.key(name), bytes.NewReader(data), int64(len(data)),
 			minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: true, Progress: progress{w}})
@@ -137,10 +142,11 @@ func (b *bucket) Put(ctx context.Context, name string, data []byte) error {
 	})
 }
 
-// Get reads an object again where the connection breaks within it. Before that, requests are sent again anyway.
+// Get restarts the download if the connection breaks in the middle of the object. The library itself retries failures
+// before the first byte.
 func (b *bucket) Get(ctx context.Context, name string, limit int64) (data []byte, err error) {
-	for range triesMax {
-		err = b.whileBusy(ctx, func() (err error) {
+	for range attemptsMax {
+		err = b.retryWhileBusy(ctx, func() (err error) {
 			data, err = b.get(ctx, name, limit)
 			return err
 		})
@@ -165,7 +171,7 @@ func (b *bucket) get(ctx context.Context, name string, limit int64) (data []byte
 }
 
 func (b *bucket) List(ctx context.Context, prefix string) (list map[string]int64, err error) {
-	err = b.whileBusy(ctx, func() (err error) {
+	err = b.retryWhileBusy(ctx, func() (err error) {
 		list, err = b.list(ctx, prefix)
 		return err
 	})

@@ -17,17 +17,19 @@ import (
 	"dyno/internal/backup"
 )
 
-// keys are those of the tests: nothing else is looked at.
+// keys sets the AWS keys for a test and hides all other sources of keys.
 func keys(t *testing.T, access, secret string) {
 	for name, value := range map[string]string{
-		"AWS_ACCESS_KEY_ID": access, "AWS_SECRET_ACCESS_KEY": secret, "AWS_SESSION_TOKEN": "", "AWS_REGION": "us-east-1",
-		"AWS_SHARED_CREDENTIALS_FILE": filepath.Join(t.TempDir(), "none"), "AWS_ENDPOINT_URL": "", "AWS_ENDPOINT_URL_S3": "",
+		"AWS_ACCESS_KEY_ID": access, "AWS_SECRET_ACCESS_KEY": secret, "AWS_SESSION_TOKEN": "",
+		"AWS_REGION":                  "us-east-1",
+		"AWS_SHARED_CREDENTIALS_FILE": filepath.Join(t.TempDir(), "none"), "AWS_ENDPOINT_URL": "",
+		"AWS_ENDPOINT_URL_S3": "",
 	} {
 		t.Setenv(name, value)
 	}
 }
 
-// serveS3 starts a server whose buckets are the folders of a directory, and gives its URL.
+// serveS3 starts a server whose buckets are the folders of a directory, and returns its URL.
 func serveS3(t *testing.T, dir string) string {
 	t.Helper()
 	server := os.Getenv("DYNO_S3_SERVER")
@@ -35,7 +37,8 @@ func serveS3(t *testing.T, dir string) string {
 		t.Skip("needs an S3 server: make test-buckets builds one and runs this")
 	}
 	addr := transporttest.FreeAddr(t)
-	cmd := exec.CommandContext(t.Context(), server, "--access", "user", "--secret", "s3cret", "--port", addr, "posix", dir)
+	cmd := exec.CommandContext(t.Context(), server, "--access", "user", "--secret", "s3cret", "--port", addr, "posix",
+		dir)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -55,7 +58,7 @@ func serveS3(t *testing.T, dir string) string {
 	}
 }
 
-// TestS3: a backup in a bucket is like one in a directory, and what is wrong with the server is told soon.
+// TestS3: a backup in a bucket behaves like a backup in a directory, and server errors are reported promptly.
 func TestS3(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "bucket"), 0o755); err != nil {
@@ -72,7 +75,8 @@ func TestS3(t *testing.T) {
 	}
 	c := start(t, 1, false)
 	fill(c)
-	if _, _, err := backup.Backup(soon(t), &failing{Place: open(), left: 5}, backup.Source{Client: c.opts(), ObjectBytes: 2000}); !errors.Is(err, errBroken) {
+	if _, _, err := backup.Backup(soon(t), &failing{Place: open(), left: 5},
+		backup.Source{Client: c.opts(), ObjectBytes: 2000}); !errors.Is(err, errBroken) {
 		t.Fatal(err)
 	}
 	m, _ := c.take(open())
@@ -94,14 +98,16 @@ func TestS3(t *testing.T) {
 	if err := os.Remove(objects[0]); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := backup.Restore(soon(t), open(), backup.Target{Client: c.opts()}); !errors.Is(err, backup.ErrDamaged) || !strings.Contains(err.Error(), filepath.Base(objects[0])) {
+	if _, err := backup.Restore(soon(t), open(), backup.Target{Client: c.opts()}); !errors.Is(err, backup.ErrDamaged) ||
+		!strings.Contains(err.Error(), filepath.Base(objects[0])) {
 		t.Errorf("an object is gone: %v", err)
 	}
 	refused := func(what, where, url, want string) {
 		t.Helper()
 		begun := time.Now()
 		_, err := backup.Open(soon(t), where, url, true)
-		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "s3cret") || time.Since(begun) > 15*time.Second {
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "s3cret") ||
+			time.Since(begun) > 15*time.Second {
 			t.Errorf("%s: after %v: %v", what, time.Since(begun), err)
 		}
 	}
@@ -111,7 +117,7 @@ func TestS3(t *testing.T) {
 	refused("a wrong key", "s3://bucket", url, "open s3://bucket")
 }
 
-// TestBrokenConnection: an object whose connection tries is read again.
+// TestBrokenConnection: a download is restarted if its connection breaks.
 func TestBrokenConnection(t *testing.T) {
 	keys(t, "user", "s3cret")
 	var tries atomic.Int32
@@ -136,21 +142,22 @@ func TestBrokenConnection(t *testing.T) {
 	}
 }
 
-// TestPlaces: what is no place is told without a look at the network.
+// TestPlaces: invalid locations are rejected without network access.
 func TestPlaces(t *testing.T) {
 	keys(t, "", "")
 	for _, c := range []struct{ where, endpoint, want string }{
-		{"", "", "name a directory"},
-		{"ftp://host/x", "", "ftp:// is not known"},
-		{t.TempDir(), "http://a:1", "not of a directory"},
-		{"s3://bucket", "http://user:s3cret@a:1", "want an endpoint like"},
+		{"", "", "give a directory"},
+		{"ftp://host/x", "", "unsupported scheme ftp://"},
+		{t.TempDir(), "http://a:1", "not to a directory"},
+		{"s3://bucket", "http://user:s3cret@a:1", "invalid endpoint: want a URL like"},
 		{"s3://user:s3cret@bucket", "http://a:1", "want s3://bucket/prefix"},
-		{"s3://bucket", "a:1", "want an endpoint like"},
+		{"s3://bucket", "a:1", "invalid endpoint: want a URL like"},
 		{"s3://bucket", "http://a:1", "set AWS_ACCESS_KEY_ID"},
 		{filepath.Join(t.TempDir(), "none"), "", "no such file"},
 	} {
 		_, err := backup.Open(t.Context(), c.where, c.endpoint, false)
-		if !errors.Is(err, backup.ErrUsage) || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "s3cret") {
+		if !errors.Is(err, backup.ErrUsage) || !strings.Contains(err.Error(), c.want) ||
+			strings.Contains(err.Error(), "s3cret") {
 			t.Errorf("%s at %s: %v, want %q", c.where, c.endpoint, err, c.want)
 		}
 	}

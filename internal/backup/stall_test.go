@@ -14,7 +14,7 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// TestStall: a server that stops in the middle of an object, and keeps the connection, is not waited for without end.
+// TestStall: a request times out if the server stalls in the middle of an object and keeps the connection open.
 func TestStall(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "user")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "s3cret")
@@ -28,7 +28,7 @@ func TestStall(t *testing.T) {
 			_ = http.NewResponseController(w).Flush()
 		}
 		if r.Method != http.MethodHead {
-			_, _ = io.Copy(io.Discard, r.Body) // else the end of the connection is not seen
+			_, _ = io.Copy(io.Discard, r.Body) // otherwise the server does not notice the closed connection
 			<-r.Context().Done()
 		}
 	}))
@@ -37,7 +37,7 @@ func TestStall(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	at.(*bucket).patience = 50 * time.Millisecond
+	at.(*bucket).timeout = 50 * time.Millisecond
 	if b, err := at.Get(t.Context(), "x", 1<<20); !errors.Is(err, errStalled) {
 		t.Errorf("%d bytes: %v", len(b), err)
 	}
@@ -60,18 +60,18 @@ func (f serverFunc) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func bucketOf(t *testing.T, server serverFunc) *bucket {
-	cl, err := minio.New("127.0.0.1:1", &minio.Options{Transport: server, Region: "us-east-1", MaxRetries: triesMax})
+	cl, err := minio.New("127.0.0.1:1", &minio.Options{Transport: server, Region: "us-east-1", MaxRetries: attemptsMax})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &bucket{cl: cl, name: "bucket", patience: time.Minute}
+	return &bucket{cl: cl, name: "bucket", timeout: time.Minute}
 }
 
 // TestSlowUpload: an upload that takes minutes is not cancelled while it makes progress.
 func TestSlowUpload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := bucketOf(t, func(r *http.Request) (int, string) {
-			for err := error(nil); err == nil; <-time.After(30 * time.Second) {
+			for err := error(nil); err == nil; time.Sleep(30 * time.Second) {
 				_, err = io.CopyN(io.Discard, r.Body, 100_000)
 			}
 			return http.StatusOK, ""
@@ -99,7 +99,7 @@ func TestSlowDown(t *testing.T) {
 		} {
 			for _, busy := range []time.Duration{50 * time.Second, 80 * time.Second} {
 				busyUntil = time.Now().Add(busy)
-				if err := request(); (err != nil) != (busy > b.patience) {
+				if err := request(); (err != nil) != (busy > b.timeout) {
 					t.Errorf("%s, busy for %v: %v", name, busy, err)
 				}
 			}

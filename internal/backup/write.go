@@ -17,24 +17,25 @@ import (
 )
 
 const (
-	// requestBytes and requestBatches bound one request. Only one at a time is on its way for a partition.
+	// requestBytes and requestBatches limit one produce request. A partition has at most one request in flight.
 	requestBytes   = 4 << 20
 	requestBatches = 2000
 	ackTimeoutMS   = 30_000
 )
 
-// write brings a partition to where the backup ends, from where it ends now.
+// write restores a partition, from its current log end to the end of the backup.
 //
-// The leader takes a batch only at the offset that it has (engine/partition/restored.go), so an answer that
-// was lost, or a leader that changed, costs a question for the log end and never a record twice.
-func (r *restoring) write(ctx context.Context, p partRef) error {
+// The leader accepts a restored batch only at the batch's own offset (see partition.Restore). After a lost response or
+// a leader change, write only has to fetch the log end again, and it never duplicates a record.
+func (r *restoreJob) write(ctx context.Context, p partRef) error {
 	part := p.partition()
 	at, err := r.offset(ctx, p.topic.Name, int32(p.index), endOffset)
 	if err != nil {
 		return err
 	}
 	if at > part.End {
-		return fmt.Errorf("%s ends at offset %d, behind the backup's %d: somebody else wrote to it: delete the topic", p, at, part.End)
+		return fmt.Errorf("%s ends at offset %d, beyond the backup's end offset %d, so another client wrote to it: "+
+			"delete the topic", p, at, part.End)
 	}
 	r.done.records.Add(max(0, at-part.Start))
 	begin := part.Start
@@ -44,50 +45,53 @@ func (r *restoring) write(ctx context.Context, p partRef) error {
 	for at < begin {
 		b, end := partition.Gap(ids.Offset(at), ids.Offset(begin))
 		if at, err = r.send(ctx, p, at, int64(end), [][]byte{b}); err != nil {
-			return fmt.Errorf("begin %s at offset %d: %w", p, begin, err)
+			return fmt.Errorf("advance %s to its first offset %d: %w", p, begin, err)
 		}
 	}
 	for i := range part.Objects {
 		if part.Objects[i].End <= at {
 			continue
 		}
-		if at, err = r.object(ctx, p, &part.Objects[i], at); err != nil {
+		if at, err = r.writeObject(ctx, p, &part.Objects[i], at); err != nil {
 			return err
 		}
 	}
 	if part.Start == 0 {
 		return nil
 	}
-	if err = r.begin(ctx, p, part.Start); err != nil {
+	if err = r.moveLogStart(ctx, p, part.Start); err != nil {
 		err = fmt.Errorf("move the log start of %s to offset %d: %w", p, part.Start, err)
 	}
 	return err
 }
 
-// begin moves the log start of a partition.
-func (r *restoring) begin(ctx context.Context, p partRef, start int64) error {
+// moveLogStart moves the log start of a partition.
+func (r *restoreJob) moveLogStart(ctx context.Context, p partRef, start int64) error {
 	to := kadm.Offsets{}
 	to.AddOffset(p.topic.Name, int32(p.index), start, -1)
-	return r.again(ctx, func() error {
+	return r.retry(ctx, func() error {
 		all, err := r.adm.DeleteRecords(ctx, to)
 		return errors.Join(err, all.Error())
 	})
 }
 
-// object writes what one object has from offset at on, and gives the log end after it.
-func (r *restoring) object(ctx context.Context, p partRef, o *Object, at int64) (int64, error) {
+// writeObject writes an object's batches from offset at onwards, and returns the new log end.
+func (r *restoreJob) writeObject(ctx context.Context, p partRef, o *Object, at int64) (int64, error) {
 	data, err := p.read(ctx, r.from, o)
 	if err != nil {
 		return at, err
 	}
-	list, err := batches(data, o)
+	list, err := splitBatches(data, o)
 	if err != nil {
 		return at, fmt.Errorf("%w: %s: %w", ErrDamaged, p.name(o), err)
 	}
 	for at < o.End {
-		first, ok := slices.BinarySearchFunc(list, at, func(s stored, at int64) int { return cmp.Compare(s.base, at) })
+		first, ok := slices.BinarySearchFunc(list, at, func(s storedBatch, at int64) int {
+			return cmp.Compare(s.base, at)
+		})
 		if !ok {
-			return at, fmt.Errorf("%s ends at offset %d, where no batch of the backup begins: delete the topic", p, at)
+			return at, fmt.Errorf("%s ends at offset %d, which is not a batch boundary in the backup: delete the topic",
+				p, at)
 		}
 		var some [][]byte
 		end, size := at, 0
@@ -108,10 +112,10 @@ func (r *restoring) object(ctx context.Context, p partRef, o *Object, at int64) 
 	return at, nil
 }
 
-// name is where an object of the partition is.
+// name returns the full name of one of the partition's objects.
 func (p partRef) name(o *Object) string { return objectsDir(p.topic, p.index) + o.String() }
 
-// read gives an object of the partition, whole.
+// read returns one of the partition's objects, after verifying its size and checksum.
 func (p partRef) read(ctx context.Context, from Place, o *Object) ([]byte, error) {
 	name := p.name(o)
 	data, err := from.Get(ctx, name, o.Bytes+1)
@@ -121,18 +125,18 @@ func (p partRef) read(ctx context.Context, from Place, o *Object) ([]byte, error
 	case err != nil:
 		return nil, fmt.Errorf("read %s: %w", name, err)
 	case int64(len(data)) != o.Bytes:
-		return nil, fmt.Errorf("%w: %s has other than the %d bytes that are listed", ErrDamaged, name, o.Bytes)
+		return nil, fmt.Errorf("%w: %s does not have the %d bytes that the manifest lists", ErrDamaged, name, o.Bytes)
 	case hashOf(data) != o.SHA256:
 		return nil, fmt.Errorf("%w: %s has a wrong checksum", ErrDamaged, name)
 	}
 	return data, nil
 }
 
-// batches takes an object apart and prepares the batches for the leader.
-func batches(data []byte, o *Object) (list []stored, err error) {
+// splitBatches splits an object into batches and marks them as restored for the leader.
+func splitBatches(data []byte, o *Object) (list []storedBatch, err error) {
 	for at := o.Base; len(data) > 0; {
-		var s stored
-		if s, data, err = next(data); err != nil {
+		var s storedBatch
+		if s, data, err = nextBatch(data); err != nil {
 			return nil, err
 		}
 		if s.base != at {
@@ -143,14 +147,14 @@ func batches(data []byte, o *Object) (list []stored, err error) {
 		list = append(list, s)
 	}
 	if len(list) == 0 || list[len(list)-1].end != o.End {
-		return nil, fmt.Errorf("its batches do not end at offset %d", o.End)
+		return nil, fmt.Errorf("the object's batches do not end at offset %d", o.End)
 	}
 	return list, nil
 }
 
-// send writes batches that span the offsets [at, end), and gives the log end afterwards. That may lie before some of them where the
-// answer was lost; it is above at, or there is an error.
-func (r *restoring) send(ctx context.Context, p partRef, at, end int64, some [][]byte) (int64, error) {
+// send writes batches that span the offsets [at, end), and returns the new log end. If a response was lost, the log end
+// may be below end. Unless send returns an error, the log end is above at.
+func (r *restoreJob) send(ctx context.Context, p partRef, at, end int64, some [][]byte) (int64, error) {
 	for begun := time.Now(); ; {
 		err := r.produce(ctx, p, some)
 		if err == nil {
@@ -162,17 +166,18 @@ func (r *restoring) send(ctx context.Context, p partRef, at, end int64, some [][
 			return at, errors.Join(err, asked)
 		case now > at:
 			return now, nil
-		case !errors.Is(err, kerr.OffsetOutOfRange) || time.Since(begun) > r.patience:
+		case !errors.Is(err, kerr.OffsetOutOfRange) || time.Since(begun) > r.retryTimeout:
 			return at, err
-		case !sleep(ctx, askEvery): // what was sent before is on its way
+		case !sleep(ctx, retryInterval): // an earlier request is still being replicated
 			return at, ctx.Err()
 		}
 	}
 }
 
-// produce sends each batch as a partition of its own, in order: a request takes one for each.
-func (r *restoring) produce(ctx context.Context, p partRef, some [][]byte) error {
-	return r.ask(ctx, p.topic.Name, int32(p.index), func(id kadm.TopicID) kmsg.Request {
+// produce sends the batches in order in one request. Each batch gets its own partition entry, because an entry can hold
+// only one batch.
+func (r *restoreJob) produce(ctx context.Context, p partRef, some [][]byte) error {
+	return r.requestLeader(ctx, p.topic.Name, int32(p.index), func(id kadm.TopicID) kmsg.Request {
 		req, rt := kmsg.NewPtrProduceRequest(), kmsg.NewProduceRequestTopic()
 		for _, b := range some {
 			rp := kmsg.NewProduceRequestTopicPartition()
