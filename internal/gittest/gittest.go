@@ -1,6 +1,6 @@
-// Package gittest runs git for tests, in repositories that they make. No setting, hook
-// or variable of whoever runs the tests reaches it: a test that is started by a hook
-// would otherwise commit into the repository of that hook. It asserts nothing.
+// Package gittest runs git in repositories that tests create. It isolates git from the user's settings, hooks and
+// environment variables; otherwise a test started by a git hook would commit to the hook's repository. It makes no
+// assertions.
 package gittest
 
 import (
@@ -11,14 +11,16 @@ import (
 	"testing"
 )
 
-// Run runs git in dir and returns what it prints, without the space around it. It ends
-// the test where git fails.
+// Run runs git in dir and returns its output without surrounding white space. It fails the test if git fails.
 func Run(t testing.TB, dir string, args ...string) string {
 	t.Helper()
 	cmd := exec.Command("git", args...)
 	cmd.Dir = dir
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "LC_ALL=C", "GIT_CONFIG_GLOBAL=" + os.DevNull, "GIT_CONFIG_NOSYSTEM=1",
-		"GIT_AUTHOR_NAME=t", "GIT_AUTHOR_EMAIL=t@example.org", "GIT_COMMITTER_NAME=t", "GIT_COMMITTER_EMAIL=t@example.org"}
+	cmd.Env = []string{
+		"PATH=" + os.Getenv("PATH"), "LC_ALL=C", "GIT_CONFIG_GLOBAL=" + os.DevNull, "GIT_CONFIG_NOSYSTEM=1",
+		"GIT_AUTHOR_NAME=t", "GIT_AUTHOR_EMAIL=t@example.org",
+		"GIT_COMMITTER_NAME=t", "GIT_COMMITTER_EMAIL=t@example.org",
+	}
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("git %q: %v\n%s", args, err, out)
@@ -32,7 +34,7 @@ type Repo struct {
 	Dir string
 }
 
-// New makes an empty repository, which goes with the test.
+// New creates an empty repository that is removed when the test ends.
 func New(t testing.TB) *Repo {
 	t.Helper()
 	r := &Repo{T: t, Dir: t.TempDir()}
@@ -40,13 +42,13 @@ func New(t testing.TB) *Repo {
 	return r
 }
 
-// Git is Run in the checkout.
+// Git calls Run in the checkout.
 func (r *Repo) Git(args ...string) string {
 	r.T.Helper()
 	return Run(r.T, r.Dir, args...)
 }
 
-// Write writes a file of the checkout.
+// Write writes a file in the checkout.
 func (r *Repo) Write(name, text string) {
 	r.T.Helper()
 	path := filepath.Join(r.Dir, name)
@@ -59,7 +61,7 @@ func (r *Repo) Write(name, text string) {
 	}
 }
 
-// Commit commits all that lies in the checkout, and names the commit by a tag.
+// Commit commits all files in the checkout and tags the commit.
 func (r *Repo) Commit(tag string) {
 	r.T.Helper()
 	r.Git("add", "--all")

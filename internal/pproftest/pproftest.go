@@ -1,5 +1,4 @@
-// Package pproftest makes CPU profiles for tests, of stacks that they name. It asserts
-// nothing.
+// Package pproftest builds synthetic CPU profiles for tests. It makes no assertions.
 package pproftest
 
 import (
@@ -10,11 +9,13 @@ import (
 	"github.com/google/pprof/profile"
 )
 
-// CPU is a profile of stacks and the nanoseconds that they took. A stack is written from
-// the outermost function to the one that ran, with ";" between them; a comma begins what
-// was inlined into the function before it.
+// CPU builds a profile from a map of stacks to nanoseconds. A stack lists functions from the outermost caller to the
+// leaf, separated by ";". A function after a comma was inlined into the function before it.
 func CPU(stacks map[string]int64) *profile.Profile {
-	p := &profile.Profile{SampleType: []*profile.ValueType{{Type: "samples", Unit: "count"}, {Type: "cpu", Unit: "nanoseconds"}}}
+	p := &profile.Profile{SampleType: []*profile.ValueType{
+		{Type: "samples", Unit: "count"},
+		{Type: "cpu", Unit: "nanoseconds"},
+	}}
 	for _, stack := range slices.Sorted(maps.Keys(stacks)) {
 		s := &profile.Sample{Value: []int64{1, stacks[stack]}}
 		for name := range strings.SplitSeq(stack, ";") {

@@ -12,19 +12,19 @@ import (
 	"github.com/goccy/go-yaml/ast"
 )
 
-// Decode sets the fields of the struct to which dst points, by their yaml tags. Keys that are not in the file, or have
-// no value there, leave their field as it is. Error: ErrContent, also for a key that no field has.
+// Decode sets the fields of the struct that dst points to, according to their yaml tags. A field is left unchanged if
+// its key is absent or has no value. Decode returns ErrContent for an invalid value or an unknown key.
 func (d *Document) Decode(dst any) error {
 	v := reflect.ValueOf(dst).Elem()
 	return d.fields(d.entries, v, v.Type(), "")
 }
 
-// fields sets those of one struct; root and path say where it stands in the whole.
+// fields sets the fields of one struct. root is the top-level type, and path is the struct's key prefix within it.
 func (d *Document) fields(entries []entry, dst reflect.Value, root reflect.Type, path string) error {
 	for _, e := range entries {
 		i := fieldOf(dst.Type(), e.name)
 		if i < 0 {
-			return d.fail(e.key, "unknown key %q: %s", e.name, advice(root, path, e.name))
+			return d.fail(e.key, "unknown key %q: %s", e.name, suggestKey(root, path, e.name))
 		}
 		if err := d.set(dst.Field(i), e, root, path+e.name); err != nil {
 			return err
@@ -48,7 +48,7 @@ func (d *Document) set(dst reflect.Value, e entry, root reflect.Type, path strin
 	case reads || dst.Type() == durationType:
 	case dst.Kind() == reflect.Struct:
 		if _, ok := e.value.(ast.MapNode); !ok {
-			return d.fail(e.value, "%s: want more keys below it: %s", e.name, strings.Join(names(root, path+"."), ", "))
+			return d.fail(e.value, "%s: want nested keys: %s", e.name, strings.Join(childKeys(root, path+"."), ", "))
 		}
 		entries, err := d.entriesOf(e.value, 0)
 		if err != nil {
@@ -56,15 +56,15 @@ func (d *Document) set(dst reflect.Value, e entry, root reflect.Type, path strin
 		}
 		return d.fields(entries, dst, root, path+".")
 	case dst.Kind() == reflect.Map:
-		return d.texts(dst, e)
+		return d.decodeStringMap(dst, e)
 	case dst.Kind() == reflect.Slice:
 		list, ok := e.value.(*ast.SequenceNode)
 		if !ok {
-			return d.fail(e.value, "%s: want a list, with - before each", e.name)
+			return d.fail(e.value, "%s: want a list, with - before each item", e.name)
 		}
 		dst.Set(reflect.MakeSlice(dst.Type(), len(list.Values), len(list.Values)))
 		for i, v := range list.Values {
-			if err := d.set(dst.Index(i), entry{e.name, v, d.plain(v)}, root, path); err != nil {
+			if err := d.set(dst.Index(i), entry{e.name, v, d.resolve(v)}, root, path); err != nil {
 				return err
 			}
 		}
@@ -74,7 +74,7 @@ func (d *Document) set(dst reflect.Value, e entry, root reflect.Type, path strin
 	if _, alias := e.value.(*ast.AliasNode); alias {
 		return d.fail(e.value, "%s: put quotes around text that begins with *", e.name)
 	} else if !ok {
-		return d.fail(e.value, "%s: want %s, not a list or more keys", e.name, wanted(dst.Type()))
+		return d.fail(e.value, "%s: want %s, not a list or nested keys", e.name, describeType(dst.Type()))
 	}
 	if err := scalar(dst, text); err != nil {
 		return d.fail(e.value, "%s: %w", e.name, err)
@@ -82,9 +82,9 @@ func (d *Document) set(dst reflect.Value, e entry, root reflect.Type, path strin
 	return nil
 }
 
-// texts reads a map of texts. Numbers and truth values get their plain form: these are settings of Kafka's, which
-// knows true and 604800000, not True and 604_800_000.
-func (d *Document) texts(dst reflect.Value, e entry) error {
+// decodeStringMap decodes a map of strings. It normalises numbers and booleans because the values are Kafka configs,
+// and Kafka accepts true and 604800000 but not True and 604_800_000.
+func (d *Document) decodeStringMap(dst reflect.Value, e entry) error {
 	entries, err := d.entriesOf(e.value, 0)
 	if err != nil {
 		return err
@@ -101,7 +101,7 @@ func (d *Document) texts(dst reflect.Value, e entry) error {
 			text = strings.ToLower(text)
 		}
 		if !ok {
-			return d.fail(e.value, "%s: want one value, not a list or more keys", e.name)
+			return d.fail(e.value, "%s: want one value, not a list or nested keys", e.name)
 		}
 		out[e.name] = text
 	}
@@ -109,17 +109,17 @@ func (d *Document) texts(dst reflect.Value, e entry) error {
 	return nil
 }
 
-// truths are what YAML 1.1 and 1.2 take for a truth value.
-var truths = map[string]bool{"true": true, "yes": true, "on": true, "false": false, "no": false, "off": false}
+// booleans maps the boolean spellings of YAML 1.1 and 1.2 to their values.
+var booleans = map[string]bool{"true": true, "yes": true, "on": true, "false": false, "no": false, "off": false}
 
-// scalar reads a single value by the type of its field.
+// scalar parses a single value according to the type of its field.
 func scalar(dst reflect.Value, text string) error {
-	bad := fmt.Errorf("%q: want %s", text, wanted(dst.Type()))
+	bad := fmt.Errorf("%q: want %s", text, describeType(dst.Type()))
 	if dst.Kind() == reflect.String {
 		dst.SetString(text)
 		return nil
 	}
-	text = strings.TrimSpace(text) // quotes keep blanks
+	text = strings.TrimSpace(text) // a quoted value may have surrounding spaces
 	if dst.Type() == durationType {
 		v, err := time.ParseDuration(strings.ReplaceAll(text, " ", ""))
 		if err != nil {
@@ -133,20 +133,20 @@ func scalar(dst reflect.Value, text string) error {
 	}
 	switch dst.Kind() {
 	case reflect.Bool:
-		v, ok := truths[strings.ToLower(text)]
+		v, ok := booleans[strings.ToLower(text)]
 		if !ok {
 			return bad
 		}
 		dst.SetBool(v)
 	case reflect.Int, reflect.Int32, reflect.Int64:
-		v, ok := whole(text)
+		v, ok := parseInteger(text)
 		if !ok || dst.OverflowInt(v) {
 			return bad
 		}
 		dst.SetInt(v)
 	case reflect.Uint64:
 		v, err := strconv.ParseUint(text, 10, 64)
-		if signed, ok := whole(text); err != nil && ok && signed >= 0 {
+		if signed, ok := parseInteger(text); err != nil && ok && signed >= 0 {
 			v, err = uint64(signed), nil
 		}
 		if err != nil {
@@ -165,8 +165,8 @@ func scalar(dst reflect.Value, text string) error {
 	return nil
 }
 
-// whole reads a whole number: decimal, however many zeros lead it, unless it says 0x, 0o or 0b.
-func whole(text string) (int64, bool) {
+// parseInteger parses an integer. It is decimal, even with leading zeros, unless it starts with 0x, 0o or 0b.
+func parseInteger(text string) (int64, bool) {
 	text, base := strings.ReplaceAll(text, "_", ""), 10
 	if strings.HasPrefix(strings.TrimLeft(text, "+-"), "0") && strings.ContainsAny(text, "xob") {
 		base = 0

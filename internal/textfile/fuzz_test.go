@@ -6,11 +6,13 @@ import (
 	"testing"
 )
 
-// FuzzParse: whatever a file holds, it is read or refused in one line that begins with its name.
+// FuzzParse: any input is either parsed or rejected with a one-line error that begins with the file name.
 func FuzzParse(f *testing.F) {
 	for _, seed := range []string{
-		"cluster_id: 0123\nrate: 1e3\n", "peers:\n- node: 1\n  raft: a:1\n", "wal: {<<: &a {limit: 0}, segment_bytes: *a}\n",
-		"%YAML 1.2\n---\nbroker: {a: !!str 1}\n...\n", "? [rate]\n: |\n  5\n", "rate: 'a\n", "\xff\xfea\x00:\x00", "- *x\n",
+		"cluster_id: 0123\nrate: 1e3\n", "peers:\n- node: 1\n  raft: a:1\n",
+		"wal: {<<: &a {limit: 0}, segment_bytes: *a}\n",
+		"%YAML 1.2\n---\nbroker: {a: !!str 1}\n...\n", "? [rate]\n: |\n  5\n", "rate: 'a\n", "\xff\xfea\x00:\x00",
+		"- *x\n",
 	} {
 		f.Add([]byte(seed))
 	}
@@ -27,7 +29,7 @@ func FuzzParse(f *testing.F) {
 			t.Errorf("%q: %q", raw, said)
 		}
 		if !errors.Is(err, ErrContent) && !errors.Is(err, ErrEncoding) {
-			t.Errorf("%q: %v is of no kind", raw, err)
+			t.Errorf("%q: %v matches no sentinel", raw, err)
 		}
 	})
 }

@@ -7,14 +7,14 @@ import (
 	"strings"
 )
 
-// Key is one that a file can have.
+// Key describes a key that a file may contain.
 type Key struct {
-	Name string // with those above it: wal.segment_bytes stands below wal
+	Name string // dotted path: wal.segment_bytes is segment_bytes nested under wal
 	Doc  string
 }
 
-// Keys lists what Decode knows of a struct, from its fields' tags: yaml names the key, doc says what it means. One that
-// only holds others is left out.
+// Keys lists the keys that Decode accepts for a struct. A field's yaml tag is the key's name, and its doc tag is the
+// description. Keys that only contain nested keys are omitted.
 func Keys(v any) []Key {
 	all := keysOf(reflect.TypeOf(v), "")
 	return slices.DeleteFunc(slices.Clone(all), func(k Key) bool {
@@ -53,8 +53,8 @@ func fieldOf(t reflect.Type, key string) int {
 	return -1
 }
 
-// wanted says what a field takes, in a user's words.
-func wanted(t reflect.Type) string {
+// describeType describes the values of a field type for an error message.
+func describeType(t reflect.Type) string {
 	switch {
 	case t == durationType:
 		return "a duration such as 500ms or 30s"
@@ -63,7 +63,7 @@ func wanted(t reflect.Type) string {
 	case t.Kind() == reflect.Float64:
 		return "a number such as 0.5 or 20000"
 	case t.Kind() == reflect.Uint64:
-		return "a whole number from 0"
+		return "a whole number, 0 or more"
 	case t.Kind() == reflect.Int32:
 		return "a whole number, at most 2147483647"
 	case t.Kind() == reflect.Int || t.Kind() == reflect.Int64:
@@ -72,8 +72,8 @@ func wanted(t reflect.Type) string {
 	return "one value"
 }
 
-// names are the keys that stand below path, which ends in a dot or is empty.
-func names(root reflect.Type, path string) []string {
+// childKeys returns the keys directly under path, which is empty or ends in a dot.
+func childKeys(root reflect.Type, path string) []string {
 	var out []string
 	for _, k := range keysOf(root, "") {
 		if name, below := strings.CutPrefix(k.Name, path); below && !strings.Contains(name, ".") {
@@ -83,35 +83,35 @@ func names(root reflect.Type, path string) []string {
 	return out
 }
 
-// advice says what somebody may have meant who wrote a key that is not there: the one that reads most like it where it
-// stands, then the one of that name elsewhere, or else all that there are.
-func advice(root reflect.Type, path, wrong string) string {
-	here := names(root, path)
+// suggestKey returns a hint for an unknown key. It names the most similar key at the same level, or else a key of the
+// same name at another level, or else all keys at this level.
+func suggestKey(root reflect.Type, path, wrong string) string {
+	here := childKeys(root, path)
 	if best := Nearest(wrong, here); best != "" {
 		return fmt.Sprintf("did you mean %s?", best)
 	}
 	for _, k := range keysOf(root, "") {
 		at := strings.LastIndexByte(k.Name, '.')
-		if at >= 0 && (loose(k.Name[at:]) == loose(wrong) || loose(k.Name) == loose(wrong)) {
-			return fmt.Sprintf("%s stands below %s:", k.Name[at+1:], k.Name[:at])
+		if at >= 0 && (normalize(k.Name[at:]) == normalize(wrong) || normalize(k.Name) == normalize(wrong)) {
+			return fmt.Sprintf("%s belongs under %s:", k.Name[at+1:], k.Name[:at])
 		}
 	}
-	return "there are " + strings.Join(here, ", ")
+	return "the valid keys are " + strings.Join(here, ", ")
 }
 
-// Nearest gives the known word that reads most like a wrong one, "" where none does.
+// Nearest returns the known word that is most similar to wrong, or "" if none is similar.
 func Nearest(wrong string, known []string) string {
-	best, most := "", 1+len(wrong)/4 // as many letters may differ
+	best, most := "", 1+len(wrong)/4 // the maximum edit distance
 	for _, name := range known {
-		if n := distance(loose(wrong), loose(name)); n <= most {
+		if n := distance(normalize(wrong), normalize(name)); n <= most {
 			best, most = name, n-1
 		}
 	}
 	return best
 }
 
-// loose is a key without what people write differently: closedLoop, closed_loop and Closed-Loop.
-func loose(key string) string {
+// normalize removes case and separators from a key, so that closedLoop, closed_loop and Closed-Loop are equal.
+func normalize(key string) string {
 	return strings.Map(func(r rune) rune {
 		if strings.ContainsRune("-_. ", r) {
 			return -1
@@ -120,7 +120,7 @@ func loose(key string) string {
 	}, strings.ToLower(key))
 }
 
-// distance is Levenshtein's: how many letters to add, take out or change.
+// distance returns the Levenshtein distance: the number of bytes to insert, delete or replace.
 func distance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {

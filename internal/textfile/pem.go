@@ -8,23 +8,24 @@ import (
 	"os"
 )
 
-// Certificates reads the certificates of authorities from a PEM file.
+// Certificates reads CA certificates from a PEM file.
 func Certificates(path string) (*x509.CertPool, error) {
 	pool := x509.NewCertPool()
 	return pool, AddCertificates(pool, path)
 }
 
-// AddCertificates adds them to those of a pool.
+// AddCertificates adds the certificates of a PEM file to pool.
 func AddCertificates(pool *x509.CertPool, path string) error {
 	b, err := readPEM(path)
 	if err == nil && !pool.AppendCertsFromPEM(b) {
-		err = fmt.Errorf("%s holds no PEM certificate, which begins with -----BEGIN CERTIFICATE-----", path)
+		err = fmt.Errorf("%s contains no PEM certificate: want a block that begins with -----BEGIN CERTIFICATE-----",
+			path)
 	}
 	return err
 }
 
-// KeyPair reads a certificate, with those between it and its authority behind it, and its private key from PEM files,
-// which may be the same.
+// KeyPair reads a certificate, followed by any intermediate certificates, and its private key from PEM files. The two
+// paths may be the same.
 func KeyPair(certPath, keyPath string) (tls.Certificate, error) {
 	cert, err := readPEM(certPath)
 	if err != nil {
@@ -35,18 +36,18 @@ func KeyPair(certPath, keyPath string) (tls.Certificate, error) {
 		return tls.Certificate{}, err
 	}
 	if bytes.Contains(key, []byte("BEGIN ENCRYPTED PRIVATE KEY")) || bytes.Contains(key, []byte(" 4,ENCRYPTED")) {
-		return tls.Certificate{}, fmt.Errorf("the key in %s has a password: take it off with openssl pkey -in FILE -out NEW",
-			keyPath)
+		return tls.Certificate{}, fmt.Errorf(
+			"the key in %s has a password: remove it with openssl pkey -in FILE -out NEW", keyPath)
 	}
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
-		return pair, fmt.Errorf("%s with the key of %s: %w", certPath, keyPath, err)
+		return pair, fmt.Errorf("load certificate %s with key %s: %w", certPath, keyPath, err)
 	}
 	return pair, nil
 }
 
-// readPEM gives the lines of a PEM file without the blanks around them. What stands between the blocks may be in any
-// encoding: openssl writes the names of owners there.
+// readPEM returns a PEM file with the white space around each line removed. Text between the blocks may be in any
+// encoding, because openssl writes subject names there.
 func readPEM(path string) ([]byte, error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
@@ -54,21 +55,23 @@ func readPEM(path string) ([]byte, error) {
 	}
 	switch {
 	case len(raw) > 1 && raw[0] == 0x30 && raw[1] >= 0x80:
-		return nil, fmt.Errorf("%s is binary (DER or PKCS #12): write it as PEM with openssl x509 -inform der, or "+
+		return nil, fmt.Errorf("%s is binary (DER or PKCS #12): convert it to PEM with openssl x509 -inform der, or "+
 			"openssl pkcs12 -nodes", path)
 	case bytes.HasPrefix(raw, []byte{0xFE, 0xED, 0xFE, 0xED}):
-		return nil, fmt.Errorf("%s is a Java keystore: write its certificates as PEM with keytool -exportcert -rfc", path)
+		return nil, fmt.Errorf("%s is a Java keystore: export its certificates as PEM with keytool -exportcert -rfc",
+			path)
 	}
-	if order := wide(raw); order != nil {
+	if order := detectUTF16(raw); order != nil {
 		text, err := fromUTF16(raw, order)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
 		raw = []byte(text)
 	}
-	raw = bytes.ReplaceAll(raw, []byte(mark), nil)
+	raw = bytes.ReplaceAll(raw, []byte(byteOrderMark), nil)
 	raw = bytes.ReplaceAll(bytes.ReplaceAll(raw, []byte("\r\n"), []byte("\n")), []byte("\r"), []byte("\n"))
-	raw = bytes.ReplaceAll(raw, []byte("----------BEGIN"), []byte("-----\n-----BEGIN")) // files joined without a line end
+	// Separate files that were concatenated without a newline.
+	raw = bytes.ReplaceAll(raw, []byte("----------BEGIN"), []byte("-----\n-----BEGIN"))
 	lines := bytes.Split(raw, []byte("\n"))
 	for i := range lines {
 		lines[i] = bytes.TrimSpace(lines[i])

@@ -36,12 +36,12 @@ func TestPEM(t *testing.T) {
 	cert, key := issue(t)
 	for name, saved := range map[string]func([]byte) []byte{
 		"plain":  func(b []byte) []byte { return b },
-		"marked": func(b []byte) []byte { return append([]byte(mark), b...) },
+		"marked": func(b []byte) []byte { return append([]byte(byteOrderMark), b...) },
 		"Windows": func(b []byte) []byte {
-			return append([]byte(mark), bytes.ReplaceAll(b, []byte("\n"), []byte("\r\n"))...)
+			return append([]byte(byteOrderMark), bytes.ReplaceAll(b, []byte("\n"), []byte("\r\n"))...)
 		},
 		"old Mac":  func(b []byte) []byte { return bytes.ReplaceAll(b, []byte("\n"), []byte("\r")) },
-		"UTF-16":   func(b []byte) []byte { return wideBytes(mark+string(b), true) },
+		"UTF-16":   func(b []byte) []byte { return wideBytes(byteOrderMark+string(b), true) },
 		"indented": func(b []byte) []byte { return bytes.ReplaceAll(b, []byte("\n"), []byte(" \n  ")) },
 		"titled":   func(b []byte) []byte { return append([]byte("friendlyName: Jos\xe9\n"), b...) },
 	} {
@@ -68,9 +68,9 @@ func TestNoPEM(t *testing.T) {
 	cert, key := issue(t)
 	block, _ := pem.Decode(cert)
 	for cause, raw := range map[string][]byte{
-		"is binary (DER":           block.Bytes,
-		"Java keystore":            {0xFE, 0xED, 0xFE, 0xED, 0, 0},
-		"holds no PEM certificate": key,
+		"is binary (DER":              block.Bytes,
+		"Java keystore":               {0xFE, 0xED, 0xFE, 0xED, 0, 0},
+		"contains no PEM certificate": key,
 	} {
 		if _, err := Certificates(write(t, raw)); err == nil || !strings.Contains(err.Error(), cause) {
 			t.Errorf("%v; want %s", err, cause)

@@ -1,11 +1,12 @@
-// Package textfile reads the files that people bring: settings, workloads, waivers, certificates and passwords, as
-// editors, Windows and spreadsheets save them. It does not know what they are for.
+// Package textfile reads user-supplied files, such as settings, workloads, waivers, certificates and passwords, in the
+// forms in which editors, Windows and spreadsheets save them. It does not interpret their contents.
 //
-// Text takes UTF-8 and UTF-16 with and without byte-order marks and the line ends of every system. It refuses all other
-// encodings, since a byte of Windows-1252 has another meaning in Latin-2. On top of it, Parse reads YAML into structs
-// that also document their keys, Secret a password, and Certificates and KeyPair PEM files.
+// Text accepts UTF-8 and UTF-16, with or without a byte-order mark, and any line endings. It rejects all other
+// encodings, because they are ambiguous: the same byte means different characters in Windows-1252 and Latin-2. Parse
+// reads YAML into structs whose tags also document the keys. Secret reads a password, and Certificates and KeyPair read
+// PEM files.
 //
-// Read on in yaml.go, then decode.go.
+// Read next: yaml.go, then decode.go.
 package textfile
 
 import (
@@ -19,26 +20,26 @@ import (
 	"unicode/utf8"
 )
 
-// ErrEncoding means that a file is no text in UTF-8 or UTF-16.
+// ErrEncoding means that a file is not UTF-8 or UTF-16 text.
 var ErrEncoding = errors.New("not saved as UTF-8")
 
-// mark is U+FEFF. Where files were joined it also stands between them.
-const mark = "\uFEFF"
+// byteOrderMark is U+FEFF. Concatenated files can also have it in the middle.
+const byteOrderMark = "\uFEFF"
 
-// Text gives the characters of a file, with \n at the end of each line and without byte-order marks. Error:
-// ErrEncoding, with the line and the cause.
+// Text decodes a file, converts its line endings to \n and removes byte-order marks. It returns ErrEncoding, with the
+// line and the cause, if it cannot decode the file.
 func Text(raw []byte) (string, error) {
-	text, err := characters(raw)
+	text, err := decodeText(raw)
 	if err != nil {
 		return "", err
 	}
-	text = strings.ReplaceAll(text, mark, "")
+	text = strings.ReplaceAll(text, byteOrderMark, "")
 	text = strings.ReplaceAll(text, "\r\n", "\n")
-	return strings.TrimRight(strings.ReplaceAll(text, "\r", "\n"), "\x1a"), nil // Ctrl-Z ends a file of DOS
+	return strings.TrimRight(strings.ReplaceAll(text, "\r", "\n"), "\x1a"), nil // Ctrl-Z ends a DOS file
 }
 
-func characters(raw []byte) (string, error) {
-	switch order := wide(raw); {
+func decodeText(raw []byte) (string, error) {
+	switch order := detectUTF16(raw); {
 	case bytes.HasPrefix(raw, []byte{0xFF, 0xFE, 0, 0}), bytes.HasPrefix(raw, []byte{0, 0, 0xFE, 0xFF}):
 		return "", fmt.Errorf("%w: it is UTF-32", ErrEncoding)
 	case order != nil:
@@ -46,13 +47,13 @@ func characters(raw []byte) (string, error) {
 	}
 	for i, line := range bytes.Split(raw, []byte("\n")) {
 		if bytes.IndexByte(line, 0) >= 0 {
-			return "", fmt.Errorf("%w: it is no text, line %d holds a zero byte", ErrEncoding, i+1)
+			return "", fmt.Errorf("%w: line %d contains a zero byte, so this is not a text file", ErrEncoding, i+1)
 		}
 		for at := 0; at < len(line); {
 			r, size := utf8.DecodeRune(line[at:])
 			if r == utf8.RuneError && size == 1 {
-				return "", fmt.Errorf("%w: line %d holds the byte 0x%02X of another encoding, such as Windows-1252; "+
-					"save the file again as UTF-8", ErrEncoding, i+1, line[at])
+				return "", fmt.Errorf("%w: line %d contains the byte 0x%02X from another encoding, "+
+					"such as Windows-1252; save the file again as UTF-8", ErrEncoding, i+1, line[at])
 			}
 			at += size
 		}
@@ -60,9 +61,9 @@ func characters(raw []byte) (string, error) {
 	return string(raw), nil
 }
 
-// wide gives the byte order of UTF-16, nil for anything else. Without a mark it is told by its zeros: a text that is
-// mostly Latin has one in every second byte, and UTF-8 has none.
-func wide(raw []byte) binary.ByteOrder {
+// detectUTF16 returns the byte order of UTF-16 text, or nil for other data. Without a byte-order mark it counts zero
+// bytes: every second byte of mostly Latin UTF-16 text is zero, and UTF-8 text has no zero bytes.
+func detectUTF16(raw []byte) binary.ByteOrder {
 	switch {
 	case bytes.HasPrefix(raw, []byte{0xFF, 0xFE}):
 		return binary.LittleEndian
@@ -95,12 +96,12 @@ func fromUTF16(raw []byte, order binary.ByteOrder) (string, error) {
 	text := string(utf16.Decode(units))
 	if at := strings.IndexAny(text, "\x00\uFFFD"); at >= 0 {
 		line := 1 + strings.Count(text[:at], "\n")
-		return "", fmt.Errorf("%w: it looks like UTF-16, and line %d is damaged", ErrEncoding, line)
+		return "", fmt.Errorf("%w: it looks like UTF-16, but line %d is invalid", ErrEncoding, line)
 	}
 	return text, nil
 }
 
-// Read reads a file as Text does.
+// Read reads a file and decodes it with Text.
 func Read(path string) (string, error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
@@ -113,9 +114,9 @@ func Read(path string) (string, error) {
 	return text, nil
 }
 
-// Secret reads a password or token, which stands alone in its file. Line ends around it are not part of it, nor are
-// blanks before a line end, which `echo secret > file` of Windows writes; a file without a line end is taken as it is.
-// No error holds the path or the content: people write the secret itself where its file should be named.
+// Secret reads a password or token that is the only content of its file. It strips surrounding line endings, and spaces
+// before the line ending, which `echo secret > file` writes on Windows. A file without a line ending is used unchanged.
+// Errors contain neither the path nor the content, because users sometimes pass the secret itself as the path.
 func Secret(path string) (string, error) {
 	raw, err := os.ReadFile(path)
 	if at := (*os.PathError)(nil); errors.As(err, &at) {
@@ -125,7 +126,7 @@ func Secret(path string) (string, error) {
 	}
 	text, err := Text(raw)
 	if err != nil {
-		return "", ErrEncoding // alone: its cause holds a byte of the secret
+		return "", ErrEncoding // omit the cause, which contains a byte of the secret
 	}
 	text = strings.TrimLeft(text, "\n")
 	secret, rest, ended := strings.Cut(text, "\n")
@@ -136,7 +137,7 @@ func Secret(path string) (string, error) {
 	case strings.TrimSpace(secret) == "":
 		return "", errors.New("the file is empty")
 	case strings.TrimSpace(rest) != "":
-		return "", errors.New("the file has several lines: want the secret alone")
+		return "", errors.New("the file has several lines: want only the secret")
 	}
 	return secret, nil
 }

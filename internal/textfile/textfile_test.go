@@ -9,7 +9,7 @@ import (
 	"unicode/utf16"
 )
 
-// wideBytes is a text in UTF-16, the low byte first or last.
+// wideBytes encodes text as little-endian or big-endian UTF-16.
 func wideBytes(text string, lowFirst bool) []byte {
 	var out []byte
 	for _, u := range utf16.Encode([]rune(text)) {
@@ -42,11 +42,11 @@ func TestText(t *testing.T) {
 		}
 	}
 	for text, cause := range map[string]string{
-		"a\nrack: K\xf6ln\n":                       "line 2 holds the byte 0xF6",
-		"a\nb\x00c\n":                              "line 2 holds a zero byte",
+		"a\nrack: K\xf6ln\n":                       "line 2 contains the byte 0xF6",
+		"a\nb\x00c\n":                              "line 2 contains a zero byte",
 		"\xff\xfe\x00\x00a\x00\x00\x00":            "UTF-32",
 		"\xff\xfea\x00b":                           "middle of a character",
-		string(wideBytes("\uFEFFa\nb\x00c", true)): "line 2 is damaged",
+		string(wideBytes("\uFEFFa\nb\x00c", true)): "line 2 is invalid",
 	} {
 		if got, err := Text([]byte(text)); !errors.Is(err, ErrEncoding) || !strings.Contains(err.Error(), cause) {
 			t.Errorf("%q: %q, %v; want %s", text, got, err, cause)
@@ -77,7 +77,8 @@ func TestSecret(t *testing.T) {
 	} {
 		path := write(t, []byte(raw))
 		if got, err := Secret(path); err == nil || !strings.Contains(err.Error(), cause) ||
-			strings.ContainsAny(err.Error(), "2") || strings.Contains(err.Error(), "E9") || strings.Contains(err.Error(), path) {
+			strings.ContainsAny(err.Error(), "2") || strings.Contains(err.Error(), "E9") ||
+			strings.Contains(err.Error(), path) {
 			t.Errorf("%q: %q, %v; want %s and no secret", raw, got, err, cause)
 		}
 	}

@@ -13,10 +13,10 @@ import (
 	"github.com/goccy/go-yaml/token"
 )
 
-// ErrContent means that a file is text and does not say what it should. The message names file, line and column.
+// ErrContent means that a text file has invalid content. The message includes the file, line and column.
 var ErrContent = errors.New("wrong content")
 
-// contentError is an ErrContent whose message is whole without that word.
+// contentError matches ErrContent without adding that error's text to the message.
 type contentError struct {
 	place string // file:line:column and a colon
 	err   error
@@ -25,35 +25,37 @@ type contentError struct {
 func (e contentError) Error() string   { return e.place + e.err.Error() }
 func (e contentError) Unwrap() []error { return []error{ErrContent, e.err} }
 
-// Document is a YAML file: at most one document of keys and values. A value is read as the type that is asked for, from
-// the characters in the file. So 0123 is the text "0123" or the number 123, and never octal as in YAML 1.1.
+// Document is a YAML file with at most one document, which is a mapping. Each value is parsed from its source text
+// according to the type of the destination field. So 0123 is the string "0123" or the number 123, and never octal as in
+// YAML 1.1.
 type Document struct {
 	name    string
 	entries []entry
 	anchors map[string]ast.Node
 }
 
-// entry is one key of a mapping. Its value is without anchors, aliases and tags.
+// entry is one key of a mapping and its value, with anchors, aliases and tags resolved.
 type entry struct {
 	name  string
 	key   ast.Node
 	value ast.Node
 }
 
-// Parse reads a file's bytes; name is what errors call it. A file without any key is an empty document. Errors:
-// ErrEncoding, ErrContent.
+// Parse parses the bytes of a file. name identifies the file in errors. A file without keys is an empty document. Parse
+// fails with ErrEncoding or ErrContent.
 func Parse(name string, raw []byte) (*Document, error) {
 	text, err := Text(raw)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	d := &Document{name: name, anchors: map[string]ast.Node{}}
-	if text, err = d.single(text); err != nil {
+	if text, err = d.singleDocument(text); err != nil {
 		return nil, err
 	}
-	file, err := parser.ParseBytes([]byte(text), 0, parser.AllowDuplicateMapKey()) // entriesOf tells them better
+	// Duplicate keys are allowed here because entriesOf reports them with a better message.
+	file, err := parser.ParseBytes([]byte(text), 0, parser.AllowDuplicateMapKey())
 	if err != nil {
-		return nil, d.syntax(err)
+		return nil, d.syntaxError(err)
 	}
 	for _, doc := range file.Docs {
 		if doc.Body == nil || doc.Body.Type() == ast.NullType {
@@ -67,12 +69,12 @@ func Parse(name string, raw []byte) (*Document, error) {
 	return d, nil
 }
 
-// noBreak is the blank that web pages put where a line must not end, and that comes along when a text is copied.
+// noBreak is the non-breaking space, which often appears in text copied from web pages.
 const noBreak = "\u00a0"
 
-// single takes away what separates documents, and refuses a second one. The parser gives up all that stands behind an
-// empty document.
-func (d *Document) single(text string) (string, error) {
+// singleDocument removes document separators and rejects a second document. The separators must go because the parser
+// ignores everything after an empty document.
+func (d *Document) singleDocument(text string) (string, error) {
 	lines := strings.Split(text, "\n")
 	content, earlier := false, false
 	for i, line := range lines {
@@ -87,12 +89,13 @@ func (d *Document) single(text string) (string, error) {
 			line = ""
 		}
 		lines[i] = line
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+		line = strings.TrimSpace(line)
+		if line == "" || line[0] == '#' {
 			continue
 		}
 		if earlier {
 			at := &token.Token{Position: &token.Position{Line: i + 1, Column: 1}}
-			return "", d.at(at, "a second document, behind ---: want one in a file")
+			return "", d.at(at, "a second document follows ---: want one document per file")
 		}
 		content = true
 	}
@@ -107,7 +110,7 @@ func (d *Document) Visit(n ast.Node) ast.Visitor {
 	return d
 }
 
-// Keys are the names at the top of the file, in its order.
+// Keys returns the top-level keys in file order.
 func (d *Document) Keys() []string {
 	var names []string
 	for _, e := range d.entries {
@@ -116,7 +119,7 @@ func (d *Document) Keys() []string {
 	return names
 }
 
-// Empty says whether a key at the top of the file is there and has no value.
+// Empty reports whether a top-level key is present and has no value.
 func (d *Document) Empty(key string) bool {
 	for _, e := range d.entries {
 		if e.name == key {
@@ -126,29 +129,31 @@ func (d *Document) Empty(key string) bool {
 	return false
 }
 
-// Errorf is an ErrContent about a key: one at the top of the file, or with those above it, as broker.num.partitions or,
-// in the first of a list, peers.0.raft. Where there is no such key it is about the nearest one above it, or the whole
-// file.
+// Errorf returns an ErrContent that points to a key. key is a dotted path such as broker.num.partitions, or
+// peers.0.raft for a key in the first item of a list. If the key is absent, the error points to its nearest ancestor,
+// or to the whole file.
 func (d *Document) Errorf(key, format string, args ...any) error {
 	at := (*token.Token)(nil)
 	for entries := d.entries; ; {
-		i := slices.IndexFunc(entries, func(e entry) bool { return e.name == key || strings.HasPrefix(key, e.name+".") })
+		i := slices.IndexFunc(entries, func(e entry) bool {
+			return e.name == key || strings.HasPrefix(key, e.name+".")
+		})
 		if i < 0 {
 			return d.at(at, format, args...)
 		}
 		at, key = entries[i].key.GetToken(), strings.TrimPrefix(key[len(entries[i].name):], ".")
-		entries = d.below(entries[i].value)
+		entries = d.children(entries[i].value)
 	}
 }
 
-// below gives the keys of a mapping, or the places in a list.
-func (d *Document) below(n ast.Node) (out []entry) {
+// children returns the entries of a mapping, or the items of a list keyed by their indexes.
+func (d *Document) children(n ast.Node) (out []entry) {
 	switch n := n.(type) {
 	case ast.MapNode:
-		out, _ = d.entriesOf(d.plain(n.(ast.Node)), 0) // Decode has told its mistakes
+		out, _ = d.entriesOf(d.resolve(n.(ast.Node)), 0) // Decode has already reported any error
 	case *ast.SequenceNode:
 		for i, v := range n.Values {
-			out = append(out, entry{strconv.Itoa(i), v, d.plain(v)})
+			out = append(out, entry{strconv.Itoa(i), v, d.resolve(v)})
 		}
 	}
 	return out
@@ -158,7 +163,7 @@ func (d *Document) fail(n ast.Node, format string, args ...any) error {
 	return d.at(n.GetToken(), format, args...)
 }
 
-// at is an ErrContent about a place in the file, or about all of it.
+// at returns an ErrContent for the position of t, or for the whole file if t is nil.
 func (d *Document) at(t *token.Token, format string, args ...any) error {
 	place := d.name
 	if t != nil && t.Position != nil {
@@ -167,48 +172,48 @@ func (d *Document) at(t *token.Token, format string, args ...any) error {
 	return contentError{place + ": ", fmt.Errorf(format, args...)}
 }
 
-// syntax tells where a file stops being YAML.
-func (d *Document) syntax(err error) error {
+// syntaxError converts a parser error to an ErrContent with the position of the error.
+func (d *Document) syntaxError(err error) error {
 	var y yaml.Error
 	if !errors.As(err, &y) {
 		return d.at(nil, "cannot be read as YAML: %w", err)
 	}
 	t, message := y.GetToken(), y.GetMessage()
 	if strings.Contains(message, "\t") || t != nil && strings.HasPrefix(strings.TrimLeft(t.Origin, "\n "), "\t") {
-		message = "a tab: want blanks there"
+		message = "found a tab: use spaces instead"
 	}
-	if plain, ok := mistakes[message]; ok {
+	if plain, ok := syntaxHints[message]; ok {
 		message = plain
 	}
 	return d.at(t, "cannot be read as YAML: %s", message)
 }
 
-// mistakes says what people usually did where the parser says something else.
-var mistakes = map[string]string{
-	"'`' is a reserved character": "` comes from Markdown: take it out",
-	"mapping value is not allowed in this context": "two keys in one value: let each line begin as far left as the " +
-		"others of its group, and put quotes around a value that holds a colon and a blank",
-	"value is not allowed in this context. map key-value is pre-defined": "text behind a value: " +
-		"put quotes around all of it",
+// syntaxHints replaces obscure parser messages with a description of their usual cause.
+var syntaxHints = map[string]string{
+	"'`' is a reserved character": "remove the `, which probably comes from Markdown",
+	"mapping value is not allowed in this context": "two keys in one value: indent the keys of a mapping equally, " +
+		"and put quotes around a value that contains a colon followed by a space",
+	"value is not allowed in this context. map key-value is pre-defined": "unexpected text after a value: " +
+		"put quotes around the whole value",
 }
 
-// mergesMax bounds mappings that merge others (<<), which could merge themselves.
+// mergesMax limits the nesting of merge keys (<<), because a mapping can merge itself.
 const mergesMax = 10
 
-// entriesOf gives the keys of a mapping; those that it merges come last, and do not replace its own.
+// entriesOf returns the entries of a mapping. Merged entries come last and do not override the mapping's own entries.
 func (d *Document) entriesOf(n ast.Node, merges int) ([]entry, error) {
-	n = d.plain(n)
+	n = d.resolve(n)
 	m, ok := n.(ast.MapNode)
 	if !ok {
-		return nil, d.fail(n, "want keys and values, such as key: value, with a blank behind the colon")
+		return nil, d.fail(n, "want keys and values, such as key: value, with a space after the colon")
 	}
 	var own, merged []entry
 	lines := map[string]int{}
 	for it := m.MapRange(); it.Next(); {
-		key, value := it.Key(), d.plain(it.Value())
+		key, value := it.Key(), d.resolve(it.Value())
 		if key.IsMergeKey() {
 			if merges == mergesMax {
-				return nil, d.fail(key, "mappings merge each other more than %d deep", mergesMax)
+				return nil, d.fail(key, "merge keys (<<) are nested more than %d deep", mergesMax)
 			}
 			sources := []ast.Node{value}
 			if list, ok := value.(*ast.SequenceNode); ok {
@@ -223,9 +228,9 @@ func (d *Document) entriesOf(n ast.Node, merges int) ([]entry, error) {
 			}
 			continue
 		}
-		name, _ := textOf(d.plain(key))
+		name, _ := textOf(d.resolve(key))
 		if line, twice := lines[name]; twice {
-			return nil, d.fail(key, "%s is already in line %d", name, line)
+			return nil, d.fail(key, "%s is already set in line %d", name, line)
 		}
 		lines[name] = key.GetToken().Position.Line
 		own = append(own, entry{name, key, value})
@@ -239,9 +244,9 @@ func (d *Document) entriesOf(n ast.Node, merges int) ([]entry, error) {
 	return own, nil
 }
 
-// plain takes tags and anchors off a value, and follows aliases.
-func (d *Document) plain(n ast.Node) ast.Node {
-	for range 100 { // an anchor can be its own alias
+// resolve strips tags and anchors from a value, and follows aliases.
+func (d *Document) resolve(n ast.Node) ast.Node {
+	for range 100 { // bounded, because an alias can refer to itself
 		switch v := n.(type) {
 		case *ast.MappingKeyNode:
 			n = v.Value
@@ -262,7 +267,7 @@ func (d *Document) plain(n ast.Node) ast.Node {
 	return n
 }
 
-// textOf is a value as it stands in the file.
+// textOf returns the source text of a scalar. The result is false for other nodes.
 func textOf(n ast.Node) (string, bool) {
 	switch n := n.(type) {
 	case *ast.StringNode:

@@ -26,7 +26,7 @@ type sample struct {
 	Broker map[string]string `yaml:"broker" doc:"broker configs"`
 }
 
-// TestValues: a value is what stands in the file, whatever YAML 1.1 would make of it.
+// TestValues: values are parsed from their source text, regardless of YAML 1.1's implicit types.
 func TestValues(t *testing.T) {
 	for text, want := range map[string]sample{
 		"cluster_id: 0123\nnode_id: 010\nrate: 010000":   {ID: "0123", Node: 10, Rate: 10_000},
@@ -64,40 +64,41 @@ func TestValues(t *testing.T) {
 	}
 }
 
-// TestMistakes: each says where it is and what was wanted, on one line, and names no type of Go.
+// TestMistakes: each error is one line, gives the position and the expected value, and mentions no Go type.
 func TestMistakes(t *testing.T) {
 	for text, want := range map[string]string{
-		"rate: 5\nratte: 5":               `f:2:1: unknown key "ratte": did you mean rate?`,
-		"wal:\n  segment-size: 5":         `f:2:3: unknown key "segment-size": did you mean segment_bytes?`,
-		"ClusterID: x":                    "did you mean cluster_id?",
-		"segment_bytes: 5":                "segment_bytes stands below wal:",
-		"wal.segment_bytes: 5":            "segment_bytes stands below wal:",
-		"wal: {colour: red}":              "there are segment_bytes, limit",
-		"rate: 5\n\nrate: 6":              "f:3:1: rate is already in line 1",
-		"rate: 5\n---\n# b\nrate: 6":      "f:4:1: a second document",
-		"rate: 5\n---\n---\nrate: 6":      "f:4:1: a second document",
-		"rate: 20,000":                    `f:1:7: rate: "20,000": want a number`,
-		"rate: .inf":                      "want a number",
-		"node_id: 1.5":                    "want a whole number",
-		"node_id: 3000000000":             "at most 2147483647",
-		"seed: -1":                        "want a whole number from 0",
-		"wait: 30":                        `wait: "30": want a duration such as 500ms or 30s`,
-		"secure: maybe":                   "want true or false",
-		"rate: [5]":                       "rate: want a number",
-		"wal: 5":                          "wal: want more keys below it: segment_bytes, limit",
-		"peers: 1@a:1":                    "peers: want a list",
-		"broker: {a: [1]}":                "a: want one value",
-		"cluster_id: *":                   "f:1:13: ",
-		"cluster_id: *.local":             "put quotes around text that begins with *",
-		"```yaml\nrate: 5\n```":           "f:1:1: cannot be read as YAML: ` comes from Markdown",
+		"rate: 5\nratte: 5":          `f:2:1: unknown key "ratte": did you mean rate?`,
+		"wal:\n  segment-size: 5":    `f:2:3: unknown key "segment-size": did you mean segment_bytes?`,
+		"ClusterID: x":               "did you mean cluster_id?",
+		"segment_bytes: 5":           "segment_bytes belongs under wal:",
+		"wal.segment_bytes: 5":       "segment_bytes belongs under wal:",
+		"wal: {colour: red}":         "the valid keys are segment_bytes, limit",
+		"rate: 5\n\nrate: 6":         "f:3:1: rate is already set in line 1",
+		"rate: 5\n---\n# b\nrate: 6": "f:4:1: a second document",
+		"rate: 5\n---\n---\nrate: 6": "f:4:1: a second document",
+		"rate: 20,000":               `f:1:7: rate: "20,000": want a number`,
+		"rate: .inf":                 "want a number",
+		"node_id: 1.5":               "want a whole number",
+		"node_id: 3000000000":        "at most 2147483647",
+		"seed: -1":                   "want a whole number, 0 or more",
+		"wait: 30":                   `wait: "30": want a duration such as 500ms or 30s`,
+		"secure: maybe":              "want true or false",
+		"rate: [5]":                  "rate: want a number",
+		"wal: 5":                     "wal: want nested keys: segment_bytes, limit",
+		"peers: 1@a:1":               "peers: want a list",
+		"broker: {a: [1]}":           "a: want one value",
+		"cluster_id: *":              "f:1:13: ",
+		"cluster_id: *.local":        "put quotes around text that begins with *",
+		"```yaml\nrate: 5\n```": "f:1:1: cannot be read as YAML: remove the `, which probably comes from " +
+			"Markdown",
 		"rate:5":                          "f:1:1: want keys and values, such as key: value",
 		"rate = 5":                        "want keys and values",
 		"- rate: 5":                       "want keys and values",
-		"wal:\n\tsegment_bytes: 5":        "f:2:1: cannot be read as YAML: a tab",
-		"rate: 5\n\tseed: 5":              "f:2:1: cannot be read as YAML: a tab",
-		"rate: 5\n seed: 6":               "let each line begin as far left",
-		"wal: &a {<<: *a}\nrate: 5":       "merge each other",
-		"cluster_id: caf\xe9\nnode_id: 1": "f: not saved as UTF-8: line 1 holds the byte 0xE9",
+		"wal:\n\tsegment_bytes: 5":        "f:2:1: cannot be read as YAML: found a tab",
+		"rate: 5\n\tseed: 5":              "f:2:1: cannot be read as YAML: found a tab",
+		"rate: 5\n seed: 6":               "indent the keys of a mapping equally",
+		"wal: &a {<<: *a}\nrate: 5":       "merge keys (<<) are nested",
+		"cluster_id: caf\xe9\nnode_id: 1": "f: not saved as UTF-8: line 1 contains the byte 0xE9",
 	} {
 		d, err := Parse("f", []byte(text))
 		if err == nil {
@@ -108,14 +109,15 @@ func TestMistakes(t *testing.T) {
 			t.Errorf("%q: %s\nwant %s", text, said, want)
 		}
 		if !errors.Is(err, ErrContent) && !errors.Is(err, ErrEncoding) {
-			t.Errorf("%q: %v is no error of its kind", text, err)
+			t.Errorf("%q: %v does not match the expected sentinel", text, err)
 		}
 	}
 }
 
 func TestDocument(t *testing.T) {
 	d, err := Parse("f", []byte("rate:\nseed: 5\n"))
-	if err != nil || fmt.Sprint(d.Keys()) != "[rate seed]" || !d.Empty("rate") || d.Empty("seed") || d.Empty("node_id") {
+	if err != nil || fmt.Sprint(d.Keys()) != "[rate seed]" || !d.Empty("rate") || d.Empty("seed") ||
+		d.Empty("node_id") {
 		t.Errorf("%v, %v", d, err)
 	}
 	if a, b := d.Errorf("seed", "odd"), d.Errorf("none", "odd"); a.Error() != "f:2:1: odd" || b.Error() != "f: odd" {
@@ -125,7 +127,8 @@ func TestDocument(t *testing.T) {
 	if at := nested.Errorf("broker.num.partitions", "odd"); err != nil || at.Error() != "f:2:3: odd" {
 		t.Errorf("%v, %v", at, err)
 	}
-	for key, want := range map[string]string{"broker.none": "f:1:1: odd", "peers.1.raft": "f:5:3: odd", "peers.2": "f:3:1: odd"} {
+	for key, want := range map[string]string{"broker.none": "f:1:1: odd", "peers.1.raft": "f:5:3: odd",
+		"peers.2": "f:3:1: odd"} {
 		if at := nested.Errorf(key, "odd"); at.Error() != want {
 			t.Errorf("%s: %v", key, at)
 		}
