@@ -9,11 +9,11 @@ import (
 // auditor checks the records of some partitions against the producers' ledgers. One goroutine uses it at a time, and
 // passes the records of each partition in offset order.
 //
-// A live consumer may read a record before its producer has the answer. A live auditor therefore does not touch the
-// ledgers until finish, which is called after the producers have ended.
+// A live consumer may read a record before its producer has the acknowledgement. A live auditor therefore does not
+// touch the ledgers until finish, which is called after the producers have stopped.
 type auditor struct {
 	load  *load
-	made  bool              // this run made the topic, so a record that no load generator wrote is damaged
+	made  bool              // this run created the topic, so a record without a valid header is corrupt
 	parts []*partitionAudit // by partition; nil for the partitions of other auditors
 	v     Verification
 }
@@ -45,7 +45,7 @@ func (a *auditor) records(records []*kgo.Record) {
 			continue
 		}
 		o := Offence{Partition: r.Partition, Offset: r.Offset, Producer: h.Producer, Seq: h.Seq}
-		// An intact record in another partition than it was sent to is as wrong as a flipped bit.
+		// An intact record in the wrong partition counts as corrupted.
 		valid := verdict == proof.Intact && int32(h.Partition) == r.Partition && int(h.Producer) < len(a.load.producers)
 		if valid && int(h.Producer) != producer {
 			producer, sent = int(h.Producer), uint64(a.load.producers[h.Producer].sent.Load())
@@ -58,7 +58,7 @@ func (a *auditor) records(records []*kgo.Record) {
 	}
 }
 
-// see notes an intact record of this run.
+// see records that an intact record of this run was read.
 func (a *auditor) see(o Offence) {
 	v := &a.v
 	v.Read++
@@ -74,7 +74,7 @@ func (a *auditor) see(o Offence) {
 	}
 }
 
-// compare checks the first sighting of a record against the answer that its producer got.
+// compare checks the first occurrence of a record against the response that its producer received.
 func (a *auditor) compare(o Offence) {
 	v, p := &a.v, &a.load.producers[o.Producer].ledger.Parts[o.Partition]
 	switch fate := p.FateOf(o.Seq); {
@@ -117,7 +117,7 @@ func (a *auditor) finish() *Verification {
 }
 
 // finishPartition decides for each missing record whether it is lost or unchecked. It is unchecked if it can have been
-// in the skipped offsets: they hold no more records than there are offsets, and an idempotent producer's records keep
+// in the skipped offsets: they hold at most one record per offset, and an idempotent producer's records keep
 // their order. Without idempotence a retry can put any record there.
 func (a *auditor) finishPartition(partition int32, p *partitionAudit) {
 	v, cfg, room := &a.v, a.load.cfg, p.skipped

@@ -10,7 +10,8 @@ import (
 	"dyno/loadgen/internal/proof"
 )
 
-// auditorOf returns an auditor of one partition and the ledger of its one producer, which has sent so many records.
+// auditorOf returns an auditor of one partition, and the ledger of a producer that has sent the given number of
+// records.
 func auditorOf(cfg Config, sent int) (*auditor, *proof.Ledger) {
 	p := &producer{ledger: proof.NewLedger(1)}
 	p.sent.Store(int64(sent))
@@ -30,9 +31,9 @@ func stamped(seqs ...uint64) (records []*kgo.Record) {
 	return records
 }
 
-// TestAnswersAreHeldToTheirWord: a refused record that is present, an acknowledged record at
-// another offset and a record that was never sent are offences; a record whose fate is unknown is
-// not. A live auditor sees the records first.
+// TestAnswersAreHeldToTheirWord: it is an offence to read a rejected record, a record at the wrong offset, or a record
+// that was never sent. Reading a record whose fate is unknown is not. A live auditor sees the records before their
+// acknowledgements.
 func TestAnswersAreHeldToTheirWord(t *testing.T) {
 	for _, live := range []bool{false, true} {
 		a, ledger := auditorOf(Config{VerifyLive: live}, 3)

@@ -9,7 +9,7 @@ import (
 	"dyno/internal/timeseries"
 )
 
-// Bottleneck is what limited a run.
+// Bottleneck identifies the component that limited a run.
 type Bottleneck string
 
 const (
@@ -20,57 +20,58 @@ const (
 )
 
 const (
-	// capacityShareMax is the share of the generator's own capacity (null-sink probe) above which its numbers are not the
-	// cluster's: half, the rule of the lab.
+	// capacityShareMax is the share of the generator's capacity, as measured by the null-sink probe, above which the
+	// results reflect the generator and not only the cluster. The lab's rule is one half.
 	capacityShareMax = 0.5
-	// closedShareMax is the same for a closed loop. Its capacity is one round trip after another against nothing, client CPU and all,
-	// so on cores that it shares with the brokers even a fast cluster comes close to it: half would call every such run the generator.
+	// closedShareMax replaces capacityShareMax in a closed loop. A closed loop's capacity is set by round trips to the
+	// null sink, including the client's CPU time. On cores shared with the brokers, a fast cluster comes close to that
+	// rate, so a limit of one half would blame the generator for every such run.
 	closedShareMax = 0.9
-	// blockedShareMin is the share of its time that a saturating sender waits for answers, for
-	// the cluster to be the limit, where there is no probe that shows it.
+	// blockedShareMin is the minimum share of time that saturating senders must wait for responses for the cluster to
+	// count as the bottleneck. It applies only if the generator was not probed.
 	blockedShareMin = 0.5
-	// lateShareMax is the share of late records above which a generator counts as behind: fortio's alarm.
+	// lateShareMax is the share of late records above which the generator counts as behind. fortio uses the same limit.
 	lateShareMax = 0.05
-	// finalLagMax is how far behind, in ns, a generator may be at its last record.
+	// finalLagMax is how late, in ns, the generator may send its last record.
 	finalLagMax = 100_000_000
-	// missedShareMin is the share of the window by which the records of a schedule may take longer than it asked, beyond finalLagMax.
+	// missedShareMin is the overrun, as a share of the window, above which an open loop has missed its rate. The
+	// overrun must also exceed finalLagMax.
 	missedShareMin = 0.01
-	// diskShareMin is the share of the window in which tasks of this machine waited for a disk, for the disk to be named.
+	// diskShareMin is the minimum share of the window in which tasks on this machine must wait for I/O for the disk to
+	// count as the bottleneck.
 	diskShareMin = 0.5
 )
 
-// evidence is what the naming rests on.
+// evidence holds the measurements from which the bottleneck is determined.
 type evidence struct {
-	mode          string        // of the load: open, closed or saturating
+	mode          string        // open, closed or saturating
 	rate          float64       // acknowledged records/s
-	asked         float64       // of the schedule, records/s
-	window, late  time.Duration // the timed window, and how much longer than its schedule it took
-	held          time.Duration // of it, throttled by the cluster
-	capacity      float64       // of the generator; 0: not probed
+	scheduled     float64       // scheduled records/s
+	window, late  time.Duration // length of the timed window, and by how much it overran the schedule
+	throttled     time.Duration // time within the window during which the cluster throttled the load
+	capacity      float64       // generator capacity in records/s; 0 if not probed
 	sent          int64
-	lag           lag // summed over the senders; final is the largest
+	lag           lag // summed over the senders, except that final is the maximum
 	storageErrors bool
-	ioShare       float64       // -1: unknown or not this machine's
-	senders       time.Duration // for which all senders ran together, where there is no probe of the generator; else 0
+	ioShare       float64       // share of the window spent waiting for I/O; -1 if unknown or brokers are remote
+	senders       time.Duration // total running time of all senders; set only when a System is loaded
 }
 
-// bottleneck names what limited the run, and why.
+// bottleneck returns the component that limited the run, and the reason. The rules are:
 //
-//  1. A generator above half of its own capacity (a closed loop: nine tenths) is the generator:
-//     what it reports is partly itself.
-//  2. An open loop is behind when records were never sent, more than 5 % went out over 10 ms
-//     late, or the last one was over 100 ms late. It was waiting for a free slot (so for
-//     answers) most of that time: the cluster. It was not: the generator, for the cluster had
-//     nothing to answer.
-//  3. An open loop that sent in time has missed its rate where the acknowledgements took over
-//     100 ms and 1 % longer than the schedule, the usual response aside: what waits is in the
-//     client's buffer or in the cluster. That is the cluster.
-//  4. Saturating always has a limit; if it is not the generator it is the cluster. Without a
-//     probe it is the generator unless its senders waited for answers at least half of the
-//     time. A closed loop has one in a quota that throttles it.
-//  5. The cluster is named disk where brokers answered with storage errors, or where all
-//     brokers are on this machine and tasks on it waited for a disk for at least half of the
-//     window.
+//  1. If the rate exceeds half of the generator's capacity (nine tenths in a closed loop), the generator is the
+//     bottleneck, because the results partly measure the generator.
+//  2. An open loop is behind if some records were never sent, more than 5 % were sent over 10 ms late, or the last
+//     record was over 100 ms late. If the senders spent most of that time waiting for a free slot, and thus for
+//     responses, the cluster is the bottleneck. Otherwise the generator is.
+//  3. An open loop that sent on time has missed its rate if the acknowledgements took over 100 ms and over 1 % longer
+//     than the schedule, not counting the usual response time. The backlog is then in the client's buffer or in the
+//     cluster, and the cluster is the bottleneck.
+//  4. A saturating run always has a bottleneck, which is the cluster unless rule 1 applies. Without a probe, it is the
+//     generator unless the senders waited for responses at least half of the time. In a closed loop, the cluster is the
+//     bottleneck if a quota throttles the load.
+//  5. The disk is reported instead of the cluster if brokers returned storage errors, or if all brokers are on this
+//     machine and its tasks waited for I/O for at least half of the window.
 func (e *evidence) bottleneck() (Bottleneck, string) {
 	share := capacityShareMax
 	if e.mode == "closed" {
@@ -78,27 +79,30 @@ func (e *evidence) bottleneck() (Bottleneck, string) {
 	}
 	if e.capacity > 0 && e.rate >= e.capacity {
 		return BottleneckGenerator, fmt.Sprintf(
-			"%s records/s, and the generator alone reached no more than %s against a null sink: it, or other work on its machine, is the limit", formatRate(e.rate, 0), formatRate(e.capacity, 0))
+			"the run reached %s records/s, but the generator reached only %s against a null sink: the generator, or "+
+				"other work on its machine, is the limit", formatRate(e.rate, 0), formatRate(e.capacity, 0))
 	}
 	if e.capacity > 0 && e.rate > share*e.capacity {
-		return BottleneckGenerator, fmt.Sprintf("%s records/s is %.0f %% of the %s the generator reaches against a null sink",
-			formatRate(e.rate, 0), 100*e.rate/e.capacity, formatRate(e.capacity, 0))
+		return BottleneckGenerator,
+			fmt.Sprintf("%s records/s is %.0f %% of the %s the generator reaches against a null sink",
+				formatRate(e.rate, 0), 100*e.rate/e.capacity, formatRate(e.capacity, 0))
 	}
 	var why string
 	switch e.mode {
 	case "open":
 		why = e.behind()
 		if why != "" && 2*e.lag.blocked < e.lag.lateFor && !e.missed() {
-			return BottleneckGenerator, why + "; it had free slots most of that time"
+			return BottleneckGenerator, why + "; the generator had free buffers most of that time"
 		}
 		if e.missed() {
-			why = strings.TrimPrefix(fmt.Sprintf("%s, %s records/s of %s asked for", why, formatRate(e.rate, 0), formatRate(e.asked, 0)), ", ")
+			why = strings.TrimPrefix(fmt.Sprintf("%s, reached %s of the requested %s records/s", why,
+				formatRate(e.rate, 0), formatRate(e.scheduled, 0)), ", ")
 		}
 		if why == "" {
 			return BottleneckNone, ""
 		}
 	case "closed":
-		if float64(e.held) <= missedShareMin*float64(e.window) {
+		if float64(e.throttled) <= missedShareMin*float64(e.window) {
 			return BottleneckNone, ""
 		}
 		why = "waiting"
@@ -106,41 +110,43 @@ func (e *evidence) bottleneck() (Bottleneck, string) {
 		why = "saturating"
 		if e.senders > 0 {
 			share := float64(e.lag.blocked) / float64(e.senders)
-			why += fmt.Sprintf("; the producers waited for answers %.0f %% of the time", 100*share)
+			why += fmt.Sprintf("; the producers waited for responses %.0f %% of the time", 100*share)
 			if share < blockedShareMin {
 				return BottleneckGenerator, why
 			}
 		}
 	}
-	if e.held > 0 {
-		why += fmt.Sprintf("; a quota of the cluster throttled the load for %v", e.held.Round(time.Millisecond))
+	if e.throttled > 0 {
+		why += fmt.Sprintf("; a cluster quota throttled the load for %v", e.throttled.Round(time.Millisecond))
 	}
 	switch {
 	case e.storageErrors:
-		return BottleneckDisk, why + "; brokers answered with storage errors"
+		return BottleneckDisk, why + "; brokers returned storage errors"
 	case e.ioShare >= diskShareMin:
 		return BottleneckDisk, fmt.Sprintf("%s; tasks waited for a disk %.0f %% of the time", why, 100*e.ioShare)
 	}
 	return BottleneckCluster, cmp.Or(why, "behind")
 }
 
-// missed says that the cluster took less than the schedule asked for: the records took longer, and not for being sent late or never.
+// missed reports whether the cluster accepted records more slowly than scheduled. It discounts the overrun caused by
+// records that were sent late or never.
 func (e *evidence) missed() bool {
 	late := e.late - time.Duration(e.lag.final)
-	if e.lag.unsent > 0 && e.asked > 0 {
-		late -= time.Duration(float64(e.lag.unsent) / e.asked * 1e9)
+	if e.lag.unsent > 0 && e.scheduled > 0 {
+		late -= time.Duration(float64(e.lag.unsent) / e.scheduled * 1e9)
 	}
 	return late > finalLagMax && float64(late) > missedShareMin*float64(e.window)
 }
 
-// behind says how an open loop fell behind its schedule; empty if it kept up.
+// behind describes how an open loop fell behind its schedule, or returns "" if it kept up.
 func (e *evidence) behind() string {
 	var why []string
 	if e.lag.unsent > 0 {
 		why = append(why, fmt.Sprintf("%d scheduled records were never sent", e.lag.unsent))
 	}
 	if float64(e.lag.late) > lateShareMax*float64(e.sent) {
-		why = append(why, fmt.Sprintf("%.0f %% of the records were sent over 10 ms late", 100*float64(e.lag.late)/float64(e.sent)))
+		why = append(why,
+			fmt.Sprintf("%.0f %% of the records were sent over 10 ms late", 100*float64(e.lag.late)/float64(e.sent)))
 	}
 	if e.lag.final > finalLagMax {
 		why = append(why, fmt.Sprintf("the last record was %.0f ms late", float64(e.lag.final)/1e6))
@@ -160,11 +166,11 @@ func sumLag(producers []*producer) (sum lag) {
 	return sum
 }
 
-// nameBottleneck judges a result that is complete but for that.
-func (s *session) nameBottleneck(r *Result, lag lag) {
+// setBottleneck sets the bottleneck of an otherwise complete result.
+func (s *session) setBottleneck(r *Result, lag lag) {
 	e := evidence{
-		asked: s.asked(lag.unsent), late: s.backlogDelay(r), held: r.Throttled, window: r.Detail.Window,
-		mode: r.Detail.Mode, rate: r.MsgsPerS, capacity: s.capacity, sent: r.Sent, lag: lag,
+		scheduled: s.scheduledRate(lag.unsent), late: s.backlogDelay(r), throttled: r.Throttled,
+		window: r.Detail.Window, mode: r.Detail.Mode, rate: r.MsgsPerS, capacity: s.capacity, sent: r.Sent, lag: lag,
 		storageErrors: strings.Contains(fmt.Sprint(r.Detail.Errors), "KAFKA_STORAGE_ERROR"), ioShare: s.io,
 	}
 	if l := s.load; s.cfg.System != nil && l.until > 0 {
@@ -173,11 +179,11 @@ func (s *session) nameBottleneck(r *Result, lag lag) {
 	r.Saturated, r.Detail.Why = e.bottleneck()
 }
 
-// asked is the rate, in records/s, that the schedule asked for in the timed window; 0 without one.
-func (s *session) asked(unsent int64) float64 {
+// scheduledRate returns the scheduled records/s in the timed window, or 0 if there is no schedule.
+func (s *session) scheduledRate(unsent int64) float64 {
 	sum, l := &s.load.tally.sum, s.load
 	due := sum.timed + sum.censored
-	if s.cfg.Acks == AcksNone { // no response to censor
+	if s.cfg.Acks == AcksNone { // responses are not measured, so unsent records were not censored
 		due = sum.timed + unsent
 	}
 	if long := l.until - l.win.warmEnd; s.cfg.Rate > 0 && long > 0 && due > 0 {
@@ -186,10 +192,10 @@ func (s *session) asked(unsent int64) float64 {
 	return s.cfg.Rate
 }
 
-// backlogDelay is how much longer the confirmed records took than their schedule, beside the usual response: one of the first tenth, which no
-// backlog has delayed yet.
+// backlogDelay returns how much longer the confirmed records took than their schedule. It subtracts the usual response
+// time, taken as the 10th percentile, which a backlog has not yet affected.
 func (s *session) backlogDelay(r *Result) time.Duration {
-	asked := s.asked(r.Detail.Unsent)
+	asked := s.scheduledRate(r.Detail.Unsent)
 	if asked == 0 {
 		return 0
 	}
@@ -201,21 +207,21 @@ func (s *session) backlogDelay(r *Result) time.Duration {
 	return took - time.Duration(float64(r.Detail.Confirmed)/asked*1e9)
 }
 
-// Steady says whether the rate had a warm-up transient that ended in the first half of the timed window, by the MSER
-// rule. Report.Steady and Report.Steadiness say more: they cover shifts, drifts and latency.
+// Steady reports whether the rate's warm-up transient ended in the first half of the timed window, by the MSER rule.
+// Report.Steady and Report.Steadiness also cover shifts, drifts and latency.
 type Steady struct {
-	Checked    bool `json:"checked"`     // false where the window is too short to decide
+	Checked    bool `json:"checked"`     // false if the window is too short to decide
 	Stable     bool `json:"stable"`      // the transient ends before the middle of the window
 	TransientS int  `json:"transient_s"` // seconds at the start that do not belong to the steady state
 }
 
 const (
 	steadyBatch   = 5  // MSER-5: means of five 1 s intervals
-	steadyAtLeast = 10 // intervals; below 50 they are taken one by one, for five per batch would leave too few batches
+	steadyAtLeast = 10 // minimum number of intervals
 )
 
-// steadyState applies MSER-5 to a series of 1 s intervals, below 50 of them one by one; a
-// cut in the second half says that the run never settled.
+// steadyState applies MSER-5 to a series of 1 s intervals. With fewer than 50 intervals it uses batches of one, so that
+// there are enough batches. A cut in the second half means that the run never settled.
 func steadyState(perSecond []float64) Steady {
 	if len(perSecond) < steadyAtLeast {
 		return Steady{}

@@ -24,7 +24,7 @@ const (
 	AcksNone
 )
 
-// ParseAcks reads all, -1, 1 or 0.
+// ParseAcks parses all, -1, 1 or 0.
 func ParseAcks(s string) (Acks, error) {
 	switch s {
 	case "all", "-1":
@@ -37,55 +37,57 @@ func ParseAcks(s string) (Acks, error) {
 	return 0, usage("acks %q: want all, 1 or 0", s)
 }
 
-// String is the flag's spelling.
+// String returns the value in flag syntax.
 func (a Acks) String() string { return [...]string{"all", "1", "0"}[a] }
 
-// Limits of the generator, by name.
+// Limits of the generator.
 const (
 	producersMax       = 1024
 	closedLoopMax      = 10_000
 	recordBytesMax     = 16 << 20
-	saturatingBytesMax = 4 << 20 // bytes a saturating producer buffers unless told otherwise
-	slotBytes          = 256     // of a slot beside its value, about
-	bufferedMax        = 1 << 30 // bytes the slots of all producers may take
-	slotsMax           = 1 << 16 // records one producer may have buffered, whatever their size
+	saturatingBytesMax = 4 << 20 // default buffer size of a saturating producer
+	slotBytes          = 256     // approximate size of a slot without its value
+	bufferedMax        = 1 << 30 // total bytes in the slots of all producers
+	slotsMax           = 1 << 16 // records that one producer may buffer, regardless of size
 
-	retryEveryMin = 10 * time.Millisecond // franz-go's own
+	retryEveryMin = 10 * time.Millisecond // the minimum that franz-go accepts
 )
 
-// Config is everything a run needs; the zero value of a field is its default. With neither Rate nor ClosedLoop the run saturates.
+// Config configures a run. A field's zero value selects its default. If neither Rate nor ClosedLoop is set, the run
+// saturates the cluster.
 type Config struct {
 	Brokers []string // host:port; required
 	Topic   string   // default dyno-load
-	// Create makes the topic if it is missing, with Partitions (default 8) and RF (default 1).
+	// Create creates the topic if it is missing, with Partitions (default 8) and RF (default 1).
 	Create bool
-	// Delete removes the topic after the run, where Create made it.
+	// Delete deletes the topic after the run if this run created it.
 	Delete     bool
 	Partitions int
 	RF         int
 
 	Acks       Acks
 	Rate       float64 // records/s over all producers; open loop
-	ClosedLoop int     // clients, each with a connection and one record in flight
+	ClosedLoop int     // number of clients, each with one connection and one record in flight
 
-	Profile   Profile       // arrivals of the open loop
+	Profile   Profile       // arrival pattern of the open loop
 	Duration  time.Duration // timed window; default 30 s unless Records is given
 	Records   int64         // end the timed window after this many records instead
-	Warmup    time.Duration // before the timed window
+	Warmup    time.Duration // unmeasured load before the timed window
 	Producers int           // default 2; ignored by the closed loop
-	Consumers int           // live consumers
+	Consumers int           // consumers that read during the run
 	Seed      uint64        // default 1
 
 	Workload    Workload
 	Linger      time.Duration
 	Compression string // none (default), gzip, snappy, lz4, zstd
-	Inflight    int    // produce requests per connection; default 5; fixed at 5 where the producer is idempotent
+	Inflight    int    // produce requests per connection; default 5; must be 5 for an idempotent producer
 
-	// Spread is how many bytes of records without a key go to one partition before the next; default StickyBytes. With 1 every
-	// record goes to the next.
+	// Spread is how many bytes of keyless records go to one partition before the producer moves to the next. The
+	// default is StickyBytes. A value of 1 changes the partition after every record.
 	Spread int
-	// RetryEvery is how soon the client tries again what failed, and asks anew who leads; default franz-go's own, which are
-	// 250 ms growing to 2.5 s, and 5 s. A run that measures how long a cluster is away wants it short.
+	// RetryEvery is the client's retry backoff and its minimum interval between metadata refreshes. The defaults are
+	// those of franz-go: a backoff that grows from 250 ms to 2.5 s, and 5 s. Set it low to measure the length of an
+	// outage.
 	RetryEvery time.Duration
 
 	TLS  TLSConfig
@@ -94,8 +96,8 @@ type Config struct {
 	// Verify reads every record back after the window.
 	Verify bool
 	// VerifyLive verifies with consumers that follow the producers during the run, so that retention may be active. It
-	// implies Verify. The Consumers do the verifying; if there are none, one consumer verifies with large fetches, which
-	// cost less CPU, and measures no latency.
+	// implies Verify. The Consumers do the verifying; if there are none, one consumer verifies with large fetches,
+	// which cost less CPU, and measures no latency.
 	VerifyLive bool
 
 	// UntilSteady ends the timed window as soon as throughput and latency have been level for SteadyFor. Duration is
@@ -104,83 +106,88 @@ type Config struct {
 	// SteadyFor is at least 15 s. The default is 60 s, or half of Duration if that is less.
 	SteadyFor time.Duration
 
-	// System, if set, is loaded instead of Kafka. Brokers then only say where it runs; nothing that is Kafka's own has a meaning, and the
-	// generator is not probed.
+	// System, if set, is loaded instead of Kafka. Brokers then only indicates where the system runs, Kafka-specific
+	// settings are ignored, and the generator's capacity is not probed.
 	System System
-	// Pending is how many records one producer may have without an answer; default as many as BufferedBytesMax holds.
+	// Pending limits the unacknowledged records of one producer. The default is as many as fit in BufferedBytesMax.
 	Pending int
 
-	// BufferedBytesMax bounds the records one producer holds, waiting or in flight; default 32 MiB in the open loop (a stall
-	// must not stop the schedule) and 4 MiB when saturating (more only adds waiting time), less where many producers would take
-	// more than 1 GiB.
+	// BufferedBytesMax limits the bytes that one producer has queued or in flight. The default is 32 MiB in an open
+	// loop, so that a stall does not stop the schedule, and 4 MiB when saturating, because a larger buffer only adds
+	// queueing time. The default is reduced if all producers together would exceed 1 GiB.
 	BufferedBytesMax int
-	// DeliveryTimeout bounds the life of a record in the client; default 60 s. An idempotent record in flight outlives it.
+	// DeliveryTimeout limits how long the client tries to deliver a record; default 60 s. It does not abort an
+	// idempotent record that is in flight.
 	DeliveryTimeout time.Duration
-	// DrainTimeout bounds the wait for answers, and for live consumers, after the window; default 30 s.
+	// DrainTimeout limits the wait for responses and for live consumers after the window; default 30 s.
 	DrainTimeout time.Duration
-	// ConnectTimeout bounds reaching the cluster and waiting for leaders; default 10 s.
+	// ConnectTimeout limits connecting to the cluster and waiting for leaders; default 10 s.
 	ConnectTimeout time.Duration
-	// ProbeDuration is the length of the null-sink probe before the run; default 1 s, with over 1,000 clients 1 ms each, negative skips it.
+	// ProbeDuration is the length of the null-sink probe before the run. The default is 1 s, or 1 ms per closed-loop
+	// client if that is longer. A negative value skips the probe.
 	ProbeDuration time.Duration
-	// Capacity, if positive, is the generator's capacity in records/s from an earlier probe of the same shape; skips the probe.
+	// Capacity, if positive, is the generator's capacity in records/s from an earlier probe of the same load. The probe
+	// is then skipped.
 	Capacity float64
 
-	// Acked, if set, is told of every acknowledged record and how long its answer took since it was handed to the client. It is
-	// called as the answer comes, by one goroutine at a time for each producer, and must not block.
+	// Acked, if set, is called for every acknowledged record, with the time since the record was passed to the client.
+	// Calls for one producer are serialised. It must not block.
 	Acked func(partition int32, service time.Duration)
 
-	// Marked, if set, is called as the timed window begins, and once all is answered.
+	// Marked, if set, is called when the timed window begins, and again after the last response.
 	Marked func()
 
 	// Progress, if set, is called about once a second from the run's collector goroutine; it must not block.
 	Progress func(Progress)
 }
 
-// System is what Config.System has a run load instead of Kafka. A partition of it is whatever keeps records in an order of its own; their
-// offsets count from 0. Nobody else writes to it.
+// System is a system other than Kafka that a run can load; see Config.System. A partition is any ordered sequence of
+// records whose offsets start at 0. The run must be the only writer.
 type System interface {
-	// Prepare makes the partitions and returns when each takes records.
+	// Prepare creates the partitions and waits until each of them accepts records.
 	Prepare(ctx context.Context, partitions int) error
-	// Connect makes the client of one producer. It sends to the partition, and to every further one that is a multiple of the number of
-	// producers away.
+	// Connect creates the client of one producer. With n producers, the client sends to partition, partition+n,
+	// partition+2n and so on.
 	Connect(ctx context.Context, producer, partition int) (Sender, error)
-	// Ends is the offset behind the last record of each partition. It is asked for before the first record and after the last answer.
+	// Ends returns the exclusive end offset of each partition. It is called before the first record and after the last
+	// response.
 	Ends(ctx context.Context) ([]int64, error)
-	// Read calls take with every record below ends: by one goroutine at a time, and in order within a partition.
+	// Read calls take for every record below ends, from one goroutine at a time and in order within a partition.
 	Read(ctx context.Context, ends []int64, take func(*kgo.Record)) error
-	// Violation says what of the system's promises a run has found broken; empty if nothing.
+	// Violation describes the guarantees of the system that the run found violated, or returns "".
 	Violation(r *Result) string
 	Close()
 }
 
-// Sender is the client of one producer: a *kgo.Client is one.
+// Sender is the client of one producer. *kgo.Client implements it.
 type Sender interface {
-	// TryProduce sends a record without waiting. promise is called once, by one goroutine at a time, with the record's offset filled in or
-	// with an error: ErrRefused where the record was certainly not kept.
+	// TryProduce sends a record without blocking. It calls promise exactly once, with the record's offset set or with
+	// an error. The error is ErrRefused if the record was definitely not stored. Calls of promises must be serialised.
 	TryProduce(ctx context.Context, r *kgo.Record, promise func(*kgo.Record, error))
-	// Flush waits for the answers to all that was sent.
+	// Flush waits for the responses to all sent records.
 	Flush(ctx context.Context) error
-	// Close gives up what has no answer yet. Idempotent.
+	// Close fails all records that have no response yet. It is idempotent.
 	Close()
 }
 
-// Sentinels a caller may test with errors.Is.
+// Errors that callers can test for with errors.Is.
 var (
-	// ErrUsage: the configuration or a workload file is wrong; nothing was sent.
+	// ErrUsage means that the configuration or a workload file is invalid. Nothing was sent.
 	ErrUsage = errors.New("usage")
-	// ErrUnreachable: no broker answered, or the topic could not be used.
+	// ErrUnreachable means that no broker responded, or that the topic could not be used.
 	ErrUnreachable = client.ErrUnreachable
-	// ErrRefused: an answer said that the record is not kept. It is for the clients of a System.
+	// ErrRefused is the error with which the Sender of a System reports that a record was not stored.
 	ErrRefused = errors.New("refused")
-	// ErrNothingAcked: records were sent and not one was acknowledged.
+	// ErrNothingAcked means that records were sent but none was acknowledged.
 	ErrNothingAcked = errors.New("no record was acknowledged")
-	// ErrIncomplete: not every record up to the end offsets could be read.
+	// ErrIncomplete means that some records below the end offsets could not be read.
 	ErrIncomplete = errors.New("reading incomplete")
-	// ErrInterrupted: the context ended before the window did; the result covers what was sent until then.
+	// ErrInterrupted means that the context was cancelled before the window ended. The result covers the records sent
+	// until then.
 	ErrInterrupted = errors.New("interrupted before the end of the window")
 )
 
-// usage is an ErrUsage that says what is wrong.
+// usage returns an ErrUsage with a formatted message.
 func usage(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrUsage, fmt.Errorf(format, args...))
 }
@@ -216,20 +223,20 @@ func (c *Config) setDefaults() {
 		if c.Rate == 0 {
 			c.BufferedBytesMax = max(saturatingBytesMax, c.Workload.Size.max())
 		}
-		// Many producers share what all may take.
+		// Shrink the buffer if all producers together would exceed bufferedMax.
 		if mean := c.Workload.Size.mean(); c.Producers > 0 && c.Producers*c.slots()*(mean+slotBytes) > bufferedMax {
 			c.BufferedBytesMax = max(bufferedMax/c.Producers*mean/(mean+slotBytes), c.Workload.Size.max())
 		}
 	}
 }
 
-// Validate says whether Run would take cfg. Error: ErrUsage.
+// Validate returns ErrUsage if Run would reject the configuration.
 func (c Config) Validate() error {
 	c.setDefaults()
 	return c.validate()
 }
 
-// validate names the first setting that cannot work. It is called after setDefaults.
+// validate returns an error for the first invalid setting. It must be called after setDefaults.
 func (c *Config) validate() error {
 	switch {
 	case len(c.Brokers) == 0:
@@ -247,9 +254,9 @@ func (c *Config) validate() error {
 	case c.VerifyLive && c.System != nil:
 		return usage("live verification needs the Kafka protocol: use Verify with another system")
 	case c.Partitions < 1 || c.RF < 1:
-		return usage("partitions %d, rf %d: both want at least 1", c.Partitions, c.RF)
+		return usage("partitions %d, rf %d: both must be at least 1", c.Partitions, c.RF)
 	case c.Delete && !c.Create:
-		return usage("delete removes a topic that the run made itself: add create")
+		return usage("delete applies only to a topic that the run creates: add create")
 	case c.Pending < 0 || c.Pending > slotsMax:
 		return usage("pending %d: want 1 to %d records", c.Pending, slotsMax)
 	case c.Records < 0:
@@ -261,7 +268,7 @@ func (c *Config) validate() error {
 	case c.RetryEvery != 0 && (c.RetryEvery < retryEveryMin || c.RetryEvery > time.Minute):
 		return usage("retry every %v: want %v to 1m", c.RetryEvery, retryEveryMin)
 	case c.Duration < 0 || c.Warmup < 0 || c.Linger < 0 || c.ConnectTimeout < 0:
-		return usage("a duration is negative")
+		return usage("duration, warmup, linger and connect timeout must not be negative")
 	case c.Duration > 0 && c.Duration < 10*time.Millisecond:
 		return usage("duration %v is too short to measure: want at least 10ms", c.Duration)
 	case c.DeliveryTimeout < time.Second:
@@ -276,7 +283,7 @@ func (c *Config) validate() error {
 	return c.validateParts()
 }
 
-// validateParts checks the settings that have a type of their own, and what several of them come to.
+// validateParts checks the nested settings, and the constraints that involve several settings.
 func (c *Config) validateParts() error {
 	if err := cmp.Or(c.Workload.validate(), c.Profile.validate(), checkLogin(&c.TLS, &c.SASL)); err != nil {
 		return err
@@ -288,13 +295,14 @@ func (c *Config) validateParts() error {
 	case !compresses:
 		return usage("compression %q: want none, gzip, snappy, lz4 or zstd", c.Compression)
 	case c.BufferedBytesMax < size.max():
-		return usage("buffered bytes %d cannot hold one record of %d", c.BufferedBytesMax, size.max())
+		return usage("buffered bytes %d cannot hold one record of %d bytes", c.BufferedBytesMax, size.max())
 	case arrivals != Uniform && c.Rate == 0:
 		return usage("arrivals %s need a rate: without one there is no schedule", arrivals)
 	case arrivals == Step && c.Records > 0:
-		return usage("arrivals step climb over a duration: give --duration instead of --records")
+		return usage("arrivals step needs a duration to ramp up over: give --duration instead of --records")
 	case total > bufferedMax:
-		return usage("%d producers x %d records of %d bytes would buffer %d MiB, more than %d: ask for fewer producers or smaller records",
+		return usage("%d producers x %d records of %d bytes would buffer %d MiB, more than the limit of %d MiB: use "+
+			"fewer producers or smaller records",
 			c.Producers, c.slots(), size.mean(), total>>20, bufferedMax>>20)
 	}
 	return c.validateUntilSteady()
@@ -309,17 +317,20 @@ func (c *Config) validateUntilSteady() error {
 	case c.Records > 0:
 		return usage("until-steady and records exclude each other: give --duration as the limit")
 	case c.SteadyFor < timeseries.SteadyMin:
-		return usage("steady-for %v is too short to tell: want at least %v", c.SteadyFor, timeseries.SteadyMin)
+		return usage("steady-for %v is too short to judge steadiness: want at least %v", c.SteadyFor,
+			timeseries.SteadyMin)
 	case c.Duration < c.SteadyFor+2*collectEvery:
 		return usage("duration %v is too short to stay level for %v: want at least %v",
 			c.Duration, c.SteadyFor, c.SteadyFor+2*collectEvery)
 	case !c.levelSchedule():
-		return usage("until-steady needs the same rate in every second, and arrivals %s change it", c.Profile.Arrivals)
+		return usage("until-steady needs the same rate in every second, but arrivals %s varies the rate",
+			c.Profile.Arrivals)
 	}
 	return nil
 }
 
-// slots is how many records one producer may hold: as many as the bytes allow, the size taken at its mean.
+// slots returns how many records one producer may buffer. By default it divides the buffer size by the mean record
+// size.
 func (c *Config) slots() int {
 	if c.ClosedLoop > 0 {
 		return 1
@@ -333,7 +344,7 @@ func (c *Config) slots() int {
 // consumes reports whether consumers read during the run.
 func (c *Config) consumes() bool { return c.Consumers > 0 || c.VerifyLive }
 
-// mode names how the run is paced.
+// mode returns how the run is paced: open, closed or saturating.
 func (c *Config) mode() string {
 	switch {
 	case c.ClosedLoop > 0:
@@ -344,13 +355,14 @@ func (c *Config) mode() string {
 	return "saturating"
 }
 
-// effective is the configuration as results print it: every default filled in, nothing secret.
+// effective returns the configuration as it appears in results, with defaults filled in and without secrets.
 func (c *Config) effective() map[string]any {
 	m := map[string]any{
 		"brokers": c.Brokers, "topic": c.Topic, "acks": c.Acks.String(), "mode": c.mode(), "producers": c.Producers,
 		"consumers": c.Consumers, "warmup_ns": c.Warmup, "seed": c.Seed, "size": c.Workload.Size.String(),
 		"keys": c.Workload.Keys.String(), "compressibility": c.Workload.Compressibility, "compression": c.Compression,
-		"linger_ns": c.Linger, "inflight": c.Inflight, "spread_bytes": c.Spread, "buffered_bytes_max": c.BufferedBytesMax, "slots": c.slots(),
+		"linger_ns": c.Linger, "inflight": c.Inflight, "spread_bytes": c.Spread,
+		"buffered_bytes_max": c.BufferedBytesMax, "slots": c.slots(),
 		"tls": c.TLS.On(), "sasl": c.SASL.Mechanism, "verify": c.Verify,
 	}
 	if c.Records > 0 {

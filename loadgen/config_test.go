@@ -42,7 +42,7 @@ func merged(p Profile, rate float64, n int, end time.Duration) []int64 {
 	return all
 }
 
-// TestScheduleUniform: senders interleave, and rounding does not pile up.
+// TestScheduleUniform: senders interleave, and rounding does not accumulate.
 func TestScheduleUniform(t *testing.T) {
 	all := merged(Profile{}, 10_000, 3, time.Second)
 	if len(all) != 10_000 {
@@ -62,8 +62,8 @@ func TestScheduleUniform(t *testing.T) {
 	}
 }
 
-// TestSchedulePoisson: gaps of merged senders are exponential: mean and standard deviation equal, and the count per 10 ms has a
-// variance equal to its mean. Bounds are about six standard errors at 40,000 arrivals.
+// TestSchedulePoisson: the gaps in the merged schedule are exponential, so their mean equals their standard deviation,
+// and the variance of the count per 10 ms equals its mean. The bounds are about six standard errors at 40,000 arrivals.
 func TestSchedulePoisson(t *testing.T) {
 	all := merged(Profile{Arrivals: Poisson}, 20_000, 4, 2*time.Second)
 	if n := float64(len(all)); math.Abs(n-40_000) > 6*math.Sqrt(40_000) {
@@ -221,7 +221,7 @@ func TestSlotsFollowSizesAndSeeds(t *testing.T) {
 	sizes := map[int]bool{}
 	for i := range a {
 		if !bytes.Equal(a[i].value, b[i].value) {
-			t.Fatal("the same seed makes another payload")
+			t.Fatal("the same seed produced a different payload")
 		}
 		if a[i].body != proof.BodyCRC(a[i].value) {
 			t.Fatal("a body's checksum is wrong")
@@ -233,11 +233,11 @@ func TestSlotsFollowSizesAndSeeds(t *testing.T) {
 	}
 	if bytes.Equal(a[0].value[proof.HeaderBytes:], c[0].value[proof.HeaderBytes:]) &&
 		bytes.Equal(a[1].value, c[1].value) {
-		t.Error("another seed makes the same payload")
+		t.Error("a different seed produced the same payload")
 	}
 }
 
-// TestCompressibility: gzip and zstd reach about the share asked for; an incompressible payload grows.
+// TestCompressibility: gzip and zstd remove about the requested share, and an incompressible payload grows.
 func TestCompressibility(t *testing.T) {
 	enc, err := zstd.NewWriter(nil)
 	if err != nil {
@@ -294,7 +294,8 @@ func TestParse(t *testing.T) {
 			t.Errorf("sasl %q: %v", text, err)
 		}
 	}
-	if s, err := ParseSASL("scram-512:u:a:b"); err != nil || s != (SASLConfig{Mechanism: "SCRAM-SHA-512", User: "u", PassFile: "a:b"}) {
+	if s, err := ParseSASL("scram-512:u:a:b"); err != nil ||
+		s != (SASLConfig{Mechanism: "SCRAM-SHA-512", User: "u", PassFile: "a:b"}) {
 		t.Errorf("sasl: %+v, %v", s, err)
 	}
 }

@@ -21,9 +21,9 @@ const (
 	// less CPU per record.
 	verifierFetchMin  = 1 << 20
 	verifierFetchWait = 100 * time.Millisecond
-	// refetchPause is how long a consumer waits if a broker refused an offset that the partition has.
+	// refetchPause is how long a consumer waits after a broker rejected an offset that is within the partition's range.
 	refetchPause = 50 * time.Millisecond
-	// abandoned is the position in a partition that cannot be read any further.
+	// abandoned is the position of a partition that cannot be read any further.
 	abandoned = math.MaxInt64
 )
 
@@ -46,7 +46,7 @@ type consumer struct {
 	audit *auditor  // nil without Config.VerifyLive
 }
 
-// startConsumers starts consumers at the offsets that the load begins at.
+// startConsumers starts the consumers at the offsets at which the load begins.
 func startConsumers(l *load) (*consumers, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	all := &consumers{load: l, next: make([]atomic.Int64, len(l.from)), cancel: cancel}
@@ -91,12 +91,12 @@ func (c *consumer) consume(ctx context.Context) {
 		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
 			if len(p.Records) > 0 {
 				c.checkJump(ctx, p.Partition, p.Records[0].Offset)
-				c.take(p.Partition, p.Records, now)
+				c.process(p.Partition, p.Records, now)
 			}
 			if errors.Is(p.Err, kerr.OffsetOutOfRange) {
 				outOfRange = append(outOfRange, p.Partition)
 			} else if p.Err != nil {
-				c.failed(p)
+				c.handleError(p)
 			}
 		})
 		if len(outOfRange) > 0 {
@@ -115,12 +115,12 @@ func (c *consumer) checkJump(ctx context.Context, partition int32, offset int64)
 	ctx, cancel := context.WithTimeout(ctx, c.load.cfg.ConnectTimeout)
 	defer cancel()
 	if begins, err := c.load.topic.Begins(ctx); err == nil && begins[partition] > next {
-		c.moved(partition, min(offset, begins[partition]))
+		c.moveTo(partition, min(offset, begins[partition]))
 	}
 }
 
-// take verifies and counts the records that one partition returned.
-func (c *consumer) take(partition int32, records []*kgo.Record, now int64) {
+// process verifies and counts the records fetched from one partition.
+func (c *consumer) process(partition int32, records []*kgo.Record, now int64) {
 	if c.next[partition].Load() == abandoned {
 		return
 	}
@@ -133,7 +133,7 @@ func (c *consumer) take(partition int32, records []*kgo.Record, now int64) {
 	c.next[partition].Store(records[len(records)-1].Offset + 1)
 }
 
-// measure records the end-to-end latencies. Only the collector's swap waits for the lock.
+// measure records the end-to-end latencies. Only the collector's swap contends for the lock.
 func (c *consumer) measure(records []*kgo.Record, now int64) {
 	c.rec.mu.Lock()
 	defer c.rec.mu.Unlock()
@@ -153,11 +153,11 @@ func (c *consumer) measure(records []*kgo.Record, now int64) {
 	}
 }
 
-// failed handles an error of a partition, other than an offset out of range.
-func (c *consumer) failed(p kgo.FetchTopicPartition) {
+// handleError handles a partition's fetch error other than OFFSET_OUT_OF_RANGE.
+func (c *consumer) handleError(p kgo.FetchTopicPartition) {
 	c.errs.Note(fmt.Errorf("consume partition %d: %w", p.Partition, p.Err))
-	if loss, ok := errors.AsType[*kgo.ErrDataLoss](p.Err); ok { // the client has moved to ResetTo by itself
-		c.moved(p.Partition, loss.ResetTo)
+	if loss, ok := errors.AsType[*kgo.ErrDataLoss](p.Err); ok { // the client has already moved to ResetTo
+		c.moveTo(p.Partition, loss.ResetTo)
 	}
 	if c.audit == nil || !isUndecodable(c.load.cfg.Topic, p.Topic, p.Partition, p.Err) {
 		return
@@ -168,8 +168,8 @@ func (c *consumer) failed(p kgo.FetchTopicPartition) {
 	}
 }
 
-// resume moves to the nearest offset that still exists in partitions whose broker answered OFFSET_OUT_OF_RANGE. If it
-// cannot list the offsets, the next fetch fails in the same way and resume runs again.
+// resume handles OFFSET_OUT_OF_RANGE by moving each partition to the nearest offset that still exists. If it cannot
+// list the offsets, the next fetch fails in the same way and resume runs again.
 func (c *consumer) resume(ctx context.Context, partitions []int32) {
 	ctx, cancel := context.WithTimeout(ctx, c.load.cfg.ConnectTimeout)
 	defer cancel()
@@ -180,7 +180,7 @@ func (c *consumer) resume(ctx context.Context, partitions []int32) {
 		next := c.next[p].Load()
 		if beginsErr == nil && endsErr == nil && next != abandoned && (next < begins[p] || next > ends[p]) {
 			at[p] = kgo.EpochOffset{Epoch: -1, Offset: min(max(next, begins[p]), ends[p])}
-			c.moved(p, at[p].Offset)
+			c.moveTo(p, at[p].Offset)
 		}
 	}
 	if len(at) == 0 || c.audit == nil { // an auditor reports the offsets that were skipped
@@ -193,9 +193,9 @@ func (c *consumer) resume(ctx context.Context, partitions []int32) {
 	c.cl.SetOffsets(map[string]map[int32]kgo.EpochOffset{c.load.cfg.Topic: at})
 }
 
-// moved notes that the consumer continues at another offset: at a later one because retention overtook it, or at an
-// earlier one because the log was truncated.
-func (c *consumer) moved(partition int32, to int64) {
+// moveTo records that the consumer continues at a different offset. The offset is higher if retention overtook the
+// consumer, and lower if the log was truncated.
+func (c *consumer) moveTo(partition int32, to int64) {
 	from := c.next[partition].Load()
 	switch {
 	case from == abandoned:
@@ -219,7 +219,7 @@ func (c *consumer) checkEnds(final, acknowledged []int64) {
 	}
 }
 
-// behind is how many offsets the consumers must still read to reach ends.
+// behind returns how many offsets the consumers must still read to reach ends.
 func (c *consumers) behind(ends []int64) (n int64) {
 	for p, end := range ends {
 		n += max(0, end-c.next[p].Load())
@@ -228,7 +228,7 @@ func (c *consumers) behind(ends []int64) (n int64) {
 }
 
 // catchUp waits until every partition is consumed up to ends, for at most Config.DrainTimeout. If the consumers
-// verify, that time starts again whenever they advance, unless ctx has ended.
+// verify, the timeout restarts whenever they advance, unless ctx has ended.
 func (c *consumers) catchUp(ctx context.Context, ends []int64) error {
 	cfg := c.load.cfg
 	left, since := c.behind(ends), time.Now()
@@ -238,7 +238,8 @@ func (c *consumers) catchUp(ctx context.Context, ends []int64) error {
 		}
 		client.Sleep(context.Background(), 5*time.Millisecond)
 		before := left
-		if left = c.behind(ends); left < before && cfg.VerifyLive && ctx.Err() == nil {
+		left = c.behind(ends)
+		if left < before && cfg.VerifyLive && ctx.Err() == nil {
 			since = time.Now()
 		}
 	}

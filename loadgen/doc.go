@@ -1,89 +1,78 @@
-// Package loadgen loads a Kafka-protocol cluster, measures it from the schedule and proves what
-// became of every record.
+// Package loadgen generates load on a Kafka-protocol cluster, measures latency from each record's scheduled time, and
+// verifies that every record was stored correctly.
 //
-// It does not know dyno: a broker is an address, and everything goes over the public protocol
-// through franz-go, so the same command and the same report serve Apache Kafka 2.1+, Redpanda
-// and dyno. A system with another protocol brings its client (Config.System); all else is the
-// same. It never imports the engine. It does not compare runs and does not judge speed: package
-// bench does.
+// It uses only the public protocol, through franz-go, and never imports the engine. The same command and report
+// therefore work for Apache Kafka 2.1+, Redpanda and dyno. A system with another protocol supplies its own client
+// (Config.System), so all systems share one clock, report and verification. For such a system, throughput is counted
+// from the records acknowledged when the window began, because a saturated NATS takes seconds to report its end
+// offsets. Comparing runs and judging performance is the job of package bench.
 //
-// One generator loads all systems, so that clock, report and proof are the same. The throughput
-// of a load counts from what was acknowledged as its window began: NATS, saturated, takes
-// seconds to tell where its streams end.
+// # Usage
 //
-// # Caller's duties, in order
-//
-//  1. Fill a Config; its zero values are the defaults of `dyno load`.
-//  2. Call Run. It blocks until the load has ended, has been drained and, where asked,
-//     verified. Run owns every goroutine it starts and has joined them all when it returns.
-//     Read in its place sends nothing and reads what a topic holds.
-//  3. Read Result.Violation for the verdict, Result.JSON for the dyno.load/1 object,
-//     Result.WriteText for people and Result.WriteDir for the files other tools read.
+//  1. Fill in a Config. Its zero values are the defaults of `dyno load`.
+//  2. Call Run. It blocks until the load has been sent, drained and, if requested, verified. It waits for all its
+//     goroutines before it returns. To read a topic without sending anything, call Read instead.
+//  3. Call Result.Violation for the verdict, Result.JSON for the dyno.load/1 object, Result.WriteText for a readable
+//     table, and Result.WriteDir for the files that other tools read.
 //
 // # Time
 //
-// All times are nanoseconds on one monotonic clock that starts with the run. For each record
-// three instants are kept: intended (what the schedule, fixed before the run from a seed, asked
-// for), sent (when it was handed to the client library) and answered.
+// All times are nanoseconds on one monotonic clock that starts with the run. Each record has three timestamps. The
+// intended time comes from the schedule, which a seed fixes before the run. The sent time is when the record was passed
+// to the client library, and the answered time is when the client reported the outcome.
 //
-//	response = answered - intended     what a user feels; a stall of server or generator is in it
-//	service  = answered - sent         what the client library and the cluster took
-//	delay    = sent - intended         what the generator, or a full buffer, took
-//	e2e      = consumed - intended     by a live consumer in this process, so on the same clock
+//	response = answered - intended     latency as a user sees it, including server and generator stalls
+//	service  = answered - sent         time in the client library and the cluster
+//	delay    = sent - intended         time lost in the generator or waiting for a free buffer
+//	e2e      = consumed - intended     measured by a live consumer in this process, on the same clock
 //
-// A sender wakes at most every 100 us, one that is asked for more than 12,500 records/s at most
-// every 8 ns per record/s, up to 1 ms (WakeEvery; the rate is the mean of a profile): what was
-// due meanwhile goes out at once, with its delay.
+// A sender wakes at most every 100 us. Above a mean rate of 12,500 records/s the interval is 8 ns times the rate, up to
+// 1 ms (see WakeEvery). Records that fell due in between are sent together, and their wait counts as delay.
 //
-// A late record keeps its intended time; debt is never forgiven. Without a schedule (closed
-// loop, saturating) intended is sent, so response equals service and delay is not measured.
-// Only records whose intended time lies in the timed window (after the warm-up) enter the
-// histograms.
+// A late record keeps its intended time; the schedule is never shifted. Without a schedule (closed loop or saturating),
+// intended equals sent, so response equals service and delay is not measured. The histograms contain only records whose
+// intended time is in the timed window, which follows the warm-up.
 //
-// A record of the window that was never acknowledged (unsent, unknown or failed) enters the
-// response all the same, at the least it can have been: end of the window - intended, or
-// settled - intended where that is later. Such values are censored and counted in
-// Detail.Censored. An interrupted run has no such end: there the time of the interruption takes
-// its place. Service and delay hold acknowledged records alone, so without a schedule service
-// is the response, censored values included.
+// A record of the window that was never acknowledged (unsent, unknown or failed) still enters the response histogram,
+// with a lower bound: the time from intended to the end of the window, or to the record's failure if that is later.
+// These censored values are counted in Detail.Censored. In an interrupted run, the time of the interruption replaces
+// the end of the window. Service and delay contain only acknowledged records, except that without a schedule the
+// service histogram is the response histogram, including its censored values.
 //
 // # Counts
 //
-// sent, acked, failed, unknown and the verification cover the whole run, warm-up included: a
-// record lost during warm-up is lost. Throughput covers the timed window and is what the
-// partitions' end offsets confirm of this run's records, never client appends; of a Read it is
-// what the clients got. At acks 0 no broker answers: acked then means handed to the socket, and
-// response and service are not measured.
+// The counts sent, acked, failed and unknown, and the verification, cover the whole run, so a record lost during the
+// warm-up counts as lost. Throughput covers only the timed window, and counts the records of this run that the
+// partitions' end offsets confirm. For Read, it counts the records that the clients received. At acks 0 brokers do not
+// respond, so acked means written to the socket, and response and service are not measured.
 //
 // # Invariants
 //
 //   - sent = acked + failed + unknown once Run has returned.
-//   - One goroutine stamps records of a producer (its sender) and one at a time settles them
-//     (the client library calls promises serially), so a producer's ledger needs no lock; the
-//     verifier reads it after both have ended. A live verifier keeps its own record of what it
-//     has seen, and compares the two at the end.
-//   - Recording a latency allocates nothing and holds a lock only against the once-a-second
-//     epoch swap.
-//   - Memory: slots are a fixed ring and histograms are fixed; the ledger grows by about 0.125
-//     bits per settled record, 0.44 bits with verification, and each second adds some
-//     kilobytes of encoded histograms.
+//   - A producer's ledger needs no lock. One goroutine, the sender, stamps the records, and the client library calls
+//     the promises that settle them serially. The verifier reads the ledger only after both have finished. A live
+//     verifier tracks the records it has seen separately, and compares them with the ledger at the end.
+//   - Recording a latency does not allocate, and contends for a lock only with the epoch swap once a second.
+//   - Slots and histograms have a fixed size. The ledger grows by about 0.125 bits per settled record, or 0.44 bits
+//     with verification, and each second adds a few kilobytes of encoded histograms.
 //
 // # Files
 //
-// In the order in which a load happens:
+// In the order in which a run uses them:
 //
-//	config.go, workload.go     what is asked for, by a program or in a YAML file
-//	options.go                 what the clients are told, and what mends a connection that fails
-//	schedule.go, machine.go    when a record is due; the clock, and what this machine spends
-//	slots.go, sender.go        one producer: the way of a record
-//	hist.go, load.go           what is measured; all producers, from first to last
-//	read.go, consumers.go      reading after the window, and during it
-//	auditor.go, verify.go      checking each record that was read; the findings
-//	steady.go                  whether the window was steady, its phases, and ending it once it is
-//	run.go                     a whole run, by the parts above
-//	bottleneck.go, result.go   what limited it; the report and its files
+//	config.go, workload.go     the configuration and the record distributions
+//	workloadfile.go            YAML workloads; openmessaging.go translates OpenMessaging Benchmark files
+//	options.go                 client options, and hints for failed connections
+//	schedule.go, machine.go    intended times; the clock and this machine's resource usage
+//	slots.go, sender.go        one producer and its hot path
+//	hist.go, load.go           histograms; running all producers from connect to drain
+//	read.go, consumers.go      reading after the window and during it
+//	auditor.go, verify.go      checking the records that were read; the findings
+//	steady.go                  the steadiness test, phases, and ending the window once it is steady
+//	run.go                     Run, which combines these parts
+//	bottleneck.go, result.go   finding the bottleneck; the report
+//	export.go, progress.go     result files; progress output
 //
-// Below internal: login (TLS and SASL, out of what users have), client (a topic and its cluster, as
-// seen beside the producers), proof (what a record carries and what became of it) and nullsink (the
-// cluster that the generator's own capacity is measured with).
+// The internal packages are login (TLS and SASL settings), client (topic administration and client diagnostics), proof
+// (the record header and the ledger of outcomes) and nullsink (the fake broker that measures the generator's capacity).
 package loadgen

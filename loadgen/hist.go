@@ -7,7 +7,8 @@ import (
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Every histogram counts ns between 1 us and 10 min with three digits: about 180 KiB, an error of at most 0.1 %.
+// Histograms count ns from 1 us to 10 min with three significant digits. Each takes about 180 KiB and has an error of
+// at most 0.1 %.
 const (
 	histLow    = 1_000
 	histHigh   = 600_000_000_000
@@ -29,17 +30,17 @@ var seriesNames = [seriesCount]string{"response", "service", "delay", "e2e"}
 
 func newHist() *hdr.Histogram { return hdr.New(histLow, histHigh, histDigits) }
 
-// epoch is what a recorder gathers between two swaps.
+// epoch holds the measurements of a recorder between two swaps.
 type epoch struct {
 	hist     [seriesCount]*hdr.Histogram // nil for a series this recorder does not measure
-	overflow int64                       // values above histHigh, counted there at histHigh
+	overflow int64                       // values above histHigh, which are recorded as histHigh
 	acked    int64
-	bytes    int64 // key and value of acked records
+	bytes    int64 // key and value bytes of acknowledged records
 	failed   int64
 	unknown  int64
 	timed    int64 // acknowledged records of the timed window
-	after    int64 // those of them whose answer came after it
-	censored int64 // records that entered the response without an acknowledgement, at a lower bound
+	after    int64 // timed records that were acknowledged after the window ended
+	censored int64 // unacknowledged records whose response time was recorded as a lower bound
 	consumed int64
 }
 
@@ -52,7 +53,7 @@ func (e *epoch) reset() {
 	*e = epoch{hist: e.hist}
 }
 
-// record counts v where the series is measured; it allocates nothing.
+// record adds v to a series if this recorder measures it. It does not allocate.
 func (e *epoch) record(s series, v int64) {
 	if e.hist[s] == nil {
 		return
@@ -66,7 +67,7 @@ func (e *epoch) record(s series, v int64) {
 	}
 }
 
-// censor books a record that was never acknowledged at the least its response can have been; nothing where it is not measured.
+// censor records a lower bound for the response time of an unacknowledged record, if response times are measured.
 func (e *epoch) censor(atLeast int64) {
 	if e.hist[seriesResponse] != nil {
 		e.censored++
@@ -74,20 +75,20 @@ func (e *epoch) censor(atLeast int64) {
 	}
 }
 
-// recorder owns two epochs. Its writer records into the active one under mu; once a second the collector swaps them under mu and
-// then reads the idle one alone, so the lock covers a handful of counter increments and never a merge.
+// recorder owns two epochs. Writers record into the active epoch under mu. Once a second the collector swaps the epochs
+// under mu and then reads the idle epoch without the lock, so the lock is never held during a merge.
 //
-// Why a mutex and not the usual atomic phase: an enter and a leave are two sequentially consistent stores, measured at 9.6 ns
-// against 9.8 ns for an uncontended Lock and Unlock on the same machine, and the mutex also admits the several client-library
-// goroutines that closed-loop clients answer on.
+// A mutex costs about as much as the usual atomic phaser, whose two sequentially consistent stores took 9.6 ns against
+// 9.8 ns for an uncontended Lock and Unlock on the same machine. A mutex also allows several writers, which closed-loop
+// clients need because each client calls promises on its own goroutine.
 type recorder struct {
 	mu     sync.Mutex
 	active *epoch // guarded by mu
 	acked  int64  // guarded by mu: records acknowledged since the start of the run
-	idle   *epoch // owner: collector, between swaps
+	idle   *epoch // owned by the collector between swaps
 }
 
-// newRecorder makes a recorder of the given series.
+// newRecorder returns a recorder for the given series.
 func newRecorder(which ...series) *recorder {
 	r := &recorder{active: &epoch{}, idle: &epoch{}}
 	for _, s := range which {
@@ -96,7 +97,7 @@ func newRecorder(which ...series) *recorder {
 	return r
 }
 
-// swap ends the epoch and returns it; it is valid until the next swap. Called by the collector alone.
+// swap ends the active epoch and returns it. The epoch is valid until the next swap. Only the collector calls swap.
 func (r *recorder) swap() *epoch {
 	r.idle.reset()
 	r.mu.Lock()
@@ -105,9 +106,10 @@ func (r *recorder) swap() *epoch {
 	return r.idle
 }
 
-// interval is one merged second of the run, as series.jsonl has it. Its latencies are of records answered in it.
+// interval is one second of the run, merged over all recorders, and one line of series.jsonl. Its latencies belong to
+// the records that completed in that second.
 type interval struct {
-	StartNs      int64      `json:"start_ns"` // on the run's clock; in the file since the start of the run
+	StartNs      int64      `json:"start_ns"` // on the run's clock; the file counts from the start of the run
 	EndNs        int64      `json:"end_ns"`
 	Warmup       bool       `json:"warmup"`
 	Sent         int64      `json:"sent"`
@@ -124,7 +126,7 @@ type interval struct {
 	encoded [seriesCount][]byte // histograms as V2 payloads, nil when empty
 }
 
-// Quantiles are in ns; nil stands for not measured.
+// Quantiles are latencies in ns. A nil *Quantiles means that the latency was not measured.
 type Quantiles struct {
 	P50  int64 `json:"p50"`
 	P90  int64 `json:"p90"`
@@ -133,7 +135,7 @@ type Quantiles struct {
 	Max  int64 `json:"max"`
 }
 
-// QuantilesOf is nil for a histogram without values.
+// QuantilesOf returns the quantiles of h, or nil if h is nil or empty.
 func QuantilesOf(h *hdr.Histogram) *Quantiles {
 	if h == nil || h.TotalCount() == 0 {
 		return nil
@@ -142,7 +144,7 @@ func QuantilesOf(h *hdr.Histogram) *Quantiles {
 	return &Quantiles{P50: v[0], P90: v[1], P99: v[2], P999: v[3], Max: h.Max()}
 }
 
-// tally merges the recorders of a run and keeps its interval series. Owner: the collector.
+// tally merges the recorders of a run and stores its intervals. The collector owns it.
 type tally struct {
 	recorders []*recorder
 	scratch   [seriesCount]*hdr.Histogram

@@ -34,7 +34,7 @@ func text(t *testing.T, r *loadgen.Result) string {
 	return b.String()
 }
 
-// deleteBelow does what retention does: it deletes the records of each partition below an offset; -1 is the end.
+// deleteBelow simulates retention by deleting each partition's records below an offset; -1 deletes all records.
 func deleteBelow(t *testing.T, cfg loadgen.Config, offset int64) {
 	offsets := kadm.Offsets{}
 	for p := range int32(4) {
@@ -47,7 +47,7 @@ func deleteBelow(t *testing.T, cfg loadgen.Config, offset int64) {
 }
 
 // TestLiveVerificationPrecedesRetention deletes every record as soon as the load has drained. A live verification has
-// checked them all by then, and a verification after the window names the flag that helps.
+// checked them all by then, while a verification after the window fails and suggests --verify-live.
 func TestLiveVerificationPrecedesRetention(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -59,7 +59,8 @@ func TestLiveVerificationPrecedesRetention(t *testing.T) {
 			cfg, marks := loadtest.Records(loadtest.Cluster(t), 5_000), 0
 			cfg.VerifyLive, cfg.Consumers = c.live, c.consumers
 			cfg.Marked = func() {
-				if marks++; marks == 2 {
+				marks++
+				if marks == 2 {
 					deleteBelow(t, cfg, -1)
 				}
 			}
@@ -142,7 +143,8 @@ func TestTruncationAfterReadingIsALoss(t *testing.T) {
 		}
 	})
 	cfg.Topic, cfg.Marked = "one", func() {
-		if marks++; marks == 2 {
+		marks++
+		if marks == 2 {
 			end.Store(1_990)
 			loadtest.Ends(c, func(int32) int64 { return end.Load() })
 			c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Fetch}, Err: kerr.OffsetOutOfRange, Count: 1})
@@ -162,7 +164,8 @@ func TestUnnoticedTruncationIsALoss(t *testing.T) {
 	c := loadtest.Cluster(t, kfake.SeedTopics(1, "one"))
 	cfg, marks := liveConfig(c, 2_000), 0
 	cfg.Topic, cfg.Marked = "one", func() {
-		if marks++; marks == 2 {
+		marks++
+		if marks == 2 {
 			loadtest.Ends(c, func(int32) int64 { return 1_990 })
 		}
 	}

@@ -18,21 +18,22 @@ import (
 	"dyno/loadgen/internal/nullsink"
 )
 
-// load is one generator at work: the producers, the collector and, if asked for, live consumers. It owns their goroutines; drive
-// joins all but the clients', which close joins. The null-sink probe and the run itself are the same load at different addresses.
+// load is a running generator: the producers, the collector and any live consumers. It owns their goroutines. drive
+// waits for the senders and the collector, and close waits for the clients. The null-sink probe and the real run both
+// use this type.
 type load struct {
 	cfg        *Config
 	clk        *clock
 	run        uint64
 	partitions int
 	win        window
-	budget     atomic.Int64 // timed records left, closed loop and saturating by count
+	budget     atomic.Int64 // timed records left to send in a closed-loop or saturating run that ends by count
 	stopped    atomic.Bool
-	silent     atomic.Bool // stopped because the cluster answered nothing any more
+	silent     atomic.Bool // the load stopped because the cluster no longer responded
 	errs       client.Errors
 
-	shared    []kgo.Opt // of every client
-	heard     *client.Witness
+	shared    []kgo.Opt // options common to all clients
+	witness   *client.Witness
 	producers []*producer
 	tally     *tally
 	cons      *consumers
@@ -41,29 +42,30 @@ type load struct {
 	behind    error         // why the live consumers did not reach the end
 	ends      func(context.Context) ([]int64, error)
 	markWarm  func()             // called once, as the timed window begins after a warm-up; may block on the network
-	stop      context.CancelFunc // ends the sending
+	stop      context.CancelFunc // stops the senders
 	begun     time.Time
-	until     int64 // when the window ended, or the run was interrupted before; 0: it ends by count
-	sentUntil int64 // until, or when the last record was sent if the run ends by count
+	until     int64 // when the window ended or the run was interrupted; 0 if the run ends by count
+	sentUntil int64 // equals until, or the time of the last send if the run ends by count
 
-	deadline      *time.Timer // ends the senders that still wait after the window; nil if the run ends by count
+	deadline      *time.Timer // cancels senders still waiting after the window; nil if the run ends by count
 	reachedSteady atomic.Bool // Config.UntilSteady has ended the window
 }
 
-// recordersMax is how many recorders closed-loop clients share, and those of one connection each: each costs 1 MiB and they answer at most some 10,000/s each.
+// recordersMax is the number of recorders that closed-loop clients, or the clients of a System, share. A recorder takes
+// 1 MiB, and each such client completes at most about 10,000 records/s.
 const recordersMax = 4
 
 // startDelay is how long live consumers get to connect before the first record.
 const startDelay = 300 * time.Millisecond
 
 func newLoad(cfg *Config, shared []kgo.Opt, heard *client.Witness, partitions int) *load {
-	l := &load{cfg: cfg, clk: newClock(), run: rand.Uint64(), partitions: partitions, shared: shared, heard: heard}
+	l := &load{cfg: cfg, clk: newClock(), run: rand.Uint64(), partitions: partitions, shared: shared, witness: heard}
 	recs := make([]*recorder, cfg.Producers)
 	if cfg.ClosedLoop > 0 || cfg.System != nil {
 		recs = recs[:min(cfg.Producers, recordersMax)]
 	}
 	for i := range recs {
-		recs[i] = newRecorder(measured(cfg)...)
+		recs[i] = newRecorder(measuredSeries(cfg)...)
 	}
 	for i := range cfg.Producers {
 		l.producers = append(l.producers, newProducer(l, i, recs[i%len(recs)]))
@@ -72,7 +74,7 @@ func newLoad(cfg *Config, shared []kgo.Opt, heard *client.Witness, partitions in
 	return l
 }
 
-// close closes every client; drive has closed the producers' already.
+// close closes all clients. Closing a producer's client again after drive is harmless.
 func (l *load) close() {
 	for _, p := range l.producers {
 		if p.cl != nil {
@@ -84,8 +86,8 @@ func (l *load) close() {
 	}
 }
 
-// connect opens every producer's connections and loads what a first record would otherwise wait for. lead names the broker that leads each
-// partition: no other is needed.
+// connect opens every producer's connections and loads its metadata, so that the first record does not wait for them.
+// lead lists the leader of each partition; only these brokers must be reachable.
 func (l *load) connect(ctx context.Context, lead []int32) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -95,7 +97,7 @@ func (l *load) connect(ctx context.Context, lead []int32) error {
 		gate <- struct{}{}
 		wg.Go(func() {
 			if err := p.connect(ctx, lead); err != nil {
-				cancel(err) // the others would say the same
+				cancel(err) // the other producers would fail in the same way
 			}
 			<-gate
 		})
@@ -105,12 +107,13 @@ func (l *load) connect(ctx context.Context, lead []int32) error {
 }
 
 const (
-	connectAtOnce = 48                    // below the 50 connections that a broker lets wait for it by default
-	connectEach   = 10 * time.Millisecond // that a client adds to the time that all may take to connect; it takes some 3 ms of a core
+	connectAtOnce = 48                    // below Kafka's default listen backlog of 50
+	connectEach   = 10 * time.Millisecond // added to the connect timeout per client, which needs about 3 ms of CPU
 )
 
-// connect prepares one producer. A record to partition -1 makes the client load the topic and then refuses it unsent. The connections that
-// served only that are closed where there may be thousands of clients; one that needs another later opens it.
+// connect prepares one producer. It produces a record to partition -1, which makes the client load the topic's metadata
+// and then fail the record without sending it. A closed loop may have thousands of clients, so it then closes the
+// connections that were used only for this setup. A client reconnects on demand.
 func (p *producer) connect(ctx context.Context, lead []int32) error {
 	cfg := p.load.cfg
 	if cfg.System != nil {
@@ -138,7 +141,7 @@ func (p *producer) connect(ctx context.Context, lead []int32) error {
 		return fmt.Errorf("topic %s: %w", cfg.Topic, err)
 	}
 	spare := p.dialled.take(false)
-	if p.pinned { // it sends to one leader alone
+	if p.pinned { // a pinned producer sends to only one leader
 		lead = lead[p.part : p.part+1]
 	}
 	if err := cl.EnsureProduceConnectionIsOpen(ctx, distinct(lead)...); err != nil {
@@ -146,22 +149,22 @@ func (p *producer) connect(ctx context.Context, lead []int32) error {
 	}
 	if cfg.ClosedLoop > 0 {
 		for _, c := range spare {
-			_ = c.Close() // nothing is under way on it
+			_ = c.Close() // the connection is idle
 		}
 	}
 	p.dialled.take(true)
 	return nil
 }
 
-// dialled is a client's hook that keeps the connections it has opened while the client is prepared.
-type dialled struct {
+// connTracker is a client hook that collects the connections that the client opens during setup.
+type connTracker struct {
 	mu    sync.Mutex
 	conns []net.Conn // guarded by mu
-	done  bool       // guarded by mu: not needed any more
+	done  bool       // guarded by mu; setup has finished
 }
 
-// OnBrokerConnect is the client's hook.
-func (d *dialled) OnBrokerConnect(_ kgo.BrokerMetadata, _ time.Duration, conn net.Conn, err error) {
+// OnBrokerConnect implements kgo.HookBrokerConnect.
+func (d *connTracker) OnBrokerConnect(_ kgo.BrokerMetadata, _ time.Duration, conn net.Conn, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err == nil && !d.done {
@@ -169,21 +172,21 @@ func (d *dialled) OnBrokerConnect(_ kgo.BrokerMetadata, _ time.Duration, conn ne
 	}
 }
 
-func (d *dialled) take(last bool) (conns []net.Conn) {
+func (d *connTracker) take(last bool) (conns []net.Conn) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	conns, d.conns, d.done = d.conns, nil, last
 	return conns
 }
 
-// drive runs warm-up, window and drain; it returns when every record has met its fate and every goroutine but the consumers' has
-// ended. When ctx ends, sending stops and the drain follows.
+// drive runs the warm-up, the timed window and the drain. It returns when every record is settled and all goroutines
+// except the consumers have exited. If ctx is cancelled, sending stops and the drain begins.
 func (l *load) drive(ctx context.Context) error {
-	if err := l.frame(); err != nil {
+	if err := l.initWindow(); err != nil {
 		return err
 	}
-	// Only l.stop ends sendCtx. A sender that saw the end before stopped was set would count the rest of the window as
-	// unsent.
+	// Only l.stop cancels sendCtx. A sender that saw the cancellation before stopped was set would count the rest of
+	// the window as unsent.
 	sendCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	l.stop = func() { l.stopped.Store(true); stop() }
@@ -197,7 +200,7 @@ func (l *load) drive(ctx context.Context) error {
 	}
 
 	quit := make(chan struct{})
-	var side sync.WaitGroup // collector and marker
+	var side sync.WaitGroup // the collector, and the goroutine that calls markWarm
 	var collectErr error
 	side.Go(func() { collectErr = l.collect(quit) })
 	if l.cfg.Warmup > 0 {
@@ -213,11 +216,11 @@ func (l *load) drive(ctx context.Context) error {
 		l.until = min(l.until, l.clk.now())
 	}
 	l.sentUntil = cmp.Or(l.until, l.clk.now())
-	patience := l.cfg.DrainTimeout
+	timeout := l.cfg.DrainTimeout
 	if l.onlyRefusals() {
-		patience = min(patience, hopelessDrain)
+		timeout = min(timeout, rejectedDrainTimeout)
 	}
-	drain, cancel := context.WithTimeout(context.Background(), patience)
+	drain, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	finishErr := l.finish(drain)
 	if l.cons != nil {
@@ -228,17 +231,17 @@ func (l *load) drive(ctx context.Context) error {
 	return errors.Join(sendErr, finishErr, collectErr)
 }
 
-// hopelessDrain is how long a run waits for answers that brokers have refused from the first record on.
-const hopelessDrain = time.Second
+// rejectedDrainTimeout shortens the drain if the brokers have rejected every record so far.
+const rejectedDrainTimeout = time.Second
 
-// onlyRefusals says that brokers refuse, and have acknowledged nothing since the run began.
+// onlyRefusals reports whether a batch or connection was rejected and no record has been acknowledged yet.
 func (l *load) onlyRefusals() bool {
-	_, refused := l.heard.Refused.Snapshot()
+	_, refused := l.witness.Refused.Snapshot()
 	return refused != "" && l.acked() == 0
 }
 
-// frame fixes the window and starts the live consumers, which need a head start to connect.
-func (l *load) frame() (err error) {
+// initWindow sets the times of the window and starts the live consumers, which need a head start to connect.
+func (l *load) initWindow() (err error) {
 	start := l.clk.now()
 	if l.cfg.consumes() {
 		start += int64(startDelay)
@@ -256,7 +259,8 @@ func (l *load) frame() (err error) {
 	return err
 }
 
-// sendTimeLeft is how long from now a sender may wait for a slot: a sender does not outwait its window.
+// sendTimeLeft returns how much longer a sender may wait for a slot: until the end of the window, plus the grace period
+// in an open loop.
 func (l *load) sendTimeLeft() time.Duration {
 	last := l.win.end.Load()
 	if l.cfg.Rate > 0 {
@@ -288,7 +292,7 @@ func (l *load) send(ctx context.Context) error {
 		case l.cfg.ClosedLoop > 0:
 			p.next(p.free.pop(), l.clk.now())
 		case l.cfg.Rate > 0:
-			wg.Go(func() { errs[i] = p.follow(ctx) })
+			wg.Go(func() { errs[i] = p.followSchedule(ctx) })
 		default:
 			wg.Go(func() { p.saturate(ctx) })
 		}
@@ -300,8 +304,9 @@ func (l *load) send(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// waitClosed waits for the closed-loop clients: each ends at its first answer after the window, so a cluster that answers no more
-// would hold them for ever; the wait ends with the window and the drain settles the rest.
+// waitClosed waits for the closed-loop clients. A client stops at its first response after the window, so an
+// unresponsive cluster would block it indefinitely. The wait therefore ends with the window, and the drain settles the
+// remaining records.
 func (l *load) waitClosed(ctx context.Context) {
 	for _, p := range l.producers {
 		select {
@@ -312,7 +317,7 @@ func (l *load) waitClosed(ctx context.Context) {
 	}
 }
 
-// finish drains all producers at once.
+// finish drains all producers concurrently.
 func (l *load) finish(drain context.Context) error {
 	l.stopped.Store(true)
 	errs := make([]error, len(l.producers))
@@ -324,8 +329,8 @@ func (l *load) finish(drain context.Context) error {
 	return errors.Join(errs...)
 }
 
-// catchUp waits until the live consumers have seen everything, as long as the producers' drain may take. That they have not is no
-// reason to give up the result.
+// catchUp waits up to Config.DrainTimeout for the live consumers to read all records. A failure is recorded but does
+// not discard the result.
 func (l *load) catchUp(ctx context.Context) {
 	listing, cancel := context.WithTimeout(context.Background(), l.cfg.DrainTimeout)
 	defer cancel()
@@ -341,12 +346,12 @@ func (l *load) catchUp(ctx context.Context) {
 
 const collectEvery = time.Second
 
-// collect swaps the recorders once a second, from the start of the run, until quit is closed; then once more. It also stops a run
-// that gets no answers at all for as long as the drain would wait.
+// collect swaps the recorders once a second until quit is closed, and then once more. It also stops a run that ends by
+// count if no response arrives for Config.DrainTimeout.
 func (l *load) collect(quit <-chan struct{}) error {
 	tick := time.NewTicker(collectEvery)
 	defer tick.Stop()
-	from, heard := l.win.start, l.win.start // heard: when an answer was last seen
+	from, heard := l.win.start, l.win.start // heard is the time of the last response
 	var sent, full, answered int64
 	for over := false; !over; {
 		select {
@@ -356,7 +361,7 @@ func (l *load) collect(quit <-chan struct{}) error {
 		}
 		now := l.clk.now()
 		l.clk.adjust(now)
-		if now <= from { // consumers' head start
+		if now <= from { // still in the consumers' head start
 			continue
 		}
 		allSent, allFull := l.count()
@@ -370,12 +375,15 @@ func (l *load) collect(quit <-chan struct{}) error {
 		sum := &l.tally.sum
 		if all := sum.acked + sum.failed + sum.unknown; all != answered || all == sent {
 			answered, heard = all, now
-		} else if l.heard.Listen(); l.onlyRefusals() && now-l.win.start > int64(l.cfg.ConnectTimeout) {
-			l.stop()
-		} else if l.win.end.Load() == 0 && now-heard > int64(l.cfg.DrainTimeout) {
-			// A timed run ends by itself, and the cluster may come back.
-			l.silent.Store(true)
-			l.stop()
+		} else {
+			l.witness.Listen()
+			if l.onlyRefusals() && now-l.win.start > int64(l.cfg.ConnectTimeout) {
+				l.stop()
+			} else if l.win.end.Load() == 0 && now-heard > int64(l.cfg.DrainTimeout) {
+				// Only a run that ends by count is stopped. A timed run ends by itself, and the cluster may recover.
+				l.silent.Store(true)
+				l.stop()
+			}
 		}
 		if l.cfg.Progress != nil {
 			l.cfg.Progress(l.progress(iv, now, sent))
@@ -388,7 +396,7 @@ func (l *load) collect(quit <-chan struct{}) error {
 	return nil
 }
 
-// count is how many records were sent, and how often no slot was free for one.
+// count returns the number of records sent and the number of times that no slot was free.
 func (l *load) count() (sent, full int64) {
 	for _, p := range l.producers {
 		sent += p.sent.Load()
@@ -397,7 +405,7 @@ func (l *load) count() (sent, full int64) {
 	return sent, full
 }
 
-// acked is how many records have been acknowledged; callable during the run.
+// acked returns the number of acknowledged records. It may be called during the run.
 func (l *load) acked() (n int64) {
 	for _, r := range l.tally.recorders {
 		r.mu.Lock()
@@ -426,13 +434,13 @@ func (l *load) progress(iv *interval, now, sent int64) Progress {
 	return p
 }
 
-// nullSinkBuffer is what the null sink reads ahead of each connection; less where thousands of clients have one record
-// in flight each.
+// nullSinkBuffer is the null sink's read buffer per connection. A closed loop uses a smaller buffer, because it may
+// have thousands of clients with one record in flight each.
 const nullSinkBuffer = 256 << 10
 
-// probeCapacity runs the same generator against a null sink and returns its capacity in records/s. The probe saturates
-// where the run is open loop: capacity is what the schedule may ask for at most. The sink speaks plain TCP: what TLS
-// costs a client is not in it.
+// probeCapacity runs the generator against a null sink and returns its capacity in records/s. For an open loop the
+// probe saturates, to find the highest rate that a schedule could reach. The sink uses plain TCP, so the result
+// excludes the client's cost of TLS.
 func probeCapacity(ctx context.Context, cfg *Config, partitions int) (rate float64, err error) {
 	buffer := nullSinkBuffer
 	if cfg.ClosedLoop > 0 {
@@ -449,7 +457,7 @@ func probeCapacity(ctx context.Context, cfg *Config, partitions int) (rate float
 	c.TLS, c.SASL = TLSConfig{}, SASLConfig{}
 	c.Consumers, c.Progress, c.Acked = 0, nil, nil
 	c.Verify, c.VerifyLive, c.UntilSteady = false, false, false
-	// The buffer of a saturating run: a deeper one only adds a longer overhang.
+	// Use the buffer size of a saturating run, because a larger buffer only lengthens the drain.
 	c.BufferedBytesMax = min(c.BufferedBytesMax, max(saturatingBytesMax, c.Workload.Size.max()))
 	heard := client.NewWitness()
 	shared, err := clientOpts(ctx, &c, heard)
@@ -461,7 +469,7 @@ func probeCapacity(ctx context.Context, cfg *Config, partitions int) (rate float
 	if err := l.connect(ctx, make([]int32, partitions)); err != nil {
 		return 0, fmt.Errorf("null sink: %w", err)
 	}
-	// What was in flight as the window began counts, for its answers take their time in it; so do the drain's, and so does their time.
+	// Count every acknowledgement from the start of the window to the end of the drain, and divide by that whole time.
 	var from, before, last int64
 	l.markWarm = func() { from, before = l.clk.now(), l.acked() }
 	if err := l.drive(ctx); err != nil {
@@ -471,7 +479,7 @@ func probeCapacity(ctx context.Context, cfg *Config, partitions int) (rate float
 		last = max(last, p.last)
 	}
 	if from == 0 || last <= from {
-		return 0, nil // so short that nothing was answered in time: not probed
+		return 0, nil // the probe was too short for any response; report it as not probed
 	}
 	return float64(l.tally.sum.acked-before) / float64(last-from) * 1e9, nil
 }

@@ -13,12 +13,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// clock is the run's monotonic time in ns. A manual clock moves only by sleeping, for simulations in one goroutine.
+// clock is the run's monotonic clock, in ns. A manual clock advances only by sleeping, for single-goroutine
+// simulations.
 type clock struct {
 	base   time.Time
-	wall   time.Time // base without its monotonic part: adding to it costs no clock read
+	wall   time.Time // base without its monotonic reading, for deriving wall times without a clock read
 	manual *int64
-	ahead  atomic.Int64 // of wall: how far the wall clock was set since, ns; see adjust
+	ahead  atomic.Int64 // ns by which the wall clock was stepped since the start; see adjust
 }
 
 func newClock() *clock {
@@ -33,32 +34,33 @@ func (c *clock) now() int64 {
 	return int64(time.Since(c.base))
 }
 
-// adjust follows a wall clock that was set. A client takes the time of a record for when it was born, and gives up old ones.
+// adjust tracks steps of the wall clock. The client computes a record's age from its timestamp, and would time out
+// records with stale timestamps.
 func (c *clock) adjust(ns int64) {
 	if c.manual == nil {
 		c.ahead.Store(int64(time.Now().Round(0).Sub(c.wallAt(ns))))
 	}
 }
 
-// stamp is the time of a record sent at ns, by the wall clock as it is now.
+// stamp returns the timestamp for a record sent at ns, according to the current wall clock.
 func (c *clock) stamp(ns int64) time.Time { return c.wallAt(ns + c.ahead.Load()) }
 
-// wallAt is the wall clock time at ns, as if that clock had not been set since the start.
+// wallAt returns the wall time at ns, ignoring any steps of the wall clock since the start.
 func (c *clock) wallAt(ns int64) time.Time { return c.wall.Add(time.Duration(ns)) }
 
-// sleepMax bounds one sleep, so that a stop is noticed.
+// sleepMax limits one sleep, so that a sender notices when the load is stopped.
 const sleepMax = 50 * time.Millisecond
 
-// cpuSeconds is the processor time this process has used, user and system.
+// cpuSeconds returns the user and system CPU time that this process has used.
 func cpuSeconds() float64 {
 	var ru unix.Rusage
 	if err := unix.Getrusage(unix.RUSAGE_SELF, &ru); err != nil {
-		panic("BUG: getrusage fails for wrong arguments alone: " + err.Error())
+		panic("BUG: getrusage: " + err.Error())
 	}
 	return float64(ru.Utime.Nano()+ru.Stime.Nano()) / 1e9
 }
 
-// openFilesMax is how many files this process may have open.
+// openFilesMax returns this process's limit on open files.
 func openFilesMax() (uint64, error) {
 	var l unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &l); err != nil {
@@ -67,8 +69,8 @@ func openFilesMax() (uint64, error) {
 	return l.Cur, nil
 }
 
-// ioStalled is the time in us during which some task of this machine waited for a disk, from the kernel's pressure stall
-// information; ok is false where the kernel does not keep it.
+// ioStalled returns the total time, in us, during which some task on this machine waited for I/O. ok is false if the
+// kernel has no pressure stall information.
 func ioStalled() (us int64, ok bool) {
 	raw, _ := os.ReadFile("/proc/pressure/io")
 	some, _, _ := strings.Cut(string(raw), "\n") // some avg10=0.00 avg60=0.00 avg300=0.00 total=123
@@ -77,7 +79,8 @@ func ioStalled() (us int64, ok bool) {
 	return us, err == nil
 }
 
-// allLocal tells whether every broker address is a loopback address, so that this machine's disk pressure is theirs.
+// allLocal reports whether all brokers have loopback addresses, in which case this machine's I/O pressure applies to
+// them.
 func allLocal(brokers []string) bool {
 	return !slices.ContainsFunc(brokers, func(address string) bool {
 		host, _, _ := net.SplitHostPort(address)

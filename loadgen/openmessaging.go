@@ -9,36 +9,35 @@ import (
 	"dyno/internal/textfile"
 )
 
-// openMessagingFile is a workload of OpenMessaging Benchmark (openmessaging/benchmark, workloads/*.yaml), whose docs
-// here say what becomes of each key.
+// openMessagingFile is a workload file of OpenMessaging Benchmark (openmessaging/benchmark, workloads/*.yaml). The doc
+// tags describe how each key is translated.
 type openMessagingFile struct {
-	ProducerRate float64 `yaml:"producerRate" doc:"rate; 0, which searches for the largest, is refused: see dyno maxrate"`
+	ProducerRate float64 `yaml:"producerRate" doc:"rate; 0 (search for the maximum) is rejected: use dyno maxrate"`
 	Duration     int     `yaml:"testDurationMinutes" doc:"duration"`
-	Warmup       int     `yaml:"warmupDurationMinutes" doc:"warmup; none where it is left out"`
+	Warmup       int     `yaml:"warmupDurationMinutes" doc:"warmup; none if omitted"`
 
-	Topics        int `yaml:"topics" doc:"a load has one topic; with --create it gets as many partitions as all had"`
+	Topics        int `yaml:"topics" doc:"a load uses one topic; with --create it gets the partitions of all topics"`
 	Partitions    int `yaml:"partitionsPerTopic" doc:"--partitions, with --create"`
 	Producers     int `yaml:"producersPerTopic" doc:"producers"`
-	Subscriptions int `yaml:"subscriptionsPerTopic" doc:"consumers read each record once, whatever it says above 0"`
+	Subscriptions int `yaml:"subscriptionsPerTopic" doc:"any value above 0 means one subscription"`
 	Consumers     int `yaml:"consumerPerSubscription" doc:"consumers"`
 
 	Size        int     `yaml:"messageSize" doc:"size, at least 40"`
-	Keys        string  `yaml:"keyDistributor" doc:"keys: none for NO_KEY, else uniform:10000"`
+	Keys        string  `yaml:"keyDistributor" doc:"keys: none for NO_KEY, otherwise uniform:10000"`
 	Random      bool    `yaml:"useRandomizedPayloads" doc:"with randomBytesRatio: compressibility"`
 	RandomBytes float64 `yaml:"randomBytesRatio" doc:"1 - compressibility"`
 
-	PoolSize    int     `yaml:"randomizedPayloadPoolSize" doc:"nothing: each record has a value of its own"`
-	PayloadFile string  `yaml:"payloadFile" doc:"nothing: values are made, so that they can be checked"`
-	BacklogGB   float64 `yaml:"consumerBacklogSizeGB" doc:"nothing: consumers read at once"`
-	DrainRatio  float64 `yaml:"backlogDrainRatio" doc:"nothing, for the same reason"`
-	Name        string  `yaml:"name" doc:"nothing"`
+	PoolSize    int     `yaml:"randomizedPayloadPoolSize" doc:"ignored: each record has its own value"`
+	PayloadFile string  `yaml:"payloadFile" doc:"ignored: values are generated so that they can be verified"`
+	BacklogGB   float64 `yaml:"consumerBacklogSizeGB" doc:"ignored: consumers start reading immediately"`
+	DrainRatio  float64 `yaml:"backlogDrainRatio" doc:"ignored: no backlog is built"`
+	Name        string  `yaml:"name" doc:"ignored"`
 }
 
-// OpenMessagingKeys lists the keys of OpenMessaging Benchmark's workloads and what becomes of them.
+// OpenMessagingKeys lists the keys of an OpenMessaging Benchmark workload and how each is translated.
 func OpenMessagingKeys() []textfile.Key { return textfile.Keys(openMessagingFile{}) }
 
-// isOpenMessaging says whether a file with these keys is a workload of OpenMessaging Benchmark: it has some of theirs
-// and none of ours.
+// isOpenMessaging reports whether keys include an OpenMessaging Benchmark key and no dyno workload key.
 func isOpenMessaging(keys []string) bool {
 	among := func(known []textfile.Key) bool {
 		return slices.ContainsFunc(known, func(k textfile.Key) bool { return slices.Contains(keys, k.Name) })
@@ -46,8 +45,8 @@ func isOpenMessaging(keys []string) bool {
 	return among(OpenMessagingKeys()) && !among(WorkloadKeys())
 }
 
-// translate turns the file into one of ours.
-func (w *workload) translate(cfg *Config) error {
+// translate converts an OpenMessaging Benchmark workload to a workloadFile.
+func (w *workloadReader) translate(cfg *Config) error {
 	var o openMessagingFile
 	if err := w.doc.Decode(&o); err != nil {
 		return err
@@ -65,8 +64,8 @@ func (w *workload) translate(cfg *Config) error {
 	}
 	f := &w.file
 	if has("rate", "producerRate") && o.ProducerRate == 0 && !w.overridden("rate") {
-		return w.doc.Errorf("producerRate", "producerRate: 0 searches for the largest rate: dyno maxrate does that; "+
-			"or give --rate")
+		return w.doc.Errorf("producerRate",
+			"producerRate: 0 requests a search for the maximum rate: use dyno maxrate, or give --rate")
 	}
 	f.Rate = o.ProducerRate
 	if has("duration", "testDurationMinutes") {
@@ -94,7 +93,8 @@ func (w *workload) translate(cfg *Config) error {
 		case "KEY_ROUND_ROBIN", "RANDOM_NANO":
 			f.Keys = "uniform:10000"
 		default:
-			return w.doc.Errorf("keyDistributor", "keyDistributor %q: want NO_KEY, KEY_ROUND_ROBIN or RANDOM_NANO", o.Keys)
+			return w.doc.Errorf("keyDistributor", "keyDistributor %q: want NO_KEY, KEY_ROUND_ROBIN or RANDOM_NANO",
+				o.Keys)
 		}
 	}
 	if n := max(o.Topics, 1) * o.Partitions; n > 0 && cfg.Create && !w.given("partitions") {
@@ -104,15 +104,15 @@ func (w *workload) translate(cfg *Config) error {
 	return nil
 }
 
-// noteOpenMessaging names what a file asks for and does not get.
-func (w *workload) noteOpenMessaging(o *openMessagingFile) {
+// noteOpenMessaging adds a note for each setting in the file that the load cannot honour.
+func (w *workloadReader) noteOpenMessaging(o *openMessagingFile) {
 	note := func(lost bool, format string, args ...any) {
 		if lost {
 			w.notes = append(w.notes, fmt.Sprintf(format, args...))
 		}
 	}
-	note(o.Topics > 1, "topics: %d: a load has one topic; --create gives it as many partitions as all had", o.Topics)
+	note(o.Topics > 1, "topics: %d: a load uses one topic; --create gives it the partitions of all topics", o.Topics)
 	note(o.Subscriptions > 1, "subscriptionsPerTopic: %d: consumers read each record once", o.Subscriptions)
-	note(o.PayloadFile != "", "payloadFile: values are made instead, so that they can be checked")
-	note(o.BacklogGB > 0, "consumerBacklogSizeGB: no backlog is built: consumers read at once")
+	note(o.PayloadFile != "", "payloadFile: values are generated instead, so that they can be verified")
+	note(o.BacklogGB > 0, "consumerBacklogSizeGB: no backlog is built: consumers start reading immediately")
 }

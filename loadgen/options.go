@@ -16,14 +16,15 @@ import (
 	"dyno/loadgen/internal/login"
 )
 
-// TLSConfig turns TLS on and says whom to trust. It names files.
+// TLSConfig enables TLS and holds the paths of the CA and client certificate files.
 type TLSConfig = login.TLS
 
-// SASLConfig authenticates the client. It names where a secret is, holds none, and is never printed but for its mechanism.
+// SASLConfig configures client authentication. It holds the location of the secret, not the secret itself. Results show
+// only its mechanism.
 type SASLConfig = login.SASL
 
-// ParseSASL reads mechanism:user:secret, where secret is a file or env:NAME; the mechanism in any case, SCRAM-256 and
-// SCRAM-512 for short, and AWS_MSK_IAM alone.
+// ParseSASL parses mechanism:user:secret, in which secret is a file or env:NAME. The mechanism is case-insensitive, and
+// SCRAM-256 and SCRAM-512 are accepted as short forms. AWS_MSK_IAM needs no user or secret.
 func ParseSASL(text string) (SASLConfig, error) {
 	s, err := login.Parse(text)
 	if err != nil {
@@ -32,8 +33,8 @@ func ParseSASL(text string) (SASLConfig, error) {
 	return s, err
 }
 
-// ReadClientProperties reads what a Java client.properties file, or one of librdkafka, says of brokers, TLS and login.
-// The secret stays in the file, which SASLConfig names. Error: ErrUsage.
+// ReadClientProperties reads the broker, TLS and SASL settings from a Java or librdkafka client.properties file. The
+// returned SASLConfig refers to the file and contains no secret. All errors wrap ErrUsage.
 func ReadClientProperties(path string) (brokers []string, t TLSConfig, s SASLConfig, err error) {
 	if brokers, t, s, err = login.ReadProperties(path); err != nil {
 		err = usage("%w", err)
@@ -41,27 +42,27 @@ func ReadClientProperties(path string) (brokers []string, t TLSConfig, s SASLCon
 	return brokers, t, s, err
 }
 
-// clientOpts are what every client of a run shares: where the cluster is, how to log in, and who hears what clients
-// keep to themselves.
+// clientOpts returns the options common to all clients of a run: the brokers, authentication and the Witness. ctx
+// cancels the request to a token endpoint. It fails with ErrUsage or ErrUnreachable.
 //
-// The client takes a connection that ends before its first answer for a wrong setting and gives records up; the cluster was reached
-// before there is a producer, so here it is a broker that comes or goes, and AlwaysRetryEOF says so.
-// Where a token endpoint has to give a token first, ctx ends the wait. Errors: ErrUsage, ErrUnreachable.
-func clientOpts(ctx context.Context, cfg *Config, heard *client.Witness) ([]kgo.Opt, error) {
+// By default, franz-go treats an EOF before the first response as a misconfiguration and fails the records. A run
+// checks the connection before it starts producers, so an EOF means that a broker is restarting. AlwaysRetryEOF makes
+// the client retry it.
+func clientOpts(ctx context.Context, cfg *Config, witness *client.Witness) ([]kgo.Opt, error) {
 	opts := []kgo.Opt{
 		kgo.SeedBrokers(cfg.Brokers...),
 		kgo.DisableClientMetrics(),
 		kgo.AlwaysRetryEOF(),
-		kgo.WithHooks(heard),
-		kgo.WithLogger(heard),
-		kgo.DialTimeout(max(cfg.ConnectTimeout/3, time.Second)), // one broker that does not answer leaves time for others
+		kgo.WithHooks(witness),
+		kgo.WithLogger(witness),
+		kgo.DialTimeout(max(cfg.ConnectTimeout/3, time.Second)), // leave time to try other brokers if one hangs
 	}
 	in, err := LoginOpts(ctx, cfg.TLS, cfg.SASL)
 	return append(opts, in...), err
 }
 
-// LoginOpts make a client speak TLS and log in. Where a token endpoint has to give a token first, ctx ends the wait. Errors: ErrUsage,
-// ErrUnreachable.
+// LoginOpts returns the client options for TLS and SASL. ctx cancels the request to a token endpoint. It fails with
+// ErrUsage or ErrUnreachable.
 func LoginOpts(ctx context.Context, t TLSConfig, s SASLConfig) (opts []kgo.Opt, err error) {
 	if err := checkLogin(&t, &s); err != nil {
 		return nil, err
@@ -85,7 +86,7 @@ func LoginOpts(ctx context.Context, t TLSConfig, s SASLConfig) (opts []kgo.Opt, 
 	return opts, nil
 }
 
-// checkLogin names the first setting that cannot work, without a look at files.
+// checkLogin returns an error for the first invalid TLS or SASL setting, without reading any file.
 func checkLogin(t *TLSConfig, s *SASLConfig) error {
 	if (t.Cert == "") != (t.Key == "") {
 		return usage("a TLS client certificate and its key go together: give both --tls-cert and --tls-key")
@@ -96,62 +97,63 @@ func checkLogin(t *TLSConfig, s *SASLConfig) error {
 	return nil
 }
 
-// advise adds to a failed connection the setting that mends it, where the cause tells.
+// advise appends to a connection error the setting that would fix it, if the cause suggests one.
 func (c *Config) advise(err error) error {
 	var (
 		answered  *kerr.Error
-		misfit    client.Misfit
+		handshake client.HandshakeError
 		authority x509.UnknownAuthorityError
 		name      x509.HostnameError
 		ended     *kgo.ErrFirstReadEOF
 		remote    *net.OpError
-		way       string
+		hint      string
 	)
 	switch {
 	case errors.Is(err, kerr.UnsupportedSaslMechanism):
-		way = "choose another one by --sasl"
+		hint = "choose another mechanism with --sasl"
 	case errors.Is(err, kerr.IllegalSaslState):
-		way = "this port may want no login: leave out --sasl"
+		hint = "this port may not use authentication: leave out --sasl"
 	case errors.Is(err, kerr.ClusterAuthorizationFailed):
-		way = "the user needs the right to write to the topic; before Kafka 2.8 IdempotentWrite on the cluster, too"
-	case errors.As(err, &answered) || !errors.As(err, &misfit) || errors.Is(err, login.ErrToken):
+		hint = "the user needs write permission on the topic, and before Kafka 2.8 also IdempotentWrite on the cluster"
+	case errors.As(err, &answered) || !errors.As(err, &handshake) || errors.Is(err, login.ErrToken):
 		return err
 	case errors.As(err, &authority):
-		way = "name the PEM file of the authority by --tls-ca"
+		hint = "give the CA's PEM file with --tls-ca"
 	case errors.As(err, &name):
-		way = "--tls-server-name takes the name that the certificate has"
+		hint = "set --tls-server-name to the name in the certificate"
 	case errors.As(err, &ended):
-		way = "check --tls and --sasl"
+		hint = "check --tls and --sasl"
 	case errors.As(err, &remote) && c.TLS.On():
-		way = "show a client certificate that the brokers trust by --tls-cert and --tls-key"
+		hint = "give a client certificate that the brokers trust with --tls-cert and --tls-key"
 	case !c.TLS.On() && c.SASL.Mechanism == "":
-		way = "add --tls, or --tls-ca FILE, where brokers speak TLS"
+		hint = "add --tls, or --tls-ca FILE, if the brokers use TLS"
 	case !c.TLS.On():
-		way = "add --tls where brokers speak TLS, leave out --sasl where they want no login"
+		hint = "add --tls if the brokers use TLS, or leave out --sasl if they do not use authentication"
 	default:
 		return err
 	}
-	return fmt.Errorf("%w (%s)", err, way)
+	return fmt.Errorf("%w (%s)", err, hint)
 }
 
 const (
-	// batchBytes is the client's own limit of a batch. A topic's, max.message.bytes, is by default a little above it, and a batch
-	// beyond that one fails with every record behind it.
+	// batchBytes is the client's limit on the size of a batch. A topic's default max.message.bytes is slightly higher.
+	// A batch above the topic's limit fails, together with all records queued after it.
 	batchBytes = 1_000_000
-	batchRoom  = keyBytes + 1024 // of a batch beside the value of its only record
+	batchRoom  = keyBytes + 1024 // size of a single-record batch, excluding the value
 )
 
-// codecs are the client's options by name.
+// codecs maps compression names to the client's codecs.
 var codecs = map[string]kgo.CompressionCodec{
 	"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(),
 	"lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
 }
 
-// producerOpts are one producer's options: linger 0 unless asked for, Inflight requests at every acks, the partition chosen by us.
+// producerOpts returns the options of one producer: manual partitioning, no linger by default, and Inflight requests in
+// flight at every acks level. An idempotent client always keeps 5 requests in flight; without idempotence its default
+// is 1.
 //
-// The client keeps 5 requests in flight by itself where the producer is idempotent; without idempotence its default is 1.
-// The record limit stands above our own ring of slots, so the ring is what pushes back: the client lowers its count only after
-// the promise in which a slot becomes free again, hence the headroom.
+// The client's record limit is higher than the number of slots, so that backpressure comes from the ring of slots. The
+// headroom is needed because the client decrements its count only after the promise that frees the slot.
 func producerOpts(cfg *Config, shared []kgo.Opt) []kgo.Opt {
 	opts := append(slices.Clip(shared),
 		kgo.ClientID(client.ID),
@@ -164,7 +166,8 @@ func producerOpts(cfg *Config, shared []kgo.Opt) []kgo.Opt {
 	if every := cfg.RetryEvery; every > 0 {
 		opts = append(opts, kgo.MetadataMinAge(every), kgo.RetryBackoffFn(func(int) time.Duration { return every }))
 	}
-	if cfg.ClosedLoop > 0 { // thousands would ask at once; who sends to a leader that has moved asks anyway
+	// Avoid periodic metadata refreshes by thousands of clients. A leader change still triggers a refresh.
+	if cfg.ClosedLoop > 0 {
 		opts = append(opts, kgo.MetadataMaxAge(time.Hour))
 	}
 	if most := cfg.Workload.Size.max() + batchRoom; most > batchBytes {
@@ -181,8 +184,8 @@ func producerOpts(cfg *Config, shared []kgo.Opt) []kgo.Opt {
 	return append(opts, kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(cfg.Inflight))
 }
 
-// readerOpts are the options of clients that read the topic from given offsets; control records are kept so that a position
-// reaches the end offset even where the log ends with one.
+// readerOpts returns the options of a client that reads the topic from the given offsets. It keeps control records, so
+// that the position reaches the end offset even if the log ends with a control record.
 func readerOpts(cfg *Config, shared []kgo.Opt, from map[int32]kgo.Offset) []kgo.Opt {
 	return append(slices.Clip(shared),
 		kgo.ClientID(client.ID+"-reader"),

@@ -22,15 +22,18 @@ import (
 // modeRead is Detail.Mode of a run that sends nothing.
 const modeRead = "read"
 
-// Read sends nothing: it reads what the topic of cfg holds at this moment, each partition from its first offset to its end by one of
-// cfg.Consumers clients (default 1), as fast as they can. The checksum of each batch is compared, and in a record that a load
-// generator wrote its own; every other record counts as foreign. A batch that does not decode counts as corrupted, and its partition
-// ends there. Of the result, what was sent, what was saturated and every latency are empty. It blocks until the end; when ctx ends
-// early it returns the partial result together with ErrInterrupted. Errors: ErrUsage, ErrUnreachable, and ErrIncomplete after
-// cfg.DrainTimeout, at least 10 s, without a record.
+// Read reads the current contents of cfg.Topic as fast as possible, and sends nothing. The partitions are divided among
+// cfg.Consumers clients (default 1), and each is read from its log start to its end.
+//
+// Read verifies the checksum of every batch, and the checksum in every record that a load generator wrote. Other
+// records count as foreign. A batch that cannot be decoded counts as corrupted, and the rest of its partition is
+// skipped. The result has no send counts, bottleneck or latencies.
+//
+// If ctx is cancelled, Read returns the partial result and ErrInterrupted. It returns ErrIncomplete if no record
+// arrives for cfg.DrainTimeout or 10 s, whichever is longer. It may also fail with ErrUsage or ErrUnreachable.
 func Read(ctx context.Context, cfg Config) (*Result, error) {
 	if cfg.Create || cfg.Delete {
-		return nil, usage("who reads makes no topic and deletes none")
+		return nil, usage("read cannot be combined with create or delete")
 	}
 	cfg.Consumers = cmp.Or(cfg.Consumers, 1)
 	s := &session{cfg: cfg}
@@ -41,7 +44,7 @@ func Read(ctx context.Context, cfg Config) (*Result, error) {
 	if err := s.partitionBounds(ctx); err != nil {
 		return nil, err
 	}
-	n, cpu, begun := &readings{}, cpuSeconds(), time.Now()
+	n, cpu, begun := &readCounts{}, cpuSeconds(), time.Now()
 	if err := s.readAll(ctx, n); err != nil && ctx.Err() == nil {
 		return nil, err
 	}
@@ -54,7 +57,7 @@ func Read(ctx context.Context, cfg Config) (*Result, error) {
 	return r, nil
 }
 
-// partitionBounds lists where every partition begins and ends.
+// partitionBounds fetches the start and end offset of every partition.
 func (s *session) partitionBounds(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.ConnectTimeout)
 	defer cancel()
@@ -67,15 +70,15 @@ func (s *session) partitionBounds(ctx context.Context) (err error) {
 	return nil
 }
 
-// readings is what all readers of a Read have seen so far.
-type readings struct {
+// readCounts accumulates the counts of all readers of a Read.
+type readCounts struct {
 	mu    sync.Mutex
 	v     Verification // guarded by mu
 	bytes int64        // guarded by mu
 }
 
-// book counts records that one partition gave.
-func (n *readings) book(records []*kgo.Record) {
+// count verifies and counts the records fetched from one partition.
+func (n *readCounts) count(records []*kgo.Record) {
 	var good, foreign, bytes int64
 	for _, r := range records {
 		if r.Attrs.IsControl() {
@@ -101,24 +104,23 @@ func (n *readings) book(records []*kgo.Record) {
 	n.bytes += bytes
 }
 
-// broken counts a batch that does not decode.
-func (n *readings) broken(partition int32, offset int64) error {
+// countUndecodable counts a batch that cannot be decoded.
+func (n *readCounts) countUndecodable(partition int32, offset int64) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.v.undecodable(partition, offset)
 	return nil
 }
 
-// records is how many there were.
-func (n *readings) records() int64 {
+// records returns the number of records read so far.
+func (n *readCounts) records() int64 {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.v.Read + n.v.Foreign + n.v.Corrupted - n.v.Undecodable
 }
 
-// readAll has every reader read its partitions, and reports progress meanwhile. The first that
-// fails ends all.
-func (s *session) readAll(ctx context.Context, n *readings) error {
+// readAll runs the readers and reports their progress. The first error cancels all readers.
+func (s *session) readAll(ctx context.Context, n *readCounts) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	going, quit := context.WithCancel(ctx)
@@ -129,7 +131,7 @@ func (s *session) readAll(ctx context.Context, n *readings) error {
 	count := min(s.cfg.Consumers, len(s.lead))
 	for i := range count {
 		readers.Go(func() {
-			if err := s.read(ctx, i, count, n.book, n.broken); err != nil {
+			if err := s.read(ctx, i, count, n.count, n.countUndecodable); err != nil {
 				cancel(err)
 			}
 		})
@@ -140,34 +142,39 @@ func (s *session) readAll(ctx context.Context, n *readings) error {
 	return context.Cause(ctx)
 }
 
-func (s *session) reportRead(going context.Context, n *readings) {
+func (s *session) reportRead(going context.Context, n *readCounts) {
 	total, begun, before := span(s.first, s.final), time.Now(), int64(0)
 	for client.Sleep(going, collectEvery) {
 		now := n.records()
-		s.cfg.Progress(Progress{Phase: modeRead, Elapsed: time.Since(begun), Sent: total, Acked: now, Rate: float64(now-before) / collectEvery.Seconds()})
+		s.cfg.Progress(Progress{Phase: modeRead, Elapsed: time.Since(begun), Sent: total, Acked: now,
+			Rate: float64(now-before) / collectEvery.Seconds()})
 		before = now
 	}
 }
 
-// readResult puts the report of a Read together.
-func (s *session) readResult(n *readings, begun time.Time) *Result {
+// readResult builds the result of a Read.
+func (s *session) readResult(n *readCounts, begun time.Time) *Result {
 	records, v, cfg := n.records(), &n.v, &s.cfg
 	window := s.ended.Sub(begun)
 	r := &Result{begun: begun}
-	r.Schema, r.Consumed, r.Corrupted, r.Saturated, r.ClientCPUS = JSONSchema, &records, &v.Corrupted, BottleneckNone, s.cpu
+	r.Schema, r.Consumed, r.Corrupted = JSONSchema, &records, &v.Corrupted
+	r.Saturated, r.ClientCPUS = BottleneckNone, s.cpu
 	if window > 0 {
 		r.MsgsPerS, r.BytesPerS = float64(records)/window.Seconds(), float64(n.bytes)/window.Seconds()
 	}
-	config := map[string]any{"mode": modeRead, "brokers": cfg.Brokers, "topic": cfg.Topic, "consumers": cfg.Consumers, "tls": cfg.TLS.On(), "sasl": cfg.SASL.Mechanism}
-	r.Detail = Detail{Schema: detailSchema, Mode: modeRead, Config: config, Window: window, Confirmed: span(s.first, s.final),
-		Partitions: len(s.lead), Verification: v}
+	config := map[string]any{"mode": modeRead, "brokers": cfg.Brokers, "topic": cfg.Topic, "consumers": cfg.Consumers,
+		"tls": cfg.TLS.On(), "sasl": cfg.SASL.Mechanism}
+	r.Detail = Detail{Schema: detailSchema, Mode: modeRead, Config: config, Window: window,
+		Confirmed: span(s.first, s.final), Partitions: len(s.lead), Verification: v}
 	return r
 }
 
-// Reread reads everything that the topic of cfg holds at this moment, from offset 0 on, passes times, with one client, and returns
-// how many records came. ready is called once, when all that is not reading is done. It counts and checks batch checksums, and no
-// more: what the records say is Run's business. It blocks until the end; a stretch of cfg.DrainTimeout without a record ends it with
-// ErrIncomplete. Other errors: ErrUsage, ErrUnreachable, ready's, ctx's.
+// Reread reads the current contents of cfg.Topic from offset 0 with one client, repeats that for the given number of
+// passes, and returns the total number of records. It calls ready once, after setup and before the first fetch. It
+// verifies only batch checksums, not the contents of records.
+//
+// It returns ErrIncomplete if no record arrives for cfg.DrainTimeout or 10 s, whichever is longer. It may also fail
+// with ErrUsage, ErrUnreachable, or the error of ready or ctx.
 func Reread(ctx context.Context, cfg Config, passes int, ready func() error) (records int64, err error) {
 	s := &session{cfg: cfg}
 	defer s.close()
@@ -189,43 +196,46 @@ func Reread(ctx context.Context, cfg Config, passes int, ready func() error) (re
 		}
 	}
 	broken := func(partition int32, offset int64) error {
-		return fmt.Errorf("%w: partition %d: what follows offset %d does not decode", ErrIncomplete, partition, offset)
+		return fmt.Errorf("%w: partition %d: cannot decode the batch at offset %d", ErrIncomplete, partition, offset)
 	}
 	for range passes {
 		if err := s.read(ctx, 0, 1, count, broken); err != nil {
-			return records, cmp.Or(context.Cause(ctx), err) // an interrupted read has found nothing missing
+			return records, cmp.Or(context.Cause(ctx), err) // report an interruption as such, not as ErrIncomplete
 		}
 	}
 	return records, nil
 }
 
-// readStallMin is the least time without a record that ends a reading.
+// readStallMin is the minimum time without a record after which a read fails.
 const readStallMin = 10 * time.Second
 
-// read has a client of its own read every n-th partition, from the i-th on, from its first offset up to its final one,
-// exclusive. take gets the records of one partition at a time; they are the client's until it returns. broken is told
-// of a batch that does not decode: its error ends the reading, without one the partition ends there. Errors: ErrUsage;
-// broken's; ErrIncomplete after a while without a record, where a partition cannot be read on, and with ctx's cause.
-func (s *session) read(ctx context.Context, i, n int, take func([]*kgo.Record), broken func(partition int32, offset int64) error,
-	more ...kgo.Opt) error {
+// read uses a new client to read the partitions i, i+n, i+2n and so on, from s.first up to but excluding s.final. It
+// calls take with the records of one partition at a time; take must not retain them. It calls broken for a batch that
+// cannot be decoded. If broken returns an error, read returns that error; otherwise read skips the rest of the
+// partition.
+//
+// read returns ErrIncomplete if no record arrives for too long, if a fetch fails, or if ctx is cancelled. It returns
+// ErrUsage if the client options are invalid.
+func (s *session) read(ctx context.Context, i, n int, take func([]*kgo.Record),
+	broken func(partition int32, offset int64) error, more ...kgo.Opt) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	patience := max(s.cfg.DrainTimeout, readStallMin)
-	stall := time.AfterFunc(patience, func() { cancel(fmt.Errorf("nothing read for %v", patience)) })
+	timeout := max(s.cfg.DrainTimeout, readStallMin)
+	stall := time.AfterFunc(timeout, func() { cancel(fmt.Errorf("nothing read for %v", timeout)) })
 	defer stall.Stop()
 	if s.cfg.System != nil {
 		one := make([]*kgo.Record, 1)
 		err := s.cfg.System.Read(ctx, s.final, func(r *kgo.Record) {
 			one[0] = r
 			take(one)
-			stall.Reset(patience)
+			stall.Reset(timeout)
 		})
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrIncomplete, cmp.Or(context.Cause(ctx), err))
 		}
 		return nil
 	}
-	at, next := map[int32]kgo.Offset{}, map[int32]int64{} // next: of the partitions that are not at their end
+	at, next := map[int32]kgo.Offset{}, map[int32]int64{} // next has the position of each unfinished partition
 	for p := i; p < len(s.first); p += n {
 		if s.first[p] < s.final[p] {
 			at[int32(p)], next[int32(p)] = kgo.NewOffset().At(s.first[p]), s.first[p]
@@ -239,7 +249,7 @@ func (s *session) read(ctx context.Context, i, n int, take func([]*kgo.Record), 
 		return usage("reader: %w", err)
 	}
 	defer cl.Close()
-	ended := func(p int32) { // what others write behind the end is not asked for
+	ended := func(p int32) { // stop fetching, because other clients may keep appending
 		delete(next, p)
 		cl.PauseFetchPartitions(map[string][]int32{s.cfg.Topic: {p}})
 	}
@@ -259,7 +269,7 @@ func (s *session) read(ctx context.Context, i, n int, take func([]*kgo.Record), 
 				list = list[:len(list)-1]
 			}
 			take(list)
-			stall.Reset(patience)
+			stall.Reset(timeout)
 			if next[p.Partition] >= end {
 				ended(p.Partition)
 			}
@@ -276,14 +286,15 @@ func (s *session) read(ctx context.Context, i, n int, take func([]*kgo.Record), 
 	return nil
 }
 
-// unfinishedError is the error of a reading that cause has ended. next has the offsets of the unfinished partitions.
+// unfinishedError returns the error of a read that failed with cause. next has the positions of the unfinished
+// partitions.
 func unfinishedError(cause error, next map[int32]int64, final []int64) error {
 	p := slices.Min(slices.Collect(maps.Keys(next)))
 	return fmt.Errorf("%w: %w; %d partitions are unfinished, such as partition %d at offset %d of %d",
 		ErrIncomplete, cause, len(next), p, next[p], final[p])
 }
 
-// undecodable lists the partitions whose fetch the client got and could not decode; any other error is returned.
+// undecodable returns the partitions whose fetched data could not be decoded, and the first other error.
 func undecodable(topic string, fetches kgo.Fetches) (damaged []int32, err error) {
 	fetches.EachError(func(t string, p int32, e error) {
 		if !isUndecodable(topic, t, p, e) {

@@ -24,8 +24,8 @@ import (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// tamper rewrites the records of one batch, as a broker with a fault would store them: lengths,
-// counts and the batch checksum are corrected, so only the content shows it.
+// tamper rewrites the records of one batch, as a faulty broker might store them. It corrects the lengths, counts and
+// batch checksum, so only the content reveals the change.
 func tamper(t *testing.T, raw []byte, edit func([]kmsg.Record) []kmsg.Record) []byte {
 	t.Helper()
 	var b kmsg.RecordBatch
@@ -48,7 +48,7 @@ func tamper(t *testing.T, raw []byte, edit func([]kmsg.Record) []kmsg.Record) []
 		r := &records[i]
 		r.OffsetDelta = int32(i)
 		r.Length = 0
-		r.Length = int32(len(r.AppendTo(nil)) - 1) // less the one byte of a zero length
+		r.Length = int32(len(r.AppendTo(nil)) - 1) // minus the one byte that encodes a zero length
 		b.Records = r.AppendTo(b.Records)
 	}
 	b.NumRecords, b.LastOffsetDelta = int32(len(records)), int32(len(records)-1)
@@ -59,8 +59,8 @@ func tamper(t *testing.T, raw []byte, edit func([]kmsg.Record) []kmsg.Record) []
 	return out
 }
 
-// tamperOnce changes one batch of at least three records after the first few requests, and fails a test in which there
-// is none. Every other batch loses its producer id, so that the fake, which checks sequences, stays out of the way.
+// tamperOnce changes one batch of at least three records after the first few requests, and fails the test if there is
+// no such batch. It clears the producer id of all other batches, to bypass the fake's sequence checks.
 func tamperOnce(t *testing.T, c *kfake.Cluster, edit func([]kmsg.Record) []kmsg.Record) {
 	var done atomic.Bool
 	t.Cleanup(func() {
@@ -84,11 +84,12 @@ func tamperOnce(t *testing.T, c *kfake.Cluster, edit func([]kmsg.Record) []kmsg.
 	})
 }
 
-// mislabel has one batch claim a codec that its bytes are not of.
+// mislabel marks one batch with the wrong codec.
 func mislabel(c *kfake.Cluster) {
 	requests := 0
 	loadtest.Watch(c, kmsg.Produce, func(req kmsg.Request) {
-		if requests++; requests == 5 {
+		requests++
+		if requests == 5 {
 			raw := req.(*kmsg.ProduceRequest).Topics[0].Partitions[0].Records
 			raw[22] |= 4 // zstd
 			binary.BigEndian.PutUint32(raw[17:], crc32.Checksum(raw[21:], castagnoli))
@@ -96,10 +97,10 @@ func mislabel(c *kfake.Cluster) {
 	})
 }
 
-// turnChecksum has the first fetch of a partition find a batch whose checksum is not that of
-// its bytes. Its records are whole, so that only the client's check of the batch can detect it.
+// turnChecksum makes the first fetch of a partition return a batch with a wrong checksum. The records are intact, so
+// only the client's batch check can detect it.
 func turnChecksum(c *kfake.Cluster) {
-	var batch []byte // the first of a partition
+	var batch []byte // the first batch of a partition
 	loadtest.Watch(c, kmsg.Produce, func(req kmsg.Request) {
 		if batch == nil {
 			batch = slices.Clone(req.(*kmsg.ProduceRequest).Topics[0].Partitions[0].Records)
@@ -113,17 +114,20 @@ func turnChecksum(c *kfake.Cluster) {
 			return nil, nil, false
 		}
 		injected = true
-		resp, topic, part := fetch.ResponseKind().(*kmsg.FetchResponse), kmsg.NewFetchResponseTopic(), kmsg.NewFetchResponseTopicPartition()
-		part.Partition, part.HighWatermark, part.LastStableOffset = fetch.Topics[0].Partitions[0].Partition, 10_000, 10_000
+		resp, topic, part := fetch.ResponseKind().(*kmsg.FetchResponse), kmsg.NewFetchResponseTopic(),
+			kmsg.NewFetchResponseTopicPartition()
+		part.Partition, part.HighWatermark, part.LastStableOffset = fetch.Topics[0].Partitions[0].Partition, 10_000,
+			10_000
 		part.RecordBatches = batch
-		topic.Topic, topic.TopicID, topic.Partitions = fetch.Topics[0].Topic, fetch.Topics[0].TopicID, append(topic.Partitions, part)
+		topic.Topic, topic.TopicID, topic.Partitions = fetch.Topics[0].Topic, fetch.Topics[0].TopicID,
+			append(topic.Partitions, part)
 		resp.Topics = append(resp.Topics, topic)
 		return resp, nil, true
 	})
 }
 
-// TestInjectedFaultsAreCaught: one record dropped, stored twice, swapped with its neighbour or damaged by the broker is found by
-// the verification, under its own name and nothing else's, and fails the run at acks=all; at acks=1 corruption alone does.
+// TestInjectedFaultsAreCaught has the broker drop, duplicate, swap or corrupt one record. The verification must count
+// it in exactly the right category. Every fault is a violation at acks=all, and only corruption is at acks=1.
 func TestInjectedFaultsAreCaught(t *testing.T) {
 	t.Parallel()
 	for _, f := range []struct {
@@ -134,12 +138,27 @@ func TestInjectedFaultsAreCaught(t *testing.T) {
 		bad  bool
 	}{
 		{"none", func(r []kmsg.Record) []kmsg.Record { return r }, [4]int64{}, loadgen.AcksAll, false},
-		{"drop", func(r []kmsg.Record) []kmsg.Record { return append(r[:1:1], r[2:]...) }, [4]int64{1, 0, 0, 0}, loadgen.AcksAll, true},
-		{"duplicate", func(r []kmsg.Record) []kmsg.Record { return append(r, r[len(r)-1]) }, [4]int64{0, 1, 0, 0}, loadgen.AcksAll, true},
-		{"reorder", func(r []kmsg.Record) []kmsg.Record { r[0], r[1] = r[1], r[0]; return r }, [4]int64{0, 0, 1, 0}, loadgen.AcksAll, true},
-		{"corrupt", func(r []kmsg.Record) []kmsg.Record { r[1].Value[100] ^= 4; return r }, [4]int64{1, 0, 0, 1}, loadgen.AcksAll, true},
-		{"drop-acks-1", func(r []kmsg.Record) []kmsg.Record { return append(r[:1:1], r[2:]...) }, [4]int64{1, 0, 0, 0}, loadgen.AcksLeader, false},
-		{"corrupt-acks-1", func(r []kmsg.Record) []kmsg.Record { r[1].Value[100] ^= 4; return r }, [4]int64{1, 0, 0, 1}, loadgen.AcksLeader, true},
+		{"drop", func(r []kmsg.Record) []kmsg.Record {
+			return append(r[:1:1], r[2:]...)
+		}, [4]int64{1, 0, 0, 0}, loadgen.AcksAll, true},
+		{"duplicate", func(r []kmsg.Record) []kmsg.Record {
+			return append(r, r[len(r)-1])
+		}, [4]int64{0, 1, 0, 0}, loadgen.AcksAll, true},
+		{"reorder", func(r []kmsg.Record) []kmsg.Record {
+			r[0], r[1] = r[1], r[0]
+			return r
+		}, [4]int64{0, 0, 1, 0}, loadgen.AcksAll, true},
+		{"corrupt", func(r []kmsg.Record) []kmsg.Record {
+			r[1].Value[100] ^= 4
+			return r
+		}, [4]int64{1, 0, 0, 1}, loadgen.AcksAll, true},
+		{"drop-acks-1", func(r []kmsg.Record) []kmsg.Record {
+			return append(r[:1:1], r[2:]...)
+		}, [4]int64{1, 0, 0, 0}, loadgen.AcksLeader, false},
+		{"corrupt-acks-1", func(r []kmsg.Record) []kmsg.Record {
+			r[1].Value[100] ^= 4
+			return r
+		}, [4]int64{1, 0, 0, 1}, loadgen.AcksLeader, true},
 	} {
 		for _, live := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s/live=%t", f.name, live), func(t *testing.T) {
@@ -150,21 +169,22 @@ func TestInjectedFaultsAreCaught(t *testing.T) {
 				tamperOnce(t, c, f.edit)
 				r := loadtest.Run(t, cfg)
 				if got := [4]int64{*r.Lost, *r.Duplicated, *r.Reordered, *r.Corrupted}; got != f.want {
-					t.Fatalf("lost, duplicated, reordered, corrupted = %v, want %v: %+v", got, f.want, r.Detail.Verification.Offences)
+					t.Fatalf("lost, duplicated, reordered, corrupted = %v, want %v: %+v", got, f.want,
+						r.Detail.Verification.Offences)
 				}
 				if bad := r.Violation() != ""; bad != f.bad {
 					t.Fatalf("violation %q at acks %v", r.Violation(), f.acks)
 				}
 				if len(r.Detail.Verification.Offences) == 0 && f.want != [4]int64{} {
-					t.Fatal("no offence names the place")
+					t.Fatal("no offence has the expected position")
 				}
 			})
 		}
 	}
 }
 
-// TestDamagedMagic: a record that lost its magic is damaged where there is no other writer, and
-// another client's where there may be one.
+// TestDamagedMagic: a record without its magic number is corrupted if the topic has no other writer, and foreign
+// otherwise.
 func TestDamagedMagic(t *testing.T) {
 	t.Parallel()
 	for _, made := range []bool{true, false} {
@@ -175,13 +195,15 @@ func TestDamagedMagic(t *testing.T) {
 		}
 		tamperOnce(t, c, func(r []kmsg.Record) []kmsg.Record { r[1].Value[0] ^= 1; return r })
 		r := loadtest.Run(t, cfg)
-		if v := r.Detail.Verification; v.Lost != 1 || (v.Corrupted == 1) != made || (v.Foreign == 1) == made || r.Violation() == "" {
+		if v := r.Detail.Verification; v.Lost != 1 || (v.Corrupted == 1) != made || (v.Foreign == 1) == made ||
+			r.Violation() == "" {
 			t.Errorf("made %v: %+v", made, v)
 		}
 	}
 }
 
-// TestUndecodableBatch: a batch that does not decode ends its partition; the run has a result and a violation.
+// TestUndecodableBatch: reading a partition stops at an undecodable batch, and the run returns a result with a
+// violation.
 func TestUndecodableBatch(t *testing.T) {
 	t.Parallel()
 	for _, live := range []bool{false, true} {
@@ -197,8 +219,8 @@ func TestUndecodableBatch(t *testing.T) {
 	}
 }
 
-// TestRetriesAtAcks1AreCounted: a request that is stored and answered REQUEST_TIMED_OUT is retried; without idempotence that is a
-// duplicate, which is counted and no violation. With idempotence the same fault duplicates nothing.
+// TestRetriesAtAcks1AreCounted: the client retries a request that was stored but failed with REQUEST_TIMED_OUT. Without
+// idempotence this creates duplicates, which are counted but are not a violation. With idempotence there are none.
 func TestRetriesAtAcks1AreCounted(t *testing.T) {
 	t.Parallel()
 	for _, acks := range []loadgen.Acks{loadgen.AcksAll, loadgen.AcksLeader} {
@@ -213,19 +235,20 @@ func TestRetriesAtAcks1AreCounted(t *testing.T) {
 	}
 }
 
-// TestUnknownFate: a broker that answers one or two requests and then no more leaves records of
-// unknown fate; absent as they are, they are no violation, and the run ends when the drain
-// does. The first request without an answer ends the sending, however slow the machine is.
+// TestUnknownFate: a broker that stops responding after one or two requests leaves records with an unknown fate. Their
+// absence is not a violation, and the run ends with the drain. The first unanswered request stops the sending, so the
+// test does not depend on the machine's speed.
 func TestUnknownFate(t *testing.T) {
 	t.Parallel()
 	for _, answered := range []int{1, 2} {
 		ctx, silent := context.WithTimeout(t.Context(), time.Minute)
 		c, n := loadtest.Cluster(t), 0
 		loadtest.On(c, kmsg.Produce, func(kmsg.Request) (kmsg.Response, error, bool) {
-			if n++; n > answered {
+			n++
+			if n > answered {
 				silent()
 			}
-			return nil, nil, n > answered // no answer, ever
+			return nil, nil, n > answered // never respond
 		})
 		cfg := loadtest.Config(c)
 		cfg.Producers, cfg.Duration, cfg.DrainTimeout = 1, time.Minute, time.Second
@@ -233,13 +256,14 @@ func TestUnknownFate(t *testing.T) {
 		if !errors.Is(err, loadgen.ErrInterrupted) {
 			t.Fatalf("%d answered: %v", answered, err)
 		}
-		if r.Unknown == 0 || r.Acked == 0 || r.Sent != r.Acked+r.Failed+r.Unknown || r.Violation() != "" || *r.Lost != 0 {
+		if r.Unknown == 0 || r.Acked == 0 || r.Sent != r.Acked+r.Failed+r.Unknown || r.Violation() != "" ||
+			*r.Lost != 0 {
 			t.Fatalf("%d answered: %+v, violation %q", answered, r.Report, r.Violation())
 		}
 	}
 }
 
-// TestRead reads what is there, once, shared among consumers or not, beside records that no load generator wrote.
+// TestRead checks that each record is read once, with one or several consumers and with foreign records in the topic.
 func TestRead(t *testing.T) {
 	t.Parallel()
 	cfg := loadtest.Records(loadtest.Cluster(t), 3_000)
@@ -250,14 +274,17 @@ func TestRead(t *testing.T) {
 			t.Fatal(err)
 		}
 		d := &r.Detail
-		if *r.Consumed != 3_000 || d.Confirmed != 3_000 || d.Verification.Read != 3_000 || *r.Corrupted != 0 || d.Verification.Foreign != 0 || r.Violation() != "" {
+		if *r.Consumed != 3_000 || d.Confirmed != 3_000 || d.Verification.Read != 3_000 || *r.Corrupted != 0 ||
+			d.Verification.Foreign != 0 || r.Violation() != "" {
 			t.Errorf("%d consumers: %+v, %+v", cfg.Consumers, r.Report, d.Verification)
 		}
-		if r.Sent != 0 || r.Acked != 0 || r.Lost != nil || r.Response != nil || r.MsgsPerS <= 0 || r.BytesPerS <= 100*r.MsgsPerS || r.ClientCPUS <= 0 || d.Mode != "read" {
+		if r.Sent != 0 || r.Acked != 0 || r.Lost != nil || r.Response != nil || r.MsgsPerS <= 0 ||
+			r.BytesPerS <= 100*r.MsgsPerS || r.ClientCPUS <= 0 || d.Mode != "read" {
 			t.Errorf("%d consumers: %+v", cfg.Consumers, r.Report)
 		}
 		var text strings.Builder
-		if err := r.WriteText(&text); err != nil || !strings.Contains(text.String(), "3000 read of 3000 offsets; 0 corrupted") || strings.Contains(text.String(), "acked") {
+		if err := r.WriteText(&text); err != nil || !strings.Contains(text.String(),
+			"3000 read of 3000 offsets; 0 corrupted") || strings.Contains(text.String(), "acked") {
 			t.Errorf("%v:\n%s", err, &text)
 		}
 	}
@@ -265,12 +292,13 @@ func TestRead(t *testing.T) {
 	if err := cl.ProduceSync(t.Context(), kgo.StringRecord("of somebody else")).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
-	if r, err := loadgen.Read(t.Context(), cfg); err != nil || *r.Consumed != 3_001 || r.Detail.Verification.Foreign != 1 || *r.Corrupted != 0 || r.Violation() != "" {
+	if r, err := loadgen.Read(t.Context(), cfg); err != nil || *r.Consumed != 3_001 ||
+		r.Detail.Verification.Foreign != 1 || *r.Corrupted != 0 || r.Violation() != "" {
 		t.Errorf("%+v, %v", r, err)
 	}
 }
 
-// beside is a client of the topic that is not the load's.
+// beside returns a client of the topic that is independent of the load.
 func beside(t *testing.T, cfg loadgen.Config) *kgo.Client {
 	t.Helper()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(cfg.Brokers...), kgo.DefaultProduceTopic(cfg.Topic))
@@ -281,7 +309,7 @@ func beside(t *testing.T, cfg loadgen.Config) *kgo.Client {
 	return cl
 }
 
-// TestReadBeginsWhereTheTopicDoes: what was deleted is not waited for, and an empty topic is read at once.
+// TestReadBeginsWhereTheTopicDoes: Read does not wait for deleted records, and returns immediately for an empty topic.
 func TestReadBeginsWhereTheTopicDoes(t *testing.T) {
 	t.Parallel()
 	cfg := loadtest.Records(loadtest.Cluster(t), 1_000)
@@ -306,14 +334,14 @@ func TestReadBeginsWhereTheTopicDoes(t *testing.T) {
 	if _, err := adm.DeleteRecords(t.Context(), del); err != nil {
 		t.Fatal(err)
 	}
-	if r, err := loadgen.Read(t.Context(), cfg); err != nil || left == 1_000 || r.Detail.Confirmed != left || *r.Consumed != left {
+	if r, err := loadgen.Read(t.Context(), cfg); err != nil || left == 1_000 || r.Detail.Confirmed != left ||
+		*r.Consumed != left {
 		t.Errorf("%d left: %+v, %v", left, r, err)
 	}
 }
 
-// TestReadFindsDamage: a record whose own checksum is wrong, a batch that does not decode, which ends its partition
-// while the others are read on, and one whose checksum is not that of its bytes are each corrupted in one place, and a
-// violation.
+// TestReadFindsDamage: a wrong record checksum, an undecodable batch and a wrong batch checksum each count as one
+// corruption and are a violation. After an undecodable batch, the other partitions are still read.
 func TestReadFindsDamage(t *testing.T) {
 	t.Parallel()
 	for _, f := range []struct {
@@ -324,9 +352,9 @@ func TestReadFindsDamage(t *testing.T) {
 	}{
 		{"a record", func(t *testing.T, c *kfake.Cluster) {
 			tamperOnce(t, c, func(r []kmsg.Record) []kmsg.Record { r[1].Value[100] ^= 4; return r })
-		}, "1 corrupted beside 9999 good records", 0},
-		{"a batch", func(_ *testing.T, c *kfake.Cluster) { mislabel(c) }, "1 corrupted beside", 1},
-		{"a checksum", func(_ *testing.T, c *kfake.Cluster) { turnChecksum(c) }, "1 corrupted beside", 1},
+		}, "1 corrupted and 9999 good records", 0},
+		{"a batch", func(_ *testing.T, c *kfake.Cluster) { mislabel(c) }, "1 corrupted and", 1},
+		{"a checksum", func(_ *testing.T, c *kfake.Cluster) { turnChecksum(c) }, "1 corrupted and", 1},
 	} {
 		t.Run(f.name, func(t *testing.T) {
 			t.Parallel()
@@ -340,18 +368,20 @@ func TestReadFindsDamage(t *testing.T) {
 				t.Fatal(err)
 			}
 			v := r.Detail.Verification
-			if *r.Corrupted != 1 || v.Undecodable != f.undecodable || len(v.Offences) != 1 || !strings.Contains(r.Violation(), f.violation) {
+			if *r.Corrupted != 1 || v.Undecodable != f.undecodable || len(v.Offences) != 1 ||
+				!strings.Contains(r.Violation(), f.violation) {
 				t.Errorf("%+v: %q", v, r.Violation())
 			}
 			var text strings.Builder
-			if err := r.WriteText(&text); err != nil || !strings.Contains(text.String(), "\n  corrupted ") || !strings.Contains(text.String(), " partition ") {
+			if err := r.WriteText(&text); err != nil || !strings.Contains(text.String(), "\n  corrupted ") ||
+				!strings.Contains(text.String(), " partition ") {
 				t.Errorf("%v:\n%s", err, &text)
 			}
 		})
 	}
 }
 
-// TestReadFails: no broker, a missing topic, and requests that cannot be made.
+// TestReadFails covers an unreachable broker, a missing topic and invalid configurations.
 func TestReadFails(t *testing.T) {
 	t.Parallel()
 	cluster, nobody := loadtest.Cluster(t), loadtest.Refusing(t)
@@ -363,19 +393,23 @@ func TestReadFails(t *testing.T) {
 	}{
 		{"no brokers", func(c *loadgen.Config) { c.Brokers = nil }, loadgen.ErrUsage, "no brokers"},
 		{"nobody there", func(c *loadgen.Config) { c.Brokers = []string{nobody} }, loadgen.ErrUnreachable, "refused"},
-		{"a missing topic", func(c *loadgen.Config) { c.Topic = "missing" }, loadgen.ErrUnreachable, "topic missing does not exist"},
+		{"a missing topic", func(c *loadgen.Config) { c.Topic = "missing" }, loadgen.ErrUnreachable,
+			"topic missing does not exist"},
 		{"fewer than no consumers", func(c *loadgen.Config) { c.Consumers = -1 }, loadgen.ErrUsage, "consumers -1"},
-		{"a topic to be made", func(c *loadgen.Config) { c.Create = true }, loadgen.ErrUsage, "makes no topic"},
+		{"a topic to be made", func(c *loadgen.Config) { c.Create = true }, loadgen.ErrUsage,
+			"cannot be combined with create or delete"},
 	} {
 		bad := loadtest.Config(cluster)
 		c.with(&bad)
-		if r, err := loadgen.Read(t.Context(), bad); r != nil || !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.word) {
+		if r, err := loadgen.Read(t.Context(), bad); r != nil || !errors.Is(err, c.want) ||
+			!strings.Contains(err.Error(), c.word) {
 			t.Errorf("%s: %v", c.what, err)
 		}
 	}
 }
 
-// TestReadIsInterrupted: what was read until then is the result; the broker names an end that never comes.
+// TestReadIsInterrupted: the result covers the records read so far. The broker reports an end offset that is never
+// reached.
 func TestReadIsInterrupted(t *testing.T) {
 	t.Parallel()
 	c := loadtest.Cluster(t)
@@ -395,8 +429,8 @@ func TestReadIsInterrupted(t *testing.T) {
 	}
 }
 
-// TestReadEndsAtTheEnd: what others write behind the end is no progress, or a partition that cannot be read would be waited for as long
-// as they go on.
+// TestReadEndsAtTheEnd: records appended after the end offset do not count as progress. Otherwise Read would wait for a
+// stuck partition for as long as other clients write.
 func TestReadEndsAtTheEnd(t *testing.T) {
 	t.Parallel()
 	c := loadtest.Cluster(t)
@@ -416,7 +450,8 @@ func TestReread(t *testing.T) {
 	cfg := loadtest.Records(c, 500)
 	loadtest.RunClean(t, cfg)
 	ready := 0
-	if n, err := loadgen.Reread(t.Context(), cfg, 3, func() error { ready++; return nil }); n != 1_500 || ready != 1 || err != nil {
+	if n, err := loadgen.Reread(t.Context(), cfg, 3, func() error { ready++; return nil }); n != 1_500 || ready != 1 ||
+		err != nil {
 		t.Errorf("%d records in three passes, ready %d times, %v", n, ready, err)
 	}
 	ctx, stop := context.WithCancel(t.Context())

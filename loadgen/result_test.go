@@ -41,8 +41,12 @@ func TestSteadyState(t *testing.T) {
 		{"too short", noisy(9, flat), false, false, [2]int{0, 0}},
 		{"flat", noisy(30, flat), true, true, [2]int{0, 10}},
 		{"flat, long", noisy(300, flat), true, true, [2]int{0, 100}},
-		{"warms up for 5 s", noisy(30, func(i int) float64 { return 1000 - 150*float64(max(0, 5-i)) }), true, true, [2]int{3, 12}},
-		{"warms up for 20 s", noisy(200, func(i int) float64 { return 1000 - 40*float64(max(0, 20-i)) }), true, true, [2]int{15, 60}},
+		{"warms up for 5 s", noisy(30, func(i int) float64 {
+			return 1000 - 150*float64(max(0, 5-i))
+		}), true, true, [2]int{3, 12}},
+		{"warms up for 20 s", noisy(200, func(i int) float64 {
+			return 1000 - 40*float64(max(0, 20-i))
+		}), true, true, [2]int{15, 60}},
 		{"never settles", noisy(40, func(i int) float64 { return 100 + 50*float64(i) }), true, false, [2]int{21, 40}},
 	} {
 		s := steadyState(c.x)
@@ -62,23 +66,38 @@ func TestBottleneck(t *testing.T) {
 		want Bottleneck
 		why  string
 	}{
-		{"open, on time", evidence{mode: "open", rate: 100, capacity: 1000, sent: 1000, lag: onTime, ioShare: -1}, BottleneckNone, ""},
-		{"open, above half of the capacity", evidence{mode: "open", rate: 501, capacity: 1000, sent: 1000, ioShare: -1}, BottleneckGenerator, "null sink"},
-		{"open, waiting for answers", evidence{mode: "open", rate: 100, sent: 1000, lag: blocked, ioShare: -1}, BottleneckCluster, "never sent"},
-		{"open, late with free slots", evidence{mode: "open", rate: 100, sent: 1000, lag: lazy, ioShare: -1}, BottleneckGenerator, "free slots"},
-		{"open, few late", evidence{mode: "open", rate: 100, sent: 1000, lag: lag{late: 40}, ioShare: -1}, BottleneckNone, ""},
-		{"open, disk busy", evidence{mode: "open", rate: 100, sent: 1000, lag: blocked, ioShare: 0.9}, BottleneckDisk, "disk"},
-		{"open, on time with a busy disk", evidence{mode: "open", rate: 100, sent: 1000, ioShare: 0.9}, BottleneckNone, ""},
-		{"open, a breath late", evidence{mode: "open", rate: 98, asked: 100, late: 90e6, window: 10e9, sent: 1000}, BottleneckNone, ""},
-		{"open, missed by 2 %", evidence{mode: "open", rate: 98, asked: 100, late: 200e6, window: 10e9, sent: 1000}, BottleneckCluster, "asked for"},
-		{"open, a long run's last second", evidence{mode: "open", rate: 98, asked: 100, late: 200e6, window: 60e9, sent: 1000}, BottleneckNone, ""},
+		{"open, on time", evidence{mode: "open", rate: 100, capacity: 1000, sent: 1000, lag: onTime, ioShare: -1},
+			BottleneckNone, ""},
+		{"open, above half of the capacity", evidence{mode: "open", rate: 501, capacity: 1000, sent: 1000, ioShare: -1},
+			BottleneckGenerator, "null sink"},
+		{"open, waiting for answers", evidence{mode: "open", rate: 100, sent: 1000, lag: blocked, ioShare: -1},
+			BottleneckCluster, "never sent"},
+		{"open, late with free slots", evidence{mode: "open", rate: 100, sent: 1000, lag: lazy, ioShare: -1},
+			BottleneckGenerator, "free buffers"},
+		{"open, few late", evidence{mode: "open", rate: 100, sent: 1000, lag: lag{late: 40}, ioShare: -1},
+			BottleneckNone, ""},
+		{"open, disk busy", evidence{mode: "open", rate: 100, sent: 1000, lag: blocked, ioShare: 0.9}, BottleneckDisk,
+			"disk"},
+		{"open, on time with a busy disk", evidence{mode: "open", rate: 100, sent: 1000, ioShare: 0.9}, BottleneckNone,
+			""},
+		{"open, a breath late", evidence{mode: "open", rate: 98, scheduled: 100, late: 90e6, window: 10e9, sent: 1000},
+			BottleneckNone, ""},
+		{"open, missed by 2 %", evidence{mode: "open", rate: 98, scheduled: 100, late: 200e6, window: 10e9, sent: 1000},
+			BottleneckCluster, "of the requested"},
+		{"open, a long run's last second", evidence{mode: "open", rate: 98, scheduled: 100, late: 200e6, window: 60e9,
+			sent: 1000}, BottleneckNone, ""},
 		{"closed", evidence{mode: "closed", rate: 100, capacity: 1000, ioShare: 0.9}, BottleneckNone, ""},
-		{"closed, half of it the client's", evidence{mode: "closed", rate: 600, capacity: 1000, ioShare: -1}, BottleneckNone, ""},
-		{"closed, all of it the client's", evidence{mode: "closed", rate: 901, capacity: 1000, ioShare: -1}, BottleneckGenerator, "null sink"},
+		{"closed, half of it the client's", evidence{mode: "closed", rate: 600, capacity: 1000, ioShare: -1},
+			BottleneckNone, ""},
+		{"closed, all of it the client's", evidence{mode: "closed", rate: 901, capacity: 1000, ioShare: -1},
+			BottleneckGenerator, "null sink"},
 		{"saturating", evidence{rate: 100, capacity: 1000, ioShare: 0.1}, BottleneckCluster, "saturating"},
-		{"saturating unprobed, waiting", evidence{senders: 2e9, lag: lag{blocked: 1.5e9}, ioShare: -1}, BottleneckCluster, "75 %"},
-		{"saturating unprobed, busy", evidence{senders: 2e9, lag: lag{blocked: 0.5e9}, ioShare: -1}, BottleneckGenerator, "25 %"},
-		{"saturating, disk full", evidence{rate: 100, capacity: 1000, storageErrors: true, ioShare: -1}, BottleneckDisk, "storage"},
+		{"saturating unprobed, waiting", evidence{senders: 2e9, lag: lag{blocked: 1.5e9}, ioShare: -1},
+			BottleneckCluster, "75 %"},
+		{"saturating unprobed, busy", evidence{senders: 2e9, lag: lag{blocked: 0.5e9}, ioShare: -1},
+			BottleneckGenerator, "25 %"},
+		{"saturating, disk full", evidence{rate: 100, capacity: 1000, storageErrors: true, ioShare: -1}, BottleneckDisk,
+			"storage"},
 	} {
 		got, why := c.e.bottleneck()
 		if got != c.want || !strings.Contains(why, c.why) {
@@ -87,7 +106,7 @@ func TestBottleneck(t *testing.T) {
 	}
 }
 
-// TestPerSecondIsTheWindows: neither the interval that began in the warm-up nor the drain's belongs to the steady state.
+// TestPerSecondIsTheWindows: the per-second series excludes the interval that began in the warm-up, and the drain.
 func TestPerSecondIsTheWindows(t *testing.T) {
 	tl := &tally{}
 	for s := range int64(5) {
@@ -98,7 +117,7 @@ func TestPerSecondIsTheWindows(t *testing.T) {
 	}
 }
 
-// What others write to the topic does not pass for what was acknowledged and does not show yet.
+// Records of other writers must not be mistaken for acknowledged records that are not visible yet.
 func TestHidden(t *testing.T) {
 	cfg := &Config{Acks: AcksLeader}
 	p := &producer{ledger: proof.NewLedger(2)}
@@ -113,24 +132,25 @@ func TestHidden(t *testing.T) {
 	}
 	s.cfg.Acks = AcksNone
 	if got := s.hidden([]int64{1, 0}); got != 1 {
-		t.Errorf("at acks 0 one of two records shows, %d are hidden", got)
+		t.Errorf("at acks 0 with one of two records visible, %d are hidden", got)
 	}
 }
 
-// TestFigure: a rate of less than one a second is no 0, and a large one has no exponent.
+// TestFigure: a rate below 1 is not formatted as 0, and a large rate has no exponent.
 func TestFigure(t *testing.T) {
 	for _, c := range []struct {
 		v        float64
 		decimals int
 		want     string
-	}{{0, 0, "0"}, {0.5, 0, "0.5"}, {0.000512, 1, "0.000512"}, {1.0 / 3, 0, "0.333"}, {12.345, 0, "12.3"}, {99.96, 0, "100"}, {261.3, 1, "261.3"}, {1234567, 0, "1234567"}} {
+	}{{0, 0, "0"}, {0.5, 0, "0.5"}, {0.000512, 1, "0.000512"}, {1.0 / 3, 0, "0.333"}, {12.345, 0, "12.3"},
+		{99.96, 0, "100"}, {261.3, 1, "261.3"}, {1234567, 0, "1234567"}} {
 		if got := formatRate(c.v, c.decimals); got != c.want {
 			t.Errorf("%v reads %s, want %s", c.v, got, c.want)
 		}
 	}
 }
 
-// readLog sums up a log by tag.
+// readLog merges the histograms of a log by tag.
 func readLog(t *testing.T, raw []byte) map[string]*hdr.Histogram {
 	t.Helper()
 	sum := map[string]*hdr.Histogram{}
@@ -155,7 +175,7 @@ func readLog(t *testing.T, raw []byte) map[string]*hdr.Histogram {
 	}
 }
 
-// fixed is a result of two known seconds.
+// fixed returns a result with two known intervals.
 func fixed(t *testing.T) *Result {
 	t.Helper()
 	rec := newRecorder(seriesResponse, seriesDelay, seriesService)
@@ -179,7 +199,7 @@ func fixed(t *testing.T) *Result {
 	return r
 }
 
-// TestWriteDir: what is written is every file that Files names, but for what was not measured, and reads back as the
+// TestWriteDir: WriteDir writes every file that Files lists, except for unmeasured series, and the files match the
 // result.
 func TestWriteDir(t *testing.T) {
 	r, dir := fixed(t), filepath.Join(t.TempDir(), "a", "run")
@@ -215,7 +235,8 @@ func TestWriteDir(t *testing.T) {
 	if len(lines) != 2 || acked != r.Acked || strings.Count(files["series.csv"], "\n") != 3 {
 		t.Errorf("%d acked of %d in %q and %q", acked, r.Acked, lines, files["series.csv"])
 	}
-	if raw, _ := r.JSON(); string(raw) != files["load.json"] || !strings.Contains(files["detail.json"], `"mode": "open"`) {
+	if raw, _ := r.JSON(); string(raw) != files["load.json"] ||
+		!strings.Contains(files["detail.json"], `"mode": "open"`) {
 		t.Errorf("load.json is %s, detail.json %s", files["load.json"], files["detail.json"])
 	}
 	for _, want := range []string{
@@ -239,8 +260,9 @@ func TestWriteDir(t *testing.T) {
 // officialLine is a data line of the HdrHistogram log format 1.2 and later, as jHiccup and HistogramLogWriter write it.
 var officialLine = regexp.MustCompile(`^(Tag=[^, \r\n]+,)?\d+\.\d{3,6},\d+\.\d{3,6},\d+\.\d{3,6},HIST[A-Za-z0-9+/]+=*$`)
 
-// TestLogFormat compares the log and the percentile table of a known result with golden files, the log's lines with the official
-// grammar, and decodes a line that the Java implementation wrote (from HdrHistogram's own test data) with the same reader.
+// TestLogFormat compares the log and the percentile table of a known result with golden files, and checks the log's
+// lines against the official grammar. It also decodes a line written by the Java implementation, from HdrHistogram's
+// test data.
 func TestLogFormat(t *testing.T) {
 	var log, table bytes.Buffer
 	r := fixed(t)
@@ -262,7 +284,8 @@ func TestLogFormat(t *testing.T) {
 			t.Fatal(err)
 		}
 		// Payloads are compared by content below: their compression may change with the toolchain.
-		if payload := regexp.MustCompile("HIST.*"); !bytes.Equal(payload.ReplaceAll(got, nil), payload.ReplaceAll(want, nil)) {
+		if payload := regexp.MustCompile("HIST.*"); !bytes.Equal(payload.ReplaceAll(got, nil),
+			payload.ReplaceAll(want, nil)) {
 			t.Errorf("%s differs from its golden file:\n%s", name, got)
 		}
 	}
@@ -282,7 +305,8 @@ func TestLogFormat(t *testing.T) {
 	}
 	java := "#[Histogram log format version 1.2]\n" +
 		"#[StartTime: 1441812279.474 (seconds since epoch), Wed Sep 09 08:24:39 PDT 2015]\n" +
-		"Tag=A,0.127,1.007,2.769,HISTFAAAAEV42pNpmSzMwMCgyAABTBDKT4GBgdnNYMcCBvsPEBEJISEuATEZMQ4uASkhIR4nrxg9v2lMaxhvMekILGZkKmcCAEf2CsI=\n"
+		"Tag=A,0.127,1.007,2.769,HISTFAAAAEV42pNpmSzMwMCgyAABTBDKT4GBgdnNYMcCBvsPEBEJISEuATEZMQ4uASkh" +
+		"IR4nrxg9v2lMaxhvMekILGZkKmcCAEf2CsI=\n"
 	h, err := hdr.NewHistogramLogReader(strings.NewReader(java)).NextIntervalHistogram()
 	if err != nil || h.Tag() != "A" || (h.Max()+500)/1000 != 2769 {
 		t.Errorf("Java's line: %v, %v", h.Max(), err)
@@ -292,7 +316,8 @@ func TestLogFormat(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, raw := range [][]byte{log.Bytes(), golden} {
-		if got := readLog(t, raw); !got["response"].Equals(r.Histogram("response")) || !got["delay"].Equals(r.Histogram("delay")) {
+		if got := readLog(t, raw); !got["response"].Equals(r.Histogram("response")) ||
+			!got["delay"].Equals(r.Histogram("delay")) {
 			t.Error("the log does not read back")
 		}
 	}

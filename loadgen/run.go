@@ -14,57 +14,61 @@ import (
 
 // session is one Run, Read or Reread in progress.
 type session struct {
-	cfg    Config
-	shared []kgo.Opt // of every client
-	heard  *client.Witness
-	loaded interface { // the topic, or a System
+	cfg     Config
+	shared  []kgo.Opt // options common to all clients
+	witness *client.Witness
+	loaded  interface { // the topic, or a System
 		Ends(ctx context.Context) ([]int64, error)
 		Close()
 	}
-	topic    *client.Topic // nil where a System is loaded
+	topic    *client.Topic // nil if a System is loaded
 	lead     []int32       // the broker that leads each partition
 	capacity float64
 	load     *load
 
-	first []int64       // end offsets before the first record; of a Read where the partitions begin
-	warm  mark          // as the timed window began
-	final []int64       // end offsets after the last answer
-	ended time.Time     // when the last record of the window was confirmed
-	cpu   float64       // s, over the timed window
-	held  time.Duration // for which quotas held the clients back in it
-	gone  error         // why the cluster did not say what it holds in the end; final is then what it had acknowledged
-	io    float64       // share of the window tasks waited for a disk; -1: unknown
+	first     []int64       // end offsets before the first record; for Read, the log start offsets
+	warm      mark          // snapshot at the start of the timed window
+	final     []int64       // end offsets after the last response
+	ended     time.Time     // when the last record of the window was confirmed
+	cpu       float64       // CPU seconds used in the timed window
+	throttled time.Duration // time for which quotas throttled the clients in the timed window
+	endErr    error         // why the final end offsets could not be listed; final then has the acknowledged offsets
+	io        float64       // share of the window in which tasks waited for I/O; -1 if unknown
 }
 
-// mark is the state of the world as the timed window begins.
+// mark is a snapshot of offsets and counters at the start of the timed window.
 type mark struct {
-	ends  []int64
-	acked int64         // records of this run that had been acknowledged
-	held  time.Duration // for which quotas had held the clients back
-	at    time.Time
-	cpu   float64
-	io    int64
-	err   error
+	ends      []int64
+	acked     int64         // records of this run that had been acknowledged
+	throttled time.Duration // throttle time so far
+	at        time.Time
+	cpu       float64
+	io        int64
+	err       error
 }
 
-// Run loads the cluster as cfg says and blocks until the load is drained and, with cfg.Verify,
-// read back. When ctx ends early it stops sending, settles what was sent and returns the
-// partial result together with ErrInterrupted. Errors: ErrUsage, ErrUnreachable,
-// ErrNothingAcked, ErrIncomplete, ErrInterrupted; the result is nil unless ErrInterrupted,
-// ErrIncomplete, which leaves it without a verification, as does a cluster that is gone in the
-// end, or where all that failed is the deletion of the topic. A violation is not an error: see
-// Result.Violation. A topic with lost, duplicated, reordered or corrupted records, or could not
-// be read back, is not deleted.
+// Run loads the cluster as configured. It blocks until the load is drained and, with cfg.Verify, read back. If ctx is
+// cancelled, Run stops sending, settles the sent records and returns the partial result with ErrInterrupted.
+//
+// Run fails with ErrUsage, ErrUnreachable, ErrNothingAcked, ErrIncomplete or ErrInterrupted. It returns a result
+// together with an error in these cases:
+//
+//   - The error is ErrInterrupted.
+//   - The error is ErrIncomplete, or the cluster became unreachable at the end. The result then has no verification.
+//   - Only the deletion of the topic failed.
+//
+// A violation is not an error; see Result.Violation. Despite cfg.Delete, the topic is kept if it has lost, duplicated,
+// reordered or corrupted records, or if it could not be read back.
 func Run(ctx context.Context, cfg Config) (r *Result, err error) {
 	s := &session{cfg: cfg, io: -1}
 	defer s.close()
 	defer func() {
 		switch {
 		case r != nil && (r.Violation() != "" || s.cfg.Verify && !r.Detail.Verification.clean()):
-			r.Detail.Kept = cfg.Delete && s.made()
-		case r == nil && s.cfg.Verify && cfg.Delete && s.made() && s.load != nil && s.load.tally.sum.acked > 0:
+			r.Detail.Kept = cfg.Delete && s.createdTopic()
+		case r == nil && s.cfg.Verify && cfg.Delete && s.createdTopic() && s.load != nil && s.load.tally.sum.acked > 0:
 			err = fmt.Errorf("%w; topic %s is kept: its records were not verified", err, s.cfg.Topic)
-		case cfg.Delete && s.made(): // also when ctx has ended
+		case cfg.Delete && s.createdTopic(): // even if ctx was cancelled
 			err = errors.Join(err, s.topic.Remove(context.WithoutCancel(ctx), s.cfg.ConnectTimeout))
 		}
 	}()
@@ -73,8 +77,8 @@ func Run(ctx context.Context, cfg Config) (r *Result, err error) {
 			return nil, err
 		}
 	}
-	if s.gone != nil {
-		return s.result(nil), s.gone
+	if s.endErr != nil {
+		return s.result(nil), s.endErr
 	}
 	v, err := s.verify(ctx)
 	r = s.result(v)
@@ -88,8 +92,8 @@ func Run(ctx context.Context, cfg Config) (r *Result, err error) {
 	return r, nil
 }
 
-// made says that this run made the topic.
-func (s *session) made() bool { return s.topic != nil && s.topic.Made }
+// createdTopic reports whether this run created the topic.
+func (s *session) createdTopic() bool { return s.topic != nil && s.topic.Made }
 
 func (s *session) close() {
 	if s.load != nil {
@@ -100,14 +104,14 @@ func (s *session) close() {
 	}
 }
 
-// open reaches the cluster and prepares the topic.
+// open connects to the cluster and prepares the topic.
 func (s *session) open(ctx context.Context) (err error) {
 	cfg := &s.cfg
 	cfg.setDefaults()
 	if err := cfg.validate(); err != nil {
 		return err
 	}
-	s.heard = client.NewWitness()
+	s.witness = client.NewWitness()
 	if cfg.System != nil {
 		s.loaded, s.lead = cfg.System, make([]int32, cfg.Partitions)
 		ctx, cancel := context.WithTimeout(ctx, cfg.ConnectTimeout)
@@ -117,13 +121,13 @@ func (s *session) open(ctx context.Context) (err error) {
 		}
 		return nil
 	}
-	if s.shared, err = clientOpts(ctx, cfg, s.heard); err != nil {
+	if s.shared, err = clientOpts(ctx, cfg, s.witness); err != nil {
 		return err
 	}
 	if err := client.DialAny(ctx, cfg.Brokers, cfg.ConnectTimeout); err != nil {
 		return err
 	}
-	if s.topic, err = client.NewTopic(cfg.Topic, s.shared, s.heard); err != nil {
+	if s.topic, err = client.NewTopic(cfg.Topic, s.shared, s.witness); err != nil {
 		return usage("%w", err)
 	}
 	s.loaded = s.topic
@@ -140,20 +144,22 @@ func (s *session) open(ctx context.Context) (err error) {
 	s.lead = s.topic.Leaders
 	switch n, rf := len(s.lead), s.topic.Replicas; {
 	case cfg.Create && (n != cfg.Partitions || rf != cfg.RF):
-		return usage("topic %s exists with %d partitions, rf %d, not %d and %d: name another topic, or leave out --create",
+		return usage(
+			"topic %s exists with %d partitions, rf %d, not %d and %d: choose another topic, or leave out --create",
 			cfg.Topic, n, rf, cfg.Partitions, cfg.RF)
 	case cfg.Verify && s.topic.Compacts(ctx):
-		return usage("topic %s is compacted, which takes records away: name another topic, or leave out --verify", cfg.Topic)
+		return usage("topic %s is compacted, so records may be removed: choose another topic, or leave out --verify",
+			cfg.Topic)
 	}
 	return nil
 }
 
-// filesSpare are the files that a run has open beside its producers' connections.
+// filesSpare is the number of file descriptors reserved for everything other than the producers' connections.
 const filesSpare = 256
 
-// checkFiles compares the connections with the files that this process may have open. The limit is the hard one: Go raises the soft one to it
-// as a program starts. A closed-loop client keeps one connection and needs another when its leader moves; in the probe both ends of the
-// one are here.
+// checkFiles checks that the open file limit allows the run's connections. The limit is effectively the hard limit,
+// because Go raises the soft limit at startup. A closed-loop client needs two descriptors: it opens a second connection
+// when its leader moves, and during the probe both ends of its connection are in this process.
 func (s *session) checkFiles(context.Context) error {
 	each := 2
 	if s.cfg.ClosedLoop < len(s.lead) {
@@ -161,13 +167,14 @@ func (s *session) checkFiles(context.Context) error {
 	}
 	may, err := openFilesMax()
 	if need := s.cfg.Producers*each + filesSpare; err == nil && uint64(need) > may {
-		return usage("%d clients need %d open files, and this process may have %d: raise the limit (ulimit -n), or ask for at most %d clients",
+		return usage("%d clients need %d open files, but the limit is %d: raise the limit (ulimit -n), or use at "+
+			"most %d clients",
 			s.cfg.Producers, need, may, max(0, (int(may)-filesSpare)/each))
 	}
 	return err
 }
 
-// distinct is every broker once.
+// distinct returns the broker ids in lead, sorted and without duplicates.
 func distinct(lead []int32) []int32 { return slices.Compact(slices.Sorted(slices.Values(lead))) }
 
 // probe measures the generator's own capacity.
@@ -183,22 +190,23 @@ func (s *session) probe(ctx context.Context) (err error) {
 	return err
 }
 
-// run drives the load and takes the offsets before and after.
+// run drives the load, and lists the end offsets before and after it.
 func (s *session) run(ctx context.Context) (err error) {
-	l := newLoad(&s.cfg, s.shared, s.heard, len(s.lead))
+	l := newLoad(&s.cfg, s.shared, s.witness, len(s.lead))
 	s.load = l
 	connect, cancel := context.WithTimeout(ctx, s.cfg.ConnectTimeout+time.Duration(len(l.producers))*connectEach)
 	defer cancel()
 	if err := l.connect(connect, s.lead); err != nil {
-		return s.cfg.advise(fmt.Errorf("%w: %w", ErrUnreachable, s.heard.Explain(err)))
+		return s.cfg.advise(fmt.Errorf("%w: %w", ErrUnreachable, s.witness.Explain(err)))
 	}
 	if s.first, err = s.loaded.Ends(connect); err != nil {
 		return fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
 	l.from, l.ends, l.topic = s.first, s.loaded.Ends, s.topic
 	l.markWarm = func() {
-		if s.warm = s.takeMark(); s.warm.err != nil {
-			l.stop() // nothing that follows could be counted
+		s.warm = s.takeMark()
+		if s.warm.err != nil {
+			l.stop() // throughput cannot be computed without the starting offsets
 		}
 	}
 	if s.cfg.Warmup == 0 {
@@ -208,22 +216,21 @@ func (s *session) run(ctx context.Context) (err error) {
 		return err
 	}
 	if s.cfg.Warmup == 0 {
-		s.warm.at = l.begun // live consumers had time to connect before
+		s.warm.at = l.begun // exclude the live consumers' head start
 	}
 	return s.settle()
 }
 
-// takeMark notes the state at the start of the timed window. The time of the offsets is the
-// middle of the request that listed them; they are those before the first record where nothing
-// was sent yet, and where there is no other writer and the system may take seconds to answer
-// now.
+// takeMark takes the snapshot at the start of the timed window. It dates the end offsets to the midpoint of the request
+// that listed them. In two cases it reuses the offsets from before the first record: if there is no warm-up, and for a
+// System, which has no other writer and may take seconds to respond under load.
 func (s *session) takeMark() (m mark) {
 	s.marked()
 	m.cpu = cpuSeconds()
 	m.io, _ = ioStalled()
 	clk := s.load.clk
-	m.held = s.heard.HeldBack()
-	m.acked = s.load.acked() // before the offsets: what they do not hold yet is acknowledged later
+	m.throttled = s.witness.Throttled()
+	m.acked = s.load.acked() // read before the offsets, so that records missing from them count as acknowledged later
 	asked := clk.now()
 	m.ends, m.at = s.first, clk.wallAt(asked)
 	if s.cfg.Warmup == 0 || s.cfg.System != nil {
@@ -242,7 +249,8 @@ func (s *session) marked() {
 	}
 }
 
-// settle ends the timed window, with its last answer but not before its time, and reads the end offsets.
+// settle ends the timed window at its last acknowledgement, but not before its scheduled end, and lists the end
+// offsets.
 func (s *session) settle() error {
 	l, sum := s.load, &s.load.tally.sum
 	var last int64
@@ -255,19 +263,21 @@ func (s *session) settle() error {
 	s.ended = l.clk.wallAt(max(last, l.until))
 	s.cpu = cpuSeconds() - s.warm.cpu
 	s.marked()
-	s.held = s.heard.HeldBack() - s.warm.held
+	s.throttled = s.witness.Throttled() - s.warm.throttled
 	if io, ok := ioStalled(); ok && allLocal(s.cfg.Brokers) {
 		s.io = float64(io-s.warm.io) / 1e6 / s.ended.Sub(s.warm.at).Seconds()
 	}
-	if err := s.show(); err != nil {
-		s.gone = fmt.Errorf("%w: after the run: %w", ErrUnreachable, err)
-		if s.final = s.named(); s.warm.ends == nil || span(s.warm.ends, s.final) <= 0 {
-			return s.gone
+	if err := s.awaitVisible(); err != nil {
+		s.endErr = fmt.Errorf("%w: after the run: %w", ErrUnreachable, err)
+		s.final = s.ackedEnds()
+		if s.warm.ends == nil || span(s.warm.ends, s.final) <= 0 {
+			return s.endErr
 		}
 	}
 	if sent, _ := l.count(); sum.acked == 0 && sent > 0 {
 		_, msg := l.errs.Snapshot()
-		if _, refused := s.heard.Refused.Snapshot(); refused != "" { // tried again until the client gave up: that is what msg says
+		// If the client retried until it gave up, msg is only a timeout, so prefer the broker's error.
+		if _, refused := s.witness.Refused.Snapshot(); refused != "" {
 			msg = refused
 		}
 		return fmt.Errorf("%w: %d sent; first error: %s", ErrNothingAcked, sent, msg)
@@ -282,14 +292,15 @@ func (s *session) settle() error {
 }
 
 const (
-	showStill = time.Second      // without a further record in the end offsets
-	showMax   = 10 * time.Second // in all: other writers of the topic never pause
+	visibleIdleMax = time.Second      // stop waiting if no further record becomes visible for this long
+	visibleWaitMax = 10 * time.Second // overall limit, because other writers may keep advancing the end offsets
 )
 
-// show sets the final end offsets. An answer at acks 1 and 0 may come before the record shows in them, so it waits until all
-// acknowledged records show, or no more of them come; the window then ended with the last of them.
-func (s *session) show() error {
-	ctx, cancel := context.WithTimeout(context.Background(), max(s.cfg.DrainTimeout, showMax+showStill))
+// awaitVisible sets the final end offsets. At acks 1 and 0 a record can be acknowledged before the end offsets include
+// it. So awaitVisible polls until all acknowledged records are visible or no more appear, and extends the window to the
+// time at which the last record appeared.
+func (s *session) awaitVisible() error {
+	ctx, cancel := context.WithTimeout(context.Background(), max(s.cfg.DrainTimeout, visibleWaitMax+visibleIdleMax))
 	defer cancel()
 	clk := s.load.clk
 	begun, left := clk.now(), int64(-1)
@@ -306,25 +317,25 @@ func (s *session) show() error {
 			left, moved = hidden, now
 		}
 		s.final = ends
-		if left == 0 || now-moved > int64(showStill) || now-begun > int64(showMax) {
+		if left == 0 || now-moved > int64(visibleIdleMax) || now-begun > int64(visibleWaitMax) {
 			return nil
 		}
 	}
 }
 
-// hidden is how many offsets are missing until ends cover all that was acknowledged.
+// hidden returns how many acknowledged records are not yet included in ends.
 func (s *session) hidden(ends []int64) (n int64) {
-	if s.cfg.Acks == AcksNone { // nothing names an offset
+	if s.cfg.Acks == AcksNone { // there are no acknowledged offsets at acks 0
 		return max(0, s.load.tally.sum.acked-span(s.first, ends))
 	}
-	for part, top := range s.named() {
+	for part, top := range s.ackedEnds() {
 		n += max(0, top-ends[part])
 	}
 	return n
 }
 
-// named is how far each partition reaches by the offsets that acknowledgements named.
-func (s *session) named() []int64 {
+// ackedEnds returns the end offset of each partition according to the acknowledgements.
+func (s *session) ackedEnds() []int64 {
 	ends := slices.Clone(s.first)
 	for _, p := range s.load.producers {
 		for part := range ends {
@@ -334,7 +345,7 @@ func (s *session) named() []int64 {
 	return ends
 }
 
-// span is the number of offsets between two listings.
+// span returns the total number of offsets between two listings.
 func span(before, after []int64) (n int64) {
 	for i := range before {
 		n += after[i] - before[i]
@@ -342,7 +353,7 @@ func span(before, after []int64) (n int64) {
 	return n
 }
 
-// result puts the report together.
+// result builds the result of the run.
 func (s *session) result(v *Verification) *Result {
 	l, cfg, sum := s.load, &s.cfg, &s.load.tally.sum
 	sent, full := l.count()
@@ -350,7 +361,7 @@ func (s *session) result(v *Verification) *Result {
 	r := &Result{acks: cfg.Acks, system: cfg.System, intervals: l.tally.intervals, begun: l.begun}
 	r.Report = Report{
 		Schema: JSONSchema, Sent: sent, Acked: sum.acked, Failed: sum.failed, Unknown: sum.unknown,
-		ClientCPUS: s.cpu, Throttled: min(s.held, window),
+		ClientCPUS: s.cpu, Throttled: min(s.throttled, window),
 	}
 	r.Detail = Detail{
 		Schema: detailSchema, Mode: cfg.mode(), Config: cfg.effective(), Partitions: len(s.lead), Capacity: s.capacity,
@@ -366,30 +377,30 @@ func (s *session) result(v *Verification) *Result {
 			r.hists[i] = h
 		}
 	}
-	if cfg.Rate == 0 { // no schedule: intended is sent
+	if cfg.Rate == 0 { // without a schedule, intended equals sent
 		r.hists[seriesService] = r.hists[seriesResponse]
 	}
 	r.Response, r.Service = QuantilesOf(r.hists[seriesResponse]), QuantilesOf(r.hists[seriesService])
 	r.Delay = QuantilesOf(r.hists[seriesDelay])
-	if cfg.Consumers > 0 && sum.consumed >= sum.acked { // else what is missing would look fast
+	if cfg.Consumers > 0 && sum.consumed >= sum.acked { // unconsumed records would make the latency look too low
 		r.E2E = QuantilesOf(r.hists[seriesE2E])
 	}
 	if v != nil {
 		r.Consumed, r.Lost, r.Corrupted = &v.Read, &v.Lost, &v.Corrupted
 		r.Duplicated, r.Reordered, r.Unchecked = &v.Duplicated, &v.Reordered, &v.Unchecked
 	}
-	if cfg.Consumers > 0 { // their own count, where there were any, is what was consumed
+	if cfg.Consumers > 0 { // report the live consumers' count instead of the verifier's
 		r.Detail.Live, r.Consumed = &sum.consumed, &sum.consumed
 	}
-	s.nameBottleneck(r, lag)
+	s.setBottleneck(r, lag)
 	s.testSteadiness(r)
 	return r
 }
 
-// errors is all that went wrong: for a record in the end, for a while, or for a live consumer.
+// errors returns the counts of all errors: failed records, retried batches and connections, and consumer errors.
 func (s *session) errors() map[string]int64 {
 	l, sum := s.load, &s.load.tally.sum
-	refused, _ := s.heard.Refused.Snapshot()
+	refused, _ := s.witness.Refused.Snapshot()
 	for msg, n := range refused {
 		l.errs.Add("tried again: "+msg, n)
 	}
@@ -398,17 +409,18 @@ func (s *session) errors() map[string]int64 {
 		for msg, n := range errs {
 			l.errs.Add(msg, n)
 		}
-		if sum.consumed < sum.acked && !s.cfg.VerifyLive { // a verification says what is missing, and why
-			l.errs.Note(fmt.Errorf("live consumers stalled: %d records consumed of %d acknowledged", sum.consumed, sum.acked))
+		if sum.consumed < sum.acked && !s.cfg.VerifyLive { // a verification reports missing records itself
+			l.errs.Note(fmt.Errorf("live consumers stalled: %d records consumed of %d acknowledged", sum.consumed,
+				sum.acked))
 		}
 	}
 	all, _ := l.errs.Snapshot()
 	return all
 }
 
-// confirmed is how many records of this run the end offsets confirm for the timed window. Those
-// of other writers are in them too, so it is never more than was acknowledged since the window
-// began: all but what was acknowledged, and stood there, before.
+// confirmed returns how many records of this run the end offsets confirm for the timed window. The end offsets also
+// include other writers' records. The count is therefore capped at this run's acknowledged records, minus the records
+// that were both acknowledged and visible before the window began.
 func (s *session) confirmed() int64 {
 	before := s.warm.acked
 	if s.cfg.System == nil {

@@ -24,7 +24,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// modes are the ways to run, each with what its result must show beside CheckClean.
+// modes lists the load modes, each with the checks that its result must pass in addition to CheckClean.
 var modes = []struct {
 	name  string
 	with  func(*loadgen.Config)
@@ -32,12 +32,14 @@ var modes = []struct {
 }{
 	{"saturating", func(c *loadgen.Config) {}, func(t *testing.T, r *loadgen.Result) {
 		if r.Response == nil || *r.Response != *r.Service || r.Delay != nil || r.E2E != nil ||
-			r.Saturated != loadgen.BottleneckCluster && r.Saturated != loadgen.BottleneckDisk { // the disk of a busy machine may be
+			// On a busy machine, the disk may be the bottleneck.
+			r.Saturated != loadgen.BottleneckCluster && r.Saturated != loadgen.BottleneckDisk {
 			t.Errorf("%+v", r.Report)
 		}
 	}},
 	{"open", func(c *loadgen.Config) { c.Rate, c.Consumers = 5_000, 2 }, func(t *testing.T, r *loadgen.Result) {
-		if r.Response == nil || r.Service == nil || r.Delay == nil || r.E2E == nil || r.Sent != 1_500 || *r.Detail.Live != 1_500 {
+		if r.Response == nil || r.Service == nil || r.Delay == nil || r.E2E == nil || r.Sent != 1_500 ||
+			*r.Detail.Live != 1_500 {
 			t.Errorf("%+v live %v", r.Report, *r.Detail.Live)
 		}
 	}},
@@ -46,34 +48,46 @@ var modes = []struct {
 			t.Errorf("%+v", r.Report)
 		}
 	}},
-	{"closed-records", func(c *loadgen.Config) { c.ClosedLoop, c.Duration, c.Records = 3, 0, 1_000 }, func(t *testing.T, r *loadgen.Result) {
+	{"closed-records", func(c *loadgen.Config) {
+		c.ClosedLoop, c.Duration, c.Records = 3, 0, 1_000
+	}, func(t *testing.T, r *loadgen.Result) {
 		if r.Sent != 1_000 {
 			t.Errorf("sent %d, want 1,000", r.Sent)
 		}
 	}},
-	{"open-records", func(c *loadgen.Config) { c.Rate, c.Duration, c.Records, c.Producers = 20_000, 0, 1_001, 3 }, func(t *testing.T, r *loadgen.Result) {
+	{"open-records", func(c *loadgen.Config) {
+		c.Rate, c.Duration, c.Records, c.Producers = 20_000, 0, 1_001, 3
+	}, func(t *testing.T, r *loadgen.Result) {
 		if r.Sent != 1_001 {
 			t.Errorf("sent %d, want 1,001", r.Sent)
 		}
 	}},
-	{"saturating-records", func(c *loadgen.Config) { c.Duration, c.Records = 0, 3_000 }, func(t *testing.T, r *loadgen.Result) {
+	{"saturating-records", func(c *loadgen.Config) {
+		c.Duration, c.Records = 0, 3_000
+	}, func(t *testing.T, r *loadgen.Result) {
 		if r.Sent != 3_000 || r.Detail.Confirmed != 3_000 {
 			t.Errorf("sent %d, confirmed %d, want 3,000", r.Sent, r.Detail.Confirmed)
 		}
 	}},
 	{"acks-1", func(c *loadgen.Config) { c.Acks, c.Inflight = loadgen.AcksLeader, 3 }, nil},
-	{"acks-0", func(c *loadgen.Config) { c.Acks, c.Rate = loadgen.AcksNone, 5_000 }, func(t *testing.T, r *loadgen.Result) {
+	{"acks-0", func(c *loadgen.Config) {
+		c.Acks, c.Rate = loadgen.AcksNone, 5_000
+	}, func(t *testing.T, r *loadgen.Result) {
 		if r.Response != nil || r.Service != nil || r.Delay == nil {
 			t.Errorf("at acks 0 nothing answers: %+v", r.Report)
 		}
 	}},
-	{"warmup", func(c *loadgen.Config) { c.Rate, c.Warmup = 4_000, 200*time.Millisecond }, func(t *testing.T, r *loadgen.Result) {
+	{"warmup", func(c *loadgen.Config) {
+		c.Rate, c.Warmup = 4_000, 200*time.Millisecond
+	}, func(t *testing.T, r *loadgen.Result) {
 		// 500 ms of load, of which 300 ms count.
 		if n := r.Histogram("response").TotalCount(); r.Sent != 2_000 || n != 1_200 {
 			t.Errorf("sent %d, timed %d, want 2,000 and 1,200", r.Sent, n)
 		}
 	}},
-	{"create", func(c *loadgen.Config) { c.Topic, c.Create, c.Partitions = "made", true, 3 }, func(t *testing.T, r *loadgen.Result) {
+	{"create", func(c *loadgen.Config) {
+		c.Topic, c.Create, c.Partitions = "made", true, 3
+	}, func(t *testing.T, r *loadgen.Result) {
 		if r.Detail.Partitions != 3 {
 			t.Errorf("%d partitions", r.Detail.Partitions)
 		}
@@ -103,7 +117,7 @@ func TestModes(t *testing.T) {
 	}
 }
 
-// TestTopicOfSeveralRuns: only this run's records count, and its throughput is its own.
+// TestTopicOfSeveralRuns: the counts and the throughput include only this run's records.
 func TestTopicOfSeveralRuns(t *testing.T) {
 	t.Parallel()
 	cfg := loadtest.Records(loadtest.Cluster(t), 1_000)
@@ -114,7 +128,7 @@ func TestTopicOfSeveralRuns(t *testing.T) {
 	}
 }
 
-// TestOtherWriters: what others write to the topic meanwhile is theirs, before the timed window and in it.
+// TestOtherWriters: records of other writers, before and during the timed window, are not counted as this run's.
 func TestOtherWriters(t *testing.T) {
 	t.Parallel()
 	c := loadtest.Cluster(t)
@@ -127,7 +141,8 @@ func TestOtherWriters(t *testing.T) {
 	cfg.Producers, cfg.Rate, cfg.Warmup = 1, 4_000, 200*time.Millisecond
 	answers := 0
 	cfg.Acked = func(int32, time.Duration) {
-		if answers++; answers == 1 || answers == 1_500 { // of 2,000
+		answers++
+		if answers == 1 || answers == 1_500 { // of 2,000
 			for range 3_000 {
 				other.Produce(t.Context(), kgo.StringRecord("another's"), nil)
 			}
@@ -137,7 +152,8 @@ func TestOtherWriters(t *testing.T) {
 		}
 	}
 	r := loadtest.RunClean(t, cfg)
-	if n := r.Detail.Confirmed; n < 1_000 || n > 2_000 { // 1,200 less those of the mark's own time, and what waited from before while the others wrote
+	// Expect about 1,200, minus the records acknowledged while the mark was taken, plus the warm-up's backlog.
+	if n := r.Detail.Confirmed; n < 1_000 || n > 2_000 {
 		t.Errorf("%d records confirmed, want 1,000 to 2,000", n)
 	}
 	if n := r.Detail.Verification.Foreign; n != 6_000 {
@@ -157,7 +173,8 @@ func TestReportContract(t *testing.T) {
 	if err := json.Unmarshal(raw, &m); err != nil {
 		t.Fatal(err)
 	}
-	want := []string{"schema", "sent", "acked", "failed", "unknown", "consumed", "lost", "duplicated", "reordered", "corrupted",
+	want := []string{"schema", "sent", "acked", "failed", "unknown", "consumed", "lost", "duplicated", "reordered",
+		"corrupted",
 		"msgs_per_s", "bytes_per_s", "response_ns", "service_ns", "delay_ns", "e2e_ns", "saturated",
 		"client_cpu_s", "throttled_ns", "unchecked", "steady", "phases", "steady_reached"}
 	for _, k := range want {
@@ -178,10 +195,9 @@ func TestReportContract(t *testing.T) {
 	}
 }
 
-// TestStallOnTheWire: the analytic stall of TestStallAnalytic over a real client and real time:
-// the fake cluster stops still for 0.6 s under 10,000/s. In 1.5 s 15,000 records are due and
-// 6,000 of them wait, up to 0.6 s: p99 leaves 150 above it, so 0.585 s, p99.9 0.5985 s. Four
-// closed-loop clients under the same stall report a p90 of a fraction of that.
+// TestStallOnTheWire repeats TestStallAnalytic with a real client in real time. The fake cluster stalls for 0.6 s under
+// 10,000 records/s. Of the 15,000 records due in 1.5 s, 6,000 wait up to 0.6 s. 150 records are above the p99, so the
+// p99 is 0.585 s and the p99.9 is 0.5985 s. Four closed-loop clients report a much lower p90 for the same stall.
 func TestStallOnTheWire(t *testing.T) {
 	stalled := func(with func(*loadgen.Config)) *loadgen.Result {
 		c := loadtest.Cluster(t)
@@ -205,7 +221,7 @@ func TestStallOnTheWire(t *testing.T) {
 		return r
 	}
 	open := stalled(func(c *loadgen.Config) { c.Rate = 10_000 })
-	// Noise only adds; the machine may add a good deal.
+	// Noise can only add latency, and a busy machine may add a lot.
 	if p99, p999 := open.Response.P99, open.Response.P999; p99 < 567e6 || p999 < 580e6 || p999 > 5e9 {
 		t.Errorf("open loop: p99 %v, p99.9 %v, want 0.585 and 0.5985 s", time.Duration(p99), time.Duration(p999))
 	}
@@ -214,12 +230,13 @@ func TestStallOnTheWire(t *testing.T) {
 	}
 	closed := stalled(func(c *loadgen.Config) { c.ClosedLoop = 4 })
 	if closed.Response.Max < 590e6 || closed.Response.P90 > 150e6 {
-		t.Errorf("closed loop: p90 %v, max %v: want it to hide the stall from p90", time.Duration(closed.Response.P90), time.Duration(closed.Response.Max))
+		t.Errorf("closed loop: p90 %v, max %v: want it to hide the stall from p90", time.Duration(closed.Response.P90),
+			time.Duration(closed.Response.Max))
 	}
 }
 
-// Every acknowledged record is reported once, also where the generator was probed before, and
-// with a spread of one byte each partition gets its turn.
+// Config.Acked is called once for every acknowledged record, and not for the probe's records. With a spread of one
+// byte, every partition receives records.
 func TestAckedIsTold(t *testing.T) {
 	t.Parallel()
 	var told [4]atomic.Int64
@@ -233,12 +250,12 @@ func TestAckedIsTold(t *testing.T) {
 	loadtest.RunClean(t, cfg)
 	for p := range told {
 		if n := told[p].Load(); n != 250 {
-			t.Errorf("partition %d: %d acknowledgements told, want 250", p, n)
+			t.Errorf("partition %d: %d acknowledgements reported, want 250", p, n)
 		}
 	}
 }
 
-// untilAcked is a context for cfg's run that ends once more than n records are acknowledged.
+// untilAcked returns a context that is cancelled once more than n records of cfg's run are acknowledged.
 func untilAcked(t *testing.T, cfg *loadgen.Config, n int64) context.Context {
 	ctx, stop := context.WithCancel(t.Context())
 	cfg.Duration, cfg.Rate = time.Minute, 1_000
@@ -287,12 +304,18 @@ func TestErrors(t *testing.T) {
 		{"size below the header", func(c *loadgen.Config) { c.Workload.Size.Fixed = 39 }, loadgen.ErrUsage},
 		{"delete without create", func(c *loadgen.Config) { c.Delete = true }, loadgen.ErrUsage},
 		{"inflight of an idempotent producer", func(c *loadgen.Config) { c.Inflight = 2 }, loadgen.ErrUsage},
-		{"delivery below the client's least", func(c *loadgen.Config) { c.DeliveryTimeout = 500 * time.Millisecond }, loadgen.ErrUsage},
+		{"delivery below the client's least", func(c *loadgen.Config) {
+			c.DeliveryTimeout = 500 * time.Millisecond
+		}, loadgen.ErrUsage},
 		{"arrivals", func(c *loadgen.Config) { c.Profile.Arrivals = "weekly" }, loadgen.ErrUsage},
 		{"arrivals without a rate", func(c *loadgen.Config) { c.Profile.Arrivals = loadgen.Burst }, loadgen.ErrUsage},
 		{"tls halves", func(c *loadgen.Config) { c.TLS.Cert = "x" }, loadgen.ErrUsage},
-		{"step by count", func(c *loadgen.Config) { c.Rate, c.Profile.Arrivals, c.Duration, c.Records = 100, loadgen.Step, 0, 50 }, loadgen.ErrUsage},
-		{"more buffers than memory", func(c *loadgen.Config) { c.Producers, c.BufferedBytesMax = 1000, 4<<20 }, loadgen.ErrUsage},
+		{"step by count", func(c *loadgen.Config) {
+			c.Rate, c.Profile.Arrivals, c.Duration, c.Records = 100, loadgen.Step, 0, 50
+		}, loadgen.ErrUsage},
+		{"more buffers than memory", func(c *loadgen.Config) {
+			c.Producers, c.BufferedBytesMax = 1000, 4<<20
+		}, loadgen.ErrUsage},
 		{"create over another shape", func(c *loadgen.Config) { c.Create, c.Partitions = true, 3 }, loadgen.ErrUsage},
 		{"no such CA", func(c *loadgen.Config) { c.TLS.CA = "no/such/file" }, loadgen.ErrUsage},
 		{"no such password file", func(c *loadgen.Config) {
@@ -300,7 +323,9 @@ func TestErrors(t *testing.T) {
 		}, loadgen.ErrUsage},
 		{"nobody listens", func(c *loadgen.Config) { c.Brokers = []string{nobody} }, loadgen.ErrUnreachable},
 		{"no topic", func(c *loadgen.Config) { c.Topic = "absent" }, loadgen.ErrUnreachable},
-		{"rf above brokers", func(c *loadgen.Config) { c.Topic, c.Create, c.RF = "wide", true, 3 }, loadgen.ErrUnreachable},
+		{"rf above brokers", func(c *loadgen.Config) {
+			c.Topic, c.Create, c.RF = "wide", true, 3
+		}, loadgen.ErrUnreachable},
 	} {
 		t.Run(f.name, func(t *testing.T) {
 			cfg := loadtest.Config(cluster)
@@ -319,8 +344,8 @@ func TestErrors(t *testing.T) {
 	}
 }
 
-// A cluster that stops answering still gives a result, with live consumers too, and its rate is
-// that of the whole window.
+// If the cluster stops responding, Run still returns a result, even with live consumers. Its rate covers the whole
+// window.
 func TestAnswersEndBeforeTheWindow(t *testing.T) {
 	t.Parallel()
 	c := loadtest.Cluster(t)
@@ -337,11 +362,13 @@ func TestAnswersEndBeforeTheWindow(t *testing.T) {
 	}
 }
 
-// Records without an answer when the window ends are reported.
+// Records that are still unacknowledged when the window ends are reported.
 func TestAnsweredAfterTheWindow(t *testing.T) {
 	t.Parallel()
 	c := loadtest.Cluster(t)
-	loadtest.Watch(c, kmsg.Produce, func(kmsg.Request) { c.SleepControl(func() { <-time.After(300 * time.Millisecond) }) })
+	loadtest.Watch(c, kmsg.Produce, func(kmsg.Request) {
+		c.SleepControl(func() { <-time.After(300 * time.Millisecond) })
+	})
 	cfg := loadtest.Config(c)
 	cfg.Producers, cfg.Rate, cfg.Duration = 1, 1_000, time.Second
 	if r := loadtest.Run(t, cfg); r.Acked != 1_000 || r.Detail.After < 100 || r.Detail.After > 900 {
@@ -349,7 +376,7 @@ func TestAnsweredAfterTheWindow(t *testing.T) {
 	}
 }
 
-// A window does not end with its last burst.
+// The window includes the pause after its last burst.
 func TestBurstsHaveTheirPauses(t *testing.T) {
 	t.Parallel()
 	cfg := loadtest.Config(loadtest.Cluster(t))
@@ -360,8 +387,8 @@ func TestBurstsHaveTheirPauses(t *testing.T) {
 	}
 }
 
-// A cluster that is gone in the end takes neither the result with it, nor is a topic deleted
-// whose records were acknowledged and never read back.
+// If the cluster is unreachable at the end, Run still returns a result, and keeps a topic whose acknowledged records
+// were not verified.
 func TestUnverifiedTopicIsKept(t *testing.T) {
 	t.Parallel()
 	c := loadtest.Cluster(t)
@@ -385,29 +412,34 @@ func TestUnverifiedTopicIsKept(t *testing.T) {
 	}
 }
 
-// A cluster that answers nothing for longer than the drain may take, and then does again, is loaded to the end of the window.
+// A timed run continues to the end of its window, even if the cluster is silent for longer than the drain timeout.
 func TestSilenceDoesNotEndATimedRun(t *testing.T) {
 	t.Parallel()
 	c := loadtest.Cluster(t)
 	var silent atomic.Bool
+	resumed, resume := context.WithCancel(t.Context())
+	defer resume()
 	loadtest.Watch(c, kmsg.Produce, func(kmsg.Request) {
-		for silent.Load() {
-			c.SleepControl(func() { <-time.After(10 * time.Millisecond) })
+		if silent.Load() {
+			c.SleepControl(func() { <-resumed.Done() })
 		}
 	})
 	cfg := loadtest.Config(c)
 	cfg.Producers, cfg.Rate, cfg.Duration, cfg.DrainTimeout = 1, 100, 3*time.Second, 300*time.Millisecond
 	cfg.Progress = func(p loadgen.Progress) {
 		silent.Store(p.Elapsed > 500*time.Millisecond && p.Elapsed < 1500*time.Millisecond)
+		if p.Elapsed >= 1500*time.Millisecond {
+			resume()
+		}
 	}
 	if r := loadtest.Run(t, cfg); r.Sent != 300 || r.Acked < 200 { // the last answers may come after the drain
 		t.Errorf("%d sent, %d acked, want 300", r.Sent, r.Acked)
 	}
 }
 
-// memory is a system that keeps its partitions in memory, but for the record that it loses.
+// memory is a System that stores its partitions in memory, and can lose one record.
 type memory struct {
-	lose int // n-th record of partition 0; 0: none
+	lose int // position of the record to lose in partition 0; 0 loses none
 
 	mu    sync.Mutex
 	parts [][]*kgo.Record // guarded by mu
@@ -471,7 +503,7 @@ func (m *memory) Violation(r *loadgen.Result) string {
 
 func (m *memory) Close() {}
 
-// memorySender answers from a goroutine of its own, as clients do.
+// memorySender calls promises from its own goroutine, as real clients do.
 type memorySender struct {
 	m        *memory
 	producer int
@@ -502,18 +534,21 @@ func (s *memorySender) Close() {
 	s.closed.Do(func() { s.open.Wait(); close(s.answers); s.done.Wait() })
 }
 
-// Every shape of load settles and reads back what it sent to another system, and each
-// producer keeps to partitions of its own.
+// Every load mode settles and reads back the records that it sent to a System, and each producer uses only its own
+// partitions.
 func TestAnotherSystemIsLoaded(t *testing.T) {
 	for name, c := range map[string]struct {
 		cfg  loadgen.Config
 		lose int
 		from []map[int]bool
 	}{
-		"saturating": {loadgen.Config{Producers: 2, Partitions: 5, Pending: 7, Spread: 1}, 0, []map[int]bool{{0: true, 2: true, 4: true}, {1: true, 3: true}}},
-		"closed":     {loadgen.Config{ClosedLoop: 3, Partitions: 2}, 0, []map[int]bool{{0: true}, {1: true}, {0: true}}},
-		"open":       {loadgen.Config{Rate: 2000, Producers: 1, Partitions: 3, Spread: 1}, 0, []map[int]bool{{0: true, 1: true, 2: true}}},
-		"a loss":     {loadgen.Config{Producers: 1, Partitions: 1, Pending: 7}, 3, []map[int]bool{{0: true}}},
+		"saturating": {loadgen.Config{Producers: 2, Partitions: 5, Pending: 7, Spread: 1}, 0,
+			[]map[int]bool{{0: true, 2: true, 4: true}, {1: true, 3: true}}},
+		"closed": {loadgen.Config{ClosedLoop: 3, Partitions: 2}, 0,
+			[]map[int]bool{{0: true}, {1: true}, {0: true}}},
+		"open": {loadgen.Config{Rate: 2000, Producers: 1, Partitions: 3, Spread: 1}, 0,
+			[]map[int]bool{{0: true, 1: true, 2: true}}},
+		"a loss": {loadgen.Config{Producers: 1, Partitions: 1, Pending: 7}, 3, []map[int]bool{{0: true}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := &memory{lose: c.lose, want: c.from}
@@ -533,13 +568,16 @@ func TestAnotherSystemIsLoaded(t *testing.T) {
 			if c.lose > 0 {
 				lost, want = 1, "1 gone"
 			}
-			if r.Acked == 0 || r.Acked != r.Sent || *r.Consumed != r.Acked-lost || *r.Lost != lost || *r.Corrupted != 0 || r.Violation() != want {
+			if r.Acked == 0 || r.Acked != r.Sent || *r.Consumed != r.Acked-lost || *r.Lost != lost ||
+				*r.Corrupted != 0 || r.Violation() != want {
 				t.Errorf("%+v, %+v, %q", r.Report, r.Detail.Verification, r.Violation())
 			}
 			if c.cfg.Rate > 0 && r.Sent != 140 {
 				t.Errorf("%d sent of a schedule of 140", r.Sent)
 			}
-			if !slices.EqualFunc(m.from, c.from, func(a, b map[int]bool) bool { return fmt.Sprint(a) == fmt.Sprint(b) }) {
+			if !slices.EqualFunc(m.from, c.from, func(a, b map[int]bool) bool {
+				return fmt.Sprint(a) == fmt.Sprint(b)
+			}) {
 				t.Errorf("producers sent to %v, want %v", m.from, c.from)
 			}
 		})

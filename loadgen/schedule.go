@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// Arrivals names how an open loop spaces its records.
+// Arrivals is the pattern in which an open loop spaces its records.
 type Arrivals string
 
 const (
-	Uniform Arrivals = "uniform" // evenly, senders interleaved
+	Uniform Arrivals = "uniform" // evenly spaced, with the senders interleaved
 	Poisson Arrivals = "poisson" // independent arrivals
-	Burst   Arrivals = "burst"   // on/off, evenly while on, the average being the rate
+	Burst   Arrivals = "burst"   // evenly spaced during bursts and silent in between; Rate is the average
 	Step    Arrivals = "step"    // the rate climbs in equal steps to its full value
 )
 
@@ -23,7 +23,7 @@ type Profile struct {
 	Arrivals    Arrivals      `json:"arrivals"`        // default uniform
 	BurstPeriod time.Duration `json:"burst_period_ns"` // one on and one off phase; default 1 s
 	BurstDuty   float64       `json:"burst_duty"`      // share of the period that is on, in (0, 1]; default 0.2
-	Steps       int           `json:"steps"`           // of a step profile, over warm-up and window; default 5
+	Steps       int           `json:"steps"`           // number of steps over warm-up and window; default 5
 }
 
 func (p *Profile) setDefaults() {
@@ -38,28 +38,31 @@ func (p *Profile) validate() error {
 	case !slices.Contains([]Arrivals{Uniform, Poisson, Burst, Step}, p.Arrivals):
 		return usage("arrivals %q: want uniform, poisson, burst or step", p.Arrivals)
 	case p.BurstPeriod < 0 || !(p.BurstDuty > 0 && p.BurstDuty <= 1):
-		return usage("burst period %v, duty %v: want a positive period and a duty in (0, 1]", p.BurstPeriod, p.BurstDuty)
+		return usage("burst period %v, duty %v: want a positive period and a duty in (0, 1]", p.BurstPeriod,
+			p.BurstDuty)
 	case p.Steps < 1 || p.Steps > 1000:
 		return usage("steps %d: want 1 to 1000", p.Steps)
 	}
 	return nil
 }
 
-// arrivals is one sender's schedule: a pure function of its arguments, so it is fixed before the run although it is written out
-// only as needed. Times are ns from the start of the run, non-decreasing. Owner: its sender.
+// arrivals generates one sender's schedule, and is owned by that sender. The schedule is a pure function of the
+// configuration, so it is fixed before the run although it is computed lazily. Times are non-decreasing ns from the
+// start of the run.
 //
-// Every shape is a spacing in operational time (the expected number of arrivals so far) and a map from there to time:
-// evenly spaced or exponential, and constant, on/off or stepped. Counting operational time, not adding intervals, keeps rounding
-// from piling up: record k of a uniform schedule is at k/rate to within a float's precision however large k is.
+// Each pattern spaces arrivals evenly or exponentially in operational time, which is the expected number of arrivals so
+// far. It then maps operational time to real time at a constant, on/off or stepped rate. Counting in operational time,
+// instead of adding intervals, avoids accumulating rounding errors: record k of a uniform schedule is at k/rate, to
+// float precision, for any k.
 type arrivals struct {
 	profile Profile
-	rate    float64 // records per ns of this sender
+	rate    float64 // this sender's records per ns
 	rng     *rand.Rand
 	count   float64 // operational time of the next arrival
-	span    float64 // ns a step profile climbs over
+	span    float64 // duration of a step profile's ramp, in ns
 }
 
-// newArrivals is the schedule of one of cfg's senders. A step profile climbs over warm-up and window.
+// newArrivals returns the schedule of one sender. A step profile ramps up over the warm-up and the window.
 func newArrivals(cfg *Config, sender int) *arrivals {
 	a := &arrivals{
 		profile: cfg.Profile,
@@ -100,7 +103,8 @@ func (a *arrivals) timeOf(count float64) float64 {
 	return count / a.rate
 }
 
-// stepTime: step k of n lasts span/n at rate·(k+1)/n; after the last the full rate stays.
+// stepTime implements timeOf for a step profile. Step k of n lasts span/n at rate·(k+1)/n, and the full rate continues
+// after the last step.
 func (a *arrivals) stepTime(count float64) float64 {
 	n := float64(a.profile.Steps)
 	width := a.span / n

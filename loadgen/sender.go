@@ -27,41 +27,40 @@ import (
 
 const (
 	lateNs     = int64(10 * time.Millisecond)   // a record sent later than this is late
-	overrunMin = int64(1000 * time.Millisecond) // how long past the window a late sender may go on, or a tenth of the window
-	refillMax  = 256                            // free slots a sender that found none waits for
+	overrunMin = int64(1000 * time.Millisecond) // minimum grace period after the window; see window.grace
+	refillMax  = 256                            // maximum number of free slots that a blocked sender waits for
 )
 
 const (
 	wakeMin       = 100 * time.Microsecond
 	wakeMax       = time.Millisecond
-	wakePerRecord = 8 // ns for each record/s of a sender
+	wakePerRecord = 8 // ns of wake-up interval per record/s of the sender's rate
 )
 
-// WakeEvery is the least time between two wake-ups of a sender that is asked for rate records/s, as a mean over its profile: 100 us up to
-// 12,500 records/s, 1 ms from 125,000 on. What is due meanwhile goes out in one burst, late by up to as much: a delay like any other, and
-// part of the response. A wake-up costs the same at every rate; where records are many, those of a sender and the small requests that follow
-// each cost more than they show.
+// WakeEvery returns the minimum interval between two wake-ups of a sender with the given mean rate in records/s. It is
+// 100 us up to 12,500 records/s, and grows to 1 ms at 125,000 records/s. Records that fall due in between are sent in
+// one burst, and their wait counts as delay and response time. At high rates, more frequent wake-ups and the small
+// requests that they cause would cost more CPU than the added precision is worth.
 func WakeEvery(rate float64) time.Duration {
 	return time.Duration(min(max(wakePerRecord*rate, float64(wakeMin)), float64(wakeMax)))
 }
 
-// StickyBytes of records without a key go to one partition before the next unless
-// Config.Spread says otherwise, as with franz-go's own default partitioner.
+// StickyBytes is the default of Config.Spread. It matches franz-go's default partitioner.
 const StickyBytes = 64 << 10
 
-// window is a run's time frame, in ns on its clock. It is fixed before the first record, except that
-// Config.UntilSteady may move the end forward once.
+// window holds the times of a run, in ns on its clock. They are fixed before the first record, except that
+// Config.UntilSteady may move the end to an earlier time once.
 type window struct {
 	start, warmEnd int64
 	end            atomic.Int64 // 0 when the run ends by count
 	records        int64        // timed records, when the run ends by count
 }
 
-// grace is how long past the end a late sender may go on, in ns.
+// grace returns how long a late sender may continue after the end of the window, in ns.
 func (w *window) grace() int64 { return max(overrunMin, (w.end.Load()-w.warmEnd)/10) }
 
-// horizon is the least time at which a record without an acknowledgement could still have got one: the end of the window, or now
-// where that is later or the run was interrupted.
+// horizon returns the earliest time at which an unacknowledged record is assumed to have completed, for censoring. It
+// is the later of now and the end of the window, or now if the run was interrupted.
 func (l *load) horizon(now int64) int64 {
 	if l.stopped.Load() && !l.silent.Load() {
 		return now
@@ -74,7 +73,7 @@ type producer struct {
 	load    *load
 	id      uint32
 	cl      Sender
-	dialled dialled
+	dialled connTracker
 	ctx     context.Context
 	free    *ring
 	slots   []slot
@@ -84,26 +83,26 @@ type producer struct {
 
 	part   int32 // partition of records without a key
 	pinned bool
-	step   int32 // from one partition to the next
-	room   int   // bytes until the next partition
-	woke   int64 // when the sender last slept
-	every  int64 // ns between two wake-ups, at least
+	step   int32 // distance to the next partition
+	room   int   // bytes left before the producer switches partitions
+	woke   int64 // when the sender last woke up
+	every  int64 // minimum ns between two wake-ups
 
 	sent atomic.Int64
 	full atomic.Int64 // backpressure events: a record was due and no slot was free
 
 	done chan struct{} // closed loop: closed by the last promise
-	lag  lag           // owner: sender, read after it ended
-	_    [64]byte      // what the client's promises (callbacks) write is on no cache line of the sender
-	last int64         // time of the last acknowledgement; owner: promises
+	lag  lag           // owned by the sender; read after the sender has exited
+	_    [64]byte      // keeps last, which the promises write, off the sender's cache lines
+	last int64         // time of the last acknowledgement; owned by the promises
 }
 
-// lag is how a sender stood against its schedule.
+// lag measures how far a sender fell behind its schedule.
 type lag struct {
 	late    int64 // records sent more than lateNs late
-	lateFor int64 // ns spent in that state
+	lateFor int64 // ns for which the sender was late
 	blocked int64 // ns spent waiting for a free slot
-	final   int64 // ns behind at the last record sent
+	final   int64 // ns by which the last record was late
 	unsent  int64 // scheduled inside the window, never sent
 }
 
@@ -119,10 +118,10 @@ func newProducer(l *load, id int, rec *recorder) *producer {
 		step:   1,
 		room:   cfg.Spread,
 		every:  int64(WakeEvery(cfg.Rate / float64(cfg.Producers))),
-		// Enough closed-loop clients cover the partitions by themselves; each then keeps to one, and so does its ledger.
+		// If there are enough closed-loop clients to cover all partitions, each client sends to only one partition.
 		pinned: cfg.ClosedLoop >= l.partitions,
 	}
-	if cfg.System != nil { // its clients have one connection each, to the one server that leads their partitions
+	if cfg.System != nil { // each client of a System connects only to the server that leads its partitions
 		p.step = int32(cfg.Producers)
 	}
 	p.free = newRing(len(p.slots))
@@ -141,7 +140,7 @@ func newProducer(l *load, id int, rec *recorder) *producer {
 	return p
 }
 
-// emit stamps and sends a slot. Called by the sender, or in the closed loop by the promise before.
+// emit stamps and sends a slot. The sender calls it; in a closed loop, the previous record's promise does.
 func (p *producer) emit(s *slot, intended, now int64) {
 	size, key := p.draws.next()
 	if len(p.slots) == 1 && size != 0 {
@@ -162,11 +161,13 @@ func (p *producer) emit(s *slot, intended, now int64) {
 	h := proof.Header{Run: p.load.run, Producer: p.id, Partition: uint32(s.part), Seq: s.seq, Intended: intended}
 	h.Stamp(value, k, s.body)
 	p.sent.Add(1)
-	s.rec = kgo.Record{Key: k, Value: value, Topic: p.load.cfg.Topic, Partition: s.part, Timestamp: p.load.clk.stamp(now), Context: p.ctx}
+	s.rec = kgo.Record{Key: k, Value: value, Topic: p.load.cfg.Topic, Partition: s.part,
+		Timestamp: p.load.clk.stamp(now), Context: p.ctx}
 	p.cl.TryProduce(p.ctx, &s.rec, s.promise)
 }
 
-// nextPartition spreads evenly: partitions in turn, a batch's worth of bytes each; in the closed loop a record each.
+// nextPartition assigns partitions round-robin. It switches after Config.Spread bytes, or after every record in a
+// closed loop.
 func (p *producer) nextPartition(size int) int32 {
 	part := p.part
 	if p.pinned {
@@ -175,18 +176,19 @@ func (p *producer) nextPartition(size int) int32 {
 	p.room -= size
 	if p.room <= 0 || p.load.cfg.ClosedLoop > 0 {
 		p.room = p.load.cfg.Spread
-		if p.part += p.step; int(p.part) >= p.load.partitions {
+		p.part += p.step
+		if int(p.part) >= p.load.partitions {
 			p.part %= p.step
 		}
 	}
 	return part
 }
 
-// next has a closed-loop client send its next record, or end. An answer calls it at once, from
-// the client's own goroutine, so that there is no wake-up between an answer and the next
-// request. One record is in flight, so the client's promise queue is empty.
+// next sends the next record of a closed-loop client, or stops the client. The previous record's promise calls it
+// directly on the client's goroutine, which avoids a wake-up between a response and the next request. Only one record
+// is in flight, so the client's promise queue is empty.
 func (p *producer) next(s *slot, now int64) {
-	if p.over(now) {
+	if p.finished(now) {
 		p.free.push(s)
 		close(p.done)
 		return
@@ -194,7 +196,7 @@ func (p *producer) next(s *slot, now int64) {
 	p.emit(s, now, now)
 }
 
-// settle books an answer and returns its time.
+// settle records the outcome of a record and returns the current time.
 func (p *producer) settle(s *slot, err error) int64 {
 	now := p.load.clk.now()
 	fate := proof.Acked
@@ -225,7 +227,8 @@ func (p *producer) settle(s *slot, err error) int64 {
 			e.record(seriesResponse, now-s.intended)
 			e.record(seriesDelay, s.sent-s.intended)
 			e.record(seriesService, now-s.sent)
-		} else if p.load.cfg.Rate == 0 && now > p.load.win.warmEnd { // a stall that began before holds up clients in the window
+			// A stall that began in the warm-up also blocks the client during the window, so it is recorded.
+		} else if p.load.cfg.Rate == 0 && now > p.load.win.warmEnd {
 			e.record(seriesResponse, now-s.intended)
 		}
 	case proof.Failed:
@@ -240,13 +243,14 @@ func (p *producer) settle(s *slot, err error) int64 {
 	return now
 }
 
-// fateOf is the fate of a record after a failed promise. Only an answer that refuses before the
-// append makes a record failed. An error that the client retries says nothing: an attempt
-// before it may have been stored (and a storage error may come after the append).
+// fateOf returns the fate of a record whose promise received err. A record is Failed only if the error proves that it
+// was rejected before the append. A retriable error proves nothing, because an earlier attempt may have been stored,
+// and a storage error can occur after the append.
 func fateOf(err error) proof.Fate {
 	for _, refused := range []error{
 		kerr.MessageTooLarge, kerr.RecordListTooLarge, kerr.InvalidRecord, kerr.TopicAuthorizationFailed,
-		kerr.ClusterAuthorizationFailed, kerr.InvalidTopicException, kerr.PolicyViolation, kerr.InvalidRequiredAcks, kerr.InvalidTimestamp, kgo.ErrMaxBuffered, ErrRefused,
+		kerr.ClusterAuthorizationFailed, kerr.InvalidTopicException, kerr.PolicyViolation, kerr.InvalidRequiredAcks,
+		kerr.InvalidTimestamp, kgo.ErrMaxBuffered, ErrRefused,
 	} {
 		if errors.Is(err, refused) {
 			return proof.Failed
@@ -255,9 +259,9 @@ func fateOf(err error) proof.Fate {
 	return proof.Unknown
 }
 
-// measured are the series a producer records: without a schedule service equals response and delay does not exist; at acks 0
-// there is no answer to measure.
-func measured(cfg *Config) []series {
+// measuredSeries returns the series that a producer records. Without a schedule, service equals response and there is
+// no delay. At acks 0 there are no responses to measure.
+func measuredSeries(cfg *Config) []series {
 	var which []series
 	if cfg.Acks != AcksNone {
 		which = append(which, seriesResponse)
@@ -271,8 +275,9 @@ func measured(cfg *Config) []series {
 	return which
 }
 
-// over tells a sender without a schedule whether its window has ended; by count it claims the next record.
-func (p *producer) over(now int64) bool {
+// finished reports whether a sender without a schedule must stop. If the run ends by count, it also claims the next
+// record.
+func (p *producer) finished(now int64) bool {
 	l := p.load
 	if l.stopped.Load() {
 		return true
@@ -283,11 +288,11 @@ func (p *producer) over(now int64) bool {
 	return now >= l.win.warmEnd && l.budget.Add(-1) < 0
 }
 
-// saturate sends as fast as slots come free.
+// saturate sends as fast as slots become free.
 func (p *producer) saturate(ctx context.Context) {
 	for {
 		now := p.load.clk.now()
-		if p.over(now) {
+		if p.finished(now) {
 			return
 		}
 		s := p.free.pop()
@@ -301,7 +306,7 @@ func (p *producer) saturate(ctx context.Context) {
 	}
 }
 
-// waitSlot counts a backpressure event and blocks until slots are free; nil when the context ended.
+// waitSlot counts a backpressure event and blocks until slots are free. It returns nil if ctx ends first.
 func (p *producer) waitSlot(ctx context.Context) *slot {
 	p.full.Add(1)
 	from := p.load.clk.now()
@@ -313,8 +318,9 @@ func (p *producer) waitSlot(ctx context.Context) *slot {
 	return p.free.pop()
 }
 
-// follow sends on schedule until its window or quota ends. A record that is late is sent at once and keeps its intended time.
-func (p *producer) follow(ctx context.Context) (err error) {
+// followSchedule sends records on schedule until the window ends or the sender's quota is used up. A late record is
+// sent immediately and keeps its intended time.
+func (p *producer) followSchedule(ctx context.Context) (err error) {
 	l := p.load
 	sl, err := newSleeper(l.clk)
 	if err != nil {
@@ -337,7 +343,7 @@ func (p *producer) follow(ctx context.Context) (err error) {
 			if err != nil {
 				return err
 			}
-			if timed && at >= l.win.end.Load() { // the end moved forward while the sender slept
+			if timed && at >= l.win.end.Load() { // the window was shortened while the sender slept
 				return nil
 			}
 			var s *slot
@@ -361,8 +367,9 @@ func (p *producer) follow(ctx context.Context) (err error) {
 	}
 }
 
-// countUnsent books what is left of the schedule when a sender stops before its end: every record due before the horizon counts as unsent
-// and, in the timed window, enters the response at the least it could have been. quota bounds it where the run ends by count.
+// countUnsent accounts for the rest of the schedule when a sender stops early. Every record due before the horizon
+// counts as unsent, and those in the timed window are recorded as censored response times. If the run ends by count,
+// quota limits the number of records.
 func (p *producer) countUnsent(a *arrivals, due []int64, quota int64) {
 	l := p.load
 	end := l.horizon(l.clk.now())
@@ -391,7 +398,7 @@ func (p *producer) countUnsent(a *arrivals, due []int64, quota int64) {
 	}
 }
 
-// awaitDue sleeps until at is due and returns the time.
+// awaitDue sleeps until the time at, and returns the current time.
 func (p *producer) awaitDue(at int64, sl *sleeper) (int64, error) {
 	now := p.load.clk.now()
 	if at <= now {
@@ -406,7 +413,7 @@ func (p *producer) awaitDue(at int64, sl *sleeper) (int64, error) {
 	return now, nil
 }
 
-// note books one send that was behind by ns, after since the one before.
+// note records a send that was behind ns late and came since ns after the previous send.
 func (l *lag) note(behind, since int64) {
 	l.final = behind
 	if behind > lateNs {
@@ -415,7 +422,7 @@ func (l *lag) note(behind, since int64) {
 	}
 }
 
-// share is part i of n of a whole.
+// share returns the size of part i when whole is divided as evenly as possible into n parts.
 func share(whole int64, i, n int) int64 {
 	part := whole / int64(n)
 	if int64(i) < whole%int64(n) {
@@ -424,17 +431,17 @@ func share(whole int64, i, n int) int64 {
 	return part
 }
 
-// finish waits for every answer, closes the client and joins its promises. After drain has ended, what is still open is cut off
-// and becomes unknown.
+// finish flushes and closes the client, and waits for all promises. Records that are still in flight when drain expires
+// are aborted, and their fate is unknown.
 func (p *producer) finish(drain context.Context) error {
 	flushErr := p.cl.Flush(drain)
 	p.cl.Close()
-	// Close fails what is left; its promises run on a goroutine of the client, so wait until
-	// all slots are free.
+	// Close fails the remaining records on a goroutine of the client, so wait until all slots are free.
 	home, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	if err := p.free.wait(home, len(p.slots)); err != nil {
-		return fmt.Errorf("producer %d: the client did not settle %d records after it was closed", p.id, len(p.slots)-p.free.len())
+		return fmt.Errorf("producer %d: the client did not settle %d records after it was closed", p.id,
+			len(p.slots)-p.free.len())
 	}
 	if flushErr != nil {
 		p.load.errs.Note(fmt.Errorf("drain: %w", flushErr))

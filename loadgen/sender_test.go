@@ -25,7 +25,7 @@ type server func(s *sim, r *kgo.Record, answer answer)
 
 type answer = func(*kgo.Record, error)
 
-// sim is one producer in virtual time: its clock moves by sleeping, and by its server.
+// sim is one producer in virtual time. Its clock advances when it sleeps and when its server advances it.
 type sim struct {
 	*producer
 	now   int64
@@ -43,7 +43,7 @@ func newSim(t testing.TB, cfg Config, serve server) *sim {
 	l := &load{cfg: &cfg, clk: &clock{manual: &s.now}, run: 1, partitions: 4}
 	l.win.warmEnd = int64(cfg.Warmup)
 	l.win.end.Store(int64(cfg.Warmup + cfg.Duration))
-	s.producer = newProducer(l, 0, newRecorder(measured(&cfg)...))
+	s.producer = newProducer(l, 0, newRecorder(measuredSeries(&cfg)...))
 	s.cl = s
 	return s
 }
@@ -54,7 +54,7 @@ func (s *sim) TryProduce(_ context.Context, r *kgo.Record, answer answer) {
 func (s *sim) Flush(context.Context) error { return nil }
 func (s *sim) Close()                      {}
 
-// sum is what the producer recorded.
+// sum returns the producer's measurements.
 func (s *sim) sum(t *testing.T) *tally {
 	t.Helper()
 	tl := newTally([]*recorder{s.rec})
@@ -67,13 +67,13 @@ func (s *sim) sum(t *testing.T) *tally {
 // run sends on schedule to the end.
 func (s *sim) run(t *testing.T) *tally {
 	t.Helper()
-	if err := s.follow(t.Context()); err != nil {
+	if err := s.followSchedule(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	return s.sum(t)
 }
 
-// stall is a server that answers each record service ns after it was sent, but nothing between two instants.
+// stall is a server that answers each record after service ns, but answers nothing between from and until.
 type stall struct{ service, from, until int64 }
 
 func (v stall) at(sent int64) int64 {
@@ -92,9 +92,9 @@ func (v stall) serve(s *sim, r *kgo.Record, answer answer) {
 	s.now = sent
 }
 
-// TestStallAnalytic: at 10,000/s over 10 s a stall of 1 s delays 10,000 records, uniformly between 0 and 1 s. Of 100,000 records
-// the slowest 1 % are a tenth of those: p99 is 0.9 s, p99.9 0.99 s. A closed loop sends one record during the stall and reports
-// a p99.9 of its ordinary service time: coordinated omission.
+// TestStallAnalytic: at 10,000/s over 10 s a stall of 1 s delays 10,000 records, uniformly between 0 and 1 s. Of
+// 100,000 records the slowest 1 % are a tenth of those: p99 is 0.9 s, p99.9 0.99 s. A closed loop sends one record
+// during the stall and reports a p99.9 of its ordinary service time: coordinated omission.
 func TestStallAnalytic(t *testing.T) {
 	cluster := stall{service: 200_000, from: 4e9, until: 5e9}
 	for arrivals, tolerance := range map[Arrivals]float64{
@@ -128,8 +128,8 @@ func TestStallAnalytic(t *testing.T) {
 	})
 }
 
-// TestWakeUps: a sender of few records sends each when it is due; one of many wakes a thousand times a second, sends what is due in
-// bursts and shows the wait as delay and in the response.
+// TestWakeUps: at a low rate, a sender sends each record when it is due. At a high rate it wakes a thousand times a
+// second and sends bursts, and the wait appears in the delay and the response time.
 func TestWakeUps(t *testing.T) {
 	if every := WakeEvery(1); every != 100*time.Microsecond {
 		t.Errorf("a sender of one record/s wakes every %v", every)
@@ -152,8 +152,8 @@ func TestWakeUps(t *testing.T) {
 	}
 }
 
-// TestDebtIsNeverForgiven: with a server that takes one record at a time the generator waits, sends late and keeps the
-// intended times, so the response is the same as with a large buffer; only its split changes.
+// TestDebtIsNeverForgiven: if the server accepts one record at a time, the generator sends late but keeps the intended
+// times. The response time is the same as with a large buffer; only its split into delay and service changes.
 func TestDebtIsNeverForgiven(t *testing.T) {
 	cluster := stall{service: 1_000, from: 1e9, until: 2e9}
 	s := newSim(t, Config{Rate: 10_000, Duration: 3 * time.Second}, func(s *sim, r *kgo.Record, answer answer) {
@@ -164,7 +164,7 @@ func TestDebtIsNeverForgiven(t *testing.T) {
 	if tl.sum.acked != 30_000 || s.lag.unsent != 0 {
 		t.Fatalf("%d acked, %d unsent, want all 30,000", tl.sum.acked, s.lag.unsent)
 	}
-	// 10,000 of 30,000 are late by up to 1 s: p99 leaves 300 above, so 0.97 s, seen in response and delay alike.
+	// 10,000 of 30,000 records are up to 1 s late. 300 are above the p99, so it is 0.97 s for response and delay.
 	near(t, "response p99", QuantilesOf(tl.total[seriesResponse]).P99, 0.97e9, 0.02)
 	near(t, "delay p99", QuantilesOf(tl.total[seriesDelay]).P99, 0.97e9, 0.02)
 	if q := QuantilesOf(tl.total[seriesService]); q.P99 > 10_000 {
@@ -175,7 +175,7 @@ func TestDebtIsNeverForgiven(t *testing.T) {
 	}
 }
 
-// TestUnsentIsCounted: a generator asked for more than it can send stops after a grace and says what it owes.
+// TestUnsentIsCounted: a generator that cannot keep up stops after the grace period and counts the unsent records.
 func TestUnsentIsCounted(t *testing.T) {
 	s := newSim(t, Config{Rate: 10_000, Duration: 10 * time.Second}, func(s *sim, r *kgo.Record, answer answer) {
 		s.now += 1e6 // 1,000/s at most
@@ -191,9 +191,9 @@ func TestUnsentIsCounted(t *testing.T) {
 	}
 }
 
-// TestCensoredRecordsAreInTheResponse: a cluster that hangs for good at 2.5 s of 3 s leaves 5,000 of 30,000 records without an
-// acknowledgement, due up to 0.5 s before the end; p99 leaves 300 above, so it is at least 0.47 s. Half are cut off in flight and
-// half are never sent.
+// TestCensoredRecordsAreInTheResponse: a cluster that hangs permanently after 2.5 s of 3 s leaves 5,000 of 30,000
+// records unacknowledged, due up to 0.5 s before the end. 300 records are above the p99, so it is at least 0.47 s. Half
+// of the 5,000 are aborted in flight, and half are never sent.
 func TestCensoredRecordsAreInTheResponse(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -203,13 +203,14 @@ func TestCensoredRecordsAreInTheResponse(t *testing.T) {
 			answer(r, nil)
 			return
 		}
-		if hung = append(hung, func() { answer(r, context.DeadlineExceeded) }); len(hung) == 2_500 {
-			for s.free.pop() != nil { // the rest of the buffer is taken
+		hung = append(hung, func() { answer(r, context.DeadlineExceeded) })
+		if len(hung) == 2_500 {
+			for s.free.pop() != nil { // occupy the rest of the buffer
 			}
 			cancel()
 		}
 	})
-	if err := s.follow(ctx); err != nil {
+	if err := s.followSchedule(ctx); err != nil {
 		t.Fatal(err)
 	}
 	lastAcked := s.last
@@ -219,7 +220,8 @@ func TestCensoredRecordsAreInTheResponse(t *testing.T) {
 	}
 	tl := s.sum(t)
 	if tl.sum.acked != 25_000 || s.lag.unsent != 2_500 || tl.sum.censored != 5_000 || s.last != lastAcked {
-		t.Fatalf("%d acked, %d unsent, %d censored, last answer moved by %d", tl.sum.acked, s.lag.unsent, tl.sum.censored, s.last-lastAcked)
+		t.Fatalf("%d acked, %d unsent, %d censored, last answer moved by %d", tl.sum.acked, s.lag.unsent,
+			tl.sum.censored, s.last-lastAcked)
 	}
 	near(t, "response p99", QuantilesOf(tl.total[seriesResponse]).P99, 0.47e9, 0.02)
 }
@@ -236,7 +238,7 @@ func prompt(_ *sim, r *kgo.Record, answer answer) { answer(r, nil) }
 
 func TestGeneratorAllocatesNothing(t *testing.T) {
 	s := newSim(t, Config{Rate: 1000, Workload: Workload{Keys: Keys{Kind: "hot"}}}, prompt)
-	for range 10_000 { // grow what grows once
+	for range 10_000 { // warm up, so that one-time allocations are not counted
 		s.emit(s.free.pop(), 0, 1)
 	}
 	if n := testing.AllocsPerRun(5000, func() { s.emit(s.free.pop(), 0, 1) }); n > 0.01 {
@@ -258,8 +260,8 @@ func TestOverflowIsCounted(t *testing.T) {
 	}
 }
 
-// TestMergeIsUnion: recorders written by several goroutines and collected in many epochs merge into the histogram of the union,
-// and nothing is lost or counted twice in a swap.
+// TestMergeIsUnion: recorders written by several goroutines and collected in many epochs merge into the histogram of
+// the union, and nothing is lost or counted twice in a swap.
 func TestMergeIsUnion(t *testing.T) {
 	const writers, each = 4, 50_000
 	recs := []*recorder{newRecorder(seriesResponse), newRecorder(seriesResponse)} // two writers share one
@@ -305,7 +307,8 @@ func TestMergeIsUnion(t *testing.T) {
 	}
 }
 
-// TestRingHandsOver pushes slots through a ring from another goroutine; every slot arrives in order and no wake is missed.
+// TestRingHandsOver pushes slots through a ring from another goroutine; every slot arrives in order and no wake is
+// missed.
 func TestRingHandsOver(t *testing.T) {
 	const n, rounds = 64, 200_000
 	slots := make([]slot, n)
@@ -336,7 +339,7 @@ func TestRingHandsOver(t *testing.T) {
 	close(busy)
 	<-ended
 	if free.len() != n {
-		t.Fatalf("%d of %d slots came home", free.len(), n)
+		t.Fatalf("%d of %d slots were freed", free.len(), n)
 	}
 }
 
@@ -349,14 +352,14 @@ func TestRingWaitEndsWithContext(t *testing.T) {
 	}
 	r.push(&slot{})
 	if len(r.wake) != 0 {
-		t.Fatal("a wake was left for nobody")
+		t.Fatal("a stale wake-up signal remains")
 	}
 	if err := r.wait(context.Background(), 1); err != nil || r.pop() == nil {
 		t.Fatal("the ring is unusable after a cancelled wait")
 	}
 }
 
-// TestFates: only an answer that refuses before the append says that a record is not there.
+// TestFates: only an error that is returned before the append marks a record as failed.
 func TestFates(t *testing.T) {
 	for _, c := range []struct {
 		err  error
@@ -372,7 +375,7 @@ func TestFates(t *testing.T) {
 	}
 }
 
-// TestManyClients: a closed-loop client keeps one connection, whatever it needed to get ready.
+// TestManyClients: a closed-loop client keeps only one connection after setup.
 func TestManyClients(t *testing.T) {
 	t.Parallel()
 	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(4, "t"))
@@ -419,17 +422,17 @@ func (c *counted) Close() error {
 	return c.Conn.Close()
 }
 
-// A record is as old as the wall clock says now, whatever it said when the run began.
+// Record timestamps follow the wall clock, even if it was stepped after the run began.
 func TestStampFollowsTheWallClock(t *testing.T) {
 	c := newClock()
-	c.wall = c.wall.Add(-90 * time.Second) // it was set forward since
+	c.wall = c.wall.Add(-90 * time.Second) // simulate a forward step
 	c.adjust(c.now())
 	if off := time.Since(c.stamp(c.now())).Abs(); off > 10*time.Second {
 		t.Errorf("a new record is %v old", off)
 	}
 }
 
-// BenchmarkGenerator is the generator's own work per record, stamp to promise, without the client library.
+// BenchmarkGenerator measures the generator's work per record, from stamp to promise, without the client library.
 func BenchmarkGenerator(b *testing.B) {
 	for _, c := range []struct {
 		name string
@@ -451,7 +454,7 @@ func BenchmarkGenerator(b *testing.B) {
 	}
 }
 
-// BenchmarkCapacity is the generator with the client library against a null sink: records/s.
+// BenchmarkCapacity measures the records/s of the generator and the client library against a null sink.
 func BenchmarkCapacity(b *testing.B) {
 	for _, cfg := range []Config{{}, {ClosedLoop: 64}, {Acks: AcksLeader}} {
 		cfg.Brokers = []string{"unused:1"}
@@ -474,7 +477,7 @@ func BenchmarkCapacity(b *testing.B) {
 	}
 }
 
-// TestWindowThatEndsEarlyLeavesNothingUnsent moves the end forward, as Config.UntilSteady does.
+// TestWindowThatEndsEarlyLeavesNothingUnsent shortens the window, as Config.UntilSteady does.
 func TestWindowThatEndsEarlyLeavesNothingUnsent(t *testing.T) {
 	s := newSim(t, Config{Rate: 100, Duration: time.Minute}, func(s *sim, r *kgo.Record, answer answer) {
 		if s.now == 2e9 {

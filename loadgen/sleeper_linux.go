@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sleeper waits for an instant with a timerfd read through the runtime's poller: time.Sleep rounds to a millisecond when the
-// process is otherwise idle (the poller's epoll timeout), which would put up to 1 ms into every delay at low rates; a timerfd
-// wakes the poller itself. Owner: one sender.
+// sleeper sleeps by reading a timerfd through the runtime's poller. In an otherwise idle process, time.Sleep rounds up
+// to the poller's epoll timeout of a millisecond, which would add up to 1 ms to every delay at low rates. A timerfd
+// wakes the poller directly. Each sender owns one sleeper.
 type sleeper struct {
 	clk *clock
 	fd  int

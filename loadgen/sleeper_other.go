@@ -4,7 +4,7 @@ package loadgen
 
 import "time"
 
-// sleeper waits for an instant. Owner: one sender.
+// sleeper sleeps until a given time. Each sender owns one sleeper.
 type sleeper struct{ clk *clock }
 
 func newSleeper(clk *clock) (*sleeper, error) { return &sleeper{clk}, nil }

@@ -10,41 +10,43 @@ import (
 	"dyno/loadgen/internal/proof"
 )
 
-// slot is one record that is reused: its value is filled once and only the header changes, its
-// record and promise are reused. Between take and release it belongs to the record in flight.
+// slot is a reusable record with its promise. The value is filled once, and only its header changes between sends. From
+// ring.pop until ring.push, the slot belongs to the record in flight.
 type slot struct {
 	rec      kgo.Record
-	value    []byte // full length; owner: the slot for ever
-	size     int    // of the value
+	value    []byte // full-length buffer, owned by the slot
+	size     int    // bytes of value in use
 	body     uint32 // proof.BodyCRC of value[:size]
 	key      [keyBytes]byte
 	part     int32
 	seq      uint64
 	intended int64
 	sent     int64
-	promise  func(*kgo.Record, error) // bound once
+	promise  func(*kgo.Record, error) // created once, so that sending does not allocate
 }
 
-// ring is the bounded queue of free slots from the promises back to the sender: one pusher at a time, one popper.
+// ring is a bounded queue that returns free slots from the promises to the sender. It allows one pusher at a time and
+// one popper.
 //
-// Invariant: head <= tail <= head + len(buf), and every slot is either in the ring or in flight, so push never overflows.
-// Each index is written by one side with a sequentially consistent store after the slot it publishes, so the other side sees the
-// slot whole.
+// Invariant: head <= tail <= head + len(buf). Every slot is either in the ring or in flight, so push never overflows.
+// Each index has one writer, which updates it with a sequentially consistent store after accessing the slot, so the
+// other side sees the slot completely.
 //
-// Sleeping: the popper stores need, then loads tail; the pusher stores tail, then loads need. In any order of these four at least
-// one of them sees the other's store, so a wake is never missed; the CompareAndSwap lets exactly one of them act on it.
+// To sleep, the popper stores need and then loads tail. The pusher stores tail and then loads need. In any interleaving
+// at least one side sees the other side's store, so no wake-up is missed. The CompareAndSwap ensures that exactly one
+// side acts on it.
 type ring struct {
 	buf  []*slot
 	mask uint64
 	_    [64]byte
-	head atomic.Uint64 // next to pop; owner: sender
+	head atomic.Uint64 // next index to pop; written by the sender
 	_    [64]byte
-	tail atomic.Uint64 // next to push; owner: promises
-	need atomic.Uint64 // free slots the sleeping popper waits for; 0: awake
-	wake chan struct{} // capacity 1; sender: the pusher that cleared need; never closed
+	tail atomic.Uint64 // next index to push; written by the promises
+	need atomic.Uint64 // number of free slots that the sleeping popper waits for; 0 if it is awake
+	wake chan struct{} // capacity 1; the pusher that clears need sends on it; never closed
 }
 
-// newRing holds at least n slots.
+// newRing returns a ring with room for at least n slots.
 func newRing(n int) *ring {
 	size := 1
 	for size < n {
@@ -62,7 +64,7 @@ func (r *ring) push(s *slot) {
 	}
 }
 
-// pop returns nil when nothing is free.
+// pop returns a free slot, or nil if there is none.
 func (r *ring) pop() *slot {
 	h := r.head.Load()
 	if h == r.tail.Load() {
@@ -73,11 +75,11 @@ func (r *ring) pop() *slot {
 	return s
 }
 
-// len is the number of free slots.
+// len returns the number of free slots.
 func (r *ring) len() int { return int(r.tail.Load() - r.head.Load()) }
 
-// wait blocks the popper until n slots are free or the context ends. Waiting for more than one keeps a full pipeline from waking
-// the sender for each record.
+// wait blocks the popper until n slots are free or the context ends. Waiting for more than one keeps a full pipeline
+// from waking the sender for each record.
 func (r *ring) wait(ctx context.Context, n int) error {
 	r.need.Store(uint64(n))
 	if r.len() >= n && r.need.CompareAndSwap(uint64(n), 0) {
@@ -88,15 +90,15 @@ func (r *ring) wait(ctx context.Context, n int) error {
 		return nil
 	case <-ctx.Done():
 		if !r.need.CompareAndSwap(uint64(n), 0) {
-			<-r.wake // the pusher was faster: take its token, so that the next wait starts clean
+			<-r.wake // the pusher won the race; consume its signal before the next wait
 		}
 		return ctx.Err()
 	}
 }
 
-// newSlots makes n slots over one slab. Where sizes vary each slot keeps a size drawn from the distribution: the ring is first in,
-// first out, so every slot, hence every size, is used equally often. A lone slot (closed loop) gets the largest size and is cut
-// per record.
+// newSlots creates n slots backed by one allocation. If sizes vary, each slot gets a fixed size drawn from the
+// distribution. The ring is FIFO, so all slots and therefore all sizes are used equally often. A single slot (closed
+// loop) gets the maximum size and is resliced for each record.
 func newSlots(n int, w *Workload, seed, producer uint64) []slot {
 	var key [32]byte
 	for i := range 8 {

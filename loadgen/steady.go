@@ -21,8 +21,8 @@ const (
 	stableMin = 10
 	// dipBelow is the share of the median rate below which a second is part of a dip.
 	dipBelow = 0.8
-	// latencyFloor is added to each latency of a series before the test, so that a change of a fraction of a
-	// millisecond does not matter, whatever its ratio.
+	// latencyFloor is added to each latency before the test, so that a change of a fraction of a millisecond is ignored
+	// even if its ratio is large.
 	latencyFloor = float64(time.Millisecond)
 )
 
@@ -88,8 +88,8 @@ func (s seconds) rates() []float64 {
 }
 
 // latencies returns a quantile of the response time of each interval plus latencyFloor, or nil if no response was
-// measured. An interval without an answer takes the value of the next answers, which waited through it, or of the
-// last answers if none followed.
+// measured. An interval without responses takes the value of the next interval with responses, whose records waited
+// through it. If there is no such interval, it takes the last known value.
 func (s seconds) latencies(quantile func(*Quantiles) int64) []float64 {
 	var values []float64
 	for i := range s {
@@ -103,7 +103,7 @@ func (s seconds) latencies(quantile func(*Quantiles) int64) []float64 {
 	return values
 }
 
-// verdicts are the results of the test for throughput, p50 and p99.
+// verdicts holds the steadiness of the throughput, the p50 and the p99, in that order.
 type verdicts [3]timeseries.Steadiness
 
 func (s seconds) test() verdicts {
@@ -198,7 +198,7 @@ func (s seconds) response() *Quantiles {
 	return QuantilesOf(all)
 }
 
-// levelSchedule reports whether the load asks for the same rate in every second. Only such a load can be steady.
+// levelSchedule reports whether the load schedules the same rate in every second. Only such a load can be steady.
 func (c *Config) levelSchedule() bool {
 	p := &c.Profile
 	return c.Rate == 0 || p.Arrivals != Step && (p.Arrivals != Burst || time.Second%p.BurstPeriod == 0)
@@ -222,19 +222,21 @@ func (s *session) testSteadiness(r *Result) {
 // Rates returns the acknowledged records/s of each whole second of the timed window.
 func (r *Result) Rates() []float64 { return r.timed.rates() }
 
-// writeSteadiness says whether the window was steady, and if it was not, what changed and when.
+// writeSteadiness writes whether the window was steady and, if it was not, what changed and when.
 func (r *Result) writeSteadiness(w io.Writer) {
 	switch {
 	case r.varies:
 		fmt.Fprintln(w, "steady\tunknown: the schedule changes the rate")
 	case r.Steady == nil:
-		fmt.Fprintf(w, "steady\tunknown: the run is too short to tell (at least %v, more if noisy)\n", timeseries.SteadyMin)
+		fmt.Fprintf(w, "steady\tunknown: the run is too short to tell (at least %v, more if noisy)\n",
+			timeseries.SteadyMin)
 	case *r.Steady:
 		fmt.Fprintln(w, "steady\tyes: no shift or drift in throughput or latency")
 	default:
 		fmt.Fprintln(w, "steady\tnot steady: the figures of the whole window mix different phases")
 		latency := func(ns float64) string { return formatRate(ns/1e6, 0) }
-		writePhases(w, "throughput", "msg/s", r.Steadiness.Throughput, func(v float64) string { return formatRate(v, 0) })
+		writePhases(w, "throughput", "msg/s", r.Steadiness.Throughput,
+			func(v float64) string { return formatRate(v, 0) })
 		writePhases(w, "response p50", "ms", r.Steadiness.P50, latency)
 		writePhases(w, "response p99", "ms", r.Steadiness.P99, latency)
 	}

@@ -55,7 +55,7 @@ func runPaced(t *testing.T, cfg loadgen.Config, rate func(second float64) float6
 	return r
 }
 
-// cliffAt is 60 records/s up to a second, and 20 records/s from then on.
+// cliffAt returns a rate of 60 records/s until second at, and 20 records/s afterwards.
 func cliffAt(at float64) func(float64) float64 {
 	return func(second float64) float64 {
 		if second < at {

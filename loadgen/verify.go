@@ -10,37 +10,36 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Offence is the place of one violation.
+// Offence locates one violation.
 type Offence struct {
 	Kind      string `json:"kind"` // lost, duplicated, reordered, corrupted, refused, misplaced, truncated
 	Partition int32  `json:"partition"`
-	Offset    int64  `json:"offset"` // -1 for a lost record, and if a live consumer did not keep it
+	Offset    int64  `json:"offset"` // -1 if the record is lost or a live consumer did not sample its offset
 	Producer  uint32 `json:"producer"`
 	Seq       uint64 `json:"seq"`
 }
 
-// offencesMax bounds the places kept per kind.
+// offencesMax limits the number of Offences stored for each kind.
 const offencesMax = 5
 
-// Verification is what reading everything back showed.
+// Verification is the result of reading the records back.
 type Verification struct {
-	Read       int64 `json:"read"` // good records of this run; of a Read, of any load
+	Read       int64 `json:"read"` // intact records of this run; for Read, of any run
 	Lost       int64 `json:"lost"`
 	Duplicated int64 `json:"duplicated"`
 	Reordered  int64 `json:"reordered"`
 	Corrupted  int64 `json:"corrupted"`
-	// Refused records were read back although an answer had refused them.
+	// Refused counts records that were read back although the broker had rejected them.
 	Refused int64 `json:"refused_present"`
-	// Misplaced records were read at another offset than their acknowledgement named; one record in 512 is compared.
+	// Misplaced counts records read at a different offset than was acknowledged. One record in 512 is checked.
 	Misplaced int64 `json:"misplaced"`
-	// Undecodable partitions end in a batch that no client can decode (counted in Corrupted too, once); what follows it was not read
-	// and, where acknowledged, counts as lost.
+	// Undecodable counts partitions with a batch that no client can decode. Each also counts once in Corrupted. The
+	// records after that batch were not read, and count as lost if they were acknowledged.
 	Undecodable int64 `json:"undecodable"`
-	// Foreign records lie between the run's first and last offset and were written by another
-	// client; in a topic this run made itself, a record that no load generator wrote counts as
-	// corrupted instead.
+	// Foreign counts records that another client wrote between the run's first and last offset. If this run created the
+	// topic, a record that no load generator wrote counts as corrupted instead.
 	Foreign int64 `json:"foreign"`
-	// Unacked records were read back although their fate was unknown; that is allowed.
+	// Unacked counts records that were read back although their fate was unknown. This is not a violation.
 	Unacked int64 `json:"unacked_present"`
 	// Unchecked records were acknowledged, and retention deleted them before the live consumer had read them. They
 	// are neither lost nor verified.
@@ -53,12 +52,13 @@ type Verification struct {
 	kept map[string]int
 }
 
-// clean says that all was read back, once and as it was written; with acks=1 or 0 that it was not may be no violation.
+// clean reports whether every record was read back intact, in order and exactly once. At acks 1 and 0, a verification
+// can be unclean without a violation.
 func (v *Verification) clean() bool {
 	return v != nil && v.Lost+v.Duplicated+v.Reordered+v.Corrupted == 0
 }
 
-// found counts an offence, and keeps the first places of its kind.
+// found counts an offence, and stores it if it is among the first of its kind.
 func (v *Verification) found(count *int64, kind string, o Offence) {
 	*count++
 	o.Kind = kind
@@ -75,7 +75,7 @@ func (v *Verification) keep(o Offence) {
 	}
 }
 
-// undecodable books a batch that does not decode, at the offset that was asked for.
+// undecodable counts a batch that cannot be decoded. offset is the fetch offset.
 func (v *Verification) undecodable(partition int32, offset int64) {
 	v.Undecodable++
 	v.found(&v.Corrupted, "corrupted", Offence{Partition: partition, Offset: offset})
@@ -100,7 +100,7 @@ func (v *Verification) add(o *Verification) {
 	}
 }
 
-// verify checks every record of the run, if the configuration asks for it.
+// verify checks every record of the run if verification is enabled.
 func (s *session) verify(ctx context.Context) (*Verification, error) {
 	switch {
 	case s.cfg.VerifyLive:
@@ -115,14 +115,14 @@ func (s *session) verify(ctx context.Context) (*Verification, error) {
 func (s *session) finishLive(ctx context.Context) (*Verification, error) {
 	l := s.load
 	err := l.behind
-	if err == nil { // at acks 1 and 0 the final offsets may be later than the offsets that the load waited for
+	if err == nil { // at acks 1 and 0, the final offsets may be higher than the offsets that drive waited for
 		err = l.cons.catchUp(ctx, s.final)
 	}
 	l.cons.close()
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrIncomplete, err)
 	}
-	v, named := &Verification{}, s.named()
+	v, named := &Verification{}, s.ackedEnds()
 	ends, err := s.endsAfterReading(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("%w: list the end offsets: %w", ErrIncomplete, err)
@@ -140,21 +140,23 @@ func (s *session) endsAfterReading(ctx context.Context) ([]int64, error) {
 	if s.hidden(s.final) == 0 {
 		return s.final, nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), showMax)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), visibleWaitMax)
 	defer cancel()
 	return s.loaded.Ends(ctx)
 }
 
-// readBack reads this run's offsets after the window and judges each record.
+// readBack reads this run's records after the window and checks each of them.
 //
-// The client's own batch checksum stays off: a damaged batch must be counted by the records' checksums, not hidden behind a fetch
-// error. A batch so damaged that it does not decode is a fetch error all the same: no client gets past it, so it counts as corrupted,
-// its partition ends there and the acknowledged records from there on are lost.
+// The client's batch checksum validation is disabled, so that damage is counted through the record checksums instead of
+// hidden by a fetch error. A batch that cannot be decoded still causes a fetch error. No client can read past such a
+// batch, so it counts as corrupted, and the acknowledged records from there to the end of the partition count as lost.
 func (s *session) readBack(ctx context.Context) (*Verification, error) {
-	if ctx.Err() != nil { // the load was interrupted; what was sent is still judged, if that is soon done: reading is faster than writing
+	// An interrupted load is still verified, but with a time limit. Reading is faster than writing.
+	if ctx.Err() != nil {
 		most := max(s.cfg.DrainTimeout, time.Duration(s.load.clk.now())/4)
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(context.WithoutCancel(ctx), most, fmt.Errorf("interrupted, and more to read back than %v allow", most.Round(time.Second)))
+		ctx, cancel = context.WithTimeoutCause(context.WithoutCancel(ctx), most,
+			fmt.Errorf("the run was interrupted, and reading back took longer than %v", most.Round(time.Second)))
 		defer cancel()
 	}
 	partitions := make([]int32, len(s.lead))

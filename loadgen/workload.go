@@ -13,20 +13,21 @@ import (
 	"dyno/loadgen/internal/proof"
 )
 
-// Workload is what the records look like.
+// Workload describes the sizes, keys and contents of the records.
 type Workload struct {
 	Size Size
 	Keys Keys
-	// Compressibility is the share of a body a codec can remove: 0 is incompressible (the default), 0.75 leaves about a quarter.
+	// Compressibility is the share of a value's body that a codec can remove. The default of 0 is incompressible, and
+	// 0.75 compresses to about a quarter.
 	Compressibility float64
 }
 
-// Size is the distribution of record values, header included, in bytes.
+// Size is the distribution of value sizes in bytes, including the header.
 type Size struct {
-	Fixed int     // default 1024; 0 with Mean set
-	Mean  int     // log-normal with this mean
-	Sigma float64 // of the underlying normal; default 0.5
-	Max   int     // cut of the log-normal; default 16x the mean, but no more than batchBytes unless the mean is
+	Fixed int     // default 1024; must be 0 if Mean is set
+	Mean  int     // if set, sizes are log-normal with this mean
+	Sigma float64 // standard deviation of the underlying normal distribution; default 0.5
+	Max   int     // cap on log-normal sizes; default 16x Mean, limited to one batch unless Mean is larger
 }
 
 // Keys is the distribution of record keys.
@@ -35,14 +36,14 @@ type Keys struct {
 	Count int     // distinct keys; default 100,000
 	Skew  float64 // zipf exponent, above 1; default 1.1
 	Hot   int     // keys in the hot set; default 1 % of Count
-	Share float64 // of the records that go to the hot set; default 0.9
+	Share float64 // share of the records that use a hot key; default 0.9
 }
 
 const (
 	keyBytes     = 16
 	keyCountMax  = 1 << 24
 	drawsPerRing = 1 << 16 // pre-drawn sizes and keys per producer; the ring repeats after that many records
-	bodyCell     = 256     // bytes over which random and constant bytes alternate to meet a compressibility
+	bodyCell     = 256     // bytes per cell, which has a random part and a constant part; see fillBody
 )
 
 func (w *Workload) setDefaults() {
@@ -66,19 +67,21 @@ func (w *Workload) validate() error {
 	case s.Fixed != 0 && s.Mean != 0:
 		return usage("size: fixed and log-normal exclude each other")
 	case s.fixed() && s.Fixed < proof.HeaderBytes || s.max() > recordBytesMax:
-		return usage("size %s: want %d (the verification header) to %d bytes", s, proof.HeaderBytes, recordBytesMax)
+		return usage("size %s: want %d bytes (the size of the verification header) to %d bytes", s, proof.HeaderBytes,
+			recordBytesMax)
 	case !s.fixed() && (s.Mean <= proof.HeaderBytes || s.Mean > s.Max || !(s.Sigma > 0 && s.Sigma <= 4)):
-		return usage("size %s: want a mean of %d to max and a sigma in (0, 4]", s, proof.HeaderBytes+1)
+		return usage("size %s: want a mean between %d and the maximum, and a sigma in (0, 4]", s, proof.HeaderBytes+1)
 	case !(w.Compressibility >= 0 && w.Compressibility <= 1):
 		return usage("compressibility %v: want 0 to 1", w.Compressibility)
 	case !slices.Contains([]string{"none", "uniform", "zipf", "hot"}, k.Kind):
 		return usage("keys %q: want none, uniform, zipf or hot", k.Kind)
 	case k.Count < 1 || k.Count > keyCountMax:
-		return usage("keys: %d distinct, want 1 to %d", k.Count, keyCountMax)
+		return usage("keys: %d distinct keys, want 1 to %d", k.Count, keyCountMax)
 	case k.Kind == "zipf" && !(k.Skew > 1 && k.Skew <= 10):
 		return usage("keys: zipf skew %v, want above 1 and at most 10", k.Skew)
 	case k.Kind == "hot" && (k.Hot < 1 || k.Hot > k.Count || !(k.Share >= 0 && k.Share <= 1)):
-		return usage("keys: hot set of %d of %d with share %v, want 1 to all and 0 to 1", k.Hot, k.Count, k.Share)
+		return usage("keys: %d hot keys of %d with share %v: want 1 to COUNT hot keys and a share of 0 to 1", k.Hot,
+			k.Count, k.Share)
 	}
 	return nil
 }
@@ -94,7 +97,7 @@ func (s *Size) max() int {
 	return s.Max
 }
 
-// String is the flag's spelling.
+// String returns the value in flag syntax.
 func (s *Size) String() string {
 	if s.fixed() {
 		return strconv.Itoa(s.Fixed)
@@ -102,7 +105,7 @@ func (s *Size) String() string {
 	return fmt.Sprintf("lognormal:%d:%g:%d", s.Mean, s.Sigma, s.Max)
 }
 
-// ParseSize reads 1024 or lognormal:MEAN[:SIGMA[:MAX]].
+// ParseSize parses a size in bytes, such as 1024, or lognormal:MEAN[:SIGMA[:MAX]].
 func ParseSize(text string) (Size, error) {
 	var s Size
 	var errs [3]error
@@ -124,7 +127,7 @@ func ParseSize(text string) (Size, error) {
 	return s, nil
 }
 
-// ParseKeys reads none, uniform[:COUNT], zipf[:COUNT[:SKEW]] or hot[:COUNT[:HOT[:SHARE]]].
+// ParseKeys parses none, uniform[:COUNT], zipf[:COUNT[:SKEW]] or hot[:COUNT[:HOT[:SHARE]]].
 func ParseKeys(text string) (Keys, error) {
 	bad := usage("keys %q: want none, uniform[:COUNT], zipf[:COUNT[:SKEW]] or hot[:COUNT[:HOT[:SHARE]]]", text)
 	f := strings.Split(text, ":")
@@ -151,7 +154,7 @@ func ParseKeys(text string) (Keys, error) {
 	return k, nil
 }
 
-// String is the flag's spelling.
+// String returns the value in flag syntax.
 func (k *Keys) String() string {
 	switch k.Kind {
 	case "uniform":
@@ -164,10 +167,10 @@ func (k *Keys) String() string {
 	return "none"
 }
 
-// draws is one producer's pre-drawn sizes and keys: a ring read by a counter, so a record costs an index, not a distribution.
-// Owner: the producer's sender.
+// draws holds one producer's precomputed sizes and keys in a ring, so that each record costs a lookup instead of a
+// random draw. The producer's sender owns it.
 type draws struct {
-	sizes []int32 // nil when fixed
+	sizes []int32 // nil if the size is fixed
 	keys  []int32 // nil without keys
 	at    uint32
 }
@@ -211,7 +214,7 @@ func keyDraw(k *Keys, rng *rand.Rand) func() int {
 	return func() int { return rng.IntN(k.Count) }
 }
 
-// next is the size and key of the next record; key is -1 without keys, size 0 where it is fixed.
+// next returns the size and key of the next record. size is 0 if the size is fixed, and key is -1 if there are no keys.
 func (d *draws) next() (size, key int32) {
 	key = -1
 	if d.keys != nil {
@@ -233,13 +236,14 @@ func putKey(dst []byte, id int32) {
 	}
 }
 
-// keyPartition maps a key to its partition: a multiplicative hash, the same for every producer and run.
+// keyPartition maps a key to a partition with a multiplicative hash that is the same for every producer and run.
 func keyPartition(id int32, partitions int) int32 {
 	h := (uint64(id) + 1) * 0x9e3779b97f4a7c15
 	return int32((h >> 32) % uint64(partitions))
 }
 
-// fillBody fills a value past its header: in each cell of 256 bytes the first share is random, the rest one byte.
+// fillBody fills a value after its header. Each 256-byte cell starts with random bytes and ends with a repeated byte,
+// in the proportion that compressibility sets.
 func fillBody(value []byte, compressibility float64, rng *rand.ChaCha8) {
 	random := int(math.Round((1 - compressibility) * bodyCell))
 	for off := proof.HeaderBytes; off < len(value); off += bodyCell {

@@ -9,58 +9,59 @@ import (
 	"dyno/internal/textfile"
 )
 
-// workloadFile is the YAML form of a workload. The keys that share a name with a flag mean what the flag means. All may
-// be left out, but without a flag for the pace the file says how fast, and `saturate: true` rather than `rate: 0`.
+// workloadFile is the YAML form of a workload. A key with the name of a flag has the same meaning as the flag. All keys
+// are optional, except that the file must set the pace if no flag does. Saturating requires `saturate: true`; `rate: 0`
+// is rejected.
 type workloadFile struct {
 	Rate       float64 `yaml:"rate" doc:"records per second over all producers"`
-	ClosedLoop int     `yaml:"closed-loop" doc:"instead of rate: clients that each wait for the answer to one record"`
-	Saturate   bool    `yaml:"saturate" doc:"instead of rate: true takes all that the cluster can give"`
+	ClosedLoop int     `yaml:"closed-loop" doc:"instead of rate: number of clients, each with one record in flight"`
+	Saturate   bool    `yaml:"saturate" doc:"instead of rate: true sends as fast as the cluster allows"`
 
-	Duration time.Duration `yaml:"duration" doc:"what is measured, such as 60s (default 30s)"`
-	Records  int64         `yaml:"records" doc:"instead of duration: end after so many records"`
-	Warmup   time.Duration `yaml:"warmup" doc:"load before that, which is not measured (default none)"`
+	Duration time.Duration `yaml:"duration" doc:"length of the timed window, such as 60s (default 30s)"`
+	Records  int64         `yaml:"records" doc:"instead of duration: end after this many records"`
+	Warmup   time.Duration `yaml:"warmup" doc:"unmeasured load before the timed window (default none)"`
 
 	UntilSteady bool          `yaml:"until-steady" doc:"true ends the window once the load is level, within duration"`
 	SteadyFor   time.Duration `yaml:"steady-for" doc:"with until-steady, how long the load must be level (default 60s)"`
 
-	Size            string  `yaml:"size" doc:"record value in bytes, or lognormal:MEAN[:SIGMA[:MAX]] (default 1024)"`
+	Size            string  `yaml:"size" doc:"value size in bytes, or lognormal:MEAN[:SIGMA[:MAX]] (default 1024)"`
 	Keys            string  `yaml:"keys" doc:"none, uniform[:COUNT], zipf[:COUNT[:SKEW]] or hot[:COUNT[:HOT[:SHARE]]]"`
 	Compressibility float64 `yaml:"compressibility" doc:"share of a value that a codec can remove, 0 to 1 (default 0)"`
 	Compression     string  `yaml:"compression" doc:"none, gzip, snappy, lz4 or zstd (default none)"`
 
 	Arrivals string `yaml:"arrivals" doc:"with rate: uniform, poisson, burst or step (default uniform)"`
 	Burst    struct {
-		Period time.Duration `yaml:"period" doc:"with arrivals: burst, from one burst to the next (default 1s)"`
+		Period time.Duration `yaml:"period" doc:"with arrivals: burst, the time between burst starts (default 1s)"`
 		Duty   float64       `yaml:"duty" doc:"share of the period in which records are sent, up to 1 (default 0.2)"`
 	} `yaml:"burst"`
-	Steps int `yaml:"steps" doc:"with arrivals: step, how many lead to the full rate (default 5)"`
+	Steps int `yaml:"steps" doc:"with arrivals: step, the number of steps up to the full rate (default 5)"`
 
 	Acks      string        `yaml:"acks" doc:"all, 1 or 0 (default all)"`
-	Linger    time.Duration `yaml:"linger" doc:"how long a client waits to fill a batch (default not at all)"`
-	Producers int           `yaml:"producers" doc:"producing clients (default 2)"`
-	Consumers int           `yaml:"consumers" doc:"clients that read meanwhile, for the end-to-end latency (default none)"`
-	Seed      uint64        `yaml:"seed" doc:"of schedule, sizes, keys and payload (default 1)"`
+	Linger    time.Duration `yaml:"linger" doc:"how long a client waits to fill a batch (default 0)"`
+	Producers int           `yaml:"producers" doc:"number of producers (default 2)"`
+	Consumers int           `yaml:"consumers" doc:"number of consumers that measure end-to-end latency (default 0)"`
+	Seed      uint64        `yaml:"seed" doc:"random seed for schedule, sizes, keys and payload (default 1)"`
 }
 
 // WorkloadKeys lists the keys of a workload file and what they mean.
 func WorkloadKeys() []textfile.Key { return textfile.Keys(workloadFile{}) }
 
-// Settings that exclude each other, as keys and as flags: a flag overrides whichever of them the file names.
+// Groups of mutually exclusive settings. A flag overrides every key of its group in the file.
 var (
 	paces = []string{"rate", "closed-loop", "saturate"}
 	ends  = []string{"duration", "records"}
 )
 
-// ApplyWorkloadFile is ReadWorkload for callers who have no use for the notes.
+// ApplyWorkloadFile is like ReadWorkload but discards the notes.
 func ApplyWorkloadFile(path string, cfg *Config, given func(flag string) bool) error {
 	_, err := ReadWorkload(path, cfg, given)
 	return err
 }
 
-// ReadWorkload reads a YAML workload into cfg, but for the settings whose flag was given. It also takes the workloads
-// of OpenMessaging Benchmark. Notes are what the file says and the load does not do, a sentence each. Errors wrap
-// ErrUsage and carry file, line and column. A file that does not say how fast is one, where no flag and nothing in cfg
-// does.
+// ReadWorkload reads a YAML workload into cfg, skipping the settings for which given reports a flag. It also accepts
+// OpenMessaging Benchmark workloads. Each note is a sentence about a setting in the file that the load does not honour.
+// Errors wrap ErrUsage and include the file, line and column. It is an error if neither the file, a flag nor cfg sets
+// the pace.
 func ReadWorkload(path string, cfg *Config, given func(flag string) bool) (notes []string, err error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
@@ -70,7 +71,7 @@ func ReadWorkload(path string, cfg *Config, given func(flag string) bool) (notes
 	if err != nil {
 		return nil, usage("workload %w", err)
 	}
-	w := workload{doc: doc, given: given, keys: doc.Keys()}
+	w := workloadReader{doc: doc, given: given, keys: doc.Keys()}
 	if w.given == nil {
 		w.given = func(string) bool { return false }
 	}
@@ -87,37 +88,37 @@ func ReadWorkload(path string, cfg *Config, given func(flag string) bool) (notes
 			continue
 		}
 		if err := w.apply(cfg, key); err != nil {
-			return nil, w.wrong(key, "%s", strings.TrimPrefix(err.Error(), ErrUsage.Error()+": "))
+			return nil, w.keyError(key, "%s", strings.TrimPrefix(err.Error(), ErrUsage.Error()+": "))
 		}
 	}
 	if err := w.checkPace(cfg); err != nil {
 		return nil, err
 	}
-	return w.notes, w.checkIdle(cfg)
+	return w.notes, w.checkUnused(cfg)
 }
 
-// workload is a file that is being read.
-type workload struct {
+// workloadReader holds the state for reading one workload file.
+type workloadReader struct {
 	doc   *textfile.Document
 	file  workloadFile
 	given func(flag string) bool
-	keys  []string          // that it has
-	from  map[string]string // what the file calls a key; nil: the same
+	keys  []string          // the keys present in the file
+	from  map[string]string // original name of each translated key; nil if the file was not translated
 	notes []string
 }
 
-func (w *workload) has(key string) bool { return slices.Contains(w.keys, key) }
+func (w *workloadReader) has(key string) bool { return slices.Contains(w.keys, key) }
 
-// wrong is an ErrUsage about a key, or about the file where it lacks the key.
-func (w *workload) wrong(key, format string, args ...any) error {
+// keyError returns an ErrUsage that points to a key, or to the file if the key is absent.
+func (w *workloadReader) keyError(key, format string, args ...any) error {
 	if name, ok := w.from[key]; ok {
 		key = name
 	}
 	return usage("workload %w", w.doc.Errorf(key, format, args...))
 }
 
-// overridden says that a flag decides instead of the file.
-func (w *workload) overridden(key string) bool {
+// overridden reports whether a flag overrides a key.
+func (w *workloadReader) overridden(key string) bool {
 	switch {
 	case slices.Contains(paces, key):
 		return slices.ContainsFunc(paces, w.given)
@@ -131,8 +132,8 @@ func (w *workload) overridden(key string) bool {
 	return w.given(key)
 }
 
-// apply takes over one key.
-func (w *workload) apply(cfg *Config, key string) (err error) {
+// apply copies the value of one key to cfg.
+func (w *workloadReader) apply(cfg *Config, key string) (err error) {
 	f := &w.file
 	switch key {
 	case "size":
@@ -183,52 +184,53 @@ func (w *workload) apply(cfg *Config, key string) (err error) {
 	return err
 }
 
-// checkPace refuses a load that nobody asked for: without a pace it would take all that the cluster can give. A zero is
-// refused, too, where it would silently become the default.
-func (w *workload) checkPace(cfg *Config) error {
-	const ways = "give rate: or closed-loop:, or saturate: true to take all that the cluster can give"
+// checkPace rejects a workload without a pace, which would saturate the cluster by accident. It also rejects zero
+// values that would silently be replaced by their defaults.
+func (w *workloadReader) checkPace(cfg *Config) error {
+	const ways = "set rate or closed-loop, or set saturate: true to send as fast as the cluster allows"
 	paced := cfg.Rate != 0 || cfg.ClosedLoop != 0
 	switch {
 	case w.overridden("rate"):
 	case w.file.Saturate && paced:
-		return w.wrong("saturate", "saturate excludes rate and closed-loop")
+		return w.keyError("saturate", "saturate excludes rate and closed-loop")
 	case paced || w.file.Saturate:
 	case len(w.keys) == 0:
-		return w.wrong("", "it is empty: %s", ways)
+		return w.keyError("", "the file is empty: %s", ways)
 	default:
 		if w.has("saturate") {
-			return w.wrong("saturate", "saturate is not true: %s", ways)
+			return w.keyError("saturate", "saturate is not true: %s", ways)
 		}
 		for _, key := range paces {
 			if w.has(key) {
-				return w.wrong(key, "%s has no value above 0: %s", key, ways)
+				return w.keyError(key, "%s has no value above 0: %s", key, ways)
 			}
 		}
-		return w.wrong("", "it does not say how fast: %s", ways)
+		return w.keyError("", "the file sets no pace: %s", ways)
 	}
 	for _, key := range ends {
 		if w.has(key) && cfg.Duration == 0 && cfg.Records == 0 && !w.overridden(key) {
-			return w.wrong(key, "%s: want a value above 0", key)
+			return w.keyError(key, "%s: want a value above 0", key)
 		}
 	}
 	if w.has("producers") && cfg.Producers == 0 && cfg.ClosedLoop == 0 && !w.given("producers") {
-		return w.wrong("producers", "producers: want a value above 0")
+		return w.keyError("producers", "producers: want a value above 0")
 	}
 	return nil
 }
 
-// checkIdle refuses keys that would do nothing, unless a flag took away what they belong to.
-func (w *workload) checkIdle(cfg *Config) error {
+// checkUnused rejects keys that have no effect, unless a flag overrode the setting that they depend on.
+func (w *workloadReader) checkUnused(cfg *Config) error {
 	for key, of := range map[string]Arrivals{"burst": Burst, "steps": Step} {
 		if w.has(key) && !w.doc.Empty(key) && !w.overridden("arrivals") && cfg.Profile.Arrivals != of {
-			return w.wrong(key, "%s does nothing without arrivals: %s", key, of)
+			return w.keyError(key, "%s does nothing without arrivals: %s", key, of)
 		}
 	}
-	if a := cfg.Profile.Arrivals; w.has("arrivals") && !w.overridden("arrivals") && cfg.Rate == 0 && a != "" && a != Uniform {
-		return w.wrong("arrivals", "arrivals: %s does nothing without rate", a)
+	if a := cfg.Profile.Arrivals; w.has("arrivals") && !w.overridden("arrivals") && cfg.Rate == 0 && a != "" &&
+		a != Uniform {
+		return w.keyError("arrivals", "arrivals: %s does nothing without rate", a)
 	}
 	if w.has("producers") && cfg.ClosedLoop > 0 && w.file.Producers > 0 && !w.given("closed-loop") {
-		w.notes = append(w.notes, "producers does nothing beside closed-loop, whose clients send")
+		w.notes = append(w.notes, "producers is ignored, because closed-loop sets the number of clients")
 	}
 	return nil
 }

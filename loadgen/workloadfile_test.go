@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// apply reads a workload file of a text into cfg, below flags.
+// apply reads text as a workload file into cfg, as if the listed flags were given.
 func apply(t *testing.T, text string, cfg *Config, flags ...string) error {
 	t.Helper()
 	_, err := read(t, text, cfg, flags...)
@@ -47,18 +47,19 @@ seed: 9
 	}
 	want := Config{
 		Compression: "zstd", Acks: AcksLeader, Rate: 20_000, Warmup: 5 * time.Second, Duration: time.Minute, Seed: 9,
-		Profile:  Profile{Arrivals: Burst, BurstPeriod: 2 * time.Second, BurstDuty: 0.1},
-		Workload: Workload{Size: Size{Mean: 1024, Sigma: 0.5}, Keys: Keys{Kind: "zipf", Count: 1000, Skew: 1.2}, Compressibility: 0.6},
+		Profile: Profile{Arrivals: Burst, BurstPeriod: 2 * time.Second, BurstDuty: 0.1},
+		Workload: Workload{Size: Size{Mean: 1024, Sigma: 0.5}, Keys: Keys{Kind: "zipf", Count: 1000, Skew: 1.2},
+			Compressibility: 0.6},
 	}
 	if fmt.Sprintf("%+v", cfg) != fmt.Sprintf("%+v", want) {
 		t.Errorf("got  %+v\nwant %+v", cfg, want)
 	}
-	// A pace given by flag overrides the file's, whichever of the two it is.
+	// A pace flag overrides the file's pace, even if they are of different kinds.
 	cfg = Config{ClosedLoop: 4}
 	if err := apply(t, full, &cfg, "closed-loop"); err != nil || cfg.Rate != 0 {
 		t.Errorf("rate %v, %v", cfg.Rate, err)
 	}
-	for text, part := range map[string]string{ // what is wrong, in one line
+	for text, part := range map[string]string{ // file content and the expected part of its one-line error
 		"size: 1024\nratee: 5\n":           "w.yaml:2:1: unknown key",
 		"rate: fast\n":                     "w.yaml:1:7: rate",
 		"burst:\n  period: 1s\n  dutty: 1": "w.yaml:3:3: unknown key",
@@ -79,7 +80,8 @@ seed: 9
 		"rate: 5\nclosed_loop: 6\n":        "did you mean closed-loop?",
 	} {
 		err := apply(t, text, &Config{})
-		if !errors.Is(err, ErrUsage) || !strings.Contains(fmt.Sprint(err), part) || strings.Contains(fmt.Sprint(err), "\n") {
+		if !errors.Is(err, ErrUsage) || !strings.Contains(fmt.Sprint(err), part) ||
+			strings.Contains(fmt.Sprint(err), "\n") {
 			t.Errorf("%q: %v, want one line with %s", text, err, part)
 		}
 	}
@@ -91,12 +93,15 @@ seed: 9
 	}
 }
 
-// TestNobodyAskedToSaturate: a file that names no pace, or a zero, is refused where it would decide; flags and other keys still do.
+// TestNobodyAskedToSaturate: a file with a missing or zero pace is rejected, unless a flag or another key sets the
+// pace.
 func TestNobodyAskedToSaturate(t *testing.T) {
-	for _, text := range []string{"", "\n", "# rate: 5\n", "---\n", "{}", "rate:\n", "rate: null\n", "rate: 0\n", "rate: 0.0\nsize: 100\n", "closed-loop:\n",
+	for _, text := range []string{"", "\n", "# rate: 5\n", "---\n", "{}", "rate:\n", "rate: null\n", "rate: 0\n",
+		"rate: 0.0\nsize: 100\n", "closed-loop:\n",
 		"closed-loop: 0\n", "rate:\nclosed-loop: 0\n", "size: 100\n", "saturate: false\n", "saturate:\n"} {
-		if err := apply(t, text, &Config{}); !errors.Is(err, ErrUsage) || !strings.Contains(fmt.Sprint(err), "saturate: true") {
-			t.Errorf("%q: %v, want it refused with the way to saturate", text, err)
+		if err := apply(t, text, &Config{}); !errors.Is(err, ErrUsage) ||
+			!strings.Contains(fmt.Sprint(err), "saturate: true") {
+			t.Errorf("%q: %v, want an error that explains how to saturate", text, err)
 		}
 		cfg := Config{Rate: 100}
 		if err := apply(t, text, &cfg, "rate"); err != nil || cfg.Rate != 100 {
@@ -114,7 +119,8 @@ func TestNobodyAskedToSaturate(t *testing.T) {
 	}
 }
 
-// TestIdleKeys: a flag may take away what a key belongs to, and what a closed loop ignores is told.
+// TestIdleKeys: a key is accepted if a flag overrides the setting it depends on, and a key that a closed loop ignores
+// produces a note.
 func TestIdleKeys(t *testing.T) {
 	const text = "rate: 5\narrivals: burst\nburst: {duty: 0.5}\n"
 	for _, flag := range []string{"arrivals", "closed-loop", "saturate"} {
@@ -122,7 +128,8 @@ func TestIdleKeys(t *testing.T) {
 			t.Errorf("below --%s: %v", flag, err)
 		}
 	}
-	if notes, err := read(t, "closed-loop: 8\nproducers: 4\n", &Config{}); err != nil || len(notes) != 1 || !strings.Contains(notes[0], "producers") {
+	if notes, err := read(t, "closed-loop: 8\nproducers: 4\n", &Config{}); err != nil || len(notes) != 1 ||
+		!strings.Contains(notes[0], "producers") {
 		t.Errorf("%q, %v", notes, err)
 	}
 }
@@ -152,14 +159,16 @@ func TestOpenMessaging(t *testing.T) {
 	cfg := Config{Create: true}
 	notes, err := read(t, openMessaging, &cfg)
 	want := Config{
-		Create: true, Partitions: 12, Rate: 7000, Duration: 10 * time.Minute, Warmup: time.Minute, Producers: 6, Consumers: 5,
-		Workload: Workload{Size: Size{Fixed: 200}, Keys: Keys{Kind: "uniform", Count: 10_000}, Compressibility: 0.75},
+		Create: true, Partitions: 12, Rate: 7000, Duration: 10 * time.Minute, Warmup: time.Minute, Producers: 6,
+		Consumers: 5,
+		Workload:  Workload{Size: Size{Fixed: 200}, Keys: Keys{Kind: "uniform", Count: 10_000}, Compressibility: 0.75},
 	}
 	if fmt.Sprintf("%+v", cfg) != fmt.Sprintf("%+v", want) || err != nil {
 		t.Errorf("got  %+v, %v\nwant %+v", cfg, err, want)
 	}
 	if got := strings.Join(notes, "\n"); len(notes) != 4 || !strings.Contains(got, "topics: 3") ||
-		!strings.Contains(got, "subscriptionsPerTopic: 2") || !strings.Contains(got, "payloadFile") || !strings.Contains(got, "consumerBacklogSizeGB") {
+		!strings.Contains(got, "subscriptionsPerTopic: 2") || !strings.Contains(got, "payloadFile") ||
+		!strings.Contains(got, "consumerBacklogSizeGB") {
 		t.Errorf("not named: %s", got)
 	}
 	for _, k := range OpenMessagingKeys() {
@@ -168,12 +177,14 @@ func TestOpenMessaging(t *testing.T) {
 		}
 	}
 	cfg = Config{Rate: 5, Partitions: 2, Create: true}
-	if _, err := read(t, openMessaging, &cfg, "rate", "duration", "partitions"); err != nil || cfg.Rate != 5 || cfg.Duration != 0 || cfg.Partitions != 2 {
+	if _, err := read(t, openMessaging, &cfg, "rate", "duration", "partitions"); err != nil || cfg.Rate != 5 ||
+		cfg.Duration != 0 || cfg.Partitions != 2 {
 		t.Errorf("flags do not override: %+v, %v", cfg, err)
 	}
 	for text, part := range map[string]string{
-		"messageSize: 100\nproducerRate: 0\n":                    "w.yaml:2:1: producerRate: 0 searches for the largest rate: dyno maxrate",
-		"messageSize: 100\n":                                     "does not say how fast",
+		"messageSize: 100\nproducerRate: 0\n": "w.yaml:2:1: producerRate: 0 requests a search for " +
+			"the maximum rate: use dyno maxrate",
+		"messageSize: 100\n":                                     "sets no pace",
 		"producerRate: 5\nkeyDistributor: ROUND\n":               "want NO_KEY, KEY_ROUND_ROBIN or RANDOM_NANO",
 		"producerRate: 5\ntestDurationMinutes: ${minutes:-15}\n": "want a whole number",
 		"producerRate: 5\nmesageSize: 5\n":                       "did you mean messageSize?",
@@ -188,10 +199,11 @@ func TestOpenMessaging(t *testing.T) {
 	}
 }
 
-// TestManyProducers: their buffers shrink to what all may take; few keep theirs.
+// TestManyProducers: buffers shrink to fit the total limit if there are many producers, and not otherwise.
 func TestManyProducers(t *testing.T) {
 	for _, size := range []int{40, 100, 1024, 65536} {
-		cfg := Config{Brokers: []string{"a:9092"}, Rate: 5, Producers: 1000, Workload: Workload{Size: Size{Fixed: size}}}
+		cfg := Config{Brokers: []string{"a:9092"}, Rate: 5, Producers: 1000,
+			Workload: Workload{Size: Size{Fixed: size}}}
 		if err := cfg.Validate(); err != nil {
 			t.Errorf("%d bytes: %v", size, err)
 		}

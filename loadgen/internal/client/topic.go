@@ -1,5 +1,5 @@
-// Package client is what a load needs of a Kafka cluster beside its producers: a topic that is made, waited for,
-// listed, read and deleted, and the reasons that the clients of a load keep to themselves.
+// Package client provides the Kafka operations that a load needs apart from producing: creating and deleting a topic,
+// waiting for its leaders, and listing its offsets. It also captures the errors that franz-go retries silently.
 package client
 
 import (
@@ -19,26 +19,26 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// ID is what clients call themselves.
+// ID is the Kafka client id of the load generator.
 const ID = "dyno-load"
 
 const (
-	// askEvery is the pause between two questions for leaders or offsets.
-	askEvery = 50 * time.Millisecond
-	// stubbornMax is how many answers in a row may be neither a broker's nor one that may pass before they are believed: a
-	// certificate that does not match, a login that is missing.
-	stubbornMax = 3
-	// topicRequestMax is how long a broker may work on the making or the deletion of a topic before it answers that time is over.
+	// pollInterval is the pause between two requests for leaders or offsets.
+	pollInterval = 50 * time.Millisecond
+	// permanentErrorsMax is the number of consecutive failures after which await gives up, if they are neither Kafka
+	// error codes nor transient. Examples are a certificate mismatch and missing authentication.
+	permanentErrorsMax = 3
+	// topicRequestMax is the broker-side timeout for creating or deleting a topic.
 	topicRequestMax = 15 * time.Second
-	// throttledWaitMin is the pause before a request that a quota refused, where the answer names none.
+	// throttledWaitMin is the minimum pause before a throttled request is retried.
 	throttledWaitMin = 100 * time.Millisecond
-	// removeMax is how long the deletion of a topic may take where a quota puts it off.
+	// removeMax limits the total time to delete a topic while a quota delays the deletion.
 	removeMax = 5 * time.Minute
 
 	cleanupPolicy = "cleanup.policy"
 )
 
-// DialAny connects to any one broker and hangs up: the clear and quick answer to a wrong address.
+// DialAny checks that at least one broker accepts a TCP connection, so that a wrong address fails quickly and clearly.
 func DialAny(ctx context.Context, brokers []string, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -66,42 +66,42 @@ func DialAny(ctx context.Context, brokers []string, timeout time.Duration) error
 	return fmt.Errorf("%w: %s", ErrUnreachable, strings.Join(all, "; "))
 }
 
-// Topic is the topic under load, as an administrator sees it.
+// Topic administers the topic under load.
 type Topic struct {
-	Leaders  []int32 // the broker that leads each partition, as it was last asked for
-	Replicas int     // of the partition that has the fewest
-	Made     bool    // Create made it, so nobody wrote to it before
+	Leaders  []int32 // leader of each partition in the latest metadata
+	Replicas int     // smallest replica count of any partition
+	Made     bool    // Create created the topic, so it has no earlier records
 
-	name     string
-	cl       *kgo.Client
-	adm      *kadm.Client
-	heard    *Witness
-	doubtful bool // made, but the creation was not answered
+	name        string
+	cl          *kgo.Client
+	adm         *kadm.Client
+	witness     *Witness
+	unconfirmed bool // Made is assumed, because the create request had no definite outcome
 }
 
-// NewTopic has a client of its own, with opts, which heard is the hook of. The topic need not exist.
-func NewTopic(name string, opts []kgo.Opt, heard *Witness) (*Topic, error) {
-	// The client itself tries a request again for 30 s, but offsets asks again for what is missing alone, and await wants
-	// to know why it has to.
-	patience := func(key int16) time.Duration {
+// NewTopic returns a Topic with its own client. witness must be the hook that opts installs. The topic need not exist.
+func NewTopic(name string, opts []kgo.Opt, witness *Witness) (*Topic, error) {
+	// Disable the client's own 30 s of retries for two requests: offsets retries only the missing partitions, and await
+	// needs to see each error.
+	timeout := func(key int16) time.Duration {
 		if key == int16(kmsg.ListOffsets) || key == int16(kmsg.Metadata) {
 			return time.Nanosecond
 		}
 		return 30 * time.Second
 	}
-	cl, err := kgo.NewClient(append(slices.Clip(opts), kgo.ClientID(ID+"-admin"), kgo.MetadataMinAge(askEvery),
-		kgo.RetryTimeoutFn(patience))...)
+	cl, err := kgo.NewClient(append(slices.Clip(opts), kgo.ClientID(ID+"-admin"), kgo.MetadataMinAge(pollInterval),
+		kgo.RetryTimeoutFn(timeout))...)
 	if err != nil {
 		return nil, err
 	}
-	return &Topic{name: name, cl: cl, adm: kadm.NewClient(cl), heard: heard}, nil
+	return &Topic{name: name, cl: cl, adm: kadm.NewClient(cl), witness: witness}, nil
 }
 
 // Close closes the client.
 func (t *Topic) Close() { t.cl.Close() }
 
-// Create makes the topic if it is missing and notes whether it did. A creation that was not answered may happen all the
-// same, now or later: Made is then set where nobody had the topic before, and doubtful too.
+// Create creates the topic if it is missing, and sets Made if it did. A request without a definite outcome may still
+// take effect, now or later. In that case Create sets Made and unconfirmed if the topic did not exist before.
 func (t *Topic) Create(ctx context.Context, partitions, rf int) error {
 	what := fmt.Sprintf("create topic %s (%d partitions, rf %d)", t.name, partitions, rf)
 	reached := false
@@ -115,9 +115,9 @@ func (t *Topic) Create(ctx context.Context, partitions, rf int) error {
 	}
 	absent := errors.Is(err, kerr.UnknownTopicOrPartition)
 	for {
-		before := t.heard.creations.Load()
+		before := t.witness.creations.Load()
 		words, wait, err := t.createOnce(ctx, partitions, rf)
-		again := t.heard.creations.Load() > before+1
+		again := t.witness.creations.Load() > before+1
 		var answered *kerr.Error
 		switch {
 		case err == nil:
@@ -126,30 +126,31 @@ func (t *Topic) Create(ctx context.Context, partitions, rf int) error {
 		case errors.Is(err, kerr.TopicAlreadyExists):
 			t.Made = t.Made || absent && again
 			return nil
-		case errors.Is(err, kerr.RequestTimedOut): // it goes on; whoever waits for leaders will see
-			t.Made, t.doubtful = absent, absent
+		case errors.Is(err, kerr.RequestTimedOut): // creation continues on the broker; Await sees the outcome
+			t.Made, t.unconfirmed = absent, absent
 			return nil
 		case errors.As(err, &answered) && answered.Retriable: // a quota, or a controller that has moved
 			if !pause(ctx, wait) {
-				return unusable(what, err, fmt.Sprintf("it asks to wait for %v, longer than --connect-timeout leaves", wait))
+				return topicError(what, err,
+					fmt.Sprintf("the broker asks to wait for %v, which exceeds the rest of --connect-timeout", wait))
 			}
 		case answered != nil:
-			return unusable(what, err, words)
+			return topicError(what, err, words)
 		default:
-			t.Made, t.doubtful = absent, absent
-			return unusable(what, t.heard.Explain(err))
+			t.Made, t.unconfirmed = absent, absent
+			return topicError(what, t.witness.Explain(err))
 		}
 	}
 }
 
-// errNoAnswer: a broker left topics or partitions out of its answer.
-var errNoAnswer = errors.New("no answer for them")
+// errNoAnswer means that a broker omitted a topic or partition from its response.
+var errNoAnswer = errors.New("missing from the broker's response")
 
-// createOnce returns the broker's own words, and how long it wants to be left alone.
+// createOnce sends one CreateTopics request, and returns the broker's error message and throttle time.
 func (t *Topic) createOnce(ctx context.Context, partitions, rf int) (words string, wait time.Duration, err error) {
 	topic, keep := kmsg.NewCreateTopicsRequestTopic(), kmsg.NewCreateTopicsRequestTopicConfig()
 	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = t.name, int32(partitions), int16(rf)
-	// A cluster may compact by default, and what it took away would pass for lost.
+	// A cluster may compact topics by default, and records removed by compaction would be counted as lost.
 	keep.Name, keep.Value = cleanupPolicy, kmsg.StringPtr("delete")
 	topic.Configs = append(topic.Configs, keep)
 	req := kmsg.NewPtrCreateTopicsRequest()
@@ -167,13 +168,13 @@ func (t *Topic) createOnce(ctx context.Context, partitions, rf int) (words strin
 	return words, time.Duration(resp.ThrottleMillis) * time.Millisecond, kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 }
 
-// Remove deletes the topic, as often as it takes: a quota may put it off, and a topic whose creation was never answered
-// may still come.
-func (t *Topic) Remove(ctx context.Context, patience time.Duration) error {
+// Remove deletes the topic. It retries while a quota delays the deletion, and while an unconfirmed creation may still
+// take effect.
+func (t *Topic) Remove(ctx context.Context, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, removeMax)
 	defer cancel()
-	for last := time.Now().Add(patience); ; {
-		once, cancel := context.WithTimeout(ctx, patience)
+	for last := time.Now().Add(timeout); ; {
+		once, cancel := context.WithTimeout(ctx, timeout)
 		wait, err := t.deleteOnce(once)
 		cancel()
 		over := time.Now().After(last)
@@ -181,21 +182,21 @@ func (t *Topic) Remove(ctx context.Context, patience time.Duration) error {
 		case err == nil:
 			return nil
 		case errors.Is(err, kerr.UnknownTopicOrPartition):
-			if over || !t.doubtful {
+			if over || !t.unconfirmed {
 				return nil
 			}
 		case errors.Is(err, kerr.ThrottlingQuotaExceeded):
-			over, last = false, time.Now().Add(wait+patience)
-		case !passing(err):
+			over, last = false, time.Now().Add(wait+timeout)
+		case !isTransient(err):
 			over = true
 		}
 		if over || !pause(ctx, wait) {
-			return unusable("delete topic "+t.name+", which is left behind", t.heard.Explain(err))
+			return topicError("delete topic "+t.name+", which is left behind", t.witness.Explain(err))
 		}
 	}
 }
 
-// deleteOnce returns how long the broker wants to be left alone.
+// deleteOnce sends one DeleteTopics request and returns the broker's throttle time.
 func (t *Topic) deleteOnce(ctx context.Context) (wait time.Duration, err error) {
 	topic, req := kmsg.NewDeleteTopicsRequestTopic(), kmsg.NewPtrDeleteTopicsRequest()
 	topic.Topic = kmsg.StringPtr(t.name)
@@ -211,14 +212,14 @@ func (t *Topic) deleteOnce(ctx context.Context) (wait time.Duration, err error) 
 	return time.Duration(resp.ThrottleMillis) * time.Millisecond, kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 }
 
-// pause waits as long as a broker asks for; false where ctx ends before.
+// pause sleeps for a broker's throttle time. It returns false if ctx ends first or its deadline is too close.
 func pause(ctx context.Context, wait time.Duration) bool {
 	wait = max(wait, throttledWaitMin)
 	end, limited := ctx.Deadline()
 	return (!limited || time.Until(end) >= wait) && Sleep(ctx, wait)
 }
 
-// Sleep waits for d; false where ctx ended first.
+// Sleep waits for d. It returns false if ctx ends first.
 func Sleep(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -230,7 +231,7 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// Await waits until every partition has a leader. A topic that is missing is waited for where somebody is making it.
+// Await waits until every partition has a leader. If coming is true, it also waits for a missing topic to appear.
 func (t *Topic) Await(ctx context.Context, coming bool) error {
 	absent := func(err error) bool { return !coming && errors.Is(err, kerr.UnknownTopicOrPartition) }
 	err := t.await(ctx, absent)
@@ -240,42 +241,46 @@ func (t *Topic) Await(ctx context.Context, coming bool) error {
 	return err
 }
 
-// await asks for the topic's leaders until every partition has one, or enough says that an answer is; it is returned as
-// it came. Errors that no waiting mends end it at once.
+// await polls the topic's metadata until every partition has a leader. If enough returns true for an error, await
+// returns that error unchanged. Permanent errors end the wait early.
 func (t *Topic) await(ctx context.Context, enough func(error) bool) error {
-	var last error // that says more than that the time is over
-	for stubborn := 0; ; {
-		err := t.askLeaders(ctx)
+	var last error // the most informative error so far; a timeout does not replace it
+	for failures := 0; ; {
+		err := t.fetchLeaders(ctx)
 		if err == nil || enough(err) {
 			return err
 		}
-		if last == nil || !waited(err) {
+		if last == nil || !isTimeout(err) {
 			last = err
 		}
 		var answered *kerr.Error
 		switch {
-		case passing(err):
-			stubborn = 0
-		case errors.As(err, &answered), stubborn == stubbornMax-1:
-			if err == io.EOF { // the client explains others
-				err = errors.New("a broker ends the connection at the login: are the user, the password and the TLS settings right?")
+		case isTransient(err):
+			failures = 0
+		case errors.As(err, &answered), failures == permanentErrorsMax-1:
+			if err == io.EOF { // the client's other errors explain themselves
+				err = errors.New("a broker closed the connection during authentication: are the user, the password " +
+					"and the TLS settings right?")
 			}
-			return unusable("topic "+t.name, Misfit{err})
+			return topicError("topic "+t.name, HandshakeError{err})
 		default:
-			stubborn++
+			failures++
 		}
-		if Sleep(ctx, askEvery) {
+		if Sleep(ctx, pollInterval) {
 			continue
 		}
-		if last = t.heard.Explain(last); waited(last) { // a broker was dialled before, so it is there and does not talk to us
-			last = fmt.Errorf("a broker accepts connections but gives no answer; are the TLS and SASL settings its own? (%w)", last)
+		// DialAny succeeded, so a timeout means that the broker is running but does not respond.
+		last = t.witness.Explain(last)
+		if isTimeout(last) {
+			last = fmt.Errorf("a broker accepts connections but does not respond; do the TLS and SASL settings match "+
+				"the broker's? (%w)", last)
 		}
-		return unusable("topic "+t.name, last)
+		return topicError("topic "+t.name, last)
 	}
 }
 
-// askLeaders sets Leaders and Replicas once each partition has a leader.
-func (t *Topic) askLeaders(ctx context.Context) error {
+// fetchLeaders sets Leaders and Replicas. It returns an error unless every partition has a leader.
+func (t *Topic) fetchLeaders(ctx context.Context) error {
 	md, err := t.adm.Metadata(ctx, t.name)
 	if err != nil {
 		return err
@@ -302,7 +307,7 @@ func (t *Topic) askLeaders(ctx context.Context) error {
 	return nil
 }
 
-// Compacts says whether the topic is compacted, as far as the cluster tells.
+// Compacts reports whether the topic is compacted. It returns false if the topic's config cannot be read.
 func (t *Topic) Compacts(ctx context.Context) bool {
 	all, _ := t.adm.DescribeTopicConfigs(ctx, t.name)
 	for _, topic := range all {
@@ -315,7 +320,7 @@ func (t *Topic) Compacts(ctx context.Context) bool {
 	return false
 }
 
-// What offsets can list, as the protocol's special timestamps (KIP-79).
+// Special timestamps of ListOffsets (KIP-79).
 const (
 	endOffset      = -1 // exclusive
 	earliestOffset = -2
@@ -324,11 +329,11 @@ const (
 // Ends lists the end offset (exclusive) of every partition.
 func (t *Topic) Ends(ctx context.Context) ([]int64, error) { return t.offsets(ctx, endOffset) }
 
-// Begins lists the first offset that every partition still has.
+// Begins lists the log start offset of every partition.
 func (t *Topic) Begins(ctx context.Context) ([]int64, error) { return t.offsets(ctx, earliestOffset) }
 
-// offsets lists one offset of every partition. Leaders change while it asks, in a cluster of thousands of partitions all the time
-// for a while, so it asks again for those alone that gave no answer, until ctx ends.
+// offsets lists the start or end offset of every partition. With thousands of partitions, some leader may be changing
+// at any time, so it retries only the partitions that failed, until ctx ends.
 func (t *Topic) offsets(ctx context.Context, which int64) ([]int64, error) {
 	list, ask := make([]int64, len(t.Leaders)), make([]int32, len(t.Leaders))
 	for i := range list {
@@ -341,19 +346,20 @@ func (t *Topic) offsets(ctx context.Context, which int64) ([]int64, error) {
 		switch {
 		case len(ask) == 0:
 			return list, nil
-		case ctx.Err() != nil && last != nil: // says more than that the time is over
+		case ctx.Err() != nil && last != nil: // the earlier error is more informative than the timeout
 			return nil, last
 		}
-		last = fmt.Errorf("list offsets of %s: %d of %d partitions give none, the first is %d: %w",
+		last = fmt.Errorf("list offsets of %s: %d of %d partitions failed, starting with partition %d: %w",
 			t.name, len(ask), len(list), ask[0], err)
 		var answered *kerr.Error
-		if errors.As(err, &answered) && !answered.Retriable || !Sleep(ctx, askEvery) {
+		if errors.As(err, &answered) && !answered.Retriable || !Sleep(ctx, pollInterval) {
 			return nil, last
 		}
 	}
 }
 
-// listOffsets asks once for an offset of some partitions, fills in those that come, and says why others do not.
+// listOffsets sends one request for the partitions in ask and stores the offsets it receives in list. The returned
+// error explains any missing offsets, and is never nil.
 func (t *Topic) listOffsets(ctx context.Context, which int64, list []int64, ask []int32) error {
 	topic, req := kmsg.NewListOffsetsRequestTopic(), kmsg.NewPtrListOffsetsRequest()
 	topic.Topic = t.name

@@ -22,8 +22,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// TestNothingLeftBehind: a topic that the run made is deleted, also where the run is interrupted, and where the cluster
-// never said that it was made, or wants to be asked later.
+// TestNothingLeftBehind: a topic that the run created is deleted, even if the run is interrupted, the creation was
+// never confirmed, or the deletion is throttled.
 func TestNothingLeftBehind(t *testing.T) {
 	t.Parallel()
 	fault := func(key kmsg.Key, err *kerr.Error, count int) kfake.Fault {
@@ -31,7 +31,7 @@ func TestNothingLeftBehind(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name  string
-		spoil func(c *kfake.Cluster, appear, interrupt func()) // appear makes the topic
+		spoil func(c *kfake.Cluster, appear, interrupt func()) // appear creates the topic
 		want  error
 	}{
 		{name: "a clean run", spoil: func(*kfake.Cluster, func(), func()) {}},
@@ -51,9 +51,10 @@ func TestNothingLeftBehind(t *testing.T) {
 		{name: "interrupted", want: loadgen.ErrInterrupted, spoil: func(c *kfake.Cluster, _, interrupt func()) {
 			loadtest.Watch(c, kmsg.Produce, func(kmsg.Request) { interrupt() })
 		}},
-		{name: "interrupted as it is made", want: loadgen.ErrUnreachable, spoil: func(c *kfake.Cluster, _, interrupt func()) {
-			loadtest.Watch(c, kmsg.CreateTopics, func(kmsg.Request) { interrupt() })
-		}},
+		{name: "interrupted as it is made", want: loadgen.ErrUnreachable,
+			spoil: func(c *kfake.Cluster, _, interrupt func()) {
+				loadtest.Watch(c, kmsg.CreateTopics, func(kmsg.Request) { interrupt() })
+			}},
 		{name: "timed out, made late", want: loadgen.ErrUnreachable, spoil: func(c *kfake.Cluster, appear, _ func()) {
 			c.ControlKey(int16(kmsg.CreateTopics), func(r kmsg.Request) (kmsg.Response, error, bool) {
 				resp, topic := r.ResponseKind().(*kmsg.CreateTopicsResponse), kmsg.NewCreateTopicsResponseTopic()
@@ -91,7 +92,7 @@ func TestNothingLeftBehind(t *testing.T) {
 	}
 }
 
-// TestTopicOfOthers: one that was there before stays.
+// TestTopicOfOthers: a topic that existed before the run is not deleted.
 func TestTopicOfOthers(t *testing.T) {
 	t.Parallel()
 	cl := loadtest.Cluster(t)
@@ -99,11 +100,11 @@ func TestTopicOfOthers(t *testing.T) {
 	cfg.Create, cfg.Delete, cfg.Partitions = true, true, 4
 	loadtest.RunClean(t, cfg)
 	if cl.TopicInfo("t") == nil {
-		t.Error("the topic of somebody else is gone")
+		t.Error("a topic that existed before the run was deleted")
 	}
 }
 
-// A topic that takes records away cannot be verified.
+// A compacted topic cannot be verified.
 func TestCompactedTopicIsRefused(t *testing.T) {
 	t.Parallel()
 	c := loadtest.Cluster(t)
@@ -112,13 +113,14 @@ func TestCompactedTopicIsRefused(t *testing.T) {
 	}
 	cfg := loadtest.Config(c)
 	cfg.Topic = "keys"
-	if r, err := loadgen.Run(t.Context(), cfg); r != nil || !errors.Is(err, loadgen.ErrUsage) || !strings.Contains(err.Error(), "compacted") {
+	if r, err := loadgen.Run(t.Context(), cfg); r != nil || !errors.Is(err, loadgen.ErrUsage) ||
+		!strings.Contains(err.Error(), "compacted") {
 		t.Errorf("%v, %v", r, err)
 	}
 }
 
-// A partition whose leader moves while end offsets are listed is asked for again, by itself: in a cluster of thousands of partitions
-// one always does for a while, and all would never answer at once.
+// If a partition's leader moves while end offsets are listed, only that partition is retried. With thousands of
+// partitions, a request for all of them might never succeed.
 func TestLeaderMovesWhileListed(t *testing.T) {
 	t.Parallel()
 	c := loadtest.Cluster(t)

@@ -19,50 +19,51 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// ErrUnreachable: no broker answered, or the topic could not be used.
+// ErrUnreachable means that no broker responded, or that the topic could not be used.
 var ErrUnreachable = errors.New("cannot reach the cluster")
 
-// Witness hears what the clients of a run keep to themselves: they try again in silence where a connection fails or a
-// broker refuses a batch, and wait where a quota tells them to. It is their hook and their logger.
+// Witness is a franz-go hook and logger that captures events that the clients handle silently: failed connections,
+// retried batches and quota throttling.
 //
-// Which answer refused a batch that is tried again stands only in what the client logs of every answer, at a price for each. So that is
-// asked for while there is something to hear: until the first batch is taken, and for listenFor after one was refused.
+// The error of a retried batch appears only in the client's debug log, which has a cost for every response. The Witness
+// therefore enables debug logging only until the first batch is accepted, and for listenFor after a retry.
 type Witness struct {
-	Refused Errors // batches that brokers refused and the client sends again, and connections that failed
+	Refused Errors // errors of retried batches and failed connections
 
-	until     atomic.Int64 // unix ns up to which it listens to every answer; 0: it does not
-	creations atomic.Int32 // requests to make a topic that were written
+	until     atomic.Int64 // Unix time in ns until which debug logging is on; 0 if it is off
+	creations atomic.Int32 // number of CreateTopics requests written
 
 	mu        sync.Mutex
-	throttled time.Duration // guarded by mu: in which a broker held a client back; two at a time count once
-	free      time.Time     // guarded by mu: when the last of them may go on
+	throttled time.Duration // guarded by mu; total throttle time, counting overlaps once
+	free      time.Time     // guarded by mu; when the latest throttle ends
 }
 
 const (
-	listenFor   = 10 * time.Second
-	untilTaken  = math.MaxInt64
-	retriedMark = "retrying@" // before each refusal in the client's log of an answer: retrying@OFFSET,RECORDS(ERROR)}
+	listenFor     = 10 * time.Second
+	untilAccepted = math.MaxInt64
+	retriedMark   = "retrying@" // precedes each retry in the client's log: retrying@OFFSET,RECORDS(ERROR)}
 )
 
-// NewWitness listens until the first batch is taken.
+// NewWitness returns a Witness with debug logging on until the first batch is accepted.
 func NewWitness() *Witness {
 	w := &Witness{}
-	w.until.Store(untilTaken)
+	w.until.Store(untilAccepted)
 	return w
 }
 
-// Listen asks for the reasons of what follows.
+// Listen enables debug logging for listenFor, to capture the errors of retried batches.
 func (w *Witness) Listen() { w.until.Store(time.Now().Add(listenFor).UnixNano()) }
 
-// OnBrokerConnect notes a connection that failed, at the dial, the TLS handshake or the login.
+// OnBrokerConnect records a connection that failed during the dial, the TLS handshake or authentication.
 func (w *Witness) OnBrokerConnect(_ kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
-	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, kgo.ErrClientClosed) || errors.Is(err, net.ErrClosed) {
+	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) ||
+		errors.Is(err, kgo.ErrClientClosed) || errors.Is(err, net.ErrClosed) {
 		return
 	}
 	w.Refused.Note(err)
 }
 
-// OnBrokerThrottle adds up how long quotas hold the clients back.
+// OnBrokerThrottle accumulates the time for which quotas throttle the clients.
 func (w *Witness) OnBrokerThrottle(_ kgo.BrokerMetadata, d time.Duration, _ bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -77,22 +78,22 @@ func (w *Witness) OnBrokerThrottle(_ kgo.BrokerMetadata, d time.Duration, _ bool
 	}
 }
 
-// OnBrokerWrite counts the requests to make a topic. A client writes one again when the connection breaks before the
-// answer, and may then hear that the topic exists: the one that it made.
+// OnBrokerWrite counts CreateTopics requests. If the connection breaks before the response, the client resends the
+// request and may get TOPIC_ALREADY_EXISTS for the topic that it created itself.
 func (w *Witness) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
 	if key == int16(kmsg.CreateTopics) {
 		w.creations.Add(1)
 	}
 }
 
-// HeldBack is for how long brokers have throttled the clients so far.
-func (w *Witness) HeldBack() time.Duration {
+// Throttled returns how long brokers have throttled the clients so far.
+func (w *Witness) Throttled() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.throttled - max(0, time.Until(w.free))
 }
 
-// Level is the client's question of how much to tell.
+// Level implements kgo.Logger.
 func (w *Witness) Level() kgo.LogLevel {
 	if w.until.Load() == 0 {
 		return kgo.LogLevelInfo
@@ -100,7 +101,7 @@ func (w *Witness) Level() kgo.LogLevel {
 	return kgo.LogLevelDebug
 }
 
-// Log hears the answers to produce requests, and that one of them made the client look for new leaders.
+// Log implements kgo.Logger. It parses produce responses, and calls Listen when a retry triggers a metadata update.
 func (w *Witness) Log(_ kgo.LogLevel, msg string, keyvals ...any) {
 	if len(keyvals) < 2 {
 		return
@@ -123,62 +124,66 @@ func (w *Witness) answered(text string) {
 		reason, _, _ = strings.Cut(reason, ")}")
 		w.Refused.Add(reason, 1)
 	}
-	if until := w.until.Load(); until == untilTaken && taken || until < time.Now().UnixNano() {
+	if until := w.until.Load(); until == untilAccepted && taken || until < time.Now().UnixNano() {
 		w.until.CompareAndSwap(until, 0)
 	}
 }
 
-// Explain names the first cause where all that err says is that the time was over, or the client closed.
+// Explain returns the first recorded error if err is only a timeout, a cancellation or a closed client. Otherwise it
+// returns err.
 func (w *Witness) Explain(err error) error {
 	_, first := w.Refused.Snapshot()
-	if first == "" || !waited(err) && !errors.Is(err, kgo.ErrClientClosed) {
+	if first == "" || !isTimeout(err) && !errors.Is(err, kgo.ErrClientClosed) {
 		return err
 	}
 	return errors.New(first)
 }
 
-// waited says that err is the end of somebody's patience and no cause.
-func waited(err error) bool {
+// isTimeout reports whether err is a timeout or a cancellation, which does not reveal the underlying cause.
+func isTimeout(err error) bool {
 	var network net.Error
-	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.As(err, &network) && network.Timeout()
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) ||
+		errors.As(err, &network) && network.Timeout()
 }
 
-// passing says that err may pass by itself: a broker that comes or goes, or a cluster that is not ready.
-func passing(err error) bool {
+// isTransient reports whether a retry may succeed, as when a broker is restarting or the cluster is not ready.
+func isTransient(err error) bool {
 	var answered *kerr.Error
 	if errors.As(err, &answered) {
 		return answered.Retriable
 	}
 	var system *os.SyscallError
-	return waited(err) || errors.As(err, &system)
+	return isTimeout(err) || errors.As(err, &system)
 }
 
-// Misfit is why client and broker do not come to terms, though both are there: trust, login or protocol.
-type Misfit struct{ error }
+// HandshakeError means that a broker is reachable, but the connection fails because of TLS, authentication or the
+// protocol.
+type HandshakeError struct{ error }
 
 // Unwrap returns the cause.
-func (m Misfit) Unwrap() error { return m.error }
+func (m HandshakeError) Unwrap() error { return m.error }
 
-// refusal is an answer of the cluster. To a caller it is an ErrUnreachable, for the topic cannot be used; a reader gets the cluster's words.
+// refusal is an error returned by the cluster. It matches ErrUnreachable, because the topic cannot be used, but its
+// message contains only the cluster's error.
 type refusal struct{ err error }
 
 func (r refusal) Error() string        { return r.err.Error() }
 func (r refusal) Is(target error) bool { return target == ErrUnreachable }
 func (r refusal) Unwrap() error        { return r.err }
 
-// unusable is why a topic cannot be used; words beyond the error's own are the broker's.
-func unusable(what string, err error, words ...string) error {
+// topicError wraps the error of a failed topic operation. words optionally holds the broker's error message.
+func topicError(what string, err error, words ...string) error {
 	var answered *kerr.Error
 	if !errors.As(err, &answered) {
 		return fmt.Errorf("%w: %s: %w", ErrUnreachable, what, err)
 	}
 	if said := cmp.Or(words...); said != "" {
-		return refusal{fmt.Errorf("the cluster refuses: %s: %w (%s)", what, err, said)}
+		return refusal{fmt.Errorf("the cluster rejected the request: %s: %w (%s)", what, err, said)}
 	}
-	return refusal{fmt.Errorf("the cluster refuses: %s: %w", what, err)}
+	return refusal{fmt.Errorf("the cluster rejected the request: %s: %w", what, err)}
 }
 
-// errorKindsMax bounds the distinct messages that Errors keep; the rest is counted together.
+// errorKindsMax limits the distinct messages that Errors stores. Further messages are counted as "other".
 const errorKindsMax = 16
 
 // Errors counts errors by message.

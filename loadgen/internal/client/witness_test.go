@@ -16,7 +16,7 @@ import (
 	"dyno/loadgen/internal/loadtest"
 )
 
-// TestRefusals: what brokers answer stands in the result, though the client tries again until it gives up; and soon.
+// TestRefusals: the result promptly reports the brokers' errors, although the client retries them until it times out.
 func TestRefusals(t *testing.T) {
 	t.Parallel()
 	for _, refusal := range []*kerr.Error{
@@ -28,7 +28,7 @@ func TestRefusals(t *testing.T) {
 			c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Err: refusal, Count: -1})
 			cfg := loadtest.Config(c)
 			cfg.Rate, cfg.Duration, cfg.ConnectTimeout = 100, time.Minute, 2*time.Second
-			if !refusal.Retriable { // each record fails by itself, so the run goes on
+			if !refusal.Retriable { // records fail individually, so the run continues
 				cfg.Duration = 300 * time.Millisecond
 			}
 			begun := time.Now()
@@ -43,16 +43,17 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// TestStorageErrors: a disk that fails for a while, after the load has begun, is named. Two producers have five requests in flight each, so the
-// faults outlast the first answers, after which the reasons are asked for.
+// TestStorageErrors: a temporary disk failure during the load is reported as the bottleneck. Two producers have five
+// requests in flight each, so the faults outlast the first responses, which turn on the Witness's debug logging.
 func TestStorageErrors(t *testing.T) {
 	t.Parallel()
 	c := loadtest.Cluster(t)
 	asked := 0
-	c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Partitions: []int32{0}, Err: kerr.KafkaStorageError, Count: 20, When: func(kmsg.Request) bool {
-		asked++
-		return asked > 5
-	}})
+	c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Partitions: []int32{0}, Err: kerr.KafkaStorageError, Count: 20,
+		When: func(kmsg.Request) bool {
+			asked++
+			return asked > 5
+		}})
 	cfg := loadtest.Records(c, 20_000)
 	cfg.RetryEvery = 20 * time.Millisecond
 	r := loadtest.RunClean(t, cfg)
@@ -61,8 +62,8 @@ func TestStorageErrors(t *testing.T) {
 	}
 }
 
-// quota makes a fake cluster hold producers to so many bytes a second, as a broker does: the answer comes at once and says how long to wait.
-// It keeps no records, only their number.
+// quota makes a fake cluster throttle producers to bytesPerSecond. Like a broker, it responds immediately with a
+// throttle time. It counts records but does not store them.
 func quota(c *kfake.Cluster, bytesPerSecond int) {
 	ends, size, begun := map[int32]int64{}, 0, time.Time{}
 	loadtest.On(c, kmsg.Produce, func(r kmsg.Request) (kmsg.Response, error, bool) {
@@ -93,7 +94,8 @@ func quota(c *kfake.Cluster, bytesPerSecond int) {
 	loadtest.Ends(c, func(partition int32) int64 { return ends[partition] })
 }
 
-// TestThrottled: a quota below the rate is the bottleneck, by its name and with its time, in every mode; the client's buffer does not hide it.
+// TestThrottled: in every mode, a quota below the rate is reported as the bottleneck, with its throttle time. The
+// client's buffer does not hide it.
 func TestThrottled(t *testing.T) {
 	t.Parallel()
 	for mode, with := range map[string]func(*loadgen.Config){
@@ -111,21 +113,22 @@ func TestThrottled(t *testing.T) {
 			cfg.Workload.Size.Fixed = 10_000 // 25 records/s pass
 			with(&cfg)
 			r := loadtest.Run(t, cfg)
-			// The disk is named in place of the cluster if other programs on this machine wait for it.
+			// The disk is reported instead of the cluster if other programs on this machine are waiting for I/O.
 			cluster := r.Saturated == loadgen.BottleneckCluster || r.Saturated == loadgen.BottleneckDisk
 			if !cluster || !strings.Contains(r.Detail.Why, "quota") ||
 				r.Throttled < 500*time.Millisecond || r.Throttled > r.Detail.Window {
-				t.Errorf("saturated %s (%s), throttled %v of %v", r.Saturated, r.Detail.Why, r.Throttled, r.Detail.Window)
+				t.Errorf("saturated %s (%s), throttled %v of %v", r.Saturated, r.Detail.Why, r.Throttled,
+					r.Detail.Window)
 			}
 			if mode == "open" && (r.MsgsPerS < 10 || r.MsgsPerS > 50) {
-				t.Errorf("%.1f records/s of 25 that pass", r.MsgsPerS)
+				t.Errorf("%.1f records/s, but the quota allows 25", r.MsgsPerS)
 			}
 		})
 	}
 }
 
-// A broker that goes away, and hangs up on the first request of a connection that is new, fails no record: the cluster was reached
-// before, so it is no wrong setting of the client's.
+// No record fails if a broker closes a new connection on its first request. The run has already reached the cluster, so
+// the EOF is not a misconfiguration.
 func TestHangUpOnReconnect(t *testing.T) {
 	t.Parallel()
 	c := loadtest.Cluster(t)
@@ -136,7 +139,7 @@ func TestHangUpOnReconnect(t *testing.T) {
 		return nil, gone, 3 <= n && n <= 4
 	})
 	loadtest.On(c, kmsg.Metadata, func(kmsg.Request) (kmsg.Response, error, bool) {
-		// Each is its connection's last request, from the second on also its first.
+		// Close the connection on each of these requests. After the first, each is the first request on its connection.
 		return nil, gone, produced.Load() >= 3 && asked.Add(1) <= 3
 	})
 	cfg := loadtest.Records(c, 20_000)
@@ -144,15 +147,15 @@ func TestHangUpOnReconnect(t *testing.T) {
 	cfg.Acks = loadgen.AcksLeader // without idempotence the client gives up sooner
 	r := loadtest.Run(t, cfg)
 	if asked.Load() <= 3 {
-		t.Fatalf("%d questions for the leaders: nothing connected again", asked.Load())
+		t.Fatalf("%d metadata requests: the client did not reconnect", asked.Load())
 	}
 	if r.Failed+r.Unknown != 0 || r.Acked != 20_000 || r.Violation() != "" {
 		t.Errorf("%d acked, %d failed, %d unknown: %v", r.Acked, r.Failed, r.Unknown, r.Detail.Errors)
 	}
 }
 
-// What a leader refuses is tried again as soon as was asked for; the client's own
-// patience, which asks for leaders every five seconds at most, would be an outage.
+// A rejected batch is retried after Config.RetryEvery. The client's default of at most one metadata refresh every five
+// seconds would look like an outage.
 func TestRetryEvery(t *testing.T) {
 	t.Parallel()
 	c := loadtest.Cluster(t)

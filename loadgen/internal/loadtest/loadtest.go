@@ -1,5 +1,5 @@
-// Package loadtest is what tests of loads share: a fake cluster that can be made to misbehave, a short load on it, and
-// what a clean one shows.
+// Package loadtest provides helpers for load tests: a fake cluster with fault injection, a short load configuration,
+// and checks for a clean result.
 package loadtest
 
 import (
@@ -26,7 +26,7 @@ func Cluster(t testing.TB, opts ...kfake.Opt) *kfake.Cluster {
 	return c
 }
 
-// Config is a short verified load on a cluster, without the probe.
+// Config returns the configuration of a short verified load on c, without the capacity probe.
 func Config(c *kfake.Cluster) loadgen.Config {
 	return loadgen.Config{
 		Brokers: c.ListenAddrs(), Topic: "t", Duration: 300 * time.Millisecond, Verify: true, ProbeDuration: -1,
@@ -34,14 +34,14 @@ func Config(c *kfake.Cluster) loadgen.Config {
 	}
 }
 
-// Records is Config with an end after so many records.
+// Records is like Config, but the load ends after n records.
 func Records(c *kfake.Cluster, n int64) loadgen.Config {
 	cfg := Config(c)
 	cfg.Duration, cfg.Records = 0, n
 	return cfg
 }
 
-// Run wants a result.
+// Run runs the load and fails the test on an error.
 func Run(t testing.TB, cfg loadgen.Config) *loadgen.Result {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -53,7 +53,7 @@ func Run(t testing.TB, cfg loadgen.Config) *loadgen.Result {
 	return r
 }
 
-// RunClean wants a result that shows what every clean verified load must.
+// RunClean calls Run and then CheckClean.
 func RunClean(t testing.TB, cfg loadgen.Config) *loadgen.Result {
 	t.Helper()
 	r := Run(t, cfg)
@@ -61,21 +61,22 @@ func RunClean(t testing.TB, cfg loadgen.Config) *loadgen.Result {
 	return r
 }
 
-// CheckClean wants every record sent to be acknowledged and read back, once and whole.
+// CheckClean checks that every sent record was acknowledged and read back intact exactly once.
 func CheckClean(t testing.TB, r *loadgen.Result) {
 	t.Helper()
 	if v := r.Violation(); v != "" || *r.Lost+*r.Duplicated+*r.Reordered+*r.Corrupted != 0 {
 		t.Errorf("violation %q: %+v", v, r.Detail.Verification)
 	}
 	if r.Sent == 0 || r.Acked != r.Sent || r.Failed+r.Unknown != 0 || *r.Consumed != r.Sent {
-		t.Errorf("sent %d, acked %d, failed %d, unknown %d, consumed %d", r.Sent, r.Acked, r.Failed, r.Unknown, *r.Consumed)
+		t.Errorf("sent %d, acked %d, failed %d, unknown %d, consumed %d", r.Sent, r.Acked, r.Failed, r.Unknown,
+			*r.Consumed)
 	}
 	if r.MsgsPerS <= 0 || r.BytesPerS <= r.MsgsPerS || r.ClientCPUS <= 0 {
 		t.Errorf("%v msg/s, %v B/s, %v CPU-s", r.MsgsPerS, r.BytesPerS, r.ClientCPUS)
 	}
 }
 
-// On has f see every request of a kind first; what it returns is that of kfake's ControlKey.
+// On intercepts every request with the given key. The results of f have the same meaning as in kfake's ControlKey.
 func On(c *kfake.Cluster, key kmsg.Key, f func(kmsg.Request) (kmsg.Response, error, bool)) {
 	c.ControlKey(int16(key), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		c.KeepControl()
@@ -83,7 +84,7 @@ func On(c *kfake.Cluster, key kmsg.Key, f func(kmsg.Request) (kmsg.Response, err
 	})
 }
 
-// Watch has f see every request of a kind before the cluster answers it.
+// Watch calls f for every request with the given key before the cluster handles it.
 func Watch(c *kfake.Cluster, key kmsg.Key, f func(kmsg.Request)) {
 	On(c, key, func(r kmsg.Request) (kmsg.Response, error, bool) {
 		f(r)
@@ -91,7 +92,7 @@ func Watch(c *kfake.Cluster, key kmsg.Key, f func(kmsg.Request)) {
 	})
 }
 
-// Mute has the cluster leave every request of a kind without an answer, from the one after n on.
+// Mute makes the cluster answer the first n requests with the given key and ignore all later ones.
 func Mute(c *kfake.Cluster, key kmsg.Key, n int64) {
 	On(c, key, func(kmsg.Request) (kmsg.Response, error, bool) {
 		n--
@@ -99,7 +100,7 @@ func Mute(c *kfake.Cluster, key kmsg.Key, n int64) {
 	})
 }
 
-// Ends has the cluster name other end offsets than its own.
+// Ends makes the cluster report the end offsets that end returns.
 func Ends(c *kfake.Cluster, end func(partition int32) int64) {
 	On(c, kmsg.ListOffsets, func(r kmsg.Request) (kmsg.Response, error, bool) {
 		req := r.(*kmsg.ListOffsetsRequest)
@@ -118,7 +119,7 @@ func Ends(c *kfake.Cluster, end func(partition int32) int64) {
 	})
 }
 
-// Refusing is the address of a socket that takes no connections, for as long as the test runs.
+// Refusing returns an address that refuses connections until the test ends.
 func Refusing(t testing.TB) string {
 	t.Helper()
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)

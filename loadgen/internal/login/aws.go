@@ -10,12 +10,12 @@ import (
 	"dyno/internal/awskeys"
 )
 
-// iam is AWS_MSK_IAM with keys that are read for each login: those of roles change every few hours.
+// iam implements AWS_MSK_IAM. It reads the keys for each login, because the keys of a role change every few hours.
 type iam struct{ from *SASL }
 
 func (iam) Name() string { return AWSMSKIAM }
 
-// Authenticate signs with the region in the broker's name, or that of the environment.
+// Authenticate signs the request for the region in the broker's host name, or for the region in the environment.
 func (m iam) Authenticate(ctx context.Context, broker string) (sasl.Session, []byte, error) {
 	keys, err := m.from.awsKeys()
 	if err != nil {
@@ -28,12 +28,12 @@ func (m iam) Authenticate(ctx context.Context, broker string) (sasl.Session, []b
 	return session, first, err
 }
 
-// awsKeys reads them from where awskeys.Find looks, User being a profile and PassFile a file.
+// awsKeys calls awskeys.Find with User as the profile and PassFile as the credentials file.
 func (s *SASL) awsKeys() (aws.Auth, error) {
 	keys, err := awskeys.Find(s.User, s.PassFile)
 	if err != nil {
 		return aws.Auth{}, fmt.Errorf("sasl: %w", err)
 	}
 	return aws.Auth{AccessKey: keys.Access, SecretKey: keys.Secret, SessionToken: keys.Token,
-		UserAgent: "dyno-load"}, nil // the client's own would tell the name of this host
+		UserAgent: "dyno-load"}, nil // the default user agent would reveal this host's name
 }

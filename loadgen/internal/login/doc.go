@@ -1,15 +1,17 @@
-// Package login opens other people's clusters: it reads what users have (files, environment variables, a Java
-// client.properties) and makes of it the TLS configuration and the SASL mechanism that every client of a load shares.
+// Package login builds the TLS configuration and the SASL mechanism that all clients of a load share. It reads them
+// from files, environment variables or a Java client.properties file.
 //
-// It does not connect to brokers. The one address that it asks is the token endpoint that the user named: over HTTPS,
-// or on this machine. Credentials of a machine or a container, which clouds hand out at addresses of their own, are
-// not looked for.
+// It does not connect to brokers. The only address that it contacts is the OAuth token endpoint that the user
+// configured, which must use HTTPS or be on this machine. It never queries a cloud metadata service for instance or
+// container credentials.
 //
 // # Invariants
 //
-//   - TLS and SASL name where a secret is and hold none, so they may be printed, compared and given to another process.
-//   - No error holds a secret, nor the text that stood where the name of a file was expected: it may be one.
-//   - Tokens and AWS keys are read anew for logins to come, so what is replaced while a load runs is taken.
+//   - TLS and SASL contain only the locations of secrets, so they can be printed, compared and passed to another
+//     process.
+//   - Errors never contain a secret. They also omit the path of a secret file, in case the user gave the secret
+//     instead.
+//   - Tokens and AWS keys are reloaded for later logins, so they can be replaced while a load runs.
 //
 // Read next: login.go, then token.go (OAUTHBEARER), aws.go (AWS_MSK_IAM), properties.go.
 package login

@@ -14,7 +14,7 @@ import (
 	"dyno/internal/textfile"
 )
 
-// Mechanisms, as the protocol calls them.
+// SASL mechanisms, by their protocol names.
 const (
 	Plain       = "PLAIN"
 	Scram256    = "SCRAM-SHA-256"
@@ -23,19 +23,19 @@ const (
 	AWSMSKIAM   = "AWS_MSK_IAM"
 )
 
-// SASL authenticates the client. It names where secrets are and holds none.
+// SASL configures client authentication. It contains the locations of secrets, never the secrets themselves.
 type SASL struct {
-	Mechanism string // one of the constants; empty: no authentication
-	User      string // of OAUTHBEARER the client id, or empty where PassFile has a token; of AWS_MSK_IAM a profile
-	PassFile  string // a file with the secret, env:NAME or properties:FILE; of AWS_MSK_IAM a shared credentials file
+	Mechanism string // one of the mechanism constants; empty disables authentication
+	User      string // user name; for OAUTHBEARER the client id (empty with a token file); for AWS_MSK_IAM a profile
+	PassFile  string // secret file, env:NAME or properties:FILE; for AWS_MSK_IAM a shared credentials file
 
-	TokenURL   string // OAUTHBEARER: the endpoint that gives tokens for User and its secret
-	Scope      string // asked of that endpoint; several with spaces between
-	Extensions string // OAUTHBEARER: told to the broker beside the token, as key=value,…
+	TokenURL   string // OAUTHBEARER: the endpoint that issues tokens for User and its secret
+	Scope      string // OAUTHBEARER: space-separated scopes to request
+	Extensions string // OAUTHBEARER: key=value,… pairs sent to the broker with the token
 }
 
-// Parse reads mechanism:user:secret, where secret is a file or env:NAME. The mechanism may be in any case, SCRAM-256
-// and SCRAM-512 are short forms; AWS_MSK_IAM may stand alone.
+// Parse parses mechanism:user:secret, in which secret is a file or env:NAME. The mechanism is case-insensitive, and
+// SCRAM-256 and SCRAM-512 are accepted as short forms. AWS_MSK_IAM needs no user or secret.
 func Parse(text string) (SASL, error) {
 	f := strings.SplitN(text, ":", 3)
 	name := strings.ToUpper(f[0])
@@ -58,7 +58,7 @@ func Parse(text string) (SASL, error) {
 	return s, s.check()
 }
 
-// check is what Parse can know.
+// check validates the fields that Parse sets.
 func (s *SASL) check() error {
 	switch s.Mechanism {
 	case "", AWSMSKIAM:
@@ -69,33 +69,34 @@ func (s *SASL) check() error {
 		}
 	case OAuthBearer:
 		if s.PassFile == "" {
-			return errors.New("sasl: want oauthbearer::tokenfile, or oauthbearer:client-id:secretfile with a token endpoint")
+			return errors.New(
+				"sasl: want oauthbearer::tokenfile, or oauthbearer:client-id:secretfile with a token endpoint")
 		}
 	default:
-		// A password may stand in its place.
+		// The error omits the mechanism, because the user may have put a password there.
 		return errors.New("sasl mechanism: want PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512, OAUTHBEARER or AWS_MSK_IAM")
 	}
 	return nil
 }
 
-// Validate names the first setting that cannot work, without a look at files. over says whether TLS is spoken.
-func (s *SASL) Validate(over bool) error {
+// Validate returns an error for the first invalid setting, without reading any file. overTLS is true if TLS is enabled.
+func (s *SASL) Validate(overTLS bool) error {
 	if err := s.check(); err != nil {
 		return err
 	}
 	switch {
-	case s.Mechanism == AWSMSKIAM && !over:
-		return errors.New("sasl: AWS_MSK_IAM is spoken over TLS only: add --tls")
+	case s.Mechanism == AWSMSKIAM && !overTLS:
+		return errors.New("sasl: AWS_MSK_IAM requires TLS: add --tls")
 	case s.Mechanism != OAuthBearer && (s.TokenURL != "" || s.Scope != "" || s.Extensions != ""):
-		return errors.New("sasl: a token endpoint, its scope and extensions are of OAUTHBEARER: " +
+		return errors.New("sasl: a token endpoint, scope or extensions require OAUTHBEARER: " +
 			"give --sasl oauthbearer:client-id:secretfile")
 	case s.Mechanism != OAuthBearer:
 		return nil
 	case s.TokenURL == "" && (s.User != "" || s.Scope != ""):
-		return errors.New("sasl: a client id and a scope are for a token endpoint: name it by --oauth-url, " +
+		return errors.New("sasl: a client id or scope requires a token endpoint: set it with --oauth-url, " +
 			"or give a token as oauthbearer::tokenfile")
 	case s.TokenURL != "" && s.User == "":
-		return errors.New("sasl: a token endpoint wants a client id: give --sasl oauthbearer:client-id:secretfile")
+		return errors.New("sasl: a token endpoint requires a client id: give --sasl oauthbearer:client-id:secretfile")
 	}
 	if _, err := s.extensions(); err != nil {
 		return err
@@ -103,8 +104,8 @@ func (s *SASL) Validate(over bool) error {
 	return checkEndpoint(s.TokenURL)
 }
 
-// Load reads the secret and makes the mechanism. With a token endpoint it gets the first token, so that what is wrong
-// there is told before a broker is asked; ctx ends that wait.
+// Load reads the secret and returns the mechanism. If there is a token endpoint, Load fetches the first token, so that
+// endpoint errors are reported before a broker is contacted. ctx cancels that request.
 func (s *SASL) Load(ctx context.Context, t *TLS) (sasl.Mechanism, error) {
 	switch s.Mechanism {
 	case AWSMSKIAM:
@@ -126,21 +127,21 @@ func (s *SASL) Load(ctx context.Context, t *TLS) (sasl.Mechanism, error) {
 	return plain.Auth{User: s.User, Pass: pass}.AsMechanism(), nil
 }
 
-// Where a secret may be beside a file of its own.
+// Prefixes of PassFile for a secret that is not in its own file.
 const (
 	fromEnv        = "env:"
 	fromProperties = "properties:"
 )
 
-// secret reads what PassFile names; a newline at the end is not part of it. What stands there is never repeated: a
-// password given in place of a file would be printed.
+// secret reads the secret that PassFile refers to, without a trailing newline. Errors never include PassFile, because
+// the user may have given the password instead of a path.
 func (s *SASL) secret() (string, error) {
 	const where = "the third part of mechanism:user:passfile"
 	if name, ok := strings.CutPrefix(s.PassFile, fromEnv); ok {
 		if v := os.Getenv(name); v != "" {
 			return v, nil
 		}
-		return "", fmt.Errorf("sasl: the environment variable that %s names is empty or not set", where)
+		return "", fmt.Errorf("sasl: the environment variable named in %s is empty or not set", where)
 	}
 	if path, ok := strings.CutPrefix(s.PassFile, fromProperties); ok {
 		p, err := readProperties(path)
@@ -151,7 +152,7 @@ func (s *SASL) secret() (string, error) {
 	}
 	pass, err := textfile.Secret(s.PassFile)
 	if err != nil {
-		return "", fmt.Errorf("sasl: cannot read the file that %s names: %w", where, err)
+		return "", fmt.Errorf("sasl: cannot read the file named in %s: %w", where, err)
 	}
 	return pass, nil
 }

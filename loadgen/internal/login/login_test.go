@@ -29,7 +29,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// file writes a file of the test's own.
+// file writes a temporary file and returns its path.
 func file(t *testing.T, name, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)
@@ -39,10 +39,10 @@ func file(t *testing.T, name, text string) string {
 	return path
 }
 
-// judge sees the client's first message; what it returns is the broker's answer.
+// judge receives the client's first SASL message and returns the broker's response.
 type judge func(first []byte) (answer []byte, refused error)
 
-// broker is a fake cluster that wants a login by a mechanism that kfake lacks, and counts those that it takes.
+// broker starts a fake cluster that requires a mechanism that kfake lacks, and counts successful logins.
 func broker(t *testing.T, mechanism string, judge judge, opts ...kfake.Opt) (*kfake.Cluster, *atomic.Int32) {
 	t.Helper()
 	c, logins := loadtest.Cluster(t, opts...), new(atomic.Int32)
@@ -70,7 +70,8 @@ func broker(t *testing.T, mechanism string, judge judge, opts ...kfake.Opt) (*kf
 	return c, logins
 }
 
-// bearer takes the token that good names, with an extension, and refuses others as RFC 7628 says.
+// bearer starts a cluster that accepts the token that good returns, with an extension, and rejects other tokens as in
+// RFC 7628.
 func bearer(t *testing.T, good func() string) (*kfake.Cluster, *atomic.Int32) {
 	return broker(t, "OAUTHBEARER", func(first []byte) ([]byte, error) {
 		if string(first) == "n,,\x01auth=Bearer "+good()+"\x01logicalCluster=lkc-1\x01\x01" {
@@ -80,7 +81,7 @@ func bearer(t *testing.T, good func() string) (*kfake.Cluster, *atomic.Int32) {
 	})
 }
 
-// fails runs a load that must end soon, with a cause and without what is secret.
+// fails runs a load that must fail quickly with the given cause, and checks that the error contains no secret.
 func fails(t *testing.T, cfg loadgen.Config, want error, cause string) {
 	t.Helper()
 	cfg.ConnectTimeout = 20 * time.Second
@@ -94,7 +95,7 @@ func fails(t *testing.T, cfg loadgen.Config, want error, cause string) {
 	}
 }
 
-// passes runs a load whose result must not hold what is secret.
+// passes runs a load and checks that its result contains no secret.
 func passes(t *testing.T, cfg loadgen.Config) {
 	t.Helper()
 	r := loadtest.RunClean(t, cfg)
@@ -121,12 +122,12 @@ func TestToken(t *testing.T) {
 		t.Error("nobody logged in")
 	}
 	t.Setenv("TEST_TOKEN", "s3cret-2")
-	fails(t, cfg, loadgen.ErrUnreachable, "a broker refuses it: invalid_token")
+	fails(t, cfg, loadgen.ErrUnreachable, "a broker rejected the token: invalid_token")
 	cfg.SASL.PassFile = "env:TEST_NO_TOKEN"
 	fails(t, cfg, loadgen.ErrUsage, "empty or not set")
 }
 
-// endpoint gives numbered tokens to a client that knows its secret.
+// endpoint starts a token endpoint that issues numbered tokens to a client with the right secret.
 func endpoint(t *testing.T, life int) (at string, given *atomic.Int32) {
 	given = new(atomic.Int32)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -148,7 +149,7 @@ func endpoint(t *testing.T, life int) (at string, given *atomic.Int32) {
 	return s.URL, given
 }
 
-// One token serves all clients as long as it lives; one that is about to end is replaced before the next login.
+// All clients share a token while it is valid. A token that is about to expire is replaced before the next login.
 func TestTokenEndpoint(t *testing.T) {
 	secret := file(t, "secret", "s3cret/+")
 	for life, fresh := range map[int]bool{3600: false, 5: true} {
@@ -158,7 +159,7 @@ func TestTokenEndpoint(t *testing.T) {
 		cfg.Producers = 1
 		cfg.SASL = loadgen.SASLConfig{Mechanism: "OAUTHBEARER", User: "ann", PassFile: secret,
 			TokenURL: at + "/token", Scope: "kafka all", Extensions: "logicalCluster=lkc-1"}
-		if fresh { // a login that another overtakes shows a token that is not the last
+		if fresh { // with concurrent logins, a client may present an older token
 			loadtest.Run(t, cfg)
 		} else {
 			passes(t, cfg)
@@ -170,16 +171,16 @@ func TestTokenEndpoint(t *testing.T) {
 		before := given.Load()
 		fails(t, cfg, loadgen.ErrUnreachable, "redirects are not followed")
 		cfg.SASL.TokenURL, cfg.SASL.PassFile = at+"/token", file(t, "secret", "s3cret-wrong")
-		fails(t, cfg, loadgen.ErrUnreachable, `/token gives none: invalid_client: "no such\nclient"`)
+		fails(t, cfg, loadgen.ErrUnreachable, `/token: invalid_client: "no such\nclient"`)
 		if given.Load() != before {
-			t.Error("a token was given all the same")
+			t.Error("a token was issued despite the error")
 		}
 	}
 }
 
-const host = "127.0.0.1" // of every broker here, and so in what is signed
+const host = "127.0.0.1" // the host of every test broker, which is part of the signature
 
-// signature is AWS's version 4 for a request to connect, made anew from what the client sent.
+// signature recomputes the AWS Signature Version 4 of a connect request from the fields that the client sent.
 func signature(sent map[string]string, secret string) string {
 	v := url.Values{}
 	for _, k := range []string{"Action", "X-Amz-Algorithm", "X-Amz-Credential", "X-Amz-Date", "X-Amz-Expires",
@@ -216,7 +217,7 @@ func TestAWSKeys(t *testing.T) {
 			return nil, err
 		}
 		if strings.Contains(string(first), me) {
-			t.Error("the broker is told the name of this host")
+			t.Error("the host name was sent to the broker")
 		}
 		id, _, _ := strings.Cut(sent["x-amz-credential"], "/")
 		if sent["x-amz-signature"] != signature(sent, "s3cret-"+id) || sent["x-amz-security-token"] != "of "+id {
@@ -226,7 +227,7 @@ func TestAWSKeys(t *testing.T) {
 	}, kfake.TLS(serverTLS(t, cert, key)))
 	cfg := loadtest.Records(c, 100)
 	cfg.SASL = loadgen.SASLConfig{Mechanism: "AWS_MSK_IAM"}
-	fails(t, cfg, loadgen.ErrUsage, "over TLS only")
+	fails(t, cfg, loadgen.ErrUsage, "requires TLS")
 	cfg.TLS.CA = cert
 	shared := file(t, "credentials", `# of two
 [default]
@@ -249,7 +250,7 @@ aws_access_key_id = TWO
 	cfg.SASL.User = "half"
 	fails(t, cfg, loadgen.ErrUsage, `profile "half"`)
 	cfg.SASL.User, cfg.SASL.PassFile = "other", "s3cret"
-	fails(t, cfg, loadgen.ErrUsage, "cannot read the file that")
+	fails(t, cfg, loadgen.ErrUsage, "cannot read the given AWS credentials file")
 	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", filepath.Join(t.TempDir(), "none"))
 	cfg.SASL = loadgen.SASLConfig{Mechanism: "AWS_MSK_IAM"}
 	fails(t, cfg, loadgen.ErrUsage, "set AWS_ACCESS_KEY_ID and")

@@ -10,33 +10,34 @@ import (
 	"strconv"
 	"strings"
 
-	javaprops "github.com/magiconair/properties" // escapes, continued lines, three ways to separate a key
+	javaprops "github.com/magiconair/properties" // handles escapes, continuation lines and all three separators
 
 	"dyno/internal/textfile"
 )
 
-// properties is a client.properties file: what it says of brokers, trust and login under Java's names, and under
-// librdkafka's where those differ. The rest of it is about producers and consumers.
+// properties is a parsed client.properties file. Only the broker, TLS and SASL settings are used, under their Java or
+// librdkafka names. Producer and consumer settings are ignored.
 type properties struct {
 	path string
 	all  *javaprops.Properties
 	jaas map[string]string // options of sasl.jaas.config
 }
 
-// unspoken are settings that change whom the client trusts or who it is, in ways that are not offered here.
-var unspoken = map[string]string{
-	"ssl.truststore.certificates":         "write the certificates into a file and name it as ssl.truststore.location",
-	"ssl.keystore.certificate.chain":      "write certificate and key into a file and name it as ssl.keystore.location",
-	"ssl.keystore.key":                    "write certificate and key into a file and name it as ssl.keystore.location",
-	"ssl.key.password":                    "take the password off by `openssl pkey -in KEY -out PLAINKEY`",
-	"sasl.kerberos.service.name":          "Kerberos is not spoken",
-	"enable.ssl.certificate.verification": "certificates are always verified: name their authority as ssl.ca.location",
+// unsupportedSettings maps the TLS and authentication settings that are not supported to advice for the user.
+var unsupportedSettings = map[string]string{
+	"ssl.truststore.certificates":         "write the certificates to a file and set ssl.truststore.location",
+	"ssl.keystore.certificate.chain":      "write the certificate and key to a file and set ssl.keystore.location",
+	"ssl.keystore.key":                    "write the certificate and key to a file and set ssl.keystore.location",
+	"ssl.key.password":                    "remove the password with `openssl pkey -in KEY -out PLAINKEY`",
+	"sasl.kerberos.service.name":          "Kerberos is not supported",
+	"enable.ssl.certificate.verification": "certificates are always verified: set ssl.ca.location to their CA file",
 }
 
 func readProperties(path string) (*properties, error) {
 	text, err := textfile.Read(path)
-	if errors.Is(err, textfile.ErrEncoding) { // the rest of the error may hold a byte of a secret
-		return nil, fmt.Errorf("%s: %w: write letters beyond ASCII as \\u00e4, which Java reads, too", path, textfile.ErrEncoding)
+	if errors.Is(err, textfile.ErrEncoding) { // the full error may contain a byte of a secret
+		return nil, fmt.Errorf("%s: %w: write non-ASCII characters as escapes such as \\u00e4, which Java also accepts",
+			path, textfile.ErrEncoding)
 	}
 	if err != nil {
 		return nil, err
@@ -44,20 +45,20 @@ func readProperties(path string) (*properties, error) {
 	loader := javaprops.Loader{Encoding: javaprops.UTF8, DisableExpansion: true}
 	all, err := loader.LoadBytes([]byte(text))
 	if err != nil {
-		return nil, fmt.Errorf("%s is no properties file", path) // the error may quote a secret
+		return nil, fmt.Errorf("%s is not a valid properties file", path) // the parser's error may quote a secret
 	}
 	p := &properties{path: path, all: all}
 	if p.jaas, err = parseJAAS(p.first("sasl.jaas.config")); err != nil {
 		return nil, p.bad("sasl.jaas.config: %w", err)
 	}
-	for key, way := range unspoken {
+	for key, way := range unsupportedSettings {
 		if p.first(key) != "" {
 			return nil, p.bad("%s: %s", key, way)
 		}
 	}
 	if v, ok := all.Get("ssl.endpoint.identification.algorithm"); ok && !strings.EqualFold(v, "https") {
-		return nil, p.bad("ssl.endpoint.identification.algorithm: names are always checked; take the line out, " +
-			"and give --tls-server-name where brokers have another name than their address")
+		return nil, p.bad("ssl.endpoint.identification.algorithm: host names are always verified; remove the line, " +
+			"and give --tls-server-name if the certificate's name differs from the brokers' address")
 	}
 	return p, nil
 }
@@ -66,7 +67,7 @@ func (p *properties) bad(format string, args ...any) error {
 	return fmt.Errorf("%s: %w", p.path, fmt.Errorf(format, args...))
 }
 
-// first is the first of some settings that is there.
+// first returns the value of the first key that is set, or "".
 func (p *properties) first(keys ...string) string {
 	for _, key := range keys {
 		if v := strings.TrimSpace(p.all.GetString(key, "")); v != "" {
@@ -76,14 +77,15 @@ func (p *properties) first(keys ...string) string {
 	return ""
 }
 
-// ReadProperties reads a Java client.properties file. Secrets stay in it: what is returned names it.
+// ReadProperties reads a Java client.properties file. The returned SASL refers to the file and contains no secret.
 func ReadProperties(path string) (brokers []string, t TLS, s SASL, err error) {
 	p, err := readProperties(path)
 	if err != nil {
 		return nil, t, s, err
 	}
 	for b := range strings.SplitSeq(p.first("bootstrap.servers", "metadata.broker.list"), ",") {
-		if b = strings.TrimSpace(b); b != "" {
+		b = strings.TrimSpace(b)
+		if b != "" {
 			brokers = append(brokers, b)
 		}
 	}
@@ -97,7 +99,7 @@ func ReadProperties(path string) (brokers []string, t TLS, s SASL, err error) {
 	if strings.HasPrefix(protocol, "SASL") {
 		s, err = p.sasl()
 	} else if p.first("sasl.mechanism", "sasl.mechanisms", "sasl.jaas.config") != "" {
-		err = p.bad("it has a login, which security.protocol=%s leaves out: want SASL_SSL", protocol)
+		err = p.bad("the file has SASL settings, but security.protocol=%s ignores them: want SASL_SSL", protocol)
 	}
 	return brokers, t, s, err
 }
@@ -111,15 +113,16 @@ func (p *properties) tls() TLS {
 }
 
 func (p *properties) sasl() (SASL, error) {
-	s := SASL{Mechanism: strings.ToUpper(p.first("sasl.mechanism", "sasl.mechanisms")), PassFile: fromProperties + p.path}
+	s := SASL{Mechanism: strings.ToUpper(p.first("sasl.mechanism", "sasl.mechanisms")),
+		PassFile: fromProperties + p.path}
 	switch s.Mechanism {
 	case "", "GSSAPI":
 		return s, p.bad("sasl.mechanism: want PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or AWS_MSK_IAM; " +
-			"Kerberos is not spoken")
+			"Kerberos is not supported")
 	case AWSMSKIAM:
 		if p.jaas["awsRoleArn"] != "" {
-			return s, p.bad("awsRoleArn: roles are not taken on here: put the keys that " +
-				"`aws configure export-credentials --format env` prints into the environment, and take the option out")
+			return s, p.bad("awsRoleArn: assuming a role is not supported: put the keys that " +
+				"`aws configure export-credentials --format env` prints into the environment, and remove the option")
 		}
 		return SASL{Mechanism: AWSMSKIAM, User: p.jaas["awsProfileName"]}, nil
 	case OAuthBearer:
@@ -139,7 +142,7 @@ func (p *properties) sasl() (SASL, error) {
 	return s, nil
 }
 
-// secret is the one that a mechanism needs.
+// secret returns the password or client secret for a mechanism.
 func (p *properties) secret(mechanism string) (string, error) {
 	v := cmp.Or(p.jaas["password"], p.first("sasl.password"))
 	if mechanism == OAuthBearer {
@@ -147,12 +150,12 @@ func (p *properties) secret(mechanism string) (string, error) {
 			p.first("sasl.oauthbearer.client.credentials.client.secret", "sasl.oauthbearer.client.secret"))
 	}
 	if v == "" {
-		return "", p.bad("it has no secret for %s in sasl.jaas.config", mechanism)
+		return "", p.bad("sasl.jaas.config has no secret for %s", mechanism)
 	}
 	return v, nil
 }
 
-// option is key="value", with either quote or none, as after the name of the class and its flag.
+// option matches one JAAS option, key="value". The value may be in double quotes, single quotes or none.
 var option = regexp.MustCompile(`^\s*([\w$.-]+)\s*=\s*("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^\s;"']+)`)
 
 // parseJAAS reads the options of `CLASS required key="value" …;`.
@@ -177,12 +180,12 @@ func parseJAAS(text string) (map[string]string, error) {
 		rest = rest[len(m[0]):]
 	}
 	if strings.TrimSpace(rest) != ";" {
-		return nil, errors.New(form) // not what is there: it may be a secret
+		return nil, errors.New(form) // do not quote the text, which may be a secret
 	}
 	return options, nil
 }
 
-// unquote takes the quotes off and reads escapes as Java does: one that means nothing stands for its own character.
+// unquote removes the quotes and decodes escapes as Java does. An unknown escape yields the escaped character.
 func unquote(text string) string {
 	quote := text[0]
 	if quote != '"' && quote != '\'' {

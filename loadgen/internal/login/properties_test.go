@@ -12,7 +12,7 @@ import (
 	"dyno/loadgen/internal/loadtest"
 )
 
-// The files are what Kafka's tools, Confluent Cloud and librdkafka take; what stands in them opens a cluster.
+// Properties files in the formats of Kafka's tools, Confluent Cloud and librdkafka are enough to log in.
 func TestClientProperties(t *testing.T) {
 	t.Parallel()
 	cert, key := certificate(t)
@@ -53,7 +53,8 @@ func TestClientPropertiesOAuth(t *testing.T) {
 	c, _ := bearer(t, func() string { return "s3cret-1" })
 	cfg := loadtest.Records(c, 100)
 	var err error
-	_, cfg.TLS, cfg.SASL, err = loadgen.ReadClientProperties(file(t, "client.properties", `security.protocol=SASL_PLAINTEXT
+	_, cfg.TLS, cfg.SASL,
+		err = loadgen.ReadClientProperties(file(t, "client.properties", `security.protocol=SASL_PLAINTEXT
 sasl.mechanism=OAUTHBEARER
 sasl.oauthbearer.token.endpoint.url=`+at+`/token
 sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required clientId="ann" \
@@ -68,12 +69,12 @@ sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginMo
 	}
 }
 
-// says wants a cause, and no secret beside it.
+// says reports whether err contains cause and no secret.
 func says(err error, cause string) bool {
 	return err != nil && strings.Contains(err.Error(), cause) && !strings.Contains(err.Error(), "s3cret")
 }
 
-// What cannot be taken as it is meant is refused, with the way out and without the secret.
+// Unsupported settings are rejected with advice and without revealing the secret.
 func TestClientPropertiesRefused(t *testing.T) {
 	t.Parallel()
 	const (
@@ -82,15 +83,15 @@ func TestClientPropertiesRefused(t *testing.T) {
 		ssl   = "security.protocol=SSL\nssl."
 	)
 	for text, want := range map[string]string{
-		login + "sasl.mechanism=PLAIN\n":             "security.protocol=PLAINTEXT leaves out",
+		login + "sasl.mechanism=PLAIN\n":             "security.protocol=PLAINTEXT ignores them",
 		"security.protocol=TLS\n":                    "want PLAINTEXT, SSL",
-		"security.protocol=SASL_SSL\n" + login:       "Kerberos is not spoken",
+		"security.protocol=SASL_SSL\n" + login:       "Kerberos is not supported",
 		plain + "x required username=a s3cret\n":     "CLASS required",
 		plain + "x required password='s3cret\n":      "CLASS required",
 		ssl + "endpoint.identification.algorithm=\n": "--tls-server-name",
 		ssl + "key.password=s3cret\n":                "openssl pkey",
 		ssl + "truststore.certificates=-----BEGIN\n": "ssl.truststore.location",
-		"a=\\u00\n": "no properties file",
+		"a=\\u00\n": "not a valid properties file",
 		"a=\xe9\n":  "UTF-8",
 	} {
 		_, _, _, err := loadgen.ReadClientProperties(file(t, "client.properties", text))
@@ -98,18 +99,19 @@ func TestClientPropertiesRefused(t *testing.T) {
 			t.Errorf("%q: %v, want %q", text, err, want)
 		}
 	}
-	cfg := loadgen.Config{Brokers: []string{"a:1"}, TLS: loadgen.TLSConfig{CA: file(t, "trust.jks", "\xfe\xed\xfe\xed")}}
+	cfg := loadgen.Config{Brokers: []string{"a:1"},
+		TLS: loadgen.TLSConfig{CA: file(t, "trust.jks", "\xfe\xed\xfe\xed")}}
 	if _, err := cfg.TLS.Load(); err == nil || !strings.Contains(err.Error(), "keytool") {
 		t.Errorf("a Java keystore: %v", err)
 	}
 }
 
-// Where a token endpoint may be is judged before anything is sent.
+// The token endpoint's URL is validated before anything is sent.
 func TestEndpointRefused(t *testing.T) {
 	t.Parallel()
 	for url, want := range map[string]string{
 		"http://idp.example/token": "want https", "ftp://127.0.0.1/": "want https", "idp.example": "want a URL",
-		"https://ann:s3cret@idp.example/": "leave user and password out", "http://127.0.0.1/token": "",
+		"https://ann:s3cret@idp.example/": "remove the user and password", "http://127.0.0.1/token": "",
 		"http://[::1]:8080/": "", "https://idp.example/": "",
 	} {
 		cfg := loadgen.Config{Brokers: []string{"a:1"}}

@@ -34,7 +34,8 @@ func certificate(t *testing.T) (certFile, keyFile string) {
 		t.Fatal(err)
 	}
 	tmpl := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "loadgen test"}, NotAfter: time.Now().Add(time.Hour),
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "loadgen test"},
+		NotAfter:    time.Now().Add(time.Hour),
 		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true, BasicConstraintsValid: true,
 		KeyUsage: x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
 	}
@@ -58,7 +59,7 @@ func certificate(t *testing.T) (certFile, keyFile string) {
 	return certFile, keyFile
 }
 
-// serverTLS is how a broker with this certificate listens.
+// serverTLS returns the TLS configuration of a broker with this certificate.
 func serverTLS(t *testing.T, cert, key string) *tls.Config {
 	t.Helper()
 	pair, err := tls.LoadX509KeyPair(cert, key)
@@ -70,8 +71,8 @@ func serverTLS(t *testing.T, cert, key string) *tls.Config {
 	return &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: pool}
 }
 
-// TestSecurity runs against a fake cluster that wants mutual TLS and SASL, by each mechanism; a wrong password is one
-// clear line without the password in it.
+// TestSecurity tests each mechanism against a fake cluster that requires mutual TLS and SASL. A wrong password yields a
+// one-line error that does not contain the password.
 func TestSecurity(t *testing.T) {
 	t.Parallel()
 	cert, key := certificate(t)
@@ -103,7 +104,7 @@ func TestSecurity(t *testing.T) {
 			t.Error("the password is in the result")
 		}
 	}
-	// What is wrong ends the run at once, with its cause.
+	// A wrong setting fails the run immediately and reports the cause.
 	stranger, _ := certificate(t)
 	right := cfg
 	for what, c := range map[string]struct {
@@ -113,15 +114,16 @@ func TestSecurity(t *testing.T) {
 		"wrong password": {func(c *loadgen.Config) { c.SASL.PassFile = pass("s3cret-wrong") }, "password"},
 		"no SASL":        {func(c *loadgen.Config) { c.SASL = loadgen.SASLConfig{} }, "SASL"},
 		"no TLS":         {func(c *loadgen.Config) { c.TLS = loadgen.TLSConfig{} }, "check --tls"},
-		"another CA":     {func(c *loadgen.Config) { c.TLS.CA = stranger }, "name the PEM file of the authority by --tls-ca"},
-		"no certificate": {func(c *loadgen.Config) { c.TLS.Cert, c.TLS.Key = "", "" }, "show a client certificate"},
+		"another CA":     {func(c *loadgen.Config) { c.TLS.CA = stranger }, "give the CA's PEM file with --tls-ca"},
+		"no certificate": {func(c *loadgen.Config) { c.TLS.Cert, c.TLS.Key = "", "" }, "give a client certificate"},
 	} {
 		cfg := right
 		c.with(&cfg)
 		for _, cfg.Create = range []bool{false, true} {
 			begun := time.Now()
 			_, err := loadgen.Run(t.Context(), cfg)
-			if !errors.Is(err, loadgen.ErrUnreachable) || !says(err, c.want) || strings.Contains(err.Error(), "timeout") {
+			if !errors.Is(err, loadgen.ErrUnreachable) || !says(err, c.want) ||
+				strings.Contains(err.Error(), "timeout") {
 				t.Errorf("%s: %v, want %q", what, err, c.want)
 			}
 			if took := time.Since(begun); took > cfg.ConnectTimeout/2 {
@@ -131,7 +133,7 @@ func TestSecurity(t *testing.T) {
 	}
 }
 
-// What a user may not do is told in the cluster's words, without advice on a login that was good.
+// An authorization failure reports the cluster's error, without advice about the login, which succeeded.
 func TestNotAuthorized(t *testing.T) {
 	t.Parallel()
 	describe := kfake.ACL{Resource: kmsg.ACLResourceTypeTopic, Name: "t", Pattern: kmsg.ACLResourcePatternTypeLiteral,
@@ -139,7 +141,7 @@ func TestNotAuthorized(t *testing.T) {
 	c := loadtest.Cluster(t, kfake.EnableSASL(), kfake.EnableACLs(), kfake.User("PLAIN", "ann", "s3cret"),
 		kfake.User("PLAIN", "bob", "s3cret", describe))
 	cfg := loadtest.Records(c, 100)
-	for user, want := range map[string]string{"ann": "TOPIC_AUTHORIZATION_FAILED", "bob": "needs the right to write"} {
+	for user, want := range map[string]string{"ann": "TOPIC_AUTHORIZATION_FAILED", "bob": "needs write permission"} {
 		cfg.SASL = loadgen.SASLConfig{Mechanism: "PLAIN", User: user, PassFile: file(t, "pass", "s3cret")}
 		if _, err := loadgen.Run(t.Context(), cfg); !says(err, want) || strings.Contains(err.Error(), "--tls") {
 			t.Errorf("%s: %v, want %q", user, err, want)

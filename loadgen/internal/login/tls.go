@@ -7,18 +7,18 @@ import (
 	"dyno/internal/textfile"
 )
 
-// TLS is whom to trust, and with which certificate to show oneself. Any field set turns TLS on.
+// TLS configures the trusted CAs and the client certificate. Setting any field enables TLS.
 type TLS struct {
-	Enable     bool   // with nothing else: the system's authorities are trusted
-	CA         string // PEM file of the authorities to trust in their place
-	Cert, Key  string // PEM files that authenticate the client; they go together and may be one file
-	ServerName string // that every broker's certificate must have, in place of the broker's address
+	Enable     bool   // enables TLS with the system's CAs if no other field is set
+	CA         string // PEM file of the CAs to trust instead of the system's CAs
+	Cert, Key  string // PEM files of the client certificate and key; both or neither, and may be the same file
+	ServerName string // name to verify in broker certificates instead of the broker's address
 }
 
-// On says whether to speak TLS.
+// On reports whether TLS is enabled.
 func (t *TLS) On() bool { return *t != TLS{} }
 
-// Load reads the files.
+// Load reads the certificate files and returns the TLS configuration.
 func (t *TLS) Load() (*tls.Config, error) {
 	cfg := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: t.ServerName}
 	if t.CA != "" {

@@ -18,26 +18,27 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	"golang.org/x/oauth2"
-	"golang.org/x/oauth2/clientcredentials" // knows how endpoints want the secret, and what they answer
+	"golang.org/x/oauth2/clientcredentials" // handles the endpoints' authentication styles and response formats
 
 	"dyno/internal/textfile"
 )
 
 const (
-	endpointWaitMax = 10 * time.Second // for one answer of the token endpoint
-	// unknownLife is how long a token is used whose endpoint does not say how long it lives.
+	endpointWaitMax = 10 * time.Second // timeout of one request to the token endpoint
+	// unknownLife is how long a token is used if the endpoint reports no expiry.
 	unknownLife = time.Minute
 )
 
-// ErrToken: the endpoint gave no token, or a broker did not take it.
-var ErrToken = errors.New("no login by token")
+// ErrToken means that the endpoint issued no token, or that a broker rejected the token.
+var ErrToken = errors.New("token authentication failed")
 
-// extensions reads key=value,…
+// extensions parses Extensions, which has the form key=value,…
 func (s *SASL) extensions() (map[string]string, error) {
 	m := map[string]string{}
 	for part := range strings.SplitSeq(s.Extensions, ",") {
 		k, v, ok := strings.Cut(part, "=")
-		if k = strings.TrimSpace(k); part != "" && (!ok || k == "") {
+		k = strings.TrimSpace(k)
+		if part != "" && (!ok || k == "") {
 			return nil, errors.New("sasl extensions: want key=value,…")
 		} else if part != "" {
 			m[k] = strings.TrimSpace(v)
@@ -46,7 +47,8 @@ func (s *SASL) extensions() (map[string]string, error) {
 	return m, nil
 }
 
-// bearer is OAUTHBEARER with a token of the user's, read for each login, or with those of an endpoint.
+// bearer returns the OAUTHBEARER mechanism. It gets tokens from the endpoint, or rereads the user's token for each
+// login.
 func (s *SASL) bearer(ctx context.Context, t *TLS) (sasl.Mechanism, error) {
 	more, err := s.extensions()
 	if err != nil {
@@ -58,14 +60,14 @@ func (s *SASL) bearer(ctx context.Context, t *TLS) (sasl.Mechanism, error) {
 	}
 	give := func(context.Context) (string, error) { return s.secret() }
 	if s.TokenURL != "" {
-		src, err := newTokens(s, secret, t)
+		src, err := newTokenSource(s, secret, t)
 		if err != nil {
 			return nil, err
 		}
-		if _, err := src.give(ctx); err != nil {
+		if _, err := src.token(ctx); err != nil {
 			return nil, err
 		}
-		give = src.give
+		give = src.token
 	}
 	return bearer{oauth.Oauth(func(ctx context.Context) (oauth.Auth, error) {
 		token, err := give(ctx)
@@ -83,11 +85,13 @@ func checkEndpoint(text string) error {
 	case err != nil || u.Hostname() == "":
 		return errors.New("token endpoint: want a URL, https://HOST/PATH")
 	case u.User != nil:
-		return errors.New("token endpoint: leave user and password out of the URL, which other users of this machine see")
+		return errors.New(
+			"token endpoint: remove the user and password from the URL, because other users of this machine can see it")
 	case u.Scheme == "https", u.Scheme == "http" && local(u.Hostname()):
 		return nil
 	}
-	return errors.New("token endpoint: want https, as the secret is sent there; http is for this machine's own addresses")
+	return errors.New(
+		"token endpoint: want https, because the secret is sent to it; http is allowed only for loopback addresses")
 }
 
 func local(host string) bool {
@@ -95,18 +99,18 @@ func local(host string) bool {
 	return host == "localhost" || err == nil && ip.IsLoopback()
 }
 
-// tokens has the current token of an endpoint and gets the next one before it ends.
-type tokens struct {
-	name   string // of the endpoint, as errors say it
+// tokenSource caches the token from an endpoint and fetches a new token shortly before it expires.
+type tokenSource struct {
+	name   string // the endpoint as it appears in errors
 	from   clientcredentials.Config
 	client *http.Client
 
-	turn chan struct{} // holds one: who has it owns token
+	turn chan struct{} // a cancellable lock that guards last
 	last *oauth2.Token
 }
 
-// newTokens trusts the system's authorities, and the brokers' if they have one of their own.
-func newTokens(s *SASL, secret string, t *TLS) (*tokens, error) {
+// newTokenSource returns a tokenSource that trusts the system's CAs and the brokers' CA, if one is configured.
+func newTokenSource(s *SASL, secret string, t *TLS) (*tokenSource, error) {
 	roots, err := x509.SystemCertPool()
 	if err != nil || roots == nil {
 		roots = x509.NewCertPool()
@@ -122,9 +126,9 @@ func newTokens(s *SASL, secret string, t *TLS) (*tokens, error) {
 	}
 	plain := at.Scheme == "http"
 	dialer := &net.Dialer{Timeout: endpointWaitMax, Control: func(_, address string, _ syscall.RawConn) error {
-		return mayAsk(address, plain)
+		return checkAddress(address, plain)
 	}}
-	src := &tokens{name: at.Scheme + "://" + at.Host + at.Path, turn: make(chan struct{}, 1), client: &http.Client{
+	src := &tokenSource{name: at.Scheme + "://" + at.Host + at.Path, turn: make(chan struct{}, 1), client: &http.Client{
 		Timeout: endpointWaitMax,
 		Transport: &http.Transport{
 			Proxy: http.ProxyFromEnvironment, DialContext: dialer.DialContext, DisableKeepAlives: true,
@@ -138,24 +142,24 @@ func newTokens(s *SASL, secret string, t *TLS) (*tokens, error) {
 	return src, nil
 }
 
-// mayAsk judges the address that a name stands for: plain HTTP stays on this machine, and link-local addresses, at
-// which clouds hand out the machine's own credentials, are not asked.
-func mayAsk(address string, plain bool) error {
+// checkAddress checks the resolved address of the endpoint before it is dialled. Plain HTTP is allowed only to loopback
+// addresses. Link-local addresses are rejected, because cloud metadata services serve the machine's credentials there.
+func checkAddress(address string, plain bool) error {
 	at, err := netip.ParseAddrPort(address)
 	switch ip := at.Addr().Unmap(); {
 	case err != nil:
 		return err
 	case plain && !ip.IsLoopback():
-		return errors.New("its name stands for another machine: want https")
+		return errors.New("the host name resolves to a non-loopback address: want https")
 	case ip.IsLinkLocalUnicast():
-		return errors.New("it has a link-local address, which is not asked")
+		return errors.New("the host has a link-local address, which is not allowed")
 	}
 	return nil
 }
 
-// give returns a token that lives for some seconds more. One caller at a time asks the endpoint, the others wait for
-// it; ctx ends either.
-func (t *tokens) give(ctx context.Context) (string, error) {
+// token returns a token that is valid for at least a few more seconds. Only one caller at a time contacts the endpoint,
+// while other callers wait. ctx cancels both the wait and the request.
+func (t *tokenSource) token(ctx context.Context) (string, error) {
 	select {
 	case t.turn <- struct{}{}:
 	case <-ctx.Done():
@@ -167,7 +171,7 @@ func (t *tokens) give(ctx context.Context) (string, error) {
 	}
 	next, err := t.from.Token(context.WithValue(ctx, oauth2.HTTPClient, t.client))
 	if err != nil {
-		return "", fmt.Errorf("%w: %s gives none: %w", ErrToken, t.name, refused(err))
+		return "", fmt.Errorf("%w: fetch a token from %s: %w", ErrToken, t.name, endpointError(err))
 	}
 	if next.Expiry.IsZero() {
 		next.Expiry = time.Now().Add(unknownLife)
@@ -176,8 +180,9 @@ func (t *tokens) give(ctx context.Context) (string, error) {
 	return next.AccessToken, nil
 }
 
-// refused tells what an endpoint answered in one line, and nothing of a body that is not made for it.
-func refused(err error) error {
+// endpointError reduces the error of a token request to one line. It omits the response body unless that is an OAuth
+// error.
+func endpointError(err error) error {
 	var answer *oauth2.RetrieveError
 	var at *url.Error
 	switch {
@@ -188,12 +193,13 @@ func refused(err error) error {
 	case answer.ErrorCode != "":
 		return fmt.Errorf("%s: %q", answer.ErrorCode, answer.ErrorDescription)
 	case answer.Response.StatusCode/100 == 3:
-		return fmt.Errorf("%s: redirects are not followed, name the endpoint itself", answer.Response.Status)
+		return fmt.Errorf("%s: redirects are not followed, so give the final URL of the endpoint",
+			answer.Response.Status)
 	}
 	return errors.New(answer.Response.Status)
 }
 
-// bearer tells why a broker refuses a token, which the client's own mechanism keeps to itself.
+// bearer wraps franz-go's mechanism to report why a broker rejected a token, which franz-go does not expose.
 type bearer struct{ sasl.Mechanism }
 
 func (b bearer) Authenticate(ctx context.Context, host string) (sasl.Session, []byte, error) {
@@ -203,7 +209,8 @@ func (b bearer) Authenticate(ctx context.Context, host string) (sasl.Session, []
 
 type bearerSession struct{ sasl.Session }
 
-// Challenge hears the broker's answer: empty if it takes the token, else JSON with a status (RFC 7628, 3.2.2).
+// Challenge handles the broker's response, which is empty on success and JSON with a status on failure (RFC 7628,
+// 3.2.2).
 func (s bearerSession) Challenge(answer []byte) (bool, []byte, error) {
 	if len(answer) == 0 {
 		return s.Session.Challenge(answer)
@@ -212,5 +219,5 @@ func (s bearerSession) Challenge(answer []byte) (bool, []byte, error) {
 	if json.Unmarshal(answer, &said) != nil || said.Status == "" {
 		said.Status = "no reason given"
 	}
-	return false, nil, fmt.Errorf("%w: a broker refuses it: %s", ErrToken, said.Status)
+	return false, nil, fmt.Errorf("%w: a broker rejected the token: %s", ErrToken, said.Status)
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// Only an address is judged here; nothing is asked.
+// This test only checks addresses and opens no connection.
 func TestMayAsk(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -19,14 +19,14 @@ func TestMayAsk(t *testing.T) {
 		{"192.0.2.1:443", false, true},
 		{"192.0.2.1:80", true, false}, {"[fe80::7]:443", false, false}, {"[::ffff:169.254.7.7]:443", false, false},
 	} {
-		if err := mayAsk(c.address, c.plain); (err == nil) != c.clear {
+		if err := checkAddress(c.address, c.plain); (err == nil) != c.clear {
 			t.Errorf("%s, plain %v: %v", c.address, c.plain, err)
 		}
 	}
 }
 
-// The address is judged before the secret goes there. Linux takes 0.0.0.0 for this machine, and it is no loopback
-// address, so a request that should not be sent would arrive here.
+// The address is checked before the secret is sent. Linux routes 0.0.0.0 to this machine although it is not a loopback
+// address, so a request that should have been blocked would reach the test server.
 func TestEndpointIsJudged(t *testing.T) {
 	t.Parallel()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -34,13 +34,13 @@ func TestEndpointIsJudged(t *testing.T) {
 		_, _ = io.WriteString(w, `{"access_token":"t"}`)
 	}))
 	t.Cleanup(s.Close)
-	for host, want := range map[string]string{"127.0.0.1": "", "0.0.0.0": "stands for another machine"} {
+	for host, want := range map[string]string{"127.0.0.1": "", "0.0.0.0": "resolves to a non-loopback address"} {
 		at := strings.Replace(s.URL, "127.0.0.1", host, 1)
-		src, err := newTokens(&SASL{User: "ann", TokenURL: at}, "s3cret", &TLS{})
+		src, err := newTokenSource(&SASL{User: "ann", TokenURL: at}, "s3cret", &TLS{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = src.give(t.Context())
+		_, err = src.token(t.Context())
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", at, err, want)
 		}

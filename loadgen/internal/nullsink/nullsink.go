@@ -1,7 +1,7 @@
-// Package nullsink is the cheapest conceivable cluster: one broker in this process that acknowledges every produce
-// request and keeps nothing. What a generator reaches against it, client library, kernel and loopback included, is what
-// it can do by itself. The sink's own work (it reads the bytes and parses the partition list) counts against the
-// generator, so that is a lower bound.
+// Package nullsink implements a minimal in-process broker that acknowledges every produce request and stores nothing.
+// The rate that the generator reaches against it is the generator's own capacity, including the client library, the
+// kernel and loopback. The sink's work of reading the bytes and parsing the partition list counts against the
+// generator, so the measured capacity is a lower bound.
 package nullsink
 
 import (
@@ -19,8 +19,8 @@ import (
 
 const frameMax = 256 << 20
 
-// versions are the newest that the sink speaks. They lie below flexible ones: cheapest to parse, and enough for every
-// codec.
+// versions lists the newest supported version of each request. These are non-flexible versions, which are the cheapest
+// to parse and support every codec.
 var versions = map[kmsg.Key]int16{kmsg.Produce: 8, kmsg.Metadata: 8, kmsg.InitProducerID: 1, kmsg.ApiVersions: 2}
 
 // Server is the broker.
@@ -28,11 +28,11 @@ type Server struct {
 	lis        net.Listener
 	topic      string
 	partitions int
-	buffer     int // bytes, of a connection's reader
+	buffer     int // read buffer size of each connection, in bytes
 	wg         sync.WaitGroup
 }
 
-// Start makes a cluster with one topic.
+// Start starts a broker with one topic.
 func Start(topic string, partitions, buffer int) (*Server, error) {
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -47,24 +47,24 @@ func Start(topic string, partitions, buffer int) (*Server, error) {
 			}
 			s.wg.Go(func() {
 				s.serve(c)
-				_ = c.Close() // the peer has disconnected or sent garbage; it gets no answer
+				_ = c.Close() // the peer has disconnected or sent an invalid request
 			})
 		}
 	})
 	return s, nil
 }
 
-// Addr is where the broker listens.
+// Addr returns the broker's listen address.
 func (s *Server) Addr() string { return s.lis.Addr().String() }
 
-// Close listens no more and waits for the clients to hang up.
+// Close stops listening and waits for the clients to disconnect.
 func (s *Server) Close() error {
 	err := s.lis.Close()
 	s.wg.Wait()
 	return err
 }
 
-// serve answers one connection in order until it ends or sends what the sink does not speak.
+// serve handles the requests of one connection in order, until it closes or sends an unsupported request.
 func (s *Server) serve(c net.Conn) {
 	r := bufio.NewReaderSize(c, s.buffer)
 	var frame, out []byte
@@ -100,7 +100,7 @@ func (s *Server) serve(c net.Conn) {
 	}
 }
 
-// answer decodes a frame and makes its response; nil with ok for a request that gets none.
+// answer decodes a request and returns its response. It returns nil, true for a request that needs no response.
 func (s *Server) answer(frame []byte) (resp kmsg.Response, ok bool) {
 	b := kbin.Reader{Src: frame}
 	key, version := b.Int16(), b.Int16()
@@ -113,7 +113,7 @@ func (s *Server) answer(frame []byte) (resp kmsg.Response, ok bool) {
 	if version > most {
 		v := kmsg.NewPtrApiVersionsResponse()
 		v.ErrorCode = kerr.UnsupportedVersion.Code
-		return v, kmsg.Key(key) == kmsg.ApiVersions // others know what is spoken
+		return v, kmsg.Key(key) == kmsg.ApiVersions // only ApiVersions may precede version negotiation
 	}
 	req := kmsg.RequestForKey(key)
 	req.SetVersion(version)
@@ -139,7 +139,7 @@ func (s *Server) answer(frame []byte) (resp kmsg.Response, ok bool) {
 	return v, true
 }
 
-// acknowledge has every partition take its records at offset 0.
+// acknowledge returns a response that accepts every partition's records at offset 0, or nil at acks 0.
 func acknowledge(q *kmsg.ProduceRequest) kmsg.Response {
 	if q.Acks == 0 {
 		return nil

@@ -12,7 +12,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// TestProbe: a run begins with the generator's capacity against the sink, and is judged by it.
+// TestProbe: a run first measures the generator's capacity against the sink, and uses it to find the bottleneck.
 func TestProbe(t *testing.T) {
 	cfg := loadtest.Config(loadtest.Cluster(t))
 	cfg.ProbeDuration, cfg.Rate = 200*time.Millisecond, 1_000

@@ -1,5 +1,5 @@
-// Package proof shows whether a cluster lost, duplicated, reordered or changed records: the
-// header that every record carries, the ledger of what became of each, and the sightings of a reader.
+// Package proof detects whether a cluster lost, duplicated, reordered or changed records. It defines the header that
+// every record carries, the producer's ledger of outcomes, and the reader's set of seen records.
 package proof
 
 import (
@@ -17,7 +17,8 @@ import (
 //	24  u64 sequence within (producer, partition), from 0 without gaps
 //	32  i64 intended start, ns on the run's clock
 //
-// The body comes first in the checksum so that a fixed body's part of it is computed once and the stamp costs 32 bytes.
+// The checksum covers the body first, so the body's part is computed once and each stamp hashes only 32 header bytes
+// and the key.
 const (
 	HeaderBytes = 40
 	headerMagic = 0x314c7964 // "dyL1"
@@ -25,7 +26,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Header is what a record says of itself.
+// Header identifies a record.
 type Header struct {
 	Run       uint64
 	Producer  uint32
@@ -34,7 +35,7 @@ type Header struct {
 	Intended  int64
 }
 
-// BodyCRC is the part of the checksum that does not change from stamp to stamp.
+// BodyCRC returns the checksum of a value's body, which does not change between stamps.
 func BodyCRC(value []byte) uint32 {
 	return crc32.Update(0, castagnoli, value[HeaderBytes:])
 }
@@ -55,17 +56,17 @@ func (h *Header) Stamp(value, key []byte, body uint32) {
 	binary.LittleEndian.PutUint32(b[4:], crc)
 }
 
-// Verdict is what a record's checksum says of it.
+// Verdict is the result of checking a record's magic number and checksum.
 type Verdict uint8
 
 const (
 	Foreign Verdict = iota // not written by a load generator
-	Corrupt                // ours by its magic, but the checksum differs
+	Corrupt                // has the magic number, but the checksum is wrong
 	Intact
 )
 
-// Decode reads the header of a value and checks the whole record. It accepts any bytes. With Corrupt the header's
-// fields are whatever the bytes say and must not be used as an index.
+// Decode parses the header of a value and verifies the whole record. It accepts any input. If the verdict is Corrupt,
+// the header's fields are arbitrary and must not be used as indexes.
 func Decode(value, key []byte) (h Header, v Verdict) {
 	if len(value) < HeaderBytes || binary.LittleEndian.Uint32(value) != headerMagic {
 		return Header{}, Foreign

@@ -1,56 +1,57 @@
 package proof
 
-// Fate is what the client learned of a record.
+// Fate is the outcome of a record as its producer knows it.
 type Fate uint8
 
 const (
-	Sent    Fate = iota // no answer yet; after the run it counts as unknown
-	Acked               // acknowledged; at acks 0: handed to the socket
-	Failed              // refused by an answer
-	Unknown             // timed out, cut off or aborted: present or absent, both are right
+	Sent    Fate = iota // no response yet; counts as unknown after the run
+	Acked               // acknowledged, or written to the socket at acks 0
+	Failed              // rejected, so it must be absent
+	Unknown             // timed out, disconnected or aborted, so it may be present or absent
 )
 
-// The ledger keeps two bits of fate per record in chunks of chunkRecords. A chunk whose records have all met the same
-// fate folds into one byte, so the memory of a healthy run is the bitmaps of what is in flight (256 B per producer and
-// partition, rounded up to chunks) and a chunk entry of 16 B per 1,024 settled records: 0.125 bits per record. The
-// worst case, every chunk mixed, is 2 bits and the entry. For a run that is verified the acknowledged offset is kept of
-// one record in placedEvery, 0.125 bits per record.
+// The ledger stores two bits of fate per record, in chunks of chunkRecords. If all records of a chunk have the same
+// fate, the chunk drops its bitmap and stores the fate once. A healthy run therefore needs bitmaps only for records in
+// flight (256 B per chunk, producer and partition), plus a 16 B chunk entry per 1,024 settled records, which is 0.125
+// bits per record. In the worst case every chunk is mixed and keeps its 2 bits per record. A verified run also stores
+// the acknowledged offset of one in offsetSampleEvery records, which adds 0.125 bits per record.
 const (
-	chunkRecords = 1024
-	chunkWords   = chunkRecords * 2 / 64
-	placedEvery  = 512
+	chunkRecords      = 1024
+	chunkWords        = chunkRecords * 2 / 64
+	offsetSampleEvery = 512
 )
 
 type fateBits [chunkWords]uint64
 
 type chunk struct {
-	bits    *fateBits // nil: every settled record of the chunk has fate uniform
-	settled uint16    // records with a fate other than sent
+	bits    *fateBits // nil if all settled records of the chunk have the fate in uniform
+	settled uint16    // number of records with a fate other than Sent
 	uniform Fate
 }
 
-// Partition is what one producer knows of the records it sent to one partition.
+// Partition tracks the records that one producer sent to one partition.
 type Partition struct {
-	sent   uint64 // next sequence; owner: the sender
+	sent   uint64 // next sequence number; owned by the sender
 	chunks []chunk
-	End    int64   // 1 + the highest offset that an acknowledgement named
-	placed []int64 // 1 + acknowledged offset of every placedEvery-th record; 0: none was named
+	End    int64   // 1 + the highest acknowledged offset
+	placed []int64 // 1 + the acknowledged offset of each sampled record; 0 if unknown
 }
 
-// Sent is how many records were sent to the partition.
+// Sent returns how many records were sent to the partition.
 func (p *Partition) Sent() uint64 { return p.sent }
 
-// Ledger is one producer's. Settle is called by one goroutine at a time (the client library calls promises serially),
-// Next by the sender; everything else after both have ended. free keeps folded bitmaps for reuse.
+// Ledger tracks the fate of one producer's records. Only the sender calls Next, and calls of Settle are serialised
+// because the client library calls promises serially. All other methods are called after sending and settling have
+// finished. free holds released bitmaps for reuse.
 type Ledger struct {
 	Parts []Partition
 	free  []*fateBits
 }
 
-// NewLedger has a place for the records of each partition.
+// NewLedger returns an empty ledger for the given number of partitions.
 func NewLedger(partitions int) *Ledger { return &Ledger{Parts: make([]Partition, partitions)} }
 
-// Next takes the next sequence of a partition.
+// Next allocates the next sequence number of a partition.
 func (l *Ledger) Next(partition int32) uint64 {
 	p := &l.Parts[partition]
 	seq := p.sent
@@ -58,7 +59,7 @@ func (l *Ledger) Next(partition int32) uint64 {
 	return seq
 }
 
-// Settle notes the fate of a record, once.
+// Settle records the fate of a record. It must be called at most once per record.
 func (l *Ledger) Settle(partition int32, seq uint64, f Fate) {
 	p := &l.Parts[partition]
 	ci := int(seq / chunkRecords)
@@ -68,8 +69,8 @@ func (l *Ledger) Settle(partition int32, seq uint64, f Fate) {
 	c := &p.chunks[ci]
 	i := seq % chunkRecords
 	if c.bits == nil {
-		// Invariant: a chunk without a bitmap holds settled records 0..settled of one fate. Answers come in order almost
-		// always, so the bitmap is needed for stragglers only.
+		// Invariant: in a chunk without a bitmap, exactly the records [0, settled) are settled, all with the same fate.
+		// Responses almost always arrive in order, so the bitmap is rarely needed.
 		if uint64(c.settled) == i && (i == 0 || c.uniform == f) {
 			c.uniform = f
 			c.settled++
@@ -84,12 +85,12 @@ func (l *Ledger) Settle(partition int32, seq uint64, f Fate) {
 	}
 }
 
-// Place notes the offset an acknowledgement named; where sample is set, it is kept for a sample of the records. Called
-// as Settle is.
+// Place records the offset from an acknowledgement. If sample is true, it stores the offset of one in offsetSampleEvery
+// records. Calls must be serialised, as for Settle.
 func (l *Ledger) Place(partition int32, seq uint64, offset int64, sample bool) {
-	p, i := &l.Parts[partition], int(seq/placedEvery)
+	p, i := &l.Parts[partition], int(seq/offsetSampleEvery)
 	p.End = max(p.End, offset+1)
-	if !sample || seq%placedEvery != 0 || offset < 0 {
+	if !sample || seq%offsetSampleEvery != 0 || offset < 0 {
 		return
 	}
 	for len(p.placed) <= i {
@@ -98,14 +99,14 @@ func (l *Ledger) Place(partition int32, seq uint64, offset int64, sample bool) {
 	p.placed[i] = offset + 1
 }
 
-// Misplaced tells whether a record was read at another offset than its acknowledgement named; false where that was not
-// kept.
+// Misplaced reports whether a record was read at a different offset than was acknowledged. It returns false if the
+// acknowledged offset was not stored.
 func (p *Partition) Misplaced(seq uint64, offset int64) bool {
-	i := int(seq / placedEvery)
-	return seq%placedEvery == 0 && i < len(p.placed) && p.placed[i] != 0 && p.placed[i] != offset+1
+	i := int(seq / offsetSampleEvery)
+	return seq%offsetSampleEvery == 0 && i < len(p.placed) && p.placed[i] != 0 && p.placed[i] != offset+1
 }
 
-// unfold gives a chunk its bitmap.
+// unfold allocates a chunk's bitmap and fills in the settled records.
 func (l *Ledger) unfold(c *chunk) {
 	if n := len(l.free); n > 0 {
 		c.bits, l.free = l.free[n-1], l.free[:n-1]
@@ -117,7 +118,7 @@ func (l *Ledger) unfold(c *chunk) {
 	}
 }
 
-// fold drops the bitmap of a full chunk of one fate.
+// fold releases the bitmap of a full chunk if all its records have the same fate.
 func (l *Ledger) fold(c *chunk) {
 	f := Fate(c.bits[0] & 3)
 	word := uint64(f) * 0x5555555555555555
@@ -131,7 +132,7 @@ func (l *Ledger) fold(c *chunk) {
 	c.bits, c.uniform = nil, f
 }
 
-// FateOf is the fate of a sent record.
+// FateOf returns the fate of a sent record.
 func (p *Partition) FateOf(seq uint64) Fate {
 	ci := int(seq / chunkRecords)
 	if ci >= len(p.chunks) {

@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// model is the dumb ledger: a map.
+// model is a reference ledger built from maps.
 type model struct {
 	fates map[uint64]Fate
 	seen  map[uint64]bool
@@ -37,7 +37,7 @@ func TestLedgerModel(t *testing.T) {
 		suspects := map[uint64]bool{}
 		s.Suspects(p, func(seq uint64, _ int64) { suspects[seq] = true })
 		for seq := range tw.seen {
-			if want := tw.fates[seq] != Acked || seq%placedEvery == 0; suspects[seq] != want {
+			if want := tw.fates[seq] != Acked || seq%offsetSampleEvery == 0; suspects[seq] != want {
 				rt.Fatalf("record %d is a suspect: %v, want %v", seq, suspects[seq], want)
 			}
 		}
@@ -54,7 +54,7 @@ func TestLedgerModel(t *testing.T) {
 	})
 }
 
-// settleSome answers most records, in a mildly shuffled order, mostly acked.
+// settleSome settles most records, in slightly shuffled order and mostly as acknowledged.
 func settleSome(rt *rapid.T, l *Ledger, part int32, n int, tw *model) {
 	order := make([]uint64, n)
 	for i := range order {
@@ -104,14 +104,15 @@ func seeSome(rt *rapid.T, s *Sightings, n int, tw *model) {
 	}
 }
 
-// TestLedgerMemory: a million records in order leave no bitmap behind, and answers in disorder only while they are mixed.
+// TestLedgerMemory: a million records settled in order leave no bitmap. Out-of-order responses need a bitmap only until
+// their chunk is complete.
 func TestLedgerMemory(t *testing.T) {
 	l := NewLedger(1)
 	const n = 1_000_000
 	for range n {
 		l.Next(0)
 	}
-	for seq := uint64(0); seq < n; seq += 2 { // pairs answered backwards
+	for seq := uint64(0); seq < n; seq += 2 { // settle each pair in reverse order
 		l.Settle(0, seq+1, Acked)
 		l.Settle(0, seq, Acked)
 	}
@@ -144,14 +145,15 @@ func TestHeaderRoundTrip(t *testing.T) {
 		key := rapid.SliceOfN(rapid.Byte(), 0, 20).Draw(rt, "key")
 		want := Header{
 			Run: rapid.Uint64().Draw(rt, "run"), Producer: rapid.Uint32().Draw(rt, "producer"),
-			Partition: rapid.Uint32().Draw(rt, "partition"), Seq: rapid.Uint64().Draw(rt, "seq"), Intended: rapid.Int64().Draw(rt, "intended"),
+			Partition: rapid.Uint32().Draw(rt, "partition"), Seq: rapid.Uint64().Draw(rt, "seq"),
+			Intended: rapid.Int64().Draw(rt, "intended"),
 		}
 		want.Stamp(value, key, BodyCRC(value))
 		got, v := Decode(value, key)
 		if v != Intact || got != want {
 			rt.Fatalf("got %+v, verdict %d; want %+v", got, v, want)
 		}
-		// Any single flipped bit behind the magic shows.
+		// Any single flipped bit after the magic number is detected.
 		bit := rapid.IntRange(32, 8*(len(value)+len(key))-1).Draw(rt, "bit")
 		if i := bit / 8; i < len(value) {
 			value[i] ^= 1 << (bit % 8)
@@ -180,12 +182,12 @@ func FuzzHeader(f *testing.F) {
 		again := bytes.Clone(value)
 		h.Stamp(again, key, BodyCRC(again))
 		if !bytes.Equal(again, value) {
-			t.Fatalf("an intact header does not stamp back: %x, want %x", again, value)
+			t.Fatalf("restamping an intact header changed it: %x, want %x", again, value)
 		}
 	})
 }
 
-// TestSightingsMemory bounds all that is allocated for records read in order, the growth of the slices included.
+// TestSightingsMemory limits the total allocation for records read in order, including slice growth.
 func TestSightingsMemory(t *testing.T) {
 	const records, bytesMax = 4 << 20, 600 << 10
 	var before, after runtime.MemStats

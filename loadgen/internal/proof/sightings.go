@@ -2,47 +2,48 @@ package proof
 
 import "math"
 
-// Sighting is what verification says of one record that was read back intact.
+// Sighting classifies a record that was read back intact.
 type Sighting uint8
 
 const (
 	Good Sighting = iota
 	Duplicate
-	Reordered // after a record that was sent later
+	Reordered // read after a record that was sent later
 )
 
-// Sightings is what a reader has seen of the records that one producer sent to one partition. It shares nothing with
-// the producer's ledger, so a reader may fill it during the run. The two are compared after the run.
+// Sightings tracks which of the records that one producer sent to one partition a reader has seen. It shares no state
+// with the producer's ledger, so a reader may update it during the run. It is compared with the ledger after the run.
 //
-// Presence is one bit per record, in chunks of chunkRecords. A full chunk folds into a pointer, and the offset is kept
-// of one record in placedEvery, so a healthy run takes 24 bytes per 1,024 records. The worst case adds the bit.
+// It stores one bit per record, in chunks of chunkRecords. A full chunk is replaced by a pointer to seenFull, and the
+// offset of one in offsetSampleEvery records is stored. A healthy run therefore takes 24 bytes per 1,024 records, and
+// the worst case adds one bit per record.
 type Sightings struct {
 	seen    []*seenBits // nil: no record of the chunk was seen
 	spare   *seenBits   // a zeroed bitmap, left by the last fold
 	next    uint64      // 1 + the highest sequence seen
-	offsets []int64     // 1 + the offset of every placedEvery-th record; 0: not seen
+	offsets []int64     // 1 + the offset of each sampled record; 0 if not seen
 	skips   []skip      // in order
 	skipped bool        // the last of skips has no end yet
 }
 
 type seenBits [chunkRecords / 64]uint64
 
-// seenFull marks a chunk of which every record was seen.
+// seenFull marks a chunk whose records have all been seen.
 var seenFull seenBits
 
 // skip is the range of sequences [from, to) between the records seen before and after the reader skipped offsets.
 type skip struct{ from, to uint64 }
 
-// See notes that a record was read, in the offset order of its partition. The caller bounds seq, because memory grows
-// with it.
+// See marks a record as read. Calls must follow the partition's offset order. The caller must bound seq, because memory
+// grows with it.
 func (s *Sightings) See(seq uint64, offset int64) Sighting {
 	if s.Has(seq) {
 		return Duplicate
 	}
 	s.mark(seq)
-	if seq%placedEvery == 0 {
-		s.offsets = grown(s.offsets, int(seq/placedEvery))
-		s.offsets[seq/placedEvery] = offset + 1
+	if seq%offsetSampleEvery == 0 {
+		s.offsets = grown(s.offsets, int(seq/offsetSampleEvery))
+		s.offsets[seq/offsetSampleEvery] = offset + 1
 	}
 	if seq < s.next {
 		return Reordered
@@ -72,7 +73,8 @@ func (s *Sightings) mark(seq uint64) {
 		s.seen[ci], s.spare = s.spare, nil
 	}
 	bits := s.seen[ci]
-	if bits[i/64] |= 1 << (i % 64); bits[i/64] != math.MaxUint64 {
+	bits[i/64] |= 1 << (i % 64)
+	if bits[i/64] != math.MaxUint64 {
 		return
 	}
 	for _, word := range bits {
@@ -121,19 +123,19 @@ func (s *Sightings) Missing(p *Partition, found func(seq uint64, skipped bool)) 
 	}
 }
 
-// Suspects calls found with every record that was seen and may contradict p: a record that p does not have as
-// acknowledged, or whose offset was kept. offset is -1 if it was not kept.
+// Suspects calls found for every seen record that may contradict p: a record that p does not list as acknowledged, or a
+// record whose offset was sampled. offset is -1 if it was not sampled.
 func (s *Sightings) Suspects(p *Partition, found func(seq uint64, offset int64)) {
 	for ci := range s.seen {
 		step := uint64(1)
 		if ci < len(p.chunks) && p.chunks[ci] == (chunk{settled: chunkRecords, uniform: Acked}) {
-			step = placedEvery
+			step = offsetSampleEvery
 		}
 		for seq := uint64(ci) * chunkRecords; seq < uint64(ci+1)*chunkRecords; seq += step {
 			switch {
 			case !s.Has(seq):
-			case seq%placedEvery == 0:
-				found(seq, s.offsets[seq/placedEvery]-1)
+			case seq%offsetSampleEvery == 0:
+				found(seq, s.offsets[seq/offsetSampleEvery]-1)
 			case p.FateOf(seq) != Acked:
 				found(seq, -1)
 			}

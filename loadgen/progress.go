@@ -1,0 +1,69 @@
+package loadgen
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/schollz/progressbar/v3"
+)
+
+// Progress is one progress report.
+type Progress struct {
+	Phase   string        `json:"phase"` // probe, warmup, measure, drain, verify, read
+	Elapsed time.Duration `json:"elapsed_ns"`
+	Of      time.Duration `json:"of_ns"` // planned duration; 0 if the run does not end at a fixed time
+	Sent    int64         `json:"sent"`
+	Acked   int64         `json:"acked"`
+	Rate    float64       `json:"acked_per_s"` // over the last interval
+	P99     int64         `json:"response_p99_ns"`
+}
+
+// NewProgress returns a function for Config.Progress that writes to w. On a terminal it updates one line in place;
+// otherwise it writes one JSON line per second. done clears the line. The two functions must not be called
+// concurrently.
+func NewProgress(w io.Writer, terminal bool) (report func(Progress), done func()) {
+	if !terminal {
+		enc := json.NewEncoder(w)
+		// A failure to write progress must not end the measurement.
+		return func(p Progress) { _ = enc.Encode(&p) }, func() {}
+	}
+	bar := progressbar.NewOptions64(1000,
+		progressbar.OptionSetWriter(w),
+		progressbar.OptionSetWidth(20),
+		progressbar.OptionSetPredictTime(false),
+		progressbar.OptionSetElapsedTime(false),
+		progressbar.OptionClearOnFinish(),
+		progressbar.OptionThrottle(0),
+	)
+	report = func(p Progress) {
+		bar.Describe(p.line())
+		_ = bar.Set64(p.permille())
+	}
+	return report, func() { _ = bar.Clear() }
+}
+
+func (p *Progress) permille() int64 {
+	switch {
+	case (p.Phase == "verify" || p.Phase == modeRead) && p.Sent > 0:
+		return min(999, p.Acked*1000/p.Sent)
+	case p.Of > 0:
+		return min(999, int64(p.Elapsed*1000/p.Of))
+	}
+	return 0
+}
+
+func (p *Progress) line() string {
+	switch p.Phase {
+	case "probe":
+		return "probe the generator"
+	case "verify":
+		return fmt.Sprintf("verify %d of %d", p.Acked, p.Sent)
+	case modeRead:
+		return fmt.Sprintf("read %d of %d  %9s msg/s", p.Acked, p.Sent, formatRate(p.Rate, 0))
+	}
+	return fmt.Sprintf("%-7s %5.0fs  %9s msg/s  p99 %s  %d acked", p.Phase, p.Elapsed.Round(time.Second).Seconds(),
+		formatRate(p.Rate, 0),
+		ms(p.P99), p.Acked)
+}
