@@ -8,7 +8,7 @@ import (
 
 	"dyno/bench/cell"
 	"dyno/bench/internal/experiments"
-	"dyno/bench/internal/load"
+	"dyno/bench/internal/lab"
 	"dyno/bench/internal/scenario"
 	"dyno/bench/micro"
 	"dyno/bench/raftcell"
@@ -23,8 +23,8 @@ func ServeChild(ctx context.Context, out io.Writer) error {
 		return err
 	}
 	return cell.Serve(ctx, in, out, map[string]cell.Work{
-		load.WorkLoad: cell.Load(nil), load.WorkSteady: load.RunSteady, scenario.WorkLookup: scenario.RunLookups, scenario.WorkPower: scenario.RunPower, raftcell.Work: raftcell.Measure,
-		load.WorkRaw: cell.Raw, load.WorkAppend: cell.Appending(experiments.Systems), load.WorkRead: load.RunRead, load.WorkMicro: micro.Work,
+		lab.WorkLoad: cell.Load(nil), lab.WorkSteady: lab.RunSteady, scenario.WorkLookup: scenario.RunLookups, scenario.WorkPower: scenario.RunPower, raftcell.Work: raftcell.Measure,
+		lab.WorkRaw: cell.Raw, lab.WorkAppend: cell.Appending(experiments.Systems), lab.WorkRead: lab.RunRead, lab.WorkMicro: micro.Work,
 		scenario.WorkGenerator: scenario.RunGenerator,
 	})
 }

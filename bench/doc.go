@@ -26,19 +26,18 @@
 //	faults for testing a gate  internal/compare/mutants.go, and the mutants_* of the packages
 //	main over time, trials     internal/history
 //	an experiment              internal/experiments, a file each, with a list
-//	the order of its runs      internal/runner
-//	the suite produce          internal/produce
-//	sizes for a steady state   internal/load/storage.go
+//	the order of its runs      internal/lab/execution.go
+//	the suite produce          internal/benchmark/suite.go
+//	sizes for a steady state   internal/lab/storage.go
 //	a search for a rate        internal/ratesearch makes the trials, maxrate below it decides
 //	the report                 internal/report; charts: draw; CPU profiles: flame
-//	processes                  internal/process; the brokers among them: internal/cluster
+//	processes and clusters     internal/process
 //	the machine                internal/machine
 //	what a peer may import     bench/peers in the table of /imports_test.go
 //	what a pull request runs   /.github/workflows/perf.yml; what every change must pass: /.ci/run
 //
 // Packages below internal are layers: each uses those that stand before it in machine,
-// process, conclusion, cluster, report, lab, load, runner, benchmark, scenario, ratesearch,
-// produce, experiments, compare, history.
+// process, conclusion, report, lab, benchmark, scenario, ratesearch, experiments, compare, history.
 //
 // # Why it measures as it does
 //

@@ -7,14 +7,13 @@ import (
 	"io"
 
 	"dyno/bench/bisect"
+	"dyno/bench/internal/benchmark"
 	"dyno/bench/internal/compare"
 	"dyno/bench/internal/experiments"
 	"dyno/bench/internal/history"
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/process"
-	"dyno/bench/internal/produce"
 	"dyno/bench/internal/ratesearch"
-	"dyno/bench/internal/runner"
 	"dyno/bench/record"
 )
 
@@ -26,13 +25,13 @@ type (
 	// Bound is one demand of an SLO: a quantile of the response, counted from the intended start, is at most AtMost.
 	Bound = ratesearch.Bound
 	// Cell is one configuration: either a fixed amount of work, in as many processes as it has jobs, or whatever its Measure does with a cluster.
-	Cell = runner.Cell
+	Cell = lab.Cell
 	// CompareConfig is one comparison of two commits.
 	CompareConfig = compare.Request
 	// Experiment is a question that can be answered wrongly: its cells, what each ratio must reach and each measure must keep, and what was expected before it ran.
-	Experiment = runner.Experiment
+	Experiment = lab.Experiment
 	// ExperimentConfig chooses how an experiment runs.
-	ExperimentConfig = runner.Config
+	ExperimentConfig = lab.ExperimentConfig
 	// Fault ends a comparison by a fault of what was compared or of how: paired.ErrViolation, paired.ErrHarness, gate.ErrEvidence.
 	Fault = compare.Fault
 	// Interrupted is an experiment or a comparison that ended early.
@@ -46,9 +45,9 @@ type (
 	// Options says where a lab works and speaks.
 	Options = lab.Options
 	// SuiteConfig is one run of a suite.
-	SuiteConfig = produce.SuiteConfig
+	SuiteConfig = benchmark.SuiteConfig
 	// Task is the work of one process of a cell.
-	Task = runner.Task
+	Task = lab.Task
 	// TrialCount sums up the trials of one kind.
 	TrialCount = history.TrialCount
 	// TrialLine is one comparison of a commit with itself, linked anew for each block: as it is, where every FAIL is a false alarm, or with a mutant in head, where every PASS is a miss.
@@ -216,7 +215,7 @@ func RunMaxrate(ctx context.Context, opt Options, cfg MaxrateConfig) (_ *record.
 // returned also when it is not good. Errors: ErrUsage, ErrBusy, ErrNoSpace,
 // ErrStart, ErrViolation, ErrInvalid.
 func RunSuite(ctx context.Context, opt Options, cfg SuiteConfig) (_ *record.Run, err error) {
-	return produce.RunSuite(ctx, opt, cfg)
+	return benchmark.RunSuite(ctx, opt, cfg)
 }
 
 // RunTrials judges cfg.Head against itself count times, with the mutant of cfg where

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"dyno/bench/cell"
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/process"
 
 	"go.uber.org/goleak"
@@ -28,7 +27,7 @@ func TestMain(m *testing.M) {
 // ask has a child do one piece of work, as the lab does.
 func ask[T any](t *testing.T, work string, spec any) (T, error) {
 	t.Helper()
-	return process.Ask[T](t.Context(), process.Job{Name: work, Argv: []string{os.Args[0], "child"}, Work: work, Spec: spec})
+	return process.RunJob[T](t.Context(), process.Job{Name: work, Argv: []string{os.Args[0], "child"}, Work: work, Spec: spec})
 }
 
 // Every peer must do honest work: records are read back from a reopened log, and
@@ -58,13 +57,13 @@ func TestUp(t *testing.T) {
 	for name, c := range map[string]struct {
 		system, policy string
 		nodes          int
-		end            func(*testing.T, *cluster.Cluster)
+		end            func(*testing.T, *process.Cluster)
 	}{
 		"nats": {"nats", "--sync", 3, loadAndStop},
-		"a server dies": {"nats", "--sync", 3, func(t *testing.T, c *cluster.Cluster) {
+		"a server dies": {"nats", "--sync", 3, func(t *testing.T, c *process.Cluster) {
 			kill(t, c, c.Nodes[1].PID, "node 2 (signal: killed)")
 		}},
-		"up dies": {"nats", "--sync", 3, func(t *testing.T, c *cluster.Cluster) { kill(t, c, c.Up.Cmd.Process.Pid, "") }},
+		"up dies": {"nats", "--sync", 3, func(t *testing.T, c *process.Cluster) { kill(t, c, c.Up.Cmd.Process.Pid, "") }},
 		"kafka":   {"kafka", "--flush", 1, stop},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -72,12 +71,12 @@ func TestUp(t *testing.T) {
 				t.Skip(kafkaHome + " is not set")
 			}
 			dir := filepath.Join(t.TempDir(), "data")
-			up, err := cluster.Start(t.Context(), []string{os.Args[0], c.system}, c.nodes, dir, c.policy, "always")
+			up, err := process.StartCluster(t.Context(), []string{os.Args[0], c.system}, c.nodes, dir, c.policy, "always")
 			if err != nil {
 				t.Fatal(err)
 			}
 			c.end(t, up)
-			err = cluster.AwaitTrue(t.Context(), "the data are gone", func() (bool, error) {
+			err = process.PollUntil(t.Context(), "the data are gone", func() (bool, error) {
 				_, err := os.Stat(dir)
 				return c.system == "kafka" || errors.Is(err, fs.ErrNotExist), nil
 			})
@@ -89,13 +88,13 @@ func TestUp(t *testing.T) {
 }
 
 // stop ends a cluster in order: no server outlives it.
-func stop(t *testing.T, c *cluster.Cluster) {
+func stop(t *testing.T, c *process.Cluster) {
 	if err := c.Stop(); err != nil {
 		t.Error(err)
 	}
 }
 
-func loadAndStop(t *testing.T, c *cluster.Cluster) {
+func loadAndStop(t *testing.T, c *process.Cluster) {
 	defer stop(t, c)
 	got, err := ask[cell.LoadResult](t, "load", cell.LoadSpec{Brokers: strings.Split(c.Bootstrap, ","), Acks: "all",
 		Partitions: 2, RF: 3, SizeBytes: 100, Window: 300 * time.Millisecond})
@@ -105,7 +104,7 @@ func loadAndStop(t *testing.T, c *cluster.Cluster) {
 }
 
 // kill ends one process of a cluster. The others follow, and the last words say why.
-func kill(t *testing.T, c *cluster.Cluster, pid int, why string) {
+func kill(t *testing.T, c *process.Cluster, pid int, why string) {
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Error(err)
 	}

@@ -1,5 +1,3 @@
-// Package benchmark is what one run of a comparison does: three brokers under load (Macro), or
-// parts of one process (Micro).
 package benchmark
 
 import (

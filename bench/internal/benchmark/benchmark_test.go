@@ -14,10 +14,8 @@ import (
 
 	"dyno/bench"
 	"dyno/bench/internal/benchmark"
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/labtest"
-	"dyno/bench/internal/load"
 	"dyno/bench/internal/process"
 	"dyno/bench/paired"
 	"dyno/bench/record"
@@ -50,7 +48,7 @@ func open(t *testing.T, way string) *lab.Lab {
 
 // macro is the benchmark with the shortest window that there is.
 func macro(l *lab.Lab, settings string) *benchmark.Macro {
-	return benchmark.NewMacro(l, 100*time.Millisecond, load.WindowMin, settings)
+	return benchmark.NewMacro(l, 100*time.Millisecond, lab.WindowMin, settings)
 }
 
 // runs are n runs of a program, each in a directory of its own.
@@ -87,7 +85,7 @@ func TestMacroRun(t *testing.T) {
 		two := runs(t, paired.Base, self, 2)
 		asked = 0
 		outs, err = m.Run(t.Context(), two, func(int) (string, error) {
-			_, err := os.Stat(filepath.Join(two[asked/cluster.Nodes].Dir, "cluster", labtest.FakeHadSettings))
+			_, err := os.Stat(filepath.Join(two[asked/process.DefaultNodes].Dir, "cluster", labtest.FakeHadSettings))
 			asked++
 			return "this", err
 		})
@@ -95,7 +93,7 @@ func TestMacroRun(t *testing.T) {
 			break
 		}
 	}
-	if err != nil || len(outs) != 2 || asked != 2*cluster.Nodes {
+	if err != nil || len(outs) != 2 || asked != 2*process.DefaultNodes {
 		t.Fatalf("%+v, %v, asked for %d nodes", outs, err, asked)
 	}
 	for _, out := range outs {
@@ -146,7 +144,7 @@ func TestLongMacroRunLosesANode(t *testing.T) {
 		switch asked++; asked {
 		case 2:
 			victim = pid
-		case cluster.Nodes + 1: // the second run has begun
+		case process.DefaultNodes + 1: // the second run has begun
 			return "this", syscall.Kill(victim, syscall.SIGKILL)
 		}
 		return "this", nil

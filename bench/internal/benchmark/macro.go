@@ -15,10 +15,8 @@ import (
 	"time"
 
 	"dyno/bench/gate"
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/lab"
-	"dyno/bench/internal/load"
 	"dyno/bench/internal/process"
 	"dyno/bench/paired"
 	"dyno/bench/record"
@@ -78,7 +76,7 @@ const (
 func (m *Macro) Name() string { return "t" }
 
 func (m *Macro) Described() map[string]any {
-	d := map[string]any{"nodes": cluster.Nodes, "rf": cluster.Nodes, "partitions": cluster.Partitions, "acks": "all", "record_bytes": macroRecordBytes,
+	d := map[string]any{"nodes": process.DefaultNodes, "rf": process.DefaultNodes, "partitions": process.DefaultPartitions, "acks": "all", "record_bytes": macroRecordBytes,
 		"warmup_s": m.warmup.Seconds(), "window_s": m.window.Seconds(), "read_turns": readTurns,
 		"saturated_s": MacroSaturated.Seconds(), "saturated_turns": saturateTurns,
 		"rate": fmt.Sprintf("%v of what base reaches in a probe, to two clusters at once", MacroLoad), "fsync": true}
@@ -130,7 +128,7 @@ var macroUnits = []record.Unit{
 }
 
 func (m *Macro) Units() (units []record.Unit) {
-	known := record.Run{Units: slices.Concat(macroUnits, load.SustainedUnits)}
+	known := record.Run{Units: slices.Concat(macroUnits, lab.SustainedUnits)}
 	for _, c := range m.Columns() {
 		u, _ := known.Unit(c.Name)
 		units = append(units, u)
@@ -138,7 +136,7 @@ func (m *Macro) Units() (units []record.Unit) {
 	return units
 }
 
-// UpFlags are those of `dyno up` that cluster.Start uses.
+// UpFlags are those of `dyno up` that process.StartCluster uses.
 var UpFlags = []string{"--nodes", "--data", "--kafka-port", "--json"}
 
 func (m *Macro) Check(ctx context.Context, p *Program, _ string) error {
@@ -164,7 +162,7 @@ func (m *Macro) Check(ctx context.Context, p *Program, _ string) error {
 // Probe saturates the base program once. A share of what it reaches, MacroLoad, is
 // what every run of both sides is offered.
 func (m *Macro) Probe(ctx context.Context, p *Program, dir string, seed uint64) (map[string]float64, error) {
-	t, err := m.Trial(p, dir, "probe", load.Spec{Warmup: m.warmup, Window: MacroProbe, Seed: seed%math.MaxInt32 + 1})
+	t, err := m.Trial(p, dir, "probe", lab.LoadSpec{Warmup: m.warmup, Window: MacroProbe, Seed: seed%math.MaxInt32 + 1})
 	if err != nil {
 		return nil, err
 	}
@@ -198,14 +196,14 @@ func threeDigits(v float64) float64 {
 
 // Trial is a load on a cluster of a program in dir, which exists: the settings of all
 // brokers, if there are any, are written into it.
-func (m *Macro) Trial(p *Program, dir, name string, spec load.Spec) (*load.Trial, error) {
-	spec.Partitions, spec.RF, spec.Acks, spec.SizeBytes = cluster.Partitions, cluster.Nodes, "all", macroRecordBytes
-	t := &load.Trial{Lab: m.lab, Http: m.http, Dyno: []string{p.Path}, Name: name, Nodes: cluster.Nodes, Dir: filepath.Join(dir, "cluster"), Spec: spec, Overload: true}
+func (m *Macro) Trial(p *Program, dir, name string, spec lab.LoadSpec) (*lab.Trial, error) {
+	spec.Partitions, spec.RF, spec.Acks, spec.SizeBytes = process.DefaultPartitions, process.DefaultNodes, "all", macroRecordBytes
+	t := &lab.Trial{Lab: m.lab, Http: m.http, Dyno: []string{p.Path}, Name: name, Nodes: process.DefaultNodes, Dir: filepath.Join(dir, "cluster"), Spec: spec, Overload: true}
 	if m.settings == "" {
 		return t, nil
 	}
 	var err error
-	if t.Up, err = cluster.SettingsArgs(dir, m.settings); err != nil {
+	if t.Up, err = process.SettingsArgs(dir, m.settings); err != nil {
 		return nil, err
 	}
 	return t, nil
@@ -285,7 +283,7 @@ func (m *Macro) with(ctx context.Context, r Run, which func(int) (string, error)
 	if r.pastBudget || r.Profile != nil && r.Profile.Metric == ValueSustained {
 		trial = m.pastBudgetTrial
 	}
-	tr, err := trial(r.Program, r.Dir, RunName(t), load.Spec{Rate: t.Load[LoadRate], Capacity: t.Load[LoadCapacity],
+	tr, err := trial(r.Program, r.Dir, RunName(t), lab.LoadSpec{Rate: t.Load[LoadRate], Capacity: t.Load[LoadCapacity],
 		Warmup: m.warmup, Window: m.window, Seed: uint64(t.Number) + 1})
 	if err != nil {
 		return paired.Outcome{}, err
@@ -337,7 +335,7 @@ func (e *BadHead) Error() string { return e.Err.Error() }
 func (e *BadHead) Unwrap() error { return e.Err }
 
 // oneProgram is the program that all brokers run.
-func oneProgram(c *cluster.Cluster, which func(int) (string, error)) (one string, err error) {
+func oneProgram(c *process.Cluster, which func(int) (string, error)) (one string, err error) {
 	for i, n := range c.Nodes {
 		hash, err := which(n.PID)
 		if err != nil {
@@ -377,11 +375,11 @@ func (m *Macro) saturate(ctx context.Context, u *underTest, records int64) error
 	// Held against the generator's capacity, the faster side would be the invalid one.
 	full.Spec.Capacity, full.Spec.Probe = 0, -1
 	m.lab.Progress.Say(full.Name, "saturate", "")
-	res, err := load.Generate(ctx, m.lab, full.Spec, nil)
+	res, err := lab.GenerateLoad(ctx, m.lab, full.Spec, nil)
 	if err != nil {
 		return err
 	}
-	if full.MarkInvalid(u.rep, load.Measured{Load: &res}); u.rep.Status == record.OK {
+	if full.MarkInvalid(u.rep, lab.TrialResult{Load: &res}); u.rep.Status == record.OK {
 		u.written, u.took = u.written+float64(records), u.took+float64(records)/res.Report.MsgsPerS
 		u.rep.Values[ValueSaturated] = u.written / u.took
 	}

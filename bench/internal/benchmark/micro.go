@@ -14,7 +14,6 @@ import (
 	"dyno/bench/gate"
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/lab"
-	"dyno/bench/internal/load"
 	"dyno/bench/internal/process"
 	"dyno/bench/micro"
 	"dyno/bench/paired"
@@ -77,7 +76,7 @@ func (m *Micro) Check(ctx context.Context, p *Program, dir string) error {
 	short := Micro{Lab: m.Lab, Scale: 100}
 	outs, did, died, err := short.ask(ctx, []Run{{Program: p, Dir: dir}}, func(int) (string, error) { return "", nil })
 	err = errors.Join(err, died)
-	if err != nil && strings.Contains(err.Error(), fmt.Sprintf("unknown work %q", load.WorkMicro)) {
+	if err != nil && strings.Contains(err.Error(), fmt.Sprintf("unknown work %q", lab.WorkMicro)) {
 		return fmt.Errorf("%w: it is too old for --micro: choose a later commit, or leave out --micro", process.ErrUsage)
 	}
 	if err == nil && outs[0].Status != paired.OK {
@@ -131,10 +130,10 @@ func (m *Micro) ask(ctx context.Context, runs []Run, which func(int) (string, er
 		if p := r.Profile; p != nil {
 			spec.Part, spec.Profile = partOf(p.Metric).name, p.File(r.Dir, 1)
 		}
-		jobs[i] = process.Job{Name: "the measuring process", Argv: []string{r.Program.Path, "bench", "child"}, Work: load.WorkMicro,
+		jobs[i] = process.Job{Name: "the measuring process", Argv: []string{r.Program.Path, "bench", "child"}, Work: lab.WorkMicro,
 			Spec: spec, Silence: roundMax, Progress: func(pid int, _ json.RawMessage) { outs[i].Program, errs[i] = which(pid) }}
 	}
-	results, early, err := process.AskEachInTurns[micro.Result](ctx, jobs)
+	results, early, err := process.RunEachInterleaved[micro.Result](ctx, jobs)
 	var failed *process.JobError
 	if errors.Is(err, process.ErrViolation) && errors.As(err, &failed) {
 		return broken(outs[:failed.Index+1], err), "", nil, nil

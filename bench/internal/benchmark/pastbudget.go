@@ -10,9 +10,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/load"
+	"dyno/bench/internal/lab"
 	"dyno/bench/internal/process"
 	"dyno/bench/paired"
 	"dyno/bench/record"
@@ -37,12 +36,12 @@ const exitUnavailable = 69
 // ErrNoPastBudget means that a program lacks the settings or the metrics that the phase past the WAL budget needs.
 var ErrNoPastBudget = errors.New("cannot be measured past its WAL budget")
 
-func pastBudgetStorage() load.Storage {
-	return load.NewStorage(pastBudgetWAL, cluster.Nodes, cluster.Partitions, cluster.Nodes)
+func pastBudgetStorage() lab.Storage {
+	return lab.NewStorage(pastBudgetWAL, process.DefaultNodes, process.DefaultPartitions, process.DefaultNodes)
 }
 
 // pastBudgetTrial returns the saturating load of the phase, on brokers in a new directory below dir.
-func (m *Macro) pastBudgetTrial(p *Program, dir, name string, spec load.Spec) (*load.Trial, error) {
+func (m *Macro) pastBudgetTrial(p *Program, dir, name string, spec lab.LoadSpec) (*lab.Trial, error) {
 	storage, small := pastBudgetStorage(), *m
 	dir = filepath.Join(dir, "past-budget")
 	var err error
@@ -53,7 +52,7 @@ func (m *Macro) pastBudgetTrial(p *Program, dir, name string, spec load.Spec) (*
 		return nil, err
 	}
 	// The generator is not probed: compared with its capacity, the faster side would be the invalid one.
-	t, err := small.Trial(p, dir, name+", past the WAL budget", load.Spec{Warmup: pastBudgetWarmup,
+	t, err := small.Trial(p, dir, name+", past the WAL budget", lab.LoadSpec{Warmup: pastBudgetWarmup,
 		Window: pastBudgetWindow, Seed: spec.Seed, Probe: -1, Live: true})
 	if err != nil {
 		return nil, err
@@ -65,16 +64,16 @@ func (m *Macro) pastBudgetTrial(p *Program, dir, name string, spec load.Spec) (*
 // CheckPastBudget starts the brokers of a program with the settings of the phase, and looks for the metrics that show
 // WAL reclaim and retention. Error: ErrNoPastBudget.
 func (m *Macro) CheckPastBudget(ctx context.Context, p *Program, dir string) error {
-	t, err := m.pastBudgetTrial(p, dir, "check", load.Spec{})
+	t, err := m.pastBudgetTrial(p, dir, "check", lab.LoadSpec{})
 	if err != nil {
 		return err
 	}
-	err = t.On(ctx, func(ctx context.Context, c *cluster.Cluster) error {
+	err = t.On(ctx, func(ctx context.Context, c *process.Cluster) error {
 		total, err := c.Sample(ctx, m.http)
 		if err != nil {
 			return err
 		}
-		if err := total.Seen.Need(load.MetricReclaimed, load.MetricFreed); err != nil {
+		if err := total.Seen.Need(lab.MetricReclaimed, lab.MetricFreed); err != nil {
 			return fmt.Errorf("%w: %w", ErrNoPastBudget, err)
 		}
 		return nil

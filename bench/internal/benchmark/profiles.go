@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"dyno/bench/internal/cluster"
+	"dyno/bench/internal/process"
 	"dyno/bench/record"
 )
 
@@ -52,10 +52,10 @@ func (m *Macro) Phase(metric string) string {
 // profiled is the part of a run that its profiles are of.
 func (m *Macro) profiled(ctx context.Context, u *underTest, r Run) error {
 	p, value := r.Profile, "broker_cpu"
-	take := func(ctx context.Context, c *cluster.Cluster) error { // of every broker, all at once
+	take := func(ctx context.Context, c *process.Cluster) error { // of every broker, all at once
 		return c.Each(func(i int) error {
-			url := cluster.AdminURL(c.Nodes[i].Admin, fmt.Sprintf("/debug/pprof/profile?seconds=%d", p.Seconds))
-			return cluster.FetchInto(ctx, m.http, http.MethodGet, url, p.File(r.Dir, i+1))
+			url := process.AdminURL(c.Nodes[i].Admin, fmt.Sprintf("/debug/pprof/profile?seconds=%d", p.Seconds))
+			return process.FetchInto(ctx, m.http, http.MethodGet, url, p.File(r.Dir, i+1))
 		})
 	}
 	var err error
@@ -74,7 +74,7 @@ func (m *Macro) profiled(ctx context.Context, u *underTest, r Run) error {
 
 // consumed writes a topic, reads it to learn how long that takes, and reads it again
 // with profiles, for about twice as long as they last.
-func (m *Macro) consumed(ctx context.Context, u *underTest, seconds int, take func(context.Context, *cluster.Cluster) error) error {
+func (m *Macro) consumed(ctx context.Context, u *underTest, seconds int, take func(context.Context, *process.Cluster) error) error {
 	if err := m.produce(ctx, u); err != nil || u.rep.Status != record.OK {
 		return err
 	}

@@ -7,8 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"dyno/bench/internal/cluster"
-	"dyno/bench/internal/load"
+	"dyno/bench/internal/lab"
 	"dyno/bench/internal/process"
 	"dyno/bench/record"
 )
@@ -20,9 +19,9 @@ const readTurns = 12
 
 // underTest is the cluster of one run, what became of it, and what reading it costs.
 type underTest struct {
-	cluster *cluster.Cluster
+	cluster *process.Cluster
 	alive   context.Context // ends with its brokers
-	trial   *load.Trial     // that loads it
+	trial   *lab.Trial      // that loads it
 	rep     *record.Repetition
 	holds   int64 // records
 	err     error // of the load, or of asking the brokers for their CPU time
@@ -43,10 +42,10 @@ func (m *Macro) read(ctx context.Context, all []*underTest, turns int, begun fun
 	for i, u := range all {
 		m.lab.Progress.Say(u.trial.Name, "consume", "")
 		u.used = nil
-		spec := load.ReadSpec{Load: u.trial.Spec, Turns: turns}
+		spec := lab.ReadSpec{Load: u.trial.Spec, Turns: turns}
 		spec.Load.Brokers = strings.Split(u.cluster.Bootstrap, ",")
 		turn := 0
-		jobs[i] = process.Job{Name: "the reader", Argv: m.lab.Child, Work: load.WorkRead, Spec: spec,
+		jobs[i] = process.Job{Name: "the reader", Argv: m.lab.Child, Work: lab.WorkRead, Spec: spec,
 			Turn: func() {
 				if turn++; turn == 2 {
 					u.used = make([]float64, len(u.cluster.Nodes))
@@ -59,7 +58,7 @@ func (m *Macro) read(ctx context.Context, all []*underTest, turns int, begun fun
 			Ready: func(int) { u.book() },
 		}
 	}
-	results, err := process.AskInTurns[load.ReadResult](ctx, jobs)
+	results, err := process.RunInterleaved[lab.ReadResult](ctx, jobs)
 	for _, u := range all {
 		err = errors.Join(err, u.err)
 	}

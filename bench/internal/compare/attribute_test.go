@@ -15,12 +15,10 @@ import (
 	"dyno/bench/flame"
 	"dyno/bench/gate"
 	"dyno/bench/internal/benchmark"
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/compare"
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/labtest"
-	"dyno/bench/internal/load"
 	"dyno/bench/internal/process"
 	"dyno/bench/paired"
 	"dyno/bench/record"
@@ -189,7 +187,7 @@ func TestLongProfiledRuns(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	m := benchmark.NewMacro(l, 100*time.Millisecond, load.WindowMin, "")
+	m := benchmark.NewMacro(l, 100*time.Millisecond, lab.WindowMin, "")
 	load := map[string]float64{benchmark.LoadRate: 200, benchmark.LoadCapacity: 1e6}
 	p := &benchmark.Program{Side: paired.Base, Path: bin}
 	for _, metric := range []string{benchmark.ValueP99, benchmark.ValueConsumeCPU, benchmark.ValueSaturated} {
@@ -211,7 +209,7 @@ func TestLongProfiledRuns(t *testing.T) {
 			t.Fatalf("%s: %+v, %v", phase, out, err)
 		}
 		found := false
-		for process := range cluster.Nodes {
+		for process := range process.DefaultNodes {
 			taken, err := flame.Read(taking.File(dir, process+1))
 			switch {
 			case err == nil:

@@ -18,7 +18,6 @@ import (
 	"dyno/bench/internal/benchmark"
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/lab"
-	"dyno/bench/internal/load"
 	"dyno/bench/internal/process"
 	"dyno/bench/paired"
 	"dyno/bench/record"
@@ -100,8 +99,8 @@ func (c *Comparison) prepare() (err error) {
 		return fmt.Errorf("%w: %v blocks: want at most %d", process.ErrUsage, c.Looks, stats.FlipsMax)
 	case c.Attribute != AttributeFail && c.Attribute != AttributeAlways && c.Attribute != AttributeNever:
 		return fmt.Errorf("%w: --attribute %s: want %s, %s or %s", process.ErrUsage, c.Attribute, AttributeFail, AttributeAlways, AttributeNever)
-	case c.Window < load.WindowMin:
-		return fmt.Errorf("%w: a window of %v: want at least %v", process.ErrUsage, c.Window, load.WindowMin)
+	case c.Window < lab.WindowMin:
+		return fmt.Errorf("%w: a window of %v: want at least %v", process.ErrUsage, c.Window, lab.WindowMin)
 	case c.Config != "" && c.Micro:
 		return fmt.Errorf("%w: --config sets up brokers, and --micro starts none: leave out --micro", process.ErrUsage)
 	case c.Config != "":
@@ -257,7 +256,7 @@ func (c *Comparison) diskNeed() int64 {
 		return programs + benchmark.RunsPerBlock*microRun
 	}
 	offered := time.Duration(benchmark.MacroLoad * float64(c.Warmup+c.Window)) // as long as base needs for it
-	return programs + load.DiskNeed(max(c.Warmup+benchmark.MacroProbe, 2*(offered+benchmark.MacroSaturated)))
+	return programs + lab.DiskNeed(max(c.Warmup+benchmark.MacroProbe, 2*(offered+benchmark.MacroSaturated)))
 }
 
 // identical concludes without a run.

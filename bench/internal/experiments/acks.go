@@ -7,10 +7,9 @@ import (
 	"strings"
 	"syscall"
 
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/load"
-	"dyno/bench/internal/runner"
+	"dyno/bench/internal/lab"
+	"dyno/bench/internal/process"
 	"dyno/bench/internal/scenario"
 	"dyno/bench/record"
 )
@@ -41,16 +40,16 @@ var acksLosses = []struct {
 	quick []string
 }{{"kill-leader", []string{"0", "all"}}, {"kill-all", []string{"1"}}, {"power", []string{"1", "all"}}}
 
-func buildAcks(cfg runner.Config) runner.Experiment {
+func buildAcks(cfg lab.ExperimentConfig) lab.Experiment {
 	p := scenario.NewPlan(cfg)
-	p.E.Units = slices.Concat(load.Units, []record.Unit{{Name: "errors", Unit: "errors", Better: "lower"}})
+	p.E.Units = slices.Concat(lab.LoadUnits, []record.Unit{{Name: "errors", Unit: "errors", Better: "lower"}})
 	p.E.Columns = conclusion.ColumnsOf("throughput", "response_p50", "response_p99", "response_p999", "fsyncs", "broker_cpu", "client_cpu",
 		"acked", "lost", "duplicated", "reordered", "errors")
 	p.E.Config["acks"], p.E.Config["rate"], p.E.Config["rate_losses"] = strings.Join(acksModes, ","), acksRate, acksLossRate
 	p.E.Config["lost_is"] = "records that were acknowledged and are not there when everything is read back; at acks=0 acknowledged means handed to the socket"
 	p.E.Config["power_cut_is"] = "three nodes in one process on disks in memory: all disks stop at once and keep what was synced, and a part of the rest that the seed chooses"
 	for _, mode := range acksModes {
-		s := scenario.Shape{SizeBytes: conclusion.Kib, Partitions: cluster.Partitions, Acks: mode}
+		s := scenario.Shape{SizeBytes: conclusion.Kib, Partitions: process.DefaultPartitions, Acks: mode}
 		p.Dyno("saturate/acks-"+mode, "saturate", s, p.Headline(), nil)
 		s.Rate = acksRate
 		if !cfg.Quick || mode == "all" {
@@ -72,7 +71,7 @@ func losses(p *scenario.Plan, mode string) {
 	if p.Cfg.Quick {
 		kills = 1
 	}
-	s := scenario.Shape{SizeBytes: conclusion.Kib, Partitions: cluster.Partitions, Acks: mode, Rate: acksLossRate}
+	s := scenario.Shape{SizeBytes: conclusion.Kib, Partitions: process.DefaultPartitions, Acks: mode, Rate: acksLossRate}
 	spec := p.Spec(s)
 	spec.Producers, spec.Spread, spec.Probe, spec.Warmup = 1, 1, -1, 0
 	events := map[string]scenario.Events{"kill-leader": scenario.Kills(kills), "kill-all": scenario.Whole(syscall.SIGKILL)}
@@ -80,13 +79,13 @@ func losses(p *scenario.Plan, mode string) {
 		if p.Cfg.Quick && !slices.Contains(loss.quick, mode) {
 			continue
 		}
-		c := p.Add(runner.Cell{Arm: loss.name + "/acks-" + mode, Block: loss.name, Repetitions: p.Cfg.Once(conclusion.PlainReps),
+		c := p.Add(lab.Cell{Arm: loss.name + "/acks-" + mode, Block: loss.name, Repetitions: p.Cfg.Once(conclusion.PlainReps),
 			Params: scenario.Params(s), NeedsDyno: loss.name != "power",
-			Measure: func(ctx context.Context, b *runner.Environment) error {
+			Measure: func(ctx context.Context, b *lab.CellEnv) error {
 				if loss.name == "power" {
 					return scenario.Power(ctx, b, spec, s.Brokers())
 				}
-				return scenario.MeasureOutage(ctx, b, spec, load.Spec{}, func(ctx context.Context, o *scenario.Outage) error {
+				return scenario.MeasureOutage(ctx, b, spec, lab.LoadSpec{}, func(ctx context.Context, o *scenario.Outage) error {
 					err := events[loss.name](ctx, o)
 					clear(o.Found) // times, which mean nothing at acks=0
 					return err

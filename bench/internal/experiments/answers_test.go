@@ -10,9 +10,8 @@ import (
 	"time"
 
 	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/lab"
 	"dyno/bench/internal/labtest"
-	"dyno/bench/internal/load"
-	"dyno/bench/internal/runner"
 	"dyno/bench/internal/scenario"
 	"dyno/bench/record"
 	"dyno/loadgen"
@@ -50,7 +49,7 @@ func TestAnswers(t *testing.T) {
 		{"partitions", map[string][]float64{"idle/10000 rss": {60e6}}, "CPU of all brokers and memory of each with unused partitions, 10000: 0.00 % and 57.2 MiB"},
 		{"raft-version", map[string][]float64{"64KiB/v3.6 propose": {500}, "64KiB/v3.7 propose": {15_000}}, "what v3.7 takes of what v3.6 takes: proposal of 64KiB 30.00x"},
 	} {
-		if text, _ := plan(c.name, runner.Config{}).Answer(measured(c.values)); text != c.says {
+		if text, _ := plan(c.name, lab.ExperimentConfig{}).Answer(measured(c.values)); text != c.says {
 			t.Errorf("%s: %q", c.name, text)
 		}
 	}
@@ -62,7 +61,7 @@ func TestMemoryOfAReplica(t *testing.T) {
 	for name, arms := range map[string][3]string{"idle": {"0", "8", "1000"}, "partitions": {"idle/0", "idle/100", "idle/1000"}} {
 		run := measured(map[string][]float64{arms[0] + " rss": {30e6, 20e6, 10e6}, arms[1] + " rss": {30e6, 20e6, 10e6}, arms[2] + " rss": {40e6, 40e6, 40e6}})
 		run.Arm(arms[0]).Repetitions[2].Status = record.Invalid
-		plan(name, runner.Config{}).Derive(run)
+		plan(name, lab.ExperimentConfig{}).Derive(run)
 		if few, many := run.Arm(arms[1]).Values("rss_per_replica"), run.Arm(arms[2]).Values("rss_per_replica"); len(few) > 0 || !slices.Equal(many, []float64{10e3, 20e3}) {
 			t.Errorf("%s: bytes of a replica: %v and %v", name, few, many)
 		}
@@ -98,7 +97,7 @@ func TestWithinALimit(t *testing.T) {
 
 // A system whose maximum is not known is offered nothing.
 func TestNoShareOfAnUnknownMaximum(t *testing.T) {
-	e := plan("latency-throughput", runner.Config{})
+	e := plan("latency-throughput", lab.ExperimentConfig{})
 	for _, arm := range []string{"dyno/50", "nats/50"} {
 		b := labtest.BareEnvironment()
 		b.Earlier = func(string, string) (float64, bool) { return 0, false }
@@ -111,22 +110,22 @@ func TestNoShareOfAnUnknownMaximum(t *testing.T) {
 // What a repetition says of itself: an error that the producer saw is a value,
 // a record that was lost is a broken promise, and so is a partition that stood still.
 func TestJudgeOfAnOutage(t *testing.T) {
-	units := record.Run{Units: plan("recovery", runner.Config{}).Units}
+	units := record.Run{Units: plan("recovery", lab.ExperimentConfig{}).Units}
 	for name, c := range map[string]struct {
-		change func(*load.Result)
+		change func(*lab.LoadResult)
 		before string // status of the repetition
 		status string
 		errors float64
 	}{
-		"good":       {func(*load.Result) {}, record.OK, record.OK, 0},
-		"errors":     {func(r *load.Result) { r.Report.Failed, r.Report.Unknown = 2, 3 }, record.OK, record.OK, 5},
-		"violation":  {func(r *load.Result) { r.Violation = "3 lost" }, record.OK, record.Failed, 0},
-		"unread":     {func(r *load.Result) { r.Report.Lost = nil }, record.OK, record.Invalid, 0},
-		"standstill": {func(*load.Result) {}, record.Failed, record.Failed, 0},
-		"foreign":    {func(r *load.Result) { r.Detail.Verification.Foreign = 1 }, record.OK, record.Invalid, 0},
-		"saturated":  {func(r *load.Result) { r.Report.Saturated = loadgen.BottleneckGenerator }, record.OK, record.OK, 0},
+		"good":       {func(*lab.LoadResult) {}, record.OK, record.OK, 0},
+		"errors":     {func(r *lab.LoadResult) { r.Report.Failed, r.Report.Unknown = 2, 3 }, record.OK, record.OK, 5},
+		"violation":  {func(r *lab.LoadResult) { r.Violation = "3 lost" }, record.OK, record.Failed, 0},
+		"unread":     {func(r *lab.LoadResult) { r.Report.Lost = nil }, record.OK, record.Invalid, 0},
+		"standstill": {func(*lab.LoadResult) {}, record.Failed, record.Failed, 0},
+		"foreign":    {func(r *lab.LoadResult) { r.Detail.Verification.Foreign = 1 }, record.OK, record.Invalid, 0},
+		"saturated":  {func(r *lab.LoadResult) { r.Report.Saturated = loadgen.BottleneckGenerator }, record.OK, record.OK, 0},
 	} {
-		res := &load.Result{Detail: loadgen.Detail{Verification: &loadgen.Verification{}}}
+		res := &lab.LoadResult{Detail: loadgen.Detail{Verification: &loadgen.Verification{}}}
 		res.Report.Lost, res.Report.MsgsPerS = new(int64), 5000
 		c.change(res)
 		o, rep := &scenario.Outage{Found: map[string]float64{"resume_median": 1}}, &record.Repetition{Status: c.before}

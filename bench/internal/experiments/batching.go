@@ -5,9 +5,9 @@ import (
 	"math"
 	"strings"
 
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/runner"
+	"dyno/bench/internal/lab"
+	"dyno/bench/internal/process"
 	"dyno/bench/internal/scenario"
 	"dyno/bench/record"
 	"dyno/engine/variants"
@@ -44,11 +44,11 @@ var batchingConfigs = []scenario.SlowConfig{
 // the lock stays.
 var batchingReversed = scenario.SlowConfig{Name: "A2-locked-events", Config: variants.Config{Lock: variants.LockPartition, Batch: variants.BatchSingle, Sync: variants.SyncEach, Nested: true}}
 
-func buildBatching(cfg runner.Config) runner.Experiment {
+func buildBatching(cfg lab.ExperimentConfig) lab.Experiment {
 	p := scenario.NewSlowPlan(cfg)
 	p.E.Config["claimed"] = "270x: from 37 to 10000 records/s"
 	p.E.Config["locked_clients_max"] = fmt.Sprintf("%d a partition in A: more wait longer than a client does", scenario.LockedMost)
-	p.SlowHeadline(scenario.Shape{SizeBytes: conclusion.Kib, Partitions: 1, Clients: cluster.Clients}, append(batchingConfigs, batchingReversed)...)
+	p.SlowHeadline(scenario.Shape{SizeBytes: conclusion.Kib, Partitions: 1, Clients: process.DefaultClients}, append(batchingConfigs, batchingReversed)...)
 	for _, f := range []struct {
 		family     string
 		partitions int

@@ -11,12 +11,10 @@ import (
 	"slices"
 	"strings"
 
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/machine"
 	"dyno/bench/internal/process"
-	"dyno/bench/internal/runner"
 	"dyno/bench/record"
 )
 
@@ -25,7 +23,7 @@ type known struct {
 	purpose     string // one line, for people
 	question    string
 	expectation string // before it ran
-	build       func(runner.Config) runner.Experiment
+	build       func(lab.ExperimentConfig) lab.Experiment
 }
 
 // experiments by name.
@@ -36,7 +34,7 @@ var experiments = map[string]known{
 }
 
 // plan builds an experiment, with what all of them say of themselves.
-func plan(name string, cfg runner.Config) runner.Experiment {
+func plan(name string, cfg lab.ExperimentConfig) lab.Experiment {
 	k := experiments[name]
 	e := k.build(cfg)
 	e.Name, e.Question, e.Expectation = name, k.question, k.expectation
@@ -60,12 +58,12 @@ func Purpose(name string) string { return experiments[name].purpose }
 // configuration stopped. It blocks until everything it started has ended. A
 // missed target is an answer, not an error. Errors: ErrUsage, ErrBusy,
 // ErrNoSpace, ErrStart, ErrViolation.
-func Run(ctx context.Context, name string, opt lab.Options, cfg runner.Config) (_ *record.Run, err error) {
+func Run(ctx context.Context, name string, opt lab.Options, cfg lab.ExperimentConfig) (_ *record.Run, err error) {
 	if _, ok := experiments[name]; !ok {
 		return nil, fmt.Errorf("%w: no experiment %q; there are %s", process.ErrUsage, name, strings.Join(Experiments(), ", "))
 	}
-	if cfg.Repetitions < 0 || cfg.Repetitions > runner.RepetitionsMax {
-		return nil, fmt.Errorf("%w: %d repetitions: want 1 to %d", process.ErrUsage, cfg.Repetitions, runner.RepetitionsMax)
+	if cfg.Repetitions < 0 || cfg.Repetitions > lab.RepetitionsMax {
+		return nil, fmt.Errorf("%w: %d repetitions: want 1 to %d", process.ErrUsage, cfg.Repetitions, lab.RepetitionsMax)
 	}
 	if cfg.Seed == 0 {
 		cfg.Seed = 1
@@ -85,7 +83,7 @@ func Run(ctx context.Context, name string, opt lab.Options, cfg runner.Config) (
 		return nil, err
 	}
 	if e.NeedsDyno() {
-		if err := cluster.CheckDyno(cfg.Dyno); err != nil {
+		if err := process.CheckDyno(cfg.Dyno); err != nil {
 			return nil, err
 		}
 		opt.Source = record.SourceOf(cfg.Dyno[0]) // the brokers are measured, not this program
@@ -97,7 +95,7 @@ func Run(ctx context.Context, name string, opt lab.Options, cfg runner.Config) (
 		opt.Record, opt.Quiet = false, machine.AnyLoad
 	}
 	order := e.Order(cfg.Seed)
-	x, err := runner.Open(ctx, &opt, &e, cfg, len(order))
+	x, err := lab.OpenExecution(ctx, &opt, &e, cfg, len(order))
 	if err != nil {
 		return nil, err
 	}

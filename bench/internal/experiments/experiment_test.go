@@ -14,13 +14,12 @@ import (
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/labtest"
 	"dyno/bench/internal/process"
-	"dyno/bench/internal/runner"
 	"dyno/bench/internal/scenario"
 	"dyno/bench/record"
 )
 
 // addExperiment makes an experiment known for one test.
-func addExperiment(t *testing.T, name string, build func(runner.Config) runner.Experiment) {
+func addExperiment(t *testing.T, name string, build func(lab.ExperimentConfig) lab.Experiment) {
 	t.Helper()
 	experiments[name] = known{purpose: "to test with", question: "q", expectation: "e", build: build}
 	t.Cleanup(func() { delete(experiments, name) })
@@ -30,9 +29,9 @@ func addExperiment(t *testing.T, name string, build func(runner.Config) runner.E
 // processes.
 func withTiny(t *testing.T) {
 	t.Helper()
-	addExperiment(t, "tiny", func(cfg runner.Config) runner.Experiment {
+	addExperiment(t, "tiny", func(cfg lab.ExperimentConfig) lab.Experiment {
 		cfg.Quick = true
-		p := fsyncPlan{scenario.Plan{Cfg: cfg, E: runner.Experiment{Units: runner.CellUnits, Config: map[string]any{}}}}
+		p := fsyncPlan{scenario.Plan{Cfg: cfg, E: lab.Experiment{Units: lab.CellUnits, Config: map[string]any{}}}}
 		p.raw("a/written", "a", cell.Zero, conclusion.Mib, 1, cfg.Headline(fsyncReps))
 		p.raw("a/grow", "a", cell.Grow, conclusion.Mib, 1, cfg.Headline(fsyncReps))
 		p.raw("b/two", "b", cell.Zero, conclusion.Mib, 2, cfg.Plain())
@@ -51,7 +50,7 @@ func withTiny(t *testing.T) {
 func TestExperimentEndToEnd(t *testing.T) {
 	withTiny(t)
 	opt := labtest.FakeLab(t, labtest.FakeGood)
-	run, err := Run(t.Context(), "tiny", opt, runner.Config{})
+	run, err := Run(t.Context(), "tiny", opt, lab.ExperimentConfig{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +97,7 @@ func TestExperimentResumes(t *testing.T) {
 	first.Err = &labtest.WatchWriter{Word: `"step":3`, Act: cancel}
 	first.Quiet.Share = -1 // each repetition says that the machine is busy
 	var left *lab.Interrupted
-	_, err := Run(ctx, "tiny", first, runner.Config{})
+	_, err := Run(ctx, "tiny", first, lab.ExperimentConfig{})
 	if !errors.Is(err, context.Canceled) || !errors.As(err, &left) || !strings.Contains(left.Left(), "2 of 6 repetitions are kept") {
 		t.Fatalf("interrupted: %v", err)
 	}
@@ -115,7 +114,7 @@ func TestExperimentResumes(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.Close()
-	run, err := Run(t.Context(), "tiny", opt, runner.Config{})
+	run, err := Run(t.Context(), "tiny", opt, lab.ExperimentConfig{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -151,7 +150,7 @@ func TestInexactBuildKeepsNothing(t *testing.T) {
 		opt := labtest.FakeLab(t, labtest.FakeGood)
 		ctx, cancel := context.WithCancel(t.Context())
 		opt.Source, opt.Err = source, &labtest.WatchWriter{Word: `"step":3`, Act: cancel}
-		_, err := Run(ctx, "tiny", opt, runner.Config{})
+		_, err := Run(ctx, "tiny", opt, lab.ExperimentConfig{})
 		cancel()
 		if err == nil || !strings.Contains(err.Error(), "none of 6") {
 			t.Errorf("%s: %v", name, err)
@@ -174,18 +173,18 @@ func TestExperimentRefusesNonsense(t *testing.T) {
 	for _, c := range []struct {
 		name, word string
 		want       error
-		cfg        runner.Config
+		cfg        lab.ExperimentConfig
 	}{
-		{"nosuch", "there are acks, batching, fsync", process.ErrUsage, runner.Config{}},
-		{"fsync", "-1 repetitions", process.ErrUsage, runner.Config{Repetitions: -1}},
-		{"fsync", "101 repetitions", process.ErrUsage, runner.Config{Repetitions: runner.RepetitionsMax + 1}},
-		{"fsync", "there are space, commit, partitions, peers", process.ErrUsage, runner.Config{Only: []string{"nosuch"}}},
-		{"fsync", "make build-peers", process.ErrUsage, runner.Config{Only: []string{"peers"}, Peers: missing}},
-		{"fsync", "peers", process.ErrStart, runner.Config{Peers: says("no")}},
-		{"kafka", "finds no kafka", process.ErrUsage, runner.Config{Peers: says("{}")}},
-		{"replication", "make build-peers", process.ErrUsage, runner.Config{Dyno: dyno, Peers: missing}},
-		{"replication", "no dyno program", process.ErrUsage, runner.Config{Peers: peers}},
-		{"replication", "make build", process.ErrUsage, runner.Config{Dyno: []string{missing}, Peers: peers}},
+		{"nosuch", "there are acks, batching, fsync", process.ErrUsage, lab.ExperimentConfig{}},
+		{"fsync", "-1 repetitions", process.ErrUsage, lab.ExperimentConfig{Repetitions: -1}},
+		{"fsync", "101 repetitions", process.ErrUsage, lab.ExperimentConfig{Repetitions: lab.RepetitionsMax + 1}},
+		{"fsync", "there are space, commit, partitions, peers", process.ErrUsage, lab.ExperimentConfig{Only: []string{"nosuch"}}},
+		{"fsync", "make build-peers", process.ErrUsage, lab.ExperimentConfig{Only: []string{"peers"}, Peers: missing}},
+		{"fsync", "peers", process.ErrStart, lab.ExperimentConfig{Peers: says("no")}},
+		{"kafka", "finds no kafka", process.ErrUsage, lab.ExperimentConfig{Peers: says("{}")}},
+		{"replication", "make build-peers", process.ErrUsage, lab.ExperimentConfig{Dyno: dyno, Peers: missing}},
+		{"replication", "no dyno program", process.ErrUsage, lab.ExperimentConfig{Peers: peers}},
+		{"replication", "make build", process.ErrUsage, lab.ExperimentConfig{Dyno: []string{missing}, Peers: peers}},
 	} {
 		if _, err := Run(t.Context(), c.name, opt, c.cfg); !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.word) {
 			t.Errorf("%s %+v: %v", c.name, c.cfg, err)
@@ -211,7 +210,7 @@ func TestAnotherDynoIsNotMixedIn(t *testing.T) {
 		{"acks", "power", "old/dyno", "bin/dyno", "", process.ErrUsage}, // nothing would start it
 		{"idle", "", "old/dyno", "bin/dyno", "", nil},
 	} {
-		e := plan(c.name, runner.Config{Quick: true})
+		e := plan(c.name, lab.ExperimentConfig{Quick: true})
 		if c.only != "" {
 			if err := e.Restrict([]string{c.only}); err != nil {
 				t.Fatal(err)
@@ -225,7 +224,7 @@ func TestAnotherDynoIsNotMixedIn(t *testing.T) {
 
 // A configuration that is compared with a loop that syncs each write must sync as often.
 func TestSharedSyncsMakeARepetitionInvalid(t *testing.T) {
-	e := plan("fsync", runner.Config{})
+	e := plan("fsync", lab.ExperimentConfig{})
 	for _, c := range []struct {
 		arm    string
 		shared float64
@@ -246,7 +245,7 @@ func TestSharedSyncsMakeARepetitionInvalid(t *testing.T) {
 // about as much again as the bytes counted here, several times for dyno's log.
 func TestFullExperimentWritesABoundedAmount(t *testing.T) {
 	var written int64
-	for _, c := range plan("fsync", runner.Config{}).Cells {
+	for _, c := range plan("fsync", lab.ExperimentConfig{}).Cells {
 		for _, task := range c.Jobs("", 1) {
 			if spec, ok := task.Spec.(cell.RawSpec); ok {
 				written += int64(c.Repetitions) * spec.TotalBytes

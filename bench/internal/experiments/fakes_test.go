@@ -10,16 +10,16 @@ import (
 	"time"
 
 	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/lab"
 	"dyno/bench/internal/labtest"
 	"dyno/bench/internal/process"
-	"dyno/bench/internal/runner"
 	"dyno/bench/internal/scenario"
 	"dyno/bench/raftcell"
 	"dyno/bench/record"
 )
 
 // conduct runs an experiment in a lab of its own.
-func conduct(t *testing.T, name string, cfg runner.Config) *record.Run {
+func conduct(t *testing.T, name string, cfg lab.ExperimentConfig) *record.Run {
 	t.Helper()
 	opt := labtest.FakeLab(t, labtest.FakeGood)
 	run, err := Run(t.Context(), name, opt, cfg)
@@ -47,7 +47,7 @@ func TestExperimentsOnFakes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs four windows of 2.5 s")
 	}
-	addExperiment(t, "fakes", func(cfg runner.Config) runner.Experiment {
+	addExperiment(t, "fakes", func(cfg lab.ExperimentConfig) lab.Experiment {
 		e := plan("rwlock", cfg) // which has the units of all
 		e.Cells, e.Targets = nil, nil
 		for _, c := range [][2]string{{"replication", "closed/nats-always"}, {"transport", "closed/grpc-tls"}, {"batching", "headline/E-timer"}, {"rwlock", "map/xsync-4"}} {
@@ -57,7 +57,7 @@ func TestExperimentsOnFakes(t *testing.T) {
 		return e
 	})
 	opt := labtest.FakeLab(t, labtest.FakeGood)
-	cfg := runner.Config{Quick: true, Dyno: []string{os.Args[0]}, Peers: labtest.PeersLink(t)}
+	cfg := lab.ExperimentConfig{Quick: true, Dyno: []string{os.Args[0]}, Peers: labtest.PeersLink(t)}
 	run, err := Run(t.Context(), "fakes", opt, cfg)
 	if err != nil {
 		t.Fatalf("%v\n%s", err, opt.Err)
@@ -115,7 +115,7 @@ func TestRaftVersionIsLookedAt(t *testing.T) {
 // Dyno and the peer: each rate is a share of what the probe of the same system reached.
 func TestLongLatencyOnFakes(t *testing.T) {
 	labtest.Long(t)
-	run := conduct(t, "latency-throughput", runner.Config{Quick: true, Only: []string{"dyno", "nats"}, Dyno: []string{os.Args[0]}, Peers: labtest.PeersLink(t)})
+	run := conduct(t, "latency-throughput", lab.ExperimentConfig{Quick: true, Only: []string{"dyno", "nats"}, Dyno: []string{os.Args[0]}, Peers: labtest.PeersLink(t)})
 	for _, system := range []string{"dyno", "nats"} {
 		probe := run.Arm(probeName(system)).Repetitions[0]
 		for _, share := range sweepSharesQuick {
@@ -135,7 +135,7 @@ func TestLongLatencyOnFakes(t *testing.T) {
 // Real processes are killed under a load that nobody answers.
 func TestLongAcksLossesOnRealNodes(t *testing.T) {
 	labtest.Long(t)
-	run := conduct(t, "acks", runner.Config{Quick: true, Only: []string{"kill-leader"}, Dyno: []string{labtest.BuildDyno(t)}})
+	run := conduct(t, "acks", lab.ExperimentConfig{Quick: true, Only: []string{"kill-leader"}, Dyno: []string{labtest.BuildDyno(t)}})
 	for _, arm := range []string{"kill-leader/acks-0", "kill-leader/acks-all"} {
 		v := run.Arm(arm).Repetitions[0].Values
 		if conclusion.Has(v, "resume_median") || v["acked"] < 1000 || strings.HasSuffix(arm, "all") && v["lost"]+v["duplicated"] != 0 {
@@ -146,7 +146,7 @@ func TestLongAcksLossesOnRealNodes(t *testing.T) {
 
 func TestLongIdleOnRealNodes(t *testing.T) {
 	labtest.Long(t)
-	cfg := runner.Config{Quick: true, Only: []string{"0", "1000-restarted"}, Dyno: []string{labtest.BuildDyno(t)}}
+	cfg := lab.ExperimentConfig{Quick: true, Only: []string{"0", "1000-restarted"}, Dyno: []string{labtest.BuildDyno(t)}}
 	run := conduct(t, "idle", cfg)
 	for again := 0; again < 2 && run.Arm("1000-restarted").Repetitions[0].Status == record.Invalid; again++ {
 		run = conduct(t, "idle", cfg) // on a busy machine the groups took long to fall silent
@@ -168,7 +168,7 @@ func TestLongIdleOnRealNodes(t *testing.T) {
 // Real processes are killed and come back, under a load that is read back.
 func TestLongRecoveryOnRealNodes(t *testing.T) {
 	labtest.Long(t)
-	run := conduct(t, "recovery", runner.Config{Quick: true, Only: []string{"kill", "full"}, Dyno: []string{labtest.BuildDyno(t)}})
+	run := conduct(t, "recovery", lab.ExperimentConfig{Quick: true, Only: []string{"kill", "full"}, Dyno: []string{labtest.BuildDyno(t)}})
 	measuredOnce(t, run, map[string]string{
 		"kill": "resume_median resume_worst rejoin errors lost duplicated reordered corrupted acked kills",
 		"full": "full full_ready full_acked stop errors lost"})
@@ -189,7 +189,7 @@ func TestLongRecoveryOnRealNodes(t *testing.T) {
 
 func TestLongGrowthOnRealNodes(t *testing.T) {
 	labtest.Long(t)
-	run := conduct(t, "growth", runner.Config{Quick: true, Dyno: []string{labtest.BuildDyno(t)}})
+	run := conduct(t, "growth", lab.ExperimentConfig{Quick: true, Dyno: []string{labtest.BuildDyno(t)}})
 	measuredOnce(t, run, map[string]string{"join": "moved even even_of_limit quiet_p99 moving_p99 p99_of_quiet errors lost"})
 	// The new node gets a quarter of the replicas of 200 MB and some.
 	if v := run.Arm("join").Repetitions[0].Values; v["moved"] < 100e6 || v["moved"] > 250e6 || v["errors"]+v["lost"] != 0 {

@@ -7,8 +7,7 @@ import (
 
 	"dyno/bench/cell"
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/load"
-	"dyno/bench/internal/runner"
+	"dyno/bench/internal/lab"
 	"dyno/bench/internal/scenario"
 )
 
@@ -43,8 +42,8 @@ const (
 // fsyncPlan builds the experiment's cells.
 type fsyncPlan struct{ scenario.Plan }
 
-func buildFsync(cfg runner.Config) runner.Experiment {
-	p := fsyncPlan{scenario.Plan{Cfg: cfg, E: runner.Experiment{Units: runner.CellUnits, Columns: runner.CellColumns,
+func buildFsync(cfg lab.ExperimentConfig) lab.Experiment {
+	p := fsyncPlan{scenario.Plan{Cfg: cfg, E: lab.Experiment{Units: lab.CellUnits, Columns: lab.CellColumns,
 		DiskNeed: 8 << 30, // three processes of the largest cell, the old space and the new
 		Config: map[string]any{"fsync": true, "appenders": peerAppenders, "peer_record_bytes": conclusion.Kib,
 			"repetitions_headline": cfg.Headline(fsyncReps), "repetitions": cfg.Plain()}}}}
@@ -77,11 +76,11 @@ func (p *fsyncPlan) total(size int) int64 {
 // raw adds a loop of writes and syncs, in each of so many processes.
 func (p *fsyncPlan) raw(name, block, mode string, size, processes, reps int) {
 	total := p.total(size) / int64(processes)
-	p.Add(runner.Cell{Arm: name, Block: block, Repetitions: reps,
+	p.Add(lab.Cell{Arm: name, Block: block, Repetitions: reps,
 		Params: map[string]string{"space": mode, "write": conclusion.SizeName(size), "processes": strconv.Itoa(processes)},
-		Jobs: func(dir string, seed uint64) (tasks []runner.Task) {
+		Jobs: func(dir string, seed uint64) (tasks []lab.Task) {
 			for i := range processes {
-				tasks = append(tasks, runner.Task{Work: load.WorkRaw, Spec: cell.RawSpec{Dir: filepath.Join(dir, strconv.Itoa(i)),
+				tasks = append(tasks, lab.Task{Work: lab.WorkRaw, Spec: cell.RawSpec{Dir: filepath.Join(dir, strconv.Itoa(i)),
 					Mode: mode, WriteBytes: size, TotalBytes: max(total, int64(size)), Seed: seed<<8 + uint64(i)}})
 			}
 			return tasks
@@ -89,14 +88,14 @@ func (p *fsyncPlan) raw(name, block, mode string, size, processes, reps int) {
 }
 
 // append adds appenders on a log.
-func (p *fsyncPlan) append(name, block string, spec cell.AppendSpec, reps int) *runner.Cell {
+func (p *fsyncPlan) append(name, block string, spec cell.AppendSpec, reps int) *lab.Cell {
 	peers := spec.System == sysEtcd || spec.System == sysRaftWAL
-	return p.Add(runner.Cell{Arm: name, Block: block, Repetitions: reps,
+	return p.Add(lab.Cell{Arm: name, Block: block, Repetitions: reps,
 		Params: map[string]string{"system": spec.System, "mode": spec.Mode, "record": conclusion.SizeName(spec.RecordBytes),
 			"appenders": strconv.Itoa(spec.Appenders), "streams": strconv.Itoa(spec.Streams), "records": strconv.FormatInt(spec.Records, 10)},
-		Jobs: func(dir string, seed uint64) []runner.Task {
+		Jobs: func(dir string, seed uint64) []lab.Task {
 			spec.Dir, spec.Seed = filepath.Join(dir, "0"), seed
-			return []runner.Task{{Peers: peers, Work: load.WorkAppend, Spec: spec}}
+			return []lab.Task{{Peers: peers, Work: lab.WorkAppend, Spec: spec}}
 		}})
 }
 

@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/runner"
+	"dyno/bench/internal/lab"
+	"dyno/bench/internal/process"
 	"dyno/bench/internal/scenario"
 )
 
@@ -32,32 +32,32 @@ const (
 	groupReadShare = 0.97 // of the speed of assigned readers
 )
 
-func buildGroups(cfg runner.Config) runner.Experiment {
+func buildGroups(cfg lab.ExperimentConfig) lab.Experiment {
 	names := []string{"join", "commit", "commit_syncs", "commit_cpu", "throughput", "group_time"}
-	p := &scenario.Plan{Cfg: cfg, E: runner.Experiment{Units: conclusion.UnitsOf(names...), Columns: conclusion.ColumnsOf(names...), DiskNeed: 20 << 30}}
+	p := &scenario.Plan{Cfg: cfg, E: lab.Experiment{Units: conclusion.UnitsOf(names...), Columns: conclusion.ColumnsOf(names...), DiskNeed: 20 << 30}}
 	members, records, reads, warmup, window := groupMembers, int64(groupRecords), groupReads, 5*time.Second, 10*time.Second
-	reps := cfg.Once(cluster.Repetitions)
+	reps := cfg.Once(process.DefaultRepetitions)
 	if cfg.Quick {
 		members, records, reads, warmup, window = 50, 50_000, 1, time.Second, time.Second
 	}
-	p.E.Config = map[string]any{"nodes": cluster.Nodes, "rf": cluster.Nodes, "fsync": true, "members": members, "commit_clients": groupClients,
+	p.E.Config = map[string]any{"nodes": process.DefaultNodes, "rf": process.DefaultNodes, "fsync": true, "members": members, "commit_clients": groupClients,
 		"window_s": window.Seconds(), "records": records, "reads": reads, "repetitions_headline": reps, "repetitions": reps,
 		"join_is":         "from the first request of a member until the last one has its part",
 		"commit_is":       "the time of the window for each commit, each of one offset and answered when a majority has synced it",
 		"commit_syncs_is": "syncs of a node for 100 commits",
 		"group_time_is":   "the time in which members of a group read the topic, by that of readers with assigned partitions right before or after: median of the reads"}
-	add := func(block, how string, measure func(ctx context.Context, b *runner.Environment) error) {
-		p.Add(runner.Cell{Arm: block + "/" + how, Block: block, Repetitions: reps, NeedsDyno: true, Params: map[string]string{"how": how}, Measure: measure})
+	add := func(block, how string, measure func(ctx context.Context, b *lab.CellEnv) error) {
+		p.Add(lab.Cell{Arm: block + "/" + how, Block: block, Repetitions: reps, NeedsDyno: true, Params: map[string]string{"how": how}, Measure: measure})
 	}
 	for _, protocol := range []string{"classic", "consumer"} {
-		add("join", protocol, func(ctx context.Context, b *runner.Environment) error {
+		add("join", protocol, func(ctx context.Context, b *lab.CellEnv) error {
 			return scenario.Join(ctx, b, members, protocol == "consumer")
 		})
 	}
-	add("commit", "offsets", func(ctx context.Context, b *runner.Environment) error {
+	add("commit", "offsets", func(ctx context.Context, b *lab.CellEnv) error {
 		return scenario.Commit(ctx, b, groupClients, warmup, window)
 	})
-	add("read", "group", func(ctx context.Context, b *runner.Environment) error {
+	add("read", "group", func(ctx context.Context, b *lab.CellEnv) error {
 		return scenario.ReadShared(ctx, b, records, reads)
 	})
 	p.Always("all members have their part, classic protocol", "join", "join/classic", float64(groupClassic))

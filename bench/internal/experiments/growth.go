@@ -5,10 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/load"
-	"dyno/bench/internal/runner"
+	"dyno/bench/internal/lab"
+	"dyno/bench/internal/process"
 	"dyno/bench/internal/scenario"
 )
 
@@ -29,27 +28,27 @@ const (
 	growthLimit = 32 * conclusion.Mib
 )
 
-func buildGrowth(cfg runner.Config) runner.Experiment {
-	records, quiet, reps := int64(growthRecords), 20*time.Second, cfg.Once(cluster.Repetitions)
+func buildGrowth(cfg lab.ExperimentConfig) lab.Experiment {
+	records, quiet, reps := int64(growthRecords), 20*time.Second, cfg.Once(process.DefaultRepetitions)
 	if cfg.Quick {
 		records, quiet = records/50, time.Second
 	}
 	shown := []string{"moved", "even", "even_of_limit", "quiet_p99", "moving_p99", "p99_of_quiet", "errors", "lost", "duplicated", "reordered"}
-	p := &scenario.Plan{Cfg: cfg, E: runner.Experiment{DiskNeed: 6 * records * conclusion.Kib, // four logs, and three and three quarters of the files
+	p := &scenario.Plan{Cfg: cfg, E: lab.Experiment{DiskNeed: 6 * records * conclusion.Kib, // four logs, and three and three quarters of the files
 		Units: conclusion.UnitsOf(append(shown, "corrupted", "acked")...), Columns: conclusion.ColumnsOf(shown...)}}
-	p.E.Config = map[string]any{"fsync": true, "nodes": cluster.Nodes, "rf": cluster.Nodes, "acks": "all", "record_bytes": conclusion.Kib, "fill_records": records,
+	p.E.Config = map[string]any{"fsync": true, "nodes": process.DefaultNodes, "rf": process.DefaultNodes, "acks": "all", "record_bytes": conclusion.Kib, "fill_records": records,
 		"partitions": growthPartitions, "rate": growthRate, "catch_up_bytes_per_second": growthLimit, "quiet_s": quiet.Seconds(), "repetitions_headline": reps, "repetitions": reps,
 		"even_is":          "from dyno cluster add-node until no replica moves, all nodes have as many, and the preferred ones lead",
 		"even_of_limit_is": "that time, by what the leader with most to send needs at its limit on bytes",
 		"p99_is":           "from handing a record to the client until its acknowledgement"}
-	fill := load.Spec{Partitions: growthPartitions, RF: cluster.Nodes, Acks: "all", SizeBytes: conclusion.Kib, Probe: -1}
+	fill := lab.LoadSpec{Partitions: growthPartitions, RF: process.DefaultNodes, Acks: "all", SizeBytes: conclusion.Kib, Probe: -1}
 	spec := fill
 	fill.Records = records
 	spec.Rate, spec.Producers, spec.Spread = growthRate, 1, 1
-	p.Add(runner.Cell{Arm: "join", Block: "join", Repetitions: reps, NeedsDyno: true,
+	p.Add(lab.Cell{Arm: "join", Block: "join", Repetitions: reps, NeedsDyno: true,
 		Params: map[string]string{"load": scenario.Shape{Rate: growthRate}.Word(), "verified": "all-read-back"},
-		Measure: func(ctx context.Context, b *runner.Environment) error {
-			limit, err := cluster.SettingsArgs(b.Dir, fmt.Sprintf("limits: {catch_up_bytes_per_second: %d}\n", growthLimit))
+		Measure: func(ctx context.Context, b *lab.CellEnv) error {
+			limit, err := process.SettingsArgs(b.Dir, fmt.Sprintf("limits: {catch_up_bytes_per_second: %d}\n", growthLimit))
 			if err != nil {
 				return err
 			}

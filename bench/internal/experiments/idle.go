@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"time"
 
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/runner"
+	"dyno/bench/internal/lab"
+	"dyno/bench/internal/process"
 	"dyno/bench/internal/scenario"
 	"dyno/bench/record"
 )
@@ -39,12 +39,12 @@ type idleConfig struct {
 	restarted  bool
 }
 
-func buildIdle(cfg runner.Config) runner.Experiment {
-	p := &scenario.Plan{Cfg: cfg, E: runner.Experiment{Units: conclusion.UnitsOf(idleValues...), Columns: conclusion.ColumnsOf(idleValues...), DiskNeed: 4 << 30}}
+func buildIdle(cfg lab.ExperimentConfig) lab.Experiment {
+	p := &scenario.Plan{Cfg: cfg, E: lab.Experiment{Units: conclusion.UnitsOf(idleValues...), Columns: conclusion.ColumnsOf(idleValues...), DiskNeed: 4 << 30}}
 	const many = scenario.ManyPartitions
-	configs := []idleConfig{{"0", 0, false}, {"8", cluster.Partitions, false}, {"1000", many, false}, {"1000-restarted", many, true}}
+	configs := []idleConfig{{"0", 0, false}, {"8", process.DefaultPartitions, false}, {"1000", many, false}, {"1000-restarted", many, true}}
 	window, quiet, reps := idleCells(p, configs)
-	p.E.Config = map[string]any{"fsync": true, "nodes": cluster.Nodes, "rf": cluster.Nodes, "record_bytes": scenario.IdleRecord,
+	p.E.Config = map[string]any{"fsync": true, "nodes": process.DefaultNodes, "rf": process.DefaultNodes, "record_bytes": scenario.IdleRecord,
 		"window_s": window.Seconds(), "quiet_s": quiet.Seconds(), "repetitions_headline": reps, "repetitions": reps,
 		"cpu_is":             "user and system time of the three brokers over the window, of one core",
 		"rss_is":             "resident memory of a broker at the end of the window, mean of the three",
@@ -68,8 +68,8 @@ func idleCells(p *scenario.Plan, configs []idleConfig) (window, quiet time.Durat
 		window, quiet = 2*time.Second, scenario.IdleQuickQuiet
 	}
 	for _, a := range configs {
-		p.Add(runner.Cell{Arm: a.name, Block: "idle", Repetitions: reps, NeedsDyno: true, Params: map[string]string{"partitions": strconv.Itoa(a.partitions)},
-			Measure: func(ctx context.Context, b *runner.Environment) error {
+		p.Add(lab.Cell{Arm: a.name, Block: "idle", Repetitions: reps, NeedsDyno: true, Params: map[string]string{"partitions": strconv.Itoa(a.partitions)},
+			Measure: func(ctx context.Context, b *lab.CellEnv) error {
 				return within(ctx, b, idleLimit, func(ctx context.Context) error {
 					return scenario.Idle(ctx, b, a.partitions, a.restarted, quiet, window)
 				})
@@ -81,7 +81,7 @@ func idleCells(p *scenario.Plan, configs []idleConfig) (window, quiet time.Durat
 
 // within gives the work of a repetition a limit. One that does not end by then says
 // nothing but that.
-func within(ctx context.Context, b *runner.Environment, limit time.Duration, work func(context.Context) error) error {
+func within(ctx context.Context, b *lab.CellEnv, limit time.Duration, work func(context.Context) error) error {
 	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	err := work(limited)

@@ -3,9 +3,9 @@ package experiments
 import (
 	"time"
 
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/runner"
+	"dyno/bench/internal/lab"
+	"dyno/bench/internal/process"
 	"dyno/bench/internal/scenario"
 )
 
@@ -23,19 +23,19 @@ var kafka = known{
 // doubled within the first ten and hardly moved after twenty.
 const kafkaWarmup = 20 * time.Second
 
-func buildKafka(cfg runner.Config) runner.Experiment {
+func buildKafka(cfg lab.ExperimentConfig) lab.Experiment {
 	p := scenario.NewPlan(cfg)
 	warmup := kafkaWarmup
 	if cfg.Quick {
 		warmup = p.Warmup
 	}
-	p.E.Config["closed_loop_clients"], p.E.Config["warmup_kafka_s"] = cluster.Clients, warmup.Seconds()
+	p.E.Config["closed_loop_clients"], p.E.Config["warmup_kafka_s"] = process.DefaultClients, warmup.Seconds()
 	p.E.Peers = []string{"kafka"}
 	for _, load := range []struct {
 		name, text string
 		clients    int
-	}{{"pipelined", "pipelined", 0}, {"closed", "64 clients with one record each", cluster.Clients}} {
-		s := scenario.Shape{SizeBytes: conclusion.Kib, Partitions: cluster.Partitions, Clients: load.clients}
+	}{{"pipelined", "pipelined", 0}, {"closed", "64 clients with one record each", process.DefaultClients}} {
+		s := scenario.Shape{SizeBytes: conclusion.Kib, Partitions: process.DefaultPartitions, Clients: load.clients}
 		dyno, shipped, always := load.name+"/dyno", load.name+"/kafka-default", load.name+"/kafka-always"
 		p.Dyno(dyno, load.name, s, p.Headline(), nil)
 		s.Warmup = warmup

@@ -9,12 +9,11 @@ import (
 	"strings"
 	"time"
 
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/load"
+	"dyno/bench/internal/lab"
+	"dyno/bench/internal/process"
 	"dyno/bench/internal/ratesearch"
 	"dyno/bench/internal/ratesearch/maxrate"
-	"dyno/bench/internal/runner"
 	"dyno/bench/internal/scenario"
 	"dyno/bench/record"
 )
@@ -47,9 +46,9 @@ var (
 	kneeSLO          = []ratesearch.Bound{{Quantile: "p99", AtMost: kneeP99}}
 )
 
-func buildLatency(cfg runner.Config) runner.Experiment {
+func buildLatency(cfg lab.ExperimentConfig) lab.Experiment {
 	p := scenario.NewPlan(cfg)
-	p.E.Units = slices.Concat(load.Units, conclusion.UnitsOf(conclusion.ValueRateLow, conclusion.ValueRateHigh, conclusion.ValueTrials))
+	p.E.Units = slices.Concat(lab.LoadUnits, conclusion.UnitsOf(conclusion.ValueRateLow, conclusion.ValueRateHigh, conclusion.ValueTrials))
 	p.E.Columns = conclusion.ColumnsOf("offered", "throughput:achieved/s", "response_p50", "response_p99", "response_p999", conclusion.ValueRateLow,
 		conclusion.ValueRateHigh, conclusion.ValueTrials, "fsyncs", "broker_cpu", "client_cpu", "lost")
 	shares := sweepShares
@@ -59,7 +58,7 @@ func buildLatency(cfg runner.Config) runner.Experiment {
 	p.E.Config["shares_percent"] = fmt.Sprint(shares)
 	p.E.Config["maximum_is"] = "the median of the configuration probe of the same system, which runs before all others"
 	p.E.Config["slo"], p.E.Config["slo_width"], p.E.Config["slo_bad"] = ratesearch.SloText(kneeSLO), kneeWidth, kneeBad
-	s := scenario.Shape{SizeBytes: conclusion.Kib, Partitions: cluster.Partitions}
+	s := scenario.Shape{SizeBytes: conclusion.Kib, Partitions: process.DefaultPartitions}
 	p.Dyno(probeName("dyno"), "probe", s, cfg.Plain(), nil).First = true
 	p.Nats(probeName("nats"), "probe", scenario.NatsAlways, s, cfg.Plain()).First = true
 	for _, share := range shares {
@@ -83,9 +82,9 @@ func shareName(system string, share int) string { return fmt.Sprintf("%s/%d", sy
 
 // sweep offers a cell a share of what the system's probe reached. What the system does not
 // take is an answer there.
-func sweep(c *runner.Cell, system string, share int) {
+func sweep(c *lab.Cell, system string, share int) {
 	measure := c.Measure
-	c.Measure = func(ctx context.Context, b *runner.Environment) error {
+	c.Measure = func(ctx context.Context, b *lab.CellEnv) error {
 		most, ok := b.Earlier(probeName(system), "throughput")
 		if !ok {
 			b.Rep.Status, b.Rep.Problem = record.Invalid, "no repetition of "+probeName(system)+" was good, so its maximum is not known"
@@ -101,16 +100,16 @@ func sweep(c *runner.Cell, system string, share int) {
 // repetition.
 func planKnee(p *scenario.Plan, s scenario.Shape) {
 	spec := p.Spec(s)
-	spec.Warmup, spec.Window = min(p.Warmup, scenario.SlowWarmup), load.WindowMin
-	c := p.Add(runner.Cell{Arm: "knee/dyno", Block: "knee", Repetitions: p.Cfg.Once(1), Params: scenario.Params(s), NeedsDyno: true,
-		Measure: func(ctx context.Context, b *runner.Environment) error {
+	spec.Warmup, spec.Window = min(p.Warmup, scenario.SlowWarmup), lab.WindowMin
+	c := p.Add(lab.Cell{Arm: "knee/dyno", Block: "knee", Repetitions: p.Cfg.Once(1), Params: scenario.Params(s), NeedsDyno: true,
+		Measure: func(ctx context.Context, b *lab.CellEnv) error {
 			return knee(ctx, b, s.Brokers(), spec, p.Cfg.Quick)
 		}})
 	c.Params["load"] = "search"
 }
 
 // knee makes one search on fresh brokers.
-func knee(ctx context.Context, b *runner.Environment, nodes int, spec load.Spec, quick bool) error {
+func knee(ctx context.Context, b *lab.CellEnv, nodes int, spec lab.LoadSpec, quick bool) error {
 	cfg := maxrate.Config{Width: kneeWidth, Bad: kneeBad, Seed: b.Seed, TrialsMax: kneeTrials}
 	if most, ok := b.Earlier(probeName("dyno"), "throughput"); ok {
 		cfg.Start = max(most/2, 10)

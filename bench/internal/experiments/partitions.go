@@ -8,8 +8,7 @@ import (
 	"time"
 
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/load"
-	"dyno/bench/internal/runner"
+	"dyno/bench/internal/lab"
 	"dyno/bench/internal/scenario"
 	"dyno/bench/record"
 )
@@ -33,9 +32,9 @@ var (
 	partitionsIdle   = []int{0, 100, scenario.ManyPartitions, 10_000}
 )
 
-func buildPartitions(cfg runner.Config) runner.Experiment {
+func buildPartitions(cfg lab.ExperimentConfig) lab.Experiment {
 	p := scenario.NewPlan(cfg)
-	p.E.Units, p.Connect = slices.Concat(load.Units, conclusion.UnitsOf(idleValues...)), partitionsConnect
+	p.E.Units, p.Connect = slices.Concat(lab.LoadUnits, conclusion.UnitsOf(idleValues...)), partitionsConnect
 	p.E.Columns = slices.Concat(conclusion.ColumnsOf("throughput", "response_p50", "response_p99", "response_p999", "fsyncs", "entries_per_sync",
 		"broker_cpu", "client_cpu", "broker_rss", "lost"), conclusion.ColumnsOf(idleValues...))
 	counts, unused := partitionsCounts, partitionsIdle

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/runner"
+	"dyno/bench/internal/lab"
 	"dyno/bench/internal/scenario"
 	"dyno/bench/record"
 	"dyno/engine/variants"
@@ -90,7 +90,7 @@ transport: throughput of closed/tcp-tls >= 1 of closed/grpc-tls
 func TestExperimentsAskWhatWasPromised(t *testing.T) {
 	text := "\n"
 	for _, name := range Experiments() {
-		e, quick := plan(name, runner.Config{Seed: 7}), plan(name, runner.Config{Quick: true})
+		e, quick := plan(name, lab.ExperimentConfig{Seed: 7}), plan(name, lab.ExperimentConfig{Quick: true})
 		if got := [3]int{len(e.Cells), len(quick.Cells), len(e.Targets)}; got != sizes[name] {
 			t.Errorf("%s: %d cells, quick cells and promises, want %d", name, got, sizes[name])
 		}
@@ -112,7 +112,7 @@ func TestExperimentsAskWhatWasPromised(t *testing.T) {
 	if text != promised {
 		t.Errorf("promised are%s", text)
 	}
-	if kills := plan("recovery", runner.Config{}).Targets[0].Name; !strings.Contains(kills, "killed 54 times") {
+	if kills := plan("recovery", lab.ExperimentConfig{}).Targets[0].Name; !strings.Contains(kills, "killed 54 times") {
 		t.Errorf("50 kills were promised: %s", kills)
 	}
 }
@@ -127,7 +127,7 @@ func TestExperimentsCompareLikeWithLike(t *testing.T) {
 	}
 	run.Verdict = record.Verdict{Result: record.OK, Text: "none"}
 	for _, name := range Experiments() {
-		for _, cfg := range []runner.Config{{Seed: 7}, {Seed: 7, Repetitions: 12}, {Seed: 7, Quick: true}} {
+		for _, cfg := range []lab.ExperimentConfig{{Seed: 7}, {Seed: 7, Repetitions: 12}, {Seed: 7, Quick: true}} {
 			e := plan(name, cfg)
 			run.Question, run.Expectation, run.Units, run.Arms = e.Question, e.Expectation, e.Units, nil
 			same := map[string]string{} // configurations by all that they say of themselves
@@ -165,9 +165,9 @@ func TestExperimentsCompareLikeWithLike(t *testing.T) {
 	}
 }
 
-func armAt(t *testing.T, e runner.Experiment, arm string) int {
+func armAt(t *testing.T, e lab.Experiment, arm string) int {
 	t.Helper()
-	i := slices.IndexFunc(e.Cells, func(c runner.Cell) bool { return c.Arm == arm })
+	i := slices.IndexFunc(e.Cells, func(c lab.Cell) bool { return c.Arm == arm })
 	if i < 0 {
 		t.Fatalf("no arm %s", arm)
 	}
@@ -178,7 +178,7 @@ func armAt(t *testing.T, e runner.Experiment, arm string) int {
 // round of repetitions. Cells that others need come first.
 func TestOrderInterleavesComparedArms(t *testing.T) {
 	for _, name := range Experiments() {
-		e := plan(name, runner.Config{Seed: 7})
+		e := plan(name, lab.ExperimentConfig{Seed: 7})
 		order := e.Order(7)
 		if !reflect.DeepEqual(order, e.Order(7)) || reflect.DeepEqual(order, e.Order(8)) {
 			t.Errorf("%s: the seed does not make the order", name)

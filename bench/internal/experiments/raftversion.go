@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/lab"
 	"dyno/bench/internal/process"
-	"dyno/bench/internal/runner"
 	"dyno/bench/internal/scenario"
 	"dyno/bench/raftcell"
 	"dyno/bench/record"
@@ -26,12 +26,12 @@ var raftVersion = known{
 
 var raftSizes = []int{256, 4 * conclusion.Kib, 64 * conclusion.Kib, conclusion.Mib}
 
-func buildRaftVersion(cfg runner.Config) runner.Experiment {
+func buildRaftVersion(cfg lab.ExperimentConfig) lab.Experiment {
 	run, reps := time.Second, cfg.Headline(scenario.SlowReps)
 	if cfg.Quick {
 		run = 200 * time.Millisecond
 	}
-	p := &scenario.Plan{E: runner.Experiment{Units: conclusion.UnitsOf("propose", "proposals", "follow", "follows", "alloc", "entries"),
+	p := &scenario.Plan{E: lab.Experiment{Units: conclusion.UnitsOf("propose", "proposals", "follow", "follows", "alloc", "entries"),
 		Columns: conclusion.ColumnsOf("propose", "follow", "alloc", "entries")}}
 	p.E.Config = map[string]any{"members": 3, "disk": "none", "network": "none", "run_s": run.Seconds(), "repetitions_headline": reps, "repetitions": reps,
 		"propose_is": "one call of RawNode.Propose, by the leader of three members in one goroutine",
@@ -42,9 +42,9 @@ func buildRaftVersion(cfg runner.Config) runner.Experiment {
 			version string
 			peers   bool
 		}{{"v3.6", false}, {"v3.7", true}} { // dyno's own, and the one of dyno-peers
-			p.Add(runner.Cell{Arm: name + "/" + v.version, Block: name, Repetitions: reps, NeedsPeers: v.peers,
+			p.Add(lab.Cell{Arm: name + "/" + v.version, Block: name, Repetitions: reps, NeedsPeers: v.peers,
 				Params: map[string]string{"size": strconv.Itoa(size), "version": v.version},
-				Measure: func(ctx context.Context, b *runner.Environment) error {
+				Measure: func(ctx context.Context, b *lab.CellEnv) error {
 					return raft(ctx, b, v.version+".", v.peers, raftcell.Spec{SizeBytes: size, Run: run})
 				}})
 		}
@@ -59,13 +59,13 @@ func buildRaftVersion(cfg runner.Config) runner.Experiment {
 
 // raft measures one version in a fresh process: dyno's own in dyno, the other in
 // dyno-peers. One that was built with another version says nothing.
-func raft(ctx context.Context, b *runner.Environment, version string, peers bool, spec raftcell.Spec) error {
+func raft(ctx context.Context, b *lab.CellEnv, version string, peers bool, spec raftcell.Spec) error {
 	b.Lab.Progress.Say(b.Name, "measure", "")
 	j := process.Job{Name: "the measuring process", Argv: b.Lab.Child, Work: raftcell.Work, Spec: spec}
 	if peers {
 		j.Name, j.Argv = "dyno-peers", []string{b.Peers, "child"}
 	}
-	res, err := process.Ask[raftcell.Result](ctx, j)
+	res, err := process.RunJob[raftcell.Result](ctx, j)
 	if err != nil {
 		return err
 	}

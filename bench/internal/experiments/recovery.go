@@ -7,10 +7,9 @@ import (
 	"strconv"
 	"syscall"
 
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/load"
-	"dyno/bench/internal/runner"
+	"dyno/bench/internal/lab"
+	"dyno/bench/internal/process"
 	"dyno/bench/internal/scenario"
 )
 
@@ -39,26 +38,26 @@ var recoveryMeans = map[string]any{
 	"full_is":   "from the start of the processes until every partition has acknowledged a record and every node says that it serves",
 }
 
-func buildRecovery(cfg runner.Config) runner.Experiment {
+func buildRecovery(cfg lab.ExperimentConfig) lab.Experiment {
 	kills, many, fill := recoveryKills, scenario.ManyPartitions, int64(128*conclusion.Kib)
 	if cfg.Quick {
 		kills, many, fill = 2, many/10, 4*conclusion.Kib
 	}
-	headline, plain := cfg.Once(cluster.Repetitions), cfg.Once(conclusion.PlainReps)
-	p := &scenario.Plan{Cfg: cfg, E: runner.Experiment{DiskNeed: 4 << 30, Units: conclusion.UnitsOf(
+	headline, plain := cfg.Once(process.DefaultRepetitions), cfg.Once(conclusion.PlainReps)
+	p := &scenario.Plan{Cfg: cfg, E: lab.Experiment{DiskNeed: 4 << 30, Units: conclusion.UnitsOf(
 		"resume_median", "resume_worst", "rejoin", "stall_max", "restart", "full", "full_ready", "full_acked", "stop",
 		"errors", "lost", "duplicated", "reordered", "corrupted", "acked", "kills", "killed_nodes"), Columns: conclusion.ColumnsOf(
 		"kills", "resume_median", "resume_worst", "rejoin", "stall_max", "restart", "stop", "full_ready", "full_acked",
 		"errors", "acked:records", "lost", "duplicated", "reordered")}}
-	p.E.Config = map[string]any{"fsync": true, "nodes": cluster.Nodes, "rf": cluster.Nodes, "acks": "all", "record_bytes": conclusion.Kib,
+	p.E.Config = map[string]any{"fsync": true, "nodes": process.DefaultNodes, "rf": process.DefaultNodes, "acks": "all", "record_bytes": conclusion.Kib,
 		"rate": recoveryRate, "rate_full": recoveryFullRate, "kills": kills, "fill_records": fill, "linger_ms": 0, "compression": "none",
-		"client_retry_ms": load.SteadyRetry.Milliseconds(), "repetitions_headline": headline, "repetitions": plain}
+		"client_retry_ms": lab.SteadyRetry.Milliseconds(), "repetitions_headline": headline, "repetitions": plain}
 	maps.Copy(p.E.Config, recoveryMeans)
 
-	outage(p, "kill", "KILL", headline, cluster.Partitions, recoveryRate, 0, scenario.Kills(kills))
+	outage(p, "kill", "KILL", headline, process.DefaultPartitions, recoveryRate, 0, scenario.Kills(kills))
 	p.Usually(fmt.Sprintf("leader killed %d times, writes resume", kills*headline), "resume_median", "kill", 1e9)
 	p.Always("the same, at worst", "resume_worst", "kill", 2.5e9)
-	outage(p, "roll", "TERM", headline, cluster.Partitions, recoveryRate, 0, scenario.Rolls)
+	outage(p, "roll", "TERM", headline, process.DefaultPartitions, recoveryRate, 0, scenario.Rolls)
 	p.Always("nodes restarted in turn, longest stall of a partition", "stall_max", "roll", 500e6)
 	p.Always("nodes restarted in turn, errors of the producer", "errors", "roll", 0)
 	for _, a := range []struct {
@@ -74,14 +73,14 @@ func buildRecovery(cfg runner.Config) runner.Experiment {
 // outage adds a configuration with a producer that goes on, and three brokers that do not. fill is how
 // many records there are before.
 func outage(p *scenario.Plan, name, signal string, reps, partitions int, rate float64, fill int64, events scenario.Events) {
-	before := load.Spec{Partitions: partitions, RF: cluster.Nodes, Acks: "all", SizeBytes: conclusion.Kib, Probe: -1}
+	before := lab.LoadSpec{Partitions: partitions, RF: process.DefaultNodes, Acks: "all", SizeBytes: conclusion.Kib, Probe: -1}
 	spec := before
 	before.Records = fill
 	spec.Rate, spec.Producers, spec.Spread = rate, 1, 1
-	p.Add(runner.Cell{Arm: name, Block: name, Repetitions: reps, NeedsDyno: true,
+	p.Add(lab.Cell{Arm: name, Block: name, Repetitions: reps, NeedsDyno: true,
 		Params: map[string]string{"signal": signal, "partitions": strconv.Itoa(partitions), "load": scenario.Shape{Rate: rate}.Word(),
 			"records-before": strconv.FormatInt(fill, 10), "verified": "all-read-back"},
-		Measure: func(ctx context.Context, b *runner.Environment) error {
+		Measure: func(ctx context.Context, b *lab.CellEnv) error {
 			return scenario.MeasureOutage(ctx, b, spec, before, events)
 		}})
 }

@@ -3,9 +3,9 @@ package experiments
 import (
 	"fmt"
 
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/runner"
+	"dyno/bench/internal/lab"
+	"dyno/bench/internal/process"
 	"dyno/bench/internal/scenario"
 )
 
@@ -25,9 +25,9 @@ var replication = known{
 // busy cores were seen to carry 150,000 in 8 and 60,000 in 1,000.
 const fixedRate = 40_000
 
-func buildReplication(cfg runner.Config) runner.Experiment {
+func buildReplication(cfg lab.ExperimentConfig) lab.Experiment {
 	p := scenario.NewPlan(cfg)
-	p.E.Config["closed_loop_clients"], p.E.Config["fixed_rate"] = cluster.Clients, fixedRate
+	p.E.Config["closed_loop_clients"], p.E.Config["fixed_rate"] = process.DefaultClients, fixedRate
 	pipelined(p)
 	closed(p)
 	fewAndMany(p)
@@ -42,7 +42,7 @@ func pipelined(p *scenario.Plan) {
 			reps = p.Headline()
 		}
 		name := conclusion.SizeName(size)
-		block, s := "pipelined-"+name, scenario.Shape{SizeBytes: size, Partitions: cluster.Partitions}
+		block, s := "pipelined-"+name, scenario.Shape{SizeBytes: size, Partitions: process.DefaultPartitions}
 		dyno, always := "pipelined/dyno-"+name, "pipelined/nats-always-"+name
 		p.Dyno(dyno, block, s, reps, nil)
 		p.Nats(always, block, scenario.NatsAlways, s, reps)
@@ -56,12 +56,12 @@ func pipelined(p *scenario.Plan) {
 // closed: clients that wait for each answer.
 func closed(p *scenario.Plan) {
 	const block = "closed"
-	s := scenario.Shape{SizeBytes: conclusion.Kib, Partitions: cluster.Partitions, Clients: cluster.Clients}
+	s := scenario.Shape{SizeBytes: conclusion.Kib, Partitions: process.DefaultPartitions, Clients: process.DefaultClients}
 	dyno, always := "closed/dyno", "closed/nats-always"
 	p.Dyno(dyno, block, s, p.Headline(), nil)
 	p.Nats(always, block, scenario.NatsAlways, s, p.Headline())
 	p.Nats("closed/nats-default", block, scenario.NatsDefault, s, p.Cfg.Plain())
-	clients := fmt.Sprintf("%d clients with one record each", cluster.Clients)
+	clients := fmt.Sprintf("%d clients with one record each", process.DefaultClients)
 	p.AtLeast("throughput, "+clients+", 8 partitions against 8 NATS streams that sync", "throughput", dyno, always, 3)
 	p.AtMost("p99, "+clients+", NATS that syncs always against dyno", "response_p99", dyno, always, 0.5)
 	if !p.Cfg.Quick { // one stream shares its syncs among all clients, as dyno's log does for all partitions
@@ -81,8 +81,8 @@ func fewAndMany(p *scenario.Plan) {
 		name string
 		rate float64
 	}{{"rate", fixedRate}, {"saturate", 0}} {
-		few, many := fmt.Sprintf("partitions/%s-%d", load.name, cluster.Partitions), fmt.Sprintf("partitions/%s-%d", load.name, scenario.ManyPartitions)
-		s := scenario.Shape{SizeBytes: conclusion.Kib, Partitions: cluster.Partitions, Rate: load.rate}
+		few, many := fmt.Sprintf("partitions/%s-%d", load.name, process.DefaultPartitions), fmt.Sprintf("partitions/%s-%d", load.name, scenario.ManyPartitions)
+		s := scenario.Shape{SizeBytes: conclusion.Kib, Partitions: process.DefaultPartitions, Rate: load.rate}
 		if load.rate > 0 {
 			s.Spread = 1 // else few partitions have records at a time, however many there are
 		}

@@ -8,10 +8,9 @@ import (
 	"strconv"
 	"strings"
 
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/load"
-	"dyno/bench/internal/runner"
+	"dyno/bench/internal/lab"
+	"dyno/bench/internal/process"
 	"dyno/bench/internal/scenario"
 	"dyno/bench/record"
 	"dyno/engine/variants"
@@ -49,16 +48,16 @@ var rwlockConfigs = []scenario.SlowConfig{
 // rwlockLadder leads from the baseline broker's path to the shipped one, one setting a step.
 var rwlockLadder = []scenario.SlowConfig{rwlockConfigs[5], rwlockConfigs[1], rwlockConfigs[0]}
 
-func buildRwlock(cfg runner.Config) runner.Experiment {
+func buildRwlock(cfg lab.ExperimentConfig) lab.Experiment {
 	p := scenario.NewSlowPlan(cfg)
 	p.E.Config["nodes"], p.E.Config["rf"] = "1 and 3", "1 and 3"
 	p.E.Config["claimed"] = "15.7x: from 1174 to about 18500 records/s"
-	p.E.Units = slices.Concat(load.Units, conclusion.UnitsOf("lookup", "lookup_writes"))
+	p.E.Units = slices.Concat(lab.LoadUnits, conclusion.UnitsOf("lookup", "lookup_writes"))
 	p.SlowHeadline(scenario.Shape{SizeBytes: 256, Partitions: 1, Clients: 128, Nodes: 1}, rwlockConfigs...)
 	for _, f := range []struct {
 		family string
 		nodes  int
-	}{{"one", 1}, {"three", cluster.Nodes}} {
+	}{{"one", 1}, {"three", process.DefaultNodes}} {
 		p.SlowFamily(f.family, rwlockConfigs, scenario.Shape{Partitions: 1, Nodes: f.nodes}, []int{1, 16, 64, 128, 512})
 	}
 	lookups(p)
@@ -81,9 +80,9 @@ func lookups(p *scenario.Plan) {
 		scenario.LookupTopics*scenario.LookupParts, scenario.LookupEvery)
 	for _, n := range counts {
 		for _, m := range scenario.LookupMaps {
-			p.Add(runner.Cell{Arm: fmt.Sprintf("map/%s-%d", m.Name, n), Block: fmt.Sprintf("map-%d", n), Repetitions: p.Cfg.Plain(),
+			p.Add(lab.Cell{Arm: fmt.Sprintf("map/%s-%d", m.Name, n), Block: fmt.Sprintf("map-%d", n), Repetitions: p.Cfg.Plain(),
 				Params: map[string]string{"map": m.Name, "goroutines": strconv.Itoa(n)},
-				Measure: func(ctx context.Context, b *runner.Environment) error {
+				Measure: func(ctx context.Context, b *lab.CellEnv) error {
 					return scenario.Lookup(ctx, b, scenario.LookupSpec{Map: m.Name, Goroutines: n, Run: run, Seed: b.Seed})
 				}})
 		}

@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"time"
 
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/runner"
+	"dyno/bench/internal/lab"
+	"dyno/bench/internal/process"
 	"dyno/bench/internal/scenario"
 	"dyno/bench/record"
 )
@@ -68,7 +68,7 @@ type comparison struct {
 
 // eightPartitions is the setup with dyno's default budget. Three nodes hold at most 42 GB of records with it.
 func eightPartitions(nodes int) scenario.Setup {
-	return scenario.Setup{Nodes: nodes, Partitions: cluster.Partitions, RecordBytes: conclusion.Kib,
+	return scenario.Setup{Nodes: nodes, Partitions: process.DefaultPartitions, RecordBytes: conclusion.Kib,
 		BudgetBytes: defaultBudget, SegmentBytes: 128 * conclusion.Mib}
 }
 
@@ -84,15 +84,15 @@ var comparisons = []comparison{
 		RecordBytes: conclusion.Kib, Keyed: true, BudgetBytes: gib / 2, SegmentBytes: 4 * conclusion.Mib},
 		shortRow, fiftyClients, 2},
 	{"small-records", "3 nodes, 8 partitions, records of 100 bytes", scenario.Setup{Nodes: 3,
-		Partitions: cluster.Partitions, RecordBytes: 100, BudgetBytes: gib, SegmentBytes: 64 * conclusion.Mib},
+		Partitions: process.DefaultPartitions, RecordBytes: 100, BudgetBytes: gib, SegmentBytes: 64 * conclusion.Mib},
 		shortRow, clients, 2},
 }
 
 // sustainedPlan builds the rows of the experiment. Each row is a family and a block.
 type sustainedPlan struct{ scenario.Plan }
 
-func buildSustained(cfg runner.Config) runner.Experiment {
-	p := &sustainedPlan{scenario.Plan{Cfg: cfg, E: runner.Experiment{Long: true, Peers: []string{"kafka"},
+func buildSustained(cfg lab.ExperimentConfig) lab.Experiment {
+	p := &sustainedPlan{scenario.Plan{Cfg: cfg, E: lab.Experiment{Long: true, Peers: []string{"kafka"},
 		Alternatives: map[string]conclusion.Goal{}, Derive: describeLoads, Answer: restartFactors}}}
 	p.E.Units, p.E.Columns = sustainedQuantities()
 	reps := cfg.Once(1)
@@ -147,7 +147,7 @@ func (p *sustainedPlan) scaled(full int64) int64 {
 // add adds a configuration to a row. storedBytes is the disk space that the configuration needs besides the topic
 // with retention.
 func (p *sustainedPlan) add(row, name string, s scenario.Sustained, storedBytes int64,
-	measure func(context.Context, *runner.Environment) error) *runner.Cell {
+	measure func(context.Context, *lab.CellEnv) error) *lab.Cell {
 	// A node needs room for the retained records, one more file of each partition, and a part of its WAL that holds
 	// only records that have expired or were copied.
 	node := int64(s.Partitions)*(s.RetentionBytes()+s.SegmentBytes) + s.BudgetBytes/2
@@ -162,7 +162,7 @@ func (p *sustainedPlan) add(row, name string, s scenario.Sustained, storedBytes 
 		params[conclusion.ParamSystem], params["flush"] = "kafka", "default"
 		delete(params, paramBudget)
 	}
-	return p.Add(runner.Cell{Arm: row + "/" + name, Block: row, Params: params, Repetitions: p.Cfg.Once(1),
+	return p.Add(lab.Cell{Arm: row + "/" + name, Block: row, Params: params, Repetitions: p.Cfg.Once(1),
 		Measure: measure, NeedsDyno: !s.Kafka, NeedsPeers: s.Kafka, DiskNeed: int64(s.Nodes)*node + storedBytes + gib})
 }
 
@@ -200,7 +200,7 @@ func (p *sustainedPlan) latency() {
 
 func (p *sustainedPlan) backlog() {
 	s, bytes := p.load(eightPartitions(1), 0, usualClient), p.scaled(10*gb)
-	c := p.add("backlog", "dyno", s, bytes, func(ctx context.Context, b *runner.Environment) error {
+	c := p.add("backlog", "dyno", s, bytes, func(ctx context.Context, b *lab.CellEnv) error {
 		return s.Backlog(ctx, b, bytes)
 	})
 	c.Params["backlog-bytes"] = strconv.FormatInt(bytes, 10)
@@ -224,7 +224,7 @@ func (p *sustainedPlan) mixedRetention() {
 		rate += others[i].Rate
 	}
 	kept := int64(rate*s.Duration.Seconds()) * int64(s.RecordBytes)
-	c := p.add("mixed-retention", "dyno", s, 2*kept, func(ctx context.Context, b *runner.Environment) error {
+	c := p.add("mixed-retention", "dyno", s, 2*kept, func(ctx context.Context, b *lab.CellEnv) error {
 		return s.MixedRetention(ctx, b, others)
 	})
 	c.Params["long-lived-rate"] = strconv.FormatFloat(rate, 'f', -1, 64)
@@ -238,7 +238,7 @@ func (p *sustainedPlan) restart() {
 	s := p.load(eightPartitions(1), 0, usualClient)
 	for _, size := range []int64{4, 40} {
 		bytes := p.scaled(size * gb)
-		c := p.add("restart", fmt.Sprintf("%dGB", size), s, 0, func(ctx context.Context, b *runner.Environment) error {
+		c := p.add("restart", fmt.Sprintf("%dGB", size), s, 0, func(ctx context.Context, b *lab.CellEnv) error {
 			return s.Restart(ctx, b, bytes)
 		})
 		c.Params["stored-bytes"], c.Params["retention-bytes"] = strconv.FormatInt(bytes, 10), "-1"

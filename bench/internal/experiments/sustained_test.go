@@ -10,16 +10,16 @@ import (
 	"testing"
 	"time"
 
+	"dyno/bench/internal/lab"
 	"dyno/bench/internal/labtest"
 	"dyno/bench/internal/process"
-	"dyno/bench/internal/runner"
 	"dyno/bench/internal/scenario"
 	"dyno/bench/record"
 )
 
 // Every row fits into 50 GB and retains three WAL budgets, and Kafka gets the topic that dyno gets.
 func TestSustainedRowsAreFairAndFit(t *testing.T) {
-	e := plan("sustained", runner.Config{})
+	e := plan("sustained", lab.ExperimentConfig{})
 	for _, c := range e.Cells {
 		number := func(key string) int64 { n, _ := strconv.ParseInt(c.Params[key], 10, 64); return n }
 		if c.DiskNeed <= 0 || c.DiskNeed > 50*gb {
@@ -48,12 +48,12 @@ func TestSustainedRowsAreFairAndFit(t *testing.T) {
 // withRows makes a Long experiment known that has two rows, and returns the configurations that it has measured.
 func withRows(t *testing.T) *[]string {
 	var measured []string
-	addExperiment(t, "rows", func(cfg runner.Config) runner.Experiment {
+	addExperiment(t, "rows", func(cfg lab.ExperimentConfig) lab.Experiment {
 		p := scenario.Plan{Cfg: cfg}
-		p.E = runner.Experiment{Long: true, Units: runner.CellUnits, Config: map[string]any{}}
+		p.E = lab.Experiment{Long: true, Units: lab.CellUnits, Config: map[string]any{}}
 		for _, name := range []string{"a/dyno", "a/kafka", "b/dyno"} {
-			p.Add(runner.Cell{Arm: name, Block: name[:1], Repetitions: 1, Params: map[string]string{},
-				Measure: func(_ context.Context, b *runner.Environment) error {
+			p.Add(lab.Cell{Arm: name, Block: name[:1], Repetitions: 1, Params: map[string]string{},
+				Measure: func(_ context.Context, b *lab.CellEnv) error {
 					measured = append(measured, name)
 					b.Rep.Values["throughput"] = float64(len(measured))
 					b.Observe("client", "client of "+name)
@@ -68,7 +68,7 @@ func withRows(t *testing.T) *[]string {
 
 func TestRowsOfSeveralResultsAreCombined(t *testing.T) {
 	measured, opt := withRows(t), labtest.FakeLab(t, labtest.FakeGood)
-	run := func(cfg runner.Config) (*record.Run, string) {
+	run := func(cfg lab.ExperimentConfig) (*record.Run, string) {
 		t.Helper()
 		r, err := Run(t.Context(), "rows", opt, cfg)
 		if err != nil {
@@ -76,10 +76,10 @@ func TestRowsOfSeveralResultsAreCombined(t *testing.T) {
 		}
 		return r, filepath.Join(opt.Results, r.ID)
 	}
-	first, kafka := run(runner.Config{Only: []string{"a/kafka"}})
-	_, b := run(runner.Config{Only: []string{"b"}})
-	_, a := run(runner.Config{Only: []string{"a/dyno"}, With: []string{kafka}})
-	whole, _ := run(runner.Config{With: []string{a, b}})
+	first, kafka := run(lab.ExperimentConfig{Only: []string{"a/kafka"}})
+	_, b := run(lab.ExperimentConfig{Only: []string{"b"}})
+	_, a := run(lab.ExperimentConfig{Only: []string{"a/dyno"}, With: []string{kafka}})
+	whole, _ := run(lab.ExperimentConfig{With: []string{a, b}})
 	if want := []string{"a/kafka", "b/dyno", "a/dyno"}; !slices.Equal(*measured, want) {
 		t.Errorf("measured %v, want %v", *measured, want)
 	}
@@ -87,10 +87,10 @@ func TestRowsOfSeveralResultsAreCombined(t *testing.T) {
 		t.Errorf("%s: %+v", whole.ID, v)
 	}
 	observed := whole.Arm("a/kafka").Observed
-	if observed["client"] != "client of a/kafka" || !strings.HasPrefix(observed[runner.ObservedResult], first.ID) {
+	if observed["client"] != "client of a/kafka" || !strings.HasPrefix(observed[lab.ObservedResult], first.ID) {
 		t.Errorf("observed %v", observed)
 	}
-	again, _ := run(runner.Config{Only: []string{"a/kafka"}, With: []string{a}})
+	again, _ := run(lab.ExperimentConfig{Only: []string{"a/kafka"}, With: []string{a}})
 	if again.Verdict.Targets[0].Ratio != 0.75 {
 		t.Errorf("--only did not replace the earlier figure: %+v", again.Verdict)
 	}
@@ -106,15 +106,15 @@ func TestRowsOfSeveralResultsAreCombined(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name, says string
-		cfg        runner.Config
+		cfg        lab.ExperimentConfig
 	}{
-		{"rows", "another machine", runner.Config{With: []string{foreign.Path()}, Only: []string{"b"}}},
-		{"rows", "do not mix", runner.Config{With: []string{a}, Quick: true}},
-		{"rows", "not a result directory", runner.Config{With: []string{t.TempDir()}}},
-		{"rows", "no such configurations", runner.Config{With: []string{a}, Only: []string{"c"}}},
-		{"rows", "at least 10s", runner.Config{Duration: time.Second}},
-		{"sustained", "not a result of experiment sustained", runner.Config{With: []string{a}}},
-		{"idle", "neither --duration nor --with", runner.Config{With: []string{a}}},
+		{"rows", "another machine", lab.ExperimentConfig{With: []string{foreign.Path()}, Only: []string{"b"}}},
+		{"rows", "do not mix", lab.ExperimentConfig{With: []string{a}, Quick: true}},
+		{"rows", "not a result directory", lab.ExperimentConfig{With: []string{t.TempDir()}}},
+		{"rows", "no such configurations", lab.ExperimentConfig{With: []string{a}, Only: []string{"c"}}},
+		{"rows", "at least 10s", lab.ExperimentConfig{Duration: time.Second}},
+		{"sustained", "not a result of experiment sustained", lab.ExperimentConfig{With: []string{a}}},
+		{"idle", "neither --duration nor --with", lab.ExperimentConfig{With: []string{a}}},
 	} {
 		_, err := Run(t.Context(), c.name, opt, c.cfg)
 		if !errors.Is(err, process.ErrUsage) || !strings.Contains(err.Error(), c.says) || len(*measured) != 4 {
@@ -126,7 +126,7 @@ func TestRowsOfSeveralResultsAreCombined(t *testing.T) {
 // Each kind of row reaches retention on real nodes and gives the values that its targets need.
 func TestLongSustainedOnRealNodes(t *testing.T) {
 	labtest.Long(t)
-	run := conduct(t, "sustained", runner.Config{Quick: true, Dyno: []string{labtest.BuildDyno(t)},
+	run := conduct(t, "sustained", lab.ExperimentConfig{Quick: true, Dyno: []string{labtest.BuildDyno(t)},
 		Only: []string{"one-node/dyno", "latency", "backlog", "mixed-retention", "restart/4GB"}})
 	measuredOnce(t, run, map[string]string{
 		"one-node/dyno": "throughput last_of_first checked", "latency/dyno": "p99_of_before offered",

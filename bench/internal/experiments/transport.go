@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/runner"
+	"dyno/bench/internal/lab"
+	"dyno/bench/internal/process"
 	"dyno/bench/internal/scenario"
 )
 
@@ -31,20 +31,20 @@ var transports = []struct {
 	{"grpc-stock", "grpc-stock", false, false},
 }
 
-func buildTransport(cfg runner.Config) runner.Experiment {
+func buildTransport(cfg lab.ExperimentConfig) lab.Experiment {
 	p := scenario.NewPlan(cfg)
-	p.E.Config["closed_loop_clients"] = cluster.Clients
+	p.E.Config["closed_loop_clients"] = process.DefaultClients
 	for _, load := range []struct {
 		family, words string
 		clients       int
-	}{{"pipelined", "pipelined", 0}, {"closed", fmt.Sprintf("%d clients with one record each", cluster.Clients), cluster.Clients}} {
-		s := scenario.Shape{SizeBytes: conclusion.Kib, Partitions: cluster.Partitions, Clients: load.clients}
+	}{{"pipelined", "pipelined", 0}, {"closed", fmt.Sprintf("%d clients with one record each", process.DefaultClients), process.DefaultClients}} {
+		s := scenario.Shape{SizeBytes: conclusion.Kib, Partitions: process.DefaultPartitions, Clients: load.clients}
 		for _, t := range transports {
 			reps := cfg.Plain()
 			if t.target {
 				reps = p.Headline()
 			}
-			params := p.Dyno(load.family+"/"+t.name, load.family, s, reps, func(b *runner.Environment) ([]string, error) {
+			params := p.Dyno(load.family+"/"+t.name, load.family, s, reps, func(b *lab.CellEnv) ([]string, error) {
 				return transportArgs(b.Dir, t.transport, t.secure)
 			}).Params
 			params["transport"], params["peer-tls"] = t.transport, fmt.Sprint(t.secure)
@@ -72,9 +72,9 @@ func transportArgs(dir, transport string, secure bool) ([]string, error) {
 		return nil, err
 	}
 	file := filepath.Join(dir, "node.pem")
-	if err := cluster.WriteCertificate(file); err != nil {
+	if err := process.WriteCertificate(file); err != nil {
 		return nil, err
 	}
-	more, err := cluster.SettingsArgs(dir, fmt.Sprintf("peer_tls:\n  ca: %q\n  cert: %q\n  key: %q\n", file, file, file))
+	more, err := process.SettingsArgs(dir, fmt.Sprintf("peer_tls:\n  ca: %q\n  cert: %q\n  key: %q\n", file, file, file))
 	return append(args, more...), err
 }

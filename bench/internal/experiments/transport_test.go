@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"dyno/bench/internal/cluster"
+	"dyno/bench/internal/process"
 )
 
 // Both ends of a connection between nodes show the one certificate and want no other.
@@ -18,7 +18,7 @@ func TestCertificatesOfABed(t *testing.T) {
 		t.Errorf("a plain cluster is started with %v: %v", args, err)
 	}
 	file := filepath.Join(t.TempDir(), "node.pem")
-	if err := cluster.WriteCertificate(file); err != nil {
+	if err := process.WriteCertificate(file); err != nil {
 		t.Fatal(err)
 	}
 	pair, err := tls.LoadX509KeyPair(file, file)

@@ -1,14 +1,18 @@
-// Package lab takes the machine for one run: the lock, a work directory, room on the disk,
-// progress for people, and a result that is whole or not there.
+// Package lab runs measurements on this machine. It has three parts:
 //
-// A run, in order:
+//   - A Lab (lab.go) reserves the machine for one run. It holds the machine-wide lock and a work directory, checks
+//     disk space, prints progress, and writes the result directory atomically.
+//   - A Trial (trial.go) applies one load to one cluster, samples both, and decides whether the result is valid.
+//   - An Execution (execution.go) runs the repetitions of an Experiment in an order derived from the seed.
 //
-//  1. Open takes the machine's lab lock, and looks at disk and quiet;
-//  2. repetitions run interleaved, each in a directory and processes of its own;
-//  3. each is verified: a lost, duplicated, reordered or corrupted record fails the run, a
-//     generator that was the bottleneck makes it invalid;
-//  4. Seal writes the result directory: run.json, bench.txt, histograms, report.
+// A run has these steps:
 //
-// Every child is ended on every way out, Ctrl-C included; an experiment that was interrupted
-// goes on from its ledger, and so does a comparison of two commits.
+//  1. Open acquires the lock and checks that the disk has room and the machine is idle.
+//  2. The repetitions run interleaved, each with its own directory and processes.
+//  3. Each repetition is verified. A lost, duplicated, reordered or corrupted record fails the run. If the load
+//     generator was the bottleneck, the run is invalid.
+//  4. Seal writes the result directory: run.json, bench.txt, histograms and the report.
+//
+// Child processes are stopped on every exit path, including Ctrl-C. An interrupted experiment or comparison resumes
+// from its ledger.
 package lab

@@ -25,9 +25,7 @@ import (
 
 	"dyno/bench/cell"
 	"dyno/bench/internal/benchmark"
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/lab"
-	"dyno/bench/internal/load"
 	"dyno/bench/internal/machine"
 	"dyno/bench/internal/process"
 	"dyno/bench/micro"
@@ -78,7 +76,7 @@ func PlayDyno(serve func(context.Context, io.Writer) error) {
 		case FakeOld:
 			os.Exit(fakeChildOf(nil))
 		case FakeLoses:
-			os.Exit(fakeChildOf(map[string]cell.Work{load.WorkMicro: losesRecords}))
+			os.Exit(fakeChildOf(map[string]cell.Work{lab.WorkMicro: losesRecords}))
 		}
 		if err := serve(context.Background(), os.Stdout); err != nil {
 			os.Exit(1)
@@ -174,7 +172,7 @@ func fakePeers(how string) int {
 				return nil, fmt.Errorf("%w for 10s", cell.ErrSilent)
 			}
 		}
-		return fakeChildOf(map[string]cell.Work{load.WorkLoad: work})
+		return fakeChildOf(map[string]cell.Work{lab.WorkLoad: work})
 	}
 	return fakeUp(os.Args[2:])
 }
@@ -261,15 +259,15 @@ func fakeNodes(way string, port, nodes int, stop <-chan os.Signal) error {
 	defer fake.Close()
 	var requests atomic.Int64
 	slowDown(fake, way, &requests)
-	var list []cluster.Node
-	layout := engine.ClusterStatus{Partitions: []engine.PartitionLayout{{Topic: cluster.Topic, Leader: 1}}}
+	var list []process.Node
+	layout := engine.ClusterStatus{Partitions: []engine.PartitionLayout{{Topic: process.LoadTopic, Leader: 1}}}
 	for i := range ports {
 		id := ids.NodeID(i + 1)
-		layout.Brokers = append(layout.Brokers, engine.BrokerStatus{Node: id, Admin: fmt.Sprintf("127.0.0.1:%d", ports[i]+2*cluster.RaftOffset)})
+		layout.Brokers = append(layout.Brokers, engine.BrokerStatus{Node: id, Admin: fmt.Sprintf("127.0.0.1:%d", ports[i]+2*process.RaftOffset)})
 		layout.Partitions[0].Replicas = append(layout.Partitions[0].Replicas, id)
 	}
 	for i, p := range ports {
-		admin, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", p+2*cluster.RaftOffset))
+		admin, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", p+2*process.RaftOffset))
 		if err != nil {
 			return err
 		}
@@ -278,7 +276,7 @@ func fakeNodes(way string, port, nodes int, stop <-chan os.Signal) error {
 			counted = &requests // the counters of one node are those of all
 		}
 		go func() { _ = http.Serve(admin, fakeAdmin(counted, ids.NodeID(i+1), way, &layout)) }() // ends with the process
-		list = append(list, cluster.Node{ID: i + 1, PID: os.Getpid(), Kafka: fmt.Sprintf("127.0.0.1:%d", p), Admin: admin.Addr().String()})
+		list = append(list, process.Node{ID: i + 1, PID: os.Getpid(), Kafka: fmt.Sprintf("127.0.0.1:%d", p), Admin: admin.Addr().String()})
 	}
 	line, err := json.Marshal(map[string]any{"bootstrap": strings.Join(fake.ListenAddrs(), ","), "nodes": list})
 	if err != nil {
@@ -310,14 +308,14 @@ func fakeAdmin(requests *atomic.Int64, id ids.NodeID, way string, layout *engine
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, _ *http.Request) {
 		n := requests.Load()
-		fmt.Fprintf(w, "%s %d\n%s %d\n%s %d\n%s %d\n", load.MetricProposals, n, load.MetricProposed, 4*n, load.MetricPolls, 0, load.MetricMutexWait, n)
+		fmt.Fprintf(w, "%s %d\n%s %d\n%s %d\n%s %d\n", lab.MetricProposals, n, lab.MetricProposed, 4*n, lab.MetricPolls, 0, lab.MetricMutexWait, n)
 		fmt.Fprintf(w, "# TYPE %s counter\n%s %d\n%s{part=\"a\"} %d\n%s{part=\"b\"} %d\n%s %d\n%s %d\n%s %d\n%s %d\n%s %d\n",
-			load.MetricSyncs, load.MetricSyncs, n, load.MetricWritten, 1000*n, load.MetricWritten, 100*n, load.MetricSubmitted, 1000*n,
-			load.MetricEntries, 3*n, load.MetricReused, n, load.MetricBatches, 2*n, load.MetricObjects, 3*n)
+			lab.MetricSyncs, lab.MetricSyncs, n, lab.MetricWritten, 1000*n, lab.MetricWritten, 100*n, lab.MetricSubmitted, 1000*n,
+			lab.MetricEntries, 3*n, lab.MetricReused, n, lab.MetricBatches, 2*n, lab.MetricObjects, 3*n)
 	})
 	mux.HandleFunc("GET /cluster", func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(layout) })
 	mux.HandleFunc("GET /checksum", func(w http.ResponseWriter, _ *http.Request) {
-		sum := engine.Checksum{Node: id, Topic: cluster.Topic, CRC32C: 7}
+		sum := engine.Checksum{Node: id, Topic: process.LoadTopic, CRC32C: 7}
 		if way == FakeApart && id == 3 {
 			sum.CRC32C = 8
 		}
@@ -404,11 +402,11 @@ func (all scripts) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // Scripted is a cluster whose nodes have the process of the test, and the pages given for each.
-func Scripted(t *testing.T, pages ...map[string][]string) (*cluster.Cluster, []*script, *http.Client) {
+func Scripted(t *testing.T, pages ...map[string][]string) (*process.Cluster, []*script, *http.Client) {
 	t.Helper()
-	c, list, byAddress := &cluster.Cluster{Again: make([]*process.Process, len(pages))}, []*script{}, scripts{}
+	c, list, byAddress := &process.Cluster{Again: make([]*process.Process, len(pages))}, []*script{}, scripts{}
 	for i, p := range pages {
-		n := cluster.Node{ID: i + 1, PID: os.Getpid(), Admin: fmt.Sprintf("node-%d", i+1)}
+		n := process.Node{ID: i + 1, PID: os.Getpid(), Admin: fmt.Sprintf("node-%d", i+1)}
 		list = append(list, &script{pages: p, Asked: map[string]int{}})
 		c.Nodes, byAddress[n.Admin] = append(c.Nodes, n), list[i]
 	}

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/load"
+	"dyno/bench/internal/lab"
 	"dyno/bench/internal/report"
 	"dyno/bench/internal/scenario"
 	"dyno/bench/record"
@@ -143,7 +143,7 @@ func Sustained(t *testing.T, root string) string {
 	t.Helper()
 	dir := recorded(t, root, "20261220.02-kafka", record.RunFile)
 	RewriteRun(t, dir, func(run *record.Run) {
-		run.Arms, run.Units, run.Verdict.Targets, run.Verdict.Factors = nil, load.SustainedUnits, nil, nil
+		run.Arms, run.Units, run.Verdict.Targets, run.Verdict.Factors = nil, lab.SustainedUnits, nil, nil
 		run.Config["title_large"] = "Three nodes <b>"
 		for _, c := range []struct {
 			block, size, system string
@@ -203,7 +203,7 @@ func DrawnReport(t *testing.T, dir, other string) string {
 
 // ArmRun is a run of arms with the same throughput in each repetition.
 func ArmRun(throughput map[string]float64, params func(name string) map[string]string) *record.Run {
-	run := &record.Run{Units: slices.Concat(load.Units, conclusion.UnitsOf("lookup"))}
+	run := &record.Run{Units: slices.Concat(lab.LoadUnits, conclusion.UnitsOf("lookup"))}
 	for name, v := range throughput {
 		arm := record.Arm{Name: name}
 		if params != nil {

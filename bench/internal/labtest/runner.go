@@ -9,11 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"dyno/bench/internal/benchmark"
 	"dyno/bench/internal/lab"
-	"dyno/bench/internal/load"
 	"dyno/bench/internal/machine"
-	"dyno/bench/internal/produce"
-	"dyno/bench/internal/runner"
 	"dyno/bench/record"
 )
 
@@ -22,7 +20,7 @@ var ExactSource = record.Commit{Hash: strings.Repeat("0123456789", 4)}
 
 // BareExecution is an experiment in progress that has no cells yet, in a lab without a
 // machine to itself.
-func BareExecution(t *testing.T) *runner.Execution {
+func BareExecution(t *testing.T) *lab.Execution {
 	t.Helper()
 	work, err := lab.NewWorkDir(t.TempDir())
 	if err != nil {
@@ -30,20 +28,20 @@ func BareExecution(t *testing.T) *runner.Execution {
 	}
 	opt := &lab.Options{}
 	opt.Quiet = machine.AnyLoad
-	return &runner.Execution{Experiment: &runner.Experiment{Name: "x"}, Ledger: &runner.Ledger{},
+	return &lab.Execution{Experiment: &lab.Experiment{Name: "x"}, Ledger: &lab.Ledger{},
 		Lab: &lab.Lab{Opt: opt, Work: work, Progress: lab.NewProgress(io.Discard, false, 1)}}
 }
 
 // BareEnvironment is a repetition that has measured nothing yet, in a lab that has a measuring
 // child and nothing else.
-func BareEnvironment(child ...string) *runner.Environment {
-	return &runner.Environment{Lab: &lab.Lab{Progress: lab.NewProgress(io.Discard, false, 1), Child: child},
+func BareEnvironment(child ...string) *lab.CellEnv {
+	return &lab.CellEnv{Lab: &lab.Lab{Progress: lab.NewProgress(io.Discard, false, 1), Child: child},
 		Rep: &record.Repetition{Status: record.OK, Values: map[string]float64{}}}
 }
 
-func Report(t *testing.T, line *load.Timeline, acks ...load.Ack) {
+func Report(t *testing.T, line *lab.Timeline, acks ...lab.Ack) {
 	t.Helper()
-	raw, err := json.Marshal(load.SteadyNews{Acks: acks})
+	raw, err := json.Marshal(lab.SteadyReport{Acks: acks})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,8 +51,8 @@ func Report(t *testing.T, line *load.Timeline, acks ...load.Ack) {
 }
 
 // FakeSuite is a short run on the test binary, which plays dyno.
-func FakeSuite() produce.SuiteConfig {
-	return produce.SuiteConfig{Dyno: []string{os.Args[0]}, Nodes: 1, Repetitions: 1, RecordBytes: 4096,
+func FakeSuite() benchmark.SuiteConfig {
+	return benchmark.SuiteConfig{Dyno: []string{os.Args[0]}, Nodes: 1, Repetitions: 1, RecordBytes: 4096,
 		Warmup: 100 * time.Millisecond, Window: 2500 * time.Millisecond, Burst: true}
 }
 

@@ -45,8 +45,8 @@ const (
 )
 
 // Ask has one child do a job, and gives its answer. Errors: those of AskAll.
-func Ask[T any](ctx context.Context, j Job) (T, error) {
-	answers, err := AskAll[T](ctx, []Job{j}, nil)
+func RunJob[T any](ctx context.Context, j Job) (T, error) {
+	answers, err := RunJobs[T](ctx, []Job{j}, nil)
 	return answers[0], err
 }
 
@@ -54,18 +54,18 @@ func Ask[T any](ctx context.Context, j Job) (T, error) {
 // once all are prepared (began is called then), and returns their answers in
 // order. It returns when every child has ended, whatever happened. The first
 // error cancels the others. Errors: ErrStart, ErrNoSpace, the child's own.
-func AskAll[T any](ctx context.Context, jobs []Job, began func()) ([]T, error) {
+func RunJobs[T any](ctx context.Context, jobs []Job, began func()) ([]T, error) {
 	return ask[T](ctx, jobs, began, nil, nil)
 }
 
 // AskInTurns is AskAll for children that work one at a time: each goes on when it is its
 // turn, for as long as it says ready again.
-func AskInTurns[T any](ctx context.Context, jobs []Job) ([]T, error) {
+func RunInterleaved[T any](ctx context.Context, jobs []Job) ([]T, error) {
 	return ask[T](ctx, jobs, nil, newInterleaver(len(jobs)), nil)
 }
 
 // AskEachInTurns is AskInTurns, but a child that dies or stands still does not cancel the others: its error is in died, at its place.
-func AskEachInTurns[T any](ctx context.Context, jobs []Job) (answers []T, died []error, err error) {
+func RunEachInterleaved[T any](ctx context.Context, jobs []Job) (answers []T, died []error, err error) {
 	died = make([]error, len(jobs))
 	answers, err = ask[T](ctx, jobs, nil, newInterleaver(len(jobs)), died)
 	return answers, died, err

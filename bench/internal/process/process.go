@@ -1,5 +1,3 @@
-// Package process starts and ends processes, and has children measure: a Job is one request
-// to one child, Ask runs it.
 package process
 
 import (

@@ -16,11 +16,8 @@ import (
 	"dyno/bench/cell"
 
 	"github.com/prometheus/procfs"
-	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
 )
-
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func TestStopKillsTheDeafAndItsGroup(t *testing.T) {
 	p, err := Launch("a deaf child", exec.Command("sh", "-c", "trap '' TERM; sleep 1000 & echo started >&2; wait"))
@@ -69,7 +66,7 @@ func TestAnswerOutlivesAnInterruption(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	const script = `read request; echo '{"kind":"ready"}'; read go; echo '{"kind":"progress"}'; echo '{"kind":"result","result":7}'; exec >&-; cat`
-	got, err := Ask[int](ctx, Job{Name: "the child", Argv: []string{"sh", "-c", script}, Progress: func(int, json.RawMessage) { cancel() }})
+	got, err := RunJob[int](ctx, Job{Name: "the child", Argv: []string{"sh", "-c", script}, Progress: func(int, json.RawMessage) { cancel() }})
 	if got != 7 || err != nil {
 		t.Errorf("%v, %v", got, err)
 	}
@@ -80,7 +77,7 @@ func TestChildStandsStill(t *testing.T) {
 	job := func(work string, silence time.Duration) Job {
 		return Job{Name: "the child", Argv: []string{"sh", "-c", `read request; echo '{"kind":"ready"}'; read go; ` + work}, Silence: silence}
 	}
-	answers, died, err := AskEachInTurns[int](t.Context(), []Job{job("read more", 200*time.Millisecond), job(`echo '{"kind":"result","result":7}'`, time.Minute)})
+	answers, died, err := RunEachInterleaved[int](t.Context(), []Job{job("read more", 200*time.Millisecond), job(`echo '{"kind":"result","result":7}'`, time.Minute)})
 	if err != nil || answers[1] != 7 || died[1] != nil || !errors.Is(died[0], ErrInvalid) {
 		t.Errorf("%v, %v, %v", answers, died, err)
 	}

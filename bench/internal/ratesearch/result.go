@@ -10,8 +10,8 @@ import (
 	"text/tabwriter"
 
 	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/lab"
 	"dyno/bench/internal/ratesearch/maxrate"
-	"dyno/bench/internal/runner"
 	"dyno/bench/record"
 )
 
@@ -67,7 +67,7 @@ func (s *search) publish() (*record.Run, error) {
 		asked[nameOf(t.Trial)] = t.Trial
 	}
 	phases := []maxrate.Phase{maxrate.Search, maxrate.Measure, maxrate.Confirm}
-	slices.SortFunc(s.Cells, func(a, b runner.Cell) int {
+	slices.SortFunc(s.Cells, func(a, b lab.Cell) int {
 		x, y := asked[a.Arm], asked[b.Arm]
 		return cmp.Or(slices.Index(phases, x.Phase)-slices.Index(phases, y.Phase), cmp.Compare(x.Rate, y.Rate))
 	})
@@ -93,7 +93,7 @@ func (s *search) publish() (*record.Run, error) {
 	if err != nil {
 		return run, err
 	}
-	return run, runner.VerdictError(run)
+	return run, lab.VerdictError(run)
 }
 
 // Verdict puts the answer into words. A broken promise outranks it; a rate that the

@@ -12,13 +12,10 @@ import (
 	"strings"
 	"time"
 
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/lab"
-	"dyno/bench/internal/load"
 	"dyno/bench/internal/process"
 	"dyno/bench/internal/ratesearch/maxrate"
-	"dyno/bench/internal/runner"
 	"dyno/bench/record"
 	"dyno/loadgen"
 )
@@ -59,14 +56,14 @@ type Config struct {
 }
 
 func (c *Config) setDefaults() {
-	c.Nodes = cmp.Or(c.Nodes, cluster.Nodes)
+	c.Nodes = cmp.Or(c.Nodes, process.DefaultNodes)
 	c.Topic = cmp.Or(c.Topic, "dyno-maxrate")
-	c.Partitions = cmp.Or(c.Partitions, cluster.Partitions)
+	c.Partitions = cmp.Or(c.Partitions, process.DefaultPartitions)
 	if len(c.Brokers) == 0 {
-		c.Topic, c.Create = cluster.Topic, true
-		c.RF = cmp.Or(c.RF, min(c.Nodes, cluster.Nodes))
+		c.Topic, c.Create = process.LoadTopic, true
+		c.RF = cmp.Or(c.RF, min(c.Nodes, process.DefaultNodes))
 	}
-	c.RF = cmp.Or(c.RF, cluster.Nodes)
+	c.RF = cmp.Or(c.RF, process.DefaultNodes)
 	c.Acks = cmp.Or(c.Acks, "all")
 	c.RecordBytes = cmp.Or(c.RecordBytes, conclusion.Kib)
 	c.Warmup = cmp.Or(c.Warmup, 500*time.Millisecond)
@@ -94,10 +91,10 @@ func (c *Config) validate() error {
 		return bad("trials of %v and %v: want at least %v, and the confirming one no shorter than the others", c.Trial, c.Confirm, SearchTrialMin)
 	case c.RecordBytes < 64 || c.RecordBytes > conclusion.Mib:
 		return bad("records of %d bytes: want 64 to %d", c.RecordBytes, conclusion.Mib)
-	case c.Nodes < 1 || c.Nodes > cluster.PortStep:
-		return bad("%d nodes: want 1 to %d", c.Nodes, cluster.PortStep)
+	case c.Nodes < 1 || c.Nodes > process.PortStep:
+		return bad("%d nodes: want 1 to %d", c.Nodes, process.PortStep)
 	case len(c.Brokers) == 0:
-		return cluster.CheckDyno(c.Dyno)
+		return process.CheckDyno(c.Dyno)
 	}
 	return nil
 }
@@ -128,8 +125,8 @@ func (c *Config) described() map[string]any {
 func checksum(name string) string { return fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(name))) }
 
 // spec is the load of every trial.
-func (c *Config) spec() load.Spec {
-	return load.Spec{Brokers: c.Brokers, Topic: c.Topic, Existing: !c.Create, Partitions: c.Partitions, RF: c.RF, Acks: c.Acks,
+func (c *Config) spec() lab.LoadSpec {
+	return lab.LoadSpec{Brokers: c.Brokers, Topic: c.Topic, Existing: !c.Create, Partitions: c.Partitions, RF: c.RF, Acks: c.Acks,
 		SizeBytes: c.RecordBytes, Producers: c.Producers, Warmup: c.Warmup, Window: c.Trial, Seed: c.Search.Seed, TLS: c.TLS, SASL: c.SASL}
 }
 
@@ -156,12 +153,12 @@ func Run(ctx context.Context, opt lab.Options, cfg Config) (_ *record.Run, err e
 		opt.Source = record.SourceOf(cfg.Dyno[0])
 	}
 	s := &search{cfg: &cfg, Trials: &Trials{Plan: plan, Slo: cfg.SLO, Spec: cfg.spec(), Long: cfg.Confirm}}
-	e := &runner.Experiment{Name: conclusion.SearchName, Question: searchQuestion, Expectation: searchExpected,
-		Config: cfg.described(), Units: slices.Concat(load.Units, trialUnits), DiskNeed: cfg.diskNeed(maxrate.Trial{Rate: cfg.Search.Start})}
+	e := &lab.Experiment{Name: conclusion.SearchName, Question: searchQuestion, Expectation: searchExpected,
+		Config: cfg.described(), Units: slices.Concat(lab.LoadUnits, trialUnits), DiskNeed: cfg.diskNeed(maxrate.Trial{Rate: cfg.Search.Start})}
 	if len(cfg.Brokers) > 0 {
 		e.Fresh = changesMin
 	}
-	if s.Execution, err = runner.Open(ctx, &opt, e, runner.Config{Dyno: cfg.Dyno}, 1); err != nil {
+	if s.Execution, err = lab.OpenExecution(ctx, &opt, e, lab.ExperimentConfig{Dyno: cfg.Dyno}, 1); err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
@@ -182,27 +179,27 @@ func (c *Config) diskNeed(t maxrate.Trial) int64 {
 	if t.Phase == maxrate.Confirm {
 		long = c.Warmup + c.Confirm
 	}
-	return min(load.DiskNeed(long), int64(t.Rate*float64(c.RecordBytes)*long.Seconds())*int64(c.RF)*copies+spare)
+	return min(lab.DiskNeed(long), int64(t.Rate*float64(c.RecordBytes)*long.Seconds())*int64(c.RF)*copies+spare)
 }
 
 // search is a run of Config in progress. One goroutine owns it.
 type search struct {
 	*Trials
-	*runner.Execution
+	*lab.Execution
 	cfg *Config
 }
 
 // turns are the trials that the plan asks for, until it knows enough or a promise was broken.
 // Each has been made, now or by an interrupted search, when the next one is asked for.
-func (s *search) turns(yield func(runner.Turn) bool) {
+func (s *search) turns(yield func(lab.Turn) bool) {
 	for t, more := s.Plan.Next(); more; t, more = s.Plan.Next() {
 		name := nameOf(t)
-		at := slices.IndexFunc(s.Cells, func(c runner.Cell) bool { return c.Arm == name })
+		at := slices.IndexFunc(s.Cells, func(c lab.Cell) bool { return c.Arm == name })
 		if at < 0 {
 			at = len(s.Cells)
-			s.Cells = append(s.Cells, runner.Cell{Arm: name,
+			s.Cells = append(s.Cells, lab.Cell{Arm: name,
 				Params:  map[string]string{conclusion.ParamBlock: string(t.Phase), "rate": rateWord(t.Rate)},
-				Measure: func(ctx context.Context, b *runner.Environment) error { return s.measure(ctx, b, t) }})
+				Measure: func(ctx context.Context, b *lab.CellEnv) error { return s.measure(ctx, b, t) }})
 		}
 		c := &s.Cells[at]
 		c.Repetitions++
@@ -211,7 +208,7 @@ func (s *search) turns(yield func(runner.Turn) bool) {
 		s.Lab.Progress.Total = s.Lab.Progress.Done + max(short+long*int(s.cfg.Confirm/s.cfg.Trial), 1)
 		s.DiskNeed = s.cfg.diskNeed(t)
 		seed := s.cfg.Search.Seed + uint64(len(s.made))
-		if !yield(runner.Turn{Cell: at, Number: c.Repetitions, Seed: seed, Name: string(t.Phase)}) {
+		if !yield(lab.Turn{Cell: at, Number: c.Repetitions, Seed: seed, Name: string(t.Phase)}) {
 			return
 		}
 		line := s.Ledger.Line(name, c.Repetitions)
@@ -223,7 +220,7 @@ func (s *search) turns(yield func(runner.Turn) bool) {
 }
 
 // measure makes a trial. What made its rate a bad one is kept beside it.
-func (s *search) measure(ctx context.Context, b *runner.Environment, t maxrate.Trial) error {
+func (s *search) measure(ctx context.Context, b *lab.CellEnv, t maxrate.Trial) error {
 	switch {
 	case s.cfg.load != nil:
 		s.Load = s.cfg.load

@@ -10,10 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/labtest"
-	"dyno/bench/internal/load"
 	"dyno/bench/internal/process"
 	"dyno/bench/internal/ratesearch/maxrate"
 	"dyno/bench/record"
@@ -26,18 +24,18 @@ import (
 type kneeLoad struct {
 	knee  float64
 	made  int
-	specs []load.Spec
-	spoil func(made int, res *load.Result) error // before a trial is judged; may be nil
+	specs []lab.LoadSpec
+	spoil func(made int, res *lab.LoadResult) error // before a trial is judged; may be nil
 }
 
-func (k *kneeLoad) run(ctx context.Context, _ string, spec load.Spec) (*load.Result, map[string]float64, error) {
+func (k *kneeLoad) run(ctx context.Context, _ string, spec lab.LoadSpec) (*lab.LoadResult, map[string]float64, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, nil, err
 	}
 	k.made++
 	k.specs = append(k.specs, spec)
 	zero, p99 := int64(0), int64(10e6*spec.Rate/k.knee)
-	res := &load.Result{}
+	res := &lab.LoadResult{}
 	res.Report.MsgsPerS, res.Report.Acked, res.Report.Saturated = spec.Rate, int64(spec.Rate), loadgen.BottleneckNone
 	res.Report.Response = &loadgen.Quantiles{P50: p99 / 4, P90: p99 / 2, P99: p99, P999: 2 * p99, Max: 3 * p99}
 	res.Report.Lost, res.Report.Duplicated, res.Report.Reordered, res.Report.Corrupted = &zero, &zero, &zero, &zero
@@ -108,7 +106,7 @@ func TestMaxrateGoesOnWhereItStopped(t *testing.T) {
 		t.Fatal(err)
 	}
 	const stop = 17
-	first := &kneeLoad{knee: 43_000, spoil: func(made int, _ *load.Result) error {
+	first := &kneeLoad{knee: 43_000, spoil: func(made int, _ *lab.LoadResult) error {
 		if made > stop {
 			return context.Canceled
 		}
@@ -160,7 +158,7 @@ func TestMaxrateGoesOnWhereItStopped(t *testing.T) {
 
 // A broken promise ends a search also when an earlier invocation met it.
 func TestMaxrateAsksNothingAfterABrokenPromise(t *testing.T) {
-	k := &kneeLoad{knee: 43_000, spoil: func(_ int, res *load.Result) error { res.Violation = "1 lost"; return nil }}
+	k := &kneeLoad{knee: 43_000, spoil: func(_ int, res *lab.LoadResult) error { res.Violation = "1 lost"; return nil }}
 	x := labtest.BareExecution(t)
 	for range 2 { // the second search finds what the first one kept
 		plan, err := maxrate.New(maxrate.Config{})
@@ -189,35 +187,35 @@ func TestMaxrateDescribesAClusterThatRuns(t *testing.T) {
 			t.Errorf("%s: %v of a topic that was there, %v of one that is made", key, mine[key], made[key])
 		}
 	}
-	if own := described(Config{}); own["topic"] != nil || own["create"] != nil || own["partitions"] != cluster.Partitions {
+	if own := described(Config{}); own["topic"] != nil || own["create"] != nil || own["partitions"] != process.DefaultPartitions {
 		t.Errorf("fresh brokers: %v", own)
 	}
 }
 
 func TestMaxrateEndsWithoutAnAnswer(t *testing.T) {
 	for name, c := range map[string]struct {
-		spoil func(made int, res *load.Result) error
+		spoil func(made int, res *lab.LoadResult) error
 		cfg   func(*Config)
 		want  error
 		word  string
 		made  int // at most
 	}{
-		"a lost record": {func(made int, res *load.Result) error {
+		"a lost record": {func(made int, res *lab.LoadResult) error {
 			if made == 5 {
 				res.Violation = "1 lost of 9 acknowledged"
 			}
 			return nil
 		}, nil, process.ErrViolation, "1 lost", 5},
-		"the generator": {func(_ int, res *load.Result) error {
+		"the generator": {func(_ int, res *lab.LoadResult) error {
 			if res.Report.MsgsPerS > 30_000 {
 				res.Report.Saturated = loadgen.BottleneckGenerator
 			}
 			return nil
 		}, nil, process.ErrInvalid, "the generator is the bottleneck", 100},
-		"no rate holds": {func(_ int, res *load.Result) error { res.Report.Failed = 1; return nil }, nil, process.ErrInvalid, "held at no rate", 100},
-		"never confirmed": {func(_ int, res *load.Result) error { return nil },
+		"no rate holds": {func(_ int, res *lab.LoadResult) error { res.Report.Failed = 1; return nil }, nil, process.ErrInvalid, "held at no rate", 100},
+		"never confirmed": {func(_ int, res *lab.LoadResult) error { return nil },
 			func(c *Config) { c.Search.TrialsMax = 30 }, process.ErrInvalid, "30 trials were not enough", 30},
-		"another client writes": {func(made int, res *load.Result) error {
+		"another client writes": {func(made int, res *lab.LoadResult) error {
 			if made == 3 {
 				res.Detail.Verification.Foreign = 4
 			}
@@ -240,25 +238,25 @@ func TestMaxrateEndsWithoutAnAnswer(t *testing.T) {
 func TestJudgeOfARate(t *testing.T) {
 	slo := []Bound{{"p99", 10 * time.Millisecond}, {"p999", 30 * time.Millisecond}}
 	for name, c := range map[string]struct {
-		change    func(*load.Result)
+		change    func(*lab.LoadResult)
 		why       string
 		generator bool
 	}{
-		"good":      {func(*load.Result) {}, "", false},
-		"p99":       {func(r *load.Result) { r.Report.Response.P99 = 10e6 + 1 }, "p99 is 10ms", false},
-		"p99.9":     {func(r *load.Result) { r.Report.Response.P999 = 31e6 }, "p999 is 31ms", false},
-		"at limits": {func(r *load.Result) { r.Report.Response.P99, r.Report.Response.P999 = 10e6, 30e6 }, "", false},
-		"generator": {func(r *load.Result) { r.Report.Saturated = loadgen.BottleneckGenerator }, "generator", true},
-		"cluster":   {func(r *load.Result) { r.Report.Saturated = loadgen.BottleneckCluster }, "backlog", false},
-		"disk":      {func(r *load.Result) { r.Report.Saturated = loadgen.BottleneckDisk }, "backlog", false},
-		"behind":    {func(r *load.Result) { r.Detail.After = 51 }, "backlog grows: 51 of 1000", false},
-		"far away":  {func(r *load.Result) { r.Detail.After, r.Report.Response.P50 = 90, int64(50*time.Millisecond) }, "", false},
-		"one late":  {func(r *load.Result) { r.Report.MsgsPerS, r.Detail.After = 900, 1 }, "", false},
-		"failed":    {func(r *load.Result) { r.Report.Failed = 1 }, "1 failed", false},
-		"unknown":   {func(r *load.Result) { r.Report.Unknown = 2 }, "2 of unknown fate", false},
-		"unsent":    {func(r *load.Result) { r.Detail.Unsent = 3 }, "3 not sent", false},
+		"good":      {func(*lab.LoadResult) {}, "", false},
+		"p99":       {func(r *lab.LoadResult) { r.Report.Response.P99 = 10e6 + 1 }, "p99 is 10ms", false},
+		"p99.9":     {func(r *lab.LoadResult) { r.Report.Response.P999 = 31e6 }, "p999 is 31ms", false},
+		"at limits": {func(r *lab.LoadResult) { r.Report.Response.P99, r.Report.Response.P999 = 10e6, 30e6 }, "", false},
+		"generator": {func(r *lab.LoadResult) { r.Report.Saturated = loadgen.BottleneckGenerator }, "generator", true},
+		"cluster":   {func(r *lab.LoadResult) { r.Report.Saturated = loadgen.BottleneckCluster }, "backlog", false},
+		"disk":      {func(r *lab.LoadResult) { r.Report.Saturated = loadgen.BottleneckDisk }, "backlog", false},
+		"behind":    {func(r *lab.LoadResult) { r.Detail.After = 51 }, "backlog grows: 51 of 1000", false},
+		"far away":  {func(r *lab.LoadResult) { r.Detail.After, r.Report.Response.P50 = 90, int64(50*time.Millisecond) }, "", false},
+		"one late":  {func(r *lab.LoadResult) { r.Report.MsgsPerS, r.Detail.After = 900, 1 }, "", false},
+		"failed":    {func(r *lab.LoadResult) { r.Report.Failed = 1 }, "1 failed", false},
+		"unknown":   {func(r *lab.LoadResult) { r.Report.Unknown = 2 }, "2 of unknown fate", false},
+		"unsent":    {func(r *lab.LoadResult) { r.Detail.Unsent = 3 }, "3 not sent", false},
 	} {
-		res := &load.Result{}
+		res := &lab.LoadResult{}
 		res.Detail.Confirmed, res.Detail.After, res.Report.Saturated = 1000, 50, loadgen.BottleneckNone
 		res.Report.Response, res.Detail.Window = &loadgen.Quantiles{P99: 9e6, P999: 20e6}, time.Second
 		c.change(res)

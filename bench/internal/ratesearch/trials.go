@@ -12,10 +12,8 @@ import (
 	"time"
 
 	"dyno/bench/internal/lab"
-	"dyno/bench/internal/load"
 	"dyno/bench/internal/process"
 	"dyno/bench/internal/ratesearch/maxrate"
-	"dyno/bench/internal/runner"
 	"dyno/bench/record"
 	"dyno/loadgen"
 )
@@ -25,7 +23,7 @@ import (
 type Trials struct {
 	Plan *maxrate.Plan
 	Slo  []Bound
-	Spec load.Spec     // of a trial; rate, window and seed are filled in
+	Spec lab.LoadSpec  // of a trial; rate, window and seed are filled in
 	Long time.Duration // window of the confirming trial
 	Load loader
 	made []trial
@@ -34,7 +32,7 @@ type Trials struct {
 }
 
 // loader runs one load, and gives what its brokers counted where that is known.
-type loader func(ctx context.Context, name string, spec load.Spec) (*load.Result, map[string]float64, error)
+type loader func(ctx context.Context, name string, spec lab.LoadSpec) (*lab.LoadResult, map[string]float64, error)
 
 // trial is one trial and what came of it.
 type trial struct {
@@ -88,7 +86,7 @@ func (s *Trials) Try(ctx context.Context, t maxrate.Trial) (trial, error) {
 		values = map[string]float64{}
 	}
 	out.Rep.Values = values
-	load.ReportValues(values, &res.Report)
+	lab.ReportValues(values, &res.Report)
 	values["offered"] = t.Rate
 	if q := res.Report.Response; q != nil {
 		values["response_p90"], values["response_max"] = float64(q.P90), float64(q.Max)
@@ -128,16 +126,16 @@ func (s *Trials) limited(rate float64) bool {
 
 // external loads a cluster that runs already.
 func external(l *lab.Lab) loader {
-	return func(ctx context.Context, name string, spec load.Spec) (*load.Result, map[string]float64, error) {
-		res, err := load.Generate(ctx, l, spec, l.Live(name))
+	return func(ctx context.Context, name string, spec lab.LoadSpec) (*lab.LoadResult, map[string]float64, error) {
+		res, err := lab.GenerateLoad(ctx, l, spec, l.Live(name))
 		return &res, nil, err
 	}
 }
 
 // Embedded loads brokers that it starts for this trial alone. Figures of theirs are
 // given where the window was long enough to see any.
-func Embedded(b *runner.Environment, nodes int) loader {
-	return func(ctx context.Context, name string, spec load.Spec) (*load.Result, map[string]float64, error) {
+func Embedded(b *lab.CellEnv, nodes int) loader {
+	return func(ctx context.Context, name string, spec lab.LoadSpec) (*lab.LoadResult, map[string]float64, error) {
 		t := b.Trial(nodes, spec)
 		t.Name, t.Spec = name, spec
 		m, err := t.Run(ctx)
@@ -195,7 +193,7 @@ func SloText(slo []Bound) string {
 const grown = 0.05
 
 // onTheWay is how many records wait for their answer at any moment where all take the median.
-func onTheWay(res *load.Result) float64 {
+func onTheWay(res *lab.LoadResult) float64 {
 	if res.Detail.Window <= 0 || res.Report.Response == nil {
 		return 0
 	}
@@ -205,9 +203,9 @@ func onTheWay(res *load.Result) float64 {
 // judgeRate says why an SLO did not hold in a load on a schedule, "" where it did: every demand,
 // every record answered, none left behind, and the generator not what was measured. With that
 // the trial says nothing of the cluster. What the ledger found is not judged here: that ends a search.
-func judgeRate(slo []Bound, res *load.Result) (why string, generator bool) {
+func judgeRate(slo []Bound, res *lab.LoadResult) (why string, generator bool) {
 	r := &res.Report
-	switch behind := load.Unanswered(res); {
+	switch behind := lab.Unanswered(res); {
 	case r.Saturated == loadgen.BottleneckGenerator:
 		return "the generator is the bottleneck: " + res.Detail.Why, true
 	case behind != "":

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dyno/bench/cell"
-	"dyno/bench/internal/load"
+	"dyno/bench/internal/lab"
 	"dyno/bench/internal/process"
 	"dyno/loadgen"
 )
@@ -38,10 +38,10 @@ func (c Client) String() string {
 
 // generatorSpec is the request of WorkGenerator.
 type generatorSpec struct {
-	Load    load.Spec `json:"load"`
-	Client  Client    `json:"client"`
-	Keyed   bool      `json:"keyed"`
-	Readers int       `json:"readers"` // if positive, that many clients read the topic, and nothing is written
+	Load    lab.LoadSpec `json:"load"`
+	Client  Client       `json:"client"`
+	Keyed   bool         `json:"keyed"`
+	Readers int          `json:"readers"` // if positive, that many clients read the topic, and nothing is written
 }
 
 // RunGenerator does WorkGenerator.
@@ -91,7 +91,7 @@ func RunGenerator(ctx context.Context, raw json.RawMessage, s *cell.Session) (an
 	case err != nil && !errors.Is(err, loadgen.ErrInterrupted):
 		return nil, err
 	}
-	return load.Result{Report: res.Report, Detail: res.Detail, Violation: res.Violation()}, nil
+	return lab.LoadResult{Report: res.Report, Detail: res.Detail, Violation: res.Violation()}, nil
 }
 
 // generator is a child process that does WorkGenerator in the background. One goroutine calls its methods, and
@@ -105,7 +105,7 @@ type generator struct {
 	mu      sync.Mutex
 	samples samples // guarded by mu; only appended to
 
-	result load.Result
+	result lab.LoadResult
 	err    error
 }
 
@@ -144,13 +144,13 @@ func (t *testbed) start(ctx context.Context, phase string, spec generatorSpec) *
 	}
 	go func() {
 		defer close(g.done)
-		g.result, g.err = process.Ask[load.Result](ctx, job)
+		g.result, g.err = process.RunJob[lab.LoadResult](ctx, job)
 	}()
 	return g
 }
 
 // run runs a generator until its window ends or it has read the topic.
-func (t *testbed) run(ctx context.Context, phase string, spec generatorSpec) (*load.Result, error) {
+func (t *testbed) run(ctx context.Context, phase string, spec generatorSpec) (*lab.LoadResult, error) {
 	g := t.start(ctx, phase, spec)
 	defer g.Close()
 	<-g.done
@@ -206,7 +206,7 @@ func (g *generator) after(d time.Duration) (samples, error) {
 }
 
 // finish stops the generator and returns its result. The generator must have reported once, or have ended.
-func (g *generator) finish() (*load.Result, error) {
+func (g *generator) finish() (*lab.LoadResult, error) {
 	close(g.stop)
 	<-g.done
 	return &g.result, g.err

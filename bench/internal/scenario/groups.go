@@ -18,9 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"dyno/bench/internal/cluster"
-	"dyno/bench/internal/load"
-	"dyno/bench/internal/runner"
+	"dyno/bench/internal/lab"
+	"dyno/bench/internal/process"
 	"dyno/bench/record"
 	"dyno/bench/stats"
 )
@@ -146,9 +145,9 @@ func (g *gathering) enter(generation int32, n int) {
 
 // Join has members join a group at the same time, and measures how long it takes until all of them
 // have their part.
-func Join(ctx context.Context, b *runner.Environment, members int, consumerProtocol bool) error {
-	return onCluster(ctx, b, func(ctx context.Context, c *cluster.Cluster) error {
-		spec := load.Spec{Brokers: strings.Split(c.Bootstrap, ","), Partitions: members, RF: cluster.Nodes, Acks: "all", SizeBytes: IdleRecord,
+func Join(ctx context.Context, b *lab.CellEnv, members int, consumerProtocol bool) error {
+	return onCluster(ctx, b, func(ctx context.Context, c *process.Cluster) error {
+		spec := lab.LoadSpec{Brokers: strings.Split(c.Bootstrap, ","), Partitions: members, RF: process.DefaultNodes, Acks: "all", SizeBytes: IdleRecord,
 			Rate: idleFillRate, Records: int64(members), Producers: 1, Spread: 1, Seed: b.Seed, Probe: -1, Connect: idleConnect}
 		if err := Write(ctx, b, spec); err != nil { // there is a partition for each
 			return err
@@ -202,7 +201,7 @@ func (m *member) joins(ctx context.Context, all *gathering) error {
 	join := kmsg.NewPtrJoinGroupRequest()
 	join.Version, join.Group, join.ProtocolType = 7, groupName, "consumer"
 	join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = int32(groupSession.Milliseconds()), int32(groupSession.Milliseconds())
-	said := kmsg.ConsumerMemberMetadata{Topics: []string{cluster.Topic}}
+	said := kmsg.ConsumerMemberMetadata{Topics: []string{process.LoadTopic}}
 	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: said.AppendTo(nil)}}
 	for {
 		resp, err := m.ask(join)
@@ -219,7 +218,7 @@ func (m *member) joins(ctx context.Context, all *gathering) error {
 		sync := kmsg.NewPtrSyncGroupRequest()
 		sync.Version, sync.Group, sync.MemberID, sync.Generation = 4, groupName, r.MemberID, r.Generation
 		for i, o := range r.Members {
-			part := kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: cluster.Topic, Partitions: []int32{int32(i)}}}}
+			part := kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: process.LoadTopic, Partitions: []int32{int32(i)}}}}
 			sync.GroupAssignment = append(sync.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: o.MemberID, MemberAssignment: part.AppendTo(nil)})
 		}
 		if resp, err = m.ask(sync); err != nil {
@@ -274,7 +273,7 @@ func (m *member) beats(ctx context.Context, i int, all *gathering) error {
 		req.Topics, owned = owned, nil
 		req.Version, req.Group, req.MemberID, req.MemberEpoch = 1, groupName, "member-"+strconv.Itoa(i), epoch
 		if epoch == 0 {
-			req.RebalanceTimeoutMillis, req.SubscribedTopicNames = int32(groupSession.Milliseconds()), []string{cluster.Topic}
+			req.RebalanceTimeoutMillis, req.SubscribedTopicNames = int32(groupSession.Milliseconds()), []string{process.LoadTopic}
 			req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		}
 		resp, err := m.ask(req)
@@ -313,10 +312,10 @@ func (m *member) beats(ctx context.Context, i int, all *gathering) error {
 }
 
 // Commit has clients commit offsets, one after the other, each of a group of its own.
-func Commit(ctx context.Context, b *runner.Environment, clients int, warmup, window time.Duration) error {
-	return onCluster(ctx, b, func(ctx context.Context, c *cluster.Cluster) error {
-		spec := load.Spec{Brokers: strings.Split(c.Bootstrap, ","), Partitions: cluster.Partitions, RF: cluster.Nodes, Acks: "all", SizeBytes: IdleRecord,
-			Rate: idleFillRate, Records: cluster.Partitions, Producers: 1, Spread: 1, Seed: b.Seed, Probe: -1, Connect: idleConnect}
+func Commit(ctx context.Context, b *lab.CellEnv, clients int, warmup, window time.Duration) error {
+	return onCluster(ctx, b, func(ctx context.Context, c *process.Cluster) error {
+		spec := lab.LoadSpec{Brokers: strings.Split(c.Bootstrap, ","), Partitions: process.DefaultPartitions, RF: process.DefaultNodes, Acks: "all", SizeBytes: IdleRecord,
+			Rate: idleFillRate, Records: process.DefaultPartitions, Producers: 1, Spread: 1, Seed: b.Seed, Probe: -1, Connect: idleConnect}
 		if err := Write(ctx, b, spec); err != nil {
 			return err
 		}
@@ -349,7 +348,7 @@ func Commit(ctx context.Context, b *runner.Environment, clients int, warmup, win
 			return nil
 		}
 		b.Rep.Values["commit"] = float64(to.At.Sub(from.At)) / n
-		b.Rep.Values["commit_syncs"] = 100 * (to.Seen[load.MetricSyncs] - from.Seen[load.MetricSyncs]) / float64(len(c.Nodes)) / n
+		b.Rep.Values["commit_syncs"] = 100 * (to.Seen[lab.MetricSyncs] - from.Seen[lab.MetricSyncs]) / float64(len(c.Nodes)) / n
 		b.Rep.Values["commit_cpu"] = 1e6 * (to.Use.Cpu - from.Use.Cpu) / n
 		return nil
 	})
@@ -371,7 +370,7 @@ func commits(ctx context.Context, bootstrap, group string, done *atomic.Int64) e
 		req.Version, req.Group, req.Generation = 8, group, -1
 		p := kmsg.NewOffsetCommitRequestTopicPartition()
 		p.Offset = offset
-		req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: cluster.Topic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{p}}}
+		req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: process.LoadTopic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{p}}}
 		resp, err := m.ask(req)
 		if err != nil {
 			return err
@@ -393,9 +392,9 @@ func commits(ctx context.Context, bootstrap, group string, done *atomic.Int64) e
 
 // ReadShared fills a topic and has clients read it, each its share, in pairs: as members of a group
 // and, in an order that the seed draws, with shares that they are given beforehand.
-func ReadShared(ctx context.Context, b *runner.Environment, records int64, pairs int) error {
-	return onCluster(ctx, b, func(ctx context.Context, c *cluster.Cluster) error {
-		spec := load.Spec{Brokers: strings.Split(c.Bootstrap, ","), Partitions: groupsReaders, RF: cluster.Nodes, Acks: "all", SizeBytes: 1 << 10,
+func ReadShared(ctx context.Context, b *lab.CellEnv, records int64, pairs int) error {
+	return onCluster(ctx, b, func(ctx context.Context, c *process.Cluster) error {
+		spec := lab.LoadSpec{Brokers: strings.Split(c.Bootstrap, ","), Partitions: groupsReaders, RF: process.DefaultNodes, Acks: "all", SizeBytes: 1 << 10,
 			Records: records, Seed: b.Seed, Probe: -1}
 		if err := Write(ctx, b, spec); err != nil {
 			return err
@@ -434,9 +433,9 @@ func readOnce(ctx context.Context, brokers []string, records int64, group string
 	for i := range groupsReaders {
 		opts := []kgo.Opt{kgo.SeedBrokers(brokers...), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart())}
 		if group != "" {
-			opts = append(opts, kgo.ConsumerGroup(group), kgo.ConsumeTopics(cluster.Topic))
+			opts = append(opts, kgo.ConsumerGroup(group), kgo.ConsumeTopics(process.LoadTopic))
 		} else {
-			opts = append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{cluster.Topic: {int32(i): kgo.NewOffset().AtStart()}}))
+			opts = append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{process.LoadTopic: {int32(i): kgo.NewOffset().AtStart()}}))
 		}
 		cl, err := kgo.NewClient(opts...)
 		if err != nil {

@@ -7,9 +7,8 @@ import (
 	"syscall"
 	"time"
 
-	"dyno/bench/internal/cluster"
-	"dyno/bench/internal/load"
-	"dyno/bench/internal/runner"
+	"dyno/bench/internal/lab"
+	"dyno/bench/internal/process"
 	"dyno/bench/record"
 )
 
@@ -37,10 +36,10 @@ const (
 
 // Idle makes partitions with one record each, leaves them alone until nothing
 // happens any more, and looks at what the brokers use then.
-func Idle(ctx context.Context, b *runner.Environment, partitions int, restarted bool, quiet, window time.Duration) error {
-	return onCluster(ctx, b, func(ctx context.Context, c *cluster.Cluster) error {
+func Idle(ctx context.Context, b *lab.CellEnv, partitions int, restarted bool, quiet, window time.Duration) error {
+	return onCluster(ctx, b, func(ctx context.Context, c *process.Cluster) error {
 		if partitions > 0 {
-			spec := load.Spec{Brokers: strings.Split(c.Bootstrap, ","), Partitions: partitions, RF: cluster.Nodes, Acks: "all", SizeBytes: IdleRecord,
+			spec := lab.LoadSpec{Brokers: strings.Split(c.Bootstrap, ","), Partitions: partitions, RF: process.DefaultNodes, Acks: "all", SizeBytes: IdleRecord,
 				Rate: idleFillRate, Records: int64(partitions), Producers: 1, Spread: 1, Seed: b.Seed, Probe: -1, Connect: idleConnect}
 			if err := Write(ctx, b, spec); err != nil {
 				return err
@@ -59,7 +58,7 @@ func Idle(ctx context.Context, b *runner.Environment, partitions int, restarted 
 }
 
 // restart ends all nodes in order, and starts them again.
-func restart(ctx context.Context, b *runner.Environment, c *cluster.Cluster) error {
+func restart(ctx context.Context, b *lab.CellEnv, c *process.Cluster) error {
 	b.Lab.Progress.Say(b.Name, "restart", "")
 	if err := c.Each(func(i int) error { _, err := c.End(i, syscall.SIGTERM); return err }); err != nil {
 		return err
@@ -73,10 +72,10 @@ func restart(ctx context.Context, b *runner.Environment, c *cluster.Cluster) err
 // AwaitQuiet returns when no node has appended or sent a Raft message for that
 // long. Groups that never fall silent make the repetition one that says nothing;
 // brokers that do not count either are an error.
-func AwaitQuiet(ctx context.Context, b *runner.Environment, c *cluster.Cluster, quiet time.Duration) (bool, error) {
+func AwaitQuiet(ctx context.Context, b *lab.CellEnv, c *process.Cluster, quiet time.Duration) (bool, error) {
 	b.Lab.Progress.Say(b.Name, "fall silent", "")
 	begun, since := time.Now(), time.Now()
-	var last cluster.Counters
+	var last process.Counters
 	for time.Since(begun) < idleQuietTries*quiet {
 		now, err := c.Sample(ctx, b.Http)
 		if err == nil {
@@ -101,7 +100,7 @@ func AwaitQuiet(ctx context.Context, b *runner.Environment, c *cluster.Cluster, 
 }
 
 // WatchIdle measures one window. What a look at the counters costs lies outside of it.
-func WatchIdle(ctx context.Context, b *runner.Environment, c *cluster.Cluster, window time.Duration) error {
+func WatchIdle(ctx context.Context, b *lab.CellEnv, c *process.Cluster, window time.Duration) error {
 	b.Lab.Progress.Say(b.Name, "measure", "")
 	before, err := c.Sample(ctx, b.Http)
 	if err != nil {
@@ -125,7 +124,7 @@ func WatchIdle(ctx context.Context, b *runner.Environment, c *cluster.Cluster, w
 	seconds, nodes := to.At.Sub(from.At).Seconds(), float64(len(c.Nodes))
 	b.Rep.Values["cpu"] = 100 * (to.Use.Cpu - from.Use.Cpu) / seconds
 	b.Rep.Values["rss"] = float64(to.Use.RssBytes) / nodes
-	for name, metric := range map[string]string{"wire": metricWire, "messages": MetricMessages, "syncs": load.MetricSyncs} {
+	for name, metric := range map[string]string{"wire": metricWire, "messages": MetricMessages, "syncs": lab.MetricSyncs} {
 		from, had := before.Seen[metric]
 		if to, has := after.Seen[metric]; had && has {
 			b.Rep.Values[name] = (to - from) / after.At.Sub(before.At).Seconds()

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"dyno/bench/cell"
+	"dyno/bench/internal/lab"
 	"dyno/bench/internal/process"
-	"dyno/bench/internal/runner"
 	"dyno/engine/ids"
 	"dyno/engine/multiraft"
 
@@ -65,9 +65,9 @@ type lookupResult struct {
 }
 
 // Lookup measures one map in a fresh process.
-func Lookup(ctx context.Context, b *runner.Environment, spec LookupSpec) error {
+func Lookup(ctx context.Context, b *lab.CellEnv, spec LookupSpec) error {
 	b.Lab.Progress.Say(b.Name, "measure", "")
-	res, err := process.Ask[lookupResult](ctx, process.Job{Name: "the measuring process", Argv: b.Lab.Child, Work: WorkLookup, Spec: spec})
+	res, err := process.RunJob[lookupResult](ctx, process.Job{Name: "the measuring process", Argv: b.Lab.Child, Work: WorkLookup, Spec: spec})
 	if err != nil {
 		return err
 	}

@@ -14,10 +14,8 @@ import (
 	"syscall"
 	"time"
 
-	"dyno/bench/internal/cluster"
-	"dyno/bench/internal/load"
+	"dyno/bench/internal/lab"
 	"dyno/bench/internal/process"
-	"dyno/bench/internal/runner"
 	"dyno/bench/record"
 	"dyno/bench/stats"
 )
@@ -25,10 +23,10 @@ import (
 // Outage is one repetition of a steady load during which nodes are ended, started
 // again or added. Its events go on beside the load; both are over when MeasureOutage returns.
 type Outage struct {
-	B     *runner.Environment
-	C     *cluster.Cluster
-	Spec  load.Spec
-	Line  *load.Timeline
+	B     *lab.CellEnv
+	C     *process.Cluster
+	Spec  lab.LoadSpec
+	Line  *lab.Timeline
 	rng   *rand.Rand         // of the events
 	doing atomic.Value       // string: what happens, for people
 	Found map[string]float64 // by the events
@@ -43,9 +41,9 @@ const (
 )
 
 // onCluster starts a cluster of dyno, with more arguments of dyno up, has work done with it and stops it.
-func onCluster(ctx context.Context, b *runner.Environment, work func(context.Context, *cluster.Cluster) error, up ...string) error {
+func onCluster(ctx context.Context, b *lab.CellEnv, work func(context.Context, *process.Cluster) error, up ...string) error {
 	b.Lab.Progress.Say(b.Name, "start", "")
-	c, err := cluster.Start(ctx, b.Dyno, cluster.Nodes, filepath.Join(b.Dir, "cluster"), up...)
+	c, err := process.StartCluster(ctx, b.Dyno, process.DefaultNodes, filepath.Join(b.Dir, "cluster"), up...)
 	if err != nil {
 		return err
 	}
@@ -58,11 +56,11 @@ func onCluster(ctx context.Context, b *runner.Environment, work func(context.Con
 
 // MeasureOutage starts a cluster of dyno, fills it where fill has records, loads it as
 // spec says while events happen, reads everything back and judges the outcome.
-func MeasureOutage(ctx context.Context, b *runner.Environment, spec, fill load.Spec, events Events, up ...string) error {
+func MeasureOutage(ctx context.Context, b *lab.CellEnv, spec, fill lab.LoadSpec, events Events, up ...string) error {
 	spec.Seed, fill.Seed = b.Seed, b.Seed
-	o := &Outage{B: b, Line: load.NewTimeline(spec.Partitions), rng: rand.New(rand.NewPCG(b.Seed, 0x6f75)), Found: map[string]float64{}}
-	var res *load.Result
-	err := onCluster(ctx, b, func(ctx context.Context, c *cluster.Cluster) (err error) {
+	o := &Outage{B: b, Line: lab.NewTimeline(spec.Partitions), rng: rand.New(rand.NewPCG(b.Seed, 0x6f75)), Found: map[string]float64{}}
+	var res *lab.LoadResult
+	err := onCluster(ctx, b, func(ctx context.Context, c *process.Cluster) (err error) {
 		spec.Brokers = strings.Split(c.Bootstrap, ",")
 		o.C, o.Spec = c, spec
 		if fill.Records > 0 {
@@ -82,13 +80,13 @@ func MeasureOutage(ctx context.Context, b *runner.Environment, spec, fill load.S
 
 // Write has a fixed number of records written, and demands that all were. Error:
 // ErrViolation where one of them was not kept.
-func Write(ctx context.Context, b *runner.Environment, spec load.Spec) error {
+func Write(ctx context.Context, b *lab.CellEnv, spec lab.LoadSpec) error {
 	b.Lab.Progress.Say(b.Name, "fill", "")
-	res, err := load.Generate(ctx, b.Lab, spec, nil)
+	res, err := lab.GenerateLoad(ctx, b.Lab, spec, nil)
 	if err != nil {
 		return err
 	}
-	switch status, problem := load.Judge(&res); status {
+	switch status, problem := lab.JudgeLoad(&res); status {
 	case record.Failed:
 		return fmt.Errorf("%w: fill the cluster: %s", process.ErrViolation, problem)
 	case record.Invalid:
@@ -100,11 +98,11 @@ func Write(ctx context.Context, b *runner.Environment, spec load.Spec) error {
 // Load runs the generator, and has the load stopped when the events beside it are
 // over. A standstill is in the repetition; the result is nil where the load ended
 // badly because of it.
-func (o *Outage) Load(ctx context.Context, events Events) (*load.Result, error) {
+func (o *Outage) Load(ctx context.Context, events Events) (*lab.LoadResult, error) {
 	ctx, giveUp := context.WithCancel(ctx)
 	defer giveUp()
 	var hearErr, eventsErr error
-	var stands *load.Standstill
+	var stands *lab.Standstill
 	var beside sync.WaitGroup
 	stop := make(chan struct{}) // closed by the goroutine of the events
 	beside.Go(func() {
@@ -113,8 +111,8 @@ func (o *Outage) Load(ctx context.Context, events Events) (*load.Result, error) 
 			giveUp()
 		}
 	})
-	res, err := process.Ask[load.Result](ctx, process.Job{
-		Name: "the load generator", Argv: o.B.Lab.Child, Work: load.WorkSteady, Spec: o.Spec, Stop: stop,
+	res, err := process.RunJob[lab.LoadResult](ctx, process.Job{
+		Name: "the load generator", Argv: o.B.Lab.Child, Work: lab.WorkSteady, Spec: o.Spec, Stop: stop,
 		Progress: func(_ int, report json.RawMessage) {
 			if hearErr == nil {
 				if hearErr = o.hear(report); hearErr != nil {
@@ -171,8 +169,8 @@ func (o *Outage) partitions() []int {
 // Judge fills in a repetition. An error that the producer saw is a value, not a
 // verdict: what it may be is a matter of targets. How punctual the generator was
 // is no matter: what it sends late only makes an outage longer.
-func (o *Outage) Judge(rep *record.Repetition, res *load.Result) {
-	load.ReportValues(o.Found, &res.Report)
+func (o *Outage) Judge(rep *record.Repetition, res *lab.LoadResult) {
+	lab.ReportValues(o.Found, &res.Report)
 	for _, name := range []string{"throughput", "bandwidth", "response_p50", "response_p99", "response_p999"} {
 		delete(o.Found, name) // of a load with holes in it
 	}
@@ -180,7 +178,7 @@ func (o *Outage) Judge(rep *record.Repetition, res *load.Result) {
 	rep.Values = o.Found
 	taken := *res
 	taken.Report.Failed, taken.Report.Unknown, taken.Detail.Unsent = 0, 0, 0
-	if status, problem := load.Judge(&taken); status == record.Failed || rep.Status == record.OK {
+	if status, problem := lab.JudgeLoad(&taken); status == record.Failed || rep.Status == record.OK {
 		rep.Status, rep.Problem = status, problem
 	}
 }
@@ -249,7 +247,7 @@ func Rolls(ctx context.Context, o *Outage) error {
 			return err
 		}
 		took = append(took, float64(process.Monotonic()-begun))
-		if err := cluster.AwaitTrue(ctx, "every partition is led by its preferred node", func() (bool, error) {
+		if err := process.PollUntil(ctx, "every partition is led by its preferred node", func() (bool, error) {
 			l, err := o.C.Layout(ctx, o.B.Http, i)
 			return err == nil && l.Preferred(), err
 		}); err != nil {
@@ -299,7 +297,7 @@ func Whole(sig syscall.Signal) Events {
 }
 
 // startAll starts nodes that were ended: none serves before a majority has started.
-func startAll(c *cluster.Cluster) error {
+func startAll(c *process.Cluster) error {
 	for i := range c.Nodes {
 		if err := c.Start(i); err != nil {
 			return err
@@ -322,7 +320,7 @@ func (o *Outage) bringBack(ctx context.Context, i int) error {
 // Leader finds the node that leads partition 0, and all that it leads, by its own
 // word: what others believe may be old.
 func (o *Outage) Leader(ctx context.Context) (node int, led []int, err error) {
-	err = cluster.AwaitTrue(ctx, "partition 0 has a leader", func() (bool, error) {
+	err = process.PollUntil(ctx, "partition 0 has a leader", func() (bool, error) {
 		for i := range o.C.Nodes {
 			s, err := o.C.Status(ctx, o.B.Http, i)
 			if err != nil {

@@ -8,10 +8,9 @@ import (
 	"strconv"
 	"time"
 
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/load"
-	"dyno/bench/internal/runner"
+	"dyno/bench/internal/lab"
+	"dyno/bench/internal/process"
 	"dyno/loadgen"
 )
 
@@ -19,8 +18,8 @@ import (
 // three brokers and their client on this machine, every record on three of them, answered when a
 // majority has synced it. A window of produce alone, everything read back after it.
 type Plan struct {
-	Cfg            runner.Config
-	E              runner.Experiment
+	Cfg            lab.ExperimentConfig
+	E              lab.Experiment
 	Warmup, window time.Duration
 	probe          time.Duration // of the generator's own capacity; 0: loadgen's default
 	reps           int           // of headline cells
@@ -33,14 +32,14 @@ type Plan struct {
 const ManyPartitions = 1000
 
 // NewPlan is a plan of clusters.
-func NewPlan(cfg runner.Config) *Plan {
-	p := &Plan{Cfg: cfg, reps: cluster.Repetitions, Warmup: 2 * time.Second, window: 5 * time.Second,
-		E: runner.Experiment{Units: load.Units, Columns: clusterColumns}}
+func NewPlan(cfg lab.ExperimentConfig) *Plan {
+	p := &Plan{Cfg: cfg, reps: process.DefaultRepetitions, Warmup: 2 * time.Second, window: 5 * time.Second,
+		E: lab.Experiment{Units: lab.LoadUnits, Columns: clusterColumns}}
 	if cfg.Quick {
-		p.Warmup, p.window, p.probe = 200*time.Millisecond, load.WindowMin, 200*time.Millisecond
+		p.Warmup, p.window, p.probe = 200*time.Millisecond, lab.WindowMin, 200*time.Millisecond
 	}
-	p.E.DiskNeed = load.DiskNeed(p.Warmup + p.window)
-	p.E.Config = map[string]any{"fsync": true, "nodes": cluster.Nodes, "rf": cluster.Nodes, "acks": "all", "inflight": 5,
+	p.E.DiskNeed = lab.DiskNeed(p.Warmup + p.window)
+	p.E.Config = map[string]any{"fsync": true, "nodes": process.DefaultNodes, "rf": process.DefaultNodes, "acks": "all", "inflight": 5,
 		"sticky_bytes": loadgen.StickyBytes, "warmup_s": p.Warmup.Seconds(), "window_s": p.window.Seconds(), "linger_ms": 0,
 		"compression": "none", "repetitions_headline": p.Headline(), "repetitions": cfg.Plain()}
 	return p
@@ -61,13 +60,13 @@ type Shape struct {
 	Partitions int
 	Clients    int           // of a closed loop
 	Rate       float64       // records/s of an open one
-	Nodes      int           // brokers, each partition on all of them; 0: cluster.Nodes
+	Nodes      int           // brokers, each partition on all of them; 0: process.DefaultNodes
 	Acks       string        // "": all
 	Spread     int           // bytes to one partition before the next; 0: as clients do
 	Warmup     time.Duration // 0: the plan's
 }
 
-func (s Shape) Brokers() int { return cmp.Or(s.Nodes, cluster.Nodes) }
+func (s Shape) Brokers() int { return cmp.Or(s.Nodes, process.DefaultNodes) }
 
 // Word names the shape as parameters do.
 func (s Shape) Word() string {
@@ -92,23 +91,23 @@ func Params(s Shape) map[string]string {
 }
 
 // Spec is the load of a shape.
-func (p *Plan) Spec(s Shape) load.Spec {
-	return load.Spec{Partitions: s.Partitions, RF: s.Brokers(), Acks: cmp.Or(s.Acks, "all"), SizeBytes: s.SizeBytes, Spread: s.Spread,
+func (p *Plan) Spec(s Shape) lab.LoadSpec {
+	return lab.LoadSpec{Partitions: s.Partitions, RF: s.Brokers(), Acks: cmp.Or(s.Acks, "all"), SizeBytes: s.SizeBytes, Spread: s.Spread,
 		Rate: s.Rate, ClosedLoop: s.Clients, Warmup: cmp.Or(s.Warmup, p.Warmup), Window: p.window, Probe: p.probe, Connect: p.Connect}
 }
 
 // Add adds a cell.
-func (p *Plan) Add(c runner.Cell) *runner.Cell {
+func (p *Plan) Add(c lab.Cell) *lab.Cell {
 	p.E.Cells = append(p.E.Cells, c)
 	return &p.E.Cells[len(p.E.Cells)-1]
 }
 
 // Dyno adds a configuration that is a cluster of dyno. up gives the arguments of `dyno up`
 // beside the usual ones, and may write files that they name into the directory of the repetition; nil is none.
-func (p *Plan) Dyno(name, block string, s Shape, reps int, up func(b *runner.Environment) ([]string, error)) *runner.Cell {
+func (p *Plan) Dyno(name, block string, s Shape, reps int, up func(b *lab.CellEnv) ([]string, error)) *lab.Cell {
 	spec := p.Spec(s)
-	return p.Add(runner.Cell{Arm: name, Block: block, Repetitions: reps, Params: Params(s), NeedsDyno: true,
-		Measure: func(ctx context.Context, b *runner.Environment) (err error) {
+	return p.Add(lab.Cell{Arm: name, Block: block, Repetitions: reps, Params: Params(s), NeedsDyno: true,
+		Measure: func(ctx context.Context, b *lab.CellEnv) (err error) {
 			var more []string
 			if up != nil {
 				if more, err = up(b); err != nil {
@@ -123,8 +122,8 @@ func (p *Plan) Dyno(name, block string, s Shape, reps int, up func(b *runner.Env
 // Peer adds a configuration that is a cluster of another system, which dyno-peers starts as
 // `dyno up` starts one of dyno. policy says when its brokers sync, as the flag of that
 // name has it.
-func (p *Plan) Peer(system, name, block, flag, policy string, s Shape, reps int) *runner.Cell {
-	c := p.Dyno(name, block, s, reps, func(b *runner.Environment) ([]string, error) {
+func (p *Plan) Peer(system, name, block, flag, policy string, s Shape, reps int) *lab.Cell {
+	c := p.Dyno(name, block, s, reps, func(b *lab.CellEnv) ([]string, error) {
 		b.Dyno = []string{b.Peers, system}
 		if system == sysNats { // the generator is the same, with a client of its own
 			b.Client = []string{b.Peers, "child"}
@@ -145,7 +144,7 @@ const (
 )
 
 // Nats adds a configuration that is a cluster of NATS servers with a stream for each partition.
-func (p *Plan) Nats(name, block, sync string, s Shape, reps int) *runner.Cell {
+func (p *Plan) Nats(name, block, sync string, s Shape, reps int) *lab.Cell {
 	c := p.Peer(sysNats, name, block, "sync", sync, s, reps)
 	c.Params["verified"] = "counts-and-all-read-back"
 	return c

@@ -13,11 +13,9 @@ import (
 	"time"
 
 	"dyno/bench/cell"
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/load"
+	"dyno/bench/internal/lab"
 	"dyno/bench/internal/process"
-	"dyno/bench/internal/runner"
 	"dyno/engine"
 	"dyno/engine/ids"
 	"dyno/loadgen"
@@ -39,20 +37,20 @@ const (
 
 // PowerSpec is one such load.
 type PowerSpec struct {
-	Load  load.Spec `json:"load"` // with a rate
-	Nodes int       `json:"nodes"`
-	Port  int       `json:"port"` // of the first node; Raft on +100, admin on +200
+	Load  lab.LoadSpec `json:"load"` // with a rate
+	Nodes int          `json:"nodes"`
+	Port  int          `json:"port"` // of the first node; Raft on +100, admin on +200
 }
 
 // Power runs the load in a child process and counts what the cut took away.
-func Power(ctx context.Context, b *runner.Environment, spec load.Spec, nodes int) error {
+func Power(ctx context.Context, b *lab.CellEnv, spec lab.LoadSpec, nodes int) error {
 	b.Lab.Progress.Say(b.Name, "power cut", "")
-	port, err := cluster.FreePorts(nodes)
+	port, err := process.FreePorts(nodes)
 	if err != nil {
 		return err
 	}
 	spec.Seed = b.Seed
-	res, err := process.Ask[load.Result](ctx, process.Job{Name: "the cluster in memory", Argv: b.Lab.Child, Work: WorkPower, Spec: PowerSpec{spec, nodes, port}})
+	res, err := process.RunJob[lab.LoadResult](ctx, process.Job{Name: "the cluster in memory", Argv: b.Lab.Child, Work: WorkPower, Spec: PowerSpec{spec, nodes, port}})
 	if err != nil {
 		return err
 	}
@@ -91,14 +89,14 @@ func RunPower(ctx context.Context, raw json.RawMessage, s *cell.Session) (_ any,
 	if err != nil {
 		return nil, fmt.Errorf("power cut: %w", err)
 	}
-	return load.Result{Report: res.Report, Detail: res.Detail, Violation: res.Violation()}, nil
+	return lab.LoadResult{Report: res.Report, Detail: res.Detail, Violation: res.Violation()}, nil
 }
 
 func NewPowerNodes(spec *PowerSpec) (*powerNodes, error) {
 	at := func(offset int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(spec.Port+offset)) }
 	var peers []engine.Peer
 	for i := range spec.Nodes {
-		peers = append(peers, engine.Peer{Node: ids.NodeID(i + 1), Raft: at(i + cluster.RaftOffset)})
+		peers = append(peers, engine.Peer{Node: ids.NodeID(i + 1), Raft: at(i + process.RaftOffset)})
 	}
 	c := &powerNodes{Nodes: make([]*engine.Node, spec.Nodes)}
 	for i := range spec.Nodes {
@@ -108,7 +106,7 @@ func NewPowerNodes(spec *PowerSpec) (*powerNodes, error) {
 		}
 		c.Disks = append(c.Disks, disk)
 		c.Cfg = append(c.Cfg, engine.Config{DataDir: powerDir, Peers: peers, FS: disk, Log: slog.New(slog.DiscardHandler),
-			KafkaAddr: at(i), RaftAddr: peers[i].Raft, AdminAddr: at(i + 2*cluster.RaftOffset),
+			KafkaAddr: at(i), RaftAddr: peers[i].Raft, AdminAddr: at(i + 2*process.RaftOffset),
 			WAL: engine.WALConfig{SegmentBytes: 4 * conclusion.Mib, BudgetBytes: 1 << 30, TailBytes: 16 * conclusion.Mib}})
 		spec.Load.Brokers = append(spec.Load.Brokers, at(i))
 	}
@@ -117,7 +115,7 @@ func NewPowerNodes(spec *PowerSpec) (*powerNodes, error) {
 
 // Open starts all nodes: none serves before a majority has started.
 func (c *powerNodes) Open() error {
-	err := cluster.AtOnce(len(c.Nodes), func(i int) (err error) { c.Nodes[i], err = engine.Open(c.Cfg[i]); return err })
+	err := process.Parallel(len(c.Nodes), func(i int) (err error) { c.Nodes[i], err = engine.Open(c.Cfg[i]); return err })
 	if err != nil {
 		return errors.Join(fmt.Errorf("%w the cluster in memory: %w", process.ErrStart, err), c.Close())
 	}
@@ -125,7 +123,7 @@ func (c *powerNodes) Open() error {
 }
 
 func (c *powerNodes) Close() error {
-	return cluster.AtOnce(len(c.Nodes), func(i int) error {
+	return process.Parallel(len(c.Nodes), func(i int) error {
 		if c.Nodes[i] == nil {
 			return nil
 		}
@@ -157,7 +155,7 @@ func (c *powerNodes) load(ctx context.Context, spec *PowerSpec) (*loadgen.Result
 	defer giveUp()
 	enough, want := make(chan struct{}), int64(spec.Load.Rate*powerAfter) // closed by the generator
 	var acked atomic.Int64
-	cfg.RetryEvery, cfg.ProbeDuration, cfg.BufferedBytesMax = load.SteadyRetry, -1, load.SteadyBuffer
+	cfg.RetryEvery, cfg.ProbeDuration, cfg.BufferedBytesMax = lab.SteadyRetry, -1, lab.SteadyBuffer
 	cfg.Acked = func(int32, time.Duration) {
 		if acked.Add(1) == want {
 			close(enough)

@@ -11,12 +11,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/lab"
 	"dyno/bench/internal/labtest"
-	"dyno/bench/internal/load"
 	"dyno/bench/internal/process"
-	"dyno/bench/internal/runner"
 	"dyno/bench/internal/scenario"
 	"dyno/bench/record"
 	"dyno/wal/vfs"
@@ -27,7 +25,7 @@ func TestSilentPeerIsAnInvalidRepetition(t *testing.T) {
 	t.Setenv(labtest.FakeEnv, labtest.FakeHangs)
 	b := labtest.BareEnvironment()
 	b.Http, b.Peers, b.Dir = http.DefaultClient, labtest.PeersLink(t), t.TempDir()
-	c := scenario.NewPlan(runner.Config{}).Nats("arm", "block", scenario.NatsAlways, scenario.Shape{SizeBytes: conclusion.Kib, Partitions: 1}, 1)
+	c := scenario.NewPlan(lab.ExperimentConfig{}).Nats("arm", "block", scenario.NatsAlways, scenario.Shape{SizeBytes: conclusion.Kib, Partitions: 1}, 1)
 	if err := c.Measure(t.Context(), b); err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +40,7 @@ func TestLeaderByItsOwnWord(t *testing.T) {
 		{"topic":"bench","partition":0,"role":"leader"},{"topic":"bench","partition":2,"role":"follower"}]}`
 	c, _, client := labtest.Scripted(t, map[string][]string{"/status": {labtest.StatusPage(1, 1)}},
 		map[string][]string{"/status": {`{"partitions":[{"topic":"bench","partition":5,"role":"leader"}]}`, led}})
-	o := &scenario.Outage{C: c, B: &runner.Environment{Http: client}}
+	o := &scenario.Outage{C: c, B: &lab.CellEnv{Http: client}}
 	node, parts, err := o.Leader(t.Context())
 	if err != nil || node != 1 || !slices.Equal(parts, []int{0, 5}) {
 		t.Errorf("node %d leads %v: %v", node, parts, err)
@@ -51,8 +49,8 @@ func TestLeaderByItsOwnWord(t *testing.T) {
 
 // How long a partition was away counts to a record that was sent after the kill.
 func TestAwayCountsRecordsOfAfterwards(t *testing.T) {
-	o := &scenario.Outage{Line: load.NewTimeline(2)}
-	labtest.Report(t, o.Line, load.Ack{Partition: 0, Sent: 90, At: 120}, load.Ack{Partition: 0, Sent: 101, At: 150}, load.Ack{Partition: 1, Sent: 99, At: 130}, load.Ack{Partition: 1, Sent: 102, At: 190})
+	o := &scenario.Outage{Line: lab.NewTimeline(2)}
+	labtest.Report(t, o.Line, lab.Ack{Partition: 0, Sent: 90, At: 120}, lab.Ack{Partition: 0, Sent: 101, At: 150}, lab.Ack{Partition: 1, Sent: 99, At: 130}, lab.Ack{Partition: 1, Sent: 102, At: 190})
 	long, err := o.Away(t.Context(), []int{1, 0}, 100)
 	if err != nil || !slices.Equal(long, []float64{90, 50}) {
 		t.Errorf("%v, %v", long, err)
@@ -63,7 +61,7 @@ func TestAwayCountsRecordsOfAfterwards(t *testing.T) {
 func TestFillKeepsPromises(t *testing.T) {
 	for result, broken := range map[string]bool{`{"violation":"3 lost"}`: true, `{"report":{"failed":3}}`: false} {
 		b := labtest.BareEnvironment("sh", "-c", `read request; echo '{"kind":"ready"}'; read go; echo '{"kind":"result","result":`+result+`}'`)
-		err := scenario.Write(t.Context(), b, load.Spec{})
+		err := scenario.Write(t.Context(), b, lab.LoadSpec{})
 		if err == nil || errors.Is(err, process.ErrViolation) != broken || !strings.Contains(err.Error(), "3 ") {
 			t.Errorf("%s: %v", result, err)
 		}
@@ -74,8 +72,8 @@ func TestFillKeepsPromises(t *testing.T) {
 func TestStandstillOutlivesItsLoad(t *testing.T) {
 	b := labtest.BareEnvironment("sh", "-c", `read request; echo '{"kind":"ready"}'; read go; echo '{"kind":"progress","progress":{"acks":[{"p":0,"s":1,"a":2}]}}';
 		read stop; echo '{"kind":"error","error":"no answer within a minute"}'`)
-	o := &scenario.Outage{B: b, Spec: load.Spec{Partitions: 1}, Line: load.NewTimeline(1)}
-	res, err := o.Load(t.Context(), func(context.Context, *scenario.Outage) error { return &load.Standstill{Of: 1, Patience: time.Second} })
+	o := &scenario.Outage{B: b, Spec: lab.LoadSpec{Partitions: 1}, Line: lab.NewTimeline(1)}
+	res, err := o.Load(t.Context(), func(context.Context, *scenario.Outage) error { return &lab.Standstill{Of: 1, Patience: time.Second} })
 	if err != nil || res != nil || b.Rep.Status != record.Failed || !strings.Contains(b.Rep.Problem, "took no record for 1s") {
 		t.Errorf("%v, %v, %+v", res, err, b.Rep)
 	}
@@ -126,8 +124,8 @@ func TestQuietIsWaitedFor(t *testing.T) {
 }
 
 // powerSpec is a load of some two seconds, cut after one.
-func powerSpec() load.Spec {
-	return load.Spec{Partitions: 3, RF: cluster.Nodes, Acks: "all", SizeBytes: 256, Rate: 1000, Producers: 1, Spread: 1, Window: 2 * time.Second, Seed: 5}
+func powerSpec() lab.LoadSpec {
+	return lab.LoadSpec{Partitions: 3, RF: process.DefaultNodes, Acks: "all", SizeBytes: 256, Rate: 1000, Producers: 1, Spread: 1, Window: 2 * time.Second, Seed: 5}
 }
 
 func TestPowerCutOfANodeInAChild(t *testing.T) {
@@ -137,7 +135,7 @@ func TestPowerCutOfANodeInAChild(t *testing.T) {
 	opt := labtest.FakeLab(t, labtest.FakeGood)
 	b := labtest.BareEnvironment(opt.Child...)
 	b.Seed = 3
-	if err := scenario.Power(t.Context(), b, powerSpec(), cluster.Nodes); err != nil {
+	if err := scenario.Power(t.Context(), b, powerSpec(), process.DefaultNodes); err != nil {
 		t.Fatal(err)
 	}
 	if v := b.Rep.Values; b.Rep.Status != record.OK || v["lost"] != 0 || v["acked"] < 1000 {
@@ -151,11 +149,11 @@ func TestPowerCutStopsEveryDisk(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts three nodes")
 	}
-	port, err := cluster.FreePorts(cluster.Nodes)
+	port, err := process.FreePorts(process.DefaultNodes)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := scenario.NewPowerNodes(&scenario.PowerSpec{Load: powerSpec(), Nodes: cluster.Nodes, Port: port})
+	c, err := scenario.NewPowerNodes(&scenario.PowerSpec{Load: powerSpec(), Nodes: process.DefaultNodes, Port: port})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,10 +7,9 @@ import (
 	"strconv"
 	"time"
 
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/load"
-	"dyno/bench/internal/runner"
+	"dyno/bench/internal/lab"
+	"dyno/bench/internal/process"
 	"dyno/bench/record"
 	"dyno/engine/variants"
 )
@@ -43,14 +42,14 @@ var slowColumns = conclusion.ColumnsOf(
 
 // NewSlowPlan is NewPlan with short windows, for many cells, and with the
 // replicas compared after each.
-func NewSlowPlan(cfg runner.Config) *Plan {
+func NewSlowPlan(cfg lab.ExperimentConfig) *Plan {
 	p := NewPlan(cfg)
-	p.window, p.Warmup, p.compare, p.probe, p.reps = load.WindowMin, SlowWarmup, true, slowProbe, SlowReps
+	p.window, p.Warmup, p.compare, p.probe, p.reps = lab.WindowMin, SlowWarmup, true, slowProbe, SlowReps
 	if cfg.Quick {
 		p.Warmup, p.probe = 200*time.Millisecond, 200*time.Millisecond
 	}
 	p.E.Columns = slowColumns
-	p.E.DiskNeed = load.DiskNeed(p.Warmup + p.window)
+	p.E.DiskNeed = lab.DiskNeed(p.Warmup + p.window)
 	p.E.Config["warmup_s"], p.E.Config["window_s"], p.E.Config["repetitions_headline"] = p.Warmup.Seconds(), p.window.Seconds(), p.Headline()
 	p.E.Config["replicas"] = "compared byte for byte after each window"
 	return p
@@ -92,9 +91,9 @@ func HeadlineName(a SlowConfig) string { return FamilyHeadline + "/" + a.Name }
 
 // slow adds a cell: the configuration's settings go to every node.
 func (p *Plan) slow(name, block string, a SlowConfig, s Shape, reps int) {
-	c := p.Dyno(name, block, s, reps, func(b *runner.Environment) ([]string, error) { return slowArgs(b.Dir, a.Config) })
+	c := p.Dyno(name, block, s, reps, func(b *lab.CellEnv) ([]string, error) { return slowArgs(b.Dir, a.Config) })
 	load := c.Measure
-	c.Measure = func(ctx context.Context, b *runner.Environment) error {
+	c.Measure = func(ctx context.Context, b *lab.CellEnv) error {
 		if err := load(ctx, b); err != nil || b.Rep.Status != record.OK {
 			return err
 		}
@@ -131,7 +130,7 @@ func slowArgs(dir string, c variants.Config) ([]string, error) {
 	for _, s := range settings(c) {
 		text += "  " + s[0] + ": " + s[1] + "\n"
 	}
-	return cluster.SettingsArgs(dir, text)
+	return process.SettingsArgs(dir, text)
 }
 
 // strays says how what a cluster did differs from the rule of its configuration; "" where it does

@@ -7,11 +7,10 @@ import (
 	"syscall"
 	"time"
 
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/lab"
 	"dyno/bench/internal/machine"
 	"dyno/bench/internal/process"
-	"dyno/bench/internal/runner"
 	"dyno/bench/record"
 	"dyno/loadgen"
 )
@@ -24,7 +23,7 @@ const emptyShare = 0.6
 
 // Latency compares the p99 at half of the sustained rate after reclaim and retention have begun with the p99 at that
 // rate before. The rate is known only after a cluster has been filled, so a second, empty cluster gives the p99 before.
-func (s Sustained) Latency(ctx context.Context, b *runner.Environment) error {
+func (s Sustained) Latency(ctx context.Context, b *lab.CellEnv) error {
 	v := b.Rep.Values
 	err := s.measure(ctx, b, s.Setup, func(ctx context.Context, t *testbed) (err error) {
 		if err := s.findHalfRate(ctx, t); err != nil {
@@ -59,7 +58,7 @@ func (s Sustained) findHalfRate(ctx context.Context, t *testbed) error {
 func (s Sustained) p99(ctx context.Context, t *testbed, phase string, length time.Duration,
 	beside func() error) (float64, error) {
 	// The buffer has the default size of a load with a schedule, which a stall of the brokers must not stop.
-	spec := t.spec(cluster.Topic, Client{Producers: s.Clients[0].Producers}, length-length/10)
+	spec := t.spec(process.LoadTopic, Client{Producers: s.Clients[0].Producers}, length-length/10)
 	spec.Load.Rate, spec.Load.Warmup = t.env.Rep.Values["offered"], length/10
 	if beside != nil {
 		spec.Load.Window = overtime
@@ -105,7 +104,7 @@ func (s Sustained) fill(ctx context.Context, t *testbed, topic string, bytes int
 
 // Backlog reads a backlog of that many bytes from the disk while producers write another topic at half of the
 // sustained rate. It measures the rate of the readers, and the producers' p99 with and without the readers.
-func (s Sustained) Backlog(ctx context.Context, b *runner.Environment, bytes int64) error {
+func (s Sustained) Backlog(ctx context.Context, b *lab.CellEnv, bytes int64) error {
 	const topic = "backlog"
 	v := b.Rep.Values
 	return s.measure(ctx, b, s.Setup, func(ctx context.Context, t *testbed) (err error) {
@@ -167,12 +166,12 @@ type LongLived struct {
 
 // MixedRetention saturates the topic with retention while the long-lived topics are written beside it, so that
 // their records share WAL segments. It measures the write amplification, and the disk use while the load still runs.
-func (s Sustained) MixedRetention(ctx context.Context, b *runner.Environment, others []LongLived) error {
+func (s Sustained) MixedRetention(ctx context.Context, b *lab.CellEnv, others []LongLived) error {
 	return s.measure(ctx, b, s.Setup, func(ctx context.Context, t *testbed) error {
 		if err := s.measureDisk(ctx, t); err != nil {
 			return err
 		}
-		topics := []string{cluster.Topic}
+		topics := []string{process.LoadTopic}
 		var beside []*generator
 		for _, other := range others {
 			if err := t.createTopic(ctx, other.Topic, -1); err != nil {
@@ -218,7 +217,7 @@ func (s Sustained) measureSpace(ctx context.Context, t *testbed, topics []string
 
 // Restart stores that many bytes, stops the nodes and starts them with a cold page cache. It measures the time until
 // the nodes serve, and their memory before the stop and after the start.
-func (s Sustained) Restart(ctx context.Context, b *runner.Environment, bytes int64) error {
+func (s Sustained) Restart(ctx context.Context, b *lab.CellEnv, bytes int64) error {
 	const topic = "stored"
 	v := b.Rep.Values
 	return s.measure(ctx, b, s.Setup, func(ctx context.Context, t *testbed) (err error) {
@@ -261,7 +260,7 @@ func (s Sustained) Restart(ctx context.Context, b *runner.Environment, bytes int
 // memory returns the heap after a garbage collection, and the resident memory, in bytes per node.
 func (t *testbed) memory(ctx context.Context) (heap, resident float64, err error) {
 	for _, node := range t.cluster.Nodes {
-		if _, err := cluster.FetchPage(ctx, t.env.Http, node.Admin, "/debug/pprof/heap?gc=1"); err != nil {
+		if _, err := process.FetchPage(ctx, t.env.Http, node.Admin, "/debug/pprof/heap?gc=1"); err != nil {
 			return 0, 0, fmt.Errorf("collect the garbage of node %d: %w", node.ID, err)
 		}
 	}

@@ -7,12 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/load"
+	"dyno/bench/internal/lab"
 	"dyno/bench/internal/machine"
 	"dyno/bench/internal/process"
-	"dyno/bench/internal/runner"
 	"dyno/bench/record"
 	"dyno/bench/stats"
 )
@@ -63,7 +61,7 @@ const (
 
 // measure runs work on a fresh cluster. A load that could not be measured makes the repetition invalid instead of
 // ending the experiment.
-func (s Sustained) measure(ctx context.Context, b *runner.Environment, setup Setup,
+func (s Sustained) measure(ctx context.Context, b *lab.CellEnv, setup Setup,
 	work func(context.Context, *testbed) error) error {
 	err := withTestbed(ctx, b, setup, work)
 	if errors.Is(err, process.ErrInvalid) && ctx.Err() == nil {
@@ -75,7 +73,7 @@ func (s Sustained) measure(ctx context.Context, b *runner.Environment, setup Set
 
 // Saturate chooses the client settings that suit the system best, saturates an empty topic with them, and measures
 // the steady state.
-func (s Sustained) Saturate(ctx context.Context, b *runner.Environment) error {
+func (s Sustained) Saturate(ctx context.Context, b *lab.CellEnv) error {
 	var client Client
 	if !s.Kafka { // dyno's trial has a cluster of its own, because the measured load must begin with an empty WAL.
 		trial := s.Setup
@@ -111,7 +109,7 @@ func (s Sustained) Saturate(ctx context.Context, b *runner.Environment) error {
 func (s Sustained) chooseClient(ctx context.Context, t *testbed, warmup time.Duration) (best Client, err error) {
 	// One producer warms the brokers up: many would overload a cold JVM until their requests time out. If the brokers
 	// do not answer yet, the trial shows whether that lasts.
-	_, err = t.run(ctx, "warm up", t.spec(cluster.Topic, Client{Producers: 1}, warmup))
+	_, err = t.run(ctx, "warm up", t.spec(process.LoadTopic, Client{Producers: 1}, warmup))
 	if err != nil && !errors.Is(err, process.ErrInvalid) {
 		return best, err
 	}
@@ -125,7 +123,7 @@ func (s Sustained) chooseClient(ctx context.Context, t *testbed, warmup time.Dur
 		if rates[i] < 0 {
 			continue
 		}
-		spec := t.spec(cluster.Topic, s.Clients[i], s.Trial)
+		spec := t.spec(process.LoadTopic, s.Clients[i], s.Trial)
 		spec.Load.Warmup = s.Trial / 4
 		res, err := t.run(ctx, fmt.Sprintf("try client %d of %d", i+1, len(s.Clients)), spec)
 		switch {
@@ -179,7 +177,7 @@ func (s Sustained) measureDisk(ctx context.Context, t *testbed) error {
 // load stops.
 func (s Sustained) saturate(ctx context.Context, t *testbed, client Client, duration time.Duration,
 	atEnd func() error) (float64, error) {
-	g := t.start(ctx, "saturate", t.spec(cluster.Topic, client, duration+overtime))
+	g := t.start(ctx, "saturate", t.spec(process.LoadTopic, client, duration+overtime))
 	defer g.Close()
 	grown, err := t.awaitRetention(ctx, g)
 	if err != nil {
@@ -205,7 +203,7 @@ func (s Sustained) saturate(ctx context.Context, t *testbed, client Client, dura
 }
 
 // summarize stores the figures of a saturating load in the repetition. grown are the samples until retention began.
-func (s Sustained) summarize(b *runner.Environment, grown, all samples) error {
+func (s Sustained) summarize(b *lab.CellEnv, grown, all samples) error {
 	steady, level := steadyState(all.since(grown.last().elapsed + s.Settle))
 	if steady.records() == 0 {
 		return fmt.Errorf("%w: no record was acknowledged after retention began", process.ErrInvalid)
@@ -265,7 +263,7 @@ func steadyState(s samples) (_ samples, level string) {
 }
 
 // noteErrors counts the records of a load that failed or whose fate is unknown.
-func noteErrors(b *runner.Environment, res *load.Result) {
+func noteErrors(b *lab.CellEnv, res *lab.LoadResult) {
 	n := res.Report.Failed + res.Report.Unknown
 	b.Rep.Values["errors"] += float64(n)
 	if n > 0 {
@@ -281,7 +279,7 @@ func (s Sustained) checkOldest(ctx context.Context, t *testbed) (err error) {
 		if err := pause(ctx, 2*RetentionEvery); err != nil {
 			return err
 		}
-		var res *load.Result
+		var res *lab.LoadResult
 		if res, err = readOldest(ctx, t); err == nil {
 			return noteRead(t.env, res)
 		}
@@ -296,8 +294,8 @@ func (s Sustained) checkOldest(ctx context.Context, t *testbed) (err error) {
 
 const checkAttempts = 5
 
-func readOldest(ctx context.Context, t *testbed) (*load.Result, error) {
-	spec := t.spec(cluster.Topic, Client{}, 0)
+func readOldest(ctx context.Context, t *testbed) (*lab.LoadResult, error) {
+	spec := t.spec(process.LoadTopic, Client{}, 0)
 	spec.Readers = readers
 	g := t.start(ctx, "check the oldest records", spec)
 	defer g.Close()
@@ -306,7 +304,7 @@ func readOldest(ctx context.Context, t *testbed) (*load.Result, error) {
 }
 
 // noteRead stores how many records a reader checked. Error: ErrViolation if one was corrupted.
-func noteRead(b *runner.Environment, res *load.Result) error {
+func noteRead(b *lab.CellEnv, res *lab.LoadResult) error {
 	v := res.Detail.Verification
 	b.Rep.Values["checked"], b.Rep.Values["corrupted"] = float64(v.Read), float64(v.Corrupted+v.Foreign)
 	if v.Corrupted+v.Foreign > 0 { // Nobody else writes to the cluster, so a foreign record is a damaged one.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/runner"
+	"dyno/bench/internal/lab"
 	"dyno/bench/record"
 )
 
@@ -38,7 +38,7 @@ func TestSummaryKeepsThePhasesApart(t *testing.T) {
 		stretch{100, 2000, 600, 300})
 	s := Sustained{Setup: Setup{Nodes: 3, RecordBytes: 100, BudgetBytes: 10 * 4000 * 100},
 		Timing: Timing{Settle: 10 * time.Second, First: 10 * time.Second, Last: time.Minute}}
-	b := &runner.Environment{Rep: &record.Repetition{Values: map[string]float64{conclusion.ValueDiskWrite: 1.2}}}
+	b := &lab.CellEnv{Rep: &record.Repetition{Values: map[string]float64{conclusion.ValueDiskWrite: 1.2}}}
 	if err := s.summarize(b, all[:30], all); err != nil {
 		t.Fatal(err)
 	}

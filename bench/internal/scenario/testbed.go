@@ -11,11 +11,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dyno/bench/internal/cluster"
-	"dyno/bench/internal/load"
+	"dyno/bench/internal/lab"
 	"dyno/bench/internal/machine"
 	"dyno/bench/internal/process"
-	"dyno/bench/internal/runner"
 	"dyno/loadgen"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -56,8 +54,8 @@ func (s Setup) RetentionBytes() int64 {
 // testbed is a running cluster with the topic of a Setup.
 type testbed struct {
 	Setup
-	env     *runner.Environment
-	cluster *cluster.Cluster
+	env     *lab.CellEnv
+	cluster *process.Cluster
 	admin   *kadm.Client
 	dir     string // of the brokers' data
 
@@ -68,7 +66,7 @@ type testbed struct {
 
 // withTestbed starts a cluster on a fresh directory, creates the topic and calls work. It then stops the cluster,
 // deletes its data and waits for the writeback, so that the next cluster finds an idle disk.
-func withTestbed(ctx context.Context, b *runner.Environment, s Setup,
+func withTestbed(ctx context.Context, b *lab.CellEnv, s Setup,
 	work func(context.Context, *testbed) error) error {
 	t := &testbed{Setup: s, env: b, dir: filepath.Join(b.Dir, "cluster")}
 	t.say("start", "")
@@ -83,7 +81,7 @@ func withTestbed(ctx context.Context, b *runner.Environment, s Setup,
 		defer client.Close()
 		t.admin = kadm.NewClient(client)
 		t.admin.SetTimeoutMillis(int32(adminTimeout.Milliseconds()))
-		if err := t.createTopic(ctx, cluster.Topic, s.RetentionBytes()); err != nil {
+		if err := t.createTopic(ctx, process.LoadTopic, s.RetentionBytes()); err != nil {
 			return err
 		}
 		return work(ctx, t)
@@ -112,14 +110,14 @@ func (t *testbed) startCluster(ctx context.Context) (err error) {
 	args := []string{"--set", "log.retention.check.interval.ms=" + every, "--set", "log.initial.task.delay.ms=" + every}
 	if !t.Kafka {
 		program = t.env.Dyno
-		args, err = cluster.SettingsArgs(t.env.Dir, fmt.Sprintf(
+		args, err = process.SettingsArgs(t.env.Dir, fmt.Sprintf(
 			"wal: {budget_bytes: %d, segment_bytes: %d}\nlimits: {retention_every: %v}\n",
 			t.BudgetBytes, min(walSegmentBytes, t.BudgetBytes/walSegmentsMin), RetentionEvery))
 		if err != nil {
 			return err
 		}
 	}
-	t.cluster, err = cluster.Start(ctx, program, t.Nodes, t.dir, args...)
+	t.cluster, err = process.StartCluster(ctx, program, t.Nodes, t.dir, args...)
 	return err
 }
 
@@ -142,7 +140,7 @@ func (t *testbed) createTopic(ctx context.Context, name string, retentionBytes i
 
 // spec returns a load that saturates a topic for at most window.
 func (t *testbed) spec(topic string, client Client, window time.Duration) generatorSpec {
-	return generatorSpec{Client: client, Keyed: t.Keyed, Load: load.Spec{
+	return generatorSpec{Client: client, Keyed: t.Keyed, Load: lab.LoadSpec{
 		Brokers: strings.Split(t.cluster.Bootstrap, ","), Topic: topic, Partitions: t.Partitions, RF: t.Nodes,
 		Acks: "all", SizeBytes: t.RecordBytes, Window: window, Seed: t.env.Seed, Connect: adminTimeout,
 	}}
@@ -207,7 +205,7 @@ func (t *testbed) awaitRetention(ctx context.Context, g *generator) (samples, er
 	var listErr error
 	grown, err := g.until(func(samples) bool {
 		var starts kadm.ListedOffsets
-		if starts, listErr = t.offsets(ctx, t.admin.ListStartOffsets, cluster.Topic); listErr != nil {
+		if starts, listErr = t.offsets(ctx, t.admin.ListStartOffsets, process.LoadTopic); listErr != nil {
 			return false // A partition may be between two leaders; the next sample asks again.
 		}
 		if before == nil {
@@ -230,7 +228,7 @@ func (t *testbed) awaitRetention(ctx context.Context, g *generator) (samples, er
 // truncate deletes all records of the topic, and waits until the brokers have deleted the files.
 func (t *testbed) truncate(ctx context.Context) error {
 	t.say("delete the trial's records", "")
-	ends, err := t.offsets(ctx, t.admin.ListEndOffsets, cluster.Topic)
+	ends, err := t.offsets(ctx, t.admin.ListEndOffsets, process.LoadTopic)
 	if err != nil {
 		return err
 	}

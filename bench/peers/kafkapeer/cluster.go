@@ -18,7 +18,7 @@ import (
 	"syscall"
 	"time"
 
-	"dyno/bench/internal/cluster"
+	"dyno/bench/internal/process"
 	"dyno/bench/peers/launch"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -54,7 +54,7 @@ func Up(ctx context.Context, cfg Config, out, diagnostics io.Writer) error {
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 		return cmd
 	}
-	err = cluster.AtOnce(cfg.Nodes, func(i int) error { // a JVM starts slowly
+	err = process.Parallel(cfg.Nodes, func(i int) error { // a JVM starts slowly
 		file := cfg.file(i + 1)
 		err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(cfg.settings(i+1)), 0o644))
 		if err == nil {
@@ -74,7 +74,7 @@ func Up(ctx context.Context, cfg Config, out, diagnostics io.Writer) error {
 	for i := range brokers {
 		brokers[i] = run(append(slices.Clone(javaFlags), "kafka.Kafka", cfg.file(i+1))...)
 	}
-	err = launch.While(ctx, brokers, syscall.SIGKILL, func(ctx context.Context, nodes []cluster.Node) error {
+	err = launch.While(ctx, brokers, syscall.SIGKILL, func(ctx context.Context, nodes []process.Node) error {
 		var addrs []string
 		for i := range nodes {
 			nodes[i].Kafka, nodes[i].Config = cfg.addr(i+1), cfg.file(i+1)
@@ -96,7 +96,7 @@ func Up(ctx context.Context, cfg Config, out, diagnostics io.Writer) error {
 func await(ctx context.Context, addrs []string) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, readyWait, fmt.Errorf("the brokers did not find each other within %v", readyWait))
 	defer cancel()
-	return cluster.AwaitTrue(ctx, "the brokers know each other", func() (bool, error) {
+	return process.PollUntil(ctx, "the brokers know each other", func() (bool, error) {
 		ctx, cancel := context.WithTimeout(ctx, lookWait)
 		defer cancel()
 		cl, err := kgo.NewClient(kgo.SeedBrokers(addrs...))

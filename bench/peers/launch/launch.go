@@ -14,7 +14,6 @@ import (
 	"syscall"
 	"time"
 
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/process"
 )
 
@@ -25,7 +24,7 @@ var ErrEnded = errors.New("a server ended during the run")
 const endWait = 12 * time.Second
 
 // Work is what is done while servers run.
-type Work func(ctx context.Context, up []cluster.Node) error
+type Work func(ctx context.Context, up []process.Node) error
 
 // While starts a server with each command and has work done while all of them run: its
 // context ends with the first that does. All have ended when While returns, by that signal,
@@ -36,19 +35,19 @@ func While(ctx context.Context, cmds []*exec.Cmd, end syscall.Signal, work Work)
 	var watched sync.WaitGroup
 	defer func() {
 		fail(nil)
-		ended := cluster.AtOnce(len(up), func(i int) error { _, err := up[i].End(end, endWait); return err })
+		ended := process.Parallel(len(up), func(i int) error { _, err := up[i].End(end, endWait); return err })
 		watched.Wait()
 		if err == nil {
 			err = ended
 		}
 	}()
-	nodes := make([]cluster.Node, len(cmds))
+	nodes := make([]process.Node, len(cmds))
 	for i, cmd := range cmds {
 		p, err := process.Launch(fmt.Sprintf("node %d", i+1), cmd)
 		if err != nil {
 			return err
 		}
-		up, nodes[i] = append(up, p), cluster.Node{ID: i + 1, PID: cmd.Process.Pid}
+		up, nodes[i] = append(up, p), process.Node{ID: i + 1, PID: cmd.Process.Pid}
 		watched.Go(func() {
 			<-p.Exited
 			// It does not matter once it was asked to.
@@ -64,8 +63,8 @@ func While(ctx context.Context, cmds []*exec.Cmd, end syscall.Signal, work Work)
 
 // Tell writes one line of JSON that says where the servers listen, and blocks until ctx ends.
 // Error: its cause.
-func Tell(ctx context.Context, out io.Writer, bootstrap []string, nodes []cluster.Node) error {
-	err := json.NewEncoder(out).Encode(&cluster.Cluster{Bootstrap: strings.Join(bootstrap, ","), Nodes: nodes})
+func Tell(ctx context.Context, out io.Writer, bootstrap []string, nodes []process.Node) error {
+	err := json.NewEncoder(out).Encode(&process.Cluster{Bootstrap: strings.Join(bootstrap, ","), Nodes: nodes})
 	if err != nil {
 		return err
 	}

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"dyno/bench/internal/cluster"
+	"dyno/bench/internal/process"
 
 	"go.uber.org/goleak"
 )
@@ -20,8 +20,8 @@ func TestWhileAllRun(t *testing.T) {
 	gaveUp, failed := errors.New("the caller gave up"), errors.New("the work failed")
 	ctx, cancel := context.WithCancelCause(t.Context())
 	defer cancel(nil)
-	wait := func(ctx context.Context, _ []cluster.Node) error { <-ctx.Done(); return failed }
-	giveUp := func(ctx context.Context, up []cluster.Node) error { cancel(gaveUp); return wait(ctx, up) }
+	wait := func(ctx context.Context, _ []process.Node) error { <-ctx.Done(); return failed }
+	giveUp := func(ctx context.Context, up []process.Node) error { cancel(gaveUp); return wait(ctx, up) }
 	for _, c := range []struct {
 		second string
 		work   Work
@@ -29,13 +29,13 @@ func TestWhileAllRun(t *testing.T) {
 		says   string
 	}{
 		{"echo no port >&2; exit 3", wait, ErrEnded, "node 2 (exit status 3); its last words: no port"},
-		{"exec sleep 1000", func(context.Context, []cluster.Node) error { return nil }, nil, ""},
-		{"exec sleep 1000", func(context.Context, []cluster.Node) error { return failed }, failed, ""},
+		{"exec sleep 1000", func(context.Context, []process.Node) error { return nil }, nil, ""},
+		{"exec sleep 1000", func(context.Context, []process.Node) error { return failed }, failed, ""},
 		{"exec sleep 1000", giveUp, gaveUp, ""},
 	} {
-		var nodes []cluster.Node
+		var nodes []process.Node
 		servers := []*exec.Cmd{exec.Command("sleep", "1000"), exec.Command("sh", "-c", c.second)}
-		err := While(ctx, servers, syscall.SIGKILL, func(ctx context.Context, up []cluster.Node) error {
+		err := While(ctx, servers, syscall.SIGKILL, func(ctx context.Context, up []process.Node) error {
 			nodes = up
 			return c.work(ctx, up)
 		})

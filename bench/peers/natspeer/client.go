@@ -8,7 +8,7 @@ import (
 	"net/url"
 	"sync"
 
-	"dyno/bench/internal/cluster"
+	"dyno/bench/internal/process"
 	"dyno/loadgen"
 
 	"github.com/nats-io/nats.go"
@@ -77,7 +77,7 @@ func (s *system) Connect(_ context.Context, producer, stream int) (loadgen.Sende
 // Ends asks each stream for its last sequence: they begin at 1 and have no gaps.
 func (s *system) Ends(ctx context.Context) ([]int64, error) {
 	ends := make([]int64, len(s.held))
-	return ends, cluster.AtOnce(len(ends), func(i int) error {
+	return ends, process.Parallel(len(ends), func(i int) error {
 		return until(ctx, attemptWait, "a stream tells its end", func(ctx context.Context) error {
 			info, err := streamInfo(ctx, s.js, i)
 			if err == nil {

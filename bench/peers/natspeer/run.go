@@ -12,7 +12,6 @@ import (
 	"os/exec"
 	"syscall"
 
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/process"
 	"dyno/bench/peers/launch"
 	"dyno/loadgen"
@@ -26,7 +25,7 @@ import (
 // without Config.Keep, everything it made on the disk is gone. A violation is not an
 // error: see Result.Violation. Errors: serve's and loadgen.Run's.
 func Run(ctx context.Context, cfg Config) (res Result, err error) {
-	err = serve(ctx, &cfg, func(ctx context.Context, s *servers, up []cluster.Node) (err error) {
+	err = serve(ctx, &cfg, func(ctx context.Context, s *servers, up []process.Node) (err error) {
 		res, err = s.load(ctx, up)
 		return err
 	})
@@ -37,7 +36,7 @@ func Run(ctx context.Context, cfg Config) (res Result, err error) {
 // one line of JSON to out once all of them serve, and blocks until ctx ends. Errors:
 // serve's.
 func Up(ctx context.Context, cfg Config, out io.Writer) error {
-	err := serve(ctx, &cfg, func(ctx context.Context, s *servers, up []cluster.Node) error {
+	err := serve(ctx, &cfg, func(ctx context.Context, s *servers, up []process.Node) error {
 		return launch.Tell(ctx, out, s.urls(), up)
 	})
 	if errors.Is(err, context.Canceled) { // somebody asked for the end
@@ -49,7 +48,7 @@ func Up(ctx context.Context, cfg Config, out io.Writer) error {
 // serve has work done while three servers are up, with their data below cfg.Dir. When
 // it returns all have ended and, without Config.Keep, what they made on the disk is
 // gone. Errors: loadgen.ErrUsage, launch.While's.
-func serve(ctx context.Context, cfg *Config, work func(context.Context, *servers, []cluster.Node) error) (err error) {
+func serve(ctx context.Context, cfg *Config, work func(context.Context, *servers, []process.Node) error) (err error) {
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
@@ -58,7 +57,7 @@ func serve(ctx context.Context, cfg *Config, work func(context.Context, *servers
 	}
 	s := &servers{Config: cfg, Password: rand.Text(), Port: cfg.Port}
 	if s.Port == 0 {
-		if s.Port, err = cluster.FreePorts(serverCount); err != nil {
+		if s.Port, err = process.FreePorts(serverCount); err != nil {
 			return err
 		}
 	}
@@ -83,7 +82,7 @@ func serve(ctx context.Context, cfg *Config, work func(context.Context, *servers
 		cmds[s.Node] = exec.Command(self, ServerArg)
 		cmds[s.Node].Stdin = bytes.NewReader(told)
 	}
-	return launch.While(ctx, cmds, end, func(ctx context.Context, up []cluster.Node) error {
+	return launch.While(ctx, cmds, end, func(ctx context.Context, up []process.Node) error {
 		if err := s.await(ctx); err != nil {
 			return fmt.Errorf("%w NATS JetStream: %w", process.ErrStart, err)
 		}
@@ -107,7 +106,7 @@ func (s *servers) await(ctx context.Context) error {
 }
 
 // load loads the servers and puts the report together.
-func (s *servers) load(ctx context.Context, up []cluster.Node) (r Result, err error) {
+func (s *servers) load(ctx context.Context, up []process.Node) (r Result, err error) {
 	cfg := s.Config.load(s.urls())
 	if err := Attach(&cfg); err != nil {
 		return r, err
@@ -142,7 +141,7 @@ func (s *servers) load(ctx context.Context, up []cluster.Node) (r Result, err er
 }
 
 // use is what each server has used since it started.
-func use(up []cluster.Node) (all []ServerUse, err error) {
+func use(up []process.Node) (all []ServerUse, err error) {
 	for i, n := range up {
 		now, err := process.ReadUsage(n.PID)
 		if err != nil {

@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"dyno/bench/internal/cluster"
+	"dyno/bench/internal/process"
 	"dyno/loadgen"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -36,7 +36,7 @@ type servers struct {
 	Config   *Config
 	Made     bool // the directory of the data, for them
 	Password string
-	Port     int // of loopback, where clients reach the first one; routes are cluster.RaftOffset above
+	Port     int // of loopback, where clients reach the first one; routes are process.RaftOffset above
 	Node     int // which of them is told
 }
 
@@ -63,14 +63,14 @@ func (s *servers) urls() (all []string) {
 func (s *servers) options() *server.Options {
 	o := &server.Options{
 		ServerName: nodeName(s.Node), Host: host, Port: s.Port + s.Node, Username: user, Password: s.Password,
-		Cluster: server.ClusterOpts{Name: "dyno-peer", Host: host, Port: s.Port + cluster.RaftOffset + s.Node,
+		Cluster: server.ClusterOpts{Name: "dyno-peer", Host: host, Port: s.Port + process.RaftOffset + s.Node,
 			Username: user, Password: s.Password},
 		JetStream: true, StoreDir: s.dir(s.Node), SyncAlways: s.Config.Sync == SyncAlways,
 		NoSigs: true, // ours are handled where the program starts
 	}
 	for i := range serverCount {
 		if i != s.Node {
-			o.Routes = append(o.Routes, s.url("nats-route", i, cluster.RaftOffset))
+			o.Routes = append(o.Routes, s.url("nats-route", i, process.RaftOffset))
 		}
 	}
 	return o

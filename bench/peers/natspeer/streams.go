@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"dyno/bench/internal/cluster"
 	"dyno/bench/internal/process"
 	"dyno/loadgen"
 
@@ -64,7 +63,7 @@ func makeStreams(ctx context.Context, js jetstream.JetStream, streams int) (lead
 // until tries until it works or the connection is gone, each time for that long at most.
 func until(ctx context.Context, each time.Duration, what string, try func(context.Context) error) error {
 	var last error
-	err := cluster.AwaitTrue(ctx, what, func() (bool, error) {
+	err := process.PollUntil(ctx, what, func() (bool, error) {
 		attempt, cancel := context.WithTimeout(ctx, each)
 		defer cancel()
 		if last = try(attempt); errors.Is(last, nats.ErrConnectionClosed) {
@@ -139,7 +138,7 @@ func (s *system) Read(ctx context.Context, ends []int64, take func(*kgo.Record))
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	var taking sync.Mutex
-	_ = cluster.AtOnce(len(ends), func(i int) error {
+	_ = process.Parallel(len(ends), func(i int) error {
 		err := s.readStream(ctx, i, ends[i], func(r *kgo.Record) {
 			taking.Lock()
 			defer taking.Unlock()

@@ -1,0 +1,468 @@
+package benchmark
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/lab"
+	"dyno/bench/internal/process"
+	"dyno/bench/internal/report"
+	"dyno/bench/record"
+	"dyno/loadgen"
+)
+
+const (
+	suiteName     = "produce"
+	suiteQuestion = "How many durable records a second do these brokers take at full load, " +
+		"and how long does a record wait at half load?"
+)
+
+// expectation is what a run is thought to find, by those of the same settings below results.
+func (c *SuiteConfig) expectation() string {
+	text := "Every acknowledged record is read back once and in order."
+	if !c.Burst {
+		return text + " WAL reclaim and retention are active in every timed window."
+	}
+	if c.RecordBytes != 1024 || c.Acks != "all" {
+		return text
+	}
+	switch c.Nodes {
+	case 1:
+		text += " One broker that shares two cores with the client takes 300,000 to 900,000 records/s of 1 KiB, " +
+			"depending on the disk; p99 is 5 to 20 ms at half load."
+	case 3:
+		text += " Three brokers that share two cores and one disk with the client take 130,000 to 260,000 records/s of 1 KiB, " +
+			"depending on the disk; p99 is 25 to 85 ms at half load."
+	}
+	return text
+}
+
+// SuiteConfig is one run of a suite. The zero value of a field is its default.
+type SuiteConfig struct {
+	Dyno        []string      // program and leading arguments of dyno; required
+	Nodes       int           // brokers: 3
+	Partitions  int           // 8
+	RecordBytes int           // 1024
+	Producers   int           // 2
+	Acks        string        // all
+	Repetitions int           // of each arm: 3
+	Warmup      time.Duration // 2 s
+	Window      time.Duration // timed: 15 s, of a burst 5 s, at full size 10 minutes
+	HalfWindow  time.Duration // timed, at half load: Window if that is set, otherwise 5 s, at full size 1 minute
+	Seed        uint64        // of the first repetition: 1
+	Profile     bool          // add a profiled repetition that is never quoted
+
+	Burst     bool  // measure empty brokers with their default settings instead of the steady state
+	FullSize  bool  // default to the WAL budget of a production node, and to one repetition of 10 minutes
+	WALBudget int64 // bytes of each node, from which retention follows: 512 MiB, less for over three nodes
+}
+
+// These bound the WAL budget. With less, a WAL segment would not hold the largest batches.
+const (
+	walBudgetMin    = 64 << 20
+	walBudgetMax    = 1 << 40
+	walBudgetScaled = 512 << 20 // Eight WAL segments of the default size. Three nodes retain about 5 GiB with it.
+)
+
+func (c *SuiteConfig) setDefaults() {
+	c.Nodes = cmp.Or(c.Nodes, 3)
+	c.Partitions = cmp.Or(c.Partitions, 8)
+	c.RecordBytes = cmp.Or(c.RecordBytes, 1024)
+	c.Producers = cmp.Or(c.Producers, conclusion.SuiteProducers)
+	c.Acks = cmp.Or(c.Acks, "all")
+	c.Warmup = cmp.Or(c.Warmup, 2*time.Second)
+	c.Seed = cmp.Or(c.Seed, 1)
+	repetitions, window, halfWindow := 3, 15*time.Second, 5*time.Second
+	switch {
+	case c.Burst:
+		window = 5 * time.Second
+	case c.FullSize:
+		repetitions, window, halfWindow = 1, 10*time.Minute, time.Minute
+		c.WALBudget = cmp.Or(c.WALBudget, lab.DefaultWALBudget)
+	default:
+		c.WALBudget = cmp.Or(c.WALBudget, walBudgetScaled/int64(max(1, (c.Nodes+2)/3))>>20<<20)
+	}
+	c.Repetitions = cmp.Or(c.Repetitions, repetitions)
+	c.HalfWindow = cmp.Or(c.HalfWindow, c.Window, halfWindow)
+	c.Window = cmp.Or(c.Window, window)
+}
+
+func (c *SuiteConfig) validate() error {
+	if _, err := loadgen.ParseAcks(c.Acks); err != nil {
+		return fmt.Errorf("%w: %v", process.ErrUsage, err)
+	}
+	switch {
+	case c.Nodes < 1 || c.Nodes > process.PortStep:
+		return fmt.Errorf("%w: %d nodes: want 1 to %d", process.ErrUsage, c.Nodes, process.PortStep)
+	case c.Producers < 1 || c.Producers > suiteProducersMax:
+		return fmt.Errorf("%w: %d producers: want 1 to %d", process.ErrUsage, c.Producers, suiteProducersMax)
+	case c.Repetitions < 1 || c.Repetitions > 100:
+		return fmt.Errorf("%w: %d repetitions: want 1 to 100", process.ErrUsage, c.Repetitions)
+	case c.Partitions < 1:
+		return fmt.Errorf("%w: %d partitions: want at least 1", process.ErrUsage, c.Partitions)
+	case min(c.Window, c.HalfWindow) < lab.WindowMin:
+		return fmt.Errorf("%w: a window of %v: want at least %v", process.ErrUsage,
+			min(c.Window, c.HalfWindow), lab.WindowMin)
+	case c.Burst && (c.FullSize || c.WALBudget != 0 || c.HalfWindow != c.Window):
+		return fmt.Errorf("%w: --burst cannot be combined with --full-size, --wal-budget or --half-window",
+			process.ErrUsage)
+	case !c.Burst && (c.WALBudget < walBudgetMin || c.WALBudget > walBudgetMax):
+		return fmt.Errorf("%w: a WAL budget of %d MiB: want %d to %d", process.ErrUsage,
+			c.WALBudget>>20, walBudgetMin>>20, walBudgetMax>>20)
+	case c.RecordBytes < 64 || c.RecordBytes > 1<<20:
+		return fmt.Errorf("%w: records of %d bytes: want 64 to 1048576", process.ErrUsage, c.RecordBytes)
+	}
+	return process.CheckDyno(c.Dyno)
+}
+
+// suiteProducersMax is what the generator takes.
+const suiteProducersMax = 1024
+
+// described is the effective configuration as results print it.
+func (c *SuiteConfig) described() map[string]any {
+	d := map[string]any{
+		"nodes": c.Nodes, "partitions": c.Partitions, "rf": c.rf(), "record_bytes": c.RecordBytes,
+		"producers": c.Producers, "acks": c.Acks, "repetitions": c.Repetitions,
+		"warmup_s": c.Warmup.Seconds(), "window_s": c.Window.Seconds(),
+		"linger_ms": 0, "compression": "none", "inflight": 5, "sticky_bytes": loadgen.StickyBytes, "fsync": true,
+	}
+	if !c.Burst {
+		maps.Copy(d, c.storage().Described())
+		d["half_window_s"], d["verification"] = c.HalfWindow.Seconds(), "live"
+	}
+	return d
+}
+
+// params tell an arm from that of another configuration. The usual number of producers
+// stands in none: results from before there was a choice have no word of it.
+func (c *SuiteConfig) params() map[string]string {
+	p := map[string]string{"nodes": fmt.Sprint(c.Nodes), "size": fmt.Sprint(c.RecordBytes), "partitions": fmt.Sprint(c.Partitions), "acks": c.Acks}
+	if c.Producers != conclusion.SuiteProducers {
+		p["producers"] = fmt.Sprint(c.Producers)
+	}
+	if !c.Burst {
+		p["wal-budget"] = conclusion.SizeName(int(c.WALBudget))
+	}
+	return p
+}
+
+func (c *SuiteConfig) storage() lab.Storage {
+	return lab.NewStorage(c.WALBudget, c.Nodes, c.Partitions, c.rf())
+}
+
+// diskNeed bounds the disk use of a repetition with a timed window of that length.
+func (c *SuiteConfig) diskNeed(window time.Duration) int64 {
+	if c.Burst {
+		return lab.DiskNeed(c.Warmup + window)
+	}
+	return c.storage().DiskNeed()
+}
+
+func (c *SuiteConfig) rf() int { return min(c.Nodes, 3) }
+
+// spec is the load of a repetition, saturating until it gets a rate.
+func (c *SuiteConfig) spec() lab.LoadSpec {
+	return lab.LoadSpec{Partitions: c.Partitions, RF: c.rf(), Acks: c.Acks, SizeBytes: c.RecordBytes, Producers: c.Producers,
+		Warmup: c.Warmup, Window: c.Window}
+}
+
+// suite is a run of SuiteConfig in progress. One goroutine owns it.
+type suite struct {
+	*lab.Execution
+	cfg   *SuiteConfig
+	power float64 // the generator's own capacity, from its last probe
+
+	// In the steady state the half loads are not turns of the runner: see measureSteady.
+	halves     []record.Repetition
+	halfPhases []string
+}
+
+// RunSuite measures the suite `produce`, writes a result directory and prints
+// the table. It blocks until everything it started has ended, also when ctx is
+// cancelled; nothing is left behind then. One lab runs per machine. The run is
+// returned also when it is not good. Errors: ErrUsage, ErrBusy, ErrNoSpace,
+// ErrStart, ErrViolation, ErrInvalid.
+func RunSuite(ctx context.Context, opt lab.Options, cfg SuiteConfig) (_ *record.Run, err error) {
+	cfg.setDefaults()
+	if err := cfg.validate(); err != nil {
+		return nil, err
+	}
+	opt.Source = record.SourceOf(cfg.Dyno[0])
+	s := &suite{cfg: &cfg}
+	e := s.experiment()
+	turns := turnsOf(e, cfg.Seed)
+	steps := len(turns)
+	if cfg.Profile {
+		steps++
+	}
+	if s.Execution, err = lab.OpenExecution(ctx, &opt, e, lab.ExperimentConfig{Dyno: cfg.Dyno}, steps); err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, s.Close()) }()
+	if cfg.Burst {
+		s.Lab.CautionLast(conclusion.BurstNote)
+	} else if opt.Terminal {
+		fmt.Fprintln(opt.Err, "steady state:", conclusion.StorageText(e.Config))
+	}
+	if err := s.All(ctx, slices.Values(turns)); err != nil {
+		return nil, err
+	}
+	run, err := s.publish()
+	if err != nil {
+		return nil, err
+	}
+	if cfg.Profile {
+		result := filepath.Join(opt.Results, run.ID)
+		if err := s.profile(ctx, run.ID); err != nil {
+			return run, errors.Join(lab.VerdictError(run), fmt.Errorf("the result is in %s, but its profiles failed: %w", result, err))
+		}
+		if _, err := report.Write(result); err != nil { // again, now that there are profiles to show
+			return run, err
+		}
+	}
+	return run, lab.VerdictError(run)
+}
+
+func (s *suite) experiment() *lab.Experiment {
+	e := &lab.Experiment{Name: suiteName, Question: suiteQuestion, Expectation: s.cfg.expectation(), Config: s.cfg.described(),
+		Units: lab.LoadUnits, DiskNeed: s.cfg.diskNeed(s.cfg.Window), Anew: true}
+	if !s.cfg.Burst {
+		e.Units = lab.SustainedUnits
+		e.Cells = []lab.Cell{{Arm: conclusion.ArmSaturate, Params: s.cfg.params(), Repetitions: s.cfg.Repetitions,
+			Measure: s.measureSteady}}
+		return e
+	}
+	for _, arm := range []string{conclusion.ArmSaturate, conclusion.ArmHalf} {
+		e.Cells = append(e.Cells, lab.Cell{Arm: arm, Params: s.cfg.params(), Repetitions: s.cfg.Repetitions,
+			Measure: func(ctx context.Context, b *lab.CellEnv) error { return s.measureBurst(ctx, b, arm) }})
+	}
+	return e
+}
+
+// turnsOf lists the repetitions in the order they run: all saturating ones first,
+// because every repetition of half offers half of their median, one rate. The
+// arms are not compared with each other, so drift between them does no harm.
+func turnsOf(e *lab.Experiment, seed uint64) (turns []lab.Turn) {
+	for i, c := range e.Cells {
+		for n := 1; n <= c.Repetitions; n++ {
+			name := fmt.Sprintf("%s, repetition %d", conclusion.ArmTitle(c.Arm), n)
+			turns = append(turns, lab.Turn{Cell: i, Number: n, Seed: seed + uint64(n-1), Name: name})
+		}
+	}
+	return turns
+}
+
+// measureBurst runs one repetition. The generator leaves its histograms where publish finds them.
+func (s *suite) measureBurst(ctx context.Context, b *lab.CellEnv, arm string) error {
+	spec := s.cfg.spec()
+	if arm == conclusion.ArmHalf {
+		most, ok := b.Earlier(conclusion.ArmSaturate, "throughput")
+		if !ok {
+			b.Rep.Status, b.Rep.Problem = record.Invalid, "no saturating repetition was good, so half of it is not known"
+			return nil
+		}
+		spec.Rate, spec.Capacity = most/2, s.power // same shape, probed a minute ago
+	}
+	spec.Out = conclusion.RepDir(s.files(), arm, b.Rep.Number)
+	if err := os.MkdirAll(spec.Out, 0o755); err != nil {
+		return err
+	}
+	err := b.Load(ctx, s.cfg.Nodes, spec)
+	if l := b.Loaded.Load; l != nil {
+		s.power = cmp.Or(l.Detail.Capacity, s.power)
+	}
+	return err
+}
+
+// files is where repetitions keep their files until there is a result.
+func (s *suite) files() string { return filepath.Join(s.Lab.Work.Path, conclusion.RepsDir) }
+
+// profileWindow is the timed window of a profiled repetition: long enough for
+// all profiles of profileParts one after another, since each disturbs the next.
+const profileWindow = 20 * time.Second
+
+// profileParts are fetched in this order. The flight recorder, started first and
+// dumped last, holds the seconds before its dump.
+var profileParts = []struct{ file, path string }{
+	{"cpu.pprof", "/debug/pprof/profile?seconds=5"},
+	{"mutex.pprof", "/debug/pprof/mutex?seconds=3"},
+	{"block.pprof", "/debug/pprof/block?seconds=3"},
+	{"heap.pprof", "/debug/pprof/heap"},
+	{"fgprof.pprof", "/debug/fgprof?seconds=3"},
+	{"flight.trace", "/debug/flight"},
+}
+
+// profile runs one more saturating repetition with every profile on. Its figures
+// are thrown away: a profiled run is never quoted. Error: ErrViolation where it lost
+// something all the same.
+func (s *suite) profile(ctx context.Context, id string) error {
+	spec, into := s.cfg.spec(), filepath.Join(s.Lab.Opt.Profiles, id)
+	spec.Window = profileWindow
+	s.DiskNeed = s.cfg.diskNeed(spec.Window)
+	s.Cells = []lab.Cell{{Arm: "profile", Repetitions: 1, Measure: func(ctx context.Context, b *lab.CellEnv) error {
+		found := filepath.Join(b.Dir, "profiles")
+		t, err := s.trial(b, spec)
+		if err != nil {
+			return err
+		}
+		t.Beside = func(ctx context.Context, c *process.Cluster) error {
+			return s.fetchProfiles(ctx, c.Nodes[0].Admin, found)
+		}
+		m, err := t.Run(ctx)
+		if err == nil {
+			err = m.Kept()
+		}
+		if err != nil {
+			return err
+		}
+		if err := os.CopyFS(into, os.DirFS(found)); err != nil {
+			return errors.Join(err, os.RemoveAll(into)) // nobody else's: the result's number is not taken there
+		}
+		return nil
+	}}}
+	if err := s.All(ctx, slices.Values(turnsOf(s.Experiment, s.cfg.Seed))); err != nil {
+		return err
+	}
+	if rep := s.Ledger.Line("profile", 1).Repetition; rep.Status == record.Failed {
+		return fmt.Errorf("%w: %s", process.ErrViolation, rep.Problem)
+	}
+	s.Lab.Progress.Clear()
+	_, err := fmt.Fprintf(s.Lab.Opt.Out, "profiles: %s (of a separate run; look with `go tool pprof` and `go tool trace`)\n", into)
+	return err
+}
+
+// fetchProfiles saves the profiles of one node, one after another.
+func (s *suite) fetchProfiles(ctx context.Context, admin, into string) error {
+	if err := os.MkdirAll(into, 0o755); err != nil {
+		return err
+	}
+	if err := process.FetchInto(ctx, s.Http, http.MethodPost, process.AdminURL(admin, "/debug/flight/start"), ""); err != nil {
+		return err
+	}
+	for _, part := range profileParts {
+		if err := process.FetchInto(ctx, s.Http, http.MethodGet, process.AdminURL(admin, part.path), filepath.Join(into, part.file)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// suiteVerdict is failed if any repetition broke a promise, else invalid if an arm has
+// no majority of good ones, else ok: as in an experiment, a repetition that says
+// nothing is named, counts for nothing, and costs only itself.
+func suiteVerdict(run *record.Run) record.Verdict {
+	v := record.Verdict{Result: record.OK}
+	records, unchecked := 0.0, 0.0
+	var unsaid []string
+	for _, arm := range run.Arms {
+		for _, rep := range arm.Repetitions {
+			records, unchecked = records+rep.Values["acked"], unchecked+rep.Values[conclusion.ValueUnchecked]
+			text := fmt.Sprintf("%s, repetition %d: %s", arm.Name, rep.Number, rep.Problem)
+			switch rep.Status {
+			case record.Failed:
+				return record.Verdict{Result: record.Failed, Text: text}
+			case record.Invalid:
+				unsaid = append(unsaid, text)
+			}
+		}
+		if !conclusion.MostlyGood(&arm) {
+			v.Result = record.Invalid
+		}
+	}
+	if v.Result == record.OK && unchecked > 0 {
+		v.Text = conclusion.UncheckedText(unchecked, records)
+	} else if v.Result == record.OK {
+		v.Text = fmt.Sprintf("all %.0f acknowledged records were read back once, in order and unchanged", records)
+	}
+	if len(unsaid) > 0 {
+		v.Text = conclusion.Join(v.Text, "not counted: "+strings.Join(unsaid, "; "))
+	}
+	return v
+}
+
+// publish judges the run, writes the result and prints it beside the last one of this machine.
+func (s *suite) publish() (*record.Run, error) {
+	run := s.Result()
+	if !s.cfg.Burst {
+		s.addHalves(run)
+	}
+	run.Kind, run.Verdict = record.KindSuite, suiteVerdict(run)
+	s.Lab.Finish(run)
+	results, machine := s.Lab.Opt.Results, run.Environment.Fingerprint
+	alike := func(then *record.Run) bool { return conclusion.Comparable(run, then) }
+	last, err := record.Latest(results, suiteName, machine, alike)
+	if err == nil && last == nil {
+		last, err = record.Latest(results, suiteName, machine, nil)
+	}
+	if err != nil {
+		return nil, err
+	}
+	where, err := s.Seal(run, suiteName, func(dir *record.Dir) error { return s.keepFiles(run, dir.Path()) })
+	if err != nil {
+		return nil, err
+	}
+	w := s.Lab.Opt.Out
+	if err := conclusion.WriteTable(w, run); err != nil {
+		return nil, err
+	}
+	if last == nil {
+		fmt.Fprintln(w, "\nNo earlier good result of this machine to compare with.")
+	} else if err := conclusion.WriteChange(w, run, last.Run); err != nil {
+		return nil, err
+	}
+	_, err = fmt.Fprint(w, where)
+	return run, err
+}
+
+// keepFiles puts the latencies of all repetitions into the result, which the report pools, and
+// all files of the half arm's middle one (of the saturating one, if no half was good) at its
+// top, where tools and the report look for them.
+func (s *suite) keepFiles(run *record.Run, result string) error {
+	reps := filepath.Join(result, conclusion.RepsDir)
+	if err := os.CopyFS(reps, os.DirFS(s.files())); err != nil {
+		return err
+	}
+	files, err := filepath.Glob(filepath.Join(reps, "*", "*"))
+	for _, file := range files {
+		if filepath.Base(file) != "latency.hlog" {
+			err = errors.Join(err, os.Remove(file))
+		}
+	}
+	if err != nil {
+		return err
+	}
+	for _, name := range []string{conclusion.ArmHalf, conclusion.ArmSaturate} {
+		number := middleRepetition(run.Arm(name), "response_p99")
+		if number == 0 {
+			continue
+		}
+		run.Notes = append(run.Notes, fmt.Sprintf(
+			"the histograms beside run.json are of %s, repetition %d: the middle one by p99 response", conclusion.ArmTitle(name), number))
+		return os.CopyFS(result, os.DirFS(conclusion.RepDir(s.files(), name, number)))
+	}
+	return nil
+}
+
+// middleRepetition is the number of the good repetition with the median value
+// (the lower of two), 0 if there is none.
+func middleRepetition(arm *record.Arm, value string) int {
+	good := slices.DeleteFunc(slices.Clone(arm.Repetitions), func(rep record.Repetition) bool {
+		_, ok := rep.Values[value]
+		return !ok || rep.Status != record.OK
+	})
+	if len(good) == 0 {
+		return 0
+	}
+	slices.SortFunc(good, func(a, b record.Repetition) int { return cmp.Compare(a.Values[value], b.Values[value]) })
+	return good[(len(good)-1)/2].Number
+}

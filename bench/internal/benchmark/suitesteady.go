@@ -1,0 +1,104 @@
+package benchmark
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/lab"
+	"dyno/bench/internal/process"
+	"dyno/bench/record"
+)
+
+// trial returns the load of a repetition. Unless the suite measures a burst, the brokers get the suite's storage
+// settings and are filled past their WAL budget and retention limit first.
+func (s *suite) trial(b *lab.CellEnv, spec lab.LoadSpec) (*lab.Trial, error) {
+	if s.cfg.Burst {
+		return b.Trial(s.cfg.Nodes, spec), nil
+	}
+	storage := s.cfg.storage()
+	settings, err := storage.Settings("")
+	if err != nil {
+		return nil, err
+	}
+	up, err := process.SettingsArgs(b.Dir, settings)
+	spec.Live = true
+	t := b.Trial(s.cfg.Nodes, spec, up...)
+	t.Sustained, t.Fill = true, storage.FillRecords(s.cfg.RecordBytes)
+	return t, err
+}
+
+// measureSteady runs one repetition of both loads on the same brokers, because filling them takes as long as a timed
+// window. The half load offers half of the rate that the full load has just reached.
+func (s *suite) measureSteady(ctx context.Context, b *lab.CellEnv) error {
+	t, err := s.trial(b, s.cfg.spec())
+	if err != nil {
+		return err
+	}
+	half := record.Repetition{Number: b.Rep.Number, Seed: b.Seed, Status: record.Invalid, Values: map[string]float64{},
+		Problem: "the full load before it does not count, so half of its rate is not known"}
+	err = t.On(ctx, func(ctx context.Context, c *process.Cluster) (err error) {
+		b.Phase, err = s.loadOnce(ctx, t, c, conclusion.ArmSaturate, b.Rep)
+		if err != nil || b.Rep.Status != record.OK {
+			return err
+		}
+		t.Name = fmt.Sprintf("%s, repetition %d", conclusion.ArmTitle(conclusion.ArmHalf), half.Number)
+		t.Fill, t.Spec.Rate, t.Spec.Window = 0, b.Rep.Values["throughput"]/2, s.cfg.HalfWindow
+		half.Status, half.Problem = record.OK, ""
+		phase, err := s.loadOnce(ctx, t, c, conclusion.ArmHalf, &half)
+		if phase != "" && !slices.Contains(s.halfPhases, phase) {
+			s.halfPhases = append(s.halfPhases, phase)
+		}
+		return err
+	})
+	s.halves = append(s.halves, half)
+	if errors.Is(err, process.ErrStart) {
+		return fmt.Errorf("%w (if this dyno does not know the settings of the steady state, use --burst)", err)
+	}
+	return err
+}
+
+// loadOnce puts the load of a trial on running brokers and judges it. It returns the state of the WAL's space.
+func (s *suite) loadOnce(ctx context.Context, t *lab.Trial, c *process.Cluster, arm string,
+	rep *record.Repetition) (phase string, err error) {
+	t.Spec.Out, t.Spec.Capacity = conclusion.RepDir(s.files(), arm, rep.Number), s.power
+	if err := os.MkdirAll(t.Spec.Out, 0o755); err != nil {
+		return "", err
+	}
+	start := time.Now()
+	m, err := t.Load(ctx, c)
+	rep.Seconds = time.Since(start).Seconds()
+	if errors.Is(err, process.ErrInvalid) { // A cluster that stops answering costs one repetition.
+		rep.Status, rep.Problem = record.Invalid, err.Error()
+		return "", nil
+	}
+	if err == nil {
+		err = t.Judge(rep, m)
+	}
+	if err != nil {
+		return "", err
+	}
+	s.power = cmp.Or(m.Load.Detail.Capacity, s.power)
+	if rep.Status != record.Failed { // A broken promise says more than a lost node.
+		err = c.Whole()
+	}
+	return m.Watch.Phase(), err
+}
+
+// addHalves adds the half loads to the result. Each one ran right after the full load of the same number.
+func (s *suite) addHalves(run *record.Run) {
+	for i := range s.halves {
+		run.Arms[0].Repetitions[i].Order, s.halves[i].Order = 2*i+1, 2*i+2
+	}
+	arm := record.Arm{Name: conclusion.ArmHalf, Params: s.cfg.params(), Repetitions: s.halves}
+	if len(s.halfPhases) > 0 {
+		arm.Observed = map[string]string{conclusion.ObservedPhase: strings.Join(s.halfPhases, ",")}
+	}
+	run.Arms = append(run.Arms, arm)
+}

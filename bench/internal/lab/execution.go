@@ -1,0 +1,219 @@
+package lab
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"net/http"
+	"slices"
+	"time"
+
+	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/process"
+	"dyno/bench/record"
+)
+
+// Execution is a run in progress. One goroutine owns it.
+type Execution struct {
+	*Experiment
+	Lab    *Lab
+	Ledger *Ledger
+	Peers  string       // the dyno-peers program
+	Dyno   []string     // program and leading arguments
+	Http   *http.Client // to the admin addresses of brokers
+	said   int          // how many of the lab's cautions the ledger has
+}
+
+// Open takes the machine for so many turns of an experiment, and finds what an interrupted
+// run of the same configuration left. Errors: those of Open.
+func OpenExecution(ctx context.Context, opt *Options, e *Experiment, cfg ExperimentConfig, turns int) (*Execution, error) {
+	for i := range e.Cells {
+		e.DiskNeed = max(e.DiskNeed, e.Cells[i].DiskNeed)
+	}
+	l, err := Open(ctx, opt, e.DiskNeed, turns)
+	if err != nil {
+		return nil, err
+	}
+	x := &Execution{Experiment: e, Lab: l, Ledger: &Ledger{}, Peers: cfg.Peers, Dyno: cfg.Dyno,
+		Http: &http.Client{Transport: &http.Transport{}}}
+	if opt.Source.Exact() && !e.Anew { // another program of the same name may be another program
+		if err := x.resume(turns); err != nil {
+			return nil, errors.Join(err, l.Close())
+		}
+	}
+	return x, nil
+}
+
+// resume opens the ledger, and says again what was said while that was measured which it has.
+func (x *Execution) resume(turns int) (err error) {
+	if x.Ledger, err = openLedger(x.Lab.Opt.Results, x.Experiment, &x.Lab.Env, x.Lab.Opt.Source, turns); err != nil {
+		return err
+	}
+	var said []string
+	for _, line := range x.Ledger.lines {
+		said = append(said, line.Cautions...)
+	}
+	x.Lab.Cautions, x.said = append(said, x.Lab.Cautions...), len(said)
+	return nil
+}
+
+// Close gives the machine back. What a ledger has stays for another invocation.
+func (x *Execution) Close() error {
+	x.Http.CloseIdleConnections()
+	return errors.Join(x.Ledger.close(), x.Lab.Close())
+}
+
+// All makes the turns that the ledger does not have yet.
+func (x *Execution) All(ctx context.Context, turns iter.Seq[Turn]) error {
+	order := 0
+	for t := range turns {
+		order++
+		if x.Ledger.Line(x.Cells[t.Cell].Arm, t.Number) != nil {
+			x.Lab.Progress.Skip()
+			continue
+		}
+		begun := time.Now()
+		err := x.turn(ctx, t, order)
+		if err != nil && !x.Anew {
+			err = &Interrupted{Kept: x.Ledger.kept(), Of: x.Lab.Progress.Total, Err: err}
+		}
+		if err != nil {
+			return err
+		}
+		x.Lab.Progress.Step(time.Since(begun))
+	}
+	return nil
+}
+
+// turn makes one, and keeps what came of it with what has been said since the one before.
+func (x *Execution) turn(ctx context.Context, t Turn, order int) error {
+	if err := x.Lab.Between(ctx, t.Name); err != nil {
+		return err
+	}
+	if err := RequireFree(x.Lab.Work.Path, x.DiskNeed); err != nil {
+		return err
+	}
+	line, err := x.measure(ctx, t)
+	if err != nil {
+		return fmt.Errorf("%s: %w", t.Name, err)
+	}
+	line.Repetition.Order, line.Cautions = order, x.Lab.Cautions[x.said:]
+	x.said = len(x.Lab.Cautions)
+	return x.Ledger.add(line)
+}
+
+// measure runs one repetition of a cell in fresh processes and a fresh directory.
+func (x *Execution) measure(ctx context.Context, t Turn) (LedgerLine, error) {
+	c := &x.Cells[t.Cell]
+	line := LedgerLine{Arm: c.Arm, Repetition: record.Repetition{Number: t.Number, Seed: t.Seed, Status: record.OK,
+		Values: map[string]float64{}}}
+	rep := &line.Repetition
+	dir, err := x.Lab.Work.Fresh()
+	if err != nil {
+		return line, err
+	}
+	b := &CellEnv{Lab: x.Lab, Http: x.Http, Dyno: x.Dyno, Peers: x.Peers, Dir: dir, Seed: t.Seed, Rep: rep,
+		Name: t.Name, Earlier: x.Ledger.median}
+	measure := c.Measure
+	if measure == nil {
+		measure = c.work
+	}
+	begun := time.Now()
+	err = measure(ctx, b)
+	switch {
+	case errors.Is(err, process.ErrViolation):
+		rep.Status, rep.Problem = record.Failed, err.Error()
+	case err != nil:
+		return line, BlameDisk(dir, err)
+	}
+	if rep.Seconds == 0 {
+		rep.Seconds = time.Since(begun).Seconds()
+	}
+	line.Phase, line.Observed = b.Phase, b.Observed
+	return line, x.Lab.Work.Settle(dir)
+}
+
+// Result is what was measured, not judged yet.
+func (x *Execution) Result() *record.Run {
+	run := &record.Run{Kind: record.KindExperiment, Question: x.Question, Expectation: x.Expectation, Config: x.Config, Units: x.Units}
+	for _, c := range x.Cells {
+		arm := x.Ledger.arm(c.Arm)
+		arm.Params = c.Params
+		run.Arms = append(run.Arms, arm)
+		for _, rep := range arm.Repetitions {
+			run.Seeds = append(run.Seeds, rep.Seed)
+		}
+	}
+	slices.Sort(run.Seeds)
+	run.Seeds = slices.Compact(run.Seeds)
+	return run
+}
+
+// Seal writes a judged run into a result of that name, with the files of other if that is
+// set, and removes the ledger. It returns where the result is, for people.
+func (x *Execution) Seal(run *record.Run, name string, other func(*record.Dir) error) (where string, err error) {
+	dir, report, err := x.Lab.Seal(run, name, other)
+	if err != nil {
+		return "", err
+	}
+	x.Lab.Progress.Clear()
+	return fmt.Sprintf("\nresult: %s\nreport: %s\n", dir.Path(), report), x.Ledger.done()
+}
+
+// Publish judges the run by the experiment's targets, writes the result and prints it.
+func (x *Execution) Publish(cfg ExperimentConfig) (*record.Run, error) {
+	run := x.Result()
+	if x.Derive != nil {
+		x.Derive(run)
+	}
+	if x.Long {
+		run.Verdict = x.concludeLong(run, cfg.Quick)
+	} else {
+		run.Verdict = conclusion.Conclude(run, x.Targets)
+	}
+	if x.Answer != nil {
+		text, factors := x.Answer(run)
+		run.Verdict.Text, run.Verdict.Factors = conclusion.Join(text, run.Verdict.Text), factors
+	}
+	run.Verdict.Fits = conclusion.Fits(run)
+	if x.Ledger.Resumed > 0 {
+		x.Lab.CautionLast(fmt.Sprintf("%d repetitions come from an interrupted invocation on the same machine and commit", x.Ledger.Resumed))
+	}
+	x.Lab.Finish(run)
+	name := x.Name
+	if _, part := x.Config["only"]; part {
+		name += "-part"
+	}
+	if cfg.Quick {
+		name += "-quick"
+		run.Notes = append(run.Notes, "a quick run: sizes and repetitions are too few to conclude anything")
+	}
+	where, err := x.Seal(run, name, nil)
+	if err != nil {
+		return nil, err
+	}
+	if err := conclusion.WriteExperiment(x.Lab.Opt.Out, run, x.Columns); err != nil {
+		return run, err
+	}
+	fmt.Fprint(x.Lab.Opt.Out, where)
+	for _, arm := range run.Arms { // a missed target is an answer, a log that did not keep what it took is an error
+		for _, rep := range arm.Repetitions {
+			if rep.Status == record.Failed {
+				return run, fmt.Errorf("%w: %s, repetition %d: %s", process.ErrViolation, arm.Name, rep.Number, rep.Problem)
+			}
+		}
+	}
+	return run, nil
+}
+
+// VerdictError makes the exit code of a run that is not good.
+func VerdictError(run *record.Run) error {
+	switch run.Verdict.Result {
+	case record.Failed:
+		return fmt.Errorf("%w: %s", process.ErrViolation, run.Verdict.Text)
+	case record.Invalid:
+		return fmt.Errorf("%w: %s", process.ErrInvalid, run.Verdict.Text)
+	}
+	return nil
+}

@@ -1,0 +1,91 @@
+package lab
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"dyno/bench/internal/conclusion"
+	"dyno/bench/record"
+)
+
+// concludeLong judges the targets of a Long experiment. A load of several minutes averages over the noise that other
+// experiments meet with repetitions, so the median decides, even the median of one run. A target that is missed is
+// replaced by its alternative if that is met. A quick run decides nothing, and a rate that was not level meets no
+// target.
+func (e *Experiment) concludeLong(run *record.Run, quick bool) record.Verdict {
+	v := conclusion.Conclude(run, nil) // It names the repetitions that failed or are invalid.
+	if len(e.Targets) == 0 {
+		return v
+	}
+	count := map[string]int{}
+	for _, g := range e.Targets {
+		t := settleLong(run, g, quick)
+		if alternative, ok := e.Alternatives[g.Name]; ok {
+			t = either(run, t, settleLong(run, alternative, quick))
+		}
+		count[t.Result]++
+		v.Targets = append(v.Targets, t)
+	}
+	met, missed := count[record.OK], count[record.Failed]
+	tally := fmt.Sprintf("%d of %d targets met, %d missed, %d unclear",
+		met, len(e.Targets), missed, len(e.Targets)-met-missed)
+	v.Text = strings.Replace(v.Text, "no target", tally, 1)
+	switch {
+	case missed > 0:
+		v.Result = record.Failed
+	case met < len(e.Targets) && v.Result == record.OK:
+		v.Result = record.Unclear
+	}
+	return v
+}
+
+// settleLong judges one goal by its median. A goal whose Against is its own Arm is a lower bound on a ratio that the
+// configuration measured itself, such as its last minute against its first seconds.
+func settleLong(run *record.Run, g conclusion.Goal, quick bool) record.Target {
+	own := g.Against == g.Arm
+	if own {
+		g.Against = ""
+	}
+	t := conclusion.Settle(run, g)
+	if own {
+		t.Against, t.Ratio, t.Value = t.Arm, t.Value, 0
+	}
+	switch {
+	case t.Repetitions == 0:
+	case quick:
+		t.Result = record.Unclear
+	case t.Bound() && t.Value <= t.AtMost, !t.Bound() && t.Ratio >= t.AtLeast:
+		t.Result = record.OK
+	default:
+		t.Result = record.Failed
+	}
+	if t.Result == record.OK && (notLevel(run, g.Arm) || notLevel(run, g.Against)) {
+		t.Result = record.Unclear
+	}
+	return t
+}
+
+// notLevel says whether the rate of a configuration shifted or drifted while it was measured.
+func notLevel(run *record.Run, name string) bool {
+	arm := run.Arm(name)
+	return arm != nil && slices.Contains(arm.Values(conclusion.ValueSteady), 0)
+}
+
+// either returns the target, or its alternative if only the alternative is met. The name of the returned target
+// states the figure of the target that is not returned, so that a result always shows both.
+func either(run *record.Run, target, alternative record.Target) record.Target {
+	figure := func(t *record.Target) string {
+		text := conclusion.TextOf(run, t)
+		if t.Repetitions == 0 {
+			text.Found = "not measured"
+		}
+		return fmt.Sprintf("%s: %s, wanted %s", t.Name, text.Found, text.Want)
+	}
+	if slices.Contains([]string{record.Failed, record.Invalid}, target.Result) && alternative.Result == record.OK {
+		alternative.Name = fmt.Sprintf("%s; met instead by %s", figure(&target), alternative.Name)
+		return alternative
+	}
+	target.Name = fmt.Sprintf("%s (or %s)", target.Name, figure(&alternative))
+	return target
+}

@@ -1,0 +1,116 @@
+package lab
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/process"
+	"dyno/bench/record"
+)
+
+// ObservedResult is the key of record.Arm.Observed that names the result in which a reused configuration was
+// measured, and the commit of that result.
+const ObservedResult = "measured-in"
+
+// durationMin is the shortest load that Config.Duration may ask for: rates are sampled once a second.
+const durationMin = 10 * time.Second
+
+// Select keeps the cells that cfg asks for. Without cfg.With these are the cells that cfg.Only names, or all cells.
+// With cfg.With, the cells that cfg.Only names are measured, and every other configuration of the earlier results is
+// copied; of several results with one configuration the last counts. Error: ErrUsage.
+func (e *Experiment) Select(cfg ExperimentConfig) error {
+	switch {
+	case !e.Long && (cfg.Duration != 0 || len(cfg.With) > 0):
+		return fmt.Errorf("%w: experiment %s takes neither --duration nor --with", process.ErrUsage, e.Name)
+	case cfg.Duration != 0 && cfg.Duration < durationMin:
+		return fmt.Errorf("%w: --duration %v: want at least %v", process.ErrUsage, cfg.Duration, durationMin)
+	case len(cfg.With) == 0:
+		return e.Restrict(cfg.Only)
+	}
+	var ids []string
+	for _, dir := range cfg.With {
+		run, err := record.Open(dir)
+		if err == nil {
+			err = e.reuse(run, cfg)
+		}
+		if err != nil {
+			return fmt.Errorf("%w: --with %s: %w", process.ErrUsage, dir, err)
+		}
+		ids = append(ids, run.ID)
+	}
+	e.Config["with"] = strings.Join(ids, ",")
+	keep, all := slices.Clone(cfg.Only), len(e.Cells)
+	for _, c := range e.Cells {
+		if c.reused {
+			keep = append(keep, c.Arm)
+		}
+	}
+	if len(keep) == 0 {
+		return fmt.Errorf("%w: --with: the results hold no valid configuration", process.ErrUsage)
+	}
+	err := e.Restrict(keep)
+	if len(e.Cells) == all {
+		delete(e.Config, "only") // The result is complete.
+	}
+	return err
+}
+
+// reuse makes each cell that run has measured, and that cfg.Only does not name, copy its repetitions from run.
+func (e *Experiment) reuse(run *record.Run, cfg ExperimentConfig) error {
+	if _, name, _ := strings.Cut(run.ID, "-"); !strings.HasPrefix(name+"-", e.Name+"-") {
+		return fmt.Errorf("%s is not a result of experiment %s", run.ID, e.Name)
+	}
+	if run.Config["quick"] != cfg.Quick {
+		return fmt.Errorf("%s cannot be included: quick runs and full runs do not mix", run.ID)
+	}
+	valid := func(rep record.Repetition) bool { return rep.Status != record.Invalid }
+	for i := range e.Cells {
+		c := &e.Cells[i]
+		arm := run.Arm(c.Arm)
+		if c.named(cfg.Only) || arm == nil || !slices.ContainsFunc(arm.Repetitions, valid) {
+			continue
+		}
+		if arm.Params[conclusion.ParamSystem] == "dyno" || e.reusedSource == (record.Commit{}) {
+			e.reusedSource = run.Commit
+		}
+		// The copies come first, so that a result of another machine is refused before anything is measured.
+		*c = Cell{Arm: c.Arm, Block: c.Block, Params: arm.Params, Repetitions: len(arm.Repetitions), First: true,
+			Measure: copyFrom(run, arm), reused: true}
+	}
+	for key, value := range run.Config {
+		if strings.HasPrefix(key, conclusion.VersionOf) {
+			e.Config[key] = value
+		}
+	}
+	return nil
+}
+
+// copyFrom returns the Measure of a reused cell.
+func copyFrom(run *record.Run, arm *record.Arm) func(context.Context, *CellEnv) error {
+	return func(_ context.Context, b *CellEnv) error {
+		if then, now := run.Environment.Fingerprint, b.Lab.Env.Fingerprint; then != now {
+			return fmt.Errorf("%w: --with: %s was measured on another machine or file system (fingerprint %s, here %s)",
+				process.ErrUsage, run.ID, then, now)
+		}
+		if b.Lab.Opt.Record && !run.Commit.Exact() {
+			return fmt.Errorf("%w: --with: %s was not built from a commit, so it cannot be part of a recorded result",
+				process.ErrUsage, run.ID)
+		}
+		*b.Rep, b.Observed = arm.Repetitions[b.Rep.Number-1], maps.Clone(arm.Observed)
+		if b.Observed[ObservedResult] == "" { // Otherwise run has copied the configuration itself.
+			b.Observe(ObservedResult, fmt.Sprintf("%s, of commit %.10s", run.ID, run.Commit.Hash))
+		}
+		return nil
+	}
+}
+
+// ReusedSource returns the commit of the earlier results if the run measures no dyno itself, but only copies its
+// figures. The new result is then of that commit.
+func (e *Experiment) ReusedSource() (record.Commit, bool) {
+	return e.reusedSource, e.reusedSource != (record.Commit{}) && !e.NeedsDyno()
+}

@@ -1,0 +1,86 @@
+package lab
+
+import (
+	"fmt"
+	"strconv"
+	"time"
+
+	"dyno/bench/internal/conclusion"
+
+	"github.com/goccy/go-yaml"
+)
+
+// Storage sizes the WAL and the retention of a cluster so that a load reaches the steady state, in which WAL reclaim
+// and retention are both active.
+type Storage struct {
+	WALBudget, WALSegment int64 // bytes, of each node
+	Retention, Segment    int64 // retention.bytes and segment.bytes, of each partition
+
+	nodes, partitions, rf int
+}
+
+const (
+	// DefaultWALBudget is the budget of a node that is not configured.
+	DefaultWALBudget = 4 << 30
+	// retainedBudgets is how many times its WAL budget each node retains. With less, records would expire while
+	// they are still in the WAL, and reclaim would have nothing to keep.
+	retainedBudgets = 3
+	// retentionEvery is short so that a node overshoots its retention limit by only one second of load.
+	retentionEvery = time.Second
+)
+
+// NewStorage derives the sizes from the WAL budget of one node and the layout of the topic.
+func NewStorage(walBudget int64, nodes, partitions, rf int) Storage {
+	const mib = conclusion.Mib
+	replicas := int64(max(1, partitions*rf/nodes)) // on the node that has the fewest
+	retention := (retainedBudgets*walBudget/replicas + mib - 1) / mib * mib
+	return Storage{WALBudget: walBudget, WALSegment: min(walBudget/8/mib*mib, 64*mib),
+		Retention: retention, Segment: min(max(retention/6/mib*mib, mib), 128*mib),
+		nodes: nodes, partitions: partitions, rf: rf}
+}
+
+// FillRecords is how many records of that size take every partition to the point at which retention deletes its
+// first file.
+func (s Storage) FillRecords(recordBytes int) int64 {
+	return int64(s.partitions) * (s.Retention + s.Segment) / int64(recordBytes)
+}
+
+// DiskNeed bounds the disk use of the cluster, however long it is loaded. The WAL's records count as retained.
+func (s Storage) DiskNeed() int64 {
+	const spareSegments = 4 // spare, partly written and partly expired
+	return int64(s.partitions*s.rf)*(s.Retention+2*s.Segment) + int64(s.nodes)*spareSegments*s.WALSegment +
+		int64(2*retentionEvery.Seconds()*fastest)
+}
+
+// Settings returns the file for `dyno up --config`: the YAML document base, which may be empty, with these sizes.
+func (s Storage) Settings(base string) (string, error) {
+	settings := map[string]any{}
+	if err := yaml.Unmarshal([]byte(base+"\n"), &settings); err != nil {
+		return "", fmt.Errorf("read the settings of the brokers: %w", err)
+	}
+	if settings == nil {
+		settings = map[string]any{}
+	}
+	set := func(section, key string, value any) {
+		keys, ok := settings[section].(map[string]any)
+		if !ok {
+			keys = map[string]any{}
+		}
+		keys[key], settings[section] = value, keys
+	}
+	set("wal", "budget_bytes", s.WALBudget)
+	set("wal", "segment_bytes", s.WALSegment)
+	set("limits", "retention_every", retentionEvery.String())
+	set("broker", "log.retention.bytes", strconv.FormatInt(s.Retention, 10))
+	set("broker", "log.segment.bytes", strconv.FormatInt(s.Segment, 10))
+	text, err := yaml.Marshal(settings)
+	return string(text), err
+}
+
+// Described returns the sizes as the configuration of a result states them.
+func (s Storage) Described() map[string]any {
+	return map[string]any{
+		conclusion.ConfigWALBudget: s.WALBudget, "wal_segment_bytes": s.WALSegment, "retention_bytes": s.Retention,
+		"segment_bytes": s.Segment, "retention_every_s": retentionEvery.Seconds(),
+	}
+}

@@ -1,0 +1,35 @@
+package process
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"fmt"
+	"math/big"
+	"os"
+	"time"
+)
+
+// WriteCertificate makes a certificate for a day, which all nodes of a cluster show and
+// nobody else has signed, and writes a file with it and its key. P-256, as nodes on the internet have.
+func WriteCertificate(file string) error {
+	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "node"},
+		KeyUsage: x509.KeyUsageDigitalSignature, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour)}
+	var cert, secret []byte
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err == nil {
+		cert, err = x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	}
+	if err == nil {
+		secret, err = x509.MarshalPKCS8PrivateKey(key)
+	}
+	if err != nil {
+		return fmt.Errorf("make a certificate: %w", err)
+	}
+	text := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}),
+		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret})...)
+	return os.WriteFile(file, text, 0o600)
+}

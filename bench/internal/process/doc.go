@@ -1,0 +1,6 @@
+// Package process starts, monitors and stops the child processes of a measurement. A Process is any child. A Job is
+// one measurement that a child performs on request. A Cluster is a set of broker processes, which can be stopped
+// together or one at a time.
+//
+// The package must not depend on engine, because bench/peers imports it and uses another version of Raft.
+package process
