@@ -16,10 +16,9 @@ import (
 	"go.uber.org/zap"
 )
 
-// etcdWAL is the log of etcd: one mutex, Save encodes and syncs. Its usual caller
-// is one Raft loop that saves the entries of a Ready at once, which is the mode
-// Batched here; in Usual each appender saves its own record. Segments of 64 MiB
-// are fallocated ahead by its own pipeline.
+// etcdWAL adapts etcd's WAL, whose Save encodes and syncs under one mutex. Its normal caller is a single Raft loop that
+// saves all entries of a Ready at once, which corresponds to the Batched mode. In the Usual mode each appender saves
+// its own record. A background pipeline in etcd fallocates the 64 MiB segments.
 var etcdWAL = cell.System{
 	Open: func(_ context.Context, dir string, streams int, _ int64) (cell.Log, error) {
 		if streams != 1 {
@@ -53,7 +52,7 @@ func (l *etcdLog) Append(_ int, records [][]byte) error {
 	return l.wal.Save(&raftpb.HardState{}, saved)
 }
 
-// Syncs counts what etcd's own histogram of fsync times counts.
+// Syncs returns the sample count of etcd's fsync duration histogram.
 func (l *etcdLog) Syncs() int64 {
 	families, err := prometheus.DefaultGatherer.Gather()
 	if err != nil {
@@ -82,7 +81,7 @@ func readEtcd(dir string, _ int, yield func(int, []byte) error) (err error) {
 	}
 	for i, e := range entries {
 		if e.GetIndex() != uint64(i)+1 {
-			return fmt.Errorf("index %d came back as %d", i+1, e.GetIndex())
+			return fmt.Errorf("read etcd WAL: expected index %d, got %d", i+1, e.GetIndex())
 		}
 		if err := yield(0, e.GetData()); err != nil {
 			return err

@@ -11,28 +11,28 @@ import (
 	"dyno/loadgen"
 )
 
-// kafkaHome names the directory of an unpacked Apache Kafka.
+// kafkaHome is the environment variable that names the directory of an unpacked Apache Kafka.
 const kafkaHome = "KAFKA_HOME"
 
-const kafkaUsage = `dyno-peers kafka up: a cluster of Apache Kafka on loopback, until it is told to end
+const kafkaUsage = `dyno-peers kafka up: run an Apache Kafka cluster on loopback until it is stopped
 
-Takes what ` + "`dyno up`" + ` takes, and says where it listens as that does with --json. Kafka itself is
-taken from the directory that KAFKA_HOME names: an unpacked distribution, 4.0 or later.
+Accepts the flags of ` + "`dyno up`" + ` and prints the listen addresses in the same JSON format.
+KAFKA_HOME must name the directory of an unpacked Kafka distribution, 4.0 or later.
 
   KAFKA_HOME=/opt/kafka dyno-peers kafka up --nodes 3 --data DIR --kafka-port 9092
 
 Flags:
-  --nodes N          brokers, each a controller, too (3)
+  --nodes N          number of brokers, each of which is also a controller (3)
   --data DIR         new or empty directory (required)
-  --kafka-port P     of the first broker; the controllers are 100 above (9092)
-  --flush POLICY     default: the kernel writes when it likes; always: fsync before each answer (default)
+  --kafka-port P     port of the first broker; controller ports are 100 higher (9092)
+  --flush POLICY     default: leave it to the kernel; always: fsync before each ack (default)
   --set KEY=VALUE    a line for each broker's server.properties; may be repeated
-  --json             one line of JSON: there is no other form
+  --json             ignored; the output is always one line of JSON
 
-Exit codes: 0 asked to end, 64 usage, 69 could not run.
+Exit codes: 0 stopped on request, 64 usage, 69 could not run.
 `
 
-// runKafka is `dyno-peers kafka`; it returns the exit code.
+// runKafka runs `dyno-peers kafka` and returns the exit code.
 func runKafka(ctx context.Context, args []string, out, diagnostics io.Writer) int {
 	cfg := kafkapeer.Config{Home: os.Getenv(kafkaHome)}
 	f := upFlags(&cfg.Dir, &cfg.Nodes, &cfg.Port, 9092)

@@ -21,7 +21,7 @@ import (
 // systems are the logs this program can drive.
 var systems = map[string]cell.System{"etcd-wal": etcdWAL, "raft-wal": raftWAL}
 
-// modules names the module of each peer, for versions.
+// modules maps each peer to its Go module, for the versions command.
 var modules = map[string]string{"etcd-wal": "go.etcd.io/etcd/server/v3", "raft-wal": "github.com/hashicorp/raft-wal",
 	"nats": "github.com/nats-io/nats-server/v2", "nats-client": "github.com/nats-io/nats.go",
 	"raft": "go.etcd.io/raft/v3"}
@@ -38,14 +38,16 @@ func run() int {
 	case len(os.Args) == 2 && os.Args[1] == "child":
 		err = serve(ctx)
 	case len(os.Args) == 2 && os.Args[1] == natspeer.ServerArg:
-		signal.Ignore(syscall.SIGPIPE) // a warning must not end a server whose parent is gone: it has to clean up
+		// If the parent has died, writing a warning must not kill the server before it has cleaned up.
+		signal.Ignore(syscall.SIGPIPE)
 		err = natspeer.ServeNode(ctx, os.Stdin)
 	case len(os.Args) >= 2 && os.Args[1] == "nats":
 		return runNats(ctx, os.Args[2:], os.Stdout, os.Stderr)
 	case len(os.Args) >= 2 && os.Args[1] == "kafka":
 		return runKafka(ctx, os.Args[2:], os.Stdout, os.Stderr)
 	default:
-		fmt.Fprintln(os.Stderr, "dyno-peers is run by dyno: `dyno experiment replication`; or try `dyno-peers versions`, `dyno-peers nats --help`")
+		fmt.Fprintln(os.Stderr, "dyno-peers is normally run by dyno, as in `dyno experiment replication`; to use it "+
+			"directly, try `dyno-peers versions` or `dyno-peers nats --help`")
 		return 64
 	}
 	if err != nil {
@@ -60,8 +62,9 @@ func serve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return cell.Serve(ctx, in, os.Stdout, map[string]cell.Work{"append": cell.Appending(systems), "load": cell.Load(natspeer.Attach),
-		raftcell.Work: raftcell.Measure})
+	return cell.Serve(ctx, in, os.Stdout,
+		map[string]cell.Work{"append": cell.Appending(systems), "load": cell.Load(natspeer.Attach),
+			raftcell.Work: raftcell.Measure})
 }
 
 func printVersions() error {
@@ -75,7 +78,7 @@ func printVersions() error {
 	return json.NewEncoder(os.Stdout).Encode(versions)
 }
 
-// upFlags are those that a cluster has in common with `dyno up`.
+// upFlags returns the flags that the up commands share with `dyno up`.
 func upFlags(dir *string, nodes, port *int, usualPort int) *flag.FlagSet {
 	f := flag.NewFlagSet("up", flag.ContinueOnError)
 	f.StringVar(dir, "data", "", "")
@@ -85,12 +88,12 @@ func upFlags(dir *string, nodes, port *int, usualPort int) *flag.FlagSet {
 	return f
 }
 
-// parse reads arguments that are all flags. Errors: flag.ErrHelp, ErrUsage.
+// parse parses flags and rejects positional arguments. Errors: flag.ErrHelp, ErrUsage.
 func parse(f *flag.FlagSet, args []string) error {
 	f.SetOutput(io.Discard)
 	err := f.Parse(args)
 	if err == nil && f.NArg() > 0 {
-		err = fmt.Errorf("%q is no flag", f.Arg(0))
+		err = fmt.Errorf("unexpected argument %q", f.Arg(0))
 	}
 	if err == nil || errors.Is(err, flag.ErrHelp) {
 		return err
@@ -98,7 +101,7 @@ func parse(f *flag.FlagSet, args []string) error {
 	return fmt.Errorf("%w: %v; try --help", loadgen.ErrUsage, err)
 }
 
-// exitCode says how a command ended, and returns the code for that.
+// exitCode prints the usage text or the error, as appropriate, and returns the exit code for err.
 func exitCode(name, usage string, err error, out, diagnostics io.Writer) int {
 	switch {
 	case err == nil:

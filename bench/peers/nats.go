@@ -14,41 +14,41 @@ import (
 
 const natsUsage = `dyno-peers nats: measure NATS JetStream with three replicas
 
-Starts three servers on loopback, each a process of its own with its data below
---data, makes --streams streams with three replicas in files, loads them, and
-checks that they hold what was acknowledged. Progress goes to standard error, a
-JSON line a second; the result to standard output, one JSON object with the names
-of dyno.load/1. Everything started and made is gone when it returns.
+Starts three server processes on loopback with their data under --data, creates
+--streams file-backed streams with three replicas, applies a load, and checks that
+the streams hold every acknowledged message. Progress goes to standard error as one
+JSON line per second. The result goes to standard output as one JSON object with
+the fields of dyno.load/1. The servers and their data are removed on exit.
 
-  dyno-peers nats --data DIR                                     saturate, fsync before each answer
-  dyno-peers nats --data DIR --sync default                      saturate, as shipped: no fsync before an answer
+  dyno-peers nats --data DIR                                     saturate, fsync before each ack
+  dyno-peers nats --data DIR --sync default                      saturate with the NATS default: no fsync before an ack
   dyno-peers nats --data DIR --closed-loop 64                    64 clients with one message in flight each
-  dyno-peers nats --data DIR --rate 20000 --window 30s           on a schedule, response from the intended start
+  dyno-peers nats --data DIR --rate 20000 --window 30s           fixed rate; latency counts from the scheduled send time
   dyno-peers nats --data DIR --verify read                       read every message back afterwards
 
-  dyno-peers nats up --data DIR --sync POLICY                    the servers alone, until told to end: see ` + "`dyno-peers kafka`" + `
+  dyno-peers nats up --data DIR --sync POLICY                    run only the servers until stopped, like dyno up
 
 Flags:
   --data DIR         new or empty directory on the disk to be measured (required)
   --sync POLICY      always, or default: in the background every 2 minutes (always)
-  --streams N        streams, three replicas each (8)
-  --size BYTES       of a message; its content does not compress (1024)
-  --publishers N     pipelined clients, a connection each (one per stream)
-  --pending N        most unanswered messages per publisher (2 MiB of them per stream: 2048 of 1 KiB)
-  --closed-loop N    instead: clients with a connection and one message in flight each
-  --rate N           messages/s of all publishers on a schedule; without it they saturate
+  --streams N        number of streams, three replicas each (8)
+  --size BYTES       message size; the content is incompressible (1024)
+  --publishers N     pipelined clients, each with its own connection (one per stream)
+  --pending N        maximum unacknowledged messages per publisher (2 MiB per stream: 2048 of 1 KiB)
+  --closed-loop N    replaces --publishers: N clients, each with a connection and one message in flight
+  --rate N           total messages/s at a fixed rate; without it the publishers saturate the servers
   --connect WHERE    leader: to the leader of a client's stream; spread: to the servers in turn (leader)
   --warmup D         load before the timed window (2s)
   --window D         timed window (5s)
-  --verify HOW       counts: what the streams hold; read: counts, and read every message back (counts)
-  --seed N           of the payload (1)
+  --verify HOW       counts: check the streams' message counts; read: also read every message back (counts)
+  --seed N           payload seed (1)
   --keep             leave the servers' data in DIR
 
-Exit codes: 0 good, 1 violation, 64 usage, 69 could not run.
+Exit codes: 0 success, 1 violation, 64 usage, 69 could not run.
 `
 
-// natsFlags are the flags of `dyno-peers nats`, natsUsage tells of them. What is 0 gets its
-// default from natspeer.
+// natsFlags returns the flags of `dyno-peers nats`, which natsUsage documents. Package natspeer replaces zero values
+// with defaults.
 func natsFlags(cfg *natspeer.Config) *flag.FlagSet {
 	f := flag.NewFlagSet("nats", flag.ContinueOnError)
 	f.StringVar(&cfg.Dir, "data", "", "")
@@ -77,13 +77,13 @@ func parseNats(args []string) (cfg natspeer.Config, err error) {
 	}
 	f.Visit(func(g *flag.Flag) {
 		if v := g.Value.String(); g.Name != "warmup" && (v == "0" || v == "0s" || v == "") {
-			err = fmt.Errorf("%w: --%s wants a positive value", loadgen.ErrUsage, g.Name)
+			err = fmt.Errorf("%w: --%s must be positive", loadgen.ErrUsage, g.Name)
 		}
 	})
 	return cfg, err
 }
 
-// runNats is `dyno-peers nats`; it returns the exit code.
+// runNats runs `dyno-peers nats` and returns the exit code.
 func runNats(ctx context.Context, args []string, out, diagnostics io.Writer) int {
 	if len(args) > 0 && args[0] == "up" {
 		return exitCode("nats", natsUsage, natsUp(ctx, args[1:], out), out, diagnostics)
@@ -103,7 +103,7 @@ func runNats(ctx context.Context, args []string, out, diagnostics io.Writer) int
 	return exitCode("nats", natsUsage, err, out, diagnostics)
 }
 
-// natsUp is `dyno-peers nats up`.
+// natsUp runs `dyno-peers nats up`.
 func natsUp(ctx context.Context, args []string, out io.Writer) error {
 	var cfg natspeer.Config
 	nodes := 0
@@ -113,7 +113,7 @@ func natsUp(ctx context.Context, args []string, out io.Writer) error {
 		return err
 	}
 	if nodes != 3 {
-		return fmt.Errorf("%w: %d nodes: there are always 3", loadgen.ErrUsage, nodes)
+		return fmt.Errorf("%w: %d nodes: only 3 nodes are supported", loadgen.ErrUsage, nodes)
 	}
 	return natspeer.Up(ctx, cfg, out)
 }

@@ -16,7 +16,7 @@ import (
 	"go.uber.org/goleak"
 )
 
-// The test binary plays the program, where it is started with its arguments.
+// The test binary acts as dyno-peers if it is started with that program's arguments.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && !strings.HasPrefix(os.Args[1], "-") {
 		os.Exit(run())
@@ -24,15 +24,15 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// ask has a child do one piece of work, as the lab does.
+// ask runs one job in a child process, as the lab does.
 func ask[T any](t *testing.T, work string, spec any) (T, error) {
 	t.Helper()
-	return process.RunJob[T](t.Context(), process.Job{Name: work, Argv: []string{os.Args[0], "child"}, Work: work, Spec: spec})
+	return process.RunJob[T](t.Context(),
+		process.Job{Name: work, Argv: []string{os.Args[0], "child"}, Work: work, Spec: spec})
 }
 
-// Every peer must do honest work: records are read back from a reopened log, and
-// its count of syncs is at least one per batch and at most one per record plus
-// what opening a segment takes.
+// Every peer must do the real work. Its records must be readable from the reopened log. It must sync at least once per
+// batch, and at most once per record plus the syncs for opening a segment.
 func TestPeersKeepWhatTheyTake(t *testing.T) {
 	for name := range systems {
 		for _, mode := range []string{cell.Usual, cell.Batched} {
@@ -48,8 +48,8 @@ func TestPeersKeepWhatTheyTake(t *testing.T) {
 	}
 }
 
-// What `up` starts is started, loaded and ended as a cluster of dyno is. However it ends, the
-// servers end with it, and those of NATS take their data along.
+// A cluster from `up` is started, loaded and stopped like a dyno cluster. However `up` exits, the servers exit too, and
+// NATS servers remove their data.
 func TestUp(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts clusters")
@@ -63,15 +63,18 @@ func TestUp(t *testing.T) {
 		"a server dies": {"nats", "--sync", 3, func(t *testing.T, c *process.Cluster) {
 			kill(t, c, c.Nodes[1].PID, "node 2 (signal: killed)")
 		}},
-		"up dies": {"nats", "--sync", 3, func(t *testing.T, c *process.Cluster) { kill(t, c, c.Up.Cmd.Process.Pid, "") }},
-		"kafka":   {"kafka", "--flush", 1, stop},
+		"up dies": {"nats", "--sync", 3, func(t *testing.T, c *process.Cluster) {
+			kill(t, c, c.Up.Cmd.Process.Pid, "")
+		}},
+		"kafka": {"kafka", "--flush", 1, stop},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if c.system == "kafka" && os.Getenv(kafkaHome) == "" {
 				t.Skip(kafkaHome + " is not set")
 			}
 			dir := filepath.Join(t.TempDir(), "data")
-			up, err := process.StartCluster(t.Context(), []string{os.Args[0], c.system}, c.nodes, dir, c.policy, "always")
+			up, err := process.StartCluster(t.Context(), []string{os.Args[0], c.system}, c.nodes, dir, c.policy,
+				"always")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -87,7 +90,7 @@ func TestUp(t *testing.T) {
 	}
 }
 
-// stop ends a cluster in order: no server outlives it.
+// stop shuts a cluster down cleanly and checks that no server outlives it.
 func stop(t *testing.T, c *process.Cluster) {
 	if err := c.Stop(); err != nil {
 		t.Error(err)
@@ -103,7 +106,7 @@ func loadAndStop(t *testing.T, c *process.Cluster) {
 	}
 }
 
-// kill ends one process of a cluster. The others follow, and the last words say why.
+// kill kills one process of a cluster, and checks that the rest exit and stderr gives the reason.
 func kill(t *testing.T, c *process.Cluster, pid int, why string) {
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Error(err)

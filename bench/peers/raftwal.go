@@ -20,10 +20,9 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// raftWAL is hashicorp/raft-wal: one writer at a time, StoreLogs encodes, writes
-// and syncs. Its usual caller is one Raft loop that stores a batch, which is the
-// mode Batched here; in Usual each appender stores its own record. Segments of
-// 64 MiB are preallocated ahead of use.
+// raftWAL adapts hashicorp/raft-wal, whose StoreLogs encodes, writes and syncs for one writer at a time. Its normal
+// caller is a single Raft loop that stores a batch, which corresponds to the Batched mode. In the Usual mode each
+// appender stores its own record. The 64 MiB segments are preallocated.
 var raftWAL = cell.System{
 	Open: func(_ context.Context, dir string, streams int, _ int64) (cell.Log, error) {
 		if streams != 1 {
@@ -42,8 +41,8 @@ var raftWAL = cell.System{
 
 func raftWALDir(dir string) string { return filepath.Join(dir, "raftwal") }
 
-// opened is a raft-wal with its meta store, whose Close v0.4.0 forgets: the file
-// would stay locked against the reader.
+// opened is a raft-wal together with its meta store. In v0.4.0 the WAL's Close does not close the meta store, whose
+// file lock would then block the read-back.
 type opened struct {
 	*wal.WAL
 	meta *metadb.BoltMetaDB
@@ -110,7 +109,7 @@ func readRaftWAL(dir string, _ int, yield func(int, []byte) error) (err error) {
 	return nil
 }
 
-// countingFS counts the syncs of new segment files: old ones are only read. Everything else passes
+// countingFS counts the syncs of newly created segment files; existing files are only read. All other calls pass
 // through.
 type countingFS struct {
 	types.VFS

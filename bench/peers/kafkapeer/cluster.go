@@ -1,9 +1,9 @@
-// Package kafkapeer starts a cluster of Apache Kafka on this machine as `dyno up` starts one
-// of dyno: the same arguments, the same line that says where it listens. So the lab loads
-// both with the same generator, and nothing of the measurement knows which it is.
+// Package kafkapeer starts an Apache Kafka cluster on this machine. It takes the same arguments as `dyno up` and prints
+// the listen addresses in the same format. The lab can therefore use the same load generator and measurement code for
+// both systems.
 //
-// Kafka is no part of this module: Config.Home names an unpacked distribution, 4.0 or later,
-// and a Java that can run it is found as Kafka's own scripts find one.
+// Kafka is not part of this module. Config.Home names an unpacked distribution, 4.0 or later. Java is located in the
+// same way as in Kafka's own scripts.
 package kafkapeer
 
 import (
@@ -26,16 +26,15 @@ import (
 )
 
 const (
-	// clusterID is any 16 bytes in the base64 that Kafka takes.
-	clusterID = "ZHluby1wZWVyLWthZmthMQ"
-	readyWait = 50 * time.Second // from the start of the brokers until they know each other
-	lookWait  = time.Second
+	// clusterID is an arbitrary 16-byte value in the base64 encoding that Kafka requires.
+	clusterID      = "ZHluby1wZWVyLWthZmthMQ"
+	readyTimeout   = 50 * time.Second // from the start of the brokers until all have joined
+	attemptTimeout = time.Second
 )
 
-// Up is the whole life of a cluster: it formats and starts the nodes, writes one line of
-// JSON to out once all of them serve, and blocks until ctx ends. Then it kills them: what
-// they hold is not wanted any more. What the nodes complain of goes to diagnostics. Errors:
-// loadgen.ErrUsage, launch.While's.
+// Up formats and starts the nodes, writes one line of JSON to out once all of them are ready, and blocks until ctx
+// ends. It then kills the nodes, because their data is no longer needed. The nodes' stderr goes to diagnostics. Errors:
+// loadgen.ErrUsage and the errors of launch.While.
 func Up(ctx context.Context, cfg Config, out, diagnostics io.Writer) error {
 	if err := cfg.Validate(); err != nil {
 		return err
@@ -47,14 +46,14 @@ func Up(ctx context.Context, cfg Config, out, diagnostics io.Writer) error {
 	if cfg.Dir, err = filepath.Abs(cfg.Dir); err != nil {
 		return err
 	}
-	// run is a Java program of Kafka's. It dies with this one, which nobody then waits for.
+	// run returns the command for one of Kafka's Java programs. The kernel kills it if this process dies.
 	run := func(args ...string) *exec.Cmd {
 		cmd := exec.CommandContext(ctx, java, append([]string{"-cp", filepath.Join(cfg.Home, "libs", "*")}, args...)...)
 		cmd.Stderr = diagnostics
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 		return cmd
 	}
-	err = process.Parallel(cfg.Nodes, func(i int) error { // a JVM starts slowly
+	err = process.Parallel(cfg.Nodes, func(i int) error { // in parallel, because a JVM starts slowly
 		file := cfg.file(i + 1)
 		err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(cfg.settings(i+1)), 0o644))
 		if err == nil {
@@ -85,19 +84,20 @@ func Up(ctx context.Context, cfg Config, out, diagnostics io.Writer) error {
 		}
 		return launch.Tell(ctx, out, addrs, nodes)
 	})
-	if errors.Is(err, context.Canceled) { // somebody asked for the end
+	if errors.Is(err, context.Canceled) { // a requested shutdown
 		return nil
 	}
 	return err
 }
 
-// await blocks until every broker is known to the cluster. A broker that starts may take a
-// request and leave it without an answer, so each look has its own client, and little time.
+// await blocks until every broker has joined the cluster. A starting broker may accept a request and never respond, so
+// each attempt uses a new client and a short timeout.
 func await(ctx context.Context, addrs []string) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, readyWait, fmt.Errorf("the brokers did not find each other within %v", readyWait))
+	ctx, cancel := context.WithTimeoutCause(ctx, readyTimeout,
+		fmt.Errorf("the brokers did not form a cluster within %v", readyTimeout))
 	defer cancel()
-	return process.PollUntil(ctx, "the brokers know each other", func() (bool, error) {
-		ctx, cancel := context.WithTimeout(ctx, lookWait)
+	return process.PollUntil(ctx, "all brokers have joined the cluster", func() (bool, error) {
+		ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()
 		cl, err := kgo.NewClient(kgo.SeedBrokers(addrs...))
 		if err != nil {

@@ -15,7 +15,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// fakeHome is a directory that looks like Kafka's.
+// fakeHome returns a directory that looks like a Kafka distribution.
 func fakeHome(t *testing.T) string {
 	t.Helper()
 	home := t.TempDir()
@@ -38,8 +38,10 @@ func TestConfig(t *testing.T) {
 		t.Error(err)
 	}
 	for word, spoil := range map[string]func(*Config){
-		"set KAFKA_HOME": func(c *Config) { c.Home = "" }, "no Apache Kafka in": func(c *Config) { c.Home = t.TempDir() },
-		"--flush now": func(c *Config) { c.Flush = "now" }, "--data": func(c *Config) { c.Dir = "" }, "--nodes": func(c *Config) { c.Nodes = 0 },
+		"set KAFKA_HOME":     func(c *Config) { c.Home = "" },
+		"no Apache Kafka in": func(c *Config) { c.Home = t.TempDir() },
+		"--flush now":        func(c *Config) { c.Flush = "now" }, "--data": func(c *Config) { c.Dir = "" },
+		"--nodes":   func(c *Config) { c.Nodes = 0 },
 		`--set "x"`: func(c *Config) { c.Settings = "x\n" },
 	} {
 		bad := good
@@ -50,11 +52,13 @@ func TestConfig(t *testing.T) {
 	}
 }
 
-// A node is told of the others, and to sync only where that was asked for.
+// A node's settings list the other nodes, and enable fsync only on request.
 func TestSettings(t *testing.T) {
 	c := Config{Dir: "/d", Nodes: 3, Port: 9092, Flush: FlushAlways}
-	for _, want := range []string{"controller.quorum.voters=1@127.0.0.1:9192,2@127.0.0.1:9193,3@127.0.0.1:9194\n", "node.id=2\n",
-		"listeners=PLAINTEXT://127.0.0.1:9093,CONTROLLER://127.0.0.1:9193\n", "min.insync.replicas=2\n", "log.dirs=/d/node-2/data\n", "log.flush.interval.messages=1\n"} {
+	for _, want := range []string{"controller.quorum.voters=1@127.0.0.1:9192,2@127.0.0.1:9193,3@127.0.0.1:9194\n",
+		"node.id=2\n",
+		"listeners=PLAINTEXT://127.0.0.1:9093,CONTROLLER://127.0.0.1:9193\n", "min.insync.replicas=2\n",
+		"log.dirs=/d/node-2/data\n", "log.flush.interval.messages=1\n"} {
 		if got := c.settings(2); !strings.Contains(got, want) {
 			t.Errorf("no %q in\n%s", want, got)
 		}
@@ -64,15 +68,16 @@ func TestSettings(t *testing.T) {
 		t.Errorf("a setting of the caller is not the last line, so it overrides nothing:\n%s", got)
 	}
 	if c.Flush = FlushDefault; strings.Contains(c.settings(2), "flush") {
-		t.Error("Kafka as shipped is told when to sync")
+		t.Error("the default flush policy sets a flush interval")
 	}
 }
 
-// A program that cannot be Kafka is an error, not a cluster.
+// Up returns an error if the Java program cannot run Kafka.
 func TestBrokenJava(t *testing.T) {
 	t.Setenv("JAVA_HOME", t.TempDir())
 	cfg := Config{Home: fakeHome(t), Dir: t.TempDir(), Nodes: 1, Port: 9092, Flush: FlushDefault}
-	if err := Up(t.Context(), cfg, io.Discard, io.Discard); err == nil || !strings.Contains(err.Error(), "format node 1") {
+	if err := Up(t.Context(), cfg, io.Discard, io.Discard); err == nil ||
+		!strings.Contains(err.Error(), "format node 1") {
 		t.Errorf("%v", err)
 	}
 }

@@ -10,31 +10,31 @@ import (
 	"dyno/loadgen"
 )
 
-// When a broker has what it took on its disk.
+// The flush policies, which determine when a broker's data is durable.
 const (
-	FlushAlways  = "always"  // before it answers: flush.messages is 1
-	FlushDefault = "default" // when the kernel does, as Kafka is shipped
+	FlushAlways  = "always"  // before each acknowledgement: flush.messages is 1
+	FlushDefault = "default" // whenever the kernel writes it back, which is Kafka's default
 )
 
-// Config chooses a cluster.
+// Config configures a Kafka cluster.
 type Config struct {
-	Home  string // of Kafka: its jars are in libs/
-	Dir   string // new or empty; a directory for each node is made in it
+	Home  string // Kafka directory, which has the jars in libs/
+	Dir   string // new or empty directory; each node gets a subdirectory
 	Nodes int
-	Port  int // of the first node; the controllers are 100 above
+	Port  int // port of the first node; controller ports are 100 higher
 	Flush string
 	// Settings are further lines of each node's server.properties, each KEY=VALUE and a newline. They override the
 	// default lines.
 	Settings string
 }
 
-// Validate looks at what can be known before anything is started. Error: loadgen.ErrUsage.
+// Validate checks the configuration before anything is started. Error: loadgen.ErrUsage.
 func (c *Config) Validate() error {
 	switch {
 	case c.Flush != FlushAlways && c.Flush != FlushDefault:
 		return fmt.Errorf("%w: --flush %s: want %s or %s", loadgen.ErrUsage, c.Flush, FlushAlways, FlushDefault)
 	case c.Dir == "" || c.Nodes < 1 || c.Port < 1:
-		return fmt.Errorf("%w: --data, --nodes and --kafka-port are needed", loadgen.ErrUsage)
+		return fmt.Errorf("%w: --data, --nodes and --kafka-port are required", loadgen.ErrUsage)
 	}
 	for line := range strings.Lines(c.Settings) {
 		if key, _, ok := strings.Cut(line, "="); !ok || key == "" {
@@ -45,7 +45,7 @@ func (c *Config) Validate() error {
 	return err
 }
 
-// Version is that of the Kafka in home. Error: loadgen.ErrUsage.
+// Version returns the version of the Kafka distribution in home. Error: loadgen.ErrUsage.
 func Version(home string) (string, error) {
 	const way = "set KAFKA_HOME to the directory of an unpacked Apache Kafka, 4.0 or later (kafka.apache.org/downloads)"
 	if home == "" {
@@ -59,29 +59,32 @@ func Version(home string) (string, error) {
 	return strings.TrimPrefix(name, "kafka-server-common-"), nil
 }
 
-// java is the program that runs Kafka. Error: loadgen.ErrUsage.
+// java returns the path of the Java launcher. Error: loadgen.ErrUsage.
 func java() (string, error) {
 	if home := os.Getenv("JAVA_HOME"); home != "" {
 		return filepath.Join(home, "bin", "java"), nil
 	}
 	path, err := exec.LookPath("java")
 	if err != nil {
-		return "", fmt.Errorf("%w: Apache Kafka needs Java 17 or later: no java is found, and JAVA_HOME is not set", loadgen.ErrUsage)
+		return "", fmt.Errorf("%w: Apache Kafka needs Java 17 or later: java is not in PATH, and JAVA_HOME is not set",
+			loadgen.ErrUsage)
 	}
 	return path, nil
 }
 
-// heap and flags are those of Kafka's own bin/kafka-server-start.sh and kafka-run-class.sh.
-var javaFlags = []string{"-Xmx1G", "-Xms1G", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
-	"-XX:+ExplicitGCInvokesConcurrent", "-Djava.awt.headless=true"}
+// javaFlags are the heap and JVM flags of Kafka's own bin/kafka-server-start.sh and kafka-run-class.sh.
+var javaFlags = []string{
+	"-Xmx1G", "-Xms1G", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20",
+	"-XX:InitiatingHeapOccupancyPercent=35", "-XX:+ExplicitGCInvokesConcurrent", "-Djava.awt.headless=true",
+}
 
 const (
 	host             = "127.0.0.1"
 	controllerOffset = 100
 )
 
-// settings are the server.properties of a node: what a cluster of that many needs, the
-// promise that it is to keep, and c.Settings. Nothing else is tuned.
+// settings returns the server.properties of a node. It has the settings that the cluster size and the durability policy
+// require, followed by c.Settings. Nothing else is tuned.
 func (c *Config) settings(id int) string {
 	var voters []string
 	for n := range c.Nodes {

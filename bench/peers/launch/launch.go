@@ -1,5 +1,5 @@
-// Package launch runs the servers of a peer as `dyno up` runs nodes of dyno: processes that
-// live and end together, and one line of JSON that says where they listen.
+// Package launch runs the servers of a peer in the same way as `dyno up` runs dyno nodes. The processes start and stop
+// together, and one line of JSON reports their listen addresses.
 package launch
 
 import (
@@ -17,25 +17,25 @@ import (
 	"dyno/bench/internal/process"
 )
 
-// ErrEnded means that a server ended by itself.
+// ErrEnded means that a server exited unexpectedly.
 var ErrEnded = errors.New("a server ended during the run")
 
-// endWait is how long a server gets to end in order.
-const endWait = 12 * time.Second
+// stopTimeout is the time that a server has to shut down cleanly.
+const stopTimeout = 12 * time.Second
 
-// Work is what is done while servers run.
+// Work is a function that runs while the servers are up.
 type Work func(ctx context.Context, up []process.Node) error
 
-// While starts a server with each command and has work done while all of them run: its
-// context ends with the first that does. All have ended when While returns, by that signal,
-// or killed if they take long. Errors: process.ErrStart, ErrEnded, ctx's cause, work's own.
+// While starts a server for each command and calls work. The context of work is cancelled if any server exits. Before
+// While returns, it stops all servers with the signal end, and kills those that exceed stopTimeout. Errors:
+// process.ErrStart, ErrEnded, the cause of ctx, or the error of work.
 func While(ctx context.Context, cmds []*exec.Cmd, end syscall.Signal, work Work) (err error) {
 	ctx, fail := context.WithCancelCause(ctx)
 	var up []*process.Process
 	var watched sync.WaitGroup
 	defer func() {
 		fail(nil)
-		ended := process.Parallel(len(up), func(i int) error { _, err := up[i].End(end, endWait); return err })
+		ended := process.Parallel(len(up), func(i int) error { _, err := up[i].End(end, stopTimeout); return err })
 		watched.Wait()
 		if err == nil {
 			err = ended
@@ -50,19 +50,18 @@ func While(ctx context.Context, cmds []*exec.Cmd, end syscall.Signal, work Work)
 		up, nodes[i] = append(up, p), process.Node{ID: i + 1, PID: cmd.Process.Pid}
 		watched.Go(func() {
 			<-p.Exited
-			// It does not matter once it was asked to.
+			// After a requested shutdown the context is already cancelled, so this call has no effect.
 			fail(fmt.Errorf("%w: %s (%v); %s", ErrEnded, p.Name, p.Err, p.LastWords()))
 		})
 	}
 	err = work(ctx, nodes)
-	if ctx.Err() != nil { // whatever else went wrong follows from it
+	if ctx.Err() != nil { // any error from work is a consequence of the cancellation
 		return context.Cause(ctx)
 	}
 	return err
 }
 
-// Tell writes one line of JSON that says where the servers listen, and blocks until ctx ends.
-// Error: its cause.
+// Tell writes the servers' listen addresses as one line of JSON. It then blocks until ctx ends, and returns the cause.
 func Tell(ctx context.Context, out io.Writer, bootstrap []string, nodes []process.Node) error {
 	err := json.NewEncoder(out).Encode(&process.Cluster{Bootstrap: strings.Join(bootstrap, ","), Nodes: nodes})
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// Whatever ends first, all have ended afterwards, and the error says what it was.
+// Whatever ends first, all servers have exited when While returns, and the error names the cause.
 func TestWhileAllRun(t *testing.T) {
 	gaveUp, failed := errors.New("the caller gave up"), errors.New("the work failed")
 	ctx, cancel := context.WithCancelCause(t.Context())
@@ -28,7 +28,7 @@ func TestWhileAllRun(t *testing.T) {
 		want   error
 		says   string
 	}{
-		{"echo no port >&2; exit 3", wait, ErrEnded, "node 2 (exit status 3); its last words: no port"},
+		{"echo no port >&2; exit 3", wait, ErrEnded, "node 2 (exit status 3); stderr: no port"},
 		{"exec sleep 1000", func(context.Context, []process.Node) error { return nil }, nil, ""},
 		{"exec sleep 1000", func(context.Context, []process.Node) error { return failed }, failed, ""},
 		{"exec sleep 1000", giveUp, gaveUp, ""},
@@ -44,7 +44,7 @@ func TestWhileAllRun(t *testing.T) {
 		}
 		for _, n := range nodes {
 			if err := syscall.Kill(n.PID, 0); !errors.Is(err, syscall.ESRCH) {
-				t.Errorf("node %d lives on after %v: %v", n.ID, c.want, err)
+				t.Errorf("node %d is still running after %v: %v", n.ID, c.want, err)
 			}
 		}
 	}

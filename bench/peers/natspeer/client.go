@@ -16,16 +16,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Attach makes cfg a load of the servers that its brokers name, as Up tells them:
-// a partition is a stream with three replicas, a producer a client with one
-// connection.
+// Attach configures cfg to load the NATS servers whose URLs are in cfg.Brokers, as printed by Up. Each partition maps
+// to a stream with three replicas, and each producer to a client with one connection.
 func Attach(cfg *loadgen.Config) error {
 	sys := &system{servers: cfg.Brokers}
 	cfg.Brokers = nil
 	for _, s := range sys.servers {
 		u, err := url.Parse(s)
 		if err != nil {
-			return fmt.Errorf("%w: the address of a server: %v", loadgen.ErrUsage, errors.Unwrap(err)) // without the password
+			// The error is unwrapped because its text would include the password.
+			return fmt.Errorf("%w: invalid server address: %v", loadgen.ErrUsage, errors.Unwrap(err))
 		}
 		cfg.Brokers = append(cfg.Brokers, u.Host)
 	}
@@ -34,28 +34,28 @@ func Attach(cfg *loadgen.Config) error {
 	}
 	cfg.Producers = cmp.Or(cfg.Producers, cfg.Partitions)
 	cfg.Pending = cmp.Or(cfg.Pending, defaultPending(cfg.Workload.Size.Fixed, cfg.Partitions, cfg.Producers))
-	cfg.System, cfg.Spread, cfg.ConnectTimeout = sys, 1, streamsWait
+	cfg.System, cfg.Spread, cfg.ConnectTimeout = sys, 1, streamsTimeout
 	return nil
 }
 
-// system is NATS JetStream as a load generator sees it.
+// system adapts NATS JetStream to the load generator.
 type system struct {
 	servers []string // URLs, in the order of the nodes' names
-	connect string   // to the leader, unless it is ConnectSpread
+	connect string   // ConnectSpread, or any other value to connect to the leader
 	control *nats.Conn
 	js      jetstream.JetStream
-	leaders []int // server by stream
+	leaders []int // index of the leading server, by stream
 	streams []acknowledged
-	held    []jetstream.StreamState // by stream, when last asked for
+	held    []jetstream.StreamState // state of each stream at the last call of Ends
 }
 
-// Prepare makes the streams.
+// Prepare creates the streams.
 func (s *system) Prepare(ctx context.Context, streams int) (err error) {
 	if s.control, err = dial(s.servers[0], "control", nil); err != nil {
 		return err
 	}
 	if s.js, err = jetstream.New(s.control); err != nil {
-		return fmt.Errorf("control: %w", err)
+		return fmt.Errorf("create JetStream control client: %w", err)
 	}
 	s.streams, s.held = make([]acknowledged, streams), make([]jetstream.StreamState, streams)
 	for i := range s.streams {
@@ -65,7 +65,7 @@ func (s *system) Prepare(ctx context.Context, streams int) (err error) {
 	return err
 }
 
-// Connect gives a producer its connection.
+// Connect opens the connection of a producer.
 func (s *system) Connect(_ context.Context, producer, stream int) (loadgen.Sender, error) {
 	server := s.leaders[stream]
 	if s.connect == ConnectSpread {
@@ -74,11 +74,11 @@ func (s *system) Connect(_ context.Context, producer, stream int) (loadgen.Sende
 	return newSender(s.servers[server], fmt.Sprintf("publisher %d", producer), s.streams)
 }
 
-// Ends asks each stream for its last sequence: they begin at 1 and have no gaps.
+// Ends returns the last sequence number of each stream. Sequence numbers start at 1 and have no gaps.
 func (s *system) Ends(ctx context.Context) ([]int64, error) {
 	ends := make([]int64, len(s.held))
 	return ends, process.Parallel(len(ends), func(i int) error {
-		return until(ctx, attemptWait, "a stream tells its end", func(ctx context.Context) error {
+		return retry(ctx, attemptTimeout, "a stream reports its last sequence number", func(ctx context.Context) error {
 			info, err := streamInfo(ctx, s.js, i)
 			if err == nil {
 				s.held[i], ends[i] = info.State, int64(info.State.LastSeq)
@@ -94,46 +94,47 @@ func (s *system) Close() {
 	}
 }
 
-// dial connects a client. A lost connection is not mended: the run would measure
-// something else from then on.
+// dial connects a client. Reconnects are disabled, because a reconnect would change what the run measures.
 func dial(server, name string, closed nats.ConnHandler) (*nats.Conn, error) {
-	conn, err := nats.Connect(server, nats.Name(name), nats.Timeout(attemptWait), nats.NoReconnect(), nats.IgnoreDiscoveredServers(),
-		nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}), nats.ClosedHandler(closed))
+	conn, err := nats.Connect(
+		server, nats.Name(name), nats.Timeout(attemptTimeout), nats.NoReconnect(), nats.IgnoreDiscoveredServers(),
+		nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}), nats.ClosedHandler(closed),
+	)
 	if err != nil {
 		return nil, fmt.Errorf("connect %s: %w", name, err)
 	}
 	return conn, nil
 }
 
-// sender is one producer's client. The library keeps a message until its answer,
-// which comes through its ack handler, on the goroutine that read it: waiting on
-// its futures would put a wake-up into every response.
+// sender is the client of one producer. The library holds each message until it is acknowledged, and calls the ack
+// handler on the goroutine that read the acknowledgement. Waiting on the library's futures instead would add a
+// goroutine wake-up to every response time.
 type sender struct {
 	conn    interface{ Close() }
 	js      jetstream.JetStream
 	streams []acknowledged
-	gone    chan struct{} // closed with the connection
+	gone    chan struct{} // closed when the connection closes
 
-	answering sync.Mutex // held while a promise runs: one at a time
+	answering sync.Mutex // serializes calls of promises
 
 	mu     sync.Mutex
-	made   map[*nats.Msg]*message // guarded by mu: all there are
-	free   []*message             // guarded by mu; last in, first out keeps the warm ones warm
-	idle   chan struct{}          // guarded by mu; if not nil, closed when all are free
+	made   map[*nats.Msg]*message // guarded by mu; all allocated messages
+	free   []*message             // guarded by mu; LIFO, to reuse cache-warm messages
+	idle   chan struct{}          // guarded by mu; if not nil, closed when all messages are free
 	closed bool                   // guarded by mu
 }
 
-// message is one record under way. Between take and give it belongs to it; a new one for
-// each record would cost several times as much, at the peer's expense.
+// message carries one in-flight record from acquire to release. Messages are pooled, because allocating one per record
+// would cost several times as much and would penalize the peer.
 type message struct {
 	nats.Msg
-	rec     *kgo.Record // nil: free
+	rec     *kgo.Record // nil if the message is free
 	promise func(*kgo.Record, error)
-	err     error // why it was not sent; told when the client is closed
+	err     error // publish error, reported when the client is closed
 }
 
-// pendingLimit is the library's own, which would make a message wait or fail: above
-// all that a producer may have unanswered.
+// pendingLimit is the library's limit on pending messages, at which a publish would block or fail. It is set above the
+// maximum of any producer.
 const pendingLimit = 2 * pendingMax
 
 func newSender(server, name string, streams []acknowledged) (*sender, error) {
@@ -144,8 +145,12 @@ func newSender(server, name string, streams []acknowledged) (*sender, error) {
 	}
 	s.conn = conn
 	s.js, err = jetstream.New(conn, jetstream.WithPublishAsyncMaxPending(pendingLimit),
-		jetstream.WithPublishAsyncAckHandler(func(_ jetstream.JetStream, m *nats.Msg, ack *jetstream.PubAck) { s.answer(m, ack, nil) }),
-		jetstream.WithPublishAsyncErrHandler(func(_ jetstream.JetStream, m *nats.Msg, err error) { s.answer(m, nil, err) }))
+		jetstream.WithPublishAsyncAckHandler(func(_ jetstream.JetStream, m *nats.Msg, ack *jetstream.PubAck) {
+			s.complete(m, ack, nil)
+		}),
+		jetstream.WithPublishAsyncErrHandler(func(_ jetstream.JetStream, m *nats.Msg, err error) {
+			s.complete(m, nil, err)
+		}))
 	if err != nil {
 		conn.Close()
 		return nil, fmt.Errorf("%s: %w", name, err)
@@ -153,10 +158,10 @@ func newSender(server, name string, streams []acknowledged) (*sender, error) {
 	return s, nil
 }
 
-// TryProduce publishes a record. What a broken connection refuses stays open until
-// the client is closed: its producer would only send the next one into the void.
+// TryProduce publishes a record. If a broken connection rejects the record, it stays pending until the client is
+// closed. Failing it at once would only make the producer send more records on the same connection.
 func (s *sender) TryProduce(_ context.Context, r *kgo.Record, promise func(*kgo.Record, error)) {
-	m := s.take(r, promise)
+	m := s.acquire(r, promise)
 	if m == nil {
 		promise(r, nats.ErrConnectionClosed)
 		return
@@ -169,8 +174,8 @@ func (s *sender) TryProduce(_ context.Context, r *kgo.Record, promise func(*kgo.
 	}
 }
 
-// take gives a record its message; nil once the client is closed.
-func (s *sender) take(r *kgo.Record, promise func(*kgo.Record, error)) *message {
+// acquire assigns a pooled message to a record. It returns nil if the client is closed.
+func (s *sender) acquire(r *kgo.Record, promise func(*kgo.Record, error)) *message {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -187,8 +192,8 @@ func (s *sender) take(r *kgo.Record, promise func(*kgo.Record, error)) *message 
 	return m
 }
 
-// give takes a message back and returns its record; nil if that has its answer.
-func (s *sender) give(msg *nats.Msg) (r *kgo.Record, promise func(*kgo.Record, error)) {
+// release returns a message to the pool. It returns the message's record, or nil if the record was already completed.
+func (s *sender) release(msg *nats.Msg) (r *kgo.Record, promise func(*kgo.Record, error)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m := s.made[msg]
@@ -199,11 +204,11 @@ func (s *sender) give(msg *nats.Msg) (r *kgo.Record, promise func(*kgo.Record, e
 	return r, promise
 }
 
-// answer settles a message, once.
-func (s *sender) answer(m *nats.Msg, ack *jetstream.PubAck, err error) {
+// complete calls the promise of a message, at most once.
+func (s *sender) complete(m *nats.Msg, ack *jetstream.PubAck, err error) {
 	s.answering.Lock()
 	defer s.answering.Unlock()
-	r, promise := s.give(m)
+	r, promise := s.release(m)
 	if r == nil {
 		return
 	}
@@ -214,11 +219,11 @@ func (s *sender) answer(m *nats.Msg, ack *jetstream.PubAck, err error) {
 		err = refusal{err}
 	}
 	promise(r, err)
-	s.rest()
+	s.signalIdle()
 }
 
-// rest tells who waits in Flush that all is answered.
-func (s *sender) rest() {
+// signalIdle wakes up Flush if no message is pending.
+func (s *sender) signalIdle() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.idle != nil && len(s.free) == len(s.made) {
@@ -227,13 +232,14 @@ func (s *sender) rest() {
 	}
 }
 
-// Flush returns at once when the connection is gone: nothing more will come.
+// Flush waits until no message is pending. It fails at once if the connection is closed, because no more
+// acknowledgements can arrive.
 func (s *sender) Flush(ctx context.Context) error {
 	idle := make(chan struct{})
 	s.mu.Lock()
 	s.idle = idle
 	s.mu.Unlock()
-	s.rest()
+	s.signalIdle()
 	select {
 	case <-idle:
 		return nil
@@ -244,7 +250,7 @@ func (s *sender) Flush(ctx context.Context) error {
 	}
 }
 
-// Close leaves the fate of what is still open unknown.
+// Close closes the connection and completes all pending records with an unknown outcome.
 func (s *sender) Close() {
 	s.conn.Close()
 	s.mu.Lock()
@@ -257,21 +263,21 @@ func (s *sender) Close() {
 	}
 	s.mu.Unlock()
 	for _, m := range open {
-		s.answer(&m.Msg, nil, errors.Join(errNoAnswer, m.err))
+		s.complete(&m.Msg, nil, errors.Join(errNoAnswer, m.err))
 	}
 }
 
-// errNoAnswer is the fate of what is still open when the run has been drained.
-var errNoAnswer = errors.New("no answer before the end of the drain")
+// errNoAnswer is the error of a record that is still pending after the drain.
+var errNoAnswer = errors.New("no acknowledgement before the end of the drain")
 
-// refusal is an answer of a server that has not kept a message.
+// refusal wraps an error response, which means that the server did not store the message.
 type refusal struct{ error }
 
 func (refusal) Is(target error) bool { return target == loadgen.ErrRefused }
 
-// unanswered says whether an error leaves a message's fate open: it may have
-// been stored all the same.
+// unanswered reports whether err leaves the outcome of a message unknown, so that it may have been stored.
 func unanswered(err error) bool {
-	return errors.Is(err, nats.ErrDisconnected) || errors.Is(err, nats.ErrConnectionClosed) || errors.Is(err, nats.ErrTimeout) ||
-		errors.Is(err, jetstream.ErrAsyncPublishTimeout) || errors.Is(err, jetstream.ErrInvalidJSAck) || errors.Is(err, errNoAnswer)
+	return errors.Is(err, nats.ErrDisconnected) || errors.Is(err, nats.ErrConnectionClosed) ||
+		errors.Is(err, nats.ErrTimeout) || errors.Is(err, jetstream.ErrAsyncPublishTimeout) ||
+		errors.Is(err, jetstream.ErrInvalidJSAck) || errors.Is(err, errNoAnswer)
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// fakeJS takes messages in place of a connection.
+// fakeJS accepts messages in place of a real connection.
 type fakeJS struct {
 	jetstream.JetStream
 	sent []*nats.Msg
@@ -28,7 +28,7 @@ func (f *fakeJS) PublishMsgAsync(m *nats.Msg, _ ...jetstream.PublishOpt) (jetstr
 
 func (f *fakeJS) Close() {}
 
-// fates are what promises were told, by the value of the record.
+// fates records the outcome passed to each promise, by record value.
 type fates map[string]error
 
 func (f fates) send(s *sender, value string) {
@@ -41,16 +41,17 @@ func (f fates) send(s *sender, value string) {
 }
 
 func newFakeSender(js *fakeJS) *sender {
-	return &sender{js: js, conn: js, streams: []acknowledged{{subject: "s"}}, gone: make(chan struct{}), made: map[*nats.Msg]*message{}}
+	return &sender{js: js, conn: js, streams: []acknowledged{{subject: "s"}}, gone: make(chan struct{}),
+		made: map[*nats.Msg]*message{}}
 }
 
-// Each message meets one fate: kept, refused, or unknown where nobody told or may have lost the answer.
+// Each message gets exactly one outcome: stored, refused, or unknown if the acknowledgement is missing or may be lost.
 func TestSenderSettlesOnce(t *testing.T) {
 	js, got := &fakeJS{}, fates{}
 	s := newFakeSender(js)
 	want := fates{"kept": nil}
 	got.send(s, "kept")
-	s.answer(js.sent[0], &jetstream.PubAck{Sequence: 1}, nil)
+	s.complete(js.sent[0], &jetstream.PubAck{Sequence: 1}, nil)
 	for err, refused := range map[error]bool{
 		nats.ErrDisconnected: false, nats.ErrConnectionClosed: false, nats.ErrTimeout: false, errNoAnswer: false,
 		jetstream.ErrNoStreamResponse: true, nats.ErrMaxPayload: true, &jetstream.APIError{Code: 429}: true,
@@ -63,19 +64,19 @@ func TestSenderSettlesOnce(t *testing.T) {
 		if m.Subject != "s" || string(m.Data) != err.Error() {
 			t.Errorf("sent %+v", m)
 		}
-		s.answer(m, nil, err)
-		s.answer(m, &jetstream.PubAck{Sequence: 2}, nil) // too late
+		s.complete(m, nil, err)
+		s.complete(m, &jetstream.PubAck{Sequence: 2}, nil) // too late
 	}
 	got.send(s, "open")
 	js.err = errors.New("broken")
 	got.send(s, "broken")
 	if _, told := got["broken"]; told {
-		t.Error("a broken connection settles at once: its producer would spin")
+		t.Error("a publish on a broken connection completed at once, so the producer would spin")
 	}
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := s.Flush(ended); !errors.Is(err, errNoAnswer) {
-		t.Errorf("flushed with messages open: %v", err)
+		t.Errorf("Flush with pending messages: %v", err)
 	}
 	s.Close()
 	s.Close()
@@ -105,7 +106,7 @@ func TestSenderIsUsedFromItsPromise(t *testing.T) {
 	}
 	s.TryProduce(t.Context(), &kgo.Record{}, next)
 	for i := range 3 {
-		s.answer(js.sent[i], &jetstream.PubAck{Sequence: uint64(i + 1)}, nil)
+		s.complete(js.sent[i], &jetstream.PubAck{Sequence: uint64(i + 1)}, nil)
 	}
 	if err := s.Flush(t.Context()); err != nil || left != 0 || len(s.made) != 1 {
 		t.Errorf("%v, %d left, %d messages made", err, left, len(s.made))
@@ -113,11 +114,11 @@ func TestSenderIsUsedFromItsPromise(t *testing.T) {
 	close(s.gone)
 	s.TryProduce(t.Context(), &kgo.Record{}, next)
 	if err := s.Flush(t.Context()); !errors.Is(err, nats.ErrConnectionClosed) {
-		t.Errorf("flushed a connection that is gone: %v", err)
+		t.Errorf("Flush on a closed connection: %v", err)
 	}
 }
 
-// What the streams hold is compared with what was acknowledged and sent.
+// The stored messages are compared with the acknowledged and the sent messages.
 func TestCountsTell(t *testing.T) {
 	for name, c := range map[string]struct {
 		acked []uint64 // sequences
@@ -125,12 +126,15 @@ func TestCountsTell(t *testing.T) {
 		sent  int64
 		want  Verification
 	}{
-		"good":     {[]uint64{1, 2, 3}, jetstream.StreamState{Msgs: 3, LastSeq: 3}, 3, Verification{Stored: 3}},
-		"unasked":  {[]uint64{1, 3}, jetstream.StreamState{Msgs: 3, LastSeq: 3}, 3, Verification{Stored: 3}},
-		"fewer":    {[]uint64{1, 2, 3}, jetstream.StreamState{Msgs: 1, LastSeq: 3}, 3, Verification{Stored: 1, Missing: 2}},
-		"shorter":  {[]uint64{1, 9}, jetstream.StreamState{Msgs: 2, LastSeq: 2}, 9, Verification{Stored: 2, Missing: 7}},
-		"repeated": {[]uint64{1, 70, 70}, jetstream.StreamState{Msgs: 70, LastSeq: 70}, 70, Verification{Stored: 70, Repeated: 1}},
-		"foreign":  {[]uint64{1}, jetstream.StreamState{Msgs: 5, LastSeq: 5}, 1, Verification{Stored: 5, Foreign: 4}},
+		"good":    {[]uint64{1, 2, 3}, jetstream.StreamState{Msgs: 3, LastSeq: 3}, 3, Verification{Stored: 3}},
+		"unasked": {[]uint64{1, 3}, jetstream.StreamState{Msgs: 3, LastSeq: 3}, 3, Verification{Stored: 3}},
+		"fewer": {[]uint64{1, 2, 3}, jetstream.StreamState{Msgs: 1, LastSeq: 3}, 3,
+			Verification{Stored: 1, Missing: 2}},
+		"shorter": {[]uint64{1, 9}, jetstream.StreamState{Msgs: 2, LastSeq: 2}, 9,
+			Verification{Stored: 2, Missing: 7}},
+		"repeated": {[]uint64{1, 70, 70}, jetstream.StreamState{Msgs: 70, LastSeq: 70}, 70,
+			Verification{Stored: 70, Repeated: 1}},
+		"foreign": {[]uint64{1}, jetstream.StreamState{Msgs: 5, LastSeq: 5}, 1, Verification{Stored: 5, Foreign: 4}},
 	} {
 		s := &system{streams: make([]acknowledged, 1), held: []jetstream.StreamState{c.held}}
 		for _, sequence := range c.acked {
@@ -138,7 +142,8 @@ func TestCountsTell(t *testing.T) {
 		}
 		r := &loadgen.Result{}
 		r.Sent, c.want.Mode = c.sent, VerifyCounts
-		if got := s.verification(r); !reflect.DeepEqual(got, c.want) || (s.Violation(r) != "") != (c.want.Missing+c.want.Repeated+c.want.Foreign > 0) {
+		if got := s.verification(r); !reflect.DeepEqual(got, c.want) ||
+			(s.Violation(r) != "") != (c.want.Missing+c.want.Repeated+c.want.Foreign > 0) {
 			t.Errorf("%s: %+v, want %+v; %q", name, got, c.want, s.Violation(r))
 		}
 	}
@@ -148,20 +153,23 @@ func TestViolationNamesAll(t *testing.T) {
 	v := Verification{Missing: 1, Repeated: 2, Foreign: 3}
 	v.Lost, v.Corrupted, v.Misplaced, v.Duplicated, v.Reordered = 4, 5, 6, 7, 8
 	got := v.violation(99)
-	for _, want := range []string{"1 missing", "2 acknowledged", "3 stored", "4 lost", "5 corrupted", "6 misplaced", "of 99"} {
+	for _, want := range []string{"1 missing", "2 acknowledged", "3 stored", "4 lost", "5 corrupted", "6 misplaced",
+		"of 99"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("%q does not say %q", got, want)
 		}
 	}
 	if strings.Contains(got, "duplicated") || strings.Contains(got, "reordered") {
-		t.Errorf("%q: the peer does not promise that", got)
+		t.Errorf("%q: NATS does not guarantee this", got)
 	}
 }
 
-// The addresses of servers carry the password, and results the addresses.
+// Server URLs contain the password, which must not reach the addresses that results contain.
 func TestAttachKeepsThePassword(t *testing.T) {
-	cfg := loadgen.Config{Brokers: []string{"nats://dyno:secret@127.0.0.1:1"}, Partitions: 4, Workload: loadgen.Workload{Size: loadgen.Size{Fixed: 1024}}}
-	if err := Attach(&cfg); err != nil || !reflect.DeepEqual(cfg.Brokers, []string{"127.0.0.1:1"}) || cfg.Producers != 4 || cfg.Pending != 2048 {
+	cfg := loadgen.Config{Brokers: []string{"nats://dyno:secret@127.0.0.1:1"}, Partitions: 4,
+		Workload: loadgen.Workload{Size: loadgen.Size{Fixed: 1024}}}
+	if err := Attach(&cfg); err != nil || !reflect.DeepEqual(cfg.Brokers, []string{"127.0.0.1:1"}) ||
+		cfg.Producers != 4 || cfg.Pending != 2048 {
 		t.Errorf("%+v, %v", cfg, err)
 	}
 	cfg.Brokers = []string{"nats://dyno:secret@%%"}

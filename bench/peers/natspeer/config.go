@@ -8,46 +8,47 @@ import (
 	"dyno/loadgen"
 )
 
-// What a Config chooses: when servers sync, where a client connects, how far a run is checked.
+// The values of Config.Sync, Config.Connect and Config.Verify.
 const (
-	SyncAlways    = "always"  // each store into a Raft log is followed by an fsync
-	SyncDefault   = "default" // as shipped: in the background, every two minutes
-	ConnectLeader = "leader"  // the leader of its (first) stream, as Kafka clients do
-	ConnectSpread = "spread"  // the servers in turn; messages for other leaders take a route
-	VerifyCounts  = "counts"  // what the streams hold against what was acknowledged
-	VerifyRead    = "read"    // counts, and every message read back
+	SyncAlways    = "always"  // fsync after each write to a Raft log
+	SyncDefault   = "default" // the NATS default: sync in the background every two minutes
+	ConnectLeader = "leader"  // connect to the leader of the client's first stream, as Kafka clients do
+	ConnectSpread = "spread"  // connect round-robin; servers forward messages to the stream's leader
+	VerifyCounts  = "counts"  // compare the streams' message counts with the acknowledgements
+	VerifyRead    = "read"    // also read every message back
 )
 
 const (
 	streamsMax = 256
-	pendingMax = 32 << 10 // a stream refuses what queues up beyond 100,000 messages
-	sizeMax    = 1 << 20  // max_payload as shipped
+	pendingMax = 32 << 10 // a stream rejects messages once 100,000 are queued
+	sizeMax    = 1 << 20  // the default max_payload
 )
 
-// Config is one run. The zero value of a field is its default.
+// Config configures one run. A zero field selects the default.
 type Config struct {
-	Dir        string        `json:"dir,omitempty"` // new or empty; the servers' data. Required
-	Keep       bool          `json:"keep"`          // leave Dir as the servers left it
-	Sync       string        `json:"sync"`          // always
-	Streams    int           `json:"streams"`       // 8, three replicas each
-	SizeBytes  int           `json:"size_bytes"`    // 1024
-	Publishers int           `json:"publishers"`    // pipelined clients, each with a connection: one per stream
-	Pending    int           `json:"pending"`       // most unanswered messages per publisher: 2 MiB of them per stream, see defaultPending
-	ClosedLoop int           `json:"closed_loop"`   // instead: clients with a connection and one message in flight each
-	Rate       float64       `json:"rate"`          // messages/s of all publishers on a schedule; 0 saturates
-	Connect    string        `json:"connect"`       // leader
+	Dir       string `json:"dir,omitempty"` // new or empty directory for the servers' data; required
+	Keep      bool   `json:"keep"`          // keep the data in Dir after the run
+	Sync      string `json:"sync"`          // default SyncAlways
+	Streams   int    `json:"streams"`       // default 8; each has three replicas
+	SizeBytes int    `json:"size_bytes"`    // default 1024
+	// pipelined clients with one connection each; default one per stream
+	Publishers int           `json:"publishers"`
+	Pending    int           `json:"pending"`     // maximum unacknowledged messages per publisher; see defaultPending
+	ClosedLoop int           `json:"closed_loop"` // replaces Publishers: clients with one message in flight each
+	Rate       float64       `json:"rate"`        // total messages/s at a fixed rate; 0 saturates
+	Connect    string        `json:"connect"`     // default ConnectLeader
 	Warmup     time.Duration `json:"warmup_ns"`
-	Window     time.Duration `json:"window_ns"` // timed: 5 s
-	Verify     string        `json:"verify"`    // counts
-	Seed       uint64        `json:"seed"`      // of the payload: 1
+	Window     time.Duration `json:"window_ns"` // timed window; default 5 s
+	Verify     string        `json:"verify"`    // default VerifyCounts
+	Seed       uint64        `json:"seed"`      // payload seed; default 1
 
-	// Port is that of the first server, on loopback; the next ones follow. 0 finds some that are free.
+	// Port is the loopback port of the first server. The other servers use the following ports. 0 selects free ports.
 	Port int `json:"-"`
 	// Progress, if set, is called about once a second, from one goroutine at a time.
 	Progress func(loadgen.Progress) `json:"-"`
 }
 
-// A stream's default share of unanswered messages, in bytes and within bounds in
+// By default each stream may have shareBytes of unacknowledged messages, limited to between shareMin and shareMax
 // messages.
 const (
 	shareBytes = 2 << 20
@@ -55,19 +56,19 @@ const (
 	shareMax   = 4096
 )
 
-// defaultPending lets 2 MiB of messages wait per stream, whoever sends them:
-// eight Raft entries of a stream's leader, the most it queues without its lock
-// (raft.go checkFastPathLimits). Single looks on two busy cores with 1 KiB and
-// eight streams, not recorded: 25.7 k messages/s with 256 per publisher, 42.6 k
-// with 1024, 50.6 k with 4096, 36.1 k with 8192, the response growing all along;
-// later looks, with less of the cores, did not order 1024 to 4096.
+// defaultPending returns the per-publisher limit that allows 2 MiB of pending messages per stream. That is eight Raft
+// entries, the most that a stream's leader queues without taking its lock (raft.go checkFastPathLimits).
+//
+// Single unrecorded runs on two busy cores, with 1 KiB messages and eight streams, reached 25.7 k messages/s with 256
+// pending per publisher, 42.6 k with 1024, 50.6 k with 4096 and 36.1 k with 8192. The response time grew with each
+// step. Later runs with less CPU available showed no consistent ranking between 1024 and 4096.
 func defaultPending(sizeBytes, streams, publishers int) int {
 	share := min(max(shareBytes/max(sizeBytes, 1), shareMin), shareMax)
 	publishers = max(publishers, 1)
 	return min(max((share*streams+publishers-1)/publishers, shareMin), pendingMax)
 }
 
-// Validate fills in the defaults and refuses what cannot be run. Error: loadgen.ErrUsage.
+// Validate fills in the defaults and rejects an invalid configuration. Error: loadgen.ErrUsage.
 func (c *Config) Validate() error {
 	c.Sync = cmp.Or(c.Sync, SyncAlways)
 	c.Streams = cmp.Or(c.Streams, 8)
@@ -82,13 +83,14 @@ func (c *Config) Validate() error {
 	}{
 		{c.Dir == "", "no directory for the servers' data: name a new or empty one on the disk to be measured"},
 		{c.Sync != SyncAlways && c.Sync != SyncDefault, fmt.Sprintf("sync %q: want always or default", c.Sync)},
-		{c.Connect != ConnectLeader && c.Connect != ConnectSpread, fmt.Sprintf("connect %q: want leader or spread", c.Connect)},
+		{c.Connect != ConnectLeader && c.Connect != ConnectSpread,
+			fmt.Sprintf("connect %q: want leader or spread", c.Connect)},
 		{c.Verify != VerifyCounts && c.Verify != VerifyRead, fmt.Sprintf("verify %q: want counts or read", c.Verify)},
 		{c.Streams > streamsMax, fmt.Sprintf("%d streams: want 1 to %d", c.Streams, streamsMax)},
 		{c.SizeBytes > sizeMax, fmt.Sprintf("messages of %d bytes: want at most %d", c.SizeBytes, sizeMax)},
 		{c.Pending > pendingMax, fmt.Sprintf("%d pending messages: want 1 to %d", c.Pending, pendingMax)},
 		{c.ClosedLoop > 0 && (cmp.Or(c.Publishers, c.ClosedLoop) != c.ClosedLoop || cmp.Or(c.Pending, 1) != 1),
-			"a closed loop has one message in flight per client: leave publishers and pending out"},
+			"a closed loop has one message in flight per client: omit publishers and pending"},
 	} {
 		if r.bad {
 			return fmt.Errorf("%w: %s", loadgen.ErrUsage, r.what)
@@ -102,9 +104,12 @@ func (c *Config) Validate() error {
 	return load.Validate()
 }
 
-// load is what the load generator is asked to do with these servers.
+// load returns the load generator's configuration for the given servers.
 func (c *Config) load(servers []string) loadgen.Config {
-	return loadgen.Config{Brokers: servers, Partitions: c.Streams, RF: serverCount, Producers: c.Publishers, Pending: c.Pending, ClosedLoop: c.ClosedLoop,
-		Rate: c.Rate, Warmup: c.Warmup, Duration: c.Window, Verify: c.Verify == VerifyRead, Seed: c.Seed,
-		Workload: loadgen.Workload{Size: loadgen.Size{Fixed: c.SizeBytes}}, Progress: c.Progress}
+	return loadgen.Config{
+		Brokers: servers, Partitions: c.Streams, RF: serverCount, Producers: c.Publishers, Pending: c.Pending,
+		ClosedLoop: c.ClosedLoop, Rate: c.Rate, Warmup: c.Warmup, Duration: c.Window,
+		Verify: c.Verify == VerifyRead, Seed: c.Seed,
+		Workload: loadgen.Workload{Size: loadgen.Size{Fixed: c.SizeBytes}}, Progress: c.Progress,
+	}
 }

@@ -1,37 +1,33 @@
-// Package natspeer runs NATS JetStream with three replicas, as dyno is run: three
-// servers in processes of their own on loopback, one stream per "partition". It is
-// also the client with which dyno's load generator (dyno/loadgen) loads them, so
-// load, clock, report and proof are those of dyno.
+// Package natspeer runs NATS JetStream in the same setup as dyno: three server processes on loopback, three replicas,
+// and one stream per partition. It also provides the NATS client for dyno's load generator (dyno/loadgen), so the load,
+// timing, report and verification are the same as for dyno.
 //
-// It does not repeat, compare or judge runs; bench does. It does not tune the
-// servers: they run with what their project ships, but for the one setting in
-// question, sync_interval.
+// Repeating, comparing and judging runs is left to package bench. The servers run with their default settings, except
+// for sync_interval, which is the setting under test.
 //
-// Run starts, loads and ends the servers; Result.Violation is its verdict. Up leaves the
-// load to others: what it prints makes Attach a load of the servers. Each server is the
-// program itself, which is started with ServerArg and then calls ServeNode.
+// Run starts the servers, applies a load and stops them. Result.Violation reports any verification failure. Up only
+// runs the servers; another process passes the addresses that Up prints to Attach and generates the load. Each server
+// is a copy of the running program, which is started with ServerArg and then calls ServeNode.
 //
-// # What an acknowledgement of the peer means
+// # What a NATS acknowledgement means
 //
-// As read in nats-server v2.15.3 (server/raft.go storeToWAL, filestore.go
-// updateDurabilitySettingsLocked): a stream's leader proposes what has queued
-// up as one Raft entry of at most 256 KiB, stores it in its Raft log, and
-// answers each message once a majority stored the entry and it was applied. With
-// sync_interval `always` every store into a Raft log is followed by an fsync,
-// so an acknowledged message is durable on a majority, as with dyno's acks=all; the
-// stream's own files are then synced only before the Raft log is cut. With the
-// default a file is synced in the background every two minutes, so a power cut
-// of all servers loses acknowledged messages.
+// This section is based on nats-server v2.15.3 (server/raft.go storeToWAL, filestore.go
+// updateDurabilitySettingsLocked). A stream's leader proposes the queued messages as one Raft entry of at most 256 KiB
+// and stores the entry in its Raft log. It acknowledges each message once a majority has stored the entry and the entry
+// has been applied.
+//
+// With sync_interval `always`, every write to a Raft log is followed by an fsync. An acknowledged message is then
+// durable on a majority, as with dyno's acks=all. The stream's own files are synced only before the Raft log is
+// truncated. With the default setting, files are synced in the background every two minutes, so a power cut of all
+// servers loses acknowledged messages.
 //
 // # Invariants
 //
-//   - The client is one process and the servers are others, so the processor time of
-//     each is its own.
-//   - A publisher never has more than Config.Pending messages unanswered, and the
-//     library's own limit is never met: it would turn waiting into an error.
-//   - A server ends with the process that started it, whatever ends that: the kernel
-//     signals it. It then removes its data.
-//   - The password goes through pipes, and is neither an argument nor in a result.
+//   - The client and the servers are separate processes, so their CPU times are measured separately.
+//   - A publisher never has more than Config.Pending unacknowledged messages. The library's own limit is never reached,
+//     because the library would then return an error instead of waiting.
+//   - If the parent process dies for any reason, the kernel signals each server, which then removes its data and exits.
+//   - The password is passed through pipes. It never appears in an argument or a result.
 //
-// Read next: client.go (what the load generator sees), run.go, server.go.
+// Read next: client.go (the adapter for the load generator), run.go, server.go.
 package natspeer

@@ -21,9 +21,9 @@ import (
 	"github.com/prometheus/procfs"
 )
 
-// Run measures one load and blocks until everything it started has ended and,
-// without Config.Keep, everything it made on the disk is gone. A violation is not an
-// error: see Result.Violation. Errors: serve's and loadgen.Run's.
+// Run measures one load. Before it returns, it stops the servers and, unless Config.Keep is set, removes their data. A
+// violation is reported in Result.Violation, not as an error. Errors: loadgen.ErrUsage and the errors of launch.While
+// and loadgen.Run.
 func Run(ctx context.Context, cfg Config) (res Result, err error) {
 	err = serve(ctx, &cfg, func(ctx context.Context, s *servers, up []process.Node) (err error) {
 		res, err = s.load(ctx, up)
@@ -32,22 +32,20 @@ func Run(ctx context.Context, cfg Config) (res Result, err error) {
 	return res, err
 }
 
-// Up is the whole life of a cluster that others load: it starts the servers, writes
-// one line of JSON to out once all of them serve, and blocks until ctx ends. Errors:
-// serve's.
+// Up runs a cluster for another process to load. It starts the servers, writes one line of JSON to out once all of them
+// are ready, and blocks until ctx ends. Errors: loadgen.ErrUsage and the errors of launch.While.
 func Up(ctx context.Context, cfg Config, out io.Writer) error {
 	err := serve(ctx, &cfg, func(ctx context.Context, s *servers, up []process.Node) error {
 		return launch.Tell(ctx, out, s.urls(), up)
 	})
-	if errors.Is(err, context.Canceled) { // somebody asked for the end
+	if errors.Is(err, context.Canceled) { // a requested shutdown
 		return nil
 	}
 	return err
 }
 
-// serve has work done while three servers are up, with their data below cfg.Dir. When
-// it returns all have ended and, without Config.Keep, what they made on the disk is
-// gone. Errors: loadgen.ErrUsage, launch.While's.
+// serve starts three servers with their data in cfg.Dir and calls work. Before it returns, it stops the servers and,
+// unless Config.Keep is set, removes their data. Errors: loadgen.ErrUsage and the errors of launch.While.
 func serve(ctx context.Context, cfg *Config, work func(context.Context, *servers, []process.Node) error) (err error) {
 	if err := cfg.Validate(); err != nil {
 		return err
@@ -63,12 +61,12 @@ func serve(ctx context.Context, cfg *Config, work func(context.Context, *servers
 	}
 	self, err := os.Executable()
 	if err != nil {
-		return fmt.Errorf("find this program: %w", err)
+		return fmt.Errorf("locate the running executable: %w", err)
 	}
 	if err := s.makeDir(); err != nil {
 		return err
 	}
-	end := syscall.SIGTERM // what is kept is to be whole
+	end := syscall.SIGTERM // shut down cleanly if the data is kept
 	if !cfg.Keep {
 		end = syscall.SIGKILL
 		defer func() { err = errors.Join(err, s.clear()) }()
@@ -90,10 +88,9 @@ func serve(ctx context.Context, cfg *Config, work func(context.Context, *servers
 	})
 }
 
-// await blocks until every server takes clients. Whether they have found each other
-// shows when they are asked for streams.
+// await blocks until every server accepts connections. makeStreams later checks that they have formed a cluster.
 func (s *servers) await(ctx context.Context) error {
-	return until(ctx, attemptWait, "the servers take clients", func(context.Context) error {
+	return retry(ctx, attemptTimeout, "the servers accept connections", func(context.Context) error {
 		for _, url := range s.urls() {
 			conn, err := dial(url, "hello", nil)
 			if err != nil {
@@ -105,7 +102,7 @@ func (s *servers) await(ctx context.Context) error {
 	})
 }
 
-// load loads the servers and puts the report together.
+// load applies the load to the servers and builds the result.
 func (s *servers) load(ctx context.Context, up []process.Node) (r Result, err error) {
 	cfg := s.Config.load(s.urls())
 	if err := Attach(&cfg); err != nil {
@@ -116,7 +113,7 @@ func (s *servers) load(ctx context.Context, up []process.Node) (r Result, err er
 	var begun, used []ServerUse
 	var useErr error
 	cfg.Marked = func() {
-		now, err := use(up)
+		now, err := readUse(up)
 		begun, used, useErr = used, now, errors.Join(useErr, err)
 	}
 	got, err := loadgen.Run(ctx, cfg)
@@ -133,15 +130,18 @@ func (s *servers) load(ctx context.Context, up []process.Node) (r Result, err er
 		used[leader].Leads++
 	}
 	d := &got.Detail
-	r = Result{Report: got.Report, Mode: d.Mode, Sync: syncWords[s.Config.Sync], ServerVersion: server.VERSION, ClientVersion: nats.Version,
-		Window: d.Window, Why: d.Why, Backpressure: d.Backpressure, Unsent: d.Unsent, Late: d.Late, Censored: d.Censored, Errors: d.Errors,
-		Servers: used, Verification: sys.verification(got), Violation: got.Violation(), Config: *s.Config}
-	r.Schema, r.Config.Dir = JSONSchema, "" // a result names no place of this machine
+	r = Result{
+		Report: got.Report, Mode: d.Mode, Sync: syncWords[s.Config.Sync], ServerVersion: server.VERSION,
+		ClientVersion: nats.Version, Window: d.Window, Why: d.Why, Backpressure: d.Backpressure, Unsent: d.Unsent,
+		Late: d.Late, Censored: d.Censored, Errors: d.Errors, Servers: used, Verification: sys.verification(got),
+		Violation: got.Violation(), Config: *s.Config,
+	}
+	r.Schema, r.Config.Dir = JSONSchema, "" // results must not contain local paths
 	return r, nil
 }
 
-// use is what each server has used since it started.
-func use(up []process.Node) (all []ServerUse, err error) {
+// readUse returns the resource usage of each server since it started.
+func readUse(up []process.Node) (all []ServerUse, err error) {
 	for i, n := range up {
 		now, err := process.ReadUsage(n.PID)
 		if err != nil {
@@ -149,7 +149,7 @@ func use(up []process.Node) (all []ServerUse, err error) {
 		}
 		u := ServerUse{Name: nodeName(i), PID: n.PID, CPUSeconds: now.Cpu, RSSBytes: now.RssBytes, DiskBytes: -1}
 		if proc, err := procfs.NewProc(n.PID); err == nil {
-			if io, err := proc.IO(); err == nil { // some kernels do not keep it
+			if io, err := proc.IO(); err == nil { // some kernels have no I/O accounting
 				u.DiskBytes = int64(io.WriteBytes)
 			}
 		}
@@ -158,5 +158,5 @@ func use(up []process.Node) (all []ServerUse, err error) {
 	return all, nil
 }
 
-// syncWords say what a policy means.
+// syncWords describes each sync policy for the result.
 var syncWords = map[string]string{SyncAlways: "always", SyncDefault: "every 2m0s, in the background (as shipped)"}

@@ -18,39 +18,40 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// ServerArg is the argument that makes a program of ours call ServeNode.
+// ServerArg is the command-line argument that makes the program call ServeNode.
 const ServerArg = "nats-server"
 
 const (
-	serverCount = 3
-	startWait   = 30 * time.Second
-	shutWait    = 10 * time.Second // for a server to end in order
-	host        = "127.0.0.1"
-	user        = "dyno"
-	nodeNames   = "n%d"
+	serverCount     = 3
+	startTimeout    = 30 * time.Second
+	shutdownTimeout = 10 * time.Second // time that a server has to shut down cleanly
+	host            = "127.0.0.1"
+	user            = "dyno"
+	nodeNames       = "n%d"
 )
 
-// servers are three, each a process. This is also what each is told, through a pipe:
-// nobody else knows the password.
+// servers describes a cluster of three server processes. Each server receives this struct as JSON through a pipe, which
+// keeps the password secret.
 type servers struct {
 	Config   *Config
-	Made     bool // the directory of the data, for them
+	Made     bool // the data directory was created for this run
 	Password string
-	Port     int // of loopback, where clients reach the first one; routes are process.RaftOffset above
-	Node     int // which of them is told
+	Port     int // client port of the first server; route ports are process.RaftOffset higher
+	Node     int // index of the server that receives the struct
 }
 
-// nodeName is the name of server i.
+// nodeName returns the name of server i.
 func nodeName(i int) string { return fmt.Sprintf(nodeNames, i+1) }
 
 func (s *servers) dir(i int) string { return filepath.Join(s.Config.Dir, nodeName(i)) }
 
-// url is the address of server i for clients, or with an offset for other servers.
+// url returns the URL of server i. The offset is 0 for clients and process.RaftOffset for routes.
 func (s *servers) url(scheme string, i, offset int) *url.URL {
-	return &url.URL{Scheme: scheme, User: url.UserPassword(user, s.Password), Host: fmt.Sprintf("%s:%d", host, s.Port+offset+i)}
+	return &url.URL{Scheme: scheme, User: url.UserPassword(user, s.Password),
+		Host: fmt.Sprintf("%s:%d", host, s.Port+offset+i)}
 }
 
-// urls are the servers' addresses for clients, with the password.
+// urls returns the client URLs of all servers, including the password.
 func (s *servers) urls() (all []string) {
 	for i := range serverCount {
 		all = append(all, s.url("nats", i, 0).String())
@@ -58,15 +59,15 @@ func (s *servers) urls() (all []string) {
 	return all
 }
 
-// options configure the server that is told: loopback only, a password for clients and
-// routes, and nothing tuned.
+// options returns the options of server s.Node. The server listens only on loopback and requires a password for clients
+// and routes. Nothing is tuned.
 func (s *servers) options() *server.Options {
 	o := &server.Options{
 		ServerName: nodeName(s.Node), Host: host, Port: s.Port + s.Node, Username: user, Password: s.Password,
 		Cluster: server.ClusterOpts{Name: "dyno-peer", Host: host, Port: s.Port + process.RaftOffset + s.Node,
 			Username: user, Password: s.Password},
 		JetStream: true, StoreDir: s.dir(s.Node), SyncAlways: s.Config.Sync == SyncAlways,
-		NoSigs: true, // ours are handled where the program starts
+		NoSigs: true, // main handles the signals
 	}
 	for i := range serverCount {
 		if i != s.Node {
@@ -76,22 +77,25 @@ func (s *servers) options() *server.Options {
 	return o
 }
 
-// ServeNode is the whole life of a server process: it reads from in what it is told, and
-// serves until ctx ends. The process is to end with it. A server that ends in order though
-// its data are not to be kept has lost its parent, which would have killed it: it removes
-// them. What the server says goes to standard error.
+// ServeNode is the main function of a server process. It reads its configuration from in and serves until ctx ends. The
+// process must exit when ServeNode returns. The server logs to stderr.
+//
+// Without Config.Keep the parent stops its servers with SIGKILL. A clean shutdown then means that the parent has died,
+// so the server removes the data itself.
 func ServeNode(ctx context.Context, in io.Reader) error {
 	var s servers
 	if err := json.NewDecoder(in).Decode(&s); err != nil || s.Config == nil {
-		return fmt.Errorf("%w: a server process is started by `dyno-peers nats`: %v", loadgen.ErrUsage, err)
+		return fmt.Errorf("%w: read server configuration (only `dyno-peers nats` should start a server): %v",
+			loadgen.ErrUsage, err)
 	}
 	srv, err := server.NewServer(s.options())
 	if err != nil {
-		return fmt.Errorf("make server: %w", err)
+		return fmt.Errorf("create server: %w", err)
 	}
 	srv.ConfigureLogger()
-	go srv.Start()                         // it ends the process where it cannot serve
-	_ = srv.ReadyForConnections(startWait) // one that is shut down while it starts would go on to make files
+	go srv.Start() // exits the process if the server cannot start
+	// Wait for startup to finish. A server that is shut down while it starts would continue to create files.
+	_ = srv.ReadyForConnections(startTimeout)
 	<-ctx.Done()
 	down := make(chan struct{})
 	go func() {
@@ -100,16 +104,16 @@ func ServeNode(ctx context.Context, in io.Reader) error {
 	}()
 	select {
 	case <-down:
-	case <-time.After(shutWait):
-		err = fmt.Errorf("the server did not shut down within %v", shutWait)
+	case <-time.After(shutdownTimeout):
+		err = fmt.Errorf("the server did not shut down within %v", shutdownTimeout)
 	}
 	if !s.Config.Keep {
-		_ = s.clear() // the last server to end succeeds
+		_ = s.clear() // succeeds for the last server to exit
 	}
 	return err
 }
 
-// makeDir makes the data directory, or takes an empty one.
+// makeDir creates the data directory, or accepts an existing directory if it is empty.
 func (s *servers) makeDir() error {
 	dir := s.Config.Dir
 	names, err := os.ReadDir(dir)
@@ -125,7 +129,7 @@ func (s *servers) makeDir() error {
 	return nil
 }
 
-// clear removes what the servers made, and the directory if it was made for them.
+// clear removes the servers' data, and also the data directory if makeDir created it.
 func (s *servers) clear() error {
 	var errs []error
 	for i := range serverCount {

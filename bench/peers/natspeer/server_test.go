@@ -17,12 +17,13 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// Servers listen on loopback, want a password, know the others, and sync as they are told.
+// Servers listen on loopback, require a password, have routes to each other, and use the configured sync policy.
 func TestOptions(t *testing.T) {
 	for _, sync := range []string{SyncAlways, SyncDefault} {
 		s := &servers{Config: &Config{Dir: "d", Sync: sync}, Password: "secret", Port: 10, Node: 1}
 		o := s.options()
-		if o.ServerName != "n2" || o.Host != "127.0.0.1" || o.Port != 11 || o.Password != "secret" || o.StoreDir != "d/n2" ||
+		if o.ServerName != "n2" || o.Host != "127.0.0.1" || o.Port != 11 || o.Password != "secret" ||
+			o.StoreDir != "d/n2" ||
 			o.SyncAlways != (sync == SyncAlways) {
 			t.Errorf("%+v", o)
 		}
@@ -48,7 +49,7 @@ func TestDataDirectory(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := (&servers{Config: s.Config}).makeDir(); !errors.Is(err, loadgen.ErrUsage) {
-			t.Errorf("a directory with data was taken: %v", err)
+			t.Errorf("a directory with data was accepted: %v", err)
 		}
 		if err := s.clear(); err != nil {
 			t.Error(err)
@@ -61,17 +62,16 @@ func TestDataDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := (&servers{Config: &Config{Dir: file}}).makeDir(); !errors.Is(err, loadgen.ErrUsage) {
-		t.Errorf("a file was taken for a directory: %v", err)
+		t.Errorf("a file was accepted as a directory: %v", err)
 	}
 }
 
-// A request that is never answered costs one attempt, not all the time there is; a lost
-// connection costs none.
+// An unanswered request uses up one attempt, not the whole timeout. A closed connection ends the retries at once.
 func TestUntil(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, last := range []error{nil, nats.ErrConnectionClosed} {
 			asked := 0
-			err := until(t.Context(), attemptWait, "it works", func(ctx context.Context) error {
+			err := retry(t.Context(), attemptTimeout, "it works", func(ctx context.Context) error {
 				if asked++; asked == 1 {
 					<-ctx.Done()
 					return ctx.Err()

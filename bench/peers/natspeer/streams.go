@@ -17,39 +17,37 @@ import (
 )
 
 const (
-	streamsWait = 60 * time.Second // to make all streams and see their replicas follow
-	electWait   = 200 * time.Millisecond
-	attemptWait = 5 * time.Second // for one answer: a cluster that has just formed may drop a request without one
+	streamsTimeout         = 60 * time.Second // for creating all streams and their replicas catching up
+	electionAttemptTimeout = 200 * time.Millisecond
+	attemptTimeout         = 5 * time.Second // per request; a newly formed cluster may drop a request
 
 	pullMessages = 4096
 	pullBytes    = 8 << 20
-	// The first request to a new consumer is lost now and then (seen; it seems
-	// for want of a route to it yet). The reader asks anew after two missing
-	// heartbeats; as shipped that takes half a minute.
+	// The first request to a new consumer is occasionally lost, apparently because there is no route to the consumer
+	// yet. The reader retries after two missed heartbeats, which takes 30 seconds with the default settings.
 	pullHeartbeat = time.Second
 	pullExpiry    = 10 * time.Second
 )
 
 func streamName(i int) string { return fmt.Sprintf("dyno-%d", i) }
 
-// makeStreams makes the streams, three replicas in files each and all else as
-// shipped, waits until every replica follows, and returns the server that leads
-// each. A cluster that has just formed may refuse for a while; that is waited
-// out. Error: process.ErrStart.
+// makeStreams creates the streams with three file-backed replicas and otherwise default settings. It waits until every
+// replica is current, and returns the index of the leading server of each stream. It retries, because a newly formed
+// cluster may reject requests for a while. Error: process.ErrStart.
 func makeStreams(ctx context.Context, js jetstream.JetStream, streams int) (leaders []int, err error) {
-	// Nobody answers before there is a leader of the metadata.
-	err = until(ctx, electWait, "the servers have found each other", func(ctx context.Context) error {
+	// Requests get no response until the metadata group has a leader.
+	err = retry(ctx, electionAttemptTimeout, "the servers have formed a cluster", func(ctx context.Context) error {
 		_, err := js.AccountInfo(ctx)
 		return err
 	})
 	leaders = make([]int, streams)
 	for i := 0; i < streams && err == nil; i++ {
-		err = until(ctx, attemptWait, "stream "+streamName(i)+" is ready", func(ctx context.Context) error {
-			_, err := js.CreateStream(ctx, jetstream.StreamConfig{ // the same again does no harm
+		err = retry(ctx, attemptTimeout, "stream "+streamName(i)+" is ready", func(ctx context.Context) error {
+			_, err := js.CreateStream(ctx, jetstream.StreamConfig{ // idempotent
 				Name: streamName(i), Replicas: serverCount, Storage: jetstream.FileStorage,
 			})
 			if err == nil || errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
-				leaders[i], err = leads(ctx, js, i)
+				leaders[i], err = streamLeader(ctx, js, i)
 			}
 			return err
 		})
@@ -60,8 +58,8 @@ func makeStreams(ctx context.Context, js jetstream.JetStream, streams int) (lead
 	return leaders, nil
 }
 
-// until tries until it works or the connection is gone, each time for that long at most.
-func until(ctx context.Context, each time.Duration, what string, try func(context.Context) error) error {
+// retry calls try until it succeeds or the connection is closed. each is the timeout of one attempt.
+func retry(ctx context.Context, each time.Duration, what string, try func(context.Context) error) error {
 	var last error
 	err := process.PollUntil(ctx, what, func() (bool, error) {
 		attempt, cancel := context.WithTimeout(ctx, each)
@@ -77,24 +75,24 @@ func until(ctx context.Context, each time.Duration, what string, try func(contex
 	return err
 }
 
-// leads is the server that leads stream i; an error while a replica does not follow.
-func leads(ctx context.Context, js jetstream.JetStream, i int) (int, error) {
+// streamLeader returns the index of the server that leads stream i. It returns an error until all replicas are current.
+func streamLeader(ctx context.Context, js jetstream.JetStream, i int) (int, error) {
 	info, err := streamInfo(ctx, js, i)
 	if err != nil {
 		return 0, err
 	}
 	c := info.Cluster
 	if c == nil || c.Leader == "" || len(c.Replicas) != serverCount-1 {
-		return 0, fmt.Errorf("it has no leader with %d followers yet", serverCount-1)
+		return 0, fmt.Errorf("the stream has no leader with %d followers yet", serverCount-1)
 	}
 	for _, r := range c.Replicas {
 		if !r.Current || r.Offline {
-			return 0, fmt.Errorf("replica %s does not follow yet", r.Name)
+			return 0, fmt.Errorf("replica %s is not current yet", r.Name)
 		}
 	}
 	var leader int
 	if _, err := fmt.Sscanf(c.Leader, nodeNames, &leader); err != nil {
-		return 0, fmt.Errorf("it is led by %q, which is none of ours", c.Leader)
+		return 0, fmt.Errorf("the stream is led by unknown server %q", c.Leader)
 	}
 	return leader - 1, nil
 }
@@ -104,18 +102,18 @@ func streamInfo(ctx context.Context, js jetstream.JetStream, i int) (*jetstream.
 	if err != nil {
 		return nil, fmt.Errorf("read stream %s: %w", streamName(i), err)
 	}
-	return s.CachedInfo(), nil // Stream has just asked
+	return s.CachedInfo(), nil // Stream has just fetched the info
 }
 
-// acknowledged is what the answers of one stream said. Publishers share it.
+// acknowledged tracks the acknowledgements of one stream. All publishers share it.
 type acknowledged struct {
 	subject string
 
 	mu       sync.Mutex
 	count    int64    // guarded by mu
-	last     uint64   // guarded by mu: sequence
-	repeated int64    // guarded by mu: answers that named a place which another had named; each hides a lost message
-	seen     []uint64 // guarded by mu: a bit for each sequence
+	last     uint64   // guarded by mu; highest acknowledged sequence number
+	repeated int64    // guarded by mu; acks with a duplicate sequence number, each of which hides a lost message
+	seen     []uint64 // guarded by mu; one bit per sequence number
 }
 
 func (a *acknowledged) note(sequence uint64) {
@@ -133,7 +131,7 @@ func (a *acknowledged) note(sequence uint64) {
 	*word |= bit
 }
 
-// Read reads the streams in parallel. The first that fails ends the others.
+// Read reads all streams in parallel. The first error cancels the other reads.
 func (s *system) Read(ctx context.Context, ends []int64, take func(*kgo.Record)) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
@@ -183,10 +181,9 @@ func (s *system) readStream(ctx context.Context, i int, end int64, take func(*kg
 	}
 }
 
-// verification compares what the streams held after the last answer with what was
-// acknowledged and sent: acknowledged <= held <= sent, and the last sequence is not
-// before the last acknowledged one. Reading them back has told the rest, if it was
-// asked for.
+// verification checks the final state of the streams: acknowledged <= stored <= sent must hold, and the last sequence
+// number must be at least the highest acknowledged one. With VerifyRead it also includes the results of reading the
+// messages back.
 func (s *system) verification(r *loadgen.Result) Verification {
 	v := Verification{Mode: VerifyCounts}
 	for i := range s.streams {
@@ -204,21 +201,22 @@ func (s *system) verification(r *loadgen.Result) Verification {
 	return v
 }
 
-// Violation says what was violated, "" if nothing was.
+// Violation describes the verification failures, or returns "" if there are none.
 func (s *system) Violation(r *loadgen.Result) string {
 	v := s.verification(r)
 	return v.violation(r.Acked)
 }
 
-// violation: a message whose fate the client never learned may be there or not.
-// Without message ids the peer does not promise that a message is stored once and in
-// order, so those are counted only.
+// violation describes the failures in v. A message with an unknown outcome may or may not be stored. Without message
+// IDs NATS does not guarantee that messages are stored once and in order, so duplicates and reordering are counted but
+// are not violations.
 func (v *Verification) violation(acked int64) string {
 	var words []string
 	for _, c := range []struct {
 		n    int64
 		what string
-	}{{v.Missing, "missing"}, {v.Repeated, "acknowledged at another's place"}, {v.Foreign, "stored and never sent"}, {v.Lost, "lost"},
+	}{{v.Missing, "missing"}, {v.Repeated, "acknowledged with a duplicate sequence number"},
+		{v.Foreign, "stored and never sent"}, {v.Lost, "lost"},
 		{v.Corrupted, "corrupted"}, {v.Misplaced, "misplaced"}} {
 		if c.n > 0 {
 			words = append(words, fmt.Sprintf("%d %s", c.n, c.what))
