@@ -14,17 +14,23 @@ import (
 	"dyno/bench/raftcell"
 )
 
-// ServeChild is the whole life of a measuring child process: it answers one
-// request of the parent on standard input, writes events to out and returns when
-// the work is done or the parent is gone.
+// ServeChild is the main function of a measuring child process. It reads one request from stdin, writes events to out,
+// and returns when the work is done or the parent has exited.
 func ServeChild(ctx context.Context, out io.Writer) error {
 	in, err := cell.Stdin()
 	if err != nil {
 		return err
 	}
 	return cell.Serve(ctx, in, out, map[string]cell.Work{
-		lab.WorkLoad: cell.Load(nil), lab.WorkSteady: lab.RunSteady, scenario.WorkLookup: scenario.RunLookups, scenario.WorkPower: scenario.RunPower, raftcell.Work: raftcell.Measure,
-		lab.WorkRaw: cell.Raw, lab.WorkAppend: cell.Appending(experiments.Systems), lab.WorkRead: lab.RunRead, lab.WorkMicro: micro.Work,
+		lab.WorkLoad:           cell.Load(nil),
+		lab.WorkSteady:         lab.RunSteady,
+		scenario.WorkLookup:    scenario.RunLookups,
+		scenario.WorkPower:     scenario.RunPower,
+		raftcell.Work:          raftcell.Measure,
+		lab.WorkRaw:            cell.Raw,
+		lab.WorkAppend:         cell.Appending(experiments.Systems),
+		lab.WorkRead:           lab.RunRead,
+		lab.WorkMicro:          micro.Work,
 		scenario.WorkGenerator: scenario.RunGenerator,
 	})
 }

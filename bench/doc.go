@@ -1,55 +1,54 @@
-// Package bench is the lab's door: what cmd/dyno and other programs use of it. Each name is
-// that of a package below, which has the work and its explanation. It measures on Linux;
-// elsewhere there is results.go alone, which reads and draws what was measured.
+// Package bench is the public interface of the benchmark lab, used by cmd/dyno and other programs. Each name is an
+// alias or a wrapper for one in a subpackage, which has the implementation and the details. Measuring requires Linux.
+// On other systems only results.go is built, which reads and renders existing results.
 //
-// # Where is what
+// # Code map
 //
-// Compare two commits, in the order in which it happens:
+// The steps of a comparison of two commits:
 //
-//	build both alike                     build
+//	building both commits identically    build
 //	the order of the runs                gate/order.go
-//	blocks in that order, their ledger   paired
-//	what one run does                    internal/benchmark/macro.go (three brokers), micro (one)
-//	its phase past the WAL budget        internal/benchmark/pastbudget.go
+//	running blocks, and their ledger     paired
+//	the workload of one run              internal/benchmark/macro.go (three brokers), micro (one broker)
+//	the phase past the WAL budget        internal/benchmark/pastbudget.go
 //	the verdict                          gate/decidetimes.go
-//	its files                            internal/compare/result.go, internal/conclusion/verdict.go
-//	the functions behind a FAIL          internal/compare/attribute.go, attribute
-//	the commit behind it                 bisect
+//	the result files                     internal/compare/result.go, internal/conclusion/verdict.go
+//	the functions that caused a FAIL     internal/compare/attribute.go, attribute
+//	the commit that caused a FAIL        bisect
 //
-// For micro each commit brings its own driver; else the program that is called measures
-// both. A run tells by the file of its processes which program really ran, so swapped labels
-// are an error.
+// In the micro benchmark each commit supplies its own driver. Otherwise the invoked program measures both commits. Each
+// run checks which executable its processes really ran, so swapping base and head is reported as an error.
 //
-// All else:
+// Other topics:
 //
-//	exact counters             counters/replay; their verdict: gate/decidecounters.go
-//	faults for testing a gate  internal/compare/mutants.go, and the mutants_* of the packages
-//	main over time, trials     internal/history
-//	an experiment              internal/experiments, a file each, with a list
-//	the order of its runs      internal/lab/execution.go
-//	the suite produce          internal/benchmark/suite.go
-//	sizes for a steady state   internal/lab/storage.go
-//	a search for a rate        internal/ratesearch makes the trials, maxrate below it decides
-//	the report                 internal/report; charts: draw; CPU profiles: flame
-//	processes and clusters     internal/process
-//	the machine                internal/machine
-//	what a peer may import     bench/peers in the table of /imports_test.go
-//	what a pull request runs   /.github/workflows/perf.yml; what every change must pass: /.ci/run
+//	exact counters                 counters/replay; their verdict is in gate/decidecounters.go
+//	faults that test the gate      internal/compare/mutants.go, and the mutants_* files of each package
+//	history of main, gate trials   internal/history
+//	experiments                    internal/experiments, one file each
+//	the order of repetitions       internal/lab/experiment.go
+//	the produce suite              internal/benchmark/suite.go
+//	steady-state storage sizes     internal/lab/storage.go
+//	the maximum rate search        internal/ratesearch runs the trials that its subpackage maxrate chooses
+//	reports                        internal/report; charts are in draw, CPU profiles in flame
+//	processes and clusters         internal/process
+//	the machine description        internal/machine
+//	allowed imports of peers       the bench/peers rows in /imports_test.go
+//	pull request benchmarks        /.github/workflows/perf.yml
+//	checks for every change        /.ci/run
 //
-// Packages below internal are layers: each uses those that stand before it in machine,
-// process, conclusion, report, lab, benchmark, scenario, ratesearch, experiments, compare, history.
+// The internal packages are layered. Each may import only the packages before it in this list: machine, process,
+// conclusion, report, lab, benchmark, scenario, ratesearch, experiments, compare, history.
 //
-// # Why it measures as it does
+// # Measurement design
 //
-// A load generator that keeps a schedule has precedence over the brokers that it shares the
-// processors with (internal/process, PriorityNice). Otherwise it comes late, and its runs say
-// nothing: many in 20261127.17-latency-throughput, none with precedence in
-// 20261127.18-latency-throughput-part. On a machine of its own it needs none.
+// A fixed-rate load generator runs at a higher priority than the brokers with which it shares the CPUs (PriorityNice in
+// internal/process). Otherwise it falls behind its schedule, which invalidates the run. Many runs were invalid without
+// the priority (20261127.17-latency-throughput), and none with it (20261127.18-latency-throughput-part). A generator on
+// a dedicated machine does not need the priority.
 //
-// The power cut of the experiment acks runs three nodes in one process, each on a disk in
-// memory that keeps what was synced and a seeded part of the rest. kill -9 takes nothing from
-// the page cache, so it cannot stand for a power cut.
+// The acks experiment simulates a power cut by running three nodes in one process. Each node has an in-memory disk that
+// keeps all synced data and a seeded random part of the unsynced data. kill -9 cannot simulate a power cut, because it
+// leaves the page cache intact.
 //
-// What a comparison or an experiment starts ends within the call that started it, goroutines
-// and processes alike.
+// All goroutines and processes that a comparison or an experiment starts have exited by the time the call returns.
 package bench

@@ -18,216 +18,211 @@ import (
 )
 
 type (
-	// BisectConfig is one search for the commit that made something worse.
+	// BisectConfig configures a search for the commit that introduced a regression.
 	BisectConfig = bisect.Config
-	// BisectResult is the end of a search: the commits of which the first is to blame, one of them if all that mattered could be judged.
+	// BisectResult lists the commits that may have introduced the regression. It has exactly one if every relevant
+	// commit could be judged.
 	BisectResult = bisect.Result
-	// Bound is one demand of an SLO: a quantile of the response, counted from the intended start, is at most AtMost.
+	// Bound is one condition of an SLO: a quantile of the response time, measured from the scheduled send time, must
+	// not exceed AtMost.
 	Bound = ratesearch.Bound
-	// Cell is one configuration: either a fixed amount of work, in as many processes as it has jobs, or whatever its Measure does with a cluster.
+	// Cell is one configuration of an experiment. It either runs a fixed amount of work with one process per job, or
+	// runs its Measure function.
 	Cell = lab.Cell
-	// CompareConfig is one comparison of two commits.
+	// CompareConfig configures a comparison of two commits.
 	CompareConfig = compare.Request
-	// Experiment is a question that can be answered wrongly: its cells, what each ratio must reach and each measure must keep, and what was expected before it ran.
+	// Experiment defines a falsifiable question: the configurations to measure, the targets they must meet, and the
+	// expected outcome.
 	Experiment = lab.Experiment
-	// ExperimentConfig chooses how an experiment runs.
+	// ExperimentConfig holds the options for running an experiment.
 	ExperimentConfig = lab.ExperimentConfig
-	// Fault ends a comparison by a fault of what was compared or of how: paired.ErrViolation, paired.ErrHarness, gate.ErrEvidence.
+	// Fault is the error of a comparison that failed because of the compared programs or the harness. It wraps
+	// paired.ErrViolation, paired.ErrHarness or gate.ErrEvidence.
 	Fault = compare.Fault
-	// Interrupted is an experiment or a comparison that ended early.
+	// Interrupted is the error of an experiment or comparison that ended early.
 	Interrupted = lab.Interrupted
-	// Judged is what one commit came to.
+	// Judged is the outcome of a bisection step for one commit.
 	Judged = bisect.Judged
-	// MaxrateConfig is one search for the largest rate that keeps an SLO.
+	// MaxrateConfig configures a search for the highest rate that meets an SLO.
 	MaxrateConfig = ratesearch.Config
-	// Mutant is one way to build a broker that does more than it must, to prove that the gate stops it.
+	// Mutant is a deliberate performance regression that can be built into a broker, to prove that the gate detects it.
 	Mutant = compare.Mutant
-	// Options says where a lab works and speaks.
+	// Options configures the directories and the output of a lab.
 	Options = lab.Options
-	// SuiteConfig is one run of a suite.
+	// SuiteConfig configures a run of the produce suite.
 	SuiteConfig = benchmark.SuiteConfig
 	// Task is the work of one process of a cell.
 	Task = lab.Task
-	// TrialCount sums up the trials of one kind.
+	// TrialCount summarizes the trials of one kind.
 	TrialCount = history.TrialCount
-	// TrialLine is one comparison of a commit with itself, linked anew for each block: as it is, where every FAIL is a false alarm, or with a mutant in head, where every PASS is a miss.
+	// TrialLine records one comparison of a commit with itself, relinked for each block. Without a mutant, every FAIL
+	// is a false alarm. With a mutant in head, every PASS is a miss.
 	TrialLine = history.TrialLine
 )
 
 const (
-	// after each comparison
+	// AttributeAlways profiles both commits after every comparison.
 	AttributeAlways = compare.AttributeAlways
-	// after a FAIL
+	// AttributeFail profiles both commits only after a FAIL.
 	AttributeFail  = compare.AttributeFail
 	AttributeNever = compare.AttributeNever
-	// TrialBegun stands for the verdict of a trial that is not over, or never was.
+	// TrialBegun is recorded as the verdict of a trial that is still running or never finished.
 	TrialBegun = history.TrialBegun
-	// TrialError stands for the verdict of a trial that ended with an error of what was
-	// tried: base broke a promise, or the comparison its own rules. It is an alarm that the
-	// gate does not call one.
+	// TrialError is recorded as the verdict of a trial that ended in an error, because base violated a guarantee or the
+	// comparison violated its own rules. It counts as an alarm, although the gate does not report a FAIL.
 	TrialError = history.TrialError
-	// TrialsFile lists every trial of the gate itself, oldest first, below the root of
-	// recorded results.
+	// TrialsFile is the file in the root of the recorded results that lists every trial of the gate, oldest first.
 	TrialsFile = history.TrialsFile
 )
 
 var (
-	// ErrBusy means another lab runs on this machine, or the machine is too
-	// busy for a run that is meant to be recorded.
+	// ErrBusy means that another lab is running on this machine, or that the machine is too busy for a recorded run.
 	ErrBusy = process.ErrBusy
-	// ErrInvalid means the run ended but says nothing about the system: the
-	// generator or the machine was the bottleneck, or the system fell silent.
+	// ErrInvalid means that the run finished but its measurements are unusable: the load generator or the machine was
+	// the bottleneck, or the system stopped responding.
 	ErrInvalid = process.ErrInvalid
 	// ErrNoSpace means the disk cannot hold the run, before or during it.
 	ErrNoSpace = process.ErrNoSpace
-	// ErrNotWorse means that head is not worse than base, as far as could be seen.
+	// ErrNotWorse means that no regression from base to head was detected.
 	ErrNotWorse = bisect.ErrNotWorse
 	// ErrStart means a process of the run could not be started or did not
 	// become ready.
 	ErrStart = process.ErrStart
-	// ErrTrials means that the file of trials cannot be used.
+	// ErrTrials means that the trials file is unusable.
 	ErrTrials = history.ErrTrials
-	// ErrUsage means the request itself is wrong.
+	// ErrUsage means that the request is invalid.
 	ErrUsage = process.ErrUsage
-	// ErrViolation means the system under test broke a promise: a record was
-	// lost, duplicated, reordered or corrupted.
+	// ErrViolation means that the system under test violated a guarantee: a record was lost, duplicated, reordered or
+	// corrupted.
 	ErrViolation = process.ErrViolation
-	// Mutants are all that cost or wait. Those that break a promise are no matter of the
-	// gate: crash tests and simulations find them.
+	// Mutants lists the mutants that add cost or delay. Mutants that break correctness are not listed, because crash
+	// tests and simulations detect them, not the gate.
 	Mutants = compare.Mutants
 )
 
-// Bisect finds the first commit after base, along first parents, that made head worse,
-// and tells each step. It looks for something that head fails by, a counter or
-// else a time, and follows that one metric. The checkout is left alone: commits are
-// built in trees that are gone when it returns. It blocks, for minutes a step where it
-// measures time. Errors: ErrUsage, ErrNotWorse, those of bench/build and Compare.
+// Bisect finds the first commit after base, following first parents, that introduced a regression in head, and prints
+// each step. It picks one metric on which head fails, preferring an exact counter to a timing, and bisects on that
+// metric. Commits are built in temporary trees, so the checkout is not modified. A step that measures time takes
+// minutes. Errors: ErrUsage, ErrNotWorse, and the errors of bench/build and Compare.
 func Bisect(ctx context.Context, opt Options, cfg BisectConfig) (*BisectResult, error) {
 	return bisect.Run(ctx, opt, cfg)
 }
 
-// BisectStep judges head alone, as `git bisect run` asks for one commit: Bad if the counters
-// or the time say so, Good if both do, otherwise what kept it from an answer. It blocks for
-// minutes where it measures time. Errors: ErrUsage, those of bench/build and Compare.
+// BisectStep judges only head, for use with `git bisect run`. The answer is Bad if the counters or the timings
+// regressed, and Good if both passed. Any other answer gives the reason why head could not be judged. A step that
+// measures time takes minutes. Errors: ErrUsage, and the errors of bench/build and Compare.
 func BisectStep(ctx context.Context, opt Options, cfg BisectConfig) (Judged, error) {
 	return bisect.Step(ctx, opt, cfg)
 }
 
-// Compare builds two commits and runs their programs against each other in paired
-// blocks until the rule decides, writes a result and prints it. This program is the
-// measuring side for both; only what is measured comes from the two builds. It
-// blocks for minutes, until everything it started has ended and everything it built
-// is gone, also when ctx is cancelled: the blocks that were measured stay in a
-// ledger, and the same call goes on from there. Errors: ErrUsage, ErrBusy,
-// ErrNoSpace, ErrStart, a *Fault, an *Interrupted, those of bench/build and
-// bench/paired.
+// Compare builds two commits and runs them against each other in paired blocks until the rule reaches a verdict. It
+// writes the result and prints it. The calling program does the measuring for both commits; the two builds supply only
+// the code under test.
+//
+// Compare blocks for minutes. Even if ctx is cancelled, it stops every process and removes its builds before it
+// returns. Measured blocks are kept in a ledger, from which an identical call resumes. Errors: ErrUsage, ErrBusy,
+// ErrNoSpace, ErrStart, *Fault, *Interrupted, and the errors of bench/build and bench/paired.
 func Compare(ctx context.Context, opt Options, cfg CompareConfig) (_ *Verdict, err error) {
 	return compare.Run(ctx, opt, compare.Comparison{Request: cfg})
 }
 
-// CountTrials sums up by benchmark, deciding metric, mutant, work, limit of steal and machine, in
-// the order in which the kinds first appear.
+// CountTrials groups trials by benchmark, deciding metric, mutant, workload, steal limit and machine. The groups are in
+// order of first appearance.
 func CountTrials(lines []TrialLine) (counts []*TrialCount) {
 	return history.CountTrials(lines)
 }
 
-// Experiments lists the names RunExperiment knows, sorted.
+// Experiments returns the sorted names that RunExperiment accepts.
 func Experiments() []string {
 	return experiments.Experiments()
 }
 
-// ForgetVerdict removes what an earlier comparison wrote into the root of the results, so
-// that nobody takes it for the word of one that comes to none. The results themselves and
-// every ledger stay. Compare calls it; so does who refuses a comparison before that.
+// ForgetVerdict removes the verdict files of an earlier comparison from the results root, so that they cannot be
+// mistaken for the verdict of a later comparison that fails. Results and ledgers are kept. Compare calls ForgetVerdict.
+// A caller that rejects a comparison before calling Compare must call it too.
 func ForgetVerdict(opt Options) error {
 	return compare.ForgetVerdict(opt)
 }
 
-// Gate is the comparison that decides whether a commit may pass: the one that anybody makes.
+// Gate returns the standard comparison, which decides whether a commit may pass.
 func Gate(base string, head string) CompareConfig {
 	return CompareConfig{Base: base, Head: head}
 }
 
-// ParseBound reads a demand such as p99=10ms. Error: ErrUsage.
+// ParseBound parses an SLO condition such as p99=10ms. Error: ErrUsage.
 func ParseBound(text string) (Bound, error) {
 	return ratesearch.ParseBound(text)
 }
 
-// ParseShare reads a share such as 5% or 0.05. Error: ErrUsage.
+// ParseShare parses a fraction such as 5% or 0.05. Error: ErrUsage.
 func ParseShare(text string) (float64, error) {
 	return ratesearch.ParseShare(text)
 }
 
-// Purpose says in one line what an experiment that Experiments lists is for.
+// Purpose returns a one-line description of the named experiment.
 func Purpose(name string) string {
 	return experiments.Purpose(name)
 }
 
-// ReadSettings reads settings of brokers that are to be compared. It refuses, before half
-// an hour of measuring, what is none, and what no result could state. Error: ErrUsage.
+// ReadSettings reads the broker settings for a comparison. It rejects an empty file, and settings that cannot be
+// published in a result, before any time is spent on measuring. Error: ErrUsage.
 func ReadSettings(file string) (string, error) {
 	return compare.ReadSettings(file)
 }
 
-// ReadTrials reads all lines below root; none where there is no file. Error: ErrTrials,
-// with the line.
+// ReadTrials reads the trials file in root. It returns no lines if the file does not exist. Error: ErrTrials, which
+// names the invalid line.
 func ReadTrials(root string) ([]TrialLine, error) {
 	return history.ReadTrials(root)
 }
 
-// RecordHistory compares a commit with the reference that root names and adds a line to
-// its history, whatever the verdict; only an unfit machine and a broken promise add
-// none. cfg.Base is filled in. It blocks like Compare. Errors: ErrHistory, those of
-// Compare.
+// RecordHistory compares a commit with the reference commit of root, and appends a line to the history. It appends a
+// line for any verdict, except when the machine is unfit for measuring or a guarantee is violated. It sets cfg.Base
+// itself, and blocks like Compare. Errors: ErrHistory and the errors of Compare.
 func RecordHistory(ctx context.Context, opt Options, cfg CompareConfig, root string) (*HistoryLine, error) {
 	return history.Record(ctx, opt, compare.Comparison{Request: cfg}, root)
 }
 
-// ResampleTrials draws count comparisons from the recorded blocks of a benchmark, see readBlocks
-// and resample, and writes how they fell: of equal programs, and with each metric in turn
-// made worse by the fraction worse. It blocks for some 50 ms a comparison. Error: ErrTrials.
-func ResampleTrials(ctx context.Context, w io.Writer, root string, micro bool, taken float64, worse float64, count int) error {
+// ResampleTrials simulates count comparisons by resampling the recorded blocks of a benchmark, and prints the
+// distribution of their verdicts. It does so for identical programs, and for each metric made worse by the fraction
+// worse. Each comparison takes about 50 ms. Error: ErrTrials.
+func ResampleTrials(ctx context.Context, w io.Writer, root string, micro bool, taken float64, worse float64,
+	count int) error {
 	return history.ResampleTrials(ctx, w, root, micro, taken, worse, count)
 }
 
-// RunExperiment runs every cell of the named experiment, all configurations interleaved,
-// and writes a result. It goes on where an interrupted run of the same
-// configuration stopped. It blocks until everything it started has ended. A
-// missed target is an answer, not an error. Errors: ErrUsage, ErrBusy,
-// ErrNoSpace, ErrStart, ErrViolation.
+// RunExperiment runs all cells of the named experiment, interleaved, and writes a result. It resumes an interrupted run
+// that has the same configuration. It blocks until every process that it started has exited. A missed target is not an
+// error. Errors: ErrUsage, ErrBusy, ErrNoSpace, ErrStart, ErrViolation.
 func RunExperiment(ctx context.Context, name string, opt Options, cfg ExperimentConfig) (_ *record.Run, err error) {
 	return experiments.Run(ctx, name, opt, cfg)
 }
 
-// RunMaxrate searches for the largest rate at which the SLO holds, prints the
-// interval with every trial, and writes a result. It blocks until everything that it
-// started has ended, and goes on where an interrupted search of the same
-// configuration stopped. The run is returned also where it is no answer. Errors:
-// ErrUsage, ErrBusy, ErrNoSpace, ErrStart, ErrViolation; ErrInvalid where no rate was
-// confirmed or the generator was the limit.
+// RunMaxrate searches for the highest rate that meets the SLO, prints every trial and the resulting interval, and
+// writes a result. It resumes an interrupted search that has the same configuration. It blocks until every process that
+// it started has exited. The run is returned even if the search is inconclusive. Errors: ErrUsage, ErrBusy, ErrNoSpace,
+// ErrStart, ErrViolation, and ErrInvalid if no rate was confirmed or the generator was the bottleneck.
 func RunMaxrate(ctx context.Context, opt Options, cfg MaxrateConfig) (_ *record.Run, err error) {
 	return ratesearch.Run(ctx, opt, cfg)
 }
 
-// RunSuite measures the suite `produce`, writes a result directory and prints
-// the table. It blocks until everything it started has ended, also when ctx is
-// cancelled; nothing is left behind then. One lab runs per machine. The run is
-// returned also when it is not good. Errors: ErrUsage, ErrBusy, ErrNoSpace,
-// ErrStart, ErrViolation, ErrInvalid.
+// RunSuite runs the produce suite, writes a result directory and prints the table. Even if ctx is cancelled, it stops
+// every process and removes its temporary data before it returns. Only one lab can run on a machine at a time. The run
+// is returned even if it failed or is invalid. Errors: ErrUsage, ErrBusy, ErrNoSpace, ErrStart, ErrViolation,
+// ErrInvalid.
 func RunSuite(ctx context.Context, opt Options, cfg SuiteConfig) (_ *record.Run, err error) {
 	return benchmark.RunSuite(ctx, opt, cfg)
 }
 
-// RunTrials judges cfg.Head against itself count times, with the mutant of cfg where
-// there is one and a fresh seed for each, and adds a line for each verdict to
-// TrialsFile below root. It blocks for minutes a trial. After an interruption the trial that was
-// cut off goes on where it stopped. Errors: ErrTrials, those of Compare.
+// RunTrials compares cfg.Head with itself count times, each time with a new seed and with the mutant of cfg, if any. It
+// appends each verdict to TrialsFile in root. Each trial takes minutes. An interrupted trial is resumed by the next
+// call. Errors: ErrTrials and the errors of Compare.
 func RunTrials(ctx context.Context, opt Options, cfg CompareConfig, root string, count int) error {
 	return history.RunTrials(ctx, opt, compare.Comparison{Request: cfg}, root, count)
 }
 
-// WriteTrials prints the counts as they fell: by what was tried, then apart by work, limit
-// of steal and machine.
+// WriteTrials prints the verdict counts for each kind of trial, and then broken down by workload, steal limit and
+// machine.
 func WriteTrials(w io.Writer, lines []TrialLine) error {
 	return history.WriteTrials(w, lines)
 }

@@ -10,95 +10,91 @@ import (
 )
 
 type (
-	// Goal is something promised: a ratio between two configurations of one run (Against and AtLeast), or, without Against, a bound on what one measures (AtMost).
+	// Goal is a target of an experiment. It is either a minimum ratio between two configurations of one run (Against
+	// and AtLeast) or, without Against, an upper bound on a measurement (AtMost).
 	Goal = conclusion.Goal
-	// HistoryLine is one commit against the reference, both measured at the same time on the same machine: a slower machine does not break the series.
+	// HistoryLine is the comparison of one commit with the reference commit. Both are measured together on the same
+	// machine, so a slower machine does not distort the series.
 	HistoryLine = history.Line
-	// MetricResult is one quantity of both sides: medians of all runs that count, but not of A/A blocks.
+	// MetricResult holds the medians of one metric for base and head, over all valid runs outside A/A blocks.
 	MetricResult = conclusion.MetricResult
-	// Trend is one metric of one benchmark over all commits that were compared with one reference.
+	// Trend is the series of one metric of one benchmark, over all commits that were compared with the same reference.
 	Trend = history.Trend
-	// Verdict is what a comparison says.
+	// Verdict is the outcome of a comparison.
 	Verdict = conclusion.Verdict
 )
 
 const (
-	// CountersFile is the name of the verdict on exact counters that a comparison was asked
-	// to keep in its result.
+	// CountersFile is the file in which a comparison stores the verdict on exact counters that it was given.
 	CountersFile = conclusion.CountersFile
-	// one line a comparison, oldest first
+	// HistoryFile is the file that has one line per comparison, oldest first.
 	HistoryFile = history.File
-	// HistoryPage is the name of the drawn history, beside HistoryFile.
+	// HistoryPage is the HTML rendering of the history, stored next to HistoryFile.
 	HistoryPage = history.Page
-	// JUnitFile is the name of a verdict as JUnit XML, for a CI system, beside it.
+	// JUnitFile is the verdict as JUnit XML for CI systems, stored next to VerdictFile.
 	JUnitFile = conclusion.JUnitFile
-	// begins with the hash of the commit that all are compared with
+	// ReferenceFile starts with the hash of the reference commit, with which all other commits are compared.
 	ReferenceFile = history.ReferenceFile
-	// SummaryFile is the name of a verdict as Markdown, for a pull request: beside each
-	// VerdictFile.
+	// SummaryFile is the verdict as Markdown for a pull request, stored next to each VerdictFile.
 	SummaryFile = conclusion.SummaryFile
-	// VerdictFile is the name of a written Verdict: in the result, and in the root of
-	// the results for whoever only wants the last one.
+	// VerdictFile is the file that holds a Verdict. It is written to the result directory, and the latest verdict is
+	// also written to the results root.
 	VerdictFile = conclusion.VerdictFile
 )
 
 var (
-	// ErrHistory means that a file of the history cannot be used.
+	// ErrHistory means that a history file is unusable.
 	ErrHistory = history.ErrHistory
 )
 
-// Behind says of each commit that could not do what its reference does, and so has no
-// ratios.
+// Behind returns a message for each commit that has no ratios because it could not handle the workload of its
+// reference.
 func Behind(lines []HistoryLine) (said []string) {
 	return history.Behind(lines)
 }
 
-// ReadHistory reads all lines below root; none where there is no file. Error:
-// ErrHistory, with the line.
+// ReadHistory reads the history file in root. It returns no lines if the file does not exist. Error: ErrHistory, which
+// names the invalid line.
 func ReadHistory(root string) ([]HistoryLine, error) {
 	return history.Read(root)
 }
 
-// Trends sorts a history into series, in the order of their commits, and finds where each
-// moved to another level.
+// Trends splits a history into series in commit order, and finds the change points of each series.
 func Trends(lines []HistoryLine) (trends []*Trend) {
 	return history.Trends(lines)
 }
 
-// WriteHistoryPage draws the trends, and says what Behind does, into a page below root
-// that needs nothing else, and returns its path.
+// WriteHistoryPage renders the trends and the messages from Behind as a self-contained page in root, and returns the
+// page's path.
 func WriteHistoryPage(root string, trends []*Trend, behind []string) (string, error) {
 	return history.WritePage(root, trends, behind)
 }
 
-// WriteIndex writes index.html into the directory into: a table of the results, the
-// newest first, with links to their reports relative to that directory, and the trends
-// where there are any. It returns the page's path.
+// WriteIndex writes index.html to the directory into and returns its path. The page lists the results, newest first,
+// with relative links to their reports. It also shows the trends, if any.
 func WriteIndex(into string, entries []record.Entry, trends []*Trend) (string, error) {
 	return history.WriteIndex(into, entries, trends)
 }
 
-// Brief is a result in one row of a list: its verdict, records/s and p99 of a benchmark, by how
-// much head is worse in a comparison, and a sentence; "" where it has none.
+// Brief is a one-row summary of a result: the verdict, the throughput and p99 of a benchmark or the regression of a
+// comparison, and one sentence. Fields that do not apply are empty.
 type Brief = conclusion.Brief
 
-// BriefOf is the row of a result that could be read.
+// BriefOf returns the summary row of a readable result.
 func BriefOf(e record.Entry) (Brief, error) {
 	return report.Brief(e)
 }
 
-// WriteReport draws report.html of the result in dir from its other files, and from
-// the profiles of the same id where there are any, and returns its path. The file is
-// whole by itself: no network, no script. It may be drawn again at any time. Errors:
-// record.ErrNotResult, ErrSchema, ErrInvalid.
+// WriteReport renders report.html for the result in dir and returns its path. It uses the result's files and any
+// profiles with the same ID. The report is self-contained and needs no network or scripts. It can be regenerated at any
+// time. Errors: record.ErrNotResult, ErrSchema, ErrInvalid.
 func WriteReport(dir string) (string, error) {
 	return report.Write(dir)
 }
 
-// WriteReportAgainst is WriteReport with what differs from the result in other: the
-// environment, the configuration, and where both have a CPU profile what a record
-// costs in which function. The comparison of two commits is `dyno compare`; this only
-// shows where to look. With other "" it is WriteReport.
+// WriteReportAgainst is like WriteReport, but also shows the differences from the result in other: the environment, the
+// configuration and, if both results have a CPU profile, the CPU time per record of each function. The differences are
+// only a hint; use `dyno compare` for a verdict on two commits. If other is "", it is equivalent to WriteReport.
 func WriteReportAgainst(dir string, other string) (string, error) {
 	return report.WriteReportAgainst(dir, other)
 }
@@ -110,7 +106,7 @@ var ErrNoChart = report.ErrNoChart
 // empty name selects the first chart. Errors: ErrNoChart and the errors of record.Open.
 func WriteChart(dir, name, path string) error { return report.WriteChart(dir, name, path) }
 
-// WriteTrends prints a history: each series' latest ratio, and where it changed.
+// WriteTrends prints the latest ratio and the change points of each series.
 func WriteTrends(w io.Writer, trends []*Trend) error {
 	return history.WriteTrends(w, trends)
 }

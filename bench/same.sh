@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # usage: bench/same.sh REV [-I REGEX]
-# Has the program of REV and that of the working tree draw and say all that is recorded below
-# results/, and prints what differs, but for lines that match REGEX: what is meant to.
-# Exit codes: 0 nothing, 1 something, 64 could not run.
+# Renders every result under results/ with the dyno of REV and with that of the working tree,
+# and prints the differences. Lines that match REGEX are expected to differ and are ignored.
+# Exit codes: 0 no differences, 1 differences, 64 could not run.
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 64
 [ $# -gt 0 ] && rev=$(git rev-parse --verify --quiet "$1^{commit}") || { sed -n '2,5s/^# //p' "$0" >&2; exit 64; }
@@ -13,8 +13,9 @@ trap 'rm -rf "$tmp"' EXIT
 mkdir "$tmp/tree" && git archive "$rev" | tar -xC "$tmp/tree" || exit 64
 (cd "$tmp/tree" && go build -buildvcs=false -o "$tmp/then" ./cmd/dyno) && go build -buildvcs=false -o "$tmp/now" ./cmd/dyno || exit 64
 
-# say PROGRAM leaves in $tmp/PROGRAM.said what it says and draws. Both work at the same path, since reports name it.
-say() {
+# render PROGRAM saves the program's output in $tmp/PROGRAM.said. Both programs run in the same
+# directory, because reports contain its path.
+render() {
 	local dyno=$tmp/$1 out=$tmp/$1.said last='' dir name cmd
 	rm -rf "$tmp/at" && mkdir -p "$tmp/at" "$out" && cd "$tmp/at" || exit 64
 	cp -r "$top/results" "$top/profiles" . && rm -rf results/local profiles/local results/*/report.html
@@ -33,15 +34,15 @@ say() {
 		esac
 	done
 	for cmd in report history trials "trials --resample 20 --micro --taken 0.4" "trials --resample 20"; do
-		"$dyno" $cmd >"$out/${cmd//[ .-]/}.txt" 2>&1 # words of their own, so not quoted
+		"$dyno" $cmd >"$out/${cmd//[ .-]/}.txt" 2>&1 # unquoted, so that $cmd is split into words
 		echo "exit $?" >>"$out/${cmd//[ .-]/}.txt"
 	done
 	cp results/history.html results/INDEX.jsonl results/local/index.html "$out/"
 }
 
-say then
-say now
+render then
+render now
 cd "$tmp" && diff -r "$@" then.said now.said | cut -c1-300 | head -200
 code=${PIPESTATUS[0]}
-echo "$(find now.said -type f | wc -l) files of what was said and drawn: $([ "$code" = 0 ] && echo the same || echo they differ)"
+echo "$(find now.said -type f | wc -l) output files: $([ "$code" = 0 ] && echo identical || echo different)"
 exit "$code"

@@ -1,8 +1,8 @@
-// Package maxrate has the settings of a search for the largest rate that keeps an SLO,
-// which bench.MaxrateConfig takes. It searches nothing: that is bench.RunMaxrate.
+// Package maxrate exports the search settings that bench.MaxrateConfig takes. The search for the highest rate that
+// meets an SLO is run by bench.RunMaxrate.
 package maxrate
 
 import "dyno/bench/internal/ratesearch/maxrate"
 
-// Config says where to search, and how sure the answer is to be.
+// Config sets the range and the precision of the search.
 type Config = maxrate.Config

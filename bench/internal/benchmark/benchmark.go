@@ -13,46 +13,46 @@ import (
 	"dyno/bench/record"
 )
 
-// FileHash is a short hash of a file's bytes.
+// FileHash returns a short hash of a file's contents.
 func FileHash(path string) (string, error) {
 	b, err := os.ReadFile(path)
 	return fmt.Sprintf("%.8x", sha256.Sum256(b)), err
 }
 
-// Benchmark is what one run of a program does, and what it measures.
+// Benchmark defines the workload and the measurements of one run of a comparison.
 type Benchmark interface {
 	Name() string
 	Described() map[string]any
-	Metrics() []gate.Metric       // that decide
-	Columns() []conclusion.Column // of the table: what decides, then what is only printed
-	Units() []record.Unit         // of all that a run measures
-	// Check says whether a program can be asked at all. Error: ErrUsage.
+	Metrics() []gate.Metric       // metrics that decide the verdict
+	Columns() []conclusion.Column // table columns: the deciding metrics, then informational values
+	Units() []record.Unit         // units of all measured values
+	// Check returns an ErrUsage error if the program does not support the benchmark.
 	Check(ctx context.Context, p *Program, dir string) error
-	// Probe finds out what load all runs offer, from the base program.
+	// Probe measures the base program to determine the load that all runs apply.
 	Probe(ctx context.Context, p *Program, dir string, seed uint64) (map[string]float64, error)
-	// Concurrent is how many runs of a block are alive at the same time: 1, or all.
+	// Concurrent returns the number of runs of a block that are active at the same time.
 	Concurrent() int
-	// Run runs so many programs once and returns an outcome for each. which names the
-	// program that a process really runs.
-	Run(ctx context.Context, runs []Run, which func(pid int) (string, error)) ([]paired.Outcome, error)
-	// Phase is what a run with profiles does for a metric, for people.
+	// Run performs the runs and returns an outcome for each. programOf returns the hash of the program that a process
+	// is actually running.
+	Run(ctx context.Context, runs []Run, programOf func(pid int) (string, error)) ([]paired.Outcome, error)
+	// Phase describes the workload that a profiled run uses for the metric.
 	Phase(metric string) string
 }
 
-// Run is one run that a benchmark is to make, in a directory that is empty.
+// Run describes one run of a benchmark. Dir is an empty directory.
 type Run struct {
 	Program *Program
 	Dir     string
 	Turn    paired.Turn
-	Profile *Profiling // nil: none
+	Profile *Profiling // nil if the run is not profiled
 
-	pastBudget bool // selects the phase of Macro that has brokers of its own
+	pastBudget bool // selects Macro's past-budget phase, which starts its own brokers
 }
 
-// RunsPerBlock is how many runs a block has.
+// RunsPerBlock is the number of runs in a block.
 const RunsPerBlock = 4
 
-// Program is one side's program as it was linked last.
+// Program is the most recently linked binary of one side.
 type Program struct {
 	Side paired.Side
 	Tree *build.Tree
@@ -61,7 +61,7 @@ type Program struct {
 }
 
 func (p *Program) Link(ctx context.Context, tree *build.Tree, layout uint32) (err error) {
-	if err := os.RemoveAll(p.Path); err != nil { // another file, not other bytes in the old one
+	if err := os.RemoveAll(p.Path); err != nil { // a new inode, so that the old and the new binary can be told apart
 		return err
 	}
 	if err := tree.Link(ctx, layout, p.Path); err != nil {
@@ -71,7 +71,7 @@ func (p *Program) Link(ctx context.Context, tree *build.Tree, layout uint32) (er
 	return err
 }
 
-// RunName names a run for people.
+// RunName returns the name of a run for progress output.
 func RunName(t paired.Turn) string {
 	side := string(t.Side)
 	if t.Null {

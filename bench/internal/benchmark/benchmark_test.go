@@ -23,14 +23,14 @@ import (
 	"go.uber.org/goleak"
 )
 
-var self = os.Args[0] // plays the programs
+var self = os.Args[0] // the test binary acts as the measured programs
 
 func TestMain(m *testing.M) {
 	labtest.PlayDyno(bench.ServeChild)
 	goleak.VerifyTestMain(m, goleak.Cleanup(labtest.RemoveDyno))
 }
 
-// open makes a lab with the fake broker. No process may be left when the test ends.
+// open creates a lab with the fake broker. The test fails if a process is left at its end.
 func open(t *testing.T, way string) *lab.Lab {
 	t.Helper()
 	opt := labtest.FakeLab(t, way)
@@ -46,12 +46,12 @@ func open(t *testing.T, way string) *lab.Lab {
 	return l
 }
 
-// macro is the benchmark with the shortest window that there is.
+// macro returns the benchmark with the shortest allowed window.
 func macro(l *lab.Lab, settings string) *benchmark.Macro {
 	return benchmark.NewMacro(l, 100*time.Millisecond, lab.WindowMin, settings)
 }
 
-// runs are n runs of a program, each in a directory of its own.
+// runs returns n runs of a program, each in its own directory.
 func runs(t *testing.T, side paired.Side, path string, n int) []benchmark.Run {
 	p := &benchmark.Program{Side: side, Path: path}
 	turn := paired.Turn{Slot: paired.Slot{Stage: paired.Main}, Side: side,
@@ -64,11 +64,10 @@ func runs(t *testing.T, side paired.Side, path string, n int) []benchmark.Run {
 	return list
 }
 
-// this is what every process runs.
+// this is a programOf function that reports the same program for every process.
 func this(int) (string, error) { return "this", nil }
 
-// TestMacroRun: the parts of two runs with brokers: all four metrics of each, and the second
-// is over before the first, which is read beside it.
+// Two concurrent runs each report all four metrics. The second run is nested in the first, so it ends first.
 func TestMacroRun(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs a window of 2.5 s")
@@ -81,7 +80,7 @@ func TestMacroRun(t *testing.T) {
 	var err error
 	asked := 0
 	invalid := func(o paired.Outcome) bool { return o.Status == paired.Invalid }
-	for range 6 { // a machine that is busy with other tests makes the generator late
+	for range 6 { // other tests on the machine can make the generator fall behind
 		two := runs(t, paired.Base, self, 2)
 		asked = 0
 		outs, err = m.Run(t.Context(), two, func(int) (string, error) {
@@ -105,9 +104,10 @@ func TestMacroRun(t *testing.T) {
 				t.Errorf("%s is %v", metric.Name, out.Values[metric.Name])
 			}
 		}
-		for _, node := range []string{"broker_cpu_1", "broker_cpu_2", "broker_cpu_3", "consume_cpu_1", "consume_cpu_2", "consume_cpu_3"} {
+		for _, node := range []string{"broker_cpu_1", "broker_cpu_2", "broker_cpu_3", "consume_cpu_1", "consume_cpu_2",
+			"consume_cpu_3"} {
 			if _, there := out.Values[node]; !there {
-				t.Errorf("%s is not told", node)
+				t.Errorf("%s is not reported", node)
 			}
 		}
 		for name := range out.Values {
@@ -116,23 +116,25 @@ func TestMacroRun(t *testing.T) {
 			}
 		}
 	}
-	if ends := func(o paired.Outcome) time.Time { return o.Began.Add(time.Duration(o.Seconds * float64(time.Second))) }; !ends(outs[1]).Before(ends(outs[0])) {
-		t.Error("the runs were not alive together")
+	if ends := func(o paired.Outcome) time.Time {
+		return o.Began.Add(time.Duration(o.Seconds * float64(time.Second)))
+	}; !ends(outs[1]).Before(ends(outs[0])) {
+		t.Error("the runs did not overlap")
 	}
 }
 
-// TestMacroRunOfADeadBroker: a broker that ends by itself speaks against its side, and is
-// kept as a run that says nothing, not told as a fault of the lab.
+// A broker crash counts against its side. It is recorded as an invalid run, not returned as an error of the lab.
 func TestMacroRunOfADeadBroker(t *testing.T) {
 	m := macro(open(t, labtest.FakeDies), "")
 	outs, err := m.Run(t.Context(), runs(t, paired.Head, self, 1), this)
-	if err != nil || outs[0].Status != paired.Invalid || outs[0].Program != "this" || outs[0].Problem != "node 1 ended during the run" {
+	if err != nil || outs[0].Status != paired.Invalid || outs[0].Program != "this" ||
+		outs[0].Problem != "node 1 exited during the run" {
 		t.Errorf("%+v, %v", outs, err)
 	}
 }
 
-// TestLongMacroRunLosesANode: the two others go on, with every record, so only the look at
-// their processes tells. The run within that one says all that it has to say.
+// If one node dies, the other two keep serving every record, so only the process check detects the loss. The concurrent
+// run of the other side stays valid.
 func TestLongMacroRunLosesANode(t *testing.T) {
 	labtest.Long(t)
 	bin := labtest.BuildDyno(t)
@@ -149,7 +151,8 @@ func TestLongMacroRunLosesANode(t *testing.T) {
 		}
 		return "this", nil
 	})
-	if err != nil || outs[0].Status != paired.Invalid || outs[0].Problem != "node 2 ended during the run" || !strings.Contains(said.String(), "node 2 ended during the run") {
+	if err != nil || outs[0].Status != paired.Invalid || outs[0].Problem != "node 2 exited during the run" ||
+		!strings.Contains(said.String(), "node 2 exited during the run") {
 		t.Errorf("%+v, %v\n%s", outs, err, said.String())
 	}
 	if outs[1].Status != paired.OK || outs[1].Values[benchmark.ValueConsumeCPU] <= 0 {
@@ -164,10 +167,13 @@ func TestMicroRun(t *testing.T) {
 		t.Error(err)
 	}
 	other := &benchmark.Micro{Lab: l, Scale: 20, Work: "something else"}
-	if err := other.Check(t.Context(), p, t.TempDir()); !errors.Is(err, process.ErrUsage) || !strings.Contains(err.Error(), "something else") {
-		t.Errorf("a program that does other work than base's: %v", err)
+	if err := other.Check(t.Context(), p, t.TempDir()); !errors.Is(err, process.ErrUsage) ||
+		!strings.Contains(err.Error(), "something else") {
+		t.Errorf("a program with a different workload from base: %v", err)
 	}
-	outs, err := m.Run(t.Context(), runs(t, paired.Base, self, 2), func(pid int) (string, error) { return os.Readlink(fmt.Sprintf("/proc/%d/exe", pid)) })
+	outs, err := m.Run(t.Context(), runs(t, paired.Base, self, 2), func(pid int) (string, error) {
+		return os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
+	})
 	if err != nil || len(outs) != 2 || !outs[0].Began.Before(outs[1].Began) {
 		t.Fatalf("%+v, %v", outs, err)
 	}
@@ -183,8 +189,7 @@ func TestMicroRun(t *testing.T) {
 	}
 }
 
-// A run that breaks a promise is a broken promise, not a run that could not be made; the
-// runs before it, which were alive with it, say nothing.
+// A violation is recorded as a failed run, not returned as an error. The earlier runs of the block are invalid.
 func TestMicroRunBreaksAPromise(t *testing.T) {
 	m := &benchmark.Micro{Lab: open(t, labtest.FakeLoses)}
 	three := runs(t, paired.Base, self, 3)
@@ -193,13 +198,13 @@ func TestMicroRunBreaksAPromise(t *testing.T) {
 		t.Fatal(err)
 	}
 	outs, err := m.Run(t.Context(), three, this)
-	if err != nil || len(outs) != 2 || outs[0].Status != paired.Invalid || outs[1].Status != paired.Failed || !strings.Contains(outs[1].Problem, "3 records of 4") {
+	if err != nil || len(outs) != 2 || outs[0].Status != paired.Invalid || outs[1].Status != paired.Failed ||
+		!strings.Contains(outs[1].Problem, "3 records of 4") {
 		t.Errorf("%+v, %v", outs, err)
 	}
 }
 
-// A commit that is older than what the lab asks of it is named, not run.
-// TestMicroRunDies: a program that ends early, or hangs, speaks against its side, and the runs beside it count.
+// A program that crashes or hangs counts against its side, and the concurrent runs stay valid.
 func TestMicroRunDies(t *testing.T) {
 	l := open(t, labtest.FakeLoses)
 	var said bytes.Buffer
@@ -210,14 +215,16 @@ func TestMicroRunDies(t *testing.T) {
 		t.Fatal(err)
 	}
 	outs, err := (&benchmark.Micro{Lab: l}).Run(t.Context(), three, this)
-	if err != nil || len(outs) != 3 || outs[0].Status != paired.OK || outs[1].Status != paired.Invalid || outs[2].Status != paired.OK {
+	if err != nil || len(outs) != 3 || outs[0].Status != paired.OK || outs[1].Status != paired.Invalid ||
+		outs[2].Status != paired.OK {
 		t.Errorf("%+v, %v", outs, err)
 	}
-	if !strings.Contains(said.String(), "head: the measuring process ended without a result") {
+	if !strings.Contains(said.String(), "head: the measuring process exited without a result") {
 		t.Errorf("it says %q", said.String())
 	}
 }
 
+// A commit that is too old for the benchmark is rejected before it runs.
 func TestOldProgramsAreRefused(t *testing.T) {
 	l := open(t, labtest.FakeOld)
 	for what, c := range map[string]struct {
@@ -225,7 +232,7 @@ func TestOldProgramsAreRefused(t *testing.T) {
 		path, says string
 	}{
 		"its up":       {macro(l, ""), self, "--json"},
-		"its child":    {&benchmark.Micro{Lab: l}, self, "leave out --micro"},
+		"its child":    {&benchmark.Micro{Lab: l}, self, "omit --micro"},
 		"no up at all": {macro(l, ""), "/bin/false", "dyno up"},
 	} {
 		err := c.b.Check(t.Context(), &benchmark.Program{Path: c.path}, t.TempDir())

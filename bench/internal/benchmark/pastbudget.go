@@ -25,12 +25,12 @@ const (
 	pastBudgetWarmup = time.Second
 	pastBudgetWindow = 3 * time.Second
 
-	// PastBudgetBlock is about how much the phase adds to MacroBlock.
+	// PastBudgetBlock is the approximate time that the phase adds to MacroBlock.
 	PastBudgetBlock = 35 * time.Second
 )
 
-// exitUnavailable is the exit code of a dyno that lacks a resource, such as a free port. It says nothing about the
-// settings that the program knows.
+// exitUnavailable is the exit code of a dyno that lacks a resource, such as a free port. It does not indicate that the
+// program rejected the settings.
 const exitUnavailable = 69
 
 // ErrNoPastBudget means that a program lacks the settings or the metrics that the phase past the WAL budget needs.
@@ -51,7 +51,7 @@ func (m *Macro) pastBudgetTrial(p *Program, dir, name string, spec lab.LoadSpec)
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return nil, err
 	}
-	// The generator is not probed: compared with its capacity, the faster side would be the invalid one.
+	// Skip the generator's capacity check, which would invalidate the runs of the faster side.
 	t, err := small.Trial(p, dir, name+", past the WAL budget", lab.LoadSpec{Warmup: pastBudgetWarmup,
 		Window: pastBudgetWindow, Seed: spec.Seed, Probe: -1, Live: true})
 	if err != nil {
@@ -68,7 +68,7 @@ func (m *Macro) CheckPastBudget(ctx context.Context, p *Program, dir string) err
 	if err != nil {
 		return err
 	}
-	err = t.On(ctx, func(ctx context.Context, c *process.Cluster) error {
+	err = t.WithCluster(ctx, func(ctx context.Context, c *process.Cluster) error {
 		total, err := c.Sample(ctx, m.http)
 		if err != nil {
 			return err
@@ -80,18 +80,19 @@ func (m *Macro) CheckPastBudget(ctx context.Context, p *Program, dir string) err
 	})
 	var exit *exec.ExitError
 	if errors.Is(err, process.ErrStart) && errors.As(err, &exit) && exit.ExitCode() != exitUnavailable {
-		// The brokers' own words may name paths, which a result must not hold.
+		// The brokers' stderr may contain local paths, so it is printed but not stored in the result.
 		fmt.Fprintln(m.lab.Opt.Err, "caution:", err)
 		return fmt.Errorf("%w: its brokers do not start with a small WAL budget and retention limit", ErrNoPastBudget)
 	}
 	return err
 }
 
-// runPastBudget adds the phase to a run whose other phases count.
-func (m *Macro) runPastBudget(ctx context.Context, r Run, which func(int) (string, error), out *paired.Outcome) error {
+// runPastBudget runs the phase and adds its values to out. The other phases of the run must be valid.
+func (m *Macro) runPastBudget(ctx context.Context, r Run, programOf func(int) (string, error),
+	out *paired.Outcome) error {
 	r.pastBudget = true
 	start := time.Now()
-	phase, err := m.with(ctx, r, which, func(ctx context.Context, u *underTest) error {
+	phase, err := m.withCluster(ctx, r, programOf, func(ctx context.Context, u *underTest) error {
 		if err := m.produce(ctx, u); err != nil || u.rep.Status != record.OK {
 			return err
 		}

@@ -13,26 +13,26 @@ import (
 	"dyno/bench/record"
 )
 
-// Profiling has a run do only what a metric is taken from, or the first where that is "",
-// and leave a CPU profile of each process. What else it measures is never compared.
+// Profiling restricts a run to the phase that measures Metric, or to the first phase if Metric is "". The run writes a
+// CPU profile of each process. Its other measurements are never compared.
 type Profiling struct {
 	Metric  string
-	Load    map[string]float64 // that all runs offer
-	Into    string             // directory
-	Seconds int                // of a broker's profile
+	Load    map[string]float64 // load parameters that all runs share
+	Into    string             // directory for the profiles
+	Seconds int                // duration of a broker's profile
 }
 
 const (
-	// ValueProfiled is what a profiled run measures: the CPU-seconds per million
-	// records to which its profiles are scaled.
+	// ValueProfiled is the only value of a profiled run: the CPU-seconds per million records, to which its profiles are
+	// scaled.
 	ValueProfiled  = "profiled_cpu"
 	ProfileSeconds = 3
-	// profileSlack is what a window has beside its profile, which begins with the first
-	// report of the generator and ends when three brokers have answered.
+	// profileSlack is added to the window so that it covers the profile. Profiling starts at the generator's first
+	// report and ends when all three brokers have responded.
 	profileSlack = 2 * time.Second
 )
 
-// File is that of one process's profile of the run in a directory of that name.
+// File returns the path of the profile of one process. run is the data directory of the run.
 func (p *Profiling) File(run string, process int) string {
 	return filepath.Join(p.Into, fmt.Sprintf("run-%s-process-%d.pprof", filepath.Base(run), process))
 }
@@ -42,17 +42,17 @@ func (m *Macro) Phase(metric string) string {
 	case ValueConsumeCPU:
 		return "consume"
 	case ValueSaturated:
-		return "produce as fast as it goes"
+		return "produce at saturation"
 	case ValueSustained:
 		return "produce past the WAL budget"
 	}
 	return "produce at a fixed rate"
 }
 
-// profiled is the part of a run that its profiles are of.
-func (m *Macro) profiled(ctx context.Context, u *underTest, r Run) error {
+// runProfiled runs only the profiled phase and saves the profiles.
+func (m *Macro) runProfiled(ctx context.Context, u *underTest, r Run) error {
 	p, value := r.Profile, "broker_cpu"
-	take := func(ctx context.Context, c *process.Cluster) error { // of every broker, all at once
+	take := func(ctx context.Context, c *process.Cluster) error { // profiles all brokers in parallel
 		return c.Each(func(i int) error {
 			url := process.AdminURL(c.Nodes[i].Admin, fmt.Sprintf("/debug/pprof/profile?seconds=%d", p.Seconds))
 			return process.FetchInto(ctx, m.http, http.MethodGet, url, p.File(r.Dir, i+1))
@@ -60,21 +60,22 @@ func (m *Macro) profiled(ctx context.Context, u *underTest, r Run) error {
 	}
 	var err error
 	if p.Metric == ValueConsumeCPU {
-		value, err = ValueConsumeCPU, m.consumed(ctx, u, p.Seconds, take)
+		value, err = ValueConsumeCPU, m.profileConsume(ctx, u, p.Seconds, take)
 	} else {
 		if p.Metric == ValueSaturated {
 			u.trial.Spec.Rate = 0
 		}
-		u.trial.Spec.Window, u.trial.Beside = time.Duration(p.Seconds)*time.Second+profileSlack, take
+		u.trial.Spec.Window, u.trial.During = time.Duration(p.Seconds)*time.Second+profileSlack, take
 		err = m.produce(ctx, u)
 	}
 	u.rep.Values = map[string]float64{ValueProfiled: u.rep.Values[value]}
 	return err
 }
 
-// consumed writes a topic, reads it to learn how long that takes, and reads it again
-// with profiles, for about twice as long as they last.
-func (m *Macro) consumed(ctx context.Context, u *underTest, seconds int, take func(context.Context, *process.Cluster) error) error {
+// profileConsume writes a topic and reads it to time one pass. It then profiles the brokers while it rereads the topic
+// for about twice the duration of the profile.
+func (m *Macro) profileConsume(ctx context.Context, u *underTest, seconds int,
+	take func(context.Context, *process.Cluster) error) error {
 	if err := m.produce(ctx, u); err != nil || u.rep.Status != record.OK {
 		return err
 	}
@@ -86,7 +87,8 @@ func (m *Macro) consumed(ctx context.Context, u *underTest, seconds int, take fu
 	var beside sync.WaitGroup
 	var takeErr error
 	err := m.read(ctx, []*underTest{u}, turns, func() { beside.Go(func() { takeErr = take(ctx, u.cluster) }) })
-	if beside.Wait(); err == nil {
+	beside.Wait()
+	if err == nil {
 		err = takeErr
 	}
 	return err

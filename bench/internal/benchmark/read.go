@@ -12,31 +12,29 @@ import (
 	"dyno/bench/record"
 )
 
-// readTurns is how often the topic of a run is read for its measure. What the machine
-// does to a turn lasts longer than that: it does the same to the next one, which is of the
-// other side.
+// readTurns is the number of timed passes over a run's topic. A disturbance of the machine lasts longer than one pass,
+// so it also affects the next pass, which belongs to the other side.
 const readTurns = 12
 
-// underTest is the cluster of one run, what became of it, and what reading it costs.
+// underTest holds the cluster of one run and its measurements.
 type underTest struct {
 	cluster *process.Cluster
-	alive   context.Context // ends with its brokers
-	trial   *lab.Trial      // that loads it
+	alive   context.Context // cancelled if the brokers exit
+	trial   *lab.Trial      // the trial that loads the cluster
 	rep     *record.Repetition
-	holds   int64 // records
-	err     error // of the load, or of asking the brokers for their CPU time
+	stored  int64 // number of records in the topic
+	err     error // error from the load or from reading the brokers' CPU time
 
-	before []float64 // CPU-s of each broker as the turn began
-	used   []float64 // in all turns
+	before []float64 // CPU seconds of each broker at the start of the turn
+	used   []float64 // CPU seconds of each broker, summed over all turns
 
-	records       int64   // to saturate it with
-	written, took float64 // of those so far, in how many seconds
+	records       int64   // number of records for the saturated phase
+	written, took float64 // records written in that phase so far, and the seconds taken
 }
 
-// read has a reader for each of all read its topic, turns times, one reader at a time, and
-// books what that costs its brokers. A first turn of each is not counted. begun, if set, is
-// called as the first one that is begins. Of clusters of which one has lost a node, the
-// others are read; why it did is its run's to say.
+// read consumes the topic of each cluster turns times and records the brokers' CPU time. The readers take turns, and
+// each starts with an untimed pass. begun, if set, is called at the start of the first timed pass. If a cluster loses a
+// node, read retries with the remaining clusters and leaves it to that cluster's run to report the failure.
 func (m *Macro) read(ctx context.Context, all []*underTest, turns int, begun func()) error {
 	jobs := make([]process.Job, len(all))
 	for i, u := range all {
@@ -47,7 +45,8 @@ func (m *Macro) read(ctx context.Context, all []*underTest, turns int, begun fun
 		turn := 0
 		jobs[i] = process.Job{Name: "the reader", Argv: m.lab.Child, Work: lab.WorkRead, Spec: spec,
 			Turn: func() {
-				if turn++; turn == 2 {
+				turn++
+				if turn == 2 {
 					u.used = make([]float64, len(u.cluster.Nodes))
 					if i == 0 && begun != nil {
 						begun()
@@ -55,7 +54,7 @@ func (m *Macro) read(ctx context.Context, all []*underTest, turns int, begun fun
 				}
 				u.before, u.err = u.cluster.Cpu()
 			},
-			Ready: func(int) { u.book() },
+			Ready: func(int) { u.addTurnCPU() },
 		}
 	}
 	results, err := process.RunInterleaved[lab.ReadResult](ctx, jobs)
@@ -70,13 +69,13 @@ func (m *Macro) read(ctx context.Context, all []*underTest, turns int, begun fun
 		return m.read(ctx, whole, turns, begun)
 	}
 	for i, u := range all {
-		u.close(results[i].Records, turns)
+		u.recordCPU(results[i].Records, turns)
 	}
 	return nil
 }
 
-// book adds what the brokers have used since the turn began.
-func (u *underTest) book() {
+// addTurnCPU adds the CPU time that the brokers have used since the start of the turn.
+func (u *underTest) addTurnCPU() {
 	if u.used == nil || u.err != nil {
 		return
 	}
@@ -87,10 +86,11 @@ func (u *underTest) book() {
 	}
 }
 
-// close puts the costs into the run's values.
-func (u *underTest) close(records int64, turns int) {
-	if want := u.holds * int64(turns); records != want || want == 0 {
-		u.rep.Status, u.rep.Problem = record.Failed, fmt.Sprintf("%d records were read in %d turns, the topic holds %d", records, turns, u.holds)
+// recordCPU checks the number of records read and stores the CPU time per record in the run's values.
+func (u *underTest) recordCPU(records int64, turns int) {
+	if want := u.stored * int64(turns); records != want || want == 0 {
+		u.rep.Status, u.rep.Problem = record.Failed,
+			fmt.Sprintf("%d records were read in %d passes, but the topic holds %d", records, turns, u.stored)
 		return
 	}
 	all := 0.0

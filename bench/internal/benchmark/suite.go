@@ -27,7 +27,7 @@ const (
 		"and how long does a record wait at half load?"
 )
 
-// expectation is what a run is thought to find, by those of the same settings below results.
+// expectation returns the expected outcome of a run, based on the recorded results that have the same settings.
 func (c *SuiteConfig) expectation() string {
 	text := "Every acknowledged record is read back once and in order."
 	if !c.Burst {
@@ -41,33 +41,33 @@ func (c *SuiteConfig) expectation() string {
 		text += " One broker that shares two cores with the client takes 300,000 to 900,000 records/s of 1 KiB, " +
 			"depending on the disk; p99 is 5 to 20 ms at half load."
 	case 3:
-		text += " Three brokers that share two cores and one disk with the client take 130,000 to 260,000 records/s of 1 KiB, " +
-			"depending on the disk; p99 is 25 to 85 ms at half load."
+		text += " Three brokers that share two cores and one disk with the client take 130,000 to 260,000 records/s " +
+			"of 1 KiB, depending on the disk; p99 is 25 to 85 ms at half load."
 	}
 	return text
 }
 
-// SuiteConfig is one run of a suite. The zero value of a field is its default.
+// SuiteConfig configures a run of the produce suite. A zero field selects the default.
 type SuiteConfig struct {
 	Dyno        []string      // program and leading arguments of dyno; required
-	Nodes       int           // brokers: 3
-	Partitions  int           // 8
-	RecordBytes int           // 1024
-	Producers   int           // 2
-	Acks        string        // all
-	Repetitions int           // of each arm: 3
-	Warmup      time.Duration // 2 s
-	Window      time.Duration // timed: 15 s, of a burst 5 s, at full size 10 minutes
-	HalfWindow  time.Duration // timed, at half load: Window if that is set, otherwise 5 s, at full size 1 minute
-	Seed        uint64        // of the first repetition: 1
-	Profile     bool          // add a profiled repetition that is never quoted
+	Nodes       int           // number of brokers; default 3
+	Partitions  int           // default 8
+	RecordBytes int           // default 1024
+	Producers   int           // default 2
+	Acks        string        // default "all"
+	Repetitions int           // per arm; default 3
+	Warmup      time.Duration // default 2 s
+	Window      time.Duration // timed window; default 15 s, 5 s with Burst, 10 min with FullSize
+	HalfWindow  time.Duration // timed window at half load; default Window if set, otherwise 5 s, or 1 min with FullSize
+	Seed        uint64        // seed of the first repetition; default 1
+	Profile     bool          // add a profiled repetition, whose measurements are discarded
 
 	Burst     bool  // measure empty brokers with their default settings instead of the steady state
 	FullSize  bool  // default to the WAL budget of a production node, and to one repetition of 10 minutes
-	WALBudget int64 // bytes of each node, from which retention follows: 512 MiB, less for over three nodes
+	WALBudget int64 // bytes per node, which also determines retention; default 512 MiB, less above three nodes
 }
 
-// These bound the WAL budget. With less, a WAL segment would not hold the largest batches.
+// Limits of the WAL budget. Below the minimum, a WAL segment could not hold the largest batches.
 const (
 	walBudgetMin    = 64 << 20
 	walBudgetMax    = 1 << 40
@@ -125,10 +125,10 @@ func (c *SuiteConfig) validate() error {
 	return process.CheckDyno(c.Dyno)
 }
 
-// suiteProducersMax is what the generator takes.
+// suiteProducersMax is the load generator's limit on producers.
 const suiteProducersMax = 1024
 
-// described is the effective configuration as results print it.
+// described returns the effective configuration that is stored in the result.
 func (c *SuiteConfig) described() map[string]any {
 	d := map[string]any{
 		"nodes": c.Nodes, "partitions": c.Partitions, "rf": c.rf(), "record_bytes": c.RecordBytes,
@@ -143,10 +143,11 @@ func (c *SuiteConfig) described() map[string]any {
 	return d
 }
 
-// params tell an arm from that of another configuration. The usual number of producers
-// stands in none: results from before there was a choice have no word of it.
+// params returns the parameters that distinguish an arm from arms of other configurations. The default number of
+// producers is omitted, so that the arm matches older results that lack this parameter.
 func (c *SuiteConfig) params() map[string]string {
-	p := map[string]string{"nodes": fmt.Sprint(c.Nodes), "size": fmt.Sprint(c.RecordBytes), "partitions": fmt.Sprint(c.Partitions), "acks": c.Acks}
+	p := map[string]string{"nodes": fmt.Sprint(c.Nodes), "size": fmt.Sprint(c.RecordBytes),
+		"partitions": fmt.Sprint(c.Partitions), "acks": c.Acks}
 	if c.Producers != conclusion.SuiteProducers {
 		p["producers"] = fmt.Sprint(c.Producers)
 	}
@@ -160,7 +161,7 @@ func (c *SuiteConfig) storage() lab.Storage {
 	return lab.NewStorage(c.WALBudget, c.Nodes, c.Partitions, c.rf())
 }
 
-// diskNeed bounds the disk use of a repetition with a timed window of that length.
+// diskNeed returns an upper bound on the disk usage of a repetition with the given timed window.
 func (c *SuiteConfig) diskNeed(window time.Duration) int64 {
 	if c.Burst {
 		return lab.DiskNeed(c.Warmup + window)
@@ -170,28 +171,29 @@ func (c *SuiteConfig) diskNeed(window time.Duration) int64 {
 
 func (c *SuiteConfig) rf() int { return min(c.Nodes, 3) }
 
-// spec is the load of a repetition, saturating until it gets a rate.
+// spec returns the load of a repetition. The load is saturating unless the caller sets a rate.
 func (c *SuiteConfig) spec() lab.LoadSpec {
-	return lab.LoadSpec{Partitions: c.Partitions, RF: c.rf(), Acks: c.Acks, SizeBytes: c.RecordBytes, Producers: c.Producers,
-		Warmup: c.Warmup, Window: c.Window}
+	return lab.LoadSpec{
+		Partitions: c.Partitions, RF: c.rf(), Acks: c.Acks, SizeBytes: c.RecordBytes, Producers: c.Producers,
+		Warmup: c.Warmup, Window: c.Window,
+	}
 }
 
-// suite is a run of SuiteConfig in progress. One goroutine owns it.
+// suite is a run of the produce suite in progress. It is not safe for concurrent use.
 type suite struct {
 	*lab.Execution
-	cfg   *SuiteConfig
-	power float64 // the generator's own capacity, from its last probe
+	cfg      *SuiteConfig
+	capacity float64 // maximum rate of the generator, from its last probe
 
-	// In the steady state the half loads are not turns of the runner: see measureSteady.
+	// In the steady state the half loads are not separate turns of the Execution. See measureSteady.
 	halves     []record.Repetition
 	halfPhases []string
 }
 
-// RunSuite measures the suite `produce`, writes a result directory and prints
-// the table. It blocks until everything it started has ended, also when ctx is
-// cancelled; nothing is left behind then. One lab runs per machine. The run is
-// returned also when it is not good. Errors: ErrUsage, ErrBusy, ErrNoSpace,
-// ErrStart, ErrViolation, ErrInvalid.
+// RunSuite runs the produce suite, writes a result directory and prints the table. Even if ctx is cancelled, it stops
+// every process and removes its temporary data before it returns. Only one lab can run on a machine at a time. The run
+// is returned even if it failed or is invalid. Errors: ErrUsage, ErrBusy, ErrNoSpace, ErrStart, ErrViolation,
+// ErrInvalid.
 func RunSuite(ctx context.Context, opt lab.Options, cfg SuiteConfig) (_ *record.Run, err error) {
 	cfg.setDefaults()
 	if err := cfg.validate(); err != nil {
@@ -224,9 +226,10 @@ func RunSuite(ctx context.Context, opt lab.Options, cfg SuiteConfig) (_ *record.
 	if cfg.Profile {
 		result := filepath.Join(opt.Results, run.ID)
 		if err := s.profile(ctx, run.ID); err != nil {
-			return run, errors.Join(lab.VerdictError(run), fmt.Errorf("the result is in %s, but its profiles failed: %w", result, err))
+			return run, errors.Join(lab.VerdictError(run),
+				fmt.Errorf("the result is in %s, but profiling failed: %w", result, err))
 		}
-		if _, err := report.Write(result); err != nil { // again, now that there are profiles to show
+		if _, err := report.Write(result); err != nil { // render the report again to include the profiles
 			return run, err
 		}
 	}
@@ -234,8 +237,10 @@ func RunSuite(ctx context.Context, opt lab.Options, cfg SuiteConfig) (_ *record.
 }
 
 func (s *suite) experiment() *lab.Experiment {
-	e := &lab.Experiment{Name: suiteName, Question: suiteQuestion, Expectation: s.cfg.expectation(), Config: s.cfg.described(),
-		Units: lab.LoadUnits, DiskNeed: s.cfg.diskNeed(s.cfg.Window), Anew: true}
+	e := &lab.Experiment{
+		Name: suiteName, Question: suiteQuestion, Expectation: s.cfg.expectation(), Config: s.cfg.described(),
+		Units: lab.LoadUnits, DiskNeed: s.cfg.diskNeed(s.cfg.Window), Anew: true,
+	}
 	if !s.cfg.Burst {
 		e.Units = lab.SustainedUnits
 		e.Cells = []lab.Cell{{Arm: conclusion.ArmSaturate, Params: s.cfg.params(), Repetitions: s.cfg.Repetitions,
@@ -249,9 +254,9 @@ func (s *suite) experiment() *lab.Experiment {
 	return e
 }
 
-// turnsOf lists the repetitions in the order they run: all saturating ones first,
-// because every repetition of half offers half of their median, one rate. The
-// arms are not compared with each other, so drift between them does no harm.
+// turnsOf lists the repetitions in execution order. The saturating repetitions come first, because all half-load
+// repetitions run at half of their median throughput. The two arms are not compared with each other, so drift between
+// them is harmless.
 func turnsOf(e *lab.Experiment, seed uint64) (turns []lab.Turn) {
 	for i, c := range e.Cells {
 		for n := 1; n <= c.Repetitions; n++ {
@@ -262,16 +267,18 @@ func turnsOf(e *lab.Experiment, seed uint64) (turns []lab.Turn) {
 	return turns
 }
 
-// measureBurst runs one repetition. The generator leaves its histograms where publish finds them.
+// measureBurst runs one repetition. The generator writes its histograms to the directory that publish reads.
 func (s *suite) measureBurst(ctx context.Context, b *lab.CellEnv, arm string) error {
 	spec := s.cfg.spec()
 	if arm == conclusion.ArmHalf {
 		most, ok := b.Earlier(conclusion.ArmSaturate, "throughput")
 		if !ok {
-			b.Rep.Status, b.Rep.Problem = record.Invalid, "no saturating repetition was good, so half of it is not known"
+			b.Rep.Status, b.Rep.Problem = record.Invalid,
+				"no saturating repetition was valid, so the half-load rate is unknown"
 			return nil
 		}
-		spec.Rate, spec.Capacity = most/2, s.power // same shape, probed a minute ago
+		// reuse the probe of the saturating load, which has the same workload
+		spec.Rate, spec.Capacity = most/2, s.capacity
 	}
 	spec.Out = conclusion.RepDir(s.files(), arm, b.Rep.Number)
 	if err := os.MkdirAll(spec.Out, 0o755); err != nil {
@@ -279,20 +286,20 @@ func (s *suite) measureBurst(ctx context.Context, b *lab.CellEnv, arm string) er
 	}
 	err := b.Load(ctx, s.cfg.Nodes, spec)
 	if l := b.Loaded.Load; l != nil {
-		s.power = cmp.Or(l.Detail.Capacity, s.power)
+		s.capacity = cmp.Or(l.Detail.Capacity, s.capacity)
 	}
 	return err
 }
 
-// files is where repetitions keep their files until there is a result.
+// files returns the directory that holds the repetitions' files until the result is written.
 func (s *suite) files() string { return filepath.Join(s.Lab.Work.Path, conclusion.RepsDir) }
 
-// profileWindow is the timed window of a profiled repetition: long enough for
-// all profiles of profileParts one after another, since each disturbs the next.
+// profileWindow is the timed window of a profiled repetition. It is long enough to fetch all profileParts sequentially,
+// since concurrent profiles would disturb each other.
 const profileWindow = 20 * time.Second
 
-// profileParts are fetched in this order. The flight recorder, started first and
-// dumped last, holds the seconds before its dump.
+// profileParts are fetched in this order. The flight recorder is started first and dumped last, and covers the seconds
+// before the dump.
 var profileParts = []struct{ file, path string }{
 	{"cpu.pprof", "/debug/pprof/profile?seconds=5"},
 	{"mutex.pprof", "/debug/pprof/mutex?seconds=3"},
@@ -302,9 +309,8 @@ var profileParts = []struct{ file, path string }{
 	{"flight.trace", "/debug/flight"},
 }
 
-// profile runs one more saturating repetition with every profile on. Its figures
-// are thrown away: a profiled run is never quoted. Error: ErrViolation where it lost
-// something all the same.
+// profile runs one more saturating repetition with all profiles enabled. Its measurements are discarded, because
+// profiling distorts them. The records are still verified, and a failure returns ErrViolation.
 func (s *suite) profile(ctx context.Context, id string) error {
 	spec, into := s.cfg.spec(), filepath.Join(s.Lab.Opt.Profiles, id)
 	spec.Window = profileWindow
@@ -315,7 +321,7 @@ func (s *suite) profile(ctx context.Context, id string) error {
 		if err != nil {
 			return err
 		}
-		t.Beside = func(ctx context.Context, c *process.Cluster) error {
+		t.During = func(ctx context.Context, c *process.Cluster) error {
 			return s.fetchProfiles(ctx, c.Nodes[0].Admin, found)
 		}
 		m, err := t.Run(ctx)
@@ -326,7 +332,7 @@ func (s *suite) profile(ctx context.Context, id string) error {
 			return err
 		}
 		if err := os.CopyFS(into, os.DirFS(found)); err != nil {
-			return errors.Join(err, os.RemoveAll(into)) // nobody else's: the result's number is not taken there
+			return errors.Join(err, os.RemoveAll(into)) // safe: no other result uses this ID for its profiles
 		}
 		return nil
 	}}}
@@ -337,7 +343,8 @@ func (s *suite) profile(ctx context.Context, id string) error {
 		return fmt.Errorf("%w: %s", process.ErrViolation, rep.Problem)
 	}
 	s.Lab.Progress.Clear()
-	_, err := fmt.Fprintf(s.Lab.Opt.Out, "profiles: %s (of a separate run; look with `go tool pprof` and `go tool trace`)\n", into)
+	_, err := fmt.Fprintf(s.Lab.Opt.Out,
+		"profiles: %s (from a separate run; view with `go tool pprof` and `go tool trace`)\n", into)
 	return err
 }
 
@@ -346,20 +353,22 @@ func (s *suite) fetchProfiles(ctx context.Context, admin, into string) error {
 	if err := os.MkdirAll(into, 0o755); err != nil {
 		return err
 	}
-	if err := process.FetchInto(ctx, s.Http, http.MethodPost, process.AdminURL(admin, "/debug/flight/start"), ""); err != nil {
+	start := process.AdminURL(admin, "/debug/flight/start")
+	if err := process.FetchInto(ctx, s.Http, http.MethodPost, start, ""); err != nil {
 		return err
 	}
 	for _, part := range profileParts {
-		if err := process.FetchInto(ctx, s.Http, http.MethodGet, process.AdminURL(admin, part.path), filepath.Join(into, part.file)); err != nil {
+		url := process.AdminURL(admin, part.path)
+		if err := process.FetchInto(ctx, s.Http, http.MethodGet, url, filepath.Join(into, part.file)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// suiteVerdict is failed if any repetition broke a promise, else invalid if an arm has
-// no majority of good ones, else ok: as in an experiment, a repetition that says
-// nothing is named, counts for nothing, and costs only itself.
+// suiteVerdict returns failed if any repetition violated a guarantee, invalid if an arm lacks a majority of valid
+// repetitions, and otherwise ok. As in an experiment, an invalid repetition is listed and excluded, but does not
+// invalidate the run by itself.
 func suiteVerdict(run *record.Run) record.Verdict {
 	v := record.Verdict{Result: record.OK}
 	records, unchecked := 0.0, 0.0
@@ -390,7 +399,8 @@ func suiteVerdict(run *record.Run) record.Verdict {
 	return v
 }
 
-// publish judges the run, writes the result and prints it beside the last one of this machine.
+// publish judges the run, writes the result, and prints it together with the change from this machine's previous
+// result.
 func (s *suite) publish() (*record.Run, error) {
 	run := s.Result()
 	if !s.cfg.Burst {
@@ -416,7 +426,7 @@ func (s *suite) publish() (*record.Run, error) {
 		return nil, err
 	}
 	if last == nil {
-		fmt.Fprintln(w, "\nNo earlier good result of this machine to compare with.")
+		fmt.Fprintln(w, "\nNo earlier valid result from this machine to compare with.")
 	} else if err := conclusion.WriteChange(w, run, last.Run); err != nil {
 		return nil, err
 	}
@@ -424,9 +434,9 @@ func (s *suite) publish() (*record.Run, error) {
 	return run, err
 }
 
-// keepFiles puts the latencies of all repetitions into the result, which the report pools, and
-// all files of the half arm's middle one (of the saturating one, if no half was good) at its
-// top, where tools and the report look for them.
+// keepFiles copies the latency logs of all repetitions into the result, where the report pools them. It also copies all
+// files of the median half-load repetition to the top of the result, where tools and the report expect them. If no
+// half-load repetition is valid, it uses the median saturating repetition.
 func (s *suite) keepFiles(run *record.Run, result string) error {
 	reps := filepath.Join(result, conclusion.RepsDir)
 	if err := os.CopyFS(reps, os.DirFS(s.files())); err != nil {
@@ -447,14 +457,15 @@ func (s *suite) keepFiles(run *record.Run, result string) error {
 			continue
 		}
 		run.Notes = append(run.Notes, fmt.Sprintf(
-			"the histograms beside run.json are of %s, repetition %d: the middle one by p99 response", conclusion.ArmTitle(name), number))
+			"the histograms next to run.json are from %s, repetition %d, which has the median p99 response time",
+			conclusion.ArmTitle(name), number))
 		return os.CopyFS(result, os.DirFS(conclusion.RepDir(s.files(), name, number)))
 	}
 	return nil
 }
 
-// middleRepetition is the number of the good repetition with the median value
-// (the lower of two), 0 if there is none.
+// middleRepetition returns the number of the valid repetition that has the median value, or 0 if there is none. With an
+// even count it picks the lower median.
 func middleRepetition(arm *record.Arm, value string) int {
 	good := slices.DeleteFunc(slices.Clone(arm.Repetitions), func(rep record.Repetition) bool {
 		_, ok := rep.Values[value]

@@ -27,8 +27,7 @@ func TestSuiteOnAFakeBroker(t *testing.T) {
 	cfg := labtest.FakeSuite()
 	run, err := benchmark.RunSuite(t.Context(), opt, cfg)
 	for again := 0; errors.Is(err, process.ErrInvalid) && again < 5; again++ {
-		// On a busy machine the generator was late. That is a true verdict, and this
-		// test is about the parts of a run.
+		// On a busy machine the generator may fall behind. That verdict is correct, but this test needs a complete run.
 		run, err = benchmark.RunSuite(t.Context(), opt, cfg)
 	}
 	if err != nil {
@@ -59,20 +58,24 @@ func TestSuiteOnAFakeBroker(t *testing.T) {
 			t.Errorf("%s: %v objects per batch, the fake counts 1.5", name, objects)
 		}
 	}
-	if half, full := got.Arm(conclusion.ArmHalf).Values("offered"), got.Arm(conclusion.ArmSaturate).Values("throughput"); half[0] != full[0]/2 {
+	if half, full := got.Arm(conclusion.ArmHalf).Values("offered"),
+		got.Arm(conclusion.ArmSaturate).Values("throughput"); half[0] != full[0]/2 {
 		t.Errorf("offered %v, half of %v was wanted", half, full)
 	}
-	// The half is offered on a schedule, so its generator had precedence, or the result says why not.
-	if nice, told := got.Config["generator_nice"], strings.Contains(strings.Join(got.Notes, "\n"), "no precedence"); (nice == float64(process.PriorityNice)) == told {
+	// The half load has a fixed rate, so its generator ran at raised priority, or else the result has a caution.
+	if nice, told := got.Config["generator_nice"], strings.Contains(strings.Join(got.Notes, "\n"),
+		"runs at normal priority"); (nice == float64(process.PriorityNice)) == told {
 		t.Errorf("generator_nice %v, notes %q", nice, got.Notes)
 	}
-	for _, file := range []string{"bench.txt", "report.html", "latency.hlog", "response.hgrm", "series.jsonl", "reps/saturate-1/latency.hlog"} {
+	for _, file := range []string{"bench.txt", "report.html", "latency.hlog", "response.hgrm", "series.jsonl",
+		"reps/saturate-1/latency.hlog"} {
 		if info, err := os.Stat(filepath.Join(opt.Results, run.ID, file)); err != nil || info.Size() == 0 {
 			t.Errorf("%s: %v", file, err)
 		}
 	}
 	out := opt.Out.(*strings.Builder).String()
-	for _, word := range []string{"throughput", "p99.9 response", "lost", "disk syncs", "Records safe", "report.html", "No earlier good result"} {
+	for _, word := range []string{"throughput", "p99.9 response", "lost", "disk syncs", "Records safe", "report.html",
+		"No earlier valid result"} {
 		if !strings.Contains(out, word) {
 			t.Errorf("the table lacks %q:\n%s", word, out)
 		}
@@ -80,14 +83,16 @@ func TestSuiteOnAFakeBroker(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(opt.Results, lab.WorkName)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("work directory left: %v", err)
 	}
-	if lines := strings.Split(strings.TrimSpace(opt.Err.(*strings.Builder).String()), "\n"); !json.Valid([]byte(lines[0])) {
+	if lines := strings.Split(strings.TrimSpace(opt.Err.(*strings.Builder).String()),
+		"\n"); !json.Valid([]byte(lines[0])) {
 		t.Errorf("progress is not JSON: %q", lines[0])
 	}
 }
 
-// However a run ends early, the error says why and nothing is left of it.
+// If a run ends early for any reason, the error gives the reason and nothing is left behind.
 func TestEarlyEndLeavesNothing(t *testing.T) {
-	for phase, c := range map[string]struct { // in which the run is interrupted; of brokers that fail: in none
+	for phase, c := range map[string]struct {
+		// the key is the phase in which to interrupt; failing brokers need no interrupt
 		way, word string
 		want      error
 	}{
@@ -130,7 +135,8 @@ func TestSuiteRefusesNonsense(t *testing.T) {
 	} {
 		cfg := good
 		change(&cfg)
-		if _, err := benchmark.RunSuite(t.Context(), opt, cfg); !errors.Is(err, process.ErrUsage) || !strings.Contains(err.Error(), name) {
+		if _, err := benchmark.RunSuite(t.Context(), opt, cfg); !errors.Is(err, process.ErrUsage) ||
+			!strings.Contains(err.Error(), name) {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}

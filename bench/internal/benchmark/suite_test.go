@@ -12,27 +12,32 @@ import (
 	"dyno/bench/record"
 )
 
-// TestSuiteVerdict: one repetition that says nothing costs itself and is named; an arm
-// without a majority of good ones costs the run; a broken promise outranks all.
+// One invalid repetition is listed and excluded. An arm without a majority of valid repetitions invalidates the run. A
+// violation takes precedence over both.
 func TestSuiteVerdict(t *testing.T) {
 	for name, c := range map[string]struct {
 		half []string // statuses
 		want string
 		says string
 	}{
-		"all good":       {[]string{record.OK, record.OK, record.OK}, record.OK, "all 60 acknowledged"},
-		"one invalid":    {[]string{record.OK, record.OK, record.Invalid}, record.OK, "not counted: half, repetition 3: busy"},
-		"two invalid":    {[]string{record.Invalid, record.OK, record.Invalid}, record.Invalid, "half, repetition 1: busy; half, repetition 3: busy"},
-		"half of two":    {[]string{record.OK, record.Invalid}, record.Invalid, "repetition 2"},
-		"the only one":   {[]string{record.Invalid}, record.Invalid, "repetition 1"},
-		"a lost promise": {[]string{record.Invalid, record.Failed, record.Invalid}, record.Failed, "half, repetition 2: busy"},
+		"all good": {[]string{record.OK, record.OK, record.OK}, record.OK, "all 60 acknowledged"},
+		"one invalid": {[]string{record.OK, record.OK, record.Invalid}, record.OK,
+			"not counted: half, repetition 3: busy"},
+		"two invalid": {[]string{record.Invalid, record.OK, record.Invalid}, record.Invalid,
+			"half, repetition 1: busy; half, repetition 3: busy"},
+		"half of two":  {[]string{record.OK, record.Invalid}, record.Invalid, "repetition 2"},
+		"the only one": {[]string{record.Invalid}, record.Invalid, "repetition 1"},
+		"a lost promise": {[]string{record.Invalid, record.Failed, record.Invalid}, record.Failed,
+			"half, repetition 2: busy"},
 	} {
 		run := &record.Run{Arms: []record.Arm{{Name: conclusion.ArmSaturate}, {Name: conclusion.ArmHalf}}}
 		for range 3 {
-			run.Arms[0].Repetitions = append(run.Arms[0].Repetitions, record.Repetition{Status: record.OK, Values: map[string]float64{"acked": 10}})
+			run.Arms[0].Repetitions = append(run.Arms[0].Repetitions,
+				record.Repetition{Status: record.OK, Values: map[string]float64{"acked": 10}})
 		}
 		for i, status := range c.half {
-			run.Arms[1].Repetitions = append(run.Arms[1].Repetitions, record.Repetition{Number: i + 1, Status: status, Problem: "busy", Values: map[string]float64{"acked": 10}})
+			run.Arms[1].Repetitions = append(run.Arms[1].Repetitions, record.Repetition{Number: i + 1, Status: status,
+				Problem: "busy", Values: map[string]float64{"acked": 10}})
 		}
 		if v := suiteVerdict(run); v.Result != c.want || !strings.Contains(v.Text, c.says) {
 			t.Errorf("%s: %+v", name, v)
@@ -40,8 +45,8 @@ func TestSuiteVerdict(t *testing.T) {
 	}
 }
 
-// TestProducersNameTheArm: benchstat compares lines of one name, so another number of
-// producers is another name; the usual number has the name it always had.
+// benchstat compares lines with the same name, so a different number of producers must change the name. The default
+// number keeps the name that older results use.
 func TestProducersNameTheArm(t *testing.T) {
 	for producers, want := range map[int]string{0: "", conclusion.SuiteProducers: "", 4: "4"} {
 		cfg := SuiteConfig{Producers: producers}
@@ -50,7 +55,9 @@ func TestProducersNameTheArm(t *testing.T) {
 		if p["producers"] != want || p["acks"] != "all" {
 			t.Errorf("%d producers: %v", producers, p)
 		}
-		arm := record.Arm{Name: conclusion.ArmHalf, Params: p, Repetitions: []record.Repetition{{Number: 1, Status: record.OK, Values: map[string]float64{"throughput": 9}}}}
+		arm := record.Arm{Name: conclusion.ArmHalf, Params: p,
+			Repetitions: []record.Repetition{{Number: 1, Status: record.OK,
+				Values: map[string]float64{"throughput": 9}}}}
 		if found := conclusion.Scalings(&record.Run{Arms: []record.Arm{arm}}); len(found) > 0 {
 			t.Errorf("%d producers: the report draws them as %+v", producers, found)
 		}
@@ -62,7 +69,8 @@ func TestEveryHalfFollowsTheLastSaturate(t *testing.T) {
 	for _, turn := range turnsOf((&suite{cfg: &SuiteConfig{Repetitions: 2, Burst: true}}).experiment(), 7) {
 		names = append(names, fmt.Sprint(turn.Name, " ", turn.Seed))
 	}
-	if want := []string{"full load, repetition 1 7", "full load, repetition 2 8", "half load, repetition 1 7", "half load, repetition 2 8"}; !slices.Equal(names, want) {
+	if want := []string{"full load, repetition 1 7", "full load, repetition 2 8", "half load, repetition 1 7",
+		"half load, repetition 2 8"}; !slices.Equal(names, want) {
 		t.Errorf("%q, want %q", names, want)
 	}
 }
@@ -70,8 +78,10 @@ func TestEveryHalfFollowsTheLastSaturate(t *testing.T) {
 func TestChangeComparesTheSameThing(t *testing.T) {
 	build := func(cfg SuiteConfig, offered, p99 float64) *record.Run {
 		cfg.setDefaults()
-		return &record.Run{Config: cfg.described(), Units: lab.LoadUnits, Arms: []record.Arm{{Name: conclusion.ArmHalf, Params: cfg.params(), Repetitions: []record.Repetition{
-			{Status: record.OK, Values: map[string]float64{"offered": offered, "response_p99": p99, "throughput": offered}}}}}}
+		return &record.Run{Config: cfg.described(), Units: lab.LoadUnits,
+			Arms: []record.Arm{{Name: conclusion.ArmHalf, Params: cfg.params(), Repetitions: []record.Repetition{
+				{Status: record.OK,
+					Values: map[string]float64{"offered": offered, "response_p99": p99, "throughput": offered}}}}}}
 	}
 	now, another := build(SuiteConfig{}, 1000, 10), build(SuiteConfig{}, 1000, 5)
 	another.Arms[0].Params["size"] = "2"
@@ -92,17 +102,19 @@ func TestChangeComparesTheSameThing(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.then.Config = nil
-		if err := json.Unmarshal(raw, &c.then.Config); err != nil { // as a result on the disk has it
+		if err := json.Unmarshal(raw, &c.then.Config); err != nil { // the types of a result read from disk
 			t.Fatal(err)
 		}
 		var b strings.Builder
 		if err := conclusion.WriteChange(&b, now, c.then); err != nil {
 			t.Fatal(err)
 		}
-		if table, tail := strings.Contains(b.String(), "half load: p99"), strings.Contains(b.String(), "+100.0 %"); table != c.table || tail != c.tail {
+		if table, tail := strings.Contains(b.String(), "half load: p99"),
+			strings.Contains(b.String(), "+100.0 %"); table != c.table || tail != c.tail {
 			t.Errorf("%s:\n%s", name, b.String())
 		}
-		if tail := strings.Contains(b.String(), "worse, beyond the noise   \n  Caution: One run against one run"); tail != c.tail {
+		if tail := strings.Contains(b.String(),
+			"worse, beyond the noise   \n  Caution: One run against one run"); tail != c.tail {
 			t.Errorf("%s:\n%s", name, b.String())
 		}
 	}

@@ -42,8 +42,8 @@ func (s *suite) measureSteady(ctx context.Context, b *lab.CellEnv) error {
 		return err
 	}
 	half := record.Repetition{Number: b.Rep.Number, Seed: b.Seed, Status: record.Invalid, Values: map[string]float64{},
-		Problem: "the full load before it does not count, so half of its rate is not known"}
-	err = t.On(ctx, func(ctx context.Context, c *process.Cluster) (err error) {
+		Problem: "the preceding full load is not valid, so the half-load rate is unknown"}
+	err = t.WithCluster(ctx, func(ctx context.Context, c *process.Cluster) (err error) {
 		b.Phase, err = s.loadOnce(ctx, t, c, conclusion.ArmSaturate, b.Rep)
 		if err != nil || b.Rep.Status != record.OK {
 			return err
@@ -59,22 +59,22 @@ func (s *suite) measureSteady(ctx context.Context, b *lab.CellEnv) error {
 	})
 	s.halves = append(s.halves, half)
 	if errors.Is(err, process.ErrStart) {
-		return fmt.Errorf("%w (if this dyno does not know the settings of the steady state, use --burst)", err)
+		return fmt.Errorf("%w (if this dyno does not support the steady-state settings, use --burst)", err)
 	}
 	return err
 }
 
-// loadOnce puts the load of a trial on running brokers and judges it. It returns the state of the WAL's space.
+// loadOnce applies the trial's load to running brokers and judges it. It returns the WAL phase.
 func (s *suite) loadOnce(ctx context.Context, t *lab.Trial, c *process.Cluster, arm string,
 	rep *record.Repetition) (phase string, err error) {
-	t.Spec.Out, t.Spec.Capacity = conclusion.RepDir(s.files(), arm, rep.Number), s.power
+	t.Spec.Out, t.Spec.Capacity = conclusion.RepDir(s.files(), arm, rep.Number), s.capacity
 	if err := os.MkdirAll(t.Spec.Out, 0o755); err != nil {
 		return "", err
 	}
 	start := time.Now()
 	m, err := t.Load(ctx, c)
 	rep.Seconds = time.Since(start).Seconds()
-	if errors.Is(err, process.ErrInvalid) { // A cluster that stops answering costs one repetition.
+	if errors.Is(err, process.ErrInvalid) { // An unresponsive cluster invalidates only this repetition.
 		rep.Status, rep.Problem = record.Invalid, err.Error()
 		return "", nil
 	}
@@ -84,8 +84,8 @@ func (s *suite) loadOnce(ctx context.Context, t *lab.Trial, c *process.Cluster, 
 	if err != nil {
 		return "", err
 	}
-	s.power = cmp.Or(m.Load.Detail.Capacity, s.power)
-	if rep.Status != record.Failed { // A broken promise says more than a lost node.
+	s.capacity = cmp.Or(m.Load.Detail.Capacity, s.capacity)
+	if rep.Status != record.Failed { // A violation takes precedence over a lost node.
 		err = c.Whole()
 	}
 	return m.Watch.Phase(), err

@@ -22,49 +22,50 @@ import (
 	"github.com/google/pprof/profile"
 )
 
-// When functions are named.
+// The values of Request.Attribute, which selects when to profile both commits to find the slower functions.
 const (
 	AttributeFail   = "fail"   // after a FAIL
 	AttributeAlways = "always" // after each comparison
 	AttributeNever  = "never"
 )
 
-// AttributeBlocks is how many blocks are run with profiles, each of four runs.
+// AttributeBlocks is the number of profiled blocks, each of four runs.
 const AttributeBlocks = 12
 
-// attributed is an attribution and what its profiles are made of, which keep writes to
-// where they stay. nil is none.
-type attributed struct {
+// attributionResult holds an attribution together with the ledger and the profiles behind it, which save stores
+// permanently. A nil pointer means that there is no attribution.
+type attributionResult struct {
 	*attribute.Attribution
 	ledger *paired.Ledger
 	blocks []attribute.Block
 }
 
-// attribute runs further blocks with profiles, if this end of a comparison calls for
-// it, and names the functions that got slower. The blocks that decided were run
-// without. What goes wrong here takes nothing from the verdict: it becomes a caution;
-// only the end of ctx is an error, and leaves what was profiled to the next invocation.
-func (c *execution) attribute(ctx context.Context, led *paired.Ledger, end paired.End) (*attributed, error) {
+// attribute finds the functions that got slower, if the configuration and the verdict call for it. It runs additional
+// profiled blocks, because the deciding blocks were not profiled. A failure does not affect the verdict and only adds a
+// caution. The only error is the end of ctx, in which case the next invocation resumes the profiled blocks.
+func (c *execution) attribute(ctx context.Context, led *paired.Ledger, end paired.End) (*attributionResult, error) {
 	if end.Behind != "" && c.cfg.Attribute != AttributeNever {
-		c.lab.Caution("no function is named: profiles are of the same work on both sides, and head cannot do it")
+		c.lab.Caution("slower functions were not identified: profiling needs the same load on both sides, and head " +
+			"cannot handle it")
 	}
 	d := end.Decision
 	if d == nil || c.cfg.Attribute == AttributeNever || c.cfg.Attribute == AttributeFail && d.Verdict != gate.Fail {
 		return nil, nil
 	}
 	c.lab.Progress.Clear()
-	fmt.Fprintf(c.lab.Opt.Err, "%s: %s\nnaming the functions that got slower takes some %d min more\n", d.Verdict, d.Reason, c.cfg.minutes(AttributeBlocks))
+	fmt.Fprintf(c.lab.Opt.Err, "%s: %s\nfinding the functions that got slower takes about %d more min\n", d.Verdict,
+		d.Reason, c.cfg.minutes(AttributeBlocks))
 	found, err := c.profiles(ctx, led, Blamed(d).Metric)
 	if err != nil && ctx.Err() != nil {
 		return nil, err
 	}
 	if err != nil {
-		c.lab.Caution(fmt.Sprintf("no function is named: %v", err))
+		c.lab.Caution(fmt.Sprintf("slower functions were not identified: %v", err))
 	}
 	return found, nil
 }
 
-// Blamed is what a decision failed by; empty if nothing.
+// Blamed returns the first confirmed finding of a decision, or the zero Finding if there is none.
 func Blamed(d *gate.Decision) gate.Finding {
 	at := slices.IndexFunc(d.Findings, func(f gate.Finding) bool { return f.Confirmed })
 	if at < 0 {
@@ -73,36 +74,40 @@ func Blamed(d *gate.Decision) gate.Finding {
 	return d.Findings[at]
 }
 
-// unfinished is where the blocks with profiles of a comparison lie until its result is
-// written.
-func unfinished(main *paired.Ledger) string {
+// pendingProfilesDir returns the directory that holds the profiled blocks of a comparison until its result is written.
+func pendingProfilesDir(main *paired.Ledger) string {
 	return strings.TrimSuffix(main.Path(), filepath.Ext(main.Path())) + ".profiles"
 }
 
-// profiles runs the blocks, or goes on with those of an interrupted invocation, and
-// evaluates their profiles.
-func (c *execution) profiles(ctx context.Context, main *paired.Ledger, metric string) (_ *attributed, err error) {
-	into := unfinished(main)
-	if main.Resumed == 0 { // what lies there is of a comparison whose ledger somebody removed
+// profiles runs the profiled blocks, resuming an interrupted invocation if there is one, and analyzes the profiles.
+func (c *execution) profiles(ctx context.Context, main *paired.Ledger,
+	metric string) (_ *attributionResult, err error) {
+	into := pendingProfilesDir(main)
+	if main.Resumed == 0 { // any existing profiles belong to a comparison whose ledger was deleted
 		err = os.RemoveAll(into)
 	}
 	if err := errors.Join(err, os.MkdirAll(into, 0o755)); err != nil {
 		return nil, err
 	}
 	profiled := *c
-	profiled.profile = &benchmark.Profiling{Metric: metric, Load: main.Load(), Into: into, Seconds: benchmark.ProfileSeconds}
-	led, err := c.openLedger(into, "-profiles", map[string]any{"metric": metric, "load": main.Load()}, paired.ProfileSeed(main.Header.Seed))
+	profiled.profile = &benchmark.Profiling{Metric: metric, Load: main.Load(), Into: into,
+		Seconds: benchmark.ProfileSeconds}
+	led, err := c.openLedger(into, "-profiles", map[string]any{"metric": metric, "load": main.Load()},
+		paired.ProfileSeed(main.Header.Seed))
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, led.Close()) }()
-	rule := gate.Rule{Metrics: []gate.Metric{{Name: benchmark.ValueProfiled, Effect: 1, Bound: 1}}, Looks: []int{AttributeBlocks}, RedoShare: c.cfg.plan.Rule.RedoShare}
-	run := &paired.Comparison{Plan: paired.Plan{Rule: rule}, Limits: c.cfg.Limits, Ledger: led, Judge: enough, Environment: &profiled}
+	rule := gate.Rule{Metrics: []gate.Metric{{Name: benchmark.ValueProfiled, Effect: 1, Bound: 1}},
+		Looks: []int{AttributeBlocks}, RedoShare: c.cfg.plan.Rule.RedoShare}
+	run := &paired.Comparison{Plan: paired.Plan{Rule: rule}, Limits: c.cfg.Limits, Ledger: led, Judge: countBlocksOnly,
+		Environment: &profiled}
 	end, err := run.Run(ctx)
 	profiled.close()
 	switch {
 	case err != nil && ctx.Err() != nil:
-		return nil, &lab.Interrupted{What: "blocks", Kept: main.Kept() + led.Kept(), Of: main.Kept() + AttributeBlocks, Err: err}
+		return nil, &lab.Interrupted{What: "blocks", Kept: main.Kept() + led.Kept(), Of: main.Kept() + AttributeBlocks,
+			Err: err}
 	case err != nil:
 		return nil, err
 	case end.Decision == nil:
@@ -112,30 +117,31 @@ func (c *execution) profiles(ctx context.Context, main *paired.Ledger, metric st
 	if err != nil {
 		return nil, err
 	}
-	a, err := attribute.Attribute(blocks, "dyno/", led.Header.Seed) // the fault lies with who calls a library
+	// Time spent in a library is attributed to the calling dyno function.
+	a, err := attribute.Attribute(blocks, "dyno/", led.Header.Seed)
 	if err != nil {
 		return nil, err
 	}
 	a.Phase = c.benchmark.Phase(metric)
-	return &attributed{a, led, blocks}, nil
+	return &attributionResult{a, led, blocks}, nil
 }
 
-// enough wants the rule's blocks and has no opinion of them: profiles name, they do
-// not decide.
-func enough(r gate.Rule, e *gate.Evidence) (*gate.Decision, error) {
+// countBlocksOnly is a judge that requests the rule's number of blocks and then returns Inconclusive. Profiled blocks
+// never decide a verdict.
+func countBlocksOnly(r gate.Rule, e *gate.Evidence) (*gate.Decision, error) {
 	if need := r.Looks[0] - gate.Counted(e.Blocks); need > 0 {
 		return &gate.Decision{Verdict: gate.Continue, Need: gate.Need{Blocks: need}}, nil
 	}
 	return &gate.Decision{Verdict: gate.Inconclusive}, nil
 }
 
-// blocksOf reads the profiles of the blocks that count.
+// blocksOf reads the profiles of the valid blocks.
 func blocksOf(p *benchmark.Profiling, led *paired.Ledger) ([]attribute.Block, error) {
 	blocks := make([]attribute.Block, led.Kept())
 	cpu := map[*attribute.Side][]float64{}
 	for _, r := range led.Stored() {
 		if r.Status != paired.OK {
-			continue // of a block that was run again
+			continue // the run belongs to a block that was repeated
 		}
 		side := &blocks[r.Number].Base
 		if r.Side == paired.Head {
@@ -151,7 +157,7 @@ func blocksOf(p *benchmark.Profiling, led *paired.Ledger) ([]attribute.Block, er
 	return blocks, nil
 }
 
-// readRun reads the profiles of all processes of a run, but for those that did nothing.
+// readRun reads the profiles of all processes of a run, skipping empty profiles.
 func readRun(p *benchmark.Profiling, run string) (list []*profile.Profile, err error) {
 	for n := 1; ; n++ {
 		taken, err := flame.Read(p.File(run, n))
@@ -166,18 +172,18 @@ func readRun(p *benchmark.Profiling, run string) (list []*profile.Profile, err e
 	}
 }
 
-// keep writes the profiles into a directory that stays: of all processes and runs one for
-// each side and block, and one for each side, which `go tool pprof -diff_base` takes; and
-// beside them the ledger of their runs. Nothing stays of what could not be written whole.
-func (a *attributed) keep(dir string) (err error) {
+// save writes the profiles and the ledger of their runs to dir. It writes one merged profile per side and block, and
+// one per side for `go tool pprof -diff_base`. If it fails, it removes dir.
+func (a *attributionResult) save(dir string) (err error) {
 	a.Profiles = dir
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, a.drop())
+			err = errors.Join(err, a.remove())
 		}
 	}()
 	text, err := a.ledger.Text()
-	if err := errors.Join(err, os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, "ledger.jsonl"), text, 0o644)); err != nil {
+	if err := errors.Join(err, os.MkdirAll(dir, 0o755),
+		os.WriteFile(filepath.Join(dir, "ledger.jsonl"), text, 0o644)); err != nil {
 		return err
 	}
 	write := func(name string, list []*profile.Profile) error {
@@ -194,7 +200,8 @@ func (a *attributed) keep(dir string) (err error) {
 	var base, head []*profile.Profile
 	for n, b := range a.blocks {
 		name := fmt.Sprintf("block-%02d-", n+1)
-		if err := errors.Join(write(name+conclusion.BaseProfile, b.Base.Profiles), write(name+conclusion.HeadProfile, b.Head.Profiles)); err != nil {
+		if err := errors.Join(write(name+conclusion.BaseProfile, b.Base.Profiles),
+			write(name+conclusion.HeadProfile, b.Head.Profiles)); err != nil {
 			return err
 		}
 		base, head = append(base, b.Base.Profiles...), append(head, b.Head.Profiles...)
@@ -202,9 +209,8 @@ func (a *attributed) keep(dir string) (err error) {
 	return errors.Join(write(conclusion.BaseProfile, base), write(conclusion.HeadProfile, head))
 }
 
-// drop takes the profiles away again that keep wrote: the result that they are of could
-// not be made.
-func (a *attributed) drop() error {
+// remove deletes the profiles that save wrote. It is called if the result cannot be written.
+func (a *attributionResult) remove() error {
 	if a == nil || a.Profiles == "" {
 		return nil
 	}

@@ -26,7 +26,7 @@ import (
 	"github.com/google/pprof/profile"
 )
 
-// failing finds the cost to be worse, after one block.
+// failing is a judge that finds a regression in cost after one block.
 func failing(r gate.Rule, e *gate.Evidence) (*gate.Decision, error) {
 	d, err := labtest.Undecided(r, e)
 	if d.Verdict != gate.Continue {
@@ -35,20 +35,21 @@ func failing(r gate.Rule, e *gate.Evidence) (*gate.Decision, error) {
 	return d, err
 }
 
-// A comparison of the toy that fails has decided after so many runs, of a block and a null
-// block; those with profiles follow.
+// decided is the number of runs, one block and one null block, after which a toy comparison fails. The profiled runs
+// follow.
 const (
 	decided  = 2 * benchmark.RunsPerBlock
 	profiled = compare.AttributeBlocks * benchmark.RunsPerBlock
 )
 
-// TestLongFailNamesTheFunction follows a FAIL to the function: in verdict.json, in what is
-// printed, and with the profiles beside; a block that was run again is left out.
+// After a FAIL the slower function appears in verdict.json and in the output, and the profiles are stored. A repeated
+// block is excluded.
 func TestLongFailNamesTheFunction(t *testing.T) {
 	labtest.Long(t)
 	opt, cfg, l := labtest.ToyCompare(t, labtest.ToyRepo(t), "slower")
 	cfg.Judge, cfg.Attribute = failing, compare.AttributeFail
-	l.Fault = func(n int, _ paired.Turn, out *paired.Outcome) error { // the second block with profiles costs thrice at first
+	l.Fault = func(n int, _ paired.Turn, out *paired.Outcome) error {
+		// the first attempt at the second profiled block costs three times as much
 		if n -= decided + benchmark.RunsPerBlock; n > 0 && n <= benchmark.RunsPerBlock {
 			out.Values[benchmark.ValueProfiled] *= 3
 		}
@@ -65,7 +66,8 @@ func TestLongFailNamesTheFunction(t *testing.T) {
 		t.Errorf("%d runs, want %d", len(l.Runs), want)
 	}
 	a := v.Attribution
-	if a == nil || a.Blocks != compare.AttributeBlocks || a.Phase != "toying" || len(a.Named) != 1 || a.Named[0].Name != "dyno/toy.slow" {
+	if a == nil || a.Blocks != compare.AttributeBlocks || a.Phase != "toying" || len(a.Named) != 1 ||
+		a.Named[0].Name != "dyno/toy.slow" {
 		t.Fatalf("%+v", a)
 	}
 	if f := a.Named[0].Rose; f.More < 9 || f.More > 11 {
@@ -73,22 +75,26 @@ func TestLongFailNamesTheFunction(t *testing.T) {
 	}
 	raw, err := os.ReadFile(filepath.Join(opt.Results, conclusion.VerdictFile))
 	var written conclusion.Verdict
-	if err := errors.Join(err, json.Unmarshal(raw, &written)); err != nil || written.Attribution == nil || written.Attribution.Named[0].Name != "dyno/toy.slow" {
+	if err := errors.Join(err, json.Unmarshal(raw, &written)); err != nil || written.Attribution == nil ||
+		written.Attribution.Named[0].Name != "dyno/toy.slow" {
 		t.Errorf("verdict.json: %v", err)
 	}
-	if out := opt.Out.(*strings.Builder).String(); !strings.Contains(out, "where: dyno/toy.slow got slower by") || !strings.HasSuffix(out, "FAIL: cost is worse\n") {
+	if out := opt.Out.(*strings.Builder).String(); !strings.Contains(out, "where: dyno/toy.slow got slower by") ||
+		!strings.HasSuffix(out, "FAIL: cost is worse\n") {
 		t.Errorf("printed:\n%s", out)
 	}
 	for name, words := range map[string][]string{
 		filepath.Join(opt.Results, conclusion.SummaryFile): {"`dyno/toy.slow`", "**FAIL**"},
 		filepath.Join(opt.Results, conclusion.JUnitFile):   {"<failure"},
-		filepath.Join(opt.Results, v.Result, record.ReportFile): {"Where head takes more CPU time", `<th scope="row">dyno/toy.slow</th>`,
+		filepath.Join(opt.Results, v.Result, record.ReportFile): {"Where head takes more CPU time",
+			`<th scope="row">dyno/toy.slow</th>`,
 			"What a record costs, head against base", "<svg class=\"chart flame\""},
 		filepath.Join(opt.Profiles, v.Result, "base.pprof"):                                                  nil,
 		filepath.Join(opt.Profiles, v.Result, "head.pprof"):                                                  nil,
 		filepath.Join(opt.Profiles, v.Result, "block-01-base.pprof"):                                         nil,
 		filepath.Join(opt.Profiles, v.Result, fmt.Sprintf("block-%02d-head.pprof", compare.AttributeBlocks)): nil,
-		filepath.Join(opt.Profiles, v.Result, "ledger.jsonl"):                                                {`"linked"`},
+		filepath.Join(opt.Profiles, v.Result,
+			"ledger.jsonl"): {`"linked"`},
 	} {
 		text, err := os.ReadFile(name)
 		if err != nil || len(text) == 0 {
@@ -102,8 +108,8 @@ func TestLongFailNamesTheFunction(t *testing.T) {
 	}
 }
 
-// TestLongAttributionGoesOn interrupts the profiled blocks: they and those that decided
-// are kept, and nothing is left once there is a result.
+// An interruption during profiling keeps both the deciding and the profiled blocks. No ledger remains once the result
+// is written.
 func TestLongAttributionGoesOn(t *testing.T) {
 	labtest.Long(t)
 	opt, cfg, l := labtest.ToyCompare(t, labtest.ToyRepo(t), "slower")
@@ -111,14 +117,15 @@ func TestLongAttributionGoesOn(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	l.Fault = func(n int, _ paired.Turn, _ *paired.Outcome) error {
-		if n == decided+10 { // its profiles are there, and nobody has written the run down
+		if n == decided+10 { // the run has written its profiles but is not yet in the ledger
 			cancel()
 		}
 		return ctx.Err()
 	}
 	_, err := compare.Run(ctx, opt, cfg)
 	var stopped *lab.Interrupted
-	if !errors.As(err, &stopped) || stopped.Kept != 2+2 || stopped.Of != 2+compare.AttributeBlocks || !strings.Contains(err.Error(), "4 of 14 blocks are kept") {
+	if !errors.As(err, &stopped) || stopped.Kept != 2+2 || stopped.Of != 2+compare.AttributeBlocks ||
+		!strings.Contains(err.Error(), "4 of 14 blocks are kept") {
 		t.Fatalf("interrupted: %v", err)
 	}
 	l.Runs, l.Fault = nil, nil
@@ -137,22 +144,24 @@ func TestLongAttributionGoesOn(t *testing.T) {
 	}
 }
 
-// TestLongAttributionIsAsked: no profiles without a FAIL, unless they are asked for; none
-// at all if they are not wanted; and one that fails leaves the verdict.
+// Profiles are taken after a FAIL by default, and always or never on request. A profiling failure does not affect the
+// verdict.
 func TestLongAttributionIsAsked(t *testing.T) {
 	labtest.Long(t)
 	repo := labtest.ToyRepo(t)
 	for _, c := range []struct {
 		when  string
 		judge paired.Judge
-		fault func(n int, t paired.Turn, out *paired.Outcome) error // of runs with profiles
-		runs  int                                                   // of them
-		word  string                                                // of the caution; "" where there is none
+		fault func(n int, t paired.Turn, out *paired.Outcome) error // applied to profiled runs
+		runs  int                                                   // expected number of profiled runs
+		word  string                                                // expected text of the caution, or "" for none
 	}{
 		{compare.AttributeFail, labtest.Undecided, nil, 0, ""},
 		{compare.AttributeNever, failing, nil, 0, ""},
 		{compare.AttributeAlways, labtest.Undecided, nil, profiled, ""},
-		{compare.AttributeFail, failing, func(int, paired.Turn, *paired.Outcome) error { return errors.New("no profile today") }, 1, "no profile today"},
+		{compare.AttributeFail, failing, func(int, paired.Turn, *paired.Outcome) error {
+			return errors.New("no profile today")
+		}, 1, "no profile today"},
 		{compare.AttributeFail, failing, ofHead(paired.Invalid, "too late"), 7 * benchmark.RunsPerBlock, "too late"},
 	} {
 		opt, cfg, l := labtest.ToyCompare(t, repo, "slower")
@@ -168,7 +177,8 @@ func TestLongAttributionIsAsked(t *testing.T) {
 			t.Errorf("%s, %q: %d runs with profiles, %v", c.when, c.word, len(l.Runs)-decided, err)
 			continue
 		}
-		if notes := strings.Join(v.Notes, " "); c.word != "" && (v.Verdict != gate.Fail || !strings.Contains(notes, "no function is named: ") || !strings.Contains(notes, c.word)) {
+		if notes := strings.Join(v.Notes, " "); c.word != "" && (v.Verdict != gate.Fail ||
+			!strings.Contains(notes, "slower functions were not identified: ") || !strings.Contains(notes, c.word)) {
 			t.Errorf("%s, notes %q", v.Verdict, v.Notes)
 		}
 	}
@@ -194,13 +204,14 @@ func TestLongProfiledRuns(t *testing.T) {
 		var taking *benchmark.Profiling
 		var out paired.Outcome
 		phase, dir := m.Phase(metric), ""
-		for range 5 { // a generator that had no CPU makes a run invalid
+		for range 5 { // a generator that is starved of CPU invalidates the run
 			dir, taking = t.TempDir(), &benchmark.Profiling{Metric: metric, Into: t.TempDir(), Seconds: 1}
 			if err := os.WriteFile(taking.File(dir, 1), []byte("of a run that was cut off"), 0o600); err != nil {
 				t.Fatal(err)
 			}
 			turn := paired.Turn{Slot: paired.Slot{Stage: paired.Main}, Place: 1, Side: paired.Base, Load: load}
-			outs, runErr := m.Run(t.Context(), []benchmark.Run{{Program: p, Dir: dir, Turn: turn, Profile: taking}}, func(int) (string, error) { return "this", nil })
+			outs, runErr := m.Run(t.Context(), []benchmark.Run{{Program: p, Dir: dir, Turn: turn, Profile: taking}},
+				func(int) (string, error) { return "this", nil })
 			if out, err = outs[0], runErr; err != nil || out.Status != paired.Invalid {
 				break
 			}
@@ -213,8 +224,10 @@ func TestLongProfiledRuns(t *testing.T) {
 			taken, err := flame.Read(taking.File(dir, process+1))
 			switch {
 			case err == nil:
-				found = found || slices.ContainsFunc(taken.Function, func(f *profile.Function) bool { return strings.HasPrefix(f.Name, "dyno/") })
-			case !errors.Is(err, flame.ErrEmpty): // as that of an idle node is
+				found = found || slices.ContainsFunc(taken.Function, func(f *profile.Function) bool {
+					return strings.HasPrefix(f.Name, "dyno/")
+				})
+			case !errors.Is(err, flame.ErrEmpty): // an idle node has an empty profile
 				t.Errorf("%s, node %d: %v", phase, process+1, err)
 			}
 		}
@@ -224,7 +237,7 @@ func TestLongProfiledRuns(t *testing.T) {
 	}
 }
 
-// The profiles of the micro benchmark are of the part that a metric is taken from.
+// The micro benchmark profiles the part that measures the metric.
 func TestMicroProfiles(t *testing.T) {
 	opt := labtest.FakeLab(t, labtest.FakeGood)
 	l, err := lab.Open(t.Context(), &opt, 0, 0)
@@ -233,30 +246,35 @@ func TestMicroProfiles(t *testing.T) {
 	}
 	defer l.Close()
 	p := &benchmark.Program{Side: paired.Base, Path: os.Args[0]}
-	for _, c := range []struct{ metric, phase string }{{"", "one node, produce"}, {"fetch_cpu", "one node, fetch"}, {"append_cpu", "append to the log"}} {
+	for _, c := range []struct{ metric, phase string }{{"", "one node, produce"}, {"fetch_cpu", "one node, fetch"},
+		{"append_cpu", "append to the log"}} {
 		m, taking := &benchmark.Micro{Lab: l, Scale: 100}, &benchmark.Profiling{Metric: c.metric, Into: t.TempDir()}
-		runs := []benchmark.Run{{Program: p, Dir: t.TempDir(), Turn: paired.Turn{Place: 1}, Profile: taking}, {Program: p, Dir: t.TempDir(), Turn: paired.Turn{Place: 2}, Profile: taking}}
+		runs := []benchmark.Run{{Program: p, Dir: t.TempDir(), Turn: paired.Turn{Place: 1}, Profile: taking},
+			{Program: p, Dir: t.TempDir(), Turn: paired.Turn{Place: 2}, Profile: taking}}
 		outs, err := m.Run(t.Context(), runs, func(int) (string, error) { return "this", nil })
 		if err != nil || m.Phase(c.metric) != c.phase || len(outs) != len(runs) {
 			t.Fatalf("%s: %+v, %v", c.phase, outs, err)
 		}
 		for i, out := range outs {
-			if _, err := flame.Read(taking.File(runs[i].Dir, 1)); err != nil && !errors.Is(err, flame.ErrEmpty) || out.Status != paired.OK || out.Values[benchmark.ValueProfiled] <= 0 {
+			if _, err := flame.Read(taking.File(runs[i].Dir, 1)); err != nil && !errors.Is(err, flame.ErrEmpty) ||
+				out.Status != paired.OK || out.Values[benchmark.ValueProfiled] <= 0 {
 				t.Errorf("%s: %+v, %v", c.phase, out, err)
 			}
 		}
 	}
 }
 
-// TestMutantBuilds wants both sides of one source, and head alone with the mutant.
+// Both sides are built from the same source, and only head has the mutant.
 func TestMutantBuilds(t *testing.T) {
 	repo := labtest.ToyRepo(t)
 	repo.Write("toy/main.go", labtest.ToyMain)
-	repo.Write("toy/linked.go", "//go:build mutants\n\npackage main\n\nvar linked string\n\nfunc init() {\n\tif linked != \"\" {\n\t\tcost = 110\n\t}\n}\n")
+	repo.Write("toy/linked.go", "//go:build mutants\n\npackage main\n\nvar linked string\n\nfunc init() {\n\tif "+
+		"linked != \"\" {\n\t\tcost = 110\n\t}\n}\n")
 	repo.Commit("mutant")
 	saved := compare.Mutants
 	defer func() { compare.Mutants = saved }()
-	compare.Mutants = []compare.Mutant{{Name: "slow", Package: "main", Size: "ns"}, {Name: "none", Package: "nobody", Size: ""}}
+	compare.Mutants = []compare.Mutant{{Name: "slow", Package: "main", Size: "ns"},
+		{Name: "none", Package: "nobody", Size: ""}}
 	opt, cfg, l := labtest.ToyCompare(t, repo, "mutant")
 	cfg.Base, cfg.Mutant = "mutant", "slow:10"
 	l.Fault = func(_ int, turn paired.Turn, out *paired.Outcome) error {
@@ -268,10 +286,12 @@ func TestMutantBuilds(t *testing.T) {
 	if v, err := compare.Run(t.Context(), opt, cfg); err != nil || v.Identical {
 		t.Errorf("%+v, %v", v, err)
 	}
-	for mutant, word := range map[string]string{"none": "does not know", "slow": "its size", "slow:x": "its size", "none:1": "its size", "nobody": "there are slow, none"} {
+	for mutant, word := range map[string]string{"none": "does not contain", "slow": "invalid size",
+		"slow:x": "invalid size", "none:1": "invalid size", "nobody": "choose from slow, none"} {
 		opt, cfg, _ := labtest.ToyCompare(t, repo, "mutant")
 		cfg.Base, cfg.Mutant = "mutant", mutant
-		if _, err := compare.Run(t.Context(), opt, cfg); !errors.Is(err, process.ErrUsage) || !strings.Contains(err.Error(), word) {
+		if _, err := compare.Run(t.Context(), opt, cfg); !errors.Is(err, process.ErrUsage) ||
+			!strings.Contains(err.Error(), word) {
 			t.Errorf("mutant %s: %v", mutant, err)
 		}
 	}

@@ -1,5 +1,5 @@
-// Package compare compares two commits: it builds them, has their runs made in the order that
-// package gate gives, and writes the verdict.
+// Package compare compares the performance of two commits. It builds both, runs them in the order that package gate
+// prescribes, and writes the verdict.
 package compare
 
 import (
@@ -25,118 +25,119 @@ import (
 	"dyno/internal/textfile"
 )
 
-// Request is one comparison of two commits, as people ask for it. The zero value of a field
-// is its default.
+// Request holds the user's options for a comparison of two commits. A zero field selects the default.
 type Request struct {
-	Repo   string        // a directory of the checkout: "."
+	Repo   string        // any directory in the checkout; default "."
 	Base   string        // revision; required
-	Head   string        // revision; the commit that is checked out, of a tree without changes
-	Micro  bool          // the work of one process instead of three brokers under load
-	Looks  []int         // numbers of blocks after which it is judged, ascending: by the noise of the first ones
-	Nulls  int           // blocks of base against base, mixed in, which show what the machine does: none
-	Warmup time.Duration // of a run with brokers: 3 s
-	Window time.Duration // timed, at the fixed rate: 4 s
-	Config string        // a file with settings of all brokers, as `dyno up --config` takes it; not with Micro
-	Seed   uint64        // of the randomised order: drawn
-	Limits paired.Limits // of what the machine may do to a block
-	Force  bool          // go on with a ledger of another machine
-	Anyway bool          // run also where both commits make the same program
-	Metric string        // decides alone; all of the benchmark
-	Mutant string        // "name:size", built into head: proves that it is found, see Mutants
-	// Attribute says when further blocks are run with CPU profiles, to name the
-	// functions that got slower: AttributeFail is the default.
+	Head   string        // revision; default HEAD, which requires a clean working tree
+	Micro  bool          // run the single-process benchmark instead of three brokers
+	Looks  []int         // ascending block counts at which to judge; default depends on the measured noise
+	Nulls  int           // number of extra base-against-base blocks, which measure machine noise; default 0
+	Warmup time.Duration // warm-up of a run with brokers; default 3 s
+	Window time.Duration // timed window at the fixed rate; default 4 s
+	Config string        // settings file for `dyno up --config`; not allowed with Micro
+	Seed   uint64        // seed of the run order; default random
+	Limits paired.Limits // limits on machine interference during a block
+	Force  bool          // resume a ledger even if it is from another machine
+	Anyway bool          // run even if both commits build the same program
+	Metric string        // the only deciding metric; by default all metrics of the benchmark decide
+	Mutant string        // "name:size" of a mutant to build into head; see Mutants
+	// Attribute selects when to run additional blocks with CPU profiles to find the functions that got slower. The
+	// default is AttributeFail.
 	Attribute string
-	// Counters, where set, is a written verdict on exact counters (gate.Report), kept in
-	// the result and shown in its report.
+	// Counters, if set, is an encoded gate.Report on the exact counters. It is stored in the result and shown in the
+	// report.
 	Counters []byte
 }
 
-// Comparison is a Request, and what only this program sets beside it.
+// Comparison is a Request plus the options that are not exposed to users.
 type Comparison struct {
 	Request
 
-	Begun func(*conclusion.Verdict) error // of a trial: told before the first block, and again when it goes on
+	// Begun is set by gate trials. It is called before the first block, and again when the comparison resumes.
+	Begun func(*conclusion.Verdict) error
 
-	// What tests replace: the package that is built, what a run does, who decides.
+	// Tests override the package to build, the benchmark and the judge.
 	Package   string
 	Benchmark func(*lab.Lab) benchmark.Benchmark
 	Judge     paired.Judge
 
-	settings    string  // what the file Config holds
-	planted     *Mutant // in head; nil: none
+	settings    string  // contents of the Config file
+	headMutant  *Mutant // mutant built into head, or nil
 	plan        paired.Plan
 	belowBudget bool // base cannot be measured past its WAL budget
 }
 
-// Fault ends a comparison by a fault of what was compared or of how: paired.ErrViolation,
-// paired.ErrHarness, gate.ErrEvidence. What was measured stays in the ledger.
+// Fault is the error of a comparison that failed because of the compared programs or the harness. It wraps
+// paired.ErrViolation, paired.ErrHarness or gate.ErrEvidence. The measured blocks stay in the ledger.
 type Fault struct {
-	Verdict *conclusion.Verdict // without one: which comparison it was, and how far it came
+	Verdict *conclusion.Verdict // identifies the comparison and its progress; the verdict itself is unset
 	Err     error
 }
 
 func (e *Fault) Error() string { return e.Err.Error() }
 func (e *Fault) Unwrap() error { return e.Err }
 
-// prepare fills in defaults and makes the rule. It refuses, before anything is built, what
-// cannot be compared. Error: ErrUsage.
+// prepare fills in the defaults and builds the rule. It rejects an invalid request before anything is built. Error:
+// ErrUsage.
 func (c *Comparison) prepare() (err error) {
 	c.Repo, c.Package = cmp.Or(c.Repo, "."), cmp.Or(c.Package, "./cmd/dyno")
-	c.Warmup = cmp.Or(c.Warmup, 3*time.Second) // the brokers' CPU is level from then on
+	c.Warmup = cmp.Or(c.Warmup, 3*time.Second) // the brokers' CPU usage is stable after this time
 	c.Window = cmp.Or(c.Window, 4*time.Second)
 	c.Attribute = cmp.Or(c.Attribute, AttributeFail)
 	c.Limits.SetDefaults()
 	if c.Benchmark == nil {
-		c.Benchmark = c.chosen
+		c.Benchmark = c.defaultBenchmark
 	}
 	if c.Judge == nil {
 		c.Judge = gate.Judge
 	}
 	switch {
 	case c.Base == "":
-		return fmt.Errorf("%w: name the commit to compare with: --base REV", process.ErrUsage)
+		return fmt.Errorf("%w: no base commit: specify it with --base REV", process.ErrUsage)
 	case len(c.Looks) > 0 && slices.Max(c.Looks) > stats.FlipsMax || c.Nulls > paired.BlocksMax-stats.FlipsMax:
 		return fmt.Errorf("%w: %v blocks: want at most %d", process.ErrUsage, c.Looks, stats.FlipsMax)
 	case c.Attribute != AttributeFail && c.Attribute != AttributeAlways && c.Attribute != AttributeNever:
-		return fmt.Errorf("%w: --attribute %s: want %s, %s or %s", process.ErrUsage, c.Attribute, AttributeFail, AttributeAlways, AttributeNever)
+		return fmt.Errorf("%w: --attribute %s: want %s, %s or %s", process.ErrUsage, c.Attribute, AttributeFail,
+			AttributeAlways, AttributeNever)
 	case c.Window < lab.WindowMin:
 		return fmt.Errorf("%w: a window of %v: want at least %v", process.ErrUsage, c.Window, lab.WindowMin)
 	case c.Config != "" && c.Micro:
-		return fmt.Errorf("%w: --config sets up brokers, and --micro starts none: leave out --micro", process.ErrUsage)
+		return fmt.Errorf("%w: --config configures brokers, but --micro starts none: omit --micro", process.ErrUsage)
 	case c.Config != "":
 		if c.settings, err = ReadSettings(c.Config); err != nil {
 			return err
 		}
 	}
 	if c.plan.Rule, err = c.rule(); err == nil {
-		c.planted, err = c.mutant()
+		c.headMutant, err = c.mutant()
 	}
 	return err
 }
 
-// ReadSettings reads settings of brokers that are to be compared. It refuses, before half
-// an hour of measuring, what is none, and what no result could state. Error: ErrUsage.
+// ReadSettings reads the broker settings for a comparison. It rejects an empty file, and settings that cannot be
+// published in a result, before any time is spent on measuring. Error: ErrUsage.
 func ReadSettings(file string) (string, error) {
 	text, err := textfile.Read(file)
 	if err != nil {
-		return "", fmt.Errorf("%w: settings of the brokers: %w", process.ErrUsage, err)
+		return "", fmt.Errorf("%w: read broker settings: %w", process.ErrUsage, err)
 	}
 	if strings.TrimSpace(text) == "" {
-		return "", fmt.Errorf("%w: settings of the brokers: %s is empty", process.ErrUsage, file)
+		return "", fmt.Errorf("%w: broker settings file %s is empty", process.ErrUsage, file)
 	}
 	if place := record.Place(text); place != "" {
-		return "", fmt.Errorf("%w: settings of the brokers: %s holds the absolute path %s: results are public and state the settings", process.ErrUsage, file, place)
+		return "", fmt.Errorf("%w: broker settings file %s contains the absolute path %s: remove it, because the "+
+			"settings are published with the result", process.ErrUsage, file, place)
 	}
 	return text, nil
 }
 
-// rule is the benchmark's, of all its metrics or of the one that was asked for, with the
-// blocks that were asked for. One that could not decide is refused by the judge before
-// anything runs. Error: ErrUsage.
+// rule returns the benchmark's decision rule, restricted to the requested metric and block counts. It checks with the
+// judge that the rule can reach a verdict. Error: ErrUsage.
 func (c *Comparison) rule() (gate.Rule, error) {
 	r := gate.Default()
 	if !c.Micro {
-		r.Looks, r.Confirm = []int{benchmark.MacroBlocks, benchmark.MacroBlocksMost}, benchmark.MacroConfirm
+		r.Looks, r.Confirm = []int{benchmark.MacroBlocks, benchmark.MacroBlocksMax}, benchmark.MacroConfirm
 	}
 	r.Metrics, r.Nulls = c.Benchmark(nil).Metrics(), c.Nulls
 	if c.Metric != "" {
@@ -146,7 +147,8 @@ func (c *Comparison) rule() (gate.Rule, error) {
 		}
 		at := slices.Index(names, c.Metric)
 		if at < 0 {
-			return r, fmt.Errorf("%w: no metric %s: there are %s", process.ErrUsage, c.Metric, strings.Join(names, ", "))
+			return r, fmt.Errorf("%w: unknown metric %s: choose from %s", process.ErrUsage, c.Metric,
+				strings.Join(names, ", "))
 		}
 		r.Metrics = r.Metrics[at : at+1]
 	}
@@ -159,7 +161,7 @@ func (c *Comparison) rule() (gate.Rule, error) {
 	return r, nil
 }
 
-// Rule is what a comparison is judged by, and the name of its benchmark. Error: ErrUsage.
+// Rule returns the decision rule of the comparison and the name of its benchmark. Error: ErrUsage.
 func (c Comparison) Rule() (gate.Rule, string, error) {
 	if err := c.prepare(); err != nil {
 		return gate.Rule{}, "", err
@@ -167,14 +169,13 @@ func (c Comparison) Rule() (gate.Rule, string, error) {
 	return c.plan.Rule, c.Benchmark(nil).Name(), nil
 }
 
-// Run builds two commits and runs their programs against each other in paired
-// blocks until the rule decides, writes a result and prints it. This program is the
-// measuring side for both; only what is measured comes from the two builds. It
-// blocks for minutes, until everything it started has ended and everything it built
-// is gone, also when ctx is cancelled: the blocks that were measured stay in a
-// ledger, and the same call goes on from there. Errors: ErrUsage, ErrBusy,
-// ErrNoSpace, ErrStart, *benchmark.BadHead, a *Fault, an *Interrupted, those of
-// bench/build and bench/paired.
+// Run builds two commits and runs them against each other in paired blocks until the rule reaches a verdict. It writes
+// the result and prints it. The calling program does the measuring for both commits; the two builds supply only the
+// code under test.
+//
+// Run blocks for minutes. Even if ctx is cancelled, it stops every process and removes its builds before it returns.
+// Measured blocks are kept in a ledger, from which an identical call resumes. Errors: ErrUsage, ErrBusy, ErrNoSpace,
+// ErrStart, *benchmark.BadHead, *Fault, *lab.Interrupted, and the errors of bench/build and bench/paired.
 func Run(ctx context.Context, opt lab.Options, cfg Comparison) (_ *conclusion.Verdict, err error) {
 	if err := ForgetVerdict(opt); err != nil {
 		return nil, err
@@ -192,7 +193,8 @@ func Run(ctx context.Context, opt lab.Options, cfg Comparison) (_ *conclusion.Ve
 	opt.SetDefaults()
 	fmt.Fprintln(opt.Err, cfg.duration())
 	opt.Source = record.Commit{Hash: head.Hash}
-	c := &execution{cfg: &cfg, base: base, head: head, programs: map[paired.Side]*benchmark.Program{}, next: &linking{}}
+	c := &execution{cfg: &cfg, base: base, head: head, programs: map[paired.Side]*benchmark.Program{},
+		next: &pendingLink{}}
 	if c.lab, err = lab.Open(ctx, &opt, cfg.diskNeed(), 0); err != nil {
 		return nil, err
 	}
@@ -203,14 +205,15 @@ func Run(ctx context.Context, opt lab.Options, cfg Comparison) (_ *conclusion.Ve
 	case err != nil:
 		return nil, err
 	case same && cfg.Mutant != "":
-		return nil, fmt.Errorf("%w: head does not know the mutant %s: choose a later commit", process.ErrUsage, cfg.Mutant)
+		return nil, fmt.Errorf("%w: head does not contain the mutant %s: choose a later commit", process.ErrUsage,
+			cfg.Mutant)
 	case same && !cfg.Anyway:
 		return c.identical()
 	}
 	return c.measure(ctx)
 }
 
-// duration says beforehand how long a comparison takes on two cores.
+// duration returns a message that estimates how long the comparison takes on two cores.
 func (c *Comparison) duration() string {
 	rule := &c.plan.Rule
 	least, most := c.minutes(rule.Slots(rule.Looks[0])), c.minutes(rule.Slots(rule.Looks[len(rule.Looks)-1]))
@@ -218,10 +221,11 @@ func (c *Comparison) duration() string {
 	if most > least {
 		span = fmt.Sprintf("%d to %d", least, most)
 	}
-	return fmt.Sprintf("once both commits are built, a verdict takes some %s min, and %d more where something looks slower and has to be confirmed", span, c.minutes(rule.Confirm))
+	return fmt.Sprintf("once both commits are built, a verdict takes about %s min, and %d more if a slowdown has to "+
+		"be confirmed", span, c.minutes(rule.Confirm))
 }
 
-// minutes is about how long so many blocks take, rounded up.
+// minutes estimates the duration of the given number of blocks, rounded up to minutes.
 func (c *Comparison) minutes(blocks int) int {
 	block := benchmark.MacroBlock
 	if c.Micro {
@@ -232,8 +236,8 @@ func (c *Comparison) minutes(blocks int) int {
 	return int(math.Ceil((time.Duration(blocks) * block).Minutes()))
 }
 
-// chosen is the benchmark that was asked for.
-func (c *Comparison) chosen(l *lab.Lab) benchmark.Benchmark {
+// defaultBenchmark returns the benchmark that the request selects.
+func (c *Comparison) defaultBenchmark(l *lab.Lab) benchmark.Benchmark {
 	if c.Micro {
 		return &benchmark.Micro{Lab: l}
 	}
@@ -249,17 +253,18 @@ func (c *Comparison) pastBudget() bool {
 	return !c.belowBudget && !slices.ContainsFunc(gate.Default().Metrics, decides)
 }
 
-// diskNeed is the most that the runs of one moment and their programs may write.
+// diskNeed returns the peak disk usage of the concurrent runs and their programs.
 func (c *Comparison) diskNeed() int64 {
 	const programs, microRun = 512 << 20, 384 << 20
 	if c.Micro {
 		return programs + benchmark.RunsPerBlock*microRun
 	}
-	offered := time.Duration(benchmark.MacroLoad * float64(c.Warmup+c.Window)) // as long as base needs for it
+	// time that base would need for this load at full speed
+	offered := time.Duration(benchmark.MacroLoad * float64(c.Warmup+c.Window))
 	return programs + lab.DiskNeed(max(c.Warmup+benchmark.MacroProbe, 2*(offered+benchmark.MacroSaturated)))
 }
 
-// identical concludes without a run.
+// identical writes a PASS for two identical programs without running them.
 func (c *execution) identical() (*conclusion.Verdict, error) {
 	v := c.verdict()
 	v.Verdict, v.Identical = gate.Pass, true
@@ -269,7 +274,7 @@ func (c *execution) identical() (*conclusion.Verdict, error) {
 	return v, v.Write(filepath.Join(c.lab.Opt.Results, conclusion.VerdictFile))
 }
 
-// measure runs the blocks and publishes what they say.
+// measure runs the blocks and publishes the verdict.
 func (c *execution) measure(ctx context.Context) (_ *conclusion.Verdict, err error) {
 	for _, side := range sides {
 		if err := c.check(ctx, side); err != nil {
@@ -286,7 +291,8 @@ func (c *execution) measure(ctx context.Context) (_ *conclusion.Verdict, err err
 	defer func() { err = errors.Join(err, led.Close()) }()
 	if led.Resumed == 0 {
 		for _, path := range paired.Elsewhere(c.lab.Opt.Results, led.Header) {
-			c.lab.Caution(fmt.Sprintf("%s among the results holds blocks of this comparison, which another build of dyno measured: this one begins anew", filepath.Base(path)))
+			c.lab.Caution(fmt.Sprintf("ignoring ledger %s in the results directory, because another build of dyno "+
+				"measured its blocks: starting from the beginning", filepath.Base(path)))
 		}
 	}
 	if c.cfg.Begun != nil {
@@ -301,16 +307,18 @@ func (c *execution) measure(ctx context.Context) (_ *conclusion.Verdict, err err
 	}
 	run := &paired.Comparison{Plan: c.cfg.plan, Limits: c.cfg.Limits, Ledger: led, Environment: c, Judge: c.cfg.Judge}
 	end, err := run.Run(ctx)
-	c.close() // before an attribution links at the same place
+	c.close() // attribution links to the same paths, so wait for any pending link
 	v := c.verdict()
 	v.Seed, v.Blocks, v.Redone = led.Header.Seed, led.Kept(), led.Redone()
 	if errors.Is(err, paired.ErrViolation) || errors.Is(err, paired.ErrHarness) || errors.Is(err, gate.ErrEvidence) {
 		v.Text = err.Error()
-		return nil, &Fault{v, fmt.Errorf("%w (what was measured is in %s: the same command ends the same way until that file is removed)", err, led.Path())}
+		return nil, &Fault{v, fmt.Errorf("%w (the measurements are in %s; the same command will fail the same way "+
+			"until that file is removed)", err, led.Path())}
 	}
 	if err != nil {
 		rule := &run.Plan.Rule
-		return nil, &lab.Interrupted{What: "blocks", Kept: v.Blocks, Of: max(v.Blocks, rule.Slots(rule.Looks[0])), Err: err}
+		return nil, &lab.Interrupted{What: "blocks", Kept: v.Blocks, Of: max(v.Blocks, rule.Slots(rule.Looks[0])),
+			Err: err}
 	}
 	found, err := c.attribute(ctx, led, end)
 	if err != nil {

@@ -24,31 +24,31 @@ import (
 	"github.com/google/pprof/profile"
 )
 
-// What a link used is told from other work once it has ended.
+// Look waits for a running link, because its CPU time can be attributed to the lab only after it has exited.
 func TestLookWaitsForLinks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, linked, looked := &execution{next: &linking{}}, make(chan struct{}), false
+		c, linked, looked := &execution{next: &pendingLink{}}, make(chan struct{}), false
 		c.next.Go(func() { <-linked })
 		go func() {
 			c.Look()
 			looked = true
 		}()
 		if synctest.Wait(); looked {
-			t.Error("looked during a link")
+			t.Error("Look returned during a link")
 		}
 		close(linked)
 		if synctest.Wait(); !looked {
-			t.Error("did not look after it")
+			t.Error("Look did not return after the link")
 		}
 	})
 }
 
-// TestSettings: what --config names is read once, and is part of what the runs are. Results
-// state the settings and hold no absolute path, and an empty file is no comparison without
-// settings.
+// The --config file is read once and becomes part of the comparison's description. Absolute paths are rejected, because
+// results publish the settings. An empty file is rejected too.
 func TestSettings(t *testing.T) {
 	const settings = "experiment: {only_to_measure: true, sync_wait: 5ms}\n"
-	for text, refused := range map[string]string{settings: "", "kafka_tls: {cert: /somewhere/cert.pem}\n": "/somewhere/cert.pem", "\n": "is empty"} {
+	for text, refused := range map[string]string{settings: "",
+		"kafka_tls: {cert: /somewhere/cert.pem}\n": "/somewhere/cert.pem", "\n": "is empty"} {
 		name := filepath.Join(t.TempDir(), "settings.yaml")
 		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -65,12 +65,11 @@ func TestSettings(t *testing.T) {
 		}
 	}
 	if _, there := benchmark.NewMacro(nil, 1, 1, "").Described()["settings"]; there {
-		t.Error("a comparison without settings is described with some: ledgers of before are lost")
+		t.Error("a comparison without settings has a settings key, so older ledgers cannot be resumed")
 	}
 }
 
-// TestProfilesGoWithTheirResult: profiles that were kept for a result which then could
-// not be made are taken away again.
+// Saved profiles are removed if their result cannot be written.
 func TestProfilesGoWithTheirResult(t *testing.T) {
 	root := t.TempDir()
 	led, err := paired.OpenLedger(t.TempDir(), paired.Header{}, false)
@@ -79,12 +78,12 @@ func TestProfilesGoWithTheirResult(t *testing.T) {
 	}
 	defer led.Close()
 	side := attribute.Side{Profiles: []*profile.Profile{pproftest.CPU(map[string]int64{"dyno/toy.work": 90})}}
-	a := &attributed{&attribute.Attribution{}, led, []attribute.Block{{Base: side, Head: side}}}
-	err = a.keep(filepath.Join(root, "20261127.01-compare-t"))
+	a := &attributionResult{&attribute.Attribution{}, led, []attribute.Block{{Base: side, Head: side}}}
+	err = a.save(filepath.Join(root, "20261127.01-compare-t"))
 	if files, _ := os.ReadDir(a.Profiles); err != nil || len(files) != 5 {
 		t.Fatalf("%v: %v", files, err)
 	}
-	if err := errors.Join(a.drop(), (*attributed)(nil).drop()); err != nil {
+	if err := errors.Join(a.remove(), (*attributionResult)(nil).remove()); err != nil {
 		t.Fatal(err)
 	}
 	if left, err := os.ReadDir(root); err != nil || len(left) > 0 {
@@ -92,7 +91,7 @@ func TestProfilesGoWithTheirResult(t *testing.T) {
 	}
 }
 
-// TestMutantsAreDocumented holds the table of docs/gate.md against the list.
+// The table in docs/gate.md must match the list of mutants.
 func TestMutantsAreDocumented(t *testing.T) {
 	raw, err := os.ReadFile("../../../docs/gate.md")
 	if err != nil {

@@ -22,25 +22,25 @@ import (
 	"dyno/bench/paired"
 )
 
-// execution is a comparison in progress, and paired.Environment on this machine: it links with
-// bench/build and has a benchmark run what was linked. One goroutine owns it.
+// execution is a comparison in progress. It implements paired.Environment for this machine by linking programs with
+// bench/build and running them with a benchmark. It is not safe for concurrent use.
 type execution struct {
 	cfg        *Comparison
 	lab        *lab.Lab
 	benchmark  benchmark.Benchmark
 	base, head build.Commit
-	toolchain  string // that builds both
+	toolchain  string // Go toolchain that builds both commits
 	programs   map[paired.Side]*benchmark.Program
-	next       *linking             // of the block that comes next; none at first
-	profile    *benchmark.Profiling // of every run; nil: none
+	next       *pendingLink         // link for the next block; initially empty
+	profile    *benchmark.Profiling // profiling settings for every run, or nil
 }
 
 var _ paired.Environment = (*execution)(nil)
 
 var sides = []paired.Side{paired.Base, paired.Head}
 
-// linking makes the programs of a block.
-type linking struct {
+// pendingLink is a background link of the programs for one block.
+type pendingLink struct {
 	sync.WaitGroup
 	slot     paired.Slot
 	layouts  map[paired.Side]uint32
@@ -48,8 +48,7 @@ type linking struct {
 	errs     [2]error
 }
 
-// build makes both programs, where the linker puts functions by itself, and says
-// whether they are the same.
+// build builds both programs with the linker's default function layout, and reports whether they are identical.
 func (c *execution) build(ctx context.Context, repo *build.Repo) (same bool, err error) {
 	builder, err := build.NewBuilder(ctx, repo, c.lab.Work.Path, c.cfg.Package)
 	if err != nil {
@@ -57,7 +56,8 @@ func (c *execution) build(ctx context.Context, repo *build.Repo) (same bool, err
 	}
 	c.toolchain = builder.Toolchain()
 	for i, commit := range []build.Commit{c.base, c.head} {
-		p := &benchmark.Program{Side: sides[i], Path: filepath.Join(c.lab.Work.Path, "dyno-"+string(sides[i])+"-0")} // base and head: one length
+		// The paths for base and head have the same length.
+		p := &benchmark.Program{Side: sides[i], Path: filepath.Join(c.lab.Work.Path, "dyno-"+string(sides[i])+"-0")}
 		c.programs[p.Side] = p
 		c.lab.Progress.Say(string(p.Side), "build", commit.Short())
 		if p.Tree, err = builder.Checkout(ctx, commit); err == nil {
@@ -65,14 +65,15 @@ func (c *execution) build(ctx context.Context, repo *build.Repo) (same bool, err
 			err = p.Link(ctx, p.Tree, 0)
 		}
 		if err != nil {
-			return false, c.blame(p.Side, build.ErrBuild, fmt.Errorf("%s: %w", p.Side, lab.BlameDisk(c.lab.Work.Path, err)))
+			return false,
+				c.blame(p.Side, build.ErrBuild, fmt.Errorf("%s: %w", p.Side, lab.BlameDisk(c.lab.Work.Path, err)))
 		}
 	}
 	why, err := build.Difference(c.programs[paired.Base].Path, c.programs[paired.Head].Path)
 	return why == "" && err == nil, err
 }
 
-// blame makes an error of that kind one that speaks against head, if it is head's.
+// blame wraps err in BadHead if side is head and err matches kind.
 func (c *execution) blame(side paired.Side, kind, err error) error {
 	if side == paired.Head && errors.Is(err, kind) {
 		return &benchmark.BadHead{Err: err}
@@ -80,7 +81,7 @@ func (c *execution) blame(side paired.Side, kind, err error) error {
 	return err
 }
 
-// check has a side's program answer once what runs will ask it.
+// check verifies that a side's program supports the benchmark.
 func (c *execution) check(ctx context.Context, side paired.Side) error {
 	p := c.programs[side]
 	c.lab.Progress.Say(string(side), "check", "")
@@ -89,13 +90,14 @@ func (c *execution) check(ctx context.Context, side paired.Side) error {
 		return err
 	}
 	if err := c.benchmark.Check(ctx, p, dir); err != nil {
-		return c.blame(side, process.ErrUsage, fmt.Errorf("%s %s: %w", side, p.Tree.Commit.Short(), lab.BlameDisk(dir, err)))
+		return c.blame(side, process.ErrUsage,
+			fmt.Errorf("%s %s: %w", side, p.Tree.Commit.Short(), lab.BlameDisk(dir, err)))
 	}
 	return c.lab.Work.Settle(dir)
 }
 
-// checkPastBudget removes the phase past the WAL budget from the comparison if base is too old for it. Head gets no
-// such allowance: if it cannot do what base does, its runs count against it.
+// checkPastBudget removes the phase past the WAL budget from the comparison if base is too old for it. Head is not
+// checked: if head cannot run a phase that base can, its runs count against it.
 func (c *execution) checkPastBudget(ctx context.Context) error {
 	m, ok := c.benchmark.(*benchmark.Macro)
 	if !ok || !m.PastBudget {
@@ -121,8 +123,8 @@ func (c *execution) checkPastBudget(ctx context.Context) error {
 	return errors.Join(err, c.lab.Work.Settle(dir))
 }
 
-// openLedger goes on with the ledger of blocks of that kind in a directory, or begins one,
-// and keeps the names of directories apart from those of earlier invocations.
+// openLedger resumes or creates the ledger for the given kind of block in root. It also advances the data directory
+// counter past the names that earlier invocations used.
 func (c *execution) openLedger(root, kind string, config map[string]any, seed uint64) (*paired.Ledger, error) {
 	text, err := json.Marshal(config)
 	if err != nil {
@@ -133,22 +135,22 @@ func (c *execution) openLedger(root, kind string, config map[string]any, seed ui
 		return nil, fmt.Errorf("open ledger: %w", err)
 	}
 	led, err := paired.OpenLedger(root, paired.Header{
-		Lane: c.benchmark.Name() + kind, Base: c.base.Hash, Head: c.head.Hash, Lab: program, Toolchain: c.toolchain, Config: text,
-		Fingerprint: c.lab.Env.Fingerprint, Seed: seed, Began: time.Now().UTC().Truncate(time.Second),
+		Lane: c.benchmark.Name() + kind, Base: c.base.Hash, Head: c.head.Hash, Lab: program, Toolchain: c.toolchain,
+		Config: text, Fingerprint: c.lab.Env.Fingerprint, Seed: seed, Began: time.Now().UTC().Truncate(time.Second),
 	}, c.cfg.Force)
 	if err != nil {
 		return nil, err
 	}
 	for _, line := range led.Lines {
 		if line.Run != nil {
-			n, _ := strconv.Atoi(line.Run.Dir) // as lab.Work.Fresh names them
+			n, _ := strconv.Atoi(line.Run.Dir) // lab.Work.Fresh uses numbers as directory names
 			c.lab.Work.Next = max(c.lab.Work.Next, n)
 		}
 	}
 	return led, nil
 }
 
-// Probe runs the base program once, unless the load is known.
+// Probe runs the base program once to determine the load. Profiled blocks reuse the load of the deciding blocks.
 func (c *execution) Probe(ctx context.Context, seed uint64) (map[string]float64, error) {
 	if c.profile != nil {
 		return c.profile.Load, nil
@@ -164,7 +166,7 @@ func (c *execution) Probe(ctx context.Context, seed uint64) (map[string]float64,
 	return load, c.lab.Work.Settle(dir)
 }
 
-// Link makes both programs of a block, at once: a link uses one processor.
+// Link links both programs of a block in parallel, since each link uses only one CPU.
 func (c *execution) Link(ctx context.Context, slot paired.Slot, t paired.Assignment) (map[paired.Side]string, error) {
 	c.lab.Progress.Say(slot.String(), "link", "")
 	l := c.next
@@ -173,7 +175,7 @@ func (c *execution) Link(ctx context.Context, slot paired.Slot, t paired.Assignm
 		l = c.link(ctx, slot, t)
 		l.Wait()
 	}
-	c.next = &linking{}
+	c.next = &pendingLink{}
 	if err := errors.Join(l.errs[:]...); err != nil {
 		return nil, lab.BlameDisk(c.lab.Work.Path, err)
 	}
@@ -184,9 +186,9 @@ func (c *execution) Link(ctx context.Context, slot paired.Slot, t paired.Assignm
 	return hashes, nil
 }
 
-// Ahead links while runs that take turns are measured: they wait for the disk most of the
-// time, and what a link takes from them it takes from all alike. Of runs that follow each
-// other it would meet some.
+// Ahead starts linking the next block's programs in the background, but only if all runs of a block are interleaved.
+// Interleaved runs mostly wait for the disk, and the link slows all of them equally. With sequential runs it would slow
+// only some.
 func (c *execution) Ahead(ctx context.Context, slot paired.Slot, t paired.Assignment) {
 	c.close()
 	if c.benchmark.Concurrent() == benchmark.RunsPerBlock {
@@ -194,15 +196,15 @@ func (c *execution) Ahead(ctx context.Context, slot paired.Slot, t paired.Assign
 	}
 }
 
-// close waits for a link that was not needed in the end.
+// close waits for an unused background link to finish.
 func (c *execution) close() {
 	c.next.Wait()
-	c.next = &linking{}
+	c.next = &pendingLink{}
 }
 
-// link begins to make the programs of a block, beside those of the block before it.
-func (c *execution) link(ctx context.Context, slot paired.Slot, t paired.Assignment) *linking {
-	l := &linking{slot: slot, layouts: t.Layouts, programs: map[paired.Side]*benchmark.Program{}}
+// link starts linking the programs of a block. It does not overwrite the programs of the previous block.
+func (c *execution) link(ctx context.Context, slot paired.Slot, t paired.Assignment) *pendingLink {
+	l := &pendingLink{slot: slot, layouts: t.Layouts, programs: map[paired.Side]*benchmark.Program{}}
 	for i, side := range sides {
 		p := *c.programs[side]
 		p.Path = otherPath(p.Path)
@@ -216,18 +218,19 @@ func (c *execution) link(ctx context.Context, slot paired.Slot, t paired.Assignm
 	return l
 }
 
-// otherPath is where the next program of a side lies: it is made while the last one runs.
+// otherPath returns the path for a side's next program. Two paths alternate, because the next program is linked while
+// the current program runs.
 func otherPath(path string) string {
 	name, last := path[:len(path)-1], path[len(path)-1]
 	return name + string('0'+'1'-rune(last))
 }
 
-// Rest lets the file system finish with what was linked.
+// Rest syncs the file system, so that write-back of the linked programs does not disturb the runs.
 func (c *execution) Rest(context.Context, paired.Slot) error {
 	return machine.SyncFS(c.lab.Work.Path)
 }
 
-// Run lets the benchmark run what it runs at one time, as often as it takes.
+// Run runs the turns in groups of the benchmark's concurrency.
 func (c *execution) Run(ctx context.Context, turns []paired.Turn) iter.Seq2[paired.Outcome, error] {
 	return func(yield func(paired.Outcome, error) bool) {
 		for some := range slices.Chunk(turns, c.benchmark.Concurrent()) {
@@ -245,13 +248,14 @@ func (c *execution) Run(ctx context.Context, turns []paired.Turn) iter.Seq2[pair
 	}
 }
 
-// run gives each turn a directory of its own and takes it away again.
+// run runs one group of turns, each in its own temporary directory.
 func (c *execution) run(ctx context.Context, turns []paired.Turn) ([]paired.Outcome, error) {
 	r, first := c.lab.Progress, turns[0]
 	r.Done, r.Total = benchmark.RunsPerBlock*first.Done+first.Place-1, benchmark.RunsPerBlock*first.Of
 	begun := time.Now()
 	r.Say(benchmark.RunName(first), "wait for quiet", "")
-	if _, err := machine.WaitQuiet(ctx, c.lab.Opt.Quiet.Between()); err != nil { // a machine that stays busy is noise
+	// If the machine stays busy, the run proceeds and the interference is treated as noise.
+	if _, err := machine.WaitQuiet(ctx, c.lab.Opt.Quiet.Between()); err != nil {
 		return nil, err
 	}
 	if err := lab.RequireFree(c.lab.Work.Path, c.cfg.diskNeed()); err != nil {
@@ -265,7 +269,7 @@ func (c *execution) run(ctx context.Context, turns []paired.Turn) ([]paired.Outc
 		}
 		runs[i] = benchmark.Run{Program: c.programs[t.Side], Dir: dir, Turn: t, Profile: c.profile}
 	}
-	outs, err := c.benchmark.Run(ctx, runs, c.which)
+	outs, err := c.benchmark.Run(ctx, runs, c.programOf)
 	if err != nil {
 		return nil, lab.BlameDisk(c.lab.Work.Path, err)
 	}
@@ -281,19 +285,19 @@ func (c *execution) run(ctx context.Context, turns []paired.Turn) ([]paired.Outc
 	return outs, nil
 }
 
-// Look reads the machine once no link is under way: the CPU time of one that has not ended
-// would pass for that of other work.
+// Look reads the machine's counters after any background link has finished. The CPU time of a running link would
+// otherwise be counted as that of other processes.
 func (c *execution) Look() paired.Reading {
 	c.next.Wait()
 	return paired.Look()
 }
 
-// which is the hash of the program that a process runs: by the file it was started
-// from, whatever its name is.
-func (c *execution) which(pid int) (string, error) {
+// programOf returns the hash of the program that a process runs. It identifies the executable by its inode, not by its
+// name.
+func (c *execution) programOf(pid int) (string, error) {
 	running, err := os.Stat(fmt.Sprintf("/proc/%d/exe", pid))
 	if err != nil {
-		return "", fmt.Errorf("which program runs: %w", err)
+		return "", fmt.Errorf("identify the program of process %d: %w", pid, err)
 	}
 	for _, p := range c.programs {
 		if info, err := os.Stat(p.Path); err == nil && os.SameFile(info, running) {

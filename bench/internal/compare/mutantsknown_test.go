@@ -14,10 +14,12 @@ import (
 	"dyno/wal"
 )
 
-// TestMutantsAreKnown wants each mutant of the list in the package that it names.
+// Each listed mutant must exist in the package that it names.
 func TestMutantsAreKnown(t *testing.T) {
-	set := map[string]func(string) error{"dyno/engine/kafka": kafka.SetMutant, "dyno/engine/multiraft": multiraft.SetMutant,
-		"dyno/engine/partition": partition.SetMutant, "dyno/engine/replica": replica.SetMutant, "dyno/wal": wal.SetMutant,
+	set := map[string]func(string) error{"dyno/engine/kafka": kafka.SetMutant,
+		"dyno/engine/multiraft": multiraft.SetMutant,
+		"dyno/engine/partition": partition.SetMutant, "dyno/engine/replica": replica.SetMutant,
+		"dyno/wal":              wal.SetMutant,
 		"dyno/internal/hosting": hosting.SetMutant, "dyno/internal/reclaim": reclaim.SetMutant}
 	for _, m := range Mutants {
 		name := m.Name

@@ -20,28 +20,31 @@ import (
 	"dyno/bench/stats"
 )
 
-// ForgetVerdict removes what an earlier comparison wrote into the root of the results, so
-// that nobody takes it for the word of one that comes to none. The results themselves and
-// every ledger stay. Compare calls it; so does who refuses a comparison before that.
+// ForgetVerdict removes the verdict files of an earlier comparison from the results root, so that they cannot be
+// mistaken for the verdict of a later comparison that fails. Results and ledgers are kept. Run calls ForgetVerdict. A
+// caller that rejects a comparison before calling Run must call it too.
 func ForgetVerdict(opt lab.Options) error {
 	opt.SetDefaults()
 	return record.Forget(opt.Results, conclusion.VerdictFile, conclusion.SummaryFile, conclusion.JUnitFile)
 }
 
-// verdict is one without a verdict.
+// verdict returns a Verdict that identifies the comparison but has no outcome yet.
 func (c *execution) verdict() *conclusion.Verdict {
 	work, err := json.Marshal(c.benchmark.Described())
 	if err != nil {
-		panic(fmt.Sprintf("BUG: a benchmark's description does not encode: %v", err))
+		panic(fmt.Sprintf("BUG: encode benchmark description: %v", err))
 	}
-	return &conclusion.Verdict{Schema: conclusion.VerdictSchema, Lane: c.benchmark.Name(), Base: c.base.Hash, Head: c.head.Hash,
-		Fingerprint: c.lab.Env.Fingerprint, Work: string(work), Committed: c.head.At}
+	return &conclusion.Verdict{
+		Schema: conclusion.VerdictSchema, Lane: c.benchmark.Name(), Base: c.base.Hash, Head: c.head.Hash,
+		Fingerprint: c.lab.Env.Fingerprint, Work: string(work), Committed: c.head.At,
+	}
 }
 
-// described is the effective configuration as results print it, and what makes a
-// ledger that of the same comparison.
+// described returns the effective configuration that is stored in the result. A ledger is resumed only if its
+// configuration is the same.
 func (c *execution) described() map[string]any {
-	d := map[string]any{"lane": c.benchmark.Name(), "rule": c.cfg.plan.Rule, "base": c.base.Hash, "head": c.head.Hash, "limits": c.cfg.Limits, "build": "-trimpath -buildvcs=false -ldflags='-w -buildid= -randlayout=SEED'"}
+	d := map[string]any{"lane": c.benchmark.Name(), "rule": c.cfg.plan.Rule, "base": c.base.Hash, "head": c.head.Hash,
+		"limits": c.cfg.Limits, "build": "-trimpath -buildvcs=false -ldflags='-w -buildid= -randlayout=SEED'"}
 	maps.Copy(d, c.benchmark.Described())
 	if c.cfg.Mutant != "" {
 		d["mutant"] = c.cfg.Mutant
@@ -49,12 +52,13 @@ func (c *execution) described() map[string]any {
 	return d
 }
 
-// foreignNoted is the share of the CPU time that other work may use without a word.
-const foreignNoted = 0.10
+// foreignCautionShare is the share of CPU time that other processes may use before the result gets a caution.
+const foreignCautionShare = 0.10
 
-// publish writes the result directory with everything that was measured, prints
-// what it says, and removes the ledger whose copy it holds.
-func (c *execution) publish(led *paired.Ledger, end paired.End, v *conclusion.Verdict, found *attributed) (*conclusion.Verdict, error) {
+// publish writes the result directory with all measurements and a copy of the ledger, removes the original ledger, and
+// prints the result.
+func (c *execution) publish(led *paired.Ledger, end paired.End, v *conclusion.Verdict,
+	found *attributionResult) (*conclusion.Verdict, error) {
 	v.Decision = end.Decision
 	switch {
 	case end.Broken != "":
@@ -67,44 +71,50 @@ func (c *execution) publish(led *paired.Ledger, end paired.End, v *conclusion.Ve
 		v.Verdict, v.Text = end.Decision.Verdict, end.Decision.Reason
 	}
 	if base, head := led.InvalidRuns(&c.cfg.plan); base+head > 0 {
-		c.lab.CautionLast(fmt.Sprintf("%d runs of base and %d of head said nothing of their program: no block counts that has one, and with too many of head's there is no PASS", base, head))
+		c.lab.CautionLast(fmt.Sprintf("%d runs of base and %d of head were invalid: blocks with an invalid run are "+
+			"excluded, and too many invalid runs of head prevent a PASS", base, head))
 	}
-	if foreign := led.Foreign(); foreign > foreignNoted {
-		c.lab.CautionLast(fmt.Sprintf("other work used %.0f %% of the CPU time: it widened the intervals, and favoured no side", 100*foreign))
+	if foreign := led.Foreign(); foreign > foreignCautionShare {
+		c.lab.CautionLast(fmt.Sprintf("other processes used %.0f %% of the CPU time, which widened the intervals but "+
+			"favoured neither side", 100*foreign))
 	}
 	if led.Resumed > 0 {
 		c.lab.CautionLast(fmt.Sprintf("%d blocks come from an interrupted invocation", led.Resumed))
 	}
 	if c.cfg.settings != "" {
-		c.lab.CautionLast("the brokers of both sides had settings of their own: " + strings.Join(strings.Fields(c.cfg.settings), " "))
+		c.lab.CautionLast("the brokers of both sides used custom settings: " +
+			strings.Join(strings.Fields(c.cfg.settings), " "))
 	}
 	run := c.record(led, v)
 	c.lab.Finish(run)
 	v.Notes = run.Notes
-	dir, report, err := c.lab.Seal(run, "compare-"+c.benchmark.Name(), func(dir *record.Dir) error { return c.beside(dir, led, v, found) })
+	dir, report, err := c.lab.Seal(run, "compare-"+c.benchmark.Name(), func(dir *record.Dir) error {
+		return c.writeAttachments(dir, led, v, found)
+	})
 	if err != nil {
-		return nil, errors.Join(err, found.drop())
+		return nil, errors.Join(err, found.remove())
 	}
 	if err := v.Write(filepath.Join(c.lab.Opt.Results, conclusion.VerdictFile)); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(led.Done(), os.RemoveAll(unfinished(led))); err != nil {
+	if err := errors.Join(led.Done(), os.RemoveAll(pendingProfilesDir(led))); err != nil {
 		return nil, err
 	}
 	c.lab.Progress.Clear()
 	return v, c.print(run, v, dir.Path(), report)
 }
 
-// beside writes what a comparison keeps beside its run: the ledger, the profiles of an
-// attribution, the verdict, and the one on exact counters that it was given.
-func (c *execution) beside(dir *record.Dir, led *paired.Ledger, v *conclusion.Verdict, found *attributed) error {
+// writeAttachments writes the files that accompany the run: the ledger, the attribution profiles, the verdict, and the
+// verdict on exact counters if one was given.
+func (c *execution) writeAttachments(dir *record.Dir, led *paired.Ledger, v *conclusion.Verdict,
+	found *attributionResult) error {
 	v.Result = dir.ID()
 	text, err := led.Text()
 	if err == nil && found != nil {
-		if keepErr := found.keep(filepath.Join(c.lab.Opt.Profiles, dir.ID())); keepErr == nil {
+		if keepErr := found.save(filepath.Join(c.lab.Opt.Profiles, dir.ID())); keepErr == nil {
 			v.Attribution = found.Attribution
-		} else { // it takes no verdict away
-			fmt.Fprintln(c.lab.Opt.Err, "caution: no function is named: keep the profiles:", keepErr)
+		} else { // the verdict is still valid without the profiles
+			fmt.Fprintln(c.lab.Opt.Err, "caution: slower functions were not identified: save profiles:", keepErr)
 		}
 	}
 	if err == nil {
@@ -119,16 +129,18 @@ func (c *execution) beside(dir *record.Dir, led *paired.Ledger, v *conclusion.Ve
 	return err
 }
 
-// record is the run as the schema of results has it: a configuration for each side of each
-// kind of block. Runs that were not good stand beside those that count.
+// record converts the ledger to a record.Run, with one arm for each side and kind of block. Failed and invalid runs are
+// included.
 func (c *execution) record(led *paired.Ledger, v *conclusion.Verdict) *record.Run {
-	run := &record.Run{Kind: record.KindComparison, Seeds: []uint64{led.Header.Seed}, Units: c.benchmark.Units(), Config: c.described(),
+	run := &record.Run{Kind: record.KindComparison, Seeds: []uint64{led.Header.Seed}, Units: c.benchmark.Units(),
+		Config:      c.described(),
 		Question:    fmt.Sprintf("Is %.10s slower than %.10s?", c.head.Hash, c.base.Hash),
 		Expectation: "No metric is worse by its bound or more.",
 		Verdict:     record.Verdict{Text: string(v.Verdict) + ": " + v.Text}}
-	results := map[gate.Verdict]string{gate.Pass: record.OK, gate.Fail: record.Failed, gate.Inconclusive: record.Unclear}
+	results := map[gate.Verdict]string{gate.Pass: record.OK, gate.Fail: record.Failed,
+		gate.Inconclusive: record.Unclear}
 	run.Verdict.Result = cmp.Or(results[v.Verdict], record.Invalid)
-	run.Config["seed"] = fmt.Sprint(led.Header.Seed) // a number of JSON cannot hold it
+	run.Config["seed"] = fmt.Sprint(led.Header.Seed) // a JSON number cannot hold every uint64
 	run.Config["toolchain"], run.Config["lab"] = led.Header.Toolchain, led.Header.Lab
 	if load := led.Load(); load != nil {
 		run.Config["load"] = load
@@ -139,7 +151,7 @@ func (c *execution) record(led *paired.Ledger, v *conclusion.Verdict) *record.Ru
 		}
 		return run.Arm(name)
 	}
-	for _, side := range sides { // also where no run of them is stored
+	for _, side := range sides { // create both arms even if they have no runs
 		arm(string(side))
 	}
 	for i, r := range led.Stored() {
@@ -151,24 +163,27 @@ func (c *execution) record(led *paired.Ledger, v *conclusion.Verdict) *record.Ru
 			name = "confirm-" + name
 		}
 		a := arm(name)
-		a.Repetitions = append(a.Repetitions, record.Repetition{Number: r.Number*4 + r.Place, Order: i + 1, Seed: uint64(r.Number) + 1,
-			Seconds: r.Seconds, Status: r.Status, Problem: r.Problem, Values: r.Values})
+		a.Repetitions = append(a.Repetitions,
+			record.Repetition{Number: r.Number*4 + r.Place, Order: i + 1, Seed: uint64(r.Number) + 1,
+				Seconds: r.Seconds, Status: r.Status, Problem: r.Problem, Values: r.Values})
 	}
 	base, head := run.Arm("base"), run.Arm("head")
 	for _, u := range run.Units {
 		if b, h := base.Values(u.Name), head.Values(u.Name); len(b) > 0 && len(h) > 0 {
-			v.Metrics = append(v.Metrics, conclusion.MetricResult{Name: u.Name, Unit: u.Unit, Base: stats.Median(b), Head: stats.Median(h)})
+			v.Metrics = append(v.Metrics,
+				conclusion.MetricResult{Name: u.Name, Unit: u.Unit, Base: stats.Median(b), Head: stats.Median(h)})
 		}
 	}
 	return run
 }
 
-// print is the comparison for people; its last line is the verdict.
+// print writes the human-readable result. The last line is the verdict.
 func (c *execution) print(run *record.Run, v *conclusion.Verdict, dir, report string) error {
 	w := c.lab.Opt.Out
-	fmt.Fprintf(w, "\n%s\nbase %s\nhead %s\n%d blocks of four runs, %d more discarded and run again; seed %d\n\n", run.ID, c.base.Short(), c.head.Short(), v.Blocks, v.Redone, v.Seed)
+	fmt.Fprintf(w, "\n%s\nbase %s\nhead %s\n%d blocks of four runs, %d more discarded and run again; seed %d\n\n",
+		run.ID, c.base.Short(), c.head.Short(), v.Blocks, v.Redone, v.Seed)
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintf(t, "metric\tbase\thead\tworse by\tinterval\twould see\t\t\n")
+	fmt.Fprintf(t, "metric\tbase\thead\tworse by\tinterval\tdetectable\t\t\n")
 	for _, col := range c.benchmark.Columns() {
 		base, head := col.Middle(run.Arm("base")), col.Middle(run.Arm("head"))
 		if base == "-" && head == "-" {
@@ -186,11 +201,12 @@ func (c *execution) print(run *record.Run, v *conclusion.Verdict, dir, report st
 	for _, note := range run.Notes {
 		fmt.Fprintf(w, "note: %s\n", note)
 	}
-	_, err := fmt.Fprintf(w, "result: %s (benchstat -col /arm %s)\nreport: %s\n%s: %s\n", dir, filepath.Join(dir, record.BenchFile), report, v.Verdict, v.Text)
+	_, err := fmt.Fprintf(w, "result: %s (benchstat -col /arm %s)\nreport: %s\n%s: %s\n", dir,
+		filepath.Join(dir, record.BenchFile), report, v.Verdict, v.Text)
 	return err
 }
 
-// findingText is the right part of a metric's row; what does not decide has none.
+// findingText returns the right-hand columns of a metric's row. They are empty for a metric that does not decide.
 func findingText(v *conclusion.Verdict, name string) string {
 	f, by, ok := v.Found(name)
 	if !ok {
@@ -203,22 +219,26 @@ func findingText(v *conclusion.Verdict, name string) string {
 	case conclusion.WordBounded:
 		word = fmt.Sprintf("below %.0f %%", 100*by.Bound)
 	}
-	return fmt.Sprintf("%+.1f %%\t%+.1f to %+.1f %%\t%.1f %%\t%s", 100*f.Change, 100*f.Low, 100*f.High, 100*f.Detectable, word)
+	return fmt.Sprintf("%+.1f %%\t%+.1f to %+.1f %%\t%.1f %%\t%s", 100*f.Change, 100*f.Low, 100*f.High,
+		100*f.Detectable, word)
 }
 
-// explain says what the columns are, and what the verdict may be wrong about.
+// explain prints the legend of the table and the error rates of the verdict.
 func (c *execution) explain(w io.Writer, v *conclusion.Verdict) {
 	if v.Decision == nil || v.Decision.Look == 0 {
 		return
 	}
 	rule := v.Decision.Rule
-	fmt.Fprintf(w, "\nbase and head are medians. worse by: how much worse head is, in the middle of %d blocks; negative is better. "+
-		"interval: holds that change with %.0f %% confidence.\n"+
-		"would see: the least change that such blocks show in 95 of 100 comparisons. Rows without a change do not decide.\n"+
-		"Two equal commits look worse in at most %.1f %% of comparisons, before the confirmation; "+
-		"a commit that is worse by its bound passes in at most %.1f %%.\n",
+	fmt.Fprintf(w,
+		"\nbase and head are medians. worse by: median regression of head over %d blocks; negative is better. "+
+			"interval: contains the true change with %.0f %% confidence.\n"+
+			"detectable: the smallest change that 95 of 100 such comparisons detect. Rows without a change are "+
+			"informational.\n"+
+			"Two identical commits look worse in at most %.1f %% of comparisons, before the confirmation; "+
+			"a commit that is worse by its bound passes in at most %.1f %%.\n",
 		v.Decision.Look, 100*rule.PassConfidence, 100*rule.Alpha, 100*v.Decision.FalsePass)
 	if rule.Confirm > 0 && len(v.Decision.Findings) > 0 {
-		fmt.Fprintf(w, "A finding is confirmed on the same machine, with programs linked anew: what this machine does to both measurements is not ruled out.\n")
+		fmt.Fprintf(w, "Findings are confirmed on the same machine with relinked programs, so effects specific to "+
+			"this machine are not ruled out.\n")
 	}
 }

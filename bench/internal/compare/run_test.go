@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.Cleanup(labtest.RemoveDyno))
 }
 
-// left is how many ledgers and files of a verdict lie in the root of the results.
+// left counts the ledgers and the verdict files in the results root.
 func left(opt *lab.Options) (ledgers, verdicts int) {
 	found, _ := filepath.Glob(filepath.Join(opt.Results, ".paired-*"))
 	for _, name := range []string{conclusion.VerdictFile, conclusion.SummaryFile, conclusion.JUnitFile} {
@@ -48,7 +48,8 @@ func TestIdenticalCommitsPassWithoutARun(t *testing.T) {
 	if err != nil || v.Verdict != gate.Pass || !v.Identical || len(l.Runs) > 0 {
 		t.Errorf("%+v, %v, %d runs", v, err, len(l.Runs))
 	}
-	if raw, err := os.ReadFile(filepath.Join(opt.Results, conclusion.VerdictFile)); err != nil || !strings.Contains(string(raw), `"identical": true`) {
+	if raw, err := os.ReadFile(filepath.Join(opt.Results, conclusion.VerdictFile)); err != nil ||
+		!strings.Contains(string(raw), `"identical": true`) {
 		t.Errorf("%s, %v", raw, err)
 	}
 	if out := opt.Out.(*strings.Builder).String(); !strings.HasSuffix(out, "PASS: "+v.Text+"\n") {
@@ -56,16 +57,16 @@ func TestIdenticalCommitsPassWithoutARun(t *testing.T) {
 	}
 }
 
-// A comparison from end to end: cut off in its second block, then ended by a verdict that
-// cannot be written, the same command goes on with what was measured. A verdict in the root
-// of the results is that of the last comparison, or there is none.
+// This end-to-end test interrupts a comparison in its second block, and then makes writing the verdict fail. Each time
+// the same command resumes with the measured blocks. The results root holds either the verdict of the last comparison
+// or no verdict.
 func TestCompareTwoCommits(t *testing.T) {
 	opt, cfg, l := labtest.ToyCompare(t, labtest.ToyRepo(t), "comments")
 	if _, err := compare.Run(t.Context(), opt, cfg); err != nil {
 		t.Fatal(err)
 	}
 	if _, verdicts := left(&opt); verdicts != 3 {
-		t.Fatalf("%d files of a verdict", verdicts)
+		t.Fatalf("%d verdict files", verdicts)
 	}
 	cfg.Head = "slower"
 	ctx, cancel := context.WithCancel(t.Context())
@@ -78,14 +79,15 @@ func TestCompareTwoCommits(t *testing.T) {
 	}
 	_, err := compare.Run(ctx, opt, cfg)
 	var cut *lab.Interrupted
-	if !errors.As(err, &cut) || !errors.Is(err, context.Canceled) || cut.Kept != 1 || cut.Of != 2 || !strings.Contains(err.Error(), "1 of 2 blocks are kept: the same command goes on") {
+	if !errors.As(err, &cut) || !errors.Is(err, context.Canceled) || cut.Kept != 1 || cut.Of != 2 ||
+		!strings.Contains(err.Error(), "1 of 2 blocks are kept: rerun the same command to resume") {
 		t.Fatalf("cut off: %v", err)
 	}
 	if ledgers, verdicts := left(&opt); ledgers != 1 || verdicts != 0 {
-		t.Fatalf("cut off: %d ledgers, %d files of a verdict", ledgers, verdicts)
+		t.Fatalf("interrupted: %d ledgers, %d verdict files", ledgers, verdicts)
 	}
 
-	cfg.Seed = 0 // the ledger has it
+	cfg.Seed = 0 // the seed comes from the ledger
 	l.Runs, l.Fault = nil, nil
 	inTheWay := filepath.Join(opt.Results, conclusion.VerdictFile)
 	if err := os.Mkdir(inTheWay, 0o755); err != nil {
@@ -103,7 +105,7 @@ func TestCompareTwoCommits(t *testing.T) {
 		t.Fatalf("%+v, %v", v, err)
 	}
 	if ledgers, verdicts := left(&opt); ledgers != 0 || verdicts != 3 || len(l.Runs) != 4 {
-		t.Errorf("after %d runs %d ledgers and %d files of a verdict", len(l.Runs), ledgers, verdicts)
+		t.Errorf("after %d runs %d ledgers and %d verdict files", len(l.Runs), ledgers, verdicts)
 	}
 	if m := v.Metrics[0]; m.Base < 98 || m.Base > 102 || m.Head < 108 || m.Head > 112 {
 		t.Errorf("medians %+v: the sides are mixed up", m)
@@ -119,7 +121,7 @@ func TestCompareTwoCommits(t *testing.T) {
 	}
 }
 
-// toyResult looks at what a comparison wrote and printed.
+// toyResult checks the files and the output of a comparison.
 func toyResult(t *testing.T, opt *lab.Options, v *conclusion.Verdict) {
 	t.Helper()
 	dir := filepath.Join(opt.Results, v.Result)
@@ -127,7 +129,8 @@ func toyResult(t *testing.T, opt *lab.Options, v *conclusion.Verdict) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if run.Kind != record.KindComparison || run.Verdict.Result != record.Unclear || run.Commit.Hash != v.Head || len(run.Arms) != 4 {
+	if run.Kind != record.KindComparison || run.Verdict.Result != record.Unclear || run.Commit.Hash != v.Head ||
+		len(run.Arms) != 4 {
 		t.Errorf("%s, %+v, %d arms", run.Kind, run.Verdict, len(run.Arms))
 	}
 	for arm, most := range map[string]float64{"base": 105, "head": 115, "null-base": 105, "null-head": 105} {
@@ -145,7 +148,8 @@ func toyResult(t *testing.T, opt *lab.Options, v *conclusion.Verdict) {
 	if info, err := os.Stat(filepath.Join(dir, conclusion.VerdictFile)); err != nil || info.Size() == 0 {
 		t.Errorf("verdict of the result: %v", err)
 	}
-	if page := labtest.DrawnReport(t, dir, ""); !strings.Contains(page, "one block") || strings.Count(page, `class="mark ring c0"`) != 1 {
+	if page := labtest.DrawnReport(t, dir, ""); !strings.Contains(page, "one block") ||
+		strings.Count(page, `class="mark ring c0"`) != 1 {
 		t.Error("the report does not show the block that was compared")
 	}
 	text, err := os.Open(filepath.Join(dir, "bench.txt"))
@@ -163,7 +167,8 @@ func toyResult(t *testing.T, opt *lab.Options, v *conclusion.Verdict) {
 		t.Errorf("benchstat would see %v", lines)
 	}
 	out := opt.Out.(*strings.Builder).String()
-	for _, word := range []string{"cost of the toy", "+10.0 %", "+9.0 to +11.0 %", "3.0 %", "printed only", "seed 11", "benchstat -col /arm", "from an interrupted invocation"} {
+	for _, word := range []string{"cost of the toy", "+10.0 %", "+9.0 to +11.0 %", "3.0 %", "printed only", "seed 11",
+		"benchstat -col /arm", "from an interrupted invocation"} {
 		if !strings.Contains(out, word) {
 			t.Errorf("the table lacks %q:\n%s", word, out)
 		}
@@ -173,7 +178,7 @@ func toyResult(t *testing.T, opt *lab.Options, v *conclusion.Verdict) {
 	}
 }
 
-// ofHead gives the runs of head an outcome that is not good.
+// ofHead gives the runs of head a failed or invalid outcome.
 func ofHead(status, problem string) func(int, paired.Turn, *paired.Outcome) error {
 	return func(_ int, t paired.Turn, out *paired.Outcome) error {
 		if t.Side == paired.Head && !t.Null {
@@ -183,7 +188,7 @@ func ofHead(status, problem string) func(int, paired.Turn, *paired.Outcome) erro
 	}
 }
 
-// What package paired makes of runs reaches the verdict; it has the rules, and their tests.
+// The outcomes that package paired determines reach the verdict. The rules themselves are tested in that package.
 func TestHowComparisonsEnd(t *testing.T) {
 	repo := labtest.ToyRepo(t)
 	for name, c := range map[string]struct {
@@ -192,19 +197,25 @@ func TestHowComparisonsEnd(t *testing.T) {
 		verdict gate.Verdict
 		says    string
 	}{
-		// A benchmark that runs one side's program for the other is found out by the files
-		// that the processes run.
-		"swapped programs": {func(l *labtest.ToyBenchmark) { l.Swapped = true }, paired.ErrHarness, "", "labels are wrong"},
+		// If a benchmark runs one side's program for the other side, the check of the running executables detects it.
+		"swapped programs": {func(l *labtest.ToyBenchmark) { l.Swapped = true }, paired.ErrHarness, "",
+			"labels are wrong"},
 		"a full disk": {func(l *labtest.ToyBenchmark) {
 			l.Fault = func(int, paired.Turn, *paired.Outcome) error {
 				return fmt.Errorf("%w: the disk filled up during the run", process.ErrNoSpace)
 			}
 		}, process.ErrNoSpace, "", "filled up"},
-		"a broken promise": {func(l *labtest.ToyBenchmark) { l.Fault = ofHead(paired.Failed, "3 lost") }, nil, gate.Fail, "3 lost"},
-		// It is slow, and not a machine that is unfit.
-		"a head that cannot take the load": {func(l *labtest.ToyBenchmark) { l.Fault = ofHead(paired.Invalid, "too late") }, nil, gate.Fail, "head cannot do what base does: "},
-		// The next block's programs are linked meanwhile. Each block runs its own.
-		"runs that are measured together": {func(l *labtest.ToyBenchmark) { l.Beside = benchmark.RunsPerBlock }, nil, gate.Inconclusive, "seen enough"},
+		"a broken promise": {func(l *labtest.ToyBenchmark) {
+			l.Fault = ofHead(paired.Failed, "3 lost")
+		}, nil, gate.Fail, "3 lost"},
+		// This counts against head, not against the machine.
+		"a head that cannot take the load": {func(l *labtest.ToyBenchmark) {
+			l.Fault = ofHead(paired.Invalid, "too late")
+		}, nil, gate.Fail, "head cannot do what base does: "},
+		// The next block's programs are linked in the background. Each block must run its own programs.
+		"runs that are measured together": {func(l *labtest.ToyBenchmark) {
+			l.Beside = benchmark.RunsPerBlock
+		}, nil, gate.Inconclusive, "seen enough"},
 	} {
 		opt, cfg, l := labtest.ToyCompare(t, repo, "slower")
 		c.plant(l)
@@ -215,10 +226,12 @@ func TestHowComparisonsEnd(t *testing.T) {
 		if err != nil {
 			continue
 		}
-		if v.Verdict != c.verdict || !strings.Contains(v.Text, c.says) || v.Behind != strings.Contains(v.Text, "cannot do") {
+		if v.Verdict != c.verdict || !strings.Contains(v.Text, c.says) ||
+			v.Behind != strings.Contains(v.Text, "cannot do") {
 			t.Errorf("%s: %+v", name, v)
 		}
-		if run, err := record.Open(filepath.Join(opt.Results, v.Result)); err != nil || len(run.Arm("head").Repetitions) == 0 {
+		if run, err := record.Open(filepath.Join(opt.Results, v.Result)); err != nil ||
+			len(run.Arm("head").Repetitions) == 0 {
 			t.Errorf("%s: the runs of head are not stored: %v", name, err)
 		}
 	}
@@ -238,11 +251,16 @@ func TestWhatCannotBeComparedIsSaid(t *testing.T) {
 		"unbuildable head": {func(c *compare.Comparison) { c.Head = "broken" }, build.ErrBuild, "nought"},
 		"unbuildable base": {func(c *compare.Comparison) { c.Base = "broken" }, build.ErrBuild, "nought"},
 		"few blocks":       {func(c *compare.Comparison) { c.Judge = gate.Judge }, process.ErrUsage, "--blocks"},
-		"no settings":      {func(c *compare.Comparison) { c.Config = "missing.yaml" }, process.ErrUsage, "missing.yaml"},
-		"whose broker":     {func(c *compare.Comparison) { c.Config, c.Micro = "missing.yaml", true }, process.ErrUsage, "--micro"},
-		"short window":     {func(c *compare.Comparison) { c.Window = 1 }, process.ErrUsage, "window"},
-		"many blocks":      {func(c *compare.Comparison) { c.Looks = []int{stats.FlipsMax + 1} }, process.ErrUsage, "at most"},
-		"when to name":     {func(c *compare.Comparison) { c.Attribute = "perhaps" }, process.ErrUsage, "--attribute"},
+		"no settings": {func(c *compare.Comparison) { c.Config = "missing.yaml" }, process.ErrUsage,
+			"missing.yaml"},
+		"whose broker": {func(c *compare.Comparison) {
+			c.Config, c.Micro = "missing.yaml", true
+		}, process.ErrUsage, "--micro"},
+		"short window": {func(c *compare.Comparison) { c.Window = 1 }, process.ErrUsage, "window"},
+		"many blocks": {func(c *compare.Comparison) {
+			c.Looks = []int{stats.FlipsMax + 1}
+		}, process.ErrUsage, "at most"},
+		"when to name": {func(c *compare.Comparison) { c.Attribute = "perhaps" }, process.ErrUsage, "--attribute"},
 	} {
 		opt, cfg, _ := labtest.ToyCompare(t, repo, "slower")
 		c.change(&cfg)
@@ -251,10 +269,10 @@ func TestWhatCannotBeComparedIsSaid(t *testing.T) {
 			t.Errorf("%s: %+v, %v", name, v, err)
 		}
 		if bad := new(benchmark.BadHead); errors.As(err, &bad) != (name == "unbuildable head") {
-			t.Errorf("%s: whose fault is %v", name, err)
+			t.Errorf("%s: the error blames the wrong side: %v", name, err)
 		}
 		if ledgers, _ := left(&opt); ledgers > 0 {
-			t.Errorf("%s: a ledger of nothing", name)
+			t.Errorf("%s: an empty ledger was left behind", name)
 		}
 	}
 	repo.Write("toy/main.go", labtest.ToyMain)

@@ -17,40 +17,38 @@ import (
 	"dyno/bench/record"
 )
 
-// Environment is what the Measure of a cell works with: one repetition, in a fresh
-// directory, with the programs to start. Measure starts its own processes and has
-// ended all of them when it returns.
+// CellEnv is the environment of one repetition of a cell: a fresh directory and the programs to start. Cell.Measure
+// starts its own processes and must stop all of them before it returns.
 type CellEnv struct {
 	Lab    *Lab
 	Http   *http.Client
 	Dyno   []string // program and leading arguments
 	Peers  string   // the dyno-peers program
-	Client []string // that generates the load; nil: the lab's own child
-	Name   string   // of the repetition, for progress
-	Dir    string   // fresh; the lab removes it
+	Client []string // command of the load generator; nil selects Lab.Child
+	Name   string   // name of the repetition in progress output
+	Dir    string   // empty directory, which the lab removes afterwards
 	Seed   uint64
 
-	Compare bool // the replicas after a load: see trial
-	// Overload takes a load that its cluster could not take whole for an answer.
+	Compare bool // see Trial.Compare
+	// Overload accepts a load that the cluster could not keep up with as a valid result. See Trial.Overload.
 	Overload bool
-	Offer    float64 // records/s instead of the load's own rate, where set
-	// Earlier is the median of what a configuration measured so far in this run; false where no
-	// repetition of it was good.
+	Offer    float64 // if not 0, overrides the rate of the load, in records/s
+	// Earlier returns the median of a measurement over the repetitions of the named configuration so far. It returns
+	// false if there is no valid repetition.
 	Earlier func(name, measure string) (float64, bool)
 
-	// Rep is filled in by Measure: Values, Seconds, and Status with Problem where
-	// the repetition broke a promise (record.Failed) or says nothing
-	// (record.Invalid). An error instead means that it could not run, unless it is an
-	// ErrViolation, which says the same as record.Failed.
+	// Rep is filled in by Measure. Measure sets Values and Seconds. It also sets Status and Problem if the repetition
+	// violated a guarantee (record.Failed) or is unusable (record.Invalid). An error from Measure means that the
+	// repetition could not run, except that ErrViolation is equivalent to record.Failed.
 	Rep *record.Repetition
-	// Phase is the state of the WAL space that was written into; "" where that is not known.
+	// Phase describes the state of the WAL space that was written to, or is "" if unknown.
 	Phase  string
-	Loaded TrialResult // by Load
-	// Observed holds findings in words, which become record.Arm.Observed. A later repetition overwrites them.
+	Loaded TrialResult // set by Load
+	// Observed holds textual findings, which become record.Arm.Observed. A later repetition overwrites them.
 	Observed map[string]string
 }
 
-// Observe notes a finding in words.
+// Observe records a textual finding.
 func (b *CellEnv) Observe(key, text string) {
 	if b.Observed == nil {
 		b.Observed = map[string]string{}
@@ -58,39 +56,39 @@ func (b *CellEnv) Observe(key, text string) {
 	b.Observed[key] = text
 }
 
-// Trial is a load on a cluster of dyno with this repetition's seed. up are arguments of
-// `dyno up` beside those that every cluster gets.
+// Trial returns a trial on a dyno cluster that uses this repetition's seed. up holds extra arguments for `dyno up`.
 func (b *CellEnv) Trial(nodes int, spec LoadSpec, up ...string) *Trial {
 	spec.Seed, spec.Rate = b.Seed, cmp.Or(b.Offer, spec.Rate)
 	return &Trial{Lab: b.Lab, Http: b.Http, Dyno: b.Dyno, Client: b.Client, Name: b.Name, Nodes: nodes, Up: up,
 		Dir: filepath.Join(b.Dir, "cluster"), Spec: spec, Compare: b.Compare, Overload: b.Overload}
 }
 
-// Load starts a cluster, has the load of Trial on it, and judges the outcome.
+// Load starts a cluster, applies the load to it, and records the outcome in b.
 func (b *CellEnv) Load(ctx context.Context, nodes int, spec LoadSpec, up ...string) (err error) {
 	t := b.Trial(nodes, spec, up...)
 	b.Loaded, err = t.Run(ctx)
-	if errors.Is(err, process.ErrInvalid) { // a cluster that has stopped to answer costs one repetition
+	if errors.Is(err, process.ErrInvalid) { // an unresponsive cluster invalidates only this repetition
 		b.Rep.Status, b.Rep.Problem = record.Invalid, err.Error()
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	if err := t.Judge(b.Rep, b.Loaded); err != nil { // also where the window was not seen, and so no phase
+	if err := t.Judge(b.Rep, b.Loaded); err != nil { // also fails if the window has no samples, which Phase needs
 		return err
 	}
 	b.Phase = b.Loaded.Watch.Phase()
 	return nil
 }
 
-// work is the Measure of a cell that is a fixed amount of work, in one process for each of
-// its jobs.
+// work is the default Measure of a cell. It runs a fixed amount of work, with one process per job.
 func (c *Cell) work(ctx context.Context, b *CellEnv) error {
 	b.Lab.Progress.Say(b.Name, "measure", "")
 	var device uint64
 	hasDisk := false
-	results, err := process.RunJobs[cell.Result](ctx, c.jobs(b), func() { device, hasDisk = machine.DiskWritten(b.Dir) })
+	results, err := process.RunJobs[cell.Result](ctx, c.jobs(b), func() {
+		device, hasDisk = machine.DiskWritten(b.Dir)
+	})
 	if err != nil {
 		return err
 	}
@@ -115,15 +113,16 @@ func (c *Cell) work(ctx context.Context, b *CellEnv) error {
 	return nil
 }
 
-// Check makes a repetition invalid that did not do the work of its configuration.
+// Check marks a repetition as invalid if it exceeded RecordsPerSyncMax.
 func (c *Cell) Check(rep *record.Repetition) {
 	if got := rep.Values["records_per_sync"]; c.RecordsPerSyncMax > 0 && got > c.RecordsPerSyncMax {
 		rep.Status = record.Invalid
-		rep.Problem = fmt.Sprintf("%.2f records per sync, at most %.2f are the same work as the raw loop's", got, c.RecordsPerSyncMax)
+		rep.Problem = fmt.Sprintf("%.2f records per sync: a comparison with the raw loop allows at most %.2f", got,
+			c.RecordsPerSyncMax)
 	}
 }
 
-// jobs gives each task of a cell a process.
+// jobs returns one job for each task of the cell.
 func (c *Cell) jobs(b *CellEnv) []process.Job {
 	var jobs []process.Job
 	for i, task := range c.Jobs(b.Dir, b.Seed) {
@@ -139,7 +138,7 @@ func (c *Cell) jobs(b *CellEnv) []process.Job {
 	return jobs
 }
 
-// CellUnits declares what cellValues gives.
+// CellUnits declares the values that cellValues returns.
 var CellUnits = []record.Unit{
 	{Name: "throughput", Unit: "MB/s", Better: "higher"},
 	{Name: "appends", Unit: "1/s", Better: "higher"},
@@ -151,20 +150,20 @@ var CellUnits = []record.Unit{
 	{Name: "cpu", Unit: "cpu-s/GB", Better: "lower"},
 }
 
-// CellColumns is the table of an experiment whose cells are jobs.
+// CellColumns are the table columns of an experiment whose cells use Jobs.
 var CellColumns = conclusion.ColumnsOf(
 	"throughput:MB/s:%.1f", "appends", "wait_p50", "wait_p99", "syncs:%.0f", "records_per_sync", "disk_bytes",
 )
 
-// cellValues joins the results of a cell's processes, which worked at the same
-// time: amounts add up, the time is that of the last to end, the median wait is
-// the mean of theirs and the p99 the worst. written is what the device wrote
-// meanwhile, negative if it does not tell.
+// cellValues combines the results of a cell's concurrent processes. It sums the counts, and takes the longest duration,
+// the mean of the median waits and the highest p99. written is the number of bytes written to the device during the
+// run, or negative if unknown.
 func cellValues(results []cell.Result, written int64) (map[string]float64, float64, error) {
 	var ops, bytes, syncs, cpu, seconds, p50, p99 float64
 	for _, res := range results {
 		if res.Verified != res.Ops || res.Ops == 0 || res.Seconds <= 0 {
-			return nil, 0, fmt.Errorf("result of a cell: %d of %d records verified in %v s", res.Verified, res.Ops, res.Seconds)
+			return nil, 0,
+				fmt.Errorf("invalid cell result: %d of %d records verified in %v s", res.Verified, res.Ops, res.Seconds)
 		}
 		ops, bytes = ops+float64(res.Ops), bytes+float64(res.Bytes)
 		syncs, cpu = syncs+float64(res.Syncs), cpu+res.CPUSeconds

@@ -15,60 +15,61 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// RequireFree refuses a run the disk cannot hold. Error: ErrNoSpace.
+// RequireFree returns an ErrNoSpace error if the file system of dir has fewer than need bytes free.
 func RequireFree(dir string, need int64) error {
 	free, err := machine.FreeBytes(dir)
 	if err != nil {
 		return err
 	}
 	if free < need {
-		return fmt.Errorf("%w: %s has %s free and the run may write %s at a time; free some or choose another place with --data",
+		return fmt.Errorf(
+			"%w: %s has %s free, but the run may need %s; free some space or choose another directory with --data",
 			process.ErrNoSpace, dir, conclusion.ByteWord(free), conclusion.ByteWord(need))
 	}
 	return nil
 }
 
-// requireWritable refuses a run whose result could not be written when it ends.
+// requireWritable checks the results directory before the run, so that writing the result does not fail at the end.
 func requireWritable(results string) error {
 	err := os.MkdirAll(results, 0o755)
 	if err == nil {
 		err = unix.Access(results, unix.W_OK)
 	}
 	if err != nil {
-		return fmt.Errorf("no result can be written to %s: %w", results, err)
+		return fmt.Errorf("cannot write results to %s: %w", results, err)
 	}
 	return nil
 }
 
-// fullBelow is the free space below which a failing run is put down to the disk.
-const fullBelow = 64 << 20
+// diskFullThreshold is the free space below which a failure is attributed to a full disk.
+const diskFullThreshold = 64 << 20
 
-// BlameDisk says that the disk is full where an error came up on a full one.
+// BlameDisk wraps err in ErrNoSpace if the file system of dir is full. Otherwise it returns err unchanged.
 func BlameDisk(dir string, err error) error {
 	if err == nil || errors.Is(err, process.ErrNoSpace) {
 		return err
 	}
-	if free, ferr := machine.FreeBytes(dir); ferr != nil || free >= fullBelow {
+	if free, ferr := machine.FreeBytes(dir); ferr != nil || free >= diskFullThreshold {
 		return err
 	}
 	return fmt.Errorf("%w: the disk filled up during the run: %w", process.ErrNoSpace, err)
 }
 
-// workDir is where the processes of one lab keep their data. Its owner holds the
-// lab lock, so whatever an earlier lab left there belongs to nobody.
+// workDir is the directory in which the processes of a lab keep their data. Its owner holds the lab lock, so any data
+// left by an earlier lab can be deleted.
 type workDir struct {
 	Path string
-	made string // the root, if the lab made it; "" otherwise
+	made string // the root directory if the lab created it, otherwise ""
 	Next int
 }
 
 const (
 	WorkName = ".dyno-lab-work"
-	workMark = "made-by-dyno-lab" // a file in it: without it the directory is not the lab's
+	workMark = "made-by-dyno-lab" // marker file; a directory without it was not created by a lab
 )
 
-// NewWorkDir clears what a lab left below root and makes a new work directory. A
-// directory of that name which no lab made is refused. Error: ErrUsage.
+// NewWorkDir creates a work directory in root, deleting any that an earlier lab left there. It returns ErrUsage if a
+// directory of that name exists but was not created by a lab.
 func NewWorkDir(root string) (*workDir, error) {
 	w := &workDir{Path: filepath.Join(root, WorkName)}
 	if _, err := os.Stat(root); errors.Is(err, fs.ErrNotExist) {
@@ -79,8 +80,9 @@ func NewWorkDir(root string) (*workDir, error) {
 		err = nil
 	}
 	marked := slices.ContainsFunc(names, func(e fs.DirEntry) bool { return e.Name() == workMark })
-	if len(names) > 0 && !marked { // an empty one may be a lab's that died before the mark
-		return nil, fmt.Errorf("%w: %s was not made by a lab: move it away, or choose another place with --data", process.ErrUsage, w.Path)
+	if len(names) > 0 && !marked { // an empty directory may be from a lab that died before writing the marker
+		return nil, fmt.Errorf("%w: %s was not created by a dyno benchmark: move it, or choose another directory "+
+			"with --data", process.ErrUsage, w.Path)
 	}
 	if err == nil {
 		err = w.remove()
@@ -92,15 +94,15 @@ func NewWorkDir(root string) (*workDir, error) {
 		err = os.WriteFile(filepath.Join(w.Path, workMark), nil, 0o644)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("make work directory: %w", err)
+		return nil, fmt.Errorf("create work directory: %w", err)
 	}
 	return w, nil
 }
 
-// remove takes the mark away last, so that what is left of an interrupted removal
-// is still the lab's.
+// remove deletes the work directory. It deletes the marker last, so that the directory is still recognized after an
+// interrupted removal.
 func (w *workDir) remove() error {
-	names, _ := os.ReadDir(w.Path) // where that fails, the last removal says why
+	names, _ := os.ReadDir(w.Path) // if this fails, the final RemoveAll reports the error
 	for _, e := range names {
 		if e.Name() == workMark {
 			continue
@@ -112,28 +114,27 @@ func (w *workDir) remove() error {
 	return os.RemoveAll(w.Path)
 }
 
-// Fresh makes an empty directory; names have the same length in every run.
+// Fresh creates an empty directory. The names have a fixed length, so paths are equally long in every run.
 func (w *workDir) Fresh() (string, error) {
 	w.Next++
 	dir := filepath.Join(w.Path, fmt.Sprintf("%06d", w.Next))
 	if err := os.Mkdir(dir, 0o755); err != nil {
-		return "", fmt.Errorf("make data directory: %w", err)
+		return "", fmt.Errorf("create data directory: %w", err)
 	}
 	return dir, nil
 }
 
-// Settle deletes a data directory and lets the file system finish with it, so
-// that its discards and write-back are not billed to the next repetition.
+// Settle deletes a data directory and syncs the file system, so that discards and write-back do not affect the next
+// repetition.
 func (w *workDir) Settle(dir string) error {
-	if os.Remove(dir) == nil { // nothing was written into it
+	if os.Remove(dir) == nil { // the directory was empty
 		return nil
 	}
 	err := os.RemoveAll(dir)
 	return errors.Join(err, machine.SyncFS(w.Path))
 }
 
-// Close removes the work directory, and the root if the lab made it and nothing
-// else lives in it.
+// Close removes the work directory. It also removes the root if the lab created it and it is empty.
 func (w *workDir) Close() error {
 	err := w.remove()
 	if w.made != "" {

@@ -14,20 +14,21 @@ import (
 	"dyno/bench/record"
 )
 
-// Execution is a run in progress. One goroutine owns it.
+// Execution is an experiment in progress. It is not safe for concurrent use.
 type Execution struct {
 	*Experiment
-	Lab    *Lab
-	Ledger *Ledger
-	Peers  string       // the dyno-peers program
-	Dyno   []string     // program and leading arguments
-	Http   *http.Client // to the admin addresses of brokers
-	said   int          // how many of the lab's cautions the ledger has
+	Lab           *Lab
+	Ledger        *Ledger
+	Peers         string       // the dyno-peers program
+	Dyno          []string     // program and leading arguments
+	Http          *http.Client // client for the brokers' admin addresses
+	cautionsSaved int          // number of the lab's cautions that are already in the ledger
 }
 
-// Open takes the machine for so many turns of an experiment, and finds what an interrupted
-// run of the same configuration left. Errors: those of Open.
-func OpenExecution(ctx context.Context, opt *Options, e *Experiment, cfg ExperimentConfig, turns int) (*Execution, error) {
+// OpenExecution reserves the machine for an experiment with the given number of turns. It loads the ledger of an
+// interrupted run that has the same configuration, if there is one. It returns the same errors as Open.
+func OpenExecution(ctx context.Context, opt *Options, e *Experiment, cfg ExperimentConfig,
+	turns int) (*Execution, error) {
 	for i := range e.Cells {
 		e.DiskNeed = max(e.DiskNeed, e.Cells[i].DiskNeed)
 	}
@@ -37,7 +38,7 @@ func OpenExecution(ctx context.Context, opt *Options, e *Experiment, cfg Experim
 	}
 	x := &Execution{Experiment: e, Lab: l, Ledger: &Ledger{}, Peers: cfg.Peers, Dyno: cfg.Dyno,
 		Http: &http.Client{Transport: &http.Transport{}}}
-	if opt.Source.Exact() && !e.Anew { // another program of the same name may be another program
+	if opt.Source.Exact() && !e.Anew { // without an exact commit, the interrupted run may have measured different code
 		if err := x.resume(turns); err != nil {
 			return nil, errors.Join(err, l.Close())
 		}
@@ -45,7 +46,7 @@ func OpenExecution(ctx context.Context, opt *Options, e *Experiment, cfg Experim
 	return x, nil
 }
 
-// resume opens the ledger, and says again what was said while that was measured which it has.
+// resume opens the ledger and restores the cautions that are stored in it.
 func (x *Execution) resume(turns int) (err error) {
 	if x.Ledger, err = openLedger(x.Lab.Opt.Results, x.Experiment, &x.Lab.Env, x.Lab.Opt.Source, turns); err != nil {
 		return err
@@ -54,17 +55,17 @@ func (x *Execution) resume(turns int) (err error) {
 	for _, line := range x.Ledger.lines {
 		said = append(said, line.Cautions...)
 	}
-	x.Lab.Cautions, x.said = append(said, x.Lab.Cautions...), len(said)
+	x.Lab.Cautions, x.cautionsSaved = append(said, x.Lab.Cautions...), len(said)
 	return nil
 }
 
-// Close gives the machine back. What a ledger has stays for another invocation.
+// Close releases the machine. A ledger that has repetitions is kept for the next invocation.
 func (x *Execution) Close() error {
 	x.Http.CloseIdleConnections()
 	return errors.Join(x.Ledger.close(), x.Lab.Close())
 }
 
-// All makes the turns that the ledger does not have yet.
+// All runs the turns that are not yet in the ledger.
 func (x *Execution) All(ctx context.Context, turns iter.Seq[Turn]) error {
 	order := 0
 	for t := range turns {
@@ -86,9 +87,9 @@ func (x *Execution) All(ctx context.Context, turns iter.Seq[Turn]) error {
 	return nil
 }
 
-// turn makes one, and keeps what came of it with what has been said since the one before.
+// turn runs one turn and adds its result to the ledger, together with the cautions raised since the previous turn.
 func (x *Execution) turn(ctx context.Context, t Turn, order int) error {
-	if err := x.Lab.Between(ctx, t.Name); err != nil {
+	if err := x.Lab.WaitQuiet(ctx, t.Name); err != nil {
 		return err
 	}
 	if err := RequireFree(x.Lab.Work.Path, x.DiskNeed); err != nil {
@@ -98,8 +99,8 @@ func (x *Execution) turn(ctx context.Context, t Turn, order int) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", t.Name, err)
 	}
-	line.Repetition.Order, line.Cautions = order, x.Lab.Cautions[x.said:]
-	x.said = len(x.Lab.Cautions)
+	line.Repetition.Order, line.Cautions = order, x.Lab.Cautions[x.cautionsSaved:]
+	x.cautionsSaved = len(x.Lab.Cautions)
 	return x.Ledger.add(line)
 }
 
@@ -134,9 +135,10 @@ func (x *Execution) measure(ctx context.Context, t Turn) (LedgerLine, error) {
 	return line, x.Lab.Work.Settle(dir)
 }
 
-// Result is what was measured, not judged yet.
+// Result returns the measurements as a run without a verdict.
 func (x *Execution) Result() *record.Run {
-	run := &record.Run{Kind: record.KindExperiment, Question: x.Question, Expectation: x.Expectation, Config: x.Config, Units: x.Units}
+	run := &record.Run{Kind: record.KindExperiment, Question: x.Question, Expectation: x.Expectation, Config: x.Config,
+		Units: x.Units}
 	for _, c := range x.Cells {
 		arm := x.Ledger.arm(c.Arm)
 		arm.Params = c.Params
@@ -150,8 +152,8 @@ func (x *Execution) Result() *record.Run {
 	return run
 }
 
-// Seal writes a judged run into a result of that name, with the files of other if that is
-// set, and removes the ledger. It returns where the result is, for people.
+// Seal writes a judged run to a result directory with the given name and removes the ledger. other, if set, writes
+// additional files. The returned text tells the user where the result is.
 func (x *Execution) Seal(run *record.Run, name string, other func(*record.Dir) error) (where string, err error) {
 	dir, report, err := x.Lab.Seal(run, name, other)
 	if err != nil {
@@ -178,7 +180,8 @@ func (x *Execution) Publish(cfg ExperimentConfig) (*record.Run, error) {
 	}
 	run.Verdict.Fits = conclusion.Fits(run)
 	if x.Ledger.Resumed > 0 {
-		x.Lab.CautionLast(fmt.Sprintf("%d repetitions come from an interrupted invocation on the same machine and commit", x.Ledger.Resumed))
+		x.Lab.CautionLast(fmt.Sprintf(
+			"%d repetitions come from an interrupted invocation on the same machine and commit", x.Ledger.Resumed))
 	}
 	x.Lab.Finish(run)
 	name := x.Name
@@ -197,17 +200,18 @@ func (x *Execution) Publish(cfg ExperimentConfig) (*record.Run, error) {
 		return run, err
 	}
 	fmt.Fprint(x.Lab.Opt.Out, where)
-	for _, arm := range run.Arms { // a missed target is an answer, a log that did not keep what it took is an error
+	for _, arm := range run.Arms { // a missed target is not an error, but a violated guarantee is
 		for _, rep := range arm.Repetitions {
 			if rep.Status == record.Failed {
-				return run, fmt.Errorf("%w: %s, repetition %d: %s", process.ErrViolation, arm.Name, rep.Number, rep.Problem)
+				return run, fmt.Errorf("%w: %s, repetition %d: %s", process.ErrViolation, arm.Name, rep.Number,
+					rep.Problem)
 			}
 		}
 	}
 	return run, nil
 }
 
-// VerdictError makes the exit code of a run that is not good.
+// VerdictError returns the error that determines the exit code of a failed or invalid run, or nil for any other run.
 func VerdictError(run *record.Run) error {
 	switch run.Verdict.Result {
 	case record.Failed:

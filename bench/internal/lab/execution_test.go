@@ -14,8 +14,8 @@ import (
 	"dyno/bench/record"
 )
 
-// Whatever ends an experiment early, the error says what is kept. The next one goes on there,
-// and says again what was said up to a repetition that is kept.
+// When an experiment ends early, the error states how many repetitions are kept. The next run resumes after them and
+// restores their cautions.
 func TestInterruptedRunGoesOn(t *testing.T) {
 	opt := labtest.FakeLab(t, labtest.FakeGood)
 	opt.Source = labtest.ExactSource
@@ -33,7 +33,7 @@ func TestInterruptedRunGoesOn(t *testing.T) {
 			t.Fatal(err)
 		}
 		if x.Ledger.Resumed != kept || !slices.Equal(x.Lab.Cautions, want) {
-			t.Errorf("after %d: %d are there, with %q", kept, x.Ledger.Resumed, x.Lab.Cautions)
+			t.Errorf("after %d: resumed %d repetitions with cautions %q", kept, x.Ledger.Resumed, x.Lab.Cautions)
 		}
 		if err := x.All(t.Context(), slices.Values(turns[:kept+1])); err != nil {
 			t.Fatal(err)
@@ -42,7 +42,8 @@ func TestInterruptedRunGoesOn(t *testing.T) {
 		x.DiskNeed = 1 << 60
 		x.Lab.Caution("of a repetition that is lost")
 		var left *lab.Interrupted
-		if err := x.All(t.Context(), slices.Values(append(turns, lab.Turn{Number: 3}))); !errors.As(err, &left) || left.Kept != kept+1 || left.Of != len(turns) {
+		if err := x.All(t.Context(), slices.Values(append(turns, lab.Turn{Number: 3}))); !errors.As(err, &left) ||
+			left.Kept != kept+1 || left.Of != len(turns) {
 			t.Errorf("a full disk: %v", err)
 		}
 		if err := x.Close(); err != nil {
@@ -51,8 +52,8 @@ func TestInterruptedRunGoesOn(t *testing.T) {
 	}
 }
 
-// A broken promise is an answer of its repetition, however the work says it; any other
-// error means that it could not run.
+// A violation is recorded in the repetition, whether Measure reports it as a status or as an error. Any other error
+// means that the repetition could not run.
 func TestBrokenPromiseIsAnAnswer(t *testing.T) {
 	broken, other := fmt.Errorf("read back: %w: 3 lost", process.ErrViolation), errors.New("no such program")
 	for _, says := range []error{broken, other} {
@@ -63,7 +64,8 @@ func TestBrokenPromiseIsAnAnswer(t *testing.T) {
 		if says == other && (!errors.Is(err, other) || line != nil) {
 			t.Errorf("%v: %v, %+v", says, err, line)
 		}
-		if says == broken && (err != nil || line.Repetition.Status != record.Failed || !strings.Contains(line.Repetition.Problem, "3 lost")) {
+		if says == broken && (err != nil || line.Repetition.Status != record.Failed ||
+			!strings.Contains(line.Repetition.Problem, "3 lost")) {
 			t.Errorf("%v: %v, %+v", says, err, line)
 		}
 	}

@@ -16,8 +16,8 @@ import (
 	"dyno/bench/record"
 )
 
-// Experiment is a question that can be answered wrongly: its cells, what each
-// ratio must reach and each measure must keep, and what was expected before it ran.
+// Experiment defines a falsifiable question: the configurations to measure, the targets they must meet, and the
+// expected outcome.
 type Experiment struct {
 	Name        string
 	Question    string
@@ -25,52 +25,52 @@ type Experiment struct {
 	Units       []record.Unit
 	Cells       []Cell
 	Targets     []conclusion.Goal
-	Columns     []conclusion.Column // of the printed table
-	DiskNeed    int64               // most bytes on the disk at a time
-	Peers       []string            // that dyno-peers must have found on this machine: they are not built into it
+	Columns     []conclusion.Column // columns of the printed table
+	DiskNeed    int64               // peak disk usage in bytes
+	Peers       []string            // external systems that dyno-peers must find installed on this machine
 	Config      map[string]any
-	// Anew says that an interrupted run keeps nothing, and the next one begins anew.
+	// Anew disables resuming: an interrupted run keeps nothing, and the next run starts from the beginning.
 	Anew bool
-	// Fresh is how long ago an interrupted run may have been for the next one to go on with it; 0: any time.
+	// Fresh is the maximum age of an interrupted run that can be resumed. 0 means no limit.
 	Fresh time.Duration
-	// Derive, where set, adds values that take two configurations to the repetitions of a run
-	// that is complete, before it is judged.
+	// Derive, if set, adds values that depend on two configurations to the repetitions of a complete run, before the
+	// run is judged.
 	Derive func(run *record.Run)
-	// Answer, where set, says what a judged run answers, in words and in factors.
+	// Answer, if set, returns the conclusion of a judged run as text and as factors.
 	Answer func(run *record.Run) (string, []record.Factor)
 	// Long marks an experiment whose configurations run once, for minutes. Its targets are judged by that one run
-	// (long.go), it takes Config.Duration, and it can include configurations of earlier results (reuse.go).
+	// (long.go), it takes ExperimentConfig.Duration, and it can include configurations of earlier results (reuse.go).
 	Long bool
 	// Alternatives are goals that also meet the target whose name is the key. Only a Long experiment has them.
 	Alternatives map[string]conclusion.Goal
 
-	reusedSource record.Commit // of the last earlier result that has dyno's figures
+	reusedSource record.Commit // commit of the last reused result that measured dyno
 }
 
-// Cell is one configuration: either a fixed amount of work, in as many processes as it has
-// jobs, or whatever its Measure does with a cluster.
+// Cell is one configuration of an experiment. It either runs a fixed amount of work with one process per job, or runs
+// its Measure function.
 type Cell struct {
-	Arm         string // family/name; cells of one Block run next to each other
-	Block       string
+	Arm         string // "family/name"
+	Block       string // cells of the same block run next to each other
 	Params      map[string]string
 	Repetitions int
-	// RecordsPerSyncMax, where set, makes a repetition invalid that synced fewer
-	// times: it did other work than the configuration it is compared with.
+	// RecordsPerSyncMax, if set, invalidates a repetition that has more records per sync. Such a repetition did less
+	// work than the configuration it is compared with.
 	RecordsPerSyncMax float64
 	Jobs              func(dir string, seed uint64) []Task
-	// Measure, where set, does the work of one repetition instead of Jobs.
+	// Measure, if set, runs one repetition and replaces Jobs.
 	Measure func(ctx context.Context, b *CellEnv) error
-	// First runs the cell's repetitions before those of all others, which need what it finds.
+	// First runs this cell's repetitions before all other cells, which depend on its results.
 	First bool
-	// NeedsDyno and NeedsPeers say which program a Measure starts.
+	// NeedsDyno and NeedsPeers declare which programs Measure starts.
 	NeedsDyno, NeedsPeers bool
-	// DiskNeed is the most bytes that the cell has on the disk at a time, if that exceeds the experiment's DiskNeed.
+	// DiskNeed is the cell's peak disk usage in bytes, if it exceeds the experiment's DiskNeed.
 	DiskNeed int64
 
 	reused bool // the repetitions are copied from an earlier result
 }
 
-// named says whether the list has the cell's family or its full name.
+// named reports whether list contains the cell's family or its full name.
 func (c *Cell) named(list []string) bool {
 	return slices.Contains(list, c.family()) || slices.Contains(list, c.Arm)
 }
@@ -82,19 +82,19 @@ func (c *Cell) family() string {
 
 // Task is the work of one process of a cell.
 type Task struct {
-	Peers bool // done by bin/dyno-peers instead of dyno itself
+	Peers bool // run by bin/dyno-peers instead of dyno
 	Work  string
 	Spec  any
 }
 
-// Config chooses how an experiment runs.
+// ExperimentConfig holds the options for running an experiment.
 type ExperimentConfig struct {
-	Quick       bool     // tiny sizes and few repetitions: to see that it runs, not what it says
+	Quick       bool     // tiny sizes and few repetitions, as a smoke test
 	Only        []string // families or full names of configurations; empty means all
-	Repetitions int      // of the cells that carry a target: the experiment's own number
-	Peers       string   // path of dyno-peers; needed where a configuration is a peer's
-	Dyno        []string // program and leading arguments of dyno; needed where a configuration is a cluster
-	Seed        uint64   // of the order and of the payloads: 1
+	Repetitions int      // for cells that have a target; 0 selects the experiment's default
+	Peers       string   // path of dyno-peers; required if a configuration uses another system
+	Dyno        []string // program and leading arguments of dyno; required if a configuration starts a cluster
+	Seed        uint64   // seed for the run order and the payloads; default 1
 
 	// Duration replaces the length of each load of a Long experiment; 0 keeps the experiment's own lengths.
 	Duration time.Duration
@@ -103,11 +103,11 @@ type ExperimentConfig struct {
 	With []string
 }
 
-// RepetitionsMax is how often a cell may be asked to run.
+// RepetitionsMax is the maximum number of repetitions of a cell.
 const RepetitionsMax = 100
 
-// Headline is how often a cell runs that carries a target: as often as was asked
-// for, else usual; a quick run does it twice.
+// Headline returns the number of repetitions for a cell that has a target. This is c.Repetitions if set, 2 in a quick
+// run, and otherwise usual.
 func (c *ExperimentConfig) Headline(usual int) int {
 	switch {
 	case c.Repetitions > 0:
@@ -118,7 +118,7 @@ func (c *ExperimentConfig) Headline(usual int) int {
 	return usual
 }
 
-// Once is headline for cells that take seconds or more: a quick run does them once.
+// Once is like Headline, but returns 1 in a quick run. It is for cells that take seconds or longer.
 func (c *ExperimentConfig) Once(usual int) int {
 	if c.Quick && c.Repetitions == 0 {
 		return 1
@@ -133,7 +133,7 @@ func (c *ExperimentConfig) Plain() int {
 	return conclusion.PlainReps
 }
 
-// families are the names that Restrict takes.
+// families returns the family names of the cells, which Restrict accepts.
 func (e *Experiment) families() (names []string) {
 	for _, c := range e.Cells {
 		if !slices.Contains(names, c.family()) {
@@ -143,14 +143,14 @@ func (e *Experiment) families() (names []string) {
 	return names
 }
 
-// Restrict keeps the families or configurations asked for, and the goals that are still whole.
+// Restrict keeps only the named families or configurations, and drops the targets that refer to a removed cell.
 func (e *Experiment) Restrict(only []string) error {
 	if len(only) == 0 {
 		return nil
 	}
 	for _, name := range only {
 		if !slices.ContainsFunc(e.Cells, func(c Cell) bool { return c.named([]string{name}) }) {
-			return fmt.Errorf("%w: --only %s: experiment %s has no such configurations, there are %s",
+			return fmt.Errorf("%w: --only %s: experiment %s has no such configuration; choose from %s",
 				process.ErrUsage, name, e.Name, strings.Join(e.families(), ", "))
 		}
 	}
@@ -158,31 +158,35 @@ func (e *Experiment) Restrict(only []string) error {
 	gone := func(name string) bool {
 		return !slices.ContainsFunc(e.Cells, func(c Cell) bool { return c.Arm == name })
 	}
-	e.Targets = slices.DeleteFunc(e.Targets, func(g conclusion.Goal) bool { return gone(g.Arm) || !g.Bound() && gone(g.Against) })
+	e.Targets = slices.DeleteFunc(e.Targets, func(g conclusion.Goal) bool {
+		return gone(g.Arm) || !g.Bound() && gone(g.Against)
+	})
 	e.Config["only"] = strings.Join(only, ",")
 	return nil
 }
 
-// needsPeers says whether any cell is done by dyno-peers.
+// needsPeers reports whether any cell is run by dyno-peers.
 func (e *Experiment) needsPeers() bool {
 	return slices.ContainsFunc(e.Cells, func(c Cell) bool {
 		return c.NeedsPeers || c.Jobs != nil && slices.ContainsFunc(c.Jobs("", 0), func(t Task) bool { return t.Peers })
 	})
 }
 
-// NeedsDyno says whether any cell starts a dyno.
+// NeedsDyno reports whether any cell starts a dyno process.
 func (e *Experiment) NeedsDyno() bool {
 	return slices.ContainsFunc(e.Cells, func(c Cell) bool { return c.NeedsDyno })
 }
 
-// Mixed says which families measure this program although another dyno was asked for;
-// "" if none do. Error: ErrUsage if no configuration would start that other one.
+// Mixed handles a --dyno flag that names a different program from the running one. It returns a caution that lists the
+// families that measure the running program anyway, or "" if there are none. It returns ErrUsage if no configuration
+// would start the named program.
 func (e *Experiment) Mixed(dyno, child []string) (string, error) {
 	if len(dyno) == 0 || len(child) == 0 || samePath(dyno[0], child[0]) {
 		return "", nil
 	}
 	if !e.NeedsDyno() {
-		return "", fmt.Errorf("%w: no configuration of this experiment starts a dyno: leave out --dyno, and use that dyno's own `experiment`", process.ErrUsage)
+		return "", fmt.Errorf("%w: --dyno has no effect, because this experiment starts no dyno process: omit it and "+
+			"run `experiment` with that binary instead", process.ErrUsage)
 	}
 	var own []string
 	for _, c := range e.Cells {
@@ -193,10 +197,11 @@ func (e *Experiment) Mixed(dyno, child []string) (string, error) {
 	if len(own) == 0 {
 		return "", nil
 	}
-	return fmt.Sprintf("the configurations %s measured the dyno that ran the experiment, not the one of --dyno", strings.Join(own, ", ")), nil
+	return fmt.Sprintf("the configurations %s measured the dyno that ran the experiment, not the binary given with "+
+		"--dyno", strings.Join(own, ", ")), nil
 }
 
-// samePath says whether two paths name the same file; paths of no file if they are equal.
+// samePath reports whether two paths refer to the same file. If either does not exist, it compares the strings.
 func samePath(a, b string) bool {
 	x, errA := os.Stat(a)
 	y, errB := os.Stat(b)
@@ -206,13 +211,13 @@ func samePath(a, b string) bool {
 	return os.SameFile(x, y)
 }
 
-// FindPeers asks dyno-peers which versions it was built with, and writes them
-// into the configuration of the result.
+// FindPeers queries dyno-peers for the versions of the other systems, and stores them in the result's configuration.
 func (e *Experiment) FindPeers(ctx context.Context, path string) error {
 	if !e.needsPeers() {
 		return nil
 	}
-	const way = "run `make build-peers` in a checkout of dyno (the first time it needs the peers' modules) and put its bin/dyno-peers there, or choose configurations that need none with --only"
+	const way = "run `make build-peers` in a checkout of dyno (the first build downloads modules) and copy " +
+		"bin/dyno-peers to that path, or use --only to select configurations that do not need it"
 	if info, err := os.Stat(path); err != nil || info.Mode()&0o111 == 0 {
 		return fmt.Errorf("%w: %s is missing: %s", process.ErrUsage, path, way)
 	}
@@ -226,7 +231,8 @@ func (e *Experiment) FindPeers(ctx context.Context, path string) error {
 	}
 	for _, name := range e.Peers {
 		if versions[name] == "" {
-			return fmt.Errorf("%w: %s finds no %s on this machine: `%s %s --help` says what it needs", process.ErrUsage, path, name, path, name)
+			return fmt.Errorf("%w: %s cannot find %s on this machine: see `%s %s --help` for the requirements",
+				process.ErrUsage, path, name, path, name)
 		}
 	}
 	for name, version := range versions {
@@ -240,13 +246,12 @@ type Turn struct {
 	Cell   int
 	Number int
 	Seed   uint64
-	Name   string // for people
+	Name   string // shown in progress output
 }
 
-// Order lays out all repetitions: repetition by repetition, blocks shuffled by
-// the seed, and the configurations of a block, which are compared, shuffled next to each
-// other. So drift of the machine meets all configurations of a comparison alike. Cells that others
-// need come first.
+// Order returns all repetitions in execution order. Cells marked First come first. The other cells run in rounds of one
+// repetition each. In each round the blocks are shuffled, and so are the cells within a block. The cells of a block are
+// compared with each other and stay adjacent, so machine drift affects them equally.
 func (e *Experiment) Order(seed uint64) (turns []Turn) {
 	r := rand.New(rand.NewPCG(seed, 0x64796e6f))
 	var blocks [][]int

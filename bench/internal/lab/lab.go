@@ -23,26 +23,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Options says where a lab works and speaks. The zero value of a field is its
-// default.
+// Options configures the directories and the output of a lab. A zero field selects the default.
 type Options struct {
-	Results  string    // root of result directories: results/local, or results when Record
-	Profiles string    // root of profiles: profiles/local, or profiles when Record
-	Data     string    // where brokers and logs keep their data meanwhile: Results
+	Results  string    // root of the result directories; default results/local, or results with Record
+	Profiles string    // root of the profiles; default profiles/local, or profiles with Record
+	Data     string    // directory for temporary broker and log data; default Results
 	Record   bool      // the result is meant to be committed
-	Child    []string  // program and arguments that make it a measuring child; required
-	Out      io.Writer // the report for people; required
-	Err      io.Writer // progress; required
+	Child    []string  // program and arguments that start a measuring child; required
+	Out      io.Writer // receives the human-readable report; required
+	Err      io.Writer // receives progress output; required
 	Terminal bool      // Err is a terminal
 
 	settings
 }
 
-// settings are those that the lab makes itself, but in its tests.
+// settings are options that the lab sets itself. Only tests override them.
 type settings struct {
-	Source record.Commit     // of what is measured: this program
-	Lock   string            // the lab lock's name
-	Quiet  machine.QuietRule // when the machine counts as quiet
+	Source record.Commit     // commit under test; default is the commit of this program
+	Lock   string            // name of the lab lock
+	Quiet  machine.QuietRule // defines when the machine counts as idle
 }
 
 func (o *Options) SetDefaults() {
@@ -56,12 +55,12 @@ func (o *Options) SetDefaults() {
 	o.Profiles = cmp.Or(o.Profiles, local("profiles"))
 	o.Data = cmp.Or(o.Data, o.Results)
 	o.Source = cmp.Or(o.Source, record.Source())
-	o.Lock = cmp.Or(o.Lock, labName)
+	o.Lock = cmp.Or(o.Lock, lockName)
 	o.Quiet = cmp.Or(o.Quiet, machine.DefaultQuiet)
 }
 
-// Lab is the machine, taken for one run: the lock, a work directory, the
-// environment at the start of the run, and the cautions for its result. Close gives it back.
+// Lab is a reservation of the machine for one run. It holds the lock, a work directory, the environment at the start of
+// the run, and the cautions for the result. Close releases the machine.
 type Lab struct {
 	Opt         *Options
 	lock        io.Closer
@@ -69,21 +68,22 @@ type Lab struct {
 	Child       []string
 	Progress    *progress
 	Env         record.Environment
-	Prioritized atomic.Bool // a generator went before others
+	Prioritized atomic.Bool // a load generator ran at raised priority
 	started     time.Time
 
-	noting   sync.Mutex // loads may run at the same time
-	Cautions []string   // appended to by Caution and CautionOnce
-	last     []string   // Cautions that stand after the others, however many those are
+	cautionsMu sync.Mutex // guards Cautions, because loads may run concurrently
+	Cautions   []string   // appended to by Caution and CautionOnce
+	last       []string   // cautions that are listed last and are exempt from cautionsMax
 }
 
-// Open takes the machine. need is the most one repetition may write. Errors:
-// ErrUsage, ErrBusy, ErrNoSpace.
+// Open reserves the machine. need is the peak disk usage of one repetition in bytes. Errors: ErrUsage, ErrBusy,
+// ErrNoSpace.
 func Open(ctx context.Context, opt *Options, need int64, steps int) (_ *Lab, err error) {
 	opt.SetDefaults()
 	if opt.Record && !opt.Source.Exact() {
-		return nil, fmt.Errorf("%w: a recorded run needs a program built from a commit, this one is from %s: commit and `make build` in a checkout of dyno, or leave out --record",
-			process.ErrUsage, sourceWord(opt.Source))
+		return nil, fmt.Errorf("%w: a recorded run needs a program built from a clean commit, but this one was built "+
+			"from %s: commit and run `make build` in a checkout of dyno, or omit --record",
+			process.ErrUsage, describeSource(opt.Source))
 	}
 	l := &Lab{Opt: opt, Child: opt.Child, started: time.Now(), Progress: NewProgress(opt.Err, opt.Terminal, steps)}
 	if l.lock, err = Acquire(opt.Lock); err != nil {
@@ -121,14 +121,14 @@ func Open(ctx context.Context, opt *Options, need int64, steps int) (_ *Lab, err
 	return l, err
 }
 
-func sourceWord(c record.Commit) string {
+func describeSource(c record.Commit) string {
 	if c.Dirty {
 		return fmt.Sprintf("commit %.10s with uncommitted changes", c.Hash)
 	}
 	return "an unknown commit"
 }
 
-// Close gives the machine back and leaves nothing behind. It is called once.
+// Close removes the work directory and releases the lock. It must be called only once.
 func (l *Lab) Close() error {
 	l.Progress.Clear()
 	var err error
@@ -138,41 +138,42 @@ func (l *Lab) Close() error {
 	return errors.Join(err, l.lock.Close())
 }
 
-// Between waits for the machine to become quiet before the next repetition.
-func (l *Lab) Between(ctx context.Context, name string) error {
+// WaitQuiet waits for the machine to become idle before the named repetition, and adds a caution if it stays busy.
+func (l *Lab) WaitQuiet(ctx context.Context, name string) error {
 	l.Progress.Say(name, "wait for quiet", "")
 	share, err := machine.WaitQuiet(ctx, l.Opt.Quiet.Between())
 	if err != nil {
 		return err
 	}
 	if share > l.Opt.Quiet.Share {
+		// Package conclusion parses this text, also in recorded results.
 		l.Caution(fmt.Sprintf("other work used %.0f %% of the CPU before %s", 100*share, name))
 	}
 	return nil
 }
 
-// cautionsMax bounds how many cautions one result carries, beside those of the whole run.
+// cautionsMax limits the number of cautions in a result, not counting those added by CautionLast.
 const cautionsMax = 20
 
-// Caution notes what a reader of the result must know. A repetition says a few at most.
+// Caution adds a warning for readers of the result. A repetition should add only a few.
 func (l *Lab) Caution(text string) {
-	l.noting.Lock()
-	defer l.noting.Unlock()
+	l.cautionsMu.Lock()
+	defer l.cautionsMu.Unlock()
 	l.Cautions = append(l.Cautions, text)
 }
 
-// CautionLast notes what holds for the whole run and is known at its end.
+// CautionLast adds a warning that applies to the whole run. It is listed last and is never dropped.
 func (l *Lab) CautionLast(text string) { l.last = append(l.last, text) }
 
 func (l *Lab) CautionOnce(text string) {
-	l.noting.Lock()
-	defer l.noting.Unlock()
+	l.cautionsMu.Lock()
+	defer l.cautionsMu.Unlock()
 	if !slices.Contains(l.Cautions, text) {
 		l.Cautions = append(l.Cautions, text)
 	}
 }
 
-// Finish fills in what every run carries, whatever it measured.
+// Finish fills in the fields that are common to all kinds of run.
 func (l *Lab) Finish(run *record.Run) {
 	l.Env.After = machine.ReadPressures()
 	run.Environment = l.Env
@@ -183,19 +184,20 @@ func (l *Lab) Finish(run *record.Run) {
 	run.Seconds = time.Since(l.started).Seconds()
 	run.Commit = l.Opt.Source
 	if steal := l.Env.StealShare(); steal > stealMax {
-		l.CautionLast(fmt.Sprintf("the hypervisor took %.1f %% of the CPU time", 100*steal))
+		l.CautionLast(fmt.Sprintf("the hypervisor stole %.1f %% of the CPU time", 100*steal))
 	}
 	run.Notes = append(run.Notes, l.Cautions[:min(len(l.Cautions), cautionsMax)]...)
 	if more := len(l.Cautions) - cautionsMax; more > 0 {
-		run.Notes = append(run.Notes, fmt.Sprintf("%d more cautions were left out", more))
+		run.Notes = append(run.Notes, fmt.Sprintf("%d more cautions were omitted", more))
 	}
 	run.Notes = append(run.Notes, l.last...)
 }
 
-// Seal writes a run into a result directory of that name: other, if set, writes the files
-// that stand beside it. The report is drawn, and the index of recorded results written
-// anew. Nothing stays of a result that could not be sealed.
-func (l *Lab) Seal(run *record.Run, name string, other func(dir *record.Dir) error) (dir *record.Dir, page string, err error) {
+// Seal writes run to a result directory with the given name. other, if set, writes additional files there. Seal then
+// renders the report and, for a recorded run, rewrites the index of results. If the result cannot be sealed, its
+// directory is removed.
+func (l *Lab) Seal(run *record.Run, name string,
+	other func(dir *record.Dir) error) (dir *record.Dir, page string, err error) {
 	if dir, err = record.Create(l.Opt.Results, name, time.Now(), l.Opt.Profiles); err != nil {
 		return nil, "", err
 	}
@@ -214,66 +216,68 @@ func (l *Lab) Seal(run *record.Run, name string, other func(dir *record.Dir) err
 	return dir, page, err
 }
 
-// stealMax is the share of stolen CPU time above which a result carries a
-// caution; the gate redoes a block at the same share.
+// stealMax is the share of stolen CPU time above which a result gets a caution. The gate reruns a block at the same
+// threshold.
 const stealMax = 0.01
 
-// requireQuiet refuses to start a run that is meant to be recorded on a busy
-// machine; any other run goes on and carries the caution it returns.
+// requireQuiet waits for the machine to become idle. If the machine stays busy, it returns ErrBusy for a recorded run,
+// and a caution for any other run.
 func requireQuiet(ctx context.Context, rule machine.QuietRule, record bool) (caution string, err error) {
 	share, err := machine.WaitQuiet(ctx, rule)
 	if err != nil || share <= rule.Share {
 		return "", err
 	}
+	// Package conclusion parses the caution up to "before", also in recorded results.
 	text := fmt.Sprintf("other work uses %.0f %% of the CPU", 100*share)
 	if record {
-		return "", fmt.Errorf("%w: %s; a recorded run needs it quiet. Stop that work, or run without --record", process.ErrBusy, text)
+		return "", fmt.Errorf("%w: %s; a recorded run needs an idle machine. Stop that work, or run without --record",
+			process.ErrBusy, text)
 	}
-	return text + " before the run: the figures are lower than the machine allows", nil
+	return text + " before the run: results will be worse than on an idle machine", nil
 }
 
-// Interrupted is an experiment or a comparison that ended early. Err is why.
+// Interrupted is the error of an experiment or comparison that ended early. Err is the cause.
 type Interrupted struct {
-	What     string // what is counted: "repetitions" where empty
-	Kept, Of int    // that the same command will not run again, of all
+	What     string // unit of Kept and Of; default "repetitions"
+	Kept, Of int    // number saved for resuming, and total number
 	Err      error
 }
 
 func (e *Interrupted) Error() string { return fmt.Sprintf("%v (%s)", e.Err, e.Left()) }
 func (e *Interrupted) Unwrap() error { return e.Err }
 
-// Left says what is kept, as the end of a sentence.
+// Left describes how much of the work was saved, as a clause for an error message.
 func (e *Interrupted) Left() string {
 	what := cmp.Or(e.What, "repetitions")
 	if e.Kept == 0 {
 		return fmt.Sprintf("none of %d %s is kept", e.Of, what)
 	}
-	return fmt.Sprintf("%d of %d %s are kept: the same command goes on from there", e.Kept, e.Of, what)
+	return fmt.Sprintf("%d of %d %s are kept: rerun the same command to resume", e.Kept, e.Of, what)
 }
 
-// labName is the machine-wide name of the lab lock: an abstract socket, so there
-// is no file to leave behind and the kernel frees it with the process. It is
-// seen by every user of one network namespace.
-const labName = "@dyno-lab"
+// lockName is the name of the machine-wide lab lock. The lock is an abstract socket, so it leaves no file behind and
+// the kernel releases it when the process exits. It is visible to all users in the network namespace.
+const lockName = "@dyno-lab"
 
-// Acquire takes the lock, which the one lab has that measures on this machine, or says who
-// holds it. Closing it gives it back. Error: ErrBusy.
+// Acquire takes the lab lock, which ensures that only one lab measures on this machine. Closing the returned value
+// releases the lock. If the lock is held, Acquire returns an ErrBusy error that names the holder.
 func Acquire(name string) (io.Closer, error) {
 	l, err := net.Listen("unix", name)
 	if errors.Is(err, syscall.EADDRINUSE) {
-		return nil, fmt.Errorf("%w: another lab is measuring (%s); two at once would measure each other. Wait for it to end",
-			process.ErrBusy, holder(name))
+		return nil, fmt.Errorf(
+			"%w: another benchmark is running (%s), and the two would distort each other. Wait for it to finish",
+			process.ErrBusy, lockHolder(name))
 	}
 	if err != nil {
-		return nil, fmt.Errorf("take the lab lock: %w", err)
+		return nil, fmt.Errorf("acquire the lab lock: %w", err)
 	}
 	return l, nil
 }
 
-// holder names the process that listens on the lock. Nobody accepts: the kernel
-// completes the connection and knows the peer's credentials (unix(7)).
-func holder(name string) string {
-	const unknown = "its process could not be asked"
+// lockHolder describes the process that listens on the lock. The holder never calls accept, but the kernel completes
+// the connection anyway and reports the peer's credentials (unix(7)).
+func lockHolder(name string) string {
+	const unknown = "unknown process"
 	c, err := net.Dial("unix", name)
 	if err != nil {
 		return unknown

@@ -16,21 +16,21 @@ import (
 	"dyno/bench/record"
 )
 
-// However many cautions there are, what holds for the whole run is told, and how many
-// of the others are not.
+// Cautions for the whole run are always listed. If other cautions are dropped, the result states how many.
 func TestCautionsOfTheWholeRunAreTold(t *testing.T) {
 	l := &Lab{Opt: &Options{}}
 	for i := range cautionsMax + 3 {
 		l.Caution(fmt.Sprintf("caution %d", i))
 	}
 	l.CautionLast("half of it is old")
-	l.Env.Before = machine.ReadPressures() // as if all time since had been taken away
+	l.Env.Before = machine.ReadPressures() // simulates a machine whose CPU time was all stolen
 	l.Env.Before.StealTicks -= l.Env.Before.TotalTicks
 	l.Env.Before.TotalTicks -= 100
 	var run record.Run
 	l.Finish(&run)
 	text := strings.Join(run.Notes, "\n")
-	for _, word := range []string{"caution 19", "\n3 more cautions were left out", "\nhalf of it is old", "\nthe hypervisor took "} {
+	for _, word := range []string{"caution 19", "\n3 more cautions were omitted", "\nhalf of it is old",
+		"\nthe hypervisor stole "} {
 		if !strings.Contains(text, word) {
 			t.Errorf("%q is not in\n%s", word, text)
 		}
@@ -47,7 +47,8 @@ func TestSecondLabIsTurnedAway(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = Acquire(name)
-	if !errors.Is(err, process.ErrBusy) || !strings.Contains(err.Error(), "process ") || !strings.Contains(err.Error(), os.Args[0][:8]) {
+	if !errors.Is(err, process.ErrBusy) || !strings.Contains(err.Error(), "process ") ||
+		!strings.Contains(err.Error(), os.Args[0][:8]) {
 		t.Errorf("second lab: %v", err)
 	}
 	if err := first.Close(); err != nil {
@@ -69,12 +70,12 @@ func TestLabRemovesOnlyWhatItMade(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := NewWorkDir(root); !errors.Is(err, process.ErrUsage) {
-		t.Errorf("somebody's directory was taken: %v", err)
+		t.Errorf("a directory that no lab created was accepted: %v", err)
 	}
 	if err := os.Remove(filepath.Join(own, "thesis")); err != nil {
 		t.Fatal(err)
 	}
-	for i := range 3 { // each finds what the one before left, killed
+	for i := range 3 { // each iteration finds the leftovers of a killed lab
 		w, err := NewWorkDir(root)
 		if err != nil {
 			t.Fatal(err)
@@ -85,7 +86,8 @@ func TestLabRemovesOnlyWhatItMade(t *testing.T) {
 		if i == 2 {
 			err = w.Close()
 		}
-		if left, rerr := os.ReadDir(root); err != nil || rerr != nil || i == 2 && len(left) > 0 { // a root that was there before stays
+		if left, rerr := os.ReadDir(root); err != nil || rerr != nil || i == 2 && len(left) > 0 {
+			// a pre-existing root is kept
 			t.Errorf("%v, %v: left behind %v", err, rerr, left)
 		}
 	}
@@ -94,13 +96,14 @@ func TestLabRemovesOnlyWhatItMade(t *testing.T) {
 func TestRecordedRunNeedsACommit(t *testing.T) {
 	for _, source := range []record.Commit{{Hash: record.Unknown}, {Hash: strings.Repeat("a", 40), Dirty: true}} {
 		opt := Options{Results: t.TempDir(), Record: true, settings: settings{Source: source}}
-		if _, err := Open(t.Context(), &opt, 1, 1); !errors.Is(err, process.ErrUsage) || !strings.Contains(err.Error(), "make build") {
+		if _, err := Open(t.Context(), &opt, 1, 1); !errors.Is(err, process.ErrUsage) ||
+			!strings.Contains(err.Error(), "make build") {
 			t.Errorf("%+v: %v", source, err)
 		}
 	}
 }
 
-// What cannot be written at the end of a run is told before it, wherever its data is meanwhile.
+// An unwritable results directory is reported before the run, even if the data directory is elsewhere.
 func TestRunWithoutAPlaceForItsResultIsRefused(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
@@ -111,7 +114,7 @@ func TestRunWithoutAPlaceForItsResultIsRefused(t *testing.T) {
 	l, err := Open(t.Context(), &opt, 0, 1)
 	if err == nil {
 		err = l.Close()
-		t.Errorf("a run whose result cannot be written began; %v", err)
+		t.Errorf("the run started although its result cannot be written: %v", err)
 	} else if !strings.Contains(err.Error(), opt.Results) {
 		t.Error(err)
 	}

@@ -18,18 +18,17 @@ import (
 	"dyno/bench/stats"
 )
 
-// Ledger has the finished repetitions of a run, and keeps them in a file, so that an
-// interruption costs one repetition. The file is removed when the result is written.
-// One goroutine owns it, under the lab lock.
+// Ledger holds the finished repetitions of a run and saves them to a file, so that an interruption loses at most one
+// repetition. The file is removed when the result is written. A Ledger is used by one goroutine, under the lab lock.
 type Ledger struct {
-	file  *record.Journal // nil: nothing is kept for another invocation
+	file  *record.Journal // nil if the run cannot be resumed
 	lines []LedgerLine    // in the order in which they were measured
-	// Resumed is how many repetitions an earlier run left.
+	// Resumed is the number of repetitions loaded from an interrupted run.
 	Resumed int
 }
 
-// ledgerHead says which run a ledger belongs to. Another commit, machine, plan or
-// setting of the Go runtime is another run: its figures must not be mixed.
+// ledgerHead identifies the run that a ledger belongs to. Runs that differ in commit, machine, plan or Go runtime
+// settings use different ledgers, so that their measurements are never mixed.
 type ledgerHead struct {
 	Schema      string         `json:"schema"`
 	Experiment  string         `json:"experiment"`
@@ -40,19 +39,19 @@ type ledgerHead struct {
 	Turns       int            `json:"turns"`
 }
 
-// LedgerLine is one repetition and what was found beside it.
+// LedgerLine is one repetition with its findings and cautions.
 type LedgerLine struct {
 	Arm        string            `json:"arm"`
 	Repetition record.Repetition `json:"repetition"`
-	Phase      string            `json:"phase,omitempty"`    // see Environment
-	Observed   map[string]string `json:"observed,omitempty"` // see Environment
-	Cautions   []string          `json:"cautions,omitempty"` // said since the line before
+	Phase      string            `json:"phase,omitempty"`    // see CellEnv
+	Observed   map[string]string `json:"observed,omitempty"` // see CellEnv
+	Cautions   []string          `json:"cautions,omitempty"` // raised since the previous line
 }
 
 const ledgerSchema = "dyno.ledger/4"
 
-// openLedger goes on with the ledger of the same run, or starts one. The file's
-// name tells the runs apart, so that none loses what another one kept.
+// openLedger resumes the ledger of an identical run, or creates a new ledger. The file name contains a hash of the
+// header, so different runs never overwrite each other's ledgers.
 func openLedger(root string, e *Experiment, env *record.Environment, source record.Commit, turns int) (*Ledger, error) {
 	head := ledgerHead{ledgerSchema, e.Name, env.Fingerprint, env.Go, source, e.Config, turns}
 	text, err := json.Marshal(head)
@@ -67,7 +66,7 @@ func openLedger(root string, e *Experiment, env *record.Environment, source reco
 	if info, err := os.Stat(path); e.Fresh > 0 && err == nil && time.Since(info.ModTime()) > e.Fresh {
 		old = nil
 	}
-	_, lines, _ := record.ReadJournal[ledgerHead, LedgerLine](old, nil) // up to the first that is none
+	_, lines, _ := record.ReadJournal[ledgerHead, LedgerLine](old, nil) // stops at the first invalid line
 	file, err := record.StartJournal(path, head, lines)
 	if err != nil {
 		return nil, fmt.Errorf("open ledger: %w", err)
@@ -75,16 +74,18 @@ func openLedger(root string, e *Experiment, env *record.Environment, source reco
 	return &Ledger{file: file, lines: lines, Resumed: len(lines)}, nil
 }
 
-// Line is what there is of a repetition; nil where it was not measured yet.
+// Line returns the entry for a repetition, or nil if the repetition has not been measured yet.
 func (l *Ledger) Line(name string, number int) *LedgerLine {
-	i := slices.IndexFunc(l.lines, func(line LedgerLine) bool { return line.Arm == name && line.Repetition.Number == number })
+	i := slices.IndexFunc(l.lines, func(line LedgerLine) bool {
+		return line.Arm == name && line.Repetition.Number == number
+	})
 	if i < 0 {
 		return nil
 	}
 	return &l.lines[i]
 }
 
-// kept is how many repetitions the next invocation will find.
+// kept returns the number of repetitions that the next invocation can resume from.
 func (l *Ledger) kept() int {
 	if l.file == nil {
 		return 0
@@ -92,18 +93,18 @@ func (l *Ledger) kept() int {
 	return len(l.lines)
 }
 
-// add keeps one repetition; it is on the disk when add returns.
+// add appends one repetition. If the ledger has a file, the repetition is on disk when add returns.
 func (l *Ledger) add(line LedgerLine) error {
 	if l.file != nil {
 		if err := l.file.Add(line); err != nil {
-			return fmt.Errorf("keep a repetition: %w", err)
+			return fmt.Errorf("save repetition to the ledger: %w", err)
 		}
 	}
 	l.lines = append(l.lines, line)
 	return nil
 }
 
-// arm gives the repetitions of one, and the states of space that they met.
+// arm returns the repetitions of the named configuration, with their findings and WAL phases.
 func (l *Ledger) arm(name string) record.Arm {
 	arm := record.Arm{Name: name}
 	observed := map[string]string{}
@@ -127,7 +128,7 @@ func (l *Ledger) arm(name string) record.Arm {
 	return arm
 }
 
-// median is the middle of what a configuration's good repetitions measured; false where there
+// median returns the median of a measurement over the valid repetitions of a configuration. It returns false if there
 // are none.
 func (l *Ledger) median(name, measure string) (float64, bool) {
 	found := l.arm(name)
@@ -138,7 +139,7 @@ func (l *Ledger) median(name, measure string) (float64, bool) {
 	return stats.Median(vs), true
 }
 
-// close keeps a ledger that another invocation can use; any other goes away.
+// close closes the ledger file, and removes it if it has no repetitions.
 func (l *Ledger) close() error {
 	if l.file == nil {
 		return nil
@@ -146,7 +147,7 @@ func (l *Ledger) close() error {
 	return l.file.End(len(l.lines) > 0)
 }
 
-// done removes the ledger: its repetitions stand in a result now.
+// done removes the ledger after its repetitions have been written to a result.
 func (l *Ledger) done() error {
 	l.lines = nil
 	return l.close()

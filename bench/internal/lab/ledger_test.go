@@ -12,7 +12,7 @@ import (
 	"dyno/bench/record"
 )
 
-// Another configuration must neither inherit repetitions nor cost them.
+// A run with another configuration must neither reuse nor delete the saved repetitions.
 func TestLedgerOfAnotherRunIsNotMixedIn(t *testing.T) {
 	root := t.TempDir()
 	open := func(seed int, machine, gogc, commit string) *Ledger {
@@ -41,7 +41,7 @@ func TestLedgerOfAnotherRunIsNotMixedIn(t *testing.T) {
 		{"another machine", "other", "100", "a", 1, false},
 		{"another setting of the collector", "machine", "400", "a", 1, false},
 		{"another commit", "machine", "100", "b", 1, false},
-		{"the same", "machine", "100", "a", 1, true}, // the others have not taken it away
+		{"the same", "machine", "100", "a", 1, true}, // the other runs have not deleted the ledger
 	} {
 		l := open(c.seed, c.machine, c.gogc, c.commit)
 		if has := l.Line("arm", 1) != nil; has != c.has {
@@ -53,9 +53,10 @@ func TestLedgerOfAnotherRunIsNotMixedIn(t *testing.T) {
 	}
 }
 
-// A repetition that cannot be kept ends the run, which says how many are.
+// If a repetition cannot be saved, the run ends and reports how many repetitions are kept.
 func TestLedgerThatCannotBeWrittenSaysWhatIsKept(t *testing.T) {
-	e := &Experiment{Name: "x", Cells: []Cell{{Arm: "a", Measure: func(context.Context, *CellEnv) error { return nil }}}}
+	e := &Experiment{Name: "x",
+		Cells: []Cell{{Arm: "a", Measure: func(context.Context, *CellEnv) error { return nil }}}}
 	x := &Execution{Experiment: e, Lab: &Lab{Opt: &Options{}, Progress: NewProgress(io.Discard, false, 2)}}
 	x.Lab.Opt.Quiet = machine.AnyLoad
 	var err error

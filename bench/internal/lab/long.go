@@ -9,20 +9,19 @@ import (
 	"dyno/bench/record"
 )
 
-// concludeLong judges the targets of a Long experiment. A load of several minutes averages over the noise that other
-// experiments meet with repetitions, so the median decides, even the median of one run. A target that is missed is
-// replaced by its alternative if that is met. A quick run decides nothing, and a rate that was not level meets no
-// target.
+// concludeLong judges the targets of a Long experiment. A load of several minutes averages out the noise for which
+// other experiments need repetitions, so the median decides even if there is only one run. A missed target is replaced
+// by its alternative if the alternative is met. A quick run decides nothing, and an unstable rate meets no target.
 func (e *Experiment) concludeLong(run *record.Run, quick bool) record.Verdict {
-	v := conclusion.Conclude(run, nil) // It names the repetitions that failed or are invalid.
+	v := conclusion.Conclude(run, nil) // The verdict names any failed or invalid repetitions.
 	if len(e.Targets) == 0 {
 		return v
 	}
 	count := map[string]int{}
 	for _, g := range e.Targets {
-		t := settleLong(run, g, quick)
+		t := judgeLong(run, g, quick)
 		if alternative, ok := e.Alternatives[g.Name]; ok {
-			t = either(run, t, settleLong(run, alternative, quick))
+			t = targetOrAlternative(run, t, judgeLong(run, alternative, quick))
 		}
 		count[t.Result]++
 		v.Targets = append(v.Targets, t)
@@ -40,9 +39,9 @@ func (e *Experiment) concludeLong(run *record.Run, quick bool) record.Verdict {
 	return v
 }
 
-// settleLong judges one goal by its median. A goal whose Against is its own Arm is a lower bound on a ratio that the
-// configuration measured itself, such as its last minute against its first seconds.
-func settleLong(run *record.Run, g conclusion.Goal, quick bool) record.Target {
+// judgeLong judges one goal by its median. If Against equals Arm, the goal is a lower bound on a ratio measured within
+// that configuration, such as the rate of its last minute relative to its first seconds.
+func judgeLong(run *record.Run, g conclusion.Goal, quick bool) record.Target {
 	own := g.Against == g.Arm
 	if own {
 		g.Against = ""
@@ -66,15 +65,15 @@ func settleLong(run *record.Run, g conclusion.Goal, quick bool) record.Target {
 	return t
 }
 
-// notLevel says whether the rate of a configuration shifted or drifted while it was measured.
+// notLevel reports whether the rate of a configuration shifted or drifted during the measurement.
 func notLevel(run *record.Run, name string) bool {
 	arm := run.Arm(name)
 	return arm != nil && slices.Contains(arm.Values(conclusion.ValueSteady), 0)
 }
 
-// either returns the target, or its alternative if only the alternative is met. The name of the returned target
-// states the figure of the target that is not returned, so that a result always shows both.
-func either(run *record.Run, target, alternative record.Target) record.Target {
+// targetOrAlternative returns the target, or its alternative if only the alternative is met. The returned name includes
+// the value of the other goal, so that a result always shows both.
+func targetOrAlternative(run *record.Run, target, alternative record.Target) record.Target {
 	figure := func(t *record.Target) string {
 		text := conclusion.TextOf(run, t)
 		if t.Repetitions == 0 {

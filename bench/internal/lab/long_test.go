@@ -57,7 +57,8 @@ func TestRateThatIsNotLevelMeetsNoTarget(t *testing.T) {
 		values := map[string]float64{"rate": rate, conclusion.ValueSteady: steady}
 		return record.Arm{Name: name, Repetitions: []record.Repetition{{Number: 1, Status: record.OK, Values: values}}}
 	}
-	e := &Experiment{Targets: []conclusion.Goal{{Name: "against b", Measure: "rate", Arm: "a", Against: "b", AtLeast: 3}}}
+	e := &Experiment{Targets: []conclusion.Goal{{Name: "against b", Measure: "rate", Arm: "a", Against: "b",
+		AtLeast: 3}}}
 	for steady, want := range map[[2]float64]string{{1, 1}: record.OK, {0, 1}: record.Unclear, {1, 0}: record.Unclear} {
 		run := &record.Run{Arms: []record.Arm{arm("a", 4, steady[0]), arm("b", 1, steady[1])}}
 		if v := e.concludeLong(run, false); v.Result != want {

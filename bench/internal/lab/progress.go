@@ -11,47 +11,47 @@ import (
 	"dyno/loadgen"
 )
 
-// progress tells how far a lab is: one line that is drawn over itself on a
-// terminal, one JSON object per line otherwise. Say and Clear are safe for concurrent use: loads
-// may run at the same time. All else is one goroutine's.
+// progress prints the progress of a lab. On a terminal it redraws a single line; otherwise it prints one JSON object
+// per line. Say and Clear are safe for concurrent use, because loads may run concurrently. The other methods must be
+// called from one goroutine.
 type progress struct {
 	mu       sync.Mutex
 	w        io.Writer
 	terminal bool
 	started  time.Time
-	Total    int           // steps in all
-	Done     int           // steps finished
-	timed    int           // of those, the ones this invocation ran
-	spent    time.Duration // in finished steps
-	width    int           // of the line on the terminal now
-	last     time.Time     // when something was told last
-	where    string        // name and phase told last
+	Total    int           // total number of steps
+	Done     int           // finished steps
+	timed    int           // finished steps that ran in this invocation
+	spent    time.Duration // total duration of the timed steps
+	width    int           // width of the current terminal line
+	last     time.Time     // time of the last JSON line
+	where    string        // name and phase of the last JSON line
 }
 
-// news is one line of progress for programs.
-type news struct {
-	Step    int     `json:"step"` // from 1
+// progressEvent is one JSON line of progress.
+type progressEvent struct {
+	Step    int     `json:"step"` // starts at 1
 	Of      int     `json:"of"`
 	Name    string  `json:"name"`
 	Phase   string  `json:"phase"`
 	Text    string  `json:"text,omitempty"`
 	Elapsed float64 `json:"elapsed_s"`
-	Left    float64 `json:"left_s,omitempty"` // estimate for the whole lab; absent before the first step is done
+	Left    float64 `json:"left_s,omitempty"` // estimate for the whole run; omitted until the first step is done
 }
 
-// quietEvery bounds how often JSON lines repeat within one phase.
-const quietEvery = 5 * time.Second
+// repeatInterval is the minimum time between two JSON lines of the same phase.
+const repeatInterval = 5 * time.Second
 
 func NewProgress(w io.Writer, terminal bool, total int) *progress {
 	return &progress{w: w, terminal: terminal, started: time.Now(), Total: total}
 }
 
-// Say tells where the lab is. Lines for programs are thinned within a phase.
+// Say reports the current step and phase. JSON lines are rate-limited within a phase.
 func (r *progress) Say(name, phase, text string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
-	n := news{Step: r.Done + 1, Of: r.Total, Name: name, Phase: phase, Text: text,
+	n := progressEvent{Step: r.Done + 1, Of: r.Total, Name: name, Phase: phase, Text: text,
 		Elapsed: math.Round(now.Sub(r.started).Seconds()), Left: math.Round(r.left().Seconds())}
 	if r.terminal {
 		line := fmt.Sprintf("[%d/%d] %s: %s", n.Step, n.Of, name, phase)
@@ -65,28 +65,28 @@ func (r *progress) Say(name, phase, text string) {
 		return
 	}
 	where := name + "\x00" + phase
-	if where == r.where && now.Sub(r.last) < quietEvery {
+	if where == r.where && now.Sub(r.last) < repeatInterval {
 		return
 	}
 	r.last, r.where = now, where
 	raw, err := json.Marshal(n)
 	if err != nil {
-		panic(fmt.Sprintf("BUG: progress does not encode: %v", err))
+		panic(fmt.Sprintf("BUG: encode progress: %v", err))
 	}
 	fmt.Fprintf(r.w, "%s\n", raw)
 }
 
-// Step counts one finished step and how long it took.
+// Step records a finished step and its duration.
 func (r *progress) Step(took time.Duration) {
 	r.Done++
 	r.timed++
 	r.spent += took
 }
 
-// Skip counts a step that an earlier invocation has done.
+// Skip records a step that an earlier invocation finished.
 func (r *progress) Skip() { r.Done++ }
 
-// left estimates the time until the end from the mean of the finished steps.
+// left estimates the remaining time from the mean duration of the finished steps.
 func (r *progress) left() time.Duration {
 	if r.timed == 0 {
 		return 0
@@ -94,7 +94,7 @@ func (r *progress) left() time.Duration {
 	return r.spent / time.Duration(r.timed) * time.Duration(r.Total-r.Done)
 }
 
-// Clear takes the line off the terminal, so that a report can follow.
+// Clear erases the progress line from the terminal, so that other output can follow.
 func (r *progress) Clear() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -104,7 +104,7 @@ func (r *progress) Clear() {
 	}
 }
 
-// draw replaces the line on the terminal. Source: ECMA-48, CSI K erases to the end.
+// draw replaces the line on the terminal. Source: ECMA-48, CSI K erases the rest of the line.
 func (r *progress) draw(line string) {
 	const widest = 110
 	if runes := []rune(line); len(runes) > widest {
@@ -114,7 +114,7 @@ func (r *progress) draw(line string) {
 	r.width = len(line)
 }
 
-// Live turns a generator's progress into a line.
+// Live returns a callback that prints a load generator's progress under the given name.
 func (l *Lab) Live(name string) func(loadgen.Progress) {
 	return func(p loadgen.Progress) {
 		text := ""

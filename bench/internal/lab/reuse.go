@@ -17,12 +17,12 @@ import (
 // measured, and the commit of that result.
 const ObservedResult = "measured-in"
 
-// durationMin is the shortest load that Config.Duration may ask for: rates are sampled once a second.
+// durationMin is the minimum of ExperimentConfig.Duration, given that rates are sampled once a second.
 const durationMin = 10 * time.Second
 
 // Select keeps the cells that cfg asks for. Without cfg.With these are the cells that cfg.Only names, or all cells.
-// With cfg.With, the cells that cfg.Only names are measured, and every other configuration of the earlier results is
-// copied; of several results with one configuration the last counts. Error: ErrUsage.
+// With cfg.With, the cells that cfg.Only names are measured, and all other configurations are copied from the earlier
+// results. If several results contain a configuration, the last result is used. Error: ErrUsage.
 func (e *Experiment) Select(cfg ExperimentConfig) error {
 	switch {
 	case !e.Long && (cfg.Duration != 0 || len(cfg.With) > 0):
@@ -60,7 +60,7 @@ func (e *Experiment) Select(cfg ExperimentConfig) error {
 	return err
 }
 
-// reuse makes each cell that run has measured, and that cfg.Only does not name, copy its repetitions from run.
+// reuse makes cells copy their repetitions from run. It skips cells that cfg.Only names or that run did not measure.
 func (e *Experiment) reuse(run *record.Run, cfg ExperimentConfig) error {
 	if _, name, _ := strings.Cut(run.ID, "-"); !strings.HasPrefix(name+"-", e.Name+"-") {
 		return fmt.Errorf("%s is not a result of experiment %s", run.ID, e.Name)
@@ -102,15 +102,15 @@ func copyFrom(run *record.Run, arm *record.Arm) func(context.Context, *CellEnv) 
 				process.ErrUsage, run.ID)
 		}
 		*b.Rep, b.Observed = arm.Repetitions[b.Rep.Number-1], maps.Clone(arm.Observed)
-		if b.Observed[ObservedResult] == "" { // Otherwise run has copied the configuration itself.
+		if b.Observed[ObservedResult] == "" { // If it is set, run itself copied the configuration from an older result.
 			b.Observe(ObservedResult, fmt.Sprintf("%s, of commit %.10s", run.ID, run.Commit.Hash))
 		}
 		return nil
 	}
 }
 
-// ReusedSource returns the commit of the earlier results if the run measures no dyno itself, but only copies its
-// figures. The new result is then of that commit.
+// ReusedSource returns the commit of the earlier results if this run copies all dyno measurements from them. The new
+// result is then attributed to that commit.
 func (e *Experiment) ReusedSource() (record.Commit, bool) {
 	return e.reusedSource, e.reusedSource != (record.Commit{}) && !e.NeedsDyno()
 }

@@ -13,17 +13,17 @@ import (
 // Storage sizes the WAL and the retention of a cluster so that a load reaches the steady state, in which WAL reclaim
 // and retention are both active.
 type Storage struct {
-	WALBudget, WALSegment int64 // bytes, of each node
-	Retention, Segment    int64 // retention.bytes and segment.bytes, of each partition
+	WALBudget, WALSegment int64 // bytes per node
+	Retention, Segment    int64 // retention.bytes and segment.bytes, per partition
 
 	nodes, partitions, rf int
 }
 
 const (
-	// DefaultWALBudget is the budget of a node that is not configured.
+	// DefaultWALBudget is the WAL budget of a node with default settings.
 	DefaultWALBudget = 4 << 30
-	// retainedBudgets is how many times its WAL budget each node retains. With less, records would expire while
-	// they are still in the WAL, and reclaim would have nothing to keep.
+	// retainedBudgets is the amount of data that each node retains, as a multiple of its WAL budget. With less, records
+	// would expire while they are still in the WAL, and reclaim would have nothing to keep.
 	retainedBudgets = 3
 	// retentionEvery is short so that a node overshoots its retention limit by only one second of load.
 	retentionEvery = time.Second
@@ -39,17 +39,18 @@ func NewStorage(walBudget int64, nodes, partitions, rf int) Storage {
 		nodes: nodes, partitions: partitions, rf: rf}
 }
 
-// FillRecords is how many records of that size take every partition to the point at which retention deletes its
-// first file.
+// FillRecords returns the number of records of the given size after which retention deletes the first file of every
+// partition.
 func (s Storage) FillRecords(recordBytes int) int64 {
 	return int64(s.partitions) * (s.Retention + s.Segment) / int64(recordBytes)
 }
 
-// DiskNeed bounds the disk use of the cluster, however long it is loaded. The WAL's records count as retained.
+// DiskNeed returns an upper bound on the cluster's disk usage for a load of any length. Records in the WAL count
+// towards retention.
 func (s Storage) DiskNeed() int64 {
 	const spareSegments = 4 // spare, partly written and partly expired
 	return int64(s.partitions*s.rf)*(s.Retention+2*s.Segment) + int64(s.nodes)*spareSegments*s.WALSegment +
-		int64(2*retentionEvery.Seconds()*fastest)
+		int64(2*retentionEvery.Seconds()*throughputMax)
 }
 
 // Settings returns the file for `dyno up --config`: the YAML document base, which may be empty, with these sizes.
@@ -77,7 +78,7 @@ func (s Storage) Settings(base string) (string, error) {
 	return string(text), err
 }
 
-// Described returns the sizes as the configuration of a result states them.
+// Described returns the sizes as entries for a result's configuration.
 func (s Storage) Described() map[string]any {
 	return map[string]any{
 		conclusion.ConfigWALBudget: s.WALBudget, "wal_segment_bytes": s.WALSegment, "retention_bytes": s.Retention,

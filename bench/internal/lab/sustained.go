@@ -26,7 +26,7 @@ var SustainedUnits = slices.Concat(LoadUnits, conclusion.UnitsOf(conclusion.Valu
 	conclusion.ValueDiskRead, conclusion.ValueReclaimed, conclusion.ValueFreed, conclusion.ValueUnchecked,
 	conclusion.ValueSteady))
 
-// The raw rate of the disk is measured with a larger file before a long window, which can afford the time.
+// The size of the file that measures the disk's raw rate. A long run can afford the time for the larger file.
 const (
 	diskProbeShort = 256 << 20
 	diskProbeLong  = 1 << 30
@@ -75,20 +75,20 @@ func (t *Trial) fill(ctx context.Context, c *process.Cluster, series *series) (*
 	return &res, nil
 }
 
-// series turns the progress reports of consecutive loads into the records acknowledged in each second.
+// series converts the progress reports of consecutive loads to the number of records acknowledged in each second.
 type series struct {
 	rates []float64
 	// The other fields describe the current load.
-	seconds int              // how many of the rates are its own
-	acked   float64          // records at the end of the last of these seconds
-	last    loadgen.Progress // its previous report
+	seconds int              // number of entries in rates that belong to this load
+	acked   float64          // records acknowledged at the end of the last full second
+	last    loadgen.Progress // the previous report
 }
 
 // observe appends the seconds that have ended by the time of a report. A report rarely falls on a whole second,
 // so the count at the end of a second is interpolated.
 func (s *series) observe(p loadgen.Progress) {
 	sending := p.Phase == "warmup" || p.Phase == "measure"
-	if !sending && (p.Phase != "drain" || p.Elapsed < p.Of) { // A load that ends early ends within a second.
+	if !sending && (p.Phase != "drain" || p.Elapsed < p.Of) { // A load that finishes early has no further full second.
 		return
 	}
 	for {

@@ -57,10 +57,10 @@ func TestTheGeneratorMayExitAfterItsLastReport(t *testing.T) {
 	last := &WindowPoint{}
 	w := &WindowSampler{trial: &Trial{Lab: &Lab{Progress: NewProgress(io.Discard, false, 1)}},
 		First: &WindowPoint{}, Last: last}
-	if err := w.take(gone, []byte(`{"phase":"measure"}`)); err == nil {
+	if err := w.sample(gone, []byte(`{"phase":"measure"}`)); err == nil {
 		t.Error("a generator that exits within the window is not an error")
 	}
-	if err := w.take(gone, []byte(`{"phase":"drain"}`)); err != nil || w.Last != last {
+	if err := w.sample(gone, []byte(`{"phase":"drain"}`)); err != nil || w.Last != last {
 		t.Errorf("after the window: %v, last point %+v", err, w.Last)
 	}
 }

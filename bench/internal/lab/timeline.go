@@ -10,56 +10,58 @@ import (
 	"time"
 )
 
-// Timeline is what a steady load tells of its acknowledgements, by partition. hear
-// is called by the job's goroutine; the other methods by anybody.
+// Timeline collects the acknowledgements of a steady load by partition. Hear is called by the job's goroutine, and the
+// other methods may be called by any goroutine.
 //
-// One producer sends, and a partition's answers come in the order in which its
-// records were sent, so each partition's acks ascend in Sent and in At.
+// The load has one producer, and each partition acknowledges records in send order. So the acks of a partition are
+// sorted by both Sent and At.
 type Timeline struct {
 	mu    sync.Mutex
-	parts [][]Ack       // guarded by mu; by partition
-	more  chan struct{} // guarded by mu; closed at each report with acknowledgements, then replaced
+	parts [][]Ack       // guarded by mu; indexed by partition
+	more  chan struct{} // guarded by mu; closed and replaced when new acks arrive
 }
 
 func NewTimeline(partitions int) *Timeline {
 	return &Timeline{parts: make([][]Ack, partitions), more: make(chan struct{})}
 }
 
-// Hear takes one report of the load.
+// Hear decodes one report of the load and records its acknowledgements.
 func (t *Timeline) Hear(raw json.RawMessage) (SteadyReport, error) {
-	var news SteadyReport
-	if err := json.Unmarshal(raw, &news); err != nil {
-		return news, fmt.Errorf("report of the load: %w", err)
+	var report SteadyReport
+	if err := json.Unmarshal(raw, &report); err != nil {
+		return report, fmt.Errorf("decode load report: %w", err)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, a := range news.Acks {
+	for _, a := range report.Acks {
 		if int(a.Partition) >= len(t.parts) || a.Partition < 0 {
-			return news, fmt.Errorf("report of the load: partition %d of %d", a.Partition, len(t.parts))
+			return report,
+				fmt.Errorf("invalid load report: partition %d, but the topic has %d", a.Partition, len(t.parts))
 		}
 		t.parts[a.Partition] = append(t.parts[a.Partition], a)
 	}
-	if len(news.Acks) > 0 {
+	if len(report.Acks) > 0 {
 		close(t.more)
 		t.more = make(chan struct{})
 	}
-	return news, nil
+	return report, nil
 }
 
-// SentAfter gives when the first record was acknowledged that the client got after
-// that moment; false while there is none. Records that it had before may be
-// answered late without anybody being able to write.
+// SentAfter returns the acknowledgement time of the first record that was sent after moment, or false if there is none
+// yet. It ignores earlier records, because their acknowledgements can arrive late even while the partition accepts no
+// writes.
 func (t *Timeline) SentAfter(partition int, moment int64) (at int64, ok bool) {
 	return t.first(partition, func(a Ack) bool { return a.Sent > moment })
 }
 
-// AckedAfter gives when the first acknowledgement came after that moment, of
-// whatever record; false while there is none.
+// AckedAfter returns the time of the first acknowledgement after moment, regardless of when the record was sent. It
+// returns false if there is none yet.
 func (t *Timeline) AckedAfter(partition int, moment int64) (at int64, ok bool) {
 	return t.first(partition, func(a Ack) bool { return a.At > moment })
 }
 
-// first gives when the first acknowledgement came that is late, as all after it are.
+// first returns the time of the first acknowledgement for which late is true. late must also be true for all later
+// acknowledgements.
 func (t *Timeline) first(partition int, late func(Ack) bool) (at int64, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -71,8 +73,7 @@ func (t *Timeline) first(partition int, late func(Ack) bool) (at int64, ok bool)
 	return acks[i].At, true
 }
 
-// Stall is the longest time between two moments in which some partition had no
-// acknowledgement.
+// Stall returns the longest period between from and to in which some partition had no acknowledgement.
 func (t *Timeline) Stall(from, to int64) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -90,7 +91,7 @@ func (t *Timeline) Stall(from, to int64) time.Duration {
 	return time.Duration(longest)
 }
 
-// Waits are how long the records that the client got between two moments waited for their acknowledgements, in ns.
+// Waits returns the acknowledgement latencies, in ns, of the records sent in [from, to).
 func (t *Timeline) Waits(from, to int64) (waits []float64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -104,16 +105,16 @@ func (t *Timeline) Waits(from, to int64) (waits []float64) {
 	return waits
 }
 
-// Await blocks until find says so for each of the partitions, and returns what it
-// found, in their order. It asks again after each report. Error: a standstill
-// after patience, or ctx's.
-func (t *Timeline) Await(ctx context.Context, partitions []int, patience time.Duration, find func(partition int) (int64, bool)) ([]int64, error) {
-	timer := time.NewTimer(patience)
+// Await blocks until find succeeds for each of the partitions, and returns the values in the order of partitions. It
+// retries after each report. It returns a *Standstill after timeout, or the error of ctx.
+func (t *Timeline) Await(ctx context.Context, partitions []int, timeout time.Duration,
+	find func(partition int) (int64, bool)) ([]int64, error) {
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	found := make([]int64, len(partitions))
 	for left := slices.Clone(partitions); ; {
 		t.mu.Lock()
-		more := t.more // taken before the look, so that no report is missed
+		more := t.more // read before calling find, so that no report is missed
 		t.mu.Unlock()
 		left = slices.DeleteFunc(left, func(p int) bool {
 			at, ok := find(p)
@@ -128,20 +129,20 @@ func (t *Timeline) Await(ctx context.Context, partitions []int, patience time.Du
 		select {
 		case <-more:
 		case <-timer.C:
-			return nil, &Standstill{Partition: left[0], Of: len(left), Patience: patience}
+			return nil, &Standstill{Partition: left[0], Of: len(left), Patience: timeout}
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
 	}
 }
 
-// Standstill is a partition that took no record for so long that nobody waits on:
-// a broken promise, not an accident of the lab.
+// Standstill is the error for a partition that acknowledged no record before the timeout. It indicates a failure of the
+// cluster, not of the lab.
 type Standstill struct {
 	Partition, Of int
 	Patience      time.Duration
 }
 
 func (s *Standstill) Error() string {
-	return fmt.Sprintf("partition %d, and %d others, took no record for %v", s.Partition, s.Of-1, s.Patience)
+	return fmt.Sprintf("partition %d and %d others acknowledged no record for %v", s.Partition, s.Of-1, s.Patience)
 }

@@ -16,11 +16,13 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// A partition takes records again with the first answer to one that was sent after
-// the kill: those that were under way before it prove nothing.
+// A partition has recovered at the first acknowledgement of a record sent after the kill. Records that were already in
+// flight prove nothing.
 func TestTimelineMoments(t *testing.T) {
 	line := lab.NewTimeline(2)
-	labtest.Report(t, line, lab.Ack{Partition: 0, Sent: 90, At: 95}, lab.Ack{Partition: 0, Sent: 98, At: 130}, lab.Ack{Partition: 0, Sent: 99, At: 131}, lab.Ack{Partition: 0, Sent: 110, At: 140}, lab.Ack{Partition: 0, Sent: 120, At: 141}, lab.Ack{Partition: 1, Sent: 90, At: 91})
+	labtest.Report(t, line, lab.Ack{Partition: 0, Sent: 90, At: 95}, lab.Ack{Partition: 0, Sent: 98, At: 130},
+		lab.Ack{Partition: 0, Sent: 99, At: 131}, lab.Ack{Partition: 0, Sent: 110, At: 140},
+		lab.Ack{Partition: 0, Sent: 120, At: 141}, lab.Ack{Partition: 1, Sent: 90, At: 91})
 	if at, ok := line.SentAfter(0, 100); !ok || at != 140 {
 		t.Errorf("a record sent after 100 was acknowledged at %d, %v; want 140", at, ok)
 	}
@@ -33,18 +35,18 @@ func TestTimelineMoments(t *testing.T) {
 		}
 	}
 	if _, err := line.Hear([]byte(`{"acks":[{"p":2,"s":1,"a":2}]}`)); err == nil {
-		t.Error("a partition that there is not was taken")
+		t.Error("an ack for an unknown partition was accepted")
 	}
 }
 
-// A stall counts from the edge it began before, to the edge it did not end before,
-// and of the partition that stood longest.
+// A stall is clipped to the interval, and the partition with the longest stall counts.
 func TestTimelineStall(t *testing.T) {
 	for name, c := range map[string]struct {
-		acks [][2]int64 // partition, answer
+		acks [][2]int64 // partition, acknowledgement time
 		want time.Duration
 	}{
-		"between two":              {[][2]int64{{0, 90}, {0, 110}, {0, 150}, {0, 190}, {1, 120}, {1, 140}, {1, 170}, {1, 195}}, 40},
+		"between two": {[][2]int64{{0, 90}, {0, 110}, {0, 150}, {0, 190}, {1, 120}, {1, 140}, {1, 170},
+			{1, 195}}, 40},
 		"since the beginning":      {[][2]int64{{0, 90}, {0, 160}, {0, 190}, {1, 110}, {1, 150}, {1, 190}}, 60},
 		"until the end":            {[][2]int64{{0, 110}, {0, 150}, {0, 199}, {1, 110}, {1, 120}, {1, 260}}, 80},
 		"a partition that is mute": {[][2]int64{{0, 110}, {0, 150}, {0, 190}}, 100},
@@ -75,19 +77,22 @@ func TestTimelineAwait(t *testing.T) {
 		synctest.Wait()
 		labtest.Report(t, line, lab.Ack{Partition: 0, Sent: 101, At: 110}, lab.Ack{Partition: 1, Sent: 101, At: 111})
 		synctest.Wait()
-		labtest.Report(t, line, lab.Ack{Partition: 0, Sent: 102, At: 112}, lab.Ack{Partition: 2, Sent: 99, At: 113}, lab.Ack{Partition: 2, Sent: 103, At: 120})
+		labtest.Report(t, line, lab.Ack{Partition: 0, Sent: 102, At: 112}, lab.Ack{Partition: 2, Sent: 99, At: 113},
+			lab.Ack{Partition: 2, Sent: 103, At: 120})
 		if r := <-done; r.err != nil || !slices.Equal(r.at, []int64{120, 110}) {
 			t.Errorf("%v, %v", r.at, r.err)
 		}
 		var stands *lab.Standstill
 		begun := time.Now()
-		if _, err := line.Await(t.Context(), []int{0, 1, 2}, time.Minute, func(p int) (int64, bool) { return 1, p == 0 }); !errors.As(err, &stands) ||
+		if _, err := line.Await(t.Context(), []int{0, 1, 2}, time.Minute,
+			func(p int) (int64, bool) { return 1, p == 0 }); !errors.As(err, &stands) ||
 			stands.Partition != 1 || stands.Of != 2 || time.Since(begun) != time.Minute {
 			t.Errorf("after %v: %v", time.Since(begun), err)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		if _, err := line.Await(ctx, []int{0}, time.Minute, func(int) (int64, bool) { return 0, false }); !errors.Is(err, context.Canceled) {
+		if _, err := line.Await(ctx, []int{0}, time.Minute,
+			func(int) (int64, bool) { return 0, false }); !errors.Is(err, context.Canceled) {
 			t.Errorf("%v", err)
 		}
 	})

@@ -14,8 +14,8 @@ import (
 	"dyno/loadgen"
 )
 
-// The broker's counters that the lab reads. A counter that is missing leaves its
-// figures out of the result; it is never taken as zero.
+// The broker counters that the lab reads. If a counter is missing, the values that depend on it are omitted from the
+// result. It is never treated as zero.
 const (
 	MetricSyncs     = "dyno_wal_fdatasyncs_total"
 	MetricWritten   = "dyno_wal_written_bytes_total"
@@ -28,14 +28,14 @@ const (
 	MetricReused    = "dyno_wal_segments_reused_total"
 	metricMoved     = "dyno_moved_bytes_total"
 	MetricBatches   = "dyno_kafka_batches_total"
-	MetricObjects   = "go_gc_heap_allocs_objects_total" // of the Go runtime, the whole process
+	MetricObjects   = "go_gc_heap_allocs_objects_total" // Go runtime metric for the whole process
 	MetricProposals = "dyno_raft_proposals_total"
 	MetricProposed  = "dyno_raft_proposed_entries_total"
 	MetricPolls     = "dyno_raft_polls_total"
-	MetricMutexWait = "go_sync_mutex_wait_total_seconds_total" // of the Go runtime, the whole process
+	MetricMutexWait = "go_sync_mutex_wait_total_seconds_total" // Go runtime metric for the whole process
 )
 
-// Point is the state of client and brokers at one progress report.
+// WindowPoint is the state of the client and the brokers at one progress report.
 type WindowPoint struct {
 	Acked      int64
 	client     process.Usage
@@ -46,11 +46,11 @@ type WindowPoint struct {
 	machine    machine.Pressures
 }
 
-// Watch collects points during the timed window of a load. Its observe method is
-// the load's progress callback; the other methods are called after the load.
+// WindowSampler collects points during the timed window of a load. Its observe method is the load's progress callback.
+// Its exported methods are called after the load.
 type WindowSampler struct {
-	ctx     context.Context    // of the load
-	giveUp  context.CancelFunc // ends the load
+	ctx     context.Context    // context of the load
+	cancel  context.CancelFunc // cancels the load
 	trial   *Trial
 	cluster *process.Cluster
 	// measuring, if set, is called at each report of the timed window.
@@ -67,15 +67,15 @@ func (w *WindowSampler) observe(pid int, raw json.RawMessage) {
 	if w.err != nil {
 		return
 	}
-	if w.err = w.take(pid, raw); w.err != nil {
-		w.giveUp()
+	if w.err = w.sample(pid, raw); w.err != nil {
+		w.cancel()
 	}
 }
 
-func (w *WindowSampler) take(pid int, raw json.RawMessage) (err error) {
+func (w *WindowSampler) sample(pid int, raw json.RawMessage) (err error) {
 	var p loadgen.Progress
 	if err := json.Unmarshal(raw, &p); err != nil {
-		return fmt.Errorf("progress of the load: %w", err)
+		return fmt.Errorf("decode load progress: %w", err)
 	}
 	w.trial.Lab.Live(w.trial.Name)(p)
 	w.series.observe(p)
@@ -92,14 +92,15 @@ func (w *WindowSampler) take(pid int, raw json.RawMessage) (err error) {
 	at := &WindowPoint{Acked: p.Acked}
 	at.client, err = process.ReadUsage(pid)
 	if w.closed && (err != nil || at.client.Ended) {
-		return nil // A generator that verifies live exits right after its last report. The previous point is the last.
+		// A generator that verifies live exits right after its last report. The previous point then ends the window.
+		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("read usage of the load generator: %w", err)
 	}
 	at.Brokers, err = w.cluster.Sample(w.ctx, w.trial.Http)
 	if errors.Is(err, context.DeadlineExceeded) && w.First != nil && !w.closed && w.ctx.Err() == nil {
-		return nil // One late answer of a saturated broker must not end a run of ten minutes.
+		return nil // One slow response from a saturated broker must not abort a ten-minute run.
 	}
 	if err != nil {
 		return err
@@ -114,18 +115,17 @@ func (w *WindowSampler) take(pid int, raw json.RawMessage) (err error) {
 	return nil
 }
 
-// Units declares what a load on a cluster measures: the generator's own
-// figures, and then those of watch.values.
+// LoadUnits declares the values of a load on a cluster: first those measured by the generator, then those of
+// WindowSampler.Values.
 var LoadUnits = conclusion.UnitsOf(
-	"throughput", "bandwidth", "response_p50", "response_p99", "response_p999", "offered", "acked", "lost", "duplicated",
-	"reordered", "corrupted",
-	"fsyncs", "fsync_mean", "entries_per_sync", "records_per_sync", "broker_cpu", "client_cpu", "objects_per_batch", "wal_bytes",
-	"disk_bytes", "wal_allocated", "broker_rss",
-	"entries_per_proposal", "proposals_per_batch", "polls", "mutex_wait", "broker_cpu_1", "broker_cpu_2", "broker_cpu_3",
-	conclusion.ValueOther, conclusion.ValueStolen,
+	"throughput", "bandwidth", "response_p50", "response_p99", "response_p999", "offered", "acked", "lost",
+	"duplicated", "reordered", "corrupted", "fsyncs", "fsync_mean", "entries_per_sync", "records_per_sync",
+	"broker_cpu", "client_cpu", "objects_per_batch", "wal_bytes", "disk_bytes", "wal_allocated", "broker_rss",
+	"entries_per_proposal", "proposals_per_batch", "polls", "mutex_wait", "broker_cpu_1", "broker_cpu_2",
+	"broker_cpu_3", conclusion.ValueOther, conclusion.ValueStolen,
 )
 
-// ratios say how far one counter of the brokers moved for each step of another.
+// ratios are the values computed as the increase of one broker counter divided by the increase of another.
 var ratios = []struct {
 	name, of, per string
 	scale         float64
@@ -138,11 +138,11 @@ var ratios = []struct {
 	{"wal_allocated", metricAllocated, metricGrown, 1},
 }
 
-// brokerCPU is how many brokers have a figure of their own beside their sum.
+// brokerCPU is the number of brokers whose CPU time is also reported individually.
 const brokerCPU = 3
 
-// Values turns the stretch between first and last point into measurements. Both
-// ends of every ratio come from the same two moments.
+// Values computes the measurements between the first and the last point. The numerator and the denominator of every
+// ratio cover the same interval.
 func (w *WindowSampler) Values(recordBytes int) (map[string]float64, error) {
 	if w.err != nil {
 		return nil, w.err
@@ -153,7 +153,8 @@ func (w *WindowSampler) Values(recordBytes int) (map[string]float64, error) {
 	records := float64(w.Last.Acked - w.First.Acked)
 	seconds := w.Last.Brokers.At.Sub(w.First.Brokers.At).Seconds()
 	if records <= 0 || seconds <= 0 {
-		return nil, fmt.Errorf("%w: %.0f records were acknowledged in %.1f s of the timed window", process.ErrInvalid, records, seconds)
+		return nil, fmt.Errorf("%w: %.0f records were acknowledged in %.1f s of the timed window", process.ErrInvalid,
+			records, seconds)
 	}
 	payload := records * float64(recordBytes)
 	out := map[string]float64{
@@ -162,7 +163,8 @@ func (w *WindowSampler) Values(recordBytes int) (map[string]float64, error) {
 		"broker_rss": float64(w.Last.Brokers.Use.RssBytes),
 	}
 	for i := range min(brokerCPU, len(w.Last.Brokers.Each)) {
-		out[fmt.Sprintf("broker_cpu_%d", i+1)] = 1e6 * (w.Last.Brokers.Each[i].Cpu - w.First.Brokers.Each[i].Cpu) / records
+		cpu := w.Last.Brokers.Each[i].Cpu - w.First.Brokers.Each[i].Cpu
+		out[fmt.Sprintf("broker_cpu_%d", i+1)] = 1e6 * cpu / records
 	}
 	for _, r := range ratios {
 		of, ok := w.delta(r.of)
@@ -184,34 +186,34 @@ func (w *WindowSampler) Values(recordBytes int) (map[string]float64, error) {
 	if w.First.hasDisk && w.Last.hasDisk {
 		out["disk_bytes"] = float64(w.Last.device-w.First.device) / payload
 	}
-	w.taken(out)
+	w.addCPUShares(out)
 	return out, nil
 }
 
-// taken adds the shares of the machine's CPU time that neither the brokers nor the load had.
-func (w *WindowSampler) taken(out map[string]float64) {
+// addCPUShares adds the shares of the machine's CPU time that other processes used and that the hypervisor stole.
+func (w *WindowSampler) addCPUShares(out map[string]float64) {
 	from, to := &w.First.machine, &w.Last.machine
 	if to.TotalTicks <= from.TotalTicks {
-		return // a machine that does not tell
+		return // the machine does not report CPU ticks
 	}
 	total := float64(to.TotalTicks - from.TotalTicks)
 	stolen := float64(to.StealTicks - from.StealTicks)
 	busy := total - stolen - float64(to.IdleTicks-from.IdleTicks)
 	own := w.Last.Brokers.Use.Cpu - w.First.Brokers.Use.Cpu + w.Last.client.Cpu - w.First.client.Cpu
-	out[conclusion.ValueOther], out[conclusion.ValueStolen] = max(0, busy-machine.TicksPerSecond*own)/total, stolen/total
+	out[conclusion.ValueOther] = max(0, busy-machine.TicksPerSecond*own) / total
+	out[conclusion.ValueStolen] = stolen / total
 }
 
-// delta is how far a counter of the brokers moved; false if they do not have it.
+// delta returns the increase of a broker counter during the window, or false if the brokers do not export it.
 func (w *WindowSampler) delta(name string) (float64, bool) {
 	from, ok := w.First.Brokers.Seen[name]
 	to, ok2 := w.Last.Brokers.Seen[name]
 	return to - from, ok && ok2
 }
 
-// Phase says what the WAL did besides appending: whether it wrote over recycled
-// segments or over space made beforehand, whether it filled new segments with zeros
-// meanwhile, or went on in space that was only allocated, and whether it moved entries to the
-// partition files (each byte of which is written twice).
+// Phase describes the WAL's activity during the window. It lists whether the WAL zero-filled new segments, wrote to
+// space that was only allocated, wrote to pre-filled space, recycled segments, and moved entries to the partition
+// files. Moved bytes are written twice.
 func (w *WindowSampler) Phase() string {
 	var words []string
 	note := func(word, metric string) {
@@ -229,10 +231,10 @@ func (w *WindowSampler) Phase() string {
 	return strings.Join(words, "+")
 }
 
-// missing names the expected counters that the brokers do not serve; none of brokers that
-// serve no counters at all.
+// missing returns the expected counters that the brokers do not export. It returns none if the brokers export no
+// counters at all.
 func (w *WindowSampler) missing() []string {
 	seen := w.Last.Brokers.Seen
-	return slices.DeleteFunc([]string{MetricSyncs, MetricWritten, MetricSubmitted, MetricEntries, MetricBatches, MetricObjects},
-		func(name string) bool { _, ok := seen[name]; return ok || len(seen) == 0 })
+	expected := []string{MetricSyncs, MetricWritten, MetricSubmitted, MetricEntries, MetricBatches, MetricObjects}
+	return slices.DeleteFunc(expected, func(name string) bool { _, ok := seen[name]; return ok || len(seen) == 0 })
 }

@@ -1,5 +1,3 @@
-// Package labtest has what tests of the lab share: brokers and peers that the test binary
-// plays, small repositories, and recorded results.
 package labtest
 
 import (
@@ -36,30 +34,31 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// The test binary plays dyno: started with "up" it is a cluster of fake brokers
-// in one process, with "child" a measuring child. Under the name of dyno-peers it
-// plays that.
+// The test binary acts as a fake dyno. With the argument "up" it runs a cluster of fake brokers in one process, and
+// with "child" it is a measuring child. If it is invoked as dyno-peers, it fakes that program.
 const (
-	FakeEnv = "DYNO_BENCH_FAKE" // how the fake broker behaves
-	markEnv = "DYNO_BENCH_MARK" // names the test whose processes these are
+	FakeEnv = "DYNO_BENCH_FAKE" // selects the behavior of the fake broker
+	markEnv = "DYNO_BENCH_MARK" // identifies the test that started a process
 
 	fakePeersName = "dyno-peers"
 )
 
-// The ways of the fake broker.
+// The behaviors of the fake broker.
 const (
 	FakeGood   = "good"
-	FakeSilent = "silent" // never says that it serves
+	FakeSilent = "silent" // never reports that it is ready
 	FakeBroken = "broken" // exits at once with an error
-	FakeApart  = "apart"  // good, but node 3 holds other bytes
-	FakeDies   = "dies"   // ends by itself once it is asked to take records
-	FakeLoses  = "loses"  // good, but its micro benchmark breaks a promise in a directory of this name, and ends in one called FakeDies
-	FakeHangs  = "hangs"  // a peer whose servers stop to answer
-	FakeOld    = "old"    // knows neither the flags nor the works of today
+	FakeApart  = "apart"  // node 3 reports a different checksum
+	FakeDies   = "dies"   // crashes during the load
+	// FakeLoses has good brokers. Its micro benchmark loses records in a directory named FakeLoses, and crashes in a
+	// directory named FakeDies.
+	FakeLoses = "loses"
+	FakeHangs = "hangs" // a peer whose servers stop responding
+	FakeOld   = "old"   // lacks the current flags and kinds of work
 )
 
-// PlayDyno does not return where the test binary was started as a fake. serve is what
-// a measuring child of dyno does.
+// PlayDyno runs the fake and exits if the test binary was started as a fake. Otherwise it returns. serve is the main
+// function of dyno's measuring child.
 func PlayDyno(serve func(context.Context, io.Writer) error) {
 	way := os.Getenv(FakeEnv)
 	if len(os.Args) < 2 || way == "" {
@@ -85,28 +84,27 @@ func PlayDyno(serve func(context.Context, io.Writer) error) {
 	}
 }
 
-// RemoveDyno takes away what was built for several tests, and ends the test binary.
+// RemoveDyno deletes the programs that were built for the tests, and exits with code.
 func RemoveDyno(code int) {
 	for _, dir := range scratch {
-		_ = os.RemoveAll(dir) // in the temporary directory, where it harms nobody
+		_ = os.RemoveAll(dir) // leftovers in the temporary directory are harmless
 	}
 	os.Exit(code)
 }
 
-// Long skips a test that takes ten seconds or more unless `make test-slow` or `make test-long` runs it. The first finds it by its
-// name, which must say so.
+// Long skips a test that takes ten seconds or more, unless `make test-slow` or `make test-long` runs it. The test's
+// name must start with TestLong, because `make test-slow` selects tests by name.
 func Long(t *testing.T) {
 	t.Helper()
 	if !strings.HasPrefix(t.Name(), "TestLong") {
-		t.Fatal("a long test is named TestLong...: make test-slow would leave it out")
+		t.Fatal("the name of a long test must start with TestLong, or make test-slow does not run it")
 	}
 	if os.Getenv("DYNO_LONG") == "" {
 		t.Skip("takes ten seconds or more: make test-slow runs it")
 	}
 }
 
-// RealDyno is the program itself, built once for the tests that need nodes which
-// can be killed one by one.
+// RealDyno builds the real dyno program once, for tests that need to kill individual nodes.
 var RealDyno = sync.OnceValues(func() (string, error) {
 	dir, err := os.MkdirTemp("", "dyno-bench-test-")
 	if err != nil {
@@ -120,9 +118,9 @@ var RealDyno = sync.OnceValues(func() (string, error) {
 	return bin, nil
 })
 
-var scratch []string // directories of what was built for several tests
+var scratch []string // directories of programs that tests share
 
-// BuildDyno gives the path of the program.
+// BuildDyno returns the path of the real dyno program.
 func BuildDyno(t *testing.T) string {
 	t.Helper()
 	bin, err := RealDyno()
@@ -132,7 +130,7 @@ func BuildDyno(t *testing.T) string {
 	return bin
 }
 
-// fakeChildOf is a measuring child that knows these works.
+// fakeChildOf runs a measuring child that supports the given work, and returns its exit code.
 func fakeChildOf(works map[string]cell.Work) int {
 	in, err := cell.Stdin()
 	if err == nil {
@@ -144,7 +142,7 @@ func fakeChildOf(works map[string]cell.Work) int {
 	return 0
 }
 
-// losesRecords plays a run of the micro benchmark whose node gives back less than it took.
+// losesRecords fakes a run of the micro benchmark that loses records. See FakeLoses.
 func losesRecords(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, error) {
 	var spec micro.Spec
 	if err := errors.Join(json.Unmarshal(raw, &spec), s.Report(struct{}{}), s.Await(ctx)); err != nil {
@@ -159,7 +157,7 @@ func losesRecords(ctx context.Context, raw json.RawMessage, s *cell.Session) (an
 	return micro.Result{Began: time.Now(), Seconds: 1}, nil
 }
 
-// fakePeers is dyno-peers with the same fakes as dyno.
+// fakePeers is a fake dyno-peers that uses the same fake brokers as the fake dyno.
 func fakePeers(how string) int {
 	switch how {
 	case "versions":
@@ -177,7 +175,7 @@ func fakePeers(how string) int {
 	return fakeUp(os.Args[2:])
 }
 
-// PeersLink makes the test binary play dyno-peers.
+// PeersLink returns a symlink through which the test binary acts as dyno-peers.
 func PeersLink(t *testing.T) string {
 	t.Helper()
 	exe, err := os.Executable()
@@ -231,13 +229,13 @@ func fakeUp(args []string) int {
 }
 
 const (
-	// FakeHadSettings is the file that a broker leaves in its data when it got settings.
+	// FakeHadSettings is the file that a fake broker creates in its data directory if it was given settings.
 	FakeHadSettings = "settings"
-	// FakeArm is what the nodes of the one slow arm are told that fakes play.
+	// FakeArm holds the node settings of the only slow arm that the fakes support.
 	FakeArm = "experiment:\n  only_to_measure: true\n  batch: timer\n"
 )
 
-// checkSettings demands the settings of an arm that fakes play: a slow one, or gRPC with TLS.
+// checkSettings returns an error unless the settings are those of FakeArm or of gRPC with TLS.
 func checkSettings(settings, transport, had string) error {
 	text, err := os.ReadFile(settings)
 	if err == nil && string(text) != FakeArm && (transport != "grpc" || !strings.Contains(string(text), "peer_tls")) {
@@ -246,7 +244,7 @@ func checkSettings(settings, transport, had string) error {
 	return errors.Join(err, os.WriteFile(had, nil, 0o600))
 }
 
-// fakeNodes serves as that many nodes from port on, until it is told to stop.
+// fakeNodes serves the given number of nodes on consecutive ports until it receives a signal on stop.
 func fakeNodes(way string, port, nodes int, stop <-chan os.Signal) error {
 	ports := make([]int, nodes)
 	for i := range ports {
@@ -263,7 +261,8 @@ func fakeNodes(way string, port, nodes int, stop <-chan os.Signal) error {
 	layout := engine.ClusterStatus{Partitions: []engine.PartitionLayout{{Topic: process.LoadTopic, Leader: 1}}}
 	for i := range ports {
 		id := ids.NodeID(i + 1)
-		layout.Brokers = append(layout.Brokers, engine.BrokerStatus{Node: id, Admin: fmt.Sprintf("127.0.0.1:%d", ports[i]+2*process.RaftOffset)})
+		layout.Brokers = append(layout.Brokers,
+			engine.BrokerStatus{Node: id, Admin: fmt.Sprintf("127.0.0.1:%d", ports[i]+2*process.RaftOffset)})
 		layout.Partitions[0].Replicas = append(layout.Partitions[0].Replicas, id)
 	}
 	for i, p := range ports {
@@ -273,10 +272,12 @@ func fakeNodes(way string, port, nodes int, stop <-chan os.Signal) error {
 		}
 		counted := new(atomic.Int64)
 		if i == 0 {
-			counted = &requests // the counters of one node are those of all
+			counted = &requests // the first node reports the counters of the whole cluster
 		}
-		go func() { _ = http.Serve(admin, fakeAdmin(counted, ids.NodeID(i+1), way, &layout)) }() // ends with the process
-		list = append(list, process.Node{ID: i + 1, PID: os.Getpid(), Kafka: fmt.Sprintf("127.0.0.1:%d", p), Admin: admin.Addr().String()})
+		// ends with the process
+		go func() { _ = http.Serve(admin, fakeAdmin(counted, ids.NodeID(i+1), way, &layout)) }()
+		list = append(list, process.Node{ID: i + 1, PID: os.Getpid(), Kafka: fmt.Sprintf("127.0.0.1:%d", p),
+			Admin: admin.Addr().String()})
 	}
 	line, err := json.Marshal(map[string]any{"bootstrap": strings.Join(fake.ListenAddrs(), ","), "nodes": list})
 	if err != nil {
@@ -287,8 +288,7 @@ func fakeNodes(way string, port, nodes int, stop <-chan os.Signal) error {
 	return nil
 }
 
-// slowDown gives the fake a service time, so long that the generator is never the
-// bottleneck, and counts produce requests.
+// slowDown counts produce requests and delays them long enough that the generator is never the bottleneck.
 func slowDown(cluster *kfake.Cluster, way string, requests *atomic.Int64) {
 	const service = 200 * time.Millisecond
 	cluster.ControlKey(int16(kmsg.Produce), func(kmsg.Request) (kmsg.Response, error, bool) {
@@ -302,18 +302,22 @@ func slowDown(cluster *kfake.Cluster, way string, requests *atomic.Int64) {
 	})
 }
 
-// fakeAdmin serves counters that move with the produce requests, and a partition whose
-// replicas are the same, or not.
+// fakeAdmin serves counters that grow with the number of produce requests, and the checksums of one partition.
 func fakeAdmin(requests *atomic.Int64, id ids.NodeID, way string, layout *engine.ClusterStatus) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, _ *http.Request) {
 		n := requests.Load()
-		fmt.Fprintf(w, "%s %d\n%s %d\n%s %d\n%s %d\n", lab.MetricProposals, n, lab.MetricProposed, 4*n, lab.MetricPolls, 0, lab.MetricMutexWait, n)
-		fmt.Fprintf(w, "# TYPE %s counter\n%s %d\n%s{part=\"a\"} %d\n%s{part=\"b\"} %d\n%s %d\n%s %d\n%s %d\n%s %d\n%s %d\n",
-			lab.MetricSyncs, lab.MetricSyncs, n, lab.MetricWritten, 1000*n, lab.MetricWritten, 100*n, lab.MetricSubmitted, 1000*n,
+		fmt.Fprintf(w, "%s %d\n%s %d\n%s %d\n%s %d\n", lab.MetricProposals, n, lab.MetricProposed, 4*n, lab.MetricPolls,
+			0, lab.MetricMutexWait, n)
+		fmt.Fprintf(w,
+			"# TYPE %s counter\n%s %d\n%s{part=\"a\"} %d\n%s{part=\"b\"} %d\n%s %d\n%s %d\n%s %d\n%s %d\n%s %d\n",
+			lab.MetricSyncs, lab.MetricSyncs, n, lab.MetricWritten, 1000*n, lab.MetricWritten, 100*n,
+			lab.MetricSubmitted, 1000*n,
 			lab.MetricEntries, 3*n, lab.MetricReused, n, lab.MetricBatches, 2*n, lab.MetricObjects, 3*n)
 	})
-	mux.HandleFunc("GET /cluster", func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(layout) })
+	mux.HandleFunc("GET /cluster", func(w http.ResponseWriter, _ *http.Request) {
+		_ = json.NewEncoder(w).Encode(layout)
+	})
 	mux.HandleFunc("GET /checksum", func(w http.ResponseWriter, _ *http.Request) {
 		sum := engine.Checksum{Node: id, Topic: process.LoadTopic, CRC32C: 7}
 		if way == FakeApart && id == 3 {
@@ -334,8 +338,8 @@ func flagValue(args []string, name string) string {
 	return ""
 }
 
-// FakeLab makes options for a lab of its own with the fake broker. The test fails if a process
-// of it is alive when it ends.
+// FakeLab returns options for an isolated lab that uses the fake broker. The test fails if any of the lab's processes
+// outlives it.
 func FakeLab(t *testing.T, way string) lab.Options {
 	t.Helper()
 	t.Setenv(FakeEnv, way)
@@ -354,7 +358,7 @@ func FakeLab(t *testing.T, way string) lab.Options {
 	return opt
 }
 
-// alive lists the processes other than this one whose environment holds mark.
+// alive lists the processes, other than this one, whose environment contains mark.
 func alive(mark string) []string {
 	var found []string
 	paths, _ := filepath.Glob("/proc/[0-9]*/environ")
@@ -368,7 +372,7 @@ func alive(mark string) []string {
 	return found
 }
 
-// EmptyOrGone fails the test if a lab left something in its directory.
+// EmptyOrGone fails the test if dir exists and is not empty.
 func EmptyOrGone(t *testing.T, dir string) {
 	t.Helper()
 	left, err := os.ReadDir(dir)
@@ -377,16 +381,15 @@ func EmptyOrGone(t *testing.T, dir string) {
 	}
 }
 
-// script is an admin address that gives each page's answers in turn, the last one
-// for ever.
+// script is a fake admin server. It returns the responses for each path in order, and then repeats the last response.
 type script struct {
 	mu    sync.Mutex
 	pages map[string][]string // guarded by mu
 	Asked map[string]int      // guarded by mu
 }
 
-// scripts are those of a cluster, by address. No byte goes over a network, so that a test can have
-// a clock of its own.
+// scripts maps the admin addresses of a cluster to their scripts. It uses no network, so tests can run with a fake
+// clock.
 type scripts map[string]*script
 
 func (all scripts) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -401,10 +404,10 @@ func (all scripts) RoundTrip(r *http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader(answers[0]))}, nil
 }
 
-// Scripted is a cluster whose nodes have the process of the test, and the pages given for each.
+// Scripted returns a cluster whose nodes serve the given admin pages. All nodes have the pid of the test.
 func Scripted(t *testing.T, pages ...map[string][]string) (*process.Cluster, []*script, *http.Client) {
 	t.Helper()
-	c, list, byAddress := &process.Cluster{Again: make([]*process.Process, len(pages))}, []*script{}, scripts{}
+	c, list, byAddress := &process.Cluster{Restarted: make([]*process.Process, len(pages))}, []*script{}, scripts{}
 	for i, p := range pages {
 		n := process.Node{ID: i + 1, PID: os.Getpid(), Admin: fmt.Sprintf("node-%d", i+1)}
 		list = append(list, &script{pages: p, Asked: map[string]int{}})

@@ -1,3 +1,3 @@
-// Package labtest has what tests of the lab share: brokers and peers that the test binary
-// plays, small repositories, and recorded results.
+// Package labtest provides helpers for the lab's tests: fake brokers and peers that run in the test binary, small Git
+// repositories, and recorded results.
 package labtest

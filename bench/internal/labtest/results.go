@@ -18,7 +18,7 @@ import (
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// WriteLog makes a latency.hlog of n seconds with known values.
+// WriteLog writes a latency.hlog that covers the given number of seconds with known values.
 func WriteLog(t *testing.T, path string, seconds int) {
 	t.Helper()
 	f, err := os.Create(path)
@@ -50,8 +50,7 @@ func WriteLog(t *testing.T, path string, seconds int) {
 	}
 }
 
-// The results that reports are drawn from in tests are the repository's own, with what
-// they lack put in.
+// Report tests use the repository's recorded results, extended with any features that those results lack.
 
 func CopyFile(t *testing.T, from, to string) {
 	t.Helper()
@@ -61,7 +60,7 @@ func CopyFile(t *testing.T, from, to string) {
 	}
 }
 
-// recorded copies files of a recorded result below root, and returns their directory.
+// recorded copies files of a recorded result into root, and returns the directory of the copy.
 func recorded(t *testing.T, root, id string, files ...string) string {
 	t.Helper()
 	dir := filepath.Join(root, "results", id)
@@ -71,7 +70,7 @@ func recorded(t *testing.T, root, id string, files ...string) string {
 	return dir
 }
 
-// RecordedLoad is a load of three brokers, with a profile.
+// RecordedLoad creates the result of a load on three brokers, with a profile.
 func RecordedLoad(t *testing.T, root string) string {
 	t.Helper()
 	const id = "20261126.01-produce"
@@ -88,7 +87,7 @@ func RecordedLoad(t *testing.T, root string) string {
 	return recorded(t, root, id, files...)
 }
 
-// StoreProfile writes a CPU profile of stacks, outermost first, and their ns.
+// StoreProfile writes a CPU profile. stacks maps each stack, outermost frame first, to its time in ns.
 func StoreProfile(t *testing.T, path string, stacks map[string]int64) {
 	t.Helper()
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
@@ -104,7 +103,7 @@ func StoreProfile(t *testing.T, path string, stacks map[string]int64) {
 	}
 }
 
-// RecordedExperiment has producers, paths, factors, and words that could be taken for markup.
+// RecordedExperiment creates an experiment result with producers, paths, factors, and text that needs HTML escaping.
 func RecordedExperiment(t *testing.T, root string) string {
 	t.Helper()
 	dir := recorded(t, root, "20261127.14-rwlock", record.RunFile)
@@ -117,28 +116,31 @@ func RecordedExperiment(t *testing.T, root string) string {
 	return dir
 }
 
-// RecordedComparison has a metric that is worse, one that is better, a function that got
-// slower with its profiles, and the counters of a replay.
+// RecordedComparison creates a comparison result. It has a regressed metric, an improved metric, a slower function with
+// its profiles, and replay counters.
 func RecordedComparison(t *testing.T, root string) string {
 	t.Helper()
 	const id = "20261220.06-compare-micro"
 	dir := recorded(t, root, id, record.RunFile, conclusion.VerdictFile)
-	CopyFile(t, filepath.Join("..", "labtest", "testdata", conclusion.CountersFile), filepath.Join(dir, conclusion.CountersFile))
+	CopyFile(t, filepath.Join("..", "labtest", "testdata", conclusion.CountersFile),
+		filepath.Join(dir, conclusion.CountersFile))
 	v, err := report.ReadVerdict(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	v.Redone, v.Decision.Findings[3].Improved = 1, true
-	v.Attribution.Total.Head = 1.02 * v.Attribution.Total.Base // in which the function is a small part
+	v.Attribution.Total.Head = 1.02 * v.Attribution.Total.Base // so that the function is a small part of the total
 	if err := v.Write(filepath.Join(dir, conclusion.VerdictFile)); err != nil {
 		t.Fatal(err)
 	}
-	StoreProfile(t, filepath.Join(root, "profiles", id, conclusion.BaseProfile), map[string]int64{"dyno/toy.work": 90, "dyno/toy.slow": 1})
-	StoreProfile(t, filepath.Join(root, "profiles", id, conclusion.HeadProfile), map[string]int64{"dyno/toy.work": 90, "dyno/toy.slow": 3})
+	StoreProfile(t, filepath.Join(root, "profiles", id, conclusion.BaseProfile),
+		map[string]int64{"dyno/toy.work": 90, "dyno/toy.slow": 1})
+	StoreProfile(t, filepath.Join(root, "profiles", id, conclusion.HeadProfile),
+		map[string]int64{"dyno/toy.work": 90, "dyno/toy.slow": 3})
 	return dir
 }
 
-// Sustained is a made-up experiment with ten minutes of throughput of two systems, for large and for small records.
+// Sustained creates a synthetic experiment result with ten minutes of throughput for two systems and two record sizes.
 func Sustained(t *testing.T, root string) string {
 	t.Helper()
 	dir := recorded(t, root, "20261220.02-kafka", record.RunFile)
@@ -170,7 +172,7 @@ func Sustained(t *testing.T, root string) string {
 	return dir
 }
 
-// RewriteRun rewrites a result's run.json, as if it had been another one.
+// RewriteRun applies edit to a result's run.json.
 func RewriteRun(t *testing.T, dir string, edit func(*record.Run)) {
 	t.Helper()
 	run, err := record.Open(dir)
@@ -187,7 +189,7 @@ func RewriteRun(t *testing.T, dir string, edit func(*record.Run)) {
 	}
 }
 
-// DrawnReport draws a report and returns its text.
+// DrawnReport renders a report and returns its HTML.
 func DrawnReport(t *testing.T, dir, other string) string {
 	t.Helper()
 	path, err := report.WriteReportAgainst(dir, other)
@@ -201,7 +203,7 @@ func DrawnReport(t *testing.T, dir, other string) string {
 	return string(raw)
 }
 
-// ArmRun is a run of arms with the same throughput in each repetition.
+// ArmRun returns a run in which all repetitions of an arm have the given throughput.
 func ArmRun(throughput map[string]float64, params func(name string) map[string]string) *record.Run {
 	run := &record.Run{Units: slices.Concat(lab.LoadUnits, conclusion.UnitsOf("lookup"))}
 	for name, v := range throughput {

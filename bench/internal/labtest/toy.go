@@ -23,7 +23,7 @@ import (
 	"dyno/internal/gittest"
 )
 
-// ToyMain says its one constant and waits until it is let go.
+// ToyMain is a program that prints its cost and then waits until stdin is closed.
 const ToyMain = `package main
 
 import "os"
@@ -36,8 +36,8 @@ func main() {
 }
 `
 
-// ToyRepo makes a repository of four commits: base, one that edits comments, one that
-// costs more, and one that does not build.
+// ToyRepo creates a repository with four commits: base, one that only edits comments, one that costs more, and one that
+// does not build.
 func ToyRepo(t *testing.T) *gittest.Repo {
 	t.Helper()
 	dir, err := linkOnce()
@@ -48,7 +48,8 @@ func ToyRepo(t *testing.T) *gittest.Repo {
 	r := gittest.New(t)
 	r.Write("go.mod", "module toy\n\ngo 1.26\n")
 	for _, c := range [][2]string{
-		{"base", ToyMain}, {"comments", "// What this is.\n" + ToyMain}, {"slower", strings.ReplaceAll(ToyMain, "100", "110")},
+		{"base", ToyMain}, {"comments", "// What this is.\n" + ToyMain},
+		{"slower", strings.ReplaceAll(ToyMain, "100", "110")},
 		{"broken", strings.ReplaceAll(ToyMain, "cost)", "nought)")},
 	} {
 		r.Write("toy/main.go", c[1])
@@ -57,8 +58,8 @@ func ToyRepo(t *testing.T) *gittest.Repo {
 	return r
 }
 
-// linkOnce is the directory of a go that keeps each toy it has linked, as tests would
-// spend most of their time with making the same few again.
+// linkOnce returns a directory with a wrapper for the go command that caches each linked toy program. Without the
+// cache, tests would spend most of their time relinking the same few programs.
 var linkOnce = sync.OnceValues(func() (string, error) {
 	dir, err := os.MkdirTemp("", "dyno-toys-")
 	if err != nil {
@@ -78,13 +79,13 @@ kept='%[2]s'/$({ echo "$4 $5"; cat toy/*.go; } | cksum | tr ' ' -)
 `, tool, dir), 0o755)
 })
 
-// ToyBenchmark runs the toy program: what it says, give or take a little, is what it
-// costs. In a profile all of it beyond 90 is spent in one function.
+// ToyBenchmark runs the toy program and reports the printed cost plus a little noise. Its profiles attribute all cost
+// above 90 to one function.
 type ToyBenchmark struct {
 	Runs    []paired.Turn
-	Beside  int  // runs that are handed over together; 0: one
-	Swapped bool // the second run of a block is of the first one's program
-	// Fault is told of what came out of the nth run, from 1, and may change it.
+	Beside  int  // number of concurrent runs; 0 means 1
+	Swapped bool // the second run of a block uses the program of the first run
+	// Fault, if set, is called with the outcome of the nth run, counting from 1, and may modify the outcome.
 	Fault func(n int, t paired.Turn, out *paired.Outcome) error
 
 	t     *testing.T
@@ -100,7 +101,8 @@ func (l *ToyBenchmark) Metrics() []gate.Metric {
 	return []gate.Metric{{Name: "cost", Effect: 0.02, Bound: 0.05}}
 }
 func (l *ToyBenchmark) Columns() []conclusion.Column {
-	return []conclusion.Column{{Name: "cost", Label: "cost of the toy", Scale: 1, Form: "%.1f"}, {Name: "beside", Label: "printed only", Scale: 1, Form: "%.0f"}}
+	return []conclusion.Column{{Name: "cost", Label: "cost of the toy", Scale: 1, Form: "%.1f"},
+		{Name: "beside", Label: "printed only", Scale: 1, Form: "%.0f"}}
 }
 func (l *ToyBenchmark) Units() []record.Unit {
 	return []record.Unit{{Name: "cost", Unit: "units", Better: "lower"}, {Name: "beside", Unit: "B"}}
@@ -110,10 +112,11 @@ func (l *ToyBenchmark) Probe(context.Context, *benchmark.Program, string, uint64
 	return map[string]float64{"rate": 7}, nil
 }
 
-func (l *ToyBenchmark) Run(ctx context.Context, runs []benchmark.Run, which func(int) (string, error)) (outs []paired.Outcome, err error) {
+func (l *ToyBenchmark) Run(ctx context.Context, runs []benchmark.Run,
+	programOf func(int) (string, error)) (outs []paired.Outcome, err error) {
 	for _, r := range runs {
 		began := time.Now()
-		out, err := l.once(ctx, r, which)
+		out, err := l.once(ctx, r, programOf)
 		if err != nil {
 			return nil, err
 		}
@@ -123,24 +126,28 @@ func (l *ToyBenchmark) Run(ctx context.Context, runs []benchmark.Run, which func
 	return outs, nil
 }
 
-func (l *ToyBenchmark) once(ctx context.Context, r benchmark.Run, which func(int) (string, error)) (out paired.Outcome, err error) {
+func (l *ToyBenchmark) once(ctx context.Context, r benchmark.Run,
+	programOf func(int) (string, error)) (out paired.Outcome, err error) {
 	l.Runs = append(l.Runs, r.Turn)
 	if err := os.Remove(r.Dir); err != nil || r.Turn.Load["rate"] != 7 { // only an empty directory can be removed
-		return out, fmt.Errorf("a directory that is not fresh, or the load %v: %w", r.Turn.Load, err)
+		return out, fmt.Errorf("run directory is not empty, or load %v is wrong: %w", r.Turn.Load, err)
 	}
 	if r.Turn.Place != 2 || !l.Swapped {
 		l.last = r.Program
 	}
-	cost, hash, err := ToyRun(ctx, l.last.Path, which)
+	cost, hash, err := ToyRun(ctx, l.last.Path, programOf)
 	if err != nil {
 		return out, err
 	}
 	noisy := func(cost, by float64) float64 { return cost * (1 + by*l.noise.NormFloat64()) }
-	out = paired.Outcome{Program: hash, Status: paired.OK, Values: map[string]float64{"cost": noisy(cost, 0.002), "beside": 3}}
+	out = paired.Outcome{Program: hash, Status: paired.OK,
+		Values: map[string]float64{"cost": noisy(cost, 0.002), "beside": 3}}
 	if r.Profile != nil {
 		out.Values = map[string]float64{benchmark.ValueProfiled: cost}
 		for process := range 2 {
-			StoreProfile(l.t, r.Profile.File(r.Dir, process+1), map[string]int64{"dyno/toy.work": int64(1e9 * noisy(90, 0.01)), "dyno/toy.slow": int64(1e9 * noisy(cost-90, 0.01))})
+			StoreProfile(l.t, r.Profile.File(r.Dir, process+1),
+				map[string]int64{"dyno/toy.work": int64(1e9 * noisy(90, 0.01)),
+					"dyno/toy.slow": int64(1e9 * noisy(cost-90, 0.01))})
 		}
 	}
 	if l.Fault != nil {
@@ -149,8 +156,9 @@ func (l *ToyBenchmark) once(ctx context.Context, r benchmark.Run, which func(int
 	return out, err
 }
 
-// ToyRun asks a toy program what it costs, and which what is running then.
-func ToyRun(ctx context.Context, path string, which func(int) (string, error)) (cost float64, hash string, err error) {
+// ToyRun runs a toy program and returns its cost and the hash that programOf reports for the process.
+func ToyRun(ctx context.Context, path string,
+	programOf func(int) (string, error)) (cost float64, hash string, err error) {
 	cmd := exec.CommandContext(ctx, path)
 	stdin, err := cmd.StdinPipe()
 	if err != nil {
@@ -164,14 +172,13 @@ func ToyRun(ctx context.Context, path string, which func(int) (string, error)) (
 		return 0, "", err
 	}
 	_, readErr := fmt.Fscan(stderr, &cost)
-	hash, err = which(cmd.Process.Pid)
+	hash, err = programOf(cmd.Process.Pid)
 	stdin.Close()
 	return cost, hash, errors.Join(readErr, err, cmd.Wait(), ctx.Err())
 }
 
-// ToyCompare prepares a comparison of the toy's commits that judges after one
-// block and a null block, with a benchmark that runs them. Nothing that was built or run
-// may be left as the test ends.
+// ToyCompare prepares a comparison of the toy's commits that is judged after one block and one null block. The test
+// fails if a build or a process is left behind.
 func ToyCompare(t *testing.T, repo *gittest.Repo, head string) (lab.Options, compare.Comparison, *ToyBenchmark) {
 	t.Helper()
 	opt := FakeLab(t, FakeGood)
@@ -188,11 +195,12 @@ func ToyCompare(t *testing.T, repo *gittest.Repo, head string) (lab.Options, com
 	}, l
 }
 
-// Undecided is a judge without an opinion, after the first interim analysis.
+// Undecided is a judge that returns Inconclusive at the first interim analysis.
 func Undecided(r gate.Rule, e *gate.Evidence) (*gate.Decision, error) {
 	if need := r.Slots(r.Looks[0]) - gate.Counted(e.Blocks); need > 0 {
 		return &gate.Decision{Verdict: gate.Continue, Need: gate.Need{Blocks: need}}, nil
 	}
 	return &gate.Decision{Verdict: gate.Inconclusive, Reason: "seen enough", Rule: r, Look: 1,
-		Findings: []gate.Finding{{Metric: "cost", Change: 0.1, Low: 0.09, High: 0.11, Detectable: 0.03, Nulls: []float64{0.001}}}}, nil
+		Findings: []gate.Finding{{Metric: "cost", Change: 0.1, Low: 0.09, High: 0.11, Detectable: 0.03,
+			Nulls: []float64{0.001}}}}, nil
 }

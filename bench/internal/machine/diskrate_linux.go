@@ -22,7 +22,7 @@ const (
 // Rates are the sequential rates of a disk, in MB/s.
 type Rates struct {
 	Write  float64 // with one sync at the end
-	Synced float64 // of writes with a sync after every 4 MiB
+	Synced float64 // with a sync after every 4 MiB
 	Read   float64
 }
 

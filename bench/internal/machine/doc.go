@@ -1,4 +1,4 @@
-// Package machine describes the machine that a run is taken on (environment.go), measures what
-// equal descriptions may hide (probe.go), and waits until it is quiet (quiet.go). A probe of
-// the loopback has a goroutine that echoes, and waits for it.
+// Package machine describes the machine on which a run is measured (environment.go), probes for speed differences that
+// the description does not show (probe.go), and waits until the machine is idle (quiet.go). The loopback probe starts
+// an echo goroutine and waits for it to exit.
 package machine

@@ -16,11 +16,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Environment is where and under what conditions a run was taken. Fields that
-// the machine does not tell are empty, never guessed.
+// Environment describes the machine and the conditions of a run. A field is empty if the machine does not report its
+// value.
 type Environment struct {
-	// Fingerprint names the machine: a hash of Facts. Equal fingerprints with
-	// similar Probes may be compared.
+	// Fingerprint is a hash of Facts that identifies the machine. Two results are comparable if they have the same
+	// fingerprint and similar Probes.
 	Fingerprint string    `json:"fingerprint"`
 	Facts       Facts     `json:"facts"`
 	Go          GoFacts   `json:"go"`
@@ -29,7 +29,7 @@ type Environment struct {
 	After       Pressures `json:"after"`
 }
 
-// Facts stay the same from run to run on one machine.
+// Facts are the properties of a machine that do not change between runs.
 type Facts struct {
 	Kernel       string `json:"kernel"`
 	Arch         string `json:"arch"`
@@ -39,7 +39,7 @@ type Facts struct {
 	Virtual      bool   `json:"virtual"`    // the CPU reports a hypervisor
 	Filesystem   string `json:"filesystem"` // of the data directory
 	MountOptions string `json:"mount_options"`
-	WriteCache   string `json:"write_cache"` // of its block device: "write back", "write through"
+	WriteCache   string `json:"write_cache"` // mode of the block device: "write back" or "write through"
 	Scheduler    string `json:"scheduler"`
 	Rotational   string `json:"rotational"`
 	Governor     string `json:"governor"`
@@ -54,22 +54,22 @@ type GoFacts struct {
 	GOMEMLIMIT string `json:"gomemlimit"`
 }
 
-// Pressures say how busy the machine was at one moment: PSI "some" averages over
-// 10 s in percent, and CPU time counters since boot in clock ticks.
+// Pressures is a snapshot of the machine's load. It holds the 10-second PSI "some" averages in percent, and the CPU
+// time counters since boot in clock ticks.
 type Pressures struct {
 	CPUSome10    float64 `json:"cpu_some_avg10"`
 	IOSome10     float64 `json:"io_some_avg10"`
 	MemorySome10 float64 `json:"memory_some_avg10"`
 	Load1        float64 `json:"load1"`
 	StealTicks   uint64  `json:"steal_ticks"`
-	IdleTicks    uint64  `json:"idle_ticks"` // waiting for a disk included
+	IdleTicks    uint64  `json:"idle_ticks"` // includes iowait
 	TotalTicks   uint64  `json:"total_ticks"`
 }
 
 // TicksPerSecond is USER_HZ, 100 on every Linux port Go supports (proc_stat(5)).
 const TicksPerSecond = 100
 
-// StealShare is the share of CPU time the hypervisor took between two moments.
+// StealShare returns the share of CPU time that the hypervisor stole between Before and After.
 func (e *Environment) StealShare() float64 {
 	total := e.After.TotalTicks - e.Before.TotalTicks
 	if total == 0 || e.After.TotalTicks < e.Before.TotalTicks {
@@ -78,9 +78,8 @@ func (e *Environment) StealShare() float64 {
 	return float64(e.After.StealTicks-e.Before.StealTicks) / float64(total)
 }
 
-// Capture describes the machine and the file system dir lies on. It reads /proc
-// and /sys only; probes are a separate step because they cost time. Nothing it
-// returns names the host or a path.
+// Capture describes the machine and the file system that contains dir. It only reads /proc and /sys; Probe is a
+// separate step because it takes time. The result contains no host name or path.
 func Capture(dir string) (Environment, error) {
 	var env Environment
 	fs, err := filesystemOf(dir)
@@ -88,14 +87,14 @@ func Capture(dir string) (Environment, error) {
 		return env, fmt.Errorf("capture environment: %w", err)
 	}
 	env.Facts = Facts{
-		Kernel: line("/proc/sys/kernel/osrelease"), Arch: runtime.GOARCH,
+		Kernel: readLine("/proc/sys/kernel/osrelease"), Arch: runtime.GOARCH,
 		CPU: cmp.Or(cpuField("model name"), cpuField("CPU part")), Cores: runtime.NumCPU(),
 		MemoryMiB: memoryMiB(), Virtual: strings.Contains(cpuField("flags"), "hypervisor"),
 		Filesystem: fs.kind, MountOptions: fs.options,
-		WriteCache: fs.queue("write_cache"), Scheduler: chosen(fs.queue("scheduler")),
+		WriteCache: fs.queue("write_cache"), Scheduler: activeOption(fs.queue("scheduler")),
 		Rotational:  fs.queue("rotational"),
-		Governor:    line("/sys/devices/system/cpu/cpu0/cpufreq/scaling_governor"),
-		ClockSource: line("/sys/devices/system/clocksource/clocksource0/current_clocksource"),
+		Governor:    readLine("/sys/devices/system/cpu/cpu0/cpufreq/scaling_governor"),
+		ClockSource: readLine("/sys/devices/system/clocksource/clocksource0/current_clocksource"),
 	}
 	env.Go = GoFacts{
 		Version: runtime.Version(), GOMAXPROCS: runtime.GOMAXPROCS(0),
@@ -107,18 +106,18 @@ func Capture(dir string) (Environment, error) {
 	return env, nil
 }
 
-// Fingerprint is the same for the same facts.
+// Fingerprint returns a short hash of the facts.
 func (f Facts) Fingerprint() string {
 	raw, err := json.Marshal(f)
 	if err != nil {
-		panic(fmt.Sprintf("BUG: facts do not encode: %v", err))
+		panic(fmt.Sprintf("BUG: encode machine facts: %v", err))
 	}
 	sum := sha256.Sum256(raw)
 	return hex.EncodeToString(sum[:6])
 }
 
-// Cautions lists why two results of equal fingerprints should still be compared
-// with care: probes that differ by more than half, another toolchain.
+// Cautions lists reasons for caution when comparing two results that have the same fingerprint: the Go settings differ,
+// or a probe differs by more than a factor of 1.5.
 func (e *Environment) Cautions(other *Environment) []string {
 	var out []string
 	if e.Go != other.Go {
@@ -137,14 +136,14 @@ func (e *Environment) Cautions(other *Environment) []string {
 	return out
 }
 
-// ReadPressures reads the machine's business now; zeros where it does not tell.
+// ReadPressures returns the machine's current load. Values that the kernel does not report are zero.
 func ReadPressures() Pressures {
 	p := Pressures{CPUSome10: PSI("cpu", "avg10"), IOSome10: PSI("io", "avg10"), MemorySome10: PSI("memory", "avg10")}
-	if f := strings.Fields(line("/proc/loadavg")); len(f) > 0 {
+	if f := strings.Fields(readLine("/proc/loadavg")); len(f) > 0 {
 		p.Load1, _ = strconv.ParseFloat(f[0], 64)
 	}
-	fields := strings.Fields(line("/proc/stat"))
-	for i := 1; i < len(fields) && i <= 8; i++ { // user … steal; guest is inside user
+	fields := strings.Fields(readLine("/proc/stat"))
+	for i := 1; i < len(fields) && i <= 8; i++ { // the fields user to steal; guest time is included in user
 		v, _ := strconv.ParseUint(fields[i], 10, 64)
 		p.TotalTicks += v
 		switch i {
@@ -157,10 +156,10 @@ func ReadPressures() Pressures {
 	return p
 }
 
-// PSI is a figure from the line "some" of the pressure file of cpu, io or memory
-// (Documentation/accounting/psi.rst), 0 where the kernel has none.
+// PSI returns a value from the "some" line of the pressure file for cpu, io or memory
+// (Documentation/accounting/psi.rst). It returns 0 if the kernel has no such file.
 func PSI(of, figure string) float64 {
-	_, rest, _ := strings.Cut(line("/proc/pressure/"+of), figure+"=")
+	_, rest, _ := strings.Cut(readLine("/proc/pressure/"+of), figure+"=")
 	word, _, _ := strings.Cut(rest, " ")
 	v, _ := strconv.ParseFloat(word, 64)
 	return v
@@ -176,8 +175,8 @@ func cpuField(name string) string {
 	return ""
 }
 
-// line is the first line of a small file, "" if it cannot be read.
-func line(path string) string {
+// readLine returns the first line of a small file, or "" if the file cannot be read.
+func readLine(path string) string {
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return ""
@@ -186,8 +185,8 @@ func line(path string) string {
 	return strings.TrimSpace(first)
 }
 
-// chosen picks the active word of "none [mq-deadline] kyber".
-func chosen(s string) string {
+// activeOption returns the bracketed word of a list such as "none [mq-deadline] kyber".
+func activeOption(s string) string {
 	if _, rest, ok := strings.Cut(s, "["); ok {
 		word, _, _ := strings.Cut(rest, "]")
 		return word
@@ -195,10 +194,10 @@ func chosen(s string) string {
 	return s
 }
 
-// filesystem is what is known of the file system a directory lies on.
+// filesystem describes the file system that contains a directory.
 type filesystem struct {
 	kind, options string
-	sys           string // its block device below /sys, "" if there is none
+	sys           string // sysfs path of the block device, or "" if there is none
 }
 
 func filesystemOf(dir string) (filesystem, error) {
@@ -212,7 +211,7 @@ func filesystemOf(dir string) (filesystem, error) {
 	if err != nil {
 		return fs, err
 	}
-	// The last line of a device wins: it is the mount on top.
+	// If a device is listed several times, the last line is the topmost mount.
 	for line := range strings.Lines(string(mounts)) {
 		if kind, options, ok := mountLine(line, device); ok {
 			fs.kind, fs.options = kind, options
@@ -222,8 +221,8 @@ func filesystemOf(dir string) (filesystem, error) {
 	return fs, nil
 }
 
-// mountLine reads one line of mountinfo (proc_pid_mountinfo(5)):
-// "36 35 98:0 /sub /mnt rw,noatime master:1 - ext4 /dev/sda1 rw,errors=continue".
+// mountLine parses one line of mountinfo (proc_pid_mountinfo(5)), such as "36 35 98:0 /sub /mnt rw,noatime master:1 -
+// ext4 /dev/sda1 rw,errors=continue".
 func mountLine(text, device string) (kind, options string, ok bool) {
 	left, right, found := strings.Cut(text, " - ")
 	head, tail := strings.Fields(left), strings.Fields(right)
@@ -233,7 +232,7 @@ func mountLine(text, device string) (kind, options string, ok bool) {
 	var kept []string
 	for _, option := range strings.Split(head[5]+","+tail[2], ",") {
 		if key, value, has := strings.Cut(option, "="); has && strings.Contains(value, "/") {
-			option = key + "=…" // paths of overlay layers are nobody's business
+			option = key + "=…" // results are public, so omit paths such as those of overlay layers
 		}
 		if !slices.Contains(kept, option) {
 			kept = append(kept, option)
@@ -242,8 +241,8 @@ func mountLine(text, device string) (kind, options string, ok bool) {
 	return tail[0], strings.Join(kept, ","), true
 }
 
-// blockDevice finds the whole disk of a device number; a partition's queue is
-// that of the disk above it.
+// blockDevice returns the sysfs path of the disk with the given device number. For a partition it returns the parent
+// disk, which has the queue settings.
 func blockDevice(device string) string {
 	path, err := filepath.EvalSymlinks("/sys/dev/block/" + device)
 	if err != nil {
@@ -259,23 +258,23 @@ func (fs filesystem) queue(name string) string {
 	if fs.sys == "" {
 		return ""
 	}
-	return line(filepath.Join(fs.sys, "queue", name))
+	return readLine(filepath.Join(fs.sys, "queue", name))
 }
 
-// DiskWritten is how many bytes the block device under dir has written since
-// boot; ok is false where no device tells.
+// DiskWritten returns the number of bytes written since boot to the block device under dir. ok is false if the device
+// reports no statistics.
 func DiskWritten(dir string) (bytes uint64, ok bool) { return diskBytes(dir, 6) }
 
-// DiskRead is the same for the bytes that the device has read.
+// DiskRead is like DiskWritten, but returns the number of bytes read.
 func DiskRead(dir string) (bytes uint64, ok bool) { return diskBytes(dir, 2) }
 
-// diskBytes reads a count of sectors from a field of the device's statistics.
+// diskBytes reads a sector count from the given field of the device's statistics and converts it to bytes.
 func diskBytes(dir string, field int) (bytes uint64, ok bool) {
 	fs, err := filesystemOf(dir)
 	if err != nil || fs.sys == "" {
 		return 0, false
 	}
-	fields := strings.Fields(line(filepath.Join(fs.sys, "stat")))
+	fields := strings.Fields(readLine(filepath.Join(fs.sys, "stat")))
 	if len(fields) <= field {
 		return 0, false
 	}

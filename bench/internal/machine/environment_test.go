@@ -74,7 +74,7 @@ func TestStealAndCautions(t *testing.T) {
 		t.Errorf("steal %v, want 0.02", s)
 	}
 	if s := then.StealShare(); s != 0 {
-		t.Errorf("steal of nothing: %v", s)
+		t.Errorf("steal share of an empty interval: %v", s)
 	}
 	then.Probes = Probes{SyncWrittenNs: 100, LoopbackNs: 100, CPULoopNs: 100}
 	now.Probes = Probes{SyncWrittenNs: 160, LoopbackNs: 140, CPULoopNs: 60}

@@ -7,7 +7,7 @@ import (
 	"os"
 )
 
-// No lab runs here: what describes a machine compiles, for the results of others are read.
+// The lab runs only on Linux. These stubs let the package compile on other systems, where results can still be read.
 
 func allocate(*os.File, int64) error { return errors.ErrUnsupported }
 

@@ -12,12 +12,12 @@ import (
 	"time"
 )
 
-// Probes are short measurements of the machine itself, medians in ns. They say
-// whether two runs saw the same machine; they are not results.
+// Probes are short measurements of the machine itself, as medians in ns. They show whether the machine was equally fast
+// in two runs. They are not benchmark results.
 type Probes struct {
-	SyncGrowNs      float64 `json:"sync_grow_ns"`      // pwrite 4 KiB + fdatasync, file grows
-	SyncFallocateNs float64 `json:"sync_fallocate_ns"` // into fallocated space
-	SyncWrittenNs   float64 `json:"sync_written_ns"`   // over written space
+	SyncGrowNs      float64 `json:"sync_grow_ns"`      // pwrite of 4 KiB plus fdatasync, extending the file
+	SyncFallocateNs float64 `json:"sync_fallocate_ns"` // the same, into fallocated space
+	SyncWrittenNs   float64 `json:"sync_written_ns"`   // the same, overwriting written space
 	LoopbackNs      float64 `json:"loopback_ns"`       // TCP round trip of one byte
 	CPULoopNs       float64 `json:"cpu_loop_ns"`       // CRC32C over 1 MiB
 }
@@ -30,8 +30,8 @@ const (
 	probeExtent = probeSyncs * probeBlock
 )
 
-// Probe measures the machine for about a tenth of a second, in a file below dir
-// that it removes again. It blocks; call it when nothing else runs.
+// Probe measures the machine, using a temporary file in dir. It blocks for about 100 ms and should be called while the
+// machine is idle.
 func Probe(dir string) (Probes, error) {
 	var p Probes
 	var errs [5]error
@@ -63,7 +63,7 @@ func probeSync(path string, prepare func(*os.File) error) (float64, error) {
 		return 0, err
 	}
 	block := make([]byte, probeBlock)
-	return middle(probeSyncs, func(i int) error {
+	return medianDuration(probeSyncs, func(i int) error {
 		block[0] = byte(i)
 		if _, err := f.WriteAt(block, int64(i)*probeBlock); err != nil {
 			return err
@@ -78,7 +78,7 @@ func probeLoopback() (float64, error) {
 		return 0, err
 	}
 	defer l.Close()
-	echo := make(chan error, 1) // capacity 1: the echo side ends whoever reads it
+	echo := make(chan error, 1) // buffered, so the echo goroutine can exit without a receiver
 	go func() {
 		c, err := l.Accept()
 		if err == nil {
@@ -105,7 +105,7 @@ func roundTrips(c net.Conn) (float64, error) {
 		return 0, err
 	}
 	var b [1]byte
-	return middle(probeTrips, func(int) error {
+	return medianDuration(probeTrips, func(int) error {
 		if _, err := c.Write(b[:]); err != nil {
 			return err
 		}
@@ -118,15 +118,15 @@ func probeCPU() (float64, error) {
 	block := make([]byte, 1<<20)
 	table := crc32.MakeTable(crc32.Castagnoli)
 	var sum uint32
-	return middle(probeLoops, func(int) error {
+	return medianDuration(probeLoops, func(int) error {
 		block[0] = byte(sum)
 		sum = crc32.Update(sum, table, block)
 		return nil
 	})
 }
 
-// middle is the median of how long n steps take, in ns.
-func middle(n int, step func(i int) error) (float64, error) {
+// medianDuration runs step n times and returns the median duration in ns.
+func medianDuration(n int, step func(i int) error) (float64, error) {
 	times := make([]time.Duration, n)
 	for i := range times {
 		start := time.Now()

@@ -9,11 +9,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// FreeBytes is what an ordinary user can still write below dir.
+// FreeBytes returns the space available to an unprivileged user on the file system that contains dir.
 func FreeBytes(dir string) (int64, error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(dir, &st); err != nil {
-		return 0, fmt.Errorf("free space of %s: %w", dir, err)
+		return 0, fmt.Errorf("read free space of %s: %w", dir, err)
 	}
 	return int64(st.Bavail) * int64(st.Bsize), nil
 }
@@ -27,29 +27,28 @@ func SyncFS(dir string) error {
 	return syncFS(f)
 }
 
-// QuietRule says when the machine counts as quiet: the CPU share that is in use
-// over one window, and how long to wait for it.
+// QuietRule defines when the machine counts as idle, and how long to wait for that.
 type QuietRule struct {
-	Share   float64       // of all cores, 0..1
-	Window  time.Duration // one look
+	Share   float64       // maximum CPU utilization over all cores, 0..1
+	Window  time.Duration // length of one sample
 	WaitMax time.Duration
 }
 
 var (
 	DefaultQuiet = QuietRule{Share: 0.15, Window: 300 * time.Millisecond, WaitMax: 5 * time.Second}
-	// AnyLoad waits for nothing.
+	// AnyLoad accepts any CPU utilization.
 	AnyLoad = QuietRule{Share: 1, Window: time.Millisecond, WaitMax: time.Millisecond}
 )
 
-// Between is the rule between two repetitions: a machine that was quiet before
-// the run shows it in one short look, and one that is not is noted, not waited for.
+// Between returns the rule to apply between two repetitions, which has a shorter sample and a shorter wait. One short
+// sample is enough on a machine that was idle before the run. A busy machine only causes a caution.
 func (r QuietRule) Between() QuietRule {
 	r.Window, r.WaitMax = min(r.Window, 150*time.Millisecond), min(r.WaitMax, time.Second)
 	return r
 }
 
-// WaitQuiet waits until nobody else uses the machine, and returns the share that
-// was in use in the last look: above rule.Share if the wait was in vain.
+// WaitQuiet waits until the machine is idle and returns the CPU utilization of the last sample. The utilization exceeds
+// rule.Share if the wait timed out.
 func WaitQuiet(ctx context.Context, rule QuietRule) (float64, error) {
 	deadline := time.Now().Add(rule.WaitMax)
 	for {

@@ -13,11 +13,12 @@ import (
 	"time"
 )
 
-// WriteCertificate makes a certificate for a day, which all nodes of a cluster show and
-// nobody else has signed, and writes a file with it and its key. P-256, as nodes on the internet have.
+// WriteCertificate writes a self-signed certificate and its key to file, for use by all nodes of a cluster. The
+// certificate is valid for a day. It uses P-256, which is typical on the internet.
 func WriteCertificate(file string) error {
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "node"},
-		KeyUsage: x509.KeyUsageDigitalSignature, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour)}
+		KeyUsage: x509.KeyUsageDigitalSignature, NotBefore: time.Now().Add(-time.Hour),
+		NotAfter: time.Now().Add(24 * time.Hour)}
 	var cert, secret []byte
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err == nil {
@@ -27,7 +28,7 @@ func WriteCertificate(file string) error {
 		secret, err = x509.MarshalPKCS8PrivateKey(key)
 	}
 	if err != nil {
-		return fmt.Errorf("make a certificate: %w", err)
+		return fmt.Errorf("create certificate: %w", err)
 	}
 	text := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}),
 		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret})...)

@@ -29,14 +29,16 @@ type Cluster struct {
 
 	dyno []string // program and leading arguments
 	Up   *Process `json:"-"`
-	// Again are the nodes that the lab has started anew, nil for the children of
-	// up; ofUp is how many of those the lab has not ended. up itself ends with its
-	// last child.
-	Again []*Process `json:"-"`
-	ofUp  atomic.Int32
+	// Restarted holds, by node index, the processes that the lab started directly. The entry is nil for a node that is
+	// a child of `dyno up`.
+	Restarted []*Process `json:"-"`
+	// upChildren counts the children of `dyno up` that the lab has not stopped. `dyno up` exits when its last child
+	// exits.
+	upChildren atomic.Int32
 }
 
-// Node is one broker process, as `dyno up --json` tells it, and a peer as far as it has that.
+// Node describes one broker process, as printed by `dyno up --json`. Other systems fill in only the fields that apply
+// to them.
 type Node struct {
 	ID     int    `json:"id"`
 	PID    int    `json:"pid"`
@@ -45,27 +47,26 @@ type Node struct {
 	Admin  string `json:"admin,omitempty"`
 	Config string `json:"config,omitempty"`
 
-	ticks uint64 // of its start: a pid alone may be given out again
+	startTicks uint64 // process start time, which detects pid reuse
 }
 
-// runs says whether a node still is the process that was started.
-func (n *Node) runs() bool {
+// running reports whether the node's process is alive and its pid has not been reused.
+func (n *Node) running() bool {
 	u, err := ReadUsage(n.PID)
-	return err == nil && !u.Ended && u.StartTicks == n.ticks
+	return err == nil && !u.Ended && u.StartTicks == n.startTicks
 }
 
 const (
-	upWait     = 60 * time.Second // from start to the line that says all nodes serve
-	downWait   = 30 * time.Second // a drain with its final sync
-	portFirst  = 21000
-	PortStep   = 10 // nodes per cluster
-	portTries  = 200
-	RaftOffset = 100 // design: Raft on +100, admin on +200
+	startTimeout = 60 * time.Second // from launch until all nodes are ready
+	stopTimeout  = 30 * time.Second // long enough for a drain and the final sync
+	portFirst    = 21000
+	PortStep     = 10 // maximum number of nodes per cluster
+	portTries    = 200
+	RaftOffset   = 100 // the Raft port is the Kafka port + 100, the admin port is the Kafka port + 200
 )
 
-// Start runs `dyno up` with that many nodes on dir, and more arguments
-// where given, and waits until all of them serve. Error: ErrStart with the
-// child's last words.
+// StartCluster runs `dyno up` with the given number of nodes, data directory and extra arguments, and waits until all
+// nodes are ready. If the cluster does not start, the error wraps ErrStart and includes the child's stderr.
 func StartCluster(ctx context.Context, dyno []string, nodes int, dir string, more ...string) (*Cluster, error) {
 	port, err := FreePorts(nodes)
 	if err != nil {
@@ -74,38 +75,37 @@ func StartCluster(ctx context.Context, dyno []string, nodes int, dir string, mor
 	args := append(dyno[1:len(dyno):len(dyno)], "up", "--nodes", strconv.Itoa(nodes),
 		"--data", dir, "--kafka-port", strconv.Itoa(port), "--json")
 	args = append(args, more...)
-	cmd, told := exec.Command(dyno[0], args...), make(chan []byte, 1)
-	cmd.Stdout = &firstLine{told: told}
+	cmd, ready := exec.Command(dyno[0], args...), make(chan []byte, 1)
+	cmd.Stdout = &firstLine{ready: ready}
 	up, err := Launch("the broker", cmd)
 	if err != nil {
 		return nil, err
 	}
 	c := &Cluster{dyno: dyno, Up: up}
-	if err := c.await(ctx, told); err != nil {
+	if err := c.await(ctx, ready); err != nil {
 		return nil, errors.Join(err, c.Stop())
 	}
 	return c, nil
 }
 
-// firstLine tells the first line that is written to it, and takes the rest.
+// firstLine is a writer that sends the first line to a channel and discards the rest.
 type firstLine struct {
-	told chan<- []byte // capacity 1; nil once it is told
-	text []byte
+	ready chan<- []byte // capacity 1; set to nil after the line is sent
+	text  []byte
 }
 
 func (l *firstLine) Write(b []byte) (int, error) {
-	if l.told != nil {
+	if l.ready != nil {
 		l.text = append(l.text, b...)
 		if line, _, whole := bytes.Cut(l.text, []byte("\n")); whole {
-			l.told <- line
-			l.told = nil
+			l.ready <- line
+			l.ready = nil
 		}
 	}
 	return len(b), nil
 }
 
-// SettingsArgs are the arguments of `dyno up` for settings of all nodes, which are
-// written into dir.
+// SettingsArgs writes the node settings to a file in dir and returns the `dyno up` arguments that refer to the file.
 func SettingsArgs(dir, settings string) ([]string, error) {
 	dir, err := filepath.Abs(dir) // a node may have another working directory
 	if err != nil {
@@ -113,59 +113,60 @@ func SettingsArgs(dir, settings string) ([]string, error) {
 	}
 	name := filepath.Join(dir, "settings.yaml")
 	if err := os.WriteFile(name, []byte(settings), 0o600); err != nil {
-		return nil, fmt.Errorf("write settings of the nodes: %w", err)
+		return nil, fmt.Errorf("write node settings: %w", err)
 	}
 	return []string{"--config", name}, nil
 }
 
-// await blocks until the child has said where the nodes listen: all serve then.
-func (c *Cluster) await(ctx context.Context, told <-chan []byte) error {
-	timer := time.NewTimer(upWait)
+// await blocks until `dyno up` prints the node addresses, which it does once all nodes are ready.
+func (c *Cluster) await(ctx context.Context, ready <-chan []byte) error {
+	timer := time.NewTimer(startTimeout)
 	defer timer.Stop()
 	select {
-	case line := <-told:
+	case line := <-ready:
 		if err := json.Unmarshal(line, c); err != nil || c.Bootstrap == "" || len(c.Nodes) == 0 {
-			return fmt.Errorf("%w the broker: it said %.80q instead of where it listens", ErrStart, line)
+			return fmt.Errorf("%w the broker: expected the listen addresses on stdout, got %.80q", ErrStart, line)
 		}
 	case <-c.Up.Exited:
 		exit := cmp.Or(c.Up.Err, errors.New("exit status 0"))
 		return fmt.Errorf("%w the broker (%w); %s", ErrStart, exit, c.Up.LastWords())
 	case <-timer.C:
-		return fmt.Errorf("%w the broker: not ready after %v; %s", ErrStart, upWait, c.Up.LastWords())
+		return fmt.Errorf("%w the broker: not ready after %v; %s", ErrStart, startTimeout, c.Up.LastWords())
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	for i, n := range c.Nodes {
 		u, err := ReadUsage(n.PID)
 		if err != nil {
-			return fmt.Errorf("%w the broker: node %d is gone: %v", ErrStart, n.ID, err)
+			return fmt.Errorf("%w the broker: node %d has exited: %v", ErrStart, n.ID, err)
 		}
-		c.Nodes[i].ticks = u.StartTicks
+		c.Nodes[i].startTicks = u.StartTicks
 	}
-	c.Again = make([]*Process, len(c.Nodes))
-	c.ofUp.Store(int32(len(c.Nodes)))
+	c.Restarted = make([]*Process, len(c.Nodes))
+	c.upChildren.Store(int32(len(c.Nodes)))
 	return nil
 }
 
 // Brokers returns the Kafka addresses of the nodes.
 func (c *Cluster) Brokers() []string { return strings.Split(c.Bootstrap, ",") }
 
-// Stop ends the cluster, all nodes at once, and any node that outlived it. Idempotent.
+// Stop stops all nodes in parallel and kills any node that outlives `dyno up`. It is idempotent.
 func (c *Cluster) Stop() error {
-	endings := make([]error, len(c.Again)+1)
+	endings := make([]error, len(c.Restarted)+1)
 	var wg sync.WaitGroup
-	for i, p := range c.Again {
+	for i, p := range c.Restarted {
 		if p != nil {
-			wg.Go(func() { endings[i] = p.Stop(downWait) })
+			wg.Go(func() { endings[i] = p.Stop(stopTimeout) })
 		}
 	}
-	if err := c.Up.Stop(downWait); c.Again == nil || c.ofUp.Load() > 0 {
-		endings[len(c.Again)] = err // without a child left it has ended, and complained
+	if err := c.Up.Stop(stopTimeout); c.Restarted == nil || c.upChildren.Load() > 0 {
+		// If the lab stopped all of its children, `dyno up` has already exited with an error, which is ignored.
+		endings[len(c.Restarted)] = err
 	}
 	wg.Wait()
 	err := errors.Join(endings...)
 	for _, n := range c.Nodes {
-		if n.runs() && n.PID != c.Up.Cmd.Process.Pid {
+		if n.running() && n.PID != c.Up.Cmd.Process.Pid {
 			err = errors.Join(err, fmt.Errorf("node %d (pid %d) outlived the cluster and was killed", n.ID, n.PID),
 				syscall.Kill(n.PID, syscall.SIGKILL))
 		}
@@ -176,18 +177,18 @@ func (c *Cluster) Stop() error {
 	return nil
 }
 
-// Lost names a node that has ended; "" while all run. The others go on without it. The lab
-// must not have ended one itself.
+// Lost describes a node that has exited, or returns "" if all nodes are running. The cluster keeps running when a node
+// exits. Do not call Lost after stopping a node deliberately.
 func (c *Cluster) Lost() string {
 	for _, n := range c.Nodes {
-		if !n.runs() {
-			return fmt.Sprintf("node %d ended during the run", n.ID)
+		if !n.running() {
+			return fmt.Sprintf("node %d exited during the run", n.ID)
 		}
 	}
 	return ""
 }
 
-// Whole returns an error if a node has ended. See Lost.
+// Whole returns an error if a node has exited. See Lost.
 func (c *Cluster) Whole() error {
 	if lost := c.Lost(); lost != "" {
 		return fmt.Errorf("%s; %s", lost, c.Up.LastWords())
@@ -195,21 +196,21 @@ func (c *Cluster) Whole() error {
 	return nil
 }
 
-// Died reports a broker that ended by itself.
+// Died returns an error if `dyno up` or a restarted node has exited unexpectedly.
 func (c *Cluster) Died() error {
-	for _, p := range c.Again {
+	for _, p := range c.Restarted {
 		if p != nil && p.Ended() && !p.Asked {
-			return fmt.Errorf("%s ended during the run (%v); %s", p.Name, p.Err, p.LastWords())
+			return fmt.Errorf("%s exited during the run (%v); %s", p.Name, p.Err, p.LastWords())
 		}
 	}
-	if c.ofUp.Load() > 0 && c.Up.Ended() {
-		return fmt.Errorf("the broker ended during the run (%v); %s", c.Up.Err, c.Up.LastWords())
+	if c.upChildren.Load() > 0 && c.Up.Ended() {
+		return fmt.Errorf("the broker exited during the run (%v); %s", c.Up.Err, c.Up.LastWords())
 	}
 	return nil
 }
 
-// WhileUp runs work with a context that ends as soon as the cluster's process
-// does, so that nobody waits for answers of the dead. It joins its goroutine.
+// WhileUp calls work with a context that is cancelled if `dyno up` exits unexpectedly, so that work does not wait for
+// responses from dead brokers. It leaves no goroutine running.
 func (c *Cluster) WhileUp(ctx context.Context, work func(context.Context) error) error {
 	up, cancel := context.WithCancel(ctx)
 	joined := make(chan struct{})
@@ -217,7 +218,7 @@ func (c *Cluster) WhileUp(ctx context.Context, work func(context.Context) error)
 		defer close(joined)
 		select {
 		case <-c.Up.Exited:
-			if c.ofUp.Load() > 0 {
+			if c.upChildren.Load() > 0 {
 				cancel()
 			}
 		case <-up.Done():
@@ -230,20 +231,21 @@ func (c *Cluster) WhileUp(ctx context.Context, work func(context.Context) error)
 		return nil
 	}
 	if death := c.Died(); death != nil && ctx.Err() == nil {
-		return fmt.Errorf("%w (%v)", death, err) // what the death cancelled is no interruption
+		// err is not wrapped, so a cancellation caused by the exit is not mistaken for a user interrupt.
+		return fmt.Errorf("%w (%v)", death, err)
 	}
 	return err
 }
 
-// Total is what all brokers have used and counted so far.
+// Total is a snapshot of the cumulative resource usage and counters of all brokers.
 type Total struct {
 	At   time.Time
-	Use  Usage    // of all
-	Each []Usage  // of each, by node
-	Seen Counters // of Sample alone
+	Use  Usage    // sum over all nodes
+	Each []Usage  // by node index
+	Seen Counters // set only by Sample
 }
 
-// Used is what the nodes have used. It asks the kernel alone.
+// Used returns the resource usage of the nodes. It queries only the kernel, not the nodes.
 func (c *Cluster) Used() (Total, error) {
 	t := Total{At: time.Now()}
 	for _, n := range c.Nodes {
@@ -258,7 +260,7 @@ func (c *Cluster) Used() (Total, error) {
 	return t, nil
 }
 
-// Cpu is the CPU time, in s, that each node has used.
+// Cpu returns the CPU time of each node in seconds.
 func (c *Cluster) Cpu() (each []float64, err error) {
 	t, err := c.Used()
 	for _, u := range t.Each {
@@ -276,7 +278,7 @@ func (c *Cluster) Sample(ctx context.Context, client *http.Client) (Total, error
 	t.Seen = Counters{}
 	for _, n := range c.Nodes {
 		if n.Admin == "" {
-			continue // a peer's broker, of which only the system tells
+			continue // a broker of another system, which has no metrics endpoint
 		}
 		page, err := FetchPage(ctx, client, n.Admin, "/metrics")
 		if err == nil {
@@ -289,8 +291,8 @@ func (c *Cluster) Sample(ctx context.Context, client *http.Client) (Total, error
 	return t, nil
 }
 
-// FreePorts finds a Kafka port whose block (Raft on +100, admin on +200) is
-// free for that many nodes.
+// FreePorts returns a base port such that the Kafka, Raft (+100) and admin (+200) ports of the given number of nodes
+// are free.
 func FreePorts(nodes int) (int, error) {
 	if nodes < 1 || nodes > PortStep {
 		return 0, fmt.Errorf("%w: %d nodes: want 1 to %d", ErrUsage, nodes, PortStep)
@@ -301,7 +303,7 @@ func FreePorts(nodes int) (int, error) {
 			return base, nil
 		}
 	}
-	return 0, fmt.Errorf("%w the broker: no free block of ports from %d on", ErrStart, portFirst)
+	return 0, fmt.Errorf("%w the broker: no free port range at or above %d", ErrStart, portFirst)
 }
 
 func blockFree(base, nodes int) bool {
@@ -318,22 +320,25 @@ func blockFree(base, nodes int) bool {
 }
 
 const (
-	DefaultRepetitions = 6 // of cells that carry a target: six cover the median with 96.9 %
+	// DefaultRepetitions applies to cells that have a target. The range of six samples contains the true median with
+	// 96.9 % confidence.
+	DefaultRepetitions = 6
 	DefaultNodes       = 3
-	DefaultClients     = 64 // of a closed loop
-	DefaultPartitions  = 8  // partitions, or streams, where their number is not the question
+	DefaultClients     = 64 // clients of a closed-loop load
+	DefaultPartitions  = 8  // partitions or streams, unless the experiment varies their number
 )
 
-// Topic is what a load writes to, in a cluster that has nothing else.
+// LoadTopic is the topic that a load writes to in a dedicated cluster.
 const LoadTopic = cell.LoadTopic
 
-// CheckDyno says whether there is a dyno to start. Error: ErrUsage.
+// CheckDyno returns an ErrUsage error unless dyno[0] is an executable file.
 func CheckDyno(dyno []string) error {
 	if len(dyno) == 0 {
 		return fmt.Errorf("%w: no dyno program to measure", ErrUsage)
 	}
 	if info, err := os.Stat(dyno[0]); err != nil || info.Mode()&0o111 == 0 {
-		return fmt.Errorf("%w: %s is missing or not a program: name another with --dyno, or run `make build` in a checkout of dyno", ErrUsage, dyno[0])
+		return fmt.Errorf("%w: %s is missing or not executable: pass another path with --dyno, or run `make build` "+
+			"in a checkout of dyno", ErrUsage, dyno[0])
 	}
 	return nil
 }

@@ -24,7 +24,7 @@ func TestCountersAreSummedOverLabels(t *testing.T) {
 	}
 }
 
-// TestNodeThatEndedIsLost, though nobody has waited for it yet and its pid is still there.
+// A node that has exited counts as lost, even while it is a zombie whose pid still exists.
 func TestNodeThatEndedIsLost(t *testing.T) {
 	cmd := exec.Command("cat")
 	in, err := cmd.StdinPipe()
@@ -38,20 +38,21 @@ func TestNodeThatEndedIsLost(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &Cluster{Nodes: []Node{{ID: 4, PID: cmd.Process.Pid, ticks: u.StartTicks}}}
+	c := &Cluster{Nodes: []Node{{ID: 4, PID: cmd.Process.Pid, startTicks: u.StartTicks}}}
 	if lost := c.Lost(); lost != "" {
 		t.Errorf("it runs: %s", lost)
 	}
-	if err := errors.Join(in.Close(), unix.Waitid(unix.P_PID, cmd.Process.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil)); err != nil {
+	if err := errors.Join(in.Close(),
+		unix.Waitid(unix.P_PID, cmd.Process.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil)); err != nil {
 		t.Fatal(err)
 	}
-	if lost := c.Lost(); lost != "node 4 ended during the run" {
+	if lost := c.Lost(); lost != "node 4 exited during the run" {
 		t.Errorf("a zombie: %q", lost)
 	}
 	if err := cmd.Wait(); err != nil {
 		t.Fatal(err)
 	}
 	if lost := c.Lost(); lost == "" {
-		t.Error("gone: it is not lost")
+		t.Error("a reaped node was not reported as lost")
 	}
 }

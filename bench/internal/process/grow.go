@@ -11,24 +11,24 @@ import (
 	"strconv"
 )
 
-// Plan is what a cluster would copy to become even.
+// RebalancePlan estimates the data that a rebalance would copy.
 type RebalancePlan struct {
 	Bytes   int64   `json:"bytes"`
-	Seconds float64 `json:"seconds"` // at the least, by the limit of what a node sends
+	Seconds float64 `json:"seconds"` // lower bound, given the send rate limit of a node
 }
 
-// PlanForOneMore asks what a node that joins would get.
+// PlanForOneMore returns the rebalance plan for adding one node, without executing it.
 func (c *Cluster) PlanForOneMore(ctx context.Context, client *http.Client) (p RebalancePlan, err error) {
 	var page bytes.Buffer
 	url := AdminURL(c.Nodes[0].Admin, fmt.Sprint("/cluster/rebalance?dry=true&join=", len(c.Nodes)+1))
-	if err = fetch(ctx, client, http.MethodPost, url, fileWait, &page); err == nil {
+	if err = fetch(ctx, client, http.MethodPost, url, fileTimeout, &page); err == nil {
 		err = json.Unmarshal(page.Bytes(), &p)
 	}
 	return p, err
 }
 
-// Add has a node join as an operator does it, on the directory dir and with more arguments of dyno serve.
-// It does not wait until the node serves.
+// Add adds a node to the cluster with the same commands that an operator would use. dir is the node's data directory,
+// and more holds extra arguments for `dyno serve`. Add does not wait until the node is ready.
 func (c *Cluster) Add(ctx context.Context, client *http.Client, dir string, more ...string) error {
 	l, err := c.Layout(ctx, client, 0)
 	if err != nil {
@@ -45,16 +45,18 @@ func (c *Cluster) Add(ctx context.Context, client *http.Client, dir string, more
 		{"cluster", "add-node", "--node", id, "--admin", first.Admin},
 		{"format", "--data", dir, "--cluster-id", l.ID, "--node-id", id},
 	} {
-		if out, err := exec.CommandContext(ctx, c.dyno[0], slices.Concat(c.dyno[1:], args)...).CombinedOutput(); err != nil {
+		cmd := exec.CommandContext(ctx, c.dyno[0], slices.Concat(c.dyno[1:], args)...)
+		if out, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("%w node %d (%v): %s", ErrStart, n.ID, err, out)
 		}
 	}
-	c.Nodes, c.Again = append(c.Nodes, n), append(c.Again, nil)
-	return c.serve(len(c.Nodes)-1, append([]string{"--data", dir, "--kafka", n.Kafka, "--raft", n.Raft, "--admin", n.Admin,
-		"--peers", fmt.Sprintf("%d@%s,%d@%s", first.ID, first.Raft, n.ID, n.Raft)}, more...)...)
+	c.Nodes, c.Restarted = append(c.Nodes, n), append(c.Restarted, nil)
+	return c.serve(len(c.Nodes)-1,
+		append([]string{"--data", dir, "--kafka", n.Kafka, "--raft", n.Raft, "--admin", n.Admin,
+			"--peers", fmt.Sprintf("%d@%s,%d@%s", first.ID, first.Raft, n.ID, n.Raft)}, more...)...)
 }
 
-// Even says whether so many nodes hold the same number of replicas, within one, and none is on its way.
+// Even reports whether the replica counts of the nodes differ by at most one and no reassignment is in progress.
 func (l *layout) Even(nodes int) bool {
 	held := make([]int, nodes)
 	for _, p := range l.Partitions {

@@ -5,17 +5,17 @@ import (
 	"sync"
 )
 
-// interleaver hands one turn around among children that are alive at the same time, so
-// that one works and the others wait: first to last, again and again, past those
-// that have left. Place 0 begins. A shared machine drifts over seconds, which whole runs
-// one after the other would take for a difference. Safe for concurrent use. With nil all work
-// at once.
+// interleaver passes a turn round-robin among concurrent children, so that only one child works at a time. It starts
+// with place 0 and skips children that have left. The speed of a shared machine drifts over seconds, and if the
+// children ran one after another, the drift would look like a difference between them.
+//
+// An interleaver is safe for concurrent use. A nil interleaver lets all children work at once.
 type interleaver struct {
-	turns []chan struct{} // by place, capacity 1: there is one turn at most in all of them
+	turns []chan struct{} // indexed by place, capacity 1; at most one channel holds the turn
 
 	mu     sync.Mutex
-	holder int    // place that has taken the turn; -1: nobody
-	gone   []bool // by place
+	holder int    // place that has the turn, or -1
+	gone   []bool // indexed by place
 }
 
 func newInterleaver(places int) *interleaver {
@@ -27,8 +27,7 @@ func newInterleaver(places int) *interleaver {
 	return r
 }
 
-// next passes the turn on, if the place has it, and blocks until it is the place's again.
-// Error: ctx's.
+// next passes the turn on if place has it, and blocks until place gets the turn. It fails only if ctx ends.
 func (r *interleaver) next(ctx context.Context, place int) error {
 	if r == nil {
 		return nil
@@ -60,7 +59,7 @@ func (r *interleaver) pass(place int) {
 	}
 }
 
-// leave passes, also a turn that was not taken yet, and gets none any more.
+// leave removes place from the rotation. If place has the turn or is about to get it, the turn is passed on.
 func (r *interleaver) leave(place int) {
 	if r == nil {
 		return

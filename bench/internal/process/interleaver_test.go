@@ -10,12 +10,11 @@ import (
 	"testing/synctest"
 )
 
-// One works at a time, in the order of their places, and those that need fewer
-// turns do not stop the others.
+// Children work one at a time in the order of their places. A child that needs fewer turns does not block the rest.
 func TestInterleaverTakesTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newInterleaver(4)
-		var mu sync.Mutex // of nothing but order: the interleaver lets one in at a time
+		var mu sync.Mutex // guards order, although the interleaver already admits one goroutine at a time
 		var order strings.Builder
 		for place, rounds := range []int{2, 3, 1, 4} {
 			go func() {
@@ -25,7 +24,7 @@ func TestInterleaverTakesTurns(t *testing.T) {
 						t.Error(err)
 					}
 					if !mu.TryLock() {
-						t.Error("two have the turn")
+						t.Error("two places have the turn at once")
 						return
 					}
 					fmt.Fprint(&order, place)
@@ -40,7 +39,7 @@ func TestInterleaverTakesTurns(t *testing.T) {
 	})
 }
 
-// Who gives up while it waits takes no turn with it.
+// A child that is cancelled while it waits does not take the turn with it.
 func TestInterleaverGivesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newInterleaver(2)
@@ -53,7 +52,7 @@ func TestInterleaverGivesUp(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.pass(0)
-		r.leave(1) // with a turn that it never took
+		r.leave(1) // the turn was passed to place 1, which never accepted it
 		for range 3 {
 			if err := r.next(t.Context(), 0); err != nil {
 				t.Fatal(err)

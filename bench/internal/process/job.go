@@ -20,73 +20,72 @@ import (
 // Job is one request to one child process.
 type Job struct {
 	Name string
-	Argv []string // the program and the arguments that make it a child
-	Work string   // that the child knows
+	Argv []string // program and arguments that start a measuring child
+	Work string   // name of the work, as registered in the child
 	Spec any
-	// Progress, if set, is told the child's pid and what it reported, on the
-	// job's goroutine; the child waits in its report meanwhile.
+	// Progress, if set, is called on the job's goroutine with the child's pid and each progress report. The job reads
+	// no further output from the child until Progress returns.
 	Progress func(pid int, report json.RawMessage)
-	// Ready, if set, is told the child's pid once it is prepared, before it goes on.
+	// Ready, if set, is called with the child's pid each time the child reports that it is ready.
 	Ready func(pid int)
-	// Stop, if set, asks the child for its result once it is closed, which is not
-	// before its first report.
+	// Stop, if set, is closed to make the child finish and return its result. It must not be closed before the child's
+	// first report.
 	Stop <-chan struct{}
-	// Turn, if set, is called before the child goes on, each time.
+	// Turn, if set, is called each time just before the child is told to proceed.
 	Turn func()
-	// Silence is the most time that the child may say nothing while it works; 0: there is no limit.
+	// Silence is the longest time that the child may produce no output after it is told to proceed. 0 means no limit.
 	Silence time.Duration
 }
 
-// A child whose work is over gets childGrace to end by itself, one whose work
-// was cancelled gets cancelGrace.
+// A child has childGrace to exit after finishing its work, and cancelGrace to exit after being cancelled.
 const (
 	childGrace  = 10 * time.Second
 	cancelGrace = 2 * time.Second
 )
 
-// Ask has one child do a job, and gives its answer. Errors: those of AskAll.
+// RunJob runs one job in a child process and returns its result. See RunJobs for the errors.
 func RunJob[T any](ctx context.Context, j Job) (T, error) {
 	answers, err := RunJobs[T](ctx, []Job{j}, nil)
 	return answers[0], err
 }
 
-// AskAll starts one fresh process per job, lets all begin at the same moment
-// once all are prepared (began is called then), and returns their answers in
-// order. It returns when every child has ended, whatever happened. The first
-// error cancels the others. Errors: ErrStart, ErrNoSpace, the child's own.
+// RunJobs starts one process per job. Once all of them are ready, it calls began and lets them start at the same time.
+// It returns the results in the order of jobs, and always waits until every child has exited. The first error cancels
+// the other jobs. Errors: ErrStart, ErrNoSpace, or the error reported by a child.
 func RunJobs[T any](ctx context.Context, jobs []Job, began func()) ([]T, error) {
-	return ask[T](ctx, jobs, began, nil, nil)
+	return runJobs[T](ctx, jobs, began, nil, nil)
 }
 
-// AskInTurns is AskAll for children that work one at a time: each goes on when it is its
-// turn, for as long as it says ready again.
+// RunInterleaved is like RunJobs, but only one child works at a time. A child's turn lasts until it reports that it is
+// ready again.
 func RunInterleaved[T any](ctx context.Context, jobs []Job) ([]T, error) {
-	return ask[T](ctx, jobs, nil, newInterleaver(len(jobs)), nil)
+	return runJobs[T](ctx, jobs, nil, newInterleaver(len(jobs)), nil)
 }
 
-// AskEachInTurns is AskInTurns, but a child that dies or stands still does not cancel the others: its error is in died, at its place.
+// RunEachInterleaved is like RunInterleaved, but a child that crashes or hangs does not cancel the other jobs. Its
+// error is returned in died, at the index of its job.
 func RunEachInterleaved[T any](ctx context.Context, jobs []Job) (answers []T, died []error, err error) {
 	died = make([]error, len(jobs))
-	answers, err = ask[T](ctx, jobs, nil, newInterleaver(len(jobs)), died)
+	answers, err = runJobs[T](ctx, jobs, nil, newInterleaver(len(jobs)), died)
 	return answers, died, err
 }
 
-func ask[T any](ctx context.Context, jobs []Job, began func(), turns *interleaver, died []error) ([]T, error) {
+func runJobs[T any](ctx context.Context, jobs []Job, began func(), turns *interleaver, died []error) ([]T, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var (
 		wg      sync.WaitGroup
 		prepare sync.WaitGroup
-		start   = make(chan struct{}) // closed here when all are ready
+		start   = make(chan struct{}) // closed when all children are ready
 		answers = make([]T, len(jobs))
-		failed  atomic.Bool // a job has: its answer is missing
+		failed  atomic.Bool // a job failed, so its result is missing
 	)
 	prepare.Add(len(jobs))
 	for i, j := range jobs {
 		wg.Go(func() {
 			ready := sync.OnceFunc(prepare.Done)
 			defer ready()
-			raw, err := j.run(ctx, func() error { // it is prepared, for its first turn or for another
+			raw, err := j.run(ctx, func() error { // called before each turn of the child
 				ready()
 				select {
 				case <-start:
@@ -98,10 +97,11 @@ func ask[T any](ctx context.Context, jobs []Job, began func(), turns *interleave
 			turns.leave(i)
 			if err == nil {
 				if err = json.Unmarshal(raw, &answers[i]); err != nil {
-					err = fmt.Errorf("result of %s: %w", j.Name, err)
+					err = fmt.Errorf("decode result of %s: %w", j.Name, err)
 				}
 			}
-			if err != nil && died != nil && ctx.Err() == nil && !errors.Is(err, ErrViolation) && !errors.Is(err, ErrNoSpace) && !errors.Is(err, ErrStart) {
+			if err != nil && died != nil && ctx.Err() == nil && !errors.Is(err, ErrViolation) &&
+				!errors.Is(err, ErrNoSpace) && !errors.Is(err, ErrStart) {
 				died[i] = err
 			} else if err != nil {
 				failed.Store(true)
@@ -116,12 +116,12 @@ func ask[T any](ctx context.Context, jobs []Job, began func(), turns *interleave
 	close(start)
 	wg.Wait()
 	if !failed.Load() {
-		return answers, nil // also where ctx has ended meanwhile: nothing is missing
+		return answers, nil // all results are present, even if ctx has ended since
 	}
-	return answers, context.Cause(ctx) // the first error; those of cancelled jobs come later
+	return answers, context.Cause(ctx) // the first error, not that of a job cancelled because of it
 }
 
-// JobError is how a job failed; index is which of them.
+// JobError is the error of a failed job. Index is the job's position in the list.
 type JobError struct {
 	Index int
 	err   error
@@ -130,7 +130,7 @@ type JobError struct {
 func (e *JobError) Error() string { return e.err.Error() }
 func (e *JobError) Unwrap() error { return e.err }
 
-// FirstCause picks the error of several that made the others be cancelled.
+// FirstCause returns the first error that is not a cancellation. If there is none, it returns the first non-nil error.
 func FirstCause(errs []error) error {
 	var first error
 	for _, err := range errs {
@@ -144,8 +144,8 @@ func FirstCause(errs []error) error {
 	return first
 }
 
-// run starts the child and follows it to its end. await blocks until a child that is ready
-// may go on.
+// run starts the child and returns after it has exited. await is called when the child is ready, and blocks until the
+// child may proceed.
 func (j *Job) run(ctx context.Context, await func() error) (json.RawMessage, error) {
 	in, out, p, err := j.launch(ctx)
 	if err != nil {
@@ -156,12 +156,12 @@ func (j *Job) run(ctx context.Context, await func() error) (json.RawMessage, err
 	var stopper sync.WaitGroup
 	stopper.Go(func() {
 		select {
-		case <-j.Stop: // never, where it is nil
-			_, _ = io.WriteString(in, cell.StopLine+"\n") // a child that is gone needs no word
+		case <-j.Stop: // blocks forever if Stop is nil
+			_, _ = io.WriteString(in, cell.StopLine+"\n") // fails only if the child has already exited
 		case <-over:
 		}
 	})
-	result, err := j.talk(p.Cmd.Process.Pid, in, out, await)
+	result, err := j.exchange(p.Cmd.Process.Pid, in, out, await)
 	close(over)
 	stopper.Wait()
 	grace := childGrace
@@ -174,16 +174,16 @@ func (j *Job) run(ctx context.Context, await func() error) (json.RawMessage, err
 	case err != nil:
 		return nil, fmt.Errorf("%s: %w", j.Name, err)
 	case result == nil:
-		return nil, fmt.Errorf("%s ended without a result (%v); %s", j.Name, stopErr, p.LastWords())
+		return nil, fmt.Errorf("%s exited without a result (%v); %s", j.Name, stopErr, p.LastWords())
 	}
 	return result, nil
 }
 
-// launch starts the child with pipes to its standard input and output. The second is made
-// here: the reaper would close exec's before all is read.
+// launch starts the child with pipes to its stdin and stdout. It does not use cmd.StdoutPipe, because Wait would close
+// that pipe before all output is read.
 func (j *Job) launch(ctx context.Context) (in io.WriteCloser, out *os.File, p *Process, err error) {
 	cmd := exec.CommandContext(ctx, j.Argv[0], j.Argv[1:]...)
-	// Hanging up cancels the child's work; it then ends by itself, or is ended.
+	// Closing stdin cancels the child's work. A child that does not exit within cancelGrace is killed.
 	cmd.Cancel, cmd.WaitDelay = func() error { return in.Close() }, cancelGrace
 	if in, err = cmd.StdinPipe(); err != nil {
 		return nil, nil, nil, fmt.Errorf("%w %s: %v", ErrStart, j.Name, err)
@@ -200,8 +200,8 @@ func (j *Job) launch(ctx context.Context) (in io.WriteCloser, out *os.File, p *P
 	return in, out, p, err
 }
 
-// talk sends the request and follows the events until the child hangs up, or says nothing for too long.
-func (j *Job) talk(pid int, in io.Writer, out io.ReadCloser, await func() error) (json.RawMessage, error) {
+// exchange sends the request and handles the child's events until the child closes stdout or j.Silence expires.
+func (j *Job) exchange(pid int, in io.Writer, out io.ReadCloser, await func() error) (json.RawMessage, error) {
 	var silent atomic.Bool
 	watch := time.AfterFunc(math.MaxInt64, func() {
 		silent.Store(true)
@@ -223,7 +223,7 @@ func (j *Job) talk(pid int, in io.Writer, out io.ReadCloser, await func() error)
 		watch.Stop()
 		var e cell.Event
 		if err := json.Unmarshal(lines.Bytes(), &e); err != nil {
-			return nil, fmt.Errorf("it said %.80q, which is no event", lines.Text())
+			return nil, fmt.Errorf("decode event: invalid line %.80q", lines.Text())
 		}
 		switch e.Kind {
 		case cell.Ready:
@@ -237,7 +237,7 @@ func (j *Job) talk(pid int, in io.Writer, out io.ReadCloser, await func() error)
 				j.Turn()
 			}
 			if _, err := io.WriteString(in, cell.GoLine+"\n"); err != nil {
-				return nil, fmt.Errorf("say go: %w", err)
+				return nil, fmt.Errorf("send start signal: %w", err)
 			}
 			if j.Silence > 0 {
 				watch.Reset(j.Silence)
@@ -253,12 +253,12 @@ func (j *Job) talk(pid int, in io.Writer, out io.ReadCloser, await func() error)
 		}
 	}
 	if silent.Load() {
-		return nil, fmt.Errorf("%w: it has stood still for %v", ErrInvalid, j.Silence)
+		return nil, fmt.Errorf("%w: the child produced no output for %v", ErrInvalid, j.Silence)
 	}
 	return result, errors.Join(failed, lines.Err())
 }
 
-// childError is an event of a failed child as the lab's own errors have it.
+// childError converts a child's error event to an error that wraps the matching sentinel.
 func childError(e cell.Event) error {
 	switch e.Code {
 	case cell.Broken:
@@ -271,7 +271,7 @@ func childError(e cell.Event) error {
 	return errors.New(e.Error)
 }
 
-// waitOrStop waits for a child that is about to end, and stops it if it does not.
+// waitOrStop waits up to grace for the child to exit, and then stops it.
 func (p *Process) waitOrStop(grace time.Duration) error {
 	select {
 	case <-p.Exited:

@@ -15,45 +15,45 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// How the lab ends single nodes of a running cluster and starts them again, and
-// how it sees that they are back. Nodes are counted from 0 here.
+// This file stops and restarts individual nodes of a running cluster, and detects when they have recovered. Node
+// indexes start at 0.
 
-// lookEvery is the time between two looks at an admin page.
-const lookEvery = 10 * time.Millisecond
+// pollInterval is the time between two attempts of PollUntil.
+const pollInterval = 10 * time.Millisecond
 
-// End sends a node a signal that ends it, at the moment returned (of monotonic),
-// and waits until it has ended, which may take downWait. A node that dyno up
-// started is up's child: how it ended only up knows.
+// End sends sig to node i and waits up to stopTimeout for the node to exit. It returns the Monotonic time at which the
+// signal was sent. The exit status of a child of `dyno up` is not available to the lab, so it is not checked.
 func (c *Cluster) End(i int, sig syscall.Signal) (at int64, err error) {
-	if p := c.Again[i]; p != nil {
-		return p.End(sig, downWait)
+	if p := c.Restarted[i]; p != nil {
+		return p.End(sig, stopTimeout)
 	}
 	n := &c.Nodes[i]
-	fail := func(err error) (int64, error) { return at, fmt.Errorf("end node %d (pid %d): %w", n.ID, n.PID, err) }
+	fail := func(err error) (int64, error) { return at, fmt.Errorf("stop node %d (pid %d): %w", n.ID, n.PID, err) }
 	fd, err := unix.PidfdOpen(n.PID, 0)
 	if err != nil {
 		return fail(err)
 	}
 	defer unix.Close(fd)
-	// The descriptor holds on to one process; is it the one that was started?
-	if !n.runs() {
-		return fail(errors.New("it has ended by itself"))
+	// The pidfd refers to one fixed process. Check that this process is the node and the pid was not reused.
+	if !n.running() {
+		return fail(errors.New("the process has already exited"))
 	}
-	c.ofUp.Add(-1)
+	c.upChildren.Add(-1)
 	at = Monotonic()
 	if err := unix.PidfdSendSignal(fd, sig, nil, 0); err != nil {
 		return fail(err)
 	}
-	switch ended, err := awaitPidfd(fd, downWait); {
+	switch ended, err := awaitPidfd(fd, stopTimeout); {
 	case err != nil:
 		return fail(err)
 	case !ended:
-		return fail(errors.Join(fmt.Errorf("not within %v", downWait), unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0)))
+		return fail(errors.Join(fmt.Errorf("no exit within %v", stopTimeout),
+			unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0)))
 	}
 	return at, nil
 }
 
-// awaitPidfd says whether a process ended within that time. Source: pidfd_open(2).
+// awaitPidfd reports whether the process exits within the given time. Source: pidfd_open(2).
 func awaitPidfd(fd int, within time.Duration) (bool, error) {
 	for deadline := time.Now().Add(within); ; {
 		left := time.Until(deadline)
@@ -70,8 +70,7 @@ func awaitPidfd(fd int, within time.Duration) (bool, error) {
 	}
 }
 
-// Start runs a node that has ended anew, as a child of the lab. It does not wait
-// until the node serves.
+// Start restarts the stopped node i as a child of the lab. It does not wait until the node is ready.
 func (c *Cluster) Start(i int) error { return c.serve(i, "--config", c.Nodes[i].Config) }
 
 func (c *Cluster) serve(i int, args ...string) error {
@@ -81,17 +80,17 @@ func (c *Cluster) serve(i int, args ...string) error {
 	if err != nil {
 		return err
 	}
-	c.Again[i] = p
+	c.Restarted[i] = p
 	n.PID = p.Cmd.Process.Pid
 	u, err := ReadUsage(n.PID)
-	n.ticks = u.StartTicks
+	n.startTicks = u.StartTicks
 	return err
 }
 
-// Each does something to all nodes at once.
+// Each calls do for every node index in parallel.
 func (c *Cluster) Each(do func(i int) error) error { return Parallel(len(c.Nodes), do) }
 
-// AtOnce does something n times at the same time, and returns when all is done.
+// Parallel calls do(0) to do(n-1) concurrently, waits for all calls, and returns their joined errors.
 func Parallel(n int, do func(i int) error) error {
 	errs := make([]error, n)
 	var wg sync.WaitGroup
@@ -102,10 +101,10 @@ func Parallel(n int, do func(i int) error) error {
 	return errors.Join(errs...)
 }
 
-// AwaitReady returns when a node serves, which may take upWait.
+// AwaitReady waits up to startTimeout for node i to become ready.
 func (c *Cluster) AwaitReady(ctx context.Context, client *http.Client, i int) error {
-	return PollUntil(ctx, fmt.Sprintf("node %d serves", c.Nodes[i].ID), func() (bool, error) {
-		if p := c.Again[i]; p != nil && p.Ended() {
+	return PollUntil(ctx, fmt.Sprintf("node %d is ready", c.Nodes[i].ID), func() (bool, error) {
+		if p := c.Restarted[i]; p != nil && p.Ended() {
 			return false, c.Died()
 		}
 		_, err := FetchPage(ctx, client, c.Nodes[i].Admin, "/readyz")
@@ -113,9 +112,9 @@ func (c *Cluster) AwaitReady(ctx context.Context, client *http.Client, i int) er
 	})
 }
 
-// AwaitCaughtUp returns when a node that serves is in every in-sync set and has
-// committed what the others had when this was called. A node that is away for
-// seconds only never leaves the in-sync sets, so those alone would say nothing.
+// AwaitCaughtUp waits until the running node i is in every ISR and has reached the commit indexes that the cluster had
+// at the time of the call. The ISRs alone are not enough, because a node that is down for only a few seconds never
+// leaves them.
 func (c *Cluster) AwaitCaughtUp(ctx context.Context, client *http.Client, i int) error {
 	want := map[string]uint64{}
 	for j := range c.Nodes {
@@ -143,11 +142,12 @@ func (c *Cluster) AwaitCaughtUp(ctx context.Context, client *http.Client, i int)
 	})
 }
 
-// AwaitTrue asks until the answer is yes, for up to upWait.
+// PollUntil calls ask until it returns true or an error, for up to startTimeout. what describes the condition in the
+// timeout error.
 func PollUntil(ctx context.Context, what string, ask func() (bool, error)) error {
-	deadline := time.NewTimer(upWait)
+	deadline := time.NewTimer(startTimeout)
 	defer deadline.Stop()
-	tick := time.NewTicker(lookEvery)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
 		if yes, err := ask(); yes || err != nil {
@@ -156,20 +156,20 @@ func PollUntil(ctx context.Context, what string, ask func() (bool, error)) error
 		select {
 		case <-tick.C:
 		case <-deadline.C:
-			return fmt.Errorf("waited %v until %s", upWait, what)
+			return fmt.Errorf("timed out after %v waiting until %s", startTimeout, what)
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
 }
 
-// layout is what GET /cluster tells of where partitions lie. Nodes are their ids.
+// layout is the partition placement returned by GET /cluster. Nodes are identified by ID.
 type layout struct {
 	ID         string `json:"id"`
 	Partitions []struct {
 		Topic     string `json:"topic"`
 		Partition int    `json:"partition"`
-		Leader    int    `json:"leader"` // 0: none known
+		Leader    int    `json:"leader"` // 0 if unknown
 		Replicas  []int  `json:"replicas"`
 		ISR       []int  `json:"isr"`
 		Adding    []int  `json:"adding"`
@@ -182,7 +182,7 @@ func (c *Cluster) Layout(ctx context.Context, client *http.Client, i int) (l lay
 	return l, err
 }
 
-// inSync says whether every replica of every partition is.
+// inSync reports whether every replica of every partition is in the ISR.
 func (l *layout) inSync() bool {
 	for _, p := range l.Partitions {
 		for _, r := range p.Replicas {
@@ -194,7 +194,7 @@ func (l *layout) inSync() bool {
 	return true
 }
 
-// Preferred says whether every partition is led by its first replica.
+// Preferred reports whether every partition is led by its first replica.
 func (l *layout) Preferred() bool {
 	for _, p := range l.Partitions {
 		if p.Leader != p.Replicas[0] {
@@ -204,7 +204,7 @@ func (l *layout) Preferred() bool {
 	return true
 }
 
-// status is what GET /status tells of a node's replicas.
+// status is the state of a node's replicas, as returned by GET /status.
 type status struct {
 	Partitions []struct {
 		Topic     string `json:"topic"`
@@ -219,7 +219,7 @@ func (c *Cluster) Status(ctx context.Context, client *http.Client, i int) (s sta
 	return s, err
 }
 
-// Led are the partitions of the load's topic that the node leads, ascending.
+// Led returns the partitions of LoadTopic that the node leads, in ascending order.
 func (s *status) Led() (parts []int) {
 	for _, p := range s.Partitions {
 		if p.Topic == LoadTopic && p.Role == "leader" {
@@ -230,7 +230,7 @@ func (s *status) Led() (parts []int) {
 	return parts
 }
 
-// commits are the commit indexes by partition.
+// commits returns the commit index of each partition.
 func (s *status) commits() map[string]uint64 {
 	out := map[string]uint64{}
 	for _, p := range s.Partitions {
@@ -239,7 +239,7 @@ func (s *status) commits() map[string]uint64 {
 	return out
 }
 
-// readPage decodes a page of a node's admin address.
+// readPage fetches path from a node's admin address and decodes the JSON response.
 func readPage(ctx context.Context, client *http.Client, admin, path string, into any) error {
 	page, err := FetchPage(ctx, client, admin, path)
 	if err == nil {

@@ -22,37 +22,37 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.Cleanup(labtest.RemoveDyno))
 }
 
-// A node has caught up when it has committed what the others had, and when it is
-// in sync everywhere: neither alone says that it is back.
+// A node has caught up only when it has reached the cluster's commit indexes and is in every ISR.
 func TestCaughtUpIsCommittedAndInSync(t *testing.T) {
 	const out, in = `{"partitions":[{"topic":"bench","partition":0,"leader":1,"replicas":[1,2],"isr":[1]}]}`,
 		`{"partitions":[{"topic":"bench","partition":0,"leader":1,"replicas":[1,2],"isr":[2,1]}]}`
 	c, scripts, client := labtest.Scripted(t,
 		map[string][]string{"/status": {labtest.StatusPage(90, 70)}},
 		map[string][]string{
-			"/status":  {labtest.StatusPage(10, 10), labtest.StatusPage(90, 69), labtest.StatusPage(89, 70), labtest.StatusPage(90, 70)},
+			"/status": {labtest.StatusPage(10, 10), labtest.StatusPage(90, 69), labtest.StatusPage(89, 70),
+				labtest.StatusPage(90, 70)},
 			"/cluster": {out, out, in},
 		})
 	if err := c.AwaitCaughtUp(t.Context(), client, 1); err != nil {
 		t.Fatal(err)
 	}
 	if asked := scripts[1].Asked; asked["/status"] != 6 || asked["/cluster"] != 3 {
-		t.Errorf("it was believed after %v", asked)
+		t.Errorf("the node was reported as caught up after %v", asked)
 	}
 }
 
-// Single nodes end and start again, the first time as children of up, then as the
-// lab's own; up's end with its last child is no death of the cluster, but the end
-// of a node that nobody asked is.
+// Nodes are stopped and restarted, first as children of `dyno up` and then as children of the lab. The exit of `dyno
+// up` after its last child is not a failure, but the unexpected exit of a node is.
 func TestLongNodesEndAndStart(t *testing.T) {
 	labtest.Long(t)
-	labtest.FakeLab(t, labtest.FakeGood) // wants every process to end
+	labtest.FakeLab(t, labtest.FakeGood) // fails the test if a process is left
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	transport := &http.Transport{}
 	defer transport.CloseIdleConnections()
 	client := &http.Client{Transport: transport}
-	c, err := process.StartCluster(ctx, []string{labtest.BuildDyno(t)}, process.DefaultNodes, filepath.Join(t.TempDir(), "cluster"))
+	c, err := process.StartCluster(ctx, []string{labtest.BuildDyno(t)}, process.DefaultNodes,
+		filepath.Join(t.TempDir(), "cluster"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,33 +70,34 @@ func TestLongNodesEndAndStart(t *testing.T) {
 		if err := c.Start(i); err != nil {
 			t.Fatal(err)
 		}
-		if err := errors.Join(c.AwaitReady(ctx, client, i), c.AwaitCaughtUp(ctx, client, i)); err != nil || c.Nodes[i].PID == pid {
+		if err := errors.Join(c.AwaitReady(ctx, client, i), c.AwaitCaughtUp(ctx, client, i)); err != nil ||
+			c.Nodes[i].PID == pid {
 			t.Fatalf("node %d, process %d after %d: %v", i, c.Nodes[i].PID, pid, err)
 		}
 	}
 	err = c.WhileUp(ctx, func(ctx context.Context) error {
 		cycle(0, syscall.SIGKILL)
-		cycle(0, syscall.SIGTERM) // now the lab's own
+		cycle(0, syscall.SIGTERM) // now a child of the lab
 		for i := 1; i < process.DefaultNodes; i++ {
 			cycle(i, syscall.SIGTERM)
 		}
-		<-c.Up.Exited // it has no child any more
+		<-c.Up.Exited // dyno up has no children left
 		return errors.Join(ctx.Err(), c.Died())
 	})
 	if err != nil {
-		t.Errorf("the end of up was taken for that of the cluster: %v", err)
+		t.Errorf("the exit of dyno up was reported as a cluster failure: %v", err)
 	}
 	if err := syscall.Kill(c.Nodes[1].PID, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	<-c.Again[1].Exited
-	if err := c.Died(); err == nil || !strings.Contains(err.Error(), "node 2 ended during the run") {
-		t.Errorf("a node that ended by itself: %v", err)
+	<-c.Restarted[1].Exited
+	if err := c.Died(); err == nil || !strings.Contains(err.Error(), "node 2 exited during the run") {
+		t.Errorf("after a node exited unexpectedly: %v", err)
 	}
 	if _, err := c.End(1, syscall.SIGKILL); err == nil {
-		t.Error("a node that had ended by itself was ended")
+		t.Error("End succeeded for a node that had already exited")
 	}
 	if err := c.Stop(); err == nil || !strings.Contains(err.Error(), "killed") {
-		t.Errorf("a node that ended by itself did not show: %v", err)
+		t.Errorf("the unexpected exit of a node was not reported: %v", err)
 	}
 }

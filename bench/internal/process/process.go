@@ -17,33 +17,32 @@ import (
 )
 
 var (
-	// ErrBusy means another lab runs on this machine, or the machine is too
-	// busy for a run that is meant to be recorded.
+	// ErrBusy means that another lab is running on this machine, or that the machine is too busy for a recorded run.
 	ErrBusy = errors.New("the machine is busy")
 	// ErrNoSpace means the disk cannot hold the run, before or during it.
 	ErrNoSpace = errors.New("not enough disk space")
 	// ErrStart means a process of the run could not be started or did not
 	// become ready.
 	ErrStart = errors.New("could not start")
-	// ErrViolation means the system under test broke a promise: a record was
-	// lost, duplicated, reordered or corrupted.
+	// ErrViolation means that the system under test violated a guarantee: a record was lost, duplicated, reordered or
+	// corrupted.
 	ErrViolation = errors.New("a promise was broken")
-	// ErrInvalid means the run ended but says nothing about the system: the
-	// generator or the machine was the bottleneck, or the system fell silent.
+	// ErrInvalid means that the run finished but its measurements are unusable: the load generator or the machine was
+	// the bottleneck, or the system stopped responding.
 	ErrInvalid = errors.New("the run is not valid")
-	// ErrUsage means the request itself is wrong.
+	// ErrUsage means that the request is invalid.
 	ErrUsage = errors.New("usage")
 )
 
-// Process is a child that the lab owns. Its reaper goroutine is started by
-// launch and ends when the child has been reaped; stop waits for that.
+// Process is a child process of the lab. Launch starts a goroutine that reaps the child, and Stop waits for that
+// goroutine.
 type Process struct {
 	Name   string
 	Cmd    *exec.Cmd
 	stderr *tail
-	Exited chan struct{} // capacity 0; closed by the reaper once err is set
-	Err    error         // how the child ended; read after exited is closed
-	Asked  bool          // the lab has had it end; owner: who calls end
+	Exited chan struct{} // closed by the reaper after Err is set
+	Err    error         // exit status; valid once Exited is closed
+	Asked  bool          // set by End; owned by the goroutine that calls End
 }
 
 func (p *Process) Ended() bool {
@@ -55,26 +54,26 @@ func (p *Process) Ended() bool {
 	}
 }
 
-// End sends the child a signal that ends it, at the moment returned, and waits
-// until it has. An end by SIGKILL is none of an error, any other must be in order.
-// What does not end within grace is killed.
+// End sends sig to the child and waits for it to exit, killing it after grace. It returns the Monotonic time at which
+// the signal was sent. Unless sig is SIGKILL, an unclean exit is an error.
 func (p *Process) End(sig syscall.Signal, grace time.Duration) (at int64, err error) {
 	if p.Ended() {
-		return 0, fmt.Errorf("%s has ended by itself (%v); %s", p.Name, p.Err, p.LastWords())
+		return 0, fmt.Errorf("%s has already exited (%v); %s", p.Name, p.Err, p.LastWords())
 	}
 	p.Asked, at = true, Monotonic()
-	if !p.endsBy(sig, grace) {
-		return at, fmt.Errorf("%s did not end within %v and was killed", p.Name, grace)
+	if !p.signalAndWait(sig, grace) {
+		return at, fmt.Errorf("%s did not exit within %v and was killed", p.Name, grace)
 	}
 	if p.Err != nil && sig != syscall.SIGKILL {
-		return at, fmt.Errorf("%s ended with %w; %s", p.Name, p.Err, p.LastWords())
+		return at, fmt.Errorf("%s exited with %w; %s", p.Name, p.Err, p.LastWords())
 	}
 	return at, nil
 }
 
-// endsBy sends a signal and waits for the end; what does not end within grace is killed. One
-// that has just ended by itself shows in Err: os.Process never signals a stranger.
-func (p *Process) endsBy(sig syscall.Signal, grace time.Duration) bool {
+// signalAndWait sends sig and reports whether the child exits within grace. If it does not, the child is killed.
+// Signalling a child that has just exited is safe, because os.Process never signals a reused pid; Err then holds the
+// exit status.
+func (p *Process) signalAndWait(sig syscall.Signal, grace time.Duration) bool {
 	_ = p.Cmd.Process.Signal(sig)
 	select {
 	case <-p.Exited:
@@ -86,13 +85,12 @@ func (p *Process) endsBy(sig syscall.Signal, grace time.Duration) bool {
 	return false
 }
 
-// stderrMax is how much of a child's last words is kept for an error message.
+// stderrMax is the number of trailing stderr bytes that are kept for error messages.
 const stderrMax = 4 << 10
 
-// Launch starts a child in a process group of its own, so that Ctrl-C on a
-// terminal reaches the lab alone and the lab ends its children in order. The
-// child gets SIGTERM should the lab itself be killed, unless cmd has other attributes.
-// What it says on stderr also goes where cmd has it go.
+// Launch starts a child in its own process group, so that Ctrl-C on a terminal reaches only the lab, which then stops
+// its children cleanly. The child receives SIGTERM if the lab is killed. Setting cmd.SysProcAttr overrides both
+// behaviors. The child's stderr is captured, and is also copied to cmd.Stderr if that is set.
 func Launch(name string, cmd *exec.Cmd) (*Process, error) {
 	p := &Process{Name: name, Cmd: cmd, stderr: &tail{}, Exited: make(chan struct{})}
 	cmd.Stderr = io.MultiWriter(p.stderr, cmp.Or(cmd.Stderr, io.Discard))
@@ -105,9 +103,8 @@ func Launch(name string, cmd *exec.Cmd) (*Process, error) {
 	return p, nil
 }
 
-// reap waits for the child and ends what is left of its group. The group is
-// signalled while the dead child still holds its number, so that the number
-// cannot belong to anybody else.
+// reap waits for the child to exit and kills the rest of its process group. It signals the group before reaping the
+// child, so that the pid cannot have been reused.
 func (p *Process) reap() {
 	defer close(p.Exited)
 	pid := p.Cmd.Process.Pid
@@ -117,7 +114,7 @@ func (p *Process) reap() {
 			break
 		}
 	}
-	_ = syscall.Kill(-pid, syscall.SIGKILL) // nobody left is the usual case
+	_ = syscall.Kill(-pid, syscall.SIGKILL) // usually fails because no process is left
 	err := p.Cmd.Wait()
 	if errors.Is(err, exec.ErrWaitDelay) {
 		err = nil
@@ -125,13 +122,13 @@ func (p *Process) reap() {
 	p.Err = err
 }
 
-// Stop asks the child to end, waits up to grace, then kills its group. It is
-// idempotent and returns how the child ended; an end by our own signal is none.
+// Stop sends SIGTERM to the child, waits up to grace, and then kills its process group. It is idempotent. It returns
+// the child's exit error, or nil if the SIGTERM terminated the child.
 func (p *Process) Stop(grace time.Duration) error {
 	if p.Ended() {
 		return p.Err
 	}
-	if !p.endsBy(syscall.SIGTERM, grace) {
+	if !p.signalAndWait(syscall.SIGTERM, grace) {
 		return fmt.Errorf("%s did not stop within %v and was killed", p.Name, grace)
 	}
 	var exit *exec.ExitError
@@ -143,16 +140,16 @@ func (p *Process) Stop(grace time.Duration) error {
 	return p.Err
 }
 
-// LastWords is what the child said on stderr, as one indented block.
+// LastWords formats the end of the child's stderr for an error message.
 func (p *Process) LastWords() string {
 	text := strings.TrimSpace(p.stderr.String())
 	if text == "" {
-		return "it said nothing on stderr"
+		return "no output on stderr"
 	}
-	return "its last words: " + text
+	return "stderr: " + text
 }
 
-// tail keeps the end of what is written to it. Safe for concurrent use.
+// tail is a writer that keeps the last stderrMax bytes. It is safe for concurrent use.
 type tail struct {
 	mu  sync.Mutex
 	buf []byte // guarded by mu
@@ -177,15 +174,15 @@ func (t *tail) String() string {
 	return string(bytes.ToValidUTF8(t.buf, []byte("?")))
 }
 
-// Usage is what a process has consumed since it started.
+// Usage is the resource usage of a process since it started.
 type Usage struct {
 	Cpu        float64 // seconds, user and system
 	RssBytes   int64
-	StartTicks uint64 // names the process together with its pid
-	Ended      bool   // and nobody has waited for it yet
+	StartTicks uint64 // start time; identifies the process together with its pid
+	Ended      bool   // the process has exited but has not been reaped
 }
 
-// ReadUsage reads /proc/pid; fs.ErrNotExist or ESRCH once the process is gone.
+// ReadUsage reads the usage from /proc/pid. It returns fs.ErrNotExist or ESRCH if the process no longer exists.
 func ReadUsage(pid int) (Usage, error) {
 	p, err := procfs.NewProc(pid)
 	if err != nil {
@@ -200,11 +197,11 @@ func ReadUsage(pid int) (Usage, error) {
 	return u, err
 }
 
-// cpuClock reads the CPU-time clock of a process, of all its threads, those that
-// have ended among them: the same as in its stat file, but in ns instead of ticks
-// of 10 ms. Source: clock_getcpuclockid(3), whose C library makes the number so.
+// cpuClock reads the CPU-time clock of a process, which covers all threads, including exited ones. The stat file has
+// the same value, but in ticks of 10 ms instead of ns. The clock ID is computed as the C library does in
+// clock_getcpuclockid(3).
 func cpuClock(pid int) (seconds float64, ok bool) {
-	const wholeProcess = 2 // CPUCLOCK_SCHED, of a process
+	const wholeProcess = 2 // CPUCLOCK_SCHED, for a whole process
 	var ts unix.Timespec
 	if unix.ClockGettime(int32(^pid)<<3|wholeProcess, &ts) != nil {
 		return 0, false
@@ -212,27 +209,26 @@ func cpuClock(pid int) (seconds float64, ok bool) {
 	return time.Duration(ts.Nano()).Seconds(), true
 }
 
-// Monotonic is now in ns on the clock that all processes of this machine share
-// and nobody sets (clock_gettime(2), CLOCK_MONOTONIC).
+// Monotonic returns the current CLOCK_MONOTONIC time in ns. All processes of the machine share this clock, and it
+// cannot be set (clock_gettime(2)).
 func Monotonic() int64 {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &ts); err != nil {
-		panic("BUG: no monotonic clock: " + err.Error()) // on any Linux Go runs on
+		panic("BUG: no monotonic clock: " + err.Error()) // every Linux that Go supports has this clock
 	}
 	return ts.Nano()
 }
 
-// PriorityNice is the priority of a generator that keeps a schedule (nice values, lower is
-// sooner). It shares the processors with what it loads; on a machine of its own nobody
-// would keep it waiting.
+// PriorityNice is the nice value of a fixed-rate load generator. The generator shares the CPUs with the brokers. The
+// higher priority approximates a dedicated client machine, where the generator would never wait for a CPU.
 const PriorityNice = -10
 
-// Prioritize gives PriorityNice to a process that Launch has started: to all of its group, and
-// so to all threads, of which PRIO_PROCESS would take one; those that they start have it too.
-// Error: unix.EACCES or EPERM where that is not allowed.
+// Prioritize sets the nice value of a process started by Launch to PriorityNice. It uses the process group to reach all
+// threads, because PRIO_PROCESS would change only one. New threads inherit the value. The error wraps unix.EACCES or
+// EPERM if the caller lacks the permission.
 func Prioritize(pid int) error {
 	if err := unix.Setpriority(unix.PRIO_PGRP, pid, PriorityNice); err != nil {
-		return fmt.Errorf("urge: %w", err)
+		return fmt.Errorf("raise priority of process %d: %w", pid, err)
 	}
 	return nil
 }

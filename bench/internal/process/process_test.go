@@ -34,7 +34,7 @@ func TestStopKillsTheDeafAndItsGroup(t *testing.T) {
 	if err := p.Stop(50 * time.Millisecond); err == nil || !strings.Contains(err.Error(), "was killed") {
 		t.Errorf("stop: %v", err)
 	}
-	over := time.After(10 * time.Second) // a signal is sent at once, and taken soon
+	over := time.After(10 * time.Second) // signal delivery is asynchronous
 	for groupLives(t, p.Cmd.Process.Pid) {
 		select {
 		case <-over:
@@ -43,11 +43,11 @@ func TestStopKillsTheDeafAndItsGroup(t *testing.T) {
 		}
 	}
 	if err := p.Stop(time.Second); err == nil {
-		t.Error("a second stop forgot how the child ended")
+		t.Error("a second Stop lost the child's exit error")
 	}
 }
 
-// groupLives says whether a group has a process; zombies count as gone.
+// groupLives reports whether a process group has a live process. Zombies do not count.
 func groupLives(t *testing.T, pgrp int) bool {
 	t.Helper()
 	all, err := procfs.AllProcs()
@@ -60,32 +60,37 @@ func groupLives(t *testing.T, pgrp int) bool {
 	})
 }
 
-// An interruption costs the work under way, not an answer that is there: this child ends only
-// when it is hung up on.
+// An interruption does not discard a result that has already arrived. The child exits only when its stdin is closed.
 func TestAnswerOutlivesAnInterruption(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	const script = `read request; echo '{"kind":"ready"}'; read go; echo '{"kind":"progress"}'; echo '{"kind":"result","result":7}'; exec >&-; cat`
-	got, err := RunJob[int](ctx, Job{Name: "the child", Argv: []string{"sh", "-c", script}, Progress: func(int, json.RawMessage) { cancel() }})
+	const script = `read request; echo '{"kind":"ready"}'; read go; echo '{"kind":"progress"}'; ` +
+		`echo '{"kind":"result","result":7}'; exec >&-; cat`
+	got, err := RunJob[int](ctx,
+		Job{Name: "the child", Argv: []string{"sh", "-c", script}, Progress: func(int, json.RawMessage) { cancel() }})
 	if got != 7 || err != nil {
 		t.Errorf("%v, %v", got, err)
 	}
 }
 
-// A child that hangs is ended, and those beside it go on.
+// A child that hangs is stopped, and the other children continue.
 func TestChildStandsStill(t *testing.T) {
 	job := func(work string, silence time.Duration) Job {
-		return Job{Name: "the child", Argv: []string{"sh", "-c", `read request; echo '{"kind":"ready"}'; read go; ` + work}, Silence: silence}
+		return Job{Name: "the child",
+			Argv: []string{"sh", "-c", `read request; echo '{"kind":"ready"}'; read go; ` + work}, Silence: silence}
 	}
-	answers, died, err := RunEachInterleaved[int](t.Context(), []Job{job("read more", 200*time.Millisecond), job(`echo '{"kind":"result","result":7}'`, time.Minute)})
+	answers, died, err := RunEachInterleaved[int](t.Context(),
+		[]Job{job("read more", 200*time.Millisecond), job(`echo '{"kind":"result","result":7}'`, time.Minute)})
 	if err != nil || answers[1] != 7 || died[1] != nil || !errors.Is(died[0], ErrInvalid) {
 		t.Errorf("%v, %v, %v", answers, died, err)
 	}
 }
 
 func TestErrorsOfAChildAreTheLabs(t *testing.T) {
-	for code, want := range map[string]error{cell.NoSpace: ErrNoSpace, cell.Broken: ErrViolation, cell.Silent: ErrInvalid} {
-		if err := childError(cell.Event{Kind: cell.Error, Code: code, Error: "record 3"}); !errors.Is(err, want) || !strings.Contains(err.Error(), "record 3") {
+	for code, want := range map[string]error{cell.NoSpace: ErrNoSpace, cell.Broken: ErrViolation,
+		cell.Silent: ErrInvalid} {
+		if err := childError(cell.Event{Kind: cell.Error, Code: code, Error: "record 3"}); !errors.Is(err, want) ||
+			!strings.Contains(err.Error(), "record 3") {
 			t.Errorf("%s: %v", code, err)
 		}
 	}
@@ -101,7 +106,7 @@ func TestUsageOfThisProcess(t *testing.T) {
 	}
 }
 
-// A process is prioritized in all of its threads; one that has ended cannot be.
+// Prioritize applies to all threads of a process, and fails for a process that has exited.
 func TestPrioritize(t *testing.T) {
 	const waits = "DYNO_TEST_WAITS"
 	if os.Getenv(waits) != "" { // this is the child: a Go program, which has several threads
@@ -138,7 +143,7 @@ func TestPrioritize(t *testing.T) {
 		t.Error("a process that has ended was prioritized")
 	}
 	if errors.Is(err, unix.EPERM) || errors.Is(err, unix.EACCES) {
-		t.Skip("may not raise a priority:", err)
+		t.Skip("no permission to raise the priority:", err)
 	}
 	if err != nil {
 		t.Error(err)

@@ -17,25 +17,25 @@ import (
 )
 
 const (
-	pageWait  = 5 * time.Second  // for a page, from the question to the end of the answer
-	fileWait  = 30 * time.Second // for what takes its time, as profiles do
-	answerMax = 1 << 30          // bytes
+	pageTimeout      = 5 * time.Second  // from sending the request to the end of the response
+	fileTimeout      = 30 * time.Second // for slow requests, such as profiles
+	responseBytesMax = 1 << 30
 )
 
-// FetchPage asks an admin address for a page.
+// FetchPage returns the response to a GET request for path on an admin address.
 func FetchPage(ctx context.Context, client *http.Client, admin, path string) ([]byte, error) {
 	var page bytes.Buffer
-	err := fetch(ctx, client, http.MethodGet, AdminURL(admin, path), pageWait, &page)
+	err := fetch(ctx, client, http.MethodGet, AdminURL(admin, path), pageTimeout, &page)
 	return page.Bytes(), err
 }
 
-// FetchInto saves what a URL answers; into "" throws it away.
+// FetchInto saves the response from url in the file into. If into is "", the response is discarded.
 func FetchInto(ctx context.Context, client *http.Client, method, url, into string) error {
 	f, err := os.Create(cmp.Or(into, os.DevNull))
 	if err != nil {
 		return err
 	}
-	return errors.Join(fetch(ctx, client, method, url, fileWait, f), f.Close())
+	return errors.Join(fetch(ctx, client, method, url, fileTimeout, f), f.Close())
 }
 
 func AdminURL(admin, path string) string {
@@ -60,30 +60,30 @@ func fetch(ctx context.Context, client *http.Client, method, url string, within 
 	if resp.StatusCode/100 != 2 {
 		return fmt.Errorf("%s: status %s", url, resp.Status)
 	}
-	_, err = io.Copy(into, io.LimitReader(resp.Body, answerMax))
+	_, err = io.Copy(into, io.LimitReader(resp.Body, responseBytesMax))
 	return err
 }
 
-// Counters are the samples of Prometheus pages, summed over labels and pages.
+// Counters holds Prometheus samples by metric name, summed over labels and nodes.
 type Counters map[string]float64
 
-// Need says which of these counters are missing: none is never the same as zero.
+// Need returns an error if one of the counters is missing. A missing counter is never treated as zero.
 func (c Counters) Need(names ...string) error {
 	for _, name := range names {
 		if _, ok := c[name]; !ok {
-			return fmt.Errorf("the brokers do not serve %s", name)
+			return fmt.Errorf("the brokers do not export the metric %s", name)
 		}
 	}
 	return nil
 }
 
-// add takes in what GET /metrics answers. Histograms and summaries are left out: the lab asks
-// for totals only.
+// add adds the samples of a GET /metrics response. It skips histograms and summaries, because the lab needs only
+// totals.
 func (c Counters) add(page []byte) error {
 	parser := expfmt.NewTextParser(model.LegacyValidation)
 	families, err := parser.TextToMetricFamilies(bytes.NewReader(page))
 	if err != nil {
-		return fmt.Errorf("scrape: %w", err)
+		return fmt.Errorf("parse metrics: %w", err)
 	}
 	for name, f := range families {
 		for _, m := range f.Metric {

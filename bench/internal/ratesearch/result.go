@@ -15,20 +15,20 @@ import (
 	"dyno/bench/record"
 )
 
-// maxrateSchema names the object that MaxrateConfig.JSON prints.
+// maxrateSchema is the schema name of the object that is printed if Config.JSON is set.
 const maxrateSchema = "dyno.maxrate/1"
 
-// maxrateReport is that object. Rates are records/s, times ns.
+// maxrateReport is the JSON output of a search. Rates are in records/s and times in ns.
 type maxrateReport struct {
 	Schema    string         `json:"schema"`
 	SLO       string         `json:"slo"`
-	Low       float64        `json:"rate_low"`  // largest rate that held; 0: none did
-	High      float64        `json:"rate_high"` // smallest rate that failed; 0: none did
-	Confirmed bool           `json:"confirmed"` // by the longer trial at rate_low
+	Low       float64        `json:"rate_low"`  // highest rate that held, or 0 if none did
+	High      float64        `json:"rate_high"` // lowest rate that failed, or 0 if none did
+	Confirmed bool           `json:"confirmed"` // the longer trial at rate_low was good
 	Verdict   string         `json:"verdict"`   // ok, failed or invalid
 	Text      string         `json:"text"`
 	Seed      uint64         `json:"seed"`
-	Result    string         `json:"result"` // directory
+	Result    string         `json:"result"` // path of the result directory
 	Trials    []maxrateLine  `json:"trials"`
 	Config    map[string]any `json:"config"`
 	Spent     struct {
@@ -37,7 +37,7 @@ type maxrateReport struct {
 	} `json:"spent"`
 }
 
-// maxrateLine is one trial.
+// maxrateLine describes one trial.
 type maxrateLine struct {
 	Order    int           `json:"order"`
 	Phase    maxrate.Phase `json:"phase"`
@@ -54,8 +54,10 @@ func (s *search) lines() []maxrateLine {
 	out := make([]maxrateLine, len(s.made))
 	for i, t := range s.made {
 		v := t.Rep.Values
-		out[i] = maxrateLine{Order: t.Rep.Order, Phase: t.Phase, Offered: t.Rate, Achieved: v["throughput"], P50: v["response_p50"],
-			P99: v["response_p99"], P999: v["response_p999"], Held: t.held(), Why: cmp.Or(t.Rep.Problem, t.why)}
+		out[i] = maxrateLine{
+			Order: t.Rep.Order, Phase: t.Phase, Offered: t.Rate, Achieved: v["throughput"], P50: v["response_p50"],
+			P99: v["response_p99"], P999: v["response_p999"], Held: t.held(), Why: cmp.Or(t.Rep.Problem, t.why),
+		}
 	}
 	return out
 }
@@ -73,11 +75,12 @@ func (s *search) publish() (*record.Run, error) {
 	})
 	run := s.Result()
 	for i := range run.Arms {
-		run.Arms[i].Observed = nil // a search keeps in its place why a rate was bad
+		run.Arms[i].Observed = nil // a search stores failure reasons in the phase field, so it has no WAL phases
 	}
 	run.Verdict = s.Verdict()
 	if s.Ledger.Resumed > 0 {
-		s.Lab.CautionLast(fmt.Sprintf("%d trials come from an interrupted search on the same machine and commit", s.Ledger.Resumed))
+		s.Lab.CautionLast(fmt.Sprintf("%d trials come from an interrupted search on the same machine and commit",
+			s.Ledger.Resumed))
 	}
 	s.Lab.Finish(run)
 	where, err := s.Seal(run, conclusion.SearchName, nil)
@@ -96,25 +99,28 @@ func (s *search) publish() (*record.Run, error) {
 	return run, lab.VerdictError(run)
 }
 
-// Verdict puts the answer into words. A broken promise outranks it; a rate that the
-// longer trial did not confirm, or an end that is the generator's own, is none.
+// Verdict returns the verdict of the search. A violated guarantee fails the search. The search is invalid if the longer
+// trial did not confirm the lower end, or if the generator was the bottleneck at the upper end.
 func (s *Trials) Verdict() record.Verdict {
 	a := s.Plan.Answer()
 	slo := SloText(s.Slo)
 	if n := len(s.made); n > 0 && s.made[n-1].Rep.Status == record.Failed {
 		last := s.made[n-1]
-		return record.Verdict{Result: record.Failed, Text: fmt.Sprintf("at %s records/s: %s", rateWord(last.Rate), last.Rep.Problem)}
+		return record.Verdict{Result: record.Failed,
+			Text: fmt.Sprintf("at %s records/s: %s", formatRate(last.Rate), last.Rep.Problem)}
 	}
-	text := fmt.Sprintf("%s holds at %s records/s", slo, rateWord(a.Low))
+	text := fmt.Sprintf("%s holds at %s records/s", slo, formatRate(a.Low))
 	switch {
 	case a.Low == 0:
-		return record.Verdict{Result: record.Invalid, Text: fmt.Sprintf("%s held at no rate that was measured: %s", slo, a.Why)}
+		return record.Verdict{Result: record.Invalid,
+			Text: fmt.Sprintf("%s held at no rate that was measured: %s", slo, a.Why)}
 	case !a.Confirmed:
 		return record.Verdict{Result: record.Invalid, Text: text + ", which no longer trial confirmed: " + a.Why}
-	case a.High > 0 && s.limited(a.High):
-		return record.Verdict{Result: record.Invalid, Text: text + fmt.Sprintf(", and at %s the generator is the bottleneck: the cluster may hold more", rateWord(a.High))}
+	case a.High > 0 && s.generatorLimited(a.High):
+		return record.Verdict{Result: record.Invalid, Text: text +
+			fmt.Sprintf(", and at %s the generator is the bottleneck: the cluster may hold more", formatRate(a.High))}
 	case a.High > 0:
-		text += fmt.Sprintf(" and fails at %s; a longer trial confirmed the lower end", rateWord(a.High))
+		text += fmt.Sprintf(" and fails at %s; a longer trial confirmed the lower end", formatRate(a.High))
 	}
 	if a.Why != "" {
 		text += "; " + a.Why
@@ -124,13 +130,16 @@ func (s *Trials) Verdict() record.Verdict {
 
 func (s *search) report(run *record.Run, dir string) *maxrateReport {
 	a := s.Plan.Answer()
-	r := &maxrateReport{Schema: maxrateSchema, SLO: SloText(s.Slo), Low: a.Low, High: a.High, Confirmed: a.Confirmed, Verdict: run.Verdict.Result,
-		Text: run.Verdict.Text, Seed: s.cfg.Search.Seed, Result: dir, Trials: s.lines(), Config: run.Config}
+	r := &maxrateReport{
+		Schema: maxrateSchema, SLO: SloText(s.Slo), Low: a.Low, High: a.High, Confirmed: a.Confirmed,
+		Verdict: run.Verdict.Result, Text: run.Verdict.Text, Seed: s.cfg.Search.Seed, Result: dir,
+		Trials: s.lines(), Config: run.Config,
+	}
 	r.Spent.Seconds, r.Spent.Trials = run.Seconds, len(s.made)
 	return r
 }
 
-// table prints every trial in its order, and then the answer.
+// table prints the trials in order, followed by the answer.
 func (s *search) table(w io.Writer, run *record.Run) error {
 	fmt.Fprintf(w, "\n%s\nSLO %s, seed %d, trials of %v\n\n", run.ID, SloText(s.Slo), s.cfg.Search.Seed, s.cfg.Trial)
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
@@ -140,7 +149,8 @@ func (s *search) table(w io.Writer, run *record.Run) error {
 		if !l.Held {
 			word = "failed: " + l.Why
 		}
-		fmt.Fprintf(t, "%d\t%s\t%s\t%.0f\t%.2f\t%.2f\t%.2f\t  %s\n", l.Order, l.Phase, rateWord(l.Offered), l.Achieved, l.P50/1e6, l.P99/1e6, l.P999/1e6, word)
+		fmt.Fprintf(t, "%d\t%s\t%s\t%.0f\t%.2f\t%.2f\t%.2f\t  %s\n", l.Order, l.Phase, formatRate(l.Offered),
+			l.Achieved, l.P50/1e6, l.P99/1e6, l.P999/1e6, word)
 	}
 	if err := t.Flush(); err != nil {
 		return err
@@ -158,5 +168,5 @@ func orNone(rate float64) string {
 	if rate == 0 {
 		return "none"
 	}
-	return rateWord(rate)
+	return formatRate(rate)
 }

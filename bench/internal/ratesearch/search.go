@@ -1,5 +1,5 @@
-// Package ratesearch makes the trials of a search for the largest rate that keeps a bound;
-// package maxrate decides which.
+// Package ratesearch runs the trials of a search for the highest rate that meets an SLO. Package maxrate chooses the
+// rates.
 package ratesearch
 
 import (
@@ -21,38 +21,39 @@ import (
 )
 
 const (
-	searchQuestion = "What is the largest rate at which the SLO holds, no record is lost, duplicated, reordered or corrupted, nothing is left behind and the generator is not the bottleneck?"
-	searchExpected = "There is such a rate: every lower one holds too and no higher one does. It lies in the interval, whose lower end a longer trial confirms."
+	searchQuestion = "What is the largest rate at which the SLO holds, no record is lost, duplicated, reordered or " +
+		"corrupted, nothing is left behind and the generator is not the bottleneck?"
+	searchExpected = "There is such a rate: every lower one holds too and no higher one does. It lies in the " +
+		"interval, whose lower end a longer trial confirms."
 )
 
-// Config is one search for the largest rate that keeps an SLO. The zero value
-// of a field is its default.
+// Config configures a search for the highest rate that meets an SLO. A zero field selects the default.
 type Config struct {
 	SLO    []Bound // required
 	Search maxrate.Config
 
-	// Brokers are a cluster that runs already; without them each trial starts Nodes
-	// fresh ones (3) of Dyno.
+	// Brokers are the addresses of an existing cluster. If there are none, each trial uses Dyno to start a fresh
+	// cluster of Nodes brokers (default 3).
 	Brokers []string
 	Nodes   int
 	Dyno    []string // program and leading arguments
 
-	Topic       string // dyno-maxrate; of a cluster that runs
-	Create      bool   // make the topic where it is missing; of a cluster that runs
-	Partitions  int    // of a topic that it makes: 8
-	RF          int    // 3, or as many as there are Nodes
-	Acks        string // all, or 1
-	RecordBytes int    // 1024
-	Producers   int    // loadgen's default
+	Topic       string // only for an existing cluster; default dyno-maxrate
+	Create      bool   // only for an existing cluster: create the topic if it is missing
+	Partitions  int    // partitions of a newly created topic; default 8
+	RF          int    // default 3, or Nodes if that is less
+	Acks        string // "all" (default) or "1"
+	RecordBytes int    // default 1024
+	Producers   int    // 0 selects loadgen's default
 	TLS         loadgen.TLSConfig
 	SASL        loadgen.SASLConfig
 
-	Warmup  time.Duration // before each window: 500 ms
-	Trial   time.Duration // window of a short trial: 3 s
-	Confirm time.Duration // window of the confirming one: five times Trial
-	JSON    bool          // print one object instead of the table
+	Warmup  time.Duration // before each window; default 500 ms
+	Trial   time.Duration // window of a short trial; default 3 s
+	Confirm time.Duration // window of the confirming trial; default 5 * Trial
+	JSON    bool          // print one JSON object instead of the table
 
-	load loader // of every trial; tests have their own
+	load loader // overridden by tests
 }
 
 func (c *Config) setDefaults() {
@@ -72,8 +73,7 @@ func (c *Config) setDefaults() {
 	c.Search.Seed = cmp.Or(c.Search.Seed, 1)
 }
 
-// SearchTrialMin is the shortest window of a trial: a p99 wants some hundreds of
-// records even at low rates.
+// SearchTrialMin is the shortest window of a trial. A p99 needs several hundred records, even at low rates.
 const SearchTrialMin = 500 * time.Millisecond
 
 func (c *Config) validate() error {
@@ -84,11 +84,12 @@ func (c *Config) validate() error {
 	case err != nil:
 		return bad("%v", err)
 	case acks == loadgen.AcksNone:
-		return bad("acks 0: brokers do not answer, so there is no response to bound")
+		return bad("acks 0: brokers send no acknowledgements, so response times cannot be measured")
 	case len(c.SLO) == 0:
 		return bad("no SLO: give at least one, such as p99=10ms")
 	case c.Trial < SearchTrialMin || c.Confirm < c.Trial:
-		return bad("trials of %v and %v: want at least %v, and the confirming one no shorter than the others", c.Trial, c.Confirm, SearchTrialMin)
+		return bad("trial duration %v, confirmation %v: want a trial of at least %v and a confirmation at least "+
+			"as long", c.Trial, c.Confirm, SearchTrialMin)
 	case c.RecordBytes < 64 || c.RecordBytes > conclusion.Mib:
 		return bad("records of %d bytes: want 64 to %d", c.RecordBytes, conclusion.Mib)
 	case c.Nodes < 1 || c.Nodes > process.PortStep:
@@ -99,14 +100,18 @@ func (c *Config) validate() error {
 	return nil
 }
 
-// described is the effective configuration as results print it. A cluster that runs
-// and its topic are told apart by checksums: their names are nobody's business. What
-// that topic has of partitions and replicas is its own, unless the search may make it.
+// described returns the effective configuration that is stored in the result. Results are public, so the addresses and
+// the topic of an existing cluster are stored only as checksums. The partition and replica counts of such a topic are
+// omitted unless the search may create it.
 func (c *Config) described() map[string]any {
-	m := map[string]any{"slo": SloText(c.SLO), "bad": c.Search.Bad, "width": c.Search.Width, "start": c.Search.Start, "lowest": c.Search.Lowest,
-		"highest": c.Search.Highest, "trials_max": c.Search.TrialsMax, "seed": c.Search.Seed, "partitions": c.Partitions, "rf": c.RF, "acks": c.Acks,
-		"record_bytes": c.RecordBytes, "producers": c.Producers, "warmup_s": c.Warmup.Seconds(), "trial_s": c.Trial.Seconds(),
-		"confirm_s": c.Confirm.Seconds(), "linger_ms": 0, "compression": "none", "inflight": 5, "sticky_bytes": loadgen.StickyBytes}
+	m := map[string]any{
+		"slo": SloText(c.SLO), "bad": c.Search.Bad, "width": c.Search.Width, "start": c.Search.Start,
+		"lowest": c.Search.Lowest, "highest": c.Search.Highest, "trials_max": c.Search.TrialsMax,
+		"seed": c.Search.Seed, "partitions": c.Partitions, "rf": c.RF, "acks": c.Acks,
+		"record_bytes": c.RecordBytes, "producers": c.Producers, "warmup_s": c.Warmup.Seconds(),
+		"trial_s": c.Trial.Seconds(), "confirm_s": c.Confirm.Seconds(), "linger_ms": 0, "compression": "none",
+		"inflight": 5, "sticky_bytes": loadgen.StickyBytes,
+	}
 	if len(c.Brokers) == 0 {
 		m["nodes"], m["fsync"] = c.Nodes, true
 		return m
@@ -121,24 +126,26 @@ func (c *Config) described() map[string]any {
 	return m
 }
 
-// checksum tells a name from others without telling it.
+// checksum identifies a name without revealing it.
 func checksum(name string) string { return fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(name))) }
 
-// spec is the load of every trial.
+// spec returns the load that all trials share.
 func (c *Config) spec() lab.LoadSpec {
-	return lab.LoadSpec{Brokers: c.Brokers, Topic: c.Topic, Existing: !c.Create, Partitions: c.Partitions, RF: c.RF, Acks: c.Acks,
-		SizeBytes: c.RecordBytes, Producers: c.Producers, Warmup: c.Warmup, Window: c.Trial, Seed: c.Search.Seed, TLS: c.TLS, SASL: c.SASL}
+	return lab.LoadSpec{
+		Brokers: c.Brokers, Topic: c.Topic, Existing: !c.Create, Partitions: c.Partitions, RF: c.RF, Acks: c.Acks,
+		SizeBytes: c.RecordBytes, Producers: c.Producers, Warmup: c.Warmup, Window: c.Trial, Seed: c.Search.Seed,
+		TLS: c.TLS, SASL: c.SASL,
+	}
 }
 
-// changesMin is how soon a cluster that somebody runs may be another one: what it did before that says nothing of it now.
-const changesMin = 10 * time.Minute
+// externalLedgerAge is the maximum age of an interrupted search on an existing cluster that can be resumed. After that
+// time the cluster may have changed.
+const externalLedgerAge = 10 * time.Minute
 
-// Run searches for the largest rate at which the SLO holds, prints the
-// interval with every trial, and writes a result. It blocks until everything that it
-// started has ended, and goes on where an interrupted search of the same
-// configuration stopped. The run is returned also where it is no answer. Errors:
-// ErrUsage, ErrBusy, ErrNoSpace, ErrStart, ErrViolation; ErrInvalid where no rate was
-// confirmed or the generator was the limit.
+// Run searches for the highest rate that meets the SLO, prints every trial and the resulting interval, and writes a
+// result. It resumes an interrupted search that has the same configuration. It blocks until every process that it
+// started has exited. The run is returned even if the search is inconclusive. Errors: ErrUsage, ErrBusy, ErrNoSpace,
+// ErrStart, ErrViolation, and ErrInvalid if no rate was confirmed or the generator was the bottleneck.
 func Run(ctx context.Context, opt lab.Options, cfg Config) (_ *record.Run, err error) {
 	cfg.setDefaults()
 	if err := cfg.validate(); err != nil {
@@ -154,9 +161,10 @@ func Run(ctx context.Context, opt lab.Options, cfg Config) (_ *record.Run, err e
 	}
 	s := &search{cfg: &cfg, Trials: &Trials{Plan: plan, Slo: cfg.SLO, Spec: cfg.spec(), Long: cfg.Confirm}}
 	e := &lab.Experiment{Name: conclusion.SearchName, Question: searchQuestion, Expectation: searchExpected,
-		Config: cfg.described(), Units: slices.Concat(lab.LoadUnits, trialUnits), DiskNeed: cfg.diskNeed(maxrate.Trial{Rate: cfg.Search.Start})}
+		Config: cfg.described(), Units: slices.Concat(lab.LoadUnits, trialUnits),
+		DiskNeed: cfg.diskNeed(maxrate.Trial{Rate: cfg.Search.Start})}
 	if len(cfg.Brokers) > 0 {
-		e.Fresh = changesMin
+		e.Fresh = externalLedgerAge
 	}
 	if s.Execution, err = lab.OpenExecution(ctx, &opt, e, lab.ExperimentConfig{Dyno: cfg.Dyno}, 1); err != nil {
 		return nil, err
@@ -168,8 +176,8 @@ func Run(ctx context.Context, opt lab.Options, cfg Config) (_ *record.Run, err e
 	return s.publish()
 }
 
-// diskNeed is what brokers of ours may have on the disk after a trial: every replica
-// writes its log and may move it once, as fast as the machine can at most.
+// diskNeed returns the peak disk usage of a trial on a fresh cluster. Every replica writes its data to the WAL and may
+// copy it once. The estimate is capped by the machine's maximum throughput.
 func (c *Config) diskNeed(t maxrate.Trial) int64 {
 	if len(c.Brokers) > 0 {
 		return 0
@@ -182,15 +190,15 @@ func (c *Config) diskNeed(t maxrate.Trial) int64 {
 	return min(lab.DiskNeed(long), int64(t.Rate*float64(c.RecordBytes)*long.Seconds())*int64(c.RF)*copies+spare)
 }
 
-// search is a run of Config in progress. One goroutine owns it.
+// search is a search in progress. It is not safe for concurrent use.
 type search struct {
 	*Trials
 	*lab.Execution
 	cfg *Config
 }
 
-// turns are the trials that the plan asks for, until it knows enough or a promise was broken.
-// Each has been made, now or by an interrupted search, when the next one is asked for.
+// turns yields the trials that the plan requests, until the plan is done or a guarantee is violated. When yield
+// returns, the trial is in the ledger, either newly run or from an interrupted search.
 func (s *search) turns(yield func(lab.Turn) bool) {
 	for t, more := s.Plan.Next(); more; t, more = s.Plan.Next() {
 		name := nameOf(t)
@@ -198,12 +206,12 @@ func (s *search) turns(yield func(lab.Turn) bool) {
 		if at < 0 {
 			at = len(s.Cells)
 			s.Cells = append(s.Cells, lab.Cell{Arm: name,
-				Params:  map[string]string{conclusion.ParamBlock: string(t.Phase), "rate": rateWord(t.Rate)},
+				Params:  map[string]string{conclusion.ParamBlock: string(t.Phase), "rate": formatRate(t.Rate)},
 				Measure: func(ctx context.Context, b *lab.CellEnv) error { return s.measure(ctx, b, t) }})
 		}
 		c := &s.Cells[at]
 		c.Repetitions++
-		// A long trial counts as so many short ones.
+		// For the progress estimate, a long trial counts as several short trials.
 		short, long := s.Plan.Left()
 		s.Lab.Progress.Total = s.Lab.Progress.Done + max(short+long*int(s.cfg.Confirm/s.cfg.Trial), 1)
 		s.DiskNeed = s.cfg.diskNeed(t)
@@ -219,7 +227,7 @@ func (s *search) turns(yield func(lab.Turn) bool) {
 	}
 }
 
-// measure makes a trial. What made its rate a bad one is kept beside it.
+// measure runs a trial. If the rate did not hold, the reason is stored in b.Phase.
 func (s *search) measure(ctx context.Context, b *lab.CellEnv, t maxrate.Trial) error {
 	switch {
 	case s.cfg.load != nil:

@@ -20,12 +20,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 )
 
-// kneeLoad is a cluster whose p99 passes 10 ms at a rate, and never varies.
+// kneeLoad is a noise-free fake cluster whose p99 exceeds 10 ms above a given rate.
 type kneeLoad struct {
 	knee  float64
 	made  int
 	specs []lab.LoadSpec
-	spoil func(made int, res *lab.LoadResult) error // before a trial is judged; may be nil
+	spoil func(made int, res *lab.LoadResult) error // modifies a result before it is judged; may be nil
 }
 
 func (k *kneeLoad) run(ctx context.Context, _ string, spec lab.LoadSpec) (*lab.LoadResult, map[string]float64, error) {
@@ -48,7 +48,7 @@ func (k *kneeLoad) run(ctx context.Context, _ string, spec lab.LoadSpec) (*lab.L
 	return res, map[string]float64{"fsyncs": 12}, nil
 }
 
-// searchOf makes a lab and a search on a fake cluster.
+// searchOf returns the lab options and the configuration for a search on a fake cluster.
 func searchOf(t *testing.T, k *kneeLoad) (lab.Options, Config) {
 	t.Helper()
 	opt := labtest.FakeLab(t, labtest.FakeGood)
@@ -65,7 +65,8 @@ func TestMaxrateFindsTheKnee(t *testing.T) {
 	}
 	out := opt.Out.(*strings.Builder).String()
 	last := k.specs[len(k.specs)-1]
-	if last.Window != 15*time.Second || k.specs[0].Window != 3*time.Second || last.Rate > k.knee || last.Rate < 0.97*k.knee {
+	if last.Window != 15*time.Second || k.specs[0].Window != 3*time.Second || last.Rate > k.knee ||
+		last.Rate < 0.97*k.knee {
 		t.Errorf("the last trial: %+v", last)
 	}
 	if k.specs[0].Capacity != 0 || last.Capacity != 1e6 {
@@ -74,29 +75,31 @@ func TestMaxrateFindsTheKnee(t *testing.T) {
 	if last.Seed != uint64(k.made) || last.Topic != "dyno-maxrate" || !last.Existing {
 		t.Errorf("a trial's load: %+v", last)
 	}
-	low := rateWord(last.Rate)
+	low := formatRate(last.Rate)
 	for _, arm := range []string{"confirm/" + low, "measure/" + low} {
-		if a := run.Arm(arm); a == nil || len(a.Values("response_p99")) == 0 || a.Values("fsyncs")[0] != 12 || a.Values(valueHeld)[0] != 1 {
+		if a := run.Arm(arm); a == nil || len(a.Values("response_p99")) == 0 || a.Values("fsyncs")[0] != 12 ||
+			a.Values(valueHeld)[0] != 1 {
 			t.Errorf("%s: %+v", arm, a)
 		}
 	}
 	if n := len(run.Arm("measure/" + low).Repetitions); n != 20 {
 		t.Errorf("the lower end was measured %d times", n)
 	}
-	if run.Verdict.Result != record.OK || !strings.Contains(run.Verdict.Text, "holds at "+low) || strings.Contains(out, "wider") {
+	if run.Verdict.Result != record.OK || !strings.Contains(run.Verdict.Text, "holds at "+low) ||
+		strings.Contains(out, "wider") {
 		t.Errorf("%+v\n%s", run.Verdict, out)
 	}
-	if strings.Count(out, "\n") < k.made || !strings.Contains(out, "failed: p99 is ") || !strings.Contains(out, "largest rate that held, records/s: "+low) {
+	if strings.Count(out, "\n") < k.made || !strings.Contains(out, "failed: p99 is ") ||
+		!strings.Contains(out, "largest rate that held, records/s: "+low) {
 		t.Errorf("the table:\n%s", out)
 	}
 	raw, err := json.Marshal(run)
 	if err != nil || strings.Contains(string(raw), "a:1") {
-		t.Errorf("the result tells the cluster's addresses, or nothing: %v", err)
+		t.Errorf("the result is unreadable or contains the cluster's addresses: %v", err)
 	}
 }
 
-// What a search was told before it was interrupted it does not ask again, and the
-// answer is the same.
+// A resumed search does not repeat finished trials, and reaches the same answer.
 func TestMaxrateGoesOnWhereItStopped(t *testing.T) {
 	whole := &kneeLoad{knee: 43_000}
 	opt, cfg := searchOf(t, whole)
@@ -114,7 +117,7 @@ func TestMaxrateGoesOnWhereItStopped(t *testing.T) {
 	}}
 	opt, cfg = searchOf(t, first)
 	busy := opt
-	busy.Quiet.Share = -1 // each trial says so
+	busy.Quiet.Share = -1 // every trial adds a caution
 	_, err = Run(t.Context(), busy, cfg)
 	var left *lab.Interrupted
 	if !errors.As(err, &left) || left.Kept != stop {
@@ -127,11 +130,13 @@ func TestMaxrateGoesOnWhereItStopped(t *testing.T) {
 		t.Fatal(err)
 	}
 	if rest.made != whole.made-stop || got.Verdict.Text != want.Verdict.Text || len(got.Seeds) != len(want.Seeds) {
-		t.Errorf("%d trials of %d were made after %d were kept; %q, want %q", rest.made, whole.made, stop, got.Verdict.Text, want.Verdict.Text)
+		t.Errorf("%d trials of %d were made after %d were kept; %q, want %q", rest.made, whole.made, stop,
+			got.Verdict.Text, want.Verdict.Text)
 	}
-	if out := opt.Out.(*strings.Builder).String(); !strings.Contains(out, "failed: p99 is ") || !strings.Contains(out, "17 trials come from an interrupted search") ||
+	if out := opt.Out.(*strings.Builder).String(); !strings.Contains(out, "failed: p99 is ") ||
+		!strings.Contains(out, "17 trials come from an interrupted search") ||
 		!strings.Contains(out, "% of the CPU before search") {
-		t.Errorf("the table of a search that went on:\n%s", out)
+		t.Errorf("the table of a resumed search:\n%s", out)
 	}
 	again := &kneeLoad{knee: 43_000}
 	cfg.load = again.run
@@ -156,38 +161,42 @@ func TestMaxrateGoesOnWhereItStopped(t *testing.T) {
 	}
 }
 
-// A broken promise ends a search also when an earlier invocation met it.
+// A violation ends a search even if an earlier invocation found it.
 func TestMaxrateAsksNothingAfterABrokenPromise(t *testing.T) {
 	k := &kneeLoad{knee: 43_000, spoil: func(_ int, res *lab.LoadResult) error { res.Violation = "1 lost"; return nil }}
 	x := labtest.BareExecution(t)
-	for range 2 { // the second search finds what the first one kept
+	for range 2 { // the second search resumes from the ledger of the first
 		plan, err := maxrate.New(maxrate.Config{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		x.Cells = nil
-		s := &search{cfg: &Config{Brokers: []string{"a:1"}, Trial: 1, Confirm: 5, load: k.run}, Execution: x, Trials: &Trials{Plan: plan}}
+		s := &search{cfg: &Config{Brokers: []string{"a:1"}, Trial: 1, Confirm: 5, load: k.run}, Execution: x,
+			Trials: &Trials{Plan: plan}}
 		if err := s.All(t.Context(), s.turns); err != nil || k.made != 1 || s.Verdict().Result != record.Failed {
 			t.Errorf("%d trials, %v, %+v", k.made, err, s.Verdict())
 		}
 	}
 }
 
-// Another topic is another search, and no name is told. What a topic that was there has
-// of partitions is not known.
+// A different topic changes the description of a search, which contains no names. The partition count of an existing
+// topic is unknown and is omitted.
 func TestMaxrateDescribesAClusterThatRuns(t *testing.T) {
 	described := func(c Config) map[string]any { c.setDefaults(); return c.described() }
-	mine, yours := described(Config{Brokers: []string{"a:1"}, Topic: "mine"}), described(Config{Brokers: []string{"a:1"}, Topic: "yours"})
+	mine, yours := described(Config{Brokers: []string{"a:1"}, Topic: "mine"}),
+		described(Config{Brokers: []string{"a:1"}, Topic: "yours"})
 	made := described(Config{Brokers: []string{"a:1"}, Topic: "mine", Create: true})
-	if mine["topic"] == yours["topic"] || mine["topic"] == "mine" || mine["topic"] != made["topic"] || mine["create"] != false || made["create"] != true {
+	if mine["topic"] == yours["topic"] || mine["topic"] == "mine" || mine["topic"] != made["topic"] ||
+		mine["create"] != false || made["create"] != true {
 		t.Errorf("%v, %v, %v", mine, yours, made)
 	}
 	for _, key := range []string{"partitions", "rf"} {
 		if mine[key] != nil || made[key] == nil {
-			t.Errorf("%s: %v of a topic that was there, %v of one that is made", key, mine[key], made[key])
+			t.Errorf("%s: %v for an existing topic, %v for a created topic", key, mine[key], made[key])
 		}
 	}
-	if own := described(Config{}); own["topic"] != nil || own["create"] != nil || own["partitions"] != process.DefaultPartitions {
+	if own := described(Config{}); own["topic"] != nil || own["create"] != nil ||
+		own["partitions"] != process.DefaultPartitions {
 		t.Errorf("fresh brokers: %v", own)
 	}
 }
@@ -198,7 +207,7 @@ func TestMaxrateEndsWithoutAnAnswer(t *testing.T) {
 		cfg   func(*Config)
 		want  error
 		word  string
-		made  int // at most
+		made  int // maximum number of trials
 	}{
 		"a lost record": {func(made int, res *lab.LoadResult) error {
 			if made == 5 {
@@ -212,7 +221,10 @@ func TestMaxrateEndsWithoutAnAnswer(t *testing.T) {
 			}
 			return nil
 		}, nil, process.ErrInvalid, "the generator is the bottleneck", 100},
-		"no rate holds": {func(_ int, res *lab.LoadResult) error { res.Report.Failed = 1; return nil }, nil, process.ErrInvalid, "held at no rate", 100},
+		"no rate holds": {func(_ int, res *lab.LoadResult) error {
+			res.Report.Failed = 1
+			return nil
+		}, nil, process.ErrInvalid, "held at no rate", 100},
 		"never confirmed": {func(_ int, res *lab.LoadResult) error { return nil },
 			func(c *Config) { c.Search.TrialsMax = 30 }, process.ErrInvalid, "30 trials were not enough", 30},
 		"another client writes": {func(made int, res *lab.LoadResult) error {
@@ -242,32 +254,38 @@ func TestJudgeOfARate(t *testing.T) {
 		why       string
 		generator bool
 	}{
-		"good":      {func(*lab.LoadResult) {}, "", false},
-		"p99":       {func(r *lab.LoadResult) { r.Report.Response.P99 = 10e6 + 1 }, "p99 is 10ms", false},
-		"p99.9":     {func(r *lab.LoadResult) { r.Report.Response.P999 = 31e6 }, "p999 is 31ms", false},
-		"at limits": {func(r *lab.LoadResult) { r.Report.Response.P99, r.Report.Response.P999 = 10e6, 30e6 }, "", false},
+		"good":  {func(*lab.LoadResult) {}, "", false},
+		"p99":   {func(r *lab.LoadResult) { r.Report.Response.P99 = 10e6 + 1 }, "p99 is 10ms", false},
+		"p99.9": {func(r *lab.LoadResult) { r.Report.Response.P999 = 31e6 }, "p999 is 31ms", false},
+		"at limits": {func(r *lab.LoadResult) {
+			r.Report.Response.P99, r.Report.Response.P999 = 10e6, 30e6
+		}, "", false},
 		"generator": {func(r *lab.LoadResult) { r.Report.Saturated = loadgen.BottleneckGenerator }, "generator", true},
 		"cluster":   {func(r *lab.LoadResult) { r.Report.Saturated = loadgen.BottleneckCluster }, "backlog", false},
 		"disk":      {func(r *lab.LoadResult) { r.Report.Saturated = loadgen.BottleneckDisk }, "backlog", false},
 		"behind":    {func(r *lab.LoadResult) { r.Detail.After = 51 }, "backlog grows: 51 of 1000", false},
-		"far away":  {func(r *lab.LoadResult) { r.Detail.After, r.Report.Response.P50 = 90, int64(50*time.Millisecond) }, "", false},
-		"one late":  {func(r *lab.LoadResult) { r.Report.MsgsPerS, r.Detail.After = 900, 1 }, "", false},
-		"failed":    {func(r *lab.LoadResult) { r.Report.Failed = 1 }, "1 failed", false},
-		"unknown":   {func(r *lab.LoadResult) { r.Report.Unknown = 2 }, "2 of unknown fate", false},
-		"unsent":    {func(r *lab.LoadResult) { r.Detail.Unsent = 3 }, "3 not sent", false},
+		"far away": {func(r *lab.LoadResult) {
+			r.Detail.After, r.Report.Response.P50 = 90, int64(50*time.Millisecond)
+		}, "", false},
+		"one late": {func(r *lab.LoadResult) { r.Report.MsgsPerS, r.Detail.After = 900, 1 }, "", false},
+		"failed":   {func(r *lab.LoadResult) { r.Report.Failed = 1 }, "1 failed", false},
+		"unknown":  {func(r *lab.LoadResult) { r.Report.Unknown = 2 }, "2 with unknown outcome", false},
+		"unsent":   {func(r *lab.LoadResult) { r.Detail.Unsent = 3 }, "3 not sent", false},
 	} {
 		res := &lab.LoadResult{}
 		res.Detail.Confirmed, res.Detail.After, res.Report.Saturated = 1000, 50, loadgen.BottleneckNone
 		res.Report.Response, res.Detail.Window = &loadgen.Quantiles{P99: 9e6, P999: 20e6}, time.Second
 		c.change(res)
-		if why, generator := judgeRate(slo, res); (why == "") != (c.why == "") || !strings.Contains(why, c.why) || generator != c.generator {
+		if why, generator := judgeRate(slo, res); (why == "") != (c.why == "") || !strings.Contains(why, c.why) ||
+			generator != c.generator {
 			t.Errorf("%s: %q, %v", name, why, generator)
 		}
 	}
 }
 
 func TestBoundsAndShares(t *testing.T) {
-	for text, want := range map[string]Bound{"p99=10ms": {"p99", 10 * time.Millisecond}, "P99.9=1s": {"p999", time.Second}, "max=2s": {"max", 2 * time.Second}} {
+	for text, want := range map[string]Bound{"p99=10ms": {"p99", 10 * time.Millisecond},
+		"P99.9=1s": {"p999", time.Second}, "max=2s": {"max", 2 * time.Second}} {
 		if got, err := ParseBound(text); err != nil || got != want {
 			t.Errorf("%s: %v, %v", text, got, err)
 		}
@@ -289,8 +307,7 @@ func TestBoundsAndShares(t *testing.T) {
 	}
 }
 
-// The real generator, in a process of its own: on brokers that are started for each trial, and
-// on those that run already.
+// This test runs the real generator in a child process, against fresh brokers and against an existing cluster.
 func TestMaxrateWithTheRealGenerator(t *testing.T) {
 	running, err := kfake.NewCluster(kfake.NumBrokers(1))
 	if err != nil {
@@ -304,25 +321,31 @@ func TestMaxrateWithTheRealGenerator(t *testing.T) {
 	} {
 		out := &strings.Builder{}
 		opt.Out = out
-		cfg.SLO, cfg.Trial, cfg.Warmup, cfg.Search.Start, cfg.JSON = []Bound{{"p99", 5 * time.Second}}, SearchTrialMin, 100*time.Millisecond, 200, true
+		cfg.SLO, cfg.Trial, cfg.Warmup, cfg.Search.Start, cfg.JSON = []Bound{{"p99", 5 * time.Second}}, SearchTrialMin,
+			100*time.Millisecond, 200, true
 		run, err := Run(t.Context(), opt, cfg)
-		if !errors.Is(err, process.ErrInvalid) || !strings.Contains(err.Error(), "trials were not enough") || run == nil {
+		if !errors.Is(err, process.ErrInvalid) || !strings.Contains(err.Error(), "trials were not enough") ||
+			run == nil {
 			t.Fatalf("%v\n%s", err, opt.Err)
 		}
 		var got maxrateReport
 		if err := json.Unmarshal([]byte(out.String()), &got); err != nil {
 			t.Fatal(err)
 		}
-		if len(got.Trials) != cfg.Search.TrialsMax || got.Schema != maxrateSchema || got.Verdict != record.Invalid || got.Confirmed {
+		if len(got.Trials) != cfg.Search.TrialsMax || got.Schema != maxrateSchema || got.Verdict != record.Invalid ||
+			got.Confirmed {
 			t.Errorf("%+v", got)
 		}
 		for _, l := range got.Trials {
-			if l.Offered != 200 || l.Achieved <= 0 || l.Held != (l.Why == "") || l.P99 <= 0 || l.Phase != maxrate.Search { // a busy machine may make it fail
+			if l.Offered != 200 || l.Achieved <= 0 || l.Held != (l.Why == "") || l.P99 <= 0 ||
+				l.Phase != maxrate.Search {
+				// the rate may fail on a busy machine
 				t.Errorf("trial %+v", l)
 			}
 		}
 	}
-	for _, cfg := range []Config{{Dyno: []string{"no-such-dyno"}, SLO: []Bound{{"p99", 1}}}, {Dyno: []string{os.Args[0]}}} {
+	for _, cfg := range []Config{{Dyno: []string{"no-such-dyno"}, SLO: []Bound{{"p99", 1}}},
+		{Dyno: []string{os.Args[0]}}} {
 		if _, err := Run(t.Context(), opt, cfg); !errors.Is(err, process.ErrUsage) {
 			t.Errorf("no program, or no SLO: %v", err)
 		}

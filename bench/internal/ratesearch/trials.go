@@ -18,47 +18,47 @@ import (
 	"dyno/loadgen"
 )
 
-// Trials makes the trials of a plan: each one load on a schedule, of a cluster
-// that runs or of fresh brokers. One goroutine owns it.
+// Trials runs the trials of a plan. Each trial is a fixed-rate load on an existing cluster or on fresh brokers. Trials
+// is not safe for concurrent use.
 type Trials struct {
 	Plan *maxrate.Plan
 	Slo  []Bound
-	Spec lab.LoadSpec  // of a trial; rate, window and seed are filled in
+	Spec lab.LoadSpec  // template; each trial sets the rate, the window and the seed
 	Long time.Duration // window of the confirming trial
 	Load loader
 	made []trial
-	// power is the generator's own capacity, from the probe before the first trial.
-	power float64
+	// capacity is the maximum rate of the generator, from the probe before the first trial.
+	capacity float64
 }
 
-// loader runs one load, and gives what its brokers counted where that is known.
+// loader runs one load. It returns the result and the values sampled from the brokers, if any.
 type loader func(ctx context.Context, name string, spec lab.LoadSpec) (*lab.LoadResult, map[string]float64, error)
 
-// trial is one trial and what came of it.
+// trial is a finished trial with its outcome.
 type trial struct {
 	maxrate.Trial
-	why       string // the rate is a bad one; "" where it held
+	why       string // reason why the rate did not hold, or "" if it held
 	generator bool   // the generator was the bottleneck
 	Rep       record.Repetition
 }
 
 func (t *trial) held() bool { return t.why == "" && t.Rep.Status == record.OK }
 
-// nameOf is the name under which trials of one purpose and rate are kept.
-func nameOf(t maxrate.Trial) string { return fmt.Sprintf("%s/%s", t.Phase, rateWord(t.Rate)) }
+// nameOf returns the arm name for trials of the same phase and rate.
+func nameOf(t maxrate.Trial) string { return fmt.Sprintf("%s/%s", t.Phase, formatRate(t.Rate)) }
 
-// rateWord writes a rate without an exponent.
-func rateWord(rate float64) string {
+// formatRate formats a rate without an exponent.
+func formatRate(rate float64) string {
 	if rate == math.Trunc(rate) {
 		return fmt.Sprintf("%.0f", rate)
 	}
 	return fmt.Sprintf("%.1f", rate)
 }
 
-// The values of a trial beside those of a load.
+// The values that a trial has in addition to those of a load.
 const (
 	valueHeld      = "held"      // 1 or 0
-	valueGenerator = "generator" // 1: the generator was the bottleneck
+	valueGenerator = "generator" // 1 if the generator was the bottleneck
 )
 
 var trialUnits = []record.Unit{
@@ -68,19 +68,19 @@ var trialUnits = []record.Unit{
 	{Name: "response_max", Unit: "ns", Better: "lower"},
 }
 
-// Try makes one trial. A broken promise is in the repetition; an error means that
-// the trial could not be made. It does not tell the plan.
+// Try runs one trial without updating the plan. A violated guarantee is recorded in the repetition. An error means that
+// the trial could not be run.
 func (s *Trials) Try(ctx context.Context, t maxrate.Trial) (trial, error) {
 	spec := s.Spec
-	spec.Rate, spec.Capacity = t.Rate, s.power
+	spec.Rate, spec.Capacity = t.Rate, s.capacity
 	spec.Seed += uint64(len(s.made))
 	if t.Phase == maxrate.Confirm {
 		spec.Window = s.Long
 	}
 	out := trial{Trial: t, Rep: record.Repetition{Status: record.OK}}
-	res, values, err := s.Load(ctx, fmt.Sprintf("%s %s records/s", t.Phase, rateWord(t.Rate)), spec)
+	res, values, err := s.Load(ctx, fmt.Sprintf("%s %s records/s", t.Phase, formatRate(t.Rate)), spec)
 	if err != nil {
-		return out, fmt.Errorf("at %s records/s: %w", rateWord(t.Rate), err)
+		return out, fmt.Errorf("at %s records/s: %w", formatRate(t.Rate), err)
 	}
 	if values == nil {
 		values = map[string]float64{}
@@ -98,9 +98,10 @@ func (s *Trials) Try(ctx context.Context, t maxrate.Trial) (trial, error) {
 	case v == nil || res.Report.Response == nil:
 		return out, fmt.Errorf("%w: the records were not verified", process.ErrInvalid)
 	case v.Foreign > 0:
-		return out, fmt.Errorf("%w: another client wrote %d records into the topic: give the search one of its own", process.ErrInvalid, v.Foreign)
+		return out, fmt.Errorf("%w: another client wrote %d records into the topic: use a dedicated topic for the "+
+			"search", process.ErrInvalid, v.Foreign)
 	}
-	s.power = cmp.Or(res.Detail.Capacity, s.power)
+	s.capacity = cmp.Or(res.Detail.Capacity, s.capacity)
 	out.why, out.generator = judgeRate(s.Slo, res)
 	values[valueHeld], values[valueGenerator] = number(out.why == ""), number(out.generator)
 	return out, nil
@@ -113,18 +114,18 @@ func number(b bool) float64 {
 	return 0
 }
 
-// Take tells the plan of a trial.
+// Take records a finished trial and passes its outcome to the plan.
 func (s *Trials) Take(t trial) {
 	s.made = append(s.made, t)
 	s.Plan.Take(t.held())
 }
 
-// limited says that the rate which failed is the generator's, not the cluster's.
-func (s *Trials) limited(rate float64) bool {
+// generatorLimited reports whether the generator was the bottleneck in any trial at the given rate.
+func (s *Trials) generatorLimited(rate float64) bool {
 	return slices.ContainsFunc(s.made, func(t trial) bool { return t.Rate == rate && t.generator })
 }
 
-// external loads a cluster that runs already.
+// external returns a loader for an existing cluster.
 func external(l *lab.Lab) loader {
 	return func(ctx context.Context, name string, spec lab.LoadSpec) (*lab.LoadResult, map[string]float64, error) {
 		res, err := lab.GenerateLoad(ctx, l, spec, l.Live(name))
@@ -132,8 +133,8 @@ func external(l *lab.Lab) loader {
 	}
 }
 
-// Embedded loads brokers that it starts for this trial alone. Figures of theirs are
-// given where the window was long enough to see any.
+// Embedded returns a loader that starts fresh brokers for each trial. The loader returns the brokers' values only if
+// the window was long enough to sample them.
 func Embedded(b *lab.CellEnv, nodes int) loader {
 	return func(ctx context.Context, name string, spec lab.LoadSpec) (*lab.LoadResult, map[string]float64, error) {
 		t := b.Trial(nodes, spec)
@@ -144,20 +145,20 @@ func Embedded(b *lab.CellEnv, nodes int) loader {
 		}
 		values, err := m.Watch.Values(spec.SizeBytes)
 		if err != nil {
-			values = nil // a window that nobody could look into twice
+			values = nil // typically, the window was too short for two samples
 		}
 		return m.Load, values, b.Lab.Work.Settle(t.Dir)
 	}
 }
 
-// Bound is one demand of an SLO: a quantile of the response, counted from the
-// intended start, is at most AtMost.
+// Bound is one condition of an SLO: a quantile of the response time, measured from the scheduled send time, must not
+// exceed AtMost.
 type Bound struct {
 	Quantile string // p50, p90, p99, p999 or max
 	AtMost   time.Duration
 }
 
-// quantileOf finds a quantile by its name.
+// quantileOf maps the name of a quantile to its accessor.
 var quantileOf = map[string]func(*loadgen.Quantiles) int64{
 	"p50":  func(q *loadgen.Quantiles) int64 { return q.P50 },
 	"p90":  func(q *loadgen.Quantiles) int64 { return q.P90 },
@@ -166,7 +167,7 @@ var quantileOf = map[string]func(*loadgen.Quantiles) int64{
 	"max":  func(q *loadgen.Quantiles) int64 { return q.Max },
 }
 
-// ParseBound reads a demand such as p99=10ms. Error: ErrUsage.
+// ParseBound parses an SLO condition such as p99=10ms. Error: ErrUsage.
 func ParseBound(text string) (Bound, error) {
 	name, value, _ := strings.Cut(text, "=")
 	name = strings.ReplaceAll(strings.ToLower(name), ".", "") // p99.9 is p999
@@ -188,31 +189,33 @@ func SloText(slo []Bound) string {
 	return strings.Join(words, ",")
 }
 
-// grown is the share of a window's records that may be unanswered when it ends; where more
-// are, what waits grows with the window. A single late answer does not.
-const grown = 0.05
+// backlogShareMax is the share of a window's records that may be unacknowledged when the window ends. A larger share
+// means that the backlog is growing. A single slow response does not reach it.
+const backlogShareMax = 0.05
 
-// onTheWay is how many records wait for their answer at any moment where all take the median.
-func onTheWay(res *lab.LoadResult) float64 {
+// expectedInFlight returns the number of records that would be in flight at any time if all had the median response
+// time.
+func expectedInFlight(res *lab.LoadResult) float64 {
 	if res.Detail.Window <= 0 || res.Report.Response == nil {
 		return 0
 	}
 	return float64(res.Detail.Confirmed) * float64(res.Report.Response.P50) / float64(res.Detail.Window)
 }
 
-// judgeRate says why an SLO did not hold in a load on a schedule, "" where it did: every demand,
-// every record answered, none left behind, and the generator not what was measured. With that
-// the trial says nothing of the cluster. What the ledger found is not judged here: that ends a search.
+// judgeRate returns the reason why a fixed-rate load missed the SLO, or "" if it met the SLO. Every bound must be met,
+// every record must be acknowledged, the backlog must not grow, and the generator must not be the bottleneck. generator
+// is true if it was, in which case the trial does not measure the cluster. Verification failures are not handled here,
+// because they end the search.
 func judgeRate(slo []Bound, res *lab.LoadResult) (why string, generator bool) {
 	r := &res.Report
-	switch behind := lab.Unanswered(res); {
+	switch behind := lab.DescribeAnomalies(res); {
 	case r.Saturated == loadgen.BottleneckGenerator:
 		return "the generator is the bottleneck: " + res.Detail.Why, true
 	case behind != "":
 		return behind, false
 	case r.Saturated != loadgen.BottleneckNone:
 		return "the backlog grows: " + res.Detail.Why, false
-	case float64(res.Detail.After)-onTheWay(res) > grown*float64(res.Detail.Confirmed):
+	case float64(res.Detail.After)-expectedInFlight(res) > backlogShareMax*float64(res.Detail.Confirmed):
 		return fmt.Sprintf("the backlog grows: %d of %d records were answered after the window",
 			res.Detail.After, res.Detail.Confirmed), false
 	}
@@ -224,7 +227,7 @@ func judgeRate(slo []Bound, res *lab.LoadResult) (why string, generator bool) {
 	return "", false
 }
 
-// ParseShare reads a share such as 5% or 0.05. Error: ErrUsage.
+// ParseShare parses a fraction such as 5% or 0.05. Error: ErrUsage.
 func ParseShare(text string) (float64, error) {
 	number, percent := strings.CutSuffix(text, "%")
 	v, err := strconv.ParseFloat(strings.TrimSpace(number), 64)
@@ -232,7 +235,8 @@ func ParseShare(text string) (float64, error) {
 		v /= 100
 	}
 	if err != nil || !(v >= 0 && v < 1) {
-		return 0, fmt.Errorf("%w: a share of %q: want a part of 1, such as 5%% or 0.05", process.ErrUsage, text)
+		return 0, fmt.Errorf("%w: invalid share %q: want a fraction below 1, such as 5%% or 0.05", process.ErrUsage,
+			text)
 	}
 	return v, nil
 }

@@ -9,25 +9,24 @@ import (
 	"strconv"
 )
 
-// ErrConfig means that a search cannot be made of these settings.
+// ErrConfig means that the search settings are invalid.
 var ErrConfig = errors.New("maxrate")
 
-// Config is one search. The zero value of a field is its default; rates are in
-// events/s.
+// Config configures a search. A zero field selects the default. Rates are in events/s.
 type Config struct {
-	Start     float64 // first rate tried: 10,000
-	Lowest    float64 // no lower rate is tried: 10
-	Highest   float64 // no higher one: 1e8
-	Width     float64 // of the interval, as a share of its upper end: 0.03
-	Bad       float64 // share of bad trials that a rate may have and hold; negative is 0: 0.05
-	TrialsMax int     // of the whole search: 300
-	Seed      uint64  // of the order of neighbouring rates: 1
+	Start     float64 // first rate to try; default 10,000
+	Lowest    float64 // lowest rate to try; default 10
+	Highest   float64 // highest rate to try; default 1e8
+	Width     float64 // width of the interval as a fraction of its upper end; default 0.03
+	Bad       float64 // tolerated share of bad trials at a rate; default 0.05, negative means 0
+	TrialsMax int     // maximum number of trials in the whole search; default 300
+	Seed      uint64  // seed for the order of the rates in a round; default 1
 }
 
 // Bounds of a Config.
 const (
 	widthMin, widthMax = 0.01, 0.9
-	badMin, badMax     = 0.01, 0.5 // of a share that is not 0
+	badMin, badMax     = 0.01, 0.5 // Bad may also be 0
 )
 
 func (c *Config) setDefaults() {
@@ -43,18 +42,19 @@ func (c *Config) setDefaults() {
 func (c *Config) validate() error {
 	switch {
 	case !(c.Lowest > 0) || !(c.Lowest <= c.Start) || !(c.Start <= c.Highest) || math.IsInf(c.Highest, 0):
-		return fmt.Errorf("%w: rates %v, %v, %v: want lowest <= start <= highest, above 0", ErrConfig, c.Lowest, c.Start, c.Highest)
+		return fmt.Errorf("%w: rates %v, %v, %v: want lowest <= start <= highest, above 0", ErrConfig, c.Lowest,
+			c.Start, c.Highest)
 	case !(c.Width >= widthMin && c.Width <= widthMax):
 		return fmt.Errorf("%w: width %v: want %v to %v", ErrConfig, c.Width, widthMin, widthMax)
 	case c.Bad != 0 && !(c.Bad >= badMin && c.Bad <= badMax):
-		return fmt.Errorf("%w: a share of bad trials of %v: want 0, or %v to %v", ErrConfig, c.Bad, badMin, badMax)
+		return fmt.Errorf("%w: share of bad trials %v: want 0, or %v to %v", ErrConfig, c.Bad, badMin, badMax)
 	case c.TrialsMax < 1:
 		return fmt.Errorf("%w: %d trials: want at least 1", ErrConfig, c.TrialsMax)
 	}
 	return nil
 }
 
-// Phase says what a trial is for.
+// Phase is the phase of the search that a trial belongs to.
 type Phase string
 
 const (
@@ -63,37 +63,37 @@ const (
 	Confirm Phase = "confirm" // one longer trial
 )
 
-// Trial is what to try next.
+// Trial is the next trial to run.
 type Trial struct {
 	Phase Phase
 	Rate  float64
 }
 
-// Answer is what a plan knows.
+// Answer is the current result of a search.
 type Answer struct {
-	Low       float64 // largest rate that held; 0: none did
-	High      float64 // smallest rate that failed; 0: none did
+	Low       float64 // highest rate that held, or 0 if none did
+	High      float64 // lowest rate that failed, or 0 if none did
 	Confirmed bool    // the longer trial at Low was good
-	Why       string  // why the answer is not an interval of the width asked for; "" where it is
-	Trials    int     // made
+	Why       string  // reason why the interval does not have the requested width, or "" if it does
+	Trials    int     // number of trials run
 }
 
-// Plan is a search in progress. One goroutine owns it.
+// Plan is a search in progress. It is not safe for concurrent use.
 type Plan struct {
-	cfg    Config
-	rng    *rand.Rand
-	phase  Phase     // of the round
-	queue  []float64 // its rates, in order
-	given  bool      // Next's trial waits for its outcome
-	trials int
-	over   bool
-	why    string
+	cfg     Config
+	rng     *rand.Rand
+	phase   Phase     // phase of the current round
+	queue   []float64 // remaining rates of the round, in order
+	pending bool      // Next has returned a trial whose outcome is not known yet
+	trials  int
+	over    bool
+	why     string
 
 	search  searchState
 	measure measureState
 }
 
-// New makes a plan. Error: ErrConfig.
+// New creates a plan. Error: ErrConfig.
 func New(cfg Config) (*Plan, error) {
 	cfg.setDefaults()
 	if err := cfg.validate(); err != nil {
@@ -104,11 +104,10 @@ func New(cfg Config) (*Plan, error) {
 	return p, nil
 }
 
-// Config is what the plan works with, defaults filled in.
+// Config returns the plan's configuration with the defaults filled in.
 func (p *Plan) Config() Config { return p.cfg }
 
-// Next is the trial to make now; false when the search is over. It gives the same
-// trial until Take was told of it.
+// Next returns the trial to run now, or false if the search is over. It returns the same trial until Take is called.
 func (p *Plan) Next() (Trial, bool) {
 	for !p.over && len(p.queue) == 0 {
 		p.phase, p.queue = p.round()
@@ -121,17 +120,17 @@ func (p *Plan) Next() (Trial, bool) {
 		p.over, p.why = true, fmt.Sprintf("%d trials were not enough", p.cfg.TrialsMax)
 		return Trial{}, false
 	}
-	p.given = true
+	p.pending = true
 	return Trial{p.phase, p.queue[0]}, true
 }
 
-// Take notes whether the trial that Next gave was good.
+// Take records the outcome of the trial that Next returned.
 func (p *Plan) Take(good bool) {
-	if !p.given {
-		panic("BUG: an outcome without a trial")
+	if !p.pending {
+		panic("BUG: Take called without a trial from Next")
 	}
 	rate := p.queue[0]
-	p.given, p.queue = false, p.queue[1:]
+	p.pending, p.queue = false, p.queue[1:]
 	p.trials++
 	switch p.phase {
 	case Search:
@@ -144,7 +143,7 @@ func (p *Plan) Take(good bool) {
 	}
 }
 
-// round lays out what to try next; nothing once the search is over.
+// round returns the phase and the rates of the next round. It returns no rates once the search is over.
 func (p *Plan) round() (Phase, []float64) {
 	if !p.search.over {
 		if rates := p.search.round(); len(rates) > 0 {
@@ -159,18 +158,18 @@ func (p *Plan) round() (Phase, []float64) {
 		return Confirm, []float64{low}
 	}
 	p.over = true
-	p.why = p.measure.reservation()
+	p.why = p.measure.shortfall()
 	return "", nil
 }
 
-// Answer is what is known now, final once Next has nothing more. A rate that was not
-// confirmed is no answer yet.
+// Answer returns the current result, which is final once Next returns false. Low is not a valid answer unless Confirmed
+// is set.
 func (p *Plan) Answer() Answer {
 	low, high := p.measure.border()
 	return Answer{Low: low, High: high, Confirmed: p.measure.confirmed, Why: p.why, Trials: p.trials}
 }
 
-// Left estimates how many short and long trials are still to come.
+// Left estimates the number of remaining short and long trials.
 func (p *Plan) Left() (short, long int) {
 	if p.over {
 		return 0, 0
@@ -185,10 +184,10 @@ func (p *Plan) Left() (short, long int) {
 	return min(short, p.cfg.TrialsMax-p.trials), long
 }
 
-// tally is what the trials at one rate gave.
+// tally counts the outcomes of the trials at one rate.
 type tally struct {
 	good, bad int
-	refuted   bool // by the longer trial
+	refuted   bool // the longer trial at this rate was bad
 }
 
 func (t *tally) take(good bool) {
@@ -201,7 +200,7 @@ func (t *tally) take(good bool) {
 
 func (t *tally) made() int { return t.good + t.bad }
 
-// tallies are those of all rates that were asked for.
+// tallies holds the tally of each rate.
 type tallies map[float64]*tally
 
 func (r tallies) at(rate float64) *tally {
@@ -213,7 +212,8 @@ func (r tallies) at(rate float64) *tally {
 	return t
 }
 
-// border gives the smallest rate that failed, and the largest that held below it; 0: none did.
+// border returns the lowest rate that failed and the highest rate below it that held. Each is 0 if there is no such
+// rate.
 func (r tallies) border(judge func(*tally) verdict) (low, high float64) {
 	for rate, t := range r {
 		if judge(t) == failed && (high == 0 || rate < high) {
@@ -228,7 +228,7 @@ func (r tallies) border(judge func(*tally) verdict) (low, high float64) {
 	return low, high
 }
 
-// rounded keeps four digits of a rate: names stay short and neighbours stay apart.
+// rounded rounds a rate to four significant digits, which keeps names short and neighbouring rates distinct.
 func rounded(rate float64) float64 {
 	r, err := strconv.ParseFloat(strconv.FormatFloat(rate, 'e', 3, 64), 64)
 	if err != nil {

@@ -12,13 +12,12 @@ import (
 	"testing"
 )
 
-// system is a broker as a search sees it: its p99 climbs as a queue's does towards a
-// capacity, no trial measures it exactly, and now and then something else on the
-// machine spoils a trial at any rate.
+// system simulates a broker. Its p99 grows like that of a queue as the rate approaches the capacity. Each trial is
+// noisy, and other activity on the machine occasionally spoils a trial at any rate.
 type system struct {
 	capacity float64
-	noise    float64 // of the p99: sigma of its logarithm
-	stray    float64 // share of trials that are bad for no reason of the rate
+	noise    float64 // standard deviation of the logarithm of the p99
+	stray    float64 // share of trials that are bad regardless of the rate
 }
 
 const (
@@ -26,7 +25,7 @@ const (
 	limit    = 10e6
 )
 
-// bad is the share of bad trials at a rate.
+// bad returns the share of bad trials at a rate.
 func (s system) bad(rate float64) float64 {
 	if rate >= s.capacity {
 		return 1
@@ -35,7 +34,7 @@ func (s system) bad(rate float64) float64 {
 	return s.stray + (1-s.stray)*0.5*math.Erfc(z/math.Sqrt2)
 }
 
-// knee is the largest rate with no more than that share of bad trials.
+// knee returns the highest rate with at most the given share of bad trials.
 func (s system) knee(share float64) float64 {
 	lo, hi := 0.0, s.capacity
 	for range 100 {
@@ -48,7 +47,7 @@ func (s system) knee(share float64) float64 {
 	return lo
 }
 
-// try makes one trial; a long one varies less and is not spoiled as a whole.
+// try simulates one trial. A long trial has less noise and is never spoiled by other activity.
 func (s system) try(t Trial, r *rand.Rand) bool {
 	if t.Phase == Confirm {
 		s.noise, s.stray = s.noise/3, 0
@@ -74,15 +73,16 @@ func play(t *testing.T, cfg Config, try func(Trial) bool) (Answer, []Trial) {
 	}
 }
 
-// The rate that is looked for lies in the interval, whatever it is and whatever the
-// order of the trials, in at least 95 of 100 searches, for trials as noisy as these.
+// At these noise levels the interval contains the true rate in at least 95 of 100 searches, for any rate and order of
+// trials.
 func TestKneeLiesInTheInterval(t *testing.T) {
 	const runs = 600
 	for _, c := range []struct {
-		name          string
-		noise, stray  float64
-		cfg           Config
-		trials, wider float64 // most, in the mean; and the share of intervals wider than asked for
+		name         string
+		noise, stray float64
+		cfg          Config
+		// upper limits on the mean number of trials and on the share of intervals that are too wide
+		trials, wider float64
 	}{
 		{"quiet", 0.01, 0, Config{}, 60, 0.02},
 		{"noisy", 0.05, 0.005, Config{}, 70, 0.10},
@@ -103,22 +103,24 @@ func TestKneeLiesInTheInterval(t *testing.T) {
 			if a.High == 0 || (a.High-a.Low)/a.High > cmp.Or(c.cfg.Width, 0.03)+1e-9 {
 				wide++
 				if a.Why == "" {
-					t.Errorf("%s: [%v, %v] is wider than asked for and says nothing of it", c.name, a.Low, a.High)
+					t.Errorf("%s: [%v, %v] is wider than asked for and Why is empty", c.name, a.Low, a.High)
 				}
 			}
 		}
-		t.Logf("%s: %.1f %% inside, %.1f %% wider than asked for, %.1f trials", c.name, 100*float64(inside)/runs, 100*float64(wide)/runs, float64(trials)/runs)
+		t.Logf("%s: %.1f %% inside, %.1f %% wider than asked for, %.1f trials", c.name, 100*float64(inside)/runs,
+			100*float64(wide)/runs, float64(trials)/runs)
 		if float64(inside) < 0.95*runs {
 			t.Errorf("%s: the knee lay in %d of %d intervals", c.name, inside, runs)
 		}
 		if float64(wide) > c.wider*runs || float64(trials) > c.trials*runs {
-			t.Errorf("%s: %d of %d wider than asked for, %.1f trials in the mean", c.name, wide, runs, float64(trials)/runs)
+			t.Errorf("%s: %d of %d wider than asked for, %.1f trials in the mean", c.name, wide, runs,
+				float64(trials)/runs)
 		}
 	}
 }
 
-// Whatever the trials say, a search ends, its answer rests on its own evidence and
-// nothing above the smallest rate that failed is claimed.
+// For any sequence of outcomes the search ends, its trials support its answer, and the answer is below the lowest rate
+// that failed.
 func TestSearchEndsAndClaimsNothingTwice(t *testing.T) {
 	for name, outcome := range map[string]func(i int, r *rand.Rand, tr Trial) bool{
 		"always good":    func(int, *rand.Rand, Trial) bool { return true },
@@ -134,7 +136,8 @@ func TestSearchEndsAndClaimsNothingTwice(t *testing.T) {
 		for seed := range uint64(40) {
 			r := rand.New(rand.NewPCG(seed, 9))
 			i := 0
-			cfg := Config{Seed: seed + 1, Highest: 1e6, Lowest: 100, TrialsMax: 2000, Bad: []float64{-1, 0, 0.2}[seed%3]}
+			cfg := Config{Seed: seed + 1, Highest: 1e6, Lowest: 100, TrialsMax: 2000,
+				Bad: []float64{-1, 0, 0.2}[seed%3]}
 			evidence := map[Trial]*tally{}
 			a, made := play(t, cfg, func(tr Trial) bool {
 				i++
@@ -146,7 +149,7 @@ func TestSearchEndsAndClaimsNothingTwice(t *testing.T) {
 				return good
 			})
 			if len(made) >= cfg.TrialsMax {
-				t.Fatalf("%s, seed %d: it went on for %d trials", name, seed, len(made))
+				t.Fatalf("%s, seed %d: the search did not end after %d trials", name, seed, len(made))
 			}
 			if a.High > 0 && a.Low >= a.High {
 				t.Errorf("%s, seed %d: [%v, %v]", name, seed, a.Low, a.High)
@@ -163,11 +166,13 @@ func TestSearchEndsAndClaimsNothingTwice(t *testing.T) {
 			if e := evidence[Trial{Confirm, a.Low}]; a.Low > 0 && a.Confirmed && (e == nil || *e != tally{good: 1}) {
 				t.Errorf("%s, seed %d: %v is said to be confirmed with %+v", name, seed, a.Low, e)
 			}
-			if e := evidence[Trial{Measure, a.High}]; a.High > 0 && (e == nil || e.judge(&cfg) != failed) && evidence[Trial{Confirm, a.High}].bad == 0 {
+			if e := evidence[Trial{Measure, a.High}]; a.High > 0 && (e == nil || e.judge(&cfg) != failed) &&
+				evidence[Trial{Confirm, a.High}].bad == 0 {
 				t.Errorf("%s, seed %d: %v is said to fail with %+v", name, seed, a.High, e)
 			}
-			for k, e := range evidence { // nothing that failed lies below what is claimed
-				if (k.Phase == Measure && e.judge(&cfg) == failed || k.Phase == Confirm && e.bad > 0) && k.Rate <= a.Low {
+			for k, e := range evidence { // no failed rate may be below the answer
+				if (k.Phase == Measure && e.judge(&cfg) == failed || k.Phase == Confirm && e.bad > 0) &&
+					k.Rate <= a.Low {
 					t.Errorf("%s, seed %d: %v is claimed, %v failed", name, seed, a.Low, k)
 				}
 			}
@@ -213,7 +218,8 @@ func TestJudgeToleratesTheShareAndNoMore(t *testing.T) {
 	}{
 		{&cfg, tally{good: 19}, open}, {&cfg, tally{good: 20}, held}, {&cfg, tally{good: 19, bad: 1}, held},
 		{&cfg, tally{good: 18, bad: 2}, unclear}, {&cfg, tally{good: 15, bad: 5}, failed},
-		{&cfg, tally{bad: 1}, open}, {&cfg, tally{bad: 2}, failed}, {&cfg, tally{good: 1, bad: 2}, failed}, {&cfg, tally{good: 4, bad: 2}, open},
+		{&cfg, tally{bad: 1}, open}, {&cfg, tally{bad: 2}, failed}, {&cfg, tally{good: 1, bad: 2}, failed},
+		{&cfg, tally{good: 4, bad: 2}, open},
 		{&none, tally{good: 4}, open}, {&none, tally{good: 5}, held}, {&none, tally{good: 4, bad: 1}, failed},
 	} {
 		if got := c.t.judge(c.cfg); got != c.want {
@@ -222,8 +228,8 @@ func TestJudgeToleratesTheShareAndNoMore(t *testing.T) {
 	}
 }
 
-// Neighbours are tried in an order that the seed alone decides, and not always from
-// below: a machine that gets slower meets all of them alike.
+// The seed alone determines the order of neighbouring rates. The order is not always ascending, so a machine that slows
+// down affects all rates equally.
 func TestOrderIsTheSeeds(t *testing.T) {
 	s := system{capacity: 100_000, noise: 0.05}
 	run := func(seed uint64) []Trial {
@@ -232,7 +238,7 @@ func TestOrderIsTheSeeds(t *testing.T) {
 		return made
 	}
 	if !reflect.DeepEqual(run(1), run(1)) {
-		t.Error("the same seed and outcomes gave other trials")
+		t.Error("the same seed and outcomes produced different trials")
 	}
 	rising := 0
 	for seed := range uint64(50) {
@@ -247,7 +253,7 @@ func TestOrderIsTheSeeds(t *testing.T) {
 	}
 }
 
-// What is left is told in advance, near enough for a progress line.
+// The estimate of remaining trials is accurate enough for a progress line.
 func TestLeftShrinksToNothing(t *testing.T) {
 	s := system{capacity: 100_000, noise: 0.05}
 	r := rand.New(rand.NewPCG(3, 3))
@@ -265,27 +271,30 @@ func TestLeftShrinksToNothing(t *testing.T) {
 		t.Errorf("%d and %d trials left at the end", short, long)
 	}
 	if first < n/3 || first > 3*n {
-		t.Errorf("%d trials were foretold, %d were made", first, n)
+		t.Errorf("%d trials were estimated, %d were run", first, n)
 	}
 }
 
 func TestConfigIsChecked(t *testing.T) {
 	for _, cfg := range []Config{
-		{Start: 5}, {Start: 2e9}, {Width: 0.001}, {Width: 1}, {Bad: 0.7}, {Bad: 0.001}, {TrialsMax: -1}, {Start: math.NaN()}, {Highest: math.Inf(1)},
+		{Start: 5}, {Start: 2e9}, {Width: 0.001}, {Width: 1}, {Bad: 0.7}, {Bad: 0.001}, {TrialsMax: -1},
+		{Start: math.NaN()}, {Highest: math.Inf(1)},
 	} {
 		if _, err := New(cfg); !errors.Is(err, ErrConfig) {
 			t.Errorf("%+v: %v", cfg, err)
 		}
 	}
-	if a, _ := play(t, Config{TrialsMax: 3}, func(Trial) bool { return true }); a.Low != 0 || a.Why == "" || a.Trials != 3 || a.Confirmed {
+	if a, _ := play(t, Config{TrialsMax: 3}, func(Trial) bool { return true }); a.Low != 0 || a.Why == "" ||
+		a.Trials != 3 || a.Confirmed {
 		t.Errorf("out of trials: %+v", a)
 	}
-	if got := fmt.Sprint(rounded(123456), rounded(999.96), rounded(43.217), rounded(1234.5)); got != "123500 1000 43.22 1234" {
+	if got := fmt.Sprint(rounded(123456), rounded(999.96), rounded(43.217),
+		rounded(1234.5)); got != "123500 1000 43.22 1234" {
 		t.Errorf("rounded: %s", got)
 	}
 }
 
-// A search for so small a rate that its digits run out ends as any other does.
+// The search also ends at rates so small that rounding no longer separates them.
 func TestNoRateHoldsHoweverSmall(t *testing.T) {
 	for _, lowest := range []float64{0.01, 1e-6} {
 		a, _ := play(t, Config{Lowest: lowest, Start: 1, Highest: 10}, func(Trial) bool { return false })
@@ -295,9 +304,10 @@ func TestNoRateHoldsHoweverSmall(t *testing.T) {
 	}
 }
 
-// One stray trial sends the search nowhere: a rate is decided by two of three.
+// One outlier does not mislead the search, because two of three trials decide a rate.
 func TestOneStrayTrialMisleadsNobody(t *testing.T) {
-	for _, stray := range []bool{false, true} { // a bad one at a rate that holds, or a good one at a rate that does not
+	for _, stray := range []bool{false, true} {
+		// a bad trial at a rate that holds, or a good trial at a rate that fails
 		n := 0
 		_, made := play(t, Config{Start: 1000}, func(tr Trial) bool {
 			n++

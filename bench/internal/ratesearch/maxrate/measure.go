@@ -9,16 +9,16 @@ import (
 )
 
 const (
-	measureMin = 5    // trials of a rate that held
-	failChance = 0.01 // of so many bad trials at a rate that has the tolerated share: below it the rate failed
-	failTrials = 3    // that a rate needs, about, which nothing holds at
-	refutedMax = 2    // rates whose longer trial was bad, before the interval may stay wide
+	measureMin = 5    // minimum number of trials for a rate to hold
+	failChance = 0.01 // significance level at which a rate counts as failed
+	failTrials = 3    // approximate number of trials to reject a rate that always fails
+	refutedMax = 2    // if the longer trial refutes more rates, the interval is not narrowed further
 	lowPart    = 2.0 / 3
 	highPart   = 1.0 / 6
 )
 
-// trials is how many a rate must have had to hold: as many as one bad one of may be
-// the tolerated share.
+// trials returns the number of trials that a rate needs in order to hold. It is large enough that one bad trial is
+// within the tolerated share.
 func (c *Config) trials() int {
 	if c.Bad == 0 {
 		return measureMin
@@ -26,14 +26,14 @@ func (c *Config) trials() int {
 	return max(measureMin, int(math.Ceil(1/c.Bad-1e-9)))
 }
 
-// verdict is what the trials of a rate say.
+// verdict is the classification of a rate by its trials.
 type verdict int
 
 const (
 	open    verdict = iota // more trials are needed
-	held                   // with no more bad ones than are tolerated
-	failed                 // with more than chance explains
-	unclear                // neither
+	held                   // the share of bad trials is tolerated
+	failed                 // there are more bad trials than chance explains
+	unclear                // the rate neither held nor failed
 )
 
 func (t *tally) judge(cfg *Config) verdict {
@@ -48,14 +48,14 @@ func (t *tally) judge(cfg *Config) verdict {
 	return unclear
 }
 
-// measureState tries the ends of the interval.
+// measureState is the state of the measure phase, which tests the ends of the interval.
 type measureState struct {
 	cfg       *Config
 	rates     tallies
 	confirmed bool
-	// The rates under trial; 0: none is left to try on that side.
+	// The rates under test. An end is 0 if no rate is left to try on that side.
 	lowEnd, highEnd, middle float64
-	// steps by which the next one lies further out, in Widths.
+	// The next outward step of each end, as a multiple of Width.
 	down, up float64
 }
 
@@ -63,28 +63,28 @@ func (m *measureState) begin(cfg *Config, lo, hi float64) {
 	m.cfg, m.rates, m.down, m.up = cfg, tallies{}, lowPart, highPart
 	if lo > 0 {
 		m.lowEnd = lo
-		if hi > 0 { // else the highest rate held, and that is the question
+		if hi > 0 { // otherwise Highest held, and is tested unchanged
 			m.lowEnd = max(rounded(lo*(1-lowPart*cfg.Width)), cfg.Lowest)
 		}
 	}
 	if hi > 0 {
 		m.highEnd = hi
-		if lo > 0 { // else the lowest rate failed, and that is the question
+		if lo > 0 { // otherwise Lowest failed, and is tested unchanged
 			m.highEnd = min(rounded(hi*(1+highPart*cfg.Width)), cfg.Highest)
 		}
 	}
 }
 
-// judge says what is known of a rate.
+// judge returns the current verdict on a rate.
 func (m *measureState) judge(rate float64) verdict { return m.rates.at(rate).judge(m.cfg) }
 
-// border is what is known of all rates.
+// border returns the current interval. See tallies.border.
 func (m *measureState) border() (low, high float64) {
 	return m.rates.border(func(t *tally) verdict { return t.judge(m.cfg) })
 }
 
-// round gives the rates that need another trial; none when the interval is as good
-// as it gets, until a confirmation fails.
+// round returns the rates that need another trial. It returns none if the interval cannot be improved, which may change
+// if the confirmation fails.
 func (m *measureState) round() []float64 {
 	for {
 		m.move()
@@ -100,7 +100,7 @@ func (m *measureState) round() []float64 {
 	}
 }
 
-// move takes an end that turned out to be something else further out.
+// move moves the lower end down if it did not hold, and the upper end up if it did not fail.
 func (m *measureState) move() {
 	low, high := m.border()
 	for m.lowEnd > 0 && low == 0 && m.judge(m.lowEnd) != open {
@@ -119,26 +119,27 @@ func (m *measureState) move() {
 		m.highEnd = min(rounded(m.highEnd*(1+min(m.up*m.cfg.Width, 1))), m.cfg.Highest)
 		m.up *= 2
 	}
-	// What lies above a rate that failed is no question any more.
+	// Rates above a failed rate no longer need testing.
 	if high > 0 && m.highEnd >= high {
 		m.highEnd = 0
 	}
 }
 
-// narrow takes a rate between the ends where they lie too far apart, unless one
-// between them could not be decided, or the longer trial keeps saying something else:
-// then more short trials decide nothing either.
+// narrow picks a rate between the ends if the interval is too wide, and reports whether it did. It gives up if a rate
+// inside the interval is unclear or the longer trial has refuted too many rates, because more short trials would not
+// help then.
 func (m *measureState) narrow() bool {
 	low, high := m.border()
-	if low == 0 || high == 0 || (high-low)/high <= m.cfg.Width || m.doubtful(low, high) > 0 || m.refutations() > refutedMax {
+	if low == 0 || high == 0 || (high-low)/high <= m.cfg.Width || m.countUnclear(low, high) > 0 ||
+		m.refutations() > refutedMax {
 		return false
 	}
 	m.middle = rounded(math.Sqrt(low * high))
 	return m.middle > low && m.middle < high
 }
 
-// doubtful counts the unclear rates between two others.
-func (m *measureState) doubtful(low, high float64) (n int) {
+// countUnclear counts the unclear rates between low and high.
+func (m *measureState) countUnclear(low, high float64) (n int) {
 	for r := range m.rates {
 		if r > low && r < high && m.judge(r) == unclear {
 			n++
@@ -147,7 +148,7 @@ func (m *measureState) doubtful(low, high float64) (n int) {
 	return n
 }
 
-// refutations counts the rates that the longer trial was bad at.
+// refutations counts the rates at which the longer trial was bad.
 func (m *measureState) refutations() (n int) {
 	for _, t := range m.rates {
 		if t.refuted {
@@ -157,8 +158,8 @@ func (m *measureState) refutations() (n int) {
 	return n
 }
 
-// reservation says why the answer is not an interval of the width asked for.
-func (m *measureState) reservation() string {
+// shortfall explains why the interval does not have the requested width, or returns "" if it does.
+func (m *measureState) shortfall() string {
 	low, high := m.border()
 	switch {
 	case low == 0:
@@ -168,12 +169,13 @@ func (m *measureState) reservation() string {
 	case (high-low)/high > m.cfg.Width && m.refutations() > refutedMax:
 		return fmt.Sprintf("the longer trial refuted %d rates that had held", m.refutations())
 	case (high-low)/high > m.cfg.Width:
-		return fmt.Sprintf("%d rates between the two could not be decided: the trials vary too much", m.doubtful(low, high))
+		return fmt.Sprintf("%d rates between the two could not be decided: the trials vary too much",
+			m.countUnclear(low, high))
 	}
 	return ""
 }
 
-// left estimates the short trials to come.
+// left estimates the number of remaining short trials.
 func (m *measureState) left() (n int) {
 	for _, r := range []float64{m.lowEnd, m.middle} {
 		if r > 0 && m.judge(r) == open {

@@ -3,19 +3,19 @@ package maxrate
 import "math"
 
 const (
-	searchVotes   = 2 // trials of the same outcome that decide a rate of the search
-	between       = 3 // rates tried between two others at a time
-	searchPart    = 6 // the search ends at Width / searchPart
+	searchVotes   = 2 // number of equal outcomes that decide a rate in the search phase
+	between       = 3 // number of rates tried in each subdivision of the interval
+	searchPart    = 6 // the phase ends at a resolution of Width / searchPart
 	votesExpected = 2.2
 )
 
-// searchState looks for the border between rates that hold and rates that do not.
+// searchState is the state of the search phase, which locates the boundary between rates that hold and rates that fail.
 type searchState struct {
 	cfg   *Config
 	rates tallies
-	batch []float64 // in question, ascending
-	lo    float64   // largest that held below hi; 0: none
-	hi    float64   // smallest that failed; 0: none
+	batch []float64 // rates under test, ascending
+	lo    float64   // highest rate below hi that held, or 0
+	hi    float64   // lowest rate that failed, or 0
 	over  bool
 }
 
@@ -24,8 +24,8 @@ func (s *searchState) begin(cfg *Config) {
 	s.batch = []float64{min(max(rounded(cfg.Start), cfg.Lowest), cfg.Highest)}
 }
 
-// round gives the rates of the batch that are still in question, or those of the
-// next batch; none once the border is known finely enough.
+// round returns the undecided rates of the current batch, or the rates of the next batch. It returns none once the
+// boundary is known precisely enough.
 func (s *searchState) round() []float64 {
 	for {
 		s.lo, s.hi = s.rates.border(votes)
@@ -45,7 +45,7 @@ func (s *searchState) round() []float64 {
 	}
 }
 
-// votes says what the trials of a rate decide here.
+// votes returns the verdict on a rate in the search phase.
 func votes(t *tally) verdict {
 	switch {
 	case t.bad >= searchVotes:
@@ -56,16 +56,16 @@ func votes(t *tally) verdict {
 	return open
 }
 
-// next gives the rates to ask for once a batch is decided.
+// next returns the next batch of rates, after the current batch is decided.
 func (s *searchState) next() []float64 {
 	switch {
 	case s.hi == 0 && s.lo < s.cfg.Highest:
 		return []float64{min(rounded(2*s.lo), s.cfg.Highest)}
-	case s.hi == 0: // the highest of all held
+	case s.hi == 0: // Highest held
 		return nil
 	case s.lo == 0 && s.hi > s.cfg.Lowest:
 		return []float64{max(rounded(s.hi/2), s.cfg.Lowest)}
-	case s.lo == 0 || s.hi/s.lo-1 <= s.cfg.Width/searchPart: // the lowest of all failed, or near enough
+	case s.lo == 0 || s.hi/s.lo-1 <= s.cfg.Width/searchPart: // Lowest failed, or the interval is narrow enough
 		return nil
 	}
 	var out []float64
@@ -78,12 +78,12 @@ func (s *searchState) next() []float64 {
 	return out
 }
 
-// left estimates the trials to come.
+// left estimates the number of remaining trials.
 func (s *searchState) left() int {
-	ratio := 4.0 // of a border that is not in sight
+	ratio := 4.0 // assumed until the boundary is enclosed
 	if s.lo > 0 && s.hi > 0 {
 		ratio = s.hi / s.lo
 	}
 	rounds := math.Log(math.Log(ratio)/math.Log(1+s.cfg.Width/searchPart)) / math.Log(between+1)
-	return int(math.Ceil(max(rounds, 0) * votesExpected * 2)) // about two of three rates need their trials
+	return int(math.Ceil(max(rounds, 0) * votesExpected * 2)) // about two of the three rates in a batch need trials
 }

@@ -15,11 +15,10 @@ import (
 	"dyno/bench/record"
 )
 
-// ExactSource is a build that tells its whole source.
+// ExactSource is the commit of a build without uncommitted changes.
 var ExactSource = record.Commit{Hash: strings.Repeat("0123456789", 4)}
 
-// BareExecution is an experiment in progress that has no cells yet, in a lab without a
-// machine to itself.
+// BareExecution returns an Execution without cells, whose lab does not take the lab lock.
 func BareExecution(t *testing.T) *lab.Execution {
 	t.Helper()
 	work, err := lab.NewWorkDir(t.TempDir())
@@ -32,8 +31,7 @@ func BareExecution(t *testing.T) *lab.Execution {
 		Lab: &lab.Lab{Opt: opt, Work: work, Progress: lab.NewProgress(io.Discard, false, 1)}}
 }
 
-// BareEnvironment is a repetition that has measured nothing yet, in a lab that has a measuring
-// child and nothing else.
+// BareEnvironment returns the environment of a new repetition, with a minimal lab that has only a measuring child.
 func BareEnvironment(child ...string) *lab.CellEnv {
 	return &lab.CellEnv{Lab: &lab.Lab{Progress: lab.NewProgress(io.Discard, false, 1), Child: child},
 		Rep: &record.Repetition{Status: record.OK, Values: map[string]float64{}}}
@@ -50,13 +48,13 @@ func Report(t *testing.T, line *lab.Timeline, acks ...lab.Ack) {
 	}
 }
 
-// FakeSuite is a short run on the test binary, which plays dyno.
+// FakeSuite configures a short suite run in which the test binary acts as dyno.
 func FakeSuite() benchmark.SuiteConfig {
 	return benchmark.SuiteConfig{Dyno: []string{os.Args[0]}, Nodes: 1, Repetitions: 1, RecordBytes: 4096,
 		Warmup: 100 * time.Millisecond, Window: 2500 * time.Millisecond, Burst: true}
 }
 
-// WatchWriter calls back when a line holds a word.
+// WatchWriter calls Act the first time a write contains Word.
 type WatchWriter struct {
 	Word string
 	once sync.Once

@@ -14,7 +14,7 @@ import (
 	"dyno/loadgen"
 )
 
-// The works a dyno child process can do.
+// The names of the work that a dyno child process can perform.
 const (
 	WorkLoad   = "load"
 	WorkRaw    = "raw"
@@ -28,18 +28,18 @@ type (
 	LoadResult = cell.LoadResult
 )
 
-// ReadSpec reads a load's topic from the beginning to the end, once and then Turns times.
+// ReadSpec asks for the topic of a load to be read from start to end, once as a warm-up and then Turns more times.
 type ReadSpec struct {
-	Load  LoadSpec `json:"load"` // that wrote it
+	Load  LoadSpec `json:"load"` // the load that wrote the topic
 	Turns int      `json:"turns"`
 }
 
-// ReadResult is how many records were read in the turns.
+// ReadResult holds the number of records read, excluding the warm-up.
 type ReadResult struct {
 	Records int64 `json:"records"`
 }
 
-// RunRead asks before each time, and once more in the end.
+// RunRead performs WorkRead. It waits for the parent's signal before each pass and once more at the end.
 func RunRead(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, error) {
 	var spec ReadSpec
 	if err := json.Unmarshal(raw, &spec); err != nil {
@@ -62,39 +62,38 @@ func RunRead(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, er
 	return res, s.Await(ctx)
 }
 
-// WorkSteady is a load that goes on until it is told to stop, and tells of every
-// acknowledgement. Its spec is a Spec with a rate.
+// WorkSteady is a load that runs until it is stopped and reports every acknowledgement. Its spec is a LoadSpec with a
+// rate.
 const WorkSteady = "steady"
 
 const (
-	steadyEvery = 20 * time.Millisecond // between two reports
-	steadyMax   = 15 * time.Minute      // a load that is not stopped ends
-	// steadyHeld bounds the acknowledgements that wait for a report: half a minute
-	// at the highest rate of an experiment.
-	steadyHeld = 200_000
-	// SteadyRetry is how soon the client tries again and asks anew who leads: what
-	// is measured is how long the cluster is away, not how patient a client is.
+	steadyInterval = 20 * time.Millisecond // time between two reports
+	steadyMax      = 15 * time.Minute      // maximum duration of a load that is never stopped
+	// steadyPendingMax limits the acknowledgements that are buffered for the next report. It equals 30 seconds at the
+	// highest rate of any experiment.
+	steadyPendingMax = 200_000
+	// SteadyRetry is the client's interval for retries and metadata refreshes. It is short, so that a measured outage
+	// reflects the cluster and not the client's backoff.
 	SteadyRetry = 50 * time.Millisecond
-	// SteadyBuffer holds what is due while no broker answers.
+	// SteadyBuffer is the size of the client's buffer for records that become due while no broker responds.
 	SteadyBuffer = 128 << 20
 )
 
-// Ack is one acknowledged record: when it was handed to the client, and when its
-// answer came, both in ns of monotonic.
+// Ack is one acknowledged record. Sent is when the record was passed to the client, and At is when it was acknowledged.
+// Both are process.Monotonic times in ns.
 type Ack struct {
 	Partition int32 `json:"p"`
 	Sent      int64 `json:"s"`
 	At        int64 `json:"a"`
 }
 
-// SteadyNews is one report: the generator's last progress and what was
-// acknowledged since the report before.
+// SteadyReport holds the generator's latest progress and the acknowledgements since the previous report.
 type SteadyReport struct {
 	loadgen.Progress
 	Acks []Ack `json:"acks,omitempty"`
 }
 
-// RunSteady is the work of WorkSteady.
+// RunSteady performs WorkSteady.
 func RunSteady(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, error) {
 	var spec LoadSpec
 	if err := json.Unmarshal(raw, &spec); err != nil {
@@ -109,8 +108,9 @@ func RunSteady(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, 
 	}
 	load, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	acks, done := make(chan Ack, steadyHeld), make(chan struct{}) // acks in order of answers, for the next report
-	var progress atomic.Value                                     // loadgen.Progress
+	// acks buffers acknowledgements in arrival order until the next report.
+	acks, done := make(chan Ack, steadyPendingMax), make(chan struct{})
+	var progress atomic.Value // loadgen.Progress
 	progress.Store(loadgen.Progress{})
 	cfg.Duration, cfg.RetryEvery, cfg.BufferedBytesMax, cfg.ProbeDuration = steadyMax, SteadyRetry, SteadyBuffer, -1
 	cfg.Progress = func(p loadgen.Progress) { progress.Store(p) }
@@ -119,19 +119,19 @@ func RunSteady(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, 
 		select {
 		case acks <- Ack{partition, now - int64(service), now}:
 		default:
-			stop(fmt.Errorf("the lab did not take %d acknowledgements", steadyHeld))
+			stop(fmt.Errorf("acknowledgement buffer is full: the lab has not read the last %d", steadyPendingMax))
 		}
 	}
 	var reporter, stopper sync.WaitGroup
 	reporter.Go(func() {
-		if err := tell(s, acks, &progress, done); err != nil {
+		if err := reportAcks(s, acks, &progress, done); err != nil {
 			stop(err)
 		}
 	})
 	stopper.Go(func() {
 		select {
 		case <-s.Stopped():
-			stop(loadgen.ErrInterrupted) // as it is to end
+			stop(loadgen.ErrInterrupted) // the normal way for this load to end
 		case <-load.Done():
 		}
 	})
@@ -152,9 +152,10 @@ func RunSteady(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, 
 	return LoadResult{Report: res.Report, Detail: res.Detail, Violation: res.Violation()}, nil
 }
 
-// tell reports what there is until done is closed, and once more then.
-func tell(s *cell.Session, acks <-chan Ack, progress *atomic.Value, done <-chan struct{}) error {
-	tick := time.NewTicker(steadyEvery)
+// reportAcks periodically reports the progress and the new acknowledgements. It sends a final report when done is
+// closed.
+func reportAcks(s *cell.Session, acks <-chan Ack, progress *atomic.Value, done <-chan struct{}) error {
+	tick := time.NewTicker(steadyInterval)
 	defer tick.Stop()
 	for last := false; !last; {
 		select {
@@ -162,11 +163,11 @@ func tell(s *cell.Session, acks <-chan Ack, progress *atomic.Value, done <-chan 
 		case <-done:
 			last = true
 		}
-		news := SteadyReport{Progress: progress.Load().(loadgen.Progress)}
+		report := SteadyReport{Progress: progress.Load().(loadgen.Progress)}
 		for range len(acks) {
-			news.Acks = append(news.Acks, <-acks)
+			report.Acks = append(report.Acks, <-acks)
 		}
-		if err := s.Report(news); err != nil {
+		if err := s.Report(report); err != nil {
 			return err
 		}
 	}
