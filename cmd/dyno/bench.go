@@ -3,17 +3,17 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 
 	"dyno/bench"
 	"dyno/bench/record"
+	"dyno/internal/exitcode"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 )
 
 const benchLong = `Measure this dyno in its steady state. Each repetition starts fresh brokers and fills them until WAL
@@ -25,10 +25,10 @@ The command prints both figures, the disk traffic, whether the records are safe,
 steady state, the change against the last result with the same settings on this machine, and the path of an HTML report.
 Results go to results/local unless --record is given.
 
-The suite peers compares dyno's log alone with those of etcd and HashiCorp (part "peers" of dyno experiment fsync); of
-the flags about what is measured it takes --repetitions (default 10) and --seed.
-Exit codes: 0 good, 1 a record was lost, duplicated, reordered or corrupted, 64 usage,
-69 could not run or says nothing.`
+The suite "peers" compares only dyno's WAL with the logs of etcd and HashiCorp. It is the part "peers" of
+dyno experiment fsync. Of the measurement flags, it accepts only --repetitions (default 10) and --seed.
+Exit codes: 0 success, 1 a record was lost, duplicated, reordered or corrupted, 64 usage error,
+69 could not run or produced no usable result.`
 
 const benchExamples = `  dyno bench
   dyno bench --full-size   # the default WAL budget for 10 minutes, on 45 GiB of disk
@@ -38,7 +38,7 @@ const benchExamples = `  dyno bench
   dyno bench --nodes 1 --partitions 1 --producers 4
   dyno bench --record`
 
-// newBenchCommand is `dyno bench`.
+// newBenchCommand returns `dyno bench`.
 func newBenchCommand() *cobra.Command {
 	var cfg bench.SuiteConfig
 	var opt bench.Options
@@ -51,7 +51,7 @@ func newBenchCommand() *cobra.Command {
 		ValidArgs: []string{"produce", "peers"},
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 1 || len(args) == 1 && args[0] != "produce" && args[0] != "peers" {
-				return usageError("no suite %q: there are produce and peers", args[len(args)-1])
+				return usageError("unknown suite %q: want produce or peers", args[len(args)-1])
 			}
 			return nil
 		},
@@ -71,9 +71,7 @@ func newBenchCommand() *cobra.Command {
 				_, err = bench.RunExperiment(cmd.Context(), "fsync", opt, of)
 				return labError(err)
 			}
-			if len(cfg.Dyno) == 0 || cfg.Dyno[0] == "" {
-				cfg.Dyno = opt.Child[:1]
-			}
+			cfg.Dyno[0] = cmp.Or(cfg.Dyno[0], opt.Child[0])
 			if !cmd.Flags().Changed("repetitions") {
 				cfg.Repetitions = 0 // The default depends on --full-size.
 			}
@@ -84,21 +82,22 @@ func newBenchCommand() *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.SortFlags = false
-	f.IntVar(&cfg.Nodes, "nodes", 3, "brokers of the cluster, each a process")
-	f.IntVar(&cfg.Partitions, "partitions", 8, "partitions of the topic")
-	f.IntVar(&cfg.Producers, "producers", 2, "producing clients of the generator")
-	f.IntVar(&cfg.RecordBytes, "size", 1024, "record value in bytes")
-	f.IntVar(&cfg.Repetitions, "repetitions", 3, "of each load, full and half; 1 with --full-size")
-	f.DurationVar(&cfg.Window, "window", 0, "timed window of one repetition (default 15s; --burst 5s; --full-size 10m)")
+	f.IntVar(&cfg.Nodes, "nodes", 3, "number of brokers, each in its own process")
+	f.IntVar(&cfg.Partitions, "partitions", 8, "number of partitions")
+	f.IntVar(&cfg.Producers, "producers", 2, "number of producers")
+	f.IntVar(&cfg.RecordBytes, "size", 1024, "size of a record value in bytes")
+	f.IntVar(&cfg.Repetitions, "repetitions", 3, "repetitions at full and at half load; 1 with --full-size")
+	f.DurationVar(&cfg.Window, "window", 0,
+		"measurement window of one repetition (default 15s; --burst 5s; --full-size 10m)")
 	f.DurationVar(&cfg.HalfWindow, "half-window", 0,
-		"timed window at half load (default --window if given, else 5s; --full-size 1m)")
-	f.DurationVar(&cfg.Warmup, "warmup", 0, "load before each window (default 2s)")
+		"measurement window at half load (default --window if given, else 5s; --full-size 1m)")
+	f.DurationVar(&cfg.Warmup, "warmup", 0, "warm-up before each window (default 2s)")
 	f.Int32Var(&budgetMiB, "wal-budget", 0,
 		"WAL budget of each node in MiB (default 512, less above 3 nodes; --full-size 4096)")
 	f.BoolVar(&cfg.FullSize, "full-size", false, "do not scale down the WAL budget, and measure for 10 minutes")
 	f.BoolVar(&cfg.Burst, "burst", false, "measure empty brokers with default settings instead of the steady state")
-	f.Uint64Var(&cfg.Seed, "seed", 1, "of the first repetition")
-	f.BoolVar(&cfg.Profile, "profile", false, "add a profiled repetition; its figures are thrown away")
+	f.Uint64Var(&cfg.Seed, "seed", 1, "seed of the first repetition")
+	f.BoolVar(&cfg.Profile, "profile", false, "add a profiled repetition; its measurements are discarded")
 	cfg.Dyno = make([]string, 1)
 	f.StringVar(&cfg.Dyno[0], "dyno", "", "dyno program to measure (default this one)")
 	addLabFlags(cmd, &opt)
@@ -106,14 +105,15 @@ func newBenchCommand() *cobra.Command {
 	return cmd
 }
 
-// peersConfig is the experiment that the suite peers is. Its arms are logs without a
-// cluster, so it refuses what says how a cluster is loaded.
+// peersConfig returns the experiment configuration for the suite "peers". That suite measures logs without a cluster,
+// so the flags that describe a cluster or its load are rejected.
 func peersConfig(cmd *cobra.Command, cfg *bench.SuiteConfig, opt *bench.Options) (bench.ExperimentConfig, error) {
 	out := bench.ExperimentConfig{Only: []string{"peers"}, Peers: peersProgram(opt), Seed: cfg.Seed}
 	for _, name := range []string{"nodes", "partitions", "producers", "size", "window", "warmup", "profile", "dyno",
 		"half-window", "wal-budget", "full-size", "burst"} {
 		if cmd.Flags().Changed(name) {
-			return out, usageError("--%s is of the suite produce: peers compares logs without a cluster", name)
+			return out, usageError("--%s applies only to the suite produce: peers compares logs without a cluster",
+				name)
 		}
 	}
 	if cmd.Flags().Changed("repetitions") {
@@ -124,59 +124,56 @@ func peersConfig(cmd *cobra.Command, cfg *bench.SuiteConfig, opt *bench.Options)
 
 func addLabFlags(cmd *cobra.Command, opt *bench.Options) {
 	f := cmd.Flags()
-	f.BoolVar(&opt.Record, "record", false, "write a result that is meant to be committed; needs a quiet machine")
-	f.StringVar(&opt.Results, "results", "", "root of result directories (default results/local, or results with --record)")
-	f.StringVar(&opt.Data, "data", "", "where brokers and logs keep their data meanwhile (default the results root)")
+	f.BoolVar(&opt.Record, "record", false, "write a result to be committed to the repository; needs an idle machine")
+	f.StringVar(&opt.Results, "results", "",
+		"root of result directories (default results/local, or results with --record)")
+	f.StringVar(&opt.Data, "data", "",
+		"directory for the temporary data of brokers and logs (default the results root)")
 }
 
-// labOptions fills in what the process knows of itself.
+// labOptions sets the options that depend on this process: its executable and its output streams.
 func labOptions(cmd *cobra.Command, opt *bench.Options) error {
 	exe, err := os.Executable()
 	if err != nil {
-		return &exitError{exitUnavailable, fmt.Errorf("find the dyno binary: %w", err)}
+		return exitcode.Errorf(exitcode.Unavailable, "find the dyno binary: %w", err)
 	}
 	opt.Child = []string{exe, "bench", "child"}
 	opt.Out, opt.Err = cmd.OutOrStdout(), cmd.ErrOrStderr()
-	opt.Terminal = term.IsTerminal(int(os.Stderr.Fd()))
+	opt.Terminal = stderrIsTerminal()
 	return nil
 }
 
-// peersProgram is where make build-peers puts dyno-peers: beside dyno.
+// peersProgram returns the path at which `make build-peers` puts dyno-peers, next to dyno.
 func peersProgram(opt *bench.Options) string {
 	return filepath.Join(filepath.Dir(opt.Child[0]), "dyno-peers")
 }
 
-// labError gives an error of package bench its exit code.
+// labError attaches an exit code to an error of package bench.
 func labError(err error) error {
 	var left *bench.Interrupted
 	switch {
-	case err == nil:
-		return nil
 	case errors.Is(err, bench.ErrViolation):
-		return &exitError{exitViolation, err}
+		return exitcode.Wrap(exitcode.Violation, err)
 	case errors.Is(err, bench.ErrUsage), errors.Is(err, record.ErrNotResult):
-		return &exitError{exitUsage, err}
+		return exitcode.Wrap(exitcode.Usage, err)
 	case errors.Is(err, context.Canceled) && errors.As(err, &left):
-		return &exitError{exitUnavailable, fmt.Errorf("interrupted; every process was stopped, and %s", left.Left())}
+		return exitcode.Errorf(exitcode.Unavailable, "interrupted; all processes were stopped, and %s", left.Left())
 	case errors.Is(err, context.Canceled):
-		return &exitError{exitUnavailable, errors.New("interrupted; every process was stopped and nothing was recorded")}
+		return exitcode.Errorf(exitcode.Unavailable, "interrupted; all processes were stopped and nothing was recorded")
 	}
-	return &exitError{exitUnavailable, err}
+	return exitcode.Wrap(exitcode.Unavailable, err)
 }
 
-// newBenchChildCommand is the process that bench and experiment start for one
-// measurement; it speaks with its parent alone.
+// newBenchChildCommand returns the hidden command that bench and experiment start for one measurement. The child
+// communicates only with its parent.
 func newBenchChildCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    "child",
-		Short:  "Answer one request of a measuring parent on standard input",
+		Short:  "Serve one measurement request from the parent process on standard input",
 		Hidden: true,
 		Args:   noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := bench.ServeChild(cmd.Context(), cmd.OutOrStdout()); err != nil {
-				return &exitError{exitUnavailable, err}
-			}
-			return nil
+			return exitcode.Wrap(exitcode.Unavailable, bench.ServeChild(cmd.Context(), cmd.OutOrStdout()))
 		},
 	}
 }

@@ -6,8 +6,7 @@ import (
 	"dyno/bench"
 )
 
-// The suite peers takes how often and from which seed; both defaults are the
-// experiment's own.
+// The suite "peers" accepts --repetitions and --seed, and otherwise uses the defaults of the experiment.
 func TestPeersTakeRepetitionsAndSeed(t *testing.T) {
 	opt := bench.Options{Child: []string{"bin/dyno", "bench", "child"}}
 	for _, c := range []struct {
@@ -23,7 +22,8 @@ func TestPeersTakeRepetitionsAndSeed(t *testing.T) {
 			t.Fatal(err)
 		}
 		got, err := peersConfig(cmd, &c.cfg, &opt)
-		if err != nil || got.Repetitions != c.reps || got.Seed != c.cfg.Seed || got.Peers != "bin/dyno-peers" || len(got.Only) != 1 {
+		if err != nil || got.Repetitions != c.reps || got.Seed != c.cfg.Seed || got.Peers != "bin/dyno-peers" ||
+			len(got.Only) != 1 {
 			t.Errorf("%v: %+v, %v", c.args, got, err)
 		}
 	}

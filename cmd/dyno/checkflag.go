@@ -9,17 +9,17 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// What commits are checked by, as results name it.
+// The kinds of check, under the names that result files store.
 const (
 	checkCounters = "x"
 	checkTime     = "t"
 	checkAll      = "all"
 )
 
-// checkNames are those names by what --check takes.
+// checkNames maps the values of --check to the stored names.
 var checkNames = map[string]string{"counters": checkCounters, "time": checkTime, "all": checkAll}
 
-// checkFlag is the value of --check. It takes the names of results, too.
+// checkFlag is the value of --check. It also accepts the stored names.
 type checkFlag struct {
 	to    *string
 	names []string
@@ -29,19 +29,20 @@ func (c *checkFlag) String() string { return "" } // no default to show
 
 func (c *checkFlag) Type() string { return strings.Join(c.names, "|") }
 
-// laneFlag is the value of --lane, the older name of the same.
+// laneFlag is the value of --lane, the old name of --check.
 type laneFlag struct{ *checkFlag }
 
 func (laneFlag) Type() string { return "string" }
 
 func (c *checkFlag) Set(name string) error {
 	for _, known := range c.names {
-		if kept := checkNames[known]; name == known || name == kept {
-			*c.to = kept
+		if stored := checkNames[known]; name == known || name == stored {
+			*c.to = stored
 			return nil
 		}
 	}
-	if *c.to = ""; name == "" { // as if it was not given
+	*c.to = ""
+	if name == "" { // an empty value is the same as omitting the flag
 		return nil
 	}
 	return fmt.Errorf("want one of %s", strings.Join(c.names, ", "))
@@ -54,16 +55,16 @@ func addCheckFlag(cmd *cobra.Command, to *string, usage string, names ...string)
 	f.Var(value, "check", usage)
 	f.Var(laneFlag{value}, "lane", usage)
 	f.Lookup("lane").Hidden = true
-	// The error is that of a flag which is not there.
+	// This fails only if the flag does not exist.
 	_ = cmd.RegisterFlagCompletionFunc("check", cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp))
 }
 
-// checkName is what --check takes for the name that results have.
-func checkName(kept string) string {
+// checkName returns the value of --check for a stored name.
+func checkName(stored string) string {
 	for _, name := range slices.Sorted(maps.Keys(checkNames)) {
-		if checkNames[name] == kept {
+		if checkNames[name] == stored {
 			return name
 		}
 	}
-	return kept
+	return stored
 }

@@ -3,151 +3,150 @@
 package main
 
 import (
-	"context"
-	"fmt"
-	"io"
-	"net/http"
-	"net/url"
-	"strings"
-	"time"
+	"dyno/internal/clusterctl"
 
 	"github.com/spf13/cobra"
 )
 
-// newClusterCommand is `dyno cluster`.
+// newClusterCommand returns `dyno cluster`. Its subcommands share one client, and only one of them runs.
 func newClusterCommand() *cobra.Command {
-	var admin string
+	c := &clusterctl.Client{Terminal: stderrIsTerminal()}
 	cmd := &cobra.Command{
-		Use:   "cluster status|verify|add-node|remove-node|replace-node|rebalance|recover|move|transfer|upgrade --admin ADDR",
-		Short: "Look at a running cluster, change its nodes, move its replicas, and end an upgrade",
-		Long: `Look at a running cluster, change its nodes, move its replicas, and end an upgrade, through the admin address of any of its nodes.
-Exit codes: 0 done, 1 replicas differ, 64 usage, 69 could not ask, or was refused.`,
-		Example: "  dyno cluster status --admin 127.0.0.1:9292\n" +
-			"  dyno cluster verify --topic t\n" +
-			"  dyno cluster add-node --node 4\n" +
-			"  dyno cluster rebalance --dry-run\n" +
-			"  dyno cluster move --topic t --partition 0 --nodes 2,3,4\n" +
-			"  dyno cluster move --topic t --partition 0 --cancel\n" +
-			"  dyno cluster transfer --topic t --partition 0\n" +
-			"  dyno cluster upgrade",
+		Use: "cluster status|verify|add-node|remove-node|replace-node|rebalance|recover|move|transfer|upgrade " +
+			"--admin ADDR",
+		Short: "Inspect a running cluster, change its nodes, move replicas, or finish an upgrade",
+		Long: `Inspect or change a running cluster through the admin address of any of its nodes.
+Exit codes: 0 success, 1 replicas differ, 64 usage error, 69 the request failed or was rejected.`,
+		Example: `  dyno cluster status --admin 127.0.0.1:9292
+  dyno cluster verify --topic t
+  dyno cluster add-node --node 4
+  dyno cluster rebalance --dry-run
+  dyno cluster move --topic t --partition 0 --nodes 2,3,4
+  dyno cluster move --topic t --partition 0 --cancel
+  dyno cluster transfer --topic t --partition 0
+  dyno cluster upgrade`,
 		Args: noArgs,
+		PersistentPreRun: func(cmd *cobra.Command, _ []string) {
+			c.Out, c.Progress = cmd.OutOrStdout(), cmd.ErrOrStderr()
+		},
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.PersistentFlags().StringVar(&admin, "admin", "127.0.0.1:9292", "admin address of a node, host:port")
-	cmd.AddCommand(newClusterStatus(&admin), newClusterVerify(&admin), newClusterMove(&admin), newClusterTransfer(&admin),
-		newClusterAddNode(&admin), newClusterRemoveNode(&admin), newClusterReplaceNode(&admin), newClusterRebalance(&admin), newClusterRecover(&admin), newClusterUpgrade(&admin))
+	cmd.PersistentFlags().StringVar(&c.Admin, "admin", "127.0.0.1:9292", "admin address of a node, host:port")
+	cmd.AddCommand(newClusterStatus(c), newClusterVerify(c), newClusterMove(c), newClusterTransfer(c),
+		newClusterAddNode(c), newClusterRemoveNode(c), newClusterReplaceNode(c), newClusterRebalance(c),
+		newClusterRecover(c), newClusterUpgrade(c))
+	for _, sub := range cmd.Commands() {
+		sub.Args = noArgs
+	}
 	return cmd
 }
 
-// partitionFlags name the partition of an operation.
-type partitionFlags struct {
-	topic     string
-	partition int32
-}
-
-func (f *partitionFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.topic, "topic", "", "topic")
-	cmd.Flags().Int32Var(&f.partition, "partition", -1, "partition")
-}
-
-func (f *partitionFlags) values() (url.Values, error) {
-	if f.topic == "" || f.partition < 0 {
-		return nil, usageError("want --topic and --partition")
+func newClusterStatus(c *clusterctl.Client) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show the nodes and the placement of every partition",
+		Long: `Show the nodes, the placement of every partition, and the gossip state. The first two tables come from
+the cluster metadata and are authoritative. The last table shows what the queried node has learned by probing its peers.
+That table is only informational: a node that it lists as dead may still lead partitions.`,
+		RunE: func(cmd *cobra.Command, _ []string) error { return c.Status(cmd.Context()) },
 	}
-	return url.Values{"topic": {f.topic}, "partition": {fmt.Sprint(f.partition)}}, nil
+	cmd.Flags().BoolVar(&c.JSON, "json", false, "print JSON")
+	return cmd
 }
 
-func newClusterMove(admin *string) *cobra.Command {
-	var f partitionFlags
-	var to []string
+func newClusterVerify(c *clusterctl.Client) *cobra.Command {
+	var topic string
+	cmd := &cobra.Command{
+		Use:   "verify [--topic T]",
+		Short: "Check that all replicas of each partition contain the same bytes",
+		Long: `Have each node read its replicas up to the currently committed offset, and compare the checksums.
+This reads all data on the nodes, so it competes with clients for disk and CPU.
+Exit codes: 0 all replicas match, 1 replicas differ or did not respond, 64 usage error, 69 the request failed.`,
+		RunE: func(cmd *cobra.Command, _ []string) error { return c.Verify(cmd.Context(), topic) },
+	}
+	cmd.Flags().StringVar(&topic, "topic", "", "topic to verify (default all)")
+	cmd.Flags().BoolVar(&c.JSON, "json", false, "print JSON")
+	return cmd
+}
+
+// partitionCommand adds the required flags --topic and --partition to cmd, and makes cmd call run.
+func partitionCommand(cmd *cobra.Command, run func(cmd *cobra.Command, topic string, p int32) error) *cobra.Command {
+	topic := cmd.Flags().String("topic", "", "topic name")
+	partition := cmd.Flags().Int32("partition", -1, "partition number")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if *topic == "" || *partition < 0 {
+			return usageError("--topic and --partition are required")
+		}
+		return run(cmd, *topic, *partition)
+	}
+	return cmd
+}
+
+func newClusterMove(c *clusterctl.Client) *cobra.Command {
+	var nodes []string
 	var cancel bool
-	cmd := &cobra.Command{
+	cmd := partitionCommand(&cobra.Command{
 		Use:   "move --topic T --partition N --nodes 1,2,3 | --cancel",
-		Short: "Make nodes the replicas of a partition, the preferred leader first",
-		Long: `Make nodes the replicas of a partition, the preferred leader first. It returns when the move is recorded; dyno cluster status
-shows what is still moving. A new replica is sent the whole log before it counts; a node that holds none any more deletes it.`,
-		Args: noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			v, err := f.values()
-			if err != nil {
-				return err
-			}
-			if cancel == (len(to) > 0) {
-				return usageError("want --nodes 1,2,3, or --cancel to take a move back")
-			}
-			v.Set("nodes", strings.Join(to, ","))
-			_, err = ask(cmd.Context(), http.MethodPost, *admin, "/cluster/move", v)
-			return err
-		},
-	}
-	f.add(cmd)
-	cmd.Flags().StringSliceVar(&to, "nodes", nil, "ids of the nodes")
-	cmd.Flags().BoolVar(&cancel, "cancel", false, "take back a move under way")
+		Short: "Reassign a partition to the given nodes, the preferred leader first",
+		Long: `Reassign a partition to the given nodes. The first node is the preferred leader. The command returns once
+the move is recorded; dyno cluster status shows the moves in progress. A new replica receives the whole log before it
+becomes a voter. A node that is no longer a replica deletes its copy.`,
+	}, func(cmd *cobra.Command, topic string, partition int32) error {
+		if cancel == (len(nodes) > 0) {
+			return usageError("give either --nodes 1,2,3 to start a move, or --cancel to cancel a move")
+		}
+		return c.Move(cmd.Context(), topic, partition, nodes)
+	})
+	cmd.Flags().StringSliceVar(&nodes, "nodes", nil, "IDs of the nodes that will hold the replicas")
+	cmd.Flags().BoolVar(&cancel, "cancel", false, "cancel the move in progress")
 	return cmd
 }
 
-func newClusterTransfer(admin *string) *cobra.Command {
-	var f partitionFlags
-	cmd := &cobra.Command{
+func newClusterTransfer(c *clusterctl.Client) *cobra.Command {
+	return partitionCommand(&cobra.Command{
 		Use:   "transfer --topic T --partition N",
-		Short: "Make a partition's preferred replica its leader",
-		Args:  noArgs,
+		Short: "Transfer the leadership of a partition to its preferred replica",
+	}, func(cmd *cobra.Command, topic string, p int32) error { return c.Transfer(cmd.Context(), topic, p) })
+}
+
+func newClusterRebalance(c *clusterctl.Client) *cobra.Command {
+	var r clusterctl.Rebalance
+	cmd := &cobra.Command{
+		Use:   "rebalance [--empty 4] [--dry-run] | --cancel",
+		Short: "Spread replicas, leaders and bytes evenly over the nodes, or empty nodes",
+		Long: `Spread replicas, leaders and bytes evenly over the nodes and over all racks, copying as few replicas as
+possible. The command prints the plan and returns once the plan is recorded; dyno cluster status shows the moves in
+progress. Clients are not interrupted. A node that is down keeps its replicas. Only one plan runs at a time.`,
+		Example: `  dyno cluster rebalance --dry-run     # only print the plan
+  dyno cluster rebalance               # after adding a node
+  dyno cluster rebalance --empty 4     # before removing node 4
+  dyno cluster rebalance --cancel      # cancel the unfinished moves`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			v, err := f.values()
-			if err != nil {
-				return err
+			if r.Cancel && (r.DryRun || c.JSON || len(r.Empty) > 0) {
+				return usageError("--cancel cannot be combined with --dry-run, --empty or --json")
 			}
-			_, err = ask(cmd.Context(), http.MethodPost, *admin, "/cluster/transfer", v)
-			return err
+			return c.Rebalance(cmd.Context(), r)
 		},
 	}
-	f.add(cmd)
+	f := cmd.Flags()
+	f.StringSliceVar(&r.Empty, "empty", nil, "IDs of nodes to empty; they receive no replicas until --cancel")
+	f.BoolVar(&c.FewerRacks, "fewer-racks", false, fewerRacksHelp)
+	f.BoolVar(&r.DryRun, "dry-run", false, "print the plan without moving anything")
+	f.BoolVar(&r.Cancel, "cancel", false, "cancel all moves in progress, and let emptied nodes receive replicas again")
+	f.BoolVar(&c.JSON, "json", false, "print JSON")
 	return cmd
 }
 
-func newClusterUpgrade(admin *string) *cobra.Command {
+const fewerRacksHelp = "allow emptying the last node of a rack or site, which leaves partitions on fewer racks or sites"
+
+func newClusterUpgrade(c *clusterctl.Client) *cobra.Command {
 	return &cobra.Command{
 		Use:   "upgrade",
-		Short: "Take what an older dyno cannot read into use",
-		Long: `Raise the cluster's level to that of this dyno, once every node runs it: from then on the nodes may write what an older dyno
-cannot read, so there is no way back to one. It is refused while a node is down or older, and the error names it.
-dyno cluster status shows the level.`,
+		Short: "Finish an upgrade: enable features that older versions cannot read",
+		Long: `Raise the cluster's level to the level of this dyno, after every node has been upgraded. The nodes may
+then write data that older versions cannot read, so a downgrade is no longer possible. The command fails, and names the
+node, if a node is down or runs an older version. dyno cluster status shows the level.`,
 		Example: "  dyno cluster upgrade --admin 127.0.0.1:9292",
-		Args:    noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			said, err := ask(cmd.Context(), http.MethodPost, *admin, "/cluster/upgrade", nil)
-			if err != nil {
-				return err
-			}
-			_, err = cmd.OutOrStdout().Write(said)
-			return err
-		},
+		RunE:    func(cmd *cobra.Command, _ []string) error { return c.Upgrade(cmd.Context()) },
 	}
-}
-
-// noPage is what package http answers where there is none.
-const noPage = "404 page not found"
-
-// ask sends one request to a node's admin address.
-func ask(ctx context.Context, method, admin, path string, query url.Values) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+admin+path+"?"+query.Encode(), nil)
-	if err != nil {
-		return nil, usageError("--admin %q: want host:port", admin)
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return nil, nodeError(fmt.Errorf("ask %s: %w", admin, err))
-	}
-	defer resp.Body.Close()
-	b, err := io.ReadAll(resp.Body)
-	switch text := strings.TrimSpace(string(b)); {
-	case err != nil || resp.StatusCode == http.StatusOK:
-	case text == noPage:
-		err = fmt.Errorf("%s has no page for that: it is the admin address of an older dyno, which has to be restarted with this version, or of something else", admin)
-	default:
-		err = fmt.Errorf("%s", text)
-	}
-	return b, nodeError(err)
 }

@@ -11,14 +11,15 @@ import (
 	"testing"
 	"time"
 
+	"dyno/internal/nodeconfig"
+
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// TestLongCrashKillLeader kills the leader of a partition with SIGKILL in mid-stream,
-// again and again, in a cluster of three processes, and starts it again: the
-// idempotent producer meets no error, and everything acknowledged is there once
-// and in order. It logs how long produce stood still. DYNO_KILLS sets how often
-// (3; make crash: 50).
+// TestLongCrashKillLeader repeatedly kills a partition's leader with SIGKILL and restarts it, in a cluster of three
+// processes under load. The idempotent producer must see no error, and every acknowledged record must be stored exactly
+// once and in order. The test logs how long produce stalled. DYNO_KILLS sets the number of kills (default 3; make crash
+// uses 50).
 func TestLongCrashKillLeader(t *testing.T) {
 	long(t)
 	kills := killsWanted(t)
@@ -47,9 +48,8 @@ func TestLongCrashKillLeader(t *testing.T) {
 		kills, w.acked, pauses[len(pauses)/2].Round(time.Millisecond), pauses[len(pauses)-1].Round(time.Millisecond))
 }
 
-// TestLongPausedLeader stops the leader's process without ending it (SIGSTOP): its
-// connections stay open and say nothing. The others go on without it, and when it
-// goes on, too, it finds that it leads nothing any more.
+// TestLongPausedLeader pauses the leader's process with SIGSTOP, so that its connections stay open but silent. The
+// other nodes must continue without it. When the process resumes, it must discover that it is no longer the leader.
 func TestLongPausedLeader(t *testing.T) {
 	long(t)
 	c := newKilledCluster(t, 3)
@@ -96,12 +96,13 @@ func newTunedCluster(t *testing.T, n int, broker map[string]string) *killedClust
 	for i, b := range c.nodes {
 		b.peers = strings.Join(peers, ",")
 		if broker != nil {
-			f := nodeFile{NodeID: int32(i + 1), Data: b.data, Kafka: b.kafka, Raft: b.raft, Admin: b.http, Broker: broker}
+			f := nodeconfig.File{NodeID: int32(i + 1), Data: b.data, Kafka: b.kafka, Raft: b.raft, Admin: b.http,
+				Broker: broker}
 			for i, o := range c.nodes {
-				f.Peers = append(f.Peers, peerFile{Node: int32(i + 1), Raft: o.raft})
+				f.Peers = append(f.Peers, nodeconfig.Peer{Node: int32(i + 1), Raft: o.raft})
 			}
 			b.config = filepath.Join(dir, fmt.Sprintf("node-%d.yaml", i+1))
-			if err := f.write(b.config); err != nil {
+			if err := f.Write(b.config); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -121,7 +122,7 @@ func (c *killedCluster) brokers() []string {
 	return out
 }
 
-// leader is the node that leads partition 0.
+// leader returns the node that leads partition 0.
 func (c *killedCluster) leader(ctx context.Context, adm *kadm.Client) int32 {
 	for {
 		md, err := adm.Metadata(ctx, "kill")
@@ -136,7 +137,7 @@ func (c *killedCluster) leader(ctx context.Context, adm *kadm.Client) int32 {
 	}
 }
 
-// mark notes the time; from now on awaitAll waits for records of every partition.
+// mark records the current time. awaitAll waits for records that are produced after the mark.
 func (w *killWriter) mark() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

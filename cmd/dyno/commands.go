@@ -4,11 +4,13 @@ package main
 
 import "github.com/spf13/cobra"
 
-// subcommands make the command tree, in the order help lists them.
+// subcommands lists the constructors of the commands, in the order in which the help shows them.
 var subcommands = []func() *cobra.Command{
-	newBenchCommand, newHistoryCommand, newBisectCommand, newCompareCommand, newGateCommand, newTrialsCommand, newExperimentCommand, newLoadCommand, newMaxrateCommand, newReplayCommand, newReportCommand,
-	newUpCommand, newFormatCommand, newServeCommand, newClusterCommand, newBackupCommand, newRestoreCommand, newWALCommand,
+	newBenchCommand, newHistoryCommand, newBisectCommand, newCompareCommand, newGateCommand, newTrialsCommand,
+	newExperimentCommand, newLoadCommand, newMaxrateCommand, newReplayCommand, newReportCommand,
+	newUpCommand, newFormatCommand, newServeCommand, newClusterCommand, newBackupCommand,
+	newRestoreCommand, newWALCommand,
 }
 
-// noResults is what `dyno report` says where there are none.
+// noResults is the output of `dyno report` if there are no results.
 const noResults = "no results yet: run `dyno bench`"

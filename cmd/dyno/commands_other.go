@@ -4,8 +4,8 @@ package main
 
 import "github.com/spf13/cobra"
 
-// subcommands are what needs no broker: brokers, and the lab that starts them, run on Linux.
+// subcommands lists the commands that need no broker. Brokers, and the lab that starts them, run only on Linux.
 var subcommands = []func() *cobra.Command{newLoadCommand, newReportCommand}
 
-// noResults is what `dyno report` says where there are none.
-const noResults = "no results here: `dyno bench` makes them on Linux, below results/local: copy the folder results to here"
+// noResults is the output of `dyno report` if there are no results.
+const noResults = "no results here: run `dyno bench` on Linux, then copy its results directory here"

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,39 +11,41 @@ import (
 	"dyno/bench"
 	"dyno/bench/gate"
 	"dyno/bench/paired"
+	"dyno/internal/exitcode"
+	"dyno/internal/nodeconfig"
 
 	"github.com/spf13/cobra"
 )
 
-const compareLong = `Say whether one commit is slower than another. Both are built and run side by side, in random order:
-three brokers of each under the same load, below and past their WAL budget, or with --micro parts of
-one process of each. A block is two runs of each commit; the verdict comes from ten or more blocks.
+const compareLong = `Decide whether one commit is slower than another. Both commits are built and run in random order.
+Each run loads three brokers, both below and past their WAL budget; with --micro, it benchmarks components in
+a single process instead. A block is two runs of each commit, and a verdict needs at least ten blocks.
 
-It takes 21 to 36 minutes and 14 GiB of disk, with --micro 3 to 8 minutes and 2 GiB, and says
-beforehand how long. Ctrl-C loses a few minutes at most: the same command goes on from there.
+A comparison needs 21 to 36 minutes and 14 GiB of disk, or 3 to 8 minutes and 2 GiB with --micro. It
+prints a time estimate first. After Ctrl-C, the same command resumes and loses at most a few minutes.
 
-It prints each metric of both commits, by how much head is worse, and as the last line the verdict.
-After a FAIL, or with --attribute, it measures twelve more blocks with CPU profiles, which takes as
-long again, and names the functions that got slower. docs/compare.md says how it measures.
-Exit codes: 0 PASS, 1 FAIL, 2 INCONCLUSIVE, 3 UNMEASURABLE, 64 wrong usage, or it could not run.`
+The output lists each metric for both commits and how much worse head is. The last line is the verdict.
+After a FAIL, or with --attribute, twelve more blocks run with CPU profiles to identify the functions
+that became slower, which doubles the duration. docs/compare.md describes the method.
+Exit codes: 0 PASS, 1 FAIL, 2 INCONCLUSIVE, 3 UNMEASURABLE, 64 usage error or could not run.`
 
-const compareExamples = `  dyno compare --base main                       # the commit checked out against main
+const compareExamples = `  dyno compare --base main                       # the checked-out commit against main
   dyno compare --base HEAD~1 --micro             # the last commit, in minutes
   dyno compare --base v1.2 --head v1.3 --blocks 24`
 
-// compareFlags are those of every comparison.
+// compareFlags holds the flags of the commands that compare commits.
 type compareFlags struct {
 	cfg    bench.CompareConfig
 	opt    bench.Options
 	blocks int
 }
 
-// newCompareCommand is `dyno compare`.
+// newCompareCommand returns `dyno compare`.
 func newCompareCommand() *cobra.Command {
 	var fl compareFlags
 	cmd := &cobra.Command{
 		Use:     "compare --base REV [--head REV]",
-		Short:   "Say whether one commit is slower than another",
+		Short:   "Decide whether one commit is slower than another",
 		Long:    compareLong,
 		Example: compareExamples,
 		Args:    onlyFlags,
@@ -58,70 +61,80 @@ func newCompareCommand() *cobra.Command {
 	}
 	cmd.Flags().SortFlags = false
 	addCommitFlags(cmd, &fl, "required")
-	cmd.Flags().IntVar(&fl.blocks, "blocks", 0, "blocks to measure, four runs each; more show smaller changes "+
-		"(default as many as the noise needs: 10 to 17, with --micro 12 to 20)")
+	cmd.Flags().IntVar(&fl.blocks, "blocks", 0, "number of blocks, four runs each; more blocks detect smaller changes "+
+		"(default depends on the noise: 10 to 17, or 12 to 20 with --micro)")
 	addCompareFlags(cmd, &fl)
-	forgets(cmd, func() error { return fl.forgetIf(true) })
+	removeStaleOutputFirst(cmd, func() error { return fl.removeVerdictIf(true) })
 	return cmd
 }
 
 func addCommitFlags(cmd *cobra.Command, fl *compareFlags, need string) {
 	cmd.Flags().StringVar(&fl.cfg.Base, "base", "", "commit to compare with; "+need)
-	cmd.Flags().StringVar(&fl.cfg.Head, "head", "", "commit to judge (default the one checked out, of a tree without changes)")
+	cmd.Flags().StringVar(&fl.cfg.Head, "head", "", "commit to test (default HEAD, which needs a clean working tree)")
 }
 
-// onlyFlags refuses arguments of a command to which commits are named by flags.
+// onlyFlags rejects positional arguments of a command that takes its commits as flags.
 func onlyFlags(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
-		return usageError("%q is no flag: name a commit as in: %s --base %s", args[0], cmd.CommandPath(), args[0])
+		return usageError("unexpected argument %q; to name a commit, use: %s --base %[1]s", args[0], cmd.CommandPath())
 	}
 	return nil
 }
 
 func addCompareFlags(cmd *cobra.Command, fl *compareFlags) {
 	f := cmd.Flags()
-	f.BoolVar(&fl.cfg.Micro, "micro", false, "measure the CPU time of parts of one process, without brokers: in minutes, and with less noise")
-	f.DurationVar(&fl.cfg.Window, "window", 0, "measured part of a run at the fixed rate (default 4s)")
-	f.DurationVar(&fl.cfg.Warmup, "warmup", 0, "load before each measured part (default 3s)")
+	f.BoolVar(&fl.cfg.Micro, "micro", false,
+		"measure the CPU time of components, without brokers: faster and less noisy")
+	f.DurationVar(&fl.cfg.Window, "window", 0, "measurement window of a fixed-rate run (default 4s)")
+	f.DurationVar(&fl.cfg.Warmup, "warmup", 0, "warm-up before each measurement window (default 3s)")
 	addConfigFlag(cmd, &fl.cfg.Config)
-	f.Uint64Var(&fl.cfg.Seed, "seed", 0, "seed of the random order (default drawn, and printed)")
+	f.Uint64Var(&fl.cfg.Seed, "seed", 0, "seed for the order of the runs (default random, and printed)")
 	addLimitFlags(cmd, &fl.cfg.Limits)
-	f.StringVar(&fl.cfg.Metric, "metric", "", "the one metric that decides, such as records_per_s (default all)")
-	f.StringVar(&fl.cfg.Attribute, "attribute", bench.AttributeFail, "when to profile and name the functions that got slower: fail, always or never")
+	f.StringVar(&fl.cfg.Metric, "metric", "",
+		"base the verdict only on this metric, such as records_per_s (default all)")
+	f.StringVar(&fl.cfg.Attribute, "attribute", bench.AttributeFail,
+		"when to profile to find the functions that became slower: fail, always or never")
 	f.Lookup("attribute").NoOptDefVal = bench.AttributeAlways
-	f.StringVar(&fl.cfg.Mutant, "mutant", "", "build head with this planted fault, NAME or NAME:SIZE, to see it found (see docs/gate.md)")
-	f.BoolVar(&fl.cfg.Force, "force", false, "go on with a comparison that another machine began")
-	f.BoolVar(&fl.cfg.Anyway, "anyway", false, "measure also if both commits make the same program")
+	f.StringVar(&fl.cfg.Mutant, "mutant", "",
+		"inject a fault into head to test that it is detected, NAME or NAME:SIZE (see docs/gate.md)")
+	f.BoolVar(&fl.cfg.Force, "force", false, "resume a comparison that was started on another machine")
+	f.BoolVar(&fl.cfg.Anyway, "anyway", false, "measure even if both commits build the same program")
 	addLabFlags(cmd, &fl.opt)
 }
 
 func addConfigFlag(cmd *cobra.Command, file *string) {
-	cmd.Flags().StringVar(file, "config", "", "file with settings of all brokers, as dyno up --config takes it; not with --micro")
+	cmd.Flags().StringVar(file, "config", "",
+		"settings file for all brokers, as for dyno up --config; not with --micro")
 }
 
-// checkSettings refuses a file that no node of this program would start with, or that no
-// result could state, before anything is built.
+// checkSettings validates --config before anything is built. It rejects a file that a node of this program would
+// reject, or that cannot be published in a result.
 func checkSettings(file string) error {
 	if file == "" {
 		return nil
 	}
-	_, err := bench.ReadSettings(file)
-	if err == nil {
-		_, err = (&upFlags{config: file}).settings()
+	if _, err := bench.ReadSettings(file); err != nil {
+		return err
 	}
-	return err
+	f, err := nodeconfig.Read(file)
+	if err != nil {
+		return err
+	}
+	return f.Validate()
 }
 
-// addLimitFlags adds what the machine may do to a block.
+// addLimitFlags adds the flags that limit how much interference from the machine a block tolerates.
 func addLimitFlags(cmd *cobra.Command, limits *paired.Limits) {
 	f := cmd.Flags()
-	f.Float64Var(&limits.Steal, "steal-max", 0, "measure a block again if the hypervisor took more than this share of the CPU time, such as 0.05 "+
-		"(default no limit)")
-	f.Float64Var(&limits.Foreign, "foreign-max", 0, "the same for what other programs took (default no limit)")
-	f.Float64Var(&limits.Memory, "memory-max", 0, "the same for the share of the time that programs waited for memory (default no limit)")
+	f.Float64Var(&limits.Steal, "steal-max", 0,
+		"repeat a block if the hypervisor took more than this share of the CPU time, such as 0.05 (default no limit)")
+	f.Float64Var(&limits.Foreign, "foreign-max", 0,
+		"repeat a block if other programs took more than this share of the CPU time (default no limit)")
+	f.Float64Var(&limits.Memory, "memory-max", 0,
+		"repeat a block if programs waited for memory for more than this share of the time (default no limit)")
 }
 
-// checkLimits refuses what is no share of a whole.
+// checkLimits rejects a limit outside (0, 1].
 func checkLimits(cmd *cobra.Command) error {
 	for _, name := range []string{"steal-max", "foreign-max", "memory-max"} {
 		share, err := cmd.Flags().GetFloat64(name)
@@ -132,19 +145,16 @@ func checkLimits(cmd *cobra.Command) error {
 	return nil
 }
 
-// compareCommits runs a comparison and gives its verdict an exit code.
+// compareCommits runs a comparison. It returns a verdict other than PASS as an error with the verdict's exit code.
 func compareCommits(cmd *cobra.Command, fl *compareFlags) error {
-	if err := noZeros(cmd, "window", "warmup", "seed"); err != nil {
-		return err
-	}
-	if err := checkLimits(cmd); err != nil {
+	if err := cmp.Or(noZeros(cmd, "window", "warmup", "seed"), checkLimits(cmd)); err != nil {
 		return err
 	}
 	if err := checkSettings(fl.cfg.Config); err != nil {
 		return err
 	}
 	if err := labOptions(cmd, &fl.opt); err != nil {
-		return &exitError{exitUsage, err}
+		return exitcode.Wrap(exitcode.Usage, err)
 	}
 	v, err := bench.Compare(cmd.Context(), fl.opt, fl.cfg)
 	if err != nil {
@@ -153,18 +163,27 @@ func compareCommits(cmd *cobra.Command, fl *compareFlags) error {
 	if v.Verdict == gate.Pass {
 		return nil
 	}
-	return &exitError{v.Verdict.Exit(), fmt.Errorf("%s: %s", v.Verdict, v.Text)}
+	return exitcode.Errorf(v.Verdict.Exit(), "%s: %s", v.Verdict, v.Text)
 }
 
-// compareError gives a comparison that could not run its one exit code: the lower
-// ones are verdicts.
+// compareError attaches exit code 64 to the error of a comparison that could not run. The lower codes are reserved for
+// verdicts.
 func compareError(err error) error {
 	var left *bench.Interrupted
 	switch {
 	case errors.Is(err, context.Canceled) && errors.As(err, &left):
-		err = fmt.Errorf("interrupted; every process was stopped, nothing that was built is left, and %s", left.Left())
+		err = fmt.Errorf("interrupted; all processes were stopped, all builds were removed, and %s", left.Left())
 	case errors.Is(err, context.Canceled):
-		err = errors.New("interrupted; every process was stopped, nothing that was built is left, and the comparison under way had measured nothing yet")
+		err = errors.New(
+			"interrupted; all processes were stopped, all builds were removed, and nothing had been measured yet")
 	}
-	return &exitError{exitUsage, err}
+	return exitcode.Wrap(exitcode.Usage, err)
+}
+
+// removeVerdictIf removes the verdict of the previous comparison if this run will compare commits.
+func (fl *compareFlags) removeVerdictIf(compares bool) error {
+	if !compares {
+		return nil
+	}
+	return bench.ForgetVerdict(fl.opt)
 }

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -11,63 +12,66 @@ import (
 	"github.com/spf13/cobra"
 )
 
-const experimentLong = `Measure what a design choice of a log or a broker costs. There are these experiments:
+const experimentLong = `Measure the cost of a design choice in a log or a broker. The experiments are:
 
 %s
-Each compares several configurations in turn, with fresh processes and fresh data for each repetition, and
-reads back everything that was written. Most take a quarter of an hour, rwlock and batching an hour each;
-with --quick a minute, to see that it runs. After an interruption the same command goes on.
+An experiment compares several configurations in turn, with fresh processes and data for each repetition, and
+reads back everything that it wrote. Most take 15 minutes; rwlock and batching take an hour each. --quick is a
+smoke test that takes a minute. After an interruption, the same command resumes.
 
 sustained is different: each of its rows runs once, for minutes, and all of them take 80 minutes and 50 GB of
 disk. Run the rows one by one with --only, and combine their results with --with. It needs Java and KAFKA_HOME.
 
-It prints a table, what was expected and what came out, and the path of an HTML report. An expectation that
-is not met is an answer, too: the exit code stays 0.
-Exit codes: 0 it ran, 1 a log or a cluster did not give back what it took, 64 wrong usage, 69 could not run.`
+The command prints a table, the expected and the actual outcome, and the path of an HTML report. A missed
+expectation is a valid result, so the exit code is still 0.
+Exit codes: 0 success, 1 the data read back differs from the data written, 64 usage error, 69 could not run.`
 
-const experimentExamples = `  dyno experiment transport --quick           # does it run here? a minute
-  dyno experiment batching --only headline    # what the answer rests on, in some ten minutes
+const experimentExamples = `  dyno experiment transport --quick           # a smoke test, in a minute
+  dyno experiment batching --only headline    # only the key configurations, in about ten minutes
   dyno experiment recovery
   dyno experiment sustained --only three-nodes                    # one row: dyno and Apache Kafka, 10 minutes each
-  dyno experiment sustained --with results/local/A,results/local/B  # one result from the rows of two`
+  dyno experiment sustained --with results/local/A,results/local/B  # combine the rows of two results`
 
-// newExperimentCommand is `dyno experiment`.
+// newExperimentCommand returns `dyno experiment`.
 func newExperimentCommand() *cobra.Command {
 	var cfg bench.ExperimentConfig
 	var opt bench.Options
+	var listNames bool
 	names := bench.Experiments()
 	var list strings.Builder
 	for _, name := range names {
 		fmt.Fprintf(&list, "  %-18s %s\n", name, bench.Purpose(name))
 	}
 	cmd := &cobra.Command{
-		Use:       "experiment NAME",
-		Short:     "Answer a question about logs and brokers by measuring",
+		Use:       "experiment NAME | --list",
+		Short:     "Measure the cost of a design choice in a log or a broker",
 		Long:      fmt.Sprintf(experimentLong, list.String()),
 		Example:   experimentExamples,
 		ValidArgs: names,
-		Args: func(_ *cobra.Command, args []string) error {
+		Args: func(cmd *cobra.Command, args []string) error {
+			if listNames {
+				return noArgs(cmd, args)
+			}
 			if len(args) != 1 {
-				return usageError("name one experiment, as in: dyno experiment %s --quick; there are %s",
+				return usageError("name one experiment, as in: dyno experiment %s --quick; the experiments are %s",
 					names[0], strings.Join(names, ", "))
 			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if listNames {
+				_, err := fmt.Fprintln(cmd.OutOrStdout(), strings.Join(names, "\n"))
+				return err
+			}
 			if err := noZeros(cmd, "seed", "repetitions", "duration"); err != nil {
 				return err
 			}
 			if err := labOptions(cmd, &opt); err != nil {
 				return err
 			}
-			if cfg.Peers == "" {
-				cfg.Peers = peersProgram(&opt)
-			}
-			if cfg.Dyno[0] == "" {
-				cfg.Dyno[0] = opt.Child[0]
-			}
+			cfg.Peers, cfg.Dyno[0] = cmp.Or(cfg.Peers, peersProgram(&opt)), cmp.Or(cfg.Dyno[0], opt.Child[0])
 			if cfg.Quick && opt.Record {
-				return usageError("--quick concludes nothing, so it cannot be recorded: leave out one of --quick and --record")
+				return usageError("a --quick run draws no conclusion and cannot be recorded: omit --quick or --record")
 			}
 			_, err := bench.RunExperiment(cmd.Context(), args[0], opt, cfg)
 			return labError(err)
@@ -75,17 +79,19 @@ func newExperimentCommand() *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.SortFlags = false
-	f.BoolVar(&cfg.Quick, "quick", false, "tiny sizes and few repetitions, to see that it runs; concludes nothing")
+	f.BoolVar(&listNames, "list", false, "print the names of the experiments, one per line, and run nothing")
+	f.BoolVar(&cfg.Quick, "quick", false, "smoke test with tiny sizes and few repetitions; draws no conclusion")
 	f.StringSliceVar(&cfg.Only, "only", nil,
-		"configurations to run, by their names or the first part of them, such as peers,commit (default all)")
-	f.IntVar(&cfg.Repetitions, "repetitions", 0, "repetitions of the configurations that the answer rests on (default the experiment's own, 3 to 10)")
+		"configurations to run, by full name or its first part, such as peers,commit (default all)")
+	f.IntVar(&cfg.Repetitions, "repetitions", 0,
+		"repetitions of the key configurations (default 3 to 10, by experiment)")
 	f.DurationVar(&cfg.Duration, "duration", 0, "sustained: length of each load (default 10m or 3m, by row)")
 	f.StringSliceVar(&cfg.With, "with", nil,
-		"sustained: directories of earlier results to include; only what --only names is then measured")
+		"sustained: directories of earlier results to include; only the rows in --only are then measured")
 	cfg.Dyno = make([]string, 1)
 	f.StringVar(&cfg.Dyno[0], "dyno", "", "dyno program whose brokers are measured (default this one)")
-	f.StringVar(&cfg.Peers, "peers", "", "the dyno-peers program, which runs what dyno is compared with (default beside dyno)")
-	f.Uint64Var(&cfg.Seed, "seed", 1, "seed of the random order and of the payloads")
+	f.StringVar(&cfg.Peers, "peers", "", "path of dyno-peers, which runs the other systems (default next to dyno)")
+	f.Uint64Var(&cfg.Seed, "seed", 1, "seed for the order of the runs and for the payloads")
 	addLabFlags(cmd, &opt)
 	return cmd
 }

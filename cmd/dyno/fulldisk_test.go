@@ -11,19 +11,19 @@ import (
 	"time"
 
 	"dyno/engine/transport/transporttest"
+	"dyno/internal/nodeconfig"
 )
 
-// TestFullDisk fills the disk of one of three processes: a small tmpfs in a mount
-// namespace of that process alone, so nothing is mounted here and it goes with
-// the process. The node hands over what it leads, the other two go on, and with
-// room it catches up and leads its share again. The idempotent producer meets no
-// error, and everything is there once and in order.
+// TestFullDisk fills the disk of one of three processes. That disk is a small tmpfs in the private mount namespace of
+// the process, so it disappears with the process. The node must transfer its leaderships while the other two nodes
+// continue. Once space is freed, it must catch up and lead again. The idempotent producer must see no error, and every
+// record must be stored exactly once and in order.
 func TestFullDisk(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs three processes for seconds")
 	}
 	if os.Geteuid() != 0 {
-		t.Skip("a tmpfs wants root")
+		t.Skip("mounting a tmpfs requires root")
 	}
 	c := newFullDiskCluster(t)
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Second)
@@ -41,7 +41,7 @@ func TestFullDisk(t *testing.T) {
 	b.awaitLine(ctx, "disk full: produce is refused, reads go on; free some space")
 	w.awaitAll(ctx)
 	w.mark()
-	w.awaitAll(ctx) // what was asked for when it was full
+	w.awaitAll(ctx) // records that were produced while the disk was full
 	t.Logf("every partition took records again after %v", w.sinceMark().Round(time.Millisecond))
 	b.awaitReady() // it serves reads
 
@@ -51,7 +51,7 @@ func TestFullDisk(t *testing.T) {
 	b.await(ctx, "its disk has room", func() bool { return b.metric(ctx, "dyno_wal_full") == 0 })
 	b.await(ctx, "it leads its share again", func() bool { return b.metric(ctx, leads) > 0 })
 	if b.metric(ctx, "dyno_raft_no_room_total") < 1 || b.metric(ctx, "dyno_disk_handovers_total") < 1 {
-		t.Error("it counted no append that it had no room for, or nothing handed over")
+		t.Error("the metrics show no append rejected for lack of space, or no leadership transfer")
 	}
 	b.awaitLine(ctx, `msg="disk has room again: produce is accepted"`)
 	w.awaitAcks(ctx, 500)
@@ -71,17 +71,19 @@ func newFullDiskCluster(t *testing.T) *killedCluster {
 		t.Fatal(err)
 	}
 	c := &killedCluster{}
-	var peers []peerFile
+	var peers []nodeconfig.Peer
 	for i := 1; i <= 3; i++ {
-		b := &killedBroker{t: t, bin: bin, data: filepath.Join(dir, fmt.Sprint("data-", i)), kafka: transporttest.FreeAddr(t), raft: transporttest.FreeAddr(t), http: transporttest.FreeAddr(t)}
+		b := &killedBroker{t: t, bin: bin, data: filepath.Join(dir, fmt.Sprint("data-", i)),
+			kafka: transporttest.FreeAddr(t), raft: transporttest.FreeAddr(t), http: transporttest.FreeAddr(t)}
 		c.nodes = append(c.nodes, b)
-		peers = append(peers, peerFile{Node: int32(i), Raft: b.raft})
+		peers = append(peers, nodeconfig.Peer{Node: int32(i), Raft: b.raft})
 	}
 	for i, b := range c.nodes {
-		f := nodeFile{NodeID: int32(i + 1), Data: b.data, Kafka: b.kafka, Raft: b.raft, Admin: b.http, Peers: peers}
+		f := nodeconfig.File{NodeID: int32(i + 1), Data: b.data, Kafka: b.kafka, Raft: b.raft, Admin: b.http,
+			Peers: peers}
 		f.WAL.SegmentBytes, f.WAL.BudgetBytes, f.WAL.SpareSegments = 1<<20, 8<<20, 1
 		b.config = filepath.Join(dir, fmt.Sprintf("node-%d.yaml", i+1))
-		if err := f.write(b.config); err != nil {
+		if err := f.Write(b.config); err != nil {
 			t.Fatal(err)
 		}
 		b.keepLog(filepath.Join(dir, fmt.Sprint("log-", i+1)))
@@ -92,7 +94,8 @@ func newFullDiskCluster(t *testing.T) *killedCluster {
 		if err := os.Mkdir(b.data, 0o755); err != nil {
 			t.Fatal(err)
 		}
-		script := fmt.Sprintf(`mount -t tmpfs -o size=400m dyno %[1]s && %[2]s format --data %[1]s --cluster-id kill --node-id 1 && exec "$0" "$@"`, b.data, bin)
+		script := fmt.Sprintf(`mount -t tmpfs -o size=400m dyno %[1]s && `+
+			`%[2]s format --data %[1]s --cluster-id kill --node-id 1 && exec "$0" "$@"`, b.data, bin)
 		b.via = []string{"unshare", "--mount", "sh", "-c", script}
 		b.endWithTest()
 	}
@@ -105,7 +108,7 @@ func newFullDiskCluster(t *testing.T) *killedCluster {
 	return c
 }
 
-// fillDisk writes a file that takes all the room there is.
+// fillDisk writes a file that uses all free space.
 func fillDisk(t *testing.T, name string) {
 	t.Helper()
 	f, err := os.Create(name)

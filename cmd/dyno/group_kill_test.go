@@ -18,24 +18,24 @@ import (
 
 const (
 	groupKillEvery  = 10 * time.Second
-	groupSession    = 6 * time.Second // after which a member that died is missed
-	groupChurnEvery = 3 * time.Second // a member comes or goes, in each group
+	groupSession    = 6 * time.Second // the session timeout
+	groupChurnEvery = 3 * time.Second // how often a member joins or leaves each group
 	groupMembersMax = 4
-	groupLookEvery  = 20 * time.Millisecond // at what each group has committed
-	groupLedgers    = 8                     // groups without members, see watch
-	groupGapMax     = time.Minute           // between two commits of a group
+	groupLookEvery  = 20 * time.Millisecond // how often the committed offsets of each group are read
+	groupLedgers    = 8                     // the number of groups without members; see watch
+	groupGapMax     = time.Minute           // the longest allowed time between two commits of a group
 )
 
-// TestLongKillGroups kills one of three processes with SIGKILL every ten seconds and
-// starts it again, while a producer writes and four groups read, two by each protocol.
-// Their members come, leave and die. Each group handles every acknowledged record at
-// least once, and what is committed never goes back: neither behind an answered commit
-// nor behind what was read. DYNO_KILLS sets how often (3; make crash-groups: 60).
+// TestLongKillGroups kills one of three processes with SIGKILL every ten seconds and restarts it, while a producer
+// writes and four groups consume, two with each protocol. Members join, leave and crash. Each group must process every
+// acknowledged record at least once. A committed offset must never fall below an acknowledged commit or below an offset
+// that was fetched earlier. DYNO_KILLS sets the number of kills (default 3; make crash-groups uses 60).
 func TestLongKillGroups(t *testing.T) {
 	long(t)
 	kills := killsWanted(t)
 	c := newTunedCluster(t, 3, map[string]string{
-		"group.consumer.session.timeout.ms": "6000", "group.consumer.heartbeat.interval.ms": "500", "group.initial.rebalance.delay.ms": "100",
+		"group.consumer.session.timeout.ms": "6000", "group.consumer.heartbeat.interval.ms": "500",
+		"group.initial.rebalance.delay.ms": "100",
 	})
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute+time.Duration(kills)*2*groupKillEvery)
 	defer cancel()
@@ -69,7 +69,8 @@ func TestLongKillGroups(t *testing.T) {
 	calm()
 	for _, g := range groups {
 		ends := w.ends
-		if g.opts == nil { // it commits what it likes: once more, after the last kill
+		if g.opts == nil {
+			// a group without members commits arbitrary offsets: wait for one more commit after the last kill
 			g.mu.Lock()
 			ends = g.committed
 			g.mu.Unlock()
@@ -87,7 +88,7 @@ func TestLongKillGroups(t *testing.T) {
 	}
 }
 
-// killGroups are those of the test: with members of either protocol, and without.
+// killGroups returns the groups of the test: groups with members of each protocol, and groups without members.
 func killGroups(t *testing.T, brokers []string) (list []*killGroup) {
 	add := func(name string, opts ...kgo.Opt) {
 		list = append(list, &killGroup{t: t, name: name, brokers: brokers, opts: opts, more: make(chan struct{})})
@@ -102,8 +103,8 @@ func killGroups(t *testing.T, brokers []string) (list []*killGroup) {
 	return list
 }
 
-// groupsServed are the groups whose members use the consumer protocol: a client that finds it
-// missing uses the classic one, and says nothing.
+// groupsServed returns the groups that use the consumer protocol. The test checks this because a client silently falls
+// back to the classic protocol.
 func groupsServed(ctx context.Context, t *testing.T, brokers []string) []string {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(brokers...))
 	if err != nil {
@@ -117,28 +118,28 @@ func groupsServed(ctx context.Context, t *testing.T, brokers []string) []string 
 	return list.Groups()
 }
 
-// killGroup is a consumer group, and what it has done.
+// killGroup is a consumer group and the record of its activity.
 type killGroup struct {
 	t       *testing.T
 	name    string
 	brokers []string
-	opts    []kgo.Opt // of its members; nil: it has none
+	opts    []kgo.Opt // the client options of its members; nil if it has no members
 
 	mu        sync.Mutex // guards what follows
 	handled   [killPartitions][]bool
-	committed [killPartitions]int64 // as answered to a member, or read; never goes back
-	last      time.Time             // a commit was answered
-	gap       time.Duration         // longest between two of them
-	more      chan struct{}         // closed with each commit and look, then replaced
+	committed [killPartitions]int64 // the highest acknowledged or fetched offsets; they never decrease
+	last      time.Time             // when the last commit was acknowledged
+	gap       time.Duration         // the longest time between two acknowledged commits
+	more      chan struct{}         // closed and replaced after each commit and each offset fetch
 
 	left, died, again, commits, refused, looks int
 }
 
-// killMember is a client of its own, with connections that can be cut.
+// killMember is a group member with its own client, whose connections the test can cut.
 type killMember struct {
 	*kgo.Client
-	stop context.CancelFunc // of the loop that polls
-	done chan struct{}      // closed when that has ended
+	stop context.CancelFunc // stops the poll loop
+	done chan struct{}      // closed when the poll loop has exited
 
 	mu    sync.Mutex // guards what follows
 	dead  bool
@@ -161,7 +162,7 @@ func (m *killMember) dial(ctx context.Context, network, addr string) (net.Conn, 
 	return conn, nil
 }
 
-// die has the broker hear nothing of the member any more.
+// die simulates a crash: the broker receives nothing more from the member.
 func (m *killMember) die() {
 	m.mu.Lock()
 	m.dead = true
@@ -171,10 +172,10 @@ func (m *killMember) die() {
 	m.mu.Unlock()
 	gone, cancel := context.WithCancel(context.Background())
 	cancel()
-	_ = m.LeaveGroupContext(gone) // does not leave, and has Close not try
+	_ = m.LeaveGroupContext(gone) // sends nothing, and stops Close from trying to leave the group
 }
 
-// run has members come and go until churn ends; those that are left read on until ctx does.
+// run adds and removes members until churn is done. The remaining members keep consuming until ctx is done.
 func (g *killGroup) run(ctx, churn context.Context, rng *rand.Rand) {
 	members := []*killMember{g.join(ctx)}
 	defer func() {
@@ -204,9 +205,12 @@ func (g *killGroup) run(ctx, churn context.Context, rng *rand.Rand) {
 func (g *killGroup) join(ctx context.Context) *killMember {
 	ctx, stop := context.WithCancel(ctx)
 	m := &killMember{stop: stop, done: make(chan struct{})}
-	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(g.brokers...), kgo.Dialer(m.dial), kgo.ConsumerGroup(g.name), kgo.ConsumeTopics("kill"),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(), kgo.MetadataMinAge(50 * time.Millisecond),
-		kgo.SessionTimeout(groupSession), kgo.HeartbeatInterval(200 * time.Millisecond), kgo.RebalanceTimeout(groupSession)}, g.opts...)...)
+	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(g.brokers...), kgo.Dialer(m.dial),
+		kgo.ConsumerGroup(g.name), kgo.ConsumeTopics("kill"),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
+		kgo.MetadataMinAge(50 * time.Millisecond),
+		kgo.SessionTimeout(groupSession), kgo.HeartbeatInterval(200 * time.Millisecond),
+		kgo.RebalanceTimeout(groupSession)}, g.opts...)...)
 	if err != nil {
 		panic("BUG: options of a member: " + err.Error())
 	}
@@ -221,7 +225,7 @@ func (g *killGroup) join(ctx context.Context) *killMember {
 	return m
 }
 
-// end ends a member: it leaves, or dies.
+// end stops a member, which either leaves the group or crashes.
 func (g *killGroup) end(m *killMember, dies bool) {
 	if dies {
 		m.die()
@@ -238,7 +242,7 @@ func (g *killGroup) end(m *killMember, dies bool) {
 	}
 }
 
-// handle takes what there is to read, and commits it afterwards.
+// handle polls once, records the fetched offsets, and then commits them.
 func (g *killGroup) handle(ctx context.Context, m *killMember) {
 	got := m.PollFetches(ctx)
 	g.mu.Lock()
@@ -254,25 +258,26 @@ func (g *killGroup) handle(ctx context.Context, m *killMember) {
 	})
 	g.mu.Unlock()
 	said := m.UncommittedOffsets()
-	m.CommitOffsetsSync(ctx, said, func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
-		if err != nil {
-			return // what it handled is handled again, unless a later commit is answered
-		}
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		for _, t := range resp.Topics {
-			for _, p := range t.Partitions {
-				if p.ErrorCode != 0 {
-					g.refused++
-				} else {
-					g.answered(p.Partition, said[t.Topic][p.Partition].Offset)
+	m.CommitOffsetsSync(ctx, said,
+		func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
+			if err != nil {
+				return // the records are processed again, unless a later commit succeeds
+			}
+			g.mu.Lock()
+			defer g.mu.Unlock()
+			for _, t := range resp.Topics {
+				for _, p := range t.Partitions {
+					if p.ErrorCode != 0 {
+						g.refused++
+					} else {
+						g.answered(p.Partition, said[t.Topic][p.Partition].Offset)
+					}
 				}
 			}
-		}
-	})
+		})
 }
 
-// answered notes a commit that was answered; mu is held.
+// answered records an acknowledged commit. g.mu must be held.
 func (g *killGroup) answered(partition int32, at int64) {
 	now := time.Now()
 	if !g.last.IsZero() {
@@ -281,18 +286,17 @@ func (g *killGroup) answered(partition int32, at int64) {
 	g.last = now
 	g.commits++
 	g.committed[partition] = max(g.committed[partition], at)
-	g.news()
+	g.notify()
 }
 
-// news wakes who waits in awaitCommitted; mu is held.
-func (g *killGroup) news() {
+// notify wakes the goroutines in awaitCommitted. g.mu must be held.
+func (g *killGroup) notify() {
 	close(g.more)
 	g.more = make(chan struct{})
 }
 
-// watch reads what the group has committed, again and again. Where there are no members
-// it commits the next offset itself, and nothing before it has read the last one: a single
-// commit that is lost shows.
+// watch repeatedly fetches the group's committed offsets. For a group without members, it also commits the next offset,
+// but only after it has fetched the previous offset, so that even a single lost commit is detected.
 func (g *killGroup) watch(ctx context.Context) {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(g.brokers...))
 	if err != nil {
@@ -320,21 +324,21 @@ func (g *killGroup) watch(ctx context.Context) {
 	}
 }
 
-// look reads the group's offsets, none of which may be below one that it knew when it asked, and
-// gives the next one to commit in the first partition.
+// look fetches the group's offsets and checks that none is below the offset known before the request. It returns the
+// next offset to commit for partition 0.
 func (g *killGroup) look(ctx context.Context, adm *kadm.Client) (next int64, ok bool) {
 	g.mu.Lock()
 	before := g.committed
 	g.mu.Unlock()
 	now, err := adm.FetchOffsets(ctx, g.name)
 	if err != nil {
-		return 0, false // nobody coordinates it at this moment
+		return 0, false // the group has no coordinator at the moment
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.looks++
 	for p, at := range before {
-		read := int64(0) // where there is none yet
+		read := int64(0) // 0 if nothing has been committed yet
 		if o, ok := now.Lookup("kill", int32(p)); ok {
 			if o.Err != nil {
 				return 0, false
@@ -346,11 +350,11 @@ func (g *killGroup) look(ctx context.Context, adm *kadm.Client) (next int64, ok 
 		}
 		g.committed[p] = max(g.committed[p], read)
 	}
-	g.news()
+	g.notify()
 	return g.committed[0] + 1, true
 }
 
-// awaitCommitted returns when the group has committed all that was acknowledged.
+// awaitCommitted waits until the group's committed offsets have reached ends.
 func (g *killGroup) awaitCommitted(ctx context.Context, ends [killPartitions]int64) {
 	g.t.Helper()
 	for {
@@ -377,11 +381,12 @@ func (g *killGroup) behind(ends [killPartitions]int64) bool {
 	return false
 }
 
-// verify sees that the group has handled each acknowledged record, and never stood still for long.
+// verify checks that the group processed every acknowledged record and never stalled for long.
 func (g *killGroup) verify(w *killWriter) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.t.Logf("group %s: %d commits, at most %v apart, %d refused, looked at %d times; %d members left, %d died, %d records handled again",
+	g.t.Logf("group %s: %d commits, at most %v apart, %d refused, looked at %d times; %d members left, %d died, %d "+
+		"records handled again",
 		g.name, g.commits, ms(g.gap), g.refused, g.looks, g.left, g.died, g.again)
 	if g.gap > groupGapMax {
 		g.t.Errorf("group %s: no commit for %v", g.name, ms(g.gap))

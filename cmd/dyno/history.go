@@ -6,30 +6,31 @@ import (
 	"fmt"
 
 	"dyno/bench"
+	"dyno/internal/exitcode"
 
 	"github.com/spf13/cobra"
 )
 
-const historyLong = `Show how the speed of commits changed over time. Each was compared with one reference commit, both on the
-same machine at the same time, so a slower machine does not show as a slower commit. Small losses that the
-gate lets through add up here.
+const historyLong = `Show how performance changed from commit to commit. Each commit was compared with one reference
+commit on the same machine at the same time, so a slower machine does not appear as a slower commit. Small regressions
+that pass the gate accumulate here.
 
-It prints each metric's latest ratio to the reference and the commits at which it changed, and draws
-history.html. With --add it first compares a commit with the reference, as dyno compare does, in 10 to 27
-minutes, with --micro 3 to 8, and adds a line to history.jsonl. The file REFERENCE names the reference.`
+The command prints each metric's latest ratio to the reference and the commits at which it changed, and writes
+history.html. With --add, it first compares a commit with the reference, like dyno compare, and appends a line to
+history.jsonl. That takes 10 to 27 minutes, or 3 to 8 with --micro. The file REFERENCE names the reference commit.`
 
 const historyExamples = `  dyno history
   dyno history --add --micro                # on main, after each merge
-  dyno history --add --micro --head main~3  # a commit that was left out`
+  dyno history --add --micro --head main~3  # add a commit that was skipped`
 
-// newHistoryCommand is `dyno history`.
+// newHistoryCommand returns `dyno history`.
 func newHistoryCommand() *cobra.Command {
 	var fl compareFlags
 	var root string
 	var add bool
 	cmd := &cobra.Command{
 		Use:     "history [--add]",
-		Short:   "Show how the speed of commits changed over time",
+		Short:   "Show how performance changed from commit to commit",
 		Long:    historyLong,
 		Example: historyExamples,
 		Args:    noArgs,
@@ -39,7 +40,7 @@ func newHistoryCommand() *cobra.Command {
 			}
 			if add {
 				if err := labOptions(cmd, &fl.opt); err != nil {
-					return &exitError{exitUsage, err}
+					return exitcode.Wrap(exitcode.Usage, err)
 				}
 				if _, err := bench.RecordHistory(cmd.Context(), fl.opt, fl.cfg, root); err != nil {
 					return compareError(err)
@@ -51,16 +52,16 @@ func newHistoryCommand() *cobra.Command {
 	f := cmd.Flags()
 	f.SortFlags = false
 	f.BoolVar(&add, "add", false, "compare a commit with the reference first, and add it to the history")
-	f.StringVar(&fl.cfg.Head, "head", "", "commit to add (default the one checked out, of a tree without changes)")
-	f.BoolVar(&fl.cfg.Micro, "micro", false, "with --add: compare the CPU time of parts of one process, without brokers")
+	f.StringVar(&fl.cfg.Head, "head", "", "commit to add (default HEAD, which needs a clean working tree)")
+	f.BoolVar(&fl.cfg.Micro, "micro", false, "with --add: compare the CPU time of components, without brokers")
 	f.StringVar(&root, "root", "results", "directory of REFERENCE, history.jsonl and history.html")
 	addLimitFlags(cmd, &fl.cfg.Limits)
 	addLabFlags(cmd, &fl.opt)
-	forgets(cmd, func() error { return fl.forgetIf(add) })
+	removeStaleOutputFirst(cmd, func() error { return fl.removeVerdictIf(add) })
 	return cmd
 }
 
-// showHistory prints and draws the history below root.
+// showHistory prints the history that is recorded in root, and writes its HTML page.
 func showHistory(cmd *cobra.Command, root string) error {
 	lines, err := bench.ReadHistory(root)
 	if err != nil {
@@ -75,8 +76,8 @@ func showHistory(cmd *cobra.Command, root string) error {
 		return err
 	}
 	behind := bench.Behind(lines)
-	for _, said := range behind {
-		if _, err := fmt.Fprintln(cmd.OutOrStdout(), said); err != nil {
+	for _, line := range behind {
+		if _, err := fmt.Fprintln(cmd.OutOrStdout(), line); err != nil {
 			return err
 		}
 	}

@@ -15,10 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// TestKcat drives a real broker process with kcat (Debian package kcat), a
-// client on librdkafka: what franz-go does and librdkafka does not, or the
-// other way round, shows here. Without kcat it is skipped, unless
-// DYNO_KCAT=required.
+// TestKcat drives a broker process with kcat (Debian package kcat), which uses librdkafka. It covers behaviour in which
+// librdkafka differs from franz-go. The test is skipped if kcat is missing, unless DYNO_KCAT=required.
 func TestKcat(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs a process")
@@ -60,12 +58,13 @@ type kcat struct {
 	broker string
 }
 
-// run gives what kcat printed; it must end well and in time.
+// run returns the output of kcat, which must succeed within the timeout.
 func (k *kcat) run(t *testing.T, stdin string, args ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, k.bin, append([]string{"-b", k.broker, "-X", "broker.address.family=v4"}, args...)...)
+	cmd := exec.CommandContext(ctx, k.bin,
+		append([]string{"-b", k.broker, "-X", "broker.address.family=v4"}, args...)...)
 	var out, errs bytes.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(stdin), &out, &errs
 	if err := cmd.Run(); err != nil {
@@ -82,13 +81,14 @@ func lines(n int) string {
 	return b.String()
 }
 
-// roundTrip lets the producer create the topic, as kcat does by asking for it.
+// roundTrip relies on automatic topic creation, which kcat triggers with a metadata request.
 func (k *kcat) roundTrip(t *testing.T) {
 	k.run(t, lines(100), "-P", "-t", "round", "-p", "0")
 	if out := k.run(t, "", "-C", "-e", "-q", "-t", "round"); out != lines(100) {
 		t.Errorf("consumed %d bytes, want %d", len(out), len(lines(100)))
 	}
-	if out := k.run(t, "", "-C", "-e", "-q", "-t", "round", "-o", "-3", "-f", "%o %s\n"); !strings.HasPrefix(out, "97 line 97 ") || strings.Count(out, "\n") != 3 {
+	out := k.run(t, "", "-C", "-e", "-q", "-t", "round", "-o", "-3", "-f", "%o %s\n")
+	if !strings.HasPrefix(out, "97 line 97 ") || strings.Count(out, "\n") != 3 {
 		t.Errorf("the last three: %q", out)
 	}
 	for _, acks := range []string{"0", "1"} {
@@ -99,7 +99,7 @@ func (k *kcat) roundTrip(t *testing.T) {
 	}
 }
 
-// codec looks at what is stored, too: a text that comes back does not prove that it was compressed.
+// codec also inspects the stored batches, because a successful round trip does not prove that they were compressed.
 func (k *kcat) codec(t *testing.T, codec string, number uint8) {
 	topic := "codec-" + codec
 	k.run(t, lines(500), "-P", "-t", topic, "-p", "0", "-z", codec)
@@ -120,7 +120,8 @@ func (k *kcat) codec(t *testing.T, codec string, number uint8) {
 }
 
 func (k *kcat) idempotence(t *testing.T) {
-	k.run(t, lines(300), "-P", "-t", "idem", "-p", "0", "-X", "enable.idempotence=true", "-X", "queue.buffering.max.ms=0")
+	k.run(t, lines(300), "-P", "-t", "idem", "-p", "0", "-X", "enable.idempotence=true", "-X",
+		"queue.buffering.max.ms=0")
 	if out := k.run(t, "", "-C", "-e", "-q", "-t", "idem"); out != lines(300) {
 		t.Errorf("consumed %d bytes, want %d", len(out), len(lines(300)))
 	}
@@ -159,9 +160,10 @@ func (k *kcat) metadata(t *testing.T) {
 	}
 }
 
-// offsets asks for offsets by time and for both ends.
+// offsets queries the offset for a timestamp, and the earliest and latest offsets.
 func (k *kcat) offsets(t *testing.T) {
-	for query, want := range map[string]string{"-2": "round [0] offset 0", "-1": "round [0] offset 100", "1": "round [0] offset 0"} {
+	for query, want := range map[string]string{"-2": "round [0] offset 0", "-1": "round [0] offset 100",
+		"1": "round [0] offset 0"} {
 		if out := k.run(t, "", "-Q", "-t", "round:0:"+query); strings.TrimSpace(out) != want {
 			t.Errorf("offset of time %s: %q, want %q", query, out, want)
 		}

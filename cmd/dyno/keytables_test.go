@@ -8,13 +8,14 @@ import (
 	"strings"
 	"testing"
 
+	"dyno/internal/nodeconfig"
 	"dyno/internal/textfile"
 	"dyno/loadgen"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the tables of keys into the pages anew")
+var rewrite = flag.Bool("rewrite", false, "regenerate the key tables in the docs")
 
-// TestKeyTables: the pages list the keys of files as the code knows them, and each says what it means.
+// TestKeyTables checks that the key tables in the docs match the code, and that every key has a description.
 func TestKeyTables(t *testing.T) {
 	for _, x := range []struct {
 		page, mark string
@@ -22,12 +23,12 @@ func TestKeyTables(t *testing.T) {
 	}{
 		{"../../docs/workloads.md", "workload keys", loadgen.WorkloadKeys()},
 		{"../../docs/workloads.md", "OpenMessaging keys", loadgen.OpenMessagingKeys()},
-		{"../../docs/node.md", "node keys", textfile.Keys(nodeFile{})},
+		{"../../docs/node.md", "node keys", textfile.Keys(nodeconfig.File{})},
 	} {
 		table := "| key | |\n|---|---|\n"
 		for _, k := range x.keys {
 			if k.Doc == "" {
-				t.Errorf("%s: nothing says what %s means", x.mark, k.Name)
+				t.Errorf("%s: key %s has no description", x.mark, k.Name)
 			}
 			table += fmt.Sprintf("| `%s` | %s |\n", k.Name, strings.ReplaceAll(k.Doc, "|", `\|`))
 		}
@@ -37,13 +38,13 @@ func TestKeyTables(t *testing.T) {
 		}
 		part := regexp.MustCompile(`(?s)(<!-- ` + x.mark + `[^\n]*-->\n).*?(<!-- end -->)`)
 		if !part.Match(b) {
-			t.Fatalf("%s has no place for the %s", x.page, x.mark)
+			t.Fatalf("%s has no marker for the %s", x.page, x.mark)
 		}
 		want := part.ReplaceAllString(string(b), "${1}"+strings.ReplaceAll(table, "$", "$$")+"${2}")
 		switch {
 		case want == string(b):
 		case !*rewrite:
-			t.Errorf("%s does not have the %s as they are: run this test with -rewrite", x.page, x.mark)
+			t.Errorf("%s: the %s are out of date: run this test with -rewrite", x.page, x.mark)
 		default:
 			if err := os.WriteFile(x.page, []byte(want), 0o644); err != nil {
 				t.Fatal(err)

@@ -24,10 +24,9 @@ import (
 	"dyno/engine/transport/transporttest"
 )
 
-// TestCrashKill kills a real broker process with SIGKILL again and again while
-// an idempotent franz-go producer writes, restarts it each time, and reads
-// everything back: nothing acknowledged is lost, nothing comes twice or out of
-// order, offsets are dense. DYNO_KILLS sets how often (3; make crash: 50).
+// TestCrashKill repeatedly kills a broker process with SIGKILL and restarts it while an idempotent franz-go producer
+// writes, and then reads everything back. No acknowledged record may be lost, duplicated or reordered, and the offsets
+// must have no gaps. DYNO_KILLS sets the number of kills (default 3; make crash uses 50).
 func TestCrashKill(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs a process for seconds")
@@ -53,7 +52,7 @@ func TestCrashKill(t *testing.T) {
 	t.Logf("%d kills, %d records acknowledged", kills, w.acked)
 }
 
-// killsWanted is how often a test kills: 3, or what DYNO_KILLS says.
+// killsWanted returns the number of kills for a test: DYNO_KILLS, or 3 by default.
 func killsWanted(t *testing.T) int {
 	t.Helper()
 	s := os.Getenv("DYNO_KILLS")
@@ -67,14 +66,14 @@ func killsWanted(t *testing.T) int {
 	return n
 }
 
-// killedBroker is one dyno serve process that is killed and started again.
+// killedBroker is a `dyno serve` process that a test kills and restarts.
 type killedBroker struct {
 	t                 *testing.T
 	bin, data, peers  string
 	kafka, raft, http string
-	config            string    // a configuration file in place of all that
+	config            string    // if set, a configuration file that replaces the flags above
 	via               []string  // a command that runs the broker, such as ip netns exec
-	said              io.Writer // hears its log: standard error
+	stderr            io.Writer // receives the broker's standard error
 	cmd               *exec.Cmd
 }
 
@@ -95,11 +94,11 @@ func newKilledBroker(t *testing.T, bin, dir string, node int) *killedBroker {
 	return b
 }
 
-// format makes the data directory, and sees to it that the broker ends with the
-// test.
+// format formats the data directory, and arranges for the broker to be killed when the test ends.
 func (b *killedBroker) format(node int) {
 	b.t.Helper()
-	if out, err := exec.Command(b.bin, "format", "--data", b.data, "--cluster-id", "kill", "--node-id", strconv.Itoa(node)).CombinedOutput(); err != nil {
+	if out, err := exec.Command(b.bin, "format", "--data", b.data, "--cluster-id", "kill", "--node-id",
+		strconv.Itoa(node)).CombinedOutput(); err != nil {
 		b.t.Fatalf("format: %v\n%s", err, out)
 	}
 	b.endWithTest()
@@ -125,8 +124,8 @@ func (b *killedBroker) start() {
 	args = append(slices.Clone(b.via), args...)
 	b.cmd = exec.Command(args[0], args[1:]...)
 	b.cmd.Stderr = os.Stderr
-	if b.said != nil {
-		b.cmd.Stderr = b.said
+	if b.stderr != nil {
+		b.cmd.Stderr = b.stderr
 	}
 	if err := b.cmd.Start(); err != nil {
 		b.t.Fatal(err)
@@ -152,7 +151,7 @@ func (b *killedBroker) awaitReady() {
 
 func (b *killedBroker) kill() {
 	_ = b.cmd.Process.Kill()
-	_ = b.cmd.Wait() // "signal: killed" is what we asked for
+	_ = b.cmd.Wait() // "signal: killed" is expected
 	b.cmd = nil
 }
 
@@ -164,19 +163,19 @@ type killWriter struct {
 	client *kgo.Client
 	stop   chan struct{}
 	done   chan struct{}
-	pace   *time.Ticker // where set, paceRecords go at each tick
+	pace   *time.Ticker // if set, paceRecords records are produced at each tick
 
 	mu    sync.Mutex // guards what follows
 	acked int
 	at    map[uint64]killPlace
 	more  chan struct{}         // closed at each acknowledgement, then replaced
-	ends  [killPartitions]int64 // behind the last acknowledged record
-	found map[killPlace]uint64  // what verify read
+	ends  [killPartitions]int64 // the offset after the last acknowledged record
+	found map[killPlace]uint64  // the records that verify read
 
 	lastAck [killPartitions]time.Time
-	gap     [killPartitions]time.Duration // longest between two acknowledgements since takeGap
+	gap     [killPartitions]time.Duration // the longest time between two acknowledgements since takeGap
 	marked  time.Time
-	heard   [killPartitions]bool // partitions that took a record produced after marked
+	heard   [killPartitions]bool // partitions that acknowledged a record produced after marked
 }
 
 type killPlace struct {
@@ -184,7 +183,7 @@ type killPlace struct {
 	offset int64
 }
 
-// paceRecords are one for each partition.
+// paceRecords is one record for each partition.
 const paceRecords = killPartitions
 
 func newKillWriter(t *testing.T, ctx context.Context, rf int16, brokers ...string) *killWriter {
@@ -193,10 +192,11 @@ func newKillWriter(t *testing.T, ctx context.Context, rf int16, brokers ...strin
 	return w
 }
 
-// makeKillWriter is newKillWriter without run; opts come after its own.
+// makeKillWriter is like newKillWriter, but does not start run. opts override the default client options.
 func makeKillWriter(t *testing.T, ctx context.Context, rf int16, brokers []string, opts ...kgo.Opt) *killWriter {
-	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(brokers...), kgo.MetadataMinAge(50 * time.Millisecond), kgo.AlwaysRetryEOF(),
-		// A process that is stopped keeps its connections: give up on it soon.
+	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(brokers...), kgo.MetadataMinAge(50 * time.Millisecond),
+		kgo.AlwaysRetryEOF(),
+		// A stopped process keeps its connections open, so use short timeouts.
 		kgo.ProduceRequestTimeout(2 * time.Second), kgo.RequestTimeoutOverhead(time.Second),
 		kgo.DefaultProduceTopic("kill"), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.RecordDeliveryTimeout(time.Minute), kgo.ProducerLinger(0), kgo.MaxBufferedRecords(1000)}, opts...)...)
@@ -206,7 +206,8 @@ func makeKillWriter(t *testing.T, ctx context.Context, rf int16, brokers []strin
 	if _, err := kadm.NewClient(cl).CreateTopic(ctx, killPartitions, rf, nil, "kill"); err != nil {
 		t.Fatal(err)
 	}
-	return &killWriter{t: t, client: cl, stop: make(chan struct{}), done: make(chan struct{}), at: map[uint64]killPlace{}, more: make(chan struct{})}
+	return &killWriter{t: t, client: cl, stop: make(chan struct{}), done: make(chan struct{}),
+		at: map[uint64]killPlace{}, more: make(chan struct{})}
 }
 
 func (w *killWriter) run(ctx context.Context) {
@@ -231,28 +232,29 @@ func (w *killWriter) run(ctx context.Context) {
 		value := make([]byte, 100)
 		binary.BigEndian.PutUint64(value, n)
 		produced := time.Now()
-		w.client.Produce(ctx, &kgo.Record{Partition: int32(n % killPartitions), Value: value}, func(r *kgo.Record, err error) {
-			if ctx.Err() != nil {
-				return // the test is over, and was told why
-			}
-			if err != nil {
-				w.t.Errorf("record %d: %v", binary.BigEndian.Uint64(r.Value), err)
-				return
-			}
-			w.mu.Lock()
-			w.acked++
-			w.heard[r.Partition] = w.heard[r.Partition] || produced.After(w.marked)
-			w.at[binary.BigEndian.Uint64(r.Value)] = killPlace{r.Partition, r.Offset}
-			now := time.Now()
-			if last := w.lastAck[r.Partition]; !last.IsZero() {
-				w.gap[r.Partition] = max(w.gap[r.Partition], now.Sub(last))
-			}
-			w.lastAck[r.Partition] = now
-			w.ends[r.Partition] = max(w.ends[r.Partition], r.Offset+1)
-			close(w.more)
-			w.more = make(chan struct{})
-			w.mu.Unlock()
-		})
+		w.client.Produce(ctx, &kgo.Record{Partition: int32(n % killPartitions), Value: value},
+			func(r *kgo.Record, err error) {
+				if ctx.Err() != nil {
+					return // the test has ended, and has already reported the cause
+				}
+				if err != nil {
+					w.t.Errorf("record %d: %v", binary.BigEndian.Uint64(r.Value), err)
+					return
+				}
+				w.mu.Lock()
+				w.acked++
+				w.heard[r.Partition] = w.heard[r.Partition] || produced.After(w.marked)
+				w.at[binary.BigEndian.Uint64(r.Value)] = killPlace{r.Partition, r.Offset}
+				now := time.Now()
+				if last := w.lastAck[r.Partition]; !last.IsZero() {
+					w.gap[r.Partition] = max(w.gap[r.Partition], now.Sub(last))
+				}
+				w.lastAck[r.Partition] = now
+				w.ends[r.Partition] = max(w.ends[r.Partition], r.Offset+1)
+				close(w.more)
+				w.more = make(chan struct{})
+				w.mu.Unlock()
+			})
 	}
 }
 
@@ -288,7 +290,8 @@ func (w *killWriter) finish() {
 
 // verify reads everything back.
 func (w *killWriter) verify(ctx context.Context, brokers ...string) {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.ConsumeTopics("kill"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	cl, err := kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.ConsumeTopics("kill"),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -296,7 +299,7 @@ func (w *killWriter) verify(ctx context.Context, brokers ...string) {
 	adm := kadm.NewClient(cl)
 	ends, err := adm.ListEndOffsets(ctx, "kill")
 	for err = cmp.Or(err, ends.Error()); err != nil && ctx.Err() == nil; err = cmp.Or(err, ends.Error()) {
-		ends, err = adm.ListEndOffsets(ctx, "kill") // a leader may be on its way to another node
+		ends, err = adm.ListEndOffsets(ctx, "kill") // a leadership may be moving to another node
 	}
 	if err != nil {
 		w.t.Fatal(err)

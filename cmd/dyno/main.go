@@ -1,12 +1,12 @@
-// Command dyno is a dynamometer for replicated logs: a Kafka-compatible broker
-// and the test stand that measures it.
+// Command dyno is a Kafka-compatible broker and a benchmark lab for replicated logs.
 //
-// Each subcommand is one file: flags -> config -> Run(ctx). Signals, flags and
-// os.Exit are handled here and nowhere else in the module. An error is one line
-// on standard error that says what was wrong and what to do.
+// Each subcommand parses its flags into a configuration and calls the package that implements it: engine, bench,
+// loadgen, or internal/backup, clusterctl, countergate and localcluster. Only commands handle flags and signals or call
+// os.Exit. An error is printed as one line on standard error that says what went wrong and what to do.
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +15,10 @@ import (
 	"slices"
 	"syscall"
 
+	"dyno/internal/exitcode"
+
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
 )
 
 func newRootCommand() *cobra.Command {
@@ -35,13 +38,13 @@ func newRootCommand() *cobra.Command {
 		root.AddCommand(newCommand())
 	}
 	root.AddCommand(newVersionCommand(), newShareCommand())
-	offerChoices(root)
+	registerCompletions(root)
 	return root
 }
 
-// endings are the signals that end a command in order. A hang-up that the caller
-// has set aside (nohup) stays set aside.
-func endings() []os.Signal {
+// shutdownSignals returns the signals that stop a command gracefully. If SIGHUP is ignored, as under nohup, it stays
+// ignored.
+func shutdownSignals() []os.Signal {
 	signals := []os.Signal{os.Interrupt, syscall.SIGTERM}
 	if !signal.Ignored(syscall.SIGHUP) {
 		signals = append(signals, syscall.SIGHUP)
@@ -49,14 +52,14 @@ func endings() []os.Signal {
 	return signals
 }
 
-// pipeEnd ends the command in order once nobody reads what it says. The signal
-// itself cannot: it also comes when a client of a broker hangs up.
-type pipeEnd struct {
+// pipeWriter stops the command gracefully when the reader of its output closes the pipe. SIGPIPE cannot be used for
+// this, because it is also raised when a client of the broker disconnects.
+type pipeWriter struct {
 	f    *os.File
 	stop context.CancelFunc
 }
 
-func (p *pipeEnd) Write(b []byte) (int, error) {
+func (p *pipeWriter) Write(b []byte) (int, error) {
 	n, err := p.f.Write(b)
 	if errors.Is(err, syscall.EPIPE) {
 		p.stop()
@@ -64,17 +67,19 @@ func (p *pipeEnd) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// run executes the command line and returns the exit code; a second signal kills.
+func stderrIsTerminal() bool { return term.IsTerminal(int(os.Stderr.Fd())) }
+
+// run executes the command line and returns the exit code. The first shutdown signal cancels the command, and a second
+// signal kills the process.
 func run() int {
-	ctx, stop := signal.NotifyContext(context.Background(), endings()...)
+	ctx, stop := signal.NotifyContext(context.Background(), shutdownSignals()...)
 	defer stop()
 	context.AfterFunc(ctx, stop)
-	// Taken and left lying, so that a write to a closed pipe is an error of that
-	// write instead of the end of the process.
+	// Catch and discard SIGPIPE, so that a write to a closed pipe returns EPIPE instead of killing the process.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	root := newRootCommand()
-	root.SetOut(&pipeEnd{os.Stdout, stop})
-	root.SetErr(&pipeEnd{os.Stderr, stop})
+	root.SetOut(&pipeWriter{os.Stdout, stop})
+	root.SetErr(&pipeWriter{os.Stderr, stop})
 	err := root.ExecuteContext(ctx)
 	if err == nil {
 		return 0
@@ -83,15 +88,12 @@ func run() int {
 	return exitCode(err, os.Args[1:])
 }
 
-// exitCode is that of an error. Git takes 1 to 127 of a step for a word on the
-// commit, so a step that was typed wrong must not end with exitUsage.
+// exitCode returns the exit code for err. An error without a code, such as an error from cobra, counts as a usage
+// error. `git bisect run` reads exit codes 1 to 127 as a verdict on the commit, so a usage error in
+// `dyno bisect --step` becomes exitAbort.
 func exitCode(err error, args []string) int {
-	code := exitUsage // what cobra itself refuses
-	var exit *exitError
-	if errors.As(err, &exit) {
-		code = exit.code
-	}
-	if code == exitUsage && len(args) > 0 && args[0] == "bisect" && slices.Contains(args, "--step") {
+	code := cmp.Or(exitcode.Of(err), exitcode.Usage)
+	if code == exitcode.Usage && len(args) > 0 && args[0] == "bisect" && slices.Contains(args, "--step") {
 		return exitAbort
 	}
 	return code

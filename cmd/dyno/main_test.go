@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// What a command says to a pipe that nobody reads ends it in order.
+// A write to a closed pipe stops the command gracefully.
 func TestClosedPipeEndsTheCommand(t *testing.T) {
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -19,7 +19,7 @@ func TestClosedPipeEndsTheCommand(t *testing.T) {
 	defer w.Close()
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	p := &pipeEnd{w, stop}
+	p := &pipeWriter{w, stop}
 	if _, err := p.Write([]byte("read")); err != nil || ctx.Err() != nil {
 		t.Fatalf("an open pipe: %v, %v", err, ctx.Err())
 	}
@@ -30,12 +30,12 @@ func TestClosedPipeEndsTheCommand(t *testing.T) {
 }
 
 func TestHangUpEndsUnlessSetAside(t *testing.T) {
-	if !signal.Ignored(syscall.SIGHUP) && !slices.Contains(endings(), os.Signal(syscall.SIGHUP)) {
-		t.Error("a hang-up ends nothing")
+	if !signal.Ignored(syscall.SIGHUP) && !slices.Contains(shutdownSignals(), os.Signal(syscall.SIGHUP)) {
+		t.Error("SIGHUP does not stop the command")
 	}
 	signal.Ignore(syscall.SIGHUP)
 	defer signal.Reset(syscall.SIGHUP)
-	if slices.Contains(endings(), os.Signal(syscall.SIGHUP)) {
-		t.Error("a hang-up that was set aside ends the command")
+	if slices.Contains(shutdownSignals(), os.Signal(syscall.SIGHUP)) {
+		t.Error("an ignored SIGHUP stops the command")
 	}
 }

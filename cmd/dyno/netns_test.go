@@ -15,32 +15,30 @@ import (
 	"time"
 )
 
-// netLab is a network of nodes, each in a network namespace of its own, joined by
-// a router in one more, in which the test and its client live:
+// netLab is a network of nodes, each in its own network namespace. A router in one more namespace connects them, and
+// the test and its clients run in the router's namespace:
 //
 //	node i: 10.213.i.2 <- veth -> 10.213.i.1 :router
 //
-// The router drops what goes from one node to another by a rule of its own, so the
-// loss is one-way, silent to both ends, and needs iproute2 alone. Everything is
-// named after the process that made it and removed with the test; what a process
-// that was killed left behind goes with the next one.
+// The router drops the packets from one node to another with a routing rule, so the loss is one-way, is invisible to
+// both ends, and needs only iproute2. The namespaces are named after the process that created them, and are removed
+// when the test ends. The next test removes the namespaces that a killed process left behind.
 type netLab struct {
 	t    *testing.T
-	name string // of the namespaces, before -0 for the router and -1, -2, … for nodes
+	name string // the prefix of the namespaces; the suffix is -0 for the router and -1, -2, … for the nodes
 }
 
-const netLabEnv = "DYNO_NETNS_LAB" // set for the test that runs within
+const netLabEnv = "DYNO_NETNS_LAB" // set in the process that runs inside the lab
 
-// inNetLab runs the test t within a new lab, in a process of its own, and gives
-// nil; within it gives the lab. It wants root and iproute2: not root, the test is
-// skipped, unless DYNO_NETNS=required.
+// inNetLab reruns the test t in a child process inside a new lab, and returns nil. In the child process it returns the
+// lab. It needs root and iproute2. Without root the test is skipped, unless DYNO_NETNS=required.
 func inNetLab(t *testing.T, nodes int) *netLab {
 	t.Helper()
 	if name := os.Getenv(netLabEnv); name != "" {
 		return &netLab{t, name}
 	}
 	if os.Geteuid() != 0 && os.Getenv("DYNO_NETNS") != "required" {
-		t.Skip("network namespaces want root")
+		t.Skip("network namespaces require root")
 	}
 	l := newNetLab(t, nodes)
 	self, err := os.Executable()
@@ -49,16 +47,17 @@ func inNetLab(t *testing.T, nodes int) *netLab {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "ip", "netns", "exec", l.ns(0), self, "-test.run=^"+t.Name()+"$", "-test.v", "-test.count=1")
+	cmd := exec.CommandContext(ctx, "ip", "netns", "exec", l.ns(0), self, "-test.run=^"+t.Name()+"$", "-test.v",
+		"-test.count=1")
 	cmd.Env = append(os.Environ(), netLabEnv+"="+l.name)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	out, err := cmd.CombinedOutput()
 	t.Logf("within %s:\n%s", l.ns(0), out)
 	if err != nil {
-		t.Fatalf("the test within: %v", err)
+		t.Fatalf("the test inside the lab: %v", err)
 	}
 	if !strings.Contains(string(out), "--- PASS: "+t.Name()) {
-		t.Fatal("the test within did not run")
+		t.Fatal("the test inside the lab did not run")
 	}
 	return nil
 }
@@ -91,17 +90,16 @@ func newNetLab(t *testing.T, nodes int) *netLab {
 
 func (l *netLab) ns(i int) string { return fmt.Sprint(l.name, "-", i) }
 
-// host is the address of a node.
+// host returns the IP address of a node.
 func (l *netLab) host(i int) string { return fmt.Sprintf("10.213.%d.2", i) }
 
-// exec is the command that runs another one on a node.
+// exec returns the command prefix that runs a program in a node's namespace.
 func (l *netLab) exec(i int) []string { return []string{"ip", "netns", "exec", l.ns(i)} }
 
-// lose drops every packet from one node to another from now on, and none the
-// other way.
+// lose starts dropping all packets from one node to another. The reverse direction is not affected.
 func (l *netLab) lose(from, to int) { l.rule("add", from, to) }
 
-// heal ends lose.
+// heal undoes lose.
 func (l *netLab) heal(from, to int) { l.rule("del", from, to) }
 
 func (l *netLab) rule(what string, from, to int) {
@@ -120,7 +118,7 @@ const netnsDir = "/run/netns"
 
 func labName(pid int) string { return fmt.Sprint("dyno-test-", pid) }
 
-// removeNetLab ends what runs in the namespaces of a lab and removes them.
+// removeNetLab kills the processes in a lab's namespaces and removes the namespaces.
 func removeNetLab(name string) (errs []error) {
 	list, err := filepath.Glob(filepath.Join(netnsDir, name+"-*"))
 	if err != nil {
@@ -134,7 +132,7 @@ func removeNetLab(name string) (errs []error) {
 		}
 		for _, s := range strings.Fields(string(pids)) {
 			if pid, err := strconv.Atoi(s); err == nil {
-				_ = syscall.Kill(pid, syscall.SIGKILL) // it may have ended by itself
+				_ = syscall.Kill(pid, syscall.SIGKILL) // the process may already have exited
 			}
 		}
 		if out, err := exec.Command("ip", "netns", "del", ns).CombinedOutput(); err != nil {
@@ -144,7 +142,7 @@ func removeNetLab(name string) (errs []error) {
 	return errs
 }
 
-// sweepNetLabs removes the labs of processes that are no more.
+// sweepNetLabs removes the labs of processes that no longer exist.
 func sweepNetLabs(t *testing.T) {
 	list, err := filepath.Glob(filepath.Join(netnsDir, labName(0)[:len(labName(0))-1]+"*-0"))
 	if err != nil {

@@ -10,14 +10,16 @@ import (
 	"time"
 
 	"dyno/engine"
+	"dyno/internal/clusterctl"
+	"dyno/internal/nodeconfig"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// TestLongNineNodes has a ninth node join eight, each in a network namespace of its own, that hold 10,000
-// partitions with a record in each, while an idempotent producer writes: the cluster becomes even by itself, the
-// producer meets no error, and every record is there.
+// TestLongNineNodes adds a ninth node to a cluster of eight, each in its own network namespace, while an idempotent
+// producer writes. The cluster has 10,000 partitions with a record in each. It must rebalance automatically, the
+// producer must see no error, and every record must be readable.
 func TestLongNineNodes(t *testing.T) {
 	const nodes, partitions = 9, 10_000
 	long(t)
@@ -25,7 +27,7 @@ func TestLongNineNodes(t *testing.T) {
 	if lab == nil {
 		return
 	}
-	c := newLabCluster(t, lab, nodes-1, func(*nodeFile) {})
+	c := newLabCluster(t, lab, nodes-1, func(*nodeconfig.File) {})
 	ctx, cancel := context.WithTimeout(context.Background(), 8*time.Minute)
 	defer cancel()
 	w := makeKillWriter(t, ctx, 3, c.brokers(), kgo.ProduceRequestTimeout(10*time.Second))
@@ -39,7 +41,8 @@ func TestLongNineNodes(t *testing.T) {
 
 	first := c.nodes[0]
 	begun = time.Now()
-	if _, err := ask(ctx, http.MethodPost, first.http, "/cluster/add-node", url.Values{"node": {fmt.Sprint(nodes)}}); err != nil {
+	if _, err := (&clusterctl.Client{Admin: first.http}).Request(ctx, http.MethodPost, "/cluster/add-node",
+		url.Values{"node": {fmt.Sprint(nodes)}}); err != nil {
 		t.Fatal(err)
 	}
 	last := c.add(t)
@@ -47,7 +50,8 @@ func TestLongNineNodes(t *testing.T) {
 	last.start()
 	for look := time.Tick(2 * time.Second); ; <-look {
 		if s := first.layout(ctx); len(s.Brokers) == nodes && even(&s) {
-			t.Logf("even after %v: the new node holds %d replicas and leads %d", ms(time.Since(begun)), s.Brokers[nodes-1].Holds, s.Brokers[nodes-1].Leads)
+			t.Logf("even after %v: the new node holds %d replicas and leads %d", ms(time.Since(begun)),
+				s.Brokers[nodes-1].Holds, s.Brokers[nodes-1].Leads)
 			break
 		}
 	}
@@ -57,19 +61,21 @@ func TestLongNineNodes(t *testing.T) {
 	readFilled(ctx, t, last.kafka, partitions-killPartitions)
 }
 
-// even says that nothing moves, and that all nodes hold and lead as much as the others, within one.
+// even reports whether no replica is moving, and the replica and leader counts of all nodes differ by at most one.
 func even(s *engine.ClusterStatus) bool {
 	var holds, leads []int
 	for _, b := range s.Brokers {
 		holds, leads = append(holds, b.Holds), append(leads, b.Leads)
 	}
-	return !slices.ContainsFunc(s.Partitions, moving) && slices.Max(holds) <= slices.Min(holds)+1 && slices.Max(leads) <= slices.Min(leads)+1
+	return !slices.ContainsFunc(s.Partitions, clusterctl.Moving) && slices.Max(holds) <= slices.Min(holds)+1 &&
+		slices.Max(leads) <= slices.Min(leads)+1
 }
 
-// fill makes the topic "filled", each of whose partitions holds its own number.
+// fill creates the topic "filled" and writes each partition's number to that partition.
 func fill(ctx context.Context, t *testing.T, brokers []string, partitions int32) {
 	t.Helper()
-	cl, err := kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1))
+	cl, err := kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.UnknownTopicRetries(-1))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,21 +8,22 @@ import (
 	"syscall"
 
 	"dyno/engine"
+	"dyno/internal/exitcode"
 	"dyno/wal/vfs"
 )
 
-// nodeError gives an error of the engine its exit code, and the way out where
-// the engine cannot know it.
+// nodeError attaches an exit code to an error of the engine, and adds advice that the engine cannot give. An error that
+// already has a code is returned unchanged.
 func nodeError(err error) error {
 	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, engine.ErrConfig), errors.Is(err, engine.ErrStranger): // another start would not help
-		return &exitError{exitUsage, err}
+	case exitcode.Of(err) != 0:
+		return err
+	case errors.Is(err, engine.ErrConfig), errors.Is(err, engine.ErrStranger): // a restart would not help
+		return exitcode.Wrap(exitcode.Usage, err)
 	case errors.Is(err, syscall.EADDRINUSE):
-		err = fmt.Errorf("%w; stop the process that has the port, or choose another port", err)
+		err = fmt.Errorf("%w; stop the process that uses the port, or choose another port", err)
 	case errors.Is(err, vfs.ErrLocked):
 		err = fmt.Errorf("%w; stop the dyno that uses this directory first", err)
 	}
-	return &exitError{exitUnavailable, err}
+	return exitcode.Wrap(exitcode.Unavailable, err)
 }

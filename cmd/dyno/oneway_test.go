@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"dyno/internal/nodeconfig"
+
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -20,19 +22,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 )
 
-// TestLongOneWayLoss loses packets in one direction only, between three processes in
-// network namespaces of their own: from the leader of a partition to a follower,
-// from the follower to the leader, and from both followers to the leader, which
-// then speaks and hears nobody. At last the leader is cut off both ways. An idempotent producer goes on all the while and
-// meets no error, nobody is told an end that is behind what was acknowledged, and
-// afterwards everything is there once and in order.
+// TestLongOneWayLoss drops packets in one direction between three processes in separate network namespaces: first from
+// a partition's leader to a follower, then from that follower to the leader, and then from both followers to the
+// leader, which can still send but receives nothing. Finally the leader is isolated in both directions. An idempotent
+// producer runs throughout and must see no error. No node may report an end offset below an acknowledged record, and
+// every record must be stored exactly once and in order.
 func TestLongOneWayLoss(t *testing.T) {
 	long(t)
 	lab := inNetLab(t, 3)
 	if lab == nil {
 		return
 	}
-	c := newLabCluster(t, lab, 3, func(*nodeFile) {})
+	c := newLabCluster(t, lab, 3, func(*nodeconfig.File) {})
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Second)
 	defer cancel()
 	w := newKillWriter(t, ctx, 3, c.brokers()...)
@@ -50,7 +51,7 @@ func TestLongOneWayLoss(t *testing.T) {
 		t.Errorf("a storm of elections: term %d became %d", term, now)
 	}
 
-	// By now somebody else may lead.
+	// The leader may have changed.
 	leader = int(c.leader(ctx, kadm.NewClient(w.client)))
 	a = leader%3 + 1
 	b := (leader+1)%3 + 1
@@ -60,15 +61,16 @@ func TestLongOneWayLoss(t *testing.T) {
 	old.await(ctx, "it leads partition 0 no more", func() bool { return old.role(ctx, 0).Role != "leader" })
 	r.deposed.Store(int32(leader))
 	w.awaitAll(ctx)
-	t.Logf("node %d hears nobody: every partition took records again after %v", leader, w.sinceMark().Round(time.Millisecond))
+	t.Logf("node %d hears nobody: every partition took records again after %v", leader,
+		w.sinceMark().Round(time.Millisecond))
 	old.await(ctx, "it hears neither of the others", func() bool {
 		return old.metric(ctx, silentOf(a)) == 1 && old.metric(ctx, silentOf(b)) == 1
 	})
-	r.looks(ctx, leader) // what it says then is what this is about
+	r.looks(ctx, leader) // query the deposed leader while it is still isolated
 	r.deposed.Store(0)
 	c.mend(ctx, lost)
 	if old.metric(ctx, "dyno_raft_abandoned_total") < 1 {
-		t.Error("no leadership was given up for want of a majority")
+		t.Error("the leader did not step down after it lost its quorum")
 	}
 	old.awaitLine(ctx, `msg="gave up leading: no majority of the replicas answers" node=`+strconv.Itoa(leader)+" ")
 
@@ -79,10 +81,11 @@ func TestLongOneWayLoss(t *testing.T) {
 	w.finish()
 	w.verify(ctx, c.brokers()...)
 	r.compare()
-	t.Logf("%d records acknowledged; %d ends and %d records were read meanwhile, %d asks were refused", w.acked, r.ends.Load(), len(r.read), r.refused.Load())
+	t.Logf("%d records acknowledged; %d ends and %d records were read meanwhile, %d asks were refused", w.acked,
+		r.ends.Load(), len(r.read), r.refused.Load())
 }
 
-// labCluster is a cluster of processes in a lab.
+// labCluster is a cluster of processes in a netLab.
 type labCluster struct {
 	killedCluster
 	lab *netLab
@@ -97,25 +100,27 @@ func (c *labCluster) add(t *testing.T) *killedBroker {
 	}
 	i := len(c.nodes) + 1
 	at := func(port int) string { return fmt.Sprint(c.lab.host(i), ":", port) }
-	b := &killedBroker{t: t, bin: bin, data: filepath.Join(c.dir, fmt.Sprint("data-", i)), via: c.lab.exec(i), kafka: at(9092), raft: at(9192), http: at(9292)}
+	b := &killedBroker{t: t, bin: bin, data: filepath.Join(c.dir, fmt.Sprint("data-", i)), via: c.lab.exec(i),
+		kafka: at(9092), raft: at(9192), http: at(9292)}
 	b.format(i)
 	b.keepLog(filepath.Join(c.dir, fmt.Sprint("log-", i)))
 	c.nodes = append(c.nodes, b)
 	return b
 }
 
-// newLabCluster starts nodes, with what set makes of their configurations.
-func newLabCluster(t *testing.T, lab *netLab, nodes int, set func(*nodeFile)) *labCluster {
+// newLabCluster starts a cluster. set can modify the configuration of each node.
+func newLabCluster(t *testing.T, lab *netLab, nodes int, set func(*nodeconfig.File)) *labCluster {
 	c := &labCluster{lab: lab, dir: t.TempDir()}
-	var peers []peerFile
+	var peers []nodeconfig.Peer
 	for i := range int32(nodes) {
-		peers = append(peers, peerFile{Node: i + 1, Raft: c.add(t).raft})
+		peers = append(peers, nodeconfig.Peer{Node: i + 1, Raft: c.add(t).raft})
 	}
 	for i, b := range c.nodes {
-		f := nodeFile{NodeID: int32(i + 1), Data: b.data, Kafka: b.kafka, Raft: b.raft, Admin: b.http, Peers: peers}
+		f := nodeconfig.File{NodeID: int32(i + 1), Data: b.data, Kafka: b.kafka, Raft: b.raft, Admin: b.http,
+			Peers: peers}
 		set(&f)
 		b.config = filepath.Join(c.dir, fmt.Sprintf("node-%d.yaml", i+1))
-		if err := f.write(b.config); err != nil {
+		if err := f.Write(b.config); err != nil {
 			t.Fatal(err)
 		}
 		b.start()
@@ -126,8 +131,8 @@ func newLabCluster(t *testing.T, lab *netLab, nodes int, set func(*nodeFile)) *l
 	return c
 }
 
-// oneWay loses packets until node hears the sender no more, while every
-// partition goes on, and mends the network.
+// oneWay drops packets until node reports the sender as silent, checks that every partition still accepts records, and
+// restores the network.
 func (c *labCluster) oneWay(ctx context.Context, w *killWriter, node int, lost [][2]int) {
 	w.t.Helper()
 	b, from := c.nodes[node-1], lost[0][0]
@@ -135,7 +140,8 @@ func (c *labCluster) oneWay(ctx context.Context, w *killWriter, node int, lost [
 	b.await(ctx, fmt.Sprint("it does not hear node ", from), func() bool { return b.metric(ctx, silentOf(from)) == 1 })
 	w.mark()
 	w.awaitAll(ctx)
-	w.t.Logf("node %d does not hear node %d: every partition took records after %v", node, from, w.sinceMark().Round(time.Millisecond))
+	w.t.Logf("node %d does not hear node %d: every partition took records after %v", node, from,
+		w.sinceMark().Round(time.Millisecond))
 	c.mend(ctx, lost)
 	if b.metric(ctx, fmt.Sprintf(`dyno_peer_silences_total{peer="%d"}`, from)) < 1 {
 		w.t.Errorf("node %d has not counted that node %d was silent", node, from)
@@ -144,9 +150,8 @@ func (c *labCluster) oneWay(ctx context.Context, w *killWriter, node int, lost [
 	b.awaitLine(ctx, fmt.Sprintf(`msg="a node is heard again" node=%d peer=%d`, node, from))
 }
 
-// cutOff cuts the leader of another topic off while it has not noticed yet: the
-// others elect one of them and acknowledge a record there, and the old one must
-// not tell its own end as if it was the last.
+// cutOff isolates the leader of another topic. Before that leader notices, the other nodes elect a new leader and
+// acknowledge a record. The old leader must not report its stale end offset.
 func (c *labCluster) cutOff(ctx context.Context, w *killWriter) {
 	w.t.Helper()
 	adm := kadm.NewClient(w.client)
@@ -158,7 +163,7 @@ func (c *labCluster) cutOff(ctx context.Context, w *killWriter) {
 			w.t.Fatal(err)
 		}
 		leader := 0
-		awaitThat(ctx, w.t, "somebody leads", func() bool {
+		awaitThat(ctx, w.t, "the partition has a leader", func() bool {
 			md, err := adm.Metadata(ctx, "stale")
 			if err == nil && len(md.Topics["stale"].Partitions) == 1 {
 				leader = int(md.Topics["stale"].Partitions[0].Leader)
@@ -175,18 +180,20 @@ func (c *labCluster) cutOff(ctx context.Context, w *killWriter) {
 		end := c.produceBehind(ctx, w.t, a, b) + 1
 		for range 5 {
 			if got, e := listEnd(ctx, old.SeedBrokers()[0], "stale", 0); e == nil && got < end {
-				w.t.Errorf("STALE: node %d, which is cut off, says that its partition ends at %d, but %d was acknowledged elsewhere", leader, got, end)
+				w.t.Errorf("STALE: node %d, which is cut off, says that its partition ends at %d, but %d was "+
+					"acknowledged elsewhere", leader, got, end)
 			}
 		}
 		old.Close()
 		w.awaitAll(ctx)
-		w.t.Logf("node %d is cut off: every partition took records again after %v", leader, w.sinceMark().Round(time.Millisecond))
+		w.t.Logf("node %d is cut off: every partition took records again after %v", leader,
+			w.sinceMark().Round(time.Millisecond))
 		c.mend(ctx, lost)
 	}
 }
 
-// produceBehind writes a record to whichever of two nodes comes to lead, though
-// the metadata may still name another leader, and gives its offset.
+// produceBehind writes a record to whichever of the nodes becomes the leader, even if the metadata still names the old
+// leader, and returns the record's offset.
 func (c *labCluster) produceBehind(ctx context.Context, t *testing.T, nodes ...int) int64 {
 	t.Helper()
 	ctx, cancel := context.WithCancel(ctx)
@@ -194,9 +201,12 @@ func (c *labCluster) produceBehind(ctx context.Context, t *testing.T, nodes ...i
 	offsets := make(chan int64, len(nodes))
 	for _, node := range nodes {
 		cl, err := kgo.NewClient(kgo.SeedBrokers(c.nodes[node-1].kafka), kgo.DefaultProduceTopic("stale"),
-			kgo.MetadataMinAge(20*time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond }),
+			kgo.MetadataMinAge(20*time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration {
+				return 10 * time.Millisecond
+			}),
 			kgo.RecordRetries(1000), kgo.DisableIdempotentWrite(),
-			kgo.Dialer(func(ctx context.Context, network, _ string) (net.Conn, error) { // whoever it means
+			// Connect to this node, whichever address the client asks for.
+			kgo.Dialer(func(ctx context.Context, network, _ string) (net.Conn, error) {
 				return new(net.Dialer).DialContext(ctx, network, c.nodes[node-1].kafka)
 			}))
 		if err != nil {
@@ -213,7 +223,7 @@ func (c *labCluster) produceBehind(ctx context.Context, t *testing.T, nodes ...i
 	case at := <-offsets:
 		return at
 	case <-ctx.Done():
-		t.Fatal("nobody took over")
+		t.Fatal("no node became the leader")
 		return 0
 	}
 }
@@ -225,7 +235,7 @@ func (c *labCluster) lose(w *killWriter, lost [][2]int) {
 	}
 }
 
-// mend heals the network and returns when every node hears every other one.
+// mend restores the network and waits until no node reports a silent peer.
 func (c *labCluster) mend(ctx context.Context, lost [][2]int) {
 	for _, l := range lost {
 		c.lab.heal(l[0], l[1])
@@ -244,17 +254,16 @@ func (c *labCluster) mend(ctx context.Context, lost [][2]int) {
 
 func silentOf(node int) string { return fmt.Sprintf(`dyno_peer_silent{peer="%d"}`, node) }
 
-// staleReaders ask every node, as long as they run, where each partition ends and
-// what it holds there, as a leader. An end must not be behind what had been
-// acknowledged when it was asked for.
+// staleReaders continuously send ListOffsets and leader-only Fetch requests for every partition to every node. An end
+// offset must not be below a record that was acknowledged before the request was sent.
 type staleReaders struct {
 	w       *killWriter
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 	deposed atomic.Int32 // the node that knows that it does not lead partition 0
-	ends    atomic.Int64 // ends told
+	ends    atomic.Int64 // successful ListOffsets requests
 	refused atomic.Int64
-	rounds  [3]atomic.Int64 // times a node was asked for everything
+	rounds  [3]atomic.Int64 // completed rounds over all partitions, by node
 
 	mu   sync.Mutex // guards what follows
 	read map[killPlace]uint64
@@ -265,7 +274,7 @@ func newStaleReaders(w *killWriter, c *labCluster) *staleReaders {
 	r := &staleReaders{w: w, cancel: cancel, read: map[killPlace]uint64{}}
 	w.t.Cleanup(r.stop)
 	versions := kversion.Stable()
-	versions.SetMaxKeyVersion(1, 10) // from 11 on followers serve, too
+	versions.SetMaxKeyVersion(1, 10) // from version 11, followers serve fetches too
 	for i, b := range c.nodes {
 		cl, err := kgo.NewClient(kgo.SeedBrokers(b.kafka), kgo.MaxVersions(versions))
 		if err != nil {
@@ -290,14 +299,14 @@ func (r *staleReaders) stop() {
 	r.running.Wait()
 }
 
-// looks returns when a node was asked for everything, twice, from now on.
+// looks waits until two complete rounds of requests to node have started and finished after the call.
 func (r *staleReaders) looks(ctx context.Context, node int) {
 	r.w.t.Helper()
 	goal := r.rounds[node-1].Load() + 3
 	awaitThat(ctx, r.w.t, fmt.Sprintf("node %d is asked", node), func() bool { return r.rounds[node-1].Load() >= goal })
 }
 
-// floor is where a partition ends at least.
+// floor returns a lower bound of a partition's end offset.
 func (w *killWriter) floor(p int32) int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -320,7 +329,7 @@ func (r *staleReaders) end(ctx context.Context, at *kgo.Broker, node int, p int3
 	}
 }
 
-// listEnd asks one broker where a partition ends.
+// listEnd requests the end offset of a partition from one broker.
 func listEnd(ctx context.Context, at *kgo.Broker, topic string, p int32) (int64, error) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.ReplicaID, req.TimeoutMillis = -1, 300
@@ -363,17 +372,19 @@ func (r *staleReaders) fetch(ctx context.Context, at *kgo.Broker, node int, p in
 	for _, rec := range list.Records {
 		place, n := killPlace{p, rec.Offset}, binary.BigEndian.Uint64(rec.Value)
 		if was, ok := r.read[place]; ok && was != n {
-			r.w.t.Errorf("partition %d at %d: node %d serves record %d, another one served %d", p, rec.Offset, node, n, was)
+			r.w.t.Errorf("partition %d at %d: node %d serves record %d, another one served %d", p, rec.Offset, node, n,
+				was)
 		}
 		r.read[place] = n
 	}
 }
 
-// compare wants that what was read meanwhile is what verify found in the end.
+// compare checks that the records fetched during the test match the records that verify read at the end.
 func (r *staleReaders) compare() {
 	for place, n := range r.read {
 		if got, ok := r.w.found[place]; !ok || got != n {
-			r.w.t.Errorf("partition %d at %d: record %d was served, and %d is there (%v)", place.part, place.offset, n, got, ok)
+			r.w.t.Errorf("partition %d at %d: record %d was served, and %d is there (%v)", place.part, place.offset, n,
+				got, ok)
 		}
 	}
 	if len(r.read) == 0 || r.ends.Load() == 0 {

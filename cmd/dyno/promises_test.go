@@ -17,8 +17,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// TestPromisedCommands: every command, experiment and flag is there, a flag with its type,
-// its default and what it means without a value. One that is not listed counts, too.
+// TestPromisedCommands checks that every promised command, experiment and flag still exists, and that each flag keeps
+// its type, its default and its implicit value. Hidden commands and flags are included.
 func TestPromisedCommands(t *testing.T) {
 	list := commands(newRootCommand())
 	for _, name := range bench.Experiments() {
@@ -45,7 +45,7 @@ func commands(cmd *cobra.Command) (list []string) {
 	return list
 }
 
-// TestPromisedKeys: every key of a node's configuration file and of the file of dyno up, with its kind.
+// TestPromisedKeys checks that every promised key of node.yaml and cluster.yaml still exists with the same type.
 func TestPromisedKeys(t *testing.T) {
 	compat.Keeps(t, "promises/node-yaml.txt", keys("", reflect.TypeFor[nodeFile]()))
 	compat.Keeps(t, "promises/cluster-yaml.txt", keys("", reflect.TypeFor[clusterFile]()))
@@ -65,7 +65,7 @@ func keys(above string, of reflect.Type) (list []string) {
 	return list
 }
 
-// TestPromisedUp: what dyno up --json tells.
+// TestPromisedUp checks the fields that `dyno up --json` prints.
 func TestPromisedUp(t *testing.T) {
 	up := exec.Command("dyno", "up", "--data", t.TempDir(), "--kafka-port", strconv.Itoa(freePorts(t)), "--json")
 	out, err := up.StdoutPipe()

@@ -11,12 +11,13 @@ import (
 	"dyno/engine/ids"
 )
 
-// TestRebalanceCommand: what is asked of the node, and what a person sees of the plan.
+// TestRebalanceCommand checks the request that each combination of flags sends, and the printed plan.
 func TestRebalanceCommand(t *testing.T) {
 	plan := admin.Plan{
 		Count: 2, Replicas: 1, Bytes: 3_000_000_000, Seconds: 11.7,
 		Nodes: []admin.PlannedNode{{Node: 4, After: admin.Holding{Replicas: 1, Leaders: 1, Bytes: 3_000_000_000}}},
-		Moves: []admin.PlannedMove{{Topic: "t", Partition: 5, From: []ids.NodeID{1, 2}, To: []ids.NodeID{4, 2}, Bytes: 3_000_000_000}},
+		Moves: []admin.PlannedMove{{Topic: "t", Partition: 5, From: []ids.NodeID{1, 2}, To: []ids.NodeID{4, 2},
+			Bytes: 3_000_000_000}},
 	}
 	asked := ""
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -34,12 +35,12 @@ func TestRebalanceCommand(t *testing.T) {
 	}))
 	defer node.Close()
 	for _, c := range []struct{ args, asks, says string }{
-		{"--dry-run", "dry=true", "2 partitions change, 1 replicas are copied: 3.0 GB, in 12s at the least"},
+		{"--dry-run", "dry=true", "2 partitions to change, 1 replicas to copy: 3.0 GB, which takes at least 12s"},
 		{"--empty 1,2", "empty=1%2C2", "t      5          1,2   4,2  3.0 GB\nand 1 more\n"},
 		{"", "", "4     0 -> 1    0 -> 1   0.0 kB -> 3.0 GB"},
 		{"--cancel", "cancel=true", "3 moves are taken back"},
 		{"--empty 9", "empty=9", "no node 9"},
-		{"--cancel --dry-run", "", "--cancel goes alone"},
+		{"--cancel --dry-run", "", "--cancel cannot be combined"},
 	} {
 		asked = ""
 		cmd := newClusterCommand()
@@ -50,11 +51,11 @@ func TestRebalanceCommand(t *testing.T) {
 		if err := cmd.Execute(); err != nil {
 			out.WriteString(err.Error())
 		}
-		if want := "POST /cluster/rebalance?" + c.asks; asked != want && !strings.Contains(c.says, "alone") {
-			t.Errorf("%q asks %s, want %s", c.args, asked, want)
+		if want := "POST /cluster/rebalance?" + c.asks; asked != want && !strings.Contains(c.says, "combined") {
+			t.Errorf("%q sent %s, want %s", c.args, asked, want)
 		}
 		if !strings.Contains(out.String(), c.says) {
-			t.Errorf("%q says\n%s\nwant %q", c.args, out.String(), c.says)
+			t.Errorf("%q printed\n%s\nwant %q", c.args, out.String(), c.says)
 		}
 	}
 }

@@ -17,9 +17,9 @@ import (
 	"dyno/engine/ids"
 )
 
-// TestLongReplaceAll grows a cluster of three processes to five, removes two of the first and replaces the third,
-// while an idempotent producer writes and some node is killed with SIGKILL every few seconds: the producer
-// meets no error, everything is there once and in order, and only the new nodes are left.
+// TestLongReplaceAll grows a cluster of three processes to five, removes two of the original nodes, and replaces the
+// third. Meanwhile an idempotent producer writes, and a random node is killed with SIGKILL every few seconds. The
+// producer must see no error, every record must be stored exactly once and in order, and only the new nodes may remain.
 func TestLongReplaceAll(t *testing.T) {
 	long(t)
 	c := newKilledCluster(t, 3)
@@ -43,17 +43,17 @@ func TestLongReplaceAll(t *testing.T) {
 	t.Logf("%d kills, %d records acknowledged", r.kills, w.acked)
 }
 
-// replacement is a cluster whose nodes change while they are killed.
+// replacement is a cluster whose membership changes while its nodes are being killed.
 type replacement struct {
 	*killedCluster
 	t     *testing.T
 	ctx   context.Context
 	rng   *rand.Rand
-	next  time.Time // when a node is killed again
+	next  time.Time // when the next node is killed
 	kills int
 }
 
-// grow adds a node, and returns when it holds its part.
+// grow adds a node, and waits until the node is an in-sync replica of a partition.
 func (r *replacement) grow() {
 	r.t.Helper()
 	id := len(r.nodes) + 1
@@ -74,7 +74,8 @@ func (r *replacement) grow() {
 	})
 }
 
-// remove runs dyno cluster remove-node until a node is gone. Nodes are killed meanwhile, and so is the command.
+// remove repeats `dyno cluster remove-node` until the node is gone. Both the nodes and the command are killed
+// meanwhile.
 func (r *replacement) remove(id int) {
 	r.t.Helper()
 	r.until(fmt.Sprintf("node %d is removed", id), func(s *engine.ClusterStatus) bool {
@@ -87,28 +88,28 @@ func has(s *engine.ClusterStatus, id int) bool {
 	return slices.ContainsFunc(s.Brokers, func(b engine.BrokerStatus) bool { return b.Node == ids.NodeID(id) })
 }
 
-// gone waits for the process of a node that was removed.
+// gone waits until the process of a removed node has exited.
 func (r *replacement) gone(id int) {
 	b := r.nodes[id-1]
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		_ = b.cmd.Wait() // it says why
+		_ = b.cmd.Wait() // the node logs why it exits
 	}()
 	select {
 	case <-ended:
 	case <-r.ctx.Done():
-		r.t.Fatalf("node %d goes on after its removal", id)
+		r.t.Fatalf("node %d is still running after its removal", id)
 	}
 	b.cmd = nil
 }
 
-// running are the nodes that have not been removed.
+// running returns the nodes that have not been removed.
 func (r *replacement) running() []*killedBroker {
 	return slices.DeleteFunc(slices.Clone(r.nodes), func(b *killedBroker) bool { return b.cmd == nil })
 }
 
-// disturb kills a node if it is time, and starts it again.
+// disturb kills and restarts a random node if the next kill is due.
 func (r *replacement) disturb() {
 	if time.Now().Before(r.next) {
 		return
@@ -121,7 +122,7 @@ func (r *replacement) disturb() {
 	r.next = time.Now().Add(time.Duration(2000+r.rng.IntN(4000)) * time.Millisecond)
 }
 
-// command runs dyno cluster at the newest node, for a second at most.
+// command runs `dyno cluster` against the newest node, for at most a second.
 func (r *replacement) command(args ...string) bool {
 	ctx, cancel := context.WithTimeout(r.ctx, time.Second)
 	defer cancel()
@@ -134,7 +135,7 @@ func (r *replacement) command(args ...string) bool {
 	return err == nil
 }
 
-// until asks nodes for the cluster until it is as wanted, and kills some meanwhile.
+// until polls the cluster status until is returns true, and kills nodes meanwhile.
 func (r *replacement) until(what string, is func(*engine.ClusterStatus) bool) {
 	r.t.Helper()
 	look := time.NewTicker(200 * time.Millisecond)
@@ -154,7 +155,7 @@ func (r *replacement) until(what string, is func(*engine.ClusterStatus) bool) {
 		select {
 		case <-look.C:
 		case <-r.ctx.Done():
-			r.t.Fatalf("never happened: %s: %v", what, err)
+			r.t.Fatalf("timed out waiting until %s: %v", what, err)
 		}
 	}
 }

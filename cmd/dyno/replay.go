@@ -8,11 +8,11 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// newReplayCommand is one replay of the gate's check of counters, which starts several.
+// newReplayCommand returns the hidden command that runs one replay. The gate's counter check starts it several times.
 func newReplayCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    "replay",
-		Short:  "Replay the workload of the gate's counters once and print them",
+		Short:  "Replay the gate's workload once and print the counters",
 		Hidden: true,
 		Args:   noArgs,
 		Run:    func(cmd *cobra.Command, _ []string) { replay.Main(cmd.OutOrStdout()) },

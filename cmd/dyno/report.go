@@ -7,21 +7,23 @@ import (
 
 	"dyno/bench"
 	"dyno/bench/record"
+	"dyno/internal/exitcode"
 
 	"github.com/spf13/cobra"
 )
 
-// newReportCommand is `dyno report`.
+// newReportCommand returns `dyno report`.
 func newReportCommand() *cobra.Command {
 	var against, svg, chart string
 	cmd := &cobra.Command{
 		Use:   "report [DIR]",
-		Short: "Draw a result's report.html again, or list the results",
-		Long: `Draw report.html of the result in DIR again: its answer, whether records are safe, whether its speed can be compared with
-other days, and every figure behind that. With --against: also what differs from another result, in settings, machine and CPU time.
-With --svg: write a chart of throughput over time to a file of its own instead, for light and dark pages.
-Without DIR: list the results below results and results/local with their figures, oldest first, draw the reports that are missing,
-and write the same list with links to results/local/index.html, and results/INDEX.jsonl anew.`,
+		Short: "Regenerate the report.html of a result, or list the results",
+		Long: `Regenerate report.html for the result in DIR. The report shows the conclusion, whether all records were
+verified, whether the speed is comparable with runs on other days, and all underlying measurements.
+With --against, it also shows how the settings, the machine and the CPU time differ from another result.
+With --svg, a chart of throughput over time is written to a separate file instead; it suits light and dark pages.
+Without DIR, list the results in results and results/local, oldest first, and generate any missing reports. The list is
+also written to results/local/index.html, with links, and results/INDEX.jsonl is rebuilt.`,
 		Example: `  dyno report
   dyno report results/local/20261123.01-produce
   dyno report results/local/20261123.02-produce --against results/local/20261123.01-produce
@@ -36,7 +38,7 @@ and write the same list with links to results/local/index.html, and results/INDE
 			}
 			if len(args) == 0 {
 				if against != "" {
-					return usageError("--against needs the result to draw: dyno report DIR --against OTHER")
+					return usageError("--against needs a result directory: dyno report DIR --against OTHER")
 				}
 				return reportError(listResults(cmd))
 			}
@@ -44,13 +46,13 @@ and write the same list with links to results/local/index.html, and results/INDE
 			return printPath(cmd, path, err)
 		},
 	}
-	cmd.Flags().StringVar(&against, "against", "", "directory of another result to show the differences from")
+	cmd.Flags().StringVar(&against, "against", "", "directory of another result to compare with")
 	cmd.Flags().StringVar(&svg, "svg", "", "write a chart of throughput over time to this SVG file")
 	cmd.Flags().StringVar(&chart, "chart", "", "with --svg: the row of an experiment to draw (default the first)")
 	return cmd
 }
 
-// printPath prints the path of a file that was drawn from a result, or returns the error of drawing it.
+// printPath prints the path of a generated file. If generating the file failed with err, it returns err instead.
 func printPath(cmd *cobra.Command, path string, err error) error {
 	if errors.Is(err, record.ErrNotResult) {
 		err = fmt.Errorf("%w: `dyno report` lists the results", err)
@@ -63,13 +65,10 @@ func printPath(cmd *cobra.Command, path string, err error) error {
 }
 
 func reportError(err error) error {
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, record.ErrNotResult), errors.Is(err, bench.ErrNoChart):
-		return &exitError{exitUsage, err}
+	if errors.Is(err, record.ErrNotResult) || errors.Is(err, bench.ErrNoChart) {
+		return exitcode.Wrap(exitcode.Usage, err)
 	}
-	return &exitError{exitUnavailable, err}
+	return exitcode.Wrap(exitcode.Unavailable, err)
 }
 
 func listResults(cmd *cobra.Command) error {
@@ -82,9 +81,11 @@ func listResults(cmd *cobra.Command) error {
 		}
 		all = append(all, entries...)
 	}
-	if len(all) > 0 {
-		fmt.Fprintln(t, "result\tverdict\trecords/s\tp99\tworse by\twhat it says")
+	if len(all) == 0 {
+		fmt.Fprintln(t, noResults)
+		return t.Flush()
 	}
+	fmt.Fprintln(t, "result\tverdict\trecords/s\tp99\tworse by\tsummary")
 	for _, e := range all {
 		var b bench.Brief
 		if e.Err == nil {
@@ -95,10 +96,6 @@ func listResults(cmd *cobra.Command) error {
 			continue
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\n", e.Path, b.Verdict, b.Rate, b.P99, b.Worse, b.Text)
-	}
-	if len(all) == 0 {
-		fmt.Fprintln(t, noResults)
-		return t.Flush()
 	}
 	if err := t.Flush(); err != nil {
 		return err
@@ -114,6 +111,6 @@ func listResults(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "with links: %s\n", index)
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "HTML index: %s\n", index)
 	return err
 }

@@ -10,18 +10,19 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// newRestoreCommand is `dyno restore`.
+// newRestoreCommand returns `dyno restore`.
 func newRestoreCommand() *cobra.Command {
 	var fl backupFlags
 	to := backup.Target{}
 	cmd := &cobra.Command{
-		Use:   "restore --brokers host:port,… --from PLACE",
-		Short: "Make the topics of a backup in a dyno cluster that lacks them",
-		Long: `Make the topics of a backup in a dyno cluster that lacks them: the same records at the same offsets, and consumer groups go on
-where they were. Nobody else reads or writes the topics until all are whole. A restore that was cut off goes on when it is run again.` + backupCodes,
+		Use:   "restore --brokers host:port,… --from LOCATION",
+		Short: "Restore the topics of a backup to a dyno cluster",
+		Long: `Restore the topics of a backup to a dyno cluster in which they do not exist. Records keep their offsets,
+and consumer groups resume from their committed offsets. Clients cannot read or write the topics until all topics are
+complete. If the restore is interrupted, run it again to resume.` + backupCodes,
 		Example: `  dyno restore --brokers 127.0.0.1:9092 --from ./backup
   dyno restore --brokers a:9092 --from s3://bucket/kafka --topic 'orders-*' --replication-factor 3
-  dyno restore --brokers a:9092 --from ./backup --config retention.ms=-1   # keep records that are past their time`,
+  dyno restore --brokers a:9092 --from ./backup --config retention.ms=-1   # keep expired records`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := noZeros(cmd, "replication-factor"); err != nil {
@@ -52,8 +53,10 @@ where they were. Nobody else reads or writes the topics until all are whole. A r
 	}
 	fl.add(cmd, "from", "directory, or s3://bucket/prefix")
 	f := cmd.Flags()
-	f.StringVar(&to.Backup, "backup", "", "name of the backup (default the newest there)")
-	f.IntVar(&to.Replicas, "replication-factor", 0, "replicas of each partition (default as many as a topic had, and no more than there are nodes)")
-	f.StringToStringVar(&to.Configs, "config", nil, "topic config in place of the one in the backup, KEY=VALUE, or KEY= for none; may be given again")
+	f.StringVar(&to.Backup, "backup", "", "name of the backup (default the newest)")
+	f.IntVar(&to.Replicas, "replication-factor", 0,
+		"replicas of each partition (default as in the backup, at most the number of nodes)")
+	f.StringToStringVar(&to.Configs, "config", nil,
+		"override a topic config with KEY=VALUE, or remove it with KEY=; repeatable")
 	return cmd
 }

@@ -17,18 +17,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// stallBound is what no restart may keep a partition waiting; stallGoal is what it
-// should not.
+// A restart that stalls a partition for longer than stallBound fails the test. stallGoal is the target, which is only
+// logged.
 const (
 	stallBound = 5 * time.Second
 	stallGoal  = 500 * time.Millisecond
 )
 
-// TestLongRollingRestart stops each of three processes in turn with SIGTERM under an
-// idempotent producer, starts it again, and goes on when it is in every in-sync
-// set and leads its share: the producer meets no error, everything is there once
-// and in order, and no partition stands still for long. DYNO_ROLL sets how many
-// rounds (1).
+// TestLongRollingRestart restarts each of three processes in turn with SIGTERM while an idempotent producer writes. It
+// proceeds to the next node once the restarted node is in every ISR and leads its share. The producer must see no
+// error, every record must be stored exactly once and in order, and no partition may stall for long. DYNO_ROLL sets the
+// number of rounds (default 1).
 func TestLongRollingRestart(t *testing.T) {
 	long(t)
 	rounds := 1
@@ -41,8 +40,8 @@ func TestLongRollingRestart(t *testing.T) {
 	c := newKilledCluster(t, 3)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute+time.Duration(rounds)*90*time.Second)
 	defer cancel()
-	// A client that nobody has tuned asks for metadata every five seconds at most:
-	// who refuses it must tell it where to go.
+	// A client with default settings refreshes its metadata at most every five seconds, so a broker that rejects a
+	// request must name the new leader.
 	w := makeKillWriter(t, ctx, 3, c.brokers(), kgo.MetadataMinAge(5*time.Second))
 	w.pace = time.NewTicker(2 * time.Millisecond)
 	defer w.pace.Stop()
@@ -70,7 +69,7 @@ func TestLongRollingRestart(t *testing.T) {
 				i+1, ms(leaving), ms(stopped), ms(starting), ms(leading))
 			stall := max(leaving, starting, leading)
 			if stall > stallBound {
-				t.Errorf("node %d: a partition stood still for %v", i+1, stall)
+				t.Errorf("node %d: a partition stalled for %v", i+1, stall)
 			}
 			stalls = append(stalls, stall)
 		}
@@ -82,14 +81,15 @@ func TestLongRollingRestart(t *testing.T) {
 		len(stalls), w.acked, ms(stalls[len(stalls)/2]), ms(stalls[len(stalls)-1]), stallGoal)
 }
 
-// TestLongNaiveRestart restarts nodes as a simple loop does, which knows nothing of partitions: one after
-// the other, and on as soon as /readyz says so; then even without asking that.
+// TestLongNaiveRestart restarts the nodes one after another, like a simple script that knows nothing about partitions.
+// The first round waits only for /readyz, and the second round does not wait at all.
 func TestLongNaiveRestart(t *testing.T) {
 	long(t)
 	c := newKilledCluster(t, 3)
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()
-	w := makeKillWriter(t, ctx, 3, c.brokers(), kgo.MetadataMinAge(time.Second)) // on a busy machine a refusal may name no leader
+	// On a busy machine, a rejection may not name a leader.
+	w := makeKillWriter(t, ctx, 3, c.brokers(), kgo.MetadataMinAge(time.Second))
 	w.pace = time.NewTicker(2 * time.Millisecond)
 	defer w.pace.Stop()
 	go w.run(ctx)
@@ -112,14 +112,14 @@ func TestLongNaiveRestart(t *testing.T) {
 	w.verify(ctx, c.brokers()...)
 	t.Logf("longest stall %v, the goal is %v", ms(worst), stallGoal)
 	if worst > stallBound {
-		t.Errorf("a partition stood still for %v", worst)
+		t.Errorf("a partition stalled for %v", worst)
 	}
 }
 
 func ms(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
 
-// takeGap gives the longest time that a partition took no record since the last
-// call, those that stand still now included.
+// takeGap returns the longest time since the previous call during which a partition acknowledged no record. It includes
+// stalls that are still in progress.
 func (w *killWriter) takeGap() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -131,14 +131,14 @@ func (w *killWriter) takeGap() time.Duration {
 	return longest
 }
 
-// terminate asks the broker to stop and waits until it has, in order.
+// terminate sends SIGTERM to the broker and waits until it has exited cleanly.
 func (b *killedBroker) terminate() {
 	b.t.Helper()
 	if err := b.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		b.t.Fatal(err)
 	}
 	if err := b.cmd.Wait(); err != nil {
-		b.t.Errorf("it ended with %v", err)
+		b.t.Errorf("the broker exited with %v", err)
 	}
 	b.cmd = nil
 }
@@ -152,8 +152,7 @@ func (b *killedBroker) layout(ctx context.Context) engine.ClusterStatus {
 	return s
 }
 
-// inSync says whether a node is in the in-sync set of every partition, as the
-// broker sees it.
+// inSync reports whether node is in the ISR of every partition, according to this broker.
 func (b *killedBroker) inSync(ctx context.Context, node ids.NodeID) bool {
 	for _, p := range b.layout(ctx).Partitions {
 		if !slices.Contains(p.ISR, node) {
@@ -163,7 +162,7 @@ func (b *killedBroker) inSync(ctx context.Context, node ids.NodeID) bool {
 	return true
 }
 
-// leadsShare says whether a node leads every partition that it is to lead.
+// leadsShare reports whether node leads every partition of which it is the preferred leader.
 func (b *killedBroker) leadsShare(ctx context.Context, node ids.NodeID) bool {
 	for _, p := range b.layout(ctx).Partitions {
 		if p.Replicas[0] == node && p.Leader != node {

@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"dyno/bench"
+	"dyno/internal/clusterctl"
+	"dyno/internal/localcluster"
 
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -24,18 +26,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestMain lets this binary be dyno for the scripts and for exec.Command("dyno").
-// The tests, once they have passed, and each such dyno that ends by itself must
-// leave no goroutine behind.
+// TestMain makes this binary act as dyno for the scripts and for exec.Command("dyno"). It checks for leaked goroutines
+// after the tests pass, and in each such dyno process that exits normally.
 func TestMain(m *testing.M) {
 	testscript.Main(checkedTests{m}, map[string]func(){"dyno": func() { os.Exit(checked(run())) }})
 }
 
-// checkedTests does what goleak.VerifyTestMain does and does not end the process:
-// testscript.Main cleans up behind it.
+// checkedTests is like goleak.VerifyTestMain but does not exit, so that testscript.Main can clean up afterwards.
 type checkedTests struct{ m *testing.M }
 
-// Run implements testscript.TestingM. Tests that failed may leave anything.
+// Run implements testscript.TestingM. It skips the leak check if a test failed.
 func (c checkedTests) Run() int {
 	if code := c.m.Run(); code != 0 {
 		return code
@@ -43,10 +43,10 @@ func (c checkedTests) Run() int {
 	return checked(0)
 }
 
-// exitLeak is the exit code where goroutines were left; no command has it.
+// exitLeak is the exit code for leaked goroutines. No command uses it.
 const exitLeak = 99
 
-// checked turns an exit code into exitLeak if goroutines are left.
+// checked returns exitLeak if goroutines have leaked, and code otherwise.
 func checked(code int) int {
 	if err := goleak.Find(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -55,32 +55,31 @@ func checked(code int) int {
 	return code
 }
 
-// long skips a test that takes ten seconds or more unless `make test-slow` or `make test-long` runs it. The first finds it by its
-// name, which must say so.
+// long skips a test that takes ten seconds or more, unless `make test-slow` or `make test-long` runs it. `make
+// test-slow` selects tests by name, so the name must start with TestLong.
 func long(t *testing.T) {
 	t.Helper()
 	if !strings.HasPrefix(t.Name(), "TestLong") {
-		t.Fatal("a long test is named TestLong...: make test-slow would leave it out")
+		t.Fatal("a long test must be named TestLong..., or make test-slow skips it")
 	}
 	if os.Getenv("DYNO_LONG") == "" {
 		t.Skip("takes ten seconds or more: make test-slow runs it")
 	}
 }
 
-// TestScripts runs testdata/script. Beside testscript's own commands:
+// TestScripts runs the scripts in testdata/script. It adds these commands to testscript:
 //
-//	exits CODE dyno ARGS   run dyno; a code above 0 goes with one line on stderr
-//	ready ADDR             wait until /readyz there says yes
-//	term                   send SIGTERM to what runs in the background
+//	exits CODE dyno ARGS   run dyno and check its exit code; a failure must print exactly one line on stderr
+//	ready ADDR             wait until /readyz at ADDR succeeds
+//	term                   send SIGTERM to the background commands
 //	damage FILE POS        change one byte of a file
 //	produce ADDR N         write N numbered records
-//	consume ADDR N         read N records and compare them
-//	earlier DIR            write the files of an earlier verdict into DIR
-//	none DIR               see that DIR has no file of a verdict
+//	consume ADDR N         read N records and check their values
+//	earlier DIR            write the verdict files of an earlier run to DIR
+//	none DIR               check that DIR contains no verdict file
 //
-// K, R and A are the ports of a node (Kafka, Raft, admin) that were free when
-// the script began, P that of a listener that stays open, N that of a socket that
-// takes no connections. TOMORROW is a date.
+// $K, $R and $A are the Kafka, Raft and admin ports for a node, and were free when the script started. $P is the port
+// of an open listener, and $N is a port that refuses connections. $TOMORROW is tomorrow's date.
 func TestScripts(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir:                 "testdata/script",
@@ -94,14 +93,15 @@ func TestScripts(t *testing.T) {
 			env.Defer(func() { taken.Close() })
 			env.Setenv("N", strconv.Itoa(refusing(t)))
 			env.Setenv("K", strconv.Itoa(port))
-			env.Setenv("R", strconv.Itoa(port+raftPortOffset))
-			env.Setenv("A", strconv.Itoa(port+adminPortOffset))
+			env.Setenv("R", strconv.Itoa(port+localcluster.RaftPortOffset))
+			env.Setenv("A", strconv.Itoa(port+localcluster.AdminPortOffset))
 			env.Setenv("TOMORROW", time.Now().UTC().AddDate(0, 0, 1).Format(time.DateOnly))
 			env.Setenv("P", strconv.Itoa(taken.Addr().(*net.TCPAddr).Port))
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"exits": cmdExits, "ready": cmdReady, "term": cmdTerm, "damage": cmdDamage, "produce": cmdProduce, "consume": cmdConsume,
+			"exits": cmdExits, "ready": cmdReady, "term": cmdTerm, "damage": cmdDamage, "produce": cmdProduce,
+			"consume": cmdConsume,
 			"earlier": cmdEarlier, "none": cmdNone,
 		},
 	})
@@ -123,7 +123,8 @@ func cmdExits(ts *testscript.TestScript, neg bool, args []string) {
 	if got != want {
 		ts.Fatalf("exit code %d, want %d", got, want)
 	}
-	if said := ts.ReadFile("stderr"); want > 0 && (!strings.HasPrefix(said, "dyno: ") || strings.Count(said, "\n") != 1) {
+	if said := ts.ReadFile("stderr"); want > 0 &&
+		(!strings.HasPrefix(said, "dyno: ") || strings.Count(said, "\n") != 1) {
 		ts.Fatalf("want one line that starts with \"dyno: \", got:\n%s", said)
 	}
 }
@@ -138,7 +139,7 @@ func cmdTerm(ts *testscript.TestScript, _ bool, _ []string) {
 	}
 }
 
-// cmdDamage changes one byte of the first file that a pattern names.
+// cmdDamage changes one byte of the first file that matches a pattern.
 func cmdDamage(ts *testscript.TestScript, _ bool, args []string) {
 	pos, err := strconv.ParseInt(args[1], 10, 64)
 	ts.Check(err)
@@ -173,20 +174,20 @@ func cmdNone(ts *testscript.TestScript, _ bool, dirs []string) {
 	for _, dir := range dirs {
 		for _, name := range verdictFiles {
 			if _, err := os.Stat(filepath.Join(ts.MkAbs(dir), name)); !errors.Is(err, os.ErrNotExist) {
-				ts.Fatalf("%s/%s is there: %v", dir, name, err)
+				ts.Fatalf("%s/%s exists: %v", dir, name, err)
 			}
 		}
 	}
 }
 
-// awaitReady polls /readyz until it says yes.
+// awaitReady polls /readyz until it succeeds.
 func awaitReady(ctx context.Context, admin string, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	tick := time.NewTicker(readyEvery)
+	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		_, err := ask(ctx, http.MethodGet, admin, "/readyz", nil)
+		_, err := (&clusterctl.Client{Admin: admin}).Request(ctx, http.MethodGet, "/readyz", nil)
 		if err == nil {
 			return nil
 		}
@@ -232,13 +233,11 @@ func cmdConsume(ts *testscript.TestScript, _ bool, args []string) {
 	}
 }
 
-// portTries counts the places that freePorts has looked at: scripts run side by
-// side, and none may be given what another was given.
+// portTries counts the candidates that freePorts has tried. Scripts run in parallel, so no candidate may be used twice.
 var portTries atomic.Int32
 
-// freePorts finds a Kafka port such that it and those that `up` puts above it
-// are free. The search starts at a place of this process's own, so that two
-// test runs rarely meet.
+// freePorts returns a free Kafka port whose Raft and admin ports, as `dyno up` assigns them, are free too. The search
+// starts at a position that depends on the process ID, so that two test runs rarely collide.
 func freePorts(t *testing.T) int {
 	const first, blocks, each = 11_000, 30, 100 // a block is 3*each ports; the lab begins at 21,000
 	for {
@@ -248,13 +247,13 @@ func freePorts(t *testing.T) int {
 		}
 		n := os.Getpid() + try
 		port := first + n%blocks*3*each + n/blocks%each
-		if free(port) && free(port+raftPortOffset) && free(port+adminPortOffset) {
+		if free(port) && free(port+localcluster.RaftPortOffset) && free(port+localcluster.AdminPortOffset) {
 			return port
 		}
 	}
 }
 
-// refusing binds a port and does not listen: whoever connects is refused, and nobody else gets it.
+// refusing binds a port without listening on it. Connections to the port are refused, and no other process can take it.
 func refusing(t *testing.T) int {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {

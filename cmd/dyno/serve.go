@@ -7,46 +7,47 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"strconv"
-	"strings"
 	"time"
 
 	"dyno/engine"
 	"dyno/internal/backup"
+	"dyno/internal/nodeconfig"
 	"dyno/internal/textfile"
 
 	"github.com/spf13/cobra"
 )
 
-// serveFlags are those of `dyno serve`.
+// serveFlags holds the flags of `dyno serve`.
 type serveFlags struct {
 	config string
 	peers  string
 	backup string
-	file   nodeFile // what the other flags say
+	file   nodeconfig.File // the values of the remaining flags
 }
 
-// newServeCommand is `dyno serve`.
+// newServeCommand returns `dyno serve`.
 func newServeCommand() *cobra.Command {
 	var fl serveFlags
 	cmd := &cobra.Command{
 		Use:   "serve --config node.yaml | --data DIR [--kafka ADDR …]",
 		Short: "Run one broker until SIGINT or SIGTERM",
 		Long: `Run one broker on a formatted data directory until SIGINT or SIGTERM.
-Exit codes: 0 stopped by a signal, 64 usage or configuration, 69 could not run.
-Flags override the configuration file. Its keys, where a.b stands for b below a:
+Exit codes: 0 stopped by a signal, 64 usage or configuration error, 69 could not run.
+Flags override the configuration file. The keys of the file (a.b means key b in section a):
 
-` + keyList(textfile.Keys(nodeFile{})),
-		Example: "  dyno serve --config node.yaml\n  dyno serve --data ./data --kafka 127.0.0.1:9092 --admin 127.0.0.1:9292\n" +
-			"  dyno serve --data ./data --raft 10.0.0.1:9192 --kafka 10.0.0.1:9092 --peers 1@10.0.0.1:9192,2@10.0.0.2:9192,3@10.0.0.3:9192\n" +
-			"  dyno serve --config node.yaml --from-backup s3://bucket/prefix",
+` + keyList(textfile.Keys(nodeconfig.File{})),
+		Example: `  dyno serve --config node.yaml
+  dyno serve --data ./data --kafka 127.0.0.1:9092 --admin 127.0.0.1:9292
+  dyno serve --data ./data --raft 10.0.0.1:9192 --kafka 10.0.0.1:9092 \
+    --peers 1@10.0.0.1:9192,2@10.0.0.2:9192,3@10.0.0.3:9192
+  dyno serve --config node.yaml --from-backup s3://bucket/prefix`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			f, err := fl.merge(cmd.Flags().Changed)
 			if err != nil {
 				return err
 			}
-			c, err := f.config()
+			c, err := f.EngineConfig()
 			if err != nil {
 				return err
 			}
@@ -54,7 +55,7 @@ Flags override the configuration file. Its keys, where a.b stands for b below a:
 			if c.Backup, err = openRecords(cmd.Context(), fl.backup); errors.Is(err, backup.ErrUsage) {
 				return err
 			} else if err != nil {
-				c.Log.Warn("going on without the backup", "err", err)
+				c.Log.Warn("starting without the backup", "err", err)
 			}
 			err = runServe(cmd.Context(), c)
 			if errors.Is(err, engine.ErrConfig) && fl.config != "" {
@@ -65,48 +66,53 @@ Flags override the configuration file. Its keys, where a.b stands for b below a:
 	}
 	f := cmd.Flags()
 	f.SortFlags = false
-	f.StringVar(&fl.config, "config", "", "configuration file, YAML")
-	f.Int32Var(&fl.file.NodeID, "node-id", 0, "must be the id that --data was formatted with; 0 takes that")
+	f.StringVar(&fl.config, "config", "", "YAML configuration file")
+	f.Int32Var(&fl.file.NodeID, "node-id", 0,
+		"node ID; must match the data directory (default the ID in the data directory)")
 	f.StringVar(&fl.file.Data, "data", "", "formatted data directory")
-	f.StringVar(&fl.file.Kafka, "kafka", "", "listen here for Kafka clients (default 127.0.0.1:9092)")
-	f.StringVar(&fl.file.AdvertisedKafka, "advertised-kafka", "", "tell clients to connect here (default what --kafka was bound to)")
-	f.StringVar(&fl.file.Raft, "raft", "", "listen here for other nodes (default 127.0.0.1:9192)")
-	f.StringVar(&fl.file.Admin, "admin", "", "listen here for HTTP: /metrics, /healthz, /readyz, /status (default 127.0.0.1:9292)")
-	f.StringVar(&fl.file.Rack, "rack", "", "where the node stands: replicas of a partition go to different racks")
+	f.StringVar(&fl.file.Kafka, "kafka", "", "listen address for Kafka clients (default 127.0.0.1:9092)")
+	f.StringVar(&fl.file.AdvertisedKafka, "advertised-kafka", "",
+		"address that clients connect to (default the address that --kafka is bound to)")
+	f.StringVar(&fl.file.Raft, "raft", "", "listen address for other nodes (default 127.0.0.1:9192)")
+	f.StringVar(&fl.file.Admin, "admin", "",
+		"listen address for HTTP: /metrics, /healthz, /readyz, /status (default 127.0.0.1:9292)")
+	f.StringVar(&fl.file.Rack, "rack", "",
+		"rack of the node; the replicas of a partition are placed on different racks")
 	f.StringVar(&fl.peers, "peers", "", "all nodes of the cluster, 1@raft-host:port,…")
 	f.StringVar(&fl.file.Transport, "transport", "", transportHelp)
-	f.StringVar(&fl.backup, "from-backup", "", "place of this cluster's backup: what replicas that are new here need comes from there first")
+	f.StringVar(&fl.backup, "from-backup", "",
+		"location of this cluster's backup; new replicas on this node load their records from it first")
 	return cmd
 }
 
-// backupWaitMax bounds how long a start waits for the list of a backup.
-const backupWaitMax = 30 * time.Second
+// backupOpenTimeout bounds how long startup waits for the listing of a backup.
+const backupOpenTimeout = 30 * time.Second
 
-// openRecords opens the newest backup in a place; nil without one.
-func openRecords(ctx context.Context, where string) (engine.Backup, error) {
-	if where == "" {
+// openRecords opens the newest backup at a location. It returns nil if the location string is empty.
+func openRecords(ctx context.Context, location string) (engine.Backup, error) {
+	if location == "" {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, backupWaitMax)
+	ctx, cancel := context.WithTimeout(ctx, backupOpenTimeout)
 	defer cancel()
-	place, err := backup.Open(ctx, where, "", false)
+	place, err := backup.Open(ctx, location, "", false)
 	if err != nil {
 		return nil, fmt.Errorf("--from-backup: %w", backupError(err))
 	}
 	r, err := backup.OpenRecords(ctx, place)
 	if err != nil {
-		return nil, fmt.Errorf("--from-backup %s: %w", where, backupError(err))
+		return nil, fmt.Errorf("--from-backup %s: %w", location, backupError(err))
 	}
 	return r, nil
 }
 
-const transportHelp = "of Raft's messages between nodes, the same on all: tcp, grpc, or grpc-stock for experiments (default tcp)"
+const transportHelp = "Raft transport, the same on all nodes: tcp, grpc, or grpc-stock for experiments (default tcp)"
 
-// merge reads the configuration file and puts the flags over it.
-func (fl *serveFlags) merge(changed func(string) bool) (nodeFile, error) {
+// merge reads the configuration file and overrides its values with the flags that were given.
+func (fl *serveFlags) merge(changed func(string) bool) (nodeconfig.File, error) {
 	f := fl.file
 	if fl.config != "" {
-		read, err := readNodeFile(fl.config)
+		read, err := nodeconfig.Read(fl.config)
 		if err != nil {
 			return f, err
 		}
@@ -129,41 +135,27 @@ func (fl *serveFlags) merge(changed func(string) bool) (nodeFile, error) {
 	}
 	switch {
 	case f.Data == "":
-		return f, usageError("serve needs --data, or --config with a file that names it; make one with: dyno format")
+		return f, usageError("serve needs --data, or --config with a data key; create the directory with: dyno format")
 	case f.NodeID < 0:
-		return f, usageError("node id %d: want a number from 1", f.NodeID)
+		return f, usageError("node ID %d: want a number from 1", f.NodeID)
 	}
 	if fl.peers == "" {
 		return f, nil
 	}
-	peers, err := parsePeers(fl.peers)
+	peers, err := nodeconfig.ParsePeers(fl.peers)
 	f.Peers = peers
 	return f, err
 }
 
-// parsePeers reads 1@host:port,2@host:port,…
-func parsePeers(s string) ([]peerFile, error) {
-	var out []peerFile
-	for _, p := range strings.Split(s, ",") {
-		id, addr, ok := strings.Cut(p, "@")
-		n, err := strconv.ParseInt(id, 10, 32)
-		if !ok || err != nil || n < 1 || !strings.Contains(addr, ":") {
-			return nil, usageError("--peers %q: want 1@host:port,2@host:port,…", p)
-		}
-		out = append(out, peerFile{Node: int32(n), Raft: addr})
-	}
-	return out, nil
-}
+// drainTimeout bounds how long a stopping node tries to transfer its leaderships.
+const drainTimeout = 20 * time.Second
 
-// drainMax bounds how long a node that stops tries to hand over what it leads.
-const drainMax = 20 * time.Second
-
-// openGrace is how long a signal waits for a start to end. A node serves clients just before engine.Open returns, and
-// must then stop in order.
+// openGrace is how long shutdown waits for engine.Open to return. A node begins to serve clients just before Open
+// returns, and must then be stopped gracefully.
 const openGrace = time.Second
 
-// runServe runs one node until ctx ends or the node fails. A start that ctx cuts off, which
-// may wait for other nodes, ends with the process: like a crash, it loses nothing.
+// runServe runs one node until ctx is done or the node fails. Startup can block while it waits for other nodes. If ctx
+// is done first, the startup is abandoned and ends with the process. Like a crash, this loses no data.
 func runServe(ctx context.Context, c engine.Config) error {
 	var n *engine.Node
 	opened := make(chan error, 1)
@@ -179,7 +171,7 @@ func runServe(ctx context.Context, c engine.Config) error {
 		select {
 		case err = <-opened:
 		case <-time.After(openGrace):
-			c.Log.Info("stopped before it served")
+			c.Log.Info("stopped during startup")
 			return nil
 		}
 	}
@@ -189,14 +181,14 @@ func runServe(ctx context.Context, c engine.Config) error {
 	select {
 	case <-ctx.Done():
 		c.Log.Info("stopping", "node", n.ID())
-		drain, cancel := context.WithTimeout(context.Background(), drainMax)
+		drain, cancel := context.WithTimeout(context.Background(), drainTimeout)
 		defer cancel()
 		if err := n.Drain(drain); err != nil {
-			c.Log.Warn("stopping without having handed everything over", "node", n.ID(), "err", err)
+			c.Log.Warn("drain incomplete; stopping anyway", "node", n.ID(), "err", err)
 		}
 		return nodeError(n.Close())
 	case <-n.Failed():
-		_ = n.Close() // what it failed of is the error that counts
+		_ = n.Close() // the cause of the failure takes precedence
 		return nodeError(fmt.Errorf("node %d failed: %w", n.ID(), n.Err()))
 	}
 }

@@ -11,15 +11,15 @@ import (
 	"time"
 
 	"dyno/engine"
+	"dyno/internal/exitcode"
 	"dyno/wal/vfs"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// TestServeDiskError breaks the disk under a node that serves: the command ends
-// by itself, with an error that names the reason and an exit code that is not
-// 0. The request that met the disk is not answered with success.
+// TestServeDiskError injects a sync error into a serving node. The command must exit with an error that names the cause
+// and with a nonzero exit code, and the request that hit the error must fail.
 func TestServeDiskError(t *testing.T) {
 	mem := vfs.NewMem(1)
 	if err := engine.Format(mem, "d", "fail", 1); err != nil {
@@ -52,16 +52,15 @@ func TestServeDiskError(t *testing.T) {
 	}
 	broken.Store(true)
 	if _, err := kadm.NewClient(cl).CreateTopic(ctx, 1, 1, nil, "t"); err == nil {
-		t.Error("a topic was made on a broken disk")
+		t.Error("a topic was created on a broken disk")
 	}
 	err = <-ended
-	var exit *exitError
-	if !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), "node 1 failed") || !errors.As(err, &exit) || exit.code == 0 {
+	if !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), "node 1 failed") || exitcode.Of(err) == 0 {
 		t.Errorf("serve ended with %v", err)
 	}
 }
 
-// servingAt tells the Kafka address when the node logs that it serves.
+// servingAt is a log handler that sends the Kafka address on a channel when the node logs "serving".
 type servingAt struct {
 	slog.Handler
 	at chan string // capacity 1

@@ -1,21 +1,22 @@
 package main
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
+
+	"dyno/internal/exitcode"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
 )
 
-// newShareCommand is what `make install` and the packages run: it writes the man pages and the
-// completions, both made from the commands themselves.
+// newShareCommand returns the hidden command that `make install` and the packaging script run. It generates the man
+// pages and the shell completions from the command tree.
 func newShareCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "share DIR",
-		Short:   "Write man pages and shell completions below DIR, laid out as /usr/share",
+		Short:   "Write man pages and shell completions to DIR, in the layout of /usr/share",
 		Example: "  dyno share ~/.local/share",
 		Hidden:  true,
 		Args: func(_ *cobra.Command, args []string) error {
@@ -26,7 +27,7 @@ func newShareCommand() *cobra.Command {
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := writeShare(cmd.Root(), args[0]); err != nil {
-				return &exitError{exitUnavailable, fmt.Errorf("write man pages and completions: %w", err)}
+				return exitcode.Errorf(exitcode.Unavailable, "write man pages and completions: %w", err)
 			}
 			return nil
 		},
@@ -35,12 +36,12 @@ func newShareCommand() *cobra.Command {
 
 func writeShare(root *cobra.Command, dir string) error {
 	for name, write := range map[string]func(string) error{
-		"bash-completion/completions/dyno":    func(name string) error { return root.GenBashCompletionFileV2(name, true) },
+		"bash-completion/completions/dyno":    func(f string) error { return root.GenBashCompletionFileV2(f, true) },
 		"zsh/site-functions/_dyno":            root.GenZshCompletionFile,
-		"fish/vendor_completions.d/dyno.fish": func(name string) error { return root.GenFishCompletionFile(name, true) },
+		"fish/vendor_completions.d/dyno.fish": func(f string) error { return root.GenFishCompletionFile(f, true) },
 		"man/man1/dyno.1": func(name string) error {
-			root.InitDefaultVersionFlag() // cobra adds it as late as the command runs
-			plainPages(root)
+			root.InitDefaultVersionFlag() // cobra adds this flag only when the command runs
+			escapeHelp(root)
 			return doc.GenManTree(root, &doc.GenManHeader{Source: "dyno", Manual: "dyno"}, filepath.Dir(name))
 		},
 	} {
@@ -55,12 +56,12 @@ func writeShare(root *cobra.Command, dir string) error {
 	return nil
 }
 
-// markdown is what the man pages' generator would take for its own marks in a help text.
+// markdown escapes the characters that the man page generator would interpret as Markdown.
 var markdown = strings.NewReplacer(`\`, `\\`, "*", `\*`, "_", `\_`, "<", `\<`, "[", `\[`, "`", "\\`")
 
-// plainPages readies the help texts for the generator, which reads Markdown: their words stay
-// words, and lines that stand indented stay lines.
-func plainPages(cmd *cobra.Command) {
+// escapeHelp prepares the help texts of cmd and its subcommands for the man page generator, which reads Markdown. It
+// escapes ordinary text and turns indented lines into code blocks.
+func escapeHelp(cmd *cobra.Command) {
 	cmd.DisableAutoGenTag = true
 	var page strings.Builder
 	indented := false
@@ -70,13 +71,13 @@ func plainPages(cmd *cobra.Command) {
 			page.WriteString("\n")
 		}
 		if indented {
-			page.WriteString("  " + line) // four spaces make a block of code
+			page.WriteString("  " + line) // four spaces start a code block
 		} else {
 			page.WriteString(markdown.Replace(line))
 		}
 	}
 	cmd.Long = page.String()
 	for _, c := range cmd.Commands() {
-		plainPages(c)
+		escapeHelp(c)
 	}
 }

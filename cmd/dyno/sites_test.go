@@ -3,8 +3,10 @@ package main
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -15,6 +17,7 @@ import (
 
 	"dyno/engine"
 	"dyno/engine/ids"
+	"dyno/internal/nodeconfig"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -22,20 +25,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestLongSites plays what docs/cluster.md says of two sites, 30 ms there and back, on three processes: the
-// site of node 2 is cut off and comes back, for a topic that waits for both sites and for one that does not.
-// At last packets between the sites are lost.
+// TestLongSites checks the two-site behaviour that docs/cluster.md describes, on three processes with a round-trip time
+// of 30 ms between the sites. The site of node 2 is partitioned and later reconnected, with one topic that requires
+// both sites and one that does not. Finally the link between the sites drops packets.
 func TestLongSites(t *testing.T) {
 	long(t)
 	if _, err := os.Stat(tunDevice); err != nil {
-		t.Skip("the way between the sites wants ", tunDevice)
+		t.Skip("the link between the sites needs ", tunDevice)
 	}
 	lab := inNetLab(t, 3)
 	if lab == nil {
 		return
 	}
 	link := newSiteLink(lab, 2, 15*time.Millisecond)
-	c := newLabCluster(t, lab, 3, func(f *nodeFile) {
+	c := newLabCluster(t, lab, 3, func(f *nodeconfig.File) {
 		f.Rack, f.Timeouts = map[int32]string{1: "a/1", 2: "b/1", 3: "a/2"}[f.NodeID], "wan"
 	})
 	ctx, cancel := context.WithTimeout(context.Background(), 90*time.Second)
@@ -43,18 +46,19 @@ func TestLongSites(t *testing.T) {
 	s := &siteTest{t: t, ctx: ctx, c: c}
 	cl := s.client()
 	for topic, sites := range map[string]string{"one": "1", "both": "2"} {
-		if _, err := kadm.NewClient(cl).CreateTopic(ctx, 1, 3, map[string]*string{"min.insync.sites": &sites}, topic); err != nil {
+		if _, err := kadm.NewClient(cl).CreateTopic(ctx, 1, 3, map[string]*string{"min.insync.sites": &sites},
+			topic); err != nil {
 			t.Fatal(err)
 		}
 		took := s.produce(cl, topic, "before")
 		t.Logf("%s: the first record took %v", topic, ms(took))
 	}
 	if took := s.produce(cl, "both", "far"); took < 30*time.Millisecond {
-		t.Errorf("a record is on both sites after %v", took)
+		t.Errorf("a record was acknowledged after %v, less than the round trip between the sites", took)
 	}
-	s.lead(cl, "one", 2) // the site that is cut off loses a leader, and the other one keeps one
+	s.lead(cl, "one", 2) // the partitioned site will lose one leader, and the other site will keep one
 	s.lead(cl, "both", 1)
-	<-time.After(2 * time.Second) // what may be read is known everywhere
+	s.awaitHighWatermarks(map[string]ids.Offset{"one": 1, "both": 2})
 
 	link.cut.Lock()
 	t.Logf("cut off: the larger site takes a record after %v", ms(s.produce(cl, "one", "cut off")))
@@ -67,7 +71,7 @@ func TestLongSites(t *testing.T) {
 	s.sees("both", "before", "far")
 	hasty := s.client(kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite(), kgo.RecordRetries(0))
 	if err := hasty.ProduceSync(ctx, &kgo.Record{Topic: "both"}).FirstErr(); !errors.Is(err, kerr.NotEnoughReplicas) {
-		t.Errorf("one of two sites takes a record with acks=1: %v", err)
+		t.Errorf("produce with acks=1 while one site is unreachable: got %v, want NotEnoughReplicas", err)
 	}
 	small := s.client(kgo.SeedBrokers(c.nodes[1].kafka)).SeedBrokers()[0]
 	for _, topic := range []string{"one", "both"} {
@@ -77,7 +81,7 @@ func TestLongSites(t *testing.T) {
 	}
 	select {
 	case err := <-waits:
-		t.Errorf("a record is answered that one site holds: %v", err)
+		t.Errorf("a produce completed although only one site has the record: %v", err)
 		waits <- nil
 	default:
 	}
@@ -85,9 +89,9 @@ func TestLongSites(t *testing.T) {
 	link.cut.Unlock()
 	back := time.Now()
 	if err := <-waits; err != nil {
-		t.Errorf("what waited is not acknowledged: %v", err)
+		t.Errorf("the pending record was not acknowledged: %v", err)
 	}
-	t.Logf("back: what waited is acknowledged after %v", ms(time.Since(back)))
+	t.Logf("reconnected: the pending record was acknowledged after %v", ms(time.Since(back)))
 	s.sees("both", "before", "far", "waits")
 	c.nodes[0].await(ctx, "node 2 has caught up", func() bool {
 		return !slices.ContainsFunc(s.isr(), func(isr []ids.NodeID) bool { return !slices.Contains(isr, 2) })
@@ -95,7 +99,7 @@ func TestLongSites(t *testing.T) {
 	s.lossy(cl, link)
 }
 
-// lossy wants records that wait for both sites to get there, once and in order, while packets are lost.
+// lossy checks that records that require both sites arrive exactly once and in order while packets are dropped.
 func (s *siteTest) lossy(cl *kgo.Client, link *siteLink) {
 	s.t.Helper()
 	link.lossy.Store(true)
@@ -115,7 +119,8 @@ type siteTest struct {
 }
 
 func (s *siteTest) client(opts ...kgo.Opt) *kgo.Client {
-	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(s.c.nodes[0].kafka, s.c.nodes[2].kafka), kgo.MetadataMinAge(100 * time.Millisecond),
+	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(s.c.nodes[0].kafka, s.c.nodes[2].kafka),
+		kgo.MetadataMinAge(100 * time.Millisecond),
 		kgo.ProduceRequestTimeout(2 * time.Second), kgo.RequestTimeoutOverhead(time.Second)}, opts...)...)
 	if err != nil {
 		s.t.Fatal(err)
@@ -124,7 +129,7 @@ func (s *siteTest) client(opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// lead has a node lead a topic's partition.
+// lead makes node the leader of the topic's partition.
 func (s *siteTest) lead(cl *kgo.Client, topic string, node ids.NodeID) {
 	s.t.Helper()
 	var want kadm.AlterPartitionAssignmentsReq
@@ -135,7 +140,9 @@ func (s *siteTest) lead(cl *kgo.Client, topic string, node ids.NodeID) {
 	}
 	first := s.c.nodes[0]
 	first.await(s.ctx, fmt.Sprintf("node %d leads %s", node, topic), func() bool {
-		return slices.ContainsFunc(first.layout(s.ctx).Partitions, func(p engine.PartitionLayout) bool { return p.Topic == topic && p.Leader == node })
+		return slices.ContainsFunc(first.layout(s.ctx).Partitions, func(p engine.PartitionLayout) bool {
+			return p.Topic == topic && p.Leader == node
+		})
 	})
 }
 
@@ -148,7 +155,7 @@ func (s *siteTest) produce(cl *kgo.Client, topic, value string) time.Duration {
 	return time.Since(began)
 }
 
-// sees wants that a new consumer gets these records, and within a second no other.
+// sees checks that a new consumer receives exactly these records, and no further record within a second.
 func (s *siteTest) sees(topic string, want ...string) {
 	s.t.Helper()
 	cl := s.client(kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
@@ -167,7 +174,26 @@ func (s *siteTest) sees(topic string, want ...string) {
 	}
 }
 
-// isr gives the in-sync nodes of each partition.
+// awaitHighWatermarks waits until every node has a replica of each topic with the given high watermark. After the link
+// is cut, a replica cannot learn that more records are readable.
+func (s *siteTest) awaitHighWatermarks(want map[string]ids.Offset) {
+	s.t.Helper()
+	for _, b := range s.c.nodes {
+		b.await(s.ctx, fmt.Sprint("the high watermarks are ", want), func() bool {
+			var status engine.Status
+			if err := json.Unmarshal([]byte(b.page(s.ctx, "/status")), &status); err != nil {
+				s.t.Fatal(err)
+			}
+			got := map[string]ids.Offset{}
+			for _, r := range status.Replicas {
+				got[r.Topic] = r.HighWatermark
+			}
+			return maps.Equal(got, want)
+		})
+	}
+}
+
+// isr returns the in-sync replicas of each partition.
 func (s *siteTest) isr() (list [][]ids.NodeID) {
 	for _, p := range s.c.nodes[0].layout(s.ctx).Partitions {
 		list = append(list, p.ISR)
@@ -177,12 +203,12 @@ func (s *siteTest) isr() (list [][]ids.NodeID) {
 
 const tunDevice = "/dev/net/tun"
 
-// siteLink is the way between the site of one node and all other nodes. The router sends their packets to a
-// device from which the test reads them, and takes them back after a while. Clients beside the router reach
-// every node at once.
+// siteLink emulates the link between the site of one node and all other nodes. The router sends the packets between the
+// sites to a TUN device, from which the test reads them and reinjects them after a delay. Clients in the router's
+// namespace reach every node without delay.
 type siteLink struct {
-	cut   sync.RWMutex // locked: all packets are lost
-	lossy atomic.Bool  // one in lossOneIn is
+	cut   sync.RWMutex // while write-locked, all packets are dropped
+	lossy atomic.Bool  // if set, one packet in lossOneIn is dropped
 }
 
 const lossOneIn = 20
@@ -222,7 +248,7 @@ func newSiteLink(lab *netLab, alone int, delay time.Duration) *siteLink {
 		for buf := make([]byte, 1<<16); ; {
 			n, err := tun.Read(buf)
 			if err != nil {
-				return // closed with the test
+				return // the device is closed at the end of the test
 			}
 			if (!l.lossy.Load() || rand.IntN(lossOneIn) > 0) && l.cut.TryRLock() {
 				l.cut.RUnlock()
@@ -232,8 +258,11 @@ func newSiteLink(lab *netLab, alone int, delay time.Duration) *siteLink {
 	})
 	running.Go(func() {
 		for p := range way {
-			<-time.After(time.Until(p.due))
-			_, _ = tun.Write(p.bytes) // what is lost is sent again
+			select {
+			case <-time.After(time.Until(p.due)): // the emulated latency of the link
+				_, _ = tun.Write(p.bytes) // TCP retransmits a lost packet
+			case <-lab.t.Context().Done(): // the test is over: discard the remaining packets
+			}
 		}
 	})
 	lab.t.Cleanup(func() {

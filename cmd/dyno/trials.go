@@ -3,29 +3,32 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 
 	"dyno/bench"
+	"dyno/internal/exitcode"
 
 	"github.com/spf13/cobra"
 )
 
-const trialsLong = `Show how often dyno compare and dyno gate err. A trial is a whole comparison whose right answer is known:
-of a commit with itself, where a FAIL is a false alarm, or with a planted fault, where a PASS is a miss.
+const trialsLong = `Show the error rates of dyno compare and dyno gate. A trial is a full comparison with a known
+answer. It compares a commit either with itself, so that a FAIL is a false alarm, or with an injected fault, so that a
+PASS is a miss.
 
-Without flags it prints at once how all recorded trials ended. With --count it first runs more of them,
-each 21 to 36 minutes, with --micro 3 to 8, and adds a line for each to trials.jsonl. Ctrl-C loses a few
-minutes at most: the same command goes on from there.
+Without flags, the command prints the outcomes of all recorded trials. With --count, it first runs more trials
+and appends a line for each to trials.jsonl. A trial takes 21 to 36 minutes, or 3 to 8 with --micro. After
+Ctrl-C, the same command resumes and loses at most a few minutes.
 
-With --resample it measures nothing: it draws comparisons at random from the recorded blocks of earlier
-trials, 20 a second, and makes one metric after the other worse by --worse.`
+With --resample, nothing is measured. The command samples random comparisons from the recorded blocks of earlier
+trials, about 20 per second, and degrades each metric in turn by --worse.`
 
 const trialsExamples = `  dyno trials
   dyno trials --count 20 --micro                               # look for false alarms
   dyno trials --count 20 --micro --mutant spin-record:300      # look for misses
   dyno trials --resample 1000 --micro --taken 0.3              # as on a busy machine`
 
-// newTrialsCommand is `dyno trials`.
+// newTrialsCommand returns `dyno trials`.
 func newTrialsCommand() *cobra.Command {
 	var fl compareFlags
 	var root string
@@ -33,39 +36,37 @@ func newTrialsCommand() *cobra.Command {
 	var taken, worse float64
 	cmd := &cobra.Command{
 		Use:     "trials [--count N]",
-		Short:   "Show how often a comparison errs: false alarms and misses",
+		Short:   "Show the error rates of comparisons: false alarms and misses",
 		Long:    trialsLong,
 		Example: trialsExamples,
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := noZeros(cmd, "count", "resample"); err != nil {
-				return err
-			}
-			if err := checkLimits(cmd); err != nil {
+			if err := cmp.Or(noZeros(cmd, "count", "resample"), checkLimits(cmd)); err != nil {
 				return err
 			}
 			if count < 0 {
 				return usageError("--count %d: want 1 or more", count)
 			}
 			if fl.cfg.Config != "" && count == 0 {
-				return usageError("--config is for trials that are run: add --count")
+				return usageError("--config applies only when running trials: add --count")
 			}
 			if err := checkSettings(fl.cfg.Config); err != nil {
 				return err
 			}
 			if resample == 0 && (cmd.Flags().Changed("taken") || cmd.Flags().Changed("worse")) {
-				return usageError("--taken and --worse are for comparisons that are drawn: add --resample")
+				return usageError("--taken and --worse apply only to resampling: add --resample")
 			}
 			if resample != 0 {
 				if resample < 0 || count > 0 || !(taken >= 0 && taken < 1) || !(worse > 0 && worse < 1) {
-					return usageError("--resample N draws comparisons from recorded blocks: " +
-						"N above 0, without --count, and --taken and --worse between 0 and 1")
+					return usageError(
+						"--resample N needs N above 0, no --count, and --taken and --worse between 0 and 1")
 				}
-				return labError(bench.ResampleTrials(cmd.Context(), cmd.OutOrStdout(), root, fl.cfg.Micro, taken, worse, resample))
+				return labError(bench.ResampleTrials(cmd.Context(), cmd.OutOrStdout(), root, fl.cfg.Micro, taken, worse,
+					resample))
 			}
 			if count > 0 {
 				if err := labOptions(cmd, &fl.opt); err != nil {
-					return &exitError{exitUsage, err}
+					return exitcode.Wrap(exitcode.Usage, err)
 				}
 				if err := bench.RunTrials(cmd.Context(), fl.opt, fl.cfg, root, count); err != nil {
 					return compareError(err)
@@ -76,23 +77,24 @@ func newTrialsCommand() *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.SortFlags = false
-	f.IntVar(&count, "count", 0, "trials to run")
-	f.IntVar(&resample, "resample", 0, "comparisons to draw from recorded blocks; nothing is measured")
-	f.Float64Var(&taken, "taken", 0, "with --resample: only from blocks in which other work took at least this share of the CPU time")
-	f.Float64Var(&worse, "worse", 0.05, "with --resample: by how much a metric is made worse, as a fraction")
-	f.StringVar(&fl.cfg.Head, "head", "", "commit to try with (default the one checked out, of a tree without changes)")
-	f.BoolVar(&fl.cfg.Micro, "micro", false, "measure the CPU time of parts of one process, without brokers")
-	f.StringVar(&fl.cfg.Mutant, "mutant", "", "fault to plant, NAME or NAME:SIZE (see docs/gate.md)")
-	f.StringVar(&fl.cfg.Metric, "metric", "", "the one metric that decides, such as produce_cpu (default all)")
+	f.IntVar(&count, "count", 0, "number of trials to run")
+	f.IntVar(&resample, "resample", 0, "number of comparisons to sample from recorded blocks; nothing is measured")
+	f.Float64Var(&taken, "taken", 0,
+		"with --resample: use only blocks in which other load took at least this share of the CPU time")
+	f.Float64Var(&worse, "worse", 0.05, "with --resample: fraction by which a metric is degraded")
+	f.StringVar(&fl.cfg.Head, "head", "", "commit to test (default HEAD, which needs a clean working tree)")
+	f.BoolVar(&fl.cfg.Micro, "micro", false, "measure the CPU time of components, without brokers")
+	f.StringVar(&fl.cfg.Mutant, "mutant", "", "fault to inject, NAME or NAME:SIZE (see docs/gate.md)")
+	f.StringVar(&fl.cfg.Metric, "metric", "", "base the verdict only on this metric, such as produce_cpu (default all)")
 	f.StringVar(&root, "root", "results", "directory of trials.jsonl")
 	addConfigFlag(cmd, &fl.cfg.Config)
 	addLimitFlags(cmd, &fl.cfg.Limits)
 	addLabFlags(cmd, &fl.opt)
-	forgets(cmd, func() error { return fl.forgetIf(count > 0) })
+	removeStaleOutputFirst(cmd, func() error { return fl.removeVerdictIf(count > 0) })
 	return cmd
 }
 
-// showTrials prints the counts of the trials below root.
+// showTrials prints the outcomes of the trials that are recorded in root.
 func showTrials(cmd *cobra.Command, root string) error {
 	lines, err := bench.ReadTrials(root)
 	if err != nil {

@@ -12,14 +12,14 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// hashDigits is as much of a commit as people read.
+// hashDigits is the length of an abbreviated commit hash.
 const hashDigits = 12
 
-// newVersionCommand is `dyno version`, which says what `dyno --version` says.
+// newVersionCommand returns `dyno version`, which prints the same line as `dyno --version`.
 func newVersionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "version",
-		Short: "Print the version or commit, Go's version and the platform",
+		Short: "Print the version or commit, the Go version and the platform",
 		Args:  noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			_, err := fmt.Fprintln(cmd.OutOrStdout(), versionText())
@@ -28,7 +28,7 @@ func newVersionCommand() *cobra.Command {
 	}
 }
 
-// versionText is the line that says what this program is.
+// versionText returns the version line of this program.
 func versionText() string {
 	version := ""
 	if info, ok := debug.ReadBuildInfo(); ok {
@@ -37,8 +37,8 @@ func versionText() string {
 	return describe(version, record.Source())
 }
 
-// describe puts a module's version and its commit into one line. Go names the version where it
-// asked git itself; "(devel)" stands for none.
+// describe formats a module version and a commit as one line. Go sets the version only if it queried git during the
+// build; otherwise the version is "(devel)".
 func describe(version string, c record.Commit) string {
 	var known []string
 	if version, _, _ = strings.Cut(version, "+"); version != "" && version != "(devel)" {
@@ -50,5 +50,6 @@ func describe(version string, c record.Commit) string {
 	if c.Dirty {
 		known = append(known, "with changes")
 	}
-	return fmt.Sprintf("dyno %s, %s %s/%s", cmp.Or(strings.Join(known, ", "), "of an unknown commit"), runtime.Version(), runtime.GOOS, runtime.GOARCH)
+	return fmt.Sprintf("dyno %s, %s %s/%s", cmp.Or(strings.Join(known, ", "), "of an unknown commit"),
+		runtime.Version(), runtime.GOOS, runtime.GOARCH)
 }

@@ -16,7 +16,8 @@ func TestDescribe(t *testing.T) {
 		want    string
 	}{
 		{"v1.2.3", record.Commit{Hash: hash}, "dyno v1.2.3, commit 4d8aaf6c1f2e"},
-		{"v1.2.4-0.20261221150000-4d8aaf6c1f2e+dirty", record.Commit{Hash: hash, Dirty: true}, "dyno v1.2.4-0.20261221150000-4d8aaf6c1f2e, commit 4d8aaf6c1f2e, with changes"},
+		{"v1.2.4-0.20261221150000-4d8aaf6c1f2e+dirty", record.Commit{Hash: hash, Dirty: true},
+			"dyno v1.2.4-0.20261221150000-4d8aaf6c1f2e, commit 4d8aaf6c1f2e, with changes"},
 		{"(devel)", record.Commit{Hash: hash}, "dyno commit 4d8aaf6c1f2e"},
 		{"(devel)", record.Commit{Hash: record.Unknown}, "dyno of an unknown commit"},
 		{"", record.Commit{Hash: "abc"}, "dyno commit abc"},

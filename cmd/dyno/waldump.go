@@ -8,20 +8,21 @@ import (
 	"path/filepath"
 
 	"dyno/engine"
+	"dyno/internal/exitcode"
 	"dyno/wal"
 	"dyno/wal/vfs"
 
 	"github.com/spf13/cobra"
 )
 
-// newWALCommand is `dyno wal`, the parent of what looks at a log.
+// newWALCommand returns `dyno wal`, the parent of the commands that inspect a WAL.
 func newWALCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "wal",
-		Short: "Look at a node's log",
+		Short: "Inspect a node's write-ahead log",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return usageError("no command wal %q; see: dyno wal --help", args[0])
+				return usageError("unknown wal command %q; see: dyno wal --help", args[0])
 			}
 			return nil
 		},
@@ -31,15 +32,15 @@ func newWALCommand() *cobra.Command {
 	return cmd
 }
 
-// newWALDumpCommand is `dyno wal dump`.
+// newWALDumpCommand returns `dyno wal dump`.
 func newWALDumpCommand() *cobra.Command {
 	var opts wal.DumpOptions
 	cmd := &cobra.Command{
 		Use:   "dump DIR",
-		Short: "Print the segments, frames and records of a log, and whether its end is sound",
-		Long: `Print the segments of the log in DIR, which is a node's data directory or the wal directory in it, and how the log ends.
-It changes nothing and takes no lock; the log of a running node may look torn.
-Exit codes: 0 sound, 1 damaged, 64 usage, 69 cannot be read.`,
+		Short: "Print the segments, frames and records of a WAL, and check its integrity",
+		Long: `Print the segments of the WAL in DIR, and the state of its end. DIR is a node's data directory or its wal
+directory. The command changes nothing and takes no lock, so the WAL of a running node may look torn.
+Exit codes: 0 intact, 1 damaged, 64 usage error, 69 could not read the WAL.`,
 		Example: "  dyno wal dump ./data\n  dyno wal dump ./data --records --stream 1",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
@@ -56,7 +57,8 @@ Exit codes: 0 sound, 1 damaged, 64 usage, 69 cannot be read.`,
 	f.SortFlags = false
 	f.BoolVar(&opts.Frames, "frames", false, "print every frame")
 	f.BoolVar(&opts.Records, "records", false, "print every frame and record")
-	f.Uint64Var(&opts.Stream, "stream", 0, "print the records of this stream (Raft group) only; 1 is the metadata")
+	f.Uint64Var(&opts.Stream, "stream", 0,
+		"print the records of this stream (Raft group) only; 1 is the metadata group")
 	return cmd
 }
 
@@ -66,7 +68,7 @@ func dumpWAL(out io.Writer, dir string, opts wal.DumpOptions) error {
 	}
 	err := wal.Dump(out, vfs.OS(), dir, opts)
 	if damage := (*wal.DamageError)(nil); errors.As(err, &damage) {
-		return &exitError{exitViolation, err}
+		return exitcode.Wrap(exitcode.Violation, err)
 	}
 	return nodeError(err)
 }

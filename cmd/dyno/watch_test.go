@@ -13,17 +13,15 @@ import (
 	"time"
 )
 
-// What a test sees of a broker's process from outside: its log, its metrics and
-// its status.
+// This file has helpers that observe a broker process from outside, through its log, its metrics and its status.
 
-// keepLog has the broker's log written to a file, which is shown if the test
-// fails.
+// keepLog writes the broker's log to a file, and prints the file if the test fails.
 func (b *killedBroker) keepLog(name string) {
 	f, err := os.Create(name)
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	b.said = f
+	b.stderr = f
 	b.t.Cleanup(func() {
 		f.Close()
 		if text, err := os.ReadFile(name); b.t.Failed() && err == nil {
@@ -32,17 +30,17 @@ func (b *killedBroker) keepLog(name string) {
 	})
 }
 
-// awaitLine returns when the log that keepLog keeps has a line with text.
+// awaitLine waits until the log file of keepLog contains text.
 func (b *killedBroker) awaitLine(ctx context.Context, text string) {
 	b.t.Helper()
-	name := b.said.(*os.File).Name()
-	b.await(ctx, "its log says "+text, func() bool {
+	name := b.stderr.(*os.File).Name()
+	b.await(ctx, "its log contains "+text, func() bool {
 		log, err := os.ReadFile(name)
 		return err == nil && strings.Contains(string(log), text)
 	})
 }
 
-// await returns when cond holds; what says for whom it reads.
+// await waits until cond returns true. what describes the condition in the failure message.
 func (b *killedBroker) await(ctx context.Context, what string, cond func() bool) {
 	b.t.Helper()
 	awaitThat(ctx, b.t, b.http+": "+what, cond)
@@ -58,12 +56,12 @@ func awaitThat(ctx context.Context, t *testing.T, what string, cond func() bool)
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			t.Fatalf("never: %s", what)
+			t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }
 
-// metric is a metric by its name with labels, -1 where there is none.
+// metric returns the value of a metric, given its name with labels, or -1 if there is no such metric.
 func (b *killedBroker) metric(ctx context.Context, name string) float64 {
 	for line := range strings.Lines(b.page(ctx, "/metrics")) {
 		if value, ok := strings.CutPrefix(line, name+" "); ok {
@@ -77,7 +75,7 @@ func (b *killedBroker) metric(ctx context.Context, name string) float64 {
 	return -1
 }
 
-// role is what a broker's replica of a partition is.
+// role is the Raft role and term of a broker's replica of a partition.
 type role struct {
 	Partition int32
 	Role      string
@@ -97,7 +95,7 @@ func (b *killedBroker) role(ctx context.Context, p int32) role {
 	return role{Partition: p}
 }
 
-// page is a page of the broker's admin address.
+// page returns the response body for a path on the broker's admin address.
 func (b *killedBroker) page(ctx context.Context, path string) string {
 	b.t.Helper()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+b.http+path, nil)

@@ -52,7 +52,8 @@ func (r *runner) repeat(ctx context.Context) (err error) {
 	if err := r.list(ctx); err != nil {
 		return err
 	}
-	fmt.Fprintf(r.w, "repeating the tests of %d packages for %v beside %d busy loops\n", len(r.pkgs), r.duration, r.busy)
+	fmt.Fprintf(r.w, "repeating the tests of %d packages for %v beside %d busy loops\n",
+		len(r.pkgs), r.duration, r.busy)
 	start, reported := time.Now(), time.Now()
 	for i := 0; r.runs == 0 || time.Since(start) < r.duration; i++ {
 		if len(r.pkgs) == 0 {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// What a shell offers is what the flag's own help names.
+// Every value that shell completion offers for a flag appears in the flag's help.
 func TestChoicesAreInTheHelp(t *testing.T) {
 	root := newRootCommand()
 	for place, values := range choices {
@@ -16,7 +16,9 @@ func TestChoicesAreInTheHelp(t *testing.T) {
 			t.Error(err)
 			continue
 		}
-		words := strings.FieldsFunc(cmd.Flags().Lookup(name).Usage, func(r rune) bool { return strings.ContainsRune(" ,;:()[]", r) })
+		words := strings.FieldsFunc(cmd.Flags().Lookup(name).Usage, func(r rune) bool {
+			return strings.ContainsRune(" ,;:()[]", r)
+		})
 		for _, v := range values {
 			if !slices.Contains(words, v) {
 				t.Errorf("dyno %s --%s: %s is not in its help", command, name, v)

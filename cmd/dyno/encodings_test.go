@@ -18,54 +18,58 @@ import (
 
 	"dyno/bench"
 	"dyno/bench/gate"
+	"dyno/internal/nodeconfig"
 	"dyno/internal/textfile"
 	"dyno/loadgen"
 )
 
-// brought is one kind of file that people bring.
-type brought struct {
+// inputKind is one kind of file that users supply.
+type inputKind struct {
 	kind string
-	text string // as this project's docs have it, with what is easily misread
+	text string // an example in the style of the docs, with values that are easy to misparse
 	read func(path string) (string, error)
-	want string // part of what is read
+	want string // a substring of the parsed result
 }
 
-func kinds(t *testing.T) []brought {
-	node := func(path string) (string, error) { f, err := readNodeFile(path); return fmt.Sprintf("%+v", f), err }
+func kinds(t *testing.T) []inputKind {
+	node := func(path string) (string, error) { f, err := nodeconfig.Read(path); return fmt.Sprintf("%+v", f), err }
 	certificate, key := issued(t)
-	return []brought{
-		{"node.yaml", "# Köln\ncluster_id: 0123\ndata: d\nrack: Köln 7\npeers:\n- node: 010\n  raft: a:1\nbroker:\n  num.partitions: 08\n",
+	return []inputKind{
+		{"node.yaml", "# Köln\ncluster_id: 0123\ndata: d\nrack: Köln 7\npeers:\n- node: 010\n  raft: a:1\nbroker:\n  " +
+			"num.partitions: 08\n",
 			node, "ClusterID:0123 Data:d"},
 		{"settings of brokers", "rack: Köln 7\nwal:\n  segment_bytes: 0100000000\n", func(path string) (string, error) {
 			text, err := bench.ReadSettings(path)
 			return strings.Join(strings.Fields(text), " "), err
 		}, "segment_bytes: 0100000000"},
-		{"workload", "# für Köln\nrate: 010000\nkeys: zipf:0100:1.2\narrivals: burst\nburst:\n  duty: 0.1\n", func(path string) (string, error) {
-			var cfg loadgen.Config
-			_, err := loadgen.ReadWorkload(path, &cfg, nil)
-			return fmt.Sprintf("%+v", cfg), err
-		}, "Rate:10000 "},
-		{"waivers", "waivers:\n- metric: fsyncs\n  allow: 03%\n  reason: für Köln\n  expires: 2027-01-31\n", func(path string) (string, error) {
-			raw, err := os.ReadFile(path)
-			if err != nil {
-				return "", err
-			}
-			day := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
-			w, err := gate.ReadWaivers(path, raw, func(string) bool { return true }, day)
-			return fmt.Sprintf("%+v", w), err
-		}, "Share:0.03"},
+		{"workload", "# für Köln\nrate: 010000\nkeys: zipf:0100:1.2\narrivals: burst\nburst:\n  duty: 0.1\n",
+			func(path string) (string, error) {
+				var cfg loadgen.Config
+				_, err := loadgen.ReadWorkload(path, &cfg, nil)
+				return fmt.Sprintf("%+v", cfg), err
+			}, "Rate:10000 "},
+		{"waivers", "waivers:\n- metric: fsyncs\n  allow: 03%\n  reason: für Köln\n  expires: 2027-01-31\n",
+			func(path string) (string, error) {
+				raw, err := os.ReadFile(path)
+				if err != nil {
+					return "", err
+				}
+				day := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
+				w, err := gate.ReadWaivers(path, raw, func(string) bool { return true }, day)
+				return fmt.Sprintf("%+v", w), err
+			}, "Share:0.03"},
 		{"certificate and key", "friendlyName: Köln\n" + certificate + key, func(path string) (string, error) {
-			c, err := (&tlsFile{CA: path, Cert: path, Key: path}).config()
+			c, err := (&nodeconfig.File{PeerTLS: nodeconfig.TLS{CA: path, Cert: path, Key: path}}).EngineConfig()
 			if err != nil {
 				return "", err
 			}
-			return fmt.Sprintf("%x", c.Certificates[0].Certificate), nil
+			return fmt.Sprintf("%x", c.PeerTLS.Certificates[0].Certificate), nil
 		}, "[30"},
 		{"password", "0123 Köln\n", textfile.Secret, "0123 Köln"},
 	}
 }
 
-// issued makes a certificate that is its own authority, and its key.
+// issued returns a self-signed CA certificate and its key.
 func issued(t *testing.T) (certificate, key string) {
 	t.Helper()
 	k, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -85,7 +89,7 @@ func issued(t *testing.T) (certificate, key string) {
 		string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}))
 }
 
-// inUTF16 is a text as Windows calls it Unicode.
+// inUTF16 encodes text as UTF-16, which Windows editors call "Unicode".
 func inUTF16(text string, order binary.AppendByteOrder) string {
 	var out []byte
 	for _, u := range utf16.Encode([]rune(text)) {
@@ -94,7 +98,8 @@ func inUTF16(text string, order binary.AppendByteOrder) string {
 	return string(out)
 }
 
-// TestForms: every kind of file, as every editor saves it, is read as the plain one, or refused with the cause.
+// TestForms saves every kind of file in the encodings and line endings that editors produce. Each variant must either
+// parse like the plain file or be rejected with the cause.
 func TestForms(t *testing.T) {
 	const mark = "\uFEFF"
 	replaced := func(old, by string) func(string) string {
@@ -104,7 +109,7 @@ func TestForms(t *testing.T) {
 	forms := []struct {
 		name    string
 		save    func(string) string
-		refused string // part of the error; "": it is read
+		refused string // a substring of the error; "" if the file must parse
 	}{
 		{"UTF-8", func(s string) string { return s }, ""},
 		{"UTF-8 with a mark", func(s string) string { return mark + s }, ""},
@@ -121,7 +126,9 @@ func TestForms(t *testing.T) {
 		{"end mark of DOS", func(s string) string { return windows(s) + "\x1a" }, ""},
 		{"Windows-1252", replaced("ö", "\xf6"), "not saved as UTF-8"},
 		{"code page 850", replaced("ö", "\x94"), "not saved as UTF-8"},
-		{"cut off in UTF-16", func(s string) string { return inUTF16(mark+s, binary.LittleEndian) + "x" }, "not saved as UTF-8"},
+		{"cut off in UTF-16", func(s string) string {
+			return inUTF16(mark+s, binary.LittleEndian) + "x"
+		}, "not saved as UTF-8"},
 		{"empty", func(string) string { return "" }, "-"},
 	}
 	dir := t.TempDir()
@@ -137,11 +144,11 @@ func TestForms(t *testing.T) {
 				plain = got
 			}
 			reads := f.refused == ""
-			if k.kind == "certificate and key" { // what stands between its blocks may be in any encoding
+			if k.kind == "certificate and key" { // text between PEM blocks may have any encoding
 				reads = reads || strings.HasPrefix(f.name, "Windows") || strings.HasPrefix(f.name, "code page")
 			}
 			switch {
-			case f.name == "empty": // is nothing, or refused: never something
+			case f.name == "empty": // must parse as empty or be rejected
 				if err == nil && strings.Contains(got, k.want) {
 					t.Errorf("%s, empty: %s", k.kind, got)
 				}
@@ -150,26 +157,6 @@ func TestForms(t *testing.T) {
 			case !reads && (err == nil || !strings.Contains(err.Error(), f.refused)):
 				t.Errorf("%s, %s: %q, %v; want %s", k.kind, f.name, got, err, f.refused)
 			}
-		}
-	}
-}
-
-// TestNodeFileRoundTrip: what dyno up writes is what it reads next time, however much a text looks like a number.
-func TestNodeFileRoundTrip(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "node.yaml")
-	for _, text := range []string{
-		"0123", "1e3", "0x10", "true", "null", "~", "1_000", "a: b", "# c", " d ", "ö", "", "-", "'", "2026-01-01", "a\nb", "*", "---",
-	} {
-		f := nodeFile{NodeID: 1, Data: text, Rack: text, Peers: []peerFile{{1, text}}}
-		f.Broker = map[string]string{"broker.rack": text}
-		f.WAL.SegmentBytes, f.Gossip.NewsInterval = 1<<40, 90*time.Second
-		if err := f.write(path); err != nil {
-			t.Fatal(err)
-		}
-		if again, err := readNodeFile(path); err != nil {
-			t.Errorf("%q: %v", text, err)
-		} else if fmt.Sprintf("%+v", again) != fmt.Sprintf("%+v", f) {
-			t.Errorf("%q: %+v became %+v", text, f, again)
 		}
 	}
 }

@@ -1,7 +1,6 @@
-package main
+package localcluster
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -11,10 +10,16 @@ import (
 	"time"
 
 	"dyno/engine"
+	"dyno/internal/exitcode"
+	"dyno/internal/nodeconfig"
+
+	"go.uber.org/goleak"
 )
 
-// slowStart answers as a node of cluster c does whose start takes so long. For stuck it gets no
-// further after a minute.
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// slowStart fakes the /readyz endpoint of node 1 of cluster c, whose startup lasts for the duration takes. If stuck is
+// set, the reported progress stops at that time.
 type slowStart struct {
 	began        time.Time
 	takes, stuck time.Duration
@@ -22,7 +27,7 @@ type slowStart struct {
 
 func (s slowStart) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.URL.Path != "/readyz" {
-		return nil, fmt.Errorf("asked for %s, which may be large", r.URL.Path)
+		return nil, fmt.Errorf("unexpected request for %s, whose response may be large", r.URL.Path)
 	}
 	resp := &http.Response{StatusCode: http.StatusOK, Header: http.Header{}, Request: r}
 	resp.Header.Set(engine.HeaderCluster, "c")
@@ -39,29 +44,29 @@ func (s slowStart) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// TestReadyWaitsForProgress: a start that gets on is waited for, however long it is, and told of;
-// one that stands still is given up, with what it was at.
+// TestReadyWaitsForProgress checks that awaitReady waits for a slow startup and reports its progress, and that it
+// fails with the last reported progress if the startup stalls.
 func TestReadyWaitsForProgress(t *testing.T) {
 	start := func(t *testing.T, s slowStart) (time.Duration, string, error) {
 		s.began = time.Now()
 		kids := newChildren(1)
-		kids.list = []*child{{node: upDir{dir: "d", file: nodeFile{NodeID: 1, Admin: "127.0.0.1:1"}}}}
+		kids.list = []*child{{node: nodeDir{dir: "d", file: nodeconfig.File{NodeID: 1, Admin: "127.0.0.1:1"}}}}
 		var errs strings.Builder
 		err := kids.awaitReady(t.Context(), &http.Client{Transport: s}, "c", &errs)
 		return time.Since(s.began).Round(time.Second), errs.String(), err
 	}
 	synctest.Test(t, func(t *testing.T) {
-		took, said, err := start(t, slowStart{takes: 2 * readyWaitMax})
-		if err != nil || took != 2*readyWaitMax {
-			t.Errorf("a start of %v: given up after %v: %v", 2*readyWaitMax, took, err)
+		took, said, err := start(t, slowStart{takes: 2 * stallTimeout})
+		if err != nil || took != 2*stallTimeout {
+			t.Errorf("startup of %v: returned after %v: %v", 2*stallTimeout, took, err)
 		}
 		if !strings.Contains(said, "node 1: reading the log: 60 of 240 s\n") {
-			t.Errorf("it was told of with %.300q", said)
+			t.Errorf("progress messages: %.300q", said)
 		}
-		took, _, err = start(t, slowStart{takes: 2 * readyWaitMax, stuck: time.Minute})
-		var exit *exitError
-		if !errors.As(err, &exit) || exit.code != exitUnavailable || !strings.Contains(err.Error(), "reading the log: 60 of") || took != time.Minute+readyWaitMax {
-			t.Errorf("a start that stands still: after %v: %v", took, err)
+		took, _, err = start(t, slowStart{takes: 2 * stallTimeout, stuck: time.Minute})
+		if exitcode.Of(err) != exitcode.Unavailable || !strings.Contains(err.Error(), "reading the log: 60 of") ||
+			took != time.Minute+stallTimeout {
+			t.Errorf("stalled startup: returned after %v: %v", took, err)
 		}
 	})
 }

@@ -16,21 +16,21 @@ import (
 	"dyno/engine/ids"
 )
 
-// changing is the admin page of a cluster of nodes 1 to 3 whose nodes change.
+// changing fakes the admin API of a cluster of nodes 1 to 3 whose membership changes.
 type changing struct {
 	t      *testing.T
-	holds  int  // replicas of node 3
-	moving bool // some are on their way
-	dead   bool // node 3 is down, and a replica moves to it until a plan takes that back
-	fresh  int  // looks at the cluster until node 4 serves, once it is added; 0: it is not
-	leaves int  // looks at the cluster until node 3 is gone, once it is removed
+	holds  int  // the number of replicas on node 3
+	moving bool // replicas are moving
+	dead   bool // node 3 is down, and a replica is moving to it until a plan cancels the move
+	fresh  int  // status requests until the added node 4 serves; 0 if it has not been added
+	leaves int  // status requests until the removed node 3 disappears
 	gone   bool
-	seen   ids.NodeID // who answers
+	seen   ids.NodeID // the node that responds
 	asked  []string
 }
 
 func (c *changing) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	w.Header().Set("Connection", "close") // a server that ends closes the idle ones of all tests
+	w.Header().Set("Connection", "close") // closing a test server closes the idle connections of all tests
 	if r.Method == http.MethodPost {
 		c.asked = append(c.asked, strings.TrimPrefix(r.URL.Path, "/cluster/")+"?"+r.URL.Query().Encode())
 	}
@@ -51,7 +51,9 @@ func (c *changing) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			c.t.Error(err)
 		}
 	case "/cluster":
-		s := engine.ClusterStatus{Seen: c.seen, Partitions: []engine.PartitionLayout{{Replicas: []ids.NodeID{9, 1}, Offline: []ids.NodeID{9}, Adding: []ids.NodeID{1}}}, Brokers: []engine.BrokerStatus{{Node: 3, State: engine.StateServing, Holds: c.holds}}}
+		s := engine.ClusterStatus{Seen: c.seen, Partitions: []engine.PartitionLayout{{Replicas: []ids.NodeID{9, 1},
+			Offline: []ids.NodeID{9}, Adding: []ids.NodeID{1}}},
+			Brokers: []engine.BrokerStatus{{Node: 3, State: engine.StateServing, Holds: c.holds}}}
 		if c.moving {
 			s.Partitions = []engine.PartitionLayout{{Replicas: []ids.NodeID{3, 1}, Adding: []ids.NodeID{1}}}
 			if c.holds--; c.holds == 0 {
@@ -59,7 +61,8 @@ func (c *changing) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			}
 		}
 		if c.dead {
-			s.Partitions = []engine.PartitionLayout{{Replicas: []ids.NodeID{1, 3}, Adding: []ids.NodeID{3}, Offline: []ids.NodeID{3}}}
+			s.Partitions = []engine.PartitionLayout{{Replicas: []ids.NodeID{1, 3}, Adding: []ids.NodeID{3},
+				Offline: []ids.NodeID{3}}}
 		}
 		if c.leaves--; c.leaves == 0 {
 			s.Brokers, c.gone = nil, true
@@ -79,7 +82,7 @@ func (c *changing) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// TestNodeCommands: what the commands that change the nodes ask for, in which order, and what they say.
+// TestNodeCommands checks the requests that add-node, remove-node and replace-node send, their order, and the output.
 func TestNodeCommands(t *testing.T) {
 	for _, c := range []struct {
 		args, says string
@@ -88,16 +91,24 @@ func TestNodeCommands(t *testing.T) {
 		dead       bool
 		seen       ids.NodeID
 	}{
-		{args: "add-node --node 4", asks: []string{"add-node?node=4"}, says: "node 4 has a place"},
-		{args: "add-node --node 4 --dry-run", asks: []string{"rebalance?dry=true&join=4"}, says: "2 replicas are copied: 5.0 GB, in 20s at the least"},
-		{args: "remove-node --node 3", asks: []string{"rebalance?empty=3", "remove-node?node=3"}, says: "node 3 is removed"},
-		{args: "remove-node --node 3", asks: []string{"remove-node?node=3"}, moving: true, says: "node 3 is removed"}, // it was cut off before
-		{args: "remove-node --node 3", asks: []string{"remove-node?node=3"}, moving: true, seen: 3, says: "let it run until it stops"},
-		{args: "remove-node --node 3", asks: []string{"rebalance?empty=3", "remove-node?node=3"}, dead: true, says: "node 3 is removed"},
-		{args: "remove-node --node 3 --fewer-racks", asks: []string{"rebalance?empty=3&fewer_racks=true", "remove-node?node=3"}, says: "node 3 is removed"},
+		{args: "add-node --node 4", asks: []string{"add-node?node=4"}, says: "node 4 is registered"},
+		{args: "add-node --node 4 --dry-run", asks: []string{"rebalance?dry=true&join=4"},
+			says: "2 replicas to copy: 5.0 GB, which takes at least 20s"},
+		{args: "remove-node --node 3", asks: []string{"rebalance?empty=3", "remove-node?node=3"},
+			says: "node 3 is removed"},
+		// An earlier run was interrupted.
+		{args: "remove-node --node 3", asks: []string{"remove-node?node=3"}, moving: true, says: "node 3 is removed"},
+		{args: "remove-node --node 3", asks: []string{"remove-node?node=3"}, moving: true, seen: 3,
+			says: "let it run until it stops"},
+		{args: "remove-node --node 3", asks: []string{"rebalance?empty=3", "remove-node?node=3"}, dead: true,
+			says: "node 3 is removed"},
+		{args: "remove-node --node 3 --fewer-racks",
+			asks: []string{"rebalance?empty=3&fewer_racks=true", "remove-node?node=3"}, says: "node 3 is removed"},
 		{args: "remove-node --node 3 --dry-run", asks: []string{"rebalance?dry=true&empty=3"}, says: "5.0 GB"},
-		{args: "replace-node --node 3 --with 4", asks: []string{"add-node?node=4", "rebalance?empty=3", "remove-node?node=3"}, says: "node 3 is removed"},
-		{args: "replace-node --node 3 --with 4 --dry-run", asks: []string{"rebalance?dry=true&empty=3&join=4"}, says: "5.0 GB"},
+		{args: "replace-node --node 3 --with 4",
+			asks: []string{"add-node?node=4", "rebalance?empty=3", "remove-node?node=3"}, says: "node 3 is removed"},
+		{args: "replace-node --node 3 --with 4 --dry-run", asks: []string{"rebalance?dry=true&empty=3&join=4"},
+			says: "5.0 GB"},
 		{args: "replace-node --node 7 --with 4", says: "no node 7"},
 		{args: "replace-node --node 3 --with 3", says: "want --with"},
 		{args: "remove-node", says: "want --node"},
@@ -118,29 +129,30 @@ func TestNodeCommands(t *testing.T) {
 				out.WriteString(err.Error())
 			}
 			if !slices.Equal(cluster.asked, c.asks) {
-				t.Errorf("it asks %q, want %q", cluster.asked, c.asks)
+				t.Errorf("sent %q, want %q", cluster.asked, c.asks)
 			}
 			if strings.Contains(out.String(), "can be deleted") && !cluster.gone {
-				t.Error("the directory of a node can be deleted whose vote may be needed")
+				t.Error("the output allows deleting the directory while the node's vote may still be needed")
 			}
 			if !strings.Contains(out.String(), c.says) {
-				t.Errorf("it says\n%s\nwant %q", out.String(), c.says)
+				t.Errorf("printed\n%s\nwant %q", out.String(), c.says)
 			}
 		})
 	}
 }
 
-// TestRecoverCommand: nothing is given up without --yes.
+// TestRecoverCommand checks that recover is a dry run without --yes.
 func TestRecoverCommand(t *testing.T) {
 	for args, want := range map[string]struct{ asks, says string }{
 		"--lost 4,5":       {"dry=true&lost=4%2C5", "Nothing has changed yet"},
-		"--lost 4,5 --yes": {"lost=4%2C5", "goes on without nodes 4,5"},
+		"--lost 4,5 --yes": {"lost=4%2C5", "continues without nodes 4,5"},
 		"--yes":            {"", "want --lost"},
 	} {
 		asked := ""
 		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			asked = r.URL.Query().Encode()
-			if err := json.NewEncoder(w).Encode(admin.Loss{Nodes: []ids.NodeID{4, 5}, Behind: admin.Partitions{Count: 1, First: []string{"t-0"}}}); err != nil {
+			if err := json.NewEncoder(w).Encode(admin.Loss{Nodes: []ids.NodeID{4, 5},
+				Behind: admin.Partitions{Count: 1, First: []string{"t-0"}}}); err != nil {
 				t.Error(err)
 			}
 		}))
@@ -154,7 +166,7 @@ func TestRecoverCommand(t *testing.T) {
 		}
 		node.Close()
 		if asked != want.asks || !strings.Contains(out.String(), want.says) {
-			t.Errorf("%q asks %q and says %q", args, asked, out.String())
+			t.Errorf("%q sent %q and printed %q", args, asked, out.String())
 		}
 	}
 }

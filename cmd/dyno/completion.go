@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// choices are the values of flags that take one of few, by command and flag: a shell offers them.
+// choices maps "command flag" to the values that shell completion offers for the flag.
 var choices = map[string][]string{
 	"load acks":         {"all", "1", "0"},
 	"load arrivals":     {"uniform", "poisson", "burst", "step"},
@@ -19,16 +19,16 @@ var choices = map[string][]string{
 	"serve transport":   {"tcp", "grpc", "grpc-stock"},
 }
 
-// offerChoices has the shell complete the flags that have choices, of the commands that this
-// platform has.
-func offerChoices(root *cobra.Command) {
-	for place, values := range choices {
-		command, flag, _ := strings.Cut(place, " ")
+// registerCompletions registers the completions in choices. It skips commands that this platform lacks.
+func registerCompletions(root *cobra.Command) {
+	for key, values := range choices {
+		command, flag, _ := strings.Cut(key, " ")
 		cmd, _, err := root.Find([]string{command})
 		if err != nil {
 			continue
 		}
-		if err := cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)); err != nil {
+		complete := cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)
+		if err := cmd.RegisterFlagCompletionFunc(flag, complete); err != nil {
 			panic("BUG: " + err.Error())
 		}
 	}

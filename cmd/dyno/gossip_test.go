@@ -6,7 +6,6 @@ import (
 	"os/exec"
 	"regexp"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -14,31 +13,8 @@ import (
 	"dyno/engine/gossip"
 )
 
-// TestPrintCluster: what gossip believes stands apart from what the metadata says,
-// and is left out where there are no others. How the level can be raised stands at the top.
-func TestPrintCluster(t *testing.T) {
-	s := engine.ClusterStatus{ID: "lab", Level: 1, Upgrade: "so it can be raised", Seen: 1, Controller: 2, Brokers: []engine.BrokerStatus{{Node: 3, State: "serving", Kafka: "h:1"}}}
-	var out strings.Builder
-	if err := printCluster(&out, &s); err != nil || strings.Contains(out.String(), "GOSSIP") {
-		t.Errorf("%v\n%s", err, out.String())
-	}
-	s.Gossip = []gossip.Member{{
-		Info:  gossip.Info{Node: 3, Peer: "h:2", Kafka: "h:1", Rack: "r", Load: gossip.Load{Leaders: 4, Replicas: 5, InBytes: 6, DiskFree: 7_500_000_000}},
-		State: gossip.Dead, Since: time.Now().Add(-time.Minute),
-	}}
-	out.Reset()
-	if err := printCluster(&out, &s); err != nil {
-		t.Fatal(err)
-	}
-	for _, want := range []string{`^cluster lab, level 1, .*\nso it can be raised\n\n`, `(?m)^3 +serving +h:1 `, `(?m)^GOSSIP BELIEVES +STATE `, `(?m)^3 +dead +1m0s +h:2 +h:1 +r +4 +5 +6 +7\.5$`} {
-		if !regexp.MustCompile(want).MatchString(out.String()) {
-			t.Errorf("no %s in\n%s", want, out.String())
-		}
-	}
-}
-
-// TestLongClusterStatusKilled kills one of three processes: the others see it suspect,
-// then dead, and say so; started again, it is alive.
+// TestLongClusterStatusKilled kills one of three processes. The status of another node must show it as suspect and then
+// as dead, and as alive again after a restart.
 func TestLongClusterStatusKilled(t *testing.T) {
 	long(t)
 	c := newKilledCluster(t, 3)

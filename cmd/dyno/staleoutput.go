@@ -1,0 +1,46 @@
+package main
+
+import (
+	"errors"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// removeStaleOutputFirst makes cmd call remove before anything can end the command, including an invalid flag. A CI
+// job that reads the output directory afterwards finds the files of this run or no files, but never the files of an
+// earlier run.
+func removeStaleOutputFirst(cmd *cobra.Command, remove func() error) {
+	cmd.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
+		setRemainingFlags(c, os.Args)
+		return errors.Join(c.Parent().FlagErrorFunc()(c, err), remove())
+	})
+	args := cmd.Args
+	cmd.Args = func(c *cobra.Command, given []string) error {
+		if err := remove(); err != nil {
+			return usageError("remove the output of an earlier run: %w", err)
+		}
+		return args(c, given)
+	}
+}
+
+// setRemainingFlags sets the valid flags that follow an invalid flag, at which cobra stopped parsing. They may name the
+// output directory.
+func setRemainingFlags(cmd *cobra.Command, args []string) {
+	for i, arg := range args {
+		name, value, joined := strings.Cut(arg, "=")
+		name, long := strings.CutPrefix(name, "--")
+		f := cmd.Flags().Lookup(name)
+		if !long || f == nil || f.Changed {
+			continue
+		}
+		if !joined {
+			value = f.NoOptDefVal
+		}
+		if value == "" && !joined && i+1 < len(args) {
+			value = args[i+1]
+		}
+		_ = cmd.Flags().Set(name, value) // an invalid value is ignored
+	}
+}

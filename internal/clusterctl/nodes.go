@@ -1,0 +1,162 @@
+package clusterctl
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"time"
+
+	"dyno/engine"
+	"dyno/engine/admin"
+	"dyno/engine/ids"
+	"dyno/engine/metadata"
+	"dyno/internal/exitcode"
+)
+
+const (
+	pollInterval = 500 * time.Millisecond
+	// planAttempts is the number of consecutive rejected plans after which RemoveNode fails. A single rejection is not
+	// final, because the cluster may have just started a plan of its own.
+	planAttempts = 3
+)
+
+// Upgrade raises the level of the cluster, and prints the response.
+func (c *Client) Upgrade(ctx context.Context) error {
+	return c.relay(ctx, http.MethodPost, "/cluster/upgrade", nil)
+}
+
+// AddNode registers a new node ID with the cluster. It does not wait for the node to start.
+func (c *Client) AddNode(ctx context.Context, node int32) error {
+	if err := c.post(ctx, "/cluster/add-node", url.Values{"node": {fmt.Sprint(node)}}); err != nil {
+		return err
+	}
+	return c.printf("node %d is registered: format an empty directory for it, "+
+		"and start it with the address of any running node in --peers\n", node)
+}
+
+// ReplaceNode adds the node with, waits until that node serves, and then removes the node old.
+func (c *Client) ReplaceNode(ctx context.Context, old, with int32) error {
+	if _, b, err := c.nodeStatus(ctx, old); err != nil {
+		return err
+	} else if b == nil {
+		return exitcode.Errorf(exitcode.Usage, "the cluster has no node %d", old)
+	}
+	_, b, err := c.nodeStatus(ctx, with)
+	if b != nil {
+		fmt.Fprintf(c.Progress, "node %d is already in the cluster; no node is added\n", with)
+	} else if err == nil {
+		err = c.AddNode(ctx, with)
+	}
+	for err == nil && (b == nil || b.State != engine.StateServing) {
+		if b != nil && b.State == engine.StateEmptied {
+			return exitcode.Errorf(exitcode.Usage,
+				"node %d was emptied and accepts no replicas; undo that with: dyno cluster rebalance --cancel", with)
+		}
+		if err = pause(ctx); err == nil {
+			_, b, err = c.nodeStatus(ctx, with)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return c.RemoveNode(ctx, old)
+}
+
+// RemoveNode moves all replicas off a node, waits until the node is empty, and then removes it from the cluster.
+func (c *Client) RemoveNode(ctx context.Context, node int32) error {
+	empty := c.rebalanceQuery(Rebalance{Empty: []string{fmt.Sprint(node)}})
+	for reported, planned, rejected := 0, false, 0; ; {
+		s, b, err := c.nodeStatus(ctx, node)
+		if err != nil {
+			return err
+		}
+		if b == nil || b.Holds == 0 {
+			return c.deregister(ctx, node, s.Seen == ids.NodeID(node))
+		}
+		if planned && b.State == engine.StateServing && s.Level >= metadata.LevelSites {
+			return exitcode.Errorf(exitcode.Unavailable, "node %d was not removed: emptying it was cancelled", node)
+		}
+		// A move to the node cannot finish while the node is offline. A new plan cancels such a move.
+		stuck := func(p engine.PartitionLayout) bool {
+			return slices.Contains(p.Adding, b.Node) && slices.Contains(p.Offline, b.Node)
+		}
+		if !slices.ContainsFunc(s.Partitions, Moving) || slices.ContainsFunc(s.Partitions, stuck) {
+			_, err := fetch[admin.Plan](ctx, c, http.MethodPost, "/cluster/rebalance", empty)
+			planned = err == nil
+			rejected++
+			if planned {
+				rejected = 0
+			} else if rejected == planAttempts {
+				return err
+			}
+		}
+		if b.Holds != reported {
+			reported = b.Holds
+			fmt.Fprintf(c.Progress, "replicas remaining on node %d: %d\n", node, reported)
+		}
+		if err := pause(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// deregister removes an empty node and waits until it has left the cluster, because until then the cluster may need
+// its vote. If the client is connected to the removed node itself, it cannot observe the removal and does not wait.
+func (c *Client) deregister(ctx context.Context, node int32, connectedToNode bool) error {
+	if err := c.post(ctx, "/cluster/remove-node", url.Values{"node": {fmt.Sprint(node)}}); err != nil {
+		return err
+	}
+	if connectedToNode {
+		return c.printf("node %d is being removed: let it run until it stops, then delete its directory\n", node)
+	}
+	for {
+		_, b, err := c.nodeStatus(ctx, node)
+		if err == nil && b == nil {
+			return c.printf("node %d is removed: its directory can be deleted\n", node)
+		}
+		if err = cmp.Or(err, pause(ctx)); err != nil {
+			return err
+		}
+	}
+}
+
+// nodeStatus returns the status of the cluster and the entry of one node. The entry is nil if there is no such node.
+func (c *Client) nodeStatus(ctx context.Context, node int32) (*engine.ClusterStatus, *engine.BrokerStatus, error) {
+	s, err := fetch[engine.ClusterStatus](ctx, c, http.MethodGet, "/cluster", nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	i := slices.IndexFunc(s.Brokers, func(b engine.BrokerStatus) bool { return b.Node == ids.NodeID(node) })
+	if i < 0 {
+		return s, nil, nil
+	}
+	return s, &s.Brokers[i], nil
+}
+
+// Moving reports whether a partition has a move in progress that can finish, which requires a majority of its old
+// replicas to be online.
+func Moving(p engine.PartitionLayout) bool {
+	old, up := 0, 0
+	for _, n := range p.Replicas {
+		if !slices.Contains(p.Adding, n) {
+			old++
+			if !slices.Contains(p.Offline, n) {
+				up++
+			}
+		}
+	}
+	return len(p.Adding)+len(p.Removing) > 0 && 2*up > old
+}
+
+// pause waits for pollInterval, or until ctx is done.
+func pause(ctx context.Context) error {
+	select {
+	case <-time.After(pollInterval):
+		return nil
+	case <-ctx.Done():
+		return exitcode.Wrap(exitcode.Unavailable, ctx.Err())
+	}
+}

@@ -1,0 +1,135 @@
+package clusterctl
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"dyno/engine"
+	"dyno/engine/ids"
+	"dyno/internal/exitcode"
+)
+
+const (
+	verifyDialTimeout    = 5 * time.Second
+	verifyReplicaTimeout = 10 * time.Minute // for a node to read one replica
+)
+
+// Status prints the nodes, the placement of every partition, and the gossip state of the queried node.
+func (c *Client) Status(ctx context.Context) error {
+	return show(ctx, c, http.MethodGet, "/cluster", nil, printStatus)
+}
+
+func printStatus(w io.Writer, s *engine.ClusterStatus) error {
+	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(t, "cluster %s, level %d, controller %s, seen by node %d\n",
+		s.ID, max(s.Level, 1), formatNode(s.Controller), s.Seen)
+	if s.Upgrade != "" {
+		fmt.Fprintln(t, s.Upgrade)
+	}
+	fmt.Fprintln(t, "\nNODE\tSTATE\tKAFKA\tADMIN\tRACK\tLEADS\tHOLDS")
+	for _, b := range s.Brokers {
+		fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%s\t%d\t%d\n", b.Node, b.State, b.Kafka, b.Admin, b.Rack, b.Leads, b.Holds)
+	}
+	fmt.Fprintln(t, "\nTOPIC\tPARTITION\tLEADER\tEPOCH\tREPLICAS\tIN SYNC\tOFFLINE\tMOVING")
+	for _, p := range s.Partitions {
+		moving := ""
+		if len(p.Adding)+len(p.Removing) > 0 {
+			moving = fmt.Sprintf("+%s -%s", formatNodes(p.Adding), formatNodes(p.Removing))
+		}
+		fmt.Fprintf(t, "%s\t%d\t%s\t%d\t%s\t%s\t%s\t%s\n", p.Topic, p.Partition, formatNode(p.Leader), p.Epoch,
+			formatNodes(p.Replicas), formatNodes(p.ISR), formatNodes(p.Offline), moving)
+	}
+	if len(s.Gossip) > 0 { // a single node has no gossip
+		fmt.Fprintln(t, "\nNODE (GOSSIP)\tSTATE\tFOR\tRAFT\tKAFKA\tRACK\tLEADS\tHOLDS\tBYTES IN/S\tDISK FREE GB")
+	}
+	for _, m := range s.Gossip {
+		fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%s\t%s\t%d\t%d\t%d\t%.1f\n",
+			m.Node, m.State, time.Since(m.Since).Round(time.Second), m.Peer, m.Kafka, m.Rack,
+			m.Load.Leaders, m.Load.Replicas, m.Load.InBytes, float64(m.Load.DiskFree)/1e9)
+	}
+	return t.Flush()
+}
+
+// Verify compares the checksums of all replicas of a topic, or of all topics if topic is empty, and prints the result.
+// If replicas differ or do not respond, the error has the code exitcode.Violation.
+func (c *Client) Verify(ctx context.Context, topic string) error {
+	client := &http.Client{Transport: &http.Transport{
+		DialContext: (&net.Dialer{Timeout: verifyDialTimeout}).DialContext, ResponseHeaderTimeout: verifyReplicaTimeout,
+	}}
+	done := 0
+	list, err := engine.CompareReplicas(ctx, client, c.Admin, topic, func(*engine.Compared) {
+		done++
+		if c.Terminal {
+			fmt.Fprintf(c.Progress, "\r%d partitions read", done)
+		}
+	})
+	if c.Terminal {
+		fmt.Fprint(c.Progress, "\r\033[K")
+	}
+	if err != nil {
+		return exitcode.Wrap(exitcode.Unavailable, err)
+	}
+	if c.JSON {
+		err = json.NewEncoder(c.Out).Encode(list)
+	} else {
+		err = printChecksums(c.Out, list)
+	}
+	differ := 0
+	for i := range list {
+		if !list[i].Same {
+			differ++
+		}
+	}
+	if err == nil && differ > 0 {
+		err = exitcode.Errorf(exitcode.Violation, "%d of %d partitions have replicas that differ or did not respond",
+			differ, len(list))
+	}
+	return err
+}
+
+func printChecksums(w io.Writer, list []engine.Compared) error {
+	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(t, "TOPIC\tPARTITION\tREPLICAS\tFROM\tTO\tBYTES\tCRC32C\tVERDICT")
+	for _, c := range list {
+		verdict := "same"
+		if !c.Same {
+			verdict = c.Problem
+		}
+		var r engine.Checksum
+		if len(c.Replicas) > 0 {
+			r = c.Replicas[0]
+		}
+		fmt.Fprintf(t, "%s\t%d\t%d\t%d\t%d\t%d\t%08x\t%s\n",
+			c.Topic, c.Partition, len(c.Replicas), r.From, r.To, r.Bytes, r.CRC32C, verdict)
+	}
+	return t.Flush()
+}
+
+func formatNode(n ids.NodeID) string {
+	if n == 0 {
+		return "unknown"
+	}
+	return fmt.Sprint(n)
+}
+
+func formatNodes(list []ids.NodeID) string {
+	return strings.Trim(strings.ReplaceAll(fmt.Sprint(list), " ", ","), "[]")
+}
+
+// FormatBytes formats a number of bytes in kB, MB or GB.
+func FormatBytes(bytes int64) string {
+	if bytes < 1e6 {
+		return fmt.Sprintf("%.1f kB", float64(bytes)/1e3)
+	}
+	if bytes < 1e9 {
+		return fmt.Sprintf("%.1f MB", float64(bytes)/1e6)
+	}
+	return fmt.Sprintf("%.1f GB", float64(bytes)/1e9)
+}

@@ -1,0 +1,243 @@
+package countergate
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"dyno/bench"
+	"dyno/bench/build"
+	"dyno/bench/counters"
+	"dyno/bench/gate"
+	"dyno/bench/record"
+	"dyno/internal/exitcode"
+)
+
+const (
+	// DefaultBaseline and DefaultWaivers are relative to the root of a dyno checkout.
+	DefaultBaseline = "bench/counters/baseline.json"
+	DefaultWaivers  = "bench/counters/waivers.yaml"
+
+	// countersFile stores the counters of the run, next to the report.
+	countersFile = "counters.json"
+)
+
+// Config describes one counter check.
+type Config struct {
+	Baseline string // the file with the baseline counters
+	Waivers  string // the file with the waivers; only DefaultWaivers may be missing
+	Counters string // if set, the counters are read from this file instead of being replayed
+	Out      string // the directory for the report
+	Repeats  int    // the number of replays
+	ShowAll  bool   // also print the counters that did not change
+}
+
+// Check compares the counters with the baseline, prints the report to out, and writes it to c.Out. If base names a
+// commit, the report also lists how the baseline has changed since that commit. A verdict other than PASS is returned
+// as an error with the verdict's exit code.
+func (c *Config) Check(ctx context.Context, out io.Writer, base string) (err error) {
+	in := gate.Counters{BaseName: c.Baseline, HeadName: "this program"}
+	if c.Counters != "" {
+		in.HeadName = c.Counters
+	}
+	// Read the baseline first, because the replays take seconds.
+	if in.Base, err = readSet(c.Baseline); errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("read baseline: %w; run this command in the root of a dyno checkout, "+
+			"or create a baseline with: dyno gate --write-baseline", err)
+	} else if err != nil {
+		return err
+	}
+	if in.Head, in.Unequal, err = c.count(ctx); err != nil {
+		return err
+	}
+	if in.Waivers, err = c.readWaivers(in.Base, in.Head); err != nil {
+		return err
+	}
+	report := gate.JudgeCounters(in)
+	changes, err := baselineChanges(ctx, base, in.Base)
+	if err != nil {
+		return err
+	}
+	report.Notes = append(report.Notes, changes...)
+	if _, err := out.Write(report.Table(c.ShowAll)); err != nil {
+		return err
+	}
+	err = c.writeReport(report, in.Head)
+	if report.Verdict == gate.Pass {
+		return err
+	}
+	return exitcode.Wrap(report.Verdict.Exit(), errors.Join(fmt.Errorf("gate: %s; see %s", report.Verdict, c.Out), err))
+}
+
+// WriteBaseline stores the current counters as the baseline, and prints how they differ from the previous baseline.
+func (c *Config) WriteBaseline(ctx context.Context, out io.Writer) error {
+	head, unequal, err := c.count(ctx)
+	if err != nil {
+		return err
+	}
+	if len(unequal) > 0 {
+		return fmt.Errorf("baseline not written: the replays disagree: %v", unequal)
+	}
+	// A baseline that is missing or has another format is simply replaced.
+	old, err := readSet(c.Baseline)
+	if err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, counters.ErrSet) {
+		return err
+	}
+	if old != nil {
+		head = gate.Baseline(old, head)
+	}
+	if err := writeSet(c.Baseline, head); err != nil {
+		return err
+	}
+	if old != nil {
+		for _, line := range gate.Moved(old, head) {
+			fmt.Fprintln(out, line)
+		}
+		if old.Go != head.Go {
+			fmt.Fprintf(out, "the new baseline was built with %s, the old baseline with %s: allocations are only "+
+				"compared within one Go version, so use the new version in CI too\n", head.Go, old.Go)
+		}
+	}
+	_, err = fmt.Fprintf(out, "%d counters written to %s: commit the file, and explain why they changed\n",
+		len(head.Counters), c.Baseline)
+	return err
+}
+
+// CheckProgram fails if the running program was not built from the commit that is checked out. The time check measures
+// that commit, while the counters come from the running program, so the two must match.
+func (c *Config) CheckProgram(ctx context.Context) error {
+	built := record.Source()
+	if c.Counters != "" || built.Hash == record.Unknown {
+		return nil
+	}
+	repo, err := build.Open(ctx, ".")
+	if err != nil {
+		return err
+	}
+	head, err := repo.Resolve(ctx, "HEAD")
+	if err == nil && head.Hash != built.Hash {
+		err = fmt.Errorf("this program was built from commit %.12s, but %s is checked out: run make build first",
+			built.Hash, head.Short())
+	}
+	return err
+}
+
+// RemoveStaleOutput removes the report of an earlier run from c.Out. It keeps counters.json if this run reads that
+// file.
+func (c *Config) RemoveStaleOutput() error {
+	names := []string{bench.VerdictFile, bench.SummaryFile, bench.JUnitFile}
+	if own := filepath.Join(c.Out, countersFile); !sameFile(own, c.Counters) && !sameFile(own, c.Baseline) {
+		names = append(names, countersFile)
+	}
+	return record.Forget(c.Out, names...)
+}
+
+// count returns the counters to check, and the counters on which the replays disagree.
+func (c *Config) count(ctx context.Context) (*counters.Set, []counters.Unequal, error) {
+	if c.Counters != "" {
+		s, err := readSet(c.Counters)
+		return s, nil, err
+	}
+	exe, err := os.Executable()
+	if err != nil {
+		return nil, nil, fmt.Errorf("find the dyno binary: %w", err)
+	}
+	return counters.Repeat(ctx, []string{exe, "replay"}, c.Repeats)
+}
+
+func (c *Config) readWaivers(base, head *counters.Set) ([]gate.Waiver, error) {
+	raw, err := os.ReadFile(c.Waivers)
+	if errors.Is(err, os.ErrNotExist) && c.Waivers == DefaultWaivers {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	known := func(name string) bool { return base.Find(name) != nil || head.Find(name) != nil }
+	return gate.ReadWaivers(c.Waivers, raw, known, time.Now())
+}
+
+// baselineChanges describes how the current baseline differs from the baseline in commit rev. It returns nil if rev is
+// empty.
+func baselineChanges(ctx context.Context, rev string, current *counters.Set) ([]string, error) {
+	if rev == "" {
+		return nil, nil
+	}
+	repo, err := build.Open(ctx, ".")
+	if err != nil {
+		return nil, err
+	}
+	base, err := repo.Resolve(ctx, rev)
+	if err != nil {
+		return nil, err
+	}
+	raw, err := repo.File(ctx, base, DefaultBaseline)
+	if errors.Is(err, fs.ErrNotExist) {
+		raw, err = repo.File(ctx, base, "bench/replay/baseline.json") // the path in older commits
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return []string{"the baseline is new since " + base.Short()}, nil
+	} else if err != nil {
+		return nil, err
+	}
+	old, err := counters.Read(bytes.NewReader(raw))
+	if err != nil {
+		return []string{fmt.Sprintf("the baseline of %s cannot be read: %v", base.Short(), err)}, nil
+	}
+	lines := gate.Moved(old, current)
+	for i, line := range lines {
+		lines[i] = fmt.Sprintf("the baseline has changed since %s: %s", base.Short(), line)
+	}
+	return lines, nil
+}
+
+func (c *Config) writeReport(r *gate.Report, head *counters.Set) error {
+	verdict, jsonErr := r.JSON()
+	junit, junitErr := r.JUnit()
+	if err := errors.Join(os.MkdirAll(c.Out, 0o755), jsonErr, junitErr); err != nil {
+		return err
+	}
+	files := map[string][]byte{bench.VerdictFile: verdict, bench.SummaryFile: r.Markdown(), bench.JUnitFile: junit}
+	for name, b := range files {
+		if err := record.WriteWhole(filepath.Join(c.Out, name), b); err != nil {
+			return err
+		}
+	}
+	return writeSet(filepath.Join(c.Out, countersFile), head)
+}
+
+func readSet(path string) (*counters.Set, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	s, err := counters.Read(f)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return s, nil
+}
+
+// writeSet writes a counters file, and creates its directory if necessary.
+func writeSet(path string, s *counters.Set) error {
+	var b bytes.Buffer
+	if err := s.Write(&b); err != nil {
+		return fmt.Errorf("write %s: %w", path, err)
+	}
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return err
+	}
+	return os.WriteFile(path, b.Bytes(), 0o666)
+}
+
+func sameFile(a, b string) bool {
+	x, errA := os.Stat(a)
+	y, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(x, y)
+}

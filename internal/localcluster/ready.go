@@ -1,0 +1,102 @@
+package localcluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"dyno/engine"
+	"dyno/internal/exitcode"
+)
+
+var errForeignProcess = errors.New("another process responds on the admin port")
+
+const (
+	probeInterval  = 20 * time.Millisecond // between requests to /readyz
+	probeTimeout   = 5 * time.Second
+	probeBytesMax  = 4 << 10
+	reportInterval = 5 * time.Second // between progress messages
+	stallTimeout   = 2 * time.Minute // how long startup may continue without progress on any node
+)
+
+// awaitReady waits until every child serves, and reports progress to errs every reportInterval. It fails if a child
+// exits, or if no child makes progress for stallTimeout. There is no overall deadline, because the startup time depends
+// on how much of its log a node has to read.
+func (c *children) awaitReady(ctx context.Context, client *http.Client, clusterID string, errs io.Writer) error {
+	tick := time.NewTicker(probeInterval)
+	defer tick.Stop()
+	waiting := slices.Clone(c.list)
+	lastProgress, lastReport := time.Now(), time.Now()
+	for {
+		var last error
+		waiting = slices.DeleteFunc(waiting, func(k *child) bool {
+			err := k.probe(ctx, client, clusterID)
+			if p, ok := errors.AsType[startupProgress](err); ok && p != k.progress {
+				k.progress, lastProgress = p, time.Now()
+			}
+			last = cmp.Or(last, err)
+			return err == nil
+		})
+		if len(waiting) == 0 {
+			return nil
+		}
+		node := waiting[0].node
+		if time.Since(lastProgress) > stallTimeout {
+			return exitcode.Errorf(exitcode.Unavailable, "start node %d: no progress for %v (%w); see %s",
+				node.file.NodeID, stallTimeout, last, filepath.Join(node.dir, logName))
+		}
+		if time.Since(lastReport) > reportInterval {
+			lastReport = time.Now()
+			fmt.Fprintf(errs, "dyno: waiting for node %d: %v\n", node.file.NodeID, last)
+		}
+		select {
+		case k := <-c.deaths:
+			return k.exitError()
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-tick.C:
+		}
+	}
+}
+
+// startupProgress is the response of a node that is still starting. A change of the text counts as progress.
+type startupProgress string
+
+func (s startupProgress) Error() string { return string(s) }
+
+// probe returns nil if the node serves, and otherwise the reason why it does not. It checks the IDs in the response,
+// because another process may hold a port that the node failed to bind.
+func (k *child) probe(ctx context.Context, client *http.Client, clusterID string) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+k.node.file.Admin+"/readyz", nil)
+	if err != nil {
+		return err
+	}
+	resp, err := client.Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.Header.Get(engine.HeaderCluster) != clusterID ||
+		resp.Header.Get(engine.HeaderNode) != strconv.Itoa(int(k.node.file.NodeID)) {
+		return errForeignProcess
+	}
+	if resp.StatusCode == http.StatusOK {
+		return nil
+	}
+	b, err := io.ReadAll(io.LimitReader(resp.Body, probeBytesMax))
+	if err != nil {
+		return err
+	}
+	if strings.Contains(string(b), engine.CatchingUp) {
+		return nil // the node already serves clients, which is enough for a cluster that is starting
+	}
+	return startupProgress(strings.TrimSpace(string(b)))
+}

@@ -1,0 +1,120 @@
+package localcluster
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"runtime"
+	"strings"
+	"time"
+
+	"dyno/internal/exitcode"
+)
+
+const (
+	// RaftPortOffset and AdminPortOffset are added to the Kafka port of a node to get its other ports.
+	RaftPortOffset  = 100
+	AdminPortOffset = 200
+	// StopTimeout is how long the nodes may take to exit after SIGTERM before they are killed.
+	StopTimeout = 30 * time.Second
+
+	portMax  = 65535
+	nodesMax = 15 // the maximum number of voters in the metadata group
+)
+
+// Config holds the flags of `dyno up`.
+type Config struct {
+	Dir        string // the cluster directory
+	Nodes      int
+	KafkaPort  int    // the Kafka port of node 1; node i uses KafkaPort+i-1
+	ConfigFile string // if set, replaces the settings of every node
+	Transport  string // if set, overrides the transport of every node
+	Leases     bool   // format a new cluster with engine.Leases
+	JSON       bool   // print a JSON object instead of the bootstrap line
+}
+
+// Node describes a running node in the output of `dyno up --json`.
+type Node struct {
+	ID     int32  `json:"id"`
+	PID    int    `json:"pid"`
+	Kafka  string `json:"kafka"`
+	Raft   string `json:"raft"`
+	Admin  string `json:"admin"`
+	Config string `json:"config"`
+}
+
+// Run starts the cluster, prints its addresses to out once every node serves, and blocks until ctx is done or all nodes
+// have exited. It reports slow starts and exited nodes to errs. The running executable must be dyno. An error caused by
+// an invalid Config has the code exitcode.Usage.
+func Run(ctx context.Context, c Config, out, errs io.Writer) error {
+	if err := c.check(); err != nil {
+		return err
+	}
+	// The kernel kills the children when the thread that started them exits, so that thread must outlive them. See
+	// PR_SET_PDEATHSIG in prctl(2).
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	clusterID, nodes, err := c.prepare()
+	if err != nil {
+		return err
+	}
+	exe, err := os.Executable()
+	if err != nil {
+		return fmt.Errorf("find the dyno binary: %w", err)
+	}
+	procs := newChildren(len(nodes))
+	defer func() { _ = procs.stop() }() // the error that caused the early return takes precedence
+	for _, n := range nodes {
+		if err := procs.start(exe, n); err != nil {
+			return err
+		}
+	}
+	client := &http.Client{Timeout: probeTimeout}
+	defer client.CloseIdleConnections()
+	if err := procs.awaitReady(ctx, client, clusterID, errs); ctx.Err() != nil {
+		return procs.stop() // cancelled during startup
+	} else if err != nil {
+		return err
+	}
+	if err := c.printAddresses(out, procs.list); err != nil {
+		return err
+	}
+	return procs.watch(ctx, errs)
+}
+
+func (c *Config) check() error {
+	switch lastPort := portMax - AdminPortOffset - c.Nodes + 1; {
+	case c.Dir == "":
+		return exitcode.Errorf(exitcode.Usage, "up needs --data, the directory of the cluster")
+	case c.Nodes < 1:
+		return exitcode.Errorf(exitcode.Usage, "--nodes %d: want at least 1", c.Nodes)
+	case c.Nodes > nodesMax:
+		return exitcode.Errorf(exitcode.Usage, "--nodes %d: at most %d nodes are supported", c.Nodes, nodesMax)
+	case c.KafkaPort < 1 || c.KafkaPort > lastPort:
+		return exitcode.Errorf(exitcode.Usage, "--kafka-port %d: want 1 to %d, because the admin ports are %d higher",
+			c.KafkaPort, lastPort, AdminPortOffset)
+	}
+	return nil
+}
+
+func (c *Config) printAddresses(out io.Writer, list []*child) error {
+	var addrs []string
+	var nodes []Node
+	for _, k := range list {
+		f := &k.node.file
+		addrs = append(addrs, f.Kafka)
+		nodes = append(nodes, Node{f.NodeID, k.cmd.Process.Pid, f.Kafka, f.Raft, f.Admin, k.node.config})
+	}
+	bootstrap := strings.Join(addrs, ",")
+	if !c.JSON {
+		_, err := fmt.Fprintln(out, "bootstrap:", bootstrap)
+		return err
+	}
+	return json.NewEncoder(out).Encode(struct {
+		Bootstrap string `json:"bootstrap"`
+		Nodes     []Node `json:"nodes"`
+	}{bootstrap, nodes})
+}

@@ -1,0 +1,15 @@
+// Package nodeconfig reads and writes node.yaml, the configuration file of a node, and converts it to an engine.Config.
+// It does not open a node, and it does not apply defaults: an omitted key becomes the zero value, for which the engine
+// uses its default.
+//
+// The struct tags of File are the only list of the keys. The doc tags appear in `dyno serve --help` and in
+// docs/node.md.
+//
+// # Invariants
+//
+//   - Read returns the same File that Write stored, even if a string looks like a number or a YAML keyword.
+//   - Write replaces the file atomically, because a truncated file would prevent the node from restarting.
+//   - Every error about a configuration has the code exitcode.Usage. Read reports the line and column of a mistake.
+//
+// The package starts no goroutines.
+package nodeconfig

@@ -1,0 +1,267 @@
+package nodeconfig
+
+import (
+	"cmp"
+	"crypto/tls"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"dyno/bench/record"
+	"dyno/engine"
+	"dyno/engine/ids"
+	"dyno/engine/metadata"
+	"dyno/engine/variants"
+	"dyno/internal/exitcode"
+	"dyno/internal/textfile"
+	"dyno/wal"
+
+	"github.com/goccy/go-yaml"
+)
+
+// File is the configuration file of a node. An omitted key selects the default of engine.Config.
+type File struct {
+	NodeID    int32  `yaml:"node_id" doc:"node ID, from 1; must match the data directory"`
+	ClusterID string `yaml:"cluster_id,omitempty" doc:"cluster ID; must match the data directory"`
+	Data      string `yaml:"data" doc:"formatted data directory"`
+	Kafka     string `yaml:"kafka,omitempty" doc:"listen address for Kafka clients (default 127.0.0.1:9092)"`
+
+	AdvertisedKafka string `yaml:"advertised_kafka,omitempty" doc:"address that clients connect to (default: kafka)"`
+
+	Raft  string `yaml:"raft,omitempty" doc:"listen address for other nodes (default 127.0.0.1:9192)"`
+	Admin string `yaml:"admin,omitempty" doc:"listen address for HTTP (default 127.0.0.1:9292)"`
+	Rack  string `yaml:"rack,omitempty" doc:"the node's rack; replicas are spread over racks"`
+
+	Peers []Peer `yaml:"peers,omitempty"`
+
+	Transport string `yaml:"transport,omitempty" doc:"Raft transport, same on all nodes: tcp (default) or grpc"`
+	Timeouts  string `yaml:"timeouts,omitempty" doc:"same on all nodes: lan (default), or wan for several sites"`
+
+	PeerTLS TLS    `yaml:"peer_tls,omitempty"`
+	Gossip  Gossip `yaml:"gossip,omitempty"`
+	WAL     WAL    `yaml:"wal,omitempty"`
+	Limits  Limits `yaml:"limits,omitempty"`
+
+	Broker map[string]string `yaml:"broker,omitempty" doc:"Kafka broker configs, such as num.partitions: 3"`
+
+	Experiment Experiment `yaml:"experiment,omitempty"`
+}
+
+// Peer is one node of the cluster.
+type Peer struct {
+	Node int32  `yaml:"node" doc:"ID of a node; peers lists all nodes, including this node"`
+	Raft string `yaml:"raft" doc:"Raft address of that node, host:port"`
+}
+
+// TLS names the PEM files for mutual TLS between nodes. Set all three fields, or none for plaintext connections.
+type TLS struct {
+	CA   string `yaml:"ca,omitempty" doc:"PEM file of the CA that signed all node certificates; enables TLS"`
+	Cert string `yaml:"cert,omitempty" doc:"PEM file of this node's certificate"`
+	Key  string `yaml:"key,omitempty" doc:"PEM file of this node's private key"`
+}
+
+// config loads the files. Each end of a connection requires a certificate signed by the CA. Host names are not
+// verified, because nodes are identified by their IDs.
+func (t *TLS) config() (*tls.Config, error) {
+	if *t == (TLS{}) {
+		return nil, nil
+	}
+	if t.CA == "" || t.Cert == "" || t.Key == "" {
+		return nil, exitcode.Errorf(exitcode.Usage, "peer_tls needs ca, cert and key")
+	}
+	pool, err := textfile.Certificates(t.CA)
+	if err != nil {
+		return nil, exitcode.Errorf(exitcode.Usage, "peer_tls: %w", err)
+	}
+	pair, err := textfile.KeyPair(t.Cert, t.Key)
+	if err != nil {
+		return nil, exitcode.Errorf(exitcode.Usage, "peer_tls: %w", err)
+	}
+	return engine.MutualTLS(pair, pool), nil
+}
+
+// Experiment selects the deliberately slow code paths that experiments measure; see package variants.
+type Experiment struct {
+	OnlyToMeasure bool `yaml:"only_to_measure,omitempty" doc:"true permits the slow experiment settings"`
+
+	Lock   string `yaml:"lock,omitempty" doc:"request lock: read, read-writer, mutex, exclusive or partition"`
+	Batch  string `yaml:"batch,omitempty" doc:"proposal batching: single, timer or window"`
+	Poll   string `yaml:"poll,omitempty" doc:"10ms: workers poll for work (default: they wake when work arrives)"`
+	Sync   string `yaml:"sync,omitempty" doc:"each: sync the WAL separately for each entry"`
+	Nested bool   `yaml:"nested,omitempty" doc:"true: each entry also waits for a commit in the metadata group"`
+
+	SyncWait time.Duration `yaml:"sync_wait,omitempty" doc:"delay added to each WAL sync, at most 500ms"`
+}
+
+func (e *Experiment) config() variants.Config {
+	return variants.Config{
+		OnlyToMeasure: e.OnlyToMeasure, Lock: variants.Lock(e.Lock), Batch: variants.Batch(e.Batch),
+		Poll: variants.Poll(e.Poll), Sync: variants.Sync(e.Sync), Nested: e.Nested, SyncWait: e.SyncWait,
+	}
+}
+
+// Gossip sets the gossip intervals. Networks with a higher latency need longer intervals.
+type Gossip struct {
+	ProbeInterval time.Duration `yaml:"probe_interval,omitempty" doc:"time between liveness probes (default 1s)"`
+	NewsInterval  time.Duration `yaml:"news_interval,omitempty" doc:"time between gossip rounds (default 500ms)"`
+}
+
+// WAL configures the write-ahead log; see engine.WALConfig.
+type WAL struct {
+	SegmentBytes int64 `yaml:"segment_bytes,omitempty" doc:"size of a WAL segment (default 64 MiB)"`
+	BudgetBytes  int64 `yaml:"budget_bytes,omitempty" doc:"WAL size limit, doubled under long overload (default 4 GiB)"`
+
+	SpareSegments int   `yaml:"spare_segments,omitempty" doc:"number of preallocated segments (default 2)"`
+	TailBytes     int64 `yaml:"tail_bytes,omitempty" doc:"memory for caching the newest entries (default 128 MiB)"`
+
+	SharedBatchBytes int64 `yaml:"shared_batch_bytes,omitempty" doc:"smaller batches are copied out (default 12 KiB)"`
+
+	Space wal.Space `yaml:"space,omitempty" doc:"written: zero-fill new segments; allocated: do not (default auto)"`
+}
+
+// Limits bounds the resources of a node; see engine.Limits.
+type Limits struct {
+	RequestBytesMax int `yaml:"request_bytes_max,omitempty" doc:"largest client request (default 100 MiB)"`
+	ConnectionsMax  int `yaml:"connections_max,omitempty" doc:"limit on client connections (default 10000)"`
+
+	RetentionEvery time.Duration `yaml:"retention_every,omitempty" doc:"retention check interval (default 30s)"`
+	// CatchUp is a pointer because 0 means unlimited, while an omitted key selects the default.
+	CatchUp *int64 `yaml:"catch_up_bytes_per_second,omitempty" doc:"to lagging replicas; 0: no limit (default 256 MiB)"`
+}
+
+// catchUp converts CatchUp to the encoding of engine.Limits.CatchUpBytesPerSecond.
+func (l *Limits) catchUp() int64 {
+	switch n := l.CatchUp; {
+	case n == nil:
+		return 0
+	case *n == 0:
+		return engine.NoLimit
+	case *n < 0: // keep the value invalid, so that the engine does not mistake -1 for NoLimit
+		return *n + engine.NoLimit
+	default:
+		return *n
+	}
+}
+
+// Read reads and checks a configuration file. An error names the line and column of the mistake.
+func Read(name string) (File, error) {
+	var f File
+	raw, err := os.ReadFile(name)
+	if err != nil {
+		return f, exitcode.Errorf(exitcode.Usage, "read configuration: %w", err)
+	}
+	doc, err := textfile.Parse(name, raw)
+	if err == nil {
+		err = checkTopLevel(doc)
+	}
+	if err == nil {
+		err = doc.Decode(&f)
+	}
+	if err == nil {
+		err = f.check(doc)
+	}
+	return f, exitcode.Wrap(exitcode.Usage, err)
+}
+
+// brokerConfigs returns the keys that the broker section accepts.
+func brokerConfigs() (names []string) {
+	for _, k := range metadata.BrokerKeys() {
+		names = append(names, k.Name)
+	}
+	return names
+}
+
+// checkTopLevel rejects broker configs at the top level of the file, where Kafka's server.properties has them.
+func checkTopLevel(doc *textfile.Document) error {
+	for _, key := range doc.Keys() {
+		if slices.Contains(brokerConfigs(), key) {
+			return doc.Errorf(key, "%s belongs in the broker section", key)
+		}
+	}
+	return nil
+}
+
+// check rejects values that the engine would also reject. Unlike the engine, check can report the line.
+func (f *File) check(doc *textfile.Document) error {
+	if t := f.PeerTLS; slices.Contains(doc.Keys(), "peer_tls") && (t.CA == "" || t.Cert == "" || t.Key == "") {
+		return doc.Errorf("peer_tls", "peer_tls needs ca, cert and key; omit peer_tls to connect without TLS")
+	}
+	if err := engine.PeerTransport(f.Transport).Check(); err != nil {
+		return doc.Errorf("transport", "%w", err)
+	}
+	if err := engine.Timeouts(f.Timeouts).Check(); err != nil {
+		return doc.Errorf("timeouts", "%w", err)
+	}
+	for _, key := range slices.Sorted(maps.Keys(f.Broker)) {
+		if known := brokerConfigs(); !slices.Contains(known, key) {
+			if near := textfile.Nearest(key, known); near != "" {
+				return doc.Errorf("broker."+key, "unknown key %q: did you mean %s?", key, near)
+			}
+		}
+		if err := metadata.CheckStatic(map[string]string{key: f.Broker[key]}); err != nil {
+			return doc.Errorf("broker."+key, "%w", err)
+		}
+	}
+	return nil
+}
+
+// Write stores f atomically in the named file.
+func (f *File) Write(name string) error {
+	b, err := yaml.Marshal(f)
+	if err != nil {
+		return fmt.Errorf("write %s: %w", name, err)
+	}
+	return record.WriteWhole(name, b)
+}
+
+// EngineConfig converts f to the configuration of the engine. It loads the files that peer_tls names.
+func (f *File) EngineConfig() (engine.Config, error) {
+	secure, err := f.PeerTLS.config()
+	if err != nil {
+		return engine.Config{}, err
+	}
+	var peers []engine.Peer
+	for _, p := range f.Peers {
+		peers = append(peers, engine.Peer{Node: ids.NodeID(p.Node), Raft: p.Raft})
+	}
+	return engine.Config{
+		Experiment: f.Experiment.config(), Timeouts: engine.Timeouts(f.Timeouts),
+		Peers: peers, PeerTransport: engine.PeerTransport(f.Transport), PeerTLS: secure,
+		DataDir: f.Data, NodeID: ids.NodeID(f.NodeID), ClusterID: f.ClusterID,
+		KafkaAddr: f.Kafka, RaftAddr: f.Raft, AdminAddr: f.Admin, AdvertisedKafka: f.AdvertisedKafka, Rack: f.Rack,
+		Gossip: engine.GossipConfig{ProbeInterval: f.Gossip.ProbeInterval, NewsInterval: f.Gossip.NewsInterval},
+		WAL: engine.WALConfig{
+			SegmentBytes: f.WAL.SegmentBytes, BudgetBytes: f.WAL.BudgetBytes,
+			SpareSegments: f.WAL.SpareSegments, Space: f.WAL.Space, TailBytes: f.WAL.TailBytes,
+			SharedBatchBytes: f.WAL.SharedBatchBytes,
+		},
+		Limits: engine.Limits{
+			RequestBytesMax: f.Limits.RequestBytesMax, ConnectionsMax: f.Limits.ConnectionsMax,
+			RetentionEvery: f.Limits.RetentionEvery, CatchUpBytesPerSecond: f.Limits.catchUp(),
+		},
+		Broker: f.Broker,
+	}, nil
+}
+
+// Validate checks the TLS files, the transport and the experiment settings without starting a node.
+func (f *File) Validate() error {
+	c, err := f.EngineConfig()
+	return exitcode.Wrap(exitcode.Usage, cmp.Or(err, c.PeerTransport.Check(), c.Experiment.Check()))
+}
+
+// ParsePeers parses the value of --peers, which has the form 1@host:port,2@host:port,…
+func ParsePeers(s string) (peers []Peer, err error) {
+	for p := range strings.SplitSeq(s, ",") {
+		id, addr, ok := strings.Cut(p, "@")
+		n, err := strconv.ParseInt(id, 10, 32)
+		if !ok || err != nil || n < 1 || !strings.Contains(addr, ":") {
+			return nil, exitcode.Errorf(exitcode.Usage, "--peers %q: want 1@host:port,2@host:port,…", p)
+		}
+		peers = append(peers, Peer{Node: int32(n), Raft: addr})
+	}
+	return peers, nil
+}
