@@ -10,6 +10,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"io/fs"
 	"os"
 	"path"
@@ -29,7 +30,7 @@ var raftpbIn = []string{"engine/replica", "engine/multiraft", "engine/transport"
 
 // judging is what turns measurements into statements: the same measurements and
 // seed always give the same statement.
-var judging = []string{"bench/stats", "bench/gate", "bench/internal/ratesearch/maxrate"}
+var judging = []string{"bench/stats", "bench/gate", "bench/internal/ratesearch/maxrate", "internal/timeseries"}
 
 // clocks are what of package time looks at the time or lets it pass.
 var clocks = []string{"Now", "Since", "Until", "After", "AfterFunc", "Tick", "NewTimer", "NewTicker", "Sleep"}
@@ -198,10 +199,6 @@ type rule struct {
 
 var rules = []rule{
 	{
-		why:   "tests wait for events or use testing/synctest",
-		where: func(s *source) bool { return s.test },
-		calls: func(pkg, name string) bool { return pkg == "time" && name == "Sleep" },
-	}, {
 		why:   "core code gets time and chance as arguments, and starts or touches nothing",
 		where: func(s *source) bool { return !s.test && slices.Contains(core, s.dir) },
 		calls: func(pkg, name string) bool {
@@ -280,6 +277,58 @@ func (r *rule) check(t *testing.T, tr *tree, s *source) {
 		}
 		return true
 	})
+}
+
+// emulatesLatency lists the test files with a fake broker that takes real time to answer. The delay is the input of
+// those tests, and not a wait for a result.
+var emulatesLatency = []string{"loadgen/run_test.go", labtest + "/brokers.go"}
+
+// A test waits for an event instead of sleeping. Sleeping is allowed only on the virtual clock of testing/synctest.
+func TestNoSleeps(t *testing.T) {
+	tr := load(t)
+	for _, s := range tr.files {
+		virtual := slices.ContainsFunc(s.file.Imports, func(i *ast.ImportSpec) bool {
+			return imported(i) == "testing/synctest"
+		})
+		if !s.test || virtual || slices.Contains(emulatesLatency, s.name) {
+			continue
+		}
+		for _, pos := range sleeps(s.file) {
+			t.Errorf("%s: tests do not sleep: wait for an event, or use testing/synctest", tr.at(pos))
+		}
+	}
+}
+
+// sleeps returns the calls of time.Sleep, and the receives from time.After that are not a case of a select.
+func sleeps(f *ast.File) (found []token.Pos) {
+	cases := map[ast.Stmt]bool{}
+	ast.Inspect(f, func(n ast.Node) bool {
+		switch n := n.(type) {
+		case *ast.CommClause:
+			cases[n.Comm] = true
+		case *ast.ExprStmt:
+			if text := types.ExprString(n.X); strings.HasPrefix(text, "<-time.After(") && !cases[n] {
+				found = append(found, n.Pos())
+			}
+		case *ast.SelectorExpr:
+			if types.ExprString(n) == "time.Sleep" {
+				found = append(found, n.Pos())
+			}
+		}
+		return true
+	})
+	return found
+}
+
+func TestSleepsAreFound(t *testing.T) {
+	const text = "package p; func f() { time.Sleep(1); <-time.After(1); select { case <-c: case <-time.After(1): } }"
+	f, err := parser.ParseFile(token.NewFileSet(), "", text, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if found := sleeps(f); len(found) != 2 {
+		t.Errorf("found %d sleeps, want 2", len(found))
+	}
 }
 
 func importName(i *ast.ImportSpec, p string) string {
