@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"dyno/bench"
 	"dyno/bench/counters"
 )
 
@@ -115,19 +116,14 @@ func TestGoroutinesAreDocumented(t *testing.T) {
 }
 
 var (
-	stepRow     = regexp.MustCompile(`(?m)^\| ([1-9]) \|.*\| ([^|]*) \|$`)
-	quoted      = regexp.MustCompile("`([a-z-]+)`")
-	experiments = regexp.MustCompile(`for name in ([a-z -]+); do`)
+	stepRow = regexp.MustCompile(`(?m)^\| ([1-9]) \|.*\| ([^|]*) \|$`)
+	quoted  = regexp.MustCompile("`([a-z-]+)`")
 )
 
 // TestStepsAreMeasured: each step of a produced record names an experiment or a counter of
 // the gate that measures it, and one that exists.
 func TestStepsAreMeasured(t *testing.T) {
-	m := experiments.FindStringSubmatch(read(t, "Makefile"))
-	if m == nil {
-		t.Fatal("Makefile: no list of the experiments")
-	}
-	known := strings.Fields(m[1])
+	known := bench.Experiments()
 	for _, c := range counters.Metrics() {
 		known = append(known, c.Name)
 	}

@@ -11,7 +11,7 @@
 //	running blocks, and their ledger     paired
 //	the workload of one run              internal/benchmark/macro.go (three brokers), micro (one broker)
 //	the phase past the WAL budget        internal/benchmark/pastbudget.go
-//	the verdict                          gate/decidetimes.go
+//	the verdict                          gate/decide_timing.go
 //	the result files                     internal/compare/result.go, internal/conclusion/verdict.go
 //	the functions that caused a FAIL     internal/compare/attribute.go, attribute
 //	the commit that caused a FAIL        bisect
@@ -21,7 +21,7 @@
 //
 // Other topics:
 //
-//	exact counters                 counters/replay; their verdict is in gate/decidecounters.go
+//	exact counters                 counters/replay; their verdict is in gate/decide_counters.go
 //	faults that test the gate      internal/compare/mutants.go, and the mutants_* files of each package
 //	history of main, gate trials   internal/history
 //	experiments                    internal/experiments, one file each

@@ -54,10 +54,14 @@ func TestMakeBuildTellsTheCommit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	script, err := os.ReadFile(filepath.Join("..", "..", "packaging", "build.sh"))
+	if err != nil {
+		t.Fatal(err)
+	}
 	t.Setenv("GOFLAGS", "-buildvcs=auto")
 	repo := filepath.Join(t.TempDir(), "a clone")
 	if err := os.CopyFS(repo, fstest.MapFS{
-		"Makefile": {Data: makefile}, ".gitignore": {Data: []byte("/bin/\n")},
+		"Makefile": {Data: makefile}, "packaging/build.sh": {Data: script}, ".gitignore": {Data: []byte("/bin/\n")},
 		"go.mod":           {Data: []byte("module dyno\n\ngo 1.26\n")},
 		"cmd/dyno/main.go": {Data: []byte("package main\n\nfunc main() {}\n")},
 	}); err != nil {

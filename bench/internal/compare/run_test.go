@@ -199,7 +199,7 @@ func TestHowComparisonsEnd(t *testing.T) {
 	}{
 		// If a benchmark runs one side's program for the other side, the check of the running executables detects it.
 		"swapped programs": {func(l *labtest.ToyBenchmark) { l.Swapped = true }, paired.ErrHarness, "",
-			"labels are wrong"},
+			"but order"},
 		"a full disk": {func(l *labtest.ToyBenchmark) {
 			l.Fault = func(int, paired.Turn, *paired.Outcome) error {
 				return fmt.Errorf("%w: the disk filled up during the run", process.ErrNoSpace)

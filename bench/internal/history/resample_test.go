@@ -86,7 +86,7 @@ func TestResample(t *testing.T) {
 		worse map[string]float64
 		want  gate.Verdict
 		word  string
-	}{{nil, gate.Pass, "bounded"}, {map[string]float64{"consume_cpu_s_per_million": 0.05}, gate.Fail, "consume_cpu"},
+	}{{nil, gate.Pass, "within its bound"}, {map[string]float64{"consume_cpu_s_per_million": 0.05}, gate.Fail, "consume_cpu"},
 		{map[string]float64{"records_per_s": 0.05}, gate.Fail, "records_per_s"}} {
 		if d, err := resample(blocks, rule, c.worse, 1); err != nil || d.Verdict != c.want || !strings.Contains(d.Reason, c.word) {
 			t.Errorf("worse by %v: %+v, %v, want %s", c.worse, d, err, c.want)
