@@ -1,5 +1,5 @@
-# The Debian package, as nfpm makes it for package.sh in a directory that has bin, share and
-# this folder as packaged.
+# The nfpm configuration for the Debian package. package.sh runs nfpm in a directory that contains bin, share, and a
+# copy of this directory named packaged.
 name: dyno
 arch: ${ARCH}
 version: ${VERSION}
@@ -8,10 +8,11 @@ section: net
 priority: optional
 maintainer: ${MAINTAINER}
 description: |
-  Kafka-compatible log broker, and load generator for any
-  dyno is a broker that speaks the Kafka protocol and syncs each record to the
-  disks of a majority, and a test stand: it loads any Kafka-protocol cluster,
-  checks every record that it wrote, and compares the speed of commits.
+  Kafka-compatible log broker and load generator
+  dyno is a broker that implements the Kafka protocol and syncs each record to
+  disk on a majority of the replicas. It is also a benchmark tool: it generates
+  load for any Kafka-compatible cluster, verifies every record that it wrote,
+  and compares the performance of Git commits.
 depends: [adduser]
 suggests: [kcat]
 contents:

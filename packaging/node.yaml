@@ -1,15 +1,15 @@
-# The node that dyno.service runs; `man dyno-serve` lists all keys. After a change:
-# systemctl restart dyno
+# Configuration of the node that dyno.service runs. `man dyno-serve` lists all keys.
+# To apply a change, run: systemctl restart dyno
 
 data: /var/lib/dyno/node
 
-# Clients and other nodes reach this machine alone until an address of its network stands here.
-# Kafka's port has no password, nor have the other two: keep them in a private network.
+# These addresses accept local connections only. To accept remote clients and other nodes, use a network address of
+# this machine. None of the three ports has authentication, so keep them on a private network.
 kafka: 127.0.0.1:9092
 raft: 127.0.0.1:9192
 admin: 127.0.0.1:9292
 
-# All nodes of a cluster, the same list on each. Without it the node is a cluster of its own.
+# All nodes of the cluster. Use the same list on every node. Without peers, the node is a single-node cluster.
 # peers:
 #   - {node: 1, raft: 10.0.0.1:9192}
 #   - {node: 2, raft: 10.0.0.2:9192}

@@ -1,7 +1,7 @@
 #!/bin/sh
-# Makes archives and Debian packages of the commit checked out, below bin/package: `make package`.
-# The same commit, tags and Go give the same bytes. TARGETS may name fewer platforms, MAINTAINER
-# another "Name <address>" than the committer's.
+# Builds the archives and Debian packages of the current commit in bin/package. `make package` runs this script.
+# The output is reproducible for the same commit, tags and Go version. TARGETS selects the platforms. MAINTAINER
+# ("Name <address>") overrides the package maintainer, which defaults to the committer.
 set -eu
 umask 022
 cd "$(dirname "$0")/.."
@@ -14,11 +14,11 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
 if [ "$(uname -s)" != Linux ]; then
-	echo "packages are made on Linux: it runs the program to make its man pages" >&2
+	echo "packaging requires Linux, because it runs the Linux binary to generate the man pages" >&2
 	exit 1
 fi
 
-# Changes that are not committed stay out, and Go finds the commit and its tag.
+# Build from a fresh clone, so that uncommitted changes are excluded and Go can read the commit and its tag.
 commit=$(git rev-parse --verify HEAD)
 git clone --quiet --shared --no-checkout . "$work/source"
 git -C "$work/source" checkout --quiet --detach "$commit"
@@ -33,7 +33,7 @@ build() { # OS ARCH
 
 archive() { # OS ARCH
 	name=dyno-$version-$1-$2
-	# No folders: unpacked over /usr/local they would give it their owner and mode.
+	# Omit directory entries: extracting them into /usr/local would change the owner and mode of existing directories.
 	(cd "$work/$1-$2" && find . ! -type d) | LC_ALL=C sort >"$work/files"
 	tar --create --file="$work/archive.tar" --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner --no-recursion \
 		--transform="s,^\.,$name," --directory="$work/$1-$2" --files-from="$work/files"
@@ -80,7 +80,7 @@ for target in $targets; do
 	cp -R share "$os-$arch"
 	if [ "$os" = linux ]; then
 		debian "$arch"
-	else # the commands that need no broker, and their pages
+	else # macOS has only the commands that need no broker, so delete the other man pages
 		find "$os-$arch/share/man" -type f ! -name dyno-load.1 ! -name dyno-report.1 ! -name dyno-version.1 -delete
 	fi
 	archive "$os" "$arch"

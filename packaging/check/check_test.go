@@ -1,5 +1,5 @@
-// Package check reads the files for Kubernetes and Prometheus as those do. It is a module of its own:
-// dyno needs none of what it imports.
+// Package check validates the Kubernetes manifest and the Prometheus rules with those projects' own types and parsers.
+// It is a separate module so that dyno does not depend on them.
 package check
 
 import (
@@ -30,7 +30,8 @@ func read(t *testing.T, name string) []byte {
 	return b
 }
 
-// TestKubernetes: every key is one that Kubernetes knows, and what has to agree does.
+// TestKubernetes checks that the manifest has no unknown keys, and that its selectors, probes and limits are
+// consistent.
 func TestKubernetes(t *testing.T) {
 	var (
 		service corev1.Service
@@ -39,7 +40,8 @@ func TestKubernetes(t *testing.T) {
 		budget  policyv1.PodDisruptionBudget
 		set     appsv1.StatefulSet
 	)
-	kinds := map[string]any{"Service": &service, "ConfigMap": &config, "NetworkPolicy": &network, "PodDisruptionBudget": &budget, "StatefulSet": &set}
+	kinds := map[string]any{"Service": &service, "ConfigMap": &config, "NetworkPolicy": &network,
+		"PodDisruptionBudget": &budget, "StatefulSet": &set}
 	for _, doc := range bytes.Split(read(t, "packaging/kubernetes/dyno.yaml"), []byte("\n---\n")) {
 		var head struct{ Kind string }
 		if err := yaml.Unmarshal(doc, &head); err != nil {
@@ -47,7 +49,7 @@ func TestKubernetes(t *testing.T) {
 		}
 		into := kinds[head.Kind]
 		if into == nil {
-			t.Fatalf("kind %q is unknown, or comes twice", head.Kind)
+			t.Fatalf("kind %q is unknown or appears twice", head.Kind)
 		}
 		if err := yaml.UnmarshalStrict(doc, into); err != nil {
 			t.Errorf("%s: %v", head.Kind, err)
@@ -61,32 +63,38 @@ func TestKubernetes(t *testing.T) {
 		"network policy": network.Spec.PodSelector.MatchLabels["app"], "set": set.Spec.Selector.MatchLabels["app"],
 	} {
 		if got != labels || got == "" {
-			t.Errorf("the %s selects %q, the pods are %q", what, got, labels)
+			t.Errorf("the %s selects %q, but the pods are labelled %q", what, got, labels)
 		}
 	}
-	if !service.Spec.PublishNotReadyAddresses || set.Spec.PodManagementPolicy != appsv1.ParallelPodManagement || set.Spec.ServiceName != service.Name {
-		t.Error("a cold start would wait for itself")
+	if !service.Spec.PublishNotReadyAddresses || set.Spec.PodManagementPolicy != appsv1.ParallelPodManagement ||
+		set.Spec.ServiceName != service.Name {
+		t.Error("a cold start would deadlock: pods must start in parallel and resolve each other before they are ready")
 	}
 	unit := regexp.MustCompile(`(?m)^TimeoutStopSec=(\d+)$`).FindSubmatch(read(t, "packaging/dyno.service"))
-	if limit, err := strconv.ParseInt(string(unit[1]), 10, 64); err != nil || *pod.Spec.TerminationGracePeriodSeconds <= limit {
-		t.Errorf("a broker has %d s to stop, and may need %d: %v", *pod.Spec.TerminationGracePeriodSeconds, limit, err)
+	if limit, err := strconv.ParseInt(string(unit[1]), 10, 64); err != nil ||
+		*pod.Spec.TerminationGracePeriodSeconds <= limit {
+		t.Errorf("the grace period is %d s, but a broker may need %d s to stop: %v",
+			*pod.Spec.TerminationGracePeriodSeconds, limit, err)
 	}
-	for what, probe := range map[string]*corev1.Probe{"/healthz": pod.Spec.Containers[0].LivenessProbe, "/readyz": pod.Spec.Containers[0].ReadinessProbe} {
+	for what, probe := range map[string]*corev1.Probe{"/healthz": pod.Spec.Containers[0].LivenessProbe,
+		"/readyz": pod.Spec.Containers[0].ReadinessProbe} {
 		if probe == nil || probe.HTTPGet == nil || probe.HTTPGet.Path != what {
-			t.Errorf("no probe of %s: %+v", what, probe)
+			t.Errorf("no probe for %s: %+v", what, probe)
 		}
 	}
 	if most := budget.Spec.MaxUnavailable; most == nil || 2*most.IntValue() >= int(*set.Spec.Replicas) {
-		t.Errorf("%v of %d brokers may be away at once", most, *set.Spec.Replicas)
+		t.Errorf("%v of %d brokers may be unavailable at once, want a minority", most, *set.Spec.Replicas)
 	}
 	if config.Data["node.yaml"] == "" {
-		t.Error("no node.yaml")
+		t.Error("the ConfigMap has no node.yaml")
 	}
 }
 
-// TestAlerts: Prometheus takes the rules, each metric is one of dyno's, and each alert is in the runbook.
+// TestAlerts checks that Prometheus accepts the rules, that dyno exports every metric they use, and that the runbook
+// covers every alert.
 func TestAlerts(t *testing.T) {
-	groups, errs := rulefmt.Parse(read(t, "packaging/prometheus/dyno.rules.yaml"), false, model.UTF8Validation, parser.NewParser(parser.Options{}), slog.New(slog.DiscardHandler))
+	groups, errs := rulefmt.Parse(read(t, "packaging/prometheus/dyno.rules.yaml"), false, model.UTF8Validation,
+		parser.NewParser(parser.Options{}), slog.New(slog.DiscardHandler))
 	if len(errs) > 0 {
 		t.Fatal(errs)
 	}
@@ -99,7 +107,7 @@ func TestAlerts(t *testing.T) {
 			}
 		}
 		if !strings.Contains(runbook, "`"+rule.Alert+"`") {
-			t.Errorf("docs/runbook.md does not say what to do on %s", rule.Alert)
+			t.Errorf("docs/runbook.md has no entry for %s", rule.Alert)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-# The image that dyno.yaml runs: make package, then
+# The image for dyno.yaml. To build it, run make package, then:
 # docker build -t dyno -f packaging/kubernetes/Dockerfile bin/package
 FROM debian:bookworm-slim
 ARG TARGETARCH=amd64

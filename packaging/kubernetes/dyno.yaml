@@ -1,14 +1,23 @@
-# Three brokers, one to a machine, each with a disk of its own:
+# Runs three brokers, each on a separate machine with its own volume:
 #
 #   kubectl apply -n NAMESPACE -f dyno.yaml
 #
-# Clients in that namespace connect to dyno:9092. For all that follows:
+# Clients in that namespace connect to dyno:9092. Pod dyno-N has the node id N+1. The steps below use this function:
 #
 #   dyno() { kubectl exec -n NAMESPACE dyno-0 -- dyno "$@" --admin dyno-0.dyno:9292; }
 #
-# To add a broker: dyno cluster add-node --node 4, then kubectl scale statefulset dyno --replicas 4. To remove it:
-# dyno cluster remove-node --node 4, scale down, and delete the claim data-dyno-3. Where dyno-2 has lost its disk: write
-# 3 into lost below and apply it, delete the claim data-dyno-2 and the pod, and then take the 3 out again.
+# To add a broker:
+#   1. dyno cluster add-node --node 4
+#   2. kubectl scale statefulset dyno --replicas 4
+#
+# To remove that broker:
+#   1. dyno cluster remove-node --node 4
+#   2. Scale the StatefulSet down, and delete the volume claim data-dyno-3.
+#
+# If pod dyno-2 (node 3) has lost its disk:
+#   1. Set lost to "3" in the ConfigMap below, and apply this file.
+#   2. Delete the volume claim data-dyno-2 and the pod.
+#   3. After the pod has been recreated, clear lost and apply this file again.
 apiVersion: v1
 kind: Service
 metadata:
@@ -16,7 +25,7 @@ metadata:
   labels: {app: dyno}
 spec:
   clusterIP: None
-  # Brokers find each other before they are ready: none is before a majority runs.
+  # Brokers must resolve each other before they are ready, because readiness requires a running majority.
   publishNotReadyAddresses: true
   selector: {app: dyno}
   ports:
@@ -36,8 +45,8 @@ data:
       default.replication.factor: 3
   lost: ""
 ---
-# Neither Kafka's port nor the others have a password. Other brokers alone reach the one for peers; add
-# what scrapes metrics to the last rule.
+# None of the ports has authentication, so only other brokers may connect to the Raft and admin ports. Add your metrics
+# scraper to the last rule.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -53,7 +62,7 @@ spec:
     - ports: [{port: 9192}, {port: 9292}]
       from: [{podSelector: {matchLabels: {app: dyno}}}]
 ---
-# A majority stays while machines are drained.
+# Keeps a majority of the brokers running while machines are drained.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -72,7 +81,7 @@ metadata:
 spec:
   serviceName: dyno
   replicas: 3
-  # One after the other would wait for ever: the first is ready once a majority runs.
+  # Starting the pods in order would deadlock, because the first pod is not ready until a majority is running.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app: dyno}
@@ -80,7 +89,7 @@ spec:
     metadata:
       labels: {app: dyno}
     spec:
-      # More than a broker needs to hand over what it leads, and to close its log.
+      # Longer than a broker needs to transfer its leaderships and close its WAL.
       terminationGracePeriodSeconds: 120
       automountServiceAccountToken: false
       securityContext:
@@ -119,7 +128,7 @@ spec:
             - {name: kafka, containerPort: 9092}
             - {name: raft, containerPort: 9192}
             - {name: admin, containerPort: 9292}
-          # A start reads the log: seconds, or minutes with a large one. /healthz answers meanwhile.
+          # Startup reads the WAL, which takes seconds, or minutes if it is large. /healthz responds during that time.
           livenessProbe:
             httpGet: {path: /healthz, port: admin}
             initialDelaySeconds: 10
