@@ -1,9 +1,9 @@
-# The gate on a pull request: exact counters, then the time that parts of one process take
-# (--micro) against the merge base. Its Markdown goes into the job's summary
-# and a comment, everything that was measured into an artifact.
+# Runs the performance gate on a pull request. The gate first checks the exact counters, then compares single-process
+# micro benchmarks (--micro) with the merge base. The Markdown report goes into the job summary and a pull request
+# comment. All measurements are uploaded as an artifact.
 #
-# The check fails if a counter rose, if the commit is slower, or if the gate could not run.
-# docs/gate.md says how far to trust it, and how to be warned of slower commits only.
+# The check fails if a counter increased, if the commit is slower, or if the gate could not run. docs/gate.md describes
+# how reliable the gate is, and how to make a slower commit a warning instead of a failure.
 name: perf
 
 on:
@@ -11,7 +11,7 @@ on:
 
 permissions:
   contents: read
-  pull-requests: write # the comment; a fork's token cannot, and has the summary
+  pull-requests: write # for the comment; pull requests from forks cannot write and get only the job summary
 
 concurrency:
   group: perf-${{ github.event.pull_request.number }}
@@ -25,22 +25,22 @@ jobs:
       - uses: actions/checkout@v7
         with:
           ref: ${{ github.event.pull_request.head.sha }}
-          fetch-depth: 0 # the merge base is built, too
+          fetch-depth: 0 # the gate also builds the merge base
 
       - uses: actions/setup-go@v7
         with:
-          go-version: "1.26.8" # the baseline's: allocations are compared within one version only
+          go-version: "1.26.8" # must match the baseline: allocations are compared only within one Go version
 
       - name: gate
         id: gate
         env:
           TARGET: ${{ github.event.pull_request.base.sha }}
         run: |
-          base=$(git merge-base "$TARGET" HEAD) || true # where there is none, the gate says so
+          base=$(git merge-base "$TARGET" HEAD) || true # the gate reports a missing merge base
           make build BASE="$base"
           code=0
-          # Not `make gate`: make ends with 2 whatever the verdict is. --micro needs 2 GiB of
-          # disk, three brokers under load 21.
+          # Do not use `make gate`: make exits with 2 for every failing verdict. --micro needs 2 GiB of disk space,
+          # whereas three brokers under load need 21 GiB.
           bin/dyno gate --base "$base" --micro || code=$?
           echo "code=$code" >> "$GITHUB_OUTPUT"
 
@@ -49,7 +49,7 @@ jobs:
         env:
           CODE: ${{ steps.gate.outputs.code }}
         run: |
-          # No code: the gate did not even begin, and what lies there is of an earlier job.
+          # An empty CODE means that the gate never started, so any result files are left over from an earlier job.
           for part in ${CODE:+results/local/gate-x/summary.md results/local/summary.md}; do
             if [ -f "$part" ]; then
               cat "$part"
@@ -58,7 +58,7 @@ jobs:
           done > perf.md
           case "$CODE" in
             [0-3]) ;;
-            *) echo "The gate could not run to its end: its step says why." >> perf.md ;;
+            *) echo "The gate could not run to its end. See the log of the gate step." >> perf.md ;;
           esac
           cat perf.md >> "$GITHUB_STEP_SUMMARY"
 
@@ -68,7 +68,7 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
           PR: ${{ github.event.pull_request.number }}
-          MARK: "<!-- dyno perf -->" # tells this comment from those of other workflows
+          MARK: "<!-- dyno perf -->" # distinguishes this comment from the comments of other workflows
         run: |
           { echo "$MARK"; cat perf.md; } > comment.md
           comments="repos/$GITHUB_REPOSITORY/issues"
@@ -79,7 +79,7 @@ jobs:
             gh pr comment "$PR" --body-file comment.md
           fi
 
-      - name: everything that was measured
+      - name: upload measurements
         if: always()
         uses: actions/upload-artifact@v7
         with:
@@ -87,21 +87,22 @@ jobs:
           path: |
             results/local
             profiles/local
-          include-hidden-files: true # the ledger of a comparison that was cut off
+          include-hidden-files: true # includes the ledger of an interrupted comparison
           if-no-files-found: ignore
 
       - name: verdict
         env:
           CODE: ${{ steps.gate.outputs.code }}
         run: |
-          slower=1 # 0: a commit that is slower gets a warning, and passes
+          slower=1 # set to 0 to let a slower commit pass with a warning
           check=time
-          [ -f results/local/verdict.json ] || check=counters # the time writes it, and is measured only where counters pass
+          # The timing comparison writes verdict.json, and runs only if the counters pass.
+          [ -f results/local/verdict.json ] || check=counters
           case "$CODE $check" in
             "0 "*) ;;
-            [123]" counters") echo "::error title=perf counters::the work for a record: see the summary"; exit 1 ;;
-            "1 time") echo "::error title=perf FAIL::slower: the summary names the functions"; exit "$slower" ;;
-            "2 time") echo "::warning title=perf INCONCLUSIVE::neither slower nor cleared within the blocks of the rule" ;;
-            "3 time") echo "::warning title=perf UNMEASURABLE::the clock was set, or runs said nothing: run it again" ;;
-            *) echo "::error title=perf infrastructure::the gate could not run (exit code $CODE): see its step"; exit 1 ;;
+            [123]" counters") echo "::error title=perf counters::the counters of work per record did not pass: see the summary"; exit 1 ;;
+            "1 time") echo "::error title=perf FAIL::slower than the merge base: the summary lists the functions"; exit "$slower" ;;
+            "2 time") echo "::warning title=perf INCONCLUSIVE::a slowdown was neither confirmed nor ruled out within the block limit" ;;
+            "3 time") echo "::warning title=perf UNMEASURABLE::the system clock was changed, or too many runs were invalid: rerun the job" ;;
+            *) echo "::error title=perf infrastructure::the gate could not run (exit code $CODE): see the gate step"; exit 1 ;;
           esac

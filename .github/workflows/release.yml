@@ -1,5 +1,5 @@
-# A tag such as v1.2.3 makes a draft of a release with the archives, the Debian packages and
-# their checksums. Its owner looks at it and publishes it.
+# Pushing a tag such as v1.2.3 creates a draft release with the archives, the Debian packages and their checksums.
+# The repository owner reviews the draft and publishes it.
 name: release
 
 on:
@@ -7,7 +7,7 @@ on:
     tags: ["v*"]
 
 permissions:
-  contents: write # the release
+  contents: write # to create the release
 
 jobs:
   release:
@@ -16,24 +16,24 @@ jobs:
     steps:
       - uses: actions/checkout@v7
         with:
-          fetch-depth: 0 # the program's version comes from its commit and tags
+          fetch-depth: 0 # Go derives the version from the commit and its tags
 
       - uses: actions/setup-go@v7
         with:
-          go-version: "1.26.8" # other versions make other bytes
+          go-version: "1.26.8" # pinned, because the build is reproducible only with the same Go version
 
       - name: package
         env:
           MAINTAINER: ${{ github.repository_owner }} <${{ github.repository_owner }}@users.noreply.github.com>
         run: make package
 
-      - name: the package works and has the tag's version
+      - name: check that the package installs and reports the tag's version
         run: |
           sudo apt-get install --yes ./bin/package/dyno_*_amd64.deb
           dyno --version
           case "$(dyno --version)" in
             "dyno $GITHUB_REF_NAME, "*) ;;
-            *) echo "::error::Go takes no version from the tag $GITHUB_REF_NAME: it must be vMAJOR.MINOR.PATCH, with a major of 0 or 1"; exit 1 ;;
+            *) echo "::error::Go cannot derive a version from the tag $GITHUB_REF_NAME: use vMAJOR.MINOR.PATCH with a major version of 0 or 1"; exit 1 ;;
           esac
 
       - name: draft
