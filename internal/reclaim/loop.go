@@ -13,7 +13,7 @@ import (
 	"dyno/wal"
 )
 
-// Node is what a Loop needs from its node to handle a failed round.
+// Node is the interface that a Loop uses to handle a failed round.
 type Node interface {
 	// HasRoom reports whether the disk has room for another WAL segment.
 	HasRoom() bool
@@ -41,7 +41,9 @@ type Loop struct {
 	cancel    context.CancelFunc
 	done      chan struct{} // closed by run
 
-	failedWithRoom int // rounds in which files stayed failed although the disk had room; owner: run
+	// failedWithRoom counts the rounds in which partition files stayed failed although the disk had room. Only run uses
+	// it.
+	failedWithRoom int
 }
 
 const (
@@ -87,7 +89,7 @@ func (l *Loop) run(ctx context.Context) {
 				l.cfg.Node.Fail(err)
 				return
 			}
-			l.cfg.Logger.Error("disk space could not be reclaimed; it will be tried again", "err", err)
+			l.cfg.Logger.Error("failed to reclaim disk space; will retry", "err", err)
 			pause = retryPause
 		}
 		l.offloader.freeImage(time.Now())
@@ -95,10 +97,9 @@ func (l *Loop) run(ctx context.Context) {
 	}
 }
 
-// needsRestart reports whether the node must restart after err. If a sync of partition files has
-// failed, only a restart finds out what is durable. If the WAL is damaged, a restart lets the other
-// nodes restore this node. A full disk is no reason to stop serving reads, unless the files stay
-// failed after the disk has room again.
+// needsRestart reports whether the node must restart after err. If a sync of partition files has failed, only a restart
+// can determine which data is durable. If the WAL is corrupt, a restart lets the other nodes restore this node. On a
+// full disk the node keeps serving reads, and restarts only if the files stay failed after the disk has room again.
 func (l *Loop) needsRestart(err error) bool {
 	switch {
 	case errors.Is(err, wal.ErrCorrupt):
@@ -115,8 +116,9 @@ func (l *Loop) needsRestart(err error) bool {
 	return l.failedWithRoom > failedWithRoomMax
 }
 
-// pause returns a time in which the WAL cannot grow to where offloading begins. An idle node checks once a
-// second. A node with a full disk always has work.
+// pause returns the delay before the next round. The delay is short enough that the WAL cannot reach the offload
+// threshold in the meantime, but at least cfg.Every. An idle node checks once a second. A node with a full disk always
+// has work, so it uses the shortest delay.
 func (l *Loop) pause() time.Duration {
 	if l.offloader.cfg.WAL.Full() {
 		return l.cfg.Every

@@ -22,7 +22,7 @@ func (n testNode) Fail(error)      {}
 func TestNeedsRestart(t *testing.T) {
 	l := &Loop{offloader: newFixture(t, 64<<10).offloader}
 	noSpace := fmt.Errorf("%w: %w", store.ErrFailed, syscall.ENOSPC)
-	// Files that a sync left in doubt on a full disk need a restart only once the disk has room.
+	// After a sync fails on a full disk, the node restarts only once the disk has room again.
 	for _, room := range []bool{false, true} {
 		l.cfg.Node = testNode{room: room}
 		for n := 1; n <= failedWithRoomMax+1; n++ {
@@ -35,7 +35,8 @@ func TestNeedsRestart(t *testing.T) {
 		t.Error("no restart after a sync failed with EIO")
 	}
 	for _, rejoin := range []bool{false, true} {
-		if l.cfg.Node = (testNode{rejoin: rejoin}); l.needsRestart(wal.ErrCorrupt) != rejoin {
+		l.cfg.Node = testNode{rejoin: rejoin}
+		if l.needsRestart(wal.ErrCorrupt) != rejoin {
 			t.Errorf("wrong decision on a damaged WAL, can rejoin: %v", rejoin)
 		}
 	}

@@ -4,8 +4,8 @@ package reclaim
 
 import "dyno/wal"
 
-// reread is a fault that only a build with the tag mutants can switch on.
+// reread does nothing. With the mutants build tag it implements the three-reads mutant.
 func reread(*wal.Log, *wal.SegmentInfo) {}
 
-// mutated reports whether a fault is switched on, which only a build with the tag mutants can do.
+// mutated reports whether a mutant is active, which is never the case without the mutants build tag.
 func mutated(string) bool { return false }

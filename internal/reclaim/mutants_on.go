@@ -23,16 +23,16 @@ func init() {
 	}
 }
 
-// SetMutant plants the named fault in every Offloader of the process, to show that the gate or the
-// tests find it. "" removes the fault.
+// SetMutant injects the named bug into every Offloader of the process, to show that the gate or the
+// tests detect it. An empty name removes the bug.
 //
 //	three-reads  each segment is read two more times
 //	early-cut    entries are cut from the WAL before their checkpoint
 //	not-shared   references point into a segment that was not shared
-//	skip-live    records are skipped although retention has not passed them
+//	skip-live    records are skipped although they have not expired
 func SetMutant(name string) error {
 	if !slices.Contains([]string{"", "three-reads", "early-cut", "not-shared", "skip-live"}, name) {
-		return fmt.Errorf("reclaim: no mutant is called %q", name)
+		return fmt.Errorf("reclaim: unknown mutant %q", name)
 	}
 	mutant.Store(name)
 	return nil

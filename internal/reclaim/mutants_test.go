@@ -7,16 +7,16 @@ import (
 	"testing"
 )
 
-// failure is what catcher panics with.
+// failure is the panic value of catcher.
 type failure string
 
-// catcher turns the end of a test into a panic.
+// catcher turns a fatal test failure into a panic.
 type catcher struct{ testing.TB }
 
 func (catcher) Fatal(args ...any)                 { panic(failure(fmt.Sprint(args...))) }
 func (catcher) Fatalf(format string, args ...any) { panic(failure(fmt.Sprintf(format, args...))) }
 
-// caught returns why check failed, or "".
+// caught returns the failure message of check, or "" if check passes.
 func caught(t *testing.T, check func(testing.TB)) (why failure) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -31,14 +31,15 @@ func caught(t *testing.T, check func(testing.TB)) (why failure) {
 func TestMutantsPowerCut(t *testing.T) {
 	for _, name := range []string{"early-cut", "not-shared", "skip-live"} {
 		must(t, SetMutant(name))
-		disks, _ := cutStory(t, 0) // a mutant may fail the story, too
+		disks, _ := crashScenario(t, 0) // a mutant may already fail the scenario itself
 		must(t, SetMutant(""))
 		var why failure
 		for i := 0; i < len(disks) && why == ""; i++ {
-			why = caught(t, func(t testing.TB) { verifyStory(t, disks[i]) })
+			why = caught(t, func(t testing.TB) { verifyScenario(t, disks[i]) })
 		}
-		if t.Logf("%s: %s", name, why); why == "" {
-			t.Errorf("no power cut notices %s", name)
+		t.Logf("%s: %s", name, why)
+		if why == "" {
+			t.Errorf("no power cut detects %s", name)
 		}
 	}
 }

@@ -35,15 +35,15 @@ type Config struct {
 	// from the WAL. It may be nil if the WAL has no stream of the metadata group.
 	CompactMetadata func() error
 
-	// Shared is the Shared of the replicas' files. If it is nil, every entry is copied.
+	// Shared tracks the shared segments that the replicas' files refer to. If it is nil, every entry is copied.
 	Shared *store.Shared
-	// MayShare reports whether the cluster's level allows shared segments. nil means that it does.
+	// MayShare reports whether the cluster's level allows shared segments. If it is nil, they are allowed.
 	MayShare func() bool
-	// SharedBatchBytes is the mean size from which the batches of a partition stay in a segment. The default is
-	// DefaultSharedBatchBytes.
+	// SharedBatchBytes is the minimum mean size of a partition's batches for them to stay in a shared segment. The
+	// default is DefaultSharedBatchBytes.
 	SharedBatchBytes int64
-	// LowOnSpace reports whether the WAL's disk is nearly full. No further segment is then shared, and no dead space is
-	// tolerated. It may be nil.
+	// LowOnSpace reports whether the WAL's disk is nearly full. If so, no more segments are shared and all dead space
+	// is freed. It may be nil.
 	LowOnSpace func() bool
 
 	// Workers is how many partitions are written and synced at a time. With 0 or 1 no goroutine is started.
@@ -54,7 +54,7 @@ type Config struct {
 }
 
 // DefaultSharedBatchBytes is just below a full batch of the Java client's default size, 16 KiB. Smaller batches are
-// gathered in their partition's files, because a consumer would need one random read for each of them.
+// copied to their partition's files, because a consumer would otherwise need one random read for each of them.
 const DefaultSharedBatchBytes = 12 << 10
 
 // Offloader keeps the WAL within its budget, and frees the dead space of shared segments. It begins
@@ -68,7 +68,7 @@ type Offloader struct {
 	segments, entries, bytes, sharedBytes, expiredEntries atomic.Int64
 
 	image     *wal.Image
-	imageUsed time.Time // when a segment was last loaded; zero if the image holds no memory
+	imageUsed time.Time // when a segment was last loaded into image; zero if image holds no memory
 
 	// Pinned bytes cannot leave the WAL: they belong to damaged replicas or are not visible yet.
 	roundPinned  int64     // pinned bytes found so far in this round
@@ -76,11 +76,11 @@ type Offloader struct {
 	pinnedAt     time.Time // when pinned was measured
 	damagedCount int64     // the number of damaged replicas at that time
 
-	live      uint64    // the last segment that still had live entries after it was emptied
+	live      uint64    // the last segment that still had live entries after a pass
 	liveSince time.Time // when that was first seen
 
-	failed     bool      // the last pass failed, so the next one takes a single segment
-	thoroughAt time.Time // when dead space was last freed thoroughly
+	failed     bool      // the last pass failed, so the next pass handles only one segment
+	thoroughAt time.Time // when all dead space was last freed, including small amounts
 }
 
 // Stats counts the work of an Offloader since it was created.
@@ -90,23 +90,23 @@ type Stats struct {
 	Bytes    int64 // bytes of these entries
 
 	SharedBytes    int64 // bytes of batches that stayed in shared segments
-	ExpiredEntries int64 // entries that were skipped because retention had passed them
+	ExpiredEntries int64 // entries that were skipped because they had expired
 }
 
 const (
 	pinnedRecheck = 5 * time.Minute  // the time after which pinned bytes are measured again
 	liveMax       = time.Second      // how long an emptied segment may stay live before that is an error
 	imageKeep     = 10 * time.Second // how long the image keeps its memory after its last use
-	thoroughEvery = 10 * time.Minute // how long tolerated dead space stays on the disk at most
+	thoroughEvery = 10 * time.Minute // the longest time that small amounts of dead space stay on disk
 
-	// A pass costs a few syncs, and one or two more for each partition. It is extended until it has
+	// A pass costs a few syncs, plus one or two for each partition. To amortize them, a pass is extended until it has
 	// passSegmentsMin segments and passStreamBytes for each stream, as far as the budget allows.
 	passSegmentsMin = 4
 	passSegmentsMax = 32
 	passStreamBytes = 1 << 20
 )
 
-// NewOffloader returns an Offloader and tells the WAL its budget.
+// NewOffloader returns an Offloader and sets the WAL's size limit to the budget.
 func NewOffloader(cfg Config) *Offloader {
 	cfg.WAL.SetLimit(cfg.BudgetBytes)
 	cfg.SharedBatchBytes = cmp.Or(cfg.SharedBatchBytes, DefaultSharedBatchBytes)
@@ -125,7 +125,7 @@ func (o *Offloader) Stats() Stats {
 	}
 }
 
-// useImage makes copies read a segment through the image. With 0 they read each entry by itself.
+// useImage makes copies read segment seq through the in-memory image. If seq is 0, they read entries individually.
 func (o *Offloader) useImage(seq uint64) {
 	if o.image.Turn(seq) {
 		o.imageUsed = time.Now()
@@ -140,12 +140,13 @@ func (o *Offloader) freeImage(now time.Time) {
 	}
 }
 
-// excess is how many bytes the WAL is above the size at which offloading begins.
+// excess returns the number of bytes by which the WAL exceeds the offload threshold. It is negative below the
+// threshold.
 func (o *Offloader) excess() int64 {
 	return o.cfg.WAL.Size() - o.pinned - (o.cfg.BudgetBytes - o.headroom())
 }
 
-// headroom is a quarter of the budget, in whole segments.
+// headroom returns a quarter of the budget, rounded down to whole segments.
 func (o *Offloader) headroom() int64 {
 	return o.cfg.BudgetBytes / 4 / o.cfg.SegmentBytes * o.cfg.SegmentBytes
 }
@@ -169,7 +170,8 @@ func (o *Offloader) Round(ctx context.Context) error {
 		if left <= 0 {
 			o.pinned, o.pinnedAt = o.roundPinned, time.Now()
 			return errors.Join(collectErr, fmt.Errorf(
-				"%d MB of the log belong to damaged replicas, or wait until another site has them", o.pinned>>20))
+				"cannot offload %d MB of the WAL: the entries belong to damaged replicas or have not reached "+
+					"another site", o.pinned>>20))
 		}
 		if ctx.Err() != nil {
 			return replica.ErrStopped
@@ -188,7 +190,7 @@ func (o *Offloader) Round(ctx context.Context) error {
 	return collectErr
 }
 
-// nextSegments chooses the segments of the next pass, limit at most.
+// nextSegments chooses at most limit segments for the next pass.
 func (o *Offloader) nextSegments(limit int) (segments []wal.SegmentInfo) {
 	if o.failed || o.lowOnSpace() { // a pass needs room for its copies before it frees anything
 		limit = 1
@@ -210,7 +212,8 @@ func (o *Offloader) nextSegments(limit int) (segments []wal.SegmentInfo) {
 func (o *Offloader) empty(ctx context.Context, p *pass) (released bool, err error) {
 	err = p.run(ctx)
 	last := p.lastSeq()
-	if o.failed = err != nil; hosting.IsDiskFull(err) && o.relocateOldest() == nil {
+	o.failed = err != nil
+	if hosting.IsDiskFull(err) && o.relocateOldest() == nil {
 		err, last = nil, p.segments[0].Seq
 	}
 	if err != nil {
@@ -224,8 +227,8 @@ func (o *Offloader) empty(ctx context.Context, p *pass) (released bool, err erro
 	return err == nil, err
 }
 
-// collect frees dead space in shared segments. It stops when the WAL needs a pass, unless the disk
-// is full. Its error is only text, because damage in a shared segment is no damage of the WAL.
+// collect frees dead space in shared segments. It stops early if the WAL exceeds its budget, unless the disk is full.
+// It does not wrap errors, so that callers do not mistake a corrupt shared segment for a corrupt WAL.
 func (o *Offloader) collect(ctx context.Context) error {
 	shared := o.cfg.Shared
 	if shared == nil {
@@ -267,12 +270,13 @@ func (o *Offloader) stillLive(seq uint64, err error) error {
 	if age < liveMax {
 		return nil
 	}
-	return fmt.Errorf("release log segment %d, emptied since %s: %w", seq, age.Round(time.Second), err)
+	return fmt.Errorf("release log segment %d, still live %s after it was emptied: %w",
+		seq, age.Round(time.Second), err)
 }
 
-// relocateOldest rewrites the live entries of the oldest segment to the end of the WAL when no
-// partition file can grow. This lets a deleted topic free space on a full disk. It refuses unless half
-// of the segment is freed, because the end of the WAL may be its reserve.
+// relocateOldest rewrites the live entries of the oldest segment to the end of the WAL when no partition file can grow.
+// This lets a deleted topic free space on a full disk. It fails unless at least half of the segment would be freed,
+// because the rewrite may use up the WAL's reserve.
 func (o *Offloader) relocateOldest() error {
 	seg, _ := o.cfg.WAL.Oldest()
 	live := int64(0)
@@ -290,7 +294,7 @@ func (o *Offloader) relocateOldest() error {
 	return nil
 }
 
-// rewrite copies the entries that remain of a run to the end of the WAL.
+// rewrite copies the remaining live entries of a run to the end of the WAL.
 func (o *Offloader) rewrite(run wal.Run) error {
 	info, ok := o.cfg.WAL.Info(run.Stream)
 	first := max(run.First, info.First)

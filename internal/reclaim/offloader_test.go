@@ -29,7 +29,7 @@ func newFixture(t *testing.T, segmentBytes int64) *fixture {
 	return startFixture(t, vfs.NewMem(1), segmentBytes)
 }
 
-// startFixture is newFixture on a disk that may have been used before.
+// startFixture is like newFixture, but uses a given disk, which may already contain data.
 func startFixture(t testing.TB, mem *vfs.Mem, segmentBytes int64) *fixture {
 	f := &fixture{mem: mem}
 	f.Node = hostingtest.Start(t, vfs.NewFaulty(f.mem, func(c vfs.Call) vfs.Fault {
@@ -46,7 +46,7 @@ func startFixture(t testing.TB, mem *vfs.Mem, segmentBytes int64) *fixture {
 	return f
 }
 
-// inject makes plan decide every disk call, until stop is called.
+// inject lets plan choose the fault of every disk call, until stop is called.
 func (f *fixture) inject(plan func(vfs.Call) vfs.Fault) (stop func()) {
 	f.plan.Store(&plan)
 	return func() { f.plan.Store(nil) }
@@ -97,7 +97,8 @@ func TestSegmentIsReadOnce(t *testing.T) {
 		after time.Duration
 		kept  bool
 	}{{imageKeep - time.Second, true}, {imageKeep + time.Second, false}} {
-		if o.freeImage(o.imageUsed.Add(c.after)); o.imageUsed.IsZero() == c.kept {
+		o.freeImage(o.imageUsed.Add(c.after))
+		if o.imageUsed.IsZero() == c.kept {
 			t.Errorf("%s after its use: memory kept %v", c.after, !c.kept)
 		}
 	}

@@ -25,7 +25,7 @@ import (
 type pass struct {
 	*Offloader
 	segments []wal.SegmentInfo
-	jobs     []*job          // in the order in which the segments name them
+	jobs     []*job          // in order of first appearance in the segments
 	byStream map[uint64]*job // nil for a stream without an open replica
 	metadata bool            // the segments have entries of the metadata group
 }
@@ -35,11 +35,11 @@ type job struct {
 	replica *hosting.Replica
 	last    ids.LogIndex // the last entry that the pass has tried to stage
 	expired ids.LogIndex // entries up to here had expired when the pass began
-	eager   bool         // checkpoint after each segment, because too many files are open
-	err     error        // the first failure; the job then does nothing more
+	eager   bool         // checkpoint after each segment, to limit the number of open files
+	err     error        // the first error; all later steps of the job are skipped
 }
 
-// part is what one job has in one segment.
+// part describes the entries of one job in one segment.
 type part struct {
 	*job
 	through        ids.LogIndex
@@ -47,11 +47,11 @@ type part struct {
 	refer          bool // the batches stay in the segment
 }
 
-// singleReadCost is the cost of reading one entry by itself, in bytes of a sequential read.
+// singleReadCost is the cost of reading one entry individually, expressed in bytes of sequential reading.
 const singleReadCost = 32 << 10
 
-// newPass takes the segments up to the first one with pinned entries. These entries are rewritten before any segment is
-// released, and the WAL's reserve has room for only one segment of them.
+// newPass returns a pass over the segments up to and including the first one with pinned entries. Pinned entries are
+// rewritten before any segment is released, and the WAL's reserve has room for only one segment of them.
 func (o *Offloader) newPass(segments []wal.SegmentInfo) *pass {
 	p := &pass{Offloader: o, segments: segments, byStream: map[uint64]*job{}}
 	for i, seg := range segments {
@@ -60,9 +60,11 @@ func (o *Offloader) newPass(segments []wal.SegmentInfo) *pass {
 			if _, seen := p.byStream[run.Stream]; !seen {
 				p.byStream[run.Stream] = p.newJob(ids.GroupID(run.Stream))
 			}
-			// A stream without a replica is damaged and may be repaired; a removed replica has no entries.
+			// A stream without an open replica belongs to a damaged replica, which may yet be repaired. A removed
+			// replica has no entries.
 			j := p.byStream[run.Stream]
-			if ids.GroupID(run.Stream) != ids.MetadataGroup && (j == nil || j.replica.Shown() < ids.LogIndex(run.Last)) {
+			if ids.GroupID(run.Stream) != ids.MetadataGroup &&
+				(j == nil || j.replica.Shown() < ids.LogIndex(run.Last)) {
 				o.roundPinned += run.Bytes
 			}
 		}
@@ -89,8 +91,8 @@ func (p *pass) newJob(group ids.GroupID) *job {
 	return j
 }
 
-// run empties the segments. If ctx is cancelled, it drops the segments that it has not begun from the pass. A replica
-// that fails does not keep the other replicas from making progress.
+// run empties the segments. If ctx is cancelled, it removes the segments that it has not started from the pass. The
+// failure of one replica does not stop the other replicas.
 func (p *pass) run(ctx context.Context) error {
 	plan, err := p.plan()
 	if err != nil {
@@ -125,11 +127,12 @@ func (p *pass) syncWorkers() int {
 }
 
 // plan lists the parts of each segment, and shares the segments in which at least half of the space would stay live.
-// Emptier segments are cheaper to copy than to keep.
+// Segments with less live data are cheaper to copy than to keep.
 func (p *pass) plan() ([][]part, error) {
 	plan := make([][]part, len(p.segments))
 	var shared []uint64
-	// A WAL without room needs its segments back, and copying may help it: the files may be on another disk.
+	// When space is low, copy instead of sharing. Copying returns the segments to the WAL, and the partition files may
+	// be on another disk.
 	share := p.cfg.Shared != nil && p.cfg.MayShare() && !p.lowOnSpace()
 	for i := range p.segments {
 		plan[i] = p.parts(&p.segments[i])
@@ -160,17 +163,19 @@ func (p *pass) plan() ([][]part, error) {
 	return plan, err
 }
 
-// alongsideDivisor lowers the size from which batches stay in a segment that is shared anyway. Copying a batch out of
-// such a segment costs a read, a write and a hole, and the batches of one load often lie on both sides of a limit.
+// alongsideDivisor divides SharedBatchBytes for a segment that is shared anyway, so that smaller batches stay in it
+// too. Copying a batch out of such a segment costs a read, a write and a punched hole, and the batch sizes of one
+// workload often straddle the threshold.
 const alongsideDivisor = 3
 
-// mayStay says whether the batches of a part have at least a mean size, are still needed, and may leave the WAL.
+// mayStay reports whether the batches of a part can stay in a shared segment: their mean size is at least batchBytes,
+// they have not all expired, they are offloadable, and their replica is not being removed.
 func (p *pass) mayStay(pt part, batchBytes int64) bool {
 	return pt.bytes >= pt.entries*batchBytes && pt.through > pt.expired &&
 		pt.through <= offloadable(pt.replica) && !pt.replica.Removed()
 }
 
-// parts adds up the runs of a segment by replica. The runs of one stream follow each other.
+// parts sums the runs of a segment by replica. The runs of one stream are adjacent in seg.Runs.
 func (p *pass) parts(seg *wal.SegmentInfo) (parts []part) {
 	for _, run := range seg.Runs {
 		j := p.byStream[run.Stream]
@@ -209,8 +214,8 @@ func (p *pass) stageSegment(seg *wal.SegmentInfo, parts []part) {
 	})
 }
 
-// prepareImage decides how the entries that are copied are read: through an image of the whole segment, or one by one
-// if they are only a few small entries between batches that stay.
+// prepareImage chooses how to read the entries that must be copied. Normally they are read through an image of the
+// whole segment. A few small entries between batches that stay in the segment are read individually.
 func (p *pass) prepareImage(seg *wal.SegmentInfo, parts []part) {
 	var cost int64
 	for _, pt := range parts {
@@ -266,7 +271,8 @@ func (p *pass) cut() error {
 	return nil
 }
 
-// rewriteRest rewrites what is left of a run, unless its replica is being removed: the removal frees the segment.
+// rewriteRest rewrites the remaining entries of a run. It skips a replica that is being removed, because the removal
+// frees its entries.
 func (p *pass) rewriteRest(run wal.Run) error {
 	j := p.byStream[run.Stream]
 	if j != nil && j.replica.Removed() {
@@ -287,8 +293,8 @@ func (p *pass) cutEarly() {
 
 func (p *pass) lastSeq() uint64 { return p.segments[len(p.segments)-1].Seq }
 
-// inParallel calls do for 0 to n-1, on up to workers goroutines, and waits for them. With one worker or none it calls
-// do in order, on the caller's goroutine.
+// inParallel calls do(0) to do(n-1) on up to workers goroutines, and waits for them. If workers is at most 1, it makes
+// the calls in order on the caller's goroutine.
 func inParallel(workers, n int, do func(i int)) {
 	var next atomic.Int64
 	work := func() {

@@ -13,7 +13,7 @@ import (
 	"dyno/internal/hosting"
 )
 
-// Clock gives the cluster's time. multiraft.Manager implements it.
+// Clock provides the cluster time. multiraft.Manager implements it.
 type Clock interface{ Clock() multiraft.Clock }
 
 // Retention enforces the retention settings of topics. The leader of a partition proposes a new log
@@ -49,14 +49,14 @@ func (t *Retention) Stats() RetentionStats {
 	return RetentionStats{Commands: t.commands.Load(), FreedBytes: t.freed.Load()}
 }
 
-// Round enforces retention on all replicas. It logs a failure, and the next round retries.
+// Round enforces retention on all replicas. Failures are logged, and the next round retries them.
 func (t *Retention) Round(ctx context.Context) {
 	list := t.replicas.List()
 	inParallel(t.Workers, len(list), func(i int) {
 		r := list[i]
 		err := t.Enforce(ctx, r)
 		if err != nil && ctx.Err() == nil && !r.Removed() && !errors.Is(err, replica.ErrNotLeader) {
-			t.logger.Warn("retention failed; it will be tried again", "topic", r.Name, "partition", r.Number, "err", err)
+			t.logger.Warn("retention failed; will retry", "topic", r.Name, "partition", r.Number, "err", err)
 		}
 	})
 }

@@ -46,7 +46,7 @@ func (f *fixture) emptyAll(t testing.TB) error {
 	return f.offloader.Round(t.Context())
 }
 
-// traffic counts the disk calls outside of writing the WAL.
+// traffic counts disk reads, and the writes and syncs outside the WAL.
 type traffic struct{ read, written, syncs atomic.Int64 }
 
 func (f *fixture) countTraffic() (*traffic, func()) {
@@ -71,8 +71,8 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// Large batches are neither read nor written again, also with a few small batches between them. Below the cluster level
-// of shared segments, and for small batches alone, everything is copied and the WAL's directory stays as it was.
+// Large batches are neither read nor rewritten, even if a few small batches lie between them. If the cluster's level
+// does not allow shared segments, or if all batches are small, everything is copied and no segment is shared.
 func TestLargeBatchesAreWrittenOnce(t *testing.T) {
 	for _, c := range []struct {
 		name     string
@@ -94,7 +94,8 @@ func TestLargeBatchesAreWrittenOnce(t *testing.T) {
 			stop()
 			s := f.offloader.Stats()
 			payload, moved := s.Bytes+s.SharedBytes, n.read.Load()+n.written.Load()
-			if c.shared != (moved < payload/20) || c.shared != strings.Contains(f.mem.Tree(), ".shared") || s.Segments < 3 {
+			if c.shared != (moved < payload/20) || c.shared != strings.Contains(f.mem.Tree(), ".shared") ||
+				s.Segments < 3 {
 				t.Errorf("%d bytes read and %d written for %+v", n.read.Load(), n.written.Load(), s)
 			}
 			for _, r := range list {
@@ -127,7 +128,7 @@ func TestOneCheckpointForManySegments(t *testing.T) {
 	}
 }
 
-// Records that retention has passed in the WAL are not read, copied or kept.
+// Records that expire while they are in the WAL are not read, copied or kept.
 func TestExpiredRecordsAreSkipped(t *testing.T) {
 	f := newFixture(t, testSegment)
 	list := f.fillTurns(60, largeBatch, 8000)
@@ -147,7 +148,7 @@ func TestExpiredRecordsAreSkipped(t *testing.T) {
 	f.Verify(list[1], 57, 61)
 }
 
-// Retention deletes files although a pass has staged entries behind them.
+// Retention deletes files even while a pass has staged later entries.
 func TestRetentionDuringPass(t *testing.T) {
 	f := newFixture(t, testSegment)
 	r := f.fillTurns(40, largeBatch)[0]
@@ -164,47 +165,48 @@ func TestRetentionDuringPass(t *testing.T) {
 	f.Verify(r, 20, 60)
 }
 
-// story takes a node through every path of reclaim. The partitions hold storyRecords records each: partition 0 keeps
-// them all, 1 has small batches, 2 expires in shared segments, and 3 expires in the WAL.
-type story struct {
+// scenario takes a node through every path of reclaim. The partitions hold scenarioRecords records each. Partition 0
+// keeps all of them, partition 1 has small batches, the records of partition 2 expire in shared segments, and those of
+// partition 3 expire in the WAL.
+type scenario struct {
 	*fixture
 	list []*hosting.Replica
 }
 
-const storyRecords = 24
+const scenarioRecords = 24
 
-var storyStarts = []ids.Offset{0, 0, 20, 22}
+var scenarioStarts = []ids.Offset{0, 0, 20, 22}
 
-func newStory(t *testing.T) *story {
+func newScenario(t *testing.T) *scenario {
 	f := newFixture(t, testSegment)
-	s := &story{f, f.fillTurns(storyRecords, largeBatch, smallBatch, 2*largeBatch, 5000)}
-	_, err := s.list[3].DeleteRecords(t.Context(), storyStarts[3])
+	s := &scenario{f, f.fillTurns(scenarioRecords, largeBatch, smallBatch, 2*largeBatch, 5000)}
+	_, err := s.list[3].DeleteRecords(t.Context(), scenarioStarts[3])
 	must(t, err)
 	return s
 }
 
-// play does each step, whether or not the steps before it have failed.
-func (s *story) play(t testing.TB) error {
+// play runs every step, even if an earlier step has failed.
+func (s *scenario) play(t testing.TB) error {
 	err := s.emptyAll(t)
-	_, deleteErr := s.list[2].DeleteRecords(t.Context(), storyStarts[2])
+	_, deleteErr := s.list[2].DeleteRecords(t.Context(), scenarioStarts[2])
 	s.offloader.thoroughAt = s.offloader.thoroughAt.Add(-thoroughEvery)
 	return errors.Join(err, deleteErr, s.retention.Enforce(t.Context(), s.list[2]), s.emptyAll(t))
 }
 
-// verifyStory starts a node on a disk, lets it reclaim and reuse all that it can, and reads every record.
-func verifyStory(t testing.TB, disk *vfs.Mem) {
+// verifyScenario starts a node on a disk, lets it reclaim and reuse as much space as possible, and reads every record.
+func verifyScenario(t testing.TB, disk *vfs.Mem) {
 	f := startFixture(t, disk, testSegment)
-	for p := range storyStarts {
+	for p := range scenarioStarts {
 		f.Host(hostingtest.Spec(p))
 	}
-	f.Fill(f.Host(hostingtest.Spec(len(storyStarts))), 8, 120_000)
+	f.Fill(f.Host(hostingtest.Spec(len(scenarioStarts))), 8, 120_000)
 	must(t, f.emptyAll(t))
-	for p, start := range storyStarts {
+	for p, start := range scenarioStarts {
 		r := f.List()[p]
 		if p == 2 && r.Offsets().LogStart == 0 { // the power was cut before the records were deleted
 			start = 0
 		}
-		f.Verify(r, start, storyRecords)
+		f.Verify(r, start, scenarioRecords)
 	}
 	must(t, f.Stop())
 }
@@ -216,9 +218,10 @@ func cannotPunch(c vfs.Call) vfs.Fault {
 	return vfs.Fault{}
 }
 
-// cutStory plays the story, and returns what a power cut before each call that changes the disk would leave.
-func cutStory(t *testing.T, seed uint64) (disks []*vfs.Mem, err error) {
-	s := newStory(t)
+// crashScenario plays the scenario. For each call that modifies the disk, it returns the disk state that a power cut
+// just before the call would leave.
+func crashScenario(t *testing.T, seed uint64) (disks []*vfs.Mem, err error) {
+	s := newScenario(t)
 	var mu sync.Mutex
 	stop := s.inject(func(c vfs.Call) vfs.Fault {
 		if c.Op != vfs.OpRead && c.Op != vfs.OpOpen && c.Op != vfs.OpList && c.Op != vfs.OpStat {
@@ -248,24 +251,25 @@ func TestPowerCutAtEveryCall(t *testing.T) {
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			disks, err := cutStory(t, seed)
+			disks, err := crashScenario(t, seed)
 			must(t, err)
 			for _, disk := range disks {
-				verifyStory(t, disk)
+				verifyScenario(t, disk)
 			}
 		})
 	}
 }
 
-// TestFullDiskAtEveryCall lets the disk be full from each call on that needs room for reclaim. Nothing is lost, the
-// error names the cause, and reclaim succeeds when there is room again.
+// TestFullDiskAtEveryCall makes the disk full starting at each call of reclaim that needs space. No record may be lost,
+// the error must name the cause, and reclaim must succeed when there is room again.
 func TestFullDiskAtEveryCall(t *testing.T) {
 	for from, refused := int64(1), true; refused; from++ {
-		s := newStory(t)
+		s := newScenario(t)
 		var calls atomic.Int64
 		stop := s.inject(func(c vfs.Call) vfs.Fault {
 			needsRoom := c.Op == vfs.OpWrite || c.Op == vfs.OpCreate || c.Op == vfs.OpMkdir || c.Op == vfs.OpRename
-			ofWAL := path.Ext(c.Name) == ".wal" || strings.HasPrefix(path.Base(c.Name), "spare") // it has a reserve
+			// The WAL has a reserve, so its calls do not fail.
+			ofWAL := path.Ext(c.Name) == ".wal" || strings.HasPrefix(path.Base(c.Name), "spare")
 			if needsRoom && !ofWAL && calls.Add(1) >= from {
 				return vfs.Fault{Err: syscall.ENOSPC}
 			}
@@ -273,12 +277,13 @@ func TestFullDiskAtEveryCall(t *testing.T) {
 		})
 		err := s.play(t)
 		stop()
-		if refused = calls.Load() >= from; refused != (err != nil) || refused && !strings.Contains(err.Error(), "no space") {
+		refused = calls.Load() >= from
+		if refused != (err != nil) || refused && !strings.Contains(err.Error(), "no space") {
 			t.Fatalf("full from call %d of %d: %v", from, calls.Load(), err)
 		}
 		must(t, s.play(t))
-		for p, start := range storyStarts {
-			s.Verify(s.list[p], start, storyRecords)
+		for p, start := range scenarioStarts {
+			s.Verify(s.list[p], start, scenarioRecords)
 		}
 		must(t, s.Stop())
 	}

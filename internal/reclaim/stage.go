@@ -9,9 +9,9 @@ import (
 	"dyno/internal/hosting"
 )
 
-// This file has the steps that write the files of one replica. They run under Replica.FileLock, see withFiles. Between
-// two steps, retention may checkpoint what is staged, and a snapshot may discard it, so each step asks the files where
-// they end.
+// This file contains the steps that write the files of one replica. They run under Replica.FileLock; see withFiles.
+// Between two steps, retention may checkpoint the staged entries and a snapshot may discard them, so each step looks up
+// the last staged index again.
 
 // readBytes is how many bytes of entries are read from the WAL at a time.
 const readBytes = 1 << 20
@@ -26,17 +26,19 @@ func withFiles(r *hosting.Replica, step func() error) error {
 	return nil
 }
 
-// offloadable is the last entry that may go to the files. A replica that opens makes everything in its files visible.
+// offloadable returns the last entry that may be written to the files. It must be applied and visible, because a
+// replica makes everything in its files visible when it opens.
 func offloadable(r *hosting.Replica) ids.LogIndex { return min(r.Group.Status().Applied, r.Shown()) }
 
-// stage stages the entries of r up to last, as far as they are offloadable. Batches that lie in the segment shared are
-// staged as references; shared is 0 if all entries are to be copied.
+// stage stages the offloadable entries of r up to last. Batches in the segment with the sequence number shared are
+// staged as references. If shared is 0, all entries are copied.
 func (o *Offloader) stage(r *hosting.Replica, last ids.LogIndex, shared uint64) error {
 	if err := o.skipExpired(r); err != nil {
 		return fmt.Errorf("skip expired entries: %w", err)
 	}
 	next := r.Files.Staged().Index + 1
-	if last = min(last, offloadable(r)); next > last {
+	last = min(last, offloadable(r))
+	if next > last {
 		return nil
 	}
 	refs, err := o.references(r, next, last, shared)
@@ -62,8 +64,8 @@ func (o *Offloader) stage(r *hosting.Replica, last ids.LogIndex, shared uint64) 
 	return o.copyEntries(r, next, last)
 }
 
-// references describes the batches among the entries [first, last] that lie in a shared segment. It reads nothing: the
-// WAL knows where an entry lies, and the partition knows its offsets and time.
+// references returns references to the batches among the entries [first, last] that are in the shared segment. It does
+// not read the disk: the WAL has each entry's position in memory, and the partition has its offsets and timestamp.
 func (o *Offloader) references(r *hosting.Replica, first, last ids.LogIndex, shared uint64) ([]store.Ref, error) {
 	if shared == 0 {
 		return nil, nil
@@ -87,7 +89,7 @@ func (o *Offloader) copyEntries(r *hosting.Replica, first, last ids.LogIndex) er
 	for first <= last {
 		list, err := o.image.Read(uint64(r.Group.ID()), uint64(first), uint64(last)+1, readBytes)
 		if err != nil {
-			return fmt.Errorf("read from %d: %w", first, err)
+			return fmt.Errorf("read entries from %d: %w", first, err)
 		}
 		out := make([]store.Entry, len(list))
 		var bytes int64
@@ -106,8 +108,8 @@ func (o *Offloader) copyEntries(r *hosting.Replica, first, last ids.LogIndex) er
 	return nil
 }
 
-// skipExpired restarts the files behind the records that retention has passed while they were in the WAL. The result is
-// the same as if the records had been copied and retention had then deleted the files.
+// skipExpired resets the files to start after the records that expired while they were in the WAL. The result is the
+// same as if the records had been copied and retention had then deleted the files.
 func (o *Offloader) skipExpired(r *hosting.Replica) error {
 	last, end, ok := r.Expired()
 	if mutated("skip-live") {
@@ -133,7 +135,8 @@ func (o *Offloader) skipExpired(r *hosting.Replica) error {
 	return nil
 }
 
-// finish makes the entries up to last durable in the files. It first copies what a concurrent failure has discarded.
+// finish makes the entries up to last durable in the files. It first copies any entries that are not staged, such as
+// entries that a concurrent failure has discarded.
 func (o *Offloader) finish(r *hosting.Replica, last ids.LogIndex) error {
 	if err := o.stage(r, last, 0); err != nil {
 		return err
@@ -141,7 +144,7 @@ func (o *Offloader) finish(r *hosting.Replica, last ids.LogIndex) error {
 	return checkpoint(r)
 }
 
-// checkpoint makes what is staged durable, and sends readers to the files for it.
+// checkpoint makes the staged entries durable, and redirects reads of them from the WAL to the files.
 func checkpoint(r *hosting.Replica) error {
 	last := r.Files.Staged().Index
 	if last == r.Files.Last() {
@@ -154,7 +157,7 @@ func checkpoint(r *hosting.Replica) error {
 	return nil
 }
 
-// beginCut begins to cut from the WAL the entries that are durable in the files. It needs no lock.
+// beginCut starts cutting from the WAL the entries that are durable in the files. It needs no lock.
 func beginCut(r *hosting.Replica) (wait func() error) {
 	return r.Group.BeginCompact(min(r.Files.Last(), offloadable(r)) + 1)
 }
