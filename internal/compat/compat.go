@@ -1,10 +1,9 @@
-// Package compat checks that dyno still offers everything that commits c5677a4 and f48b346
-// offered. Each kind of promise is a list in testdata, with one item on each line. record.sh
-// adds the items of a commit by running these tests at that commit. dyno may offer more at any
-// time; a missing item breaks somebody's program, script or configuration.
+// Package compat checks that dyno is still backward compatible with commits c5677a4 and f48b346. Each kind of interface
+// has a list in testdata, with one item per line. record.sh adds the items of a commit by running these tests at that
+// commit. New items are always allowed, but a missing item would break a user's program, script or configuration.
 //
-// Package api checks the exported names, package data the stored data, package upgrade a
-// rolling upgrade, and cmd/dyno/promises_test.go the command line.
+// Package api checks the exported names, package data checks the stored data, package upgrade checks a rolling upgrade,
+// and cmd/dyno/promises_test.go checks the command line.
 package compat
 
 import (
@@ -19,18 +18,18 @@ import (
 	"testing"
 )
 
-// changes are the lines of c5677a4 that could not stay, with their replacement and the reason.
+// changes maps each item of c5677a4 that had to change to its replacement and the reason.
 var changes = map[string]struct{ instead, reason string }{
 	"dyno gate --baseline string=bench/replay/baseline.json": {
-		"dyno gate --baseline string=bench/counters/baseline.json", "the file lies there in the checkout that is judged",
+		"dyno gate --baseline string=bench/counters/baseline.json", "the file has moved in the checkout under test",
 	},
 	"dyno gate --waivers string=bench/replay/waivers.yaml": {
-		"dyno gate --waivers string=bench/counters/waivers.yaml", "the file lies there in the checkout that is judged",
+		"dyno gate --waivers string=bench/counters/waivers.yaml", "the file has moved in the checkout under test",
 	},
 }
 
-// Keeps fails the test for each line of testdata/name that is not among what is offered.
-// With DYNO_RECORD_PROMISES it adds what is offered to the list instead.
+// Keeps fails the test for each line of testdata/name that is missing from offered. If DYNO_RECORD_PROMISES is set, it
+// first adds the offered items to the file.
 func Keeps(t testing.TB, name string, offered []string) {
 	t.Helper()
 	file := filepath.Join("testdata", name)
@@ -45,19 +44,19 @@ func Keeps(t testing.TB, name string, offered []string) {
 		t.Fatal(err)
 	}
 	if len(promised) < 2 {
-		t.Fatalf("%s promises nothing", file)
+		t.Fatalf("%s has fewer than two items", file)
 	}
 	for _, line := range promised {
 		if c, ok := changes[line]; ok {
 			line = c.instead
 		}
 		if _, ok := slices.BinarySearch(offered, line); !ok {
-			t.Errorf("%s: users rely on this, and it is not there: %s", file, line)
+			t.Errorf("%s: an item that users rely on is missing: %s", file, line)
 		}
 	}
 }
 
-// Fields lists the paths of a JSON value, each with its kind, below a name.
+// Fields returns the path and JSON type of each leaf of a decoded JSON value. Each path starts with name.
 func Fields(name string, value any) (list []string) {
 	switch v := value.(type) {
 	case map[string]any:
@@ -78,7 +77,7 @@ func Fields(name string, value any) (list []string) {
 	return list
 }
 
-// FieldsOf lists the paths of all that encoding/json can write of a type.
+// FieldsOf is like Fields, but lists every leaf that encoding/json can produce for type t.
 func FieldsOf(name string, t reflect.Type) []string { return fieldsOf(name, t, nil) }
 
 var (

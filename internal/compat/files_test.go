@@ -26,8 +26,8 @@ import (
 	"dyno/loadgen"
 )
 
-// TestJSON: what is read by scripts, from result files, from --json and from nodes, has
-// every field, of the same kind.
+// TestJSON checks that the JSON that scripts read from result files, --json output and nodes still has every field,
+// with the same type.
 func TestJSON(t *testing.T) {
 	var list []string
 	for name, of := range map[string]reflect.Type{
@@ -62,8 +62,8 @@ func TestJSON(t *testing.T) {
 
 var jsonTag = regexp.MustCompile(`json:"(\w+)`)
 
-// tagged lists the JSON tags of the source file that names a schema. It is for output whose types
-// are unexported and which takes seconds to produce.
+// tagged lists the JSON tags in the source file that contains the schema name. It is used for output that has
+// unexported types and takes seconds to produce.
 func tagged(t *testing.T, output, schema string) (list []string) {
 	t.Helper()
 	err := filepath.WalkDir("../../bench", func(name string, d fs.DirEntry, err error) error {
@@ -79,7 +79,7 @@ func tagged(t *testing.T, output, schema string) (list []string) {
 		return err
 	})
 	if err != nil || len(list) == 0 {
-		t.Fatalf("no fields of %s: %v", output, err)
+		t.Fatalf("found no JSON fields for %s: %v", output, err)
 	}
 	return list
 }
@@ -89,7 +89,8 @@ func index(t *testing.T) []string {
 	t.Helper()
 	const result = "20261127.02-replication"
 	root := t.TempDir()
-	err := errors.Join(os.CopyFS(filepath.Join(root, result), os.DirFS("../../results/"+result)), record.WriteIndex(root))
+	err := errors.Join(os.CopyFS(filepath.Join(root, result), os.DirFS("../../results/"+result)),
+		record.WriteIndex(root))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -104,7 +105,7 @@ func index(t *testing.T) []string {
 	return compat.Fields("results: INDEX.jsonl", line)
 }
 
-// TestVerdicts: a CI job goes by the exit codes of dyno compare and dyno gate.
+// TestVerdicts checks the exit codes of dyno compare and dyno gate, on which CI jobs depend.
 func TestVerdicts(t *testing.T) {
 	var list []string
 	for _, v := range []gate.Verdict{gate.Pass, gate.Fail, gate.Inconclusive, gate.Unmeasurable} {
@@ -133,7 +134,7 @@ func TestMakeTargets(t *testing.T) {
 	compat.Keeps(t, "make.txt", list)
 }
 
-// workload has the keys that a file for dyno load --workload may have together.
+// workload is a file for dyno load --workload with all the keys that can be combined.
 const workload = `
 size: "200"
 keys: uniform:50
@@ -152,7 +153,7 @@ linger: 5ms
 seed: 6
 `
 
-// TestWorkloadFile: each key of a workload file is taken, and sets what it did.
+// TestWorkloadFile checks that each key of a workload file is still accepted and sets the same field.
 func TestWorkloadFile(t *testing.T) {
 	file := t.TempDir() + "/workload.yaml"
 	var list []string

@@ -30,8 +30,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// start runs a cluster on disks in memory, each node at a site of its own, with a topic of one
-// partition. It returns the nodes and a client.
+// start starts a cluster on in-memory disks, with each node in its own site, and creates a topic with one partition. It
+// returns the nodes and a client.
 func start(t *testing.T, count int, changes ...func(*engine.Config)) ([]*engine.Node, *kgo.Client) {
 	t.Helper()
 	var peers []engine.Peer
@@ -41,14 +41,14 @@ func start(t *testing.T, count int, changes ...func(*engine.Config)) ([]*engine.
 	nodes := make([]*engine.Node, count)
 	var opening sync.WaitGroup
 	for i, peer := range peers {
-		opening.Go(func() { // no node opens before a majority runs
+		opening.Go(func() { // Open blocks until a majority is running
 			cfg := engine.Config{
 				DataDir: "d", FS: vfs.NewMem(1), KafkaAddr: "127.0.0.1:0", AdminAddr: "127.0.0.1:0",
 				WAL: engine.WALConfig{SegmentBytes: 2 << 20, BudgetBytes: 1 << 30}, Log: slog.New(slog.DiscardHandler),
 			}
 			if count > 1 {
 				cfg.RaftAddr, cfg.Peers, cfg.Rack = peer.Raft, peers, fmt.Sprintf("site%d/a", peer.Node)
-				cfg.Gossip.NewsInterval = 20 * time.Millisecond // a node that stops waits for a round of news
+				cfg.Gossip.NewsInterval = 20 * time.Millisecond // a stopping node waits for one gossip round
 			}
 			for _, change := range changes {
 				change(&cfg)
@@ -99,8 +99,8 @@ func await(t *testing.T, what string, done func() bool) {
 	}
 }
 
-// routes are those that the admin address had. A request may ask for little: it is to be
-// answered as it was.
+// routes are requests to the admin address. Some lack required parameters on purpose. Each must return the same status
+// code as before.
 var routes = []string{
 	"GET /metrics", "GET /healthz", "GET /readyz", "GET /status", "GET /cluster", "GET /checksum?topic=t&partition=0",
 	"POST /cluster/move", "POST /cluster/transfer", "POST /cluster/upgrade",
@@ -114,7 +114,7 @@ var routes = []string{
 	"GET /debug/fgprof?seconds=1", "GET /debug/flight", "POST /debug/flight/start", "GET /debug/flight?second=1",
 }
 
-// TestRoutes: every page of the admin address answers as it did.
+// TestRoutes checks the status code of every admin route.
 func TestRoutes(t *testing.T) {
 	nodes, _ := start(t, 1)
 	var pages []string
@@ -133,7 +133,7 @@ var (
 	varying = regexp.MustCompile(`(peer|site|api|code|closed_total\{reason)="[^"]*"`)
 )
 
-// TestMetrics: the nodes of a cluster have every metric, with its type and its labels.
+// TestMetrics checks that the nodes still export every metric, with the same type and labels.
 func TestMetrics(t *testing.T) {
 	t.Parallel()
 	nodes, client := start(t, 3)
@@ -144,7 +144,7 @@ func TestMetrics(t *testing.T) {
 	if _, err := client.SeedBrokers()[0].Request(t.Context(), req); err != nil {
 		t.Fatal(err)
 	}
-	client.Close() // nor has the reason for which a connection was closed
+	client.Close() // likewise, a close reason has no sample until a connection is closed
 	variant, _ := start(t, 1, func(c *engine.Config) { c.Experiment.OnlyToMeasure, c.Experiment.Lock = true, "mutex" })
 	nodes = slices.Concat(nodes, variant)
 	var list []string
@@ -185,7 +185,7 @@ func ask(t *testing.T, method, url string) (int, string) {
 
 var sample = regexp.MustCompile(`(?m)^([a-z_]+)[{ ]`)
 
-// TestLoadFiles: a load leaves every file, with every metric, column and field in it.
+// TestLoadFiles checks that a load still writes every output file, with all its metrics, columns and fields.
 func TestLoadFiles(t *testing.T) {
 	nodes, _ := start(t, 1)
 	r, err := loadgen.Run(t.Context(), loadgen.Config{
@@ -233,8 +233,8 @@ func TestLoadFiles(t *testing.T) {
 	compat.Keeps(t, "load.txt", list)
 }
 
-// TestKafka: every version of every API is offered to clients, and every configuration
-// of brokers, topics and groups has its name and default.
+// TestKafka checks that every version of every Kafka API is still supported, and that every broker, topic and group
+// config keeps its name and default.
 func TestKafka(t *testing.T) {
 	_, client := start(t, 1)
 	compat.Keeps(t, "kafka.txt", apis(t, client))

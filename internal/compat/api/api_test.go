@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// constant is an exported constant: today's value, and the value at the recorded commit.
+// constant holds the current value of an exported constant and its value at the recorded commit.
 type constant struct {
 	name        string
 	today, then any
@@ -13,8 +13,8 @@ type constant struct {
 
 var constants []constant
 
-// TestConstants: each constant has the type and value that it had. A constant that names the newest version of
-// something, such as metadata.LevelNewest, keeps that meaning by rising, and must never fall.
+// TestConstants checks that each constant keeps its type and value. A constant that names the newest version of
+// something, such as metadata.LevelNewest, may increase but must never decrease.
 func TestConstants(t *testing.T) {
 	if len(constants) == 0 {
 		t.Fatal("no constants to compare")
@@ -24,7 +24,7 @@ func TestConstants(t *testing.T) {
 			continue
 		}
 		if c.today != c.then {
-			t.Errorf("%s is %v (%T): programs know it as %v (%T)", c.name, c.today, c.today, c.then, c.then)
+			t.Errorf("%s is %v (%T), but existing programs expect %v (%T)", c.name, c.today, c.today, c.then, c.then)
 		}
 	}
 }

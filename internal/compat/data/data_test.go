@@ -1,6 +1,6 @@
-// Package data_test opens data directories and a backup that earlier versions wrote: every
-// record is there, and more can be written. record_test.go made the files in testdata, when it
-// ran at the commit that their directory is named after.
+// Package data_test opens data directories and a backup that earlier versions wrote. It checks that every record is
+// still there and that more can be written. The files in testdata were created by running record_test.go at the commit
+// that their directory is named after.
 package data_test
 
 import (
@@ -37,13 +37,13 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 const (
 	topic      = "t"
 	partitions = 4
-	stored     = 200 // records of each partition
-	more       = 80  // that today's node adds
+	stored     = 200 // records per partition in the stored data
+	more       = 80  // records per partition that the current version adds
 	group      = "readers"
 	committed  = 150 // the group's offset in each partition
 )
 
-// record is one of the topic; the same for ever.
+// record returns record n of a partition. It must never change, because the stored data contains these records.
 func record(partition int32, n int) *kgo.Record {
 	words := fmt.Sprintf("record %d of partition %d. ", n, partition)
 	number := []byte(fmt.Sprint(n))
@@ -53,12 +53,12 @@ func record(partition int32, n int) *kgo.Record {
 	}
 }
 
-// smallLog has records moved to files from the first hundred kilobytes on.
+// smallLog makes a node offload records to partition files after about 100 KB.
 var smallLog = engine.WALConfig{
 	SegmentBytes: 64 << 10, BudgetBytes: 128 << 10, SpareSegments: 1, MoveEvery: time.Millisecond, TailBytes: 32 << 10,
 }
 
-// cluster is the nodes of one case: its directories, and settings for small logs.
+// cluster holds the nodes of one test case and their configurations.
 type cluster struct {
 	t     *testing.T
 	cfg   []engine.Config
@@ -76,8 +76,9 @@ func newCluster(t *testing.T, nodes int) *cluster {
 		c.cfg = append(c.cfg, engine.Config{
 			DataDir: fmt.Sprint("node-", i+1), KafkaAddr: transporttest.FreeAddr(t), AdminAddr: "127.0.0.1:0",
 			RaftAddr: peers[i].Raft, Peers: peers,
-			WAL:    smallLog,
-			Gossip: engine.GossipConfig{NewsInterval: 20 * time.Millisecond}, // a node that stops says so in no time
+			WAL: smallLog,
+			// A stopping node waits for one gossip round, so keep the rounds short.
+			Gossip: engine.GossipConfig{NewsInterval: 20 * time.Millisecond},
 			Log:    slog.New(slog.DiscardHandler),
 		})
 	}
@@ -85,14 +86,14 @@ func newCluster(t *testing.T, nodes int) *cluster {
 	return c
 }
 
-// keep drops all but the first n nodes from the cluster, which are lost permanently.
+// keep drops all but the first n nodes, as if the remaining nodes were permanently lost.
 func (c *cluster) keep(n int) { c.cfg, c.nodes = c.cfg[:n], c.nodes[:n] }
 
 func (c *cluster) start() {
 	c.t.Helper()
 	errs := make([]error, len(c.cfg))
 	var wg sync.WaitGroup
-	for i := range c.cfg { // at once: none serves before a majority runs
+	for i := range c.cfg { // in parallel, because Open blocks until a majority is running
 		if c.nodes[i] == nil {
 			wg.Go(func() { c.nodes[i], errs[i] = engine.Open(c.cfg[i]) })
 		}
@@ -129,8 +130,8 @@ func (c *cluster) client(opts ...kgo.Opt) *kgo.Client {
 	return client
 }
 
-// produce writes records from to to-1 of every partition. The records that are added to the stored ones go in
-// batches that are large enough for shared segments.
+// produce writes the records [from, to) to every partition. Records beyond the stored ones are sent in batches that are
+// large enough for shared segments.
 func (c *cluster) produce(from, to int) {
 	c.t.Helper()
 	batchBytes := int32(8 << 10)
@@ -156,7 +157,7 @@ func (c *cluster) ctx() context.Context {
 	return ctx
 }
 
-// holds wants exactly the first n records in every partition, as they were written.
+// holds checks that every partition has the first n records, unchanged.
 func (c *cluster) holds(n int) {
 	c.t.Helper()
 	client := c.client(kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
@@ -167,13 +168,15 @@ func (c *cluster) holds(n int) {
 	for read := 0; read < n*partitions; {
 		fetches := client.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
-			c.t.Fatalf("LOST: of %d records, the partitions gave %v: %v", n, next, err)
+			c.t.Fatalf("records lost: want %d per partition, read %v: %v", n, next, err)
 		}
 		fetches.EachRecord(func(r *kgo.Record) {
 			want := record(r.Partition, next[r.Partition])
-			same := bytes.Equal(r.Key, want.Key) && bytes.Equal(r.Value, want.Value) && r.Timestamp.Equal(want.Timestamp)
+			same := bytes.Equal(r.Key, want.Key) && bytes.Equal(r.Value, want.Value) &&
+				r.Timestamp.Equal(want.Timestamp)
 			if r.Offset != int64(next[r.Partition]) || !same || !reflect.DeepEqual(r.Headers, want.Headers) {
-				c.t.Fatalf("partition %d: offset %d has %q where record %d was", r.Partition, r.Offset, r.Key, next[r.Partition])
+				c.t.Fatalf("partition %d: offset %d has key %q, want record %d", r.Partition, r.Offset, r.Key,
+					next[r.Partition])
 			}
 			next[r.Partition]++
 			read++
@@ -208,7 +211,7 @@ func (c *cluster) awaitReclaim() {
 	}
 }
 
-// holdsGroup wants the offsets that commitGroup stored.
+// holdsGroup checks that the group has the offsets that withGroup committed.
 func (c *cluster) holdsGroup() {
 	c.t.Helper()
 	client := c.client()
@@ -282,21 +285,21 @@ func unpack(t *testing.T, commit, name, dir string) {
 	}
 }
 
-// commits wrote the files in testdata. Each has the level of its new clusters, and the number of
-// cases that existed.
+// commits lists the commits that wrote the files in testdata, each with the level of a new cluster and the number of
+// cases at that commit.
 var commits = []struct {
 	hash         string
 	level, cases int
 }{{"c5677a4", 1, 5}, {"f48b346", 4, 10}}
 
-// TestOldData: today's nodes open the directories that earlier nodes left, return every record
-// and take more. Nothing new appears in the directories until the cluster's level is raised. Every
-// record is still there after the WAL has been reclaimed at the newest level, and after a restart.
+// TestOldData checks that current nodes open the directories of earlier versions, return every record and accept more.
+// The directories must not use any new format until the cluster's level is raised. Every record must survive a reclaim
+// of the WAL at the newest level, and a restart.
 func TestOldData(t *testing.T) {
 	for _, commit := range commits {
 		for _, c := range cases[:commit.cases] {
 			t.Run(commit.hash+"/"+c.name, func(t *testing.T) {
-				t.Parallel() // most of it is waiting for elections
+				t.Parallel() // the test mostly waits for elections
 				dir := t.TempDir()
 				unpack(t, commit.hash, c.name, dir)
 				old := newCluster(t, c.nodes)
@@ -340,8 +343,8 @@ func TestOldData(t *testing.T) {
 	}
 }
 
-// TestOldBackup: today's dyno restores a backup of f48b346, with every record, the topic's
-// configs and the group's offsets, and can add a backup to it.
+// TestOldBackup checks that the current version restores a backup of f48b346, with every record, the topic's configs
+// and the group's offsets, and can add a new backup to the same location.
 func TestOldBackup(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -25,8 +25,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// cases are the directories, by how far their records had moved from the WAL to partition files,
-// and by format. New cases go at the end: see commits.
+// cases describes the stored directories. They differ in their format and in how far their records were offloaded from
+// the WAL to partition files. Add new cases at the end; see commits.
 var cases = []struct {
 	name                string
 	nodes, lost, format int
@@ -46,10 +46,10 @@ var cases = []struct {
 
 func noReclaim(c *engine.Config) { c.WAL.BudgetBytes = 1 << 30 }
 
-// TestRecord makes the directories and the backup with the code that it is compiled with, for record.sh.
+// TestRecord creates the directories and the backup. record.sh runs it at the commit to be recorded.
 func TestRecord(t *testing.T) {
 	if os.Getenv("DYNO_RECORD_PROMISES") == "" {
-		t.Skip("internal/compat/record.sh runs it where the data is to come from")
+		t.Skip("only internal/compat/record.sh runs this test, at the commit to be recorded")
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
@@ -133,7 +133,7 @@ func withGroup(c *cluster) []*vfs.Mem {
 	return disks
 }
 
-// A crashPoint is asked before each disk call of a node whether the power fails now.
+// A crashPoint is called before each disk call of a node, and reports whether to cut the power now.
 type crashPoint func(disk *vfs.Mem, call vfs.Call) bool
 
 // crash restarts the first node with a small WAL budget, and cuts its power during the reclaim.
@@ -163,8 +163,8 @@ func (c *cluster) crash(disks []*vfs.Mem, now crashPoint) []*vfs.Mem {
 	}
 }
 
-// midway is true for one call on a partition file with a suffix. The call comes so late that earlier WAL
-// segments have been released, and later ones have not.
+// midway returns a predicate that is true for exactly one call of op on a partition file with the suffix. At that call,
+// some WAL segments have been released and others have not.
 func midway(op vfs.Op, suffix string) func(vfs.Call) bool {
 	calls := 0
 	return func(call vfs.Call) bool {
@@ -176,13 +176,13 @@ func midway(op vfs.Op, suffix string) func(vfs.Call) bool {
 	}
 }
 
-// beforeCheckpoint: a partition's batches and index frames are written, and are about to be synced.
+// beforeCheckpoint crashes when a partition's batches and index frames are written but not yet synced.
 func beforeCheckpoint() crashPoint {
 	reached := midway(vfs.OpDatasync, ".log")
 	return func(_ *vfs.Mem, call vfs.Call) bool { return reached(call) }
 }
 
-// whileAppending: half of a write of batches has reached the disk, and no index frame describes them.
+// whileAppending crashes when half of a write of batches has reached the disk, and no index frame describes them.
 func whileAppending() crashPoint {
 	reached := midway(vfs.OpWrite, ".log")
 	return func(disk *vfs.Mem, call vfs.Call) bool {
@@ -194,14 +194,15 @@ func whileAppending() crashPoint {
 			return false
 		}
 		defer f.Close()
-		torn := make([]byte, min(call.Len/2, call.Off)) // the plan does not see the data: use earlier batches
+		// The fault hook cannot see the data of the write, so use earlier batches.
+		torn := make([]byte, min(call.Len/2, call.Off))
 		_, rerr := f.ReadAt(torn, 0)
 		_, werr := f.WriteAt(torn, call.Off)
 		return len(torn) > 0 && errors.Join(rerr, werr, f.Datasync()) == nil
 	}
 }
 
-// beforeCut: a partition's checkpoint is synced, and the WAL still has the entries that it covers.
+// beforeCut crashes when a partition's checkpoint is synced, and the WAL still has the entries that it covers.
 func beforeCut() crashPoint {
 	reached := midway(vfs.OpDatasync, ".idx")
 	return func(disk *vfs.Mem, call vfs.Call) bool {
@@ -213,8 +214,8 @@ func beforeCut() crashPoint {
 	}
 }
 
-// beforeRelease: every partition has been cut from the oldest WAL segment, which is not yet released. The first
-// segments are passed over, because they hold the metadata.
+// beforeRelease crashes when every partition has been cut from the oldest WAL segment, but the segment is not yet
+// released. It skips the first segments, because they hold the metadata.
 func beforeRelease(disk *vfs.Mem, _ vfs.Call) bool {
 	log, err := wal.Open(wal.Options{FS: disk.Crash(1), Dir: "node-1/wal", ReadOnly: true})
 	if err != nil {
@@ -224,7 +225,7 @@ func beforeRelease(disk *vfs.Mem, _ vfs.Call) bool {
 	return log.Close() == nil && ok && oldest.Seq >= 3 && len(oldest.Runs) == 0
 }
 
-// recovered leaves the only survivor of three nodes, after a forced recovery.
+// recovered returns the disks of three nodes after a forced recovery in which only node 1 survived.
 func recovered(c *cluster) []*vfs.Mem {
 	disks := c.fill(noReclaim)
 	c.await("node 1 has every record", func() bool { // a majority need not include it
@@ -243,7 +244,7 @@ func recovered(c *cluster) []*vfs.Mem {
 	return disks
 }
 
-// rejoined has a node that lost its directory and was taken back by the others.
+// rejoined returns the disks of a cluster in which one node lost its directory and rejoined.
 func rejoined(c *cluster) []*vfs.Mem {
 	disks := c.fill(nil)
 	lost := len(c.cfg) - 1
@@ -262,7 +263,7 @@ func rejoined(c *cluster) []*vfs.Mem {
 	return disks
 }
 
-// whole says that every partition has all nodes in sync.
+// whole reports whether every partition has all nodes in sync.
 func (c *cluster) whole() bool {
 	s := c.nodes[0].ClusterStatus()
 	for _, p := range s.Partitions {
@@ -273,7 +274,7 @@ func (c *cluster) whole() bool {
 	return len(s.Partitions) == partitions
 }
 
-// pack writes the archive testdata/recorded/name.tar.zst, which record.sh files under its commit.
+// pack writes the archive testdata/recorded/name.tar.zst. record.sh copies it to the directory of its commit.
 func pack(t *testing.T, name string, fill func(*tar.Writer) error) {
 	t.Helper()
 	if err := os.MkdirAll("testdata/recorded", 0o755); err != nil {

@@ -1,6 +1,6 @@
-// Package upgrade_test replaces the nodes of a running cluster, one after the other, by nodes of
-// another version, under a load that reads every record back. It builds the earlier versions
-// from git, and needs a clone that has their commits:
+// Package upgrade_test performs rolling upgrades and downgrades of a running cluster, under a load
+// that reads every record back. It builds the earlier versions from git, and needs a clone that has
+// their commits:
 //
 //	make test-slow SLOW=./internal/compat/upgrade
 package upgrade_test
@@ -31,16 +31,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// window is the duration of a load, in which three nodes are replaced.
+// window is the duration of one load. Three nodes are replaced during that time.
 const window = 50 * time.Second
 
 // smallWAL makes each node reclaim a WAL segment about once a second under the load.
 const smallWAL = "wal: {segment_bytes: 2097152, budget_bytes: 4194304, tail_bytes: 1048576}\n"
 
-// TestLongUpgrade: no record is lost or refused while the nodes are upgraded, rolled back and
-// upgraded again, and while the cluster's level is raised. The nodes reclaim their WAL all the
-// time. A consumer group resumes where it was. The level can be raised only when no node is
-// old, and then keeps old nodes out.
+// TestLongUpgrade checks that no record is lost or rejected while the nodes are upgraded, rolled back and upgraded
+// again, and while the cluster's level is raised. The nodes reclaim their WAL throughout. A consumer group must resume
+// at its committed offsets. The level can be raised only when all nodes run the new version, and afterwards the old
+// version must refuse to start.
 func TestLongUpgrade(t *testing.T) {
 	if os.Getenv("DYNO_LONG") == "" {
 		t.Skip("takes minutes: make test-slow runs it")
@@ -50,7 +50,7 @@ func TestLongUpgrade(t *testing.T) {
 	t.Run("f48b346", func(t *testing.T) { upgrade(t, build(t, "f48b346"), 4, today) })
 }
 
-// upgrade starts with a cluster of the program then, whose newest level is oldLevel.
+// upgrade runs the test from the old binary then, whose newest level is oldLevel, to the current binary today.
 func upgrade(t *testing.T, then string, oldLevel int, today string) {
 	c := newCluster(t, then)
 	wrote := map[string]int64{}
@@ -88,43 +88,45 @@ func upgrade(t *testing.T, then string, oldLevel int, today string) {
 	run(t, exec.Command(today, "cluster", "verify", "--admin", c.nodes[0].admin))
 }
 
-// tooNew matches how an old node refuses a directory: by the format of its WAL, or by the level in its metadata.
+// tooNew matches the errors with which an old node rejects a directory, because of its WAL format or its metadata
+// level.
 var tooNew = regexp.MustCompile(`FORMAT says version \d+, this program knows 1 only|written by a newer dyno`)
 
-// refuses wants the program then to refuse a node's directory, which today's program still opens afterwards.
+// refuses checks that the old binary rejects a node's directory, and that the current binary still opens it afterwards.
 func (c *cluster) refuses(n *node, then, today string) {
 	c.t.Helper()
 	c.stop(n)
 	n.log.Reset()
 	c.start(n, then)
-	kill := time.AfterFunc(window, func() { _ = n.cmd.Process.Kill() }) // it serves if it does not refuse
+	// If the old binary accepts the directory, it runs until it is killed.
+	kill := time.AfterFunc(window, func() { _ = n.cmd.Process.Kill() })
 	err := n.cmd.Wait()
 	if !kill.Stop() || err == nil || !tooNew.Match(n.log.Bytes()) {
-		c.t.Errorf("an old node in a cluster that it cannot read: %v\n%s", err, &n.log)
+		c.t.Errorf("the old binary did not reject the upgraded directory: %v\n%s", err, &n.log)
 	}
 	c.start(n, today)
 	c.await(n, "/readyz", func([]byte) bool { return true })
 }
 
-// holds reads the topics from their start, and wants exactly the records that were acknowledged, undamaged.
+// holds reads the topics from the start, and checks that they have exactly the acknowledged records, uncorrupted.
 func (c *cluster) holds(dyno string, wrote map[string]int64) {
 	c.t.Helper()
 	for topic, want := range wrote {
 		raw, err := exec.Command(dyno, "load", "--brokers", c.brokers(), "--topic", topic, "--read", "--json").Output()
 		var r loadgen.Report
 		if err != nil || json.Unmarshal(raw, &r) != nil || r.Consumed == nil || *r.Consumed != want {
-			c.t.Errorf("topic %s got %d records, and reading it says: %s (%v)", topic, want, raw, err)
+			c.t.Errorf("topic %s: want %d records, dyno load --read reported: %s (%v)", topic, want, raw, err)
 		}
 	}
 }
 
-// raise runs dyno cluster upgrade, and gives what it says.
+// raise runs dyno cluster upgrade and returns its output.
 func (c *cluster) raise(dyno string) (said string, err error) {
 	out, err := exec.Command(dyno, "cluster", "upgrade", "--admin", c.nodes[0].admin).CombinedOutput()
 	return string(out), err
 }
 
-// read has a member of one group read at least so many records of a topic, and commits them.
+// read consumes at least atLeast records of a topic in a consumer group, commits them, and returns their number.
 func (c *cluster) read(topic string, atLeast int64) (n int64) {
 	c.t.Helper()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(c.brokers(), ",")...), kgo.ConsumerGroup("readers"),
@@ -147,7 +149,7 @@ func (c *cluster) read(topic string, atLeast int64) (n int64) {
 	return n
 }
 
-// build makes the dyno of a commit, or of the checkout as it is.
+// build builds the dyno binary of a commit, or of the working tree if commit is empty, and returns its path.
 func build(t *testing.T, commit string) string {
 	t.Helper()
 	root, err := filepath.Abs("../../..")
@@ -182,7 +184,7 @@ func run(t *testing.T, cmd *exec.Cmd) {
 	}
 }
 
-// cluster is three processes, of versions that change.
+// cluster is three dyno processes, which may run different versions.
 type cluster struct {
 	t      *testing.T
 	nodes  []*node
@@ -214,7 +216,7 @@ func newCluster(t *testing.T, dyno string) *cluster {
 		for _, n := range c.nodes {
 			if n.cmd != nil {
 				_ = n.cmd.Process.Kill()
-				_ = n.cmd.Wait() // killed, as it was asked for
+				_ = n.cmd.Wait() // the error only reports the kill
 			}
 			if t.Failed() {
 				t.Logf("%s:\n%s", n.data, &n.log)
@@ -254,7 +256,7 @@ func (c *cluster) brokers() string {
 	return c.nodes[0].kafka + "," + c.nodes[1].kafka + "," + c.nodes[2].kafka
 }
 
-// await asks a node's page until it says what is wanted.
+// await polls an admin route of a node until wanted accepts the response.
 func (c *cluster) await(n *node, page string, wanted func(body []byte) bool) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), window)
@@ -268,7 +270,7 @@ func (c *cluster) await(n *node, page string, wanted func(body []byte) bool) {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			c.t.Fatalf("%s%s does not say what it should", n.admin, page)
+			c.t.Fatalf("timed out waiting for the expected response from %s%s", n.admin, page)
 		}
 	}
 }
@@ -309,7 +311,8 @@ func (c *cluster) awaitRise(n *node, counter string) {
 	})
 }
 
-// replace restarts nodes as another dyno, one after the other. Each node reclaims its WAL before and afterwards.
+// replace restarts the nodes with another binary, one at a time. It waits for each node to reclaim a WAL segment both
+// before and after its restart.
 func (c *cluster) replace(topic, dyno string, nodes ...ids.NodeID) {
 	c.t.Helper()
 	for _, id := range nodes {
@@ -358,18 +361,18 @@ func (c *cluster) load(topic, dyno string, during func()) int64 {
 		c.t.Errorf("%s: %s", topic, &out)
 	}
 	slowest := time.Duration(r.Response.Max).Round(time.Millisecond)
-	c.t.Logf("%s: %d records, none lost or refused; the slowest answer took %v", topic, r.Acked, slowest)
+	c.t.Logf("%s: %d records, none lost or refused; the slowest response took %v", topic, r.Acked, slowest)
 	return r.Acked
 }
 
-// written says that a node has records of a topic.
+// written reports whether a /status response shows records of the topic.
 func written(page []byte, topic string) bool {
 	var s engine.Status
 	return json.Unmarshal(page, &s) == nil &&
 		slices.ContainsFunc(s.Replicas, func(p engine.PartitionStatus) bool { return p.Topic == topic && p.LogEnd > 0 })
 }
 
-// layout gives the partitions of a topic as /cluster tells them.
+// layout returns the partitions of a topic from a /cluster response.
 func layout(page []byte, topic string) []engine.PartitionLayout {
 	var s engine.ClusterStatus
 	if json.Unmarshal(page, &s) != nil {
@@ -378,20 +381,20 @@ func layout(page []byte, topic string) []engine.PartitionLayout {
 	return slices.DeleteFunc(s.Partitions, func(p engine.PartitionLayout) bool { return p.Topic != topic })
 }
 
-// level is the cluster's as /cluster tells it.
+// level returns the cluster's level from a /cluster response.
 func level(page []byte) int {
 	var s engine.ClusterStatus
-	_ = json.Unmarshal(page, &s) // 0 then
+	_ = json.Unmarshal(page, &s) // an invalid response yields level 0
 	return s.Level
 }
 
-// inSync says that every replica of a topic is counted.
+// inSync reports whether all replicas of a topic are in sync.
 func inSync(page []byte, topic string) bool {
 	of := layout(page, topic)
 	return len(of) > 0 && !slices.ContainsFunc(of, func(p engine.PartitionLayout) bool { return len(p.ISR) != 3 })
 }
 
-// leads says that a node leads what it is to lead.
+// leads reports whether a node leads all partitions of a topic for which it is the preferred leader.
 func leads(page []byte, topic string, node ids.NodeID) bool {
 	return !slices.ContainsFunc(layout(page, topic), func(p engine.PartitionLayout) bool {
 		return p.Replicas[0] == node && p.Leader != node
