@@ -14,21 +14,22 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// machine is a host on which a client runs.
-func (r *run) machine() *host { return r.c.net.host(100 + int(r.machines.Add(1))%100) }
+// newHost returns a host for a client. Client hosts have the IDs 100 to 199.
+func (r *run) newHost() *host { return r.c.net.host(100 + int(r.machines.Add(1))%100) }
 
-// client makes a client of the cluster on a machine.
-func (r *run) client(h *host, opts ...kgo.Opt) (*kgo.Client, error) {
-	return kgo.NewClient(r.options(h, opts...)...)
+// newClient returns a Kafka client of the cluster that runs on h.
+func (r *run) newClient(h *host, opts ...kgo.Opt) (*kgo.Client, error) {
+	return kgo.NewClient(r.clientOptions(h, opts...)...)
 }
 
-func (r *run) options(h *host, opts ...kgo.Opt) []kgo.Opt {
+func (r *run) clientOptions(h *host, opts ...kgo.Opt) []kgo.Opt {
 	seeds := make([]string, len(r.c.founders))
 	for i := range seeds {
 		seeds[i] = addr(i+1, 9092)
 	}
 	if r.cfg.Messages {
-		opts = append(opts, kgo.WithLogger(kgo.BasicLogger(lineWriter{r.t}, kgo.LogLevelDebug, func() string { return time.Now().Format("04:05.000000 ") + strconv.Itoa(h.id) + " " })))
+		prefix := func() string { return time.Now().Format("04:05.000000 ") + strconv.Itoa(h.id) + " " }
+		opts = append(opts, kgo.WithLogger(kgo.BasicLogger(lineWriter{r.t}, kgo.LogLevelDebug, prefix)))
 	}
 	return append([]kgo.Opt{
 		kgo.SeedBrokers(seeds...),
@@ -40,17 +41,17 @@ func (r *run) options(h *host, opts ...kgo.Opt) []kgo.Opt {
 	}, opts...)
 }
 
-// dial has the limit of kgo.DialTimeout, which a kgo.Dialer replaces.
+// dial connects from h with a timeout. A custom kgo.Dialer does not apply kgo.DialTimeout.
 func dial(ctx context.Context, h *host, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	return h.Dial(ctx, addr)
 }
 
-// produce sends numbered records until ctx ends, and waits for every answer.
+// produce sends numbered records until ctx is done, and then waits for all acknowledgements.
 func (r *run) produce(ctx context.Context, id int) {
-	rng := r.chance(1000 + id)
-	cl, err := r.client(r.machine())
+	rng := r.newRand(1000 + id)
+	cl, err := r.newClient(r.newHost())
 	if err != nil {
 		r.t.violation("producer %d: %v", id, err)
 		return
@@ -59,19 +60,20 @@ func (r *run) produce(ctx context.Context, id int) {
 	for number := 0; ctx.Err() == nil; number++ {
 		p := r.parts[rng.IntN(len(r.parts))]
 		value := fmt.Sprintf("%d/%d/%0*d", id, number, rng.IntN(800), 0)
-		cl.Produce(context.Background(), &kgo.Record{Topic: p.topic, Partition: p.partition, Value: []byte(value)}, func(rec *kgo.Record, err error) {
+		record := &kgo.Record{Topic: p.topic, Partition: p.partition, Value: []byte(value)}
+		cl.Produce(context.Background(), record, func(rec *kgo.Record, err error) {
 			if err != nil {
 				r.t.violation("producer %d: record %d of %v: %v", id, number, p, err)
 				return
 			}
-			r.facts.ack(place{p, rec.Offset}, value)
+			r.facts.ack(position{p, rec.Offset}, value)
 		})
 		if rng.IntN(4) == 0 {
 			pause(ctx, time.Duration(rng.IntN(60))*time.Millisecond)
 		}
 	}
-	if err := cl.Flush(r.patience()); err != nil {
-		r.t.violation("producer %d waits for answers: %v", id, err)
+	if err := cl.Flush(r.timeout()); err != nil {
+		r.t.violation("flush producer %d: %v", id, err)
 	}
 }
 
@@ -82,23 +84,25 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// members keeps a group busy: members come, process and commit, and leave, or are gone, or cannot be
-// heard for longer than their session.
-func (r *run) members(ctx context.Context, group string, slot int) {
-	rng := r.chance(2000 + slot)
+// churnMembers runs one member of a consumer group after another. Each member joins, processes records and commits
+// offsets, and then leaves or crashes. Some members are also cut off for longer than the session timeout.
+func (r *run) churnMembers(ctx context.Context, group string, slot int) {
+	rng := r.newRand(2000 + slot)
 	for ctx.Err() == nil {
-		h, length := r.machine(), time.Duration(2000+rng.IntN(12_000))*time.Millisecond
+		h, length := r.newHost(), time.Duration(2000+rng.IntN(12_000))*time.Millisecond
 		if rng.IntN(3) == 0 {
-			length += r.isolate(ctx, h, time.Duration(rng.Int64N(int64(length))), session+time.Duration(rng.Int64N(int64(session))))
+			length += r.isolate(ctx, h, time.Duration(rng.Int64N(int64(length))),
+				sessionTimeout+time.Duration(rng.Int64N(int64(sessionTimeout))))
 		}
 		life, cancel := context.WithTimeout(ctx, length)
-		r.member(life, h, group, rng)
+		r.runMember(life, h, group, rng)
 		cancel()
 		pause(ctx, time.Duration(rng.IntN(2000))*time.Millisecond)
 	}
 }
 
-// isolate cuts a client off after a while, for a while, and gives how long all that takes.
+// isolate schedules a network partition between h and all nodes, which starts after the given delay and lasts for
+// length. It returns the time until the partition heals.
 func (r *run) isolate(ctx context.Context, h *host, after, length time.Duration) time.Duration {
 	cut := func(off bool) {
 		for _, n := range r.c.nodes {
@@ -106,12 +110,12 @@ func (r *run) isolate(ctx context.Context, h *host, after, length time.Duration)
 			r.c.net.cut(n.id, h.id, off)
 		}
 	}
-	r.later(ctx, after, func() { r.facts.fault("client cut off"); h.missed.Store(true); cut(true) })
+	r.later(ctx, after, func() { r.facts.fault("client cut off"); h.evicted.Store(true); cut(true) })
 	r.later(ctx, after+length, func() { cut(false) })
 	return after + length
 }
 
-// protocol is how a group shares its partitions.
+// protocol returns the option that selects a group's assignment protocol.
 func protocol(group string) kgo.Opt {
 	switch group {
 	case "range":
@@ -124,17 +128,18 @@ func protocol(group string) kgo.Opt {
 
 var groups = []string{"range", "cooperative", "consumer"}
 
-// session is how long a member may be silent.
-const session = 6 * time.Second
+// sessionTimeout is the session timeout of group members.
+const sessionTimeout = 6 * time.Second
 
-// member is one member of a group, until ctx ends.
-func (r *run) member(ctx context.Context, h *host, group string, rng *rand.Rand) {
+// runMember runs one member of a consumer group until ctx is done.
+func (r *run) runMember(ctx context.Context, h *host, group string, rng *rand.Rand) {
 	opts := []kgo.Opt{
-		kgo.ConsumerGroup(group), kgo.ConsumeTopics("a", "b"), protocol(group), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
+		kgo.ConsumerGroup(group), kgo.ConsumeTopics("a", "b"), protocol(group),
+		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchMaxWait(500 * time.Millisecond),
-		kgo.SessionTimeout(session), kgo.HeartbeatInterval(time.Second), kgo.RebalanceTimeout(8 * time.Second),
+		kgo.SessionTimeout(sessionTimeout), kgo.HeartbeatInterval(time.Second), kgo.RebalanceTimeout(8 * time.Second),
 	}
-	cl, err := r.client(h, opts...)
+	cl, err := r.newClient(h, opts...)
 	if err != nil {
 		r.t.violation("member of %s: %v", group, err)
 		return
@@ -143,7 +148,7 @@ func (r *run) member(ctx context.Context, h *host, group string, rng *rand.Rand)
 	for ctx.Err() == nil {
 		fetched := cl.PollRecords(ctx, 1+rng.IntN(200))
 		fetched.EachRecord(func(rec *kgo.Record) {
-			r.facts.process(group, place{part{rec.Topic, rec.Partition}, rec.Offset}, string(rec.Value))
+			r.facts.process(group, position{part{rec.Topic, rec.Partition}, rec.Offset}, string(rec.Value))
 		})
 		if fetched.NumRecords() > 0 {
 			r.commit(ctx, cl, group, fetched, h)
@@ -151,12 +156,12 @@ func (r *run) member(ctx context.Context, h *host, group string, rng *rand.Rand)
 		cl.AllowRebalance()
 	}
 	if rng.IntN(2) == 0 {
-		h.kill() // it leaves without a word
+		h.kill() // crash without leaving the group
 	}
 	cl.CloseAllowingRebalance()
 }
 
-// commit commits all that was fetched, and notes what was accepted.
+// commit commits the offsets of all fetched records, and adds the accepted offsets to the facts.
 func (r *run) commit(ctx context.Context, cl *kgo.Client, group string, fetched kgo.Fetches, h *host) {
 	offsets := map[string]map[int32]kgo.EpochOffset{}
 	fetched.EachPartition(func(p kgo.FetchTopicPartition) {
@@ -169,23 +174,25 @@ func (r *run) commit(ctx context.Context, cl *kgo.Client, group string, fetched 
 		}
 		offsets[p.Topic][p.Partition] = kgo.EpochOffset{Epoch: last.LeaderEpoch, Offset: last.Offset + 1}
 	})
-	cl.CommitOffsetsSync(ctx, offsets, func(_ *kgo.Client, req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
+	onDone := func(_ *kgo.Client, req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
 		if err != nil {
 			r.facts.count(&r.facts.counts.Refused)
-			return // the member may be on its way out, or the coordinator
+			return // the member or the coordinator may be shutting down
 		}
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
 				if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
 					if errors.Is(err, kerr.UnknownMemberID) || errors.Is(err, kerr.IllegalGeneration) {
-						h.missed.Store(true)
+						h.evicted.Store(true)
 					}
 					r.facts.count(&r.facts.counts.Refused)
 					continue
 				}
 				at := offsets[t.Topic][p.Partition].Offset
-				r.facts.commit(groupPart{group, part{t.Topic, p.Partition}}, at, req.Generation, req.MemberID, h.missed.Load())
+				gp := groupPart{group, part{t.Topic, p.Partition}}
+				r.facts.commit(gp, at, req.Generation, req.MemberID, h.evicted.Load())
 			}
 		}
-	})
+	}
+	cl.CommitOffsetsSync(ctx, offsets, onDone)
 }

@@ -13,33 +13,33 @@ import (
 	"dyno/wal/vfs"
 )
 
-// cluster is some machines, each with a disk, and a network.
+// cluster is a set of simulated machines and the network that connects them.
 type cluster struct {
-	net   *network
-	trace *trace
-	nodes []*node
-	born  time.Time
-	lives sync.WaitGroup // of nodes, those that were killed included
-	seed  uint64         // of the next power cut
-	// founders are the nodes that the cluster began with. The one behind them comes and goes.
+	net     *network
+	trace   *trace
+	nodes   []*node
+	created time.Time
+	tasks   sync.WaitGroup // goroutines that start or stop nodes, or run delayed actions
+	seed    uint64         // incremented to seed each power cut and each new disk
+	// founders are the initial members. The one additional node in nodes joins and leaves during the run.
 	founders []*node
 	timeouts engine.Timeouts
 }
 
-// node is a machine that runs a dyno, in one life after the other.
+// node is a simulated machine. It runs at most one dyno process at a time.
 type node struct {
 	c  *cluster
 	id int
 
-	mu    sync.Mutex // guards what follows
-	disk  *vfs.Mem
-	now   *life // nil while the machine is off
-	clock time.Duration
-	out   bool // it has no place in the cluster
+	mu        sync.Mutex // guards the fields below
+	disk      *vfs.Mem
+	proc      *process // nil while the machine is off
+	clockSkew time.Duration
+	out       bool // the node is not a member of the cluster
 }
 
-// life is one process.
-type life struct {
+// process is one dyno process, from its start until it stops or loses power.
+type process struct {
 	host  *host
 	ready chan struct{} // closed when run and err are set
 	run   *engine.Node
@@ -49,7 +49,7 @@ type life struct {
 const dataDir = "data"
 
 func newCluster(seed uint64, nodes int, t *trace) (*cluster, error) {
-	c := &cluster{net: newNetwork(seed, t), trace: t, born: time.Now(), seed: seed}
+	c := &cluster{net: newNetwork(seed, t), trace: t, created: time.Now(), seed: seed}
 	for i := range nodes + 1 {
 		n := &node{c: c, id: i + 1, out: i == nodes}
 		if err := n.format(seed + uint64(i)); err != nil {
@@ -61,14 +61,14 @@ func newCluster(seed uint64, nodes int, t *trace) (*cluster, error) {
 	return c, nil
 }
 
-// format gives a node that is off an empty disk.
+// format replaces the disk of a stopped node with a newly formatted one.
 func (n *node) format(seed uint64) error {
 	n.disk = vfs.NewMem(seed)
 	return engine.Format(n.disk, dataDir, "simulated", ids.NodeID(n.id))
 }
 
-// enter is for a node that has got a place in the cluster. It has to be started.
-func (n *node) enter() error {
+// join marks the node as a member and formats its disk. The caller must then start the node.
+func (n *node) join() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.c.seed++
@@ -76,7 +76,7 @@ func (n *node) enter() error {
 	return n.format(n.c.seed)
 }
 
-// leave is for a node that has lost its place.
+// leave stops a node that was removed from the cluster, and prevents it from starting again.
 func (n *node) leave() error {
 	n.mu.Lock()
 	n.out = true
@@ -92,28 +92,28 @@ func (n *node) isOut() bool {
 
 func addr(node, port int) string { return fmt.Sprintf("127.0.0.%d:%d", node, port) }
 
-// syncTime is how long a disk takes to make data durable.
+// syncTime is the latency of a sync on the simulated disks.
 const syncTime = 300 * time.Microsecond
 
-// start switches a machine on that is off, and part of the cluster.
+// start starts a process in the background. It does nothing if the node is already running or is not a member.
 func (n *node) start() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.now != nil || n.out {
+	if n.proc != nil || n.out {
 		return
 	}
-	l := &life{host: n.c.net.host(n.id), ready: make(chan struct{})}
-	n.now = l
+	l := &process{host: n.c.net.host(n.id), ready: make(chan struct{})}
+	n.proc = l
 	cfg := engine.Config{
 		DataDir: dataDir, KafkaAddr: addr(n.id, 9092), RaftAddr: addr(n.id, 9192), AdminAddr: addr(n.id, 9292),
 		Rack: fmt.Sprintf("%c/%d", 'a'+n.id%2, n.id), Timeouts: n.c.timeouts, // two sites
 		FS: vfs.Slow(n.disk, syncTime), Network: l.host, Log: slog.New(n.c.trace.handler()),
-		Now:      func() time.Time { return time.Now().Add(n.offset()) },
-		BootTime: func() time.Duration { return time.Since(n.c.born) },
-		// Segments fill up in seconds, so that entries move to files.
+		Now:      func() time.Time { return time.Now().Add(n.skew()) },
+		BootTime: func() time.Duration { return time.Since(n.c.created) },
+		// Segments fill up within seconds, so that entries are offloaded to partition files.
 		WAL: engine.WALConfig{SegmentBytes: 256 << 10, BudgetBytes: 512 << 10, SpareSegments: 1, TailBytes: 64 << 10},
 	}
-	if n.id%3 != 0 { // two nodes of three keep even small batches in shared segments
+	if n.id%3 != 0 { // two out of three nodes keep even small batches in shared segments
 		cfg.WAL.SharedBatchBytes = 1
 	}
 	peers := slices.Clone(n.c.founders)
@@ -123,46 +123,46 @@ func (n *node) start() {
 	for _, p := range peers {
 		cfg.Peers = append(cfg.Peers, engine.Peer{Node: ids.NodeID(p.id), Raft: addr(p.id, 9192)})
 	}
-	n.c.lives.Go(func() {
+	n.c.tasks.Go(func() {
 		defer close(l.ready)
 		l.run, l.err = engine.Open(cfg)
 	})
 }
 
-func (n *node) offset() time.Duration {
+func (n *node) skew() time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.clock
+	return n.clockSkew
 }
 
-// cutPower ends the process in the instant; the disk keeps what was synced, and some of the rest.
+// cutPower kills the process immediately. The disk keeps all synced data and a random part of the unsynced data.
 func (n *node) cutPower() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.now == nil {
+	if n.proc == nil {
 		return
 	}
-	n.now.host.kill()
+	n.proc.host.kill()
 	n.c.seed++
 	n.disk = n.disk.PowerCut(n.c.seed)
-	n.bury(n.now)
-	n.now = nil
+	n.reap(n.proc)
+	n.proc = nil
 }
 
-// bury lets the goroutines of a process end that is gone.
-func (n *node) bury(l *life) {
-	n.c.lives.Go(func() {
+// reap closes a killed process in the background, so that its goroutines exit.
+func (n *node) reap(l *process) {
+	n.c.tasks.Go(func() {
 		<-l.ready
 		if l.run != nil {
-			_ = l.run.Close() // its disk and its network are gone
+			_ = l.run.Close() // errors are expected: the disk and the network are gone
 		}
 	})
 }
 
-// stop ends the process as SIGTERM does, once it has started.
+// stop waits until the process has finished starting, and then shuts it down as SIGTERM does.
 func (n *node) stop() error {
 	n.mu.Lock()
-	l := n.now
+	l := n.proc
 	n.mu.Unlock()
 	if l == nil {
 		return nil
@@ -175,31 +175,31 @@ func (n *node) stop() error {
 	l.host.kill()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.now == l {
-		n.now = nil
+	if n.proc == l {
+		n.proc = nil
 	}
 	return err
 }
 
-// starting says that a node is on, and does not serve yet.
+// starting reports whether the node has a process that is still in engine.Open.
 func (n *node) starting() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.now == nil {
+	if n.proc == nil {
 		return false
 	}
 	select {
-	case <-n.now.ready:
+	case <-n.proc.ready:
 		return false
 	default:
 		return true
 	}
 }
 
-// state says what is wrong with a node that should serve.
-func (n *node) state() error {
+// checkReady returns nil if the node is serving, and otherwise the reason why it is not.
+func (n *node) checkReady() error {
 	n.mu.Lock()
-	l := n.now
+	l := n.proc
 	n.mu.Unlock()
 	if l == nil {
 		return fmt.Errorf("node %d is off", n.id)
@@ -207,22 +207,22 @@ func (n *node) state() error {
 	select {
 	case <-l.ready:
 	default:
-		return fmt.Errorf("node %d still starts", n.id)
+		return fmt.Errorf("node %d is still starting", n.id)
 	}
 	if l.err != nil {
-		return fmt.Errorf("node %d did not start: %w", n.id, l.err)
+		return fmt.Errorf("start node %d: %w", n.id, l.err)
 	}
 	return l.run.Ready()
 }
 
-// serve waits until some nodes serve, and switches on those that are off.
+// serve starts any of the nodes that are off, and waits until all members among them are serving.
 func (c *cluster) serve(ctx context.Context, nodes []*node) error {
 	for _, n := range nodes {
 		n.start()
 	}
 	return eventually(ctx, func() error {
 		for _, n := range nodes {
-			if err := n.state(); err != nil && !n.isOut() {
+			if err := n.checkReady(); err != nil && !n.isOut() {
 				return err
 			}
 		}
@@ -230,19 +230,19 @@ func (c *cluster) serve(ctx context.Context, nodes []*node) error {
 	})
 }
 
-// close ends all nodes, and waits for every goroutine of every life.
+// close stops all nodes and waits for all background goroutines, including those of killed processes.
 func (c *cluster) close() {
 	for _, n := range c.nodes {
-		c.lives.Go(func() {
+		c.tasks.Go(func() {
 			if err := n.stop(); err != nil {
-				c.trace.violation("node %d stops: %v", n.id, err)
+				c.trace.violation("stop node %d: %v", n.id, err)
 			}
 		})
 	}
-	c.lives.Wait()
+	c.tasks.Wait()
 }
 
-// eventually waits until f has no error, at most as long as ctx.
+// eventually retries f until it succeeds. If ctx is done first, it returns f's last error.
 func eventually(ctx context.Context, f func() error) error {
 	for {
 		err := f()

@@ -10,34 +10,34 @@ import (
 	"time"
 )
 
-// half is one direction of a connection; guarded by network.mu.
-type half struct {
+// pipe is one direction of a connection. It is guarded by network.mu.
+type pipe struct {
 	net      *network
 	from, to int
-	back     *half      // the other direction
-	rng      *rand.Rand // its own: connections that end at the same moment do so in any order
-	wake     sync.Cond  // of the reader
-	sent     []chunk    // on its way, in order
+	back     *pipe      // the opposite direction
+	rng      *rand.Rand // one per pipe, because connections that close at the same instant do so in any order
+	wake     sync.Cond  // wakes the reader
+	sent     []chunk    // chunks in flight, in order
 	arrived  []byte
-	err      error // of the connection: both halves have it
-	closed   bool  // by the writer: io.EOF follows what has arrived
+	err      error // the error that broke this direction
+	closed   bool  // the writer has closed; the reader gets io.EOF after the remaining data
 	timer    *time.Timer
-	since    time.Time // when the oldest thing on its way was sent
+	since    time.Time // start of the retransmit timeout: the last delivery, or the first send after an idle period
 }
 
 type chunk struct {
 	due  time.Time
-	data []byte // nil: the end
+	data []byte // nil marks the end of the stream
 }
 
-func newHalf(n *network, from, to, number int) *half {
-	h := &half{net: n, from: from, to: to, rng: rand.New(rand.NewPCG(n.seed, uint64(number)))}
+func newPipe(n *network, from, to, number int) *pipe {
+	h := &pipe{net: n, from: from, to: to, rng: rand.New(rand.NewPCG(n.seed, uint64(number)))}
 	h.wake.L = &n.mu
 	return h
 }
 
-// put sends data on its way.
-func (h *half) put(data []byte) {
+// send queues data for delivery after a random delay, preserving order.
+func (h *pipe) send(data []byte) {
 	due := time.Now().Add(h.net.delay/10 + time.Duration(h.rng.Int64N(int64(h.net.delay))))
 	if k := len(h.sent); k > 0 && due.Before(h.sent[k-1].due) {
 		due = h.sent[k-1].due
@@ -49,14 +49,15 @@ func (h *half) put(data []byte) {
 	}
 }
 
-// schedule calls deliver when the first thing on its way is due.
-func (h *half) schedule() {
+// schedule arranges for deliver to run when the oldest chunk is due or, if the link is cut, when the connection times
+// out.
+func (h *pipe) schedule() {
 	if len(h.sent) == 0 || h.err != nil {
 		return
 	}
 	wait := time.Until(h.sent[0].due)
 	if h.net.cuts[[2]int{h.from, h.to}] {
-		wait = time.Until(h.since.Add(unacknowledged))
+		wait = time.Until(h.since.Add(retransmitTimeout))
 	}
 	if h.timer == nil {
 		h.timer = time.AfterFunc(max(0, wait), h.deliver)
@@ -65,15 +66,15 @@ func (h *half) schedule() {
 	h.timer.Reset(max(0, wait))
 }
 
-// deliver hands the reader what is due.
-func (h *half) deliver() {
+// deliver passes the chunks that are due to the reader. It fails the connection if the link has been cut for too long.
+func (h *pipe) deliver() {
 	h.net.mu.Lock()
 	defer h.net.mu.Unlock()
 	now := time.Now()
 	if h.net.cuts[[2]int{h.from, h.to}] {
-		if len(h.sent) > 0 && now.Sub(h.since) >= unacknowledged {
+		if len(h.sent) > 0 && now.Sub(h.since) >= retransmitTimeout {
 			h.fail(syscall.ETIMEDOUT)
-			h.back.fail(syscall.ETIMEDOUT) // a client of gRPC that reads on tries for ever to write
+			h.back.fail(syscall.ETIMEDOUT) // otherwise a gRPC client keeps reading, and retries its write forever
 			return
 		}
 		h.schedule()
@@ -93,27 +94,27 @@ func (h *half) deliver() {
 	h.schedule()
 }
 
-// fail breaks this direction.
-func (h *half) fail(err error) {
+// fail breaks this direction and drops its buffered data.
+func (h *pipe) fail(err error) {
 	if h.err == nil {
 		h.err, h.sent, h.arrived = err, nil, nil
 		h.wake.Broadcast()
 	}
 }
 
-// conn is one end of a connection. Its fields but the deadlines do not change.
+// conn is one end of a connection. Only the read deadline, its timer and closed change after creation.
 type conn struct {
-	in, out       *half
+	in, out       *pipe
 	local, remote *net.TCPAddr
 	host          *host
-	readBy        time.Time // guarded by network.mu
+	readDeadline  time.Time // guarded by network.mu
 	readTimer     *time.Timer
 	closed        bool
 }
 
-func (c *conn) wrong(op string, err error) error {
+func (c *conn) opError(op string, err error) error {
 	if no, ok := err.(syscall.Errno); ok {
-		err = os.NewSyscallError(op, no) // clients try again after these
+		err = os.NewSyscallError(op, no) // clients retry after syscall errors
 	}
 	return &net.OpError{Op: op, Net: "tcp", Source: c.local, Addr: c.remote, Err: err}
 }
@@ -125,14 +126,15 @@ func (c *conn) Read(p []byte) (int, error) {
 	for {
 		switch {
 		case c.closed:
-			return 0, c.wrong("read", net.ErrClosed)
-		case !c.readBy.IsZero() && !time.Now().Before(c.readBy):
-			return 0, c.wrong("read", os.ErrDeadlineExceeded)
+			return 0, c.opError("read", net.ErrClosed)
+		case !c.readDeadline.IsZero() && !time.Now().Before(c.readDeadline):
+			return 0, c.opError("read", os.ErrDeadlineExceeded)
 		case c.in.err != nil:
-			return 0, c.wrong("read", c.in.err)
+			return 0, c.opError("read", c.in.err)
 		case len(c.in.arrived) > 0:
 			n := copy(p, c.in.arrived)
-			if c.in.arrived = c.in.arrived[n:]; len(c.in.arrived) == 0 {
+			c.in.arrived = c.in.arrived[n:]
+			if len(c.in.arrived) == 0 {
 				c.in.arrived = nil
 			}
 			return n, nil
@@ -145,17 +147,17 @@ func (c *conn) Read(p []byte) (int, error) {
 	}
 }
 
-// Write implements net.Conn. It never waits: what is sent finds room.
+// Write implements net.Conn. It never blocks, because the send buffer is unbounded.
 func (c *conn) Write(p []byte) (int, error) {
 	c.in.net.mu.Lock()
 	defer c.in.net.mu.Unlock()
 	switch {
 	case c.closed:
-		return 0, c.wrong("write", net.ErrClosed)
+		return 0, c.opError("write", net.ErrClosed)
 	case c.out.err != nil:
-		return 0, c.wrong("write", c.out.err)
+		return 0, c.opError("write", c.out.err)
 	case len(p) > 0:
-		c.out.put(append([]byte(nil), p...))
+		c.out.send(append([]byte(nil), p...))
 	}
 	return len(p), nil
 }
@@ -165,13 +167,13 @@ func (c *conn) Close() error {
 	c.in.net.mu.Lock()
 	defer c.in.net.mu.Unlock()
 	if c.closed {
-		return c.wrong("close", net.ErrClosed)
+		return c.opError("close", net.ErrClosed)
 	}
 	c.closed = true
 	if c.out.err == nil {
-		c.out.put(nil)
+		c.out.send(nil)
 	}
-	c.in.fail(syscall.EPIPE) // nobody reads what still comes
+	c.in.fail(syscall.EPIPE) // the peer's further writes fail
 	if c.readTimer != nil {
 		c.readTimer.Stop()
 	}
@@ -179,7 +181,7 @@ func (c *conn) Close() error {
 	return nil
 }
 
-// reset ends a connection that nobody accepted; network.mu is held.
+// reset aborts a connection that was never accepted. The caller must hold network.mu.
 func (c *conn) reset() {
 	c.in.fail(syscall.ECONNRESET)
 	c.out.fail(syscall.ECONNRESET)
@@ -194,14 +196,14 @@ func (c *conn) RemoteAddr() net.Addr { return c.remote }
 // SetDeadline implements net.Conn.
 func (c *conn) SetDeadline(t time.Time) error { return c.SetReadDeadline(t) }
 
-// SetWriteDeadline implements net.Conn: no write waits.
+// SetWriteDeadline implements net.Conn. It does nothing, because writes never block.
 func (c *conn) SetWriteDeadline(time.Time) error { return nil }
 
 // SetReadDeadline implements net.Conn.
 func (c *conn) SetReadDeadline(t time.Time) error {
 	c.in.net.mu.Lock()
 	defer c.in.net.mu.Unlock()
-	c.readBy = t
+	c.readDeadline = t
 	if c.readTimer != nil {
 		c.readTimer.Stop()
 		c.readTimer = nil

@@ -1,40 +1,43 @@
-// Package simulation runs a cluster of nodes as they ship, in one process: engine.Open on a disk,
-// a network and a clock in memory, with franz-go as its clients. Power is cut, links break, clocks
-// jump, replicas move, a node joins and leaves, members of groups come, go and are cut off, as a seed
-// says; then everything is mended, and the cluster must agree with all that clients were told. At last
-// most nodes are lost for ever, or a backup is restored into another cluster under the same faults.
+// Package simulation runs a cluster of unmodified nodes in one process. Each node is started by engine.Open on an
+// in-memory disk, network and clock, and the clients are franz-go clients.
 //
-// It has what package enginetest leaves out: the metadata group, in-sync replicas, moves, the Kafka
-// protocol, consumer groups, gossip. It cannot do what enginetest can: stop a node between two steps
-// of the log, and look at each entry that is committed.
+// A seed determines the events of a run: power cuts, broken links, clock jumps, replica moves, a node that joins and
+// leaves, and group members that join, leave or are cut off. Then all faults are cleared, and the cluster's state must
+// agree with every response that clients received. The run ends in one of two ways: at least half of the nodes are
+// permanently lost, or a backup is restored into a second cluster under the same kinds of faults.
 //
-// # Why a seed is a run
+// The simulation covers the parts that package enginetest leaves out: the metadata group, in-sync replicas, replica
+// moves, the Kafka protocol, consumer groups and gossip. Unlike enginetest, it cannot stop a node between two steps of
+// the log, or inspect each committed entry.
 //
-// Nothing in a node is made for this. All goroutines live in a bubble of testing/synctest, whose
-// clock moves when all of them wait. What would still be left to chance is the order of what
-// happens at the same moment: package overlay builds a runtime that draws it from the seed. Such a
-// process has one processor, no garbage collection, and one run: then even addresses in memory are
-// the same, and with them the order of maps. Where the system starts a thread late one process in
-// some ten differs: a seed that failed once and then passes is worth another try.
+// # Determinism
 //
-// # What must hold
+// The nodes contain no special code for the simulation. All goroutines run in a testing/synctest bubble, whose clock
+// advances only when all of them are blocked. That leaves the order of simultaneous events to chance, so command
+// overlay patches the Go runtime to derive this order from the seed. Each run has its own process, with one processor
+// and no garbage collection. Memory addresses are then reproducible too, and so is the iteration order of maps.
 //
-//   - Each record that an idempotent producer sends is acknowledged, in the end. It is found at the
-//     offset that the answer named, once, after those that its producer had sent before.
+// About one process in ten still diverges, because the operating system starts a thread late. If a seed fails once and
+// then passes, run it again.
+//
+// # Checked properties
+//
+//   - Every record from an idempotent producer is eventually acknowledged. It is stored exactly once, at the
+//     acknowledged offset, and after the earlier records of its producer.
 //   - All replicas of a partition hold the same bytes.
-//   - An offset that the coordinator accepted is never followed by a lower one, whoever asks.
-//   - In one generation of a group a partition has one member that commits.
+//   - Once the coordinator has accepted an offset, no client fetches a lower one. See facts.commit for the exception.
+//   - In each generation of a group, only one member commits offsets for a partition.
 //   - Each group processes every acknowledged record at least once.
-//   - The cluster's level never falls.
-//   - After the last fault every node serves, every move ends, and every replica is in sync.
-//   - One plan makes replicas and leaders even, also where a node loses its power meanwhile.
-//   - A backup has all that was acknowledged or committed before it began. A restore brings that back
-//     at the same offsets, and no client gets in before.
+//   - The cluster's level never decreases.
+//   - After the last fault, every node serves, every move completes, and every replica is in sync.
+//   - One rebalance plan evens out replicas and leaders, even if a node loses power while the plan runs.
+//   - A backup contains all records that were acknowledged and all offsets that were committed before it began. A
+//     restore puts the records at the same offsets, and clients cannot use a topic until it is restored.
 //
 // # Running it
 //
 //	make sim                 # 1,000 seeds
-//	make sim SEED=7          # one of them; what happened is in bin/sim-7.txt
+//	make sim SEED=7          # one seed; writes the trace to bin/sim-7.txt
 //
-// Read next: sim.go, clients.go, faults.go, verify.go, restore.go.
+// Read next: sim.go, clients.go, faults.go, verify.go, recovery.go, restore.go.
 package simulation

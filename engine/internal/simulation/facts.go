@@ -5,25 +5,26 @@ import (
 	"sync"
 )
 
-// facts is what clients were told. It never changes: whatever fails next, the cluster must be
-// found to agree with it.
+// facts records the responses that clients received. The cluster must stay consistent with them, whatever fails later.
 type facts struct {
 	t *trace
 
-	mu        sync.Mutex // guards what follows
-	acked     map[place]string
+	mu        sync.Mutex // guards the fields below
+	acked     map[position]string
 	commits   map[groupPart]int64
-	newest    map[groupPart]int32 // generation that committed
-	rewinds   int                 // commits that went back, and might
+	newest    map[groupPart]int32 // the highest generation that has committed
+	rewinds   int                 // number of commits that legitimately lowered an offset; see commit
 	owners    map[generation]string
 	processed map[groupPart]map[int64]string
 	counts    Counts
 }
 
-// Counts is how much happened in a run.
+// Counts counts the events of a run.
 type Counts struct {
-	Acked, Read, Processed, Commits, Refused, Joins, Topics, Moves, Plans, Upgrades, Added, Removed, Backups, Restores int
-	Faults                                                                                                             map[string]int
+	Acked, Read, Processed, Commits, Refused, Joins                   int
+	Topics, Moves, Plans, Upgrades, Added, Removed, Backups, Restores int
+
+	Faults map[string]int
 }
 
 type part struct {
@@ -31,7 +32,7 @@ type part struct {
 	partition int32
 }
 
-type place struct {
+type position struct {
 	part
 	offset int64
 }
@@ -48,7 +49,8 @@ type generation struct {
 
 func newFacts(t *trace) *facts {
 	return &facts{
-		t: t, acked: map[place]string{}, commits: map[groupPart]int64{}, owners: map[generation]string{}, newest: map[groupPart]int32{},
+		t: t, acked: map[position]string{}, commits: map[groupPart]int64{},
+		owners: map[generation]string{}, newest: map[groupPart]int32{},
 		processed: map[groupPart]map[int64]string{}, counts: Counts{Faults: map[string]int{}},
 	}
 }
@@ -66,8 +68,8 @@ func (f *facts) fault(name string) {
 	f.counts.Faults[name]++
 }
 
-// ack is an acknowledgement of acks=all.
-func (f *facts) ack(p place, value string) {
+// ack records that a produce with acks=all was acknowledged.
+func (f *facts) ack(p position, value string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.counts.Acked++
@@ -77,7 +79,7 @@ func (f *facts) ack(p place, value string) {
 	f.acked[p] = value
 }
 
-// compare wants a partition to hold what was acknowledged below an offset.
+// compare checks that a partition's records, given by offset, include every record acknowledged below an offset.
 func (f *facts) compare(p part, there map[int64]string, below int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -88,8 +90,8 @@ func (f *facts) compare(p part, there map[int64]string, below int64) {
 	}
 }
 
-// process is a record that a member of a group got and dealt with.
-func (f *facts) process(g string, p place, value string) {
+// process records that a member of group g has consumed a record.
+func (f *facts) process(g string, p position, value string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.counts.Processed++
@@ -98,22 +100,24 @@ func (f *facts) process(g string, p place, value string) {
 		f.processed[gp] = map[int64]string{}
 	}
 	if was, ok := f.processed[gp][p.offset]; ok && was != value {
-		f.t.violation("group %s read %.20q at %v, and before %.20q", g, value, p, was)
+		f.t.violation("group %s read %.20q at %v, but read %.20q there earlier", g, value, p, was)
 	}
 	f.processed[gp][p.offset] = value
 }
 
-// commit is an offset that the coordinator accepted from a member in a generation. A client without which
-// the group has gone on (host.missed) may go back, in a generation that nobody has committed in yet:
-// franz-go joins again and goes on where it was, instead of where the group is.
-func (f *facts) commit(gp groupPart, offset int64, number int32, member string, missed bool) {
+// commit records an offset that the coordinator accepted from a member in a generation.
+//
+// Offsets must not decrease, with one exception. A client that was evicted from the group (host.evicted) may commit a
+// lower offset as the first commit of a new generation. The reason is that franz-go rejoins and resumes from its own
+// position instead of the group's committed offset.
+func (f *facts) commit(gp groupPart, offset int64, number int32, member string, evicted bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.counts.Commits++
 	g := generation{gp, number}
 	was := f.commits[gp]
 	if _, known := f.owners[g]; offset >= was {
-	} else if missed && !known && number > f.newest[gp] {
+	} else if evicted && !known && number > f.newest[gp] {
 		f.rewinds++
 	} else {
 		f.t.violation("%v: offset %d was accepted from %s in generation %d after %d", gp, offset, member, number, was)
@@ -126,7 +130,8 @@ func (f *facts) commit(gp groupPart, offset int64, number int32, member string, 
 	f.owners[g] = member
 }
 
-// committed is what a group's offsets must have reached, unless there are more rewinds by now.
+// committed returns the minimum offsets that the group must have, and the number of rewinds so far. The offsets are
+// valid only until the next rewind.
 func (f *facts) committed(group string) (_ map[part]int64, rewinds int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -139,13 +144,13 @@ func (f *facts) committed(group string) (_ map[part]int64, rewinds int) {
 	return out, f.rewinds
 }
 
-// missed gives an acknowledged record that a group never processed.
-func (f *facts) missed(group string) error {
+// checkProcessed returns an error if the group has not processed every acknowledged record.
+func (f *facts) checkProcessed(group string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for p, v := range f.acked {
 		if got := f.processed[groupPart{group, p.part}][p.offset]; got != v {
-			return fmt.Errorf("group %s got %.20q at %v, where %.20q was acknowledged", group, got, p, v)
+			return fmt.Errorf("group %s processed %.20q at %v, but %.20q was acknowledged", group, got, p, v)
 		}
 	}
 	return nil

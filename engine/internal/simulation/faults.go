@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// fail lets things fail, one after the other and side by side, until ctx ends.
-func (r *run) fail(ctx context.Context) {
-	rng := r.chance(1)
-	harsh := time.Duration(500 + rng.IntN(5000)) // some runs have long good times
+// injectFaults injects random faults until ctx is done. Faults may overlap.
+func (r *run) injectFaults(ctx context.Context) {
+	rng := r.newRand(1)
+	meanPause := time.Duration(500 + rng.IntN(5000)) // mean pause between faults, in milliseconds
 	for {
-		pause(ctx, time.Duration(rng.Int64N(int64(2*harsh*time.Millisecond))))
+		pause(ctx, time.Duration(rng.Int64N(int64(2*meanPause*time.Millisecond))))
 		if ctx.Err() != nil {
 			return
 		}
@@ -35,9 +35,9 @@ func (r *run) fail(ctx context.Context) {
 		case 4, 5:
 			r.facts.fault("restart")
 			if n.starting() {
-				n.cutPower() // a process that does not serve yet just ends
+				n.cutPower() // stop would wait for the start to finish
 			} else if err := n.stop(); err != nil {
-				r.t.note("node %d stops: %v", n.id, err)
+				r.t.note("stop node %d: %v", n.id, err)
 			}
 			n.start()
 		case 6, 7:
@@ -49,29 +49,30 @@ func (r *run) fail(ctx context.Context) {
 			r.later(ctx, long, r.c.net.heal)
 		case 8:
 			r.facts.fault("slow network")
-			r.c.net.slow(time.Duration(1+rng.IntN(80)) * time.Millisecond)
-			r.later(ctx, long, func() { r.c.net.slow(usualDelay) })
+			r.c.net.setDelay(time.Duration(1+rng.IntN(80)) * time.Millisecond)
+			r.later(ctx, long, func() { r.c.net.setDelay(defaultDelay) })
 		case 9:
 			r.facts.fault("clock jump")
-			n.jump(time.Duration(rng.Int64N(int64(2*time.Hour))) - time.Hour)
-			r.later(ctx, long, func() { n.jump(0) })
+			n.setSkew(time.Duration(rng.Int64N(int64(2*time.Hour))) - time.Hour)
+			r.later(ctx, long, func() { n.setSkew(0) })
 		}
 	}
 }
 
-// mend ends all faults.
-func (r *run) mend() {
+// clearFaults heals the network, resets the clocks and starts all stopped members.
+func (r *run) clearFaults() {
 	r.c.net.heal()
-	r.c.net.slow(usualDelay)
+	r.c.net.setDelay(defaultDelay)
 	for _, n := range r.c.nodes {
-		n.jump(0)
+		n.setSkew(0)
 		n.start()
 	}
 }
 
-// later ends a fault. What is left when ctx ends is for mend.
+// later runs f after a delay, usually to end a fault. If ctx is done first, f does not run, and clearFaults ends the
+// fault.
 func (r *run) later(ctx context.Context, after time.Duration, f func()) {
-	r.c.lives.Go(func() {
+	r.c.tasks.Go(func() {
 		pause(ctx, after)
 		if ctx.Err() == nil {
 			f()
@@ -79,9 +80,9 @@ func (r *run) later(ctx context.Context, after time.Duration, f func()) {
 	})
 }
 
-// jump sets how far the wall clock of a node is off.
-func (n *node) jump(by time.Duration) {
+// setSkew sets the offset of the node's wall clock from the true time.
+func (n *node) setSkew(by time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.clock = by
+	n.clockSkew = by
 }

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"bytes"
 	"os"
 	"runtime"
 	"sync"
@@ -8,28 +9,29 @@ import (
 	"unsafe"
 )
 
-// settle has whatever is allocated next lie where it lies in every process. How many threads and
-// goroutines a process has had by now is up to the system, and so is what they left: pages, places
-// in them, stacks. All that is used up here. Maps whose keys are pointers have their order from
-// addresses.
-func settle() {
-	for before := 0; before != tasks(); {
-		before = tasks()
-		threads()
+// normalizeHeap makes later allocations get the same addresses in every process. This matters because the iteration
+// order of a map with pointer keys depends on addresses.
+//
+// The operating system influences how many threads and goroutines the process has had so far, and therefore which
+// pages, slots and stacks are free. normalizeHeap uses up all of them.
+func normalizeHeap() {
+	for before := 0; before != countThreads(); {
+		before = countThreads()
+		spawnThreads()
 	}
 	border := uintptr(unsafe.Pointer(new([64]byte)))&^(arenaBytes-1) + arenaBytes
-	pages(border)
-	stacks(border)
+	fillPages(border)
+	fillStacks(border)
 	border += arenaBytes
-	pages(border)
+	fillPages(border)
 	for size := 8; size <= 32<<10; size += max(8, size/1024*128) {
 		for beyond := false; !beyond; {
 			b := make([]byte, size)
-			beyond = at(unsafe.Pointer(&b[0])) >= border
+			beyond = addressOf(unsafe.Pointer(&b[0])) >= border
 		}
 		for beyond := false; !beyond; {
 			b := make([]*byte, size/8)
-			beyond = at(unsafe.Pointer(&b[0])) >= border
+			beyond = addressOf(unsafe.Pointer(&b[0])) >= border
 		}
 	}
 }
@@ -41,26 +43,50 @@ var (
 	forever = make(chan struct{})
 )
 
-// at is the address of something that must not lie on a stack.
-func at(p unsafe.Pointer) uintptr {
+// addressOf returns p as a number, and forces the object that p points to onto the heap.
+func addressOf(p unsafe.Pointer) uintptr {
 	lastAt = p
 	return uintptr(p)
 }
 
-// threadTime is enough for a thread to find that it has nothing to do; only the system knows when.
-const threadTime = 3 * time.Millisecond
-
-// tasks is how many threads the process has.
-func tasks() int {
+// listThreads returns the directory entries of the process's threads.
+func listThreads() []os.DirEntry {
 	list, err := os.ReadDir("/proc/self/task")
 	if err != nil {
 		panic(err)
 	}
-	return len(list)
+	return list
 }
 
-// threads has the process make all the threads that it will ever need.
-func threads() {
+// countThreads returns the number of threads in the process.
+func countThreads() int { return len(listThreads()) }
+
+// runningThreads returns the number of threads that are running or runnable, including the caller's.
+func runningThreads() (n int) {
+	for _, thread := range listThreads() {
+		stat, err := os.ReadFile("/proc/self/task/" + thread.Name() + "/stat")
+		if err == nil && bytes.Contains(stat, []byte(") R ")) { // a thread that has exited has no file
+			n++
+		}
+	}
+	return n
+}
+
+// awaitIdleThreads waits until all other threads are asleep. Only the kernel knows that, so it polls. The number of
+// polls is limited, because each one allocates memory that is never collected.
+func awaitIdleThreads() {
+	tick := time.NewTicker(3 * time.Millisecond)
+	defer tick.Stop()
+	for range 10 {
+		<-tick.C
+		if runningThreads() <= 1 {
+			return
+		}
+	}
+}
+
+// spawnThreads makes the runtime create all the threads that the process will need.
+func spawnThreads() {
 	free := make(chan struct{})
 	var wg sync.WaitGroup
 	for range 12 {
@@ -69,25 +95,25 @@ func threads() {
 			defer runtime.UnlockOSThread()
 			<-free
 		})
-		<-time.After(threadTime)
+		awaitIdleThreads()
 	}
 	close(free)
 	wg.Wait()
-	<-time.After(threadTime)
+	awaitIdleThreads()
 }
 
-// pages uses up all memory below a border; nothing is collected in this process.
-func pages(border uintptr) {
+// fillPages allocates all free pages below border. The garbage collector is off, so they are never reused.
+func fillPages(border uintptr) {
 	for beyond := false; !beyond; {
 		b := make([]byte, 8<<10)
-		beyond = at(unsafe.Pointer(&b[0])) >= border
+		beyond = addressOf(unsafe.Pointer(&b[0])) >= border
 	}
 }
 
-// stacks uses up the stacks below a border, of all sizes: goroutines keep them.
-func stacks(border uintptr) {
+// fillStacks uses up the free stacks of all sizes below border, by starting goroutines that never exit.
+func fillStacks(border uintptr) {
 	var wait sync.WaitGroup
-	for range 500 { // more than the runtime has ready for those that wait
+	for range 500 { // more than the runtime has cached for waiting goroutines
 		wait.Add(1)
 		go func() { wait.Done(); <-forever }()
 	}
@@ -101,7 +127,7 @@ func stacks(border uintptr) {
 	}
 }
 
-// descend uses some KiB of the stack, and tells where that lies.
+// descend uses about kib KiB of stack and returns an address in that stack.
 //
 //go:noinline
 func descend(kib int) uintptr {

@@ -12,22 +12,23 @@ import (
 	"time"
 )
 
-// network carries bytes between hosts as TCP does: in order, late, and not at all where the way
-// is cut; then they arrive once it is joined, or the connection breaks. Guarded by mu, which no
-// one holds while he waits.
+// network carries bytes between hosts as TCP does: in order and with a delay. While a link is cut, nothing is
+// delivered. The data arrives when the link heals, unless the connection has timed out by then.
+//
+// mu guards all fields, and is never held while blocking.
 type network struct {
 	mu        sync.Mutex
 	seed      uint64
-	delay     time.Duration // the longest of a way
+	delay     time.Duration // approximate maximum one-way latency
 	listeners map[string]*listener
-	halves    []*half
-	cuts      map[[2]int]bool // from and to
+	pipes     []*pipe
+	cuts      map[[2]int]bool // links that are cut, keyed by source and destination host
 	ports     int
 	trace     *trace
 }
 
-// unacknowledged is how long what was sent may be on its way before a connection breaks.
-const unacknowledged = 5 * time.Second
+// retransmitTimeout is how long data may wait on a cut link before its connection breaks.
+const retransmitTimeout = 5 * time.Second
 
 func newNetwork(seed uint64, t *trace) *network {
 	return &network{
@@ -36,15 +37,15 @@ func newNetwork(seed uint64, t *trace) *network {
 	}
 }
 
-// host is one life of a machine in the network: engine.Network for a node, and where clients dial
-// from. After kill it reaches nothing.
+// host is the network endpoint of one process. It implements engine.Network for a node, and clients dial from it. After
+// kill it can neither listen nor connect.
 type host struct {
 	net  *network
 	id   int
 	dead bool // guarded by network.mu
-	// missed says that a consumer group has gone on without the member here: it was cut off for longer
-	// than its session, or has heard so.
-	missed atomic.Bool
+	// evicted is set if the group member on this host may have been removed from its group: either the host was cut off
+	// for longer than the session timeout, or the coordinator rejected the member's ID or generation.
+	evicted atomic.Bool
 }
 
 func (n *network) host(id int) *host { return &host{net: n, id: id} }
@@ -55,7 +56,7 @@ func hostOf(addr string) (int, error) {
 	h, _, err := net.SplitHostPort(addr)
 	ip := net.ParseIP(h).To4()
 	if err != nil || ip == nil {
-		return 0, fmt.Errorf("no address of the simulation: %q", addr)
+		return 0, fmt.Errorf("invalid address %q: want an IPv4 address and a port", addr)
 	}
 	return int(ip[3]), nil
 }
@@ -75,7 +76,8 @@ func (h *host) Listen(addr string) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &listener{host: h, name: addr, addr: &net.TCPAddr{IP: ipOf(h.id), Port: p}, conns: make(chan net.Conn, 128), closed: make(chan struct{})}
+	l := &listener{host: h, name: addr, addr: &net.TCPAddr{IP: ipOf(h.id), Port: p}, conns: make(chan net.Conn, 128),
+		closed: make(chan struct{})}
 	h.net.listeners[addr] = l
 	return l, nil
 }
@@ -87,7 +89,7 @@ func (h *host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		return nil, err
 	}
 	for {
-		pause, cut := h.net.way(h.id, to)
+		pause, cut := h.net.dialDelay(h.id, to)
 		select {
 		case <-ctx.Done():
 			return nil, &net.OpError{Op: "dial", Net: "tcp", Err: ctx.Err()}
@@ -99,8 +101,8 @@ func (h *host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	}
 }
 
-// way is how long the next thing takes from one host to another, and whether it is cut.
-func (n *network) way(from, to int) (time.Duration, bool) {
+// dialDelay returns how long a connection attempt takes, and whether the link is cut in either direction.
+func (n *network) dialDelay(from, to int) (time.Duration, bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.cuts[[2]int{from, to}] || n.cuts[[2]int{to, from}] {
@@ -118,14 +120,14 @@ func (n *network) connect(h *host, to int, addr string) (net.Conn, error) {
 	}
 	n.ports++
 	here, there := &net.TCPAddr{IP: ipOf(h.id), Port: n.ports}, l.addr
-	out, in := newHalf(n, h.id, to, n.ports), newHalf(n, to, h.id, -n.ports)
+	out, in := newPipe(n, h.id, to, n.ports), newPipe(n, to, h.id, -n.ports)
 	out.back, in.back = in, out
-	n.halves = append(n.halves, out, in)
+	n.pipes = append(n.pipes, out, in)
 	l.conns <- &conn{in: out, out: in, local: there, remote: here, host: l.host}
 	return &conn{in: in, out: out, local: here, remote: there, host: h}, nil
 }
 
-// kill ends a host at once: its listeners and connections are gone, and it makes no others.
+// kill closes the host's listeners, resets its connections, and prevents new ones.
 func (h *host) kill() {
 	n := h.net
 	n.mu.Lock()
@@ -137,7 +139,7 @@ func (h *host) kill() {
 			l.end()
 		}
 	}
-	for _, f := range n.halves {
+	for _, f := range n.pipes {
 		if f.from == h.id || f.to == h.id {
 			f.fail(syscall.ECONNRESET)
 		}
@@ -145,7 +147,7 @@ func (h *host) kill() {
 	n.sweep()
 }
 
-// cut stops what travels from one host to another, and join lets it go on.
+// cut stops delivery from one host to another if off is true, and resumes it if off is false.
 func (n *network) cut(from, to int, off bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -154,26 +156,26 @@ func (n *network) cut(from, to int, off bool) {
 		return
 	}
 	delete(n.cuts, [2]int{from, to})
-	for _, f := range n.halves {
+	for _, f := range n.pipes {
 		if f.from == from && f.to == to {
 			f.schedule()
 		}
 	}
 }
 
-// sweep forgets connections that have ended.
+// sweep removes failed pipes from the network.
 func (n *network) sweep() {
-	left := n.halves[:0]
-	for _, f := range n.halves {
+	left := n.pipes[:0]
+	for _, f := range n.pipes {
 		if f.err == nil {
 			left = append(left, f)
 		}
 	}
-	clear(n.halves[len(left):])
-	n.halves = left
+	clear(n.pipes[len(left):])
+	n.pipes = left
 }
 
-// listener is an address that connections are made to.
+// listener implements net.Listener for a simulated address.
 type listener struct {
 	host   *host
 	name   string
@@ -217,20 +219,20 @@ func (l *listener) Close() error {
 // Addr implements net.Listener.
 func (l *listener) Addr() net.Addr { return l.addr }
 
-const usualDelay = time.Millisecond
+const defaultDelay = time.Millisecond
 
-// heal joins everything.
+// heal restores all cut links.
 func (n *network) heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	clear(n.cuts)
-	for _, f := range n.halves {
+	for _, f := range n.pipes {
 		f.schedule()
 	}
 }
 
-// slow sets how long a way takes at most.
-func (n *network) slow(most time.Duration) {
+// setDelay sets the maximum one-way latency.
+func (n *network) setDelay(most time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.delay = most

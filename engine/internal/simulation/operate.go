@@ -13,9 +13,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// operate does what operators do: replicas move, topics come and go, groups are looked at.
+// operate performs random administrative operations until ctx is done. It moves replicas, creates and deletes topics,
+// raises the cluster's level, rebalances, and fetches group offsets.
 func (r *run) operate(ctx context.Context) {
-	rng := r.chance(2)
+	rng := r.newRand(2)
 	for number := 0; ; number++ {
 		pause(ctx, time.Duration(rng.IntN(3000))*time.Millisecond)
 		if ctx.Err() != nil {
@@ -40,14 +41,16 @@ func (r *run) operate(ctx context.Context) {
 			if _, err := r.admin.CreateTopic(once, int32(1+rng.IntN(4)), 3, nil, name); err == nil {
 				r.facts.count(&r.facts.counts.Topics)
 				if rng.IntN(2) == 0 {
-					_, _ = r.admin.DeleteTopic(once, name) // it may stay
+					_, _ = r.admin.DeleteTopic(once, name) // a leftover topic does no harm
 				}
 			}
 		case 2:
 			r.upgrade(once, 1+rng.IntN(len(r.c.nodes)))
 		case 3:
-			query := []string{"", "", "?cancel=true", fmt.Sprint("?fewer_racks=true&empty=", 1+rng.IntN(len(r.c.nodes)))}[rng.IntN(4)]
-			if _, err := r.page(once, http.MethodPost, 1+rng.IntN(len(r.c.nodes)), "/cluster/rebalance"+query); err != nil {
+			query := []string{"", "", "?cancel=true",
+				fmt.Sprint("?fewer_racks=true&empty=", 1+rng.IntN(len(r.c.nodes)))}[rng.IntN(4)]
+			if _, err := r.request(once, http.MethodPost, 1+rng.IntN(len(r.c.nodes)),
+				"/cluster/rebalance"+query); err != nil {
 				r.t.note("rebalance%s: %v", query, err)
 			} else {
 				r.facts.count(&r.facts.counts.Plans)
@@ -55,16 +58,16 @@ func (r *run) operate(ctx context.Context) {
 		default:
 			g := groups[rng.IntN(len(groups))]
 			if _, err := r.offsets(once, g); err != nil && ctx.Err() == nil {
-				r.t.note("offsets of %s: %v", g, err)
+				r.t.note("fetch offsets of group %s: %v", g, err)
 			}
 		}
 		cancel()
 	}
 }
 
-// comeAndGo has a node join the cluster, and leave it, until ctx ends.
-func (r *run) comeAndGo(ctx context.Context, n *node) {
-	rng := r.chance(4)
+// churnNode repeatedly adds n to the cluster and removes it again, until ctx is done.
+func (r *run) churnNode(ctx context.Context, n *node) {
+	rng := r.newRand(4)
 	for {
 		pause(ctx, time.Duration(rng.IntN(8000))*time.Millisecond)
 		if ctx.Err() != nil {
@@ -72,15 +75,16 @@ func (r *run) comeAndGo(ctx context.Context, n *node) {
 		}
 		change, done, count := "add-node", "is in use", &r.facts.counts.Added
 		if !n.isOut() {
-			if change, done, count = "remove-node", "unknown broker", &r.facts.counts.Removed; rng.IntN(4) > 0 { // else it is refused
+			change, done, count = "remove-node", "unknown broker", &r.facts.counts.Removed
+			if rng.IntN(4) > 0 { // otherwise try to remove a node that may still hold replicas, which must be rejected
 				if err := r.empty(ctx, n.id); err != nil {
-					r.t.note("node %d is not emptied: %v", n.id, err)
+					r.t.note("empty node %d: %v", n.id, err)
 					continue
 				}
 			}
 		}
-		if !r.settle(fmt.Sprintf("/cluster/%s?node=%d", change, n.id), done) {
-			if rng.IntN(2) == 0 { // it may be for want of a level
+		if !r.changeMembership(fmt.Sprintf("/cluster/%s?node=%d", change, n.id), done) {
+			if rng.IntN(2) == 0 { // the cluster's level may be too low for the change
 				once, cancel := context.WithTimeout(ctx, 5*time.Second)
 				r.upgrade(once, 1+rng.IntN(len(r.c.founders)))
 				cancel()
@@ -90,7 +94,7 @@ func (r *run) comeAndGo(ctx context.Context, n *node) {
 		r.facts.count(count)
 		var err error
 		if n.isOut() {
-			err = n.enter()
+			err = n.join()
 			n.start()
 		} else {
 			err = n.leave()
@@ -99,13 +103,14 @@ func (r *run) comeAndGo(ctx context.Context, n *node) {
 	}
 }
 
-// settle asks for a change until it is made or refused: an answer may be lost. done is what a repetition
-// hears.
-func (r *run) settle(path, done string) bool {
-	patience := r.patience()
+// changeMembership retries a request until the change is applied or rejected, and reports whether it was applied. A
+// response may be lost, so an error that contains the text done also counts as success: it means that an earlier
+// attempt applied the change.
+func (r *run) changeMembership(path, done string) bool {
+	ctx := r.timeout()
 	for number := 0; ; number++ {
-		once, cancel := context.WithTimeout(patience, 5*time.Second)
-		_, err := r.page(once, http.MethodPost, 1+number%len(r.c.founders), path)
+		once, cancel := context.WithTimeout(ctx, 5*time.Second)
+		_, err := r.request(once, http.MethodPost, 1+number%len(r.c.founders), path)
 		cancel()
 		switch {
 		case err == nil, strings.Contains(err.Error(), done):
@@ -113,38 +118,38 @@ func (r *run) settle(path, done string) bool {
 		case strings.Contains(err.Error(), "409 ") && !strings.Contains(err.Error(), "timed out"):
 			r.t.note("%s: %v", path, err)
 			return false
-		case patience.Err() != nil:
-			r.t.violation("%s: no answer: %v", path, err)
+		case ctx.Err() != nil:
+			r.t.violation("%s: no response: %v", path, err)
 			return false
 		}
-		pause(patience, 100*time.Millisecond)
+		pause(ctx, 100*time.Millisecond)
 	}
 }
 
-// empty has the others take what a node holds.
+// empty moves all replicas off a node and waits for the moves to complete.
 func (r *run) empty(ctx context.Context, id int) error {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
 	return eventually(ctx, func() error {
-		text, err := r.page(ctx, http.MethodPost, 1, fmt.Sprint("/cluster/rebalance?fewer_racks=true&empty=", id))
+		text, err := r.request(ctx, http.MethodPost, 1, fmt.Sprint("/cluster/rebalance?fewer_racks=true&empty=", id))
 		if err == nil && !strings.Contains(string(text), `"count": 0`) {
-			err = errors.New("its replicas are on their way")
+			err = errors.New("replicas are still moving")
 		}
 		return err
 	})
 }
 
-// watch looks at a group's offsets again and again.
+// watch repeatedly fetches and checks a group's offsets until ctx is done.
 func (r *run) watch(ctx context.Context, group string) {
 	for ctx.Err() == nil {
 		once, cancel := context.WithTimeout(ctx, 5*time.Second)
-		_, _ = r.offsets(once, group) // nobody may coordinate it at this moment
+		_, _ = r.offsets(once, group) // the group may have no coordinator at the moment
 		cancel()
 		pause(ctx, 50*time.Millisecond)
 	}
 }
 
-// offsets gives a group's offsets, which must have reached what was accepted before the question.
+// offsets fetches a group's offsets. It reports a violation if one is below an offset accepted before the request.
 func (r *run) offsets(ctx context.Context, group string) (kadm.OffsetResponses, error) {
 	want, rewinds := r.facts.committed(group)
 	got, err := r.admin.FetchOffsets(ctx, group)
@@ -159,31 +164,32 @@ func (r *run) offsets(ctx context.Context, group string) (kadm.OffsetResponses, 
 		if ok && at.At >= o {
 			continue
 		}
-		pause(ctx, 200*time.Millisecond) // who went back may hear of it later
+		pause(ctx, 200*time.Millisecond) // a member that rewound the offset may not have received its response yet
 		if _, now := r.facts.committed(group); now == rewinds {
-			r.t.violation("group %s: offset of %v is %d, and %d was accepted", group, p, at.At, o)
+			r.t.violation("group %s: offset of %v is %d, but %d was accepted", group, p, at.At, o)
 		}
 	}
 	return got, nil
 }
 
-// upgrade raises the cluster's level, which needs all nodes.
+// upgrade tries to raise the cluster's level, which requires all nodes to be up.
 func (r *run) upgrade(ctx context.Context, node int) {
 	level := int64(0)
-	if text, err := r.page(ctx, http.MethodPost, node, "/cluster/upgrade"); err != nil {
-		r.t.note("node %d upgrades: %v", node, err)
+	if text, err := r.request(ctx, http.MethodPost, node, "/cluster/upgrade"); err != nil {
+		r.t.note("upgrade through node %d: %v", node, err)
 	} else if _, err := fmt.Sscanf(string(text), "the cluster has level %d", &level); err != nil {
-		r.t.violation("node %d upgrades: %q: %v", node, text, err)
+		r.t.violation("upgrade through node %d: parse response %q: %v", node, text, err)
 	} else {
 		r.facts.count(&r.facts.counts.Upgrades)
 		r.level.Store(level)
 	}
 }
 
-// page asks the admin page of a node.
-func (r *run) page(ctx context.Context, method string, node int, path string) ([]byte, error) {
-	h := r.machine()
-	web := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) { return h.Dial(ctx, addr) }}}
+// request sends an HTTP request to a node's admin address and returns the body. Any status but 200 is an error.
+func (r *run) request(ctx context.Context, method string, node int, path string) ([]byte, error) {
+	h := r.newHost()
+	dialer := func(ctx context.Context, _, addr string) (net.Conn, error) { return h.Dial(ctx, addr) }
+	web := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: dialer}}
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+addr(node, 9292)+path, nil)
 	if err != nil {
 		return nil, err

@@ -20,24 +20,25 @@ import (
 	"dyno/internal/backup"
 )
 
-// store is a backup.Place in memory that is slow, refuses, and loses answers.
+// store is an in-memory backup.Place that injects latency and errors. A Put may fail after it has stored the object.
 type store struct {
 	t *trace
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	rng     *rand.Rand
 	objects map[string][]byte
-	served  bool // a client has got a record of a restored topic
+	served  bool // a client has consumed a record of a restored topic
 }
 
-var errStore = errors.New("the store fails")
+var errStore = errors.New("injected store failure")
 
-// answer takes its time, and fails now and then.
-func (s *store) answer(ctx context.Context) error {
+// roundTrip waits for a random latency, and fails one call in 50.
+func (s *store) roundTrip(ctx context.Context) error {
 	s.mu.Lock()
 	wait, fails := time.Duration(s.rng.IntN(200))*time.Millisecond, s.rng.IntN(50) == 0
 	s.mu.Unlock()
-	if pause(ctx, wait); fails {
+	pause(ctx, wait)
+	if fails {
 		return errStore
 	}
 	return ctx.Err()
@@ -45,24 +46,24 @@ func (s *store) answer(ctx context.Context) error {
 
 // Put implements backup.Place.
 func (s *store) Put(ctx context.Context, name string, data []byte) error {
-	if err := s.answer(ctx); err != nil {
+	if err := s.roundTrip(ctx); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	s.objects[name] = append([]byte(nil), data...)
 	s.mu.Unlock()
-	return s.answer(ctx)
+	return s.roundTrip(ctx)
 }
 
 // Get implements backup.Place.
 func (s *store) Get(ctx context.Context, name string, limit int64) ([]byte, error) {
-	if err := s.answer(ctx); err != nil {
+	if err := s.roundTrip(ctx); err != nil {
 		return nil, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.served && strings.HasPrefix(name, "records/") {
-		s.t.violation("a restored topic was read before %s was there", name)
+		s.t.violation("a restored topic was served before object %s was restored", name)
 	}
 	data := s.objects[name]
 	return append([]byte(nil), data[:min(int64(len(data)), limit)]...), nil
@@ -70,7 +71,7 @@ func (s *store) Get(ctx context.Context, name string, limit int64) ([]byte, erro
 
 // List implements backup.Place.
 func (s *store) List(ctx context.Context, prefix string) (map[string]int64, error) {
-	if err := s.answer(ctx); err != nil {
+	if err := s.roundTrip(ctx); err != nil {
 		return nil, err
 	}
 	s.mu.Lock()
@@ -84,15 +85,15 @@ func (s *store) List(ctx context.Context, prefix string) (map[string]int64, erro
 	return list, nil
 }
 
-// copied is a backup that has ended well, and what clients had been told before it began.
-type copied struct {
+// completedBackup is a successful backup, with the records and offsets that were acknowledged before it began.
+type completedBackup struct {
 	*backup.Manifest
-	acked   map[place]string
+	acked   map[position]string
 	offsets map[string]map[part]int64 // by group
 }
 
-// end is where the backup of a partition ends.
-func (c *copied) end(p part) int64 {
+// end returns the end offset of a partition in the backup.
+func (c *completedBackup) end(p part) int64 {
 	for _, t := range c.Topics {
 		if t.Name == p.topic {
 			return t.Partitions[p.partition].End
@@ -101,9 +102,9 @@ func (c *copied) end(p part) int64 {
 	return 0
 }
 
-// backUps takes one backup after the other until ctx ends. Some are cut off.
-func (r *run) backUps(ctx context.Context) {
-	for rng := r.chance(7); ctx.Err() == nil; {
+// takeBackups takes backups until ctx is done. A random timeout interrupts some of them.
+func (r *run) takeBackups(ctx context.Context) {
+	for rng := r.newRand(7); ctx.Err() == nil; {
 		pause(ctx, time.Duration(rng.IntN(10_000))*time.Millisecond)
 		once, cancel := context.WithTimeout(ctx, time.Duration(rng.IntN(20_000))*time.Millisecond)
 		if err := r.backUp(once); err != nil {
@@ -115,29 +116,32 @@ func (r *run) backUps(ctx context.Context) {
 
 func (r *run) backUp(ctx context.Context) (err error) {
 	r.facts.mu.Lock()
-	c, rewinds := &copied{acked: maps.Clone(r.facts.acked), offsets: map[string]map[part]int64{}}, r.facts.rewinds
+	c, rewinds := &completedBackup{acked: maps.Clone(r.facts.acked), offsets: map[string]map[part]int64{}},
+		r.facts.rewinds
 	r.facts.mu.Unlock()
 	for _, g := range groups {
 		c.offsets[g], _ = r.facts.committed(g)
 	}
-	c.Manifest, _, err = backup.Backup(ctx, r.store, backup.Source{Client: r.options(r.machine()), Topics: []string{"a", "b"}, ObjectBytes: 32 << 10})
+	c.Manifest, _, err = backup.Backup(ctx, r.store,
+		backup.Source{Client: r.clientOptions(r.newHost()), Topics: []string{"a", "b"}, ObjectBytes: 32 << 10})
 	if err != nil {
 		return err
 	}
-	pause(context.Background(), 200*time.Millisecond) // who went back may hear of it later
+	// A member that rewound an offset may not have received its response yet.
+	pause(context.Background(), 200*time.Millisecond)
 	if _, now := r.facts.committed(""); now != rewinds {
 		c.offsets = nil
 	}
 	r.facts.count(&r.facts.counts.Backups)
 	r.t.note("backup %s", c.Name)
-	r.copied = c
+	r.lastBackup = c
 	return nil
 }
 
-// restore brings the last backup into a new cluster of another size, while things fail and clients wait
-// for the topics.
+// restore restores the last backup into a new cluster of a different size, while faults are injected and a client is
+// already waiting for the topics.
 func (r *run) restore() error {
-	rng := r.chance(8)
+	rng := r.newRand(8)
 	size := 2 + rng.IntN(3)
 	if size >= len(r.c.founders) {
 		size++
@@ -148,60 +152,63 @@ func (r *run) restore() error {
 	}
 	r.c = c
 	defer c.close()
-	if err := c.serve(r.patience(), c.founders); err != nil {
+	if err := c.serve(r.timeout(), c.founders); err != nil {
 		return fmt.Errorf("first start: %w", err)
 	}
-	r.upgrade(r.patience(), 1)
-	cl, err := r.client(r.machine(), kgo.ConsumeTopics("a", "b"), kgo.UnknownTopicRetries(-1))
+	r.upgrade(r.timeout(), 1)
+	cl, err := r.newClient(r.newHost(), kgo.ConsumeTopics("a", "b"), kgo.UnknownTopicRetries(-1))
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
 	r.admin = kadm.NewClient(cl)
 
-	ctx, calm := context.WithTimeout(context.Background(), r.cfg.Length/2)
-	defer calm()
-	var beside sync.WaitGroup
-	beside.Go(func() { r.fail(ctx); r.mend() })
-	beside.Go(func() { r.await(cl) })
-	err = eventually(r.patience(), func() error {
+	ctx, stopFaults := context.WithTimeout(context.Background(), r.cfg.Length/2)
+	defer stopFaults()
+	var background sync.WaitGroup
+	background.Go(func() { r.injectFaults(ctx); r.clearFaults() })
+	background.Go(func() { r.runEarlyClient(cl) })
+	err = eventually(r.timeout(), func() error {
 		once, cancel := context.WithTimeout(context.Background(), time.Duration(1000+rng.IntN(20_000))*time.Millisecond)
 		defer cancel()
-		h := r.machine()
-		_, err := backup.Restore(once, r.store, backup.Target{Client: r.options(h, losingAnswers(h)), Backup: r.copied.Name})
-		if r.t.note("restore: %v", err); err != nil && strings.Contains(err.Error(), "has these topics already: a, b") {
-			return nil // it was cut off before it heard that it had opened the last one
+		h := r.newHost()
+		_, err := backup.Restore(once, r.store,
+			backup.Target{Client: r.clientOptions(h, dropResponses(h)), Backup: r.lastBackup.Name})
+		r.t.note("restore: %v", err)
+		if err != nil && strings.Contains(err.Error(), "has these topics already: a, b") {
+			return nil // an earlier attempt opened the last topic, but was interrupted before the response
 		}
 		return err
 	})
-	calm()
-	beside.Wait()
+	stopFaults()
+	background.Wait()
 	if err != nil {
 		return err
 	}
 	r.facts.count(&r.facts.counts.Restores)
-	return r.restored()
+	return r.verifyRestore()
 }
 
-// losingAnswers breaks the connections of a client behind every fourth Produce request, which arrives.
-func losingAnswers(h *host) kgo.Opt {
+// dropResponses returns a client option that closes the connection after every fourth Produce request. The request is
+// delivered, but the client never reads the response.
+func dropResponses(h *host) kgo.Opt {
 	sent := new(atomic.Int64)
 	return kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
 		c, err := dial(ctx, h, addr)
 		if err != nil {
 			return nil, err
 		}
-		return breaking{c, sent}, nil
+		return droppingConn{c, sent}, nil
 	})
 }
 
-type breaking struct {
+type droppingConn struct {
 	net.Conn
 	sent *atomic.Int64
 }
 
-// Write takes one request: its length, its API key, the rest.
-func (b breaking) Write(p []byte) (int, error) {
+// Write expects p to be one whole request: a 4-byte length, the API key, and the remaining bytes.
+func (b droppingConn) Write(p []byte) (int, error) {
 	n, err := b.Conn.Write(p)
 	if err == nil && kmsg.Key(binary.BigEndian.Uint16(p[4:])) == kmsg.Produce && b.sent.Add(1)%4 == 0 {
 		pause(context.Background(), 50*time.Millisecond)
@@ -210,13 +217,16 @@ func (b breaking) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// await is a client that has been started too early: it writes to each partition, and reads.
-func (r *run) await(cl *kgo.Client) {
-	ctx := r.patience()
+// runEarlyClient produces to every partition and consumes while the restore is still running. Each record must be
+// appended directly after the restored records.
+func (r *run) runEarlyClient(cl *kgo.Client) {
+	ctx := r.timeout()
 	for _, p := range r.parts {
-		cl.Produce(ctx, &kgo.Record{Topic: p.topic, Partition: p.partition, Value: []byte("98/0/")}, func(rec *kgo.Record, err error) {
-			if err != nil || rec.Offset != r.copied.end(p) {
-				r.t.violation("%v is restored to offset %d, and a producer that waited got %d: %v", p, r.copied.end(p), rec.Offset, err)
+		record := &kgo.Record{Topic: p.topic, Partition: p.partition, Value: []byte("98/0/")}
+		cl.Produce(ctx, record, func(rec *kgo.Record, err error) {
+			if err != nil || rec.Offset != r.lastBackup.end(p) {
+				r.t.violation("%v is restored to offset %d, but a waiting producer got offset %d: %v", p,
+					r.lastBackup.end(p), rec.Offset, err)
 			}
 		})
 	}
@@ -227,43 +237,45 @@ func (r *run) await(cl *kgo.Client) {
 	r.store.served = true
 	r.store.mu.Unlock()
 	if err := cl.Flush(ctx); err != nil {
-		r.t.violation("a producer waits for restored topics: %v", err)
+		r.t.violation("flush the producer that waited for the restore: %v", err)
 	}
 }
 
-// restored wants the new cluster to begin as the old one did, at least as far as clients knew it
-// before the backup.
-func (r *run) restored() error {
-	ctx := r.patience()
+// verifyRestore checks that the new cluster has all records and group offsets that were acknowledged before the backup
+// began.
+func (r *run) verifyRestore() error {
+	ctx := r.timeout()
 	if err := r.c.serve(ctx, r.c.founders); err != nil {
 		return err
 	}
-	if err := eventually(ctx, func() error { return r.settled(ctx) }); err != nil {
-		return fmt.Errorf("the cluster does not settle: %w", err)
+	if err := eventually(ctx, func() error { return r.checkSettled(ctx) }); err != nil {
+		return fmt.Errorf("wait for the cluster to settle: %w", err)
 	}
-	for at := range r.copied.acked {
-		if at.offset >= r.copied.end(at.part) {
-			return fmt.Errorf("%v was acknowledged before the backup, which ends at %d", at, r.copied.end(at.part))
+	for at := range r.lastBackup.acked {
+		if at.offset >= r.lastBackup.end(at.part) {
+			return fmt.Errorf("%v was acknowledged before the backup, which ends at %d", at, r.lastBackup.end(at.part))
 		}
 	}
 	for _, p := range r.parts {
-		there, err := r.records(ctx, p, r.copied.end(p))
+		there, err := r.readRecords(ctx, p, r.lastBackup.end(p))
 		if err != nil {
 			return err
 		}
-		r.facts.compare(p, there, r.copied.end(p))
-		if err := r.same(ctx, p); err != nil {
+		r.facts.compare(p, there, r.lastBackup.end(p))
+		if err := r.compareReplicas(ctx, p); err != nil {
 			return err
 		}
 	}
-	for g, want := range r.copied.offsets {
+	for g, want := range r.lastBackup.offsets {
 		var got kadm.OffsetResponses
-		if err := eventually(ctx, func() (err error) { got, err = r.admin.FetchOffsets(ctx, g); return err }); err != nil {
-			return fmt.Errorf("offsets of group %s: %w", g, err)
+		fetch := func() (err error) { got, err = r.admin.FetchOffsets(ctx, g); return err }
+		if err := eventually(ctx, fetch); err != nil {
+			return fmt.Errorf("fetch offsets of group %s: %w", g, err)
 		}
 		for p, o := range want {
-			if at, _ := got.Lookup(p.topic, p.partition); at.At < o || at.At > r.copied.end(p) {
-				return fmt.Errorf("group %s is at %d of %d of %v, and was at %d before the backup", g, at.At, r.copied.end(p), p, o)
+			if at, _ := got.Lookup(p.topic, p.partition); at.At < o || at.At > r.lastBackup.end(p) {
+				return fmt.Errorf("group %s has offset %d on %v, want between %d (before the backup) and %d (the end)",
+					g, at.At, p, o, r.lastBackup.end(p))
 			}
 		}
 	}

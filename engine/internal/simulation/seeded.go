@@ -4,6 +4,6 @@ package simulation
 
 const seeded = true
 
-// seedRuntime begins the stream of chance that the runtime takes for goroutines of a bubble: see
-// package overlay, whose runtime has it.
+// seedRuntime seeds the random number generator that the runtime uses for goroutines in a synctest bubble. It is
+// implemented in the patched runtime; see command overlay.
 func seedRuntime(seed uint64)

@@ -13,41 +13,41 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// Config is one run of a simulation. A zero field means its default.
+// Config configures one simulation run. A zero field selects the default.
 type Config struct {
 	Seed uint64
-	// Length is for how long clients work and things fail: 30 s of the cluster's time.
+	// Length is the simulated time during which clients run and faults are injected. The default is 30 s.
 	Length time.Duration
-	// Messages has the trace show what travels between hosts.
+	// Messages adds the network traffic and the clients' debug logs to the trace.
 	Messages bool
 }
 
-// Result is what a run did.
+// Result is the outcome of a run.
 type Result struct {
 	Counts
-	Hash       uint64 // of everything that happened
+	Hash       uint64 // hash of all events, log lines and network traffic
 	Violations []string
-	Trace      []string // its end
+	Trace      []string // the most recent lines of the trace
 }
 
-// String is one line.
+// String returns the hash and the counts on one line.
 func (r *Result) String() string { return fmt.Sprintf("%016x %+v", r.Hash, r.Counts) }
 
-// run is one simulation. Each of its goroutines has a source of chance of its own.
+// run is the state of one simulation. Each of its goroutines has its own random number generator.
 type run struct {
-	cfg      Config
-	t        *trace
-	c        *cluster
-	facts    *facts
-	parts    []part
-	machines atomic.Int64
-	admin    *kadm.Client
-	level    atomic.Int64 // to which the cluster was raised
-	store    *store       // nil without a restore
-	copied   *copied      // the last backup
+	cfg        Config
+	t          *trace
+	c          *cluster
+	facts      *facts
+	parts      []part
+	machines   atomic.Int64
+	admin      *kadm.Client
+	level      atomic.Int64     // the level returned by the last successful upgrade
+	store      *store           // nil if the run does not end with a restore
+	lastBackup *completedBackup // the last successful backup
 }
 
-// Simulate plays one seed. The caller is in a bubble of testing/synctest.
+// Simulate runs the simulation for one seed. It must be called in a testing/synctest bubble.
 func Simulate(cfg Config) *Result {
 	if cfg.Length == 0 {
 		cfg.Length = 30 * time.Second
@@ -57,7 +57,7 @@ func Simulate(cfg Config) *Result {
 	t.messages = cfg.Messages
 	r := &run{cfg: cfg, t: t, facts: newFacts(t)}
 	if restores(cfg.Seed) {
-		r.store = &store{t: t, rng: r.chance(6), objects: map[string][]byte{}}
+		r.store = &store{t: t, rng: r.newRand(6), objects: map[string][]byte{}}
 	}
 	if err := r.play(); err != nil {
 		t.violation("%v", err)
@@ -71,20 +71,20 @@ func Simulate(cfg Config) *Result {
 	return &Result{Counts: r.facts.counts, Hash: t.hash.Sum64(), Violations: t.violations, Trace: t.lines}
 }
 
-// restores says that a run ends with a restore, and not with nodes that are lost.
+// restores reports whether the seed's run ends with a restore rather than with the permanent loss of nodes.
 func restores(seed uint64) bool { return seed%2 == 1 }
 
-func (r *run) chance(who int) *rand.Rand { return rand.New(rand.NewPCG(r.cfg.Seed, uint64(who))) }
+func (r *run) newRand(who int) *rand.Rand { return rand.New(rand.NewPCG(r.cfg.Seed, uint64(who))) }
 
-// patience is how long something may take once nothing fails any more.
-func (r *run) patience() context.Context {
+// timeout returns a context that expires after the longest time that an operation may take once faults have stopped.
+func (r *run) timeout() context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	context.AfterFunc(ctx, cancel)
 	return ctx
 }
 
 func (r *run) play() error {
-	rng := r.chance(0)
+	rng := r.newRand(0)
 	c, err := newCluster(r.cfg.Seed, 3+rng.IntN(2), r.t)
 	if err != nil {
 		return err
@@ -93,23 +93,23 @@ func (r *run) play() error {
 	defer c.close()
 	first := c.founders
 	if len(first) > 3 && rng.IntN(2) == 0 {
-		first = first[:3] // the last one comes later: until then the cluster keeps its first level
+		first = first[:3] // the fourth node starts later; until then the cluster stays at its initial level
 	}
-	if err := c.serve(r.patience(), first); err != nil {
+	if err := c.serve(r.timeout(), first); err != nil {
 		return fmt.Errorf("first start: %w", err)
 	}
-	cl, err := r.client(r.machine())
+	cl, err := r.newClient(r.newHost())
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
 	r.admin = kadm.NewClient(cl)
-	if err := r.topics(); err != nil {
+	if err := r.createTopics(); err != nil {
 		return err
 	}
-	r.storm()
+	r.runWorkload()
 	c.net.heal()
-	if err := c.serve(r.patience(), c.nodes); err != nil {
+	if err := c.serve(r.timeout(), c.nodes); err != nil {
 		return fmt.Errorf("after the last fault: %w", err)
 	}
 	switch err := r.verify(); {
@@ -117,21 +117,22 @@ func (r *run) play() error {
 		return err
 	case r.store == nil:
 		return r.loseNodes()
-	case r.copied == nil: // none got through the faults
-		ctx := r.patience()
+	case r.lastBackup == nil: // no backup succeeded during the faults
+		ctx := r.timeout()
 		return eventually(ctx, func() error { return r.backUp(ctx) })
 	}
 	return nil
 }
 
-func (r *run) topics() error {
+func (r *run) createTopics() error {
 	for topic, asked := range map[string]struct {
 		partitions int32
 		sites      string
 	}{"a": {3, "1"}, "b": {2, "2"}} {
-		_, err := r.admin.CreateTopic(r.patience(), asked.partitions, 3, map[string]*string{"min.insync.sites": &asked.sites}, topic)
-		if errors.Is(err, kerr.PolicyViolation) { // the cluster has its first level
-			_, err = r.admin.CreateTopic(r.patience(), asked.partitions, 3, nil, topic)
+		_, err := r.admin.CreateTopic(r.timeout(), asked.partitions, 3,
+			map[string]*string{"min.insync.sites": &asked.sites}, topic)
+		if errors.Is(err, kerr.PolicyViolation) { // the cluster's level is still too low for min.insync.sites
+			_, err = r.admin.CreateTopic(r.timeout(), asked.partitions, 3, nil, topic)
 		}
 		if err != nil {
 			return fmt.Errorf("create topic %s: %w", topic, err)
@@ -143,9 +144,9 @@ func (r *run) topics() error {
 	return nil
 }
 
-// storm has clients work while things fail. Producers end last: each gets an answer for all that
-// it sent, once the cluster is whole again.
-func (r *run) storm() {
+// runWorkload runs the clients while faults are injected. It clears the faults before it waits for the clients, so that
+// every record that a producer has sent can be acknowledged.
+func (r *run) runWorkload() {
 	ctx, cancel := context.WithTimeout(context.Background(), r.cfg.Length)
 	defer cancel()
 	var clients, faults sync.WaitGroup
@@ -154,21 +155,22 @@ func (r *run) storm() {
 	}
 	for i, g := range groups {
 		for k := range 2 {
-			clients.Go(func() { r.members(ctx, g, 10*i+k) })
+			clients.Go(func() { r.churnMembers(ctx, g, 10*i+k) })
 		}
 	}
-	clients.Go(func() { r.comeAndGo(ctx, r.c.nodes[len(r.c.nodes)-1]) })
+	clients.Go(func() { r.churnNode(ctx, r.c.nodes[len(r.c.nodes)-1]) })
 	last := r.c.founders[len(r.c.founders)-1]
-	r.later(ctx, time.Duration(r.chance(3).Int64N(int64(r.cfg.Length))), last.start)
-	faults.Go(func() { r.fail(ctx) })
+	r.later(ctx, time.Duration(r.newRand(3).Int64N(int64(r.cfg.Length))), last.start)
+	faults.Go(func() { r.injectFaults(ctx) })
 	faults.Go(func() { r.operate(ctx) })
 	for _, g := range groups {
-		clients.Go(func() { r.watch(ctx, g) }) // a request of franz-go may outlast ctx until the network is whole
+		// A franz-go request may block beyond ctx until the network heals, so watch counts as a client.
+		clients.Go(func() { r.watch(ctx, g) })
 	}
 	if r.store != nil {
-		clients.Go(func() { r.backUps(ctx) })
+		clients.Go(func() { r.takeBackups(ctx) })
 	}
 	faults.Wait()
-	r.mend()
+	r.clearFaults()
 	clients.Wait()
 }

@@ -17,12 +17,12 @@ import (
 	"time"
 )
 
-// TestSim plays seeds, each in a process of its own: the whole process then does the same each
-// time. It takes DYNO_SIM_SEEDS, how many, or DYNO_SIM_SEED, which one, and DYNO_SIM_DIR, where to
-// write what happened in a run that failed, or was asked for.
+// TestSim runs each seed in its own process, which makes the run reproducible. DYNO_SIM_SEEDS sets the number of seeds,
+// and DYNO_SIM_SEED selects a single seed. DYNO_SIM_DIR is the directory for the traces of failed runs and of a
+// selected seed.
 func TestSim(t *testing.T) {
 	if !seeded {
-		t.Skip("make sim builds the runtime that this needs")
+		t.Skip("needs the patched runtime: run make sim")
 	}
 	from, seeds := 0, number("DYNO_SIM_SEEDS", 10)
 	if os.Getenv("DYNO_SIM_SEED") != "" {
@@ -55,12 +55,12 @@ func number(env string, otherwise int) int {
 	return otherwise
 }
 
-// runMax is how long a run may take; it takes seconds.
+// runMax is the real-time limit of a run. A normal run takes seconds.
 const runMax = 3 * time.Minute
 
-const endless = "the run does not end"
+const endless = "the run timed out"
 
-// replay plays one run in a process of its own.
+// replay runs one simulation in a child process.
 func replay(t *testing.T, cfg Config, mutant string) *Result {
 	t.Helper()
 	args, err := json.Marshal(cfg)
@@ -70,7 +70,8 @@ func replay(t *testing.T, cfg Config, mutant string) *Result {
 	ctx, cancel := context.WithTimeout(t.Context(), runMax)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run", "^TestOne$")
-	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=6GiB", "DYNO_SIM_RUN="+string(args), "DYNO_SIM_MUTANT="+mutant)
+	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=6GiB", "DYNO_SIM_RUN="+string(args),
+		"DYNO_SIM_MUTANT="+mutant)
 	out, err := cmd.Output()
 	begin, end := strings.Index(string(out), "{"), strings.LastIndex(string(out), "}")
 	r := new(Result)
@@ -82,33 +83,34 @@ func replay(t *testing.T, cfg Config, mutant string) *Result {
 		err = json.Unmarshal(out[begin:end+1], r)
 	}
 	if err != nil || begin < 0 {
-		t.Errorf("seed %d: the process ended: %v\n%s", cfg.Seed, err, tail(out))
+		t.Errorf("seed %d: the child process failed: %v\n%s", cfg.Seed, err, tail(out))
 	}
 	return r
 }
 
 func tail(b []byte) []byte { return b[max(0, len(b)-8000):] }
 
-// TestOne is the child of replay.
+// TestOne runs in the child process that replay starts.
 func TestOne(t *testing.T) {
 	args := os.Getenv("DYNO_SIM_RUN")
 	if args == "" {
-		t.Skip("it is for replay")
+		t.Skip("runs only as a child process of replay")
 	}
 	var cfg Config
 	if err := json.Unmarshal([]byte(args), &cfg); err != nil {
 		t.Fatal(err)
 	}
-	runtime.MemProfileRate = 0 // samples are taken by chance
+	runtime.MemProfileRate = 0 // the profiler samples at random
 	cryptotest.SetGlobalRandom(t, cfg.Seed)
-	settle()
+	normalizeHeap()
 	var r *Result
 	synctest.Test(t, func(*testing.T) { r = Simulate(cfg) })
 	if dir := os.Getenv("DYNO_SIM_DIR"); dir != "" && (len(r.Violations) > 0 || os.Getenv("DYNO_SIM_SEED") != "") {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(filepath.Join(dir, fmt.Sprintf("sim-%d.txt", cfg.Seed)), []byte(strings.Join(r.Trace, "\n")+"\n"), 0o600); err != nil {
+		file := filepath.Join(dir, fmt.Sprintf("sim-%d.txt", cfg.Seed))
+		if err := os.WriteFile(file, []byte(strings.Join(r.Trace, "\n")+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -118,19 +120,20 @@ func TestOne(t *testing.T) {
 		t.Fatal(err)
 	}
 	fmt.Println(string(out))
-	os.Exit(0) // what settle keeps is no leak
+	os.Exit(0) // skip the leak check: normalizeHeap leaves goroutines behind
 }
 
-// TestSameTrace wants a seed to be a run: otherwise a failure could not be looked into. Of some
-// processes one may get memory from the system in another way, and then differ.
+// TestSameTrace checks that a seed reproduces its run, which is needed to debug a failure. An occasional process
+// diverges because it gets its memory differently from the operating system, so two equal runs out of twelve suffice.
 func TestSameTrace(t *testing.T) {
 	if !seeded {
-		t.Skip("make sim builds the runtime that this needs")
+		t.Skip("needs the patched runtime: run make sim")
 	}
 	seen := map[uint64]int{}
 	for range 12 {
 		r := replay(t, Config{Seed: 3, Length: 10 * time.Second}, "")
-		if seen[r.Hash]++; seen[r.Hash] == 2 && r.Hash != 0 {
+		seen[r.Hash]++
+		if seen[r.Hash] == 2 && r.Hash != 0 {
 			return
 		}
 	}

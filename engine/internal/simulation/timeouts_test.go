@@ -11,8 +11,8 @@ import (
 	"dyno/engine"
 )
 
-// TestTimeouts: a leader that is silent for a second is replaced on a LAN, and kept by the preset for
-// several sites.
+// TestTimeouts checks that a leader that is unreachable for one second is replaced with the LAN preset, and kept with
+// the WAN preset.
 func TestTimeouts(t *testing.T) {
 	for preset, kept := range map[engine.Timeouts]bool{engine.TimeoutsLAN: false, engine.TimeoutsWAN: true} {
 		t.Run(string(preset), func(t *testing.T) {
@@ -24,7 +24,7 @@ func TestTimeouts(t *testing.T) {
 				}
 				defer c.close()
 				r.c, c.timeouts = c, preset
-				if err := c.serve(r.patience(), c.founders); err != nil {
+				if err := c.serve(r.timeout(), c.founders); err != nil {
 					t.Fatal(err)
 				}
 				before := r.controller(t, 1)
@@ -32,9 +32,9 @@ func TestTimeouts(t *testing.T) {
 					c.net.cut(before, n.id, true)
 					c.net.cut(n.id, before, true)
 				}
-				pause(r.patience(), time.Second)
+				pause(r.timeout(), time.Second)
 				c.net.heal()
-				pause(r.patience(), time.Second)
+				pause(r.timeout(), time.Second)
 				if after := r.controller(t, 1); (after == before) != kept {
 					t.Errorf("node %d led before, and node %d after", before, after)
 				}
@@ -45,9 +45,9 @@ func TestTimeouts(t *testing.T) {
 
 func (r *run) controller(t *testing.T, asked int) int {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(r.patience(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(r.timeout(), 10*time.Second)
 	defer cancel()
-	page, err := r.page(ctx, http.MethodGet, asked, "/cluster")
+	page, err := r.request(ctx, http.MethodGet, asked, "/cluster")
 	if err != nil {
 		t.Fatal(err)
 	}

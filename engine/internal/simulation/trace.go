@@ -11,13 +11,12 @@ import (
 	"time"
 )
 
-// trace is what happened. Its hash is that of the whole run: two runs with the same hash did the
-// same.
+// trace records the events of a run. Its hash covers the whole run, so two runs with the same hash behaved identically.
 type trace struct {
-	mu         sync.Mutex // guards what follows
+	mu         sync.Mutex // guards the fields below
 	hash       hash.Hash64
-	lines      []string // the newest
-	messages   bool     // what travels is among them
+	lines      []string // the most recent lines
+	messages   bool     // whether lines includes network traffic
 	violations []string
 }
 
@@ -28,7 +27,7 @@ const (
 
 func newTrace() *trace { return &trace{hash: fnv.New64a()} }
 
-// add takes a line of the log, or an event.
+// add appends a log line or an event.
 func (t *trace) add(line string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -43,23 +42,24 @@ func (t *trace) put(line string) {
 	t.lines = append(t.lines, line)
 }
 
-// note adds an event with its time.
+// note appends an event with a timestamp.
 func (t *trace) note(format string, args ...any) {
 	t.add(time.Now().Format("04:05.000000 ") + fmt.Sprintf(format, args...))
 }
 
-// sent takes what travels between two hosts, for the hash alone.
+// sent adds data delivered between two hosts to the hash and, if messages is set, to the lines.
 func (t *trace) sent(from, to int, data []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.hash.Write([]byte{byte(from), byte(to)})
 	t.hash.Write(data)
 	if t.messages {
-		t.lines = append(t.lines, fmt.Sprintf("%s %d -> %d: %d bytes %08x %q", time.Now().Format("04:05.000000000"), from, to, len(data), crc32.ChecksumIEEE(data), data[:min(len(data), 400)]))
+		t.lines = append(t.lines, fmt.Sprintf("%s %d -> %d: %d bytes %08x %q", time.Now().Format("04:05.000000000"),
+			from, to, len(data), crc32.ChecksumIEEE(data), data[:min(len(data), 400)]))
 	}
 }
 
-// violation records that something happened that must never happen.
+// violation records that a checked property was violated.
 func (t *trace) violation(format string, args ...any) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -70,14 +70,15 @@ func (t *trace) violation(format string, args ...any) {
 	}
 }
 
-// handler brings the log of a node into the trace.
+// handler returns a log handler that writes a node's log to the trace.
 func (t *trace) handler() slog.Handler {
-	return slog.NewTextHandler(lineWriter{t}, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+	shortTime := func(_ []string, a slog.Attr) slog.Attr {
 		if a.Key == slog.TimeKey {
 			a.Value = slog.StringValue(time.Now().Format("04:05.000000"))
 		}
 		return a
-	}})
+	}
+	return slog.NewTextHandler(lineWriter{t}, &slog.HandlerOptions{ReplaceAttr: shortTime})
 }
 
 type lineWriter struct{ t *trace }

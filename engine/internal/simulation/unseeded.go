@@ -4,5 +4,5 @@ package simulation
 
 const seeded = false
 
-// seedRuntime does nothing: the order of what happens at the same moment is up to the scheduler.
+// seedRuntime does nothing without the patched runtime: the scheduler decides the order of simultaneous events.
 func seedRuntime(uint64) {}

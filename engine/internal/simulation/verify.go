@@ -17,15 +17,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// verify looks at the cluster after the last fault: all that was acknowledged is there, once and
-// in order, all replicas hold the same, and every group gets to the end.
+// verify checks the cluster after the last fault. Every acknowledged record must be stored once and in order, all
+// replicas must be identical, and every group must consume to the end of each partition.
 func (r *run) verify() error {
-	ctx := r.patience()
-	if err := eventually(ctx, func() error { return r.settled(ctx) }); err != nil {
-		return fmt.Errorf("the cluster does not settle: %w", err)
+	ctx := r.timeout()
+	if err := eventually(ctx, func() error { return r.checkSettled(ctx) }); err != nil {
+		return fmt.Errorf("wait for the cluster to settle: %w", err)
 	}
-	if err := r.evenOut(ctx); err != nil {
-		return fmt.Errorf("the cluster does not become even: %w", err)
+	if err := r.verifyRebalance(ctx); err != nil {
+		return fmt.Errorf("rebalance the cluster: %w", err)
 	}
 	var ends kadm.ListedOffsets
 	if err := eventually(ctx, func() (err error) { // a leader may just have changed
@@ -34,14 +34,14 @@ func (r *run) verify() error {
 		}
 		return err
 	}); err != nil {
-		return fmt.Errorf("ends of the partitions: %w", err)
+		return fmt.Errorf("list end offsets: %w", err)
 	}
 	for _, p := range r.parts {
 		end, _ := ends.Lookup(p.topic, p.partition)
-		if err := r.read(ctx, p, end.Offset); err != nil {
+		if err := r.verifyPartition(ctx, p, end.Offset); err != nil {
 			return err
 		}
-		if err := r.same(ctx, p); err != nil {
+		if err := r.compareReplicas(ctx, p); err != nil {
 			return err
 		}
 	}
@@ -57,20 +57,20 @@ func (r *run) verify() error {
 	return nil
 }
 
-// settled says what a cluster at rest must not have: moves, replicas that are not in sync, and
-// nodes that do not know its level.
-func (r *run) settled(ctx context.Context) error {
+// checkSettled returns an error if a node does not know the cluster's level yet, a move is in progress, or a replica is
+// out of sync.
+func (r *run) checkSettled(ctx context.Context) error {
 	for _, n := range r.c.nodes {
 		if n.isOut() {
 			continue
 		}
 		var status engine.ClusterStatus
-		text, err := r.page(ctx, http.MethodGet, n.id, "/cluster")
+		text, err := r.request(ctx, http.MethodGet, n.id, "/cluster")
 		if err == nil {
 			err = json.Unmarshal(text, &status)
 		}
 		if want := r.level.Load(); err != nil || int64(status.Level) < want {
-			return fmt.Errorf("node %d: the level is %d, raised to %d: %v", n.id, status.Level, want, err)
+			return fmt.Errorf("node %d reports level %d, want at least %d: %v", n.id, status.Level, want, err)
 		}
 	}
 	moves, err := r.admin.ListPartitionReassignments(ctx, nil)
@@ -78,7 +78,7 @@ func (r *run) settled(ctx context.Context) error {
 		return err
 	}
 	for _, m := range moves.Sorted() {
-		return fmt.Errorf("%s-%d still moves", m.Topic, m.Partition)
+		return fmt.Errorf("%s-%d is still moving", m.Topic, m.Partition)
 	}
 	topics, err := r.admin.ListTopicsWithInternal(ctx)
 	if err != nil {
@@ -90,32 +90,33 @@ func (r *run) settled(ctx context.Context) error {
 		}
 		for _, p := range t.Partitions.Sorted() {
 			if p.Err != nil || len(p.ISR) != len(p.Replicas) {
-				return fmt.Errorf("%s-%d: in sync %v of %v: %v", t.Topic, p.Partition, p.ISR, p.Replicas, p.Err)
+				return fmt.Errorf("%s-%d: ISR is %v, replicas are %v: %v", t.Topic, p.Partition, p.ISR, p.Replicas,
+					p.Err)
 			}
 		}
 	}
 	return nil
 }
 
-// evenOut has one plan made and cuts the power of a node. The plan must end with replicas and leaders even
-// within one.
-func (r *run) evenOut(ctx context.Context) error {
+// verifyRebalance starts one rebalance plan and cuts the power of a node while the plan runs. Afterwards the nodes'
+// replica counts must differ by at most one, and so must their leader counts.
+func (r *run) verifyRebalance(ctx context.Context) error {
 	var plan admin.Plan
 	ask := func(query string) error {
-		text, err := r.page(ctx, http.MethodPost, 1, "/cluster/rebalance"+query)
+		text, err := r.request(ctx, http.MethodPost, 1, "/cluster/rebalance"+query)
 		if err != nil || query == "?cancel=true" {
 			return err
 		}
 		return json.Unmarshal(text, &plan)
 	}
-	for _, query := range []string{"?cancel=true", ""} { // nodes that were emptied take part
+	for _, query := range []string{"?cancel=true", ""} { // cancel first, so that emptied nodes take part
 		if err := eventually(ctx, func() error { return ask(query) }); err != nil {
 			return err
 		}
 	}
 	if plan.Count > 0 {
 		r.facts.fault("power cut during a plan")
-		n := r.c.founders[r.chance(9).IntN(len(r.c.founders))]
+		n := r.c.founders[r.newRand(9).IntN(len(r.c.founders))]
 		n.cutPower()
 		if err := r.c.serve(ctx, r.c.nodes); err != nil {
 			return err
@@ -130,29 +131,31 @@ func (r *run) evenOut(ctx context.Context) error {
 			replicas, leaders = append(replicas, n.Before.Replicas), append(leaders, n.Before.Leaders)
 		}
 		if slices.Max(replicas) > slices.Min(replicas)+1 || slices.Max(leaders) > slices.Min(leaders)+1 {
-			return fmt.Errorf("the nodes have %v replicas and %v leaders", replicas, leaders)
+			return fmt.Errorf("nodes are unbalanced: replica counts %v, leader counts %v", replicas, leaders)
 		}
-		return r.settled(ctx)
+		return r.checkSettled(ctx)
 	})
 }
 
-// read reads a partition from the start to its end, and compares it with what was acknowledged.
-func (r *run) read(ctx context.Context, p part, end int64) error {
-	there, err := r.records(ctx, p, end)
+// verifyPartition reads a partition from offset 0 to end, and compares it with the acknowledged records.
+func (r *run) verifyPartition(ctx context.Context, p part, end int64) error {
+	there, err := r.readRecords(ctx, p, end)
 	if err == nil {
 		r.facts.compare(p, there, math.MaxInt64)
 	}
 	return err
 }
 
-// records reads a partition at least up to end, and wants each record there once and in its producer's order.
-func (r *run) records(ctx context.Context, p part, end int64) (map[int64]string, error) {
-	cl, err := r.client(r.machine(), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{p.topic: {p.partition: kgo.NewOffset().At(0)}}))
+// readRecords reads a partition at least up to end, and returns the values by offset. It checks that the offsets have
+// no gaps, and that each producer's records appear once and in order.
+func (r *run) readRecords(ctx context.Context, p part, end int64) (map[int64]string, error) {
+	cl, err := r.newClient(r.newHost(),
+		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{p.topic: {p.partition: kgo.NewOffset().At(0)}}))
 	if err != nil {
 		return nil, err
 	}
 	defer cl.Close()
-	last := map[string]int{} // by producer
+	last := map[string]int{} // the last record number of each producer
 	there := map[int64]string{}
 	for next := int64(0); next < end; {
 		fetched := cl.PollFetches(ctx)
@@ -178,8 +181,9 @@ func (r *run) records(ctx context.Context, p part, end int64) (map[int64]string,
 	return there, nil
 }
 
-// same compares the replicas of a partition. The node that names them may not know of the last move yet.
-func (r *run) same(ctx context.Context, p part) error {
+// compareReplicas checks that the replicas of a partition are identical. It retries errors, because the node that lists
+// the replicas may not know of the last move yet.
+func (r *run) compareReplicas(ctx context.Context, p part) error {
 	return eventually(ctx, func() error { return r.checksums(ctx, p) })
 }
 
@@ -195,7 +199,7 @@ func (r *run) checksums(ctx context.Context, p part) error {
 			path += fmt.Sprintf("&from=%d&to=%d", first.From, first.To)
 		}
 		var sum engine.Checksum
-		text, err := r.page(ctx, http.MethodGet, int(n), path)
+		text, err := r.request(ctx, http.MethodGet, int(n), path)
 		if err == nil {
 			err = json.Unmarshal(text, &sum)
 		}
@@ -206,30 +210,30 @@ func (r *run) checksums(ctx context.Context, p part) error {
 			first = sum
 		}
 		if sum.CRC32C != first.CRC32C || sum.Bytes != first.Bytes {
-			r.t.violation("%v: node %d holds other bytes than node %d: %+v, %+v", p, n, first.Node, sum, first)
+			r.t.violation("%v: the replicas on nodes %d and %d differ: %+v, %+v", p, n, first.Node, sum, first)
 		}
 	}
 	return nil
 }
 
-// drain lets a group get to the end, and wants every acknowledged record to have been processed.
+// drain runs a group until it has committed the end offsets, and checks that it processed every acknowledged record.
 func (r *run) drain(ctx context.Context, group string, i int, ends kadm.ListedOffsets) error {
 	work, stop := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	for k := range 2 {
-		wg.Go(func() { r.member(work, r.machine(), group, r.chance(3000+10*i+k)) })
+		wg.Go(func() { r.runMember(work, r.newHost(), group, r.newRand(3000+10*i+k)) })
 	}
 	defer wg.Wait()
 	defer stop()
 	err := eventually(ctx, func() error {
-		got, err := r.offsets(ctx, group) // an answer may have been lost: the coordinator knows
+		got, err := r.offsets(ctx, group) // ask the coordinator, because a commit response may have been lost
 		if err != nil {
 			return err
 		}
 		for _, p := range r.parts {
 			end, _ := ends.Lookup(p.topic, p.partition)
 			if at, _ := got.Lookup(p.topic, p.partition); at.At < end.Offset {
-				return fmt.Errorf("group %s is at %d of %d of %v", group, at.At, end.Offset, p)
+				return fmt.Errorf("group %s has reached offset %d of %d on %v", group, at.At, end.Offset, p)
 			}
 		}
 		return nil
@@ -237,5 +241,5 @@ func (r *run) drain(ctx context.Context, group string, i int, ends kadm.ListedOf
 	if err != nil {
 		return err
 	}
-	return r.facts.missed(group)
+	return r.facts.checkProcessed(group)
 }

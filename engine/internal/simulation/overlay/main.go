@@ -1,7 +1,9 @@
-// Command overlay writes what go build -overlay needs for a runtime without chance: overlay.json, in
-// the directory that it is told. The simulation runs on one processor; where goroutines of a bubble then leave
-// the order to chance (select, maps, timers of the same instant, math/rand), that chance comes
-// from the simulation's seed, and no goroutine is interrupted because of the time it took.
+// Command overlay patches the Go runtime to make it deterministic. It writes the patched files and overlay.json, the
+// input of go build -overlay, to the directory given as its argument.
+//
+// The simulation runs on one processor. In the patched runtime, every random choice for a goroutine in a synctest
+// bubble comes from the simulation's seed: select, map iteration, the order of simultaneous timers, and math/rand. No
+// goroutine is preempted for running too long.
 package main
 
 import (
@@ -14,15 +16,16 @@ import (
 	"strings"
 )
 
-// change replaces a piece of a file of the standard library, wherever it is there.
+// change replaces every occurrence of old in a file of the standard library.
 type change struct{ file, old, new string }
 
 var changes = []change{
 	{"runtime/rand.go", "\tglobalRand.state.Init(*seed)\n", "\t*seed = [32]byte{1}\n\tglobalRand.state.Init(*seed)\n"},
-	{"runtime/rand.go", "func rand() uint64 {\n", "func rand() uint64 {\n\tif getg().bubble != nil {\n\t\treturn simulatedRand()\n\t}\n"},
+	{"runtime/rand.go", "func rand() uint64 {\n",
+		"func rand() uint64 {\n\tif getg().bubble != nil {\n\t\treturn simulatedRand()\n\t}\n"},
 	{"runtime/select.go", "j := cheaprandn(uint32(norder + 1))", "j := choice(uint32(norder + 1))"},
 	{"runtime/time.go", "t.rand = cheaprand()", "t.rand = choice(1 << 31)"},
-	// Caches of conversions between interfaces grow by chance.
+	// The caches for type assertions and type switches are updated at random.
 	{"runtime/iface.go", "if cheaprand()&", "if choice(1<<31)&"},
 	{"runtime/sema.go", "s.ticket = cheaprand() | 1", "s.ticket = choice(1<<31) | 1"},
 	{"runtime/rand.go", "// mrandinit initializes", `// simulated is the state of a wyrand generator for all bubbles.
@@ -38,7 +41,7 @@ func simulatedRand() uint64 {
 	return hi ^ lo
 }
 
-// choice is below n.
+// choice returns a random number below n.
 func choice(n uint32) uint32 {
 	if getg().bubble != nil {
 		return uint32(simulatedRand() >> 32 * uint64(n) >> 32)
@@ -47,15 +50,21 @@ func choice(n uint32) uint32 {
 }
 
 // mrandinit initializes`},
-	// Time goes on although a goroutine waits for a mutex: whoever has it waits for something else.
-	{"runtime/runtime2.go", "	waitReasonSynctestSelect:        true,\n", "	waitReasonSynctestSelect:        true,\n" +
-		"	waitReasonSyncMutexLock:         true,\n	waitReasonSyncRWMutexRLock:      true,\n	waitReasonSyncRWMutexLock:       true,\n"},
-	// The system's monitor takes the processor from whoever has it for long.
-	{"runtime/proc.go", "func retake(now int64) uint32 {\n", "func retake(now int64) uint32 {\n\tif simulated != 0 {\n\t\treturn 0\n\t}\n"},
-	// Every 61st time the scheduler looks elsewhere first.
-	{"runtime/proc.go", "if pp.schedtick%61 == 0 && !sched.runq.empty() {", "if simulated == 0 && pp.schedtick%61 == 0 && !sched.runq.empty() {"},
-	// A mutex that was waited for long is handed over in another way.
-	{"runtime/sema.go", "func internal_sync_nanotime() int64 {\n\treturn nanotime()\n", "func internal_sync_nanotime() int64 {\n\treturn 0\n"},
+	// Let a bubble's clock advance while a goroutine waits for a mutex, because the holder may be waiting for a timer.
+	{"runtime/runtime2.go", "	waitReasonSynctestSelect:        true,\n",
+		"	waitReasonSynctestSelect:        true,\n" +
+			"	waitReasonSyncMutexLock:         true,\n" +
+			"	waitReasonSyncRWMutexRLock:      true,\n" +
+			"	waitReasonSyncRWMutexLock:       true,\n"},
+	// Prevent sysmon from preempting long-running goroutines.
+	{"runtime/proc.go", "func retake(now int64) uint32 {\n",
+		"func retake(now int64) uint32 {\n\tif simulated != 0 {\n\t\treturn 0\n\t}\n"},
+	// Disable the scheduler's check of the global run queue on every 61st tick.
+	{"runtime/proc.go", "if pp.schedtick%61 == 0 && !sched.runq.empty() {",
+		"if simulated == 0 && pp.schedtick%61 == 0 && !sched.runq.empty() {"},
+	// Disable the starvation mode of sync.Mutex, which depends on real waiting time.
+	{"runtime/sema.go", "func internal_sync_nanotime() int64 {\n\treturn nanotime()\n",
+		"func internal_sync_nanotime() int64 {\n\treturn 0\n"},
 }
 
 func main() {
@@ -86,7 +95,8 @@ func write(dir string) error {
 			text[c.file] = string(b)
 		}
 		if !strings.Contains(text[c.file], c.old) {
-			return fmt.Errorf("this version of Go has no %q in %s: take the one that go.mod names, or mend the list of changes", c.old, c.file)
+			return fmt.Errorf("patch %s: %q not found: use the Go version in go.mod, or update the list of changes",
+				c.file, c.old)
 		}
 		text[c.file] = strings.ReplaceAll(text[c.file], c.old, c.new)
 	}
