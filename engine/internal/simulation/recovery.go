@@ -109,7 +109,7 @@ func (r *run) forceRecovery(node int, lost string) (loss admin.Loss, err error) 
 			page, err := r.request(once, http.MethodPost, node, "/cluster/recover?"+query+"lost="+lost)
 			if err == nil && query != "" {
 				err = json.Unmarshal(page, &loss)
-			} else if err != nil && strings.Contains(err.Error(), "want other nodes of the cluster") && query == "" {
+			} else if err != nil && strings.Contains(err.Error(), "the cluster has no node") && query == "" {
 				err = nil // an earlier attempt succeeded, but its response was lost
 			}
 			return err
