@@ -96,3 +96,7 @@ func Site(rack string) string {
 	site, _, _ := strings.Cut(rack, "/")
 	return site
 }
+
+// Majority returns the smallest number of voters that is more than half of them. It is the only definition of a
+// majority outside the Raft library.
+func Majority(voters int) int { return voters/2 + 1 }

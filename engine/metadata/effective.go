@@ -106,7 +106,7 @@ func (v View) topicLayers(k *Key, t *Topic) iter.Seq[Value] {
 		}
 		for b := range v.brokerLayers(find(brokerKeys, k.Broker)) {
 			if k.Name == MinInsyncKey && b.Int() == 0 {
-				b.Value = strconv.Itoa(t.minReplicas()/2 + 1)
+				b.Value = strconv.Itoa(ids.Majority(t.minReplicas()))
 			}
 			if !yield(b) {
 				return

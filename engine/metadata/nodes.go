@@ -169,7 +169,7 @@ func (r *RemoveNode) apply(d *draft, _ int64) outcome {
 			up++
 		}
 	}
-	if 2*up <= len(voters) {
+	if up < ids.Majority(len(voters)) {
 		return refuse(ErrLastCopy, "%d of the %d other voters are up", up, len(voters))
 	}
 	if !d.MetadataOn(r.Node) { // the node was added but never started

@@ -132,7 +132,7 @@ func neededForMajority(list []Replica, n ids.NodeID, lost []Replica) bool {
 		}
 		voters++
 	}
-	return votes && 2*others <= voters
+	return votes && others < ids.Majority(voters)
 }
 
 // renumber returns a copy of list with a new id for the replica on node n.

@@ -154,7 +154,7 @@ func (r *NodesLost) Decides(m *Image, p *Partition) bool {
 				up++
 			}
 		}
-		return 2*up > len(nodes)
+		return up >= ids.Majority(len(nodes))
 	}
 	var all []ids.NodeID
 	for _, m := range p.Replicas {

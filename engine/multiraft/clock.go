@@ -4,10 +4,10 @@ import (
 	"slices"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"dyno/engine/ids"
 	"dyno/engine/transport"
-
-	"go.etcd.io/raft/v3/raftpb"
 )
 
 // This file estimates the cluster time from the wall clocks of all nodes. Every heartbeat carries its sender's wall
@@ -52,7 +52,7 @@ func (m *Manager) Clock() Clock {
 	}
 	slices.Sort(all)
 	low, high := all[(len(all)-1)/2], all[len(all)/2]
-	c := Clock{Now: own, Sure: len(all) > (len(others)+1)/2}
+	c := Clock{Now: own, Sure: len(all) >= ids.Majority(len(others)+1)}
 	near := min(max(own, low), high)
 	c.Off = time.Duration(own-near) * time.Millisecond
 	if c.Off.Abs() > ClockSlack {

@@ -111,7 +111,7 @@ func (m *Move) canContinue() bool {
 			able++
 		}
 	}
-	return 2*able > len(m.Want)
+	return able >= ids.Majority(len(m.Want))
 }
 
 // successor returns a voter that stays in the group and can take over the leadership, or 0 if there is none.
