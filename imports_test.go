@@ -1,78 +1,103 @@
 package dyno_test
 
 import (
+	"bytes"
 	"go/ast"
+	"go/types"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 )
 
-// imports is who may import whom inside the module, in code that is not a
-// test. A name ending in /... stands for everything below. What is not here may
-// import nothing of ours.
+// imports lists the packages of the module that each package may import outside its tests. A name that ends in /...
+// stands for all packages below it. A package without an entry may import no package of the module.
 var imports = map[string][]string{
-	"wal":                               {"wal/vfs"},
-	"engine/events":                     {"engine/ids"},
-	"engine/replica":                    {"engine/ids", "wal"},
-	"engine/transport":                  {"engine/ids"},
-	"engine/transport/...":              {"engine/ids", "engine/transport"},
-	"engine/admin":                      {"engine/ids"},
-	"engine/gossip":                     {"engine/ids"},
-	"engine/replica/replicatest":        {"engine/ids", "engine/replica", "wal"},
-	"engine/multiraft":                  {"engine/ids", "engine/events", "engine/replica", "engine/transport", "wal"},
-	"engine/partition":                  {"engine/ids", "engine/replica"},
-	"engine/store":                      {"engine/ids", "wal", "wal/vfs"},
-	"engine/metadata":                   {"engine/ids", "engine/replica"},
-	"engine/placement":                  {"engine/ids"},
-	"engine/variants":                   {"engine/partition", "engine/replica", "wal"},
-	"engine/coordinator":                {"engine/ids", "engine/partition", "engine/replica"},
-	"engine/coordinator/...":            {"engine/ids", "engine/partition", "engine/replica"},
-	"engine/kafka":                      {"engine/coordinator", "engine/ids", "engine/partition", "engine/replica"},
-	"engine/enginetest":                 {"engine", "engine/...", "internal/hosting", "internal/reclaim", "wal", "wal/..."},
-	"engine/internal/simulation":        {"engine", "engine/admin", "engine/ids", "internal/backup", "wal/vfs"},
-	"engine":                            {"engine/...", "internal/hosting", "internal/reclaim", "wal", "wal/..."},
-	"loadgen":                           {"internal/timeseries", "internal/textfile", "loadgen/internal/client", "loadgen/internal/login", "loadgen/internal/nullsink", "loadgen/internal/proof"},
-	"loadgen/internal/login":            {"internal/awskeys", "internal/textfile"},
-	"loadgen/internal/loadtest":         {"loadgen"},
-	"bench":                             {"engine", "engine/...", "wal", "wal/...", "loadgen", "bench/..."},
-	"bench/stats":                       {"internal/timeseries"},
-	"bench/raftcell":                    {"bench/cell"},
-	"bench/counters":                    {"bench/record"},
-	"bench/counters/replay":             {"bench/counters", "bench/record", "engine/...", "internal/hosting", "internal/reclaim", "wal", "wal/..."},
-	"bench/gate":                        {"bench/stats", "bench/counters", "internal/textfile"},
-	"bench/internal/machine":            {"wal/vfs"},
-	"bench/record":                      {"bench/internal/machine"},
-	"bench/internal/process":            {"bench/cell"},
-	"bench/internal/conclusion":         {"bench/attribute", "bench/draw", "bench/gate", "bench/record", "bench/stats"},
-	"bench/internal/report":             {"bench/draw", "bench/flame", "bench/gate", "bench/internal/conclusion", "bench/record", "bench/stats"},
-	"bench/internal/lab":                {"bench/cell", "bench/internal/conclusion", "bench/internal/machine", "bench/internal/process", "bench/internal/report", "bench/record", "bench/stats", "engine", "loadgen"},
-	"bench/internal/benchmark":          {"bench/build", "bench/gate", "bench/internal/conclusion", "bench/internal/lab", "bench/internal/machine", "bench/internal/process", "bench/internal/report", "bench/micro", "bench/paired", "bench/record", "loadgen"},
-	"bench/internal/scenario":           {"bench/cell", "bench/internal/conclusion", "bench/internal/lab", "bench/internal/machine", "bench/internal/process", "bench/record", "bench/stats", "engine", "engine/...", "loadgen", "wal/..."},
+	"wal":                        {"wal/vfs"},
+	"engine/events":              {"engine/ids"},
+	"engine/replica":             {"engine/ids", "wal"},
+	"engine/transport":           {"engine/ids"},
+	"engine/transport/...":       {"engine/ids", "engine/transport"},
+	"engine/admin":               {"engine/ids"},
+	"engine/gossip":              {"engine/ids"},
+	"engine/replica/replicatest": {"engine/ids", "engine/replica", "wal"},
+	"engine/multiraft":           {"engine/ids", "engine/events", "engine/replica", "engine/transport", "wal"},
+	"engine/partition":           {"engine/ids", "engine/replica"},
+	"engine/store":               {"engine/ids", "wal", "wal/vfs"},
+	"engine/metadata":            {"engine/ids", "engine/replica"},
+	"engine/placement":           {"engine/ids"},
+	"engine/variants":            {"engine/partition", "engine/replica", "wal"},
+	"engine/coordinator":         {"engine/ids", "engine/partition", "engine/replica"},
+	"engine/coordinator/...":     {"engine/ids", "engine/partition", "engine/replica"},
+	"engine/kafka":               {"engine/coordinator", "engine/ids", "engine/partition", "engine/replica"},
+	"engine/enginetest": {"engine", "engine/...", "internal/hosting", "internal/reclaim", "wal",
+		"wal/..."},
+	"engine/internal/simulation":         {"engine", "engine/admin", "engine/ids", "internal/backup", "wal/vfs"},
+	"engine":                             {"engine/...", "internal/hosting", "internal/reclaim", "wal", "wal/..."},
+	"engine/internal/metastore/metatest": {"engine/...", "internal/hosting/...", "internal/hosting", "wal/vfs"},
+	"loadgen": {"internal/timeseries", "internal/textfile", "loadgen/internal/client",
+		"loadgen/internal/login", "loadgen/internal/nullsink", "loadgen/internal/proof"},
+	"loadgen/internal/login":    {"internal/awskeys", "internal/textfile"},
+	"loadgen/internal/loadtest": {"loadgen"},
+	"bench":                     {"engine", "engine/...", "wal", "wal/...", "loadgen", "bench/..."},
+	"bench/stats":               {"internal/timeseries"},
+	"bench/raftcell":            {"bench/cell"},
+	"bench/counters":            {"bench/record"},
+	"bench/counters/replay": {"bench/counters", "bench/record", "engine/...", "internal/hosting",
+		"internal/reclaim", "wal", "wal/..."},
+	"bench/gate":             {"bench/stats", "bench/counters", "internal/textfile"},
+	"bench/internal/machine": {"wal/vfs"},
+	"bench/record":           {"bench/internal/machine"},
+	"bench/internal/process": {"bench/cell"},
+	"bench/internal/conclusion": {"bench/attribute", "bench/draw", "bench/gate", "bench/record",
+		"bench/stats"},
+	"bench/internal/report": {"bench/draw", "bench/flame", "bench/gate", "bench/internal/conclusion",
+		"bench/record", "bench/stats"},
+	"bench/internal/lab": {"bench/cell", "bench/internal/conclusion", "bench/internal/machine",
+		"bench/internal/process", "bench/internal/report", "bench/record", "bench/stats", "engine", "loadgen"},
+	"bench/internal/benchmark": {"bench/build", "bench/gate", "bench/internal/conclusion",
+		"bench/internal/lab", "bench/internal/machine", "bench/internal/process", "bench/internal/report",
+		"bench/micro", "bench/paired", "bench/record", "loadgen"},
+	"bench/internal/scenario": {"bench/cell", "bench/internal/conclusion", "bench/internal/lab",
+		"bench/internal/machine", "bench/internal/process", "bench/record", "bench/stats", "engine", "engine/...",
+		"loadgen", "wal/..."},
 	"bench/internal/ratesearch/maxrate": {"bench/stats"},
-	"bench/internal/ratesearch":         {"bench/internal/conclusion", "bench/internal/lab", "bench/internal/process", "bench/internal/ratesearch/maxrate", "bench/record", "loadgen"},
-	"bench/internal/experiments":        {"bench/cell", "bench/internal/conclusion", "bench/internal/lab", "bench/internal/machine", "bench/internal/process", "bench/internal/ratesearch", "bench/internal/ratesearch/maxrate", "bench/internal/scenario", "bench/raftcell", "bench/record", "engine/..."},
-	"bench/internal/compare":            {"bench/attribute", "bench/build", "bench/flame", "bench/gate", "bench/internal/benchmark", "bench/internal/conclusion", "bench/internal/lab", "bench/internal/machine", "bench/internal/process", "bench/paired", "bench/record", "bench/stats", "internal/textfile"},
-	"bench/internal/history":            {"bench/draw", "bench/gate", "bench/internal/benchmark", "bench/internal/compare", "bench/internal/conclusion", "bench/internal/lab", "bench/internal/report", "bench/paired", "bench/record", "bench/stats"},
-	"bench/peers":                       {"bench/cell", "bench/peers/...", "bench/raftcell", "loadgen"}, // never engine: it has another version of Raft
-	"bench/peers/launch":                {"bench/internal/process"},
-	"bench/peers/natspeer":              {"bench/internal/process", "bench/peers/launch", "loadgen"},
-	"bench/peers/kafkapeer":             {"bench/internal/process", "bench/peers/launch", "loadgen"},
-	"bench/...":                         {"engine", "engine/...", "wal", "wal/...", "loadgen", "bench/..."},
-	"cmd/dyno":                          {"engine", "engine/...", "wal", "wal/...", "loadgen", "bench", "bench/...", "internal/backup", "internal/textfile", "internal/clusterctl", "internal/countergate", "internal/exitcode", "internal/localcluster", "internal/nodeconfig"},
-	"internal/clusterctl":               {"engine", "engine/admin", "engine/ids", "engine/metadata", "internal/exitcode"},
-	"internal/countergate":              {"bench", "bench/build", "bench/counters", "bench/gate", "bench/record", "internal/exitcode"},
-	"internal/localcluster":             {"bench/record", "engine", "engine/ids", "internal/exitcode", "internal/nodeconfig", "internal/textfile", "wal/vfs"},
-	"internal/nodeconfig":               {"bench/record", "engine", "engine/ids", "engine/metadata", "engine/variants", "internal/exitcode", "internal/textfile", "wal"},
-	"internal/hosting":                  {"engine/...", "wal", "wal/vfs"},
-	"internal/hosting/hostingtest":      {"engine/...", "internal/hosting", "wal", "wal/vfs"},
-	"internal/reclaim":                  {"engine/...", "internal/hosting", "wal", "wal/vfs"},
-	"internal/awskeys":                  {"internal/textfile"},
-	"internal/backup":                   {"engine/ids", "engine/metadata", "engine/partition", "internal/awskeys"},
+	"bench/internal/ratesearch": {"bench/internal/conclusion", "bench/internal/lab", "bench/internal/process",
+		"bench/internal/ratesearch/maxrate", "bench/record", "loadgen"},
+	"bench/internal/experiments": {"bench/cell", "bench/internal/conclusion", "bench/internal/lab",
+		"bench/internal/machine", "bench/internal/process", "bench/internal/ratesearch",
+		"bench/internal/ratesearch/maxrate", "bench/internal/scenario", "bench/raftcell", "bench/record", "engine/..."},
+	"bench/internal/compare": {"bench/attribute", "bench/build", "bench/flame", "bench/gate",
+		"bench/internal/benchmark", "bench/internal/conclusion", "bench/internal/lab", "bench/internal/machine",
+		"bench/internal/process", "bench/paired", "bench/record", "bench/stats", "internal/textfile"},
+	"bench/internal/history": {"bench/draw", "bench/gate", "bench/internal/benchmark",
+		"bench/internal/compare", "bench/internal/conclusion", "bench/internal/lab", "bench/internal/report",
+		"bench/paired", "bench/record", "bench/stats"},
+	// never engine: it has another version of Raft
+	"bench/peers":           {"bench/cell", "bench/peers/...", "bench/raftcell", "loadgen"},
+	"bench/peers/launch":    {"bench/internal/process"},
+	"bench/peers/natspeer":  {"bench/internal/process", "bench/peers/launch", "loadgen"},
+	"bench/peers/kafkapeer": {"bench/internal/process", "bench/peers/launch", "loadgen"},
+	"bench/...":             {"engine", "engine/...", "wal", "wal/...", "loadgen", "bench/..."},
+	"cmd/dyno": {"engine", "engine/...", "wal", "wal/...", "loadgen", "bench", "bench/...",
+		"internal/backup", "internal/textfile", "internal/clusterctl", "internal/countergate", "internal/exitcode",
+		"internal/localcluster", "internal/nodeconfig"},
+	"internal/clusterctl": {"engine", "engine/admin", "engine/ids", "engine/metadata",
+		"internal/exitcode"},
+	"internal/countergate": {"bench", "bench/build", "bench/counters", "bench/gate", "bench/record",
+		"internal/exitcode"},
+	"internal/localcluster": {"bench/record", "engine", "engine/ids", "internal/exitcode",
+		"internal/nodeconfig", "internal/textfile", "wal/vfs"},
+	"internal/nodeconfig": {"bench/record", "engine", "engine/ids", "engine/metadata", "engine/variants",
+		"internal/exitcode", "internal/textfile", "wal"},
+	"internal/hosting":             {"engine/...", "wal", "wal/vfs"},
+	"internal/hosting/hostingtest": {"engine/...", "internal/hosting", "wal", "wal/vfs"},
+	"internal/reclaim":             {"engine/...", "internal/hosting", "wal", "wal/vfs"},
+	"internal/awskeys":             {"internal/textfile"},
+	"internal/backup":              {"engine/ids", "engine/metadata", "engine/partition", "internal/awskeys"},
 }
 
-// never holds for tests too: from below the first, nothing below the others, but for
-// what imports names in full.
+// never also applies to tests. No package at or below a key may import a package at or below one of the values.
 var never = map[string][]string{
 	"engine":  {"bench", "loadgen", "cmd"},
 	"wal":     {"engine", "bench", "loadgen", "cmd"},
@@ -92,15 +117,69 @@ func matches(pkg string, list []string) bool {
 func imported(s *ast.ImportSpec) string {
 	p, err := strconv.Unquote(s.Path.Value)
 	if err != nil {
-		panic("BUG: import path that the parser took: " + s.Path.Value)
+		panic("BUG: the parser accepted an invalid import path: " + s.Path.Value)
 	}
 	return p
 }
 
-// allowed gives what a package may import.
+// controlPlane lists the parts of a node, which lie below engine/internal, from the lowest layer to the highest. A part
+// may import the parts before it and the data path. It may not import a later part or package engine, not even in a
+// test.
+var controlPlane = []string{
+	"lifecycle", "datadir", "peers", "metastore", "membership", "controller", "leadership", "reconcile", "backend",
+	"adminhttp",
+}
+
+// partLinesMax limits the size of each part of the control plane, without its tests.
+const partLinesMax = 3000
+
+// layer returns the position of a package in controlPlane, or -1.
+func layer(dir string) int {
+	return slices.IndexFunc(controlPlane, func(part string) bool { return below(dir, "engine/internal/"+part) })
+}
+
+// The control plane consists of small layers, and only Node itself can reach all of them.
+func TestControlPlane(t *testing.T) {
+	tr, lines := load(t), map[string]int{}
+	for _, s := range tr.files {
+		if at := layer(s.dir); at >= 0 {
+			for _, i := range s.file.Imports {
+				if pkg := strings.TrimPrefix(imported(i), module); pkg == "engine" || layer(pkg) > at {
+					t.Errorf("%s: %s may not import %s, which is a higher layer", tr.at(i.Pos()), s.dir, pkg)
+				}
+			}
+			if !s.test {
+				lines[s.dir] += bytes.Count(s.text, []byte("\n"))
+			}
+		}
+		if s.dir != "engine" || s.test {
+			continue
+		}
+		ast.Inspect(s.file, func(n ast.Node) bool {
+			if st, ok := n.(*ast.StructType); ok {
+				for _, f := range st.Fields.List {
+					if types.ExprString(f.Type) == "*Node" {
+						t.Errorf("%s: a type holds a *Node: give it only the parts that it uses", tr.at(f.Pos()))
+					}
+				}
+			}
+			return true
+		})
+	}
+	for _, part := range controlPlane {
+		if n := lines["engine/internal/"+part]; n == 0 || n > partLinesMax {
+			t.Errorf("engine/internal/%s has %d lines, want 1 to %d", part, n, partLinesMax)
+		}
+	}
+}
+
+// allowed returns the packages that a package may import.
 func allowed(dir string) []string {
 	if list, ok := imports[dir]; ok {
 		return list
+	}
+	if layer(dir) >= 0 { // TestControlPlane checks the order
+		return []string{"engine/...", "internal/hosting", "internal/reclaim", "wal", "wal/vfs"}
 	}
 	for pattern, list := range imports {
 		if root, all := strings.CutSuffix(pattern, "/..."); all && strings.HasPrefix(dir, root+"/") {
@@ -115,7 +194,8 @@ func TestImports(t *testing.T) {
 	for _, s := range tr.files {
 		for _, i := range s.file.Imports {
 			p := imported(i)
-			if strings.HasSuffix(p, "/raftpb") && !slices.ContainsFunc(raftpbIn, func(root string) bool { return below(s.dir, root) }) {
+			if strings.HasSuffix(p, "/raftpb") &&
+				!slices.ContainsFunc(raftpbIn, func(root string) bool { return below(s.dir, root) }) {
 				t.Errorf("%s: raftpb is for %s only", tr.at(i.Pos()), strings.Join(raftpbIn, ", "))
 			}
 			pkg, ours := strings.CutPrefix(p, module)
@@ -123,7 +203,7 @@ func TestImports(t *testing.T) {
 				continue
 			}
 			for root, list := range never {
-				if below(s.dir, root) && !slices.Contains(imports[root], pkg) && slices.ContainsFunc(list, func(l string) bool { return below(pkg, l) }) {
+				if below(s.dir, root) && slices.ContainsFunc(list, func(l string) bool { return below(pkg, l) }) {
 					t.Errorf("%s: %s never imports %s", tr.at(i.Pos()), root, pkg)
 				}
 			}

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"dyno/engine/admin"
 	"dyno/engine/ids"
 	"dyno/engine/kafka"
 	"dyno/engine/metadata"
@@ -22,14 +20,16 @@ import (
 func TestAdminTopicLife(t *testing.T) {
 	b := newTestNode(t)
 	adm := b.admin()
-	if res, err := adm.ValidateCreateTopics(soon(t), 2, 1, nil, "life"); err != nil || res["life"].Err != nil || res["life"].NumPartitions != 2 {
+	if res, err := adm.ValidateCreateTopics(soon(t), 2, 1, nil, "life"); err != nil || res["life"].Err != nil ||
+		res["life"].NumPartitions != 2 {
 		t.Fatalf("validate: %+v, %v", res["life"], err)
 	}
 	if list, err := adm.ListTopics(soon(t)); err != nil || len(list) != 0 {
 		t.Fatalf("a topic that was only checked exists: %v, %v", list.Names(), err)
 	}
 	first := b.topic("life", 2)
-	if first.NumPartitions != 2 || first.ReplicationFactor != 1 || first.ID == (kadm.TopicID{}) || len(first.Configs) == 0 {
+	if first.NumPartitions != 2 || first.ReplicationFactor != 1 || first.ID == (kadm.TopicID{}) ||
+		len(first.Configs) == 0 {
 		t.Errorf("created: %+v", first)
 	}
 	_, err := adm.CreateTopic(soon(t), 1, 1, nil, "life")
@@ -113,9 +113,10 @@ func TestAdminCreatePartitions(t *testing.T) {
 
 // TestClusterPartitionsWhere: a request for new partitions may place each of them.
 func TestClusterPartitionsWhere(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	c.topic("grow", 1, 2)
-	b := backend{c.nodes[0]}
+	b := c.nodes[0].backend
 	for name, bad := range map[string][][]ids.NodeID{
 		"one of two": {{2, 3}}, "one replica": {{2}, {3}}, "one of them with three": {{2, 3}, {3, 1, 2}},
 		"twice": {{2, 2}, {3, 1}}, "unknown": {{2, 3}, {3, 4}},
@@ -145,7 +146,8 @@ func TestClusterPartitionsWhere(t *testing.T) {
 		br, _ := c.nodes[0].meta.Image().Broker(3)
 		return !br.Taking()
 	})
-	if err := b.CreatePartitions(c.ctx(), "one", 2, [][]ids.NodeID{{3}}, false); !errors.Is(err, kafka.ErrInvalidReplicas) {
+	if err := b.CreatePartitions(c.ctx(), "one", 2, [][]ids.NodeID{{3}}, false); !errors.Is(err,
+		kafka.ErrInvalidReplicas) {
 		t.Errorf("on a node that is away: %v", err)
 	}
 }
@@ -155,24 +157,26 @@ func TestClusterPartitionsWhere(t *testing.T) {
 func TestAdminOnlyChecked(t *testing.T) {
 	b := newTestNode(t)
 	value := "1000"
-	got := backend{b.node}.CreateTopics(soon(t), []kafka.NewTopic{
+	got := b.node.backend.CreateTopics(soon(t), []kafka.NewTopic{
 		{Name: "dry", Partitions: 1, RF: 1, Configs: map[string]*string{"segment.ms": &value}}}, true)[0]
 	if got.Err != nil || len(got.Configs) != len(metadata.TopicKeys()) {
 		t.Fatalf("%d configs, %v", len(got.Configs), got.Err)
 	}
 	for _, c := range got.Configs {
-		want, names := kafka.SourceDefault, map[string]string{"segment.ms": "segment.ms", "retention.ms": "log.retention.ms", "preallocate": ""}
+		want, names := kafka.SourceDefault,
+			map[string]string{"segment.ms": "segment.ms", "retention.ms": "log.retention.ms", "preallocate": ""}
 		if c.Name == "segment.ms" {
 			want = kafka.SourceTopic
 		}
 		if c.Source != want || c.Name == "segment.ms" && c.Value != value {
 			t.Errorf("%+v", c)
 		}
-		if name, ok := names[c.Name]; ok && (len(c.Synonyms) > 0) != (name != "") || name != "" && c.Synonyms[0].Name != name {
+		if name, ok := names[c.Name]; ok && (len(c.Synonyms) > 0) != (name != "") ||
+			name != "" && c.Synonyms[0].Name != name {
 			t.Errorf("%s: synonyms %+v, want %q", c.Name, c.Synonyms, name)
 		}
 	}
-	if _, made := (backend{b.node}).Topic("dry"); made {
+	if _, made := b.node.backend.Topic("dry"); made {
 		t.Error("the topic was made")
 	}
 }
@@ -181,26 +185,20 @@ func TestAdminOnlyChecked(t *testing.T) {
 func TestAdminWords(t *testing.T) {
 	b := newTestNode(t)
 	for key, want := range map[string]string{
-		"cleanup.policy=compact":              "invalid config: cleanup.policy=compact is not supported, only delete: there is no compaction: records leave by retention.ms and retention.bytes",
-		"unclean.leader.election.enable=true": "invalid config: unclean.leader.election.enable=true is not supported, only false: a replica that lacks acknowledged records never leads, for they would be lost",
-		"max.message.bytes=104857600":         "invalid config: max.message.bytes=104857600: the largest batch that this node can take has " + strconv.FormatInt(b.node.batchBytesMax(), 10) + " bytes",
-		"no.such.key=1":                       `invalid config: unknown key "no.such.key"`,
+		"cleanup.policy=compact": "invalid config: cleanup.policy=compact is not supported, only " +
+			"delete: dyno has no log compaction; records are deleted according to retention.ms and retention.bytes",
+		"unclean.leader.election.enable=true": "invalid config: unclean.leader.election.enable=true is not " +
+			"supported, only false: a replica that lacks acknowledged records is never elected, because those " +
+			"records would be lost",
+		"max.message.bytes=104857600": "invalid config: max.message.bytes=104857600: this node accepts " +
+			"batches of at most " + strconv.FormatInt(b.node.batchBytesMax(), 10) + " bytes",
+		"no.such.key=1": `invalid config: unknown key "no.such.key"`,
 	} {
 		name, value, _ := strings.Cut(key, "=")
-		err := backend{b.node}.CreateTopics(soon(t), []kafka.NewTopic{{Name: "t", Partitions: 1, RF: 1, Configs: map[string]*string{name: &value}}}, false)[0].Err
+		err := b.node.backend.CreateTopics(soon(t), []kafka.NewTopic{{Name: "t", Partitions: 1, RF: 1,
+			Configs: map[string]*string{name: &value}}}, false)[0].Err
 		if err == nil || err.Error() != want {
 			t.Errorf("%s: %v", key, err)
-		}
-	}
-}
-
-// TestAdminOlderLeader: what an older leader of the metadata refuses in words is no
-// fault of this server.
-func TestAdminOlderLeader(t *testing.T) {
-	for _, kind := range []admin.Kind{admin.Failed, admin.DiskFull} {
-		told := fmt.Errorf("change: %w", &admin.Error{Kind: kind, Text: "unknown key"})
-		if got := refusedThere(told); errors.Is(got, kafka.ErrInvalidConfig) != (kind == admin.Failed) || !errors.Is(got, told) {
-			t.Errorf("%s: %v", kind, got)
 		}
 	}
 }
@@ -236,27 +234,31 @@ func TestAdminBadTopics(t *testing.T) {
 		want   *kerr.Error
 		topics []topic
 	}{
-		"empty name":          {kerr.InvalidTopicException, []topic{plain("")}},
-		"dot":                 {kerr.InvalidTopicException, []topic{plain(".")}},
-		"dots":                {kerr.InvalidTopicException, []topic{plain("..")}},
-		"slash":               {kerr.InvalidTopicException, []topic{plain("a/b")}},
-		"space":               {kerr.InvalidTopicException, []topic{plain("a b")}},
-		"long":                {kerr.InvalidTopicException, []topic{plain(strings.Repeat("x", 250))}},
-		"collides":            {kerr.InvalidTopicException, []topic{plain("ex_ists")}},
-		"exists":              {kerr.TopicAlreadyExists, []topic{plain("ex.ists")}},
-		"no partitions":       {kerr.InvalidPartitions, []topic{plain("p0", func(t *topic) { t.NumPartitions = 0 })}},
-		"minus partitions":    {kerr.InvalidPartitions, []topic{plain("p2", func(t *topic) { t.NumPartitions = -2 })}},
-		"too many partitions": {kerr.InvalidPartitions, []topic{plain("pm", func(t *topic) { t.NumPartitions = 1 << 30 })}},
-		"no replicas":         {kerr.InvalidReplicationFactor, []topic{plain("r0", func(t *topic) { t.ReplicationFactor = 0 })}},
-		"RF above brokers":    {kerr.InvalidReplicationFactor, []topic{plain("r2", func(t *topic) { t.ReplicationFactor = 2 })}},
-		"unknown key":         {kerr.InvalidConfig, []topic{plain("c1", config("no.such.key", "1"))}},
-		"bad value":           {kerr.InvalidConfig, []topic{plain("c2", config("retention.ms", "soon"))}},
-		"bad codec":           {kerr.InvalidConfig, []topic{plain("c3", config("compression.type", "rar"))}},
-		"compacted":           {kerr.InvalidConfig, []topic{plain("c4", config("cleanup.policy", "compact"))}},
-		"unknown node":        {kerr.InvalidReplicaAssignment, []topic{plain("a1", assign(7))}},
-		"node twice":          {kerr.InvalidReplicaAssignment, []topic{plain("a2", assign(1, 1))}},
-		"both":                {kerr.InvalidRequest, []topic{plain("a3", assign(1), func(t *topic) { t.NumPartitions = 1 })}},
-		"twice":               {kerr.InvalidRequest, []topic{plain("d"), plain("d")}},
+		"empty name":       {kerr.InvalidTopicException, []topic{plain("")}},
+		"dot":              {kerr.InvalidTopicException, []topic{plain(".")}},
+		"dots":             {kerr.InvalidTopicException, []topic{plain("..")}},
+		"slash":            {kerr.InvalidTopicException, []topic{plain("a/b")}},
+		"space":            {kerr.InvalidTopicException, []topic{plain("a b")}},
+		"long":             {kerr.InvalidTopicException, []topic{plain(strings.Repeat("x", 250))}},
+		"collides":         {kerr.InvalidTopicException, []topic{plain("ex_ists")}},
+		"exists":           {kerr.TopicAlreadyExists, []topic{plain("ex.ists")}},
+		"no partitions":    {kerr.InvalidPartitions, []topic{plain("p0", func(t *topic) { t.NumPartitions = 0 })}},
+		"minus partitions": {kerr.InvalidPartitions, []topic{plain("p2", func(t *topic) { t.NumPartitions = -2 })}},
+		"too many partitions": {kerr.InvalidPartitions,
+			[]topic{plain("pm", func(t *topic) { t.NumPartitions = 1 << 30 })}},
+		"no replicas": {kerr.InvalidReplicationFactor,
+			[]topic{plain("r0", func(t *topic) { t.ReplicationFactor = 0 })}},
+		"RF above brokers": {kerr.InvalidReplicationFactor,
+			[]topic{plain("r2", func(t *topic) { t.ReplicationFactor = 2 })}},
+		"unknown key":  {kerr.InvalidConfig, []topic{plain("c1", config("no.such.key", "1"))}},
+		"bad value":    {kerr.InvalidConfig, []topic{plain("c2", config("retention.ms", "soon"))}},
+		"bad codec":    {kerr.InvalidConfig, []topic{plain("c3", config("compression.type", "rar"))}},
+		"compacted":    {kerr.InvalidConfig, []topic{plain("c4", config("cleanup.policy", "compact"))}},
+		"unknown node": {kerr.InvalidReplicaAssignment, []topic{plain("a1", assign(7))}},
+		"node twice":   {kerr.InvalidReplicaAssignment, []topic{plain("a2", assign(1, 1))}},
+		"both": {kerr.InvalidRequest,
+			[]topic{plain("a3", assign(1), func(t *topic) { t.NumPartitions = 1 })}},
+		"twice": {kerr.InvalidRequest, []topic{plain("d"), plain("d")}},
 	} {
 		for _, validate := range []bool{true, false} {
 			req := kmsg.NewPtrCreateTopicsRequest()
@@ -294,7 +296,8 @@ func TestAdminDescribeCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if m.Cluster != "bed" || m.Controller != 1 || len(m.Brokers) != 1 || m.Brokers[0].NodeID != 1 || *m.Brokers[0].Rack != "r1" {
+	if m.Cluster != "bed" || m.Controller != 1 || len(m.Brokers) != 1 || m.Brokers[0].NodeID != 1 ||
+		*m.Brokers[0].Rack != "r1" {
 		t.Errorf("metadata: %+v", m)
 	}
 	resp := ask[*kmsg.DescribeClusterResponse](b, b.client(), kmsg.NewPtrDescribeClusterRequest())

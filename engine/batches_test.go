@@ -13,8 +13,9 @@ import (
 // seconds is a batch of n records a second apart, from ms on, whose header claims that
 // the newest is of latest. payload holds its records, encoded by codec.
 func seconds(ms int64, n int, latest int64, codec int16, payload func(records []byte) []byte) []byte {
-	b := kmsg.RecordBatch{PartitionLeaderEpoch: -1, Magic: 2, Attributes: codec, LastOffsetDelta: int32(n - 1), FirstTimestamp: ms,
-		MaxTimestamp: latest, ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1, NumRecords: int32(n)}
+	b := kmsg.RecordBatch{PartitionLeaderEpoch: -1, Magic: 2, Attributes: codec, LastOffsetDelta: int32(n - 1),
+		FirstTimestamp: ms,
+		MaxTimestamp:   latest, ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1, NumRecords: int32(n)}
 	for i := range n {
 		r := kmsg.Record{OffsetDelta: int32(i), TimestampDelta64: int64(i) * 1000, Value: []byte("v")}
 		r.Length = int32(len(r.AppendTo(nil)) - 1)
@@ -72,7 +73,8 @@ func TestCompressedChecked(t *testing.T) {
 	zstd := func(window byte) func([]byte) []byte {
 		return func(records []byte) []byte { // one stored block
 			size := len(records)<<3 | 1
-			return append([]byte{0x28, 0xb5, 0x2f, 0xfd, 0, (window - 10) << 3, byte(size), byte(size >> 8), 0}, records...)
+			return append([]byte{0x28, 0xb5, 0x2f, 0xfd, 0, (window - 10) << 3, byte(size), byte(size >> 8), 0},
+				records...)
 		}
 	}
 	cl := b.client(byName())

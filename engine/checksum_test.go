@@ -3,7 +3,6 @@ package engine
 import (
 	"net/http"
 	"slices"
-	"strings"
 	"testing"
 
 	"dyno/engine/ids"
@@ -47,13 +46,6 @@ func TestClusterCompare(t *testing.T) {
 	}
 	if _, err := CompareReplicas(c.ctx(), client, c.nodes[0].AdminAddr(), "none", nil); err == nil {
 		t.Error("a topic that does not exist was compared")
-	}
-
-	// A node that answers at the address of all is none of the others.
-	first := c.nodes[0].AdminAddr()
-	alone := compareOne(c.ctx(), client, map[ids.NodeID]string{1: first, 2: first, 3: first}, &PartitionLayout{Topic: "t", Replicas: c.all()})
-	if alone.Same || len(alone.Replicas) != 1 || !strings.Contains(alone.Problem, "--admin") {
-		t.Errorf("one node was asked three times: %+v", alone)
 	}
 
 	// What is another replica's is told apart by content alone.

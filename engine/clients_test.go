@@ -57,7 +57,8 @@ func fancyRecords(topic string, n int) []*kgo.Record {
 	for i := range out {
 		out[i] = &kgo.Record{
 			Topic: topic, Key: fmt.Appendf(nil, "key %d", i), Value: bytes.Repeat([]byte{byte(i), 'v'}, 100),
-			Headers:   []kgo.RecordHeader{{Key: "h", Value: []byte{byte(i)}}, {Key: "empty"}, {Key: "h", Value: []byte("twice")}},
+			Headers: []kgo.RecordHeader{{Key: "h", Value: []byte{byte(i)}}, {Key: "empty"},
+				{Key: "h", Value: []byte("twice")}},
 			Timestamp: time.UnixMilli(1_600_000_000_000 + int64(i)),
 		}
 	}
@@ -71,7 +72,8 @@ func sameRecord(t *testing.T, got, want *kgo.Record) {
 		bytes.Equal(got.Value, want.Value) && (got.Value == nil) == (want.Value == nil) &&
 		got.Timestamp.Equal(want.Timestamp) && len(got.Headers) == len(want.Headers)
 	for i := range got.Headers {
-		same = same && got.Headers[i].Key == want.Headers[i].Key && bytes.Equal(got.Headers[i].Value, want.Headers[i].Value)
+		same = same && got.Headers[i].Key == want.Headers[i].Key &&
+			bytes.Equal(got.Headers[i].Value, want.Headers[i].Value)
 	}
 	if !same {
 		t.Fatalf("offset %d: got %v, sent %v", got.Offset, got, want)
@@ -150,7 +152,8 @@ func TestClientLongPoll(t *testing.T) {
 	part.Watch(seen)
 	defer part.Unwatch(seen)
 	go func() {
-		resp, _ := fetchRequest("poll", id, 0, 1, func(r *kmsg.FetchRequest) { r.MaxWaitMillis = 60_000 }).RequestWith(ctx, cl)
+		resp, _ := fetchRequest("poll", id, 0, 1,
+			func(r *kmsg.FetchRequest) { r.MaxWaitMillis = 60_000 }).RequestWith(ctx, cl)
 		got <- resp
 	}()
 	// The fetch counts as a request before it is answered.
@@ -236,7 +239,8 @@ func TestClientListOffsets(t *testing.T) {
 		{base + 101, 3, base + 300}, {base + 300, 3, base + 300},
 	} {
 		if o := byTime(c.ms); o.Offset != c.offset || o.Timestamp != c.at {
-			t.Errorf("by time +%d: offset %d time +%d, want %d +%d", c.ms-base, o.Offset, o.Timestamp-base, c.offset, c.at-base)
+			t.Errorf("by time +%d: offset %d time +%d, want %d +%d", c.ms-base, o.Offset, o.Timestamp-base, c.offset,
+				c.at-base)
 		}
 	}
 	if o := byTime(base + 301); o.Offset != 5 { // kadm turns "none" into the end
@@ -346,7 +350,8 @@ func TestClientAutoCreate(t *testing.T) {
 	if err != nil || len(list["auto"].Partitions) != 3 {
 		t.Errorf("auto-created topic: %+v, %v, want 3 partitions", list, err)
 	}
-	_, err = b.admin().AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Name: "auto.create.topics.enable", Value: kadm.StringPtr("false")}}, 1)
+	_, err = b.admin().AlterBrokerConfigs(ctx,
+		[]kadm.AlterConfig{{Name: "auto.create.topics.enable", Value: kadm.StringPtr("false")}}, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -424,7 +429,8 @@ func TestClientBatchAboveSegment(t *testing.T) {
 	b := newTestNode(t, smallLog)
 	b.topic("above", 1)
 	cl := b.client(byName())
-	wantCode(t, "a batch above the log's segments", b.rawProduce(cl, "above", 0, testBatch(1, 100_000)).ErrorCode, kerr.MessageTooLarge)
+	wantCode(t, "a batch above the log's segments", b.rawProduce(cl, "above", 0, testBatch(1, 100_000)).ErrorCode,
+		kerr.MessageTooLarge)
 	wantCode(t, "a batch that fits", b.rawProduce(cl, "above", 0, testBatch(2, 50_000)).ErrorCode, nil)
 	if err := b.node.Err(); err != nil {
 		t.Error(err)

@@ -2,68 +2,73 @@ package engine
 
 import (
 	"context"
+	"log/slog"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"dyno/engine/multiraft"
 )
 
-// Which clock is used for what:
+// A node uses these clocks:
 //
-//	elections, heartbeats, leases of CheckQuorum,     ticks: the monotonic clock;
-//	fences, in-sync replicas                          wall clocks do not matter
-//	leader leases, what catching up may send          the boot-time clock (leases.go)
-//	retention by time, and producers that are         the partition's leader decides, by
-//	forgotten for want of records                     the time that a majority of the nodes'
-//	                                                  clocks says has passed; without one it waits
-//	LogAppendTime                                     the leader's clock, or the nodes' middle one
-//	                                                  where that is off it by more than 10 s
-//	CreateTime                                        the producer's, refused where it is too far ahead
+//   - Elections, heartbeats, CheckQuorum, fencing and the in-sync set count ticks of the monotonic clock.
+//   - Leader leases and the catch-up rate use the boot-time clock.
+//   - Retention by time and the expiry of idle producers are decided by the partition's leader. It uses the time that
+//     has passed according to a majority of the nodes' wall clocks, and waits if it hears no majority.
+//   - LogAppendTime is the leader's wall clock, or the median of all nodes if the two differ by more than 10 s.
+//   - CreateTime is the producer's clock. A timestamp that is too far in the future is refused.
 //
-// So one node's clock, wherever it jumps, deletes nothing too early and forgets no
-// producer, as long as the others are right and reachable: with two nodes of three
-// neither can tell which clock is wrong, and the earlier one counts. A record whose
-// producer stamped it with a time long ago is as old as that says.
-//
-// clockWatch reports a wall clock that jumps against the monotonic one, and one that differs
-// from those of the other nodes.
-type clockWatch struct {
-	node  *Node
-	jumps atomic.Int64
-	*rounds
+// A jump of one node's clock therefore neither deletes records early nor expires a producer, as long as the other nodes
+// are correct and reachable. If only two of three nodes are up, neither can tell which clock is wrong, and the earlier
+// time is used. A record with an old CreateTime counts as old.
 
-	// owner: sample
-	wall time.Time // without a monotonic part
-	mono time.Time
-	off  bool // the clock differed from the others at the last check
+// bootTime reads a monotonic clock that, unlike the clock of package time, keeps running while the machine is
+// suspended. A lease must not outlast a suspend.
+func bootTime() time.Duration {
+	var t unix.Timespec
+	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &t); err != nil {
+		panic("BUG: no boot-time clock: " + err.Error())
+	}
+	return time.Duration(t.Nano())
+}
+
+// clockWatch logs jumps of the wall clock, and skew relative to the other nodes.
+type clockWatch struct {
+	now   func() time.Time
+	raft  *multiraft.Manager
+	log   *slog.Logger
+	jumps atomic.Int64
+
+	// The caller of sample owns these values of the previous sample.
+	wall   time.Time // without a monotonic reading
+	mono   time.Time
+	skewed bool
 }
 
 const (
-	clockEvery   = time.Second
-	clockJumpMin = time.Second // smaller jumps come from clock discipline or a busy machine
+	clockInterval = time.Second
+	clockJumpMin  = time.Second // smaller jumps come from clock adjustment or a busy machine
 )
 
-func startClockWatch(n *Node) *clockWatch {
-	w := &clockWatch{node: n, wall: n.cfg.Now().Round(0), mono: time.Now()}
-	w.rounds = startRounds(clockEvery, w.sample)
-	return w
+func newClockWatch(now func() time.Time, raft *multiraft.Manager, log *slog.Logger) *clockWatch {
+	return &clockWatch{now: now, raft: raft, log: log, wall: now().Round(0), mono: time.Now()}
 }
 
 func (w *clockWatch) sample(context.Context) {
-	log := w.node.cfg.Log.With("node", w.node.identity.NodeID)
-	wall, mono := w.node.cfg.Now().Round(0), time.Now()
+	wall, mono := w.now().Round(0), time.Now()
 	if jump := wall.Sub(w.wall) - mono.Sub(w.mono); jump.Abs() >= clockJumpMin {
 		w.jumps.Add(1)
-		log.Warn("the wall clock jumped", "by", jump.Round(100*time.Millisecond))
+		w.log.Warn("the wall clock jumped", "by", jump.Round(100*time.Millisecond))
 	}
-	w.wall, w.mono = wall, mono
-	c := w.node.raft.Clock()
-	switch off := c.Off.Abs() > multiraft.ClockSlack; {
-	case off && !w.off:
-		log.Warn("the wall clock is off those of the other nodes: theirs counts", "by", c.Off)
-		w.off = true
-	case !off && w.off:
-		log.Info("the wall clock agrees with those of the other nodes")
-		w.off = false
+	skew := w.raft.Clock().Off
+	skewed := skew.Abs() > multiraft.ClockSlack
+	switch {
+	case skewed && !w.skewed:
+		w.log.Warn("clock skew detected; using cluster time", "by", skew)
+	case !skewed && w.skewed:
+		w.log.Info("the wall clock agrees with the cluster again")
 	}
+	w.wall, w.mono, w.skewed = wall, mono, skewed
 }

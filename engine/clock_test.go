@@ -6,12 +6,12 @@ import (
 	"testing"
 	"time"
 
-	"dyno/engine/ids"
-	"dyno/engine/replica"
-
-	"dyno/internal/hosting"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/engine/ids"
+	"dyno/engine/replica"
+	"dyno/internal/hosting"
 )
 
 // shiftedClock is Config.Now: the real time, off by what the test says.
@@ -68,7 +68,8 @@ func TestClusterClockJump(t *testing.T) {
 	}
 	said.has(t, fmt.Sprintf(`level=WARN msg="the wall clock jumped" node=%d by=200h0m`, bad))
 	said.has(t, fmt.Sprintf(`level=WARN msg="the wall clock jumped" node=%d by=-400h0m`, bad))
-	said.has(t, fmt.Sprintf(`level=WARN msg="the wall clock is off those of the other nodes: theirs counts" node=%d by=`, bad))
+	said.has(t, fmt.Sprintf(
+		`level=WARN msg="clock skew detected; using cluster time" node=%d by=`, bad))
 	m := (&testNode{t: t, node: node}).metrics()
 	if m["dyno_clock_jumps_total"] != 2 || m["dyno_clock_ahead_seconds"] > -719_000 {
 		t.Errorf("%v jumps, %v seconds ahead", m["dyno_clock_jumps_total"], m["dyno_clock_ahead_seconds"])
@@ -141,7 +142,7 @@ func (c *testCluster) terms() string {
 	for _, n := range c.nodes {
 		for _, s := range n.raft.List() {
 			if s.State == replica.Leader {
-				out += fmt.Sprintf("[group %d node %d term %d]", s.Group, n.identity.NodeID, s.Term)
+				out += fmt.Sprintf("[group %d node %d term %d]", s.Group, n.ID(), s.Term)
 			}
 		}
 	}
@@ -167,7 +168,8 @@ func (c *testCluster) borders(topic string, p int32) (start, end int64) {
 // and wants it at an offset: a repeat where it is there already.
 func (c *testCluster) sendSequenced(topic string, leader ids.NodeID, want int64) {
 	c.t.Helper()
-	resp, err := c.client(byName()).Broker(int(leader)).Request(c.ctx(), produceRequest(topic, 0, sequenced(1, 777, 0, 0)))
+	resp, err := c.client(byName()).Broker(int(leader)).Request(c.ctx(),
+		produceRequest(topic, 0, sequenced(1, 777, 0, 0)))
 	if err != nil {
 		c.t.Fatal(err)
 	}

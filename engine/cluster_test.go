@@ -14,15 +14,18 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"dyno/engine/admin"
 	"dyno/engine/events"
 	"dyno/engine/ids"
+	"dyno/engine/internal/datadir"
+	"dyno/engine/kafka"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
 	"dyno/engine/transport/transporttest"
 	"dyno/wal/vfs"
-
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // testCluster is a cluster of nodes under test, each on a memory disk of its own,
@@ -52,7 +55,8 @@ func formatTestCluster(t *testing.T, n int, options []FormatOption, set ...func(
 	for i := range n {
 		mem := vfs.NewMem(uint64(i + 1))
 		cfg := Config{
-			DataDir: testDir, KafkaAddr: transporttest.FreeAddr(t), AdminAddr: "127.0.0.1:0", RaftAddr: peers[i].Raft, FS: mem, Peers: peers,
+			DataDir: testDir, KafkaAddr: transporttest.FreeAddr(t), AdminAddr: "127.0.0.1:0", RaftAddr: peers[i].Raft,
+			FS: mem, Peers: peers,
 			WAL:    testLog(),
 			Gossip: GossipConfig{NewsInterval: 20 * time.Millisecond}, // a node that stops says so in no time
 			Log:    slog.New(slog.DiscardHandler),
@@ -136,7 +140,8 @@ func (c *testCluster) bootstrap() []string {
 
 func (c *testCluster) client(opts ...kgo.Opt) *kgo.Client {
 	c.t.Helper()
-	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(c.bootstrap()...), kgo.MetadataMinAge(50 * time.Millisecond), kgo.AlwaysRetryEOF()}, opts...)...)
+	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(c.bootstrap()...),
+		kgo.MetadataMinAge(50 * time.Millisecond), kgo.AlwaysRetryEOF()}, opts...)...)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -156,11 +161,36 @@ func (c *testCluster) topic(name string, partitions int32, rf int16, config ...s
 	}
 }
 
+// reassign moves one partition to the given nodes.
+func (n *Node) reassign(ctx context.Context, topic string, p ids.Partition, nodes []ids.NodeID) error {
+	return n.backend.Reassign(ctx, []kafka.Reassignment{{Topic: topic, Partition: p, Nodes: nodes}})[0]
+}
+
+// holdings returns the number of replicas and of preferred leaders on each broker, according to this node's metadata.
+func (n *Node) holdings() map[ids.NodeID]admin.Holding {
+	out, img := map[ids.NodeID]admin.Holding{}, n.meta.Image()
+	for _, b := range img.Brokers() {
+		var h admin.Holding
+		for _, t := range img.Topics() {
+			for _, p := range t.Partitions {
+				if p.On(b.Node) != 0 {
+					h.Replicas++
+				}
+				if p.Replicas[0].Node == b.Node {
+					h.Leaders++
+				}
+			}
+		}
+		out[b.Node] = h
+	}
+	return out
+}
+
 // holds says that a node knows a topic, and has opened its replicas here.
 func (n *Node) holds(topic string) bool {
 	t, ok := n.meta.Image().Topic(topic)
 	for p := 0; ok && p < len(t.Partitions); p++ {
-		ok = t.Partitions[p].On(n.identity.NodeID) == 0 || n.replicas.Directory.ByID(t.ID, ids.Partition(p)) != nil
+		ok = t.Partitions[p].On(n.ID()) == 0 || n.replicas.Directory.ByID(t.ID, ids.Partition(p)) != nil
 	}
 	return ok
 }
@@ -313,7 +343,7 @@ func TestClusterRefusesWiped(t *testing.T) {
 func TestClusterRefusesLostLog(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
-	dir := path.Join(c.nodes[1].home, walDir)
+	dir := path.Join(c.nodes[1].dir.Home(), datadir.WALDir)
 	c.stop(2)
 	names, err := c.mem[1].List(dir)
 	if err != nil {
@@ -390,7 +420,8 @@ func TestClusterSnapshot(t *testing.T) {
 	}
 	var refused atomic.Int32 // it meets a full disk at first, which is no reason to give up
 	c.cfg[gone-1].FS = vfs.NewFaulty(c.mem[gone-1], func(call vfs.Call) vfs.Fault {
-		if call.Op == vfs.OpCreate && strings.Contains(call.Name, "/"+storeDir+"/") && refused.Add(1) == 1 {
+		if call.Op == vfs.OpCreate && strings.Contains(call.Name, "/"+datadir.PartitionsDir+"/") &&
+			refused.Add(1) == 1 {
 			return vfs.Fault{Err: syscall.ENOSPC}
 		}
 		return vfs.Fault{}
@@ -410,7 +441,9 @@ func TestClusterSnapshot(t *testing.T) {
 // that may come between two reads.
 func (c *testCluster) same(topic string, one, other ids.NodeID) {
 	c.t.Helper()
-	until(c.t, fmt.Sprintf("nodes %d and %d hold the same", one, other), func() bool { return c.sum(topic, one) == c.sum(topic, other) })
+	until(c.t, fmt.Sprintf("nodes %d and %d hold the same", one, other), func() bool {
+		return c.sum(topic, one) == c.sum(topic, other)
+	})
 }
 
 // cutOn says whether a node's log of partition 0 begins after its first entry.
@@ -484,7 +517,9 @@ func TestClusterDrain(t *testing.T) {
 	n := <-sent
 	c.consume("t", n)
 	for _, id := range c.all() {
-		until(t, "its share of the partitions comes back", func() bool { return c.nodes[id-1].raft.Health().Leaders >= 3 })
+		until(t, "its share of the partitions comes back", func() bool {
+			return c.nodes[id-1].raft.Health().Leaders >= 3
+		})
 	}
 }
 
@@ -519,7 +554,7 @@ func TestClusterMinInsync(t *testing.T) {
 	for _, n := range c.nodes {
 		h := n.replicas.Directory.ByID(topic.ID, 0)
 		if h.Group.Status().State == replica.Leader {
-			h.SetInSync([]ids.NodeID{n.identity.NodeID, gone}) // as after ten silent seconds
+			h.SetInSync([]ids.NodeID{n.ID(), gone}) // as after ten silent seconds
 			err := h.Append(&partition.Append{Proposal: replica.Proposal{Wait: replica.WaitCommit}})
 			if !errors.Is(err, partition.ErrNotEnoughReplicas) {
 				t.Errorf("with two in sync: %v", err)
@@ -527,8 +562,9 @@ func TestClusterMinInsync(t *testing.T) {
 			continue
 		}
 		h.SetInSync([]ids.NodeID{gone}) // as when it last led
-		if err := h.Append(&partition.Append{Proposal: replica.Proposal{Wait: replica.WaitCommit}}); errors.Is(err, partition.ErrNotEnoughReplicas) {
-			t.Errorf("node %d does not lead, and says %v: its client would not look for the leader", n.identity.NodeID, err)
+		if err := h.Append(&partition.Append{Proposal: replica.Proposal{Wait: replica.WaitCommit}}); errors.Is(err,
+			partition.ErrNotEnoughReplicas) {
+			t.Errorf("node %d does not lead, and says %v: its client would not look for the leader", n.ID(), err)
 		}
 	}
 }
@@ -544,12 +580,10 @@ func TestClusterStaysFenced(t *testing.T) {
 	}
 	fenced := func() bool { b, _ := n.meta.Image().Broker(1); return b.Fenced }
 	until(t, "it is fenced", func() bool {
-		_ = n.fenceSelf(c.ctx(), true) // again, if the metadata had no leader for a moment
+		_ = n.Drain(c.ctx()) // again, in case the metadata had no leader for a moment
 		return fenced()
 	})
-	i := newISR(n)
-	defer i.cancel()
-	i.fence(c.ctx(), nil)
+	n.members.CheckRegistration(c.ctx())
 	if !fenced() {
 		t.Error("clients are sent to a node that is about to end")
 	}

@@ -22,7 +22,8 @@ func TestCodecRecompress(t *testing.T) {
 				topic := from + "." + want
 				id := b.topic(topic, 1, "compression.type", want).ID
 				recs := fancyRecords(topic, 50)
-				if err := b.client(kgo.ProducerBatchCompression(codec)).ProduceSync(soon(t), recs...).FirstErr(); err != nil {
+				if err := b.client(kgo.ProducerBatchCompression(codec)).ProduceSync(soon(t),
+					recs...).FirstErr(); err != nil {
 					t.Fatal(err)
 				}
 				if got := firstBatchCodec(b, topic, id); got != attr {

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -11,6 +10,7 @@ import (
 
 	"dyno/engine/events"
 	"dyno/engine/ids"
+	"dyno/engine/internal/peers"
 	"dyno/engine/metadata"
 	"dyno/engine/multiraft"
 	"dyno/engine/variants"
@@ -18,96 +18,90 @@ import (
 	"dyno/wal/vfs"
 )
 
-// Config is one node. The zero value of a field means the default it names;
-// DataDir is required. It is not changed after Open.
+// Config configures one node. DataDir is required. The zero value of any other field selects its default.
 type Config struct {
 	// DataDir is the formatted data directory; see Format.
 	DataDir string
-	// NodeID and ClusterID, where given, must match the data directory.
+	// NodeID and ClusterID must match the data directory if they are set.
 	NodeID    ids.NodeID
 	ClusterID string
 
-	// Peers are all nodes of the cluster, this one among them, as they are when the cluster is
-	// created; later the metadata has the current ones. Empty: the node is a cluster of its
-	// own.
+	// Peers lists all nodes, including this node, at the time when the cluster is created. Later the metadata has the
+	// current nodes. If Peers is empty, the node is a single-node cluster.
 	Peers []Peer
 
-	// Listen addresses, host:port; port 0 picks a free one. RaftAddr is for
-	// peers and stays unused where there are none.
-	KafkaAddr string // 127.0.0.1:9092
-	RaftAddr  string // 127.0.0.1:9192
-	AdminAddr string // 127.0.0.1:9292
-	// AdvertisedKafka is what clients are told to connect to: the address
-	// that KafkaAddr was bound to.
+	// The listen addresses have the form host:port, and port 0 picks a free port. A single node does not use RaftAddr.
+	KafkaAddr string // default 127.0.0.1:9092
+	RaftAddr  string // default 127.0.0.1:9192
+	AdminAddr string // default 127.0.0.1:9292
+	// AdvertisedKafka is the address that clients are told to connect to. The default is the bound KafkaAddr.
 	AdvertisedKafka string
 	Rack            string
-	// PeerTransport is how Raft's messages travel: TransportTCP. All nodes of a
-	// cluster have the same; others are refused.
+	// PeerTransport carries Raft's messages. The default is TransportTCP. Nodes with different transports refuse each
+	// other.
 	PeerTransport PeerTransport
-	// PeerTLS, where set, is how peers prove who they are to each other: the
-	// configuration of both ends.
+	// PeerTLS enables TLS between nodes. It is used for both ends of a connection; see MutualTLS.
 	PeerTLS *tls.Config
 
-	// Experiment replaces parts of the produce path, or of the log's disk, to measure what that
-	// costs: refused without variants.Config.OnlyToMeasure.
+	// Experiment replaces parts of the produce path or slows down the WAL's disk, in order to measure the cost. It is
+	// refused unless variants.Config.OnlyToMeasure is set.
 	Experiment variants.Config
 
-	// Timeouts between nodes: TimeoutsLAN. The same on all nodes.
+	// Timeouts must be the same on all nodes. The default is TimeoutsLAN.
 	Timeouts Timeouts
 	Gossip   GossipConfig
 	WAL      WALConfig
 	Limits   Limits
-	// Broker are Kafka broker configs that hold where nothing was set at run
-	// time, by name: num.partitions, log.retention.ms and so on.
+	// Broker holds Kafka broker configs by name, such as num.partitions. Values set at run time override them.
 	Broker map[string]string
-	// Backup has records for replicas that are new here, which otherwise come from the other nodes; may be nil.
+	// Backup supplies records to new replicas. If it is nil, all records come from the other nodes.
 	Backup Backup
 
-	// FS is the disk: vfs.OS().
+	// FS is the file system. The default is vfs.OS().
 	FS vfs.FS
-	// Network is where the node listens and dials: TCP of this machine.
+	// Network provides listeners and connections. The default is the TCP stack of the operating system.
 	Network Network
-	// Log gets the messages for operators: slog.Default().
+	// Log receives the messages for operators. The default is slog.Default().
 	Log *slog.Logger
-	// Listener gets rare events, beside the log; may be nil.
+	// Listener receives rare events, such as leader changes. It may be nil.
 	Listener events.Listener
-	// Now is the wall clock: time.Now. What it is used for: see clock.go.
+	// Now is the wall clock; see clock.go for its uses. The default is time.Now.
 	Now func() time.Time
-	// BootTime is a monotonic clock that also runs while the machine sleeps: that of the system.
+	// BootTime is a monotonic clock that keeps running while the machine is suspended. The default is CLOCK_BOOTTIME.
 	BootTime func() time.Duration
 }
 
-// PeerTransport names a way for Raft's messages between nodes. All other requests between nodes
-// use gRPC.
+// PeerTransport names a protocol for Raft's messages. All other requests between nodes use gRPC.
 type PeerTransport string
 
 const (
-	TransportTCP  PeerTransport = "tcp"  // frames of our own
-	TransportGRPC PeerTransport = "grpc" // streams of gRPC, entries as they are in memory
-	// TransportGRPCStock is TransportGRPC with the messages as protoc's code marshals
-	// them, a configuration of an experiment. The two are compatible.
+	TransportTCP  PeerTransport = "tcp"  // dyno's own frames
+	TransportGRPC PeerTransport = "grpc" // gRPC streams that carry entries without copying them
+	// TransportGRPCStock is TransportGRPC with the standard protobuf marshalling, for an experiment. The two are
+	// compatible.
 	TransportGRPCStock PeerTransport = "grpc-stock"
 )
 
-// Check says whether there is such a transport; "" is the default. Error: ErrConfig.
+// Check returns ErrConfig if t is unknown. The empty string selects the default.
 func (t PeerTransport) Check() error {
 	switch t {
 	case "", TransportTCP, TransportGRPC, TransportGRPCStock:
 		return nil
 	}
-	return fmt.Errorf("%w: transport %q: want %s, %s or %s", ErrConfig, t, TransportTCP, TransportGRPC, TransportGRPCStock)
+	return fmt.Errorf("%w: transport %q: want %s, %s or %s", ErrConfig, t, TransportTCP, TransportGRPC,
+		TransportGRPCStock)
 }
 
-// Timeouts fit the way between the nodes: how soon a silent leader is replaced, and how much may be on
-// its way to a replica without an answer.
+// Timeouts is a preset for the network between the nodes. It sets how soon a silent leader is replaced, and how many
+// unacknowledged bytes a leader may send to a replica.
 type Timeouts string
 
 const (
 	TimeoutsLAN Timeouts = "lan" // a leader is replaced after 0.6 s of silence
-	TimeoutsWAN Timeouts = "wan" // after 1.8 s: for nodes on several sites, up to some 300 ms there and back
+	TimeoutsWAN Timeouts = "wan" // after 1.8 s; for several sites with a round trip of up to about 300 ms
 )
 
-// Check says whether there is such a preset; "" is the default. Error: ErrConfig.
+// Check returns ErrConfig if t is unknown. The empty string selects the default.
 func (t Timeouts) Check() error {
 	if t == "" || t == TimeoutsLAN || t == TimeoutsWAN {
 		return nil
@@ -115,7 +109,7 @@ func (t Timeouts) Check() error {
 	return fmt.Errorf("%w: timeouts %q: want %s or %s", ErrConfig, t, TimeoutsLAN, TimeoutsWAN)
 }
 
-// scale is how many times longer than on a LAN everything takes.
+// scale returns the factor by which the timeouts exceed the timeouts of a LAN.
 func (t Timeouts) scale() int {
 	if t == TimeoutsWAN {
 		return 3
@@ -123,74 +117,57 @@ func (t Timeouts) scale() int {
 	return 1
 }
 
-// tick is the unit of Raft's time.
+// tick returns Raft's unit of time.
 func (t Timeouts) tick() time.Duration { return time.Duration(t.scale()) * multiraft.TickDefault }
 
-// WALConfig sizes the shared log.
+// WALConfig sizes the shared WAL.
 type WALConfig struct {
-	SegmentBytes int64 // 64 MiB
-	// BudgetBytes is how much the log may hold: 4 GiB. From three quarters of it on, the oldest
-	// segments are handed to the partitions' files. Beyond the budget clients are slowed down, so
-	// that it does not grow much beyond twice as much.
+	SegmentBytes int64 // default 64 MiB
+	// BudgetBytes is the intended size of the WAL; the default is 4 GiB. At three quarters of the budget, the offloader
+	// starts to empty the oldest segments. Above the budget, clients are slowed down, so the WAL does not grow much
+	// beyond twice the budget.
 	BudgetBytes int64
-	// SpareSegments are kept ahead of need, filled with zeros as far as there is time: 2.
+	// SpareSegments is the number of segments that are prepared in advance; the default is 2. They are filled with
+	// zeros when the disk has time.
 	SpareSegments int
-	// Space has new segments always filled with zeros before they are used, as a disk needs
-	// that promises more room than it has, or never: wal.SpaceAuto, whichever is faster.
+	// Space selects whether new segments are always or never filled with zeros before use. A thinly provisioned disk
+	// needs the zeros. The default, wal.SpaceAuto, picks the faster way.
 	Space wal.Space
-	// MoveEvery is how often the log's size is compared with the budget when it is near:
-	// 100 ms. Far from it a second may pass.
+	// MoveEvery is how often the offloader checks the size of a WAL that is near its budget; the default is 100 ms. Far
+	// below the budget, it checks as seldom as once a second.
 	MoveEvery time.Duration
-	// TailBytes of the newest entries are kept in memory: 128 MiB.
+	// TailBytes is the size of the in-memory cache of the newest entries; the default is 128 MiB.
 	TailBytes int64
-	// SharedBatchBytes is the mean size from which a partition's batches stay in the segment that the
-	// log wrote them to. Smaller batches are copied to the partition's files: 12 KiB.
+	// SharedBatchBytes is the smallest mean batch size for which a partition's batches stay in their WAL segment.
+	// Smaller batches are copied to the partition's files. The default is 12 KiB.
 	SharedBatchBytes int64
 }
 
-// GossipConfig says how often nodes probe each other, and so how soon they detect a failure;
-// see package gossip.
+// GossipConfig sets how often nodes probe each other, and thus how soon they detect a failure; see package gossip.
 type GossipConfig struct {
-	ProbeInterval time.Duration // between two probes of a node: 1 s
-	NewsInterval  time.Duration // between two rounds of news: 500 ms
+	ProbeInterval time.Duration // between two probes; default 1 s, or 3 s with TimeoutsWAN
+	NewsInterval  time.Duration // between two rounds of spreading updates; default 500 ms
 }
 
-// Limits bound the memory and connections that clients may use.
+// Limits bound the resources that clients and background work may use.
 type Limits struct {
-	RequestBytesMax int // one request frame: 100 MiB
-	ConnectionsMax  int // 10,000
-	// RetentionEvery is how often retention runs: 30 s.
+	RequestBytesMax int // of one request; default 100 MiB
+	ConnectionsMax  int // default 10,000
+	// RetentionEvery is how often retention runs; the default is 30 s.
 	RetentionEvery time.Duration
-	// CatchUpBytesPerSecond limits what this node sends to all replicas together that
-	// lack more than what its memory holds, and snapshots: 256 MiB, NoLimit for no
-	// limit. It must be well above what clients write: a replica that is behind gets
-	// what is new the same way. See multiraft/limiter.go.
+	// CatchUpBytesPerSecond limits the total rate at which the node sends snapshots and entries that are no longer in
+	// memory. The default is 256 MiB, and NoLimit disables the limit. It must be well above the rate at which clients
+	// write, because a lagging replica also receives new records this way. See multiraft/limiter.go.
 	CatchUpBytesPerSecond int64
 }
 
-// NoLimit takes a limit away that has a default.
+// NoLimit disables a limit that has a default.
 const NoLimit = -1
 
-// Errors of Open and Format; each text says how to fix it.
-var (
-	ErrUnformatted = errors.New("data directory is not formatted")
-	ErrForeign     = errors.New("data directory belongs to another node or cluster")
-	ErrNewer       = errors.New("data directory was written by a newer dyno")
-	ErrWiped       = errors.New("data directory lost its log")
-	ErrFormatted   = errors.New("data directory is formatted already")
-	ErrConfig      = errors.New("bad configuration")
-	ErrNotReady    = errors.New("node is not ready")
-)
-
 func (c *Config) setDefaults() {
-	def := func(s *string, v string) {
-		if *s == "" {
-			*s = v
-		}
-	}
-	def(&c.KafkaAddr, "127.0.0.1:9092")
-	def(&c.RaftAddr, "127.0.0.1:9192")
-	def(&c.AdminAddr, "127.0.0.1:9292")
+	orDefault(&c.KafkaAddr, "127.0.0.1:9092")
+	orDefault(&c.RaftAddr, "127.0.0.1:9192")
+	orDefault(&c.AdminAddr, "127.0.0.1:9292")
 	orDefault(&c.PeerTransport, TransportTCP)
 	orDefault(&c.Gossip.ProbeInterval, time.Duration(c.Timeouts.scale())*time.Second)
 	orDefault(&c.Gossip.NewsInterval, 500*time.Millisecond)
@@ -213,7 +190,7 @@ func (c *Config) setDefaults() {
 		c.Now = time.Now
 	}
 	if c.Network == nil {
-		c.Network = system{}
+		c.Network = peers.SystemNetwork{}
 	}
 	if c.BootTime == nil {
 		c.BootTime = bootTime
@@ -247,35 +224,39 @@ func (c *Config) validate() error {
 		return fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	if strings.ContainsAny(c.ClusterID, " \t\n/") {
-		return fmt.Errorf("%w: cluster id %q: no spaces or slashes", ErrConfig, c.ClusterID)
+		return fmt.Errorf("%w: cluster id %q must not contain spaces or slashes", ErrConfig, c.ClusterID)
 	}
 	for _, l := range []struct {
 		name  string
 		value int64
 	}{
-		{"WAL segment bytes", c.WAL.SegmentBytes}, {"WAL spare segments", int64(c.WAL.SpareSegments)}, {"WAL tail bytes", c.WAL.TailBytes},
-		{"gossip probe interval", int64(c.Gossip.ProbeInterval)}, {"gossip news interval", int64(c.Gossip.NewsInterval)},
+		{"WAL segment bytes", c.WAL.SegmentBytes}, {"WAL spare segments", int64(c.WAL.SpareSegments)},
+		{"WAL tail bytes", c.WAL.TailBytes},
+		{"gossip probe interval", int64(c.Gossip.ProbeInterval)},
+		{"gossip news interval", int64(c.Gossip.NewsInterval)},
 		{"WAL shared batch bytes", c.WAL.SharedBatchBytes},
 		{"WAL move interval", int64(c.WAL.MoveEvery)}, {"request bytes", int64(c.Limits.RequestBytesMax)},
 		{"connections", int64(c.Limits.ConnectionsMax)}, {"retention interval", int64(c.Limits.RetentionEvery)},
 		{"catch-up bytes per second", c.Limits.CatchUpBytesPerSecond - NoLimit},
 	} {
 		if l.value < 0 {
-			return fmt.Errorf("%w: %s %d: below zero", ErrConfig, l.name, l.value)
+			return fmt.Errorf("%w: %s %d: must not be negative", ErrConfig, l.name, l.value)
 		}
 	}
 	if n := c.Limits.RequestBytesMax; n < 1<<10 || n > 1<<30 {
 		return fmt.Errorf("%w: request bytes %d: want 1 KiB to 1 GiB", ErrConfig, n)
 	}
 	if c.WAL.BudgetBytes < 2*c.WAL.SegmentBytes {
-		return fmt.Errorf("%w: WAL budget %d is below two segments of %d bytes", ErrConfig, c.WAL.BudgetBytes, c.WAL.SegmentBytes)
+		return fmt.Errorf("%w: WAL budget %d is below two segments of %d bytes", ErrConfig, c.WAL.BudgetBytes,
+			c.WAL.SegmentBytes)
 	}
 	if err := metadata.CheckStatic(c.Broker); err != nil {
 		return fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	for _, k := range []string{"broker.id", "broker.rack"} {
 		if _, ok := c.Broker[k]; ok {
-			return fmt.Errorf("%w: %s cannot be set as a broker config: it follows from the node's id and rack", ErrConfig, k)
+			return fmt.Errorf("%w: %s cannot be set as a broker config: it follows from the node's id and rack",
+				ErrConfig, k)
 		}
 	}
 	return nil
@@ -295,12 +276,13 @@ func (c *Config) checkAddrs() error {
 	}
 	host, _, _ := net.SplitHostPort(c.KafkaAddr)
 	if ip := net.ParseIP(host); c.AdvertisedKafka == "" && (host == "" || ip != nil && ip.IsUnspecified()) {
-		return fmt.Errorf("%w: kafka address %q is every address of this machine: say by --advertised-kafka which one clients connect to", ErrConfig, c.KafkaAddr)
+		return fmt.Errorf("%w: kafka address %q listens on all interfaces: set --advertised-kafka to the address "+
+			"that clients connect to", ErrConfig, c.KafkaAddr)
 	}
 	return nil
 }
 
-// checkPeers refuses a list of nodes that names one twice or no address.
+// checkPeers refuses a list with an invalid id, an invalid address or a duplicate.
 func checkPeers(list []Peer) error {
 	for i, p := range list {
 		if p.Node <= 0 {
@@ -311,7 +293,7 @@ func checkPeers(list []Peer) error {
 		}
 		for _, o := range list[:i] {
 			if o.Node == p.Node || o.Raft == p.Raft {
-				return fmt.Errorf("%w: peers %d and %d are the same node or at the same address", ErrConfig, o.Node, p.Node)
+				return fmt.Errorf("%w: peers %d and %d have the same id or the same address", ErrConfig, o.Node, p.Node)
 			}
 		}
 	}

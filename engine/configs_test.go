@@ -141,7 +141,7 @@ func TestConfigBroker(t *testing.T) {
 	if err == nil {
 		t.Error("configs of a node that is not there")
 	}
-	if _, err := (backend{b.node}).BrokerConfigs(9); !errors.Is(err, kafka.ErrInvalidRequest) {
+	if _, err := b.node.backend.BrokerConfigs(9); !errors.Is(err, kafka.ErrInvalidRequest) {
 		t.Errorf("configs of another node: %v", err)
 	}
 }
@@ -185,7 +185,8 @@ func TestConfigLargestBatch(t *testing.T) {
 			b := newTestNode(t, x.set)
 			b.topic("largest", 1)
 			most := int(x.want(b.node))
-			wantErr(t, "more than works", b.setTopic("largest", "max.message.bytes", strconv.Itoa(most+1)), kerr.InvalidConfig)
+			wantErr(t, "more than works", b.setTopic("largest", "max.message.bytes", strconv.Itoa(most+1)),
+				kerr.InvalidConfig)
 			wantErr(t, "the largest", b.setTopic("largest", "max.message.bytes", strconv.Itoa(most)), nil)
 			full := testBatch(1, 2*most-len(testBatch(1, most)))
 			if len(full) != most {
@@ -237,7 +238,8 @@ func TestConfigBad(t *testing.T) {
 	resp := ask[*kmsg.IncrementalAlterConfigsResponse](b, b.client(), twice)
 	wantCode(t, "a key twice", resp.Resources[0].ErrorCode, kerr.InvalidRequest)
 	// Of two changes one is bad: none is made.
-	res, err := b.admin().AlterTopicConfigs(soon(t), []kadm.AlterConfig{change("retention.ms", "5"), change("segment.bytes", "1")}, "cfg")
+	res, err := b.admin().AlterTopicConfigs(soon(t),
+		[]kadm.AlterConfig{change("retention.ms", "5"), change("segment.bytes", "1")}, "cfg")
 	if err != nil {
 		t.Fatal(err)
 	}

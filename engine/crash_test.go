@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/datadir"
 	"dyno/engine/kafka"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
@@ -89,7 +90,8 @@ func (w *crashWorld) config() Config {
 	w.opened++
 	c := Config{
 		DataDir: "d/n", KafkaAddr: "127.0.0.1:0", AdminAddr: "127.0.0.1:0", FS: w.disk,
-		WAL: WALConfig{SegmentBytes: 64 << 10, BudgetBytes: 128 << 10, SpareSegments: 1, Space: wal.Space(w.opened % 3), MoveEvery: time.Millisecond, TailBytes: 32 << 10},
+		WAL: WALConfig{SegmentBytes: 64 << 10, BudgetBytes: 128 << 10, SpareSegments: 1, Space: wal.Space(w.opened % 3),
+			MoveEvery: time.Millisecond, TailBytes: 32 << 10},
 		Log: slog.New(slog.DiscardHandler),
 	}
 	c.WAL.SharedBatchBytes = []int64{1, 1 << 20, 1, 1}[w.opened%4]
@@ -117,11 +119,12 @@ func (w *crashWorld) life(n int) (damaged bool, err error) {
 
 // prepare makes the topic in the first cycle and verifies in the others.
 func (w *crashWorld) prepare(node *Node, first bool) error {
-	b := backend{node}
+	b := node.backend
 	if !first {
 		return w.verify(node)
 	}
-	res := b.CreateTopics(context.Background(), []kafka.NewTopic{{Name: crashTopic, Partitions: crashPartitions, RF: 1}}, false)
+	res := b.CreateTopics(context.Background(),
+		[]kafka.NewTopic{{Name: crashTopic, Partitions: crashPartitions, RF: 1}}, false)
 	return res[0].Err
 }
 
@@ -166,7 +169,7 @@ func (w *crashWorld) produce(node *Node, rng *rand.Rand, stop chan struct{}) {
 		case slots <- struct{}{}:
 		}
 		p := ids.Partition(rng.IntN(crashPartitions))
-		part, err := backend{node}.Partition([]byte(crashTopic), p)
+		part, err := node.backend.Partition([]byte(crashTopic), p)
 		if err != nil {
 			return
 		}
@@ -215,7 +218,7 @@ func (r crashReply) Appended(a *partition.Append) {
 func (w *crashWorld) verify(node *Node) error {
 	seen := map[uint64]ids.Offset{}
 	for p := range ids.Partition(crashPartitions) {
-		part, err := backend{node}.Partition([]byte(crashTopic), p)
+		part, err := node.backend.Partition([]byte(crashTopic), p)
 		if err != nil {
 			return fmt.Errorf("partition %d: %w", p, err)
 		}
@@ -275,7 +278,7 @@ func (w *crashWorld) verifyLast() error {
 // damage changes one durable byte of the log. The node must refuse to start, refuse to read
 // the damaged batch, or have lost nothing.
 func (w *crashWorld) damage() (ended bool, err error) {
-	dir := "d/n/" + walDir
+	dir := "d/n/" + datadir.WALDir
 	names, err := w.disk.List(dir)
 	if err != nil {
 		return false, err
@@ -298,7 +301,8 @@ func (w *crashWorld) damage() (ended bool, err error) {
 		return false, fmt.Errorf("open after damage of %s: %w", name, err)
 	}
 	err = w.verifyDamaged(node)
-	if errors.Is(err, store.ErrCorrupt) && strings.Contains(err.Error(), name) { // a shared segment is checked on reading
+	if errors.Is(err, store.ErrCorrupt) && strings.Contains(err.Error(), name) {
+		// a shared segment is checked on reading
 		err = nil
 	}
 	return true, errors.Join(err, node.Close())
@@ -321,7 +325,7 @@ func (w *crashWorld) verifyDamaged(node *Node) error {
 func (w *crashWorld) lostOnlyTail(node *Node) bool {
 	missing := 0
 	for n, at := range w.acked {
-		part, err := backend{node}.Partition([]byte(crashTopic), w.sent[n].part)
+		part, err := node.backend.Partition([]byte(crashTopic), w.sent[n].part)
 		if err != nil {
 			return false
 		}

@@ -8,15 +8,15 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"dyno/engine/ids"
 	"dyno/engine/multiraft"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
-	"dyno/wal/vfs"
-
 	"dyno/internal/hosting"
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
+	"dyno/wal/vfs"
 )
 
 // A node that is started without its peers does not elect itself and begin a history of
@@ -82,7 +82,9 @@ func TestClusterDamagedFiles(t *testing.T) {
 	n := c.nodes[0]
 	topic, _ := n.meta.Image().Topic("bad")
 	p := c.producing("bad", 0)
-	until(t, "the partition has files", func() bool { return n.replicas.Get(topic.Partitions[0].Group).Files.Last() > 0 })
+	until(t, "the partition has files", func() bool {
+		return n.replicas.Get(topic.Partitions[0].Group).Files.Last() > 0
+	})
 	total := p.stop()
 	dir := n.storage.PartitionDir(topic.ID, 0)
 	c.stop(1)
@@ -104,7 +106,9 @@ func TestClusterDamagedFiles(t *testing.T) {
 	if n.replicas.Get(topic.Partitions[0].Group) != nil {
 		t.Error("the damaged replica is there")
 	}
-	until(t, "the log is within its budget", func() bool { return n.log.Size() <= n.cfg.WAL.BudgetBytes+n.cfg.WAL.SegmentBytes })
+	until(t, "the log is within its budget", func() bool {
+		return n.log.Size() <= n.cfg.WAL.BudgetBytes+n.cfg.WAL.SegmentBytes
+	})
 	if failed := n.offloadLoop.Failures(); failed > 0 {
 		t.Errorf("the offloader failed %d times", failed)
 	}
@@ -219,9 +223,11 @@ func TestClusterDamagedBatchOfANeededLeader(t *testing.T) {
 	total := p.stop()
 	c.stop(gone)
 	until(t, "the one that went is missed", func() bool {
-		return slices.ContainsFunc(n.raft.Neighbors(), func(o multiraft.Neighbor) bool { return o.Node == gone && o.Silent })
+		return slices.ContainsFunc(n.raft.Neighbors(), func(o multiraft.Neighbor) bool {
+			return o.Node == gone && o.Silent
+		})
 	})
-	if err := n.isr.Close(); err != nil { // its rounds are the test's from here
+	if err := n.leaderLoop.Close(); err != nil { // its rounds are the test's from here
 		t.Fatal(err)
 	}
 	damage(t, c.mem[lead-1], n.storage.PartitionDir(topic.ID, 0))
@@ -229,11 +235,11 @@ func TestClusterDamagedBatchOfANeededLeader(t *testing.T) {
 		t.Fatalf("read of a damaged batch: %v", err)
 	}
 	h.Leadership.BeginTransfer() // as if it had started a transfer that failed
-	n.isr.transferred = append(n.isr.transferred, h)
+	n.leadership.Damaged.Transferring = append(n.leadership.Damaged.Transferring, h)
 	for range 3 {
-		n.isr.round(c.ctx())
+		n.leadership.Round(c.ctx())
 	}
-	if len(n.isr.transferred) > 0 {
+	if len(n.leadership.Damaged.Transferring) > 0 {
 		t.Error("it would stop as soon as another one leads, and the group have no majority")
 	}
 	h.Leadership = hosting.Leadership{}
@@ -243,7 +249,7 @@ func TestClusterDamagedBatchOfANeededLeader(t *testing.T) {
 	c.produce("t", total, 10)
 	c.start(gone)
 	until(t, "it hands over and stops", func() bool {
-		n.isr.round(c.ctx())
+		n.leadership.Round(c.ctx())
 		return errors.Is(h.Group.Status().Damage, replica.ErrDamaged)
 	})
 }
@@ -259,14 +265,15 @@ func TestClusterSmallerSegments(t *testing.T) {
 			cfg.WAL.SegmentBytes = 512 << 10
 		}
 	})
-	until(t, "there is a controller", func() bool { return c.nodes[0].controller() > 0 })
-	if c.nodes[0].controller() == 3 { // which would refuse the config itself
+	until(t, "there is a controller", func() bool { return c.nodes[0].meta.Controller() > 0 })
+	if c.nodes[0].meta.Controller() == 3 { // which would refuse the config itself
 		c.stop(3)
-		until(t, "another node is the controller", func() bool { return c.nodes[0].controller()%3 > 0 })
+		until(t, "another node is the controller", func() bool { return c.nodes[0].meta.Controller()%3 > 0 })
 		c.start(3)
 	}
 	max := "1900000"
-	if _, err := kadm.NewClient(c.client()).CreateTopic(c.ctx(), 1, 3, map[string]*string{"max.message.bytes": &max}, "big"); err != nil {
+	if _, err := kadm.NewClient(c.client()).CreateTopic(c.ctx(), 1, 3, map[string]*string{"max.message.bytes": &max},
+		"big"); err != nil {
 		t.Fatal(err)
 	}
 	c.topic("t", 1, 3)
@@ -275,7 +282,8 @@ func TestClusterSmallerSegments(t *testing.T) {
 		until(t, "another node leads", func() bool { return c.leader("big", 0) != 3 })
 		c.start(3)
 	}
-	cl := c.client(kgo.DefaultProduceTopic("big"), kgo.ProducerBatchMaxBytes(1_800_000), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	cl := c.client(kgo.DefaultProduceTopic("big"), kgo.ProducerBatchMaxBytes(1_800_000),
+		kgo.ProducerBatchCompression(kgo.NoCompression()))
 	if err := cl.ProduceSync(c.ctx(), &kgo.Record{Value: make([]byte, 1_500_000)}).FirstErr(); err != nil {
 		t.Fatal(err)
 	}

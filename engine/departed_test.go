@@ -7,10 +7,10 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"time"
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/engine/internal/peers"
 	"dyno/engine/metadata"
 )
 
@@ -19,9 +19,10 @@ import (
 // fence has the metadata say that a node is down.
 func (c *testCluster) fence(id ids.NodeID) {
 	c.t.Helper()
-	at := slices.IndexFunc(c.nodes, func(n *Node) bool { return n != nil && n.identity.NodeID != id })
+	at := slices.IndexFunc(c.nodes, func(n *Node) bool { return n != nil && n.ID() != id })
 	b, _ := c.nodes[at].meta.Image().Broker(id)
-	if _, err := c.nodes[at].change(c.ctx(), &metadata.FenceBroker{Node: id, Incarnation: b.Incarnation}); err != nil {
+	if _, err := c.nodes[at].meta.Change(c.ctx(),
+		&metadata.FenceBroker{Node: id, Incarnation: b.Incarnation}); err != nil {
 		c.t.Fatal(err)
 	}
 }
@@ -40,40 +41,17 @@ func (c *testCluster) add() ids.NodeID {
 // place makes a topic of one partition.
 func (c *testCluster) place(topic string, nodes ...ids.NodeID) {
 	c.t.Helper()
-	if _, err := c.nodes[0].change(c.ctx(), &metadata.CreateTopic{Name: topic, ID: ids.TopicID{topic[0]}, Partitions: [][]ids.NodeID{nodes}}); err != nil {
+	if _, err := c.nodes[0].meta.Change(c.ctx(),
+		&metadata.CreateTopic{Name: topic, ID: ids.TopicID{topic[0]}, Partitions: [][]ids.NodeID{nodes}}); err != nil {
 		c.t.Fatal(err)
 	}
 }
 
 func (c *testCluster) levelled() {
 	c.t.Helper()
-	until(c.t, "the new cluster has its level", func() bool { return c.nodes[0].meta.Image().Level() == metadata.LevelNewest })
-}
-
-// TestGoneLong: what a node held that is gone for long is given to others at once, and again whenever there is one more that could take it.
-func TestGoneLong(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3, byHand)
-	c.levelled()
-	c.topic("t", 1, 3)
-	c.stop(3)
-	c.fence(3)
-	b := &balancer{node: c.nodes[0], silent: map[ids.NodeID]time.Time{}, spread: map[ids.NodeID]int{}}
-	gone := func() []ids.NodeID {
-		img := c.nodes[0].meta.Image()
-		list, _ := b.changed(img, 0)
-		for _, id := range list {
-			b.spread[id] = taking(img)
-		}
-		return list
-	}
-	for i, want := range [][]ids.NodeID{nil, {3}, nil} { // first it is noticed; in the end all others have the partition
-		if got := gone(); !slices.Equal(got, want) {
-			t.Errorf("look %d: nodes %v are gone, want %v", i, got, want)
-		}
-	}
-	c.add()
-	until(t, "node 4 could take it", func() bool { return slices.Equal(gone(), []ids.NodeID{3}) })
+	until(c.t, "the new cluster has its level", func() bool {
+		return c.nodes[0].meta.Image().Level() == metadata.LevelNewest
+	})
 }
 
 // TestPlanAroundALostMove: a partition that can neither move on nor back does not keep others from moving.
@@ -84,7 +62,7 @@ func TestPlanAroundALostMove(t *testing.T) {
 	c.place("t", 4)
 	c.place("u", 1, 2, 4)
 	c.stop(4)
-	if err := (backend{c.nodes[0]}).reassign(c.ctx(), "t", 0, []ids.NodeID{3}); err != nil {
+	if err := c.nodes[0].reassign(c.ctx(), "t", 0, []ids.NodeID{3}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := c.nodes[0].Rebalance(c.ctx(), admin.Rebalance{}); !errors.Is(err, ErrRebalance) {
@@ -99,8 +77,8 @@ func TestPlanAroundALostMove(t *testing.T) {
 	c.produce("u", 0, 10)
 }
 
-// TestMetadataVoters: where a node is down that votes on the metadata, another one votes in its place once the cluster is evened out, and a
-// node that is down and is to vote does not hold up the removal of another one.
+// TestMetadataVoters: where a node is down that votes on the metadata, another one votes in its place once the cluster
+// is evened out, and a node that is down and is to vote does not hold up the removal of another one.
 func TestMetadataVoters(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, byHand)
@@ -109,7 +87,7 @@ func TestMetadataVoters(t *testing.T) {
 	vote := func(want ...ids.NodeID) {
 		t.Helper()
 		until(t, "others vote", func() bool {
-			g := c.nodes[0].metaGroup
+			g := c.nodes[0].meta.Group
 			var voters []ids.NodeID
 			for _, id := range g.Members().Voters {
 				voters = append(voters, g.NodeOf(id))
@@ -121,7 +99,7 @@ func TestMetadataVoters(t *testing.T) {
 	vote(1, 2, 3)
 	c.stop(3)
 	c.fence(3)
-	if _, err := c.nodes[0].change(c.ctx(), &metadata.Rebalanced{}); err != nil {
+	if _, err := c.nodes[0].meta.Change(c.ctx(), &metadata.Rebalanced{}); err != nil {
 		t.Fatal(err)
 	}
 	vote(1, 2, 4)
@@ -135,24 +113,26 @@ func TestMetadataVoters(t *testing.T) {
 	vote(1, 4)
 	c.start(3)
 	vote(1, 3, 4)
-	until(t, "nobody counts on the node that was removed", func() bool { return len(c.nodes[0].raft.Neighbors()) == 2 && c.nodes[0].raft.Clock().Sure })
+	until(t, "nobody counts on the node that was removed", func() bool {
+		return len(c.nodes[0].raft.Neighbors()) == 2 && c.nodes[0].raft.Clock().Sure
+	})
 }
 
-// TestFewerReplicas: a partition that has fewer replicas than the first takes records by its own majority, and new ones get as many as the
-// first has.
+// TestFewerReplicas: a partition that has fewer replicas than the first takes records by its own majority, and new ones
+// get as many as the first has.
 func TestFewerReplicas(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, byHand)
 	c.topic("t", 2, 3)
 	for fewer := range ids.Partition(2) { // the first of them, and another one
 		to := []ids.NodeID{1}
-		if err := (backend{c.nodes[0]}).reassign(c.ctx(), "t", fewer, to); err != nil {
+		if err := c.nodes[0].reassign(c.ctx(), "t", fewer, to); err != nil {
 			t.Fatal(err)
 		}
 		c.moved("t", fewer, to...)
 		c.produce("t", 20*int(fewer), 20)
 		c.consume("t", 20*int(fewer)+20)
-		if err := (backend{c.nodes[0]}).CreatePartitions(c.ctx(), "t", 3+int32(fewer), nil, false); err != nil {
+		if err := c.nodes[0].backend.CreatePartitions(c.ctx(), "t", 3+int32(fewer), nil, false); err != nil {
 			t.Fatal(err)
 		}
 		if topic, _ := c.nodes[0].meta.Image().Topic("t"); len(topic.Partitions[2+fewer].Replicas) != 3 {
@@ -163,7 +143,7 @@ func TestFewerReplicas(t *testing.T) {
 
 // wire is a network that can be cut.
 type wire struct {
-	system
+	peers.SystemNetwork
 	mu    sync.Mutex
 	off   bool
 	conns []net.Conn
@@ -195,11 +175,11 @@ func (w *wire) add(c net.Conn, err error) (net.Conn, error) {
 }
 
 func (w *wire) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	return w.add(w.system.Dial(ctx, addr))
+	return w.add(w.SystemNetwork.Dial(ctx, addr))
 }
 
 func (w *wire) Listen(addr string) (net.Listener, error) {
-	l, err := w.system.Listen(addr)
+	l, err := w.SystemNetwork.Listen(addr)
 	return wired{l, w}, err
 }
 
@@ -230,7 +210,7 @@ func TestReplacedWhileAway(t *testing.T) {
 	c.levelled()
 	last.cut(true)
 	c.fence(3)
-	if _, err := c.nodes[0].change(c.ctx(), &metadata.Readmit{Node: 3, Directory: "another"}); err != nil {
+	if _, err := c.nodes[0].meta.Change(c.ctx(), &metadata.Readmit{Node: 3, Directory: "another"}); err != nil {
 		t.Fatal(err)
 	}
 	last.cut(false)

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"dyno/engine/internal/datadir"
 	"dyno/wal/vfs"
 )
 
@@ -63,8 +64,12 @@ func TestDirRefused(t *testing.T) {
 	refused(t, "other cluster", with(func(c *Config) { c.ClusterID = "x" }), ErrForeign)
 	refused(t, "other node", with(func(c *Config) { c.NodeID = 4 }), ErrForeign)
 	refused(t, "unknown broker key", with(func(c *Config) { c.Broker = map[string]string{"no.such": "1"} }), ErrConfig)
-	refused(t, "bad broker value", with(func(c *Config) { c.Broker = map[string]string{"num.partitions": "0"} }), ErrConfig)
-	refused(t, "broker.id as a config", with(func(c *Config) { c.Broker = map[string]string{"broker.id": "3"} }), ErrConfig)
+	refused(t, "bad broker value", with(func(c *Config) {
+		c.Broker = map[string]string{"num.partitions": "0"}
+	}), ErrConfig)
+	refused(t, "broker.id as a config", with(func(c *Config) {
+		c.Broker = map[string]string{"broker.id": "3"}
+	}), ErrConfig)
 	refused(t, "bad address", with(func(c *Config) { c.KafkaAddr = "nowhere" }), ErrConfig)
 	refused(t, "small budget", with(func(c *Config) { c.WAL.BudgetBytes = 1 << 20 }), ErrConfig)
 	refused(t, "negative segment", with(func(c *Config) { c.WAL.SegmentBytes = -1 }), ErrConfig)
@@ -107,7 +112,7 @@ func TestDirMeta(t *testing.T) {
 		if err := Format(mem, testDir, "dirs", 3); err != nil {
 			t.Fatal(err)
 		}
-		if err := writeFile(mem, testDir, metaName, []byte(c.meta)); err != nil {
+		if err := datadir.WriteFile(mem, testDir, datadir.MetaFile, []byte(c.meta)); err != nil {
 			t.Fatal(err)
 		}
 		before := mem.Tree()
@@ -123,11 +128,11 @@ func TestDirWiped(t *testing.T) {
 	if err := Format(mem, testDir, "dirs", 3); err != nil {
 		t.Fatal(err)
 	}
-	if err := mem.RemoveAll(path.Join(testDir, walDir)); err != nil {
+	if err := mem.RemoveAll(path.Join(testDir, datadir.WALDir)); err != nil {
 		t.Fatal(err)
 	}
 	refused(t, "wiped log", Config{DataDir: testDir, FS: mem}, ErrWiped)
-	if _, err := mem.List(path.Join(testDir, walDir)); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := mem.List(path.Join(testDir, datadir.WALDir)); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("a refused start made a log: %v", err)
 	}
 }

@@ -11,12 +11,12 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"dyno/engine/ids"
-
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/engine/ids"
 )
 
 // TestClusterDiskFull fills the disk of one of three nodes under a producer: the
@@ -56,14 +56,16 @@ func TestClusterDiskFull(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if code := resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode; code != kerr.NotLeaderForPartition.Code && code != kerr.KafkaStorageError.Code {
+	code := resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode
+	if code != kerr.NotLeaderForPartition.Code && code != kerr.KafkaStorageError.Code {
 		t.Errorf("produce at the full node: %v", kerr.ErrorForCode(code))
 	}
 	fetched, err := c.client().Broker(int(full)).Request(c.ctx(), fetchRequest("t", topic.ID, 0, 0))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if part := fetched.(*kmsg.FetchResponse).Topics[0].Partitions[0]; part.ErrorCode != 0 || len(part.RecordBatches) == 0 {
+	if part := fetched.(*kmsg.FetchResponse).Topics[0].Partitions[0]; part.ErrorCode != 0 ||
+		len(part.RecordBatches) == 0 {
 		t.Errorf("fetch from the full node: %v, %d bytes", kerr.ErrorForCode(part.ErrorCode), len(part.RecordBatches))
 	}
 	if s := node.Status(); !s.DiskFull || !s.Ready || node.raft.Health().Leaders > 0 {
@@ -71,13 +73,14 @@ func TestClusterDiskFull(t *testing.T) {
 	}
 	m := (&testNode{t: t, node: node}).metrics()
 	if m["dyno_wal_full"] != 1 || m["dyno_raft_no_room_total"] == 0 || m["dyno_disk_handovers_total"] == 0 {
-		t.Errorf("metrics of the full node: full %v, appends dropped %v, handed over %v", m["dyno_wal_full"], m["dyno_raft_no_room_total"], m["dyno_disk_handovers_total"])
+		t.Errorf("metrics of the full node: full %v, appends dropped %v, handed over %v", m["dyno_wal_full"],
+			m["dyno_raft_no_room_total"], m["dyno_disk_handovers_total"])
 	}
-	said.has(t, fmt.Sprintf(`level=WARN msg="the disk is full: leaderships are transferred" node=%d `, full))
+	said.has(t, fmt.Sprintf(`level=WARN msg="the disk is full: transferring leaderships" node=%d `, full))
 
 	c.mem[full-1].SetRoom(1 << 40)
 	until(t, "the node leads its share again", func() bool { return node.raft.Health().Leaders >= 2 })
-	said.has(t, fmt.Sprintf(`level=INFO msg="the disk has room: leaderships are taken again" node=%d`, full))
+	said.has(t, fmt.Sprintf(`level=INFO msg="the disk has room again: the node accepts leaderships" node=%d`, full))
 	n := p.stop()
 	c.consume("t", n)
 	c.stop(full%3 + 1) // now the one that was full is needed
@@ -138,7 +141,8 @@ type producing struct {
 func (c *testCluster) producing(topic string, from int) *producing {
 	c.t.Helper()
 	p := &producing{c: c, quit: make(chan struct{}), ended: make(chan int, 1)}
-	cl := c.client(kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.MaxBufferedRecords(64), kgo.ProducerLinger(0))
+	cl := c.client(kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()),
+		kgo.MaxBufferedRecords(64), kgo.ProducerLinger(0))
 	ctx, pad := c.ctx(), bytes.Repeat([]byte("x"), 1000)
 	go func() {
 		n := from

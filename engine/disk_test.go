@@ -7,11 +7,12 @@ import (
 	"syscall"
 	"testing"
 
-	"dyno/wal/vfs"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/engine/internal/datadir"
+	"dyno/wal/vfs"
 )
 
 // Disk full: produce is refused with the code that says so, reads and the rest
@@ -41,7 +42,8 @@ func TestDiskFull(t *testing.T) {
 // On a disk without a byte of room a topic can be deleted, also after a restart
 // or a power cut; then what it held in the log is room for the others.
 func TestDiskFullDelete(t *testing.T) {
-	for name, end := range map[string]func(*testNode){"live": func(*testNode) {}, "restart": (*testNode).restart, "cut": func(b *testNode) { b.powerCut(3) },
+	for name, end := range map[string]func(*testNode){"live": func(*testNode) {}, "restart": (*testNode).restart,
+		"cut": func(b *testNode) { b.powerCut(3) },
 		"cut again and again": func(b *testNode) { // each time the log goes on somewhere
 			for seed := range uint64(4) {
 				b.powerCut(3 + seed)
@@ -126,8 +128,12 @@ func beNumber(b []byte) (n uint64) {
 func TestDiskFullForSegments(t *testing.T) {
 	t.Parallel()
 	var full atomic.Bool
-	b := newTestNode(t, func(c *Config) { smallLog(c); c.WAL.BudgetBytes = 1 << 30 }, faulty(func(c vfs.Call) vfs.Fault {
-		if full.Load() && path.Base(path.Dir(c.Name)) == walDir && strings.HasSuffix(c.Name, ".tmp") && c.Op != vfs.OpRemove {
+	b := newTestNode(t, func(c *Config) {
+		smallLog(c)
+		c.WAL.BudgetBytes = 1 << 30
+	}, faulty(func(c vfs.Call) vfs.Fault {
+		if full.Load() && path.Base(path.Dir(c.Name)) == datadir.WALDir && strings.HasSuffix(c.Name, ".tmp") &&
+			c.Op != vfs.OpRemove {
 			return vfs.Fault{Err: syscall.ENOSPC}
 		}
 		return vfs.Fault{}

@@ -1,74 +1,49 @@
-// Package engine assembles a broker: Open wires the shared log, the Raft
-// groups, the metadata, the hosted partitions, the Kafka front and the admin
-// server of one node; Close ends them in reverse.
+// Package engine assembles a broker. Open creates the parts of one node and connects them, and Close stops them in
+// reverse order. The package has no flags and no measuring code, and leaves all decisions to its parts:
 //
-// Consensus is in packages replica and multiraft, Kafka's log semantics are in partition, the wire
-// protocol is in kafka, and the cluster's state is in metadata. The local replicas are in
-// internal/hosting, and the offloader and retention are in internal/reclaim. This package has no
-// flags and no measuring code. It owns the data directory (format.go) and decides which replicas the
-// node opens (reconciler.go) and which consumer groups it coordinates (groups.go). Its control loops
-// decide in-sync replicas, leadership transfers, reassignments and fencing (isr.go), rebalancing
-// (balancer.go) and forced recovery (lost.go).
+//	internal/lifecycle    the phase of the node, and the goroutines of its loops
+//	internal/datadir      the data directory and meta.json
+//	internal/peers        the connections to the other nodes
+//	internal/metastore    the local replica of the metadata, and changes to the metadata
+//	internal/membership   joining, rejoining, forced recovery, and upgrades of the cluster level
+//	internal/controller   fencing and rebalancing
+//	internal/leadership   in-sync replicas, leadership transfers, reassignments, and the graceful stop
+//	internal/reconcile    opens and deletes the replicas that the metadata places on the node
+//	internal/backend      answers the Kafka server's requests about topics, configs and groups
+//	internal/adminhttp    the HTTP pages
 //
-// The caller's duties, in order: Format an empty directory once; Open it; watch
-// Failed; Close.
+// A package in this list imports only packages above it. The data path is in packages kafka, partition, replica,
+// multiraft, store and wal. The module's internal/hosting joins those parts into a replica, and its internal/reclaim
+// has the offloader and retention.
+//
+// The caller formats an empty directory once, calls Open, watches Node.Failed, and calls Node.Close.
 //
 // # Invariants
 //
-//   - Nothing is served before everything this node acknowledged alone is
-//     applied again.
-//   - What leaves the shared log is durable elsewhere first: in partition files
-//     up to a checkpoint, or in the metadata snapshot.
-//   - Each part is closed before what it uses; the log is closed last, with a
-//     clean end.
+//   - No client is served before the node has reapplied everything that it acknowledged as the only replica.
+//   - Data leaves the WAL only after it is durable elsewhere: in partition files up to a checkpoint, or in the metadata
+//     snapshot.
+//   - Each part is closed before the parts that it uses. The WAL is closed last, with a clean end.
 //
 // # Goroutines
 //
-// Each has an owner whose Close waits for it. Their number depends on workers, peers and
-// connections, and on no partitions but those that keep consumer groups. Those of the parts stand in the parts' docs; these
-// are the node's own:
+// Each goroutine has an owner whose Close waits for it. The number of goroutines depends on the workers, the peers and
+// the connections, and not on the partitions, except for the partitions that store consumer groups. Each part documents
+// its goroutines. This package starts five more: they run retention, watch the wall clock, trim the memory of an idle
+// node, fail the node when the WAL or Raft has failed, and log the progress of a start.
 //
-//	owner        runs                                                     every
-//	isr          in-sync replicas, fences, handovers, steps of moves      1 s, or 100 ms while moving
-//	offloadLoop  empties log segments near the budget                     100 ms to 1 s
-//	retention    moves log starts                                         30 s
-//	clockWatch   looks for wall clocks that jump                          1 s
-//	balancer     evens out the cluster                                    5 s
-//	seeker       asks why the metadata has no leader                      1 s
-//	reconciler   opens and deletes replicas                               change of the metadata
-//	groups       opens and closes coordinators of consumer groups         1 s, a new leadership
-//	adminServer  HTTP                                                     request
-//	portMux      accepts peers, tells their protocols apart               connection
-//	peers        gRPC between nodes                                       request
-//	Node         ends the node when log or consensus failed; during a     failure
-//	             start: reports progress, asks other nodes who it is
+// # Design
 //
-// # Why it is so
+// All partitions of a node share one WAL, so one fdatasync covers the writes of all partitions. At the same rate, 512
+// partitions need fewer syncs than 8 (20261220.03-partitions-part). The price is the offloader, which writes small
+// batches a second time. Large batches stay where the WAL wrote them, in shared segments.
 //
-// All partitions of a node share one log, so one fdatasync covers what all of them wrote
-// meanwhile: at one rate, 512 partitions need fewer syncs than 8
-// (20261220.03-partitions-part). The price is the offloader, which writes small batches a
-// second time. Large batches stay where the log wrote them, in shared segments.
+// A batch is one buffer from the socket to the disk, and one Raft entry. Joining small batches into larger entries
+// would need a copy and a second index. Small batches already share a proposal, an append and a sync.
 //
-// A batch is one buffer from the socket to the disk, and one Raft entry. Joining small
-// batches into larger entries would take a copy and a second index; they share a
-// proposal, an append and a sync as they are.
+// Short measurements on two shared cores showed no gain from any of these changes: a client linger of up to 1 ms,
+// GOMAXPROCS above the number of cores, shorter scheduler slices, delaying a commit index until the next message to the
+// same peer, delaying small proposals until the previous proposals are committed, and WAL frames above 4 MiB.
 //
-// The metadata says which nodes are to replicate a partition, the group's own log which
-// do. The membership is kept with the partition's checkpoint and travels with its
-// snapshot. In the metadata it would have to be right at every moment of every replica.
-//
-// Leaders publish themselves, in one record for all partitions of a round. Produce and
-// fetch go by the leader's own view, so no client waits for that commit. A node without
-// a replica hears of a new leader that much later.
-//
-// Nodes share one port for Raft's messages, gossip and gRPC: one address for each node,
-// and TLS in one place. Two ports would be simpler to proxy.
-//
-// These gain nothing on two shared cores, as far as short windows can show: a linger of
-// the client up to 1 ms, GOMAXPROCS above the number of cores, shorter slices of the
-// scheduler, holding a commit index back for the next message to the same peer, holding
-// small proposals back until the previous ones are committed, and WAL frames above 4 MiB.
-//
-// Read next: ARCHITECTURE.md for the way of a record, then node.go.
+// Read next: ARCHITECTURE.md for the path of a record, then start.go.
 package engine

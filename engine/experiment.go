@@ -3,21 +3,20 @@ package engine
 import (
 	"context"
 
+	"dyno/engine/internal/metastore"
 	"dyno/engine/metadata"
 	"dyno/engine/multiraft"
 	"dyno/engine/variants"
 	"dyno/wal"
 	"dyno/wal/vfs"
-
-	"github.com/prometheus/client_golang/prometheus"
 )
 
-// What Config.Experiment changes beyond a partition's Append: see package variants.
+// This file applies the parts of Config.Experiment that lie outside a partition's Append. See package variants.
 
-// raftLog is the log as the groups write to it.
+// raftLog returns the log that the Raft groups write to.
 func (n *Node) raftLog() multiraft.Log {
 	if !n.cfg.Experiment.Shipped() {
-		n.cfg.Log.Warn("this node is a variant for experiments, slow on purpose", "node", n.identity.NodeID, "variant", n.cfg.Experiment)
+		n.logger.Warn("this node runs a variant for an experiment and is slow on purpose", "variant", n.cfg.Experiment)
 	}
 	if n.cfg.Experiment.Sync != variants.SyncEach {
 		return n.log
@@ -27,15 +26,15 @@ func (n *Node) raftLog() multiraft.Log {
 	return eachLog{n.log, each}
 }
 
-// logDisk is the disk of the log.
-func (n *Node) logDisk() vfs.FS {
-	if wait := n.cfg.Experiment.SyncWait; wait > 0 {
-		return vfs.Slow(n.cfg.FS, wait)
+// logDisk returns the file system of the WAL.
+func logDisk(c *Config) vfs.FS {
+	if wait := c.Experiment.SyncWait; wait > 0 {
+		return vfs.Slow(c.FS, wait)
 	}
-	return n.cfg.FS
+	return c.FS
 }
 
-// eachLog is the log with one sync for each entry.
+// eachLog is a WAL that syncs each entry separately.
 type eachLog struct {
 	*wal.Log
 	each *variants.EachSync
@@ -44,22 +43,11 @@ type eachLog struct {
 // Submit implements multiraft.Log.
 func (l eachLog) Submit(a *wal.Append) error { return l.each.Submit(a) }
 
-// nested commits one entry through the metadata group, as the baseline broker does with every
-// high watermark. Allocating a producer id is the cheapest change, and ids are plentiful.
-func (n *Node) nested(ctx context.Context) error {
-	_, err := n.changeNoWait(ctx, &metadata.AllocateProducerIDs{Node: n.identity.NodeID, Count: 1})
-	return err
-}
-
-// collectVariant reports the counters of an experiment's configuration; nothing as shipped.
-func (c *collector) collectVariant(ch chan<- prometheus.Metric) {
-	if c.node.cfg.Experiment.Shipped() {
-		return
+// nestedCommit returns a function that commits one entry through the metadata group, as the baseline broker does for
+// every high watermark. It allocates a producer id, because that is the cheapest change and ids are plentiful.
+func nestedCommit(meta *metastore.Store) func(context.Context) error {
+	return func(ctx context.Context) error {
+		_, err := meta.ChangeNoWait(ctx, &metadata.AllocateProducerIDs{Node: meta.Node, Count: 1})
+		return err
 	}
-	s := c.node.variant.Stats()
-	count(ch, "dyno_experiment_requests_total", "Batches that went through the variant of an experiment.", s.Requests)
-	count(ch, "dyno_experiment_nested_commits_total", "Commits in the metadata group before an answer.", s.Nested)
-	count(ch, "dyno_experiment_lock_writes_total", "Times the variant's lock was taken for writing.", s.Writes)
-	count(ch, "dyno_experiment_gathered_total", "Gathered batches of requests by what ended them.", s.ByTime, "by", "time")
-	count(ch, "dyno_experiment_gathered_total", "Gathered batches of requests by what ended them.", s.ByNumber, "by", "number")
 }

@@ -10,12 +10,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"dyno/engine/ids"
 	"dyno/engine/transport/transporttest"
 	"dyno/engine/variants"
 	"dyno/wal/vfs"
-
-	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // TestSlowDisk: a variant's syncs of the log wait; as shipped the log uses the disk itself.
@@ -23,11 +23,11 @@ func TestSlowDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const wait = 5 * time.Millisecond
 		mem := vfs.NewMem(1)
-		if n := (&Node{cfg: Config{FS: mem}}); n.logDisk() != vfs.FS(mem) {
+		if logDisk(&Config{FS: mem}) != vfs.FS(mem) {
 			t.Error("as shipped something lies between the log and its disk")
 		}
-		n := &Node{cfg: Config{FS: mem, Experiment: variants.Config{OnlyToMeasure: true, SyncWait: wait}}}
-		f, err := n.logDisk().Create("/f")
+		cfg := &Config{FS: mem, Experiment: variants.Config{OnlyToMeasure: true, SyncWait: wait}}
+		f, err := logDisk(cfg).Create("/f")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -64,7 +64,8 @@ func (n *Node) counted() counted {
 }
 
 func (c counted) less(b counted) counted {
-	return counted{c.requests - b.requests, c.nested - b.nested, c.proposals - b.proposals, c.entries - b.entries, c.syncs - b.syncs, c.polls - b.polls}
+	return counted{c.requests - b.requests, c.nested - b.nested, c.proposals - b.proposals, c.entries - b.entries,
+		c.syncs - b.syncs, c.polls - b.polls}
 }
 
 // closedLoop lets clients write that many records each to one partition, one after the other.
@@ -103,14 +104,17 @@ func TestArmsDoTheWorkTheyStandFor(t *testing.T) {
 		"each":        {Batch: variants.BatchSingle, Sync: variants.SyncEach},
 		"polled":      {Batch: variants.BatchSingle, Sync: variants.SyncEach, Poll: variants.Poll10ms},
 		"nested":      {Batch: variants.BatchSingle, Sync: variants.SyncEach, Poll: variants.Poll10ms, Nested: true},
-		"baseline":    {Lock: variants.LockPartition, Batch: variants.BatchSingle, Sync: variants.SyncEach, Poll: variants.Poll10ms, Nested: true},
+		"baseline": {Lock: variants.LockPartition, Batch: variants.BatchSingle, Sync: variants.SyncEach,
+			Poll: variants.Poll10ms, Nested: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			variant.OnlyToMeasure = true
 			b := newTestNode(t, func(c *Config) { c.Experiment = variant })
 			b.topic("variant", 1)
 			before := b.node.counted()
-			closedLoop(t, "variant", clients, records, func() *kgo.Client { return b.client(kgo.DisableIdempotentWrite()) })
+			closedLoop(t, "variant", clients, records, func() *kgo.Client {
+				return b.client(kgo.DisableIdempotentWrite())
+			})
 			got := b.node.counted().less(before)
 			nested := uint64(0)
 			if variant.Nested {
@@ -133,11 +137,13 @@ func wants(t *testing.T, variant variants.Config, got counted, requests, nested 
 	t.Helper()
 	entries := requests + nested
 	through := requests
-	if variant.Lock == "" && !variant.Nested && variant.Batch != variants.BatchTimer && variant.Batch != variants.BatchWindow {
+	if variant.Lock == "" && !variant.Nested && variant.Batch != variants.BatchTimer &&
+		variant.Batch != variants.BatchWindow {
 		through = 0 // nothing of the path to the group is changed
 	}
 	if got.requests != through || got.nested != nested || got.entries != entries {
-		t.Errorf("%+v: want %d requests through the variant, %d nested commits, %d entries", got, through, nested, entries)
+		t.Errorf("%+v: want %d requests through the variant, %d nested commits, %d entries", got, through, nested,
+			entries)
 	}
 	if variant.Batch == variants.BatchSingle && got.proposals != entries {
 		t.Errorf("%d proposals for %d entries", got.proposals, entries)
@@ -150,7 +156,8 @@ func wants(t *testing.T, variant variants.Config, got counted, requests, nested 
 		t.Errorf("%d syncs for %d entries: each was to have its own", got.syncs, entries)
 	}
 	if variant.Lock == variants.LockExclusive && (got.syncs < requests || got.proposals != requests) {
-		t.Errorf("%d syncs and %d proposals for %d requests, one under way at a time", got.syncs, got.proposals, requests)
+		t.Errorf("%d syncs and %d proposals for %d requests, one under way at a time", got.syncs, got.proposals,
+			requests)
 	}
 	if (got.polls > 0) != (variant.Poll != "") {
 		t.Errorf("%d polls", got.polls)
@@ -173,7 +180,8 @@ func TestTheOriginOnThreeNodes(t *testing.T) {
 		before = append(before, n.counted())
 	}
 	closedLoop(t, "variant", clients, records, func() *kgo.Client { return c.client(kgo.DisableIdempotentWrite()) })
-	same, err := CompareReplicas(soon(t), &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}, c.nodes[0].AdminAddr(), "variant", nil)
+	same, err := CompareReplicas(soon(t), &http.Client{Transport: &http.Transport{DisableKeepAlives: true}},
+		c.nodes[0].AdminAddr(), "variant", nil)
 	if err != nil || len(same) != 1 || !same[0].Same || len(same[0].Replicas) != 3 {
 		t.Fatalf("replicas %+v: %v", same, err)
 	}
@@ -183,7 +191,8 @@ func TestTheOriginOnThreeNodes(t *testing.T) {
 		if got.syncs < 2*all {
 			t.Errorf("node %d: %d syncs for %d entries and as many nested commits", i+1, got.syncs, all)
 		}
-		sum.requests, sum.nested, sum.proposals, sum.entries = sum.requests+got.requests, sum.nested+got.nested, sum.proposals+got.proposals, sum.entries+got.entries
+		sum.requests, sum.nested, sum.proposals, sum.entries = sum.requests+got.requests, sum.nested+got.nested,
+			sum.proposals+got.proposals, sum.entries+got.entries
 	}
 	if sum.requests < all || sum.nested != all || sum.entries < 2*all || sum.proposals != sum.entries {
 		t.Errorf("%+v in all, for %d requests", sum, all)

@@ -6,15 +6,18 @@ import (
 	"errors"
 	"hash/crc32"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/adminhttp"
 	"dyno/engine/metadata"
 	"dyno/engine/partition"
 )
 
 // heldBackup is a backup in memory, of one partition.
 type heldBackup struct {
+	asked   atomic.Bool // Read was called
 	topic   ids.TopicID
 	batches [][]byte
 	from    ids.Offset // what it says of its begin
@@ -34,6 +37,7 @@ func (b *heldBackup) Range(topic ids.TopicID, _ ids.Partition) (from, to ids.Off
 }
 
 func (b *heldBackup) Read(ctx context.Context, _ ids.TopicID, _ ids.Partition, at ids.Offset) (out []byte, err error) {
+	b.asked.Store(true)
 	b.mu.Lock()
 	read := b.read
 	b.mu.Unlock()
@@ -83,8 +87,8 @@ func (c *testCluster) backUp(topic string) *heldBackup {
 	return b
 }
 
-// TestFromBackup: a new replica takes from a backup what that has, from the other nodes the rest, and is the same as they are, whatever
-// becomes of the backup.
+// TestFromBackup: a new replica takes from a backup what that has, from the other nodes the rest, and is the same as
+// they are, whatever becomes of the backup.
 func TestFromBackup(t *testing.T) {
 	t.Parallel()
 	broken := errors.New("the store is gone")
@@ -108,10 +112,16 @@ func TestFromBackup(t *testing.T) {
 		"of a log that was restored": {change: func(b *heldBackup) { // and has other records at the same offsets since
 			last := b.batches[len(b.batches)-1]
 			last[len(last)-2] ^= 1
-			binary.BigEndian.PutUint32(last[17:], crc32.Checksum(last[21:], castagnoli))
+			binary.BigEndian.PutUint32(last[17:], crc32.Checksum(last[21:], crc32.MakeTable(crc32.Castagnoli)))
 		}},
-		"the node starts anew":   {change: func(b *heldBackup) { b.read = hang }, all: true, begun: func(c *testCluster, b *heldBackup) { c.cut(4); b.mend(); c.start(4) }},
-		"the replica goes again": {change: func(b *heldBackup) { b.read = hang }, begun: func(c *testCluster, b *heldBackup) { c.moveTo("t", 1, 2, 3); c.moved("t", 0, 1, 2, 3); b.mend() }, all: true},
+		"the node starts anew": {change: func(b *heldBackup) { b.read = hang }, all: true,
+			begun: func(c *testCluster, b *heldBackup) { c.cut(4); b.mend(); c.start(4) }},
+		"the replica goes again": {change: func(b *heldBackup) { b.read = hang }, begun: func(c *testCluster,
+			b *heldBackup) {
+			c.moveTo("t", 1, 2, 3)
+			c.moved("t", 0, 1, 2, 3)
+			b.mend()
+		}, all: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -122,7 +132,9 @@ func TestFromBackup(t *testing.T) {
 
 func testFromBackup(t *testing.T, change func(*heldBackup), begun func(*testCluster, *heldBackup), all bool) {
 	c := newTestCluster(t, 3, byHand, smallLog)
-	until(t, "the new cluster has its level", func() bool { return c.nodes[0].meta.Image().Level() == metadata.LevelNewest })
+	until(t, "the new cluster has its level", func() bool {
+		return c.nodes[0].meta.Image().Level() == metadata.LevelNewest
+	})
 	c.topic("t", 1, 3)
 	fill := func(to ids.Offset) {
 		until(t, "the partition is filled", func() bool { // a leader that is replaced refuses batches
@@ -145,7 +157,7 @@ func testFromBackup(t *testing.T, change func(*heldBackup), begun func(*testClus
 	c.start(4)
 	c.moveTo("t", 4, 2, 3)
 	if begun != nil {
-		until(t, "the copy has begun", func() bool { return c.nodes[3].reconciler.copier.running.Load() > 0 })
+		until(t, "the copy has begun", b.asked.Load)
 		begun(c, b)
 		c.moveTo("t", 4, 2, 3)
 	}
@@ -160,7 +172,7 @@ func testFromBackup(t *testing.T, change func(*heldBackup), begun func(*testClus
 // content is what a node holds of partition 0.
 func (c *testCluster) content(topic string, id ids.NodeID) Checksum {
 	c.t.Helper()
-	sum, err := replicaChecksum(c.ctx(), c.hosted(id, topic), -1, -1)
+	sum, err := adminhttp.ReplicaChecksum(c.ctx(), c.hosted(id, topic), -1, -1)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -170,7 +182,7 @@ func (c *testCluster) content(topic string, id ids.NodeID) Checksum {
 // moveTo moves the replicas of a topic's first partition.
 func (c *testCluster) moveTo(topic string, nodes ...ids.NodeID) {
 	c.t.Helper()
-	if err := (backend{c.nodes[0]}).reassign(c.ctx(), topic, 0, nodes); err != nil {
+	if err := c.nodes[0].reassign(c.ctx(), topic, 0, nodes); err != nil {
 		c.t.Fatal(err)
 	}
 }

@@ -28,7 +28,7 @@ func quickGossip(c *Config) {
 
 // member is what a node believes of another.
 func (c *testCluster) member(at, of ids.NodeID) gossip.Member {
-	for _, m := range c.nodes[at-1].peers.gossip.Members() {
+	for _, m := range c.nodes[at-1].peers.Gossip.Members() {
 		if m.Node == of {
 			return m
 		}
@@ -114,8 +114,8 @@ func (c *testCluster) move(id ids.NodeID, meanwhile func()) {
 		c.t.Fatal("the node that moved was not found")
 	}
 	for _, n := range c.nodes {
-		if addr, ok := n.peerAddr(id); !ok || addr != cfg.RaftAddr {
-			c.t.Errorf("node %d looks for node %d at %s, %v", n.identity.NodeID, id, addr, ok)
+		if addr, ok := n.peers.Addr(id); !ok || addr != cfg.RaftAddr {
+			c.t.Errorf("node %d looks for node %d at %s, %v", n.ID(), id, addr, ok)
 		}
 		until(c.t, "the metadata knows the new addresses", func() bool {
 			b, ok := n.meta.Image().Broker(id)
@@ -182,13 +182,14 @@ func TestAddressBook(t *testing.T) {
 	here := c.cfg[1].RaftAddr
 	want := func(what, addr string) {
 		t.Helper()
-		if got, ok := n.peerAddr(2); !ok || got != addr {
+		if got, ok := n.peers.Addr(2); !ok || got != addr {
 			t.Errorf("%s: node 2 is at %s, %v; want %s", what, got, ok, addr)
 		}
 	}
 	want("all agree", here)
 	impostor := func(directory, peer string) *fakeNode {
-		g := c.fakeNode(gossip.Info{Cluster: "bed", Node: 2, Incarnation: uint64(time.Now().UnixNano()), Directory: directory, Peer: peer})
+		g := c.fakeNode(gossip.Info{Cluster: "bed", Node: 2, Incarnation: uint64(time.Now().UnixNano()),
+			Directory: directory, Peer: peer})
 		until(t, "the other node 2 is alive", func() bool { return c.member(1, 2).Peer == peer })
 		return g
 	}
@@ -199,12 +200,14 @@ func TestAddressBook(t *testing.T) {
 	other = impostor(n.metaDirectory(t, 2), there)
 	want("a later life of the same directory", there)
 	other.crash()
-	until(t, "it is gone again", func() bool { addr, _ := n.peerAddr(2); return addr == here })
+	until(t, "it is gone again", func() bool { addr, _ := n.peers.Addr(2); return addr == here })
 
 	c.stop(2)
-	until(t, "node 2 has left", func() bool { return c.member(1, 2).State == gossip.Left || c.member(1, 2).State == gossip.Dead })
+	until(t, "node 2 has left", func() bool {
+		return c.member(1, 2).State == gossip.Left || c.member(1, 2).State == gossip.Dead
+	})
 	want("nobody gossips as node 2", here)
-	if addr, ok := n.peerAddr(9); ok {
+	if addr, ok := n.peers.Addr(9); ok {
 		t.Errorf("a node that nobody knows is at %s", addr)
 	}
 }
@@ -236,14 +239,15 @@ func TestGossipShown(t *testing.T) {
 	})
 	c.topic("t", 4, 3)
 	c.produce("t", 0, 100)
-	meter := loadMeter{node: c.nodes[0]}
-	meter.load()
+	load := c.nodes[0].pages.LoadMeter()
+	load()
 	until(t, "node 1 leads and gets records", func() bool { // none, while others still lead in its place
 		c.produce("t", 100, 400)
-		l := meter.load()
+		l := load()
 		return l.Replicas == 4 && l.Leaders > 0 && l.InBytes > 0 && l.DiskFree > 0
 	})
-	fourth := c.fakeNode(gossip.Info{Cluster: "bed", Node: 4, Incarnation: 1, Directory: "d", Peer: transporttest.FreeAddr(t)})
+	fourth := c.fakeNode(gossip.Info{Cluster: "bed", Node: 4, Incarnation: 1, Directory: "d",
+		Peer: transporttest.FreeAddr(t)})
 	for id := ids.NodeID(2); id <= 4; id++ {
 		until(t, "all are alive to node 1", func() bool { return c.member(1, id).State == gossip.Alive })
 	}
@@ -253,7 +257,8 @@ func TestGossipShown(t *testing.T) {
 	if err := json.Unmarshal([]byte(c.page(1, "/cluster")), &s); err != nil {
 		t.Fatal(err)
 	}
-	if len(s.Gossip) != 4 || s.Gossip[3].State != gossip.Dead || s.Gossip[3].Since.IsZero() || s.Gossip[1].Kafka != c.cfg[1].KafkaAddr ||
+	if len(s.Gossip) != 4 || s.Gossip[3].State != gossip.Dead || s.Gossip[3].Since.IsZero() ||
+		s.Gossip[1].Kafka != c.cfg[1].KafkaAddr ||
 		s.Gossip[1].Rack != "r1" || s.Gossip[1].Peer != c.cfg[1].RaftAddr {
 		t.Errorf("gossip %+v", s.Gossip)
 	}
@@ -262,19 +267,22 @@ func TestGossipShown(t *testing.T) {
 	}
 	until(t, "the metrics tell of it", func() bool {
 		page := c.page(1, "/metrics")
-		return strings.Contains(page, `dyno_gossip_members{state="alive"} 3`+"\n") && strings.Contains(page, `dyno_gossip_members{state="dead"} 1`+"\n")
+		return strings.Contains(page, `dyno_gossip_members{state="alive"} 3`+"\n") &&
+			strings.Contains(page, `dyno_gossip_members{state="dead"} 1`+"\n")
 	})
 	until(t, "events told of it", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
-		return len(saw) >= 3 && slices.Equal(saw[len(saw)-3:], []string{"alive", "suspect", "dead"}) // a slow machine suspects more
+		// a slow machine suspects more
+		return len(saw) >= 3 && slices.Equal(saw[len(saw)-3:], []string{"alive", "suspect", "dead"})
 	})
 }
 
 func (c *testCluster) page(id ids.NodeID, path string) string {
 	c.t.Helper()
 	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(&http.Request{
-		Method: http.MethodGet, Header: http.Header{}, URL: &url.URL{Scheme: "http", Host: c.nodes[id-1].AdminAddr(), Path: path},
+		Method: http.MethodGet, Header: http.Header{},
+		URL: &url.URL{Scheme: "http", Host: c.nodes[id-1].AdminAddr(), Path: path},
 	})
 	if err != nil {
 		c.t.Fatal(err)
@@ -303,11 +311,11 @@ func TestGossipHint(t *testing.T) {
 		})
 	})
 	hint := func(n *Node, state gossip.State) {
-		n.memberChanged(gossip.Member{Info: gossip.Info{Node: n.controller()}, State: state})
+		n.peers.MemberChanged(gossip.Member{Info: gossip.Info{Node: n.meta.Controller()}, State: state})
 	}
 	follower := func() *Node {
-		until(t, "there is a leader", func() bool { return c.nodes[0].controller() != 0 })
-		return c.nodes[c.nodes[0].controller()%3]
+		until(t, "there is a leader", func() bool { return c.nodes[0].meta.Controller() != 0 })
+		return c.nodes[c.nodes[0].meta.Controller()%3]
 	}
 	// A heartbeat of the leader that comes in the same moment undoes the hint unseen.
 	told := func(state gossip.State, tries int) bool {
@@ -319,7 +327,7 @@ func TestGossipHint(t *testing.T) {
 			hint(n, state)
 			select {
 			case at := <-forgot:
-				if at == n.identity.NodeID {
+				if at == n.ID() {
 					return true
 				}
 			case <-time.After(100 * time.Millisecond):
@@ -334,7 +342,7 @@ func TestGossipHint(t *testing.T) {
 		t.Error("a node that is dead was not forgotten")
 	}
 	for _, n := range c.nodes {
-		until(t, "the leader is known again", func() bool { return n.controller() != 0 })
+		until(t, "the leader is known again", func() bool { return n.meta.Controller() != 0 })
 		for _, b := range n.ClusterStatus().Brokers {
 			if b.State != "serving" {
 				t.Errorf("node %d is %s: gossip fenced it", b.Node, b.State)
@@ -353,7 +361,7 @@ func TestGossipForeign(t *testing.T) {
 	}
 	g, err := gossip.Start(gossip.Config{
 		Self:     gossip.Info{Cluster: "other", Node: 7, Incarnation: 1, Peer: l.Addr().String()},
-		Listener: l, Dial: c.nodes[0].dialPeer, Log: c.cfg[0].Log,
+		Listener: l, Dial: c.nodes[0].peers.Dial, Log: c.cfg[0].Log,
 		Seeds: func() []gossip.Seed { return []gossip.Seed{{Node: 1, Peer: c.cfg[0].RaftAddr}} },
 	})
 	if err != nil {
@@ -387,10 +395,12 @@ func TestGossipTLS(t *testing.T) {
 			})
 			for _, at := range c.all() {
 				for _, of := range c.all() {
-					until(t, "all are alive to each other", func() bool { return c.member(at, of).State == gossip.Alive })
+					until(t, "all are alive to each other", func() bool {
+						return c.member(at, of).State == gossip.Alive
+					})
 				}
 			}
-			packets := func() uint64 { return c.nodes[0].peers.gossip.Stats().PacketsIn }
+			packets := func() uint64 { return c.nodes[0].peers.Gossip.Stats().PacketsIn }
 			before := packets()
 			until(t, "they go on gossiping", func() bool { return packets() > before+4 })
 			c.stop(c.all()...)

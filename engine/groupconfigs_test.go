@@ -46,7 +46,10 @@ func alterGroup(cl *kgo.Client, group, key, value string, validate bool) error {
 // TestGroupConfigs: a group by the consumer protocol obeys its own configs, others those of the
 // broker, and a tool sees which is which.
 func TestGroupConfigs(t *testing.T) {
-	b := newTestNode(t, func(c *Config) { c.Broker = map[string]string{"group.consumer.heartbeat.interval.ms": "4000"} })
+	t.Parallel()
+	b := newTestNode(t, func(c *Config) {
+		c.Broker = map[string]string{"group.consumer.heartbeat.interval.ms": "4000"}
+	})
 	b.topic("t", 1)
 	cl := b.client()
 	const session, heartbeat = "consumer.session.timeout.ms", "consumer.heartbeat.interval.ms"
@@ -65,7 +68,8 @@ func TestGroupConfigs(t *testing.T) {
 	joined := map[string]*kmsg.ConsumerGroupHeartbeatResponse{}
 	for _, group := range []string{"own", "other"} {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-		req.Group, req.MemberID, req.RebalanceTimeoutMillis, req.SubscribedTopicNames = group, "m", 60_000, []string{"t"}
+		req.Group, req.MemberID, req.RebalanceTimeoutMillis, req.SubscribedTopicNames = group, "m", 60_000,
+			[]string{"t"}
 		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		until(t, "the group has a coordinator", func() bool {
 			resp, err := req.RequestWith(soon(t), cl)
@@ -73,7 +77,8 @@ func TestGroupConfigs(t *testing.T) {
 			return err == nil && resp.ErrorCode == 0
 		})
 	}
-	if own, other := joined["own"].HeartbeatIntervalMillis, joined["other"].HeartbeatIntervalMillis; own != 200 || other != 4000 {
+	if own, other := joined["own"].HeartbeatIntervalMillis,
+		joined["other"].HeartbeatIntervalMillis; own != 200 || other != 4000 {
 		t.Errorf("heartbeats every %d and %d ms, want 200 and 4000", own, other)
 	}
 	adm := b.admin()
@@ -104,7 +109,8 @@ func TestGroupConfigs(t *testing.T) {
 	for _, c := range ask[*kmsg.DescribeConfigsResponse](b, cl, req).Resources[0].Configs {
 		got = append(got, fmt.Sprintf("%s=%s %s %d", c.Name, *c.Value, c.Source, len(c.ConfigSynonyms)))
 	}
-	if want := []string{heartbeat + "=200 GROUP_CONFIG 3", session + "=45000 DEFAULT_CONFIG 1"}; !slices.Equal(got, want) {
+	if want := []string{heartbeat + "=200 GROUP_CONFIG 3", session + "=45000 DEFAULT_CONFIG 1"}; !slices.Equal(got,
+		want) {
 		t.Errorf("shown as %q, want %q", got, want)
 	}
 }
@@ -114,11 +120,13 @@ func TestGroupConfigs(t *testing.T) {
 func TestHeartbeatsFitTheSession(t *testing.T) {
 	n := newTestNode(t).node
 	const short = "2000" // below the broker's interval of 5 s; the node that was asked had another
-	if _, err := n.change(soon(t), &metadata.SetGroupConfigs{Group: "g", Set: map[string]string{"consumer.session.timeout.ms": short}}); err != nil {
+	if _, err := n.meta.Change(soon(t), &metadata.SetGroupConfigs{Group: "g",
+		Set: map[string]string{"consumer.session.timeout.ms": short}}); err != nil {
 		t.Fatal(err)
 	}
 	var set coordinator.Settings
-	if n.ownSettings("g", &set); set.HeartbeatInterval >= set.ConsumerSession || set.ConsumerSession != 2*time.Second {
+	if n.groups.ApplyGroupConfigs("g", &set); set.HeartbeatInterval >= set.ConsumerSession ||
+		set.ConsumerSession != 2*time.Second {
 		t.Errorf("a heartbeat every %v, a session of %v", set.HeartbeatInterval, set.ConsumerSession)
 	}
 }

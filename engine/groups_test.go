@@ -39,14 +39,18 @@ func (w *worker) run(c *testCluster) {
 // TestGroupsOutliveTheirCoordinator: the power of the node that coordinates a group is cut while two
 // members read. Every record is handled, and no committed offset goes back.
 func TestGroupsOutliveTheirCoordinator(t *testing.T) {
-	c := newTestCluster(t, 3, func(cfg *Config) { cfg.Broker = map[string]string{"group.initial.rebalance.delay.ms": "100"} })
+	t.Parallel()
+	c := newTestCluster(t, 3, func(cfg *Config) {
+		cfg.Broker = map[string]string{"group.initial.rebalance.delay.ms": "100"}
+	})
 	c.topic("t", 4, 3)
 	var mu sync.Mutex
 	var work sync.WaitGroup
 	handled := map[string]int{}
 	var members []*worker
 	for range 2 {
-		w := &worker{c.client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		w := &worker{c.client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"),
+			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 			kgo.DisableAutoCommit(), kgo.HeartbeatInterval(100*time.Millisecond)), &mu, handled}
 		members = append(members, w)
 		work.Go(func() { w.run(c) })
@@ -62,7 +66,8 @@ func TestGroupsOutliveTheirCoordinator(t *testing.T) {
 	var last kadm.OffsetResponses
 	write := func(from, to int) {
 		for i := from; i < to; i++ {
-			if err := p.ProduceSync(c.ctx(), &kgo.Record{Topic: "t", Value: []byte(strconv.Itoa(i))}).FirstErr(); err != nil {
+			if err := p.ProduceSync(c.ctx(),
+				&kgo.Record{Topic: "t", Value: []byte(strconv.Itoa(i))}).FirstErr(); err != nil {
 				t.Fatal(err)
 			}
 			if i%20 == 0 {
@@ -97,6 +102,7 @@ func TestGroupsOutliveTheirCoordinator(t *testing.T) {
 // TestCoordinatorIsWaitedFor: who asks first makes the topic, whose partitions have no leaders yet,
 // and is not sent away for it within a second.
 func TestCoordinatorIsWaitedFor(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	req := kmsg.NewPtrFindCoordinatorRequest()
 	req.CoordinatorKeys = []string{"g"}
@@ -105,7 +111,8 @@ func TestCoordinatorIsWaitedFor(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if found := resp.(*kmsg.FindCoordinatorResponse).Coordinators[0]; found.ErrorCode != 0 && time.Since(asked) < time.Second {
+	if found := resp.(*kmsg.FindCoordinatorResponse).Coordinators[0]; found.ErrorCode != 0 &&
+		time.Since(asked) < time.Second {
 		t.Error(kerr.ErrorForCode(found.ErrorCode))
 	}
 }
@@ -115,7 +122,8 @@ func TestCoordinatorIsWaitedFor(t *testing.T) {
 func TestOnlyCoordinatorsWriteToTheirTopic(t *testing.T) {
 	b := newTestNode(t)
 	adm := kadm.NewClient(b.client())
-	if err := adm.CommitAllOffsets(t.Context(), "g", kadm.OffsetsFromRecords(kgo.Record{Topic: "t"})); !errors.Is(err, kerr.UnknownTopicOrPartition) {
+	if err := adm.CommitAllOffsets(t.Context(), "g", kadm.OffsetsFromRecords(kgo.Record{Topic: "t"})); !errors.Is(err,
+		kerr.UnknownTopicOrPartition) {
 		t.Errorf("an offset of a topic that there is not: %v", err)
 	}
 	if c := adm.FindGroupCoordinators(t.Context(), "g")["g"]; c.Err != nil || c.NodeID != 1 {
@@ -179,7 +187,8 @@ func TestOffsetsOfATopicMadeAgain(t *testing.T) {
 		return o.At
 	}
 	b.topic("t", 1)
-	if err := adm.CommitAllOffsets(t.Context(), "g", kadm.OffsetsFromRecords(kgo.Record{Topic: "t", Offset: 4})); err != nil {
+	if err := adm.CommitAllOffsets(t.Context(), "g",
+		kadm.OffsetsFromRecords(kgo.Record{Topic: "t", Offset: 4})); err != nil {
 		t.Fatal(err)
 	}
 	if at := committed(); at != 5 {

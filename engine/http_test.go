@@ -80,6 +80,7 @@ func (b *testNode) metrics() map[string]float64 {
 }
 
 func TestHTTPMetrics(t *testing.T) {
+	t.Parallel()
 	b := newTestNode(t)
 	b.topic("m", 3)
 	before := b.metrics()
@@ -88,14 +89,17 @@ func TestHTTPMetrics(t *testing.T) {
 	_ = b.rawProduce(b.client(byName()), "m", 77, testBatch(1, 10)) // an error to count
 	after := b.metrics()
 	for _, name := range []string{
-		"dyno_kafka_batches_total", "dyno_raft_proposed_entries_total", "dyno_wal_fdatasyncs_total", "dyno_wal_records_total",
-		`dyno_kafka_requests_total{api="Produce"}`, `dyno_kafka_errors_total{code="3"}`, "dyno_kafka_received_bytes_total", "dyno_wal_written_bytes_total",
+		"dyno_kafka_batches_total", "dyno_raft_proposed_entries_total", "dyno_wal_fdatasyncs_total",
+		"dyno_wal_records_total",
+		`dyno_kafka_requests_total{api="Produce"}`, `dyno_kafka_errors_total{code="3"}`,
+		"dyno_kafka_received_bytes_total", "dyno_wal_written_bytes_total",
 	} {
 		if after[name] <= before[name] {
 			t.Errorf("%s went from %v to %v", name, before[name], after[name])
 		}
 	}
-	if after["dyno_partitions"] != 3 || after[`dyno_raft_groups{role="leader"}`] != 4 || after["dyno_wal_streams"] != 4 {
+	if after["dyno_partitions"] != 3 || after[`dyno_raft_groups{role="leader"}`] != 4 ||
+		after["dyno_wal_streams"] != 4 {
 		t.Errorf("partitions %v, leaders %v, streams %v; want 3, 4, 4",
 			after["dyno_partitions"], after[`dyno_raft_groups{role="leader"}`], after["dyno_wal_streams"])
 	}
@@ -103,7 +107,7 @@ func TestHTTPMetrics(t *testing.T) {
 		t.Errorf("%v batches for two", got)
 	}
 	reg := prometheus.NewPedanticRegistry()
-	reg.MustRegister(&collector{node: b.node})
+	reg.MustRegister(b.node.pages.Collector())
 	families, err := reg.Gather()
 	if err != nil {
 		t.Error(err)
@@ -162,7 +166,8 @@ func TestHTTPStatus(t *testing.T) {
 			t.Fatal(err)
 		}
 		_ = resp.Body.Close()
-		if node, cluster := resp.Header.Get(HeaderNode), resp.Header.Get(HeaderCluster); node != "1" || cluster != "bed" {
+		if node, cluster := resp.Header.Get(HeaderNode),
+			resp.Header.Get(HeaderCluster); node != "1" || cluster != "bed" {
 			t.Errorf("%s is of node %q of cluster %q", page, node, cluster)
 		}
 	}
@@ -193,7 +198,8 @@ func TestHTTPProfiles(t *testing.T) {
 	b := newTestNode(t)
 	for page, want := range map[string]string{
 		"/debug/pprof/": "goroutine", "/debug/pprof/goroutine?debug=1": "multiraft", "/debug/pprof/heap": "\x1f\x8b",
-		"/debug/pprof/profile?seconds=1": "\x1f\x8b", "/debug/fgprof?seconds=1": "\x1f\x8b", "/debug/pprof/mutex": "\x1f\x8b", "/debug/pprof/block": "\x1f\x8b",
+		"/debug/pprof/profile?seconds=1": "\x1f\x8b", "/debug/fgprof?seconds=1": "\x1f\x8b",
+		"/debug/pprof/mutex": "\x1f\x8b", "/debug/pprof/block": "\x1f\x8b",
 	} {
 		t.Run(strings.Trim(strings.NewReplacer("/", "_", "?", "_").Replace(page), "_"), func(t *testing.T) {
 			t.Parallel()
@@ -252,7 +258,8 @@ func TestHTTPDuringStart(t *testing.T) {
 				}
 				body, err := io.ReadAll(resp.Body)
 				_ = resp.Body.Close()
-				starting := resp.StatusCode == http.StatusServiceUnavailable && strings.Contains(string(body), ErrNotReady.Error())
+				starting := resp.StatusCode == http.StatusServiceUnavailable &&
+					strings.Contains(string(body), ErrNotReady.Error())
 				if !starting && resp.StatusCode != http.StatusOK || err == nil && len(body) == 0 {
 					t.Errorf("%s: %d %q", page, resp.StatusCode, body)
 				}
@@ -265,23 +272,4 @@ func TestHTTPDuringStart(t *testing.T) {
 	}
 	close(stop)
 	wg.Wait()
-}
-
-// gone is a client that went away before the answer.
-type gone struct{ codes []int }
-
-func (*gone) Header() http.Header          { return http.Header{} }
-func (*gone) Write([]byte) (int, error)    { return 0, net.ErrClosed }
-func (g *gone) WriteHeader(statusCode int) { g.codes = append(g.codes, statusCode) }
-
-// TestClientGone: a status after a body that could not be sent is one too many, and
-// net/http says so in the log.
-func TestClientGone(t *testing.T) {
-	a := &adminServer{node: newTestNode(t).node}
-	for name, page := range map[string]http.HandlerFunc{"/status": a.status, "/cluster": a.cluster} {
-		var w gone
-		if page(&w, nil); len(w.codes) > 0 {
-			t.Errorf("%s: status %v after the body", name, w.codes)
-		}
-	}
 }

@@ -9,15 +9,15 @@ import (
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/engine/internal/peers"
 	"dyno/engine/kafka"
 	"dyno/engine/metadata"
-	"dyno/engine/placement"
 	"dyno/engine/transport/transporttest"
 )
 
 // misrouted is a network in which one address leads to another.
 type misrouted struct {
-	system
+	peers.SystemNetwork
 	from, to string
 }
 
@@ -25,7 +25,7 @@ func (m misrouted) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	if addr == m.from {
 		addr = m.to
 	}
-	return m.system.Dial(ctx, addr)
+	return m.SystemNetwork.Dial(ctx, addr)
 }
 
 // TestAddressOfAnotherNode: who answers at a node's address does not speak for it. Two addresses of one
@@ -37,10 +37,10 @@ func TestAddressOfAnotherNode(t *testing.T) {
 		cfg.Peers = append(cfg.Peers[:2:2], Peer{Node: 3, Raft: third})
 		cfg.Network = misrouted{from: third, to: cfg.Peers[1].Raft}
 	})
-	if _, err := c.nodes[0].greet(c.ctx(), 2); err != nil {
+	if _, err := c.nodes[0].members.Hello(c.ctx(), 2); err != nil {
 		t.Error(err)
 	}
-	if w, err := c.nodes[0].greet(c.ctx(), 3); err == nil || !strings.Contains(err.Error(), "node 2 answers") {
+	if w, err := c.nodes[0].members.Hello(c.ctx(), 3); err == nil || !strings.Contains(err.Error(), "node 2 answers") {
 		t.Errorf("node 3 says %+v: %v", w, err)
 	}
 }
@@ -67,8 +67,9 @@ func TestLastOfASite(t *testing.T) {
 	racks := []string{"a/1", "a/2", "b/1", "a/3"}
 	c := newTestCluster(t, 4, byHand, func(cfg *Config) { cfg.Rack, racks = racks[0], racks[1:] })
 	c.levelled()
-	if _, err := c.nodes[0].change(c.ctx(), &metadata.CreateTopic{
-		Name: "t", ID: ids.TopicID{1}, Partitions: [][]ids.NodeID{{1, 2, 3}}, Configs: map[string]string{metadata.MinSitesKey: "2"},
+	if _, err := c.nodes[0].meta.Change(c.ctx(), &metadata.CreateTopic{
+		Name: "t", ID: ids.TopicID{1}, Partitions: [][]ids.NodeID{{1, 2, 3}},
+		Configs: map[string]string{metadata.MinSitesKey: "2"},
 	}); err != nil {
 		t.Fatal(err)
 	}
@@ -76,7 +77,8 @@ func TestLastOfASite(t *testing.T) {
 	if !errors.Is(err, ErrRebalance) || !strings.Contains(err.Error(), metadata.MinSitesKey) {
 		t.Errorf("its second site is emptied: %v", err)
 	}
-	if _, err := c.plan(c.nodes[0], admin.Rebalance{DryRun: true, Join: []ids.NodeID{4}}); !errors.Is(err, ErrRebalance) {
+	if _, err := c.plan(c.nodes[0], admin.Rebalance{DryRun: true, Join: []ids.NodeID{4}}); !errors.Is(err,
+		ErrRebalance) {
 		t.Errorf("a plan for a node that joins under an id in use: %v", err)
 	}
 }
@@ -84,20 +86,6 @@ func TestLastOfASite(t *testing.T) {
 // TestLastOfARack: the last node of a rack or a site is emptied only by who says that fewer will do.
 func TestLastOfARack(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct {
-		racks   string // of nodes 1 to 4; the first three hold a partition, and 3 is emptied
-		refused bool
-	}{{"a b c a", true}, {"x/a x/b y/c x/d", true}, {"a b c c", false}, {"a b c d", false}, {"a b b a", false}, {"   ", false}} {
-		d := &draft{parts: []placement.Partition{{Nodes: []ids.NodeID{1, 2, 3}}}}
-		d.names = append(d.names, partitionName{topic: &metadata.Topic{Name: "t"}})
-		for i, rack := range strings.Split(c.racks, " ") {
-			d.view.Nodes = append(d.view.Nodes, placement.Node{ID: ids.NodeID(i + 1), Rack: rack})
-		}
-		if err := d.keepRacks([]placement.Move{{Nodes: []ids.NodeID{1, 2, 4}}}, []ids.NodeID{3}); (err != nil) != c.refused {
-			t.Errorf("racks %q: %v", c.racks, err)
-		}
-	}
-
 	racks := []string{"a", "b", "a"}
 	c := newTestCluster(t, 3, byHand, func(cfg *Config) { cfg.Rack, racks = racks[0], racks[1:] })
 	c.levelled()
@@ -125,12 +113,14 @@ func TestTopicOnAwaitedNode(t *testing.T) {
 	if err := c.nodes[0].AddNode(c.ctx(), id); err != nil {
 		t.Fatal(err)
 	}
-	made := backend{c.nodes[0]}.CreateTopics(c.ctx(), []kafka.NewTopic{{Name: "t", Assignment: [][]ids.NodeID{{1, id}}}}, false)
+	made := c.nodes[0].backend.CreateTopics(c.ctx(), []kafka.NewTopic{{Name: "t", Assignment: [][]ids.NodeID{{1, id}}}},
+		false)
 	if !errors.Is(made[0].Err, kafka.ErrInvalidReplicas) {
 		t.Errorf("a topic on a node that has not started: %v", made[0].Err)
 	}
 	c.place("t", 1, 2)
-	if p, err := c.plan(c.nodes[0], admin.Rebalance{DryRun: true, Empty: []ids.NodeID{2}, Join: []ids.NodeID{id}}); err != nil || p.Replicas != 1 {
+	if p, err := c.plan(c.nodes[0],
+		admin.Rebalance{DryRun: true, Empty: []ids.NodeID{2}, Join: []ids.NodeID{id}}); err != nil || p.Replicas != 1 {
 		t.Errorf("the plan for when it has: %+v, %v", p, err)
 	}
 }
@@ -144,10 +134,11 @@ func TestRemoveDeadTarget(t *testing.T) {
 	c.stop(4)
 	c.moveTo("t", 1, 2, 4)
 	c.fence(4)
-	if _, err := c.plan(c.nodes[0], admin.Rebalance{Empty: []ids.NodeID{4}, DryRun: true}); !errors.Is(err, ErrRebalance) {
+	if _, err := c.plan(c.nodes[0], admin.Rebalance{Empty: []ids.NodeID{4}, DryRun: true}); !errors.Is(err,
+		ErrRebalance) {
 		t.Errorf("a plan while replicas move: %v", err)
 	}
-	if _, err := c.nodes[0].metaGroup.ReadIndex(c.ctx()); err != nil {
+	if _, err := c.nodes[0].meta.Group.ReadIndex(c.ctx()); err != nil {
 		t.Fatal(err)
 	}
 	if topic, _ := c.nodes[0].meta.Image().Topic("t"); len(topic.Partitions[0].Adding) == 0 {

@@ -9,12 +9,13 @@ import (
 	"testing"
 	"time"
 
-	"dyno/engine/ids"
-	"dyno/engine/partition"
-	"dyno/engine/replica"
-
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"dyno/engine/ids"
+	"dyno/engine/internal/leadership"
+	"dyno/engine/partition"
+	"dyno/engine/replica"
 )
 
 // TestClusterLag stops a follower, writes more than one in sync may lack, deletes
@@ -38,48 +39,49 @@ func TestClusterLag(t *testing.T) {
 	metric := func(name string) float64 {
 		return (&testNode{t: t, node: c.nodes[leader-1]}).metrics()[strings.ReplaceAll(name, "GONE", fmt.Sprint(gone))]
 	}
-	until(t, "the leader has looked", func() bool { _, ok := c.lagOf(leader, gone); return ok })
-	if metric(`dyno_replica_lag_entries_max{peer="GONE"}`) > 100 || metric(`dyno_replicas_out_of_sync{peer="GONE",reason="lag"}`) != 0 {
+	until(t, "the leader has looked", func() bool {
+		last := c.nodes[leader-1].leadership.Lags.Last.Load()
+		return last != nil && last.Nodes[gone] != nil
+	})
+	if metric(`dyno_replica_lag_entries_max{peer="GONE"}`) > 100 ||
+		metric(`dyno_replicas_out_of_sync{peer="GONE",reason="lag"}`) != 0 {
 		t.Error("a replica lags from the start")
 	}
 	c.stop(gone)
-	c.batches("t", leader, isrLag+500)
+	c.batches("t", leader, leadership.ISRLagMax+500)
 	until(t, "the leader drops the follower", func() bool {
-		return metric(`dyno_replicas_out_of_sync{peer="GONE",reason="lag"}`)+metric(`dyno_replicas_out_of_sync{peer="GONE",reason="silence"}`) == 1
+		return metric(`dyno_replicas_out_of_sync{peer="GONE",reason="lag"}`)+
+			metric(`dyno_replicas_out_of_sync{peer="GONE",reason="silence"}`) == 1
 	})
 	if metric(`dyno_replicas_out_of_sync{peer="GONE",reason="silence"}`) == 1 {
 		t.Skip("the machine took ten seconds for so many batches, and silence told first")
 	}
-	if lag := metric(`dyno_replica_lag_entries_max{peer="GONE"}`); lag <= isrLag || metric(`dyno_isr_shrinks_total{reason="lag"}`) != 1 {
+	if lag := metric(`dyno_replica_lag_entries_max{peer="GONE"}`); lag <= leadership.ISRLagMax ||
+		metric(`dyno_isr_shrinks_total{reason="lag"}`) != 1 {
 		t.Errorf("lag %v, %v fell out of sync for it", lag, metric(`dyno_isr_shrinks_total{reason="lag"}`))
 	}
-	said.has(t, fmt.Sprintf(`level=WARN msg="replicas fell out of sync" node=%d peer=%d reason=lag partitions=1 one=t-0 lag_entries_max=1`, leader, gone))
+	said.has(t, fmt.Sprintf(`level=WARN msg="replicas fell out of sync" node=%d peer=%d reason=lag `+
+		`partitions=1 one=t-0 lag_entries_max=1`, leader, gone))
 	until(t, "the metadata knows", func() bool { return !c.inSync("t", gone) })
 
 	c.deleteAll("t", leader, (gone)%3+1)
 	c.start(gone)
 	until(t, "the follower is in sync again", func() bool {
-		return metric(`dyno_isr_expands_total`) == 1 && metric(`dyno_replicas_out_of_sync{peer="GONE",reason="lag"}`) == 0
+		return metric(`dyno_isr_expands_total`) == 1 &&
+			metric(`dyno_replicas_out_of_sync{peer="GONE",reason="lag"}`) == 0
 	})
-	if metric(`dyno_raft_snapshots_sent_total`) < 1 || metric(`dyno_replica_lag_entries_max{peer="GONE"}`) > isrBack {
+	if metric(`dyno_raft_snapshots_sent_total`) < 1 ||
+		metric(`dyno_replica_lag_entries_max{peer="GONE"}`) > leadership.CaughtUpLag {
 		t.Error("no snapshot was sent, or it lags still")
 	}
-	said.has(t, fmt.Sprintf(`level=INFO msg="a replica lacks what is deleted here, and is sent a snapshot" node=%d group=`, leader))
-	said.has(t, fmt.Sprintf(`level=INFO msg="replicas are in sync again" node=%d peer=%d partitions=1 one=t-0`, leader, gone))
+	said.has(t, fmt.Sprintf(`level=INFO msg="sent a snapshot to a replica that needs deleted entries" node=%d group=`,
+		leader))
+	said.has(t, fmt.Sprintf(`level=INFO msg="replicas are in sync again" node=%d peer=%d partitions=1 one=t-0`, leader,
+		gone))
 	until(t, "the metadata knows", func() bool { return c.inSync("t", gone) })
 	if want, got := c.sum("t", leader), c.sum("t", gone); want != got {
 		t.Errorf("node %d: %s, node %d: %s", leader, want, gone, got)
 	}
-}
-
-// lagOf is what a leader knows of the replicas on a node.
-func (c *testCluster) lagOf(leader, peer ids.NodeID) (*lagOf, bool) {
-	last := c.nodes[leader-1].isr.lags.last.Load()
-	if last == nil {
-		return nil, false
-	}
-	of, ok := (*last)[peer]
-	return of, ok
 }
 
 // inSync says whether the metadata has a node among those in sync for partition 0.
@@ -137,7 +139,8 @@ func (c *testCluster) deleteAll(topic string, nodes ...ids.NodeID) {
 	big := strings.Repeat("x", 20<<10)
 	for _, id := range nodes {
 		for !c.cutOn(id) {
-			if err := cl.ProduceSync(c.ctx(), kgo.StringRecord(big)).FirstErr(); err != nil { // files roll and are moved to
+			if err := cl.ProduceSync(c.ctx(), kgo.StringRecord(big)).FirstErr(); err != nil {
+				// files roll and are moved to
 				c.t.Fatal(err)
 			}
 		}
@@ -147,12 +150,14 @@ func (c *testCluster) deleteAll(topic string, nodes ...ids.NodeID) {
 // TestEntriesAreSentOnce: nothing that a leader says of entries overtakes them, or followers would ask for these again.
 func TestEntriesAreSentOnce(t *testing.T) {
 	if os.Getenv("DYNO_LONG") == "" {
-		t.Skip("needs 100 MB of records, and a quiet machine: a follower that falls behind the commit is sent some twice")
+		t.Skip("needs 100 MB of records, and a quiet machine: a follower that falls behind the commit is sent " +
+			"some twice")
 	}
 	c := newTestCluster(t, 3)
 	c.topic("t", 1, 3)
 	leader := &testNode{t: t, node: c.nodes[c.preferred("t")-1]}
-	cl := c.client(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MaxBufferedRecords(5000))
+	cl := c.client(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.MaxBufferedRecords(5000))
 	before := leader.metrics()
 	for range 10_000 {
 		cl.Produce(c.ctx(), &kgo.Record{Value: make([]byte, 10<<10)}, func(_ *kgo.Record, err error) {

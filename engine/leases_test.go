@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"dyno/engine/internal/datadir"
 	"dyno/engine/replica"
 	"dyno/internal/hosting"
 	"dyno/wal/vfs"
@@ -53,7 +54,7 @@ func TestLeases(t *testing.T) {
 	const asked = 50
 	var meta *Node // that leads it: others have it asked
 	until(t, "a leader of the metadata", func() bool {
-		at := slices.IndexFunc(c.nodes, func(n *Node) bool { return n.metaGroup.Status().State == replica.Leader })
+		at := slices.IndexFunc(c.nodes, func(n *Node) bool { return n.meta.Group.Status().State == replica.Leader })
 		if at >= 0 {
 			meta = c.nodes[at]
 		}
@@ -61,7 +62,7 @@ func TestLeases(t *testing.T) {
 	})
 	others := byLease()
 	for range asked {
-		if _, err := meta.metaGroup.ReadIndex(c.ctx()); err != nil {
+		if _, err := meta.meta.Group.ReadIndex(c.ctx()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -109,7 +110,7 @@ func TestLeasesOfAllOrNone(t *testing.T) {
 			t.Errorf("cluster with leases %v: got %v, want ErrForeign", has, err)
 		}
 		m, err := ReadMeta(c.cfg[0].FS, testDir)
-		if err != nil || (m.Format == leasesVersion) != has || (m.votePromise() > 0) != has {
+		if err != nil || (m.Format == datadir.FormatLeases) != has || m.Leases != has {
 			t.Errorf("formatted as %+v, %v", m, err)
 		}
 		c.stop(1, 2)

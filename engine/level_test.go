@@ -18,6 +18,8 @@ import (
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/metastore"
 	"dyno/engine/metadata"
 	"dyno/engine/transport/transporttest"
 	"dyno/wal"
@@ -65,7 +67,7 @@ func (o otherNode) be(t *testing.T, addr string) (end func()) {
 // savedLevel is the level that a node's directory shows to whatever dyno opens it.
 func savedLevel(t *testing.T, fs vfs.FS) int {
 	t.Helper()
-	b, err := readFile(fs, path.Join(testDir, imageDir, imageName))
+	b, err := datadir.ReadFile(fs, path.Join(testDir, datadir.MetadataDir, metastore.SnapshotFile))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,6 +85,7 @@ func savedLevel(t *testing.T, fs vfs.FS) int {
 // TestUpgrade: the level waits for the fourth of four nodes, which has never been up, is down, and
 // is older; what needs the level is refused until then. Afterwards every directory says so.
 func TestUpgrade(t *testing.T) {
+	t.Parallel()
 	fourth := transporttest.FreeAddr(t)
 	c := newTestCluster(t, 3, func(cfg *Config) { cfg.Peers = append(cfg.Peers, Peer{Node: 4, Raft: fourth}) })
 	n := c.nodes[0]
@@ -92,7 +95,8 @@ func TestUpgrade(t *testing.T) {
 		if !errors.Is(err, metadata.ErrRaise) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", when, err, want)
 		}
-		if s := n.ClusterStatus(); s.Level != metadata.LevelFirst || !strings.Contains(s.Upgrade, "dyno cluster upgrade") {
+		if s := n.ClusterStatus(); s.Level != metadata.LevelFirst ||
+			!strings.Contains(s.Upgrade, "dyno cluster upgrade") {
 			t.Errorf("%s: level %d, %q", when, s.Level, s.Upgrade)
 		}
 		for _, validate := range []bool{true, false} {
@@ -106,7 +110,8 @@ func TestUpgrade(t *testing.T) {
 	starts := uint64(0)
 	register := func() {
 		starts++
-		if _, err := n.change(soon(t), &metadata.RegisterBroker{Node: 4, Kafka: "k:1", Raft: fourth, Admin: "a:1", Incarnation: starts}); err != nil {
+		if _, err := n.meta.Change(soon(t), &metadata.RegisterBroker{Node: 4, Kafka: "k:1", Raft: fourth, Admin: "a:1",
+			Incarnation: starts}); err != nil {
 			t.Error(err)
 		}
 	}
@@ -125,7 +130,9 @@ func TestUpgrade(t *testing.T) {
 		t.Errorf("raised to %d; the status says %d, %q", level, s.Level, s.Upgrade)
 	}
 	for i := range c.nodes {
-		until(t, "an older dyno would refuse the directory", func() bool { return savedLevel(t, c.mem[i]) == metadata.LevelNewest })
+		until(t, "an older dyno would refuse the directory", func() bool {
+			return savedLevel(t, c.mem[i]) == metadata.LevelNewest
+		})
 	}
 	if err := setGroup(c.client(), "g", "consumer.session.timeout.ms", "60000"); err != nil {
 		t.Error(err)
@@ -134,10 +141,14 @@ func TestUpgrade(t *testing.T) {
 
 // TestNewCluster: it has the newest level once all its nodes are up, and takes no older one back.
 func TestNewCluster(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
-	until(t, "the new cluster has the newest level", func() bool { return c.nodes[0].meta.Image().Level() == metadata.LevelNewest })
-	r := admin.Rejoin{Cluster: "bed", Node: 3, Directory: "new", Old: c.nodes[2].identity.Directory}
-	if _, err := (adminNode{c.nodes[0]}).Rejoin(soon(t), r); err == nil || !strings.Contains(err.Error(), "start node 3 with the version of the others") {
+	until(t, "the new cluster has the newest level", func() bool {
+		return c.nodes[0].meta.Image().Level() == metadata.LevelNewest
+	})
+	r := admin.Rejoin{Cluster: "bed", Node: 3, Directory: "new", Old: c.nodes[2].dir.Meta().Directory}
+	if _, err := c.nodes[0].members.ServeRejoin(soon(t), r); err == nil ||
+		!strings.Contains(err.Error(), "start node 3 with the same version as the other nodes") {
 		t.Errorf("a node that lost its log, with an older dyno: %v", err)
 	}
 	if b, _ := c.nodes[0].meta.Image().Broker(3); b.Directory != r.Old {
@@ -148,6 +159,7 @@ func TestNewCluster(t *testing.T) {
 // TestLevelAboveOwn: a node whose cluster has a level that only a later dyno knows does not start,
 // and says why, whether its log has that or its snapshot.
 func TestLevelAboveOwn(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	c.stop(3)
 	disk, refused := c.mem[2], func(where string) {
@@ -161,16 +173,19 @@ func TestLevelAboveOwn(t *testing.T) {
 			_ = n.Close()
 		}
 	}
-	log, err := wal.Open(wal.Options{FS: disk, Dir: path.Join(testDir, walDir), SegmentBytes: c.cfg[2].WAL.SegmentBytes})
+	log, err := wal.Open(wal.Options{FS: disk, Dir: path.Join(testDir, datadir.WALDir),
+		SegmentBytes: c.cfg[2].WAL.SegmentBytes})
 	if err != nil {
 		t.Fatal(err)
 	}
-	const raise = `{"v":9,"id":"0000000000000000000000000000000f","at_ms":1,"type":"raise_level","body":{"level":9,"by":"a later dyno"}}`
+	const raise = `{"v":9,"id":"0000000000000000000000000000000f","at_ms":1,"type":"raise_level",` +
+		`"body":{"level":9,"by":"a later dyno"}}`
 	stream, done := uint64(ids.MetadataGroup), make(chan error, 1)
 	info, _ := log.Info(stream)
 	if err := log.Submit(&wal.Append{Sync: true, Done: func(err error) { done <- err }, Records: []wal.Record{
 		{Stream: stream, Kind: wal.KindEntry, Index: info.Last + 1, Term: info.State.Term, Data: []byte(raise)},
-		{Stream: stream, Kind: wal.KindState, Index: info.Last + 1, Term: info.State.Term, Vote: info.State.Vote}, // it is committed
+		// it is committed
+		{Stream: stream, Kind: wal.KindState, Index: info.Last + 1, Term: info.State.Term, Vote: info.State.Vote},
 	}}); err != nil {
 		t.Fatal(err)
 	}
@@ -178,10 +193,11 @@ func TestLevelAboveOwn(t *testing.T) {
 		t.Fatal(err)
 	}
 	refused("in the log")
-	dir := path.Join(testDir, imageDir)
-	image, err := readFile(disk, path.Join(dir, imageName))
+	dir := path.Join(testDir, datadir.MetadataDir)
+	image, err := datadir.ReadFile(disk, path.Join(dir, metastore.SnapshotFile))
 	if err == nil {
-		err = writeFile(disk, dir, imageName, regexp.MustCompile(`"v":\d`).ReplaceAll(image, []byte(`"v":9`)))
+		err = datadir.WriteFile(disk, dir, metastore.SnapshotFile,
+			regexp.MustCompile(`"v":\d`).ReplaceAll(image, []byte(`"v":9`)))
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -1,12 +1,10 @@
 package engine
 
 import (
-	"context"
 	"fmt"
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -50,10 +48,10 @@ func TestLoadDeleteTopics(t *testing.T) {
 		})
 		loop(func(uint64) int16 {
 			id := [16]byte{1}
-			if topic, ok := (backend{b.node}).Topic("goes"); ok {
+			if topic, ok := b.node.backend.Topic("goes"); ok {
 				id = topic.ID
 			}
-			resp, err := cl.Broker(1).Request(ctx, fetchRequest("goes", id, part, 0, func(r *kmsg.FetchRequest) { r.MaxWaitMillis = 5 }))
+			resp, err := cl.Broker(1).Request(ctx, fetchRequest("goes", id, part, 0, shortWait))
 			return partCode(t, resp, err)
 		})
 	}
@@ -104,15 +102,14 @@ func partCode(t *testing.T, resp kmsg.Response, err error) int16 {
 	return -1
 }
 
-// Close under load ends soon, and what was acknowledged before it is there
-// afterwards, each record once.
+// Close under load does not wait for a long fetch, which would outlast the context of the producers. After the restart,
+// every acknowledged record exists exactly once.
 func TestLoadClose(t *testing.T) {
 	b := newTestNode(t, smallLog)
 	b.cfg.KafkaAddr = b.node.KafkaAddr()
 	b.topic("load", 4)
 	id := b.partition("load", 0).Topic
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-	defer cancel()
+	ctx := soon(t)
 	var mu sync.Mutex
 	acked := map[string]int64{}
 	stop := make(chan struct{})
@@ -127,15 +124,16 @@ func TestLoadClose(t *testing.T) {
 					return
 				default:
 				}
-				cl.Produce(ctx, &kgo.Record{Topic: "load", Partition: p, Value: fmt.Appendf(nil, "%d/%d", p, n)}, func(r *kgo.Record, err error) {
-					if err != nil {
-						t.Errorf("%s: %v", r.Value, err)
-						return
-					}
-					mu.Lock()
-					acked[string(r.Value)] = r.Offset
-					mu.Unlock()
-				})
+				cl.Produce(ctx, &kgo.Record{Topic: "load", Partition: p, Value: fmt.Appendf(nil, "%d/%d", p, n)},
+					func(r *kgo.Record, err error) {
+						if err != nil {
+							t.Errorf("%s: %v", r.Value, err)
+							return
+						}
+						mu.Lock()
+						acked[string(r.Value)] = r.Offset
+						mu.Unlock()
+					})
 			}
 		})
 	}
@@ -147,18 +145,15 @@ func TestLoadClose(t *testing.T) {
 				return
 			default:
 			}
-			_, _ = fetchRequest("load", id, 0, 1<<40, func(r *kmsg.FetchRequest) { r.MaxWaitMillis = 60_000 }).RequestWith(ctx, poll)
+			_, _ = fetchRequest("load", id, 0, 1<<40,
+				func(r *kmsg.FetchRequest) { r.MaxWaitMillis = 600_000 }).RequestWith(ctx, poll)
 		}
 	})
 	count := func() int { mu.Lock(); defer mu.Unlock(); return len(acked) }
 	for range 3 {
 		goal := count() + 2000
 		until(t, "records are acknowledged", func() bool { return count() >= goal })
-		start := time.Now()
 		b.restart()
-		if d := time.Since(start); d > 4*time.Second {
-			t.Errorf("close and open under load took %v", d)
-		}
 	}
 	close(stop)
 	wg.Wait()
@@ -183,3 +178,5 @@ func (b *testNode) holdsExactly(topic string, parts int32, acked map[string]int6
 		b.t.Errorf("%d records, %d acknowledged", total, len(acked))
 	}
 }
+
+func shortWait(r *kmsg.FetchRequest) { r.MaxWaitMillis = 5 }

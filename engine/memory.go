@@ -1,33 +1,42 @@
 package engine
 
-import "runtime/debug"
+import (
+	"context"
+	"runtime/debug"
+	"time"
 
-// memoryTrimmer frees the memory that a load leaves behind: the heap of a node after a load is
-// several times what it needs while idle, and the runtime keeps it. After trimRounds idle
-// rounds the workers and the transport trim their lists, and the next round runs one garbage
-// collection; nothing more until there is work again.
+	"dyno/engine/internal/lifecycle"
+	"dyno/engine/multiraft"
+	"dyno/engine/transport"
+)
+
+// memoryTrimmer returns memory to the system when a node becomes idle. After a load, the heap is several times larger
+// than an idle node needs, and the runtime would keep it. After trimRounds idle rounds the workers and the transport
+// trim their buffers, and the next round runs one garbage collection. The trimmer then waits for the next load.
 type memoryTrimmer struct {
-	appends   uint64 // of the workers, at the last round
-	quiet     int    // rounds since they changed
+	appends   uint64 // the workers' appends at the last round
+	quiet     int    // rounds since appends changed
 	done      bool
-	trimLists func() // trims the lists, asynchronously
-	free      func() // collects
+	trimLists func() // trims the buffers asynchronously
+	free      func() // runs the garbage collection
 }
 
-// trimRounds is how many idle rounds, isrEvery apart, start a trim.
-const trimRounds = 30
+const (
+	trimInterval = time.Second
+	trimRounds   = 30
+)
 
-func newMemoryTrimmer(n *Node) memoryTrimmer {
-	trimLists := func() {
-		n.raft.TrimMemory()
-		if t, ok := n.transport().(interface{ TrimMemory() }); ok { // gRPC's buffers are its own
+func startMemoryTrimmer(raft *multiraft.Manager, t transport.Transport) *lifecycle.Loop {
+	r := &memoryTrimmer{free: debug.FreeOSMemory, trimLists: func() {
+		raft.TrimMemory()
+		if t, ok := t.(interface{ TrimMemory() }); ok { // the gRPC transport cannot trim gRPC's buffers
 			t.TrimMemory()
 		}
-	}
-	return memoryTrimmer{trimLists: trimLists, free: debug.FreeOSMemory}
+	}}
+	return lifecycle.Every(trimInterval, func(context.Context) { r.check(raft.Stats().Appends) })
 }
 
-// check counts a round; appends is how many the workers have submitted so far.
+// check runs one round. appends is the total number of appends that the workers have submitted.
 func (r *memoryTrimmer) check(appends uint64) {
 	switch {
 	case appends != r.appends:

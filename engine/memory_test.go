@@ -1,6 +1,8 @@
 package engine
 
-import "testing"
+import (
+	"testing"
+)
 
 // TestMemoryTrimmer: a quiet time has the lists emptied and then frees memory, once, and
 // again only after something happened.

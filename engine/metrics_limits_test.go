@@ -30,6 +30,7 @@ func (b *testNode) wantCounted(name string, by float64, hit func()) {
 }
 
 func TestMetricsCountStrays(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 2)
 	b := &testNode{t: t, node: c.nodes[0]}
 	strays := make([]transport.Envelope, 1000) // a few come by themselves while nodes start
@@ -37,12 +38,13 @@ func TestMetricsCountStrays(t *testing.T) {
 		strays[i].Group = 1 << 40
 	}
 	b.wantCounted("dyno_raft_stray_messages_total", float64(len(strays)), func() {
-		c.nodes[1].transport().Send(1, transport.Control, strays)
+		c.nodes[1].peers.Transport.Send(1, transport.Control, strays)
 	})
 }
 
 // Without a majority no read is answered, so all reads wait.
 func TestMetricsCountReadsRefused(t *testing.T) {
+	t.Parallel()
 	const waitMax = 10_000 // replica.Config.ReadsMax
 	c := newTestCluster(t, 2)
 	c.stop(2)
@@ -53,7 +55,7 @@ func TestMetricsCountReadsRefused(t *testing.T) {
 	defer cancel()
 	b.wantCounted("dyno_raft_reads_refused_total", 1, sync.OnceFunc(func() {
 		for range waitMax + 1 {
-			wg.Go(func() { _, _ = b.node.metaGroup.ReadIndex(ctx) }) // ends with ctx
+			wg.Go(func() { _, _ = b.node.meta.Group.ReadIndex(ctx) }) // ends with ctx
 		}
 	}))
 }

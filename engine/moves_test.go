@@ -25,7 +25,8 @@ func (b *testNode) fill(topic string, part int32, n int) []string {
 	for i := 0; i < n; i += 10 {
 		recs := make([]*kgo.Record, 0, 10)
 		for j := i; j < min(i+10, n); j++ {
-			recs = append(recs, &kgo.Record{Topic: topic, Partition: part, Value: []byte(want[j]), Timestamp: time.UnixMilli(int64(1_000_000 + j))})
+			recs = append(recs, &kgo.Record{Topic: topic, Partition: part, Value: []byte(want[j]),
+				Timestamp: time.UnixMilli(int64(1_000_000 + j))})
 		}
 		if err := cl.ProduceSync(soon(b.t), recs...).FirstErr(); err != nil {
 			b.t.Fatalf("produce to %s-%d: %v", topic, part, err)

@@ -9,6 +9,7 @@ import (
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/engine/internal/controller"
 	"dyno/engine/metadata"
 	"dyno/engine/transport/transporttest"
 	"dyno/wal/vfs"
@@ -37,22 +38,26 @@ func byHand(c *Config) { c.Broker = map[string]string{metadata.AutoRebalanceKey:
 func TestBalancer(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, byHand)
-	until(t, "the new cluster has its level", func() bool { return c.nodes[0].meta.Image().Level() == metadata.LevelNewest })
+	until(t, "the new cluster has its level", func() bool {
+		return c.nodes[0].meta.Image().Level() == metadata.LevelNewest
+	})
 	c.topic("t", 4, 3)
 	c.produce("t", 0, 100)
 	if err := c.nodes[0].AddNode(c.ctx(), c.grow(1)); err != nil {
 		t.Fatal(err)
 	}
 	c.start(4)
-	if _, err := c.nodes[0].change(c.ctx(), &metadata.SetBrokerConfigs{Set: map[string]string{metadata.AutoRebalanceKey: "true", metadata.GoneKey: "1000"}}); err != nil {
+	if _, err := c.nodes[0].meta.Change(c.ctx(),
+		&metadata.SetBrokerConfigs{Set: map[string]string{metadata.AutoRebalanceKey: "true",
+			metadata.GoneKey: "1000"}}); err != nil {
 		t.Fatal(err)
 	}
 	hold := func(what string, want ...int) {
 		t.Helper()
 		until(t, what, func() bool {
-			d := draftPlan(c.nodes[0].meta.Image(), nil)
-			for i, n := range d.plan(nil, 0).Nodes {
-				if d.moving > 0 || n.Before.Replicas != want[i] {
+			moving := controller.Moving(c.nodes[0].meta.Image())
+			for node, h := range c.nodes[0].holdings() {
+				if moving > 0 || h.Replicas != want[node-1] {
 					return false
 				}
 			}
@@ -60,18 +65,22 @@ func TestBalancer(t *testing.T) {
 		})
 	}
 	hold("the new node gets its part", 3, 3, 3, 3)
-	until(t, "the metadata says that it has its part", func() bool { b, _ := c.nodes[0].meta.Image().Broker(4); return !b.New })
+	until(t, "the metadata says that it has its part", func() bool {
+		b, _ := c.nodes[0].meta.Image().Broker(4)
+		return !b.New
+	})
 	c.stop(3)
 	topic, _ := c.nodes[0].meta.Image().Topic("t")
 	for p := range topic.Partitions {
 		if topic.Partitions[p].On(3) == 0 { // a move that nothing but its end would stop
-			if err := (backend{c.nodes[0]}).reassign(c.ctx(), "t", ids.Partition(p), []ids.NodeID{1, 2, 3}); err != nil {
+			if err := c.nodes[0].reassign(c.ctx(), "t", ids.Partition(p), []ids.NodeID{1, 2, 3}); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 	b, _ := c.nodes[0].meta.Image().Broker(3)
-	if _, err := c.nodes[0].change(c.ctx(), &metadata.FenceBroker{Node: 3, Incarnation: b.Incarnation}); err != nil {
+	if _, err := c.nodes[0].meta.Change(c.ctx(),
+		&metadata.FenceBroker{Node: 3, Incarnation: b.Incarnation}); err != nil {
 		t.Fatal(err)
 	}
 	hold("the others take what the third held", 4, 4, 0, 4)
@@ -85,13 +94,16 @@ func TestNodes(t *testing.T) {
 	}
 	t.Parallel()
 	c := newTestCluster(t, 3, byHand)
-	until(t, "the new cluster has its level", func() bool { return c.nodes[0].meta.Image().Level() == metadata.LevelNewest })
+	until(t, "the new cluster has its level", func() bool {
+		return c.nodes[0].meta.Image().Level() == metadata.LevelNewest
+	})
 	c.topic("t", 4, 3)
 	c.produce("t", 0, 100)
 	for i := range 3 {
 		gone, asked := ids.NodeID(i+1), c.nodes[i]
 		fresh := c.grow(gone)
-		if _, err := Open(c.cfg[fresh-1]); !errors.Is(err, ErrStranger) || !strings.Contains(err.Error(), "dyno cluster add-node") {
+		if _, err := Open(c.cfg[fresh-1]); !errors.Is(err, ErrStranger) ||
+			!strings.Contains(err.Error(), "dyno cluster add-node") {
 			t.Fatalf("node %d starts before it is added: %v", fresh, err)
 		}
 		if err := asked.AddNode(c.ctx(), fresh); err != nil {
@@ -110,7 +122,7 @@ func TestNodes(t *testing.T) {
 		c.produce("t", 100*(i+1), 100)
 		for _, n := range c.nodes {
 			until(t, "its replicas have moved", func() bool {
-				return n == nil || draftPlan(n.meta.Image(), nil).moving == 0 && len(n.meta.Image().HeldBy(gone)) == 0
+				return n == nil || controller.Moving(n.meta.Image()) == 0 && len(n.meta.Image().HeldBy(gone)) == 0
 			})
 		}
 		if err := asked.RemoveNode(c.ctx(), gone); err != nil {
@@ -129,8 +141,8 @@ func TestNodes(t *testing.T) {
 	for _, id := range left {
 		until(t, "the metadata is on the nodes that are left", func() bool {
 			var on []ids.NodeID
-			for _, m := range c.nodes[id-1].metaGroup.Members().Voters {
-				on = append(on, c.nodes[id-1].metaGroup.NodeOf(m))
+			for _, m := range c.nodes[id-1].meta.Group.Members().Voters {
+				on = append(on, c.nodes[id-1].meta.Group.NodeOf(m))
 			}
 			slices.Sort(on)
 			return slices.Equal(on, left)
@@ -148,13 +160,15 @@ func TestNodes(t *testing.T) {
 func TestRemoveOfTwo(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 2, byHand)
-	until(t, "the new cluster has its level", func() bool { return c.nodes[0].meta.Image().Level() == metadata.LevelNewest })
+	until(t, "the new cluster has its level", func() bool {
+		return c.nodes[0].meta.Image().Level() == metadata.LevelNewest
+	})
 	if err := c.nodes[0].RemoveNode(c.ctx(), 2); err != nil {
 		t.Fatal(err)
 	}
 	<-c.nodes[1].Failed()
 	c.stop(2)
-	until(t, "the first goes on alone", func() bool { return len(c.nodes[0].metaGroup.Members().Voters) == 1 })
+	until(t, "the first goes on alone", func() bool { return len(c.nodes[0].meta.Group.Members().Voters) == 1 })
 	c.stop(1)
 	c.start(1)
 	c.topic("t", 1, 1)
@@ -173,7 +187,9 @@ func TestRemoveOfTwo(t *testing.T) {
 func TestVoters(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, byHand)
-	until(t, "the new cluster has its level", func() bool { return c.nodes[0].meta.Image().Level() == metadata.LevelNewest })
+	until(t, "the new cluster has its level", func() bool {
+		return c.nodes[0].meta.Image().Level() == metadata.LevelNewest
+	})
 	vote := func(want ...ids.NodeID) {
 		t.Helper()
 		until(t, fmt.Sprint("nodes ", want, " vote"), func() bool {
@@ -182,9 +198,9 @@ func TestVoters(t *testing.T) {
 					continue
 				}
 				var voters []ids.NodeID
-				m := n.metaGroup.Members()
+				m := n.meta.Group.Members()
 				for _, id := range m.Voters {
-					voters = append(voters, n.metaGroup.NodeOf(id))
+					voters = append(voters, n.meta.Group.NodeOf(id))
 				}
 				if slices.Sort(voters); !slices.Equal(voters, want) || len(m.Outgoing) > 0 {
 					return false

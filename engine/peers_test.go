@@ -30,8 +30,9 @@ func TestClusterOverGRPC(t *testing.T) {
 			c.start(3)
 			c.consume("t", 100)
 			c.caughtUp(3)
-			s := c.nodes[0].peers.stats()
-			if s.SentMessages == 0 || s.SentFrames == 0 || s.ReceivedBytes == 0 || s.Connects == 0 || len(s.Peers) != 2 || s.Peers[1].Node != 3 {
+			s := c.nodes[0].peers.Stats()
+			if s.SentMessages == 0 || s.SentFrames == 0 || s.ReceivedBytes == 0 || s.Connects == 0 ||
+				len(s.Peers) != 2 || s.Peers[1].Node != 3 {
 				t.Errorf("counted %+v", s)
 			}
 			if s.Writes != 0 {
@@ -50,7 +51,7 @@ func (c *testCluster) caughtUp(id int) {
 	for {
 		up := 0
 		for i, n := range c.nodes {
-			for _, p := range n.peers.stats().Peers {
+			for _, p := range n.peers.Stats().Peers {
 				if i != id-1 && int(p.Node) == id && p.Lanes[0].Connected {
 					up++
 				}
@@ -87,7 +88,7 @@ func TestOtherTransportIsRefused(t *testing.T) {
 		opened <- n
 	}()
 	for i := range logs {
-		logs[i].await(t, "peer uses another transport; give all nodes of a cluster the same")
+		logs[i].await(t, "peer uses another transport; configure the same transport on all nodes")
 	}
 	select {
 	case <-opened:
@@ -136,7 +137,8 @@ func (l *logText) await(t *testing.T, words string) {
 func TestUnknownTransport(t *testing.T) {
 	c := Config{DataDir: testDir, PeerTransport: "quic"}
 	c.setDefaults()
-	if err := c.validate(); err == nil || !strings.Contains(err.Error(), `transport "quic": want tcp, grpc or grpc-stock`) {
+	if err := c.validate(); err == nil ||
+		!strings.Contains(err.Error(), `transport "quic": want tcp, grpc or grpc-stock`) {
 		t.Errorf("%v", err)
 	}
 }

@@ -1,20 +1,19 @@
 package engine
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"path"
 	"slices"
 	"testing"
-	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/datadir"
 	"dyno/engine/kafka"
 	"dyno/engine/metadata"
 	"dyno/engine/replica"
-
-	"github.com/twmb/franz-go/pkg/kadm"
 )
 
 // moved waits until a partition's replicas are on nodes, in that order, with
@@ -25,7 +24,7 @@ func (c *testCluster) moved(topic string, p ids.Partition, nodes ...ids.NodeID) 
 		if n == nil {
 			continue
 		}
-		until(c.t, fmt.Sprintf("node %d sees partition %d on nodes %v", n.identity.NodeID, p, nodes), func() bool {
+		until(c.t, fmt.Sprintf("node %d sees partition %d on nodes %v", n.ID(), p, nodes), func() bool {
 			t, _ := n.meta.Image().Topic(topic)
 			part := &t.Partitions[p]
 			var have []ids.NodeID
@@ -33,7 +32,7 @@ func (c *testCluster) moved(topic string, p ids.Partition, nodes ...ids.NodeID) 
 				have = append(have, r.Node)
 			}
 			holds := n.replicas.Directory.ByID(t.ID, p) != nil
-			return part.Target == nil && slices.Equal(have, nodes) && holds == slices.Contains(nodes, n.identity.NodeID)
+			return part.Target == nil && slices.Equal(have, nodes) && holds == slices.Contains(nodes, n.ID())
 		})
 	}
 }
@@ -66,7 +65,7 @@ func TestClusterMove(t *testing.T) {
 				{rf[0], rf[1], spare}, // all others
 				{rf[1], rf[0], rf[2]}, // two new ones
 			} {
-				if err := (backend{c.nodes[i%4]}).reassign(c.ctx(), "t", 0, target); err != nil {
+				if err := c.nodes[i%4].reassign(c.ctx(), "t", 0, target); err != nil {
 					t.Fatal(err)
 				}
 				more(50)
@@ -116,7 +115,7 @@ func TestClusterMoveResumes(t *testing.T) {
 	spare := ids.NodeID(10) - rf[0] - rf[1] - rf[2]
 	for i, target := range [][]ids.NodeID{{spare, rf[1], rf[2]}, {rf[0], rf[1], rf[2]}, {rf[0], spare, rf[2]}} {
 		before := c.membersAt()
-		if err := (backend{c.nodes[0]}).reassign(c.ctx(), "t", 0, target); err != nil {
+		if err := c.nodes[0].reassign(c.ctx(), "t", 0, target); err != nil {
 			t.Fatal(err)
 		}
 		if i > 0 { // the first is cut off before it has begun, the others in it
@@ -154,21 +153,22 @@ func TestClusterElect(t *testing.T) {
 		}
 		return c.follows(third, "t", other)
 	})
-	if err := (backend{c.nodes[third-1]}).ElectLeader(c.ctx(), "t", 0); err != nil {
+	if err := c.nodes[third-1].backend.ElectLeader(c.ctx(), "t", 0); err != nil {
 		t.Fatal(err)
 	}
 	until(t, "the preferred replica leads", func() bool { return c.follows(first, "t", first) })
-	if err := (backend{c.nodes[first-1]}).ElectLeader(c.ctx(), "t", 0); !errors.Is(err, kafka.ErrElectionNotNeeded) {
+	if err := c.nodes[first-1].backend.ElectLeader(c.ctx(), "t", 0); !errors.Is(err, kafka.ErrElectionNotNeeded) {
 		t.Errorf("a second election: %v", err)
 	}
-	if err := (backend{c.nodes[0]}).ElectLeader(c.ctx(), "t", 7); !errors.Is(err, kafka.ErrUnknownPartition) {
+	if err := c.nodes[0].backend.ElectLeader(c.ctx(), "t", 7); !errors.Is(err, kafka.ErrUnknownPartition) {
 		t.Errorf("an election of nothing: %v", err)
 	}
 	c.topic("u", 3, 2) // every node lacks one of them
 	for p := range int32(3) {
 		c.leader("u", p)
 		for _, id := range c.all() {
-			if err := (backend{c.nodes[id-1]}).ElectLeader(c.ctx(), "u", ids.Partition(p)); err != nil && !errors.Is(err, kafka.ErrElectionNotNeeded) {
+			if err := c.nodes[id-1].backend.ElectLeader(c.ctx(), "u", ids.Partition(p)); err != nil &&
+				!errors.Is(err, kafka.ErrElectionNotNeeded) {
 				t.Errorf("node %d, partition %d: %v", id, p, err)
 			}
 		}
@@ -187,7 +187,7 @@ func TestClusterShrinkThenCrash(t *testing.T) {
 	for range 2 {
 		for _, r := range topic.Partitions[0].Replicas {
 			only := r.Node
-			if err := (backend{c.nodes[0]}).reassign(c.ctx(), "t", 0, []ids.NodeID{only}); err != nil {
+			if err := c.nodes[0].reassign(c.ctx(), "t", 0, []ids.NodeID{only}); err != nil {
 				t.Fatal(err)
 			}
 			c.moved("t", 0, only)
@@ -211,7 +211,7 @@ func TestClusterMovedWhileAway(t *testing.T) {
 	gone := rf[2].Node
 	c.stop(gone)
 	asked := spare
-	if err := (backend{c.nodes[asked-1]}).reassign(c.ctx(), "t", 0, []ids.NodeID{rf[0].Node, rf[1].Node, spare}); err != nil {
+	if err := c.nodes[asked-1].reassign(c.ctx(), "t", 0, []ids.NodeID{rf[0].Node, rf[1].Node, spare}); err != nil {
 		t.Fatal(err)
 	}
 	c.moved("t", 0, rf[0].Node, rf[1].Node, spare)
@@ -220,39 +220,10 @@ func TestClusterMovedWhileAway(t *testing.T) {
 	if streams := n.log.Streams(); len(streams) != 1 {
 		t.Errorf("the log of node %d holds streams %v", gone, streams)
 	}
-	if dirs, err := c.mem[gone-1].List(path.Join(testDir, storeDir)); err != nil || len(dirs) > 0 {
+	if dirs, err := c.mem[gone-1].List(path.Join(testDir, datadir.PartitionsDir)); err != nil || len(dirs) > 0 {
 		t.Errorf("node %d holds files of %v, %v", gone, dirs, err)
 	}
 	c.consume("t", 200)
-}
-
-// TestMoveAsksTheMetadata: a leader that cannot ask the metadata group what is to be
-// takes no step of a move, however sure it is.
-func TestMoveAsksTheMetadata(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	c.topic("t", 1, 1)
-	id := c.leader("t", 0)
-	n := c.nodes[id-1]
-	for _, other := range c.all() {
-		if other != id {
-			c.stop(other)
-		}
-	}
-	topic, _ := n.meta.Image().Topic("t")
-	h := n.replicas.Directory.ByID(topic.ID, 0)
-	ctx, cancel := context.WithCancel(c.ctx())
-	done := make(chan error, 1)
-	go func() { done <- n.moveSteps(ctx, []leading{{h, &isrView{}}}) }()
-	select {
-	case err := <-done:
-		t.Errorf("a step without the metadata: %v", err)
-	case <-time.After(200 * time.Millisecond):
-	}
-	cancel()
-	if err := <-done; !errors.Is(err, replica.ErrTimeout) {
-		t.Errorf("given up: %v", err)
-	}
 }
 
 // TestClusterElectInSync: leadership goes to no replica that lacks records, for writes
@@ -270,14 +241,14 @@ func TestClusterElectInSync(t *testing.T) {
 		_ = h.Group.RequestTransfer(place[1].ID)
 		return h.Group.Status().State == replica.Leader
 	})
-	if err := n.isr.Close(); err != nil { // or it publishes the in-sync set again
+	if err := n.leaderLoop.Close(); err != nil { // or it publishes the in-sync set again
 		t.Fatal(err)
 	}
 	var err error
 	for range 20 { // it may have just said so
-		_, _ = n.change(c.ctx(), &metadata.SetISR{Node: place[1].Node, Partitions: []metadata.PartitionISR{
+		_, _ = n.meta.Change(c.ctx(), &metadata.SetISR{Node: place[1].Node, Partitions: []metadata.PartitionISR{
 			{Topic: topic.ID, Term: h.Group.Status().Term, ISR: []ids.NodeID{place[1].Node}}}})
-		if err = (backend{n}).ElectLeader(c.ctx(), "t", 0); errors.Is(err, kafka.ErrPreferredNotAvailable) {
+		if err = n.backend.ElectLeader(c.ctx(), "t", 0); errors.Is(err, kafka.ErrPreferredNotAvailable) {
 			return
 		}
 	}
@@ -294,15 +265,15 @@ func TestClusterOfflineLeader(t *testing.T) {
 	}
 	gone, asked := c.nodes[2], c.nodes[0]
 	until(t, "the metadata knows all leaders", func() bool {
-		topic, _ := backend{asked}.Topic("t")
+		topic, _ := asked.backend.Topic("t")
 		return !slices.ContainsFunc(topic.Partitions, func(p kafka.PartitionView) bool { return p.Leader == 0 })
 	})
 	b, _ := asked.meta.Image().Broker(3)
-	c.stop(gone.identity.NodeID)
-	if _, err := asked.change(c.ctx(), &metadata.FenceBroker{Node: 3, Incarnation: b.Incarnation}); err != nil {
+	c.stop(gone.ID())
+	if _, err := asked.meta.Change(c.ctx(), &metadata.FenceBroker{Node: 3, Incarnation: b.Incarnation}); err != nil {
 		t.Fatal(err)
 	}
-	topic, _ := backend{asked}.Topic("t")
+	topic, _ := asked.backend.Topic("t")
 	offline := 0
 	for _, p := range topic.Partitions {
 		away := p.Replicas[0] == 3

@@ -8,6 +8,7 @@ import (
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/engine/internal/controller"
 	"dyno/engine/metadata"
 )
 
@@ -17,14 +18,10 @@ func (c *testCluster) still() map[ids.NodeID]admin.Holding {
 	until(c.t, "every move has ended", func() bool {
 		newest := c.nodes[0].meta.Image().Index
 		return !slices.ContainsFunc(c.nodes, func(n *Node) bool {
-			return n != nil && (n.meta.Image().Index != newest || draftPlan(n.meta.Image(), nil).moving > 0)
+			return n != nil && (n.meta.Image().Index != newest || controller.Moving(n.meta.Image()) > 0)
 		})
 	})
-	out := map[ids.NodeID]admin.Holding{}
-	for _, n := range draftPlan(c.nodes[0].meta.Image(), nil).plan(nil, 0).Nodes {
-		out[n.Node] = n.Before
-	}
-	return out
+	return c.nodes[0].holdings()
 }
 
 // plan asks a node to rebalance, again while the metadata changes its leader.
@@ -42,7 +39,8 @@ func (c *testCluster) plan(n *Node, r admin.Rebalance) (p admin.Plan, err error)
 func TestRebalance(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 4)
-	if _, err := c.nodes[0].change(c.ctx(), &metadata.CreateTopic{Name: "t", ID: ids.TopicID{1}, Partitions: slices.Repeat([][]ids.NodeID{{1, 2, 3}}, 8)}); err != nil {
+	if _, err := c.nodes[0].meta.Change(c.ctx(), &metadata.CreateTopic{Name: "t", ID: ids.TopicID{1},
+		Partitions: slices.Repeat([][]ids.NodeID{{1, 2, 3}}, 8)}); err != nil {
 		t.Fatal(err)
 	}
 	c.produce("t", 0, 400)
@@ -54,11 +52,13 @@ func TestRebalance(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if least := float64(told.Bytes) / (256 << 20) / 4; told.Seconds < least || told.Seconds > 4*least { // as no node sends more, and four may
+		if least := float64(told.Bytes) / (256 << 20) / 4; told.Seconds < least || told.Seconds > 4*least {
+			// as no node sends more, and four may
 			t.Errorf("%d bytes would take %v s", told.Bytes, told.Seconds)
 		}
 		if told.Replicas != 6 || told.Bytes == 0 || told.Nodes[3].After.Replicas != 6 {
-			t.Errorf("node %d would copy %d replicas of %d bytes, and node 4 would hold %+v", n.identity.NodeID, told.Replicas, told.Bytes, told.Nodes[3].After)
+			t.Errorf("node %d would copy %d replicas of %d bytes, and node 4 would hold %+v", n.ID(), told.Replicas,
+				told.Bytes, told.Nodes[3].After)
 		}
 	}
 	if held := c.still(); held[4].Replicas != 0 {
@@ -71,7 +71,8 @@ func TestRebalance(t *testing.T) {
 	}
 	for _, left := range []int64{100, 0} {
 		c.mem[3].SetRoom(room - free + left)
-		if _, err := c.plan(c.nodes[1], admin.Rebalance{}); !errors.Is(err, ErrRebalance) || !strings.Contains(err.Error(), "has room for") {
+		if _, err := c.plan(c.nodes[1], admin.Rebalance{}); !errors.Is(err, ErrRebalance) ||
+			!strings.Contains(err.Error(), "has room for") {
 			t.Errorf("a plan for a disk that has %d bytes left: %v", left, err)
 		}
 	}
@@ -111,8 +112,10 @@ func TestRebalanceRefused(t *testing.T) {
 	c := newTestCluster(t, 4)
 	c.topic("t", 1, 3)
 	for _, n := range c.nodes { // what another node has passed on to a controller of before
-		if _, err := (adminNode{n}).Rebalance(c.ctx(), admin.Rebalance{DryRun: true}); n.controller() != n.identity.NodeID && !errors.Is(fromAdmin(err), ErrRebalance) {
-			t.Errorf("node %d plans, and is not the controller: %v", n.identity.NodeID, err)
+		_, err := n.rebalancer.ServeRebalance(c.ctx(), admin.Rebalance{DryRun: true})
+		refusal, ok := errors.AsType[*admin.Error](err)
+		if n.meta.Controller() != n.ID() && (!ok || refusal.Kind != admin.NoPlan) {
+			t.Errorf("node %d plans, and is not the controller: %v", n.ID(), err)
 		}
 	}
 	spare := ids.NodeID(10)
@@ -124,12 +127,12 @@ func TestRebalanceRefused(t *testing.T) {
 	}
 	c.stop(spare)
 	asked := c.nodes[now[0]-1]
-	if err := (backend{asked}).reassign(c.ctx(), "t", 0, []ids.NodeID{now[0], now[1], spare}); err != nil {
+	if err := asked.reassign(c.ctx(), "t", 0, []ids.NodeID{now[0], now[1], spare}); err != nil {
 		t.Fatal(err)
 	}
 	for what, r := range map[string]admin.Rebalance{
-		"on their way already": {},
-		"has no node 9":        {Empty: []ids.NodeID{9}},
+		"already moving": {},
+		"has no node 9":  {Empty: []ids.NodeID{9}},
 	} {
 		if _, err := c.plan(asked, r); !errors.Is(err, ErrRebalance) || !strings.Contains(err.Error(), what) {
 			t.Errorf("%+v: %v, want %q", r, err, what)

@@ -1,12 +1,16 @@
 package engine
 
 import (
-	"context"
 	"path"
+	"slices"
 	"syscall"
 	"time"
 
+	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/lifecycle"
+	"dyno/engine/internal/metastore"
 	"dyno/engine/metadata"
+	"dyno/engine/multiraft"
 	"dyno/internal/reclaim"
 )
 
@@ -21,7 +25,7 @@ const (
 	settleTime = 3 * time.Second
 )
 
-// stagedMax is how many partitions may keep their files open during a pass of the offloader. Each takes
+// stagedMax returns how many partitions may keep their files open during a pass of the offloader. Each takes
 // three descriptors, and clients may take half of all descriptors.
 func stagedMax() int {
 	var files syscall.Rlimit
@@ -33,43 +37,51 @@ func stagedMax() int {
 
 // startRetention starts the goroutine that enforces retention.
 func (n *Node) startRetention() {
-	n.retention = reclaim.NewRetention(n.replicas, n.raft, n.logger())
+	n.retention = reclaim.NewRetention(n.replicas, n.raft, n.logger)
 	n.retention.Workers = reclaimWorkers
-	n.onClose(startRounds(n.cfg.Limits.RetentionEvery, n.retention.Round).Close)
+	n.onClose(lifecycle.Every(n.cfg.Limits.RetentionEvery, n.retention.Round).Close)
 }
 
 // startOffloader starts the goroutine that keeps the WAL within its budget.
 func (n *Node) startOffloader() {
 	n.storage.Shared.SettleTime = settleTime
+	node := reclaimNode{n.life, n.dir, n.meta, n.raft, n.cfg.WAL.SegmentBytes, n.peers != nil}
 	n.offloader = reclaim.NewOffloader(reclaim.Config{
 		WAL: n.log, SegmentBytes: n.cfg.WAL.SegmentBytes, BudgetBytes: n.cfg.WAL.BudgetBytes, Replicas: n.replicas,
-		CompactMetadata: func() error { return n.saveImage(context.Background()) },
+		CompactMetadata: n.meta.Compact,
 
 		Shared: n.storage.Shared, SharedBatchBytes: n.cfg.WAL.SharedBatchBytes,
-		MayShare:   func() bool { return n.meta.Image().Level() >= metadata.LevelShared },
-		LowOnSpace: func() bool { return !n.hasRoom(path.Join(n.home, walDir), lowSpaceSegments) },
+		MayShare:   func() bool { return node.meta.Image().Level() >= metadata.LevelShared },
+		LowOnSpace: func() bool { return !node.hasRoom(datadir.WALDir, lowSpaceSegments) },
 		Workers:    reclaimWorkers, StagedMax: stagedMax(),
 	})
 	n.offloadLoop = reclaim.StartLoop(n.offloader, reclaim.LoopConfig{
-		Node: reclaimNode{n}, Every: n.cfg.WAL.MoveEvery, Wake: n.diskFull, Logger: n.logger(),
+		Node: node, Every: n.cfg.WAL.MoveEvery, Wake: n.wake.offloader, Logger: n.logger,
 	})
 	n.onClose(n.offloadLoop.Close)
 }
 
 // reclaimNode implements reclaim.Node.
-type reclaimNode struct{ n *Node }
-
-// HasRoom implements reclaim.Node.
-func (r reclaimNode) HasRoom() bool { return r.n.hasRoom(r.n.home, 1) }
-
-// hasRoom reports whether the disk of dir has room for a number of WAL segments.
-func (n *Node) hasRoom(dir string, segments int64) bool {
-	free, err := n.cfg.FS.Free(dir)
-	return err == nil && free >= segments*n.cfg.WAL.SegmentBytes
+type reclaimNode struct {
+	*lifecycle.State
+	dir          *datadir.Dir
+	meta         *metastore.Store
+	raft         *multiraft.Manager
+	segmentBytes int64
+	hasPeers     bool
 }
 
-// CanRejoin implements reclaim.Node.
-func (r reclaimNode) CanRejoin() bool { return r.n.peers != nil && r.n.canBeSpared() }
+// HasRoom implements reclaim.Node.
+func (r reclaimNode) HasRoom() bool { return r.hasRoom(".", 1) }
 
-// Fail implements reclaim.Node.
-func (r reclaimNode) Fail(err error) { r.n.fail(err) }
+// hasRoom reports whether the disk of a directory below the node's home has room for a number of WAL segments.
+func (r reclaimNode) hasRoom(dir string, segments int64) bool {
+	free, err := r.dir.FS.Free(path.Join(r.dir.Home(), dir))
+	return err == nil && free >= segments*r.segmentBytes
+}
+
+// CanRejoin implements reclaim.Node. All other nodes must be up, according to both Raft and the metadata.
+func (r reclaimNode) CanRejoin() bool {
+	silent := func(o multiraft.Neighbor) bool { return o.Silent }
+	return r.hasPeers && !slices.ContainsFunc(r.raft.Neighbors(), silent) && r.meta.Image().CanSpare(r.dir.Node)
+}

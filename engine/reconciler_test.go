@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"dyno/engine/ids"
+	"dyno/engine/internal/datadir"
 	"dyno/wal/vfs"
 )
 
@@ -30,7 +30,7 @@ func TestHostTriedAgain(t *testing.T) {
 	t.Parallel()
 	fault := &dirFault{op: vfs.OpList}
 	b := newTestNode(t, faulty(fault.plan, nil))
-	all := path.Join(testDir, storeDir) + "/"
+	all := path.Join(testDir, datadir.PartitionsDir) + "/"
 	fault.dir.Store(&all)
 	adm := b.admin()
 	if _, err := adm.CreateTopic(soon(t), 1, 1, nil, "stuck"); err == nil {
@@ -78,28 +78,4 @@ func TestUnhostTriedAgain(t *testing.T) {
 		return err != nil && len(b.node.replicas.All()) == 1
 	})
 	b.wantValues("goes", 0, 0, "new")
-}
-
-// The error of one topic is not reported for another topic.
-func TestAwaitImageOfAnotherTopic(t *testing.T) {
-	c := &reconciler{errs: failures{{1}: {syscall.EIO}}, applied: 1}
-	if err := c.awaitImage(t.Context(), 1, ids.TopicID{}); err != nil {
-		t.Errorf("the error of another topic: %v", err)
-	}
-}
-
-// TestFreshEndsWithACommit: a partition in which something is committed had a leader, and
-// its first replica does not campaign against one that it has not heard of yet.
-func TestFreshEndsWithACommit(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	c.topic("t", 1, 3)
-	c.produce("t", 0, 10)
-	h := c.hosted(1, "t")
-	until(t, "a commit", func() bool { return h.Group.Status().Commit > 0 })
-	c.stop(2, 3)
-	until(t, "there is no leader", func() bool { return h.Group.Status().Leader == 0 })
-	if again := c.nodes[0].reconciler.campaign([]newPartition{{h, 0}}); len(again) > 0 {
-		t.Error("it asks for votes as if the partition was new")
-	}
 }

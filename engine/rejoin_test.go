@@ -7,13 +7,16 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
 	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/engine/internal/controller"
+	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/metastore"
 	"dyno/engine/metadata"
 	"dyno/wal"
 	"dyno/wal/vfs"
-
-	"github.com/twmb/franz-go/pkg/kadm"
 )
 
 // damage changes a byte of a node's log that everything after it was written to
@@ -21,18 +24,18 @@ import (
 func (c *testCluster) damage(id ids.NodeID) {
 	c.t.Helper()
 	fs := c.cfg[id-1].FS
-	m, err := readMeta(fs, testDir)
+	d, err := datadir.Open(fs, testDir, "", 0)
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	dir := path.Join(m.home(testDir), walDir)
+	dir := path.Join(d.Home(), datadir.WALDir)
 	names, err := fs.List(dir)
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	slices.Sort(names)
 	for _, name := range names {
-		b, err := readFile(fs, path.Join(dir, name))
+		b, err := datadir.ReadFile(fs, path.Join(dir, name))
 		if err != nil {
 			c.t.Fatal(err)
 		}
@@ -52,7 +55,8 @@ func (c *testCluster) damage(id ids.NodeID) {
 			c.t.Fatal(err)
 		}
 		if log, err := wal.Open(wal.Options{FS: fs, Dir: dir}); !errors.Is(err, wal.ErrCorrupt) {
-			c.t.Fatalf("%s at byte %d of %d: the damaged log opens: %v", name, at, len(b), errors.Join(err, log.Close()))
+			c.t.Fatalf("%s at byte %d of %d: the damaged log opens: %v", name, at, len(b),
+				errors.Join(err, log.Close()))
 		}
 		return
 	}
@@ -90,7 +94,7 @@ func (c *testCluster) holes(n *Node, topic string) (out string) {
 			out += "partition moving or out of sync; "
 		}
 	}
-	have := n.metaGroup.Members()
+	have := n.meta.Group.Members()
 	for _, m := range img.Cluster.Replicas {
 		if !slices.Contains(have.Voters, m.ID) {
 			out += "metadata replica does not vote; "
@@ -119,7 +123,8 @@ func TestClusterRejoin(t *testing.T) {
 			// Without its old directory it waits until it is fenced: so let it be.
 			n := c.nodes[id%3]
 			b, _ := n.meta.Image().Broker(id)
-			if _, err := n.change(c.ctx(), &metadata.FenceBroker{Node: id, Incarnation: b.Incarnation}); err != nil {
+			if _, err := n.meta.Change(c.ctx(),
+				&metadata.FenceBroker{Node: id, Incarnation: b.Incarnation}); err != nil {
 				c.t.Fatal(err)
 			}
 		},
@@ -150,7 +155,8 @@ func TestClusterRejoin(t *testing.T) {
 				c.start(gone)
 				more(100)
 				c.whole("t")
-				if m := (&testNode{t: t, node: c.nodes[gone-1]}).metrics(); name != "wiped" && m["dyno_logs_lost"] != float64(lost) {
+				if m := (&testNode{t: t, node: c.nodes[gone-1]}).metrics(); name != "wiped" &&
+					m["dyno_logs_lost"] != float64(lost) {
 					t.Errorf("the metrics tell of %v lost logs, want %d", m["dyno_logs_lost"], lost)
 				}
 				other := gone%3 + 1
@@ -178,20 +184,22 @@ func TestClusterRejoin(t *testing.T) {
 func TestClusterRejoinMoving(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 4)
-	until(t, "the new cluster has its level", func() bool { return c.nodes[0].meta.Image().Level() == metadata.LevelNewest })
-	if _, err := c.nodes[0].change(c.ctx(), &metadata.CreateTopic{Name: "t", ID: ids.TopicID{1}, Partitions: slices.Repeat([][]ids.NodeID{{1, 2, 3}}, 4)}); err != nil {
+	until(t, "the new cluster has its level", func() bool {
+		return c.nodes[0].meta.Image().Level() == metadata.LevelNewest
+	})
+	if _, err := c.nodes[0].meta.Change(c.ctx(), &metadata.CreateTopic{Name: "t", ID: ids.TopicID{1},
+		Partitions: slices.Repeat([][]ids.NodeID{{1, 2, 3}}, 4)}); err != nil {
 		t.Fatal(err)
 	}
 	c.produce("t", 0, 100)
 	c.stop(4)
 	c.damage(4)
-	if err := (backend{c.nodes[0]}).reassign(c.ctx(), "t", 0, []ids.NodeID{1, 2, 4}); err != nil {
+	if err := c.nodes[0].reassign(c.ctx(), "t", 0, []ids.NodeID{1, 2, 4}); err != nil {
 		t.Fatal(err)
 	}
 	c.start(4)
 	until(t, "node 4 has its part", func() bool {
-		d := draftPlan(c.nodes[3].meta.Image(), nil)
-		return d.moving == 0 && d.plan(nil, 0).Nodes[3].Before.Replicas == 3
+		return controller.Moving(c.nodes[3].meta.Image()) == 0 && c.nodes[3].holdings()[4].Replicas == 3
 	})
 	c.consume("t", 100)
 }
@@ -228,9 +236,10 @@ func TestClusterRejoinRefused(t *testing.T) {
 func TestClusterReplacedMeanwhile(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
-	old := c.nodes[2].identity.Directory
+	old := c.nodes[2].dir.Meta().Directory
 	c.stop(3)
-	if _, err := (adminNode{c.nodes[0]}).Rejoin(c.ctx(), admin.Rejoin{Cluster: "bed", Node: 3, Directory: "new", Old: old, Level: metadata.LevelNewest}); err != nil {
+	if _, err := c.nodes[0].members.ServeRejoin(c.ctx(),
+		admin.Rejoin{Cluster: "bed", Node: 3, Directory: "new", Old: old, Level: metadata.LevelNewest}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Open(c.cfg[2]); !errors.Is(err, ErrWiped) {
@@ -245,16 +254,17 @@ func TestClusterReplaced(t *testing.T) {
 	c := newTestCluster(t, 3)
 	c.topic("t", 3, 3)
 	ask := admin.Rejoin{Cluster: "bed", Node: 3, Directory: "new", Level: metadata.LevelNewest}
-	if _, err := (adminNode{c.nodes[0]}).Rejoin(c.ctx(), ask); !errors.Is(fromAdmin(err), metadata.ErrBrokerAlive) {
+	if _, err := c.nodes[0].members.ServeRejoin(c.ctx(), ask); !errors.Is(metastore.DecodeError(err),
+		metadata.ErrBrokerAlive) {
 		t.Fatalf("got %v, want ErrBrokerAlive", err)
 	}
 	ask.Cluster = "other"
 	var told *admin.Error
-	if _, err := (adminNode{c.nodes[0]}).Rejoin(c.ctx(), ask); !errors.As(err, &told) || told.Kind != admin.Foreign {
+	if _, err := c.nodes[0].members.ServeRejoin(c.ctx(), ask); !errors.As(err, &told) || told.Kind != admin.Foreign {
 		t.Fatalf("got %v, want Foreign", err)
 	}
-	ask.Cluster, ask.Old = "bed", c.nodes[2].identity.Directory
-	if _, err := (adminNode{c.nodes[0]}).Rejoin(c.ctx(), ask); err != nil {
+	ask.Cluster, ask.Old = "bed", c.nodes[2].dir.Meta().Directory
+	if _, err := c.nodes[0].members.ServeRejoin(c.ctx(), ask); err != nil {
 		t.Fatal(err)
 	}
 	<-c.nodes[2].Failed()

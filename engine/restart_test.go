@@ -8,11 +8,12 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"dyno/wal/vfs"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/engine/internal/datadir"
+	"dyno/wal/vfs"
 )
 
 // ends are the ways in which the node stops; everything acknowledged must be
@@ -59,7 +60,7 @@ func TestRestartKeeps(t *testing.T) {
 				if err != nil || len(list) != 1 || list["keep"].ID != made.ID || len(list["keep"].Partitions) != 3 {
 					t.Errorf("topics: %+v, %v", list, err)
 				}
-				if on, parts, _ := (backend{b.node}).AutoCreate(); !on || parts != 4 {
+				if on, parts, _ := b.node.backend.AutoCreate(); !on || parts != 4 {
 					t.Errorf("auto create %v with %d partitions, want 4", on, parts)
 				}
 			})
@@ -204,7 +205,7 @@ func (b *testNode) onlyTopic(topic string, parts int) {
 	if s := b.node.log.Streams(); len(s) != parts+1 {
 		b.t.Errorf("streams %v, want the metadata's and %d of %s", s, parts, topic)
 	}
-	names, err := b.mem.List(path.Join(testDir, storeDir))
+	names, err := b.mem.List(path.Join(testDir, datadir.PartitionsDir))
 	if err != nil {
 		b.t.Fatal(err)
 	}

@@ -4,19 +4,21 @@ import (
 	"errors"
 	"testing"
 
-	"dyno/engine/metadata"
-
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"dyno/engine/metadata"
 )
 
-// TestRestoring: a topic that is being restored serves nobody, becomes one only when it is made, and is a topic like others in the end.
+// TestRestoring: a topic that is being restored serves nobody, becomes one only when it is made, and is a topic like
+// others in the end.
 func TestRestoring(t *testing.T) {
 	b := newTestNode(t)
 	alter := func(topic string, op kadm.IncrementalOp) error {
 		t.Helper()
-		res, err := b.admin().AlterTopicConfigs(soon(t), []kadm.AlterConfig{{Op: op, Name: metadata.RestoreKey, Value: kadm.StringPtr("x")}}, topic)
+		res, err := b.admin().AlterTopicConfigs(soon(t),
+			[]kadm.AlterConfig{{Op: op, Name: metadata.RestoreKey, Value: kadm.StringPtr("x")}}, topic)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -40,7 +42,8 @@ func TestRestoring(t *testing.T) {
 	if s := b.partition("t", 0).Settings(); s.RetentionMS != -1 || s.RetentionBytes != -1 {
 		t.Errorf("records may expire before all are there: %+v", s)
 	}
-	all, err := b.admin().AlterTopicConfigsState(soon(t), []kadm.AlterConfig{{Name: "retention.ms", Value: kadm.StringPtr("2")}}, "t")
+	all, err := b.admin().AlterTopicConfigsState(soon(t),
+		[]kadm.AlterConfig{{Name: "retention.ms", Value: kadm.StringPtr("2")}}, "t")
 	if err != nil || all[0].Err != nil {
 		t.Fatal(err, all)
 	}

@@ -76,7 +76,8 @@ func TestFirstBatchOfSeveral(t *testing.T) {
 		size int
 		seq  int32
 		want []int16
-	}{{2000, 0, []int16{large, 0, 0, 0}}, {50, 1, []int16{gap, 0, 0, 0}}, {50, 0, make([]int16, 4)}, {50, 1, make([]int16, 4)}} {
+	}{{2000, 0, []int16{large, 0, 0, 0}}, {50, 1, []int16{gap, 0, 0, 0}}, {50, 0, make([]int16, 4)},
+		{50, 1, make([]int16, 4)}} {
 		if got := put(x.size, x.seq); !slices.Equal(got, x.want) {
 			t.Errorf("request %d: codes %v, want %v", i, got, x.want)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/datadir"
 	"dyno/engine/metadata"
 	"dyno/engine/transport/transporttest"
 	"dyno/wal/vfs"
@@ -19,7 +20,7 @@ import (
 // sharedFiles lists the shared segments on a disk.
 func sharedFiles(t testing.TB, disk *vfs.Mem) (files []string) {
 	t.Helper()
-	dir := path.Join(testDir, walDir)
+	dir := path.Join(testDir, datadir.WALDir)
 	names, err := disk.List(dir)
 	if err != nil {
 		t.Fatal(err)
@@ -48,6 +49,7 @@ func (b *testNode) fillInTurn(one, other string) (values []string) {
 // When one topic's retention goes from a year to a second, its space is freed although another topic keeps records in
 // the same segments.
 func TestSharedMixedRetention(t *testing.T) {
+	t.Parallel()
 	const year = "31536000000"
 	clock := &manualClock{}
 	b := newTestNode(t, smallLog, clocked(clock))
@@ -73,6 +75,7 @@ func TestSharedMixedRetention(t *testing.T) {
 
 // On a full disk, deleting a topic frees its part of the shared segments, and producers can write again.
 func TestSharedDeleteOnFullDisk(t *testing.T) {
+	t.Parallel()
 	b := newTestNode(t, smallLog)
 	b.topic("keep", 1)
 	b.topic("drop", 1)
@@ -101,6 +104,7 @@ func TestSharedDeleteOnFullDisk(t *testing.T) {
 
 // A flipped bit and a missing file fail the reads that need them, and no other reads. The node still starts.
 func TestSharedDamage(t *testing.T) {
+	t.Parallel()
 	b := newTestNode(t, smallLog)
 	b.topic("one", 1)
 	b.topic("other", 1)
@@ -133,6 +137,7 @@ func TestSharedDamage(t *testing.T) {
 
 // Below its level a cluster copies every batch, so that a node can still be downgraded.
 func TestSharedNeedsLevel(t *testing.T) {
+	t.Parallel()
 	fourth := transporttest.FreeAddr(t) // a node that never comes up keeps the level down
 	for _, raised := range []bool{false, true} {
 		c := newTestCluster(t, 3, smallLog, func(cfg *Config) {

@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"dyno/engine/admin"
 	"dyno/engine/ids"
 	"dyno/engine/kafka"
 	"dyno/engine/metadata"
-
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // TestSites: what only one of two sites holds is neither shown nor answered, on no node and through a power
@@ -20,9 +20,12 @@ func TestSites(t *testing.T) {
 	t.Parallel()
 	racks := []string{"a/1", "a/2", "b/1"}
 	c := newTestCluster(t, 3, byHand, func(cfg *Config) { cfg.Rack, racks = racks[0], racks[1:] })
-	until(t, "the new cluster has its level", func() bool { return c.nodes[0].meta.Image().Level() == metadata.LevelNewest })
-	if _, err := c.nodes[0].change(c.ctx(), &metadata.CreateTopic{
-		Name: "t", ID: ids.TopicID{1}, Partitions: [][]ids.NodeID{{1, 2, 3}}, Configs: map[string]string{metadata.MinSitesKey: "2"},
+	until(t, "the new cluster has its level", func() bool {
+		return c.nodes[0].meta.Image().Level() == metadata.LevelNewest
+	})
+	if _, err := c.nodes[0].meta.Change(c.ctx(), &metadata.CreateTopic{
+		Name: "t", ID: ids.TopicID{1}, Partitions: [][]ids.NodeID{{1, 2, 3}},
+		Configs: map[string]string{metadata.MinSitesKey: "2"},
 	}); err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +55,7 @@ func TestSites(t *testing.T) {
 				return s.Leader != 0 && s.Applied == s.Last && h.Offsets().LogEnd >= least
 			})
 			if o := h.Offsets(); o.HighWatermark != 100 {
-				t.Errorf("node %d shows records up to %d, and the other site has 100", n.identity.NodeID, o.HighWatermark)
+				t.Errorf("node %d shows records up to %d, and the other site has 100", n.ID(), o.HighWatermark)
 			}
 		}
 	}
@@ -69,7 +72,8 @@ func TestSites(t *testing.T) {
 	c.start(1, 2)
 	applied(102)
 	b, _ := c.nodes[0].meta.Image().Broker(3)
-	if _, err := c.nodes[0].change(c.ctx(), &metadata.FenceBroker{Node: 3, Incarnation: b.Incarnation}); err != nil {
+	if _, err := c.nodes[0].meta.Change(c.ctx(),
+		&metadata.FenceBroker{Node: 3, Incarnation: b.Incarnation}); err != nil {
 		t.Fatal(err)
 	}
 	refused := c.client(kgo.DefaultProduceTopic("t"), leader(), kgo.DisableIdempotentWrite(), kgo.RecordRetries(0))
@@ -107,14 +111,16 @@ func (c *testCluster) seesAll(n int) {
 func (c *testCluster) staysOnSites() {
 	t := c.t
 	t.Helper()
-	if err := (backend{c.nodes[0]}).reassign(c.ctx(), "t", 0, []ids.NodeID{1, 2}); !errors.Is(err, kafka.ErrInvalidReplicas) {
+	if err := c.nodes[0].reassign(c.ctx(), "t", 0, []ids.NodeID{1, 2}); !errors.Is(err, kafka.ErrInvalidReplicas) {
 		t.Errorf("it moves to one site: %v", err)
 	}
-	if _, err := c.plan(c.nodes[0], admin.Rebalance{Empty: []ids.NodeID{3}, FewerRacks: true}); !errors.Is(err, ErrRebalance) {
+	if _, err := c.plan(c.nodes[0], admin.Rebalance{Empty: []ids.NodeID{3}, FewerRacks: true}); !errors.Is(err,
+		ErrRebalance) {
 		t.Errorf("its second site is emptied: %v", err)
 	}
 	two := "2"
-	made := (backend{c.nodes[0]}).CreateTopics(c.ctx(), []kafka.NewTopic{{Name: "near", Assignment: [][]ids.NodeID{{1, 2}}, Configs: map[string]*string{metadata.MinSitesKey: &two}}}, false)
+	made := c.nodes[0].backend.CreateTopics(c.ctx(), []kafka.NewTopic{{Name: "near", Assignment: [][]ids.NodeID{{1, 2}},
+		Configs: map[string]*string{metadata.MinSitesKey: &two}}}, false)
 	if !errors.Is(made[0].Err, kafka.ErrInvalidConfig) {
 		t.Errorf("a topic on one site asks for two: %v", made[0].Err)
 	}

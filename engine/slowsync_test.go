@@ -3,10 +3,10 @@ package engine
 import (
 	"testing"
 
-	"dyno/wal/vfs"
-
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/wal/vfs"
 )
 
 // While the disk holds the sync back, no answer to acks=all or acks=1 leaves,
@@ -61,7 +61,8 @@ func TestHeldSync(t *testing.T) {
 			}
 			gate.Open()
 			resp := await(t, "the answer after the sync", answered)
-			if resp == nil || resp.Topics[0].Partitions[0].ErrorCode != 0 || resp.Topics[0].Partitions[0].BaseOffset != 1 {
+			if resp == nil || resp.Topics[0].Partitions[0].ErrorCode != 0 ||
+				resp.Topics[0].Partitions[0].BaseOffset != 1 {
 				t.Fatalf("after the sync: %+v", resp)
 			}
 		})

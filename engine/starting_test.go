@@ -82,7 +82,8 @@ func TestHTTPWhileLogIsRead(t *testing.T) {
 		t.Errorf("/healthz: %d %q", code, body)
 	}
 	for _, page := range []string{"/readyz", "/status", "/metrics", "/cluster"} {
-		if code, body := ask(page); code != http.StatusServiceUnavailable || !regexp.MustCompile(`not ready: reading the log: \d+ of \d+ MB`).MatchString(body) {
+		if code, body := ask(page); code != http.StatusServiceUnavailable ||
+			!regexp.MustCompile(`not ready: reading the log: \d+ of \d+ MB`).MatchString(body) {
 			t.Errorf("%s: %d %q", page, code, body)
 		}
 	}

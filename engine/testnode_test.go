@@ -6,27 +6,29 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
-	"dyno/engine/ids"
-	"dyno/wal/vfs"
-
-	"dyno/internal/hosting"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"dyno/engine/ids"
+	"dyno/internal/hosting"
+	"dyno/wal/vfs"
 )
 
 // testNode is one node under test on a memory disk, seen from outside: through
 // franz-go clients, the admin address, and its disk.
 type testNode struct {
-	t    *testing.T
-	mem  *vfs.Mem
-	cfg  Config
-	node *Node
+	t       *testing.T
+	mem     *vfs.Mem
+	cfg     Config
+	node    *Node
+	options []kgo.Opt // for every client
 }
 
 const testDir = "d/n"
@@ -58,14 +60,16 @@ func newTestNode(t *testing.T, set ...func(*Config)) *testNode {
 // make test-long.
 func testLog() WALConfig {
 	if os.Getenv("DYNO_SMALL_LOG") == "1" {
-		return WALConfig{SegmentBytes: 64 << 10, BudgetBytes: 1 << 20, SpareSegments: 1, MoveEvery: time.Millisecond, TailBytes: 64 << 10}
+		return WALConfig{SegmentBytes: 64 << 10, BudgetBytes: 1 << 20, SpareSegments: 1, MoveEvery: time.Millisecond,
+			TailBytes: 64 << 10}
 	}
 	return WALConfig{SegmentBytes: 2 << 20, BudgetBytes: 1 << 30}
 }
 
 // smallLog makes the log move its segments to partition files all the time.
 func smallLog(c *Config) {
-	c.WAL = WALConfig{SegmentBytes: 64 << 10, BudgetBytes: 128 << 10, SpareSegments: 1, MoveEvery: time.Millisecond, TailBytes: 32 << 10}
+	c.WAL = WALConfig{SegmentBytes: 64 << 10, BudgetBytes: 128 << 10, SpareSegments: 1, MoveEvery: time.Millisecond,
+		TailBytes: 32 << 10}
 	c.WAL.SharedBatchBytes = 4000 // most tests then have both shared and copied batches
 }
 
@@ -130,7 +134,7 @@ func (b *testNode) client(opts ...kgo.Opt) *kgo.Client {
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.FetchMaxWait(time.Second),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), // so that a test knows its sizes
-	}, opts...)...)
+	}, slices.Concat(b.options, opts)...)...)
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -160,7 +164,8 @@ func pairs(kv []string) map[string]*string {
 
 // soon is a context for one step of a test.
 func soon(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute) // a handover that came to nothing is tried again after 30 s
+	// a handover that came to nothing is tried again after 30 s
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -246,7 +251,8 @@ func (b *testNode) offsets(topic string, part int32) (start, end int64) {
 
 // rawProduce sends one batch by hand, so that a test sees the answer as it is:
 // no retries, no client in between. cl must be made with byName.
-func (b *testNode) rawProduce(cl *kgo.Client, topic string, part int32, batch []byte) *kmsg.ProduceResponseTopicPartition {
+func (b *testNode) rawProduce(cl *kgo.Client, topic string, part int32,
+	batch []byte) *kmsg.ProduceResponseTopicPartition {
 	b.t.Helper()
 	resp, err := cl.Broker(1).Request(soon(b.t), produceRequest(topic, part, batch))
 	if err != nil {
@@ -275,7 +281,8 @@ func produceRequest(topic string, part int32, batch []byte) *kmsg.ProduceRequest
 }
 
 // fetchRequest asks for one partition by topic id or, before version 13, name.
-func fetchRequest(topic string, id [16]byte, part int32, from int64, set ...func(*kmsg.FetchRequest)) *kmsg.FetchRequest {
+func fetchRequest(topic string, id [16]byte, part int32, from int64,
+	set ...func(*kmsg.FetchRequest)) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = 0, 1, 1<<20
 	rt := kmsg.NewFetchRequestTopic()
@@ -293,7 +300,7 @@ func fetchRequest(topic string, id [16]byte, part int32, from int64, set ...func
 // partition is a partition as the Kafka front sees it.
 func (b *testNode) partition(topic string, p ids.Partition) *hosting.Replica {
 	b.t.Helper()
-	part, err := backend{b.node}.Partition([]byte(topic), p)
+	part, err := b.node.backend.Partition([]byte(topic), p)
 	if err != nil {
 		b.t.Fatal(err)
 	}

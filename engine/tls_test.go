@@ -51,11 +51,44 @@ func (a *authority) config(t *testing.T) *tls.Config {
 	}
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: "node"},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour), KeyUsage: x509.KeyUsageDigitalSignature,
+		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
+		KeyUsage: x509.KeyUsageDigitalSignature,
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, a.cert, &key.PublicKey, a.key)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return MutualTLS(tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, a.pool)
+}
+
+// TestClusterMutualTLS: nodes that show certificates of one authority are a
+// cluster; one without is no part of it.
+func TestClusterMutualTLS(t *testing.T) {
+	t.Parallel()
+	good, strange := testCA(t), testCA(t)
+	c := newTestCluster(t, 3, func(cfg *Config) { cfg.PeerTLS = good.config(t) })
+	c.topic("t", 3, 3)
+	c.produce("t", 0, 50)
+	c.consume("t", 50)
+	c.stop(3)
+	c.cfg[2].PeerTLS = strange.config(t)
+	opened := make(chan *Node)
+	go func() {
+		n, err := Open(c.cfg[2]) // it gets in when the others have its authority
+		if err != nil {
+			t.Error(err)
+		}
+		opened <- n
+	}()
+	c.produce("t", 50, 50)
+	select {
+	case <-opened:
+		t.Fatal("a node with a strange certificate serves")
+	default:
+	}
+	c.stop(1, 2)
+	c.cfg[0].PeerTLS, c.cfg[1].PeerTLS = strange.config(t), strange.config(t)
+	c.start(1, 2)
+	c.nodes[2] = <-opened
+	c.consume("t", 100)
 }

@@ -19,16 +19,16 @@ import (
 
 // TestNewPartitionNamesALeader shows a partition that no replica has opened, so its first election has not begun.
 func TestNewPartitionNamesALeader(t *testing.T) {
-	b := backend{newTestNode(t).node}
+	b := newTestNode(t).node.backend
 	topic := &metadata.Topic{Partitions: []metadata.Partition{{Replicas: []metadata.Replica{{Node: 1}}}}}
-	if leader := b.view(topic, true).Partitions[0].Leader; leader != 1 {
+	if leader := b.View(topic, true).Partitions[0].Leader; leader != 1 {
 		t.Errorf("clients see leader %d, want 1", leader)
 	}
-	if leader := b.view(topic, false).Partitions[0].Leader; leader != 0 {
+	if leader := b.View(topic, false).Partitions[0].Leader; leader != 0 {
 		t.Errorf("the status shows leader %d, want none", leader)
 	}
 	topic.Partitions[0].Replicas = []metadata.Replica{{Node: 1}, {Node: 2}}
-	if leader := b.view(topic, true).Partitions[0].Leader; leader != 0 {
+	if leader := b.View(topic, true).Partitions[0].Leader; leader != 0 {
 		t.Errorf("without a majority clients see leader %d, want none", leader)
 	}
 }
@@ -38,7 +38,7 @@ func TestGroupsTopicGrows(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, func(c *Config) { c.Broker = map[string]string{"offsets.topic.num.partitions": "2"} })
 	c.levelled()
-	b := backend{c.nodes[0]}
+	b := c.nodes[0].backend
 	if err := b.CreateTopics(c.ctx(), []kafka.NewTopic{{Name: coordinator.Topic}}, false)[0].Err; err != nil {
 		t.Fatal(err)
 	}
@@ -77,7 +77,7 @@ func BenchmarkCreateTopic(b *testing.B) {
 	var times []time.Duration
 	for i := 0; b.Loop(); i++ {
 		start, topics := time.Now(), []kafka.NewTopic{{Name: fmt.Sprint("t", i), Partitions: 6, RF: 3}}
-		if err := (backend{nodes[i%len(nodes)]}).CreateTopics(b.Context(), topics, false)[0].Err; err != nil {
+		if err := (nodes[i%len(nodes)].backend).CreateTopics(b.Context(), topics, false)[0].Err; err != nil {
 			b.Fatal(err)
 		}
 		times = append(times, time.Since(start))

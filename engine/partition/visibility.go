@@ -6,7 +6,7 @@ import (
 )
 
 // visibility tracks which committed records readers may see, for partitions that hold some of them back; see
-// replica.Shower. It is guarded by Partition.mu.
+// replica.VisibilityLimiter. It is guarded by Partition.mu.
 type visibility struct {
 	upTo ids.LogIndex // last visible entry; replica.ShowAll if all are visible
 	end  ids.Offset   // the high watermark that readers see; unused with ShowAll
@@ -23,7 +23,7 @@ type heldBatch struct {
 	size  int
 }
 
-// Show implements replica.Shower.
+// Show implements replica.VisibilityLimiter.
 func (p *Partition) Show(upTo ids.LogIndex) {
 	if p.showUpTo(upTo) {
 		p.watch.wake()

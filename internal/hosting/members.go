@@ -28,6 +28,14 @@ func InitialMembers(p *metadata.Partition) []metadata.Replica {
 	return p.Replicas
 }
 
+// ReplicaIDs returns the ids of a list of replicas.
+func ReplicaIDs(list []metadata.Replica) (out []ids.ReplicaID) {
+	for _, m := range list {
+		out = append(out, m.ID)
+	}
+	return out
+}
+
 // ConfSince returns the stored membership conf, or nil if a forced recovery has restarted the group
 // since conf was stored. since is the first replica id of the restarted group.
 func ConfSince(conf *replica.Members, since ids.ReplicaID) *replica.Members {
@@ -35,6 +43,15 @@ func ConfSince(conf *replica.Members, since ids.ReplicaID) *replica.Members {
 		return nil
 	}
 	return conf
+}
+
+// Placement returns the replica's partition in img, or nil if img does not have the partition.
+func (r *Replica) Placement(img *metadata.Image) *metadata.Partition {
+	t, ok := img.TopicByID(r.Topic)
+	if !ok || int(r.Number) >= len(t.Partitions) {
+		return nil
+	}
+	return &t.Partitions[r.Number]
 }
 
 // SetMembers sets the nodes of the partition's replicas.

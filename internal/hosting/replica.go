@@ -47,6 +47,9 @@ type Replica struct {
 
 var _ kafka.Partition = (*Replica)(nil)
 
+// GroupsReplicas is the replication factor of the topic that stores consumer groups, if the cluster has enough nodes.
+const GroupsReplicas = 3
+
 // KeepsGroups reports whether topic is the topic that stores consumer groups. Only group
 // coordinators write to it.
 func KeepsGroups(topic string) bool { return topic == coordinator.Topic }
@@ -79,7 +82,7 @@ func (r *Replica) Append(a *partition.Append) error {
 			return fmt.Errorf("%w: %d in sync, min.insync.replicas is %d",
 				partition.ErrNotEnoughReplicas, r.inSyncCount(), least)
 		}
-		if voters := len(r.Group.Members().Voters); least > voters/2+1 {
+		if voters := len(r.Group.Members().Voters); least > ids.Majority(voters) {
 			a.Copies = least
 		}
 		a.Shown = r.sites.Load().Min > 1

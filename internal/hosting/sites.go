@@ -13,7 +13,7 @@ import (
 )
 
 // A topic with min.insync.sites=N makes a record visible, and acknowledges it for acks=all, once N
-// sites hold it (see replica/sites.go). While fewer than N sites are in sync, the topic refuses all
+// sites hold it (see replica/visibility.go). While fewer than N sites are in sync, the topic refuses all
 // records, whatever acks says, because records that cannot become visible would only pile up.
 
 // heldBytesMax limits the bytes of a partition that wait for other sites. The WAL cannot release

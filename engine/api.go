@@ -1,0 +1,105 @@
+package engine
+
+import (
+	"context"
+	"net/http"
+
+	"dyno/engine/ids"
+	"dyno/engine/internal/adminhttp"
+	"dyno/engine/internal/controller"
+	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/leadership"
+	"dyno/engine/internal/lifecycle"
+	"dyno/engine/internal/membership"
+	"dyno/engine/internal/metastore"
+	"dyno/engine/internal/peers"
+	"dyno/engine/internal/reconcile"
+	"dyno/wal/vfs"
+)
+
+// Errors of Open, Format and the methods of Node. The error that wraps one of them tells the operator what to do.
+var (
+	ErrConfig      = lifecycle.ErrConfig     // the configuration is invalid
+	ErrNotReady    = lifecycle.ErrNotReady   // the node is starting or stopping
+	ErrUnformatted = datadir.ErrUnformatted  // the data directory is not formatted
+	ErrFormatted   = datadir.ErrFormatted    // the data directory is already formatted
+	ErrForeign     = datadir.ErrForeign      // the data directory belongs to another node or cluster
+	ErrNewer       = datadir.ErrNewer        // a newer dyno has written the data directory
+	ErrWiped       = datadir.ErrWiped        // the data directory has lost its WAL, or was replaced
+	ErrStranger    = metastore.ErrNotMember  // the node is not a member of the cluster
+	ErrRebalance   = controller.ErrRebalance // a rebalance was refused
+	ErrLoss        = membership.ErrRecovery  // a forced recovery was refused
+)
+
+type (
+	// Peer names a node of the cluster by its id (Node) and the host:port of its peer port (Raft).
+	Peer = peers.Peer
+	// Network provides a node's listeners (Listen) and its connections to peers (Dial).
+	Network = peers.Network
+	// Backup supplies record batches to new replicas.
+	Backup = reconcile.Backup
+	// Meta is the content of a data directory's meta.json, which identifies the node and its cluster.
+	Meta = datadir.Meta
+
+	// Status is the response of GET /status: the state of a node and of its replicas.
+	Status = adminhttp.Status
+	// GroupStatus is the state of a node's replica of one Raft group.
+	GroupStatus = adminhttp.GroupStatus
+	// PartitionStatus is the state of one partition replica.
+	PartitionStatus = adminhttp.PartitionStatus
+	// ClusterStatus is the response of GET /cluster: the cluster as one node sees it.
+	ClusterStatus = adminhttp.ClusterStatus
+	// BrokerStatus describes one node of the cluster.
+	BrokerStatus = adminhttp.BrokerStatus
+	// PartitionLayout lists the nodes of one partition.
+	PartitionLayout = adminhttp.PartitionLayout
+	// Checksum is the response of GET /checksum: the CRC32C of a range of one replica's record batches.
+	Checksum = adminhttp.Checksum
+	// Compared is the result of CompareReplicas for one partition.
+	Compared = adminhttp.Compared
+)
+
+const (
+	// StateServing and StateEmptied are the values of BrokerStatus.State for a node that serves clients.
+	StateServing, StateEmptied = adminhttp.StateServing, adminhttp.StateEmptied
+	// HeaderNode and HeaderCluster name the answering node in the responses of /healthz and /readyz.
+	HeaderNode, HeaderCluster = adminhttp.HeaderNode, adminhttp.HeaderCluster
+	// CatchingUp appears in the response of /readyz while a serving node's replicas are behind their leaders.
+	CatchingUp = leadership.CatchingUp
+)
+
+// FormatOption is an option of Format.
+type FormatOption func(*Meta)
+
+// Rejoin is the option for a node that has lost its data directory. When the node starts, it asks its cluster to
+// readmit it.
+func Rejoin(m *Meta) { m.Rejoin = true }
+
+// Leases is the option that lets a partition's leader serve reads without a quorum while it holds a lease. Either all
+// nodes of a cluster have this option or none, because nodes that differ refuse each other.
+func Leases(m *Meta) { m.Leases = true }
+
+// Format makes dir the data directory of one node of a cluster. If it is interrupted, it can be repeated. Errors:
+// ErrFormatted, ErrConfig.
+func Format(disk vfs.FS, dir, clusterID string, node ids.NodeID, options ...FormatOption) error {
+	m := Meta{ClusterID: clusterID, NodeID: node}
+	for _, o := range options {
+		o(&m)
+	}
+	return datadir.Format(disk, dir, m)
+}
+
+// ReadMeta reads the identity of a data directory. Errors: ErrUnformatted, ErrNewer, ErrForeign.
+func ReadMeta(disk vfs.FS, dir string) (Meta, error) { return datadir.ReadMeta(disk, dir) }
+
+// CompareReplicas compares the replicas of a topic, or of all topics if topic is empty, in the cluster of the node at
+// the admin address. For each partition it compares the committed records from the leader's log start on.
+//
+// Every replica reads all those records, one partition at a time, and report is called after each partition unless it
+// is nil. A node that does not answer is not asked again. A problem with one partition is returned in Compared.Problem;
+// an error means that the comparison could not be made.
+func CompareReplicas(
+	ctx context.Context, client *http.Client, admin, topic string, report func(*Compared),
+) ([]Compared, error) {
+	return adminhttp.CompareReplicas(ctx, client, admin, topic, report)
+}

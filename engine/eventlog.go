@@ -1,0 +1,111 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+
+	"dyno/engine/events"
+	"dyno/engine/ids"
+	"dyno/engine/internal/lifecycle"
+	"dyno/engine/metadata"
+	"dyno/wal"
+)
+
+// wakeups holds the signals with which events wake the control loops. They exist before the loops start.
+type wakeups struct{ reconciler, leadership, groups, offloader lifecycle.Signal }
+
+func newWakeups() wakeups {
+	return wakeups{lifecycle.NewSignal(), lifecycle.NewSignal(), lifecycle.NewSignal(), lifecycle.NewSignal()}
+}
+
+// metadataChanged is called after every change of the metadata. It must not block.
+func (w wakeups) metadataChanged(_ *metadata.Image, changes []metadata.Change) {
+	w.reconciler.Notify()
+	for i := range changes {
+		if k := changes[i].Kind; k == metadata.ReplicasSet || k == metadata.MetaReplicasSet {
+			w.leadership.Notify() // a reassignment has a step to take
+			return
+		}
+	}
+}
+
+// eventLog logs events, wakes the loops that react to them, and passes them to Config.Listener. It runs on the
+// goroutine of the node's event queue.
+type eventLog struct {
+	log      *slog.Logger
+	life     *lifecycle.State
+	wake     wakeups
+	listener events.Listener // may be nil
+}
+
+// Event implements events.Listener.
+func (l eventLog) Event(e events.Event) {
+	switch e := e.(type) {
+	case events.ReplicaDamaged:
+		l.log.Error("replica damaged", "group", e.Group, "replica", e.Replica, "err", e.Err)
+		if e.Group == ids.MetadataGroup && errors.Is(e.Err, metadata.ErrNewer) {
+			l.life.Fail(e.Err) // the cluster level is above the level that this dyno can read
+		}
+	case events.BecameLeader:
+		l.wake.leadership.Notify()
+		l.wake.groups.Notify()
+		l.log.Debug("became the leader", "group", e.Group, "term", e.Term)
+	case events.LogFailed:
+		l.log.Error("log failed", "err", e.Err)
+	case events.DiskFull:
+		l.wake.leadership.Notify()
+		l.wake.offloader.Notify()
+		l.log.Error("disk full: produce is refused, and reads continue; free some space", "err", e.Err)
+	case events.DiskRoom:
+		l.log.Info("disk has room again: produce is accepted")
+	case events.NodeSilent:
+		l.log.Warn("a node has stopped answering", "peer", e.Peer, "for", e.For)
+	case events.NodeHeard:
+		l.log.Info("a node is answering again", "peer", e.Peer)
+	case events.SnapshotSent:
+		l.log.Info("sent a snapshot to a replica that needs deleted entries",
+			"group", e.Group, "peer", e.Peer, "index", e.Index, "bytes", e.Bytes)
+	case events.SyncStalled:
+		l.log.Warn("a sync of the WAL is taking longer than a second")
+	case events.Muted:
+		l.log.Error("the disk does not respond: stopping heartbeats so that other nodes take over", "for", e.For)
+	case events.MemberChanged:
+		l.log.Info("gossip reports a node as "+e.State, "peer", e.Node, "at", e.Peer)
+	case walEvent:
+		level := slog.LevelInfo
+		if e.Err != nil {
+			level = slog.LevelWarn
+		}
+		l.log.Log(context.Background(), level, e.Text, "event", e.Kind, "err", e.Err)
+	default:
+		l.log.Debug(e.Name(), slog.Any("event", e))
+	}
+	if l.listener != nil {
+		l.listener.Event(e)
+	}
+}
+
+// walEvent is a notice of the WAL that has no event type of its own.
+type walEvent struct{ wal.Notice }
+
+// Name implements events.Event.
+func (e walEvent) Name() string { return "wal_" + e.Kind }
+
+// walNotices returns a function that turns the notices of the WAL into events. The function never blocks.
+func walNotices(queue *events.Queue) func(wal.Notice) {
+	return func(w wal.Notice) {
+		switch w.Kind {
+		case "disk_full":
+			queue.Event(events.DiskFull{Err: w.Err})
+		case "disk_room":
+			queue.Event(events.DiskRoom{})
+		case "sync_stall":
+			queue.Event(events.SyncStalled{})
+		case "failed":
+			queue.Event(events.LogFailed{Err: w.Err})
+		default:
+			queue.Event(walEvent{w})
+		}
+	}
+}

@@ -1,0 +1,122 @@
+package adminhttp
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"math"
+	"net/http"
+	"strconv"
+	"time"
+
+	"dyno/engine/ids"
+	"dyno/engine/internal/lifecycle"
+	"dyno/engine/partition"
+	"dyno/internal/hosting"
+)
+
+// Checksum is the response of GET /checksum: the CRC32C of a replica's stored record batches in [From, To). All
+// replicas of a partition hold the same bytes, so their checksums of one range must be equal.
+type Checksum struct {
+	Node      ids.NodeID    `json:"node"`
+	Topic     string        `json:"topic"`
+	Partition ids.Partition `json:"partition"`
+	From      ids.Offset    `json:"from"`
+	To        ids.Offset    `json:"to"`
+	Bytes     int64         `json:"bytes"`
+	CRC32C    uint32        `json:"crc32c"`
+}
+
+// checksumPiece is how much of a partition is read at a time.
+const checksumPiece = 1 << 20
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// errRangeNotHeld means that a replica does not hold the range that was requested.
+var errRangeNotHeld = errors.New("offsets out of range")
+
+// ReplicaChecksum reads the batches of [from, to) until ctx ends. Both offsets must be batch boundaries. A negative
+// from means the log start, and a negative to means the high watermark.
+func ReplicaChecksum(ctx context.Context, h *hosting.Replica, from, to ids.Offset) (Checksum, error) {
+	o := h.Offsets()
+	if from < 0 {
+		from = o.LogStart
+	}
+	if to < 0 {
+		to = o.HighWatermark
+	}
+	sum := Checksum{Topic: h.Name, Partition: h.Number, From: from, To: to}
+	if from < o.LogStart || to > o.HighWatermark {
+		return sum, fmt.Errorf("%w: [%d, %d) was requested, and the replica holds [%d, %d)", errRangeNotHeld, from, to,
+			o.LogStart, o.HighWatermark)
+	}
+	for at := from; at < to; {
+		if ctx.Err() != nil {
+			return sum, context.Cause(ctx)
+		}
+		res, err := h.Read(partition.ReadArgs{Offset: at, MaxBytes: checksumPiece, One: true})
+		if err != nil {
+			return sum, err
+		}
+		for _, b := range res.Batches {
+			base, end := partition.BatchRange(b)
+			if base >= to {
+				return sum, nil
+			}
+			sum.CRC32C = crc32.Update(sum.CRC32C, castagnoli, b)
+			sum.Bytes += int64(len(b))
+			at = end
+		}
+	}
+	return sum, nil
+}
+
+// A request waits for the replica to reach the end of the range. An in-sync replica reaches it soon.
+const (
+	catchUpTimeout = 5 * time.Second
+	catchUpPoll    = 10 * time.Millisecond
+)
+
+// checksum handles GET /checksum?topic=T&partition=N[&from=O&to=O].
+func (n *Parts) checksum(w http.ResponseWriter, r *http.Request) {
+	number := func(name string, missing int64) int64 {
+		v := r.FormValue(name)
+		if v == "" {
+			return missing
+		}
+		n, err := strconv.ParseInt(v, 10, 64)
+		if err != nil || n < 0 {
+			return -2
+		}
+		return n
+	}
+	p, from, to := number("partition", -2), number("from", -1), number("to", -1)
+	if p < 0 || p > math.MaxInt32 || from < -1 || to < -1 || r.FormValue("topic") == "" {
+		http.Error(w, "want topic=NAME and partition=N, and from and to as offsets", http.StatusBadRequest)
+		return
+	}
+	h := n.Replicas.Directory.ByName(r.FormValue("topic"), ids.Partition(p))
+	if h == nil {
+		http.Error(w, fmt.Sprintf("node %d holds no replica of %s-%d", n.Dir.Node, r.FormValue("topic"), p),
+			http.StatusNotFound)
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), catchUpTimeout)
+	defer cancel()
+	for h.Offsets().HighWatermark < ids.Offset(to) && lifecycle.Sleep(ctx, catchUpPoll) {
+	}
+	sum, err := ReplicaChecksum(r.Context(), h, ids.Offset(from), ids.Offset(to))
+	sum.Node = n.Dir.Node
+	if err != nil {
+		code := http.StatusInternalServerError
+		if errors.Is(err, errRangeNotHeld) {
+			code = http.StatusConflict
+		}
+		http.Error(w, err.Error(), code)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(sum) // an error means that the client has disconnected
+}

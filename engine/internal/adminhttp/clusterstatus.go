@@ -1,0 +1,101 @@
+package adminhttp
+
+import (
+	"dyno/engine/gossip"
+	"dyno/engine/ids"
+)
+
+// ClusterStatus is the response of GET /cluster: the cluster as this node sees it.
+type ClusterStatus struct {
+	ID         string            `json:"id"`
+	Seen       ids.NodeID        `json:"seen_by"`
+	Controller ids.NodeID        `json:"controller"` // 0 if unknown
+	Level      int               `json:"level"`
+	Upgrade    string            `json:"upgrade,omitempty"` // how the level can be raised
+	Brokers    []BrokerStatus    `json:"brokers"`
+	Partitions []PartitionLayout `json:"partitions"`
+	// Gossip is this node's view from probing the other nodes. It may differ from Brokers, which comes from the
+	// metadata.
+	Gossip []gossip.Member `json:"gossip,omitempty"`
+}
+
+// These are the states of a node that serves clients. An emptied node gets no new replicas.
+const (
+	StateServing = "serving"
+	StateEmptied = "emptied"
+)
+
+// BrokerStatus describes one node of the cluster.
+type BrokerStatus struct {
+	Node  ids.NodeID `json:"node"`
+	State string     `json:"state"` // serving, draining, emptied, fenced, or added (not started yet)
+	Kafka string     `json:"kafka"`
+	Raft  string     `json:"raft"`
+	Admin string     `json:"admin"`
+	Rack  string     `json:"rack,omitempty"`
+	Leads int        `json:"leads"` // the number of partitions that it leads
+	Holds int        `json:"holds"` // the number of its replicas
+}
+
+// PartitionLayout lists the nodes of one partition. Replicas has the preferred leader first. Offline lists the replicas
+// whose node is fenced or unknown.
+type PartitionLayout struct {
+	Topic     string          `json:"topic"`
+	Partition ids.Partition   `json:"partition"`
+	Leader    ids.NodeID      `json:"leader"` // 0 if unknown
+	Epoch     ids.LeaderEpoch `json:"epoch"`
+	Replicas  []ids.NodeID    `json:"replicas"`
+	ISR       []ids.NodeID    `json:"isr"`
+	Offline   []ids.NodeID    `json:"offline,omitempty"`
+	Adding    []ids.NodeID    `json:"adding,omitempty"`
+	Removing  []ids.NodeID    `json:"removing,omitempty"`
+}
+
+// ClusterStatus returns the cluster as this node sees it now.
+func (n *Parts) ClusterStatus() ClusterStatus {
+	img := n.Meta.Image()
+	s := ClusterStatus{ID: n.Dir.ClusterID, Seen: n.Dir.Node, Controller: n.Meta.Controller(), Level: img.Level(),
+		Upgrade: img.Upgrade(), Partitions: []PartitionLayout{}}
+	if n.Peers != nil {
+		s.Gossip = n.Peers.Gossip.Members()
+	}
+	at := map[ids.NodeID]*BrokerStatus{}
+	for _, b := range img.Brokers() {
+		state := StateServing
+		switch {
+		case b.Fenced:
+			state = "fenced"
+		case b.Draining:
+			state = "draining"
+		case b.Emptied:
+			state = StateEmptied
+		}
+		s.Brokers = append(s.Brokers,
+			BrokerStatus{Node: b.Node, State: state, Kafka: b.Kafka, Raft: b.Raft, Admin: b.Admin, Rack: b.Rack})
+	}
+	for _, b := range img.Expected() {
+		s.Brokers = append(s.Brokers, BrokerStatus{Node: b.Node, State: "added"})
+	}
+	for i := range s.Brokers {
+		at[s.Brokers[i].Node] = &s.Brokers[i]
+	}
+	for _, t := range img.Topics() {
+		view := n.Backend.View(t, false)
+		for i := range view.Partitions {
+			v := &view.Partitions[i]
+			s.Partitions = append(s.Partitions, PartitionLayout{
+				Topic: t.Name, Partition: ids.Partition(i), Leader: v.Leader, Epoch: v.Epoch,
+				Replicas: v.Replicas, ISR: v.ISR, Offline: v.Offline, Adding: v.Adding, Removing: v.Removing,
+			})
+			if b := at[v.Leader]; b != nil {
+				b.Leads++
+			}
+			for _, r := range v.Replicas {
+				if b := at[r]; b != nil {
+					b.Holds++
+				}
+			}
+		}
+	}
+	return s
+}

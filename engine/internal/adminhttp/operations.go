@@ -1,0 +1,138 @@
+package adminhttp
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"dyno/engine/admin"
+	"dyno/engine/ids"
+	"dyno/engine/kafka"
+)
+
+// operationTimeout bounds each POST below /cluster.
+const operationTimeout = 30 * time.Second
+
+func withTimeout(h http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), operationTimeout)
+		defer cancel()
+		h(w, r.WithContext(ctx))
+	}
+}
+
+// onPartition runs an operation on the partition that the query names with topic=T&partition=N.
+func onPartition(operation func(n *Parts, r *http.Request, topic string, p ids.Partition) error) handler {
+	return func(n *Parts, w http.ResponseWriter, r *http.Request) {
+		p, err := strconv.ParseInt(r.FormValue("partition"), 10, 32)
+		if err != nil || p < 0 || r.FormValue("topic") == "" {
+			http.Error(w, "want topic=NAME and partition=N", http.StatusBadRequest)
+			return
+		}
+		writeOK(w, operation(n, r, r.FormValue("topic"), ids.Partition(p)), http.StatusConflict)
+	}
+}
+
+// move reassigns a partition to nodes=1,2,3. Without nodes it cancels the reassignment in progress.
+func (n *Parts) move(r *http.Request, topic string, p ids.Partition) error {
+	nodes, err := parseNodes(r.FormValue("nodes"))
+	if err != nil {
+		return err
+	}
+	return n.Backend.Reassign(r.Context(), []kafka.Reassignment{{Topic: topic, Partition: p, Nodes: nodes}})[0]
+}
+
+// transfer makes the preferred replica the leader of a partition.
+func (n *Parts) transfer(r *http.Request, topic string, p ids.Partition) error {
+	return n.Backend.ElectLeader(r.Context(), topic, p)
+}
+
+// onNode runs an operation on the node that the query names with node=N.
+func onNode(operation func(context.Context, ids.NodeID) error) handler {
+	return func(_ *Parts, w http.ResponseWriter, r *http.Request) {
+		id, err := strconv.ParseInt(r.FormValue("node"), 10, 32)
+		if err != nil || id <= 0 {
+			http.Error(w, "want node=N, above 0", http.StatusBadRequest)
+			return
+		}
+		writeOK(w, operation(r.Context(), ids.NodeID(id)), http.StatusConflict)
+	}
+}
+
+func (n *Parts) upgrade(w http.ResponseWriter, r *http.Request) {
+	level, err := n.Members.Upgrade(r.Context())
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusConflict)
+		return
+	}
+	fmt.Fprintf(w, "the cluster has level %d\n", level)
+}
+
+// rebalance takes the fields of admin.Rebalance as empty=3,4&dry=true&join=5&fewer_racks=true. With cancel=true it
+// cancels all moves instead.
+func (n *Parts) rebalance(w http.ResponseWriter, r *http.Request) {
+	if r.FormValue("cancel") != "" {
+		count, err := n.Rebalancer.CancelMoves(r.Context())
+		if err != nil {
+			http.Error(w, fmt.Sprintf("canceled %d moves; the remaining moves continue: %v", count, err),
+				http.StatusConflict)
+			return
+		}
+		fmt.Fprintf(w, "canceled %d moves\n", count)
+		return
+	}
+	req := admin.Rebalance{DryRun: r.FormValue("dry") != "", FewerRacks: r.FormValue("fewer_racks") != ""}
+	var emptyErr, joinErr error
+	req.Empty, emptyErr = parseNodes(r.FormValue("empty"))
+	req.Join, joinErr = parseNodes(r.FormValue("join"))
+	err := cmp.Or(emptyErr, joinErr)
+	if err == nil && len(req.Join) > 0 && !req.DryRun {
+		err = errors.New("join needs dry=true")
+	}
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	plan, err := n.Rebalancer.Rebalance(r.Context(), req)
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusConflict)
+		return
+	}
+	writeJSON(w, plan)
+}
+
+// forceRecover takes the fields of admin.Lost as lost=4,5,6&dry=true.
+func (s *Server) forceRecover(w http.ResponseWriter, r *http.Request) {
+	if err := s.Life.Ready(); err != nil && !s.Meta.IsOpen() {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		return
+	}
+	nodes, err := parseNodes(r.FormValue("lost"))
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	loss, err := s.Members.ForceRecover(r.Context(), admin.Lost{Nodes: nodes, DryRun: r.FormValue("dry") != ""})
+	if err != nil {
+		http.Error(w, strings.TrimSpace(err.Error()), http.StatusConflict)
+		return
+	}
+	writeJSON(w, loss)
+}
+
+// parseNodes parses a list of node ids such as 1,2,3.
+func parseNodes(text string) (nodes []ids.NodeID, err error) {
+	for _, s := range strings.FieldsFunc(text, func(c rune) bool { return c == ',' }) {
+		n, err := strconv.ParseInt(s, 10, 32)
+		if err != nil {
+			return nil, fmt.Errorf("node %q: want a number", s)
+		}
+		nodes = append(nodes, ids.NodeID(n))
+	}
+	return nodes, nil
+}

@@ -1,0 +1,127 @@
+package adminhttp
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"runtime/trace"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dyno/engine/events"
+	"dyno/engine/internal/backend"
+	"dyno/engine/internal/controller"
+	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/leadership"
+	"dyno/engine/internal/lifecycle"
+	"dyno/engine/internal/membership"
+	"dyno/engine/internal/metastore"
+	"dyno/engine/internal/peers"
+	"dyno/engine/kafka"
+	"dyno/engine/multiraft"
+	"dyno/engine/variants"
+	"dyno/internal/hosting"
+	"dyno/internal/reclaim"
+)
+
+// Config holds the parts of a node that exist from the beginning of its start.
+type Config struct {
+	Dir        *datadir.Dir
+	Life       *lifecycle.State
+	Meta       *metastore.Store
+	Replicas   *hosting.Manager
+	Peers      *peers.Peers // nil for a single node
+	Members    *membership.Manager
+	Rebalancer *controller.Rebalancer
+	Events     *events.Queue
+}
+
+// Parts holds everything that the pages show. It is complete only at the end of the node's start.
+type Parts struct {
+	Config
+	KafkaAddr, AdminAddr string
+
+	Storage     *hosting.Storage
+	Raft        *multiraft.Manager
+	Kafka       *kafka.Server
+	Backend     *backend.Backend
+	Groups      *backend.Groups
+	Leadership  *leadership.Loop
+	Readiness   *leadership.Readiness
+	Offloader   *reclaim.Offloader
+	OffloadLoop *reclaim.Loop
+	Retention   *reclaim.Retention
+	ClockJumps  *atomic.Int64
+	Variant     *variants.Produce
+	Experiment  bool // the node runs a variant for an experiment
+
+	scrape http.Handler // set by Attach
+}
+
+// Server is the admin HTTP server of one node.
+type Server struct {
+	Config
+	Addr net.Addr
+
+	parts    atomic.Pointer[Parts] // set by Attach
+	http     *http.Server
+	served   chan struct{} // closed when the accept loop has ended
+	flightMu sync.Mutex    // guards flight
+	flight   *trace.FlightRecorder
+	close    sync.Once
+	closeErr error
+}
+
+// Listen starts to serve on l, which the Server then owns.
+func Listen(l net.Listener, cfg Config) *Server {
+	s := &Server{Config: cfg, Addr: l.Addr(), served: make(chan struct{})}
+	s.http = &http.Server{Handler: s.routes(), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
+	go func() {
+		defer close(s.served)
+		_ = s.http.Serve(l) // returns ErrServerClosed after Close
+	}()
+	return s
+}
+
+// Attach enables the routes that need all parts of the node.
+func (s *Server) Attach(p *Parts) {
+	p.scrape = metricsHandler(p)
+	s.parts.Store(p)
+}
+
+// Close stops the server. Requests in progress get one second to finish. Close is idempotent.
+func (s *Server) Close() error {
+	s.close.Do(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		if err := s.http.Shutdown(ctx); err != nil {
+			s.closeErr = s.http.Close()
+		}
+		<-s.served
+		s.flightMu.Lock()
+		defer s.flightMu.Unlock()
+		if s.flight != nil {
+			s.flight.Stop()
+		}
+	})
+	return s.closeErr
+}
+
+// writeOK answers "ok" if err is nil, and otherwise the error with the given status code.
+func writeOK(w http.ResponseWriter, err error, code int) {
+	if err != nil {
+		http.Error(w, err.Error(), code)
+		return
+	}
+	fmt.Fprintln(w, "ok")
+}
+
+func writeJSON(w http.ResponseWriter, value any) {
+	w.Header().Set("Content-Type", "application/json")
+	enc := json.NewEncoder(w)
+	enc.SetIndent("", "  ")
+	_ = enc.Encode(value) // an error means that the client has disconnected
+}

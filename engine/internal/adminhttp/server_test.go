@@ -1,0 +1,68 @@
+package adminhttp
+
+import (
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"dyno/engine/ids"
+	"dyno/engine/internal/membership"
+	"dyno/engine/internal/metastore/metatest"
+)
+
+func TestRoutesDuringTheStart(t *testing.T) {
+	n := metatest.Start(t, "")
+	n.Life.SetProgress("step 3")
+	members := membership.NewManager(membership.Config{Dir: n.Dir, Meta: n.Meta})
+	routes := (&Server{Config: Config{Dir: n.Dir, Life: n.Life, Meta: n.Meta, Members: members}}).routes()
+	for _, c := range []struct {
+		method, url string
+		code        int
+		body        string
+	}{
+		{"GET", "/healthz", http.StatusOK, "ok"},
+		{"GET", "/readyz", http.StatusServiceUnavailable, "step 3"},
+		{"GET", "/metrics", http.StatusServiceUnavailable, "step 3"},
+		{"POST", "/cluster/add-node?node=2", http.StatusServiceUnavailable, "step 3"},
+		{"GET", "/cluster/add-node?node=2", http.StatusMethodNotAllowed, ""},
+		{"POST", "/cluster/recover?lost=x", http.StatusBadRequest, "want a number"},
+		{"POST", "/cluster/recover?lost=2", http.StatusConflict, "recovery refused"},
+	} {
+		w := httptest.NewRecorder()
+		routes.ServeHTTP(w, httptest.NewRequest(c.method, c.url, nil))
+		if w.Code != c.code || !strings.Contains(w.Body.String(), c.body) {
+			t.Errorf("%s %s: %d %q, want %d %q", c.method, c.url, w.Code, w.Body, c.code, c.body)
+		}
+	}
+}
+
+// disconnected is a client that has closed its connection before the response.
+type disconnected struct{ codes []int }
+
+func (*disconnected) Header() http.Header       { return http.Header{} }
+func (*disconnected) Write([]byte) (int, error) { return 0, net.ErrClosed }
+func (d *disconnected) WriteHeader(code int)    { d.codes = append(d.codes, code) }
+
+// A status code after a failed write would be the second status of the response, which net/http logs as an error.
+func TestClientDisconnects(t *testing.T) {
+	var w disconnected
+	if writeJSON(&w, Status{}); len(w.codes) > 0 {
+		t.Errorf("status %v was sent after the body", w.codes)
+	}
+}
+
+// If all admin addresses lead to one node, that node must not be compared with itself.
+func TestOneNodeAtAllAddresses(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		writeJSON(w, Checksum{Node: 1})
+	}))
+	defer server.Close()
+	addr := server.Listener.Addr().String()
+	got := comparePartition(t.Context(), server.Client(), map[ids.NodeID]string{1: addr, 2: addr, 3: addr},
+		&PartitionLayout{Topic: "t", Replicas: []ids.NodeID{1, 2, 3}})
+	if got.Same || len(got.Replicas) != 1 || !strings.Contains(got.Problem, "--admin") {
+		t.Errorf("%+v", got)
+	}
+}

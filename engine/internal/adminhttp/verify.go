@@ -1,0 +1,126 @@
+package adminhttp
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"dyno/engine/ids"
+)
+
+// Compared is the result of CompareReplicas for one partition.
+type Compared struct {
+	Topic     string        `json:"topic"`
+	Partition ids.Partition `json:"partition"`
+	Replicas  []Checksum    `json:"replicas"` // the replicas that answered, sorted by node
+	Same      bool          `json:"same"`     // all replicas answered with the same checksum
+	Problem   string        `json:"problem,omitempty"`
+}
+
+// CompareReplicas implements engine.CompareReplicas.
+func CompareReplicas(ctx context.Context, client *http.Client, admin, topic string, report func(*Compared)) ([]Compared,
+	error) {
+	var s ClusterStatus
+	if err := getJSON(ctx, client, admin, "/cluster", nil, &s); err != nil {
+		return nil, err
+	}
+	at := map[ids.NodeID]string{}
+	for _, b := range s.Brokers {
+		at[b.Node] = b.Admin
+	}
+	var out []Compared
+	for i := range s.Partitions {
+		if p := &s.Partitions[i]; topic == "" || p.Topic == topic {
+			out = append(out, comparePartition(ctx, client, at, p))
+			if report != nil {
+				report(&out[len(out)-1])
+			}
+		}
+	}
+	if topic != "" && len(out) == 0 {
+		return nil, fmt.Errorf("no topic %q", topic)
+	}
+	return out, ctx.Err()
+}
+
+// comparePartition asks each replica of p for its checksum. at maps nodes to admin addresses; a node that cannot be
+// reached is cleared from it.
+func comparePartition(ctx context.Context, client *http.Client, at map[ids.NodeID]string, p *PartitionLayout) Compared {
+	out := Compared{Topic: p.Topic, Partition: p.Partition}
+	query := url.Values{"topic": {p.Topic}, "partition": {strconv.Itoa(int(p.Partition))}}
+	// The leader is asked first, and its answer sets the range. Its log start may be later than a follower's, never
+	// earlier.
+	order := slices.Clone(p.Replicas)
+	slices.SortFunc(order, func(a, b ids.NodeID) int {
+		switch {
+		case a == p.Leader:
+			return -1
+		case b == p.Leader:
+			return 1
+		}
+		return int(a - b)
+	})
+	for _, node := range order {
+		if at[node] == "" {
+			out.Problem = fmt.Sprintf("node %d did not answer an earlier request", node)
+			continue
+		}
+		var sum Checksum
+		if err := getJSON(ctx, client, at[node], "/checksum", query, &sum); err != nil {
+			out.Problem = fmt.Sprintf("node %d: %v", node, err)
+			if netErr := (net.Error)(nil); errors.As(err, &netErr) {
+				at[node] = ""
+			}
+			continue
+		}
+		if sum.Node != node { // for example if nodes on different machines all use 127.0.0.1:9292
+			out.Problem = fmt.Sprintf("cannot reach node %d: its admin address %s leads to node %d; start it with an "+
+				"--admin address that other machines can reach", node, at[node], sum.Node)
+			continue
+		}
+		query.Set("from", strconv.FormatInt(int64(sum.From), 10))
+		query.Set("to", strconv.FormatInt(int64(sum.To), 10))
+		out.Replicas = append(out.Replicas, sum)
+	}
+	slices.SortFunc(out.Replicas, func(a, b Checksum) int { return int(a.Node - b.Node) })
+	for _, r := range out.Replicas {
+		if first := out.Replicas[0]; r.CRC32C != first.CRC32C || r.Bytes != first.Bytes {
+			out.Problem = fmt.Sprintf("nodes %d and %d hold different bytes in [%d, %d)", first.Node, r.Node, r.From,
+				r.To)
+		}
+	}
+	out.Same = out.Problem == ""
+	return out
+}
+
+// getJSON requests a page from an admin address and decodes the response.
+func getJSON(ctx context.Context, client *http.Client, admin, page string, query url.Values, into any) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+admin+page+"?"+query.Encode(), nil)
+	if err != nil {
+		return fmt.Errorf("request %s: %w", admin, err)
+	}
+	resp, err := client.Do(req)
+	if err != nil {
+		return fmt.Errorf("request %s: %w", admin, err)
+	}
+	defer resp.Body.Close()
+	b, err := io.ReadAll(resp.Body)
+	if err == nil && resp.StatusCode != http.StatusOK {
+		return errors.New(strings.TrimSpace(string(b)))
+	}
+	if err == nil {
+		err = json.Unmarshal(b, into)
+	}
+	if err != nil {
+		return fmt.Errorf("request %s%s: %w", admin, page, err)
+	}
+	return nil
+}

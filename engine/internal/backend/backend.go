@@ -1,0 +1,251 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+
+	"dyno/engine/ids"
+	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/leadership"
+	"dyno/engine/internal/metastore"
+	"dyno/engine/internal/reconcile"
+	"dyno/engine/kafka"
+	"dyno/engine/metadata"
+	"dyno/engine/multiraft"
+	"dyno/engine/replica"
+	"dyno/internal/hosting"
+	"dyno/wal"
+	"dyno/wal/vfs"
+)
+
+// Config holds the parts of a node that a Backend uses.
+type Config struct {
+	Dir        *datadir.Dir
+	WAL        *wal.Log
+	Meta       *metastore.Store
+	Replicas   *hosting.Manager
+	Reconciler *reconcile.Reconciler
+	*leadership.Elector
+}
+
+// Backend implements kafka.Backend. It is safe for concurrent use.
+type Backend struct {
+	Config
+	producers producerIDs
+}
+
+var _ kafka.Backend = (*Backend)(nil)
+
+// New returns a Backend.
+func New(cfg Config) *Backend {
+	return &Backend{Config: cfg, producers: producerIDs{turn: make(chan struct{}, 1)}}
+}
+
+// Cluster implements kafka.Backend.
+func (b *Backend) Cluster() kafka.Cluster {
+	img := b.Meta.Image()
+	c := kafka.Cluster{ID: b.Dir.ClusterID, Self: b.Meta.Node, Controller: b.Meta.Controller()}
+	for _, br := range img.Brokers() {
+		host, port := splitAddr(br.Kafka)
+		c.Brokers = append(c.Brokers,
+			kafka.Broker{ID: br.Node, Host: host, Port: port, Rack: br.Rack, Fenced: br.Fenced, Draining: br.Draining})
+	}
+	return c
+}
+
+// splitAddr splits a broker address. The metadata has validated the address at registration.
+func splitAddr(addr string) (host string, port int32) {
+	host, p, _ := net.SplitHostPort(addr)
+	n, _ := strconv.ParseInt(p, 10, 32)
+	return host, int32(n)
+}
+
+// Topics implements kafka.Backend.
+func (b *Backend) Topics() []kafka.Topic {
+	list := b.Meta.Image().Topics()
+	out := make([]kafka.Topic, len(list))
+	for i, t := range list {
+		out[i] = b.View(t, true)
+	}
+	return out
+}
+
+// Topic implements kafka.Backend.
+func (b *Backend) Topic(name string) (kafka.Topic, bool) {
+	t, ok := b.Meta.Image().Topic(name)
+	if !ok {
+		return kafka.Topic{}, false
+	}
+	return b.View(t, true), true
+}
+
+// TopicByID implements kafka.Backend.
+func (b *Backend) TopicByID(id ids.TopicID) (kafka.Topic, bool) {
+	t, ok := b.Meta.Image().TopicByID(id)
+	if !ok {
+		return kafka.Topic{}, false
+	}
+	return b.View(t, true), true
+}
+
+// electedLeader returns the leader that the local replica knows, or the leader in the metadata if that has a later
+// term. The leader is 0 during an election.
+func (b *Backend) electedLeader(t *metadata.Topic, partition int) (ids.NodeID, ids.LeaderEpoch) {
+	p := &t.Partitions[partition]
+	if h := b.Replicas.Directory.ByID(t.ID, ids.Partition(partition)); h != nil {
+		if leader, epoch := h.Leader(); epoch >= p.Term.Epoch() {
+			return leader, epoch
+		}
+	}
+	return p.Leader, p.Term.Epoch()
+}
+
+// View returns a topic as a Metadata response shows it. A replica is offline, and is not named as leader, if its node
+// is fenced or not registered. With forClients, a partition in its first election is shown with its preferred replica,
+// which is about to win: Kafka never shows a new partition without a leader, and some clients fail if they see one.
+func (b *Backend) View(t *metadata.Topic, forClients bool) kafka.Topic {
+	img := b.Meta.Image()
+	out := kafka.Topic{
+		Name: t.Name, ID: t.ID, Internal: hosting.KeepsGroups(t.Name),
+		Partitions: make([]kafka.PartitionView, len(t.Partitions)),
+	}
+	for i := range t.Partitions {
+		v, p := &out.Partitions[i], &t.Partitions[i]
+		for _, r := range p.Replicas {
+			v.Replicas = append(v.Replicas, r.Node)
+			if br, ok := img.Broker(r.Node); !ok || br.Fenced {
+				v.Offline = append(v.Offline, r.Node)
+			}
+		}
+		v.Adding, v.Removing = p.Adding, p.Removing
+		v.ISR = p.ISR
+		v.Leader, v.Epoch = b.electedLeader(t, i)
+		if forClients && v.Leader == 0 && p.Term == 0 &&
+			len(v.Replicas)-len(v.Offline) >= ids.Majority(len(v.Replicas)) {
+			v.Leader = v.Replicas[0]
+		}
+		if slices.Contains(v.Offline, v.Leader) {
+			v.Leader = 0
+		}
+		if len(v.ISR) == 0 && v.Leader != 0 {
+			v.ISR = v.Replicas // not published yet
+		}
+	}
+	return out
+}
+
+// Partition implements kafka.Backend.
+func (b *Backend) Partition(topic []byte, p ids.Partition) (kafka.Partition, error) {
+	if h := b.Replicas.Directory.ByNameBytes(topic, p); h != nil {
+		return h, nil
+	}
+	t, ok := b.Meta.Image().Topic(string(topic))
+	return nil, notHosted(t, ok, p)
+}
+
+// PartitionByID implements kafka.Backend.
+func (b *Backend) PartitionByID(id ids.TopicID, p ids.Partition) (kafka.Partition, error) {
+	if h := b.Replicas.Directory.ByID(id, p); h != nil {
+		return h, nil
+	}
+	t, ok := b.Meta.Image().TopicByID(id)
+	return nil, notHosted(t, ok, p)
+}
+
+// notHosted returns the error for a partition that has no replica on this node.
+func notHosted(t *metadata.Topic, known bool, p ids.Partition) error {
+	switch {
+	case !known:
+		return kafka.ErrUnknownTopic
+	case p < 0 || int(p) >= len(t.Partitions):
+		return kafka.ErrUnknownPartition
+	}
+	return &replica.NotLeaderError{}
+}
+
+// DataDir implements kafka.Backend.
+func (b *Backend) DataDir() (path string, free int64) { return b.Dir.Path, b.Dir.Free() }
+
+// DiskSize implements kafka.DiskSizer.
+func (b *Backend) DiskSize() int64 {
+	if fs, ok := b.Dir.FS.(vfs.Sizer); ok {
+		if size, err := fs.Size(b.Dir.Path); err == nil {
+			return size
+		}
+	}
+	return -1
+}
+
+// NewProducerID implements kafka.Backend. The node allocates ids from the metadata in blocks. The rest of a block is
+// lost when the process ends, so no id is ever reused.
+func (b *Backend) NewProducerID(ctx context.Context) (ids.ProducerID, error) {
+	p := &b.producers
+	select {
+	case p.turn <- struct{}{}:
+		defer func() { <-p.turn }()
+	case <-ctx.Done():
+		return 0, fmt.Errorf("%w: allocate producer id: %w", replica.ErrTimeout, context.Cause(ctx))
+	}
+	if p.next == p.end {
+		res, err := b.change(ctx, &metadata.AllocateProducerIDs{Node: b.Meta.Node, Count: producerBlock})
+		if err != nil {
+			return 0, fmt.Errorf("allocate producer ids: %w", err)
+		}
+		p.next, p.end = res.FirstProducer, res.FirstProducer+producerBlock
+	}
+	p.next++
+	return p.next - 1, nil
+}
+
+// producerBlock is how many producer ids a node takes at once, as Kafka's
+// ProducerIdsBlock does.
+const producerBlock = 1000
+
+// producerIDs is the current block of producer ids.
+type producerIDs struct {
+	turn      chan struct{} // capacity 1; a lock on next and end whose wait can be canceled
+	next, end ids.ProducerID
+}
+
+// DiskFull implements kafka.Backend.
+func (b *Backend) DiskFull() bool { return b.WAL.Full() }
+
+// change submits a record to the metadata and maps its error for the Kafka server.
+func (b *Backend) change(ctx context.Context, r metadata.Record) (metadata.Result, error) {
+	res, err := b.Meta.Change(ctx, r)
+	return res, kafkaError(err)
+}
+
+// metaErrors maps errors of the metadata to errors of the Kafka server.
+var metaErrors = []struct{ from, to error }{
+	{metadata.ErrTopicExists, kafka.ErrTopicExists},
+	{metadata.ErrNameCollision, kafka.ErrInvalidTopic},
+	{metadata.ErrInvalidTopic, kafka.ErrInvalidTopic},
+	{metadata.ErrUnknownTopic, kafka.ErrUnknownTopic},
+	{metadata.ErrInvalidCount, kafka.ErrInvalidCount},
+	{metadata.ErrStalePartitions, kafka.ErrInvalidCount},
+	{metadata.ErrInvalidReplicas, kafka.ErrInvalidReplicas},
+	{metadata.ErrInvalidConfig, kafka.ErrInvalidConfig},
+	{metadata.ErrTooLarge, kafka.ErrInvalidRequest},
+	{metadata.ErrInvalidOps, kafka.ErrInvalidRequest},
+	{multiraft.ErrTooLarge, kafka.ErrPolicy},
+	{metadata.ErrInvalidRecord, kafka.ErrInvalidRequest},
+	{metadata.ErrTooMany, kafka.ErrPolicy},
+	{metadata.ErrUnknownBroker, kafka.ErrUnknownBroker},
+	{metadata.ErrStaleBroker, kafka.ErrUnknownBroker},
+	{metadata.ErrLevel, kafka.ErrPolicy}, // Kafka's tools print the message of this error code
+}
+
+// kafkaError makes err also match the corresponding error of the Kafka server. The text does not change.
+func kafkaError(err error) error {
+	for _, m := range metaErrors {
+		if errors.Is(err, m.from) {
+			return metastore.WithText(errors.Join(m.to, err), err.Error())
+		}
+	}
+	return err
+}

@@ -1,0 +1,66 @@
+package backend
+
+import (
+	"context"
+
+	"dyno/engine/coordinator"
+	"dyno/engine/ids"
+	"dyno/engine/partition"
+	"dyno/engine/replica"
+	"dyno/internal/hosting"
+)
+
+// groupLog implements coordinator.Log on a partition of coordinator.Topic. It accepts appends in one term only.
+type groupLog struct {
+	h      *hosting.Replica
+	term   ids.Term
+	linger *coordinator.Linger
+}
+
+// Append implements coordinator.Log.
+func (l groupLog) Append(batch []byte, done func(ids.Offset, error)) error {
+	info, err := partition.ParseBatch(batch)
+	if err != nil {
+		return err
+	}
+	a := &partition.Append{Batch: info, AppendTimeMS: -1, OnlyTerm: l.term,
+		Reply: appended(func(base ids.Offset, err error) {
+			l.linger.Answered()
+			done(base, err)
+		})}
+	a.Data, a.Wait = batch, replica.WaitCommit
+	l.linger.Do(func() {
+		if err := l.h.Group.Propose(a.Bind()); err != nil {
+			a.Refuse(err)
+		}
+	})
+	return nil
+}
+
+// appended implements partition.Reply.
+type appended func(ids.Offset, error)
+
+func (f appended) Appended(a *partition.Append) { f(a.Base, a.Err) }
+
+// groupReadBytes is the approximate size of one read of a shard.
+const groupReadBytes = 1 << 20
+
+// Read implements coordinator.Log.
+func (l groupLog) Read(from ids.Offset) ([][]byte, error) {
+	res, err := l.h.Read(partition.ReadArgs{Offset: from, MaxBytes: groupReadBytes, One: true})
+	return res.Batches, err
+}
+
+// Bounds implements coordinator.Log.
+func (l groupLog) Bounds(ctx context.Context) (start, end ids.Offset, err error) {
+	o, err := l.h.Latest(ctx)
+	if s := l.h.Group.Status(); err == nil && (s.State != replica.Leader || s.Term != l.term) {
+		err = replica.ErrNotLeader
+	}
+	return o.LogStart, o.HighWatermark, err
+}
+
+// Cut implements coordinator.Log.
+func (l groupLog) Cut(ctx context.Context, before ids.Offset) error {
+	return l.h.Command(ctx, partition.LogStartCommand(before))
+}

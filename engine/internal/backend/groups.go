@@ -1,0 +1,302 @@
+package backend
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"dyno/engine/coordinator"
+	"dyno/engine/ids"
+	"dyno/engine/internal/lifecycle"
+	"dyno/engine/internal/metastore"
+	"dyno/engine/kafka"
+	"dyno/engine/metadata"
+	"dyno/engine/multiraft"
+	"dyno/engine/placement"
+	"dyno/engine/replica"
+	"dyno/internal/hosting"
+)
+
+// Groups implements kafka.Groups. A node coordinates the consumer groups in the partitions of coordinator.Topic that it
+// leads. One goroutine opens a shard for each of those partitions, and closes the shard when the leadership ends.
+type Groups struct {
+	backend *Backend
+	meta    *metastore.Store
+	raft    *multiraft.Manager
+	log     *slog.Logger
+	wake    lifecycle.Signal
+	loop    *lifecycle.Loop
+	linger  coordinator.Linger // shared by all shards
+
+	mu     sync.Mutex // guards the fields below
+	shards map[ids.Partition]shard
+	past   coordinator.Counts // of the closed shards
+}
+
+// shard coordinates the groups of one partition during one term of this node's leadership.
+type shard struct {
+	*coordinator.Shard
+	group ids.GroupID
+	term  ids.Term
+}
+
+var _ kafka.Groups = (*Groups)(nil)
+
+// groupsInterval is how often the goroutine checks the leaderships without being woken.
+const groupsInterval = time.Second
+
+// StartGroups starts the goroutine. The caller notifies wake when the node has become a leader.
+func StartGroups(b *Backend, raft *multiraft.Manager, wake lifecycle.Signal, log *slog.Logger) *Groups {
+	g := &Groups{backend: b, meta: b.Meta, raft: raft, log: log, wake: wake, shards: map[ids.Partition]shard{}}
+	g.loop = lifecycle.Go(g.run)
+	return g
+}
+
+// Close ends the goroutine and closes the shards. It is idempotent.
+func (g *Groups) Close() error { return g.loop.Close() }
+
+func (g *Groups) run(ctx context.Context) {
+	tick := time.NewTicker(groupsInterval)
+	defer tick.Stop()
+	for {
+		g.sync(g.led())
+		select {
+		case <-tick.C:
+		case <-g.wake:
+		case <-ctx.Done():
+			g.sync(nil)
+			g.linger.Close()
+			return
+		}
+	}
+}
+
+// led returns the partitions of coordinator.Topic that this node leads.
+func (g *Groups) led() map[ids.Partition]*hosting.Replica {
+	t, ok := g.meta.Image().Topic(coordinator.Topic)
+	if !ok {
+		return nil
+	}
+	led := map[ids.Partition]*hosting.Replica{}
+	for p := range t.Partitions {
+		if h := g.backend.Replicas.Directory.ByID(t.ID, ids.Partition(p)); h != nil &&
+			h.Group.Status().State == replica.Leader {
+			led[ids.Partition(p)] = h
+		}
+	}
+	return led
+}
+
+// sync opens a shard for each partition in led, and closes all other shards.
+func (g *Groups) sync(led map[ids.Partition]*hosting.Replica) {
+	var ended []shard
+	closedTerm := map[ids.Partition]ids.Term{}
+	g.mu.Lock()
+	for p, s := range g.shards {
+		h := led[p]
+		if h == nil || h.Group.ID() != s.group || h.Group.Status().Term != s.term ||
+			errors.Is(s.State(), coordinator.ErrLost) {
+			delete(g.shards, p)
+			closedTerm[p] = s.term
+			ended = append(ended, s)
+			g.past.Add(s.Stats().Counts)
+		}
+	}
+	for p, h := range led {
+		if _, ok := g.shards[p]; !ok {
+			term := h.Group.Status().Term
+			g.shards[p] = shard{coordinator.Open(g.config(h, term, closedTerm[p] == term)), h.Group.ID(), term}
+		}
+	}
+	g.mu.Unlock()
+	for _, s := range ended {
+		s.Close()
+	}
+}
+
+func (g *Groups) config(h *hosting.Replica, term ids.Term, barrier bool) coordinator.Config {
+	return coordinator.Config{
+		Log: groupLog{h, term, &g.linger}, Settings: g.settings,
+		Topics: func(name string) (coordinator.TopicInfo, bool) {
+			t, ok := g.meta.Image().Topic(name)
+			if !ok {
+				return coordinator.TopicInfo{}, false
+			}
+			return coordinator.TopicInfo{ID: t.ID, Partitions: len(t.Partitions)}, true
+		},
+		Refresh: g.meta.CatchUp,
+		Names: func() []string {
+			var names []string
+			for _, t := range g.meta.Image().Topics() {
+				names = append(names, t.Name)
+			}
+			return names
+		},
+		Own:      g.ApplyGroupConfigs,
+		Migrates: func() bool { return g.meta.Image().Level() >= metadata.LevelMixed },
+		Version:  func() uint64 { return uint64(g.meta.Image().Index) }, Barrier: barrier,
+		PastMS: func() (ms int64, sure bool) { c := g.raft.Clock(); return c.Past, c.Sure },
+		NowMS:  func() int64 { return g.raft.Clock().Now }, NewID: rand.Text,
+		Logger: g.log.With("partition", h.Number),
+	}
+}
+
+// settings returns the broker configs that apply to groups.
+func (g *Groups) settings() coordinator.Settings {
+	v := g.meta.Configs()
+	ms := func(key string) time.Duration { return time.Duration(v.Broker(key).Int()) * time.Millisecond }
+	return coordinator.Settings{
+		SessionMin: ms("group.min.session.timeout.ms"), SessionMax: ms("group.max.session.timeout.ms"),
+		InitialDelay: ms("group.initial.rebalance.delay.ms"), MembersMax: int(v.Broker("group.max.size").Int()),
+		MetadataBytesMax: int(v.Broker("offset.metadata.max.bytes").Int()),
+		Retention:        time.Duration(v.Broker("offsets.retention.minutes").Int()) * time.Minute,
+
+		ConsumerSession:   ms("group.consumer.session.timeout.ms"),
+		HeartbeatInterval: ms("group.consumer.heartbeat.interval.ms"),
+	}
+}
+
+// ApplyGroupConfigs overrides the broker's settings with a group's own configs.
+func (g *Groups) ApplyGroupConfigs(group string, set *coordinator.Settings) {
+	v := g.meta.Configs()
+	if len(v.Image.GroupConfigs(group)) == 0 {
+		return
+	}
+	set.ConsumerSession = time.Duration(v.Group("consumer.session.timeout.ms", group).Int()) * time.Millisecond
+	set.HeartbeatInterval = time.Duration(v.Group("consumer.heartbeat.interval.ms", group).Int()) * time.Millisecond
+	// The interval may come from this node's configuration file, which is not validated against the group's session.
+	set.HeartbeatInterval = min(set.HeartbeatInterval, set.ConsumerSession/2)
+}
+
+// Shard implements kafka.Groups.
+func (g *Groups) Shard(group string) (*coordinator.Shard, error) {
+	t, ok := g.meta.Image().Topic(coordinator.Topic)
+	if !ok {
+		return nil, coordinator.ErrLost
+	}
+	p := coordinator.PartitionOf(group, len(t.Partitions))
+	h := g.backend.Replicas.Directory.ByID(t.ID, p)
+	if h == nil {
+		return nil, coordinator.ErrLost
+	}
+	now := h.Group.Status()
+	if now.State != replica.Leader {
+		return nil, coordinator.ErrLost
+	}
+	g.mu.Lock()
+	s, ok := g.shards[p]
+	g.mu.Unlock()
+	if !ok || s.term != now.Term || s.group != h.Group.ID() {
+		g.wake.Notify()
+		return nil, coordinator.ErrLoading
+	}
+	return s.Shard, nil
+}
+
+// Shards implements kafka.Groups. It fails while a shard is loading, so that no group seems to be missing.
+func (g *Groups) Shards() ([]*coordinator.Shard, error) {
+	led := g.led()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for p, h := range led {
+		if s, ok := g.shards[p]; !ok || s.term != h.Group.Status().Term || s.group != h.Group.ID() {
+			g.wake.Notify()
+			return nil, coordinator.ErrLoading
+		}
+	}
+	list := make([]*coordinator.Shard, 0, len(g.shards))
+	for _, s := range g.shards {
+		if errors.Is(s.State(), coordinator.ErrLoading) {
+			return nil, coordinator.ErrLoading
+		}
+		list = append(list, s.Shard)
+	}
+	return list, nil
+}
+
+// Stats returns the sum of the counters of all shards, including the closed shards.
+func (g *Groups) Stats() coordinator.Stats {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	all := coordinator.Stats{Counts: g.past}
+	for _, s := range g.shards {
+		all.Add(s.Stats())
+	}
+	return all
+}
+
+// coordinatorPoll is how often Coordinator checks for a leader of the group's partition.
+const coordinatorPoll = 50 * time.Millisecond
+
+// Coordinator implements kafka.Groups.
+func (g *Groups) Coordinator(ctx context.Context, group string, timeout time.Duration) (kafka.Broker, error) {
+	b := g.backend
+	if _, ok := b.Topic(coordinator.Topic); !ok {
+		created := b.CreateTopics(ctx, []kafka.NewTopic{{Name: coordinator.Topic}}, false)[0]
+		if created.Err != nil && !errors.Is(created.Err, kafka.ErrTopicExists) {
+			return kafka.Broker{}, fmt.Errorf("create the topic of consumer groups: %w", created.Err)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for {
+		seen := g.meta.Image().Index
+		leader, err := b.coordinator(group)
+		if err == nil || ctx.Err() != nil {
+			return leader, err
+		}
+		step, stop := context.WithTimeout(ctx, coordinatorPoll)
+		// A new leader publishes itself in the metadata, but the local replica may learn of it sooner.
+		_ = g.meta.Await(step, seen+1)
+		stop()
+	}
+}
+
+// coordinator returns the current leader of a group's partition.
+func (b *Backend) coordinator(group string) (kafka.Broker, error) {
+	t, ok := b.Topic(coordinator.Topic)
+	if !ok {
+		return kafka.Broker{}, errors.New("the topic of consumer groups is being created")
+	}
+	p := coordinator.PartitionOf(group, len(t.Partitions))
+	leader := t.Partitions[p].Leader
+	for _, br := range b.Cluster().Brokers {
+		if br.ID == leader {
+			return br, nil
+		}
+	}
+	return kafka.Broker{}, fmt.Errorf("partition %d of %s, which stores the group, has no leader", p, coordinator.Topic)
+}
+
+// groupsTopic places the topic of consumer groups. It follows this node's configuration and ignores the request. Fenced
+// nodes get replicas too, because the topic is often created while the cluster starts. The balancer adds replicas when
+// a smaller cluster has grown.
+func (b *Backend) groupsTopic() (*metadata.CreateTopic, error) {
+	view := b.placementView()
+	for i := range view.Nodes {
+		br, ok := b.Meta.Image().Broker(view.Nodes[i].ID)
+		view.Nodes[i].Fenced = !ok || br.Emptied || b.Meta.Image().IsLeaving(br.Node)
+	}
+	nodes := len(b.Meta.Image().Cluster.Replicas)
+	for _, br := range b.Meta.Image().Brokers() {
+		if br.Emptied && b.Meta.Image().MetadataOn(br.Node) {
+			nodes--
+		}
+	}
+	rf := min(hosting.GroupsReplicas, nodes)
+	if len(view.Nodes) < rf {
+		return nil, fmt.Errorf("%w: %d of %d nodes have started so far", kafka.ErrInvalidRF, len(view.Nodes), nodes)
+	}
+	count := int(b.Meta.Configs().Broker("offsets.topic.num.partitions").Int())
+	parts, err := placement.Assign(view, placement.Request{Partitions: count, RF: rf})
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", kafka.ErrInvalidRF, err)
+	}
+	return &metadata.CreateTopic{Name: coordinator.Topic, Partitions: parts, Configs: map[string]string{
+		"retention.ms": "-1", "retention.bytes": "-1", "compression.type": "producer",
+	}}, nil
+}

@@ -1,0 +1,304 @@
+package backend
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"dyno/engine/ids"
+	"dyno/engine/internal/lifecycle"
+	"dyno/engine/internal/metastore"
+	"dyno/engine/kafka"
+	"dyno/engine/metadata"
+	"dyno/engine/placement"
+	"dyno/engine/replica"
+	"dyno/internal/hosting"
+)
+
+// CreateTopics implements kafka.Backend. When it returns, this node hosts its replicas of the new topics, and the
+// partitions have leaders unless their election is slow.
+func (b *Backend) CreateTopics(ctx context.Context, topics []kafka.NewTopic, validate bool) []kafka.TopicResult {
+	out := make([]kafka.TopicResult, len(topics))
+	for i, t := range topics {
+		if err := context.Cause(ctx); err != nil {
+			out[i] = kafka.TopicResult{Name: t.Name, Err: fmt.Errorf("%w: %w", replica.ErrTimeout, err)}
+			continue
+		}
+		out[i] = b.createTopic(ctx, t, validate)
+	}
+	// The wait comes after all records, so that the nodes open the replicas of many topics in one round.
+	for i, at := 0, b.Meta.Applied(); i < len(out) && !validate; i++ {
+		if out[i].Err == nil {
+			out[i].Err = b.Reconciler.Await(ctx, at, out[i].ID)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, firstElectionTimeout)
+	defer cancel()
+	for _, res := range out {
+		if res.Err == nil && !validate {
+			b.awaitLeaders(ctx, res.ID, 0)
+		}
+	}
+	return out
+}
+
+const (
+	// firstElectionTimeout bounds the wait for the leaders of new partitions. The partitions exist in any case.
+	firstElectionTimeout = time.Second
+	firstElectionPoll    = 2 * time.Millisecond
+)
+
+// awaitLeaders waits until a topic's partitions, starting at from, have elected leaders, or until ctx ends. A client's
+// first request to a new partition then succeeds without a retry.
+func (b *Backend) awaitLeaders(ctx context.Context, topic ids.TopicID, from int) {
+	for {
+		t, ok := b.Meta.Image().TopicByID(topic)
+		for ; ok && from < len(t.Partitions); from++ {
+			if leader, _ := b.electedLeader(t, from); leader == 0 {
+				break
+			}
+		}
+		if !ok || from >= len(t.Partitions) || !lifecycle.Sleep(ctx, firstElectionPoll) {
+			return
+		}
+	}
+}
+
+func (b *Backend) createTopic(ctx context.Context, t kafka.NewTopic, validate bool) kafka.TopicResult {
+	res := kafka.TopicResult{Name: t.Name}
+	if res.Err = kafkaError(b.Meta.Image().CheckNewTopic(t.Name)); res.Err != nil {
+		return res
+	}
+	rec, err := b.newTopic(t)
+	if err != nil {
+		res.Err = err
+		return res
+	}
+	res.Partitions, res.RF = int32(len(rec.Partitions)), int16(len(rec.Partitions[0]))
+	created := metadata.Topic{Configs: rec.Configs,
+		Partitions: []metadata.Partition{{Replicas: make([]metadata.Replica, res.RF)}}}
+	res.Configs = entries(b.Meta.Configs(), b.Meta.Configs().TopicConfigs(&created), &created)
+	if !validate {
+		if _, err := b.change(ctx, rec); err != nil {
+			res.Err = explainRemoteRefusal(err)
+			return res
+		}
+	}
+	res.ID = rec.ID
+	return res
+}
+
+// newTopic places the partitions of a topic, and makes every check that is possible before the record is proposed.
+func (b *Backend) newTopic(t kafka.NewTopic) (*metadata.CreateTopic, error) {
+	if hosting.KeepsGroups(t.Name) {
+		rec, err := b.groupsTopic()
+		if err == nil {
+			_, err = rand.Read(rec.ID[:])
+		}
+		return rec, err
+	}
+	rec := &metadata.CreateTopic{Name: t.Name, Partitions: t.Assignment, Configs: map[string]string{}}
+	if err := metadata.CheckTopicName(t.Name); err != nil {
+		return nil, kafkaError(err)
+	}
+	var ops []kafka.ConfigOp
+	for _, k := range slices.Sorted(maps.Keys(t.Configs)) {
+		if t.Configs[k] == nil {
+			return nil, fmt.Errorf("%w: %q has no value", kafka.ErrInvalidConfig, k)
+		}
+		rec.Configs[k], ops = *t.Configs[k], append(ops, kafka.ConfigOp{Name: k, Value: t.Configs[k]})
+	}
+	if _, _, err := b.resolveOps(metadata.TopicKeys(), nil, ops); err != nil {
+		return nil, err
+	}
+	if _, err := rand.Read(rec.ID[:]); err != nil {
+		return nil, fmt.Errorf("generate a topic id: %w", err)
+	}
+	view := b.Meta.Configs()
+	count, rf := t.Partitions, int32(t.RF)
+	if count == -1 {
+		count = int32(view.Broker("num.partitions").Int())
+	}
+	if rf == -1 {
+		rf = int32(view.Broker("default.replication.factor").Int())
+	}
+	if len(t.Assignment) == 0 {
+		parts, err := b.place(count, rf)
+		if err != nil {
+			return nil, err
+		}
+		rec.Partitions = parts
+	} else if err := b.checkNodes(t.Assignment); err != nil {
+		return nil, err
+	}
+	if _, err := b.Meta.Prepare(metadata.RequestID{1}, 0, rec); err != nil { // validates the record
+		return rec, kafkaError(err)
+	}
+	created := &metadata.Topic{Name: rec.Name, Configs: rec.Configs,
+		Partitions: []metadata.Partition{{Replicas: make([]metadata.Replica, len(rec.Partitions[0]))}}}
+	return rec, checkSites(view, created, rec.Partitions)
+}
+
+// checkNodes refuses an assignment that names a node that is unknown or has never started. It also refuses a partition
+// if none of its nodes accepts replicas now.
+func (b *Backend) checkNodes(assignment [][]ids.NodeID) error {
+	img := b.Meta.Image()
+	for p, nodes := range assignment {
+		taking := false
+		for _, n := range nodes {
+			br, ok := img.Broker(n)
+			if !ok {
+				return fmt.Errorf("%w: partition %d names node %d, which is not in the cluster",
+					kafka.ErrInvalidReplicas, p, n)
+			}
+			if br.Awaited() {
+				return fmt.Errorf("%w: partition %d names node %d, which has not started yet", kafka.ErrInvalidReplicas,
+					p, n)
+			}
+			taking = taking || br.Taking()
+		}
+		if !taking {
+			return fmt.Errorf("%w: partition %d: all of %v are fenced, leaving or emptied", kafka.ErrInvalidReplicas, p,
+				nodes)
+		}
+	}
+	return nil
+}
+
+// place assigns count new partitions to the live brokers.
+func (b *Backend) place(count, rf int32) ([][]ids.NodeID, error) {
+	if count < 1 || count > metadata.PartitionsMax {
+		return nil, fmt.Errorf("%w: %d, want 1 to %d", kafka.ErrInvalidCount, count, metadata.PartitionsMax)
+	}
+	parts, err := placement.Assign(b.placementView(), placement.Request{Partitions: int(count), RF: int(rf)})
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", kafka.ErrInvalidRF, err)
+	}
+	return parts, nil
+}
+
+// DeleteTopic implements kafka.Backend. It finds the topic by name, or by id if the name is empty.
+func (b *Backend) DeleteTopic(ctx context.Context, name string, id ids.TopicID) kafka.TopicResult {
+	img := b.Meta.Image()
+	t, ok := img.Topic(name)
+	if name == "" {
+		t, ok = img.TopicByID(id)
+	}
+	if !ok {
+		return kafka.TopicResult{Name: name, ID: id, Err: kafka.ErrUnknownTopic}
+	}
+	res := kafka.TopicResult{Name: t.Name, ID: t.ID}
+	if _, err := b.change(ctx, &metadata.DeleteTopic{ID: t.ID}); err != nil {
+		res.Err = err
+		return res
+	}
+	res.Err = b.Reconciler.Await(ctx, b.Meta.Applied(), t.ID)
+	return res
+}
+
+// CreatePartitions implements kafka.Backend. count is the new total.
+func (b *Backend) CreatePartitions(ctx context.Context, topic string, count int32, assignment [][]ids.NodeID,
+	validate bool) error {
+	if hosting.KeepsGroups(topic) { // a group's partition depends on their number
+		return fmt.Errorf("%w: the number of partitions of %s cannot be changed", kafka.ErrInvalidCount, topic)
+	}
+	t, ok := b.Meta.Image().Topic(topic)
+	if !ok {
+		return kafka.ErrUnknownTopic
+	}
+	have := int32(len(t.Partitions))
+	if count <= have {
+		return fmt.Errorf("%w: topic %q already has %d partitions, and %d were requested", kafka.ErrInvalidCount, topic,
+			have, count)
+	}
+	if count > metadata.PartitionsMax {
+		return fmt.Errorf("%w: %d, the limit is %d", kafka.ErrInvalidCount, count, metadata.PartitionsMax)
+	}
+	rec := &metadata.AddPartitions{ID: t.ID, From: ids.Partition(have), Partitions: assignment}
+	err := b.placeAdded(rec, t, int(count-have))
+	if err == nil {
+		err = checkSites(b.Meta.Configs(), t, rec.Partitions)
+	}
+	if err != nil || validate {
+		return err
+	}
+	if _, err := b.change(ctx, rec); err != nil {
+		return err
+	}
+	if err := b.Reconciler.Await(ctx, b.Meta.Applied(), t.ID); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, firstElectionTimeout)
+	defer cancel()
+	b.awaitLeaders(ctx, t.ID, int(have))
+	return nil
+}
+
+// placeAdded places count more partitions of t, or checks the assignment that rec already has.
+func (b *Backend) placeAdded(rec *metadata.AddPartitions, t *metadata.Topic, count int) (err error) {
+	want := min(t.RF(), len(b.Meta.Image().Brokers())) // nodes may have been permanently lost
+	if rec.Partitions == nil {
+		rec.Partitions, err = b.place(int32(count), int32(want))
+		return err
+	}
+	if len(rec.Partitions) != count {
+		return fmt.Errorf("%w: %d partitions are added, but the assignment has %d", kafka.ErrInvalidReplicas, count,
+			len(rec.Partitions))
+	}
+	if rf := len(rec.Partitions[0]); rf != want {
+		return fmt.Errorf("%w: the assignment has %d replicas, but the topic has %d for each partition",
+			kafka.ErrInvalidReplicas, rf, want)
+	}
+	if err := b.checkNodes(rec.Partitions); err != nil {
+		return err
+	}
+	_, err = b.Meta.Prepare(metadata.RequestID{1}, 0, rec) // validates the record
+	return kafkaError(err)
+}
+
+// AutoCreate implements kafka.Backend.
+func (b *Backend) AutoCreate() (on bool, partitions int32, rf int16) {
+	v := b.Meta.Configs()
+	return v.Broker("auto.create.topics.enable").Bool(),
+		int32(v.Broker("num.partitions").Int()), int16(v.Broker("default.replication.factor").Int())
+}
+
+// placementView counts the replicas and the preferred leaders of each broker.
+func (b *Backend) placementView() placement.View {
+	img := b.Meta.Image()
+	index := map[ids.NodeID]int{}
+	var v placement.View
+	for _, b := range img.Brokers() {
+		index[b.Node] = len(v.Nodes)
+		v.Nodes = append(v.Nodes, placement.Node{ID: b.Node, Rack: b.Rack, Fenced: !b.Taking()})
+	}
+	for _, t := range img.Topics() {
+		for i := range t.Partitions {
+			for j, r := range t.Partitions[i].Replicas {
+				at, ok := index[r.Node]
+				if !ok {
+					continue
+				}
+				v.Nodes[at].Replicas++
+				if j == 0 {
+					v.Nodes[at].Leaders++
+				}
+			}
+		}
+	}
+	return v
+}
+
+// checkSites refuses an assignment that places a partition of t on fewer sites than t requires.
+func checkSites(v metadata.View, t *metadata.Topic, assignment [][]ids.NodeID) error {
+	minSites := metastore.MinSites(v, t)
+	for _, nodes := range assignment {
+		if err := metastore.CheckSites(v.Image, t.Name, minSites, nodes, nil); err != nil {
+			return fmt.Errorf("%w: %w", kafka.ErrInvalidConfig, err)
+		}
+	}
+	return nil
+}

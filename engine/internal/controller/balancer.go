@@ -1,0 +1,130 @@
+package controller
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"dyno/engine/admin"
+	"dyno/engine/coordinator"
+	"dyno/engine/ids"
+	"dyno/engine/internal/lifecycle"
+	"dyno/engine/metadata"
+	"dyno/internal/hosting"
+)
+
+// balancer rebalances the cluster automatically in four cases: a node has joined, a node has been down for so long that
+// its replicas must be rebuilt elsewhere, replicas were permanently lost, or the topic of consumer groups can have more
+// replicas. Its goroutine owns all fields.
+type balancer struct {
+	*Rebalancer
+	// fencedSince is when this controller first saw each node fenced.
+	fencedSince map[ids.NodeID]time.Time
+	// evacuatedWith holds, for each dead node, the number of eligible nodes at its last evacuation. Replicas that had
+	// no target then still have none, so the evacuation is retried only when that number grows.
+	evacuatedWith map[ids.NodeID]int
+	// refilledWith is the number of eligible nodes when missing replicas were last created.
+	refilledWith int
+	// tried is the index of the image that the last plan was computed for.
+	tried ids.LogIndex
+}
+
+const (
+	balanceInterval = 5 * time.Second
+	balanceTimeout  = 30 * time.Second // bounds one round
+)
+
+// StartBalancer starts the goroutine that rebalances the cluster automatically.
+func (r *Rebalancer) StartBalancer() *lifecycle.Loop {
+	return lifecycle.Every(balanceInterval, newBalancer(r).round)
+}
+
+func newBalancer(r *Rebalancer) *balancer {
+	return &balancer{Rebalancer: r, fencedSince: map[ids.NodeID]time.Time{}, evacuatedWith: map[ids.NodeID]int{}}
+}
+
+func (b *balancer) round(closing context.Context) {
+	v := b.Meta.Configs()
+	img := v.Image
+	if b.Meta.Controller() != b.Meta.Node || !v.Broker(metadata.AutoRebalanceKey).Bool() {
+		clear(b.fencedSince)
+		clear(b.evacuatedWith)
+		return
+	}
+	gone, joined := b.changedNodes(img, time.Now(), time.Duration(v.Broker(metadata.GoneKey).Int())*time.Millisecond)
+	refill := cmp.Or(img.Short(), groupsTopicShort(img))
+	if len(gone)+len(joined) == 0 && (refill == 0 || refill == b.refilledWith) || img.Index == b.tried {
+		return
+	}
+	b.tried = img.Index
+	ctx, cancel := context.WithTimeout(closing, balanceTimeout)
+	defer cancel()
+	plan, err := b.rebalance(ctx, admin.Rebalance{Empty: gone}, true)
+	if err == nil && (len(joined) > 0 || len(gone) > 0 && img.Level() >= metadata.LevelSites) {
+		_, err = b.Meta.Change(ctx, &metadata.Rebalanced{Nodes: joined})
+	}
+	if err == nil {
+		b.refilledWith = refill
+		for _, id := range gone {
+			b.evacuatedWith[id] = countEligible(img)
+		}
+	}
+	switch {
+	case closing.Err() != nil:
+	case errors.Is(err, ErrRebalance): // replicas are already moving, or there is no disk space
+		b.Log.Info("cannot rebalance the cluster now; retrying after the next metadata change",
+			"gone", gone, "joined", joined, "err", err)
+	case err != nil:
+		b.Log.Warn("could not rebalance the cluster; retrying", "err", err)
+		b.tried = 0
+	case plan.Count > 0:
+		b.Log.Info("rebalancing the cluster",
+			"gone", gone, "partitions", plan.Count, "replicas", plan.Replicas, "bytes", plan.Bytes)
+	}
+}
+
+// changedNodes returns the nodes to evacuate and the nodes that have joined. A node is evacuated if it has been fenced
+// for at least limit and still has replicas or a vote.
+func (b *balancer) changedNodes(img *metadata.Image, now time.Time, limit time.Duration) (gone, joined []ids.NodeID) {
+	eligible := countEligible(img)
+	for _, br := range img.Brokers() {
+		since, known := b.fencedSince[br.Node]
+		switch {
+		case !br.Fenced:
+			delete(b.fencedSince, br.Node)
+			delete(b.evacuatedWith, br.Node)
+		case !known:
+			b.fencedSince[br.Node] = now
+		case b.evacuatedWith[br.Node] < eligible && now.Sub(since) >= limit &&
+			(len(img.HeldBy(br.Node)) > 0 || img.Votes(br.Node)):
+			gone = append(gone, br.Node)
+		}
+		if br.New && br.Taking() {
+			joined = append(joined, br.Node)
+		}
+	}
+	return gone, joined
+}
+
+// groupsTopicShort is like metadata.Image.Short for the topic of consumer groups, which may have been created when the
+// cluster had fewer nodes.
+func groupsTopicShort(img *metadata.Image) int {
+	t, ok := img.Topic(coordinator.Topic)
+	short := func(p metadata.Partition) bool { return p.Target == nil && len(p.Replicas) < hosting.GroupsReplicas }
+	if nodes := countEligible(img); ok && nodes >= hosting.GroupsReplicas && slices.ContainsFunc(t.Partitions, short) {
+		return nodes
+	}
+	return 0
+}
+
+// countEligible returns the number of nodes that accept new replicas.
+func countEligible(img *metadata.Image) (count int) {
+	for _, b := range img.Brokers() {
+		if b.Taking() {
+			count++
+		}
+	}
+	return count
+}

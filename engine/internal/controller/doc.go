@@ -1,0 +1,23 @@
+// Package controller makes the decisions that belong to the controller, the node that leads the metadata group.
+//
+//	fence.go           fences a broker that has stopped answering
+//	balancer.go        decides when the cluster needs a rebalance
+//	rebalance.go       handles a request for a rebalance and records the plan
+//	rebalanceplan.go   computes and checks the plan, with package placement
+//	sizes.go           collects the sizes of the partitions for the plan
+//
+// A plan is recorded as ordinary reassignments, and the partitions' leaders carry them out (package leadership). A plan
+// therefore survives a restart, the cluster status shows its progress, and canceling its reassignments stops it.
+//
+// # Invariants
+//
+//   - Fencing has its own goroutine and its own timeout, so no other work of the node delays it.
+//   - A fence names the incarnation that was silent, so it cannot affect a node that has registered again.
+//   - At most one plan is computed at a time, and none while replicas are moving.
+//   - A plan is recorded only in the term in which it was computed.
+//
+// # Goroutines
+//
+// Every node with peers runs one goroutine for fencing and one for the balancer. Both do nothing unless the node is the
+// controller. A plan uses one goroutine for each node to collect sizes, and waits for them.
+package controller

@@ -1,0 +1,63 @@
+package controller
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"dyno/engine/internal/lifecycle"
+	"dyno/engine/internal/metastore"
+	"dyno/engine/metadata"
+	"dyno/engine/replica"
+)
+
+// Clients are not sent to a fenced broker, and it gets no new replicas. A fenced node that is running registers again
+// (package membership), which lifts the fence.
+
+const (
+	// fenceSilence is how long a node may be silent; it corresponds to Kafka's broker.session.timeout.ms. It is one
+	// second less than the silence after which leaders remove the node from their in-sync sets.
+	fenceSilence  = 9 * time.Second
+	fenceInterval = time.Second
+	fenceTimeout  = 5 * time.Second // bounds one round
+)
+
+// StartFencing starts the goroutine that fences silent nodes. tick is Raft's unit of time.
+func StartFencing(meta *metastore.Store, tick time.Duration, log *slog.Logger) *lifecycle.Loop {
+	return lifecycle.Every(fenceInterval, func(ctx context.Context) {
+		if meta.Controller() != meta.Node {
+			return
+		}
+		ctx, cancel := context.WithTimeout(ctx, fenceTimeout)
+		defer cancel()
+		lead, err := meta.Group.Lead(ctx)
+		if err != nil {
+			return // the node is closing or busy
+		}
+		for _, b := range silentBrokers(meta.Image(), meta.Members(), lead.Members, int(fenceSilence/tick)) {
+			if b.Node == meta.Node {
+				continue
+			}
+			if _, err := meta.Change(ctx, &metadata.FenceBroker{Node: b.Node, Incarnation: b.Incarnation}); err != nil {
+				log.Warn("could not fence a silent node; retrying", "silent", b.Node, "err", err)
+			} else {
+				log.Warn("fenced a node that does not answer", "silent", b.Node, "for", fenceSilence)
+			}
+		}
+	})
+}
+
+// silentBrokers returns the unfenced brokers whose metadata replica has been silent for more than limit ticks.
+func silentBrokers(
+	img *metadata.Image, members []metadata.Replica, progress []replica.Progress, limit int,
+) (silent []*metadata.Broker) {
+	for _, p := range progress {
+		for _, m := range members {
+			if b, ok := img.Broker(m.Node); ok && m.ID == p.ID && p.Silent > limit && !b.Fenced {
+				silent = append(silent, b)
+				break
+			}
+		}
+	}
+	return silent
+}

@@ -1,0 +1,278 @@
+package controller
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"dyno/engine/admin"
+	"dyno/engine/ids"
+	"dyno/engine/internal/metastore"
+	"dyno/engine/metadata"
+	"dyno/engine/placement"
+	"dyno/internal/hosting"
+)
+
+// freeSpaceDivisor makes a plan leave a tenth of each node's free disk space unused.
+const freeSpaceDivisor = 10
+
+// layout is a cluster in the terms of package placement. Its methods do no I/O.
+type layout struct {
+	configs metadata.View
+	view    placement.View
+	parts   []placement.Partition
+	names   []partitionName // parallel to parts
+}
+
+type partitionName struct {
+	topic     *metadata.Topic
+	partition ids.Partition
+}
+
+// newLayout reads the layout from an image. The nodes in empty are to give up their replicas.
+func newLayout(v metadata.View, empty []ids.NodeID) *layout {
+	l := &layout{configs: v}
+	for _, b := range v.Image.Brokers() {
+		l.view.Nodes = append(l.view.Nodes, placement.Node{
+			ID: b.Node, Rack: b.Rack, Fenced: !b.Taking(), Leaves: b.Emptied || slices.Contains(empty, b.Node),
+		})
+	}
+	for _, t := range v.Image.Topics() {
+		for i := range t.Partitions {
+			p := &t.Partitions[i]
+			nodes := metastore.NodesOf(p)
+			// A partition cannot change its members without a majority.
+			l.parts = append(l.parts, placement.Partition{
+				Nodes: nodes, Busy: stuck(v.Image, p) || !majorityUp(v.Image, nodes),
+			})
+			l.names = append(l.names, partitionName{t, ids.Partition(i)})
+		}
+	}
+	return l
+}
+
+func majorityUp(img *metadata.Image, nodes []ids.NodeID) bool {
+	return metastore.CountUp(img, nodes, 0) >= ids.Majority(len(nodes))
+}
+
+// stuck reports whether a reassignment cannot proceed until nodes return or a recovery is forced.
+func stuck(img *metadata.Image, p *metadata.Partition) bool {
+	return p.Base != nil && !majorityUp(img, p.Base)
+}
+
+// Moving returns the number of partitions whose reassignments block a new plan. A reassignment that is stuck, or that
+// rebuilds a lost replica on a node that is down, does not count.
+func Moving(img *metadata.Image) (count int) {
+	up := func(r metadata.Replica) bool { return !metastore.Down(img, r.Node) }
+	for _, t := range img.Topics() {
+		for i := range t.Partitions {
+			p := &t.Partitions[i]
+			if p.Target != nil && !stuck(img, p) && (p.Base != nil || slices.ContainsFunc(p.Lost, up)) {
+				count++
+			}
+		}
+	}
+	return count
+}
+
+// check returns an error if no plan that empties the given nodes can be computed now.
+func (l *layout) check(empty []ids.NodeID) error {
+	for _, id := range empty {
+		if _, ok := l.configs.Image.Broker(id); !ok {
+			return fmt.Errorf("%w: the cluster has no node %d", ErrRebalance, id)
+		}
+	}
+	if moving := Moving(l.configs.Image); moving > 0 {
+		return fmt.Errorf("%w: the replicas of %d partitions are already moving: wait for the moves, or cancel them",
+			ErrRebalance, moving)
+	}
+	return nil
+}
+
+// plan computes and checks the moves for a request, and summarizes them. rate is the catch-up rate in bytes per second.
+func (l *layout) plan(req admin.Rebalance, s sizes, bestEffort bool, rate int64) ([]placement.Move, admin.Plan, error) {
+	if err := l.check(req.Empty); err != nil {
+		return nil, admin.Plan{}, err
+	}
+	for i, name := range l.names {
+		if list := s.bytes[name.topic.ID]; int(name.partition) < len(list) {
+			l.parts[i].Bytes = list[name.partition]
+		}
+	}
+	if req.DryRun {
+		l.addNodes(req.Join)
+	}
+	moves, err := l.checkSites(l.balance(), bestEffort)
+	if err == nil && !bestEffort && !req.FewerRacks {
+		err = l.checkRacks(moves, req.Empty)
+	}
+	if err != nil {
+		return nil, admin.Plan{}, err
+	}
+	plan := l.summarize(moves, rate)
+	for _, node := range plan.Nodes {
+		free, known := s.free[node.Node]
+		if more := node.After.Bytes - node.Before.Bytes; known && more > free-free/freeSpaceDivisor {
+			return nil, plan, fmt.Errorf("%w: node %d would get %d MB more, but has room for %d MB",
+				ErrRebalance, node.Node, more/1e6, free/1e6)
+		}
+		if !bestEffort && slices.Contains(req.Empty, node.Node) && node.After.Replicas > 0 {
+			return nil, plan, fmt.Errorf("%w: %d replicas of node %d have nowhere to go: each partition needs as many "+
+				"other nodes as it has replicas, and a majority of its replicas must be up",
+				ErrRebalance, node.After.Replicas, node.Node)
+		}
+	}
+	return moves, plan, nil
+}
+
+// balance computes the moves. A missing replica is presented to package placement as a replica on a placeholder node
+// that is leaving, so it moves to a real node if one is available. The same mechanism grows the topic of consumer
+// groups once the cluster has enough nodes. That topic never grows to two replicas, which would both have to be up.
+func (l *layout) balance() []placement.Move {
+	view, parts := placement.View{Nodes: slices.Clone(l.view.Nodes)}, slices.Clone(l.parts)
+	placeholders, staying := 0, 0 // placeholders have the ids -1, -2 and so on
+	for _, n := range view.Nodes {
+		if !n.Fenced && !n.Leaves {
+			staying++
+		}
+	}
+	for i, name := range l.names {
+		p := &name.topic.Partitions[name.partition]
+		wanted := p.Wanted
+		if hosting.KeepsGroups(name.topic.Name) && staying >= hosting.GroupsReplicas {
+			wanted = max(wanted, hosting.GroupsReplicas)
+		}
+		for k := 1; len(p.Replicas)+k <= wanted; k++ {
+			parts[i].Nodes = append(slices.Clip(parts[i].Nodes), ids.NodeID(-k))
+			placeholders = max(placeholders, k)
+		}
+	}
+	for k := range placeholders {
+		view.Nodes = append(view.Nodes, placement.Node{ID: ids.NodeID(-k - 1), Leaves: true})
+	}
+	moves := placement.Balance(view, parts)
+	for i := range moves {
+		moves[i].Nodes = slices.DeleteFunc(moves[i].Nodes, func(n ids.NodeID) bool { return n < 0 })
+	}
+	return moves
+}
+
+// checkSites refuses a move that leaves a partition on too few sites. If bestEffort is true, it drops the move instead.
+func (l *layout) checkSites(moves []placement.Move, bestEffort bool) (kept []placement.Move, err error) {
+	minSites := map[ids.TopicID]int{}
+	for _, m := range moves {
+		t := l.names[m.Partition].topic
+		if _, known := minSites[t.ID]; !known {
+			minSites[t.ID] = metastore.MinSites(l.configs, t)
+		}
+		switch err := metastore.CheckSites(l.configs.Image, t.Name, minSites[t.ID], m.Nodes,
+			l.parts[m.Partition].Nodes); {
+		case err == nil:
+			kept = append(kept, m)
+		case !bestEffort:
+			return nil, fmt.Errorf("%w: %w", ErrRebalance, err)
+		}
+	}
+	return kept, nil
+}
+
+// checkRacks refuses to empty the last node of a rack or a site if a partition would then span fewer racks or sites.
+func (l *layout) checkRacks(moves []placement.Move, empty []ids.NodeID) error {
+	racks := map[ids.NodeID]string{}
+	for _, n := range l.view.Nodes {
+		racks[n.ID] = cmp.Or(n.Rack, fmt.Sprint("node ", n.ID)) // as in package placement
+	}
+	for _, m := range moves {
+		for _, domain := range []func(string) string{ids.Site, func(rack string) string { return rack }} {
+			before, after := map[string]bool{}, map[string]bool{}
+			for _, n := range m.Nodes {
+				after[domain(racks[n])] = true
+			}
+			last := ids.NodeID(0)
+			for _, n := range l.parts[m.Partition].Nodes {
+				before[domain(racks[n])] = true
+				if !after[domain(racks[n])] && slices.Contains(empty, n) {
+					last = n
+				}
+			}
+			if name := l.names[m.Partition]; last != 0 && len(after) < len(before) {
+				return fmt.Errorf("%w: without node %d of rack %q, %s-%d would be on fewer racks or sites: "+
+					"first add or start a node in that rack, or use --fewer-racks",
+					ErrRebalance, last, racks[last], name.topic.Name, name.partition)
+			}
+		}
+	}
+	return nil
+}
+
+// addNodes adds nodes that do not exist yet, for a dry run. Each node joins the rack with the fewest remaining nodes.
+func (l *layout) addNodes(nodes []ids.NodeID) {
+	for _, id := range nodes {
+		// The node may have been added to the cluster without having started.
+		l.view.Nodes = slices.DeleteFunc(l.view.Nodes, func(n placement.Node) bool { return n.ID == id })
+		count, rack := map[string]int{}, ""
+		for _, n := range l.view.Nodes {
+			count[n.Rack]++
+			if n.Leaves {
+				count[n.Rack]-- // the rack remains a candidate
+			}
+		}
+		for i, r := range slices.Sorted(maps.Keys(count)) {
+			if i == 0 || count[r] < count[rack] {
+				rack = r
+			}
+		}
+		l.view.Nodes = append(l.view.Nodes, placement.Node{ID: id, Rack: rack})
+	}
+}
+
+// summarize returns the cost of moves, and what each node holds before and after them.
+func (l *layout) summarize(moves []placement.Move, rate int64) admin.Plan {
+	p := admin.Plan{Count: len(moves), Moves: []admin.PlannedMove{}}
+	placed := slices.Clone(l.parts)
+	sent, mostSent := map[ids.NodeID]int64{}, int64(0) // bytes by leader
+	for _, m := range moves {
+		part, name := &l.parts[m.Partition], l.names[m.Partition]
+		placed[m.Partition].Nodes = m.Nodes
+		for _, id := range m.Nodes {
+			if !slices.Contains(part.Nodes, id) {
+				p.Replicas++
+				p.Bytes += part.Bytes
+				leader := name.topic.Partitions[name.partition].Leader
+				sent[leader] += part.Bytes
+				mostSent = max(mostSent, sent[leader])
+			}
+		}
+		if len(p.Moves) < admin.PlanMovesMax {
+			p.Moves = append(p.Moves, admin.PlannedMove{
+				Topic: name.topic.Name, Partition: name.partition, From: part.Nodes, To: m.Nodes, Bytes: part.Bytes,
+			})
+		}
+	}
+	before, after := holdings(l.parts), holdings(placed)
+	for _, n := range l.view.Nodes {
+		p.Nodes = append(p.Nodes, admin.PlannedNode{Node: n.ID, Before: before[n.ID], After: after[n.ID]})
+	}
+	if rate > 0 {
+		p.Seconds = float64(mostSent) / float64(rate)
+	}
+	return p
+}
+
+// holdings sums the replicas, the preferred leaders and the bytes of each node.
+func holdings(parts []placement.Partition) map[ids.NodeID]admin.Holding {
+	out := map[ids.NodeID]admin.Holding{}
+	for _, p := range parts {
+		for i, node := range p.Nodes {
+			h := out[node]
+			h.Replicas++
+			h.Bytes += p.Bytes
+			if i == 0 {
+				h.Leaders++
+			}
+			out[node] = h
+		}
+	}
+	return out
+}

@@ -1,0 +1,291 @@
+package datadir
+
+import (
+	"crypto/rand"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"dyno/engine/ids"
+	"dyno/engine/internal/lifecycle"
+	"dyno/engine/metadata"
+	"dyno/wal"
+	"dyno/wal/vfs"
+)
+
+// Format versions. Each version keeps an older dyno from one mistake.
+const (
+	FormatFirst = 1
+	// FormatRejoined marks a node that has rejoined without its WAL. An older dyno would open the damaged WAL.
+	FormatRejoined = 2
+	// FormatLeases marks a cluster with leases. An older dyno would vote although it has promised not to.
+	FormatLeases = 3
+	// FormatRecovered marks a forced recovery of the metadata group. An older dyno would contact the old members.
+	FormatRecovered = 4
+)
+
+// MetaFile lies in the data directory. The three subdirectories lie in Dir.Home.
+const (
+	MetaFile      = "meta.json"
+	WALDir        = "wal"
+	PartitionsDir = "partitions"
+	MetadataDir   = "metadata"
+)
+
+// Errors about a data directory. The error that wraps one of them tells the operator what to do.
+var (
+	ErrUnformatted = errors.New("data directory is not formatted")
+	ErrForeign     = errors.New("data directory belongs to another node or cluster")
+	ErrNewer       = errors.New("data directory was written by a newer dyno")
+	ErrWiped       = errors.New("data directory lost its log")
+	ErrFormatted   = errors.New("data directory is already formatted")
+)
+
+// Meta is the content of meta.json.
+type Meta struct {
+	Format    int        `json:"format"`
+	ClusterID string     `json:"cluster_id"`
+	NodeID    ids.NodeID `json:"node_id"`
+	// Directory is a random id. A node that returns with a different id has lost its votes and its records.
+	Directory string `json:"directory"`
+	// Rejoin means that the cluster knows the node, but the node has no WAL. The node must be readmitted before it
+	// takes part in any group. The field is cleared when the node has registered.
+	Rejoin bool `json:"rejoin,omitempty"`
+	// Leases means that a partition's leader may serve reads without a quorum while it holds a lease.
+	Leases bool `json:"leases,omitempty"`
+	// Life counts the damaged WALs that the node has left behind in this directory; see Dir.Home.
+	Life int `json:"life,omitempty"`
+	// Place is set after a readmission or a forced recovery. If it is nil, the node is an initial member of the
+	// metadata group.
+	Place *Membership `json:"place,omitempty"`
+}
+
+// Membership describes a replica of the metadata group that has replaced an earlier replica.
+type Membership struct {
+	Replica ids.ReplicaID `json:"replica"`
+	// Index is the metadata entry that created the replica. An older metadata image does not list the replica, so
+	// Members holds the members as of Index.
+	Index   ids.LogIndex       `json:"index"`
+	Members []metadata.Replica `json:"members"`
+	// Initial holds the members that the group started with.
+	Initial []metadata.Replica `json:"initial"`
+	// Since is the first replica id after the last forced recovery, or 0 if there was none.
+	Since ids.ReplicaID `json:"since,omitempty"`
+}
+
+// version returns the oldest format version that can express m.
+func (m *Meta) version() int {
+	switch {
+	case m.Place != nil && m.Place.Since > 0:
+		return FormatRecovered
+	case m.Leases:
+		return FormatLeases
+	case m.Rejoin || m.Life > 0 || m.Place != nil:
+		return FormatRejoined
+	}
+	return FormatFirst
+}
+
+// Dir is an open data directory. It is safe for concurrent use.
+type Dir struct {
+	FS        vfs.FS
+	Path      string
+	Node      ids.NodeID
+	ClusterID string
+
+	update sync.Mutex // serializes Update, including its write; readers do not take it
+	meta   atomic.Pointer[Meta]
+}
+
+// Open reads a data directory and checks that it belongs to the given cluster and node. An empty clusterID or a node
+// of 0 matches any directory. Errors: ErrUnformatted, ErrNewer, ErrForeign, ErrWiped.
+func Open(disk vfs.FS, dir, clusterID string, node ids.NodeID) (*Dir, error) {
+	m, err := ReadMeta(disk, dir)
+	if err != nil {
+		return nil, err
+	}
+	const advice = "correct --data, or format an empty directory"
+	if clusterID != "" && clusterID != m.ClusterID {
+		return nil, fmt.Errorf("%w: %s belongs to cluster %q, but the configuration says %q; %s",
+			ErrForeign, dir, m.ClusterID, clusterID, advice)
+	}
+	if node != 0 && node != m.NodeID {
+		return nil, fmt.Errorf("%w: %s belongs to node %d, but the configuration says %d; %s",
+			ErrForeign, dir, m.NodeID, node, advice)
+	}
+	d := &Dir{FS: disk, Path: dir, Node: m.NodeID, ClusterID: m.ClusterID}
+	d.meta.Store(&m)
+	names, err := disk.List(path.Join(d.Home(), WALDir))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("list the WAL: %w", err)
+	}
+	if !slices.ContainsFunc(names, func(name string) bool { return name != "LOCK" }) {
+		return nil, fmt.Errorf("%w: %s is formatted, but its WAL is missing; restore it, or, if the node has peers, "+
+			"delete the directory and run: %s", ErrWiped, dir, d.RejoinCommand())
+	}
+	return d, nil
+}
+
+// Lock locks the directory against other processes. Error: vfs.ErrLocked.
+func (d *Dir) Lock() (io.Closer, error) {
+	lock, err := d.FS.Lock(path.Join(d.Path, "LOCK"))
+	if err != nil {
+		return nil, fmt.Errorf("data directory %s: %w: another dyno has it open", d.Path, err)
+	}
+	return lock, nil
+}
+
+// Meta returns the current content of meta.json. The caller must not change it.
+func (d *Dir) Meta() *Meta { return d.meta.Load() }
+
+// Update applies change to meta.json and makes the result durable. If change increases Life, Update first creates an
+// empty WAL in the new home directory.
+func (d *Dir) Update(change func(*Meta)) error {
+	d.update.Lock()
+	defer d.update.Unlock()
+	next := *d.Meta()
+	change(&next)
+	if next.Life != d.Meta().Life {
+		if err := createHome(d.FS, home(d.Path, next.Life)); err != nil {
+			return fmt.Errorf("create an empty WAL: %w", err)
+		}
+	}
+	if err := writeMeta(d.FS, d.Path, &next); err != nil {
+		return err
+	}
+	d.meta.Store(&next)
+	return nil
+}
+
+// Home returns the directory that holds the WAL, the partitions and the metadata snapshot. A damaged WAL stays in place
+// for inspection, and the node continues in a new subdirectory.
+func (d *Dir) Home() string { return home(d.Path, d.Meta().Life) }
+
+func home(dir string, life int) string {
+	if life == 0 {
+		return dir
+	}
+	return path.Join(dir, fmt.Sprintf("life-%d", life))
+}
+
+// Free returns the free bytes of the directory's disk, or -1 if they are unknown.
+func (d *Dir) Free() int64 {
+	free, err := d.FS.Free(d.Path)
+	if err != nil {
+		return -1
+	}
+	return free
+}
+
+// ClusterName returns the name that nodes compare when they connect. Every voter must keep the vote promises that
+// leases rely on (replica/lease.go), so nodes with and without leases refuse each other even if they have the same
+// cluster id. The suffix is unambiguous because a cluster id contains no space.
+func (d *Dir) ClusterName() string {
+	if d.Meta().Leases {
+		return d.ClusterID + " with leases"
+	}
+	return d.ClusterID
+}
+
+// RejoinCommand returns the command that formats a replacement for this directory.
+func (d *Dir) RejoinCommand() string {
+	flags := "--rejoin"
+	if d.Meta().Leases {
+		flags += " --leases"
+	}
+	return fmt.Sprintf("dyno format %s --data %s --cluster-id %s --node-id %d", flags, d.Path, d.ClusterID, d.Node)
+}
+
+// Format creates the data directory that m describes, with a new directory id. Errors: ErrFormatted,
+// lifecycle.ErrConfig.
+func Format(disk vfs.FS, dir string, m Meta) error {
+	if m.ClusterID == "" || strings.ContainsAny(m.ClusterID, " \t\n/") || m.NodeID <= 0 {
+		return fmt.Errorf("%w: format needs a cluster id without spaces and slashes, and a node id above 0",
+			lifecycle.ErrConfig)
+	}
+	if err := mkdirDurable(disk, dir); err != nil {
+		return fmt.Errorf("format %s: %w", dir, err)
+	}
+	lock, err := disk.Lock(path.Join(dir, "LOCK"))
+	if err != nil {
+		return fmt.Errorf("format %s: %w", dir, err)
+	}
+	defer lock.Close()
+	if old, err := ReadMeta(disk, dir); err == nil {
+		return fmt.Errorf("%w: %s is node %d of cluster %q; choose an empty directory, or delete this one first",
+			ErrFormatted, dir, old.NodeID, old.ClusterID)
+	} else if !errors.Is(err, ErrUnformatted) {
+		return err
+	}
+	if err := createHome(disk, dir); err != nil {
+		return fmt.Errorf("format %s: %w", dir, err)
+	}
+	m.Directory = NewID()
+	return writeMeta(disk, dir, &m)
+}
+
+// createHome creates an empty WAL and the directories next to it. It deletes the WAL of an interrupted earlier attempt,
+// which has never held a record.
+func createHome(disk vfs.FS, home string) error {
+	if err := disk.RemoveAll(path.Join(home, WALDir)); err != nil {
+		return err
+	}
+	for _, d := range []string{WALDir, PartitionsDir, MetadataDir} {
+		if err := disk.MkdirAll(path.Join(home, d)); err != nil {
+			return err
+		}
+	}
+	log, err := wal.Open(wal.Options{FS: disk, Dir: path.Join(home, WALDir)})
+	if err != nil {
+		return err
+	}
+	return log.Close()
+}
+
+// NewID returns a random value for Meta.Directory.
+func NewID() string {
+	var b [8]byte
+	_, _ = rand.Read(b[:]) // never fails; see crypto/rand
+	return hex.EncodeToString(b[:])
+}
+
+// writeMeta sets the format version of m and writes m to meta.json.
+func writeMeta(disk vfs.FS, dir string, m *Meta) error {
+	m.Format = m.version()
+	b, err := json.MarshalIndent(m, "", "  ")
+	if err != nil {
+		return fmt.Errorf("write %s: %w", MetaFile, err)
+	}
+	return WriteFile(disk, dir, MetaFile, append(b, '\n'))
+}
+
+// ReadMeta reads meta.json. Errors: ErrUnformatted, ErrNewer, ErrForeign.
+func ReadMeta(disk vfs.FS, dir string) (Meta, error) {
+	var m Meta
+	b, err := ReadFile(disk, path.Join(dir, MetaFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return m, fmt.Errorf("%w: run: dyno format --data %s --cluster-id ID --node-id N", ErrUnformatted, dir)
+	}
+	if err != nil {
+		return m, fmt.Errorf("read %s: %w", MetaFile, err)
+	}
+	if err := json.Unmarshal(b, &m); err != nil {
+		return m, fmt.Errorf("%w: %s in %s cannot be read: %v", ErrForeign, MetaFile, dir, err)
+	}
+	if m.Format > FormatRecovered {
+		return m, fmt.Errorf("%w: %s has format %d, and this dyno reads formats up to %d; start the newer dyno",
+			ErrNewer, dir, m.Format, FormatRecovered)
+	}
+	if m.Format < FormatFirst || m.ClusterID == "" || m.NodeID <= 0 || m.Directory == "" || m.Life < 0 {
+		return m, fmt.Errorf("%w: %s in %s names no cluster and node", ErrForeign, MetaFile, dir)
+	}
+	return m, nil
+}

@@ -1,0 +1,65 @@
+package leadership
+
+import (
+	"context"
+	"sync/atomic"
+)
+
+// Registration publishes a new incarnation of the node, which clears its draining mark. membership.Manager
+// implements it.
+type Registration interface {
+	Reregister(context.Context) error
+	// Registrations returns the number of completed calls of Reregister, by any caller.
+	Registrations() uint64
+}
+
+// DiskWatcher moves load off a node whose disk is full.
+//
+// Such a node serves reads, but accepts no records from clients or from other leaders. It still accepts metadata
+// entries. If it has to install a metadata snapshot, it needs a few hundred KB of disk space.
+//
+// The watcher marks the node as draining and transfers its leaderships, so a partition stays available if a majority
+// of its replicas have space. The node gets no leadership and no new replica until it registers again, after the disk
+// has had space for roomRounds rounds. If no other replica can take over, the node keeps leading and answers Produce
+// with KAFKA_STORAGE_ERROR.
+type DiskWatcher struct {
+	Transfers atomic.Int64 // leadership transfers that were requested; any goroutine may read it
+
+	cfg          *Config
+	registration Registration
+	markedAt     uint64 // Registrations when the node was marked as draining; a later registration clears the mark
+	marked       bool
+	rounds       int // consecutive rounds with disk space
+}
+
+const roomRounds = 5
+
+func (d *DiskWatcher) check(ctx context.Context) {
+	registrations := d.registration.Registrations()
+	if !d.cfg.DiskFull() {
+		d.rounds++
+		if !d.marked || d.rounds < roomRounds || d.cfg.Life.DrainPhase() != nil {
+			return
+		}
+		if err := d.registration.Reregister(ctx); err != nil {
+			d.cfg.Log.Warn("the disk has room again, but the node could not register; retrying", "err", err)
+			return
+		}
+		d.marked = false
+		d.cfg.Log.Info("the disk has room again: the node accepts leaderships")
+		return
+	}
+	d.rounds = 0
+	if !d.marked || d.markedAt != registrations {
+		// A full WAL may delay the local apply, so do not wait for it.
+		if err := fenceSelf(ctx, d.cfg, true, d.cfg.Meta.ChangeNoWait); err != nil {
+			d.cfg.Log.Warn("the disk is full, and the node could not be marked as draining; retrying", "err", err)
+		} else {
+			d.marked, d.markedAt = true, registrations
+		}
+	}
+	if pending, err := transferAll(ctx, d.cfg); err == nil && pending > 0 {
+		d.Transfers.Add(int64(pending))
+		d.cfg.Log.Warn("the disk is full: transferring leaderships", "groups", pending)
+	}
+}

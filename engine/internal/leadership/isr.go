@@ -1,0 +1,98 @@
+package leadership
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"dyno/engine/events"
+	"dyno/engine/ids"
+	"dyno/engine/metadata"
+	"dyno/engine/replica"
+	"dyno/internal/hosting"
+)
+
+// A voter is in sync if its node is not fenced, it has answered within isrSilence, and it lacks at most ISRLagMax
+// committed entries. A voter that has left the in-sync set returns when it lacks at most CaughtUpLag entries.
+const (
+	ISRLagMax   = 10_000
+	CaughtUpLag = ISRLagMax / 10
+	isrSilence  = 10 * time.Second
+	// A new leader does not know the logs of its followers yet. For graceRounds rounds, a follower that was in sync and
+	// still answers stays in sync.
+	graceRounds = 10
+)
+
+// isrTracker keeps the in-sync set of each partition that the node leads, and publishes leaders and in-sync sets in the
+// metadata.
+type isrTracker struct {
+	cfg     *Config
+	lags    *Lags
+	scratch []ids.NodeID
+}
+
+// update sets the in-sync set of each replica, and returns the sets that differ from the image.
+func (t *isrTracker) update(img *metadata.Image, led []ledReplica) (changes []metadata.PartitionISR) {
+	self, silence := t.cfg.Meta.Node, int(isrSilence/t.cfg.Tick)
+	fenced := func(node ids.NodeID) bool {
+		b, ok := img.Broker(node)
+		return ok && b.Fenced && node != self
+	}
+	t.lags.begin(img)
+	defer t.lags.end(t.cfg.Log)
+	for _, r := range led {
+		r.Leadership.Count(r.view.Term)
+		p := r.Placement(img)
+		if p == nil {
+			continue
+		}
+		in := r.view.inSync(t.scratch[:0], r.Replica, p.ISR, silence, fenced)
+		t.scratch = in
+		t.lags.record(r, r.WasInSync(p.ISR), in, silence)
+		r.SetInSync(in)
+		if p.Leader != self || p.Term != r.view.Term || !slices.Equal(p.ISR, in) {
+			changes = append(changes, metadata.PartitionISR{
+				Topic: r.Topic, Partition: r.Number, Term: r.view.Term, ISR: slices.Clone(in),
+			})
+		}
+	}
+	return changes
+}
+
+// inSync appends the in-sync nodes to the empty slice in, in ascending order. before is the previous in-sync set, and
+// silence is isrSilence in ticks. A fenced node is never in sync: it is down, or has just returned and must catch up.
+func (v *groupView) inSync(
+	in []ids.NodeID, r *hosting.Replica, before []ids.NodeID, silence int, fenced func(ids.NodeID) bool,
+) []ids.NodeID {
+	for _, m := range v.Members {
+		node := r.NodeOf(m.ID)
+		if m.Learner || node == 0 || fenced(node) {
+			continue
+		}
+		lag, grace := ids.LogIndex(CaughtUpLag), false
+		if slices.Contains(before, node) {
+			lag, grace = ISRLagMax, m.Match == 0 && m.Silent <= responsiveTicks && r.Leadership.Rounds() <= graceRounds
+		}
+		if m.Silent <= silence && (grace || m.Match+lag >= v.Commit) {
+			in = append(in, node)
+		}
+	}
+	slices.Sort(in)
+	return in
+}
+
+// publish writes changes to the metadata, many partitions in one record. The next round retries after a failure.
+func (t *isrTracker) publish(ctx context.Context, changes []metadata.PartitionISR) {
+	for chunk := range slices.Chunk(changes, metadata.ISRChangesMax) {
+		if _, err := t.cfg.Meta.Change(ctx, &metadata.SetISR{Node: t.cfg.Meta.Node, Partitions: chunk}); err != nil {
+			if !errors.Is(err, replica.ErrStopped) && ctx.Err() == nil {
+				t.cfg.Log.Warn("could not publish in-sync replicas; retrying", "partitions", len(chunk), "err", err)
+			}
+			return
+		}
+		for _, p := range chunk {
+			t.cfg.Events.Event(events.ISRChanged{Topic: p.Topic, Partition: p.Partition, Term: p.Term, ISR: p.ISR})
+		}
+	}
+}

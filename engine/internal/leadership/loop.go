@@ -1,0 +1,155 @@
+package leadership
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"dyno/engine/events"
+	"dyno/engine/ids"
+	"dyno/engine/internal/lifecycle"
+	"dyno/engine/internal/metastore"
+	"dyno/engine/multiraft"
+	"dyno/engine/replica"
+	"dyno/internal/hosting"
+)
+
+const (
+	roundInterval  = time.Second
+	wakeDelay      = 20 * time.Millisecond  // after a wake-up, because more new leaderships may follow
+	movingInterval = 100 * time.Millisecond // while replicas are moving
+	roundTimeout   = 5 * time.Second
+)
+
+// Config holds the parts of a node that this package uses.
+type Config struct {
+	Life     *lifecycle.State
+	Meta     *metastore.Store
+	Raft     *multiraft.Manager
+	Replicas *hosting.Manager
+	Tick     time.Duration // Raft's unit of time
+	DiskFull func() bool
+	Events   events.Listener
+	Log      *slog.Logger
+}
+
+// Loop runs the rounds of one node. One goroutine at a time may call Round; it owns the unexported fields.
+type Loop struct {
+	Lags    Lags
+	Disk    DiskWatcher
+	Damaged DamageHandler
+
+	cfg       *Config
+	isr       isrTracker
+	groups    *ledGroups // reused by the next round, unless a worker may still write to it
+	led       []ledReplica
+	abandoned uint64 // multiraft.Stats.Abandoned when it was last logged
+}
+
+// NewLoop returns a Loop that is not running yet.
+func NewLoop(cfg *Config, registration Registration) *Loop {
+	l := &Loop{cfg: cfg}
+	l.Disk.cfg, l.Disk.registration, l.Damaged.cfg = cfg, registration, cfg
+	l.isr = isrTracker{cfg: cfg, lags: &l.Lags}
+	return l
+}
+
+// Start starts the goroutine. A notification on wake makes the next round start soon.
+func (l *Loop) Start(wake lifecycle.Signal) *lifecycle.Loop {
+	return lifecycle.Go(func(ctx context.Context) {
+		timer := time.NewTimer(roundInterval)
+		defer timer.Stop()
+		for {
+			select {
+			case <-timer.C:
+				if l.Round(ctx) {
+					timer.Reset(movingInterval)
+				} else {
+					timer.Reset(roundInterval)
+				}
+			case <-wake:
+				timer.Reset(wakeDelay)
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
+}
+
+// Round runs each step once, and reports whether a reassignment is in progress.
+func (l *Loop) Round(ctx context.Context) (moving bool) {
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	defer cancel()
+	if l.groups == nil {
+		l.groups = &ledGroups{}
+	}
+	l.groups.reset()
+	if err := l.cfg.Raft.Led(ctx, l.groups.add); err != nil {
+		l.groups = nil
+		return false // the node is closing or busy
+	}
+	l.led = findReplicas(l.cfg.Replicas, l.groups.views, l.led)
+	if now := l.cfg.Raft.Stats().Abandoned; now != l.abandoned {
+		l.cfg.Log.Warn("gave up leading: no majority of the replicas answers", "groups", now-l.abandoned)
+		l.abandoned = now
+	}
+	l.Disk.check(ctx)
+	l.isr.publish(ctx, l.isr.update(l.cfg.Meta.Image(), l.led))
+	l.Damaged.check(l.led)
+	transferToPreferred(l.cfg.Meta.Image(), l.cfg.Meta.Node, l.led)
+	return reassigner{l.cfg}.advance(ctx, l.groups.find(ids.MetadataGroup), l.led)
+}
+
+// groupView is a leader's knowledge of its group at one moment.
+type groupView struct {
+	group ids.GroupID
+	multiraft.Lead
+}
+
+// ledGroups collects the views of one round. Rounds reuse its memory, because the garbage would otherwise fill the heap
+// of an idle node with many partitions.
+type ledGroups struct {
+	mu      sync.Mutex // guards the fields while workers call add
+	views   []groupView
+	members []replica.Progress // backs the members of all views
+}
+
+func (s *ledGroups) reset() { s.views, s.members = s.views[:0], s.members[:0] }
+
+// find returns the view of a group, or nil if this node does not lead the group.
+func (s *ledGroups) find(g ids.GroupID) *groupView {
+	if i := slices.IndexFunc(s.views, func(v groupView) bool { return v.group == g }); i >= 0 {
+		return &s.views[i]
+	}
+	return nil
+}
+
+// add copies the view of one group. Workers call it concurrently.
+func (s *ledGroups) add(g *multiraft.Group, lead multiraft.Lead) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	from := len(s.members)
+	s.members = append(s.members, lead.Members...) // if this reallocates, earlier views keep the old array
+	lead.Members = slices.Clip(s.members[from:])
+	s.views = append(s.views, groupView{g.ID(), lead})
+}
+
+// ledReplica is a partition that this node leads, with its view in the current round.
+type ledReplica struct {
+	*hosting.Replica
+	view *groupView
+}
+
+// findReplicas pairs views with their local replicas. It reuses the memory of an earlier result.
+func findReplicas(replicas *hosting.Manager, views []groupView, earlier []ledReplica) []ledReplica {
+	clear(earlier)
+	list := earlier[:0]
+	for i := range views {
+		if r := replicas.Get(views[i].group); r != nil && !r.Removed() {
+			list = append(list, ledReplica{r, &views[i]})
+		}
+	}
+	return list
+}

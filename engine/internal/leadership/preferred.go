@@ -1,0 +1,126 @@
+package leadership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"dyno/engine/admin"
+	"dyno/engine/ids"
+	"dyno/engine/internal/lifecycle"
+	"dyno/engine/internal/metastore"
+	"dyno/engine/kafka"
+	"dyno/engine/metadata"
+	"dyno/engine/replica"
+	"dyno/internal/hosting"
+)
+
+// A partition's first replica is its preferred leader. Any other leader transfers the leadership once the preferred
+// replica is in sync, so the leaders spread out again after a node was down.
+
+const (
+	// preferredAfterRounds is how long a node leads before it transfers to the preferred leader.
+	preferredAfterRounds = 5
+	// preferredMax limits the transfers of one round, because each transfer costs its partition an election.
+	preferredMax = 50
+	electPoll    = 20 * time.Millisecond
+)
+
+func transferToPreferred(img *metadata.Image, self ids.NodeID, led []ledReplica) {
+	budget := preferredMax
+	for _, r := range led {
+		p := r.Placement(img)
+		if p == nil || p.Target != nil || r.Leadership.Rounds() < preferredAfterRounds || budget == 0 {
+			continue
+		}
+		first := p.Replicas[0]
+		if first.Node == self || !acceptsLeaders(img, first.Node) || !slices.Contains(r.InSync(), first.Node) {
+			continue
+		}
+		if r.view.mayLead(first.ID) && r.Leadership.BeginTransfer() {
+			_ = r.Group.Transfer(first.ID) // fails only if another replica leads by now
+			budget--
+		}
+	}
+}
+
+// Elector makes the preferred replica the leader on an operator's request. It is safe for concurrent use.
+type Elector struct {
+	Life     *lifecycle.State
+	Meta     *metastore.Store
+	Replicas *hosting.Manager
+	Client   *admin.Client // nil for a single node
+}
+
+var electionErrors = []metastore.ErrorKind{
+	{Err: kafka.ErrElectionNotNeeded, Kind: admin.NotNeeded},
+	{Err: kafka.ErrPreferredNotAvailable, Kind: admin.NotAvailable},
+	{Err: kafka.ErrUnknownTopic, Kind: admin.Unknown},
+}
+
+// ElectLeader returns when the preferred replica leads the partition. If this node has a replica, the replica asks its
+// leader for the transfer. Otherwise the request is forwarded to the leader's node.
+func (e *Elector) ElectLeader(ctx context.Context, topic string, p ids.Partition) error {
+	img := e.Meta.Image()
+	t, ok := img.Topic(topic)
+	if !ok {
+		return kafka.ErrUnknownTopic
+	}
+	if p < 0 || int(p) >= len(t.Partitions) {
+		return kafka.ErrUnknownPartition
+	}
+	first := t.Partitions[p].Replicas[0]
+	if !acceptsLeaders(img, first.Node) {
+		return fmt.Errorf("%w: node %d is down or stopping", kafka.ErrPreferredNotAvailable, first.Node)
+	}
+	if in := t.Partitions[p].ISR; len(in) > 0 && !slices.Contains(in, first.Node) {
+		return fmt.Errorf("%w: node %d is not in sync", kafka.ErrPreferredNotAvailable, first.Node)
+	}
+	r := e.Replicas.Directory.ByID(t.ID, p)
+	if r == nil {
+		return e.forward(ctx, t.ID, p)
+	}
+	if leader, _ := r.Leader(); leader == first.Node {
+		return kafka.ErrElectionNotNeeded
+	}
+	for {
+		// ErrNotLeader means that an election is in progress.
+		if err := r.Group.RequestTransfer(first.ID); err != nil && !errors.Is(err, replica.ErrNotLeader) {
+			return err
+		}
+		if !lifecycle.Sleep(ctx, electPoll) {
+			return fmt.Errorf("%w: node %d does not lead %s-%d yet", replica.ErrTimeout, first.Node, topic, p)
+		}
+		if leader, _ := r.Leader(); leader == first.Node {
+			return nil
+		}
+	}
+}
+
+// forward waits until the partition's leader is known, and sends the request to the leader's node.
+func (e *Elector) forward(ctx context.Context, topic ids.TopicID, p ids.Partition) error {
+	for e.Client != nil {
+		t, ok := e.Meta.Image().TopicByID(topic)
+		if !ok {
+			return kafka.ErrUnknownTopic
+		}
+		if leader := t.Partitions[p].Leader; leader != 0 && leader != e.Meta.Node {
+			err := e.Client.Elect(ctx, leader, admin.Elect{Topic: t.Name, Partition: p})
+			return metastore.DecodeError(err, electionErrors...)
+		}
+		if !lifecycle.Sleep(ctx, electPoll) {
+			return replica.ErrTimeout
+		}
+	}
+	return &replica.NotLeaderError{}
+}
+
+// ServeElect handles a request that another node has forwarded.
+func (e *Elector) ServeElect(ctx context.Context, req admin.Elect) error {
+	if !e.Life.Serving() {
+		return e.Meta.StartingError()
+	}
+	return e.Meta.EncodeError(e.ElectLeader(ctx, req.Topic, req.Partition), electionErrors...)
+}

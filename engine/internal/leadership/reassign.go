@@ -1,0 +1,227 @@
+package leadership
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"dyno/engine/ids"
+	"dyno/engine/internal/metastore"
+	"dyno/engine/metadata"
+	"dyno/engine/multiraft"
+	"dyno/engine/partition"
+	"dyno/engine/replica"
+	"dyno/internal/hosting"
+)
+
+// reassigner moves replicas between nodes. A reassignment, or move, has three phases:
+//
+//  1. metadata.Reassign gives the new replicas their ids, and their nodes open them.
+//  2. The partition's leader takes the steps of multiraft.Move, one in each round.
+//  3. The leader records metadata.Reassigned, and the nodes that are no longer replicas delete their data.
+//
+// The metadata holds the target, and the group's own membership holds the progress. A new leader therefore resumes
+// where the previous leader stopped, and no step is lost or repeated.
+type reassigner struct{ *Config }
+
+const (
+	// movesMax limits the partitions that one leader moves at a time. Each move needs disk space for the old and the
+	// new replicas, and all moves share the node's catch-up rate. A large plan is therefore carried out in parts.
+	movesMax = 100
+	// stepTimeout bounds a step, so that a partition without a majority leaves time to record the finished moves.
+	stepTimeout = roundTimeout / 2
+)
+
+// advance takes the next step of each move, and reports whether any move is in progress. meta is the view of the
+// metadata group, or nil if another node leads that group.
+func (m reassigner) advance(ctx context.Context, meta *groupView, led []ledReplica) (moving bool) {
+	if meta != nil {
+		var err error
+		if moving, err = m.advanceMetadata(ctx, meta); err != nil && !errors.Is(err, replica.ErrNotLeader) {
+			m.Log.Warn("could not change the members of the metadata group; retrying", "err", err)
+		}
+	}
+	for chunk := range slices.Chunk(activeMoves(m.Meta.Image(), led), movesMax) {
+		moving = true
+		if err := m.advancePartitions(ctx, chunk); err != nil {
+			m.Log.Warn("could not advance the moves of replicas; retrying", "err", err)
+		}
+	}
+	return moving
+}
+
+// activeMoves returns the partitions whose moves advance in this round: the movesMax oldest moves, and in addition the
+// moves that are waiting for an unavailable node.
+func activeMoves(img *metadata.Image, led []ledReplica) (list []ledReplica) {
+	for _, r := range led {
+		if p := r.Placement(img); p != nil && p.Target != nil {
+			list = append(list, r)
+		}
+	}
+	if len(list) <= movesMax {
+		return list
+	}
+	slices.SortFunc(list, func(a, b ledReplica) int {
+		return cmp.Or(cmp.Compare(a.Placement(img).Move, b.Placement(img).Move),
+			cmp.Compare(a.Group.ID(), b.Group.ID()))
+	})
+	unavailable := func(n ids.NodeID) bool { b, ok := img.Broker(n); return !ok || !b.Taking() }
+	budget := movesMax
+	return slices.DeleteFunc(list, func(r ledReplica) bool {
+		if slices.ContainsFunc(r.Placement(img).Target, unavailable) {
+			return false
+		}
+		budget--
+		return budget < 0
+	})
+}
+
+// advancePartitions takes one step of each move and records the moves that have finished. The steps run concurrently,
+// so that they share syncs. If several steps fail, it returns one of the errors.
+func (m reassigner) advancePartitions(ctx context.Context, list []ledReplica) error {
+	// A leader with stale metadata would follow an old target, and could remove replicas that are needed again.
+	if err := m.Meta.CatchUp(ctx); err != nil {
+		return err
+	}
+	stepCtx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	results, errs := make([]*metadata.Reassigned, len(list)), make([]error, len(list))
+	var steps sync.WaitGroup
+	for i, r := range list {
+		steps.Go(func() {
+			var err error
+			if results[i], err = step(stepCtx, m.Meta.Image(), r); err != nil && !errors.Is(err, replica.ErrNotLeader) {
+				errs[i] = fmt.Errorf("%s-%d: %w", r.Name, r.Number, err)
+			}
+		})
+	}
+	steps.Wait()
+	var finished []metadata.Reassigned
+	for _, r := range results {
+		if r != nil {
+			finished = append(finished, *r)
+		}
+	}
+	return cmp.Or(m.recordFinished(ctx, finished), cmp.Or(errs...))
+}
+
+// recordFinished records finished moves. It uses a single record if the cluster level allows that, because every
+// record makes every node check all of its partitions.
+func (m reassigner) recordFinished(ctx context.Context, list []metadata.Reassigned) error {
+	if len(list) > 1 && m.Meta.Image().Level() >= metadata.LevelSites {
+		_, err := m.Meta.Change(ctx, &metadata.ReassignedMany{Partitions: list})
+		return err
+	}
+	for i := range list {
+		if _, err := m.Meta.Change(ctx, &list[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// step takes the next step of a move, unless a step is still in progress. After the last step it returns the record
+// that finishes the move.
+func step(ctx context.Context, img *metadata.Image, r ledReplica) (*metadata.Reassigned, error) {
+	p := r.Placement(img)
+	if p == nil || p.Target == nil {
+		return nil, nil
+	}
+	move := r.view.newMove(r.Group)
+	for _, node := range p.Target {
+		move.Want = append(move.Want, p.On(node))
+	}
+	move.Barred = barredFromLeading(img, p.Replicas)
+	next := move.Next()
+	if next.Transfer != 0 && !r.Leadership.BeginTransfer() {
+		return nil, nil
+	}
+	if next.Change != nil || next.Transfer != 0 {
+		return nil, applyStep(r.Group, next)
+	}
+	if !next.Barrier && !next.Done {
+		return nil, nil
+	}
+	// This command changes nothing and serves as a barrier.
+	if err := r.Command(ctx, partition.LogStartCommand(r.Offsets().LogStart)); err != nil || next.Barrier {
+		return nil, err
+	}
+	unchanged := false
+	if err := r.Group.Call(ctx, func() { unchanged = r.Group.Members().At == move.Have.At }); err != nil || !unchanged {
+		return nil, err
+	}
+	return &metadata.Reassigned{
+		Move: p.Move, PartitionNodes: metadata.PartitionNodes{Topic: r.Topic, Partition: r.Number, Nodes: p.Target},
+	}, nil
+}
+
+// newMove returns a move of g without a target.
+func (v *groupView) newMove(g *multiraft.Group) multiraft.Move {
+	return multiraft.Move{
+		Self: g.Replica(), Have: g.Members(), Progress: v.Members, Commit: v.Commit,
+		Lag: CaughtUpLag, Silence: responsiveTicks,
+	}
+}
+
+// barredFromLeading returns the replicas whose nodes accept no leadership.
+func barredFromLeading(img *metadata.Image, list []metadata.Replica) (out []ids.ReplicaID) {
+	for _, r := range list {
+		if !acceptsLeaders(img, r.Node) {
+			out = append(out, r.ID)
+		}
+	}
+	return out
+}
+
+// applyStep starts the membership change or the leadership transfer that a step asks for.
+func applyStep(g *multiraft.Group, next multiraft.Step) error {
+	if next.Change != nil {
+		return g.ChangeMembers(*next.Change)
+	}
+	return g.Transfer(next.Transfer)
+}
+
+// advanceMetadata takes one step toward the members that the image names for the metadata group, and reports whether
+// more steps are needed.
+func (m reassigner) advanceMetadata(ctx context.Context, v *groupView) (moving bool, err error) {
+	if m.Meta.Recovering() {
+		return false, nil // the image still names the lost members
+	}
+	newMove := func(img *metadata.Image) multiraft.Move {
+		move := v.newMove(m.Meta.Group)
+		move.Observe = hosting.ReplicaIDs(img.Observers())
+		for _, r := range img.Voters() {
+			if metastore.Down(img, r.Node) && !slices.Contains(move.Have.Voters, r.ID) {
+				// The replica becomes a voter when its node returns. The removal of another node does not wait for
+				// that.
+				move.Observe = append(move.Observe, r.ID)
+			} else {
+				move.Want = append(move.Want, r.ID)
+			}
+		}
+		return move
+	}
+	if move := newMove(m.Meta.Image()); move.Next().Done && len(m.Meta.Image().Cluster.Leaving) == 0 {
+		return false, nil
+	}
+	if err := m.Meta.CatchUp(ctx); err != nil { // see advancePartitions
+		return true, err
+	}
+	img := m.Meta.Image()
+	move := newMove(img)
+	move.Barred = barredFromLeading(img, img.Cluster.Replicas)
+	switch next := move.Next(); {
+	case next.Barrier: // creating the cluster again changes nothing
+		_, err = m.Meta.Change(ctx, m.Meta.CreateCluster(img.Cluster.Format))
+	case next.Done:
+		for _, r := range img.Cluster.Leaving {
+			_, err = m.Meta.Change(ctx, &metadata.NodeRemoved{Node: r.Node})
+		}
+	case next.Change != nil, next.Transfer != 0:
+		err = applyStep(m.Meta.Group, next)
+	}
+	return true, err
+}

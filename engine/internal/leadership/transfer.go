@@ -1,0 +1,103 @@
+package leadership
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"dyno/engine/ids"
+	"dyno/engine/metadata"
+	"dyno/engine/multiraft"
+	"dyno/engine/replica"
+)
+
+const (
+	// responsiveTicks is the longest silence of a replica that may receive a leadership: three heartbeats.
+	responsiveTicks = 15
+	// transfersMax limits the transfers that one call of transferAll starts. The next call handles the remaining
+	// groups.
+	transfersMax = 1024
+	// fenceSelfTimeout is short because a cluster that stops as a whole loses its majority during the change.
+	fenceSelfTimeout = time.Second
+)
+
+// mayLead reports whether a replica is a voter that answers and has nearly caught up.
+func (v *groupView) mayLead(id ids.ReplicaID) bool {
+	return slices.ContainsFunc(v.Members, func(m replica.Progress) bool {
+		return m.ID == id && !m.Learner && m.Silent <= responsiveTicks && m.Match+CaughtUpLag >= v.Commit
+	})
+}
+
+// acceptsLeaders reports whether the metadata allows a node to receive leaderships.
+func acceptsLeaders(img *metadata.Image, node ids.NodeID) bool {
+	b, ok := img.Broker(node)
+	return ok && b.MayLead()
+}
+
+// transferTarget returns the most up-to-date follower that is eligible and may lead, or 0. If wait is true, eligible
+// followers exist, but all of them must catch up first.
+func transferTarget(
+	self ids.ReplicaID, lead multiraft.Lead, eligible func(ids.ReplicaID) bool,
+) (to ids.ReplicaID, wait bool) {
+	best := ids.LogIndex(0)
+	for _, m := range lead.Members {
+		switch {
+		case m.ID == self || m.Learner || m.Silent > responsiveTicks || !eligible(m.ID):
+		case m.Match+CaughtUpLag < lead.Commit:
+			wait = true
+		case to == 0 || m.Match > best:
+			to, best = m.ID, m.Match
+		}
+	}
+	return to, wait && to == 0
+}
+
+// transferAll starts a leadership transfer for each group that this node leads. It returns the number of groups whose
+// transfer has started or waits for a follower to catch up.
+func transferAll(ctx context.Context, cfg *Config) (pending int, err error) {
+	type transfer struct {
+		group *multiraft.Group
+		to    ids.ReplicaID // 0 if the transfer must wait
+	}
+	transfers := make(chan transfer, transfersMax) // the workers send; never closed
+	img := cfg.Meta.Image()
+	err = cfg.Raft.Led(ctx, func(g *multiraft.Group, lead multiraft.Lead) {
+		to, wait := transferTarget(g.Replica(), lead, func(id ids.ReplicaID) bool {
+			return acceptsLeaders(img, g.NodeOf(id))
+		})
+		if to == 0 && !wait {
+			return
+		}
+		select {
+		case transfers <- transfer{g, to}:
+		default:
+		}
+	})
+	if err != nil {
+		return 0, err
+	}
+	for len(transfers) > 0 {
+		if t := <-transfers; t.to == 0 {
+			pending++
+		} else if err := t.group.Transfer(t.to); err == nil || errors.Is(err, replica.ErrNotLeader) {
+			pending++
+		}
+	}
+	return pending, nil
+}
+
+// fenceSelf marks this node as draining, or else as fenced. change is a Change method of the metastore.
+func fenceSelf(
+	ctx context.Context, cfg *Config, draining bool,
+	change func(context.Context, metadata.Record) (metadata.Result, error),
+) error {
+	ctx, cancel := context.WithTimeout(ctx, fenceSelfTimeout)
+	defer cancel()
+	b, ok := cfg.Meta.Image().Broker(cfg.Meta.Node)
+	if !ok {
+		return metadata.ErrUnknownBroker
+	}
+	_, err := change(ctx, &metadata.FenceBroker{Node: b.Node, Incarnation: b.Incarnation, Drain: draining})
+	return err
+}

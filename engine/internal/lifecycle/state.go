@@ -1,0 +1,88 @@
+package lifecycle
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dyno/engine/events"
+)
+
+var (
+	// ErrConfig means that the node cannot start with its configuration.
+	ErrConfig = errors.New("bad configuration")
+	// ErrNotReady means that the node is starting or stopping.
+	ErrNotReady = errors.New("node is not ready")
+)
+
+// StartTimeout bounds each step of a start that waits for the replay of the WAL or for other nodes.
+const StartTimeout = 5 * time.Minute
+
+// State is the phase that a node is in. It is safe for concurrent use.
+type State struct {
+	log      *slog.Logger
+	ctx      context.Context // canceled by Fail, with the error as its cause
+	cancel   context.CancelCauseFunc
+	fail     sync.Once
+	serving  atomic.Bool
+	progress atomic.Pointer[string]
+	drain    atomic.Pointer[events.DrainPhase]
+}
+
+// NewState returns the state of a node that begins to start.
+func NewState(log *slog.Logger) *State {
+	s := &State{log: log}
+	s.ctx, s.cancel = context.WithCancelCause(context.Background())
+	s.SetProgress("opening the data directory")
+	return s
+}
+
+// SetProgress records what the node is doing while it does not serve. The text appears in /readyz, in the output of
+// `dyno up` and in the log. Programs that wait for a start treat each change of the text as progress.
+func (s *State) SetProgress(format string, args ...any) {
+	s.progress.Store(new(fmt.Sprintf(format, args...)))
+}
+
+// Progress returns the text of the last SetProgress.
+func (s *State) Progress() string { return *s.progress.Load() }
+
+// SetServing records that the start is complete, or that the node is closing.
+func (s *State) SetServing(serving bool) { s.serving.Store(serving) }
+
+// Serving reports whether the start is complete and the node is not closing.
+func (s *State) Serving() bool { return s.serving.Load() }
+
+// SetDrainPhase records the progress of a graceful stop.
+func (s *State) SetDrainPhase(p events.DrainPhase) { s.drain.Store(&p) }
+
+// DrainPhase returns the progress of a graceful stop, or nil if none has begun.
+func (s *State) DrainPhase() *events.DrainPhase { return s.drain.Load() }
+
+// Fail marks the node as permanently failed. Only the first call has an effect.
+func (s *State) Fail(err error) {
+	s.fail.Do(func() {
+		s.log.Error("node failed", "err", err)
+		s.cancel(err)
+	})
+}
+
+// Context returns a context that ends when the node fails.
+func (s *State) Context() context.Context { return s.ctx }
+
+// Err returns the error that the node failed with, or nil.
+func (s *State) Err() error { return context.Cause(s.ctx) }
+
+// Ready returns nil while the node serves. Otherwise it returns the node's failure, or ErrNotReady with the progress.
+func (s *State) Ready() error {
+	if err := s.Err(); err != nil {
+		return err
+	}
+	if !s.Serving() {
+		return fmt.Errorf("%w: %s", ErrNotReady, s.Progress())
+	}
+	return nil
+}

@@ -1,0 +1,33 @@
+// Package membership makes a node a member of its cluster, and stops a node that is no longer a member.
+//
+//	join.go             a node without a WAL asks whether it may take part
+//	rejoin.go           a node that was added, or has lost its WAL, gets new replicas
+//	register.go         a node publishes its addresses, and registers again after it was fenced
+//	forcedrecovery.go   the surviving nodes continue after a majority is permanently lost
+//	upgrade.go          the cluster level rises once every node can read the new level
+//
+// A start calls Rejoin, AwaitAdmission, Register and StartRegistrationCheck, in this order.
+//
+// Adding and removing a node takes these steps:
+//
+//  1. metadata.AddNode records the id of the new node.
+//  2. The node starts with an empty WAL, learns that it was added (join.go), and joins through the same protocol as a
+//     node that has lost its WAL (rejoin.go).
+//  3. A rebalance (package controller) moves replicas to the new node, or off a node that is to be removed.
+//  4. metadata.RemoveNode marks an empty node as leaving.
+//  5. The controller removes the node from the metadata group (package leadership) and records NodeRemoved.
+//  6. The node learns of its removal and stops (register.go).
+//
+// # Invariants
+//
+//   - A node that has lost its WAL never takes part under its old replica ids. It has forgotten its votes and its
+//     acknowledgements, so a majority that included it could lose acknowledged records.
+//   - Only a majority can declare that a node id is new to an existing cluster.
+//   - A forced recovery starts only if every surviving node answers and no lost node answers.
+//   - The cluster level rises only if the current incarnation of every node can read the new level.
+//
+// # Goroutines
+//
+// StartLeaderCheck and StartRegistrationCheck each start one goroutine, which runs once a second. helloAll uses one
+// goroutine for each node and waits for them.
+package membership

@@ -1,0 +1,120 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"dyno/engine/admin"
+	"dyno/engine/ids"
+	"dyno/engine/metadata"
+)
+
+const (
+	// helloTimeout bounds helloAll.
+	helloTimeout = 2 * time.Second
+	// quorumReadTimeout bounds the read from a majority that an answer to Hello is based on.
+	quorumReadTimeout = time.Second
+)
+
+// errWrongAddress means that the address of one node leads to another node.
+var errWrongAddress = errors.New("wrong peer address")
+
+// Hello asks a node, which may be this node, what it knows about this node.
+func (m *Manager) Hello(ctx context.Context, to ids.NodeID) (admin.Welcome, error) {
+	h := admin.Hello{Cluster: m.Dir.ClusterName(), Node: m.Dir.Node, Directory: m.Dir.Meta().Directory}
+	if to == m.Dir.Node {
+		return m.ServeHello(ctx, h)
+	}
+	w, err := m.Peers.Client.Hello(ctx, to, h)
+	if err == nil && w.Node != to {
+		return admin.Welcome{}, fmt.Errorf("%w: node %d answers at the address of node %d", errWrongAddress, w.Node, to)
+	}
+	return w, err
+}
+
+// answer is the result of Hello for one node.
+type answer struct {
+	node ids.NodeID
+	admin.Welcome
+	err error
+}
+
+// helloAll calls Hello for several nodes concurrently. It returns the results in ascending order of the nodes.
+func (m *Manager) helloAll(ctx context.Context, nodes []ids.NodeID) []answer {
+	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
+	defer cancel()
+	out := make([]answer, len(nodes))
+	var calls sync.WaitGroup
+	for i, node := range slices.Sorted(slices.Values(nodes)) {
+		calls.Go(func() {
+			w, err := m.Hello(ctx, node)
+			out[i] = answer{node, w, err}
+		})
+	}
+	calls.Wait()
+	return out
+}
+
+// ServeHello tells a node what the cluster knows about it.
+func (m *Manager) ServeHello(ctx context.Context, h admin.Hello) (admin.Welcome, error) {
+	if err := m.checkCluster(h.Cluster, h.Node); err != nil {
+		return admin.Welcome{}, err
+	}
+	w := admin.Welcome{Node: m.Dir.Node, State: admin.Unsure, Level: metadata.LevelNewest}
+	ctx, cancel := context.WithTimeout(ctx, quorumReadTimeout)
+	defer cancel()
+	if open := m.Meta.IsOpen(); !open || m.Meta.CatchUp(ctx) != nil {
+		if m.Meta.IsNew() {
+			w.State = admin.Empty
+		}
+		if open {
+			w.Term, w.Last = m.lastEntry()
+		}
+		return w, nil
+	}
+	img := m.Meta.Image()
+	b, known := img.Broker(h.Node)
+	if known && img.Cluster.Since > 0 && b.Directory == h.Directory {
+		w.Place = new(describeMembers(img))
+	}
+	switch {
+	case img.Stranger(h.Node):
+		w.State = admin.Stranger
+	case known && b.Awaited():
+		w.State = admin.Added
+	case known:
+		w.State, w.Directory = admin.Met, b.Directory
+	case img.Cluster.ID != "":
+		w.State = admin.New
+	}
+	return w, nil
+}
+
+// checkCluster refuses a request from a node of another cluster.
+func (m *Manager) checkCluster(cluster string, node ids.NodeID) error {
+	if cluster == m.Dir.ClusterName() {
+		return nil
+	}
+	return &admin.Error{Kind: admin.Foreign, Text: fmt.Sprintf("node %d belongs to cluster %q, and node %d to %q",
+		m.Dir.Node, m.Dir.ClusterName(), node, cluster)}
+}
+
+// lastEntry returns the term and the index of the newest metadata entry on this node.
+func (m *Manager) lastEntry() (ids.Term, ids.LogIndex) {
+	ctx, cancel := context.WithTimeout(context.Background(), quorumReadTimeout)
+	defer cancel()
+	var term ids.Term
+	var last ids.LogIndex
+	err := m.Meta.Group.Call(ctx, func() {
+		_, last = m.Meta.Group.Bounds()
+		term, _ = m.Meta.Group.Term(last) // an unreadable entry gets term 0, so this log is not chosen as the newest
+	})
+	if err != nil {
+		return 0, 0 // the worker may still write to term and last
+	}
+	return term, last
+}

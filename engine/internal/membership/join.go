@@ -1,0 +1,100 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"dyno/engine/admin"
+	"dyno/engine/ids"
+	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/lifecycle"
+)
+
+// admissionInterval is the pause between two attempts to reach enough nodes.
+const admissionInterval = 100 * time.Millisecond
+
+// errAdded means that an operator has added this node, and that the node must ask for its replicas.
+var errAdded = errors.New("the node was added")
+
+// AwaitAdmission returns when the node may take part in the cluster. A node whose metadata log is empty must ask first,
+// because it may have lost its WAL. The node may proceed in two cases:
+//
+//   - A node that knows the cluster has confirmed with a majority that the node's id is new.
+//   - A majority of the nodes, including this node, are new, and no node that answers knows a cluster. No record can
+//     then have been acknowledged, unless one node is down and another node has lost its WAL.
+//
+// If added is true, an operator has added the node, and the caller must call Rejoin next.
+func (m *Manager) AwaitAdmission() (added bool, err error) {
+	if m.Peers == nil || !m.Meta.LogEmpty() || m.Dir.Meta().Rejoin { // a rejoining node has just been readmitted
+		return false, nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), lifecycle.StartTimeout)
+	defer cancel()
+	others := slices.DeleteFunc(m.configuredNodes(), func(id ids.NodeID) bool { return id == m.Dir.Node })
+	for first := true; ; first = false {
+		switch ok, err := m.admitted(m.helloAll(ctx, others)); {
+		case errors.Is(err, errAdded):
+			// The flag is stored first, so that the node resumes its join after a crash.
+			return true, m.Dir.Update(func(meta *datadir.Meta) { meta.Rejoin = true })
+		case err != nil:
+			return false, fmt.Errorf("join cluster %q: %w", m.Dir.ClusterID, err)
+		case ok:
+			return false, nil
+		case first:
+			m.Log.Info("waiting for a majority of the nodes: start the other nodes",
+				"listen", m.ListenAddr, "nodes", fmt.Sprint(m.Configured))
+		}
+		if !lifecycle.Sleep(ctx, admissionInterval) {
+			return false, fmt.Errorf("join cluster %q: %w: no majority of the nodes %v answered; start the other "+
+				"nodes, correct --peers, or check that they can reach the --raft address",
+				m.Dir.ClusterID, lifecycle.ErrNotReady, m.Configured)
+		}
+	}
+}
+
+func (m *Manager) configuredNodes() (nodes []ids.NodeID) {
+	for _, p := range m.Configured {
+		nodes = append(nodes, p.Node)
+	}
+	return nodes
+}
+
+// admitted decides from the answers of the other nodes whether this node may proceed. An error overrides ok.
+func (m *Manager) admitted(answers []answer) (ok bool, err error) {
+	confirmed, unsure, empty := false, false, 1 // this node is empty
+	for _, a := range answers {
+		switch foreign := foreignError(a.err); {
+		case foreign != nil:
+			err = foreign
+		case errors.Is(a.err, errWrongAddress):
+			m.wrongAddress.Do(func() { m.Log.Warn("correct --peers", "err", a.err) })
+		case a.err != nil:
+		case a.State == admin.Met:
+			err = fmt.Errorf("%w: the cluster knows node %d with data directory %s, but this directory (%s) is empty; "+
+				"restore the old directory, or, to rejoin without its data, delete this directory and run: %s",
+				datadir.ErrWiped, m.Dir.Node, a.Directory, m.Dir.Meta().Directory, m.Dir.RejoinCommand())
+		case a.State == admin.Stranger:
+			err = m.Meta.NotMemberError()
+		case a.State == admin.Added:
+			err = errAdded
+		case a.State == admin.New:
+			confirmed = true
+		case a.State == admin.Empty:
+			empty++
+		default:
+			unsure = true // the node knows a cluster, but cannot reach a majority
+		}
+	}
+	return confirmed || !unsure && empty >= ids.Majority(len(m.Configured)), err
+}
+
+// foreignError returns datadir.ErrForeign with advice if err is the answer of another cluster, and nil otherwise.
+func foreignError(err error) error {
+	if remote, ok := errors.AsType[*admin.Error](err); ok && remote.Kind == admin.Foreign {
+		return fmt.Errorf("%w: %s; correct --peers or --data", datadir.ErrForeign, remote.Text)
+	}
+	return nil
+}

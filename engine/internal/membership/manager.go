@@ -1,0 +1,46 @@
+package membership
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dyno/engine/ids"
+	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/lifecycle"
+	"dyno/engine/internal/metastore"
+	"dyno/engine/internal/peers"
+)
+
+// Config configures a Manager.
+type Config struct {
+	Dir        *datadir.Dir
+	Life       *lifecycle.State
+	Meta       *metastore.Store
+	Peers      *peers.Peers // nil for a single node
+	Configured []peers.Peer // includes this node
+	ListenAddr string       // of the peer port
+
+	// The node registers with these values.
+	RaftAddr, AdminAddr, Rack string
+
+	// CancelMovesTo cancels the reassignments that add a replica on a node.
+	CancelMovesTo func(context.Context, ids.NodeID) error
+	Now           func() time.Time
+	Log           *slog.Logger
+}
+
+// Manager runs the membership protocols of one node. It is safe for concurrent use, except that one goroutine calls the
+// steps of the start.
+type Manager struct {
+	Config
+	kafkaAddr     string        // set by Register
+	registrations atomic.Uint64 // attempts to register
+	wrongAddress  sync.Once     // logs the first address that leads to another node
+	recovering    atomic.Bool   // ForceRecover is running
+}
+
+// NewManager returns a Manager. It does no I/O.
+func NewManager(cfg Config) *Manager { return &Manager{Config: cfg} }

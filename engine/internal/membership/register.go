@@ -1,0 +1,119 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"dyno/engine/admin"
+	"dyno/engine/ids"
+	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/lifecycle"
+	"dyno/engine/metadata"
+	"dyno/internal/hosting"
+)
+
+const (
+	checkInterval = time.Second     // between two runs of each check
+	checkTimeout  = 5 * time.Second // bounds one run of CheckRegistration
+)
+
+// Register creates the cluster if necessary, and publishes this node in the metadata. When it returns, the metadata log
+// has been replayed, because the registration is applied after all older entries.
+func (m *Manager) Register(kafkaAddr string) error {
+	m.kafkaAddr = kafkaAddr
+	ctx, cancel := context.WithTimeout(m.Life.Context(), lifecycle.StartTimeout)
+	defer cancel()
+	// If another directory has replaced this one, the record would never be applied here, so do not wait for that.
+	if _, err := m.Meta.ChangeNoWait(ctx, m.Meta.CreateCluster(levelsFormat)); err != nil {
+		return fmt.Errorf("join cluster %q: %w", m.Dir.ClusterID, err)
+	}
+	if err := m.Reregister(ctx); err != nil {
+		return fmt.Errorf("register node %d: %w", m.Dir.Node, err)
+	}
+	// The first snapshot stores the voters. Until then only the configuration names them, and a node that restarts
+	// without its peers in the configuration would elect itself and commit alone.
+	if !m.Meta.HasSnapshot() {
+		m.upgradeNewCluster(ctx)
+		if _, err := m.Meta.SaveSnapshot(ctx); hosting.IsDiskFull(err) {
+			m.Log.Warn("no disk space to store the members of the cluster: do not change --peers", "err", err)
+		} else if err != nil {
+			return err
+		}
+	}
+	if !m.Dir.Meta().Rejoin {
+		return nil
+	}
+	return m.Dir.Update(func(meta *datadir.Meta) { meta.Rejoin = false })
+}
+
+// Reregister publishes a new incarnation of this node, which is neither fenced nor draining.
+func (m *Manager) Reregister(ctx context.Context) error {
+	defer m.registrations.Add(1)
+	_, err := m.Meta.Change(ctx, &metadata.RegisterBroker{
+		Node: m.Dir.Node, Kafka: m.kafkaAddr, Raft: m.RaftAddr, Admin: m.AdminAddr, Rack: m.Rack,
+		Incarnation: uint64(m.Now().UnixNano()), Directory: m.Dir.Meta().Directory,
+	})
+	switch {
+	case errors.Is(err, metadata.ErrOtherDirectory):
+		return fmt.Errorf("%w: %w", datadir.ErrWiped, err)
+	case errors.Is(err, metadata.ErrUnknownBroker):
+		return m.Meta.NotMemberError()
+	}
+	return err
+}
+
+// Registrations returns the number of completed attempts to register.
+func (m *Manager) Registrations() uint64 { return m.registrations.Load() }
+
+// StartRegistrationCheck starts the goroutine that runs CheckRegistration.
+func (m *Manager) StartRegistrationCheck() *lifecycle.Loop {
+	return lifecycle.Every(checkInterval, m.CheckRegistration)
+}
+
+// CheckRegistration fails the node if it was removed or replaced. It registers the node again if the node is fenced
+// although it is running.
+func (m *Manager) CheckRegistration(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	img := m.Meta.Image()
+	self, registered := img.Broker(m.Dir.Node)
+	switch err := m.Meta.CheckMember(img); {
+	case err != nil:
+		m.Life.Fail(err)
+	case img.IsLeaving(m.Dir.Node):
+		m.failIfRemoved(ctx)
+	case registered && self.Fenced && m.Life.DrainPhase() == nil && m.Meta.Controller() != 0:
+		if err := m.Reregister(ctx); err != nil {
+			m.Log.Warn("this node is fenced and could not register again; retrying", "err", err)
+		}
+	}
+}
+
+// failIfRemoved stops a leaving node once its removal is complete. The node must not stop earlier, because its vote may
+// be needed. After the removal it receives no more metadata, so it asks the other nodes.
+func (m *Manager) failIfRemoved(ctx context.Context) {
+	for _, b := range m.Meta.Image().Brokers() {
+		if b.Node == m.Dir.Node || b.Fenced {
+			continue
+		}
+		if w, err := m.Hello(ctx, b.Node); err == nil && w.State == admin.Stranger {
+			m.Life.Fail(m.Meta.NotMemberError())
+			return
+		}
+	}
+}
+
+// AddNode allows a new node to join the cluster. Errors: metadata.ErrNodeExists, metadata.ErrLevel.
+func (m *Manager) AddNode(ctx context.Context, id ids.NodeID) error {
+	_, err := m.Meta.Change(ctx, &metadata.AddNode{Node: id})
+	return err
+}
+
+// RemoveNode permanently removes a node, which then stops. Errors: metadata.ErrHolds if the node still has replicas,
+// metadata.ErrLastCopy if the other running nodes are not a majority, metadata.ErrLevel.
+func (m *Manager) RemoveNode(ctx context.Context, id ids.NodeID) error {
+	_, err := m.Meta.Change(ctx, &metadata.RemoveNode{Node: id})
+	return err
+}

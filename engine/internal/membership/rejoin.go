@@ -1,0 +1,192 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"dyno/engine/admin"
+	"dyno/engine/ids"
+	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/lifecycle"
+	"dyno/engine/internal/metastore"
+	"dyno/engine/metadata"
+	"dyno/wal"
+)
+
+// The cluster readmits a node that has lost its WAL by replacing all replicas of the node:
+//
+//  1. The node finds its WAL damaged, or was formatted with --rejoin. It sends admin.Rejoin with a new directory id.
+//  2. Any other node proposes metadata.Readmit, and a majority of the other nodes commits it. From then on the cluster
+//     refuses the old directory, and each group that had a replica on the node is assigned a new replica there.
+//  3. The node creates an empty WAL. One write of meta.json then records the directory id, the WAL and the node's
+//     replica of the metadata group. The node opens that group, although it is not a member yet, and registers.
+//  4. The node opens its other replicas, as the metadata places them.
+//  5. Each leader adds the new replica as a learner, waits until it has caught up, and replaces the lost replica in a
+//     joint change (package leadership).
+//
+// If the node crashes before it has registered and its WAL is still empty, it starts again at step 1 with another
+// directory id and other replicas. The damaged files stay in place for inspection.
+
+const (
+	rejoinInterval = 500 * time.Millisecond // the pause after all other nodes were asked in vain
+	rejoinTimeout  = 5 * time.Second        // bounds one request
+)
+
+// Rejoin has the cluster readmit a node that has lost its WAL or was added. It does nothing for any other node. The
+// caller passes either the open WAL or the damage that kept the WAL from opening. If reopen is true, Dir.Home has a new
+// empty WAL, which the caller must open.
+func (m *Manager) Rejoin(log *wal.Log, damage error) (reopen bool, err error) {
+	empty := damage == nil && len(log.Streams()) == 0
+	if meta := m.Dir.Meta(); damage == nil && (!meta.Rejoin || meta.Place != nil && !empty) {
+		return false, nil
+	}
+	logger := m.Log.With("cluster", m.Dir.ClusterID, "directory", m.Dir.Home())
+	if empty {
+		logger.Info("asking to join the cluster with an empty WAL")
+	} else {
+		logger.Warn("the node has lost its log; asking to rejoin the cluster with an empty WAL", "err", damage)
+	}
+	directory := datadir.NewID()
+	membership, err := m.awaitReadmission(directory)
+	if err != nil && damage != nil {
+		err = fmt.Errorf("%w; open the WAL: %w", err, damage)
+	}
+	if err == nil {
+		err = m.Dir.Update(func(meta *datadir.Meta) {
+			meta.Rejoin, meta.Directory, meta.Place = true, directory, membership
+			if !empty {
+				meta.Life++
+			}
+		})
+	}
+	if err != nil {
+		return false, fmt.Errorf("rejoin cluster %q: %w", m.Dir.ClusterID, err)
+	}
+	logger.Info("admitted; the other nodes now rebuild all replicas", "replica", membership.Replica, "home",
+		m.Dir.Home())
+	return !empty, nil
+}
+
+// awaitReadmission asks the other nodes in turn, until a majority has agreed or a refusal is final.
+func (m *Manager) awaitReadmission(directory string) (*datadir.Membership, error) {
+	if m.Peers == nil {
+		return nil, fmt.Errorf("%w: a node that rejoins needs --peers", lifecycle.ErrConfig)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), lifecycle.StartTimeout)
+	defer cancel()
+	logged := ""
+	for {
+		var last error
+		for _, node := range m.configuredNodes() {
+			if node == m.Dir.Node {
+				continue
+			}
+			membership, err := m.requestReadmission(ctx, node, directory)
+			if err == nil {
+				return membership, nil
+			}
+			if final := m.finalRefusal(err); final != nil {
+				return nil, final
+			}
+			last = err
+		}
+		if last != nil && last.Error() != logged {
+			logged = last.Error()
+			m.Log.Warn("not readmitted yet; retrying", "err", last)
+		}
+		if !lifecycle.Sleep(ctx, rejoinInterval) {
+			return nil, fmt.Errorf("%w: no majority of the other nodes readmitted this node: %v",
+				lifecycle.ErrNotReady, last)
+		}
+	}
+}
+
+func (m *Manager) requestReadmission(ctx context.Context, to ids.NodeID, dir string) (*datadir.Membership, error) {
+	ctx, cancel := context.WithTimeout(ctx, rejoinTimeout)
+	defer cancel()
+	r, err := m.Peers.Client.Rejoin(ctx, to, admin.Rejoin{
+		Cluster: m.Dir.ClusterName(), Node: m.Dir.Node, Directory: dir, Old: m.Dir.Meta().Directory,
+		Level: metadata.LevelNewest,
+	})
+	if err != nil {
+		return nil, err
+	}
+	return m.findMembership(&r)
+}
+
+// findMembership finds this node among the members of the metadata group that another node has described.
+func (m *Manager) findMembership(r *admin.Rejoined) (*datadir.Membership, error) {
+	out := &datadir.Membership{Index: r.Index, Members: replicas(r.Members), Initial: replicas(r.Initial),
+		Since: r.Since}
+	for _, member := range out.Members {
+		if member.Node == m.Dir.Node {
+			out.Replica = member.ID
+		}
+	}
+	if out.Replica == 0 {
+		return nil, fmt.Errorf("%w: node %d is not a member of the metadata group", lifecycle.ErrConfig, m.Dir.Node)
+	}
+	return out, nil
+}
+
+func replicas(list []admin.Member) []metadata.Replica {
+	out := make([]metadata.Replica, len(list))
+	for i, m := range list {
+		out[i] = metadata.Replica{Node: m.Node, ID: m.Replica}
+	}
+	return out
+}
+
+// finalRefusal returns an error for the operator if a retry cannot change err, and nil otherwise.
+func (m *Manager) finalRefusal(err error) error {
+	switch refusal := metastore.DecodeError(err); {
+	case errors.Is(refusal, metadata.ErrUnknownBroker):
+		return fmt.Errorf("%w: the cluster has never had a node %d; format its directory without --rejoin",
+			lifecycle.ErrConfig, m.Dir.Node)
+	case errors.Is(refusal, metadata.ErrLastCopy):
+		return fmt.Errorf("%w: %v; restore the directory from a copy, or delete those topics through another node",
+			datadir.ErrWiped, refusal)
+	}
+	return foreignError(err)
+}
+
+// ServeRejoin handles the request of another node to be readmitted.
+func (m *Manager) ServeRejoin(ctx context.Context, r admin.Rejoin) (admin.Rejoined, error) {
+	if err := m.checkCluster(r.Cluster, r.Node); err != nil {
+		return admin.Rejoined{}, err
+	}
+	if !m.Meta.IsOpen() {
+		return admin.Rejoined{}, m.Meta.StartingError()
+	}
+	if level := m.Meta.Image().Level(); level > max(r.Level, metadata.LevelFirst) {
+		return admin.Rejoined{}, fmt.Errorf("the cluster has level %d, which this dyno cannot read: "+
+			"start node %d with the same version as the other nodes", level, r.Node)
+	}
+	res, err := m.Meta.Change(ctx, &metadata.Readmit{Node: r.Node, Directory: r.Directory, Old: r.Old})
+	if errors.Is(err, metadata.ErrMoving) { // the moves to the node would wait forever; the node retries after this
+		err = errors.Join(err, m.CancelMovesTo(ctx, r.Node))
+	}
+	if err != nil {
+		return admin.Rejoined{}, m.Meta.EncodeError(err)
+	}
+	if b, ok := m.Meta.Image().Broker(r.Node); ok && b.Kafka != "" { // a node that was just added has no address yet
+		m.Log.Warn("readmitted a node that has lost its log; its replicas are being rebuilt", "lost", r.Node)
+	}
+	out := describeMembers(m.Meta.Image())
+	out.Index = res.Index
+	return out, nil
+}
+
+// describeMembers returns the members of the metadata group in the form that is sent to another node.
+func describeMembers(img *metadata.Image) admin.Rejoined {
+	out := admin.Rejoined{Index: img.Index, Since: img.Cluster.Since}
+	for _, m := range img.Cluster.Replicas {
+		out.Members = append(out.Members, admin.Member{Node: m.Node, Replica: m.ID})
+	}
+	for _, m := range img.Cluster.Initial {
+		out.Initial = append(out.Initial, admin.Member{Node: m.Node, Replica: m.ID})
+	}
+	return out
+}

@@ -1,0 +1,94 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"dyno/engine/ids"
+	"dyno/engine/internal/lifecycle"
+	"dyno/engine/metadata"
+)
+
+// The cluster level (metadata/level.go) keeps nodes from writing data that an older dyno cannot read. An operator
+// raises the level. In a new cluster, the last node to start raises it.
+
+const (
+	// levelsFormat is metadata.ClusterCreated.Format of a cluster that starts at the newest level, because it has no
+	// older version to roll back to. Commit c5677a4 writes format 1 and reads any format.
+	levelsFormat = 2
+	// levelTimeout bounds the wait for a node to report its level. A node that has just started may need a moment.
+	levelTimeout = 5 * time.Second
+	upgradeRetry = 250 * time.Millisecond
+)
+
+// Upgrade raises the cluster level to the newest level that this node knows, and returns the level. All nodes must be
+// running and able to read that level. A node that restarts meanwhile is asked again. Errors: metadata.ErrRaise,
+// metadata.ErrStaleBroker, and the errors of a metadata change.
+func (m *Manager) Upgrade(ctx context.Context) (level int, err error) {
+	for {
+		level, err = m.upgradeOnce(ctx)
+		if !errors.Is(err, metadata.ErrStaleBroker) || !lifecycle.Sleep(ctx, upgradeRetry) {
+			return level, err
+		}
+	}
+}
+
+func (m *Manager) upgradeOnce(ctx context.Context) (level int, err error) {
+	// The image is read first. A node that restarts after it has answered then has a newer incarnation than the record.
+	img := m.Meta.Image()
+	raise := &metadata.RaiseLevel{Level: metadata.LevelNewest}
+	if img.Level() >= raise.Level {
+		return img.Level(), nil
+	}
+	for _, b := range img.Brokers() {
+		readable, err := m.levelOf(ctx, b.Node)
+		if err != nil {
+			return 0, fmt.Errorf("%w: node %d does not answer: start it with this version of dyno, then try again: %w",
+				metadata.ErrRaise, b.Node, err)
+		}
+		raise.Nodes = append(raise.Nodes, metadata.NodeLevel{Node: b.Node, Incarnation: b.Incarnation, Level: readable})
+	}
+	if err := raise.Check(img); err != nil { // checked locally too, because the leader may run an older dyno
+		return 0, err
+	}
+	_, err = m.Meta.Change(ctx, raise)
+	return raise.Level, err
+}
+
+// levelOf asks a node for the highest level that it can read. A dyno that predates levels reports 0.
+func (m *Manager) levelOf(ctx context.Context, node ids.NodeID) (int, error) {
+	if node == m.Dir.Node {
+		return metadata.LevelNewest, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, levelTimeout)
+	defer cancel()
+	for {
+		w, err := m.Hello(ctx, node)
+		if err == nil {
+			return max(w.Level, metadata.LevelFirst), nil
+		}
+		if !lifecycle.Sleep(ctx, upgradeRetry) {
+			return 0, err
+		}
+	}
+}
+
+// upgradeNewCluster tries to raise the level of a new cluster during a node's first start. Only the last node to start
+// can succeed. If it fails too, the cluster status tells the operator what to do.
+func (m *Manager) upgradeNewCluster(ctx context.Context) {
+	img := m.Meta.Image()
+	down := slices.ContainsFunc(img.Brokers(), func(b *metadata.Broker) bool { return b.Fenced })
+	if img.Cluster.Format < levelsFormat || img.Cluster.Level > 0 || down {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*levelTimeout)
+	defer cancel()
+	if level, err := m.Upgrade(ctx); err != nil {
+		m.Log.Debug("the new cluster stays at level 1 until dyno cluster upgrade is run", "err", err)
+	} else {
+		m.Log.Info("raised the level of the new cluster", "level", level)
+	}
+}

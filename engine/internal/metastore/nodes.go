@@ -1,0 +1,72 @@
+package metastore
+
+import (
+	"fmt"
+
+	"dyno/engine/ids"
+	"dyno/engine/metadata"
+	"dyno/internal/hosting"
+)
+
+// Down reports whether a node is fenced or not registered.
+func Down(img *metadata.Image, node ids.NodeID) bool {
+	b, ok := img.Broker(node)
+	return !ok || b.Fenced
+}
+
+// CountUp returns how many of the nodes are not down. It does not count the node except.
+func CountUp(img *metadata.Image, nodes []ids.NodeID, except ids.NodeID) (up int) {
+	for _, node := range nodes {
+		if node != except && !Down(img, node) {
+			up++
+		}
+	}
+	return up
+}
+
+// NodesOf returns the nodes of a partition's replicas, with the preferred leader first.
+func NodesOf(p *metadata.Partition) (nodes []ids.NodeID) {
+	for _, r := range p.Replicas {
+		nodes = append(nodes, r.Node)
+	}
+	return nodes
+}
+
+// SiteOf returns the site of a node. A node without a rack is a site of its own, as in package placement.
+func SiteOf(img *metadata.Image, node ids.NodeID) string {
+	if b, ok := img.Broker(node); ok && b.Rack != "" {
+		return ids.Site(b.Rack)
+	}
+	return fmt.Sprint("node ", node)
+}
+
+// MinSites returns the number of sites that must hold a record of t. The topic of consumer groups is exempt from
+// min.insync.sites: if offsets are lost with a site, consumers only read a few records twice.
+func MinSites(v metadata.View, t *metadata.Topic) int {
+	if hosting.KeepsGroups(t.Name) {
+		return 0
+	}
+	return v.TopicSettings(t).MinInsyncSites
+}
+
+// CheckSites refuses to place a partition on fewer than minSites sites, because the partition would accept no records.
+// before holds the partition's current nodes, or nil. A placement is allowed if it has at least as many sites as
+// before.
+func CheckSites(img *metadata.Image, topic string, minSites int, nodes, before []ids.NodeID) error {
+	if minSites <= 1 {
+		return nil
+	}
+	if sites := countSites(img, nodes); sites < minSites && (before == nil || sites < countSites(img, before)) {
+		return fmt.Errorf("nodes %v are on %d sites, but %s of topic %s is %d",
+			nodes, sites, metadata.MinSitesKey, topic, minSites)
+	}
+	return nil
+}
+
+func countSites(img *metadata.Image, nodes []ids.NodeID) int {
+	sites := map[string]bool{}
+	for _, n := range nodes {
+		sites[SiteOf(img, n)] = true
+	}
+	return len(sites)
+}

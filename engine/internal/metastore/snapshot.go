@@ -1,0 +1,155 @@
+package metastore
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+	"sync"
+	"time"
+
+	"dyno/engine/ids"
+	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/lifecycle"
+	"dyno/engine/metadata"
+	"dyno/engine/replica"
+	"dyno/internal/hosting"
+)
+
+// SnapshotFile is the name of the metadata snapshot, which replaces the first entries of the metadata log.
+const SnapshotFile = "image.json"
+
+// saveLevelTimeout bounds the snapshot that SaveLevel takes.
+const saveLevelTimeout = 30 * time.Second
+
+// storedSnapshot is the content of SnapshotFile.
+type storedSnapshot struct {
+	Term    ids.Term         `json:"term"`              // of the last entry, which the WAL may no longer have
+	Members *replica.Members `json:"members,omitempty"` // nil if the membership has never changed
+	Image   json.RawMessage  `json:"image"`
+}
+
+// snapshotFile is the state of SnapshotFile. Local snapshots and snapshots from the leader are written concurrently.
+type snapshotFile struct {
+	mu    sync.Mutex   // guards index, and serializes writes of the file
+	index ids.LogIndex // the last entry that the file covers; 0 if there is no file
+
+	loaded storedSnapshot // as Load found it, without the image
+	level  int            // the cluster level in the file; owner: Load, then the caller of SaveLevel
+}
+
+func (s *Store) snapshotDir() string { return path.Join(s.cfg.Dir.Home(), datadir.MetadataDir) }
+
+// readSnapshot restores the image from the snapshot file, if there is one.
+func (s *Store) readSnapshot() error {
+	b, err := datadir.ReadFile(s.cfg.Dir.FS, path.Join(s.snapshotDir(), SnapshotFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	var f storedSnapshot
+	if err == nil {
+		err = json.Unmarshal(b, &f)
+	}
+	if err != nil {
+		return fmt.Errorf("read the metadata snapshot: %w", err)
+	}
+	if err := s.Restore(f.Image); err != nil {
+		return fmt.Errorf("restore the metadata snapshot: %w", err)
+	}
+	s.snapshot.loaded = storedSnapshot{Term: f.Term, Members: f.Members}
+	s.snapshot.index, s.snapshot.level = s.Applied(), s.Image().Level()
+	return nil
+}
+
+// HasSnapshot reports whether a snapshot file exists.
+func (s *Store) HasSnapshot() bool {
+	s.snapshot.mu.Lock()
+	defer s.snapshot.mu.Unlock()
+	return s.snapshot.index > 0
+}
+
+// SaveSnapshot writes a snapshot of the image and returns the index of its last entry.
+func (s *Store) SaveSnapshot(ctx context.Context) (ids.LogIndex, error) {
+	var snap replica.Snapshot
+	var err error
+	if callErr := s.Group.Call(ctx, func() { snap, err = snapshots{s}.Take() }); callErr != nil {
+		return 0, fmt.Errorf("snapshot the metadata: %w", callErr)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("snapshot the metadata: %w", err)
+	}
+	snap.Members = *s.Group.Members() // may belong to a later entry; see replica/snapshotsend.go
+	return snap.Index, s.writeSnapshot(snap)
+}
+
+// Compact writes a snapshot and then removes the entries that it covers from the WAL.
+func (s *Store) Compact() error {
+	last, err := s.SaveSnapshot(context.Background())
+	if err != nil {
+		return err
+	}
+	return s.Group.Compact(last + 1)
+}
+
+// SaveLevel writes a snapshot if the cluster level has risen. An older dyno then refuses the directory before it takes
+// part in any group. Only one goroutine may call SaveLevel.
+func (s *Store) SaveLevel() error {
+	level := s.Image().Level()
+	if level <= max(s.snapshot.level, metadata.LevelFirst) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), saveLevelTimeout)
+	defer cancel()
+	if _, err := s.SaveSnapshot(ctx); err != nil {
+		return fmt.Errorf("store the cluster level: %w", err)
+	}
+	s.snapshot.level = level
+	return nil
+}
+
+// writeSnapshot makes snap durable. It keeps a newer snapshot instead, because the WAL may already have been compacted
+// up to that snapshot.
+func (s *Store) writeSnapshot(snap replica.Snapshot) error {
+	s.snapshot.mu.Lock()
+	defer s.snapshot.mu.Unlock()
+	if snap.Index < s.snapshot.index {
+		return nil
+	}
+	f := storedSnapshot{Term: snap.Term, Image: snap.State}
+	if snap.Members.At != 0 {
+		f.Members = &snap.Members
+	}
+	b, err := json.Marshal(f)
+	if err != nil {
+		return fmt.Errorf("write the metadata snapshot: %w", err)
+	}
+	if err := datadir.WriteFile(s.cfg.Dir.FS, s.snapshotDir(), SnapshotFile, b); err != nil {
+		return err
+	}
+	s.snapshot.index = snap.Index
+	return nil
+}
+
+// snapshots implements multiraft.Snapshots. A snapshot of the metadata is the whole image.
+type snapshots struct{ *Store }
+
+// Take implements multiraft.Snapshots.
+func (s snapshots) Take() (replica.Snapshot, error) {
+	b, err := s.Snapshot()
+	if err != nil {
+		return replica.Snapshot{}, err
+	}
+	if !s.IsOpen() {
+		return replica.Snapshot{}, lifecycle.ErrNotReady // the group runs before Open has set s.Group
+	}
+	last := s.Applied()
+	term, err := s.Group.Term(last)
+	return replica.Snapshot{Index: last, Term: term, State: b}, err
+}
+
+// Install implements multiraft.Snapshots.
+func (s snapshots) Install(snap replica.Snapshot) error {
+	return hosting.InstallError(s.writeSnapshot(snap))
+}

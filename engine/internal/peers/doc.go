@@ -1,0 +1,18 @@
+// Package peers connects a node to the other nodes of its cluster. One port carries Raft's messages, gossip, and the
+// requests of package admin. A node therefore has one address, and TLS is set up in one place; the price is that a
+// proxy cannot separate the protocols by port. The package does not interpret the requests.
+//
+// The caller calls New, Start and Close, in this order. A single node has no Peers.
+//
+// # Invariants
+//
+//   - Gossip decides nothing. It supplies addresses, tells Raft that a node seems dead, and is shown by GET /cluster.
+//     Fencing, membership and leadership are decided by the metadata and by Raft.
+//   - An address may be wrong, so Raft's handshake and Hello check the id of the node that answers.
+//   - Raft's connections close before gossip announces that the node leaves.
+//
+// # Goroutines
+//
+// One goroutine accepts connections, one for each new connection reads its first bytes, and one runs the gRPC server.
+// Close waits for all of them, and for the goroutines of the transport and of gossip.
+package peers

@@ -1,0 +1,62 @@
+package peers
+
+import (
+	"slices"
+
+	"dyno/engine/events"
+	"dyno/engine/gossip"
+	"dyno/engine/ids"
+)
+
+// startGossip begins to exchange addresses and state with the other nodes.
+func (p *Peers) startGossip() (err error) {
+	self, dir := p.cfg.Self, p.cfg.Dir
+	self.Cluster, self.Node, self.Directory = dir.ClusterName(), dir.Node, dir.Meta().Directory
+	p.Gossip, err = gossip.Start(gossip.Config{
+		Self: self, Listener: p.mux.gossip, Dial: p.Dial, Seeds: p.seeds, Load: p.measureLoad, Changed: p.MemberChanged,
+		ProbeInterval: p.cfg.ProbeInterval, NewsInterval: p.cfg.NewsInterval, Log: p.cfg.Log,
+	})
+	return err
+}
+
+// Announce publishes the two facts that can change during a start: the directory id and the Kafka address.
+func (p *Peers) Announce(kafkaAddr string) error {
+	return p.Gossip.Announce(gossip.Info{
+		Directory: p.cfg.Dir.Meta().Directory, Kafka: kafkaAddr, Admin: p.cfg.Self.Admin, Rack: p.cfg.Self.Rack,
+	})
+}
+
+// seeds returns the nodes in the configuration and in the metadata.
+func (p *Peers) seeds() []gossip.Seed {
+	var out []gossip.Seed
+	for _, peer := range p.cfg.Peers {
+		out = append(out, gossip.Seed{Node: peer.Node, Peer: peer.Raft})
+	}
+	for _, b := range p.cfg.Image().Brokers() {
+		if s := (gossip.Seed{Node: b.Node, Peer: b.Raft}); !slices.Contains(out, s) {
+			out = append(out, s)
+		}
+	}
+	return out
+}
+
+// OnNodeDown sets the function that is called when gossip declares a node dead.
+func (p *Peers) OnNodeDown(f func(ids.NodeID)) { p.nodeDown.Store(&f) }
+
+// MemberChanged handles a change of another node's state in gossip.
+func (p *Peers) MemberChanged(m gossip.Member) {
+	p.cfg.Events.Event(events.MemberChanged{Node: m.Node, State: string(m.State), Peer: m.Peer})
+	if f := p.nodeDown.Load(); f != nil && m.State == gossip.Dead {
+		(*f)(m.Node)
+	}
+}
+
+// ReportLoad sets the function that measures the load which gossip publishes. Until then the load is zero.
+func (p *Peers) ReportLoad(f func() gossip.Load) { p.load.Store(&f) }
+
+func (p *Peers) measureLoad() gossip.Load {
+	if f := p.load.Load(); f != nil {
+		return (*f)()
+	}
+	return gossip.Load{}
+}

@@ -1,0 +1,220 @@
+package peers
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/keepalive"
+
+	"dyno/engine/admin"
+	"dyno/engine/events"
+	"dyno/engine/gossip"
+	"dyno/engine/ids"
+	"dyno/engine/internal/datadir"
+	"dyno/engine/metadata"
+	"dyno/engine/transport"
+	grpctransport "dyno/engine/transport/grpc"
+	"dyno/engine/transport/tcp"
+)
+
+// Peer is a node of the cluster as the configuration names it.
+type Peer struct {
+	Node ids.NodeID
+	Raft string // host:port
+}
+
+// Config configures Peers.
+type Config struct {
+	Dir     *datadir.Dir
+	Peers   []Peer // includes this node
+	Listen  string // the address of the peer port
+	Network Network
+	TLS     *tls.Config // nil for plain TCP
+	GRPC    bool        // Raft's messages use gRPC streams instead of TCP frames
+	Stock   bool        // see grpc.Config.Stock
+
+	// Self holds the addresses, the rack and the incarnation that gossip publishes. Start adds the node's identity.
+	Self                        gossip.Info
+	ProbeInterval, NewsInterval time.Duration // see gossip.Config
+
+	Image  func() *metadata.Image
+	Events events.Listener
+	Log    *slog.Logger // without the node's id
+}
+
+// Peers is a node's end of its connections to the other nodes. Start sets Gossip and Transport.
+type Peers struct {
+	Client    *admin.Client
+	Gossip    *gossip.Gossip
+	Transport transport.Transport
+
+	cfg      Config
+	mux      *portMux
+	rpc      *grpc.Server
+	stats    func() tcp.Stats
+	serving  sync.WaitGroup // the accept loop of rpc
+	nodeDown atomic.Pointer[func(ids.NodeID)]
+	load     atomic.Pointer[func() gossip.Load]
+}
+
+// New returns Peers that are not connected yet.
+func New(cfg Config) *Peers {
+	p := &Peers{cfg: cfg}
+	p.Client = admin.NewClient(admin.ClientConfig{Addr: p.Addr, Dial: p.Dial})
+	return p
+}
+
+// Start opens the peer port and begins to gossip. service answers the requests of other nodes. After an error, nothing
+// needs to be closed.
+func (p *Peers) Start(service admin.Node) error {
+	l, err := p.cfg.Network.Listen(p.cfg.Listen)
+	if err != nil {
+		return fmt.Errorf("listen for peers: %w", err)
+	}
+	if p.cfg.TLS != nil {
+		l = tls.NewListener(l, p.cfg.TLS)
+	}
+	if p.cfg.GRPC {
+		err = p.startGRPC(l)
+	} else {
+		err = p.startTCP(l)
+	}
+	if err != nil {
+		return errors.Join(fmt.Errorf("start the transport: %w", err), p.mux.Close())
+	}
+	if err := p.startGossip(); err != nil {
+		return errors.Join(err, p.Transport.Close(), p.mux.Close())
+	}
+	admin.Register(p.rpc, service)
+	p.serving.Go(func() {
+		if err := p.rpc.Serve(p.mux.grpc); err != nil && !errors.Is(err, grpc.ErrServerStopped) {
+			p.cfg.Log.Error("the RPC server for peers stopped", "node", p.cfg.Dir.Node, "err", err)
+		}
+	})
+	return nil
+}
+
+// Close closes all connections and the port. The transport closes before the gRPC server, whose streams it may use.
+// Gossip closes after both, so the other nodes can hold elections while gossip announces that this node leaves.
+func (p *Peers) Close() error {
+	err := errors.Join(p.Client.Close(), p.Transport.Close())
+	p.rpc.Stop()
+	p.serving.Wait()
+	return errors.Join(err, p.Gossip.Close(), p.mux.Close())
+}
+
+// rpcIdleMax is how long an idle gRPC connection stays open.
+const rpcIdleMax = 5 * time.Minute
+
+// startTCP starts the transport that uses TCP frames, and refuses Raft's messages on gRPC streams.
+func (p *Peers) startTCP(l net.Listener) error {
+	dir := p.cfg.Dir
+	p.mux = newPortMux(l, p.cfg.Log, nil)
+	p.rpc = grpc.NewServer(grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: rpcIdleMax}))
+	grpctransport.Refuse(p.rpc)
+	t, err := tcp.New(tcp.Config{
+		Node: dir.Node, ClusterID: dir.ClusterName(), Listener: p.mux.frames,
+		Addr: p.Addr, Dial: p.Dial, Log: p.cfg.Log.With("node", dir.Node),
+	})
+	if err == nil {
+		p.Transport, p.stats = t, t.Stats
+	}
+	return err
+}
+
+// startGRPC starts the transport that uses gRPC streams, and refuses Raft's messages in TCP frames.
+func (p *Peers) startGRPC(l net.Listener) error {
+	dir := p.cfg.Dir
+	p.mux = newPortMux(l, p.cfg.Log, func(c net.Conn) { tcp.Refuse(c, dir.Node) })
+	cfg := grpctransport.Config{
+		Node: dir.Node, ClusterID: dir.ClusterName(), Addr: p.Addr, Dial: p.Dial, Stock: p.cfg.Stock, Log: p.cfg.Log,
+	}
+	p.rpc = grpc.NewServer(grpctransport.ServerOptions(cfg)...)
+	t, err := grpctransport.New(cfg)
+	if err == nil {
+		t.Register(p.rpc)
+		p.Transport, p.stats = t, func() tcp.Stats { return tcpStats(t.Stats()) }
+	}
+	return err
+}
+
+// Dial connects to the peer port of another node.
+func (p *Peers) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	nc, err := p.cfg.Network.Dial(ctx, addr)
+	if err != nil || p.cfg.TLS == nil {
+		return nc, err
+	}
+	config := p.cfg.TLS
+	if host, _, err := net.SplitHostPort(addr); err == nil && config.ServerName == "" {
+		config = config.Clone()
+		config.ServerName = host
+	}
+	c := tls.Client(nc, config)
+	if err := c.HandshakeContext(ctx); err != nil {
+		_ = nc.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+// Addr returns a node's peer address. It tries gossip, then the metadata, then the configuration. Gossip comes first
+// because a node that restarts at a new address can update the metadata only after other nodes reach it there. An
+// address from gossip is ignored if the metadata knows the node with another data directory.
+func (p *Peers) Addr(id ids.NodeID) (string, bool) {
+	b, known := p.cfg.Image().Broker(id)
+	if m, ok := p.Gossip.Lookup(id); ok && (!known || m.Directory == b.Directory) {
+		return m.Peer, true
+	}
+	if known && b.Raft != "" {
+		return b.Raft, true
+	}
+	for _, peer := range p.cfg.Peers {
+		if peer.Node == id {
+			return peer.Raft, true
+		}
+	}
+	return "", false
+}
+
+// Stats returns the counters of the transport.
+func (p *Peers) Stats() tcp.Stats { return p.stats() }
+
+// tcpStats converts the counters of the gRPC transport. gRPC does not report its socket reads and writes.
+func tcpStats(g grpctransport.Stats) tcp.Stats {
+	s := tcp.Stats{
+		Connects: g.Connects, ConnectsFailed: g.Failures, Lost: g.Losses, Inbound: g.Streams, Replaced: g.Replaced,
+		Malformed: g.Malformed,
+		Refused: tcp.Refusals{ForeignCluster: g.ForeignCluster, WrongNode: g.WrongNode, Version: g.Version,
+			Limit: g.StreamLimit},
+	}
+	for i := range g.Lanes {
+		l := &g.Lanes[i]
+		s.SentMessages += l.Sent
+		s.SentFrames += l.SentFrames
+		s.SentBytes += l.SentBytes
+		s.ReceivedMessages += l.Received
+		s.ReceivedFrames += l.ReceivedFrames
+		s.ReceivedBytes += l.ReceivedBytes
+		s.Overflowed += l.Overflowed
+		s.TooLarge += l.TooLarge
+		s.Unreachable += l.Unsent
+	}
+	for _, l := range g.Links {
+		at := slices.IndexFunc(s.Peers, func(p tcp.PeerStats) bool { return p.Node == l.Node })
+		if at < 0 {
+			at = len(s.Peers)
+			s.Peers = append(s.Peers, tcp.PeerStats{Node: l.Node})
+		}
+		s.Peers[at].Lanes[l.Lane] = tcp.LaneStats{Connected: l.Open, QueueBytes: l.QueuedBytes}
+	}
+	return s
+}

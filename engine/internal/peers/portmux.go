@@ -1,0 +1,195 @@
+package peers
+
+import (
+	"errors"
+	"io"
+	"log/slog"
+	"net"
+	"sync"
+	"time"
+
+	"dyno/engine/gossip"
+	"dyno/engine/transport/tcp"
+)
+
+// portMux lets Raft's frames, gossip and gRPC share the peer port. It identifies the protocol by the first bytes of a
+// connection, and closes a connection that starts with other bytes or stays silent.
+type portMux struct {
+	base   net.Listener
+	log    *slog.Logger
+	refuse func(net.Conn) // rejects a connection with Raft's frames; nil if frames are in use
+	frames *muxListener
+	gossip *muxListener
+	grpc   *muxListener
+	wg     sync.WaitGroup
+	once   sync.Once
+
+	mu   sync.Mutex // guards open and done
+	open map[net.Conn]bool
+	done bool
+}
+
+// firstBytesTimeout is how long a connection may take to send its first bytes.
+const firstBytesTimeout = 10 * time.Second
+
+// unroutedMax limits the open connections whose protocol is not known yet.
+const unroutedMax = 1024
+
+// prefixBytes is the number of bytes that identify a protocol: tcp.Magic, gossip.Magic, or the beginning of
+// HTTP/2's preface (RFC 9113 section 3.4).
+const prefixBytes = 4
+
+const http2Preface = "PRI "
+
+func newPortMux(base net.Listener, log *slog.Logger, refuse func(net.Conn)) *portMux {
+	m := &portMux{base: base, log: log, refuse: refuse, open: map[net.Conn]bool{}}
+	m.frames, m.gossip, m.grpc = newMuxListener(base.Addr()), newMuxListener(base.Addr()), newMuxListener(base.Addr())
+	m.wg.Go(m.accept)
+	return m
+}
+
+// Close closes the port and the connections that have not been accepted. Accepted connections belong to the callers
+// of Accept. Close is idempotent.
+func (m *portMux) Close() error {
+	var err error
+	m.once.Do(func() {
+		err = m.base.Close()
+		m.mu.Lock()
+		m.done = true
+		for c := range m.open {
+			_ = c.Close()
+		}
+		m.mu.Unlock()
+		_ = m.frames.Close()
+		_ = m.gossip.Close()
+		_ = m.grpc.Close()
+		m.wg.Wait()
+	})
+	return err
+}
+
+// acceptRetry is the pause after a failed accept, for example when no file descriptor is left.
+const acceptRetry = 100 * time.Millisecond
+
+func (m *portMux) accept() {
+	for {
+		c, err := m.base.Accept()
+		switch {
+		case errors.Is(err, net.ErrClosed):
+			return
+		case err != nil:
+			m.log.Warn("accept on the peer port failed", "err", err)
+			time.Sleep(acceptRetry)
+			continue
+		}
+		if !m.track(c) {
+			_ = c.Close()
+			continue // the mux is closed, or too many connections are pending
+		}
+		m.wg.Go(func() { m.route(c) })
+	}
+}
+
+func (m *portMux) track(c net.Conn) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.done || len(m.open) >= unroutedMax {
+		return false
+	}
+	m.open[c] = true
+	return true
+}
+
+func (m *portMux) untrack(c net.Conn) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.open, c)
+}
+
+// route reads the first bytes of c and passes c, with those bytes, to the listener of its protocol.
+func (m *portMux) route(c net.Conn) {
+	defer m.untrack(c)
+	p := &peeked{Conn: c, left: make([]byte, prefixBytes)}
+	_ = c.SetReadDeadline(time.Now().Add(firstBytesTimeout))
+	if _, err := io.ReadFull(c, p.left); err != nil {
+		_ = c.Close()
+		return
+	}
+	_ = c.SetReadDeadline(time.Time{})
+	to := m.grpc
+	switch first := string(p.left); {
+	case first == tcp.Magic && m.refuse != nil:
+		m.refuse(p)
+		return
+	case first == tcp.Magic:
+		to = m.frames
+	case first == gossip.Magic:
+		to = m.gossip
+	case first == http2Preface:
+	default:
+		m.log.Warn("closed a connection to the peer port: it is not Raft, gossip or gRPC", "from", c.RemoteAddr())
+		_ = c.Close()
+		return
+	}
+	if !to.deliver(p) {
+		_ = c.Close()
+	}
+}
+
+// peeked is a connection whose first bytes are already read.
+type peeked struct {
+	net.Conn
+	left []byte
+}
+
+func (p *peeked) Read(b []byte) (int, error) {
+	if len(p.left) > 0 {
+		n := copy(b, p.left)
+		p.left = p.left[n:]
+		return n, nil
+	}
+	return p.Conn.Read(b)
+}
+
+// NetConn returns the underlying connection, so that its owner can set socket options.
+func (p *peeked) NetConn() net.Conn { return p.Conn }
+
+// muxListener is the listener of one protocol on the shared port.
+type muxListener struct {
+	addr  net.Addr
+	conns chan net.Conn // unbuffered; never closed
+	ended chan struct{} // closed by Close
+	once  sync.Once
+}
+
+func newMuxListener(addr net.Addr) *muxListener {
+	return &muxListener{addr: addr, conns: make(chan net.Conn), ended: make(chan struct{})}
+}
+
+func (l *muxListener) deliver(c net.Conn) bool {
+	select {
+	case l.conns <- c:
+		return true
+	case <-l.ended:
+		return false
+	}
+}
+
+// Accept implements net.Listener.
+func (l *muxListener) Accept() (net.Conn, error) {
+	select {
+	case c := <-l.conns:
+		return c, nil
+	case <-l.ended:
+		return nil, net.ErrClosed
+	}
+}
+
+// Close implements net.Listener; the port stays open for the other protocols.
+func (l *muxListener) Close() error {
+	l.once.Do(func() { close(l.ended) })
+	return nil
+}
+
+// Addr implements net.Listener.
+func (l *muxListener) Addr() net.Addr { return l.addr }

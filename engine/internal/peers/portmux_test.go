@@ -1,0 +1,68 @@
+package peers
+
+import (
+	"errors"
+	"io"
+	"log/slog"
+	"net"
+	"testing"
+
+	"dyno/engine/gossip"
+	"dyno/engine/transport/tcp"
+)
+
+// TestPortMux: the first bytes choose the listener of a connection, which gets all of its
+// bytes; what is neither is closed; Close ends those that have said nothing yet.
+func TestPortMux(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := newPortMux(l, slog.New(slog.DiscardHandler), nil)
+	dial := func(first string) net.Conn {
+		c, err := net.Dial("tcp", l.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = c.Close() })
+		if _, err := io.WriteString(c, first); err != nil {
+			t.Fatal(err)
+		}
+		return c
+	}
+	for first, to := range map[string]net.Listener{tcp.Magic + "hello": m.frames, gossip.Magic + "hello": m.gossip,
+		http2Preface + "* HTTP": m.grpc} {
+		c := dial(first)
+		got, err := to.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		b := make([]byte, len(first))
+		if _, err := io.ReadFull(got, b); err != nil || string(b) != first {
+			t.Errorf("got %q, %v", b, err)
+		}
+		if _, err := io.WriteString(got, "!"); err != nil {
+			t.Error(err)
+		}
+		if _, err := io.ReadFull(c, b[:1]); err != nil || b[0] != '!' {
+			t.Errorf("answer %q, %v", b[:1], err)
+		}
+		_ = got.Close()
+	}
+	if _, err := dial("GET / HTTP/1.1").Read(make([]byte, 1)); err == nil {
+		t.Error("a stranger was answered")
+	}
+	silent := dial("DY")
+	if err := m.Close(); err != nil {
+		t.Error(err)
+	}
+	if _, err := silent.Read(make([]byte, 1)); err == nil {
+		t.Error("a connection that said nothing was kept")
+	}
+	if _, err := m.frames.Accept(); !errors.Is(err, net.ErrClosed) {
+		t.Errorf("accept after Close: %v", err)
+	}
+	if err := m.Close(); err != nil {
+		t.Errorf("a second Close: %v", err)
+	}
+}

@@ -1,0 +1,20 @@
+// Package reconcile keeps the replicas of a node in line with the metadata. It opens the replicas that the metadata
+// places on the node, deletes all other replicas, and applies changed settings (reconciler.go). A new replica can first
+// copy its records from a backup (frombackup.go). Package hosting implements the replicas themselves.
+//
+// # Invariants
+//
+//   - Start returns only after each replica without peers has replayed its log, so a node never serves less than it
+//     has acknowledged.
+//   - A round deletes replicas before it opens any, because a new topic may have the name of a deleted topic.
+//   - A failure affects only its own topic, and the round is retried until it succeeds.
+//   - A forced recovery never deletes a replica, not even a damaged or partly copied one. It may be the only copy.
+//
+// The metadata says which nodes should replicate a partition. The group's own log says which nodes do: the membership
+// is stored with the partition's checkpoint and travels with its snapshot. If the metadata held the membership, it
+// would have to be correct at every moment for every replica.
+//
+// # Goroutines
+//
+// One goroutine runs the rounds. Each copy from a backup has one more goroutine, and one for its current read.
+package reconcile

@@ -1,0 +1,282 @@
+package reconcile
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"dyno/engine/admin"
+	"dyno/engine/ids"
+	"dyno/engine/internal/lifecycle"
+	"dyno/engine/metadata"
+	"dyno/engine/partition"
+	"dyno/engine/store"
+	"dyno/internal/hosting"
+)
+
+// A new replica normally receives all records from its leader. With a Backup, it first copies from the backup the
+// records that the other replicas have already moved from their WALs to their files:
+//
+//  1. Another replica sends an outline of its files, which holds everything except the record batches.
+//  2. The backup supplies the batches.
+//  3. This node writes the files as the offloader would have written them.
+//  4. The replica is opened, and its leader sends the newer records.
+//
+// The newest batch that both the backup and the other replica have must be identical. All earlier batches are then
+// identical too, even if the cluster has lost records and reused their offsets. Any failure ends the copy. The files
+// written so far are complete, and the leader sends the rest.
+
+// Backup holds record batches of the cluster's topics, as the nodes stored them. It must be safe for concurrent use.
+type Backup interface {
+	// Range returns the offsets [from, to) that the backup has of a partition, or 0 and 0 if it has none.
+	Range(topic ids.TopicID, p ids.Partition) (from, to ids.Offset)
+	// Read returns consecutive batches, starting with the batch that contains offset at. It returns at least one batch,
+	// and at most a few tens of MiB.
+	Read(ctx context.Context, topic ids.TopicID, p ids.Partition, at ids.Offset) ([]byte, error)
+}
+
+const (
+	// copiesMax limits concurrent copies, because each copy holds a piece of the backup in memory.
+	copiesMax = 4
+	// copyTimeout bounds one read of the backup, and one outline, for which the other node reads its index files.
+	copyTimeout = time.Minute
+)
+
+// copier copies partitions from the backup. Only the reconciler's goroutine calls its methods, except for run and the
+// methods that run calls.
+type copier struct {
+	*Config
+	copies  map[ids.GroupID]*copyJob // started copies
+	waiting []*copyJob               // copies that the current round could start
+	running atomic.Int64
+	failed  atomic.Bool // a read of the backup has failed, so no more copies start
+}
+
+// copyJob is the copy of one replica.
+type copyJob struct {
+	hosting.Spec
+	replica ids.ReplicaID
+	cancel  context.CancelFunc
+	done    chan struct{} // closed when the copy has ended
+}
+
+// delays reports whether the replica id must stay closed until a copy has ended, and queues that copy if necessary. An
+// initial member is never delayed, because the group may have no leader without its vote.
+func (c *copier) delays(s hosting.Spec, id ids.ReplicaID) bool {
+	group := s.Placement.Group
+	if job := c.copies[group]; job != nil {
+		select {
+		case <-job.done:
+			if job.replica != id {
+				return true // the files of the old copy must be deleted first
+			}
+			delete(c.copies, group)
+			return false
+		default:
+			return true
+		}
+	}
+	if c.Backup == nil || c.Client == nil || c.failed.Load() || isInitialMember(s.Placement, id) {
+		return false
+	}
+	if _, known := c.Storage.WAL.Info(uint64(group)); known { // the replica has voted or has records
+		return false
+	}
+	if from, to := c.Backup.Range(s.Topic, s.Number); from == to {
+		return false
+	}
+	c.waiting = append(c.waiting, &copyJob{Spec: s, replica: id, done: make(chan struct{})})
+	return true
+}
+
+// start starts queued copies up to the limit, in the order in which the leaders carry out their moves. The end of a
+// copy wakes the reconciler.
+func (c *copier) start() {
+	slices.SortFunc(c.waiting, func(a, b *copyJob) int {
+		return cmp.Or(cmp.Compare(a.Placement.Move, b.Placement.Move),
+			cmp.Compare(a.Placement.Group, b.Placement.Group))
+	})
+	for _, job := range c.waiting[:min(len(c.waiting), copiesMax-int(c.running.Load()))] {
+		var ctx context.Context
+		ctx, job.cancel = context.WithCancel(context.Background())
+		c.copies[job.Placement.Group] = job
+		c.running.Add(1)
+		go c.run(ctx, job)
+	}
+	c.waiting = nil
+}
+
+// stopIfRecovered ends a copy, and keeps its files, if a forced recovery has made the replica an initial member.
+func (c *copier) stopIfRecovered(p *metadata.Partition, id ids.ReplicaID) {
+	if job := c.copies[p.Group]; job != nil && recovered(job.replica, p, id) {
+		job.stop()
+		delete(c.copies, p.Group)
+	}
+}
+
+// dropUnwanted ends the copies of replicas that are no longer wanted, and deletes their files.
+func (c *copier) dropUnwanted(wanted map[ids.GroupID]ids.ReplicaID, errs failures) {
+	for g, job := range c.copies {
+		if wanted[g] == job.replica {
+			continue
+		}
+		job.stop()
+		if err := c.Storage.RemoveFiles(job.Topic, job.Number); err != nil {
+			errs.add(job.Topic, fmt.Errorf("remove the partial copy of %s-%d: %w", job.Name, job.Number, err))
+			continue
+		}
+		delete(c.copies, g)
+	}
+}
+
+// close ends all copies. They resume when the node restarts.
+func (c *copier) close() {
+	for _, job := range c.copies {
+		job.stop()
+	}
+}
+
+func (j *copyJob) stop() {
+	j.cancel()
+	<-j.done
+}
+
+func (c *copier) run(ctx context.Context, job *copyJob) {
+	defer c.Wake.Notify()
+	defer close(job.done)
+	defer c.running.Add(-1)
+	defer job.cancel()
+	log := c.Log.With("topic", job.Name, "partition", job.Number)
+	switch end, err := c.copy(ctx, job); {
+	case ctx.Err() != nil:
+	case err != nil:
+		log.Warn("could not copy all records from the backup; the leader sends the rest", "end", end, "err", err)
+	case end > 0:
+		log.Info("copied records from the backup; the leader sends the newer records", "end", end)
+	}
+}
+
+// copy writes a partition's files and returns the offset at which they end.
+func (c *copier) copy(ctx context.Context, job *copyJob) (end ids.Offset, err error) {
+	files, err := c.Storage.OpenFiles(job.Topic, job.Number, job.Placement.Group, &job.Settings)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { err = errors.Join(err, files.Close()) }()
+	_, to := c.Backup.Range(job.Topic, job.Number)
+	o, err := c.outline(ctx, job)
+	for err == nil {
+		_, last := files.Bounds()
+		end = last.End
+		at := max(last.End, o.After.End)
+		if last.Index >= o.Last.Index || at >= to {
+			return end, nil
+		}
+		var batches []byte
+		if batches, err = c.read(ctx, job, at); err != nil {
+			break
+		}
+		err = files.Follow(&o, batches)
+		if err == nil && files.Last() == last.Index {
+			err = fmt.Errorf("the backup returned no complete batch at offset %d", at)
+		}
+	}
+	return end, err
+}
+
+// read reads batches from the backup. If the backup fails or hangs, no more copies are started.
+func (c *copier) read(ctx context.Context, job *copyJob, at ids.Offset) ([]byte, error) {
+	limited, cancel := context.WithTimeout(ctx, copyTimeout)
+	defer cancel()
+	type result struct {
+		batches []byte
+		err     error
+	}
+	done := make(chan result, 1)
+	go func() { // outlives the call only if the backup ignores its context
+		b, err := c.Backup.Read(limited, job.Topic, job.Number, at)
+		done <- result{b, err}
+	}()
+	var r result
+	select {
+	case r = <-done:
+	case <-limited.Done():
+		r.err = limited.Err()
+	}
+	if r.err != nil && ctx.Err() == nil {
+		c.failed.Store(true)
+	}
+	return r.batches, r.err
+}
+
+// outline gets the outline from one of the other replicas, starting with the leader, and checks it against the backup.
+func (c *copier) outline(ctx context.Context, job *copyJob) (o store.Outline, err error) {
+	var sources []ids.NodeID
+	for _, r := range job.Placement.Replicas {
+		if r.Node == job.Placement.Leader {
+			sources = slices.Insert(sources, 0, r.Node)
+		} else if r.Node != c.Meta.Node {
+			sources = append(sources, r.Node)
+		}
+	}
+	req := admin.Outline{Group: job.Placement.Group}
+	req.From, req.To = c.Backup.Range(job.Topic, job.Number)
+	var r admin.Outlined
+	err = fmt.Errorf("%w: no other node has a replica", lifecycle.ErrNotReady)
+	for i := 0; i < len(sources) && err != nil; i++ {
+		limited, cancel := context.WithTimeout(ctx, copyTimeout)
+		r, err = c.Client.Outline(limited, sources[i], req)
+		cancel()
+	}
+	if err != nil || len(r.Sample) == 0 {
+		return o, err
+	}
+	at, _ := partition.BatchRange(r.Sample)
+	batches, err := c.read(ctx, job, at)
+	if err != nil {
+		return o, err
+	}
+	if !bytes.HasPrefix(batches, r.Sample) {
+		return o, fmt.Errorf("the backup has a different batch at offset %d", at)
+	}
+	o = store.Outline{After: store.Boundary(r.After), Last: store.Boundary(r.Last), State: r.State}
+	for _, e := range r.Others {
+		o.Others = append(o.Others, store.Entry(e))
+	}
+	return o, nil
+}
+
+// ServeOutline returns the outline of a local replica to a node that copies from a backup. self is this node.
+func ServeOutline(
+	ctx context.Context, self ids.NodeID, replicas *hosting.Manager, req admin.Outline,
+) (out admin.Outlined, err error) {
+	r := replicas.Get(req.Group)
+	if r == nil || r.Removed() {
+		text := fmt.Sprintf("node %d has no replica of group %d", self, req.Group)
+		return out, &admin.Error{Kind: admin.Unknown, Text: text}
+	}
+	if start := r.Offsets().LogStart; req.From > start {
+		return out, fmt.Errorf("the partition begins at offset %d, but the backup at %d", start, req.From)
+	}
+	o, err := r.Files.Outline(ctx, req.From)
+	if err != nil {
+		return out, err
+	}
+	if last := min(req.To, o.Last.End); last > o.After.End {
+		b, err := r.Files.ReadOffset(last-1, 0, true)
+		if err != nil {
+			return out, err
+		}
+		out.Sample = b[0][:partition.HeadBytes]
+	}
+	out.After, out.Last, out.State = admin.Position(o.After), admin.Position(o.Last), o.State
+	for _, e := range o.Others {
+		out.Others = append(out.Others, admin.Entry(e))
+	}
+	return out, nil
+}

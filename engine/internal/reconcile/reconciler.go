@@ -1,0 +1,330 @@
+package reconcile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"dyno/engine/admin"
+	"dyno/engine/ids"
+	"dyno/engine/internal/lifecycle"
+	"dyno/engine/internal/metastore"
+	"dyno/engine/metadata"
+	"dyno/engine/multiraft"
+	"dyno/engine/partition"
+	"dyno/engine/replica"
+	"dyno/internal/hosting"
+)
+
+// Config holds the parts of a node that a Reconciler uses.
+type Config struct {
+	Life     *lifecycle.State
+	Meta     *metastore.Store
+	Raft     *multiraft.Manager
+	Storage  *hosting.Storage
+	Replicas *hosting.Manager
+	Client   *admin.Client    // nil for a single node
+	Backup   Backup           // may be nil
+	Wake     lifecycle.Signal // notified after each change of the metadata
+	Log      *slog.Logger
+}
+
+// Reconciler owns the goroutine that opens, updates and deletes the replicas of a node.
+type Reconciler struct {
+	*Config
+	loop *lifecycle.Loop
+	stop chan struct{} // closed by Close
+	once sync.Once
+
+	// owner: Start, then the goroutine
+	newPartitions []newPartition
+	copier        copier
+
+	mu      sync.Mutex    // guards the fields below
+	applied ids.LogIndex  // the image of the last round
+	errs    failures      // of the last round
+	round   chan struct{} // closed and replaced after each round
+}
+
+// Start runs the first round and starts the goroutine. It returns an error if the first round fails, because the node
+// would otherwise serve less than it holds.
+func Start(cfg Config) (*Reconciler, error) {
+	c := &Reconciler{Config: &cfg, stop: make(chan struct{}), round: make(chan struct{})}
+	c.copier.Config, c.copier.copies = c.Config, map[ids.GroupID]*copyJob{}
+	if err := c.Storage.RemoveLeftovers(c.Meta.Image(), c.Meta.Node); err != nil {
+		return nil, err
+	}
+	if err := c.reconcile(); err != nil {
+		return nil, errors.Join(err, c.closeReplicas())
+	}
+	c.Storage.WAL.DropHeads()
+	c.loop = lifecycle.Go(c.run)
+	return c, nil
+}
+
+// Close ends the goroutine and closes the files of all replicas. The groups stop with their multiraft.Manager. Close is
+// idempotent.
+func (c *Reconciler) Close() (err error) {
+	c.once.Do(func() {
+		close(c.stop)
+		err = errors.Join(c.loop.Close(), c.closeReplicas())
+	})
+	return err
+}
+
+func (c *Reconciler) closeReplicas() error {
+	c.copier.close()
+	return c.Replicas.Close()
+}
+
+// retryPause is the time between a failed round and the next round.
+const retryPause = time.Second
+
+func (c *Reconciler) run(ctx context.Context) {
+	retry := time.NewTimer(retryPause)
+	defer retry.Stop()
+	if c.Meta.SaveLevel() == nil {
+		retry.Stop() // the first round has succeeded
+	}
+	campaignTick := time.NewTicker(campaignInterval)
+	defer campaignTick.Stop()
+	for {
+		if c.newPartitions = campaign(c.newPartitions); len(c.newPartitions) > 0 {
+			campaignTick.Reset(campaignInterval)
+		} else {
+			campaignTick.Stop()
+		}
+		select {
+		case <-c.Wake:
+		case <-retry.C:
+		case <-campaignTick.C:
+			continue
+		case <-ctx.Done():
+			return
+		}
+		retry.Stop()
+		if err := errors.Join(c.reconcile(), c.Meta.SaveLevel()); err != nil {
+			c.Log.Error("could not apply the metadata to the local replicas; retrying", "err", err)
+			retry.Reset(retryPause)
+		}
+	}
+}
+
+// newPartition is a new partition whose preferred replica is on this node. The replica campaigns at once, and again
+// while the other replicas are not open yet. A new topic thus gets its preferred leaders without waiting for an
+// election timeout. The interval doubles each time, because the other nodes need seconds to open thousands of
+// partitions, and constant vote requests would delay them.
+type newPartition struct {
+	*hosting.Replica
+	ticks int // since its creation
+}
+
+const (
+	campaignInterval = 25 * time.Millisecond
+	campaignTicks    = 1 << 9 // about 13 s
+)
+
+// campaign starts elections and returns the partitions that should try again.
+func campaign(list []newPartition) (again []newPartition) {
+	for _, p := range list {
+		if p.ticks&(p.ticks-1) == 0 { // 0, 1, 2, 4, 8 and so on
+			if p.ticks == campaignTicks || p.Removed() || hadLeader(p.Group.Status()) {
+				continue
+			}
+			p.Group.Campaign()
+		}
+		again = append(again, newPartition{p.Replica, p.ticks + 1})
+	}
+	return again
+}
+
+// hadLeader reports whether a group has had a leader. A committed entry proves that it has.
+func hadLeader(s multiraft.Status) bool { return s.Leader != 0 || s.Commit > 0 }
+
+// Await waits until a round has applied the image at index, and returns that round's errors for one topic. The zero
+// topic id selects no errors.
+func (c *Reconciler) Await(ctx context.Context, index ids.LogIndex, topic ids.TopicID) error {
+	for {
+		c.mu.Lock()
+		applied, err, round := c.applied, errors.Join(c.errs[topic]...), c.round
+		c.mu.Unlock()
+		if applied >= index {
+			return err
+		}
+		select {
+		case <-round:
+		case <-ctx.Done():
+			return fmt.Errorf("%w: open partitions: %w", replica.ErrTimeout, context.Cause(ctx))
+		case <-c.stop:
+			return replica.ErrStopped
+		}
+	}
+}
+
+// reconcile runs one round and returns all errors of the round.
+func (c *Reconciler) reconcile() error {
+	view := c.Meta.Configs()
+	if err := c.Meta.CheckMember(view.Image); err != nil {
+		c.Life.Fail(err)
+		return err
+	}
+	members := hosting.Members(c.Meta.Members())
+	c.Meta.Group.SetMembers(members)
+	wanted, errs := c.wanted(view.Image), failures{}
+	for _, r := range c.Replicas.All() {
+		if wanted[r.Group.ID()] == 0 {
+			errs.add(r.Topic, c.Replicas.Remove(r))
+		}
+	}
+	c.Replicas.RemoveDamaged(wanted, errs.add)
+	c.copier.dropUnwanted(wanted, errs)
+	for _, t := range view.Image.Topics() {
+		settings := partition.Settings(view.TopicSettings(t))
+		if hosting.KeepsGroups(t.Name) { // only a coordinator knows which of these records are still needed
+			settings.RetentionMS, settings.RetentionBytes, settings.Restoring = -1, -1, false
+		}
+		minSites := metastore.MinSites(view, t)
+		for i := range t.Partitions {
+			p := &t.Partitions[i]
+			if p.On(c.Meta.Node) == 0 {
+				continue
+			}
+			if !c.Life.Serving() {
+				c.Life.SetProgress("opening partitions: %d of %d", c.Replicas.Len(), len(wanted))
+			}
+			settings := settings // As in Kafka, a partition needs no more copies than its replication factor.
+			settings.MinInsyncReplicas = min(settings.MinInsyncReplicas, max(len(p.Replicas), p.Wanted))
+			errs.add(t.ID, c.reconcileReplica(hosting.Spec{
+				Name: t.Name, Topic: t.ID, Number: ids.Partition(i), Placement: p, Settings: settings,
+				Sites: sitesOf(view.Image, minSites, p.Replicas),
+			}))
+		}
+	}
+	c.copier.start()
+	c.Raft.KeepNodes(members) // groups are opened with their initial members, which may have left the cluster
+	c.awaitSingleVoters(errs)
+	c.mu.Lock()
+	c.applied, c.errs = view.Image.Index, errs
+	close(c.round)
+	c.round = make(chan struct{})
+	c.mu.Unlock()
+	return errs.join()
+}
+
+// sitesOf returns the sites of a partition's replicas, or the zero value if the topic requires only one site.
+func sitesOf(img *metadata.Image, minSites int, list []metadata.Replica) replica.Sites {
+	if minSites <= 1 {
+		return replica.Sites{}
+	}
+	s := replica.Sites{Min: minSites, Of: map[ids.ReplicaID]string{}}
+	for _, r := range list {
+		s.Of[r.ID] = metastore.SiteOf(img, r.Node)
+	}
+	return s
+}
+
+// reconcileReplica opens or updates the replica that s places on this node.
+func (c *Reconciler) reconcileReplica(s hosting.Spec) error {
+	p := s.Placement
+	id, r := p.On(c.Meta.Node), c.Replicas.Get(p.Group)
+	if r != nil && recovered(r.Group.Replica(), p, id) {
+		if err := r.Group.Renew(id, p.Since, hosting.ReplicaIDs(hosting.InitialMembers(p)), p.Term); err != nil {
+			return fmt.Errorf("restart %s-%d after a forced recovery: %w", s.Name, s.Number, err)
+		}
+	} else if r != nil && r.Group.Replica() != id { // the replica moved away and back between two rounds
+		if err := c.Replicas.Remove(r); err != nil {
+			return err
+		}
+		r = nil
+	}
+	if r != nil {
+		r.Update(s)
+		return nil
+	}
+	if c.Replicas.DamagedID(p.Group) != 0 || c.copier.delays(s, id) {
+		return nil
+	}
+	return c.open(s)
+}
+
+// recovered reports whether a forced recovery has turned the replica old into the member id of the restarted group.
+func recovered(old ids.ReplicaID, p *metadata.Partition, id ids.ReplicaID) bool {
+	return old < p.Since && isInitialMember(p, id)
+}
+
+func isInitialMember(p *metadata.Partition, id ids.ReplicaID) bool {
+	return slices.Contains(hosting.ReplicaIDs(hosting.InitialMembers(p)), id)
+}
+
+// open opens one replica. A node with peers leaves a damaged replica closed and continues. A single node returns the
+// damage as an error, because it would serve less than it holds.
+func (c *Reconciler) open(s hosting.Spec) error {
+	r, err := c.Replicas.Open(s)
+	if c.Client != nil && hosting.IsDamage(err) {
+		c.Replicas.MarkDamaged(s)
+		c.Log.Error("the files of a partition are damaged, so its replica stays closed; "+
+			"move the replica to another node, or restore its files and restart",
+			"topic", s.Name, "partition", s.Number, "err", err)
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("open %s-%d: %w", s.Name, s.Number, err)
+	}
+	p := s.Placement
+	preferred := p.Initial == nil && len(p.Replicas) > 1 && p.Replicas[0].Node == c.Meta.Node
+	if status := r.Group.Status(); preferred && status.Last == 0 && status.Term == 0 {
+		c.newPartitions = append(c.newPartitions, newPartition{r, 0})
+	}
+	return nil
+}
+
+// wanted returns the replicas that the image places on this node, by group. After a forced recovery it also carries
+// damaged and partly copied replicas over to their new ids, so that the round does not delete them.
+func (c *Reconciler) wanted(img *metadata.Image) map[ids.GroupID]ids.ReplicaID {
+	wanted := map[ids.GroupID]ids.ReplicaID{}
+	for _, t := range img.Topics() {
+		for i := range t.Partitions {
+			p := &t.Partitions[i]
+			id := p.On(c.Meta.Node)
+			if id == 0 {
+				continue
+			}
+			wanted[p.Group] = id
+			c.copier.stopIfRecovered(p, id)
+			if old := c.Replicas.DamagedID(p.Group); old != 0 && recovered(old, p, id) {
+				c.Replicas.MarkDamaged(hosting.Spec{Topic: t.ID, Number: ids.Partition(i), Placement: p})
+			}
+		}
+	}
+	return wanted
+}
+
+// failures holds the errors of one round by topic. It does not change after the round.
+type failures map[ids.TopicID][]error
+
+func (f failures) add(t ids.TopicID, err error) {
+	if err != nil {
+		f[t] = append(f[t], err)
+	}
+}
+
+func (f failures) join() error {
+	var all []error
+	for _, list := range f {
+		all = append(all, list...)
+	}
+	return errors.Join(all...)
+}
+
+// awaitSingleVoters waits until every replica without peers has replayed its log.
+func (c *Reconciler) awaitSingleVoters(errs failures) {
+	ctx, cancel := context.WithTimeout(context.Background(), lifecycle.StartTimeout)
+	defer cancel()
+	for _, r := range c.Replicas.List() {
+		errs.add(r.Topic, r.AwaitReplay(ctx))
+	}
+}

@@ -1,0 +1,55 @@
+package engine
+
+import (
+	"context"
+	"net"
+	"sync"
+	"syscall"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"google.golang.org/grpc/test/bufconn"
+)
+
+// memNetwork connects nodes and clients in memory, so that a test can run in a synctest bubble.
+type memNetwork struct{ listeners sync.Map } // address → *bufconn.Listener
+
+type memListener struct {
+	*bufconn.Listener
+	addr net.Addr
+}
+
+func (l memListener) Addr() net.Addr { return l.addr }
+
+// Listen implements Network.
+func (m *memNetwork) Listen(addr string) (net.Listener, error) {
+	tcp, err := net.ResolveTCPAddr("tcp", addr)
+	l := bufconn.Listen(1 << 20)
+	m.listeners.Store(addr, l)
+	return memListener{l, tcp}, err
+}
+
+// Dial implements Network.
+func (m *memNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	l, ok := m.listeners.Load(addr)
+	if !ok {
+		return nil, syscall.ECONNREFUSED
+	}
+	return l.(*bufconn.Listener).DialContext(ctx)
+}
+
+// use makes a node use the network.
+func (m *memNetwork) use(cfg *Config) { cfg.Network = m }
+
+// dialer makes a client use the network.
+func (m *memNetwork) dialer() kgo.Opt {
+	return kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) { return m.Dial(ctx, addr) })
+}
+
+// Accept reports a closed listener with the error of package net.
+func (l memListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err != nil {
+		return nil, net.ErrClosed
+	}
+	return c, nil
+}

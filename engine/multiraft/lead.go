@@ -1,0 +1,23 @@
+package multiraft
+
+import (
+	"context"
+
+	"dyno/engine/ids"
+	"dyno/engine/replica"
+)
+
+// Lead returns the leader's view of the group. The view has no members if this replica is not the leader. Unlike
+// Manager.Led, Lead waits only for the group's own worker. It fails as Call does.
+func (g *Group) Lead(ctx context.Context) (Lead, error) {
+	var lead Lead
+	err := g.Call(ctx, func() {
+		if role := g.role.Load(); role.State == replica.Leader {
+			lead = Lead{role.Term, ids.LogIndex(g.commit.Load()), g.rep.Progress(nil)}
+		}
+	})
+	if err != nil {
+		return Lead{}, err // the worker may still write to lead
+	}
+	return lead, nil
+}

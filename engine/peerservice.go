@@ -1,0 +1,54 @@
+package engine
+
+import (
+	"context"
+
+	"dyno/engine/admin"
+	"dyno/engine/internal/controller"
+	"dyno/engine/internal/leadership"
+	"dyno/engine/internal/membership"
+	"dyno/engine/internal/metastore"
+	"dyno/engine/internal/reconcile"
+	"dyno/internal/hosting"
+)
+
+// peerService implements admin.Node. It passes each request of another node to the part that handles it.
+type peerService struct {
+	meta       *metastore.Store
+	replicas   *hosting.Manager
+	members    *membership.Manager
+	rebalancer *controller.Rebalancer
+	elector    *leadership.Elector
+}
+
+func (s peerService) Hello(ctx context.Context, r admin.Hello) (admin.Welcome, error) {
+	return s.members.ServeHello(ctx, r)
+}
+
+func (s peerService) Rejoin(ctx context.Context, r admin.Rejoin) (admin.Rejoined, error) {
+	return s.members.ServeRejoin(ctx, r)
+}
+
+func (s peerService) Lose(ctx context.Context, r admin.Lost) (admin.Loss, error) {
+	return s.members.ServeForceRecover(ctx, r)
+}
+
+func (s peerService) Change(ctx context.Context, r admin.Change) (admin.Changed, error) {
+	return s.meta.ServeChange(ctx, r)
+}
+
+func (s peerService) Elect(ctx context.Context, r admin.Elect) error {
+	return s.elector.ServeElect(ctx, r)
+}
+
+func (s peerService) Rebalance(ctx context.Context, r admin.Rebalance) (admin.Plan, error) {
+	return s.rebalancer.ServeRebalance(ctx, r)
+}
+
+func (s peerService) Sizes(context.Context) (admin.Sizes, error) {
+	return s.rebalancer.LocalSizes(), nil
+}
+
+func (s peerService) Outline(ctx context.Context, r admin.Outline) (admin.Outlined, error) {
+	return reconcile.ServeOutline(ctx, s.meta.Node, s.replicas, r)
+}

@@ -1,0 +1,386 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"path"
+	"strconv"
+	"syscall"
+	"time"
+
+	"dyno/engine/admin"
+	"dyno/engine/events"
+	"dyno/engine/gossip"
+	"dyno/engine/internal/adminhttp"
+	"dyno/engine/internal/backend"
+	"dyno/engine/internal/controller"
+	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/leadership"
+	"dyno/engine/internal/lifecycle"
+	"dyno/engine/internal/membership"
+	"dyno/engine/internal/metastore"
+	"dyno/engine/internal/peers"
+	"dyno/engine/internal/reconcile"
+	"dyno/engine/kafka"
+	"dyno/engine/metadata"
+	"dyno/engine/multiraft"
+	"dyno/engine/partition"
+	"dyno/engine/replica"
+	"dyno/engine/store"
+	"dyno/engine/variants"
+	"dyno/internal/hosting"
+	"dyno/wal"
+)
+
+const (
+	// progressInterval is how often a starting node logs its progress.
+	progressInterval = 5 * time.Second
+	// quietTicks is how long a group is idle before it stops its heartbeats: half a second on a LAN.
+	quietTicks = 25
+	// inflightBytes limits the unacknowledged bytes that a leader sends to one replica on a LAN.
+	inflightBytes = 8 << 20
+	// entryBytesMax limits one record batch, whatever max.message.bytes says. Two such batches fit into one message to
+	// a peer.
+	entryBytesMax = 32 << 20
+	// requestHeadBytes is the room in a Produce request for everything except its batch.
+	requestHeadBytes = 1 << 10
+	// leasePromise is the shortest election timeout of a group (replica.Config.ElectionTicks). A failed leader is not
+	// detected sooner than that. The metadata group is seldom read and uses no lease.
+	leasePromise = 30 * multiraft.TickDefault
+)
+
+// Open starts the node that c.DataDir was formatted for, and returns when the node serves. It replays the WAL, so it
+// may take seconds. After an error no goroutine is left. Errors: ErrConfig, ErrUnformatted, ErrForeign, ErrNewer,
+// ErrWiped, wal.ErrCorrupt, vfs.ErrLocked, and the errors of the listeners.
+func Open(c Config) (*Node, error) {
+	c.setDefaults()
+	if err := c.validate(); err != nil {
+		return nil, err
+	}
+	dir, err := datadir.Open(c.FS, c.DataDir, c.ClusterID, c.NodeID)
+	if err != nil {
+		return nil, err
+	}
+	n := newNode(c, dir)
+	report := lifecycle.Every(progressInterval, func(context.Context) {
+		n.logger.Info("starting", "now", n.life.Progress())
+	})
+	defer report.Close()
+	for _, step := range []func() error{
+		n.lock, n.listenAdmin, n.openLog, n.startPeers, n.rejoin, n.openRaft,
+		n.openMetadata, n.register, n.openReplicas, n.startLoops, n.serve,
+	} {
+		if err := step(); err != nil {
+			return nil, errors.Join(cmp.Or(n.Err(), err), n.Close()) // a failure of the node is the cause of err
+		}
+	}
+	n.life.SetServing(true)
+	n.logger.Info("serving", "cluster", dir.ClusterID, "kafka", n.KafkaAddr(), "admin", n.AdminAddr())
+	return n, nil
+}
+
+// newNode creates the parts that must exist before the WAL is open, because operators and other nodes send requests
+// during the start.
+func newNode(c Config, dir *datadir.Dir) *Node {
+	n := &Node{cfg: c, dir: dir, logger: c.Log.With("node", dir.Node), wake: newWakeups(),
+		replicas: hosting.NewManager()}
+	n.life = lifecycle.NewState(n.logger)
+	n.events = events.NewQueue(eventLog{n.logger, n.life, n.wake, c.Listener})
+	n.onClose(func() error { n.events.Close(); return nil })
+	meta := metastore.Config{
+		Dir: dir, State: metadata.New(metadata.Config{OnChange: n.wake.metadataChanged}), Now: c.Now,
+		Static: map[string]string{"broker.id": strconv.Itoa(int(dir.Node)), "broker.rack": c.Rack},
+	}
+	maps.Copy(meta.Static, c.Broker)
+	raftAddr := c.RaftAddr // the address at which the other nodes reach this node
+	for _, p := range c.Peers {
+		meta.Configured = append(meta.Configured, p.Node)
+		if p.Node == dir.Node {
+			raftAddr = p.Raft
+		}
+	}
+	if len(c.Peers) > 0 {
+		n.peers = peers.New(peers.Config{
+			Dir: dir, Peers: c.Peers, Listen: c.RaftAddr, Network: c.Network, TLS: c.PeerTLS,
+			GRPC: c.PeerTransport != TransportTCP, Stock: c.PeerTransport == TransportGRPCStock,
+			Self: gossip.Info{
+				Incarnation: uint64(c.Now().UnixNano()), Peer: raftAddr, Kafka: c.AdvertisedKafka, Admin: c.AdminAddr,
+				Rack: c.Rack,
+			},
+			ProbeInterval: c.Gossip.ProbeInterval, NewsInterval: c.Gossip.NewsInterval,
+			Image: meta.State.Image, Events: n.events, Log: c.Log,
+		})
+		meta.Forwarder = n.peers.Client
+	}
+	n.meta = metastore.New(meta)
+	n.rebalancer = controller.NewRebalancer(controller.Config{
+		Dir: dir, Meta: n.meta, Client: n.client(), Replicas: n.replicas, Log: n.logger,
+		CatchUpBytesPerSecond: c.Limits.CatchUpBytesPerSecond,
+	})
+	n.members = membership.NewManager(membership.Config{
+		Dir: dir, Life: n.life, Meta: n.meta, Peers: n.peers, Configured: c.Peers, ListenAddr: c.RaftAddr,
+		RaftAddr: raftAddr, AdminAddr: c.AdminAddr, Rack: c.Rack,
+		CancelMovesTo: n.rebalancer.CancelMovesTo, Now: c.Now, Log: n.logger,
+	})
+	n.elector = &leadership.Elector{Life: n.life, Meta: n.meta, Replicas: n.replicas, Client: n.client()}
+	return n
+}
+
+// client returns the client for requests to other nodes, or nil for a single node.
+func (n *Node) client() *admin.Client {
+	if n.peers == nil {
+		return nil
+	}
+	return n.peers.Client
+}
+
+func (n *Node) lock() error {
+	lock, err := n.dir.Lock()
+	if err == nil {
+		n.onClose(lock.Close)
+	}
+	return err
+}
+
+func (n *Node) listenAdmin() error {
+	l, err := n.cfg.Network.Listen(n.cfg.AdminAddr)
+	if err != nil {
+		return fmt.Errorf("listen for admin requests: %w", err)
+	}
+	n.admin = adminhttp.Listen(l, adminhttp.Config{
+		Dir: n.dir, Life: n.life, Meta: n.meta, Replicas: n.replicas, Peers: n.peers, Members: n.members,
+		Rebalancer: n.rebalancer, Events: n.events,
+	})
+	n.onClose(n.admin.Close)
+	return nil
+}
+
+// openLog opens the WAL. A damaged WAL is not an error if the node has peers, because the node then rejoins.
+func (n *Node) openLog() error {
+	life, dir := n.life, path.Join(n.dir.Home(), datadir.WALDir)
+	log, err := wal.Open(wal.Options{
+		FS: logDisk(&n.cfg), Dir: dir,
+		SegmentBytes: n.cfg.WAL.SegmentBytes, SpareSegments: n.cfg.WAL.SpareSegments, Space: n.cfg.WAL.Space,
+		Notice:    walNotices(n.events),
+		Progress:  func(done, total int64) { life.SetProgress("reading the log: %d of %d MB", done/1e6, total/1e6) },
+		HeadBytes: partition.HeadBytes, HeadsBytesMax: n.cfg.WAL.TailBytes, // the tail cache is empty during the start
+	})
+	if errors.Is(err, wal.ErrCorrupt) {
+		n.logDamage = fmt.Errorf("%w; inspect it with: dyno wal dump %s", err, dir)
+		if n.peers != nil {
+			return nil
+		}
+		return fmt.Errorf("%w; a single node has no other replica to repair it from: restore the directory from a copy",
+			n.logDamage)
+	}
+	if err != nil {
+		return err
+	}
+	n.life.SetProgress("waiting for a majority of the nodes")
+	n.log, n.logDamage = log, nil
+	n.onClose(log.Close)
+	n.storage = &hosting.Storage{
+		WAL: log, FS: n.cfg.FS, Dir: path.Join(n.dir.Home(), datadir.PartitionsDir), Cache: store.NewCache(0),
+		Logger: n.logger,
+	}
+	n.storage.Shared, err = store.NewShared(log, n.storage.FS, n.storage.Dir)
+	return err
+}
+
+func (n *Node) startPeers() error {
+	if n.peers == nil {
+		return nil
+	}
+	if err := n.peers.Start(peerService{n.meta, n.replicas, n.members, n.rebalancer, n.elector}); err != nil {
+		return err
+	}
+	n.onClose(n.peers.Close)
+	return nil
+}
+
+// rejoin has the cluster readmit a node that has lost its WAL, and opens the new WAL.
+func (n *Node) rejoin() error {
+	old := n.dir.Meta().Directory
+	reopen, err := n.members.Rejoin(n.log, n.logDamage)
+	if err == nil && n.dir.Meta().Directory != old { // other nodes look up addresses by directory id
+		err = n.peers.Announce(n.cfg.AdvertisedKafka)
+	}
+	if err != nil || !reopen {
+		return err
+	}
+	return n.openLog()
+}
+
+// batchBytesMax returns the largest record batch that fits both into a request and into a WAL segment.
+func (n *Node) batchBytesMax() int64 {
+	return max(1, min(entryBytesMax, n.log.RecordBytesMax(), int64(n.cfg.Limits.RequestBytesMax)-requestHeadBytes))
+}
+
+func (n *Node) openRaft() (err error) {
+	experiment, now := n.cfg.Experiment, n.cfg.Now
+	cfg := multiraft.Config{
+		Node: n.dir.Node, Log: n.raftLog(), Listener: n.events, TailBytes: n.cfg.WAL.TailBytes,
+		Tick: n.cfg.Timeouts.tick(), Poll: experiment.PollInterval(), Clock: n.cfg.BootTime,
+		Replica: replica.Config{
+			QuietTicks: quietTicks, ProposeSeparately: experiment.Batch == variants.BatchSingle,
+			// a longer round trip needs a larger window
+			InflightBytesMax: int64(n.cfg.Timeouts.scale()) * inflightBytes,
+		},
+		// An entry that no segment can hold would fail the WAL.
+		EntryBytesMax: int(min(entryBytesMax, n.log.RecordBytesMax())),
+		// Together with half a segment in the WAL's queue, one drain fits into the WAL's reserve.
+		DrainBytesMax:         n.cfg.WAL.SegmentBytes / 8,
+		NowMS:                 func() int64 { return now().UnixMilli() },
+		CatchUpBytesPerSecond: max(0, n.cfg.Limits.CatchUpBytesPerSecond),
+	}
+	if n.peers != nil {
+		cfg.Transport = n.peers.Transport
+	}
+	if n.raft, err = multiraft.New(cfg); err != nil {
+		return fmt.Errorf("start consensus: %w", err)
+	}
+	n.onClose(n.raft.Close)
+	n.variant = variants.New(experiment, nestedCommit(n.meta))
+	n.onClose(n.variant.Close)
+	n.onClose(n.meta.Close)
+	life, log, raft := n.life, n.log, n.raft
+	n.onClose(lifecycle.Go(func(ctx context.Context) {
+		select { // after either failure, the node could not make any further record durable
+		case <-log.Failed():
+			life.Fail(log.Err())
+		case <-raft.Failed():
+			life.Fail(raft.Failure())
+		case <-ctx.Done():
+		}
+	}).Close)
+	return nil
+}
+
+func (n *Node) openMetadata() error {
+	if err := n.meta.Load(n.log, n.batchBytesMax()); err != nil {
+		return err
+	}
+	v := n.meta.Configs()
+	if err := v.CheckSizes(metadata.BrokerKeys(), v.Static); err != nil {
+		n.logger.Warn("a size in the configuration file exceeds the node's limit", "err", err)
+	}
+	added, err := n.members.AwaitAdmission()
+	if err == nil && added {
+		err = n.rejoin()
+	}
+	if err == nil {
+		err = n.meta.Open(n.raft, n.storage)
+	}
+	if err == nil && n.peers != nil {
+		n.peers.OnNodeDown(n.raft.NodeDown)
+		n.onClose(n.members.StartLeaderCheck().Close)
+	}
+	return err
+}
+
+// register binds the Kafka address and publishes it. Connections are accepted only after serve.
+func (n *Node) register() (err error) {
+	if n.listener, err = n.cfg.Network.Listen(n.cfg.KafkaAddr); err != nil {
+		return fmt.Errorf("listen for Kafka clients: %w", err)
+	}
+	n.onClose(func() error {
+		if err := n.listener.Close(); !errors.Is(err, net.ErrClosed) { // the Kafka server may have closed it
+			return err
+		}
+		return nil
+	})
+	n.cfg.AdvertisedKafka = cmp.Or(n.cfg.AdvertisedKafka, n.KafkaAddr())
+	if n.peers != nil {
+		if err := n.peers.Announce(n.cfg.AdvertisedKafka); err != nil {
+			return err
+		}
+	}
+	return n.members.Register(n.cfg.AdvertisedKafka)
+}
+
+func (n *Node) openReplicas() (err error) {
+	cfg := hosting.Config{Node: n.dir.Node, Storage: n.storage, Raft: n.raft, Variant: n.variant}
+	if n.dir.Meta().Leases {
+		cfg.VotePromise = leasePromise
+	}
+	n.replicas.Attach(cfg)
+	n.reconciler, err = reconcile.Start(reconcile.Config{
+		Life: n.life, Meta: n.meta, Raft: n.raft, Storage: n.storage, Replicas: n.replicas, Client: n.client(),
+		Backup: n.cfg.Backup, Wake: n.wake.reconciler, Log: n.logger,
+	})
+	if err == nil {
+		n.onClose(n.reconciler.Close)
+	}
+	return err
+}
+
+// startLoops starts the control loops. A single node needs none of the loops that deal with other nodes.
+func (n *Node) startLoops() error {
+	n.leading = &leadership.Config{
+		Life: n.life, Meta: n.meta, Raft: n.raft, Replicas: n.replicas, Tick: n.cfg.Timeouts.tick(),
+		DiskFull: n.log.Full, Events: n.events, Log: n.logger,
+	}
+	n.leadership = leadership.NewLoop(n.leading, n.members)
+	if n.peers != nil {
+		n.leaderLoop = n.leadership.Start(n.wake.leadership)
+		n.onClose(n.leaderLoop.Close)
+		n.onClose(n.members.StartRegistrationCheck().Close)
+		n.onClose(controller.StartFencing(n.meta, n.cfg.Timeouts.tick(), n.logger).Close)
+		n.onClose(n.rebalancer.StartBalancer().Close)
+		n.onClose(startMemoryTrimmer(n.raft, n.peers.Transport).Close)
+	}
+	n.clock = newClockWatch(n.cfg.Now, n.raft, n.logger)
+	n.onClose(lifecycle.Every(clockInterval, n.clock.sample).Close)
+	n.startRetention()
+	n.startOffloader()
+	return nil
+}
+
+// connectionsMax returns the configured limit, or half of the process's limit of open files if that is lower. The WAL,
+// the partitions and the peers need the other half.
+func (n *Node) connectionsMax() int {
+	configured := n.cfg.Limits.ConnectionsMax
+	var files syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil || files.Cur/2 >= uint64(configured) {
+		return configured
+	}
+	n.logger.Warn("accepting fewer connections than configured: raise the limit of open files",
+		"connections", files.Cur/2, "configured", configured)
+	return max(1, int(files.Cur/2))
+}
+
+// serve starts the Kafka server and enables all admin pages.
+func (n *Node) serve() (err error) {
+	n.backend = backend.New(backend.Config{
+		Dir: n.dir, WAL: n.log, Meta: n.meta, Replicas: n.replicas, Reconciler: n.reconciler, Elector: n.elector,
+	})
+	n.groups = backend.StartGroups(n.backend, n.raft, n.wake.groups, n.logger)
+	n.onClose(n.groups.Close)
+	n.onClose(n.admin.Close) // again, so that it closes before the parts that it shows
+	raft := n.raft
+	n.front, err = kafka.Serve(kafka.Config{
+		Listener: n.listener, Backend: n.backend, Groups: n.groups, Log: n.logger,
+		FrameBytesMax: n.cfg.Limits.RequestBytesMax, ConnectionsMax: n.connectionsMax(),
+		NowMS: func() int64 { return raft.Clock().Now },
+	})
+	if err != nil {
+		return fmt.Errorf("start the Kafka server: %w", err)
+	}
+	n.onClose(n.front.Close)
+	n.pages = &adminhttp.Parts{
+		Config: n.admin.Config, KafkaAddr: n.KafkaAddr(), AdminAddr: n.AdminAddr(),
+		Storage: n.storage, Raft: n.raft, Kafka: n.front, Backend: n.backend, Groups: n.groups,
+		Leadership: n.leadership, Readiness: &leadership.Readiness{Config: n.leading},
+		Offloader: n.offloader, OffloadLoop: n.offloadLoop, Retention: n.retention,
+		ClockJumps: &n.clock.jumps, Variant: n.variant, Experiment: !n.cfg.Experiment.Shipped(),
+	}
+	n.admin.Attach(n.pages)
+	if n.peers != nil {
+		n.peers.ReportLoad(n.pages.LoadMeter())
+	}
+	return nil
+}
