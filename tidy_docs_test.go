@@ -13,9 +13,9 @@ import (
 	"dyno/bench/counters"
 )
 
-// What the docs name is there: pages, files, results, experiments and counters.
+// These tests check that the pages, files, results, experiments and counters that the docs name exist.
 
-// pages are the texts for people: the manual, and the notes beside it.
+// pages returns the Markdown files of the manual.
 func pages(t *testing.T) []string {
 	t.Helper()
 	list, err := filepath.Glob("docs/*.md")
@@ -46,9 +46,8 @@ var (
 	docFile  = regexp.MustCompile(`(^|[\s(:])(/?[a-z0-9][a-z0-9_./-]*\.go)\b`)
 )
 
-// TestDocsNameWhatExists: a link leads to a page, a result id to a result, and the name
-// of a Go file to that file, in a doc.go to one of its package unless a folder is named.
-// README.md leads to every page.
+// Every link, result id and Go file name in the docs refers to something that exists. A file name without a directory
+// in a doc.go refers to the same package. README.md links to every page.
 func TestDocsNameWhatExists(t *testing.T) {
 	tr := load(t)
 	results := func(where, text string) {
@@ -77,7 +76,7 @@ func TestDocsNameWhatExists(t *testing.T) {
 		}
 	}
 	for _, s := range tr.files {
-		if path.Base(s.name) != "doc.go" || below(s.dir, "bench/peers") { // whose docs cite other projects
+		if path.Base(s.name) != "doc.go" || below(s.dir, "bench/peers") { // its docs cite files of other projects
 			continue
 		}
 		text := s.file.Doc.Text()
@@ -90,15 +89,14 @@ func TestDocsNameWhatExists(t *testing.T) {
 	}
 }
 
-// has says whether a Go file has that name, or that end of its path.
+// has reports whether the path of some Go file ends in name.
 func (tr *tree) has(name string) bool {
 	return slices.ContainsFunc(tr.files, func(s source) bool {
 		return strings.HasSuffix("/"+s.name, "/"+strings.TrimPrefix(name, "/"))
 	})
 }
 
-// TestGoroutinesAreDocumented: a package whose doc has a file of its own says there which
-// goroutines it starts. The module of peers is apart.
+// A doc.go describes the goroutines of its package. The module bench/peers is exempt.
 func TestGoroutinesAreDocumented(t *testing.T) {
 	tr := load(t)
 	docs := make(map[string]string)
@@ -109,8 +107,9 @@ func TestGoroutinesAreDocumented(t *testing.T) {
 	}
 	for _, s := range tr.files {
 		pos := startsGoroutine(s.file)
-		if doc, ok := docs[s.dir]; ok && !s.test && pos.IsValid() && !strings.Contains(strings.ToLower(doc), "goroutine") {
-			t.Errorf("%s: a goroutine of %s, whose doc.go names none", tr.at(pos), s.dir)
+		if doc, ok := docs[s.dir]; ok && !s.test && pos.IsValid() &&
+			!strings.Contains(strings.ToLower(doc), "goroutine") {
+			t.Errorf("%s: %s starts a goroutine, but its doc.go mentions none", tr.at(pos), s.dir)
 		}
 	}
 }
@@ -120,8 +119,7 @@ var (
 	quoted  = regexp.MustCompile("`([a-z-]+)`")
 )
 
-// TestStepsAreMeasured: each step of a produced record names an experiment or a counter of
-// the gate that measures it, and one that exists.
+// Each step of a produced record in ARCHITECTURE.md names an existing experiment or counter that measures the step.
 func TestStepsAreMeasured(t *testing.T) {
 	known := bench.Experiments()
 	for _, c := range counters.Metrics() {
@@ -145,7 +143,8 @@ func TestStepsAreMeasured(t *testing.T) {
 		}
 		for _, name := range names {
 			if !slices.Contains(known, name[1]) {
-				t.Errorf("ARCHITECTURE.md: step %s is measured by %s, which is no experiment and no counter", row[1], name[1])
+				t.Errorf("ARCHITECTURE.md: step %s is measured by %s, which is neither an experiment nor a counter",
+					row[1], name[1])
 			}
 		}
 	}

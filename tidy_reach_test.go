@@ -11,13 +11,11 @@ import (
 	"testing"
 )
 
-// What reaches what: a check that nothing runs, or that a package goes without, is
-// as good as none.
+// These tests check that the other checks are actually run, and that they cover every package.
 
 var mutatedLine = regexp.MustCompile(`(?m)^(?:MUTATED|SIMULATED) := (.*)$`)
 
-// TestMutantsAreRun: `make mutants`, which CI runs, has every test that only a build
-// with the tag mutants has.
+// `make mutants`, which CI runs, includes every test that needs the build tag mutants.
 func TestMutantsAreRun(t *testing.T) {
 	makefile, err := os.ReadFile("Makefile")
 	if err != nil {
@@ -38,20 +36,21 @@ func TestMutantsAreRun(t *testing.T) {
 			t.Errorf("%s: make mutants runs no test of this package: add %s to MUTATED", s.name, dir)
 		}
 		for _, d := range s.file.Decls {
-			if f, ok := d.(*ast.FuncDecl); ok && strings.HasPrefix(f.Name.Name, "Test") && f.Name.Name != "TestMain" && !strings.Contains(f.Name.Name, "Mutants") {
-				t.Errorf("%s: make mutants passes over %s: name it TestMutants...", s.name, f.Name.Name)
+			if f, ok := d.(*ast.FuncDecl); ok && strings.HasPrefix(f.Name.Name, "Test") && f.Name.Name != "TestMain" &&
+				!strings.Contains(f.Name.Name, "Mutants") {
+				t.Errorf("%s: make mutants skips %s: name it TestMutants...", s.name, f.Name.Name)
 			}
 		}
 	}
 	if len(unused) > 0 {
-		t.Errorf("Makefile: no test of %s needs the tag mutants: take it out of MUTATED", strings.Join(unused, " "))
+		t.Errorf("Makefile: no test of %s needs the tag mutants: remove it from MUTATED", strings.Join(unused, " "))
 	}
 	if ci, err := os.ReadFile(".ci/run"); err != nil || !strings.Contains(string(ci), "\nmake mutants\n") {
 		t.Errorf(".ci/run does not run make mutants (%v)", err)
 	}
 }
 
-// onlyMutants says whether a file is compiled with the tag mutants alone.
+// onlyMutants reports whether a file is compiled only with the tag mutants.
 func onlyMutants(f *ast.File) bool {
 	for _, group := range f.Comments {
 		if group.Pos() > f.Package {
@@ -63,7 +62,9 @@ func onlyMutants(f *ast.File) bool {
 				continue // no build line
 			}
 			with := func(mutants, others bool) bool {
-				return expr.Eval(func(tag string) bool { return tag == "mutants" && mutants || tag != "mutants" && others })
+				return expr.Eval(func(tag string) bool {
+					return tag == "mutants" && mutants || tag != "mutants" && others
+				})
 			}
 			if with(true, true) && !with(false, true) || with(true, false) && !with(false, false) {
 				return true
@@ -73,14 +74,12 @@ func onlyMutants(f *ast.File) bool {
 	return false
 }
 
-// leaksUnchecked are packages that start goroutines and have no tests of their own
-// to look for those that stay, with what looks instead.
+// leaksUnchecked lists the packages that start goroutines but have no leak check of their own, with the reason.
 var leaksUnchecked = map[string]string{
-	"engine/transport/transporttest": "the tests of the transports run it, and look",
+	"engine/transport/transporttest": "the tests of the transports run it and check for leaks",
 }
 
-// TestGoroutinesAreChecked: where a package starts goroutines, the TestMain of its
-// tests fails for one that is left over.
+// If a package starts goroutines, its TestMain fails when a goroutine leaks.
 func TestGoroutinesAreChecked(t *testing.T) {
 	tr := load(t)
 	starts, checked := make(map[string]string), make(map[string]bool)
@@ -94,18 +93,18 @@ func TestGoroutinesAreChecked(t *testing.T) {
 	}
 	for dir, at := range starts {
 		if leaksUnchecked[dir] == "" && !checked[dir] {
-			t.Errorf("%s: a goroutine of %s, whose tests do not look for those that stay: have their TestMain call goleak.VerifyTestMain", at, dir)
+			t.Errorf("%s: %s starts a goroutine, but has no leak check: call goleak.VerifyTestMain in TestMain", at,
+				dir)
 		}
 	}
 	for dir := range leaksUnchecked {
 		if starts[dir] == "" || checked[dir] {
-			t.Errorf("%s needs no exception from the check for goroutines: take it out", dir)
+			t.Errorf("%s needs no exception from the leak check: remove it", dir)
 		}
 	}
 }
 
-// startsGoroutine gives the first go statement or call of a method Go, as of
-// sync.WaitGroup.
+// startsGoroutine returns the position of the first go statement, or of the first call of a function named Go.
 func startsGoroutine(f *ast.File) (at token.Pos) {
 	ast.Inspect(f, func(n ast.Node) bool {
 		if at.IsValid() {
@@ -124,8 +123,8 @@ func startsGoroutine(f *ast.File) (at token.Pos) {
 	return at
 }
 
-// checksLeaks says whether a file has a TestMain and asks goleak for all that is
-// left; a look at one test's goroutines is not enough.
+// checksLeaks reports whether a file has a TestMain and checks all goroutines with goleak. A check within one test is
+// not enough.
 func checksLeaks(f *ast.File) bool {
 	main, asks := false, false
 	ast.Inspect(f, func(n ast.Node) bool {

@@ -1,6 +1,5 @@
-// Package dyno_test checks the tree as a whole: which package may import which,
-// how long a function may be, and what may not stand in a file at all. What it
-// finds is an error like any other, with file and line.
+// Package dyno_test checks the tree as a whole: which package may import which, how long lines, functions and files may
+// be, and what no file may contain. Each finding is a test failure with a file and a line.
 package dyno_test
 
 import (
@@ -25,28 +24,28 @@ import (
 
 const module = "dyno/"
 
-// raftpbIn are the packages that may name Raft's wire types: etcd's log takes them, too.
+// raftpbIn are the packages that may use Raft's wire types. bench/peers needs them for etcd's WAL.
 var raftpbIn = []string{"engine/replica", "engine/multiraft", "engine/transport", "bench/peers", "internal/compat/api"}
 
-// judging is what turns measurements into statements: the same measurements and
-// seed always give the same statement.
+// judging lists the packages that turn measurements into conclusions. The same measurements and the same seed must
+// always lead to the same conclusion.
 var judging = []string{"bench/stats", "bench/gate", "bench/internal/ratesearch/maxrate", "internal/timeseries"}
 
-// clocks are what of package time looks at the time or lets it pass.
+// clocks lists the functions of package time that read the clock or wait.
 var clocks = []string{"Now", "Since", "Until", "After", "AfterFunc", "Tick", "NewTimer", "NewTicker", "Sleep"}
 
-// core is what must be a function of its arguments alone.
+// core lists the packages whose results depend only on their arguments.
 var core = []string{"engine/replica", "engine/partition", "engine/placement", "engine/metadata"}
 
 const (
 	funcLinesMax = 70
 	fileLinesMax = 600
-	// ratchetMax is how many entries testdata/ratchet.txt may have. It only
-	// ever goes down.
+	lineWidthMax = 120 // a tab counts as four columns
+	// ratchetMax is the number of entries that testdata/ratchet.txt may have. It must never be raised.
 	ratchetMax = 0
 )
 
-// labtest holds what tests of several packages share, and counts as a test.
+// labtest is a package of helpers for the lab's tests. It counts as test code.
 const labtest = "bench/internal/labtest"
 
 // source is one Go file of the module.
@@ -65,7 +64,7 @@ type tree struct {
 	texts []string // all other files, below the root
 }
 
-// skipDirs are not ours to judge: what is built, local, or cached.
+// skipDirs are not checked, because they hold build output, local results or caches.
 var skipDirs = []string{".git", ".cache", "bin", "results/local", "profiles/local", "cluster", "data"}
 
 func load(t *testing.T) *tree {
@@ -82,7 +81,7 @@ func load(t *testing.T) *tree {
 			}
 			return nil
 		}
-		if name == ".git" { // a file in linked worktrees and submodules: it says where the repository lies
+		if name == ".git" { // in a linked worktree or a submodule, this is a file with the path of the repository
 			return nil
 		}
 		if path.Ext(name) != ".go" {
@@ -97,7 +96,8 @@ func load(t *testing.T) *tree {
 		if err != nil {
 			return err
 		}
-		tr.files = append(tr.files, source{name: name, dir: path.Dir(name), test: strings.HasSuffix(name, "_test.go") || path.Dir(name) == labtest, file: f, text: text})
+		tr.files = append(tr.files, source{name: name, dir: path.Dir(name),
+			test: strings.HasSuffix(name, "_test.go") || path.Dir(name) == labtest, file: f, text: text})
 		return nil
 	})
 	if err != nil {
@@ -108,7 +108,7 @@ func load(t *testing.T) *tree {
 
 func (tr *tree) at(p token.Pos) string { return tr.fset.Position(p).String() }
 
-// below says whether dir is root or stands under it.
+// below reports whether dir is root or lies under root.
 func below(dir, root string) bool { return dir == root || strings.HasPrefix(dir, root+"/") }
 
 func TestPackageDocs(t *testing.T) {
@@ -120,23 +120,23 @@ func TestPackageDocs(t *testing.T) {
 		if first[s.dir] == "" {
 			first[s.dir] = s.name
 		}
-		if s.file.Doc != nil && (strings.HasPrefix(s.file.Doc.Text(), "Package ") || strings.HasPrefix(s.file.Doc.Text(), "Command ")) {
+		if s.file.Doc != nil &&
+			(strings.HasPrefix(s.file.Doc.Text(), "Package ") || strings.HasPrefix(s.file.Doc.Text(), "Command ")) {
 			documented[s.dir] = true
 		}
 	}
 	for dir, name := range first {
 		if !documented[dir] {
-			t.Errorf("%s: package %s has no doc that says what it is for", name, dir)
+			t.Errorf("%s: package %s has no package comment", name, dir)
 		}
 	}
 }
 
-// TestSizes: long functions and files are listed in testdata/ratchet.txt with
-// their length, and may only get shorter.
+// A function or file above the limit must be listed with its length in testdata/ratchet.txt, and may only get shorter.
 func TestSizes(t *testing.T) {
 	listed := readRatchet(t)
 	if len(listed) > ratchetMax {
-		t.Errorf("testdata/ratchet.txt has %d entries, at most %d: it only shrinks", len(listed), ratchetMax)
+		t.Errorf("testdata/ratchet.txt has %d entries, but at most %d are allowed", len(listed), ratchetMax)
 	}
 	tr := load(t)
 	check := func(what, where string, lines, limit int) {
@@ -148,7 +148,8 @@ func TestSizes(t *testing.T) {
 		case ok && lines > was:
 			t.Errorf("%s: %s grew from %d to %d lines", where, what, was, lines)
 		case ok && lines < was:
-			t.Errorf("%s: %s is down to %d lines: write that into testdata/ratchet.txt, or take it out at %d", where, what, lines, limit)
+			t.Errorf("%s: %s is down to %d lines: write that into testdata/ratchet.txt, or remove the entry at "+
+				"%d lines", where, what, lines, limit)
 		}
 	}
 	for _, s := range tr.files {
@@ -161,7 +162,31 @@ func TestSizes(t *testing.T) {
 		}
 	}
 	for what := range listed {
-		t.Errorf("testdata/ratchet.txt: %s is gone, take it out", what)
+		t.Errorf("testdata/ratchet.txt: %s no longer exists; remove the entry", what)
+	}
+}
+
+// Go lines fit into lineWidthMax columns. Generated files and lines inside raw strings are exempt.
+func TestLineWidth(t *testing.T) {
+	tr := load(t)
+	for _, s := range tr.files {
+		if ast.IsGenerated(s.file) {
+			continue
+		}
+		raw := map[int]bool{}
+		ast.Inspect(s.file, func(n ast.Node) bool {
+			if lit, ok := n.(*ast.BasicLit); ok && strings.HasPrefix(lit.Value, "`") {
+				for line := tr.fset.Position(lit.Pos()).Line; line <= tr.fset.Position(lit.End()).Line; line++ {
+					raw[line] = true
+				}
+			}
+			return true
+		})
+		for i, line := range strings.Split(string(s.text), "\n") {
+			if width := len([]rune(line)) + 3*strings.Count(line, "\t"); width > lineWidthMax && !raw[i+1] {
+				t.Errorf("%s:%d: the line has %d columns, the limit is %d", s.name, i+1, width, lineWidthMax)
+			}
+		}
 	}
 }
 
@@ -199,7 +224,7 @@ type rule struct {
 
 var rules = []rule{
 	{
-		why:   "core code gets time and chance as arguments, and starts or touches nothing",
+		why:   "core code gets time and randomness as arguments, starts no goroutine and does no I/O",
 		where: func(s *source) bool { return !s.test && slices.Contains(core, s.dir) },
 		calls: func(pkg, name string) bool {
 			return pkg == "time" && slices.Contains(clocks, name)
@@ -207,21 +232,24 @@ var rules = []rule{
 		paths: []string{"math/rand", "math/rand/v2", "crypto/rand", "os", "net", "io/ioutil", "path/filepath"},
 		gos:   true,
 	}, {
-		why:   "statistics and verdicts depend on their arguments alone, and draw from the seed they are given",
+		why:   "statistics and verdicts depend only on their arguments, including the seed",
 		where: func(s *source) bool { return !s.test && slices.Contains(judging, s.dir) },
 		calls: func(pkg, name string) bool {
-			return pkg == "math/rand/v2" && name != "New" && name != "NewPCG" && name != "Rand" || pkg == "time" && slices.Contains(clocks, name)
+			return pkg == "math/rand/v2" && name != "New" && name != "NewPCG" && name != "Rand" ||
+				pkg == "time" && slices.Contains(clocks, name)
 		},
 		paths: []string{"math/rand", "crypto/rand", "os", "io", "net", "sync", "path/filepath"},
 		gos:   true,
 	}, {
-		why:   "gonum checks our statistics in tests and does nothing else",
+		why:   "gonum is only for checking the statistics in tests",
 		where: func(s *source) bool { return !s.test },
-		paths: []string{"gonum.org/v1/gonum/stat", "gonum.org/v1/gonum/stat/distuv", "gonum.org/v1/gonum/mat", "gonum.org/v1/gonum/floats"},
+		paths: []string{"gonum.org/v1/gonum/stat", "gonum.org/v1/gonum/stat/distuv", "gonum.org/v1/gonum/mat",
+			"gonum.org/v1/gonum/floats"},
 	}, {
-		why:   "a browser looks at reports in tests and does nothing else",
+		why:   "the browser is only for checking reports in tests",
 		where: func(s *source) bool { return !s.test },
-		paths: []string{"github.com/chromedp/chromedp", "github.com/chromedp/chromedp/kb", "github.com/chromedp/cdproto/cdp"},
+		paths: []string{"github.com/chromedp/chromedp", "github.com/chromedp/chromedp/kb",
+			"github.com/chromedp/cdproto/cdp"},
 	}, {
 		why:   "only cmd prints and ends the process",
 		where: func(s *source) bool { return !s.test && !below(s.dir, "cmd") && !below(s.dir, "bench/peers") },
@@ -271,7 +299,8 @@ func (r *rule) check(t *testing.T, tr *tree, s *source) {
 			}
 		case *ast.SelectorExpr:
 			// An identifier with an object is a variable that hides the import.
-			if id, ok := n.X.(*ast.Ident); ok && r.calls != nil && id.Obj == nil && r.calls(names[id.Name], n.Sel.Name) {
+			if id, ok := n.X.(*ast.Ident); ok && r.calls != nil && id.Obj == nil &&
+				r.calls(names[id.Name], n.Sel.Name) {
 				t.Errorf("%s: %s.%s: %s", tr.at(n.Pos()), id.Name, n.Sel.Name, r.why)
 			}
 		}
@@ -341,14 +370,13 @@ func importName(i *ast.ImportSpec, p string) string {
 	return path.Base(path.Dir(p))
 }
 
-// The patterns are put together so that this file does not match them.
+// The patterns are split so that this file does not match them.
 var (
 	unfinished  = regexp.MustCompile(`\b(TO` + `DO|FIX` + `ME)\b`)
 	machinePath = regexp.MustCompile(`(^|[\s"'` + "`" + `=(:,])/(work|root|home|tmp|Users)/[\w.]`)
 )
 
-// TestTexts: no file of ours speaks of the machine it was written on or of what
-// was left undone.
+// No file may contain a path or the name of the machine that it was written on, or a marker of unfinished work.
 func TestTexts(t *testing.T) {
 	tr := load(t)
 	host, err := os.Hostname()
@@ -362,12 +390,12 @@ func TestTexts(t *testing.T) {
 		}
 		for n, line := range bytes.Split(text, []byte("\n")) {
 			if m := machinePath.Find(line); m != nil {
-				t.Errorf("%s:%d: path of a machine: %q", name, n+1, m)
+				t.Errorf("%s:%d: absolute path of a machine: %q", name, n+1, m)
 			}
 			if m := unfinished.Find(line); m != nil {
 				t.Errorf("%s:%d: %s: finish it, or file it elsewhere", name, n+1, m)
 			}
-			if tellsHost(host) && hostName.Match(line) {
+			if distinctiveHost(host) && hostName.Match(line) {
 				t.Errorf("%s:%d: name of this host", name, n+1)
 			}
 		}
@@ -384,15 +412,15 @@ func TestTexts(t *testing.T) {
 	}
 }
 
-// tellsHost says whether a host name is one that a text would not have anyway.
-func tellsHost(host string) bool {
-	return len(host) >= 4 && !slices.Contains([]string{"localhost", "debian", "ubuntu", "linux", "docker", "machine", "host", "node", "broker"}, host)
+// distinctiveHost reports whether a host name is unlikely to appear in a text by chance.
+func distinctiveHost(host string) bool {
+	return len(host) >= 4 && !slices.Contains([]string{"localhost", "debian", "ubuntu", "linux", "docker", "machine",
+		"host", "node", "broker"}, host)
 }
 
-// TestResults: every committed result says what it measured in a manifest that
-// this dyno reads.
+// Every committed result has a manifest that this dyno can read.
 func TestResults(t *testing.T) {
-	runs, err := filepath.Glob("results/[0-9]*.*-*") // not the files of a lab at work
+	runs, err := filepath.Glob("results/[0-9]*.*-*") // skips the lab's temporary files
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -408,8 +436,7 @@ var (
 	makeUse    = regexp.MustCompile("`make ([a-z][a-z-]*)")
 )
 
-// TestMakefile: every target has its line of help, and the texts name no target
-// that is not there.
+// Every make target has a line of help, and the docs name only targets that exist.
 func TestMakefile(t *testing.T) {
 	b, err := os.ReadFile("Makefile")
 	if err != nil {
@@ -439,7 +466,7 @@ func TestMakefile(t *testing.T) {
 		}
 		for _, m := range makeUse.FindAllStringSubmatch(string(text), -1) {
 			if !targets[m[1]] {
-				t.Errorf("%s: make %s is no target", name, m[1])
+				t.Errorf("%s: make %s is not a target", name, m[1])
 			}
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/goccy/go-yaml"
 )
 
-// TestPerfWorkflow runs the steps of the workflow that read what the gate left: whatever
-// it left, the job says how it ended, and fails where it must.
+// TestPerfWorkflow runs the workflow steps that read the gate's output. For every kind of output, the job must report
+// the outcome and fail if the gate has failed.
 func TestPerfWorkflow(t *testing.T) {
 	raw, err := os.ReadFile(".github/workflows/perf.yml")
 	if err != nil {
@@ -36,21 +36,24 @@ func TestPerfWorkflow(t *testing.T) {
 		says    string
 		summary string
 	}{
-		"passes":              {"0", []string{counters, timed}, 0, "", "gate, time"},
-		"a counter rose":      {"1", []string{counters}, 1, "::error title=perf counters::", "gate, counters"},
-		"counters unfit":      {"3", []string{counters}, 1, "::error title=perf counters::", "gate, counters"},
-		"slower":              {"1", []string{counters, timed}, 1, "::error title=perf FAIL::slower", "gate, time"},
-		"unclear":             {"2", []string{counters, timed}, 0, "::warning title=perf INCONCLUSIVE::", "gate, time"},
-		"busy":                {"3", []string{counters, timed}, 0, "::warning title=perf UNMEASURABLE::", "gate, time"},
-		"could not run":       {"64", nil, 1, "could not run (exit code 64)", "could not run to its end"},
-		"time could not":      {"64", []string{counters}, 1, "could not run (exit code 64)", "could not run to its end"},
-		"not built":           {"", []string{counters, timed}, 1, "could not run", "could not run to its end"}, // files of an earlier job
+		"passes":         {"0", []string{counters, timed}, 0, "", "gate, time"},
+		"a counter rose": {"1", []string{counters}, 1, "::error title=perf counters::", "gate, counters"},
+		"counters unfit": {"3", []string{counters}, 1, "::error title=perf counters::", "gate, counters"},
+		"slower":         {"1", []string{counters, timed}, 1, "::error title=perf FAIL::slower", "gate, time"},
+		"unclear":        {"2", []string{counters, timed}, 0, "::warning title=perf INCONCLUSIVE::", "gate, time"},
+		"busy":           {"3", []string{counters, timed}, 0, "::warning title=perf UNMEASURABLE::", "gate, time"},
+		"could not run":  {"64", nil, 1, "could not run (exit code 64)", "could not run to its end"},
+		"time could not": {"64", []string{counters}, 1, "could not run (exit code 64)",
+			"could not run to its end"},
+		// files of an earlier job
+		"not built":           {"", []string{counters, timed}, 1, "could not run", "could not run to its end"},
 		"no file of counters": {"1", nil, 1, "::error title=perf counters::", ""},
 	} {
 		dir := t.TempDir()
 		for _, d := range c.left {
 			text := map[string]string{counters: "gate, counters", timed: "gate, time"}[d]
-			err := errors.Join(os.MkdirAll(filepath.Join(dir, d), 0o755), os.WriteFile(filepath.Join(dir, d, "verdict.json"), []byte("{}"), 0o644),
+			err := errors.Join(os.MkdirAll(filepath.Join(dir, d), 0o755),
+				os.WriteFile(filepath.Join(dir, d, "verdict.json"), []byte("{}"), 0o644),
 				os.WriteFile(filepath.Join(dir, d, "summary.md"), []byte(text), 0o644))
 			if err != nil {
 				t.Fatal(err)
@@ -58,14 +61,16 @@ func TestPerfWorkflow(t *testing.T) {
 		}
 		run := func(step string) (said string, exit int) {
 			cmd := exec.Command("bash", "-e", "-c", steps[step]) // as GitHub runs it
-			cmd.Dir, cmd.Env = dir, []string{"PATH=" + os.Getenv("PATH"), "CODE=" + c.code, "GITHUB_STEP_SUMMARY=" + filepath.Join(dir, "summary")}
+			cmd.Dir, cmd.Env = dir, []string{"PATH=" + os.Getenv("PATH"), "CODE=" + c.code,
+				"GITHUB_STEP_SUMMARY=" + filepath.Join(dir, "summary")}
 			out, err := cmd.CombinedOutput()
 			if cmd.ProcessState == nil {
 				t.Fatal(err)
 			}
 			return string(out), cmd.ProcessState.ExitCode()
 		}
-		if said, exit := run("verdict"); exit != c.exit || !strings.Contains(said, c.says) || (c.says == "") != (said == "") {
+		if said, exit := run("verdict"); exit != c.exit || !strings.Contains(said, c.says) ||
+			(c.says == "") != (said == "") {
 			t.Errorf("%s: exit code %d, %q", name, exit, said)
 		}
 		said, exit := run("summary")
