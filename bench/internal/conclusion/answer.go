@@ -9,32 +9,32 @@ import (
 	"dyno/bench/stats"
 )
 
-// Answer is what a result says to a reader who reads no further.
+// Answer is the summary at the top of a report.
 type Answer struct {
-	Title   string // what was measured
-	Text    string // the answer in a sentence; "" where the figures are the answer
-	Detail  string // the rest of it
-	Result  string // of the text, in the words of package record
+	Title   string // names the measurement
+	Text    string // the answer in one sentence; empty if Figures alone are the answer
+	Detail  string // further explanation, shown below the figures
+	Result  string // the status of Text: record.OK, Failed, Unclear or Invalid
 	Figures []Headline
-	// Judgements are what the result is good for: records that are safe are one thing, figures that can be
-	// compared another.
+	// Judgements assess separate aspects of the result, such as whether the records were safe and whether the speed is
+	// comparable with other runs.
 	Judgements []Judgement
 }
 
-// Headline is a figure that decides.
+// Headline is a key figure of an Answer.
 type Headline struct {
 	Value, Unit string
-	About       string // what it is the figure of
-	Range       string // how sure it is
-	Change      string // against the last run; "" where there is none
-	Result      string // where something was wanted of it
+	About       string // describes the measured quantity
+	Range       string // the range or confidence interval of Value
+	Change      string // the change since the last run; empty if there is no earlier run
+	Result      string // a record status such as record.OK; empty if the figure is not judged
 }
 
-// Judgement is one thing that a result is good for, or not.
+// Judgement is the assessment of one aspect of a result, with its reason.
 type Judgement struct{ Result, Title, Why string }
 
-// AnswerOf is the answer of a run. v is its verdict where it compares two commits, last an
-// earlier run of the same settings on the same machine; either may be nil.
+// AnswerOf summarizes a run. v is the run's verdict if the run compares two commits. last is an earlier run with the
+// same settings on the same machine. Both v and last may be nil.
 func AnswerOf(run *record.Run, v *Verdict, last *record.Run) Answer {
 	switch {
 	case run.Kind == record.KindSuite:
@@ -45,14 +45,14 @@ func AnswerOf(run *record.Run, v *Verdict, last *record.Run) Answer {
 	return experimentAnswer(run)
 }
 
-// Brief is an answer in one row of a list: records/s and p99 of a benchmark, by how much head is
-// worse in a comparison; "" where a result has none.
+// Brief summarizes a result as one row of a list. Rate and P99 are set for a benchmark suite. Worse is set for a
+// comparison, and is the percentage by which head is worse than base.
 type Brief struct {
-	Result, Verdict        string // the second in words
+	Result, Verdict        string // Result is a record status; Verdict is the text shown for it
 	Rate, P99, Worse, Text string
 }
 
-// BriefOf is the row of a run, whose verdict is v where it compares two commits.
+// BriefOf returns the list row of a run. v is the run's verdict if the run compares two commits, and nil otherwise.
 func BriefOf(run *record.Run, v *Verdict) Brief {
 	a := AnswerOf(run, v, nil)
 	b := Brief{Text: a.Text, Result: run.Verdict.Result, Verdict: run.Verdict.Result}
@@ -73,7 +73,7 @@ func BriefOf(run *record.Run, v *Verdict) Brief {
 	return b
 }
 
-// suiteAnswer has the throughput at full load and the p99 response at half load.
+// suiteAnswer summarizes a suite by its throughput at full load and its p99 response time at half load.
 func suiteAnswer(run, last *record.Run) Answer {
 	a := Answer{Title: "Benchmark of dyno: " + settingsOf(run), Result: run.Verdict.Result}
 	half := ""
@@ -81,8 +81,9 @@ func suiteAnswer(run, last *record.Run) Answer {
 		half = ", " + Grouped(stats.Median(a.Values("throughput"))) + " records/s"
 	}
 	for _, f := range []struct{ arm, measure, unit, about string }{
-		{ArmSaturate, "throughput", "records/s", "at full load: as fast as the brokers take them"},
-		{ArmHalf, "response_p99", "ms p99", "at half load" + half + ": 99 of 100 records are acknowledged within this time"},
+		{ArmSaturate, "throughput", "records/s", "at full load: the maximum rate that the brokers accept"},
+		{ArmHalf, "response_p99", "ms p99",
+			"at half load" + half + ": 99 of 100 records are acknowledged within this time"},
 	} {
 		a.Figures = append(a.Figures, headline(run, last, f.arm, f.measure, f.unit, f.about))
 	}
@@ -94,7 +95,8 @@ func suiteAnswer(run, last *record.Run) Answer {
 	}
 	if speed.Result == record.OK && last == nil {
 		speed.Title = "No earlier run to compare with"
-		speed.Why = "later runs of the same settings on this machine can be compared with this one: " + strings.TrimSuffix(speed.Why, comparable)
+		speed.Why = "later runs with the same settings on this machine can be compared with this one: " +
+			strings.TrimSuffix(speed.Why, comparable)
 	}
 	a.Judgements = []Judgement{safetyOf(run), speed}
 	if AimsAtSteadyState(run) {
@@ -103,7 +105,7 @@ func suiteAnswer(run, last *record.Run) Answer {
 	return a
 }
 
-// settingsOf says what a suite was asked for.
+// settingsOf describes the main settings of a suite.
 func settingsOf(run *record.Run) string {
 	size := fmt.Sprint(run.Config["record_bytes"], " bytes")
 	if n := number(run.Config["record_bytes"]); n > 0 {
@@ -113,7 +115,8 @@ func settingsOf(run *record.Run) string {
 		count(run.Config["partitions"], "partition"), run.Config["acks"])
 }
 
-// number reads a value of a configuration, which is a float64 where it comes from a file.
+// number converts a configuration value to a float64. Values decoded from JSON are float64 already. It returns 0 for a
+// value that is not a number.
 func number(v any) float64 {
 	switch v := v.(type) {
 	case int:
@@ -137,7 +140,7 @@ func headline(run, last *record.Run, arm, measure, unit, about string) Headline 
 	h := Headline{Value: "-", Unit: unit, About: about}
 	a := run.Arm(arm)
 	if a == nil || len(a.Values(measure)) == 0 {
-		h.Range, h.Result = "not measured: no repetition counts", record.Invalid
+		h.Range, h.Result = "not measured: no valid repetition", record.Invalid
 		return h
 	}
 	vs := a.Values(measure)
@@ -145,19 +148,20 @@ func headline(run, last *record.Run, arm, measure, unit, about string) Headline 
 	scale := ScaleOf(u)
 	h.Value = Grouped(scale * stats.Median(vs))
 	if len(vs) > 1 {
-		h.Range = fmt.Sprintf("median of %d repetitions, %s to %s", len(vs), Grouped(scale*slices.Min(vs)), Grouped(scale*slices.Max(vs)))
+		h.Range = fmt.Sprintf("median of %d repetitions, %s to %s", len(vs), Grouped(scale*slices.Min(vs)),
+			Grouped(scale*slices.Max(vs)))
 	}
 	if last != nil {
 		for _, c := range changesOf(run, last) {
 			if c.arm == arm && c.measure == measure {
-				h.Change = c.against("the last run")
+				h.Change = c.describe("the last run")
 			}
 		}
 	}
 	return h
 }
 
-// Grouped writes a value with three digits or all that stand before the point, in groups of three.
+// Grouped formats v with thousands separators and no decimals. Values below 100 get three significant digits.
 func Grouped(v float64) string {
 	text := fmt.Sprintf("%.0f", v)
 	if v < 100 {
@@ -169,7 +173,7 @@ func Grouped(v float64) string {
 	return text
 }
 
-// safetyOf says whether the records were still there when they were read back.
+// safetyOf judges whether all acknowledged records were read back intact.
 func safetyOf(run *record.Run) Judgement {
 	acked, unchecked, missed := 0.0, 0.0, 0
 	wrong := map[string]float64{}
@@ -206,9 +210,10 @@ func safetyOf(run *record.Run) Judgement {
 	case len(found) > 0 && run.Kind == record.KindSuite:
 		return Judgement{record.Failed, "Records not safe",
 			fmt.Sprintf("%s of %s acknowledged records", strings.Join(found, ", "), Grouped(acked))}
-	case len(found) > 0: // of configurations that promise no more, or their repetitions had failed
+	case len(found) > 0: // Only configurations that tolerate loss get here; other repetitions would have failed.
 		return Judgement{record.Unclear, "Records not safe in every configuration",
-			fmt.Sprintf("%s of %s acknowledged records, with %s", strings.Join(found, ", "), Grouped(acked), strings.Join(where, ", "))}
+			fmt.Sprintf("%s of %s acknowledged records, with %s", strings.Join(found, ", "), Grouped(acked),
+				strings.Join(where, ", "))}
 	case unchecked > 0:
 		return Judgement{record.Unclear, "Records not all checked", UncheckedText(unchecked, acked)}
 	}
@@ -226,25 +231,25 @@ func UncheckedText(unchecked, acked float64) string {
 		"the other records were read once, in order and unchanged", Grouped(unchecked), Grouped(acked))
 }
 
-// faults are the counts of records that did not come back as they should.
+// faults names the counters of records that failed verification.
 var faults = []string{"lost", "duplicated", "reordered", "corrupted"}
 
-// disturbed is the share of the CPU time from which on the figures of a repetition say more of what
-// others took than of what was measured: also what the lab calls a busy machine.
+// disturbed is the share of CPU time above which other work distorts a repetition too much for its figures to be
+// compared. The lab uses the same threshold to call a machine busy.
 const disturbed = 0.15
 
-// Shares of the machine's CPU time in the timed window of a repetition.
+// These values are shares of the machine's CPU time during the timed window of a repetition.
 const (
 	ValueOther  = "other_cpu"
 	ValueStolen = "stolen_cpu"
 )
 
-// speedOf says whether the figures can be held against those of another day.
+// speedOf judges whether the run's speed can be compared with the speed of other runs.
 func speedOf(run *record.Run) Judgement {
 	j := Judgement{Result: record.Unclear, Title: "Speed not comparable"}
-	const again = ". Run it again while nothing else runs"
+	const again = ". Repeat the run on an idle machine"
 	if lost := Uncounted(run); run.Verdict.Result == record.Invalid && len(lost) > 0 {
-		j.Why = "too few repetitions count. " + lost[0]
+		j.Why = "too few repetitions are valid. " + lost[0]
 		return j
 	}
 	hit, windows, most := disturbances(run)
@@ -257,9 +262,9 @@ func speedOf(run *record.Run) Judgement {
 		j.Why = fmt.Sprintf("the hypervisor took %.0f %% of the CPU", 100*stolen) + again
 		return j
 	}
-	taken := "nothing else took CPU time"
+	taken := "no other work took CPU time"
 	if hit > 0 {
-		taken = fmt.Sprintf("other work took CPU time in %d of %d repetitions only", hit, windows)
+		taken = fmt.Sprintf("other work took CPU time in only %d of %d repetitions", hit, windows)
 	} else if most = max(most, run.Environment.StealShare()); most >= 0.01 {
 		taken = fmt.Sprintf("other work took at most %.0f %% of the CPU", 100*most)
 	}
@@ -267,15 +272,15 @@ func speedOf(run *record.Run) Judgement {
 		taken + comparable}
 }
 
-const comparable = ", so compare it with other runs of the same settings on this machine. " +
+const comparable = ", so compare it with other runs with the same settings on this machine. " +
 	"A difference within the range of the repetitions is noise"
 
-// hitShare is of how many repetitions one may be disturbed, since a median bears it.
+// One in hitShare repetitions may be disturbed, because the median tolerates a few outliers.
 const hitShare = 40
 
-// disturbances counts the repetitions in whose timed window other work took too much of the CPU,
-// and says how much it took at most. Results without shares of their windows have a note for each
-// repetition that met a busy machine.
+// disturbances counts the repetitions during which other work took too much CPU time, and returns the largest share
+// taken. Results that did not record these shares have a note for each repetition that started on a busy machine; the
+// notes are counted instead.
 func disturbances(run *record.Run) (hit, windows int, most float64) {
 	told := false
 	for _, arm := range run.Arms {
@@ -299,7 +304,7 @@ func disturbances(run *record.Run) (hit, windows int, most float64) {
 	return hit, windows, most
 }
 
-// Uncounted names the repetitions that do not count, and why.
+// Uncounted lists the invalid and failed repetitions, each with its reason.
 func Uncounted(run *record.Run) (list []string) {
 	for _, arm := range run.Arms {
 		for _, rep := range arm.Repetitions {

@@ -13,10 +13,10 @@ import (
 	"dyno/bench/stats"
 )
 
-// headlinesMax is how many figures stand above a report.
+// headlinesMax is the maximum number of key figures at the top of a report.
 const headlinesMax = 4
 
-// comparisonAnswer says whether head is worse than base, and by how much.
+// comparisonAnswer summarizes whether head is worse than base, and by how much.
 func comparisonAnswer(run *record.Run, v *Verdict) Answer {
 	a := Answer{Title: fmt.Sprintf("Is commit %.10s worse than %.10s?", v.Head, v.Base), Result: run.Verdict.Result}
 	if mutant := run.Config["mutant"]; mutant != nil && mutant != "" {
@@ -35,15 +35,17 @@ func comparisonAnswer(run *record.Run, v *Verdict) Answer {
 		a.Figures = a.Figures[:min(len(a.Figures), headlinesMax)]
 	}
 	a.Text = comparisonText(v)
-	a.Judgements = []Judgement{{record.OK, "Commits comparable", "base and head ran on the same machine by turns, " +
-		"so what else it did met both. From day to day compare these percentages, not records/s"}}
+	a.Judgements = []Judgement{{record.OK, "Commits comparable",
+		"base and head alternated on the same machine, so background load affected both alike. Across days, compare " +
+			"these percentages rather than records/s"}}
 	if v.Verdict == gate.Unmeasurable {
-		a.Text, a.Judgements[0] = "No answer: too few runs count", Judgement{record.Unclear, "Commits not comparable", v.Text}
+		a.Text = "No answer: too few valid runs"
+		a.Judgements[0] = Judgement{record.Unclear, "Commits not comparable", v.Text}
 	}
 	return a
 }
 
-// comparisonText is the verdict with the metric that decides it.
+// comparisonText states the verdict and the metric that decided it.
 func comparisonText(v *Verdict) string {
 	f, ok := Deciding(v)
 	if !ok || v.Identical || v.Behind {
@@ -54,14 +56,14 @@ func comparisonText(v *Verdict) string {
 	case gate.Fail:
 		return "Yes: " + what
 	case gate.Pass:
-		return "No: no metric is worse by its limit; the largest change is that " + what
+		return "No: every metric is within its limit; at worst, " + what
 	}
-	return fmt.Sprintf("Not decided after %d blocks: %s, but it may be anything from %s to %s", v.Blocks, what,
+	return fmt.Sprintf("Undecided after %d blocks: %s, but the interval ranges from %s to %s", v.Blocks, what,
 		WorseWord(f.Low), WorseWord(f.High))
 }
 
-// Deciding is the metric that a verdict stands on: the worst of those that failed, else of those
-// that are open, else of all. ok is false where the comparison came to none.
+// Deciding returns the finding that determines the verdict. It prefers confirmed regressions to undecided metrics, and
+// undecided metrics to the rest; within a class it picks the worst change. ok is false if there are no findings.
 func Deciding(v *Verdict) (_ gate.Finding, ok bool) {
 	if v.Decision == nil || v.Decision.Look == 0 || len(v.Decision.Findings) == 0 {
 		return gate.Finding{}, false
@@ -80,7 +82,7 @@ func Deciding(v *Verdict) (_ gate.Finding, ok bool) {
 	}), true
 }
 
-// WorseWord writes by how much something is worse.
+// WorseWord formats a relative change as "x % worse", or as "x % better" if the change is negative.
 func WorseWord(change float64) string {
 	if change < 0 {
 		return fmt.Sprintf("%.1f %% better", -100*change)
@@ -90,7 +92,7 @@ func WorseWord(change float64) string {
 
 func findingHeadline(f gate.Finding, by gate.Metric) Headline {
 	value, word, _ := strings.Cut(WorseWord(f.Change), " % ")
-	limit := by.Bound // of a PASS
+	limit := by.Bound // the limit for a PASS
 	if f.Confirmed {
 		limit = by.Effect
 	}
@@ -106,7 +108,8 @@ func findingHeadline(f gate.Finding, by gate.Metric) Headline {
 	return h
 }
 
-// experimentAnswer has the target that decides, or else the best configuration.
+// experimentAnswer summarizes an experiment by its most urgent targets, or by its best configuration if it has no
+// targets.
 func experimentAnswer(run *record.Run) Answer {
 	_, name, _ := strings.Cut(run.ID, "-")
 	a := Answer{Title: "Experiment: " + strings.ReplaceAll(name, "-", " "), Result: run.Verdict.Result}
@@ -118,7 +121,7 @@ func experimentAnswer(run *record.Run) Answer {
 		a.Figures = append(a.Figures, targetHeadline(run, &targets[i]))
 	}
 	said := run.Verdict.Text
-	if at := counts.FindStringIndex(said); at != nil { // what follows are repetitions that do not count
+	if at := targetTally.FindStringIndex(said); at != nil { // Only the list of invalid repetitions follows.
 		said = strings.TrimSuffix(said[:at[0]], "; ")
 	}
 	if len(targets) > 0 {
@@ -128,7 +131,7 @@ func experimentAnswer(run *record.Run) Answer {
 				met++
 			}
 		}
-		a.Text = fmt.Sprintf("%d of %d targets met. %s: %s, wanted %s", met, len(targets), a.Figures[0].About,
+		a.Text = fmt.Sprintf("%d of %d targets met. %s: %s, target %s", met, len(targets), a.Figures[0].About,
 			a.Figures[0].Value, TextOf(run, &targets[0]).Want)
 	} else if best, measure := bestHeadline(run); measure != "" {
 		a.Figures = []Headline{best}
@@ -146,13 +149,13 @@ func experimentAnswer(run *record.Run) Answer {
 	return a
 }
 
-// counts is how a verdict says how many targets were met.
-var counts = regexp.MustCompile(`\d+ of \d+ targets met|no target`)
+// targetTally matches the part of a verdict's text that counts the targets met.
+var targetTally = regexp.MustCompile(`\d+ of \d+ targets met|no target`)
 
-// sentenceMax is how long an answer may be that a reader takes in at once.
+// sentenceMax is the maximum length of a verdict text that is used as the one-sentence answer.
 const sentenceMax = 160
 
-// urgency is the order in which targets decide.
+// urgency orders target results from most to least urgent.
 var urgency = []string{record.Failed, record.Unclear, record.Invalid, record.OK}
 
 func targetHeadline(run *record.Run, t *record.Target) Headline {
@@ -160,12 +163,12 @@ func targetHeadline(run *record.Run, t *record.Target) Headline {
 	if t.Repetitions == 0 && t.Result != record.Failed {
 		text.Found, text.Span = "-", "not measured"
 	}
-	span, _, _ := strings.Cut(text.Span, " (") // how sure it is stands in the table of targets
-	return Headline{Value: text.Found, About: t.Name, Range: span + "; wanted " + text.Want, Result: t.Result}
+	span, _, _ := strings.Cut(text.Span, " (") // The table of targets shows the confidence level.
+	return Headline{Value: text.Found, About: t.Name, Range: span + "; target " + text.Want, Result: t.Result}
 }
 
-// bestHeadline is the configuration with the best median of the first quantity that has a better
-// side, which measure names; "" where there is none.
+// bestHeadline returns the configuration with the best median of the first quantity that has a preferred direction.
+// measure is the display name of that quantity, or "" if there is no such quantity.
 func bestHeadline(run *record.Run) (_ Headline, measure string) {
 	for _, u := range run.Units {
 		best, at := math.Inf(-1), -1
@@ -184,7 +187,8 @@ func bestHeadline(run *record.Run) (_ Headline, measure string) {
 		}
 		if at >= 0 {
 			_, unit, _ := strings.Cut(TitleOf(u), ", ")
-			return Headline{Value: Grouped(math.Abs(best) * ScaleOf(u)), Unit: unit, About: run.Arms[at].Name}, NameOf(u.Name)
+			return Headline{Value: Grouped(math.Abs(best) * ScaleOf(u)), Unit: unit, About: run.Arms[at].Name},
+				NameOf(u.Name)
 		}
 	}
 	return Headline{}, ""

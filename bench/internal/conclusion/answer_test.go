@@ -8,8 +8,8 @@ import (
 	"dyno/bench/record"
 )
 
-// suiteOf is a suite of two repetitions of each load, on a machine where other work took the
-// shares other in their windows.
+// suiteOf returns a suite with two repetitions of each load. other lists the CPU share that other work took in each
+// repetition.
 func suiteOf(other ...float64) *record.Run {
 	run := &record.Run{ID: "20260102.01-produce", Kind: record.KindSuite, Verdict: record.Verdict{Result: record.OK},
 		Config: map[string]any{"nodes": 1.0, "record_bytes": 1024, "partitions": 8.0, "acks": "all"},
@@ -28,8 +28,7 @@ func suiteOf(other ...float64) *record.Run {
 	return run
 }
 
-// Whether records are safe and whether the speed can be compared are two answers: one of them never
-// hides the other.
+// Record safety and comparability of speed are judged separately, so that neither hides the other.
 func TestTwoVerdicts(t *testing.T) {
 	for name, c := range map[string]struct {
 		run         *record.Run
@@ -37,12 +36,15 @@ func TestTwoVerdicts(t *testing.T) {
 		safe, speed string // results
 		word        string
 	}{
-		"quiet":             {suiteOf(0, 0.01, 0.02, 0.15), nil, record.OK, record.OK, "other work took at most 15 %"},
-		"one busy window":   {suiteOf(0, 0, 0, 0.9), nil, record.OK, record.Unclear, "up to 90 % of the CPU in 1 of 4"},
-		"no shares":         {suiteOf(), nil, record.OK, record.OK, "nothing else took CPU time"},
-		"busy, by its note": {suiteOf(), func(r *record.Run) { r.Notes = []string{"other work used 86 % of the CPU before half 2"} }, record.OK, record.Unclear, "86 %"},
+		"quiet":           {suiteOf(0, 0.01, 0.02, 0.15), nil, record.OK, record.OK, "other work took at most 15 %"},
+		"one busy window": {suiteOf(0, 0, 0, 0.9), nil, record.OK, record.Unclear, "up to 90 % of the CPU in 1 of 4"},
+		"no shares":       {suiteOf(), nil, record.OK, record.OK, "no other work took CPU time"},
+		"busy, by its note": {suiteOf(), func(r *record.Run) {
+			r.Notes = []string{"other work used 86 % of the CPU before half 2"}
+		}, record.OK, record.Unclear, "86 %"},
 		"busy at the start": {suiteOf(), func(r *record.Run) {
-			r.Notes = []string{"other work uses 93 % of the CPU before the run: the figures are lower than the machine allows"}
+			r.Notes = []string{"other work uses 93 % of the CPU before the run: the figures are lower than the " +
+				"machine allows"}
 		},
 			record.OK, record.Unclear, "93 %"},
 		"stolen": {suiteOf(), func(r *record.Run) {
@@ -52,7 +54,9 @@ func TestTwoVerdicts(t *testing.T) {
 			rep := &r.Arms[0].Repetitions[0]
 			rep.Status, rep.Problem = record.Failed, "3 records were lost"
 		}, record.Failed, record.OK, "full load, repetition 1: 3 records were lost"},
-		"lost, and nobody said so": {suiteOf(0, 0, 0, 0), func(r *record.Run) { r.Arms[1].Repetitions[1].Values["lost"] = 2 }, record.Failed, record.OK, "2 lost of 4,000"},
+		"lost, with status OK": {suiteOf(0, 0, 0, 0), func(r *record.Run) {
+			r.Arms[1].Repetitions[1].Values["lost"] = 2
+		}, record.Failed, record.OK, "2 lost of 4,000"},
 		"not read back": {suiteOf(0, 0, 0, 0), func(r *record.Run) {
 			for _, arm := range r.Arms {
 				for _, rep := range arm.Repetitions {
@@ -71,7 +75,7 @@ func TestTwoVerdicts(t *testing.T) {
 	}
 }
 
-// The figures of a suite stand beside those of the last run, and say what is noise.
+// The key figures of a suite are compared with the last run, and the comparison states whether a change is noise.
 func TestHeadlines(t *testing.T) {
 	run, last := suiteOf(0, 0, 0, 0), suiteOf(0, 0, 0, 0)
 	for _, rep := range last.Arms[0].Repetitions {
@@ -82,11 +86,14 @@ func TestHeadlines(t *testing.T) {
 		t.Error(a.Title)
 	}
 	for i, want := range []Headline{
-		{Value: "135,000", Unit: "records/s", Range: "median of 2 repetitions, 130,000 to 140,000", Change: "-50.0 % against the last run: worse, beyond the noise"},
-		{Value: "9", Unit: "ms p99", Range: "median of 2 repetitions, 9 to 9", Change: "+0.0 % against the last run: within the noise"},
+		{Value: "135,000", Unit: "records/s", Range: "median of 2 repetitions, 130,000 to 140,000",
+			Change: "-50.0 % vs. the last run: worse, beyond the noise"},
+		{Value: "9", Unit: "ms p99", Range: "median of 2 repetitions, 9 to 9",
+			Change: "+0.0 % vs. the last run: within the noise"},
 	} {
 		got := a.Figures[i]
-		if got.About = ""; got != want {
+		got.About = ""
+		if got != want {
 			t.Errorf("%+v, want %+v", got, want)
 		}
 	}
@@ -100,10 +107,11 @@ func TestHeadlines(t *testing.T) {
 	}
 }
 
-// A comparison is answered by the metric that decides it: the worst that failed, else one that is
-// open, else the largest change.
+// The answer to a comparison names the deciding metric: the worst regression, then an undecided metric, then the
+// largest change.
 func TestComparisonAnswer(t *testing.T) {
-	small, open := gate.Finding{Metric: "produce_cpu", Change: 0.01, Bounded: true}, gate.Finding{Metric: "fetch_cpu", Change: -0.02, Low: -0.1, High: 0.1}
+	small, open := gate.Finding{Metric: "produce_cpu", Change: 0.01, Bounded: true},
+		gate.Finding{Metric: "fetch_cpu", Change: -0.02, Low: -0.1, High: 0.1}
 	better := gate.Finding{Metric: "decode_cpu", Change: -0.03, Bounded: true}
 	worse := gate.Finding{Metric: "append_cpu", Change: 0.005, Confirmed: true}
 	for _, c := range []struct {
@@ -112,10 +120,12 @@ func TestComparisonAnswer(t *testing.T) {
 		want     string
 		worse    string
 	}{
-		{gate.Pass, []gate.Finding{better, small}, "No: no metric is worse by its limit; the largest change is that CPU to produce is 1.0 % worse", "+1.0 %"},
-		{gate.Inconclusive, []gate.Finding{small, open}, "CPU to consume is 2.0 % better, but it may be anything from 10.0 % better to 10.0 % worse", "-2.0 %"},
+		{gate.Pass, []gate.Finding{better, small},
+			"No: every metric is within its limit; at worst, CPU to produce is 1.0 % worse", "+1.0 %"},
+		{gate.Inconclusive, []gate.Finding{small, open},
+			"CPU to consume is 2.0 % better, but the interval ranges from 10.0 % better to 10.0 % worse", "-2.0 %"},
 		{gate.Fail, []gate.Finding{small, open, worse}, "Yes: CPU to append is 0.5 % worse", "+0.5 %"},
-		{gate.Unmeasurable, nil, "No answer: too few runs count", ""},
+		{gate.Unmeasurable, nil, "No answer: too few valid runs", ""},
 	} {
 		v := &Verdict{Verdict: c.verdict, Text: "too busy", Decision: &gate.Decision{Look: 9, Findings: c.findings}}
 		v.Decision.Rule.Metrics = make([]gate.Metric, len(c.findings))
@@ -126,19 +136,23 @@ func TestComparisonAnswer(t *testing.T) {
 	}
 }
 
-// An experiment is answered by its most urgent target, or else by its best configuration.
+// The answer to an experiment names its most urgent target, or its best configuration if it has no targets.
 func TestExperimentAnswer(t *testing.T) {
-	run := &record.Run{ID: "20260102.01-fsync-part", Units: []record.Unit{{Name: "wait_p99", Unit: "ns", Better: "lower"}},
-		Arms: []record.Arm{armOf("slow", "wait_p99", 9e6), armOf("fast", "wait_p99", 4e6)}}
+	run := &record.Run{ID: "20260102.01-fsync-part",
+		Units: []record.Unit{{Name: "wait_p99", Unit: "ns", Better: "lower"}},
+		Arms:  []record.Arm{armOf("slow", "wait_p99", 9e6), armOf("fast", "wait_p99", 4e6)}}
 	run.Verdict.Text = "no target"
-	if a := AnswerOf(run, nil, nil); a.Text != "fast has the best wait p99 of 2 configurations" || a.Figures[0].Value != "4" || a.Figures[0].Unit != "ms" {
+	if a := AnswerOf(run, nil, nil); a.Text != "fast has the best wait p99 of 2 configurations" ||
+		a.Figures[0].Value != "4" || a.Figures[0].Unit != "ms" {
 		t.Errorf("%+v", a)
 	}
-	run.Verdict = record.Verdict{Result: record.Failed, Text: "1 of 2 targets met, 1 missed, 0 unclear", Targets: []record.Target{
-		{Name: "one", Against: "slow", AtLeast: 1, Ratio: 2, Repetitions: 6, Result: record.OK},
-		{Name: "two", Against: "slow", AtLeast: 3, Ratio: 2, Repetitions: 6, Result: record.Failed},
-	}}
-	if a := AnswerOf(run, nil, nil); a.Text != "1 of 2 targets met. two: 2.00x, wanted ≥ 3.00x" || a.Detail != "" || a.Figures[0].About != "two" {
+	run.Verdict = record.Verdict{Result: record.Failed, Text: "1 of 2 targets met, 1 missed, 0 unclear",
+		Targets: []record.Target{
+			{Name: "one", Against: "slow", AtLeast: 1, Ratio: 2, Repetitions: 6, Result: record.OK},
+			{Name: "two", Against: "slow", AtLeast: 3, Ratio: 2, Repetitions: 6, Result: record.Failed},
+		}}
+	if a := AnswerOf(run, nil, nil); a.Text != "1 of 2 targets met. two: 2.00x, target ≥ 3.00x" || a.Detail != "" ||
+		a.Figures[0].About != "two" {
 		t.Errorf("%+v", a)
 	}
 }

@@ -12,24 +12,23 @@ import (
 	"dyno/bench/stats"
 )
 
-// change is how far a quantity of one run is from that of an earlier one.
+// change is the difference in one quantity between a run and an earlier run.
 type change struct {
 	arm, measure string
 	now, then    string  // medians
-	ratio        float64 // 0 where the two cannot be compared
+	ratio        float64 // now/then; 0 if the medians cannot be compared
 	word         string
 }
 
-// against is a change in words, with the name of what came before.
-func (c change) against(then string) string {
+// describe formats the change. then is the name of the earlier run.
+func (c change) describe(then string) string {
 	if c.ratio == 0 {
 		return fmt.Sprintf("%s in %s, %s", c.then, then, c.word)
 	}
-	return fmt.Sprintf("%+.1f %% against %s: %s", 100*(c.ratio-1), then, c.word)
+	return fmt.Sprintf("%+.1f %% vs. %s: %s", 100*(c.ratio-1), then, c.word)
 }
 
-// changesOf compares the medians of the headline quantities, where both runs have the same
-// configuration.
+// changesOf compares the medians of the key quantities for each arm that has the same parameters in both runs.
 func changesOf(now, then *record.Run) (list []change) {
 	comparable := len(incomparable(now, then)) == 0
 	for i := range now.Arms {
@@ -48,7 +47,7 @@ func changesOf(now, then *record.Run) (list []change) {
 			c := change{arm: arm.Name, measure: name,
 				now: Grouped(ScaleOf(unit) * stats.Median(a)), then: Grouped(ScaleOf(unit) * stats.Median(b))}
 			if name == "response_p99" && !sameRate(arm, old) {
-				c.word = "at another rate: " + Grouped(stats.Median(old.Values("offered"))) + " records/s"
+				c.word = "at a different rate: " + Grouped(stats.Median(old.Values("offered"))) + " records/s"
 			} else {
 				c.ratio, c.word = stats.Median(a)/stats.Median(b), changeWord(a, b, unit)
 			}
@@ -61,17 +60,17 @@ func changesOf(now, then *record.Run) (list []change) {
 	return list
 }
 
-// WriteChange prints this run against an earlier one of the same machine.
+// WriteChange prints a comparison of a run with an earlier run on the same machine.
 func WriteChange(w io.Writer, now, then *record.Run) error {
 	if !Comparable(now, then) {
-		why := "had other settings"
+		why := "had different settings"
 		if AimsAtSteadyState(now) && !AimsAtSteadyState(then) {
 			why = "measured a burst on empty brokers, not the steady state"
 		}
-		_, err := fmt.Fprintf(w, "\nThe last good result of this machine, %s, %s: not compared.\n", then.ID, why)
+		_, err := fmt.Fprintf(w, "\nNot compared with the last good result on this machine: %s %s.\n", then.ID, why)
 		return err
 	}
-	fmt.Fprintf(w, "\nAgainst the last run, %s (commit %.10s):\n", then.ID, then.Commit.Hash)
+	fmt.Fprintf(w, "\nCompared with the last run, %s (commit %.10s):\n", then.ID, then.Commit.Hash)
 	rows := ChangeRows(now, then)
 	for i := range rows {
 		rows[i][0] = "  " + rows[i][0]
@@ -92,10 +91,10 @@ func unitOf(run *record.Run, measure string) record.Unit {
 	return record.Unit{Name: measure}
 }
 
-// ChangeRows are the headline quantities of two runs: their names, both medians, the change, and
-// what it is worth.
+// ChangeRows returns a table that compares the key quantities of two runs. After the header, each row has a name, both
+// medians, the relative change, and whether the change exceeds the noise.
 func ChangeRows(now, then *record.Run) [][]string {
-	rows := [][]string{{"", "then", "this run", "change", ""}}
+	rows := [][]string{{"", "last run", "this run", "change", ""}}
 	for _, c := range changesOf(now, then) {
 		percent := "-"
 		if c.ratio > 0 {
@@ -107,10 +106,10 @@ func ChangeRows(now, then *record.Run) [][]string {
 	return rows
 }
 
-// ChangeCautions are what a reader of a change must know.
+// ChangeCautions returns the caveats that apply to a comparison of two runs.
 func ChangeCautions(now, then *record.Run) []string {
-	list := []string{"One run against one run; two runs of the same commit differ too, " +
-		"and the second meets another machine state."}
+	list := []string{"This compares two single runs. Even two runs of the same commit differ, because the state of " +
+		"the machine changes between them."}
 	return slices.Concat(list, incomparable(now, then), now.Environment.Cautions(&then.Environment))
 }
 
@@ -130,24 +129,24 @@ func incomparable(runs ...*record.Run) (list []string) {
 	return list
 }
 
-// Comparable says whether two runs asked for the same thing; how often does not
-// matter. One of the two may come from a file, so numbers are compared as JSON.
+// Comparable reports whether two runs have the same configuration, ignoring the number of repetitions. It compares the
+// JSON encodings, because numbers decoded from a file have a different Go type.
 func Comparable(a, b *record.Run) bool {
 	strip := func(r *record.Run) string {
 		config := maps.Clone(r.Config)
 		delete(config, "repetitions")
 		raw, err := json.Marshal(config) // keys sorted
 		if err != nil {
-			panic("BUG: a configuration that is no JSON: " + err.Error())
+			panic("BUG: encode run configuration as JSON: " + err.Error())
 		}
 		return string(raw)
 	}
 	return strip(a) == strip(b)
 }
 
-// changeWord says which way the repetitions a went from b, if the quantity has a
-// better side, and if no repetition of one lies among those of the other: more
-// than that a single run against a single run does not show.
+// changeWord describes how the samples a differ from the samples b. It reports a change only if their ranges do not
+// overlap, because two single runs cannot show a smaller difference. It adds "better" or "worse" if the quantity has a
+// preferred direction.
 func changeWord(a, b []float64, unit record.Unit) string {
 	up, down := slices.Min(a) > slices.Max(b), slices.Max(a) < slices.Min(b)
 	switch {
@@ -161,12 +160,12 @@ func changeWord(a, b []float64, unit record.Unit) string {
 	return "worse, beyond the noise"
 }
 
-// rateSlack is how far two offered rates may lie apart and still ask for the
-// same: a response time grows steeply with the rate.
+// rateSlack is the relative difference up to which two offered rates count as equal. It is small because response time
+// grows steeply with the rate.
 const rateSlack = 0.02
 
-// sameRate says whether two arms were offered the same rate; saturating arms are
-// offered none.
+// sameRate reports whether two arms were offered the same rate. Two saturating arms, which have no offered rate, count
+// as equal.
 func sameRate(a, b *record.Arm) bool {
 	x, y := a.Values("offered"), b.Values("offered")
 	if len(x) == 0 || len(y) == 0 {

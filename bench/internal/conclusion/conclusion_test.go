@@ -13,10 +13,10 @@ import (
 	"dyno/bench/record"
 )
 
-// none is what a repetition measured that did not come so far.
+// none marks a repetition that ended before it measured a value.
 const none = -1
 
-// armOf has a good repetition for each value of a measure.
+// armOf returns an arm with one valid repetition for each value.
 func armOf(name, measure string, values ...float64) record.Arm {
 	arm := record.Arm{Name: name}
 	for i, v := range values {
@@ -40,7 +40,7 @@ func TestSettleRatios(t *testing.T) {
 		arm    string
 		least  float64
 		result string
-		found  [4]float64 // the ratio, its interval, and of how many repetitions
+		found  [4]float64 // the ratio, the ends of its interval, and the number of repetitions
 	}{
 		{"fast", 2, record.OK, [4]float64{2.045, 2.01, 2.08, 10}},
 		{"fast", 3, record.Failed, [4]float64{2.045, 2.01, 2.08, 10}},
@@ -68,25 +68,25 @@ func TestSettleBounds(t *testing.T) {
 		value  float64
 		of     int
 	}{
-		{"the whole interval keeps it", six, record.OK, 1e9, false, record.OK, 6.5e8, 6},
+		{"the whole interval is within the bound", six, record.OK, 1e9, false, record.OK, 6.5e8, 6},
 		{"at the bound itself", six, record.OK, 9e8, false, record.OK, 6.5e8, 6},
 		{"the interval spans it", six, record.OK, 7e8, false, record.Unclear, 6.5e8, 6},
 		{"the whole interval is above", six, record.OK, 3e8, false, record.Failed, 6.5e8, 6},
 		{"too few for an interval", six[:3], record.OK, 1e9, false, record.Unclear, 5e8, 3},
 		{"too few, and above", six[:3], record.OK, 1, false, record.Unclear, 5e8, 3},
-		{"the worst keeps it", six, record.OK, 9e8, true, record.OK, 9e8, 6},
+		{"the worst is within the bound", six, record.OK, 9e8, true, record.OK, 9e8, 6},
 		{"the worst alone is above", six, record.OK, 8.9e8, true, record.Failed, 9e8, 6},
-		{"three are enough to keep it", six[:3], record.OK, 6e8, true, record.OK, 6e8, 3},
+		{"three are enough to meet it", six[:3], record.OK, 6e8, true, record.OK, 6e8, 3},
 		{"two are not", six[:2], record.OK, 6e8, true, record.Unclear, 5e8, 2},
 		{"one is enough to miss it", six[:1], record.OK, 1e8, true, record.Failed, 4e8, 1},
-		{"none is bad enough to count", nil, "", 1e9, true, record.Invalid, 0, 0},
-		{"nothing may be, and nothing is", []float64{0, 0, 0}, record.OK, 0, true, record.OK, 0, 3},
-		{"a repetition that says nothing is not judged", six, record.Invalid, 8e8, true, record.OK, 8e8, 5},
-		{"a broken promise, and too much", six, record.Failed, 8e8, true, record.Failed, 9e8, 6},
-		{"a broken promise within the bound", six, record.Failed, 9e8, true, record.Failed, 9e8, 6},
-		{"a broken promise without a value", lost, record.Failed, 9e8, true, record.Failed, 8e8, 5},
-		{"nothing but a broken promise", []float64{none}, record.Failed, 8e8, true, record.Failed, 0, 0},
-		{"a median with a broken promise beside it", six, record.Failed, 8e8, false, record.Unclear, 6e8, 5},
+		{"no repetitions", nil, "", 1e9, true, record.Invalid, 0, 0},
+		{"a bound of zero is met by zeros", []float64{0, 0, 0}, record.OK, 0, true, record.OK, 0, 3},
+		{"an invalid repetition is ignored", six, record.Invalid, 8e8, true, record.OK, 8e8, 5},
+		{"a failed repetition above the bound", six, record.Failed, 8e8, true, record.Failed, 9e8, 6},
+		{"a failed repetition within the bound", six, record.Failed, 9e8, true, record.Failed, 9e8, 6},
+		{"a failed repetition without a value", lost, record.Failed, 9e8, true, record.Failed, 8e8, 5},
+		{"only a failed repetition", []float64{none}, record.Failed, 8e8, true, record.Failed, 0, 0},
+		{"a median ignores a failed repetition", six, record.Failed, 8e8, false, record.Unclear, 6e8, 5},
 	} {
 		run := &record.Run{Arms: []record.Arm{armOf("kill", "away", c.values...)}}
 		if reps := run.Arms[0].Repetitions; len(reps) > 0 {
@@ -98,11 +98,11 @@ func TestSettleBounds(t *testing.T) {
 		}
 	}
 	if got := Settle(new(record.Run), Goal{Arm: "none", Measure: "away", AtMost: 8e8}); got.Result != record.Invalid {
-		t.Errorf("an arm that is not there: %+v", got)
+		t.Errorf("missing arm: %+v", got)
 	}
 }
 
-// A run without goals answers nothing where most repetitions of an arm say nothing.
+// A run without goals is unclear unless most repetitions of every arm are valid.
 func TestConcludeWithoutGoals(t *testing.T) {
 	for _, c := range []struct {
 		status []string
@@ -130,8 +130,8 @@ func TestConcludeWithoutGoals(t *testing.T) {
 	}
 }
 
-// What is printed has a bound with its unit, in the words that it is judged by; no column that
-// nothing was measured for; and a single loss, which a median would hide.
+// The output shows each bound with its unit, omits columns without values, and shows a single loss that a median would
+// hide.
 func TestWriteExperiment(t *testing.T) {
 	arm := armOf("kill", "away", 4e8, 1.5e9, 6e8)
 	for i, lost := range []float64{0, 1, 0} {
@@ -151,8 +151,8 @@ func TestWriteExperiment(t *testing.T) {
 	}
 	for _, lines := range []string{
 		"  configuration  n  gone  away s\n           kill  3     1     0.6\n",
-		"OK       away at worst: 1.50 s, the worst of 3, best 400 ms, wanted ≤ 2.50 s\n",
-		"UNCLEAR  away: 600 ms, 400 ms to 1.50 s (75 %, n=3), wanted ≤ 1.00 s\n",
+		"OK       away at worst: 1.50 s, the worst of 3, best 400 ms, target ≤ 2.50 s\n",
+		"UNCLEAR  away: 600 ms, 400 ms to 1.50 s (75 %, n=3), target ≤ 1.00 s\n",
 		"fit      none, 1 node(s): sigma 9 (8.1 to 10) %, kappa 2 (range unknown) millionths\n",
 		"UNCLEAR: 1 of 2 targets met, 0 missed, 1 unclear\n",
 	} {
@@ -162,12 +162,12 @@ func TestWriteExperiment(t *testing.T) {
 	}
 	arm.Repetitions[1].Status = record.Failed
 	text := TextOf(run, &run.Verdict.Targets[0])
-	if text.Span != "the worst of 3, best 400 ms, and a promise was broken" {
-		t.Errorf("a broken promise: %+v", text)
+	if text.Span != "the worst of 3, best 400 ms, and a repetition failed" {
+		t.Errorf("with a failed repetition: %+v", text)
 	}
 }
 
-// One run against another is told with caution, and only where their arms are the same.
+// A comparison of two runs includes a caution, and covers only arms with equal parameters.
 func TestWriteChange(t *testing.T) {
 	runOf := func(size string, rate float64) *record.Run {
 		arm := armOf(ArmSaturate, "throughput", rate)
@@ -180,7 +180,8 @@ func TestWriteChange(t *testing.T) {
 		if err := WriteChange(&b, runOf("1", 110), runOf(size, 100)); err != nil {
 			t.Fatal(err)
 		}
-		for i, word := range []string{"Against the last run, 20260101.01-produce", "Caution", "+10.0 %", "better, beyond", "within the noise"} {
+		for i, word := range []string{"Compared with the last run, 20260101.01-produce", "Caution", "+10.0 %",
+			"better, beyond", "within the noise"} {
 			if strings.Contains(b.String(), word) != (i < 2 || alike) {
 				t.Errorf("size %s, %q in\n%s", size, word, b.String())
 			}
@@ -188,8 +189,7 @@ func TestWriteChange(t *testing.T) {
 	}
 }
 
-// The curves that a law can be fitted to: one for each path and load, by producers, whatever
-// the block of the cells.
+// Scalings returns one curve per path and load, sorted by producers, regardless of the cells' blocks.
 func TestScalings(t *testing.T) {
 	run := &record.Run{Arms: []record.Arm{{Name: "map/xsync-4", Params: map[string]string{"map": "xsync"}}}}
 	for _, c := range []struct {
@@ -224,7 +224,7 @@ func TestScalings(t *testing.T) {
 	}
 }
 
-// The fits that are computed now are those that a result recorded.
+// Recomputed fits match the fits stored in a recorded result.
 func TestFits(t *testing.T) {
 	run, err := record.Open(filepath.Join("..", "..", "..", "results", "20261127.14-rwlock"))
 	if err != nil {
@@ -232,10 +232,11 @@ func TestFits(t *testing.T) {
 	}
 	fits := Fits(run)
 	if len(fits) == 0 || len(fits) != len(run.Verdict.Fits) {
-		t.Fatalf("%d fits, recorded are %d", len(fits), len(run.Verdict.Fits))
+		t.Fatalf("%d fits, want %d", len(fits), len(run.Verdict.Fits))
 	}
 	for i, f := range fits {
-		if was := run.Verdict.Fits[i]; f.Path != was.Path || f.Where != was.Where || math.Abs(f.Sigma-was.Sigma) > 1e-6 || len(f.Residuals) != len(was.Residuals) {
+		if was := run.Verdict.Fits[i]; f.Path != was.Path || f.Where != was.Where ||
+			math.Abs(f.Sigma-was.Sigma) > 1e-6 || len(f.Residuals) != len(was.Residuals) {
 			t.Errorf("%s, %s: %+v, recorded as %+v", f.Where, f.Path, f, was)
 		}
 	}
@@ -246,8 +247,9 @@ func TestAmount(t *testing.T) {
 		v    float64
 		unit string
 		want string
-	}{{16384, "B", "16.0 KiB"}, {3, "errors", "3 errors"}, {0, "1/s", "0 1/s"}, {1.25, "%", "1.25 %"}, {0.5, "1/s", "0.500 1/s"}, {58_900, "ns", "59 µs"}, {2e6, "ns", "2 ms"}} {
-		if got := amount(c.v, c.unit); got != c.want {
+	}{{16384, "B", "16.0 KiB"}, {3, "errors", "3 errors"}, {0, "1/s", "0 1/s"}, {1.25, "%", "1.25 %"},
+		{0.5, "1/s", "0.500 1/s"}, {58_900, "ns", "59 µs"}, {2e6, "ns", "2 ms"}} {
+		if got := formatAmount(c.v, c.unit); got != c.want {
 			t.Errorf("%v of %s: %q, want %q", c.v, c.unit, got, c.want)
 		}
 	}
@@ -263,7 +265,7 @@ func TestDifferenceOfTwoEstimates(t *testing.T) {
 	}
 }
 
-// A verdict that cannot be written leaves no summary that says PASS to a CI system.
+// If the verdict cannot be written, no summary is left that could report PASS to a CI system.
 func TestNoSummaryWithoutItsVerdict(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, VerdictFile)
@@ -272,6 +274,6 @@ func TestNoSummaryWithoutItsVerdict(t *testing.T) {
 	}
 	err := (&Verdict{Verdict: gate.Pass}).Write(path)
 	if left, _ := os.ReadDir(dir); err == nil || len(left) != 1 {
-		t.Errorf("%v, and there are %v", err, left)
+		t.Errorf("error %v, files %v; want an error and no new files", err, left)
 	}
 }

@@ -1,13 +1,15 @@
-// Package conclusion says what the numbers of a result mean:
+// Package conclusion interprets the measurements of a run and formats them for people.
 //
-//	goal.go     what was promised, whether it was kept, the verdict on a run, and factors
-//	scaling.go  throughput over producers, and the law fitted to it
-//	answer.go   what a result says to a reader who reads no further
-//	answer_compared.go  the same of comparisons and experiments
-//	change.go   one run against the last one
-//	terms.go    what people call the quantities, and what these are
-//	table.go    what a run measured, printed for people
-//	words.go    figures in words
-//	verdict.go  what a comparison of two commits says, and its files
-//	names.go    what results call their configurations, parameters and files
+//	targets.go          evaluates targets, the verdict of an experiment, and factors
+//	scaling.go          fits the Universal Scalability Law to throughput by number of producers
+//	answer.go           summarizes a benchmark suite for the top of its report
+//	answer_compared.go  summarizes comparisons and experiments
+//	steady.go           checks whether a suite reached the steady state
+//	change.go           compares a run with the previous run
+//	quantities.go       defines the units and table columns of the measured quantities
+//	terms.go            defines the display names and descriptions of the quantities
+//	table.go            prints the measurements as text tables
+//	format.go           formats sizes, targets and factors
+//	verdict.go          defines and writes the verdict of a comparison of two commits
+//	names.go            defines the names of arms, parameters, values and files in results
 package conclusion

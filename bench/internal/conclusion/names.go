@@ -5,28 +5,28 @@ import (
 	"path/filepath"
 )
 
-// What results call their arms, parameters, values and files.
+// Names of the arms, parameters, values and files in results.
 const (
 	BaseProfile = "base.pprof" // the merged profiles of an attribution
 	HeadProfile = "head.pprof"
-	RepsDir     = "reps" // has the files of each repetition
+	RepsDir     = "reps" // the directory with the files of each repetition
 
 	ParamBlock  = "block"  // names an arm's block
-	ParamSystem = "system" // of arms that are offered a share of what it takes at most: the line of a plot
-	ParamShare  = "share"  // percent
+	ParamSystem = "system" // the system under test; a plot has one line per system
+	ParamShare  = "share"  // the offered rate, in percent of the system's maximum
 
-	// ConfigAsked is how often cells were asked to run; it is missing where that was left to
-	// the experiment.
+	// ConfigAsked is the number of repetitions that the user requested. It is absent if the experiment's default was
+	// used.
 	ConfigAsked = "repetitions_asked"
-	VersionOf   = "version_" // begins the names of the versions of peers
+	VersionOf   = "version_" // prefix of the config keys that record the versions of other systems
 
-	ValueRateLow  = "rate_low" // of a search as one repetition
+	ValueRateLow  = "rate_low" // the highest rate that passed in a rate search
 	ValueRateHigh = "rate_high"
 	ValueTrials   = "trials"
 	SearchName    = "maxrate"
 
-	ArmSaturate = "saturate" // of the suite `produce`: as fast as the cluster takes it
-	ArmHalf     = "half"     // an open loop at half of what saturate reached
+	ArmSaturate = "saturate" // the full load of the suite `produce`
+	ArmHalf     = "half"     // an open-loop load at half of the rate that ArmSaturate reached
 )
 
 // These values describe a load past the WAL budget.
@@ -37,16 +37,16 @@ const (
 	ValueReclaimed   = "wal_reclaimed"   // WAL segments that the brokers released per second
 	ValueFreed       = "retention_freed" // bytes that retention deleted, per payload byte and replica
 	ValueUnchecked   = "unchecked"       // acknowledged records that retention deleted before they were verified
-	ValueSteady      = "steady"          // 1 if the timed window was level, 0 if not; missing if too short to tell
+	ValueSteady      = "steady"          // 1 if the timed window was level, 0 if not; absent if it was too short
 )
 
-// PlainReps is how often other cells run; a quick run does them once.
+// PlainReps is the number of repetitions of a cell that is not a headline cell. A quick run uses one repetition.
 const PlainReps = 3
 
-// SuiteProducers is how many there are unless somebody asks for others.
+// SuiteProducers is the default number of producers in a suite.
 const SuiteProducers = 2
 
-// RepDir is where a repetition of an arm keeps its files below root.
+// RepDir returns the directory below root for the files of one repetition of an arm.
 func RepDir(root, arm string, number int) string {
 	return filepath.Join(root, fmt.Sprintf("%s-%d", arm, number))
 }

@@ -7,8 +7,8 @@ import (
 	"dyno/bench/record"
 )
 
-// quantity is something that experiments measure: its unit and better side in results, and its
-// heading, scale and form in tables, where it has a column.
+// quantity defines a measured value. unit and better (the preferred direction) are stored in results. label, scale and
+// form (a printf format) define the table column, if the quantity has one.
 type quantity struct {
 	name, unit, better string
 	label              string
@@ -16,9 +16,9 @@ type quantity struct {
 	form               string
 }
 
-// quantities are all that experiments show. They name what they show by UnitsOf and ColumnsOf.
+// quantities lists the quantities that experiments share. Experiments select them with UnitsOf and ColumnsOf.
 var quantities = []quantity{
-	// What a load on a cluster measures.
+	// Load on a cluster.
 	{"throughput", "records/s", "higher", "records/s", 1, "%.0f"},
 	{"response_p50", "ns", "lower", "p50 ms", 1e-6, "%.2f"},
 	{"response_p99", "ns", "lower", "p99 ms", 1e-6, "%.2f"},
@@ -52,7 +52,7 @@ var quantities = []quantity{
 	{ValueUnchecked, "unchecked", "lower", "unchecked", 1, "%.0f"},
 	{ValueSteady, "steady", "", "steady", 1, "%.0f"},
 
-	// What an outage measures.
+	// Outages.
 	{"resume_median", "ns", "lower", "resume ms", 1e-6, "%.0f"},
 	{"resume_worst", "ns", "lower", "worst ms", 1e-6, "%.0f"},
 	{"rejoin", "ns", "lower", "rejoin s", 1e-9, "%.2f"},
@@ -64,7 +64,7 @@ var quantities = []quantity{
 	{"errors", "errors", "lower", "errors", 1, "%.0f"},
 	{"kills", "kills", "", "kills", 1, "%.0f"},
 
-	// What a node that joins costs.
+	// Adding a node.
 	{"moved", "B", "", "moved MB", 1e-6, "%.0f"},
 	{"even", "ns", "lower", "even s", 1e-9, "%.1f"},
 	{"even_of_limit", "x", "lower", "even/limit", 1, "%.2f"},
@@ -72,7 +72,7 @@ var quantities = []quantity{
 	{"moving_p99", "ns", "lower", "moving p99 ms", 1e-6, "%.2f"},
 	{"p99_of_quiet", "x", "lower", "moving/quiet", 1, "%.2f"},
 
-	// What idle brokers use.
+	// Resource use of idle brokers.
 	{"cpu", "%", "lower", "CPU % of a core", 1, "%.2f"},
 	{"rss", "B", "lower", "RSS MiB/broker", 1.0 / Mib, "%.1f"},
 	{"rss_per_replica", "B", "lower", "RSS KiB/replica", 1.0 / Kib, "%.1f"},
@@ -83,13 +83,13 @@ var quantities = []quantity{
 	{"goroutines", "goroutines", "", "goroutines/broker", 1, "%.0f"},
 	{"quiet_after", "ns", "", "quiet after s", 1e-9, "%.1f"},
 
-	// What entries cost in Raft.
+	// Cost of Raft entries.
 	{"propose", "ns/entry", "lower", "propose ns", 1, "%.0f"},
 	{"follow", "ns/entry", "lower", "follow ns", 1, "%.0f"},
 	{"alloc", "B/entry", "lower", "heap B/entry", 1, "%.0f"},
 	{"entries", "entries", "", "entries", 1, "%.0f"},
 
-	// Of searches, maps and logs.
+	// Logs, rate searches and map lookups.
 	{"appends", "1/s", "higher", "appends/s", 1, "%.0f"},
 	{"wait_p50", "ns", "lower", "p50 ms", 1e-6, "%.3f"},
 	{"wait_p99", "ns", "lower", "p99 ms", 1e-6, "%.3f"},
@@ -99,14 +99,14 @@ var quantities = []quantity{
 	{"lookup", "ns/lookup", "lower", "ns/lookup", 1, "%.1f"},
 	{"lookup_writes", "1/s", "", "writes/s", 1, "%.0f"},
 
-	// Of consumer groups.
+	// Consumer groups.
 	{"join", "ns", "lower", "join s", 1e-9, "%.2f"},
 	{"commit", "ns", "lower", "us/commit", 1e-3, "%.1f"},
 	{"commit_syncs", "syncs", "lower", "syncs/100 commits", 1, "%.2f"},
 	{"commit_cpu", "cpu-s/Mcommit", "lower", "CPU-s/M commits", 1, "%.1f"},
 	{"group_time", "x", "lower", "group/assigned", 1, "%.3f"},
 
-	// In results alone.
+	// These are stored in results but have no table column.
 	{"bandwidth", "MB/s", "higher", "", 0, ""}, {"corrupted", "corrupted", "lower", "", 0, ""},
 	{"fsync_mean", "ns", "lower", "", 0, ""}, {"objects_per_batch", "objects", "lower", "", 0, ""},
 	{"wal_bytes", "B/payload-B", "lower", "", 0, ""}, {"wal_allocated", "share", "", "", 0, ""},
@@ -119,7 +119,7 @@ func quantityOf(name string) quantity {
 	return quantities[slices.IndexFunc(quantities, func(q quantity) bool { return q.name == name })]
 }
 
-// UnitsOf are the units of quantities. A count of what should not be is exact.
+// UnitsOf returns the units of the named quantities. Counts of faults, such as lost records, are marked Exact.
 func UnitsOf(names ...string) []record.Unit {
 	list := make([]record.Unit, len(names))
 	for i, name := range names {
@@ -129,8 +129,8 @@ func UnitsOf(names ...string) []record.Unit {
 	return list
 }
 
-// ColumnsOf are the columns of a table: names of quantities, each followed by another heading
-// or another form where the table wants one, as in "acked:records".
+// ColumnsOf returns the table columns of the named quantities. A name may be followed by a colon and a heading or
+// printf format that overrides the default, as in "acked:records".
 func ColumnsOf(names ...string) []Column {
 	list := make([]Column, len(names))
 	for i, name := range names {

@@ -8,8 +8,8 @@ import (
 	"dyno/bench/stats"
 )
 
-// ConfigWALBudget is the WAL budget of each node, in bytes. A suite has it in its configuration if it measures the
-// steady state, and does not if it measures a burst on empty brokers.
+// ConfigWALBudget is the config key of each node's WAL budget, in bytes. The key is present if a suite measures the
+// steady state, and absent if the suite measures a burst on empty brokers.
 const ConfigWALBudget = "wal_budget_bytes"
 
 // BurstNote is the note of a suite that was asked to measure a burst.
@@ -28,8 +28,8 @@ func StorageText(config map[string]any) string {
 		config["retention_every_s"])
 }
 
-// NotSteadyState says why the brokers' metrics do not show a steady state in the timed window that these values are
-// from. It returns "" if WAL reclaim and retention were both active.
+// NotSteadyState returns the reason why the values of a timed window do not show a steady state. It returns "" if WAL
+// reclaim and retention were both active.
 func NotSteadyState(values map[string]float64) string {
 	var reasons []string
 	for _, c := range [][2]string{{ValueReclaimed, "WAL reclaim"}, {ValueFreed, "retention"}} {
@@ -42,7 +42,7 @@ func NotSteadyState(values map[string]float64) string {
 	return strings.Join(reasons, " and ")
 }
 
-// steadyStateOf judges whether every timed window of a suite that counts was in the steady state.
+// steadyStateOf judges whether the timed window of every valid repetition of a suite was in the steady state.
 func steadyStateOf(run *record.Run) Judgement {
 	windows, shifted := 0, 0
 	for _, arm := range run.Arms {
@@ -61,7 +61,7 @@ func steadyStateOf(run *record.Run) Judgement {
 		}
 	}
 	if windows == 0 {
-		return Judgement{record.Unclear, "Not the steady state", "no repetition counts"}
+		return Judgement{record.Unclear, "Not the steady state", "no repetition is valid"}
 	}
 	j := Judgement{record.OK, "Steady state",
 		fmt.Sprintf("WAL reclaim and retention were active in every timed window (%s)", StorageText(run.Config))}

@@ -12,16 +12,15 @@ import (
 	"dyno/bench/stats"
 )
 
-// Column is a quantity of the table for people, scaled and named: one line where
-// there are few arms, a column where there are many.
+// Column defines how a quantity is printed in a table. A table with few arms prints the quantity as a row instead.
 type Column struct {
-	Name  string // of the unit
+	Name  string // the name of the record.Unit
 	Label string
 	Scale float64
 	Form  string
 }
 
-// suiteRows are the quantities of a suite that are printed, each with its form.
+// suiteRows lists the quantities that are printed for a suite, each with its format.
 var suiteRows = rowsOf("throughput:%.0f", "bandwidth:%.1f",
 	"response_p50:%.2f", "response_p99:%.2f", "response_p999:%.2f",
 	"lost:%.0f", "duplicated:%.0f", "reordered:%.0f", "corrupted:%.0f", ValueOther+":%.0f", ValueStolen+":%.0f",
@@ -29,7 +28,7 @@ var suiteRows = rowsOf("throughput:%.0f", "bandwidth:%.1f",
 	"objects_per_batch:%.2f", "wal_bytes:%.3f", "disk_bytes:%.3f", "wal_allocated:%.0f",
 	ValueDiskTraffic+":%.2f", ValueReclaimed+":%.1f", ValueFreed+":%.2f", ValueDiskWrite+":%.0f")
 
-// rowsOf are columns that have the names and scales of pages.
+// rowsOf returns columns with the same titles and scales as the HTML report. Each name has the form "quantity:format".
 func rowsOf(names ...string) (list []Column) {
 	for _, name := range names {
 		name, form, _ := strings.Cut(name, ":")
@@ -39,12 +38,12 @@ func rowsOf(names ...string) (list []Column) {
 	return list
 }
 
-// Counts are added up over repetitions; a median would hide a single loss.
+// Counts lists the quantities that are summed over repetitions, because a median would hide a single loss.
 var Counts = map[string]bool{"lost": true, "duplicated": true, "reordered": true, "corrupted": true, "acked": true,
 	"errors": true, "kills": true, ValueUnchecked: true}
 
-// Middle is the median over an arm's good repetitions, or the sum of a count over
-// all of them; "-" where nothing was measured.
+// Middle formats the median over an arm's valid repetitions. For a quantity in Counts, it formats the sum over all
+// repetitions. It returns "-" if the quantity was not measured.
 func (c Column) Middle(arm *record.Arm) string {
 	if Counts[c.Name] {
 		sum, seen := 0.0, false
@@ -64,16 +63,17 @@ func (c Column) Middle(arm *record.Arm) string {
 	return fmt.Sprintf(c.Form, c.Scale*stats.Median(vs))
 }
 
-// CellText is middle with the range of the repetitions behind it.
+// CellText returns Middle, followed by the range of the repetitions.
 func (c Column) CellText(arm *record.Arm) string {
 	text := c.Middle(arm)
 	if vs := arm.Values(c.Name); len(vs) > 1 && !Counts[c.Name] {
-		text += fmt.Sprintf("  ("+c.Form+" to "+c.Form+")", c.Scale*stats.Quantile(vs, 0), c.Scale*stats.Quantile(vs, 1))
+		text += fmt.Sprintf("  ("+c.Form+" to "+c.Form+")", c.Scale*stats.Quantile(vs, 0),
+			c.Scale*stats.Quantile(vs, 1))
 	}
 	return text
 }
 
-// WriteTable prints a suite's run for people.
+// WriteTable prints the summary and the measurements of a suite.
 func WriteTable(w io.Writer, run *record.Run) error {
 	a := AnswerOf(run, nil, nil)
 	fmt.Fprintf(w, "\n%s  %s\n\n", run.ID, a.Title)
@@ -100,8 +100,8 @@ func WriteTable(w io.Writer, run *record.Run) error {
 	return nil
 }
 
-// SideBySide is a table with a column for each arm: their titles, a row for each quantity, and
-// for a suite the states of the space that the log was written into.
+// SideBySide returns a table with one column per arm and one row per quantity. The first row has the arms' titles. For
+// a suite, a last row shows the kind of disk space that the WAL wrote to.
 func SideBySide[Q any](run *record.Run, of []Q, label func(Q) string, cell func(Q, *record.Arm) string) [][]string {
 	var rows [][]string
 	add := func(label string, text func(*record.Arm) string) {
@@ -121,23 +121,23 @@ func SideBySide[Q any](run *record.Run, of []Q, label func(Q) string, cell func(
 	return rows
 }
 
-// SpaceTitle names the states of the space that the log was written into.
+// SpaceTitle and SpaceAbout label the table row that shows the kind of disk space that the WAL wrote to.
 const (
 	SpaceTitle = "log space"
-	SpaceAbout = "what the log was written into: allocated is fresh space, pre-filled and recycled is space " +
-		"written before, zero-filling is what prepares more of it meanwhile"
+	SpaceAbout = "the disk space that the log wrote to: allocated space was never written before, pre-filled and " +
+		"recycled space was, and zero-filling means that more space was being prepared at the same time"
 )
 
-// writeRows prints a table in columns that are so far apart.
-func writeRows(w io.Writer, apart int, flags uint, rows [][]string) error {
-	t := tabwriter.NewWriter(w, 0, 0, apart, ' ', flags)
+// writeRows prints rows as aligned columns with the given padding.
+func writeRows(w io.Writer, padding int, flags uint, rows [][]string) error {
+	t := tabwriter.NewWriter(w, 0, 0, padding, ' ', flags)
 	for _, row := range rows {
 		fmt.Fprintln(t, strings.Join(row, "\t")+"\t")
 	}
 	return t.Flush()
 }
 
-// ArmTitle is what people call a configuration.
+// ArmTitle returns the display name of an arm.
 func ArmTitle(name string) string {
 	switch name {
 	case ArmSaturate:
@@ -148,15 +148,16 @@ func ArmTitle(name string) string {
 	return name
 }
 
+// VerdictLine formats the verdict of a run as one line.
 func VerdictLine(run *record.Run) string {
 	return strings.ToUpper(run.Verdict.Result) + ": " + run.Verdict.Text
 }
 
-// ObservedPhase says which states of WAL space an arm's timed windows met.
+// ObservedPhase is the key in record.Arm.Observed for the states of WAL space seen during the timed windows.
 const ObservedPhase = "wal-phase"
 
-// WriteExperiment prints question, expectation, arms and verdict for people. A
-// column that no arm has a value of is left out.
+// WriteExperiment prints an experiment's question, expectation, measurements and verdict. It omits columns that have no
+// value in any arm.
 func WriteExperiment(w io.Writer, run *record.Run, columns []Column) error {
 	fmt.Fprintf(w, "\n%s\nquestion: %s\nexpected: %s\n\n", run.ID, run.Question, run.Expectation)
 	columns = slices.DeleteFunc(slices.Clone(columns), func(c Column) bool {
@@ -177,16 +178,18 @@ func WriteExperiment(w io.Writer, run *record.Run, columns []Column) error {
 	if err := writeRows(w, 2, tabwriter.AlignRight, rows); err != nil {
 		return err
 	}
-	fmt.Fprintf(w, "\nmedians; an interval is that of order statistics over repetitions, for a ratio over those run next to each other\n")
+	fmt.Fprint(w, "\nValues are medians. Intervals come from the order statistics of the repetitions; ratios use "+
+		"paired repetitions.\n")
 	for _, g := range run.Verdict.Targets {
 		t := TextOf(run, &g)
-		fmt.Fprintf(w, "%-8s %s: %s, %s, wanted %s\n", strings.ToUpper(g.Result), g.Name, t.Found, t.Span, t.Want)
+		fmt.Fprintf(w, "%-8s %s: %s, %s, target %s\n", strings.ToUpper(g.Result), g.Name, t.Found, t.Span, t.Want)
 	}
 	for _, f := range run.Verdict.Factors {
 		fmt.Fprintf(w, "factor   %s: %s\n", f.Name, FactorText(&f))
 	}
 	for _, f := range run.Verdict.Fits {
-		fmt.Fprintf(w, "fit      %s, %s: sigma %s %%, kappa %s millionths\n", f.Path, f.Where, Estimate(100, f.Sigma, f.SigmaRange), Estimate(1e6, f.Kappa, f.KappaRange))
+		fmt.Fprintf(w, "fit      %s, %s: sigma %s %%, kappa %s millionths\n", f.Path, f.Where,
+			Estimate(100, f.Sigma, f.SigmaRange), Estimate(1e6, f.Kappa, f.KappaRange))
 	}
 	for _, note := range run.Notes {
 		fmt.Fprintf(w, "note: %s\n", note)

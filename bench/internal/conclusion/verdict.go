@@ -14,49 +14,48 @@ import (
 	"dyno/bench/record"
 )
 
-// The files of a verdict: in the result, and in the root of the results for whoever only wants
-// the last one.
+// The files of a verdict. They are written to the result directory, and also to the results root so that the latest
+// verdict has a fixed path.
 const (
 	VerdictFile = "verdict.json"
-	SummaryFile = "summary.md" // the same for a pull request
-	JUnitFile   = "junit.xml"  // the same for a CI system
-	// CountersFile is the verdict on exact counters that a comparison was asked to keep in its
+	SummaryFile = "summary.md" // the verdict as Markdown, for a pull request
+	JUnitFile   = "junit.xml"  // the verdict as JUnit XML, for a CI system
+	// CountersFile contains the verdict on exact counters, if the comparison was asked to store that verdict in its
 	// result.
 	CountersFile = "verdict-x.json"
 )
 
-// VerdictSchema is the version of its form.
+// VerdictSchema identifies the format version of VerdictFile.
 const VerdictSchema = "dyno.verdict/1"
 
-// Verdict is what a comparison says.
+// Verdict is the outcome of a comparison of two commits.
 type Verdict struct {
 	Schema  string       `json:"schema"`
 	Verdict gate.Verdict `json:"verdict"`
 	Text    string       `json:"text"` // one sentence
 	Lane    string       `json:"lane"`
-	Base    string       `json:"base"` // commits
+	Base    string       `json:"base"` // Base and Head are commit hashes
 	Head    string       `json:"head"`
-	// Fingerprint is the machine's.
+	// Fingerprint identifies the machine.
 	Fingerprint string         `json:"fingerprint"`
-	Identical   bool           `json:"identical"`        // both are one program; nothing was run
-	Behind      bool           `json:"behind,omitempty"` // head cannot do what base does
-	Blocks      int            `json:"blocks"`           // that count, null blocks and confirmation included
-	Redone      int            `json:"redone"`           // that were set aside and run again
-	Work        string         `json:"work,omitempty"`   // what a run does, as the lane describes it
+	Identical   bool           `json:"identical"`        // both commits build the same binary, so nothing was run
+	Behind      bool           `json:"behind,omitempty"` // head had significantly more invalid runs than base
+	Blocks      int            `json:"blocks"`           // valid blocks, including null and confirmation blocks
+	Redone      int            `json:"redone"`           // blocks that were discarded and repeated
+	Work        string         `json:"work,omitempty"`   // the lane's description of one run's workload
 	Seed        uint64         `json:"seed,omitempty"`
 	Metrics     []MetricResult `json:"metrics,omitempty"`
-	Decision    *gate.Decision `json:"decision,omitempty"` // what the rule made of the blocks, where it came to that
+	Decision    *gate.Decision `json:"decision,omitempty"` // nil if the rule was not applied
 	Result      string         `json:"result,omitempty"`   // id of the result directory
 	Notes       []string       `json:"notes,omitempty"`
-	// Attribution names the functions that got slower, where that was asked of the
-	// profiles.
+	// Attribution names the functions that got slower. It is nil unless the profiles were analyzed.
 	Attribution *attribute.Attribution `json:"attribution,omitempty"`
 
-	Committed time.Time `json:"-"` // when head was
+	Committed time.Time `json:"-"` // the commit time of head
 }
 
-// MetricResult is one quantity of both sides: medians of all runs that count, but
-// not of null blocks. What it means is in the decision's findings.
+// MetricResult contains the medians of one metric for base and head, over all valid runs outside null blocks. The
+// statistical evaluation is in Decision.Findings.
 type MetricResult struct {
 	Name string  `json:"name"`
 	Unit string  `json:"unit"`
@@ -64,8 +63,8 @@ type MetricResult struct {
 	Head float64 `json:"head"`
 }
 
-// Write writes the verdict as indented JSON, whole or not at all, and as Markdown and
-// JUnit XML beside it.
+// Write atomically writes the verdict to path as indented JSON. It also writes SummaryFile and JUnitFile to the same
+// directory.
 func (v *Verdict) Write(path string) error {
 	raw, err := json.MarshalIndent(v, "", "\t")
 	junit, junitErr := v.Report().JUnit()
@@ -79,7 +78,7 @@ func (v *Verdict) Write(path string) error {
 		path string
 		text []byte
 	}{{path, append(raw, '\n')}, {filepath.Join(dir, SummaryFile), summary}, {filepath.Join(dir, JUnitFile), junit}} {
-		if err == nil { // no summary of a verdict that is not there
+		if err == nil { // Do not write a summary if the verdict could not be written.
 			err = record.WriteWhole(f.path, f.text)
 		}
 	}
@@ -89,7 +88,7 @@ func (v *Verdict) Write(path string) error {
 	return nil
 }
 
-// Report is the verdict in the form that every lane of the gate writes.
+// Report converts the verdict to the report format that all lanes of the gate share.
 func (v *Verdict) Report() *gate.Report {
 	r := &gate.Report{Schema: gate.ReportSchema, Lane: v.Lane, Verdict: v.Verdict, Text: v.Text,
 		Base: gate.Side{Name: "base", Commit: v.Base}, Head: gate.Side{Name: "head", Commit: v.Head}, Notes: v.Notes}
@@ -99,10 +98,11 @@ func (v *Verdict) Report() *gate.Report {
 	return r
 }
 
-// row is one metric's. Findings count how much worse head is; a row tells by how much
-// it is larger.
+// row returns the report row of one metric. A finding measures how much worse head is, whereas a row measures how much
+// larger head's value is, so row inverts the change if higher is better.
 func (v *Verdict) row(m *MetricResult) gate.Row {
-	row := gate.Row{Name: m.Name, Unit: m.Unit, Base: &m.Base, Head: &m.Head, Verdict: gate.Advisory, Note: "only printed"}
+	row := gate.Row{Name: m.Name, Unit: m.Unit, Base: &m.Base, Head: &m.Head, Verdict: gate.Advisory,
+		Note: "informational"}
 	if m.Base > 0 {
 		change := m.Head/m.Base - 1
 		row.Change = &change
@@ -120,11 +120,12 @@ func (v *Verdict) row(m *MetricResult) gate.Row {
 		change, low, high = 1/(1+f.Change)-1, 1/(1+f.High)-1, 1/(1+f.Low)-1
 	}
 	row.Change, row.Interval, row.Note = &change, &[2]float64{low, high}, ""
-	row.Verdict = cmp.Or(map[string]gate.Verdict{WordWorse: gate.Fail, wordBetter: gate.Improved, WordBounded: gate.Pass}[FindingWord(f)], gate.Inconclusive)
+	row.Verdict = cmp.Or(map[string]gate.Verdict{WordWorse: gate.Fail, wordBetter: gate.Improved,
+		WordBounded: gate.Pass}[FindingWord(f)], gate.Inconclusive)
 	return row
 }
 
-// Found is what was found of a metric, and what that is judged by.
+// Found returns the finding for a metric and the limits that the metric is judged by.
 func (v *Verdict) Found(metric string) (_ gate.Finding, _ gate.Metric, ok bool) {
 	if v.Decision != nil && v.Decision.Look > 0 {
 		for i, f := range v.Decision.Findings {
@@ -138,7 +139,7 @@ func (v *Verdict) Found(metric string) (_ gate.Finding, _ gate.Metric, ok bool) 
 
 const WordWorse, wordBetter, WordBounded = "worse", "better", "within its limit"
 
-// FindingWord says what a decision made of a metric.
+// FindingWord describes the outcome of a finding in a few words.
 func FindingWord(f gate.Finding) string {
 	switch {
 	case f.Confirmed:
@@ -150,5 +151,5 @@ func FindingWord(f gate.Finding) string {
 	case f.Bounded:
 		return WordBounded
 	}
-	return "open"
+	return "undecided"
 }

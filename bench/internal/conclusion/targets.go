@@ -9,24 +9,23 @@ import (
 	"dyno/bench/stats"
 )
 
-// Goal is something promised, before anything was found of it: a ratio between two arms of
-// one run (Against and AtLeast), or, without Against, a bound on what one arm measures (AtMost).
+// Goal is a target that has not been evaluated yet. It is either a minimum ratio between two arms of one run (Against
+// and AtLeast), or an upper bound on a measure of one arm (AtMost, with Against empty).
 //
-// Worst judges a bound by the worst repetition instead of the median: of a measure that is
-// itself a worst case, or where every repetition must keep it. A repetition that broke a
-// promise counts, and misses it.
+// If Worst is set, the bound applies to the worst repetition instead of the median. Use Worst if the measure is itself
+// a worst case, or if every repetition must stay within the bound. A failed repetition then misses the target.
 type Goal = record.Target
 
-// Confidence is what an interval of a ratio or of a median should cover, where
-// there are repetitions enough: ten give 97.9 %, three at most 75 %.
+// Confidence is the required coverage of the confidence interval of a ratio or a median. Reaching it takes enough
+// repetitions: ten give 97.9 %, but three give at most 75 %.
 const Confidence = 0.95
 
-// WorstReps is how many good repetitions must keep a bound that holds for each of
-// them before it counts as met. One that does not keep it is enough to miss it.
+// WorstReps is the number of valid repetitions needed to meet a worst-case bound. A single repetition above the bound
+// misses it.
 const WorstReps = PlainReps
 
-// Settle judges a goal: met or missed when the whole interval lies on one side,
-// unclear when the interval does not cover what it should.
+// Settle evaluates a goal. The goal is met or missed if the whole confidence interval lies on one side of the target
+// value. It is unclear if the interval contains the target value or has too little coverage.
 func Settle(run *record.Run, t Goal) record.Target {
 	t.Result = record.Invalid
 	var found []float64
@@ -35,7 +34,7 @@ func Settle(run *record.Run, t Goal) record.Target {
 	case !t.Bound():
 		found = stats.Ratios(Pairs(arm, run.Arm(t.Against), t.Measure))
 	case arm != nil && t.Worst:
-		found, broken = said(arm, t.Measure)
+		found, broken = worstCaseSamples(arm, t.Measure)
 	case arm != nil:
 		found = arm.Values(t.Measure)
 	}
@@ -57,7 +56,7 @@ func Settle(run *record.Run, t Goal) record.Target {
 		t.Value, t.Low, t.High, t.Coverage = slices.Max(found), slices.Min(found), slices.Max(found), 1
 		t.Result = oneSided(!broken && t.High <= t.AtMost && len(found) >= WorstReps, broken || t.High > t.AtMost)
 	case t.Coverage < Confidence:
-		t.Result = record.Unclear // too few repetitions to say either
+		t.Result = record.Unclear // too few repetitions to decide
 	case t.Bound():
 		t.Result = oneSided(t.High <= t.AtMost, t.Low > t.AtMost)
 	default:
@@ -76,9 +75,9 @@ func oneSided(met, missed bool) string {
 	return record.Unclear
 }
 
-// said collects a measure over all repetitions that say something, and tells whether
-// one of them broke a promise: that one is the worst case itself, whatever it measured.
-func said(arm *record.Arm, measure string) (found []float64, broken bool) {
+// worstCaseSamples returns the values of a measure from all repetitions that are not invalid. broken reports whether
+// any repetition failed; a failure is the worst case regardless of the measured value.
+func worstCaseSamples(arm *record.Arm, measure string) (found []float64, broken bool) {
 	for _, rep := range arm.Repetitions {
 		if rep.Status == record.Invalid {
 			continue
@@ -91,8 +90,8 @@ func said(arm *record.Arm, measure string) (found []float64, broken bool) {
 	return found, broken
 }
 
-// Pairs lines up the values of the repetitions that are good in both arms: the
-// ones of one number ran next to each other.
+// Pairs returns the values of a measure from the repetitions that are valid in both arms, paired by repetition number.
+// Repetitions with the same number ran close together in time.
 func Pairs(a, b *record.Arm, measure string) (as, bs []float64) {
 	if a == nil || b == nil {
 		return nil, nil
@@ -112,7 +111,7 @@ func Pairs(a, b *record.Arm, measure string) (as, bs []float64) {
 	return as, bs
 }
 
-// Conclude judges all goals of an experiment.
+// Conclude evaluates all goals of an experiment and returns the overall verdict.
 func Conclude(run *record.Run, goals []Goal) record.Verdict {
 	v := record.Verdict{Result: record.OK}
 	count := map[string]int{}
@@ -121,7 +120,8 @@ func Conclude(run *record.Run, goals []Goal) record.Verdict {
 		count[t.Result]++
 		v.Targets = append(v.Targets, t)
 	}
-	v.Text = fmt.Sprintf("%d of %d targets met, %d missed, %d unclear", count[record.OK], len(goals), count[record.Failed],
+	v.Text = fmt.Sprintf("%d of %d targets met, %d missed, %d unclear", count[record.OK], len(goals),
+		count[record.Failed],
 		count[record.Unclear]+count[record.Invalid])
 	switch {
 	case len(goals) == 0:
@@ -148,8 +148,8 @@ func Conclude(run *record.Run, goals []Goal) record.Verdict {
 	return v
 }
 
-// good is how many repetitions of an arm count.
-func good(arm *record.Arm) (n int) {
+// countValid returns the number of repetitions of an arm whose status is OK.
+func countValid(arm *record.Arm) (n int) {
 	for _, rep := range arm.Repetitions {
 		if rep.Status == record.OK {
 			n++
@@ -158,23 +158,24 @@ func good(arm *record.Arm) (n int) {
 	return n
 }
 
-// MostlyGood says whether the majority of an arm's repetitions count.
-func MostlyGood(arm *record.Arm) bool { return 2*good(arm) > len(arm.Repetitions) }
+// MostlyGood reports whether more than half of an arm's repetitions have the status OK.
+func MostlyGood(arm *record.Arm) bool { return 2*countValid(arm) > len(arm.Repetitions) }
 
+// Has reports whether values contains name.
 func Has(values map[string]float64, name string) bool {
 	_, ok := values[name]
 	return ok
 }
 
-// Factor is how many times what against has arm has, of the repetitions that ran next
-// to each other. ok is false where there are none.
+// Factor returns the median ratio of a measure between the arms named arm and against, over paired repetitions. ok is
+// false if there are no pairs.
 func Factor(run *record.Run, name, measure, arm, against string, claimed float64) (_ record.Factor, ok bool) {
 	t := Settle(run, Goal{Measure: measure, Arm: arm, Against: against})
 	return record.Factor{Name: name, Measure: measure, Arm: arm, Against: against, Claimed: claimed,
 		Ratio: t.Ratio, Low: t.Low, High: t.High, Coverage: t.Coverage, Repetitions: t.Repetitions}, t.Repetitions > 0
 }
 
-// Product multiplies the steps of a ladder.
+// Product returns the product of the ratios of steps.
 func Product(steps []record.Factor) float64 {
 	p := 1.0
 	for _, f := range steps {
@@ -183,11 +184,11 @@ func Product(steps []record.Factor) float64 {
 	return p
 }
 
-// Share is how much of a claimed factor one factor explains: factors multiply, so
-// their logarithms add up.
+// Share returns the percentage of a claimed factor that the factor f explains. Factors multiply, so Share compares
+// their logarithms.
 func Share(f, claimed float64) float64 { return 100 * math.Log(f) / math.Log(claimed) }
 
-// Median is an arm's middle value, 0 where it has none.
+// Median returns the median of a measure over an arm's valid repetitions, or 0 if there are no values.
 func Median(run *record.Run, arm, measure string) float64 {
 	a := run.Arm(arm)
 	if a == nil {

@@ -9,7 +9,7 @@ import (
 	"dyno/bench/record"
 )
 
-// ByteWord writes a size for people: "1.5 GiB".
+// ByteWord formats a size in bytes, such as "1.5 GiB".
 func ByteWord(n int64) string {
 	if n < Kib {
 		return fmt.Sprintf("%d B", n)
@@ -27,7 +27,7 @@ const (
 	Mib = 1 << 20
 )
 
-// SizeName writes 4096 as 4KiB, for names of arms.
+// SizeName formats a size for use in the name of an arm, such as "4KiB".
 func SizeName(n int) string {
 	if n >= Mib {
 		return strconv.Itoa(n/Mib) + "MiB"
@@ -38,7 +38,7 @@ func SizeName(n int) string {
 	return strconv.Itoa(n/Kib) + "KiB"
 }
 
-// PlainForm writes about four digits, never an exponent.
+// PlainForm returns a printf format that prints v with about four significant digits and no exponent.
 func PlainForm(v float64) string {
 	switch {
 	case v >= 1000:
@@ -51,41 +51,41 @@ func PlainForm(v float64) string {
 	return "%.3f"
 }
 
-// Join puts sentences together that may be empty.
+// Join joins the non-empty texts with semicolons.
 func Join(texts ...string) string {
 	return strings.Join(slices.DeleteFunc(texts, func(t string) bool { return t == "" }), "; ")
 }
 
-// TargetText is a target in words: what was wanted, what was found, and how sure
-// that is.
+// TargetText is a formatted target: the required value, the measured value, and its confidence interval.
 type TargetText struct{ Want, Found, Span string }
 
+// TextOf formats an evaluated target of run.
 func TextOf(run *record.Run, t *record.Target) TargetText {
 	if !t.Bound() {
 		return TargetText{fmt.Sprintf("≥ %.2fx", t.AtLeast), fmt.Sprintf("%.2fx", t.Ratio),
 			fmt.Sprintf("%.2f to %.2f (%.0f %%, n=%d)", t.Low, t.High, 100*t.Coverage, t.Repetitions)}
 	}
 	unit, _ := run.Unit(t.Measure)
-	show := func(v float64) string { return amount(v, unit.Unit) }
+	show := func(v float64) string { return formatAmount(v, unit.Unit) }
 	x := TargetText{"≤ " + show(t.AtMost), show(t.Value),
 		fmt.Sprintf("%s to %s (%.0f %%, n=%d)", show(t.Low), show(t.High), 100*t.Coverage, t.Repetitions)}
 	if t.Worst {
 		x.Span = fmt.Sprintf("the worst of %d, best %s", t.Repetitions, show(t.Low))
 	}
 	if t.Worst && t.Result == record.Failed && t.Repetitions == 0 {
-		x.Found, x.Span = "not measured", "no repetition came so far"
+		x.Found, x.Span = "not measured", "no repetition reached the measurement"
 	}
 	if arm := run.Arm(t.Arm); t.Worst && arm != nil {
-		if _, broken := said(arm, t.Measure); broken {
-			x.Span += ", and a promise was broken"
+		if _, broken := worstCaseSamples(arm, t.Measure); broken {
+			x.Span += ", and a repetition failed"
 		}
 	}
 	return x
 }
 
-// amount writes a value with its unit for people: times in µs, ms or s, sizes in KiB
-// or MiB; a count is its own unit.
-func amount(v float64, unit string) string {
+// formatAmount formats a value with its unit. It scales times to µs, ms or s, and sizes to binary units. The unit of a
+// count is the name of the counted thing.
+func formatAmount(v float64, unit string) string {
 	switch {
 	case unit == "ns" && v >= 1e9:
 		return fmt.Sprintf("%.2f s", v/1e9)
@@ -101,24 +101,24 @@ func amount(v float64, unit string) string {
 	return fmt.Sprintf(PlainForm(v)+" %s", v, unit)
 }
 
-// RepetitionsWord is how many repetitions an arm's figures rest on, of how many where
-// not all of them count.
+// RepetitionsWord formats the number of valid repetitions of an arm, as "valid/total" if some are not valid.
 func RepetitionsWord(arm *record.Arm) string {
-	n, of := good(arm), len(arm.Repetitions)
+	n, of := countValid(arm), len(arm.Repetitions)
 	if n == of {
 		return fmt.Sprint(n)
 	}
 	return fmt.Sprintf("%d/%d", n, of)
 }
 
-// Times writes a factor for people.
+// Times formats a ratio, such as "2.50x".
 func Times(f float64) string { return fmt.Sprintf(PlainForm(f)+"x", f) }
 
-// FactorText is a factor in words, as the printed result has it.
+// FactorText formats a factor with its confidence interval and, if there is one, the claimed value.
 func FactorText(f *record.Factor) string {
-	text := fmt.Sprintf("%s, %s to %s (%.0f %%, n=%d)", Times(f.Ratio), Times(f.Low), Times(f.High), 100*f.Coverage, f.Repetitions)
+	text := fmt.Sprintf("%s, %s to %s (%.0f %%, n=%d)", Times(f.Ratio), Times(f.Low), Times(f.High), 100*f.Coverage,
+		f.Repetitions)
 	if f.Claimed > 0 {
-		text += fmt.Sprintf("; claimed were %s", Times(f.Claimed))
+		text += fmt.Sprintf("; claimed: %s", Times(f.Claimed))
 	}
 	return text
 }
