@@ -11,8 +11,8 @@ import (
 	"dyno/bench/stats"
 )
 
-// block is the arms of a run that have a parameter in common: those of one ParamBlock were
-// compared with each other.
+// block is a group of arms that have the same value for one parameter. Arms with the same ParamBlock were compared with
+// each other.
 type block struct {
 	Name, family string
 	Arms         []*record.Arm
@@ -38,9 +38,9 @@ func (b *block) has(measure string) bool {
 	return slices.ContainsFunc(b.Arms, func(a *record.Arm) bool { return len(a.Values(measure)) > 0 })
 }
 
-// short is an arm's name within its block: without the family, where all arms there are
-// of one.
-func (b *block) short(arm *record.Arm) string {
+// shortName returns an arm's display name within its block. It omits the family prefix if all arms of the block share
+// it.
+func (b *block) shortName(arm *record.Arm) string {
 	if arm.Params[conclusion.ParamPath] != "" {
 		return arm.Params[conclusion.ParamPath]
 	}
@@ -50,12 +50,12 @@ func (b *block) short(arm *record.Arm) string {
 	return conclusion.ArmTitle(strings.TrimPrefix(arm.Name, b.family+"/"))
 }
 
-// arms shows every repetition of every arm, arms of a block on one axis. Those of a comparison
-// are in its own section.
+// arms plots every repetition of every arm, with one axis per block. Comparisons of commits are plotted by
+// page.comparison instead.
 func (p *page) arms() (section, error) {
 	s := section{ID: "arms", Title: "Every repetition",
-		Words: []string{"Each ring is one repetition, the diamond their median. The bar is where the true median lies: " +
-			"with three repetitions that is 75 % sure, with six 97 %."}}
+		Words: []string{"Each ring is one repetition, and the diamond is the median. The bar is the confidence " +
+			"interval of the median: 75 % with three repetitions, 97 % with six."}}
 	blocks := blocksOf(p.Run, conclusion.ParamBlock)
 	if p.Run.Kind == record.KindComparison {
 		blocks = nil
@@ -77,8 +77,7 @@ func (p *page) arms() (section, error) {
 	return s, nil
 }
 
-// strips draws a block: the first quantity that it has, and its p99 where there is
-// room.
+// strips plots the first quantity that a block has values for. If latency is set, it also plots the p99.
 func (p *page) strips(b *block, latency bool) []draw.Figure {
 	var out []draw.Figure
 	for _, u := range shownUnits(p.Run) {
@@ -101,7 +100,7 @@ func (p *page) strip(b *block, u record.Unit) draw.Figure {
 			continue
 		}
 		iv := stats.MedianInterval(vs, conclusion.Confidence)
-		r := draw.Row{Name: b.short(arm), Hue: p.armHue(arm, i), Dots: vs}
+		r := draw.Row{Name: b.shortName(arm), Hue: p.armHue(arm, i), Dots: vs}
 		r.Low, r.Mid, r.High = iv.Low, stats.Median(vs), iv.High
 		r.Note = repsText(r)
 		words = append(words, r.Name+" "+r.Note)
@@ -112,8 +111,8 @@ func (p *page) strip(b *block, u record.Unit) draw.Figure {
 	return st.Figure()
 }
 
-// armHue is the colour of a path wherever it is drawn; of an arm that is none, its
-// place in its block.
+// armHue returns the colour of an arm. A produce path has the same colour in every chart. Other arms are coloured by
+// their position in the block.
 func (p *page) armHue(arm *record.Arm, place int) int {
 	if path := arm.Params[conclusion.ParamPath]; path != "" {
 		return p.hue(path)
@@ -121,12 +120,12 @@ func (p *page) armHue(arm *record.Arm, place int) int {
 	return place
 }
 
-// manyTimes is from which ratio on values stand on a logarithmic axis.
-const manyTimes = 30
+// logAxisRatio is the ratio between the largest and the smallest value above which an axis is logarithmic.
+const logAxisRatio = 30
 
-// valueAxis holds values that are not negative.
+// valueAxis returns a linear or logarithmic axis for non-negative values.
 func valueAxis(label string, low, high float64) draw.Axis {
-	if low > 0 && high/low > manyTimes {
+	if low > 0 && high/low > logAxisRatio {
 		return draw.Log(label, low, high)
 	}
 	return fromZero(label, low, high)
@@ -134,7 +133,7 @@ func valueAxis(label string, low, high float64) draw.Axis {
 
 func fromZero(label string, _, high float64) draw.Axis { return draw.Linear(label, 0, high) }
 
-// repsText is a row in figures: its range only where there is more than one value.
+// repsText formats the median of a row, followed by its range if the row has more than one value.
 func repsText(r draw.Row) string {
 	if len(r.Dots) == 1 {
 		return draw.Short(r.Mid)
@@ -142,11 +141,10 @@ func repsText(r draw.Row) string {
 	return conclusion.Estimate(1, r.Mid, &[2]float64{r.Low, r.High})
 }
 
-// measured is every quantity of every arm, those that were compared with each
-// other in one table.
+// measured tabulates every quantity of every arm. Arms that were compared with each other share a table.
 func (p *page) measured() (section, error) {
-	s := section{ID: "measured", Title: "What was measured",
-		Words: []string{"Median of the good repetitions with the range; counts are sums over all repetitions."}}
+	s := section{ID: "measured", Title: "Measurements",
+		Words: []string{"Median and range of the valid repetitions. Counts are summed over all repetitions."}}
 	units := shownUnits(p.Run)
 	if len(p.Run.Arms) <= columnsMax {
 		rows := conclusion.SideBySide(p.Run, units, conclusion.TitleOf, cellOf)
@@ -163,7 +161,7 @@ func (p *page) measured() (section, error) {
 			}
 		}
 		for _, arm := range b.Arms {
-			row := []string{b.short(arm), conclusion.RepetitionsWord(arm)}
+			row := []string{b.shortName(arm), conclusion.RepetitionsWord(arm)}
 			for _, u := range has {
 				row = append(row, cellOf(u, arm))
 			}
@@ -178,9 +176,9 @@ func (p *page) measured() (section, error) {
 	return s, nil
 }
 
-// aboutAll says what quantities are, by their titles.
+// aboutAll returns the descriptions of the quantities, keyed by title.
 func aboutAll(units []record.Unit) map[string]string {
-	about := map[string]string{"n": "repetitions that count", conclusion.SpaceTitle: conclusion.SpaceAbout}
+	about := map[string]string{"n": "valid repetitions", conclusion.SpaceTitle: conclusion.SpaceAbout}
 	for _, u := range units {
 		if text := conclusion.AboutOf(u.Name); text != "" {
 			about[conclusion.TitleOf(u)] = text
@@ -189,17 +187,17 @@ func aboutAll(units []record.Unit) map[string]string {
 	return about
 }
 
-// columnsMax is how many arms stand side by side; more are rows.
+// columnsMax is the maximum number of arms that are shown as columns. With more arms, each arm is a row.
 const columnsMax = 3
 
-// shownUnits are the quantities a reader is shown.
+// shownUnits returns the quantities that appear in the report.
 func shownUnits(run *record.Run) []record.Unit {
 	return slices.DeleteFunc(slices.Clone(run.Units), func(u record.Unit) bool {
 		return u.Name == "acked" || u.Name == "offered"
 	})
 }
 
-// cellOf shows one quantity of one arm; times are in ms.
+// cellOf formats one quantity of one arm. Times are in ms.
 func cellOf(u record.Unit, arm *record.Arm) string {
 	vs := arm.Values(u.Name)
 	if u.Unit == "B" && len(vs) > 0 { // such as 1.06G
@@ -212,18 +210,18 @@ func cellOf(u record.Unit, arm *record.Arm) string {
 	return r.CellText(arm)
 }
 
-// factors is the ladder of factors, beside what the origin said.
+// factors plots the measured factors next to the claimed values.
 func (p *page) factors() (section, error) {
 	if len(p.Run.Verdict.Factors) == 0 {
 		return section{}, nil
 	}
-	st := draw.Strip{Title: "How many times as much", Rules: []draw.Rule{{At: 1, Label: "no change"}}}
+	st := draw.Strip{Title: "Ratios between configurations", Rules: []draw.Rule{{At: 1, Label: "no change"}}}
 	var words, claims []string
 	for i := range p.Run.Verdict.Factors {
 		f := &p.Run.Verdict.Factors[i]
 		claim := "-"
 		if f.Claimed > 0 {
-			claim, st.Wanted = conclusion.Times(f.Claimed), "what was claimed"
+			claim, st.Wanted = conclusion.Times(f.Claimed), "claimed"
 		}
 		claims = append(claims, claim)
 		words = append(words, f.Name+": "+conclusion.FactorText(f))
@@ -232,13 +230,13 @@ func (p *page) factors() (section, error) {
 			Note: conclusion.Times(f.Ratio) + " (" + conclusion.Times(f.Low) + " to " + conclusion.Times(f.High) + ")"})
 	}
 	st.Text = strings.Join(words, ". ") + "."
-	st.Fit("times", draw.Log)
+	st.Fit("ratio", draw.Log)
 	fig := st.Figure()
 	fig.Data.Head = append(fig.Data.Head, "claimed")
 	for i, claim := range claims {
 		fig.Data.Rows[i] = append(fig.Data.Rows[i], claim)
 	}
 	return section{ID: "factors", Title: "Factors", Figures: []draw.Figure{fig}, Words: []string{
-		"Each ring is the ratio of two repetitions that ran next to each other, the diamond their median. " +
+		"Each ring is the ratio of a pair of repetitions, and the diamond is the median. " +
 			"Factors multiply, so the axis is logarithmic."}}, nil
 }

@@ -20,7 +20,7 @@ import (
 	"dyno/bench/stats"
 )
 
-// ReadVerdict reads the verdict beside a result; nil where there is none.
+// ReadVerdict reads the verdict in a result directory. It returns nil if there is no verdict file.
 func ReadVerdict(dir string) (*conclusion.Verdict, error) {
 	var v conclusion.Verdict
 	found, err := readJSON(filepath.Join(dir, conclusion.VerdictFile), conclusion.VerdictSchema, &v)
@@ -30,8 +30,8 @@ func ReadVerdict(dir string) (*conclusion.Verdict, error) {
 	return &v, nil
 }
 
-// readJSON reads a file of a result, which says that it has the form schema, if one is wanted;
-// found is false where there is none.
+// readJSON decodes a JSON file of a result. If schema is not empty, the file must declare that schema. found is false
+// if the file does not exist or cannot be read.
 func readJSON(path, schema string, into any) (found bool, _ error) {
 	raw, err := readFile(path)
 	if raw == nil {
@@ -42,7 +42,7 @@ func readJSON(path, schema string, into any) (found bool, _ error) {
 		err = json.Unmarshal(raw, into)
 	}
 	if err == nil && schema != "" && form.Schema != schema {
-		err = fmt.Errorf("%w: it has the form %q, this program reads %s", record.ErrSchema, form.Schema, schema)
+		err = fmt.Errorf("%w: the file has schema %q, but this program reads %s", record.ErrSchema, form.Schema, schema)
 	}
 	if err != nil {
 		return false, fmt.Errorf("read %s: %w", filepath.Base(path), err)
@@ -50,7 +50,7 @@ func readJSON(path, schema string, into any) (found bool, _ error) {
 	return true, nil
 }
 
-// readFile reads a file of a result; nil where there is none.
+// readFile reads a file of a result. It returns nil and no error if the file does not exist.
 func readFile(path string) ([]byte, error) {
 	raw, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -62,37 +62,42 @@ func readFile(path string) ([]byte, error) {
 	return raw, nil
 }
 
-// comparison shows the written verdicts of a result: for each metric the change with every
-// block's value, and the counters of a replay.
+// comparison shows the stored verdicts of a result: the change of each metric with the value of every block, and the
+// exact counters of a replay.
 func (p *page) comparison() (section, error) {
-	s := section{ID: "comparison", Title: "Base against head"}
+	s := section{ID: "comparison", Title: "Base vs. head"}
 	if v := p.compared; v != nil {
-		s.Words = append(s.Words, fmt.Sprintf("%s: %s. Base %.12s, head %.12s.", v.Verdict, strings.TrimSuffix(v.Text, "."), v.Base, v.Head),
-			fmt.Sprintf("%d blocks count, %d were set aside and run again. ", v.Blocks, v.Redone)+
-				"A block is two runs of base and two of head, in an order that chance decides.")
+		s.Words = append(s.Words,
+			fmt.Sprintf("%s: %s. Base %.12s, head %.12s.", v.Verdict, strings.TrimSuffix(v.Text, "."), v.Base, v.Head),
+			fmt.Sprintf("%d blocks are valid; %d were discarded and repeated. ", v.Blocks, v.Redone)+
+				"A block is two runs of base and two of head, in random order.")
 		s.blocks(p.Run, v)
 	}
 	var counters gate.Report
 	found, err := readJSON(filepath.Join(p.dir, conclusion.CountersFile), gate.ReportSchema, &counters)
 	if found {
-		s.Words = append(s.Words, fmt.Sprintf("Exact counters: %s: %s. Base %s; head %s.", counters.Verdict, strings.TrimSuffix(counters.Text, "."), &counters.Base, &counters.Head))
+		s.Words = append(s.Words, fmt.Sprintf("Exact counters: %s: %s. Base %s; head %s.", counters.Verdict,
+			strings.TrimSuffix(counters.Text, "."), &counters.Base, &counters.Head))
 		s.Words = append(s.Words, counters.Notes...)
 		s.counters(counters.Rows)
 	}
 	return s, err
 }
 
-// blocks adds the metrics of a comparison in blocks.
+// blocks adds the charts and the table of a timing comparison.
 func (s *section) blocks(run *record.Run, v *conclusion.Verdict) {
 	if d := v.Decision; d != nil {
 		if d.Look > 0 {
-			s.Words = append(s.Words, fmt.Sprintf("Decided after %d blocks. A change as large as its bound passes in at most %.1f %% of comparisons. To the right is worse.", d.Look, 100*d.FalsePass))
+			s.Words = append(s.Words, fmt.Sprintf("Decided after %d blocks. A regression as large as its bound "+
+				"passes in at most %.1f %% of comparisons. Further right is worse.",
+				d.Look, 100*d.FalsePass))
 		}
 		for i := range d.Findings {
 			s.finding(run, d, i)
 		}
 	}
-	t := draw.Table{Title: "All quantities, medians of the runs that count", Head: []string{"metric", "base", "head", "head against base"}}
+	t := draw.Table{Title: "All quantities, medians of the valid runs",
+		Head: []string{"metric", "base", "head", "change"}}
 	for _, m := range v.Metrics {
 		unit, _ := run.Unit(m.Name)
 		scale := conclusion.ScaleOf(unit)
@@ -100,13 +105,14 @@ func (s *section) blocks(run *record.Run, v *conclusion.Verdict) {
 		if m.Base != 0 {
 			change = fmt.Sprintf("%+.1f %%", 100*(m.Head/m.Base-1))
 		}
-		t.Rows = append(t.Rows, []string{conclusion.TitleOf(record.Unit{Name: m.Name, Unit: m.Unit}), plain(scale * m.Base), plain(scale * m.Head), change})
+		t.Rows = append(t.Rows, []string{conclusion.TitleOf(record.Unit{Name: m.Name, Unit: m.Unit}),
+			plain(scale * m.Base), plain(scale * m.Head), change})
 	}
 	s.table(t)
 }
 
-// finding adds one metric: every block's change, the estimate with its interval,
-// and what it is judged by. All are percents by which head is worse.
+// finding adds the chart of one metric: the change in each block, the estimate with its interval, and the limits. All
+// values are percentages by which head is worse.
 func (s *section) finding(run *record.Run, d *gate.Decision, i int) {
 	f, by := d.Findings[i], d.Rule.Metrics[i]
 	unit, _ := run.Unit(f.Metric)
@@ -114,8 +120,9 @@ func (s *section) finding(run *record.Run, d *gate.Decision, i int) {
 		return
 	}
 	st := draw.Strip{Title: conclusion.NameOf(f.Metric), Rules: []draw.Rule{{At: 0, Label: "no change"},
-		{At: 100 * by.Effect, Label: fmt.Sprintf("fails from %.0f %%, if sure", 100*by.Effect)}, {At: 100 * by.Bound, Label: fmt.Sprintf("passes below %.0f %%", 100*by.Bound)}}}
-	for _, of := range [][2]string{{"blocks", ""}, {"confirmation", "confirm-"}, {"base against base", "null-"}} {
+		{At: 100 * by.Effect, Label: fmt.Sprintf("fails from %.0f %% if confirmed", 100*by.Effect)},
+		{At: 100 * by.Bound, Label: fmt.Sprintf("passes below %.0f %%", 100*by.Bound)}}}
+	for _, of := range [][2]string{{"blocks", ""}, {"confirmation", "confirm-"}, {"base vs. base", "null-"}} {
 		if vs := blockChanges(run, of[1], unit); len(vs) > 0 {
 			r := draw.Row{Name: of[0], Hue: len(st.Rows), Dots: vs, Note: fmt.Sprintf("%+.1f %%", stats.Median(vs))}
 			r.Low, r.Mid, r.High = slices.Min(vs), stats.Median(vs), slices.Max(vs)
@@ -129,16 +136,16 @@ func (s *section) finding(run *record.Run, d *gate.Decision, i int) {
 	blocks.Note = fmt.Sprintf("%+.1f %% (%+.1f to %+.1f): %s",
 		blocks.Mid, blocks.Low, blocks.High, conclusion.FindingWord(f))
 	st.Fit("% worse", draw.Linear)
-	st.Text = fmt.Sprintf("%s; %d blocks. Such blocks show a change of %.1f %% in 95 of 100 comparisons.",
+	st.Text = fmt.Sprintf(
+		"%s; %d blocks. At this noise level, a change of %.1f %% is detected in 95 of 100 comparisons.",
 		blocks.Note, len(blocks.Dots), 100*f.Detectable)
 	fig := st.Figure()
 	fig.Keys[0].Name, fig.Keys[1].Name = "one block", "estimate and its interval"
 	s.Figures = append(s.Figures, fig)
 }
 
-// blockChanges is by how many percent head was worse in each block, from the runs of a
-// result: repetition 4k+1 to 4k+4 of both sides are those of block k, and those that
-// do not count have a status of their own.
+// blockChanges returns the percentage by which head was worse in each block. Repetitions 4k+1 to 4k+4, counted across
+// both sides, belong to block k. Repetitions whose status is not OK are skipped.
 func blockChanges(run *record.Run, prefix string, unit record.Unit) []float64 {
 	var logs [2]map[int][]float64
 	for side, name := range []string{"base", "head"} {
@@ -170,11 +177,12 @@ func blockChanges(run *record.Run, prefix string, unit record.Unit) []float64 {
 	return out
 }
 
-// counters adds the counters of a replay: those that moved or that something is said of,
-// and the rest.
+// counters adds two tables for the counters of a replay: one for counters that changed or have a note, and one for the
+// rest.
 func (s *section) counters(rows []gate.Row) {
 	head := []string{"counter", "base", "head", "change", "verdict"}
-	moved, still := draw.Table{Title: "Counters that moved", Head: head}, draw.Table{Title: "Counters as they were", Head: head}
+	moved, still := draw.Table{Title: "Changed counters", Head: head},
+		draw.Table{Title: "Unchanged counters", Head: head}
 	for i := range rows {
 		r := &rows[i]
 		change, verdict := "-", string(r.Verdict)
@@ -188,7 +196,8 @@ func (s *section) counters(rows []gate.Row) {
 		if r.Still() {
 			into = &still
 		}
-		into.Rows = append(into.Rows, []string{r.Name, counterText(r.Base, r.Unit), counterText(r.Head, r.Unit), change, verdict})
+		into.Rows = append(into.Rows,
+			[]string{r.Name, counterText(r.Base, r.Unit), counterText(r.Head, r.Unit), change, verdict})
 	}
 	s.table(moved)
 	s.table(still)
@@ -203,21 +212,21 @@ func counterText(v *float64, unit string) string {
 
 func plain(v float64) string { return fmt.Sprintf(conclusion.PlainForm(v), v) }
 
-// attribution names the functions in which head takes more and, where the
-// profiles still lie beside the result, or where its verdict says, draws both sides in one
-// picture.
+// attribution lists the functions in which head uses more CPU time. It also draws a differential flame graph if both
+// profiles still exist, either in the result's profile directory or in the directory named by the verdict.
 func (p *page) attribution() (section, error) {
 	if p.compared == nil || p.compared.Attribution == nil {
 		return section{}, nil
 	}
 	a := p.compared.Attribution
 	columns, rows, below := a.Table()
-	s := section{ID: "where", Title: "Where head takes more CPU time", Words: append([]string{a.Headline() + "."}, below...),
+	s := section{ID: "where", Title: "Where head takes more CPU time",
+		Words:  append([]string{a.Headline() + "."}, below...),
 		Tables: []draw.Table{{Title: "Functions that got slower", Head: columns, Rows: rows}}}
 	base, head := flame.Side{Name: "base", Cost: a.Total.Base}, flame.Side{Name: "head", Cost: a.Total.Head}
 	var baseErr, headErr error
 	base.Profile, baseErr = readProfile(conclusion.BaseProfile, profilesOf(p.dir), a.Profiles)
 	head.Profile, headErr = readProfile(conclusion.HeadProfile, profilesOf(p.dir), a.Profiles)
-	err := errors.Join(baseErr, headErr, s.difference("What a record costs, head against base", base, head))
+	err := errors.Join(baseErr, headErr, s.difference("CPU cost per record, head vs. base", base, head))
 	return s, err
 }

@@ -12,11 +12,13 @@ import (
 	"dyno/bench/record"
 )
 
-// rates plots each quantile of the response over the rate that was offered, a line a system,
-// for arms that were offered a share of what their system takes at most.
+// rates plots each response time quantile against the offered rate, with one line per system. It uses the arms that
+// were offered a share of their system's maximum rate.
 func (p *page) rates() (section, error) {
-	s := section{ID: "rates", Title: "Response over the rate offered",
-		Words: []string{"Medians of the good repetitions. Each system is offered shares of its own maximum, so the lines end at different rates; above the maximum the backlog grows, and the response is as long as the window."}}
+	s := section{ID: "rates", Title: "Response time by offered rate",
+		Words: []string{"Medians of the valid repetitions. Each system is offered fractions of its own maximum " +
+			"rate, so the lines end at different rates. Above the maximum, the backlog grows and the response time " +
+			"approaches the length of the window."}}
 	offered := func(arm *record.Arm) float64 { return conclusion.Median(p.Run, arm.Name, "offered") }
 	var systems []block
 	for _, b := range blocksOf(p.Run, conclusion.ParamSystem) {
@@ -29,14 +31,14 @@ func (p *page) rates() (section, error) {
 		}
 	}
 	for _, r := range [][2]string{{"p50", "response_p50"}, {"p99", "response_p99"}, {"p99.9", "response_p999"}} {
-		plot := draw.Plot{Title: r[0] + " over the rate offered", Text: "A line that is flat takes more without " +
-			"making anybody wait longer; it bends where the system is full."}
+		plot := draw.Plot{Title: r[0] + " by offered rate",
+			Text: "A flat line means that more load adds no latency. The line bends where the system saturates."}
 		plot.Data.Head = []string{"system", "% of its maximum", "offered, records/s", r[0] + ", ms"}
 		for _, system := range systems {
 			line := draw.Series{Name: system.Name, Hue: p.hue(system.Name), Line: true, Dots: true}
 			for _, arm := range system.Arms {
 				response := conclusion.Median(p.Run, arm.Name, r[1]) / 1e6
-				mark(&plot, &line, arm.Params[conclusion.ParamShare], offered(arm), response)
+				addPoint(&plot, &line, arm.Params[conclusion.ParamShare], offered(arm), response)
 			}
 			plot.Series = append(plot.Series, line)
 		}
@@ -45,16 +47,16 @@ func (p *page) rates() (section, error) {
 	return s, nil
 }
 
-// scaling plots throughput over producers with the fit of each path, and what
-// the fits say.
+// scaling plots throughput against the number of producers, with the fitted curve and parameters of each path.
 func (p *page) scaling() (section, error) {
-	s := section{ID: "scaling", Title: "Throughput over producers", Words: []string{
-		"The curves are the Universal Scalability Law, X(N) = λN / (1 + σ(N−1) + κN(N−1)), fitted to every repetition: σ is contention, what is done one after the other; κ is coherence, what every pair costs. " +
-			"Under group commit σ also holds the sync that producers share, so read the differences between paths.",
+	s := section{ID: "scaling", Title: "Throughput by number of producers", Words: []string{
+		"The curves are the Universal Scalability Law, X(N) = λN / (1 + σ(N−1) + κN(N−1)), fitted to all " +
+			"repetitions. σ is contention, the serialized share of the work. κ is coherence, the cost per pair of " +
+			"producers. With group commit, σ includes the sync that producers share, so compare σ between paths.",
 	}}
 	all := p.Run.Verdict.Fits
 	if len(all) == 0 {
-		all = conclusion.Fits(p.Run) // a result from before fits were recorded
+		all = conclusion.Fits(p.Run) // Older results have no recorded fits.
 	}
 	for _, sc := range conclusion.Scalings(p.Run) {
 		if !slices.ContainsFunc(sc.Paths, func(p conclusion.Path) bool { return len(p.Cells) > 1 }) {
@@ -65,7 +67,7 @@ func (p *page) scaling() (section, error) {
 		for _, path := range sc.Paths {
 			low, high = min(low, path.Cells[0].Producers), max(high, path.Cells[len(path.Cells)-1].Producers)
 		}
-		p.growth(&s, sc, own, low, high)
+		p.plotScaling(&s, sc, own, low, high)
 		if len(own) > 0 {
 			p.residuals(&s, sc, own, low, high)
 			s.Tables = append(s.Tables, fitTable(sc.Where, own))
@@ -75,10 +77,11 @@ func (p *page) scaling() (section, error) {
 	return s, nil
 }
 
-// growth adds every repetition's throughput over producers, of which there are low to high,
-// with the fitted curves.
-func (p *page) growth(s *section, sc conclusion.Scaling, fits []record.Fit, low, high float64) {
-	plot := draw.Plot{Title: "Throughput over producers: " + sc.Where, Text: "One mark for each good repetition; a curve is the fitted law of its path."}
+// plotScaling adds a chart with the throughput of every repetition and the fitted curves. The number of producers
+// ranges from low to high.
+func (p *page) plotScaling(s *section, sc conclusion.Scaling, fits []record.Fit, low, high float64) {
+	plot := draw.Plot{Title: "Throughput by number of producers: " + sc.Where,
+		Text: "Each mark is a valid repetition. Each curve is the fit for one path."}
 	for _, path := range sc.Paths {
 		marks := draw.Series{Name: path.Name, Hue: p.hue(path.Name), Dots: true}
 		for _, c := range path.Cells {
@@ -103,19 +106,22 @@ func (p *page) growth(s *section, sc conclusion.Scaling, fits []record.Fit, low,
 	s.plot(&plot, "", nil, "records/s", draw.Log)
 }
 
-// residuals adds how far the repetitions are from the fits: a pattern says that the
-// law does not describe the path.
+// residuals adds a chart of the deviations from the fits. A pattern in the deviations shows that the model does not
+// describe the path.
 func (p *page) residuals(s *section, sc conclusion.Scaling, fits []record.Fit, low, high float64) {
 	plot := draw.Plot{Title: "Residuals of the fits: " + sc.Where, Rules: []draw.Rule{{At: 0}},
-		Text: "By how many percent a repetition was above the fitted law, the paths side by side. A pattern instead of a scatter says that the law does not describe the path, whatever its intervals say."}
+		Text: "The percentage by which each repetition is above the fit, with the paths side by side. A pattern " +
+			"instead of random scatter means that the model does not describe the path, however narrow its " +
+			"intervals are."}
 	plot.Data.Head = []string{"path", "producers", "% above the fit"}
-	const apart = 1.07 // of two paths under the same load
+	const apart = 1.07 // horizontal offset between paths, as a factor on the logarithmic axis
 	for i, f := range fits {
 		marks := draw.Series{Name: f.Path, Hue: p.hue(f.Path), Dots: true}
 		beside := math.Pow(apart, float64(i)-float64(len(fits)-1)/2)
 		for _, r := range f.Residuals {
 			marks.Points = append(marks.Points, draw.Point{X: beside * r.Producers, Y: 100 * r.Value})
-			plot.Data.Rows = append(plot.Data.Rows, []string{f.Path, draw.Short(r.Producers), fmt.Sprintf("%+.1f", 100*r.Value)})
+			plot.Data.Rows = append(plot.Data.Rows,
+				[]string{f.Path, draw.Short(r.Producers), fmt.Sprintf("%+.1f", 100*r.Value)})
 		}
 		plot.Series = append(plot.Series, marks)
 	}
@@ -123,13 +129,15 @@ func (p *page) residuals(s *section, sc conclusion.Scaling, fits []record.Fit, l
 	s.plot(&plot, "", nil, "% above the fit", draw.Linear)
 }
 
-// fitTable is the fits of one load in figures, and how they differ from the first.
+// fitTable tabulates the fitted parameters of one load, and their differences from the first path.
 func fitTable(where string, fits []record.Fit) draw.Table {
 	first := fits[0].Path
-	t := draw.Table{Title: fmt.Sprintf("Fits, %s: intervals of %.0f %%", where, 100*fits[0].Confidence),
-		Head: []string{"path", "λ, records/s", "σ, %", "κ, millionths", "σ less " + first + "'s", "κ less " + first + "'s", "best at", "worst residual"}}
+	t := draw.Table{Title: fmt.Sprintf("Fits, %s: %.0f %% confidence intervals", where, 100*fits[0].Confidence),
+		Head: []string{"path", "λ, records/s", "σ, %", "κ, millionths", "σ minus " + first + "'s",
+			"κ minus " + first + "'s", "peak at", "worst residual"}}
 	for _, f := range fits {
-		row := []string{f.Path, draw.Short(f.Lambda), conclusion.Estimate(100, f.Sigma, f.SigmaRange), conclusion.Estimate(1e6, f.Kappa, f.KappaRange), "-", "-", "not shown", ""}
+		row := []string{f.Path, draw.Short(f.Lambda), conclusion.Estimate(100, f.Sigma, f.SigmaRange),
+			conclusion.Estimate(1e6, f.Kappa, f.KappaRange), "-", "-", "no peak found", ""}
 		if f.Path != first {
 			sigma, in := conclusion.Difference(f.Sigma, fits[0].Sigma, f.SigmaRange, fits[0].SigmaRange)
 			row[4] = conclusion.Estimate(100, sigma, in)
@@ -151,45 +159,47 @@ func fitTable(where string, fits []record.Fit) draw.Table {
 	return t
 }
 
-// price plots p99 over throughput: a line a path where there are numbers of
-// producers, else the repetitions of each block.
-func (p *page) price() (section, error) {
-	s := section{ID: "price", Title: "p99 against throughput"}
+// latencyByThroughput plots p99 against throughput. If the arms vary the number of producers, it draws one line per
+// path. Otherwise it plots the repetitions of each block.
+func (p *page) latencyByThroughput() (section, error) {
+	s := section{ID: "price", Title: "p99 vs. throughput"}
 	for _, sc := range conclusion.Scalings(p.Run) {
-		plot := draw.Plot{Title: "p99 against throughput: " + sc.Where, Text: "Medians; each line follows its " +
-			"number of producers, so a line that turns back or stands upright has passed its best load."}
+		plot := draw.Plot{Title: "p99 vs. throughput: " + sc.Where,
+			Text: "Medians, connected in order of the number of producers. A line that turns back or rises " +
+				"vertically has passed its optimal load."}
 		plot.Data.Head = []string{"path", "producers", "records/s", "p99, ms"}
 		longest := 0
 		for _, path := range sc.Paths {
 			line := draw.Series{Name: path.Name, Hue: p.hue(path.Name), Line: true, Dots: true}
 			for _, c := range path.Cells {
-				mark(&plot, &line, draw.Short(c.Producers), c.Throughput(), c.P99)
+				addPoint(&plot, &line, draw.Short(c.Producers), c.Throughput(), c.P99)
 			}
 			longest = max(longest, len(line.Points))
 			plot.Series = append(plot.Series, line)
 		}
-		if longest > 1 { // one number of producers makes no line
+		if longest > 1 { // A line needs at least two points.
 			s.plot(&plot, "records/s", draw.Log, "ms", draw.Log)
 		}
 	}
 	if len(s.Figures) == 0 {
-		p.blockPrices(&s)
+		p.plotRepetitions(&s)
 	}
 	s.foldLoads()
 	return s, nil
 }
 
-// blockPrices adds one mark a repetition, for arms that have no number of producers.
-func (p *page) blockPrices(s *section) {
+// plotRepetitions adds a chart of p99 against throughput for each block, with one mark per repetition.
+func (p *page) plotRepetitions(s *section) {
 	for _, b := range blocksOf(p.Run, conclusion.ParamBlock) {
-		plot := draw.Plot{Title: strings.TrimPrefix(b.Name+": p99 against throughput", ": "),
-			Text: "One mark for each good repetition: to the right is more, below is sooner."}
+		plot := draw.Plot{Title: strings.TrimPrefix(b.Name+": p99 vs. throughput", ": "),
+			Text: "Each mark is a valid repetition. Further right and lower is better."}
 		plot.Data.Head = []string{"configuration", "repetition", "records/s", "p99, ms"}
 		for i, arm := range b.Arms {
-			line := draw.Series{Name: b.short(arm), Hue: p.armHue(arm, i), Dots: true}
+			line := draw.Series{Name: b.shortName(arm), Hue: p.armHue(arm, i), Dots: true}
 			for _, rep := range arm.Repetitions {
 				if rep.Status == record.OK {
-					mark(&plot, &line, fmt.Sprint(rep.Number), rep.Values["throughput"], rep.Values["response_p99"]/1e6)
+					addPoint(&plot, &line, fmt.Sprint(rep.Number), rep.Values["throughput"],
+						rep.Values["response_p99"]/1e6)
 				}
 			}
 			if len(line.Points) > 0 {
@@ -202,8 +212,8 @@ func (p *page) blockPrices(s *section) {
 	}
 }
 
-// mark adds a place to a line, and a row to the table of its plot, where there was both.
-func mark(plot *draw.Plot, line *draw.Series, cell string, x, y float64) {
+// addPoint adds a point to line and a row to the plot's table, if both x and y were measured.
+func addPoint(plot *draw.Plot, line *draw.Series, cell string, x, y float64) {
 	if x > 0 && y > 0 {
 		line.Points = append(line.Points, draw.Point{X: x, Y: y})
 		plot.Data.Rows = append(plot.Data.Rows, []string{line.Name, cell, draw.Short(x), draw.Short(y)})

@@ -1,4 +1,4 @@
-// Package report draws report.html, one file without network or script, from what a result
-// directory has. A section is one function and its name in the list sections (report.go). It
-// stands only where the result has what it shows.
+// Package report renders report.html from the files of a result directory. The report is a single file that needs no
+// network access and no scripts. Each section is built by one function in the list sections (report.go), and is omitted
+// if the result has no data for it.
 package report

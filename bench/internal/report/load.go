@@ -13,13 +13,13 @@ import (
 	"dyno/bench/record"
 )
 
-// load shows one load in detail: its latencies by percentile and over time, and
-// what was offered, sent and answered; and by percentile all repetitions of its suite.
-// Empty where the result has no latency.hlog.
+// load shows one repetition in detail: latency by percentile and over time, and the offered, sent and acknowledged
+// rates. It also shows the percentiles of all repetitions of the suite combined. The section is empty if the result has
+// no latency.hlog.
 func (p *page) load() (section, error) {
 	s := section{ID: "load", Title: "One repetition in detail", Words: []string{
-		"Response counts from the moment at which a record was due to the answer, service from the moment at which it " +
-			"was sent; delay lies between the two.",
+		"Response time runs from a record's scheduled send time to its acknowledgement. Service time runs from the " +
+			"actual send time. Delay is the difference between the two.",
 	}}
 	log, err := readLog(filepath.Join(p.dir, "latency.hlog"))
 	if err != nil || log == nil {
@@ -27,7 +27,7 @@ func (p *page) load() (section, error) {
 	}
 	seconds, err := readSeries(filepath.Join(p.dir, "series.jsonl"))
 	detail, detailErr := readDetail(filepath.Join(p.dir, "detail.json"))
-	if which := detail.of(p.Run); which != "" {
+	if which := detail.repetitionName(p.Run); which != "" {
 		s.Title += ": " + which
 	}
 	s.spectrum(log)
@@ -40,15 +40,17 @@ func (p *page) load() (section, error) {
 	return s, err
 }
 
-// responses plots the response of each interval. begun is where the log begins on the
-// axis, in seconds of the load.
-func (s *section) responses(moments []moment, begun float64) {
+// responses plots the response time of each interval. begun is the start of the latency log, in seconds since the start
+// of the load.
+func (s *section) responses(moments []logInterval, begun float64) {
 	lines := []draw.Series{{Name: "p50", Hue: 0}, {Name: "p99", Hue: 1}, {Name: "max", Hue: 2}}
 	slowest, end := 0.0, 0.0
 	for _, m := range moments {
 		slowest = max(slowest, m.max/1e6)
 	}
-	moments = slices.DeleteFunc(moments, func(m moment) bool { return len(moments) > 1 && m.To-m.From <= sliverMax })
+	moments = slices.DeleteFunc(moments, func(m logInterval) bool {
+		return len(moments) > 1 && m.To-m.From <= sliverMax
+	})
 	for _, m := range moments {
 		for i, v := range []float64{m.p50, m.p99, m.max} {
 			if v > 0 {
@@ -57,40 +59,40 @@ func (s *section) responses(moments []moment, begun float64) {
 		}
 		end = begun + m.To
 	}
-	text := fmt.Sprintf("%d intervals; the slowest record of all took %s ms.", len(moments), draw.Short(slowest))
-	s.overTime(draw.Plot{Title: "Response over time", Text: text, Series: lines}, end, "ms", draw.Log)
+	text := fmt.Sprintf("%d intervals; the slowest record took %s ms.", len(moments), draw.Short(slowest))
+	s.overTime(draw.Plot{Title: "Response time during the run", Text: text, Series: lines}, end, "ms", draw.Log)
 }
 
-// marksMost is how many points of a line have marks.
-const marksMost = 60
+// markedPointsMax is the maximum number of points for which a line is drawn with marks.
+const markedPointsMax = 60
 
-// overTime adds a chart of lines over the seconds of a load, with a mark at each point where
-// there is room.
+// overTime adds a line chart whose x axis is the time since the start of the load. Short lines get a mark at each
+// point.
 func (s *section) overTime(plot draw.Plot, end float64, unit string, up draw.Scale) {
 	for i := range plot.Series {
 		line := &plot.Series[i]
-		line.Line, line.Dots = true, len(line.Points) <= marksMost
+		line.Line, line.Dots = true, len(line.Points) <= markedPointsMax
 	}
 	plot.X = draw.Linear("seconds", 0, end)
 	s.plot(&plot, "", nil, unit, up)
 }
 
-// second is one line of series.jsonl, of what is drawn.
+// second contains the fields of one line of series.jsonl that the report uses.
 type second struct {
 	StartNs      int64 `json:"start_ns"`
 	EndNs        int64 `json:"end_ns"`
 	Sent         int64 `json:"sent"`
 	Acked        int64 `json:"acked"`
 	Backpressure int64 `json:"backpressure"`
-	// Response is there where the second is measured, and then stands in the latency log.
+	// Response is set if the second is part of the measured window. The latency log then covers the second too.
 	Response *struct{} `json:"response_ns"`
 }
 
-func (s *second) middle() float64 { return float64(s.StartNs+s.EndNs) / 2e9 }
-func (s *second) long() float64   { return float64(s.EndNs-s.StartNs) / 1e9 }
+func (s *second) middle() float64   { return float64(s.StartNs+s.EndNs) / 2e9 }
+func (s *second) duration() float64 { return float64(s.EndNs-s.StartNs) / 1e9 }
 
-// measuredFrom is where the first measured second begins, in seconds of the load. The
-// latency log begins with that second, and tells the load's own start in whole seconds only.
+// measuredFrom returns the start of the measured window, in seconds since the start of the load. The latency log begins
+// at that point, but records the start of the load only in whole seconds.
 func measuredFrom(seconds []second) float64 {
 	for i := range seconds {
 		if seconds[i].Response != nil {
@@ -100,7 +102,7 @@ func measuredFrom(seconds []second) float64 {
 	return 0
 }
 
-// readSeries reads the seconds of a load; none where there is no file.
+// readSeries reads the per-second samples of a load. It returns nil if the file does not exist.
 func readSeries(path string) ([]second, error) {
 	raw, err := readFile(path)
 	if err != nil {
@@ -117,7 +119,7 @@ func readSeries(path string) ([]second, error) {
 	return out, nil
 }
 
-// detail is what a load was asked for, of what is drawn.
+// detail contains the fields of detail.json that the report uses.
 type detail struct {
 	Config struct {
 		Mode    string  `json:"mode"`
@@ -134,8 +136,7 @@ func readDetail(path string) (d detail, err error) {
 	return d, err
 }
 
-// offered is the rate that an open loop was scheduled with; 0 where nothing was, or where
-// the rate changed with time.
+// offered returns the scheduled rate of an open-loop load. It returns 0 if the load had no schedule or a varying rate.
 func (d *detail) offered() float64 {
 	if a := d.Config.Profile.Arrivals; d.Config.Mode != "open" || a != "uniform" && a != "poisson" {
 		return 0
@@ -143,8 +144,8 @@ func (d *detail) offered() float64 {
 	return d.Config.Rate
 }
 
-// of names the repetition of a suite that the load is; "" where it is of none.
-func (d *detail) of(run *record.Run) string {
+// repetitionName returns the name of the suite repetition that the load belongs to, or "" if none matches.
+func (d *detail) repetitionName(run *record.Run) string {
 	name := conclusion.ArmSaturate
 	if d.offered() > 0 {
 		name = conclusion.ArmHalf
@@ -152,24 +153,25 @@ func (d *detail) of(run *record.Run) string {
 	if arm := run.Arm(name); arm != nil {
 		for _, rep := range arm.Repetitions {
 			if rep.Seed == d.Config.Seed {
-				return fmt.Sprintf("%s, repetition %d of %d", conclusion.ArmTitle(name), rep.Number, len(arm.Repetitions))
+				return fmt.Sprintf("%s, repetition %d of %d", conclusion.ArmTitle(name), rep.Number,
+					len(arm.Repetitions))
 			}
 		}
 	}
 	return ""
 }
 
-// sliverMax is the longest interval, in seconds, that is not drawn: the rest of a second at the
-// end, in which few records are left.
+// Intervals of at most sliverMax seconds are not plotted. Such an interval is the partial second at the end of a load,
+// and contains few records.
 const sliverMax = 0.5
 
-// rates plots what was offered, sent and answered in each second.
+// rates plots the offered, sent and acknowledged records per second.
 func (s *section) rates(seconds []second, offered float64) {
-	sent, answered := draw.Series{Name: "sent", Hue: 2}, draw.Series{Name: "answered", Hue: 0}
+	sent, answered := draw.Series{Name: "sent", Hue: 2}, draw.Series{Name: "acknowledged", Hue: 0}
 	var rates []float64
 	for i := range seconds {
 		now := &seconds[i]
-		long := now.long()
+		long := now.duration()
 		if long <= sliverMax {
 			continue
 		}
@@ -178,35 +180,35 @@ func (s *section) rates(seconds []second, offered float64) {
 		sent.Points = append(sent.Points, draw.Point{X: now.middle(), Y: out})
 		answered.Points = append(answered.Points, draw.Point{X: now.middle(), Y: in})
 	}
-	if len(rates) == 0 { // a load that was over at once
+	if len(rates) == 0 { // The load was too short to plot.
 		return
 	}
-	plot := draw.Plot{Title: "Sent and answered over time", Series: []draw.Series{sent, answered}}
+	plot := draw.Plot{Title: "Sent and acknowledged over time", Series: []draw.Series{sent, answered}}
 	plot.Text = fmt.Sprintf("Between %s and %s records per second; the first %s s are warm-up.",
 		draw.Short(slices.Min(rates)), draw.Short(slices.Max(rates)), draw.Short(measuredFrom(seconds)))
 	if offered > 0 {
-		plot.Title = "Offered, sent and answered over time"
+		plot.Title = "Offered, sent and acknowledged over time"
 		plot.Text = fmt.Sprintf("Offered %s records per second throughout. ", draw.Short(offered)) + plot.Text
 		plot.Rules = []draw.Rule{{At: offered, Label: "offered"}}
 	}
 	s.overTime(plot, float64(seconds[len(seconds)-1].EndNs)/1e9, "records/s", fromZero)
 }
 
-// backpressure plots how often in each second a record was due and there was no room to
-// send it, or says that this never happened.
+// backpressure plots how often per second a record was due while no buffer was free. If that never happened, it adds a
+// sentence instead of a chart.
 func (s *section) backpressure(seconds []second) {
-	line, total := draw.Series{Name: "no room", Hue: 1}, int64(0)
+	line, total := draw.Series{Name: "no free buffer", Hue: 1}, int64(0)
 	for i := range seconds {
-		if total += seconds[i].Backpressure; seconds[i].long() <= sliverMax {
+		if total += seconds[i].Backpressure; seconds[i].duration() <= sliverMax {
 			continue
 		}
 		line.Points = append(line.Points, draw.Point{X: seconds[i].middle(), Y: float64(seconds[i].Backpressure)})
 	}
 	if total == 0 {
-		s.Words = append(s.Words, "Backpressure: none. Whenever a record was due there was room to send it.")
+		s.Words = append(s.Words, "Backpressure: none. A buffer was free whenever a record was due.")
 		return
 	}
 	plot := draw.Plot{Title: "Backpressure over time", Series: []draw.Series{line},
-		Text: fmt.Sprintf("%d times in all a record was due and no buffer was free.", total)}
+		Text: fmt.Sprintf("No buffer was free when a record was due, %d times in total.", total)}
 	s.overTime(plot, float64(seconds[len(seconds)-1].EndNs)/1e9, "times", fromZero)
 }

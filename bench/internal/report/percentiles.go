@@ -17,19 +17,19 @@ import (
 )
 
 const (
-	// spectrumLeast is the least latency that is drawn, in ms. Delays of nothing lie
-	// there, on an axis that has no zero.
-	spectrumLeast = 1e-2
-	spectrumStep  = 0.05 // how far two points of a line are apart, in decades
-	spectrumBand  = 0.25 // and two points of a band
+	// spectrumMin is the smallest latency that is plotted, in ms. Zero delays are plotted at this value, because a
+	// logarithmic axis has no zero.
+	spectrumMin  = 1e-2
+	spectrumStep = 0.05 // distance between the points of a line, in decades
+	spectrumBand = 0.25 // distance between the points of a confidence band, in decades
 )
 
-// percentiles adds a series over a logarithmic axis of percentiles, where each decade is ten
-// times rarer: 90 %, 99 %, 99.9 %. at is the latency in ms that a share of 10^-decade of so
-// many records lies above, and band its interval, if it has one.
+// percentiles adds a series to a plot whose x axis is logarithmic in the tail: decades 1, 2 and 3 are the percentiles
+// 90, 99 and 99.9. at(d) returns the latency in ms that a fraction 10^-d of the records exceed. band(d) returns the
+// confidence interval of that latency; band may be nil.
 func percentiles(plot *draw.Plot, series draw.Series, records int64,
 	at func(float64) float64, band func(float64) (low, high float64)) {
-	// A percentile that less than one record lies above is only the maximum again.
+	// Stop at the percentile that only one record exceeds. Higher percentiles would just repeat the maximum.
 	end := min(6, math.Log10(float64(records)))
 	if decades := max(1, math.Ceil(end)); decades > plot.X.To {
 		plot.X = percentileAxis(decades)
@@ -37,19 +37,19 @@ func percentiles(plot *draw.Plot, series draw.Series, records int64,
 	line, marks := series, series
 	line.Name, line.Line, marks.Dots = "", true, true
 	for d := 0.0; d <= end; d += spectrumStep {
-		line.Points = append(line.Points, draw.Point{X: d, Y: max(at(d), spectrumLeast)})
+		line.Points = append(line.Points, draw.Point{X: d, Y: max(at(d), spectrumMin)})
 	}
 	for d := 0.0; d <= end && band != nil; d += spectrumBand {
 		low, high := band(d)
 		line.Band = append(line.Band, draw.Span{X: d, Low: low, High: high})
 	}
 	for d := 0.0; d <= end; d++ {
-		marks.Points = append(marks.Points, draw.Point{X: d, Y: max(at(d), spectrumLeast)})
+		marks.Points = append(marks.Points, draw.Point{X: d, Y: max(at(d), spectrumMin)})
 	}
 	plot.Series = append(plot.Series, line, marks)
 }
 
-// percentileAxis has a tick for each decade.
+// percentileAxis returns an axis with one tick per decade.
 func percentileAxis(decades float64) draw.Axis {
 	a := draw.Axis{Label: "percentile; each step is ten times rarer", To: decades}
 	for d := 0.0; d <= decades; d++ {
@@ -60,7 +60,8 @@ func percentileAxis(decades float64) draw.Axis {
 
 // spectrum plots the series of a latency log.
 func (s *section) spectrum(log *latencies) {
-	plot := draw.Plot{Title: "Latency by percentile", Data: draw.Table{Head: []string{"series", "p50, ms", "p90", "p99", "p99.9", "max", "records"}}}
+	plot := draw.Plot{Title: "Latency by percentile",
+		Data: draw.Table{Head: []string{"series", "p50, ms", "p90", "p99", "p99.9", "max", "records"}}}
 	var words []string
 	for hue, tag := range []string{"response", "service", "delay", "e2e"} {
 		h := log.Total[tag]
@@ -80,24 +81,23 @@ func (s *section) spectrum(log *latencies) {
 	s.plot(&plot, "", nil, "ms", draw.Log)
 }
 
-// percentile is the value in ms that a share of 10^-decade lies above.
+// percentile returns the latency in ms that a fraction 10^-decade of the records exceed.
 func percentile(h *hdr.Histogram, decade float64) float64 {
 	return float64(h.ValueAtPercentile(100*(1-math.Pow(10, -decade)))) / 1e6
 }
 
 const (
 	pooledConfidence = 0.95
-	PooledLeast      = 3 // repetitions that have an interval
-	pooledSeed       = 1 // the same file draws the same report
+	PooledLeast      = 3 // minimum number of repetitions for a confidence interval
+	pooledSeed       = 1 // fixed, so that a result always produces the same report
 )
 
-// pooled plots the response of all good repetitions of each arm of the suite as
-// one, with the interval of each percentile when whole repetitions are drawn again: how
-// much of a tail one run may have by chance. Other results, and those of fewer
-// repetitions, have none.
+// pooled plots the response time percentiles of each arm of a suite, with all valid repetitions combined. The
+// confidence band comes from resampling whole repetitions, so it shows how much the tail varies between runs. pooled
+// adds nothing for other kinds of results, or for arms with fewer than PooledLeast repetitions.
 func (s *section) pooled(run *record.Run, dir string) error {
-	plot := draw.Plot{Title: "Response by percentile, all repetitions as one",
-		Text: "The band is the 95 % bootstrap interval over whole repetitions; with few of them it is too narrow.",
+	plot := draw.Plot{Title: "Response time by percentile, all repetitions combined",
+		Text: "The band is the 95 % bootstrap interval over whole repetitions. With few repetitions it is too narrow.",
 		Data: draw.Table{Head: []string{"load", "repetitions", "p50, ms", "p90", "p99", "p99.9"}}}
 	for hue, name := range []string{conclusion.ArmHalf, conclusion.ArmSaturate} {
 		p, err := readPool(dir, run.Arm(name))
@@ -120,17 +120,18 @@ func (s *section) pooled(run *record.Run, dir string) error {
 	return nil
 }
 
-// pool is the responses of some runs.
+// pool contains the response time histograms of several repetitions.
 type pool struct {
-	bounds []int64 // upper ends in ns of the buckets of all runs, rising
+	bounds []int64 // upper bounds of the buckets in ns, ascending; shared by all runs
 	runs   []ranks
 }
 
-// ranks is how many records of a run lie at or below each bound, up to its largest one.
+// ranks is a cumulative histogram: element i is the number of records at or below pool.bounds[i]. It ends at the last
+// bucket of its repetition.
 type ranks []int64
 
-// readPool reads the response of an arm's good repetitions; an empty one where the arm
-// or its logs are missing.
+// readPool reads the response times of an arm's valid repetitions. The pool is empty if the arm is nil or its logs are
+// missing.
 func readPool(dir string, arm *record.Arm) (*pool, error) {
 	p := new(pool)
 	if arm == nil {
@@ -149,7 +150,7 @@ func readPool(dir string, arm *record.Arm) (*pool, error) {
 			continue
 		}
 		run, sum := ranks{}, int64(0)
-		for i, bar := range log.Total["response"].Distribution() { // every bucket, empty ones too
+		for i, bar := range log.Total["response"].Distribution() { // includes empty buckets
 			if i == len(p.bounds) {
 				p.bounds = append(p.bounds, bar.To)
 			}
@@ -161,7 +162,7 @@ func readPool(dir string, arm *record.Arm) (*pool, error) {
 	return p, nil
 }
 
-// records is how many all runs have.
+// records returns the total number of records in the pool.
 func (p *pool) records() (n int64) {
 	for _, run := range p.runs {
 		n += run[len(run)-1]
@@ -169,7 +170,7 @@ func (p *pool) records() (n int64) {
 	return n
 }
 
-// at is the value in ms that a share of 10^-decade of all records of runs lies above.
+// at returns the latency in ms that a fraction 10^-decade of the records in runs exceed.
 func (p *pool) at(runs []ranks, decade float64) float64 {
 	atOrBelow := func(i int) (n int64) {
 		for _, run := range runs {
@@ -180,33 +181,34 @@ func (p *pool) at(runs []ranks, decade float64) float64 {
 	last := len(p.bounds) - 1
 	want := max(1, int64(math.Round((1-math.Pow(10, -decade))*float64(atOrBelow(last)))))
 	i := sort.Search(last, func(i int) bool { return atOrBelow(i) >= want })
-	return max(float64(p.bounds[i])/1e6, spectrumLeast)
+	return max(float64(p.bounds[i])/1e6, spectrumMin)
 }
 
 func (p *pool) interval(decade float64) (low, high float64) {
-	return stats.Bootstrap(p.runs, func(runs []ranks) float64 { return p.at(runs, decade) }, pooledConfidence, pooledSeed)
+	return stats.Bootstrap(p.runs, func(runs []ranks) float64 { return p.at(runs, decade) }, pooledConfidence,
+		pooledSeed)
 }
 
-// latencies is what a latency.hlog holds, by tag.
+// latencies is the content of a latency.hlog, keyed by tag.
 type latencies struct {
 	Total map[string]*hdr.Histogram
-	Over  map[string][]moment // one per interval, in order
+	Over  map[string][]logInterval // one per interval, in order
 }
 
-// moment is one interval of one series; times in seconds from the log's first interval.
-type moment struct {
+// logInterval is one interval of one series. From and To are seconds since the log's first interval.
+type logInterval struct {
 	From, To      float64
 	p50, p99, max float64 // ns
 }
 
-// readLog reads a HdrHistogram log of ns; nil without an error where there is
-// none, since experiments have no histograms.
+// readLog reads an HdrHistogram log whose values are nanoseconds. It returns nil and no error if the file does not
+// exist, because experiments write no histograms.
 func readLog(path string) (*latencies, error) {
 	raw, err := readFile(path)
 	if raw == nil {
 		return nil, err
 	}
-	l := &latencies{Total: map[string]*hdr.Histogram{}, Over: map[string][]moment{}}
+	l := &latencies{Total: map[string]*hdr.Histogram{}, Over: map[string][]logInterval{}}
 	reader := hdr.NewHistogramLogReader(bytes.NewReader(raw))
 	start := int64(-1)
 	for {
@@ -214,7 +216,7 @@ func readLog(path string) (*latencies, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read latency log: %w", err)
 		}
-		if h == nil { // the library's end of file
+		if h == nil { // end of file
 			return l, nil
 		}
 		if start < 0 {
@@ -225,10 +227,10 @@ func readLog(path string) (*latencies, error) {
 			l.Total[tag] = hdr.New(h.LowestTrackableValue(), h.HighestTrackableValue(), int(h.SignificantFigures()))
 		}
 		if dropped := l.Total[tag].Merge(h); dropped > 0 {
-			return nil, fmt.Errorf("read latency log: %d values of %s do not fit its first interval's range",
+			return nil, fmt.Errorf("read latency log: %d values of %s are outside the range of the first interval",
 				dropped, tag)
 		}
-		l.Over[tag] = append(l.Over[tag], moment{
+		l.Over[tag] = append(l.Over[tag], logInterval{
 			From: float64(h.StartTimeMs()-start) / 1e3, To: float64(h.EndTimeMs()-start) / 1e3,
 			p50: float64(h.ValueAtPercentile(50)), p99: float64(h.ValueAtPercentile(99)), max: float64(h.Max()),
 		})

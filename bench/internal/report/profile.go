@@ -21,11 +21,11 @@ const CpuProfile = "cpu.pprof"
 
 const (
 	costUnit = "CPU-s per million records"
-	costWord = "The profile is that of one broker in a run of its own, " +
-		"whose figures are not quoted; all of it stands for what the brokers took at full load per million records."
+	costWord = "This is the profile of one broker in a separate run, whose throughput and latency are not reported. " +
+		"The profile is scaled to the CPU time that the brokers used per million records at full load."
 )
 
-// profile is the CPU profile as an icicle.
+// profile draws the CPU profile as an icicle graph.
 func (p *page) profile() (section, error) {
 	s := section{ID: "profile", Title: "Where the CPU time went", Words: []string{costWord}}
 	head, err := brokerSide(p.Run, p.dir)
@@ -37,7 +37,7 @@ func (p *page) profile() (section, error) {
 	return s, err
 }
 
-// difference draws two profiles in one picture, where there are two.
+// difference adds a differential flame graph if both sides have a profile.
 func (s *section) difference(title string, base, head flame.Side) error {
 	if base.Profile == nil || head.Profile == nil {
 		return nil
@@ -47,15 +47,16 @@ func (s *section) difference(title string, base, head flame.Side) error {
 	return err
 }
 
-// brokerSide is a broker of the result in dir, without a profile where there is none.
+// brokerSide returns the CPU profile and the CPU cost per record of the result in dir. The profile is nil if the result
+// has none.
 func brokerSide(run *record.Run, dir string) (flame.Side, error) {
 	cpu, err := readProfile(CpuProfile, profilesOf(dir))
 	cost := conclusion.Median(run, conclusion.ArmSaturate, "broker_cpu")
 	return flame.Side{Name: run.ID, Profile: cpu, Cost: cost}, err
 }
 
-// readProfile reads a profile in the first of those directories that has it; nil where none
-// has, or where it holds nothing.
+// readProfile reads the named profile from the first of dirs that contains it. It returns nil if the profile is missing
+// or empty.
 func readProfile(name string, dirs ...string) (*profile.Profile, error) {
 	for _, dir := range dirs {
 		if dir == "" {
@@ -72,8 +73,8 @@ func readProfile(name string, dirs ...string) (*profile.Profile, error) {
 	return nil, nil
 }
 
-// profilesOf is where the profiles of the result in dir would lie: what is below
-// results has its profiles below profiles, under the same names.
+// profilesOf returns the profile directory of the result in dir, which is the same path with "profiles" in place of
+// "results". It returns "" if dir is not below a results directory.
 func profilesOf(dir string) string {
 	abs, err := filepath.Abs(dir)
 	at := strings.LastIndex(abs, "/results/")
@@ -83,23 +84,26 @@ func profilesOf(dir string) string {
 	return abs[:at] + "/profiles/" + abs[at+len("/results/"):]
 }
 
-// against is what differs from another result, where one was named.
+// against shows the differences from the result in p.other, if p.other is set.
 func (p *page) against() (section, error) {
 	if p.other == "" {
 		return section{}, nil
 	}
 	then, err := record.Open(p.other)
 	if err != nil {
-		return section{}, fmt.Errorf("against: %w", err)
+		return section{}, fmt.Errorf("open the result to compare with: %w", err)
 	}
-	s := section{ID: "against", Title: "Against " + then.ID, Words: []string{
-		fmt.Sprintf("That one is of commit %.12s, this one of %.12s. One result against another: two of the same commit differ too.", then.Commit.Hash, p.Run.Commit.Hash),
+	s := section{ID: "against", Title: "Compared with " + then.ID, Words: []string{
+		fmt.Sprintf("The other result is from commit %.12s, and this result is from commit %.12s. Even two results "+
+			"of the same commit differ.",
+			then.Commit.Hash, p.Run.Commit.Hash),
 	}}
 	if then.Environment.Fingerprint != p.Run.Environment.Fingerprint {
-		s.Words = append(s.Words, "They are of different machines, so their figures cannot be compared.")
+		s.Words = append(s.Words, "The results come from different machines, so their figures cannot be compared.")
 	}
 	if conclusion.AimsAtSteadyState(then) != conclusion.AimsAtSteadyState(p.Run) {
-		s.Words = append(s.Words, "Only one of them measures the steady state, so their figures cannot be compared.")
+		s.Words = append(s.Words,
+			"Only one of the results measures the steady state, so their figures cannot be compared.")
 	}
 	s.Words = append(s.Words, p.Run.Environment.Cautions(&then.Environment)...)
 	s.Tables = []draw.Table{
@@ -108,11 +112,11 @@ func (p *page) against() (section, error) {
 	}
 	base, baseErr := brokerSide(then, p.other)
 	head, headErr := brokerSide(p.Run, p.dir)
-	err = errors.Join(baseErr, headErr, s.difference("What a record costs, "+then.ID+" against "+p.Run.ID, base, head))
+	err = errors.Join(baseErr, headErr, s.difference("CPU cost per record, "+then.ID+" vs. "+p.Run.ID, base, head))
 	return s, err
 }
 
-// differences is a table of what two lists of names and values do not have in common.
+// differences returns a table of the entries that differ between two lists of name-value pairs.
 func differences(title, was, is string, then, now [][2]string) draw.Table {
 	t := draw.Table{Head: []string{"", was, is}}
 	valueIn := func(rows [][2]string, name string) string {
@@ -132,6 +136,6 @@ func differences(title, was, is string, then, now [][2]string) draw.Table {
 		}
 		seen[r[0]] = true
 	}
-	t.Title = fmt.Sprintf("%s: %d alike, %d not", title, same, len(t.Rows))
+	t.Title = fmt.Sprintf("%s: %d equal, %d different", title, same, len(t.Rows))
 	return t
 }

@@ -16,35 +16,35 @@ import (
 //go:embed report.html.tmpl
 var reportText string
 
+// ReportTemplate renders report.html. It also defines the styles and fragments that other pages share.
 var ReportTemplate = template.Must(template.New("report").Parse(reportText))
 
-// page is what the template draws.
+// page is the data that ReportTemplate renders.
 type page struct {
 	Run      *record.Run
 	Answer   conclusion.Answer
 	Targets  []targetRow
-	Misfit   string // what the expectation overlooks
+	Misfit   string // explains why the recorded expectation does not apply to this run
 	Problems []string
-	Repeat   []string // commands
+	Repeat   []string // shell commands that reproduce the run
 	Sections []section
 	Config   [][2]string
 	Facts    [][2]string // environment
 
-	last       *record.Run         // the one before it of the same settings on the same machine; nil where there is none
-	dir, other string              // where the result lies, and the one that it is held against, if any
-	compared   *conclusion.Verdict // nil where the result is of no comparison
-	hues       map[string]int      // a path has one colour in every chart
+	last       *record.Run         // the previous run with the same settings and machine, or nil
+	dir, other string              // the directories of this result and of an optional baseline result
+	compared   *conclusion.Verdict // nil unless the result compares two commits
+	hues       map[string]int      // the colour of each path, which is the same in every chart
 }
 
-// targetRow is a target in words and as a picture.
+// targetRow is one row of the table of targets.
 type targetRow struct {
 	*record.Target
 	conclusion.TargetText
 	Plot template.HTML
 }
 
-// section is one part of a report: words, charts, tables, and more of the same that is
-// folded away.
+// section is one part of a report. Folds are subsections that are initially collapsed.
 type section struct {
 	ID, Title string
 	Words     []string
@@ -53,23 +53,23 @@ type section struct {
 	Folds     []section
 }
 
-// sections are the parts of a report in their order. Each is left out where it comes back
-// without a chart or a table, since the result does not have what it shows.
+// sections lists the functions that build the sections of a report, in order. A section without charts or tables is
+// omitted.
 var sections = []func(*page) (section, error){
 	(*page).against, (*page).change, (*page).comparison, (*page).attribution, (*page).throughput, (*page).load,
-	(*page).arms, (*page).rates, (*page).scaling, (*page).price, (*page).factors, (*page).profile, (*page).measured,
+	(*page).arms, (*page).rates, (*page).scaling, (*page).latencyByThroughput, (*page).factors, (*page).profile,
+	(*page).measured,
 }
 
-// Write draws report.html of the result in dir from its other files, and from
-// the profiles of the same id where there are any, and returns its path. The file is
-// whole by itself: no network, no script. It may be drawn again at any time. Errors:
-// record.ErrNotResult, ErrSchema, ErrInvalid.
+// Write renders report.html in dir from the result's files and profiles, and returns the path of the report. The report
+// is self-contained: it needs no network access and no scripts. Write may be called again at any time. Errors:
+// record.ErrNotResult, record.ErrSchema, record.ErrInvalid.
 func Write(dir string) (string, error) { return WriteReportAgainst(dir, "") }
 
-// WriteReportAgainst is Write with what differs from the result in other: the
-// environment, the configuration, and where both have a CPU profile what a record
-// costs in which function. The comparison of two commits is `dyno compare`; this only
-// shows where to look. With other "" it is Write.
+// WriteReportAgainst is like Write, but adds the differences from the result in the directory other. It compares the
+// environment, the configuration and, if both results have a CPU profile, the cost per record of each function. This
+// helps to locate a change; use `dyno compare` to test whether a change is real. If other is empty, WriteReportAgainst
+// is the same as Write.
 func WriteReportAgainst(dir, other string) (string, error) {
 	run, err := record.Open(dir)
 	if err != nil {
@@ -86,13 +86,13 @@ func WriteReportAgainst(dir, other string) (string, error) {
 	return path, nil
 }
 
-// Brief is the row of a result in a list.
+// Brief returns the summary of a result for a list of results.
 func Brief(e record.Entry) (conclusion.Brief, error) {
 	compared, err := ReadVerdict(e.Path)
 	return conclusion.BriefOf(e.Run, compared), err
 }
 
-// DrawPage writes a page whole or not at all.
+// DrawPage executes a template and writes the output to path atomically.
 func DrawPage(path string, t *template.Template, data any) error {
 	var b bytes.Buffer
 	if err := t.Execute(&b, data); err != nil {
@@ -106,15 +106,15 @@ func newPage(run *record.Run, dir, other string) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	last, err := lastLike(run, filepath.Join(dir, ".."))
+	last, err := previousRun(run, filepath.Join(dir, ".."))
 	if err != nil {
 		return nil, err
 	}
 	p := &page{Run: run, Answer: conclusion.AnswerOf(run, compared, last), Problems: conclusion.Uncounted(run),
-		Repeat: repeat(run), Config: configRows(run.Config), Facts: factRows(&run.Environment),
+		Repeat: reproduceCommands(run), Config: configRows(run.Config), Facts: factRows(&run.Environment),
 		last: last, dir: dir, other: other, compared: compared, hues: map[string]int{}}
 	if run.Kind == record.KindSuite {
-		p.suite()
+		p.noteExpectationMismatch()
 	}
 	for i := range run.Verdict.Targets {
 		p.Targets = append(p.Targets, newTargetRow(run, &run.Verdict.Targets[i]))
@@ -131,17 +131,17 @@ func newPage(run *record.Run, dir, other string) (*page, error) {
 	return p, nil
 }
 
-// suite says what only a reader of a suite asks.
-func (p *page) suite() {
+// noteExpectationMismatch sets p.Misfit if a suite's recorded expectation assumes a different number of brokers.
+func (p *page) noteExpectationMismatch() {
 	nodes := fmt.Sprint(p.Run.Config["nodes"])
-	if nodes != "1" && strings.Contains(p.Run.Expectation, "one broker") { // the words of older results
-		p.Misfit = "that is of one broker, and this run had " + nodes
+	if nodes != "1" && strings.Contains(p.Run.Expectation, "one broker") { // Older results use this wording.
+		p.Misfit = "this applies to one broker, but this run had " + nodes
 	}
 }
 
-// lastLike is the newest good suite below root that is older than run and like it, nil for other
-// kinds.
-func lastLike(run *record.Run, root string) (*record.Run, error) {
+// previousRun returns the newest good run below root that is older than run and has the same settings and machine. It
+// returns nil if there is none, or if run is not a suite.
+func previousRun(run *record.Run, root string) (*record.Run, error) {
 	if run.Kind != record.KindSuite {
 		return nil, nil
 	}
@@ -155,14 +155,14 @@ func lastLike(run *record.Run, root string) (*record.Run, error) {
 	return last.Run, err
 }
 
-// change shows a suite beside the last one.
+// change compares a suite with its previous run.
 func (p *page) change() (section, error) {
 	if p.last == nil {
 		return section{}, nil
 	}
 	rows := conclusion.ChangeRows(p.Run, p.last)
-	return section{ID: "change", Title: "Against the last run on this machine",
-		Words: append([]string{fmt.Sprintf("The last run is %s, of commit %.10s.", p.last.ID, p.last.Commit.Hash)},
+	return section{ID: "change", Title: "Compared with the last run on this machine",
+		Words: append([]string{fmt.Sprintf("The last run is %s, from commit %.10s.", p.last.ID, p.last.Commit.Hash)},
 			conclusion.ChangeCautions(p.Run, p.last)...),
 		Tables: []draw.Table{{Head: rows[0], Rows: rows[1:]}}}, nil
 }
@@ -172,7 +172,7 @@ func newTargetRow(run *record.Run, t *record.Target) targetRow {
 	if t.Repetitions == 0 {
 		return r
 	}
-	title := fmt.Sprintf("%s: %s, %s, wanted %s", t.Name, r.Found, r.Span, r.Want)
+	title := fmt.Sprintf("%s: %s, %s, target %s", t.Name, r.Found, r.Span, r.Want)
 	if t.Bound() {
 		r.Plot = draw.Small(title, t.Low, t.Value, t.High, t.AtMost, false)
 	} else {
@@ -181,9 +181,10 @@ func newTargetRow(run *record.Run, t *record.Target) targetRow {
 	return r
 }
 
-// plot adds a chart, with axes that hold what it shows, unless that is nothing.
+// plot fits the axes of a chart to its data and adds the chart, unless it is empty.
 func (s *section) plot(p *draw.Plot, x string, across draw.Scale, y string, up draw.Scale) {
-	if p.Fit(x, across, y, up); len(p.Series) > 0 {
+	p.Fit(x, across, y, up)
+	if len(p.Series) > 0 {
 		s.Figures = append(s.Figures, p.Figure())
 	}
 }
@@ -195,7 +196,7 @@ func (s *section) table(t draw.Table) {
 	}
 }
 
-// hue is the colour of a path: by first appearance.
+// hue returns the colour of a path. Colours are assigned in order of first use.
 func (p *page) hue(name string) int {
 	h, ok := p.hues[name]
 	if !ok {
@@ -205,10 +206,10 @@ func (p *page) hue(name string) int {
 	return h
 }
 
-// foldedBlocks is from how many blocks on only those of the first family are open.
+// If a report has at least foldedBlocks blocks, only the first family is expanded.
 const foldedBlocks = 6
 
-// foldLoads leaves the first load open, two charts and a table, where there are many.
+// foldLoads collapses all but the first load (two charts and a table) if the section has many charts.
 func (s *section) foldLoads() {
 	if len(s.Figures) > foldedBlocks {
 		tables := min(1, len(s.Tables))

@@ -27,17 +27,15 @@ func TestReportOfWhatIsNoResult(t *testing.T) {
 	}
 }
 
-// foreign is what a page that is whole by itself does not have, nor one that was drawn without
-// a fault.
+// foreign matches scripts, external references, and the traces of template or formatting errors.
 var foreign = regexp.MustCompile(`(?i)<script|\bsrc\s*=|\bhref\s*=\s*"?[^#"]|https?://|@import|url\(|ZgotmplZ|NaN|%!`)
 
-// A section is there where the result has what it shows, and only there; every link of
-// the page leads to one, and none out of it.
+// A report has exactly the sections that its result has data for. Every link points to an anchor in the page.
 func TestSectionsFollowTheResult(t *testing.T) {
 	root := t.TempDir()
 	for _, c := range []struct{ name, dir, want, word string }{
 		{"load", labtest.RecordedLoad(t, root), "load arms price profile measured",
-			"Response by percentile, all repetitions as one"},
+			"Response time by percentile, all repetitions combined"},
 		{"experiment", labtest.RecordedExperiment(t, root), "arms scaling price factors measured",
 			"<title>throughput with lock read against none: 1.05x, "},
 		{"comparison", labtest.RecordedComparison(t, root), "comparison where measured",
@@ -51,7 +49,7 @@ func TestSectionsFollowTheResult(t *testing.T) {
 		if got := strings.Join(ids, " "); got != c.want {
 			t.Errorf("%s has the sections %q, want %q", c.name, got, c.want)
 		}
-		for _, word := range []string{c.word, filepath.Base(c.dir), "Expected beforehand", `role="img"`, "fdatasync"} {
+		for _, word := range []string{c.word, filepath.Base(c.dir), "<strong>Expectation.", `role="img"`, "fdatasync"} {
 			if !strings.Contains(text, word) {
 				t.Errorf("%s: the report lacks %q", c.name, word)
 			}
@@ -62,13 +60,13 @@ func TestSectionsFollowTheResult(t *testing.T) {
 			}
 		}
 		if found := foreign.FindString(text); found != "" {
-			t.Errorf("%s: the report holds %q", c.name, found)
+			t.Errorf("%s: the report contains %q", c.name, found)
 		}
 		if left, _ := filepath.Glob(filepath.Join(c.dir, "*.new")); len(left) > 0 {
 			t.Errorf("%s: left behind: %v", c.name, left)
 		}
 		if strings.Contains(text, "<b>") {
-			t.Errorf("%s: words of the result were taken for markup", c.name)
+			t.Errorf("%s: text from the result was not escaped", c.name)
 		}
 	}
 }
@@ -77,8 +75,10 @@ func TestComparisonSection(t *testing.T) {
 	dir := labtest.RecordedComparison(t, t.TempDir())
 	text := html.UnescapeString(labtest.DrawnReport(t, dir, ""))
 	for _, word := range []string{
-		"FAIL: worse: produce_cpu by +7.92 %", "+7.9 % (+5.1 to +11.2): worse", "+0.1 % (-3.0 to +2.1): better", ": within its limit", "fails from 2 %, if sure", "passes below 5 %",
-		"Counters that moved", "WAIVED: waiver until", "1 were set aside", "base against base", " --micro --mutant spin-record:300 --steal-max 0.3",
+		"FAIL: worse: produce_cpu by +7.92 %", "+7.9 % (+5.1 to +11.2): worse", "+0.1 % (-3.0 to +2.1): better",
+		": within its limit", "fails from 2 % if confirmed", "passes below 5 %",
+		"Changed counters", "WAIVED: waiver until", "1 were discarded", "base vs. base",
+		" --micro --mutant spin-record:300 --steal-max 0.3",
 	} {
 		if !strings.Contains(text, word) {
 			t.Errorf("the report lacks %q", word)
@@ -105,28 +105,31 @@ func TestAgainst(t *testing.T) {
 		run.ID, run.Config["window_s"], run.Environment.Go.Version = id, 7, "go1.25.0"
 	})
 	text := labtest.DrawnReport(t, dir, other)
-	for _, word := range []string{"Against " + id, "Go settings differ", "go1.25.0", "window_s", "Configuration: 12 alike, 1 not"} {
+	for _, word := range []string{"Compared with " + id, "Go settings differ", "go1.25.0", "window_s",
+		"Configuration: 12 equal, 1 different"} {
 		if !strings.Contains(text, word) {
 			t.Errorf("the report lacks %q", word)
 		}
 	}
-	if strings.Contains(text, "What a record costs") {
-		t.Error("a difference of profiles without one of them")
+	if strings.Contains(text, "CPU cost per record") {
+		t.Error("the report has a differential flame graph although one profile is missing")
 	}
-	labtest.StoreProfile(t, filepath.Join(root, "profiles", id, report.CpuProfile), map[string]int64{"runtime.goexit;dyno/wal.(*Log).flush;syscall.Syscall6": 9})
-	if text := labtest.DrawnReport(t, dir, other); !strings.Contains(text, "What a record costs, "+id+" against 20261126.01-produce") || !strings.Contains(text, "more3") {
-		t.Error("no difference of two profiles")
+	labtest.StoreProfile(t, filepath.Join(root, "profiles", id, report.CpuProfile),
+		map[string]int64{"runtime.goexit;dyno/wal.(*Log).flush;syscall.Syscall6": 9})
+	if text := labtest.DrawnReport(t, dir, other); !strings.Contains(text,
+		"CPU cost per record, "+id+" vs. 20261126.01-produce") || !strings.Contains(text, "more3") {
+		t.Error("the report lacks the differential flame graph")
 	}
 	if _, err := report.WriteReportAgainst(dir, t.TempDir()); !errors.Is(err, record.ErrNotResult) {
-		t.Errorf("against nothing: %v", err)
+		t.Errorf("compared with an empty directory: %v", err)
 	}
 }
 
-// cellNames are what a cell is called where a narrow page has no columns.
+// cellNames matches the labels that table cells show on narrow screens.
 var cellNames = regexp.MustCompile(` data-name="[^"]*"`)
 
-// What was offered stands beside what was answered, and backpressure is told whether
-// there was any or not. All axes begin with the load, also where the latency log begins later.
+// The report plots the offered rate next to the acknowledged rate, and always states whether there was backpressure.
+// All time axes start with the load, even if the latency log starts later.
 func TestLoadSection(t *testing.T) {
 	dir := labtest.RecordedComparison(t, t.TempDir())
 	labtest.WriteLog(t, filepath.Join(dir, "latency.hlog"), 4)
@@ -142,10 +145,11 @@ func TestLoadSection(t *testing.T) {
 		words          []string
 	}{
 		{"uniform", "", []string{"<td>5</td><td>9</td><td>9.9</td><td>9.99</td><td>10</td><td>4000</td>",
-			">99.9</text>", "Response over time", "Offered, sent and answered over time", "Backpressure: none."}},
+			">99.9</text>", "Response time during the run", "Offered, sent and acknowledged over time",
+			"Backpressure: none."}},
 		{"burst", `{"start_ns":1000000000,"end_ns":2000000000,"sent":10,"acked":100,"backpressure":7}`,
-			[]string{ // it has no one rate
-				"<figcaption>Sent and answered over time", "Backpressure over time", "7 times in all"}},
+			[]string{ // A bursty load has no single offered rate.
+				"<figcaption>Sent and acknowledged over time", "Backpressure over time", "7 times in total"}},
 		{"uniform", `{"start_ns":1000000000,"end_ns":2000000000,"response_ns":null}` + "\n" +
 			`{"start_ns":2500000000,"end_ns":3000000000,"response_ns":{"p50":1}}`,
 			[]string{"<th scope=\"row\">3</th><td>5</td><td>9.9</td><td>10</td>", "the first 2.5 s are warm-up"}},

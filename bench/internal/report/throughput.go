@@ -15,7 +15,7 @@ import (
 	"dyno/bench/stats"
 )
 
-// ErrNoChart means that a result does not have the chart that was asked for.
+// ErrNoChart means that a result does not contain the requested chart.
 var ErrNoChart = errors.New("no such chart")
 
 // chart is the throughput over time of one block of configurations.
@@ -30,7 +30,7 @@ var systems = map[string]draw.Series{"dyno": {Name: "dyno", Hue: 0}, "kafka": {N
 const (
 	// pointsMax bounds the points of a line. Longer series are averaged over several seconds.
 	pointsMax = 150
-	// diskRuleMax is how many times above the highest throughput the disk's limit is still drawn. A higher line would
+	// The disk's limit is drawn only if it is at most diskRuleMax times the highest throughput. A higher line would
 	// flatten the throughput lines.
 	diskRuleMax = 3
 )
@@ -44,8 +44,8 @@ func (p *page) throughput() (section, error) {
 	return s, nil
 }
 
-// WriteChart writes a chart of throughput over time of the result in dir to path, as a stand-alone SVG file. An
-// empty name selects the first chart. Errors: ErrNoChart and the errors of record.Open.
+// WriteChart writes the named throughput chart of the result in dir to path, as a stand-alone SVG file. An empty name
+// selects the first chart. Errors: ErrNoChart and the errors of record.Open.
 func WriteChart(dir, name, path string) error {
 	run, err := record.Open(dir)
 	if err != nil {
@@ -89,7 +89,7 @@ func throughputCharts(run *record.Run) (charts []chart) {
 				system := arm.Params[conclusion.ParamSystem]
 				style, known := systems[system]
 				if !known {
-					style = draw.Series{Name: cmp.Or(system, b.short(arm)), Hue: len(systems) + i}
+					style = draw.Series{Name: cmp.Or(system, b.shortName(arm)), Hue: len(systems) + i}
 				}
 				lines = append(lines, timeline{style, arm, reps[(len(reps)-1)/2]})
 			}
@@ -156,7 +156,8 @@ func throughputPlot(title string, lines []timeline) draw.Plot {
 	return plot
 }
 
-// addDiskRate states the raw write rate of the disk, and draws the throughput at which the payload would reach it.
+// addDiskRate adds the disk's raw write rate to the caption, and draws a line at the throughput that would saturate the
+// disk.
 func addDiskRate(plot *draw.Plot, lines []timeline, highest float64) {
 	var rates []float64
 	for _, l := range lines {
@@ -185,7 +186,7 @@ func addDiskRate(plot *draw.Plot, lines []timeline, highest float64) {
 	}
 }
 
-// timeAxis ends with the series. Its ticks are whole minutes if the series lasts three minutes or more.
+// timeAxis returns an axis from 0 to seconds. Its ticks are whole minutes if the axis spans three minutes or more.
 func timeAxis(seconds int) draw.Axis {
 	a := draw.Axis{Label: "seconds", To: float64(seconds)}
 	if seconds < 180 {

@@ -12,8 +12,8 @@ import (
 	"dyno/bench/record"
 )
 
-// repeat is the commands that make the result again, as far as it tells them.
-func repeat(run *record.Run) []string {
+// reproduceCommands returns the shell commands that reproduce a run, as far as its recorded configuration allows.
+func reproduceCommands(run *record.Run) []string {
 	var lines []string
 	if run.Commit.Hash != record.Unknown {
 		lines = append(lines, "git checkout "+run.Commit.Hash)
@@ -48,9 +48,8 @@ func repeat(run *record.Run) []string {
 	return append(lines, line)
 }
 
-// flags writes flags as a configuration has them: each is FLAG, or FLAG=KEY where the key has
-// another name. Lengths of time, whose keys end in _s, are seconds there. What the
-// configuration does not tell is left out.
+// flags formats configuration values as command-line flags. Each name is FLAG, or FLAG=KEY if the config key differs
+// from the flag. Keys that end in _s are durations in seconds. Missing and empty values are omitted.
 func flags(config map[string]any, names ...string) (text string) {
 	for _, name := range names {
 		flag, key, named := strings.Cut(name, "=")
@@ -62,7 +61,7 @@ func flags(config map[string]any, names ...string) (text string) {
 			continue
 		}
 		word := fmt.Sprint(v)
-		if n, isFloat := v.(float64); isFloat { // as files have every number
+		if n, isFloat := v.(float64); isFloat { // JSON decodes every number as a float64.
 			word = strconv.FormatFloat(n, 'f', -1, 64)
 		}
 		if strings.HasSuffix(key, "_s") {
@@ -84,9 +83,8 @@ func storageFlags(run *record.Run) string {
 	return ""
 }
 
-// producers is how many there were, unless it is the number that there are anyway: 0
-// stands for the generator's own, and a suite has its usual one, which it stated before
-// there was a flag for another.
+// producers returns the --producers flag, or "" if the run used the default. The default is 0, which lets the load
+// generator choose, or SuiteProducers for a suite. Older commits recorded SuiteProducers but do not have the flag.
 func producers(run *record.Run) string {
 	switch n := fmt.Sprint(run.Config["producers"]); {
 	case n == "0", run.Kind == record.KindSuite && n == fmt.Sprint(conclusion.SuiteProducers):
@@ -95,8 +93,8 @@ func producers(run *record.Run) string {
 	return flags(run.Config, "producers")
 }
 
-// compared is what the command of a comparison is told from, beside plain flags.
-type compared struct {
+// comparisonConfig contains the parts of a comparison's configuration that do not map directly to flags.
+type comparisonConfig struct {
 	Base, Head, Lane, Mutant, Settings string
 	Rule                               struct {
 		Metrics []struct{ Name string }
@@ -107,20 +105,20 @@ type compared struct {
 	Limits map[string]any
 }
 
-// repeatComparison is the command of a comparison, after the one that writes the file of
-// the brokers' settings, if they had any.
+// repeatComparison returns the command that reproduces a comparison. If the brokers had custom settings, a command that
+// writes the settings file comes first.
 func repeatComparison(run *record.Run) (lines []string) {
-	var c compared
+	var c comparisonConfig
 	raw, err := json.Marshal(run.Config)
 	if err == nil {
 		err = json.Unmarshal(raw, &c)
 	}
 	if err != nil {
-		return nil // a result of another time: no command is better than a wrong one
+		return nil // The configuration has an unknown format; do not print a wrong command.
 	}
 	line := "bin/dyno compare"
 	if !c.Rule.ByNoise && (len(c.Rule.Looks) > 1 || c.Rule.Nulls > 0) {
-		line = "bin/dyno gate --lane t" // the name that dynos of all ages know
+		line = "bin/dyno gate --lane t" // Every version of dyno accepts this form.
 	}
 	line += flags(run.Config, "base", "head")
 	if c.Lane == "micro" {
@@ -146,8 +144,8 @@ func repeatComparison(run *record.Run) (lines []string) {
 	return append(lines, line)
 }
 
-// repeatSearch is the command of a search for the largest rate. A cluster that ran, and
-// its topic, only their owner can name.
+// repeatSearch returns the command that reproduces a rate search. The brokers and the topic of an external cluster are
+// placeholders for the user to fill in.
 func repeatSearch(run *record.Run) string {
 	line := "bin/dyno maxrate"
 	if slo, ok := run.Config["slo"].(string); ok {
@@ -171,7 +169,8 @@ func factRows(env *record.Environment) [][2]string {
 	return slices.DeleteFunc([][2]string{
 		{"fingerprint", env.Fingerprint}, {"kernel", f.Kernel}, {"CPU", f.CPU}, {"cores", fmt.Sprint(f.Cores)},
 		{"memory", fmt.Sprintf("%d MiB", f.MemoryMiB)}, {"virtual machine", fmt.Sprint(f.Virtual)},
-		{"file system", f.Filesystem + " " + f.MountOptions}, {"write cache", f.WriteCache}, {"I/O scheduler", f.Scheduler},
+		{"file system", f.Filesystem + " " + f.MountOptions}, {"write cache", f.WriteCache},
+		{"I/O scheduler", f.Scheduler},
 		{"governor", f.Governor}, {"clock source", f.ClockSource},
 		{"Go", fmt.Sprintf("%s, GOMAXPROCS %d, GOGC %s, GOMEMLIMIT %s", g.Version, g.GOMAXPROCS, g.GOGC, g.GOMEMLIMIT)},
 		{"probe: 4 KiB write and fdatasync", fmt.Sprintf("growing %.0f µs, fallocated %.0f µs, written %.0f µs",
@@ -180,11 +179,13 @@ func factRows(env *record.Environment) [][2]string {
 		{"probe: CRC32C of 1 MiB", fmt.Sprintf("%.1f µs", pr.CPULoopNs/1e3)},
 		{"stolen CPU time", fmt.Sprintf("%.2f %%", 100*env.StealShare())},
 		{"pressure before", pressureText(env.Before)}, {"pressure after", pressureText(env.After)},
-	}, func(row [2]string) bool { return strings.TrimSpace(row[1]) == "" }) // what the machine does not tell
+		// Omit facts that the machine does not report.
+	}, func(row [2]string) bool { return strings.TrimSpace(row[1]) == "" })
 }
 
 func pressureText(p record.Pressures) string {
-	return fmt.Sprintf("CPU %.1f %%, I/O %.1f %%, memory %.1f %%, load %.2f", p.CPUSome10, p.IOSome10, p.MemorySome10, p.Load1)
+	return fmt.Sprintf("CPU %.1f %%, I/O %.1f %%, memory %.1f %%, load %.2f", p.CPUSome10, p.IOSome10, p.MemorySome10,
+		p.Load1)
 }
 
 func configRows(config map[string]any) [][2]string {
@@ -194,7 +195,7 @@ func configRows(config map[string]any) [][2]string {
 		if !ok {
 			raw, err := json.Marshal(config[key])
 			if err != nil {
-				panic(fmt.Sprintf("BUG: decoded configuration does not encode: %v", err))
+				panic(fmt.Sprintf("BUG: re-encode configuration value %q: %v", key, err))
 			}
 			text = string(raw)
 		}
