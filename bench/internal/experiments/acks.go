@@ -14,27 +14,31 @@ import (
 	"dyno/bench/record"
 )
 
-var acks = known{
-	purpose: "what acks 0, 1 and all cost, and how many acknowledged records each loses to kill -9 and to a power cut",
-	question: "What do acks 0, 1 and all cost, saturated and at one rate, and how many records that were acknowledged are gone after kill -9 of the leader, of all brokers, " +
-		"and after a power cut of all of them that drops every unsynced write?",
-	expectation: "acks=1 waits for the leader's own sync, acks=all for that of a majority, which goes on at the same time: saturated they differ by less than 30 %, and at one rate the p99 " +
-		"of acks=all is at most twice that of acks=1. acks=all loses nothing, whatever is killed or cut. acks=1 loses what a killed leader had synced and no other node had: a few records a " +
-		"kill, often none, for peers are sent to before the sync ends; the same where all are gone and others elect first. acks=0 counts a record as acknowledged once the socket took it: " +
-		"what was on its way to a killed node, or not synced at a cut, is lost. There are no relaxed modes to compare: no topic can opt out of the sync.",
+var acks = definition{
+	purpose: "the cost of acks 0, 1 and all, and the acknowledged records lost to kill -9 and to a power cut",
+	question: "What do acks=0, acks=1 and acks=all cost, at saturation and at a fixed rate? How many acknowledged " +
+		"records are lost after kill -9 of the leader, after kill -9 of all brokers, and after a power cut of all " +
+		"brokers that drops unsynced writes?",
+	expectation: "acks=1 waits for the leader's sync. acks=all waits for a majority, whose syncs run in parallel. " +
+		"At saturation the two differ by less than 30 %, and at a fixed rate the p99 of acks=all is at most twice " +
+		"that of acks=1. acks=all loses nothing in any of the failures. acks=1 loses records that only the killed " +
+		"leader had synced: a few per kill and often none, because the leader sends to its followers before its " +
+		"sync ends. The same applies if all nodes fail and another node is elected first. acks=0 counts a record as " +
+		"acknowledged once it is written to the socket, so it loses records that are in flight to a killed node or " +
+		"unsynced at a power cut. There are no relaxed modes to compare, because no topic can disable the sync.",
 	build: buildAcks,
 }
 
 const (
-	acksRate     = 20_000 // records/s of 1 KiB, that every mode carries
+	acksRate     = 20_000 // records/s of 1 KiB; every mode can sustain this rate
 	acksLossRate = recoveryRate
-	acksKills    = 3 // of the leader, in one repetition
+	acksKills    = 3 // leader kills per repetition
 )
 
 var acksModes = []string{"0", "1", "all"}
 
-// acksLosses are what happens to the cluster, by family of configurations. A quick run has each way
-// and each mode once or twice.
+// acksLosses lists the injected failures; each is a family of configurations. quick lists the acks modes of a quick
+// run, which covers each failure and each mode once or twice.
 var acksLosses = []struct {
 	name  string
 	quick []string
@@ -43,11 +47,15 @@ var acksLosses = []struct {
 func buildAcks(cfg lab.ExperimentConfig) lab.Experiment {
 	p := scenario.NewPlan(cfg)
 	p.E.Units = slices.Concat(lab.LoadUnits, []record.Unit{{Name: "errors", Unit: "errors", Better: "lower"}})
-	p.E.Columns = conclusion.ColumnsOf("throughput", "response_p50", "response_p99", "response_p999", "fsyncs", "broker_cpu", "client_cpu",
+	p.E.Columns = conclusion.ColumnsOf("throughput", "response_p50", "response_p99", "response_p999", "fsyncs",
+		"broker_cpu", "client_cpu",
 		"acked", "lost", "duplicated", "reordered", "errors")
-	p.E.Config["acks"], p.E.Config["rate"], p.E.Config["rate_losses"] = strings.Join(acksModes, ","), acksRate, acksLossRate
-	p.E.Config["lost_is"] = "records that were acknowledged and are not there when everything is read back; at acks=0 acknowledged means handed to the socket"
-	p.E.Config["power_cut_is"] = "three nodes in one process on disks in memory: all disks stop at once and keep what was synced, and a part of the rest that the seed chooses"
+	p.E.Config["acks"] = strings.Join(acksModes, ",")
+	p.E.Config["rate"], p.E.Config["rate_losses"] = acksRate, acksLossRate
+	p.E.Config["lost_is"] = "acknowledged records that are missing when everything is read back; with acks=0, " +
+		"acknowledged means written to the socket"
+	p.E.Config["power_cut_is"] = "three nodes run in one process on in-memory disks; all disks stop at once and " +
+		"keep the synced data, plus a random part of the unsynced data"
 	for _, mode := range acksModes {
 		s := scenario.Shape{SizeBytes: conclusion.Kib, Partitions: process.DefaultPartitions, Acks: mode}
 		p.Dyno("saturate/acks-"+mode, "saturate", s, p.Headline(), nil)
@@ -55,41 +63,45 @@ func buildAcks(cfg lab.ExperimentConfig) lab.Experiment {
 		if !cfg.Quick || mode == "all" {
 			p.Dyno("rate/acks-"+mode, "rate", s, p.Headline(), nil)
 		}
-		losses(p, mode)
+		addLossCells(p, mode)
 	}
-	p.AtLeast("throughput, saturated, acks=all against acks=1", "throughput", "saturate/acks-all", "saturate/acks-1", 0.7)
+	p.AtLeast("throughput, saturated, acks=all vs. acks=1", "throughput", "saturate/acks-all", "saturate/acks-1", 0.7)
 	if !cfg.Quick {
-		p.AtMost("p99 at one rate, acks=1 against acks=all", "response_p99", "rate/acks-all", "rate/acks-1", 2)
+		p.AtMost("p99 at a fixed rate, acks=1 vs. acks=all", "response_p99", "rate/acks-all", "rate/acks-1", 2)
 	}
 	p.E.Answer = acksAnswer
 	return p.E
 }
 
-// losses adds the configurations of one mode that count what is lost.
-func losses(p *scenario.Plan, mode string) {
+// addLossCells adds the configurations that count lost records for one acks mode.
+func addLossCells(p *scenario.Plan, mode string) {
 	kills := acksKills
 	if p.Cfg.Quick {
 		kills = 1
 	}
-	s := scenario.Shape{SizeBytes: conclusion.Kib, Partitions: process.DefaultPartitions, Acks: mode, Rate: acksLossRate}
+	s := scenario.Shape{SizeBytes: conclusion.Kib, Partitions: process.DefaultPartitions, Acks: mode,
+		Rate: acksLossRate}
 	spec := p.Spec(s)
 	spec.Producers, spec.Spread, spec.Probe, spec.Warmup = 1, 1, -1, 0
-	events := map[string]scenario.Events{"kill-leader": scenario.Kills(kills), "kill-all": scenario.Whole(syscall.SIGKILL)}
+	events := map[string]scenario.Events{"kill-leader": scenario.Kills(kills),
+		"kill-all": scenario.Whole(syscall.SIGKILL)}
 	for _, loss := range acksLosses {
 		if p.Cfg.Quick && !slices.Contains(loss.quick, mode) {
 			continue
 		}
-		c := p.Add(lab.Cell{Arm: loss.name + "/acks-" + mode, Block: loss.name, Repetitions: p.Cfg.Once(conclusion.PlainReps),
-			Params: scenario.Params(s), NeedsDyno: loss.name != "power",
+		c := p.Add(lab.Cell{Arm: loss.name + "/acks-" + mode, Block: loss.name,
+			Repetitions: p.Cfg.Once(conclusion.PlainReps),
+			Params:      scenario.Params(s), NeedsDyno: loss.name != "power",
 			Measure: func(ctx context.Context, b *lab.CellEnv) error {
 				if loss.name == "power" {
 					return scenario.Power(ctx, b, spec, s.Brokers())
 				}
-				return scenario.MeasureOutage(ctx, b, spec, lab.LoadSpec{}, func(ctx context.Context, o *scenario.Outage) error {
-					err := events[loss.name](ctx, o)
-					clear(o.Found) // times, which mean nothing at acks=0
-					return err
-				})
+				return scenario.MeasureOutage(ctx, b, spec, lab.LoadSpec{},
+					func(ctx context.Context, o *scenario.Outage) error {
+						err := events[loss.name](ctx, o)
+						clear(o.Found) // The recovery times are meaningless with acks=0.
+						return err
+					})
 			}})
 		c.Params["event"] = loss.name
 		if mode == "all" {
@@ -98,7 +110,7 @@ func losses(p *scenario.Plan, mode string) {
 	}
 }
 
-// acksAnswer counts what each mode lost.
+// acksAnswer summarizes how many records each mode lost.
 func acksAnswer(run *record.Run) (string, []record.Factor) {
 	var words []string
 	for _, mode := range acksModes {

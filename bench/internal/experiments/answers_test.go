@@ -17,7 +17,7 @@ import (
 	"dyno/loadgen"
 )
 
-// measured is a run of good repetitions: a configuration and a quantity, and a value for each.
+// measured returns a run of valid repetitions. Each key is "configuration quantity", with one value per repetition.
 func measured(values map[string][]float64) *record.Run {
 	run := &record.Run{}
 	for key, vs := range values {
@@ -42,12 +42,17 @@ func TestAnswers(t *testing.T) {
 		values map[string][]float64
 		says   string
 	}{
-		{"acks", map[string][]float64{"power/acks-1 lost": {2, 3}, "power/acks-1 acked": {100, 100}, "power/acks-all lost": {0}, "power/acks-all acked": {100}},
+		{"acks", map[string][]float64{"power/acks-1 lost": {2, 3}, "power/acks-1 acked": {100, 100},
+			"power/acks-all lost": {0}, "power/acks-all acked": {100}},
 			"acks=1 lost: power 5 of 200; acks=all lost: power 0 of 100"},
-		{"latency-throughput", map[string][]float64{"dyno/probe throughput": {150_000}, "dyno/50 response_p99": {7e6}, "dyno/110 response_p99": {900e6}, "knee/dyno rate_low": {120_000}},
-			"dyno takes 150000 records/s at most; p99 in ms at 50 % 7.0, 110 % 900.0; dyno keeps p99<=50ms at 120000 records/s and no more at 0"},
-		{"partitions", map[string][]float64{"idle/10000 rss": {60e6}}, "CPU of all brokers and memory of each with unused partitions, 10000: 0.00 % and 57.2 MiB"},
-		{"raft-version", map[string][]float64{"64KiB/v3.6 propose": {500}, "64KiB/v3.7 propose": {15_000}}, "what v3.7 takes of what v3.6 takes: proposal of 64KiB 30.00x"},
+		{"latency-throughput", map[string][]float64{"dyno/probe throughput": {150_000}, "dyno/50 response_p99": {7e6},
+			"dyno/110 response_p99": {900e6}, "knee/dyno rate_low": {120_000}},
+			"dyno reaches at most 150000 records/s; p99 in ms at 50 % 7.0, 110 % 900.0; dyno meets p99<=50ms at " +
+				"120000 records/s but not at 0"},
+		{"partitions", map[string][]float64{"idle/10000 rss": {60e6}},
+			"total CPU and memory per broker, by idle partition count: 10000: 0.00 % and 57.2 MiB"},
+		{"raft-version", map[string][]float64{"64KiB/v3.6 propose": {500}, "64KiB/v3.7 propose": {15_000}},
+			"time of v3.7 relative to v3.6: proposal of 64KiB 30.00x"},
 	} {
 		if text, _ := plan(c.name, lab.ExperimentConfig{}).Answer(measured(c.values)); text != c.says {
 			t.Errorf("%s: %q", c.name, text)
@@ -55,23 +60,26 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-// A replica's memory is what its repetition's brokers hold above those without
-// partitions, not above those of any other repetition; few partitions are too few to divide by.
+// Memory per replica uses the brokers without partitions in the same repetition as its baseline. It is not derived for
+// configurations with few partitions.
 func TestMemoryOfAReplica(t *testing.T) {
-	for name, arms := range map[string][3]string{"idle": {"0", "8", "1000"}, "partitions": {"idle/0", "idle/100", "idle/1000"}} {
-		run := measured(map[string][]float64{arms[0] + " rss": {30e6, 20e6, 10e6}, arms[1] + " rss": {30e6, 20e6, 10e6}, arms[2] + " rss": {40e6, 40e6, 40e6}})
+	for name, arms := range map[string][3]string{"idle": {"0", "8", "1000"},
+		"partitions": {"idle/0", "idle/100", "idle/1000"}} {
+		run := measured(map[string][]float64{arms[0] + " rss": {30e6, 20e6, 10e6}, arms[1] + " rss": {30e6, 20e6, 10e6},
+			arms[2] + " rss": {40e6, 40e6, 40e6}})
 		run.Arm(arms[0]).Repetitions[2].Status = record.Invalid
 		plan(name, lab.ExperimentConfig{}).Derive(run)
-		if few, many := run.Arm(arms[1]).Values("rss_per_replica"), run.Arm(arms[2]).Values("rss_per_replica"); len(few) > 0 || !slices.Equal(many, []float64{10e3, 20e3}) {
+		if few, many := run.Arm(arms[1]).Values("rss_per_replica"),
+			run.Arm(arms[2]).Values("rss_per_replica"); len(few) > 0 || !slices.Equal(many, []float64{10e3, 20e3}) {
 			t.Errorf("%s: bytes of a replica: %v and %v", name, few, many)
 		}
 	}
 	if scenario.IdleQuiet <= 30*time.Second {
-		t.Error("the window begins before the brokers have given memory back")
+		t.Error("the window begins before the brokers have released memory")
 	}
 }
 
-// A repetition that takes too long says so and ends; an interruption is none.
+// A timeout makes the repetition invalid, but a cancellation does not.
 func TestWithinALimit(t *testing.T) {
 	broken := errors.New("broken")
 	gone, cancel := context.WithCancel(t.Context())
@@ -89,26 +97,27 @@ func TestWithinALimit(t *testing.T) {
 		{t.Context(), time.Hour, func(context.Context) error { return broken }, broken, record.OK},
 	} {
 		b := labtest.BareEnvironment()
-		if err := within(c.ctx, b, c.limit, c.work); !errors.Is(err, c.want) || b.Rep.Status != c.status || (err == nil) != strings.Contains(b.Rep.Problem, "longer than 1ms") {
+		if err := runWithTimeout(c.ctx, b, c.limit, c.work); !errors.Is(err, c.want) || b.Rep.Status != c.status ||
+			(err == nil) != strings.Contains(b.Rep.Problem, "longer than 1ms") {
 			t.Errorf("%v, %+v", err, b.Rep)
 		}
 	}
 }
 
-// A system whose maximum is not known is offered nothing.
+// A sweep cell is invalid if the system's maximum rate is unknown.
 func TestNoShareOfAnUnknownMaximum(t *testing.T) {
 	e := plan("latency-throughput", lab.ExperimentConfig{})
 	for _, arm := range []string{"dyno/50", "nats/50"} {
 		b := labtest.BareEnvironment()
 		b.Earlier = func(string, string) (float64, bool) { return 0, false }
-		if err := e.Cells[armAt(t, e, arm)].Measure(t.Context(), b); err != nil || b.Rep.Status != record.Invalid || !strings.Contains(b.Rep.Problem, "maximum is not known") {
+		if err := e.Cells[armAt(t, e, arm)].Measure(t.Context(), b); err != nil || b.Rep.Status != record.Invalid ||
+			!strings.Contains(b.Rep.Problem, "maximum is not known") {
 			t.Errorf("%s: %v, %+v", arm, err, b.Rep)
 		}
 	}
 }
 
-// What a repetition says of itself: an error that the producer saw is a value,
-// a record that was lost is a broken promise, and so is a partition that stood still.
+// Producer errors are recorded as a value. A lost record or a stalled partition fails the repetition.
 func TestJudgeOfAnOutage(t *testing.T) {
 	units := record.Run{Units: plan("recovery", lab.ExperimentConfig{}).Units}
 	for name, c := range map[string]struct {
@@ -123,7 +132,9 @@ func TestJudgeOfAnOutage(t *testing.T) {
 		"unread":     {func(r *lab.LoadResult) { r.Report.Lost = nil }, record.OK, record.Invalid, 0},
 		"standstill": {func(*lab.LoadResult) {}, record.Failed, record.Failed, 0},
 		"foreign":    {func(r *lab.LoadResult) { r.Detail.Verification.Foreign = 1 }, record.OK, record.Invalid, 0},
-		"saturated":  {func(r *lab.LoadResult) { r.Report.Saturated = loadgen.BottleneckGenerator }, record.OK, record.OK, 0},
+		"saturated": {func(r *lab.LoadResult) {
+			r.Report.Saturated = loadgen.BottleneckGenerator
+		}, record.OK, record.OK, 0},
 	} {
 		res := &lab.LoadResult{Detail: loadgen.Detail{Verification: &loadgen.Verification{}}}
 		res.Report.Lost, res.Report.MsgsPerS = new(int64), 5000
@@ -142,16 +153,19 @@ func TestJudgeOfAnOutage(t *testing.T) {
 }
 
 func TestRwlockAnswers(t *testing.T) {
-	at := map[string]float64{"headline/none": 18000, "headline/read": 17000, "headline/read-writer": 16000, "headline/mutex": 15000,
+	at := map[string]float64{"headline/none": 18000, "headline/read": 17000, "headline/read-writer": 16000,
+		"headline/mutex":     15000,
 		"headline/exclusive": 1500, "headline/origin": 1200, "map/rwmutex-4": 90, "map/copied-shards-4": 30}
 	text, factors := rwlockAnswer(labtest.ArmRun(at, nil))
-	for _, word := range []string{"the wait for the window explains 96 % (14.17x)", "the read lock 2 % (1.06x)", "both together are 15.00x", "nearest to 15.7x is origin",
-		"With it 1200 records/s", "with 4 goroutines in ns: rwmutex 90, copied-shards 30"} {
+	for _, word := range []string{"the wait for the window explains 96 % (14.17x)", "the read lock 2 % (1.06x)",
+		"both together are 15.00x", "nearest to 15.7x is origin",
+		"The baseline path reaches 1200 records/s", "ns per lookup with 4 goroutines: rwmutex 90, copied-shards 30"} {
 		if !strings.Contains(text, word) {
 			t.Errorf("no %q in %s", word, text)
 		}
 	}
-	if len(factors) != 3+4 || factors[2].Claimed != rwlockClaim || factors[2].Ratio != 15 || factors[0].Ratio*factors[1].Ratio != factors[2].Ratio {
+	if len(factors) != 3+4 || factors[2].Claimed != rwlockClaim || factors[2].Ratio != 15 ||
+		factors[0].Ratio*factors[1].Ratio != factors[2].Ratio {
 		t.Errorf("factors %+v", factors)
 	}
 	delete(at, "headline/origin")
@@ -166,13 +180,15 @@ func TestBatchingAnswers(t *testing.T) {
 		at[scenario.HeadlineName(batchingConfigs[i])] = v
 	}
 	text, factors := batchingAnswer(labtest.ArmRun(at, nil))
-	for _, word := range []string{"270x is reached", "from 30 records/s", "to 9000", "is 300.0x", "B-unlocked 10.00x", "E-timer 0.100x", "product 300.0x", "(F against D2) gains 1.50x",
-		"the polls cost 5.00x", "the lock 4.00x", "with all else mended, gains 20.00x"} {
+	for _, word := range []string{"270x is reached", "from 30 records/s", "to 9000", "is 300.0x", "B-unlocked 10.00x",
+		"E-timer 0.100x", "product 300.0x", "(F vs. D2) gains 1.50x",
+		"polling costs 5.00x", "the lock then costs 4.00x", "with everything else fixed, gains 20.00x"} {
 		if !strings.Contains(text, word) {
 			t.Errorf("no %q in %s", word, text)
 		}
 	}
-	if n := len(batchingConfigs); len(factors) != n+1+3 || factors[n-1].Claimed != batchingClaim || math.Abs(conclusion.Product(factors[:n-1])-300) > 1e-9 {
+	if n := len(batchingConfigs); len(factors) != n+1+3 || factors[n-1].Claimed != batchingClaim ||
+		math.Abs(conclusion.Product(factors[:n-1])-300) > 1e-9 {
 		t.Errorf("factors %+v", factors)
 	}
 	at["headline/A-origin"] = 100

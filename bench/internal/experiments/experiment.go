@@ -1,6 +1,5 @@
-// Package experiments has the questions that dyno experiment answers, one file each, and the
-// list of them. An experiment is what it asks and expects, and a function that builds its cells
-// and what is promised of them; kafka.go is a short one.
+// Package experiments defines the experiments that `dyno experiment` runs, one per file. An experiment consists of a
+// question, an expectation, and a function that builds its cells and targets. See kafka.go for a short example.
 package experiments
 
 import (
@@ -18,22 +17,24 @@ import (
 	"dyno/bench/record"
 )
 
-// known is an experiment that can be asked for.
-type known struct {
-	purpose     string // one line, for people
+// definition describes an experiment that users can run by name.
+type definition struct {
+	purpose     string // one line for the list of experiments
 	question    string
-	expectation string // before it ran
+	expectation string // the prediction, written before the experiment first ran
 	build       func(lab.ExperimentConfig) lab.Experiment
 }
 
-// experiments by name.
-var experiments = map[string]known{
-	"acks": acks, "batching": batching, "fsync": fsync, "groups": groups, "growth": growth, "idle": idle, "kafka": kafka, "latency-throughput": latencyThroughput,
-	"partitions": partitions, "raft-version": raftVersion, "recovery": recovery, "replication": replication, "rwlock": rwlock,
+// experiments contains all experiments by name.
+var experiments = map[string]definition{
+	"acks": acks, "batching": batching, "fsync": fsync, "groups": groups, "growth": growth, "idle": idle,
+	"kafka": kafka, "latency-throughput": latencyThroughput,
+	"partitions": partitions, "raft-version": raftVersion, "recovery": recovery, "replication": replication,
+	"rwlock":    rwlock,
 	"sustained": sustained, "transport": transport,
 }
 
-// plan builds an experiment, with what all of them say of themselves.
+// plan builds the named experiment and fills in the fields that all experiments share.
 func plan(name string, cfg lab.ExperimentConfig) lab.Experiment {
 	k := experiments[name]
 	e := k.build(cfg)
@@ -45,25 +46,25 @@ func plan(name string, cfg lab.ExperimentConfig) lab.Experiment {
 	return e
 }
 
-// Experiments lists the names that Run knows, sorted.
+// Experiments returns the sorted names of all experiments.
 func Experiments() []string {
 	return slices.Sorted(maps.Keys(experiments))
 }
 
-// Purpose says in one line what an experiment that Experiments lists is for.
+// Purpose returns the one-line description of the named experiment.
 func Purpose(name string) string { return experiments[name].purpose }
 
-// Run runs every cell of the named experiment, all configurations interleaved,
-// and writes a result. It goes on where an interrupted run of the same
-// configuration stopped. It blocks until everything it started has ended. A
-// missed target is an answer, not an error. Errors: ErrUsage, ErrBusy,
-// ErrNoSpace, ErrStart, ErrViolation.
+// Run runs every cell of the named experiment, with the configurations interleaved, and writes a result. It resumes an
+// interrupted run that had the same configuration. It blocks until all processes that it started have exited. A missed
+// target is not an error. Errors: ErrUsage, ErrBusy, ErrNoSpace, ErrStart, ErrViolation.
 func Run(ctx context.Context, name string, opt lab.Options, cfg lab.ExperimentConfig) (_ *record.Run, err error) {
 	if _, ok := experiments[name]; !ok {
-		return nil, fmt.Errorf("%w: no experiment %q; there are %s", process.ErrUsage, name, strings.Join(Experiments(), ", "))
+		return nil, fmt.Errorf("%w: unknown experiment %q; choose one of %s", process.ErrUsage, name,
+			strings.Join(Experiments(), ", "))
 	}
 	if cfg.Repetitions < 0 || cfg.Repetitions > lab.RepetitionsMax {
-		return nil, fmt.Errorf("%w: %d repetitions: want 1 to %d", process.ErrUsage, cfg.Repetitions, lab.RepetitionsMax)
+		return nil, fmt.Errorf("%w: cannot run %d repetitions: want 1 to %d", process.ErrUsage, cfg.Repetitions,
+			lab.RepetitionsMax)
 	}
 	if cfg.Seed == 0 {
 		cfg.Seed = 1
@@ -86,12 +87,12 @@ func Run(ctx context.Context, name string, opt lab.Options, cfg lab.ExperimentCo
 		if err := process.CheckDyno(cfg.Dyno); err != nil {
 			return nil, err
 		}
-		opt.Source = record.SourceOf(cfg.Dyno[0]) // the brokers are measured, not this program
+		opt.Source = record.SourceOf(cfg.Dyno[0]) // Record the commit of the brokers, not of this program.
 	}
 	if source, ok := e.ReusedSource(); ok {
 		opt.Source = source
 	}
-	if cfg.Quick { // nothing is concluded from it, so it needs no quiet machine
+	if cfg.Quick { // A quick run is only a smoke test, so it does not need an idle machine.
 		opt.Record, opt.Quiet = false, machine.AnyLoad
 	}
 	order := e.Order(cfg.Seed)

@@ -18,15 +18,14 @@ import (
 	"dyno/bench/record"
 )
 
-// addExperiment makes an experiment known for one test.
+// addExperiment registers an experiment for the duration of a test.
 func addExperiment(t *testing.T, name string, build func(lab.ExperimentConfig) lab.Experiment) {
 	t.Helper()
-	experiments[name] = known{purpose: "to test with", question: "q", expectation: "e", build: build}
+	experiments[name] = definition{purpose: "to test with", question: "q", expectation: "e", build: build}
 	t.Cleanup(func() { delete(experiments, name) })
 }
 
-// withTiny makes an experiment known that has two configurations that are compared, and two of more
-// processes.
+// withTiny registers an experiment with two configurations that are compared, and two that use several processes.
 func withTiny(t *testing.T) {
 	t.Helper()
 	addExperiment(t, "tiny", func(cfg lab.ExperimentConfig) lab.Experiment {
@@ -38,7 +37,8 @@ func withTiny(t *testing.T) {
 		p.raw("b/four", "b", cell.Zero, conclusion.Mib, 4, cfg.Plain())
 		for i, n := range []int{1, 0, 2, 4} {
 			if n > 0 {
-				p.E.Cells[i].Params[conclusion.ParamPath], p.E.Cells[i].Params[conclusion.ParamProducers] = "written", strconv.Itoa(n)
+				p.E.Cells[i].Params[conclusion.ParamPath], p.E.Cells[i].Params[conclusion.ParamProducers] = "written",
+					strconv.Itoa(n)
 			}
 		}
 		p.AtLeast("written against grow", "throughput", "a/written", "a/grow", 1e-6)
@@ -66,10 +66,11 @@ func TestExperimentEndToEnd(t *testing.T) {
 	}
 	targets := got.Verdict.Targets
 	// Two repetitions are too few to call even an absurd target missed.
-	if len(targets) != 2 || targets[0].Result != record.Unclear || targets[1].Result != record.Unclear || got.Verdict.Result != record.Unclear {
+	if len(targets) != 2 || targets[0].Result != record.Unclear || targets[1].Result != record.Unclear ||
+		got.Verdict.Result != record.Unclear {
 		t.Errorf("verdict %+v", got.Verdict)
 	}
-	// Its configurations say how many producers they had: the fits are recorded, and printed.
+	// The configurations have producer counts, so the fits are recorded and printed.
 	if fits := got.Verdict.Fits; len(fits) != 1 || fits[0].Path != "written" || len(fits[0].Residuals) != 4 {
 		t.Errorf("recorded %+v", fits)
 	}
@@ -86,7 +87,7 @@ func TestExperimentEndToEnd(t *testing.T) {
 	}
 }
 
-// An interrupted experiment keeps what it measured and goes on there.
+// An interrupted experiment keeps its measurements, and the next run resumes from them.
 func TestExperimentResumes(t *testing.T) {
 	withTiny(t)
 	opt := labtest.FakeLab(t, labtest.FakeGood)
@@ -95,17 +96,18 @@ func TestExperimentResumes(t *testing.T) {
 	opt.Source = labtest.ExactSource
 	first := opt
 	first.Err = &labtest.WatchWriter{Word: `"step":3`, Act: cancel}
-	first.Quiet.Share = -1 // each repetition says that the machine is busy
+	first.Quiet.Share = -1 // Every repetition notes that the machine is busy.
 	var left *lab.Interrupted
 	_, err := Run(ctx, "tiny", first, lab.ExperimentConfig{})
-	if !errors.Is(err, context.Canceled) || !errors.As(err, &left) || !strings.Contains(left.Left(), "2 of 6 repetitions are kept") {
+	if !errors.Is(err, context.Canceled) || !errors.As(err, &left) ||
+		!strings.Contains(left.Left(), "2 of 6 repetitions are kept") {
 		t.Fatalf("interrupted: %v", err)
 	}
 	ledgers, _ := filepath.Glob(filepath.Join(opt.Results, ".ledger-*"))
 	if len(ledgers) != 1 {
 		t.Fatalf("ledgers %v", ledgers)
 	}
-	// A crash in the middle of a line must cost that line alone.
+	// A crash in the middle of a line must lose only that line.
 	f, err := os.OpenFile(ledgers[0], os.O_APPEND|os.O_WRONLY, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -118,7 +120,8 @@ func TestExperimentResumes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, word := range []string{"2 repetitions come from an interrupted", "% of the CPU before "} { // the latter was said by the interrupted invocation
+	for _, word := range []string{"2 repetitions come from an interrupted", "% of the CPU before "} {
+		// The second note is from the interrupted run.
 		if !strings.Contains(strings.Join(run.Notes, "\n"), word) {
 			t.Errorf("notes %q lack %q", run.Notes, word)
 		}
@@ -140,8 +143,8 @@ func TestExperimentResumes(t *testing.T) {
 	}
 }
 
-// A program of unknown or changed source keeps nothing: the next one may be
-// another program of the same name.
+// An interrupted run keeps no measurements if its commit is unknown or dirty, because the next binary with that commit
+// may be different.
 func TestInexactBuildKeepsNothing(t *testing.T) {
 	withTiny(t)
 	for name, source := range map[string]record.Commit{
@@ -159,7 +162,7 @@ func TestInexactBuildKeepsNothing(t *testing.T) {
 	}
 }
 
-// What is asked for, and the programs of the cells, are looked at before the machine is taken.
+// The arguments and the required programs are validated before the machine is locked.
 func TestExperimentRefusesNonsense(t *testing.T) {
 	opt := labtest.FakeLab(t, labtest.FakeGood)
 	dyno, peers, missing := []string{os.Args[0]}, labtest.PeersLink(t), filepath.Join(t.TempDir(), "missing")
@@ -175,10 +178,11 @@ func TestExperimentRefusesNonsense(t *testing.T) {
 		want       error
 		cfg        lab.ExperimentConfig
 	}{
-		{"nosuch", "there are acks, batching, fsync", process.ErrUsage, lab.ExperimentConfig{}},
+		{"nosuch", "choose one of acks, batching, fsync", process.ErrUsage, lab.ExperimentConfig{}},
 		{"fsync", "-1 repetitions", process.ErrUsage, lab.ExperimentConfig{Repetitions: -1}},
 		{"fsync", "101 repetitions", process.ErrUsage, lab.ExperimentConfig{Repetitions: lab.RepetitionsMax + 1}},
-		{"fsync", "there are space, commit, partitions, peers", process.ErrUsage, lab.ExperimentConfig{Only: []string{"nosuch"}}},
+		{"fsync", "there are space, commit, partitions, peers", process.ErrUsage,
+			lab.ExperimentConfig{Only: []string{"nosuch"}}},
 		{"fsync", "make build-peers", process.ErrUsage, lab.ExperimentConfig{Only: []string{"peers"}, Peers: missing}},
 		{"fsync", "peers", process.ErrStart, lab.ExperimentConfig{Peers: says("no")}},
 		{"kafka", "finds no kafka", process.ErrUsage, lab.ExperimentConfig{Peers: says("{}")}},
@@ -186,14 +190,15 @@ func TestExperimentRefusesNonsense(t *testing.T) {
 		{"replication", "no dyno program", process.ErrUsage, lab.ExperimentConfig{Peers: peers}},
 		{"replication", "make build", process.ErrUsage, lab.ExperimentConfig{Dyno: []string{missing}, Peers: peers}},
 	} {
-		if _, err := Run(t.Context(), c.name, opt, c.cfg); !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.word) {
+		if _, err := Run(t.Context(), c.name, opt, c.cfg); !errors.Is(err, c.want) ||
+			!strings.Contains(err.Error(), c.word) {
 			t.Errorf("%s %+v: %v", c.name, c.cfg, err)
 		}
 	}
 	labtest.EmptyOrGone(t, opt.Results)
 }
 
-// Configurations that start no dyno measure the program that runs them, whatever --dyno says.
+// Configurations that start no dyno process measure the running program, regardless of --dyno.
 func TestAnotherDynoIsNotMixedIn(t *testing.T) {
 	again := filepath.Join(t.TempDir(), "again")
 	if err := os.Symlink(os.Args[0], again); err != nil {
@@ -204,10 +209,11 @@ func TestAnotherDynoIsNotMixedIn(t *testing.T) {
 		says                   string
 		err                    error
 	}{
-		{"acks", "", "old/dyno", "bin/dyno", "the configurations power measured the dyno that ran the experiment, not the one of --dyno", nil},
+		{"acks", "", "old/dyno", "bin/dyno",
+			"the configurations power measured the dyno that ran the experiment, not the one of --dyno", nil},
 		{"acks", "", again, os.Args[0], "", nil}, // the same program by another path
 		{"acks", "", "bin/dyno", "bin/dyno", "", nil},
-		{"acks", "power", "old/dyno", "bin/dyno", "", process.ErrUsage}, // nothing would start it
+		{"acks", "power", "old/dyno", "bin/dyno", "", process.ErrUsage}, // No selected configuration would use --dyno.
 		{"idle", "", "old/dyno", "bin/dyno", "", nil},
 	} {
 		e := plan(c.name, lab.ExperimentConfig{Quick: true})
@@ -229,20 +235,22 @@ func TestSharedSyncsMakeARepetitionInvalid(t *testing.T) {
 		arm    string
 		shared float64
 		status string
-	}{{"commit/wal-1MiB", 1.02, record.OK}, {"commit/wal-1MiB", 1.03, record.Invalid}, {"peers/usual-dyno", 9, record.OK}} {
+	}{{"commit/wal-1MiB", 1.02, record.OK}, {"commit/wal-1MiB", 1.03, record.Invalid},
+		{"peers/usual-dyno", 9, record.OK}} {
 		rep := record.Repetition{Number: 1, Status: record.OK, Values: map[string]float64{"records_per_sync": c.shared}}
 		if e.Cells[armAt(t, e, c.arm)].Check(&rep); rep.Status != c.status {
 			t.Errorf("%s, %v records per sync: %s", c.arm, c.shared, rep.Status)
 		}
-		v := conclusion.Conclude(&record.Run{Arms: []record.Arm{{Name: c.arm, Repetitions: []record.Repetition{rep}}}}, nil)
+		v := conclusion.Conclude(&record.Run{Arms: []record.Arm{{Name: c.arm, Repetitions: []record.Repetition{rep}}}},
+			nil)
 		if named := strings.Contains(v.Text, c.arm); named != (c.status == record.Invalid) {
 			t.Errorf("%s, %v records per sync: verdict %q", c.arm, c.shared, v.Text)
 		}
 	}
 }
 
-// The full run must end within about 20 minutes: preparing and reading back cost
-// about as much again as the bytes counted here, several times for dyno's log.
+// The full run must finish in about 20 minutes. Preparing the space and reading back take about as long as writing the
+// bytes counted here, and several times as long for dyno's log.
 func TestFullExperimentWritesABoundedAmount(t *testing.T) {
 	var written int64
 	for _, c := range plan("fsync", lab.ExperimentConfig{}).Cells {

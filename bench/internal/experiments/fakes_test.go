@@ -18,8 +18,8 @@ import (
 	"dyno/bench/record"
 )
 
-// conduct runs an experiment in a lab of its own.
-func conduct(t *testing.T, name string, cfg lab.ExperimentConfig) *record.Run {
+// runInFakeLab runs an experiment in a new fake lab.
+func runInFakeLab(t *testing.T, name string, cfg lab.ExperimentConfig) *record.Run {
 	t.Helper()
 	opt := labtest.FakeLab(t, labtest.FakeGood)
 	run, err := Run(t.Context(), name, opt, cfg)
@@ -29,7 +29,7 @@ func conduct(t *testing.T, name string, cfg lab.ExperimentConfig) *record.Run {
 	return run
 }
 
-// measuredOnce demands one good value of each quantity of each configuration.
+// measuredOnce checks that each listed configuration has exactly one valid value of each listed quantity.
 func measuredOnce(t *testing.T, run *record.Run, values map[string]string) {
 	t.Helper()
 	for arm, names := range values {
@@ -41,16 +41,17 @@ func measuredOnce(t *testing.T, run *record.Run, values map[string]string) {
 	}
 }
 
-// One configuration of each kind, from the command to the printed result, on programs that the test
-// binary plays; and a cluster whose replicas differ is a violation.
+// The test runs one configuration of each kind end to end, with the test binary acting as the brokers. It also checks
+// that diverging replicas are reported as a violation.
 func TestExperimentsOnFakes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs four windows of 2.5 s")
 	}
 	addExperiment(t, "fakes", func(cfg lab.ExperimentConfig) lab.Experiment {
-		e := plan("rwlock", cfg) // which has the units of all
+		e := plan("rwlock", cfg) // rwlock has the units of all four cells.
 		e.Cells, e.Targets = nil, nil
-		for _, c := range [][2]string{{"replication", "closed/nats-always"}, {"transport", "closed/grpc-tls"}, {"batching", "headline/E-timer"}, {"rwlock", "map/xsync-4"}} {
+		for _, c := range [][2]string{{"replication", "closed/nats-always"}, {"transport", "closed/grpc-tls"},
+			{"batching", "headline/E-timer"}, {"rwlock", "map/xsync-4"}} {
 			from := plan(c[0], cfg)
 			e.Cells = append(e.Cells, from.Cells[armAt(t, from, c[1])])
 		}
@@ -63,18 +64,24 @@ func TestExperimentsOnFakes(t *testing.T) {
 		t.Fatalf("%v\n%s", err, opt.Err)
 	}
 	const load = "throughput response_p50 response_p99 response_p999 broker_cpu client_cpu broker_rss lost "
-	measuredOnce(t, run, map[string]string{"closed/nats-always": load, "closed/grpc-tls": load + "fsyncs entries_per_sync duplicated reordered",
-		"headline/E-timer": load + "mutex_wait broker_cpu_1 broker_cpu_2 broker_cpu_3", "map/xsync-4": "lookup lookup_writes"})
+	measuredOnce(t, run, map[string]string{"closed/nats-always": load,
+		"closed/grpc-tls":  load + "fsyncs entries_per_sync duplicated reordered",
+		"headline/E-timer": load + "mutex_wait broker_cpu_1 broker_cpu_2 broker_cpu_3",
+		"map/xsync-4":      "lookup lookup_writes"})
 	for arm, want := range map[string]string{
-		"closed/nats-always": "acks:all block:closed load:closed-64 nodes:3 partitions:8 size:1024 sync:always system:nats verified:counts-and-all-read-back",
-		"closed/grpc-tls":    "acks:all block:closed load:closed-64 nodes:3 partitions:8 peer-tls:true size:1024 system:dyno transport:grpc verified:all-read-back",
-		"headline/E-timer":   "acks:all batch:timer block:headline load:closed-64 nodes:3 partitions:1 path:E-timer producers:64 size:1024 system:dyno verified:all-read-back",
+		"closed/nats-always": "acks:all block:closed load:closed-64 nodes:3 partitions:8 size:1024 sync:always " +
+			"system:nats verified:counts-and-all-read-back",
+		"closed/grpc-tls": "acks:all block:closed load:closed-64 nodes:3 partitions:8 peer-tls:true size:1024 " +
+			"system:dyno transport:grpc verified:all-read-back",
+		"headline/E-timer": "acks:all batch:timer block:headline load:closed-64 nodes:3 partitions:1 path:E-timer " +
+			"producers:64 size:1024 system:dyno verified:all-read-back",
 	} {
 		if got := fmt.Sprint(run.Arm(arm).Params); got != "map["+want+"]" {
 			t.Errorf("%s: parameters %v", arm, got)
 		}
-		if told := opt.Err.(*strings.Builder).String(); !strings.Contains(told, arm+`, repetition 1","phase":"drain","text":"`) {
-			t.Errorf("the progress of %s is not told:\n%s", arm, told)
+		if told := opt.Err.(*strings.Builder).String(); !strings.Contains(told,
+			arm+`, repetition 1","phase":"drain","text":"`) {
+			t.Errorf("no progress was reported for %s:\n%s", arm, told)
 		}
 	}
 	for name, want := range map[string]float64{"entries_per_proposal": 4, "proposals_per_batch": 0.5, "polls": 0} {
@@ -85,44 +92,50 @@ func TestExperimentsOnFakes(t *testing.T) {
 	if run.Config["version_nats"] != "v0.0.0-fake" || !strings.Contains(run.Verdict.Text, "xsync") {
 		t.Errorf("configuration %v, verdict %+v", run.Config, run.Verdict)
 	}
-	if out := opt.Out.(*strings.Builder).String(); !strings.Contains(out, "p99.9 ms") || strings.Contains(out, "appends/s") {
+	if out := opt.Out.(*strings.Builder).String(); !strings.Contains(out, "p99.9 ms") ||
+		strings.Contains(out, "appends/s") {
 		t.Errorf("the table:\n%s", out)
 	}
 
 	opt = labtest.FakeLab(t, labtest.FakeApart)
 	cfg.Only = []string{scenario.FamilyHeadline}
 	run, err = Run(t.Context(), "fakes", opt, cfg)
-	if !errors.Is(err, process.ErrViolation) || run.Verdict.Result != record.Failed || !strings.Contains(run.Verdict.Text, "nodes 1 and 3 hold other bytes") {
+	if !errors.Is(err, process.ErrViolation) || run.Verdict.Result != record.Failed ||
+		!strings.Contains(run.Verdict.Text, "nodes 1 and 3 hold other bytes") {
 		t.Errorf("replicas that differ: %v, %+v", err, run)
 	}
 }
 
-// A child that was built with another version than its configuration's says nothing. A test
-// binary carries no versions, which is one of its own.
+// A repetition is invalid if the child was built with the wrong Raft version. A test binary has no module versions, so
+// it reports "unknown".
 func TestRaftVersionIsLookedAt(t *testing.T) {
 	opt := labtest.FakeLab(t, labtest.FakeGood)
 	for version, want := range map[string]string{"unknown": record.OK, "v3.7.": record.Invalid} {
 		b := labtest.BareEnvironment(opt.Child...)
-		if err := raft(t.Context(), b, version, false, raftcell.Spec{SizeBytes: 256, Run: 10 * time.Millisecond}); err != nil {
+		if err := measureRaft(t.Context(), b, version, false,
+			raftcell.Spec{SizeBytes: 256, Run: 10 * time.Millisecond}); err != nil {
 			t.Fatal(err)
 		}
-		if v := b.Rep.Values; b.Rep.Status != want || v["propose"] <= 0 || v["proposals"] != 1e9/v["propose"] || v["entries"] < 1 {
+		if v := b.Rep.Values; b.Rep.Status != want || v["propose"] <= 0 || v["proposals"] != 1e9/v["propose"] ||
+			v["entries"] < 1 {
 			t.Errorf("%s: %+v", version, b.Rep)
 		}
 	}
 }
 
-// Dyno and the peer: each rate is a share of what the probe of the same system reached.
+// For both dyno and NATS, each offered rate is a share of the throughput of that system's probe.
 func TestLongLatencyOnFakes(t *testing.T) {
 	labtest.Long(t)
-	run := conduct(t, "latency-throughput", lab.ExperimentConfig{Quick: true, Only: []string{"dyno", "nats"}, Dyno: []string{os.Args[0]}, Peers: labtest.PeersLink(t)})
+	run := runInFakeLab(t, "latency-throughput", lab.ExperimentConfig{Quick: true, Only: []string{"dyno", "nats"},
+		Dyno: []string{os.Args[0]}, Peers: labtest.PeersLink(t)})
 	for _, system := range []string{"dyno", "nats"} {
 		probe := run.Arm(probeName(system)).Repetitions[0]
 		for _, share := range sweepSharesQuick {
 			rep := run.Arm(shareName(system, share)).Repetitions[0]
 			v, want := rep.Values, math.Round(probe.Values["throughput"]*float64(share)/100)
-			// A busy machine may make the generator the bottleneck; the values are there anyway.
-			if probe.Status == record.OK && (v["offered"] != want || v["throughput"] <= 0 || v["response_p50"] <= 0 || v["response_p99"] <= 0) {
+			// On a busy machine the generator may be the bottleneck, but the values are still recorded.
+			if probe.Status == record.OK &&
+				(v["offered"] != want || v["throughput"] <= 0 || v["response_p50"] <= 0 || v["response_p99"] <= 0) {
 				t.Errorf("%s at %d %%: %v, want %v offered", system, share, v, want)
 			}
 			if rep.Order <= probe.Order {
@@ -132,13 +145,15 @@ func TestLongLatencyOnFakes(t *testing.T) {
 	}
 }
 
-// Real processes are killed under a load that nobody answers.
+// The test kills real leader processes under load, with acks=0 and with acks=all.
 func TestLongAcksLossesOnRealNodes(t *testing.T) {
 	labtest.Long(t)
-	run := conduct(t, "acks", lab.ExperimentConfig{Quick: true, Only: []string{"kill-leader"}, Dyno: []string{labtest.BuildDyno(t)}})
+	run := runInFakeLab(t, "acks",
+		lab.ExperimentConfig{Quick: true, Only: []string{"kill-leader"}, Dyno: []string{labtest.BuildDyno(t)}})
 	for _, arm := range []string{"kill-leader/acks-0", "kill-leader/acks-all"} {
 		v := run.Arm(arm).Repetitions[0].Values
-		if conclusion.Has(v, "resume_median") || v["acked"] < 1000 || strings.HasSuffix(arm, "all") && v["lost"]+v["duplicated"] != 0 {
+		if conclusion.Has(v, "resume_median") || v["acked"] < 1000 ||
+			strings.HasSuffix(arm, "all") && v["lost"]+v["duplicated"] != 0 {
 			t.Errorf("%s: %v", arm, v)
 		}
 	}
@@ -146,16 +161,17 @@ func TestLongAcksLossesOnRealNodes(t *testing.T) {
 
 func TestLongIdleOnRealNodes(t *testing.T) {
 	labtest.Long(t)
-	cfg := lab.ExperimentConfig{Quick: true, Only: []string{"0", "1000-restarted"}, Dyno: []string{labtest.BuildDyno(t)}}
-	run := conduct(t, "idle", cfg)
+	cfg := lab.ExperimentConfig{Quick: true, Only: []string{"0", "1000-restarted"},
+		Dyno: []string{labtest.BuildDyno(t)}}
+	run := runInFakeLab(t, "idle", cfg)
 	for again := 0; again < 2 && run.Arm("1000-restarted").Repetitions[0].Status == record.Invalid; again++ {
-		run = conduct(t, "idle", cfg) // on a busy machine the groups took long to fall silent
+		run = runInFakeLab(t, "idle", cfg) // On a busy machine, the groups may not become idle in time.
 	}
 	const values = "cpu rss heap wire messages syncs goroutines quiet_after"
 	measuredOnce(t, run, map[string]string{"0": values, "1000-restarted": values})
 	v := run.Arm("1000-restarted").Repetitions[0].Values
-	// On a busy machine a pulse may be missed, and groups wake for it: that there are
-	// no messages is for the experiment to find.
+	// On a busy machine, a missed node heartbeat can wake the groups. The test therefore leaves it to the experiment to
+	// check that there are no messages.
 	if v["rss"] < conclusion.Mib || v["wire"] <= 0 || v["goroutines"] < 1 {
 		t.Errorf("an idle cluster: %v", v)
 	}
@@ -165,17 +181,18 @@ func TestLongIdleOnRealNodes(t *testing.T) {
 	}
 }
 
-// Real processes are killed and come back, under a load that is read back.
+// The test kills and restarts real processes under load, and reads the records back.
 func TestLongRecoveryOnRealNodes(t *testing.T) {
 	labtest.Long(t)
-	run := conduct(t, "recovery", lab.ExperimentConfig{Quick: true, Only: []string{"kill", "full"}, Dyno: []string{labtest.BuildDyno(t)}})
+	run := runInFakeLab(t, "recovery",
+		lab.ExperimentConfig{Quick: true, Only: []string{"kill", "full"}, Dyno: []string{labtest.BuildDyno(t)}})
 	measuredOnce(t, run, map[string]string{
 		"kill": "resume_median resume_worst rejoin errors lost duplicated reordered corrupted acked kills",
 		"full": "full full_ready full_acked stop errors lost"})
 	values := func(arm string) map[string]float64 { return run.Arm(arm).Repetitions[0].Values }
-	// A node cannot be back sooner than its process has started, nor a partition led
-	// by another before anybody has asked for votes.
-	if v := values("kill"); v["kills"] != 2 || v["resume_median"] < 1e6 || v["resume_worst"] < v["resume_median"] || v["rejoin"] < 10e6 ||
+	// The lower bounds are sanity checks: a rejoin includes a process start, and a failover includes an election.
+	if v := values("kill"); v["kills"] != 2 || v["resume_median"] < 1e6 || v["resume_worst"] < v["resume_median"] ||
+		v["rejoin"] < 10e6 ||
 		v["lost"] != 0 || v["acked"] < 1000 {
 		t.Errorf("kill: %v", v)
 	}
@@ -183,16 +200,18 @@ func TestLongRecoveryOnRealNodes(t *testing.T) {
 		t.Errorf("full: %v", v)
 	}
 	if len(run.Verdict.Targets) != 3 || run.Verdict.Result == record.OK {
-		t.Errorf("a quick run concludes: %+v", run.Verdict)
+		t.Errorf("a quick run must have 3 targets and must not be OK: %+v", run.Verdict)
 	}
 }
 
 func TestLongGrowthOnRealNodes(t *testing.T) {
 	labtest.Long(t)
-	run := conduct(t, "growth", lab.ExperimentConfig{Quick: true, Dyno: []string{labtest.BuildDyno(t)}})
-	measuredOnce(t, run, map[string]string{"join": "moved even even_of_limit quiet_p99 moving_p99 p99_of_quiet errors lost"})
-	// The new node gets a quarter of the replicas of 200 MB and some.
-	if v := run.Arm("join").Repetitions[0].Values; v["moved"] < 100e6 || v["moved"] > 250e6 || v["errors"]+v["lost"] != 0 {
+	run := runInFakeLab(t, "growth", lab.ExperimentConfig{Quick: true, Dyno: []string{labtest.BuildDyno(t)}})
+	measuredOnce(t, run,
+		map[string]string{"join": "moved even even_of_limit quiet_p99 moving_p99 p99_of_quiet errors lost"})
+	// The new node gets a quarter of the three replicas of about 200 MB.
+	if v := run.Arm("join").Repetitions[0].Values; v["moved"] < 100e6 || v["moved"] > 250e6 ||
+		v["errors"]+v["lost"] != 0 {
 		t.Errorf("%v", v)
 	}
 }

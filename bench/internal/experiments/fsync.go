@@ -11,23 +11,25 @@ import (
 	"dyno/bench/internal/scenario"
 )
 
-var fsync = known{
-	purpose: "which disk discipline pays, and dyno's log against those of etcd and HashiCorp",
-	question: "Which disk discipline pays for a log that syncs every write: growing, fallocated, zero-filled or recycled space, one log " +
-		"or a file per partition; and does dyno's log keep up with the raw loop and stay ahead of etcd's and HashiCorp's?",
-	expectation: "Written space beats fallocated space by 1.5x at 4 KiB and 2x from 64 KiB, because a sync of it needs no journal commit; " +
-		"recycled equals zero-filled. O_DIRECT|O_DSYNC is close to written space. Three processes share the disk's flushes and gain little. " +
-		"A file per partition falls with the number of partitions, one log does not. dyno's group commit reaches 0.9x of the raw loop on " +
-		"written space, and is ahead of both peers also when they get the same drained batches.",
+var fsync = definition{
+	purpose: "the fastest way to write and sync a log, and dyno's log vs. the logs of etcd and HashiCorp",
+	question: "Which is fastest for a log that syncs every write: a growing file, or fallocated, zero-filled or " +
+		"recycled space? One shared log, or a file per partition? Does dyno's log keep up with a raw write loop, " +
+		"and is it faster than the logs of etcd and HashiCorp?",
+	expectation: "Previously written space beats fallocated space by 1.5x at 4 KiB and by 2x from 64 KiB, because " +
+		"its sync needs no journal commit. Recycled and zero-filled space perform equally. O_DIRECT|O_DSYNC is " +
+		"close to written space. Three processes share the disk's flushes and gain little. With a file per " +
+		"partition, throughput falls as partitions are added; with one log it does not. dyno's group commit reaches " +
+		"0.9x of the raw loop on written space. It beats both other logs, even if they receive the same batches.",
 	build: buildFsync,
 }
 
 const (
-	fsyncReps     = 10 // of cells that carry a target
-	peerAppenders = 64 // clients that wait at once where logs are compared
+	fsyncReps     = 10 // repetitions of the cells that have a target
+	peerAppenders = 64 // concurrent appenders in the cells that compare logs
 )
 
-// Systems are the logs a dyno child can drive; the peers' binary has the others.
+// Systems lists the logs that a dyno child process can run. The dyno-peers binary provides the other logs.
 var Systems = map[string]cell.System{sysFiles: cell.Files, sysDyno: cell.WAL, sysShipped: cell.WALShipped}
 
 // The names of the systems in specs and configurations.
@@ -44,7 +46,7 @@ type fsyncPlan struct{ scenario.Plan }
 
 func buildFsync(cfg lab.ExperimentConfig) lab.Experiment {
 	p := fsyncPlan{scenario.Plan{Cfg: cfg, E: lab.Experiment{Units: lab.CellUnits, Columns: lab.CellColumns,
-		DiskNeed: 8 << 30, // three processes of the largest cell, the old space and the new
+		DiskNeed: 8 << 30, // three processes of the largest cell, with both their old and their new files
 		Config: map[string]any{"fsync": true, "appenders": peerAppenders, "peer_record_bytes": conclusion.Kib,
 			"repetitions_headline": cfg.Headline(fsyncReps), "repetitions": cfg.Plain()}}}}
 	p.space()
@@ -54,9 +56,9 @@ func buildFsync(cfg lab.ExperimentConfig) lab.Experiment {
 	return p.E
 }
 
-// total is how many bytes a cell writes at one size: a quarter of a second or
-// more at 1.5 GB/s, and so little that the whole experiment, which prepares and
-// reads back every byte besides, ends within about 20 minutes.
+// total returns the number of bytes that a cell writes for a given write size. It is enough for at least a quarter of a
+// second, at up to 1.5 GB/s. It is also small enough for the experiment to finish in about 20 minutes, including
+// preparing the space and reading every byte back.
 func (p *fsyncPlan) total(size int) int64 {
 	t := int64(384 * conclusion.Mib)
 	switch {
@@ -73,35 +75,40 @@ func (p *fsyncPlan) total(size int) int64 {
 	return max(t, int64(8*size))
 }
 
-// raw adds a loop of writes and syncs, in each of so many processes.
+// raw adds a cell that runs a write-and-sync loop in the given number of processes.
 func (p *fsyncPlan) raw(name, block, mode string, size, processes, reps int) {
 	total := p.total(size) / int64(processes)
 	p.Add(lab.Cell{Arm: name, Block: block, Repetitions: reps,
-		Params: map[string]string{"space": mode, "write": conclusion.SizeName(size), "processes": strconv.Itoa(processes)},
+		Params: map[string]string{"space": mode, "write": conclusion.SizeName(size),
+			"processes": strconv.Itoa(processes)},
 		Jobs: func(dir string, seed uint64) (tasks []lab.Task) {
 			for i := range processes {
-				tasks = append(tasks, lab.Task{Work: lab.WorkRaw, Spec: cell.RawSpec{Dir: filepath.Join(dir, strconv.Itoa(i)),
-					Mode: mode, WriteBytes: size, TotalBytes: max(total, int64(size)), Seed: seed<<8 + uint64(i)}})
+				tasks = append(tasks,
+					lab.Task{Work: lab.WorkRaw, Spec: cell.RawSpec{Dir: filepath.Join(dir, strconv.Itoa(i)),
+						Mode: mode, WriteBytes: size, TotalBytes: max(total, int64(size)), Seed: seed<<8 + uint64(i)}})
 			}
 			return tasks
 		}})
 }
 
-// append adds appenders on a log.
+// append adds a cell in which appenders write to a log.
 func (p *fsyncPlan) append(name, block string, spec cell.AppendSpec, reps int) *lab.Cell {
 	peers := spec.System == sysEtcd || spec.System == sysRaftWAL
 	return p.Add(lab.Cell{Arm: name, Block: block, Repetitions: reps,
-		Params: map[string]string{"system": spec.System, "mode": spec.Mode, "record": conclusion.SizeName(spec.RecordBytes),
-			"appenders": strconv.Itoa(spec.Appenders), "streams": strconv.Itoa(spec.Streams), "records": strconv.FormatInt(spec.Records, 10)},
+		Params: map[string]string{"system": spec.System, "mode": spec.Mode,
+			"record":    conclusion.SizeName(spec.RecordBytes),
+			"appenders": strconv.Itoa(spec.Appenders), "streams": strconv.Itoa(spec.Streams),
+			"records": strconv.FormatInt(spec.Records, 10)},
 		Jobs: func(dir string, seed uint64) []lab.Task {
 			spec.Dir, spec.Seed = filepath.Join(dir, "0"), seed
 			return []lab.Task{{Peers: peers, Work: lab.WorkAppend, Spec: spec}}
 		}})
 }
 
-// space: the state of the space × the size of a write × the processes at work.
+// space adds a cell for each combination of space state, write size and number of processes.
 func (p *fsyncPlan) space() {
-	for _, size := range []int{4 * conclusion.Kib, 32 * conclusion.Kib, 64 * conclusion.Kib, 256 * conclusion.Kib, conclusion.Mib} {
+	for _, size := range []int{4 * conclusion.Kib, 32 * conclusion.Kib, 64 * conclusion.Kib, 256 * conclusion.Kib,
+		conclusion.Mib} {
 		for _, processes := range []int{1, 3} {
 			name := fmt.Sprintf("-%s-%dp", conclusion.SizeName(size), processes)
 			for _, mode := range []string{cell.Grow, cell.Fallocate, cell.Zero, cell.Recycled, cell.Direct} {
@@ -111,43 +118,46 @@ func (p *fsyncPlan) space() {
 	}
 }
 
-// recordsPerSyncMax is how far a repetition of commit/wal may leave one record
-// per sync and still be compared with a raw loop that syncs each write.
+// recordsPerSyncMax is the most records per sync that a repetition of commit/wal may average. Above it, the repetition
+// is not comparable with a raw loop that syncs every write.
 const recordsPerSyncMax = 1.02
 
-// commit: dyno's log against the raw loop, with one record of that size in the
-// write, so that every write and sync carries the same bytes in both. One
-// appender waits for each answer: the way to the flusher and back counts against
-// the log. A repetition in which syncs were shared is invalid. wal-2 has two
-// appenders, which share most syncs; it is not compared. raw-direct goes
-// past the page cache, as dyno's log does.
+// commit adds the cells that compare dyno's log with a raw loop. Each write contains one record, so both write and sync
+// the same bytes. A single appender waits for each append, so the log's time includes the round trip to the flusher. A
+// repetition in which records shared syncs is invalid. wal-2 has two appenders, which share most syncs, and has no
+// target. raw-direct bypasses the page cache, as dyno's log does.
 //
-// Both raw loops on written space are held against the one on fallocated space, too: a
-// log that does not reach on a disk what they do not reach there either is not slow.
+// Both raw loops on written space are also compared with the raw loop on fallocated space. If the raw loops miss the
+// expected gain too, the cause is the disk and not the log.
 func (p *fsyncPlan) commit() {
 	reps := p.Cfg.Headline(fsyncReps)
-	gains := map[int]float64{4 * conclusion.Kib: 1.5, 64 * conclusion.Kib: 2, 256 * conclusion.Kib: 2, conclusion.Mib: 2}
-	for _, size := range []int{4 * conclusion.Kib, 16 * conclusion.Kib, 64 * conclusion.Kib, 256 * conclusion.Kib, conclusion.Mib} {
+	gains := map[int]float64{4 * conclusion.Kib: 1.5, 64 * conclusion.Kib: 2, 256 * conclusion.Kib: 2,
+		conclusion.Mib: 2}
+	for _, size := range []int{4 * conclusion.Kib, 16 * conclusion.Kib, 64 * conclusion.Kib, 256 * conclusion.Kib,
+		conclusion.Mib} {
 		name := conclusion.SizeName(size)
 		block := "commit-" + name
-		wal, written, direct, reserved := "commit/wal-"+name, "commit/raw-written-"+name, "commit/raw-direct-"+name, "commit/raw-fallocated-"+name
+		wal, written, direct, reserved := "commit/wal-"+name, "commit/raw-written-"+name, "commit/raw-direct-"+name,
+			"commit/raw-fallocated-"+name
 		p.raw(written, block, cell.Zero, size, 1, reps)
 		p.raw(reserved, block, cell.Fallocate, size, 1, reps)
 		p.raw(direct, block, cell.DirectSync, size, 1, reps)
-		spec := cell.AppendSpec{System: sysDyno, Mode: cell.Usual, Appenders: 1, Streams: 1, RecordBytes: size, Records: p.total(size) / int64(size)}
+		spec := cell.AppendSpec{System: sysDyno, Mode: cell.Usual, Appenders: 1, Streams: 1, RecordBytes: size,
+			Records: p.total(size) / int64(size)}
 		p.append(wal, block, spec, reps).RecordsPerSyncMax = recordsPerSyncMax
 		spec.Appenders = 2
 		p.append("commit/wal-2-"+name, block, spec, reps)
-		p.AtLeast("dyno's log against the raw loop on written space, "+name, "throughput", wal, written, 0.9)
+		p.AtLeast("dyno's log vs. the raw loop on written space, "+name, "throughput", wal, written, 0.9)
 		if gain := gains[size]; gain > 0 {
-			p.AtLeast("dyno's log against the raw loop on fallocated space, "+name, "throughput", wal, reserved, gain)
-			p.AtLeast("the raw loop on written space against fallocated space, "+name, "throughput", written, reserved, gain)
-			p.AtLeast("the raw loop past the page cache against fallocated space, "+name, "throughput", direct, reserved, gain)
+			p.AtLeast("dyno's log vs. the raw loop on fallocated space, "+name, "throughput", wal, reserved, gain)
+			p.AtLeast("the raw loop on written space vs. fallocated space, "+name, "throughput", written, reserved,
+				gain)
+			p.AtLeast("the raw loop with direct I/O vs. fallocated space, "+name, "throughput", direct, reserved, gain)
 		}
 	}
 }
 
-// records is how many a cell with peerAppenders appends.
+// records returns the number of records for a cell with peerAppenders appenders: usual, or fewer in a quick run.
 func (p *fsyncPlan) records(usual int64) int64 {
 	if p.Cfg.Quick {
 		return 2 * conclusion.Kib
@@ -155,18 +165,20 @@ func (p *fsyncPlan) records(usual int64) int64 {
 	return usual
 }
 
-// partitions: fixed bytes over more and more partitions.
+// partitions adds cells that spread a fixed number of bytes over an increasing number of partitions.
 func (p *fsyncPlan) partitions() {
 	for _, n := range []int{1, 16, 128, 1024} {
 		for _, config := range [][2]string{{"one-wal", sysDyno}, {"file-each", sysFiles}} {
-			p.append(fmt.Sprintf("partitions/%s-%d", config[0], n), fmt.Sprintf("partitions-%d", n), cell.AppendSpec{System: config[1], Mode: cell.Usual,
-				Appenders: peerAppenders, Streams: n, RecordBytes: conclusion.Kib, Records: p.records(32 * conclusion.Kib)}, p.Cfg.Plain())
+			p.append(fmt.Sprintf("partitions/%s-%d", config[0], n), fmt.Sprintf("partitions-%d", n),
+				cell.AppendSpec{System: config[1], Mode: cell.Usual,
+					Appenders: peerAppenders, Streams: n, RecordBytes: conclusion.Kib,
+					Records: p.records(32 * conclusion.Kib)}, p.Cfg.Plain())
 		}
 	}
 }
 
-// peers: dyno's log as it ships against etcd's and HashiCorp's. An appender that
-// has the log to itself syncs for itself alone, so Usual takes fewer records.
+// peers adds the cells that compare dyno's log with the logs of etcd and HashiCorp. In mode Usual, those logs sync once
+// per append, so their cells write fewer records.
 func (p *fsyncPlan) peers() {
 	for _, mode := range []string{cell.Usual, cell.Batched} {
 		for _, system := range []string{sysShipped, sysDyno, sysEtcd, sysRaftWAL} {
@@ -174,11 +186,12 @@ func (p *fsyncPlan) peers() {
 			if mode == cell.Usual && (system == sysEtcd || system == sysRaftWAL) {
 				records = 8 * conclusion.Kib
 			}
-			p.append("peers/"+mode+"-"+system, "peers-"+mode, cell.AppendSpec{System: system, Mode: mode, Appenders: peerAppenders, Streams: 1,
-				RecordBytes: conclusion.Kib, Records: p.records(records)}, p.Cfg.Headline(fsyncReps))
+			p.append("peers/"+mode+"-"+system, "peers-"+mode,
+				cell.AppendSpec{System: system, Mode: mode, Appenders: peerAppenders, Streams: 1,
+					RecordBytes: conclusion.Kib, Records: p.records(records)}, p.Cfg.Headline(fsyncReps))
 		}
 		for _, peer := range []string{sysEtcd, sysRaftWAL} {
-			p.AtLeast(fmt.Sprintf("dyno's log as shipped against %s, 64 appenders of 1 KiB, %s", peer, mode), "throughput",
+			p.AtLeast(fmt.Sprintf("dyno's log as shipped vs. %s, 64 appenders of 1 KiB, %s", peer, mode), "throughput",
 				"peers/"+mode+"-"+sysShipped, "peers/"+mode+"-"+peer, 1)
 		}
 	}

@@ -9,18 +9,21 @@ import (
 	"dyno/bench/internal/scenario"
 )
 
-var kafka = known{
-	purpose: "three brokers, synced, against Apache Kafka that syncs nothing, and one that does",
-	question: "Three brokers, every record on all of them: what does dyno take, which syncs a majority before it answers, beside Apache Kafka, which answers out of memory " +
-		"as it is shipped? And beside one that syncs, too?",
-	expectation: "dyno takes 1.5x the records of Kafka as shipped, though it waits for disks and Kafka for none: its brokers spend less CPU on a record, and two cores are what " +
-		"is short. With 64 clients of one record each the syncs are not hidden by what is sent meanwhile; 1.5x there, too, because Kafka's followers ask for each batch. " +
-		"A Kafka that syncs each batch does so for each partition by itself, and takes a third of dyno's at most.",
+var kafka = definition{
+	purpose: "three dyno brokers with fsync vs. Apache Kafka with and without fsync",
+	question: "With three brokers and replication factor 3, how does dyno's throughput compare with Apache Kafka's? " +
+		"dyno acknowledges after a majority has synced, whereas Kafka by default acknowledges from memory. How does " +
+		"dyno compare with a Kafka that also syncs?",
+	expectation: "dyno reaches 1.5x the throughput of default Kafka, although only dyno waits for the disk. Its " +
+		"brokers use less CPU per record, and the two cores are the bottleneck. With 64 clients that each send one " +
+		"record at a time, pipelining cannot hide the syncs. dyno still reaches 1.5x, because Kafka's followers " +
+		"must fetch each batch. If Kafka syncs every batch, it syncs each partition separately and reaches at most " +
+		"a third of dyno's throughput.",
 	build: buildKafka,
 }
 
-// kafkaWarmup is for the JVM, which compiles what it runs often: seen over 40 s, the rate
-// doubled within the first ten and hardly moved after twenty.
+// kafkaWarmup gives the JVM time to compile its hot code. In a 40 s run, Kafka's rate doubled within the first 10 s and
+// barely changed after 20 s.
 const kafkaWarmup = 20 * time.Second
 
 func buildKafka(cfg lab.ExperimentConfig) lab.Experiment {
@@ -41,7 +44,7 @@ func buildKafka(cfg lab.ExperimentConfig) lab.Experiment {
 		s.Warmup = warmup
 		p.Peer("kafka", shipped, load.name, "flush", "default", s, p.Headline())
 		p.Peer("kafka", always, load.name, "flush", "always", s, cfg.Plain())
-		p.AtLeast("throughput, "+load.text+", dyno against Kafka that syncs nothing", "throughput", dyno, shipped, 1.5)
+		p.AtLeast("throughput, "+load.text+", dyno vs. Kafka without fsync", "throughput", dyno, shipped, 1.5)
 	}
 	return p.E
 }

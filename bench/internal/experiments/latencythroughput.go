@@ -18,26 +18,30 @@ import (
 	"dyno/bench/record"
 )
 
-var latencyThroughput = known{
-	purpose: "response times of dyno and NATS JetStream from 10 to 110 % of their maximum; and the largest rate with a p99 of 50 ms",
-	question: "How does the response grow with the rate, three brokers, every record synced by a majority: dyno and NATS JetStream that syncs always, each from 10 to 110 % " +
-		"of its own maximum; and up to which rate does dyno's p99 stay at 50 ms?",
-	expectation: "Group commit makes the response nearly flat: a record waits for the sync under way and its own, whatever the rate, so dyno's p99 at half of the maximum is at most " +
-		"10 ms. It bends where the two cores are full, between 80 and 100 %; above, the backlog grows and p99 is the length of the window. The largest rate with a p99 of 50 ms " +
-		"is more than half of the maximum. NATS bends in the same place of its own range, at a lower rate: each stream syncs by itself.",
+var latencyThroughput = definition{
+	purpose: "latency of dyno and NATS JetStream at 10 to 110 % load, and the highest rate with a p99 of 50 ms",
+	question: "How does response time grow with the rate, on three brokers that sync every record on a majority? " +
+		"dyno and NATS JetStream with sync=always are each offered 10 to 110 % of their own maximum rate. Up to " +
+		"which rate does dyno's p99 stay within 50 ms?",
+	expectation: "Group commit keeps the response time nearly flat: at any rate, a record waits for the sync in " +
+		"progress and then for its own sync. So dyno's p99 at half of its maximum is at most 10 ms. The curve bends " +
+		"between 80 and 100 %, when the two cores are saturated. Above that, the backlog grows and the p99 " +
+		"approaches the length of the window. The highest rate with a p99 of 50 ms is more than half of the " +
+		"maximum. The curve of NATS bends at the same percentage but at a lower rate, because each stream syncs " +
+		"separately.",
 	build: buildLatency,
 }
 
 const (
 	latencyP99 = 10 * time.Millisecond
-	// kneeP99 is for the search. The p99 of three synced nodes on a shared machine may be
-	// 10 ms at a few hundred records/s, and what a search for that finds is the disk.
+	// kneeP99 is the SLO of the rate search. On a shared machine, three nodes that sync can have a p99 of 10 ms at only
+	// a few hundred records/s, so a search with that SLO would measure only the disk.
 	kneeP99    = 50 * time.Millisecond
 	kneeWidth  = 0.05
 	kneeBad    = 0.1
 	kneeLong   = 12 * time.Second
-	kneeTrials = 120 // at most, of some 6 s
-	kneeQuick  = 1   // trials of a quick run: to see that it runs
+	kneeTrials = 120 // maximum number of trials; each takes about 6 s
+	kneeQuick  = 1   // trials in a quick run, which only checks that the search works
 )
 
 var (
@@ -48,15 +52,17 @@ var (
 
 func buildLatency(cfg lab.ExperimentConfig) lab.Experiment {
 	p := scenario.NewPlan(cfg)
-	p.E.Units = slices.Concat(lab.LoadUnits, conclusion.UnitsOf(conclusion.ValueRateLow, conclusion.ValueRateHigh, conclusion.ValueTrials))
-	p.E.Columns = conclusion.ColumnsOf("offered", "throughput:achieved/s", "response_p50", "response_p99", "response_p999", conclusion.ValueRateLow,
+	p.E.Units = slices.Concat(lab.LoadUnits,
+		conclusion.UnitsOf(conclusion.ValueRateLow, conclusion.ValueRateHigh, conclusion.ValueTrials))
+	p.E.Columns = conclusion.ColumnsOf("offered", "throughput:achieved/s", "response_p50", "response_p99",
+		"response_p999", conclusion.ValueRateLow,
 		conclusion.ValueRateHigh, conclusion.ValueTrials, "fsyncs", "broker_cpu", "client_cpu", "lost")
 	shares := sweepShares
 	if cfg.Quick {
 		shares = sweepSharesQuick
 	}
 	p.E.Config["shares_percent"] = fmt.Sprint(shares)
-	p.E.Config["maximum_is"] = "the median of the configuration probe of the same system, which runs before all others"
+	p.E.Config["maximum_is"] = "the median throughput of the system's probe configuration, which runs first"
 	p.E.Config["slo"], p.E.Config["slo_width"], p.E.Config["slo_bad"] = ratesearch.SloText(kneeSLO), kneeWidth, kneeBad
 	s := scenario.Shape{SizeBytes: conclusion.Kib, Partitions: process.DefaultPartitions}
 	p.Dyno(probeName("dyno"), "probe", s, cfg.Plain(), nil).First = true
@@ -66,8 +72,8 @@ func buildLatency(cfg lab.ExperimentConfig) lab.Experiment {
 		if share == 50 {
 			reps = p.Headline()
 		}
-		sweep(p.Dyno(shareName("dyno", share), block, s, reps, nil), "dyno", share)
-		sweep(p.Nats(shareName("nats", share), block, scenario.NatsAlways, s, reps), "nats", share)
+		offerShare(p.Dyno(shareName("dyno", share), block, s, reps, nil), "dyno", share)
+		offerShare(p.Nats(shareName("nats", share), block, scenario.NatsAlways, s, reps), "nats", share)
 	}
 	planKnee(p, s)
 	if !cfg.Quick {
@@ -80,14 +86,15 @@ func buildLatency(cfg lab.ExperimentConfig) lab.Experiment {
 func probeName(system string) string            { return system + "/probe" }
 func shareName(system string, share int) string { return fmt.Sprintf("%s/%d", system, share) }
 
-// sweep offers a cell a share of what the system's probe reached. What the system does not
-// take is an answer there.
-func sweep(c *lab.Cell, system string, share int) {
+// offerShare makes a cell offer a percentage of the throughput that the system's probe reached. Overload is an expected
+// outcome for such a cell, and does not invalidate the repetition.
+func offerShare(c *lab.Cell, system string, share int) {
 	measure := c.Measure
 	c.Measure = func(ctx context.Context, b *lab.CellEnv) error {
 		most, ok := b.Earlier(probeName(system), "throughput")
 		if !ok {
-			b.Rep.Status, b.Rep.Problem = record.Invalid, "no repetition of "+probeName(system)+" was good, so its maximum is not known"
+			b.Rep.Status, b.Rep.Problem = record.Invalid,
+				"no repetition of "+probeName(system)+" was valid, so its maximum is not known"
 			return nil
 		}
 		b.Overload, b.Offer = true, math.Round(most*float64(share)/100)
@@ -96,20 +103,20 @@ func sweep(c *lab.Cell, system string, share int) {
 	c.Params[conclusion.ParamShare], c.Params["load"] = strconv.Itoa(share), "share-of-maximum"
 }
 
-// planKnee adds the search for the largest rate that keeps the SLO: one search is a
-// repetition.
+// planKnee adds the search for the highest rate that meets the SLO. Each repetition is one complete search.
 func planKnee(p *scenario.Plan, s scenario.Shape) {
 	spec := p.Spec(s)
 	spec.Warmup, spec.Window = min(p.Warmup, scenario.SlowWarmup), lab.WindowMin
-	c := p.Add(lab.Cell{Arm: "knee/dyno", Block: "knee", Repetitions: p.Cfg.Once(1), Params: scenario.Params(s), NeedsDyno: true,
+	c := p.Add(lab.Cell{Arm: "knee/dyno", Block: "knee", Repetitions: p.Cfg.Once(1), Params: scenario.Params(s),
+		NeedsDyno: true,
 		Measure: func(ctx context.Context, b *lab.CellEnv) error {
-			return knee(ctx, b, s.Brokers(), spec, p.Cfg.Quick)
+			return searchKnee(ctx, b, s.Brokers(), spec, p.Cfg.Quick)
 		}})
 	c.Params["load"] = "search"
 }
 
-// knee makes one search on fresh brokers.
-func knee(ctx context.Context, b *lab.CellEnv, nodes int, spec lab.LoadSpec, quick bool) error {
+// searchKnee runs one rate search on fresh brokers.
+func searchKnee(ctx context.Context, b *lab.CellEnv, nodes int, spec lab.LoadSpec, quick bool) error {
 	cfg := maxrate.Config{Width: kneeWidth, Bad: kneeBad, Seed: b.Seed, TrialsMax: kneeTrials}
 	if most, ok := b.Earlier(probeName("dyno"), "throughput"); ok {
 		cfg.Start = max(most/2, 10)
@@ -128,19 +135,21 @@ func knee(ctx context.Context, b *lab.CellEnv, nodes int, spec lab.LoadSpec, qui
 		if err != nil {
 			return err
 		}
-		if s.Take(made); made.Rep.Status == record.Failed {
+		s.Take(made)
+		if made.Rep.Status == record.Failed {
 			break
 		}
 	}
 	a, v := plan.Answer(), s.Verdict()
-	b.Rep.Values = map[string]float64{conclusion.ValueTrials: float64(a.Trials), conclusion.ValueRateLow: a.Low, conclusion.ValueRateHigh: a.High}
+	b.Rep.Values = map[string]float64{conclusion.ValueTrials: float64(a.Trials), conclusion.ValueRateLow: a.Low,
+		conclusion.ValueRateHigh: a.High}
 	if v.Result != record.OK {
 		b.Rep.Status, b.Rep.Problem = v.Result, v.Text
 	}
 	return nil
 }
 
-// latencyAnswer says where the curves bend.
+// latencyAnswer summarizes each system's latency curve and the result of the rate search.
 func latencyAnswer(run *record.Run) (string, []record.Factor) {
 	var words []string
 	for _, system := range []string{"dyno", "nats"} {
@@ -152,11 +161,13 @@ func latencyAnswer(run *record.Run) (string, []record.Factor) {
 			}
 		}
 		if len(curve) > 0 {
-			words = append(words, fmt.Sprintf("%s takes %.0f records/s at most; p99 in ms at %s", system, most, strings.Join(curve, ", ")))
+			words = append(words, fmt.Sprintf("%s reaches at most %.0f records/s; p99 in ms at %s", system, most,
+				strings.Join(curve, ", ")))
 		}
 	}
 	if low := conclusion.Median(run, "knee/dyno", conclusion.ValueRateLow); low > 0 {
-		words = append(words, fmt.Sprintf("dyno keeps %s at %.0f records/s and no more at %.0f", ratesearch.SloText(kneeSLO), low, conclusion.Median(run, "knee/dyno", conclusion.ValueRateHigh)))
+		words = append(words, fmt.Sprintf("dyno meets %s at %.0f records/s but not at %.0f",
+			ratesearch.SloText(kneeSLO), low, conclusion.Median(run, "knee/dyno", conclusion.ValueRateHigh)))
 	}
 	return conclusion.Join(words...), nil
 }

@@ -15,16 +15,17 @@ import (
 	"dyno/engine/variants"
 )
 
-// sizes are how many cells an experiment has, how many of them a quick run, and how many promises.
+// sizes lists each experiment's number of cells, number of cells in a quick run, and number of targets.
 var sizes = map[string][3]int{
-	"acks": {15, 9, 5}, "batching": {203, 8, 3}, "fsync": {91, 91, 21}, "groups": {4, 4, 5}, "growth": {1, 1, 3}, "idle": {4, 4, 6}, "kafka": {6, 6, 2}, "latency-throughput": {25, 7, 1},
+	"acks": {15, 9, 5}, "batching": {203, 8, 3}, "fsync": {91, 91, 21}, "groups": {4, 4, 5}, "growth": {1, 1, 3},
+	"idle": {4, 4, 6}, "kafka": {6, 6, 2}, "latency-throughput": {25, 7, 1},
 	"partitions": {9, 4, 6}, "raft-version": {8, 8, 3}, "recovery": {4, 4, 6}, "replication": {14, 12, 7},
 	"rwlock": {140, 11, 4}, "transport": {10, 10, 6},
 	"sustained": {15, 15, 15},
 }
 
-// promised is what experiments about clusters promise before they run.
-const promised = `
+// wantTargets lists the targets of the cluster experiments.
+const wantTargets = `
 acks: lost of kill-leader/acks-all <= 0 always
 acks: lost of kill-all/acks-all <= 0 always
 acks: lost of power/acks-all <= 0 always
@@ -92,12 +93,12 @@ func TestExperimentsAskWhatWasPromised(t *testing.T) {
 	for _, name := range Experiments() {
 		e, quick := plan(name, lab.ExperimentConfig{Seed: 7}), plan(name, lab.ExperimentConfig{Quick: true})
 		if got := [3]int{len(e.Cells), len(quick.Cells), len(e.Targets)}; got != sizes[name] {
-			t.Errorf("%s: %d cells, quick cells and promises, want %d", name, got, sizes[name])
+			t.Errorf("%s: %d cells, quick cells and targets, want %d", name, got, sizes[name])
 		}
 		for _, g := range e.Targets {
 			line := fmt.Sprintf("%s: %s of %s ", name, g.Measure, g.Arm)
 			switch {
-			case !strings.Contains(promised, "\n"+name+": "):
+			case !strings.Contains(wantTargets, "\n"+name+": "):
 				continue
 			case !g.Bound():
 				line += fmt.Sprintf(">= %.4g of %s", g.AtLeast, g.Against)
@@ -109,17 +110,16 @@ func TestExperimentsAskWhatWasPromised(t *testing.T) {
 			text += line + "\n"
 		}
 	}
-	if text != promised {
-		t.Errorf("promised are%s", text)
+	if text != wantTargets {
+		t.Errorf("the targets changed:%s", text)
 	}
 	if kills := plan("recovery", lab.ExperimentConfig{}).Targets[0].Name; !strings.Contains(kills, "killed 54 times") {
-		t.Errorf("50 kills were promised: %s", kills)
+		t.Errorf("want 54 kills: %s", kills)
 	}
 }
 
-// Configurations that are compared run next to each other often enough for an interval that decides, differ
-// by what they say of themselves, and can be written into a result: an hour of repetitions must
-// not end there.
+// Compared configurations must be interleaved, have enough repetitions for a confidence interval, and have distinct
+// parameters. Every plan must also produce a valid result, so that an hour of measurements does not fail at the end.
 func TestExperimentsCompareLikeWithLike(t *testing.T) {
 	run, err := record.Open("../../../results/20261127.02-replication")
 	if err != nil {
@@ -130,7 +130,7 @@ func TestExperimentsCompareLikeWithLike(t *testing.T) {
 		for _, cfg := range []lab.ExperimentConfig{{Seed: 7}, {Seed: 7, Repetitions: 12}, {Seed: 7, Quick: true}} {
 			e := plan(name, cfg)
 			run.Question, run.Expectation, run.Units, run.Arms = e.Question, e.Expectation, e.Units, nil
-			same := map[string]string{} // configurations by all that they say of themselves
+			same := map[string]string{} // configuration names, keyed by their parameters
 			for _, c := range e.Cells {
 				run.Arms = append(run.Arms, record.Arm{Name: c.Arm, Params: c.Params})
 				if params := fmt.Sprint(c.Params); same[params] != "" {
@@ -148,14 +148,15 @@ func TestExperimentsCompareLikeWithLike(t *testing.T) {
 					t.Errorf("%s: %s has no unit", g.Name, g.Measure)
 				}
 				if !g.Bound() {
-					if against := e.Cells[armAt(t, e, g.Against)]; against.Block != arm.Block || against.Repetitions != arm.Repetitions {
+					if against := e.Cells[armAt(t, e, g.Against)]; against.Block != arm.Block ||
+						against.Repetitions != arm.Repetitions {
 						t.Errorf("%s: its arms are not interleaved", g.Name)
 					}
 				}
 				n := arm.Repetitions
 				enough := g.Worst && n >= conclusion.WorstReps || math.Pow(2, 1-float64(n)) <= 1-conclusion.Confidence
 				if !enough && !cfg.Quick && !e.Long {
-					t.Errorf("%s: %d repetitions decide nothing", g.Name, n)
+					t.Errorf("%s: %d repetitions are too few for a confidence interval", g.Name, n)
 				}
 				if cfg.Repetitions > 0 && (n != cfg.Repetitions || e.Config["repetitions_headline"] != n) {
 					t.Errorf("%s: %d repetitions, configuration %v", g.Name, n, e.Config)
@@ -174,14 +175,14 @@ func armAt(t *testing.T, e lab.Experiment, arm string) int {
 	return i
 }
 
-// Drift of the machine meets all configurations of a comparison alike: the seed shuffles them within each
-// round of repetitions. Cells that others need come first.
+// The seed shuffles the configurations within each round of repetitions, so that machine drift affects them equally.
+// Cells that other cells depend on run first.
 func TestOrderInterleavesComparedArms(t *testing.T) {
 	for _, name := range Experiments() {
 		e := plan(name, lab.ExperimentConfig{Seed: 7})
 		order := e.Order(7)
 		if !reflect.DeepEqual(order, e.Order(7)) || reflect.DeepEqual(order, e.Order(8)) {
-			t.Errorf("%s: the seed does not make the order", name)
+			t.Errorf("%s: the seed does not determine the order", name)
 		}
 		type round struct {
 			block  string
@@ -209,7 +210,7 @@ func TestOrderInterleavesComparedArms(t *testing.T) {
 	}
 }
 
-// Each step of a ladder changes one setting, and every configuration is one that a node takes.
+// Each step changes one setting, and every configuration is valid for a node.
 func TestNeighboursDifferByOneSetting(t *testing.T) {
 	for name, arms := range map[string][]scenario.SlowConfig{"batching": batchingConfigs, "rwlock": rwlockLadder} {
 		for i := 1; i < len(arms); i++ {
@@ -229,7 +230,8 @@ func TestNeighboursDifferByOneSetting(t *testing.T) {
 		}
 	}
 	for _, a := range slices.Concat(batchingConfigs, rwlockConfigs) {
-		if a.Config.OnlyToMeasure = true; a.Config.Check() != nil {
+		a.Config.OnlyToMeasure = true
+		if a.Config.Check() != nil {
 			t.Errorf("%s: %v", a.Name, a.Config.Check())
 		}
 	}

@@ -15,15 +15,16 @@ import (
 	"dyno/bench/record"
 )
 
-var sustained = known{
-	purpose: "the steady state, with WAL reclaim and retention active, against Apache Kafka",
-	question: "What does dyno sustain once its WAL is past the budget and retention deletes records, beside Apache " +
-		"Kafka with the same retention? What do stored records cost in latency, disk space and restart time?",
-	expectation: "dyno writes each byte of a large batch once, so the last minute is as fast as the first " +
-		"seconds, and the disk transfers at most 1.15 bytes for each payload byte and replica. dyno sustains 3x the " +
-		"records of Kafka on three nodes and 1.2x on one, unless the disk is the limit. Reclaim, retention and a " +
-		"reader of old records raise the producers' p99 little. " +
-		"A long-lived topic does not pin the disk space of other topics.",
+var sustained = definition{
+	purpose: "the steady state, with WAL reclaim and retention active, vs. Apache Kafka",
+	question: "What throughput does dyno sustain once its WAL exceeds the budget and retention deletes records, " +
+		"compared with Apache Kafka at the same retention? What do stored records cost in latency, disk space and " +
+		"restart time?",
+	expectation: "dyno writes each byte of a large batch once, so the last minute is as fast as the first seconds, " +
+		"and the disk transfers at most 1.15 bytes per payload byte and replica. dyno sustains 3x the throughput of " +
+		"Kafka on three nodes and 1.2x on one node, unless the disk is the limit. Reclaim, retention and a reader " +
+		"of old records barely raise the producers' p99. A long-lived topic does not pin the disk space of other " +
+		"topics.",
 	build: buildSustained,
 }
 
@@ -31,8 +32,9 @@ const (
 	gib = 1 << 30
 	gb  = 1_000_000_000
 
-	defaultBudget = 4 * gib // of dyno's WAL
-	// rawShare is the share of the disk's raw write rate at which a comparison with Kafka is met in any case.
+	defaultBudget = 4 * gib // dyno's default WAL budget
+	// If dyno's payload reaches rawShare of the disk's raw write rate, a throughput target is met regardless of Kafka's
+	// rate.
 	rawShare = 0.85
 
 	longRow, shortRow = 10 * time.Minute, 3 * time.Minute
@@ -41,8 +43,8 @@ const (
 // usualClient has the defaults of dyno load --saturate for records of 1 KiB.
 var usualClient = scenario.Client{Producers: 2, Buffered: 4096}
 
-// clients are the settings that each system tries. Larger buffers and a linger make larger batches, which Kafka
-// needs more than dyno does. The settings that suit Kafka come last, when its JVM is warmest.
+// clients lists the producer settings that are tried on each system. Larger buffers and a linger produce larger
+// batches, which Kafka needs more than dyno does. The settings that suit Kafka come last, when its JVM is warmest.
 var clients = []scenario.Client{
 	usualClient,
 	{Producers: 1, Buffered: 65_536, Linger: 50 * time.Millisecond},
@@ -50,7 +52,7 @@ var clients = []scenario.Client{
 	{Producers: 1, Buffered: 20_000, RoundRobin: true},
 }
 
-// fiftyClients are the settings of the row whose number of producers is fixed.
+// fiftyClients lists the producer settings for the row that always uses 50 producers.
 var fiftyClients = []scenario.Client{
 	{Producers: 50, Buffered: 1024},
 	{Producers: 50, Buffered: 4096},
@@ -63,17 +65,18 @@ type comparison struct {
 	setup       scenario.Setup
 	duration    time.Duration
 	clients     []scenario.Client
-	times       float64 // the least that dyno must sustain, as a multiple of Kafka's rate
+	times       float64 // the minimum throughput of dyno, as a multiple of Kafka's
 }
 
-// eightPartitions is the setup with dyno's default budget. Three nodes hold at most 42 GB of records with it.
+// eightPartitions returns a setup with eight partitions and dyno's default WAL budget. With this setup, three nodes
+// store at most 42 GB of records.
 func eightPartitions(nodes int) scenario.Setup {
 	return scenario.Setup{Nodes: nodes, Partitions: process.DefaultPartitions, RecordBytes: conclusion.Kib,
 		BudgetBytes: defaultBudget, SegmentBytes: 128 * conclusion.Mib}
 }
 
-// The short rows have smaller budgets, so that both systems reach their retention in about half of the time. Their
-// segments are no smaller than that requires, because Kafka syncs each segment that it closes.
+// The short rows have smaller budgets, so that both systems reach their retention limit about halfway through the run.
+// Their segments are only as small as necessary, because Kafka syncs each segment that it closes.
 var comparisons = []comparison{
 	{"three-nodes", "3 nodes, 8 partitions", eightPartitions(3), longRow, clients, 3},
 	{"one-node", "1 node, 8 partitions", eightPartitions(1), longRow, clients, 1.2},
@@ -113,8 +116,8 @@ func buildSustained(cfg lab.ExperimentConfig) lab.Experiment {
 	return p.E
 }
 
-// load returns a row's load: as given, with the duration that was asked for, or scaled down for a quick run.
-// duration is 0 for a row that ends when it has its figures.
+// load returns the load of a row. It applies the user's --duration, and scales the load down for a quick run. duration
+// is 0 for a row that ends as soon as its measurements are complete.
 func (p *sustainedPlan) load(setup scenario.Setup, duration time.Duration, list ...scenario.Client) scenario.Sustained {
 	s := scenario.Sustained{Setup: setup, Clients: list, Timing: scenario.Timing{Duration: duration,
 		Settle: 10 * time.Second, SteadyMin: 30 * time.Second, First: 10 * time.Second, Last: time.Minute,
@@ -168,7 +171,7 @@ func (p *sustainedPlan) add(row, name string, s scenario.Sustained, storedBytes 
 
 const paramBudget = "wal-budget-bytes"
 
-// atLeast sets a lower bound on a ratio that a configuration measures itself.
+// atLeast adds a target with a lower bound on a measure that is already a ratio.
 func (p *sustainedPlan) atLeast(name, measure, configuration string, least float64) {
 	p.AtLeast(name, measure, configuration, configuration, least)
 }
@@ -179,12 +182,12 @@ func (p *sustainedPlan) compare(c comparison) {
 	s.Kafka = true
 	kafka := p.add(c.name, "kafka", s, 0, s.Saturate).Arm
 	p.E.Config["title_"+c.name] = c.title
-	name := c.title + ", throughput against Kafka"
+	name := c.title + ", throughput vs. Kafka"
 	p.AtLeast(name, "throughput", dyno, kafka, c.times)
-	p.E.Alternatives[name] = conclusion.Goal{Name: "payload against the disk's raw rate", Measure: "payload_of_raw",
+	p.E.Alternatives[name] = conclusion.Goal{Name: "payload vs. the disk's raw rate", Measure: "payload_of_raw",
 		Arm: dyno, Against: dyno, AtLeast: rawShare}
 	if c.duration == longRow {
-		p.atLeast(c.title+", last minute against the first 10 s", "last_of_first", dyno, 0.9)
+		p.atLeast(c.title+", last minute vs. the first 10 s", "last_of_first", dyno, 0.9)
 		p.Usually(c.title+", disk traffic in the steady state", conclusion.ValueDiskTraffic, dyno, 1.15)
 		p.Usually(c.title+", disk traffic while the data grows", "growing_traffic", dyno, 1.3)
 	}
@@ -194,7 +197,7 @@ func (p *sustainedPlan) latency() {
 	s := p.load(eightPartitions(3), 0, usualClient)
 	dyno := p.add("latency", "dyno", s, 0, s.Latency).Arm
 	p.E.Config["title_latency"] = "3 nodes, 8 partitions, until the sustained rate is known"
-	p.Usually("p99 at half of the sustained rate, after reclaim and retention begin against before",
+	p.Usually("p99 at half of the sustained rate, after reclaim and retention begin vs. before",
 		"p99_of_before", dyno, 1.2)
 }
 
@@ -205,12 +208,12 @@ func (p *sustainedPlan) backlog() {
 	})
 	c.Params["backlog-bytes"] = strconv.FormatInt(bytes, 10)
 	p.E.Config["title_backlog"] = "1 node, 8 partitions, beside a backlog, until the sustained rate is known"
-	p.atLeast("draining a cold backlog, against the disk's raw read rate", "drain_of_raw", c.Arm, 0.5)
-	p.Usually("producers' p99 while a cold backlog is drained, against before", "p99_of_before", c.Arm, 2)
+	p.atLeast("draining a cold backlog vs. the disk's raw read rate", "drain_of_raw", c.Arm, 0.5)
+	p.Usually("producers' p99 while a cold backlog is drained vs. before", "p99_of_before", c.Arm, 2)
 }
 
-// longLived are the topics that keep every record in the row mixed-retention. The topic kept-large has large batches,
-// which can stay in the WAL's segments; kept-small has batches of about one record, which must be gathered.
+// longLived lists the topics without retention in the row mixed-retention. The topic kept-large has large batches,
+// which can stay in the WAL's segments. The topic kept-small has batches of about one record, which must be copied out.
 var longLived = []scenario.LongLived{
 	{Topic: "kept-large", Rate: 20_000, Client: scenario.Client{Producers: 1, Linger: 50 * time.Millisecond}},
 	{Topic: "kept-small", Rate: 1_000, Client: scenario.Client{Producers: 1, RoundRobin: true}},
@@ -228,8 +231,8 @@ func (p *sustainedPlan) mixedRetention() {
 		return s.MixedRetention(ctx, b, others)
 	})
 	c.Params["long-lived-rate"] = strconv.FormatFloat(rate, 'f', -1, 64)
-	p.E.Config["title_mixed-retention"] = "1 node, 8 partitions, beside topics that keep every record"
-	p.Usually("mixed retention, disk use above the WAL budget against the live data", "use_of_live", c.Arm, 1.25)
+	p.E.Config["title_mixed-retention"] = "1 node, 8 partitions, alongside topics that keep every record"
+	p.Usually("mixed retention, disk use above the WAL budget vs. the live data", "use_of_live", c.Arm, 1.25)
 }
 
 const restartSmall, restartLarge = "restart/4GB", "restart/40GB"
@@ -246,10 +249,10 @@ func (p *sustainedPlan) restart() {
 	}
 }
 
-// restartFactors says how restart time and memory grow with ten times the data.
+// restartFactors returns the factors by which restart time and heap grow with ten times the data.
 func restartFactors(run *record.Run) (_ string, factors []record.Factor) {
 	for _, f := range [][2]string{{"restart", "restart time"}, {"heap", "heap after the restart"}} {
-		if factor, ok := conclusion.Factor(run, f[1]+", 40 GB against 4 GB", f[0], restartLarge, restartSmall, 0); ok {
+		if factor, ok := conclusion.Factor(run, f[1]+", 40 GB vs. 4 GB", f[0], restartLarge, restartSmall, 0); ok {
 			factors = append(factors, factor)
 		}
 	}

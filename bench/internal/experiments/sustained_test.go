@@ -17,7 +17,7 @@ import (
 	"dyno/bench/record"
 )
 
-// Every row fits into 50 GB and retains three WAL budgets, and Kafka gets the topic that dyno gets.
+// Every row fits into 50 GB and retains three WAL budgets, and Kafka and dyno get the same topic settings.
 func TestSustainedRowsAreFairAndFit(t *testing.T) {
 	e := plan("sustained", lab.ExperimentConfig{})
 	for _, c := range e.Cells {
@@ -45,7 +45,8 @@ func TestSustainedRowsAreFairAndFit(t *testing.T) {
 	}
 }
 
-// withRows makes a Long experiment known that has two rows, and returns the configurations that it has measured.
+// withRows registers a Long experiment with two rows. The returned slice collects the configurations as they are
+// measured.
 func withRows(t *testing.T) *[]string {
 	var measured []string
 	addExperiment(t, "rows", func(cfg lab.ExperimentConfig) lab.Experiment {
@@ -126,7 +127,7 @@ func TestRowsOfSeveralResultsAreCombined(t *testing.T) {
 // Each kind of row reaches retention on real nodes and gives the values that its targets need.
 func TestLongSustainedOnRealNodes(t *testing.T) {
 	labtest.Long(t)
-	run := conduct(t, "sustained", lab.ExperimentConfig{Quick: true, Dyno: []string{labtest.BuildDyno(t)},
+	run := runInFakeLab(t, "sustained", lab.ExperimentConfig{Quick: true, Dyno: []string{labtest.BuildDyno(t)},
 		Only: []string{"one-node/dyno", "latency", "backlog", "mixed-retention", "restart/4GB"}})
 	measuredOnce(t, run, map[string]string{
 		"one-node/dyno": "throughput last_of_first checked", "latency/dyno": "p99_of_before offered",

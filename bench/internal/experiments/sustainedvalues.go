@@ -5,26 +5,28 @@ import (
 	"dyno/bench/record"
 )
 
-// sustainedMeans defines the values of the experiment sustained; each result carries it.
+// sustainedMeans defines the values of the sustained experiment. It is stored in each result.
 var sustainedMeans = map[string]any{
-	"throughput_is": "acknowledged records a second in the steady state, which begins some seconds after retention " +
+	"throughput_is": "acknowledged records per second in the steady state, which begins some seconds after retention " +
 		"has deleted records from more than half of the partitions",
 	"disk_traffic_is": "bytes that the block device wrote and read in the steady state, for each payload byte and " +
 		"replica; write_amplification counts the written bytes only",
 	"growing_traffic_is":  "disk_traffic from the moment a node holds its WAL budget until retention begins",
 	"payload_of_raw_is":   "the payload of all replicas, which share one disk, divided by the disk's raw write rate",
 	"disk_synced_rate_is": "the raw write rate with a sync after every 4 MiB; no target depends on it",
-	"p99_is": "counted from the schedule, at half of the sustained rate; after is with reclaim and retention active " +
+	"p99_is": "measured from the scheduled send time, at half of the sustained rate; after means with reclaim and " +
+		"retention active " +
 		"(row latency) or while the backlog is read (row backlog)",
 	"use_of_live_is": "allocated blocks of a node minus its WAL budget, divided by the payload that the node retains",
-	"restart_is":     "from the start of the process, with a cold page cache, until the node says that it serves",
+	"restart_is":     "from the start of the process, with a cold page cache, until the node reports that it is ready",
 	"checked_is": "records whose checksums were compared: the whole backlog, or the oldest retained records for two " +
 		"seconds after the load",
-	"kafka_is": "as shipped, so it syncs no record before it answers; with dyno's retention.bytes and segment.bytes, " +
+	"kafka_is": "default settings, so it acknowledges without syncing; with dyno's retention.bytes and " +
+		"segment.bytes, " +
 		"the same retention check, and no delete delay",
 }
 
-// sustainedOwn are the quantities that only the experiment sustained measures. A quantity without a label has no
+// sustainedOwn lists the quantities that only the sustained experiment measures. A quantity without a label has no
 // column in the printed table.
 var sustainedOwn = []struct {
 	name, unit, better, label string

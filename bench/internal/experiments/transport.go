@@ -10,21 +10,23 @@ import (
 	"dyno/bench/internal/scenario"
 )
 
-var transport = known{
-	purpose: "Raft's messages in frames of our own over TCP, or over gRPC, with and without TLS",
-	question: "What does it cost to carry Raft's messages over gRPC instead of in frames of our own on TCP: with a codec that passes entries " +
-		"as they lie in memory, with the stock codec, and with TLS?",
-	expectation: "Frames use less CPU per record: gRPC copies each byte once more on either side and takes a goroutine's turn for each write. The stock codec " +
-		"costs two more copies. TLS costs all the same and hides part of the difference. Three brokers and a client share this machine's cores, so what is saved shows in " +
-		"throughput when pipelined; with 64 clients of one record each the syncs decide, and the transports are close.",
+var transport = definition{
+	purpose: "Raft messages over dyno's own TCP framing vs. gRPC, with and without TLS",
+	question: "What does it cost to send Raft messages over gRPC instead of dyno's own TCP framing? gRPC is " +
+		"measured with a codec that passes entries without copying, with the stock codec, and with TLS.",
+	expectation: "dyno's framing uses less CPU per record, because gRPC copies each byte once more on each side and " +
+		"switches goroutines for each write. The stock codec adds two more copies. TLS adds the same cost to every " +
+		"transport and hides part of the difference. Three brokers and a client share this machine's cores, so CPU " +
+		"savings raise the pipelined throughput. With 64 clients that each send one record at a time, the syncs " +
+		"dominate and the transports are close.",
 	build: buildTransport,
 }
 
-// transports are the configurations, as `dyno up --transport` names them.
+// transports lists the configurations. The field transport is the value for `dyno up --transport`.
 var transports = []struct {
 	name, transport string
 	secure          bool
-	target          bool // it is compared with another one
+	target          bool // whether a target uses this configuration
 }{
 	{"tcp", "tcp", false, true}, {"tcp-tls", "tcp", true, true},
 	{"grpc", "grpc", false, true}, {"grpc-tls", "grpc", true, true},
@@ -37,7 +39,8 @@ func buildTransport(cfg lab.ExperimentConfig) lab.Experiment {
 	for _, load := range []struct {
 		family, words string
 		clients       int
-	}{{"pipelined", "pipelined", 0}, {"closed", fmt.Sprintf("%d clients with one record each", process.DefaultClients), process.DefaultClients}} {
+	}{{"pipelined", "pipelined", 0},
+		{"closed", fmt.Sprintf("%d clients with one record each", process.DefaultClients), process.DefaultClients}} {
 		s := scenario.Shape{SizeBytes: conclusion.Kib, Partitions: process.DefaultPartitions, Clients: load.clients}
 		for _, t := range transports {
 			reps := cfg.Plain()
@@ -51,23 +54,23 @@ func buildTransport(cfg lab.ExperimentConfig) lab.Experiment {
 		}
 		for _, tls := range []string{"", "-tls"} {
 			tcp, grpc := load.family+"/tcp"+tls, load.family+"/grpc"+tls
-			p.AtLeast("throughput, "+load.words+", tcp"+tls+" against grpc"+tls, "throughput", tcp, grpc, 1)
+			p.AtLeast("throughput, "+load.words+", tcp"+tls+" vs. grpc"+tls, "throughput", tcp, grpc, 1)
 			if load.clients == 0 {
-				p.AtMost("broker CPU per record, "+load.words+", grpc"+tls+" against tcp"+tls, "broker_cpu", tcp, grpc, 1)
+				p.AtMost("broker CPU per record, "+load.words+", grpc"+tls+" vs. tcp"+tls, "broker_cpu", tcp, grpc, 1)
 			}
 		}
 	}
 	return p.E
 }
 
-// transportArgs are the arguments of `dyno up` for one configuration. Certificates, and the
-// settings that name them, are written into dir.
+// transportArgs returns the arguments of `dyno up` for one configuration. If secure is set, it writes a certificate and
+// a settings file to dir.
 func transportArgs(dir, transport string, secure bool) ([]string, error) {
 	args := []string{"--transport", transport}
 	if !secure {
 		return args, nil
 	}
-	dir, err := filepath.Abs(dir) // a node may have another working directory
+	dir, err := filepath.Abs(dir) // A node may have a different working directory.
 	if err != nil {
 		return nil, err
 	}
@@ -75,6 +78,7 @@ func transportArgs(dir, transport string, secure bool) ([]string, error) {
 	if err := process.WriteCertificate(file); err != nil {
 		return nil, err
 	}
-	more, err := process.SettingsArgs(dir, fmt.Sprintf("peer_tls:\n  ca: %q\n  cert: %q\n  key: %q\n", file, file, file))
+	more, err := process.SettingsArgs(dir,
+		fmt.Sprintf("peer_tls:\n  ca: %q\n  cert: %q\n  key: %q\n", file, file, file))
 	return append(args, more...), err
 }

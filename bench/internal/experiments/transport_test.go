@@ -11,7 +11,7 @@ import (
 	"dyno/bench/internal/process"
 )
 
-// Both ends of a connection between nodes show the one certificate and want no other.
+// Both ends of a connection between nodes present the same certificate, which is also the only trusted CA.
 func TestCertificatesOfABed(t *testing.T) {
 	args, err := transportArgs(t.TempDir(), "tcp", false)
 	if err != nil || strings.Join(args, " ") != "--transport tcp" {
@@ -33,8 +33,10 @@ func TestCertificatesOfABed(t *testing.T) {
 	if !pool.AppendCertsFromPEM(ca) {
 		t.Fatal("no authority")
 	}
-	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageAny, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
-		if _, err := pair.Leaf.Verify(x509.VerifyOptions{Roots: pool, KeyUsages: []x509.ExtKeyUsage{usage}}); err != nil {
+	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageAny, x509.ExtKeyUsageServerAuth,
+		x509.ExtKeyUsageClientAuth} {
+		if _, err := pair.Leaf.Verify(x509.VerifyOptions{Roots: pool,
+			KeyUsages: []x509.ExtKeyUsage{usage}}); err != nil {
 			t.Errorf("usage %d: %v", usage, err)
 		}
 	}
