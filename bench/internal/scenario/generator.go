@@ -14,20 +14,20 @@ import (
 	"dyno/loadgen"
 )
 
-// WorkGenerator is the work of a child process that writes or reads a topic with retention. It reports once a second,
-// and it ends when it is told to stop or when its window ends. It does not read back what it wrote, because
-// retention has deleted most of those records by then.
+// WorkGenerator is the child process job that writes or reads a topic with retention. The child reports progress once a
+// second, and exits when it is stopped or its window ends. It does not verify the records that it wrote, because
+// retention has deleted most of them by then.
 const WorkGenerator = "generator"
 
-// Client is the settings of the producers that affect throughput.
+// Client contains the producer settings that affect throughput.
 type Client struct {
 	Producers  int           `json:"producers"`
-	Buffered   int           `json:"buffered"` // records that one producer may have without an answer; 0: the default
+	Buffered   int           `json:"buffered"` // maximum unacknowledged records per producer; 0 selects the default
 	Linger     time.Duration `json:"linger_ns"`
 	RoundRobin bool          `json:"round_robin"` // each record without a key goes to the next partition
 }
 
-// String describes the settings for people.
+// String describes the settings.
 func (c Client) String() string {
 	text := fmt.Sprintf("producers %d, linger %v, %d records buffered each", c.Producers, c.Linger, c.Buffered)
 	if c.RoundRobin {
@@ -41,10 +41,10 @@ type generatorSpec struct {
 	Load    lab.LoadSpec `json:"load"`
 	Client  Client       `json:"client"`
 	Keyed   bool         `json:"keyed"`
-	Readers int          `json:"readers"` // if positive, that many clients read the topic, and nothing is written
+	Readers int          `json:"readers"` // if positive, the number of consumers; nothing is written then
 }
 
-// RunGenerator does WorkGenerator.
+// RunGenerator runs the WorkGenerator job in a child process.
 func RunGenerator(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, error) {
 	var spec generatorSpec
 	if err := json.Unmarshal(raw, &spec); err != nil {
@@ -66,7 +66,7 @@ func RunGenerator(ctx context.Context, raw json.RawMessage, s *cell.Session) (an
 	if spec.Readers > 0 {
 		run, cfg.Create, cfg.Consumers = loadgen.Read, false, spec.Readers
 	}
-	cfg.Progress = func(p loadgen.Progress) { _ = s.Report(p) } // A parent that is gone cancels ctx.
+	cfg.Progress = func(p loadgen.Progress) { _ = s.Report(p) } // If the parent has exited, ctx is cancelled.
 	if err := s.Await(ctx); err != nil {
 		return nil, err
 	}
@@ -94,8 +94,8 @@ func RunGenerator(ctx context.Context, raw json.RawMessage, s *cell.Session) (an
 	return lab.LoadResult{Report: res.Report, Detail: res.Detail, Violation: res.Violation()}, nil
 }
 
-// generator is a child process that does WorkGenerator in the background. One goroutine calls its methods, and
-// must call Close.
+// generator is a child process that runs WorkGenerator in the background. Its methods must be called from one
+// goroutine, which must also call Close.
 type generator struct {
 	cancel  context.CancelCauseFunc
 	stop    chan struct{} // closed by finish
@@ -157,10 +157,10 @@ func (t *testbed) run(ctx context.Context, phase string, spec generatorSpec) (*l
 	return &g.result, g.err
 }
 
-// prioritize lets a generator that keeps a schedule run before the brokers, so that it does not come late.
+// prioritize raises the scheduling priority of a fixed-rate generator above the brokers', so that it sends on time.
 func (t *testbed) prioritize(pid int) {
 	if err := process.Prioritize(pid); err != nil {
-		t.env.Lab.CautionOnce(fmt.Sprintf("the generator has no precedence and may come late: %v", err))
+		t.env.Lab.CautionOnce(fmt.Sprintf("could not raise the generator's priority, so it may send late: %v", err))
 		return
 	}
 	t.env.Lab.Prioritized.Store(true)

@@ -24,13 +24,13 @@ import (
 	"dyno/bench/stats"
 )
 
-// Consumer groups as clients meet them. Members are played on connections of their own, for a
-// library would mostly measure itself.
+// This file measures consumer groups from the client side. Members are simulated on raw connections, because a client
+// library's own overhead would dominate the measurement.
 
 const (
 	groupName     = "measured"
-	groupRetry    = 50 * time.Millisecond  // where a coordinator is not there yet
-	groupBeat     = 200 * time.Millisecond // of a classic member, which hears of a rebalance by it
+	groupRetry    = 50 * time.Millisecond  // backoff while the coordinator is unavailable
+	groupBeat     = 200 * time.Millisecond // classic heartbeat interval; heartbeats announce rebalances
 	groupSession  = 45 * time.Second
 	groupsReaders = 8
 )
@@ -42,8 +42,8 @@ type member struct {
 	last int32
 }
 
-// ask sends a request and waits for its answer.
-func (m *member) ask(req kmsg.Request) (kmsg.Response, error) {
+// roundTrip sends a request and waits for its response.
+func (m *member) roundTrip(req kmsg.Request) (kmsg.Response, error) {
 	m.last++
 	if _, err := m.Write(m.form.AppendRequest(nil, req, m.last)); err != nil {
 		return nil, err
@@ -58,7 +58,7 @@ func (m *member) ask(req kmsg.Request) (kmsg.Response, error) {
 	}
 	resp, head := req.ResponseKind(), 4
 	if resp.IsFlexible() {
-		head++ // no tags
+		head++ // empty tagged fields
 	}
 	if len(body) < head {
 		return nil, io.ErrUnexpectedEOF
@@ -66,11 +66,11 @@ func (m *member) ask(req kmsg.Request) (kmsg.Response, error) {
 	return resp, resp.ReadFrom(body[head:])
 }
 
-// coordinator waits until a group has one that answers for it, and gives its address. New
-// partitions may change their leaders once more.
-func coordinator(ctx context.Context, bootstrap, group string) (string, error) {
+// awaitCoordinator waits until a group's coordinator serves requests for the group, and returns its address. The
+// coordinator is looked up again on each attempt, because a new partition may still change its leader.
+func awaitCoordinator(ctx context.Context, bootstrap, group string) (string, error) {
 	for {
-		at, err := named(ctx, bootstrap, group)
+		at, err := findCoordinator(ctx, bootstrap, group)
 		if err != nil {
 			return "", err
 		}
@@ -80,7 +80,7 @@ func coordinator(ctx context.Context, bootstrap, group string) (string, error) {
 		}
 		req := kmsg.NewPtrDescribeGroupsRequest()
 		req.Version, req.Groups = 5, []string{group}
-		resp, err := m.ask(req)
+		resp, err := m.roundTrip(req)
 		_ = m.Close()
 		if err != nil {
 			return "", err
@@ -94,8 +94,8 @@ func coordinator(ctx context.Context, bootstrap, group string) (string, error) {
 	}
 }
 
-// named asks until there is a coordinator of a group.
-func named(ctx context.Context, bootstrap, group string) (string, error) {
+// findCoordinator retries FindCoordinator until it succeeds, and returns the coordinator's address.
+func findCoordinator(ctx context.Context, bootstrap, group string) (string, error) {
 	m, err := dial(ctx, strings.Split(bootstrap, ",")[0])
 	if err != nil {
 		return "", err
@@ -104,7 +104,7 @@ func named(ctx context.Context, bootstrap, group string) (string, error) {
 	for {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.Version, req.CoordinatorKey = 3, group
-		resp, err := m.ask(req)
+		resp, err := m.roundTrip(req)
 		if err != nil {
 			return "", err
 		}
@@ -125,39 +125,42 @@ func dial(ctx context.Context, addr string) (*member, error) {
 	return &member{Conn: nc, form: kmsg.NewRequestFormatter()}, nil
 }
 
-// gathering knows how many members have their part of which generation.
-type gathering struct {
+// joinTracker counts the members that have their assignment, by generation.
+type joinTracker struct {
 	want int
 	mu   sync.Mutex
 	in   map[int32]int
-	full chan struct{} // closed once all are in one
-	at   time.Time     // of that
+	full chan struct{} // closed once all members are in the same generation
+	at   time.Time     // when full was closed
 }
 
-func (g *gathering) enter(generation int32, n int) {
+func (g *joinTracker) enter(generation int32, n int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.in[generation] += n; g.in[generation] == g.want && g.at.IsZero() {
+	g.in[generation] += n
+	if g.in[generation] == g.want && g.at.IsZero() {
 		g.at = time.Now()
 		close(g.full)
 	}
 }
 
-// Join has members join a group at the same time, and measures how long it takes until all of them
-// have their part.
+// Join makes the given number of members join a group at once, and measures the time until all of them have their
+// assignment.
 func Join(ctx context.Context, b *lab.CellEnv, members int, consumerProtocol bool) error {
 	return onCluster(ctx, b, func(ctx context.Context, c *process.Cluster) error {
-		spec := lab.LoadSpec{Brokers: strings.Split(c.Bootstrap, ","), Partitions: members, RF: process.DefaultNodes, Acks: "all", SizeBytes: IdleRecord,
-			Rate: idleFillRate, Records: int64(members), Producers: 1, Spread: 1, Seed: b.Seed, Probe: -1, Connect: idleConnect}
-		if err := Write(ctx, b, spec); err != nil { // there is a partition for each
+		spec := lab.LoadSpec{Brokers: strings.Split(c.Bootstrap, ","), Partitions: members, RF: process.DefaultNodes,
+			Acks: "all", SizeBytes: IdleRecord,
+			Rate: idleFillRate, Records: int64(members), Producers: 1, Spread: 1, Seed: b.Seed, Probe: -1,
+			Connect: idleConnect}
+		if err := Write(ctx, b, spec); err != nil { // creates one partition per member
 			return err
 		}
-		at, err := coordinator(ctx, c.Bootstrap, groupName)
+		at, err := awaitCoordinator(ctx, c.Bootstrap, groupName)
 		if err != nil {
 			return err
 		}
 		b.Lab.Progress.Say(b.Name, "join", "")
-		all := &gathering{want: members, in: map[int32]int{}, full: make(chan struct{})}
+		all := &joinTracker{want: members, in: map[int32]int{}, full: make(chan struct{})}
 		ctx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
 		var work sync.WaitGroup
@@ -170,7 +173,7 @@ func Join(ctx context.Context, b *lab.CellEnv, members int, consumerProtocol boo
 		}
 		defer context.AfterFunc(ctx, func() {
 			for _, m := range list {
-				_ = m.SetDeadline(time.Unix(1, 0)) // ends what is waited for
+				_ = m.SetDeadline(time.Unix(1, 0)) // interrupts blocked reads and writes
 			}
 		})()
 		begun := time.Now()
@@ -178,38 +181,40 @@ func Join(ctx context.Context, b *lab.CellEnv, members int, consumerProtocol boo
 			work.Go(func() {
 				err := error(nil)
 				if consumerProtocol {
-					err = m.beats(ctx, i, all)
+					err = m.runConsumer(ctx, i, all)
 				} else {
-					err = m.joins(ctx, all)
+					err = m.runClassic(ctx, all)
 				}
-				if err != nil { // those of the others follow from the first
+				if err != nil { // The first error cancels the other members.
 					cancel(err)
 				}
 			})
 		}
 		work.Wait()
 		if all.at.IsZero() {
-			return fmt.Errorf("members of a group: %w", context.Cause(ctx))
+			return fmt.Errorf("join %d members to group %s: %w", members, groupName, context.Cause(ctx))
 		}
 		b.Rep.Values["join"] = float64(all.at.Sub(begun))
 		return nil
 	})
 }
 
-// joins is a member by the classic protocol. The leader gives each one partition.
-func (m *member) joins(ctx context.Context, all *gathering) error {
+// runClassic runs a member that uses the classic protocol. The group leader assigns one partition to each member.
+func (m *member) runClassic(ctx context.Context, all *joinTracker) error {
 	join := kmsg.NewPtrJoinGroupRequest()
 	join.Version, join.Group, join.ProtocolType = 7, groupName, "consumer"
-	join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = int32(groupSession.Milliseconds()), int32(groupSession.Milliseconds())
+	join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = int32(groupSession.Milliseconds()),
+		int32(groupSession.Milliseconds())
 	said := kmsg.ConsumerMemberMetadata{Topics: []string{process.LoadTopic}}
 	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: said.AppendTo(nil)}}
 	for {
-		resp, err := m.ask(join)
+		resp, err := m.roundTrip(join)
 		if err != nil {
 			return err
 		}
 		r := resp.(*kmsg.JoinGroupResponse)
-		if join.MemberID = r.MemberID; r.ErrorCode == kerr.MemberIDRequired.Code {
+		join.MemberID = r.MemberID
+		if r.ErrorCode == kerr.MemberIDRequired.Code {
 			continue
 		}
 		if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
@@ -218,10 +223,13 @@ func (m *member) joins(ctx context.Context, all *gathering) error {
 		sync := kmsg.NewPtrSyncGroupRequest()
 		sync.Version, sync.Group, sync.MemberID, sync.Generation = 4, groupName, r.MemberID, r.Generation
 		for i, o := range r.Members {
-			part := kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: process.LoadTopic, Partitions: []int32{int32(i)}}}}
-			sync.GroupAssignment = append(sync.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: o.MemberID, MemberAssignment: part.AppendTo(nil)})
+			part := kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{
+				{Topic: process.LoadTopic, Partitions: []int32{int32(i)}},
+			}}
+			sync.GroupAssignment = append(sync.GroupAssignment,
+				kmsg.SyncGroupRequestGroupAssignment{MemberID: o.MemberID, MemberAssignment: part.AppendTo(nil)})
 		}
-		if resp, err = m.ask(sync); err != nil {
+		if resp, err = m.roundTrip(sync); err != nil {
 			return err
 		}
 		if code := resp.(*kmsg.SyncGroupResponse).ErrorCode; code == kerr.RebalanceInProgress.Code {
@@ -230,15 +238,16 @@ func (m *member) joins(ctx context.Context, all *gathering) error {
 			return err
 		}
 		all.enter(r.Generation, 1)
-		if again, err := m.stays(ctx, r, all); !again {
+		if again, err := m.heartbeat(ctx, r, all); !again {
 			return err
 		}
 		all.enter(r.Generation, -1)
 	}
 }
 
-// stays sends heartbeats until all are there, or it has to join again.
-func (m *member) stays(ctx context.Context, r *kmsg.JoinGroupResponse, all *gathering) (again bool, err error) {
+// heartbeat sends heartbeats until all members have their assignment, or until a rebalance starts. again reports
+// whether the member must rejoin.
+func (m *member) heartbeat(ctx context.Context, r *kmsg.JoinGroupResponse, all *joinTracker) (again bool, err error) {
 	tick := time.NewTicker(groupBeat)
 	defer tick.Stop()
 	for {
@@ -251,7 +260,7 @@ func (m *member) stays(ctx context.Context, r *kmsg.JoinGroupResponse, all *gath
 		}
 		beat := kmsg.NewPtrHeartbeatRequest()
 		beat.Version, beat.Group, beat.MemberID, beat.Generation = 3, groupName, r.MemberID, r.Generation
-		resp, err := m.ask(beat)
+		resp, err := m.roundTrip(beat)
 		if err != nil {
 			return false, err
 		}
@@ -263,20 +272,23 @@ func (m *member) stays(ctx context.Context, r *kmsg.JoinGroupResponse, all *gath
 	}
 }
 
-// beats is a member by the consumer protocol, which is there once it has a partition, as each is to
-// have one.
-func (m *member) beats(ctx context.Context, i int, all *gathering) error {
+// runConsumer runs a member that uses the consumer protocol (KIP-848). The member counts as assigned while it owns
+// exactly one partition, because there are as many partitions as members.
+func (m *member) runConsumer(ctx context.Context, i int, all *joinTracker) error {
 	epoch, has := int32(0), false
-	var owned []kmsg.ConsumerGroupHeartbeatRequestTopic // said once it has changed: then it has given back the others
+	// owned is sent only after the assignment has changed. Sending it acknowledges that revoked partitions were
+	// released.
+	var owned []kmsg.ConsumerGroupHeartbeatRequestTopic
 	for {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 		req.Topics, owned = owned, nil
 		req.Version, req.Group, req.MemberID, req.MemberEpoch = 1, groupName, "member-"+strconv.Itoa(i), epoch
 		if epoch == 0 {
-			req.RebalanceTimeoutMillis, req.SubscribedTopicNames = int32(groupSession.Milliseconds()), []string{process.LoadTopic}
+			req.RebalanceTimeoutMillis, req.SubscribedTopicNames = int32(groupSession.Milliseconds()),
+				[]string{process.LoadTopic}
 			req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		}
-		resp, err := m.ask(req)
+		resp, err := m.roundTrip(req)
 		if err != nil {
 			return err
 		}
@@ -289,7 +301,8 @@ func (m *member) beats(ctx context.Context, i int, all *gathering) error {
 			n := 0
 			owned = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 			for _, t := range r.Assignment.Topics {
-				owned = append(owned, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: t.TopicID, Partitions: t.Partitions})
+				owned = append(owned,
+					kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: t.TopicID, Partitions: t.Partitions})
 				n += len(t.Partitions)
 			}
 			if now := n == 1; now != has {
@@ -298,7 +311,7 @@ func (m *member) beats(ctx context.Context, i int, all *gathering) error {
 			}
 		}
 		wait := time.Duration(r.HeartbeatIntervalMillis) * time.Millisecond
-		if owned != nil { // libraries say so at once
+		if owned != nil { // Client libraries acknowledge a new assignment immediately.
 			wait = 0
 		}
 		select {
@@ -311,11 +324,13 @@ func (m *member) beats(ctx context.Context, i int, all *gathering) error {
 	}
 }
 
-// Commit has clients commit offsets, one after the other, each of a group of its own.
+// Commit measures offset commits. Each client uses its own group and has one commit in flight at a time.
 func Commit(ctx context.Context, b *lab.CellEnv, clients int, warmup, window time.Duration) error {
 	return onCluster(ctx, b, func(ctx context.Context, c *process.Cluster) error {
-		spec := lab.LoadSpec{Brokers: strings.Split(c.Bootstrap, ","), Partitions: process.DefaultPartitions, RF: process.DefaultNodes, Acks: "all", SizeBytes: IdleRecord,
-			Rate: idleFillRate, Records: process.DefaultPartitions, Producers: 1, Spread: 1, Seed: b.Seed, Probe: -1, Connect: idleConnect}
+		spec := lab.LoadSpec{Brokers: strings.Split(c.Bootstrap, ","), Partitions: process.DefaultPartitions,
+			RF: process.DefaultNodes, Acks: "all", SizeBytes: IdleRecord,
+			Rate: idleFillRate, Records: process.DefaultPartitions, Producers: 1, Spread: 1, Seed: b.Seed, Probe: -1,
+			Connect: idleConnect}
 		if err := Write(ctx, b, spec); err != nil {
 			return err
 		}
@@ -327,7 +342,7 @@ func Commit(ctx context.Context, b *lab.CellEnv, clients int, warmup, window tim
 		errs := make([]error, clients)
 		for i := range clients {
 			work.Go(func() {
-				if errs[i] = commits(run, c.Bootstrap, fmt.Sprint(groupName, i), &done); errs[i] != nil {
+				if errs[i] = commitLoop(run, c.Bootstrap, fmt.Sprint(groupName, i), &done); errs[i] != nil {
 					stop()
 				}
 			})
@@ -348,15 +363,16 @@ func Commit(ctx context.Context, b *lab.CellEnv, clients int, warmup, window tim
 			return nil
 		}
 		b.Rep.Values["commit"] = float64(to.At.Sub(from.At)) / n
-		b.Rep.Values["commit_syncs"] = 100 * (to.Seen[lab.MetricSyncs] - from.Seen[lab.MetricSyncs]) / float64(len(c.Nodes)) / n
+		syncs := to.Seen[lab.MetricSyncs] - from.Seen[lab.MetricSyncs]
+		b.Rep.Values["commit_syncs"] = 100 * syncs / float64(len(c.Nodes)) / n
 		b.Rep.Values["commit_cpu"] = 1e6 * (to.Use.Cpu - from.Use.Cpu) / n
 		return nil
 	})
 }
 
-// commits commits until ctx ends.
-func commits(ctx context.Context, bootstrap, group string, done *atomic.Int64) error {
-	at, err := coordinator(ctx, bootstrap, group)
+// commitLoop commits offsets until ctx is done.
+func commitLoop(ctx context.Context, bootstrap, group string, done *atomic.Int64) error {
+	at, err := awaitCoordinator(ctx, bootstrap, group)
 	if err != nil {
 		return err
 	}
@@ -370,8 +386,9 @@ func commits(ctx context.Context, bootstrap, group string, done *atomic.Int64) e
 		req.Version, req.Group, req.Generation = 8, group, -1
 		p := kmsg.NewOffsetCommitRequestTopicPartition()
 		p.Offset = offset
-		req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: process.LoadTopic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{p}}}
-		resp, err := m.ask(req)
+		req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: process.LoadTopic,
+			Partitions: []kmsg.OffsetCommitRequestTopicPartition{p}}}
+		resp, err := m.roundTrip(req)
 		if err != nil {
 			return err
 		}
@@ -390,11 +407,12 @@ func commits(ctx context.Context, bootstrap, group string, done *atomic.Int64) e
 	return nil
 }
 
-// ReadShared fills a topic and has clients read it, each its share, in pairs: as members of a group
-// and, in an order that the seed draws, with shares that they are given beforehand.
+// ReadShared fills a topic and measures pairs of complete reads. In each pair, the consumers read once as members of a
+// group and once with manually assigned partitions. The seed determines which read comes first.
 func ReadShared(ctx context.Context, b *lab.CellEnv, records int64, pairs int) error {
 	return onCluster(ctx, b, func(ctx context.Context, c *process.Cluster) error {
-		spec := lab.LoadSpec{Brokers: strings.Split(c.Bootstrap, ","), Partitions: groupsReaders, RF: process.DefaultNodes, Acks: "all", SizeBytes: 1 << 10,
+		spec := lab.LoadSpec{Brokers: strings.Split(c.Bootstrap, ","), Partitions: groupsReaders,
+			RF: process.DefaultNodes, Acks: "all", SizeBytes: 1 << 10,
 			Records: records, Seed: b.Seed, Probe: -1}
 		if err := Write(ctx, b, spec); err != nil {
 			return err
@@ -420,8 +438,8 @@ func ReadShared(ctx context.Context, b *lab.CellEnv, records int64, pairs int) e
 	})
 }
 
-// readOnce has clients read all records, as members of a group unless that is "", and gives the
-// time from the first record that one of them gets to the last.
+// readOnce reads all records with groupsReaders consumers, and returns the time from the first record to the last. If
+// group is empty, the partitions are assigned manually.
 func readOnce(ctx context.Context, brokers []string, records int64, group string) (time.Duration, error) {
 	run, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -435,7 +453,10 @@ func readOnce(ctx context.Context, brokers []string, records int64, group string
 		if group != "" {
 			opts = append(opts, kgo.ConsumerGroup(group), kgo.ConsumeTopics(process.LoadTopic))
 		} else {
-			opts = append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{process.LoadTopic: {int32(i): kgo.NewOffset().AtStart()}}))
+			opts = append(opts,
+				kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{
+					process.LoadTopic: {int32(i): kgo.NewOffset().AtStart()},
+				}))
 		}
 		cl, err := kgo.NewClient(opts...)
 		if err != nil {

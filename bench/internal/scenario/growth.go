@@ -2,7 +2,6 @@ package scenario
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"time"
@@ -12,27 +11,28 @@ import (
 )
 
 const (
-	evenEvery = 250 * time.Millisecond // between two looks at where the replicas are
-	// A cluster that is not even after evenPatience and evenFactor times what its plan said never will be.
-	evenPatience = time.Minute
-	evenFactor   = 5
+	evenEvery = 250 * time.Millisecond // interval between checks of the replica placement
+	// A rebalance fails if it takes longer than evenTimeout plus evenFactor times its planned duration.
+	evenTimeout = time.Minute
+	evenFactor  = 5
 )
 
-// Grows has one more node join, with more arguments of dyno serve, after the load was measured for a quiet
-// time. It notes how long the cluster takes to become even, against what its limit on bytes allows, and the
-// load's p99 before and meanwhile.
+// Grows returns events that add one node to the cluster. more contains extra arguments for `dyno serve`. The events
+// first measure the load's p99 for the duration quiet, as a baseline. They then record the p99 during the rebalance,
+// and the rebalance time relative to the minimum that the rate limit allows.
 func Grows(quiet time.Duration, more ...string) Events {
 	return func(ctx context.Context, o *Outage) error {
-		o.doing.Store("let the logs be emptied") // of what filled the cluster
-		// Checking the fill has read it into the page cache. Replicas that move are usually cold, and a virtual machine
-		// may stall while it gives gigabytes of free memory back to its host, which must end before the quiet time.
+		o.phase.Store("wait for WAL reclaim") // The WALs still contain the fill.
+		// Verifying the fill has loaded it into the page cache, but replicas that move are usually cold. Evict it
+		// early: a virtual machine may stall while it returns gigabytes of free memory to its host, and that stall must
+		// end before the baseline is measured.
 		if err := evictFromPageCache(o.B.Dir); err != nil {
 			return err
 		}
 		if err := pause(ctx, 2*quiet); err != nil {
 			return err
 		}
-		o.doing.Store("quiet")
+		o.phase.Store("quiet")
 		from := process.Monotonic()
 		if err := pause(ctx, quiet); err != nil {
 			return err
@@ -45,13 +45,13 @@ func Grows(quiet time.Duration, more ...string) Events {
 		if err != nil {
 			return err
 		}
-		o.doing.Store(fmt.Sprintf("a node joins and gets %d MB", plan.Bytes/1e6))
+		o.phase.Store(fmt.Sprintf("a node joins and gets %d MB", plan.Bytes/1e6))
 		from = process.Monotonic()
 		if err := o.C.Add(ctx, o.B.Http, filepath.Join(o.B.Dir, "added"), more...); err != nil {
 			return err
 		}
 		least := plan.Seconds * float64(time.Second)
-		if err := o.awaitEven(ctx, evenPatience+time.Duration(evenFactor*least)); err != nil {
+		if err := o.awaitEven(ctx, evenTimeout+time.Duration(evenFactor*least)); err != nil {
 			return err
 		}
 		to := process.Monotonic()
@@ -59,27 +59,29 @@ func Grows(quiet time.Duration, more ...string) Events {
 		if err != nil {
 			return err
 		}
-		o.Found["moved"], o.Found["even"], o.Found["even_of_limit"] = float64(plan.Bytes), float64(to-from), float64(to-from)/least
+		o.Found["moved"], o.Found["even"], o.Found["even_of_limit"] = float64(plan.Bytes), float64(to-from),
+			float64(to-from)/least
 		o.Found["quiet_p99"], o.Found["moving_p99"], o.Found["p99_of_quiet"] = before, during, during/before
 		return nil
 	}
 }
 
-// p99 is that of the records that the client got between two moments, once all of them are answered.
+// p99 returns the p99 latency of the records produced between from and to. It waits until all of them are acknowledged.
 func (o *Outage) p99(ctx context.Context, from, to int64) (float64, error) {
 	if _, err := o.Away(ctx, o.partitions(), to); err != nil {
 		return 0, err
 	}
 	waits := o.Line.Waits(from, to)
 	if len(waits) == 0 {
-		return 0, errors.New("the load generator sent nothing meanwhile")
+		return 0, fmt.Errorf("measure p99: the load generator sent no record in %v", time.Duration(to-from))
 	}
 	return stats.Quantile(waits, 0.99), nil
 }
 
-// awaitEven returns when the newest node has its part, nothing moves, and the preferred nodes lead.
-func (o *Outage) awaitEven(ctx context.Context, patience time.Duration) error {
-	for begun := time.Now(); time.Since(begun) < patience; {
+// awaitEven waits until the replicas are spread evenly over all nodes, no replica is moving, and the preferred leaders
+// lead.
+func (o *Outage) awaitEven(ctx context.Context, timeout time.Duration) error {
+	for begun := time.Now(); time.Since(begun) < timeout; {
 		l, err := o.C.Layout(ctx, o.B.Http, 0)
 		if err != nil || l.Even(len(o.C.Nodes)) && l.Preferred() {
 			return err
@@ -88,5 +90,5 @@ func (o *Outage) awaitEven(ctx context.Context, patience time.Duration) error {
 			return err
 		}
 	}
-	return fmt.Errorf("%w: the cluster is not even after %v", process.ErrViolation, patience)
+	return fmt.Errorf("%w: the cluster is still unbalanced after %v", process.ErrViolation, timeout)
 }

@@ -14,18 +14,18 @@ import (
 
 const (
 	IdleWindow = 20 * time.Second
-	// IdleQuiet is how long nothing may have happened before the window begins: the
-	// brokers give back memory after 30 s (engine/rest.go).
+	// IdleQuiet is how long the cluster must be idle before the window begins. It exceeds the 30 s after which idle
+	// brokers release memory.
 	IdleQuiet      = 35 * time.Second
-	IdleQuickQuiet = 2 * time.Second // of a quick run, which gives nothing back
-	IdleRecord     = 100             // bytes of the one record in each partition
-	idleQuietTries = 6               // times the quiet is waited for before the configuration says nothing
-	idleSamples    = 7               // of the counters while the quiet passes: each costs memory
+	IdleQuickQuiet = 2 * time.Second // IdleQuiet for a quick run; too short to release memory
+	IdleRecord     = 100             // size in bytes of the single record in each partition
+	idleQuietTries = 6               // the wait for idleness times out after this many quiet periods
+	idleSamples    = 7               // metric scrapes per quiet period; each scrape allocates memory
 	idleFillRate   = 2_000           // records/s
-	idleConnect    = 3 * time.Minute // most until every partition has a leader
+	idleConnect    = 3 * time.Minute // timeout for every partition to have a leader
 )
 
-// The brokers' counters of what happens in groups.
+// Broker metrics that show the activity and resource use of an idle cluster.
 const (
 	MetricAppends  = "dyno_raft_appends_total"
 	MetricMessages = "dyno_raft_messages_total"
@@ -34,13 +34,15 @@ const (
 	metricRoutines = "go_goroutines"
 )
 
-// Idle makes partitions with one record each, leaves them alone until nothing
-// happens any more, and looks at what the brokers use then.
+// Idle creates partitions with one record each, waits until the cluster is idle, and measures the brokers' resource
+// use.
 func Idle(ctx context.Context, b *lab.CellEnv, partitions int, restarted bool, quiet, window time.Duration) error {
 	return onCluster(ctx, b, func(ctx context.Context, c *process.Cluster) error {
 		if partitions > 0 {
-			spec := lab.LoadSpec{Brokers: strings.Split(c.Bootstrap, ","), Partitions: partitions, RF: process.DefaultNodes, Acks: "all", SizeBytes: IdleRecord,
-				Rate: idleFillRate, Records: int64(partitions), Producers: 1, Spread: 1, Seed: b.Seed, Probe: -1, Connect: idleConnect}
+			spec := lab.LoadSpec{Brokers: strings.Split(c.Bootstrap, ","), Partitions: partitions,
+				RF: process.DefaultNodes, Acks: "all", SizeBytes: IdleRecord,
+				Rate: idleFillRate, Records: int64(partitions), Producers: 1, Spread: 1, Seed: b.Seed, Probe: -1,
+				Connect: idleConnect}
 			if err := Write(ctx, b, spec); err != nil {
 				return err
 			}
@@ -57,7 +59,7 @@ func Idle(ctx context.Context, b *lab.CellEnv, partitions int, restarted bool, q
 	})
 }
 
-// restart ends all nodes in order, and starts them again.
+// restart stops all nodes gracefully and starts them again.
 func restart(ctx context.Context, b *lab.CellEnv, c *process.Cluster) error {
 	b.Lab.Progress.Say(b.Name, "restart", "")
 	if err := c.Each(func(i int) error { _, err := c.End(i, syscall.SIGTERM); return err }); err != nil {
@@ -69,11 +71,11 @@ func restart(ctx context.Context, b *lab.CellEnv, c *process.Cluster) error {
 	return c.Each(func(i int) error { return c.AwaitReady(ctx, b.Http, i) })
 }
 
-// AwaitQuiet returns when no node has appended or sent a Raft message for that
-// long. Groups that never fall silent make the repetition one that says nothing;
-// brokers that do not count either are an error.
+// AwaitQuiet waits until no node has appended an entry or sent a Raft message for the duration quiet. If the cluster
+// does not become idle in time, AwaitQuiet marks the repetition invalid and returns false. It returns an error if the
+// brokers lack the required metrics.
 func AwaitQuiet(ctx context.Context, b *lab.CellEnv, c *process.Cluster, quiet time.Duration) (bool, error) {
-	b.Lab.Progress.Say(b.Name, "fall silent", "")
+	b.Lab.Progress.Say(b.Name, "wait until idle", "")
 	begun, since := time.Now(), time.Now()
 	var last process.Counters
 	for time.Since(begun) < idleQuietTries*quiet {
@@ -84,7 +86,8 @@ func AwaitQuiet(ctx context.Context, b *lab.CellEnv, c *process.Cluster, quiet t
 		if err != nil {
 			return false, err
 		}
-		if last == nil || now.Seen[MetricAppends] != last[MetricAppends] || now.Seen[MetricMessages] != last[MetricMessages] {
+		if last == nil || now.Seen[MetricAppends] != last[MetricAppends] ||
+			now.Seen[MetricMessages] != last[MetricMessages] {
 			last, since = now.Seen, now.At
 		}
 		if now.At.Sub(since) >= quiet {
@@ -95,11 +98,13 @@ func AwaitQuiet(ctx context.Context, b *lab.CellEnv, c *process.Cluster, quiet t
 			return false, err
 		}
 	}
-	b.Rep.Status, b.Rep.Problem = record.Invalid, fmt.Sprintf("the groups did not fall silent within %v", idleQuietTries*quiet)
+	b.Rep.Status, b.Rep.Problem = record.Invalid,
+		fmt.Sprintf("the Raft groups did not become idle within %v", idleQuietTries*quiet)
 	return false, nil
 }
 
-// WatchIdle measures one window. What a look at the counters costs lies outside of it.
+// WatchIdle measures the brokers' resource use for one window. It scrapes the metrics outside the window, so that the
+// scrapes do not count as CPU use.
 func WatchIdle(ctx context.Context, b *lab.CellEnv, c *process.Cluster, window time.Duration) error {
 	b.Lab.Progress.Say(b.Name, "measure", "")
 	before, err := c.Sample(ctx, b.Http)
@@ -124,7 +129,8 @@ func WatchIdle(ctx context.Context, b *lab.CellEnv, c *process.Cluster, window t
 	seconds, nodes := to.At.Sub(from.At).Seconds(), float64(len(c.Nodes))
 	b.Rep.Values["cpu"] = 100 * (to.Use.Cpu - from.Use.Cpu) / seconds
 	b.Rep.Values["rss"] = float64(to.Use.RssBytes) / nodes
-	for name, metric := range map[string]string{"wire": metricWire, "messages": MetricMessages, "syncs": lab.MetricSyncs} {
+	for name, metric := range map[string]string{"wire": metricWire, "messages": MetricMessages,
+		"syncs": lab.MetricSyncs} {
 		from, had := before.Seen[metric]
 		if to, has := after.Seen[metric]; had && has {
 			b.Rep.Values[name] = (to - from) / after.At.Sub(before.At).Seconds()

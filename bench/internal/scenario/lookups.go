@@ -21,21 +21,21 @@ import (
 	"github.com/puzpuzpuz/xsync/v4"
 )
 
-// The map in which every request finds its partition's replica: five of them under
-// reads with rare writes, in a process of its own.
+// This file benchmarks five implementations of the map in which each request looks up its partition's replica. The
+// workload is reads with rare writes, and each measurement runs in a separate process.
 
 const (
 	WorkLookup      = "lookup"
 	LookupTopics    = 128
 	LookupParts     = 8
-	lookupShards    = 64                    // of the sharded ones, as many as ours has
-	LookupEvery     = 10 * time.Millisecond // between two writes: a replica comes and goes
+	lookupShards    = 64                    // the same number of shards as the broker's map
+	LookupEvery     = 10 * time.Millisecond // interval between writes; each adds and removes a replica
 	LookupRun       = time.Second
 	LookupRunQuick  = 100 * time.Millisecond
-	lookupsUnlooked = 1024 // between two looks at the clock's flag
+	lookupsPerCheck = 1024 // lookups between two checks of the stop flag
 )
 
-// LookupMaps are the contenders; ours is the last.
+// LookupMaps lists the implementations. The last one is the map that the broker uses.
 var LookupMaps = []struct {
 	Name string
 	make func() replicaMap
@@ -49,7 +49,7 @@ var LookupMaps = []struct {
 
 var LookupGoroutines = []int{1, 2, 4, 8}
 
-// LookupSpec is the work of one process.
+// LookupSpec is the request of a WorkLookup job.
 type LookupSpec struct {
 	Map        string        `json:"map"`
 	Goroutines int           `json:"goroutines"`
@@ -57,21 +57,22 @@ type LookupSpec struct {
 	Seed       uint64        `json:"seed"`
 }
 
-// lookupResult is what it tells.
+// lookupResult is the result of a WorkLookup job.
 type lookupResult struct {
 	Lookups int64   `json:"lookups"`
 	Writes  int64   `json:"writes"`
-	Ns      float64 `json:"ns"` // of a core, for each lookup
+	Ns      float64 `json:"ns"` // CPU nanoseconds per lookup
 }
 
 // Lookup measures one map in a fresh process.
 func Lookup(ctx context.Context, b *lab.CellEnv, spec LookupSpec) error {
 	b.Lab.Progress.Say(b.Name, "measure", "")
-	res, err := process.RunJob[lookupResult](ctx, process.Job{Name: "the measuring process", Argv: b.Lab.Child, Work: WorkLookup, Spec: spec})
+	res, err := process.RunJob[lookupResult](ctx,
+		process.Job{Name: "the measuring process", Argv: b.Lab.Child, Work: WorkLookup, Spec: spec})
 	if err != nil {
 		return err
 	}
-	// Where all cores read, the writer gets its turn more seldom than its timer says.
+	// Record the actual write rate: if readers occupy all cores, the writer runs less often than its ticker fires.
 	b.Rep.Values["lookup"], b.Rep.Values["lookup_writes"] = res.Ns, float64(res.Writes)/spec.Run.Seconds()
 	return nil
 }
@@ -89,11 +90,11 @@ type replicaMap interface {
 	remove(k replicaKey)
 }
 
-// RunLookups is the work of the process.
+// RunLookups runs the WorkLookup job in a child process.
 func RunLookups(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, error) {
 	var spec LookupSpec
 	if err := json.Unmarshal(raw, &spec); err != nil {
-		return nil, fmt.Errorf("lookups: %w", err)
+		return nil, fmt.Errorf("decode the lookup request: %w", err)
 	}
 	for _, m := range LookupMaps {
 		if m.Name == spec.Map {
@@ -103,11 +104,11 @@ func RunLookups(ctx context.Context, raw json.RawMessage, s *cell.Session) (any,
 			return spec.measure(m.make())
 		}
 	}
-	return nil, fmt.Errorf("lookups: no map %q", spec.Map)
+	return nil, fmt.Errorf("measure lookups: unknown map %q", spec.Map)
 }
 
-// measure lets goroutines look keys up at random for a time, while one writes. A
-// lookup that finds nothing, or something else, is an error: ErrVerify.
+// measure looks up keys in random order from spec.Goroutines goroutines, while another goroutine writes. It returns
+// cell.ErrVerify if a lookup finds no value or the wrong value.
 func (spec *LookupSpec) measure(m replicaMap) (*lookupResult, error) {
 	keys := make([]replicaKey, LookupTopics*LookupParts)
 	for i := range keys {
@@ -121,7 +122,7 @@ func (spec *LookupSpec) measure(m replicaMap) (*lookupResult, error) {
 	begun := time.Now()
 	for n := range spec.Goroutines {
 		readers.Go(func() {
-			done, bad := lookAround(m, keys, rand.New(rand.NewPCG(spec.Seed, uint64(n))), &stop)
+			done, bad := lookupLoop(m, keys, rand.New(rand.NewPCG(spec.Seed, uint64(n))), &stop)
 			lookups.Add(done)
 			wrong.Add(bad)
 		})
@@ -147,20 +148,22 @@ func (spec *LookupSpec) measure(m replicaMap) (*lookupResult, error) {
 	writer.Wait()
 	res := &lookupResult{Lookups: lookups.Load(), Writes: writes}
 	if wrong.Load() > 0 || res.Lookups == 0 {
-		return nil, fmt.Errorf("%w: %d of %d lookups in %s found another value", cell.ErrVerify, wrong.Load(), res.Lookups, spec.Map)
+		return nil, fmt.Errorf("%w: %d of %d lookups in %s returned the wrong value", cell.ErrVerify, wrong.Load(),
+			res.Lookups, spec.Map)
 	}
 	cores := float64(min(spec.Goroutines, runtime.GOMAXPROCS(0)))
 	res.Ns = cores * float64(took) / float64(res.Lookups)
 	return res, nil
 }
 
-// lookAround looks keys up until it is told to stop.
-func lookAround(m replicaMap, keys []replicaKey, r *rand.Rand, stop *atomic.Bool) (done, bad int64) {
+// lookupLoop looks up keys until stop is set. It returns the number of lookups and the number of wrong results.
+func lookupLoop(m replicaMap, keys []replicaKey, r *rand.Rand, stop *atomic.Bool) (done, bad int64) {
 	order := r.Perm(len(keys))
-	for at := 0; !stop.Load(); done += lookupsUnlooked {
-		for range lookupsUnlooked {
+	for at := 0; !stop.Load(); done += lookupsPerCheck {
+		for range lookupsPerCheck {
 			i := order[at]
-			if at++; at == len(order) {
+			at++
+			if at == len(order) {
 				at = 0
 			}
 			if v := m.get(keys[i]); v == nil || v.no != i {
@@ -195,7 +198,7 @@ func (l *lockedMap) remove(k replicaKey) {
 	delete(l.m, k)
 }
 
-// shardedMap is lockedMap in parts, each on cache lines of its own.
+// shardedMap consists of lockedMap shards, padded so that they do not share cache lines.
 type shardedMap struct {
 	seed  maphash.Seed
 	parts [lookupShards]struct {
@@ -245,7 +248,7 @@ func (x xsyncMap) get(k replicaKey) *replicaValue {
 func (x xsyncMap) put(k replicaKey, v *replicaValue) { x.m.Store(k, v) }
 func (x xsyncMap) remove(k replicaKey)               { x.m.Delete(k) }
 
-// directoryMap is the one that the broker has.
+// directoryMap adapts multiraft.Directory, the map that the broker uses.
 type directoryMap struct {
 	d *multiraft.Directory[replicaValue]
 }

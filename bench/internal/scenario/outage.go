@@ -20,28 +20,29 @@ import (
 	"dyno/bench/stats"
 )
 
-// Outage is one repetition of a steady load during which nodes are ended, started
-// again or added. Its events go on beside the load; both are over when MeasureOutage returns.
+// Outage is one repetition of a steady load during which nodes are stopped, restarted or added. The events run
+// concurrently with the load. Both have ended when MeasureOutage returns.
 type Outage struct {
 	B     *lab.CellEnv
 	C     *process.Cluster
 	Spec  lab.LoadSpec
 	Line  *lab.Timeline
-	rng   *rand.Rand         // of the events
-	doing atomic.Value       // string: what happens, for people
-	Found map[string]float64 // by the events
+	rng   *rand.Rand         // used only by the events
+	phase atomic.Value       // string: the current phase, for the progress line
+	Found map[string]float64 // the values that the events measured
 }
 
-// Events are what happens to a cluster during a load.
+// Events disrupts a cluster during a load, and stores its measurements in o.Found.
 type Events func(ctx context.Context, o *Outage) error
 
 const (
-	startPatience  = 60 * time.Second // until every partition has taken a first record
-	resumePatience = 30 * time.Second // after that a partition that takes nothing has failed
+	startTimeout  = 60 * time.Second // for every partition to acknowledge its first record
+	resumeTimeout = 30 * time.Second // for a partition to acknowledge records again after an event
 )
 
-// onCluster starts a cluster of dyno, with more arguments of dyno up, has work done with it and stops it.
-func onCluster(ctx context.Context, b *lab.CellEnv, work func(context.Context, *process.Cluster) error, up ...string) error {
+// onCluster starts a dyno cluster, calls work, and stops the cluster. up contains extra arguments for `dyno up`.
+func onCluster(ctx context.Context, b *lab.CellEnv, work func(context.Context, *process.Cluster) error,
+	up ...string) error {
 	b.Lab.Progress.Say(b.Name, "start", "")
 	c, err := process.StartCluster(ctx, b.Dyno, process.DefaultNodes, filepath.Join(b.Dir, "cluster"), up...)
 	if err != nil {
@@ -54,11 +55,12 @@ func onCluster(ctx context.Context, b *lab.CellEnv, work func(context.Context, *
 	return err
 }
 
-// MeasureOutage starts a cluster of dyno, fills it where fill has records, loads it as
-// spec says while events happen, reads everything back and judges the outcome.
+// MeasureOutage starts a dyno cluster and writes fill.Records records to it. It then runs the load spec concurrently
+// with events, reads all records back, and stores the outcome in b.Rep.
 func MeasureOutage(ctx context.Context, b *lab.CellEnv, spec, fill lab.LoadSpec, events Events, up ...string) error {
 	spec.Seed, fill.Seed = b.Seed, b.Seed
-	o := &Outage{B: b, Line: lab.NewTimeline(spec.Partitions), rng: rand.New(rand.NewPCG(b.Seed, 0x6f75)), Found: map[string]float64{}}
+	o := &Outage{B: b, Line: lab.NewTimeline(spec.Partitions), rng: rand.New(rand.NewPCG(b.Seed, 0x6f75)),
+		Found: map[string]float64{}}
 	var res *lab.LoadResult
 	err := onCluster(ctx, b, func(ctx context.Context, c *process.Cluster) (err error) {
 		spec.Brokers = strings.Split(c.Bootstrap, ",")
@@ -78,8 +80,8 @@ func MeasureOutage(ctx context.Context, b *lab.CellEnv, spec, fill lab.LoadSpec,
 	return err
 }
 
-// Write has a fixed number of records written, and demands that all were. Error:
-// ErrViolation where one of them was not kept.
+// Write writes a fixed number of records and verifies them. It returns ErrViolation if an acknowledged record fails
+// verification, and another error if not all records could be written.
 func Write(ctx context.Context, b *lab.CellEnv, spec lab.LoadSpec) error {
 	b.Lab.Progress.Say(b.Name, "fill", "")
 	res, err := lab.GenerateLoad(ctx, b.Lab, spec, nil)
@@ -95,67 +97,66 @@ func Write(ctx context.Context, b *lab.CellEnv, spec lab.LoadSpec) error {
 	return nil
 }
 
-// Load runs the generator, and has the load stopped when the events beside it are
-// over. A standstill is in the repetition; the result is nil where the load ended
-// badly because of it.
+// Load runs the load generator concurrently with events, and stops the generator when the events have finished. If a
+// partition stalls, Load marks the repetition as failed. The result is nil if the generator then failed too.
 func (o *Outage) Load(ctx context.Context, events Events) (*lab.LoadResult, error) {
-	ctx, giveUp := context.WithCancel(ctx)
-	defer giveUp()
-	var hearErr, eventsErr error
-	var stands *lab.Standstill
-	var beside sync.WaitGroup
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var progressErr, eventsErr error
+	var stall *lab.Standstill
+	var wg sync.WaitGroup
 	stop := make(chan struct{}) // closed by the goroutine of the events
-	beside.Go(func() {
+	wg.Go(func() {
 		defer close(stop)
-		if eventsErr = o.happen(ctx, events); eventsErr != nil && !errors.As(eventsErr, &stands) {
-			giveUp()
+		if eventsErr = o.runEvents(ctx, events); eventsErr != nil && !errors.As(eventsErr, &stall) {
+			cancel()
 		}
 	})
 	res, err := process.RunJob[lab.LoadResult](ctx, process.Job{
 		Name: "the load generator", Argv: o.B.Lab.Child, Work: lab.WorkSteady, Spec: o.Spec, Stop: stop,
 		Progress: func(_ int, report json.RawMessage) {
-			if hearErr == nil {
-				if hearErr = o.hear(report); hearErr != nil {
-					giveUp()
+			if progressErr == nil {
+				if progressErr = o.handleProgress(report); progressErr != nil {
+					cancel()
 				}
 			}
 		},
 	})
-	giveUp()
-	beside.Wait()
-	if stands != nil {
+	cancel()
+	wg.Wait()
+	if stall != nil {
 		o.B.Rep.Status, o.B.Rep.Problem = record.Failed, eventsErr.Error()
-		if err != nil { // of a load that nobody answered: it takes nothing back
-			return nil, hearErr
+		if err != nil { // The stall caused the generator's error, so report only the stall.
+			return nil, progressErr
 		}
 		eventsErr = nil
 	}
-	return &res, process.FirstCause([]error{hearErr, eventsErr, err})
+	return &res, process.FirstCause([]error{progressErr, eventsErr, err})
 }
 
-// happen lets the events begin once the load goes on everywhere.
-func (o *Outage) happen(ctx context.Context, events Events) error {
-	o.doing.Store("load")
-	if _, err := o.allTake(ctx, 0, startPatience); err != nil {
+// runEvents runs the events once every partition has acknowledged a record.
+func (o *Outage) runEvents(ctx context.Context, events Events) error {
+	o.phase.Store("load")
+	if _, err := o.awaitAcks(ctx, 0, startTimeout); err != nil {
 		return err
 	}
 	err := events(ctx, o)
-	o.doing.Store("read back")
+	o.phase.Store("read back")
 	return err
 }
 
-func (o *Outage) hear(report json.RawMessage) error {
+func (o *Outage) handleProgress(report json.RawMessage) error {
 	news, err := o.Line.Hear(report)
-	if doing, ok := o.doing.Load().(string); ok && err == nil {
+	if doing, ok := o.phase.Load().(string); ok && err == nil {
 		o.B.Lab.Progress.Say(o.B.Name, doing, fmt.Sprintf("%d records acknowledged", news.Acked))
 	}
 	return err
 }
 
-// allTake waits until every partition has acknowledged a record after a moment, and gives
-// when each did.
-func (o *Outage) allTake(ctx context.Context, moment int64, patience time.Duration) ([]int64, error) {
-	return o.Line.Await(ctx, o.partitions(), patience, func(p int) (int64, bool) { return o.Line.AckedAfter(p, moment) })
+// awaitAcks waits until every partition has acknowledged a record after moment, and returns the time of each
+// partition's acknowledgement.
+func (o *Outage) awaitAcks(ctx context.Context, moment int64, timeout time.Duration) ([]int64, error) {
+	return o.Line.Await(ctx, o.partitions(), timeout, func(p int) (int64, bool) { return o.Line.AckedAfter(p, moment) })
 }
 
 func (o *Outage) partitions() []int {
@@ -166,13 +167,13 @@ func (o *Outage) partitions() []int {
 	return all
 }
 
-// Judge fills in a repetition. An error that the producer saw is a value, not a
-// verdict: what it may be is a matter of targets. How punctual the generator was
-// is no matter: what it sends late only makes an outage longer.
+// Judge stores the values and the status of a load in rep. Producer errors are stored as a value and do not fail the
+// repetition; the experiment's targets decide how many are acceptable. Judge ignores whether the generator kept its
+// schedule, because late sends can only make an outage look longer.
 func (o *Outage) Judge(rep *record.Repetition, res *lab.LoadResult) {
 	lab.ReportValues(o.Found, &res.Report)
 	for _, name := range []string{"throughput", "bandwidth", "response_p50", "response_p99", "response_p999"} {
-		delete(o.Found, name) // of a load with holes in it
+		delete(o.Found, name) // meaningless for a load with outages
 	}
 	o.Found["errors"] = float64(res.Report.Failed + res.Report.Unknown)
 	rep.Values = o.Found
@@ -183,15 +184,15 @@ func (o *Outage) Judge(rep *record.Repetition, res *lab.LoadResult) {
 	}
 }
 
-// Kills has the node that leads partition 0 killed n times, each time when all
-// nodes are back, and notes how soon every partition that it led takes records again.
+// Kills returns events that kill the leader of partition 0 n times. The killed node is restarted and catches up before
+// the next kill. The events measure how soon each partition that the node led accepts records again.
 func Kills(n int) Events {
 	return func(ctx context.Context, o *Outage) error {
 		var resumed, rejoined []float64
 		killed := map[int]bool{}
 		for i := range n {
-			o.doing.Store(fmt.Sprintf("kill %d of %d", i+1, n))
-			// Not in step with heartbeats and looks of the cluster.
+			o.phase.Store(fmt.Sprintf("kill %d of %d", i+1, n))
+			// A random delay keeps the kills out of phase with the cluster's heartbeats and periodic checks.
 			if err := pause(ctx, time.Duration(200+o.rng.IntN(1000))*time.Millisecond); err != nil {
 				return err
 			}
@@ -216,15 +217,18 @@ func Kills(n int) Events {
 			rejoined = append(rejoined, float64(process.Monotonic()-begun))
 		}
 		o.Found["resume_median"], o.Found["resume_worst"] = stats.Median(resumed), stats.Quantile(resumed, 1)
-		o.Found["rejoin"], o.Found["kills"], o.Found["killed_nodes"] = stats.Median(rejoined), float64(n), float64(len(killed))
+		o.Found["rejoin"], o.Found["kills"], o.Found["killed_nodes"] = stats.Median(rejoined), float64(n),
+			float64(len(killed))
 		return nil
 	}
 }
 
-// Away waits until partitions take records again that were sent after a moment, and
-// gives how long each took for it, in ns.
+// Away waits until each partition in led has acknowledged a record that was sent after moment. It returns the time from
+// moment to that acknowledgement for each partition, in ns.
 func (o *Outage) Away(ctx context.Context, led []int, moment int64) ([]float64, error) {
-	again, err := o.Line.Await(ctx, led, resumePatience, func(p int) (int64, bool) { return o.Line.SentAfter(p, moment) })
+	again, err := o.Line.Await(ctx, led, resumeTimeout, func(p int) (int64, bool) {
+		return o.Line.SentAfter(p, moment)
+	})
 	long := make([]float64, len(again))
 	for i, at := range again {
 		long[i] = float64(at - moment)
@@ -232,13 +236,13 @@ func (o *Outage) Away(ctx context.Context, led []int, moment int64) ([]float64, 
 	return long, err
 }
 
-// Rolls has every node restarted in turn, each when the one before is back and
-// leads what it is to lead, and notes the longest time that any partition took nothing.
+// Rolls performs a rolling restart, and measures the longest stall of any partition. It stops the next node only after
+// the previous node has caught up and the preferred leaders lead again.
 func Rolls(ctx context.Context, o *Outage) error {
 	var took []float64
 	from := process.Monotonic()
 	for i := range o.C.Nodes {
-		o.doing.Store(fmt.Sprintf("restart node %d", o.C.Nodes[i].ID))
+		o.phase.Store(fmt.Sprintf("restart node %d", o.C.Nodes[i].ID))
 		begun, err := o.C.End(i, syscall.SIGTERM)
 		if err != nil {
 			return err
@@ -255,48 +259,50 @@ func Rolls(ctx context.Context, o *Outage) error {
 		}
 	}
 	to := process.Monotonic()
-	// Everything that was acknowledged before to has been told when something later has.
-	if _, err := o.allTake(ctx, to, resumePatience); err != nil {
+	// Wait for later acknowledgements, which guarantees that the generator has reported all earlier ones.
+	if _, err := o.awaitAcks(ctx, to, resumeTimeout); err != nil {
 		return err
 	}
 	o.Found["stall_max"], o.Found["restart"] = float64(o.Line.Stall(from, to)), stats.Median(took)
 	return nil
 }
 
-// Whole has all nodes ended at once and started again, and notes when they serve
-// and when every partition has taken a record.
+// Whole returns events that stop all nodes at once with sig and restart them. The events measure the time until all
+// nodes are ready, and the time until every partition has acknowledged a record.
 func Whole(sig syscall.Signal) Events {
 	return func(ctx context.Context, o *Outage) error {
-		o.doing.Store("end all nodes")
+		o.phase.Store("stop all nodes")
 		begun := process.Monotonic()
 		if err := o.C.Each(func(i int) error { _, err := o.C.End(i, sig); return err }); err != nil {
 			return err
 		}
-		o.doing.Store("start all nodes")
+		o.phase.Store("start all nodes")
 		started := process.Monotonic()
 		if err := startAll(o.C); err != nil {
 			return err
 		}
 		var serve int64
-		var beside sync.WaitGroup
+		var wg sync.WaitGroup
 		var serveErr error
-		beside.Go(func() {
+		wg.Go(func() {
 			serveErr = o.C.Each(func(i int) error { return o.C.AwaitReady(ctx, o.B.Http, i) })
 			serve = process.Monotonic()
 		})
-		acked, err := o.allTake(ctx, started, resumePatience)
-		beside.Wait()
+		acked, err := o.awaitAcks(ctx, started, resumeTimeout)
+		wg.Wait()
 		if err := errors.Join(serveErr, err); err != nil {
 			return err
 		}
 		last := max(started, slices.Max(acked))
-		o.Found["stop"], o.Found["full_ready"], o.Found["full_acked"] = float64(started-begun), float64(serve-started), float64(last-started)
+		o.Found["stop"], o.Found["full_ready"], o.Found["full_acked"] = float64(started-begun), float64(serve-started),
+			float64(last-started)
 		o.Found["full"] = float64(max(serve, last) - started)
 		return nil
 	}
 }
 
-// startAll starts nodes that were ended: none serves before a majority has started.
+// startAll starts all stopped nodes. It does not wait for readiness, because no node is ready before a majority has
+// started.
 func startAll(c *process.Cluster) error {
 	for i := range c.Nodes {
 		if err := c.Start(i); err != nil {
@@ -306,7 +312,7 @@ func startAll(c *process.Cluster) error {
 	return nil
 }
 
-// bringBack starts a node and returns when it serves and has caught up.
+// bringBack starts node i and waits until it is ready and has caught up.
 func (o *Outage) bringBack(ctx context.Context, i int) error {
 	if err := o.C.Start(i); err != nil {
 		return err
@@ -317,8 +323,8 @@ func (o *Outage) bringBack(ctx context.Context, i int) error {
 	return o.C.AwaitCaughtUp(ctx, o.B.Http, i)
 }
 
-// Leader finds the node that leads partition 0, and all that it leads, by its own
-// word: what others believe may be old.
+// Leader returns the node that leads partition 0, and all partitions that this node leads. It relies on each node's
+// report of its own role, because the other nodes may have stale information.
 func (o *Outage) Leader(ctx context.Context) (node int, led []int, err error) {
 	err = process.PollUntil(ctx, "partition 0 has a leader", func() (bool, error) {
 		for i := range o.C.Nodes {
@@ -336,7 +342,7 @@ func (o *Outage) Leader(ctx context.Context) (node int, led []int, err error) {
 	return node, led, err
 }
 
-// pause blocks for that long; the error is ctx's.
+// pause waits for d. It returns ctx.Err() if ctx is done first.
 func pause(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

@@ -1,5 +1,5 @@
-// Package scenario has the parts that experiments are made of: the systems that are compared,
-// and what happens to a cluster during a repetition, such as an outage, a power cut or nothing.
+// Package scenario provides the building blocks of experiments: the systems that are compared, and the events that a
+// cluster undergoes during a repetition, such as an outage, a power cut or an idle period.
 package scenario
 
 import (
@@ -14,24 +14,24 @@ import (
 	"dyno/loadgen"
 )
 
-// Plan builds an experiment: its cells, and what is promised of them. Most are clusters:
-// three brokers and their client on this machine, every record on three of them, answered when a
-// majority has synced it. A window of produce alone, everything read back after it.
+// Plan builds the cells and targets of an experiment. Most cells run three brokers and a client on this machine, with
+// replication factor 3 and acks=all. Such a cell only produces during its timed window, and reads all records back
+// afterwards.
 type Plan struct {
 	Cfg            lab.ExperimentConfig
 	E              lab.Experiment
 	Warmup, window time.Duration
-	probe          time.Duration // of the generator's own capacity; 0: loadgen's default
-	reps           int           // of headline cells
-	compare        bool          // the replicas after each window
-	headline       Shape         // of slow configurations
-	Connect        time.Duration // most until all partitions have leaders; 0: loadgen's default
+	probe          time.Duration // duration of the generator's capacity probe; 0 selects loadgen's default
+	reps           int           // repetitions of headline cells
+	compare        bool          // whether to compare the replicas after each window
+	headline       Shape         // the load that was passed to SlowHeadline
+	Connect        time.Duration // timeout for all partitions to have leaders; 0 selects loadgen's default
 }
 
-// ManyPartitions is how many there are where it matters that they are many.
+// ManyPartitions is the partition count of configurations that measure the cost of many partitions.
 const ManyPartitions = 1000
 
-// NewPlan is a plan of clusters.
+// NewPlan returns a plan with the defaults for experiments on clusters.
 func NewPlan(cfg lab.ExperimentConfig) *Plan {
 	p := &Plan{Cfg: cfg, reps: process.DefaultRepetitions, Warmup: 2 * time.Second, window: 5 * time.Second,
 		E: lab.Experiment{Units: lab.LoadUnits, Columns: clusterColumns}}
@@ -39,36 +39,38 @@ func NewPlan(cfg lab.ExperimentConfig) *Plan {
 		p.Warmup, p.window, p.probe = 200*time.Millisecond, lab.WindowMin, 200*time.Millisecond
 	}
 	p.E.DiskNeed = lab.DiskNeed(p.Warmup + p.window)
-	p.E.Config = map[string]any{"fsync": true, "nodes": process.DefaultNodes, "rf": process.DefaultNodes, "acks": "all", "inflight": 5,
-		"sticky_bytes": loadgen.StickyBytes, "warmup_s": p.Warmup.Seconds(), "window_s": p.window.Seconds(), "linger_ms": 0,
+	p.E.Config = map[string]any{"fsync": true, "nodes": process.DefaultNodes, "rf": process.DefaultNodes, "acks": "all",
+		"inflight":     5,
+		"sticky_bytes": loadgen.StickyBytes, "warmup_s": p.Warmup.Seconds(), "window_s": p.window.Seconds(),
+		"linger_ms":   0,
 		"compression": "none", "repetitions_headline": p.Headline(), "repetitions": cfg.Plain()}
 	return p
 }
 
-// Headline is how often a cell with a target runs.
+// Headline returns the number of repetitions of a cell that has a target.
 func (p *Plan) Headline() int { return p.Cfg.Once(p.reps) }
 
-// clusterColumns is the table of an experiment about clusters.
+// clusterColumns lists the table columns of an experiment on clusters.
 var clusterColumns = conclusion.ColumnsOf(
 	"throughput", "response_p50", "response_p99", "response_p999", "fsyncs", "entries_per_sync", "broker_cpu",
 	"client_cpu", "disk_bytes", "broker_rss", "lost", "duplicated", "reordered",
 )
 
-// Shape is how a load offers its records: as fast as it can unless it is told otherwise.
+// Shape describes a load. The load saturates the cluster unless Clients or Rate is set.
 type Shape struct {
 	SizeBytes  int
 	Partitions int
-	Clients    int           // of a closed loop
-	Rate       float64       // records/s of an open one
-	Nodes      int           // brokers, each partition on all of them; 0: process.DefaultNodes
-	Acks       string        // "": all
-	Spread     int           // bytes to one partition before the next; 0: as clients do
-	Warmup     time.Duration // 0: the plan's
+	Clients    int           // number of closed-loop clients
+	Rate       float64       // records/s of an open-loop load
+	Nodes      int           // brokers and replication factor; 0 means process.DefaultNodes
+	Acks       string        // empty means "all"
+	Spread     int           // bytes sent to one partition before the next; 0 means the client's default
+	Warmup     time.Duration // 0 means the plan's warm-up
 }
 
 func (s Shape) Brokers() int { return cmp.Or(s.Nodes, process.DefaultNodes) }
 
-// Word names the shape as parameters do.
+// Word returns the value of the "load" parameter for the shape.
 func (s Shape) Word() string {
 	switch {
 	case s.Clients > 0:
@@ -79,10 +81,11 @@ func (s Shape) Word() string {
 	return "pipelined"
 }
 
-// Params are what every cluster's configuration says of itself. After each window everything is read
-// back and compared with what had been acknowledged.
+// Params returns the parameters that every cluster configuration records. The parameter "verified" states that all
+// records are read back after each window and compared with the acknowledged records.
 func Params(s Shape) map[string]string {
-	m := map[string]string{conclusion.ParamSystem: "dyno", "verified": "all-read-back", "load": s.Word(), "acks": cmp.Or(s.Acks, "all"),
+	m := map[string]string{conclusion.ParamSystem: "dyno", "verified": "all-read-back", "load": s.Word(),
+		"acks": cmp.Or(s.Acks, "all"),
 		"size": strconv.Itoa(s.SizeBytes), "partitions": strconv.Itoa(s.Partitions), "nodes": strconv.Itoa(s.Brokers())}
 	if s.Spread > 0 {
 		m["spread-bytes"] = strconv.Itoa(s.Spread)
@@ -90,10 +93,12 @@ func Params(s Shape) map[string]string {
 	return m
 }
 
-// Spec is the load of a shape.
+// Spec returns the load specification for a shape.
 func (p *Plan) Spec(s Shape) lab.LoadSpec {
-	return lab.LoadSpec{Partitions: s.Partitions, RF: s.Brokers(), Acks: cmp.Or(s.Acks, "all"), SizeBytes: s.SizeBytes, Spread: s.Spread,
-		Rate: s.Rate, ClosedLoop: s.Clients, Warmup: cmp.Or(s.Warmup, p.Warmup), Window: p.window, Probe: p.probe, Connect: p.Connect}
+	return lab.LoadSpec{Partitions: s.Partitions, RF: s.Brokers(), Acks: cmp.Or(s.Acks, "all"), SizeBytes: s.SizeBytes,
+		Spread: s.Spread,
+		Rate:   s.Rate, ClosedLoop: s.Clients, Warmup: cmp.Or(s.Warmup, p.Warmup), Window: p.window, Probe: p.probe,
+		Connect: p.Connect}
 }
 
 // Add adds a cell.
@@ -102,8 +107,8 @@ func (p *Plan) Add(c lab.Cell) *lab.Cell {
 	return &p.E.Cells[len(p.E.Cells)-1]
 }
 
-// Dyno adds a configuration that is a cluster of dyno. up gives the arguments of `dyno up`
-// beside the usual ones, and may write files that they name into the directory of the repetition; nil is none.
+// Dyno adds a configuration that runs a dyno cluster. If up is not nil, it returns extra arguments for `dyno up`. up
+// may write the files that these arguments refer to into the repetition's directory.
 func (p *Plan) Dyno(name, block string, s Shape, reps int, up func(b *lab.CellEnv) ([]string, error)) *lab.Cell {
 	spec := p.Spec(s)
 	return p.Add(lab.Cell{Arm: name, Block: block, Repetitions: reps, Params: Params(s), NeedsDyno: true,
@@ -119,13 +124,12 @@ func (p *Plan) Dyno(name, block string, s Shape, reps int, up func(b *lab.CellEn
 		}})
 }
 
-// Peer adds a configuration that is a cluster of another system, which dyno-peers starts as
-// `dyno up` starts one of dyno. policy says when its brokers sync, as the flag of that
-// name has it.
+// Peer adds a configuration that runs a cluster of another system, started by dyno-peers. policy selects when the
+// brokers sync, and is passed as the value of the given flag.
 func (p *Plan) Peer(system, name, block, flag, policy string, s Shape, reps int) *lab.Cell {
 	c := p.Dyno(name, block, s, reps, func(b *lab.CellEnv) ([]string, error) {
 		b.Dyno = []string{b.Peers, system}
-		if system == sysNats { // the generator is the same, with a client of its own
+		if system == sysNats { // NATS uses the same load generator with a NATS client.
 			b.Client = []string{b.Peers, "child"}
 		}
 		return []string{"--" + flag, policy}, nil
@@ -150,23 +154,25 @@ func (p *Plan) Nats(name, block, sync string, s Shape, reps int) *lab.Cell {
 	return c
 }
 
-// AtLeast promises that configuration has at least that many times what against has.
+// AtLeast adds the target configuration/against >= times, for the given measure.
 func (p *Plan) AtLeast(name, measure, configuration, against string, times float64) {
-	p.E.Targets = append(p.E.Targets, conclusion.Goal{Name: name, Arm: configuration, Against: against, Measure: measure, AtLeast: times})
+	p.E.Targets = append(p.E.Targets,
+		conclusion.Goal{Name: name, Arm: configuration, Against: against, Measure: measure, AtLeast: times})
 }
 
-// AtMost promises that configuration has at most that many times what against has: that
-// against has at least one part in times of what configuration has.
+// AtMost adds the target configuration/against <= times, for the given measure. The target is stored in the inverse
+// form, against/configuration >= 1/times.
 func (p *Plan) AtMost(name, measure, configuration, against string, times float64) {
 	p.AtLeast(name, measure, against, configuration, 1/times)
 }
 
-// Always promises that no repetition of configuration measures more than most.
-func (p *Plan) Always(name, measure, configuration string, most float64) {
-	p.E.Targets = append(p.E.Targets, conclusion.Goal{Name: name, Arm: configuration, Measure: measure, AtMost: most, Worst: true})
+// Always adds the target that the measure is at most limit in every repetition of configuration.
+func (p *Plan) Always(name, measure, configuration string, limit float64) {
+	p.E.Targets = append(p.E.Targets,
+		conclusion.Goal{Name: name, Arm: configuration, Measure: measure, AtMost: limit, Worst: true})
 }
 
-// Usually promises that the median of configuration is at most that.
-func (p *Plan) Usually(name, measure, configuration string, most float64) {
-	p.E.Targets = append(p.E.Targets, conclusion.Goal{Name: name, Arm: configuration, Measure: measure, AtMost: most})
+// Usually adds the target that the median of the measure in configuration is at most limit.
+func (p *Plan) Usually(name, measure, configuration string, limit float64) {
+	p.E.Targets = append(p.E.Targets, conclusion.Goal{Name: name, Arm: configuration, Measure: measure, AtMost: limit})
 }

@@ -22,27 +22,26 @@ import (
 	"dyno/wal/vfs"
 )
 
-// A power cut that drops what was not synced: kill -9 cannot show that, for the page
-// cache survives it. The nodes of a cluster run in one process, each on a disk in
-// memory (vfs.Mem), beside the load.
+// This file simulates a power cut that drops unsynced writes. kill -9 cannot do that, because the page cache survives
+// it. All nodes run in the same process as the load, each on an in-memory disk (vfs.Mem).
 
-// WorkPower is a load on such a cluster, whose power is cut once in the middle.
+// WorkPower is the child process job that loads an in-memory cluster and cuts its power once during the load.
 const WorkPower = "power"
 
 const (
 	powerDir     = "d/n"
 	powerCluster = "power"
-	powerAfter   = 1.0 // s of records acknowledged before the cut
+	powerAfter   = 1.0 // seconds' worth of records that are acknowledged before the cut
 )
 
-// PowerSpec is one such load.
+// PowerSpec is the request of a WorkPower job.
 type PowerSpec struct {
-	Load  lab.LoadSpec `json:"load"` // with a rate
+	Load  lab.LoadSpec `json:"load"` // must have a rate
 	Nodes int          `json:"nodes"`
-	Port  int          `json:"port"` // of the first node; Raft on +100, admin on +200
+	Port  int          `json:"port"` // the first node's Kafka port; Raft uses +100 and admin +200
 }
 
-// Power runs the load in a child process and counts what the cut took away.
+// Power runs a WorkPower job in a child process and records how many records the power cut lost.
 func Power(ctx context.Context, b *lab.CellEnv, spec lab.LoadSpec, nodes int) error {
 	b.Lab.Progress.Say(b.Name, "power cut", "")
 	port, err := process.FreePorts(nodes)
@@ -50,7 +49,8 @@ func Power(ctx context.Context, b *lab.CellEnv, spec lab.LoadSpec, nodes int) er
 		return err
 	}
 	spec.Seed = b.Seed
-	res, err := process.RunJob[lab.LoadResult](ctx, process.Job{Name: "the cluster in memory", Argv: b.Lab.Child, Work: WorkPower, Spec: PowerSpec{spec, nodes, port}})
+	res, err := process.RunJob[lab.LoadResult](ctx, process.Job{Name: "the in-memory cluster", Argv: b.Lab.Child,
+		Work: WorkPower, Spec: PowerSpec{spec, nodes, port}})
 	if err != nil {
 		return err
 	}
@@ -58,17 +58,18 @@ func Power(ctx context.Context, b *lab.CellEnv, spec lab.LoadSpec, nodes int) er
 	return nil
 }
 
-// powerNodes is the cluster in memory. One goroutine owns it.
+// powerNodes is an in-memory cluster. It is not safe for concurrent use.
 type powerNodes struct {
 	Disks []*vfs.Mem
 	Nodes []*engine.Node // nil while down
 	Cfg   []engine.Config
 }
 
+// RunPower runs the WorkPower job in a child process.
 func RunPower(ctx context.Context, raw json.RawMessage, s *cell.Session) (_ any, err error) {
 	var spec PowerSpec
 	if err := json.Unmarshal(raw, &spec); err != nil {
-		return nil, fmt.Errorf("power cut: %w", err)
+		return nil, fmt.Errorf("decode the power cut request: %w", err)
 	}
 	c, err := NewPowerNodes(&spec)
 	if err != nil {
@@ -87,11 +88,13 @@ func RunPower(ctx context.Context, raw json.RawMessage, s *cell.Session) (_ any,
 	}()
 	res, err := c.load(ctx, &spec)
 	if err != nil {
-		return nil, fmt.Errorf("power cut: %w", err)
+		return nil, fmt.Errorf("run the load with a power cut: %w", err)
 	}
 	return lab.LoadResult{Report: res.Report, Detail: res.Detail, Violation: res.Violation()}, nil
 }
 
+// NewPowerNodes formats an in-memory disk for each node and adds the nodes' addresses to spec.Load.Brokers. It does
+// not start the nodes.
 func NewPowerNodes(spec *PowerSpec) (*powerNodes, error) {
 	at := func(offset int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(spec.Port+offset)) }
 	var peers []engine.Peer
@@ -102,22 +105,27 @@ func NewPowerNodes(spec *PowerSpec) (*powerNodes, error) {
 	for i := range spec.Nodes {
 		disk := vfs.NewMem(spec.Load.Seed + uint64(i))
 		if err := engine.Format(disk, powerDir, powerCluster, peers[i].Node); err != nil {
-			return nil, fmt.Errorf("power cut: %w", err)
+			return nil, fmt.Errorf("format the in-memory disk of node %d: %w", peers[i].Node, err)
 		}
 		c.Disks = append(c.Disks, disk)
-		c.Cfg = append(c.Cfg, engine.Config{DataDir: powerDir, Peers: peers, FS: disk, Log: slog.New(slog.DiscardHandler),
-			KafkaAddr: at(i), RaftAddr: peers[i].Raft, AdminAddr: at(i + 2*process.RaftOffset),
-			WAL: engine.WALConfig{SegmentBytes: 4 * conclusion.Mib, BudgetBytes: 1 << 30, TailBytes: 16 * conclusion.Mib}})
+		c.Cfg = append(c.Cfg,
+			engine.Config{DataDir: powerDir, Peers: peers, FS: disk, Log: slog.New(slog.DiscardHandler),
+				KafkaAddr: at(i), RaftAddr: peers[i].Raft, AdminAddr: at(i + 2*process.RaftOffset),
+				WAL: engine.WALConfig{SegmentBytes: 4 * conclusion.Mib, BudgetBytes: 1 << 30,
+					TailBytes: 16 * conclusion.Mib}})
 		spec.Load.Brokers = append(spec.Load.Brokers, at(i))
 	}
 	return c, nil
 }
 
-// Open starts all nodes: none serves before a majority has started.
+// Open starts all nodes in parallel, because no node is ready before a majority has started.
 func (c *powerNodes) Open() error {
-	err := process.Parallel(len(c.Nodes), func(i int) (err error) { c.Nodes[i], err = engine.Open(c.Cfg[i]); return err })
+	err := process.Parallel(len(c.Nodes), func(i int) (err error) {
+		c.Nodes[i], err = engine.Open(c.Cfg[i])
+		return err
+	})
 	if err != nil {
-		return errors.Join(fmt.Errorf("%w the cluster in memory: %w", process.ErrStart, err), c.Close())
+		return errors.Join(fmt.Errorf("%w the in-memory cluster: %w", process.ErrStart, err), c.Close())
 	}
 	return nil
 }
@@ -133,26 +141,25 @@ func (c *powerNodes) Close() error {
 	})
 }
 
-// Cut takes the power of all nodes, one after the other within microseconds, and
-// starts them again on what their disks kept. Every disk stops before any node is told.
+// Cut cuts the power of all disks within microseconds, and restarts the nodes on the data that survived. Every disk
+// stops before any node is closed.
 func (c *powerNodes) Cut(seed uint64) error {
 	for i, disk := range c.Disks {
 		c.Disks[i] = disk.PowerCut(seed + uint64(i))
 		c.Cfg[i].FS = c.Disks[i]
 	}
-	_ = c.Close() // fails: the disks are frozen
+	_ = c.Close() // Close fails because the old disks reject all writes.
 	return c.Open()
 }
 
-// load runs the generator, and cuts the power once it has had a second's worth of
-// records acknowledged.
+// load runs the load generator, and cuts the power after one second's worth of records has been acknowledged.
 func (c *powerNodes) load(ctx context.Context, spec *PowerSpec) (*loadgen.Result, error) {
 	cfg, err := spec.Load.Config()
 	if err != nil {
 		return nil, err
 	}
-	ctx, giveUp := context.WithCancel(ctx)
-	defer giveUp()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	enough, want := make(chan struct{}), int64(spec.Load.Rate*powerAfter) // closed by the generator
 	var acked atomic.Int64
 	cfg.RetryEvery, cfg.ProbeDuration, cfg.BufferedBytesMax = lab.SteadyRetry, -1, lab.SteadyBuffer
@@ -161,20 +168,20 @@ func (c *powerNodes) load(ctx context.Context, spec *PowerSpec) (*loadgen.Result
 			close(enough)
 		}
 	}
-	var beside sync.WaitGroup
+	var wg sync.WaitGroup
 	var cutErr error
-	beside.Go(func() {
+	wg.Go(func() {
 		select {
 		case <-enough:
 			if cutErr = c.Cut(spec.Load.Seed); cutErr != nil {
-				giveUp()
+				cancel()
 			}
 		case <-ctx.Done():
 			cutErr = errors.New("the load ended before the power was cut")
 		}
 	})
 	res, err := loadgen.Run(ctx, cfg)
-	giveUp()
-	beside.Wait()
+	cancel()
+	wg.Wait()
 	return res, errors.Join(cutErr, err)
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// sample is the state of a generator and of the machine at one progress report. All fields count up.
+// sample is the state of a generator and of the machine at one progress report. All fields are cumulative.
 type sample struct {
 	elapsed       time.Duration // since the generator's first record
 	acked         int64         // records of this generator
@@ -52,8 +52,8 @@ func (s samples) rates() []float64 {
 	return rates
 }
 
-// fromStart returns the samples preceded by the moment of the first record. That sample has no counters of the
-// machine, so the result serves for rates only.
+// fromStart returns the samples with a zero sample prepended for the start of the load. The zero sample has no machine
+// counters, so the result is valid only for computing record rates.
 func (s samples) fromStart() samples { return append(samples{{}}, s...) }
 
 // traffic returns the bytes that the device wrote and read between the first sample and the last, for each payload

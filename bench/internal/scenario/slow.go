@@ -14,8 +14,8 @@ import (
 	"dyno/engine/variants"
 )
 
-// What the experiments rwlock and batching share: configurations that are slow on purpose
-// (engine/variants), many short cells, and an answer in factors.
+// This file contains the code that the rwlock and batching experiments share. Both run deliberately slow produce paths
+// (engine/variants) in many short cells, and report the ratios between the paths.
 
 // SlowConfig is one produce path.
 type SlowConfig struct {
@@ -24,24 +24,24 @@ type SlowConfig struct {
 }
 
 const (
-	// SlowReps is how often a headline cell runs: ten cover the median with 97.9 %.
+	// SlowReps is the number of repetitions of a headline cell. Ten give a 97.9 % confidence interval for the median.
 	SlowReps   = 10
 	SlowWarmup = 500 * time.Millisecond
-	// slowProbe is how long the generator's own capacity is probed, in each cell.
+	// slowProbe is the duration of the generator's capacity probe in each cell.
 	slowProbe = 300 * time.Millisecond
-	// FamilyHeadline is the family of the cells that the answer rests on.
+	// FamilyHeadline is the family of the cells from which the experiment's answer is computed.
 	FamilyHeadline = "headline"
 )
 
-// slowColumns is the table of an experiment about slow configurations.
+// slowColumns lists the table columns of an experiment on slow configurations.
 var slowColumns = conclusion.ColumnsOf(
 	"throughput", "response_p50", "response_p99", "response_p999", "fsyncs", "entries_per_proposal",
 	"proposals_per_batch", "polls", "mutex_wait", "broker_cpu:%.1f", "broker_cpu_1", "broker_cpu_2", "broker_cpu_3",
 	"client_cpu:%.1f", "lost", "lookup", "lookup_writes",
 )
 
-// NewSlowPlan is NewPlan with short windows, for many cells, and with the
-// replicas compared after each.
+// NewSlowPlan is like NewPlan, but uses short windows because there are many cells. It also compares the replicas after
+// each window.
 func NewSlowPlan(cfg lab.ExperimentConfig) *Plan {
 	p := NewPlan(cfg)
 	p.window, p.Warmup, p.compare, p.probe, p.reps = lab.WindowMin, SlowWarmup, true, slowProbe, SlowReps
@@ -50,26 +50,27 @@ func NewSlowPlan(cfg lab.ExperimentConfig) *Plan {
 	}
 	p.E.Columns = slowColumns
 	p.E.DiskNeed = lab.DiskNeed(p.Warmup + p.window)
-	p.E.Config["warmup_s"], p.E.Config["window_s"], p.E.Config["repetitions_headline"] = p.Warmup.Seconds(), p.window.Seconds(), p.Headline()
+	p.E.Config["warmup_s"], p.E.Config["window_s"], p.E.Config["repetitions_headline"] = p.Warmup.Seconds(),
+		p.window.Seconds(), p.Headline()
 	p.E.Config["replicas"] = "compared byte for byte after each window"
 	return p
 }
 
-// SlowHeadline adds configurations with the load that the answer rests on.
+// SlowHeadline adds a headline cell with the load s for each configuration.
 func (p *Plan) SlowHeadline(s Shape, configs ...SlowConfig) {
 	p.headline = s
 	for _, a := range configs {
-		p.slow(HeadlineName(a), FamilyHeadline, a, s, p.Headline())
+		p.addSlow(HeadlineName(a), FamilyHeadline, a, s, p.Headline())
 	}
 }
 
-// LockedMost is how many clients one partition may have in a configuration that answers one at
-// a time: more would wait longer than a client does (10 s), and try again.
+// LockedMost is the maximum number of clients per partition in a configuration that handles one request at a time. With
+// more clients, requests would exceed the client timeout of 10 s and be retried.
 const LockedMost = 64
 
-// SlowFamily adds all configurations, next to each other, with each load but the headline's: small and
-// large records of each number of clients. A quick run leaves it out: the headline shows that
-// every configuration runs.
+// SlowFamily adds a cell for each combination of configuration, record size and number of clients, except for the
+// headline load. Cells with the same load form a block. A quick run adds no cells, because the headline cells already
+// exercise every configuration.
 func (p *Plan) SlowFamily(family string, configs []SlowConfig, s Shape, clients []int) {
 	if p.Cfg.Quick {
 		return
@@ -78,27 +79,29 @@ func (p *Plan) SlowFamily(family string, configs []SlowConfig, s Shape, clients 
 		for _, s.Clients = range clients {
 			load := fmt.Sprintf("%d-%s", s.Clients, conclusion.SizeName(s.SizeBytes))
 			for _, a := range configs {
-				if s != p.headline && (a.Config.Lock != variants.LockPartition || s.Clients <= LockedMost*s.Partitions) {
-					p.slow(family+"/"+a.Name+"-"+load, fmt.Sprintf("%s-%s-%d", family, load, s.Partitions), a, s, p.Cfg.Plain())
+				if s != p.headline &&
+					(a.Config.Lock != variants.LockPartition || s.Clients <= LockedMost*s.Partitions) {
+					p.addSlow(family+"/"+a.Name+"-"+load, fmt.Sprintf("%s-%s-%d", family, load, s.Partitions), a, s,
+						p.Cfg.Plain())
 				}
 			}
 		}
 	}
 }
 
-// HeadlineName names the cell of a configuration that the answer rests on.
+// HeadlineName returns the name of a configuration's headline cell.
 func HeadlineName(a SlowConfig) string { return FamilyHeadline + "/" + a.Name }
 
-// slow adds a cell: the configuration's settings go to every node.
-func (p *Plan) slow(name, block string, a SlowConfig, s Shape, reps int) {
+// addSlow adds a cell that applies the configuration's settings to every node.
+func (p *Plan) addSlow(name, block string, a SlowConfig, s Shape, reps int) {
 	c := p.Dyno(name, block, s, reps, func(b *lab.CellEnv) ([]string, error) { return slowArgs(b.Dir, a.Config) })
 	load := c.Measure
 	c.Measure = func(ctx context.Context, b *lab.CellEnv) error {
 		if err := load(ctx, b); err != nil || b.Rep.Status != record.OK {
 			return err
 		}
-		if why := strays(a.Config, s.Brokers(), b.Rep.Values); why != "" {
-			b.Rep.Status, b.Rep.Problem = record.Invalid, "it did not do what its configuration says: "+why
+		if why := findDeviation(a.Config, s.Brokers(), b.Rep.Values); why != "" {
+			b.Rep.Status, b.Rep.Problem = record.Invalid, "the brokers did not behave as configured: "+why
 		}
 		return nil
 	}
@@ -108,10 +111,10 @@ func (p *Plan) slow(name, block string, a SlowConfig, s Shape, reps int) {
 	}
 }
 
-// settings are the keys and values in which a configuration differs from the path as shipped, as a
-// node takes them.
+// settings returns the node settings, as key-value pairs, in which c differs from the shipped path.
 func settings(c variants.Config) (list [][2]string) {
-	for _, s := range [][2]string{{"lock", string(c.Lock)}, {"batch", string(c.Batch)}, {"poll", string(c.Poll)}, {"sync", string(c.Sync)},
+	for _, s := range [][2]string{{"lock", string(c.Lock)}, {"batch", string(c.Batch)}, {"poll", string(c.Poll)},
+		{"sync", string(c.Sync)},
 		{"nested", strconv.FormatBool(c.Nested)}, {"sync_wait", c.SyncWait.String()}} {
 		if s[1] != "" && s[1] != "false" && s[1] != "0s" {
 			list = append(list, s)
@@ -120,8 +123,8 @@ func settings(c variants.Config) (list [][2]string) {
 	return list
 }
 
-// slowArgs are the arguments of `dyno up` for one configuration; nothing for the path as
-// shipped. The settings are written into dir.
+// slowArgs writes the settings of c to a file in dir, and returns the arguments that pass the file to `dyno up`. It
+// returns nil for the shipped path.
 func slowArgs(dir string, c variants.Config) ([]string, error) {
 	if c.Shipped() {
 		return nil, nil
@@ -133,15 +136,16 @@ func slowArgs(dir string, c variants.Config) ([]string, error) {
 	return process.SettingsArgs(dir, text)
 }
 
-// strays says how what a cluster did differs from the rule of its configuration; "" where it does
-// not. The bounds leave room for a window's ends and for what else is written, a twentieth
-// and more. What a broker does not count is not judged.
-func strays(c variants.Config, nodes int, did map[string]float64) string {
+// findDeviation checks that the measured values match the behaviour that c configures. It describes the first mismatch,
+// or returns "" if there is none. The bounds have at least 5 % of slack for the edges of the window and for unrelated
+// writes. Values that the brokers do not report are skipped.
+func findDeviation(c variants.Config, nodes int, did map[string]float64) string {
 	perRecord, perRequest := float64(nodes), 1.0
-	if c.Nested { // a second entry, of the metadata group
+	if c.Nested { // Each request adds a second entry, in the metadata group.
 		perRecord, perRequest = 2*perRecord, 2
 	}
-	polls, entries, requests, syncs := [2]float64{0, 0}, [2]float64{1, math.Inf(1)}, [2]float64{0, 1.1 * perRequest}, [2]float64{0, 1.15 * perRecord}
+	polls, entries, requests, syncs := [2]float64{0, 0}, [2]float64{1, math.Inf(1)}, [2]float64{0, 1.1 * perRequest},
+		[2]float64{0, 1.15 * perRecord}
 	if c.Poll == variants.Poll10ms {
 		rate := float64(nodes) / variants.PollEvery.Seconds()
 		polls = [2]float64{0.8 * rate, 1.1 * rate}
@@ -158,20 +162,21 @@ func strays(c variants.Config, nodes int, did map[string]float64) string {
 		there  bool
 		bounds [2]float64
 	}{
-		{"polls a second", did["polls"], conclusion.Has(did, "polls"), polls},
-		{"entries a proposal", did["entries_per_proposal"], conclusion.Has(did, "entries_per_proposal"), entries},
-		{"proposals a request", did["proposals_per_batch"], conclusion.Has(did, "proposals_per_batch"), requests},
-		{"syncs a record", did["fsyncs"] / did["throughput"], conclusion.Has(did, "fsyncs") && did["throughput"] > 0, syncs},
+		{"polls per second", did["polls"], conclusion.Has(did, "polls"), polls},
+		{"entries per proposal", did["entries_per_proposal"], conclusion.Has(did, "entries_per_proposal"), entries},
+		{"proposals per request", did["proposals_per_batch"], conclusion.Has(did, "proposals_per_batch"), requests},
+		{"syncs per record", did["fsyncs"] / did["throughput"], conclusion.Has(did, "fsyncs") && did["throughput"] > 0,
+			syncs},
 	} {
 		if r.there && !(r.got >= r.bounds[0] && r.got <= r.bounds[1]) {
-			return fmt.Sprintf("%.4g %s, where it has %.4g to %.4g", r.got, r.what, r.bounds[0], r.bounds[1])
+			return fmt.Sprintf("%.4g %s, expected %.4g to %.4g", r.got, r.what, r.bounds[0], r.bounds[1])
 		}
 	}
 	return ""
 }
 
-// Ladder is the factor of each configuration against the one before it, and then of the last
-// against the first, in the headline.
+// Ladder returns the throughput of each configuration relative to the previous one, followed by the throughput of the
+// last configuration relative to the first. It uses the headline cells.
 func Ladder(run *record.Run, configs []SlowConfig, claimed float64) []record.Factor {
 	var out []record.Factor
 	step := func(name string, from, to SlowConfig, claimed float64) {
@@ -183,6 +188,6 @@ func Ladder(run *record.Run, configs []SlowConfig, claimed float64) []record.Fac
 		step(configs[i-1].Name+" -> "+configs[i].Name, configs[i-1], configs[i], 0)
 	}
 	first, last := configs[0], configs[len(configs)-1]
-	step("in all: "+first.Name+" -> "+last.Name, first, last, claimed)
+	step("total: "+first.Name+" -> "+last.Name, first, last, claimed)
 	return out
 }

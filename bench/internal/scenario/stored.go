@@ -21,8 +21,9 @@ import (
 // begins somewhat below the budget, and the WAL has an overhead of its own.
 const emptyShare = 0.6
 
-// Latency compares the p99 at half of the sustained rate after reclaim and retention have begun with the p99 at that
-// rate before. The rate is known only after a cluster has been filled, so a second, empty cluster gives the p99 before.
+// Latency compares the p99 before and after reclaim and retention begin, both at half of the sustained rate. The
+// sustained rate is known only after a cluster has been filled, so the earlier p99 is measured on a second, empty
+// cluster.
 func (s Sustained) Latency(ctx context.Context, b *lab.CellEnv) error {
 	v := b.Rep.Values
 	err := s.measure(ctx, b, s.Setup, func(ctx context.Context, t *testbed) (err error) {
@@ -53,11 +54,12 @@ func (s Sustained) findHalfRate(ctx context.Context, t *testbed) error {
 	return err
 }
 
-// p99 offers the rate that findHalfRate found for length, of which a tenth is warm-up, and returns the p99 of the
-// response in ns. If beside is set, it is called after the warm-up, and the load ends when beside returns.
+// p99 runs a load at the rate that findHalfRate stored, and returns the p99 response time in ns. The load runs for
+// length, of which a tenth is warm-up. If beside is set, it is called after the warm-up, and the load ends when beside
+// returns.
 func (s Sustained) p99(ctx context.Context, t *testbed, phase string, length time.Duration,
 	beside func() error) (float64, error) {
-	// The buffer has the default size of a load with a schedule, which a stall of the brokers must not stop.
+	// Use the default buffer size of a fixed-rate load, so that a broker stall does not block the generator.
 	spec := t.spec(process.LoadTopic, Client{Producers: s.Clients[0].Producers}, length-length/10)
 	spec.Load.Rate, spec.Load.Warmup = t.env.Rep.Values["offered"], length/10
 	if beside != nil {
@@ -87,7 +89,7 @@ func (s Sustained) p99(ctx context.Context, t *testbed, phase string, length tim
 	return float64(res.Report.Response.P99), nil
 }
 
-// fill writes that many payload bytes to a new topic that keeps every record.
+// fill writes the given number of payload bytes to a new topic with unlimited retention.
 func (s Sustained) fill(ctx context.Context, t *testbed, topic string, bytes int64) error {
 	if err := t.createTopic(ctx, topic, -1); err != nil {
 		return err
@@ -102,8 +104,8 @@ func (s Sustained) fill(ctx context.Context, t *testbed, topic string, bytes int
 	return err
 }
 
-// Backlog reads a backlog of that many bytes from the disk while producers write another topic at half of the
-// sustained rate. It measures the rate of the readers, and the producers' p99 with and without the readers.
+// Backlog reads a backlog of the given size from the disk while producers write another topic at half of the sustained
+// rate. It measures the rate of the readers, and the producers' p99 with and without the readers.
 func (s Sustained) Backlog(ctx context.Context, b *lab.CellEnv, bytes int64) error {
 	const topic = "backlog"
 	v := b.Rep.Values
@@ -164,8 +166,8 @@ type LongLived struct {
 	Client Client
 }
 
-// MixedRetention saturates the topic with retention while the long-lived topics are written beside it, so that
-// their records share WAL segments. It measures the write amplification, and the disk use while the load still runs.
+// MixedRetention saturates the topic with retention while it also writes the long-lived topics, so that their records
+// share WAL segments. It measures the write amplification, and the disk use while the load still runs.
 func (s Sustained) MixedRetention(ctx context.Context, b *lab.CellEnv, others []LongLived) error {
 	return s.measure(ctx, b, s.Setup, func(ctx context.Context, t *testbed) error {
 		if err := s.measureDisk(ctx, t); err != nil {
@@ -215,8 +217,8 @@ func (s Sustained) measureSpace(ctx context.Context, t *testbed, topics []string
 	return nil
 }
 
-// Restart stores that many bytes, stops the nodes and starts them with a cold page cache. It measures the time until
-// the nodes serve, and their memory before the stop and after the start.
+// Restart stores the given number of bytes, stops the nodes and starts them with a cold page cache. It measures the
+// time until the nodes are ready, and their memory before the stop and after the start.
 func (s Sustained) Restart(ctx context.Context, b *lab.CellEnv, bytes int64) error {
 	const topic = "stored"
 	v := b.Rep.Values
@@ -250,7 +252,7 @@ func (s Sustained) Restart(ctx context.Context, b *lab.CellEnv, bytes int64) err
 			return err
 		}
 		if want := bytes - bytes%int64(s.RecordBytes); v["live_data"] != float64(want) {
-			return fmt.Errorf("%w: %.0f of %d bytes are left after the restart",
+			return fmt.Errorf("%w: only %.0f of %d bytes remain after the restart",
 				process.ErrViolation, v["live_data"], want)
 		}
 		return nil
@@ -261,7 +263,7 @@ func (s Sustained) Restart(ctx context.Context, b *lab.CellEnv, bytes int64) err
 func (t *testbed) memory(ctx context.Context) (heap, resident float64, err error) {
 	for _, node := range t.cluster.Nodes {
 		if _, err := process.FetchPage(ctx, t.env.Http, node.Admin, "/debug/pprof/heap?gc=1"); err != nil {
-			return 0, 0, fmt.Errorf("collect the garbage of node %d: %w", node.ID, err)
+			return 0, 0, fmt.Errorf("run a garbage collection on node %d: %w", node.ID, err)
 		}
 	}
 	total, err := t.cluster.Sample(ctx, t.env.Http)

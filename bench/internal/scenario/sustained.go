@@ -26,10 +26,10 @@ type Sustained struct {
 
 // Timing holds the lengths of the phases of a Sustained load.
 type Timing struct {
-	Duration time.Duration // of a saturating load, from its first record
+	Duration time.Duration // length of a saturating load, from its first record
 	// Settle is the time after retention has begun that does not count as steady state.
 	Settle time.Duration
-	// SteadyMin is the least time that is measured after Settle. A slow system runs longer than Duration for it.
+	// SteadyMin is the minimum time that is measured after Settle. If necessary, the load runs longer than Duration.
 	SteadyMin time.Duration
 	// First and Last are the parts at the start and at the end of a saturating load that are compared.
 	First, Last time.Duration
@@ -107,15 +107,15 @@ func (s Sustained) Saturate(ctx context.Context, b *lab.CellEnv) error {
 
 // chooseClient warms the brokers up, saturates them with each of s.Clients in turn, and returns the fastest.
 func (s Sustained) chooseClient(ctx context.Context, t *testbed, warmup time.Duration) (best Client, err error) {
-	// One producer warms the brokers up: many would overload a cold JVM until their requests time out. If the brokers
-	// do not answer yet, the trial shows whether that lasts.
+	// Warm up with one producer, because many would overload a cold JVM until their requests time out. A warm-up
+	// without responses is ignored; the trial shows whether the problem persists.
 	_, err = t.run(ctx, "warm up", t.spec(process.LoadTopic, Client{Producers: 1}, warmup))
 	if err != nil && !errors.Is(err, process.ErrInvalid) {
 		return best, err
 	}
-	rates := make([]float64, len(s.Clients)) // the mean of the rounds; negative if a round got no answer
+	rates := make([]float64, len(s.Clients)) // the mean over the rounds; negative if a round got no response
 	rounds := 1
-	if s.Kafka { // Its rate varies much from second to second, and rises while the JVM warms up.
+	if s.Kafka { // Kafka's rate varies widely from second to second, and rises while the JVM warms up.
 		rounds = s.KafkaRounds
 	}
 	for n := range rounds * len(s.Clients) {
@@ -138,7 +138,7 @@ func (s Sustained) chooseClient(ctx context.Context, t *testbed, warmup time.Dur
 	var found []string
 	bestRate := -1.0
 	for i, client := range s.Clients {
-		rate := "no answer"
+		rate := "no response"
 		if rates[i] >= 0 {
 			rate = conclusion.Grouped(rates[i])
 		}
@@ -155,7 +155,7 @@ func (s Sustained) chooseClient(ctx context.Context, t *testbed, warmup time.Dur
 	return best, nil
 }
 
-// measureDisk measures the raw rates of the disk beside the idle brokers.
+// measureDisk measures the raw rates of the disk while the brokers are idle.
 func (s Sustained) measureDisk(ctx context.Context, t *testbed) error {
 	t.say("measure the disk", "")
 	rates, err := machine.DiskRates(ctx, t.env.Dir, s.RawBytes)
@@ -231,7 +231,8 @@ func (s Sustained) summarize(b *lab.CellEnv, grown, all samples) error {
 	if written, read, ok := steady.traffic(s.RecordBytes * s.Nodes); ok {
 		v[conclusion.ValueDiskTraffic], v["write_amplification"] = written+read, written
 	}
-	for len(grown) > 2 && grown[0].acked*int64(s.RecordBytes) < s.BudgetBytes { // Growth counts from the budget on.
+	for len(grown) > 2 && grown[0].acked*int64(s.RecordBytes) < s.BudgetBytes {
+		// Skip the samples below the WAL budget.
 		grown = grown[1:]
 	}
 	if written, read, ok := grown.traffic(s.RecordBytes * s.Nodes); ok {
@@ -242,9 +243,9 @@ func (s Sustained) summarize(b *lab.CellEnv, grown, all samples) error {
 
 const atLevelRate, notLevel = "at a level rate", "but the rate was NOT level"
 
-// steadyState returns the samples that count as the steady state, and says in words whether their rate is level. If
-// the rate changed, the last level phase counts, provided that it is at least the second half of the samples. A
-// shorter phase may be a chance of the moment, so all samples count then.
+// steadyState returns the samples that count as the steady state, and a phrase that describes whether their rate is
+// level. If the rate changed, it returns the last level phase, provided that this phase covers at least the second half
+// of the samples. A shorter phase may be a fluctuation, so in that case it returns all samples.
 func steadyState(s samples) (_ samples, level string) {
 	rates := s.rates()
 	start := func(p stats.Phase) time.Duration { return s[0].elapsed + time.Duration(p.From)*time.Second }
@@ -262,7 +263,7 @@ func steadyState(s samples) (_ samples, level string) {
 	return s, notLevel + " (mean records/s: " + strings.Join(phases, ", ") + ")"
 }
 
-// noteErrors counts the records of a load that failed or whose fate is unknown.
+// noteErrors counts the records of a load that failed or whose outcome is unknown.
 func noteErrors(b *lab.CellEnv, res *lab.LoadResult) {
 	n := res.Report.Failed + res.Report.Unknown
 	b.Rep.Values["errors"] += float64(n)
@@ -287,7 +288,7 @@ func (s Sustained) checkOldest(ctx context.Context, t *testbed) (err error) {
 	if ctx.Err() != nil {
 		return err
 	}
-	// The load is measured, and its figures stay valid.
+	// The measurement is complete and stays valid.
 	t.env.Lab.Caution(fmt.Sprintf("%s: the oldest records could not be checked: %v", t.env.Name, err))
 	return nil
 }
@@ -307,8 +308,8 @@ func readOldest(ctx context.Context, t *testbed) (*lab.LoadResult, error) {
 func noteRead(b *lab.CellEnv, res *lab.LoadResult) error {
 	v := res.Detail.Verification
 	b.Rep.Values["checked"], b.Rep.Values["corrupted"] = float64(v.Read), float64(v.Corrupted+v.Foreign)
-	if v.Corrupted+v.Foreign > 0 { // Nobody else writes to the cluster, so a foreign record is a damaged one.
-		return fmt.Errorf("%w: %d corrupted beside %d good records",
+	if v.Corrupted+v.Foreign > 0 { // This load is the only writer, so a foreign record must be corrupt.
+		return fmt.Errorf("%w: read %d corrupted and %d intact records",
 			process.ErrViolation, v.Corrupted+v.Foreign, v.Read)
 	}
 	return nil

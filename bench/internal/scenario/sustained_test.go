@@ -14,7 +14,7 @@ import (
 	"dyno/bench/record"
 )
 
-// stretch is a part of a made-up load: its seconds, its records/s, and the device bytes for each record.
+// stretch is one phase of a synthetic load: its seconds, its records/s, and the device bytes per record.
 type stretch struct{ seconds, rate, written, read int }
 
 func samplesOf(stretches ...stretch) (all samples) {

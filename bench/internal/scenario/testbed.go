@@ -33,13 +33,14 @@ type Setup struct {
 }
 
 const (
-	// RetainedBudgets is how many times its WAL budget a node retains, so that records do not expire in the WAL.
+	// RetainedBudgets is a node's retention as a multiple of its WAL budget. It is large enough that records do not
+	// expire while they are still in the WAL.
 	RetainedBudgets = 3
 	// RetentionEvery is the interval between two retention checks of both systems.
 	RetentionEvery = time.Second
 
 	walSegmentBytes = 64 << 20 // dyno's default
-	walSegmentsMin  = 8        // in a budget; a smaller budget gets smaller segments
+	walSegmentsMin  = 8        // minimum segments per budget; a small budget gets smaller segments
 
 	adminTimeout = 2 * time.Minute // Kafka takes many seconds to create 1,000 partitions.
 	freeBytesMin = 1 << 30         // A load is cancelled before it fills the disk.
@@ -57,9 +58,9 @@ type testbed struct {
 	env     *lab.CellEnv
 	cluster *process.Cluster
 	admin   *kadm.Client
-	dir     string // of the brokers' data
+	dir     string // the brokers' data directory
 
-	acked     atomic.Int64 // records of all generators
+	acked     atomic.Int64 // records acknowledged to all generators
 	freeAtRun int64        // free bytes of the disk before the brokers started
 	freeLeast atomic.Int64 // the fewest free bytes that a sample has seen
 }
@@ -148,8 +149,8 @@ func (t *testbed) spec(topic string, client Client, window time.Duration) genera
 
 func (t *testbed) say(phase, text string) { t.env.Lab.Progress.Say(t.env.Name, phase, text) }
 
-// sample reads the counters of the kernel at a progress report. It asks no broker, so that it costs both systems
-// the same and does not fail if a saturated broker answers late.
+// sample reads the kernel's counters at a progress report. It does not query the brokers, so it costs both systems the
+// same and does not fail if a saturated broker responds late.
 func (t *testbed) sample(pid int, p loadgen.Progress) (sample, error) {
 	s := sample{elapsed: p.Elapsed, acked: p.Acked, ackedByAll: t.acked.Load()}
 	s.written, _ = machine.DiskWritten(t.dir)
@@ -170,7 +171,7 @@ func (t *testbed) sample(pid int, p loadgen.Progress) (sample, error) {
 	return s, err
 }
 
-// offsets lists the first or the end offsets of topics, as list does.
+// offsets calls list, which returns either the start or the end offsets of topics, with a timeout.
 func (t *testbed) offsets(ctx context.Context, list func(context.Context, ...string) (kadm.ListedOffsets, error),
 	topics ...string) (kadm.ListedOffsets, error) {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
