@@ -28,7 +28,7 @@ import (
 // chromiumEnv set to "required" makes a missing browser a failure.
 const chromiumEnv = "DYNO_CHROMIUM"
 
-// shotsEnv names a directory for pictures of every page that the test looks at.
+// shotsEnv names a directory for screenshots of every page that the test checks.
 const shotsEnv = "DYNO_SCREENSHOTS"
 
 // browser starts a headless Chromium that ends with the test.
@@ -45,11 +45,13 @@ func browser(t *testing.T) context.Context {
 		if os.Getenv(chromiumEnv) == "required" {
 			t.Fatal("no chromium: apt-get install chromium")
 		}
-		t.Skip("no chromium, so nobody looks at the reports: apt-get install chromium; " + chromiumEnv + "=required makes this a failure")
+		t.Skip("no chromium, so the reports are not checked: apt-get install chromium; " + chromiumEnv +
+			"=required makes this a failure")
 	}
-	ctx, stop := context.WithTimeout(context.Background(), 5*time.Minute) // outlives t.Context, to end in order
+	ctx, stop := context.WithTimeout(context.Background(), 5*time.Minute) // outlives t.Context, for a clean shutdown
 	t.Cleanup(stop)
-	ctx, stop = chromedp.NewExecAllocator(ctx, append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.NoSandbox, chromedp.DisableGPU,
+	ctx, stop = chromedp.NewExecAllocator(ctx, append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path),
+		chromedp.NoSandbox, chromedp.DisableGPU,
 		chromedp.WSURLReadTimeout(2*time.Minute))...)
 	t.Cleanup(stop)
 	ctx, stop = chromedp.NewContext(ctx)
@@ -65,8 +67,8 @@ func browser(t *testing.T) context.Context {
 	return ctx
 }
 
-// listen notes every console message, exception and request of a tab but that for the
-// page.
+// listen calls note for every console message, exception and network request of a tab, except the request for the page
+// itself.
 func listen(tab context.Context, page string, note func(format string, args ...any)) error {
 	err := chromedp.Listen(tab, func(ev any) {
 		switch ev := ev.(type) {
@@ -94,14 +96,14 @@ func listen(tab context.Context, page string, note func(format string, args ...a
 //go:embed testdata/report/look.js
 var lookScript string
 
-// looked is what testdata/report/look.js finds in a page.
-type looked struct {
+// pageCheck is the result of testdata/report/look.js.
+type pageCheck struct {
 	Problems   []string `json:"problems"`
 	Charts     int      `json:"charts"`
 	Background string   `json:"background"`
 }
 
-// page is one that the tests look at, with the least number of its charts.
+// page is a page under test and the minimum number of charts that it must have.
 type page struct {
 	path   string
 	charts int
@@ -142,8 +144,8 @@ func TestReportInABrowser(t *testing.T) {
 		t.Skip("starts a browser")
 	}
 	ctx, all := browser(t), pages(t)
-	look(t, ctx, "comparison, light, 1280 wide", all["comparison"], "light", 1280)
-	look(t, ctx, "load, dark, 400 wide", all["load"], "dark", 400)
+	checkPage(t, ctx, "comparison, light, 1280 wide", all["comparison"], "light", 1280)
+	checkPage(t, ctx, "load, dark, 400 wide", all["load"], "dark", 400)
 }
 
 func TestLongReportsInABrowser(t *testing.T) {
@@ -153,7 +155,8 @@ func TestLongReportsInABrowser(t *testing.T) {
 		backgrounds := map[string]bool{}
 		for _, scheme := range []string{"light", "dark"} {
 			for _, width := range []int64{400, 1280} {
-				backgrounds[look(t, ctx, fmt.Sprintf("%s, %s, %d wide", name, scheme, width), p, scheme, width)] = true
+				backgrounds[checkPage(t, ctx, fmt.Sprintf("%s, %s, %d wide", name, scheme, width), p, scheme,
+					width)] = true
 			}
 		}
 		if len(backgrounds) != 2 {
@@ -162,9 +165,8 @@ func TestLongReportsInABrowser(t *testing.T) {
 	}
 }
 
-// look opens a page in a tab of its own, reports what is wrong with it, and returns its
-// background.
-func look(t *testing.T, ctx context.Context, view string, p page, scheme string, width int64) string {
+// checkPage opens a page in a new tab, reports its problems as test errors, and returns its background colour.
+func checkPage(t *testing.T, ctx context.Context, view string, p page, scheme string, width int64) string {
 	t.Helper()
 	tab, stop := chromedp.NewContext(ctx)
 	defer stop()
@@ -180,21 +182,21 @@ func look(t *testing.T, ctx context.Context, view string, p page, scheme string,
 		})
 	}
 	if err == nil {
-		err = show(tab, scheme, width)
+		err = emulateScreen(tab, scheme, width)
 	}
 	if err == nil {
 		err = chromedp.Do(tab, chromedp.Navigate(url))
 	}
 	if err == nil {
-		err = shoot(tab, view)
+		err = saveScreenshot(tab, view)
 	}
 	var missed []string
 	if err == nil && width > 600 { // a phone has no Tab key
 		missed, err = missedByKeys(tab)
 	}
-	var got looked
+	var got pageCheck
 	if err == nil {
-		got, err = chromedp.Run(tab, chromedp.Evaluate[looked](lookScript))
+		got, err = chromedp.Run(tab, chromedp.Evaluate[pageCheck](lookScript))
 	}
 	if err != nil {
 		t.Fatalf("%s: %v", view, err)
@@ -208,13 +210,13 @@ func look(t *testing.T, ctx context.Context, view string, p page, scheme string,
 	mu.Lock()
 	defer mu.Unlock()
 	if len(said) > 0 {
-		t.Errorf("%s: the page was not silent:\n%s", view, strings.Join(said, "\n"))
+		t.Errorf("%s: unexpected console output or requests:\n%s", view, strings.Join(said, "\n"))
 	}
 	return got.Background
 }
 
-// show sets how a page is shown.
-func show(ctx context.Context, scheme string, width int64) error {
+// emulateScreen sets the colour scheme and the viewport width.
+func emulateScreen(ctx context.Context, scheme string, width int64) error {
 	_, err := chromedp.Call(ctx, emulation.SetDeviceMetricsOverride,
 		emulation.SetDeviceMetricsOverrideParams{Width: width, Height: 900, DeviceScaleFactor: 1, Mobile: width < 600})
 	if err == nil {
@@ -224,8 +226,8 @@ func show(ctx context.Context, scheme string, width int64) error {
 	return err
 }
 
-// shoot keeps a picture of the page, for people, where that is asked for.
-func shoot(tab context.Context, view string) error {
+// saveScreenshot saves a screenshot of the page if shotsEnv is set.
+func saveScreenshot(tab context.Context, view string) error {
 	into := os.Getenv(shotsEnv)
 	if into == "" {
 		return nil
@@ -238,14 +240,20 @@ func shoot(tab context.Context, view string) error {
 }
 
 const (
-	// focusScript marks what has the focus, and names it.
-	focusScript = `(() => { const e = document.activeElement; e.dataset.reached = "yes"; return e.className.baseVal || e.className || e.tagName })()`
-	// missedScript lists what never had it.
-	missedScript = `[...document.querySelectorAll("svg.chart, summary, nav a")].filter(e => e.checkVisibility() && !e.dataset.reached).map(e => "not reached by the Tab key: " + e.outerHTML.slice(0, 120))`
+	// focusScript marks the focused element and returns its class or tag name.
+	focusScript = `(() => {
+		const e = document.activeElement;
+		e.dataset.reached = "yes";
+		return e.className.baseVal || e.className || e.tagName;
+	})()`
+	// missedScript lists the elements that never had the focus.
+	missedScript = `[...document.querySelectorAll("svg.chart, summary, nav a")]
+		.filter(e => e.checkVisibility() && !e.dataset.reached)
+		.map(e => "not reached by the Tab key: " + e.outerHTML.slice(0, 120))`
 )
 
-// missedByKeys goes through a page with the Tab key and lists what it does not reach of all
-// that can be looked into. The way past the head comes first.
+// missedByKeys tabs through a page and lists the charts, folds and navigation links that the Tab key does not reach.
+// The skip link must be the first stop.
 func missedByKeys(tab context.Context) ([]string, error) {
 	for n := range 500 {
 		err := chromedp.Do(tab, chromedp.KeyEvent(kb.Tab))
@@ -257,9 +265,9 @@ func missedByKeys(tab context.Context) ([]string, error) {
 			return nil, err
 		}
 		if n == 0 && at != "skip" {
-			return []string{fmt.Sprintf("the first stop of the Tab key is %q, not the way past the head", at)}, nil
+			return []string{fmt.Sprintf("the first stop of the Tab key is %q, not the skip link", at)}, nil
 		}
-		if n > 0 && (at == "skip" || at == "BODY") { // once around
+		if n > 0 && (at == "skip" || at == "BODY") { // The focus has wrapped around.
 			break
 		}
 	}

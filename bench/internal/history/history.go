@@ -1,5 +1,5 @@
-// Package history follows dyno over many commits and trials: the series against a pinned
-// commit, trials of the gate itself, and the list of all results.
+// Package history tracks results over time. It records each commit's performance relative to a pinned reference commit,
+// runs trials that test the regression gate itself, and writes the index of all results.
 package history
 
 import (
@@ -18,43 +18,42 @@ import (
 	"dyno/bench/stats"
 )
 
-// The files of the history below the root of recorded results. The reference moves by a
-// commit of ReferenceFile and by nothing else: least of all by an improvement.
+// The files of the history, in the root of the recorded results. The reference changes only when ReferenceFile is
+// edited. In particular, an improvement does not move it.
 const (
-	ReferenceFile = "REFERENCE"     // begins with the hash of the commit that all are compared with
-	File          = "history.jsonl" // one line a comparison, oldest first
+	ReferenceFile = "REFERENCE"     // its first line is the hash of the reference commit
+	File          = "history.jsonl" // one line per comparison, oldest first
 )
 
 const schema = "dyno.history/1"
 
-// Line is one commit against the reference, both measured at the same time on
-// the same machine: a slower machine does not break the series.
+// Line is the comparison of one commit with the reference. Both are measured at the same time on the same machine, so a
+// slower machine does not distort the series.
 type Line struct {
 	Schema      string    `json:"schema"`
 	At          time.Time `json:"at"`
 	Lane        string    `json:"lane"`
-	Reference   string    `json:"reference"` // commits
+	Reference   string    `json:"reference"` // Reference and Commit are commit hashes
 	Commit      string    `json:"commit"`
 	Fingerprint string    `json:"fingerprint"`
-	Work        string    `json:"work,omitempty"` // what a run did; not noted at first
+	Work        string    `json:"work,omitempty"` // the workload of one run; absent in old lines
 	Blocks      int       `json:"blocks"`
-	// Committed is when the commit was made, by which a trend orders its commits; not noted
-	// at first.
+	// Committed is the commit time, by which a trend is ordered. It is absent in old lines.
 	Committed time.Time    `json:"committed,omitzero"`
-	Verdict   gate.Verdict `json:"verdict"` // against the reference; only to be read: it stops no commit
-	// Ratios are, by metric, how many times as bad as the reference the commit is: 1.02
-	// costs 2 % more or does 2 % less. There are none where it is Behind: where it cannot
-	// do what the reference does.
+	Verdict   gate.Verdict `json:"verdict"` // informational; it does not block the commit
+	// Ratios maps each metric to the factor by which the commit is worse than the reference. For example, 1.02 means 2
+	// % more cost or 2 % less throughput. Ratios is empty if Behind is set, which means that the commit had
+	// significantly more invalid runs than the reference.
 	Ratios map[string]float64 `json:"ratios"`
 	Behind bool               `json:"behind,omitempty"`
-	Result string             `json:"result,omitempty"` // id of the result directory, if it lies beside
+	Result string             `json:"result,omitempty"` // id of the result directory, if it is in the same root
 }
 
-// ErrHistory means that a file of the history cannot be used.
+// ErrHistory means that the history or its reference cannot be read or updated.
 var ErrHistory = errors.New("history")
 
-// Read reads all lines below root; none where there is no file. Error:
-// ErrHistory, with the line.
+// Read reads the history in root. It returns no lines if the file does not exist. Errors wrap ErrHistory and include
+// the number of the invalid line.
 func Read(root string) ([]Line, error) {
 	lines, err := record.ReadLines(filepath.Join(root, File), (*Line).check)
 	if err != nil {
@@ -66,19 +65,17 @@ func Read(root string) ([]Line, error) {
 func (l *Line) check() error {
 	for name, r := range l.Ratios {
 		if !(r > 0) {
-			return fmt.Errorf("%s is %v", name, r)
+			return fmt.Errorf("ratio of %s is %v, must be positive", name, r)
 		}
 	}
 	return record.WantSchema(l.Schema, schema)
 }
 
-// trendSeed is of the shuffles by which changes are found: the same history always
-// shows the same ones.
+// trendSeed seeds the permutation test that finds change points, so that a history always shows the same changes.
 const trendSeed = 1
 
-// Trend is one metric of one benchmark over all commits that were compared with one
-// reference. Another reference begins a new one, and so does other work: what is the same
-// cost is another share of it.
+// Trend is one metric of one benchmark over all commits that were compared with the same reference. A new reference
+// starts a new trend. So does a new workload, because the same absolute cost is then a different share of the total.
 type Trend struct {
 	work                    string
 	Lane, Reference, Metric string
@@ -87,13 +84,13 @@ type Trend struct {
 	Changes                 []stats.Change
 }
 
-// Trends sorts a history into series, in the order of their commits, and finds where each
-// moved to another level.
+// Trends groups a history into trends ordered by commit time, and finds the change points of each trend.
 func Trends(lines []Line) (trends []*Trend) {
 	for _, l := range slices.SortedStableFunc(slices.Values(lines), byCommit) {
 		for _, name := range slices.Sorted(maps.Keys(l.Ratios)) {
 			at := slices.IndexFunc(trends, func(t *Trend) bool {
-				return t.Lane == l.Lane && t.Reference == l.Reference && t.Metric == name && (t.work == l.Work || t.work == "" || l.Work == "")
+				return t.Lane == l.Lane && t.Reference == l.Reference && t.Metric == name &&
+					(t.work == l.Work || t.work == "" || l.Work == "")
 			})
 			if at < 0 {
 				at, trends = len(trends), append(trends, &Trend{Lane: l.Lane, Reference: l.Reference, Metric: name})
@@ -109,38 +106,39 @@ func Trends(lines []Line) (trends []*Trend) {
 	return trends
 }
 
-// byCommit orders by when commits were made, which is not when they were measured.
-func byCommit(a, b Line) int { return a.made().Compare(b.made()) }
+// byCommit orders lines by commit time rather than by measurement time.
+func byCommit(a, b Line) int { return a.commitTime().Compare(b.commitTime()) }
 
-func (l *Line) made() time.Time {
+func (l *Line) commitTime() time.Time {
 	if l.Committed.IsZero() {
 		return l.At
 	}
 	return l.Committed
 }
 
-// Behind says of each commit that could not do what its reference does, and so has no
-// ratios.
+// Behind returns a message for each commit that could not run its reference's workload and therefore has no ratios.
 func Behind(lines []Line) (said []string) {
 	for _, l := range slices.SortedStableFunc(slices.Values(lines), byCommit) {
 		if l.Behind {
-			said = append(said, fmt.Sprintf("%.10s cannot do what the reference %.10s does (%s)", l.Commit, l.Reference, gate.CheckName(l.Lane)))
+			said = append(said, fmt.Sprintf("%.10s cannot run the workload of the reference %.10s (%s)", l.Commit,
+				l.Reference, gate.CheckName(l.Lane)))
 		}
 	}
 	return said
 }
 
-// WriteTrends prints a history: each series' latest ratio, and where it changed.
+// WriteTrends prints the latest ratio and the change points of each trend.
 func WriteTrends(w io.Writer, trends []*Trend) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "check\tmetric\treference\tcommits\tlatest\tchanged")
 	for _, s := range trends {
 		last := len(s.Ratios) - 1
-		fmt.Fprintf(t, "%s\t%s\t%.10s\t%d\t%.3f\t", gate.CheckName(s.Lane), s.Metric, s.Reference, last+1, s.Ratios[last])
+		fmt.Fprintf(t, "%s\t%s\t%.10s\t%d\t%.3f\t", gate.CheckName(s.Lane), s.Metric, s.Reference, last+1,
+			s.Ratios[last])
 		switch {
 		case len(s.Changes) > 0:
 		case last+1 < stats.ChangesLeast:
-			fmt.Fprintf(t, "too few to tell: %d at least", stats.ChangesLeast)
+			fmt.Fprintf(t, "too few commits: need at least %d", stats.ChangesLeast)
 		default:
 			fmt.Fprint(t, "-")
 		}
@@ -155,6 +153,7 @@ func WriteTrends(w io.Writer, trends []*Trend) error {
 	if err := t.Flush(); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintln(w, "ratios to the reference, measured at the same time; above 1 is worse. A change needs p 0.001, 2 % and five commits on either side.")
+	_, err := fmt.Fprintln(w, "Ratios are relative to the reference, measured at the same time; above 1 is worse. A "+
+		"change is reported if it has p <= 0.001, a size of at least 2 %, and five commits on each side.")
 	return err
 }

@@ -26,12 +26,12 @@ func write(t *testing.T, root, name, text string) {
 	}
 }
 
-// TestHistoryGrows adds a line for a commit that costs more and one for the reference
-// itself, and leaves the history alone where nothing was measured.
+// TestHistoryGrows checks that Record appends a line for a slower commit and for an identical binary, and appends
+// nothing if the comparison fails.
 func TestHistoryGrows(t *testing.T) {
 	repo, root := labtest.ToyRepo(t), t.TempDir()
 	opt, cfg, _ := labtest.ToyCompare(t, repo, "slower")
-	cfg.Base = "nobody" // the reference counts
+	cfg.Base = "nobody" // Record must use the reference instead.
 	if _, err := Record(t.Context(), opt, cfg, root); !errors.Is(err, ErrHistory) {
 		t.Fatalf("without a reference: %v", err)
 	}
@@ -39,7 +39,8 @@ func TestHistoryGrows(t *testing.T) {
 	for head, ratio := range map[string]float64{"slower": 1.1, "comments": 1, "broken": 0} {
 		cfg.Head = head
 		line, err := Record(t.Context(), opt, cfg, root)
-		if (err == nil) != (ratio > 0) || err == nil && (line.Ratios["cost"] != ratio || line.Fingerprint == "" || line.Committed.IsZero()) {
+		if (err == nil) != (ratio > 0) ||
+			err == nil && (line.Ratios["cost"] != ratio || line.Fingerprint == "" || line.Committed.IsZero()) {
 			t.Errorf("%s: %+v, %v", head, line, err)
 		}
 	}
@@ -49,15 +50,15 @@ func TestHistoryGrows(t *testing.T) {
 	}
 }
 
-// twoMetrics is a toy of which more than its cost could be judged.
+// twoMetrics is a toy benchmark with a second metric.
 type twoMetrics struct{ *labtest.ToyBenchmark }
 
 func (b twoMetrics) Metrics() []gate.Metric {
 	return append(b.ToyBenchmark.Metrics(), gate.Metric{Name: "beside", Effect: 0.02, Bound: 0.05})
 }
 
-// Commits that make one program have every ratio, also where one metric was to decide; and
-// their line is added though the settings that the comparison has read are gone.
+// Commits that build the same binary get a ratio for every metric, even if only one metric was selected. Their line is
+// appended even if the settings file was deleted during the comparison.
 func TestIdenticalCommitsHaveAllRatios(t *testing.T) {
 	repo, root := labtest.ToyRepo(t), t.TempDir()
 	opt, cfg, toy := labtest.ToyCompare(t, repo, "comments")
@@ -65,7 +66,7 @@ func TestIdenticalCommitsHaveAllRatios(t *testing.T) {
 	write(t, root, "settings.yaml", "experiment: {only_to_measure: true, sync_wait: 5ms}")
 	cfg.Metric, cfg.Config = "cost", filepath.Join(root, "settings.yaml")
 	cfg.Benchmark = func(*lab.Lab) benchmark.Benchmark {
-		_ = os.Remove(cfg.Config) // it was read before
+		_ = os.Remove(cfg.Config) // The comparison has already read the file.
 		return twoMetrics{toy}
 	}
 	line, err := Record(t.Context(), opt, cfg, root)
@@ -74,8 +75,8 @@ func TestIdenticalCommitsHaveAllRatios(t *testing.T) {
 	}
 }
 
-// TestTrendsFollowTheCommits: a commit that is measured late has its place, and one that
-// cannot take the load has none but is told.
+// TestTrendsFollowTheCommits checks that a commit measured late is sorted by its commit time. A commit that cannot
+// sustain the load is left out of the trend and reported by Behind.
 func TestTrendsFollowTheCommits(t *testing.T) {
 	day := func(n int) time.Time { return time.Date(2026, 11, n, 0, 0, 0, 0, time.UTC) }
 	ratios := func(r float64) map[string]float64 { return map[string]float64{"cost": r} }
@@ -83,40 +84,43 @@ func TestTrendsFollowTheCommits(t *testing.T) {
 		{Commit: "c", Committed: day(3), At: day(4), Ratios: ratios(3)},
 		{Commit: "d", Committed: day(4), At: day(5), Behind: true, Lane: "t", Reference: "r"},
 		{Commit: "a", Committed: day(1), At: day(6), Ratios: ratios(1)},
-		{Commit: "b", At: day(2), Ratios: ratios(2)}, // of when it was not noted
+		{Commit: "b", At: day(2), Ratios: ratios(2)}, // an old line without a commit time
 	}
 	trends := Trends(lines)
-	if len(trends) != 1 || strings.Join(trends[0].Commits, "") != "abc" || trends[0].Ratios[2] != 3 || lines[0].Commit != "c" {
+	if len(trends) != 1 || strings.Join(trends[0].Commits, "") != "abc" || trends[0].Ratios[2] != 3 ||
+		lines[0].Commit != "c" {
 		t.Errorf("%+v", trends)
 	}
-	if got := Behind(lines); len(got) != 1 || got[0] != "d cannot do what the reference r does (time)" {
+	if got := Behind(lines); len(got) != 1 || got[0] != "d cannot run the workload of the reference r (time)" {
 		t.Errorf("behind: %v", got)
 	}
 }
 
-// A file of the history or of trials is refused with the line that is wrong; none at all is
-// an empty one.
+// An invalid history or trials file is rejected with the number of the bad line. A missing file counts as empty.
 func TestBadLinesAreRefused(t *testing.T) {
 	for text, want := range map[string]error{
-		`{"schema":"dyno.history/1","commit":"ab`: ErrHistory, `{"schema":"dyno.history/9"}`: ErrHistory, `{"schema":"dyno.history/1","sneezes":3}`: ErrHistory,
-		`{"schema":"dyno.history/1","ratios":{"cost":0}}`: ErrHistory, `{"schema":"dyno.trial/1","sneezes":3}`: ErrTrials, `{"schema":"dyno.trial/9"}`: ErrTrials,
+		`{"schema":"dyno.history/1","commit":"ab`: ErrHistory, `{"schema":"dyno.history/9"}`: ErrHistory,
+		`{"schema":"dyno.history/1","sneezes":3}`:         ErrHistory,
+		`{"schema":"dyno.history/1","ratios":{"cost":0}}`: ErrHistory,
+		`{"schema":"dyno.trial/1","sneezes":3}`:           ErrTrials, `{"schema":"dyno.trial/9"}`: ErrTrials,
 	} {
 		root := t.TempDir()
 		write(t, root, map[error]string{ErrHistory: File, ErrTrials: TrialsFile}[want], text)
 		_, history := Read(root)
 		_, trials := ReadTrials(root)
-		if err := errors.Join(history, trials); !errors.Is(err, want) || !strings.Contains(err.Error(), "line 1") || history != nil && trials != nil {
+		if err := errors.Join(history, trials); !errors.Is(err, want) || !strings.Contains(err.Error(), "line 1") ||
+			history != nil && trials != nil {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
 	root := t.TempDir()
 	write(t, root, ReferenceFile, "main")
 	if _, err := readReference(root); !errors.Is(err, ErrHistory) {
-		t.Errorf("a reference by a name that moves: %v", err)
+		t.Errorf("a branch name as the reference: %v", err)
 	}
 }
 
-// TestTrends plants a step of 4 % in one metric, and a new reference.
+// TestTrends injects a 4 % step in one metric, and a change of reference.
 func TestTrends(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	var lines []Line
@@ -154,7 +158,9 @@ func TestTrends(t *testing.T) {
 		t.Errorf("printed:\n%s", out.String())
 	}
 	page, err := os.ReadFile(path)
-	if err != nil || filepath.Dir(path) != root || bytes.Count(page, []byte(`class="mark line`)) != 8 || !bytes.Contains(page, []byte("<p>abc cannot do it.</p>")) || bytes.Contains(page, []byte("://")) || bytes.Contains(page, []byte("<script")) {
+	if err != nil || filepath.Dir(path) != root || bytes.Count(page, []byte(`class="mark line`)) != 8 ||
+		!bytes.Contains(page, []byte("<p>abc cannot do it.</p>")) || bytes.Contains(page, []byte("://")) ||
+		bytes.Contains(page, []byte("<script")) {
 		t.Errorf("page of %d lines: %v", bytes.Count(page, []byte(`class="mark line`)), err)
 	}
 }

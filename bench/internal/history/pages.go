@@ -18,18 +18,17 @@ import (
 	"dyno/bench/stats"
 )
 
-// Page is the name of the drawn history, beside File.
+// Page is the name of the HTML history, which is in the same directory as File.
 const Page = "history.html"
 
 //go:embed *.html.tmpl
 var texts embed.FS
 
-// templates are those of this package, with what all pages have from the report's.
+// templates contains this package's templates and the shared definitions of the report template.
 var templates = template.Must(template.Must(report.ReportTemplate.Clone()).ParseFS(texts, "*.html.tmpl"))
 
-// WriteIndex writes index.html into the directory into: a table of the results, the
-// newest first, with links to their reports relative to that directory, and the trends
-// where there are any. A result without a report gets one drawn. It returns the page's path.
+// WriteIndex writes index.html to the directory into, and returns its path. The page lists the results, newest first,
+// with relative links to their reports, followed by any trends. WriteIndex first renders any report that is missing.
 func WriteIndex(into string, entries []record.Entry, trends []*Trend) (string, error) {
 	type row struct {
 		record.Entry
@@ -46,7 +45,7 @@ func WriteIndex(into string, entries []record.Entry, trends []*Trend) (string, e
 		if e.Err == nil {
 			brief, e.Err = report.Brief(e)
 		}
-		link, _ := filepath.Rel(into, page) // none where there is no way
+		link, _ := filepath.Rel(into, page) // empty if there is no relative path
 		rows = append(rows, row{e, brief, filepath.ToSlash(link)})
 	}
 	slices.SortFunc(rows, func(a, b row) int { return record.CompareIDs(b.ID, a.ID) })
@@ -61,8 +60,7 @@ func WriteIndex(into string, entries []record.Entry, trends []*Trend) (string, e
 	return path, report.DrawPage(path, templates.Lookup("index.html.tmpl"), page)
 }
 
-// WritePage draws the trends, and says what Behind does, into a page below root
-// that needs nothing else, and returns its path.
+// WritePage writes a self-contained page with the trends and the messages from Behind to root, and returns its path.
 func WritePage(root string, trends []*Trend, behind []string) (string, error) {
 	path := filepath.Join(root, Page)
 	data := struct {
@@ -70,7 +68,7 @@ func WritePage(root string, trends []*Trend, behind []string) (string, error) {
 		Behind  []string
 	}{figuresOf(trends), behind}
 	if err := report.DrawPage(path, templates.Lookup("history.html.tmpl"), data); err != nil {
-		return "", fmt.Errorf("draw the history: %w", err)
+		return "", fmt.Errorf("write the history page %s: %w", path, err)
 	}
 	return path, nil
 }
@@ -82,14 +80,15 @@ func figuresOf(trends []*Trend) (figures []draw.Figure) {
 	return figures
 }
 
-// figure draws the ratios and, as a second line, the level between changes.
+// figure plots the ratios and, as a second line, the median between change points.
 func (t *Trend) figure() draw.Figure {
 	n := len(t.Ratios)
 	plot := draw.Plot{
-		Title: fmt.Sprintf("%s (%s), against %.10s", conclusion.NameOf(t.Metric), conclusion.CheckOf(t.Lane), t.Reference),
+		Title: fmt.Sprintf("%s (%s), relative to %.10s", conclusion.NameOf(t.Metric), conclusion.CheckOf(t.Lane),
+			t.Reference),
 		Text: fmt.Sprintf("The latest of %d commits is %s than the reference; the level changed %d times.",
 			n, conclusion.WorseWord(t.Ratios[n-1]-1), len(t.Changes)),
-		X:     draw.Axis{Label: "commits, the oldest first", From: 0, To: float64(max(1, n-1))},
+		X:     draw.Axis{Label: "commits, oldest first", From: 0, To: float64(max(1, n-1))},
 		Y:     draw.Linear("ratio", min(1, slices.Min(t.Ratios)), max(1, slices.Max(t.Ratios))),
 		Rules: []draw.Rule{{At: 1, Label: "the reference"}},
 		Data:  draw.Table{Title: t.Metric, Head: []string{"commit", "ratio"}},
@@ -107,7 +106,7 @@ func (t *Trend) figure() draw.Figure {
 	return plot.Figure()
 }
 
-// levels are the medians between changes, as steps.
+// levels returns a step line through the medians between change points.
 func (t *Trend) levels() (points []draw.Point) {
 	from := 0
 	for _, end := range append(slices.Clip(t.Changes), stats.Change{At: len(t.Ratios)}) {

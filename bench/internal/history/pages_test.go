@@ -12,12 +12,13 @@ import (
 	"dyno/bench/record"
 )
 
-// madeTrends is a history of two metrics, one of which got worse in the middle.
+// madeTrends returns a history of two metrics, one of which gets worse halfway through.
 func madeTrends() []*Trend {
 	var lines []Line
 	for i := range 12 {
 		lines = append(lines, Line{Lane: "micro", Reference: "aaaaaaaaaa", Commit: fmt.Sprintf("%010d", i),
-			Ratios: map[string]float64{"produce_cpu": 1 + 0.001*float64(i%3) + 0.05*float64(i/6), "append_cpu": 1 - 0.001*float64(i%4)}})
+			Ratios: map[string]float64{"produce_cpu": 1 + 0.001*float64(i%3) + 0.05*float64(i/6),
+				"append_cpu": 1 - 0.001*float64(i%4)}})
 	}
 	return Trends(lines)
 }
@@ -44,12 +45,13 @@ func TestIndex(t *testing.T) {
 	}
 	text := string(raw)
 	link := `<a href="../20261126.01-produce/report.html">20261126.01-produce</a>`
-	if !strings.Contains(text, link) || !strings.Contains(text, "CPU to produce (parts of one process)") || !strings.Contains(text, "unreadable") || strings.Index(text, "20261128.01") > strings.Index(text, link) {
+	if !strings.Contains(text, link) || !strings.Contains(text, "CPU to produce (microbenchmarks)") ||
+		!strings.Contains(text, "unreadable") || strings.Index(text, "20261128.01") > strings.Index(text, link) {
 		t.Errorf("index\n%s", text[strings.Index(text, "<body>"):])
 	}
 	for _, form := range []string{`(?i)<script`, `https?://`, `ZgotmplZ`} {
 		if found := regexp.MustCompile(form).FindString(text); found != "" {
-			t.Errorf("the index holds %q", found)
+			t.Errorf("the index contains %q", found)
 		}
 	}
 }

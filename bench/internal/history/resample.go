@@ -24,25 +24,25 @@ import (
 	"dyno/bench/stats"
 )
 
-// blocksFile holds the blocks of all trials of a commit with itself, below the root of
-// recorded results: what machines did to equal programs.
+// blocksFile stores the blocks of all A/A trials, in the root of the recorded results. The blocks are samples of the
+// noise between equivalent binaries.
 const blocksFile = "trial-blocks.jsonl"
 
 const blocksSchema = "dyno.trial-block/1"
 
-// trialBlock is one block of a trial of a commit with itself.
+// trialBlock is one block of an A/A trial.
 type trialBlock struct {
 	Schema      string  `json:"schema"`
 	Lane        string  `json:"lane"`
 	Fingerprint string  `json:"fingerprint"`
 	Steal       float64 `json:"steal"`   // share of the CPU time that the hypervisor took
-	Foreign     float64 `json:"foreign"` // that other work used
-	// Runs are the metrics that decide of its four runs, in the order of time. The first and
-	// the last are of one program, the others of the same commit linked otherwise.
+	Foreign     float64 `json:"foreign"` // share of the CPU time that other work used
+	// Runs contains the deciding metrics of the block's four runs, in chronological order. The first and the last run
+	// use one binary. The two middle runs use the same commit with a different link layout.
 	Runs []map[string]float64 `json:"runs"`
 }
 
-// countedBlocks are the blocks of a ledger that count.
+// countedBlocks returns the complete blocks of a ledger that were neither repeated nor discarded.
 func countedBlocks(led *paired.Ledger, metrics []gate.Metric) (blocks []trialBlock) {
 	runs := map[paired.Slot][]map[string]float64{}
 	for _, r := range led.Stored() {
@@ -53,15 +53,17 @@ func countedBlocks(led *paired.Ledger, metrics []gate.Metric) (blocks []trialBlo
 		runs[r.Slot] = append(runs[r.Slot], values)
 	}
 	for _, line := range led.Lines {
-		if c := line.Closed; c != nil && len(c.Redo) == 0 && c.Discarded == "" && len(runs[c.Slot]) == benchmark.RunsPerBlock {
-			blocks = append(blocks, trialBlock{Schema: blocksSchema, Lane: led.Header.Lane, Fingerprint: led.Header.Fingerprint,
-				Steal: c.Signals.Steal, Foreign: c.Signals.Foreign, Runs: runs[c.Slot]})
+		if c := line.Closed; c != nil && len(c.Redo) == 0 && c.Discarded == "" &&
+			len(runs[c.Slot]) == benchmark.RunsPerBlock {
+			blocks = append(blocks,
+				trialBlock{Schema: blocksSchema, Lane: led.Header.Lane, Fingerprint: led.Header.Fingerprint,
+					Steal: c.Signals.Steal, Foreign: c.Signals.Foreign, Runs: runs[c.Slot]})
 		}
 	}
 	return blocks
 }
 
-// keepBlocks adds the blocks of a trial, whose ledger lies in its result.
+// keepBlocks appends the blocks of a trial to blocksFile. It reads them from the ledger in the trial's result.
 func keepBlocks(root string, opt *lab.Options, v *conclusion.Verdict) error {
 	raw, err := os.ReadFile(filepath.Join(opt.Results, v.Result, "ledger.jsonl"))
 	var led *paired.Ledger
@@ -74,35 +76,39 @@ func keepBlocks(root string, opt *lab.Options, v *conclusion.Verdict) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrTrials, err)
+		return fmt.Errorf("%w: store the blocks of result %s: %w", ErrTrials, v.Result, err)
 	}
 	return nil
 }
 
-// readBlocks reads the blocks of a benchmark below root during which at least the share taken of
-// the CPU time went to the hypervisor or to other work. Error: ErrTrials.
+// readBlocks reads the recorded blocks of a benchmark. It keeps only blocks in which the hypervisor and other work
+// together used at least the share taken of the CPU time. Error: ErrTrials.
 func readBlocks(root, check string, taken float64) ([]trialBlock, error) {
-	all, err := record.ReadLines(filepath.Join(root, blocksFile), func(b *trialBlock) error { return record.WantSchema(b.Schema, blocksSchema) })
+	all, err := record.ReadLines(filepath.Join(root, blocksFile), func(b *trialBlock) error {
+		return record.WantSchema(b.Schema, blocksSchema)
+	})
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrTrials, err)
 	}
 	return slices.DeleteFunc(all, func(b trialBlock) bool { return b.Lane != check || b.Steal+b.Foreign < taken }), nil
 }
 
-// resample judges a comparison that never was: its blocks are drawn from recorded ones of
-// equal programs, without putting any back, in an order of its own for each. worse is by how
-// much one metric of head is made worse, as a fraction; none is an alarm to be false.
-// Error: ErrTrials where there are too few blocks.
+// resample judges a simulated comparison. It draws recorded A/A blocks without replacement, and assigns the runs of
+// each block to base and head in random order. worse maps a metric to the fraction by which head is made worse. If no
+// metric is made worse, any FAIL is a false alarm. resample returns ErrTrials if there are too few blocks.
 func resample(blocks []trialBlock, rule gate.Rule, worse map[string]float64, seed uint64) (*gate.Decision, error) {
 	need := rule.Slots(rule.Looks[len(rule.Looks)-1])
 	if len(blocks) < need+rule.Confirm {
-		return nil, fmt.Errorf("%w: %d such blocks are recorded, a comparison may need %d: `dyno trials --count 1` adds some", ErrTrials, len(blocks), need+rule.Confirm)
+		return nil, fmt.Errorf("%w: only %d matching blocks are recorded, but a comparison may need %d; "+
+			"run `dyno trials --count 1` to record more",
+			ErrTrials, len(blocks), need+rule.Confirm)
 	}
 	random := rand.New(rand.NewPCG(seed, 0))
 	order := random.Perm(len(blocks))
-	times := map[string]float64{} // what a value of head is multiplied by
+	times := map[string]float64{} // the factor applied to head's value of each metric
 	for _, m := range rule.Metrics {
-		if times[m.Name] = 1 + worse[m.Name]; m.Higher {
+		times[m.Name] = 1 + worse[m.Name]
+		if m.Higher {
 			times[m.Name] = 1 / times[m.Name]
 		}
 	}
@@ -123,9 +129,9 @@ func resample(blocks []trialBlock, rule gate.Rule, worse map[string]float64, see
 	return d, err
 }
 
-// ResampleTrials draws count comparisons from the recorded blocks of a benchmark, see readBlocks
-// and resample, and writes how they fell: of equal programs, and with each metric in turn
-// made worse by the fraction worse. It blocks for some 50 ms a comparison. Error: ErrTrials.
+// ResampleTrials simulates count comparisons from the recorded blocks of a benchmark, and prints how often each verdict
+// occurred. It does so once with equal sides, and once for each metric made worse by the fraction worse. Each
+// comparison takes about 50 ms. See readBlocks for the meaning of taken. Error: ErrTrials.
 func ResampleTrials(ctx context.Context, w io.Writer, root string, micro bool, taken, worse float64, count int) error {
 	rule, check, err := compare.Comparison{Request: compare.Request{Base: "base", Micro: micro}}.Rule()
 	if err != nil {
@@ -142,7 +148,8 @@ func ResampleTrials(ctx context.Context, w io.Writer, root string, micro bool, t
 	if taken > 0 {
 		busy = fmt.Sprintf(" in which other work took at least %.0f %% of the CPU time", 100*taken)
 	}
-	fmt.Fprintf(w, "%d comparisons each, drawn from %d recorded blocks of equal programs%s\n", count, len(blocks), busy)
+	fmt.Fprintf(w, "%d comparisons each, drawn from %d recorded blocks of equivalent binaries%s\n", count, len(blocks),
+		busy)
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(t, "worse\tby\tPASS\tFAIL\tINCONCLUSIVE\tchance of FAIL, 95 %%\tblocks, mean\n")
 	for i, m := range append([]gate.Metric{{Name: "nothing"}}, rule.Metrics...) {
@@ -162,18 +169,21 @@ func ResampleTrials(ctx context.Context, w io.Writer, root string, micro bool, t
 			sum += d.Look
 		}
 		low, high := stats.ClopperPearson(verdicts[gate.Fail], count, 0.95)
-		fmt.Fprintf(t, "%s\t%.0f %%\t%d\t%d\t%d\t%.1f to %.1f %%\t%.1f\n", m.Name, 100*by, verdicts[gate.Pass], verdicts[gate.Fail],
+		fmt.Fprintf(t, "%s\t%.0f %%\t%d\t%d\t%d\t%.1f to %.1f %%\t%.1f\n", m.Name, 100*by, verdicts[gate.Pass],
+			verdicts[gate.Fail],
 			verdicts[gate.Inconclusive], 100*low, 100*high, float64(sum)/float64(count))
 	}
 	return t.Flush()
 }
 
-// relabelled is the block as one of a comparison whose order gives its runs to the sides.
+// relabelled converts b to a block of a simulated comparison. The slot's order assigns each run to base or head, and
+// head's values are multiplied by times.
 func (b *trialBlock) relabelled(number int, s gate.Slot, times map[string]float64) gate.Block {
 	out := gate.Block{Number: number, AA: s.AA, Order: s.Order}
 	for i, values := range b.Runs {
 		side := int64(s.Order[i] - 'A')
-		run := gate.Run{Commit: "base", Program: fmt.Sprint("program ", 2*int64(number)+side), At: int64(i), Values: values}
+		run := gate.Run{Commit: "base", Program: fmt.Sprint("program ", 2*int64(number)+side), At: int64(i),
+			Values: values}
 		if side == 1 && !s.AA {
 			run.Commit, run.Values = "head", map[string]float64{}
 			for name, v := range values {

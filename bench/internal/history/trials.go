@@ -24,58 +24,55 @@ import (
 	"dyno/bench/stats"
 )
 
-// TrialsFile lists every trial of the gate itself, oldest first, below the root of
-// recorded results.
+// TrialsFile lists every trial of the gate, oldest first. It is in the root of the recorded results.
 const TrialsFile = "trials.jsonl"
 
 const trialsSchema = "dyno.trial/1"
 
-// TrialLine is one comparison of a commit with itself, linked anew for each block: as
-// it is, where every FAIL is a false alarm, or with a mutant in head, where every PASS
-// is a miss. Each has a line of the verdict TrialBegun as it begins, so that none can be
-// cut off and forgotten, and one as its verdict fell; none is taken out. One that a fault
-// ended has the verdict TrialError.
+// TrialLine records a trial, which compares a commit with itself and relinks the binaries for each block. Without a
+// mutant, every FAIL is a false alarm. With a mutant in head, every PASS is a missed regression.
+//
+// Each trial appends two lines: one with the verdict TrialBegun when it starts, so that an aborted trial stays visible,
+// and one with the final verdict. Lines are never removed. A trial that ends with a fault has the verdict TrialError.
 type TrialLine struct {
 	Schema      string       `json:"schema"`
 	At          time.Time    `json:"at"` // when it ended
 	Seconds     float64      `json:"seconds"`
 	Lane        string       `json:"lane"`
-	Metric      string       `json:"metric,omitempty"` // that decided alone; all of the benchmark
+	Metric      string       `json:"metric,omitempty"` // the only deciding metric; empty if all metrics decide
 	Commit      string       `json:"commit"`
-	Mutant      string       `json:"mutant,omitempty"` // name:size; none: an A/A trial
+	Mutant      string       `json:"mutant,omitempty"` // name:size; empty for an A/A trial
 	Fingerprint string       `json:"fingerprint"`
 	Seed        uint64       `json:"seed"`
-	StealMax    float64      `json:"steal_max,omitempty"` // the limit for a block; 0: not noted
-	Work        string       `json:"work,omitempty"`      // what a run does, as its benchmark describes it; the oldest lines lack it
+	StealMax    float64      `json:"steal_max,omitempty"` // the steal limit per block; 0 if not recorded
+	Work        string       `json:"work,omitempty"`      // the workload of one run; absent in the oldest lines
 	Verdict     gate.Verdict `json:"verdict"`
 	Text        string       `json:"text"`
 	Blocks      int          `json:"blocks"`
 	Redone      int          `json:"redone"`
-	// Changes are, by metric, how much worse head was found to be, as a fraction.
+	// Changes maps each metric to the fraction by which head was measured to be worse.
 	Changes map[string]float64 `json:"changes,omitempty"`
 }
 
-// TrialError stands for the verdict of a trial that ended with an error of what was
-// tried: base broke a promise, or the comparison its own rules. It is an alarm that the
-// gate does not call one.
+// TrialError is the verdict of a trial that ended because base failed a correctness check or the comparison violated
+// its own rules. It is a false alarm too, although the gate does not report it as a FAIL.
 const TrialError gate.Verdict = "ERROR"
 
-// TrialBegun stands for the verdict of a trial that is not over, or never was.
+// TrialBegun is the verdict of a trial that is still running or was aborted.
 const TrialBegun gate.Verdict = "BEGUN"
 
-// ErrTrials means that the file of trials cannot be used.
+// ErrTrials means that the recorded trials cannot be read, updated or resampled.
 var ErrTrials = errors.New("trials")
 
-// RunTrials judges cfg.Head against itself count times, with the mutant of cfg where
-// there is one and a fresh seed for each, and adds a line for each verdict to
-// TrialsFile below root. It blocks for minutes a trial. After an interruption the trial that was
-// cut off goes on where it stopped. Errors: ErrTrials, those of Run.
+// RunTrials compares cfg.Head with itself count times, and appends each verdict to TrialsFile in root. Each trial uses
+// a fresh seed, and applies cfg.Mutant if it is set. A trial takes minutes. An interrupted trial is resumed by the next
+// call. Errors: ErrTrials and the errors of compare.Run.
 func RunTrials(ctx context.Context, opt lab.Options, cfg compare.Comparison, root string, count int) error {
 	lines, err := ReadTrials(root)
 	if err != nil {
-		return err // before anything is measured for it
+		return err // Fail before spending time on the measurement.
 	}
-	known := map[uint64]gate.Verdict{} // the last of each seed
+	known := map[uint64]gate.Verdict{} // the latest verdict for each seed
 	for _, l := range lines {
 		known[l.Seed] = l.Verdict
 	}
@@ -83,14 +80,14 @@ func RunTrials(ctx context.Context, opt lab.Options, cfg compare.Comparison, roo
 	cfg.Limits.SetDefaults()
 	opt.SetDefaults()
 	cfg.Begun = func(v *conclusion.Verdict) error {
-		if _, goesOn := known[v.Seed]; goesOn {
+		if _, resumed := known[v.Seed]; resumed {
 			return nil
 		}
 		v.Verdict = TrialBegun
 		return addTrial(root, newTrialLine(v, &cfg, 0))
 	}
 	out := opt.Out
-	opt.Out = io.Discard // its table; a line is enough here
+	opt.Out = io.Discard // Print one line per trial instead of the comparison's table.
 	for n := 1; n <= count; n++ {
 		began := time.Now()
 		v, err := compare.Run(ctx, opt, cfg)
@@ -98,8 +95,10 @@ func RunTrials(ctx context.Context, opt lab.Options, cfg compare.Comparison, roo
 			v = fault.Verdict
 			v.Verdict = TrialError
 		}
+		// If the seed already has a TrialError line, the comparison found that trial's ledger again. Do not add the
+		// line twice.
 		if v == nil || known[v.Seed] == TrialError {
-			return err // the second: its ledger still lies there, and its line is added
+			return err
 		}
 		line := newTrialLine(v, &cfg, time.Since(began))
 		if err := addTrial(root, line); err != nil {
@@ -120,14 +119,16 @@ func RunTrials(ctx context.Context, opt lab.Options, cfg compare.Comparison, roo
 
 func addTrial(root string, line *TrialLine) error {
 	if err := record.AppendLine(filepath.Join(root, TrialsFile), line); err != nil {
-		return fmt.Errorf("%w: %w", ErrTrials, err)
+		return fmt.Errorf("%w: append to %s: %w", ErrTrials, TrialsFile, err)
 	}
 	return nil
 }
 
 func newTrialLine(v *conclusion.Verdict, cfg *compare.Comparison, took time.Duration) *TrialLine {
-	l := &TrialLine{Schema: trialsSchema, At: time.Now().UTC().Truncate(time.Second), Seconds: took.Round(time.Second).Seconds(), Lane: v.Lane,
-		Metric: cfg.Metric, Commit: v.Head, Mutant: cfg.Mutant, Fingerprint: v.Fingerprint, Seed: v.Seed, StealMax: cfg.Limits.Steal, Work: v.Work, Verdict: v.Verdict, Text: v.Text,
+	l := &TrialLine{Schema: trialsSchema, At: time.Now().UTC().Truncate(time.Second),
+		Seconds: took.Round(time.Second).Seconds(), Lane: v.Lane,
+		Metric: cfg.Metric, Commit: v.Head, Mutant: cfg.Mutant, Fingerprint: v.Fingerprint, Seed: v.Seed,
+		StealMax: cfg.Limits.Steal, Work: v.Work, Verdict: v.Verdict, Text: v.Text,
 		Blocks: v.Blocks, Redone: v.Redone}
 	if v.Decision == nil || v.Decision.Look == 0 {
 		return l
@@ -139,18 +140,20 @@ func newTrialLine(v *conclusion.Verdict, cfg *compare.Comparison, took time.Dura
 	return l
 }
 
-// ReadTrials reads all lines below root; none where there is no file. Error: ErrTrials,
-// with the line.
+// ReadTrials reads the trials in root. It returns no lines if the file does not exist. Errors wrap ErrTrials and
+// include the number of the invalid line.
 func ReadTrials(root string) ([]TrialLine, error) {
-	lines, err := record.ReadLines(filepath.Join(root, TrialsFile), func(l *TrialLine) error { return record.WantSchema(l.Schema, trialsSchema) })
+	lines, err := record.ReadLines(filepath.Join(root, TrialsFile), func(l *TrialLine) error {
+		return record.WantSchema(l.Schema, trialsSchema)
+	})
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrTrials, err)
 	}
 	return lines, nil
 }
 
-// trialKind is what trials are counted by. What another machine did, or one that took more
-// CPU away, is another kind, and so are runs that do other work.
+// trialKind is the key by which trials are grouped. Trials with a different machine, steal limit or workload are
+// counted separately.
 type trialKind struct {
 	Lane, Metric, Mutant string
 	Work                 string
@@ -158,22 +161,21 @@ type trialKind struct {
 	Fingerprint          string
 }
 
-// TrialCount sums up the trials of one kind.
+// TrialCount summarizes the trials of one kind.
 type TrialCount struct {
 	trialKind
 	Trials   int
 	Verdicts map[gate.Verdict]int
-	// FailLow and FailHigh hold the chance of FAIL with 95 % confidence (Clopper and
-	// Pearson), among the trials that came to a verdict on a machine that was fit; 0 and 1
-	// of none.
+	// FailLow and FailHigh are the 95 % Clopper-Pearson interval of the probability of FAIL. Unmeasurable, faulted and
+	// unfinished trials are excluded. If no trials remain, the interval is 0 to 1.
 	FailLow, FailHigh float64
-	// Changes are, by metric, the medians of what was found.
+	// Changes maps each metric to the median of the measured changes.
 	Changes map[string]float64
 	found   map[string][]float64
 }
 
-// CountTrials sums up by benchmark, deciding metric, mutant, work, limit of steal and machine, in
-// the order in which the kinds first appear.
+// CountTrials groups trials by benchmark, deciding metric, mutant, workload, steal limit and machine. The groups are in
+// order of first appearance.
 func CountTrials(lines []TrialLine) (counts []*TrialCount) {
 	over := map[uint64]bool{}
 	for _, l := range lines {
@@ -187,7 +189,8 @@ func CountTrials(lines []TrialLine) (counts []*TrialCount) {
 		kind := trialKind{l.Lane, l.Metric, l.Mutant, l.Work, l.StealMax, l.Fingerprint}
 		c := by[kind]
 		if c == nil {
-			c = &TrialCount{trialKind: kind, Verdicts: map[gate.Verdict]int{}, Changes: map[string]float64{}, found: map[string][]float64{}}
+			c = &TrialCount{trialKind: kind, Verdicts: map[gate.Verdict]int{}, Changes: map[string]float64{},
+				found: map[string][]float64{}}
 			by[kind], counts = c, append(counts, c)
 		}
 		c.Trials++
@@ -206,49 +209,52 @@ func CountTrials(lines []TrialLine) (counts []*TrialCount) {
 	return counts
 }
 
-// WriteTrials prints the counts as they fell: by what was tried, then apart by work, limit
-// of steal and machine.
+// WriteTrials prints two tables of verdict counts. The first groups trials by benchmark, deciding metric and mutant.
+// The second also separates them by workload, steal limit and machine.
 func WriteTrials(w io.Writer, lines []TrialLine) error {
 	alike := slices.Clone(lines)
 	for i := range alike {
 		alike[i].Work, alike[i].StealMax, alike[i].Fingerprint = "", 0, ""
 	}
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	const kind, verdicts = "check\tdecided by\tplanted fault", "trials\tPASS\tFAIL\tINCONCLUSIVE\tUNMEASURABLE\tERROR\tNOT ENDED\tchance of FAIL, 95 %"
+	const kind, verdicts = "check\tdecided by\tplanted fault",
+		"trials\tPASS\tFAIL\tINCONCLUSIVE\tUNMEASURABLE\tERROR\tNOT ENDED\tchance of FAIL, 95 %"
 	fmt.Fprintf(t, "%s\t%s\n", kind, verdicts)
 	for _, c := range CountTrials(alike) {
-		fmt.Fprintf(t, "%s\t%s\n", c.tried(), c.verdicts())
+		fmt.Fprintf(t, "%s\t%s\n", c.kindCells(), c.verdictCells())
 	}
 	if err := t.Flush(); err != nil {
 		return err
 	}
-	fmt.Fprintf(t, "\n%s\twork\tsteal below\tmachine\t%s\tfound, median\n", kind, verdicts)
+	fmt.Fprintf(t, "\n%s\twork\tsteal below\tmachine\t%s\tmedian change\n", kind, verdicts)
 	for _, c := range CountTrials(lines) {
 		var changes []string
 		for _, name := range slices.Sorted(maps.Keys(c.Changes)) {
 			changes = append(changes, fmt.Sprintf("%s %+.1f %%", name, 100*c.Changes[name]))
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\n", c.tried(), workText(c.Work), stealText(c.StealMax), c.Fingerprint, c.verdicts(), strings.Join(changes, ", "))
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\n", c.kindCells(), workText(c.Work), stealText(c.StealMax),
+			c.Fingerprint, c.verdictCells(), strings.Join(changes, ", "))
 	}
 	return t.Flush()
 }
 
-// tried are the cells of a table that say what was tried.
-func (c *TrialCount) tried() string {
+// kindCells returns the table cells that identify the kind of trial.
+func (c *TrialCount) kindCells() string {
 	return fmt.Sprintf("%s\t%s\t%s", gate.CheckName(c.Lane), cmp.Or(c.Metric, "all"), cmp.Or(c.Mutant, "none (A/A)"))
 }
 
-// verdicts are the cells of a table that say how the trials fell.
-func (c *TrialCount) verdicts() string {
+// verdictCells returns the table cells with the verdict counts.
+func (c *TrialCount) verdictCells() string {
 	v := c.Verdicts
-	return fmt.Sprintf("%d\t%d\t%d\t%d\t%d\t%d\t%d\t%.1f to %.1f %%", c.Trials, v[gate.Pass], v[gate.Fail], v[gate.Inconclusive],
+	return fmt.Sprintf("%d\t%d\t%d\t%d\t%d\t%d\t%d\t%.1f to %.1f %%", c.Trials, v[gate.Pass], v[gate.Fail],
+		v[gate.Inconclusive],
 		v[gate.Unmeasurable], v[TrialError], v[TrialBegun], 100*c.FailLow, 100*c.FailHigh)
 }
 
-// workText names a kind of work; the lines of the file have it in words.
+// workText returns a short hash of a workload description. TrialsFile contains the full description.
 func workText(work string) string {
 	if work == "" {
-		return "not noted"
+		return "not recorded"
 	}
 	return fmt.Sprintf("%.6x", sha256.Sum256([]byte(work)))
 }
@@ -256,7 +262,7 @@ func workText(work string) string {
 func stealText(limit float64) string {
 	switch limit {
 	case 0:
-		return "not noted"
+		return "not recorded"
 	case 1:
 		return "no limit"
 	}

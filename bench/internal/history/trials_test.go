@@ -14,14 +14,13 @@ import (
 	"dyno/bench/paired"
 )
 
-// TestTrialsAreKept runs trials of the toy against itself and adds to those that are
-// there.
+// TestTrialsAreKept runs A/A trials of the toy benchmark and checks that they are appended to the existing trials.
 func TestTrialsAreKept(t *testing.T) {
 	repo, root := labtest.ToyRepo(t), t.TempDir()
 	opt, cfg, l := labtest.ToyCompare(t, repo, "slower")
 	var said bytes.Buffer
 	opt.Out = &said
-	cfg.Base = "nobody" // a trial has one commit
+	cfg.Base = "nobody" // A trial uses only the head commit.
 	for count := range 2 {
 		if err := RunTrials(t.Context(), opt, cfg, root, count+1); err != nil {
 			t.Fatal(err)
@@ -41,12 +40,13 @@ func TestTrialsAreKept(t *testing.T) {
 			}
 			continue
 		}
-		if line.Commit != head || line.Mutant != "" || line.Verdict != gate.Inconclusive || line.Blocks != 2 || line.Work != `{"toy":true}` || line.Changes["cost"] != 0.1 {
+		if line.Commit != head || line.Mutant != "" || line.Verdict != gate.Inconclusive || line.Blocks != 2 ||
+			line.Work != `{"toy":true}` || line.Changes["cost"] != 0.1 {
 			t.Errorf("%+v", line)
 		}
 	}
 	if len(seeds) != 3 || len(l.Runs) != 3*2*4 || strings.Count(said.String(), "INCONCLUSIVE: seen enough") != 3 {
-		t.Errorf("%d seeds and %d runs, want 3 of 2 blocks each; told:\n%s", len(seeds), len(l.Runs), said.String())
+		t.Errorf("%d seeds and %d runs, want 3 of 2 blocks each; output:\n%s", len(seeds), len(l.Runs), said.String())
 	}
 	write(t, root, TrialsFile, `{"schema":"dyno.trial/9"}`)
 	if err := RunTrials(t.Context(), opt, cfg, root, 1); !errors.Is(err, ErrTrials) || len(l.Runs) != 24 {
@@ -54,8 +54,8 @@ func TestTrialsAreKept(t *testing.T) {
 	}
 }
 
-// TestFaultsOfATrialAreKept: where base breaks a promise there is no verdict, but
-// there was a trial.
+// TestFaultsOfATrialAreKept checks that a trial is recorded even if base fails a correctness check and there is no
+// verdict.
 func TestFaultsOfATrialAreKept(t *testing.T) {
 	root := t.TempDir()
 	opt, cfg, l := labtest.ToyCompare(t, labtest.ToyRepo(t), "slower")
@@ -65,19 +65,20 @@ func TestFaultsOfATrialAreKept(t *testing.T) {
 		}
 		return nil
 	}
-	for range 2 { // the second finds the ledger of the first, and adds nothing
+	for range 2 { // The second call finds the first call's ledger and appends nothing.
 		if err := RunTrials(t.Context(), opt, cfg, root, 2); !errors.Is(err, paired.ErrViolation) {
 			t.Fatal(err)
 		}
 	}
 	lines, err := ReadTrials(root)
-	if err != nil || len(lines) != 2 || lines[1].Verdict != TrialError || !strings.Contains(lines[1].Text, "3 records lost") || len(lines[1].Commit) != 40 || lines[1].Lane != "toy" || lines[1].Fingerprint == "" {
+	if err != nil || len(lines) != 2 || lines[1].Verdict != TrialError || !strings.Contains(lines[1].Text,
+		"3 records lost") || len(lines[1].Commit) != 40 || lines[1].Lane != "toy" || lines[1].Fingerprint == "" {
 		t.Errorf("%+v, %v", lines, err)
 	}
 }
 
-// TestTrialsAreCounted holds the intervals against published ones: no alarm in 200
-// trials bounds the rate at 1.83 % (two-sided), 59 of 59 are 93.9 % or more.
+// TestTrialsAreCounted checks the intervals against published values. No alarm in 200 trials bounds the rate at 1.83 %
+// (two-sided), and 59 alarms in 59 trials mean at least 93.9 %.
 func TestTrialsAreCounted(t *testing.T) {
 	var lines []TrialLine
 	add := func(n int, l TrialLine) {
@@ -90,10 +91,10 @@ func TestTrialsAreCounted(t *testing.T) {
 	add(3, TrialLine{Lane: "micro", Mutant: "spin:9", Verdict: gate.Unmeasurable})
 	add(2, TrialLine{Lane: "micro", Mutant: "spin:9", Verdict: TrialError})
 	add(1, TrialLine{Lane: "t", Verdict: gate.Unmeasurable})
-	add(1, TrialLine{Lane: "t", Verdict: TrialBegun, Seed: 7}) // cut off
+	add(1, TrialLine{Lane: "t", Verdict: TrialBegun, Seed: 7}) // aborted
 	add(1, TrialLine{Lane: "t", Verdict: TrialBegun, Seed: 8})
 	add(1, TrialLine{Lane: "t", Verdict: gate.Unmeasurable, Seed: 8})
-	add(1, TrialLine{Lane: "micro", Verdict: gate.Fail, StealMax: 0.3}) // another kind, as is another machine
+	add(1, TrialLine{Lane: "micro", Verdict: gate.Fail, StealMax: 0.3}) // A steal limit or a machine makes a new kind.
 	add(1, TrialLine{Lane: "micro", Verdict: gate.Fail, Fingerprint: "elsewhere"})
 	add(1, TrialLine{Lane: "micro", Verdict: gate.Fail, Work: "longer rounds"})
 	counts := CountTrials(lines)
@@ -101,17 +102,20 @@ func TestTrialsAreCounted(t *testing.T) {
 		t.Fatalf("%d kinds, want 6", len(counts))
 	}
 	aa, detect, unfit := counts[0], counts[1], counts[2]
-	if aa.Trials != 200 || aa.Verdicts[gate.Pass] != 200 || aa.FailLow != 0 || math.Abs(aa.FailHigh-0.0183) > 1e-4 || aa.Changes["cpu"] != 0.001 {
+	if aa.Trials != 200 || aa.Verdicts[gate.Pass] != 200 || aa.FailLow != 0 || math.Abs(aa.FailHigh-0.0183) > 1e-4 ||
+		aa.Changes["cpu"] != 0.001 {
 		t.Errorf("A/A: %+v", aa)
 	}
-	if detect.Trials != 64 || detect.Verdicts[TrialError] != 2 || detect.FailHigh != 1 || math.Abs(detect.FailLow-0.9394) > 1e-4 || detect.Changes["cpu"] != 0.05 {
+	if detect.Trials != 64 || detect.Verdicts[TrialError] != 2 || detect.FailHigh != 1 ||
+		math.Abs(detect.FailLow-0.9394) > 1e-4 || detect.Changes["cpu"] != 0.05 {
 		t.Errorf("detection: %+v", detect)
 	}
 	if unfit.FailLow != 0 || unfit.FailHigh != 1 || unfit.Trials != 3 || unfit.Verdicts[TrialBegun] != 1 {
-		t.Errorf("of no fit trial: %+v", unfit)
+		t.Errorf("without a measurable trial: %+v", unfit)
 	}
 	var b bytes.Buffer
-	if err := WriteTrials(&b, lines); err != nil || !strings.Contains(b.String(), "none (A/A)") || !strings.Contains(b.String(), "93.9 to 100.0 %") {
+	if err := WriteTrials(&b, lines); err != nil || !strings.Contains(b.String(), "none (A/A)") ||
+		!strings.Contains(b.String(), "93.9 to 100.0 %") {
 		t.Errorf("%v\n%s", err, b.String())
 	}
 	if all := regexp.MustCompile(`time \(--micro\) +all +none \(A/A\) +203 +200 +3 `); !all.MatchString(b.String()) {

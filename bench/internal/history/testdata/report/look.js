@@ -1,17 +1,17 @@
-// What is wrong with a report, as far as a browser can tell: run in the page by the test.
+// browser_test.go evaluates this script in a report to find layout and accessibility problems.
 (() => {
 	const problems = [];
 	const say = (what, where) => problems.length < 40 && problems.push(what + ": " + where);
 	for (const d of document.querySelectorAll("details")) d.open = true;
 	const root = document.documentElement;
-	const width = root.clientWidth; // innerWidth grows with what sticks out on a phone
+	const width = root.clientWidth; // On a phone, innerWidth grows with overflowing content.
 	if (root.scrollWidth > width) {
 		say("wider than the screen", root.scrollWidth + " of " + width);
 		for (const e of document.querySelectorAll("body *"))
 			if (e.getBoundingClientRect().right > width + 1 && !e.closest(".wide, pre")) { say("sticks out", e.outerHTML.slice(0, 100)); break; }
 	}
 
-	// The answer is read without scrolling.
+	// The summary must be visible without scrolling.
 	for (const e of document.querySelectorAll(".headlines, .judgements")) {
 		const end = e.getBoundingClientRect().bottom + scrollY;
 		if (end > innerHeight) say("below the first screen", e.className + " ends at " + Math.round(end) + " of " + innerHeight);
