@@ -41,8 +41,8 @@ type Line struct {
 	// Committed is the commit time, by which a trend is ordered. It is absent in old lines.
 	Committed time.Time    `json:"committed,omitzero"`
 	Verdict   gate.Verdict `json:"verdict"` // informational; it does not block the commit
-	// Ratios maps each metric to the factor by which the commit is worse than the reference. For example, 1.02 means 2
-	// % more cost or 2 % less throughput. Ratios is empty if Behind is set, which means that the commit had
+	// Ratios maps each metric to the factor by which the commit is worse than the reference. For example, 1.02 means
+	// 2 % more cost or 2 % less throughput. Ratios is empty if Behind is set, which means that the commit had
 	// significantly more invalid runs than the reference.
 	Ratios map[string]float64 `json:"ratios"`
 	Behind bool               `json:"behind,omitempty"`
