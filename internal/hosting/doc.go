@@ -1,7 +1,7 @@
 // Package hosting holds the partition replicas of one node. A Replica joins the three parts of a
 // local replica: the state machine (package partition), the Raft group (package multiraft) and the
 // partition files (package store). The Kafka server appends to it and reads from it. The Manager
-// opens, finds and removes replicas, and Storage says where their data lies.
+// opens, finds and removes replicas, and Storage locates their data.
 //
 // The package does not decide which replicas belong on the node: the caller follows the metadata
 // and calls Manager.Open and Manager.Remove. A broker, the deterministic simulation (package

@@ -11,8 +11,8 @@ import (
 	"dyno/wal/vfs"
 )
 
-// IsDamage reports whether err means that partition files or the WAL do not hold what was written.
-// A disk reports a bad sector as EIO.
+// IsDamage reports whether err means that partition files or the WAL are corrupt. This includes EIO, which a disk
+// returns for a bad sector.
 func IsDamage(err error) bool {
 	return errors.Is(err, store.ErrCorrupt) || errors.Is(err, wal.ErrCorrupt) || errors.Is(err, syscall.EIO)
 }

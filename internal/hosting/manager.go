@@ -27,18 +27,18 @@ type Groups interface {
 	Remove(context.Context, ids.GroupID) error
 }
 
-// Config is what a Manager needs to open and remove replicas.
+// Config contains the dependencies that a Manager needs to open and remove replicas.
 type Config struct {
 	Node        ids.NodeID
 	Storage     *Storage
 	Raft        Groups
 	VotePromise time.Duration     // see multiraft.Spec
-	Variant     *variants.Produce // set by an experiment; nil as shipped
+	Variant     *variants.Produce // set by an experiment; nil by default
 }
 
-// Spec describes a replica as the metadata has it.
+// Spec describes a replica according to the metadata.
 type Spec struct {
-	Name      string // of the topic
+	Name      string // the topic's name
 	Topic     ids.TopicID
 	Number    ids.Partition
 	Placement *metadata.Partition

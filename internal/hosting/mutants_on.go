@@ -23,11 +23,11 @@ func init() {
 	}
 }
 
-// SetMutant plants the named fault in every Replica of the process, to show that the gate finds it.
+// SetMutant injects the named fault into every Replica of the process, to show that the gate detects it.
 // "append-allocate" adds one allocation to Replica.Append, and "" removes the fault.
 func SetMutant(name string) error {
 	if name != "" && name != "append-allocate" {
-		return fmt.Errorf("hosting: no mutant is called %q", name)
+		return fmt.Errorf("hosting: unknown mutant %q", name)
 	}
 	appendAllocates.Store(name != "")
 	return nil

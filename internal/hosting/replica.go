@@ -21,12 +21,12 @@ import (
 // that hold its oldest entries. Manager.Open sets the exported fields, and they do not change.
 type Replica struct {
 	*partition.Partition
-	Name        string // of the topic
+	Name        string // the topic's name
 	Topic       ids.TopicID
 	Number      ids.Partition
 	Group       *multiraft.Group
 	Files       *store.Log
-	Interceptor *variants.Interceptor // set by an experiment; nil as shipped
+	Interceptor *variants.Interceptor // set by an experiment; nil by default
 
 	// FileLock is held while Files is written: by the offloader, by retention, and while a
 	// snapshot is installed.
@@ -40,7 +40,7 @@ type Replica struct {
 	damage  atomic.Pointer[error]
 	removed atomic.Bool // set before any data is deleted
 
-	// owner: the goroutine that calls Manager.Open and Manager.Remove
+	// The goroutine that calls Manager.Open and Manager.Remove owns the fields below.
 	replayed     bool // the replica is the only voter and has replayed its log
 	groupRemoved bool // the Raft group is removed; the files may still exist
 }
@@ -66,19 +66,18 @@ func (r *Replica) Damage() error {
 	return nil
 }
 
-// Append implements kafka.Partition. A batch that needs more in-sync replicas than there are is
-// refused before anything is appended.
+// Append implements kafka.Partition. If too few replicas are in sync, it rejects the batch without appending anything.
 func (r *Replica) Append(a *partition.Append) error {
 	wasteAllocation()
 	if KeepsGroups(r.Name) {
-		return fmt.Errorf("%w: only the coordinators of groups write to %s", kafka.ErrInvalidTopic, r.Name)
+		return fmt.Errorf("%w: only group coordinators may write to %s", kafka.ErrInvalidTopic, r.Name)
 	}
 	if err := r.checkSites(); err != nil {
 		return err
 	}
 	if a.Wait == replica.WaitCommit {
 		least := r.Settings().MinInsyncReplicas
-		if least > r.inSyncCount() && r.leads() { // a follower answers with the leader instead
+		if least > r.inSyncCount() && r.leads() { // a follower returns a not-leader error instead
 			return fmt.Errorf("%w: %d in sync, min.insync.replicas is %d",
 				partition.ErrNotEnoughReplicas, r.inSyncCount(), least)
 		}
@@ -139,7 +138,7 @@ func (r *Replica) MaxTime() (partition.TimedOffset, error) {
 func (r *Replica) readError(err error) error {
 	if err != nil && r.Removed() {
 		// The cause is not wrapped, because it must not select the Kafka error code.
-		return fmt.Errorf("%w: deleted while it was read: %v", kafka.ErrUnknownTopic, err)
+		return fmt.Errorf("%w: partition was deleted during the read: %v", kafka.ErrUnknownTopic, err)
 	}
 	if IsDamage(err) {
 		return fmt.Errorf("%w: %w", replica.ErrDamaged, err)
@@ -175,7 +174,8 @@ func (r *Replica) Latest(ctx context.Context) (partition.Offsets, error) {
 // DeleteRecords implements kafka.Partition.
 func (r *Replica) DeleteRecords(ctx context.Context, offset ids.Offset) (ids.Offset, error) {
 	if KeepsGroups(r.Name) { // the next coordinator would lose the groups
-		return 0, fmt.Errorf("%w: %s keeps consumer groups", kafka.ErrInvalidTopic, r.Name)
+		return 0, fmt.Errorf("%w: cannot delete records of %s, which stores consumer groups", kafka.ErrInvalidTopic,
+			r.Name)
 	}
 	o, err := r.Latest(ctx)
 	if err != nil {
@@ -185,7 +185,7 @@ func (r *Replica) DeleteRecords(ctx context.Context, offset ids.Offset) (ids.Off
 		offset = o.HighWatermark
 	}
 	if offset < 0 || offset > o.HighWatermark {
-		return 0, fmt.Errorf("%w: delete up to %d of a log that ends at %d",
+		return 0, fmt.Errorf("%w: delete records before offset %d: the high watermark is %d",
 			partition.ErrOffsetOutOfRange, offset, o.HighWatermark)
 	}
 	if err := r.Command(ctx, partition.LogStartCommand(offset)); err != nil {

@@ -52,7 +52,7 @@ func TestWasInSync(t *testing.T) {
 		got := r.WasInSync(c.published)
 		slices.Sort(got)
 		if !slices.Equal(got, c.want) {
-			t.Errorf("term %d, the metadata says %v: %v, want %v", c.term, c.published, got, c.want)
+			t.Errorf("term %d, published ISR %v: got %v, want %v", c.term, c.published, got, c.want)
 		}
 	}
 }
@@ -67,6 +67,7 @@ func TestTransferIsRetriedLater(t *testing.T) {
 	later := l.BeginTransfer()
 	l.Count(6)
 	if next := l.BeginTransfer(); !first || again || !later || !next {
-		t.Errorf("first %v, at once again %v, later %v, in another term %v", first, again, later, next)
+		t.Errorf("BeginTransfer: first call %v, immediate retry %v, later retry %v, in a new term %v", first, again,
+			later, next)
 	}
 }

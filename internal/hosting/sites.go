@@ -12,17 +12,16 @@ import (
 	"dyno/engine/replica"
 )
 
-// A topic with min.insync.sites=N makes a record visible, and acknowledges it for acks=all, once N
-// sites hold it (see replica/visibility.go). While fewer than N sites are in sync, the topic refuses all
-// records, whatever acks says, because records that cannot become visible would only pile up.
+// A topic with min.insync.sites=N makes a record visible, and acknowledges it for acks=all, once N sites store it (see
+// replica/visibility.go). While fewer than N sites are in sync, the topic rejects all records regardless of acks,
+// because records that cannot become visible would only pile up.
 
 // heldBytesMax limits the bytes of a partition that wait for other sites. The WAL cannot release
 // these bytes.
 const heldBytesMax = 64 << 20
 
-// visibleTimeout is how long a new leader waits to hear from enough sites to make visible all that
-// the previous leader had made visible. If a site is down, the visible log may then end a little
-// earlier than before.
+// visibleTimeout is how long a new leader waits for enough sites to confirm the records that the previous leader had
+// made visible. After the timeout, for example if a site is down, the visible log may end slightly earlier than before.
 const visibleTimeout = time.Second
 
 // SetSites sets the sites of the partition's replicas. Only one goroutine may call it.
@@ -56,14 +55,15 @@ func (r *Replica) awaitVisible(ctx context.Context) {
 	}
 }
 
-// checkSites refuses a record if fewer sites are in sync than the topic requires.
+// checkSites returns an error if fewer sites are in sync than the topic requires, or if too many bytes wait for other
+// sites.
 func (r *Replica) checkSites() error {
 	s := r.sites.Load()
-	if s.Min <= 1 || !r.leads() { // a follower answers with the leader instead
+	if s.Min <= 1 || !r.leads() { // a follower returns a not-leader error instead
 		return nil
 	}
 	if held := r.HeldBytes(); held > heldBytesMax {
-		return fmt.Errorf("%w: %d MB wait until another site holds them", replica.ErrOverloaded, held>>20)
+		return fmt.Errorf("%w: %d MB are waiting for replication to another site", replica.ErrOverloaded, held>>20)
 	}
 	in := map[string]bool{}
 	synced := r.InSync()

@@ -47,7 +47,7 @@ func (s snapshots) Install(snap replica.Snapshot) error {
 
 func snapshotOffset(state []byte) (ids.Offset, error) {
 	if len(state) < offsetBytes {
-		return 0, fmt.Errorf("%w: a snapshot of %d bytes", replica.ErrDamaged, len(state))
+		return 0, fmt.Errorf("%w: snapshot state of %d bytes is too short", replica.ErrDamaged, len(state))
 	}
 	return ids.Offset(binary.LittleEndian.Uint64(state)), nil
 }

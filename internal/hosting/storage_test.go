@@ -9,15 +9,14 @@ import (
 	"dyno/wal/vfs"
 )
 
-// TestRealign: a log beside the state of a newer snapshot goes on behind it,
-// whether it is shorter or holds another leader's entries there; one that fits is
-// left alone.
+// TestRealign checks that a WAL stream restarts after a newer snapshot if the stream is shorter or has an entry of
+// another term at the snapshot's index. A stream that matches the snapshot is unchanged.
 func TestRealign(t *testing.T) {
 	for name, c := range map[string]struct {
-		last       uint64 // the log holds [1, last] of term 3
+		last       uint64 // the stream contains entries [1, last] of term 3
 		at         ids.LogIndex
 		term       ids.Term
-		first, end uint64 // what it holds afterwards
+		first, end uint64 // the expected range after Realign
 	}{
 		"shorter":          {5, 9, 4, 10, 9},
 		"fits":             {10, 5, 3, 1, 10},
@@ -43,7 +42,7 @@ func TestRealign(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			for range 2 { // a second time changes nothing
+			for range 2 { // Realign is idempotent
 				if err := s.Realign(7, c.at, c.term); err != nil {
 					t.Fatal(err)
 				}

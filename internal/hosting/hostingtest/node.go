@@ -30,7 +30,7 @@ const (
 	FilesDir = "partitions"
 )
 
-// Node is node 1, the only replica of each of its partitions. Its methods end the test on an error.
+// Node is node 1, the only replica of each of its partitions. Its methods fail the test on an error.
 type Node struct {
 	*hosting.Manager
 	Storage *hosting.Storage
@@ -40,7 +40,7 @@ type Node struct {
 	closed bool
 }
 
-// Start starts a node on what fs holds. The end of the test closes the node.
+// Start starts a node on the data in fs. The node is closed when the test ends.
 func Start(t testing.TB, fs vfs.FS, segmentBytes int64) *Node {
 	t.Helper()
 	n := &Node{Manager: hosting.NewManager(), t: t}
