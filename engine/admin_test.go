@@ -20,49 +20,48 @@ import (
 func TestAdminTopicLife(t *testing.T) {
 	b := newTestNode(t)
 	adm := b.admin()
-	if res, err := adm.ValidateCreateTopics(soon(t), 2, 1, nil, "life"); err != nil || res["life"].Err != nil ||
+	if res, err := adm.ValidateCreateTopics(testCtx(t), 2, 1, nil, "life"); err != nil || res["life"].Err != nil ||
 		res["life"].NumPartitions != 2 {
 		t.Fatalf("validate: %+v, %v", res["life"], err)
 	}
-	if list, err := adm.ListTopics(soon(t)); err != nil || len(list) != 0 {
-		t.Fatalf("a topic that was only checked exists: %v, %v", list.Names(), err)
+	if list, err := adm.ListTopics(testCtx(t)); err != nil || len(list) != 0 {
+		t.Fatalf("validate-only request created a topic: %v, %v", list.Names(), err)
 	}
 	first := b.topic("life", 2)
 	if first.NumPartitions != 2 || first.ReplicationFactor != 1 || first.ID == (kadm.TopicID{}) ||
 		len(first.Configs) == 0 {
 		t.Errorf("created: %+v", first)
 	}
-	_, err := adm.CreateTopic(soon(t), 1, 1, nil, "life")
+	_, err := adm.CreateTopic(testCtx(t), 1, 1, nil, "life")
 	wantErr(t, "create it again", err, kerr.TopicAlreadyExists)
 	b.produce("life", 1, "old")
-	if _, err := adm.DeleteTopic(soon(t), "life"); err != nil {
+	if _, err := adm.DeleteTopic(testCtx(t), "life"); err != nil {
 		t.Fatal(err)
 	}
-	_, err = adm.DeleteTopic(soon(t), "life")
+	_, err = adm.DeleteTopic(testCtx(t), "life")
 	wantErr(t, "delete it again", err, kerr.UnknownTopicOrPartition)
 	second := b.topic("life", 2)
 	if second.ID == first.ID {
-		t.Error("a topic made again has its old id")
+		t.Error("recreated topic has its old ID")
 	}
 	if start, end := b.offsets("life", 1); start != 0 || end != 0 {
-		t.Errorf("a topic made again holds [%d, %d)", start, end)
+		t.Errorf("recreated topic has offsets [%d, %d), want none", start, end)
 	}
 	b.produce("life", 1, "new")
 	b.wantValues("life", 1, 0, "new")
 }
 
-// Deleting and making one name from several clients at once leaves one topic
-// that works, whatever the order was.
+// Concurrent deletion and creation of one topic name by several clients leaves one working topic, in any order.
 func TestAdminRace(t *testing.T) {
 	b := newTestNode(t)
 	b.topic("race", 2)
 	var wg sync.WaitGroup
 	for range 4 {
 		adm := b.admin()
-		ctx := soon(t)
+		ctx := testCtx(t)
 		wg.Go(func() {
 			for range 15 {
-				_, _ = adm.DeleteTopic(ctx, "race") // one of the four wins
+				_, _ = adm.DeleteTopic(ctx, "race") // only one of the four clients succeeds
 				_, _ = adm.CreateTopic(ctx, 2, 1, nil, "race")
 			}
 		})
@@ -85,7 +84,7 @@ func TestAdminCreatePartitions(t *testing.T) {
 	b.produce("grow", 1, "a")
 	adm := b.admin()
 	set := func(n int) error {
-		res, err := adm.UpdatePartitions(soon(t), n, "grow")
+		res, err := adm.UpdatePartitions(testCtx(t), n, "grow")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -94,13 +93,13 @@ func TestAdminCreatePartitions(t *testing.T) {
 	wantErr(t, "fewer", set(1), kerr.InvalidPartitions)
 	wantErr(t, "as many", set(2), kerr.InvalidPartitions)
 	wantErr(t, "zero", set(0), kerr.InvalidPartitions)
-	if res, err := adm.ValidateUpdatePartitions(soon(t), 4, "grow"); err != nil || res["grow"].Err != nil {
+	if res, err := adm.ValidateUpdatePartitions(testCtx(t), 4, "grow"); err != nil || res["grow"].Err != nil {
 		t.Errorf("validate: %+v %v", res, err)
 	}
 	if err := set(4); err != nil {
 		t.Fatal(err)
 	}
-	res, err := adm.UpdatePartitions(soon(t), 5, "none")
+	res, err := adm.UpdatePartitions(testCtx(t), 5, "none")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -111,7 +110,7 @@ func TestAdminCreatePartitions(t *testing.T) {
 	b.wantValues("grow", 3, 0, "b")
 }
 
-// TestClusterPartitionsWhere: a request for new partitions may place each of them.
+// TestClusterPartitionsWhere checks that CreatePartitions accepts an explicit assignment for each new partition.
 func TestClusterPartitionsWhere(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
@@ -131,33 +130,33 @@ func TestClusterPartitionsWhere(t *testing.T) {
 			t.Fatal(err)
 		}
 		if topic, _ := b.Topic("grow"); validate != (len(topic.Partitions) == 1) {
-			t.Errorf("only checked: %v: %d partitions", validate, len(topic.Partitions))
+			t.Errorf("validate-only %v: %d partitions", validate, len(topic.Partitions))
 		}
 	}
 	topic, _ := b.Topic("grow")
 	for i, w := range want {
 		if got := topic.Partitions[1+i].Replicas; !slices.Equal(got, w) {
-			t.Errorf("partition %d lies on %v, want %v", 1+i, got, w)
+			t.Errorf("partition %d is on nodes %v, want %v", 1+i, got, w)
 		}
 	}
 	c.topic("one", 1, 1)
 	c.stop(3)
-	until(t, "node 3 takes nothing", func() bool {
+	until(t, "node 3 accepts no new replicas", func() bool {
 		br, _ := c.nodes[0].meta.Image().Broker(3)
 		return !br.Taking()
 	})
-	if err := b.CreatePartitions(c.ctx(), "one", 2, [][]ids.NodeID{{3}}, false); !errors.Is(err,
-		kafka.ErrInvalidReplicas) {
-		t.Errorf("on a node that is away: %v", err)
+	err := b.CreatePartitions(c.ctx(), "one", 2, [][]ids.NodeID{{3}}, false)
+	if !errors.Is(err, kafka.ErrInvalidReplicas) {
+		t.Errorf("assignment to a stopped node: %v", err)
 	}
 }
 
-// TestAdminOnlyChecked: a topic that is only checked is answered with the configs that
-// it would have, and not made.
+// TestAdminOnlyChecked checks that a validate-only request returns the configs that the topic would have, and does not
+// create the topic.
 func TestAdminOnlyChecked(t *testing.T) {
 	b := newTestNode(t)
 	value := "1000"
-	got := b.node.backend.CreateTopics(soon(t), []kafka.NewTopic{
+	got := b.node.backend.CreateTopics(testCtx(t), []kafka.NewTopic{
 		{Name: "dry", Partitions: 1, RF: 1, Configs: map[string]*string{"segment.ms": &value}}}, true)[0]
 	if got.Err != nil || len(got.Configs) != len(metadata.TopicKeys()) {
 		t.Fatalf("%d configs, %v", len(got.Configs), got.Err)
@@ -177,11 +176,11 @@ func TestAdminOnlyChecked(t *testing.T) {
 		}
 	}
 	if _, made := b.node.backend.Topic("dry"); made {
-		t.Error("the topic was made")
+		t.Error("validate-only request created the topic")
 	}
 }
 
-// TestAdminWords: an error says what is wrong once, and what is supported instead.
+// TestAdminWords checks that an error states the problem once and names the supported alternative.
 func TestAdminWords(t *testing.T) {
 	b := newTestNode(t)
 	for key, want := range map[string]string{
@@ -195,7 +194,7 @@ func TestAdminWords(t *testing.T) {
 		"no.such.key=1": `invalid config: unknown key "no.such.key"`,
 	} {
 		name, value, _ := strings.Cut(key, "=")
-		err := b.node.backend.CreateTopics(soon(t), []kafka.NewTopic{{Name: "t", Partitions: 1, RF: 1,
+		err := b.node.backend.CreateTopics(testCtx(t), []kafka.NewTopic{{Name: "t", Partitions: 1, RF: 1,
 			Configs: map[string]*string{name: &value}}}, false)[0].Err
 		if err == nil || err.Error() != want {
 			t.Errorf("%s: %v", key, err)
@@ -268,16 +267,16 @@ func TestAdminBadTopics(t *testing.T) {
 			}
 		}
 	}
-	list, err := b.admin().ListTopics(soon(t))
+	list, err := b.admin().ListTopics(testCtx(t))
 	if err != nil || len(list) != 1 {
 		t.Errorf("topics after bad requests: %v, %v", list.Names(), err)
 	}
 }
 
-// A batch of topics of which some are bad: the good ones are made.
+// If some topics in a request are invalid, the valid topics are still created.
 func TestAdminMixedTopics(t *testing.T) {
 	b := newTestNode(t)
-	res, err := b.admin().CreateTopics(soon(t), 1, 1, nil, "good-1", "bad/1", "good-2")
+	res, err := b.admin().CreateTopics(testCtx(t), 1, 1, nil, "good-1", "bad/1", "good-2")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -292,7 +291,7 @@ func TestAdminMixedTopics(t *testing.T) {
 
 func TestAdminDescribeCluster(t *testing.T) {
 	b := newTestNode(t, func(c *Config) { c.Rack = "r1" })
-	m, err := b.admin().BrokerMetadata(soon(t))
+	m, err := b.admin().BrokerMetadata(testCtx(t))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// seconds is a batch of n records a second apart, from ms on, whose header claims that
-// the newest is of latest. payload holds its records, encoded by codec.
-func seconds(ms int64, n int, latest int64, codec int16, payload func(records []byte) []byte) []byte {
+// timedBatch returns a batch of n records whose timestamps start at ms and are one second apart. The header's maximum
+// timestamp is latest. payload encodes the records with the given codec.
+func timedBatch(ms int64, n int, latest int64, codec int16, payload func(records []byte) []byte) []byte {
 	b := kmsg.RecordBatch{PartitionLeaderEpoch: -1, Magic: 2, Attributes: codec, LastOffsetDelta: int32(n - 1),
 		FirstTimestamp: ms,
 		MaxTimestamp:   latest, ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1, NumRecords: int32(n)}
@@ -28,21 +28,21 @@ func seconds(ms int64, n int, latest int64, codec int16, payload func(records []
 	return out
 }
 
-// Sarama up to 1.45 claims -1 in every header. The broker goes by the records: look-ups
-// by time find them, and retention deletes them when they are old.
+// Sarama up to 1.45 sets the maximum timestamp of every batch to -1. The broker uses the records' timestamps instead,
+// both for lookups by time and for retention.
 func TestTimestampsNotClaimed(t *testing.T) {
 	clock := &manualClock{}
 	clock.ms.Store(1_000_000)
-	b := newTestNode(t, clocked(clock))
+	b := newTestNode(t, withClock(clock))
 	b.topic("t", 1, "retention.ms", "60000")
 	put := func(ms int64) error {
-		batch := seconds(ms, 10, -1, 0, bytes.Clone)
+		batch := timedBatch(ms, 10, -1, 0, bytes.Clone)
 		return kerr.ErrorForCode(b.rawProduce(b.client(byName()), "t", 0, batch).ErrorCode)
 	}
 	if err := put(1_000_000); err != nil {
 		t.Fatal(err)
 	}
-	list, err := b.admin().ListOffsetsAfterMilli(soon(t), 1_003_500, "t")
+	list, err := b.admin().ListOffsetsAfterMilli(testCtx(t), 1_003_500, "t")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,12 +60,12 @@ func TestTimestampsNotClaimed(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := put(2_000_000); err != kerr.InvalidTimestamp {
-		t.Errorf("records of the future behind a header of none: %v", err)
+		t.Errorf("future timestamps in a batch without a maximum timestamp: %v", err)
 	}
 }
 
-// What a producer compressed is checked, and zstd may ask for the windows of its highest
-// levels, whether the batch stays as it is or not.
+// The broker validates compressed batches, whether or not it recompresses them. It accepts the window sizes of the
+// highest zstd levels.
 func TestCompressedChecked(t *testing.T) {
 	b := newTestNode(t)
 	b.topic("producer", 1, "retention.ms", "-1")
@@ -92,7 +92,7 @@ func TestCompressedChecked(t *testing.T) {
 			{2, bytes.Clone, kerr.InvalidRecord},
 			{3, bytes.Clone, kerr.InvalidRecord},
 		} {
-			p := b.rawProduce(cl, topic, 0, seconds(1_000_000, 10, 1_009_000, x.codec, x.payload))
+			p := b.rawProduce(cl, topic, 0, timedBatch(1_000_000, 10, 1_009_000, x.codec, x.payload))
 			if err := kerr.ErrorForCode(p.ErrorCode); err != x.want {
 				t.Errorf("%s, step %d: %v, want %v", topic, i, err, x.want)
 			}

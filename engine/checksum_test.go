@@ -9,15 +9,14 @@ import (
 	"dyno/engine/transport/transporttest"
 )
 
-// TestClusterCompare: replicas that hold the same bytes are found the same,
-// whether those lie in files, in the log or in memory; one that is away or holds
-// something else is named.
+// TestClusterCompare checks that replicas with the same bytes compare equal, whether the bytes are in files, in the WAL
+// or in memory. A replica that is down or has different data is reported.
 func TestClusterCompare(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, smallLog, func(cfg *Config) { cfg.AdminAddr = transporttest.FreeAddr(t) })
 	c.topic("t", 3, 3)
 	c.topic("other", 1, 2)
-	c.whole("t") // so that the producer knows of a leader of each partition
+	c.awaitHealthy("t") // so that the producer knows the leader of each partition
 	c.produce("t", 0, 3000)
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	compare := func(topic string) []Compared {
@@ -45,22 +44,22 @@ func TestClusterCompare(t *testing.T) {
 		t.Errorf("one topic: %+v", one)
 	}
 	if _, err := CompareReplicas(c.ctx(), client, c.nodes[0].AdminAddr(), "none", nil); err == nil {
-		t.Error("a topic that does not exist was compared")
+		t.Error("comparing an unknown topic succeeded")
 	}
 
-	// What is another replica's is told apart by content alone.
+	// Swap two replicas on one node. Only their content reveals the difference.
 	topic, _ := c.nodes[1].meta.Image().Topic("t")
 	a, b := c.nodes[1].replicas.Directory.ByID(topic.ID, 0), c.nodes[1].replicas.Directory.ByID(topic.ID, 1)
 	c.nodes[1].replicas.Directory.Put(topic.ID, "t", 0, b)
 	c.nodes[1].replicas.Directory.Put(topic.ID, "t", 1, a)
 	for _, p := range compare("t")[:2] {
 		if p.Same {
-			t.Errorf("found the same: %+v", p)
+			t.Errorf("different replicas compare equal: %+v", p)
 		}
 	}
 	gone := ids.NodeID(3)
 	c.stop(gone)
 	if i := slices.IndexFunc(compare("t"), func(p Compared) bool { return p.Same }); i >= 0 {
-		t.Error("a partition whose replica is away was found the same")
+		t.Error("partition with an offline replica compares equal")
 	}
 }

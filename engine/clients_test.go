@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Every kind of acknowledgement with every codec: what comes back is what was
-// sent, keys, headers and timestamps included.
+// For every acks setting and codec, the consumer receives exactly the produced records, including keys, headers and
+// timestamps.
 func TestClientRoundTrip(t *testing.T) {
 	b := newTestNode(t)
 	acks := map[string][]kgo.Opt{
@@ -38,14 +38,14 @@ func TestClientRoundTrip(t *testing.T) {
 				res := b.topic(topic, 1)
 				sent := fancyRecords(topic, 200)
 				cl := b.client(append([]kgo.Opt{kgo.ProducerBatchCompression(c.codec)}, opts...)...)
-				if err := cl.ProduceSync(soon(t), sent...).FirstErr(); err != nil {
+				if err := cl.ProduceSync(testCtx(t), sent...).FirstErr(); err != nil {
 					t.Fatal(err)
 				}
 				for i, r := range b.consume(topic, 0, 0, len(sent)) {
 					sameRecord(t, r, sent[i])
 				}
 				if got := firstBatchCodec(b, topic, res.ID); got != c.attr {
-					t.Errorf("stored codec %d, want %d: the batch passes as it is", got, c.attr)
+					t.Errorf("stored codec %d, want %d: the batch must be stored unchanged", got, c.attr)
 				}
 			})
 		}
@@ -101,12 +101,12 @@ func TestClientBigRecords(t *testing.T) {
 		sent = append(sent, &kgo.Record{Topic: "big", Value: v})
 	}
 	cl := b.client(kgo.ProducerBatchMaxBytes(4 << 20))
-	if err := cl.ProduceSync(soon(t), sent...).FirstErr(); err != nil {
+	if err := cl.ProduceSync(testCtx(t), sent...).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
 	for i, r := range b.consume("big", 0, 0, len(sent)) {
 		if !bytes.Equal(r.Value, sent[i].Value) {
-			t.Fatalf("record %d came back changed", i)
+			t.Fatalf("record %d differs from the produced record", i)
 		}
 	}
 }
@@ -119,13 +119,13 @@ func TestClientManyPartitions(t *testing.T) {
 	for i := range parts * each {
 		sent = append(sent, &kgo.Record{Topic: "wide", Partition: int32(i % parts), Value: fmt.Appendf(nil, "%d", i)})
 	}
-	if err := b.client().ProduceSync(soon(t), sent...).FirstErr(); err != nil {
+	if err := b.client().ProduceSync(testCtx(t), sent...).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
 	cl := b.client(kgo.ConsumeTopics("wide"))
 	next := [parts]int{}
 	for read := 0; read < len(sent); {
-		fs := cl.PollFetches(soon(t))
+		fs := cl.PollFetches(testCtx(t))
 		if err := fs.Err(); err != nil {
 			t.Fatal(err)
 		}
@@ -139,14 +139,13 @@ func TestClientManyPartitions(t *testing.T) {
 	}
 }
 
-// A fetch at the end of the log waits, and answers when a batch is committed,
-// long before its time is over.
+// A fetch at the end of the log waits. It returns as soon as a batch is committed, long before its timeout.
 func TestClientLongPoll(t *testing.T) {
 	b := newTestNode(t)
 	id := b.topic("poll", 1).ID
 	b.produce("poll", 0, "a")
 	got := make(chan *kmsg.FetchResponse, 1)
-	cl, ctx := b.client(), soon(t)
+	cl, ctx := b.client(), testCtx(t)
 	part := b.partition("poll", 0)
 	seen := make(chan struct{}, 1)
 	part.Watch(seen)
@@ -160,7 +159,7 @@ func TestClientLongPoll(t *testing.T) {
 	until(t, "the fetch arrives", func() bool { return b.node.front.Snapshot().Requests["Fetch"] == 1 })
 	select {
 	case <-got:
-		t.Fatal("a fetch at the end of the log was answered with nothing new")
+		t.Fatal("fetch at the end of the log returned before a new batch was committed")
 	default:
 	}
 	b.produce("poll", 0, "b")
@@ -185,16 +184,16 @@ func TestClientFetchBytes(t *testing.T) {
 	all := size(func(*kmsg.FetchRequest) {})
 	one := size(func(r *kmsg.FetchRequest) { r.MaxBytes = 1 })
 	if one == 0 || one > all/5 {
-		t.Errorf("max bytes 1 gives %d bytes of %d: want one whole batch", one, all)
+		t.Errorf("max bytes 1 returned %d bytes of %d, want one whole batch", one, all)
 	}
 	some := size(func(r *kmsg.FetchRequest) { r.Topics[0].Partitions[0].PartitionMaxBytes = int32(3 * one) })
 	if some < one || some > 3*one+8 {
-		t.Errorf("partition max bytes %d gives %d", 3*one, some)
+		t.Errorf("partition max bytes %d returned %d bytes", 3*one, some)
 	}
-	// More than there is: the wait ends with its time, and gives what there is.
+	// If MinBytes exceeds the available data, the fetch times out and returns the available data.
 	late := size(func(r *kmsg.FetchRequest) { r.MinBytes, r.MaxWaitMillis = int32(all)+1, 50 })
 	if late != all {
-		t.Errorf("min bytes above all gives %d bytes, want %d", late, all)
+		t.Errorf("min bytes above the log size returned %d bytes, want %d", late, all)
 	}
 }
 
@@ -206,7 +205,7 @@ func TestClientReadCommitted(t *testing.T) {
 	if string(recs[1].Value) != "b" {
 		t.Errorf("got %q", recs[1].Value)
 	}
-	ends, err := b.admin().ListCommittedOffsets(soon(t), "rc")
+	ends, err := b.admin().ListCommittedOffsets(testCtx(t), "rc")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -221,13 +220,13 @@ func TestClientListOffsets(t *testing.T) {
 	base := int64(1_700_000_000_000)
 	for i, delta := range []int64{0, 100, 50, 300, 200} {
 		r := &kgo.Record{Topic: "times", Value: fmt.Appendf(nil, "%d", i), Timestamp: time.UnixMilli(base + delta)}
-		if err := b.client().ProduceSync(soon(t), r).FirstErr(); err != nil {
+		if err := b.client().ProduceSync(testCtx(t), r).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	adm := b.admin()
 	byTime := func(ms int64) kadm.ListedOffset {
-		list, err := adm.ListOffsetsAfterMilli(soon(t), ms, "times")
+		list, err := adm.ListOffsetsAfterMilli(testCtx(t), ms, "times")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -244,9 +243,9 @@ func TestClientListOffsets(t *testing.T) {
 		}
 	}
 	if o := byTime(base + 301); o.Offset != 5 { // kadm turns "none" into the end
-		t.Errorf("after the last: %d", o.Offset)
+		t.Errorf("timestamp after the last record: offset %d, want 5", o.Offset)
 	}
-	most, err := adm.ListMaxTimestampOffsets(soon(t), "times")
+	most, err := adm.ListMaxTimestampOffsets(testCtx(t), "times")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -288,7 +287,7 @@ func TestClientEpochs(t *testing.T) {
 	}
 	wantCode(t, "stale current epoch", end(int32(first), int32(first)).ErrorCode, kerr.FencedLeaderEpoch)
 	wantCode(t, "future current epoch", end(int32(first), int32(second)+1).ErrorCode, kerr.UnknownLeaderEpoch)
-	// A fetch that goes on from an old epoch beyond its end is told where it diverged.
+	// If a fetch offset is beyond the end of the last fetched epoch, the response reports where the logs diverge.
 	resp := ask[*kmsg.FetchResponse](b, cl, fetchRequest("epochs", id, 0, 3, func(r *kmsg.FetchRequest) {
 		r.Topics[0].Partitions[0].LastFetchedEpoch = int32(first)
 	}))
@@ -305,7 +304,7 @@ func TestClientDeleteRecords(t *testing.T) {
 	cut := func(at int64) kadm.DeleteRecordsResponse {
 		o := kadm.Offsets{}
 		o.Add(kadm.Offset{Topic: "del", At: at})
-		res, err := adm.DeleteRecords(soon(t), o)
+		res, err := adm.DeleteRecords(testCtx(t), o)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -319,12 +318,12 @@ func TestClientDeleteRecords(t *testing.T) {
 	if r := cut(2); r.Err != nil || r.LowWatermark != 4 {
 		t.Errorf("delete below the start: %+v, want it to stay at 4", r)
 	}
-	for range 2 { // and after a restart
+	for range 2 { // the second iteration runs after a restart
 		if start, end := b.offsets("del", 0); start != 4 || end != 10 {
 			t.Errorf("log is [%d, %d), want [4, 10)", start, end)
 		}
 		cl := b.client()
-		meta, err := kadm.NewClient(cl).ListTopics(soon(t), "del")
+		meta, err := kadm.NewClient(cl).ListTopics(testCtx(t), "del")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -341,7 +340,7 @@ func TestClientDeleteRecords(t *testing.T) {
 
 func TestClientAutoCreate(t *testing.T) {
 	b := newTestNode(t, func(c *Config) { c.Broker = map[string]string{"num.partitions": "3"} })
-	ctx := soon(t)
+	ctx := testCtx(t)
 	r := &kgo.Record{Topic: "auto", Value: []byte("x")}
 	if err := b.client(kgo.AllowAutoTopicCreation()).ProduceSync(ctx, r).FirstErr(); err != nil {
 		t.Fatal(err)
@@ -361,11 +360,11 @@ func TestClientAutoCreate(t *testing.T) {
 	rt.Topic = kmsg.StringPtr("never")
 	req.Topics = append(req.Topics, rt)
 	resp := ask[*kmsg.MetadataResponse](b, b.client(), req)
-	wantCode(t, "metadata of a topic that may not be made", resp.Topics[0].ErrorCode, kerr.UnknownTopicOrPartition)
+	wantCode(t, "metadata request with auto-creation disabled", resp.Topics[0].ErrorCode, kerr.UnknownTopicOrPartition)
 }
 
-// Requests of the newest versions name topics by id; an id of a deleted topic
-// is unknown even when a topic of its name exists again.
+// The newest request versions identify topics by ID. The ID of a deleted topic stays unknown even if a topic with the
+// same name is created.
 func TestClientTopicIDs(t *testing.T) {
 	b := newTestNode(t)
 	old := b.topic("ids", 1)
@@ -375,12 +374,12 @@ func TestClientTopicIDs(t *testing.T) {
 	if resp.Version < 13 || len(resp.Topics[0].Partitions[0].RecordBatches) == 0 {
 		t.Fatalf("fetch by id, version %d: %+v", resp.Version, resp)
 	}
-	if _, err := b.admin().DeleteTopic(soon(t), "ids"); err != nil {
+	if _, err := b.admin().DeleteTopic(testCtx(t), "ids"); err != nil {
 		t.Fatal(err)
 	}
 	fresh := b.topic("ids", 1)
 	if fresh.ID == old.ID {
-		t.Fatal("a topic made again has its old id")
+		t.Fatal("recreated topic has its old ID")
 	}
 	resp = ask[*kmsg.FetchResponse](b, cl, fetchRequest("ids", old.ID, 0, 0))
 	code := resp.ErrorCode
@@ -389,12 +388,11 @@ func TestClientTopicIDs(t *testing.T) {
 	}
 	wantCode(t, "fetch by the deleted topic's id", code, kerr.UnknownTopicID)
 	if start, end := b.offsets("ids", 0); start != 0 || end != 0 {
-		t.Errorf("a topic made again holds [%d, %d)", start, end)
+		t.Errorf("recreated topic has offsets [%d, %d), want none", start, end)
 	}
 }
 
-// Offsets and bad input of the hot path: each has its own code and nothing is
-// appended.
+// Each kind of invalid produce request fails with the matching error code and appends nothing.
 func TestClientBadProduce(t *testing.T) {
 	b := newTestNode(t)
 	b.topic("bad", 1, "max.message.bytes", "1000")
@@ -419,17 +417,16 @@ func TestClientBadProduce(t *testing.T) {
 		wantCode(t, name, b.rawProduce(cl, c.topic, c.part, c.batch).ErrorCode, c.want)
 	}
 	if _, end := b.offsets("bad", 0); end != 0 {
-		t.Errorf("refused batches moved the end to %d", end)
+		t.Errorf("rejected batches moved the log end to %d", end)
 	}
 }
 
-// A batch that no segment of the log can hold is refused; it must not end the
-// log.
+// A batch that is larger than a WAL segment is rejected. It must not make the WAL fail.
 func TestClientBatchAboveSegment(t *testing.T) {
 	b := newTestNode(t, smallLog)
 	b.topic("above", 1)
 	cl := b.client(byName())
-	wantCode(t, "a batch above the log's segments", b.rawProduce(cl, "above", 0, testBatch(1, 100_000)).ErrorCode,
+	wantCode(t, "a batch larger than a WAL segment", b.rawProduce(cl, "above", 0, testBatch(1, 100_000)).ErrorCode,
 		kerr.MessageTooLarge)
 	wantCode(t, "a batch that fits", b.rawProduce(cl, "above", 0, testBatch(2, 50_000)).ErrorCode, nil)
 	if err := b.node.Err(); err != nil {

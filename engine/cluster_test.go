@@ -28,8 +28,7 @@ import (
 	"dyno/wal/vfs"
 )
 
-// testCluster is a cluster of nodes under test, each on a memory disk of its own,
-// joined over loopback.
+// testCluster is a cluster under test. Each node has its own in-memory disk, and the nodes connect over loopback.
 type testCluster struct {
 	t     *testing.T
 	mem   []*vfs.Mem
@@ -37,8 +36,7 @@ type testCluster struct {
 	nodes []*Node // nil while down
 }
 
-// newTestCluster formats and starts n nodes. Each set may change a node's
-// configuration first.
+// newTestCluster formats and starts n nodes. The set functions first modify each node's configuration.
 func newTestCluster(t *testing.T, n int, set ...func(*Config)) *testCluster {
 	t.Helper()
 	return formatTestCluster(t, n, nil, set...)
@@ -58,7 +56,7 @@ func formatTestCluster(t *testing.T, n int, options []FormatOption, set ...func(
 			DataDir: testDir, KafkaAddr: transporttest.FreeAddr(t), AdminAddr: "127.0.0.1:0", RaftAddr: peers[i].Raft,
 			FS: mem, Peers: peers,
 			WAL:    testLog(),
-			Gossip: GossipConfig{NewsInterval: 20 * time.Millisecond}, // a node that stops says so in no time
+			Gossip: GossipConfig{NewsInterval: 20 * time.Millisecond}, // announce a shutdown quickly
 			Log:    slog.New(slog.DiscardHandler),
 		}
 		for _, f := range set {
@@ -71,8 +69,8 @@ func formatTestCluster(t *testing.T, n int, options []FormatOption, set ...func(
 	}
 	c.start(c.all()...)
 	t.Cleanup(func() { c.stop(c.all()...) })
-	for _, node := range c.nodes { // a start waits for its own registration alone
-		until(t, "each node knows all", func() bool { return len(node.meta.Image().Brokers()) >= n })
+	for _, node := range c.nodes { // Open waits only for the node's own registration
+		until(t, "each node knows all brokers", func() bool { return len(node.meta.Image().Brokers()) >= n })
 	}
 	return c
 }
@@ -85,7 +83,7 @@ func (c *testCluster) all() []ids.NodeID {
 	return out
 }
 
-// start opens nodes at once: none serves before a majority runs.
+// start opens nodes concurrently, because no node serves until a majority is running.
 func (c *testCluster) start(list ...ids.NodeID) {
 	c.t.Helper()
 	var wg sync.WaitGroup
@@ -100,7 +98,7 @@ func (c *testCluster) start(list ...ids.NodeID) {
 	}
 }
 
-// stop closes nodes that run.
+// stop closes the listed nodes that are running.
 func (c *testCluster) stop(list ...ids.NodeID) {
 	c.t.Helper()
 	for _, id := range list {
@@ -113,9 +111,8 @@ func (c *testCluster) stop(list ...ids.NodeID) {
 	}
 }
 
-// cut takes the power of nodes, all in one moment: what was not synced is lost, or
-// partly there.
-func (c *testCluster) cut(list ...ids.NodeID) {
+// powerCut cuts the power of the listed nodes simultaneously. Unsynced data is lost, in whole or in part.
+func (c *testCluster) powerCut(list ...ids.NodeID) {
 	c.t.Helper()
 	for _, id := range list {
 		i := id - 1
@@ -149,15 +146,14 @@ func (c *testCluster) client(opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// topic makes a topic, with config in pairs of a name and a value, and waits until its
-// replicas are open.
+// topic creates a topic and waits until its replicas are open. config contains alternating keys and values.
 func (c *testCluster) topic(name string, partitions int32, rf int16, config ...string) {
 	c.t.Helper()
 	if _, err := kadm.NewClient(c.client()).CreateTopic(c.ctx(), partitions, rf, pairs(config), name); err != nil {
 		c.t.Fatal(err)
 	}
-	for _, n := range c.nodes { // the node that was asked knows it, others soon
-		until(c.t, "the replicas are open", func() bool { return n == nil || n.holds(name) })
+	for _, n := range c.nodes { // the other nodes learn of the topic later than the node that created it
+		until(c.t, "the replicas are open", func() bool { return n == nil || n.hasOpened(name) })
 	}
 }
 
@@ -186,8 +182,8 @@ func (n *Node) holdings() map[ids.NodeID]admin.Holding {
 	return out
 }
 
-// holds says that a node knows a topic, and has opened its replicas here.
-func (n *Node) holds(topic string) bool {
+// hasOpened reports whether the node knows a topic and has opened its local replicas.
+func (n *Node) hasOpened(topic string) bool {
 	t, ok := n.meta.Image().Topic(topic)
 	for p := 0; ok && p < len(t.Partitions); p++ {
 		ok = t.Partitions[p].On(n.ID()) == 0 || n.replicas.Directory.ByID(t.ID, ids.Partition(p)) != nil
@@ -201,7 +197,7 @@ func (c *testCluster) ctx() context.Context {
 	return ctx
 }
 
-// produce writes n records with acks=all and waits for all answers.
+// produce writes n records with acks=all and waits for all acknowledgements.
 func (c *testCluster) produce(topic string, from, n int) {
 	c.t.Helper()
 	cl := c.client(kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
@@ -215,8 +211,8 @@ func (c *testCluster) produce(topic string, from, n int) {
 	cl.Close()
 }
 
-// consume reads a topic to its end and wants the values 0 to n-1, each once, in
-// order within a partition.
+// consume reads n records of a topic. It checks that no value appears twice and that the values of each partition are
+// in order.
 func (c *testCluster) consume(topic string, n int) {
 	c.t.Helper()
 	cl := c.client(kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
@@ -230,7 +226,7 @@ func (c *testCluster) consume(topic string, n int) {
 		fs.EachRecord(func(r *kgo.Record) {
 			v := string(r.Value)
 			if seen[v] {
-				c.t.Errorf("%s came twice", v)
+				c.t.Errorf("duplicate record %s", v)
 			}
 			seen[v] = true
 			var i int
@@ -242,7 +238,7 @@ func (c *testCluster) consume(topic string, n int) {
 	}
 }
 
-// leader is the node that leads a partition, as the others see it.
+// leader returns the leader of a partition according to a Metadata response.
 func (c *testCluster) leader(topic string, p int32) ids.NodeID {
 	c.t.Helper()
 	cl := c.client()
@@ -272,27 +268,26 @@ func TestCluster(t *testing.T) {
 	c.consume("t", 1000)
 
 	c.start(gone)
-	c.stop(gone%3 + 1) // now the one that came back is needed
+	c.stop(gone%3 + 1) // the majority now needs the restarted node
 	c.produce("t", 1000, 500)
 	c.consume("t", 1500)
 }
 
-// TestClusterPowerCut takes the power of all nodes at once: what was acknowledged
-// is there afterwards, and so are the topics.
+// TestClusterPowerCut cuts the power of all nodes at once. The topics and all acknowledged records survive.
 func TestClusterPowerCut(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
 	c.topic("t", 4, 3)
 	c.produce("t", 0, 300)
-	c.cut(c.all()...)
+	c.powerCut(c.all()...)
 	c.start(c.all()...)
 	c.consume("t", 300)
 	c.produce("t", 300, 100)
 	c.consume("t", 400)
 }
 
-// TestClusterMetadata: any node changes topics and configs, every node tells the
-// same.
+// TestClusterMetadata checks that every node accepts topic changes, that leaders are balanced, and that the topics
+// survive a restart.
 func TestClusterMetadata(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
@@ -323,8 +318,8 @@ func TestClusterMetadata(t *testing.T) {
 	}
 }
 
-// TestClusterRefusesWiped: a node that lost its directory does not come back
-// under its old id, for it may have voted.
+// TestClusterRefusesWiped checks that a node that lost its directory cannot restart under its old ID, because it may
+// have voted.
 func TestClusterRefusesWiped(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
@@ -338,8 +333,7 @@ func TestClusterRefusesWiped(t *testing.T) {
 	}
 }
 
-// TestClusterRefusesLostLog: nor does one whose log alone is gone, however often it is
-// started.
+// TestClusterRefusesLostLog checks that a node that lost only its WAL fails to start, on every attempt.
 func TestClusterRefusesLostLog(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
@@ -363,8 +357,7 @@ func TestClusterRefusesLostLog(t *testing.T) {
 	}
 }
 
-// TestClusterRefusesForeign: a node of another cluster at a peer's address is
-// told, and no part of this one.
+// TestClusterRefusesForeign checks that a node of another cluster gets ErrForeign when it starts at a peer's address.
 func TestClusterRefusesForeign(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
@@ -378,8 +371,8 @@ func TestClusterRefusesForeign(t *testing.T) {
 	}
 }
 
-// TestClusterSnapshot: a node that was away while the log it needs was deleted
-// goes on from a snapshot, is in sync again, and serves what is left.
+// TestClusterSnapshot deletes log entries that a stopped node needs. The node then recovers from a snapshot, catches
+// up, and has the remaining records.
 func TestClusterSnapshot(t *testing.T) {
 	t.Parallel()
 	applied := make(chan events.Event, 1000)
@@ -413,12 +406,12 @@ func TestClusterSnapshot(t *testing.T) {
 	if _, err := adm.DeleteRecords(c.ctx(), cut); err != nil {
 		t.Fatal(err)
 	}
-	for !c.cutOn(gone%3+1) || !c.cutOn((gone+1)%3+1) {
-		if err := cl.ProduceSync(c.ctx(), kgo.StringRecord(big)).FirstErr(); err != nil { // files roll and are moved to
+	for !c.logTruncated(gone%3+1) || !c.logTruncated((gone+1)%3+1) {
+		if err := cl.ProduceSync(c.ctx(), kgo.StringRecord(big)).FirstErr(); err != nil { // rolls and offloads files
 			t.Fatal(err)
 		}
 	}
-	var refused atomic.Int32 // it meets a full disk at first, which is no reason to give up
+	var refused atomic.Int32 // the first attempt hits a full disk and must be retried
 	c.cfg[gone-1].FS = vfs.NewFaulty(c.mem[gone-1], func(call vfs.Call) vfs.Fault {
 		if call.Op == vfs.OpCreate && strings.Contains(call.Name, "/"+datadir.PartitionsDir+"/") &&
 			refused.Add(1) == 1 {
@@ -429,25 +422,25 @@ func TestClusterSnapshot(t *testing.T) {
 	c.start(gone)
 	await(t, "the snapshot is installed", applied)
 	if refused.Load() < 2 {
-		t.Errorf("only %d files were to be made", refused.Load())
+		t.Errorf("%d attempts to create a file, want at least 2", refused.Load())
 	}
 	c.produce("t", 100, 10)
-	c.stop(gone%3 + 1) // now the majority needs the one that was away
+	c.stop(gone%3 + 1) // the majority now needs the restarted node
 	c.produce("t", 110, 10)
-	c.same("t", (gone+1)%3+1, gone)
+	c.awaitSameState("t", (gone+1)%3+1, gone)
 }
 
-// same waits until two nodes hold the same of partition 0: a new leader begins with an entry
-// that may come between two reads.
-func (c *testCluster) same(topic string, one, other ids.NodeID) {
+// awaitSameState waits until two nodes have the same state of partition 0. It polls because a new leader's first entry
+// may arrive between the two reads.
+func (c *testCluster) awaitSameState(topic string, one, other ids.NodeID) {
 	c.t.Helper()
-	until(c.t, fmt.Sprintf("nodes %d and %d hold the same", one, other), func() bool {
-		return c.sum(topic, one) == c.sum(topic, other)
+	until(c.t, fmt.Sprintf("nodes %d and %d have the same state", one, other), func() bool {
+		return c.stateSummary(topic, one) == c.stateSummary(topic, other)
 	})
 }
 
-// cutOn says whether a node's log of partition 0 begins after its first entry.
-func (c *testCluster) cutOn(id ids.NodeID) bool {
+// logTruncated reports whether the Raft log of any partition on a node starts after index 1.
+func (c *testCluster) logTruncated(id ids.NodeID) bool {
 	for _, h := range c.nodes[id-1].replicas.List() {
 		if first, _ := h.Group.Bounds(); first > 1 {
 			return true
@@ -456,8 +449,8 @@ func (c *testCluster) cutOn(id ids.NodeID) bool {
 	return false
 }
 
-// sum describes what a node holds of partition 0 once it has everything.
-func (c *testCluster) sum(topic string, id ids.NodeID) string {
+// stateSummary describes a node's replica of partition 0, after the replica has applied all committed entries.
+func (c *testCluster) stateSummary(topic string, id ids.NodeID) string {
 	c.t.Helper()
 	n := c.nodes[id-1]
 	t, _ := n.meta.Image().Topic(topic)
@@ -473,9 +466,8 @@ type listenerFunc func(events.Event)
 
 func (f listenerFunc) Event(e events.Event) { f(e) }
 
-// TestClusterDrain: a node that drains leads nothing afterwards, no client gets
-// of it, and a producer that goes on meanwhile meets no error. Once it is back it
-// leads again what it is to lead.
+// TestClusterDrain checks that a drained node leads no group and that a concurrent producer sees no error. After a
+// restart, the node regains its share of the leaderships.
 func TestClusterDrain(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
@@ -507,8 +499,8 @@ func TestClusterDrain(t *testing.T) {
 		if h := c.nodes[id-1].raft.Health(); h.Leaders > 0 {
 			t.Errorf("node %d still leads %d groups", id, h.Leaders)
 		}
-		if said := c.page(id, "/readyz"); !strings.Contains(said, "stopping: phase leave, 0 partitions left") {
-			t.Errorf("/readyz of a node that stops: %s", said)
+		if body := c.page(id, "/readyz"); !strings.Contains(body, "stopping: phase leave, 0 partitions left") {
+			t.Errorf("/readyz of a draining node: %s", body)
 		}
 		c.stop(id)
 		c.start(id)
@@ -517,15 +509,14 @@ func TestClusterDrain(t *testing.T) {
 	n := <-sent
 	c.consume("t", n)
 	for _, id := range c.all() {
-		until(t, "its share of the partitions comes back", func() bool {
+		until(t, "the node regains its share of the leaderships", func() bool {
 			return c.nodes[id-1].raft.Health().Leaders >= 3
 		})
 	}
 }
 
-// TestClusterMinInsync: with min.insync.replicas at three of three an answer waits
-// for the third replica, and a topic whose replicas are known to be out of sync
-// takes nothing.
+// TestClusterMinInsync sets min.insync.replicas to 3 on three replicas. An acknowledgement then waits for the third
+// replica, and the leader rejects appends once it knows that a replica is out of sync.
 func TestClusterMinInsync(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
@@ -540,10 +531,10 @@ func TestClusterMinInsync(t *testing.T) {
 	cl := c.client(kgo.DefaultProduceTopic("t"))
 	answer := make(chan error, 1)
 	cl.Produce(c.ctx(), kgo.StringRecord("10"), func(_ *kgo.Record, err error) { answer <- err })
-	c.consume("t", 11) // it is committed, and so it is read
+	c.consume("t", 11) // the record is committed, so it is readable
 	select {
 	case err := <-answer:
-		t.Fatalf("answered with two of three copies: %v", err)
+		t.Fatalf("acknowledged with two of three copies: %v", err)
 	default:
 	}
 	c.start(gone)
@@ -554,23 +545,22 @@ func TestClusterMinInsync(t *testing.T) {
 	for _, n := range c.nodes {
 		h := n.replicas.Directory.ByID(topic.ID, 0)
 		if h.Group.Status().State == replica.Leader {
-			h.SetInSync([]ids.NodeID{n.ID(), gone}) // as after ten silent seconds
+			h.SetInSync([]ids.NodeID{n.ID(), gone}) // as if a follower had been silent for ten seconds
 			err := h.Append(&partition.Append{Proposal: replica.Proposal{Wait: replica.WaitCommit}})
 			if !errors.Is(err, partition.ErrNotEnoughReplicas) {
-				t.Errorf("with two in sync: %v", err)
+				t.Errorf("append with two replicas in sync: %v", err)
 			}
 			continue
 		}
-		h.SetInSync([]ids.NodeID{gone}) // as when it last led
-		if err := h.Append(&partition.Append{Proposal: replica.Proposal{Wait: replica.WaitCommit}}); errors.Is(err,
-			partition.ErrNotEnoughReplicas) {
-			t.Errorf("node %d does not lead, and says %v: its client would not look for the leader", n.ID(), err)
+		h.SetInSync([]ids.NodeID{gone}) // a stale ISR from an earlier leadership
+		err := h.Append(&partition.Append{Proposal: replica.Proposal{Wait: replica.WaitCommit}})
+		if errors.Is(err, partition.ErrNotEnoughReplicas) {
+			t.Errorf("follower %d returned %v, so its client would not look for the leader", n.ID(), err)
 		}
 	}
 }
 
-// TestClusterStaysFenced: a node that has drained and had itself fenced does not register
-// again before it ends.
+// TestClusterStaysFenced checks that a node that has drained and fenced itself does not register again before it exits.
 func TestClusterStaysFenced(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
@@ -579,12 +569,12 @@ func TestClusterStaysFenced(t *testing.T) {
 		t.Fatal(err)
 	}
 	fenced := func() bool { b, _ := n.meta.Image().Broker(1); return b.Fenced }
-	until(t, "it is fenced", func() bool {
-		_ = n.Drain(c.ctx()) // again, in case the metadata had no leader for a moment
+	until(t, "the node is fenced", func() bool {
+		_ = n.Drain(c.ctx()) // retry, in case the metadata group briefly had no leader
 		return fenced()
 	})
 	n.members.CheckRegistration(c.ctx())
 	if !fenced() {
-		t.Error("clients are sent to a node that is about to end")
+		t.Error("drained node registered again")
 	}
 }

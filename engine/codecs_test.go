@@ -7,8 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Topic compression.type: what a producer sends in any codec is stored in the
-// topic's, and read back as it was sent.
+// A batch in any codec is stored in the codec of the topic's compression.type, and its records are unchanged.
 func TestCodecRecompress(t *testing.T) {
 	b := newTestNode(t)
 	stored := map[string]int16{"uncompressed": 0, "gzip": 1, "snappy": 2, "lz4": 3, "zstd": 4}
@@ -22,8 +21,8 @@ func TestCodecRecompress(t *testing.T) {
 				topic := from + "." + want
 				id := b.topic(topic, 1, "compression.type", want).ID
 				recs := fancyRecords(topic, 50)
-				if err := b.client(kgo.ProducerBatchCompression(codec)).ProduceSync(soon(t),
-					recs...).FirstErr(); err != nil {
+				err := b.client(kgo.ProducerBatchCompression(codec)).ProduceSync(testCtx(t), recs...).FirstErr()
+				if err != nil {
 					t.Fatal(err)
 				}
 				if got := firstBatchCodec(b, topic, id); got != attr {
@@ -48,24 +47,23 @@ func TestCodecChange(t *testing.T) {
 	b.wantValues("codec", 0, 0, "a", "b")
 }
 
-// LogAppendTime: all records of a batch have the broker's time, and look-ups by
-// time go by it.
+// With LogAppendTime, all records of a batch have the broker's timestamp, and lookups by time use that timestamp.
 func TestAppendTime(t *testing.T) {
 	b := newTestNode(t)
 	b.topic("stamped", 1, "message.timestamp.type", "LogAppendTime")
 	before := time.Now().Add(-time.Millisecond)
 	r := &kgo.Record{Topic: "stamped", Value: []byte("x"), Timestamp: time.UnixMilli(1000)}
-	if err := b.client().ProduceSync(soon(t), r).FirstErr(); err != nil {
+	if err := b.client().ProduceSync(testCtx(t), r).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
 	got := b.consume("stamped", 0, 0, 1)[0]
 	if got.Timestamp.Before(before.Truncate(time.Millisecond)) || got.Timestamp.After(time.Now()) {
-		t.Errorf("time %v, want one of now", got.Timestamp)
+		t.Errorf("timestamp %v, want the current time", got.Timestamp)
 	}
 	if got.Attrs.TimestampType() != 1 {
 		t.Errorf("timestamp type %d, want 1", got.Attrs.TimestampType())
 	}
-	list, err := b.admin().ListOffsetsAfterMilli(soon(t), before.UnixMilli(), "stamped")
+	list, err := b.admin().ListOffsetsAfterMilli(testCtx(t), before.UnixMilli(), "stamped")
 	if err != nil {
 		t.Fatal(err)
 	}

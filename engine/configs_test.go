@@ -13,10 +13,10 @@ import (
 	"dyno/engine/kafka"
 )
 
-// setTopic changes one config of a topic; "" deletes it.
+// setTopic changes one config of a topic. An empty value deletes the config.
 func (b *testNode) setTopic(topic, key, value string) error {
 	b.t.Helper()
-	res, err := b.admin().AlterTopicConfigs(soon(b.t), []kadm.AlterConfig{change(key, value)}, topic)
+	res, err := b.admin().AlterTopicConfigs(testCtx(b.t), []kadm.AlterConfig{change(key, value)}, topic)
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func (b *testNode) setBroker(all bool, key, value string) error {
 	if !all {
 		nodes = []int32{1}
 	}
-	res, err := b.admin().AlterBrokerConfigs(soon(b.t), []kadm.AlterConfig{change(key, value)}, nodes...)
+	res, err := b.admin().AlterBrokerConfigs(testCtx(b.t), []kadm.AlterConfig{change(key, value)}, nodes...)
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func (b *testNode) setBroker(all bool, key, value string) error {
 // topicConfig reads one effective config of a topic.
 func (b *testNode) topicConfig(topic, key string) (value string, source kmsg.ConfigSource) {
 	b.t.Helper()
-	res, err := b.admin().DescribeTopicConfigs(soon(b.t), topic)
+	res, err := b.admin().DescribeTopicConfigs(testCtx(b.t), topic)
 	if err != nil || res[0].Err != nil {
 		b.t.Fatalf("describe %s: %v %v", topic, err, res)
 	}
@@ -65,8 +65,8 @@ func findConfig(t *testing.T, list []kadm.Config, key string) (string, kmsg.Conf
 	return "", 0
 }
 
-// A topic's value beats the node's, that one the cluster's, that one the file,
-// that one the default; each change is in force when its request is answered.
+// The order of precedence is topic config, node config, cluster config, configuration file, default. Each change takes
+// effect before its request returns.
 func TestConfigLayers(t *testing.T) {
 	b := newTestNode(t, func(c *Config) { c.Broker = map[string]string{"log.retention.ms": "1000"} })
 	b.topic("layers", 1)
@@ -77,7 +77,7 @@ func TestConfigLayers(t *testing.T) {
 			t.Errorf("%s = %s from %v, want %s from %v", key, v, s, value, source)
 		}
 		if ms := b.partition("layers", 0).Settings().RetentionMS; value != "" && ms != atoi(t, value) {
-			t.Errorf("the partition obeys %d, want %s", ms, value)
+			t.Errorf("the partition uses %d, want %s", ms, value)
 		}
 	}
 	must := func(err error) {
@@ -113,7 +113,7 @@ func atoi(t *testing.T, s string) (n int64) {
 
 func TestConfigBroker(t *testing.T) {
 	b := newTestNode(t, func(c *Config) { c.Rack = "r9" })
-	res, err := b.admin().DescribeBrokerConfigs(soon(t), 1)
+	res, err := b.admin().DescribeBrokerConfigs(testCtx(t), 1)
 	if err != nil || res[0].Err != nil {
 		t.Fatalf("describe: %v %+v", err, res)
 	}
@@ -126,20 +126,20 @@ func TestConfigBroker(t *testing.T) {
 	if err := b.setBroker(true, "num.partitions", "5"); err != nil {
 		t.Fatal(err)
 	}
-	all, err := b.admin().DescribeBrokerConfigs(soon(t))
+	all, err := b.admin().DescribeBrokerConfigs(testCtx(t))
 	if err != nil || all[0].Err != nil {
 		t.Fatalf("describe the defaults of all nodes: %v %+v", err, all)
 	}
 	if len(all[0].Configs) != 1 || all[0].Configs[0].Key != "num.partitions" {
-		t.Errorf("defaults of all nodes: %+v, want num.partitions alone", all[0].Configs)
+		t.Errorf("defaults of all nodes: %+v, want only num.partitions", all[0].Configs)
 	}
-	made, err := b.admin().CreateTopic(soon(t), -1, -1, nil, "defaults")
+	made, err := b.admin().CreateTopic(testCtx(t), -1, -1, nil, "defaults")
 	if err != nil || made.NumPartitions != 5 || made.ReplicationFactor != 1 {
-		t.Errorf("topic by defaults: %+v, %v", made, err)
+		t.Errorf("topic created with defaults: %+v, %v", made, err)
 	}
-	_, err = b.admin().DescribeBrokerConfigs(soon(t), 9)
+	_, err = b.admin().DescribeBrokerConfigs(testCtx(t), 9)
 	if err == nil {
-		t.Error("configs of a node that is not there")
+		t.Error("describing the configs of an unknown node succeeded")
 	}
 	if _, err := b.node.backend.BrokerConfigs(9); !errors.Is(err, kafka.ErrInvalidRequest) {
 		t.Errorf("configs of another node: %v", err)
@@ -167,8 +167,8 @@ func TestConfigMaxMessageBytes(t *testing.T) {
 	wantCode(t, "above the broker's limit", send(30_000), kerr.MessageTooLarge)
 }
 
-// TestConfigLargestBatch: the largest value that is taken holds: a batch of that size
-// is stored, replicated and read; the next larger one is refused with it.
+// TestConfigLargestBatch sets max.message.bytes to the largest accepted value and checks that a batch of that size can
+// be produced and consumed. A larger value is rejected.
 func TestConfigLargestBatch(t *testing.T) {
 	for name, x := range map[string]struct {
 		set  func(*Config)
@@ -185,22 +185,22 @@ func TestConfigLargestBatch(t *testing.T) {
 			b := newTestNode(t, x.set)
 			b.topic("largest", 1)
 			most := int(x.want(b.node))
-			wantErr(t, "more than works", b.setTopic("largest", "max.message.bytes", strconv.Itoa(most+1)),
+			wantErr(t, "one byte above the maximum", b.setTopic("largest", "max.message.bytes", strconv.Itoa(most+1)),
 				kerr.InvalidConfig)
-			wantErr(t, "the largest", b.setTopic("largest", "max.message.bytes", strconv.Itoa(most)), nil)
+			wantErr(t, "the maximum", b.setTopic("largest", "max.message.bytes", strconv.Itoa(most)), nil)
 			full := testBatch(1, 2*most-len(testBatch(1, most)))
 			if len(full) != most {
 				t.Fatalf("a batch of %d bytes, want %d", len(full), most)
 			}
 			wantCode(t, "a batch of that size", b.rawProduce(b.client(byName()), "largest", 0, full).ErrorCode, nil)
 			if got := b.consume("largest", 0, 0, 1); len(got[0].Value) < most/2 {
-				t.Errorf("%d bytes are read", len(got[0].Value))
+				t.Errorf("read only %d bytes", len(got[0].Value))
 			}
 		})
 	}
 }
 
-// As in Kafka, min.insync.replicas counts up to the replication factor only.
+// As in Kafka, min.insync.replicas is capped at the replication factor.
 func TestConfigMinInsync(t *testing.T) {
 	b := newTestNode(t)
 	b.topic("insync", 1, "min.insync.replicas", "2")
@@ -214,18 +214,18 @@ func TestConfigBad(t *testing.T) {
 		key, value string
 		want       *kerr.Error
 	}{
-		"unknown key":  {"no.such.key", "1", kerr.InvalidConfig},
-		"not a number": {"retention.bytes", "many", kerr.InvalidConfig},
-		"below least":  {"segment.bytes", "10", kerr.InvalidConfig},
-		"codec":        {"compression.type", "rar", kerr.InvalidConfig},
-		"policy":       {"cleanup.policy", "compact", kerr.InvalidConfig},
+		"unknown key":   {"no.such.key", "1", kerr.InvalidConfig},
+		"not a number":  {"retention.bytes", "many", kerr.InvalidConfig},
+		"below minimum": {"segment.bytes", "10", kerr.InvalidConfig},
+		"codec":         {"compression.type", "rar", kerr.InvalidConfig},
+		"policy":        {"cleanup.policy", "compact", kerr.InvalidConfig},
 	} {
 		wantErr(t, name, b.setTopic("cfg", c.key, c.value), c.want)
 	}
 	wantErr(t, "unknown topic", b.setTopic("none", "retention.ms", "1"), kerr.UnknownTopicOrPartition)
 	wantErr(t, "unknown broker key", b.setBroker(false, "no.such.key", "1"), kerr.InvalidRequest)
 	wantErr(t, "read-only key", b.setBroker(false, "broker.id", "7"), kerr.InvalidRequest)
-	wantErr(t, "delete what is not set", b.setBroker(false, "leader.replication.throttled.rate", ""), nil)
+	wantErr(t, "delete an unset key", b.setBroker(false, "leader.replication.throttled.rate", ""), nil)
 	twice := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	rr := kmsg.NewIncrementalAlterConfigsRequestResource()
 	rr.ResourceType, rr.ResourceName = kmsg.ConfigResourceTypeTopic, "cfg"
@@ -236,27 +236,28 @@ func TestConfigBad(t *testing.T) {
 	}
 	twice.Resources = append(twice.Resources, rr)
 	resp := ask[*kmsg.IncrementalAlterConfigsResponse](b, b.client(), twice)
-	wantCode(t, "a key twice", resp.Resources[0].ErrorCode, kerr.InvalidRequest)
-	// Of two changes one is bad: none is made.
-	res, err := b.admin().AlterTopicConfigs(soon(t),
+	wantCode(t, "duplicate key", resp.Resources[0].ErrorCode, kerr.InvalidRequest)
+	// If one of two changes is invalid, neither is applied.
+	res, err := b.admin().AlterTopicConfigs(testCtx(t),
 		[]kadm.AlterConfig{change("retention.ms", "5"), change("segment.bytes", "1")}, "cfg")
 	if err != nil {
 		t.Fatal(err)
 	}
 	wantErr(t, "one of two", res[0].Err, kerr.InvalidConfig)
 	if v, _ := b.topicConfig("cfg", "retention.ms"); v == "5" {
-		t.Error("half of a bad change was made")
+		t.Error("rejected request was partly applied")
 	}
-	valid, err := b.admin().ValidateAlterTopicConfigs(soon(t), []kadm.AlterConfig{change("retention.ms", "5")}, "cfg")
+	valid, err := b.admin().ValidateAlterTopicConfigs(testCtx(t), []kadm.AlterConfig{change("retention.ms", "5")},
+		"cfg")
 	if err != nil || valid[0].Err != nil {
 		t.Errorf("validate: %v %v", err, valid)
 	}
 	if v, _ := b.topicConfig("cfg", "retention.ms"); v == "5" {
-		t.Error("a change that was only checked was made")
+		t.Error("validate-only change was applied")
 	}
 }
 
-// segment.bytes is the size of the files that are made from then on.
+// A change of segment.bytes applies to the files that are created afterwards.
 func TestConfigSegmentBytes(t *testing.T) {
 	b := newTestNode(t, smallLog)
 	b.topic("seg", 1)
@@ -265,14 +266,13 @@ func TestConfigSegmentBytes(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.fill("seg", 0, 3000)
-	b.moved()
+	b.awaitOffload()
 	if n := len(b.partition("seg", 0).Files.Files()); n < 2 {
 		t.Errorf("%d file for 3 MB, want several of 1 MiB", n)
 	}
 }
 
-// segment.ms ends a file, also for a topic that has it from a moment on, and deletes
-// nothing where retention.ms is -1.
+// segment.ms rolls files, even if it is set after the topic was created. It deletes nothing if retention.ms is -1.
 func TestConfigSegmentMS(t *testing.T) {
 	b := newTestNode(t)
 	b.topic("seg", 1, "retention.ms", "-1")
@@ -280,12 +280,12 @@ func TestConfigSegmentMS(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, ms := range []int64{1_000_000, 1_060_000, 1_060_001, 1_120_002} {
-		if p := b.rawProduce(b.client(byName()), "seg", 0, seconds(ms, 1, ms, 0, bytes.Clone)); p.ErrorCode != 0 {
+		if p := b.rawProduce(b.client(byName()), "seg", 0, timedBatch(ms, 1, ms, 0, bytes.Clone)); p.ErrorCode != 0 {
 			t.Fatal(kerr.ErrorForCode(p.ErrorCode))
 		}
 	}
 	h := b.partition("seg", 0)
-	if err := b.node.offloadLoop.Close(); err != nil { // the test runs the offloader from here
+	if err := b.node.offloadLoop.Close(); err != nil { // the test runs the offloader itself
 		t.Fatal(err)
 	}
 	if err := b.node.offloader.Offload(h, h.Group.Status().Applied); err != nil {

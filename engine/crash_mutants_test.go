@@ -8,41 +8,40 @@ import (
 	"dyno/wal"
 )
 
-// crashMutants are guarantees of the log that are switched off, each with a seed
-// of TestCrashPowerCuts that notices.
+// crashMutants lists mutants that each disable one WAL guarantee, with a seed of TestCrashPowerCuts that detects the
+// mutant.
 var crashMutants = []struct {
 	what, name string
 	seed       uint64
 }{
-	{"an fdatasync that is left out", "no-sync", 8},
-	{"damage below the durable watermark, taken for a tear", "no-watermark", 59},
-	{"a segment's name that is not synced", "no-dirsync", 0},
-	{"a record of an older use of its segment", "no-seq", 1},
+	{"a skipped fdatasync", "no-sync", 8},
+	{"corruption below the durable watermark, treated as a torn write", "no-watermark", 59},
+	{"a segment whose directory entry is not synced", "no-dirsync", 0},
+	{"a stale record in a recycled segment", "no-seq", 1},
 }
 
 const (
-	// crashGoes is how often a seed may be played: what it does depends on the
-	// scheduler, too. The worst of those above, no-seq, noticed in 57 of 60 goes
-	// on two processors and in 15 of 60 on one.
-	crashGoes = 50
+	// crashAttempts is the maximum number of runs of one seed, whose outcome also depends on the scheduler. The hardest
+	// mutant, no-seq, was detected in 57 of 60 runs on two processors and in 15 of 60 on one.
+	crashAttempts = 50
 	// crashSearchMax bounds the seeds that are tried for one mutant.
 	crashSearchMax = 200
 )
 
-// TestCrashMutants removes one guarantee of the log at a time and wants the seed
-// kept for it to fail, and to pass with it.
+// TestCrashMutants disables one WAL guarantee at a time. The mutant's seed must fail with the mutant and pass without
+// it.
 func TestCrashMutants(t *testing.T) {
 	for _, m := range crashMutants {
 		t.Run(m.name, func(t *testing.T) {
 			wantCrash(t, m.what, m.name, m.seed)
 			if err := runCrash(m.seed); err != nil {
-				t.Errorf("the real code fails there, too: %v", err)
+				t.Errorf("the seed also fails without the mutant: %v", err)
 			}
 		})
 	}
 }
 
-// wantCrash fails unless the seed does; it then names one that does.
+// wantCrash fails the test unless seed detects the mutant. On failure it searches for a seed that does.
 func wantCrash(t *testing.T, what, name string, seed uint64) {
 	t.Helper()
 	if err := wal.SetMutant(name); err != nil {
@@ -53,16 +52,16 @@ func wantCrash(t *testing.T, what, name string, seed uint64) {
 			t.Fatal(err)
 		}
 	}()
-	for range crashGoes {
+	for range crashAttempts {
 		if err := runCrash(seed); err != nil {
-			t.Logf("seed %d notices %s: %v", seed, what, err)
+			t.Logf("seed %d detects %s: %v", seed, what, err)
 			return
 		}
 	}
 	for other := range uint64(crashSearchMax) {
 		if err := runCrash(other); err != nil {
-			t.Fatalf("seed %d does not notice %s any more: write down seed %d, which says: %v", seed, what, other, err)
+			t.Fatalf("seed %d no longer detects %s; use seed %d, which reports: %v", seed, what, other, err)
 		}
 	}
-	t.Fatalf("no seed below %d notices %s", crashSearchMax, what)
+	t.Fatalf("no seed below %d detects %s", crashSearchMax, what)
 }

@@ -26,44 +26,42 @@ import (
 	"dyno/wal/vfs"
 )
 
-// The crash suite runs a whole node on a memory disk, cuts the power under load
-// at a moment the seed chooses, starts a node on what the disk kept, and asks:
-// is every acknowledged batch at the offset it was acknowledged at, are offsets
-// dense, and is there nothing that was not sent? A kill -9 cannot show this: the
-// page cache survives it.
+// The crash suite runs a whole node on an in-memory disk, cuts the power under load at a point that the seed selects,
+// and restarts the node on the surviving data. It checks that every acknowledged batch is at its acknowledged offset,
+// that offsets have no gaps, and that every stored batch was sent. A kill -9 cannot test this, because the page cache
+// survives it.
 //
-// Each cycle of a seed ends in a power cut or in one with damage: one byte of the
-// log that is durable changes. Then the node may refuse to start (ErrCorrupt),
-// but it must not start with acknowledged batches missing.
+// Each cycle ends in a power cut. Some cycles also corrupt one durable byte of the WAL. The node may then refuse to
+// start (ErrCorrupt), but it must not start with acknowledged batches missing.
 
 const (
 	crashTopic      = "t"
 	crashPartitions = 3
-	crashLives      = 3
+	crashCycles     = 3
 )
 
-// crashWorld is one seed: a disk and what was sent and acknowledged on it.
+// crashWorld is the state of one seed's run: the disk, and the batches that were sent and acknowledged.
 type crashWorld struct {
 	rng  *rand.Rand
 	disk *vfs.Mem
 
-	opened int // nodes so far
+	opened int // number of nodes opened so far
 
-	mu     sync.Mutex // guards what follows
-	next   uint64     // number of the next batch, unique in the world
+	mu     sync.Mutex // guards the fields below
+	next   uint64     // number of the latest batch; unique within the run
 	sent   map[uint64]sentBatch
 	acked  map[uint64]ids.Offset
 	acks   int
-	enough chan struct{} // closed when acks reached goal
+	enough chan struct{} // closed when acks reaches goal
 	goal   int
 }
 
 type sentBatch struct {
 	part ids.Partition
-	sum  uint32 // of the batch from its attributes on
+	sum  uint32 // checksum of the batch, starting at its attributes
 }
 
-// runCrash plays one seed and returns what went wrong, nil if nothing did.
+// runCrash runs one seed and returns the first failure.
 func runCrash(seed uint64) error {
 	w := &crashWorld{
 		rng: rand.New(rand.NewPCG(seed, 1)), disk: vfs.NewMem(seed),
@@ -72,10 +70,10 @@ func runCrash(seed uint64) error {
 	if err := Format(w.disk, "d/n", "crash", 1); err != nil {
 		return err
 	}
-	for life := range crashLives {
-		damaged, err := w.life(life)
+	for cycle := range crashCycles {
+		damaged, err := w.runCycle(cycle)
 		if err != nil {
-			return fmt.Errorf("life %d: %w", life, err)
+			return fmt.Errorf("cycle %d: %w", cycle, err)
 		}
 		if damaged {
 			return nil
@@ -84,8 +82,8 @@ func runCrash(seed uint64) error {
 	return w.verifyLast()
 }
 
-// config is that of the next cycle: the cycles alternate between the kinds of space, and between
-// sharing and copying.
+// config returns the configuration of the next cycle. The cycles alternate between the wal.Space modes, and between
+// sharing and copying batches.
 func (w *crashWorld) config() Config {
 	w.opened++
 	c := Config{
@@ -98,9 +96,9 @@ func (w *crashWorld) config() Config {
 	return c
 }
 
-// life opens the node, checks what it kept, loads it, and cuts the power. It
-// reports whether the cut came with damage and the node refused to start.
-func (w *crashWorld) life(n int) (damaged bool, err error) {
+// runCycle opens the node, verifies its data, applies load, and cuts the power. It reports whether it also corrupted
+// the WAL, which ends the run.
+func (w *crashWorld) runCycle(n int) (damaged bool, err error) {
 	node, err := Open(w.config())
 	if err != nil {
 		return false, fmt.Errorf("open: %w", err)
@@ -117,7 +115,7 @@ func (w *crashWorld) life(n int) (damaged bool, err error) {
 	return w.damage()
 }
 
-// prepare makes the topic in the first cycle and verifies in the others.
+// prepare creates the topic in the first cycle, and verifies the data in later cycles.
 func (w *crashWorld) prepare(node *Node, first bool) error {
 	b := node.backend
 	if !first {
@@ -128,8 +126,8 @@ func (w *crashWorld) prepare(node *Node, first bool) error {
 	return res[0].Err
 }
 
-// load appends from several goroutines until the goal is acknowledged, then
-// cuts the power. What was acknowledged is noted before the cut.
+// load appends from several goroutines until w.goal batches are acknowledged, then cuts the power. It returns the
+// acknowledgements recorded before the cut, and the surviving disk.
 func (w *crashWorld) load(node *Node) (map[uint64]ids.Offset, *vfs.Mem) {
 	w.acks, w.goal, w.enough = 0, 20+w.rng.IntN(300), make(chan struct{})
 	cutSeed := w.rng.Uint64()
@@ -179,7 +177,7 @@ func (w *crashWorld) produce(node *Node, rng *rand.Rand, stop chan struct{}) {
 	}
 }
 
-// newAppend makes a new batch.
+// newAppend returns an append of a new batch, and records the batch as sent.
 func (w *crashWorld) newAppend(p ids.Partition, size int, slots chan struct{}) *partition.Append {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -214,7 +212,7 @@ func (r crashReply) Appended(a *partition.Append) {
 	<-r.slots
 }
 
-// verify reads everything and compares it with what was sent and acknowledged.
+// verify reads all partitions and compares them with the sent and acknowledged batches.
 func (w *crashWorld) verify(node *Node) error {
 	seen := map[uint64]ids.Offset{}
 	for p := range ids.Partition(crashPartitions) {
@@ -231,7 +229,7 @@ func (w *crashWorld) verify(node *Node) error {
 			return fmt.Errorf("LOST: batch %d acknowledged at %d-%d: found %v at %d", n, w.sent[n].part, at, ok, got)
 		}
 	}
-	w.acked = seen // what is committed now must stay
+	w.acked = seen // batches that are committed now must survive later cycles
 	return nil
 }
 
@@ -256,7 +254,7 @@ func (w *crashWorld) verifyPartition(p ids.Partition, part kafka.Partition, seen
 			case base != at:
 				return fmt.Errorf("HOLE: offset %d follows %d", base, at)
 			case !ok || sent.part != p || sent.sum != batchSum(b):
-				return fmt.Errorf("PHANTOM: batch %d at %d was not sent here like this", n, at)
+				return fmt.Errorf("PHANTOM: batch %d at %d matches no batch sent to this partition", n, at)
 			case twice:
 				return fmt.Errorf("TWICE: batch %d at %d and %d", n, seen[n], at)
 			}
@@ -302,16 +300,15 @@ func (w *crashWorld) damage() (ended bool, err error) {
 	}
 	err = w.verifyDamaged(node)
 	if errors.Is(err, store.ErrCorrupt) && strings.Contains(err.Error(), name) {
-		// a shared segment is checked on reading
+		// A shared segment is verified only when it is read.
 		err = nil
 	}
 	return true, errors.Join(err, node.Close())
 }
 
-// verifyDamaged allows what the log cannot tell from a tear: the last flush,
-// if the damage hit it before a durable watermark covered it. After a clean look at an
-// idle log there is none, so nothing at all may be missing; in the middle of a
-// load it is at most what the last writes held.
+// verifyDamaged is like verify, but tolerates the loss of the last flush. If no durable watermark covers that flush
+// yet, the WAL cannot distinguish corruption in it from a torn write. An idle WAL has no such flush, so nothing may be
+// missing. Under load, at most the batches of the last writes may be missing.
 func (w *crashWorld) verifyDamaged(node *Node) error {
 	err := w.verify(node)
 	if err != nil && strings.Contains(err.Error(), "LOST") && w.lostOnlyTail(node) {
@@ -320,8 +317,8 @@ func (w *crashWorld) verifyDamaged(node *Node) error {
 	return err
 }
 
-// lostOnlyTail says whether all that is missing comes after all that is there,
-// partition by partition, within the last flush.
+// lostOnlyTail reports whether the acknowledged batches that are missing from the ends of the partitions fit in one
+// flush.
 func (w *crashWorld) lostOnlyTail(node *Node) bool {
 	missing := 0
 	for n, at := range w.acked {
@@ -336,8 +333,7 @@ func (w *crashWorld) lostOnlyTail(node *Node) bool {
 	return missing <= lastFlushBatches
 }
 
-// lastFlushBatches bounds what one flush of this load can hold: three producers
-// with at most six appends each.
+// lastFlushBatches is the maximum number of batches in one flush: three producers with at most six appends each.
 const lastFlushBatches = 18
 
 func flipByte(disk vfs.FS, name string, rng *rand.Rand) error {
@@ -362,7 +358,7 @@ func flipByte(disk vfs.FS, name string, rng *rand.Rand) error {
 	return f.Datasync()
 }
 
-// testBatch is a v2 batch of one record that holds number n and size bytes.
+// testBatch returns a v2 batch with one record, whose value is the number n followed by size bytes.
 func testBatch(n uint64, size int) []byte {
 	value := make([]byte, 8+size)
 	binary.BigEndian.PutUint64(value, n)
@@ -392,8 +388,7 @@ func testBatch(n uint64, size int) []byte {
 
 func batchSum(b []byte) uint32 { return crc32.Checksum(b[21:], crc32.MakeTable(crc32.Castagnoli)) }
 
-// readBatch gives the number in a batch of testBatch, its base offset and how
-// many offsets it takes.
+// readBatch returns the number, base offset and offset count of a batch built by testBatch.
 func readBatch(b []byte) (n uint64, base, count ids.Offset) {
 	rec := b[61:]
 	_, k := binary.Varint(rec) // length
@@ -403,7 +398,7 @@ func readBatch(b []byte) (n uint64, base, count ids.Offset) {
 		ids.Offset(binary.BigEndian.Uint32(b[23:])) + 1
 }
 
-// crashSeeds is how many seeds to play: DYNO_CRASH_SEEDS, or a few.
+// crashSeeds returns the number of seeds to run: DYNO_CRASH_SEEDS if it is set, otherwise def.
 func crashSeeds(t *testing.T, def int) int {
 	s := os.Getenv("DYNO_CRASH_SEEDS")
 	if s == "" {

@@ -19,8 +19,7 @@ import (
 	"dyno/wal/vfs"
 )
 
-// A node that is started without its peers does not elect itself and begin a history of
-// its own.
+// A cluster member that is started without its peers does not elect itself, which would fork the history.
 func TestClusterForgottenPeers(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
@@ -28,7 +27,7 @@ func TestClusterForgottenPeers(t *testing.T) {
 	alone := c.cfg[0]
 	alone.Peers = nil
 	if n, err := Open(alone); !errors.Is(err, ErrConfig) {
-		t.Errorf("without its peers: %v", err)
+		t.Errorf("open without peers: %v", err)
 		if err == nil {
 			_ = n.Close()
 		}
@@ -41,8 +40,8 @@ func TestClusterForgottenPeers(t *testing.T) {
 	c.consume("t", 20)
 }
 
-// A disk that answers nothing, and fails nothing, costs its node the leaderships: it is
-// still heard, but nothing that it leads goes on.
+// A node whose disk hangs without returning errors loses its leaderships. The node still responds to its peers, but the
+// partitions that it leads cannot make progress.
 func TestClusterHungDisk(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -67,13 +66,13 @@ func TestClusterHungDisk(t *testing.T) {
 	}
 	gates[hung-1].Open()
 	c.consume("t", 60)
-	c.stop(hung%3 + 1) // now the one that hung is needed
+	c.stop(hung%3 + 1) // the majority now needs the node whose disk hung
 	c.produce("t", 60, 30)
 	c.consume("t", 90)
 }
 
-// A node whose files of one partition are gone starts without that replica, serves the
-// others, and its log does not grow for the one that is missing.
+// A node that lost the files of one partition starts without that replica and serves its other replicas. The missing
+// replica does not make the WAL grow.
 func TestClusterDamagedFiles(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, smallLog)
@@ -81,7 +80,7 @@ func TestClusterDamagedFiles(t *testing.T) {
 	c.topic("good", 1, 3)
 	n := c.nodes[0]
 	topic, _ := n.meta.Image().Topic("bad")
-	p := c.producing("bad", 0)
+	p := c.startProducer("bad", 0)
 	until(t, "the partition has files", func() bool {
 		return n.replicas.Get(topic.Partitions[0].Group).Files.Last() > 0
 	})
@@ -97,14 +96,14 @@ func TestClusterDamagedFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c.cfg[0].WAL.BudgetBytes *= 8 // what it has of the damaged one stays in its log
+	c.cfg[0].WAL.BudgetBytes *= 8 // the damaged replica's entries stay in the WAL
 	c.start(1)
-	c.stop(2) // now the damaged one is needed
-	good := c.producing("good", 0)
+	c.stop(2) // the majority now needs the node with the damaged replica
+	good := c.startProducer("good", 0)
 	good.awaitMore(6000)
 	n = c.nodes[0]
 	if n.replicas.Get(topic.Partitions[0].Group) != nil {
-		t.Error("the damaged replica is there")
+		t.Error("the damaged replica is open")
 	}
 	until(t, "the log is within its budget", func() bool {
 		return n.log.Size() <= n.cfg.WAL.BudgetBytes+n.cfg.WAL.SegmentBytes
@@ -118,21 +117,20 @@ func TestClusterDamagedFiles(t *testing.T) {
 	if _, err := kadm.NewClient(c.client()).DeleteTopics(c.ctx(), "bad"); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "what is left of the damaged replica is gone", func() bool {
+	until(t, "the damaged replica's data is deleted", func() bool {
 		_, err := c.mem[0].List(dir)
 		_, ok := n.log.Info(uint64(topic.Partitions[0].Group))
 		return errors.Is(err, fs.ErrNotExist) && !ok && n.replicas.DamagedCount() == 0
 	})
 }
 
-// A leader whose files are damaged where a consumer reads stops, and the consumer goes on at
-// another one.
+// A leader replica stops when a consumer reads corrupt data from its files. The consumer resumes on the new leader.
 func TestClusterDamagedBatch(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, smallLog)
 	c.topic("t", 1, 3)
-	p := c.producing("t", 0)
-	lead := c.preferred("t")
+	p := c.startProducer("t", 0)
+	lead := c.awaitPreferredLeader("t")
 	n := c.nodes[lead-1]
 	topic, _ := n.meta.Image().Topic("t")
 	h := n.replicas.Get(topic.Partitions[0].Group)
@@ -149,7 +147,8 @@ func TestClusterDamagedBatch(t *testing.T) {
 	c.produce("t", total, 10)
 }
 
-// A follower whose files are damaged where a consumer reads stops, too: the leader sends no consumer there any more.
+// A follower replica also stops when a read finds corrupt data in its files. The leader then no longer redirects
+// consumers to it.
 func TestClusterDamagedFollower(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -157,13 +156,13 @@ func TestClusterDamagedFollower(t *testing.T) {
 	}
 	c := newTestCluster(t, 3, smallLog)
 	c.topic("t", 1, 3)
-	p := c.producing("t", 0)
-	follower := c.preferred("t")%3 + 1
-	h := c.hosted(follower, "t")
+	p := c.startProducer("t", 0)
+	follower := c.awaitPreferredLeader("t")%3 + 1
+	h := c.localReplica(follower, "t")
 	until(t, "the partition has files", func() bool { return h.Files.Last() > 0 })
 	total := p.stop()
 	damage(t, c.mem[follower-1], c.nodes[follower-1].storage.PartitionDir(h.Topic, 0))
-	until(t, "a read meets the damage", func() bool { // the log may still have the batch
+	until(t, "a read finds the corruption", func() bool { // the WAL may still have the batch
 		_, err := h.Read(partition.ReadArgs{MaxBytes: 1 << 20, One: true})
 		return errors.Is(err, replica.ErrDamaged)
 	})
@@ -171,13 +170,13 @@ func TestClusterDamagedFollower(t *testing.T) {
 		return errors.Is(h.Group.Status().Damage, replica.ErrDamaged)
 	})
 	c.produce("t", total, 10)
-	until(t, "it is not in sync any more", func() bool { return !c.inSync("t", follower) })
+	until(t, "the follower leaves the ISR", func() bool { return !c.inSync("t", follower) })
 	c.consume("t", total+10)
 }
 
-// preferred waits until the preferred leader of partition 0 leads it: any other transfers by
-// itself.
-func (c *testCluster) preferred(topic string) (lead ids.NodeID) {
+// awaitPreferredLeader waits until the preferred leader of partition 0 leads, and returns it. Any other leader
+// transfers its leadership automatically.
+func (c *testCluster) awaitPreferredLeader(topic string) (lead ids.NodeID) {
 	c.t.Helper()
 	until(c.t, "the preferred leader leads", func() bool {
 		lead = c.leader(topic, 0)
@@ -187,7 +186,7 @@ func (c *testCluster) preferred(topic string) (lead ids.NodeID) {
 	return lead
 }
 
-// damage writes over a batch in each data file of a partition.
+// damage overwrites a batch in each data file of a partition.
 func damage(t *testing.T, disk vfs.FS, dir string) {
 	t.Helper()
 	names, err := disk.List(dir)
@@ -209,25 +208,25 @@ func damage(t *testing.T, disk vfs.FS, dir string) {
 	}
 }
 
-// A leader whose files are damaged goes on while the others are no majority without it.
+// A leader with corrupt files keeps running while the other replicas cannot form a majority without it.
 func TestClusterDamagedBatchOfANeededLeader(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, smallLog)
 	c.topic("t", 1, 3)
-	p := c.producing("t", 0)
-	lead := c.preferred("t")
+	p := c.startProducer("t", 0)
+	lead := c.awaitPreferredLeader("t")
 	n, gone := c.nodes[lead-1], lead%3+1
 	topic, _ := n.meta.Image().Topic("t")
 	h := n.replicas.Get(topic.Partitions[0].Group)
 	until(t, "the partition has files", func() bool { return h.Files.Last() > 0 })
 	total := p.stop()
 	c.stop(gone)
-	until(t, "the one that went is missed", func() bool {
+	until(t, "the stopped node is marked as silent", func() bool {
 		return slices.ContainsFunc(n.raft.Neighbors(), func(o multiraft.Neighbor) bool {
 			return o.Node == gone && o.Silent
 		})
 	})
-	if err := n.leaderLoop.Close(); err != nil { // its rounds are the test's from here
+	if err := n.leaderLoop.Close(); err != nil { // the test runs the leadership rounds itself
 		t.Fatal(err)
 	}
 	damage(t, c.mem[lead-1], n.storage.PartitionDir(topic.ID, 0))
@@ -240,22 +239,22 @@ func TestClusterDamagedBatchOfANeededLeader(t *testing.T) {
 		n.leadership.Round(c.ctx())
 	}
 	if len(n.leadership.Damaged.Transferring) > 0 {
-		t.Error("it would stop as soon as another one leads, and the group have no majority")
+		t.Error("the replica would stop after a leader change and leave the group without a majority")
 	}
 	h.Leadership = hosting.Leadership{}
 	if s := h.Group.Status(); s.State != replica.Leader || s.Damage != nil {
-		t.Errorf("it is %v, damage %v", s.State, s.Damage)
+		t.Errorf("state %v, damage %v; want a running leader", s.State, s.Damage)
 	}
 	c.produce("t", total, 10)
 	c.start(gone)
-	until(t, "it hands over and stops", func() bool {
+	until(t, "the replica transfers its leadership and stops", func() bool {
 		n.leadership.Round(c.ctx())
 		return errors.Is(h.Group.Status().Damage, replica.ErrDamaged)
 	})
 }
 
-// A node whose log takes less than others' does without the replica that gets too large
-// an entry, and goes on with the rest.
+// If an entry is too large for one node's WAL segments, that node stops the affected replica and keeps serving its
+// other replicas.
 func TestClusterSmallerSegments(t *testing.T) {
 	t.Parallel()
 	nth := 0
@@ -266,18 +265,19 @@ func TestClusterSmallerSegments(t *testing.T) {
 		}
 	})
 	until(t, "there is a controller", func() bool { return c.nodes[0].meta.Controller() > 0 })
-	if c.nodes[0].meta.Controller() == 3 { // which would refuse the config itself
+	if c.nodes[0].meta.Controller() == 3 { // node 3 would reject the config
 		c.stop(3)
 		until(t, "another node is the controller", func() bool { return c.nodes[0].meta.Controller()%3 > 0 })
 		c.start(3)
 	}
 	max := "1900000"
-	if _, err := kadm.NewClient(c.client()).CreateTopic(c.ctx(), 1, 3, map[string]*string{"max.message.bytes": &max},
-		"big"); err != nil {
+	_, err := kadm.NewClient(c.client()).CreateTopic(c.ctx(), 1, 3, map[string]*string{"max.message.bytes": &max},
+		"big")
+	if err != nil {
 		t.Fatal(err)
 	}
 	c.topic("t", 1, 3)
-	if c.leader("big", 0) == 3 { // which would refuse the entry itself
+	if c.leader("big", 0) == 3 { // node 3 would reject the entry
 		c.stop(3)
 		until(t, "another node leads", func() bool { return c.leader("big", 0) != 3 })
 		c.start(3)
@@ -298,7 +298,7 @@ func TestClusterSmallerSegments(t *testing.T) {
 			t.Errorf("%s: %v", p.Name, damage)
 		}
 	}
-	c.stop(1) // now it is needed
+	c.stop(1) // the majority now needs node 3
 	c.produce("t", 0, 100)
 	c.consume("t", 100)
 }

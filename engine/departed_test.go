@@ -14,23 +14,23 @@ import (
 	"dyno/engine/metadata"
 )
 
-// What a cluster does for ever without nodes that do not come back, or with others in their place.
+// These tests cover nodes that are permanently lost or replaced.
 
-// fence has the metadata say that a node is down.
+// fence marks a node as fenced in the metadata.
 func (c *testCluster) fence(id ids.NodeID) {
 	c.t.Helper()
 	at := slices.IndexFunc(c.nodes, func(n *Node) bool { return n != nil && n.ID() != id })
 	b, _ := c.nodes[at].meta.Image().Broker(id)
-	if _, err := c.nodes[at].meta.Change(c.ctx(),
-		&metadata.FenceBroker{Node: id, Incarnation: b.Incarnation}); err != nil {
+	fence := &metadata.FenceBroker{Node: id, Incarnation: b.Incarnation}
+	if _, err := c.nodes[at].meta.Change(c.ctx(), fence); err != nil {
 		c.t.Fatal(err)
 	}
 }
 
-// add starts one more node.
+// add formats a new node, adds it to the cluster and starts it.
 func (c *testCluster) add() ids.NodeID {
 	c.t.Helper()
-	id := c.grow(1)
+	id := c.formatNode(1)
 	if err := c.nodes[0].AddNode(c.ctx(), id); err != nil {
 		c.t.Fatal(err)
 	}
@@ -38,29 +38,30 @@ func (c *testCluster) add() ids.NodeID {
 	return id
 }
 
-// place makes a topic of one partition.
-func (c *testCluster) place(topic string, nodes ...ids.NodeID) {
+// createTopicOn creates a topic with one partition on the given nodes.
+func (c *testCluster) createTopicOn(topic string, nodes ...ids.NodeID) {
 	c.t.Helper()
-	if _, err := c.nodes[0].meta.Change(c.ctx(),
-		&metadata.CreateTopic{Name: topic, ID: ids.TopicID{topic[0]}, Partitions: [][]ids.NodeID{nodes}}); err != nil {
+	create := &metadata.CreateTopic{Name: topic, ID: ids.TopicID{topic[0]}, Partitions: [][]ids.NodeID{nodes}}
+	if _, err := c.nodes[0].meta.Change(c.ctx(), create); err != nil {
 		c.t.Fatal(err)
 	}
 }
 
-func (c *testCluster) levelled() {
+func (c *testCluster) awaitNewestLevel() {
 	c.t.Helper()
-	until(c.t, "the new cluster has its level", func() bool {
+	until(c.t, "the cluster reaches the newest level", func() bool {
 		return c.nodes[0].meta.Image().Level() == metadata.LevelNewest
 	})
 }
 
-// TestPlanAroundALostMove: a partition that can neither move on nor back does not keep others from moving.
+// TestPlanAroundALostMove checks that a reassignment that can neither finish nor roll back does not block other
+// reassignments.
 func TestPlanAroundALostMove(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, 4, byHand)
-	c.levelled()
-	c.place("t", 4)
-	c.place("u", 1, 2, 4)
+	c := newTestCluster(t, 4, noAutoRebalance)
+	c.awaitNewestLevel()
+	c.createTopicOn("t", 4)
+	c.createTopicOn("u", 1, 2, 4)
 	c.stop(4)
 	if err := c.nodes[0].reassign(c.ctx(), "t", 0, []ids.NodeID{3}); err != nil {
 		t.Fatal(err)
@@ -69,24 +70,24 @@ func TestPlanAroundALostMove(t *testing.T) {
 		t.Errorf("a plan while replicas move: %v", err)
 	}
 	c.fence(4)
-	until(t, "there can be a plan again", func() bool {
+	until(t, "rebalancing is possible again", func() bool {
 		_, err := c.nodes[0].Rebalance(c.ctx(), admin.Rebalance{DryRun: true})
 		return err == nil
 	})
-	c.moveTo("u", 4) // it waits for the node, and the others go on
+	c.moveTo("u", 4) // this move waits for node 4, while the current replicas keep serving
 	c.produce("u", 0, 10)
 }
 
-// TestMetadataVoters: where a node is down that votes on the metadata, another one votes in its place once the cluster
-// is evened out, and a node that is down and is to vote does not hold up the removal of another one.
+// TestMetadataVoters checks that another node replaces a dead metadata voter after a rebalance. It also checks that a
+// dead node that is due to become a voter does not block the removal of another node.
 func TestMetadataVoters(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, 3, byHand)
-	c.levelled()
+	c := newTestCluster(t, 3, noAutoRebalance)
+	c.awaitNewestLevel()
 	c.add()
 	vote := func(want ...ids.NodeID) {
 		t.Helper()
-		until(t, "others vote", func() bool {
+		until(t, "the metadata group has the expected voters", func() bool {
 			g := c.nodes[0].meta.Group
 			var voters []ids.NodeID
 			for _, id := range g.Members().Voters {
@@ -108,28 +109,28 @@ func TestMetadataVoters(t *testing.T) {
 	}
 	<-c.nodes[1].Failed()
 	if err := c.nodes[1].Err(); !errors.Is(err, ErrStranger) {
-		t.Errorf("it ends with %v", err)
+		t.Errorf("removed node failed with %v, want ErrStranger", err)
 	}
 	vote(1, 4)
 	c.start(3)
 	vote(1, 3, 4)
-	until(t, "nobody counts on the node that was removed", func() bool {
+	until(t, "node 1 no longer tracks the removed node", func() bool {
 		return len(c.nodes[0].raft.Neighbors()) == 2 && c.nodes[0].raft.Clock().Sure
 	})
 }
 
-// TestFewerReplicas: a partition that has fewer replicas than the first takes records by its own majority, and new ones
-// get as many as the first has.
+// TestFewerReplicas checks that a partition with a reduced replica count commits records with its own majority, and
+// that new partitions get the topic's original replication factor.
 func TestFewerReplicas(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, 3, byHand)
+	c := newTestCluster(t, 3, noAutoRebalance)
 	c.topic("t", 2, 3)
-	for fewer := range ids.Partition(2) { // the first of them, and another one
+	for fewer := range ids.Partition(2) { // partition 0, then partition 1
 		to := []ids.NodeID{1}
 		if err := c.nodes[0].reassign(c.ctx(), "t", fewer, to); err != nil {
 			t.Fatal(err)
 		}
-		c.moved("t", fewer, to...)
+		c.awaitReassigned("t", fewer, to...)
 		c.produce("t", 20*int(fewer), 20)
 		c.consume("t", 20*int(fewer)+20)
 		if err := c.nodes[0].backend.CreatePartitions(c.ctx(), "t", 3+int32(fewer), nil, false); err != nil {
@@ -141,17 +142,17 @@ func TestFewerReplicas(t *testing.T) {
 	}
 }
 
-// wire is a network that can be cut.
-type wire struct {
+// breakableNetwork is a network that a test can disconnect.
+type breakableNetwork struct {
 	peers.SystemNetwork
 	mu    sync.Mutex
 	off   bool
 	conns []net.Conn
 }
 
-var errCut = errors.New("the wire is cut")
+var errCut = errors.New("the network is disconnected")
 
-func (w *wire) cut(off bool) {
+func (w *breakableNetwork) cut(off bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.off = off
@@ -161,7 +162,7 @@ func (w *wire) cut(off bool) {
 	w.conns = nil
 }
 
-func (w *wire) add(c net.Conn, err error) (net.Conn, error) {
+func (w *breakableNetwork) add(c net.Conn, err error) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -174,22 +175,22 @@ func (w *wire) add(c net.Conn, err error) (net.Conn, error) {
 	return c, nil
 }
 
-func (w *wire) Dial(ctx context.Context, addr string) (net.Conn, error) {
+func (w *breakableNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return w.add(w.SystemNetwork.Dial(ctx, addr))
 }
 
-func (w *wire) Listen(addr string) (net.Listener, error) {
+func (w *breakableNetwork) Listen(addr string) (net.Listener, error) {
 	l, err := w.SystemNetwork.Listen(addr)
-	return wired{l, w}, err
+	return breakableListener{l, w}, err
 }
 
-type wired struct {
+type breakableListener struct {
 	net.Listener
-	wire *wire
+	wire *breakableNetwork
 }
 
-// Accept drops those who come while the wire is cut.
-func (l wired) Accept() (net.Conn, error) {
+// Accept drops incoming connections while the network is disconnected.
+func (l breakableListener) Accept() (net.Conn, error) {
 	for {
 		c, err := l.wire.add(l.Listener.Accept())
 		if !errors.Is(err, errCut) {
@@ -198,16 +199,16 @@ func (l wired) Accept() (net.Conn, error) {
 	}
 }
 
-// TestReplacedWhileAway: a node that was cut off while another one took its place learns of that, and stops.
+// TestReplacedWhileAway checks that a node that was replaced during a network partition stops when it reconnects.
 func TestReplacedWhileAway(t *testing.T) {
 	t.Parallel()
-	last, count := &wire{}, 0
-	c := newTestCluster(t, 3, byHand, func(cfg *Config) {
+	last, count := &breakableNetwork{}, 0
+	c := newTestCluster(t, 3, noAutoRebalance, func(cfg *Config) {
 		if count++; count == 3 {
 			cfg.Network = last
 		}
 	})
-	c.levelled()
+	c.awaitNewestLevel()
 	last.cut(true)
 	c.fence(3)
 	if _, err := c.nodes[0].meta.Change(c.ctx(), &metadata.Readmit{Node: 3, Directory: "another"}); err != nil {
@@ -216,6 +217,6 @@ func TestReplacedWhileAway(t *testing.T) {
 	last.cut(false)
 	<-c.nodes[2].Failed()
 	if err := c.nodes[2].Err(); !errors.Is(err, ErrWiped) {
-		t.Errorf("it ends with %v", err)
+		t.Errorf("replaced node failed with %v, want ErrWiped", err)
 	}
 }

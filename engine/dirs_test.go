@@ -15,7 +15,7 @@ import (
 	"dyno/wal/vfs"
 )
 
-// realDir formats a directory of the real disk.
+// realDir formats a directory on the real disk.
 func realDir(t *testing.T) Config {
 	t.Helper()
 	c := Config{
@@ -28,8 +28,8 @@ func realDir(t *testing.T) Config {
 	return c
 }
 
-// refused opens a node that must not start.
-func refused(t *testing.T, what string, c Config, want error) {
+// wantOpenError checks that Open fails with want, and that the error is a single line.
+func wantOpenError(t *testing.T, what string, c Config, want error) {
 	t.Helper()
 	n, err := Open(c)
 	if err == nil {
@@ -37,11 +37,11 @@ func refused(t *testing.T, what string, c Config, want error) {
 	}
 	wantErr(t, what, err, want)
 	if err != nil && strings.Contains(err.Error(), "\n") {
-		t.Errorf("%s: more than a line: %v", what, err)
+		t.Errorf("%s: multi-line error: %v", what, err)
 	}
 }
 
-// A node on a real disk, and a second one that finds it taken.
+// A second node cannot open a directory on the real disk that a running node has locked.
 func TestDirTwoNodes(t *testing.T) {
 	c := realDir(t)
 	b := &testNode{t: t, cfg: c}
@@ -49,9 +49,9 @@ func TestDirTwoNodes(t *testing.T) {
 	t.Cleanup(b.close)
 	b.topic("real", 1)
 	b.produce("real", 0, "a")
-	refused(t, "second node", c, vfs.ErrLocked)
-	wantErr(t, "format under a node", Format(vfs.OS(), c.DataDir, "dirs", 3), vfs.ErrLocked)
-	b.produce("real", 0, "b") // the first one noticed nothing
+	wantOpenError(t, "second node", c, vfs.ErrLocked)
+	wantErr(t, "format a directory in use", Format(vfs.OS(), c.DataDir, "dirs", 3), vfs.ErrLocked)
+	b.produce("real", 0, "b") // the first node is unaffected
 	b.restart()
 	b.wantValues("real", 0, 0, "a", "b")
 }
@@ -59,30 +59,32 @@ func TestDirTwoNodes(t *testing.T) {
 func TestDirRefused(t *testing.T) {
 	c := realDir(t)
 	with := func(f func(*Config)) Config { c := c; f(&c); return c }
-	refused(t, "no directory", with(func(c *Config) { c.DataDir = "" }), ErrConfig)
-	refused(t, "missing directory", with(func(c *Config) { c.DataDir += "x" }), ErrUnformatted)
-	refused(t, "other cluster", with(func(c *Config) { c.ClusterID = "x" }), ErrForeign)
-	refused(t, "other node", with(func(c *Config) { c.NodeID = 4 }), ErrForeign)
-	refused(t, "unknown broker key", with(func(c *Config) { c.Broker = map[string]string{"no.such": "1"} }), ErrConfig)
-	refused(t, "bad broker value", with(func(c *Config) {
+	wantOpenError(t, "no directory", with(func(c *Config) { c.DataDir = "" }), ErrConfig)
+	wantOpenError(t, "missing directory", with(func(c *Config) { c.DataDir += "x" }), ErrUnformatted)
+	wantOpenError(t, "other cluster", with(func(c *Config) { c.ClusterID = "x" }), ErrForeign)
+	wantOpenError(t, "other node", with(func(c *Config) { c.NodeID = 4 }), ErrForeign)
+	wantOpenError(t, "unknown broker key", with(func(c *Config) {
+		c.Broker = map[string]string{"no.such": "1"}
+	}), ErrConfig)
+	wantOpenError(t, "bad broker value", with(func(c *Config) {
 		c.Broker = map[string]string{"num.partitions": "0"}
 	}), ErrConfig)
-	refused(t, "broker.id as a config", with(func(c *Config) {
+	wantOpenError(t, "broker.id as a config", with(func(c *Config) {
 		c.Broker = map[string]string{"broker.id": "3"}
 	}), ErrConfig)
-	refused(t, "bad address", with(func(c *Config) { c.KafkaAddr = "nowhere" }), ErrConfig)
-	refused(t, "small budget", with(func(c *Config) { c.WAL.BudgetBytes = 1 << 20 }), ErrConfig)
-	refused(t, "negative segment", with(func(c *Config) { c.WAL.SegmentBytes = -1 }), ErrConfig)
-	refused(t, "negative interval", with(func(c *Config) { c.Limits.RetentionEvery = -1 }), ErrConfig)
-	refused(t, "negative rate", with(func(c *Config) { c.Limits.CatchUpBytesPerSecond = NoLimit - 1 }), ErrConfig)
-	refused(t, "negative limit", with(func(c *Config) { c.Limits.RequestBytesMax = -1 }), ErrConfig)
-	refused(t, "tiny requests", with(func(c *Config) { c.Limits.RequestBytesMax = 100 }), ErrConfig)
+	wantOpenError(t, "bad address", with(func(c *Config) { c.KafkaAddr = "nowhere" }), ErrConfig)
+	wantOpenError(t, "small budget", with(func(c *Config) { c.WAL.BudgetBytes = 1 << 20 }), ErrConfig)
+	wantOpenError(t, "negative segment", with(func(c *Config) { c.WAL.SegmentBytes = -1 }), ErrConfig)
+	wantOpenError(t, "negative interval", with(func(c *Config) { c.Limits.RetentionEvery = -1 }), ErrConfig)
+	wantOpenError(t, "negative rate", with(func(c *Config) { c.Limits.CatchUpBytesPerSecond = NoLimit - 1 }), ErrConfig)
+	wantOpenError(t, "negative limit", with(func(c *Config) { c.Limits.RequestBytesMax = -1 }), ErrConfig)
+	wantOpenError(t, "tiny requests", with(func(c *Config) { c.Limits.RequestBytesMax = 100 }), ErrConfig)
 	for _, every := range []string{"0.0.0.0:0", ":0", "[::]:0"} {
-		refused(t, "clients told to connect to "+every, with(func(c *Config) { c.KafkaAddr = every }), ErrConfig)
+		wantOpenError(t, "clients told to connect to "+every, with(func(c *Config) { c.KafkaAddr = every }), ErrConfig)
 	}
 	c.Limits.RequestBytesMax = 1_500_000 // below the largest request of other kinds
 	wantErr(t, "format again", Format(vfs.OS(), c.DataDir, "dirs", 3), ErrFormatted)
-	n, err := Open(c) // none of it harmed the directory
+	n, err := Open(c) // the failed attempts left the directory intact
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,7 +99,7 @@ func TestDirRefused(t *testing.T) {
 	}
 }
 
-// The content of meta.json decides before anything else is touched.
+// Open validates meta.json before it changes anything on disk.
 func TestDirMeta(t *testing.T) {
 	for name, c := range map[string]struct {
 		meta string
@@ -106,7 +108,7 @@ func TestDirMeta(t *testing.T) {
 		"newer":   {`{"format": 5, "cluster_id": "dirs", "node_id": 3, "more": true}`, ErrNewer},
 		"garbage": {"\x00\x01", ErrForeign},
 		"empty":   {"", ErrForeign},
-		"nobody":  {`{"format": 1}`, ErrForeign},
+		"no node": {`{"format": 1}`, ErrForeign},
 	} {
 		mem := vfs.NewMem(1)
 		if err := Format(mem, testDir, "dirs", 3); err != nil {
@@ -116,7 +118,7 @@ func TestDirMeta(t *testing.T) {
 			t.Fatal(err)
 		}
 		before := mem.Tree()
-		refused(t, name, Config{DataDir: testDir, FS: mem}, c.want)
+		wantOpenError(t, name, Config{DataDir: testDir, FS: mem}, c.want)
 		if mem.Tree() != before {
 			t.Errorf("%s: a refused start changed the disk", name)
 		}
@@ -131,13 +133,13 @@ func TestDirWiped(t *testing.T) {
 	if err := mem.RemoveAll(path.Join(testDir, datadir.WALDir)); err != nil {
 		t.Fatal(err)
 	}
-	refused(t, "wiped log", Config{DataDir: testDir, FS: mem}, ErrWiped)
+	wantOpenError(t, "wiped log", Config{DataDir: testDir, FS: mem}, ErrWiped)
 	if _, err := mem.List(path.Join(testDir, datadir.WALDir)); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("a refused start made a log: %v", err)
+		t.Errorf("a refused start created a WAL: %v", err)
 	}
 }
 
-// A format that was cut off anywhere can be done again, and then serves.
+// A format that is interrupted at any point can be repeated, and a node then starts on the directory.
 func TestDirFormatCut(t *testing.T) {
 	all := vfs.NewFaulty(vfs.NewMem(1), nil)
 	if err := Format(all, testDir, "dirs", 1); err != nil {
@@ -181,9 +183,9 @@ func TestDirUsedPorts(t *testing.T) {
 	taken := l.Addr().String()
 	kafka, admin := c, c
 	kafka.KafkaAddr, admin.AdminAddr = taken, taken
-	refused(t, "used Kafka port", kafka, syscall.EADDRINUSE)
-	refused(t, "used admin port", admin, syscall.EADDRINUSE)
-	n, err := Open(c) // nothing of the refused ones is left
+	wantOpenError(t, "used Kafka port", kafka, syscall.EADDRINUSE)
+	wantOpenError(t, "used admin port", admin, syscall.EADDRINUSE)
+	n, err := Open(c) // the failed attempts released their resources
 	if err != nil {
 		t.Fatal(err)
 	}

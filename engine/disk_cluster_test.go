@@ -19,25 +19,25 @@ import (
 	"dyno/engine/ids"
 )
 
-// TestClusterDiskFull fills the disk of one of three nodes under a producer: the
-// node transfers what it leads and gets nothing back while it is full, the other
-// two go on with acks=all, and it serves reads. With room it catches up and leads
-// its share again. The producer meets no error, and nothing is lost.
+// TestClusterDiskFull fills the disk of one of three nodes while a producer runs. The node transfers its leaderships,
+// gets none back while its disk is full, and still serves reads. The other two nodes keep accepting acks=all writes.
+// Once space is free, the node catches up and regains its share of the leaderships. The producer sees no error, and no
+// record is lost.
 func TestClusterDiskFull(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
-		t.Skip("waits for leaders to come back")
+		t.Skip("waits for leaderships to return")
 	}
-	said := &saidLines{}
+	logs := &logBuffer{}
 	c := newTestCluster(t, 3, func(cfg *Config) {
 		smallLog(cfg)
 		cfg.WAL.BudgetBytes = 1 << 30
-		cfg.Log = said.logger()
+		cfg.Log = logs.logger()
 	})
 	c.topic("t", 6, 3)
 	full := c.leader("t", 0)
 	node := c.nodes[full-1]
-	p := c.producing("t", 0)
+	p := c.startProducer("t", 0)
 	p.awaitMore(200)
 	topic, _ := node.meta.Image().Topic("t")
 	until(t, "the node has records to serve", func() bool {
@@ -46,7 +46,7 @@ func TestClusterDiskFull(t *testing.T) {
 	c.mem[full-1].SetRoom(1)
 	until(t, "the disk is full", func() bool { return node.Status().DiskFull })
 	until(t, "the full node leads nothing", func() bool { return node.raft.Health().Leaders == 0 })
-	until(t, "the others know that it is to get no leaders", func() bool {
+	until(t, "the metadata excludes the full node from leadership", func() bool {
 		b, ok := c.nodes[full%3].meta.Image().Broker(full)
 		return ok && !b.Taking()
 	})
@@ -73,22 +73,23 @@ func TestClusterDiskFull(t *testing.T) {
 	}
 	m := (&testNode{t: t, node: node}).metrics()
 	if m["dyno_wal_full"] != 1 || m["dyno_raft_no_room_total"] == 0 || m["dyno_disk_handovers_total"] == 0 {
-		t.Errorf("metrics of the full node: full %v, appends dropped %v, handed over %v", m["dyno_wal_full"],
+		t.Errorf("metrics of the full node: full %v, appends dropped %v, leaderships transferred %v",
+			m["dyno_wal_full"],
 			m["dyno_raft_no_room_total"], m["dyno_disk_handovers_total"])
 	}
-	said.has(t, fmt.Sprintf(`level=WARN msg="the disk is full: transferring leaderships" node=%d `, full))
+	logs.await(t, fmt.Sprintf(`level=WARN msg="the disk is full: transferring leaderships" node=%d `, full))
 
 	c.mem[full-1].SetRoom(1 << 40)
 	until(t, "the node leads its share again", func() bool { return node.raft.Health().Leaders >= 2 })
-	said.has(t, fmt.Sprintf(`level=INFO msg="the disk has room again: the node accepts leaderships" node=%d`, full))
+	logs.await(t, fmt.Sprintf(`level=INFO msg="the disk has room again: the node accepts leaderships" node=%d`, full))
 	n := p.stop()
 	c.consume("t", n)
-	c.stop(full%3 + 1) // now the one that was full is needed
+	c.stop(full%3 + 1) // the majority now needs the node whose disk was full
 	c.consume("t", n)
 }
 
-// TestClusterDisksFull: where no disk has room a node starts again beside the others,
-// records can be deleted, and a topic that is deleted gives room.
+// TestClusterDisksFull checks that, with all disks full, a node can restart, records can be deleted, and deleting a
+// topic frees space.
 func TestClusterDisksFull(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, func(cfg *Config) {
@@ -97,15 +98,15 @@ func TestClusterDisksFull(t *testing.T) {
 	})
 	c.topic("keep", 1, 3)
 	c.topic("drop", 1, 3)
-	drop := c.producing("drop", 0)
+	drop := c.startProducer("drop", 0)
 	drop.awaitMore(1000)
 	drop.stop()
-	keep := c.producing("keep", 0)
+	keep := c.startProducer("keep", 0)
 	keep.awaitMore(50)
 	for i := range c.mem {
 		c.mem[i].SetRoom(1)
 	}
-	var full []ids.NodeID // the last one may have a segment left, and nothing to write into it
+	var full []ids.NodeID // the third node may keep a spare segment, because writes stop without a majority
 	until(t, "most disks are full", func() bool {
 		full = slices.DeleteFunc(c.all(), func(id ids.NodeID) bool { return !c.nodes[id-1].Status().DiskFull })
 		return len(full) >= 2
@@ -130,17 +131,17 @@ func TestClusterDisksFull(t *testing.T) {
 	c.consume("keep", keep.stop())
 }
 
-// producing writes numbered records to a topic as long as it runs.
-type producing struct {
+// backgroundProducer writes numbered records to a topic until it is stopped.
+type backgroundProducer struct {
 	c     *testCluster
 	acked atomic.Int64
 	quit  chan struct{}
-	ended chan int // capacity 1: how many records there are
+	ended chan int // capacity 1; receives the total number of records
 }
 
-func (c *testCluster) producing(topic string, from int) *producing {
+func (c *testCluster) startProducer(topic string, from int) *backgroundProducer {
 	c.t.Helper()
-	p := &producing{c: c, quit: make(chan struct{}), ended: make(chan int, 1)}
+	p := &backgroundProducer{c: c, quit: make(chan struct{}), ended: make(chan int, 1)}
 	cl := c.client(kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()),
 		kgo.MaxBufferedRecords(64), kgo.ProducerLinger(0))
 	ctx, pad := c.ctx(), bytes.Repeat([]byte("x"), 1000)
@@ -167,41 +168,41 @@ func (c *testCluster) producing(topic string, from int) *producing {
 	return p
 }
 
-// awaitMore returns when n more records were acknowledged.
-func (p *producing) awaitMore(n int64) {
+// awaitMore waits until n more records are acknowledged.
+func (p *backgroundProducer) awaitMore(n int64) {
 	p.c.t.Helper()
 	goal := p.acked.Load() + n
 	until(p.c.t, "records are acknowledged", func() bool { return p.acked.Load() >= goal })
 }
 
-// stop gives how many records were written, all of them acknowledged.
-func (p *producing) stop() int {
+// stop waits until all records are acknowledged, and returns their number.
+func (p *backgroundProducer) stop() int {
 	close(p.quit)
 	return <-p.ended
 }
 
-// saidLines is what nodes wrote to their log.
-type saidLines struct {
+// logBuffer collects the log output of nodes.
+type logBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer
 }
 
-func (s *saidLines) Write(b []byte) (int, error) {
+func (s *logBuffer) Write(b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.buf.Write(b)
 }
 
-func (s *saidLines) logger() *slog.Logger { return slog.New(slog.NewTextHandler(s, nil)) }
+func (s *logBuffer) logger() *slog.Logger { return slog.New(slog.NewTextHandler(s, nil)) }
 
-func (s *saidLines) contains(text string) bool {
+func (s *logBuffer) contains(text string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return strings.Contains(s.buf.String(), text)
 }
 
-// has wants a line with text, at once or soon.
-func (s *saidLines) has(t *testing.T, text string) {
+// await waits until the log contains text.
+func (s *logBuffer) await(t *testing.T, text string) {
 	t.Helper()
-	until(t, "the log says "+text, func() bool { return s.contains(text) })
+	until(t, "the log contains "+text, func() bool { return s.contains(text) })
 }

@@ -15,8 +15,8 @@ import (
 	"dyno/wal/vfs"
 )
 
-// Disk full: produce is refused with the code that says so, reads and the rest
-// go on, and with room produce works again. Nothing acknowledged is lost.
+// On a full disk, produce requests fail with KAFKA_STORAGE_ERROR and reads still work. Producing resumes once space is
+// free. No acknowledged record is lost.
 func TestDiskFull(t *testing.T) {
 	t.Parallel()
 	b := newTestNode(t, func(c *Config) { smallLog(c); c.WAL.BudgetBytes = 1 << 30 })
@@ -27,7 +27,7 @@ func TestDiskFull(t *testing.T) {
 		t.Errorf("status: full %v, ready %v", s.DiskFull, s.Ready)
 	}
 	for topic, list := range acked {
-		b.holds(topic, list)
+		b.wantBatches(topic, list)
 	}
 	b.mem.SetRoom(1 << 40)
 	until(t, "the disk has room", func() bool { return !b.node.Status().DiskFull })
@@ -35,16 +35,16 @@ func TestDiskFull(t *testing.T) {
 	b.produce("new", 0, "x")
 	b.restart()
 	for topic, list := range acked {
-		b.holds(topic, list)
+		b.wantBatches(topic, list)
 	}
 }
 
-// On a disk without a byte of room a topic can be deleted, also after a restart
-// or a power cut; then what it held in the log is room for the others.
+// A topic can be deleted on a completely full disk, even after a restart or a power cut. Other topics can then use its
+// space in the WAL.
 func TestDiskFullDelete(t *testing.T) {
 	for name, end := range map[string]func(*testNode){"live": func(*testNode) {}, "restart": (*testNode).restart,
 		"cut": func(b *testNode) { b.powerCut(3) },
-		"cut again and again": func(b *testNode) { // each time the log goes on somewhere
+		"cut again and again": func(b *testNode) { // the WAL needs space to resume after each cut
 			for seed := range uint64(4) {
 				b.powerCut(3 + seed)
 			}
@@ -56,7 +56,7 @@ func TestDiskFullDelete(t *testing.T) {
 			b.topic("drop", 1)
 			acked := b.produceUntilFull("keep", "drop")
 			end(b)
-			if _, err := b.admin().DeleteTopic(soon(t), "drop"); err != nil {
+			if _, err := b.admin().DeleteTopic(testCtx(t), "drop"); err != nil {
 				t.Fatalf("delete on a full disk: %v", err)
 			}
 			cl := b.client(byName())
@@ -67,14 +67,13 @@ func TestDiskFullDelete(t *testing.T) {
 				}
 				return p.ErrorCode == 0
 			})
-			b.holds("keep", append(acked["keep"], 9999))
+			b.wantBatches("keep", append(acked["keep"], 9999))
 		})
 	}
 }
 
-// produceUntilFull writes batches in turn to the topics, takes the disk's last
-// byte of room after 60, goes on until it is refused for good, and gives the
-// numbers of the batches that were acknowledged, by topic.
+// produceUntilFull writes batches to the topics in turn, and removes all free disk space after 60 batches. It stops
+// after 20 consecutive rejections, and returns the numbers of the acknowledged batches by topic.
 func (b *testNode) produceUntilFull(topics ...string) map[string][]uint64 {
 	b.t.Helper()
 	cl := b.client(byName())
@@ -102,9 +101,8 @@ func (b *testNode) produceUntilFull(topics ...string) map[string][]uint64 {
 	return acked
 }
 
-// holds checks that a topic holds the batches of these numbers, in order, and
-// no others.
-func (b *testNode) holds(topic string, numbers []uint64) {
+// wantBatches checks that a topic contains exactly the batches with the given numbers, in order.
+func (b *testNode) wantBatches(topic string, numbers []uint64) {
 	b.t.Helper()
 	for i, r := range b.consume(topic, 0, 0, len(numbers)) {
 		if i >= len(numbers) {
@@ -123,8 +121,8 @@ func beNumber(b []byte) (n uint64) {
 	return n
 }
 
-// Only the log cannot grow: the offloader makes room by moving segments to files,
-// and producers notice at most a refusal now and then.
+// If only the WAL cannot grow, the offloader frees segments by moving their records to partition files. Producers see
+// at most an occasional rejection.
 func TestDiskFullForSegments(t *testing.T) {
 	t.Parallel()
 	var full atomic.Bool
@@ -140,15 +138,15 @@ func TestDiskFullForSegments(t *testing.T) {
 	}, nil))
 	b.topic("t", 1)
 	full.Store(true)
-	want := b.fill("t", 0, 500) // the client tries again what is refused
+	want := b.fill("t", 0, 500) // the client retries rejected batches
 	b.wantValues("t", 0, 0, want...)
 	if b.node.offloader.Stats().Segments == 0 {
-		t.Error("nothing was moved")
+		t.Error("no segment was offloaded")
 	}
 }
 
-// An error of the log's disk ends the node: every waiter gets an error and none an
-// acknowledgement, and the node says that it failed.
+// An I/O error in the WAL fails the node. Every pending request gets an error instead of an acknowledgement, and the
+// node reports its failure.
 func TestDiskError(t *testing.T) {
 	for _, op := range []vfs.Op{vfs.OpWrite, vfs.OpDatasync} {
 		t.Run(map[vfs.Op]string{vfs.OpWrite: "write", vfs.OpDatasync: "datasync"}[op], func(t *testing.T) {
@@ -161,7 +159,7 @@ func TestDiskError(t *testing.T) {
 			if b.node.Err() == nil || b.node.Ready() == nil || b.node.Status().Error == "" {
 				t.Errorf("a failed node: err %v, ready %v", b.node.Err(), b.node.Ready())
 			}
-			resp, err := b.client(byName()).Broker(1).Request(soon(t), produceRequest("t", 1, testBatch(50, 100)))
+			resp, err := b.client(byName()).Broker(1).Request(testCtx(t), produceRequest("t", 1, testBatch(50, 100)))
 			if err == nil && resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode == 0 {
 				t.Error("a failed node acknowledged a batch")
 			}
@@ -173,7 +171,7 @@ func TestDiskError(t *testing.T) {
 	}
 }
 
-// The code says that it was the disk, so that clients try again elsewhere.
+// The error code identifies a disk failure, so that clients retry on another broker.
 func TestDiskErrorCode(t *testing.T) {
 	_, _, codes := breakDisk(t, vfs.OpDatasync)
 	for _, code := range codes {
@@ -181,9 +179,9 @@ func TestDiskErrorCode(t *testing.T) {
 	}
 }
 
-// breakDisk starts a node, lets nine produce requests of several connections
-// wait for one flush, and fails that with EIO. It gives their codes once the
-// node has failed, -100 for a connection that ended without an answer.
+// breakDisk starts a node, makes nine produce requests on several connections wait for one flush, and fails the flush
+// with EIO. After the node has failed, it returns the requests' error codes. Code -100 means that the connection closed
+// without a response.
 func breakDisk(t *testing.T, op vfs.Op) (b *testNode, broken *atomic.Bool, codes []int16) {
 	broken = new(atomic.Bool)
 	held, arrived := make(chan struct{}), make(chan struct{}, 100)
@@ -198,7 +196,7 @@ func breakDisk(t *testing.T, op vfs.Op) (b *testNode, broken *atomic.Bool, codes
 	b.produce("t", 0, "kept")
 	answers := make(chan int16, 20)
 	send := func(part int32, opts ...kgo.Opt) {
-		cl, ctx := b.client(append(opts, byName())...), soon(t)
+		cl, ctx := b.client(append(opts, byName())...), testCtx(t)
 		go func() {
 			code := int16(-100)
 			resp, err := cl.Broker(1).Request(ctx, produceRequest("t", part, testBatch(uint64(part+1), 100)))
@@ -210,7 +208,7 @@ func breakDisk(t *testing.T, op vfs.Op) (b *testNode, broken *atomic.Bool, codes
 	}
 	broken.Store(true)
 	send(0)
-	await(t, "the log at the broken disk, where it waits", arrived)
+	await(t, "the WAL to block on the broken disk", arrived)
 	for p := range int32(4) {
 		send(p)
 		send(p, kgo.DisableIdempotentWrite(), kgo.RequiredAcks(kgo.LeaderAck()))
@@ -218,7 +216,7 @@ func breakDisk(t *testing.T, op vfs.Op) (b *testNode, broken *atomic.Bool, codes
 	until(t, "all produce requests arrive", func() bool { return b.node.front.Snapshot().Requests["Produce"] == 10 })
 	close(held)
 	for range 9 {
-		codes = append(codes, await(t, "an answer", answers))
+		codes = append(codes, await(t, "a response", answers))
 	}
 	await(t, "the failure of the node", b.node.Failed())
 	return b, broken, codes

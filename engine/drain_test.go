@@ -26,7 +26,8 @@ func TestDrainLingers(t *testing.T) {
 		if err := c.nodes[2].Drain(c.ctx()); err != nil {
 			t.Fatal(err)
 		}
-		if synctest.Wait(); len(lingers) > 0 {
+		synctest.Wait()
+		if len(lingers) > 0 {
 			t.Error("the node lingers without clients")
 		}
 		seed := (&testNode{t: t, node: c.nodes[0]}).client(network.dialer()).SeedBrokers()[0]

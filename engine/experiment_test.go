@@ -18,13 +18,13 @@ import (
 	"dyno/wal/vfs"
 )
 
-// TestSlowDisk: a variant's syncs of the log wait; as shipped the log uses the disk itself.
+// TestSlowDisk checks that SyncWait delays WAL syncs, and that by default the WAL uses the disk directly.
 func TestSlowDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const wait = 5 * time.Millisecond
 		mem := vfs.NewMem(1)
 		if logDisk(&Config{FS: mem}) != vfs.FS(mem) {
-			t.Error("as shipped something lies between the log and its disk")
+			t.Error("the WAL's disk is wrapped in the default configuration")
 		}
 		cfg := &Config{FS: mem, Experiment: variants.Config{OnlyToMeasure: true, SyncWait: wait}}
 		f, err := logDisk(cfg).Create("/f")
@@ -41,34 +41,34 @@ func TestSlowDisk(t *testing.T) {
 	})
 }
 
-// TestLogOnASlowDisk: the log of a node that is to have one syncs no sooner.
+// TestLogOnASlowDisk checks that each WAL sync of a node with SyncWait takes at least that long.
 func TestLogOnASlowDisk(t *testing.T) {
 	const wait = 2 * time.Millisecond
 	b := newTestNode(t, func(c *Config) { c.Experiment = variants.Config{OnlyToMeasure: true, SyncWait: wait} })
 	b.topic("slow", 1)
 	s := b.node.log.Stats()
-	if s.Syncs < 2 || s.SyncTime < time.Duration(s.Syncs-1)*wait { // one may be counted and not yet timed
+	if s.Syncs < 2 || s.SyncTime < time.Duration(s.Syncs-1)*wait { // one sync may be counted but not yet timed
 		t.Errorf("%d syncs took %v, want %v each", s.Syncs, s.SyncTime, wait)
 	}
 }
 
-// counted is what the nodes of a test did while a load ran, and how much of it was
-// done by the node that led.
-type counted struct {
+// workCounts contains the counters that measure the work of a node.
+type workCounts struct {
 	requests, nested, proposals, entries, syncs, polls uint64
 }
 
-func (n *Node) counted() counted {
+func (n *Node) workCounts() workCounts {
 	r, a := n.raft.Stats(), n.variant.Stats()
-	return counted{a.Requests, a.Nested, r.Proposals, r.Proposed, uint64(n.log.Stats().Syncs), r.Polls}
+	return workCounts{a.Requests, a.Nested, r.Proposals, r.Proposed, uint64(n.log.Stats().Syncs), r.Polls}
 }
 
-func (c counted) less(b counted) counted {
-	return counted{c.requests - b.requests, c.nested - b.nested, c.proposals - b.proposals, c.entries - b.entries,
+func (c workCounts) minus(b workCounts) workCounts {
+	return workCounts{c.requests - b.requests, c.nested - b.nested, c.proposals - b.proposals, c.entries - b.entries,
 		c.syncs - b.syncs, c.polls - b.polls}
 }
 
-// closedLoop lets clients write that many records each to one partition, one after the other.
+// closedLoop runs concurrent clients that each write the given number of records to one partition, one record at a
+// time.
 func closedLoop(t *testing.T, topic string, clients, records int, make func() *kgo.Client) {
 	t.Helper()
 	var wg sync.WaitGroup
@@ -77,7 +77,7 @@ func closedLoop(t *testing.T, topic string, clients, records int, make func() *k
 		wg.Go(func() {
 			for i := range records {
 				r := &kgo.Record{Topic: topic, Value: []byte(fmt.Sprintf("%d of %d", i, c))}
-				if err := cl.ProduceSync(soon(t), r).FirstErr(); err != nil {
+				if err := cl.ProduceSync(testCtx(t), r).FirstErr(); err != nil {
 					t.Errorf("client %d, record %d: %v", c, i, err)
 					return
 				}
@@ -87,8 +87,7 @@ func closedLoop(t *testing.T, topic string, clients, records int, make func() *k
 	wg.Wait()
 }
 
-// TestArmsDoTheWorkTheyStandFor: syncs, proposals, polls and nested commits of each
-// variant, counted, on one node.
+// TestArmsDoTheWorkTheyStandFor counts the syncs, proposals, polls and nested commits of each variant on one node.
 func TestArmsDoTheWorkTheyStandFor(t *testing.T) {
 	t.Parallel()
 	const clients, records, all = 8, 3, 8 * 3
@@ -111,16 +110,16 @@ func TestArmsDoTheWorkTheyStandFor(t *testing.T) {
 			variant.OnlyToMeasure = true
 			b := newTestNode(t, func(c *Config) { c.Experiment = variant })
 			b.topic("variant", 1)
-			before := b.node.counted()
+			before := b.node.workCounts()
 			closedLoop(t, "variant", clients, records, func() *kgo.Client {
 				return b.client(kgo.DisableIdempotentWrite())
 			})
-			got := b.node.counted().less(before)
+			got := b.node.workCounts().minus(before)
 			nested := uint64(0)
 			if variant.Nested {
 				nested = all
 			}
-			wants(t, variant, got, all, nested)
+			checkWork(t, variant, got, all, nested)
 			if after := b.metrics(); variant.Lock != "" && after["dyno_experiment_requests_total"] != all {
 				t.Errorf("/metrics counts %v requests through the variant", after["dyno_experiment_requests_total"])
 			}
@@ -131,15 +130,15 @@ func TestArmsDoTheWorkTheyStandFor(t *testing.T) {
 	}
 }
 
-// wants compares what a leader did for requests, and for nested commits of its own,
-// with what its variant says.
-func wants(t *testing.T, variant variants.Config, got counted, requests, nested uint64) {
+// checkWork compares a leader's counters with the work that its variant requires for the given numbers of requests and
+// nested commits.
+func checkWork(t *testing.T, variant variants.Config, got workCounts, requests, nested uint64) {
 	t.Helper()
 	entries := requests + nested
 	through := requests
 	if variant.Lock == "" && !variant.Nested && variant.Batch != variants.BatchTimer &&
 		variant.Batch != variants.BatchWindow {
-		through = 0 // nothing of the path to the group is changed
+		through = 0 // the variant does not intercept requests
 	}
 	if got.requests != through || got.nested != nested || got.entries != entries {
 		t.Errorf("%+v: want %d requests through the variant, %d nested commits, %d entries", got, through, nested,
@@ -150,13 +149,13 @@ func wants(t *testing.T, variant variants.Config, got counted, requests, nested 
 	}
 	gathered := variant.Batch == variants.BatchTimer || variant.Batch == variants.BatchWindow
 	if gathered && got.proposals > requests/4 {
-		t.Errorf("%d proposals for %d gathered requests", got.proposals, requests)
+		t.Errorf("%d proposals for %d batched requests", got.proposals, requests)
 	}
 	if variant.Sync == variants.SyncEach && got.syncs < entries {
-		t.Errorf("%d syncs for %d entries: each was to have its own", got.syncs, entries)
+		t.Errorf("%d syncs for %d entries, want one sync per entry", got.syncs, entries)
 	}
 	if variant.Lock == variants.LockExclusive && (got.syncs < requests || got.proposals != requests) {
-		t.Errorf("%d syncs and %d proposals for %d requests, one under way at a time", got.syncs, got.proposals,
+		t.Errorf("%d syncs and %d proposals for %d serialized requests", got.syncs, got.proposals,
 			requests)
 	}
 	if (got.polls > 0) != (variant.Poll != "") {
@@ -164,8 +163,8 @@ func wants(t *testing.T, variant variants.Config, got counted, requests, nested 
 	}
 }
 
-// TestTheOriginOnThreeNodes: every node syncs each entry on its own, each request
-// costs a commit in the metadata group, and the replicas are the same.
+// TestTheOriginOnThreeNodes runs the baseline variant on three nodes. Every node syncs each entry separately, each
+// request costs a commit in the metadata group, and the replicas are identical.
 func TestTheOriginOnThreeNodes(t *testing.T) {
 	t.Parallel()
 	const clients, records, all = 4, 5, 4 * 5
@@ -175,19 +174,19 @@ func TestTheOriginOnThreeNodes(t *testing.T) {
 			Sync: variants.SyncEach, Poll: variants.Poll10ms, Nested: true}
 	})
 	c.topic("variant", 1, 3)
-	var before []counted
+	var before []workCounts
 	for _, n := range c.nodes {
-		before = append(before, n.counted())
+		before = append(before, n.workCounts())
 	}
 	closedLoop(t, "variant", clients, records, func() *kgo.Client { return c.client(kgo.DisableIdempotentWrite()) })
-	same, err := CompareReplicas(soon(t), &http.Client{Transport: &http.Transport{DisableKeepAlives: true}},
+	same, err := CompareReplicas(testCtx(t), &http.Client{Transport: &http.Transport{DisableKeepAlives: true}},
 		c.nodes[0].AdminAddr(), "variant", nil)
 	if err != nil || len(same) != 1 || !same[0].Same || len(same[0].Replicas) != 3 {
 		t.Fatalf("replicas %+v: %v", same, err)
 	}
-	var sum counted
+	var sum workCounts
 	for i, n := range c.nodes {
-		got := n.counted().less(before[i])
+		got := n.workCounts().minus(before[i])
 		if got.syncs < 2*all {
 			t.Errorf("node %d: %d syncs for %d entries and as many nested commits", i+1, got.syncs, all)
 		}
@@ -195,11 +194,11 @@ func TestTheOriginOnThreeNodes(t *testing.T) {
 			sum.proposals+got.proposals, sum.entries+got.entries
 	}
 	if sum.requests < all || sum.nested != all || sum.entries < 2*all || sum.proposals != sum.entries {
-		t.Errorf("%+v in all, for %d requests", sum, all)
+		t.Errorf("totals %+v for %d requests", sum, all)
 	}
 }
 
-// TestNodesRefuseAnArm: a variant without OnlyToMeasure is refused.
+// TestNodesRefuseAnArm checks that a node rejects a variant without OnlyToMeasure.
 func TestNodesRefuseAnArm(t *testing.T) {
 	b := newTestNode(t)
 	b.close()
@@ -211,12 +210,12 @@ func TestNodesRefuseAnArm(t *testing.T) {
 	b.open()
 	for name := range b.metrics() {
 		if strings.HasPrefix(name, "dyno_experiment") {
-			t.Errorf("a node as shipped tells %s", name)
+			t.Errorf("a node without a variant exports %s", name)
 		}
 	}
 	b.topic("variant", 1)
 	h := b.node.replicas.Directory.ByName("variant", ids.Partition(0))
 	if h == nil || h.Interceptor != nil || b.node.variant != nil {
-		t.Error("a node as shipped has an variant")
+		t.Error("a node in the default configuration has a variant")
 	}
 }

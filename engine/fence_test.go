@@ -18,10 +18,12 @@ func TestFencingHasItsOwnLoop(t *testing.T) {
 		controller := c.nodes[c.nodes[0].meta.Controller()-1]
 		dead := controller.ID()%3 + 1
 		c.stop(dead)
-		if time.Sleep(8 * time.Second); metastore.Down(controller.meta.Image(), dead) {
+		time.Sleep(8 * time.Second)
+		if metastore.Down(controller.meta.Image(), dead) {
 			t.Error("the node was fenced too early")
 		}
-		if time.Sleep(3 * time.Second); !metastore.Down(controller.meta.Image(), dead) {
+		time.Sleep(3 * time.Second)
+		if !metastore.Down(controller.meta.Image(), dead) {
 			t.Error("the node was not fenced")
 		}
 	})

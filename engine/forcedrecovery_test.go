@@ -12,17 +12,17 @@ import (
 	"dyno/engine/metadata"
 )
 
-// TestLose: one node of three is left, also if it dies half way. It goes on with all that was acknowledged, and new
-// nodes take the places of the lost ones.
+// TestLose forces recovery on the only survivor of three nodes, and restarts the survivor midway. The survivor keeps
+// all acknowledged records, and new nodes replace the lost nodes.
 func TestLose(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
-	until(t, "the new cluster has its level", func() bool {
+	until(t, "the cluster reaches the newest level", func() bool {
 		return c.nodes[0].meta.Image().Level() == metadata.LevelNewest
 	})
 	c.topic("t", 2, 3)
 	c.produce("t", 0, 100)
-	until(t, "node 1 has every record", func() bool { // a majority need not include it
+	until(t, "node 1 has every record", func() bool { // the commit quorum need not include node 1
 		held := ids.Offset(0)
 		for _, h := range c.nodes[0].replicas.List() {
 			held += h.Offsets().LogEnd
@@ -33,7 +33,7 @@ func TestLose(t *testing.T) {
 		t.Helper()
 		if _, err := c.nodes[0].ForceRecover(c.ctx(), admin.Lost{Nodes: lost}); !errors.Is(err, ErrLoss) ||
 			!strings.Contains(err.Error(), why) {
-			t.Errorf("nodes %v are given up: %v", lost, err)
+			t.Errorf("ForceRecover without nodes %v: %v", lost, err)
 		}
 	}
 	refused("node 3 answers", 3)
@@ -43,12 +43,12 @@ func TestLose(t *testing.T) {
 	c.stop(3)
 	refused("node 3 does not answer", 2)
 
-	if err := c.nodes[0].members.ForceSingleVoter(); err != nil { // and no further
+	if err := c.nodes[0].members.ForceSingleVoter(); err != nil { // only the first step of the recovery
 		t.Fatal(err)
 	}
 	c.stop(1)
 	if m, err := ReadMeta(c.mem[0], testDir); err != nil || m.Format != datadir.FormatRecovered {
-		t.Errorf("an older dyno may open %+v, %v", m, err)
+		t.Errorf("directory is not marked as recovered, so an older dyno could open it: %+v, %v", m, err)
 	}
 	c.start(1)
 	if loss, err := c.nodes[0].ForceRecover(c.ctx(), admin.Lost{Nodes: []ids.NodeID{2, 3}}); err != nil ||
@@ -57,17 +57,17 @@ func TestLose(t *testing.T) {
 	}
 	c.produce("t", 100, 100)
 	if _, err := Open(c.cfg[1]); !errors.Is(err, ErrStranger) {
-		t.Errorf("a lost node starts again: %v", err)
+		t.Errorf("restart of a lost node: %v, want ErrStranger", err)
 	}
 
 	for range 2 {
-		fresh := c.grow(1)
+		fresh := c.formatNode(1)
 		if err := c.nodes[0].AddNode(c.ctx(), fresh); err != nil {
 			t.Fatal(err)
 		}
 		c.start(fresh)
 	}
-	until(t, "there are as many replicas as before", func() bool {
+	until(t, "the replication factor is restored", func() bool {
 		for _, m := range c.nodes[0].meta.Image().Topics() {
 			for i := range m.Partitions {
 				if p := &m.Partitions[i]; len(p.ISR) != 3 || p.Target != nil || p.Wanted != 0 {
@@ -77,19 +77,20 @@ func TestLose(t *testing.T) {
 		}
 		return len(c.nodes[0].meta.Group.Members().Voters) == 3
 	})
-	c.stop(1) // the others have everything
+	c.stop(1) // the new nodes have all the data
 	c.produce("t", 200, 100)
 	c.consume("t", 300)
 }
 
-// TestLoseObserver: a node that did not vote on the metadata comes along, though the leader that it knew is not gone.
+// TestLoseObserver checks that a non-voting metadata replica follows a forced recovery, even though the leader that it
+// knew survives.
 func TestLoseObserver(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, 3, byHand)
-	until(t, "the new cluster has its level", func() bool {
+	c := newTestCluster(t, 3, noAutoRebalance)
+	until(t, "the cluster reaches the newest level", func() bool {
 		return c.nodes[0].meta.Image().Level() == metadata.LevelNewest
 	})
-	if err := c.nodes[0].AddNode(c.ctx(), c.grow(1)); err != nil {
+	if err := c.nodes[0].AddNode(c.ctx(), c.formatNode(1)); err != nil {
 		t.Fatal(err)
 	}
 	c.start(4)
@@ -116,7 +117,7 @@ func TestLoseObserver(t *testing.T) {
 	for _, id := range lost {
 		c.stop(id)
 	}
-	until(t, "the nodes are given up", func() bool {
+	until(t, "the forced recovery succeeds", func() bool {
 		_, err := c.nodes[leader-1].ForceRecover(c.ctx(), admin.Lost{Nodes: lost})
 		if err != nil && !errors.Is(err, ErrLoss) {
 			t.Fatal(err)
@@ -126,17 +127,17 @@ func TestLoseObserver(t *testing.T) {
 	until(t, "both nodes vote", func() bool { return len(observer.meta.Group.Members().Voters) == 2 })
 }
 
-// TestLoseWithDamage: the only replica that is left has damaged files. It is not deleted, and serves when they are
-// back.
+// TestLoseWithDamage forces recovery when the only surviving replica has damaged files. The replica is not deleted, and
+// it serves again once the files are restored.
 func TestLoseWithDamage(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, smallLog)
-	until(t, "the new cluster has its level", func() bool {
+	until(t, "the cluster reaches the newest level", func() bool {
 		return c.nodes[0].meta.Image().Level() == metadata.LevelNewest
 	})
 	c.topic("bad", 1, 3)
 	topic, _ := c.nodes[0].meta.Image().Topic("bad")
-	p := c.producing("bad", 0)
+	p := c.startProducer("bad", 0)
 	until(t, "the partition has files", func() bool {
 		return c.nodes[0].replicas.Get(topic.Partitions[0].Group).Files.Last() > 0
 	})

@@ -15,20 +15,20 @@ import (
 	"dyno/engine/partition"
 )
 
-// heldBackup is a backup in memory, of one partition.
-type heldBackup struct {
+// memBackup is an in-memory backup of one partition.
+type memBackup struct {
 	asked   atomic.Bool // Read was called
 	topic   ids.TopicID
 	batches [][]byte
-	from    ids.Offset // what it says of its begin
+	from    ids.Offset // the start offset that Range reports
 
 	mu     sync.Mutex
 	read   func(ctx context.Context, at ids.Offset) error
-	served ids.Offset // end of what it gave
-	begun  bool       // it gave what the partition begins with
+	served ids.Offset // end offset of the batches that Read has returned
+	begun  bool       // Read has returned the first batch of the partition
 }
 
-func (b *heldBackup) Range(topic ids.TopicID, _ ids.Partition) (from, to ids.Offset) {
+func (b *memBackup) Range(topic ids.TopicID, _ ids.Partition) (from, to ids.Offset) {
 	if topic != b.topic {
 		return 0, 0
 	}
@@ -36,7 +36,7 @@ func (b *heldBackup) Range(topic ids.TopicID, _ ids.Partition) (from, to ids.Off
 	return b.from, to
 }
 
-func (b *heldBackup) Read(ctx context.Context, _ ids.TopicID, _ ids.Partition, at ids.Offset) (out []byte, err error) {
+func (b *memBackup) Read(ctx context.Context, _ ids.TopicID, _ ids.Partition, at ids.Offset) (out []byte, err error) {
 	b.asked.Store(true)
 	b.mu.Lock()
 	read := b.read
@@ -55,23 +55,23 @@ func (b *heldBackup) Read(ctx context.Context, _ ids.TopicID, _ ids.Partition, a
 	return out, err
 }
 
-func (b *heldBackup) mend() {
+func (b *memBackup) repair() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.read = nil
 }
 
-func (b *heldBackup) end() (end ids.Offset, begun bool) {
+func (b *memBackup) end() (end ids.Offset, begun bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.served, b.begun
 }
 
-// backUp copies what a partition has.
-func (c *testCluster) backUp(topic string) *heldBackup {
+// backUp copies the committed batches of partition 0.
+func (c *testCluster) backUp(topic string) *memBackup {
 	c.t.Helper()
-	h := c.hosted(c.leader(topic, 0), topic)
-	b := &heldBackup{topic: h.Topic}
+	h := c.localReplica(c.leader(topic, 0), topic)
+	b := &memBackup{topic: h.Topic}
 	o := h.Offsets()
 	b.from = o.LogStart
 	for at := o.LogStart; at < o.HighWatermark; {
@@ -87,19 +87,19 @@ func (c *testCluster) backUp(topic string) *heldBackup {
 	return b
 }
 
-// TestFromBackup: a new replica takes from a backup what that has, from the other nodes the rest, and is the same as
-// they are, whatever becomes of the backup.
+// TestFromBackup checks that a new replica copies the available records from a backup and the remaining records from
+// its peers. It must end up identical to its peers even if the backup fails or does not match.
 func TestFromBackup(t *testing.T) {
 	t.Parallel()
 	broken := errors.New("the store is gone")
 	hang := func(ctx context.Context, _ ids.Offset) error { <-ctx.Done(); return ctx.Err() }
 	for name, c := range map[string]struct {
-		change func(*heldBackup)
-		begun  func(*testCluster, *heldBackup) // once the copy has begun
-		all    bool                            // all that the others' files have comes from the backup
+		change func(*memBackup)
+		begun  func(*testCluster, *memBackup) // called once the copy has begun
+		all    bool                           // all records in the peers' files must come from the backup
 	}{
 		"whole": {all: true},
-		"breaks": {change: func(b *heldBackup) {
+		"breaks": {change: func(b *memBackup) {
 			b.read = func(_ context.Context, at ids.Offset) error {
 				if at > 0 && at < 300 {
 					return broken
@@ -107,20 +107,20 @@ func TestFromBackup(t *testing.T) {
 				return nil
 			}
 		}},
-		"begins later":    {change: func(b *heldBackup) { b.from = 50 }},
-		"of another time": {change: func(b *heldBackup) { b.batches[20][15]++ }}, // its leader epoch
-		"of a log that was restored": {change: func(b *heldBackup) { // and has other records at the same offsets since
+		"begins later":    {change: func(b *memBackup) { b.from = 50 }},
+		"different epoch": {change: func(b *memBackup) { b.batches[20][15]++ }}, // changes the leader epoch
+		"different records": {change: func(b *memBackup) { // as if the log had been restored and rewritten
 			last := b.batches[len(b.batches)-1]
 			last[len(last)-2] ^= 1
 			binary.BigEndian.PutUint32(last[17:], crc32.Checksum(last[21:], crc32.MakeTable(crc32.Castagnoli)))
 		}},
-		"the node starts anew": {change: func(b *heldBackup) { b.read = hang }, all: true,
-			begun: func(c *testCluster, b *heldBackup) { c.cut(4); b.mend(); c.start(4) }},
-		"the replica goes again": {change: func(b *heldBackup) { b.read = hang }, begun: func(c *testCluster,
-			b *heldBackup) {
+		"node restarts": {change: func(b *memBackup) { b.read = hang }, all: true,
+			begun: func(c *testCluster, b *memBackup) { c.powerCut(4); b.repair(); c.start(4) }},
+		"replica is moved away": {change: func(b *memBackup) { b.read = hang }, begun: func(c *testCluster,
+			b *memBackup) {
 			c.moveTo("t", 1, 2, 3)
-			c.moved("t", 0, 1, 2, 3)
-			b.mend()
+			c.awaitReassigned("t", 0, 1, 2, 3)
+			b.repair()
 		}, all: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -130,17 +130,17 @@ func TestFromBackup(t *testing.T) {
 	}
 }
 
-func testFromBackup(t *testing.T, change func(*heldBackup), begun func(*testCluster, *heldBackup), all bool) {
-	c := newTestCluster(t, 3, byHand, smallLog)
-	until(t, "the new cluster has its level", func() bool {
+func testFromBackup(t *testing.T, change func(*memBackup), begun func(*testCluster, *memBackup), all bool) {
+	c := newTestCluster(t, 3, noAutoRebalance, smallLog)
+	until(t, "the cluster reaches the newest level", func() bool {
 		return c.nodes[0].meta.Image().Level() == metadata.LevelNewest
 	})
 	c.topic("t", 1, 3)
 	fill := func(to ids.Offset) {
-		until(t, "the partition is filled", func() bool { // a leader that is replaced refuses batches
-			lead := c.preferred("t")
-			lack := to - c.hosted(lead, "t").Offsets().HighWatermark
-			c.batches("t", lead, int(lack))
+		until(t, "the partition is filled", func() bool { // a deposed leader rejects batches
+			lead := c.awaitPreferredLeader("t")
+			lack := to - c.localReplica(lead, "t").Offsets().HighWatermark
+			c.appendBatches("t", lead, int(lack))
 			return lack <= 0
 		})
 	}
@@ -150,7 +150,7 @@ func testFromBackup(t *testing.T, change func(*heldBackup), begun func(*testClus
 	if change != nil {
 		change(b)
 	}
-	if err := c.nodes[0].AddNode(c.ctx(), c.grow(1)); err != nil {
+	if err := c.nodes[0].AddNode(c.ctx(), c.formatNode(1)); err != nil {
 		t.Fatal(err)
 	}
 	c.cfg[3].Backup = b
@@ -161,18 +161,18 @@ func testFromBackup(t *testing.T, change func(*heldBackup), begun func(*testClus
 		begun(c, b)
 		c.moveTo("t", 4, 2, 3)
 	}
-	c.moved("t", 0, 4, 2, 3)
-	c.batches("t", c.leader("t", 0), 10)
-	until(t, "the new replica holds the same", func() bool { return c.content("t", 4) == c.content("t", 2) })
+	c.awaitReassigned("t", 0, 4, 2, 3)
+	c.appendBatches("t", c.leader("t", 0), 10)
+	until(t, "the new replica has the same checksum", func() bool { return c.checksum("t", 4) == c.checksum("t", 2) })
 	if got, begun := b.end(); all && (got < 300 || !begun) {
-		t.Errorf("the backup gave records up to offset %d, from the begin on: %v", got, begun)
+		t.Errorf("the backup served records up to offset %d; from the start: %v", got, begun)
 	}
 }
 
-// content is what a node holds of partition 0.
-func (c *testCluster) content(topic string, id ids.NodeID) Checksum {
+// checksum returns the checksum of a node's replica of partition 0.
+func (c *testCluster) checksum(topic string, id ids.NodeID) Checksum {
 	c.t.Helper()
-	sum, err := adminhttp.ReplicaChecksum(c.ctx(), c.hosted(id, topic), -1, -1)
+	sum, err := adminhttp.ReplicaChecksum(c.ctx(), c.localReplica(id, topic), -1, -1)
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -21,12 +21,12 @@ import (
 	"dyno/wal/vfs"
 )
 
-// quickGossip makes nodes miss one another soon.
+// quickGossip makes nodes detect failures quickly.
 func quickGossip(c *Config) {
 	c.Gossip = GossipConfig{ProbeInterval: 200 * time.Millisecond, NewsInterval: 20 * time.Millisecond}
 }
 
-// member is what a node believes of another.
+// member returns the gossip state that one node has for another node.
 func (c *testCluster) member(at, of ids.NodeID) gossip.Member {
 	for _, m := range c.nodes[at-1].peers.Gossip.Members() {
 		if m.Node == of {
@@ -40,11 +40,11 @@ func (c *testCluster) member(at, of ids.NodeID) gossip.Member {
 type fakeNode struct {
 	*gossip.Gossip
 	mu    sync.Mutex
-	gone  bool // guarded by mu: no message leaves it
+	gone  bool // guarded by mu; if set, the node sends no messages
 	conns []net.Conn
 }
 
-// fakeNode starts one that knows node 1.
+// fakeNode starts a fakeNode with node 1 as its seed.
 func (c *testCluster) fakeNode(self gossip.Info) *fakeNode {
 	c.t.Helper()
 	l, err := net.Listen("tcp", self.Peer)
@@ -79,7 +79,7 @@ func (s *fakeNode) dial(ctx context.Context, addr string) (net.Conn, error) {
 	return c, nil
 }
 
-// crash ends it without a message to the others.
+// crash stops the node without notifying its peers.
 func (s *fakeNode) crash() {
 	s.mu.Lock()
 	s.gone = true
@@ -90,9 +90,9 @@ func (s *fakeNode) crash() {
 	_ = s.Close()
 }
 
-// move stops a node, gives it other addresses that only its own configuration
-// knows, and starts it again; meanwhile runs while it is away.
-func (c *testCluster) move(id ids.NodeID, meanwhile func()) {
+// changeAddress stops a node, calls meanwhile, and restarts the node at new addresses that only its own configuration
+// contains.
+func (c *testCluster) changeAddress(id ids.NodeID, meanwhile func()) {
 	c.t.Helper()
 	c.stop(id)
 	meanwhile()
@@ -111,7 +111,7 @@ func (c *testCluster) move(id ids.NodeID, meanwhile func()) {
 	select {
 	case c.nodes[id-1] = <-opened:
 	case <-time.After(time.Minute):
-		c.t.Fatal("the node that moved was not found")
+		c.t.Fatal("timed out starting the node at its new address")
 	}
 	for _, n := range c.nodes {
 		if addr, ok := n.peers.Addr(id); !ok || addr != cfg.RaftAddr {
@@ -124,18 +124,17 @@ func (c *testCluster) move(id ids.NodeID, meanwhile func()) {
 	}
 }
 
-// TestClusterMoved: a node that starts again at other addresses is found by the
-// others, gets what it missed, and counts.
+// TestClusterMoved restarts a node at new addresses. Its peers find it, and it catches up and counts toward majorities.
 func TestClusterMoved(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, quickGossip)
 	c.topic("t", 3, 3)
 	c.produce("t", 0, 100)
-	c.move(3, func() { c.produce("t", 100, 100) })
-	c.stop(1) // now the majority needs the one that moved
+	c.changeAddress(3, func() { c.produce("t", 100, 100) })
+	c.stop(1) // the majority now needs node 3
 	c.produce("t", 200, 100)
 	c.consume("t", 300)
-	until(t, "node 3 holds everything", func() bool {
+	until(t, "node 3 has all records", func() bool {
 		held := int64(0)
 		for _, h := range c.nodes[2].replicas.List() {
 			held += int64(h.Offsets().HighWatermark)
@@ -144,8 +143,7 @@ func TestClusterMoved(t *testing.T) {
 	})
 }
 
-// TestClusterMovedWiped: the same, of a node that has lost its log, and so comes
-// back with another directory.
+// TestClusterMovedWiped is like TestClusterMoved, but the node has lost its log and returns with a new directory.
 func TestClusterMovedWiped(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -154,28 +152,28 @@ func TestClusterMovedWiped(t *testing.T) {
 	c := newTestCluster(t, 3, quickGossip)
 	c.topic("t", 3, 3)
 	c.produce("t", 0, 100)
-	c.move(3, func() {
+	c.changeAddress(3, func() {
 		fs := vfs.NewMem(99)
 		c.mem[2], c.cfg[2].FS = fs, fs
 		if err := Format(fs, testDir, "bed", 3, Rejoin); err != nil {
 			t.Fatal(err)
 		}
 	})
-	c.whole("t")
+	c.awaitHealthy("t")
 	c.stop(1)
 	c.produce("t", 100, 100)
 	c.consume("t", 200)
 }
 
-// TestAddressBook: gossip says where a node is that the metadata knows, unless it
-// speaks of another data directory, or of a node that is gone; then the metadata
-// does, and before there is one the configuration.
+// TestAddressBook checks the precedence of peer addresses. For a node in the metadata, the gossiped address is used,
+// unless it belongs to another data directory or to a node that is gone. The next choice is the address in the
+// metadata, and the last is the address in the configuration.
 func TestAddressBook(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, quickGossip)
 	n := c.nodes[0]
 	until(t, "node 2 is alive", func() bool { return c.member(1, 2).State == gossip.Alive })
-	until(t, "the metadata knows node 2", func() bool { // before that node 1 has nothing to hold gossip against
+	until(t, "the metadata knows node 2", func() bool { // until then node 1 cannot validate gossip about node 2
 		_, known := n.meta.Image().Broker(2)
 		return known
 	})
@@ -198,17 +196,20 @@ func TestAddressBook(t *testing.T) {
 	_ = other.Close()
 	there := transporttest.FreeAddr(t)
 	other = impostor(n.metaDirectory(t, 2), there)
-	want("a later life of the same directory", there)
+	want("a later incarnation with the same directory", there)
 	other.crash()
-	until(t, "it is gone again", func() bool { addr, _ := n.peers.Addr(2); return addr == here })
+	until(t, "the address reverts to the one in the metadata", func() bool {
+		addr, _ := n.peers.Addr(2)
+		return addr == here
+	})
 
 	c.stop(2)
 	until(t, "node 2 has left", func() bool {
 		return c.member(1, 2).State == gossip.Left || c.member(1, 2).State == gossip.Dead
 	})
-	want("nobody gossips as node 2", here)
+	want("no gossip from node 2", here)
 	if addr, ok := n.peers.Addr(9); ok {
-		t.Errorf("a node that nobody knows is at %s", addr)
+		t.Errorf("unknown node has address %s", addr)
 	}
 }
 
@@ -221,12 +222,12 @@ func (n *Node) metaDirectory(t *testing.T, id ids.NodeID) string {
 	return b.Directory
 }
 
-// TestGossipShown: the pages show the state in gossip of a node that starts and crashes,
-// apart from what the metadata says, which does not change for that.
+// TestGossipShown checks that the admin pages show the gossip state of a node that starts and crashes, and that gossip
+// does not change the brokers in the metadata.
 func TestGossipShown(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
-	var saw []string // states of node 4, to node 1
+	var saw []string // states of node 4, as node 1 sees them
 	c := newTestCluster(t, 3, quickGossip, func(cfg *Config) {
 		cfg.Rack = "r1"
 		cfg.Listener = listenerFunc(func(e events.Event) {
@@ -241,7 +242,8 @@ func TestGossipShown(t *testing.T) {
 	c.produce("t", 0, 100)
 	load := c.nodes[0].pages.LoadMeter()
 	load()
-	until(t, "node 1 leads and gets records", func() bool { // none, while others still lead in its place
+	until(t, "node 1 leads a partition and receives records", func() bool {
+		// other nodes may still hold its leaderships at first
 		c.produce("t", 100, 400)
 		l := load()
 		return l.Replicas == 4 && l.Leaders > 0 && l.InBytes > 0 && l.DiskFree > 0
@@ -249,7 +251,7 @@ func TestGossipShown(t *testing.T) {
 	fourth := c.fakeNode(gossip.Info{Cluster: "bed", Node: 4, Incarnation: 1, Directory: "d",
 		Peer: transporttest.FreeAddr(t)})
 	for id := ids.NodeID(2); id <= 4; id++ {
-		until(t, "all are alive to node 1", func() bool { return c.member(1, id).State == gossip.Alive })
+		until(t, "node 1 sees all nodes as alive", func() bool { return c.member(1, id).State == gossip.Alive })
 	}
 	fourth.crash()
 	until(t, "node 4 is dead", func() bool { return c.member(1, 4).State == gossip.Dead })
@@ -263,17 +265,17 @@ func TestGossipShown(t *testing.T) {
 		t.Errorf("gossip %+v", s.Gossip)
 	}
 	if len(s.Brokers) != 3 {
-		t.Errorf("gossip brought a broker: %+v", s.Brokers)
+		t.Errorf("gossip changed the list of brokers: %+v", s.Brokers)
 	}
-	until(t, "the metrics tell of it", func() bool {
+	until(t, "the metrics report the dead node", func() bool {
 		page := c.page(1, "/metrics")
 		return strings.Contains(page, `dyno_gossip_members{state="alive"} 3`+"\n") &&
 			strings.Contains(page, `dyno_gossip_members{state="dead"} 1`+"\n")
 	})
-	until(t, "events told of it", func() bool {
+	until(t, "events report the state changes", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
-		// a slow machine suspects more
+		// A slow machine may add earlier suspect events.
 		return len(saw) >= 3 && slices.Equal(saw[len(saw)-3:], []string{"alive", "suspect", "dead"})
 	})
 }
@@ -295,9 +297,8 @@ func (c *testCluster) page(id ids.NodeID, path string) string {
 	return string(b)
 }
 
-// TestGossipHint: a node that gossip considers dead is a hint to its followers,
-// which forget it; if it lives, it is known again, and the metadata holds nothing
-// against it.
+// TestGossipHint checks that followers forget their leader when gossip declares it dead. If the leader is in fact
+// alive, the followers find it again, and it is not fenced.
 func TestGossipHint(t *testing.T) {
 	t.Parallel()
 	forgot := make(chan ids.NodeID, 1000)
@@ -317,8 +318,8 @@ func TestGossipHint(t *testing.T) {
 		until(t, "there is a leader", func() bool { return c.nodes[0].meta.Controller() != 0 })
 		return c.nodes[c.nodes[0].meta.Controller()%3]
 	}
-	// A heartbeat of the leader that comes in the same moment undoes the hint unseen.
-	told := func(state gossip.State, tries int) bool {
+	// A concurrent heartbeat from the leader can cancel the hint before it is observed, so the hint is retried.
+	forgetsAfter := func(state gossip.State, tries int) bool {
 		for range tries {
 			n := follower()
 			for len(forgot) > 0 {
@@ -335,11 +336,11 @@ func TestGossipHint(t *testing.T) {
 		}
 		return false
 	}
-	if told(gossip.Suspect, 3) || told(gossip.Left, 3) {
-		t.Error("a node that is suspect, or has left, was forgotten")
+	if forgetsAfter(gossip.Suspect, 3) || forgetsAfter(gossip.Left, 3) {
+		t.Error("a follower forgot a leader that is suspect or has left")
 	}
-	if !told(gossip.Dead, 50) {
-		t.Error("a node that is dead was not forgotten")
+	if !forgetsAfter(gossip.Dead, 50) {
+		t.Error("a follower did not forget a dead leader")
 	}
 	for _, n := range c.nodes {
 		until(t, "the leader is known again", func() bool { return n.meta.Controller() != 0 })
@@ -351,7 +352,7 @@ func TestGossipHint(t *testing.T) {
 	}
 }
 
-// TestGossipForeign: a node of another cluster that finds the port is no member.
+// TestGossipForeign checks that a node of another cluster cannot join through the gossip port.
 func TestGossipForeign(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
@@ -368,16 +369,15 @@ func TestGossipForeign(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer g.Close()
-	until(t, "it is refused", func() bool {
+	until(t, "the foreign node is rejected", func() bool {
 		return strings.Contains(c.page(1, "/metrics"), `dyno_gossip_refused_total{reason="foreign_cluster"} 1`)
 	})
 	if m := c.member(1, 7); m.Node != 0 {
-		t.Errorf("it is %+v", m)
+		t.Errorf("the foreign node is a member: %+v", m)
 	}
 }
 
-// TestGossipTLS: what nodes gossip can be read on the wire without TLS, and not
-// with it.
+// TestGossipTLS checks that gossip is readable on the wire without TLS, and unreadable with TLS.
 func TestGossipTLS(t *testing.T) {
 	t.Parallel()
 	ca := testCA(t)
@@ -395,17 +395,17 @@ func TestGossipTLS(t *testing.T) {
 			})
 			for _, at := range c.all() {
 				for _, of := range c.all() {
-					until(t, "all are alive to each other", func() bool {
+					until(t, "all nodes see each other as alive", func() bool {
 						return c.member(at, of).State == gossip.Alive
 					})
 				}
 			}
 			packets := func() uint64 { return c.nodes[0].peers.Gossip.Stats().PacketsIn }
 			before := packets()
-			until(t, "they go on gossiping", func() bool { return packets() > before+4 })
+			until(t, "more gossip packets arrive", func() bool { return packets() > before+4 })
 			c.stop(c.all()...)
 			for _, text := range []string{gossip.Magic, "the-rack-of-a-test", c.cfg[0].KafkaAddr, "@127."} {
-				if got := all.holds(text); got == secure {
+				if got := all.contains(text); got == secure {
 					t.Errorf("%q on the wire: %v", text, got)
 				}
 			}
@@ -413,7 +413,7 @@ func TestGossipTLS(t *testing.T) {
 	}
 }
 
-// recorder records what passes through proxies.
+// recorder records the bytes that pass through its proxies.
 type recorder struct {
 	mu    sync.Mutex
 	bytes bytes.Buffer // guarded by mu
@@ -426,13 +426,13 @@ func (r *recorder) Write(b []byte) (int, error) {
 	return r.bytes.Write(b)
 }
 
-func (r *recorder) holds(text string) bool {
+func (r *recorder) contains(text string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return bytes.Contains(r.bytes.Bytes(), []byte(text))
 }
 
-// proxy listens at from and connects to to, until the test ends.
+// proxy forwards connections from one address to another until the test ends.
 func (r *recorder) proxy(t *testing.T, from, to string) {
 	t.Helper()
 	l, err := net.Listen("tcp", from)

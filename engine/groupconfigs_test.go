@@ -16,19 +16,20 @@ import (
 	"dyno/engine/metadata"
 )
 
-// setGroup sets a config of a consumer group as Kafka's tools do; "" deletes it.
+// setGroup sets a config of a consumer group as Kafka's tools do. An empty value deletes the config.
 func setGroup(cl *kgo.Client, group, key, value string) error {
 	return alterGroup(cl, group, key, value, false)
 }
 
-// alterGroup is setGroup, or asks only whether it would work.
+// alterGroup is like setGroup, but only validates the change if validate is set.
 func alterGroup(cl *kgo.Client, group, key, value string, validate bool) error {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.ValidateOnly = validate
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
 	r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeGroupConfig, group
 	c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-	if c.Name, c.Value = key, &value; value == "" {
+	c.Name, c.Value = key, &value
+	if value == "" {
 		c.Op, c.Value = kmsg.IncrementalAlterConfigOpDelete, nil
 	}
 	r.Configs = append(r.Configs, c)
@@ -43,8 +44,8 @@ func alterGroup(cl *kgo.Client, group, key, value string, validate bool) error {
 	return kerr.ErrorForCode(resp.Resources[0].ErrorCode)
 }
 
-// TestGroupConfigs: a group by the consumer protocol obeys its own configs, others those of the
-// broker, and a tool sees which is which.
+// TestGroupConfigs checks that a group that uses the consumer protocol applies its own configs, that other groups apply
+// the broker's configs, and that DescribeConfigs reports the source of each value.
 func TestGroupConfigs(t *testing.T) {
 	t.Parallel()
 	b := newTestNode(t, func(c *Config) {
@@ -72,30 +73,31 @@ func TestGroupConfigs(t *testing.T) {
 			[]string{"t"}
 		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		until(t, "the group has a coordinator", func() bool {
-			resp, err := req.RequestWith(soon(t), cl)
+			resp, err := req.RequestWith(testCtx(t), cl)
 			joined[group] = resp
 			return err == nil && resp.ErrorCode == 0
 		})
 	}
-	if own, other := joined["own"].HeartbeatIntervalMillis,
-		joined["other"].HeartbeatIntervalMillis; own != 200 || other != 4000 {
+	own, other := joined["own"].HeartbeatIntervalMillis, joined["other"].HeartbeatIntervalMillis
+	if own != 200 || other != 4000 {
 		t.Errorf("heartbeats every %d and %d ms, want 200 and 4000", own, other)
 	}
 	adm := b.admin()
 	members := func(group string) int {
-		g, err := adm.DescribeConsumerGroups(soon(t), group)
+		g, err := adm.DescribeConsumerGroups(testCtx(t), group)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return len(g[group].Members)
 	}
 	began := time.Now()
-	until(t, "the silent member is taken out", func() bool { return members("own") == 0 })
+	until(t, "the silent member is removed", func() bool { return members("own") == 0 })
 	if took := time.Since(began); took > 20*time.Second || members("other") != 1 {
-		t.Errorf("the member was taken out after %v; the other group has %d", took, members("other"))
+		t.Errorf("the member was removed after %v; the other group has %d members", took, members("other"))
 	}
 
-	if err := setGroup(cl, "own", heartbeat, ""); !errors.Is(err, kerr.InvalidConfig) { // then the broker's would count
+	if err := setGroup(cl, "own", heartbeat, ""); !errors.Is(err, kerr.InvalidConfig) {
+		// the broker's interval would apply
 		t.Errorf("a heartbeat every 4 s, a session of 1 s: %v", err)
 	}
 	if err := setGroup(cl, "own", session, ""); err != nil {
@@ -109,23 +111,24 @@ func TestGroupConfigs(t *testing.T) {
 	for _, c := range ask[*kmsg.DescribeConfigsResponse](b, cl, req).Resources[0].Configs {
 		got = append(got, fmt.Sprintf("%s=%s %s %d", c.Name, *c.Value, c.Source, len(c.ConfigSynonyms)))
 	}
-	if want := []string{heartbeat + "=200 GROUP_CONFIG 3", session + "=45000 DEFAULT_CONFIG 1"}; !slices.Equal(got,
-		want) {
-		t.Errorf("shown as %q, want %q", got, want)
+	want := []string{heartbeat + "=200 GROUP_CONFIG 3", session + "=45000 DEFAULT_CONFIG 1"}
+	if !slices.Equal(got, want) {
+		t.Errorf("described as %q, want %q", got, want)
 	}
 }
 
-// TestHeartbeatsFitTheSession: the file of a later coordinator may ask for fewer heartbeats than a
-// group's session allows.
+// TestHeartbeatsFitTheSession checks that the heartbeat interval stays below a group's session timeout, even if a later
+// coordinator's configuration file sets a longer interval.
 func TestHeartbeatsFitTheSession(t *testing.T) {
 	n := newTestNode(t).node
-	const short = "2000" // below the broker's interval of 5 s; the node that was asked had another
-	if _, err := n.meta.Change(soon(t), &metadata.SetGroupConfigs{Group: "g",
-		Set: map[string]string{"consumer.session.timeout.ms": short}}); err != nil {
+	const short = "2000" // below this broker's interval of 5 s, as if another broker had validated it
+	change := &metadata.SetGroupConfigs{Group: "g", Set: map[string]string{"consumer.session.timeout.ms": short}}
+	if _, err := n.meta.Change(testCtx(t), change); err != nil {
 		t.Fatal(err)
 	}
 	var set coordinator.Settings
-	if n.groups.ApplyGroupConfigs("g", &set); set.HeartbeatInterval >= set.ConsumerSession ||
+	n.groups.ApplyGroupConfigs("g", &set)
+	if set.HeartbeatInterval >= set.ConsumerSession ||
 		set.ConsumerSession != 2*time.Second {
 		t.Errorf("a heartbeat every %v, a session of %v", set.HeartbeatInterval, set.ConsumerSession)
 	}

@@ -32,12 +32,12 @@ func (w *worker) run(c *testCluster) {
 		w.mu.Lock()
 		got.EachRecord(func(r *kgo.Record) { w.handled[string(r.Value)]++ })
 		w.mu.Unlock()
-		_ = w.CommitUncommittedOffsets(c.ctx()) // one that fails is handled again
+		_ = w.CommitUncommittedOffsets(c.ctx()) // after a failed commit, the records may be handled again
 	}
 }
 
-// TestGroupsOutliveTheirCoordinator: the power of the node that coordinates a group is cut while two
-// members read. Every record is handled, and no committed offset goes back.
+// TestGroupsOutliveTheirCoordinator cuts the power of a group's coordinator while two members consume. Every record is
+// handled, and no committed offset decreases.
 func TestGroupsOutliveTheirCoordinator(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, func(cfg *Config) {
@@ -66,14 +66,14 @@ func TestGroupsOutliveTheirCoordinator(t *testing.T) {
 	var last kadm.OffsetResponses
 	write := func(from, to int) {
 		for i := from; i < to; i++ {
-			if err := p.ProduceSync(c.ctx(),
-				&kgo.Record{Topic: "t", Value: []byte(strconv.Itoa(i))}).FirstErr(); err != nil {
+			err := p.ProduceSync(c.ctx(), &kgo.Record{Topic: "t", Value: []byte(strconv.Itoa(i))}).FirstErr()
+			if err != nil {
 				t.Fatal(err)
 			}
 			if i%20 == 0 {
 				now, err := adm.FetchOffsets(c.ctx(), "g")
 				if err != nil {
-					continue // nobody coordinates it at this moment
+					continue // the group has no coordinator at the moment
 				}
 				last.Each(func(o kadm.OffsetResponse) {
 					if at, ok := now.Lookup(o.Topic, o.Partition); !ok || at.At < o.At {
@@ -85,22 +85,22 @@ func TestGroupsOutliveTheirCoordinator(t *testing.T) {
 		}
 	}
 	write(0, 200)
-	until(t, "all is handled", func() bool { return done() == 200 })
+	until(t, "all records are handled", func() bool { return done() == 200 })
 	found := adm.FindGroupCoordinators(c.ctx(), "g")["g"]
 	if found.Err != nil {
 		t.Fatal(found.Err)
 	}
 	gone := ids.NodeID(found.NodeID)
-	c.cut(gone)
+	c.powerCut(gone)
 	write(200, 400)
-	until(t, "all is handled without the coordinator", func() bool { return done() == 400 })
+	until(t, "all records are handled after the coordinator fails", func() bool { return done() == 400 })
 	c.start(gone)
 	write(400, 450)
-	until(t, "all is handled", func() bool { return done() == 450 })
+	until(t, "all records are handled", func() bool { return done() == 450 })
 }
 
-// TestCoordinatorIsWaitedFor: who asks first makes the topic, whose partitions have no leaders yet,
-// and is not sent away for it within a second.
+// TestCoordinatorIsWaitedFor sends the first FindCoordinator request, which creates the offsets topic. The request must
+// wait at least a second for the new partition's leader before it fails.
 func TestCoordinatorIsWaitedFor(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
@@ -117,14 +117,14 @@ func TestCoordinatorIsWaitedFor(t *testing.T) {
 	}
 }
 
-// TestOnlyCoordinatorsWriteToTheirTopic: it is made with the first group, is marked as internal, and
-// takes no records of clients.
+// TestOnlyCoordinatorsWriteToTheirTopic checks that the offsets topic is created for the first group, is marked as
+// internal, and rejects records from clients.
 func TestOnlyCoordinatorsWriteToTheirTopic(t *testing.T) {
 	b := newTestNode(t)
 	adm := kadm.NewClient(b.client())
-	if err := adm.CommitAllOffsets(t.Context(), "g", kadm.OffsetsFromRecords(kgo.Record{Topic: "t"})); !errors.Is(err,
-		kerr.UnknownTopicOrPartition) {
-		t.Errorf("an offset of a topic that there is not: %v", err)
+	err := adm.CommitAllOffsets(t.Context(), "g", kadm.OffsetsFromRecords(kgo.Record{Topic: "t"}))
+	if !errors.Is(err, kerr.UnknownTopicOrPartition) {
+		t.Errorf("commit for an unknown topic: %v", err)
 	}
 	if c := adm.FindGroupCoordinators(t.Context(), "g")["g"]; c.Err != nil || c.NodeID != 1 {
 		t.Errorf("%+v", c)
@@ -135,11 +135,11 @@ func TestOnlyCoordinatorsWriteToTheirTopic(t *testing.T) {
 	}
 	err = b.client().ProduceSync(t.Context(), &kgo.Record{Topic: coordinator.Topic, Value: []byte("x")}).FirstErr()
 	if !errors.Is(err, kerr.InvalidTopicException) {
-		t.Errorf("a record of a client: %v", err)
+		t.Errorf("produce to the offsets topic: %v", err)
 	}
 }
 
-// TestRetentionKeepsOffsets: as in Kafka, the topic of the groups accepts a retention config and does not obey it.
+// TestRetentionKeepsOffsets checks that, as in Kafka, the offsets topic accepts a retention config but ignores it.
 func TestRetentionKeepsOffsets(t *testing.T) {
 	b := newTestNode(t)
 	b.topic("t", 1)
@@ -169,11 +169,12 @@ func TestRegexMatchesInternalTopics(t *testing.T) {
 	req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	resp, err := req.RequestWith(t.Context(), b.client())
 	if err != nil || resp.Assignment == nil || len(resp.Assignment.Topics) != 1 {
-		t.Errorf("got %+v, %v; want the topic of the groups", resp, err)
+		t.Errorf("got %+v, %v; want the offsets topic", resp, err)
 	}
 }
 
-// TestOffsetsOfATopicMadeAgain: a group begins anew with a topic that has the name of a deleted one.
+// TestOffsetsOfATopicMadeAgain checks that a recreated topic does not inherit the committed offsets of the deleted
+// topic.
 func TestOffsetsOfATopicMadeAgain(t *testing.T) {
 	b := newTestNode(t)
 	adm := kadm.NewClient(b.client())
@@ -187,8 +188,8 @@ func TestOffsetsOfATopicMadeAgain(t *testing.T) {
 		return o.At
 	}
 	b.topic("t", 1)
-	if err := adm.CommitAllOffsets(t.Context(), "g",
-		kadm.OffsetsFromRecords(kgo.Record{Topic: "t", Offset: 4})); err != nil {
+	err := adm.CommitAllOffsets(t.Context(), "g", kadm.OffsetsFromRecords(kgo.Record{Topic: "t", Offset: 4}))
+	if err != nil {
 		t.Fatal(err)
 	}
 	if at := committed(); at != 5 {
@@ -203,17 +204,18 @@ func TestOffsetsOfATopicMadeAgain(t *testing.T) {
 	}
 }
 
-// TestGroupsNotLoaded: a node does not list groups while it leads some that it does not coordinate yet.
+// TestGroupsNotLoaded checks that a node does not list groups while it leads an offsets partition that it has not
+// loaded.
 func TestGroupsNotLoaded(t *testing.T) {
 	b := newTestNode(t)
 	b.topic("t", 1)
 	o := kadm.Offsets{}
 	o.Add(kadm.Offset{Topic: "t", LeaderEpoch: -1})
-	if err := b.admin().CommitAllOffsets(soon(t), "g", o); err != nil {
+	if err := b.admin().CommitAllOffsets(testCtx(t), "g", o); err != nil {
 		t.Fatal(err)
 	}
 	until(t, "the group is listed", func() bool { s, err := b.node.groups.Shards(); return err == nil && len(s) > 0 })
-	if err := b.node.groups.Close(); err != nil { // as if it had not come to them
+	if err := b.node.groups.Close(); err != nil { // as if the partitions were not loaded yet
 		t.Fatal(err)
 	}
 	if s, err := b.node.groups.Shards(); !errors.Is(err, coordinator.ErrLoading) {

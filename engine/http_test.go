@@ -17,7 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// get asks the admin address and gives status and body.
+// get requests a page from the admin address and returns the status and body.
 func (b *testNode) get(page string) (int, string) {
 	b.t.Helper()
 	return b.fetchPage(http.MethodGet, page)
@@ -25,7 +25,7 @@ func (b *testNode) get(page string) (int, string) {
 
 func (b *testNode) fetchPage(method, page string) (int, string) {
 	b.t.Helper()
-	req, err := http.NewRequestWithContext(soon(b.t), method, "http://"+b.node.AdminAddr()+page, nil)
+	req, err := http.NewRequestWithContext(testCtx(b.t), method, "http://"+b.node.AdminAddr()+page, nil)
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -44,8 +44,8 @@ func (b *testNode) fetchPage(method, page string) (int, string) {
 
 var sampleLine = regexp.MustCompile(`^([a-zA-Z_:][a-zA-Z0-9_:]*)(\{[a-z]+="[^"]*"(,[a-z]+="[^"]*")*\})? (\S+)$`)
 
-// metrics reads /metrics: every sample by name and labels. Each line must be
-// one of the text format, each sample must follow its TYPE.
+// metrics returns the samples of /metrics by name and labels. It checks that each line is in the Prometheus text format
+// and that each sample follows its TYPE line.
 func (b *testNode) metrics() map[string]float64 {
 	b.t.Helper()
 	code, body := b.get("/metrics")
@@ -104,7 +104,7 @@ func TestHTTPMetrics(t *testing.T) {
 			after["dyno_partitions"], after[`dyno_raft_groups{role="leader"}`], after["dyno_wal_streams"])
 	}
 	if got := after["dyno_kafka_batches_total"] - before["dyno_kafka_batches_total"]; got != 2 {
-		t.Errorf("%v batches for two", got)
+		t.Errorf("counted %v batches, want 2", got)
 	}
 	reg := prometheus.NewPedanticRegistry()
 	reg.MustRegister(b.node.pages.Collector())
@@ -112,24 +112,23 @@ func TestHTTPMetrics(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	for _, f := range families { // counters and no others are totals, and all explain themselves
+	for _, f := range families { // exactly the counters end in _total, and every metric has help text
 		if strings.HasSuffix(f.GetName(), "_total") != (f.GetType().String() == "COUNTER") || f.GetHelp() == "" {
 			t.Errorf("%s is a %v, help %q", f.GetName(), f.GetType(), f.GetHelp())
 		}
 	}
-	racks := []string{"a/1", "a/2", "b/1"} // for those about peers and sites, too
+	racks := []string{"a/1", "a/2", "b/1"} // a cluster adds the peer and site metrics
 	c := newTestCluster(t, 3, func(cfg *Config) { cfg.Rack, racks = racks[0], racks[1:] })
 	until(t, "the first round has ended", func() bool {
 		maps.Copy(after, (&testNode{t: t, node: c.nodes[0]}).metrics())
 		_, ok := after[`dyno_site_lag_entries_max{site="b"}`]
 		return ok
 	})
-	documented(t, after)
+	checkDocumentedMetrics(t, after)
 }
 
-// documented wants every metric that ARCHITECTURE.md and docs/cluster.md name among those
-// of the page.
-func documented(t *testing.T, page map[string]float64) {
+// checkDocumentedMetrics checks that page contains every metric that ARCHITECTURE.md or docs/cluster.md mentions.
+func checkDocumentedMetrics(t *testing.T, page map[string]float64) {
 	t.Helper()
 	have := map[string]bool{}
 	for name := range page {
@@ -144,7 +143,7 @@ func documented(t *testing.T, page map[string]float64) {
 		for _, name := range regexp.MustCompile("`dyno_[a-z_]+`").FindAllString(string(text), -1) {
 			names++
 			if name = strings.Trim(name, "`"); !have[name] {
-				t.Errorf("%s names %s, which is not on the page", doc, name)
+				t.Errorf("%s mentions %s, which /metrics does not export", doc, name)
 			}
 		}
 	}
@@ -166,14 +165,15 @@ func TestHTTPStatus(t *testing.T) {
 			t.Fatal(err)
 		}
 		_ = resp.Body.Close()
-		if node, cluster := resp.Header.Get(HeaderNode),
-			resp.Header.Get(HeaderCluster); node != "1" || cluster != "bed" {
-			t.Errorf("%s is of node %q of cluster %q", page, node, cluster)
+		node, cluster := resp.Header.Get(HeaderNode), resp.Header.Get(HeaderCluster)
+		if node != "1" || cluster != "bed" {
+			t.Errorf("%s reports node %q of cluster %q", page, node, cluster)
 		}
 	}
 	var body string
 	var s Status
-	until(t, "the page shows what was answered", func() bool { // at the end of the drain that answers
+	until(t, "/status shows the acknowledged records", func() bool {
+		// the worker publishes the status after it acknowledges
 		var code int
 		code, body = b.get("/status")
 		s = Status{}
@@ -218,7 +218,7 @@ func TestHTTPFlight(t *testing.T) {
 	if code, _ := b.get("/debug/flight/start"); code != http.StatusMethodNotAllowed {
 		t.Errorf("start by GET: %d", code)
 	}
-	for range 2 { // a second start is the first one's
+	for range 2 { // a second start has no effect
 		if code, body := b.fetchPage(http.MethodPost, "/debug/flight/start"); code != http.StatusOK {
 			t.Fatalf("start: %d %q", code, body)
 		}
@@ -230,7 +230,7 @@ func TestHTTPFlight(t *testing.T) {
 	}
 }
 
-// A scraper that knocks while the node starts gets no half answer.
+// A scrape during startup never gets a partial response.
 func TestHTTPDuringStart(t *testing.T) {
 	b := newTestNode(t)
 	b.close()

@@ -20,7 +20,7 @@ func TestIdle(t *testing.T) {
 		b.options = []kgo.Opt{network.dialer()}
 		b.topic("idle", 50)
 		b.produce("idle", 7, "a")
-		if err := b.client().Ping(soon(t)); err != nil {
+		if err := b.client().Ping(testCtx(t)); err != nil {
 			t.Fatal(err)
 		}
 		type work struct{ drains, appends, syncs, writes, calls uint64 }

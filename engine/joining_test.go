@@ -15,7 +15,7 @@ import (
 	"dyno/engine/transport/transporttest"
 )
 
-// misrouted is a network in which one address leads to another.
+// misrouted is a network that redirects one address to another.
 type misrouted struct {
 	peers.SystemNetwork
 	from, to string
@@ -28,8 +28,8 @@ func (m misrouted) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return m.SystemNetwork.Dial(ctx, addr)
 }
 
-// TestAddressOfAnotherNode: who answers at a node's address does not speak for it. Two addresses of one
-// empty node would be a majority that knows no cluster.
+// TestAddressOfAnotherNode checks that a response is rejected if it comes from a different node than the one that was
+// dialed. Otherwise one empty node with two addresses could pass for a majority that knows of no cluster.
 func TestAddressOfAnotherNode(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 2, func(cfg *Config) {
@@ -41,32 +41,33 @@ func TestAddressOfAnotherNode(t *testing.T) {
 		t.Error(err)
 	}
 	if w, err := c.nodes[0].members.Hello(c.ctx(), 3); err == nil || !strings.Contains(err.Error(), "node 2 answers") {
-		t.Errorf("node 3 says %+v: %v", w, err)
+		t.Errorf("hello to node 3 returned %+v, %v", w, err)
 	}
 }
 
-// TestJoinWithCertificate: a new node joins nodes that speak TLS, with a certificate of its own.
+// TestJoinWithCertificate checks that a new node with its own certificate can join a cluster that uses TLS.
 func TestJoinWithCertificate(t *testing.T) {
 	t.Parallel()
 	ca := testCA(t)
-	c := newTestCluster(t, 2, byHand, func(cfg *Config) { cfg.PeerTLS = ca.config(t) })
-	c.levelled()
-	id := c.grow(1)
+	c := newTestCluster(t, 2, noAutoRebalance, func(cfg *Config) { cfg.PeerTLS = ca.config(t) })
+	c.awaitNewestLevel()
+	id := c.formatNode(1)
 	if err := c.nodes[0].AddNode(c.ctx(), id); err != nil {
 		t.Fatal(err)
 	}
 	c.cfg[id-1].PeerTLS = ca.config(t)
 	c.start(id)
-	c.place("t", id)
+	c.createTopicOn("t", id)
 	c.produce("t", 0, 10)
 }
 
-// TestLastOfASite: the only node of a site is not emptied while a topic needs two, although another one has room.
+// TestLastOfASite checks that the only node of a site cannot be emptied while a topic requires two sites, even if
+// another node has space.
 func TestLastOfASite(t *testing.T) {
 	t.Parallel()
 	racks := []string{"a/1", "a/2", "b/1", "a/3"}
-	c := newTestCluster(t, 4, byHand, func(cfg *Config) { cfg.Rack, racks = racks[0], racks[1:] })
-	c.levelled()
+	c := newTestCluster(t, 4, noAutoRebalance, func(cfg *Config) { cfg.Rack, racks = racks[0], racks[1:] })
+	c.awaitNewestLevel()
 	if _, err := c.nodes[0].meta.Change(c.ctx(), &metadata.CreateTopic{
 		Name: "t", ID: ids.TopicID{1}, Partitions: [][]ids.NodeID{{1, 2, 3}},
 		Configs: map[string]string{metadata.MinSitesKey: "2"},
@@ -75,41 +76,41 @@ func TestLastOfASite(t *testing.T) {
 	}
 	_, err := c.plan(c.nodes[0], admin.Rebalance{Empty: []ids.NodeID{3}, FewerRacks: true})
 	if !errors.Is(err, ErrRebalance) || !strings.Contains(err.Error(), metadata.MinSitesKey) {
-		t.Errorf("its second site is emptied: %v", err)
+		t.Errorf("emptying the topic's second site: %v", err)
 	}
-	if _, err := c.plan(c.nodes[0], admin.Rebalance{DryRun: true, Join: []ids.NodeID{4}}); !errors.Is(err,
-		ErrRebalance) {
+	_, err = c.plan(c.nodes[0], admin.Rebalance{DryRun: true, Join: []ids.NodeID{4}})
+	if !errors.Is(err, ErrRebalance) {
 		t.Errorf("a plan for a node that joins under an id in use: %v", err)
 	}
 }
 
-// TestLastOfARack: the last node of a rack or a site is emptied only by who says that fewer will do.
+// TestLastOfARack checks that the last node of a rack can be emptied only with FewerRacks.
 func TestLastOfARack(t *testing.T) {
 	t.Parallel()
 	racks := []string{"a", "b", "a"}
-	c := newTestCluster(t, 3, byHand, func(cfg *Config) { cfg.Rack, racks = racks[0], racks[1:] })
-	c.levelled()
-	c.place("t", 1, 2)
-	until(t, "it is refused", func() bool {
+	c := newTestCluster(t, 3, noAutoRebalance, func(cfg *Config) { cfg.Rack, racks = racks[0], racks[1:] })
+	c.awaitNewestLevel()
+	c.createTopicOn("t", 1, 2)
+	until(t, "the plan is rejected", func() bool {
 		_, err := c.plan(c.nodes[0], admin.Rebalance{Empty: []ids.NodeID{2}})
 		if err == nil {
 			t.Fatal("the last node of rack b is emptied")
 		}
 		return strings.Contains(err.Error(), `node 2 of rack "b"`)
 	})
-	until(t, "it is emptied when told", func() bool {
+	until(t, "the plan is accepted with FewerRacks", func() bool {
 		_, err := c.plan(c.nodes[0], admin.Rebalance{Empty: []ids.NodeID{2}, FewerRacks: true})
 		return err == nil
 	})
 }
 
-// TestTopicOnAwaitedNode: a node that was added gets no replica before it has started. It would be refused as one
-// that has lost a copy which is needed.
+// TestTopicOnAwaitedNode checks that an added node gets no replica before its first start. Otherwise it would be
+// rejected at startup as a node that has lost a required replica.
 func TestTopicOnAwaitedNode(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, 2, byHand)
-	c.levelled()
-	id := c.grow(1)
+	c := newTestCluster(t, 2, noAutoRebalance)
+	c.awaitNewestLevel()
+	id := c.formatNode(1)
 	if err := c.nodes[0].AddNode(c.ctx(), id); err != nil {
 		t.Fatal(err)
 	}
@@ -118,45 +119,45 @@ func TestTopicOnAwaitedNode(t *testing.T) {
 	if !errors.Is(made[0].Err, kafka.ErrInvalidReplicas) {
 		t.Errorf("a topic on a node that has not started: %v", made[0].Err)
 	}
-	c.place("t", 1, 2)
-	if p, err := c.plan(c.nodes[0],
-		admin.Rebalance{DryRun: true, Empty: []ids.NodeID{2}, Join: []ids.NodeID{id}}); err != nil || p.Replicas != 1 {
-		t.Errorf("the plan for when it has: %+v, %v", p, err)
+	c.createTopicOn("t", 1, 2)
+	p, err := c.plan(c.nodes[0], admin.Rebalance{DryRun: true, Empty: []ids.NodeID{2}, Join: []ids.NodeID{id}})
+	if err != nil || p.Replicas != 1 {
+		t.Errorf("plan that includes the joining node: %+v, %v", p, err)
 	}
 }
 
-// TestRemoveDeadTarget: a node that dies while a replica moves to it is emptied at once.
+// TestRemoveDeadTarget checks that a node that dies while a replica moves to it can be emptied immediately.
 func TestRemoveDeadTarget(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, 4, byHand)
-	c.levelled()
-	c.place("t", 1, 2, 3)
+	c := newTestCluster(t, 4, noAutoRebalance)
+	c.awaitNewestLevel()
+	c.createTopicOn("t", 1, 2, 3)
 	c.stop(4)
 	c.moveTo("t", 1, 2, 4)
 	c.fence(4)
-	if _, err := c.plan(c.nodes[0], admin.Rebalance{Empty: []ids.NodeID{4}, DryRun: true}); !errors.Is(err,
-		ErrRebalance) {
+	_, err := c.plan(c.nodes[0], admin.Rebalance{Empty: []ids.NodeID{4}, DryRun: true})
+	if !errors.Is(err, ErrRebalance) {
 		t.Errorf("a plan while replicas move: %v", err)
 	}
 	if _, err := c.nodes[0].meta.Group.ReadIndex(c.ctx()); err != nil {
 		t.Fatal(err)
 	}
 	if topic, _ := c.nodes[0].meta.Image().Topic("t"); len(topic.Partitions[0].Adding) == 0 {
-		t.Error("a dry run takes moves back")
+		t.Error("a dry run cancelled the move")
 	}
-	until(t, "it is removed", func() bool {
-		_, _ = c.plan(c.nodes[0], admin.Rebalance{Empty: []ids.NodeID{4}}) // refused until the move is taken back
+	until(t, "the node is removed", func() bool {
+		_, _ = c.plan(c.nodes[0], admin.Rebalance{Empty: []ids.NodeID{4}}) // rejected until the move is cancelled
 		return c.nodes[0].RemoveNode(c.ctx(), 4) == nil
 	})
 	c.produce("t", 0, 10)
 }
 
-// TestMoveIsThrottled: the limit on bytes of a node's configuration holds up what a new replica is sent.
+// TestMoveIsThrottled checks that CatchUpBytesPerSecond throttles replication to a new replica.
 func TestMoveIsThrottled(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, 2, byHand, smallLog, func(cfg *Config) { cfg.Limits.CatchUpBytesPerSecond = 1 })
-	c.place("t", 1)
-	c.batches("t", c.leader("t", 0), 1000) // more than one message takes
+	c := newTestCluster(t, 2, noAutoRebalance, smallLog, func(cfg *Config) { cfg.Limits.CatchUpBytesPerSecond = 1 })
+	c.createTopicOn("t", 1)
+	c.appendBatches("t", c.leader("t", 0), 1000) // more than fits in one message
 	c.moveTo("t", 1, 2)
-	until(t, "the leader waits for its limit", func() bool { return c.nodes[0].raft.CatchUp().Waits > 0 })
+	until(t, "the leader is throttled", func() bool { return c.nodes[0].raft.CatchUp().Waits > 0 })
 }

@@ -18,19 +18,19 @@ import (
 	"dyno/engine/replica"
 )
 
-// TestClusterLag stops a follower, writes more than one in sync may lack, deletes
-// that, and starts it again: its leader drops it from the in-sync set because of
-// its lag, sends it a snapshot, and takes it back.
+// TestClusterLag stops a follower and writes more entries than an in-sync replica may lag by. The leader removes the
+// follower from the ISR. The test then deletes the entries and restarts the follower, which receives a snapshot and
+// rejoins the ISR.
 func TestClusterLag(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("writes more than 10,000 batches")
 	}
-	said := &saidLines{}
+	logs := &logBuffer{}
 	c := newTestCluster(t, 3, smallLog, func(cfg *Config) {
 		cfg.Limits.RetentionEvery = 20 * time.Millisecond
 		cfg.Broker = map[string]string{"log.segment.bytes": "1048576"}
-		cfg.Log = said.logger()
+		cfg.Log = logs.logger()
 	})
 	c.topic("t", 1, 3)
 	c.produce("t", 0, 100)
@@ -39,7 +39,7 @@ func TestClusterLag(t *testing.T) {
 	metric := func(name string) float64 {
 		return (&testNode{t: t, node: c.nodes[leader-1]}).metrics()[strings.ReplaceAll(name, "GONE", fmt.Sprint(gone))]
 	}
-	until(t, "the leader has looked", func() bool {
+	until(t, "the leader has measured the lag", func() bool {
 		last := c.nodes[leader-1].leadership.Lags.Last.Load()
 		return last != nil && last.Nodes[gone] != nil
 	})
@@ -48,21 +48,21 @@ func TestClusterLag(t *testing.T) {
 		t.Error("a replica lags from the start")
 	}
 	c.stop(gone)
-	c.batches("t", leader, leadership.ISRLagMax+500)
+	c.appendBatches("t", leader, leadership.ISRLagMax+500)
 	until(t, "the leader drops the follower", func() bool {
 		return metric(`dyno_replicas_out_of_sync{peer="GONE",reason="lag"}`)+
 			metric(`dyno_replicas_out_of_sync{peer="GONE",reason="silence"}`) == 1
 	})
 	if metric(`dyno_replicas_out_of_sync{peer="GONE",reason="silence"}`) == 1 {
-		t.Skip("the machine took ten seconds for so many batches, and silence told first")
+		t.Skip("writing the batches took ten seconds, so the follower left the ISR for silence instead of lag")
 	}
 	if lag := metric(`dyno_replica_lag_entries_max{peer="GONE"}`); lag <= leadership.ISRLagMax ||
 		metric(`dyno_isr_shrinks_total{reason="lag"}`) != 1 {
-		t.Errorf("lag %v, %v fell out of sync for it", lag, metric(`dyno_isr_shrinks_total{reason="lag"}`))
+		t.Errorf("lag %v, %v ISR shrinks due to lag", lag, metric(`dyno_isr_shrinks_total{reason="lag"}`))
 	}
-	said.has(t, fmt.Sprintf(`level=WARN msg="replicas fell out of sync" node=%d peer=%d reason=lag `+
+	logs.await(t, fmt.Sprintf(`level=WARN msg="replicas fell out of sync" node=%d peer=%d reason=lag `+
 		`partitions=1 one=t-0 lag_entries_max=1`, leader, gone))
-	until(t, "the metadata knows", func() bool { return !c.inSync("t", gone) })
+	until(t, "the metadata has the new ISR", func() bool { return !c.inSync("t", gone) })
 
 	c.deleteAll("t", leader, (gone)%3+1)
 	c.start(gone)
@@ -72,19 +72,20 @@ func TestClusterLag(t *testing.T) {
 	})
 	if metric(`dyno_raft_snapshots_sent_total`) < 1 ||
 		metric(`dyno_replica_lag_entries_max{peer="GONE"}`) > leadership.CaughtUpLag {
-		t.Error("no snapshot was sent, or it lags still")
+		t.Error("no snapshot was sent, or the follower still lags")
 	}
-	said.has(t, fmt.Sprintf(`level=INFO msg="sent a snapshot to a replica that needs deleted entries" node=%d group=`,
+	logs.await(t, fmt.Sprintf(`level=INFO msg="sent a snapshot to a replica that needs deleted entries" node=%d group=`,
 		leader))
-	said.has(t, fmt.Sprintf(`level=INFO msg="replicas are in sync again" node=%d peer=%d partitions=1 one=t-0`, leader,
-		gone))
-	until(t, "the metadata knows", func() bool { return c.inSync("t", gone) })
-	if want, got := c.sum("t", leader), c.sum("t", gone); want != got {
+	logs.await(t,
+		fmt.Sprintf(`level=INFO msg="replicas are in sync again" node=%d peer=%d partitions=1 one=t-0`, leader,
+			gone))
+	until(t, "the metadata has the new ISR", func() bool { return c.inSync("t", gone) })
+	if want, got := c.stateSummary("t", leader), c.stateSummary("t", gone); want != got {
 		t.Errorf("node %d: %s, node %d: %s", leader, want, gone, got)
 	}
 }
 
-// inSync says whether the metadata has a node among those in sync for partition 0.
+// inSync reports whether the metadata lists a node in the ISR of partition 0.
 func (c *testCluster) inSync(topic string, id ids.NodeID) bool {
 	cl := c.client()
 	defer cl.Close()
@@ -100,11 +101,11 @@ func (c *testCluster) inSync(topic string, id ids.NodeID) bool {
 	return false
 }
 
-// batches writes n batches to partition 0 where it is led, without a client: all of them are
-// there before a follower counts as silent.
-func (c *testCluster) batches(topic string, leader ids.NodeID, n int) {
+// appendBatches appends n batches directly to the leader of partition 0. It bypasses the client in order to finish
+// before a stopped follower counts as silent.
+func (c *testCluster) appendBatches(topic string, leader ids.NodeID, n int) {
 	c.t.Helper()
-	h, data := c.hosted(leader, topic), testBatch(1, 600)
+	h, data := c.localReplica(leader, topic), testBatch(1, 600)
 	info, err := partition.ParseBatch(data)
 	if err != nil {
 		c.t.Fatal(err)
@@ -124,11 +125,11 @@ func (c *testCluster) batches(topic string, leader ids.NodeID, n int) {
 	}
 }
 
-// deleteAll deletes a partition's records but for the last few, and writes until
-// the logs of nodes begin behind what was there.
+// deleteAll deletes all but the last five records of partition 0, then produces until the given nodes have truncated
+// their logs.
 func (c *testCluster) deleteAll(topic string, nodes ...ids.NodeID) {
 	c.t.Helper()
-	_, end := c.borders(topic, 0)
+	_, end := c.offsets(topic, 0)
 	cut := kadm.Offsets{}
 	cut.AddOffset(topic, 0, end-5, -1)
 	if _, err := kadm.NewClient(c.client()).DeleteRecords(c.ctx(), cut); err != nil {
@@ -138,24 +139,25 @@ func (c *testCluster) deleteAll(topic string, nodes ...ids.NodeID) {
 	defer cl.Close()
 	big := strings.Repeat("x", 20<<10)
 	for _, id := range nodes {
-		for !c.cutOn(id) {
+		for !c.logTruncated(id) {
 			if err := cl.ProduceSync(c.ctx(), kgo.StringRecord(big)).FirstErr(); err != nil {
-				// files roll and are moved to
+				// rolls and offloads files
 				c.t.Fatal(err)
 			}
 		}
 	}
 }
 
-// TestEntriesAreSentOnce: nothing that a leader says of entries overtakes them, or followers would ask for these again.
+// TestEntriesAreSentOnce checks that a leader's messages about entries do not overtake the entries. Otherwise followers
+// would request the entries again.
 func TestEntriesAreSentOnce(t *testing.T) {
 	if os.Getenv("DYNO_LONG") == "" {
-		t.Skip("needs 100 MB of records, and a quiet machine: a follower that falls behind the commit is sent " +
-			"some twice")
+		t.Skip("needs 100 MB of records and a quiet machine: a follower that falls behind the commit index receives " +
+			"some entries twice")
 	}
 	c := newTestCluster(t, 3)
 	c.topic("t", 1, 3)
-	leader := &testNode{t: t, node: c.nodes[c.preferred("t")-1]}
+	leader := &testNode{t: t, node: c.nodes[c.awaitPreferredLeader("t")-1]}
 	cl := c.client(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.MaxBufferedRecords(5000))
 	before := leader.metrics()

@@ -12,12 +12,12 @@ import (
 	"dyno/wal/vfs"
 )
 
-// leads waits for a node that leads partition 0 of a topic, and gives its replica.
-func (c *testCluster) leads(topic string) (n *Node, h *hosting.Replica) {
+// awaitLeader waits until partition 0 of a topic has a leader, and returns the leader's node and replica.
+func (c *testCluster) awaitLeader(topic string) (n *Node, h *hosting.Replica) {
 	c.t.Helper()
-	until(c.t, "a leader", func() bool {
+	until(c.t, "the partition has a leader", func() bool {
 		for _, n = range c.nodes {
-			if h = c.hosted(n.ID(), topic); h != nil && h.Group.Status().State == replica.Leader {
+			if h = c.localReplica(n.ID(), topic); h != nil && h.Group.Status().State == replica.Leader {
 				return true
 			}
 		}
@@ -26,14 +26,14 @@ func (c *testCluster) leads(topic string) (n *Node, h *hosting.Replica) {
 	return n, h
 }
 
-// TestLeases: with leases a leader is asked for offsets again and again and asks the
-// others seldom; the metadata does not go by them; leadership moves when its node stops.
+// TestLeases checks that a leader with a lease serves most offset reads without a quorum round, that the metadata group
+// does not use leases, and that leadership moves when the leader's node stops.
 func TestLeases(t *testing.T) {
 	t.Parallel()
 	c := formatTestCluster(t, 3, []FormatOption{Leases})
 	c.topic("t", 1, 3)
 	c.produce("t", 0, 10)
-	n, h := c.leads("t")
+	n, h := c.awaitLeader("t")
 	before := n.raft.Stats()
 	const reads = 500
 	for range reads {
@@ -52,8 +52,8 @@ func TestLeases(t *testing.T) {
 		return sum
 	}
 	const asked = 50
-	var meta *Node // that leads it: others have it asked
-	until(t, "a leader of the metadata", func() bool {
+	var meta *Node // the metadata leader, to which other nodes forward their reads
+	until(t, "the metadata group has a leader", func() bool {
 		at := slices.IndexFunc(c.nodes, func(n *Node) bool { return n.meta.Group.Status().State == replica.Leader })
 		if at >= 0 {
 			meta = c.nodes[at]
@@ -66,21 +66,21 @@ func TestLeases(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := byLease() - others; got > asked/2 { // other reads of the partition may come meanwhile
-		t.Errorf("of %d reads of the metadata %d were by a lease", asked, got)
+	if got := byLease() - others; got > asked/2 { // the count may include concurrent reads of the partition
+		t.Errorf("%d metadata reads: %d used a lease", asked, got)
 	}
 	c.stop(n.ID())
 	c.produce("t", 10, 10)
 	c.consume("t", 20)
 }
 
-// TestLeasesOff: without being asked for there are none.
+// TestLeasesOff checks that leases are off by default.
 func TestLeasesOff(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
 	c.topic("t", 1, 3)
 	c.produce("t", 0, 1)
-	n, h := c.leads("t")
+	n, h := c.awaitLeader("t")
 	for range 5 {
 		if _, err := h.Latest(c.ctx()); err != nil {
 			t.Fatal(err)
@@ -91,8 +91,8 @@ func TestLeasesOff(t *testing.T) {
 	}
 }
 
-// TestLeasesOfAllOrNone: a node that was formatted otherwise is no part of the cluster,
-// whichever way round; nor is it opened by a build without leases.
+// TestLeasesOfAllOrNone checks that a node cannot join if its lease setting differs from the cluster's. It also checks
+// that a directory with leases has a format that builds without leases reject.
 func TestLeasesOfAllOrNone(t *testing.T) {
 	t.Parallel()
 	for _, has := range []bool{true, false} {
@@ -117,16 +117,16 @@ func TestLeasesOfAllOrNone(t *testing.T) {
 	}
 }
 
-// TestBootTime: it goes on, at the rate of the other clock. Its two readings lie outside of
-// one span of that clock and inside of another, so a pause between two lines of the test
-// widens what is allowed; a hundredth is for the two clocks' own difference.
+// TestBootTime checks that bootTime advances at the rate of the monotonic clock. The measured span lies between an
+// inner and an outer span of that clock, so a pause in the test only widens the bounds. The 1% margin allows for drift
+// between the clocks.
 func TestBootTime(t *testing.T) {
 	outer, boot, inner := time.Now(), bootTime(), time.Now()
-	until(t, "20 ms", func() bool { return time.Since(inner) > 20*time.Millisecond })
+	until(t, "20 ms have passed", func() bool { return time.Since(inner) > 20*time.Millisecond })
 	least := time.Since(inner)
 	d := bootTime() - boot
 	most := time.Since(outer)
 	if d < least-least/100 || d > most+most/100 {
-		t.Errorf("%v, when the other clock went on by %v to %v", d, least, most)
+		t.Errorf("bootTime advanced by %v, want %v to %v", d, least, most)
 	}
 }

@@ -26,11 +26,11 @@ import (
 	"dyno/wal/vfs"
 )
 
-// otherNode answers as a node of another version would; what is not set, nobody asks.
+// otherNode imitates a node of another version. It implements only the methods that the tests call.
 type otherNode struct {
 	admin.Node
-	level int    // 0: it knows of none
-	asked func() // what it does meanwhile; may be nil
+	level int    // 0 for a version that predates levels
+	asked func() // called during Hello; may be nil
 }
 
 func (o otherNode) Hello(context.Context, admin.Hello) (admin.Welcome, error) {
@@ -40,13 +40,13 @@ func (o otherNode) Hello(context.Context, admin.Hello) (admin.Welcome, error) {
 	return admin.Welcome{Node: 4, State: admin.Met, Level: o.level}, nil
 }
 
-// Change is asked of any node while the metadata has no leader.
+// Change may be called on any node while the metadata group has no leader.
 func (otherNode) Change(context.Context, admin.Change) (admin.Changed, error) {
 	return admin.Changed{}, &admin.Error{Kind: admin.NotLeader}
 }
 
-// be answers at addr as the node o until it is ended.
-func (o otherNode) be(t *testing.T, addr string) (end func()) {
+// serve serves o at addr until end is called.
+func (o otherNode) serve(t *testing.T, addr string) (end func()) {
 	t.Helper()
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
@@ -64,7 +64,7 @@ func (o otherNode) be(t *testing.T, addr string) (end func()) {
 	}
 }
 
-// savedLevel is the level that a node's directory shows to whatever dyno opens it.
+// savedLevel returns the level in a node's metadata snapshot, which any dyno version sees when it opens the directory.
 func savedLevel(t *testing.T, fs vfs.FS) int {
 	t.Helper()
 	b, err := datadir.ReadFile(fs, path.Join(testDir, datadir.MetadataDir, metastore.SnapshotFile))
@@ -82,8 +82,9 @@ func savedLevel(t *testing.T, fs vfs.FS) int {
 	return f.Image.V
 }
 
-// TestUpgrade: the level waits for the fourth of four nodes, which has never been up, is down, and
-// is older; what needs the level is refused until then. Afterwards every directory says so.
+// TestUpgrade checks that an upgrade fails while the fourth of four nodes has never started, is down, or runs an older
+// version. Until then, features of the new level are rejected. After the upgrade, every directory records the new
+// level.
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
 	fourth := transporttest.FreeAddr(t)
@@ -91,7 +92,7 @@ func TestUpgrade(t *testing.T) {
 	n := c.nodes[0]
 	refused := func(when, want string) {
 		t.Helper()
-		_, err := n.Upgrade(soon(t))
+		_, err := n.Upgrade(testCtx(t))
 		if !errors.Is(err, metadata.ErrRaise) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", when, err, want)
 		}
@@ -102,7 +103,7 @@ func TestUpgrade(t *testing.T) {
 		for _, validate := range []bool{true, false} {
 			err := alterGroup(c.client(), "g", "consumer.session.timeout.ms", "60000", validate)
 			if !errors.Is(err, kerr.PolicyViolation) || !strings.Contains(err.Error(), "dyno cluster upgrade") {
-				t.Errorf("%s: a group's config is set (only asked: %v): %v", when, validate, err)
+				t.Errorf("%s: set a group config (validate-only %v): %v", when, validate, err)
 			}
 		}
 	}
@@ -110,24 +111,24 @@ func TestUpgrade(t *testing.T) {
 	starts := uint64(0)
 	register := func() {
 		starts++
-		if _, err := n.meta.Change(soon(t), &metadata.RegisterBroker{Node: 4, Kafka: "k:1", Raft: fourth, Admin: "a:1",
-			Incarnation: starts}); err != nil {
+		registration := &metadata.RegisterBroker{Node: 4, Kafka: "k:1", Raft: fourth, Admin: "a:1", Incarnation: starts}
+		if _, err := n.meta.Change(testCtx(t), registration); err != nil {
 			t.Error(err)
 		}
 	}
 	register()
 	refused("down", "node 4 does not answer")
-	end := otherNode{}.be(t, fourth)
+	end := otherNode{}.serve(t, fourth)
 	refused("older", fmt.Sprintf("node 4 can read level 1, not %d", metadata.LevelNewest))
 	end()
-	again := sync.OnceFunc(register) // it starts again after it was asked, so it has to be asked again
-	defer otherNode{level: metadata.LevelNewest, asked: again}.be(t, fourth)()
-	level, err := n.Upgrade(soon(t))
+	again := sync.OnceFunc(register) // the node restarts after its first response, so it must be queried again
+	defer otherNode{level: metadata.LevelNewest, asked: again}.serve(t, fourth)()
+	level, err := n.Upgrade(testCtx(t))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if s := n.ClusterStatus(); level != metadata.LevelNewest || s.Level != level || s.Upgrade != "" {
-		t.Errorf("raised to %d; the status says %d, %q", level, s.Level, s.Upgrade)
+		t.Errorf("upgraded to level %d; the status reports %d, %q", level, s.Level, s.Upgrade)
 	}
 	for i := range c.nodes {
 		until(t, "an older dyno would refuse the directory", func() bool {
@@ -139,7 +140,8 @@ func TestUpgrade(t *testing.T) {
 	}
 }
 
-// TestNewCluster: it has the newest level once all its nodes are up, and takes no older one back.
+// TestNewCluster checks that a new cluster reaches the newest level once all of its nodes are up, and then does not let
+// a node of an older version rejoin.
 func TestNewCluster(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
@@ -147,17 +149,17 @@ func TestNewCluster(t *testing.T) {
 		return c.nodes[0].meta.Image().Level() == metadata.LevelNewest
 	})
 	r := admin.Rejoin{Cluster: "bed", Node: 3, Directory: "new", Old: c.nodes[2].dir.Meta().Directory}
-	if _, err := c.nodes[0].members.ServeRejoin(soon(t), r); err == nil ||
+	if _, err := c.nodes[0].members.ServeRejoin(testCtx(t), r); err == nil ||
 		!strings.Contains(err.Error(), "start node 3 with the same version as the other nodes") {
-		t.Errorf("a node that lost its log, with an older dyno: %v", err)
+		t.Errorf("rejoin with an older version: %v", err)
 	}
 	if b, _ := c.nodes[0].meta.Image().Broker(3); b.Directory != r.Old {
-		t.Error("it has got new replicas")
+		t.Error("the rejected rejoin changed the node's directory")
 	}
 }
 
-// TestLevelAboveOwn: a node whose cluster has a level that only a later dyno knows does not start,
-// and says why, whether its log has that or its snapshot.
+// TestLevelAboveOwn checks that a node fails to start with ErrNewer if its WAL or its snapshot has a level that only a
+// later version supports.
 func TestLevelAboveOwn(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
@@ -184,7 +186,7 @@ func TestLevelAboveOwn(t *testing.T) {
 	info, _ := log.Info(stream)
 	if err := log.Submit(&wal.Append{Sync: true, Done: func(err error) { done <- err }, Records: []wal.Record{
 		{Stream: stream, Kind: wal.KindEntry, Index: info.Last + 1, Term: info.State.Term, Data: []byte(raise)},
-		// it is committed
+		// Mark the entry as committed.
 		{Stream: stream, Kind: wal.KindState, Index: info.Last + 1, Term: info.State.Term, Vote: info.State.Vote},
 	}}); err != nil {
 		t.Fatal(err)

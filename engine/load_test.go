@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Topics come and go under producers and consumers: every request is answered,
-// with success or with a code that fits, and the node stays well.
+// Topics are created and deleted under produce and fetch load. Every request succeeds or fails with an expected code,
+// and the node stays healthy.
 func TestLoadDeleteTopics(t *testing.T) {
 	b := newTestNode(t, smallLog)
 	b.topic("stays", 1)
@@ -32,14 +32,14 @@ func TestLoadDeleteTopics(t *testing.T) {
 				default:
 				}
 				if code := one(n); !allowed[code] {
-					t.Errorf("answered with %v", kerr.ErrorForCode(code))
+					t.Errorf("unexpected error code: %v", kerr.ErrorForCode(code))
 					return
 				}
 			}
 		})
 	}
 	var acked atomic.Uint64
-	ctx := soon(t)
+	ctx := testCtx(t)
 	for part := range int32(2) {
 		cl := b.client(byName())
 		loop(func(n uint64) int16 {
@@ -80,14 +80,14 @@ func TestLoadDeleteTopics(t *testing.T) {
 	}
 	b.restart()
 	if _, end := b.offsets("stays", 0); end != int64(acked.Load()) {
-		t.Errorf("stays ends at %d, %d batches were acknowledged", end, acked.Load())
+		t.Errorf("topic stays ends at offset %d, but %d batches were acknowledged", end, acked.Load())
 	}
 }
 
-// partCode is the code of a produce or fetch answer.
+// partCode returns the error code of a produce or fetch response.
 func partCode(t *testing.T, resp kmsg.Response, err error) int16 {
 	if err != nil {
-		t.Errorf("no answer: %v", err)
+		t.Errorf("no response: %v", err)
 		return -1
 	}
 	switch r := resp.(type) {
@@ -109,7 +109,7 @@ func TestLoadClose(t *testing.T) {
 	b.cfg.KafkaAddr = b.node.KafkaAddr()
 	b.topic("load", 4)
 	id := b.partition("load", 0).Topic
-	ctx := soon(t)
+	ctx := testCtx(t)
 	var mu sync.Mutex
 	acked := map[string]int64{}
 	stop := make(chan struct{})
@@ -138,7 +138,7 @@ func TestLoadClose(t *testing.T) {
 		})
 	}
 	poll := b.client()
-	wg.Go(func() { // waits at the end of a log that is silent for ever
+	wg.Go(func() { // long-polls at an offset that the log never reaches
 		for {
 			select {
 			case <-stop:
@@ -157,11 +157,11 @@ func TestLoadClose(t *testing.T) {
 	}
 	close(stop)
 	wg.Wait()
-	b.holdsExactly("load", 4, acked)
+	b.wantExactly("load", 4, acked)
 }
 
-// holdsExactly compares a topic with the offsets that were acknowledged.
-func (b *testNode) holdsExactly(topic string, parts int32, acked map[string]int64) {
+// wantExactly checks that a topic contains exactly the acknowledged records, at their acknowledged offsets.
+func (b *testNode) wantExactly(topic string, parts int32, acked map[string]int64) {
 	b.t.Helper()
 	total := 0
 	for p := range parts {

@@ -12,18 +12,17 @@ import (
 	"dyno/wal/vfs"
 )
 
-// Every limit that is hit is counted, and the page shows it. Each of these tests hits
-// one as it is shipped.
+// /metrics counts how often each limit is reached. Each of these tests reaches one limit at its default value.
 
-// wantCounted has hit called until a counter, which the page must have from the
-// start, has moved by so much.
+// wantCounted calls hit until the named counter has increased by at least by. The counter must be exported from the
+// start.
 func (b *testNode) wantCounted(name string, by float64, hit func()) {
 	b.t.Helper()
 	before, ok := b.metrics()[name]
 	if !ok {
-		b.t.Fatalf("%s is not on the page", name)
+		b.t.Fatalf("/metrics does not export %s", name)
 	}
-	until(b.t, name+" moves", func() bool {
+	until(b.t, name+" increases", func() bool {
 		hit()
 		return b.metrics()[name] >= before+by
 	})
@@ -33,7 +32,7 @@ func TestMetricsCountStrays(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 2)
 	b := &testNode{t: t, node: c.nodes[0]}
-	strays := make([]transport.Envelope, 1000) // a few come by themselves while nodes start
+	strays := make([]transport.Envelope, 1000) // startup also causes a few stray messages
 	for i := range strays {
 		strays[i].Group = 1 << 40
 	}
@@ -42,7 +41,7 @@ func TestMetricsCountStrays(t *testing.T) {
 	})
 }
 
-// Without a majority no read is answered, so all reads wait.
+// Without a majority no read completes, so all reads stay pending.
 func TestMetricsCountReadsRefused(t *testing.T) {
 	t.Parallel()
 	const waitMax = 10_000 // replica.Config.ReadsMax
@@ -60,13 +59,13 @@ func TestMetricsCountReadsRefused(t *testing.T) {
 	}))
 }
 
-// parkedReply counts the answers to one batch that was sent often.
+// parkedReply marks a WaitGroup as done for each completed append.
 type parkedReply struct{ *sync.WaitGroup }
 
 // Appended implements partition.Reply.
 func (r parkedReply) Appended(*partition.Append) { r.Done() }
 
-// While a sync hangs, the repeats of its batch wait for it, but not any number.
+// While a sync hangs, duplicates of its batch wait for it, up to a limit.
 func TestMetricsCountDuplicatesRefused(t *testing.T) {
 	const name = "dyno_partition_duplicates_refused_total"
 	gate := vfs.NewGate(vfs.OpDatasync)
@@ -77,7 +76,7 @@ func TestMetricsCountDuplicatesRefused(t *testing.T) {
 	var open sync.WaitGroup
 	gate.Shut()
 	b.wantCounted(name, 1, func() {
-		for range 100 { // the worker looks at what waits behind a sync by the 256 KiB
+		for range 100 { // during a sync, the worker processes queued proposals only once per 256 KiB
 			a := &partition.Append{Reply: parkedReply{&open}}
 			a.Data, a.Wait = sequenced(1, 7, 0, 0), replica.WaitCommit
 			info, err := partition.ParseBatch(a.Data)
@@ -94,16 +93,16 @@ func TestMetricsCountDuplicatesRefused(t *testing.T) {
 	gate.Open()
 	open.Wait()
 	refused := b.metrics()[name]
-	if _, err := b.admin().DeleteTopic(soon(t), "t"); err != nil {
+	if _, err := b.admin().DeleteTopic(testCtx(t), "t"); err != nil {
 		t.Fatal(err)
 	}
 	until(t, "the partition is gone", func() bool { return b.metrics()["dyno_partitions"] == 0 })
 	if got := b.metrics()[name]; got != refused {
-		t.Errorf("%s went from %v to %v with its partition", name, refused, got)
+		t.Errorf("%s changed from %v to %v when the partition was deleted", name, refused, got)
 	}
 }
 
-// On a full disk a partition remembers whom it refused, but not all the world.
+// On a full disk, a partition remembers a limited number of the producers that it rejected.
 func TestMetricsCountRefusalsForgotten(t *testing.T) {
 	b := newTestNode(t, func(c *Config) { smallLog(c); c.WAL.BudgetBytes = 1 << 30 })
 	b.topic("t", 1)

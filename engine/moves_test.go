@@ -8,10 +8,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// moved waits until the log is within its budget: what is above is in files.
-func (b *testNode) moved() {
+// awaitOffload waits until the offloader has brought the WAL within its budget.
+func (b *testNode) awaitOffload() {
 	b.t.Helper()
-	until(b.t, "the log comes within its budget", func() bool {
+	until(b.t, "the WAL is within its budget", func() bool {
 		return b.node.log.Size() <= b.cfg.WAL.BudgetBytes
 	})
 }
@@ -28,20 +28,20 @@ func (b *testNode) fill(topic string, part int32, n int) []string {
 			recs = append(recs, &kgo.Record{Topic: topic, Partition: part, Value: []byte(want[j]),
 				Timestamp: time.UnixMilli(int64(1_000_000 + j))})
 		}
-		if err := cl.ProduceSync(soon(b.t), recs...).FirstErr(); err != nil {
+		if err := cl.ProduceSync(testCtx(b.t), recs...).FirstErr(); err != nil {
 			b.t.Fatalf("produce to %s-%d: %v", topic, part, err)
 		}
 	}
 	return want
 }
 
-// Data is the same whether it comes from the tail cache, the log or the
-// partition's files, from any offset, before and after a restart and a cut.
+// Reads from any offset return the same data from the tail cache, the WAL and the partition's files, before and after a
+// restart and a power cut.
 func TestMovesReads(t *testing.T) {
 	b := newTestNode(t, smallLog)
 	b.topic("cold", 2)
 	want := b.fill("cold", 1, 1000)
-	b.moved()
+	b.awaitOffload()
 	h := b.partition("cold", 1)
 	if _, end := h.Files.End(); end == 0 || end >= 1000 {
 		t.Fatalf("the files end at %d: want some but not all of 1000", end)
@@ -55,7 +55,7 @@ func TestMovesReads(t *testing.T) {
 		}
 		adm := b.admin()
 		for _, at := range []int64{0, 1, 15, 500, 999} { // in files and in the log
-			list, err := adm.ListOffsetsAfterMilli(soon(t), 1_000_000+at, "cold")
+			list, err := adm.ListOffsetsAfterMilli(testCtx(t), 1_000_000+at, "cold")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -63,7 +63,7 @@ func TestMovesReads(t *testing.T) {
 				t.Errorf("by time %d: offset %d time %d", at, o.Offset, o.Timestamp)
 			}
 		}
-		most, err := adm.ListMaxTimestampOffsets(soon(t), "cold")
+		most, err := adm.ListMaxTimestampOffsets(testCtx(t), "cold")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -77,12 +77,11 @@ func TestMovesReads(t *testing.T) {
 	b.powerCut(5)
 	check()
 	want = append(want, b.fill("cold", 1, 300)...)
-	b.moved()
+	b.awaitOffload()
 	b.wantValues("cold", 1, 0, want...)
 }
 
-// A consumer that reads along while segments move never misses or repeats a
-// record.
+// A consumer that reads while segments are offloaded never misses or repeats a record.
 func TestMovesUnderReader(t *testing.T) {
 	b := newTestNode(t, smallLog)
 	b.topic("along", 1)
@@ -90,7 +89,7 @@ func TestMovesUnderReader(t *testing.T) {
 	read := make(chan error, 1)
 	cl := b.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"along": {0: kgo.NewOffset().AtStart()}}))
 	want := numbered(n, 1000)
-	ctx := soon(t)
+	ctx := testCtx(t)
 	go func() {
 		for next := 0; next < n; {
 			fs := cl.PollFetches(ctx)
@@ -109,13 +108,13 @@ func TestMovesUnderReader(t *testing.T) {
 		read <- nil
 	}()
 	b.fill("along", 0, n)
-	if err := await(t, "the end of the reader", read); err != nil {
+	if err := await(t, "the reader to finish", read); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// A topic with one record and silence afterwards does not keep the log's
-// segments: the log stays within its budget while another topic fills it.
+// An idle topic with one record does not pin WAL segments. The WAL stays within its budget while another topic fills
+// it.
 func TestMovesIdleTopic(t *testing.T) {
 	b := newTestNode(t, smallLog)
 	b.topic("idle", 1)
@@ -123,13 +122,13 @@ func TestMovesIdleTopic(t *testing.T) {
 	b.produce("idle", 0, "the one")
 	for range 5 {
 		b.fill("busy", 0, 200)
-		b.moved()
+		b.awaitOffload()
 	}
 	if n := b.node.offloader.Stats().Segments; n < 8 {
 		t.Errorf("%d segments were released, want at least 8", n)
 	}
 	if n := b.node.offloadLoop.Failures(); n != 0 {
-		t.Errorf("%d moves failed", n)
+		t.Errorf("%d offloads failed", n)
 	}
 	b.wantValues("idle", 0, 0, "the one")
 	b.restart()
@@ -138,14 +137,14 @@ func TestMovesIdleTopic(t *testing.T) {
 	b.wantValues("idle", 0, 0, "the one", "another")
 }
 
-// The metadata's entries move too: into a snapshot, which a start reads.
+// Metadata entries are offloaded too. They go into a snapshot, which the node loads at startup.
 func TestMovesMetadata(t *testing.T) {
 	b := newTestNode(t, smallLog)
 	b.topic("m0", 1, "retention.ms", "777777")
 	b.topic("data", 1)
 	b.fill("data", 0, 400)
-	b.moved()
-	until(t, "the metadata's log is cut", func() bool { return b.node.Status().Metadata.First > 1 })
+	b.awaitOffload()
+	until(t, "the metadata log is truncated", func() bool { return b.node.Status().Metadata.First > 1 })
 	b.topic("m1", 2)
 	b.powerCut(11)
 	b.restart()

@@ -15,8 +15,8 @@ import (
 	"dyno/wal/vfs"
 )
 
-// grow formats one more node, which knows one of the others and itself, and does not start it.
-func (c *testCluster) grow(other ids.NodeID) ids.NodeID {
+// formatNode formats a new node whose peers are itself and other. It does not start the node.
+func (c *testCluster) formatNode(other ids.NodeID) ids.NodeID {
 	c.t.Helper()
 	id := ids.NodeID(len(c.nodes) + 1)
 	cfg := c.cfg[0]
@@ -31,25 +31,26 @@ func (c *testCluster) grow(other ids.NodeID) ids.NodeID {
 	return id
 }
 
-// byHand has a cluster make no plans of its own.
-func byHand(c *Config) { c.Broker = map[string]string{metadata.AutoRebalanceKey: "false"} }
+// noAutoRebalance disables automatic rebalancing.
+func noAutoRebalance(c *Config) { c.Broker = map[string]string{metadata.AutoRebalanceKey: "false"} }
 
-// TestBalancer: a node that joins gets its part, and what one held that is gone is made again elsewhere.
+// TestBalancer checks that a new node gets its share of the replicas, and that the replicas of a dead node are
+// recreated on other nodes.
 func TestBalancer(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, 3, byHand)
-	until(t, "the new cluster has its level", func() bool {
+	c := newTestCluster(t, 3, noAutoRebalance)
+	until(t, "the cluster reaches the newest level", func() bool {
 		return c.nodes[0].meta.Image().Level() == metadata.LevelNewest
 	})
 	c.topic("t", 4, 3)
 	c.produce("t", 0, 100)
-	if err := c.nodes[0].AddNode(c.ctx(), c.grow(1)); err != nil {
+	if err := c.nodes[0].AddNode(c.ctx(), c.formatNode(1)); err != nil {
 		t.Fatal(err)
 	}
 	c.start(4)
-	if _, err := c.nodes[0].meta.Change(c.ctx(),
-		&metadata.SetBrokerConfigs{Set: map[string]string{metadata.AutoRebalanceKey: "true",
-			metadata.GoneKey: "1000"}}); err != nil {
+	change := &metadata.SetBrokerConfigs{Set: map[string]string{metadata.AutoRebalanceKey: "true",
+		metadata.GoneKey: "1000"}}
+	if _, err := c.nodes[0].meta.Change(c.ctx(), change); err != nil {
 		t.Fatal(err)
 	}
 	hold := func(what string, want ...int) {
@@ -64,64 +65,64 @@ func TestBalancer(t *testing.T) {
 			return true
 		})
 	}
-	hold("the new node gets its part", 3, 3, 3, 3)
-	until(t, "the metadata says that it has its part", func() bool {
+	hold("the new node gets its share of the replicas", 3, 3, 3, 3)
+	until(t, "the metadata no longer marks the node as new", func() bool {
 		b, _ := c.nodes[0].meta.Image().Broker(4)
 		return !b.New
 	})
 	c.stop(3)
 	topic, _ := c.nodes[0].meta.Image().Topic("t")
 	for p := range topic.Partitions {
-		if topic.Partitions[p].On(3) == 0 { // a move that nothing but its end would stop
+		if topic.Partitions[p].On(3) == 0 { // a move to the dead node, which never finishes unless it is cancelled
 			if err := c.nodes[0].reassign(c.ctx(), "t", ids.Partition(p), []ids.NodeID{1, 2, 3}); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 	b, _ := c.nodes[0].meta.Image().Broker(3)
-	if _, err := c.nodes[0].meta.Change(c.ctx(),
-		&metadata.FenceBroker{Node: 3, Incarnation: b.Incarnation}); err != nil {
+	fence := &metadata.FenceBroker{Node: 3, Incarnation: b.Incarnation}
+	if _, err := c.nodes[0].meta.Change(c.ctx(), fence); err != nil {
 		t.Fatal(err)
 	}
-	hold("the others take what the third held", 4, 4, 0, 4)
+	hold("the other nodes take over the replicas of node 3", 4, 4, 0, 4)
 	c.consume("t", 100)
 }
 
-// TestNodes: a cluster of three nodes ends up on three others, one after the other, and loses nothing.
+// TestNodes replaces all three nodes of a cluster, one at a time, without losing records.
 func TestNodes(t *testing.T) {
 	if testing.Short() {
-		t.Skip("TestVoters and TestRemoveOfTwo take the same ways")
+		t.Skip("TestVoters and TestRemoveOfTwo cover the same code")
 	}
 	t.Parallel()
-	c := newTestCluster(t, 3, byHand)
-	until(t, "the new cluster has its level", func() bool {
+	c := newTestCluster(t, 3, noAutoRebalance)
+	until(t, "the cluster reaches the newest level", func() bool {
 		return c.nodes[0].meta.Image().Level() == metadata.LevelNewest
 	})
 	c.topic("t", 4, 3)
 	c.produce("t", 0, 100)
 	for i := range 3 {
 		gone, asked := ids.NodeID(i+1), c.nodes[i]
-		fresh := c.grow(gone)
+		fresh := c.formatNode(gone)
 		if _, err := Open(c.cfg[fresh-1]); !errors.Is(err, ErrStranger) ||
 			!strings.Contains(err.Error(), "dyno cluster add-node") {
-			t.Fatalf("node %d starts before it is added: %v", fresh, err)
+			t.Fatalf("start of node %d before it is added: %v", fresh, err)
 		}
 		if err := asked.AddNode(c.ctx(), fresh); err != nil {
 			t.Fatal(err)
 		}
 		if err := asked.AddNode(c.ctx(), gone); !errors.Is(err, metadata.ErrNodeExists) {
-			t.Errorf("node %d is added again: %v", gone, err)
+			t.Errorf("adding node %d again: %v", gone, err)
 		}
 		c.start(fresh)
 		if err := asked.RemoveNode(c.ctx(), gone); !errors.Is(err, metadata.ErrHolds) {
-			t.Errorf("node %d is removed with all that it holds: %v", gone, err)
+			t.Errorf("removing node %d while it has replicas: %v", gone, err)
 		}
 		if _, err := c.plan(asked, admin.Rebalance{Empty: []ids.NodeID{gone}}); err != nil {
 			t.Fatal(err)
 		}
 		c.produce("t", 100*(i+1), 100)
 		for _, n := range c.nodes {
-			until(t, "its replicas have moved", func() bool {
+			until(t, "the node's replicas have moved", func() bool {
 				return n == nil || controller.Moving(n.meta.Image()) == 0 && len(n.meta.Image().HeldBy(gone)) == 0
 			})
 		}
@@ -130,16 +131,16 @@ func TestNodes(t *testing.T) {
 		}
 		<-asked.Failed()
 		if err := asked.Err(); !errors.Is(err, ErrStranger) {
-			t.Errorf("node %d ends with %v", gone, err)
+			t.Errorf("removed node %d failed with %v, want ErrStranger", gone, err)
 		}
 		c.stop(gone)
 		if _, err := Open(c.cfg[gone-1]); !errors.Is(err, ErrStranger) {
-			t.Errorf("node %d starts again: %v", gone, err)
+			t.Errorf("restart of removed node %d: %v, want ErrStranger", gone, err)
 		}
 	}
 	left := []ids.NodeID{4, 5, 6}
 	for _, id := range left {
-		until(t, "the metadata is on the nodes that are left", func() bool {
+		until(t, "the remaining nodes are the metadata voters", func() bool {
 			var on []ids.NodeID
 			for _, m := range c.nodes[id-1].meta.Group.Members().Voters {
 				on = append(on, c.nodes[id-1].meta.Group.NodeOf(m))
@@ -150,17 +151,17 @@ func TestNodes(t *testing.T) {
 	}
 	c.stop(4)
 	c.produce("t", 400, 100)
-	c.cut(5, 6)
+	c.powerCut(5, 6)
 	c.start(left...)
 	c.consume("t", 500)
 }
 
-// TestRemoveOfTwo: the second of two nodes is needed for its own removal, also when it is started anew
-// meanwhile.
+// TestRemoveOfTwo removes one of two nodes, which requires the vote of the removed node. The remaining node then works
+// alone, also after a restart.
 func TestRemoveOfTwo(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, 2, byHand)
-	until(t, "the new cluster has its level", func() bool {
+	c := newTestCluster(t, 2, noAutoRebalance)
+	until(t, "the cluster reaches the newest level", func() bool {
 		return c.nodes[0].meta.Image().Level() == metadata.LevelNewest
 	})
 	if err := c.nodes[0].RemoveNode(c.ctx(), 2); err != nil {
@@ -168,7 +169,7 @@ func TestRemoveOfTwo(t *testing.T) {
 	}
 	<-c.nodes[1].Failed()
 	c.stop(2)
-	until(t, "the first goes on alone", func() bool { return len(c.nodes[0].meta.Group.Members().Voters) == 1 })
+	until(t, "node 1 is the only voter", func() bool { return len(c.nodes[0].meta.Group.Members().Voters) == 1 })
 	c.stop(1)
 	c.start(1)
 	c.topic("t", 1, 1)
@@ -178,16 +179,16 @@ func TestRemoveOfTwo(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := Open(c.cfg[1]); err == nil || !strings.Contains(err.Error(), "empty directory") {
-		t.Errorf("it comes back with what it had: %v", err)
+		t.Errorf("restart of the removed node with its old directory: %v", err)
 	}
 }
 
-// TestVoters: of six nodes five vote on the metadata, and when two of them fail at once the cluster goes
-// on; the sixth takes the place of one that is removed.
+// TestVoters checks that five of six nodes vote in the metadata group, that the sixth node replaces a removed voter,
+// and that the cluster stays available when two voters fail at once.
 func TestVoters(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, 3, byHand)
-	until(t, "the new cluster has its level", func() bool {
+	c := newTestCluster(t, 3, noAutoRebalance)
+	until(t, "the cluster reaches the newest level", func() bool {
 		return c.nodes[0].meta.Image().Level() == metadata.LevelNewest
 	})
 	vote := func(want ...ids.NodeID) {
@@ -202,7 +203,8 @@ func TestVoters(t *testing.T) {
 				for _, id := range m.Voters {
 					voters = append(voters, n.meta.Group.NodeOf(id))
 				}
-				if slices.Sort(voters); !slices.Equal(voters, want) || len(m.Outgoing) > 0 {
+				slices.Sort(voters)
+				if !slices.Equal(voters, want) || len(m.Outgoing) > 0 {
 					return false
 				}
 			}
@@ -210,7 +212,7 @@ func TestVoters(t *testing.T) {
 		})
 	}
 	for i := range 3 {
-		fresh := c.grow(1)
+		fresh := c.formatNode(1)
 		if err := c.nodes[i].AddNode(c.ctx(), fresh); err != nil {
 			t.Fatal(err)
 		}
@@ -229,6 +231,6 @@ func TestVoters(t *testing.T) {
 	vote(2, 3, 4, 5, 6)
 	c.stop(1, 2, 3)
 	if err := c.nodes[3].AddNode(c.ctx(), 9); err != nil {
-		t.Errorf("two of five that vote are down: %v", err)
+		t.Errorf("AddNode with two of five voters down: %v", err)
 	}
 }

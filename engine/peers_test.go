@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// TestClusterOverGRPC: Raft's messages travel in streams of gRPC in either form,
-// with and without TLS, and a node that ends and comes back is heard.
+// TestClusterOverGRPC runs Raft over both gRPC transports, with and without TLS, and checks that a restarted node
+// reconnects.
 func TestClusterOverGRPC(t *testing.T) {
 	t.Parallel()
 	for name, secure := range map[string]bool{"plain": false, "TLS": true} {
@@ -29,21 +29,21 @@ func TestClusterOverGRPC(t *testing.T) {
 			c.produce("t", 50, 50)
 			c.start(3)
 			c.consume("t", 100)
-			c.caughtUp(3)
+			c.awaitConnected(3)
 			s := c.nodes[0].peers.Stats()
 			if s.SentMessages == 0 || s.SentFrames == 0 || s.ReceivedBytes == 0 || s.Connects == 0 ||
 				len(s.Peers) != 2 || s.Peers[1].Node != 3 {
-				t.Errorf("counted %+v", s)
+				t.Errorf("unexpected stats %+v", s)
 			}
 			if s.Writes != 0 {
-				t.Errorf("%d writes of frames", s.Writes)
+				t.Errorf("%d frame writes, want none", s.Writes)
 			}
 		})
 	}
 }
 
-// caughtUp waits until a node is reached again by all.
-func (c *testCluster) caughtUp(id int) {
+// awaitConnected waits until all other nodes are connected to node id.
+func (c *testCluster) awaitConnected(id int) {
 	c.t.Helper()
 	ctx := c.ctx()
 	tick := time.NewTicker(time.Millisecond)
@@ -63,13 +63,13 @@ func (c *testCluster) caughtUp(id int) {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			c.t.Fatalf("node %d is not reached again", id)
+			c.t.Fatalf("timed out reconnecting to node %d", id)
 		}
 	}
 }
 
-// TestOtherTransportIsRefused: a node that uses another transport than the others
-// is no part of the cluster, and each side's log says why.
+// TestOtherTransportIsRefused checks that a node with a different transport cannot join, and that both sides log the
+// reason.
 func TestOtherTransportIsRefused(t *testing.T) {
 	t.Parallel()
 	logs := make([]logText, 3)
@@ -81,7 +81,7 @@ func TestOtherTransportIsRefused(t *testing.T) {
 	c.cfg[2].PeerTransport = TransportGRPC
 	opened := make(chan *Node)
 	go func() {
-		n, err := Open(c.cfg[2]) // it gets in when the others use what it does
+		n, err := Open(c.cfg[2]) // returns once the other nodes use the same transport
 		if err != nil {
 			t.Error(err)
 		}
@@ -92,7 +92,7 @@ func TestOtherTransportIsRefused(t *testing.T) {
 	}
 	select {
 	case <-opened:
-		t.Fatal("a node with another transport serves")
+		t.Fatal("a node with a different transport has started")
 	default:
 	}
 	c.stop(1, 2)
@@ -101,7 +101,7 @@ func TestOtherTransportIsRefused(t *testing.T) {
 	c.nodes[2] = <-opened
 }
 
-// logText is what a log wrote.
+// logText collects the output of a logger.
 type logText struct {
 	mu   sync.Mutex
 	text bytes.Buffer // guarded by mu
@@ -113,10 +113,10 @@ func (l *logText) Write(b []byte) (int, error) {
 	return l.text.Write(b)
 }
 
-// await waits until the log has a line with those words.
+// await waits until the log contains words.
 func (l *logText) await(t *testing.T, words string) {
 	t.Helper()
-	ctx := soon(t)
+	ctx := testCtx(t)
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	for {
@@ -129,7 +129,7 @@ func (l *logText) await(t *testing.T, words string) {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			t.Fatalf("no line says %q:\n%s", words, text)
+			t.Fatalf("the log does not contain %q:\n%s", words, text)
 		}
 	}
 }

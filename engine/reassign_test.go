@@ -16,9 +16,9 @@ import (
 	"dyno/engine/replica"
 )
 
-// moved waits until a partition's replicas are on nodes, in that order, with
-// nothing under way, as every node sees it, and until no other node holds one.
-func (c *testCluster) moved(topic string, p ids.Partition, nodes ...ids.NodeID) {
+// awaitReassigned waits until every running node sees the partition on the given nodes, in that order, with no
+// reassignment in progress, and until only those nodes have a replica.
+func (c *testCluster) awaitReassigned(topic string, p ids.Partition, nodes ...ids.NodeID) {
 	c.t.Helper()
 	for _, n := range c.nodes {
 		if n == nil {
@@ -37,8 +37,8 @@ func (c *testCluster) moved(topic string, p ids.Partition, nodes ...ids.NodeID) 
 	}
 }
 
-// TestClusterMove moves replicas from node to node, also all of them at once, and
-// wherever the leader is; nothing is lost, and a restart of all finds it so.
+// TestClusterMove reassigns replicas in several ways, including the leader and all replicas at once. No record is lost,
+// even after a power cut of all nodes.
 func TestClusterMove(t *testing.T) {
 	t.Parallel()
 	for name, set := range map[string][]func(*Config){"large log": nil, "small log": {smallLog}} {
@@ -59,21 +59,21 @@ func TestClusterMove(t *testing.T) {
 			}
 			spare := ids.NodeID(10) - rf[0] - rf[1] - rf[2]
 			for i, target := range [][]ids.NodeID{
-				{spare, rf[1], rf[2]}, // the preferred leader goes
-				{rf[0], spare, rf[1]}, // and comes back, as another replica
-				{rf[2]},               // fewer
-				{rf[0], rf[1], spare}, // all others
-				{rf[1], rf[0], rf[2]}, // two new ones
+				{spare, rf[1], rf[2]}, // remove the preferred leader
+				{rf[0], spare, rf[1]}, // add its node back with a new replica
+				{rf[2]},               // shrink to one replica
+				{rf[0], rf[1], spare}, // replace all replicas
+				{rf[1], rf[0], rf[2]}, // change the leader and add a replica
 			} {
 				if err := c.nodes[i%4].reassign(c.ctx(), "t", 0, target); err != nil {
 					t.Fatal(err)
 				}
 				more(50)
-				c.moved("t", 0, target...)
+				c.awaitReassigned("t", 0, target...)
 				more(50)
 			}
 			c.consume("t", total)
-			c.cut(c.all()...)
+			c.powerCut(c.all()...)
 			c.start(c.all()...)
 			c.consume("t", total)
 			more(10)
@@ -82,14 +82,13 @@ func TestClusterMove(t *testing.T) {
 				t.Error(err)
 			}
 			for _, id := range []ids.NodeID{rf[0], rf[2]} {
-				c.same("t", rf[1], id)
+				c.awaitSameState("t", rf[1], id)
 			}
 		})
 	}
 }
 
-// membersAt is the newest entry that changed the members of a partition, as any of
-// its replicas knows.
+// membersAt returns the index of the latest membership change that any partition replica knows.
 func (c *testCluster) membersAt() (at ids.LogIndex) {
 	for _, node := range c.nodes {
 		for _, h := range node.replicas.List() {
@@ -99,8 +98,7 @@ func (c *testCluster) membersAt() (at ids.LogIndex) {
 	return at
 }
 
-// TestClusterMoveResumes cuts the power of nodes in the middle of moves: another
-// leader, or the same one later, goes on.
+// TestClusterMoveResumes cuts the power of nodes during reassignments. The next leader resumes each reassignment.
 func TestClusterMoveResumes(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 4, smallLog)
@@ -118,24 +116,23 @@ func TestClusterMoveResumes(t *testing.T) {
 		if err := c.nodes[0].reassign(c.ctx(), "t", 0, target); err != nil {
 			t.Fatal(err)
 		}
-		if i > 0 { // the first is cut off before it has begun, the others in it
+		if i > 0 { // interrupt the first move before it begins, and the later moves midway
 			until(t, "the move has begun", func() bool { return c.membersAt() != before })
 		}
 		victims := []ids.NodeID{c.leader("t", 0)}
 		if i == 1 {
 			victims = c.all()
 		}
-		c.cut(victims...)
+		c.powerCut(victims...)
 		c.start(victims...)
-		c.moved("t", 0, target...)
+		c.awaitReassigned("t", 0, target...)
 		c.produce("t", total, 20)
 		total += 20
 	}
 	c.consume("t", total)
 }
 
-// TestClusterElect: any replica's node can be asked to make the preferred replica
-// lead.
+// TestClusterElect checks that any node can handle a preferred leader election.
 func TestClusterElect(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
@@ -143,11 +140,11 @@ func TestClusterElect(t *testing.T) {
 	c.produce("t", 0, 10)
 	topic, _ := c.nodes[c.leader("t", 0)-1].meta.Image().Topic("t")
 	first := topic.Partitions[0].Replicas[0].Node
-	c.leadBy("t", first)
-	h := c.hosted(first, "t")
+	c.transferLeadership("t", first)
+	h := c.localReplica(first, "t")
 	other := first%3 + 1
 	third := other%3 + 1
-	until(t, "the third node knows that another one leads", func() bool {
+	until(t, "the third node sees the new leader", func() bool {
 		if err := h.Group.Transfer(topic.Partitions[0].On(other)); err != nil && !errors.Is(err, replica.ErrNotLeader) {
 			t.Fatal(err)
 		}
@@ -161,9 +158,9 @@ func TestClusterElect(t *testing.T) {
 		t.Errorf("a second election: %v", err)
 	}
 	if err := c.nodes[0].backend.ElectLeader(c.ctx(), "t", 7); !errors.Is(err, kafka.ErrUnknownPartition) {
-		t.Errorf("an election of nothing: %v", err)
+		t.Errorf("election for an unknown partition: %v", err)
 	}
-	c.topic("u", 3, 2) // every node lacks one of them
+	c.topic("u", 3, 2) // each node has no replica of one partition
 	for p := range int32(3) {
 		c.leader("u", p)
 		for _, id := range c.all() {
@@ -175,9 +172,9 @@ func TestClusterElect(t *testing.T) {
 	}
 }
 
-// TestClusterShrinkThenCrash: with two replicas made one in an idle topic, the one
-// that is left knows so after a power cut. A start takes no membership beyond what
-// it knows to be committed, and the other replica is deleted by then.
+// TestClusterShrinkThenCrash shrinks an idle partition from two replicas to one. The remaining replica must know the
+// new membership after a power cut. At startup a replica applies only the membership changes that it knows are
+// committed, and the other replica is deleted by then.
 func TestClusterShrinkThenCrash(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
@@ -190,16 +187,16 @@ func TestClusterShrinkThenCrash(t *testing.T) {
 			if err := c.nodes[0].reassign(c.ctx(), "t", 0, []ids.NodeID{only}); err != nil {
 				t.Fatal(err)
 			}
-			c.moved("t", 0, only)
-			c.cut(only)
+			c.awaitReassigned("t", 0, only)
+			c.powerCut(only)
 			c.start(only)
 			c.consume("t", 20)
 		}
 	}
 }
 
-// TestClusterMovedWhileAway: a node that was down while its replica was moved away
-// keeps nothing of it, neither files nor log.
+// TestClusterMovedWhileAway checks that a node deletes the files and the WAL stream of a replica that was moved away
+// while the node was down.
 func TestClusterMovedWhileAway(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 4, smallLog)
@@ -214,7 +211,7 @@ func TestClusterMovedWhileAway(t *testing.T) {
 	if err := c.nodes[asked-1].reassign(c.ctx(), "t", 0, []ids.NodeID{rf[0].Node, rf[1].Node, spare}); err != nil {
 		t.Fatal(err)
 	}
-	c.moved("t", 0, rf[0].Node, rf[1].Node, spare)
+	c.awaitReassigned("t", 0, rf[0].Node, rf[1].Node, spare)
 	c.start(gone)
 	n := c.nodes[gone-1]
 	if streams := n.log.Streams(); len(streams) != 1 {
@@ -226,8 +223,8 @@ func TestClusterMovedWhileAway(t *testing.T) {
 	c.consume("t", 200)
 }
 
-// TestClusterElectInSync: leadership goes to no replica that lacks records, for writes
-// would wait for it.
+// TestClusterElectInSync checks that leadership is not transferred to a lagging replica, because writes would block
+// until it caught up.
 func TestClusterElectInSync(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
@@ -237,25 +234,25 @@ func TestClusterElectInSync(t *testing.T) {
 	place := topic.Partitions[0].Replicas
 	n := c.nodes[place[1].Node-1]
 	h := n.replicas.Directory.ByID(topic.ID, 0)
-	until(t, "another one leads than the preferred replica", func() bool {
+	until(t, "a non-preferred replica leads", func() bool {
 		_ = h.Group.RequestTransfer(place[1].ID)
 		return h.Group.Status().State == replica.Leader
 	})
-	if err := n.leaderLoop.Close(); err != nil { // or it publishes the in-sync set again
+	if err := n.leaderLoop.Close(); err != nil { // otherwise the loop publishes the ISR again
 		t.Fatal(err)
 	}
 	var err error
-	for range 20 { // it may have just said so
+	for range 20 { // an earlier ISR update may still be in flight
 		_, _ = n.meta.Change(c.ctx(), &metadata.SetISR{Node: place[1].Node, Partitions: []metadata.PartitionISR{
 			{Topic: topic.ID, Term: h.Group.Status().Term, ISR: []ids.NodeID{place[1].Node}}}})
 		if err = n.backend.ElectLeader(c.ctx(), "t", 0); errors.Is(err, kafka.ErrPreferredNotAvailable) {
 			return
 		}
 	}
-	t.Errorf("got %v", err)
+	t.Errorf("got %v, want ErrPreferredNotAvailable", err)
 }
 
-// TestClusterOfflineLeader: a partition whose only replica is away has no leader.
+// TestClusterOfflineLeader checks that a partition whose only replica is offline has no leader.
 func TestClusterOfflineLeader(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
@@ -285,6 +282,6 @@ func TestClusterOfflineLeader(t *testing.T) {
 		}
 	}
 	if offline != 1 {
-		t.Errorf("%d partitions lay on the node that went", offline)
+		t.Errorf("%d partitions on the stopped node, want 1", offline)
 	}
 }

@@ -12,8 +12,9 @@ import (
 	"dyno/engine/metadata"
 )
 
-// still waits until all nodes know of the same changes and no replica moves, and gives what each node holds.
-func (c *testCluster) still() map[ids.NodeID]admin.Holding {
+// awaitSettled waits until all nodes have the same metadata and no replica is moving. It returns the holdings of each
+// node.
+func (c *testCluster) awaitSettled() map[ids.NodeID]admin.Holding {
 	c.t.Helper()
 	until(c.t, "every move has ended", func() bool {
 		newest := c.nodes[0].meta.Image().Index
@@ -24,7 +25,7 @@ func (c *testCluster) still() map[ids.NodeID]admin.Holding {
 	return c.nodes[0].holdings()
 }
 
-// plan asks a node to rebalance, again while the metadata changes its leader.
+// plan asks a node to rebalance, and retries while the controller changes.
 func (c *testCluster) plan(n *Node, r admin.Rebalance) (p admin.Plan, err error) {
 	c.t.Helper()
 	until(c.t, "the controller answers", func() bool {
@@ -34,35 +35,36 @@ func (c *testCluster) plan(n *Node, r admin.Rebalance) (p admin.Plan, err error)
 	return p, err
 }
 
-// TestRebalance: a node that came later gets its part of replicas and leaders, and one that is to go is
-// emptied; any node may be asked, and nothing is lost.
+// TestRebalance checks that an empty node gets its share of replicas and leaders, and that a node can be emptied. Any
+// node accepts the request, and no record is lost.
 func TestRebalance(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 4)
-	if _, err := c.nodes[0].meta.Change(c.ctx(), &metadata.CreateTopic{Name: "t", ID: ids.TopicID{1},
-		Partitions: slices.Repeat([][]ids.NodeID{{1, 2, 3}}, 8)}); err != nil {
+	create := &metadata.CreateTopic{Name: "t", ID: ids.TopicID{1},
+		Partitions: slices.Repeat([][]ids.NodeID{{1, 2, 3}}, 8)}
+	if _, err := c.nodes[0].meta.Change(c.ctx(), create); err != nil {
 		t.Fatal(err)
 	}
 	c.produce("t", 0, 400)
-	if held := c.still(); held[4] != (admin.Holding{}) {
-		t.Fatalf("node 4 holds %+v before", held[4])
+	if held := c.awaitSettled(); held[4] != (admin.Holding{}) {
+		t.Fatalf("node 4 holds %+v before the rebalance", held[4])
 	}
 	for _, n := range c.nodes {
-		told, err := c.plan(n, admin.Rebalance{DryRun: true})
+		plan, err := c.plan(n, admin.Rebalance{DryRun: true})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if least := float64(told.Bytes) / (256 << 20) / 4; told.Seconds < least || told.Seconds > 4*least {
-			// as no node sends more, and four may
-			t.Errorf("%d bytes would take %v s", told.Bytes, told.Seconds)
+		if least := float64(plan.Bytes) / (256 << 20) / 4; plan.Seconds < least || plan.Seconds > 4*least {
+			// Each node sends at most 256 MiB/s, and one to four nodes send at once.
+			t.Errorf("%d bytes would take %v s", plan.Bytes, plan.Seconds)
 		}
-		if told.Replicas != 6 || told.Bytes == 0 || told.Nodes[3].After.Replicas != 6 {
-			t.Errorf("node %d would copy %d replicas of %d bytes, and node 4 would hold %+v", n.ID(), told.Replicas,
-				told.Bytes, told.Nodes[3].After)
+		if plan.Replicas != 6 || plan.Bytes == 0 || plan.Nodes[3].After.Replicas != 6 {
+			t.Errorf("node %d would copy %d replicas of %d bytes, and node 4 would hold %+v", n.ID(), plan.Replicas,
+				plan.Bytes, plan.Nodes[3].After)
 		}
 	}
-	if held := c.still(); held[4].Replicas != 0 {
-		t.Fatal("a plan that is only told was carried out")
+	if held := c.awaitSettled(); held[4].Replicas != 0 {
+		t.Fatal("a dry run moved replicas")
 	}
 	const room = 1 << 40
 	free, err := c.mem[3].Free("/")
@@ -81,7 +83,7 @@ func TestRebalance(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.produce("t", 400, 100)
-	for id, held := range c.still() {
+	for id, held := range c.awaitSettled() {
 		if held.Replicas != 6 || held.Leaders != 2 {
 			t.Errorf("node %d holds %+v, want 6 replicas, 2 of them preferred leaders", id, held)
 		}
@@ -89,33 +91,34 @@ func TestRebalance(t *testing.T) {
 	if _, err := c.plan(c.nodes[2], admin.Rebalance{Empty: []ids.NodeID{1}}); err != nil {
 		t.Fatal(err)
 	}
-	if held := c.still(); held[1].Replicas != 0 || held[2].Replicas != 8 {
-		t.Errorf("emptied, node 1 holds %+v, node 2 %+v", held[1], held[2])
+	if held := c.awaitSettled(); held[1].Replicas != 0 || held[2].Replicas != 8 {
+		t.Errorf("after emptying node 1, it holds %+v and node 2 holds %+v", held[1], held[2])
 	}
 	c.topic("later", 3, 3)
-	if held := c.still(); held[1].Replicas != 0 {
+	if held := c.awaitSettled(); held[1].Replicas != 0 {
 		t.Errorf("an emptied node gets %+v of a new topic", held[1])
 	}
 	if _, err := c.nodes[0].CancelMoves(c.ctx()); err != nil {
 		t.Fatal(err)
 	}
 	if b, _ := c.nodes[0].meta.Image().Broker(1); !b.Taking() {
-		t.Errorf("it gets nothing after that is taken back: %+v", b)
+		t.Errorf("the node accepts no replicas after emptying was cancelled: %+v", b)
 	}
-	until(t, "its files are gone", func() bool { return len(c.nodes[0].replicas.List()) == 0 })
+	until(t, "the replicas of node 1 are deleted", func() bool { return len(c.nodes[0].replicas.List()) == 0 })
 	c.consume("t", 500)
 }
 
-// TestRebalanceRefused: there is one plan at a time, made by the controller, and none that cannot end.
+// TestRebalanceRefused checks that only the controller plans, that only one plan runs at a time, and that a plan that
+// cannot finish is rejected.
 func TestRebalanceRefused(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 4)
 	c.topic("t", 1, 3)
-	for _, n := range c.nodes { // what another node has passed on to a controller of before
+	for _, n := range c.nodes { // as if the request had been forwarded to a former controller
 		_, err := n.rebalancer.ServeRebalance(c.ctx(), admin.Rebalance{DryRun: true})
 		refusal, ok := errors.AsType[*admin.Error](err)
 		if n.meta.Controller() != n.ID() && (!ok || refusal.Kind != admin.NoPlan) {
-			t.Errorf("node %d plans, and is not the controller: %v", n.ID(), err)
+			t.Errorf("node %d is not the controller, but did not return NoPlan: %v", n.ID(), err)
 		}
 	}
 	spare := ids.NodeID(10)
@@ -139,11 +142,11 @@ func TestRebalanceRefused(t *testing.T) {
 		}
 	}
 	if count, err := asked.CancelMoves(c.ctx()); count != 1 || err != nil {
-		t.Errorf("%d moves are taken back: %v", count, err)
+		t.Errorf("cancelled %d moves, want 1: %v", count, err)
 	}
-	c.still()
+	c.awaitSettled()
 	_, err := c.plan(asked, admin.Rebalance{Empty: now[:2]})
 	if !errors.Is(err, ErrRebalance) || !strings.Contains(err.Error(), "nowhere to go") {
-		t.Errorf("two nodes are left for three replicas: %v", err)
+		t.Errorf("plan that leaves two nodes for three replicas: %v", err)
 	}
 }

@@ -11,10 +11,10 @@ import (
 	"dyno/wal/vfs"
 )
 
-// dirFault fails calls of op on one directory of partition files while it is on.
+// dirFault fails calls of op under one directory while dir is set.
 type dirFault struct {
 	op  vfs.Op
-	dir atomic.Pointer[string] // nil: off
+	dir atomic.Pointer[string] // nil disables the fault
 }
 
 func (d *dirFault) plan(c vfs.Call) vfs.Fault {
@@ -24,8 +24,8 @@ func (d *dirFault) plan(c vfs.Call) vfs.Fault {
 	return vfs.Fault{}
 }
 
-// A partition that cannot be opened is its own topic's error: other topics are made
-// and deleted beside it, and it is opened once the disk lets it.
+// A partition that cannot be opened affects only its own topic. Other topics can be created and deleted, and the
+// partition opens once the disk recovers.
 func TestHostTriedAgain(t *testing.T) {
 	t.Parallel()
 	fault := &dirFault{op: vfs.OpList}
@@ -33,8 +33,8 @@ func TestHostTriedAgain(t *testing.T) {
 	all := path.Join(testDir, datadir.PartitionsDir) + "/"
 	fault.dir.Store(&all)
 	adm := b.admin()
-	if _, err := adm.CreateTopic(soon(t), 1, 1, nil, "stuck"); err == nil {
-		t.Fatal("a topic was made without a disk for it")
+	if _, err := adm.CreateTopic(testCtx(t), 1, 1, nil, "stuck"); err == nil {
+		t.Fatal("CreateTopic succeeded although the partition cannot be opened")
 	}
 	stuck, ok := b.node.meta.Image().Topic("stuck")
 	if !ok {
@@ -44,28 +44,28 @@ func TestHostTriedAgain(t *testing.T) {
 	fault.dir.Store(&dir)
 	b.topic("other", 1)
 	b.produce("other", 0, "x")
-	if _, err := adm.DeleteTopic(soon(t), "other"); err != nil {
-		t.Errorf("delete beside a topic that cannot be opened: %v", err)
+	if _, err := adm.DeleteTopic(testCtx(t), "other"); err != nil {
+		t.Errorf("delete while another topic cannot be opened: %v", err)
 	}
 	fault.dir.Store(nil)
 	until(t, "the partition is opened", func() bool { return len(b.node.replicas.List()) == 1 })
 	b.produce("stuck", 0, "y")
 }
 
-// Files that cannot be deleted are tried again, beside a new topic of the same
-// name; meanwhile the old one cannot be found.
+// A failed deletion of files is retried, even after a topic with the same name is created. In the meantime, lookups do
+// not find the old topic.
 func TestUnhostTriedAgain(t *testing.T) {
 	t.Parallel()
 	fault := &dirFault{op: vfs.OpRemove}
 	b := newTestNode(t, faulty(fault.plan, nil), smallLog)
 	b.topic("goes", 1)
 	b.fill("goes", 0, 300)
-	b.moved()
+	b.awaitOffload()
 	h := b.partition("goes", 0)
 	dir := b.node.storage.PartitionDir(h.Topic, 0)
 	fault.dir.Store(&dir)
-	if _, err := b.admin().DeleteTopic(soon(t), "goes"); err == nil {
-		t.Error("deleted, though its files are there")
+	if _, err := b.admin().DeleteTopic(testCtx(t), "goes"); err == nil {
+		t.Error("DeleteTopic succeeded although the files still exist")
 	}
 	if len(b.node.replicas.List()) != 0 || b.node.replicas.Get(h.Group.ID()) != h {
 		t.Error("the replica is not among the replicas that are being deleted")

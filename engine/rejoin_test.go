@@ -19,8 +19,7 @@ import (
 	"dyno/wal/vfs"
 )
 
-// damage changes a byte of a node's log that everything after it was written to
-// follow.
+// damage corrupts one byte near the start of a node's WAL, so that durable records follow the corruption.
 func (c *testCluster) damage(id ids.NodeID) {
 	c.t.Helper()
 	fs := c.cfg[id-1].FS
@@ -60,12 +59,12 @@ func (c *testCluster) damage(id ids.NodeID) {
 		}
 		return
 	}
-	c.t.Fatal("no segment holds anything worth damaging")
+	c.t.Fatal("no segment has a record to corrupt")
 }
 
-// whole waits until every partition and the metadata have three replicas that
-// are counted, none of them lost, as every node sees it.
-func (c *testCluster) whole(topic string) {
+// awaitHealthy waits until every node sees all replicas of the topic in sync, none of them lost or moving, and all
+// metadata replicas voting.
+func (c *testCluster) awaitHealthy(topic string) {
 	c.t.Helper()
 	state := ""
 	defer func() {
@@ -73,17 +72,17 @@ func (c *testCluster) whole(topic string) {
 			c.t.Log(state)
 		}
 	}()
-	until(c.t, "all is whole", func() bool {
+	until(c.t, "all replicas are healthy", func() bool {
 		state = ""
 		for _, n := range c.nodes {
-			state += c.holes(n, topic)
+			state += c.healthProblems(n, topic)
 		}
 		return state == ""
 	})
 }
 
-// holes says what one node sees that is not whole.
-func (c *testCluster) holes(n *Node, topic string) (out string) {
+// healthProblems describes the problems that one node sees. It returns "" if there are none.
+func (c *testCluster) healthProblems(n *Node, topic string) (out string) {
 	img := n.meta.Image()
 	t, ok := img.Topic(topic)
 	if !ok {
@@ -106,9 +105,8 @@ func (c *testCluster) holes(n *Node, topic string) (out string) {
 	return out
 }
 
-// TestClusterRejoin: a node that has lost its log comes back with other replicas,
-// twice; then the cluster goes on with it and without another node, and through
-// a power cut of all. Nothing acknowledged is missing anywhere.
+// TestClusterRejoin makes a node lose its log and rejoin with new replicas, twice. The cluster then survives the loss
+// of another node and a power cut of all nodes. No replica loses an acknowledged record.
 func TestClusterRejoin(t *testing.T) {
 	t.Parallel()
 	lose := map[string]func(*testCluster, ids.NodeID){
@@ -120,18 +118,18 @@ func TestClusterRejoin(t *testing.T) {
 			if err := Format(fs, testDir, "bed", id, Rejoin); err != nil {
 				c.t.Fatal(err)
 			}
-			// Without its old directory it waits until it is fenced: so let it be.
+			// Without its old directory, the node cannot rejoin until it is fenced, so fence it now.
 			n := c.nodes[id%3]
 			b, _ := n.meta.Image().Broker(id)
-			if _, err := n.meta.Change(c.ctx(),
-				&metadata.FenceBroker{Node: id, Incarnation: b.Incarnation}); err != nil {
+			fence := &metadata.FenceBroker{Node: id, Incarnation: b.Incarnation}
+			if _, err := n.meta.Change(c.ctx(), fence); err != nil {
 				c.t.Fatal(err)
 			}
 		},
 	}
 	for name, lose := range lose {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel() // most of it is waiting for elections
+			t.Parallel() // the test mostly waits for elections
 			if testing.Short() && name != "damaged" {
 				t.Skip("takes seconds")
 			}
@@ -154,41 +152,42 @@ func TestClusterRejoin(t *testing.T) {
 				more(100)
 				c.start(gone)
 				more(100)
-				c.whole("t")
+				c.awaitHealthy("t")
 				if m := (&testNode{t: t, node: c.nodes[gone-1]}).metrics(); name != "wiped" &&
 					m["dyno_logs_lost"] != float64(lost) {
-					t.Errorf("the metrics tell of %v lost logs, want %d", m["dyno_logs_lost"], lost)
+					t.Errorf("the metrics report %v lost logs, want %d", m["dyno_logs_lost"], lost)
 				}
 				other := gone%3 + 1
 				c.stop(other)
-				more(100) // now the one that came back is needed
+				more(100) // the majority now needs the rejoined node
 				c.start(other)
 				c.consume("t", total)
 			}
-			c.whole("t")
-			c.cut(c.all()...)
+			c.awaitHealthy("t")
+			c.powerCut(c.all()...)
 			c.start(c.all()...)
-			c.whole("t")
+			c.awaitHealthy("t")
 			c.consume("t", total)
 			more(10)
 			c.consume("t", total)
 			for _, id := range c.all()[1:] {
-				c.same("t", 1, id)
+				c.awaitSameState("t", 1, id)
 			}
 		})
 	}
 }
 
-// TestClusterRejoinMoving: a node that loses its log while replicas move to it comes back, since they
-// wait for it, and gets its part then.
+// TestClusterRejoinMoving checks that a node can rejoin if it loses its log while replicas are moving to it. The moves
+// wait for the node, which then gets its share.
 func TestClusterRejoinMoving(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 4)
-	until(t, "the new cluster has its level", func() bool {
+	until(t, "the cluster reaches the newest level", func() bool {
 		return c.nodes[0].meta.Image().Level() == metadata.LevelNewest
 	})
-	if _, err := c.nodes[0].meta.Change(c.ctx(), &metadata.CreateTopic{Name: "t", ID: ids.TopicID{1},
-		Partitions: slices.Repeat([][]ids.NodeID{{1, 2, 3}}, 4)}); err != nil {
+	create := &metadata.CreateTopic{Name: "t", ID: ids.TopicID{1},
+		Partitions: slices.Repeat([][]ids.NodeID{{1, 2, 3}}, 4)}
+	if _, err := c.nodes[0].meta.Change(c.ctx(), create); err != nil {
 		t.Fatal(err)
 	}
 	c.produce("t", 0, 100)
@@ -198,14 +197,14 @@ func TestClusterRejoinMoving(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.start(4)
-	until(t, "node 4 has its part", func() bool {
+	until(t, "node 4 has its share of the replicas", func() bool {
 		return controller.Moving(c.nodes[3].meta.Image()) == 0 && c.nodes[3].holdings()[4].Replicas == 3
 	})
 	c.consume("t", 100)
 }
 
-// TestClusterRejoinRefused: a node that holds the only copy of something is not
-// readmitted without it, and its disk is left as it is.
+// TestClusterRejoinRefused checks that a node with a corrupt log cannot rejoin if it has the only replica of a
+// partition, and that its disk stays unchanged.
 func TestClusterRejoinRefused(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
@@ -226,20 +225,20 @@ func TestClusterRejoinRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.start(2)
-	c.whole("t")
+	c.awaitHealthy("t")
 	c.consume("t", 100)
 }
 
-// TestClusterReplacedMeanwhile: a node whose place was taken while it was down gets that error
-// when it starts. It waits for no entry of a log of which it is no member, nor for a leader
-// that sends it nothing: it asks the others for the leader.
+// TestClusterReplacedMeanwhile checks that a node that was replaced while it was down fails to start with ErrWiped. The
+// node is no longer a member and receives no entries, so it must ask its peers for the leader instead of waiting.
 func TestClusterReplacedMeanwhile(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
 	old := c.nodes[2].dir.Meta().Directory
 	c.stop(3)
-	if _, err := c.nodes[0].members.ServeRejoin(c.ctx(),
-		admin.Rejoin{Cluster: "bed", Node: 3, Directory: "new", Old: old, Level: metadata.LevelNewest}); err != nil {
+	_, err := c.nodes[0].members.ServeRejoin(c.ctx(),
+		admin.Rejoin{Cluster: "bed", Node: 3, Directory: "new", Old: old, Level: metadata.LevelNewest})
+	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Open(c.cfg[2]); !errors.Is(err, ErrWiped) {
@@ -247,20 +246,21 @@ func TestClusterReplacedMeanwhile(t *testing.T) {
 	}
 }
 
-// TestClusterReplaced: the node that is up keeps its id, and once another
-// directory has it, the node that had it before ends.
+// TestClusterReplaced checks that an unrelated directory cannot take the ID of a running node. Once the ID is assigned
+// to a new directory, the old node stops.
 func TestClusterReplaced(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
 	c.topic("t", 3, 3)
 	ask := admin.Rejoin{Cluster: "bed", Node: 3, Directory: "new", Level: metadata.LevelNewest}
-	if _, err := c.nodes[0].members.ServeRejoin(c.ctx(), ask); !errors.Is(metastore.DecodeError(err),
-		metadata.ErrBrokerAlive) {
+	_, err := c.nodes[0].members.ServeRejoin(c.ctx(), ask)
+	if !errors.Is(metastore.DecodeError(err), metadata.ErrBrokerAlive) {
 		t.Fatalf("got %v, want ErrBrokerAlive", err)
 	}
 	ask.Cluster = "other"
-	var told *admin.Error
-	if _, err := c.nodes[0].members.ServeRejoin(c.ctx(), ask); !errors.As(err, &told) || told.Kind != admin.Foreign {
+	var adminErr *admin.Error
+	if _, err := c.nodes[0].members.ServeRejoin(c.ctx(), ask); !errors.As(err, &adminErr) ||
+		adminErr.Kind != admin.Foreign {
 		t.Fatalf("got %v, want Foreign", err)
 	}
 	ask.Cluster, ask.Old = "bed", c.nodes[2].dir.Meta().Directory
@@ -271,7 +271,7 @@ func TestClusterReplaced(t *testing.T) {
 	if err := c.nodes[2].Err(); !errors.Is(err, ErrWiped) {
 		t.Errorf("got %v, want ErrWiped", err)
 	}
-	for _, h := range c.nodes[2].replicas.List() { // none of the new replicas was opened by the old node
+	for _, h := range c.nodes[2].replicas.List() { // the old node must not have opened any of the new replicas
 		topic, _ := c.nodes[2].meta.Image().TopicByID(h.Topic)
 		if topic.Partitions[h.Number].On(3) == h.Group.Replica() {
 			t.Errorf("%s-%d: the node runs replica %d", h.Name, h.Number, h.Group.Replica())

@@ -16,16 +16,15 @@ import (
 	"dyno/wal/vfs"
 )
 
-// ends are the ways in which the node stops; everything acknowledged must be
-// there after each.
-var ends = map[string]func(*testNode){
+// restartModes lists the ways to stop and restart a node. All acknowledged data must survive each of them.
+var restartModes = map[string]func(*testNode){
 	"close": (*testNode).restart,
 	"cut":   func(b *testNode) { b.powerCut(7) },
 }
 
 func TestRestartKeeps(t *testing.T) {
 	t.Parallel()
-	for name, end := range ends {
+	for name, end := range restartModes {
 		for _, log := range []string{"large log", "small log"} {
 			t.Run(name+"/"+log, func(t *testing.T) {
 				b := newTestNode(t, func(c *Config) {
@@ -56,7 +55,7 @@ func TestRestartKeeps(t *testing.T) {
 				if v, _ := b.topicConfig("keep", "retention.ms"); v != "123456789" {
 					t.Errorf("retention.ms is %s", v)
 				}
-				list, err := b.admin().ListTopics(soon(t))
+				list, err := b.admin().ListTopics(testCtx(t))
 				if err != nil || len(list) != 1 || list["keep"].ID != made.ID || len(list["keep"].Partitions) != 3 {
 					t.Errorf("topics: %+v, %v", list, err)
 				}
@@ -68,28 +67,28 @@ func TestRestartKeeps(t *testing.T) {
 	}
 }
 
-// A producer id is never given out twice, not even after a restart.
+// A producer ID is never issued twice, even after a restart.
 func TestRestartProducerIDs(t *testing.T) {
 	b := newTestNode(t)
 	seen := map[int64]bool{}
-	for life := range 4 {
+	for run := range 4 {
 		cl := b.client()
 		for range 5 {
 			resp := ask[*kmsg.InitProducerIDResponse](b, cl, kmsg.NewPtrInitProducerIDRequest())
 			if resp.ErrorCode != 0 || resp.ProducerEpoch != 0 || seen[resp.ProducerID] {
-				t.Fatalf("life %d: %+v, seen before: %v", life, resp, seen[resp.ProducerID])
+				t.Fatalf("run %d: %+v, seen before: %v", run, resp, seen[resp.ProducerID])
 			}
 			seen[resp.ProducerID] = true
 		}
-		if life%2 == 0 {
+		if run%2 == 0 {
 			b.restart()
 		} else {
-			b.powerCut(uint64(life))
+			b.powerCut(uint64(run))
 		}
 	}
 }
 
-// sequenced is testBatch of an idempotent producer.
+// sequenced is like testBatch, but for an idempotent producer.
 func sequenced(n uint64, producer int64, epoch int16, seq int32) []byte {
 	return sequencedOf(n, 50, producer, epoch, seq)
 }
@@ -107,11 +106,10 @@ func sequencedOf(n uint64, size int, producer int64, epoch int16, seq int32) []b
 	return out
 }
 
-// A retried batch gets its first answer again, also after a restart of the node
-// and from one that has moved the batch to files; what does not fit the
-// sequence is refused.
+// A retried batch gets its original response, even after a restart and after the batch was offloaded to files. A batch
+// with an out-of-order sequence is rejected.
 func TestRestartDedup(t *testing.T) {
-	for name, end := range ends {
+	for name, end := range restartModes {
 		t.Run(name, func(t *testing.T) {
 			b := newTestNode(t, smallLog)
 			b.topic("dedup", 1)
@@ -147,8 +145,7 @@ func TestRestartDedup(t *testing.T) {
 	}
 }
 
-// One franz-go producer goes on over restarts of the broker, and nothing is
-// lost or doubled.
+// One franz-go producer keeps running across broker restarts, and no record is lost or duplicated.
 func TestRestartUnderProducer(t *testing.T) {
 	b := newTestNode(t)
 	b.cfg.KafkaAddr = b.node.KafkaAddr() // the same port after every restart
@@ -161,7 +158,7 @@ func TestRestartUnderProducer(t *testing.T) {
 			recs = append(recs, &kgo.Record{Topic: "live", Value: fmt.Appendf(nil, "%d", n)})
 			n++
 		}
-		if err := cl.ProduceSync(soon(t), recs...).FirstErr(); err != nil {
+		if err := cl.ProduceSync(testCtx(t), recs...).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
 		b.restart()
@@ -175,7 +172,7 @@ func TestRestartUnderProducer(t *testing.T) {
 
 // Deleted topics stay deleted, and leave neither files nor streams behind.
 func TestRestartDeleted(t *testing.T) {
-	for name, end := range ends {
+	for name, end := range restartModes {
 		t.Run(name, func(t *testing.T) {
 			b := newTestNode(t, smallLog)
 			for i := range 4 {
@@ -183,22 +180,21 @@ func TestRestartDeleted(t *testing.T) {
 				b.fill(fmt.Sprint("t", i), 0, 100)
 			}
 			until(t, "the first topic moves to files", func() bool { return b.partition("t0", 0).Files.Last() > 0 })
-			if _, err := b.admin().DeleteTopics(soon(t), "t0", "t1", "t2"); err != nil {
+			if _, err := b.admin().DeleteTopics(testCtx(t), "t0", "t1", "t2"); err != nil {
 				t.Fatal(err)
 			}
-			b.onlyTopic("t3", 2) // at once, not by the next start
+			b.wantOnlyTopic("t3", 2) // the data is deleted immediately, not at the next start
 			end(b)
-			b.onlyTopic("t3", 2)
+			b.wantOnlyTopic("t3", 2)
 			b.wantValues("t3", 0, 0, numbered(100, 1000)...)
 		})
 	}
 }
 
-// onlyTopic wants one topic and nothing else: in the metadata, in the log, and
-// among the files.
-func (b *testNode) onlyTopic(topic string, parts int) {
+// wantOnlyTopic checks that the metadata, the WAL and the partition files contain only the given topic.
+func (b *testNode) wantOnlyTopic(topic string, parts int) {
 	b.t.Helper()
-	list, err := b.admin().ListTopics(soon(b.t))
+	list, err := b.admin().ListTopics(testCtx(b.t))
 	if err != nil || !slices.Equal(list.Names(), []string{topic}) {
 		b.t.Errorf("topics: %v, %v", list.Names(), err)
 	}
@@ -211,13 +207,13 @@ func (b *testNode) onlyTopic(topic string, parts int) {
 	}
 	for _, n := range names {
 		if !strings.HasPrefix(n, fmt.Sprintf("%s-", b.partition(topic, 0).Topic)) {
-			b.t.Errorf("%s is left of a deleted topic", n)
+			b.t.Errorf("%s remains from a deleted topic", n)
 		}
 	}
 }
 
-// A power cut in the middle of a deletion, after the metadata has it and before
-// the log and the files do: the next start finishes it.
+// If the power fails after a deletion is committed to the metadata but before the data is removed, the next start
+// completes the deletion.
 func TestRestartHalfDeleted(t *testing.T) {
 	for seed := range uint64(8) {
 		var armed atomic.Pointer[Node]
@@ -228,7 +224,8 @@ func TestRestartHalfDeleted(t *testing.T) {
 			if node == nil || c.Op != vfs.OpDatasync || !strings.HasSuffix(c.Name, ".wal") {
 				return vfs.Fault{}
 			}
-			// The image tells when the deletion is durable. Counting syncs does not: reclaim may sync at any time.
+			// The image shows when the deletion is durable. Counting syncs would not work, because reclaim may sync at
+			// any time.
 			if _, exists := node.meta.Image().Topic("goes"); !exists && armed.CompareAndSwap(node, nil) {
 				kept = mem.PowerCut(seed)
 				close(cut)
@@ -239,27 +236,27 @@ func TestRestartHalfDeleted(t *testing.T) {
 			b.topic(topic, 1)
 			b.fill(topic, 0, 200)
 		}
-		b.moved()
+		b.awaitOffload()
 		armed.Store(b.node)
 		adm := b.admin()
 		deleted := make(chan error, 1)
-		ctx := soon(t)
+		ctx := testCtx(t)
 		go func() {
 			_, err := adm.DeleteTopic(ctx, "goes")
 			deleted <- err
 		}()
-		await(t, "the cut", cut)
+		await(t, "the power cut", cut)
 		if err := await(t, "the end of the request", deleted); err == nil {
-			t.Error("a deletion that was cut off is answered with success")
+			t.Error("an interrupted deletion returned success")
 		}
 		_ = b.node.Close() // its disk is frozen
 		b.mem, b.cfg.FS = kept, kept
 		b.open()
-		b.onlyTopic("stays", 1)
+		b.wantOnlyTopic("stays", 1)
 		b.wantValues("stays", 0, 0, numbered(200, 1000)...)
 		b.topic("goes", 1)
 		if start, end := b.offsets("goes", 0); start != 0 || end != 0 {
-			t.Errorf("seed %d: a topic made again holds [%d, %d)", seed, start, end)
+			t.Errorf("seed %d: recreated topic has offsets [%d, %d), want none", seed, start, end)
 		}
 		b.close()
 	}
@@ -272,7 +269,7 @@ func TestRestartHundredsOfTopics(t *testing.T) {
 	for i := range topics {
 		names = append(names, fmt.Sprintf("many-%03d", i))
 	}
-	res, err := b.admin().CreateTopics(soon(t), 2, 1, nil, names...)
+	res, err := b.admin().CreateTopics(testCtx(t), 2, 1, nil, names...)
 	if err != nil || res.Error() != nil {
 		t.Fatal(err, res.Error())
 	}
@@ -280,7 +277,7 @@ func TestRestartHundredsOfTopics(t *testing.T) {
 	for _, n := range names {
 		recs = append(recs, &kgo.Record{Topic: n, Partition: 1, Value: []byte(n)})
 	}
-	if err := b.client().ProduceSync(soon(t), recs...).FirstErr(); err != nil {
+	if err := b.client().ProduceSync(testCtx(t), recs...).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
 	b.restart()
@@ -288,7 +285,7 @@ func TestRestartHundredsOfTopics(t *testing.T) {
 	if n := len(b.node.replicas.List()); n != 2*topics {
 		t.Errorf("%d partitions are hosted, want %d", n, 2*topics)
 	}
-	ends, err := b.admin().ListEndOffsets(soon(t), names...)
+	ends, err := b.admin().ListEndOffsets(testCtx(t), names...)
 	if err != nil {
 		t.Fatal(err)
 	}

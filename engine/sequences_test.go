@@ -8,10 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// TestFirstBatchTooLarge has new producers pipeline batches of which the first is
-// too large. None may get in before that one comes again in a size that fits: in a
-// partition without records, in one that others did, and in one whose records
-// are all deleted.
+// TestFirstBatchTooLarge has a new producer pipeline batches, the first of which is too large. The later batches must
+// be rejected until the first is resent in a smaller size. The test covers an empty partition, a partition with records
+// of another producer, and a partition whose records are all deleted.
 func TestFirstBatchTooLarge(t *testing.T) {
 	b := newTestNode(t)
 	b.topic("new", 3, "max.message.bytes", "1000")
@@ -24,7 +23,7 @@ func TestFirstBatchTooLarge(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := b.partition("new", 2).DeleteRecords(soon(t), -1); err != nil {
+	if _, err := b.partition("new", 2).DeleteRecords(testCtx(t), -1); err != nil {
 		t.Fatal(err)
 	}
 	for part := range int32(3) {
@@ -50,7 +49,7 @@ func TestFirstBatchTooLarge(t *testing.T) {
 	}
 }
 
-// TestFirstBatchOfSeveral sends both batches of each partition in one request each.
+// TestFirstBatchOfSeveral is like TestFirstBatchTooLarge, but each request has batches for several partitions.
 func TestFirstBatchOfSeveral(t *testing.T) {
 	b := newTestNode(t)
 	b.topic("new", 4, "max.message.bytes", "1000")
@@ -62,7 +61,7 @@ func TestFirstBatchOfSeveral(t *testing.T) {
 			more.Partition, more.Records = part, sequencedOf(1, 50, 77, 0, seq)
 			req.Topics[0].Partitions = append(req.Topics[0].Partitions, more)
 		}
-		resp, err := cl.Broker(1).Request(soon(t), req)
+		resp, err := cl.Broker(1).Request(testCtx(t), req)
 		if err != nil {
 			t.Fatal(err)
 		}

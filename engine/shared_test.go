@@ -41,7 +41,7 @@ func (b *testNode) fillInTurn(one, other string) (values []string) {
 		b.produce(one, 0, v)
 		b.produce(other, 0, v)
 	}
-	b.moved()
+	b.awaitOffload()
 	until(b.t, "the segments are shared", func() bool { return b.node.storage.Shared.Stats().Segments >= 30 })
 	return values
 }
@@ -52,7 +52,7 @@ func TestSharedMixedRetention(t *testing.T) {
 	t.Parallel()
 	const year = "31536000000"
 	clock := &manualClock{}
-	b := newTestNode(t, smallLog, clocked(clock))
+	b := newTestNode(t, smallLog, withClock(clock))
 	b.topic("long", 1, "retention.ms", "-1")
 	b.topic("short", 1, "retention.ms", year)
 	want := b.fillInTurn("long", "short")
@@ -85,11 +85,11 @@ func TestSharedDeleteOnFullDisk(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.mem.SetRoom(1<<40 - free) // what is in use
+	b.mem.SetRoom(1<<40 - free) // leave no free space
 	cl := b.client(byName())
 	produce := func() int16 { return b.rawProduce(cl, "filler", 0, testBatch(1, 8000)).ErrorCode }
 	until(t, "the disk is full", func() bool { return produce() == kerr.KafkaStorageError.Code })
-	if _, err := b.admin().DeleteTopic(soon(t), "drop"); err != nil {
+	if _, err := b.admin().DeleteTopic(testCtx(t), "drop"); err != nil {
 		t.Fatalf("delete on a full disk: %v", err)
 	}
 	accepted := 0
@@ -135,7 +135,7 @@ func TestSharedDamage(t *testing.T) {
 	}
 }
 
-// Below its level a cluster copies every batch, so that a node can still be downgraded.
+// Below LevelShared, a cluster copies every batch, so that a node can still be downgraded.
 func TestSharedNeedsLevel(t *testing.T) {
 	t.Parallel()
 	fourth := transporttest.FreeAddr(t) // a node that never comes up keeps the level down
@@ -146,7 +146,7 @@ func TestSharedNeedsLevel(t *testing.T) {
 			}
 		})
 		n := c.nodes[0]
-		until(t, "the cluster has its level", func() bool {
+		until(t, "the cluster has the expected level", func() bool {
 			return (n.meta.Image().Level() >= metadata.LevelShared) == raised
 		})
 		c.topic("t", 1, 3)
@@ -156,7 +156,7 @@ func TestSharedNeedsLevel(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		until(t, "segments are emptied", func() bool { return n.offloader.Stats().Segments > 4 })
+		until(t, "segments are offloaded", func() bool { return n.offloader.Stats().Segments > 4 })
 		if files := sharedFiles(t, c.mem[0]); len(files) > 0 != raised {
 			t.Errorf("level %d: shared segments %v", n.meta.Image().Level(), files)
 		}

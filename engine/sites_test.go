@@ -14,15 +14,14 @@ import (
 	"dyno/engine/metadata"
 )
 
-// TestSites: what only one of two sites holds is neither shown nor answered, on no node and through a power
-// cut either. Once fewer sites are in sync nothing is taken, and once the other one is back all is there.
+// TestSites checks that a record stored on only one of two required sites is neither visible on any node nor
+// acknowledged, even after a power cut. Once too few sites are in sync, new records are rejected. When the second site
+// returns, all records become visible.
 func TestSites(t *testing.T) {
 	t.Parallel()
 	racks := []string{"a/1", "a/2", "b/1"}
-	c := newTestCluster(t, 3, byHand, func(cfg *Config) { cfg.Rack, racks = racks[0], racks[1:] })
-	until(t, "the new cluster has its level", func() bool {
-		return c.nodes[0].meta.Image().Level() == metadata.LevelNewest
-	})
+	c := newTestCluster(t, 3, noAutoRebalance, func(cfg *Config) { cfg.Rack, racks = racks[0], racks[1:] })
+	c.awaitNewestLevel()
 	if _, err := c.nodes[0].meta.Change(c.ctx(), &metadata.CreateTopic{
 		Name: "t", ID: ids.TopicID{1}, Partitions: [][]ids.NodeID{{1, 2, 3}},
 		Configs: map[string]string{metadata.MinSitesKey: "2"},
@@ -30,14 +29,14 @@ func TestSites(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.produce("t", 0, 100)
-	c.staysOnSites()
+	c.wantTwoSitesEnforced()
 	near := c.client(kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.Rack("b/1"))
-	until(t, "a consumer on the other site reads there", func() bool {
+	until(t, "a consumer in site b fetches from the local replica", func() bool {
 		near.PollRecords(c.ctx(), 10)
 		return c.nodes[2].front.Snapshot().Requests["Fetch"] > 0
 	})
 	near.Close()
-	c.cut(3)
+	c.powerCut(3)
 	leader := func() kgo.Opt { return kgo.RequiredAcks(kgo.LeaderAck()) }
 	one := c.client(kgo.DefaultProduceTopic("t"), leader(), kgo.DisableIdempotentWrite())
 	if err := one.ProduceSync(c.ctx(), kgo.StringRecord("100")).FirstErr(); err != nil {
@@ -50,45 +49,46 @@ func TestSites(t *testing.T) {
 		t.Helper()
 		for _, n := range c.nodes[:2] {
 			h := n.replicas.Directory.ByID(ids.TopicID{1}, 0)
-			until(t, "what is committed is applied", func() bool {
+			until(t, "all committed entries are applied", func() bool {
 				s := h.Group.Status()
 				return s.Leader != 0 && s.Applied == s.Last && h.Offsets().LogEnd >= least
 			})
 			if o := h.Offsets(); o.HighWatermark != 100 {
-				t.Errorf("node %d shows records up to %d, and the other site has 100", n.ID(), o.HighWatermark)
+				t.Errorf("node %d has high watermark %d, but the other site has only 100 records", n.ID(),
+					o.HighWatermark)
 			}
 		}
 	}
 	applied(102)
 	select {
 	case err := <-answered:
-		t.Fatalf("a record that one site holds is answered: %v", err)
+		t.Fatalf("a record stored on only one site was acknowledged: %v", err)
 	default:
 	}
-	until(t, "the metrics tell what the other site lacks", func() bool {
+	until(t, "the metrics report the lag of the other site", func() bool {
 		return (&testNode{t: t, node: c.nodes[0]}).metrics()[`dyno_site_lag_entries_max{site="b"}`] > 0
 	})
-	c.cut(1, 2)
+	c.powerCut(1, 2)
 	c.start(1, 2)
 	applied(102)
 	b, _ := c.nodes[0].meta.Image().Broker(3)
-	if _, err := c.nodes[0].meta.Change(c.ctx(),
-		&metadata.FenceBroker{Node: 3, Incarnation: b.Incarnation}); err != nil {
+	fence := &metadata.FenceBroker{Node: 3, Incarnation: b.Incarnation}
+	if _, err := c.nodes[0].meta.Change(c.ctx(), fence); err != nil {
 		t.Fatal(err)
 	}
 	refused := c.client(kgo.DefaultProduceTopic("t"), leader(), kgo.DisableIdempotentWrite(), kgo.RecordRetries(0))
-	until(t, "no record is taken", func() bool {
+	until(t, "records are rejected", func() bool {
 		return errors.Is(refused.ProduceSync(c.ctx(), kgo.StringRecord("no")).FirstErr(), kerr.NotEnoughReplicas)
 	})
 	c.start(3)
 	if err := <-answered; err != nil {
 		t.Fatal(err)
 	}
-	c.seesAll(102)
+	c.wantRecords(102)
 }
 
-// seesAll wants topic t to hold records 0 to n-1, whatever else there is.
-func (c *testCluster) seesAll(n int) {
+// wantRecords checks that topic t contains records 0 to n-1. It ignores the records with value "no".
+func (c *testCluster) wantRecords(n int) {
 	t := c.t
 	t.Helper()
 	seen := map[string]bool{}
@@ -98,7 +98,7 @@ func (c *testCluster) seesAll(n int) {
 			t.Fatalf("%d were read: %v", len(seen), err)
 		}
 		fs.EachRecord(func(r *kgo.Record) { seen[string(r.Value)] = true })
-		delete(seen, "no") // taken before the leader knew
+		delete(seen, "no") // accepted before the leader noticed that the site was down
 	}
 	for i := range n {
 		if !seen[fmt.Sprint(i)] {
@@ -107,21 +107,22 @@ func (c *testCluster) seesAll(n int) {
 	}
 }
 
-// staysOnSites wants topic t, on sites a and b, to be kept off a single one, and no other topic to begin there.
-func (c *testCluster) staysOnSites() {
+// wantTwoSitesEnforced checks that topic t, which spans sites a and b, cannot move to a single site, and that a new
+// topic that requires two sites cannot be created on one.
+func (c *testCluster) wantTwoSitesEnforced() {
 	t := c.t
 	t.Helper()
 	if err := c.nodes[0].reassign(c.ctx(), "t", 0, []ids.NodeID{1, 2}); !errors.Is(err, kafka.ErrInvalidReplicas) {
-		t.Errorf("it moves to one site: %v", err)
+		t.Errorf("reassignment to one site: %v", err)
 	}
-	if _, err := c.plan(c.nodes[0], admin.Rebalance{Empty: []ids.NodeID{3}, FewerRacks: true}); !errors.Is(err,
-		ErrRebalance) {
-		t.Errorf("its second site is emptied: %v", err)
+	_, err := c.plan(c.nodes[0], admin.Rebalance{Empty: []ids.NodeID{3}, FewerRacks: true})
+	if !errors.Is(err, ErrRebalance) {
+		t.Errorf("emptying the topic's second site: %v", err)
 	}
 	two := "2"
 	made := c.nodes[0].backend.CreateTopics(c.ctx(), []kafka.NewTopic{{Name: "near", Assignment: [][]ids.NodeID{{1, 2}},
 		Configs: map[string]*string{metadata.MinSitesKey: &two}}}, false)
 	if !errors.Is(made[0].Err, kafka.ErrInvalidConfig) {
-		t.Errorf("a topic on one site asks for two: %v", made[0].Err)
+		t.Errorf("creating a two-site topic on one site: %v", made[0].Err)
 	}
 }

@@ -9,10 +9,9 @@ import (
 	"dyno/wal/vfs"
 )
 
-// While the disk holds the sync back, no answer to acks=all or acks=1 leaves,
-// and no consumer sees the records. The order of events shows it: the sync was
-// entered, then other connections were answered, and the produce requests still
-// were not; after the release they are.
+// While a sync is blocked, no acks=all or acks=1 request is acknowledged, and no consumer sees the records. The test
+// relies on the order of events: the sync starts, requests on other connections complete, and the produce request is
+// still pending. It completes after the sync is released.
 func TestHeldSync(t *testing.T) {
 	for name, opts := range map[string][]kgo.Opt{
 		"acks=all": nil,
@@ -25,7 +24,7 @@ func TestHeldSync(t *testing.T) {
 			b.topic("t", 1)
 			b.produce("t", 0, "before")
 			answered := make(chan *kmsg.ProduceResponse, 1)
-			cl, ctx := b.client(append(opts, byName())...), soon(t)
+			cl, ctx := b.client(append(opts, byName())...), testCtx(t)
 			if err := cl.Ping(ctx); err != nil {
 				t.Fatal(err)
 			}
@@ -39,7 +38,7 @@ func TestHeldSync(t *testing.T) {
 				}
 				answered <- resp.(*kmsg.ProduceResponse)
 			}()
-			await(t, "the sync of the batch, which hangs", gate.Waiting())
+			await(t, "the sync of the batch to block", gate.Waiting())
 			other := b.client(kgo.DisableIdempotentWrite(), kgo.RequiredAcks(kgo.NoAck()))
 			for range 20 {
 				ask[*kmsg.MetadataResponse](b, other, kmsg.NewPtrMetadataRequest())
@@ -48,7 +47,7 @@ func TestHeldSync(t *testing.T) {
 				}
 				resp := ask[*kmsg.FetchResponse](b, other, fetchRequest("t", b.partition("t", 0).Topic, 0, 1))
 				if p := resp.Topics[0].Partitions[0]; p.HighWatermark != 1 || len(p.RecordBatches) > 0 {
-					t.Fatalf("a consumer sees what is not durable: %+v", p)
+					t.Fatalf("a consumer sees records that are not durable: %+v", p)
 				}
 			}
 			if o := b.partition("t", 0).Offsets(); o.HighWatermark != 1 || o.LogEnd < 2 {
@@ -56,11 +55,11 @@ func TestHeldSync(t *testing.T) {
 			}
 			select {
 			case resp := <-answered:
-				t.Fatalf("answered before the sync: %+v", resp)
+				t.Fatalf("acknowledged before the sync: %+v", resp)
 			default:
 			}
 			gate.Open()
-			resp := await(t, "the answer after the sync", answered)
+			resp := await(t, "the response after the sync", answered)
 			if resp == nil || resp.Topics[0].Partitions[0].ErrorCode != 0 ||
 				resp.Topics[0].Partitions[0].BaseOffset != 1 {
 				t.Fatalf("after the sync: %+v", resp)
@@ -69,15 +68,15 @@ func TestHeldSync(t *testing.T) {
 	}
 }
 
-// A power cut during the held sync loses the batch or keeps it; it was never
-// acknowledged. What was acknowledged before is there.
+// A power cut during a blocked sync may lose or keep the batch, which was never acknowledged. Batches that were
+// acknowledged earlier survive.
 func TestHeldSyncCut(t *testing.T) {
 	gate := vfs.NewGate(vfs.OpDatasync)
 	b := newTestNode(t, faulty(gate.Plan, nil))
 	b.topic("t", 1)
 	b.produce("t", 0, "before")
 	gate.Shut()
-	cl, ctx := b.client(byName()), soon(t)
+	cl, ctx := b.client(byName()), testCtx(t)
 	codes := make(chan int16, 1)
 	go func() {
 		code := int16(-100)
@@ -86,7 +85,7 @@ func TestHeldSyncCut(t *testing.T) {
 		}
 		codes <- code
 	}()
-	await(t, "the sync of the batch, which hangs", gate.Waiting())
+	await(t, "the sync of the batch to block", gate.Waiting())
 	kept := b.mem.PowerCut(1)
 	gate.Open()
 	if code := await(t, "the end of the request", codes); code == 0 {

@@ -11,14 +11,14 @@ import (
 	"dyno/wal/vfs"
 )
 
-// slowLog counts what is read of a log, and holds back the first read of a segment's inside
-// after stop is set.
+// slowLog counts the bytes that are read from the WAL. After stop is set, it blocks the first read at a nonzero offset
+// of a segment.
 type slowLog struct {
 	vfs.FS
-	read atomic.Int64
-	stop atomic.Bool
-	met  chan struct{} // closed when the start is at it
-	on   chan struct{}
+	read    atomic.Int64
+	stop    atomic.Bool
+	blocked chan struct{} // closed when a read is blocked
+	release chan struct{} // closing it releases the blocked read
 }
 
 type slowFile struct {
@@ -36,8 +36,8 @@ func (l *slowLog) Open(name string) (vfs.File, error) {
 
 func (f slowFile) ReadAt(b []byte, at int64) (int, error) {
 	if at > 0 && f.fs.stop.CompareAndSwap(true, false) {
-		close(f.fs.met)
-		<-f.fs.on
+		close(f.fs.blocked)
+		<-f.fs.release
 	}
 	f.fs.read.Add(int64(len(b)))
 	return f.File.ReadAt(b, at)
@@ -48,10 +48,10 @@ func (f slowFile) ReadDirect(b []byte, at int64) (int, error) {
 	return f.File.ReadDirect(b, at)
 }
 
-// TestHTTPWhileLogIsRead: a starting node reports that it is up, its progress, and no half
-// answer; a scraper that asks all the time gets none either.
+// TestHTTPWhileLogIsRead checks that a starting node reports that it is alive, and that its other pages report the
+// startup progress instead of partial data.
 func TestHTTPWhileLogIsRead(t *testing.T) {
-	l := &slowLog{met: make(chan struct{}), on: make(chan struct{})}
+	l := &slowLog{blocked: make(chan struct{}), release: make(chan struct{})}
 	b := newTestNode(t, func(c *Config) { l.FS, c.FS = c.FS, l })
 	b.topic("s", 1)
 	for range 3 {
@@ -65,7 +65,7 @@ func TestHTTPWhileLogIsRead(t *testing.T) {
 		defer close(opened)
 		b.open()
 	}()
-	<-l.met
+	<-l.blocked
 	ask := func(page string) (int, string) {
 		resp, err := http.Get("http://" + b.cfg.AdminAddr + page)
 		if err != nil {
@@ -87,15 +87,14 @@ func TestHTTPWhileLogIsRead(t *testing.T) {
 			t.Errorf("%s: %d %q", page, code, body)
 		}
 	}
-	close(l.on)
+	close(l.release)
 	<-opened
 	if code, body := ask("/readyz"); code != http.StatusOK {
-		t.Errorf("/readyz of a node that serves: %d %q", code, body)
+		t.Errorf("/readyz after startup: %d %q", code, body)
 	}
 }
 
-// TestStartReadsLogOnce: of a log of several segments each byte is read once, and the node holds
-// what it held.
+// TestStartReadsLogOnce checks that startup reads each byte of a multi-segment WAL once and recovers all records.
 func TestStartReadsLogOnce(t *testing.T) {
 	l := &slowLog{}
 	b := newTestNode(t, func(c *Config) {
@@ -112,7 +111,7 @@ func TestStartReadsLogOnce(t *testing.T) {
 	l.read.Store(0)
 	b.open()
 	if read := l.read.Load(); size < 7<<20 || read > size+size/4 {
-		t.Errorf("a start reads %d bytes of a log of %d", read, size)
+		t.Errorf("startup read %d bytes of a %d-byte WAL", read, size)
 	}
 	for p, want := range []int64{4, 8} {
 		if start, end := b.offsets("s", int32(p)); start != 0 || end != want {

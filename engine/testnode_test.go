@@ -21,8 +21,8 @@ import (
 	"dyno/wal/vfs"
 )
 
-// testNode is one node under test on a memory disk, seen from outside: through
-// franz-go clients, the admin address, and its disk.
+// testNode is a single node under test on an in-memory disk. Tests observe it through franz-go clients, the admin
+// address and the disk.
 type testNode struct {
 	t       *testing.T
 	mem     *vfs.Mem
@@ -33,8 +33,8 @@ type testNode struct {
 
 const testDir = "d/n"
 
-// newTestNode formats a memory disk and starts a node on it. Each set may change the
-// configuration first; FS, where set, wraps the disk that was formatted.
+// newTestNode formats an in-memory disk and starts a node on it. The set functions first modify the configuration. If
+// they replace FS, the new value must wrap the original disk.
 func newTestNode(t *testing.T, set ...func(*Config)) *testNode {
 	t.Helper()
 	b := &testNode{t: t, mem: vfs.NewMem(1)}
@@ -54,10 +54,8 @@ func newTestNode(t *testing.T, set ...func(*Config)) *testNode {
 	return b
 }
 
-// testLog is the log of every node under test that does not set another one.
-// With DYNO_SMALL_LOG=1 it is so small that moves to files, deletions and
-// snapshots happen all the time: the whole suite runs once more like that in
-// make test-long.
+// testLog returns the default WAL configuration for tests. With DYNO_SMALL_LOG=1 the WAL is so small that offloads,
+// deletions and snapshots happen constantly. make test-long repeats the whole suite with that setting.
 func testLog() WALConfig {
 	if os.Getenv("DYNO_SMALL_LOG") == "1" {
 		return WALConfig{SegmentBytes: 64 << 10, BudgetBytes: 1 << 20, SpareSegments: 1, MoveEvery: time.Millisecond,
@@ -66,14 +64,14 @@ func testLog() WALConfig {
 	return WALConfig{SegmentBytes: 2 << 20, BudgetBytes: 1 << 30}
 }
 
-// smallLog makes the log move its segments to partition files all the time.
+// smallLog makes the WAL so small that its segments are offloaded constantly.
 func smallLog(c *Config) {
 	c.WAL = WALConfig{SegmentBytes: 64 << 10, BudgetBytes: 128 << 10, SpareSegments: 1, MoveEvery: time.Millisecond,
 		TailBytes: 32 << 10}
 	c.WAL.SharedBatchBytes = 4000 // most tests then have both shared and copied batches
 }
 
-// faulty puts a plan of faults between the node and its disk.
+// faulty injects the faults of plan into the node's disk. It stores the wrapper in *at if at is not nil.
 func faulty(plan vfs.Plan, at **vfs.Faulty) func(*Config) {
 	return func(c *Config) {
 		f := vfs.NewFaulty(c.FS, plan)
@@ -93,7 +91,7 @@ func (b *testNode) open() {
 	b.node = n
 }
 
-// close ends the node; one that failed or lost its disk may end with an error.
+// close stops the node. It ignores the error from Close if the node has already failed.
 func (b *testNode) close() {
 	b.t.Helper()
 	if b.node == nil {
@@ -106,23 +104,23 @@ func (b *testNode) close() {
 	b.node = nil
 }
 
-// restart ends the node cleanly and starts it again.
+// restart stops the node cleanly and starts it again.
 func (b *testNode) restart() {
 	b.t.Helper()
 	b.close()
 	b.open()
 }
 
-// powerCut takes the disk away in the instant, and starts a node on what it kept.
+// powerCut simulates a power failure, and starts a new node on the surviving data.
 func (b *testNode) powerCut(seed uint64) {
 	b.t.Helper()
 	kept := b.mem.PowerCut(seed)
-	_ = b.node.Close() // its disk is frozen: the error is the point
+	_ = b.node.Close() // an error is expected, because the disk is frozen
 	b.mem, b.cfg.FS = kept, kept
 	b.open()
 }
 
-// client makes a franz-go client of the node, quick to try again.
+// client returns a franz-go client for the node, with a short retry backoff.
 func (b *testNode) client(opts ...kgo.Opt) *kgo.Client {
 	b.t.Helper()
 	cl, err := kgo.NewClient(append([]kgo.Opt{
@@ -133,7 +131,7 @@ func (b *testNode) client(opts ...kgo.Opt) *kgo.Client {
 		kgo.RequestRetries(200),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.FetchMaxWait(time.Second),
-		kgo.ProducerBatchCompression(kgo.NoCompression()), // so that a test knows its sizes
+		kgo.ProducerBatchCompression(kgo.NoCompression()), // so that batch sizes are predictable
 	}, slices.Concat(b.options, opts)...)...)
 	if err != nil {
 		b.t.Fatal(err)
@@ -144,10 +142,10 @@ func (b *testNode) client(opts ...kgo.Opt) *kgo.Client {
 
 func (b *testNode) admin() *kadm.Client { return kadm.NewClient(b.client()) }
 
-// topic makes a topic and fails the test if it cannot.
+// topic creates a topic, or fails the test.
 func (b *testNode) topic(name string, partitions int32, configs ...string) kadm.CreateTopicResponse {
 	b.t.Helper()
-	res, err := b.admin().CreateTopic(soon(b.t), partitions, 1, pairs(configs), name)
+	res, err := b.admin().CreateTopic(testCtx(b.t), partitions, 1, pairs(configs), name)
 	if err != nil {
 		b.t.Fatalf("create %s: %v", name, err)
 	}
@@ -162,9 +160,9 @@ func pairs(kv []string) map[string]*string {
 	return m
 }
 
-// soon is a context for one step of a test.
-func soon(t testing.TB) context.Context {
-	// a handover that came to nothing is tried again after 30 s
+// testCtx returns a context with the timeout for one step of a test.
+func testCtx(t testing.TB) context.Context {
+	// The timeout allows for a failed leadership transfer, which is retried after 30 s.
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	t.Cleanup(cancel)
 	return ctx
@@ -173,14 +171,14 @@ func soon(t testing.TB) context.Context {
 // ask sends one raw request.
 func ask[T kmsg.Response](b *testNode, cl *kgo.Client, req kmsg.Request) T {
 	b.t.Helper()
-	resp, err := cl.Request(soon(b.t), req)
+	resp, err := cl.Request(testCtx(b.t), req)
 	if err != nil {
 		b.t.Fatalf("%T: %v", req, err)
 	}
 	return resp.(T)
 }
 
-// produce writes values to one partition and gives the offset of the first.
+// produce writes values to one partition and returns the offset of the first.
 func (b *testNode) produce(topic string, part int32, values ...string) int64 {
 	b.t.Helper()
 	recs := make([]*kgo.Record, len(values))
@@ -189,13 +187,13 @@ func (b *testNode) produce(topic string, part int32, values ...string) int64 {
 	}
 	cl := b.client()
 	defer cl.Close()
-	if err := cl.ProduceSync(soon(b.t), recs...).FirstErr(); err != nil {
+	if err := cl.ProduceSync(testCtx(b.t), recs...).FirstErr(); err != nil {
 		b.t.Fatalf("produce to %s-%d: %v", topic, part, err)
 	}
 	return recs[0].Offset
 }
 
-// consume reads n records of one partition from an offset on, in order.
+// consume reads at least n records of one partition, starting at from, and checks that their offsets are consecutive.
 func (b *testNode) consume(topic string, part int32, from int64, n int, opts ...kgo.Opt) []*kgo.Record {
 	b.t.Helper()
 	cl := b.client(append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{
@@ -203,7 +201,7 @@ func (b *testNode) consume(topic string, part int32, from int64, n int, opts ...
 	}))...)
 	defer cl.Close()
 	var out []*kgo.Record
-	ctx := soon(b.t)
+	ctx := testCtx(b.t)
 	for len(out) < n {
 		fs := cl.PollFetches(ctx)
 		if err := fs.Err(); err != nil {
@@ -219,7 +217,7 @@ func (b *testNode) consume(topic string, part int32, from int64, n int, opts ...
 	return out
 }
 
-// wantValues consumes from an offset on and compares values.
+// wantValues consumes records starting at from, and compares their values with want.
 func (b *testNode) wantValues(topic string, part int32, from int64, want ...string) {
 	b.t.Helper()
 	for i, r := range b.consume(topic, part, from, len(want)) {
@@ -229,15 +227,15 @@ func (b *testNode) wantValues(topic string, part int32, from int64, want ...stri
 	}
 }
 
-// offsets are the bounds of one partition as ListOffsets returns them.
+// offsets returns the start and end offsets of a partition, as ListOffsets reports them.
 func (b *testNode) offsets(topic string, part int32) (start, end int64) {
 	b.t.Helper()
 	adm := b.admin()
-	s, err := adm.ListStartOffsets(soon(b.t), topic)
+	s, err := adm.ListStartOffsets(testCtx(b.t), topic)
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	e, err := adm.ListEndOffsets(soon(b.t), topic)
+	e, err := adm.ListEndOffsets(testCtx(b.t), topic)
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -249,19 +247,18 @@ func (b *testNode) offsets(topic string, part int32) (start, end int64) {
 	return so.Offset, eo.Offset
 }
 
-// rawProduce sends one batch by hand, so that a test sees the answer as it is:
-// no retries, no client in between. cl must be made with byName.
+// rawProduce sends one batch without retries and returns the raw response. cl must be created with byName.
 func (b *testNode) rawProduce(cl *kgo.Client, topic string, part int32,
 	batch []byte) *kmsg.ProduceResponseTopicPartition {
 	b.t.Helper()
-	resp, err := cl.Broker(1).Request(soon(b.t), produceRequest(topic, part, batch))
+	resp, err := cl.Broker(1).Request(testCtx(b.t), produceRequest(topic, part, batch))
 	if err != nil {
 		b.t.Fatalf("produce to %s-%d: %v", topic, part, err)
 	}
 	return &resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0]
 }
 
-// byName keeps a client to the last version of Produce that names topics.
+// byName limits a client to the last Produce version that identifies topics by name.
 func byName() kgo.Opt {
 	v := kversion.Stable()
 	v.SetMaxKeyVersion(0, 12)
@@ -270,7 +267,7 @@ func byName() kgo.Opt {
 
 func produceRequest(topic string, part int32, batch []byte) *kmsg.ProduceRequest {
 	req := kmsg.NewPtrProduceRequest()
-	req.TimeoutMillis = 15_000 // acks are the client's, see kgo.RequiredAcks
+	req.TimeoutMillis = 15_000 // the client sets acks; see kgo.RequiredAcks
 	rt := kmsg.NewProduceRequestTopic()
 	rt.Topic = topic
 	rp := kmsg.NewProduceRequestTopicPartition()
@@ -280,7 +277,7 @@ func produceRequest(topic string, part int32, batch []byte) *kmsg.ProduceRequest
 	return req
 }
 
-// fetchRequest asks for one partition by topic id or, before version 13, name.
+// fetchRequest builds a fetch of one partition. The request uses the topic ID, or the name before version 13.
 func fetchRequest(topic string, id [16]byte, part int32, from int64,
 	set ...func(*kmsg.FetchRequest)) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
@@ -297,7 +294,7 @@ func fetchRequest(topic string, id [16]byte, part int32, from int64,
 	return req
 }
 
-// partition is a partition as the Kafka front sees it.
+// partition returns the replica that the Kafka server uses for a partition.
 func (b *testNode) partition(topic string, p ids.Partition) *hosting.Replica {
 	b.t.Helper()
 	part, err := b.node.backend.Partition([]byte(topic), p)
@@ -307,28 +304,28 @@ func (b *testNode) partition(topic string, p ids.Partition) *hosting.Replica {
 	return part.(*hosting.Replica)
 }
 
-// until polls a condition that another goroutine of the node makes true.
+// until polls cond until it returns true, and fails the test on a timeout.
 func until(t testing.TB, what string, cond func() bool) {
 	t.Helper()
-	ctx := soon(t)
+	ctx := testCtx(t)
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	for !cond() {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			t.Fatalf("never happened: %s", what)
+			t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }
 
-// await receives what must come soon.
+// await receives a value from ch, and fails the test on a timeout.
 func await[T any](t testing.TB, what string, ch <-chan T) (v T) {
 	t.Helper()
 	select {
 	case v = <-ch:
-	case <-soon(t).Done():
-		t.Fatalf("never came: %s", what)
+	case <-testCtx(t).Done():
+		t.Fatalf("timed out waiting for: %s", what)
 	}
 	return v
 }
@@ -348,7 +345,7 @@ func wantCode(t testing.TB, what string, got int16, want *kerr.Error) {
 	t.Errorf("%s: %v, want %v", what, kerr.ErrorForCode(got), want)
 }
 
-// numbered are n distinct values of about size bytes.
+// numbered returns n distinct values of about size bytes.
 func numbered(n, size int) []string {
 	out := make([]string, n)
 	for i := range out {

@@ -42,7 +42,7 @@ func testCA(t *testing.T) *authority {
 	return a
 }
 
-// config gives a node a certificate of its own.
+// config returns a TLS configuration with a new certificate for one node.
 func (a *authority) config(t *testing.T) *tls.Config {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -61,20 +61,20 @@ func (a *authority) config(t *testing.T) *tls.Config {
 	return MutualTLS(tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, a.pool)
 }
 
-// TestClusterMutualTLS: nodes that show certificates of one authority are a
-// cluster; one without is no part of it.
+// TestClusterMutualTLS checks that nodes with certificates from one CA form a cluster, and that a node with a
+// certificate from another CA cannot join.
 func TestClusterMutualTLS(t *testing.T) {
 	t.Parallel()
-	good, strange := testCA(t), testCA(t)
+	good, untrusted := testCA(t), testCA(t)
 	c := newTestCluster(t, 3, func(cfg *Config) { cfg.PeerTLS = good.config(t) })
 	c.topic("t", 3, 3)
 	c.produce("t", 0, 50)
 	c.consume("t", 50)
 	c.stop(3)
-	c.cfg[2].PeerTLS = strange.config(t)
+	c.cfg[2].PeerTLS = untrusted.config(t)
 	opened := make(chan *Node)
 	go func() {
-		n, err := Open(c.cfg[2]) // it gets in when the others have its authority
+		n, err := Open(c.cfg[2]) // returns once the other nodes use the same CA
 		if err != nil {
 			t.Error(err)
 		}
@@ -83,11 +83,11 @@ func TestClusterMutualTLS(t *testing.T) {
 	c.produce("t", 50, 50)
 	select {
 	case <-opened:
-		t.Fatal("a node with a strange certificate serves")
+		t.Fatal("a node with an untrusted certificate has started")
 	default:
 	}
 	c.stop(1, 2)
-	c.cfg[0].PeerTLS, c.cfg[1].PeerTLS = strange.config(t), strange.config(t)
+	c.cfg[0].PeerTLS, c.cfg[1].PeerTLS = untrusted.config(t), untrusted.config(t)
 	c.start(1, 2)
 	c.nodes[2] = <-opened
 	c.consume("t", 100)

@@ -17,7 +17,8 @@ import (
 	"dyno/wal/vfs"
 )
 
-// TestNewPartitionNamesALeader shows a partition that no replica has opened, so its first election has not begun.
+// TestNewPartitionNamesALeader checks the reported leader of a partition that no replica has opened, before its first
+// election.
 func TestNewPartitionNamesALeader(t *testing.T) {
 	b := newTestNode(t).node.backend
 	topic := &metadata.Topic{Partitions: []metadata.Partition{{Replicas: []metadata.Replica{{Node: 1}}}}}
@@ -37,7 +38,7 @@ func TestNewPartitionNamesALeader(t *testing.T) {
 func TestGroupsTopicGrows(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, func(c *Config) { c.Broker = map[string]string{"offsets.topic.num.partitions": "2"} })
-	c.levelled()
+	c.awaitNewestLevel()
 	b := c.nodes[0].backend
 	if err := b.CreateTopics(c.ctx(), []kafka.NewTopic{{Name: coordinator.Topic}}, false)[0].Err; err != nil {
 		t.Fatal(err)
@@ -71,7 +72,8 @@ func BenchmarkCreateTopic(b *testing.B) {
 			}
 		})
 	}
-	if starting.Wait(); errors.Join(errs...) != nil {
+	starting.Wait()
+	if errors.Join(errs...) != nil {
 		b.Fatal(errs)
 	}
 	var times []time.Duration
