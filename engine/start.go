@@ -90,7 +90,6 @@ func newNode(c Config, dir *datadir.Dir) *Node {
 		replicas: hosting.NewManager()}
 	n.life = lifecycle.NewState(n.logger)
 	n.events = events.NewQueue(eventLog{n.logger, n.life, n.wake, c.Listener})
-	n.onClose(func() error { n.events.Close(); return nil })
 	meta := metastore.Config{
 		Dir: dir, State: metadata.New(metadata.Config{OnChange: n.wake.metadataChanged}), Now: c.Now,
 		Static: map[string]string{"broker.id": strconv.Itoa(int(dir.Node)), "broker.rack": c.Rack},
@@ -143,6 +142,7 @@ func (n *Node) lock() error {
 	if err == nil {
 		n.onClose(lock.Close)
 	}
+	n.onClose(func() error { n.events.Close(); return nil }) // the last event is delivered while the lock is held
 	return err
 }
 

@@ -30,11 +30,12 @@ func StartFencing(meta *metastore.Store, tick time.Duration, log *slog.Logger) *
 		}
 		ctx, cancel := context.WithTimeout(ctx, fenceTimeout)
 		defer cancel()
+		img := meta.Image() // read first, so that a later registration makes the fence stale
 		lead, err := meta.Group.Lead(ctx)
 		if err != nil {
 			return // the node is closing or busy
 		}
-		for _, b := range silentBrokers(meta.Image(), meta.Members(), lead.Members, int(fenceSilence/tick)) {
+		for _, b := range silentBrokers(img, meta.Members(), lead.Members, int(fenceSilence/tick)) {
 			if b.Node == meta.Node {
 				continue
 			}

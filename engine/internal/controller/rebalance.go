@@ -18,7 +18,8 @@ import (
 	"dyno/internal/hosting"
 )
 
-// ErrRebalance means that no plan was recorded.
+// ErrRebalance means that a plan was refused. If the controller loses its leadership while it records a large plan, a
+// part of the plan may still be carried out.
 var ErrRebalance = errors.New("rebalance refused")
 
 var rebalanceRefused = metastore.ErrorKind{Err: ErrRebalance, Kind: admin.NoPlan}
@@ -105,7 +106,7 @@ func (r *Rebalancer) rebalance(ctx context.Context, req admin.Rebalance, bestEff
 		err = r.record(ctx, status.Term, l, moves)
 	}
 	if errors.Is(err, metastore.ErrDeposed) {
-		err = r.deposedError()
+		err = fmt.Errorf("record the plan: %w", r.deposedError())
 	}
 	return plan, err
 }

@@ -36,12 +36,14 @@ const roomRounds = 5
 
 func (d *DiskWatcher) check(ctx context.Context) {
 	registrations := d.registration.Registrations()
+	d.marked = d.marked && d.markedAt == registrations
 	if !d.cfg.DiskFull() {
 		d.rounds++
 		if !d.marked || d.rounds < roomRounds || d.cfg.Life.DrainPhase() != nil {
 			return
 		}
 		if err := d.registration.Reregister(ctx); err != nil {
+			d.markedAt = d.registration.Registrations() // the failed attempt may have left the mark in place
 			d.cfg.Log.Warn("the disk has room again, but the node could not register; retrying", "err", err)
 			return
 		}
@@ -50,7 +52,7 @@ func (d *DiskWatcher) check(ctx context.Context) {
 		return
 	}
 	d.rounds = 0
-	if !d.marked || d.markedAt != registrations {
+	if !d.marked {
 		// A full WAL may delay the local apply, so do not wait for it.
 		if err := fenceSelf(ctx, d.cfg, true, d.cfg.Meta.ChangeNoWait); err != nil {
 			d.cfg.Log.Warn("the disk is full, and the node could not be marked as draining; retrying", "err", err)

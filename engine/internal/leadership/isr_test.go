@@ -1,9 +1,12 @@
 package leadership
 
 import (
+	"context"
+	"errors"
 	"runtime"
 	"slices"
 	"testing"
+	"time"
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/metastore/metatest"
@@ -148,16 +151,16 @@ func TestRemovedReplicaIsNotRetained(t *testing.T) {
 // A leader that cannot confirm the target with the metadata group takes no step of a move.
 func TestMoveNeedsTheMetadata(t *testing.T) {
 	n, cfg, replicas := start(t, 1)
-	advance := func() error {
-		return reassigner{cfg}.advancePartitions(t.Context(), []ledReplica{{replicas[0], &groupView{}}})
+	advance := func(ctx context.Context) error {
+		return reassigner{cfg}.advancePartitions(ctx, []ledReplica{{replicas[0], &groupView{}}})
 	}
-	if err := advance(); err != nil {
+	if err := advance(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.Raft.Remove(t.Context(), ids.MetadataGroup); err != nil {
-		t.Fatal(err)
-	}
-	if advance() == nil {
-		t.Error("a step was taken without the metadata group")
+	n.LoseMajority(n.Meta.Group)
+	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	defer cancel()
+	if err := advance(ctx); !errors.Is(err, replica.ErrTimeout) {
+		t.Errorf("without a majority of the metadata group: got %v, want a timeout", err)
 	}
 }

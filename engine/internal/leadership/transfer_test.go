@@ -73,12 +73,16 @@ func TestCountDependent(t *testing.T) {
 type registrar struct {
 	node  *metatest.Node
 	count uint64
+	err   error // fails an attempt
 }
 
 func (r *registrar) Registrations() uint64 { return r.count }
 
 func (r *registrar) Reregister(context.Context) error {
 	r.count++
+	if r.err != nil {
+		return r.err
+	}
 	r.node.Change(&metadata.RegisterBroker{
 		Node: 1, Kafka: "k:1", Raft: "r:1", Admin: "a:1", Incarnation: 1 + r.count,
 		Directory: r.node.Dir.Meta().Directory,
@@ -106,5 +110,8 @@ func TestFullDiskMarksTheNode(t *testing.T) {
 	for range roomRounds - 1 {
 		check("soon after the disk has room", false)
 	}
-	check("after roomRounds", true)
+	registration.err = replica.ErrTimeout
+	check("after a failed registration", false)
+	registration.err = nil
+	check("after a retry", true)
 }

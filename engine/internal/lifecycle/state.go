@@ -65,8 +65,8 @@ func (s *State) DrainPhase() *events.DrainPhase { return s.drain.Load() }
 // Fail marks the node as permanently failed. Only the first call has an effect.
 func (s *State) Fail(err error) {
 	s.fail.Do(func() {
+		s.cancel(err) // first, because the log may block on a failing disk
 		s.log.Error("node failed", "err", err)
-		s.cancel(err)
 	})
 }
 

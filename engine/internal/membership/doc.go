@@ -6,7 +6,8 @@
 //	forcedrecovery.go   the surviving nodes continue after a majority is permanently lost
 //	upgrade.go          the cluster level rises once every node can read the new level
 //
-// A start calls Rejoin, AwaitAdmission, Register and StartRegistrationCheck, in this order.
+// A start calls Rejoin, AwaitAdmission, StartLeaderCheck, Register and StartRegistrationCheck, in this order. A node
+// that was added calls Rejoin again after AwaitAdmission.
 //
 // Adding and removing a node takes these steps:
 //

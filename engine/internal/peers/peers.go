@@ -123,7 +123,7 @@ func (p *Peers) startTCP(l net.Listener) error {
 	grpctransport.Refuse(p.rpc)
 	t, err := tcp.New(tcp.Config{
 		Node: dir.Node, ClusterID: dir.ClusterName(), Listener: p.mux.frames,
-		Addr: p.Addr, Dial: p.Dial, Log: p.cfg.Log.With("node", dir.Node),
+		Addr: p.Addr, Dial: p.Dial, Log: p.cfg.Log,
 	})
 	if err == nil {
 		p.Transport, p.stats = t, t.Stats

@@ -132,8 +132,8 @@ const (
 func campaign(list []newPartition) (again []newPartition) {
 	for _, p := range list {
 		if p.ticks&(p.ticks-1) == 0 { // 0, 1, 2, 4, 8 and so on
-			if p.ticks == campaignTicks || p.Removed() || hadLeader(p.Group.Status()) {
-				continue
+			if s := p.Group.Status(); p.ticks == campaignTicks || p.Removed() || s.Leader != 0 || s.Commit > 0 {
+				continue // a committed entry proves that there was a leader
 			}
 			p.Group.Campaign()
 		}
@@ -141,9 +141,6 @@ func campaign(list []newPartition) (again []newPartition) {
 	}
 	return again
 }
-
-// hadLeader reports whether a group has had a leader. A committed entry proves that it has.
-func hadLeader(s multiraft.Status) bool { return s.Leader != 0 || s.Commit > 0 }
 
 // Await waits until a round has applied the image at index, and returns that round's errors for one topic. The zero
 // topic id selects no errors.

@@ -9,8 +9,6 @@ import (
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/metastore/metatest"
 	"dyno/engine/metadata"
-	"dyno/engine/multiraft"
-	"dyno/engine/replica"
 )
 
 func start(t *testing.T, n *metatest.Node) *Reconciler {
@@ -59,15 +57,15 @@ func TestAwaitReportsOnlyItsTopic(t *testing.T) {
 // A partition with a committed entry has had a leader. Its preferred replica must not campaign against a leader that it
 // has not heard from yet.
 func TestCampaignEndsWithACommit(t *testing.T) {
-	for _, c := range []struct {
-		status multiraft.Status
-		want   bool
-	}{
-		{multiraft.Status{}, false}, {multiraft.Status{Commit: 1}, true},
-		{multiraft.Status{Role: replica.Role{Leader: 1}}, true},
-	} {
-		if hadLeader(c.status) != c.want {
-			t.Errorf("%+v: want %v", c.status, c.want)
-		}
+	n := metatest.Start(t, "", "")
+	topic := n.Topic("t", []ids.NodeID{1}, []ids.NodeID{1})
+	used, unused := n.HostPartition(topic, 0), n.HostPartition(topic, 1)
+	n.Fill(used, 1, 10)
+	n.LoseMajority(used.Group)
+	if again := campaign([]newPartition{{used, 0}}); len(again) > 0 {
+		t.Error("the replica requests votes as if the partition were new")
+	}
+	if again := campaign([]newPartition{{unused, 3}}); len(again) != 1 {
+		t.Error("a partition between two attempts was dropped")
 	}
 }

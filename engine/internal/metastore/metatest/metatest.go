@@ -12,6 +12,7 @@ import (
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/metadata"
+	"dyno/engine/multiraft"
 	"dyno/internal/hosting"
 	"dyno/internal/hosting/hostingtest"
 	"dyno/wal/vfs"
@@ -90,4 +91,15 @@ func (n *Node) HostPartition(t *metadata.Topic, p ids.Partition) *hosting.Replic
 	s := hostingtest.Spec(int(p))
 	s.Name, s.Topic, s.Placement = t.Name, t.ID, &t.Partitions[p]
 	return n.Host(s)
+}
+
+// LoseMajority restarts a group with a second voter that never answers. It returns when the group has no leader.
+func (n *Node) LoseMajority(g *multiraft.Group) {
+	n.t.Helper()
+	const self, absent = 1 << 30, 1<<30 + 1
+	n.must(g.Renew(self, self, []ids.ReplicaID{self, absent}, 0))
+	n.must(g.Call(n.t.Context(), func() {}))
+	if s := g.Status(); s.Leader != 0 {
+		n.t.Fatalf("the group still has a leader: %+v", s)
+	}
 }
