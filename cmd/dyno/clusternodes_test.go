@@ -43,7 +43,7 @@ func (c *changing) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintln(w, "ok")
 	case "/cluster/rebalance":
 		if c.moving {
-			http.Error(w, "replicas are on their way already", http.StatusConflict)
+			http.Error(w, "replicas are already moving", http.StatusConflict)
 			return
 		}
 		c.moving, c.dead = r.FormValue("dry") == "", false

@@ -38,7 +38,7 @@ func TestFullDisk(t *testing.T) {
 	w.mark()
 	b.await(ctx, "its disk is full", func() bool { return b.metric(ctx, "dyno_wal_full") == 1 })
 	b.await(ctx, "it leads nothing", func() bool { return b.metric(ctx, leads) == 0 })
-	b.awaitLine(ctx, "disk full: produce is refused, reads go on; free some space")
+	b.awaitLine(ctx, "disk full: produce is refused, and reads continue; free some space")
 	w.awaitAll(ctx)
 	w.mark()
 	w.awaitAll(ctx) // records that were produced while the disk was full

@@ -146,8 +146,8 @@ func (c *labCluster) oneWay(ctx context.Context, w *killWriter, node int, lost [
 	if b.metric(ctx, fmt.Sprintf(`dyno_peer_silences_total{peer="%d"}`, from)) < 1 {
 		w.t.Errorf("node %d has not counted that node %d was silent", node, from)
 	}
-	b.awaitLine(ctx, fmt.Sprintf(`msg="a node is not heard" node=%d peer=%d `, node, from))
-	b.awaitLine(ctx, fmt.Sprintf(`msg="a node is heard again" node=%d peer=%d`, node, from))
+	b.awaitLine(ctx, fmt.Sprintf(`msg="a node has stopped answering" node=%d peer=%d `, node, from))
+	b.awaitLine(ctx, fmt.Sprintf(`msg="a node is answering again" node=%d peer=%d`, node, from))
 }
 
 // cutOff isolates the leader of another topic. Before that leader notices, the other nodes elect a new leader and

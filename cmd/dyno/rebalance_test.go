@@ -24,9 +24,9 @@ func TestRebalanceCommand(t *testing.T) {
 		asked = r.Method + " " + r.URL.Path + "?" + r.URL.Query().Encode()
 		switch {
 		case r.FormValue("empty") == "9":
-			http.Error(w, "nothing is moved: the cluster has no node 9", http.StatusConflict)
+			http.Error(w, "rebalance refused: the cluster has no node 9", http.StatusConflict)
 		case r.FormValue("cancel") != "":
-			_, _ = w.Write([]byte("3 moves are taken back\n"))
+			_, _ = w.Write([]byte("canceled 3 moves\n"))
 		default:
 			if err := json.NewEncoder(w).Encode(plan); err != nil {
 				t.Error(err)
@@ -38,7 +38,7 @@ func TestRebalanceCommand(t *testing.T) {
 		{"--dry-run", "dry=true", "2 partitions to change, 1 replicas to copy: 3.0 GB, which takes at least 12s"},
 		{"--empty 1,2", "empty=1%2C2", "t      5          1,2   4,2  3.0 GB\nand 1 more\n"},
 		{"", "", "4     0 -> 1    0 -> 1   0.0 kB -> 3.0 GB"},
-		{"--cancel", "cancel=true", "3 moves are taken back"},
+		{"--cancel", "cancel=true", "canceled 3 moves"},
 		{"--empty 9", "empty=9", "no node 9"},
 		{"--cancel --dry-run", "", "--cancel cannot be combined"},
 	} {

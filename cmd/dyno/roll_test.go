@@ -53,7 +53,7 @@ func TestLongRollingRestart(t *testing.T) {
 			w.takeGap()
 			began := time.Now()
 			b.terminate()
-			b.awaitLine(ctx, fmt.Sprintf(`level=INFO msg="drained: everything is handed over" node=%d groups=`, i+1))
+			b.awaitLine(ctx, fmt.Sprintf(`level=INFO msg="drained: all leaderships are transferred" node=%d groups=`, i+1))
 			stopped, leaving := time.Since(began), w.takeGap()
 			b.start()
 			b.awaitReady()

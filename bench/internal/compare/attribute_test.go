@@ -88,7 +88,7 @@ func TestLongFailNamesTheFunction(t *testing.T) {
 		filepath.Join(opt.Results, conclusion.JUnitFile):   {"<failure"},
 		filepath.Join(opt.Results, v.Result, record.ReportFile): {"Where head takes more CPU time",
 			`<th scope="row">dyno/toy.slow</th>`,
-			"What a record costs, head against base", "<svg class=\"chart flame\""},
+			"CPU cost per record, head vs. base", "<svg class=\"chart flame\""},
 		filepath.Join(opt.Profiles, v.Result, "base.pprof"):                                                  nil,
 		filepath.Join(opt.Profiles, v.Result, "head.pprof"):                                                  nil,
 		filepath.Join(opt.Profiles, v.Result, "block-01-base.pprof"):                                         nil,

@@ -181,11 +181,11 @@ func TestExperimentRefusesNonsense(t *testing.T) {
 		{"nosuch", "choose one of acks, batching, fsync", process.ErrUsage, lab.ExperimentConfig{}},
 		{"fsync", "-1 repetitions", process.ErrUsage, lab.ExperimentConfig{Repetitions: -1}},
 		{"fsync", "101 repetitions", process.ErrUsage, lab.ExperimentConfig{Repetitions: lab.RepetitionsMax + 1}},
-		{"fsync", "there are space, commit, partitions, peers", process.ErrUsage,
+		{"fsync", "choose from space, commit, partitions, peers", process.ErrUsage,
 			lab.ExperimentConfig{Only: []string{"nosuch"}}},
 		{"fsync", "make build-peers", process.ErrUsage, lab.ExperimentConfig{Only: []string{"peers"}, Peers: missing}},
 		{"fsync", "peers", process.ErrStart, lab.ExperimentConfig{Peers: says("no")}},
-		{"kafka", "finds no kafka", process.ErrUsage, lab.ExperimentConfig{Peers: says("{}")}},
+		{"kafka", "cannot find kafka", process.ErrUsage, lab.ExperimentConfig{Peers: says("{}")}},
 		{"replication", "make build-peers", process.ErrUsage, lab.ExperimentConfig{Dyno: dyno, Peers: missing}},
 		{"replication", "no dyno program", process.ErrUsage, lab.ExperimentConfig{Peers: peers}},
 		{"replication", "make build", process.ErrUsage, lab.ExperimentConfig{Dyno: []string{missing}, Peers: peers}},
@@ -210,7 +210,8 @@ func TestAnotherDynoIsNotMixedIn(t *testing.T) {
 		err                    error
 	}{
 		{"acks", "", "old/dyno", "bin/dyno",
-			"the configurations power measured the dyno that ran the experiment, not the one of --dyno", nil},
+			"the configurations power measured the dyno that ran the experiment, not the binary given with --dyno",
+			nil},
 		{"acks", "", again, os.Args[0], "", nil}, // the same program by another path
 		{"acks", "", "bin/dyno", "bin/dyno", "", nil},
 		{"acks", "power", "old/dyno", "bin/dyno", "", process.ErrUsage}, // No selected configuration would use --dyno.

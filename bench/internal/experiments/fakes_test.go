@@ -101,7 +101,7 @@ func TestExperimentsOnFakes(t *testing.T) {
 	cfg.Only = []string{scenario.FamilyHeadline}
 	run, err = Run(t.Context(), "fakes", opt, cfg)
 	if !errors.Is(err, process.ErrViolation) || run.Verdict.Result != record.Failed ||
-		!strings.Contains(run.Verdict.Text, "nodes 1 and 3 hold other bytes") {
+		!strings.Contains(run.Verdict.Text, "nodes 1 and 3 hold different bytes") {
 		t.Errorf("replicas that differ: %v, %+v", err, run)
 	}
 }

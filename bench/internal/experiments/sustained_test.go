@@ -112,7 +112,7 @@ func TestRowsOfSeveralResultsAreCombined(t *testing.T) {
 		{"rows", "another machine", lab.ExperimentConfig{With: []string{foreign.Path()}, Only: []string{"b"}}},
 		{"rows", "do not mix", lab.ExperimentConfig{With: []string{a}, Quick: true}},
 		{"rows", "not a result directory", lab.ExperimentConfig{With: []string{t.TempDir()}}},
-		{"rows", "no such configurations", lab.ExperimentConfig{With: []string{a}, Only: []string{"c"}}},
+		{"rows", "no such configuration", lab.ExperimentConfig{With: []string{a}, Only: []string{"c"}}},
 		{"rows", "at least 10s", lab.ExperimentConfig{Duration: time.Second}},
 		{"sustained", "not a result of experiment sustained", lab.ExperimentConfig{With: []string{a}}},
 		{"idle", "neither --duration nor --with", lab.ExperimentConfig{With: []string{a}}},

@@ -91,7 +91,8 @@ func TestResample(t *testing.T) {
 		worse map[string]float64
 		want  gate.Verdict
 		word  string
-	}{{nil, gate.Pass, "within its bound"}, {map[string]float64{"consume_cpu_s_per_million": 0.05}, gate.Fail, "consume_cpu"},
+	}{{nil, gate.Pass, "within its bound"},
+		{map[string]float64{"consume_cpu_s_per_million": 0.05}, gate.Fail, "consume_cpu"},
 		{map[string]float64{"records_per_s": 0.05}, gate.Fail, "records_per_s"}} {
 		if d, err := resample(blocks, rule, c.worse, 1); err != nil || d.Verdict != c.want ||
 			!strings.Contains(d.Reason, c.word) {

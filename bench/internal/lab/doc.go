@@ -15,4 +15,6 @@
 //
 // Child processes are stopped on every exit path, including Ctrl-C. An interrupted experiment or comparison resumes
 // from its ledger.
+//
+// Goroutines report progress and take measurements during a load. They end before the call that started them returns.
 package lab

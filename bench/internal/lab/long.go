@@ -79,7 +79,7 @@ func targetOrAlternative(run *record.Run, target, alternative record.Target) rec
 		if t.Repetitions == 0 {
 			text.Found = "not measured"
 		}
-		return fmt.Sprintf("%s: %s, wanted %s", t.Name, text.Found, text.Want)
+		return fmt.Sprintf("%s: %s, target %s", t.Name, text.Found, text.Want)
 	}
 	if slices.Contains([]string{record.Failed, record.Invalid}, target.Result) && alternative.Result == record.OK {
 		alternative.Name = fmt.Sprintf("%s; met instead by %s", figure(&target), alternative.Name)

@@ -27,8 +27,8 @@ func TestLongExperimentIsJudgedByOneRun(t *testing.T) {
 		{"own ratio missed", own, false, 1, 0.84, false, record.Failed, "own"},
 		{"bound met", bound, false, 1, 0.85, false, record.OK, "bound"},
 		{"bound missed", bound, false, 1, 0.86, false, record.Failed, "bound"},
-		{"alternative met", ratio, true, 2, 0.9, false, record.OK, "2.00x, wanted ≥ 3.00x; met instead by own"},
-		{"alternative missed", ratio, true, 2, 0.5, false, record.Failed, "(or own: 0.50x, wanted ≥ 0.85x)"},
+		{"alternative met", ratio, true, 2, 0.9, false, record.OK, "2.00x, target ≥ 3.00x; met instead by own"},
+		{"alternative missed", ratio, true, 2, 0.5, false, record.Failed, "(or own: 0.50x, target ≥ 0.85x)"},
 		{"alternative not needed", ratio, true, 4, 0.5, false, record.OK, "(or own: 0.50x"},
 		{"quick", ratio, true, 4, 0.9, true, record.Unclear, "against b"},
 	} {

@@ -2,5 +2,8 @@
 // one measurement that a child performs on request. A Cluster is a set of broker processes, which can be stopped
 // together or one at a time.
 //
+// Each Process has one goroutine, which waits for the child to exit. Calls that address several children use one
+// goroutine for each child and wait for them.
+//
 // The package must not depend on engine, because bench/peers imports it and uses another version of Raft.
 package process

@@ -82,7 +82,7 @@ func TestStandstillOutlivesItsLoad(t *testing.T) {
 		return &lab.Standstill{Of: 1, Patience: time.Second}
 	})
 	if err != nil || res != nil || b.Rep.Status != record.Failed ||
-		!strings.Contains(b.Rep.Problem, "took no record for 1s") {
+		!strings.Contains(b.Rep.Problem, "acknowledged no record for 1s") {
 		t.Errorf("%v, %v, %+v", res, err, b.Rep)
 	}
 }
