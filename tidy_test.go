@@ -17,6 +17,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"dyno/bench/record"
@@ -67,8 +68,17 @@ type tree struct {
 // skipDirs are not checked, because they hold build output, local results or caches.
 var skipDirs = []string{".git", ".cache", "bin", "results/local", "profiles/local", "cluster", "data"}
 
+// load returns the tree, which is parsed only once. Tests must not change it.
 func load(t *testing.T) *tree {
 	t.Helper()
+	tr, err := parseTree()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return tr
+}
+
+var parseTree = sync.OnceValues(func() (*tree, error) {
 	tr := &tree{fset: token.NewFileSet()}
 	err := filepath.WalkDir(".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
@@ -100,11 +110,8 @@ func load(t *testing.T) *tree {
 			test: strings.HasSuffix(name, "_test.go") || path.Dir(name) == labtest, file: f, text: text})
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return tr
-}
+	return tr, err
+})
 
 func (tr *tree) at(p token.Pos) string { return tr.fset.Position(p).String() }
 

@@ -38,12 +38,17 @@ func (c *testCluster) add() ids.NodeID {
 	return id
 }
 
-// createTopicOn creates a topic with one partition on the given nodes.
+// createTopicOn creates a topic with one partition on the given nodes, and waits until the running nodes have opened
+// their replicas.
 func (c *testCluster) createTopicOn(topic string, nodes ...ids.NodeID) {
 	c.t.Helper()
 	create := &metadata.CreateTopic{Name: topic, ID: ids.TopicID{topic[0]}, Partitions: [][]ids.NodeID{nodes}}
 	if _, err := c.nodes[0].meta.Change(c.ctx(), create); err != nil {
 		c.t.Fatal(err)
+	}
+	for _, id := range nodes {
+		n := c.nodes[id-1]
+		until(c.t, "the replica is open", func() bool { return n == nil || n.hasOpened(topic) })
 	}
 }
 

@@ -68,6 +68,8 @@ type servingAt struct {
 
 func (s servingAt) Enabled(context.Context, slog.Level) bool { return true }
 
+func (s servingAt) WithAttrs([]slog.Attr) slog.Handler { return s }
+
 func (s servingAt) Handle(_ context.Context, r slog.Record) error {
 	r.Attrs(func(a slog.Attr) bool {
 		if r.Message == "serving" && a.Key == "kafka" {
