@@ -23,5 +23,5 @@
 //   - Retention deletes only files that lie wholly below a log start that Raft has committed.
 //   - An error from a replica that is being removed is ignored.
 //
-// Read next: offloader.go, pass.go, stage.go, retention.go, loop.go.
+// Read next: offloader.go, pass.go, stage.go, deleteexpired.go, loop.go.
 package reclaim

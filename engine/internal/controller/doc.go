@@ -1,10 +1,10 @@
 // Package controller makes the decisions that belong to the controller, the node that leads the metadata group.
 //
-//	fence.go           fences a broker that has stopped answering
-//	balancer.go        decides when the cluster needs a rebalance
-//	rebalance.go       handles a request for a rebalance and records the plan
-//	rebalanceplan.go   computes and checks the plan, with package placement
-//	sizes.go           collects the sizes of the partitions for the plan
+//	fence.go              fences a broker that has stopped answering
+//	balancer.go           decides when the cluster needs a rebalance
+//	rebalancerequest.go   handles a request for a rebalance and records the plan
+//	rebalanceplan.go      computes and checks the plan, with package placement
+//	sizes.go              collects the sizes of the partitions for the plan
 //
 // A plan is recorded as ordinary reassignments, and the partitions' leaders carry them out (package leadership). A plan
 // therefore survives a restart, the cluster status shows its progress, and canceling its reassignments stops it.

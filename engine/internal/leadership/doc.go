@@ -1,13 +1,13 @@
 // Package leadership does the periodic work of a partition's leader, and moves leaderships between nodes.
 //
-//	loop.go        runs the steps below in rounds, on one view of all groups that the node leads
-//	diskfull.go    transfers all leaderships while the disk is full
-//	isr.go         tracks and publishes the in-sync replicas; lag.go counts and logs the lagging replicas
-//	damaged.go     transfers the leadership of a replica that cannot read its files, and stops the replica
-//	preferred.go   returns leaderships to the preferred replicas
-//	reassign.go    carries out reassignments, and with them the plan of a rebalance
+//	loop.go           runs the steps below in rounds, on one view of all groups that the node leads
+//	diskfull.go       transfers all leaderships while the disk is full
+//	isr.go            tracks and publishes the in-sync replicas; lag.go counts and logs the lagging replicas
+//	damaged.go        transfers the leadership of a replica that cannot read its files, and stops the replica
+//	preferred.go      returns leaderships to the preferred replicas
+//	executemoves.go   carries out reassignments, and with them the plan of a rebalance
 //
-// Outside the rounds, drain.go carries out a graceful stop, and readiness.go decides when a restarted node is ready.
+// Outside the rounds, gracefulstop.go drains a node, and readiness.go decides when a restarted node is ready.
 //
 // # Invariants
 //
