@@ -73,9 +73,11 @@ package: ## build archives and Debian packages of HEAD in bin/package
 build-peers: ## build bin/dyno-peers, a separate module that runs the systems that dyno is compared with
 	cd bench/peers && $(GO) build -o ../../bin/dyno-peers .
 
+# The slowest packages start first, and a third package runs while others wait for timers. Collecting garbage less often
+# saves CPU time in the compiler, the linker and the tests.
 .PHONY: test
 test: ## run all but the long tests, without vet (see make lint); under 5 minutes on 2 cores with a cold cache
-	$(GO) test -p $(PROCS) -parallel 4 -vet=off -timeout 10m ./...
+	GOGC=400 $(GO) test -p $$(($(PROCS) + 1)) -parallel 6 -vet=off -timeout 10m ./engine ./cmd/dyno ./wal ./engine/gossip ./...
 
 .PHONY: test-long
 test-long: ## run all tests with their long settings, then the engine tests with a 1 MiB log

@@ -379,8 +379,10 @@ func importName(i *ast.ImportSpec, p string) string {
 
 // The patterns are split so that this file does not match them.
 var (
-	unfinished  = regexp.MustCompile(`\b(TO` + `DO|FIX` + `ME)\b`)
-	machinePath = regexp.MustCompile(`(^|[\s"'` + "`" + `=(:,])/(work|root|home|tmp|Users)/[\w.]`)
+	unfinishedMarks = []string{"TO" + "DO", "FIX" + "ME"}
+	machineRoots    = []string{"/work/", "/root/", "/home/", "/tmp/", "/Users/"}
+	unfinished      = regexp.MustCompile(`\b(` + strings.Join(unfinishedMarks, "|") + `)\b`)
+	machinePath     = regexp.MustCompile(`(^|[\s"'` + "`" + `=(:,])(` + strings.Join(machineRoots, "|") + `)[\w.]`)
 )
 
 // No file may contain a path or the name of the machine that it was written on, or a marker of unfinished work.
@@ -391,9 +393,13 @@ func TestTexts(t *testing.T) {
 		t.Fatal(err)
 	}
 	hostName := regexp.MustCompile(`\b` + regexp.QuoteMeta(host) + `\b`)
+	suspects := slices.Concat(machineRoots, unfinishedMarks, []string{host})
 	check := func(name string, text []byte) {
 		if bytes.IndexByte(text, 0) >= 0 {
 			return // binary
+		}
+		if !slices.ContainsFunc(suspects, func(s string) bool { return bytes.Contains(text, []byte(s)) }) {
+			return // much faster than the patterns
 		}
 		for n, line := range bytes.Split(text, []byte("\n")) {
 			if m := machinePath.Find(line); m != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"sync"
 	"testing"
 	"testing/cryptotest"
@@ -220,9 +221,9 @@ func (c *cluster) check() (acked int) {
 }
 
 func TestClusterUnderFaults(t *testing.T) {
-	seeds := uint64(4)
-	if testing.Short() { // race detector runs use -short
-		seeds = 2
+	seeds := uint64(2)
+	if os.Getenv("DYNO_LONG") != "" {
+		seeds = 8
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
