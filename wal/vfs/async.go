@@ -14,11 +14,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// An asynchronous write is a Linux AIO operation (io_submit(2)) whose completion is signalled through an eventfd, so
-// the goroutine parks in the runtime's poller. A write that blocks its thread makes the runtime hand the thread's P to
-// another thread twice, and keeps the runtime's monitor thread waking 50,000 times a second. When the cores are
-// saturated, client requests pay for that. io_uring(7) would also avoid this, but many containers forbid it. The log's
-// syncs remain blocking calls, because they take longer as asynchronous operations.
+// An asynchronous write is a Linux AIO operation (io_submit(2)). An eventfd signals its completion, so the goroutine
+// waits in the Go runtime's poller and does not block a thread. A blocking write would make the runtime hand the
+// thread's P (scheduler slot) to another thread twice, and would wake the runtime's monitor thread 50,000 times a
+// second. When the cores are saturated, this overhead slows down client requests. io_uring(7) would also avoid the
+// overhead, but many containers forbid it. The log's syncs remain blocking calls, because asynchronous syncs take
+// longer.
 
 // asyncOpsMax is the maximum number of concurrent operations in one context.
 const asyncOpsMax = 16
@@ -33,7 +34,7 @@ type asyncContext struct {
 	count   [8]byte
 }
 
-// iocb is struct iocb of linux/aio_abi.h, whose other fields stay zero.
+// iocb is struct iocb from linux/aio_abi.h. The unnamed fields stay zero.
 type iocb struct {
 	number  uint64 // operation number, returned in the event
 	_       uint64
@@ -62,8 +63,9 @@ const (
 	iocbEventFD = 1 // IOCB_FLAG_RESFD
 )
 
-// asyncContexts holds the idle contexts. Their number is the peak number of concurrent users: two writers per log and
-// up to batchReadersMax readers. Contexts are never destroyed, because that takes the kernel milliseconds.
+// asyncContexts holds the idle AIO contexts. It grows to the peak number of concurrent users, which is two writers per
+// log plus up to batchReadersMax readers. Contexts are never destroyed, because the kernel needs milliseconds to
+// destroy one.
 var asyncContexts struct {
 	refused atomic.Bool // AIO is not available on this system
 	mu      sync.Mutex
@@ -85,7 +87,8 @@ func takeAsyncContext() *asyncContext {
 	asyncContexts.mu.Unlock()
 	a, err := newAsyncContext()
 	if err != nil {
-		// Other errors, such as reaching the limit of contexts or descriptors, are temporary.
+		// Give up on AIO only if it is unsupported or forbidden. Other errors, such as reaching the limit of contexts
+		// or descriptors, are temporary.
 		if errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.EPERM) || errors.Is(err, unix.EACCES) ||
 			errors.Is(err, os.ErrNoDeadline) {
 			asyncContexts.refused.Store(true)
@@ -113,14 +116,14 @@ func newAsyncContext() (*asyncContext, error) {
 	}
 	a.eventFD, a.event = fd, os.NewFile(uintptr(fd), "eventfd")
 	if err := a.probe(); err != nil {
-		_ = a.event.Close() // best effort, as above
+		_ = a.event.Close() // best effort; the error from probe is returned
 		_, _, _ = unix.Syscall(unix.SYS_IO_DESTROY, a.context, 0, 0)
 		return nil, err
 	}
 	return a, nil
 }
 
-// probe checks, before any operation is submitted, that completions can be awaited.
+// probe checks that the context can wait for completions. It runs before any operation is submitted.
 func (a *asyncContext) probe() error {
 	if err := a.event.SetReadDeadline(time.Time{}); err != nil {
 		return err // os.ErrNoDeadline means that the eventfd is not in the poller
@@ -134,8 +137,8 @@ func (a *asyncContext) probe() error {
 	return nil
 }
 
-// submit starts operation i, a read or write of p at offset off of fd. It returns false if the kernel did not accept
-// the operation. If notify is set, completion is signalled on the eventfd.
+// submit starts operation number i, which reads or writes p at the given offset of the file fd. It returns false if the
+// kernel did not accept the operation. If notify is set, the kernel signals the completion on the eventfd.
 func (a *asyncContext) submit(i int, opcode uint16, fd int, p []byte, off int64, notify bool) bool {
 	a.ops[i] = iocb{
 		number: uint64(i), opcode: opcode, fd: uint32(fd),
@@ -145,12 +148,12 @@ func (a *asyncContext) submit(i int, opcode uint16, fd int, p []byte, off int64,
 		a.ops[i].flags, a.ops[i].eventfd = iocbEventFD, uint32(a.eventFD)
 	}
 	op := &a.ops[i]
-	// io_submit may block, for example on the journal, so RawSyscall cannot be used.
+	// io_submit may block, for example on the file system's journal, so RawSyscall cannot be used.
 	n, _, errno := unix.Syscall(unix.SYS_IO_SUBMIT, a.context, 1, uintptr(unsafe.Pointer(&op)))
 	return errno == 0 && n == 1
 }
 
-// reap blocks the thread until n operations have completed, and stores their events in done[:n].
+// reap blocks the thread until n operations have completed, and stores their events in a.done[:n].
 func (a *asyncContext) reap(n int) error {
 	for got := 0; got < n; {
 		left := uintptr(n - got)
@@ -169,8 +172,8 @@ func (a *asyncContext) reap(n int) error {
 	return nil
 }
 
-// pwriteAsync is like pwrite(2), but does not block the caller's thread. p must not be on a stack, because stacks move;
-// a slice passed through the File interface always escapes to the heap.
+// pwriteAsync is like pwrite(2), but does not block the caller's thread. p must not be on a goroutine stack, because
+// stacks move. A slice that is passed through the File interface is safe, because it always escapes to the heap.
 func pwriteAsync(fd int, p []byte, off int64) (int, error) {
 	a := takeAsyncContext()
 	if a == nil {
@@ -186,8 +189,8 @@ func pwriteAsync(fd int, p []byte, off int64) (int, error) {
 	}
 	runtime.KeepAlive(p)
 	if err != nil {
-		// Abandon the context, because its operation may still be in flight. The error does not come from the disk, so
-		// it is not wrapped.
+		// Abandon the context, because its operation may still be in flight. Do not wrap the error, so that callers do
+		// not mistake it for a disk error.
 		return 0, fmt.Errorf("wait for an asynchronous write: %v", err)
 	}
 	result := a.done[0].result

@@ -19,8 +19,9 @@ const DirectAlign = 4096
 const hugePage = 2 << 20
 
 // Aligned returns a slice of n bytes whose address is a multiple of DirectAlign. Slices of 2 MiB or more use huge pages
-// if the system provides them, because a disk accepts a limited number of memory segments per request (254 of 4 KiB
-// with virtio). A direct write of 2 MiB took 480 us from small pages and 265 us from huge pages.
+// if the system provides them, because a disk accepts only a limited number of separate memory ranges per request. With
+// virtio, the limit is 254 pages of 4 KiB. A direct write of 2 MiB took 480 us from small pages and 265 us from huge
+// pages.
 func Aligned(n int) []byte {
 	align, room := DirectAlign, n
 	if n >= hugePage {
@@ -41,14 +42,15 @@ func Aligned(n int) []byte {
 
 const zeroChunkBytes = 1 << 20
 
-// zeroes returns a buffer of zeros in a huge page. On a virtual disk, all later writes to space that was zero-filled
-// from small pages may be slower: with 1 MiB writes, the log reached 0.75x the throughput of a raw loop with small
-// pages and 1.06x with a huge page (results/20261218.01-fsync-part and 20261218.02-fsync-part). A likely but unproven
-// cause is that the host caches a file in pages as large as its first writes.
+// zeroes returns a buffer of zeros in a huge page. On a virtual disk, zero-filling a file from small pages may slow
+// down all later writes to that file. With 1 MiB writes, the log reached 0.75x the throughput of a plain write-and-sync
+// loop when the zeros came from small pages, and 1.06x when they came from a huge page (results/20261218.01-fsync-part
+// and 20261218.02-fsync-part). A likely but unproven cause is that the host caches a file in pages of the size of its
+// first writes.
 var zeroes = sync.OnceValue(func() []byte { return Aligned(hugePage)[:zeroChunkBytes] })
 
-// Zeros writes zeros to [off, off+n) of f; both must be multiples of
-// DirectAlign. Like any write it is durable after Datasync. It blocks on I/O.
+// Zeros writes zeros to the range [off, off+n) of f. off and n must be multiples of DirectAlign. Like any write, the
+// zeros are durable after Datasync. Zeros blocks on I/O.
 func Zeros(f File, off, n int64) error {
 	for end := off + n; off < end; {
 		c, err := f.WriteAside(zeroes()[:min(zeroChunkBytes, end-off)], off)
@@ -60,8 +62,8 @@ func Zeros(f File, off, n int64) error {
 	return nil
 }
 
-// OnDisk reads File with direct I/O, because after a failed sync the page cache may contain data that is not on the
-// disk. It is not safe for concurrent use.
+// OnDisk reads a File with direct I/O, because after a failed sync the page cache may contain data that is not on the
+// disk. An OnDisk is not safe for concurrent use.
 type OnDisk struct {
 	File File
 	room []byte // aligned buffer, sized for the largest read so far
@@ -85,8 +87,8 @@ func (d *OnDisk) ReadAt(p []byte, off int64) (int, error) {
 	return c, nil
 }
 
-// mustBeAligned panics if the arguments of a direct read or write are not aligned. A real disk would reject only some
-// misaligned calls.
+// mustBeAligned panics if the arguments of a direct read or write are not aligned. A real disk rejects only some
+// misaligned calls, so such a bug could otherwise go unnoticed.
 func mustBeAligned(p []byte, off int64) {
 	if len(p) > 0 &&
 		(uintptr(unsafe.Pointer(&p[0]))%DirectAlign != 0 || len(p)%DirectAlign != 0 || off%DirectAlign != 0) {
@@ -94,8 +96,8 @@ func mustBeAligned(p []byte, off int64) {
 	}
 }
 
-// direct is the second descriptor of an osFile, needed because O_DIRECT applies to a whole descriptor. The first
-// WriteDirect or ReadDirect opens it.
+// direct is the second file descriptor of an osFile. It is needed because O_DIRECT applies to all I/O on a descriptor.
+// The first WriteDirect or ReadDirect opens it.
 type direct struct {
 	once sync.Once
 	fd   int // -1 if the file system does not support direct I/O
@@ -118,7 +120,7 @@ func (o *osFile) closeDirect() error {
 		return nil
 	}
 	fd := o.direct.fd
-	o.direct.fd = -1 // the number may belong to another file afterwards
+	o.direct.fd = -1 // after the close, another file may get this descriptor number
 	return unix.Close(fd)
 }
 
@@ -154,8 +156,8 @@ func (o *osFile) writeDirect(p []byte, off int64, pwrite func(fd int, p []byte, 
 	return done + c, err
 }
 
-// ReadDirect falls back to the page cache if a direct read makes no progress. That includes the end of a file whose
-// size is not a multiple of DirectAlign.
+// ReadDirect falls back to the page cache if a direct read makes no progress. This also happens at the end of a file
+// whose size is not a multiple of DirectAlign.
 func (o *osFile) ReadDirect(p []byte, off int64) (int, error) {
 	mustBeAligned(p, off)
 	fd := o.directFD()

@@ -6,9 +6,9 @@ import (
 )
 
 var (
-	// ErrLocked means another holder has the lock.
+	// ErrLocked means that the lock is already held, by this process or by another process.
 	ErrLocked = errors.New("vfs: locked by another holder")
-	// ErrPowerCut is returned for every modification of a frozen Mem.
+	// ErrPowerCut is returned for every modification of a Mem after Freeze or PowerCut.
 	ErrPowerCut = errors.New("vfs: the power is cut")
 )
 

@@ -6,14 +6,14 @@ import (
 	"sync"
 )
 
-// Op names one kind of call.
+// Op identifies a kind of file system call.
 type Op uint8
 
 // The operations that a Plan can intercept.
 const (
 	OpCreate Op = iota
 	OpOpen
-	OpRemove // and RemoveAll
+	OpRemove // Remove and RemoveAll
 	OpRename
 	OpMkdir
 	OpList
@@ -21,7 +21,7 @@ const (
 	OpSyncDir
 	OpLock
 	OpFree
-	OpRead  // and ReadDirect
+	OpRead  // ReadAt and ReadDirect
 	OpWrite // WriteAt, Writev, WriteDirect, WriteAside and BeginDirect
 	OpDatasync
 	OpTruncate
@@ -30,11 +30,11 @@ const (
 	opCount
 )
 
-// Call is one call that is about to reach the inner disk.
+// Call describes a call that is about to reach the wrapped file system.
 type Call struct {
 	Op   Op
-	Name string // Rename: the new name
-	Off  int64  // reads and writes
+	Name string // file name; for Rename, the new name
+	Off  int64  // position of a read or write
 	Len  int64
 	All  int64 // number of calls so far, including this one
 	Nth  int64 // number of calls of this Op so far, including this one
@@ -44,19 +44,19 @@ type Call struct {
 type Fault struct {
 	// Wait blocks the call until the channel is closed.
 	Wait <-chan struct{}
-	// Err is returned without making the call.
+	// Err, if not nil, is returned instead of making the call.
 	Err error
-	// Short, if not 0, writes only the first Short bytes and then returns Err, or io.ErrShortWrite if Err is nil.
+	// If Short is not 0, a write stores only that many bytes. It then returns Err, or io.ErrShortWrite if Err is nil.
 	Short int64
-	// Flip, if not 0, inverts bit Flip-1 of the data that a read returns.
+	// If Flip is not 0, a read returns its data with bit number Flip-1 inverted.
 	Flip int64
 }
 
-// Plan chooses the fault for a call. It is called concurrently and with no disk lock held, so it may use the inner
-// disk, for example to cut the power at the n-th call.
+// Plan chooses the fault for a call. It may be called concurrently. No lock is held during the call, so a Plan may use
+// the wrapped file system, for example to cut the power at the n-th call.
 type Plan func(Call) Fault
 
-// Faulty is a disk that injects the faults its plan chooses, and counts every call.
+// Faulty is a file system that counts every call and injects the faults that its Plan chooses.
 type Faulty struct {
 	inner FS
 	plan  Plan
@@ -67,10 +67,10 @@ type Faulty struct {
 	nth [opCount]int64
 }
 
-// NewFaulty wraps a disk. A nil plan only counts.
+// NewFaulty wraps a file system. If the plan is nil, the result counts calls but injects no faults.
 func NewFaulty(inner FS, plan Plan) *Faulty { return &Faulty{inner: inner, plan: plan} }
 
-// FailNth fails the n-th call of op, counted from 1, and lets all others through.
+// FailNth returns a Plan that fails the n-th call of op, counted from 1, and lets all other calls through.
 func FailNth(op Op, n int64, err error) Plan {
 	return func(c Call) Fault {
 		if c.Op == op && c.Nth == n {
@@ -80,7 +80,7 @@ func FailNth(op Op, n int64, err error) Plan {
 	}
 }
 
-// FailAfter fails every call of op after the first n.
+// FailAfter returns a Plan that lets the first n calls of op through and fails all later calls of op.
 func FailAfter(op Op, n int64, err error) Plan {
 	return func(c Call) Fault {
 		if c.Op == op && c.Nth > n {
@@ -90,8 +90,8 @@ func FailAfter(op Op, n int64, err error) Plan {
 	}
 }
 
-// Seeded fails each call of the given ops with probability p. The same seed fails the same calls if they arrive in the
-// same order.
+// Seeded returns a Plan that fails each call of the given operations with probability p. The same seed fails the same
+// calls if they arrive in the same order.
 func Seeded(seed uint64, p float64, err error, ops ...Op) Plan {
 	var mu sync.Mutex
 	rng := rand.New(rand.NewPCG(seed, 0xfa17))
@@ -112,20 +112,20 @@ func Seeded(seed uint64, p float64, err error, ops ...Op) Plan {
 	}
 }
 
-// Gate blocks calls of one op while it is shut, which simulates a hanging disk.
+// Gate simulates a hanging disk. While the gate is shut, it blocks all calls of one operation.
 type Gate struct {
 	op Op
 
 	mu sync.Mutex
 	// guarded by mu
 	shut    chan struct{} // nil when open; closed by Open
-	waiting chan struct{} // capacity 1: a call arrived at the shut gate
+	waiting chan struct{} // capacity 1; signals that a call has arrived at the shut gate
 }
 
 // NewGate returns an open gate for calls of op. Pass its Plan method to NewFaulty.
 func NewGate(op Op) *Gate { return &Gate{op: op, waiting: make(chan struct{}, 1)} }
 
-// Shut blocks all subsequent calls until Open.
+// Shut blocks all subsequent calls until the gate is opened again.
 func (g *Gate) Shut() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -144,7 +144,7 @@ func (g *Gate) Open() {
 	}
 }
 
-// Waiting returns a channel that is ready if a call was blocked since the last receive.
+// Waiting returns a channel that has a value if the gate has blocked a call since the last receive.
 func (g *Gate) Waiting() <-chan struct{} { return g.waiting }
 
 // Plan is the gate's Plan function for NewFaulty.
@@ -283,7 +283,7 @@ func (x *faultyFile) ReadAt(p []byte, off int64) (int, error) {
 	return x.read(p, off, x.inner.ReadAt)
 }
 
-// read makes the call, unless the plan has a fault for it.
+// read performs a read and applies the fault that the plan chooses for it.
 func (x *faultyFile) read(p []byte, off int64, call func([]byte, int64) (int, error)) (int, error) {
 	fault := x.f.nextFault(OpRead, x.name, off, int64(len(p)))
 	if fault.Err != nil {
@@ -305,7 +305,7 @@ func (x *faultyFile) Writev(bufs [][]byte, off int64) (int64, error) {
 	return x.write(bufs, off, func() (int64, error) { return x.inner.Writev(bufs, off) })
 }
 
-// write makes the call, unless the plan has a fault for it.
+// write performs a write and applies the fault that the plan chooses for it.
 func (x *faultyFile) write(bufs [][]byte, off int64, call func() (int64, error)) (int64, error) {
 	var total int64
 	for _, b := range bufs {

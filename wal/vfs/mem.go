@@ -32,11 +32,11 @@ type Mem struct {
 }
 
 // nameOp is one change of directory entries. A rename within a directory is one change. A rename between directories is
-// two, each of which becomes durable with its directory.
+// two changes, and each change becomes durable when its directory is synced.
 type nameOp struct {
-	add   string // "" for none
+	add   string // the name to add, or ""
 	inode *memInode
-	del   string // "" for none
+	del   string // the name to delete, or ""
 }
 
 // NewMem returns an empty in-memory disk. seed determines the outcome of CrashAny.
@@ -55,8 +55,8 @@ func NewMem(seed uint64) *Mem {
 	return m
 }
 
-// SetRoom sets the capacity in bytes. Calls that would exceed it fail with ENOSPC. It may be set below the current
-// usage.
+// SetRoom sets the capacity in bytes. Calls that would exceed the capacity fail with ENOSPC. The capacity may be set
+// below the current usage.
 func (m *Mem) SetRoom(bytes int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

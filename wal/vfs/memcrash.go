@@ -7,11 +7,11 @@ import (
 	"slices"
 )
 
-// Crash returns a copy of the disk as a power cut at this moment could leave it. All synced data survives. The seed
-// chooses which unsynced changes survive: any subset of each file's 512-byte sectors, in any version written since the
-// last sync; any subset of the name changes; and each file's old or new size. Sectors that were not overwritten keep
-// their old content. The copy has no locks and no unsynced data, and is independent of m, which stays usable (see
-// Freeze and PowerCut). Crash may be called at any time.
+// Crash returns a copy of the disk as a power cut at this moment could leave it. All synced data survives, and the seed
+// chooses which unsynced changes survive. Each 512-byte sector of a file may have its synced content or any version
+// written since the last sync. Any subset of the name changes may survive, and each file may have its old or its new
+// size. The copy has no locks and no unsynced data. It is independent of m, which stays usable (see Freeze and
+// PowerCut). Crash may be called at any time.
 func (m *Mem) Crash(seed uint64) *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -33,7 +33,8 @@ func (m *Mem) PowerCut(seed uint64) *Mem {
 	return m.crash(seed)
 }
 
-// chance returns the probability that an unsynced change survives. It favours 0, 1 and 0.5, which find the most bugs.
+// chance picks the probability that an unsynced change survives. It favours the values 0, 1 and 0.5, which find the
+// most bugs.
 func chance(rng *rand.Rand) float64 {
 	switch rng.IntN(4) {
 	case 0:
@@ -117,13 +118,13 @@ func (n *memInode) crash(rng *rand.Rand) *memInode {
 	maps.DeleteFunc(c.holes, func(i int, _ bool) bool { // a hole that was not synced may be lost
 		return int64(i+1)*pageBytes > c.size || c.pages[i] != nil && *c.pages[i] != memPage{}
 	})
-	// From here on both files share every page: neither may change one in place.
+	// The original and the copy now share every page, so neither file may modify a page in place.
 	clear(n.owned)
 	c.syncedSize, c.syncedPages = c.size, append([]*memPage(nil), c.pages...)
 	return c
 }
 
-// tear chooses, sector by sector, a version of an unsynced page.
+// tear simulates a torn write of the unsynced page i. It chooses a version of the page separately for each sector.
 func (n *memInode) tear(i int, p float64, rng *rand.Rand) *memPage {
 	old, cur, older := page(n.syncedPages, i), page(n.pages, i), n.dirty[i]
 	out := new(memPage)

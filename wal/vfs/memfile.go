@@ -9,13 +9,13 @@ import (
 const (
 	pageBytes   = 4096
 	sectorBytes = 512 // the unit that a disk writes atomically
-	// olderMax bounds how many superseded versions of an unsynced page are
-	// kept: a power cut may leave any version that was ever handed to the disk.
+	// olderMax bounds how many superseded versions of an unsynced page are kept. They are needed because a power cut
+	// may leave any version that was ever written.
 	olderMax = 2
 )
 
-// memPage is one page of content. A nil page is zeros. A page that is shared
-// (by the synced state or by a crashed copy of the disk) is never changed.
+// memPage is one page of a file. A nil page reads as zeros. A page is never modified while it is shared with the synced
+// state or with a copy that Crash made.
 type memPage [pageBytes]byte
 
 // memInode is one file's content, or a directory. Guarded by Mem.mu.
@@ -23,7 +23,7 @@ type memInode struct {
 	dir   bool
 	links int
 	size  int64
-	pages []*memPage         // as a reader sees it
+	pages []*memPage         // the content that a reader sees
 	owned map[int]bool       // unshared pages, which may be modified in place
 	dirty map[int][]*memPage // unsynced pages, with up to olderMax older versions
 	lost  map[int]bool       // pages that only the page cache has, see Mem.Lose
@@ -93,7 +93,7 @@ func (n *memInode) read(p []byte, off int64, pages func(int) *memPage) (total in
 	return total
 }
 
-// sync makes the content durable: the pages are shared, not copied.
+// sync makes the content durable. The synced state shares the pages instead of copying them.
 func (n *memInode) sync() {
 	for len(n.syncedPages) < len(n.pages) {
 		n.syncedPages = append(n.syncedPages, nil)
@@ -136,7 +136,7 @@ type memFile struct {
 	batch  memWriteBatch
 }
 
-// check validates a call; m.mu is held.
+// check returns an error if the file is closed, or if the call would modify a frozen disk; m.mu is held.
 func (f *memFile) check(op string, changes bool) error {
 	if f.closed {
 		return memErr(op, f.name, syscall.EBADF)
@@ -147,7 +147,7 @@ func (f *memFile) check(op string, changes bool) error {
 	return nil
 }
 
-// grow reserves space for the file to reach size; m.mu is held.
+// grow reserves the space that the file needs to reach the given size; m.mu is held.
 func (f *memFile) grow(op string, size int64) error {
 	more := size - f.n.size
 	if more <= 0 || f.n.links == 0 {

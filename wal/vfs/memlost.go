@@ -25,7 +25,7 @@ func (m *Mem) Lose(name string) error {
 // cached returns page i as it is in the page cache.
 func (n *memInode) cached(i int) *memPage { return page(n.pages, i) }
 
-// stored returns page i as a direct read sees it, which is after dirty pages are written back.
+// stored returns page i as a direct read sees it. A direct read first writes back dirty pages, but not lost pages.
 func (n *memInode) stored(i int) *memPage {
 	if n.lost[i] {
 		return page(n.syncedPages, i)

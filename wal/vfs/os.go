@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// iovecsMax is IOV_MAX on Linux: pwritev(2) refuses more in one call.
+// iovecsMax is IOV_MAX on Linux, the largest number of buffers that one call of pwritev(2) accepts.
 const iovecsMax = 1024
 
 // OS returns the operating system's file system.
@@ -29,7 +29,7 @@ func (osFS) Create(name string) (File, error) {
 func (osFS) Open(name string) (File, error) {
 	f, err := os.OpenFile(name, os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.EROFS) {
-		// A reader needs no write access; a write through this file fails with EBADF.
+		// Fall back to read-only access, which is enough for a reader. A write through this file then fails with EBADF.
 		f, err = os.OpenFile(name, os.O_RDONLY, 0)
 	}
 	return wrapFile(f, err)
@@ -169,8 +169,8 @@ func (o *osFile) Writev(bufs [][]byte, off int64) (int64, error) {
 	return n, nil
 }
 
-// writev continues after short writes and interrupted calls, which are not disk errors. Its position in bufs is byte
-// skip of buffer i.
+// writev writes all of bufs. It continues after short writes and interrupted calls, which are not disk errors. The next
+// byte to write is always bufs[i][skip].
 func (o *osFile) writev(iov *[iovecsMax]unix.Iovec, bufs [][]byte, off int64) (total int64, err error) {
 	i, skip := 0, 0
 	for {
@@ -212,7 +212,8 @@ func (o *osFile) writev(iov *[iovecsMax]unix.Iovec, bufs [][]byte, off int64) (t
 
 func pwritev(fd int, iov []unix.Iovec, off int64) (int, error) {
 	for {
-		// The offset is passed as two longs; on 64-bit systems the low one holds all of it.
+		// The system call takes the offset as a low and a high word. On 64-bit systems, the low word holds the whole
+		// offset.
 		n, _, errno := unix.Syscall6(unix.SYS_PWRITEV, uintptr(fd),
 			uintptr(unsafe.Pointer(&iov[0])), uintptr(len(iov)), uintptr(off), uintptr(uint64(off)>>32), 0)
 		if errno == 0 {
@@ -231,7 +232,7 @@ func (o *osFile) Datasync() error {
 			runtime.KeepAlive(o.f)
 			return nil
 		}
-		// An interrupted call has synced nothing and consumed no error, so it is safe to repeat.
+		// An interrupted call has not synced anything or cleared a pending write error, so it is safe to repeat.
 		if err != unix.EINTR {
 			return &fs.PathError{Op: "fdatasync", Path: o.f.Name(), Err: err}
 		}

@@ -17,9 +17,9 @@ type DirectRead struct {
 	Err error
 }
 
-// ReadBatch performs several direct reads of a file. On a real disk, up to 16 are in flight at a time, so that
-// scattered reads do not each wait for the disk's latency or for a sync of another file. It blocks on I/O. After an
-// error, the buffers must not be reused.
+// ReadBatch performs several direct reads of a file. On a real disk, up to 16 reads are in flight at a time. Scattered
+// reads then wait together, rather than one after another, for the disk and for any sync of another file. ReadBatch
+// blocks on I/O. After an error, the buffers must not be reused.
 func ReadBatch(f File, reads []DirectRead) error {
 	for part := range slices.Chunk(reads, asyncOpsMax) {
 		if o, ok := f.(*osFile); ok && len(part) > 1 {
@@ -36,12 +36,12 @@ func ReadBatch(f File, reads []DirectRead) error {
 	return nil
 }
 
-// batchReadersMax bounds the AIO contexts used for reads. Additional readers read sequentially.
+// batchReadersMax bounds how many ReadBatch calls use AIO at a time. Any further calls perform their reads one by one.
 const batchReadersMax = 16
 
 var batchReaders atomic.Int64
 
-// readTogether submits as many of the reads as it can, waits for them, and sets their N.
+// readTogether submits as many of the reads as it can, waits for them, and sets the N field of each submitted read.
 func (o *osFile) readTogether(reads []DirectRead) error {
 	defer batchReaders.Add(-1)
 	fd := o.directFD()

@@ -2,8 +2,8 @@ package vfs
 
 import "time"
 
-// Slow wraps a disk so that each sync of a file or directory first sleeps for wait. It shows how a program behaves when
-// syncs are expensive, and changes nothing else. Syncs of different files sleep concurrently.
+// Slow wraps a disk so that each sync of a file or directory first sleeps for the given duration. It shows how a
+// program behaves when syncs are expensive, and changes nothing else. Syncs of different files sleep concurrently.
 func Slow(inner FS, wait time.Duration) FS { return &slow{inner, wait} }
 
 type slow struct {

@@ -8,12 +8,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Sparse is a File that can give parts of its space back to the file system. Use the functions Punch and Space, which
-// also handle files that are not Sparse.
+// Sparse is a File that can give parts of its space back to the file system. Callers should use the package-level
+// functions Punch and Space, which also handle files that do not implement Sparse.
 type Sparse interface {
-	// Punch frees [off, off+n), which then reads as zeros; the size of the file stays. Both numbers must be multiples
-	// of DirectAlign. A power cut before Datasync may restore any of the old bytes. If the file system cannot punch
-	// holes, the error is errors.ErrUnsupported and nothing has changed.
+	// Punch frees the range [off, off+n), which then reads as zeros. The size of the file does not change. off and n
+	// must be multiples of DirectAlign. A power cut before Datasync may restore any of the old bytes. If the file
+	// system cannot punch holes, Punch changes nothing and returns errors.ErrUnsupported.
 	Punch(off, n int64) error
 	// Space returns the disk space that the file uses, in bytes.
 	Space() (int64, error)
@@ -54,7 +54,7 @@ func (o *osFile) Space() (int64, error) {
 	if err := unix.Fstat(o.fd, &st); err != nil {
 		return 0, &fs.PathError{Op: "fstat", Path: o.f.Name(), Err: err}
 	}
-	return st.Blocks * 512, nil // st_blocks has this unit on every file system
+	return st.Blocks * 512, nil // st_blocks counts 512-byte units on every file system
 }
 
 func (f *memFile) Punch(off, n int64) error {

@@ -54,25 +54,27 @@ type File interface {
 	// Like any write, it is durable after Datasync. The address (see Aligned), the length and off must be multiples of
 	// DirectAlign.
 	WriteDirect(p []byte, off int64) (n int, err error)
-	// WriteAside is WriteDirect for background work: it blocks the goroutine but, if the system supports asynchronous
-	// I/O, not its thread. After an error the write may still be in flight and read p.
+	// WriteAside is like WriteDirect, for background work. It blocks the calling goroutine, but if the system supports
+	// asynchronous I/O, it does not block an OS thread. After an error, the kernel may still be reading from p.
 	WriteAside(p []byte, off int64) (n int, err error)
-	// BeginDirect starts a WriteDirect and, if the system supports asynchronous I/O, returns before p is written. The
-	// caller must call EndDirect afterwards, even after an error. Until then it must not modify p, read or sync the
-	// range being written, or close the file. Only one goroutine at a time may use BeginDirect and EndDirect.
+	// BeginDirect starts a WriteDirect. If the system supports asynchronous I/O, it returns before p is written. The
+	// caller must call EndDirect afterwards, even after an error. Until then, the caller must not modify p, read or
+	// sync the range being written, or close the file. Only one goroutine at a time may use BeginDirect and EndDirect.
 	BeginDirect(p []byte, off int64) error
-	// EndDirect waits for all writes started by BeginDirect and returns the first error. After an error a write may
-	// still be in flight and read its buffer. If no write was started, EndDirect does nothing.
+	// EndDirect waits for all writes started by BeginDirect and returns the first error. After an error, the kernel may
+	// still be reading from the buffer of a write. If no write was started, EndDirect does nothing.
 	EndDirect() error
-	// ReadDirect is ReadAt with direct I/O, with the same alignment rules and fallback as WriteDirect. Data that is
-	// read only once thus does not evict frequently read data from the page cache. ReadDirect sees all earlier writes.
+	// ReadDirect is like ReadAt, but uses direct I/O, with the same alignment rules and fallback as WriteDirect. Use it
+	// for data that is read only once, so that the data does not evict frequently read data from the page cache.
+	// ReadDirect sees all earlier writes.
 	ReadDirect(p []byte, off int64) (n int, err error)
-	// Datasync makes all previously written bytes durable. It uses fdatasync(2), never fsync, and does not retry: after
-	// an error it is unknown which writes reached the disk, and only a new file has a known state.
+	// Datasync makes all previously written bytes durable. It uses fdatasync(2), never fsync. It does not retry,
+	// because after an error it is unknown which writes reached the disk. The caller must then switch to a new file to
+	// get a known state.
 	Datasync() error
 	// Truncate sets the file's size. Added bytes read as zeros.
 	Truncate(size int64) error
-	// Allocate reserves space for [off, off+n) without writing it: fallocate(2).
+	// Allocate reserves space for the range [off, off+n) without writing it. It uses fallocate(2).
 	Allocate(off, n int64) error
 	// Size returns the current size in bytes.
 	Size() (int64, error)

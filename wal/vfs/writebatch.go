@@ -44,8 +44,9 @@ func (b *writeBatch) add(fd int, p []byte, off int64) bool {
 	return true
 }
 
-// orphans retains the buffers of operations whose completion cannot be awaited. If such a buffer were reused, a pending
-// write could store its new content, or a pending read could overwrite it.
+// orphans retains the buffers of operations that may still be in flight because waiting for them failed. If such a
+// buffer were reused, a pending write could store the buffer's new content, or a pending read could overwrite that
+// content.
 var orphans struct {
 	mu     sync.Mutex
 	memory []any // guarded by mu
@@ -109,9 +110,9 @@ func (o *osFile) finishWrite(p []byte, off, result int64) error {
 	return err
 }
 
-// memWriteBatch holds the in-flight writes that BeginDirect started on one file of a Mem. Writes alternate between
-// being applied immediately and being applied by EndDirect. The buffers must not change in between, because a real disk
-// may read them at any time.
+// memWriteBatch holds the in-flight writes that BeginDirect started on one file of a Mem. Every second write is delayed
+// until EndDirect, and the other writes are applied immediately. The buffers must not change before EndDirect, because
+// a real disk may read them at any time.
 type memWriteBatch struct {
 	writes []pendingWrite
 	copies [][]byte // the bytes of each write when it began
@@ -143,7 +144,8 @@ func (f *memFile) EndDirect() error {
 	return errors.Join(errs...)
 }
 
-// checkIdle panics if direct writes are in flight. On a real disk this bug would show only occasionally.
+// checkIdle panics if direct writes are in flight. On a real disk, syncing or closing a file at that point would cause
+// only occasional failures.
 func (f *memFile) checkIdle(what string) {
 	if len(f.batch.writes) > 0 {
 		panic("BUG: vfs: " + f.name + " is " + what + " while direct writes are in flight")
