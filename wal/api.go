@@ -9,13 +9,13 @@ import (
 // Kind is the operation that a record performs on its stream.
 type Kind uint8
 
-// Record kinds. As in a Raft log, an entry whose index is at or below the stream's last index first truncates the
-// stream from that index on.
+// Record kinds. As in a Raft log, writing an entry at or below the stream's last index first removes the existing
+// entries from that index on.
 const (
 	KindEntry          Kind = 1 // Data is the entry at Index, written in Term
 	KindState          Kind = 2 // hard state: Term, Vote, Index as the commit index
-	KindTruncateAfter  Kind = 3 // Index is the last entry kept
-	KindTruncateBefore Kind = 4 // Index is the first entry kept, Term the term of entry Index-1
+	KindTruncateAfter  Kind = 3 // Index is the last entry to keep
+	KindTruncateBefore Kind = 4 // Index is the first entry to keep; Term is the term of entry Index-1
 	KindRemove         Kind = 5 // deletes the stream and all its entries
 )
 
@@ -33,24 +33,25 @@ type Record struct {
 // State is the last hard state written to a stream.
 type State struct{ Term, Vote, Commit uint64 }
 
-// Append is one submission: records, of any number of streams, that become durable together with everything submitted
-// before them. It is not atomic: a power cut before Done may leave only a prefix of its records.
+// Append is one submission to the log. Its records may belong to any number of streams, and they become durable
+// together with everything that was submitted earlier. An Append is not atomic: a power cut before Done is called may
+// leave only a prefix of its records.
 type Append struct {
 	Records []Record
 	// Sync requests a sync. If it is false, the records are written in order and become durable with the next sync.
 	Sync bool
-	// Reserve allows the records to use the segment that is reserved for a full disk. It is meant for votes, a leader's
-	// first entry and deletions. Without Reserve, an Append that would need that segment fails with ErrDiskFull and
-	// none of its records are written.
+	// Reserve allows the records to use the segment that is reserved for a full disk. It is meant for votes, for a
+	// leader's first entry and for deletions. Without Reserve, an Append that would need that segment fails with
+	// ErrDiskFull and none of its records are written.
 	Reserve bool
-	// Done is called exactly once, on the flusher goroutine and in submission order, when the records and all earlier
-	// records are durable, or with the sticky error. If Sync is false, Done waits only for the syncs that other
-	// submissions requested. Done must not block. The log references Records and their Data until Done is called;
-	// afterwards the Append may be reused.
+	// Done is called exactly once, on the flusher goroutine and in submission order. It is called with nil when the
+	// records and all earlier records are durable, or with an error if the Append was rejected or the log has failed.
+	// If Sync is false, Done waits only for the syncs that other submissions requested. Done must not block. The log
+	// references Records and their Data until Done is called. Afterwards the Append may be reused.
 	Done func(error)
 
 	sums     []uint32             // crc32c of each record's Data; set by Submit
-	few      [4]uint32            // backing array of sums for a small Append
+	few      [4]uint32            // backing array of the sums field for a small Append
 	deferSum bool                 // the flusher computes the checksum of the first record; set by Submit
 	bytes    int64                // encoded size of Records; set by Submit
 	op       func(*flusher) error // internal operation; nil for a caller's submission
@@ -59,8 +60,8 @@ type Append struct {
 // Info describes one stream. The stream holds the entries [First, Last]; it is empty if First == Last+1.
 type Info struct {
 	First, Last uint64
-	LastTerm    uint64 // term of Last, or PrevTerm when there are no entries
-	PrevTerm    uint64 // term of entry First-1, which survives truncation
+	LastTerm    uint64 // term of entry Last, or PrevTerm if there are no entries
+	PrevTerm    uint64 // term of entry First-1; it stays known after that entry is truncated
 	State       State
 }
 
@@ -87,8 +88,8 @@ type Options struct {
 	// 2.
 	SpareSegments int
 	Space         Space // default: SpaceAuto
-	// RecycleMax is the number of used segments that are kept for reuse. More are kept if they fit within the size
-	// limit; see SetLimit. Default: 4.
+	// RecycleMax is the number of used segments that are kept for reuse. More segments are kept if they fit within the
+	// log's size limit; see SetLimit. Default: 4.
 	RecycleMax int
 	// QueueBytesMax bounds the bytes that are submitted but not yet written. Everything that is queued when the disk
 	// fills up must still fit into the reserve segment. Default: half a segment, at most 64 MiB.
@@ -96,28 +97,28 @@ type Options struct {
 	// WriteBytesMax bounds the size of a frame, the unit that is written and synced together. Default: 4 MiB.
 	WriteBytesMax int64
 	// Buffered makes the log write through the page cache, passing large payloads directly from the caller's memory. By
-	// default each frame is copied into one buffer and written with direct I/O, because on a virtual machine a new page
-	// in the cache may cause a page fault in the host, which costs more than the copy.
+	// default, each frame is copied into one buffer and written with direct I/O. That is usually faster on a virtual
+	// machine, where a new page in the page cache may cause a page fault in the host, which costs more than the copy.
 	Buffered bool
 	// ReadOnly opens the log without taking the lock, modifying files or starting goroutines. Every write fails with
 	// ErrReadOnly.
 	ReadOnly bool
-	// HeadBytes is the length of the prefix of each entry that Open caches for Heads, until DropHeads is called.
-	// Default: 0; maximum: 255. HeadsBytesMax bounds the total size of the cached prefixes. Default: 128 MiB.
+	// HeadBytes is how many leading bytes of each entry Open caches. Log.Heads returns these prefixes until DropHeads
+	// is called. Default: 0; maximum: 255. HeadsBytesMax bounds the total size of the cache. Default: 128 MiB.
 	HeadBytes     int
 	HeadsBytesMax int64
 	// Notice, if set, is called for rare events such as a stalled sync, a full disk or corruption. It must not block.
 	Notice func(Notice)
-	// Progress, if set, receives the number of bytes that Open has read and the total. It is called before each
-	// segment, on Open's goroutine.
+	// Progress, if set, receives the number of bytes that Open has read so far and the total number to read. It is
+	// called before each segment, on Open's goroutine.
 	Progress func(done, total int64)
 
 	mut mutant // faults injected by a test; 0 outside tests
 	// overlapBytesMin is the smallest piece of a frame that is written while the rest is still being encoded. Tests set
 	// it to one page.
 	overlapBytesMin int
-	// confirmAfter is how long the log must be idle before it confirms its last frame. Default: 2 ms. Tests set 1 ns
-	// (immediately) or an hour (never).
+	// confirmAfter is how long the log must be idle before it writes an empty frame to record that the previous frame
+	// is durable. Default: 2 ms. Tests use 1 ns to confirm immediately, or an hour to never confirm.
 	confirmAfter time.Duration
 }
 

@@ -1,5 +1,5 @@
-// Package wal is an on-disk log that many streams share. The records of all streams go into one sequence of segments,
-// and each fdatasync makes durable all records that arrived during the previous one.
+// Package wal is an on-disk log that many streams share. The records of all streams go into one sequence of segments.
+// Each fdatasync commits, as a group, all records that arrived during the previous fdatasync.
 //
 // The package does not know what a stream is (in dyno, a Raft group), what an entry means, or which entries may be
 // deleted. It does not retry, repair or replicate, and it offers no atomic unit larger than a record.
@@ -10,18 +10,18 @@
 //     restore it. On ErrFormat, leave the directory untouched.
 //  2. Call Submit from any goroutine. An Append is complete only after Done(nil). After Done with ErrFailed, its
 //     outcome is unknown.
-//  3. Watch Failed and Full. After Failed, stop everything that relies on the log. While Full is true, submit only
-//     records that may use the reserve (Append.Reserve).
-//  4. Keep Size bounded: truncate (KindTruncateBefore) or copy (Rewrite) every run of the segment that Oldest returns,
-//     then Release the segment. An Image reads the segment's entries efficiently. To keep the entries in place, Share
-//     the segment first; see "Shared segments".
+//  3. Watch Log.Failed and Log.Full. Once the log has failed, stop everything that relies on it. While the disk is
+//     full, submit only records that may use the reserved segment (Append.Reserve).
+//  4. Keep the log's size bounded. Call Oldest to get the live entries of the oldest segment, truncate them
+//     (KindTruncateBefore) or copy them (Rewrite), and then call Release. An Image reads the segment's entries
+//     efficiently. To keep the entries in place, call Share first; see "Shared segments".
 //  5. Call Close after the last Read.
 //
 // # Goroutines
 //
 // The flusher (flusher.go) is the only goroutine that writes segments, the index and the list of segments. The pool
-// (pool.go) creates segments before they are needed. Log owns both goroutines, and Close waits for them. Open reads
-// segments with one goroutine per processor, at least two, and waits for them.
+// (pool.go) creates segments before they are needed. Log owns both goroutines, and Close waits for them. Open reads the
+// segments with one goroutine per processor, but with at least two, and waits for these goroutines.
 //
 // # The directory
 //
@@ -34,11 +34,11 @@
 //	spare-00000001         fully written at least once; becomes a segment
 //	*.tmp                  incomplete; removed by Open
 //
-// The version is 1 until the first segment is shared, and 2 from then on. The records of both
-// versions are the same.
+// The format version is 1 until the first segment is shared, and 2 from then on. Both versions use the same record
+// format.
 //
-// A segment is a file of SegmentBytes that is recycled: a spare is renamed to a segment, overwritten in place, and
-// later renamed back. A recycled segment still contains stale bytes from its earlier uses.
+// A segment is a file of SegmentBytes bytes. The files are recycled: a spare file is renamed to a segment, overwritten
+// in place, and later renamed back. A recycled segment still contains stale bytes from its earlier uses.
 //
 // # Why space is prepared
 //
@@ -48,13 +48,14 @@
 // zero-fills upcoming segments. The flusher zero-fills the rest of the current segment when nothing is queued.
 // zeropolicy.go decides whether the pool waits for an idle disk.
 //
-// If there is no time for zero-filling, the log writes to unwritten space. In both cases the rest of the file reads as
-// zeros, so recovery need not distinguish them.
+// If there is no time for zero-filling, the log writes to unwritten space. Unwritten space also reads as zeros, so
+// recovery need not distinguish it from zero-filled space.
 //
 // Prepared space is also a reservation: a full disk is detected when a segment is created, not when a record is
 // written. A file system that cannot preallocate, or that uses copy-on-write, guarantees no space, so on such a file
-// system each segment is zero-filled before use. On a thinly provisioned disk, a record may be the first write to run
-// out of space, and the log then fails. With SpaceWritten, zero-filling runs out of space first.
+// system each segment is zero-filled before use. On a thinly provisioned disk, the write of a record may still run out
+// of space, and the log then fails. SpaceWritten avoids this, because the zero-filling runs out of space before any
+// record does.
 //
 // # Records
 //
@@ -72,9 +73,10 @@
 //	40  u64  sequence number of the segment
 //	48       payload, then zeros to the next multiple of 8
 //
-// The header's checksum is seeded with crc32c(log id, sequence number) and is computed while bytes 0..3 hold
-// position/8. A record is therefore valid only at one position, in one use of one file of one log. This rejects stale
-// bytes, a segment under another segment's name, and a payload crafted to look like records.
+// The header's checksum is seeded with crc32c(log id, sequence number). While the checksum is computed, bytes 0..3 hold
+// the record's position divided by 8. A record is therefore valid only at its own position, in its own log, and during
+// one use of its file. This rejects stale bytes, a segment under another segment's name, and a payload crafted to look
+// like records.
 //
 //	kind                 index         term        payload
 //	 1  entry            its index     its term    Data
@@ -85,9 +87,9 @@
 //	16  moved            its index     its term    Data: a copy of an entry that is live
 //	32  flush            see below
 //
-// A moved record changes only the location of an entry. It is written only if the entry is live at that point of the
-// log, so replay need not check that. The segment that held the original may be gone, so replay accepts a gap before a
-// moved record and checks for gaps only at the end.
+// A "moved" record (kind 16) changes only the location of an entry. It is written only if the entry is live at that
+// point of the log, so replay need not check whether the entry is live. The segment that held the original may be gone,
+// so replay accepts a gap before a moved record and checks for gaps only at the end.
 //
 // # Frames
 //
@@ -107,9 +109,9 @@
 // Options.Buffered is set, a frame's write starts at a page boundary and rewrites the earlier bytes of that page
 // unchanged.
 //
-// A frame without records only stores the watermark. It is written when the log has been idle for 2 ms (this confirms
-// the previous frame and is not synced), when a segment is released, and at Close. The last 160 bytes of a segment are
-// reserved for two such frames.
+// A frame without records only stores the watermark. Such a frame is written when a segment is released, when the log
+// is closed, and when the log has been idle for 2 ms. In the last case, the frame confirms that the previous frame is
+// durable, and is not synced. The last 160 bytes of a segment are reserved for two empty frames.
 //
 // # Invariants
 //
@@ -152,22 +154,22 @@
 // that need only the prefix for their replay (Options.HeadBytes, Heads).
 //
 // Why no acknowledged record is lost. Suppose that an acknowledged record ends at byte b of segment s. The bytes up to
-// b are durable by I4, all earlier segments by I3, and the name of s by I2. If s is the tail, the scan reaches b,
-// because every record up to b is valid. If a later segment t is the tail, its first frame was written, so by I3 and I1
-// the chain back from t includes s with an end at or beyond b. If s was released, then by I6 a durable frame recorded
-// the release before the file was touched. Before that frame, the index had stopped pointing into s, and Release had
-// durably copied the hard states and truncation boundaries. This takes two syncs: in a single torn frame, the release
-// could survive without the copies.
+// b are durable by I4, all earlier segments are durable by I3, and the name of s is durable by I2. If s is the tail,
+// the scan reaches b, because every record up to b is valid. If a later segment t is the tail, the first frame of t was
+// written. By I3 and I1, the chain back from t then includes s, with an end at or beyond b. If s was released, then by
+// I6 a durable frame recorded the release before the file was touched. Before that frame, the index had stopped
+// pointing into s, and Release had durably copied the hard states and truncation boundaries. The copies and the release
+// need separate syncs, because in a single torn frame the release could survive without the copies.
 //
 // Why a torn tail can be distinguished from corruption. A power cut can lose only data written after the last sync
 // began. Let p be the end of the synced data. Every frame written since then has a durable watermark of at most p (I1),
-// whichever of these frames survive. The scan cannot stop before p, so it stops at end >= p. No frame has a watermark
-// beyond end, and recovery reports a torn tail. Conversely, if a byte before p is corrupt and any frame written after
-// the sync of p survives, that frame's watermark p is beyond end, and recovery reports corruption.
+// whichever of these frames survive. The scan cannot stop before p, so it stops at a position e >= p. No frame has a
+// watermark beyond e, so recovery reports a torn tail. Conversely, suppose that a byte before p is corrupt, so that e <
+// p. If any frame written after the sync of p survives, its watermark p is beyond e, and recovery reports corruption.
 //
-// One case is ambiguous: if the last synced frame is corrupt and no later frame survives, it looks like a torn write.
-// This requires either corruption within 2 ms of the frame's sync and before the next frame, or corruption of the
-// confirming frame as well. Losing all files after the last synced byte has the same effect.
+// One case is ambiguous: if the last synced frame is corrupt and no later frame survives, the corruption looks like a
+// torn write. For this to happen, the log must stop within 2 ms of the frame's sync, before the next frame is written,
+// or the confirming frame must be corrupt as well. Losing everything after the last synced byte has the same effect.
 //
 // Why stale records never reappear. Records from an earlier use of a file carry a different sequence number (I7) and
 // hence a different checksum. Records of a torn frame from the current use are harmless because the log never continues
@@ -176,19 +178,19 @@
 // durably overwrites the rest of the torn segment with zeros.
 //
 // After a clean shutdown there is no data past the end, so the log continues in the same segment. It first syncs a
-// frame that revokes the clean-shutdown mark, so that a later torn frame cannot look like a clean end. If a lost rename
-// brings back a file under an old name, the file is below the oldest segment, or outside the chain, or after the tail
-// without a valid first frame.
+// frame that revokes the clean-shutdown mark, so that a later torn frame cannot look like a clean end. A power cut may
+// undo a rename and bring back a file under an old name. Recovery ignores such a file, because the file is older than
+// the oldest segment, is outside the chain, or follows the tail and has no valid first frame.
 //
-// Removed streams and truncated entries are invalidated by a later record. Segments are released oldest first, so that
-// record outlives the records it invalidates.
+// A later record invalidates a removed stream or a truncated entry. Segments are released oldest first, so the
+// invalidating record always outlives the records that it invalidates.
 //
 // # Shared segments
 //
-// A caller that keeps entries for a long time need not copy them. It calls Share, durably stores the Places of the
-// entries, truncates the entries and releases the segment. The segment has then left the log, but its file remains, and
-// ReadShared reads it by position. The log does not know which bytes are live. The caller frees dead bytes with Punch
-// or Pack, and the whole file with Discard.
+// A caller that keeps entries for a long time need not copy them. It calls Share, durably stores the entries' locations
+// (see Places), truncates the entries and releases the segment. The segment has then left the log, but its file
+// remains, and ReadShared reads it by position. The log does not know which bytes are live. The caller frees dead bytes
+// with Punch or Pack, and frees the whole file with Discard.
 //
 //	S1  A segment has its .shared name, durably, before Share returns. The rename is within one
 //	    directory, so a power cut leaves one name or the other.
@@ -216,14 +218,14 @@
 // # Failure
 //
 // After a failed write or fdatasync the content of the disk is unknown, and the kernel reports the error only once. The
-// log therefore fails permanently: all pending and future operations get the same sticky error, and nothing is retried.
-// A full disk is not fatal, because it is detected while a spare is created or zero-filled. When only one segment is
-// left, an Append without Reserve fails with ErrDiskFull, and the pool retries once a second.
+// log therefore fails permanently: all pending and future operations get the same error, and nothing is retried. A full
+// disk is not fatal, because it is detected while a spare is created or zero-filled. When only one segment is left, an
+// Append without Reserve fails with ErrDiskFull, and the pool tries to create a segment once a second.
 //
-// One segment is reserved so that a full disk does not stop the node: entries to which Raft has assigned an index must
-// be stored. All data that can be in flight at one time fits into that segment (Options.QueueBytesMax, and
-// DrainBytesMax in engine/multiraft). Metadata changes also use the reserve, so a flood of new topics could fill it and
-// stop the node.
+// One segment is reserved so that a full disk does not stop the node. Once Raft has assigned an index to an entry, the
+// entry must be stored. All data that can be in flight at one time fits into the reserved segment (see
+// Options.QueueBytesMax, and DrainBytesMax in engine/multiraft). Metadata changes also use the reserve, so a flood of
+// new topics could fill it and stop the node.
 //
 // # Write strategy
 //
@@ -231,17 +233,18 @@
 // and a lone record never waits. After acknowledging several submissions the flusher yields once, so that submissions
 // triggered by those acknowledgements join the next frame.
 //
-// The flusher copies a frame's records into one buffer and writes it with direct I/O. On a virtual machine, a new page
-// in the page cache may cost more than the copy. This way the log reaches 0.96x to 1.23x the throughput of a raw write
-// loop on previously written space (20261220.01-fsync-part). Options.Buffered is for machines whose page cache is
-// cheap.
+// The flusher copies a frame's records into one buffer and writes the buffer with direct I/O. On a virtual machine, a
+// new page in the page cache may cost more than the copy. With direct I/O, the log reaches 0.96x to 1.23x the
+// throughput of a plain write-and-sync loop on previously written space (result 20261220.01-fsync-part).
+// Options.Buffered is for machines on which new pages in the page cache are cheap.
 //
 // Writing and syncing in one call (RWF_DSYNC) showed no gain in short measurements on two shared cores.
 //
 // # Overhead
 //
 // Each record adds 48 bytes and up to 7 bytes of padding. Each frame adds 80 bytes and is padded to a full page. The
-// index uses 8 bytes of memory per live entry and about 300 per stream. See BenchmarkGroupCommit and BenchmarkRecovery.
+// index uses 8 bytes of memory per live entry and about 300 bytes per stream. See BenchmarkGroupCommit and
+// BenchmarkRecovery.
 //
 // Read next: flusher.go (the loop), frame.go (the format), zeros.go, index.go, recover.go,
 // share.go, and crash_test.go and share_test.go, which cut the power at every call.

@@ -12,7 +12,7 @@ import (
 type DumpOptions struct {
 	Frames  bool   // print every flush header
 	Records bool   // also print every record
-	Stream  uint64 // records of this stream only; 0 means all
+	Stream  uint64 // print only the records of this stream; 0 means all streams
 }
 
 // Dump prints the log in dir: its segments in order, their frames and records, and a verdict on how the log ends. It
@@ -100,7 +100,8 @@ func (r *recovery) describeEnd() string {
 	return "not confirmed: " + at + "; corruption of the last frame would look like a torn write"
 }
 
-// segment prints one segment file. If inLog is set, the segment is part of the log and must end at limit.
+// segment prints one segment file. If inLog is set, the segment is part of the log, and its valid records must end
+// exactly at the position limit.
 func (d *dumper) segment(i int, s *segment, limit int64, inLog bool) error {
 	ff := d.r.first[i]
 	if !ff.ok {

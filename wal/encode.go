@@ -39,12 +39,12 @@ func (w *flusher) addRecords(a *Append) error {
 		}
 		w.sync = w.sync || a.Sync
 	}
-	w.sync = w.sync || a.Sync // an Append without records acts as a barrier
+	w.sync = w.sync || a.Sync // an Append without records may still request a sync
 	return nil
 }
 
-// admit rejects a submission that does not continue its streams or does not fit on the disk. No record of a rejected
-// submission is written.
+// admit checks a submission before it is encoded. It rejects a submission that would leave a gap in a stream or does
+// not fit on the disk. No record of a rejected submission is written.
 func (w *flusher) admit(a *Append) error {
 	if err := w.reserveRoom(a); err != nil {
 		return err
@@ -58,8 +58,8 @@ func (w *flusher) admit(a *Append) error {
 	return nil
 }
 
-// undoAdmit reverts the effect of records on the expected state of their streams. It first flushes all previously
-// admitted records, so that the expected state can be reset to the visible state.
+// undoAdmit reverts what the admit method did to the streams of the given records. It first flushes all previously
+// admitted records, so that the streams' next* fields can be reset to the state that readers see.
 func (w *flusher) undoAdmit(records []Record) {
 	w.flush()
 	for i := range records {
@@ -92,7 +92,7 @@ func (w *flusher) dropIfRemoved(st *stream) {
 	delete(w.l.streams, st.id)
 }
 
-// reserveRoom makes sure that there is segment space for every record of a before the first one is written.
+// reserveRoom makes sure that the segments have space for all records of the submission, before any record is written.
 func (w *flusher) reserveRoom(a *Append) error {
 	if w.onReserve {
 		w.onReserve = w.l.pool.exhausted()
@@ -104,7 +104,7 @@ func (w *flusher) reserveRoom(a *Append) error {
 	if w.seg != nil && w.pos+w.bytes+a.bytes+frames*flushBytes <= w.seg.size-tailBytes {
 		return nil
 	}
-	// Simulate the steps that encode will take.
+	// Simulate how the encode method will split the records into frames and segments.
 	pos, frame, size, taken := w.pos, w.bytes, int64(0), 0
 	if w.seg != nil {
 		size = w.seg.size
@@ -149,8 +149,8 @@ func payloadBytes(r *Record) int {
 	return len(r.Data)
 }
 
-// encode adds one record to the frame, flushing and rotating segments as needed. It sets h.size, and computes the
-// payload checksum unless h.summed is set. The payload of a state record is the vote.
+// encode adds one record to the frame, flushing the frame and switching segments as needed. It sets h.size, and
+// computes the payload checksum unless h.summed is set. The payload of a state record is the vote.
 func (w *flusher) encode(h *header, data []byte, vote uint64, reserve bool) error {
 	if h.kind == KindState {
 		binary.LittleEndian.PutUint64(w.vote[:], vote)
@@ -185,8 +185,8 @@ func (w *flusher) encode(h *header, data []byte, vote uint64, reserve bool) erro
 	return nil
 }
 
-// shouldCopy reports whether a payload is copied into the arena after its header. A direct write needs one aligned
-// buffer, so with direct I/O every payload is copied, except that of a record larger than WriteBytesMax.
+// shouldCopy reports whether a payload is copied into the frame buffer (w.arena), after its header. A direct write
+// needs one aligned buffer, so with direct I/O the payload is copied unless the record is larger than WriteBytesMax.
 func (w *flusher) shouldCopy(total int64) bool {
 	if w.l.opts.Buffered {
 		return total <= copyBytesMax
@@ -221,7 +221,7 @@ func (w *flusher) ensureFrame(n int, reserve bool) error {
 	return nil
 }
 
-// beginFrame starts a frame and leaves space for its flush header, which write fills in.
+// beginFrame starts a frame and leaves space for its flush header. The write method fills in the header later.
 func (w *flusher) beginFrame() {
 	w.arena, w.iov = append(w.arena[:0], w.page...), w.iov[:0]
 	w.pieceStart = len(w.arena)
@@ -229,7 +229,7 @@ func (w *flusher) beginFrame() {
 	w.bytes = flushBytes
 }
 
-// alloc returns the next n bytes of the arena.
+// alloc extends the frame buffer by n bytes and returns them.
 func (w *flusher) alloc(n int) []byte {
 	k := len(w.arena)
 	if k+n > cap(w.arena) {
@@ -239,7 +239,7 @@ func (w *flusher) alloc(n int) []byte {
 	return w.arena[k : k+n : k+n]
 }
 
-// closePiece appends the arena bytes that follow the last piece to w.iov.
+// closePiece adds a piece to w.iov. The piece holds the bytes of the frame buffer that are not in w.iov yet.
 func (w *flusher) closePiece() {
 	if k := len(w.arena); k > w.pieceStart {
 		w.iov = append(w.iov, w.arena[w.pieceStart:k:k])

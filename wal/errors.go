@@ -25,8 +25,8 @@ var (
 	ErrFormat = errors.New("wal: unknown format")
 	// ErrTooLarge is returned for a record that no segment can hold; see Log.RecordBytesMax.
 	ErrTooLarge = errors.New("wal: record too large")
-	// ErrInvalid is returned for a malformed record, such as one with stream 0, an entry at index 0, or an unknown
-	// kind.
+	// ErrInvalid is returned for a malformed record. Examples are a record for stream 0, an entry at index 0, and a
+	// record of an unknown kind.
 	ErrInvalid = errors.New("wal: invalid record")
 	// ErrGap is returned for an Append that would leave a gap in a stream or write below its first index. None of its
 	// records are written.

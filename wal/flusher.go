@@ -21,27 +21,28 @@ import (
 //	        fdatasync if any submission of the frame asked for it; make the
 //	        records visible; call Done, in order
 //
-// There is no batching timer: the submissions that arrive during one sync form the next frame, so batches grow with the
-// load and with the disk's latency. After confirmAfter without a submission, confirm writes an empty, unsynced frame
-// that records the durable watermark. Confirming immediately would cost a client that waits for each acknowledgement a
-// tenth of its throughput (4 KiB, one in flight: 120 us instead of 109 us).
+// There is no batching timer: the submissions that arrive during one sync form the next frame, so frames grow with the
+// load and with the disk's latency. When no submission has arrived for Options.confirmAfter, the flusher confirms the
+// last frame by writing an empty, unsynced frame with the durable watermark. Confirming without that delay would cost a
+// tenth of the throughput of a client that waits for each acknowledgement: a 4 KiB write would take 120 us instead of
+// 109 us.
 type flusher struct {
 	l *Log
 
 	seg           *segment   // current segment; nil before the first frame
-	next          []*segment // segments taken from the pool in advance by reserveRoom
+	next          []*segment // segments that reserveRoom took from the pool in advance
 	pos           int64      // position of the next frame in seg
 	prev          point      // end of the previous segment; recorded in seg's first frame
-	durable       point      // durable watermark: everything before it is synced; recorded in every frame
+	durable       point      // everything before this point is synced; every frame records this watermark
 	oldest        uint64     // oldest segment that is not released
 	dirty         bool       // seg was written since its last sync
-	intoAllocated bool       // some of those writes went to unwritten space
-	// confirmed is true if the watermark on disk covers all durable data.
+	intoAllocated bool       // some unsynced writes went to space that was never written before
+	// confirmed is true if a written frame already records the current durable watermark.
 	confirmed bool
 	onReserve bool          // seg is the segment reserved for a full disk
-	pauseDue  time.Duration // pause time that is due but not yet taken
-	paced     int64         // frame bytes that pause has already accounted for
-	internal  bool          // an internal operation is being encoded; do not pause
+	pauseDue  time.Duration // throttling delay that has accumulated but has not been waited out yet
+	paced     int64         // frame bytes that the pause method has already accounted for
+	internal  bool          // an internal operation is being encoded, so the flusher must not pause
 
 	// The frame being encoded, at pos.
 	bytes       int64         // size so far, including the flush header; 0 if there is no frame
@@ -51,17 +52,17 @@ type flusher struct {
 	sync        bool          // a submission in the frame requested a sync
 	records     []frameRecord // records in the frame
 	acks        []ack         // submissions that the frame completes
-	queuedBytes int64         // queue bytes of those submissions
+	queuedBytes int64         // bytes that the submissions in acks occupy in the queue
 	payload     int64         // payload bytes in the frame
-	overlapped  overlapped    // the part whose write has already started; zero if none
+	overlapped  overlapped    // the part of the frame whose write has already started, if any
 
-	overlaps bool // the current batch is a single large record, so writes may overlap with encoding
+	overlaps bool // the only submission is one large record, so writing may overlap with encoding
 
 	vote  [voteBytes]byte // scratch space for encode
 	stall *time.Timer     // reports a sync that hangs
 
-	// page holds the bytes of seg from the last page boundary up to pos. A direct write starts at a page boundary, so
-	// it rewrites these bytes unchanged. It is empty in buffered mode.
+	// page holds the bytes of the current segment from the last page boundary up to pos. A direct write starts at a
+	// page boundary, so it rewrites these bytes unchanged. The slice is empty in buffered mode.
 	page []byte
 }
 
@@ -81,8 +82,8 @@ var zeroPage [pageBytes]byte
 // stallAfter is how long a sync may take before a sync_stall notice is sent.
 const stallAfter = time.Second
 
-// newFlusher returns a flusher whose arena is aligned for direct I/O and holds a frame of WriteBytesMax plus the
-// partial pages at both ends.
+// newFlusher returns a flusher. Its frame buffer (arena) is aligned for direct I/O, and has room for a frame of
+// WriteBytesMax plus the partial pages at both ends.
 func newFlusher(l *Log) *flusher {
 	n := min(l.opts.WriteBytesMax, l.opts.SegmentBytes) + 4*pageBytes
 	w := &flusher{l: l, arena: vfs.Aligned(int(n))[:0], page: make([]byte, 0, pageBytes)}
@@ -93,7 +94,7 @@ func newFlusher(l *Log) *flusher {
 	return w
 }
 
-// run is the flusher's goroutine.
+// run is the flusher's main loop. It writes queued submissions until the queue is closed.
 func (w *flusher) run() {
 	defer close(w.l.flusherDone)
 	quiet := time.AfterFunc(time.Hour, w.l.queue.wake)
@@ -186,9 +187,9 @@ func (w *flusher) write(flags uint32) error {
 	return nil
 }
 
-// writePages writes the frame, which ends at end, and pads it with zeros to the next page boundary. A full page need
-// not be read from disk before it is written, which matters when a recycled segment is no longer in the page cache. It
-// returns the number of bytes written.
+// writePages writes the frame, whose end position is given, and pads it with zeros to the next page boundary. The
+// padding saves the kernel from reading the last page before writing it, which matters when a recycled segment is no
+// longer in the page cache. writePages returns the number of bytes written.
 func (w *flusher) writePages(end int64) (n int64, err error) {
 	pad := (pageBytes - end%pageBytes) % pageBytes // segments are whole pages
 	if w.l.opts.Buffered || len(w.iov) > 1 {
@@ -205,7 +206,8 @@ func (w *flusher) writePages(end int64) (n int64, err error) {
 	return n, err
 }
 
-// writeDirect writes the whole pages p at off. It uses a single call unless overlapped writes have already started.
+// writeDirect writes p, which consists of whole pages, at position off. It uses a single system call, unless parts of
+// the frame are already being written (see overlap.go).
 func (w *flusher) writeDirect(p []byte, off int64) (int64, error) {
 	if w.overlapped.to > 0 {
 		return int64(len(p)), w.finishOverlapped(off)
@@ -234,7 +236,7 @@ func (w *flusher) keepPage(end int64) {
 	}
 	at := len(w.page)
 	w.page = w.page[:at+int(need)]
-	into, left := w.page[at:], end-w.pos // left: frame bytes from this piece on
+	into, left := w.page[at:], end-w.pos // left counts the frame bytes from the current piece to the end
 	for _, piece := range w.iov {
 		piece = piece[:min(int64(len(piece)), left)]
 		if skip := left - int64(len(into)); skip < int64(len(piece)) {
@@ -325,9 +327,8 @@ func (w *flusher) resetFrame() {
 	w.records, w.bytes, w.payload, w.sync = w.records[:0], 0, 0, false
 }
 
-// acknowledge calls Done for every completed submission. If there are several submitters, it then yields, so that a
-// submitter that resubmits immediately joins the next frame instead of the one after. With a single submitter it does
-// not yield.
+// acknowledge calls Done for every completed submission. If there are several submitters, it then yields the processor.
+// A submitter that resubmits immediately can then join the next frame instead of waiting for a later frame.
 func (w *flusher) acknowledge() {
 	if len(w.acks) == 0 {
 		return
@@ -351,8 +352,8 @@ func (w *flusher) acknowledge() {
 	}
 }
 
-// idleStep runs when nothing is queued. It confirms the last frame, and on later calls zero-fills the unwritten part of
-// the segment, one piece per call.
+// idleStep runs when nothing is queued. The first call confirms the last frame (see the confirm method). Each later
+// call zero-fills one piece of the segment's unwritten space.
 func (w *flusher) idleStep() {
 	if w.unconfirmed() {
 		w.confirm()
@@ -367,7 +368,7 @@ func (w *flusher) idleStep() {
 	err := s.fillMore(s.file, zeroPieceBytes, s.size)
 	w.l.ioDone()
 	if isNoSpace(err) {
-		s.written = s.size // the segment stays usable, only slower
+		s.written = s.size // stop zero-filling; the segment stays usable, but writes to it are slower
 		return
 	}
 	if err != nil {
@@ -386,9 +387,9 @@ func (w *flusher) needsZeros() bool {
 	return w.seg != nil && w.seg.missing(w.seg.size) > 0 && w.l.opts.Space != SpaceAllocated && w.l.Err() == nil
 }
 
-// confirm writes an empty frame which records that the previous frame is durable, so that corruption of that frame
-// cannot be mistaken for a torn write. The empty frame is not synced; it becomes durable with the next frame or through
-// writeback.
+// confirm writes an empty frame that records that the previous frame is durable, so that corruption of the previous
+// frame cannot be mistaken for a torn write. The empty frame is not synced. It becomes durable with the next frame or
+// through the kernel's writeback.
 func (w *flusher) confirm() {
 	w.beginFrame()
 	if w.write(0) != nil {
@@ -416,8 +417,8 @@ func (w *flusher) shutdown() {
 	}
 }
 
-// unconfirmed reports whether there is durable data beyond the watermark on disk, and the segment has space for both a
-// confirming frame and a clean-shutdown frame.
+// unconfirmed reports whether a confirming frame should be written. That is the case if no frame records the current
+// durable watermark yet, and the segment has space for both the confirming frame and a clean-shutdown frame.
 func (w *flusher) unconfirmed() bool {
 	return !w.confirmed && w.seg != nil && w.pos+2*flushBytes <= w.seg.size && w.durable == point{w.seg.seq, w.pos} &&
 		w.l.Err() == nil

@@ -25,8 +25,8 @@ const (
 
 var formatMagic = [8]byte{'d', 'y', 'n', 'o', '-', 'w', 'a', 'l'}
 
-// logID is chosen at random once per directory. It seeds every header checksum, so that neither a segment of another
-// log nor a payload crafted to look like a record is accepted.
+// logID is chosen at random once per directory. It seeds every header checksum, so that recovery rejects segments of
+// other logs and payloads that are crafted to look like records.
 type logID [16]byte
 
 // encodeFormat returns the content of the FORMAT file: magic, version u32, 4 zero bytes, log id, 4 zero bytes, and the
@@ -96,10 +96,11 @@ func writeFormat(fsys vfs.FS, dir string, id logID, version uint32) error {
 	return err
 }
 
-// syncParents makes the names of dir and all its ancestors durable. Open calls it as long as the FORMAT file does not
-// exist, because a process that created one of the directories may have died before syncing it. It ignores unreadable
-// directories and read-only file systems, where fsync returns EROFS or EINVAL (squashfs, proc): the log cannot have
-// created those directories. Writing the FORMAT file verifies that the log's own file system can sync directories.
+// syncParents makes the names of dir and all its ancestors durable. Open calls it if the FORMAT file does not exist
+// yet, because a process that created one of the directories may have died before syncing it. syncParents ignores
+// unreadable directories, and read-only file systems such as squashfs or proc, where fsync returns EROFS or EINVAL. The
+// log cannot have created those directories. Writing the FORMAT file later verifies that the log's own file system can
+// sync directories.
 func syncParents(fsys vfs.FS, dir string) error {
 	for d := path.Clean(dir); d != path.Dir(d); d = path.Dir(d) {
 		err := fsys.SyncDir(path.Dir(d))

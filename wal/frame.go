@@ -17,10 +17,10 @@ const (
 
 	// Kinds that only the log itself writes.
 	kindMoved Kind = 16 // an entry copied to the end of the log; changes only its location
-	kindFlush Kind = 32 // opens a frame: Index and Term are the durable watermark, see flushHeader
+	kindFlush Kind = 32 // starts a frame; Index and Term hold the durable watermark (see flushHeader)
 
 	flagClean     uint32 = 1 // the log was closed after this frame
-	flagAllocated uint32 = 2 // only in a first frame: part of the segment is unwritten space
+	flagAllocated uint32 = 2 // part of the segment is unwritten space; set only in a segment's first frame
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -50,8 +50,8 @@ func align(n int64) int64 { return (n + alignBytes - 1) &^ (alignBytes - 1) }
 // recordBytes returns the encoded size of a record with the given payload size.
 func recordBytes(payload int) int64 { return align(headerBytes + int64(payload)) }
 
-// put encodes the header of the record at pos of segment k into b[:headerBytes]. While the checksum is computed, the
-// checksum field holds the position, so one pass covers both the header and its position.
+// put encodes the header into b[:headerBytes], for a record at position pos of segment k. While the checksum is
+// computed, the checksum field holds the position, so that one CRC call covers both the header and its position.
 func (h *header) put(b []byte, k segKey, pos int64) {
 	_ = b[headerBytes-1]
 	binary.LittleEndian.PutUint32(b[0:], uint32(pos/alignBytes))
@@ -65,8 +65,8 @@ func (h *header) put(b []byte, k segKey, pos int64) {
 	binary.LittleEndian.PutUint32(b[0:], crc32.Update(k.seed, castagnoli, b[:headerBytes]))
 }
 
-// get decodes the header in b and reports whether it was written at pos during this use of the segment. It does not
-// verify the payload.
+// get decodes the header in b. It reports whether the header was written at pos since the file became segment k, which
+// rules out stale bytes in a recycled file. It does not verify the payload.
 func (h *header) get(b []byte, k segKey, pos int64) bool {
 	_ = b[headerBytes-1]
 	if binary.LittleEndian.Uint64(b[40:]) != k.seq && !k.anySeq {
@@ -91,11 +91,12 @@ func (h *header) get(b []byte, k segKey, pos int64) bool {
 	return true
 }
 
-// segKey binds a record to one use of one segment of one log.
+// segKey identifies a segment of a log. It seeds the header checksums, so that a record is valid only in its own
+// segment.
 type segKey struct {
 	seq    uint64
 	seed   uint32 // crc32c of the log id and seq
-	anySeq bool   // mutNoSeq
+	anySeq bool   // accept any sequence number; set only by the mutant mutNoSeq
 }
 
 func newSegKey(id logID, seq uint64, mut mutant) segKey {
@@ -106,7 +107,7 @@ func newSegKey(id logID, seq uint64, mut mutant) segKey {
 	return segKey{seq: seq, seed: sum(b), anySeq: mut.has(mutNoSeq)}
 }
 
-// point is a position in the log: byte off of segment seq.
+// point is a position in the log, given by a segment's sequence number and a byte offset in that segment.
 type point struct {
 	seq uint64
 	off int64
@@ -119,8 +120,8 @@ func (p point) after(q point) bool {
 // flushHeader is the record that opens each frame.
 type flushHeader struct {
 	durable point  // durable watermark: everything before it was synced before this frame was written
-	oldest  uint64 // all segments below this one are released
-	prev    point  // only in a segment's first frame: the end of the previous segment
+	oldest  uint64 // the oldest segment that is not released
+	prev    point  // the end of the previous segment; set only in a segment's first frame
 	bytes   uint32 // size of the records that follow in this frame
 	flags   uint32
 }

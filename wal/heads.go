@@ -3,11 +3,11 @@ package wal
 // heads caches the first bytes of each entry during Open. A caller that needs only those bytes to replay the log gets
 // them without disk I/O, so startup reads the log only once.
 //
-// For each stream, a contiguous range of entries [first, next) is cached. Once the budget in left is exhausted, further
-// entries are not cached and must be read from disk.
+// For each stream, one contiguous range of entries is cached. Once the memory budget is used up, further entries are
+// not cached and must be read from disk.
 type heads struct {
 	each int   // maximum bytes cached per entry
-	left int64 // remaining budget; never replenished, so caching does not resume after a skipped entry
+	left int64 // remaining budget in bytes; it never grows, so caching cannot resume after a skipped entry
 	runs map[uint64]*headRun
 }
 
@@ -28,8 +28,8 @@ func (h *heads) stride() int { return headsMeta + h.each }
 
 func (h *heads) next(r *headRun) uint64 { return r.first + uint64(len(r.b)/h.stride()) }
 
-// apply mirrors stream.apply, so that the cache holds the same entries as the stream. b is the prefix of an entry's
-// payload.
+// apply updates the cache in the same way as stream.apply updates the stream, so that both hold the same entries. b is
+// the prefix of the entry's payload.
 func (h *heads) apply(id uint64, c *change, typ uint8, b []byte) {
 	r := h.runs[id]
 	switch c.kind {
@@ -70,9 +70,9 @@ func (h *heads) add(id, index uint64, typ uint8, b []byte) {
 // headsPerCall bounds the number of records that one call of Heads returns.
 const headsPerCall = 1024
 
-// Heads returns entries [lo, hi) of a stream like Read, but with Data truncated to Options.HeadBytes. It returns only
-// entries that Open cached: none if lo is not cached, and possibly fewer than requested, in which case the caller asks
-// again for the rest. It does no I/O. The returned Data is shared with the cache.
+// Heads is like Read, but truncates each entry's Data to Options.HeadBytes and does no I/O. It returns only entries
+// that Open has cached. If entry lo is not cached, the result is empty. If the result has fewer entries than requested,
+// call Heads again for the rest. The returned Data is shared with the cache.
 func (l *Log) Heads(id, lo, hi uint64) []Record {
 	h := l.heads.Load()
 	if h == nil || h.runs[id] == nil {

@@ -13,13 +13,14 @@ import (
 // not to delay a concurrent flush for long.
 const imagePieceBytes = 1 << 20
 
-// Image caches a sealed segment in memory for a caller that empties the segment stream by stream. The records of all
-// streams are interleaved, so each stream needs nearly the same pages. Each piece of the segment is read at most once,
-// with direct I/O, when an entry in it is first requested; pieces without requested entries are not read. The zero
-// Image is not usable; see NewImage. Read may be called concurrently, but not concurrently with Load, Turn or Free.
+// Image caches a sealed segment in memory, for a caller that empties the segment stream by stream. The records of all
+// streams are interleaved, so without a cache nearly the same pages would be read for each stream. The segment is read
+// in pieces, with direct I/O. A piece is read when an entry in it is first requested, and never again. Create an Image
+// with NewImage. Calls of Read may run concurrently with each other, but not with Load, Turn or Free.
 //
-// An Image does not pin a segment. Like Log.Read, Read pins the segments of the requested entries only while it runs.
-// Cached bytes stay valid afterwards, because a sealed segment never changes and a reused file is a different segment.
+// An Image does not keep its segment from being reused. Like Log.Read, Image.Read protects the segments of the
+// requested entries only while it runs. Cached bytes stay valid afterwards, because a sealed segment never changes and
+// a reused file counts as a different segment.
 type Image struct {
 	log    *Log
 	seg    *segment // nil if no segment is loaded
@@ -30,19 +31,19 @@ type Image struct {
 	buf []byte     // aligned; indexed by position in seg
 }
 
-// imagePiece is the state of imagePieceBytes of an Image.
+// imagePiece is the state of one piece of an Image. A piece covers imagePieceBytes of the segment.
 type imagePiece struct {
 	reading sync.Mutex // held while the piece is read from disk, so that other readers wait
-	read    bool       // guarded by reading
+	read    bool       // the piece has been loaded; guarded by the reading mutex
 }
 
-// NewImage returns an empty image. Until Load is called, its Read behaves like Log.Read. It allocates its buffer when
-// the first entry is read.
+// NewImage returns an empty image. Until Load is called, Image.Read behaves like Log.Read. The image allocates its
+// buffer when the first entry is read.
 func (l *Log) NewImage() *Image { return &Image{log: l} }
 
-// Load points the image at segment seq, which must be the oldest sealed segment. Otherwise it returns ErrNotOldest and
-// leaves the image empty. Loading the same segment again keeps the cached pieces. Load does no I/O. It invalidates all
-// Data that Read returned earlier.
+// Load points the image at segment seq, which must be the oldest sealed segment. For any other segment, Load returns
+// ErrNotOldest and leaves the image empty. Loading the same segment again keeps the cached pieces. Load does no I/O. It
+// invalidates all Data that Read returned earlier.
 func (m *Image) Load(seq uint64) error {
 	m.log.mu.RLock()
 	oldest := len(m.log.segs) > 0 && m.log.segs[0].seq == seq
@@ -54,8 +55,8 @@ func (m *Image) Load(seq uint64) error {
 	return nil
 }
 
-// Turn is like Load, but accepts any sealed segment. If there is no such segment, it returns false and leaves the image
-// empty.
+// Turn points the image at segment seq. Unlike Load, it accepts any sealed segment. If there is no such segment, it
+// returns false and leaves the image empty.
 func (m *Image) Turn(seq uint64) bool {
 	s := m.log.sealed(seq)
 	if s != nil && s != m.seg {

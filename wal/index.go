@@ -29,27 +29,27 @@ type stream struct {
 	id uint64
 
 	// Guarded by Log.mu. Only the flusher writes these fields, so it may read them without the lock. Except during
-	// replay, runs are contiguous and cover [first, last].
+	// replay, the runs cover the entries [first, last] without gaps.
 	live        bool // false if the stream was removed, or its first record is still pending
 	first       uint64
 	last        uint64
 	prevTerm    uint64 // term of entry first-1
 	state       State
 	stateSeg    uint64 // segment of the latest state record, 0 for none
-	truncateSeg uint64 // segment of the latest effective KindTruncateBefore, 0 for none
+	truncateSeg uint64 // segment of the latest KindTruncateBefore record that took effect, 0 for none
 	runs        []run
 
 	// Owned by the flusher: the values that the fields above will have once all admitted records are applied.
 	nextFirst   uint64
 	nextLast    uint64
 	nextRemoved bool
-	// Owned by the flusher: the newest segment that lists this stream.
+	// Owned by the flusher: the number of the newest segment whose streams field includes this stream.
 	listed uint64
 }
 
 func newStream(id uint64) *stream { return &stream{id: id, first: 1, nextFirst: 1} }
 
-// change holds the fields of a written record that apply needs.
+// change holds the fields of a written record that stream.apply needs.
 type change struct {
 	kind  Kind
 	index uint64
@@ -58,9 +58,9 @@ type change struct {
 	at    entryPos
 }
 
-// apply updates the stream with a written record. The caller holds Log.mu or is replaying the log. Replay may start in
-// the middle of a stream: the segments with its first entries may be gone, and their moved copies come later. Gaps are
-// therefore allowed until checkContiguous runs.
+// apply updates the stream with a written record. The caller holds Log.mu or is replaying the log. A replay may start
+// in the middle of a stream, because the segments with the first entries may be gone, and the rewritten copies of those
+// entries come later in the log. Gaps are therefore allowed until checkContiguous runs.
 func (st *stream) apply(c *change, seg *segment) {
 	switch c.kind {
 	case KindEntry:
@@ -114,7 +114,8 @@ func (st *stream) push(c *change, seg *segment) {
 	st.runs = append(st.runs, run{first: c.index, term: c.term, seg: seg, ents: []entryPos{c.at}})
 }
 
-// find returns the run that contains index. If there is none, ok is false and i is the insertion position.
+// find returns the position in st.runs of the run that contains the entry index. If there is no such run, ok is false
+// and i is the position at which to insert one.
 func (st *stream) find(index uint64) (i int, ok bool) {
 	i = sort.Search(len(st.runs), func(i int) bool { return st.runs[i].last() >= index })
 	return i, i < len(st.runs) && st.runs[i].first <= index
@@ -128,7 +129,7 @@ func (r *run) drop(ents []entryPos) {
 	}
 }
 
-// cutAfter drops all entries above last.
+// cutAfter drops all entries whose index is greater than last.
 func (st *stream) cutAfter(last uint64) {
 	n := len(st.runs)
 	for n > 0 && st.runs[n-1].first > last {
@@ -147,8 +148,8 @@ func (st *stream) cutAfter(last uint64) {
 	st.last = last
 }
 
-// cutBefore drops all entries below c.index. An index at or below st.first drops nothing; an index equal to st.first is
-// a rewritten boundary and updates truncateSeg.
+// cutBefore drops all entries below c.index. If c.index equals st.first, the record is a copy of the current truncation
+// boundary, and it only updates truncateSeg. A lower index is ignored.
 func (st *stream) cutBefore(c *change, seg *segment) {
 	if c.index < st.first {
 		return
@@ -181,8 +182,8 @@ func (st *stream) remove() {
 		nextFirst: st.nextFirst, nextLast: st.nextLast, nextRemoved: st.nextRemoved}
 }
 
-// move points entry c.index at its copy in seg. Copies arrive in index order, so all but the first extend the preceding
-// run.
+// move updates the location of entry c.index to its copy in seg. Copies arrive in index order, so each copy after the
+// first extends the preceding run.
 func (st *stream) move(c *change, seg *segment) {
 	st.last = max(st.last, c.index)
 	i, found := st.find(c.index)
@@ -243,7 +244,7 @@ func (st *stream) checkContiguous() error {
 	return nil
 }
 
-// term returns the term of entry index; ok is false outside [first-1, last].
+// term returns the term of the entry with the given index. ok is false if the index is outside [st.first-1, st.last].
 func (st *stream) term(index uint64) (term uint64, ok bool) {
 	if index == st.first-1 {
 		return st.prevTerm, true
@@ -263,7 +264,7 @@ func (st *stream) info() Info {
 	return in
 }
 
-// admit validates r against all previously admitted records and updates the stream's expected state.
+// admit validates r against all previously admitted records, and updates the stream's next* fields to include r.
 func (st *stream) admit(r *Record) error {
 	if st.nextRemoved && r.Kind != KindRemove {
 		st.nextFirst, st.nextLast, st.nextRemoved = 1, 0, false

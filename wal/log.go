@@ -18,7 +18,7 @@ type Log struct {
 	id   logID
 	lock io.Closer // nil when read-only
 
-	version uint32 // format version of the directory; guarded by reclaim after Open
+	version uint32 // format version of the directory; after Open, the reclaim mutex guards it
 	shared  sharedSet
 
 	queue       *queue
@@ -27,12 +27,12 @@ type Log struct {
 	counters    counters
 	limit       atomic.Int64 // see SetLimit
 
-	failed   chan struct{}         // closed by fail, once
-	err      atomic.Pointer[error] // sticky error; set before failed is closed
+	failed   chan struct{}         // closed when the log fails
+	err      atomic.Pointer[error] // the permanent error; set before the failed channel is closed
 	failOnce sync.Once
 
 	opened  time.Time
-	ioSince atomic.Int64 // start of the current write or sync, in ns since opened; 0 if idle
+	ioSince atomic.Int64 // start of the current write or sync, in ns since the log was opened; 0 if idle
 	ioTime  atomic.Int64 // total duration of completed writes and syncs, in ns
 
 	closeOnce sync.Once
@@ -45,12 +45,12 @@ type Log struct {
 	// Only the flusher writes the fields below, so it may read them without mu.
 	mu      sync.RWMutex
 	streams map[uint64]*stream
-	segs    []*segment // oldest first; the last is the head
+	segs    []*segment // oldest first; records are appended to the last segment
 }
 
-// Open recovers the log in opts.Dir, creating it if necessary, and starts its two goroutines. It reads every record
-// once and blocks on I/O. It returns a *DamageError (ErrCorrupt) if durable bytes fail their checksum, ErrFormat if the
-// directory has another format, and vfs.ErrLocked if the directory is in use.
+// Open recovers the log in opts.Dir, creating it if necessary, and starts the flusher and pool goroutines. It reads
+// every record once and blocks on I/O. It returns a *DamageError (ErrCorrupt) if durable bytes fail their checksum,
+// ErrFormat if the directory has another format, and vfs.ErrLocked if the directory is in use.
 func Open(opts Options) (*Log, error) {
 	opts.setDefaults()
 	if err := opts.validate(); err != nil {
@@ -99,9 +99,10 @@ func (l *Log) RecordBytesMax() int64 {
 	return l.opts.SegmentBytes - tailBytes - flushBytes - headerBytes - alignBytes
 }
 
-// Submit queues a for writing; a.Done reports the outcome. Submit blocks while the queue exceeds Options.QueueBytesMax,
-// so Done must not call it. If Submit returns an error (ErrInvalid, ErrTooLarge, ErrReadOnly, ErrClosed or ErrFailed),
-// Done is not called. The caller must not modify a.Records or their Data until Done is called.
+// Submit queues an Append for writing, and a.Done later reports the outcome. Submit blocks while the queue exceeds
+// Options.QueueBytesMax, so a Done callback must not call Submit. If Submit returns an error (ErrInvalid, ErrTooLarge,
+// ErrReadOnly, ErrClosed or ErrFailed), Done is not called. The caller must not modify a.Records or their Data until
+// Done is called.
 func (l *Log) Submit(a *Append) error {
 	if err := l.check(a); err != nil {
 		return err
@@ -110,8 +111,9 @@ func (l *Log) Submit(a *Append) error {
 	return l.queue.put(a)
 }
 
-// check validates a and computes the checksums of its payloads. Submitters do this instead of the flusher because they
-// run in parallel and have to wait anyway. See defersChecksum for the exception.
+// check validates an Append and computes the checksums of its payloads. This work runs on the submitters' goroutines
+// rather than on the flusher, because submitters run in parallel and have to wait anyway. defersChecksum describes the
+// one exception.
 func (l *Log) check(a *Append) error {
 	if l.opts.ReadOnly {
 		return ErrReadOnly
@@ -143,7 +145,7 @@ func (l *Log) check(a *Append) error {
 	return nil
 }
 
-// indexMax keeps index arithmetic far from overflow.
+// indexMax is the largest valid entry index. It is low enough that arithmetic on indexes cannot overflow.
 const indexMax = 1 << 62
 
 func (r *Record) valid() error {
@@ -202,8 +204,8 @@ func (l *Log) size() (n int64) {
 	return n
 }
 
-// Full reports whether the disk has no space for another segment. It lets the caller reject new work before the log has
-// to.
+// Full reports whether the disk has no space for another segment. The caller can use it to reject new work before
+// submissions start to fail.
 func (l *Log) Full() bool { return l.pool.isFull() }
 
 // Stalled returns how long the current write, sync or wait for a new segment has been running, or 0 if there is none.
@@ -234,8 +236,9 @@ func (l *Log) Err() error {
 	return nil
 }
 
-// fail puts the log into a permanent error state. After a failed write or sync the content of the disk is unknown, and
-// the kernel marks the pages clean, so nothing is retried. All pending and future submissions get the same error.
+// fail puts the log into a permanent error state. After a failed write or sync, the content of the disk is unknown. A
+// retry would not help, because the kernel has marked the unwritten pages as clean. All pending and future submissions
+// get the same error.
 func (l *Log) fail(op string, err error) error {
 	l.failOnce.Do(func() {
 		sticky := fmt.Errorf("%w: %s: %w", ErrFailed, op, err)
@@ -248,8 +251,8 @@ func (l *Log) fail(op string, err error) error {
 	return l.Err()
 }
 
-// Close waits for all submissions, syncs, marks the log as cleanly closed and unlocks the directory. It returns the
-// sticky error if there is one. Later calls return the same result. All reads must have finished before Close is
+// Close waits for all submissions, syncs the log, marks it as cleanly closed and unlocks the directory. If the log has
+// failed, Close returns that error. Later calls return the same result. All reads must have finished before Close is
 // called.
 func (l *Log) Close() error {
 	l.closeOnce.Do(func() {

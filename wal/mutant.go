@@ -1,7 +1,7 @@
 package wal
 
-// mutant is a set of deliberate bugs, used to verify that the crash tests and the gate detect them. Only tests can
-// enable one; see mutants_on.go.
+// mutant is a set of deliberate bugs, used to verify that the crash tests and the performance gate detect them. Only
+// tests can enable a mutant; see mutants_on.go.
 type mutant uint32
 
 const (
@@ -22,11 +22,11 @@ const (
 	mutPackMoves      // positions are not translated in a packed segment
 	mutPackNoDirSync  // the original is removed before the name of the packed segment is durable
 
-	// These mutants only waste resources; the gate's exact counters must detect them.
+	// These mutants only waste resources. The performance gate must detect them with its deterministic counters.
 	mutTwoSyncs  // each fdatasync is made twice
 	mutTwoWrites // a frame is written in two pieces, unless writes overlap
 
-	// This mutant only wastes time; the gate's benchmark must detect it.
+	// This mutant only wastes time. The performance gate must detect it with a timed benchmark.
 	mutLockedSync // nothing can be submitted during a sync
 )
 

@@ -45,8 +45,9 @@ func init() {
 
 func forced() mutant { return mutant(forcedMutant.Load()) }
 
-// SetMutant enables the named mutant (see mutantNames) for every log opened afterwards; "" disables it. It exists only
-// in builds with the mutants tag, to verify that the crash tests and the gate fail.
+// SetMutant enables the named mutant (see mutantNames) for every log that is opened afterwards. An empty name disables
+// the mutant. SetMutant exists only in builds with the mutants tag, to verify that the crash tests and the performance
+// gate detect the bugs.
 func SetMutant(name string) error {
 	if name == "" {
 		forcedMutant.Store(0)

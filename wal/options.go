@@ -11,7 +11,9 @@ import (
 
 const (
 	segmentBytesMin = 64 << 10
-	segmentBytesMax = 1 << 30 // positions are 32-bit counts of 8 bytes, and a segment's scan is held in memory
+	// segmentBytesMax is limited because positions are stored in 32 bits, in units of 8 bytes, and because recovery
+	// holds the scan result of a whole segment in memory.
+	segmentBytesMax = 1 << 30
 	writeBytesMin   = 64 << 10
 	pageBytes       = 4096
 	// copyBytesMax is the largest record that a buffered log copies into the frame. A larger payload is written

@@ -6,11 +6,11 @@ import (
 )
 
 // This file implements overlapped writes. If a submission consists mostly of one large record and nothing else is
-// queued, the disk writes the first pieces of the record while the rest is still being copied. Each request costs about
-// 15 us of CPU time (measured, not recorded), so when submissions queue up, a frame is written with a single request.
-// The first page or two of the frame are written last, because the flush header and the record's checksum are known
-// only after the copy. Crash behaviour is the same as for a single write: any part of the frame may be on disk before
-// the sync.
+// queued, the disk writes the first pieces of the record while the rest is still being copied. Each disk request costs
+// about 15 us of CPU time (from a measurement that is not in results/), so when submissions queue up, a frame is
+// written with a single request. The first page or two of the frame are written last, because the flush header and the
+// record's checksum are known only after the copy. A crash has the same effect as with a single write: any part of the
+// frame may be on disk before the sync.
 
 const (
 	// overlapBytesMin is the smallest piece that is written before its frame is complete.
@@ -20,11 +20,11 @@ const (
 	copyStepBytes = 32 << 10
 )
 
-// overlapped is the part of a frame whose write has begun: arena[from:to], whole pages.
+// overlapped is the part of a frame whose write has begun. It consists of the whole pages in flusher.arena[from:to].
 type overlapped struct{ from, to int }
 
-// singleLarge reports whether a consists of one large record followed by at most a few small ones, such as the stream's
-// hard state.
+// singleLarge reports whether an Append consists of one large record followed by at most a few small records, such as
+// the stream's hard state.
 func (o *Options) singleLarge(a *Append) bool {
 	if o.Buffered || len(a.Records) == 0 || len(a.Records[0].Data) < o.overlapBytesMin {
 		return false
@@ -36,13 +36,13 @@ func (o *Options) singleLarge(a *Append) bool {
 	return rest < int64(o.overlapBytesMin)
 }
 
-// defersChecksum reports whether the flusher, rather than Submit, computes the checksum of a's first record. The
-// flusher does so while copying, which avoids reading a large payload twice. If the flusher is busy, Submit computes
-// the checksum.
+// defersChecksum reports whether the flusher, rather than Submit, computes the checksum of the Append's first record.
+// The flusher computes it while copying the payload, which avoids reading a large payload twice. If the flusher is
+// busy, Submit computes the checksum.
 func (l *Log) defersChecksum(a *Append) bool { return l.opts.singleLarge(a) && l.queue.idle() }
 
-// copyPayload copies the payload of h into the frame, and computes its checksum if Submit has
-// not.
+// copyPayload copies a record's payload into the frame. It also computes the payload's checksum, unless Submit has
+// already done so.
 func (w *flusher) copyPayload(h *header, data []byte) error {
 	overlaps := w.overlaps && w.bytes == flushBytes // the record's header is in the frame's first pages
 	if h.summed && !overlaps {
@@ -66,9 +66,10 @@ func (w *flusher) copyPayload(h *header, data []byte) error {
 	return nil
 }
 
-// writeOverlapped starts writing the whole pages that are encoded but not yet submitted. The piece must be at least
-// Options.overlapBytesMin and at least as large as all earlier pieces together, and the remaining payload (coming) must
-// be at least half of that minimum. A large record thus has few pieces, and the last piece is not tiny.
+// writeOverlapped starts writing the whole pages that are encoded but not yet submitted to the disk. It does so only if
+// these pages add up to at least Options.overlapBytesMin, and to at least the size of all earlier pieces together. The
+// payload that is still to be copied (the argument coming) must also be at least half of that minimum size. A large
+// record thus has few pieces, and the last piece is not tiny.
 func (w *flusher) writeOverlapped(coming int) error {
 	a := w.overlapped
 	if a.to == 0 {

@@ -12,43 +12,42 @@ import (
 	"dyno/wal/vfs"
 )
 
-// diskFullRetry is how often the pool retries on a full disk if the log itself frees no segment.
+// diskFullRetry is how often the pool tries to create a segment while the disk is full and no segment is released.
 const diskFullRetry = time.Second
 
 // pool creates segments before they are needed. Its goroutine allocates files, zero-fills them if time permits
-// (zeros.go), and recycles released segments. It keeps one ready segment open under its durable final name, so that the
-// flusher can switch to it without a system call, even if zero-filling is incomplete.
+// (zeros.go), and recycles released segments. It keeps one segment ready: the file is open and has its durable final
+// name. The flusher can switch to that segment without a system call, even if its zero-filling is incomplete.
 //
-// Invariant: a segment is handed out only if another one is left, or if the submission has Reserve and the disk is
-// known to be full. A full disk therefore still leaves one segment, and Full returns true before that segment is first
-// written.
+// Invariant: the pool hands out its last segment only to a submission with Reserve, and only if the disk is known to be
+// full. A full disk therefore still leaves one segment, and Log.Full returns true before that segment is first written.
 type pool struct {
 	l    *Log
-	wake chan struct{} // capacity 1; sender: kick
-	stop chan struct{} // closed by Close
-	done chan struct{} // closed by run
+	wake chan struct{} // capacity 1; the kick method sends on it
+	stop chan struct{} // closed to make the pool's goroutine exit
+	done chan struct{} // closed when the pool's goroutine has exited
 
 	mu      sync.Mutex
-	changed sync.Cond // waiter: the flusher in get
+	changed sync.Cond // the flusher waits on it in the get method
 	// guarded by mu
 	ready      *segment
 	spares     []*spare
 	released   []string // names of released segments, still under their old name
-	reusable   []string // names of discarded shared segments; the caller of FreeReusable bounds their number
+	reusable   []string // names of discarded shared segments; Log.FreeReusable limits their number
 	nextSeq    uint64
 	nextNum    uint64 // number in the next spare's name
 	full       bool   // the last attempt to create a file found the disk full
-	filling    bool   // zeros are being written to ready
-	wanted     bool   // the flusher waits in get
+	filling    bool   // zeros are being written to the ready segment
+	wanted     bool   // the flusher is waiting for a segment
 	zeroedOnly bool   // only fully zeroed files are handed out
-	err        error  // sticky
+	err        error  // once set, the get method always returns this error
 	zeroPolicy zeroPolicy
 }
 
 // spare is a prepared file that will become a segment.
 type spare struct {
 	name string   // base name; ends in tmpSuffix until the file is zeroed
-	file vfs.File // nil: not open
+	file vfs.File // nil if the file is not open
 	zeros
 }
 
@@ -88,9 +87,9 @@ func (p *pool) available(zeroedOnly bool) int {
 }
 
 // get returns the ready segment, waiting for the pool to prepare one if necessary. It fails with ErrDiskFull if no
-// segment can be created, or if only the reserve is left and the caller may not use it. The last segment is handed out
-// only when the disk is known to be full; otherwise submissions with Reserve could fill it while Full still returns
-// false.
+// segment can be created, or if only the reserved segment is left and the caller may not use it. The last segment is
+// handed out only when the disk is known to be full. Otherwise, submissions with Reserve could fill that segment while
+// Log.Full still returns false.
 func (p *pool) get(reserve bool) (*segment, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -122,7 +121,7 @@ func (p *pool) get(reserve bool) (*segment, error) {
 	}
 }
 
-// isFull reports whether at most the reserve is left and no file can be created.
+// isFull reports whether no file can be created and at most one segment, the reserve, is left.
 func (p *pool) isFull() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -160,7 +159,8 @@ func (p *pool) addReusable(name string) {
 	p.kick()
 }
 
-// takeReusable removes a name from the reusable files if there are more than keep.
+// takeReusable removes one reusable file from the pool and returns its name. It returns false if the pool has no more
+// reusable files than the number to keep.
 func (p *pool) takeReusable(keep int) (name string, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -171,8 +171,8 @@ func (p *pool) takeReusable(keep int) (name string, ok bool) {
 	return name, true
 }
 
-// refill queues reusable files for recycling while there are too few fully zeroed files. This avoids creating and
-// zero-filling new spares. p.mu is held.
+// refill queues reusable files for recycling as long as the pool has too few fully zeroed files. Recycling is cheaper
+// than creating and zero-filling new spares. The caller holds p.mu.
 func (p *pool) refill() {
 	for len(p.reusable) > 0 && p.available(true) <= p.l.opts.SpareSegments {
 		p.released, p.reusable = append(p.released, p.reusable[0]), p.reusable[1:]
@@ -189,7 +189,7 @@ func (p *pool) fail(err error) {
 	p.changed.Broadcast()
 }
 
-// run is the pool's goroutine.
+// run is the pool's main loop. It prepares segments until the log is closed or fails.
 func (p *pool) run() {
 	defer close(p.done)
 	var retry, quiet <-chan time.Time
@@ -230,7 +230,7 @@ func (p *pool) run() {
 		case <-retry:
 			retry = nil
 			if noFD || p.l.Err() != nil {
-				continue // retry step first; add would use up the descriptor that step needs
+				continue // retry p.step first, because p.add would use up the descriptor that it needs
 			}
 			if err := p.add(); err != nil && !vfs.NoDescriptor(err) {
 				p.l.fail("create segment", err)
@@ -240,8 +240,8 @@ func (p *pool) run() {
 	}
 }
 
-// step performs the most urgent task. In order of priority, these are: prepare the next segment, recycle a released
-// file, create a spare, write zeros.
+// step performs the pool's most urgent task. From most to least urgent, the tasks are preparing the next segment,
+// recycling a released file, creating a spare, and writing zeros.
 func (p *pool) step() (worked bool, err error) {
 	p.mu.Lock()
 	p.refill()
@@ -266,8 +266,9 @@ func (p *pool) step() (worked bool, err error) {
 	return p.fill()
 }
 
-// next returns the spare that should become the ready segment, preferring a zeroed one, or nil. While there is such a
-// spare, step does nothing else, so a spare that prepare renamed but could not open is picked again. p.mu is held.
+// next returns the spare that should become the ready segment, or nil. It prefers a fully zeroed spare. As long as
+// there is such a candidate, p.step does no other work. So if p.prepare has renamed a spare but failed to open it, the
+// same spare is chosen again. The caller holds p.mu.
 func (p *pool) next() (next *spare) {
 	if p.ready != nil {
 		return nil
@@ -291,7 +292,7 @@ func (p *pool) prepare(sp *spare) error {
 	name, seq := path.Join(o.Dir, sp.name), p.nextSeq
 	p.mu.Unlock()
 	s := p.l.newSegment(seq, nil, o.SegmentBytes)
-	if name != s.name { // equal if an earlier attempt renamed the file and then ran out of descriptors
+	if name != s.name { // the names are equal if an earlier attempt failed after the rename
 		if err := o.FS.Rename(name, s.name); err != nil {
 			return err
 		}
@@ -315,7 +316,7 @@ func (p *pool) prepare(sp *spare) error {
 		return err
 	}
 	if sp.file != nil {
-		sp.file.Close() // everything that matters was synced
+		sp.file.Close() // the file was synced above, so an error does not matter
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -337,9 +338,9 @@ func (p *pool) remove(sp *spare) {
 }
 
 // recycle turns a released segment into a spare, or deletes it if there are enough spares. The rename need not be
-// durable, because the log has already durably recorded the release. If no later segment has been named yet, the file
-// keeps its name until prepare renames it. After a power cut the names show which sequence numbers were used, and a
-// file with stale records must never get its old number again.
+// durable, because the log has already durably recorded the release. If no later segment has its final name yet, the
+// file keeps its old name until p.prepare renames it. The reason is that recovery learns from the file names which
+// sequence numbers were used, and a file with stale records must never get its old number again.
 func (p *pool) recycle(name string) error {
 	o := &p.l.opts
 	full := path.Join(o.Dir, name)
@@ -347,7 +348,7 @@ func (p *pool) recycle(name string) error {
 	if err != nil {
 		return err
 	}
-	// Many segments may be released at once. Keep as many as the log needs to grow back to its limit.
+	// Many segments may be released at once. Keep enough of them for the log to grow back to its size limit.
 	room := (p.l.limit.Load() - p.l.Size()) / o.SegmentBytes
 	p.mu.Lock()
 	keep := size == o.SegmentBytes && int64(len(p.spares)) < max(int64(o.SpareSegments+o.RecycleMax), room-1)
@@ -390,7 +391,7 @@ func (p *pool) setFull(full bool) {
 	p.changed.Broadcast()
 }
 
-// close stops the goroutine, closes open files, and removes unfinished ones.
+// close stops the pool's goroutine, closes the open files, and deletes the spares that are not fully prepared.
 func (p *pool) close() error {
 	close(p.stop)
 	<-p.done

@@ -5,21 +5,21 @@ import (
 	"time"
 )
 
-// queue holds the submissions that are not yet written, bounded in bytes. Any goroutine may call put. Only the flusher
-// calls take, which drains the whole queue.
+// queue holds the submissions that are not yet written. Their total size is bounded. Any goroutine may add submissions
+// with the put method. Only the flusher calls the take method, which removes all submissions at once.
 type queue struct {
 	mu   sync.Mutex
-	room sync.Cond // waiters: put
-	work sync.Cond // waiter: the flusher
+	room sync.Cond // the put method waits on it for free space
+	work sync.Cond // the flusher waits on it for submissions
 	// guarded by mu
 	items    []*Append
-	bytes    int64 // size of items, plus submissions that were taken but not yet written
+	bytes    int64 // size of the queued submissions, and of those that were taken but not yet written
 	max      int64
-	closed   error // once set, put returns this error and take drains the queue
+	closed   error // once set, new submissions fail with this error; queued ones are still taken
 	woken    bool
-	internal bool // items includes an internal operation
+	internal bool // an internal operation is queued
 	high     int64
-	full     int64 // how often put had to wait
+	full     int64 // how often a submission had to wait for free space
 }
 
 func newQueue(bytesMax int64) *queue {
@@ -28,7 +28,8 @@ func newQueue(bytesMax int64) *queue {
 	return q
 }
 
-// put adds a to the queue, waiting for space. A submission larger than the queue waits until the queue is empty.
+// put adds a submission to the queue, waiting for space if necessary. A submission that is larger than the queue's
+// limit waits until the queue is empty.
 func (q *queue) put(a *Append) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -51,8 +52,9 @@ func (q *queue) put(a *Append) error {
 	return nil
 }
 
-// take waits for submissions and returns all of them, or an empty set after wake. ok is false once the queue is closed
-// and empty. used is the result of the previous call, whose memory is reused.
+// take waits for submissions and returns all of them. It returns an empty set if the wake method interrupts the wait.
+// ok is false once the queue is closed and empty. The caller passes in the result of the previous call, so that take
+// can reuse its memory.
 func (q *queue) take(used []*Append) (set []*Append, ok bool) {
 	clear(used)
 	q.mu.Lock()
@@ -88,7 +90,7 @@ func (q *queue) pause(d time.Duration) {
 	}
 }
 
-// wake makes take return even if the queue is empty.
+// wake makes the take method return even if the queue is empty.
 func (q *queue) wake() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -104,7 +106,7 @@ func (q *queue) idle() bool {
 	return q.bytes == 0
 }
 
-// written releases the given queue bytes and reports whether more submissions are queued.
+// written frees the queue space of submissions that have been written, and reports whether more submissions are queued.
 func (q *queue) written(bytes int64) (more bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// gapBytesMax is the largest gap between two requested records that is read through rather than skipped with a
-	// second read.
+	// gapBytesMax is the largest gap between two requested records that are still fetched with one read. A larger gap
+	// is skipped by using a second read.
 	gapBytesMax = 16 << 10
 	// spanBytesMax bounds one read of several records.
 	spanBytesMax = 1 << 20
@@ -22,10 +22,10 @@ type loc struct {
 	at    entryPos
 }
 
-// Read returns the entries [lo, hi) of a stream, limited to maxBytes of Data but always at least one entry. hi may be
-// beyond the last entry. The caller owns the returned memory. Read verifies the checksums of every record and returns a
-// *DamageError (ErrCorrupt) on a mismatch. It returns ErrCompacted if lo is below the first entry, and ErrUnavailable
-// if lo is beyond the last entry or the stream is unknown. It blocks on I/O without holding a lock.
+// Read returns the entries [lo, hi) of a stream. It returns at most maxBytes of Data, but always at least one entry. hi
+// may be beyond the last entry. The caller owns the returned memory. Read verifies the checksums of every record and
+// returns a *DamageError (ErrCorrupt) on a mismatch. It returns ErrCompacted if lo is below the first entry, and
+// ErrUnavailable if lo is beyond the last entry or the stream is unknown. It blocks on I/O without holding a lock.
 func (l *Log) Read(id, lo, hi uint64, maxBytes int64) ([]Record, error) {
 	if lo >= hi {
 		return nil, nil
@@ -38,7 +38,7 @@ func (l *Log) Read(id, lo, hi uint64, maxBytes int64) ([]Record, error) {
 	return l.readAll(id, locs)
 }
 
-// locate finds entries and pins their segments, which are not reused until unpin.
+// locate finds entries and pins their segments. A pinned segment is not reused until the caller calls l.unpin.
 func (l *Log) locate(id, lo, hi uint64, maxBytes int64) ([]loc, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -70,7 +70,8 @@ func (l *Log) locate(id, lo, hi uint64, maxBytes int64) ([]loc, error) {
 	return l.pin(locs), nil
 }
 
-// pin increments the reader count of each segment in locs, once per run of consecutive locs; l.mu is held.
+// pin increments the reader count of each segment in locs. Consecutive locations in one segment count as one reader.
+// The caller holds l.mu.
 func (l *Log) pin(locs []loc) []loc {
 	for i := range locs {
 		if i == 0 || locs[i].seg != locs[i-1].seg {
@@ -130,7 +131,7 @@ func countNearby(locs []loc) int {
 	return len(locs)
 }
 
-// decodeRecord verifies and returns the record at w from buf, which was read from position start.
+// decodeRecord verifies and returns the record at location w. buf holds the segment's bytes from the position start on.
 func decodeRecord(id uint64, w *loc, buf []byte, start int64) (Record, error) {
 	pos := w.at.pos()
 	b := buf[pos-start:]
@@ -151,8 +152,8 @@ func decodeRecord(id uint64, w *loc, buf []byte, start int64) (Record, error) {
 	return Record{Stream: id, Kind: KindEntry, Type: h.typ, Index: h.index, Term: h.term, Data: data}, nil
 }
 
-// Term returns the term of an entry, or of the entry just before the first. It returns ErrCompacted below that and
-// ErrUnavailable beyond the last entry. It does no I/O.
+// Term returns the term of an entry. It also works for the entry just before the stream's first entry. It returns
+// ErrCompacted for a lower index, and ErrUnavailable for an index beyond the last entry. It does no I/O.
 func (l *Log) Term(id, index uint64) (uint64, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

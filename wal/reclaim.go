@@ -53,8 +53,8 @@ func (l *Log) Next(seq uint64) (SegmentInfo, bool) {
 	return in, true
 }
 
-// submitInternal runs op on the flusher, in order with the other submissions, and waits until everything it wrote is
-// durable.
+// submitInternal runs op on the flusher, in order with the other submissions, and waits until everything that op wrote
+// is durable.
 func (l *Log) submitInternal(op func(*flusher) error) error {
 	if l.opts.ReadOnly {
 		return ErrReadOnly
@@ -68,8 +68,8 @@ func (l *Log) submitInternal(op func(*flusher) error) error {
 }
 
 // Rewrite durably copies the entries [first, last] of a stream to the end of the log, so that their old segment can be
-// released. The entries keep their index, term and type, and reads return the same results throughout. Entries that do
-// not exist, or are concurrently truncated or overwritten, are skipped. Rewrite blocks on I/O.
+// released. The entries keep their index, term and type, so concurrent reads are not affected. Rewrite skips entries
+// that do not exist or that are truncated or overwritten during the call. It blocks on I/O.
 func (l *Log) Rewrite(id, first, last uint64) error {
 	l.reclaim.Lock()
 	defer l.reclaim.Unlock()
@@ -146,8 +146,9 @@ func (l *Log) Release(seq uint64) error {
 	return err
 }
 
-// ReleaseThrough releases all segments up to and including seq, with as many syncs as one Release. It stops with
-// ErrLive at the first segment that the index points into. It returns the number of segments that it released.
+// ReleaseThrough releases all segments up to and including seq. It needs only two syncs, regardless of the number of
+// segments. It stops with ErrLive at the first segment that still has live entries. It returns the number of segments
+// that it released.
 func (l *Log) ReleaseThrough(seq uint64) (int, error) { return l.release(0, seq) }
 
 // release releases the segments [first, last], which must begin with the oldest segment.
@@ -156,8 +157,8 @@ func (l *Log) release(first, last uint64) (int, error) {
 	defer l.reclaim.Unlock()
 	var free []*segment
 	var refused error
-	// The copies and the release are synced separately. If they shared a frame, a torn write could keep the release and
-	// lose the copies.
+	// First copy the hard states and truncation boundaries, and then record the release, each with its own sync. If
+	// both were in one frame, a torn write could keep the release and lose the copies.
 	err := l.submitInternal(func(w *flusher) error {
 		free, refused = w.releasable(first, last)
 		for _, s := range free {
@@ -182,8 +183,8 @@ func (l *Log) release(first, last uint64) (int, error) {
 	return len(free), nil
 }
 
-// releasable returns the longest prefix of the segments [first, last] that has no live entries, and an error if it
-// stops before last. A sealed segment gets no new entries, so the result stays valid.
+// releasable returns the leading segments of the range [first, last] that have no live entries. It also returns an
+// error if these segments are not the whole range. A sealed segment gets no new entries, so the result stays valid.
 func (w *flusher) releasable(first, last uint64) (free []*segment, err error) {
 	segs := w.l.segs
 	if len(segs) < 2 || segs[0].seq < first || segs[0].seq > last || last >= segs[len(segs)-1].seq {
@@ -214,8 +215,8 @@ func (w *flusher) saveStates(s *segment) error {
 				return err
 			}
 		}
-		// A stream with no entries, hard state or boundary exists only through truncated records. Writing a boundary
-		// keeps the stream in the log.
+		// If a stream has no entries, no hard state and no truncation boundary, releasing its old records would make it
+		// disappear. Write a boundary to keep such a stream in the log.
 		bare := len(st.runs) == 0 && st.stateSeg == 0 && st.truncateSeg == 0
 		if st.truncateSeg == s.seq || bare {
 			h := header{kind: KindTruncateBefore, stream: id, index: st.first, term: st.prevTerm}
@@ -228,7 +229,7 @@ func (w *flusher) saveStates(s *segment) error {
 	return nil
 }
 
-// release writes and syncs a frame that marks free, the oldest segments, as released.
+// release writes and syncs a frame that marks the given segments as released. They must be the oldest segments.
 func (w *flusher) release(free []*segment) error {
 	if err := w.ensureFrame(0, true); err != nil {
 		return err
@@ -249,8 +250,8 @@ func (w *flusher) release(free []*segment) error {
 	return nil
 }
 
-// reuse hands the file of a released segment to the pool once it has no readers. The file of a shared segment is only
-// closed.
+// reuse hands the file of a released segment to the pool once the segment has no readers. The file of a shared segment
+// is closed instead, and does not go to the pool.
 func (l *Log) reuse(s *segment) {
 	f := l.takeFile(s)
 	if f == nil {
@@ -262,7 +263,7 @@ func (l *Log) reuse(s *segment) {
 	}
 }
 
-// keepShared reports whether a released segment is shared, and if so records that it has left the log.
+// keepShared reports whether a released segment is shared. If so, it records that the segment has left the log.
 func (l *Log) keepShared(s *segment) bool {
 	f, shared := l.shared.get(s.seq)
 	if shared && f.inLog {
@@ -274,8 +275,8 @@ func (l *Log) keepShared(s *segment) bool {
 	return shared
 }
 
-// takeFile returns the file of a released segment to exactly one caller. It returns nil while the segment has readers,
-// and after the file was taken.
+// takeFile returns the file of a released segment to exactly one caller. It returns nil if the segment still has
+// readers or another caller has taken the file.
 func (l *Log) takeFile(s *segment) vfs.File {
 	l.mu.Lock()
 	defer l.mu.Unlock()

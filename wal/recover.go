@@ -21,12 +21,12 @@ type recovery struct {
 
 	all    []*segment // every segment file that was found, by sequence number
 	first  []firstFrame
-	tail   int // index in all of the last segment with a valid first frame; -1 if none
+	tail   int // index in r.all of the last segment with a valid first frame; -1 if there is none
 	chain  []int
-	limits []int64 // end position of each segment in chain
+	limits []int64 // end position of each segment in r.chain
 	end    scanned // scan result of the tail
 	oldest uint64
-	win    window // uses direct I/O: the disk, not the page cache, determines where the log ends
+	win    window // uses direct I/O, so that the end of the log is found on the disk and not in the page cache
 
 	packedTwice []uint64 // shared segments whose original was not removed after Pack
 }
@@ -76,7 +76,7 @@ func (r *recovery) run() (err error) {
 // closeAll closes the files that a failed Open had opened.
 func (r *recovery) closeAll() {
 	for _, s := range r.all {
-		s.file.Close() // nothing was written, or the error is already reported
+		s.file.Close() // ignore the error, because Open is already returning one
 	}
 	for _, s := range r.l.pool.spares {
 		if s.file != nil {
@@ -150,7 +150,8 @@ func (r *recovery) list() error {
 	return nil
 }
 
-// add opens a segment, reads its first frame, and inserts them into r.all and r.first in sequence order.
+// add opens a segment and reads its first frame. It inserts the segment into r.all and the frame into r.first, both in
+// sequence order.
 func (r *recovery) add(seq uint64, name string) error {
 	l := r.l
 	f, err := l.opts.FS.Open(name)
@@ -174,8 +175,8 @@ func (r *recovery) add(seq uint64, name string) error {
 	return nil
 }
 
-// addShared opens the shared segments that were not released yet. Released ones are not opened, so the time that Open
-// takes does not depend on their number.
+// addShared opens the shared segments that have not been released yet. It skips released segments, so that their number
+// does not affect how long Open takes.
 func (r *recovery) addShared() error {
 	l := r.l
 	for _, seq := range l.shared.list() {
@@ -278,14 +279,14 @@ func (r *recovery) linkSegments() error {
 	return nil
 }
 
-// scanResult is the scan of one segment, passed from a reader goroutine to replay.
+// scanResult is the scan of one segment. A reader goroutine passes it to the replay method.
 type scanResult struct {
 	scanned
 	err error
 }
 
-// replay reads the segments of the chain in parallel and applies their records in order. It reads ahead by at most two
-// segments per reader, which bounds its memory use.
+// replay reads the segments of the log in parallel and applies their records in order. To bound its memory use, it
+// reads ahead by at most two segments per reader goroutine.
 func (r *recovery) replay() error {
 	if o := &r.l.opts; o.HeadBytes > 0 {
 		r.l.heads.Store(newHeads(o))
@@ -331,12 +332,12 @@ func (r *recovery) replay() error {
 	return err
 }
 
-// read is the loop of one reader goroutine of replay.
+// read is the main loop of each goroutine that scans segments for the replay method.
 func (r *recovery) read(work <-chan int, tokens chan<- struct{}, stop <-chan struct{}, out []chan scanResult) {
 	var win window
 	for {
-		// Take the token before the work. A reader with a token takes the lowest remaining segment, so the segment that
-		// replay is waiting for is always being read.
+		// Take a read-ahead token before taking a segment. A reader with a token takes the oldest remaining segment, so
+		// the segment that must be applied next never waits for a token.
 		select {
 		case tokens <- struct{}{}:
 		case <-stop:
@@ -354,7 +355,7 @@ func (r *recovery) read(work <-chan int, tokens chan<- struct{}, stop <-chan str
 		sc, err := scan(s, &win, r.limits[i], keepRecords, r.l.opts.HeadBytes)
 		if err == nil && sc.end != r.limits[i] && !r.l.opts.mut.has(mutNoWatermark) {
 			err = &DamageError{File: s.name, Pos: sc.end,
-				Reason: fmt.Sprintf("%s, but the next segment shows that this one was durable up to byte %d",
+				Reason: fmt.Sprintf("%s, but the next segment shows that this segment was durable up to byte %d",
 					sc.why, r.limits[i])}
 		}
 		out[i] <- scanResult{sc, err}
@@ -420,9 +421,9 @@ func (r *recovery) finish() error {
 	t := r.all[r.tail]
 	w.oldest = r.oldest
 	w.seg, w.pos = t, r.end.end
-	t.written, t.synced = t.size, t.size // the unwritten part is not recorded, so assume there is none
-	// A killed process may have left the recovered records in the page cache only. The log relies on them from now on,
-	// so make them durable first.
+	t.written, t.synced = t.size, t.size // the size of the unwritten space is not recorded, so assume it is 0
+	// A killed process may have left the recovered records in the page cache only. The log relies on these records from
+	// now on, so make them durable first.
 	if err := t.file.Datasync(); err != nil {
 		return err
 	}
@@ -436,8 +437,8 @@ func (r *recovery) finish() error {
 	if r.end.torn {
 		l.opts.Notice(Notice{Kind: "torn_tail", Text: fmt.Sprintf("%s ends at byte %d: %s", t.name, w.pos, r.end.why)})
 	}
-	// A later frame must never make a record of the torn frame valid again, so the log continues in a new segment, and
-	// w.prev records where the tail ends. If there is no spare and no space for one, zero the rest of the tail instead.
+	// Appending to the tail could make a record of the torn frame valid again. So continue in a new segment, and record
+	// the tail's end in w.prev. If no new segment can be created, zero the rest of the tail and continue there.
 	if l.pool.empty() {
 		if err := l.pool.addUsable(); err != nil {
 			return err
@@ -454,8 +455,8 @@ func (r *recovery) finish() error {
 	return l.opts.FS.SyncDir(l.opts.Dir)
 }
 
-// checkRoom determines, before the first record is written, whether the log resumes in its last segment on a disk that
-// has no space for another. In that case the segment is the reserve.
+// checkRoom runs before the log resumes in its last segment. If the disk has no space for another segment, checkRoom
+// marks the last segment as the reserve.
 func (r *recovery) checkRoom() error {
 	o, p := &r.l.opts, r.l.pool
 	if !p.empty() {
@@ -477,13 +478,13 @@ func (r *recovery) clean() bool {
 	return r.end.last.flags&flagClean != 0 && r.end.lastPos+flushBytes == r.end.end && !r.end.torn && r.fits()
 }
 
-// fits reports whether the tail has space for the frame that resume writes.
+// fits reports whether the tail has space for the empty frame that flusher.resume writes.
 func (r *recovery) fits() bool {
 	t := r.all[r.tail]
 	return t.size == r.l.opts.SegmentBytes && r.end.end > 0 && r.end.end+flushBytes+tailBytes <= t.size
 }
 
-// zeroRest durably overwrites the segment with zeros from the end of the log on.
+// zeroRest durably overwrites the part of the segment that follows the end of the log with zeros.
 func (w *flusher) zeroRest() error {
 	whole := (w.pos + pageBytes - 1) / pageBytes * pageBytes
 	if _, err := w.seg.file.WriteAt(zeroPage[:whole-w.pos], w.pos); err != nil {
@@ -495,9 +496,10 @@ func (w *flusher) zeroRest() error {
 	return w.seg.file.Datasync()
 }
 
-// resume syncs an empty frame that revokes the clean-shutdown mark, before anything else is written. Without it, a
-// power cut that loses only the beginning of this process's first frame would look like a clean shutdown again. The
-// next process would then write in front of the leftover records, whose positions and checksums are still valid:
+// resume syncs an empty frame that revokes the clean-shutdown mark, before anything else is written. Without that
+// frame, a power cut could lose only the beginning of this process's first frame, and the log would still look cleanly
+// closed. The next process would then write in front of the leftover records, whose positions and checksums are still
+// valid:
 //
 //	process A       | … clean
 //	process B, torn |            (lost)  stale record

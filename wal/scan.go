@@ -16,7 +16,7 @@ type window struct {
 	f    io.ReaderAt
 	disk *vfs.OnDisk // if set, files are read with direct I/O
 	size int64
-	buf  []byte // reused from file to file
+	buf  []byte // reused for the next file
 	off  int64  // position of buf[0]
 	have int    // number of valid bytes in buf
 }
@@ -28,8 +28,8 @@ func (w *window) reset(f vfs.File, size int64) {
 	}
 }
 
-// at returns n bytes at pos, or fewer at the end of the file. It invalidates the result of the previous call. pos must
-// not decrease between calls.
+// at returns n bytes from position pos, or fewer bytes at the end of the file. Each call invalidates the result of the
+// previous call. pos must not decrease between calls.
 func (w *window) at(pos int64, n int) ([]byte, error) {
 	if rest := w.size - pos; int64(n) > rest {
 		n = int(max(0, rest))
@@ -77,12 +77,12 @@ type scannedRecord struct {
 type scanned struct {
 	records []scannedRecord
 	heads   []byte      // concatenated prefixes of all entries, if requested
-	frames  []frameInfo // only with keepFrames
+	frames  []frameInfo // filled in only if the scan uses keepFrames
 	end     int64       // position of the first invalid record
-	why     string      // describes the bytes at end
+	why     string      // describes the invalid bytes at the end position
 	last    flushHeader // the last flush header
 	lastPos int64
-	torn    bool // the bytes at end were written during this use of the segment
+	torn    bool // the invalid bytes are from a torn write, and not from an earlier use of the file
 }
 
 // frameInfo is one frame, for Dump.
@@ -92,8 +92,9 @@ type frameInfo struct {
 	records int // index in scanned.records of the frame's first record
 }
 
-// scan reads the records of s up to limit or the first invalid record. keep selects whether the result includes only
-// the records or also the frames. heads is the length of the prefix to keep of each entry.
+// scan reads the records of s up to the position limit or the first invalid record. With keepRecords, the result lists
+// only the records. With keepFrames, it also lists the frames. The argument heads is the number of leading bytes to
+// keep of each entry.
 func scan(s *segment, win *window, limit int64, keep, heads int) (r scanned, err error) {
 	win.reset(s.file, min(limit, s.size))
 	for {
@@ -172,8 +173,8 @@ func (h *header) change(payload []byte, pos int64) (c change, ok bool) {
 	return c, ok
 }
 
-// describeInvalid describes bytes that are not a valid header, and reports whether they were written during this use of
-// the segment.
+// describeInvalid describes bytes that are not a valid header. It also reports whether the bytes are from a torn write
+// to this segment, as opposed to zeros or stale bytes from an earlier use of the file.
 func describeInvalid(b []byte, k segKey) (why string, torn bool) {
 	if len(b) < headerBytes {
 		return "the segment ends", false
@@ -189,7 +190,7 @@ func describeInvalid(b []byte, k segKey) (why string, torn bool) {
 	return "zeros", false
 }
 
-// furthestDurable searches s from pos on for valid flush headers and returns their highest durable watermark.
+// furthestDurable searches s for valid flush headers, starting at pos, and returns their highest durable watermark.
 func furthestDurable(s *segment, win *window, pos int64) (best point, found bool, err error) {
 	pos = align(pos)
 	win.reset(s.file, s.size)

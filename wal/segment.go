@@ -13,17 +13,17 @@ type segment struct {
 	name  string // path
 	file  vfs.File
 	size  int64
-	zeros // owner: the pool, and then the flusher
+	zeros // owned by the pool until the flusher takes the segment
 
 	// guarded by Log.mu
-	end     int64    // bytes of records
-	live    int64    // entries that the index points to
+	end     int64    // position after the last record
+	live    int64    // number of entries that the index points to
 	bytes   int64    // encoded size of the live entries
 	streams []uint64 // streams that have or had records in this segment
 
-	// A released file goes to the pool when its last reader finishes. readers is incremented only under Log.mu while
-	// the index points into the segment, so never after freed is set. Whichever comes last, the release or the last
-	// reader, sees the other's update and hands over the file.
+	// The file of a released segment goes to the pool when its last reader finishes. The reader count is incremented
+	// only under Log.mu and only while the index points into the segment, so it never grows after the freed flag is
+	// set. The release and the last reader each check the other's field, and whichever runs second hands over the file.
 	readers atomic.Int32
 	freed   atomic.Bool
 }

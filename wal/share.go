@@ -20,7 +20,8 @@ const (
 	packedSuffix = ".packed"
 )
 
-// Extent is a byte range of a segment, in the positions at which the log wrote it.
+// Extent is a byte range of a segment. Its position is the one at which the log wrote the bytes, even after Pack has
+// moved them.
 type Extent struct{ Pos, Bytes int64 }
 
 func (e Extent) end() int64 { return e.Pos + e.Bytes }
@@ -37,7 +38,7 @@ type SharedSegment struct {
 	Seq uint64
 	// InLog means that the log still uses the segment, so the segment cannot be trimmed or discarded yet.
 	InLog bool
-	// Space is the disk space that the segment uses, in bytes; 0 while InLog.
+	// Space is the disk space that the segment uses, in bytes. It is 0 while InLog is true.
 	Space int64
 }
 
@@ -51,7 +52,7 @@ type sharedSet struct {
 type sharedFile struct {
 	inLog  bool
 	packed bool
-	space  int64 // 0: not measured yet
+	space  int64 // disk space in bytes; 0 if it has not been measured yet
 }
 
 func (s *sharedSet) get(seq uint64) (sharedFile, bool) {
@@ -163,8 +164,8 @@ func (l *Log) share(seqs []uint64) error {
 	return l.syncNames()
 }
 
-// syncHead makes sure that the newest segment has a durable frame. Then no sealed segment can be the tail after a power
-// cut (invariant S2).
+// syncHead makes sure that the newest segment has a durable frame. Recovery then never takes a sealed segment for the
+// last segment of the log (invariant S2 in doc.go).
 func (w *flusher) syncHead() error {
 	if w.seg != nil && w.durable.seq == w.seg.seq || w.l.opts.mut.has(mutShareTail) {
 		return nil
@@ -173,7 +174,7 @@ func (w *flusher) syncHead() error {
 	return w.ensureFrame(0, true)
 }
 
-// syncNames syncs the directory. A failed sync is never retried, so it fails the log.
+// syncNames syncs the directory. A failed sync cannot be retried, so it puts the log into its permanent error state.
 func (l *Log) syncNames() error {
 	err := l.opts.FS.SyncDir(l.opts.Dir)
 	if err != nil && !vfs.NoDescriptor(err) {
@@ -203,8 +204,8 @@ func (l *Log) NewestShared() (newest uint64) {
 	return newest
 }
 
-// Shared lists the shared segments, oldest first. It opens the files whose space it has not measured yet; a file that
-// cannot be measured counts as a whole segment. Shared, Punch, Pack and Discard must not be called concurrently.
+// Shared lists the shared segments, oldest first. It opens the files whose disk space it has not measured yet. A file
+// that cannot be measured counts as a whole segment. Shared, Punch, Pack and Discard must not be called concurrently.
 func (l *Log) Shared() []SharedSegment {
 	seqs := l.shared.list()
 	out := make([]SharedSegment, 0, len(seqs))
@@ -246,9 +247,9 @@ func (l *Log) released(seq uint64) (sharedFile, error) {
 	return f, nil
 }
 
-// Discard drops a shared segment that was released. No durable reference to the segment may remain. A file without
-// holes is kept, and becomes a new segment without zero-filling when the log needs one; see Reusable. Other files are
-// deleted.
+// Discard drops a shared segment that was released. The caller must first remove all durable references to the segment.
+// If the file has no holes, the log keeps it for reuse as a new segment, which saves the zero-filling; see Reusable.
+// Other files are deleted.
 func (l *Log) Discard(seq uint64) error {
 	f, err := l.released(seq)
 	if err != nil {
@@ -278,7 +279,8 @@ func (l *Log) isWhole(seq uint64) bool {
 	if errors.Join(sizeErr, spaceErr) != nil || size != l.opts.SegmentBytes || space < size {
 		return false
 	}
-	// Space includes the file system's own blocks, which can hide a small hole. Allocating again fills such a hole.
+	// The measured space includes the file system's own metadata blocks, which can hide a small hole. Allocating the
+	// file again fills such a hole.
 	return file.Allocate(0, size) == nil
 }
 
@@ -289,7 +291,7 @@ func (l *Log) Reusable() int64 {
 	return int64(len(l.pool.reusable)) * l.opts.SegmentBytes
 }
 
-// FreeReusable deletes discarded segments until Reusable is at most keep.
+// FreeReusable deletes discarded segments until the remaining ones take at most the given number of bytes.
 func (l *Log) FreeReusable(keep int64) error {
 	for {
 		name, ok := l.pool.takeReusable(int(max(0, keep) / l.opts.SegmentBytes))

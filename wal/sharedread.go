@@ -10,7 +10,7 @@ import (
 	"dyno/wal/vfs"
 )
 
-// Piece is an Extent that was read.
+// Piece holds the data that ReadShared has read for one Extent.
 type Piece struct {
 	Data []byte
 	// File and Pos are the current location of Data on disk. A corrupt piece can be repaired there.
@@ -39,8 +39,8 @@ type sharedReader struct {
 	table *packTable // nil unless the segment is packed
 }
 
-// openShared tries the .shared name and then the .packed name. Pack creates the second before it removes the first, so
-// a segment that is being packed is always found.
+// openShared tries the .shared name and then the .packed name. Pack creates the .packed file before it removes the
+// .shared file, so a segment that is being packed is always found.
 func (l *Log) openShared(seq uint64) (*sharedReader, error) {
 	for _, packed := range []bool{false, true} {
 		r := &sharedReader{name: l.sharedPath(seq, packed)}
@@ -60,7 +60,7 @@ func (l *Log) openShared(seq uint64) (*sharedReader, error) {
 	return nil, &DamageError{File: l.sharedPath(seq, false), Reason: "the shared segment is missing"}
 }
 
-// translate converts extents of the segment as it was written into extents of the file.
+// translate converts extents from their original positions to their positions in the file, which differ after Pack.
 func (r *sharedReader) translate(extents []Extent) ([]Extent, error) {
 	if r.table == nil {
 		return extents, nil
@@ -78,8 +78,8 @@ func (r *sharedReader) translate(extents []Extent) ([]Extent, error) {
 	return out, nil
 }
 
-// read combines nearby extents into one read and submits all reads together. It bypasses the page cache: a batch is
-// surrounded by other streams' batches, so the kernel's read-ahead would be wasted.
+// read reads the extents. It combines nearby extents into one request and submits all requests together. It bypasses
+// the page cache, because the kernel's read-ahead would only fetch the neighbouring batches of other streams.
 func (r *sharedReader) read(extents []Extent) ([]Piece, error) {
 	extents, err := r.translate(extents)
 	if err != nil {

@@ -13,14 +13,14 @@ type Stats struct {
 	FrameBytes     int64 // growth of the log: payload and framing, without padding or rewritten pages
 	WrittenBytes   int64 // bytes written to segments: payload, framing and padding
 	ZeroBytes      int64 // zeros written to new segments
-	AllocatedBytes int64 // the part of FrameBytes that went to unwritten space
+	AllocatedBytes int64 // the part of FrameBytes that went to space that was never written before
 	Writes         int64 // frames written
 	Syncs          int64 // fdatasync calls on segments that hold records
 	SyncTime       time.Duration
 	SyncMax        time.Duration
 	Confirms       int64         // empty frames written to confirm the previous frame
-	SegmentsMade   int64         // created and zero-filled
-	SegmentsReused int64         // recycled
+	SegmentsMade   int64         // segments that were created and zero-filled
+	SegmentsReused int64         // segments that were recycled
 	Moved          int64         // entries rewritten to the end of the log
 	PackedBytes    int64         // bytes copied by Pack
 	Refused        int64         // Appends rejected with ErrDiskFull or ErrGap

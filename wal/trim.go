@@ -13,16 +13,16 @@ import (
 
 // This file frees the dead parts of a shared segment: by punching holes, or by packing the live parts into a new file.
 
-// Punch frees all whole pages of a released shared segment that no live extent touches. No durable reference to other
-// bytes of the segment may remain. Punch needs no free space. It returns the disk space that the segment uses
-// afterwards, or errors.ErrUnsupported if the file system cannot punch holes.
+// Punch frees all whole pages of a released shared segment that no live extent touches. The caller must first remove
+// all durable references to bytes outside the live extents. Punch needs no free space. It returns the disk space that
+// the segment uses afterwards, or errors.ErrUnsupported if the file system cannot punch holes.
 func (l *Log) Punch(seq uint64, live []Extent) (space int64, err error) {
 	return l.trim("punch", seq, live, l.punch)
 }
 
 // Pack copies the live extents of a released shared segment to a new file and deletes the old file. ReadShared still
-// finds the extents at their old positions. No durable reference to other bytes of the segment may remain. Pack needs
-// free space for the copy. It returns the disk space that the segment uses afterwards.
+// finds the extents at their old positions. The caller must first remove all durable references to bytes outside the
+// live extents. Pack needs free space for the copy. It returns the disk space that the segment uses afterwards.
 func (l *Log) Pack(seq uint64, live []Extent) (space int64, err error) {
 	return l.trim("pack", seq, live, l.pack)
 }
@@ -75,8 +75,8 @@ func (l *Log) punch(_ uint64, r *sharedReader, live []Extent) error {
 	return nil
 }
 
-// pack replaces the file. The new file is durable under its final name before the old file is removed, so a power cut
-// leaves the old file, the new file or both.
+// pack replaces a segment's file with a packed copy. The new file is durable under its final name before the old file
+// is removed, so a power cut leaves the old file, the new file or both.
 func (l *Log) pack(seq uint64, r *sharedReader, live []Extent) error {
 	disk, name := l.opts.FS, l.sharedPath(seq, true)
 	err := l.writePacked(name+tmpSuffix, seq, r, live)

@@ -3,15 +3,15 @@ package wal
 import "time"
 
 const (
-	// loadInterval is how often the log checks whether the disk has time for zeros.
+	// loadInterval is how often the log checks whether the disk is idle enough for zero-filling.
 	loadInterval = 20 * time.Millisecond
-	// tryAfterMin and tryAfterMax bound the number of segments between trials of the other mode. Within these bounds,
-	// the interval is chosen so that trials cost at most 1 %.
+	// tryAfterMin and tryAfterMax bound the number of segments after which zeroPolicy tries its other mode again.
+	// Within these bounds, the interval is chosen so that the trials add at most 1 % to the disk time.
 	tryAfterMin, tryAfterMax = 8, 256
-	// betterBy is the cost ratio that the other mode must reach to be adopted.
+	// A trial switches modes if the tried mode costs at most betterBy times as much as the previous mode.
 	betterBy = 0.95
-	// settledMax is the number of segments after which a mode's cost is measured even if the effects of the previous
-	// mode persist.
+	// After a mode change, measurements wait until the log has used up the segments that the previous mode prepared.
+	// settledMax limits this wait, in segments.
 	settledMax = 8
 )
 
@@ -36,31 +36,31 @@ func (s sample) since(t sample) sample {
 		s.frames - t.frames}
 }
 
-// loaded reports whether the log waited for the disk at least an eighth of the time, in which case zero-filling would
-// delay it further.
+// loaded reports whether the log waited for the disk at least an eighth of the time. Under such load, zero-filling
+// would delay the log's writes.
 func (s sample) loaded() bool { return 8*s.busy >= s.at }
 
-// zeroPolicy decides when to zero-fill. It has two modes: whenever a file needs zeros (always), or only while the disk
-// is idle. The first mode takes disk bandwidth from the log. The second makes the log write to unwritten space, which
-// is slower. Which mode is cheaper depends on the disk and the frame size, and is measured as disk time per byte of
-// log. While the log is disk-bound, the policy therefore tries the other mode from time to time.
+// zeroPolicy decides when to zero-fill. In the "always" mode, it zero-fills whenever a file needs zeros, which takes
+// disk bandwidth from the log. In the "idle" mode, it zero-fills only while the disk is idle, so a busy log writes to
+// unwritten space, which is slower. The cheaper mode depends on the disk and the frame size. While the log is
+// disk-bound, the policy therefore tries the other mode from time to time, and compares the disk time per byte of log.
 type zeroPolicy struct {
 	always          bool
-	costs           [2]float64 // last measured seconds per log byte; [0]: idle only, [1]: always
+	costs           [2]float64 // last measured seconds per log byte, in the "idle" and the "always" mode
 	frame           int64      // mean frame size at the last trial
 	trying          bool       // the other mode is being tried
-	preferred       bool       // the value of always that the last trial chose
-	preferredStreak int        // trials in a row with that result
-	segments        int        // segments since always changed
+	preferred       bool       // true if the last trial chose the "always" mode
+	preferredStreak int        // number of consecutive trials that chose the preferred mode
+	segments        int        // number of segments since the last mode change
 	retryAfter      int        // segments until the other mode is tried
 	last            sample     // taken when the log last switched segments
-	from            sample     // start of the period over which zeros are budgeted
+	from            sample     // start of the period in which zero bytes may not exceed frame bytes
 	seen            sample     // taken at the last load check
 	loaded          bool       // result of the last load check
 }
 
-// zerosDue reports whether zeros should be written now. While the log is under load, it allows at most as many zero
-// bytes as frame bytes.
+// zerosDue reports whether zeros should be written now. While the log is under load, zeros are written only in the
+// "always" mode, and only as long as they do not exceed the frame bytes written.
 func (p *zeroPolicy) zerosDue(s sample) bool {
 	if d := s.since(p.seen); d.at >= loadInterval {
 		p.loaded, p.seen = d.loaded(), s
@@ -72,8 +72,8 @@ func (p *zeroPolicy) zerosDue(s sample) bool {
 	return p.always && d.zeros <= d.bytes
 }
 
-// segmentTaken is called whenever the log takes a segment from the pool. missing is true if any file still needs zeros.
-// If no file does and no zeros were written, the two modes behave alike and nothing is measured.
+// segmentTaken is called whenever the log takes a segment from the pool. The flag missing is true if any file still
+// needs zeros. If no file needs zeros and none were written, the two modes behave alike, so nothing is measured.
 func (p *zeroPolicy) segmentTaken(s sample, missing bool) {
 	d := s.since(p.last)
 	p.last = s
@@ -114,7 +114,8 @@ func (p *zeroPolicy) toggle(trying bool) {
 	p.always, p.trying, p.segments, p.from = !p.always, trying, 0, p.last
 }
 
-// decide ends a trial in which a byte took ratio times as long as in the other mode.
+// decide ends a trial and chooses a mode. ratio is the cost per byte of the tried mode divided by that of the other
+// mode.
 func (p *zeroPolicy) decide(ratio float64) {
 	p.trying = false
 	if ratio > betterBy {

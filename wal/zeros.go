@@ -15,15 +15,16 @@ const (
 	// zeroSyncBytes bounds the unsynced zeros, so that a concurrent commit does not have to wait for a whole segment of
 	// zeros.
 	zeroSyncBytes = 8 << 20
-	// zeroPieceBytes is the size of one write of zeros while at least two segments are fully zeroed; otherwise
-	// zeroUrgentBytes is used. On a disk that serves requests serially, each piece delays a commit. Larger pieces need
-	// fewer calls, and much smaller pieces cannot keep up with a log under load.
+	// zeroPieceBytes is the size of one write of zeros if at least two segments are fully zeroed. With fewer zeroed
+	// segments, zeroUrgentBytes applies. The sizes are a compromise. On a disk that serves requests serially, a large
+	// write delays a commit for longer, but much smaller writes cannot keep up with a log under load.
 	zeroPieceBytes  = 256 << 10
 	zeroUrgentBytes = 1 << 20
 )
 
 // Space selects how segments are prepared. The first write to space that is allocated but unwritten also changes the
-// file system's metadata, so its sync takes longer. Zero-filling avoids that but uses disk time itself.
+// file system's metadata, so the sync after that write takes longer. Zero-filling avoids this delay, but uses disk time
+// itself.
 type Space uint8
 
 // Ways to prepare a segment before the log writes to it.
@@ -52,7 +53,7 @@ func (s *Space) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// zeros tracks the length of the prefix of a file that has been written, with zeros or records. The rest of the file is
+// zeros tracks how much of a file, from its start, has been written with zeros or records. The rest of the file is
 // unwritten space, which also reads as zeros.
 type zeros struct{ written, synced int64 }
 
@@ -79,7 +80,8 @@ func (z *zeros) writtenTo(pos, size int64) {
 	}
 }
 
-// nextUnzeroed returns the first file that needs zeros: the ready segment (with a nil spare) or a spare; p.mu is held.
+// nextUnzeroed returns the first file that needs zeros. The returned spare is nil if that file is the ready segment.
+// The caller holds p.mu.
 func (p *pool) nextUnzeroed() (*zeros, *spare) {
 	size := p.l.opts.SegmentBytes
 	if p.l.opts.Space == SpaceAllocated && !p.zeroedOnly {
@@ -137,8 +139,8 @@ func (p *pool) addUsable() error {
 	return err
 }
 
-// allocate creates and preallocates the file of s. reserved is true if writes to the file are guaranteed not to need
-// more space.
+// allocate creates and preallocates the spare's file. The result reserved is true if the file system guarantees that
+// writes to the file need no more space.
 func (s *spare) allocate(o *Options) (reserved bool, err error) {
 	if s.file, err = o.FS.Create(path.Join(o.Dir, s.name)); err != nil {
 		return false, err
@@ -150,8 +152,8 @@ func (s *spare) allocate(o *Options) (reserved bool, err error) {
 	return size == o.SegmentBytes && !vfs.CopiesOnWrite(o.FS, o.Dir), err
 }
 
-// discard removes a file that could not be created or zero-filled because of err. If the disk is full, even though the
-// space may have been reported as reserved, it sets p.full and returns nil.
+// discard removes a file that could not be created or zero-filled because of err. If err means that the disk is full,
+// discard sets p.full and returns nil. This can happen even if the file system had reported the space as reserved.
 func (p *pool) discard(f vfs.File, name string, err error) error {
 	if f != nil {
 		f.Close() // the content is not needed
@@ -174,8 +176,8 @@ func isNoSpace(err error) bool {
 
 // fill zero-fills one piece of a file that needs it, if the policy allows.
 func (p *pool) fill() (worked bool, err error) {
-	// Above its size limit, the log pauses to leave the disk to the caller that empties it, so the disk only appears
-	// idle.
+	// Do not zero-fill while the log is above its size limit. The disk only appears idle then, because the log pauses
+	// on purpose so that the caller can use the disk to empty segments.
 	limit := p.l.limit.Load()
 	beyond := limit > 0 && p.l.Size() > limit
 	p.mu.Lock()
