@@ -14,7 +14,7 @@ import (
 
 // writer holds the changes staged since the last checkpoint. It is owned by the holder of Log.mu.
 type writer struct {
-	f          file // current file; its summary and spans include the staged entries
+	f          file // current file, including the staged entries
 	log, idx   vfs.File
 	durable    int64   // the index file is durable up to this position
 	filled     []*file // files that became full since the checkpoint
@@ -25,7 +25,7 @@ type writer struct {
 	bufBytes   int64
 	logPos     int64
 	logStart   int64  // logPos at the last checkpoint
-	firstMS    int64  // first batch timestamp in the file; 0 if none
+	firstMS    int64  // timestamp of the file's first batch; 0 if there is none
 	idxBuf     []byte // frames to write at f.idxBytes
 	syncFailed bool   // a sync failed, so only Open can determine what is durable
 }
@@ -41,7 +41,7 @@ func (l *Log) Append(entries []Entry) error {
 	return l.stageAll(len(entries), func(i int) error { return l.stage(&entries[i]) })
 }
 
-// Staged returns the boundary at the last staged or stored entry.
+// Staged returns the position of the last staged entry, or of the last stored entry if nothing is staged.
 func (l *Log) Staged() Boundary {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -61,7 +61,7 @@ func (l *Log) HasFilled() bool {
 	return l.w != nil && len(l.w.filled) > 0
 }
 
-// stageAll stages n entries and writes them.
+// stageAll calls the stage callback for each of n entries, and then writes the staged entries to the files.
 func (l *Log) stageAll(n int, stage func(i int) error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -113,7 +113,7 @@ func (l *Log) ensureWriter(id fileID) error {
 	return nil
 }
 
-// createFile creates the file pair id, makes it the current file of w, and sets l.w to w.
+// createFile creates the pair of files with the given id, makes it the current file of w, and sets l.w to w.
 func (l *Log) createFile(w *writer, id fileID) error {
 	l.w = w
 	if err := l.makeDir(); err != nil {
@@ -170,7 +170,8 @@ func (l *Log) stage(e *Entry) error {
 // checkNext returns ErrGap unless an entry with this index and term can be appended next.
 func (w *writer) checkNext(index ids.LogIndex, term ids.Term) error {
 	if last, lastTerm, _ := w.position(); index != last+1 || term < lastTerm {
-		return fmt.Errorf("%w: (%d, term %d) after (%d, term %d)", ErrGap, index, term, last, lastTerm)
+		return fmt.Errorf("%w: entry %d of term %d cannot follow entry %d of term %d", ErrGap, index, term, last,
+			lastTerm)
 	}
 	return nil
 }
@@ -207,8 +208,8 @@ func (l *Log) stageMeta(m *meta, batch []byte) error {
 	return nil
 }
 
-// idxBytesMax bounds an index file that grows faster than its data file, because of many checkpoints with a large state
-// or many entries without batches.
+// idxBytesMax is the size at which an index file counts as full. An index file can grow faster than its data file if
+// there are many checkpoints with a large state, or many entries without batches.
 const idxBytesMax = 16 << 20
 
 // hasRoom reports whether the entry fits into the current file. An empty file accepts any entry.
@@ -223,8 +224,8 @@ func (w *writer) hasRoom(m *meta, fileBytes int64) bool {
 	return m.kind != entryBatch || used == 0 || used+m.bytes <= fileBytes
 }
 
-// timedFilesMax bounds the number of files that are rolled by time between two checkpoints. All of them stay open until
-// the checkpoint, which syncs each one.
+// timedFilesMax bounds how many files may be sealed because of their time span between two checkpoints. All of these
+// files stay open until the checkpoint, which syncs each one.
 const timedFilesMax = 32
 
 // exceedsTimeSpan reports whether the entry would make the file span more than fileMS. The span is limited because
@@ -289,7 +290,7 @@ func (w *writer) write() error {
 	return nil
 }
 
-// roll seals the current file and creates the next one. Both become durable with the next checkpoint.
+// roll seals the current file and creates the next file. Both changes become durable with the next checkpoint.
 func (l *Log) roll() error {
 	w := l.w
 	w.endFrame()
@@ -325,8 +326,8 @@ func (l *Log) Discard() error {
 
 var errDiscard = errors.New("store: discard requested")
 
-// discard rolls back all staged changes and returns cause. It deletes new files and durably truncates the last file to
-// its checkpoint. If the rollback fails, the state of the files is unknown and the log fails permanently.
+// discard rolls back all staged changes and returns the error cause. It deletes new files and durably truncates the
+// last file to its checkpoint. If the rollback fails, the state of the files is unknown and the log fails permanently.
 func (l *Log) discard(cause error) error {
 	w := l.w
 	l.w = nil

@@ -9,10 +9,10 @@ import (
 	"dyno/wal/vfs"
 )
 
-// Cache bounds the open files of all logs that share it. Each slot holds a data file, its index file and, for a sealed
-// file, its spans. The least recently used slot is closed first. Files in use are never closed, so concurrent readers
-// can exceed the bound; CacheStats.OverMax counts such cases. A Cache is safe for concurrent use and is empty again
-// once all its logs are closed.
+// Cache bounds the number of open files of all logs that share it. Each slot holds a data file and its index file. For
+// a sealed file, the slot also holds the spans (the summaries of its index frames). The least recently used slot is
+// closed first. Files in use are never closed, so concurrent readers can exceed the bound, which CacheStats.OverMax
+// counts. A Cache is safe for concurrent use and is empty again once all its logs are closed.
 type Cache struct {
 	mu    sync.Mutex
 	max   int
@@ -24,7 +24,7 @@ type Cache struct {
 // CacheStats holds the counters of a Cache. Open is the number of slots currently occupied.
 type CacheStats struct{ Opens, Hits, Evictions, OverMax, Open uint64 }
 
-// NewCache returns a cache with max slots; 0 means 256.
+// NewCache returns a cache with the given number of slots. If max is 0, the cache has 256 slots.
 func NewCache(max int) *Cache {
 	if max <= 0 {
 		max = 256
@@ -48,7 +48,7 @@ type fileKey struct {
 	gone bool   // guarded by Cache.mu; the pair was removed or closed and must not be cached
 }
 
-// handle is an open pair of files. refs and cached are guarded by Cache.mu.
+// handle is an open pair of files. Cache.mu guards the fields refs and cached.
 type handle struct {
 	key      *fileKey
 	log, idx vfs.File
@@ -71,7 +71,7 @@ func (c *Cache) acquire(key *fileKey) (*handle, error) {
 		return nil, err
 	}
 	h := c.put(&handle{key: key, log: log, idx: idx})
-	if h.log != log { // another reader was faster
+	if h.log != log { // another reader opened the pair first
 		if err := firstError(log.Close(), idx.Close()); err != nil {
 			c.release(h)
 			return nil, err
@@ -116,7 +116,8 @@ func (c *Cache) get(key *fileKey) *handle {
 	return h
 }
 
-// put adds h, or returns the handle that is already cached for its key, and evicts as needed.
+// put adds h to the cache and returns it. If the key already has a handle, put returns that handle instead. It evicts
+// other handles as needed.
 func (c *Cache) put(h *handle) *handle {
 	c.mu.Lock()
 	c.stats.Opens++
@@ -133,7 +134,7 @@ func (c *Cache) put(h *handle) *handle {
 	return h
 }
 
-// evict removes unused handles until at most max remain, and returns them for closing; c.mu is held.
+// evict removes unused handles until at most c.max remain, and returns the removed handles for closing; c.mu is held.
 func (c *Cache) evict() (victims []*handle) {
 	for el := c.lru.Back(); el != nil && c.lru.Len() > c.max; {
 		prev := el.Prev()
@@ -181,7 +182,7 @@ func (c *Cache) drop(key *fileKey) {
 		h = el.Value.(*handle)
 		c.remove(el)
 		if h.refs > 0 {
-			h = nil // closed with the last release
+			h = nil // the last call of release closes the handle
 		}
 	}
 	c.mu.Unlock()

@@ -7,9 +7,9 @@ import (
 	"dyno/wal/vfs"
 )
 
-// Checkpoint makes all staged entries durable and visible, and stores state with them. state is opaque, is not
-// retained, and is later returned by State. Checkpoint syncs each modified file, then the directory if it has new
-// names, and then writes and syncs the checkpoint record.
+// Checkpoint makes all staged entries durable and visible. It stores a copy of the caller's opaque state with them,
+// which the State method returns later. Checkpoint syncs each modified file, syncs the directory if files were created,
+// and then writes and syncs the checkpoint record.
 //
 // If a write fails, for example on a full disk, the staged entries are discarded as in Append. If a sync fails, the log
 // fails permanently, and only Open can determine what is durable. Errors: ErrFailed, ErrClosed, and disk errors.
@@ -29,8 +29,9 @@ func (l *Log) Checkpoint(state []byte) error {
 	return l.commit(files, state)
 }
 
-// commit writes a checkpoint and publishes the new view. files are the files that precede the writer's files. On an
-// error the staged changes are rolled back, unless a sync failed: then the durable state is unknown and the log fails.
+// commit writes a checkpoint and publishes the new view. The files argument lists the files that precede the writer's
+// files. After most errors, the staged changes are rolled back. After a failed sync, the durable state is unknown, so
+// the log fails permanently.
 func (l *Log) commit(files []*file, state []byte) error {
 	w := l.w
 	err := l.syncAll()
@@ -55,8 +56,8 @@ func (l *Log) commit(files []*file, state []byte) error {
 	return nil
 }
 
-// syncAll makes everything that the checkpoint record will cover durable, except the current index file, which is
-// synced together with the record.
+// syncAll makes durable everything that the checkpoint record will cover. It skips the current index file, which is
+// synced after the checkpoint record has been appended to it.
 func (l *Log) syncAll() error {
 	w := l.w
 	if err := w.flush(); err != nil {
@@ -76,8 +77,8 @@ func (l *Log) syncAll() error {
 	return w.noteSync(l.fs.SyncDir(l.opt.Dir))
 }
 
-// noteSync records whether a sync failed and returns err. Failing to get a descriptor for the directory does not count,
-// because the sync never started.
+// noteSync records whether a sync failed and returns err. Running out of file descriptors while opening the directory
+// does not count as a failed sync, because the sync never started.
 func (w *writer) noteSync(err error) error {
 	w.syncFailed = w.syncFailed || err != nil && !vfs.NoDescriptor(err)
 	return err
@@ -107,7 +108,7 @@ func (l *Log) State() ([]byte, error) {
 	return nil, nil
 }
 
-// stateOf returns the state of the checkpoint whose last file is tail.
+// stateOf returns the state that is stored in the checkpoint of tail, the last file of a view.
 func (l *Log) stateOf(tail *file) ([]byte, error) {
 	h, err := l.open(tail)
 	if err != nil {

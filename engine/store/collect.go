@@ -11,17 +11,19 @@ import (
 	"dyno/wal"
 )
 
-// Dead space is not freed immediately, because a segment with holes cannot be reused without zero-filling, and under
-// uniform retention a partly dead segment soon becomes entirely dead. These constants bound the dead space.
+// Dead space is space in a shared segment that no log refers to. It is not freed immediately, for two reasons. A
+// segment with holes cannot be reused without zero-filling, and if all topics have the same retention, a partly dead
+// segment soon becomes entirely dead. These constants bound the dead space.
 const (
-	// deadMaxPunching and deadMaxPacking are the dead bytes that are tolerated per live byte, on a file system that
-	// can punch holes and on one that cannot. Packing copies the live bytes, so it waits longer.
+	// deadMaxPunching is the number of dead bytes tolerated per live byte if the file system can punch holes. Otherwise
+	// deadMaxPacking applies. It is higher, because packing a segment copies its live bytes.
 	deadMaxPunching = 0.2
 	deadMaxPacking  = 0.9
-	// deadShareMin is the fraction of a segment that must be dead before a thorough Collect trims it, or the removal of
-	// a log causes it to be packed.
+	// deadShareMin is the fraction of a segment that must be dead before a thorough Collect trims the segment. The same
+	// minimum applies to packing a segment after the removal of a log.
 	deadShareMin = 0.125
-	// trimsMax is how many segments one Collect trims, so that the caller's other work does not wait long.
+	// trimsMax bounds how many segments one Collect trims, so that Collect does not delay the caller's other work for
+	// long.
 	trimsMax = 16
 	// settleTimesMax bounds how long trimming is postponed for a segment that keeps losing live bytes, as a multiple of
 	// Shared.SettleTime.
@@ -30,7 +32,7 @@ const (
 
 // trimState is the per-segment state that Collect keeps between calls.
 type trimState struct {
-	live    int64 // live bytes when the segment was last trimmed; 0 if it never was
+	live    int64 // live bytes when the segment was last trimmed; 0 if it was never trimmed
 	packed  bool  // the last trim packed the segment
 	urgent  bool  // a log that referred to the segment was removed
 	failed  bool  // the last trim failed; only a thorough Collect retries
@@ -41,10 +43,10 @@ type trimState struct {
 // decline tracks the live bytes of a segment from one Collect to the next.
 type decline struct {
 	live        int64
-	first, last time.Time // times of the first and the latest decrease; zero while live is stable
+	first, last time.Time // times of the first and the latest decrease; zero while the live bytes are stable
 }
 
-// ongoing records the live bytes and reports whether trimming should wait for them to settle.
+// ongoing records the current live bytes, and reports whether trimming should wait because they are still decreasing.
 func (d *decline) ongoing(live int64, now time.Time, settle time.Duration) bool {
 	switch {
 	case live < d.live:
@@ -56,7 +58,7 @@ func (d *decline) ongoing(live int64, now time.Time, settle time.Duration) bool 
 	return now.Sub(d.first) < settleTimesMax*settle
 }
 
-// partlyDead is a released segment that logs still refer to.
+// partlyDead is a segment that has left the WAL, but that logs still refer to.
 type partlyDead struct {
 	wal.SharedSegment
 	live int64
@@ -73,9 +75,10 @@ func (p partlyDead) deadShare() float64 { return float64(p.dead()) / float64(max
 //     still decreasing is skipped; see SettleTime.
 //   - The segments of a removed log are trimmed regardless of the bound.
 //
-// A thorough Collect also frees the dead space that the bound tolerates; use it when the disk is nearly full. more
-// reports that work remains for another call. If a segment fails, Collect continues with the next one and returns the
-// first error. It must not be called concurrently, and returns immediately if no log has changed.
+// A thorough Collect also frees the dead space that the bound tolerates. Use it when the disk is nearly full. The
+// result more is true if work remains for another call. After an error in one segment, Collect continues with the next
+// segment, and returns the first error at the end. Collect must not be called concurrently. Unless it is thorough, it
+// returns immediately if no log has changed.
 func (s *Shared) Collect(thorough bool) (more bool, err error) {
 	s.mu.Lock()
 	changed, stats := s.changed, s.stats
@@ -85,7 +88,8 @@ func (s *Shared) Collect(thorough bool) (more bool, err error) {
 	if !changed && !thorough {
 		return false, nil
 	}
-	// List the segments before the references: every reference to a released segment was in a view before the release.
+	// List the segments before the references. A segment gets all its references before it leaves the WAL, so this
+	// order cannot miss a reference.
 	segments := s.log.Shared()
 	c := collection{Shared: s, refs: s.references(), thorough: thorough}
 	c.stats = SharedStats{Discarded: stats.Discarded, Punched: stats.Punched, Packed: stats.Packed}
@@ -104,7 +108,7 @@ type collection struct {
 
 	stats        SharedStats
 	partly       []partlyDead
-	dead         int64 // dead bytes of the segments in partly
+	dead         int64 // dead bytes of the segments in the partly list
 	afterRemoval bool  // segments of a removed log were discarded
 	more         bool  // more segments are waiting to be trimmed
 	again        bool  // the next Collect must run even if no log changes
@@ -160,8 +164,8 @@ func (c *collection) deadMax() int64 {
 	return int64(deadMaxPunching * float64(c.stats.LiveBytes))
 }
 
-// settled returns the segments whose live bytes have settled or that cannot wait, and the dead bytes of the segments
-// that are still waiting.
+// settled returns the segments that may be trimmed now, because their live bytes have stopped decreasing or trimming
+// them is urgent. It also returns the total dead bytes of the other segments, which must wait.
 func (c *collection) settled() (list []partlyDead, waiting int64) {
 	now := c.now()
 	for _, p := range c.partly {
@@ -176,8 +180,9 @@ func (c *collection) settled() (list []partlyDead, waiting int64) {
 	return list, waiting
 }
 
-// choose picks the segments to trim, emptiest first. Dead bytes in waiting segments count towards the excess only when
-// deciding about segments that are mostly dead.
+// choose picks the segments to trim, emptiest first, until the dead space is within its bound. The dead bytes of
+// segments that must wait (see settled) normally do not count against the bound. They count only in the decision to
+// trim a segment that is mostly dead.
 func (c *collection) choose() (chosen []partlyDead) {
 	slices.SortStableFunc(c.partly, func(a, b partlyDead) int { return cmp.Compare(b.deadShare(), a.deadShare()) })
 	settled, waiting := c.settled()
@@ -187,7 +192,7 @@ func (c *collection) choose() (chosen []partlyDead) {
 		due := false
 		switch {
 		case t.failed && !c.thorough, t.live == p.live && t.packed:
-		case t.live == p.live: // already punched, but its batches are too small for holes to free enough
+		case t.live == p.live: // already punched, but the gaps between its batches are too small for holes
 			due = excess > 0 && float64(p.dead()) > deadMaxPunching*float64(p.live)
 		case t.urgent && !c.cannotPunch:
 			due = true
@@ -219,14 +224,15 @@ func (c *collection) trim() error {
 	extents, first := c.refs.extents(wanted)
 	unreadable, couldPunch := first != nil, !c.cannotPunch
 	for _, p := range chosen {
-		if couldPunch && c.cannotPunch { // packing has different bounds, so let the next Collect choose again
+		if couldPunch && c.cannotPunch { // packing has its own bound, so the next Collect must choose again
 			break
 		}
 		var sum int64
 		for _, e := range extents[p.Seq] {
 			sum += e.Bytes
 		}
-		if sum != p.live && !forced().has(mutTrimIncomplete) { // unlisted bytes may still be live
+		if sum != p.live && !forced().has(mutTrimIncomplete) {
+			// the extents are incomplete, so trimming could free live bytes
 			c.updateTrim(p.Seq, func(t *trimState) { t.failed = unreadable })
 			continue
 		}

@@ -6,8 +6,8 @@ import (
 	"dyno/wal/vfs"
 )
 
-// directBytesMin is the smallest write that uses direct I/O. In smaller writes, the partial pages at both ends
-// dominate.
+// directBytesMin is the smallest write that uses direct I/O. A smaller write gains little, because the partial pages at
+// its two ends must go through the page cache anyway.
 const directBytesMin = 64 << 10
 
 // staging pools the aligned buffers for direct writes.
@@ -16,10 +16,10 @@ var staging = sync.Pool{New: func() any {
 	return &b
 }}
 
-// writeLog writes the buffered batches. The whole pages of a large write use direct I/O, for three reasons: they will
-// not be read soon (the tail of a partition is served from memory), a page in the cache costs more than writing it, and
-// syncing many dirty pages at once delays the WAL's syncs. The partial pages at both ends go through the page cache,
-// where the next write completes them.
+// writeLog writes the buffered batches. The whole pages of a large write use direct I/O, for three reasons. The pages
+// will not be read soon, because the tail of a partition is served from memory. Adding a page to the page cache costs
+// more than writing it to disk. Syncing many dirty pages at once delays the WAL's syncs. The partial pages at both ends
+// go through the page cache, where the next write completes them.
 func (w *writer) writeLog() error {
 	if w.bufBytes < directBytesMin {
 		_, err := w.log.Writev(w.bufs, w.logPos)

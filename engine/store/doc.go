@@ -2,8 +2,8 @@
 // WAL, in files that belong to that partition. Lagging consumers and replicas read these files, and retention deletes
 // them one at a time. Large batches are not copied: the partition's index refers to them in shared segments of the WAL.
 //
-// The package does not know Raft. Of Kafka it knows only the header of a record batch: its length, offsets and
-// checksum. It does not decide what is moved or deleted, hold uncommitted entries, start goroutines or cache data.
+// The package knows nothing about Raft. It knows only three fields of a Kafka record batch: the length, the offsets and
+// the checksum. It does not decide what is moved or deleted, hold uncommitted entries, start goroutines or cache data.
 //
 // # Duties of the caller, in order
 //
@@ -51,7 +51,8 @@
 //
 // # Why it survives a power cut
 //
-// The last valid K defines the log, and Open removes everything that it does not cover. The order of operations is:
+// The last valid checkpoint frame (K) defines the log. Open removes everything that this frame does not cover. The
+// order of operations is:
 //
 //	Append      write batches to .log (large appends use direct I/O, see direct.go),
 //	            then frames to .idx, without a sync. When a file is full, seal it
@@ -73,19 +74,20 @@
 // writes. Open therefore reads that file with direct I/O (TestLostCheckpoint).
 //
 // An interrupted checkpoint leaves bytes and files after the last K. Open truncates the files to that K and syncs the
-// truncation before it returns. Without that sync, if the same entries were appended again, a second power cut could
-// bring back the interrupted K. It would be valid and directly follow frames identical to its own, but the batches it
-// covers would have been truncated and rewritten without a sync (TestStaleCheckpoint). Newer files, which have no valid
-// K, are removed. Their content no longer changes, so if one reappears it is removed again.
+// truncation before it returns. Without that sync, a second power cut could bring back the interrupted K after the same
+// entries were appended again. That K would be valid, because the frames before it would be identical to the original
+// frames. But the batches that it covers would have been truncated and rewritten without a sync (TestStaleCheckpoint).
+// Open also removes newer files, which have no valid K. Their content no longer changes, so if such a file reappears,
+// the next Open removes it again.
 //
 // Any files below K's first index are left over from an unfinished Truncate. The remaining files must form a chain: the
 // head of each file records where the previous file must end.
 //
-// Corruption is distinguished from torn writes as in package wal. An invalid frame at or above all later watermarks is
-// a torn write. An invalid frame below a later watermark was once durable and is corrupt. No watermark covers the last
-// checkpoint of a file, so a corrupt last K looks like a torn one. The caller resolves this with AtLeast: entries that
-// it no longer has elsewhere must be in this log. Open checks AtLeast, and everything else it can, before it modifies
-// anything.
+// Corruption is distinguished from torn writes as in package wal. If a later frame has a durable watermark beyond an
+// invalid frame, the invalid frame was once durable, so it is corrupt. Otherwise it is a torn write. No watermark
+// covers the last checkpoint of a file, so a corrupt last K looks like a torn one. Options.AtLeast resolves this case:
+// the entries that the caller no longer has elsewhere must be in this log. Open makes all its checks, including
+// AtLeast, before it modifies anything.
 //
 // # Why shared segments keep all live batches
 //
@@ -93,20 +95,20 @@
 // indexes are the only record of which bytes are live: Collect adds up the references in the views of all logs and
 // frees everything else. This is safe for the following reasons:
 //
-//  1. Collect touches only segments that have left the WAL. A segment leaves after all checkpoints that refer to it, so
-//     it gets no new references.
+//  1. Collect touches only segments that have left the WAL. A segment leaves the WAL only after all checkpoints that
+//     refer to it are complete, so it gets no new references afterwards.
 //  2. A file is removed from a view only after the K that drops it is durable, and Open syncs a K before trusting it. A
 //     power cut therefore cannot bring back a reference that is missing from a view.
-//  3. A log whose view may be missing references pins all segments that it could refer to. A log that was not opened
-//     pins all existing segments, even if its directory is missing. A closed log pins its own segments, and a failed
-//     log pins the segments referenced since its last checkpoint. The pin (type hold) ends when the log is opened or
-//     removed.
+//  3. If a log's view may be missing references, the log pins all segments that it could refer to. A log that was not
+//     opened pins all existing segments, even if its directory is missing. A closed log pins its own segments, and a
+//     failed log pins the segments referenced since its last checkpoint. A pin (see the hold type) ends when the log is
+//     opened or removed.
 //  4. A segment is trimmed only if the extents read from the indexes add up to the byte count in the views.
 //  5. After each read, a reader checks that its file is still in the view (readShared).
 //
-// Dead space stays below 0.2 times the live bytes, or 0.9 times if the file system cannot punch holes (collect.go), not
-// counting segments whose live bytes are still decreasing. Each file uses 16 bytes of memory for each segment that it
-// refers to.
+// Dead space stays below 0.2 times the live bytes, or below 0.9 times the live bytes if the file system cannot punch
+// holes (collect.go). This bound excludes segments whose live bytes are still decreasing. Each file uses 16 bytes of
+// memory for each segment that it refers to.
 //
 // # Invariants
 //

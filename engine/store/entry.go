@@ -10,7 +10,8 @@ import (
 )
 
 // Entry is one entry of the replicated log. It holds a record batch if Type is 0 and the first byte of Data is below
-// 0x80, which is true of every batch because it starts with its base offset. Other data is stored verbatim.
+// 0x80. Every batch meets the second condition, because it starts with a base offset that is not negative. Other data
+// is stored verbatim.
 type Entry struct {
 	Index ids.LogIndex
 	Term  ids.Term
@@ -33,9 +34,9 @@ const (
 	posMaxTime       = 35
 )
 
-// checkBatch validates a batch that must begin at base and was appended in term. It returns a description of the
-// problem, or "" if the batch is valid. The checks of base offset, length, epoch, magic and checksum together cover
-// every byte.
+// checkBatch validates a batch against its expected base offset and the term in which it was appended. It returns a
+// description of the problem, or "" if the batch is valid. Together, the checks of the base offset, length, epoch,
+// magic and checksum cover every byte.
 func checkBatch(b []byte, base ids.Offset, term ids.Term) string {
 	switch {
 	case len(b) < batchHeaderBytes:
@@ -89,8 +90,8 @@ const (
 	entryPayload = 2
 	entryKinds   = 3
 
-	flagTerm = 4 // the term increased; the delta follows
-	flagType = 8 // a type follows
+	flagTerm = 4 // the term has increased, and the difference follows the flags
+	flagType = 8 // the entry's type is not 0, and follows the flags
 )
 
 // span is the in-memory summary of an entries frame: its location, its log indexes [first, first+count) and its offsets
@@ -99,7 +100,7 @@ type span struct {
 	pos, length   int64 // location of the frame in the index file
 	first         ids.LogIndex
 	count         int64
-	term          ids.Term // term of the entry before first
+	term          ids.Term // term of the entry that precedes the span
 	base, end     ids.Offset
 	logPos, bytes int64  // position in the log file, and total size of the batches
 	segment       uint64 // 0 if the batches are in the log file
@@ -218,8 +219,8 @@ func (w *builder) body(b []byte) []byte {
 	return append(b, w.entries...)
 }
 
-// parseSpan decodes the fixed part of an entries frame; last is the term of its last entry. The caller checks that the
-// span continues the previous one.
+// parseSpan decodes the fixed part of an entries frame. It also returns the term of the frame's last entry. The caller
+// checks that the span continues the previous span.
 func parseSpan(f *frame) (s span, last ids.Term, ok bool) {
 	b := f.body
 	if len(b) < spanBytes {
@@ -278,7 +279,7 @@ func decodeMetas(s *span, body []byte) (out []meta, ok bool) {
 	return out, end == s.end && bytes == s.bytes && len(d.b) == 0
 }
 
-// fieldReader reads the variable-length fields of a frame. After an error it sets bad and returns zeros.
+// fieldReader reads the variable-length fields of a frame. After an error it sets the bad flag and returns zeros.
 type fieldReader struct {
 	b   []byte
 	bad bool

@@ -33,8 +33,8 @@ type CorruptError struct {
 	File string
 	Pos  int64
 	What string
-	// Entry is the log index of the corrupt batch, and [Base, End) are its offsets. To repair it, write a good copy of
-	// the entry, which is Bytes long, at Pos of File. These fields are 0 if the corruption is not in a batch.
+	// Entry is the log index of the corrupt batch, Bytes is its size, and [Base, End) are its offsets. To repair the
+	// batch, write a good copy of it to File at position Pos. These fields are 0 if the corruption is not in a batch.
 	Entry     ids.LogIndex
 	Base, End ids.Offset
 	Bytes     int64

@@ -26,7 +26,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// frame is one decoded frame; body is valid until the next is read.
+// frame is one decoded frame. Its body is valid until the next frame is read.
 type frame struct {
 	kind    byte
 	pos     int64
@@ -116,8 +116,8 @@ func frameAt(f io.ReaderAt, pos, length int64) (frame, error) {
 	return readFrame(io.NewSectionReader(f, pos, length), pos)
 }
 
-// scanFrames calls visit for each frame of a file in order, until visit fails or no valid frame follows. end is the
-// position after the last frame that was visited successfully.
+// scanFrames calls the visit callback for each frame of a file in order, until the callback fails or no valid frame
+// follows. It returns the position after the last frame that was visited successfully.
 func scanFrames(f io.ReaderAt, size int64, visit func(frame) error) (end int64, err error) {
 	r := bufio.NewReaderSize(io.NewSectionReader(f, 0, size), 256<<10)
 	for {
@@ -135,8 +135,8 @@ func scanFrames(f io.ReaderAt, size int64, visit func(frame) error) (end int64, 
 	}
 }
 
-// durableBeyond searches after the invalid frame at pos for a valid frame whose durable watermark is beyond pos. If
-// there is one, the frame at pos is corrupt rather than torn.
+// durableBeyond reports whether the invalid frame at pos was once durable, and is therefore corrupt rather than torn.
+// It searches the rest of the file for a valid frame whose durable watermark is beyond pos.
 func durableBeyond(f io.ReaderAt, pos, size int64) (bool, error) {
 	window := make([]byte, 64<<10)
 	for at := align(pos); at+frameHeaderBytes <= size; {

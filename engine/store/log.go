@@ -16,8 +16,8 @@ import (
 // last checkpoint.
 type Log struct {
 	opt       Options
-	fileBytes atomic.Int64 // Options.FileBytes, until SetFileLimits
-	fileMS    atomic.Int64 // Options.FileMS, until SetFileLimits
+	fileBytes atomic.Int64 // starts as Options.FileBytes; SetFileLimits changes it
+	fileMS    atomic.Int64 // starts as Options.FileMS; SetFileLimits changes it
 	fs        vfs.FS
 	view      atomic.Pointer[view]
 
@@ -26,12 +26,12 @@ type Log struct {
 	w      *writer // nil while nothing is staged
 	failed error
 	closed bool
-	// stagedSegments are the shared segments that were referred to since the last checkpoint. The pointer keeps
-	// the exported type Log comparable.
+	// stagedSegments lists the shared segments that Refer has used since the last checkpoint. It is a pointer because a
+	// slice field would make the exported type Log incomparable.
 	stagedSegments *[]uint64
 }
 
-// staged returns the shared segments that were referred to since the last checkpoint; l.mu is held.
+// staged returns the shared segments that Refer has used since the last checkpoint; l.mu is held.
 func (l *Log) staged() []uint64 {
 	if l.stagedSegments == nil {
 		return nil
@@ -39,8 +39,8 @@ func (l *Log) staged() []uint64 {
 	return *l.stagedSegments
 }
 
-// SetFileLimits changes Options.FileBytes and Options.FileMS, starting with the next entry. bytes must be positive. It
-// is safe for concurrent use.
+// SetFileLimits changes Options.FileBytes and Options.FileMS, starting with the next entry. The size limit must be
+// positive. SetFileLimits is safe for concurrent use.
 func (l *Log) SetFileLimits(bytes, ms int64) {
 	l.fileBytes.Store(bytes)
 	l.fileMS.Store(ms)
@@ -48,11 +48,11 @@ func (l *Log) SetFileLimits(bytes, ms int64) {
 
 // view is the immutable state of the log at one checkpoint, as readers see it.
 type view struct {
-	files []*file // in order; none before the first checkpoint
+	files []*file // in log order; empty before the first checkpoint
 }
 
-// file describes one pair of files as of a checkpoint. It is immutable; each checkpoint replaces the last file of the
-// view.
+// file describes one pair of files as of a checkpoint. It is immutable, so each checkpoint creates a new value for the
+// last file of the view.
 type file struct {
 	id    fileID
 	key   *fileKey
@@ -100,8 +100,8 @@ func (v *view) bounds() (before, last Boundary) {
 	return Boundary{id.first - 1, id.prevTerm, id.base}, Boundary{s.last, s.lastTerm, s.end}
 }
 
-// Bounds returns the boundaries just before the first entry and at the last entry. The log holds the entries
-// (before.Index, last.Index]. before is preserved when entries are truncated.
+// Bounds returns two boundaries: the one just before the first entry, and the one at the last entry. The log holds the
+// entries (before.Index, last.Index]. The first boundary stays available after its entry has been truncated.
 func (l *Log) Bounds() (before, last Boundary) { return l.view.Load().bounds() }
 
 // First returns the index of the first entry, or Last+1 if the log is empty.
@@ -116,7 +116,7 @@ func (l *Log) Last() ids.LogIndex {
 	return last.Index
 }
 
-// End returns Last and the offset after the last record.
+// End returns the index of the last entry and the offset after the last record.
 func (l *Log) End() (ids.LogIndex, ids.Offset) {
 	_, last := l.Bounds()
 	return last.Index, last.End
@@ -184,7 +184,7 @@ func (l *Log) close() error {
 	return err
 }
 
-// Remove closes the log and deletes its directory; see the function Remove.
+// Remove closes the log and deletes its directory. The package-level function Remove describes the deletion.
 func (l *Log) Remove() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -193,8 +193,8 @@ func (l *Log) Remove() error {
 	return firstError(err, l.opt.Shared.Remove(l.fs, l.opt.Dir))
 }
 
-// fail makes the log reject all further writes. The disk may have a checkpoint that is missing from the view. l.mu is
-// held.
+// fail makes the log reject all further writes. After a failure, the disk may hold a checkpoint that is missing from
+// the view. The caller holds l.mu.
 func (l *Log) fail(cause error) error {
 	l.failed = fmt.Errorf("%w: %w", ErrFailed, cause)
 	if !forced().has(mutForgetFailed) {

@@ -5,7 +5,7 @@ package store
 type mutant uint32
 
 const (
-	mutNoRecheck      mutant = 1 << iota // a reader trusts a shared segment although its file was dropped meanwhile
+	mutNoRecheck      mutant = 1 << iota // a reader does not check that its file still exists after a shared read
 	mutForgetUnopened                    // segments are freed although a log was not opened
 	mutForgetMissing                     // segments are freed although the directory of a log is missing
 	mutTrimIncomplete                    // a segment is trimmed although an index could not be read

@@ -14,15 +14,16 @@ type Options struct {
 	// FileBytes is the size at which the log rolls to a new data file. A file exceeds it by at most one batch. Default:
 	// 128 MiB.
 	FileBytes int64
-	// FileMS makes the log roll to a new file when a batch's timestamp is more than this many milliseconds after that
-	// of the file's first batch. 0 means no limit. At most 32 files are rolled by time between two checkpoints.
+	// FileMS limits the time span of a file, in milliseconds. The log rolls to a new file when a batch is more than
+	// FileMS newer than the file's first batch. 0 means no limit. At most 32 files are rolled for this reason between
+	// two checkpoints.
 	FileMS int64
-	// AtLeast is the last entry that the log must contain, or 0: the entry just before the first one that the caller
-	// still has elsewhere. If the files end earlier, Open fails with ErrCorrupt and modifies nothing.
+	// AtLeast is the index that the log must reach, or 0. The caller sets it to the last entry that it no longer stores
+	// elsewhere. If the files end earlier, Open fails with ErrCorrupt and modifies nothing.
 	AtLeast ids.LogIndex
 	// Cache holds the open files of several logs. If it is nil, the log gets its own cache.
 	Cache *Cache
-	// Shared lets the log refer to shared segments of the WAL. A log that has such references needs it to read them.
+	// Shared lets the log refer to shared segments of the WAL. It is required for reading batches in those segments.
 	Shared *Shared
 }
 

@@ -9,8 +9,8 @@ import (
 	"dyno/engine/ids"
 )
 
-// Outline is the content of a log at a checkpoint, without its batches. Every entry that is not in Others is a batch,
-// and has the term of the previous entry, because a term always begins with an entry that is not a batch. A log can
+// Outline is the content of a log at a checkpoint, without its batches. Every entry that is not in Others is a batch. A
+// batch always has the term of the previous entry, because the first entry of a term is never a batch. A log can
 // therefore be rebuilt from its outline and its batches.
 type Outline struct {
 	After, Last Boundary
@@ -18,9 +18,9 @@ type Outline struct {
 	State       []byte  // see Checkpoint
 }
 
-// Outline returns the outline of the log starting at the batch that contains offset from, or of the whole log if from
-// is before its start. It reads the indexes but not the batches, and checks ctx between files. It is safe for
-// concurrent use. Errors: as for Entries.
+// Outline returns the outline of the log, starting at the batch that contains the offset from. If that offset is before
+// the start of the log, the outline covers the whole log. Outline reads the indexes but not the batches, and checks ctx
+// between files. It is safe for concurrent use. It returns the same errors as Entries.
 func (l *Log) Outline(ctx context.Context, from ids.Offset) (o Outline, err error) {
 	v := l.view.Load()
 	if o.After, o.Last = v.bounds(); o.Last == (Boundary{}) {
@@ -61,10 +61,10 @@ func (l *Log) Outline(ctx context.Context, from ids.Offset) (o Outline, err erro
 	return o, nil
 }
 
-// Follow rebuilds the log from o and batches: it appends the entries of o that follow the log's last entry, until the
-// batches run out, and makes them durable. batches must start at the end of the log. If o.After is beyond the end, they
-// must start at o.After, and all existing entries are deleted. A batch that does not match the outline is rejected.
-// Errors: as for Append and Checkpoint.
+// Follow rebuilds the log from an outline and its batches. It appends the outline's entries that follow the log's last
+// entry, until the batches run out, and makes them durable. The batches must start at the end of the log. If o.After is
+// beyond the end of the log, the batches must start at o.After instead, and all existing entries are deleted. A batch
+// that does not match the outline is rejected. Follow returns the errors of Append and Checkpoint.
 func (l *Log) Follow(o *Outline, batches []byte) error {
 	_, at := l.Bounds()
 	if at.Index < o.After.Index {
@@ -91,7 +91,7 @@ func (l *Log) Follow(o *Outline, batches []byte) error {
 	return l.Checkpoint(o.State)
 }
 
-// cutBatch splits the first batch off b. one is nil if that batch is incomplete.
+// cutBatch returns the first batch of b and the remaining bytes. The batch is nil if it is incomplete.
 func cutBatch(b []byte) (one, rest []byte) {
 	if len(b) < batchHeaderBytes {
 		return nil, b

@@ -12,8 +12,8 @@ import (
 	"dyno/engine/ids"
 )
 
-// readError wraps an error from reading checkpointed data. Missing or invalid bytes become a *CorruptError; other
-// errors come from the disk.
+// readError wraps an error from reading checkpointed data. Missing or invalid bytes become a *CorruptError. Any other
+// error is a disk error and only gets more context.
 func readError(name string, pos int64, what string, err error) error {
 	if errors.Is(err, errFrame) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return &CorruptError{File: name, Pos: pos, What: what + ": bytes are missing or fail their checksum"}
@@ -28,9 +28,9 @@ type item struct {
 	base  ids.Offset
 }
 
-// open returns a handle for reading f, which the caller must release. It returns ErrCompacted if retention has deleted
-// the file; a file that is missing for any other reason is corruption. Retention marks a file as gone before deleting
-// it, so the two cases can be distinguished.
+// open returns a handle for reading f. The caller must release the handle. If retention has deleted the file, open
+// returns ErrCompacted. A file that is missing for any other reason counts as corruption. The two cases can be
+// distinguished because retention marks a file as gone before it deletes the file.
 func (l *Log) open(f *file) (*handle, error) {
 	h, err := l.opt.Cache.acquire(f.key)
 	switch {
@@ -42,7 +42,7 @@ func (l *Log) open(f *file) (*handle, error) {
 	return nil, &CorruptError{File: f.key.path, What: "file is missing"}
 }
 
-// withFile calls do with an open handle for f and the file's spans.
+// withFile opens f and passes its handle and its spans to the callback.
 func (l *Log) withFile(f *file, do func(h *handle, spans []span) error) error {
 	h, err := l.open(f)
 	if err != nil {
@@ -72,8 +72,8 @@ func loadSpans(f *file, h *handle) ([]span, error) {
 	return spans, nil
 }
 
-// scanFull reads the index of a sealed file and checks it against the seal. If each is not nil, it is called for every
-// entries frame.
+// scanFull reads the index of a sealed file and checks it against the file's seal frame. It calls the callback, if
+// there is one, for every entries frame.
 func scanFull(f *file, h *handle, each func(sp *span, body []byte) error) ([]span, error) {
 	name := f.key.path + idxSuffix
 	size, err := h.idx.Size()
@@ -97,7 +97,7 @@ func scanFull(f *file, h *handle, each func(sp *span, body []byte) error) ([]spa
 	return s.spans, nil
 }
 
-// walk calls visit for the entries of spans in order, until it returns false.
+// walk calls the visit callback for each entry of the spans, in order, until the callback returns false.
 func walk(f *file, h *handle, spans []span, visit func(it *item) bool) error {
 	for i := range spans {
 		items, err := decodeSpan(f, h, &spans[i])
@@ -208,9 +208,9 @@ func (it *item) corrupt(name string, pos int64, what string) error {
 		Bytes: it.bytes}
 }
 
-// Entries returns the entries [lo, hi) as they were appended, limited to maxBytes of data but always at least one
-// entry. It also stops at the end of a file. It reads the disk and is safe for concurrent use. The caller owns the
-// returned data. Errors: ErrCompacted, ErrUnavailable, ErrCorrupt.
+// Entries returns the entries [lo, hi) as they were appended. It stops at maxBytes of data or at the end of a file, but
+// always returns at least one entry. It reads the disk and is safe for concurrent use. The caller owns the returned
+// data. Errors: ErrCompacted, ErrUnavailable, ErrCorrupt.
 func (l *Log) Entries(lo, hi ids.LogIndex, maxBytes int64) ([]Entry, error) {
 	v := l.view.Load()
 	before, last := v.bounds()
@@ -256,10 +256,10 @@ func (l *Log) Entries(lo, hi ids.LogIndex, maxBytes int64) ([]Entry, error) {
 	return out, err
 }
 
-// ReadOffset returns whole batches, starting with the batch that contains offset, up to maxBytes or the end of a file.
-// If one is true, it returns the first batch even if that exceeds maxBytes. At the end of the log it returns no batches
-// and no error. It reads the disk and is safe for concurrent use. The caller owns the returned batches. Errors:
-// ErrCompacted if offset is below the first file, ErrCorrupt.
+// ReadOffset returns whole batches, starting with the batch that contains the offset. It stops at maxBytes or at the
+// end of a file. If the flag one is set, it returns the first batch even if that batch exceeds maxBytes. At the end of
+// the log it returns no batches and no error. It reads the disk and is safe for concurrent use. The caller owns the
+// returned batches. Errors: ErrCompacted if the offset is below the first file, and ErrCorrupt.
 func (l *Log) ReadOffset(offset ids.Offset, maxBytes int, one bool) ([][]byte, error) {
 	v := l.view.Load()
 	n := sort.Search(len(v.files), func(i int) bool { return v.files[i].sum.end > offset })

@@ -13,11 +13,12 @@ import (
 )
 
 // Open opens or creates the log in o.Dir. It finds the last checkpoint, durably removes everything that the checkpoint
-// does not cover, and checks that the files form a chain. It reads the last index file in full, and only the head and
-// seal of the other index files. A log without a checkpoint is empty; no file is created before the first Append.
+// does not cover, and checks that each file continues the previous file. It reads the last index file in full, and only
+// the first and last frames of the other index files. A log without a checkpoint is empty. No file is created before
+// the first Append.
 //
-// A corrupt last checkpoint looks like one that was torn by a power cut; AtLeast distinguishes the two. Errors:
-// ErrCorrupt with the file and position, ErrOptions, and disk errors.
+// A corrupt last checkpoint looks like a checkpoint that a power cut has torn. Open uses o.AtLeast to distinguish the
+// two. Errors: ErrCorrupt with the file and position, ErrOptions, and disk errors.
 func Open(o Options) (*Log, error) {
 	o.setDefaults()
 	if err := o.validate(); err != nil {
@@ -83,7 +84,8 @@ func (l *Log) recover() (*view, error) {
 	return v, l.sweep(gone, strays)
 }
 
-// list returns the file pairs in order of first index. strays are files whose partner is missing.
+// list returns the file pairs in order of first index. It also returns the strays: data files without an index file,
+// and index files without a data file.
 func (l *Log) list() (pairs []fileID, strays []string, err error) {
 	names, err := l.fs.List(l.opt.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -127,8 +129,8 @@ func (l *Log) readTail(name fileID) (*file, checkpoint, error) {
 	}
 	defer l.opt.Cache.release(h)
 	// If a process was killed while syncing a checkpoint, the checkpoint may be only in the page cache. The log relies
-	// on it from now on, so make it durable first. If the sync failed, the checkpoint may stay in the page cache and
-	// never reach the disk, so read with direct I/O.
+	// on the checkpoint from now on, so sync it first. If an earlier sync failed, the checkpoint may stay in the page
+	// cache and never reach the disk, so read with direct I/O.
 	disk := &vfs.OnDisk{File: h.idx}
 	if err := h.idx.Datasync(); err != nil {
 		return nil, checkpoint{}, err
@@ -164,10 +166,10 @@ func (l *Log) readTail(name fileID) (*file, checkpoint, error) {
 // tailScan accumulates and validates the frames of an index file.
 type tailScan struct {
 	file    *file
-	cur     summary // summary of the frames so far, without runs
+	cur     summary // summary of the frames so far; its runs field is not filled in
 	spans   []span
 	found   *checkpoint
-	spansAt int // number of spans that found covers
+	spansAt int // number of spans that the found checkpoint covers
 }
 
 func (s *tailScan) visit(fr frame) error {
@@ -198,7 +200,7 @@ func (s *tailScan) visit(fr frame) error {
 		s.found, s.spansAt = &c, len(s.spans)
 		s.file.kAt, s.file.kLen, s.file.idxBytes = fr.pos, fr.end()-fr.pos, fr.end()
 	case fr.kind == kindSeal:
-		// The checkpoint that covers a seal must be in a later file.
+		// Ignore the seal. It takes effect only with a checkpoint in a later file.
 	default:
 		return bad(fmt.Sprintf("frame of unknown kind %d", fr.kind))
 	}
@@ -224,7 +226,7 @@ func (l *Log) cutTail(f *file) error {
 	return cutFile(l.fs, f.key.path+logSuffix, f.sum.logBytes)
 }
 
-// sweep removes pairs and stray files.
+// sweep deletes the given file pairs and stray files.
 func (l *Log) sweep(pairs []fileID, strays []string) error {
 	for _, id := range pairs {
 		if err := removePair(l.fs, path.Join(l.opt.Dir, id.name())); err != nil {
@@ -242,8 +244,8 @@ func (l *Log) sweep(pairs []fileID, strays []string) error {
 	return l.fs.SyncDir(l.opt.Dir)
 }
 
-// chain reads the sealed files before the tail. It checks that the first file begins at index first and that each later
-// file begins where the previous one ends.
+// chain reads the sealed files that precede the tail, the last file. It checks that the oldest file begins at the given
+// first index, and that each later file begins where the previous file ends.
 func (l *Log) chain(old []fileID, tail *file, first ids.LogIndex) (*view, error) {
 	v := &view{}
 	for _, name := range old {

@@ -21,9 +21,9 @@ type Ref struct {
 // errNotShared is returned for references in a log that was opened without Options.Shared.
 var errNotShared = errors.New("store: the log was opened without support for shared segments")
 
-// Refer is like Append for batches that are not copied: it stages only their index entries. The segments must be
-// shared (wal.Log.Share) and must stay in the WAL until Checkpoint or Discard has returned. The batches are not read
-// here; every later read checks them. Errors: as Append.
+// Refer is like Append, but does not copy the batches: it stages only their index entries. The batches' segments must
+// be shared (wal.Log.Share), and must stay in the WAL until Checkpoint or Discard has returned. Refer does not read the
+// batches. They are validated whenever they are read later. Refer returns the same errors as Append.
 func (l *Log) Refer(refs []Ref) error {
 	if l.opt.Shared == nil {
 		return errNotShared
@@ -65,7 +65,7 @@ func (s *summary) refer(sp *span) {
 	s.shared = append(s.shared, segmentUse{sp.segment, sp.bytes})
 }
 
-// appendShared encodes the end of a seal: one row for each element of s.shared.
+// appendShared encodes the last part of a seal frame, which has one row for each element of s.shared.
 func (s *summary) appendShared(b []byte) []byte {
 	for _, u := range s.shared {
 		b = binary.BigEndian.AppendUint64(b, u.segment)
@@ -76,9 +76,9 @@ func (s *summary) appendShared(b []byte) []byte {
 
 // readShared reads and validates batches that are all in one shared segment.
 //
-// Once retention has dropped f, the segment may be trimmed or reused at any moment, and the bytes may belong to another
-// partition. That happens only after the view has changed, so if the view still contains f after the read, the bytes
-// belonged to f.
+// Once retention has dropped f, the segment may be trimmed or reused at any moment, and the bytes may then belong to
+// another partition. But the segment is freed only after f has left the view. If the view still contains f after the
+// read, the bytes that were read belonged to f.
 func (l *Log) readShared(f *file, items []*item) ([][]byte, error) {
 	if l.opt.Shared == nil {
 		return nil, errNotShared

@@ -9,8 +9,8 @@ import (
 	"dyno/wal/vfs"
 )
 
-// Deleting a log must appear atomic to Open. A power cut during deletion may leave any subset of the files, and a log
-// with missing files looks corrupt, yet another replica may need the directory by then. Deletion therefore first
+// Deleting a log must appear atomic to Open, because a new replica may later use the same directory. A power cut during
+// the deletion may leave any subset of the files, and a log with missing files looks corrupt. Deletion therefore first
 // creates a durable marker file, which declares the other files to be garbage:
 //
 //  1. Create the marker and sync the directory.

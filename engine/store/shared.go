@@ -17,8 +17,8 @@ import (
 // bytes. It stores nothing on disk: the logs' indexes are the only record of which bytes are live.
 type Shared struct {
 	// SettleTime is how long the live bytes of a segment must have been stable before the segment is trimmed. Retention
-	// takes seconds to process many partitions, and punching holes in a segment that it is about to empty is wasted
-	// work. Set SettleTime before the first Collect.
+	// takes seconds to process many partitions, and punching holes is wasted work if retention is about to empty the
+	// whole segment. Set SettleTime before the first Collect.
 	SettleTime time.Duration
 
 	log *wal.Log
@@ -28,11 +28,11 @@ type Shared struct {
 	mu sync.Mutex
 	// guarded by mu
 	open map[string]*Log // by directory
-	// holds pins segments, by directory, for logs that may have references which are not in the views in open: logs
-	// that are not open and logs that have failed.
+	// holds maps a log's directory to the segments that are pinned for that log. A log needs pins while it is not open
+	// or after it has failed, because Collect cannot see all of its references then.
 	holds   map[string]hold
 	removed map[uint64]bool // segments that a removed log referred to
-	changed bool            // something may have become dead since the last Collect
+	changed bool            // some bytes may have lost their references since the last Collect
 	sweep   bool            // the next Collect is thorough
 	stats   SharedStats
 
@@ -43,7 +43,7 @@ type Shared struct {
 
 // hold pins segments so that Collect does not trim or discard them.
 type hold struct {
-	upTo     uint64   // pins all segments up to this one; used if the log's references are unknown
+	upTo     uint64   // pins all segments up to this number; used if the log's references are unknown
 	segments []uint64 // pins these specific segments
 }
 
@@ -57,8 +57,9 @@ type SharedStats struct {
 	Discarded, Punched, Packed int64 // numbers of segments since NewShared
 }
 
-// NewShared prepares the logs in the subdirectories of root for sharing the segments of log. Until each of those logs
-// has been opened with Options.Shared or deleted with Shared.Remove, Collect keeps all segments that exist now.
+// NewShared returns a Shared for the partition logs in the subdirectories of root, which may refer to segments of the
+// given WAL. Collect keeps all currently existing segments until every such partition log has been opened with
+// Options.Shared or deleted with Shared.Remove.
 func NewShared(log *wal.Log, disk vfs.FS, root string) (*Shared, error) {
 	names, err := disk.List(root)
 	if err != nil {
@@ -83,7 +84,8 @@ func (s *Shared) Stats() SharedStats {
 	return s.stats
 }
 
-// update runs change under the lock and marks s as changed for the next Collect. It does nothing if s is nil.
+// update calls the change callback under the lock, and marks s as changed so that the next Collect runs. It does
+// nothing if s is nil.
 func (s *Shared) update(change func()) {
 	if s == nil {
 		return
@@ -94,7 +96,7 @@ func (s *Shared) update(change func()) {
 	s.changed = true
 }
 
-// opened registers a log whose view is complete.
+// opened registers a log that was opened successfully, and releases its pins.
 func (s *Shared) opened(l *Log) {
 	s.update(func() {
 		s.open[path.Clean(l.opt.Dir)] = l
@@ -102,8 +104,8 @@ func (s *Shared) opened(l *Log) {
 	})
 }
 
-// openFailed pins all segments for a log that should have entries but could not be opened. NewShared may not have seen
-// the log because its directory is missing, and the directory may be restored later.
+// openFailed pins all segments for a log that should have entries but could not be opened. If the log's directory is
+// missing, NewShared has not pinned anything for it, but an operator may restore the directory later.
 func (s *Shared) openFailed(dir string) {
 	if s == nil || forced().has(mutForgetMissing) {
 		return
@@ -116,7 +118,8 @@ func (s *Shared) openFailed(dir string) {
 	})
 }
 
-// failed pins the segments of a checkpoint that may be on disk but is not in the view; l.mu is held.
+// failed pins the segments that a failed log has staged, because their checkpoint may be on disk although it is not in
+// the view. The caller holds l.mu.
 func (s *Shared) failed(l *Log) {
 	s.update(func() { s.holds[path.Clean(l.opt.Dir)] = hold{segments: slices.Clone(l.staged())} })
 }
@@ -141,12 +144,12 @@ func (s *Shared) closed(l *Log) {
 	})
 }
 
-// Changed makes the next Collect examine all segments. Logs call it themselves. Call it after sharing a segment,
-// because the segment may never get a reference.
+// Changed makes the next Collect examine all segments. A Log calls it automatically. The caller must also call it after
+// sharing a segment, because no log may ever refer to that segment.
 func (s *Shared) Changed() { s.update(func() {}) }
 
-// Remove deletes a log that is not open, like the function Remove, and lets Collect free the log's part of the shared
-// segments. If s is nil, it only deletes the log.
+// Remove deletes a log that is not open, like the package-level function Remove. It also lets Collect free the log's
+// bytes in the shared segments. If s is nil, it only deletes the log.
 func (s *Shared) Remove(disk vfs.FS, dir string) error {
 	if err := Remove(disk, dir); err != nil {
 		return err
@@ -166,8 +169,8 @@ func (s *Shared) Remove(disk vfs.FS, dir string) error {
 type references struct {
 	views   []logView
 	live    map[uint64]int64 // bytes by segment
-	heldTo  uint64           // segments up to this one may have references that are missing from live
-	held    map[uint64]bool  // further segments that may have such references
+	heldTo  uint64           // segments up to this number may have references that the live map lacks
+	held    map[uint64]bool  // other segments that may have references that the live map lacks
 	removed map[uint64]bool  // see Shared.removed
 }
 
@@ -201,8 +204,8 @@ func (s *Shared) references() *references {
 	return r
 }
 
-// extents reads the locations of the live batches in the given segments from the indexes. If an index cannot be read,
-// the extents of its segments are incomplete, which the caller detects from their total size.
+// extents reads the indexes to find the locations of the live batches in the given segments. If an index cannot be
+// read, the result is incomplete for its segments. The caller detects this by adding up the sizes of the extents.
 func (r *references) extents(segments map[uint64]bool) (map[uint64][]wal.Extent, error) {
 	out := map[uint64][]wal.Extent{}
 	wanted := func(u segmentUse) bool { return segments[u.segment] }

@@ -61,7 +61,7 @@ func parseHead(body []byte, name fileID) (fileID, bool) {
 
 // summary describes the content of a file up to some frame.
 type summary struct {
-	last     ids.LogIndex // first-1 if there are no entries
+	last     ids.LogIndex // index of the last entry; fileID.first-1 if there are no entries
 	lastTerm ids.Term
 	end      ids.Offset
 	logBytes int64
@@ -103,7 +103,7 @@ func (d *fieldReader) summary() (s summary) {
 	return s
 }
 
-// grow adds the span of a frame to the summary. last is the term of the span's last entry.
+// grow adds the span of a frame to the summary. The argument last is the term of the span's last entry.
 func (s *summary) grow(sp *span, last ids.Term) {
 	s.last, s.lastTerm, s.end = sp.last(), last, sp.end
 	if sp.segment != 0 {
@@ -135,8 +135,8 @@ func parseCheckpoint(body []byte) (checkpoint, bool) {
 	return c, !d.bad
 }
 
-// sealBody encodes the body of a seal frame. It ends with the frame's length, so that the frame can be found from the
-// end of the file.
+// sealBody encodes the body of a seal frame. The body ends with the frame's length, so that the frame can be found from
+// the end of the file.
 func sealBody(s *summary) []byte {
 	b := s.appendShared(s.append(nil))
 	return binary.BigEndian.AppendUint64(b, uint64(frameHeaderBytes+len(b)+8))

@@ -2,8 +2,9 @@ package store
 
 import "dyno/engine/ids"
 
-// ByTime returns the first batch that ends after from and whose largest timestamp is at least ms, or nil if there is
-// none. It reads the disk and is safe for concurrent use. The caller owns the returned batch. Errors: ErrCorrupt.
+// ByTime returns the first batch that ends after the offset from and has a largest timestamp of at least ms, or nil if
+// there is none. It reads the disk and is safe for concurrent use. The caller owns the returned batch. Errors:
+// ErrCorrupt.
 func (l *Log) ByTime(ms int64, from ids.Offset) ([]byte, error) {
 	for _, f := range l.view.Load().files {
 		if f.sum.end <= from || f.sum.maxMS < ms || f.sum.maxMS == noTime {
@@ -16,7 +17,7 @@ func (l *Log) ByTime(ms int64, from ids.Offset) ([]byte, error) {
 	return nil, nil
 }
 
-// byTime is ByTime for one file.
+// byTime implements ByTime for one file.
 func (l *Log) byTime(f *file, ms int64, from ids.Offset) (found []byte, err error) {
 	err = l.withFile(f, func(h *handle, spans []span) error {
 		for i := range spans {
@@ -51,8 +52,8 @@ func (l *Log) byTime(f *file, ms int64, from ids.Offset) (found []byte, err erro
 	return found, err
 }
 
-// MaxTime returns the first batch with the largest timestamp among the batches that end after from, or nil if there is
-// none. In other respects it is like ByTime.
+// MaxTime considers the batches that end after the offset from, and returns the first one with the largest timestamp,
+// or nil if there is none. In other respects it is like ByTime.
 func (l *Log) MaxTime(from ids.Offset) ([]byte, error) {
 	best := int64(noTime)
 	for _, f := range l.view.Load().files {
@@ -60,7 +61,7 @@ func (l *Log) MaxTime(from ids.Offset) ([]byte, error) {
 		case f.sum.end <= from || f.sum.maxMS <= best:
 		case f.id.base >= from:
 			best = f.sum.maxMS
-		default: // some of its batches may be below from
+		default: // the search starts inside this file
 			ms, err := l.maxTime(f, from)
 			if err != nil {
 				return nil, err
@@ -74,7 +75,7 @@ func (l *Log) MaxTime(from ids.Offset) ([]byte, error) {
 	return l.ByTime(best, from)
 }
 
-// maxTime returns the largest timestamp of the file's batches that end after from.
+// maxTime returns the largest timestamp among the file's batches that end after the offset from.
 func (l *Log) maxTime(f *file, from ids.Offset) (best int64, err error) {
 	best = noTime
 	err = l.withFile(f, func(h *handle, spans []span) error {

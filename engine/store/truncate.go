@@ -10,10 +10,10 @@ import (
 // ErrStaged is returned for a truncation while there are entries that are not checkpointed.
 var ErrStaged = errors.New("store: entries are staged: checkpoint first")
 
-// TruncateBefore deletes the data files that end at or below offset, and preserves the boundary before the first
-// remaining entry. If it deletes all files, it creates an empty file at the last boundary. It returns the total size of
-// the deleted batches. It writes to the disk. Readers of a deleted file get ErrCompacted. Errors: ErrStaged, and as for
-// Checkpoint.
+// TruncateBefore deletes the data files that end at or below the offset. Bounds still reports the boundary before the
+// first remaining entry. If all files are deleted, an empty file is created at the end of the log. TruncateBefore
+// returns the total size of the deleted batches. It writes to the disk. Readers of a deleted file get ErrCompacted.
+// Errors: ErrStaged, and the errors of Checkpoint.
 func (l *Log) TruncateBefore(offset ids.Offset) (freed int64, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -49,9 +49,9 @@ func (l *Log) TruncateBefore(offset ids.Offset) (freed int64, err error) {
 	return freed, l.remove(files[:n])
 }
 
-// TruncateAll deletes all entries and restarts the log after at, which must not be before the last entry. A replica
-// calls it when it receives a snapshot. state replaces the state of the last checkpoint. Errors: ErrGap, and as for
-// Checkpoint.
+// TruncateAll deletes all entries and makes the log continue after the given boundary, which must not be before the
+// last entry. A replica calls it when it receives a snapshot. The given state replaces the state of the last
+// checkpoint. Errors: ErrGap, and the errors of Checkpoint.
 func (l *Log) TruncateAll(at Boundary, state []byte) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
