@@ -11,8 +11,8 @@ import (
 // second group holds the result when Reply is called. Append embeds replica.Proposal, so a batch needs only one object
 // on the whole produce path.
 //
-// Waiter must be the Append itself for every value of Wait, including WaitNone, because Partition.Stamp finds the
-// Append through it. Bind sets Waiter.
+// Waiter must point to the Append itself, even with WaitNone, because Partition.Stamp uses Waiter to get from the
+// proposal to the Append. Bind sets Waiter.
 type Append struct {
 	replica.Proposal           // Data is exactly one v2 record batch, checked by ParseBatch
 	Batch            BatchInfo // the header that ParseBatch returned for Data
@@ -21,14 +21,14 @@ type Append struct {
 
 	Base         ids.Offset // offset of the batch's first record
 	LogStart     ids.Offset
-	AppendTimeMS int64 // -1 unless the topic stamps log append time
+	AppendTimeMS int64 // -1 unless the topic uses LogAppendTime
 	Err          error // nil if the guarantee that Wait requested was met
 
-	next *Append // next duplicate waiting for the same batch; owned by the partition's worker
+	next *Append // links the duplicates that wait for one batch; owned by the partition's worker
 }
 
-// Reply receives the outcome of an Append once, on the group's worker goroutine;
-// it must not block.
+// Reply receives the outcome of an Append. Appended is called once, on the worker goroutine of the Raft group, and must
+// not block.
 type Reply interface{ Appended(a *Append) }
 
 // BatchInfo is the header of a v2 record batch, see Kafka's RecordBatch.
@@ -48,7 +48,7 @@ type BatchInfo struct {
 type ReadArgs struct {
 	Offset   ids.Offset
 	MaxBytes int // soft limit
-	// One returns the first batch even if it exceeds MaxBytes.
+	// One makes the read return the first batch even if that batch exceeds MaxBytes.
 	One bool
 	// Committed limits the read to the last stable offset (read_committed) instead of the high watermark.
 	Committed bool
@@ -86,15 +86,15 @@ type Settings struct {
 	RetentionMS       int64 // -1 for no limit
 	RetentionBytes    int64 // -1 for no limit
 	SegmentBytes      int64 // size of a cold file, the unit that retention deletes
-	SegmentMS         int64 // maximum time span of a cold file; 0 for no limit
+	SegmentMS         int64 // maximum time span of a cold file; 0 means no limit
 	MaxMessageBytes   int
 	MinInsyncReplicas int    // 0 means a majority of the replicas
-	MinInsyncSites    int    // sites that must store a record before it is visible; 0 means 1
+	MinInsyncSites    int    // number of sites that must store a record before it is visible; 0 means 1
 	CompressionType   string // producer, uncompressed, gzip, snappy, lz4, zstd
 	CompressionLevel  int    // used when a batch is recompressed; 0 for the codec's default
 	AppendTime        bool   // message.timestamp.type=LogAppendTime
-	FutureMS          int64  // how far in the future a record's timestamp may be; 0 for no limit
-	PastMS            int64  // how far in the past it may be; 0 or math.MaxInt64 for no limit
+	FutureMS          int64  // how far in the future a record's timestamp may be; 0 means no limit
+	PastMS            int64  // how far in the past a timestamp may be; 0 or math.MaxInt64 means no limit
 	Restoring         bool   // only batches that pass ParseRestored are accepted
 }
 
@@ -116,8 +116,8 @@ var (
 	ErrOutOfOrderSequence = errors.New("out of order sequence number")
 	// ErrProducerFenced means that a newer epoch of the producer has been seen.
 	ErrProducerFenced = errors.New("invalid producer epoch")
-	// ErrFencedEpoch means that the client's leader epoch is older than the partition's, and ErrUnknownEpoch that it is
-	// newer.
+	// ErrFencedEpoch means that the client's leader epoch is older than the partition's epoch. ErrUnknownEpoch means
+	// that the client's leader epoch is newer.
 	ErrFencedEpoch  = errors.New("fenced leader epoch")
 	ErrUnknownEpoch = errors.New("unknown leader epoch")
 	// ErrDamaged means that an applied entry is inconsistent with the preceding log. The replica's log is corrupt, and

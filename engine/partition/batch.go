@@ -9,9 +9,8 @@ import (
 	"dyno/engine/ids"
 )
 
-// Positions within a v2 record batch; the CRC covers everything from posAttrs
-// on, so base offset and leader epoch can be patched without touching it.
-// Source: Kafka's DefaultRecordBatch.
+// Byte positions of the fields of a v2 record batch. The CRC covers the bytes from posAttrs to the end, so the base
+// offset and the leader epoch can be changed without recomputing the CRC. Source: Kafka's DefaultRecordBatch.
 const (
 	posBase      = 0
 	posLength    = 8
@@ -47,10 +46,10 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // the checksum in b. Compressed records are checked by Recompress instead. ParseBatch does not block or retain b, and
 // never panics.
 //
-// Errors: ErrOldMagic; ErrCorruptBatch if bytes are missing or the checksum does not match; ErrInvalidBatch for more
-// than one batch, a base offset other than 0, inconsistent counts, control, transactional or log-append-time batches,
-// an unknown codec, or a producer id without epoch and sequence. Source: Kafka 4.0 LogValidator.validateBatch,
-// UnifiedLog.analyzeAndValidateRecords.
+// It returns ErrOldMagic for a format before v2, and ErrCorruptBatch if bytes are missing or the checksum does not
+// match. It returns ErrInvalidBatch if b holds more than one batch, or if the batch has a base offset other than 0,
+// inconsistent counts, an unknown codec, a producer id without an epoch and a sequence, or the control, transactional
+// or log-append-time flag. Source: Kafka 4.0 LogValidator.validateBatch, UnifiedLog.analyzeAndValidateRecords.
 //
 // Differs from Kafka: transactional batches are rejected, because transactions are not supported.
 func ParseBatch(b []byte) (BatchInfo, error) {
@@ -139,8 +138,8 @@ func checkInfo(b []byte, in BatchInfo) error {
 	return fmt.Errorf("%w: %s", ErrInvalidBatch, what)
 }
 
-// varint decodes a zigzag varint; w <= 0 means that b has no valid varint. It has a fast path for one and two bytes,
-// which cover nearly all record lengths and deltas.
+// varint decodes a zigzag varint and returns its value v and its width w. If w <= 0, b has no valid varint. There is a
+// fast path for varints of one and two bytes, which cover nearly all record lengths and deltas.
 func varint(b []byte) (v int64, w int) {
 	if len(b) > 1 {
 		if b[0] < 0x80 {

@@ -17,15 +17,15 @@ import (
 //	        base (8), max ms (8), first sequence (4), last offset delta (4)
 //	crc32c of the preceding bytes (4)
 //
-// The blob holds the state that cannot be recovered from the batches, as of the seen index: the last entry that was
-// applied when State was called. The cold tier ends at or before that entry, so after a restart the entries in between
-// are applied again to a state that already includes them.
+// The blob holds the state that cannot be recovered from the batches. The "seen index" is the last entry that had been
+// applied when State was called. The cold tier ends at or before that entry. After a restart, the entries between the
+// end of the cold tier and the seen index are therefore applied to a state that already includes them.
 //
-// This converges. The producers, the clock and the log start ignore every entry at or below seen, because the blob
-// includes it. The offsets, the index and the epochs are rebuilt from the end of the cold tier, and existing epoch
-// entries are kept. All entries up to seen are committed, so the replayed entries are the same as before. The replica
-// cannot lead until it has replayed them, because a leader must first apply an entry of its own term, which comes
-// later.
+// This replay leads to the correct state. The producer table, the clock and the log start ignore every entry at or
+// below the seen index, because the blob includes those entries. The offsets, the index and the epochs are rebuilt from
+// the end of the cold tier, and existing epochs are kept. All entries up to the seen index are committed, so the
+// replayed entries are the same as before the restart. The replica cannot lead until it has replayed them, because a
+// leader must first apply an entry of its own term, and that entry follows them in the log.
 const (
 	stateVersion  = 1
 	stateHeader   = 25
@@ -77,7 +77,7 @@ func (t *producers) encode(b []byte) []byte {
 	return b
 }
 
-// restore decodes a blob from State. An empty blob is the state of an empty log. restore never panics.
+// restore decodes a blob that the State method produced. An empty blob stands for an empty log. restore never panics.
 func (p *Partition) restore(b []byte) error {
 	if len(b) == 0 {
 		return nil
@@ -102,7 +102,7 @@ func (p *Partition) restore(b []byte) error {
 		p.producers.decode(d)
 	}
 	if d.short || len(d.b) > 0 || p.start < 0 || d.bad {
-		return fmt.Errorf("%w: fields out of bounds", ErrCheckpoint)
+		return fmt.Errorf("%w: a field is out of range, or the length is wrong", ErrCheckpoint)
 	}
 	return nil
 }
@@ -136,7 +136,7 @@ func (t *producers) decode(d *decoder) {
 	}
 }
 
-// decoder reads fixed-size fields. Past the end of the data it sets short and returns zeros.
+// decoder reads fixed-size fields. A read past the end of the data sets the short flag and returns zeros.
 type decoder struct {
 	b          []byte
 	short, bad bool
@@ -157,7 +157,8 @@ func (d *decoder) u16() uint16 { return binary.BigEndian.Uint16(d.take(2)) }
 func (d *decoder) u32() uint32 { return binary.BigEndian.Uint32(d.take(4)) }
 func (d *decoder) u64() uint64 { return binary.BigEndian.Uint64(d.take(8)) }
 
-// count reads an item count and checks that the remaining data can hold that many items of at least size bytes.
+// count reads the number of items in a list. It checks that the remaining data can hold that many items, if each item
+// takes at least size bytes.
 func (d *decoder) count(size int) int {
 	n := int(d.u32())
 	if n > len(d.b)/size {
@@ -167,8 +168,9 @@ func (d *decoder) count(size int) int {
 	return n
 }
 
-// Moved records that all entries up to and including upTo are checkpointed in the cold tier, so that their batches are
-// read from there. Call it before the entries are truncated from the log. It is safe for concurrent use.
+// Moved records that all entries up to and including upTo are checkpointed in the cold tier. From then on, their
+// batches are read from the cold tier. Call Moved before the entries are truncated from the log. It is safe for
+// concurrent use.
 func (p *Partition) Moved(upTo ids.LogIndex) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

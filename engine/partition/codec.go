@@ -21,8 +21,8 @@ const (
 	CodecZstd
 )
 
-// CodecOf returns the codec for a topic's compression.type. ok is false for "producer" and for unknown values, which
-// leave batches unchanged.
+// CodecOf returns the codec for a topic's compression.type. ok is false for "producer" and for unknown values. A topic
+// with such a value stores its batches unchanged.
 func CodecOf(compressionType string) (c Codec, ok bool) {
 	switch compressionType {
 	case "uncompressed":
@@ -39,7 +39,7 @@ func CodecOf(compressionType string) (c Codec, ok bool) {
 	return 0, false
 }
 
-// compress appends src, compressed with codec, to dst. See rank for the meaning of level.
+// compress compresses src with the codec and appends the result to dst. The rank function explains the level.
 func compress(dst []byte, codec Codec, level int, src []byte) ([]byte, error) {
 	switch codec {
 	case CodecNone:

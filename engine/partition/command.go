@@ -51,7 +51,7 @@ type command struct {
 	value int64
 }
 
-// parseCommand decodes data; it never panics. Errors: ErrInvalidBatch.
+// parseCommand decodes a command. It returns ErrInvalidBatch for invalid data and never panics.
 func parseCommand(data []byte) (command, error) {
 	if len(data) != commandBytes || data[0]&commandBit == 0 {
 		return command{}, fmt.Errorf("%w: entry of %d bytes is not a command", ErrInvalidBatch, len(data))

@@ -10,9 +10,9 @@
 //  1. Call New with the cold tier and the state of its last checkpoint, then Attach with a reader for the log. Pass the
 //     Partition to the replica as its StateMachine, with Applied as the index to resume from.
 //  2. For each produced batch, call ParseBatch and, if the topic requires it, Recompress and SetAppendTime. Fill in an
-//     Append with Data, Wait and Reply, and propose the result of Bind. The Append is its own Waiter even with acks=0:
-//     Stamp gets from the proposal to the Append through p.Waiter.(*Append), which needs no allocation or lookup table.
-//     Call Refused for every rejected batch, whichever component rejected it.
+//     Append with Data, Wait and Reply, and propose the result of Bind. The Append is its own Waiter even with acks=0,
+//     so that Stamp can find the Append as p.Waiter.(*Append), without an allocation or a lookup table. Call Refused
+//     for every rejected batch, no matter which component rejected it.
 //  3. To change the log start or the clock, propose the encoded command with any Waiter.
 //  4. To move entries to the cold tier, write them there, call State, checkpoint the entries with that state, and call
 //     Moved. Only then may the log drop the entries.
@@ -23,9 +23,9 @@
 //
 // # Cost of validating a batch
 //
-// Validation runs on the connection's reader goroutine, with at most one compressed batch per processor at a time. The
-// table shows microseconds per batch of 1,000-byte JSON lines on a 2 GHz Xeon that had other load. Each figure is the
-// best of eight runs of go test -run '^$' -bench Check -count 8 ./engine/partition.
+// Validation runs on the connection's reader goroutine. At most one compressed batch per processor is validated at a
+// time. The table shows the microseconds needed for one batch of 1,000-byte JSON lines, on a 2 GHz Xeon that had other
+// load. Each figure is the best of eight runs of go test -run '^$' -bench Check -count 8 ./engine/partition.
 //
 //	records        16 KiB    1 MiB
 //	uncompressed        3      160
@@ -44,11 +44,11 @@
 //     between. Apply checks this.
 //   - Offsets always returns LogStart <= LastStable <= HighWatermark <= LogEnd.
 //   - The state that Apply builds (producers, epochs, log start, index) depends only on the entries, so it is the same
-//     on every replica. Only the state of stamped but unapplied batches is specific to a leader, and it can be dropped
-//     completely.
+//     on every replica. A leader also tracks the batches that are stamped (given offsets) but not yet applied, and it
+//     can drop all of that state at any time.
 //   - Batches below the first offset of the hot index are read from the cold tier; later batches are read from the log
 //     by index. Moved advances this boundary, and a read that races with Moved repeats its lookup.
 //
-// Read next: machine.go (the life of a batch), pending.go (why rollback is
-// exact), checkpoint.go (why a restart converges).
+// Read next: machine.go (the life of a batch), pending.go (why a rollback restores the exact previous state),
+// checkpoint.go (why the replay after a restart is correct).
 package partition

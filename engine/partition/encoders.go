@@ -10,16 +10,17 @@ import (
 	"github.com/pierrec/lz4/v4"
 )
 
-// writers pools encoders by codec and rank, because they are expensive to create.
+// writers pools the encoders, which are expensive to create. There is one pool for each codec and rank (encoder
+// setting).
 var writers [CodecZstd + 1][rankMax + 1]sync.Pool
 
 // rankMax is the largest rank of any codec.
 const rankMax = 9
 
-// rank maps a value of Kafka's compression.*.level to one of the codec's encoder settings. Rank 0 is the codec's
-// default, which level 0 also selects. gzip has nine levels. lz4 uses its fast encoder at Kafka's default level of 9,
-// as Kafka does, and maps the 17 levels of the C library to nine. zstd maps its 22 levels and the negative levels to
-// four encoders.
+// rank maps a value of Kafka's compression.*.level to the number of an encoder setting. Rank 0 is the codec's default,
+// and level 0 selects it. For gzip, the ranks are its nine levels. For lz4, the 17 levels of the C library map to nine
+// ranks, except that Kafka's default level of 9 selects the fast encoder, as in Kafka. For zstd, the 22 levels and the
+// negative levels map to four encoders.
 func rank(codec Codec, level int) int {
 	switch {
 	case level == 0, codec == CodecGzip && level < 0, codec == CodecLZ4 && level == 9:

@@ -24,7 +24,7 @@ func (t epochs) latest() ids.LeaderEpoch {
 	return t[len(t)-1].epoch
 }
 
-// assign records that epoch begins at start, unless it is not newer than the latest epoch.
+// assign records that an epoch begins at the offset start. It ignores an epoch that is not newer than the latest one.
 func (t *epochs) assign(epoch ids.LeaderEpoch, start ids.Offset) {
 	if epoch <= t.latest() {
 		return
@@ -36,7 +36,7 @@ func (t *epochs) assign(epoch ids.LeaderEpoch, start ids.Offset) {
 	*t = append((*t)[:keep], epochStart{epoch, start})
 }
 
-// cut drops the epochs that end at or below the log start, and makes the first remaining epoch begin there.
+// cut drops the epochs that end at or below the log start, and makes the first remaining epoch begin at the log start.
 func (t *epochs) cut(start ids.Offset) {
 	i := 0
 	for i+1 < len(*t) && (*t)[i+1].start <= start {
@@ -50,8 +50,9 @@ func (t *epochs) cut(start ids.Offset) {
 	}
 }
 
-// end implements OffsetForLeaderEpoch. The latest epoch ends at the log end, a newer epoch is unknown, and an epoch
-// older than the table ends where the table begins. Source: LeaderEpochFileCache.endOffsetFor.
+// end implements OffsetForLeaderEpoch. The latest epoch ends at the log end, and a newer epoch is unknown. An epoch
+// that is older than all epochs in the table ends where the table's first epoch begins. Source:
+// LeaderEpochFileCache.endOffsetFor.
 func (t epochs) end(epoch ids.LeaderEpoch, logEnd ids.Offset) EpochEnd {
 	if len(t) == 0 || epoch < 0 || epoch > t.latest() {
 		return EpochEnd{Epoch: -1, End: -1}

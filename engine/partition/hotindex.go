@@ -27,15 +27,16 @@ type hotChunk struct {
 }
 
 // hotIndex indexes, by offset, the applied batches that are not in the cold tier. It stores the base offset, log index,
-// size and largest timestamp of each batch. It is split into chunks, so that it grows without copying and shrinks from
-// the front. Offsets are dense, so each batch ends where the next begins, and the last one at end.
+// size and largest timestamp of each batch. The index is split into chunks, so that it can grow without copying and
+// shrink from the front. Offsets have no gaps, so each batch ends where the next begins. The end field holds the end of
+// the last batch.
 type hotIndex struct {
 	chunks []*hotChunk
 	end    ids.Offset // offset after the last batch
 	bytes  int64      // total size of all batches ever added
 }
 
-// add appends a batch; base must equal x.end.
+// add appends a batch. Its base offset must equal x.end.
 func (x *hotIndex) add(index ids.LogIndex, base, end ids.Offset, bytes int, maxMS int64) {
 	c := x.tail()
 	if c == nil || !c.fits(index, base, x.bytes+int64(bytes)) {
@@ -68,7 +69,7 @@ func (c *hotChunk) fits(index ids.LogIndex, base ids.Offset, bytes int64) bool {
 // hotPos identifies a batch by its chunk and its position in that chunk.
 type hotPos struct{ chunk, batch int }
 
-// first returns the first offset of the index, or end if the index is empty.
+// first returns the first offset of the index, or x.end if the index is empty.
 func (x *hotIndex) first() ids.Offset {
 	if len(x.chunks) == 0 {
 		return x.end
@@ -87,8 +88,8 @@ func (c *hotChunk) find(rel uint32) int {
 	return sort.Search(len(c.batches), func(i int) bool { return c.batches[i].offset > rel }) - 1
 }
 
-// within returns the last batch of the longest range that starts at at, stays below offset limit and totals at most
-// maxBytes. ok is false if even the first batch does not fit.
+// within finds the longest range of batches that starts at position at, stays below the offset limit and totals at most
+// maxBytes. It returns the last batch of that range. ok is false if even the first batch does not fit.
 func (x *hotIndex) within(at hotPos, limit ids.Offset, maxBytes int64) (last hotPos, ok bool) {
 	top := x.start(at) + maxBytes
 	for last = at; ; {
@@ -104,7 +105,7 @@ func (x *hotIndex) within(at hotPos, limit ids.Offset, maxBytes int64) (last hot
 	}
 }
 
-// back returns the batch before p, or false if p equals at.
+// back returns the batch before p. It returns false if p is the position at, where the search began.
 func (x *hotIndex) back(p, at hotPos) (hotPos, bool) {
 	if p == at {
 		return at, false
@@ -140,7 +141,7 @@ func (x *hotIndex) offset(p hotPos) ids.Offset {
 	return c.offset + ids.Offset(c.batches[p.batch].offset)
 }
 
-// byTime returns the first batch at or after at whose largest timestamp is at least ms.
+// byTime returns the first batch whose largest timestamp is at least ms. The search begins at position at.
 func (x *hotIndex) byTime(at hotPos, ms int64) (hotPos, bool) {
 	for ; at.chunk < len(x.chunks); at = (hotPos{at.chunk + 1, 0}) {
 		c := x.chunks[at.chunk]
@@ -156,7 +157,7 @@ func (x *hotIndex) byTime(at hotPos, ms int64) (hotPos, bool) {
 	return hotPos{}, false
 }
 
-// largest returns the largest timestamp of the batches at or after at.
+// largest returns the largest timestamp of the batches from position at to the end of the index.
 func (x *hotIndex) largest(at hotPos) int64 {
 	best := int64(math.MinInt64)
 	for ; at.chunk < len(x.chunks); at = (hotPos{at.chunk + 1, 0}) {

@@ -22,8 +22,8 @@ const (
 	// windowBytesMax is the largest zstd window or snappy block that a batch may require. It is the window of zstd
 	// level 22, and the default limit of zstd's reference decoder.
 	windowBytesMax = 128 << 20
-	// initialDecoderBytes is the memory that a decoder gets up front. It gets more only as data is decoded; see
-	// inflateZstd and snappyBytes.
+	// initialDecoderBytes is the memory that a decoder gets up front. The decoder gets more memory only as it decodes
+	// data; see inflateZstd and snappyBytes.
 	initialDecoderBytes = 1 << 20
 	zstdBlockMax        = 128 << 10 // RFC 8878, 3.1.1.2.4
 	// pooledBytesMax bounds the buffer that a decoder in a pool may keep.
@@ -38,12 +38,13 @@ var (
 	snappyBlocks = sync.Pool{New: func() any { return new([]byte) }}
 )
 
-// inflate calls use with a reader for the decompressed content of src. The reader fails after limit bytes. Memory use
-// depends on the decoded data, not on the sizes that headers claim. use may be called again, with a reader that starts
-// over. Errors: those returned by use, ErrInvalidBatch if src cannot be decompressed, and ErrBatchTooLarge.
+// inflate calls the use callback with a reader for the decompressed content of src. The reader fails once it has
+// produced more than limit bytes. The memory needed depends on the decoded data, not on the sizes that headers claim.
+// The callback may be called again, with a reader that starts over. inflate returns the callback's error,
+// ErrInvalidBatch if src cannot be decompressed, or ErrBatchTooLarge.
 func inflate(codec Codec, src []byte, limit int64, use func(io.Reader) error) error {
 	in := bytes.NewReader(src)
-	defer in.Reset(nil) // the pooled reader does not keep src
+	defer in.Reset(nil) // keep the pooled reader from retaining src
 	switch codec {
 	case CodecNone:
 		return use(in)
@@ -69,8 +70,8 @@ func inflate(codec Codec, src []byte, limit int64, use func(io.Reader) error) er
 	return fmt.Errorf("%w: unknown codec %d", ErrInvalidBatch, codec)
 }
 
-// inflated wraps a decoder. It returns an error, not io.EOF, if the output exceeds left bytes, and it keeps the first
-// error.
+// inflated wraps a decoder and limits the size of its output. Beyond the limit, Read returns ErrBatchTooLarge rather
+// than io.EOF. After an error, every Read returns that error.
 type inflated struct {
 	r    io.Reader
 	left int64
@@ -90,7 +91,7 @@ func (s *inflated) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// run calls use. An error from the decoder takes precedence over the error that use returns.
+// run passes s to the use callback. An error from the decoder takes precedence over the callback's error.
 func (s *inflated) run(use func(io.Reader) error) error {
 	err := use(s)
 	switch {
@@ -102,10 +103,10 @@ func (s *inflated) run(use func(io.Reader) error) error {
 	return fmt.Errorf("%w: decompress records: %w", ErrInvalidBatch, s.err)
 }
 
-// inflateZstd starts with a small window, regardless of the frame header: the highest compression levels declare 128
-// MiB even for a few bytes, and a decoder would allocate all of it. If the frame refers further back than the window,
-// it really has that much data and is decoded again with a larger window. The same retry gives a second frame the
-// window that it declares, although no known client sends one.
+// inflateZstd starts with a small window, regardless of the frame header. The highest compression levels declare a
+// window of 128 MiB even for a few bytes, and a decoder would allocate all of it. If a back-reference reaches beyond
+// the small window, the frame really has that much data, and it is decoded again with a larger window. This retry also
+// handles a second frame that declares a larger window, although no known client sends a second frame.
 func inflateZstd(src []byte, limit int64, use func(io.Reader) error) error {
 	for window := uint64(initialDecoderBytes); ; window = min(4*window, windowBytesMax) {
 		head, rest, claimed := narrowZstd(src, window)
@@ -148,8 +149,9 @@ func newZstdReader(window uint64) *zstd.Decoder {
 	return d
 }
 
-// narrowZstd rewrites the first frame header of src so that its window is at most window, a power of two. The rewritten
-// input is head followed by rest. claimed is the window that the original frame declares. Source: RFC 8878, 3.1.1.1.
+// narrowZstd rewrites the first frame header of src so that it declares at most the given window size, which must be a
+// power of two. The rewritten input is the concatenation of the results head and rest. The result claimed is the window
+// size that the original frame declares. Source: RFC 8878, 3.1.1.1.
 func narrowZstd(src []byte, window uint64) (head, rest []byte, claimed uint64) {
 	const single = 1 << 5 // Single_Segment_flag: the window is the content size, which follows the dictionary ID
 	var h [17]byte

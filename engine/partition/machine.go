@@ -9,12 +9,12 @@ import (
 	"dyno/engine/replica"
 )
 
-// Stamp implements replica.StateMachine. For a batch, pr.Waiter must be its *Append, whatever the value of Wait; a
-// command may have any Waiter. Stamp writes the next offset, and the term as leader epoch, into the batch in pr.Data.
-// For a duplicate of an applied batch it returns replica.ErrAgain. For a duplicate of a stamped batch it returns
-// replica.ErrParked, and the duplicate completes together with the original. Other errors: replica.ErrNotLeader,
-// replica.ErrOverloaded, ErrProducerFenced, ErrOutOfOrderSequence, ErrInvalidBatch, ErrOffsetOutOfRange. On success it
-// allocates only for the amortised growth of its queue.
+// Stamp implements replica.StateMachine. It writes the next offset into the batch in pr.Data, and writes the term as
+// the batch's leader epoch. For a batch, pr.Waiter must be the *Append, regardless of pr.Wait. A command may have any
+// Waiter. For a duplicate of an applied batch, Stamp returns replica.ErrAgain. For a duplicate of a stamped batch, it
+// returns replica.ErrParked, and the duplicate completes together with the original. Other errors:
+// replica.ErrNotLeader, replica.ErrOverloaded, ErrProducerFenced, ErrOutOfOrderSequence, ErrInvalidBatch,
+// ErrOffsetOutOfRange. A successful Stamp allocates only when the queue of pending proposals has to grow.
 func (p *Partition) Stamp(term ids.Term, nowMS int64, pr *replica.Proposal) error {
 	if !p.leading || term != p.term {
 		return replica.ErrNotLeader
@@ -84,8 +84,8 @@ func (p *Partition) stampBatch(a *Append, data []byte, nowMS int64) error {
 
 // checkGap validates a batch that does not follow the known state of its producer. err is the sequence error if the
 // producer has state, and nil otherwise. A producer without state may start at any sequence, because its state may have
-// expired. There are two exceptions: it may not skip its own refused batch, and it must start at 0 in a partition that
-// never held a record, where no state can have expired. Source: KAFKA-15591.
+// expired. There are two exceptions. The producer may not skip a batch of its own that was refused. In a partition that
+// never held a record, no state can have expired, so the producer must start at 0. Source: KAFKA-15591.
 func (p *Partition) checkGap(in *BatchInfo, nowMS int64, err error) error {
 	if why := p.refused.checkPredecessor(in, nowMS); why != nil {
 		return why
@@ -130,7 +130,7 @@ func (p *Partition) stampCommand(pr *replica.Proposal) error {
 	return nil
 }
 
-// Unstamp implements replica.StateMachine. Duplicates parked on a withdrawn proposal fail with replica.ErrDropped.
+// Unstamp implements replica.StateMachine. Duplicates that wait for a withdrawn proposal fail with replica.ErrDropped.
 func (p *Partition) Unstamp(n int) {
 	for ; n > 0; n-- {
 		s := p.pending.popBack()
@@ -148,7 +148,7 @@ func (p *Partition) Lead(term ids.Term) {
 	p.visibility.inherited = p.index.end
 }
 
-// Follow implements replica.StateMachine. It also wakes the watchers, because they must move to the new leader.
+// Follow implements replica.StateMachine. It also wakes the waiting readers, which must switch to the new leader.
 func (p *Partition) Follow() {
 	p.leading = false
 	p.rollback()
@@ -168,8 +168,8 @@ func (p *Partition) rollback() {
 	p.setNext(p.index.end)
 }
 
-// Restore implements replica.StateMachine. It resets the partition to the end of Cold, using state, which another
-// replica's State returned. The high watermark never decreases. Errors: ErrCheckpoint, ErrDamaged.
+// Restore implements replica.StateMachine. It resets the partition to the end of the cold tier. The state argument is
+// the result of State on another replica. The high watermark never decreases. Errors: ErrCheckpoint, ErrDamaged.
 func (p *Partition) Restore(state []byte) error {
 	if forced().has(mutEmptyRestore) {
 		state = nil
@@ -198,10 +198,10 @@ func (p *Partition) Restore(state []byte) error {
 // Applied implements replica.StateMachine. Only the worker may call it.
 func (p *Partition) Applied() ids.LogIndex { return p.applied }
 
-// HeadBytes is the length of the prefix of an entry's data that Apply reads. The rest may be missing.
+// HeadBytes is how many leading bytes of an entry's data Apply reads. The caller may omit the rest of the data.
 const HeadBytes = headerBytes
 
-// applyChunk bounds how many entries are published per acquisition of mu.
+// applyChunk is the largest number of entries that Apply publishes while it holds p.mu once.
 const applyChunk = 256
 
 // Apply implements replica.StateMachine. It advances the high watermark past the batches in entries, updates the
@@ -236,8 +236,8 @@ func (p *Partition) Apply(entries []replica.Entry) error {
 	return err
 }
 
-// applySome applies one chunk of entries; p.applying is held. Only the worker changes index.end, so it may read that
-// field before locking mu.
+// applySome applies one chunk of entries. The caller holds p.applying. Only the worker changes p.index.end, so
+// applySome may read that field before it locks p.mu.
 func (p *Partition) applySome(entries []replica.Entry) error {
 	end := p.index.end
 	for i := range entries {
@@ -261,8 +261,8 @@ func (p *Partition) applySome(entries []replica.Entry) error {
 	return nil
 }
 
-// checkEntry validates one entry and applies it to the state that mu does not guard. end is the offset at which the
-// entry must begin. It returns the offset after the entry.
+// checkEntry validates one entry and applies it to the state that p.mu does not guard. The entry must begin at the
+// offset end. checkEntry returns the offset after the entry.
 func (p *Partition) checkEntry(e *replica.Entry, end ids.Offset) (ids.Offset, error) {
 	if len(e.Data) == 0 {
 		return end, nil
@@ -297,7 +297,7 @@ func (p *Partition) checkEntry(e *replica.Entry, end ids.Offset) (ids.Offset, er
 	return end + ids.Offset(in.LastOffsetDelta) + 1, nil
 }
 
-// release removes the pending item for an entry of the leader's own term.
+// release removes an entry from the queue of pending proposals. The entry must belong to this leader's own term.
 func (p *Partition) release(e *replica.Entry, end ids.Offset) error {
 	if p.pending.len() == 0 {
 		return fmt.Errorf("%w: entry %d of term %d was not stamped by this leader", ErrDamaged, e.Index, e.Term)

@@ -2,8 +2,8 @@ package partition
 
 import "bytes"
 
-// mutant is a set of deliberate bugs, used to verify that a simulation or the gate detects them. Only tests can enable
-// one; see mutants_on.go.
+// mutant is a set of deliberate bugs, used to verify that a simulation or the performance gate detects them. Only tests
+// can enable a mutant; see mutants_on.go.
 type mutant uint32
 
 const (
@@ -11,14 +11,14 @@ const (
 	mutEmptyRestore                       // a snapshot is restored without its state
 	mutRestoreAnywhere                    // a restored batch is accepted regardless of its base offset
 
-	// These mutants only waste resources; the gate's exact counters must detect them.
+	// These mutants only waste resources. The performance gate must detect them with its deterministic counters.
 	mutAllocate  // one more allocation for each batch that is stamped
 	mutLeak      // every stamped batch is leaked
 	mutDrip      // 1 KiB is leaked per 1,000 records
 	mutCopyReads // every batch that is read is copied forcedCopies times
 )
 
-// copied implements mutCopyReads: it copies b forcedCopies times, at least once.
+// copied implements mutCopyReads. It copies b as many times as forcedCopies says, but at least once.
 func copied(b []byte) []byte {
 	for range max(1, forcedCopies()) {
 		b = bytes.Clone(b)

@@ -20,13 +20,13 @@ var mutantNames = map[string]mutant{
 	"allocate": mutAllocate, "leak": mutLeak, "drip": mutDrip, "copy-reads": mutCopyReads,
 }
 
-// wasted keeps the compiler from removing what waste allocates.
+// wasted keeps the compiler from optimizing away the allocation in the waste function.
 var wasted *stamped
 
 // waste implements mutAllocate.
 func waste() { wasted = new(stamped) }
 
-// leaked retains the batches passed to leak. It is a ring, so that leaking does not allocate.
+// leaked retains the batches passed to the leak function. It is a ring buffer, so that leaking does not allocate.
 var leaked struct {
 	kept [1 << 20]atomic.Pointer[Append]
 	next atomic.Uint64
@@ -35,7 +35,7 @@ var leaked struct {
 // leak implements mutLeak.
 func leak(a *Append) { leaked.kept[leaked.next.Add(1)%uint64(len(leaked.kept))].Store(a) }
 
-// dripped holds the memory that drip has leaked, and the number of records since the last leak.
+// dripped holds the memory that the drip function has leaked, and the number of records since the last leak.
 var dripped struct {
 	mu      sync.Mutex
 	kept    [][]byte // guarded by mu
@@ -68,7 +68,7 @@ func forcedCopies() int64 { return copies.Load() }
 
 // SetMutant enables the named mutant (see mutantNames) for every partition in the process. "copy-reads:N" makes N
 // copies, and "" disables the mutant. SetMutant exists only in builds with the mutants tag, to verify that the
-// simulations and the gate fail.
+// simulations and the performance gate detect the bugs.
 func SetMutant(name string) error {
 	name, text, sized := strings.Cut(name, ":")
 	m, ok := mutantNames[name]

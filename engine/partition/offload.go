@@ -14,8 +14,9 @@ type HotBatch struct {
 	MaxTimestampMS int64
 }
 
-// HotBatches lists the batches among the entries [first, last] from memory, so that the cold tier can refer to them
-// without reading them. Batches below the log start may be missing. It is safe for concurrent use.
+// HotBatches lists the batches among the entries [first, last]. It uses only the in-memory index, so that the cold tier
+// can refer to the batches without reading them. Batches below the log start may be missing. It is safe for concurrent
+// use.
 func (p *Partition) HotBatches(first, last ids.LogIndex) (out []HotBatch) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -43,9 +44,9 @@ func (x *hotIndex) after(p hotPos) ids.Offset {
 	return x.end
 }
 
-// Expired returns the last applied entry up to which all records are below the log start, and the offset after those
-// records. These entries need not be kept. ok is false if the log start is in the cold tier. Expired is safe for
-// concurrent use and waits for a running Apply.
+// Expired finds the applied entries whose records are all below the log start. These entries need not be kept. It
+// returns the index of the last such entry and the offset after their records. ok is false if the log start is in the
+// cold tier. Expired is safe for concurrent use and waits for a running Apply.
 func (p *Partition) Expired() (last ids.LogIndex, end ids.Offset, ok bool) {
 	p.applying.Lock()
 	defer p.applying.Unlock()

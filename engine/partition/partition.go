@@ -11,10 +11,10 @@ import (
 
 // Hot reads the log entries that are not in the cold tier.
 type Hot interface {
-	// Read returns consecutive entries from [lo, hi), starting at lo, limited to maxBytes but always at least one
-	// entry. All requested entries have been applied, although the worker's drain that applied them may still be
-	// running. Read may read the disk. It returns replica.ErrCompacted if lo was truncated from the log. It is safe for
-	// concurrent use.
+	// Read returns consecutive entries from [lo, hi), starting at lo. It returns at most maxBytes of data, but always
+	// at least one entry. All requested entries have been applied, although the worker may not have finished the
+	// iteration in which it applied them. Read may read the disk. It returns replica.ErrCompacted if lo was truncated
+	// from the log. It is safe for concurrent use.
 	Read(lo, hi ids.LogIndex, maxBytes int64) ([]replica.Entry, error)
 }
 
@@ -26,14 +26,14 @@ type Cold interface {
 	End() (ids.LogIndex, ids.Offset)
 	// Start returns the base offset of the first batch, or the end offset if there is none.
 	Start() ids.Offset
-	// ReadOffset returns whole batches, starting with the batch that contains offset, up to maxBytes. If one is true,
-	// it returns the first batch even if that exceeds maxBytes. An empty result is not an error.
+	// ReadOffset returns up to maxBytes of whole batches, starting with the batch that contains the offset. If the flag
+	// one is set, it returns the first batch even if that batch exceeds maxBytes. An empty result is not an error.
 	ReadOffset(offset ids.Offset, maxBytes int, one bool) ([][]byte, error)
-	// ByTime returns the first batch that ends after from and whose largest
-	// timestamp is at least ms; nil if there is none.
+	// ByTime returns the first batch that ends after the offset from and has a largest timestamp of at least ms. It
+	// returns nil if there is no such batch.
 	ByTime(ms int64, from ids.Offset) ([]byte, error)
-	// MaxTime returns the first batch with the largest timestamp among those
-	// that end after from; nil if there is none.
+	// MaxTime considers the batches that end after the offset from, and returns the first one with the largest
+	// timestamp. It returns nil if there is no such batch.
 	MaxTime(from ids.Offset) ([]byte, error)
 }
 
@@ -51,8 +51,8 @@ type Config struct {
 	ProducerExpiryMS int64
 	// ParkedMax bounds the number of duplicates that are waiting for their original batch. Default: 1024.
 	ParkedMax int
-	// ParkedFull counts the duplicates that were rejected with ErrOverloaded because of ParkedMax. The counter may be
-	// shared between partitions and outlive them. It may be nil.
+	// ParkedFull counts the duplicates that were rejected with ErrOverloaded because ParkedMax was reached. Several
+	// partitions may share the counter, and it may outlive them. It may be nil.
 	ParkedFull *atomic.Uint64
 }
 
@@ -93,13 +93,13 @@ type Partition struct {
 	term    ids.Term
 	next    ids.Offset // the offset that Stamp assigns next
 	pending pending
-	freed   []stamped // applied items with parked duplicates, which are completed after publishing
+	freed   []stamped // applied proposals whose waiting duplicates Apply has yet to complete
 
-	// logEnd is a copy of next for readers on other goroutines.
+	// logEnd is a copy of the next field, for readers on other goroutines.
 	logEnd atomic.Int64
 
-	// applying guards the applied state below, which other goroutines read only rarely. The worker holds it during
-	// Apply. Lock order: applying, then mu.
+	// The applying mutex guards the three fields below, which other goroutines read only rarely. The worker holds it
+	// during Apply. If both mutexes are needed, lock p.applying before p.mu.
 	applying  sync.Mutex
 	producers producers
 	applied   ids.LogIndex
@@ -117,8 +117,8 @@ type Partition struct {
 	moved        ids.LogIndex
 }
 
-// New returns a partition that starts at the end of the cold tier; later entries must be applied again. Call Attach
-// before the first Read. Errors: ErrCheckpoint.
+// New returns a partition that starts at the end of the cold tier. The caller must apply all later entries again, and
+// must call Attach before the first Read. Errors: ErrCheckpoint.
 func New(c Config) (*Partition, error) {
 	c.setDefaults()
 	if err := c.validate(); err != nil {
@@ -137,8 +137,8 @@ func New(c Config) (*Partition, error) {
 		return nil, err
 	}
 	if c.Cold != nil {
-		// Files may have been deleted after State was called. The command that advanced the log start will be applied
-		// again, but until then reads of the deleted offsets must fail too.
+		// Files may have been deleted after the state was saved. The command that advanced the log start will be
+		// applied again, but reads of the deleted offsets must fail even before then.
 		p.setStart(c.Cold.Start())
 	}
 	p.setNext(p.index.end)
@@ -168,7 +168,8 @@ func (p *Partition) Offsets() Offsets {
 }
 
 // offsets implements Offsets; p.mu is held. After a restart, the restored log start can be ahead of the entries
-// replayed so far, so it is capped at the high watermark. Without transactions, every committed record is stable.
+// replayed so far, so the log start is capped at the high watermark. There are no transactions, so the last stable
+// offset equals the high watermark.
 func (p *Partition) offsets() Offsets {
 	hw := p.highWatermark()
 	return Offsets{LogStart: min(p.start, hw), LastStable: hw, HighWatermark: hw,

@@ -12,25 +12,25 @@ import (
 type stamped struct {
 	base     ids.Offset // the log end before this proposal
 	producer ids.ProducerID
-	prev     uint64 // item number of the producer's previous stamped batch; no longer live if below head
+	prev     uint64 // number of the producer's previous item, which is gone if prev < pending.head
 	parked   *Append
 	firstSeq int32
 	delta    int32 // last offset delta; -1 for a command, which takes no offsets
 	epoch    int16
 }
 
-// pending is the speculative state of a leader: the proposals that are stamped but not yet applied, in log order, on
-// top of the applied state. Items have increasing numbers, and [head, tail) are live. Beyond the applied producer
-// table, Stamp needs only a producer's last live item, and the items of one producer are chained through prev. Rollback
-// is therefore exact by construction: dropping the newest item restores the previous state, and dropping all items
-// restores the applied state, without copying or undoing anything.
+// pending is a leader's queue of the proposals that are stamped but not yet applied, in log order. It extends the
+// applied state without changing it. The items have increasing numbers, and the items [head, tail) are live. Besides
+// the applied producer table, Stamp needs only a producer's last live item. The prev field links the items of one
+// producer. A rollback therefore has nothing to copy or undo: dropping the newest item restores the previous state
+// exactly, and dropping all items restores the applied state.
 //
 // The replica's limit on uncommitted bytes bounds the number of items. pending is owned by the group's worker.
 type pending struct {
 	ring       []stamped // len is a power of two
-	head, tail uint64    // numbers start at 1, so that prev 0 means none
+	head, tail uint64    // item numbers start at 1, so that stamped.prev can use 0 for none
 	last       map[ids.ProducerID]uint64
-	parked     int // number of parked duplicates
+	parked     int // number of duplicates that wait for a live item
 }
 
 func newPending() pending {
@@ -111,13 +111,13 @@ func (q *pending) duplicate(in *BatchInfo) *stamped {
 	return nil
 }
 
-// park attaches the duplicate a to s, so that both complete together.
+// park makes the duplicate batch a wait for its original s, so that both complete together.
 func (q *pending) park(s *stamped, a *Append) {
 	a.next, s.parked = s.parked, a
 	q.parked++
 }
 
-// completeParked completes the duplicates parked on s with err.
+// completeParked reports err to every duplicate that waits for s.
 func (q *pending) completeParked(s *stamped, err error) {
 	for a := s.parked; a != nil; {
 		next := a.next
@@ -134,15 +134,16 @@ func (q *pending) completeParked(s *stamped, err error) {
 type sequenceCheck uint8
 
 const (
-	inSequence       sequenceCheck = iota // append it
+	inSequence       sequenceCheck = iota // the batch may be appended
 	duplicateApplied                      // duplicate of an applied batch
 	duplicatePending                      // duplicate of a stamped batch
 	unknownProducer                       // the producer has no state
 )
 
-// checkSequence checks a batch of an idempotent producer against the stamped batches and then the applied ones. For a
-// duplicate, it also returns either the stamped item or the memo of the original. A batch that is in sequence cannot be
-// a duplicate of a remembered batch, because six batches would have to span all 2^31 sequence numbers.
+// checkSequence checks a batch of an idempotent producer, first against the stamped batches and then against the
+// applied batches. For a duplicate, it also returns the original, as a stamped item or as a batchMemo. A batch with the
+// expected next sequence cannot be a duplicate of one of the five remembered batches, because those six batches would
+// have to span all 2^31 sequence numbers.
 //
 // A new epoch of a known producer must start at sequence 0. checkGap decides where a producer without state may start.
 // Errors: ErrProducerFenced, ErrOutOfOrderSequence. Source: Kafka 4.0 ProducerAppendInfo.checkProducerEpoch and
@@ -184,7 +185,7 @@ func checkSequence(in *BatchInfo, q *pending, t *producers) (sequenceCheck, *sta
 		ErrOutOfOrderSequence, in.ProducerID, in.BaseSequence, lastSeq)
 }
 
-// follows reports whether sequence next directly follows last, allowing for the wrap to 0.
+// follows reports whether next is the sequence number directly after last. Sequence numbers wrap around to 0.
 func follows(last, next int32) bool {
 	return int64(next) == int64(last)+1 || next == 0 && last == math.MaxInt32
 }

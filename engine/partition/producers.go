@@ -11,7 +11,7 @@ import (
 // ProducerStateEntry.NUM_BATCHES_TO_RETAIN.
 const rememberedBatches = 5
 
-// unticked marks a producer that wrote since the last tick.
+// unticked is the value of seenMS for a producer that has written since the last clock command.
 const unticked = math.MinInt64
 
 // batchMemo is the metadata kept for one applied batch to detect duplicates.
@@ -22,12 +22,12 @@ type batchMemo struct {
 	delta    int32 // last offset delta
 }
 
-// producer is the applied state of one producer. Invariant: 1 <= n <= 5; the
-// newest memo is at (head+n-1)%5.
+// producer is the applied state of one producer. The memos field is a ring of n batches, where 1 <= n <= 5. The newest
+// batch is at position (head+n-1)%5.
 type producer struct {
 	id           ids.ProducerID
-	seenMS       int64 // time of the first tick after its last batch, or unticked
-	newer, older int32 // neighbouring slots in order of last write; none at the ends of the list
+	seenMS       int64 // time of the first clock command after the producer's last batch, or unticked
+	newer, older int32 // neighbouring slots in the list ordered by last write, or none
 	epoch        int16
 	n, head      uint8
 	memos        [rememberedBatches]batchMemo
@@ -38,8 +38,8 @@ const none = int32(-1)
 // producers is the table of idempotent producers after all applied entries. It depends only on the entries, so it is
 // the same on every replica.
 //
-// A producer is evicted when max other producers have written after it, or when a clock command, which carries the
-// leader's time, shows that it has been idle for expiryMS.
+// If the table holds more than max producers, the producer that wrote least recently is evicted. A producer is also
+// evicted when a clock command, which carries the leader's time, shows that it has been idle for expiryMS.
 //
 // Differs from Kafka, where each broker compares its own clock with the timestamp of the last batch
 // (ProducerStateManager.isProducerExpired). With that rule replicas would disagree, and one wrong client timestamp
@@ -60,7 +60,7 @@ func newProducers(limit int, expiryMS int64) producers {
 		max: limit, expiryMS: expiryMS}
 }
 
-// find returns the state of a producer, or nil if there is none. The pointer is valid until the next apply.
+// find returns the state of a producer, or nil if there is none. The pointer is valid until the next call of t.apply.
 func (t *producers) find(id ids.ProducerID) *producer {
 	if s, ok := t.slots[id]; ok {
 		return &t.all[s]
@@ -108,8 +108,8 @@ func (p *producer) add(m batchMemo) {
 	p.n++
 }
 
-// tick applies the leader's time. Producers that wrote since the last tick are marked as active now, and producers that
-// have been idle for expiryMS are evicted.
+// tick applies a clock command with the leader's time. Producers that have written since the last clock command count
+// as active at that time. Producers that have been idle for expiryMS are evicted.
 func (t *producers) tick(ms int64) {
 	t.clockMS = max(t.clockMS, ms)
 	for s := t.newest; s != none && t.all[s].seenMS == unticked; s = t.all[s].older {
@@ -144,7 +144,7 @@ func (t *producers) touch(id ids.ProducerID) *producer {
 	return p
 }
 
-// slot allocates a slot.
+// slot returns the index of an unused element of t.all, growing the slice if necessary.
 func (t *producers) slot() int32 {
 	if n := len(t.free); n > 0 {
 		s := t.free[n-1]

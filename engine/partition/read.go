@@ -52,14 +52,15 @@ func (p *Partition) Read(args ReadArgs) (ReadResult, error) {
 		}
 		at, one = endOffset(batches[len(batches)-1]), false
 		if !sp.cold {
-			break // a hot read already returns everything that fits
+			break // a read from the hot tier has already returned everything that fits
 		}
 	}
 	return res, nil
 }
 
-// readFailed handles an error at offset at. If batches were already read, it returns them and leaves the error to the
-// next read. If the log start has advanced past at, it returns ErrOffsetOutOfRange.
+// readFailed handles an error from reading the offset at. If some batches were already read, it returns them without an
+// error, and the next read runs into the error again. If the log start has advanced past that offset, readFailed
+// returns ErrOffsetOutOfRange.
 func (p *Partition) readFailed(res ReadResult, at ids.Offset, err error) (ReadResult, error) {
 	if len(res.Batches) > 0 {
 		return res, nil
@@ -71,19 +72,19 @@ func (p *Partition) readFailed(res ReadResult, at ids.Offset, err error) (ReadRe
 	return res, fmt.Errorf("read offset %d: %w", at, err)
 }
 
-// span is the plan for one read: either from the cold tier, or from the log entries [lo, hi).
+// span is the plan for one read. The read goes either to the cold tier or to the log entries [lo, hi).
 type span struct {
 	cold   bool
 	empty  bool
 	lo, hi ids.LogIndex
 	bytes  int64        // size of the batches in [lo, hi); for the cold tier, the byte limit
 	base   ids.Offset   // base offset of the first batch; for the cold tier, the requested offset
-	one    bool         // cold tier only
+	one    bool         // return the first batch even if it exceeds the limit; cold tier only
 	moved  ids.LogIndex // Partition.moved at the time of the lookup
 	hot    Hot
 }
 
-// plan looks up offset, which must be below the high watermark.
+// plan looks up an offset, which must be below the high watermark, and returns the plan for reading from it.
 func (p *Partition) plan(offset, limit ids.Offset, budget int, one bool) span {
 	p.mu.Lock()
 	defer p.mu.Unlock()

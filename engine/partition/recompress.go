@@ -8,16 +8,16 @@ import (
 	"io"
 )
 
-// Recompress returns b with its records compressed with codec, as a topic's compression.type requires, or b itself if
-// it already uses that codec. level is Kafka's compression.*.level, or 0 for the default. In either case, compressed
-// records are validated as ParseBatch validates uncompressed ones. Offsets, timestamps and producer fields are
-// preserved, and the length and checksum are recomputed. A new slice has no spare capacity.
+// Recompress converts the batch b to the codec that a topic's compression.type requires. It returns b itself if b
+// already uses that codec. In both cases it validates compressed records in the way that ParseBatch validates
+// uncompressed records. level is Kafka's compression.*.level, or 0 for the default. Offsets, timestamps and producer
+// fields are preserved, and the length and checksum are recomputed. A newly allocated result has no spare capacity.
 //
-// b must have passed ParseBatch. It is not retained, but its largest timestamp may be corrected in place. Recompress is
-// safe for concurrent use, but is too slow to run on a worker.
+// b must have passed ParseBatch. Recompress does not retain b, but may correct its largest timestamp in place.
+// Recompress is safe for concurrent use, but is too slow to run on a Raft worker goroutine.
 //
-// Errors: ErrInvalidBatch if the records cannot be decompressed or do not match the header; ErrBatchTooLarge if they
-// exceed 64 MiB, or 256 MiB if the codec does not change. Source: Kafka's
+// It returns ErrInvalidBatch if the records cannot be decompressed or do not match the header. It returns
+// ErrBatchTooLarge if the decompressed records exceed 64 MiB, or 256 MiB if the codec does not change. Source: Kafka's
 // LogValidator.validateMessagesAndAssignOffsetsCompressed.
 func Recompress(b []byte, codec Codec, level int) ([]byte, BatchInfo, error) {
 	in := readInfo(b)

@@ -58,12 +58,13 @@ func walkRecords(b []byte, n int32) (w walk, err error) {
 	return w, nil
 }
 
-// fastRecords advances to record n, or to the first record that needs parseRecord because it has a varint longer than
-// three bytes, is close to the end of b, or is malformed. This is the hot path, so it is a single loop without calls.
-// Varint lengths are decoded with branches rather than arithmetic, so that the CPU can predict them and read ahead.
+// fastRecords validates records until it has reached record n or a record that needs parseRecord. A record needs
+// parseRecord if it has a varint longer than three bytes, is close to the end of b, or is malformed. This is the hot
+// path, so it is a single loop without calls. Varint lengths are decoded with branches rather than arithmetic, so that
+// the CPU can predict the lengths and read ahead.
 func (w *walk) fastRecords(b []byte, n int32) {
 	at, i, latest, dense := w.at, w.i, w.latest, w.dense
-	alike, stride := ^uint64(0), 0 // initially no masked word matches
+	alike, stride := ^uint64(0), 0 // this initial value matches no record
 	for ; i < n && len(b)-at >= 16; i++ {
 		word := binary.LittleEndian.Uint64(b[at:])
 		if word&plainAlike == alike && len(b)-at >= stride && b[at+stride-1] == 0 {
@@ -102,11 +103,11 @@ func (w *walk) fastRecords(b []byte, n int32) {
 	w.at, w.i, w.latest, w.dense = at, i, latest, dense
 }
 
-// These masks apply to the first 8 bytes of a plain record: one with no key, no headers and a value of 64 to 8,191
+// These masks apply to the first 8 bytes of a "plain" record, which has no key, no headers, and a value of 64 to 8,191
 // bytes. The 8 bytes hold the size (2), the attributes, the two deltas (1 each), the null key and the value length (2).
-// A record that matches the previous plain record under plainAlike has the same length, and is valid if it also ends
-// without headers. The address of the next record then does not depend on decoding the size, so validation costs no
-// more than reading only the sizes.
+// If a record equals the previous plain record in the bits of plainAlike, both records have the same length, and the
+// record is valid if it also ends without headers. The next record can then be found without decoding the size, so
+// validation is as cheap as a loop that reads only the sizes.
 const (
 	plainMask  = 0x80_80_ff_80_80_00_80_80
 	plainShape = 0x00_80_01_00_00_00_00_80
@@ -115,10 +116,10 @@ const (
 	plainFields = 7 // bytes of a plain record besides its size and its value
 )
 
-// shortHeaders returns the position of the last byte of a record's headers, whose count is at p. It returns -1 if the
-// headers are invalid or need the slow path.
+// shortHeaders skips a record's headers, starting with the header count at position p, and returns the position of
+// their last byte. It returns -1 if the headers are invalid or need the slow path.
 func shortHeaders(b []byte, p int) int {
-	// Zigzag encoding doubles the header count, which gives the number of keys plus values.
+	// Zigzag encoding doubles the header count, so the raw byte is the total number of keys and values.
 	left := b[p]
 	p++
 	if left&1 != 0 || left >= 0x80 {
@@ -157,7 +158,7 @@ const shortEnd = 1 << 21
 
 func unzigzag(v uint64) int64 { return int64(v>>1) ^ -int64(v&1) }
 
-// parseRecord parses the record at position at and returns the position after it.
+// parseRecord parses the record that begins at b[at], and returns the position after the record.
 func parseRecord(b []byte, at int) (next int, time, offset int64, err error) {
 	size, w := varint(b[at:])
 	if w <= 0 || size <= 0 || size > int64(len(b)-at-w) {
@@ -169,8 +170,8 @@ func parseRecord(b []byte, at int) (next int, time, offset int64, err error) {
 	return next, time, offset, err
 }
 
-// fields reads the remaining fields of a record from b, or from r if the record is too large for one buffer. After an
-// error it returns zeros.
+// fields reads the fields of one record from the slice b, or from the reader r if the record is too large for one
+// buffer. After an error, its methods return zeros.
 type fields struct {
 	b    []byte
 	r    *bufio.Reader // nil if b holds the whole record
@@ -237,8 +238,8 @@ func (f *fields) skip(n int64) {
 // windows pools the buffers through which decompressed records are read.
 var windows = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, 64<<10) }}
 
-// readRecords calls use with a reader for the decompressed records of a batch. use may be called again, with a reader
-// that starts over. Errors: those returned by use, ErrInvalidBatch, ErrBatchTooLarge.
+// readRecords calls the use callback with a reader for the decompressed records of a batch. The callback may be called
+// again, with a reader that starts over. readRecords returns the callback's error, ErrInvalidBatch or ErrBatchTooLarge.
 func readRecords(b []byte, use func(r *bufio.Reader) error) error {
 	codec := Codec(readInfo(b).Attributes & attrCodec)
 	return inflate(codec, b[headerBytes:], inflatedBytesMax, func(in io.Reader) error {
@@ -271,7 +272,7 @@ func nextRecord(r *bufio.Reader) (time, offset int64, err error) {
 	return time, offset, err
 }
 
-// walkStream checks that there are exactly n records, as walkRecords does.
+// walkStream is like walkRecords for a stream: it checks that r holds exactly n valid records.
 func walkStream(r *bufio.Reader, n int32) (w walk, err error) {
 	w = newWalk()
 	for w.i < n {
@@ -295,8 +296,8 @@ func walkStream(r *bufio.Reader, n int32) (w walk, err error) {
 	return w, nil
 }
 
-// scanTimes calls f with offset and timestamp of each record of a batch, in order,
-// until it returns false. Errors: ErrInvalidBatch, ErrBatchTooLarge.
+// scanTimes calls f with the offset and timestamp of each record of a batch, in order, until f returns false. Errors:
+// ErrInvalidBatch, ErrBatchTooLarge.
 func scanTimes(b []byte, f func(offset ids.Offset, ms int64) bool) error {
 	in, reported := readInfo(b), int32(0)
 	return readRecords(b, func(r *bufio.Reader) error {
@@ -309,7 +310,7 @@ func scanTimes(b []byte, f func(offset ids.Offset, ms int64) bool) error {
 			if in.Attributes&attrAppendTime != 0 {
 				ms = in.MaxTimestampMS
 			}
-			if i < reported { // already reported before the stream restarted
+			if i < reported { // f saw this record before decompression started over
 				continue
 			}
 			reported++
@@ -321,8 +322,8 @@ func scanTimes(b []byte, f func(offset ids.Offset, ms int64) bool) error {
 	})
 }
 
-// firstAt returns the first record of b at or after from with a timestamp of at least ms. It ignores unreadable
-// records, which consumers cannot read either.
+// firstAt returns the first record of b with offset >= from and timestamp >= ms. It ignores unreadable records, which
+// consumers cannot read either.
 func firstAt(b []byte, ms int64, from ids.Offset) (found TimedOffset, ok bool) {
 	_ = scanTimes(b, func(offset ids.Offset, at int64) bool {
 		if ok = offset >= from && at >= ms; ok {
@@ -333,7 +334,7 @@ func firstAt(b []byte, ms int64, from ids.Offset) (found TimedOffset, ok bool) {
 	return found, ok
 }
 
-// newest returns the first record with the largest timestamp among the readable records of b at or after from.
+// newest considers the readable records of b with offset >= from, and returns the first one with the largest timestamp.
 func newest(b []byte, from ids.Offset) TimedOffset {
 	best := TimedOffset{Offset: -1}
 	_ = scanTimes(b, func(offset ids.Offset, at int64) bool {

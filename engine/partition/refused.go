@@ -11,18 +11,19 @@ import (
 )
 
 const (
-	// refusedMax bounds the number of producers whose refused batches a partition tracks. At the limit, each new entry
-	// evicts an arbitrary one.
+	// refusedMax bounds the number of producers whose refused batches a partition tracks. At the limit, each new
+	// producer evicts an arbitrary other producer.
 	refusedMax = 4096
-	// refusedHoldMS is how long a producer's later batches are rejected after a refused batch. A client that retries
-	// will have done so by then.
+	// refusedHoldMS is how long a producer's later batches are rejected after a refused batch. If the client is going
+	// to resend the refused batch, it will have done so within this time.
 	refusedHoldMS = 60_000
 )
 
 // refusals tracks, for each producer, the first refused batch that has not been resent yet. An idempotent producer has
-// up to five batches in flight. If one is refused, the later ones must not be accepted before its retry: a producer
-// without state may start at any sequence, so the refused batch would be permanently out of order. refusals also helps
-// if the producer has state and the gap is detectable: the later batches get the same retriable error as the first.
+// up to five batches in flight. If one batch is refused, the later batches must not be accepted before it is resent. A
+// producer without state may start at any sequence, so accepting a later batch would leave the refused batch
+// permanently out of order. If the producer has state, the gap would be detected anyway, but this table gives the later
+// batches the same retriable error as the refused batch.
 //
 // This state is local to the node and is not replicated. A refusal is cleared when a batch with the same or a later
 // sequence is applied, under any leader.
@@ -40,9 +41,9 @@ type refusal struct {
 }
 
 // Refused records that batch b was refused with err, either before it was proposed or in its reply. b need not be
-// valid. Later batches from the same idempotent producer are rejected until b is resent; see refusals. Refused reports
-// whether it had to evict another refusal. It must be called before the producer's next batch is proposed. It does not
-// block or retain b, and is safe for concurrent use.
+// valid. Later batches from the same idempotent producer are rejected until b is resent; see the refusals type. Refused
+// reports whether it had to evict another producer's refusal. It must be called before the producer's next batch is
+// proposed. It does not block or retain b, and is safe for concurrent use.
 func (p *Partition) Refused(b []byte, err error) (forgot bool) {
 	if len(b) < headerBytes || b[posMagic] != 2 {
 		return false
@@ -117,7 +118,8 @@ func (r *refusals) applied(in *BatchInfo) {
 	}
 }
 
-// expire clears a producer's refusal when its state expires. Its next batch then counts as its first.
+// expire clears a producer's refusal when the producer's state expires. The producer's next batch is then treated like
+// its first batch.
 func (r *refusals) expire(id ids.ProducerID) {
 	if r.n.Load() == 0 {
 		return

@@ -10,21 +10,21 @@ import (
 )
 
 // A topic that is being restored (Settings.Restoring) accepts only batches that another cluster stored, at their
-// original offsets. Restore prepares such batches:
+// original offsets. The Restore function prepares such batches:
 //
 //  - A special leader epoch marks the batch as coming from a backup. Producers leave that field at 0 or -1, so no
 //    producer writes to the topic by accident.
 //  - The base offset must equal the log end, so a batch that is sent twice is accepted only once.
 //  - The producer ID and sequence are cleared, because the new cluster assigns the same IDs to other producers.
 //
-// A partition whose first records were deleted begins with a Gap: batches without records that span the missing
-// offsets. They are ordinary batches in every other respect, so files, snapshots and replicas need no special handling,
-// and they are deleted once the log start passes them.
+// If the first records of a partition were deleted, the restored partition begins with empty batches that span the
+// missing offsets (see Gap). They are ordinary batches in every other respect, so files, snapshots and replicas need no
+// special handling. The empty batches are deleted once the log start passes them.
 
 // restoredEpoch is the leader epoch that marks a batch to be restored.
 const restoredEpoch = 0x72657374 // "rest"
 
-// restoredMax is the largest base offset accepted for a restored batch, which prevents overflow.
+// restoredMax is the largest base offset accepted for a restored batch. The limit keeps offsets from overflowing.
 const restoredMax = math.MaxInt64 / 2
 
 // First returns the first stored batch in b, as a subslice of b, and its header. It returns nil if that batch is
@@ -54,8 +54,8 @@ func Restore(b []byte) {
 	binary.BigEndian.PutUint32(b[posCRC:], crc32.Checksum(b[posAttrs:], castagnoli))
 }
 
-// Gap returns the first of the empty batches that span the offsets [from, to), and its end offset. It is safe for
-// concurrent use.
+// Gap returns a batch without records that spans the offsets [from, end). end equals the argument to, unless the range
+// is too large for one batch. Gap is safe for concurrent use.
 func Gap(from, to ids.Offset) (b []byte, end ids.Offset) {
 	end = min(to, from+math.MaxInt32)
 	b = make([]byte, headerBytes)
@@ -70,8 +70,9 @@ func Gap(from, to ids.Offset) (b []byte, end ids.Offset) {
 	return b, end
 }
 
-// ParseRestored is ParseBatch for a topic that is being restored: b must come from Restore or Gap. It does not modify
-// b. Errors: ErrRestoring for a producer's batch; ErrCorruptBatch, ErrOldMagic and ErrInvalidBatch as for ParseBatch.
+// ParseRestored is like ParseBatch, for a topic that is being restored. b must come from Restore or Gap, and is not
+// modified. ParseRestored returns ErrRestoring for an ordinary producer's batch. It returns ErrCorruptBatch,
+// ErrOldMagic and ErrInvalidBatch in the same cases as ParseBatch.
 func ParseRestored(b []byte) (BatchInfo, error) {
 	if err := checkFrame(b); err != nil {
 		return BatchInfo{}, err

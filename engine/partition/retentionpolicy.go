@@ -6,8 +6,8 @@ import (
 	"dyno/engine/ids"
 )
 
-// LogFile is a range of the log that retention keeps or drops as a whole: a file of the cold tier, or a range that has
-// not been moved there yet.
+// LogFile is a range of the log that retention keeps or drops as a whole. It is either a file of the cold tier, or a
+// "hot file": a range of batches that have not been moved to the cold tier yet.
 type LogFile struct {
 	Base, End      ids.Offset // End is exclusive
 	MaxTimestampMS int64      // negative if unknown
@@ -18,12 +18,13 @@ func (f *LogFile) old(s *Settings, nowMS int64) bool {
 	return s.RetentionMS >= 0 && f.MaxTimestampMS >= 0 && nowMS-f.MaxTimestampMS > s.RetentionMS
 }
 
-// Retain returns the new log start that retention requires, which is never below the current log start, start. files
-// covers the whole log, oldest first. Files are dropped from the front as long as their newest record is older than
-// RetentionMS, and then as long as the remaining files still total at least RetentionBytes. Retain is a pure function.
-// Source: Kafka's UnifiedLog.deleteRetentionMsBreachedSegments and deleteRetentionSizeBreachedSegments.
+// Retain returns the new log start that retention requires. The result is never below start, the current log start. The
+// files must cover the whole log, oldest first. Retain first drops the leading files whose newest record is older than
+// RetentionMS. It then drops further files as long as the remaining files still total at least RetentionBytes. Retain
+// is a pure function. Source: Kafka's UnifiedLog.deleteRetentionMsBreachedSegments and
+// deleteRetentionSizeBreachedSegments.
 //
-// Files without a timestamp never expire by time; Housekeep assigns them a timestamp.
+// A file without a timestamp would never expire by time, so Housekeep assigns a timestamp to such files.
 func Retain(s *Settings, start ids.Offset, files []LogFile, nowMS int64) ids.Offset {
 	for len(files) > 0 && files[0].End <= start {
 		files = files[1:]
@@ -50,7 +51,8 @@ func Retain(s *Settings, start ids.Offset, files []LogFile, nowMS int64) ids.Off
 	return start
 }
 
-// hotFileBytesMin is the minimum size of a hot file, except for the last file and for files that are split by time.
+// hotFileBytesMin is the minimum size of a hot file (see LogFile). The last file and files that are split by time may
+// be smaller.
 const hotFileBytesMin = 1 << 20
 
 // fileMSMin is the minimum time span of a file. It equals the interval at which retention runs, because shorter files
@@ -65,8 +67,8 @@ func (s *Settings) FileMS() int64 {
 	return max(s.SegmentMS, fileMSMin)
 }
 
-// hotFiles splits the batches that are not in the cold tier into ranges that retention treats as files, by size and by
-// time span. Each range consists of whole index chunks, unless a single chunk spans too much time.
+// hotFiles splits the batches that are not in the cold tier into ranges, by size and by time span. Retention treats
+// each range as a file. A range consists of whole index chunks, unless a single chunk spans too much time.
 func (p *Partition) hotFiles() []LogFile {
 	most := p.Settings().FileMS()
 	p.mu.Lock()
@@ -126,10 +128,10 @@ func (c *fileGrouper) add(next LogFile, firstMS int64) {
 	}
 }
 
-// fixTimestamps corrects the timestamps of files that retention would delete or that have no timestamp, by reading
-// their last batch. A file's timestamp comes from its batch headers, and stored headers may lack a largest timestamp.
-// After the correction, no such file appears older than the first record of its last batch, or appears to have no
-// timestamp although its batches have one.
+// fixTimestamps corrects the timestamps of the files that retention would delete or that have no timestamp. A file's
+// timestamp comes from its batch headers, and a stored header may lack the largest timestamp. fixTimestamps therefore
+// reads the last batch of each such file. Afterwards, the file's timestamp is at least that of the first record of its
+// last batch, and the file has a timestamp if its batches have one.
 func (p *Partition) fixTimestamps(files []LogFile, nowMS int64) {
 	s := p.Settings()
 	if nowMS <= 0 || s.RetentionMS < 0 {
@@ -177,14 +179,14 @@ type observation struct {
 	ms  int64
 }
 
-// observationsPerRetention bounds the number of observations per retention period. Records without a timestamp may be
-// kept longer by one such interval.
+// observationsPerRetention bounds the number of observations per retention period. Records without a timestamp may
+// outlive their retention by the interval between two observations.
 const observationsPerRetention = 16
 
-// dateUntimed assigns each file without a timestamp the time at which this replica first saw the whole file.
+// dateUntimed gives a timestamp to each file that has none: the time at which this replica first saw the whole file.
 //
-// Differs from Kafka, which uses the file's modification time: replicas do not agree on that. Observations are kept
-// only in memory, so the retention period starts over after a restart or a leader change.
+// Differs from Kafka, which uses the file's modification time, because each replica has a different modification time.
+// The observed times are kept only in memory, so the retention period starts over after a restart or a leader change.
 func (p *Partition) dateUntimed(files []LogFile, start ids.Offset, nowMS int64) (dated bool) {
 	keepMS := p.Settings().RetentionMS
 	untimed := func(f LogFile) bool { return f.MaxTimestampMS < 0 && f.Bytes > 0 }
@@ -211,10 +213,11 @@ func (p *Partition) dateUntimed(files []LogFile, start ids.Offset, nowMS int64) 
 // determines the precision of expiry.
 const clockTicksPerExpiry = 24
 
-// Housekeep returns the commands that a leader should propose now, usually none: a new log start if retention requires
-// one, and a clock command if the partition has producers that may expire. cold lists the files of the cold tier in
-// order. nowMS must be a time that has certainly passed, or 0 if none is known, in which case only size-based retention
-// applies. Call Housekeep at least every few minutes. It may read the disk and is safe for concurrent use.
+// Housekeep returns the commands that a leader should propose now. Usually there are none. It returns a log start
+// command if retention requires one, and a clock command if the partition has producers that may expire. The argument
+// cold lists the files of the cold tier in order. nowMS must be a time that has certainly passed. If no such time is
+// known, pass 0, and only size-based retention applies. Call Housekeep at least every few minutes. It may read the disk
+// and is safe for concurrent use.
 func (p *Partition) Housekeep(nowMS int64, cold []LogFile) [][]byte {
 	var out [][]byte
 	o := p.Offsets()
@@ -222,7 +225,7 @@ func (p *Partition) Housekeep(nowMS int64, cold []LogFile) [][]byte {
 	cold = slices.Clone(cold)
 	p.fixTimestamps(cold, nowMS)
 	files := append(cold, p.hotFiles()...)
-	if p.dateUntimed(files, start, nowMS) { // Retention may now reach files after those that were checked.
+	if p.dateUntimed(files, start, nowMS) { // More files may now expire, so check their timestamps too.
 		p.fixTimestamps(files[:len(cold)], nowMS)
 	}
 	if to := Retain(p.Settings(), start, files, nowMS); min(to, o.HighWatermark) > start {

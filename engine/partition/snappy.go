@@ -34,7 +34,7 @@ func compressXerial(dst, src []byte) []byte {
 // snappyReader decompresses block by block. It holds a whole block in memory, because back-references may reach the
 // start of the block.
 type snappyReader struct {
-	src    []byte // compressed, not read yet
+	src    []byte // compressed input that has not been read yet
 	xerial bool
 	begun  bool
 	limit  int64
@@ -106,7 +106,7 @@ func snappyBytes(b []byte) int64 {
 	for b = b[max(head, 0):]; len(b) > 0; {
 		size, skip := int64(b[0]>>2)+1, 1
 		switch b[0] & 3 {
-		case 0: // a literal; above 60 bytes, its length follows in 1 to 4 bytes
+		case 0: // a literal; if it is longer than 60 bytes, the next 1 to 4 bytes hold its length
 			if more := int(size - 60); more > 0 {
 				var le [4]byte
 				copy(le[:], b[1:min(1+more, len(b))])

@@ -5,9 +5,9 @@ import "dyno/engine/ids"
 // noTime is the timestamp of a record that has none.
 const noTime = -1
 
-// TimestampsOutside returns the positions in the batch of up to limit records whose timestamps are outside [from, to].
-// Records without a timestamp are ignored. It reads and decompresses the whole batch, and is safe for concurrent use.
-// Errors: ErrInvalidBatch, ErrBatchTooLarge.
+// TimestampsOutside finds the records of a batch whose timestamps are outside [from, to], and returns their positions
+// in the batch. It stops after finding limit records, and ignores records without a timestamp. It reads and
+// decompresses the whole batch, and is safe for concurrent use. Errors: ErrInvalidBatch, ErrBatchTooLarge.
 func TimestampsOutside(b []byte, from, to int64, limit int) ([]int32, error) {
 	var out []int32
 	place := int32(-1)

@@ -6,7 +6,7 @@ import (
 	"dyno/engine/ids"
 )
 
-// noOffset is the result if no record matches.
+// noOffset is the result of a search by timestamp if no record matches.
 var noOffset = TimedOffset{Offset: -1, TimestampMS: -1, Epoch: -1}
 
 // ByTime returns the first committed record, in offset order, with a timestamp of at least ms. Offset is -1 if there is
@@ -27,8 +27,8 @@ func (p *Partition) ByTime(ms int64) (TimedOffset, error) {
 	}
 }
 
-// byTime searches the first batch at or after from that may contain the record. next is the offset at which to
-// continue, or -1 if the search is finished.
+// byTime performs one step of ByTime. Starting at the offset from, it finds the first batch that may contain a matching
+// record, and searches that batch. The result next is the offset at which to continue, or -1 if the search is finished.
 func (p *Partition) byTime(ms int64, from ids.Offset) (found TimedOffset, next ids.Offset, err error) {
 	end := p.Offsets().HighWatermark
 	b, err := p.lookup(from, func(c Cold) ([]byte, error) { return c.ByTime(ms, from) },
@@ -46,17 +46,17 @@ func (p *Partition) byTime(ms int64, from ids.Offset) (found TimedOffset, next i
 	if found, ok = firstAt(b, ms, from); ok {
 		return found, -1, nil
 	}
-	return noOffset, endOffset(b), nil // no record matches although the header's timestamp does
+	return noOffset, endOffset(b), nil // the header's timestamp matched, but no record did
 }
 
-// lacksMaxTime reports whether the header's largest timestamp is below its first timestamp. Some clients send -1, and
-// such batches may be in stored logs; ParseBatch corrects new ones. With log append time, only the largest timestamp
-// matters.
+// lacksMaxTime reports whether the header's largest timestamp is below its first timestamp. Some clients send -1 as the
+// largest timestamp. ParseBatch corrects new batches, but stored logs may contain uncorrected ones. A batch with log
+// append time is exempt, because its first timestamp is not used.
 func (in *BatchInfo) lacksMaxTime() bool {
 	return in.MaxTimestampMS < in.BaseTimestampMS && in.Attributes&attrAppendTime == 0
 }
 
-// latestKnown returns the largest timestamp that a batch's header guarantees.
+// latestKnown returns the largest timestamp in a batch's header, or the first timestamp if the largest is missing.
 func latestKnown(b []byte) int64 {
 	in := readInfo(b)
 	if in.lacksMaxTime() {
@@ -65,9 +65,9 @@ func latestKnown(b []byte) int64 {
 	return in.MaxTimestampMS
 }
 
-// byBaseTime searches [from, end), where no header has a matching largest timestamp. If the last batch in that range
-// lacks its largest timestamp, it does a binary search on the batches' base timestamps, which it assumes to be
-// ascending.
+// byBaseTime searches the offsets [from, end), in which no batch header has a largest timestamp of at least ms. If the
+// last batch in that range lacks its largest timestamp, the headers are unreliable. byBaseTime then does a binary
+// search on the batches' base timestamps, which it assumes to be ascending.
 func (p *Partition) byBaseTime(ms int64, from, end ids.Offset) (found TimedOffset, ok bool, err error) {
 	if from >= end {
 		return noOffset, false, nil
@@ -139,8 +139,9 @@ func (p *Partition) MaxTime() (TimedOffset, error) {
 	}
 }
 
-// largest returns the first batch with the largest timestamp among the batches that end after from, or nil if there is
-// none. It queries the cold tier last, so that a batch that moves there concurrently is seen at least once.
+// largest considers the batches that end after the offset from, and returns the first one with the largest timestamp,
+// or nil if there is none. It queries the cold tier last, so that it cannot miss a batch that moves to the cold tier
+// during the call.
 func (p *Partition) largest(from ids.Offset) ([]byte, error) {
 	hot, err := p.lookup(from, func(Cold) ([]byte, error) { return nil, nil },
 		func(x *hotIndex, at hotPos) (hotPos, bool) { return x.byTime(at, x.largest(at)) })
@@ -157,8 +158,8 @@ func (p *Partition) largest(from ids.Offset) ([]byte, error) {
 	return hot, nil
 }
 
-// lookup returns one batch at or after from. It tries cold on the cold tier first, and then hot on the hot index. It
-// retries if batches move to the cold tier concurrently.
+// lookup searches for one batch, starting at the offset from. It first searches the cold tier with the cold callback,
+// and then the hot index with the hot callback. It retries if batches move to the cold tier during the search.
 func (p *Partition) lookup(from ids.Offset, cold func(Cold) ([]byte, error),
 	hot func(*hotIndex, hotPos) (hotPos, bool)) ([]byte, error) {
 	for try := 0; ; try++ {
@@ -181,8 +182,8 @@ func (p *Partition) lookup(from ids.Offset, cold func(Cold) ([]byte, error),
 	}
 }
 
-// planHot plans a read of the batch that hot selects, starting at offset from. The plan's cold field is set if the cold
-// tier must be searched first.
+// planHot plans a read of the batch that the hot callback selects. The search starts at the offset from. The plan's
+// cold field is set if the cold tier must be searched first.
 func (p *Partition) planHot(from ids.Offset, hot func(*hotIndex, hotPos) (hotPos, bool)) span {
 	p.mu.Lock()
 	defer p.mu.Unlock()

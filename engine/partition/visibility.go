@@ -5,15 +5,15 @@ import (
 	"dyno/engine/replica"
 )
 
-// visibility tracks which committed records readers may see, for partitions that hold some of them back; see
-// replica.VisibilityLimiter. It is guarded by Partition.mu.
+// visibility tracks which committed records readers may see. Some partitions hide committed records until more sites
+// store them; see replica.VisibilityLimiter. It is guarded by Partition.mu.
 type visibility struct {
 	upTo ids.LogIndex // last visible entry; replica.ShowAll if all are visible
 	end  ids.Offset   // the high watermark that readers see; unused with ShowAll
 	held []heldBatch  // applied batches after upTo, in order
-	size int64        // total size of held, in bytes
-	// inherited is the committed end offset at the time this replica became leader. The previous leader may have made
-	// the records below it visible.
+	size int64        // total size of the held batches, in bytes
+	// inherited is the committed end offset at the time this replica became leader. The previous leader may already
+	// have shown the records below this offset to readers.
 	inherited ids.Offset
 }
 
@@ -50,7 +50,7 @@ func (p *Partition) showUpTo(upTo ids.LogIndex) (advanced bool) {
 	return p.highWatermark() > before
 }
 
-// hold records an applied batch, holding it back if it is not visible yet; Partition.mu is held.
+// hold records an applied batch, and hides it from readers if it is not visible yet. The caller holds Partition.mu.
 func (s *visibility) hold(index ids.LogIndex, end ids.Offset, size int) {
 	switch {
 	case s.upTo == replica.ShowAll:

@@ -11,9 +11,10 @@ type watchers struct {
 	chs []chan<- struct{}
 }
 
-// Watch registers ch until Unwatch. The partition does a non-blocking send on ch whenever the high watermark advances
-// and when this replica stops leading. ch needs a capacity of 1 so that no wakeup is lost; the partition never closes
-// it. Call Watch before reading the offsets, or an advance in between is missed. Watch is safe for concurrent use.
+// Watch registers ch until Unwatch is called. The partition does a non-blocking send on ch whenever the high watermark
+// advances and when this replica stops leading. ch needs a capacity of 1 so that no wakeup is lost. The partition never
+// closes ch. Call Watch before reading the offsets, so that no advance between the two calls is missed. Watch is safe
+// for concurrent use.
 func (p *Partition) Watch(ch chan<- struct{}) {
 	p.watch.mu.Lock()
 	defer p.watch.mu.Unlock()
