@@ -6,17 +6,16 @@ import (
 	"dyno/engine/ids"
 )
 
-// damagedReplica is a replica whose files cannot be read. It stays closed, as if its node were
-// down, while the node's other replicas serve. Its entries stay in the WAL. The next start of the
-// node tries to open it again.
+// damagedReplica is a replica whose files cannot be read. It stays closed, as if its node were down, while the node's
+// other replicas keep serving clients. Its entries stay in the WAL. The node tries to open it again after a restart.
 type damagedReplica struct {
 	id     ids.ReplicaID
 	topic  ids.TopicID
 	number ids.Partition
 }
 
-// MarkDamaged records that the replica of s could not be opened because of damage. If the replica
-// is already marked, MarkDamaged updates its id.
+// MarkDamaged records that the replica that s describes could not be opened because its data is damaged. If the replica
+// is already marked, MarkDamaged updates the replica id.
 func (m *Manager) MarkDamaged(s Spec) {
 	m.damaged[s.Placement.Group] = damagedReplica{s.Placement.On(m.cfg.Node), s.Topic, s.Number}
 	m.damagedCount.Store(int64(len(m.damaged)))
@@ -28,8 +27,8 @@ func (m *Manager) DamagedID(g ids.GroupID) ids.ReplicaID { return m.damaged[g].i
 // DamagedCount returns the number of replicas that are marked as damaged. Any goroutine may call it.
 func (m *Manager) DamagedCount() int64 { return m.damagedCount.Load() }
 
-// RemoveDamaged deletes the data of each damaged replica that is not in wanted, and calls failed for
-// each deletion that fails.
+// RemoveDamaged deletes the data of each damaged replica that the wanted map does not list. It reports each
+// unsuccessful deletion to the failed callback.
 func (m *Manager) RemoveDamaged(wanted map[ids.GroupID]ids.ReplicaID, failed func(ids.TopicID, error)) {
 	for g, d := range m.damaged {
 		if wanted[g] == d.id {
@@ -48,8 +47,8 @@ func (m *Manager) RemoveDamaged(wanted map[ids.GroupID]ids.ReplicaID, failed fun
 	m.damagedCount.Store(int64(len(m.damaged)))
 }
 
-// Unreadable returns the replicas in which a consumer's read has found damage, and which have not
-// been stopped for it yet.
+// Unreadable returns the replicas in which a consumer's read has found damaged data, but whose Raft groups have not
+// been stopped yet.
 func (m *Manager) Unreadable() (list []*Replica) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -22,9 +22,9 @@ func IsDiskFull(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-// InstallError classifies an error from installing a snapshot. After a full disk or too many open
-// files, the Raft group retries the installation. It does not retry if the files are closed or if
-// a sync has failed.
+// InstallError wraps an error from installing a snapshot, to tell the Raft group whether to retry. The group retries if
+// the disk is full or too many files are open. It does not retry if the partition files are closed or a sync has
+// failed.
 func InstallError(err error) error {
 	switch {
 	case errors.Is(err, store.ErrClosed):

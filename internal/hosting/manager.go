@@ -22,7 +22,7 @@ import (
 
 // Groups opens and removes Raft groups. multiraft.Manager implements it.
 type Groups interface {
-	// Open is always called with a StateMachine of this package.
+	// Open opens a Raft group. The Manager always passes a value of type hosting.StateMachine.
 	Open(multiraft.Spec, replica.StateMachine) (*multiraft.Group, error)
 	Remove(context.Context, ids.GroupID) error
 }
@@ -46,17 +46,17 @@ type Spec struct {
 	Sites     replica.Sites
 }
 
-// Manager holds the replicas of one node. Any goroutine may look replicas up, at any time. One
-// goroutine at a time may open, update or remove a given replica, after Attach. One goroutine at a
-// time may use the marks of damaged replicas.
+// Manager holds the replicas of one node. Any goroutine may look replicas up, at any time. Replicas may be opened,
+// updated and removed only after Attach, and each replica by only one goroutine at a time. The methods for damaged
+// replicas must not be called concurrently.
 type Manager struct {
 	cfg Config
 
-	// Directory finds a replica by topic and partition without a lock. It does not have the
-	// replicas that are being removed. Only the Manager changes it.
+	// Directory finds a replica by topic and partition without a lock. It omits the replicas that are being removed.
+	// Only the Manager changes it.
 	Directory *multiraft.Directory[Replica]
 
-	parkedFull   atomic.Uint64 // counted by all replicas, including removed ones
+	parkedFull   atomic.Uint64 // shared by all replicas, including removed ones; see ParkedFull
 	damaged      map[ids.GroupID]damagedReplica
 	damagedCount atomic.Int64 // len(damaged), for other goroutines
 
@@ -64,8 +64,8 @@ type Manager struct {
 	byGroup map[ids.GroupID]*Replica
 }
 
-// NewManager returns a Manager without replicas. A starting node answers lookups before its WAL is
-// open, so the configuration follows in Attach.
+// NewManager returns a Manager without replicas. The configuration is passed later, to Attach, because a starting node
+// must answer lookups before its WAL is open.
 func NewManager() *Manager {
 	return &Manager{
 		Directory: multiraft.NewDirectory[Replica](),
@@ -77,8 +77,7 @@ func NewManager() *Manager {
 // Attach sets the configuration. It is called once, before the first Open.
 func (m *Manager) Attach(cfg Config) { m.cfg = cfg }
 
-// Open opens the replica that s places on this node. The replica can be looked up once it is ready
-// for use.
+// Open opens this node's replica of the partition that s describes. Lookups find the replica once it is ready for use.
 func (m *Manager) Open(s Spec) (*Replica, error) {
 	files, err := m.cfg.Storage.OpenFiles(s.Topic, s.Number, s.Placement.Group, &s.Settings)
 	if err != nil {
@@ -162,9 +161,9 @@ func (r *Replica) Update(s Spec) {
 	r.Files.SetFileLimits(s.Settings.SegmentBytes, s.Settings.FileMS())
 }
 
-// AwaitReplay waits until a replica without peers leads and has applied its log. Until then its high
-// watermark is behind what it has acknowledged. A replica with peers may depend on nodes that are
-// down, so AwaitReplay does not wait for it.
+// AwaitReplay waits until a replica without peers has become leader and has applied its log. Until then, the high
+// watermark may be below offsets that the replica acknowledged before it restarted. A replica with peers may depend on
+// nodes that are down, so AwaitReplay returns immediately for such a replica.
 func (r *Replica) AwaitReplay(ctx context.Context) error {
 	if len(r.Nodes()) > 1 || r.replayed {
 		return nil
@@ -196,8 +195,8 @@ func (m *Manager) Remove(r *Replica) error {
 	return nil
 }
 
-// Close closes the files of all replicas and returns the first error. It does not stop the Raft
-// groups: their multiraft.Manager does that.
+// Close closes the files of all replicas and returns the first error. It does not stop the Raft groups, which is the
+// job of multiraft.Manager.
 func (m *Manager) Close() error {
 	var first error
 	for _, r := range m.All() {
@@ -206,7 +205,7 @@ func (m *Manager) Close() error {
 	return first
 }
 
-// Get returns the replica of a group, even if it is being removed, or nil.
+// Get returns the replica of a group, even if the replica is being removed. It returns nil if there is none.
 func (m *Manager) Get(g ids.GroupID) *Replica {
 	m.mu.Lock()
 	defer m.mu.Unlock()

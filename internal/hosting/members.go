@@ -10,7 +10,7 @@ import (
 	"dyno/engine/replica"
 )
 
-// Members converts replicas of the metadata to members of a Raft group.
+// Members converts a list of replicas from the cluster metadata to the members of a Raft group.
 func Members(list []metadata.Replica) []multiraft.Member {
 	out := make([]multiraft.Member, len(list))
 	for i, r := range list {
@@ -36,8 +36,8 @@ func ReplicaIDs(list []metadata.Replica) (out []ids.ReplicaID) {
 	return out
 }
 
-// ConfSince returns the stored membership conf, or nil if a forced recovery has restarted the group
-// since conf was stored. since is the first replica id of the restarted group.
+// ConfSince returns the stored membership conf if it is still valid. It returns nil if a forced recovery has restarted
+// the group after conf was stored. The argument since is the first replica id of the restarted group.
 func ConfSince(conf *replica.Members, since ids.ReplicaID) *replica.Members {
 	if conf == nil || !conf.From(since) {
 		return nil
@@ -54,7 +54,7 @@ func (r *Replica) Placement(img *metadata.Image) *metadata.Partition {
 	return &t.Partitions[r.Number]
 }
 
-// SetMembers sets the nodes of the partition's replicas.
+// SetMembers records the node of each of the partition's replicas.
 func (r *Replica) SetMembers(list []metadata.Replica) {
 	nodes := make(map[ids.ReplicaID]ids.NodeID, len(list))
 	for _, m := range list {
@@ -70,7 +70,7 @@ func (r *Replica) Nodes() map[ids.ReplicaID]ids.NodeID { return *r.nodes.Load() 
 // NodeOf returns the node of a replica, or 0 if the partition has no such replica.
 func (r *Replica) NodeOf(id ids.ReplicaID) ids.NodeID { return r.Nodes()[id] }
 
-// SetInSync records the nodes that this replica, as the leader, finds in sync. It copies nodes.
+// SetInSync records which nodes the leader considers in sync. It copies the slice.
 func (r *Replica) SetInSync(nodes []ids.NodeID) {
 	if p := r.inSync.Load(); p == nil || !slices.Equal(*p, nodes) {
 		kept := slices.Clone(nodes)
@@ -78,7 +78,7 @@ func (r *Replica) SetInSync(nodes []ids.NodeID) {
 	}
 }
 
-// InSync returns the nodes of the last SetInSync, or nil before the first call.
+// InSync returns the nodes that were last passed to SetInSync, or nil before the first call of SetInSync.
 func (r *Replica) InSync() []ids.NodeID {
 	if p := r.inSync.Load(); p != nil {
 		return *p
@@ -86,8 +86,8 @@ func (r *Replica) InSync() []ids.NodeID {
 	return nil
 }
 
-// inSyncCount returns the number of in-sync replicas. Until SetInSync is first called, a leader
-// assumes that all replicas are in sync: a majority has just elected it.
+// inSyncCount returns the number of in-sync replicas. Until SetInSync is first called, a leader assumes that all
+// replicas are in sync, because a majority has just elected it.
 func (r *Replica) inSyncCount() int {
 	if p := r.inSync.Load(); p != nil {
 		return len(*p)
@@ -95,9 +95,8 @@ func (r *Replica) inSyncCount() int {
 	return len(r.Nodes())
 }
 
-// WasInSync returns the nodes that were in sync in the leader's previous round of this term. In the
-// first round of a term it returns published, the in-sync set in the metadata, or all nodes if
-// published is empty.
+// WasInSync returns the nodes that were in sync at the leader's previous in-sync check in this term. At the first check
+// of a term, it returns the published in-sync set from the metadata, or all nodes if that set is empty.
 func (r *Replica) WasInSync(published []ids.NodeID) []ids.NodeID {
 	switch {
 	case r.Leadership.rounds > 1:
@@ -108,19 +107,19 @@ func (r *Replica) WasInSync(published []ids.NodeID) []ids.NodeID {
 	return slices.Collect(maps.Values(r.Nodes()))
 }
 
-// Leadership counts the rounds of the in-sync tracker in which a replica has led in one term, and
-// limits how often the replica tries to transfer its leadership.
+// Leadership counts how many periodic in-sync checks (rounds) a replica has made as the leader of one term. It uses the
+// count to limit how often the replica tries to transfer its leadership.
 type Leadership struct {
 	term     ids.Term
 	rounds   int
 	transfer int // the round in which the last transfer began; 0 if none has
 }
 
-// transferRetryRounds is the number of rounds after which a failed transfer is retried. Proposals
-// are blocked during a transfer, so it must not be retried at once.
+// transferRetryRounds is the number of rounds after which a failed leadership transfer is retried. Proposals are
+// blocked during a transfer, so a transfer must not be retried immediately.
 const transferRetryRounds = 30
 
-// Count records one round as the leader of term. A new term resets the count.
+// Count records one round in which the replica leads in the given term. A new term resets the count.
 func (l *Leadership) Count(term ids.Term) {
 	if l.term != term {
 		*l = Leadership{term: term}
@@ -131,7 +130,7 @@ func (l *Leadership) Count(term ids.Term) {
 // Rounds returns the number of rounds in the current term.
 func (l *Leadership) Rounds() int { return l.rounds }
 
-// BeginTransfer reports whether a leadership transfer may begin, and records it if so.
+// BeginTransfer reports whether a leadership transfer may begin. If so, it records the start of the transfer.
 func (l *Leadership) BeginTransfer() bool {
 	if l.Transferring() {
 		return false

@@ -2,5 +2,5 @@
 
 package hosting
 
-// wasteAllocation is a fault that only a build with the tag mutants can switch on.
+// wasteAllocation does nothing. With the mutants build tag, it can inject an extra allocation.
 func wasteAllocation() {}

@@ -23,8 +23,8 @@ func init() {
 	}
 }
 
-// SetMutant injects the named fault into every Replica of the process, to show that the gate detects it.
-// "append-allocate" adds one allocation to Replica.Append, and "" removes the fault.
+// SetMutant injects the named fault into every Replica of the process, to show that the performance gate detects the
+// fault. "append-allocate" adds one allocation to Replica.Append, and "" removes the fault.
 func SetMutant(name string) error {
 	if name != "" && name != "append-allocate" {
 		return fmt.Errorf("hosting: unknown mutant %q", name)

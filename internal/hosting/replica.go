@@ -28,13 +28,13 @@ type Replica struct {
 	Files       *store.Log
 	Interceptor *variants.Interceptor // set by an experiment; nil by default
 
-	// FileLock is held while Files is written: by the offloader, by retention, and while a
-	// snapshot is installed.
+	// FileLock must be held for every write to Files. The offloader, retention and the installation of a snapshot all
+	// take it.
 	FileLock sync.Mutex
-	// Leadership belongs to the goroutine that tracks the in-sync replicas.
+	// Only the goroutine that tracks the in-sync replicas may use Leadership.
 	Leadership Leadership
 
-	nodes   atomic.Pointer[map[ids.ReplicaID]ids.NodeID] // includes replicas that join or leave
+	nodes   atomic.Pointer[map[ids.ReplicaID]ids.NodeID] // includes joining and leaving replicas
 	inSync  atomic.Pointer[[]ids.NodeID]                 // nil until SetInSync is called
 	sites   atomic.Pointer[replica.Sites]
 	damage  atomic.Pointer[error]
@@ -58,7 +58,7 @@ func KeepsGroups(topic string) bool { return topic == coordinator.Topic }
 // replica may fail.
 func (r *Replica) Removed() bool { return r.removed.Load() }
 
-// Damage returns the damage that a consumer's read has found, or nil.
+// Damage returns the corruption error that a consumer's read has hit, or nil.
 func (r *Replica) Damage() error {
 	if err := r.damage.Load(); err != nil {
 		return *err
@@ -100,9 +100,9 @@ func (r *Replica) Append(a *partition.Append) error {
 
 func (r *Replica) leads() bool { return r.Group.Status().State == replica.Leader }
 
-// CheckpointState returns the state to store with a checkpoint of the files: the membership of the
-// group, if it ever changed, and the state of the partition. The membership may belong to a later
-// entry than the partition's state. That is safe, because both are committed.
+// CheckpointState returns the state to store with a checkpoint of the files. It consists of the partition's state and,
+// if it has ever changed, the membership of the Raft group. The membership may come from a later log entry than the
+// partition's state. That is safe, because both entries are committed.
 func (r *Replica) CheckpointState() []byte {
 	state := r.State()
 	return r.Group.Members().Pack(state)
@@ -112,7 +112,7 @@ func (r *Replica) CheckpointState() []byte {
 func (r *Replica) Read(args partition.ReadArgs) (partition.ReadResult, error) {
 	res, err := r.Partition.Read(args)
 	if IsDamage(err) && !r.Removed() {
-		// The second read rules out a file that was deleted during the first read.
+		// Read again, because a file that was deleted during the first read would also look like damage.
 		if res, err = r.Partition.Read(args); IsDamage(err) {
 			r.damage.Store(new(err)) // &err would make every read allocate
 		}
@@ -132,12 +132,11 @@ func (r *Replica) MaxTime() (partition.TimedOffset, error) {
 	return o, r.readError(err)
 }
 
-// readError distinguishes a read that overlapped the removal of the replica from a read that found
-// damage. The state machine cannot do that, because it does not know the errors of the files or
-// of the WAL.
+// readError distinguishes a read that failed because the replica was being removed from a read that found damaged data.
+// The state machine cannot tell the two apart, because it does not know the error types of the store or the WAL.
 func (r *Replica) readError(err error) error {
 	if err != nil && r.Removed() {
-		// The cause is not wrapped, because it must not select the Kafka error code.
+		// Format err with %v rather than %w, so that it does not determine the Kafka error code.
 		return fmt.Errorf("%w: partition was deleted during the read: %v", kafka.ErrUnknownTopic, err)
 	}
 	if IsDamage(err) {
@@ -173,7 +172,7 @@ func (r *Replica) Latest(ctx context.Context) (partition.Offsets, error) {
 
 // DeleteRecords implements kafka.Partition.
 func (r *Replica) DeleteRecords(ctx context.Context, offset ids.Offset) (ids.Offset, error) {
-	if KeepsGroups(r.Name) { // the next coordinator would lose the groups
+	if KeepsGroups(r.Name) { // deleting records would make the next coordinator lose consumer groups
 		return 0, fmt.Errorf("%w: cannot delete records of %s, which stores consumer groups", kafka.ErrInvalidTopic,
 			r.Name)
 	}
@@ -194,8 +193,8 @@ func (r *Replica) DeleteRecords(ctx context.Context, offset ids.Offset) (ids.Off
 	return r.Offsets().LogStart, nil
 }
 
-// Command replicates one partition command and waits until this replica has applied it. Commands
-// free disk space, so a full WAL accepts them into its reserve.
+// Command replicates one partition command and waits until this replica has applied it. Commands help to free disk
+// space, so on a full disk they may use the WAL's reserved segment.
 func (r *Replica) Command(ctx context.Context, data []byte) error {
 	c := &command{done: make(chan error, 1)}
 	c.Proposal = replica.Proposal{Data: data, Wait: replica.WaitCommit, Waiter: c, Reserve: true}

@@ -12,16 +12,17 @@ import (
 	"dyno/engine/replica"
 )
 
-// A topic with min.insync.sites=N makes a record visible, and acknowledges it for acks=all, once N sites store it (see
-// replica/visibility.go). While fewer than N sites are in sync, the topic rejects all records regardless of acks,
-// because records that cannot become visible would only pile up.
+// In a topic with min.insync.sites=N, a record becomes visible once N sites store it. With acks=all, the record is also
+// acknowledged at that point (see replica/visibility.go). While fewer than N sites are in sync, the topic rejects all
+// records regardless of acks, because records that cannot become visible would only pile up.
 
-// heldBytesMax limits the bytes of a partition that wait for other sites. The WAL cannot release
-// these bytes.
+// heldBytesMax limits how many bytes of a partition may wait for replication to other sites. The limit is needed
+// because these bytes cannot leave the WAL.
 const heldBytesMax = 64 << 20
 
 // visibleTimeout is how long a new leader waits for enough sites to confirm the records that the previous leader had
-// made visible. After the timeout, for example if a site is down, the visible log may end slightly earlier than before.
+// made visible. If the wait times out, for example because a site is down, readers may see a slightly lower high
+// watermark than they saw on the previous leader.
 const visibleTimeout = time.Second
 
 // SetSites sets the sites of the partition's replicas. Only one goroutine may call it.
@@ -34,7 +35,7 @@ func (r *Replica) SetSites(s replica.Sites) {
 	r.Group.SetSites(s)
 }
 
-// awaitVisible waits until all records that the previous leader had made visible are visible here.
+// awaitVisible waits until this replica shows all records that the previous leader had made visible.
 func (r *Replica) awaitVisible(ctx context.Context) {
 	if r.ShowsAllBefore() {
 		return
@@ -55,8 +56,8 @@ func (r *Replica) awaitVisible(ctx context.Context) {
 	}
 }
 
-// checkSites returns an error if fewer sites are in sync than the topic requires, or if too many bytes wait for other
-// sites.
+// checkSites returns an error if fewer sites are in sync than the topic requires, or if too many bytes are waiting for
+// replication to other sites.
 func (r *Replica) checkSites() error {
 	s := r.sites.Load()
 	if s.Min <= 1 || !r.leads() { // a follower returns a not-leader error instead

@@ -11,10 +11,9 @@ import (
 
 // snapshots implements multiraft.Snapshots for a partition.
 //
-// The snapshot of a partition is small: the position where the files begin, and the state that is
-// stored beside the batches (partition.State). The batches follow as ordinary entries, from the
-// leader's files and WAL, under Raft's flow control. Streaming the files instead would need its own
-// limits and its own proof of crash safety.
+// The snapshot of a partition is small. It holds only the position where the files begin and the result of
+// Partition.State. The leader then sends the batches from its files and its WAL as ordinary Raft entries, under Raft's
+// flow control. Streaming whole files instead would need separate flow control and a separate proof of crash safety.
 type snapshots struct{ r *Replica }
 
 // offsetBytes is the size of the first field of a snapshot: the offset where the files begin.
@@ -52,8 +51,8 @@ func snapshotOffset(state []byte) (ids.Offset, error) {
 	return ids.Offset(binary.LittleEndian.Uint64(state)), nil
 }
 
-// StateMachine is a partition as its Raft group sees it. It strips from a snapshot the offset that
-// only the files need.
+// StateMachine adapts a partition to its Raft group. Before it restores a snapshot, it removes the snapshot's leading
+// offset, which only the files need.
 type StateMachine struct{ *Replica }
 
 // Restore implements replica.StateMachine.

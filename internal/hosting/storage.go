@@ -30,8 +30,8 @@ func (s *Storage) PartitionDir(t ids.TopicID, p ids.Partition) string {
 	return path.Join(s.Dir, fmt.Sprintf("%s-%d", t, p))
 }
 
-// OpenFiles opens the files of a partition whose Raft group is g. The files must hold every entry
-// that was cut from the group's WAL stream.
+// OpenFiles opens the files of a partition whose Raft group is g. The files must hold every entry that was truncated
+// from the front of the group's WAL stream.
 func (s *Storage) OpenFiles(
 	t ids.TopicID, p ids.Partition, g ids.GroupID, settings *partition.Settings,
 ) (*store.Log, error) {
@@ -64,9 +64,9 @@ func (s *Storage) Realign(g ids.GroupID, at ids.LogIndex, term ids.Term) error {
 	return nil
 }
 
-// RemoveLeftovers deletes the WAL streams and the directories of replicas that img does not place
-// on the node. A crash during a removal leaves them behind, and so does a reassignment while the
-// node is down. No replica may be open.
+// RemoveLeftovers deletes the WAL streams and the directories of replicas that img does not assign to the node. Such
+// data is left behind if the node crashes during a removal, or if a replica is reassigned while the node is down. Call
+// RemoveLeftovers only while no replica is open.
 func (s *Storage) RemoveLeftovers(img *metadata.Image, node ids.NodeID) error {
 	streams, dirs := map[uint64]bool{uint64(ids.MetadataGroup): true}, map[string]bool{}
 	for _, t := range img.Topics() {
@@ -108,7 +108,7 @@ func (s *Storage) RemoveStream(g ids.GroupID) error {
 	return nil
 }
 
-// appendDurably writes records to the WAL and waits for their sync.
+// appendDurably writes records to the WAL and waits until they are synced.
 func (s *Storage) appendDurably(records ...wal.Record) error {
 	done := make(chan error, 1)
 	a := &wal.Append{Records: records, Sync: true, Reserve: true, Done: func(err error) { done <- err }}

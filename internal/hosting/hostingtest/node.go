@@ -30,7 +30,8 @@ const (
 	FilesDir = "partitions"
 )
 
-// Node is node 1, the only replica of each of its partitions. Its methods fail the test on an error.
+// Node is a single test node with id 1. It holds the only replica of each of its partitions. Its methods fail the test
+// on an error.
 type Node struct {
 	*hosting.Manager
 	Storage *hosting.Storage
@@ -95,8 +96,8 @@ func (n *Node) Host(s hosting.Spec) *hosting.Replica {
 	return r
 }
 
-// Fill appends count batches of one record each and waits until they are committed. The value of a
-// record names its partition and offset, and is padded to size bytes.
+// Fill appends the given number of batches, with one record each, and waits until they are committed. The value of a
+// record names its partition and offset, and is padded to the given size in bytes.
 func (n *Node) Fill(r *hosting.Replica, count, size int) {
 	n.t.Helper()
 	for range count {
@@ -105,8 +106,8 @@ func (n *Node) Fill(r *hosting.Replica, count, size int) {
 	}
 }
 
-// Verify reads a replica that only Fill has written to. The replica must hold exactly the offsets
-// [from, to), each with its own record.
+// Verify reads a replica that only Fill has written to. The replica must hold exactly the offsets [from, to), and each
+// offset must have the record that Fill wrote there.
 func (n *Node) Verify(r *hosting.Replica, from, to ids.Offset) {
 	n.t.Helper()
 	if o := r.Offsets(); o.LogStart != from || o.HighWatermark != to {
