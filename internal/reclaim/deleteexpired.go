@@ -23,8 +23,8 @@ type Retention struct {
 	clock    Clock
 	logger   *slog.Logger
 
-	// Workers is how many replicas Round handles at a time, so that their commands and their syncs overlap. With 0 or
-	// 1 no goroutine is started. Set it before the first round.
+	// Workers is how many replicas Round handles at a time, so that their commands and their syncs overlap. If Workers
+	// is 0 or 1, Round starts no goroutine. Set it before the first round.
 	Workers int
 
 	commands, freed atomic.Int64
@@ -36,7 +36,8 @@ type RetentionStats struct {
 	FreedBytes int64 // bytes of batches deleted
 }
 
-// commandTimeout is how long a partition that cannot commit may delay the other partitions.
+// commandTimeout is how long retention waits for one command to commit. It keeps a partition that cannot commit from
+// delaying the other partitions for long.
 const commandTimeout = 5 * time.Second
 
 // NewRetention returns a Retention. The caller runs Round at intervals.
@@ -78,7 +79,7 @@ func (t *Retention) Enforce(ctx context.Context, r *hosting.Replica) error {
 	defer r.FileLock.Unlock()
 	start := r.Offsets().LogStart
 	freed, err := r.Files.TruncateBefore(start)
-	if errors.Is(err, store.ErrStaged) { // under sustained load the offloader may always be in a pass
+	if errors.Is(err, store.ErrStaged) { // under sustained load, the offloader may always have staged entries
 		if err = checkpoint(r); err == nil {
 			freed, err = r.Files.TruncateBefore(start)
 		}
@@ -87,8 +88,8 @@ func (t *Retention) Enforce(ctx context.Context, r *hosting.Replica) error {
 	return err
 }
 
-// pastMS returns a time that has certainly passed, in milliseconds. If the nodes' clocks do not
-// establish such a time, it returns 0, and nothing expires.
+// pastMS returns a time that has certainly passed, in milliseconds. If the nodes' clocks do not agree well enough to
+// give such a time, pastMS returns 0, and no record expires by time.
 func pastMS(clock Clock) int64 {
 	if c := clock.Clock(); c.Sure {
 		return c.Past

@@ -1,23 +1,22 @@
-// Package reclaim frees the disk space of a node. The Offloader keeps the WAL within its budget by
-// handing committed entries to their partitions' files: large batches stay in their segment, which
-// becomes a shared segment, and small batches are copied. Retention deletes the records that a
-// topic's retention settings have expired.
+// Package reclaim frees the disk space of a node. The Offloader keeps the WAL within its size budget by handing
+// committed entries over to their partitions' files. Small batches are copied to the files. Large batches stay in their
+// WAL segment, which becomes a shared segment that the files refer to. Retention deletes the records that have expired
+// under their topic's retention settings.
 //
-// Both do their work in synchronous rounds, and start goroutines only if they are given workers. So
-// the deterministic simulation and the counter replay run the same code as a broker. In a broker,
-// the goroutine of a Loop runs the rounds of the Offloader.
+// The Offloader and Retention both work in synchronous rounds, and start goroutines only if they are configured with
+// several workers. The deterministic simulation and the benchmark that counts operations can therefore run the same
+// code as a broker. In a broker, a Loop runs the rounds of the Offloader on its own goroutine.
 //
 // # Invariants
 //
-//   - An entry is cut from the WAL only after a checkpoint of its partition's files has made it
-//     durable there.
+//   - An entry is truncated from the WAL only after a checkpoint has made it durable in its partition's files.
 //   - A segment is shared before any reference to it is staged, and is released only after all
 //     staged references have been checkpointed or discarded.
 //   - Only entries that are applied and visible to consumers go to partition files, because a
 //     replica that opens makes everything in its files visible.
 //   - A copy that fails before its checkpoint leaves nothing behind in the partition's files.
-//   - No stream pins a segment: entries that cannot go to partition files are rewritten to the end
-//     of the WAL.
+//   - No stream keeps an old segment from being released. Entries that cannot go to partition files are rewritten to
+//     the end of the WAL.
 //   - A segment is read at most once, however many partitions have entries in it. A batch that
 //     stays in its segment, or that has expired, is not read at all.
 //   - Retention deletes only files that lie wholly below a log start that Raft has committed.

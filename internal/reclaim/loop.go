@@ -17,10 +17,10 @@ import (
 type Node interface {
 	// HasRoom reports whether the disk has room for another WAL segment.
 	HasRoom() bool
-	// CanRejoin reports whether the other nodes stay available without this node and can restore its
-	// data.
+	// CanRejoin reports whether the cluster stays available without this node, and whether the other nodes can restore
+	// this node's data.
 	CanRejoin() bool
-	// Fail stops the node's service.
+	// Fail makes the node stop serving.
 	Fail(error)
 }
 
@@ -28,31 +28,31 @@ type Node interface {
 type LoopConfig struct {
 	Node   Node
 	Every  time.Duration   // the shortest pause between two rounds
-	Wake   <-chan struct{} // ends a pause; signalled when the disk becomes full
+	Wake   <-chan struct{} // starts the next round early; signalled when the disk becomes full
 	Logger *slog.Logger
 }
 
-// Loop is the goroutine that runs the rounds of an Offloader. It retries a failed round, or fails
-// the node if only a restart can help.
+// Loop runs the rounds of an Offloader on a background goroutine. It retries a failed round. If only a restart can fix
+// the error, it calls Node.Fail instead.
 type Loop struct {
 	cfg       LoopConfig
 	offloader *Offloader
 	failures  atomic.Int64
 	cancel    context.CancelFunc
-	done      chan struct{} // closed by run
+	done      chan struct{} // closed when the run method returns
 
-	// failedWithRoom counts the rounds in which partition files stayed failed although the disk had room. Only run uses
-	// it.
+	// failedWithRoom counts the rounds in which partition files still returned store.ErrFailed although the disk had
+	// free space again. Only the goroutine of the run method uses it.
 	failedWithRoom int
 }
 
 const (
 	retryPause        = time.Second // the pause after a failed round
 	failedWithRoomMax = 5           // see needsRestart
-	growthMax         = 1           // the fastest growth of the WAL, in bytes per nanosecond
+	growthMax         = 1           // the fastest assumed growth of the WAL, in bytes per nanosecond
 )
 
-// StartLoop starts the goroutine. Until Close returns, no other goroutine may run o.
+// StartLoop starts a goroutine that runs the rounds of o. Until Close returns, no other goroutine may run rounds of o.
 func StartLoop(o *Offloader, cfg LoopConfig) *Loop {
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &Loop{cfg: cfg, offloader: o, cancel: cancel, done: make(chan struct{})}
@@ -60,7 +60,7 @@ func StartLoop(o *Offloader, cfg LoopConfig) *Loop {
 	return l
 }
 
-// Close waits for the segment in progress and ends the goroutine. It is idempotent.
+// Close stops the loop and waits until it has finished the current segment. It is idempotent.
 func (l *Loop) Close() error {
 	l.cancel()
 	<-l.done
@@ -99,7 +99,8 @@ func (l *Loop) run(ctx context.Context) {
 
 // needsRestart reports whether the node must restart after err. If a sync of partition files has failed, only a restart
 // can determine which data is durable. If the WAL is corrupt, a restart lets the other nodes restore this node. On a
-// full disk the node keeps serving reads, and restarts only if the files stay failed after the disk has room again.
+// full disk the node keeps serving reads. It restarts only if the files keep failing after the disk has free space
+// again.
 func (l *Loop) needsRestart(err error) bool {
 	switch {
 	case errors.Is(err, wal.ErrCorrupt):
@@ -117,8 +118,8 @@ func (l *Loop) needsRestart(err error) bool {
 }
 
 // pause returns the delay before the next round. The delay is short enough that the WAL cannot reach the offload
-// threshold in the meantime, but at least cfg.Every. An idle node checks once a second. A node with a full disk always
-// has work, so it uses the shortest delay.
+// threshold in the meantime, but it is never shorter than cfg.Every. An idle node checks once a second. A node with a
+// full disk always has work, so it uses the shortest delay.
 func (l *Loop) pause() time.Duration {
 	if l.offloader.cfg.WAL.Full() {
 		return l.cfg.Every

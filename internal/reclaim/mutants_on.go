@@ -23,8 +23,8 @@ func init() {
 	}
 }
 
-// SetMutant injects the named bug into every Offloader of the process, to show that the gate or the
-// tests detect it. An empty name removes the bug.
+// SetMutant injects the named bug into every Offloader of the process, to show that the performance gate or the tests
+// detect the bug. An empty name removes the bug.
 //
 //	three-reads  each segment is read two more times
 //	early-cut    entries are cut from the WAL before their checkpoint

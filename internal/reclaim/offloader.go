@@ -17,7 +17,7 @@ import (
 
 // Replicas gives access to the replicas of a node. hosting.Manager implements it.
 type Replicas interface {
-	// Get returns the replica of a group, even if it is being removed, or nil.
+	// Get returns the replica of a group, even if the replica is being removed. It returns nil if there is none.
 	Get(ids.GroupID) *hosting.Replica
 	// List returns the replicas that are not being removed, always in the same order.
 	List() []*hosting.Replica
@@ -29,37 +29,38 @@ type Replicas interface {
 type Config struct {
 	WAL          *wal.Log
 	SegmentBytes int64 // the segment size of WAL
-	BudgetBytes  int64 // the size that the WAL should not exceed; 0 makes Round empty every sealed segment
+	BudgetBytes  int64 // the size that the WAL should not exceed; if 0, Round empties every sealed segment
 	Replicas     Replicas
-	// CompactMetadata writes a snapshot of the metadata and cuts the entries that the snapshot covers
-	// from the WAL. It may be nil if the WAL has no stream of the metadata group.
+	// CompactMetadata writes a snapshot of the metadata, and then truncates the entries that the snapshot covers from
+	// the WAL. It may be nil if the WAL has no stream for the metadata group.
 	CompactMetadata func() error
 
 	// Shared tracks the shared segments that the replicas' files refer to. If it is nil, every entry is copied.
 	Shared *store.Shared
-	// MayShare reports whether the cluster's level allows shared segments. If it is nil, they are allowed.
+	// MayShare reports whether the cluster level (feature version) allows shared segments. If nil, they are allowed.
 	MayShare func() bool
-	// SharedBatchBytes is the minimum mean size of a partition's batches for them to stay in a shared segment. The
-	// default is DefaultSharedBatchBytes.
+	// A partition's batches stay in a shared segment only if their mean size is at least SharedBatchBytes. Smaller
+	// batches are copied. The default is DefaultSharedBatchBytes.
 	SharedBatchBytes int64
 	// LowOnSpace reports whether the WAL's disk is nearly full. If so, no more segments are shared and all dead space
 	// is freed. It may be nil.
 	LowOnSpace func() bool
 
-	// Workers is how many partitions are written and synced at a time. With 0 or 1 no goroutine is started.
+	// Workers is how many partitions are written and synced at a time. If it is 0 or 1, no goroutine is started.
 	Workers int
-	// StagedMax is how many partitions keep their files open during a pass; further partitions get a checkpoint after
-	// each segment. The default is 64.
+	// StagedMax is how many partitions may keep their files open for a whole pass over several segments. All other
+	// partitions are checkpointed after each segment, which closes their files. The default is 64.
 	StagedMax int
 }
 
-// DefaultSharedBatchBytes is just below a full batch of the Java client's default size, 16 KiB. Smaller batches are
-// copied to their partition's files, because a consumer would otherwise need one random read for each of them.
+// DefaultSharedBatchBytes is just below the size of a full batch from the Java client, which is 16 KiB by default.
+// Smaller batches are copied to their partition's files, because a consumer would otherwise need one random read for
+// each batch.
 const DefaultSharedBatchBytes = 12 << 10
 
-// Offloader keeps the WAL within its budget, and frees the dead space of shared segments. It begins
-// to empty segments when the WAL has reached three quarters of the budget, because beyond the budget
-// the WAL slows producers down. See pass for how segments are emptied.
+// Offloader keeps the WAL within its budget, and frees the dead space of shared segments. It begins to empty segments
+// when the WAL has reached three quarters of the budget, because the WAL throttles producers once it exceeds the
+// budget. The pass type describes how segments are emptied.
 //
 // Any goroutine may call Stats. Only one goroutine at a time may call the other methods.
 type Offloader struct {
@@ -68,16 +69,16 @@ type Offloader struct {
 	segments, entries, bytes, sharedBytes, expiredEntries atomic.Int64
 
 	image     *wal.Image
-	imageUsed time.Time // when a segment was last loaded into image; zero if image holds no memory
+	imageUsed time.Time // when a segment was last loaded into the image; zero if the image holds no memory
 
-	// Pinned bytes cannot leave the WAL: they belong to damaged replicas or are not visible yet.
+	// Pinned bytes cannot leave the WAL, because they belong to damaged replicas or are not visible to consumers yet.
 	roundPinned  int64     // pinned bytes found so far in this round
 	pinned       int64     // pinned bytes of the last complete pass; they do not count against the budget
-	pinnedAt     time.Time // when pinned was measured
-	damagedCount int64     // the number of damaged replicas at that time
+	pinnedAt     time.Time // when the pinned field was last set
+	damagedCount int64     // the number of damaged replicas at the last check
 
 	live      uint64    // the last segment that still had live entries after a pass
-	liveSince time.Time // when that was first seen
+	liveSince time.Time // when that segment was first found to be still live
 
 	failed     bool      // the last pass failed, so the next pass handles only one segment
 	thoroughAt time.Time // when all dead space was last freed, including small amounts
@@ -87,7 +88,7 @@ type Offloader struct {
 type Stats struct {
 	Segments int64 // segments emptied and released
 	Entries  int64 // entries copied to partition files
-	Bytes    int64 // bytes of these entries
+	Bytes    int64 // total size of the copied entries
 
 	SharedBytes    int64 // bytes of batches that stayed in shared segments
 	ExpiredEntries int64 // entries that were skipped because they had expired
@@ -95,12 +96,13 @@ type Stats struct {
 
 const (
 	pinnedRecheck = 5 * time.Minute  // the time after which pinned bytes are measured again
-	liveMax       = time.Second      // how long an emptied segment may stay live before that is an error
+	liveMax       = time.Second      // how long an emptied segment may keep live entries without an error
 	imageKeep     = 10 * time.Second // how long the image keeps its memory after its last use
 	thoroughEvery = 10 * time.Minute // the longest time that small amounts of dead space stay on disk
 
-	// A pass costs a few syncs, plus one or two for each partition. To amortize them, a pass is extended until it has
-	// passSegmentsMin segments and passStreamBytes for each stream, as far as the budget allows.
+	// A pass costs a few syncs, plus one or two syncs for each partition. To amortize the syncs, a pass takes more
+	// segments until it covers at least passSegmentsMin segments and at least passStreamBytes per stream, as far as the
+	// budget allows.
 	passSegmentsMin = 4
 	passSegmentsMax = 32
 	passStreamBytes = 1 << 20
@@ -125,7 +127,8 @@ func (o *Offloader) Stats() Stats {
 	}
 }
 
-// useImage makes copies read segment seq through the in-memory image. If seq is 0, they read entries individually.
+// useImage makes later copies read segment seq through the in-memory image of that segment. If seq is 0, each entry is
+// read from the disk individually.
 func (o *Offloader) useImage(seq uint64) {
 	if o.image.Turn(seq) {
 		o.imageUsed = time.Now()
@@ -151,9 +154,9 @@ func (o *Offloader) headroom() int64 {
 	return o.cfg.BudgetBytes / 4 / o.cfg.SegmentBytes * o.cfg.SegmentBytes
 }
 
-// Round frees the dead space of shared segments, and empties segments until the WAL is well within
-// its budget and not full. It empties each existing segment at most once, because pinned entries are
-// only rewritten. If ctx is cancelled, Round finishes the current segment and returns
+// Round frees the dead space of shared segments, and empties segments until the WAL is well within its budget and the
+// disk is not full. It empties each existing segment at most once. Otherwise it might never return, because pinned
+// entries only move to the end of the WAL. If ctx is cancelled, Round finishes the current segment and returns
 // replica.ErrStopped.
 func (o *Offloader) Round(ctx context.Context) error {
 	log := o.cfg.WAL
@@ -190,7 +193,7 @@ func (o *Offloader) Round(ctx context.Context) error {
 	return collectErr
 }
 
-// nextSegments chooses at most limit segments for the next pass.
+// nextSegments chooses the segments for the next pass, up to the given limit.
 func (o *Offloader) nextSegments(limit int) (segments []wal.SegmentInfo) {
 	if o.failed || o.lowOnSpace() { // a pass needs room for its copies before it frees anything
 		limit = 1
@@ -208,7 +211,7 @@ func (o *Offloader) nextSegments(limit int) (segments []wal.SegmentInfo) {
 	return segments
 }
 
-// empty runs one pass and releases its segments. released is false if a segment is still live.
+// empty runs one pass and releases its segments. It returns false if a segment could not be released.
 func (o *Offloader) empty(ctx context.Context, p *pass) (released bool, err error) {
 	err = p.run(ctx)
 	last := p.lastSeq()
@@ -227,8 +230,9 @@ func (o *Offloader) empty(ctx context.Context, p *pass) (released bool, err erro
 	return err == nil, err
 }
 
-// collect frees dead space in shared segments. It stops early if the WAL exceeds its budget, unless the disk is full.
-// It does not wrap errors, so that callers do not mistake a corrupt shared segment for a corrupt WAL.
+// collect frees dead space in shared segments. If the WAL exceeds its budget and the disk is not full, collect stops
+// early, so that offloading can continue. It does not wrap errors, so that callers do not mistake a corrupt shared
+// segment for a corrupt WAL.
 func (o *Offloader) collect(ctx context.Context) error {
 	shared := o.cfg.Shared
 	if shared == nil {
@@ -259,8 +263,9 @@ func (o *Offloader) lowOnSpace() bool {
 	return o.cfg.WAL.Full() || o.cfg.LowOnSpace != nil && o.cfg.LowOnSpace()
 }
 
-// stillLive handles a segment that has live entries after it was emptied. Usually a stream changed
-// meanwhile, and the next round succeeds. A segment that stays live pins the WAL, which is an error.
+// stillLive handles a segment that has live entries after it was emptied. Usually a stream changed during the pass, and
+// the next round releases the segment. If the segment stays live, the WAL cannot shrink, so stillLive returns an error
+// after liveMax.
 func (o *Offloader) stillLive(seq uint64, err error) error {
 	now := time.Now()
 	if o.live != seq {
@@ -274,9 +279,9 @@ func (o *Offloader) stillLive(seq uint64, err error) error {
 		seq, age.Round(time.Second), err)
 }
 
-// relocateOldest rewrites the live entries of the oldest segment to the end of the WAL when no partition file can grow.
-// This lets a deleted topic free space on a full disk. It fails unless at least half of the segment would be freed,
-// because the rewrite may use up the WAL's reserve.
+// relocateOldest rewrites the live entries of the oldest segment to the end of the WAL. It is used when the disk is too
+// full for partition files to grow, so that deleting a topic can still free space. The rewrite may use up the WAL's
+// reserved segment, so relocateOldest fails if it would free less than half of a segment.
 func (o *Offloader) relocateOldest() error {
 	seg, _ := o.cfg.WAL.Oldest()
 	live := int64(0)
@@ -294,7 +299,7 @@ func (o *Offloader) relocateOldest() error {
 	return nil
 }
 
-// rewrite copies the remaining live entries of a run to the end of the WAL.
+// rewrite copies the remaining live entries of a wal.Run to the end of the WAL.
 func (o *Offloader) rewrite(run wal.Run) error {
 	info, ok := o.cfg.WAL.Info(run.Stream)
 	first := max(run.First, info.First)
@@ -304,8 +309,8 @@ func (o *Offloader) rewrite(run wal.Run) error {
 	return o.cfg.WAL.Rewrite(run.Stream, first, min(run.Last, info.Last))
 }
 
-// Offload copies the applied and visible entries of one replica, up to last, to its files, and cuts
-// them from the WAL. It ignores the budget and releases no segment.
+// Offload copies the applied and visible entries of one replica to its files, up to the index last, and truncates them
+// from the WAL. It ignores the budget and releases no segment.
 func (o *Offloader) Offload(r *hosting.Replica, last ids.LogIndex) error {
 	if err := withFiles(r, func() error { return o.finish(r, last) }); err != nil {
 		return err

@@ -16,12 +16,12 @@ import (
 // pass empties some of the oldest segments of the WAL:
 //
 //  1. Share the segments that consist mostly of large batches.
-//  2. Segment by segment, stage the entries in their partitions' files: a reference for a batch that stays in a shared
-//     segment, nothing for a batch that has expired, and a copy for every other entry.
+//  2. Segment by segment, stage the entries in their partitions' files. A batch that stays in a shared segment is
+//     staged as a reference, an expired batch is skipped, and every other entry is copied.
 //  3. Checkpoint the files of each partition, once.
-//  4. Cut the staged entries from the WAL, and rewrite the remaining entries to its end.
+//  4. Truncate the staged entries from the WAL, and rewrite the remaining entries to the end of the WAL.
 //
-// The partitions of steps 2 and 3 are handled in parallel.
+// Steps 2 and 3 handle the partitions in parallel.
 type pass struct {
 	*Offloader
 	segments []wal.SegmentInfo
@@ -34,7 +34,7 @@ type pass struct {
 type job struct {
 	replica *hosting.Replica
 	last    ids.LogIndex // the last entry that the pass has tried to stage
-	expired ids.LogIndex // entries up to here had expired when the pass began
+	expired ids.LogIndex // the last entry that had expired when the pass began
 	eager   bool         // checkpoint after each segment, to limit the number of open files
 	err     error        // the first error; all later steps of the job are skipped
 }
@@ -50,8 +50,9 @@ type part struct {
 // singleReadCost is the cost of reading one entry individually, expressed in bytes of sequential reading.
 const singleReadCost = 32 << 10
 
-// newPass returns a pass over the segments up to and including the first one with pinned entries. Pinned entries are
-// rewritten before any segment is released, and the WAL's reserve has room for only one segment of them.
+// newPass returns a pass over the given segments. The pass ends with the first segment that has pinned entries, which
+// cannot go to partition files. Such entries are rewritten before any segment is released, and the WAL's reserve has
+// room for only one segment of rewritten entries.
 func (o *Offloader) newPass(segments []wal.SegmentInfo) *pass {
 	p := &pass{Offloader: o, segments: segments, byStream: map[uint64]*job{}}
 	for i, seg := range segments {
@@ -91,8 +92,8 @@ func (p *pass) newJob(group ids.GroupID) *job {
 	return j
 }
 
-// run empties the segments. If ctx is cancelled, it removes the segments that it has not started from the pass. The
-// failure of one replica does not stop the other replicas.
+// run empties the segments. If ctx is cancelled, the pass drops the segments that it has not started. The failure of
+// one replica does not stop the other replicas.
 func (p *pass) run(ctx context.Context) error {
 	plan, err := p.plan()
 	if err != nil {
@@ -115,8 +116,8 @@ func (p *pass) run(ctx context.Context) error {
 	return p.cut()
 }
 
-// syncsPerWorker is how many checkpoints run at a time for each worker. A checkpoint only waits for its syncs, and
-// syncs that overlap share one commit of the file system's journal and one flush of the disk.
+// syncsPerWorker is how many checkpoints run at a time for each worker. A checkpoint spends its time waiting for syncs,
+// and concurrent syncs share one commit of the file system's journal and one flush of the disk.
 const syncsPerWorker = 16
 
 func (p *pass) syncWorkers() int {
@@ -126,13 +127,13 @@ func (p *pass) syncWorkers() int {
 	return p.cfg.Workers * syncsPerWorker
 }
 
-// plan lists the parts of each segment, and shares the segments in which at least half of the space would stay live.
-// Segments with less live data are cheaper to copy than to keep.
+// plan splits each segment into parts, one per replica. It shares a segment if the large batches that may stay in it
+// fill at least half of it. A segment with less live data is cheaper to copy than to keep.
 func (p *pass) plan() ([][]part, error) {
 	plan := make([][]part, len(p.segments))
 	var shared []uint64
-	// When space is low, copy instead of sharing. Copying returns the segments to the WAL, and the partition files may
-	// be on another disk.
+	// When space is low, copy instead of sharing. After copying, the WAL can reuse the segments, and the partition
+	// files may be on another disk that has more space.
 	share := p.cfg.Shared != nil && p.cfg.MayShare() && !p.lowOnSpace()
 	for i := range p.segments {
 		plan[i] = p.parts(&p.segments[i])
@@ -163,19 +164,20 @@ func (p *pass) plan() ([][]part, error) {
 	return plan, err
 }
 
-// alongsideDivisor divides SharedBatchBytes for a segment that is shared anyway, so that smaller batches stay in it
-// too. Copying a batch out of such a segment costs a read, a write and a punched hole, and the batch sizes of one
-// workload often straddle the threshold.
+// alongsideDivisor lowers the size threshold in a segment that is shared anyway: batches stay in such a segment if they
+// reach SharedBatchBytes/alongsideDivisor. Copying a batch out of the segment would cost a read, a write and a punched
+// hole, and one workload often has batch sizes on both sides of SharedBatchBytes.
 const alongsideDivisor = 3
 
-// mayStay reports whether the batches of a part can stay in a shared segment: their mean size is at least batchBytes,
-// they have not all expired, they are offloadable, and their replica is not being removed.
+// mayStay reports whether the batches of a part can stay in a shared segment. Their mean size must be at least
+// batchBytes, some of them must not have expired, all of them must be applied and visible, and their replica must not
+// be in the process of being removed.
 func (p *pass) mayStay(pt part, batchBytes int64) bool {
 	return pt.bytes >= pt.entries*batchBytes && pt.through > pt.expired &&
 		pt.through <= offloadable(pt.replica) && !pt.replica.Removed()
 }
 
-// parts sums the runs of a segment by replica. The runs of one stream are adjacent in seg.Runs.
+// parts groups the entries of a segment by replica. It relies on seg.Runs listing the runs of one stream together.
 func (p *pass) parts(seg *wal.SegmentInfo) (parts []part) {
 	for _, run := range seg.Runs {
 		j := p.byStream[run.Stream]
@@ -214,8 +216,9 @@ func (p *pass) stageSegment(seg *wal.SegmentInfo, parts []part) {
 	})
 }
 
-// prepareImage chooses how to read the entries that must be copied. Normally they are read through an image of the
-// whole segment. A few small entries between batches that stay in the segment are read individually.
+// prepareImage chooses how to read the entries that must be copied. Normally they are read through an in-memory image
+// of the whole segment. If most batches stay in the segment and only a few small entries must be copied, those entries
+// are read individually.
 func (p *pass) prepareImage(seg *wal.SegmentInfo, parts []part) {
 	var cost int64
 	for _, pt := range parts {
@@ -237,8 +240,8 @@ func (j *job) try(step func() error) {
 	}
 }
 
-// cut begins the cuts of all streams before it waits for any, so that they share a sync. It then rewrites the entries
-// that could not be staged, unless a step has failed.
+// cut truncates the checkpointed entries from the WAL. It starts the truncations of all streams before it waits for any
+// of them, so that they share one sync. If no step has failed, it then rewrites the entries that could not be staged.
 func (p *pass) cut() error {
 	var first error
 	if p.metadata {
@@ -271,8 +274,8 @@ func (p *pass) cut() error {
 	return nil
 }
 
-// rewriteRest rewrites the remaining entries of a run. It skips a replica that is being removed, because the removal
-// frees its entries.
+// rewriteRest copies the remaining entries of a wal.Run to the end of the WAL. It skips a replica that is being
+// removed, because the removal frees the replica's entries.
 func (p *pass) rewriteRest(run wal.Run) error {
 	j := p.byStream[run.Stream]
 	if j != nil && j.replica.Removed() {
@@ -293,8 +296,8 @@ func (p *pass) cutEarly() {
 
 func (p *pass) lastSeq() uint64 { return p.segments[len(p.segments)-1].Seq }
 
-// inParallel calls do(0) to do(n-1) on up to workers goroutines, and waits for them. If workers is at most 1, it makes
-// the calls in order on the caller's goroutine.
+// inParallel calls do(i) for each i in [0, n), using at most the given number of goroutines, and waits for all calls.
+// If workers is at most 1, it makes the calls in order on the caller's goroutine.
 func inParallel(workers, n int, do func(i int)) {
 	var next atomic.Int64
 	work := func() {

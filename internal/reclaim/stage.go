@@ -10,13 +10,13 @@ import (
 )
 
 // This file contains the steps that write the files of one replica. They run under Replica.FileLock; see withFiles.
-// Between two steps, retention may checkpoint the staged entries and a snapshot may discard them, so each step looks up
-// the last staged index again.
+// Between two steps, retention may checkpoint the staged entries, or the installation of a snapshot may discard them.
+// Each step therefore looks up the last staged index again.
 
 // readBytes is how many bytes of entries are read from the WAL at a time.
 const readBytes = 1 << 20
 
-// withFiles runs a step under the replica's file lock. If the step fails, nothing stays staged.
+// withFiles runs a step under the replica's file lock. If the step fails, withFiles discards all staged entries.
 func withFiles(r *hosting.Replica, step func() error) error {
 	r.FileLock.Lock()
 	defer r.FileLock.Unlock()
@@ -26,12 +26,13 @@ func withFiles(r *hosting.Replica, step func() error) error {
 	return nil
 }
 
-// offloadable returns the last entry that may be written to the files. It must be applied and visible, because a
+// offloadable returns the last entry that may be written to the files. The entry must be applied and visible, because a
 // replica makes everything in its files visible when it opens.
 func offloadable(r *hosting.Replica) ids.LogIndex { return min(r.Group.Status().Applied, r.Shown()) }
 
-// stage stages the offloadable entries of r up to last. Batches in the segment with the sequence number shared are
-// staged as references. If shared is 0, all entries are copied.
+// stage stages the applied and visible entries of r, up to the index last. The argument shared is the sequence number
+// of a shared segment. Batches in that segment are staged as references, and all other entries are copied. If the
+// number is 0, all entries are copied.
 func (o *Offloader) stage(r *hosting.Replica, last ids.LogIndex, shared uint64) error {
 	if err := o.skipExpired(r); err != nil {
 		return fmt.Errorf("skip expired entries: %w", err)
@@ -64,8 +65,9 @@ func (o *Offloader) stage(r *hosting.Replica, last ids.LogIndex, shared uint64) 
 	return o.copyEntries(r, next, last)
 }
 
-// references returns references to the batches among the entries [first, last] that are in the shared segment. It does
-// not read the disk: the WAL has each entry's position in memory, and the partition has its offsets and timestamp.
+// references returns a reference for each batch among the entries [first, last] that is in the shared segment. It does
+// not read the disk, because the WAL keeps each entry's position in memory, and the partition keeps each batch's
+// offsets and timestamp in memory.
 func (o *Offloader) references(r *hosting.Replica, first, last ids.LogIndex, shared uint64) ([]store.Ref, error) {
 	if shared == 0 {
 		return nil, nil
@@ -83,8 +85,8 @@ func (o *Offloader) references(r *hosting.Replica, first, last ids.LogIndex, sha
 	return refs, nil
 }
 
-// copyEntries appends the entries [first, last] to the files. The store checks the CRC of each batch and keeps no
-// reference to the entries, whose memory belongs to the image.
+// copyEntries appends the entries [first, last] to the files. The entries point into the segment image. That is safe,
+// because the store checks the CRC of each batch and does not retain the entries.
 func (o *Offloader) copyEntries(r *hosting.Replica, first, last ids.LogIndex) error {
 	for first <= last {
 		list, err := o.image.Read(uint64(r.Group.ID()), uint64(first), uint64(last)+1, readBytes)
@@ -135,8 +137,8 @@ func (o *Offloader) skipExpired(r *hosting.Replica) error {
 	return nil
 }
 
-// finish makes the entries up to last durable in the files. It first copies any entries that are not staged, such as
-// entries that a concurrent failure has discarded.
+// finish makes the entries up to the index last durable in the files. It first copies any entries that are not staged,
+// for example because a failure on another goroutine has discarded them.
 func (o *Offloader) finish(r *hosting.Replica, last ids.LogIndex) error {
 	if err := o.stage(r, last, 0); err != nil {
 		return err
@@ -144,7 +146,7 @@ func (o *Offloader) finish(r *hosting.Replica, last ids.LogIndex) error {
 	return checkpoint(r)
 }
 
-// checkpoint makes the staged entries durable, and redirects reads of them from the WAL to the files.
+// checkpoint makes the staged entries durable. Afterwards, the partition reads them from the files instead of the WAL.
 func checkpoint(r *hosting.Replica) error {
 	last := r.Files.Staged().Index
 	if last == r.Files.Last() {
@@ -157,7 +159,7 @@ func checkpoint(r *hosting.Replica) error {
 	return nil
 }
 
-// beginCut starts cutting from the WAL the entries that are durable in the files. It needs no lock.
+// beginCut starts to truncate the WAL stream, removing the entries that are durable in the files. It needs no lock.
 func beginCut(r *hosting.Replica) (wait func() error) {
 	return r.Group.BeginCompact(min(r.Files.Last(), offloadable(r)) + 1)
 }
