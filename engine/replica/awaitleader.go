@@ -4,15 +4,16 @@ import "dyno/engine/ids"
 
 // awaitingLeader holds rejected proposals until the error can name the new leader.
 //
-// A leader that steps down usually learns its successor within milliseconds; after a transfer, the new leader's first
-// message identifies it. Until then the replica holds its unanswered proposals and any new ones. A client whose error
-// names no leader looks the leader up too early, and retries only after its own backoff, which can take seconds.
+// A leader that steps down usually learns who succeeds it within milliseconds. After a transfer, for example, the new
+// leader's first message identifies the new leader. Until then the replica holds its unanswered proposals and any new
+// proposals. If the error named no leader, the client would look the leader up too early and would retry only after its
+// own backoff, which can take seconds.
 //
 //	stepDown                           proposals are rolled back, but their waiters are not yet notified
 //	Process ends with a known leader   the owner publishes that leader
 //	the next Process begins            the waiters fail with an error that names the leader
 //
-// After awaitLeaderTicks the waiters fail even if no leader is known.
+// After awaitLeaderTicks ticks, the waiters fail even if no leader is known.
 type awaitingLeader struct {
 	waitQueue
 	until     uint64        // tick at which the wait times out
@@ -21,12 +22,12 @@ type awaitingLeader struct {
 
 const (
 	awaitLeaderTicks = 5
-	// awaitLeaderMax limits the proposals that are accepted after the step down. Earlier proposals are already bounded
-	// by the leader's own limits.
+	// awaitLeaderMax limits the number of proposals that are held after the leader has stepped down. The proposals from
+	// before that moment are already bounded by the leader's own limits.
 	awaitLeaderMax = 1024
 )
 
-// awaitLeader moves all proposals from l to awaitingLeader, in order.
+// awaitLeader moves all proposals from the given queue to r.awaitingLeader, in order.
 func (r *Replica) awaitLeader(l *waitQueue) {
 	for l.len() > 0 {
 		r.awaitingLeader.push(l.pop())
@@ -39,7 +40,7 @@ func (r *Replica) mayAwaitLeader() bool {
 }
 
 // refuseAwaiting fails the waiting proposals once the new leader is known or the wait has timed out. Process calls it
-// first.
+// before doing anything else.
 func (r *Replica) refuseAwaiting() {
 	if r.awaitingLeader.len() > 0 && (r.awaitingLeader.published != 0 || r.lastContact.now >= r.awaitingLeader.until) {
 		r.awaitingLeader.failAll(r.notLeader())

@@ -12,18 +12,19 @@ import (
 type Limiter interface {
 	// Allow reports whether anything may be sent now.
 	Allow() bool
-	// Clip returns the exclusive end of the prefix of entries [lo, hi) that may be read in one call.
+	// Clip shortens the range of entries [lo, hi) to the part that may be read in one call, and returns the new hi.
 	Clip(lo, hi ids.LogIndex) ids.LogIndex
 	// Sent records that this many bytes were sent.
 	Sent(bytes int64)
 }
 
-// Prefetcher is a Limiter that also reads the entries, in the background, so that the replica's owner does not wait for
-// the disk. It applies its limit to these reads itself: Allow and Sent are then called only for snapshots.
+// Prefetcher is a Limiter that also reads the entries in the background, so that the replica's owner does not wait for
+// the disk. A Prefetcher applies the rate limit to these reads itself, so the replica calls Allow and Sent only for
+// snapshots.
 type Prefetcher interface {
 	Limiter
-	// Prefetched is like Log.Entries, but returns no entries if it has not read them yet. Once it has, it calls
-	// Replica.Heartbeat. It must not block.
+	// Prefetched is like Log.Entries, but returns no entries if they have not been read yet. Once they have been read,
+	// the Prefetcher calls Replica.Heartbeat. Prefetched must not block.
 	Prefetched(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry, error)
 }
 
@@ -35,13 +36,14 @@ func (r *Replica) Heartbeat() {
 	}
 }
 
-// A peer that needs entries that are no longer in memory catches up at the rate that Config.CatchUp allows. Raft reads
-// the entries to send in the middle of a step, so the limit is enforced on the read: Entries returns no entries, which
-// violates the contract of raft.Storage. Raft v3.6.0 then sends an empty append or nothing, does not advance the peer's
-// progress, and retries on the peer's next heartbeat response. TestCatchUpPaused in multiraft checks this behaviour.
+// If a peer needs entries that are no longer in memory, it catches up at the rate that Config.CatchUp allows. Raft
+// reads the entries that it sends while it handles a message, so the limit is enforced on that read. When the limit is
+// reached, storage.Entries returns no entries, which violates the contract of raft.Storage. Raft v3.6.0 then sends an
+// empty append or nothing, does not advance the peer's progress, and retries on the peer's next heartbeat response.
+// TestCatchUpPaused in multiraft checks this behaviour.
 //
-// All other storage reads must succeed. A leader reads entries either to send them or to apply them, and it reads
-// entries to apply only inside Ready.
+// All other storage reads must succeed. A leader reads entries either to send them or to apply them. The two cases can
+// be told apart because the reads for applying happen only inside RawNode.Ready.
 
 // catchUpPaused reports whether a leader must wait before it sends the entries starting at lo.
 func (s *storage) catchUpPaused(lo ids.LogIndex) bool {
@@ -53,7 +55,7 @@ func (s *storage) isCatchUp(lo ids.LogIndex) bool {
 	return s.limiter != nil && !s.applying && s.leads() && !s.log.InMemory(lo)
 }
 
-// countCatchUp reports the size of entries to the limiter if they were read for a peer that is catching up.
+// countCatchUp reports the size of the given entries to the limiter if they were read for a peer that is catching up.
 func (s *storage) countCatchUp(lo ids.LogIndex, entries []raftpb.Entry) {
 	if !s.isCatchUp(lo) {
 		return
@@ -65,7 +67,8 @@ func (s *storage) countCatchUp(lo ids.LogIndex, entries []raftpb.Entry) {
 	s.limiter.Sent(bytes)
 }
 
-// raftLeads reports whether the RawNode is the leader right now. Replica.role may lag behind until observe runs.
+// raftLeads reports whether the RawNode is the leader right now. Replica.role may be out of date until the observe
+// method runs.
 func (r *Replica) raftLeads() bool {
 	return r.node != nil && r.node.BasicStatus().RaftState == raft.StateLeader
 }

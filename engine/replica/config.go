@@ -19,10 +19,10 @@ type Config struct {
 	Voters   []ids.ReplicaID
 	Learners []ids.ReplicaID
 	// Members, if set, overrides Voters and Learners. It is the membership that was stored with the state machine's
-	// state, and may come from a later entry than that state. Changes up to Members.At are not applied again.
+	// state. The membership may be newer than that state, so changes up to the index Members.At are not applied again.
 	Members *Members
-	// Since is the first replica id assigned when the group was last renewed (see renew.go). Lower ids belong to former
-	// members. It is 0 if the group was never renewed.
+	// Since is the first replica id that was assigned at the group's last forced recovery (see renew.go). Lower ids
+	// belong to former members. Since is 0 if recovery was never forced.
 	Since ids.ReplicaID
 	// Term is a term that the group is known to have reached. If the stored term is lower, the replica starts at Term.
 	Term ids.Term
@@ -30,15 +30,16 @@ type Config struct {
 	ElectionTicks  int // ticks without a leader before an election; default 30
 	HeartbeatTicks int // ticks between heartbeats; default 5
 
-	// QuietTicks is how long a group must be idle before it goes quiet (see quiet.go); 0 means never. If it is set, the
-	// owner must report failed nodes with PeerDown.
+	// QuietTicks is how long a group must be idle before it goes quiet, that is, stops its ticks and heartbeats (see
+	// quiet.go). With 0 the group never goes quiet. With any other value, the owner must report failed nodes with
+	// PeerDown.
 	QuietTicks int
 
 	MessageBytesMax     int64 // limit on the entries in one message to a peer; default 256 KiB
 	InflightMessagesMax int   // limit on unacknowledged appends to one peer; default 256
 	InflightBytesMax    int64 // limit on unacknowledged bytes to one peer; default 8 MiB
 	// UncommittedBytesMax limits the bytes that a leader has proposed but not yet applied. Further proposals wait in
-	// the queue. A single entry always fits. The default is 32 MiB.
+	// the queue. A single entry may exceed the limit. The default is 32 MiB.
 	UncommittedBytesMax int64
 	ApplyBytesMax       int64 // limit on the entries passed to one Apply call; default 4 MiB
 	// QueueBytesMax limits the proposals that wait for space in the uncommitted log or for an election to end. Further
@@ -49,28 +50,28 @@ type Config struct {
 	ProposeSeparately bool
 
 	// Replay returns a prefix of the committed entries [lo, hi). If it returns no entries, Raft reads the rest from the
-	// log. Each entry's Data may be truncated to the part that StateMachine.Apply reads. Only New calls Replay. If
-	// Replay is nil, Raft reads all entries from the log.
+	// log. Each entry's Data may be truncated to the part that StateMachine.Apply reads. Replay is called only from
+	// New. If Replay is nil, Raft reads all entries from the log.
 	Replay func(lo, hi ids.LogIndex) ([]raftpb.Entry, error)
 
-	// Sites is the initial value for SetSites.
+	// Sites is the initial site requirement. SetSites changes it later.
 	Sites Sites
 
-	// Take returns a snapshot of the state machine whose index is at least Log.First()-1. It runs on the owner's
-	// goroutine and must not do I/O. If Take is nil, a replica that needs entries that were deleted everywhere never
-	// catches up.
+	// Take returns a snapshot of the state machine. The snapshot's index must be at least Log.First()-1. Take runs on
+	// the owner's goroutine and must not do I/O. If Take is nil, a replica never catches up once the entries that it
+	// needs have been deleted everywhere.
 	Take func() (Snapshot, error)
 	// SnapshotTicks is the interval at which a leader retries snapshots that peers have not acknowledged. The default
 	// is 100.
 	SnapshotTicks int
 
-	// CatchUp limits the rate at which a leader sends snapshots, and entries that are no longer in memory. Nil means no
-	// limit.
+	// CatchUp limits the rate at which a leader sends snapshots and the entries that are no longer in memory. Nil means
+	// no limit.
 	CatchUp Limiter
 
-	// VotePromise is how long a voter refuses to vote after it has responded to a leader's heartbeat round. It gives
-	// the leader a lease for local reads; see lease.go. All voters of a group must always use the same value. Zero
-	// disables leases.
+	// VotePromise is how long a voter refuses to vote after it has responded to a leader's heartbeat round. The promise
+	// gives the leader a lease for local reads; see lease.go. All voters of a group must always use the same value.
+	// Zero disables leases.
 	VotePromise time.Duration
 	// Clock is a monotonic clock that keeps running while the machine is suspended. It is required if VotePromise is
 	// set, and is called on the owner's goroutine.

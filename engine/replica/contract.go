@@ -18,7 +18,7 @@ type Entry struct {
 type Wait uint8
 
 const (
-	WaitNone    Wait = iota // never; the proposal has no waiter
+	WaitNone    Wait = iota // never, because the proposal has no waiter
 	WaitDurable             // when the entry is durable in this replica's log
 	WaitCommit              // when the entry is committed, locally durable and applied
 )
@@ -30,7 +30,7 @@ type Proposal struct {
 	Wait   Wait
 	Waiter Waiter // nil with WaitNone
 	// Reserve allows the entry to use the reserved space of a full log. It is for deletions, retention and the entries
-	// that a node needs to start. Such entries must be few and small, or the reserve runs out as well.
+	// that a node needs in order to start. Such entries must be few and small, or the reserved space runs out as well.
 	Reserve bool
 	// Copies is the number of voters that must have stored the entry durably before a WaitCommit waiter is notified. It
 	// matters only if it exceeds a majority; see copies.go.
@@ -38,31 +38,33 @@ type Proposal struct {
 	// Shown makes a WaitCommit waiter also wait until the entry is visible to readers; see visibility.go.
 	Shown bool
 
-	// Set by the replica before the waiter is called.
+	// The replica sets Index and Term before it calls the waiter.
 	Index ids.LogIndex
 	Term  ids.Term
 }
 
 // Waiter receives the outcome of one proposal. Proposed is called once, on the worker goroutine, and must not block. A
-// nil error means that the condition selected by Wait holds. After ErrNotLeader, ErrStopped or a log failure the
-// outcome is unknown: the entry may still be committed later.
+// nil error means that the condition that Proposal.Wait selects is met. After ErrNotLeader, ErrStopped or a log failure
+// the outcome is unknown: the entry may still be committed later.
 type Waiter interface{ Proposed(p *Proposal, err error) }
 
 // StateMachine is the state that a group replicates. All methods run on the group's worker goroutine and must not block
 // or do I/O.
 type StateMachine interface {
-	// Stamp admits p to the log of this leader in term. It validates p, taking into account all proposals that are
-	// stamped but not yet applied, and completes p.Data in place (base offset, leader epoch). nowMS is the wall-clock
-	// time in milliseconds. An error rejects p and is passed to its waiter, with these exceptions:
-	//   - ErrParked: the state machine keeps p and notifies the waiter itself.
-	//   - ErrAgain: p duplicates an applied entry. Its waiter succeeds once p.Copies is satisfied.
+	// Stamp prepares p for the log while this replica is the leader in the given term. It validates p, taking into
+	// account all proposals that are stamped but not yet applied, and fills in the base offset and leader epoch in
+	// p.Data. nowMS is the wall-clock time in milliseconds. An error rejects p and is passed to its waiter, with these
+	// exceptions:
+	//   - ErrParked means that the state machine keeps p and notifies the waiter itself.
+	//   - ErrAgain means that p duplicates an applied entry. The waiter succeeds once p.Copies voters have the entry.
 	//   - An error wrapped by Unconfirmed is reported only after a majority has confirmed this leader.
 	Stamp(term ids.Term, nowMS int64, p *Proposal) error
 	// Unstamp rolls back the last n stamped proposals because the log rejected them.
 	Unstamp(n int)
-	// Lead is called when this replica is the leader in term and has applied the first entry of that term. Stamp may be
-	// called from then on. Follow is called when the replica stops leading. It must roll back all proposals that are
-	// stamped but not applied, and fail parked proposals with ErrNotLeader.
+	// Lead is called when this replica is the leader in the given term and has applied the first entry of that term.
+	// Stamp may be called from then on. Follow is called when the replica stops leading. Follow must roll back all
+	// proposals that are stamped but not applied. It must also fail the proposals that Stamp kept (ErrParked) with
+	// ErrNotLeader.
 	Lead(term ids.Term)
 	Follow()
 	// Apply applies committed entries in order and without gaps. The slice is reused after the call; each entry's Data
@@ -75,9 +77,9 @@ type StateMachine interface {
 	Restore(state []byte) error
 }
 
-// Snapshot is the state that a leader sends to a replica that needs entries that were deleted everywhere. Applying the
-// entries after Index to it gives the same result as applying the whole log. State may include entries after Index,
-// provided that applying them again has no effect.
+// Snapshot is the state that a leader sends when a replica needs entries that were deleted everywhere. Restoring the
+// snapshot and then applying the entries after Index gives the same result as applying the whole log. State may already
+// reflect entries after Index, provided that applying these entries again has no effect.
 type Snapshot struct {
 	Index ids.LogIndex // inclusive
 	Term  ids.Term     // term of the entry at Index
@@ -87,8 +89,8 @@ type Snapshot struct {
 }
 
 var (
-	// ErrNotLeader is returned for a proposal or read that only the leader can serve. A *NotLeaderError matches it and
-	// carries the leader's id, if known.
+	// ErrNotLeader is returned for a proposal or read that only the leader can serve. A *NotLeaderError matches it with
+	// errors.Is and carries the leader's id, if known.
 	ErrNotLeader = errors.New("not the leader of the group")
 	// ErrParked is returned by StateMachine.Stamp if the state machine keeps the proposal and notifies the waiter
 	// itself.
@@ -101,7 +103,7 @@ var (
 	ErrDropped = errors.New("proposal dropped")
 	// ErrStopped means the group or node is shutting down.
 	ErrStopped = errors.New("group stopped")
-	// ErrDamaged means the group lost its log or failed to apply.
+	// ErrDamaged means the group lost its log or failed to apply an entry.
 	ErrDamaged = errors.New("group damaged")
 	// ErrTimeout means the operation timed out. Its outcome is unknown.
 	ErrTimeout = errors.New("timed out")
@@ -111,7 +113,7 @@ var (
 	ErrDiskFull = errors.New("disk full")
 )
 
-// NotLeaderError is ErrNotLeader with the leader's id, 0 if unknown.
+// NotLeaderError is an ErrNotLeader that carries the leader's id. The id is 0 if the leader is unknown.
 type NotLeaderError struct{ Leader ids.ReplicaID }
 
 func (e *NotLeaderError) Error() string { return ErrNotLeader.Error() }

@@ -2,10 +2,10 @@ package replica
 
 import "dyno/engine/ids"
 
-// If the leader's process has died, a follower need not wait for its election timeout. It forgets the leader so that it
-// can grant votes immediately (CheckQuorum and PreVote reject vote requests while a leader is known). It then campaigns
-// after a delay that differs for each follower. If the leader is in fact alive, its next message makes it known again,
-// and the voters that still hear from it reject the vote requests.
+// If the leader's process has died, a follower need not wait for its election timeout. The follower forgets the leader
+// so that it can grant votes immediately (CheckQuorum and PreVote reject vote requests while a leader is known). It
+// then campaigns after a delay that differs for each follower. If the leader is in fact alive, the follower recognizes
+// the leader again at its next message, and the voters that still hear from the leader reject the vote requests.
 
 // electionRetry counts the ticks to the next campaign.
 type electionRetry struct {
@@ -18,8 +18,8 @@ const (
 	electionRetryTicks = 6 // ticks between two campaigns
 )
 
-// PeerDown reports that the process of peer appears to have died. If peer is the leader, this replica campaigns after
-// the given number of ticks, which must be at least 1.
+// PeerDown reports that the given peer's process appears to have died. If that peer is the leader, this replica
+// campaigns after the given number of ticks, which must be at least 1.
 func (r *Replica) PeerDown(peer ids.ReplicaID, ticks int) {
 	if r.err != nil || r.singleVoter.on || r.incoming != nil || r.role.State == Leader || r.role.Leader != peer {
 		return
@@ -40,7 +40,7 @@ func (r *Replica) tickElectionRetry() {
 		return
 	}
 	if r.votePromised() {
-		return // voters that confirmed the same leader's lease may not vote yet
+		return // the other voters made the same promise, so they cannot vote yet either
 	}
 	if r.electionRetry.in--; r.electionRetry.in == 0 {
 		r.electionRetry.in, r.electionRetry.left = electionRetryTicks, r.electionRetry.left-1

@@ -9,9 +9,9 @@ import (
 	"dyno/engine/ids"
 )
 
-// lease holds the state of leader leases. A leader that knows that no other leader can be elected yet serves reads
-// locally, without contacting a majority each time. Leases are off unless Config.VotePromise is set. Every voter of the
-// group must always use the same value.
+// lease holds the state of leader leases. While a leader holds a lease, no other leader can be elected. So the leader
+// serves reads locally, without contacting a majority each time. Leases are off unless Config.VotePromise is set. Every
+// voter of the group must always use the same VotePromise.
 //
 //	leader                                  voter
 //	at time s, starts a ReadIndex round --> at time h, promises not to vote or campaign
@@ -21,49 +21,51 @@ import (
 //
 // No other leader is elected during the lease, for these reasons:
 //
-//  1. Clocks run at most LeaseDriftMax too fast or too slow, and never backwards. In true time, a lease therefore ends
-//     at most VotePromise/(1+LeaseDriftMax) after s. A promise lasts at least that long after h, and h is after s.
-//  2. A new leader needs a vote from a member of the majority that responded (see 5 for membership changes). If that
-//     vote came before h, the voter had a higher term and would not have responded. If it comes after h, the promise
-//     has expired. If the leader itself votes, it first steps down, which ends the lease.
-//  3. This package enforces the promise, not Raft. Raft's own rule (CheckQuorum: no vote while a leader is known)
-//     lapses whenever the leader is forgotten: through ForgetLeader (electionretry.go), any message with a higher term,
-//     or a restart. The promise is measured by the clock, because ticks may arrive in bursts and a quiet group gets
-//     none. A group may therefore go quiet while its leader holds a lease. A restarted replica does not remember its
-//     promise, so it makes a new one. A candidate's vote for itself counts like any other vote, so Tick and Campaign
-//     also wait for the promise to expire.
+//  1. A clock runs too fast or too slow by at most LeaseDriftMax, and never runs backwards. In true time, a lease
+//     therefore ends at most VotePromise/(1+LeaseDriftMax) after s. A promise lasts at least that long after h, and h
+//     is after s.
+//  2. A new leader needs a vote from a member of the majority that responded (see reason 5 for membership changes). If
+//     that vote came before h, the voter had a higher term and would not have responded. If the vote comes after h, the
+//     promise has expired. If the leader itself votes, it first steps down, which ends the lease.
+//  3. The promise is enforced by this package, not by Raft. Raft's own rule (CheckQuorum) forbids a vote only while a
+//     leader is known. A voter forgets its leader after ForgetLeader (electionretry.go), after any message with a
+//     higher term, and after a restart. The promise is measured by the clock, because ticks may arrive in bursts and a
+//     quiet (idle) group gets no ticks. A group may therefore go quiet while its leader holds a lease. A restarted
+//     replica does not remember its promise, so it makes a new promise. A candidate's vote for itself counts like any
+//     other vote, so Tick and Campaign also wait for the promise to expire.
 //  4. A leadership transfer holds an election while promises are in force. The leader tells the target to campaign
 //     (MsgTimeoutNow), the target marks its vote requests as a transfer, and voters ignore their promise for such
-//     requests. So a leader has no lease from that message until the end of its term. This holds even if the transfer
-//     fails, because the message may arrive late; it has no effect in a later term. A leader also serves no local reads
-//     while a transfer is pending.
-//  5. A membership change ends the lease and invalidates the rounds in flight, both when the leader proposes it and
-//     when the leader applies it. So the voters that responded are a majority of the newest membership M that this
-//     leader has applied (of both sides, if M is joint). Other replicas may be one change behind or ahead of M, and the
-//     majorities of consecutive memberships always intersect. A candidate that is two changes behind cannot win: it
-//     lacks the entry for M, which a majority of the preceding membership has stored (flushBefore). No replica can be
-//     two changes ahead, because this leader proposes a change only after it has applied the previous one.
+//     requests. So a leader has no lease from the time it sends MsgTimeoutNow until the end of its term. This is true
+//     even if the transfer fails, because the message may arrive late. The message has no effect in a later term. A
+//     leader also serves no local reads while a transfer is pending.
+//  5. A membership change ends the lease and invalidates the ReadIndex rounds in flight, both when the leader proposes
+//     the change and when the leader applies it. So the voters that responded are a majority of M, the newest
+//     membership that this leader has applied. If M is joint, they are a majority of both the old and the new voters.
+//     Other replicas may be one change behind or ahead of M, and the majorities of consecutive memberships always
+//     intersect. A candidate that is two changes behind cannot win: it lacks the entry for M, which a majority of the
+//     preceding membership has stored (see flushBefore). No replica can be two changes ahead, because this leader
+//     proposes a change only after it has applied the previous change.
 //
-// A read returns data that was committed when the clock was read, and the clock is read after the read request has
-// arrived. So the process may be paused for any time between reading the clock and responding: the response still
-// includes every write that was acknowledged before the request arrived. A clock value from before the request arrived
-// would not guarantee this.
+// The leader checks the clock after a read request has arrived, and returns the data that was committed at that moment.
+// So the process may be paused for any time between checking the clock and responding. The response still includes
+// every write that was acknowledged before the request arrived. A clock value from before the request arrived would not
+// guarantee this.
 //
 // Leases are unsafe if a clock's rate is off by more than LeaseDriftMax, or if the clock stops while the machine is
 // suspended and then resumes from the same value.
 //
 // Source: Raft thesis section 6.4.1, with the promise made explicit.
 type lease struct {
-	until        time.Duration // leader: when the lease expires; 0 if there is none
-	epoch        uint64        // rounds started in an earlier epoch do not extend the lease
+	until        time.Duration // on a leader, when the lease expires; 0 if there is no lease
+	epoch        uint64        // ReadIndex rounds from an earlier epoch do not extend the lease
 	transferTerm ids.Term      // last term in which this leader sent MsgTimeoutNow
 
-	promised time.Duration // voter: when the promise not to vote expires; 0 if there is none
-	ticks    int           // ticks passed to Raft since the promise
+	promised time.Duration // on a voter, when the promise not to vote expires; 0 if there is no promise
+	ticks    int           // ticks passed to Raft since the promise was made
 }
 
-// LeaseDriftMax is the largest tolerated relative error of a clock's rate. Crystal oscillators are off by about 1e-4. A
-// disciplined clock is slewed by up to 5e-4 (ntpd) or 0.083 (chronyd's default).
+// LeaseDriftMax is the largest tolerated relative error of a clock's rate. Crystal oscillators are off by about 1e-4.
+// To correct a clock, ntpd changes its rate by up to 5e-4, and chronyd by up to 0.083 by default.
 const LeaseDriftMax = 0.1
 
 // leaseOf returns the duration of a lease that is backed by vote promises of the given duration.
@@ -76,7 +78,7 @@ func leaseOf(promise time.Duration) time.Duration {
 
 func (r *Replica) leases() bool { return r.cfg.VotePromise > 0 }
 
-// promiseVote promises not to vote for the next VotePromise.
+// promiseVote makes this replica refuse to vote for the duration Config.VotePromise, starting now.
 func (r *Replica) promiseVote() {
 	if r.leases() && !activeMutant().has(mutVoteInLease) {
 		r.lease.promised, r.lease.ticks = r.cfg.Clock()+r.cfg.VotePromise, 0
@@ -91,8 +93,8 @@ func (r *Replica) votePromised() bool {
 	return r.lease.promised != 0
 }
 
-// onHeartbeatRound makes a vote promise if m is a ReadIndex heartbeat from the current leader. Raft has just responded
-// to m, and the response carries the round's context.
+// onHeartbeatRound makes a promise not to vote if m is a ReadIndex heartbeat from the current leader. It is called just
+// after Raft has responded to m. The response carries the context of the ReadIndex round.
 func (r *Replica) onHeartbeatRound(m *raftpb.Message) {
 	if !r.leases() || len(m.Context) == 0 || r.err != nil {
 		return
@@ -102,16 +104,16 @@ func (r *Replica) onHeartbeatRound(m *raftpb.Message) {
 	}
 }
 
-// refusesVote reports whether the vote request m must be ignored because a promise is in force.
+// refusesVote reports whether the vote request m must be ignored because this replica has promised not to vote.
 func (r *Replica) refusesVote(m *raftpb.Message) bool {
 	return r.votePromised() && !bytes.Equal(m.Context, []byte(campaignTransfer))
 }
 
-// campaignTransfer is the context that Raft sets on the vote requests of a leadership transfer's target.
+// campaignTransfer is the context of the vote requests that the target of a leadership transfer sends. Raft sets it.
 const campaignTransfer = "CampaignTransfer"
 
 // mayTick reports whether a tick may be passed to Raft. Raft campaigns no earlier than ElectionTicks after it last
-// heard from the leader. Ticks that could trigger a campaign are withheld until the promise has expired.
+// heard from the leader. Ticks that could trigger a campaign are withheld until the promise not to vote has expired.
 func (r *Replica) mayTick() bool {
 	if !r.votePromised() || r.raftLeads() {
 		return true
@@ -123,7 +125,7 @@ func (r *Replica) mayTick() bool {
 	return true
 }
 
-// dropLease ends the lease and invalidates the rounds in flight.
+// dropLease ends the lease and prevents the ReadIndex rounds in flight from extending it.
 func (r *Replica) dropLease() {
 	r.lease.until = 0
 	r.lease.epoch++
@@ -143,16 +145,16 @@ func (r *Replica) mayLease() bool {
 	return r.leases() && r.leading() && !transferring && r.lease.transferTerm != r.role.Term
 }
 
-// extendLease extends the lease after a majority has responded to a round.
+// extendLease extends the lease after a majority has responded to a ReadIndex round.
 func (r *Replica) extendLease(a *readAttempt) {
 	if a.leased && a.epoch == r.lease.epoch && r.mayLease() {
 		r.lease.until = max(r.lease.until, a.startedAt+leaseOf(r.cfg.VotePromise))
 	}
 }
 
-// readByLease serves all waiting reads if the lease is valid, and reports whether it did. It starts a new round if less
-// than half of the lease remains. It uses the commit index that observe saw in this call of Process. All waiting reads
-// arrived before the clock is read.
+// readByLease serves all waiting reads if the lease is valid, and reports whether it served them. It starts a new
+// ReadIndex round if less than half of the lease remains. The reads get the commit index that Replica.observe saw in
+// this call of Process. All waiting reads have arrived before readByLease checks the clock.
 func (r *Replica) readByLease() bool {
 	if !r.mayLease() {
 		return false

@@ -21,10 +21,10 @@ type HardState struct {
 	Commit ids.LogIndex
 }
 
-// Log is a replica's view of its durable log. The replica writes through Output.Records; Append only tells the view
-// which entries are being written. First and Last include entries that are not yet durable, but such entries need not
-// be readable, because Raft keeps them in memory until they are. The methods are called only on the owner's goroutine.
-// Every implementation must pass replicatest.RunLog.
+// Log is a replica's view of its durable log. The replica writes through Output.Records, and Append only tells the view
+// which entries are being written. The range from First to Last includes entries that are not yet durable. Such entries
+// need not be readable, because Raft keeps them in memory until they are durable. The methods are called only on the
+// owner's goroutine. Every implementation must pass replicatest.RunLog.
 type Log interface {
 	// State returns the hard state that was found when the log was opened.
 	State() HardState
@@ -35,8 +35,8 @@ type Log interface {
 	// Term returns the term of an entry in [First-1, Last]. Outside that range it fails with ErrCompacted or
 	// ErrUnavailable. Term(0) is 0.
 	Term(i ids.LogIndex) (ids.Term, error)
-	// Entries returns a non-empty prefix of [lo, hi). Unless it is a single entry, the prefix has at most bytesMax
-	// bytes of Data, and it may be shorter than the limit allows. The slice is never modified afterwards and has no
+	// Entries returns a non-empty prefix of [lo, hi). The prefix has at most bytesMax bytes of Data, unless it consists
+	// of a single entry. It may be shorter than the limit allows. The slice is never modified afterwards and has no
 	// spare capacity. Entries fails with ErrCompacted below First and with ErrUnavailable beyond Last.
 	Entries(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry, error)
 	// InMemory reports whether the entries starting at i can be read without disk I/O. i must be in [First, Last].
@@ -48,15 +48,16 @@ type Log interface {
 	Reset(index ids.LogIndex, term ids.Term)
 }
 
-// storage adapts a Log to raft.Storage. Raft panics on any error other than ErrCompacted and ErrUnavailable, so storage
-// records such an error for Replica.guard.
+// storage adapts a Log to raft.Storage. Raft panics on any error other than ErrCompacted and ErrUnavailable, so the
+// adapter records such an error for Replica.guard to report.
 type storage struct {
 	log  Log
 	hard raftpb.HardState
 	conf raftpb.ConfState
 	err  error
 	take func() (Snapshot, error) // nil disables snapshots
-	// confAt is the index of the entry that produced conf. In a snapshot it may be higher than the snapshot's index.
+	// confAt is the index of the entry that produced the membership in conf. In a snapshot, this index may be higher
+	// than the snapshot's index.
 	confAt ids.LogIndex
 
 	limiter  Limiter     // nil means no limit; see catchup.go
@@ -129,9 +130,9 @@ func (s *storage) load(applied ids.LogIndex) error {
 	if err != nil {
 		return fmt.Errorf("read term of the last index %d: %w", last, err)
 	}
-	// The commit index is written lazily, but every applied entry was committed. If the stored term is behind the last
-	// entry's term, the hard state at the end of the last append was lost. That append was never acknowledged, so its
-	// vote can be dropped too.
+	// The commit index is written lazily, but every applied entry was committed. If the stored term is lower than the
+	// last entry's term, the hard state at the end of the last append was lost. That append was never acknowledged, so
+	// the vote in the lost hard state does not matter.
 	hard.Commit = max(hard.Commit, applied)
 	if hard.Term < lastTerm {
 		hard.Term, hard.Vote = lastTerm, 0

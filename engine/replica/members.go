@@ -59,8 +59,8 @@ func toReplicaIDs(list []uint64) []ids.ReplicaID {
 //
 //	length of the membership (4 bytes, little-endian), membership (JSON), state
 //
-// The membership may come from a later entry than the state. Both are valid because all entries up to the later index
-// are committed.
+// The membership may come from a later entry than the state does. This is safe because all entries up to the later
+// index are committed.
 func (m *Members) Pack(state []byte) []byte {
 	var conf []byte
 	if m.At != 0 {
@@ -73,8 +73,8 @@ func (m *Members) Pack(state []byte) []byte {
 	return append(append(out, conf...), state...)
 }
 
-// UnpackMembers decodes the output of Pack into the membership and the state. The membership is nil if it is the
-// group's initial membership. Both results are nil if b is empty. The state aliases b.
+// UnpackMembers decodes the output of Pack into the membership and the state. For the group's initial membership it
+// returns a nil *Members. Both results are nil if b is empty. The returned state shares memory with b.
 func UnpackMembers(b []byte) (*Members, []byte, error) {
 	if len(b) == 0 {
 		return nil, nil, nil
@@ -94,10 +94,10 @@ func UnpackMembers(b []byte) (*Members, []byte, error) {
 	return m, state, nil
 }
 
-// ChangeMembers proposes a membership change. The change has taken effect once Members returns it. Only the leader
-// accepts changes, one at a time: Raft turns a second change into an empty entry. The only member of a group must first
-// win a new election and returns ErrNotLeader until then, so the caller must retry. See section 4.3 of the Raft thesis
-// (joint consensus).
+// ChangeMembers proposes a membership change. The change has taken effect once Members returns the new membership. Only
+// the leader accepts changes, one at a time: Raft turns a second change into an empty entry. If this replica is the
+// group's only member, it must first win a new election. ChangeMembers returns ErrNotLeader until then, so the caller
+// must retry. See section 4.3 of the Raft thesis (joint consensus).
 func (r *Replica) ChangeMembers(cc raftpb.ConfChangeV2) error {
 	if r.err != nil {
 		return r.err

@@ -11,7 +11,7 @@ import (
 // records passed to Save survive Reopen.
 type MemoryLog struct {
 	first   ids.LogIndex
-	prev    ids.Term // term of entry first-1
+	prev    ids.Term // term of the entry at index first-1
 	entries []raftpb.Entry
 
 	disk struct {
@@ -61,7 +61,7 @@ func (l *MemoryLog) Reopen() *MemoryLog {
 	return n
 }
 
-// Cut drops the entries below first from the view; first-1 must be in the log.
+// Cut drops the entries below the index first from the view. The entry at first-1 must be in the log.
 func (l *MemoryLog) Cut(first ids.LogIndex) {
 	term, err := l.Term(first - 1)
 	if err != nil {

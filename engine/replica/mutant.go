@@ -1,28 +1,28 @@
 package replica
 
-// mutant is a set of deliberate bugs. They prove that the simulation in engine/enginetest, or the performance gate,
-// detects such bugs. Only builds with the mutants tag can enable one; see mutants_on.go.
+// mutant is a set of deliberate bugs. They are used to prove that the simulation in engine/enginetest or the
+// performance gate detects such bugs. Only a build with the mutants tag can enable a mutant; see mutants_on.go.
 type mutant uint32
 
 const (
-	mutEarlyAck        mutant = 1 << iota // WaitCommit succeeds once only the leader has stored the entry
+	mutEarlyAck        mutant = 1 << iota // WaitCommit succeeds as soon as the leader alone has stored the entry
 	mutNoVote                             // the vote is not persisted
-	mutIndexOnly                          // waiters outlive the term they were bound in
+	mutIndexOnly                          // waiters stay queued after the term of their entry has ended
 	mutReuseRead                          // all ReadIndex attempts use the same context
 	mutEarlyLead                          // Lead is called before the term's first entry is applied
 	mutSnapHigh                           // a snapshot's index is one too high
 	mutLearnerVotes                       // a new learner is added as a voter
-	mutQuietLag                           // a group goes quiet while a member lacks entries
+	mutQuietLag                           // a group stops its heartbeats while a member lacks entries
 	mutCopiesSent                         // a copy counts as durable as soon as it is sent
 	mutFewCopies                          // Proposal.Copies is ignored
 	mutOneSite                            // committed entries are visible regardless of Sites.Min
 	mutNoRemovalNotice                    // a removed member does not report that its removal is committed
-	mutLongLease                          // a lease outlasts the vote promises behind it
+	mutLongLease                          // a lease lasts longer than the voters' promises not to vote
 	mutLeaseKept                          // a leader keeps its lease during a leadership transfer
 	mutVoteInLease                        // voters vote although they promised not to
 	mutKeepSuffix                         // the disk keeps entries that conflict with the leader's log
 
-	// These mutants only waste resources. The gate's exact counters must detect them.
+	// These mutants only waste resources. The performance gate must detect them with its exact counters.
 	mutOneByOne  // each proposal gets its own message
 	mutMoreState // the hard state is written repeatedly, adding 3% to each entry
 )

@@ -32,7 +32,7 @@ var mutantNames = map[string]mutant{
 	"more-state": mutMoreState,
 }
 
-// linked is the mutant that is active from the start of a program, set by the linker:
+// linked names the mutant that is active from the start of the program. The linker sets it:
 //
 //	go build -tags mutants -ldflags "-X dyno/engine/replica.linked=one-by-one"
 var linked string
@@ -46,8 +46,8 @@ func init() {
 func activeMutant() mutant { return mutant(forcedMutant.Load()) }
 
 // SetMutant enables the named mutant for all replicas of the process (see mutantNames and mutant.go). An empty name
-// disables it. SetMutant exists only in builds with the mutants tag, which check that the simulations and the gate
-// fail.
+// disables the active mutant. SetMutant exists only in builds with the mutants tag. Such builds check that the
+// simulations and the performance gate detect the mutants.
 func SetMutant(name string) error {
 	m, ok := mutantNames[name]
 	if !ok && name != "" {

@@ -14,30 +14,30 @@ import (
 // Output collects the messages, records and snapshots that any number of replicas produce. The owner clears it with
 // Reset and reuses it.
 type Output struct {
-	// Full is set by the owner when the log has no space. Queued proposals without Reserve then fail with ErrDiskFull.
-	// Raft's own records are still produced.
+	// The owner sets Full when the log has no space. Queued proposals then fail with ErrDiskFull unless
+	// Proposal.Reserve is set. Raft's own records are still produced.
 	Full bool
-	// ProposeMax is set by the owner; 0 means no limit. Once Proposed reaches it, proposals stay queued and Later is
-	// set. The owner resets Proposed and Later.
+	// ProposeMax is the owner's limit on the proposed bytes, or 0 for no limit. Once the Proposed count reaches the
+	// limit, further proposals stay queued and the replica sets the Later flag. The owner resets Proposed and Later.
 	ProposeMax, Proposed int64 // bytes
 	Later                bool
-	// Messages must be sent immediately to other replicas (To) of the same group.
+	// Messages must be sent immediately. The To field of each message names another replica of the same group.
 	Messages []raftpb.Message
 	// Records must be written to the log in this order, in one synced append.
 	Records []wal.Record
-	// Stored must be passed back to Replica.Stored once Records and all earlier appends are durable. It may be
-	// non-empty even if Records is empty.
+	// The elements of Stored must be passed back to Replica.Stored once Records and all earlier appends are durable.
+	// Stored may have elements even if Records is empty.
 	Stored []Stored
-	// Snapshots must be made durable on another goroutine, and the result reported with Replica.Installed. There is at
-	// most one per replica.
+	// Snapshots must be made durable on another goroutine, and each result must be reported with Replica.Installed.
+	// There is at most one snapshot per replica.
 	Snapshots []Incoming
 }
 
 // limited reports whether Proposed has reached ProposeMax.
 func (o *Output) limited() bool { return o.ProposeMax > 0 && o.Proposed >= o.ProposeMax }
 
-// ResetMessages clears Messages, Stored and Snapshots but keeps their memory. An owner calls it after each replica if
-// it must know which replica produced them.
+// ResetMessages clears Messages, Stored and Snapshots but keeps their memory. An owner that needs to know which replica
+// produced each item calls ResetMessages after processing each replica.
 func (o *Output) ResetMessages() {
 	clear(o.Messages)
 	clear(o.Stored)
@@ -61,7 +61,7 @@ type Stored struct {
 
 // Process runs Raft until it has no more work. It applies committed entries, notifies their waiters, passes queued
 // proposals and reads to Raft, and adds the resulting messages and records to out. If the replica is already stopped,
-// or becomes damaged during the call, Process returns Err.
+// or becomes damaged during the call, Process returns the error that Replica.Err reports.
 func (r *Replica) Process(nowMS int64, out *Output) error {
 	r.refuseAwaiting()
 	err := r.process(nowMS, out)
@@ -95,9 +95,9 @@ func (r *Replica) process(nowMS int64, out *Output) error {
 
 // handleReady processes one Ready. Raft puts MsgStorageAppend and MsgStorageApply after the messages to peers.
 //
-// Unlike the Raft library, it holds back MsgVote until the append with the candidate's own vote is durable. Otherwise
-// the other voters could form a majority and elect the candidate, which could then forget the term in a power cut and
-// win the same votes for the same term again, with a different log.
+// Unlike the Raft library, handleReady holds back MsgVote until the append with the candidate's own vote is durable.
+// Otherwise the other voters could form a majority and elect the candidate. The candidate could then forget the term in
+// a power cut and win the same votes for the same term again, with a different log.
 func (r *Replica) handleReady(out *Output) error {
 	return r.guard(func() error {
 		r.store.applying = true
@@ -145,9 +145,9 @@ func (r *Replica) handleReady(out *Output) error {
 	})
 }
 
-// append converts a MsgStorageAppend into records. The hard state is written after the entries it may refer to, so no
-// prefix of the append has a commit index beyond its entries. A prefix also never has a membership change without the
-// commit index that was sent with it; see flushBefore.
+// append converts a MsgStorageAppend into records. The hard state is written after the entries that it may refer to. So
+// if a crash preserves only a prefix of the append, the commit index is not beyond the preserved entries. Such a prefix
+// also never contains a membership change without the commit index that was sent with the change; see flushBefore.
 func (r *Replica) append(m *raftpb.Message, out *Output) {
 	if m.Term != 0 {
 		r.newest = raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
@@ -165,7 +165,7 @@ func (r *Replica) append(m *raftpb.Message, out *Output) {
 	}
 }
 
-// record adds entries to out and to the log view, which retains the slice.
+// record adds the entries to the output's records and to the log view. The view retains the slice.
 func (r *Replica) record(entries []raftpb.Entry, out *Output) {
 	for i := range entries {
 		e := &entries[i]
@@ -186,8 +186,8 @@ func (r *Replica) record(entries []raftpb.Entry, out *Output) {
 	r.store.log.Append(entries)
 }
 
-// Flush adds the hard state to out if its commit index has advanced since it was last stored. The owner calls it on a
-// clean shutdown, so that the commit index is known immediately after the restart.
+// Flush adds the hard state to the output if the commit index has advanced since it was last stored. The owner calls
+// Flush on a clean shutdown, so that the commit index is known immediately after the restart.
 func (r *Replica) Flush(out *Output) {
 	if r.newest.Term != 0 {
 		r.flush(out)
@@ -197,16 +197,17 @@ func (r *Replica) Flush(out *Output) {
 func (r *Replica) flush(out *Output) {
 	state := r.newest
 	if uint64(r.visibleIndex) < state.Commit { // see visibility.go
-		// A snapshot may bring a membership that is ahead of the log.
+		// A snapshot may carry a membership whose index is beyond the end of the log.
 		state.Commit = min(state.Commit, max(r.saved.Commit, uint64(r.visibleIndex), uint64(r.store.confAt)))
 	}
 	r.save(state, out)
 }
 
-// flushBefore writes the commit index ahead of the membership change at index. A leader proposes a change only after it
-// has applied the previous one, and sends that commit index along. A replica must not store the second change without
-// knowing that the first is committed, or it would restart with the membership from before both. A majority of that old
-// membership need not intersect a majority of the newest membership, and could elect the replica.
+// flushBefore writes the commit index to the log before the membership change at the given index. A leader proposes a
+// change only after it has applied the previous change, and sends that commit index along. A replica must not store the
+// second change without knowing that the first is committed. Otherwise it would restart with the membership from before
+// both changes. A majority of that old membership need not intersect a majority of the newest membership, and could
+// elect the replica.
 func (r *Replica) flushBefore(index uint64, out *Output) {
 	state := r.newest
 	state.Commit = min(state.Commit, index-1)
@@ -231,7 +232,7 @@ func (r *Replica) save(state raftpb.HardState, out *Output) {
 }
 
 // saveAgain repeats the hard state record (56 bytes in the log) until the copies add up to 3% of an entry's size. Only
-// mutMoreState uses it.
+// the mutant mutMoreState uses it.
 func (r *Replica) saveAgain(bytes int, out *Output) {
 	for left := bytes * 3 / 100; left > 0 && r.saved.Term != 0; left -= 56 {
 		out.Records = append(out.Records, wal.Record{
@@ -241,8 +242,8 @@ func (r *Replica) saveAgain(bytes int, out *Output) {
 	}
 }
 
-// Stored tells the replica that the append that produced s, and all earlier appends, are durable. It adds the messages
-// that waited for the append to out.
+// Stored tells the replica that the append that produced s is durable, along with all earlier appends. The messages
+// that waited for the append are added to the output.
 func (r *Replica) Stored(s *Stored, out *Output) {
 	if r.err != nil {
 		return

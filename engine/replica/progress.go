@@ -15,8 +15,8 @@ type Progress struct {
 	Learner bool
 }
 
-// lastContact tracks the tick at which each peer last responded. A new leader treats its election as the last contact
-// with every peer.
+// lastContact tracks the tick at which each peer last responded. A new leader counts every peer as having responded at
+// the moment of the election.
 type lastContact struct {
 	now  uint64
 	from uint64 // tick at which this replica became the leader
@@ -46,8 +46,8 @@ func (h *lastContact) ticksSince(peer uint64) int {
 	return int(h.now - at)
 }
 
-// Progress appends the progress of each member to into, in no particular order. It appends nothing if this replica is
-// not the leader.
+// Progress appends the progress of each member to the given slice, in no particular order. It appends nothing if this
+// replica is not the leader.
 func (r *Replica) Progress(into []Progress) []Progress {
 	switch {
 	case r.err != nil || r.role.State != Leader:

@@ -9,9 +9,10 @@ import (
 // errFull is the error for a proposal that Raft dropped even though hasRoom allowed it.
 var errFull = fmt.Errorf("%w: %w", ErrOverloaded, ErrDropped)
 
-// Propose queues all proposals from one drain of the owner's mailbox. The next Process stamps as many as fit into the
-// uncommitted log and passes them to Raft as one message. The rest wait, in order, for space or for Lead. Propose does
-// not retain the slice, but it retains each proposal until its waiter is notified.
+// Propose queues the proposals that the owner took from its mailbox in one pass. The next Process call stamps as many
+// proposals as fit into the uncommitted log and passes them to Raft as one message. The rest wait, in order, until
+// there is space or until StateMachine.Lead has been called. Propose does not retain the slice, but it retains each
+// proposal until its waiter is notified.
 func (r *Replica) Propose(drain []*Proposal) {
 	if r.err != nil {
 		for _, p := range drain {
@@ -21,7 +22,7 @@ func (r *Replica) Propose(drain []*Proposal) {
 	}
 	r.Wake()
 	r.observe()
-	// afterRefused stays set for the rest of this drain and for the next drain, but no longer.
+	// After a rejection, afterRefused stays set for the rest of this call and for the next call, but no longer.
 	carried, refused := r.afterRefused, false
 	for _, p := range drain {
 		if r.enqueue(p) {
@@ -31,10 +32,11 @@ func (r *Replica) Propose(drain []*Proposal) {
 	r.afterRefused = refused && !carried
 }
 
-// enqueue queues or rejects p, and reports whether it rejected p with ErrOverloaded. After one proposal does not fit,
-// the rest of that drain and the whole next drain are rejected too, because they were sent before the proposer could
-// learn of the rejection. Otherwise a small batch could overtake a rejected large one and become the first known batch
-// of a new idempotent producer. The large batch would then be permanently out of order.
+// enqueue queues or rejects p, and reports whether it rejected p with ErrOverloaded. If one proposal does not fit, the
+// remaining proposals of that Propose call and all proposals of the next call are rejected too. They were sent before
+// the proposer could learn of the rejection. If they were accepted, a small batch could overtake a rejected large batch
+// and become the first known batch of a new idempotent producer. The large batch would then be permanently out of
+// order.
 func (r *Replica) enqueue(p *Proposal) (refused bool) {
 	size := int64(len(p.Data))
 	switch {
@@ -54,7 +56,8 @@ func (r *Replica) enqueue(p *Proposal) (refused bool) {
 }
 
 // proposeQueued proposes as many queued proposals as the limits allow. nowMS is the wall-clock time in milliseconds. If
-// out.Full is set, only Reserve proposals are accepted. Once out.ProposeMax is reached, the rest stay queued.
+// out.Full is set, only proposals that may use the log's reserved space are accepted. Once out.ProposeMax is reached,
+// the remaining proposals stay queued.
 func (r *Replica) proposeQueued(nowMS int64, out *Output) {
 	switch {
 	case r.queue.len() == 0 || !r.leading() || r.transferring:
@@ -85,9 +88,9 @@ func (r *Replica) failUnreserved() {
 	}
 }
 
-// stamp moves proposals from the queue to stamped, in order, while they fit. It stops at the first one that does not
-// fit, because a small batch that overtook a large one would leave a gap in a producer's sequence numbers. With
-// ProposeSeparately it stops after one proposal.
+// stamp passes queued proposals to StateMachine.Stamp and moves them to r.stamped, in order. It stops at the first
+// proposal that does not fit, because a small batch that overtook a large batch would leave a gap in a producer's
+// sequence numbers. With ProposeSeparately it stops after one proposal.
 func (r *Replica) stamp(nowMS int64, out *Output) {
 	bytes := int64(0)
 	for r.queue.len() > 0 && !out.limited() && r.hasRoom(bytes, int64(len(r.queue.front().Data))) {
@@ -117,9 +120,9 @@ func (r *Replica) stamp(nowMS int64, out *Output) {
 	}
 }
 
-// hasRoom reports whether a proposal of size bytes fits into the uncommitted log. It mirrors Raft's limit: any entry
-// fits into an empty log, and otherwise the total size counts. Checking here avoids stamping a proposal that Raft would
-// drop.
+// hasRoom reports whether a proposal of the given size fits into the uncommitted log. It mirrors Raft's limit: any
+// entry fits if nothing is uncommitted, and otherwise the total size must stay within the limit. Checking here avoids
+// stamping a proposal that Raft would drop.
 func (r *Replica) hasRoom(taken, size int64) bool {
 	used := r.uncommitted + taken
 	return used == 0 || size == 0 || used+size <= r.cfg.UncommittedBytesMax

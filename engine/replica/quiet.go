@@ -10,8 +10,8 @@ import (
 	"dyno/engine/ids"
 )
 
-// An idle group goes quiet: it gets no ticks, sends no heartbeats and uses no CPU. The leader announces this with a
-// specially marked heartbeat, once every member has all entries and knows that they are committed:
+// An idle group goes quiet: it gets no ticks, sends no heartbeats and uses no CPU. The leader tells the members to go
+// quiet with a specially marked heartbeat, once every member has all entries and knows that they are committed:
 //
 //	leader                                   follower
 //	idle for QuietTicks, all members match
@@ -19,10 +19,10 @@ import (
 //	goes quiet                               otherwise handles it as an ordinary heartbeat, and the marked
 //	                                         response wakes the leader
 //
-// A proposal, a read, a message from a peer or a hint that a node is down wakes a member. A quiet follower remembers
-// its leader and counts no time, so it rejects vote requests as if it had just heard from the leader. This is correct
-// as long as the leader's node is up. The owner monitors nodes for all groups at once (see package multiraft) and calls
-// PeerDown when a node fails.
+// A member wakes up when it gets a proposal, a read, a message from a peer or a hint that a node is down. A quiet
+// follower remembers its leader and its election timer stands still, so it rejects vote requests as if it had just
+// heard from the leader. This is correct as long as the leader's node is up. The owner monitors nodes for all groups at
+// once (see package multiraft) and calls PeerDown when a node fails.
 //
 // A read on a quiet leader wakes the group only for the duration of the read. The leader confirms the read with a
 // majority as usual, and then tells all members to go quiet again:
@@ -34,10 +34,11 @@ import (
 //	goes quiet
 //
 // A member that does not respond to such a read does not keep the group awake, because the owner's node monitor wakes
-// quiet groups when necessary. Otherwise one read of the end offsets of thousands of partitions would make all of them
-// send heartbeats until they are idle again, and delay the heartbeats of other groups.
+// quiet groups when necessary. If such a member did keep the group awake, reading the end offsets of thousands of
+// partitions would make all their groups send heartbeats until they were idle again. That traffic would delay the
+// heartbeats of other groups.
 //
-// Safety does not depend on any of this. To Raft, a quiet member is a member whose clock has stopped.
+// Raft's safety does not depend on the quiet state. To Raft, a quiet member is a member whose clock has stopped.
 
 // quietContext is the context of a heartbeat that tells members to go quiet. It cannot collide with a ReadIndex
 // context, which has 24 bytes.
@@ -56,13 +57,13 @@ func (r *Replica) wakeToRead() {
 	r.readWake = woke
 }
 
-// readDone reports whether the leader woke up only for reads and all of them have completed.
+// readDone reports whether the leader woke up only to serve reads and all these reads have completed.
 func (r *Replica) readDone() bool {
 	return r.readWake && r.Pending() == 0 && len(r.reads.attempts) == 0
 }
 
-// tickQuiet counts a leader's idle ticks and decides whether the group may go quiet. The next Process notifies the
-// members.
+// tickQuiet counts a leader's idle ticks and decides whether the group may go quiet. If so, the next Process call
+// notifies the members.
 func (r *Replica) tickQuiet() {
 	if r.cfg.QuietTicks == 0 || r.onlyMember() || r.role.State != Leader {
 		return
@@ -73,7 +74,8 @@ func (r *Replica) tickQuiet() {
 	r.goingQuiet = r.mayQuiet()
 }
 
-// mayQuiet reports whether neither this leader nor any other member has work left.
+// mayQuiet reports whether the group may go quiet. That is the case when no member, including this leader, has work
+// left.
 func (r *Replica) mayQuiet() bool {
 	last := r.store.log.Last()
 	if !r.leading() || r.transferring || r.commit != last || r.applied != last || r.visibleIndex < last ||
@@ -86,7 +88,7 @@ func (r *Replica) mayQuiet() bool {
 	same := true
 	r.node.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
 		// Every member must have responded since the leader woke up. An unresponsive member keeps the leader awake, so
-		// that CheckQuorum works. This does not apply if the leader woke up only for a read.
+		// that CheckQuorum works. No response is required if the leader woke up only for a read.
 		silent := !r.readWake && r.lastContact.ticksSince(id) >= min(r.idle, 2*r.cfg.HeartbeatTicks+1)
 		if id != uint64(r.cfg.ID) && (ids.LogIndex(pr.Match) != last || silent) {
 			same = false
@@ -129,6 +131,6 @@ func (r *Replica) onQuiet(m *raftpb.Message) bool {
 	return r.quiet
 }
 
-// isQuiet reports whether m is a quiet heartbeat or the response to one, since Raft echoes a heartbeat's context. Raft
-// treats the context as that of an unknown read.
+// isQuiet reports whether m is a heartbeat that tells a member to go quiet, or the response to such a heartbeat. The
+// response matches because Raft echoes a heartbeat's context. Raft treats the context as belonging to an unknown read.
 func isQuiet(m *raftpb.Message) bool { return bytes.Equal(m.Context, quietContext) }

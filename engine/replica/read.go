@@ -8,8 +8,8 @@ import (
 )
 
 // ReadWaiter receives the outcome of ReadIndex. ReadReady is called once, on the owner's goroutine, and must not block.
-// If err is nil, this replica has applied index, and every write that any replica acknowledged before the ReadIndex
-// call is at or below index.
+// If err is nil, this replica has applied the given index. That index covers every write that any replica acknowledged
+// before the ReadIndex call.
 type ReadWaiter interface {
 	ReadReady(index ids.LogIndex, err error)
 }
@@ -24,12 +24,12 @@ type reads struct {
 
 	waiting       []ReadWaiter
 	attempts      []readAttempt
-	awaitingApply []confirmedRead // confirmed but not yet applied locally
+	awaitingApply []confirmedRead // reads that are confirmed but whose index is not yet applied locally
 }
 
 type readAttempt struct {
 	seq     uint64
-	age     int // ticks
+	age     int // ticks since the attempt started
 	waiters []ReadWaiter
 
 	// These fields are used to extend the leader's lease when the attempt succeeds; see lease.go.
@@ -44,8 +44,8 @@ type confirmedRead struct {
 }
 
 // ReadIndex requests the index that a linearizable read must observe. A follower forwards the request to the leader.
-// There is no timeout; use CancelRead to give up. The waiter fails with ErrOverloaded if ReadsMax reads are pending,
-// and with Err if the replica has stopped.
+// The request never times out, so use CancelRead to give up. The waiter fails with ErrOverloaded if ReadsMax reads are
+// pending. If the replica has stopped, the waiter fails with the error that Replica.Err returns.
 func (r *Replica) ReadIndex(w ReadWaiter) {
 	switch {
 	case r.err != nil:
@@ -59,7 +59,7 @@ func (r *Replica) ReadIndex(w ReadWaiter) {
 	}
 }
 
-// CancelRead cancels the read of w, which is then never notified.
+// CancelRead cancels the read that w is waiting for. The waiter is then never notified.
 func (r *Replica) CancelRead(w ReadWaiter) {
 	r.reads.waiting = without(r.reads.waiting, w)
 	for i := range r.reads.attempts {
@@ -79,8 +79,9 @@ func without(list []ReadWaiter, w ReadWaiter) []ReadWaiter {
 	return list
 }
 
-// startReads starts an attempt for all waiting reads, if a leader is known. A leader waits for Lead first, because
-// until then its commit index may be behind the writes that its predecessor acknowledged.
+// startReads starts one ReadIndex attempt for all waiting reads, if a leader is known. A leader first waits until
+// StateMachine.Lead has been called, because until then its commit index may be behind the writes that its predecessor
+// acknowledged.
 func (r *Replica) startReads() {
 	if len(r.reads.waiting) == 0 || r.role.Leader == 0 || r.role.State == Leader && !r.leading() {
 		return
@@ -93,7 +94,7 @@ func (r *Replica) startReads() {
 	r.startReadAttempt(waiters)
 }
 
-// startReadAttempt starts one ReadIndex attempt for waiters.
+// startReadAttempt starts one ReadIndex attempt on behalf of the given waiters.
 func (r *Replica) startReadAttempt(waiters []ReadWaiter) {
 	rd := &r.reads
 	rd.seq++
@@ -102,7 +103,7 @@ func (r *Replica) startReadAttempt(waiters []ReadWaiter) {
 	}
 	a := readAttempt{seq: rd.seq, waiters: waiters, epoch: r.lease.epoch}
 	if r.leases() && r.role.State == Leader {
-		a.leased, a.startedAt = true, r.cfg.Clock() // must be read before any peer can receive the round
+		a.leased, a.startedAt = true, r.cfg.Clock() // read the clock before any peer can receive the heartbeat
 	}
 	rd.attempts = append(rd.attempts, a)
 	r.stats.Reads++
@@ -110,8 +111,9 @@ func (r *Replica) startReadAttempt(waiters []ReadWaiter) {
 	r.fail(r.guard(func() error { r.node.ReadIndex(context); return nil }))
 }
 
-// readsTooEarly reports whether this replica is the only voter and has not yet applied an entry of its term. Raft would
-// answer learners' reads with a commit index that may be behind the writes that the previous leader acknowledged.
+// readsTooEarly reports whether this replica is the only voter and has not yet applied an entry of its term. In that
+// state, Raft would answer learners' reads with a commit index that may be behind the writes that the previous leader
+// acknowledged.
 func (r *Replica) readsTooEarly() bool {
 	r.observe()
 	return r.sole && !r.leading()
@@ -136,7 +138,7 @@ func (rd *reads) len() int {
 	return n
 }
 
-// requeue moves the reads of all attempts back to waiting, because the leader has changed.
+// requeue moves the reads of all attempts back to the waiting list. It is called when the leader has changed.
 func (rd *reads) requeue() {
 	for i := range rd.attempts {
 		rd.waiting = append(rd.waiting, rd.attempts[i].waiters...)
@@ -144,7 +146,7 @@ func (rd *reads) requeue() {
 	rd.attempts = nil
 }
 
-// tick requeues the reads of attempts that got no response within timeout ticks.
+// tick requeues the reads of attempts that got no response within the given number of ticks.
 func (rd *reads) tick(timeout int) {
 	keep := rd.attempts[:0]
 	for _, a := range rd.attempts {
@@ -158,8 +160,9 @@ func (rd *reads) tick(timeout int) {
 	rd.attempts = keep
 }
 
-// confirmed records that a quorum confirmed the leader after the attempt with this context started, when the commit
-// index was index. It returns the attempt, or the zero value if the context is unknown.
+// confirmed records that a quorum has confirmed the leader for the attempt with the given context. The index argument
+// is the commit index at the start of that attempt. The method returns the attempt, or the zero value if the context is
+// unknown.
 func (rd *reads) confirmed(context []byte, index ids.LogIndex) (a readAttempt) {
 	if len(context) != 24 || binary.BigEndian.Uint64(context) != rd.replica ||
 		binary.BigEndian.Uint64(context[8:]) != rd.seed {

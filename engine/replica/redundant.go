@@ -2,9 +2,9 @@ package replica
 
 import "go.etcd.io/raft/v3/raftpb"
 
-// Raft announces each new commit index with an empty append, which followers acknowledge. With small batches these are
-// half of all messages. A replica therefore drops messages that carry no new information. To Raft this looks like
-// message loss, so safety does not depend on this file.
+// Raft announces each new commit index with an empty append, which followers acknowledge. With small batches, these
+// appends and their acknowledgements are half of all messages. A replica therefore drops messages that carry no new
+// information. To Raft this looks like message loss, so safety does not depend on this file.
 
 // superseded reports whether a later message gives m's receiver all the information in m. An acknowledgement covers all
 // entries up to its index, and every append carries the commit index.
@@ -26,19 +26,19 @@ func isEmptyAppend(m *raftpb.Message) bool { return m.Type == raftpb.MsgApp && l
 
 // lastAck is the last acknowledgement that a follower sent. Any incoming message other than an empty append clears it.
 //
-// If the acknowledgement was lost, the next heartbeat response makes the leader send an empty append to the follower,
-// which appears to be behind. The heartbeat has cleared lastAck by then, so the follower acknowledges again.
+// If the acknowledgement was lost, the follower appears to be behind. Its next heartbeat response then makes the leader
+// send it an empty append. The heartbeat has cleared lastAck by then, so the follower acknowledges again.
 type lastAck struct{ to, term, index uint64 }
 
-// received updates a for an incoming message.
+// received forgets the last acknowledgement unless the incoming message is an empty append.
 func (a *lastAck) received(m *raftpb.Message) {
 	if !isEmptyAppend(m) {
 		*a = lastAck{}
 	}
 }
 
-// repeats reports whether m is an acknowledgement that adds nothing to the last one. It records any other
-// acknowledgement as sent.
+// repeats reports whether m is an acknowledgement that adds nothing to the last acknowledgement sent. If m acknowledges
+// something new, it becomes the last acknowledgement.
 func (a *lastAck) repeats(m *raftpb.Message) bool {
 	if !isAck(m) {
 		return false

@@ -9,10 +9,10 @@ import (
 	"dyno/engine/ids"
 )
 
-// A member that knows it was removed does not campaign. The remaining members may not know that the removal is
-// committed, if the commit index was lost when the leader crashed. They then still need the removed member's vote. But
-// the removed member must reject a candidate that lacks some of its entries, because those entries may be committed
-// too. The group would never elect a leader again:
+// A member that knows it was removed does not campaign. If the leader crashes and loses its commit index, the remaining
+// members may not know that the removal is committed. They then still need the removed member's vote. But the removed
+// member must reject a candidate that lacks some of the member's entries, because those entries may be committed too.
+// Without a remedy, the group would never elect a leader again:
 //
 //	node 1 (leader of 1, 2)                        node 2
 //	commits "remove 2"                       ----> applies its removal
@@ -22,12 +22,12 @@ import (
 //	requests a vote (the members are 1, 2)   ----> rejects it, because node 1 lacks x, y
 //	applies "remove 2"; is the only member   <---- sends a notice that "remove 2" is committed
 //
-// So a removed member responds to a vote request with a notice that the entry that removed it is committed. A committed
-// entry stays committed, so it does not matter which replica reports it. A replica that has the same entry may apply it
-// and use the new membership from then on.
+// So a removed member responds to a vote request with a notice that its removal entry is committed. A committed entry
+// stays committed, so it does not matter which replica reports the commit. A replica that has the same entry may apply
+// it and use the new membership from then on.
 
-// committedContext marks a notice that the entry with the message's Index and LogTerm is committed. The notice has type
-// MsgApp, so Raft treats it as an empty append.
+// committedContext marks a message as a commit notice: the entry with the message's Index and LogTerm is committed. The
+// notice has type MsgApp, so Raft treats it as an empty append.
 var committedContext = []byte("committed")
 
 // removed reports whether this replica is no longer a member as of its applied index.
@@ -47,7 +47,7 @@ func (r *Replica) noteVoteRequest(m *raftpb.Message) {
 	}
 }
 
-// sendRemovalNotices adds the queued removal notices to out.
+// sendRemovalNotices adds the queued removal notices to the output.
 func (r *Replica) sendRemovalNotices(out *Output) {
 	if len(r.removalNotices) == 0 {
 		return

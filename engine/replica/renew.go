@@ -23,11 +23,12 @@ import (
 // members. The new group starts with at most two voters. Every election then needs all of their votes, so the replica
 // with the most up-to-date log wins.
 
-// RenewedMax is the maximum number of initial members of a renewed group.
+// RenewedMax is the maximum number of members with which a group restarts after a forced recovery.
 const RenewedMax = 2
 
-// Renew restarts the replica under a new id, as a member of a renewed group with the given voters. All new ids are at
-// least since, and all old ids are below it. term is a term that the group is known to have reached.
+// Renew restarts the replica under a new id, as a member of a renewed group with the given voters. The since argument
+// separates the ids: every new id is greater than or equal to it, and every old id is lower. The term argument is a
+// term that the group is known to have reached.
 func (r *Replica) Renew(id, since ids.ReplicaID, voters []ids.ReplicaID, term ids.Term) error {
 	if r.err != nil {
 		return r.err
@@ -59,8 +60,8 @@ func (r *Replica) restart() error {
 	})
 }
 
-// advanceTerm raises the hard state's term to term, so that the next election uses a higher one. It clears the vote,
-// because the replica has not voted in a term that it did not know of.
+// advanceTerm raises the hard state's term to the given term, so that the next election uses a higher term. It clears
+// the vote, because the replica cannot have voted in a term that it did not know of.
 func (s *storage) advanceTerm(term ids.Term) {
 	if s.hard.Term < uint64(term) {
 		s.hard.Term, s.hard.Vote = uint64(term), 0
@@ -79,8 +80,8 @@ func (r *Replica) dropOutdatedChanges(cc *raftpb.ConfChangeV2) bool {
 	return len(cc.Changes) == 0 && len(r.conf.VotersOutgoing) == 0
 }
 
-// From reports whether all voters have ids of at least since, which means that the membership does not predate the
-// group's last renewal. It is always true if since is 0.
+// From reports whether every voter's id is greater than or equal to the since argument. If so, the membership does not
+// predate the group's last forced recovery. The result is always true for an argument of 0.
 func (m *Members) From(since ids.ReplicaID) bool {
 	return !slices.ContainsFunc(m.Voters, func(id ids.ReplicaID) bool { return id < since })
 }

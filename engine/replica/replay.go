@@ -8,10 +8,10 @@ import (
 	"dyno/engine/ids"
 )
 
-// replay applies the entries that are known to be committed, before the RawNode is created. Raft would read them twice:
-// once to look for membership changes before it campaigns, and once to apply them. Config.Replay may not need to read
-// the disk at all. replay stops before the first membership change that the current membership does not include, and
-// Raft applies the rest.
+// replay applies the entries that are known to be committed, before the RawNode is created. Raft would read these
+// entries twice: once to look for membership changes before it campaigns, and once to apply them. Config.Replay may not
+// need to read the disk at all. The replay stops before the first membership change that the current membership does
+// not include, and Raft applies the remaining entries.
 func (r *Replica) replay() error {
 	commit := ids.LogIndex(r.store.hard.Commit)
 	for r.cfg.Replay != nil && r.applied < commit {

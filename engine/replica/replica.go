@@ -30,10 +30,10 @@ type Role struct {
 	Leader ids.ReplicaID // 0 if unknown
 }
 
-// Stats holds counters that start at zero in New.
+// Stats holds a replica's counters. They start at zero when the replica is created.
 type Stats struct {
 	Proposals uint64 // MsgProp messages passed to Raft
-	Proposed  uint64 // entries in those messages
+	Proposed  uint64 // entries in the MsgProp messages
 	Dropped   uint64 // entries that Raft dropped
 	Overload  uint64 // proposals refused because the queue was full
 	Reads     uint64 // ReadIndex attempts
@@ -54,18 +54,18 @@ type Replica struct {
 	sole        bool // this replica is the only voter
 	singleVoter singleVoter
 
-	role         Role     // as of the last call to observe
+	role         Role     // as of the last call to the observe method
 	transferring bool     // a leadership transfer is in progress, so Raft accepts no proposals
 	leadTerm     ids.Term // term passed to sm.Lead; 0 when not leading
 	applied      ids.LogIndex
 	commit       ids.LogIndex
 
-	queue          waitQueue // proposals waiting for Lead or for space
+	queue          waitQueue // proposals waiting for StateMachine.Lead or for space in the log
 	queueBytes     int64
 	afterRefused   bool  // an earlier proposal was rejected; see enqueue
 	uncommitted    int64 // mirrors Raft's uncommitted size; see hasRoom
 	stamped        []*Proposal
-	props          []raftpb.Entry // scratch buffer for propose, parallel to stamped
+	props          []raftpb.Entry // scratch buffer with one entry for each proposal in r.stamped
 	lastContact    lastContact    // when each peer last responded
 	lastAck        lastAck
 	quiet          bool                    // the replica needs no ticks until it is woken
@@ -93,8 +93,9 @@ type Replica struct {
 	stats   Stats
 }
 
-// New creates the replica cfg.ID from the contents of log, which may be empty. It reads the log but writes nothing. A
-// sole voter should call Campaign next. New fails with ErrDamaged if the log and the state machine are inconsistent.
+// New creates the replica with the id cfg.ID from the contents of the log, which may be empty. It reads the log but
+// writes nothing. If the replica is the only voter, the caller should call Campaign next. New fails with ErrDamaged if
+// the log and the state machine are inconsistent.
 func New(cfg Config, log Log, sm StateMachine) (*Replica, error) {
 	cfg.setDefaults()
 	if err := cfg.validate(); err != nil {
@@ -127,7 +128,7 @@ func New(cfg Config, log Log, sm StateMachine) (*Replica, error) {
 	r.reads.seed, r.reads.replica = cfg.ReadSeed, uint64(cfg.ID)
 	r.observe()
 	if cfg.Sites.Min > 1 {
-		r.setVisibleIndex(max(r.applied, r.commit)) // the stored commit index records visibility; see visibility.go
+		r.setVisibleIndex(max(r.applied, r.commit)) // the stored commit index was visible; see visibility.go
 	}
 	r.SetSites(cfg.Sites)
 	r.promiseVote()
@@ -163,7 +164,7 @@ func toRaftIDs(list []ids.ReplicaID) []uint64 {
 	return out
 }
 
-// Role returns the replica's role as of the last Process.
+// Role returns the replica's role as of the last Process call.
 func (r *Replica) Role() Role { return r.role }
 
 // Err returns the error that stopped the replica, or nil while it is running.
@@ -185,8 +186,8 @@ func (r *Replica) Pending() int {
 		r.reads.len()
 }
 
-// NeedsTick reports whether the owner must call Tick. A quiet replica needs no ticks. Neither does a leader that is its
-// group's only member, unless a read attempt is still waiting for removed members and must be retried.
+// NeedsTick reports whether the owner must call Tick. A quiet (idle) replica needs no ticks. A leader that is its
+// group's only member needs ticks only to retry a read attempt that is still waiting for removed members.
 func (r *Replica) NeedsTick() bool {
 	idle := r.quiet || r.onlyMember() && r.role.State == Leader && len(r.reads.attempts) == 0
 	return r.err == nil && r.incoming == nil && !idle
@@ -214,7 +215,8 @@ func (r *Replica) Tick() (due bool) {
 }
 
 // Step handles a message from a peer. Messages that Raft rejects are ignored. All messages are ignored while a snapshot
-// is being installed (the peer resends them) and while the single-voter path is active.
+// is being installed, and the peer resends them later. They are also ignored while the fast path for a single voter is
+// active.
 func (r *Replica) Step(m *raftpb.Message) {
 	if r.err != nil || r.singleVoter.on || r.incoming != nil || raft.IsLocalMsg(m.Type) {
 		return
@@ -270,7 +272,7 @@ func (r *Replica) Unreachable(peer ids.ReplicaID) {
 
 // Campaign starts an election without waiting for the election timeout. A replica that has promised not to vote
 // (lease.go) campaigns when the promise expires, unless there is a leader by then. A candidate does not restart its
-// election, because its own vote and the other votes may still be waiting for a sync.
+// election, because the votes of the running election, including its own, may still be waiting for a sync.
 func (r *Replica) Campaign() {
 	if r.err != nil || r.singleVoter.on {
 		return
@@ -287,8 +289,8 @@ func (r *Replica) Campaign() {
 	}
 }
 
-// Transfer starts a leadership transfer to a peer. The transfer is complete when Role changes; Raft aborts it after an
-// election timeout. Transfer fails with ErrNotLeader if this replica is not the leader.
+// Transfer starts a leadership transfer to a peer. The transfer is complete when the result of Role changes. Raft
+// aborts the transfer after an election timeout. Transfer fails with ErrNotLeader if this replica is not the leader.
 func (r *Replica) Transfer(to ids.ReplicaID) error {
 	if r.err != nil {
 		return r.err
@@ -345,8 +347,8 @@ func (r *Replica) fail(err error) {
 	}
 }
 
-// guard runs f and converts a storage error into ErrDamaged, recovering from the panic that Raft usually raises for it.
-// Any other panic is a bug and propagates.
+// guard runs f and converts a storage error into ErrDamaged. Raft usually panics on such an error, and guard recovers
+// from that panic. Any other panic is a bug and propagates.
 func (r *Replica) guard(f func() error) (err error) {
 	defer func() {
 		if r.store.err != nil {
@@ -416,11 +418,12 @@ func (r *Replica) stepDown() {
 
 func (r *Replica) notLeader() error { return &NotLeaderError{Leader: r.role.Leader} }
 
-// mayLead reports whether proposals may be queued on this replica. That is the case if it is the leader, even before
-// Lead, or if it is the only voter and therefore about to become the leader.
+// mayLead reports whether proposals may be queued on this replica. That is the case if the replica is the leader, even
+// before StateMachine.Lead has been called. It is also the case if the replica is the only voter and therefore about to
+// become the leader.
 func (r *Replica) mayLead() bool { return r.sole || r.role.State == Leader }
 
-// leading reports whether Stamp may be called.
+// leading reports whether this replica is the leader and may call StateMachine.Stamp.
 func (r *Replica) leading() bool {
 	return r.leadTerm != 0 && r.leadTerm == r.role.Term && r.role.State == Leader
 }

@@ -14,14 +14,15 @@ import (
 //	stamped -> gets an index and term, and is added to Output.Records in log order
 //	Stored  -> committed up to that index -> applied by the next Process
 //
-// The RawNode is unused while this path is active. It was the leader when the path was entered and knows no later
-// entries. When the path is left, the RawNode is recreated from the log and campaigns.
+// The RawNode is unused while the fast path is active. It was the leader when the replica entered the fast path, and it
+// knows no later entries. When the replica leaves the fast path, the RawNode is recreated from the log and campaigns.
 //
-// The path exists because Raft allocates one Ready for an append and one for its commit. These account for 4 to 5 of
-// the 6 objects that a single broker would otherwise allocate per produced batch.
+// The fast path exists because Raft allocates one Ready for an append and another for the commit. Without the fast
+// path, a single broker would allocate 6 objects per produced batch, and 4 to 5 of them would be due to these two Ready
+// values.
 type singleVoter struct {
 	on    bool
-	never bool // a membership change was proposed, so the path stays disabled
+	never bool // a membership change was proposed, so the fast path stays disabled
 
 	last, durable ids.LogIndex     // last index assigned, and last index that is durable
 	open          [][]raftpb.Entry // entries appended but not applied, one slice per append
@@ -40,7 +41,7 @@ func (r *Replica) enterSingleVoter() {
 
 // leaveSingleVoter restarts Raft on the current log. The replica is not the leader until its vote for itself is
 // durable. Entries that are appended but not yet durable precede that vote in the log, so they are durable before
-// anything else is committed. Their waiters get ErrNotLeader, as after any loss of leadership.
+// anything else is committed. The waiters of these entries get ErrNotLeader, as after any loss of leadership.
 func (r *Replica) leaveSingleVoter() {
 	r.singleVoter = singleVoter{never: true}
 	r.fail(r.restart())
@@ -65,7 +66,7 @@ func (r *Replica) processSingleVoter(nowMS int64, out *Output) {
 	}
 }
 
-// proposeSingleVoter assigns indexes to all stamped proposals and adds their records to out.
+// proposeSingleVoter assigns indexes to all stamped proposals and adds their records to the output.
 func (r *Replica) proposeSingleVoter(out *Output) {
 	s := &r.singleVoter
 	for i := range r.props {

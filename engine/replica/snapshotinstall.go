@@ -20,10 +20,11 @@ type pendingSnapshot struct {
 	snap Snapshot
 	m    raftpb.Message
 	conf raftpb.ConfState
-	at   ids.LogIndex // index of the entry that produced conf
+	at   ids.LogIndex // index of the entry that produced the membership in conf
 }
 
-// receiveSnapshot adds a snapshot that Raft has accepted to out, and pauses the replica until Installed is called.
+// receiveSnapshot handles a snapshot that Raft has accepted. It adds the snapshot to the output and pauses the replica
+// until Installed is called.
 func (r *Replica) receiveSnapshot(m *raftpb.Message, out *Output) error {
 	data := m.Snapshot.Data
 	if len(data) < confAtBytes {
@@ -74,7 +75,7 @@ func (r *Replica) Installed(err error, out *Output) {
 	r.reads.applied(r.applied)
 }
 
-// setConf sets the membership to conf, which the entry at index at produced.
+// setConf sets the membership, along with the index of the entry that produced it.
 func (r *Replica) setConf(conf raftpb.ConfState, at ids.LogIndex) {
 	r.conf, r.store.conf, r.store.confAt = conf, conf, at
 	r.dropLease()

@@ -8,22 +8,22 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// A leader sends a snapshot to a follower that needs entries that were deleted everywhere:
+// A leader sends a snapshot when a follower needs entries that were deleted everywhere:
 //
 //  1. On the leader, Raft calls storage.Snapshot, which encodes the result of Config.Take. Raft puts it into a MsgSnap,
-//     which the owner sends on a separate transport lane.
+//     which the owner sends in a separate traffic class (transport.Lane).
 //  2. On the follower, Step and Process add the snapshot to Output.Snapshots. The replica is paused from then on.
 //  3. The follower's owner makes the snapshot's state durable and calls Installed.
 //  4. Installed calls StateMachine.Restore and resets the log. The reset is written in the same append as the state
 //     that Raft wants stored with the snapshot.
 //  5. Once that append is durable, Stored sends the acknowledgement.
 //
-// Steps 2 to 4 are in snapshotinstall.go. A crash before the append leaves the old log next to the new state, and the
-// log is then reset at the next start.
+// Steps 2 to 4 are in snapshotinstall.go. A crash before the append in step 4 leaves the new state with the old log.
+// The log is then reset at the next start.
 //
 // The snapshot carries the leader's newest membership, which may come from an entry after the snapshot's index. It also
-// carries the index of that entry, so that the follower can skip the membership changes up to that index when it
-// applies them.
+// carries the index of that entry. When the follower later applies entries, it skips the membership changes up to that
+// index.
 
 // Snapshot returns the snapshot that Raft sends to a follower that needs deleted entries. If no suitable snapshot is
 // available, or the limiter does not allow sending, it returns raft.ErrSnapshotTemporarilyUnavailable and Raft retries
@@ -56,8 +56,8 @@ func (s *storage) encodeSnapshot(snap *Snapshot) raftpb.Snapshot {
 	}
 }
 
-// retrySnapshots reports all unacknowledged snapshots to Raft as failed, once every SnapshotTicks, because the snapshot
-// or its acknowledgement may have been lost. It is called on every tick.
+// retrySnapshots makes Raft resend all unacknowledged snapshots by reporting them as failed, because a snapshot or its
+// acknowledgement may have been lost. It is called on every tick but acts only once per SnapshotTicks ticks.
 func (r *Replica) retrySnapshots() {
 	if r.role.State != Leader || r.lastContact.now%uint64(r.cfg.SnapshotTicks) != 0 {
 		return

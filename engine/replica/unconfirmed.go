@@ -6,10 +6,10 @@ import (
 	"dyno/engine/ids"
 )
 
-// A deposed leader that has not noticed it yet lacks its successor's entries. It may therefore reject a valid proposal,
-// and the producer would give up for no reason. So a rejection that depends on the contents of the log is delayed, like
-// a linearizable read, until a majority has confirmed this leader. If the leadership ends first, the proposal fails
-// with ErrNotLeader.
+// A leader may have been deposed without noticing it yet. Such a leader lacks its successor's entries, so it may reject
+// a valid proposal, and the producer would give up for no reason. A rejection that depends on the contents of the log
+// is therefore delayed, like a linearizable read, until a majority has confirmed this leader. If the leadership ends
+// first, the proposal fails with ErrNotLeader.
 
 // Unconfirmed wraps an error for StateMachine.Stamp to return. The proposal's waiter receives err only after a majority
 // has confirmed this leader.
@@ -19,7 +19,7 @@ type unconfirmedError struct{ error }
 
 func (v unconfirmedError) Unwrap() error { return v.error }
 
-// unconfirmedRejection is a proposal whose rejection waits to be confirmed.
+// unconfirmedRejection is a rejected proposal whose waiter is notified only after a majority has confirmed the leader.
 type unconfirmedRejection struct {
 	r   *Replica
 	p   *Proposal

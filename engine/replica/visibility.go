@@ -12,14 +12,14 @@ import (
 )
 
 // A topic may require that a record reaches several sites before it is readable or acknowledged (min.insync.sites).
-// Raft is unaware of this: it elects and commits as usual, and members apply all committed entries. Only the visible
-// index, the last entry that the state machine exposes to readers, is held back:
+// Raft is unaware of this requirement: it elects and commits as usual, and members apply all committed entries. Only
+// the visible index is held back. It is the index of the last entry that the state machine exposes to readers:
 //
-//   - The leader advances it to the newest committed entry that voters on enough sites have stored. It sends the index
-//     to followers in RejectHint, a field that Raft does not use in a leader's messages.
+//   - The leader advances the visible index to the newest committed entry that voters on enough sites have stored. It
+//     sends the index to followers in RejectHint, a field that Raft does not use in a leader's messages.
 //   - A follower uses the visible index that the leader sends.
-//   - A restarted member recovers it from the hard state. The stored commit index is never higher than the visible
-//     index, unless a membership change requires that.
+//   - A restarted member takes the visible index from the commit index in its hard state. The stored commit index is
+//     never higher than the visible index, unless a membership change forces it higher.
 //
 // So if N sites are required, a record that has been read survives the loss of N-1 sites. There is one exception: a
 // member that stores a membership change and then restarts exposes all entries that were committed before the change.
@@ -42,8 +42,8 @@ func (s *Sites) count() int {
 
 // VisibilityLimiter is a state machine that can hide applied entries from its readers.
 type VisibilityLimiter interface {
-	// Show lets readers see the entries up to and including upTo. It runs on the worker goroutine. upTo never
-	// decreases, except from ShowAll.
+	// Show lets readers see the entries up to and including the index upTo. It runs on the worker goroutine. The index
+	// never decreases from one call to the next, unless the previous call passed ShowAll.
 	Show(upTo ids.LogIndex)
 }
 
@@ -55,7 +55,7 @@ type Shower = VisibilityLimiter
 // ShowAll is the visible index of a group without a site requirement: all applied entries are visible.
 const ShowAll = ids.LogIndex(math.MaxUint64)
 
-// SetSites changes the site requirement. It takes effect with the next Process.
+// SetSites changes the site requirement. The change takes effect with the next Process call.
 func (r *Replica) SetSites(s Sites) {
 	s.Min = min(s.Min, s.count()) // never wait for more sites than the group has
 	r.sites = s
@@ -81,7 +81,7 @@ func (r *Replica) advanceVisibleIndex() {
 	case r.sites.Min <= 1 || activeMutant().has(mutOneSite):
 		r.setVisibleIndex(ShowAll)
 	default:
-		if r.visibleIndex == ShowAll { // set by a previous leader that did not know the topic's requirement
+		if r.visibleIndex == ShowAll { // a previous leader did not know the topic's site requirement
 			r.setVisibleIndex(r.applied)
 		}
 		if r.visibleIndex < r.commit {

@@ -52,8 +52,8 @@ func (l *waitQueue) failAll(err error) {
 	}
 }
 
-// Refuse notifies p's waiter, if it has one, with err. It is exported for callers whose proposal never reached a
-// replica.
+// Refuse passes err to the proposal's waiter, if there is a waiter. It is exported for callers whose proposal never
+// reached a replica.
 func (p *Proposal) Refuse(err error) {
 	if p.Waiter != nil && p.Wait != WaitNone {
 		p.Waiter.Proposed(p, err)

@@ -16,13 +16,13 @@ import (
 type Disk interface {
 	// Open returns the view that a restarted replica would find. It invalidates earlier views.
 	Open() replica.Log
-	// Save makes records durable. Their entries have already been appended to the view.
+	// Save makes records durable. The entries among these records have already been appended to the view.
 	Save(records []wal.Record)
-	// Cut removes the entries before first, both durably and from the view.
+	// Cut removes the entries below the index first, both from the disk and from the view.
 	Cut(first ids.LogIndex)
 }
 
-// RunLog tests the contract of replica.Log. Each subtest uses a new Disk from fresh.
+// RunLog tests the contract of replica.Log. Each subtest calls the fresh function to get a new Disk.
 func RunLog(t *testing.T, fresh func(t *testing.T) Disk) {
 	for name, test := range map[string]func(*logTest){
 		"empty":                       (*logTest).empty,
@@ -46,7 +46,8 @@ type logTest struct {
 	log  replica.Log
 }
 
-// add appends entries [lo, hi] with the given term to the view, and also to the disk if save is set.
+// add appends the entries [lo, hi] with the given term to the view. If the save flag is set, it also writes them to the
+// disk.
 func (l *logTest) add(lo, hi ids.LogIndex, term ids.Term, save bool) {
 	var entries []raftpb.Entry
 	var records []wal.Record
@@ -62,7 +63,8 @@ func (l *logTest) add(lo, hi ids.LogIndex, term ids.Term, save bool) {
 	}
 }
 
-// expect reads the log in ranges of every size and checks that it starts at first and has the given terms.
+// expect reads the log in ranges of every size. It checks that the log starts at the given index and has the given
+// terms.
 func (l *logTest) expect(first ids.LogIndex, terms ...ids.Term) {
 	l.t.Helper()
 	last := first + ids.LogIndex(len(terms)) - 1
@@ -139,7 +141,7 @@ func max1(n int) int { return max(n, 1) }
 
 func (l *logTest) replaces() {
 	l.add(1, 6, 1, true)
-	l.add(4, 4, 2, true) // shorter than what it replaces
+	l.add(4, 4, 2, true) // the new tail is shorter than the tail that it replaces
 	l.expect(1, 1, 1, 1, 2)
 	l.add(5, 8, 2, true)
 	l.add(2, 3, 3, true)
@@ -168,7 +170,7 @@ func (l *logTest) cuts() {
 	l.add(4, 6, 2, true)
 	l.disk.Cut(3)
 	l.expect(3, 1, 2, 2, 2)
-	l.disk.Cut(7) // everything
+	l.disk.Cut(7) // removes all entries
 	l.expect(7)
 	if term, err := l.log.Term(6); term != 2 || err != nil {
 		l.t.Fatalf("term of the last entry cut: %d %v", term, err)

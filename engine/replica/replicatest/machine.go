@@ -14,17 +14,17 @@ import (
 // Machine is a state machine that records the data it applies. It panics if its caller violates the contract of
 // replica.StateMachine. It is safe for concurrent use.
 type Machine struct {
-	// Refuse, if set, is called by Stamp and may reject the proposal. Broken, if set, is returned by Apply. Set both
-	// before the machine is used, or inside Do.
+	// Stamp calls the Refuse function, if set, which may reject the proposal. Apply returns the Broken error, if set.
+	// Set both fields before the machine is used, or inside Do.
 	Refuse func(p *replica.Proposal) error
 	Broken error
-	// Seen, if set, is called for every entry applied.
+	// The Seen function, if set, is called for every applied entry.
 	Seen func(e replica.Entry)
 
 	mu      sync.Mutex // guards all fields
 	applied ids.LogIndex
 	data    []string
-	stamped []string // stamped as leader but not yet applied
+	stamped []string // proposals that are stamped but not yet applied
 	term    ids.Term // term passed to Lead; 0 when not leading
 	calls   []string
 }
@@ -69,7 +69,7 @@ func (s *Machine) Stamp(term ids.Term, _ int64, p *replica.Proposal) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.term == 0 || s.term != term {
-		panic(fmt.Sprintf("BUG: stamp in term %d while leading %d", term, s.term))
+		panic(fmt.Sprintf("BUG: Stamp was called for term %d, but the machine leads term %d", term, s.term))
 	}
 	if s.Refuse != nil {
 		if err := s.Refuse(p); err != nil {
@@ -93,7 +93,7 @@ func (s *Machine) Lead(term ids.Term) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.term != 0 {
-		panic(fmt.Sprintf("BUG: lead term %d while leading %d", term, s.term))
+		panic(fmt.Sprintf("BUG: Lead was called for term %d, but the machine still leads term %d", term, s.term))
 	}
 	s.term = term
 	s.calls = append(s.calls, fmt.Sprint("lead ", term))
@@ -116,7 +116,7 @@ func (s *Machine) Apply(entries []replica.Entry) error {
 	}
 	for _, e := range entries {
 		if e.Index != s.applied+1 {
-			panic(fmt.Sprintf("BUG: apply %d after %d", e.Index, s.applied))
+			panic(fmt.Sprintf("BUG: Apply got entry %d, but the applied index is %d", e.Index, s.applied))
 		}
 		s.applied = e.Index
 		if s.Seen != nil {
@@ -128,7 +128,7 @@ func (s *Machine) Apply(entries []replica.Entry) error {
 		s.data = append(s.data, string(e.Data))
 		if s.term != 0 {
 			if len(s.stamped) == 0 || s.stamped[0] != string(e.Data) {
-				panic(fmt.Sprintf("BUG: applied %q as leader, stamped %q", e.Data, s.stamped))
+				panic(fmt.Sprintf("BUG: the leader applied %q, but the stamped proposals are %q", e.Data, s.stamped))
 			}
 			s.stamped = s.stamped[1:]
 		}
@@ -161,7 +161,7 @@ func (s *Machine) Restore(b []byte) error {
 		return err
 	}
 	if s.term != 0 {
-		panic("BUG: restore while leading")
+		panic("BUG: Restore was called on a leader")
 	}
 	s.applied, s.data = st.Applied, st.Data
 	s.calls = append(s.calls, fmt.Sprint("restore ", st.Applied))
