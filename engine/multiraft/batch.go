@@ -5,10 +5,10 @@ import (
 	"dyno/wal"
 )
 
-// batch is one append by one worker. It holds the records of all groups processed in a drain, and the work that waits
-// for them to be durable. Batches are reused, so an append does not allocate.
+// batch is one append by one worker. It holds the records of all groups that the worker processed in one pass over its
+// mailbox, and the work that waits for these records to be durable. Batches are reused, so an append does not allocate.
 //
-// The worker owns a batch, except between Submit and Done, when the log owns it.
+// The worker owns a batch until it calls Log.Submit. The log then owns the batch until it calls the Done callback.
 type batch struct {
 	append wal.Append
 	stored []storedFor
@@ -37,7 +37,7 @@ func (w *worker) newBatch() *batch {
 	return b
 }
 
-// freeMax bounds the free list. More batches than this are rarely in flight.
+// freeMax limits the length of the free list. A worker rarely has more than this many batches in flight.
 const freeMax = 64
 
 // clear empties a batch that is not in flight.

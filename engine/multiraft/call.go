@@ -32,8 +32,8 @@ type Lead struct {
 }
 
 // Led calls f for each group that this node leads, on the group's worker. Lead.Members is reused after f returns. f
-// must not block and may run on several goroutines concurrently. Led returns when all workers have finished, and fails
-// like Call.
+// must not block and may run on several goroutines concurrently. Led returns when all workers have finished. It returns
+// the same errors as Group.Call.
 func (m *Manager) Led(ctx context.Context, f func(*Group, Lead)) error {
 	finished := make(chan struct{}, len(m.workers))
 	asked := 0
@@ -41,7 +41,7 @@ func (m *Manager) Led(ctx context.Context, f func(*Group, Lead)) error {
 		visit := func() {
 			var scratch []replica.Progress
 			for _, g := range w.groups {
-				role := g.role.Load() // most groups of a node are led elsewhere
+				role := g.role.Load() // most groups of a node have their leader on another node
 				if role.State != replica.Leader {
 					continue
 				}

@@ -10,18 +10,19 @@ import (
 	"dyno/engine/transport"
 )
 
-// This file estimates the cluster time from the wall clocks of all nodes. Every heartbeat carries its sender's wall
-// clock. The receiver extrapolates that value by counting ticks, so a jump of its own clock does not affect its
-// estimate of the other clocks.
+// This file estimates the cluster time from the wall clocks of all nodes. Every heartbeat carries the time on its
+// sender's wall clock. The receiver extrapolates that time by counting ticks, so a jump of the receiver's own clock
+// does not affect its estimate of the other clocks.
 //
-// Sort the n known clocks, including this node's. The median range runs from clock (n-1)/2 to clock n/2, which are the
-// same clock if n is odd. As long as a majority of the clocks is correct, every time in the median range lies between
-// two correct clocks or equals one.
+// The estimate sorts the n known clocks, including this node's clock. The median range runs from the clock at position
+// (n-1)/2 to the clock at position n/2. If n is odd, both positions are the same. As long as a majority of the clocks
+// is correct, every time in the median range lies between two correct clocks or equals a correct clock.
 //
 // Consensus does not use wall clocks. It only counts ticks.
 
 // ClockSlack is how far this node's clock may be outside the median range of all clocks and still be used unchanged.
-// Disciplined clocks are far more accurate, but the estimate of another node's clock is as old as its last heartbeat.
+// Synchronized clocks agree far more closely than this, but the estimate of another node's clock is as old as that
+// node's last heartbeat.
 const ClockSlack = 10 * time.Second
 
 // Clock is the cluster time returned by Manager.Clock. Times are in milliseconds since the Unix epoch.
@@ -34,8 +35,8 @@ type Clock struct {
 	Past int64
 	// Off is how far this node's clock is ahead of the median range. It is negative if the clock is behind.
 	Off time.Duration
-	// Sure reports that recent clock values of a majority of the nodes are known, so Past is reliable. It is always
-	// true in a single-node cluster.
+	// Sure is true if this node knows recent clock values from a majority of the nodes, so that Past is reliable. It is
+	// always true in a single-node cluster.
 	Sure bool
 }
 
@@ -62,7 +63,7 @@ func (m *Manager) Clock() Clock {
 	return c
 }
 
-// clockAt is another node's wall clock, with the local tick at which it was received.
+// clockAt is a reading of another node's wall clock, with the local tick at which the reading arrived.
 type clockAt struct {
 	ms   int64
 	tick uint64

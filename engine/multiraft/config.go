@@ -13,36 +13,37 @@ import (
 	"dyno/wal"
 )
 
-// Log is the subset of *wal.Log that the manager uses; the methods are documented there. It must be safe for concurrent
-// use.
+// Log is the subset of *wal.Log that the manager uses. Package wal documents the methods. A Log must be safe for
+// concurrent use.
 type Log interface {
 	Submit(a *wal.Append) error
 	Read(stream, lo, hi uint64, maxBytes int64) ([]wal.Record, error)
 	Term(stream, index uint64) (uint64, error)
 	Info(stream uint64) (wal.Info, bool)
-	// Full reports whether no new segment can be created. Only the log's reserve is then available for appends.
+	// Full reports whether the log is unable to create a new segment. Appends can then use only the log's reserved
+	// space.
 	Full() bool
 	// Stalled returns how long the current write or sync has been running, or 0 if there is none.
 	Stalled() time.Duration
 }
 
 // Cold stores the older entries of one group, which were offloaded from the shared log. It must be safe for concurrent
-// use. Its methods may read from disk, which delays the worker if the worker is the caller.
+// use. Its methods may read from disk, so a call from a worker delays that worker.
 type Cold interface {
-	// First returns the index of the oldest stored entry, or 0 if there is none. Cold has every entry from that index
-	// up to the first entry in the shared log.
+	// First returns the index of the oldest stored entry, or 0 if there is none. The Cold store has every entry from
+	// that index up to the first entry in the shared log.
 	First() ids.LogIndex
 	// Term returns the term of an entry in [First-1, first index in the shared log).
 	Term(i ids.LogIndex) (ids.Term, error)
-	// Entries returns a non-empty prefix of [lo, hi) as KindEntry records. Unless it is a single entry, the prefix has
-	// at most maxBytes bytes. The caller owns the returned slice.
+	// Entries returns a non-empty prefix of [lo, hi) as KindEntry records. The prefix has at most maxBytes bytes,
+	// unless it consists of a single entry. The caller owns the returned slice.
 	Entries(lo, hi ids.LogIndex, maxBytes int64) ([]wal.Record, error)
 }
 
 // Config configures a Manager. A zero value selects the default given in the field's comment.
 type Config struct {
 	Node ids.NodeID // required
-	Log  Log        // required; closed by the caller after the manager
+	Log  Log        // required; the caller closes it after closing the manager
 	// Transport connects to the other nodes. It is nil in a single-node cluster. The manager starts it, and the caller
 	// closes it after closing the manager.
 	Transport transport.Transport
@@ -59,13 +60,13 @@ type Config struct {
 	Replica replica.Config
 	// TailBytes limits the entries cached in memory for all groups together. The default is 64 MiB.
 	TailBytes int64
-	// MailboxBytesMax limits the proposals and, separately, the peer messages queued for one worker. Beyond it,
-	// proposals fail with ErrOverloaded and messages are dropped. The default is 64 MiB.
+	// MailboxBytesMax limits the bytes that are queued for one worker. It applies separately to proposals and to peer
+	// messages. Beyond the limit, proposals fail with ErrOverloaded and messages are dropped. The default is 64 MiB.
 	MailboxBytesMax int64
-	// DrainBytesMax limits the bytes that all workers together add to the log in one drain each. It applies separately
-	// to proposals and to entries from peers, and each worker may exceed its share by one proposal or message. A worker
-	// checks for a full log only at the start of a drain, so this amount plus the log's own queue must fit into the
-	// log's reserve. Zero means no limit.
+	// DrainBytesMax limits the bytes that the workers add to the log in one pass over their mailboxes (a drain). Each
+	// worker gets an equal share, which it may exceed by one proposal or message. The limit applies separately to
+	// proposals and to entries from peers. A worker checks for a full log only at the start of a pass, so this amount
+	// plus the log's own queue must fit into the log's reserved space. Zero means no limit.
 	DrainBytesMax int64
 	// EntryBytesMax limits the data of one proposal. It must be below the log's maximum record size. The default is 32
 	// MiB.
@@ -143,9 +144,8 @@ type Member struct {
 	Learner bool
 }
 
-// Spec describes one group on this node. The manager does not store it: the caller takes it
-// from the metadata at each Open. Members must be the membership as of the state machine's
-// applied index.
+// Spec describes one group on this node. The manager does not persist a Spec, so the caller builds it from the metadata
+// for each Open. Members must be the membership as of the state machine's applied index.
 type Spec struct {
 	Group   ids.GroupID
 	Replica ids.ReplicaID // id of this node's replica
@@ -153,20 +153,21 @@ type Spec struct {
 	// Conf, if set, is the membership that was stored with the state machine's state. Members is then used only to map
 	// replicas to nodes.
 	Conf *replica.Members
-	// Since is the first replica id assigned at the group's last renewal, and Term is a term that the group is known to
-	// have reached. See replica.Config.
+	// Since is the first replica id that was assigned at the group's last forced recovery (see Group.Renew). Term is a
+	// term that the group is known to have reached. See replica.Config.
 	Since ids.ReplicaID
 	Term  ids.Term
-	// VotePromise is replica.Config.VotePromise, measured by Config.Clock. All nodes must always use the same value.
-	// Zero disables leases.
+	// VotePromise is passed on as replica.Config.VotePromise and is measured by Config.Clock. All nodes must always use
+	// the same value. Zero disables leases.
 	VotePromise time.Duration
 	Sites       replica.Sites // see Group.SetSites
 	Cold        Cold          // nil if the shared log has all entries
 	// Heads supplies the entries that are replayed when the group is opened, without reading the disk. It returns
-	// KindEntry records for a prefix of [lo, hi), with Data truncated to the part that StateMachine.Apply reads. If it
-	// returns nothing, the entries are read from the log. If Heads is nil, Raft replays the log itself.
+	// KindEntry records for a prefix of [lo, hi), with Data truncated to the part that StateMachine.Apply reads. If
+	// Heads returns no records, the entries are read from the log. If Heads is nil, Raft replays the log itself.
 	Heads func(lo, hi ids.LogIndex) []wal.Record
-	// Snapshots is used for peers that need deleted entries. If it is nil, such peers never catch up.
+	// Snapshots creates and installs snapshots for replicas that need deleted entries. If it is nil, such replicas
+	// never catch up.
 	Snapshots Snapshots
 }
 
@@ -175,9 +176,10 @@ type Snapshots interface {
 	// Take returns a snapshot of the applied state; see replica.Config.Take. It is called on the worker and must not
 	// block.
 	Take() (replica.Snapshot, error)
-	// Install makes a snapshot from a peer durable. Afterwards Cold ends at the snapshot's index, and a restart
-	// recovers the snapshot's state. Install may block; the group is paused meanwhile. The call is retried after
-	// replica.ErrDiskFull and abandoned after replica.ErrStopped. Any other error stops the group.
+	// Install makes a snapshot from a peer durable. Afterwards the Cold store ends at the snapshot's index, and a
+	// restart recovers the snapshot's state. Install may block, and the group is paused until it returns. The manager
+	// retries the call after replica.ErrDiskFull and gives up after replica.ErrStopped. Any other error stops the
+	// group.
 	Install(s replica.Snapshot) error
 }
 

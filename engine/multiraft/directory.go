@@ -9,23 +9,24 @@ import (
 	"dyno/engine/ids"
 )
 
-// Directory maps a partition, identified by topic id or topic name, to a value. Every produce and fetch request looks
-// up each of its partitions. Lookups take no lock, write no shared memory and do not allocate. Writes are rare; they
-// take a mutex and copy the data.
+// Directory maps a partition to a value. The partition's topic is identified by id or by name. Every produce and fetch
+// request looks up each of its partitions. Lookups take no lock, write no shared memory and do not allocate. Writes are
+// rare, so they take a mutex and copy the data.
 //
-// Both indexes point to the same topic object, whose slice of partitions is replaced as a whole. The comment on table
-// shows why the indexes are safe. The following covers the partition slice and the removal of a topic:
+// The index by id and the index by name point to the same topic object, whose slice of partitions is replaced as a
+// whole. The comment on the table type shows why the indexes are safe to read without a lock. The following argument
+// covers the partition slice and the removal of a topic:
 //
 //	Remove of the last partition (under mu)   lookup
 //	1  parts = empty                          a  t = table.Load()
 //	2  table without the topic                b  topic found in t
 //	                                          c  topic.parts.Load()
 //
-// Step c sees a complete slice however it interleaves with 1 and 2, because a slice is never modified after its pointer
-// is stored. If a precedes 2 and c follows 1, the lookup finds the topic but no partition, and returns nil as if it had
-// run after Remove. If c precedes 1, the result is as if the lookup had run before Remove. Topic objects are never
-// reused: a topic that is recreated under its old name has a new id and a new object. So a stale table from step a
-// cannot lead to a new partition.
+// Step c sees a complete slice however it interleaves with steps 1 and 2, because a slice is never modified after its
+// pointer is stored. If step a precedes step 2 and step c follows step 1, the lookup finds the topic but no partition.
+// It returns nil, as if it had run after Remove. If step c precedes step 1, the result is as if the lookup had run
+// before Remove. Topic objects are never reused: a topic that is recreated under its old name has a new id and a new
+// object. So a stale table from step a cannot lead to a partition of the new topic.
 type Directory[T any] struct {
 	seed   maphash.Seed
 	byID   shards[topic[T]]
@@ -106,13 +107,13 @@ func (t *topic[T]) part(p ids.Partition) *T {
 	return parts[p]
 }
 
-// hashID hashes both halves of id. Topic ids are random, but the hash does not rely on that.
+// hashID hashes both halves of a topic id. Topic ids are random, but the hash works for non-random ids too.
 func hashID(id ids.TopicID) uint64 {
 	return mix(binary.LittleEndian.Uint64(id[:8]) ^ mix(binary.LittleEndian.Uint64(id[8:])))
 }
 
-// Put sets the value for a partition. name must be the same in every call for a topic, and no other topic may have that
-// name. p must not be negative.
+// Put sets the value for a partition. Every call for a topic must pass the same name, and no other topic may have that
+// name. The partition number must not be negative.
 func (d *Directory[T]) Put(id ids.TopicID, name string, p ids.Partition, v *T) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

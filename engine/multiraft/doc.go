@@ -10,27 +10,28 @@
 // # Goroutines
 //
 //   - W workers. A group is permanently assigned to worker (id mod W). Only that worker accesses the group's replica
-//     and state machine, and writes to its log view. A worker sleeps until something arrives in its mailbox, and then
-//     processes the whole mailbox; this is called a drain. Workers poll only in an experiment (Config.Poll).
-//   - One ticker. It sleeps without a timer while no group needs ticks and there are no other nodes. Neither a
-//     single-member group with a leader nor a quiet group needs ticks. Other nodes are monitored for all groups at
-//     once.
+//     and state machine, and only that worker writes to the group's view of the log. A worker sleeps until something
+//     arrives in its mailbox, and then processes the whole mailbox in one pass. The code calls such a pass a drain.
+//     Workers poll only in an experiment (Config.Poll).
+//   - One ticker. It sleeps without a timer while no group needs ticks and there are no other nodes. A single-member
+//     group with a leader needs no ticks. Neither does a quiet group, which is an idle group that has stopped its
+//     heartbeats. One node monitor watches the other nodes on behalf of all groups.
 //   - One goroutine for each snapshot that is being installed, at most one per group.
 //   - At most one goroutine per worker that reads the disk for peers that are catching up (readahead.go).
 //
-// The log's flusher only posts a completed append to the worker's mailbox.
+// When an append completes, the log's flusher goroutine does nothing but post the append to the worker's mailbox.
 //
 // There is no batching timer. Proposals that arrive while a worker or the disk is busy form the next batch, so batches
 // grow with the load and a single record never waits. A timer helps only if one partition has more writers than the
-// timer's batch size (20261128.02-batching-part).
+// batch size at which the timer flushes early (see results/20261128.02-batching-part).
 //
 // # Invariants
 //
-//   - A worker submits one append per drain, regardless of the number of groups. The appends of one worker complete in
-//     submission order.
+//   - A worker submits one append per pass over its mailbox, regardless of the number of groups. The appends of one
+//     worker complete in submission order.
 //   - A response that depends on an append is sent only after the log has reported that append durable. This applies to
 //     proposals, votes and acknowledgements to peers.
-//   - Read is used only for applied entries, so the entries that it returns are never replaced.
+//   - Group.Read is used only for applied entries, so the entries that it returns are never replaced.
 //   - A failed append is fatal: all groups stop, all waiters get an error, and nothing is retried.
 //
 // # Membership
@@ -42,15 +43,16 @@
 // # Full disk
 //
 // When Log.Full reports that no further segment can be created, new and queued proposals fail with ErrDiskFull. Entries
-// from peers are dropped as if the network had lost them, except for the metadata group's entries and a small initial
-// allowance. Without these exceptions a node with a full disk could not start in a cluster, and no topic could be
-// deleted to free space.
+// from peers are dropped as if the network had lost them. There are two exceptions: the node accepts all entries of the
+// metadata group, and a small initial amount of other entries. Without these exceptions a node with a full disk could
+// not start in a cluster, and no topic could be deleted to free space.
 //
-// All appends may use the log's reserve. So there is still space for entries that Raft has already accepted, for votes,
-// for a new leader's first entry and for deletions, and reads keep working. If the reserve runs out, the log fails. To
-// prevent that, each drain checks Full first and then accepts at most DrainBytesMax, leaving the rest for later drains.
-// When the disk becomes full, at most that amount plus the log's own queue is in flight.
+// All appends may use the log's reserved space. So there is still space for entries that Raft has already accepted, for
+// votes, for a new leader's first entry and for deletions. Reads keep working. If the reserved space runs out, the log
+// fails. To prevent that, a worker checks Log.Full at the start of each pass and then accepts at most DrainBytesMax,
+// leaving the rest for later passes. When the disk becomes full, the data in flight is at most DrainBytesMax plus the
+// log's own queue.
 //
-// Read next: worker.go for a drain, group.go for the API, grouplog.go for reading entries, directory.go for the lookup
-// on the produce path, and snapshotsend.go and snapshotinstall.go for snapshots.
+// Read next: worker.go for the worker's loop, group.go for the API, grouplog.go for reading entries, directory.go for
+// the lookup on the produce path, and snapshotsend.go and snapshotinstall.go for snapshots.
 package multiraft

@@ -24,13 +24,13 @@ type Group struct {
 
 	// These fields are owned by the worker.
 	rep     *replica.Replica
-	waiting []*replica.Proposal // proposals from the current drain
+	waiting []*replica.Proposal // proposals from the worker's current pass over its mailbox
 	touched bool
 	ticking bool
 	counted replica.Stats // replica stats already added to the worker's counters
 	windows []*window     // see readahead.go
 
-	// These fields are written by the worker after each drain and may be read by any goroutine.
+	// The worker writes these fields after each pass over its mailbox, and any goroutine may read them.
 	role            atomic.Pointer[replica.Role]
 	commit, applied atomic.Uint64
 	damage          atomic.Pointer[error]
@@ -66,15 +66,15 @@ func (g *Group) admit(p *replica.Proposal) error {
 		return replica.ErrStopped
 	case len(p.Data) > g.m.cfg.EntryBytesMax:
 		return fmt.Errorf("%w: %d bytes, the limit is %d", ErrTooLarge, len(p.Data), g.m.cfg.EntryBytesMax)
-	case !p.Reserve && g.m.full.Load() && g.m.cfg.Log.Full(): // a worker found the log full, and it still is
+	case !p.Reserve && g.m.full.Load() && g.m.cfg.Log.Full(): // a worker saw a full log, and it is still full
 		return replica.ErrDiskFull
 	}
 	return nil
 }
 
-// ProposeAll queues a list of proposals for a single drain, so that they become one Raft proposal as far as the limits
-// allow. If a proposal is rejected, its waiter gets the error. The proposals do not count towards the mailbox limit, so
-// ProposeAll is meant for infrequent, large lists. The caller may reuse the slice after the call.
+// ProposeAll queues a list of proposals so that the worker receives them together. They become one Raft proposal as far
+// as the size limits allow. If a proposal is rejected, its waiter gets the error. The proposals do not count towards
+// the mailbox limit, so ProposeAll is meant for infrequent, large lists. The caller may reuse the slice after the call.
 func (g *Group) ProposeAll(list []*replica.Proposal) {
 	taken := make([]*replica.Proposal, 0, len(list))
 	for _, p := range list {
@@ -94,10 +94,11 @@ func (g *Group) ProposeAll(list []*replica.Proposal) {
 }
 
 // Read returns a prefix of the entries [lo, hi). It returns no entries if the log ends before lo, and otherwise at
-// least one. Unless it is a single entry, the prefix has at most maxBytes bytes of data, and it may be shorter than the
-// limit allows. Only applied entries never change, so the caller must not ask for more. Use the state machine's own
-// applied index for that, because Status is updated only after a drain. The entries' data is shared with the log. Read
-// may read from disk. It fails with ErrCompacted if lo is below Bounds.
+// least one entry. The prefix has at most maxBytes bytes of data, unless it consists of a single entry. It may be
+// shorter than the limit allows. The caller must ask only for applied entries, because later entries may still be
+// replaced. Take the applied index from the state machine, because Status is updated only at the end of a worker's
+// pass. The entries' data is shared with the log. Read may read from disk. It fails with ErrCompacted if lo is below
+// the first index that Bounds returns.
 func (g *Group) Read(lo, hi ids.LogIndex, maxBytes int64) ([]replica.Entry, error) {
 	hi = min(hi, g.log.end())
 	if lo == 0 {
@@ -109,16 +110,16 @@ func (g *Group) Read(lo, hi ids.LogIndex, maxBytes int64) ([]replica.Entry, erro
 	return g.log.read(lo, hi, maxBytes)
 }
 
-// Bounds returns the indexes of the oldest readable entry and the newest entry in the log. If the log is empty, first
-// == last+1. The newest entry may not be applied yet.
+// Bounds returns the indexes of the oldest readable entry and the newest entry in the log. In an empty log, first ==
+// last+1. The newest entry may not be applied yet.
 func (g *Group) Bounds() (first, last ids.LogIndex) { return g.log.bounds() }
 
-// Term returns the term of an entry in the log or in Cold, or of the entry just before the first. It may be called only
-// on the worker, for example inside Call.
+// Term returns the term of an entry in the log or in the Cold store, or of the entry just before the oldest entry. It
+// may be called only on the worker, for example inside Call.
 func (g *Group) Term(i ids.LogIndex) (ids.Term, error) { return g.log.Term(i) }
 
-// ReadIndex returns the index that a linearizable read must observe, once this replica has applied it. A follower asks
-// the leader for the index. ReadIndex fails with ErrTimeout if ctx ends first.
+// ReadIndex returns the index that a linearizable read must observe. It waits until this replica has applied that
+// index. A follower asks the leader for the index. ReadIndex fails with ErrTimeout if ctx ends first.
 func (g *Group) ReadIndex(ctx context.Context) (ids.LogIndex, error) {
 	r := &readCall{answer: make(chan readAnswer, 1)}
 	ask := func() {
@@ -147,13 +148,13 @@ type readAnswer struct {
 // ReadReady implements replica.ReadWaiter.
 func (r *readCall) ReadReady(index ids.LogIndex, err error) { r.answer <- readAnswer{index, err} }
 
-// Compact removes the entries before first from the shared log and waits until that is durable. These entries must be
-// applied, and must be in Cold if they are to stay readable. Compact blocks, so it must not be called on the worker
-// goroutine.
+// Compact removes the entries below the index first from the shared log and waits until the removal is durable. These
+// entries must be applied. They stay readable only if they are in the Cold store. Compact blocks, so it must not be
+// called on the worker goroutine.
 func (g *Group) Compact(first ids.LogIndex) error { return g.BeginCompact(first)() }
 
-// BeginCompact starts a Compact and returns a function that waits for its result. The function must be called at most
-// once. Compactions of several groups that start together share a sync.
+// BeginCompact starts the same removal as Compact and returns a function that waits for the result. The function must
+// be called at most once. If several groups start compacting together, their compactions share one sync.
 func (g *Group) BeginCompact(first ids.LogIndex) (wait func() error) {
 	result := make(chan error, 1)
 	ok := g.w.box.call(func() {
@@ -170,12 +171,12 @@ func (g *Group) BeginCompact(first ids.LogIndex) (wait func() error) {
 	return func() error { return <-result }
 }
 
-// compact runs on the worker.
+// compact does the work of BeginCompact. It runs on the worker.
 func (g *Group) compact(first ids.LogIndex) error {
 	switch err := g.rep.Err(); {
 	case g.w.groups[g.spec.Group] != g: // the group was removed; a record would recreate its stream
 		return replica.ErrStopped
-	case err != nil && !errors.Is(err, replica.ErrDamaged): // a damaged replica may compact, or it would pin the log
+	case err != nil && !errors.Is(err, replica.ErrDamaged): // a damaged replica must compact too, or it pins the log
 		return err
 	case first > g.rep.Applied()+1:
 		return fmt.Errorf("compact group %d to index %d: applied index is only %d", g.spec.Group, first,
@@ -194,8 +195,9 @@ func (g *Group) compact(first ids.LogIndex) error {
 	return nil
 }
 
-// Stop stops the replica with err, which should wrap ErrDamaged, until the node restarts. It does not wait for the
-// replica to stop. Do not call it on a leader, because the other members of a quiet group would not notice.
+// Stop stops the replica until the node restarts. The given error should wrap ErrDamaged. Stop does not wait for the
+// replica to stop. Do not call it on a leader, because the other members would not notice if the group is idle and has
+// stopped its heartbeats.
 func (g *Group) Stop(err error) {
 	g.w.box.call(func() {
 		g.rep.Stop(err)
@@ -211,8 +213,8 @@ func (g *Group) Campaign() {
 	})
 }
 
-// Transfer starts a leadership transfer to another voter and returns once it has started. Watch Status for its
-// completion. Transfer fails with ErrNotLeader if this replica is not the leader.
+// Transfer starts a leadership transfer to another voter and returns once the transfer has started. Poll Status to
+// learn when it is complete. Transfer fails with ErrNotLeader if this replica is not the leader.
 func (g *Group) Transfer(to ids.ReplicaID) error {
 	result := make(chan error, 1)
 	ok := g.w.box.call(func() {
@@ -239,8 +241,8 @@ func (g *Group) RequestTransfer(to ids.ReplicaID) error {
 	return <-result
 }
 
-// Status is the state of a group. Its fields are not read atomically, so they may come from slightly different times,
-// but each of them only moves forward.
+// Status is the state of a group. Its fields are not read in one atomic step, so they may come from slightly different
+// times. Each field only moves forward in time.
 type Status struct {
 	Group   ids.GroupID
 	Replica ids.ReplicaID
@@ -260,10 +262,10 @@ func (g *Group) Status() Status {
 	return s
 }
 
-// publish updates the status after Process, and sends rare events to the listener.
+// publish updates the group's Status after Replica.Process, and reports role changes and damage to the listener.
 func (g *Group) publish(err error) {
 	// Publish the membership first, so that a reader who sees the new applied index also sees all membership changes up
-	// to it.
+	// to that index.
 	if at := g.rep.MembersAt(); at != g.conf.Load().At {
 		conf := g.rep.Members()
 		g.conf.Store(&conf)
@@ -282,7 +284,7 @@ func (g *Group) publish(err error) {
 	if now == was {
 		return
 	}
-	role := now // taking the address of now would allocate on every call
+	role := now // taking the address of the variable now would allocate on every call
 	g.role.Store(&role)
 	g.reportRole(was, now)
 }
@@ -309,8 +311,8 @@ func (g *Group) reportRole(was, now replica.Role) {
 // NodeOf returns the node that hosts replica r, or 0 if it is unknown.
 func (g *Group) NodeOf(r ids.ReplicaID) ids.NodeID { return g.nodeOf(uint64(r)) }
 
-// nodeOf looks a replica up among the members and then among the learned addresses. It returns 0 if the replica is
-// unknown. Groups are small, so a linear search suffices.
+// nodeOf returns the node of a replica, or 0 if the replica is unknown. It searches the members first and then the
+// addresses that learnAddress recorded. Groups are small, so a linear search suffices.
 func (g *Group) nodeOf(member uint64) ids.NodeID {
 	if node := nodeIn(*g.members.Load(), ids.ReplicaID(member)); node != 0 {
 		return node
@@ -334,8 +336,8 @@ func nodeIn(list []Member, r ids.ReplicaID) ids.NodeID {
 const learnedAddressesMax = 8
 
 // learnAddress records the node of a sender that is not a known member. A node that was down learns about new members
-// of the metadata group only from that group, so it must be able to respond to a leader that it does not know yet.
-// learnAddress is safe for concurrent use.
+// of the metadata group only from that group's log. The node must therefore be able to respond to a leader that it does
+// not know yet. learnAddress is safe for concurrent use.
 func (g *Group) learnAddress(r ids.ReplicaID, node ids.NodeID) {
 	for r != 0 && g.nodeOf(uint64(r)) == 0 {
 		old := g.learnedAddresses.Load()

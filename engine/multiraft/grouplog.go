@@ -13,16 +13,16 @@ import (
 	"dyno/wal"
 )
 
-// groupLog is the view of one group's log. The newest entries are cached in memory, older ones are read from the shared
-// log, and the oldest from Cold.
+// groupLog is the view of one group's log. The newest entries are cached in memory, in runs that each hold one append.
+// Older entries are read from the shared log, and the oldest entries from the Cold store.
 //
 //	Cold.First      first             front of runs        last
 //	|---- Cold ------|---- log (wal) ----|------ runs -------|
 //	                 |<--------- also in the log ------------>|
 //
-// Append, evict and cut run only on the worker, so the worker reads without the lock. Other goroutines take the read
-// lock. The lock is never held while reading from the log or from Cold. Entries that have been returned are never
-// modified: a truncation shortens slices without writing to them.
+// The methods Append, evict and cut run only on the worker, so the worker reads without the lock. Other goroutines take
+// the read lock. The lock is never held while reading from the log or from the Cold store. Entries that have been
+// returned are never modified: a truncation shortens slices without writing to them.
 type groupLog struct {
 	stream uint64
 	log    Log
@@ -32,10 +32,10 @@ type groupLog struct {
 
 	mu       sync.RWMutex // see above
 	first    ids.LogIndex // oldest entry that is in the shared log
-	prev     ids.Term     // term of entry first-1
+	prev     ids.Term     // term of the entry at index first-1
 	last     ids.LogIndex
 	lastTerm ids.Term
-	runs     []entryRun // contiguous and ascending; the final run ends at last
+	runs     []entryRun // contiguous and ascending; the final run ends with the log's last entry
 	seq      uint64
 	gen      uint64 // incremented whenever entries at the end are replaced or dropped
 }
@@ -80,7 +80,7 @@ func (l *groupLog) oldest(first ids.LogIndex) ids.LogIndex {
 // Last implements replica.Log.
 func (l *groupLog) Last() ids.LogIndex { return l.last }
 
-// bounds returns First and Last. It may be called from any goroutine.
+// bounds returns the same indexes as First and Last, but may be called from any goroutine.
 func (l *groupLog) bounds() (first, last ids.LogIndex) {
 	l.mu.RLock()
 	first, last = l.first, l.last
@@ -118,7 +118,8 @@ func (l *groupLog) Term(i ids.LogIndex) (ids.Term, error) {
 	return ids.Term(term), l.wrap("read term", i, err)
 }
 
-// find returns the position in runs of the run that contains i, or -1. i must not exceed last.
+// find returns the position in l.runs of the run that contains entry i, or -1 if the entry is not cached. The index i
+// must not exceed l.last.
 func (l *groupLog) find(i ids.LogIndex) int {
 	if len(l.runs) == 0 || i < l.runs[0].first() {
 		return -1
@@ -131,7 +132,7 @@ func (l *groupLog) Entries(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry,
 	if lo > l.last || hi > l.last+1 {
 		return nil, replica.ErrUnavailable
 	}
-	if lo < l.First() { // a cached run may start below First
+	if lo < l.First() { // a cached run may start below l.First()
 		return nil, replica.ErrCompacted
 	}
 	if k := l.find(lo); k >= 0 {
@@ -169,8 +170,8 @@ func (l *groupLog) front() ids.LogIndex {
 	return l.runs[0].first()
 }
 
-// cached returns entries from memory. If run k contains the whole range, the result is a subslice of it and needs no
-// allocation. Otherwise the entries are copied from several runs.
+// cached returns entries from memory. If l.runs[k] contains the whole range, the result is a subslice of that run and
+// needs no allocation. Otherwise the entries are copied from several runs.
 func (l *groupLog) cached(k int, lo, hi ids.LogIndex, bytesMax int64) []raftpb.Entry {
 	r := &l.runs[k]
 	part := r.entries[lo-r.first() : min(hi, r.end())-r.first()]
@@ -186,7 +187,8 @@ func (l *groupLog) cached(k int, lo, hi ids.LogIndex, bytesMax int64) []raftpb.E
 	return replica.Limit(out, bytesMax)
 }
 
-// readStored reads records of [lo, hi) from the shared log or from Cold. It stops at front, the first cached index.
+// readStored reads the records [lo, hi) from the shared log or from the Cold store. It stops before the index front,
+// where the cached entries begin.
 func (l *groupLog) readStored(lo, hi, first, front ids.LogIndex, bytesMax int64) ([]wal.Record, error) {
 	hi = min(hi, front)
 	if lo >= first {
@@ -249,7 +251,7 @@ func (l *groupLog) dropFrom(lo ids.LogIndex) {
 	}
 }
 
-// evict drops run seq from memory, if it is still the oldest.
+// evict drops the run with the sequence number seq from memory, if that run is still the oldest.
 func (l *groupLog) evict(seq uint64) {
 	l.mu.Lock()
 	if len(l.runs) > 0 && l.runs[0].seq == seq {
@@ -258,7 +260,8 @@ func (l *groupLog) evict(seq uint64) {
 	l.mu.Unlock()
 }
 
-// dropRuns removes the n oldest runs. It only reslices; append copies the remaining runs when the capacity runs out.
+// dropRuns removes the n oldest runs. It only reslices l.runs. A later append copies the remaining runs when the
+// capacity runs out.
 func (l *groupLog) dropRuns(n int) {
 	clear(l.runs[:n])
 	l.runs = l.runs[n:]
@@ -267,7 +270,7 @@ func (l *groupLog) dropRuns(n int) {
 	}
 }
 
-// cut makes first the oldest entry in the shared log. prev is the term of entry first-1.
+// cut records that the shared log now starts at the index first. The argument prev is the term of the preceding entry.
 func (l *groupLog) cut(first ids.LogIndex, prev ids.Term) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -325,7 +328,8 @@ func (l *groupLog) read(lo, hi ids.LogIndex, bytesMax int64) ([]replica.Entry, e
 	return out, nil
 }
 
-// entry builds a replica.Entry. It omits the data of Raft's internal entries, as for Apply.
+// entry builds a replica.Entry. It omits the data of Raft's internal entries, as the replica does for
+// StateMachine.Apply.
 func entry(kind uint8, index, term uint64, data []byte) replica.Entry {
 	if kind != uint8(raftpb.EntryNormal) {
 		data = nil

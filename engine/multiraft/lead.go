@@ -8,7 +8,7 @@ import (
 )
 
 // Lead returns the leader's view of the group. The view has no members if this replica is not the leader. Unlike
-// Manager.Led, Lead waits only for the group's own worker. It fails as Call does.
+// Manager.Led, Lead waits only for the group's own worker. It returns the same errors as Call.
 func (g *Group) Lead(ctx context.Context) (Lead, error) {
 	var lead Lead
 	err := g.Call(ctx, func() {
@@ -17,7 +17,7 @@ func (g *Group) Lead(ctx context.Context) (Lead, error) {
 		}
 	})
 	if err != nil {
-		return Lead{}, err // the worker may still write to lead
+		return Lead{}, err // the worker may still write to the lead variable
 	}
 	return lead, nil
 }

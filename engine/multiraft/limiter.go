@@ -6,9 +6,10 @@ import (
 )
 
 // catchUpLimiter limits the snapshots and uncached entries that this node sends to replicas that are catching up,
-// across all groups and peers. This leaves disk and network bandwidth for the replicas that are up to date. It is a
-// token bucket of bytes that fills at rate, up to burst. A read or a snapshot is charged in full and may leave the
-// bucket negative. The next read waits until that debt is paid; see readahead.go.
+// across all groups and peers. This leaves disk and network bandwidth for the replicas that are up to date. The limiter
+// is a token bucket of bytes. The rate field is its fill rate, and the burst field is its capacity. A read or a
+// snapshot is charged in full and may leave the bucket in debt. The next read waits until that debt is paid; see
+// readahead.go.
 type catchUpLimiter struct {
 	clock func() time.Duration
 	rate  float64 // bytes per second
@@ -25,13 +26,15 @@ type catchUpLimiter struct {
 }
 
 const (
-	// burstSeconds is the bucket's capacity, in seconds of the rate. A burst delays the producers' syncs on both nodes,
-	// but without one the time lost to a slow read could not be made up.
+	// burstSeconds sets the bucket's capacity to this many seconds' worth of tokens. A burst delays the producers'
+	// syncs on the sending and the receiving node. But without bursts, a transfer could not make up the time that it
+	// lost to a slow read.
 	burstSeconds = 0.05
-	// snapshotDebtSeconds is the debt, in seconds of the rate, up to which snapshots are still sent. Reads keep the
-	// bucket permanently in debt and must not starve snapshots.
+	// snapshotDebtSeconds is how many seconds' worth of tokens the bucket may owe while snapshots are still sent. Reads
+	// keep the bucket permanently in debt, so without this allowance they would starve snapshots.
 	snapshotDebtSeconds = 0.25
-	// pauseMax bounds one pause. After each pause the worker decides again what to read.
+	// pauseMax is the longest time that a read waits for tokens at once. After each pause the worker decides again what
+	// to read.
 	pauseMax = time.Second
 )
 
@@ -43,13 +46,13 @@ func newCatchUpLimiter(bytesPerSecond int64, clock func() time.Duration) *catchU
 	return p
 }
 
-// Reserve charges the maximum size of a read in advance, so that several workers cannot start reads on the same budget.
-// The caller must then call Settle. If the bucket is empty, Reserve charges nothing and returns how long to wait.
+// Reserve charges the maximum size of a read in advance, so that several workers cannot spend the same tokens. The
+// caller must call Settle after the read. If the bucket is empty, Reserve charges nothing and returns how long to wait.
 func (p *catchUpLimiter) Reserve(bytes int64) (pause time.Duration) {
 	return min(p.take(bytes), pauseMax)
 }
 
-// Settle replaces a reservation by the bytes that were read.
+// Settle corrects the charge of a Reserve call to the number of bytes that were actually read.
 func (p *catchUpLimiter) Settle(reserved, read int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -60,8 +63,8 @@ func (p *catchUpLimiter) Settle(reserved, read int64) {
 // Allow reports whether a snapshot may be sent.
 func (p *catchUpLimiter) Allow() bool { return p.take(0).Seconds() < snapshotDebtSeconds }
 
-// take charges bytes and returns 0 if the bucket is not empty. Otherwise it returns the time until the bucket has
-// tokens again.
+// take charges the given number of bytes and returns 0 if the bucket has tokens. Otherwise it returns the time until
+// the bucket has tokens again.
 func (p *catchUpLimiter) take(bytes int64) time.Duration {
 	if p.rate == 0 {
 		return 0
@@ -101,7 +104,7 @@ type CatchUp struct {
 	Waited time.Duration // total time spent throttled
 }
 
-// CatchUp returns the catch-up statistics since New. It is safe for concurrent use.
+// CatchUp returns the catch-up statistics since the manager was created. It is safe for concurrent use.
 func (m *Manager) CatchUp() CatchUp {
 	p := m.catchUpLimiter
 	p.mu.Lock()

@@ -9,13 +9,13 @@ import (
 	"dyno/engine/transport"
 )
 
-// inbox holds everything that arrived for one worker since its last drain.
+// inbox holds everything that arrived for one worker since the worker last emptied its mailbox.
 type inbox struct {
 	done     []*batch // completed appends, in submission order
 	calls    []func()
 	messages []message
 	props    []proposal
-	tick     bool // at least one tick has passed; several count as one
+	tick     bool // at least one tick has passed; several ticks count as one
 
 	messageBytes, propBytes int64
 }
@@ -40,17 +40,17 @@ func (in *inbox) reset() {
 
 // mailbox passes work from other goroutines to a worker. The worker takes the whole contents at once. A sender wakes
 // the worker only if the mailbox was empty, so sending to a busy worker costs only one short lock. While the worker has
-// an append in flight, a few proposals alone do not wake it. They go into the next append, when the completion of the
-// current one wakes the worker.
+// an append in flight, proposals wake it only if they add up to gatherBytes. Smaller amounts wait until the completed
+// append wakes the worker, and then go into the next append.
 type mailbox struct {
 	wake chan struct{} // capacity 1; signalled by senders; never closed
-	// appendDone is signalled, in addition to wake, when one of the worker's appends completes. All other work waits
-	// for the next poll. It is nil unless the worker polls.
+	// appendDone is nil unless the worker polls. It is signalled, in addition to the wake channel, when one of the
+	// worker's appends completes. All other work waits for the next poll.
 	appendDone chan struct{} // capacity 1; never closed
 
 	mu        sync.Mutex // guards the fields below
 	in        inbox
-	filled    bool // the worker was woken since the last take
+	filled    bool // the worker was woken since it last emptied the mailbox
 	appending bool // an append is in flight; see gatherBytes
 	closed    bool // the worker has exited
 	max       int64
@@ -58,12 +58,12 @@ type mailbox struct {
 	refused, dropped uint64
 }
 
-// gatherBytes is the size of queued proposals that wakes a worker even though it has an append in flight. It is enough
-// to justify a separate write.
+// gatherBytes is the total size at which queued proposals wake a worker even though it has an append in flight. This
+// much data justifies a separate write.
 const gatherBytes = 256 << 10
 
-// put runs add under the lock and wakes the worker if the mailbox was empty. If the worker has exited, put does nothing
-// and returns false.
+// put runs the add callback under the lock and wakes the worker if the mailbox was empty. If the worker has exited, put
+// does nothing and returns false.
 func (b *mailbox) put(add func(in *inbox)) bool {
 	b.mu.Lock()
 	if b.closed {
@@ -109,7 +109,7 @@ func (b *mailbox) tick(calls ...func()) {
 	})
 }
 
-// propose queues a proposal. It is on the hot path, so it avoids the closure that put needs.
+// propose queues a proposal. It is on the hot path, so it does not use the put method, which needs a closure.
 func (b *mailbox) propose(g *Group, p *replica.Proposal) error {
 	size := int64(len(p.Data))
 	b.mu.Lock()
@@ -146,8 +146,8 @@ func (b *mailbox) message(g *Group, m *raftpb.Message) {
 	b.unlockAndWake()
 }
 
-// take swaps the filled inbox for an empty one. The worker sets leave if it still has earlier peer messages to step.
-// New peer messages then stay in the mailbox, and the worker is woken again for them.
+// take swaps the filled inbox for an empty inbox. The worker sets the leave flag if it has not yet processed all
+// earlier peer messages. New peer messages then stay in the mailbox, and the worker is woken again to take them.
 func (b *mailbox) take(empty inbox, leave bool) inbox {
 	b.mu.Lock()
 	full := b.in
@@ -165,8 +165,8 @@ func (b *mailbox) take(empty inbox, leave bool) inbox {
 // wakeUp wakes the worker without queuing anything.
 func (b *mailbox) wakeUp() { b.put(func(*inbox) {}) }
 
-// setAppending records whether the worker has an append in flight. If it has none, setAppending wakes the worker for
-// any proposals that are queued.
+// setAppending records whether the worker has an append in flight. If no append is in flight and proposals are queued,
+// setAppending wakes the worker.
 func (b *mailbox) setAppending(held bool) {
 	b.mu.Lock()
 	b.appending = held

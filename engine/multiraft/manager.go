@@ -22,20 +22,20 @@ import (
 // Manager runs all groups of one node. See the package comment.
 type Manager struct {
 	cfg     Config
-	started uint64 // distinguishes this start from earlier ones; see replica.Config.ReadSeed
+	started uint64 // start time, which tells restarts apart; see replica.Config.ReadSeed
 	workers []*worker
 	ticker  *ticker
 
 	stopping atomic.Bool           // set by Close; new proposals are rejected
-	full     atomic.Bool           // Log.Full as a worker last saw it
+	full     atomic.Bool           // the result of Log.Full when a worker last called it
 	logErr   atomic.Pointer[error] // why the log failed; nil while it works
-	failed   chan struct{}         // closed by fail
+	failed   chan struct{}         // closed when the log has failed
 
 	groups shards[Group] // lock-free to read, written under mu
 
 	strays atomic.Uint64 // messages for groups or replicas that are not on this node
 
-	mu      sync.Mutex             // guards open and closed, and writing to groups
+	mu      sync.Mutex             // guards the open and closed fields, and writes to groups
 	open    map[ids.GroupID]*Group // includes groups that are being opened or removed
 	closed  bool
 	closing chan struct{} // closed when Close begins
@@ -46,7 +46,7 @@ type Manager struct {
 	background     sync.WaitGroup // goroutines that install snapshots or read ahead
 }
 
-// New returns a Manager without groups and starts its workers. Close stops them.
+// New returns a Manager without groups and starts its workers. Call Close to stop the workers.
 func New(cfg Config) (*Manager, error) {
 	cfg.setDefaults()
 	if err := cfg.validate(); err != nil {
@@ -96,8 +96,8 @@ func (m *Manager) Open(spec Spec, sm replica.StateMachine) (*Group, error) {
 	return g, nil
 }
 
-// register claims the group's id for g. If another Open has claimed it, register waits for that call and returns its
-// group.
+// register claims the group id for g. If another Open call has already claimed the id, register waits for that call and
+// returns the group that it opened.
 func (m *Manager) register(g *Group) (*Group, error) {
 	m.mu.Lock()
 	if m.closed {
@@ -182,7 +182,7 @@ func (g *Group) replay(lo, hi ids.LogIndex) ([]raftpb.Entry, error) {
 // replayBytesMax limits the size of one log read while a group is being opened.
 const replayBytesMax = 4 << 20
 
-// start runs on the worker, before any other work for the group.
+// start adds the group to its worker. It runs on the worker, before any other work for the group.
 func (g *Group) start() {
 	w := g.w
 	w.groups[g.spec.Group] = g
@@ -226,7 +226,7 @@ func (m *Manager) Remove(ctx context.Context, id ids.GroupID) error {
 	}
 	g.removed = true
 	m.mu.Unlock()
-	<-g.opened // brief, because Open does not wait for other work
+	<-g.opened // this wait is brief, because Open does not wait for other work
 	if g.openErr != nil {
 		return fmt.Errorf("remove group %d: %w", id, ErrNoGroup)
 	}
@@ -242,8 +242,8 @@ func (m *Manager) Remove(ctx context.Context, id ids.GroupID) error {
 	}
 }
 
-// remove runs on the worker. The record that deletes the stream is written after all of the group's records in flight,
-// so none of them can recreate it.
+// remove stops the group and deletes its log stream. It runs on the worker. The deletion record is written after all of
+// the group's records in flight, so none of those records can recreate the stream.
 func (g *Group) remove(done chan error) {
 	w := g.w
 	g.rep.Stop(replica.ErrStopped)
@@ -283,7 +283,7 @@ type Health struct {
 	Failure                        error // why the log failed; nil while it works
 }
 
-// Health returns a summary of the statuses in List.
+// Health summarizes the statuses that List returns.
 func (m *Manager) Health() Health {
 	h := Health{Failure: m.failure()}
 	m.groups.each(func(g *Group) {
@@ -337,8 +337,9 @@ func (m *Manager) fail(err error) {
 	}
 }
 
-// Close rejects new requests, fails pending ones with ErrStopped, waits for the appends in flight and stops all
-// goroutines. It is idempotent. The log must still complete or fail the submitted appends, so close the log afterwards.
+// Close rejects new requests, fails pending requests with ErrStopped, waits for the appends in flight and stops all
+// goroutines. It is idempotent. The log must still complete or fail the submitted appends, so close the log only after
+// Close has returned.
 func (m *Manager) Close() error {
 	m.stopping.Store(true)
 	m.mu.Lock()
@@ -387,9 +388,9 @@ func (h handler) Receive(from ids.NodeID, batch []transport.Envelope) {
 // Down implements transport.Observer.
 func (h handler) Down(node ids.NodeID) { h.m.NodeDown(node) }
 
-// NodeDown is a hint that another node is down. Replicas whose leader is on that node forget the leader and campaign
-// soon. If the hint is wrong, the voters that still hear from the leader reject the vote requests, and the leader's
-// next message makes it known again. NodeDown does not block.
+// NodeDown passes on a hint that another node is down. Replicas whose leader is on that node forget the leader and
+// campaign soon. If the hint is wrong, the voters that still hear from the leader reject the vote requests, and the
+// replicas recognize the leader again at its next message. NodeDown does not block.
 func (m *Manager) NodeDown(node ids.NodeID) {
 	for _, w := range m.workers {
 		w.box.call(func() { w.nodeDown(node) })
@@ -399,8 +400,8 @@ func (m *Manager) NodeDown(node ids.NodeID) {
 // electionStaggerTicks is the delay between the campaigns of consecutive voters after their leader's node went down.
 const electionStaggerTicks = 5
 
-// rankWithout returns the position of this node's replica among the voters that are not on the given node. voter is
-// false if this node's replica is not a voter.
+// rankWithout returns the position of this node's replica among the voters that are not on the given node. The second
+// result is false if this node's replica is not a voter.
 func (g *Group) rankWithout(node ids.NodeID) (rank int, voter bool) {
 	for _, m := range *g.members.Load() {
 		switch {

@@ -13,8 +13,8 @@ import (
 // must not be modified.
 func (g *Group) Members() *replica.Members { return g.conf.Load() }
 
-// SetMembers sets the nodes of the members, including those that are about to join. The group takes ownership of the
-// slice.
+// SetMembers tells the group which node hosts each member, including the members that are about to join. The group
+// takes ownership of the slice.
 func (g *Group) SetMembers(list []Member) {
 	if slices.Equal(list, *g.members.Load()) {
 		return
@@ -23,9 +23,8 @@ func (g *Group) SetMembers(list []Member) {
 	g.m.monitor.addNodes(list)
 }
 
-// Renew restarts this node's replica under a new id, as a member of a renewed group with the given voters; see
-// replica.Replica.Renew. It is for a group that has permanently lost its majority. Renew returns once the replica has
-// restarted.
+// Renew forces the recovery of a group that has permanently lost its majority. It restarts this node's replica under a
+// new id, in a group with the given voters; see replica.Replica.Renew. Renew returns once the replica has restarted.
 func (g *Group) Renew(id, since ids.ReplicaID, voters []ids.ReplicaID, term ids.Term) error {
 	result := make(chan error, 1)
 	ok := g.w.box.call(func() {
@@ -49,15 +48,16 @@ func (g *Group) Renew(id, since ids.ReplicaID, voters []ids.ReplicaID, term ids.
 
 // Change is one change of a group's membership.
 type Change struct {
-	Learn  []ids.ReplicaID // become learners, which receive the log but do not vote
-	Vote   []ids.ReplicaID // become voters
-	Remove []ids.ReplicaID // leave the group
+	Learn  []ids.ReplicaID // these replicas become learners, which receive the log but do not vote
+	Vote   []ids.ReplicaID // these replicas become voters
+	Remove []ids.ReplicaID // these replicas leave the group
 }
 
 // ChangeMembers proposes a change and blocks until the leader has accepted the proposal. The change has taken effect
-// once Members returns it. ChangeMembers fails with ErrNotLeader if this replica is not the leader. Only one change can
-// be in progress. A second one is silently ignored, so the caller must check Members and retry. A change of several
-// members uses joint consensus, and Raft leaves the joint state automatically (Raft thesis section 4.3).
+// once Members returns the new membership. ChangeMembers fails with ErrNotLeader if this replica is not the leader.
+// Only one change can be in progress. A second change is silently ignored, so the caller must check Members and retry.
+// A change of several members uses joint consensus, and Raft leaves the joint state automatically (Raft thesis section
+// 4.3).
 func (g *Group) ChangeMembers(c Change) error {
 	var cc raftpb.ConfChangeV2
 	add := func(kind raftpb.ConfChangeType, list []ids.ReplicaID) {

@@ -47,7 +47,7 @@ func (l *MemoryLog) Submit(a *wal.Append) error {
 	return nil
 }
 
-// Hold keeps appends from becoming durable until Release.
+// Hold keeps appends from becoming durable until Release is called.
 func (l *MemoryLog) Hold() {
 	l.mu.Lock()
 	l.hold = true
@@ -61,7 +61,7 @@ func (l *MemoryLog) Held() int {
 	return len(l.held)
 }
 
-// Release makes the n oldest held appends durable. If n is negative, it releases all of them and ends the Hold.
+// Release makes the n oldest held appends durable. If n is negative, it releases all held appends and undoes Hold.
 func (l *MemoryLog) Release(n int) {
 	for {
 		l.mu.Lock()
@@ -79,7 +79,7 @@ func (l *MemoryLog) Release(n int) {
 	}
 }
 
-// Fail fails all held appends and all later ones with err.
+// Fail makes all held appends and all later appends fail with err.
 func (l *MemoryLog) Fail(err error) {
 	l.mu.Lock()
 	held := l.held
@@ -90,8 +90,8 @@ func (l *MemoryLog) Fail(err error) {
 	}
 }
 
-// Crash returns a new log with the durable contents of l. Held appends are lost; l fails them so that their waiters
-// return.
+// Crash returns a new log with the durable contents of l. Held appends are lost. The old log fails them, so that their
+// waiters return.
 func (l *MemoryLog) Crash() *MemoryLog {
 	l.Fail(fmt.Errorf("%w: crashed", wal.ErrFailed))
 	l.mu.Lock()
@@ -105,7 +105,7 @@ func (l *MemoryLog) Crash() *MemoryLog {
 	return n
 }
 
-// SetFull sets the result of Full. The log still accepts appends.
+// SetFull sets the value that the Full method returns. The log still accepts appends.
 func (l *MemoryLog) SetFull(full bool) {
 	l.mu.Lock()
 	l.full = full

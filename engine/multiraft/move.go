@@ -13,17 +13,17 @@ import (
 //
 //  1. Add the joining replicas as learners, which receive the log but do not vote.
 //  2. Wait until they are at most Lag entries behind.
-//  3. Promote them and remove the leaving voters in one joint change (Raft thesis section 4.3).
-//  4. Commit a barrier entry after that change.
+//  3. Promote the learners and remove the leaving voters in one joint change (Raft thesis section 4.3).
+//  4. Commit a no-op entry, called a barrier, after that change.
 //
 // No voter is removed until a majority of the target voters is responsive and caught up. A leader never proposes its
-// own removal. It transfers leadership to a voter that stays; if there is no such voter yet, the joining replicas are
-// promoted first. So a move never leaves the group without a leader.
+// own removal. Instead it transfers leadership to a voter that stays. If there is no such voter yet, the joining
+// replicas are promoted first. So a move never leaves the group without a leader.
 type Move struct {
 	Self     ids.ReplicaID      // the leader
 	Have     *replica.Members   // the leader's applied membership
 	Want     []ids.ReplicaID    // the target voters
-	Observe  []ids.ReplicaID    // the target permanent learners
+	Observe  []ids.ReplicaID    // the replicas that are to remain learners permanently
 	Progress []replica.Progress // progress of each member
 	Commit   ids.LogIndex
 	Lag      ids.LogIndex    // how many entries a caught-up member may be behind
@@ -35,13 +35,14 @@ type Move struct {
 type Step struct {
 	Change   *Change       // membership change to propose
 	Transfer ids.ReplicaID // replica to transfer leadership to, because this leader is leaving
-	// Barrier tells the leader to propose a no-op entry and wait until it is committed. A majority has then stored a
-	// commit index that covers all earlier entries. This ensures that restarted members recover the latest membership
-	// before the replica of a removed member is deleted. Applying the entry also makes Raft leave a joint
-	// configuration.
+	// Barrier tells the leader to propose a no-op entry and wait until the entry is committed. A majority has then
+	// stored a commit index that covers all earlier entries. From then on a restarted member recovers the latest
+	// membership, so the replica of a removed member can be deleted safely. Applying the entry also makes Raft leave a
+	// joint configuration.
 	Barrier bool
-	// Done is like Barrier, and the move is complete if the membership is unchanged once the barrier is committed. The
-	// check is needed because a new leader's log may contain an unapplied change from its predecessor.
+	// Done asks for a no-op entry as Barrier does. If the membership is unchanged once that entry is committed, the
+	// move is complete. The check is needed because a new leader's log may contain an unapplied change from its
+	// predecessor.
 	Done bool
 }
 
@@ -125,7 +126,8 @@ func (m *Move) successor() ids.ReplicaID {
 }
 
 // CaughtUp reports whether a member is at most Lag entries behind and has responded recently. A member that has
-// acknowledged nothing to this leader is never caught up, even if the log is short, because it may not exist yet.
+// acknowledged nothing to this leader never counts as caught up, even if the log is short. Such a member may not exist
+// yet.
 func (m *Move) CaughtUp(id ids.ReplicaID) bool {
 	for i := range m.Progress {
 		if p := &m.Progress[i]; p.ID == id {

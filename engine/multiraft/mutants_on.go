@@ -17,7 +17,7 @@ var (
 
 var mutantNames = map[string]mutant{"early-promote": mutEarlyPromote, "linger": mutLinger}
 
-// linked is the mutant that is active from the start of a program, set by the linker:
+// linked names the mutant that is active from the start of the program. The linker sets it:
 //
 //	go build -tags mutants -ldflags "-X dyno/engine/multiraft.linked=linger:200000"
 var linked string
@@ -30,9 +30,9 @@ func init() {
 
 func activeMutant() mutant { return mutant(forcedMutant.Load()) }
 
-// SetMutant enables the named mutant for all groups of the process: "early-promote", or "linger:NS", which delays
-// proposals by NS nanoseconds. An empty name disables it. SetMutant exists only in builds with the mutants tag, which
-// check that the simulations and the gate fail.
+// SetMutant enables the named mutant for all groups of the process. The name is "early-promote" or "linger:NS", which
+// delays proposals by NS nanoseconds. An empty name disables the active mutant. SetMutant exists only in builds with
+// the mutants tag. Such builds check that the simulations and the performance gate detect the mutants.
 func SetMutant(name string) error {
 	name, text, _ := strings.Cut(name, ":")
 	m, ok := mutantNames[name]
@@ -48,7 +48,7 @@ func SetMutant(name string) error {
 	return nil
 }
 
-// linger sleeps to let proposals accumulate before the worker takes them.
+// linger sleeps to let proposals accumulate before the worker takes them from the mailbox.
 func (b *mailbox) linger() {
 	b.mu.Lock()
 	proposed := len(b.in.props) > 0

@@ -11,37 +11,38 @@ import (
 	"dyno/engine/transport"
 )
 
-// nodeMonitor detects failed nodes on behalf of all groups, because quiet groups do not monitor their leaders. Each
-// node sends heartbeats to every node that shares a group with it, and any message from a node proves that it is up. A
-// node that sends nothing for downTicks is considered down. The groups that it led then elect new leaders. Groups that
-// this node leads, and that have a member on the failed node, wake up so that Raft's own timeouts apply again.
+// nodeMonitor detects failed nodes on behalf of all groups, because an idle group stops its heartbeats (goes quiet) and
+// no longer monitors its leader. Each node sends heartbeats to every node that shares a group with it, and any message
+// from a node proves that the node is up. A node that sends nothing for downTicks ticks is considered down. The groups
+// that the failed node led then elect new leaders. If this node leads a group with a member on the failed node, that
+// group wakes up so that Raft's own timeouts apply again.
 //
 // The ticker drives the monitor, and keeps running as long as there are other nodes.
 type nodeMonitor struct {
 	m                 *Manager
 	now               atomic.Uint64 // ticks
 	watching          atomic.Bool   // there are other nodes to monitor
-	heartbeatsStopped atomic.Bool   // this node sends no messages; written only by tick
+	heartbeatsStopped atomic.Bool   // this node sends no messages; only the tick method writes it
 
-	mu    sync.Mutex // guards nodes, which is copy-on-write
+	mu    sync.Mutex // guards the nodes slice, which is copied on write
 	nodes []*neighbor
 }
 
-// neighbor is another node.
+// neighbor holds the monitor's state for one other node.
 type neighbor struct {
 	id        ids.NodeID
 	lastHeard atomic.Uint64 // tick of the last message from the node
-	down      atomic.Bool   // written only by tick
-	timesDown atomic.Uint64 // how often the node went down; written only by tick
+	down      atomic.Bool   // only nodeMonitor.tick writes it
+	timesDown atomic.Uint64 // how often the node went down; only nodeMonitor.tick writes it
 	clock     atomic.Pointer[clockAt]
 }
 
-const downTicks = 30 // the election timeout of a group
+const downTicks = 30 // ticks of silence after which a node counts as down; equals a group's election timeout
 
 // heartbeatTicks returns the number of ticks between node-level heartbeats. The interval is long because heartbeats are
-// almost the only thing that wakes an idle node; a node is down after three missed heartbeats. With longer ticks the
-// count is lower, because other nodes may use the default tick. A tick longer than the whole interval means that a
-// simulation drives the clock; see Manager.Tick.
+// almost the only thing that wakes an idle node. A node counts as down after three missed heartbeats. If this node's
+// tick is longer than the default, the result is lower, because other nodes may use the default tick. A tick that is
+// longer than the whole interval means that a simulation drives the clock; see Manager.Tick.
 func (c *Config) heartbeatTicks() int {
 	const usual = 10
 	if n := int(usual * TickDefault / c.Tick); n > 0 {
@@ -50,8 +51,8 @@ func (c *Config) heartbeatTicks() int {
 	return usual
 }
 
-// stopHeartbeatsAfter is how long a write or sync may take before the node stops sending heartbeats. The groups that
-// such a node leads cannot commit, and they elect no new leader while its heartbeats keep arriving.
+// stopHeartbeatsAfter is how long a write or sync may take before the node stops sending heartbeats. The groups that a
+// stalled node leads cannot commit, but they would not elect a new leader while the node's heartbeats kept arriving.
 const stopHeartbeatsAfter = 2 * time.Second
 
 // checkDisk stops the heartbeats if the log has failed or is stalled.
@@ -64,7 +65,7 @@ func (a *nodeMonitor) checkDisk() {
 	a.heartbeatsStopped.Store(hangs || a.m.failure() != nil)
 }
 
-// addNodes adds the nodes of a group's members.
+// addNodes starts monitoring the nodes that host a group's members.
 func (a *nodeMonitor) addNodes(members []Member) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -82,8 +83,8 @@ func (a *nodeMonitor) addNodes(members []Member) {
 	}
 }
 
-// KeepNodes stops monitoring all nodes except those of members, so that the clocks and failures of nodes that have left
-// the cluster are ignored. It is safe for concurrent use.
+// KeepNodes stops monitoring every node that hosts none of the given members. The clocks and failures of nodes that
+// have left the cluster are then ignored. KeepNodes is safe for concurrent use.
 func (m *Manager) KeepNodes(members []Member) {
 	a := &m.monitor
 	a.mu.Lock()
@@ -111,8 +112,8 @@ func (a *nodeMonitor) heardFrom(id ids.NodeID) {
 	}
 }
 
-// tick advances the monitor by the given number of ticks, at most one heartbeat interval. It returns the nodes that
-// have just gone down.
+// tick advances the monitor by the given number of ticks, which must not exceed one heartbeat interval. It returns the
+// nodes that have just gone down.
 func (a *nodeMonitor) tick(ticks int) (lost []ids.NodeID) {
 	a.checkDisk()
 	now := a.now.Add(uint64(ticks))
@@ -137,7 +138,7 @@ func (a *nodeMonitor) tick(ticks int) (lost []ids.NodeID) {
 	return lost
 }
 
-// Neighbor is the state of another node as seen from this one.
+// Neighbor is the state of another node as this node sees it.
 type Neighbor struct {
 	Node   ids.NodeID
 	Silent bool   // no message has arrived for an election timeout
@@ -161,7 +162,7 @@ func (w *worker) nodeDownCalls(nodes []ids.NodeID) (calls []func()) {
 	return calls
 }
 
-// nodeDown tells the worker's groups that have a member on node that the node is down.
+// nodeDown reports a failed node to each of the worker's groups that has a member on that node.
 func (w *worker) nodeDown(node ids.NodeID) {
 	for _, g := range w.byID() {
 		peer := g.replicaOn(node)

@@ -4,10 +4,11 @@ package multiraft
 // mailbox:
 //
 //   - Proposals, peer messages, ticks and calls wait for the next poll.
-//   - A completed append is handled immediately, because the baseline broker waits for its disk within the same poll.
+//   - A completed append is handled immediately, because the broker that the experiment models waits for its disk
+//     without starting a new poll.
 //
-// So a proposal waits for one poll in a group with one voter. With more voters it waits for three: at the leader, at a
-// follower, and at the leader again.
+// So a proposal waits for one poll in a group with one voter. With more voters it waits for three polls: at the leader,
+// at a follower, and at the leader again.
 
 // poll waits for the next poll and takes the whole mailbox. If an append completes first, it takes only the completed
 // appends.

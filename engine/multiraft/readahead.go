@@ -12,10 +12,10 @@ import (
 )
 
 // A worker never reads the disk for a peer that is catching up, because that would block all of the worker's groups.
-// When Raft asks for entries that are not in memory, it gets the entries that a window has read ahead, which may be
-// none:
+// Instead, a background goroutine reads ahead into a buffer, called a window. When Raft asks for entries that are not
+// in memory, it gets the entries in the window, which may be empty:
 //
-//  1. Raft asks for entries. The window is queued, and Raft sends no entries.
+//  1. Raft asks for entries. The window is queued for a read, and Raft sends no entries.
 //  2. A background goroutine waits for the limiter and reads one message's worth of entries.
 //  3. The worker adds the entries to the window, and sends a heartbeat if Raft is waiting for them.
 //  4. The peer responds to the heartbeat, and Raft asks again.
@@ -27,35 +27,36 @@ import (
 const (
 	// windowsMax is how many peers of a group can catch up at different positions without displacing each other.
 	windowsMax = 16
-	// windowReadsMax is how many reads a window may be ahead of its peer. It begins with one read, because Raft may
-	// only be probing, and doubles while the peer consumes them. A distant peer needs many to fill its connection.
+	// windowReadsMax is how many reads a window may be ahead of its peer. A window starts with one read, because Raft
+	// may only be probing. The number doubles as long as the peer consumes the entries. A distant peer needs many reads
+	// to fill its connection.
 	windowReadsMax = 32
-	// aheadBytesMax bounds the entries in all windows of a worker. Above it, only windows that Raft is waiting for are
-	// read.
+	// aheadBytesMax limits the total size of the entries in all windows of a worker. Above this limit, the worker reads
+	// only for windows that Raft is waiting for.
 	aheadBytesMax = 32 << 20
 	// windowIdleTicks is the number of ticks after which an unused window is dropped.
 	windowIdleTicks = 50
-	// sendsMax is how often a window returns the same entries. A peer that still has not accepted them, for example
-	// because its disk is full, gets nothing until the window expires. The entries are then read again, subject to the
-	// rate limit.
+	// sendsMax is how many times a window may return the same entries. A peer that still has not accepted them, for
+	// example because its disk is full, gets nothing until the window expires. The entries are then read again, subject
+	// to the rate limit.
 	sendsMax = 3
-	// scatteredMax bounds the entries in one read from the shared log. They may be far apart and cost one disk read
-	// each.
+	// scatteredMax limits the number of entries in one read from the shared log. The entries may be far apart on the
+	// disk, so each may cost a separate disk read.
 	scatteredMax = 32
 )
 
-// window is a range of entries that is read ahead for one peer.
+// window buffers a range of entries that is read ahead for one peer.
 type window struct {
 	group   *Group
 	gen     uint64         // groupLog.gen when the window was created
-	next    ids.LogIndex   // the entry that Raft last asked for
-	entries []raftpb.Entry // buffered entries, starting at next
-	err     error          // error from reading the entries that follow
+	next    ids.LogIndex   // index of the entry that Raft last asked for
+	entries []raftpb.Entry // buffered entries, starting at the index next
+	err     error          // error from reading the entries after the buffered ones
 	limit   ids.LogIndex   // Raft has asked for entries below this index
 	chunk   int64          // size of one read in bytes
 	depth   int64          // how many reads the window may be ahead
-	bytes   int64          // total size of entries
-	sends   int            // how often the entries starting at next were returned
+	bytes   int64          // total size of the buffered entries
+	sends   int            // how many times the first buffered entry was returned to Raft
 
 	waiting bool // Raft asked for entries and got none
 	queued  bool // the window is in the queue, or is being read
@@ -92,9 +93,9 @@ func (c *catchUp) Clip(lo, hi ids.LogIndex) ids.LogIndex {
 // Sent implements replica.Limiter, for snapshots.
 func (c *catchUp) Sent(bytes int64) { c.m.catchUpLimiter.Sent(bytes) }
 
-// Prefetched implements replica.Prefetcher. Entries stay in their window until Raft asks for later ones, because Raft
-// resends the same entries on each heartbeat while it probes a peer. If each resend needed a read, and thus another
-// heartbeat, two such peers would trigger each other's reads endlessly.
+// Prefetched implements replica.Prefetcher. Entries stay in their window until Raft asks for later entries, because
+// Raft resends the same entries on each heartbeat while it probes a peer. Every completed read triggers a heartbeat to
+// all peers. If each resend needed a new read, two probed peers would therefore trigger each other's reads endlessly.
 func (c *catchUp) Prefetched(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry, error) {
 	w := c.w
 	win := w.windowAt((*Group)(c), lo)
@@ -108,8 +109,8 @@ func (c *catchUp) Prefetched(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entr
 		return nil, nil
 	}
 	out := replica.Limit(win.entries[:min(len(win.entries), int(hi-lo))], bytesMax)
-	// The read was charged for the first send only, so charge each resend. If the limiter never allows the resend, the
-	// window expires.
+	// The rate limiter has counted these entries only for their first send, so charge it for each resend. If the
+	// limiter never allows the resend, the window expires.
 	if win.sends > 0 {
 		bytes := dataBytes(out)
 		if c.m.catchUpLimiter.Reserve(bytes) > 0 {
@@ -127,7 +128,7 @@ func (c *catchUp) Prefetched(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entr
 		win.sends++
 	}
 	w.request(win)
-	return slices.Clip(slices.Clone(out)), nil // the window clears its own copy
+	return slices.Clip(slices.Clone(out)), nil // copy, because the window clears its own slice later
 }
 
 // windowAt returns the group's window that contains entry lo or will read it next. It creates a window if there is
@@ -167,7 +168,7 @@ func (w *worker) dropWindow(win *window) {
 	win.group.windows = slices.DeleteFunc(win.group.windows, func(other *window) bool { return other == win })
 }
 
-// dropWindows drops the windows of a group that gets no more ticks.
+// dropWindows drops all windows of a group. It is called when the group no longer gets ticks.
 func (w *worker) dropWindows(g *Group) {
 	for len(g.windows) > 0 {
 		w.dropWindow(g.windows[0])
@@ -201,7 +202,8 @@ func (w *worker) request(win *window) {
 	}
 }
 
-// startRead starts the next read, unless one is in flight. It is called at the end of a drain.
+// startRead starts the next read, unless a read is already in flight. It is called at the end of the worker's pass over
+// its mailbox.
 func (w *worker) startRead() {
 	a := &w.ahead
 	for !a.reading && !w.closing && len(a.queue) > 0 {
@@ -238,7 +240,7 @@ func (w *worker) endRead(win *window, lo ids.LogIndex, entries []raftpb.Entry, e
 	case errors.Is(err, replica.ErrCompacted), errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
 		// The entries were offloaded or deleted, or no file descriptor is free. Raft retries after its next heartbeat.
 		return
-	case len(entries) == 0 && err == nil: // the limiter has paused the read, so the window keeps its turn
+	case len(entries) == 0 && err == nil: // the limiter delayed the read, so the window stays first in the queue
 		win.queued, w.ahead.queue = true, slices.Insert(w.ahead.queue, 0, win)
 		return
 	}

@@ -7,11 +7,11 @@ import (
 	"dyno/wal"
 )
 
-// Realign returns the records that make a group's log continue after an installed snapshot with index at and the given
-// term. They are needed if the node stopped after the snapshot's state became durable but before the log was reset.
-// Realign returns no records if the log already matches the snapshot. It compares terms, because a log that reaches
-// index at may hold another leader's entries there. Before Manager.Open, the caller must write the records in one
-// append and wait for it.
+// Realign returns the records that make a group's log continue after an installed snapshot with the given index and
+// term. The records are needed if the node stopped after the snapshot's state became durable but before the log was
+// reset. Realign returns no records if the log already matches the snapshot. It compares terms, because the log may
+// hold another leader's entry at the snapshot's index. Before calling Manager.Open, the caller must write the records
+// in one append and wait until the append is durable.
 func Realign(log Log, g ids.GroupID, at ids.LogIndex, term ids.Term) ([]wal.Record, error) {
 	if at == 0 {
 		return nil, nil

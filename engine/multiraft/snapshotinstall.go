@@ -8,7 +8,7 @@ import (
 	"dyno/engine/replica"
 )
 
-// installRetryInterval is the delay before a snapshot installation is retried after the disk was full.
+// installRetryInterval is the delay before retrying a snapshot installation that failed because the disk was full.
 const installRetryInterval = time.Second
 
 var errNoSnapshots = errors.New("the group does not support snapshots")

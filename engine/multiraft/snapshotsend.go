@@ -8,10 +8,10 @@ import (
 )
 
 // A leader's replica creates a snapshot in replica/snapshotsend.go, from the result of Snapshots.Take. The worker then
-// sends the MsgSnap like any other message (queueMessage and send in worker.go), on the lane that transport.LaneOf
-// selects. The receiver handles it in snapshotinstall.go.
+// sends the MsgSnap like any other message (see worker.queueMessage and worker.send), in the traffic class that
+// transport.LaneOf selects. The receiver handles the message in snapshotinstall.go.
 
-// reportSnapshotSent counts the MsgSnap m from g to node and emits a SnapshotSent event.
+// reportSnapshotSent counts a snapshot that the group g sends to the given node, and emits a SnapshotSent event.
 func (w *worker) reportSnapshotSent(g *Group, node ids.NodeID, m *raftpb.Message) {
 	w.counts.sentSnapshots.Add(1)
 	w.m.cfg.Listener.Event(events.SnapshotSent{

@@ -6,7 +6,7 @@ import (
 	"dyno/engine/replica"
 )
 
-// counters are written by one worker and read by any goroutine.
+// counters holds the statistics of one worker. Only that worker writes them, and any goroutine may read them.
 type counters struct {
 	drains, polls, appends, records, messages, full          atomic.Uint64
 	proposals, proposed, dropped, overload, reads, readsFull atomic.Uint64
@@ -14,7 +14,7 @@ type counters struct {
 	snapshots, sentSnapshots, elected, abandoned             atomic.Uint64
 }
 
-// add adds the change in a replica's stats since the last call.
+// add increases the counters by the amount that a replica's stats have grown since the last call.
 func (c *counters) add(last *replica.Stats, now replica.Stats) {
 	if *last == now {
 		return
@@ -30,17 +30,17 @@ func (c *counters) add(last *replica.Stats, now replica.Stats) {
 	*last = now
 }
 
-// Stats holds the counters of all workers since New.
+// Stats holds the counters of all workers since the manager was created.
 type Stats struct {
 	Drains    uint64 // times a worker emptied its mailbox
 	Polls     uint64 // times a worker polled; see Config.Poll
 	Appends   uint64 // appends submitted to the log, each of which requests a sync
-	Records   uint64 // records in those appends
+	Records   uint64 // records in the submitted appends
 	Messages  uint64 // messages sent to peers
 	Proposals uint64 // MsgProp messages; Proposed/Proposals is the mean batch size
-	Proposed  uint64 // entries in those messages
+	Proposed  uint64 // entries in the MsgProp messages
 	Reads     uint64 // ReadIndex attempts
-	// LeaseReads counts the ReadIndex calls that were served from a lease, without an attempt.
+	// LeaseReads counts the ReadIndex calls that were served from a lease, without contacting a majority.
 	LeaseReads uint64
 	Snapshots  uint64 // snapshots installed
 	SentSnaps  uint64 // snapshots sent to peers

@@ -2,7 +2,7 @@ package multiraft
 
 import "sync/atomic"
 
-// table is an immutable open-addressing hash table of pointers that is at most half full. Readers load it from an
+// table is an immutable open-addressing hash table of pointers. It is at most half full. Readers load the table from an
 // atomic pointer. A writer holds the owner's mutex and publishes a modified copy.
 //
 // A reader never sees an incomplete table:
@@ -12,10 +12,10 @@ import "sync/atomic"
 //	2 t = copy of old, changed        a  t = p.Load()
 //	3 p.Store(t)                      b  probe t
 //
-// t is not modified after step 3. If step a observes step 3, it also observes all earlier writes, because in the Go
-// memory model an atomic store happens before the load that observes it. If step a runs between 1 and 3, it gets old,
-// which is also complete. A reader may find a value that has just been removed, so the value itself must indicate that
-// it was removed.
+// The table t is not modified after step 3. If step a observes step 3, it also observes all earlier writes, because in
+// the Go memory model an atomic store happens before the load that observes it. If step a runs between steps 1 and 3,
+// it gets the old table, which is also complete. A reader may find a value that has just been removed, so the value
+// itself must indicate that it was removed.
 type table[T any] struct {
 	mask uint64
 	slot []slot[T]
@@ -27,8 +27,8 @@ type slot[T any] struct {
 	v    *T // nil if the slot is free
 }
 
-// shards is a table split into shards, so that a write copies little. The top bits of the hash select the shard, and
-// the low bits select the slot.
+// shards is a table split into shards, so that a write copies only one shard. The top bits of the hash select the
+// shard, and the low bits select the slot.
 type shards[T any] [1 << shardBits]atomic.Pointer[table[T]]
 
 const shardBits = 6
@@ -93,8 +93,8 @@ func (s *shards[T]) each(f func(v *T)) {
 	}
 }
 
-// mix spreads an integer key over all bits: the finaliser of splitmix64
-// (Steele, Lea and Flood, "Fast splittable pseudorandom number generators").
+// mix spreads an integer key over all 64 bits. It is the finaliser of splitmix64 (Steele, Lea and Flood, "Fast
+// splittable pseudorandom number generators").
 func mix(x uint64) uint64 {
 	x ^= x >> 30
 	x *= 0xbf58476d1ce4e5b9

@@ -1,15 +1,16 @@
 package multiraft
 
 // tailCache limits the total size of the recent entries that the groups of one worker cache in memory. It evicts the
-// oldest entries first, across all groups. So a busy group has its tail in memory, and an idle group uses none. The
-// worker owns the cache.
+// oldest entries first, across all groups. So a busy group has its newest entries in memory, and an idle group uses no
+// cache memory. The worker owns the cache.
 type tailCache struct {
 	max, bytes int64
 	fifo       []tailRun
 	head       int // fifo[:head] was evicted
 }
 
-// tailRun identifies one run of a groupLog. If a truncation has already removed the run, evicting it does nothing.
+// tailRun identifies one run of a groupLog, that is, the cached entries of one append. If a truncation has already
+// removed the run, evicting it does nothing.
 type tailRun struct {
 	log   *groupLog
 	seq   uint64

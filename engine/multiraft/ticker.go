@@ -14,9 +14,9 @@ type ticker struct {
 	workers       []*worker
 	monitor       *nodeMonitor
 	tickingGroups atomic.Int64  // groups in the ticking lists of all workers
-	wake          chan struct{} // capacity 1; signalled by kick; never closed
-	stop          chan struct{} // closed by close
-	done          chan struct{} // closed by run
+	wake          chan struct{} // capacity 1; signalled by the kick method; never closed
+	stop          chan struct{} // closed to make the ticker's goroutine exit
+	done          chan struct{} // closed when the ticker's goroutine has exited
 }
 
 func newTicker(every time.Duration) *ticker {
@@ -74,8 +74,8 @@ func (t *ticker) run() {
 	}
 }
 
-// next returns the number of ticks to deliver in the next step. It is 1 while a group needs ticks, one heartbeat
-// interval while only the node monitor does, and 0 if no timer is needed.
+// next returns the number of ticks to deliver in the next step. The result is 1 while any group needs ticks. It is one
+// heartbeat interval while only the node monitor needs ticks, and 0 if no timer is needed.
 func (t *ticker) next() int {
 	switch {
 	case t.tickingGroups.Load() > 0:
@@ -86,9 +86,9 @@ func (t *ticker) next() int {
 	return 0
 }
 
-// Tick sends one tick to the groups that need ticks, in addition to the manager's own ticker. It is for simulations
-// that control time and set Config.Tick to longer than they run. Tick does not block. Several ticks that arrive before
-// a worker's next drain count as one.
+// Tick sends one tick to the groups that need ticks, in addition to the ticks from the manager's own ticker. It is for
+// simulations that control time. Such a simulation sets Config.Tick to a duration longer than its whole run. Tick does
+// not block. If several ticks arrive before a worker next empties its mailbox, they count as one tick.
 func (m *Manager) Tick() {
 	lost := m.monitor.tick(1)
 	for _, w := range m.workers {

@@ -7,15 +7,15 @@ import (
 )
 
 // TrimMemory asks the workers to free the slices that grew under load. For example, a thousand simultaneous elections
-// put ten thousand messages into one drain, and the reused slices keep that capacity. Call it on an idle node; on a
-// busy node the slices would grow again immediately. It does not wait for the workers.
+// put ten thousand messages into a mailbox at once, and the reused slices keep that capacity. Call TrimMemory on an
+// idle node, because on a busy node the slices would grow again immediately. It does not wait for the workers.
 func (m *Manager) TrimMemory() {
 	for _, w := range m.workers {
-		w.box.call(func() { w.trimming = true }) // runs during a drain, so only set a flag
+		w.box.call(func() { w.trimming = true }) // the slices are in use during the call, so only set a flag
 	}
 }
 
-// trimMemory runs between two drains.
+// trimMemory frees the worker's reusable slices. It runs between two passes over the mailbox.
 func (w *worker) trimMemory() {
 	w.trimming = false
 	w.in, w.free, w.touched = inbox{}, nil, nil

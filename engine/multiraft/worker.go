@@ -17,42 +17,43 @@ import (
 	"dyno/engine/transport"
 )
 
-// worker runs the replicas of a subset of the groups on one goroutine. Each iteration, called a drain, has these steps:
+// worker runs the replicas of a subset of the groups on one goroutine. Each pass over its mailbox, called a drain, has
+// these steps:
 //
 //  1. Take the whole mailbox.
-//  2. For each completed append, notify its WaitDurable waiters and step its responses.
-//  3. Run the calls, step the messages, tick, and sort the proposals by group.
+//  2. For each completed append, notify its WaitDurable waiters and pass its responses to Raft.
+//  3. Run the queued calls, pass peer messages to Raft, tick the groups, and sort the proposals by group.
 //  4. Call Propose and Process for each affected group. Process applies committed entries and notifies waiters.
 //  5. Send the messages to peers, before the local sync.
 //  6. Submit one append with the records of all groups.
 //
-// Work that arrives meanwhile goes into the next drain, which starts no later than when the append is durable. So
+// Work that arrives meanwhile goes into the next pass, which starts at the latest when the append is durable. So
 // batches grow with the load, and nothing waits for a timer.
 type worker struct {
 	m    *Manager
 	box  mailbox
-	done chan struct{} // closed when the goroutine exits
+	done chan struct{} // closed when the worker's goroutine exits
 
 	// These fields are owned by the worker's goroutine.
 	in         inbox // reused buffer for mailbox.take
 	out        replica.Output
-	current    *batch // collects this drain's records
+	current    *batch // collects the records of the current pass over the mailbox
 	inflight   []*batch
 	free       []*batch
 	groups     map[ids.GroupID]*Group
 	touched    []*Group
 	ticking    []*Group
 	peers      map[ids.NodeID]*[transport.Lanes][]transport.Envelope
-	order      []ids.NodeID // the keys of peers, ascending
+	order      []ids.NodeID // the node ids in the peers map, ascending
 	tail       tailCache
 	closing    bool
 	trimming   bool         // see TrimMemory
 	pollTicker *time.Ticker // nil unless the worker polls
 	counts     counters
 
-	// Work that is deferred to the next drain; see Config.DrainBytesMax.
+	// These fields hold work that is deferred to the next pass over the mailbox; see Config.DrainBytesMax.
 	deferred  []*Group  // groups that have more to propose
-	unstepped []message // peer messages; they precede those still in the mailbox
+	unstepped []message // unprocessed peer messages, which are older than the messages in the mailbox
 
 	ahead readAhead
 
@@ -65,7 +66,7 @@ func (m *Manager) newWorker() *worker {
 	w.box.max = m.cfg.MailboxBytesMax
 	if m.cfg.Poll > 0 {
 		w.box.appendDone = make(chan struct{}, 1)
-	} else if most := m.cfg.DrainBytesMax; most > 0 { // a polling worker has no limit per drain
+	} else if most := m.cfg.DrainBytesMax; most > 0 { // a polling worker has no byte limit per pass
 		w.out.ProposeMax = max(1, most/int64(m.cfg.Workers))
 	}
 	w.tail.max = m.cfg.TailBytes / int64(m.cfg.Workers)
@@ -91,7 +92,8 @@ func (w *worker) run(n int) {
 		w.box.setAppending(len(w.inflight) > 0)
 		if w.closing && len(w.inflight) == 0 {
 			w.box.close()
-			// Reject the work that arrived since the last take. The closed mailbox rejects anything later.
+			// Reject the work that arrived since the mailbox was last emptied. The closed mailbox rejects any later
+			// work.
 			rest := w.box.take(inbox{}, false)
 			w.refuse(&rest)
 			return
@@ -145,7 +147,7 @@ func (w *worker) drain(in *inbox) {
 	}
 }
 
-// resume schedules the groups that had more proposals than the last drain could accept.
+// resume schedules the groups that had more proposals than the worker's previous pass could accept.
 func (w *worker) resume() {
 	for _, g := range w.deferred {
 		if w.groups[g.spec.Group] == g { // the group may have been removed
@@ -156,7 +158,8 @@ func (w *worker) resume() {
 	w.deferred = w.deferred[:0]
 }
 
-// stepAll steps peer messages in order, up to the drain's byte limit, and keeps the rest for the next drain.
+// stepAll passes peer messages to their replicas in order, up to the byte limit of one pass over the mailbox. It keeps
+// the remaining messages for the next pass.
 func (w *worker) stepAll(in *inbox) {
 	list := in.messages
 	if len(w.unstepped) > 0 {
@@ -168,8 +171,8 @@ func (w *worker) stepAll(in *inbox) {
 	w.unstepped = left
 }
 
-// step steps messages until the size of their entries reaches the drain's byte limit. It returns the number of messages
-// that it consumed.
+// step passes messages to their replicas until the total size of their entries reaches the byte limit of one pass over
+// the mailbox. It returns the number of messages that it consumed.
 func (w *worker) step(list []message) int {
 	bytes, most := int64(0), w.out.ProposeMax
 	for i := range list {
@@ -204,11 +207,11 @@ func (w *worker) step(list []message) int {
 	return len(list)
 }
 
-// usesReserve reports whether size bytes of entries from a leader may use the reserve of a full disk. The metadata
-// group's entries always may, because a starting node waits for them and deleting a topic frees space. So may a new
-// leader's empty first entry, without which the group cannot serve reads. Other entries share an allowance of one
-// drain's byte limit each time the disk becomes full. This lets commands that delete records commit even if all disks
-// are full.
+// usesReserve reports whether a leader's entries of the given size may use the reserved space of a full disk. The
+// metadata group's entries may always use it, because a starting node waits for them and because deleting a topic frees
+// space. A new leader's empty first entry may use it too, because the group cannot serve reads without that entry. All
+// other entries share an allowance of the worker's byte limit per pass, which is granted each time the disk becomes
+// full. The allowance lets commands that delete records commit even if all disks are full.
 func (w *worker) usesReserve(g *Group, size int64) bool {
 	if g.spec.Group == ids.MetadataGroup || size == 0 {
 		return true
@@ -247,8 +250,8 @@ func (w *worker) touch(g *Group) {
 	}
 }
 
-// processTouched processes all touched groups until none is left. It needs more than one pass if a batch has no records
-// and is therefore reported to Raft as stored immediately.
+// processTouched processes the groups that have new work until no such group is left. It must loop because a batch
+// without records is reported to Raft as stored immediately, which gives the groups more work.
 func (w *worker) processTouched(now int64) {
 	for len(w.touched) > 0 {
 		for _, g := range w.touched {
@@ -316,8 +319,8 @@ func (w *worker) queueMessage(g *Group, m *raftpb.Message) {
 	lanes[lane] = append(lanes[lane], transport.Envelope{Group: g.spec.Group, Message: *m})
 }
 
-// send sends each peer one batch per lane, so one frame carries the heartbeats of all groups. The order of peers is
-// fixed to keep simulations reproducible.
+// send sends each peer one batch of messages per traffic class (transport.Lane), so one frame carries the heartbeats of
+// all groups. The order of peers is fixed to keep simulations reproducible.
 func (w *worker) send() {
 	for _, node := range w.order {
 		lanes := w.peers[node]
@@ -336,8 +339,9 @@ func (w *worker) send() {
 	}
 }
 
-// submit appends the records from this drain to the log. Responses without records need no append of their own. They
-// wait for the last append in flight, or are delivered immediately if there is none.
+// submit appends the records of the current batch to the log. If the batch has responses but no records, it needs no
+// append. Its responses then wait for the last append in flight, or are delivered immediately if no append is in
+// flight.
 func (w *worker) submit() {
 	b := w.current
 	switch {
@@ -405,7 +409,7 @@ func (w *worker) failBatch(b *batch) {
 func (w *worker) stopAll(err error) {
 	for _, g := range w.byID() {
 		g.rep.Stop(err)
-		w.touch(g) // publishes the error
+		w.touch(g) // so that the group's Status shows the error
 	}
 }
 
@@ -416,7 +420,7 @@ func (w *worker) byID() []*Group {
 	})
 }
 
-// close stops all groups. The goroutine exits once no append is in flight.
+// close stops all groups. The worker's goroutine exits once no append is in flight.
 func (w *worker) close() {
 	for _, g := range w.byID() {
 		if g.rep.Err() == nil {
@@ -429,7 +433,7 @@ func (w *worker) close() {
 	w.closing = true
 }
 
-// refuse rejects the proposals and runs the calls that arrived after the last drain.
+// refuse handles the work that arrived after the worker's final pass. It rejects the proposals and runs the calls.
 func (w *worker) refuse(in *inbox) {
 	for _, p := range in.props {
 		p.p.Refuse(replica.ErrStopped)
