@@ -16,8 +16,8 @@ type Event interface {
 	Name() string
 }
 
-// Listener receives events. Event must not block and may be called from several goroutines. The events of one group
-// arrive in order.
+// Listener receives events. Its Event method must not block and may be called from several goroutines. The events of
+// one Raft group arrive in order.
 type Listener interface{ Event(e Event) }
 
 // Discard is the listener that ignores all events.
@@ -64,8 +64,8 @@ type ReplicaDamaged struct {
 	Err     error
 }
 
-// NodeSilent is emitted when no message has arrived from another node for an election timeout. The groups that it led
-// elect new leaders.
+// NodeSilent is emitted when no message has arrived from another node for an election timeout. The groups that the
+// silent node led elect new leaders.
 type NodeSilent struct {
 	Peer ids.NodeID
 	For  time.Duration
@@ -89,12 +89,13 @@ type DiskFull struct{ Err error }
 // DiskRoom is emitted when a full disk has free space again.
 type DiskRoom struct{}
 
-// SnapshotSent is emitted when a leader sends a snapshot to a replica that needs entries that the leader has deleted.
-// The snapshot contains the start of the log and the state at that point. The event is repeated for each retry.
+// SnapshotSent is emitted when a leader sends a snapshot because a replica needs entries that the leader has deleted.
+// The snapshot contains the position at which the log starts and the state at that position. The event is repeated for
+// each retry.
 type SnapshotSent struct {
 	Group ids.GroupID
 	To    ids.ReplicaID
-	Peer  ids.NodeID // node that hosts To
+	Peer  ids.NodeID // node that hosts the receiving replica
 	Index ids.LogIndex
 	Bytes int64
 }

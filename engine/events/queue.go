@@ -8,11 +8,12 @@ import (
 const QueueMax = 1024
 
 // Queue delivers events to a slow Listener in order, on a separate goroutine. When QueueMax events are pending, new
-// events are dropped and counted, because the events that led to a problem are more useful than those that followed it.
+// events are dropped and counted. The queue keeps the older events because the events before a problem are more useful
+// than the events after it.
 type Queue struct {
 	to   Listener
 	wake chan struct{} // capacity 1; signalled by Event and Close; never closed
-	done chan struct{} // closed by run
+	done chan struct{} // closed when the delivery goroutine exits
 
 	mu      sync.Mutex // guards the fields below
 	waiting []Event
@@ -20,14 +21,14 @@ type Queue struct {
 	closed  bool
 }
 
-// NewQueue returns a Queue that delivers events to the given listener. Close stops its goroutine.
+// NewQueue returns a Queue that delivers events to the given listener. Call Close to stop the delivery goroutine.
 func NewQueue(to Listener) *Queue {
 	q := &Queue{to: to, wake: make(chan struct{}, 1), done: make(chan struct{})}
 	go q.run()
 	return q
 }
 
-// Event implements Listener; it never blocks. After Close events are dropped.
+// Event implements Listener and never blocks. Events that arrive after Close are dropped.
 func (q *Queue) Event(e Event) {
 	q.mu.Lock()
 	if q.closed || len(q.waiting) >= QueueMax {
@@ -47,7 +48,7 @@ func (q *Queue) Dropped() uint64 {
 	return q.dropped
 }
 
-// Close waits until all queued events have been delivered. It is idempotent. The listener must not call it.
+// Close waits until all queued events have been delivered. It is idempotent. The listener must not call Close.
 func (q *Queue) Close() {
 	q.mu.Lock()
 	q.closed = true
