@@ -1,8 +1,8 @@
-// Package ids gives every identifier and position of the engine its own type,
-// so that a log index cannot be passed where an offset is meant.
+// Package ids gives each kind of identifier and position in the engine its own type, so that a log index cannot be
+// passed where an offset is expected.
 //
-// It holds types and their text forms, nothing else: no lookup, no allocation
-// of ids, no imports from the module. Everything in engine may import it.
+// The package contains only the types and their text forms. It does not look up or allocate ids, and it imports no
+// other package of this module. Every package in engine may import it.
 package ids
 
 import (
@@ -12,47 +12,47 @@ import (
 	"strings"
 )
 
-// NodeID names one dyno process; it is also its Kafka broker id. 0 is invalid.
+// NodeID identifies one dyno process and is also the process's Kafka broker id. Zero is invalid.
 type NodeID int32
 
-// ReplicaID names one member of one Raft group and is never reused, not even
-// on the same node after its log was lost (a reused id on an emptied log breaks
-// Raft's assumption that a voter remembers what it acknowledged). 0 is invalid.
+// ReplicaID identifies one member of one Raft group. Zero is invalid. An id is never reused, not even by a node that
+// has lost its log. Reusing an id with an empty log would break Raft's assumption that a voter remembers what it has
+// acknowledged.
 type ReplicaID uint64
 
-// GroupID names one Raft group. MetadataGroup is the metadata log.
+// GroupID identifies one Raft group.
 type GroupID uint64
 
-// MetadataGroup is the Raft group of the metadata log; partitions follow it.
+// MetadataGroup is the Raft group of the metadata log. The groups of partitions have higher ids.
 const MetadataGroup GroupID = 1
 
-// TopicID is the 16-byte id of a topic, unique for ever: a topic that is
-// deleted and made again has another one. The zero value means "no topic".
+// TopicID is the 16-byte id of a topic. It is never reused: a topic that is deleted and created again gets a new id.
+// The zero value means "no topic".
 type TopicID [16]byte
 
-// Partition is the number of a partition within its topic, from 0.
+// Partition is the number of a partition within its topic. Numbers start at 0.
 type Partition int32
 
-// LogIndex is a position in a Raft log, from 1; 0 means "nothing".
+// LogIndex is a position in a Raft log. The first entry has index 1, and 0 means "no entry".
 type LogIndex uint64
 
-// Term is a Raft term; 0 means "before any election".
+// Term is a Raft term. Zero means "before any election".
 type Term uint64
 
-// Offset is the position of a Kafka record in its partition, from 0.
+// Offset is the position of a Kafka record in its partition. Offsets start at 0.
 type Offset int64
 
 // LeaderEpoch is Kafka's name for the Raft term of a partition.
 type LeaderEpoch int32
 
-// ProducerID names an idempotent producer; NoProducer marks a batch without one.
+// ProducerID identifies an idempotent producer. A batch from any other producer has the id NoProducer.
 type ProducerID int64
 
 // NoProducer is the producer id of a batch that is not idempotent.
 const NoProducer ProducerID = -1
 
-// Epoch converts a term to Kafka's leader epoch. A term beyond 2^31-1 would
-// take 68 years of elections at one a second, so it panics: it is our bug.
+// Epoch converts a term to Kafka's leader epoch. It panics if the term exceeds 2^31-1. Only a bug can cause that,
+// because reaching such a term would take 68 years at one election per second.
 func (t Term) Epoch() LeaderEpoch {
 	if t > 1<<31-1 {
 		panic(fmt.Sprintf("BUG: term %d does not fit a leader epoch", t))
@@ -60,13 +60,13 @@ func (t Term) Epoch() LeaderEpoch {
 	return LeaderEpoch(t)
 }
 
-// String gives the id as 32 lower-case hex digits.
+// String returns the id as 32 lower-case hex digits.
 func (id TopicID) String() string { return hex.EncodeToString(id[:]) }
 
-// ErrTopicID is returned for a text that is not 32 hex digits.
+// ErrTopicID is returned for a string that does not consist of 32 hex digits.
 var ErrTopicID = errors.New("topic id must be 32 hex digits")
 
-// ParseTopicID reads what String wrote.
+// ParseTopicID parses the output of TopicID.String.
 func ParseTopicID(s string) (TopicID, error) {
 	var id TopicID
 	if len(s) != 2*len(id) {
@@ -90,13 +90,13 @@ func (id *TopicID) UnmarshalText(b []byte) error {
 	return err
 }
 
-// Site is where a rack stands: what its name has before the first slash. Racks ams/1 and ams/2 are of
-// one site, and a rack without a slash is a site of its own.
+// Site returns the site of a rack, which is the part of the rack's name before the first slash. For example, the racks
+// ams/1 and ams/2 both belong to the site ams. A rack name without a slash is a site of its own.
 func Site(rack string) string {
 	site, _, _ := strings.Cut(rack, "/")
 	return site
 }
 
-// Majority returns the smallest number of voters that is more than half of them. It is the only definition of a
-// majority outside the Raft library.
+// Majority returns the smallest number that is more than half of the given number of voters. It is the only definition
+// of a majority outside the Raft library.
 func Majority(voters int) int { return voters/2 + 1 }
