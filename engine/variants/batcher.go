@@ -7,10 +7,10 @@ import (
 	"dyno/engine/replica"
 )
 
-// batcher buffers the proposals of one partition until there are enough of them or the first has waited long enough.
-// The Kafka server's limit on requests in flight bounds its size.
+// batcher buffers the proposals of one partition until the batch is full or the oldest proposal has waited for
+// WindowWait. The Kafka server's limit on requests in flight bounds the size of the buffer.
 type batcher struct {
-	limit int // number of proposals that completes a batch; 0 means only the timer does
+	limit int // number of proposals in a full batch; if it is 0, only the timer flushes a batch
 	to    Group
 
 	mu     sync.Mutex // guards the fields below
@@ -18,7 +18,7 @@ type batcher struct {
 	timer  *time.Timer
 	closed bool
 
-	byTime, byNumber uint64 // batches flushed by the timer and by reaching limit
+	byTime, byNumber uint64 // batches flushed by the timer, and batches flushed because they were full
 }
 
 func newBatcher(kind Batch, to Group) *batcher {
@@ -31,7 +31,7 @@ func newBatcher(kind Batch, to Group) *batcher {
 	return nil
 }
 
-// add buffers p. It fails with ErrStopped after close.
+// add buffers p. It fails with ErrStopped once the batcher is closed.
 func (g *batcher) add(p *replica.Proposal) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -53,8 +53,8 @@ func (g *batcher) add(p *replica.Proposal) error {
 	return nil
 }
 
-// onTimeout flushes the batch when the timer fires. If the timer fires while a full batch is being flushed, it may
-// flush the next batch early. This is rare, and no batch is ever flushed late.
+// onTimeout flushes the batch when the timer fires. If the timer fires while a full batch is being flushed, onTimeout
+// may flush the next batch early. This is rare, and no batch is ever flushed late.
 func (g *batcher) onTimeout() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -14,13 +14,14 @@ const (
 	LockNone Lock = ""
 	// LockRead is a node-wide RWMutex that is read-locked while a request is proposed.
 	LockRead Lock = "read"
-	// LockReadWriter is LockRead plus a goroutine that acquires the write lock every WriterEvery.
+	// LockReadWriter is like LockRead, but a goroutine also acquires the write lock once per WriterEvery interval.
 	LockReadWriter Lock = "read-writer"
 	// LockMutex is a node-wide Mutex that is held while a request is proposed.
 	LockMutex Lock = "mutex"
 	// LockExclusive is a node-wide Mutex that is held until the request completes, including the durable write.
 	LockExclusive Lock = "exclusive"
-	// LockPartition is like LockExclusive but uses one Mutex per partition, held from propose to commit.
+	// LockPartition is like LockExclusive but uses one Mutex per partition. The Mutex is held from the proposal until
+	// the commit.
 	LockPartition Lock = "partition"
 )
 
@@ -30,10 +31,11 @@ type Batch string
 const (
 	BatchNatural Batch = ""       // requests that arrive while the log is busy form the next proposal
 	BatchSingle  Batch = "single" // each request is a separate proposal
-	// BatchTimer buffers a partition's requests until there are TimerEntries of them or the first has waited for
-	// WindowWait. It then proposes them together.
+	// BatchTimer buffers a partition's requests until their number reaches TimerEntries or the oldest request has
+	// waited for WindowWait. It then proposes the requests together.
 	BatchTimer Batch = "timer"
-	// BatchWindow is like BatchTimer but has no count limit, so each request waits for the end of the commit window.
+	// BatchWindow is like BatchTimer but does not limit the number of requests, so each request waits until the timer
+	// fires.
 	BatchWindow Batch = "window"
 )
 
@@ -41,19 +43,19 @@ const (
 type Poll string
 
 const (
-	PollNone Poll = ""     // as soon as work arrives
-	Poll10ms Poll = "10ms" // every PollEvery
+	PollNone Poll = ""     // the worker reads its mailbox as soon as work arrives
+	Poll10ms Poll = "10ms" // the worker reads its mailbox once per PollEvery interval
 )
 
 // Sync selects how many entries share a sync.
 type Sync string
 
 const (
-	SyncGroup Sync = ""     // all entries that arrived while the disk was busy
+	SyncGroup Sync = ""     // all entries that arrived while the disk was busy share one sync
 	SyncEach  Sync = "each" // one sync per entry
 )
 
-// These parameters of the variants match the baseline broker.
+// These parameters match the earlier broker whose design the variants reproduce.
 const (
 	WriterEvery  = 10 * time.Millisecond
 	PollEvery    = 10 * time.Millisecond
@@ -66,7 +68,7 @@ const SyncWaitMax = 500 * time.Millisecond
 
 // Config selects a variant. The zero value selects the production path.
 type Config struct {
-	// OnlyToMeasure must be set to use any other setting.
+	// OnlyToMeasure confirms that the node runs only for a benchmark. All other settings are refused without it.
 	OnlyToMeasure bool
 	Lock          Lock
 	Batch         Batch

@@ -49,14 +49,14 @@ type readLock struct {
 func (l *readLock) enter(*Interceptor)    { l.mu.RLock() }
 func (l *readLock) proposed(*Interceptor) { l.mu.RUnlock() }
 
-// readWriterLock is a readLock whose protected value is replaced periodically, like an optional server component that
-// is set at run time.
+// readWriterLock is a readLock with a writer goroutine that periodically replaces the protected value. It models a lock
+// around an optional server component that is set at run time.
 type readWriterLock struct {
 	readLock
 	value  uint64 // the value that mu protects
 	writes atomic.Uint64
-	stop   chan struct{} // closed by close
-	done   chan struct{} // closed when the writer has exited
+	stop   chan struct{} // closed to make the writer goroutine exit
+	done   chan struct{} // closed when the writer goroutine has exited
 }
 
 func newReadWriterLock() *readWriterLock {
@@ -95,8 +95,8 @@ type mutexLock struct {
 func (l *mutexLock) enter(*Interceptor)    { l.mu.Lock() }
 func (l *mutexLock) proposed(*Interceptor) { l.mu.Unlock() }
 
-// exclusiveLock is unlocked by the goroutine that delivers the response, not by the one that locked it. This is allowed
-// because a Mutex is not tied to a goroutine.
+// exclusiveLock is unlocked by the goroutine that delivers the response, not by the goroutine that locked it. This is
+// allowed because a Mutex is not tied to a goroutine.
 type exclusiveLock struct {
 	noLock
 	mu sync.Mutex

@@ -26,7 +26,7 @@ type Produce struct {
 	nested   atomic.Uint64
 
 	mu           sync.Mutex     // guards interceptors and closed
-	interceptors []*Interceptor // only those that have a batcher
+	interceptors []*Interceptor // only the interceptors that have a batcher
 	closed       bool
 	work         sync.WaitGroup // one goroutine per nested commit, so at most one per request in flight
 	ctx          context.Context
@@ -34,8 +34,8 @@ type Produce struct {
 }
 
 // New returns the variant that cfg selects, or nil if cfg does not change the path from the Kafka front end to a group.
-// The commit function must commit one entry in the metadata group and return when that is done or its context has
-// ended. The caller must Close the result.
+// The commit function must commit one entry in the metadata group. It must return once the entry is committed or its
+// context has ended. The caller must Close the result.
 func New(cfg Config, commit func(context.Context) error) *Produce {
 	gathers := cfg.Batch == BatchTimer || cfg.Batch == BatchWindow
 	if cfg.Lock == LockNone && !cfg.Nested && !gathers {
@@ -134,7 +134,7 @@ func (r *replyWrapper) Appended(a *partition.Append) {
 	}()
 }
 
-// addWork adds a goroutine to p.work. It returns false if Close has already been called.
+// addWork registers one more goroutine with the wait group p.work. It returns false if Close has already been called.
 func (p *Produce) addWork() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

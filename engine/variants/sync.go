@@ -11,27 +11,29 @@ type Log interface {
 	Submit(a *wal.Append) error
 }
 
-// eachSyncQueueMax bounds the queued appends. Submit blocks while the queue is full.
+// eachSyncQueueMax limits the number of queued appends. Submit blocks while the queue is full.
 const eachSyncQueueMax = 1024
 
-// EachSync gives each entry its own append and sync, and submits an entry only after the previous one is durable. A
-// wal.Append need not be atomic, so it may be split anywhere. A hard state record stays with the preceding entry.
+// EachSync gives each entry its own append and sync, and submits an entry only after the previous entry is durable. A
+// wal.Append need not be atomic, so EachSync may split it anywhere. A hard state record stays with the preceding entry.
 type EachSync struct {
 	log  Log
 	in   chan *wal.Append // written by Submit; closed by Close
-	done chan struct{}    // closed when the goroutine has exited
+	done chan struct{}    // closed when the submitting goroutine has exited
 	once sync.Once
 }
 
-// NewEachSync returns an EachSync and starts its goroutine. Close stops the goroutine.
+// NewEachSync returns an EachSync and starts the goroutine that submits the entries to the log. Close stops that
+// goroutine.
 func NewEachSync(log Log) *EachSync {
 	e := &EachSync{log: log, in: make(chan *wal.Append, eachSyncQueueMax), done: make(chan struct{})}
 	go e.run()
 	return e
 }
 
-// Submit implements Log. It blocks while the queue is full and always returns nil; errors from the log go to Done. Done
-// is called on the goroutine of EachSync, in submission order. Submit must not be called after Close.
+// Submit implements Log. It blocks while the queue is full and always returns nil. An error from the log is passed to
+// the append's Done callback, which runs on the goroutine of EachSync, in submission order. Submit must not be called
+// after Close.
 func (e *EachSync) Submit(a *wal.Append) error {
 	e.in <- a
 	return nil
@@ -54,7 +56,8 @@ func (e *EachSync) run() {
 	}
 }
 
-// submitParts submits the entries of a one at a time and waits for each. It stops at the first error.
+// submitParts submits an append's entries one at a time and waits for each entry to be durable. It stops at the first
+// error.
 func (e *EachSync) submitParts(a *wal.Append) error {
 	for rest := a.Records; len(rest) > 0; {
 		n := entryEnd(rest)
