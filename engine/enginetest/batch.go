@@ -11,8 +11,8 @@ import (
 	"dyno/engine/partition"
 )
 
-// Byte positions within a v2 record batch. The broker does not modify the bytes from attrsAt on. Source: Kafka's
-// DefaultRecordBatch.
+// These constants are byte positions within a v2 record batch. The broker does not modify any byte at or after attrsAt.
+// Source: Kafka's DefaultRecordBatch.
 const (
 	crcAt       = 17
 	attrsAt     = 21
@@ -28,7 +28,7 @@ type Batch struct {
 	Epoch    int16
 	Sequence int32
 	TimeMS   int64
-	Values   []string // one record each
+	Values   []string // each value becomes one record
 }
 
 // Encode returns the batch in the wire format that a producer sends.
@@ -36,7 +36,7 @@ func (b *Batch) Encode() []byte {
 	var records []byte
 	for i, v := range b.Values {
 		r := kmsg.Record{OffsetDelta: int32(i), Value: []byte(v)}
-		body := r.AppendTo(nil)[1:] // skip the length, which is 0 and takes one byte
+		body := r.AppendTo(nil)[1:] // skip the length prefix, which is still 0 and takes one byte
 		r.Length = int32(len(body))
 		records = r.AppendTo(records)
 	}
@@ -53,8 +53,8 @@ func (b *Batch) Encode() []byte {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// header decodes the batch header fields that the checks need: the base offset that the leader assigned and the
-// producer's fields.
+// header decodes the batch header fields that the checks need: the base offset that the leader assigned, the record
+// count, and the producer's id, epoch and sequence number.
 func header(data []byte) (base ids.Offset, in partition.BatchInfo) {
 	base = ids.Offset(binary.BigEndian.Uint64(data))
 	in.LastOffsetDelta = int32(binary.BigEndian.Uint32(data[attrsAt+2:]))
@@ -85,4 +85,4 @@ func text(data []byte) string {
 	return strings.Join(values, ",")
 }
 
-const textMax = 16 // bytes of each value that text keeps
+const textMax = 16 // how many bytes of each record value the text function keeps

@@ -23,11 +23,11 @@ type checker struct {
 
 // partLog is the append-only record of all entries that any node has applied for one partition.
 type partLog struct {
-	entries []replica.Entry              // by index-1
-	sums    []uint32                     // by index-1: checksum of entries[:i+1]
-	ends    []ids.Offset                 // by index-1: high watermark after the entry
+	entries []replica.Entry              // entries[i] has log index i+1
+	sums    []uint32                     // sums[i] is the checksum of entries[:i+1]
+	ends    []ids.Offset                 // ends[i] is the high watermark after entries[i]
 	batches []committedBatch             // sorted by offset
-	members []membership                 // sorted by at
+	members []membership                 // sorted by log index
 	past    map[ids.ReplicaID]pastLog    // logs of replicas that were removed or lost
 	changes map[entryID]multiraft.Change // all submitted membership changes, committed or not
 	leaders map[ids.Term]leadership
@@ -62,7 +62,7 @@ func (l *checker) init(c *Cluster) {
 	}
 }
 
-// violationsMax bounds the recorded violations. Usually only the first one matters.
+// violationsMax limits the number of recorded violations. Usually only the first violation matters.
 const violationsMax = 20
 
 // Violation records a violated invariant. It may be called from any goroutine, but not from within the checker.
@@ -137,8 +137,8 @@ func (c *Cluster) checkApply(m *machine, entries []replica.Entry) {
 	}
 }
 
-// checkInitialState checks the state that a replica has loaded from its files or from a snapshot, and initializes its
-// checksum.
+// checkInitialState checks the state that a replica has loaded from its files or from a snapshot. It also initializes
+// the replica's checksum of applied entries.
 func (c *Cluster) checkInitialState(m *machine) {
 	at, hw := m.Applied(), m.Offsets().HighWatermark
 	c.mu.Lock()
@@ -284,10 +284,11 @@ func (c *Cluster) checkAck(u *Put) {
 	l.acked = max(l.acked, place.end)
 }
 
-// durableEnough reports whether an acknowledged entry is stored by a majority of the voters (of both sides during a
-// joint change), and by at least the requested number of copies. It also returns the last membership that it checked.
-// The leader may have acknowledged the entry under any membership since the request arrived. A duplicate may have been
-// decided earlier, under the membership of its original.
+// durableEnough reports whether an acknowledged entry is stored by a majority of the voters and has at least the
+// requested number of copies. During a joint change, both the old and the new voters need a majority. The leader may
+// have acknowledged the entry under any membership since the request arrived. For a duplicate batch, the membership
+// under which the original batch was committed counts too. durableEnough also returns the last membership that it
+// checked.
 func (c *Cluster) durableEnough(p int, u *Put, e *replica.Entry) (in *membership, ok bool) {
 	l, from := &c.logs[p], u.since
 	if u.Index != e.Index {

@@ -15,14 +15,14 @@ import (
 // ErrNoNode is returned by a node that is down or has no replica of the partition.
 var ErrNoNode = errors.New("node is down or has no replica of the partition")
 
-// Put is a request to append one batch on one node. The fields of Append hold the response once Answered reports that
-// it is done.
+// Put is a request to append one batch on one node. Once Answered reports that the response has arrived, the fields of
+// the embedded Append hold that response.
 type Put struct {
 	partition.Append
 	n *Node
 	p int
 
-	since   ids.LogIndex // index of the node's membership when the request was made
+	since   ids.LogIndex // log index of the membership that the node had at the time of the request
 	answers int          // guarded by Cluster.mu
 }
 
@@ -76,7 +76,7 @@ func (u *Put) Appended(a *partition.Append) {
 	}
 }
 
-// Answered reports whether the response has arrived. If it has, err is its error.
+// Answered reports whether the response has arrived. If done is true, err is the response's error.
 func (u *Put) Answered() (err error, done bool) {
 	u.n.c.mu.Lock()
 	defer u.n.c.mu.Unlock()
@@ -152,7 +152,8 @@ func (n *Node) Latest(p int) (*Latest, error) {
 	c.mu.Unlock()
 	var ctx context.Context
 	ctx, r.cancel = context.WithCancel(context.Background())
-	c.note("ask  %d: p%d latest", n.id, p) // before the read starts, because the worker may also add trace lines
+	// Add the trace line before the read starts, because the worker may also add trace lines.
+	c.note("ask  %d: p%d latest", n.id, p)
 	go r.ask(ctx, n.parts[p].Group)
 	c.reads = append(c.reads, r)
 	c.settle()
@@ -174,7 +175,7 @@ func (r *Latest) Cancel() {
 }
 
 // finishReads collects the completed reads in the order in which they started. It runs when all goroutines are blocked,
-// so their scheduling does not affect the result.
+// so goroutine scheduling does not affect the result.
 func (c *Cluster) finishReads() {
 	left := c.reads[:0]
 	for _, r := range c.reads {

@@ -19,36 +19,37 @@ type Config struct {
 	Nodes      int // default 3
 	Partitions int // default 1
 	Replicas   int // per partition; default 3, or Nodes if that is lower
-	// Seed drives the network and determines which unsynced data survives a power cut.
+	// Seed seeds the network's random choices and determines which unsynced data survives a power cut.
 	Seed uint64
-	// ByHand makes every node hold its appends until Node.Pass. Otherwise appends are written immediately, except on
-	// nodes where Hold was called.
+	// ByHand makes every node hold back its appends until the test calls Node.Pass. Without ByHand, a node writes its
+	// appends immediately unless the test has called Node.Hold.
 	ByHand bool
 	// SegmentBytes is the segment size of each node's log. The default is 256 KiB.
 	SegmentBytes int64
 	// TailBytes limits the entries that each node caches in memory. The default is 32 KiB.
 	TailBytes int64
-	// Files lets nodes offload entries to files, delete them from there, and send snapshots. FileBytes is the size of
-	// each file; the default is 1 KiB.
+	// Files lets nodes offload entries to partition files, delete old entries from those files, and send snapshots.
+	// FileBytes is the size of each file. The default is 1 KiB.
 	Files     bool
 	FileBytes int64
-	// NoHoles gives the logs a file system that cannot punch holes, so shared segments are packed.
+	// NoHoles gives the logs a file system that cannot punch holes. The dead space in a shared segment is then freed by
+	// repacking the segment.
 	NoHoles bool
-	// Lag is how many entries a learner may be behind when it is promoted. The default is 16.
+	// Lag is how many entries a learner may be behind when it is promoted to voter. The default is 16.
 	Lag ids.LogIndex
-	// MinInsync is how many voters must store a batch before it is acknowledged with acks=all. Values up to a majority,
-	// including 0, require a majority.
+	// MinInsync is how many voters must store a batch before it is acknowledged with acks=all. A majority is always
+	// required, even if MinInsync is lower or 0.
 	MinInsync int
 	// MinSites is how many sites must store an entry before it becomes visible; see replica.Sites. Node 2 is in one
 	// site and all other nodes are in another.
 	MinSites int
-	// VotePromise is every voter's replica.Config.VotePromise; 0 disables leases. To test leases, the nodes' clocks run
-	// at different rates.
+	// VotePromise is the replica.Config.VotePromise of every voter. Zero disables leases. The nodes' clocks run at
+	// different rates, so that the leases are tested under clock drift.
 	VotePromise time.Duration
-	// Replica is the template for every replica. The defaults are an election timeout of 10 ticks, a heartbeat every 2
-	// ticks, a snapshot retry every 50 ticks, 8 KiB of entries per message and 16 KiB in flight per peer. The byte
-	// limits are low because segments are small, and the data in flight when a disk becomes full must fit into the
-	// reserve.
+	// Replica is the configuration template for every replica. The defaults are an election timeout of 10 ticks, a
+	// heartbeat every 2 ticks, a snapshot retry every 50 ticks, 8 KiB of entries per message and 16 KiB in flight per
+	// peer. The byte limits are low because segments are small, and the data in flight when a disk becomes full must
+	// fit into the log's reserved space.
 	Replica replica.Config
 }
 
@@ -82,7 +83,7 @@ type Cluster struct {
 	net       *transport.Network
 	nodes     []*Node
 	nowMS     atomic.Int64 // the wall clock of all nodes
-	createdAt time.Time    // bubble time at New; the origin of the nodes' lease clocks
+	createdAt time.Time    // synctest time at which New ran; the nodes' lease clocks count from it
 
 	meta        *metadata.State              // the placement of replicas
 	replicaNode map[ids.ReplicaID]ids.NodeID // node of every replica that ever existed
@@ -90,7 +91,7 @@ type Cluster struct {
 
 	sharing atomic.Bool // see ShareSegments
 
-	leaseReads uint64 // total of all incarnations that have ended
+	leaseReads uint64 // reads that were served from a lease, summed over all node incarnations that have ended
 
 	defaultLink transport.Link         // behaviour of every link that is not cut
 	cuts        map[[2]ids.NodeID]bool // links that are cut, keyed by sender and receiver
@@ -136,7 +137,7 @@ func (c *Cluster) Node(id ids.NodeID) *Node { return c.nodes[id-1] }
 // Nodes returns all nodes, sorted by id.
 func (c *Cluster) Nodes() []*Node { return c.nodes }
 
-// group returns the Raft group id of partition p. The ids follow that of the metadata group.
+// group returns the Raft group id of partition p. The partitions' ids start right after the metadata group's id.
 func group(p int) ids.GroupID { return ids.MetadataGroup + 1 + ids.GroupID(p) }
 
 func partitionOf(g ids.GroupID) int { return int(g - ids.MetadataGroup - 1) }
@@ -171,7 +172,8 @@ func (c *Cluster) Leader(p int) (leader *Node) {
 	return leader
 }
 
-// settle waits until the cluster is idle, writes the appends that need not be held, and collects completed reads.
+// settle waits until the cluster is idle, writes the appends unless the test holds them back, and collects completed
+// reads.
 func (c *Cluster) settle() {
 	for {
 		c.waitIdle()
@@ -198,15 +200,15 @@ func (c *Cluster) passOne() bool {
 	return false
 }
 
-// Advance advances the clocks of the network, the bubble and the logs by d. It delivers the messages that become due,
-// one batch at a time. It does not tick any node.
+// Advance advances the clocks of the network, the synctest bubble and the logs by d. It delivers the messages that
+// become due, one batch at a time. It does not tick any node.
 func (c *Cluster) Advance(d time.Duration) {
 	c.net.Advance(d)
 	c.sleep(d)
 	c.settle()
 }
 
-// sleep advances the bubble's clock, which lets the logs confirm their last write.
+// sleep advances the synctest bubble's clock by d, which lets each log confirm its last write.
 func (c *Cluster) sleep(d time.Duration) {
 	c.nowMS.Add(d.Milliseconds())
 	time.Sleep(d)
@@ -242,7 +244,7 @@ func (c *Cluster) Stabilize() {
 	}
 }
 
-// SetLinks makes all links that are not cut behave like l.
+// SetLinks gives the behaviour l to every link that is not cut.
 func (c *Cluster) SetLinks(l transport.Link) {
 	c.defaultLink = l
 	c.applyLinks()
@@ -274,8 +276,9 @@ func (c *Cluster) applyLinks() {
 }
 
 // Rest repairs all links, nodes and disks, and then ticks the cluster until it has converged: all moves are complete,
-// every partition has a leader, and all replicas have applied the same entries. Rest calls also in each round and
-// continues until it returns true as well. It returns an error after the given number of rounds.
+// every partition has a leader, and all replicas have applied the same entries. The callback named also is an extra
+// condition: Rest calls it in each round and continues until it returns true. Rest returns an error if the given number
+// of rounds is not enough.
 func (c *Cluster) Rest(rounds int, also func() bool) error {
 	c.Heal()
 	c.SetLinks(transport.Link{})

@@ -33,8 +33,8 @@ func (c Cold) Entries(lo, hi ids.LogIndex, maxBytes int64) ([]wal.Record, error)
 	return c.cold().Entries(lo, hi, maxBytes)
 }
 
-// Move atomically copies a partition's entries up to last, and its state, to its files. read must return one or more
-// entries starting at next.
+// Move atomically copies a partition's state, and its entries up to the index last, to the partition's files. The read
+// callback must return one or more entries that start at the index next.
 //
 // Deprecated: Use Node.ToFiles, which runs the offloader of a broker.
 func Move(p *partition.Partition, g *multiraft.Group, files *store.Log, last ids.LogIndex,

@@ -2,21 +2,21 @@
 // power, and nothing happens unless the test triggers it. So a fault scenario can be played step by step
 // (testdata/*.txt), and a seed fully determines a simulation (Simulate).
 //
-// Everything above the disk is production code: each Node is a real multiraft.Manager on a real wal.Log, with the
-// replicas of package hosting and the offloader and retention of package reclaim. The disk is an in-memory file system
-// (wal/vfs) that loses unsynced data in a power cut, and the network is a transport.Network. There is no metadata group
-// and no Kafka front end. Replica placement is kept in one metadata.State that is always available. Reassign moves
-// replicas, Wipe erases a node's disks and readmits the node, and the test decides when each node sees these changes
-// (moves.go).
+// Everything above the disk is production code. Each Node is a real multiraft.Manager on a real wal.Log. Its replicas
+// come from package hosting, and its offloader and retention come from package reclaim. The disk is an in-memory file
+// system (wal/vfs) that loses unsynced data in a power cut, and the network is a transport.Network. There is no
+// metadata group and no Kafka front end. Replica placement is kept in one metadata.State that is always available.
+// Reassign moves replicas, and Wipe erases a node's disks and readmits the node. The test decides when each node sees
+// these changes (moves.go).
 //
-// Unlike package simulation, this package does not create nodes with engine.Open. Doing so would require hooks for
-// pausing workers and holding appends on the path of every record.
+// Unlike package simulation, this package does not create nodes with engine.Open. To do so, the engine would need hooks
+// for pausing workers and holding back appends, and every record would pass through those hooks.
 //
 // # The caller's duties, in order
 //
 //  1. Call testing/cryptotest.SetGlobalRandom, because Raft draws its election jitter from crypto/rand. Then start a
 //     testing/synctest bubble and stay on its root goroutine.
-//  2. Call New, then apply stimuli one at a time. Each call returns when the cluster is idle again.
+//  2. Call New, then trigger one event (a stimulus) at a time. Each call returns when the cluster is idle again.
 //  3. Check Violations. The invariants are checked continuously.
 //  4. Call Close, which lets every goroutine exit.
 //
@@ -26,22 +26,23 @@
 // append to disk, or makes one proposal. After a stimulus, synctest.Wait returns once every goroutine is blocked on
 // something that only the test can provide. Only then is the next stimulus chosen. So goroutines of different nodes
 // never race, and the shared random sources (the network's and crypto/rand) are used in a fixed order. If a stimulus
-// adds several items to a mailbox, the worker is paused meanwhile (Node.atOnce). Otherwise the scheduler would decide
-// how many of them one drain sees.
+// adds several items to a worker's mailbox, the worker is paused meanwhile (Node.atOnce). Otherwise the scheduler would
+// decide how many of the items the worker takes at once.
 //
-// A heldLog between the manager and the log holds every append until the test passes it on. So the test can simulate a
-// slow disk, a crash before the sync, or a power cut in the middle of a write (Node.Tear).
+// A heldLog between the manager and the log holds back every append until the test lets it through. So the test can
+// simulate a slow disk, a crash before the sync, or a power cut in the middle of a write (Node.Tear).
 //
 // # Invariants that are checked continuously
 //
-//   - A committed entry is the same on every node and in every incarnation of that node.
-//   - A term has at most one leader, and only one incarnation of that node leads it.
-//   - A batch that is acknowledged with acks=all is committed. It is durable on a majority of the voters (of both sides
-//     during a joint change) and on at least min.insync.replicas voters. A batch that is acknowledged with acks=1 is in
-//     the leader's log.
-//   - Each replica's membership matches the one that the checker derives independently from the committed entries
-//     (members.go). A replica that is far behind is never promoted to voter.
-//   - A group goes quiet only when every member has all entries.
+//   - A committed entry is the same on every node and in every incarnation of that node. An incarnation lasts from a
+//     node's start until it stops.
+//   - A term has at most one leader, and only one incarnation of the leader's node leads in that term.
+//   - A batch that is acknowledged with acks=all is committed. It is durable on a majority of the voters and on at
+//     least min.insync.replicas voters. During a joint change, both the old and the new voters need a majority. A batch
+//     that is acknowledged with acks=1 is in the leader's log.
+//   - Each replica's membership matches the membership that the checker derives independently from the committed
+//     entries (members.go). A replica that is far behind is never promoted to voter.
+//   - A group goes quiet (stops its heartbeats) only when every member has all entries.
 //   - A high watermark never decreases within an incarnation and never exposes uncommitted records.
 //   - A linearizable read sees every entry that any node applied before the read started.
 //   - No replica is damaged, no log is corrupt, and no waiter is notified twice.
@@ -53,15 +54,15 @@
 //	DYNO_SIM_SEED=7 DYNO_SIM_TRACE=300 go test ./engine/enginetest -run 'TestSim$' -v
 //	go test -tags mutants ./engine/enginetest -run TestSimMutants -v
 //
-// The first command regenerates the transcripts. The second runs 1000 seeds. The third runs one seed and, if it fails,
-// prints the last 300 lines of its trace; DYNO_SIM_ONLY='p3 .*voters|plan|wipe' limits the trace to matching lines. The
-// fourth checks that the simulation detects deliberate bugs.
+// The first command regenerates the transcripts. The second runs 1000 seeds. The third runs one seed and, if that seed
+// fails, prints the last 300 lines of its trace. Add DYNO_SIM_ONLY='p3 .*voters|plan|wipe' to limit the trace to
+// matching lines. The fourth command checks that the simulation detects deliberate bugs.
 //
-// TestSimVariants takes the same variables. Its variants cover other cluster sizes, small queues, offloading to files,
-// shared segments (from the start or from midway), record deletion and snapshots, replica moves, min.insync.replicas
-// above the majority, and leases with the maximum clock drift.
+// TestSimVariants reads the same environment variables as TestSim. Its variants cover other cluster sizes, small
+// queues, offloading to files, shared segments (enabled at the start or midway), record deletion and snapshots, replica
+// moves, min.insync.replicas above the majority, and leases with the maximum clock drift.
 //
-// The clients' history of each run is also checked for linearizability (linearizable_test.go).
+// The history of client operations in each run is also checked for linearizability (linearizable_test.go).
 //
 // Read next: testdata/basic.txt and new-member.txt, then cluster.go, node.go, replicas.go, checker.go, moves.go,
 // files.go, sim.go.

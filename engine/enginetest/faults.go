@@ -20,8 +20,8 @@ var linkFaults = map[string]transport.Link{
 		Reorder: 0.2},
 }
 
-// faultKinds lists the kinds of fault with their weights. inject returns false if no fault is to be counted, usually
-// because it is not possible right now.
+// faultKinds lists the kinds of fault with their weights. The inject function returns false if the fault should not be
+// counted, usually because the fault is not possible right now.
 var faultKinds = []struct {
 	name   string
 	weight int
@@ -49,7 +49,8 @@ var faultKinds = []struct {
 	{lull, 4, (*Sim).pauseClients},
 }
 
-// lull is not a fault. It pauses the clients for a while, so that groups can go quiet.
+// lull names the entry of faultKinds that is not a fault. It pauses the clients for a while, so that idle groups can
+// stop their heartbeats.
 const lull = "lull"
 
 // FaultKinds returns the names of all kinds of fault.
@@ -81,7 +82,7 @@ func (s *Sim) fault() {
 	}
 }
 
-// victim picks a random node. Half of the time it picks a partition's leader.
+// victim picks the node that a fault hits. It picks a partition's leader half of the time, and otherwise any node.
 func (s *Sim) victim() *Node {
 	if s.rng.IntN(2) == 0 {
 		if n := s.c.Leader(s.rng.IntN(s.cfg.Partitions)); n != nil {
@@ -91,7 +92,8 @@ func (s *Sim) victim() *Node {
 	return s.c.nodes[s.rng.IntN(s.cfg.Nodes)]
 }
 
-// faultDuration picks the duration of a fault in steps: very brief, too short for an election, or long enough for one.
+// faultDuration picks the duration of a fault in steps. A fault is very brief, too short for an election, or long
+// enough for an election.
 func (s *Sim) faultDuration() int {
 	switch s.rng.IntN(6) {
 	case 0:
@@ -99,7 +101,7 @@ func (s *Sim) faultDuration() int {
 	case 1, 2:
 		return 1 + s.rng.IntN(100)
 	case 3:
-		if s.cfg.Files { // long enough for the entries that a node misses to be deleted
+		if s.cfg.Files { // make the fault so long that the entries a node misses get deleted
 			return 1000 + s.rng.IntN(3000)
 		}
 	}
@@ -256,9 +258,9 @@ func (s *Sim) transfer() bool {
 	return true
 }
 
-// isolate drops the messages to a node that may hold a lease, so that it does not learn of a new leader. If mute is
-// set, it also drops the node's outgoing messages. The node keeps running, and the reads that it serves locally must
-// still be correct.
+// isolate drops the messages to a node that may hold a lease, so that the node does not learn of a new leader. If mute
+// is set, isolate also drops the node's outgoing messages. The node keeps running, and the reads that it serves locally
+// must still be correct.
 func (s *Sim) isolate(n *Node, mute bool) {
 	if !s.cfg.Leases || s.rng.IntN(4) == 0 {
 		return
@@ -301,7 +303,7 @@ func (s *Sim) clockJump() bool {
 	return true
 }
 
-// falseAlarm tells some or all nodes that another node is down, whether or not it is.
+// falseAlarm tells some or all nodes that another node is down, even if that node is running.
 func (s *Sim) falseAlarm() bool {
 	about, all, told := s.victim(), s.rng.IntN(2) == 0, false
 	for _, n := range s.c.nodes {

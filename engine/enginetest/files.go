@@ -20,12 +20,12 @@ import (
 	"dyno/wal"
 )
 
-// With Config.Files a node runs the offloader and the retention of package reclaim. ToFiles and
-// Reclaim copy applied entries to partition files, DeleteRecords and Retain drop the oldest records,
-// and a replica that lacks dropped entries gets a snapshot. Each goroutine that writes files waits at
-// the node's gate before each piece of work, so the test decides when the work happens.
+// With Config.Files, a node runs the offloader and the retention code of package reclaim. ToFiles and Reclaim copy
+// applied entries to partition files. DeleteRecords and Retain drop the oldest records, and a replica that lacks
+// dropped entries gets a snapshot. Each goroutine that writes files waits at the node's gate before each piece of work,
+// so the test decides when the work happens.
 
-// gate blocks a node's file-writing goroutines until the test grants them a turn.
+// gate blocks a node's file-writing goroutines until the test lets them continue, one at a time.
 type gate struct {
 	mu      sync.Mutex
 	waiting []*gateWaiter
@@ -34,11 +34,11 @@ type gate struct {
 
 // gateWaiter is one goroutine that is blocked at the gate.
 type gateWaiter struct {
-	p  int        // the partition it works for, or offloaderTurn
+	p  int        // the partition that the goroutine works for, or offloaderTurn
 	ok chan error // capacity 1
 }
 
-// await blocks until the test grants the caller a turn. It returns an error if the node is down.
+// await blocks until the test lets the caller continue. It returns an error if the node is down.
 func (g *gate) await(p int) error {
 	g.mu.Lock()
 	if g.shut != nil {
@@ -51,7 +51,8 @@ func (g *gate) await(p int) error {
 	return <-t.ok
 }
 
-// next removes the waiter with the lowest number from the gate and returns it, or nil.
+// next removes the waiter with the lowest partition number from the gate and returns it. It returns nil if no goroutine
+// is waiting.
 func (g *gate) next() *gateWaiter {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -75,8 +76,8 @@ func (g *gate) close(err error) {
 	g.waiting = nil
 }
 
-// offloaderTurn is the number under which the offloader waits at the gate. It is higher than any
-// partition, so snapshots and removals go first.
+// offloaderTurn stands in for a partition number when the offloader waits at the gate. It is higher than any partition
+// number, so snapshots and replica removals go first.
 const offloaderTurn = math.MaxInt32
 
 // Grant lets one goroutine that writes files continue, and reports whether one was waiting.
@@ -88,8 +89,8 @@ func (n *Node) Grant() bool {
 	return true
 }
 
-// grant releases the next waiter. It pauses the worker while the offloader runs, so that all truncations that the
-// offloader requests reach the worker in one drain.
+// grant releases the next goroutine that waits at the gate. It pauses the worker while the offloader runs, so that the
+// worker finds all of the offloader's truncation requests in its mailbox at once.
 func (n *Node) grant() bool {
 	t := n.gate.next()
 	switch {
@@ -103,8 +104,8 @@ func (n *Node) grant() bool {
 	return true
 }
 
-// gatedReplicas makes the offloader wait at the gate each time it looks up a replica. Each pass of a
-// round begins with such lookups, so the test controls when the pass starts.
+// gatedReplicas makes the offloader wait at the gate each time it looks up a replica. Each pass of an offloader round
+// begins with such lookups, so the test controls when the pass starts.
 type gatedReplicas struct {
 	*hosting.Manager
 	gate *gate
@@ -118,12 +119,12 @@ func (g gatedReplicas) Get(id ids.GroupID) *hosting.Replica {
 	return g.Manager.Get(id)
 }
 
-// sharedBatchBytes is a little below the mean size of the batches of a simulation. In a shared
-// segment, most partitions then refer to their batches, and some copy their batches.
+// sharedBatchBytes is a little below the mean batch size in a simulation. With this threshold, most partitions leave
+// their batches in a shared segment and refer to them, while some partitions copy their batches.
 const sharedBatchBytes = 400
 
-// ShareSegments lets all nodes keep batches in shared segments from now on, as a cluster does after
-// its level is raised. Until then the offloaders copy every entry.
+// ShareSegments lets all nodes keep batches in shared segments from now on, as a real cluster does after its feature
+// level is raised. Before this call, the offloaders copy every entry.
 func (c *Cluster) ShareSegments() {
 	c.note("share segments")
 	c.sharing.Store(true)
@@ -132,10 +133,10 @@ func (c *Cluster) ShareSegments() {
 // reclaimed accumulates the counters of all offloader rounds.
 type reclaimed struct {
 	released, sharedBytes int64
-	discarded, trimmed    int64 // shared segments
+	discarded, trimmed    int64 // numbers of shared segments
 }
 
-// addReclaimed adds the counters of the node's incarnation to r, multiplied by sign.
+// addReclaimed multiplies the counters of the node's current incarnation by sign and adds them to r.
 func (n *Node) addReclaimed(r *reclaimed, sign int64) {
 	offloader, shared := n.offloader.Stats(), n.storage.Shared.Stats()
 	n.c.mu.Lock()
@@ -146,8 +147,8 @@ func (n *Node) addReclaimed(r *reclaimed, sign int64) {
 	r.trimmed += sign * (shared.Punched + shared.Packed)
 }
 
-// startReclaim creates the offloader and the retention of an incarnation. The budget is zero, so a
-// round empties every sealed segment, and the WAL never slows appends down.
+// startReclaim creates the offloader and the retention enforcer of an incarnation. The WAL's size budget is zero, so an
+// offloader round empties every sealed segment, and the WAL never slows appends down.
 func (n *Node) startReclaim() {
 	n.offloading = false
 	n.offloader = reclaim.NewOffloader(reclaim.Config{
@@ -158,14 +159,14 @@ func (n *Node) startReclaim() {
 }
 
 // unknownTime is a clock under which nothing expires. Retention therefore proposes no command and never waits for a
-// commit; only DeleteRecords advances a log start.
+// commit. Only DeleteRecords advances a log start offset.
 type unknownTime struct{}
 
 // Clock implements reclaim.Clock.
 func (unknownTime) Clock() multiraft.Clock { return multiraft.Clock{} }
 
-// offload runs work on a new goroutine after the next Grant. It reports whether the work was started; a node has one
-// offloader, which runs one task at a time. An error from work is a violation.
+// offload runs the work function on a new goroutine after the next Grant, and reports whether it started that
+// goroutine. A node has one offloader, which runs one task at a time. An error from the work function is a violation.
 func (n *Node) offload(what string, work func() error) bool {
 	if !n.up || !n.c.cfg.Files || n.offloading {
 		return false
@@ -187,8 +188,8 @@ func (n *Node) offload(what string, work func() error) bool {
 	return true
 }
 
-// ToFiles starts copying the applied entries of a partition to its files, and reports whether it did. The copy waits
-// for Grant, and the truncation of the log waits for an append.
+// ToFiles starts copying the applied entries of a partition to its files, and reports whether the copy was started. The
+// copy waits for Grant, and the truncation of the log waits for an append.
 func (n *Node) ToFiles(p int) bool {
 	m := n.parts[p]
 	return m != nil && n.offload(fmt.Sprintf("p%d to files", p), func() error {
@@ -203,8 +204,8 @@ func (n *Node) ToFiles(p int) bool {
 	})
 }
 
-// Reclaim starts a round of the offloader, and reports whether it did. The round empties and releases the log's sealed
-// segments and frees the dead space in shared segments. Each step waits for Grant or for an append.
+// Reclaim starts a round of the offloader, and reports whether the round was started. The round empties and releases
+// the log's sealed segments and frees the dead space in shared segments. Each step waits for Grant or for an append.
 func (n *Node) Reclaim() bool {
 	return n.offload("reclaim", func() error {
 		n.addReclaimed(&n.c.reclaimed, -1)
@@ -216,16 +217,16 @@ func (n *Node) Reclaim() bool {
 	})
 }
 
-// isRetried reports whether a simulated fault explains the error of a round: either a slow disk delays the removal of a
-// replica, or the disk is full. An error from freeing space in a shared segment does not wrap its cause, so it is
-// matched by text.
+// isRetried reports whether a simulated fault explains the error of an offloader round. Either a slow disk delays the
+// removal of a replica, or the disk is full. An error from freeing space in a shared segment does not wrap its cause,
+// so isRetried matches that error by its text.
 func isRetried(err error) bool {
 	return errors.Is(err, wal.ErrLive) || errors.Is(err, wal.ErrDiskFull) ||
 		strings.Contains(err.Error(), syscall.ENOSPC.Error())
 }
 
-// Retain enforces retention on a partition, which deletes the files below its log start. It reports
-// whether any file was deleted.
+// Retain enforces retention on a partition by deleting the files below the log start offset. It reports whether any
+// file was deleted.
 func (n *Node) Retain(p int) bool {
 	if !n.up || n.parts[p] == nil {
 		return false
@@ -240,8 +241,8 @@ func (n *Node) Retain(p int) bool {
 	return freed > 0
 }
 
-// DeleteRecords asks this node, which should be the leader, to advance the log start to offset. It does not wait for
-// the outcome; the change takes effect when the command is applied.
+// DeleteRecords asks this node, which should be the leader, to advance the log start to the given offset. It does not
+// wait for the outcome. The change takes effect when the command is applied.
 func (n *Node) DeleteRecords(p int, offset ids.Offset) error {
 	if !n.up || n.parts[p] == nil {
 		return ErrNoNode

@@ -16,14 +16,14 @@ import (
 // errDown is returned by a node that has lost power or was killed.
 var errDown = errors.New("the node is down")
 
-// power simulates the power supply of the disks in one incarnation of a node. After cut, every modification fails.
-// Between hold and release, syncs block.
+// power simulates the power supply of the disks in one incarnation of a node. After the cut method is called, every
+// modification fails. Syncs block from a call of the hold method until a call of the release method.
 type power struct {
 	noHoles bool // see Config.NoHoles
 
 	mu   sync.Mutex
 	off  bool
-	hang chan struct{} // closed by release; nil if syncs do not block
+	hang chan struct{} // closed by the release method; nil if syncs do not block
 }
 
 // plan implements vfs.Plan.
@@ -67,15 +67,16 @@ func (p *power) release() {
 	}
 }
 
-// recycling delays the recycling of released segments until all other goroutines are blocked. The log recycles on its
-// own goroutine while the offloader works in the same directory. Without the delay, the scheduler would determine the
-// order of their calls, and thus what survives a power cut.
+// recycling delays the recycling of released segments until all other goroutines are blocked. The log recycles segments
+// on its own goroutine while the offloader works in the same directory. Without the delay, the scheduler would
+// determine the order of their file system calls, and thus which data survives a power cut.
 type recycling struct {
 	on   atomic.Bool   // set while the node is up
 	turn chan struct{} // unbuffered
 }
 
-// plan returns the plan of the log's disk. The first call that recycles a segment is a Stat.
+// plan returns the fault plan for the log's disk. The plan blocks Stat calls, because recycling a segment begins with a
+// Stat.
 func (r *recycling) plan(next vfs.Plan) vfs.Plan {
 	return func(c vfs.Call) vfs.Fault {
 		if c.Op == vfs.OpStat && r.on.Load() {
@@ -85,7 +86,7 @@ func (r *recycling) plan(next vfs.Plan) vfs.Plan {
 	}
 }
 
-// finish lets all waiting segments be recycled. All other goroutines must be blocked when it is called.
+// finish lets all waiting segments be recycled. Call it only while all other goroutines are blocked.
 func (r *recycling) finish() {
 	for {
 		select {
@@ -97,9 +98,10 @@ func (r *recycling) finish() {
 	}
 }
 
-// HeldLog wraps a log for a manager and holds its appends until they are passed on, one at a time and in order. As in
-// production, a drain's messages then arrive before its sync completes, and new proposals accumulate meanwhile. The
-// contents of each sync do not depend on the scheduler. All other methods go directly to the log.
+// HeldLog wraps a manager's log and holds back its appends until Pass submits them, one at a time and in order. As in
+// production, the messages that a worker sends along with an append then arrive before the append is synced, and new
+// proposals accumulate meanwhile. The contents of each sync do not depend on the scheduler. All methods other than
+// Submit go directly to the log.
 type HeldLog struct {
 	*wal.Log
 
@@ -145,7 +147,7 @@ func (s *HeldLog) next() *wal.Append {
 	return a
 }
 
-// pass submits a to the log, which completes it on another goroutine.
+// pass submits an append to the log, which completes the append on another goroutine.
 func (s *HeldLog) pass(a *wal.Append) {
 	if err := s.Log.Submit(a); err != nil {
 		a.Done(err)
@@ -156,13 +158,13 @@ func (s *HeldLog) pass(a *wal.Append) {
 type heldLog struct {
 	HeldLog
 	c    *Cluster
-	dead error // if set, every append fails with it; guarded by mu
+	dead error // if set, every append fails with this error; guarded by mu
 	full atomic.Bool
 }
 
-// Full implements multiraft.Log. It returns the value from the last time that the cluster was idle. The log detects a
+// Full implements multiraft.Log. It reports whether the log was full when the cluster was last idle. The log detects a
 // full disk on its own goroutine, concurrently with the worker that calls Full, and a simulation must not depend on
-// which runs first.
+// which goroutine runs first.
 func (s *heldLog) Full() bool { return s.full.Load() }
 
 // Stalled implements multiraft.Log. It returns 0 because simulated time says nothing about the disk's speed.
@@ -190,7 +192,7 @@ func (s *heldLog) refuse(err error) {
 	s.dead = err
 }
 
-// drop fails all held appends. It must be called after refuse.
+// drop fails all held appends. The refuse method must have been called first.
 func (s *heldLog) drop() {
 	for a := s.next(); a != nil; a = s.next() {
 		a.Done(s.dead)
@@ -198,7 +200,7 @@ func (s *heldLog) drop() {
 }
 
 // holds reports whether the node has stored the entry durably. An entry that was truncated from the front of the log
-// counts, because that happens only when the files contain it or a snapshot covers it.
+// counts as stored, because the log drops an entry only when the partition's files contain it or a snapshot covers it.
 func (s *heldLog) holds(stream, index, term uint64) bool {
 	got, err := s.Term(stream, index)
 	return err == nil && got == term || errors.Is(err, wal.ErrCompacted)

@@ -12,17 +12,17 @@ import (
 	"dyno/wal"
 )
 
-// membership is a partition's membership starting at one committed entry. The checker derives it from the log alone,
-// with its own implementation of section 4.3 of the Raft thesis, and compares it with each replica's view.
+// membership is a partition's membership as of one committed entry. The checker derives it from the log alone, with its
+// own implementation of section 4.3 of the Raft thesis, and compares it with each replica's view.
 type membership struct {
-	at       ids.LogIndex // index of the entry that produced it; 0 for the initial membership
+	at       ids.LogIndex // index of the entry that produced this membership; 0 for the initial membership
 	voters   []ids.ReplicaID
-	outgoing []ids.ReplicaID // non-empty in a joint configuration, which needs both majorities
+	outgoing []ids.ReplicaID // the old voters; non-empty only in a joint configuration
 	learners []ids.ReplicaID
 	next     []ids.ReplicaID // voters that become learners when the joint change ends
 }
 
-// after returns the membership that results from applying change c, at index at, to m.
+// after returns the membership that results when the change c is applied to m at the given log index.
 func (m *membership) after(c multiraft.Change, at ids.LogIndex) membership {
 	n := membership{
 		at: at, voters: slices.Clone(m.voters), outgoing: slices.Clone(m.outgoing),
@@ -51,7 +51,7 @@ func (m *membership) after(c multiraft.Change, at ids.LogIndex) membership {
 	return n
 }
 
-// with returns the sorted union of list and more in a new slice.
+// with returns the sorted union of two lists in a new slice.
 func with(list, more []ids.ReplicaID) []ids.ReplicaID {
 	list = slices.Concat(list, more)
 	slices.Sort(list)
@@ -67,7 +67,7 @@ func (m *membership) all() []ids.ReplicaID {
 	return with(slices.Concat(m.voters, m.outgoing), m.learners)
 }
 
-// quorum reports whether the replicas for which holds is true form a quorum.
+// quorum reports whether the replicas that satisfy the holds predicate form a quorum.
 func (m *membership) quorum(holds func(ids.ReplicaID) bool) bool {
 	return majority(m.voters, holds) && (len(m.outgoing) == 0 || majority(m.outgoing, holds))
 }
@@ -85,7 +85,7 @@ func count(list []ids.ReplicaID, holds func(ids.ReplicaID) bool) (n int) {
 	return n
 }
 
-// same reports whether m equals a replica's membership o.
+// same reports whether m equals o, the membership that a replica reports.
 func (m *membership) same(o *replica.Members) bool {
 	return slices.Equal(m.voters, sorted(o.Voters)) && slices.Equal(m.outgoing, sorted(o.Outgoing)) &&
 		slices.Equal(m.learners, sorted(o.Learners)) && slices.Equal(m.next, sorted(o.LearnersNext))
@@ -150,7 +150,7 @@ type entryID struct {
 	term  ids.Term
 }
 
-// inForce returns the membership after the entry at index.
+// inForce returns the membership that applies after the entry at the given index.
 func (l *partLog) inForce(index ids.LogIndex) *membership {
 	i := len(l.members) - 1
 	for l.members[i].at > index {
@@ -171,7 +171,8 @@ func (l *partLog) between(from, to ids.LogIndex) []membership {
 	return l.members[lo:hi]
 }
 
-// checkMembers compares a replica's membership with the checker's, unless it is unchanged since the last check.
+// checkMembers compares a replica's membership with the membership that the checker derived. It skips the comparison if
+// the replica's membership has not changed since the last check.
 func (c *Cluster) checkMembers(m *machine) {
 	conf := m.Group.Members()
 	if conf == m.conf {
@@ -187,7 +188,8 @@ func (c *Cluster) checkMembers(m *machine) {
 }
 
 // holder returns a function that reports whether a replica has stored entry e of partition p durably. For a removed or
-// lost replica it uses the log as of that time, because the replica may have acknowledged the entry earlier.
+// lost replica, the function uses the log that the replica last had, because the replica may have acknowledged the
+// entry before it disappeared.
 func (c *Cluster) holder(p int, e *replica.Entry) func(ids.ReplicaID) bool {
 	return func(id ids.ReplicaID) bool {
 		if n := c.Node(c.replicaNode[id]); n.has[p] == id {
@@ -199,8 +201,8 @@ func (c *Cluster) holder(p int, e *replica.Entry) func(ids.ReplicaID) bool {
 	}
 }
 
-// checkQuiet checks that every member has all entries. It runs on the worker of a leader that is sending a quiet
-// heartbeat.
+// checkQuiet checks that every member has all entries. It runs on the worker of a leader that is telling its idle group
+// to stop the heartbeats (to go quiet).
 func (c *Cluster) checkQuiet(n *Node, p int) {
 	m := n.parts[p]
 	if m == nil {
@@ -218,8 +220,8 @@ func (c *Cluster) checkQuiet(n *Node, p int) {
 	}
 }
 
-// pastLog describes the durable log of a replica that no longer exists. The replica had all entries below first,
-// followed by entries with these terms.
+// pastLog describes the durable log of a replica that no longer exists. The replica had all entries below the index
+// first. The terms field lists the terms of its entries from that index on.
 type pastLog struct {
 	first ids.LogIndex
 	terms []ids.Term

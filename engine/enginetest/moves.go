@@ -14,10 +14,10 @@ import (
 	"dyno/engine/replica"
 )
 
-// Replicas move as in a real cluster. The target is written to the metadata (Reassign, Readmit). Each node opens or
-// removes its replicas when it sees the new metadata (See). The partition's leader executes the steps that
-// multiraft.Move selects (Step). There is one metadata state, which is always available. The test decides when and
-// whether a running node sees it; a starting node always sees the latest version.
+// Replicas move as in a real cluster. The target placement is written to the metadata (Reassign, Readmit). Each node
+// opens or removes its replicas when it sees the new metadata (Node.See). The partition's leader executes the steps
+// that multiraft.Move selects (Node.Step). There is one metadata state, which is always available. The test decides
+// whether and when a running node sees the metadata. A starting node always sees the latest version.
 
 const topicName = "t"
 
@@ -76,7 +76,7 @@ func (c *Cluster) record(r metadata.Record) error {
 	return err
 }
 
-// learnReplicas records the node of every replica in m. Replica ids are never reused, so the entries stay valid.
+// learnReplicas records the node of every replica in m. Replica ids are never reused, so the mapping stays valid.
 func (c *Cluster) learnReplicas(m *metadata.Image) {
 	for _, t := range m.Topics() {
 		for i := range t.Partitions {
@@ -145,8 +145,8 @@ func (n *Node) Wipe(seed uint64) error {
 	return nil
 }
 
-// See gives the node the latest metadata. The node opens the replicas that are placed on it and removes the others. See
-// reports whether it opened or removed a replica.
+// See gives the node the latest metadata. The node opens the replicas that are placed on it and removes all its other
+// replicas. The result reports whether the node opened or removed a replica.
 func (n *Node) See() (did bool) {
 	if !n.up {
 		return false
@@ -196,10 +196,10 @@ func (n *Node) removeReplica(m *machine) {
 type barrier struct {
 	replica.Proposal
 	c    *Cluster
-	at   ids.LogIndex         // index of the membership when the barrier was proposed
+	at   ids.LogIndex         // log index of the membership when the barrier was proposed
 	then *metadata.Reassigned // record to write once the barrier is committed; may be nil
 
-	done bool // guarded by Cluster.mu, like err
+	done bool // Cluster.mu guards done and err
 	err  error
 }
 
@@ -211,8 +211,8 @@ func (b *barrier) Proposed(_ *replica.Proposal, err error) {
 }
 
 // Step executes the next step of a move of partition p if this node is the leader. Like a broker, it reads the target
-// from the latest metadata rather than from the version that the node has seen. Step reports whether it did anything; a
-// move may have to wait for other events.
+// placement from the latest metadata rather than from the version that the node has seen. Step reports whether it did
+// anything. It does nothing while the move has to wait for other events.
 func (n *Node) Step(p int) bool {
 	m := n.parts[p]
 	if !n.up || m == nil {
@@ -237,11 +237,11 @@ func (n *Node) Step(p int) bool {
 			move.Progress = slices.Clone(lead.Members)
 		}
 	})
-	n.c.waitIdle() // the worker has also processed the rest of its mailbox
+	n.c.waitIdle() // wait until the worker has also processed the rest of its mailbox
 	return n.executeStep(m, part, move.Next(), st.Commit)
 }
 
-// executeStep performs the action that step selects.
+// executeStep performs the action that the given step of a move describes.
 func (n *Node) executeStep(m *machine, part *metadata.Partition, step multiraft.Step, commit ids.LogIndex) bool {
 	var err error
 	switch {
@@ -282,7 +282,8 @@ func (n *Node) note(m *machine, format string, args ...any) {
 	n.c.note("step %d: p%d %s", n.id, m.p, fmt.Sprintf(format, args...))
 }
 
-// finishBarrier handles the outcome of the barrier, if it has one. The last barrier completes the move.
+// finishBarrier handles the outcome of a move's barrier entry once that outcome is known. The last barrier completes
+// the move.
 func (n *Node) finishBarrier(m *machine) bool {
 	b := m.barrier
 	n.c.mu.Lock()

@@ -30,7 +30,7 @@ type Node struct {
 	disk        *vfs.Mem // the disk of the partitions' files; replaced after each power cut
 	incarnation int
 	up          bool
-	slow        bool // set by Hold: appends wait for Pass; cleared by Start
+	slow        bool // appends wait for Pass; set by Hold and cleared by Start
 
 	recycling recycling
 
@@ -39,7 +39,7 @@ type Node struct {
 	wiped int                   // number of times that the disks were erased
 	has   map[int]ids.ReplicaID // replica whose log is on the disk, by partition
 
-	// These fields belong to the current incarnation. store stays readable after the incarnation ends.
+	// These fields belong to the current incarnation. The store field stays readable after the incarnation ends.
 	power    *power
 	store    *heldLog
 	wire     *wire
@@ -62,8 +62,8 @@ type Node struct {
 // forever is longer than any simulation, but a small multiple of it still fits in a Duration.
 const forever = 10 * 365 * 24 * time.Hour
 
-// headsBytesMax is enough for about 130 entries, so a restart may replay from the cached batch heads, from the log, or
-// from both in turn.
+// headsBytesMax limits the log's cache of batch headers to about 130 entries. A restart may therefore replay entries
+// from that cache, from the log, or partly from each.
 const headsBytesMax = 8 << 10
 
 func newNode(c *Cluster, id ids.NodeID) *Node {
@@ -73,13 +73,13 @@ func newNode(c *Cluster, id ids.NodeID) *Node {
 	return n
 }
 
-// drift returns the rate of a node's clock: the fastest allowed, the slowest allowed, or exact. Nodes with consecutive
-// ids get different rates.
+// drift returns the rate of a node's clock. The rate is the fastest allowed rate, the slowest allowed rate, or exactly
+// 1. Nodes with consecutive ids get different rates.
 func drift(seed uint64, id ids.NodeID) float64 {
 	return 1 + replica.LeaseDriftMax*float64(int((seed>>2+uint64(id))%3)-1)
 }
 
-// clock is the node's monotonic clock. It keeps running while the node is down.
+// clock reads the node's monotonic clock, which keeps running while the node is down.
 func (n *Node) clock() time.Duration {
 	return time.Duration(n.rate * float64(time.Since(n.c.createdAt)))
 }
@@ -193,8 +193,8 @@ func (n *Node) Tear(seed uint64) bool {
 	return true
 }
 
-// end shuts down an incarnation whose disks have failed. Appends must complete in submission order, so it first
-// releases the append that may be blocked in a sync.
+// end shuts down an incarnation whose disks have failed. Appends must complete in submission order, so an append that
+// is blocked in a sync is released first.
 func (n *Node) end() {
 	n.recycling.on.Store(false)
 	n.up = false
@@ -236,13 +236,13 @@ func (n *Node) Stop() error {
 	return err
 }
 
-// Tick passes one tick of time to all replicas of the node.
+// Tick advances all replicas of the node by one tick.
 func (n *Node) Tick() {
 	n.atOnce(n.mgr.Tick)
 	n.c.settle()
 }
 
-// FillDisk leaves no space for another segment on the log's disk, until FreeDisk or Start.
+// FillDisk leaves no space for another segment on the log's disk, until FreeDisk or Start is called.
 func (n *Node) FillDisk() {
 	n.c.note("full %d", n.id)
 	n.mem.SetRoom(0)
@@ -259,7 +259,7 @@ const plenty = 1 << 40
 // Hold delays the node's appends until Pass or Release is called.
 func (n *Node) Hold() { n.slow = true }
 
-// Release writes all held appends and ends Hold.
+// Release writes all held appends and undoes Hold.
 func (n *Node) Release() {
 	n.slow = false
 	for n.Pass() {
@@ -269,7 +269,7 @@ func (n *Node) Release() {
 // Waiting returns the number of held appends.
 func (n *Node) Waiting() int { return n.store.waiting() }
 
-// Pass makes the oldest held append durable. It reports whether there was one.
+// Pass makes the oldest held append durable. It reports whether any append was held.
 func (n *Node) Pass() bool {
 	if n.store.waiting() == 0 {
 		return false
@@ -326,7 +326,8 @@ func (n *Node) Status(p int) (multiraft.Status, bool) {
 	return n.parts[p].Group.Status(), true
 }
 
-// atOnce runs f while the worker is paused, so that one drain processes everything that f adds to the mailbox.
+// atOnce runs f while the worker is paused, so that the worker processes everything that f adds to its mailbox in one
+// pass.
 func (n *Node) atOnce(f func()) {
 	var any *multiraft.Group
 	for p := range n.c.cfg.Partitions {
@@ -409,7 +410,8 @@ func (l listener) Event(e events.Event) {
 	}
 }
 
-// recordsText formats an append for the trace: entries as index/term, hard states and truncations.
+// recordsText formats the records of an append for the trace. It covers entries (as index/term), hard states and
+// truncations.
 func (c *Cluster) recordsText(list []wal.Record) (text string) {
 	for i := range list {
 		r := &list[i]

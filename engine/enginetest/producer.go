@@ -10,8 +10,8 @@ import (
 	"dyno/engine/replica"
 )
 
-// producer is an idempotent client of one partition. It has several batches in flight. If one of them fails or times
-// out, it resends all of them in order until each is acknowledged.
+// producer is an idempotent client of one partition. It has several batches in flight. If one batch fails or times out,
+// the producer resends all unacknowledged batches in order until each is acknowledged.
 type producer struct {
 	s      *Sim
 	id     ids.ProducerID
@@ -20,16 +20,16 @@ type producer struct {
 	epoch  int16
 	next   int32        // sequence number of the next record
 	open   []*sentBatch // unacknowledged batches, in order
-	known  bool         // the log has a batch of this epoch, so several may be in flight
+	known  bool         // the log has a batch of this epoch, so several batches may be in flight
 	all    []*sentBatch // batches acknowledged with acks=all
 	lost   []*sentBatch // unacknowledged batches of earlier epochs
 	target *Node        // presumed leader
-	again  bool         // the open batches must be resent
+	again  bool         // the unacknowledged batches must be resent
 	// timeout is the number of steps that the producer waits for a response.
 	timeout int
 }
 
-// sentBatch is one batch and the attempts to append it.
+// sentBatch holds one batch and the producer's attempts to append it.
 type sentBatch struct {
 	data    []byte
 	epoch   int16
@@ -37,7 +37,7 @@ type sentBatch struct {
 	number  int64
 	event   int    // index into the history
 	try     *Put   // attempt in flight, or nil
-	since   int    // step at which try started
+	since   int    // step at which the attempt in flight started
 	old     []*Put // abandoned attempts, which may still get a response
 	acked   bool
 	base    ids.Offset
@@ -45,7 +45,7 @@ type sentBatch struct {
 
 const (
 	inFlightMax = 4
-	// numberAt precedes a batch's number in its values.
+	// numberAt is the marker that precedes the batch number in each record value.
 	numberAt = "#"
 )
 
@@ -63,7 +63,8 @@ func (p *producer) act() {
 	}
 }
 
-// drain is like act but creates no new batches. It reports whether all batches are acknowledged.
+// drain collects responses and resends batches like the act method, but creates no new batches. It reports whether all
+// batches are acknowledged.
 func (p *producer) drain() bool {
 	p.collect()
 	if p.again {
@@ -99,7 +100,7 @@ func (p *producer) create() *sentBatch {
 	return x
 }
 
-// number returns the batch number that create encoded in data.
+// number returns the batch number that producer.create encoded in a batch.
 func number(data []byte) (n int64) {
 	t := string(data[headerBytes:])
 	if i := strings.Index(t, numberAt); i >= 0 {
@@ -123,8 +124,8 @@ func (p *producer) recordAttempt(x *sentBatch, put *Put, err error) {
 	if err != nil {
 		p.countDiskFull(err)
 		p.again = true
-		if errors.Is(err, ErrNoNode) && p.target.up {
-			p.target = p.s.anyReplica(p.part) // the node has no replica of the partition, or not yet
+		if errors.Is(err, ErrNoNode) && p.target.up { // the node has no replica of the partition at the moment
+			p.target = p.s.anyReplica(p.part) // the node does not have a replica of the partition yet
 		}
 		return
 	}
@@ -236,15 +237,15 @@ func (p *producer) giveUp() {
 	p.target = p.s.anyReplica(p.part)
 }
 
-// restart simulates a client restart with a new epoch. The client never learns the outcome of its open batches. The log
-// may contain any prefix of them.
+// restart simulates a client restart with a new epoch. The client never learns the outcome of its unacknowledged
+// batches. The log may contain any prefix of those batches.
 func (p *producer) restart() {
 	p.s.res.Unknown += len(p.open)
 	p.lost = append(p.lost, p.open...)
 	p.epoch, p.next, p.open, p.known, p.again = p.epoch+1, 0, nil, false, false
 }
 
-// resend resends all open batches in order, once no attempt is in flight.
+// resend resends all unacknowledged batches in order, once no attempt is in flight.
 func (p *producer) resend() {
 	for _, x := range p.open {
 		if x.try != nil {

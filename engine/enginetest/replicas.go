@@ -69,7 +69,7 @@ func (g checkedGroups) Open(spec multiraft.Spec, sm replica.StateMachine) (*mult
 	return group, err
 }
 
-// Remove implements hosting.Groups. It waits at the gate afterwards, so the node can go down
+// Remove implements hosting.Groups. It waits at the gate after it has removed the group, so the node can go down
 // between the removal of a group and the removal of its files.
 func (g checkedGroups) Remove(ctx context.Context, id ids.GroupID) error {
 	if err := g.mgr.Remove(ctx, id); err != nil || !g.n.c.cfg.Files {
@@ -93,8 +93,8 @@ type machine struct {
 
 var _ replica.StateMachine = (*machine)(nil)
 
-// Apply implements replica.StateMachine. The checker sees the entries first, because Partition.Apply notifies their
-// waiters.
+// Apply implements replica.StateMachine. The checker sees the entries before Partition.Apply does, because
+// Partition.Apply notifies the entries' waiters.
 func (m *machine) Apply(entries []replica.Entry) error {
 	m.n.c.checkApply(m, m.withFullData(entries))
 	if err := m.Partition.Apply(entries); err != nil {
@@ -121,7 +121,8 @@ func (m *machine) Show(upTo ids.LogIndex) {
 	}
 }
 
-// withFullData returns entries with their complete data. During a restart, the replay passes only the batch heads.
+// withFullData returns the entries with their complete data. This is needed because the replay at a restart passes only
+// the batch headers.
 func (m *machine) withFullData(entries []replica.Entry) []replica.Entry {
 	entries = slices.Clone(entries)
 	for i := range entries {

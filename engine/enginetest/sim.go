@@ -23,21 +23,22 @@ type SimConfig struct {
 	SegmentBytes       int64          // default 64 KiB, the minimum
 	TailBytes          int64          // default 32 KiB
 	Replica            replica.Config // see Config
-	// Files offloads entries to files and deletes the oldest ones, so that lagging replicas need snapshots.
+	// Files makes the nodes offload entries to files and delete the oldest entries, so that lagging replicas need
+	// snapshots.
 	Files bool
-	// Sharing selects when nodes with Files start to share segments. By default the seed decides.
+	// Sharing selects when the nodes start to share segments if Files is set. By default the seed decides.
 	Sharing Sharing
-	// Moves enables replica moves and disk wipes. A third of the seeds enable them anyway.
+	// Moves enables replica moves and disk wipes. A third of the seeds enable both even if Moves is false.
 	Moves bool
-	// MinInsync is Config.MinInsync.
+	// MinInsync is passed on as Config.MinInsync.
 	MinInsync int
-	// MinSites is Config.MinSites. If it is set, clients do not read the latest offset, because a follower may expose a
-	// lower one.
+	// MinSites is passed on as Config.MinSites. If it is set, clients do not read the latest offset, because a follower
+	// may expose a lower offset than the leader.
 	MinSites int
-	// Leases enables leader leases with vote promises of leasePromise. Clients then make more linearizable reads, and
-	// send half of them to nodes that consider themselves the leader.
+	// Leases enables leader leases, with leasePromise as the duration of a vote promise. Clients then make more
+	// linearizable reads than usual, and send half of these reads to nodes that consider themselves the leader.
 	Leases bool
-	// Messages adds every message to the trace. Only, if set, limits the trace to matching lines.
+	// Messages adds every message to the trace. The Only pattern, if set, limits the trace to matching lines.
 	Messages bool
 	Only     *regexp.Regexp
 }
@@ -61,13 +62,13 @@ type SimResult struct {
 	Unknown     int // batches whose outcome their client never learned
 	NoRoom      int // attempts rejected because of a full disk
 	Entries     int // committed entries in all partitions
-	Quiets      int // quiet heartbeats delivered
+	Quiets      int // delivered heartbeats that tell a member to go quiet
 	LeaseReads  int // linearizable reads served from a lease
 	Filed       int // offloads to files that were started
 	Released    int // log segments that were emptied and released
 	SharedBytes int // bytes of batches that stayed in shared segments
 	Discarded   int // shared segments discarded because no live data was left
-	Trimmed     int // shared segments that were punched or packed
+	Trimmed     int // shared segments that were hole-punched or repacked
 	Snapshots   int // snapshots installed
 	MovesBegun  int // replica moves started
 	MovesDone   int // replica moves completed; excludes changed and cancelled moves
@@ -80,7 +81,7 @@ type SimResult struct {
 }
 
 // Event is one operation as seen by its client. Start and End are simulation steps. End is 0 if the client never
-// learned the outcome.
+// learned the outcome. A field comment that names an EventKind describes the field for that kind.
 type Event struct {
 	Partition  int
 	Client     int
@@ -128,7 +129,7 @@ type repair struct {
 	f   func()
 }
 
-// stepsMax bounds a run that makes no progress.
+// stepsMax limits the number of steps, so that a run that makes no progress ends.
 const stepsMax = 400_000
 
 // Simulate runs one seed. The caller must be in a synctest bubble and must have seeded crypto/rand.
@@ -179,7 +180,8 @@ func Simulate(cfg SimConfig) *SimResult {
 	return &s.res
 }
 
-// leasePromise lasts for several elections, so a new leader could be elected during a lease if voters ignored it.
+// leasePromise is long enough for several elections. If voters ignored their promise, a new leader could therefore be
+// elected during a lease.
 const leasePromise = 80 * time.Millisecond
 
 func (c *SimConfig) promise() time.Duration {
@@ -270,7 +272,7 @@ func (s *Sim) reclaimStep(n *Node) {
 		s.c.ShareSegments()
 	}
 	p, r := s.rng.IntN(s.cfg.Partitions), s.rng.IntN(20)
-	// A segment is shared only if half of it is live, so records must mostly outlast their segment.
+	// A segment is shared only if at least half of its data is live. So skip most steps that copy or delete records.
 	if copiesOrDeletes := r >= 10 && r < 13 || r >= 18; due && copiesOrDeletes && s.rng.IntN(16) != 0 {
 		return
 	}
@@ -318,7 +320,7 @@ func (s *Sim) operate() {
 	}
 }
 
-// after schedules f to run in the given number of steps.
+// after schedules f to run when the given number of steps have passed.
 func (s *Sim) after(steps int, f func()) {
 	s.later = append(s.later, repair{s.step + steps, f})
 }
@@ -443,7 +445,8 @@ func (s *Sim) startRead() {
 	s.latest = append(s.latest, &pendingRead{r, 200 + s.res.Operations, s.step})
 }
 
-// oldestLeader returns the node that considers itself the leader of p in the lowest term, or other if there is none.
+// oldestLeader returns the node that considers itself the leader of p in the lowest term. If there is no such node, it
+// returns the fallback node other.
 func (s *Sim) oldestLeader(p int, other *Node) *Node {
 	lowest := ids.Term(math.MaxUint64)
 	for _, n := range s.c.nodes {
@@ -472,8 +475,8 @@ func (s *Sim) collectReads() bool {
 	return len(left) == 0
 }
 
-// verify checks the converged cluster. All replicas must have the same contents, and every acknowledged batch must be
-// readable and in the log exactly once, in order.
+// verify checks the converged cluster. All replicas must have the same contents. Every acknowledged batch must be
+// readable, and must appear in the log exactly once and in order.
 func (s *Sim) verify() {
 	for p := range s.cfg.Partitions {
 		l := &s.c.logs[p]

@@ -66,10 +66,10 @@ func (s *Sim) pickNodes() (nodes []ids.NodeID) {
 	return nodes
 }
 
-// wiped is the name of the fault that wipeNow counts.
+// wiped is the name under which wipeNow counts a disk wipe as a fault.
 const wiped = "wiped disks"
 
-// wipe picks a node whose disks wipeNow erases later.
+// wipe picks a node whose disks will be erased later by wipeNow.
 func (s *Sim) wipe() bool {
 	if s.moves && s.wiping == nil {
 		s.wiping = s.victim()
@@ -77,9 +77,9 @@ func (s *Sim) wipe() bool {
 	return false
 }
 
-// wipeNow erases the disks of the node that wipe picked, once the metadata allows it. While the node's replicas are
+// wipeNow erases the disks of the node that Sim.wipe picked, once the metadata allows it. While the node's replicas are
 // moving, the wipe stays pending and no new move starts. If too few other replicas would remain, the wipe is abandoned.
-// The node restarts with new replica ids.
+// A wiped node restarts with new replica ids.
 func (s *Sim) wipeNow() {
 	n := s.wiping
 	if !n.up {

@@ -21,16 +21,16 @@ type trace struct {
 	hash     hash.Hash64
 	lines    []string       // newest last, at most 2*traceMax
 	only     *regexp.Regexp // if set, only matching lines are kept
-	messages bool           // add messages to lines, not only to the hash
+	messages bool           // whether messages appear in lines; they are always hashed
 	buf      []byte
-	quiets   int // number of quiet heartbeats
+	quiets   int // number of heartbeats that told a member to go quiet
 }
 
 func (t *trace) init() { t.hash = fnv.New64a() }
 
 func (t *trace) add(line string) {
-	// After a power cut, a log's goroutines race to report the failure. Which cause is reported has no other effect, so
-	// it is not hashed.
+	// After a power cut, a log's goroutines race to report the failure. The winner affects only the cause in the error
+	// text, so that part of the line is not hashed.
 	hashed, _, _ := strings.Cut(line, wal.ErrFailed.Error())
 	t.hash.Write([]byte(hashed))
 	t.hash.Write([]byte{'\n'})
@@ -57,7 +57,7 @@ func (c *Cluster) note(format string, args ...any) {
 // ShowMessages sets whether delivered messages appear in the trace. They are included in the hash either way.
 func (c *Cluster) ShowMessages(on bool) { c.trace.messages = on }
 
-// ShowOnly limits the trace to matching lines; nil keeps all lines. It does not affect the hash.
+// ShowOnly limits the trace to matching lines. A nil pattern keeps all lines. ShowOnly does not affect the hash.
 func (c *Cluster) ShowOnly(lines *regexp.Regexp) { c.trace.only = lines }
 
 // traceMessage records a message that is about to be delivered.
@@ -100,8 +100,8 @@ func (c *Cluster) traceMessage(from, to ids.NodeID, e *transport.Envelope) {
 	t.keep(line)
 }
 
-// isQuietHeartbeat reports whether e tells its receiver to go quiet. The response has the same context but does not
-// count, because its sender stays awake.
+// isQuietHeartbeat reports whether e is a heartbeat that tells its receiver to go quiet. The response to such a
+// heartbeat has the same context but does not count, because the responding member stays awake.
 func isQuietHeartbeat(e *transport.Envelope) bool {
 	return e.Message.Type.String() == "MsgHeartbeat" && string(e.Message.Context) == "quiet"
 }
@@ -113,8 +113,8 @@ func (c *Cluster) Hash() uint64 {
 	return c.trace.hash.Sum64()
 }
 
-// Lines returns and clears the lines recorded since the last call. Only the most recent 2*traceMax lines or fewer are
-// kept.
+// Lines returns and clears the lines recorded since the last call. The trace keeps at most the 2*traceMax most recent
+// lines.
 func (c *Cluster) Lines() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
