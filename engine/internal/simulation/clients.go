@@ -17,7 +17,7 @@ import (
 // newHost returns a host for a client. Client hosts have the IDs 100 to 199.
 func (r *run) newHost() *host { return r.c.net.host(100 + int(r.machines.Add(1))%100) }
 
-// newClient returns a Kafka client of the cluster that runs on h.
+// newClient returns a Kafka client that runs on the host h and connects to the cluster.
 func (r *run) newClient(h *host, opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(r.clientOptions(h, opts...)...)
 }
@@ -41,7 +41,8 @@ func (r *run) clientOptions(h *host, opts ...kgo.Opt) []kgo.Opt {
 	}, opts...)
 }
 
-// dial connects from h with a timeout. A custom kgo.Dialer does not apply kgo.DialTimeout.
+// dial connects from the host h to addr. It sets its own timeout, because kgo.DialTimeout does not apply to a custom
+// kgo.Dialer.
 func dial(ctx context.Context, h *host, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
@@ -84,7 +85,7 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// churnMembers runs one member of a consumer group after another. Each member joins, processes records and commits
+// churnMembers runs a series of consumer group members, one at a time. Each member joins, processes records and commits
 // offsets, and then leaves or crashes. Some members are also cut off for longer than the session timeout.
 func (r *run) churnMembers(ctx context.Context, group string, slot int) {
 	rng := r.newRand(2000 + slot)
@@ -101,8 +102,8 @@ func (r *run) churnMembers(ctx context.Context, group string, slot int) {
 	}
 }
 
-// isolate schedules a network partition between h and all nodes, which starts after the given delay and lasts for
-// length. It returns the time until the partition heals.
+// isolate schedules a network partition between the host h and all nodes. The partition starts after the given delay
+// and lasts for the given length of time. isolate returns the time until the partition heals.
 func (r *run) isolate(ctx context.Context, h *host, after, length time.Duration) time.Duration {
 	cut := func(off bool) {
 		for _, n := range r.c.nodes {
@@ -161,7 +162,7 @@ func (r *run) runMember(ctx context.Context, h *host, group string, rng *rand.Ra
 	cl.CloseAllowingRebalance()
 }
 
-// commit commits the offsets of all fetched records, and adds the accepted offsets to the facts.
+// commit commits the offsets of all fetched records, and records the accepted offsets in r.facts.
 func (r *run) commit(ctx context.Context, cl *kgo.Client, group string, fetched kgo.Fetches, h *host) {
 	offsets := map[string]map[int32]kgo.EpochOffset{}
 	fetched.EachPartition(func(p kgo.FetchTopicPartition) {

@@ -21,7 +21,8 @@ type cluster struct {
 	created time.Time
 	tasks   sync.WaitGroup // goroutines that start or stop nodes, or run delayed actions
 	seed    uint64         // incremented to seed each power cut and each new disk
-	// founders are the initial members. The one additional node in nodes joins and leaves during the run.
+	// founders are the cluster's initial members. The nodes field has one more node, which joins and leaves during the
+	// run.
 	founders []*node
 	timeouts engine.Timeouts
 }
@@ -41,7 +42,7 @@ type node struct {
 // process is one dyno process, from its start until it stops or loses power.
 type process struct {
 	host  *host
-	ready chan struct{} // closed when run and err are set
+	ready chan struct{} // closed once the run and err fields are set
 	run   *engine.Node
 	err   error
 }
@@ -61,7 +62,7 @@ func newCluster(seed uint64, nodes int, t *trace) (*cluster, error) {
 	return c, nil
 }
 
-// format replaces the disk of a stopped node with a newly formatted one.
+// format replaces the disk of a stopped node with a newly formatted disk.
 func (n *node) format(seed uint64) error {
 	n.disk = vfs.NewMem(seed)
 	return engine.Format(n.disk, dataDir, "simulated", ids.NodeID(n.id))
@@ -196,7 +197,7 @@ func (n *node) starting() bool {
 	}
 }
 
-// checkReady returns nil if the node is serving, and otherwise the reason why it is not.
+// checkReady returns nil if the node is serving. Otherwise it returns an error that says why the node is not serving.
 func (n *node) checkReady() error {
 	n.mu.Lock()
 	l := n.proc
@@ -215,7 +216,8 @@ func (n *node) checkReady() error {
 	return l.run.Ready()
 }
 
-// serve starts any of the nodes that are off, and waits until all members among them are serving.
+// serve starts each of the given nodes that is off, and waits until they are all serving. It skips nodes that are not
+// cluster members.
 func (c *cluster) serve(ctx context.Context, nodes []*node) error {
 	for _, n := range nodes {
 		n.start()

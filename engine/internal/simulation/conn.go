@@ -15,14 +15,14 @@ type pipe struct {
 	net      *network
 	from, to int
 	back     *pipe      // the opposite direction
-	rng      *rand.Rand // one per pipe, because connections that close at the same instant do so in any order
+	rng      *rand.Rand // one per pipe, because simultaneous closes of connections happen in any order
 	wake     sync.Cond  // wakes the reader
 	sent     []chunk    // chunks in flight, in order
 	arrived  []byte
 	err      error // the error that broke this direction
 	closed   bool  // the writer has closed; the reader gets io.EOF after the remaining data
 	timer    *time.Timer
-	since    time.Time // start of the retransmit timeout: the last delivery, or the first send after an idle period
+	since    time.Time // when the retransmit timeout began: at the last delivery, or the first send after idling
 }
 
 type chunk struct {
@@ -49,8 +49,8 @@ func (h *pipe) send(data []byte) {
 	}
 }
 
-// schedule arranges for deliver to run when the oldest chunk is due or, if the link is cut, when the connection times
-// out.
+// schedule arranges for the deliver method to run when the oldest chunk is due. If the link is cut, the method runs
+// when the connection times out instead.
 func (h *pipe) schedule() {
 	if len(h.sent) == 0 || h.err != nil {
 		return
@@ -66,7 +66,7 @@ func (h *pipe) schedule() {
 	h.timer.Reset(max(0, wait))
 }
 
-// deliver passes the chunks that are due to the reader. It fails the connection if the link has been cut for too long.
+// deliver hands the reader all chunks that are due. It fails the connection if the link has been cut for too long.
 func (h *pipe) deliver() {
 	h.net.mu.Lock()
 	defer h.net.mu.Unlock()
@@ -102,7 +102,7 @@ func (h *pipe) fail(err error) {
 	}
 }
 
-// conn is one end of a connection. Only the read deadline, its timer and closed change after creation.
+// conn is one end of a connection. Only the fields readDeadline, readTimer and closed change after creation.
 type conn struct {
 	in, out       *pipe
 	local, remote *net.TCPAddr
@@ -173,7 +173,7 @@ func (c *conn) Close() error {
 	if c.out.err == nil {
 		c.out.send(nil)
 	}
-	c.in.fail(syscall.EPIPE) // the peer's further writes fail
+	c.in.fail(syscall.EPIPE) // make the peer's later writes fail
 	if c.readTimer != nil {
 		c.readTimer.Stop()
 	}

@@ -13,26 +13,28 @@
 // # Determinism
 //
 // The nodes contain no special code for the simulation. All goroutines run in a testing/synctest bubble, whose clock
-// advances only when all of them are blocked. That leaves the order of simultaneous events to chance, so command
-// overlay patches the Go runtime to derive this order from the seed. Each run has its own process, with one processor
-// and no garbage collection. Memory addresses are then reproducible too, and so is the iteration order of maps.
+// advances only when all of them are blocked. The bubble leaves the order of simultaneous events to chance, so the
+// program in the overlay directory patches the Go runtime to derive this order from the seed. Each run has its own
+// process, with one processor and no garbage collection. Memory addresses are then reproducible too, and so is the
+// iteration order of maps.
 //
-// About one process in ten still diverges, because the operating system starts a thread late. If a seed fails once and
-// then passes, run it again.
+// About one process in ten still deviates from its seed's usual run, because the operating system starts a thread late.
+// If a seed fails once and then passes, run it again.
 //
 // # Checked properties
 //
 //   - Every record from an idempotent producer is eventually acknowledged. It is stored exactly once, at the
 //     acknowledged offset, and after the earlier records of its producer.
 //   - All replicas of a partition hold the same bytes.
-//   - Once the coordinator has accepted an offset, no client fetches a lower one. See facts.commit for the exception.
+//   - Once the coordinator has accepted an offset commit, no client fetches a lower committed offset. See facts.commit
+//     for the exception.
 //   - In each generation of a group, only one member commits offsets for a partition.
 //   - Each group processes every acknowledged record at least once.
-//   - The cluster's level never decreases.
-//   - After the last fault, every node serves, every move completes, and every replica is in sync.
+//   - The cluster's feature level never decreases.
+//   - After the last fault, every node serves requests, every move completes, and every replica is in sync.
 //   - One rebalance plan evens out replicas and leaders, even if a node loses power while the plan runs.
-//   - A backup contains all records that were acknowledged and all offsets that were committed before it began. A
-//     restore puts the records at the same offsets, and clients cannot use a topic until it is restored.
+//   - A backup contains all records that were acknowledged and all offsets that were committed before the backup began.
+//     A restore puts the records at their original offsets, and clients cannot use a topic until it is restored.
 //
 // # Running it
 //

@@ -5,21 +5,22 @@ import (
 	"sync"
 )
 
-// facts records the responses that clients received. The cluster must stay consistent with them, whatever fails later.
+// facts records the responses that clients received. The cluster must stay consistent with these responses, whatever
+// fails later.
 type facts struct {
 	t *trace
 
 	mu        sync.Mutex // guards the fields below
 	acked     map[position]string
 	commits   map[groupPart]int64
-	newest    map[groupPart]int32 // the highest generation that has committed
-	rewinds   int                 // number of commits that legitimately lowered an offset; see commit
+	newest    map[groupPart]int32 // the highest generation in which an offset was committed
+	rewinds   int                 // number of commits that legitimately lowered an offset; see facts.commit
 	owners    map[generation]string
 	processed map[groupPart]map[int64]string
 	counts    Counts
 }
 
-// Counts counts the events of a run.
+// Counts holds the number of events of each kind in a run.
 type Counts struct {
 	Acked, Read, Processed, Commits, Refused, Joins                   int
 	Topics, Moves, Plans, Upgrades, Added, Removed, Backups, Restores int
@@ -79,7 +80,8 @@ func (f *facts) ack(p position, value string) {
 	f.acked[p] = value
 }
 
-// compare checks that a partition's records, given by offset, include every record acknowledged below an offset.
+// compare checks that a partition contains every acknowledged record whose offset is below the given limit. The map
+// holds the partition's records by offset.
 func (f *facts) compare(p part, there map[int64]string, below int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -105,7 +107,7 @@ func (f *facts) process(g string, p position, value string) {
 	f.processed[gp][p.offset] = value
 }
 
-// commit records an offset that the coordinator accepted from a member in a generation.
+// commit records an offset commit that the coordinator accepted from the given member in the given generation.
 //
 // Offsets must not decrease, with one exception. A client that was evicted from the group (host.evicted) may commit a
 // lower offset as the first commit of a new generation. The reason is that franz-go rejoins and resumes from its own
@@ -120,7 +122,8 @@ func (f *facts) commit(gp groupPart, offset int64, number int32, member string, 
 	} else if evicted && !known && number > f.newest[gp] {
 		f.rewinds++
 	} else {
-		f.t.violation("%v: offset %d was accepted from %s in generation %d after %d", gp, offset, member, number, was)
+		f.t.violation("%v: offset %d was accepted from %s in generation %d after the higher offset %d", gp, offset,
+			member, number, was)
 		offset = was
 	}
 	f.commits[gp], f.newest[gp] = offset, max(f.newest[gp], number)
@@ -130,8 +133,8 @@ func (f *facts) commit(gp groupPart, offset int64, number int32, member string, 
 	f.owners[g] = member
 }
 
-// committed returns the minimum offsets that the group must have, and the number of rewinds so far. The offsets are
-// valid only until the next rewind.
+// committed returns a lower bound for each committed offset of the group. It also returns the number of rewinds so far,
+// that is, of commits that legitimately lowered an offset. The bounds are valid only until the next rewind.
 func (f *facts) committed(group string) (_ map[part]int64, rewinds int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

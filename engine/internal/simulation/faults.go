@@ -35,7 +35,7 @@ func (r *run) injectFaults(ctx context.Context) {
 		case 4, 5:
 			r.facts.fault("restart")
 			if n.starting() {
-				n.cutPower() // stop would wait for the start to finish
+				n.cutPower() // a clean stop would wait for the start to finish
 			} else if err := n.stop(); err != nil {
 				r.t.note("stop node %d: %v", n.id, err)
 			}
@@ -70,7 +70,7 @@ func (r *run) clearFaults() {
 }
 
 // later runs f after a delay, usually to end a fault. If ctx is done first, f does not run, and clearFaults ends the
-// fault.
+// fault instead.
 func (r *run) later(ctx context.Context, after time.Duration, f func()) {
 	r.c.tasks.Go(func() {
 		pause(ctx, after)

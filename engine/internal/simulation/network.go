@@ -38,7 +38,7 @@ func newNetwork(seed uint64, t *trace) *network {
 }
 
 // host is the network endpoint of one process. It implements engine.Network for a node, and clients dial from it. After
-// kill it can neither listen nor connect.
+// the kill method is called, the host can neither listen nor connect.
 type host struct {
 	net  *network
 	id   int
@@ -147,7 +147,7 @@ func (h *host) kill() {
 	n.sweep()
 }
 
-// cut stops delivery from one host to another if off is true, and resumes it if off is false.
+// cut stops delivery from one host to another if the off argument is true, and otherwise resumes delivery.
 func (n *network) cut(from, to int, off bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

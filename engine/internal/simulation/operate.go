@@ -14,7 +14,7 @@ import (
 )
 
 // operate performs random administrative operations until ctx is done. It moves replicas, creates and deletes topics,
-// raises the cluster's level, rebalances, and fetches group offsets.
+// raises the cluster's feature level, rebalances, and fetches group offsets.
 func (r *run) operate(ctx context.Context) {
 	rng := r.newRand(2)
 	for number := 0; ; number++ {
@@ -76,7 +76,7 @@ func (r *run) churnNode(ctx context.Context, n *node) {
 		change, done, count := "add-node", "is in use", &r.facts.counts.Added
 		if !n.isOut() {
 			change, done, count = "remove-node", "unknown broker", &r.facts.counts.Removed
-			if rng.IntN(4) > 0 { // otherwise try to remove a node that may still hold replicas, which must be rejected
+			if rng.IntN(4) > 0 { // otherwise removal must be rejected if the node still holds replicas
 				if err := r.empty(ctx, n.id); err != nil {
 					r.t.note("empty node %d: %v", n.id, err)
 					continue
@@ -84,7 +84,7 @@ func (r *run) churnNode(ctx context.Context, n *node) {
 			}
 		}
 		if !r.changeMembership(fmt.Sprintf("/cluster/%s?node=%d", change, n.id), done) {
-			if rng.IntN(2) == 0 { // the cluster's level may be too low for the change
+			if rng.IntN(2) == 0 { // the cluster's feature level may be too low for the change
 				once, cancel := context.WithTimeout(ctx, 5*time.Second)
 				r.upgrade(once, 1+rng.IntN(len(r.c.founders)))
 				cancel()
@@ -104,8 +104,8 @@ func (r *run) churnNode(ctx context.Context, n *node) {
 }
 
 // changeMembership retries a request until the change is applied or rejected, and reports whether it was applied. A
-// response may be lost, so an error that contains the text done also counts as success: it means that an earlier
-// attempt applied the change.
+// response may be lost. An error that contains the string in the done argument therefore also counts as success,
+// because it means that an earlier attempt applied the change.
 func (r *run) changeMembership(path, done string) bool {
 	ctx := r.timeout()
 	for number := 0; ; number++ {
@@ -149,7 +149,8 @@ func (r *run) watch(ctx context.Context, group string) {
 	}
 }
 
-// offsets fetches a group's offsets. It reports a violation if one is below an offset accepted before the request.
+// offsets fetches a group's committed offsets. It reports a violation if a fetched offset is lower than an offset that
+// the coordinator accepted before the request.
 func (r *run) offsets(ctx context.Context, group string) (kadm.OffsetResponses, error) {
 	want, rewinds := r.facts.committed(group)
 	got, err := r.admin.FetchOffsets(ctx, group)
@@ -164,7 +165,7 @@ func (r *run) offsets(ctx context.Context, group string) (kadm.OffsetResponses, 
 		if ok && at.At >= o {
 			continue
 		}
-		pause(ctx, 200*time.Millisecond) // a member that rewound the offset may not have received its response yet
+		pause(ctx, 200*time.Millisecond) // a member that lowered the offset may not have received its response yet
 		if _, now := r.facts.committed(group); now == rewinds {
 			r.t.violation("group %s: offset of %v is %d, but %d was accepted", group, p, at.At, o)
 		}
@@ -172,7 +173,7 @@ func (r *run) offsets(ctx context.Context, group string) (kadm.OffsetResponses, 
 	return got, nil
 }
 
-// upgrade tries to raise the cluster's level, which requires all nodes to be up.
+// upgrade tries to raise the cluster's feature level. All nodes must be up for the upgrade to succeed.
 func (r *run) upgrade(ctx context.Context, node int) {
 	level := int64(0)
 	if text, err := r.request(ctx, http.MethodPost, node, "/cluster/upgrade"); err != nil {

@@ -17,8 +17,8 @@ import (
 )
 
 // loseNodes permanently destroys at least half of the nodes while clients write and a partition moves, and then forces
-// recovery on the survivors. Every partition that the dry run did not report as at risk must still have all its
-// acknowledged records.
+// recovery on the survivors. A dry run of the recovery reports which partitions are at risk. Every other partition must
+// still have all its acknowledged records.
 func (r *run) loseNodes() error {
 	rng := r.newRand(5)
 	var left []*node
@@ -28,7 +28,7 @@ func (r *run) loseNodes() error {
 		}
 	}
 	rng.Shuffle(len(left), func(i, j int) { left[i], left[j] = left[j], left[i] })
-	// Clients bootstrap from the founders, so one founder must survive.
+	// Clients bootstrap from the cluster's initial members, so one of these nodes must survive.
 	known := slices.IndexFunc(left, func(n *node) bool { return slices.Contains(r.c.founders, n) })
 	left[0], left[known] = left[known], left[0]
 	count := 1 + rng.IntN(len(left)/2)
@@ -122,15 +122,15 @@ func (r *run) forceRecovery(node int, lost string) (loss admin.Loss, err error) 
 	return loss, nil
 }
 
-// verifyRecovery checks that every partition accepts writes. Partitions that were not reported as at risk must also
-// have all their acknowledged records.
+// verifyRecovery checks that every partition accepts writes. Unless the dry run reported a partition as at risk, the
+// partition must also have all its acknowledged records.
 func (r *run) verifyRecovery(node int, loss admin.Loss) error {
 	ctx, one := r.timeout(), "1"
 	oneSite := []kadm.AlterConfig{{Name: "min.insync.sites", Value: &one}}
 	if _, err := r.admin.AlterTopicConfigs(ctx, oneSite, "a", "b"); err != nil {
 		return err
 	}
-	err := eventually(ctx, func() error { // cancel any emptying of nodes: all survivors are needed now
+	err := eventually(ctx, func() error { // stop emptying any node, because all survivors are needed now
 		_, err := r.request(ctx, http.MethodPost, node, "/cluster/rebalance?cancel=true")
 		return err
 	})

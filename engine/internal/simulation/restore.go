@@ -32,7 +32,7 @@ type store struct {
 
 var errStore = errors.New("injected store failure")
 
-// roundTrip waits for a random latency, and fails one call in 50.
+// roundTrip simulates a request's latency by waiting for a random time. One call in 50 fails.
 func (s *store) roundTrip(ctx context.Context) error {
 	s.mu.Lock()
 	wait, fails := time.Duration(s.rng.IntN(200))*time.Millisecond, s.rng.IntN(50) == 0
@@ -85,7 +85,7 @@ func (s *store) List(ctx context.Context, prefix string) (map[string]int64, erro
 	return list, nil
 }
 
-// completedBackup is a successful backup, with the records and offsets that were acknowledged before it began.
+// completedBackup is a successful backup, with the records and offsets that were acknowledged before the backup began.
 type completedBackup struct {
 	*backup.Manifest
 	acked   map[position]string
@@ -102,7 +102,7 @@ func (c *completedBackup) end(p part) int64 {
 	return 0
 }
 
-// takeBackups takes backups until ctx is done. A random timeout interrupts some of them.
+// takeBackups takes backups until ctx is done. A random timeout interrupts some of the backups.
 func (r *run) takeBackups(ctx context.Context) {
 	for rng := r.newRand(7); ctx.Err() == nil; {
 		pause(ctx, time.Duration(rng.IntN(10_000))*time.Millisecond)
@@ -127,7 +127,7 @@ func (r *run) backUp(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	// A member that rewound an offset may not have received its response yet.
+	// A member that lowered a committed offset may not have received its response yet.
 	pause(context.Background(), 200*time.Millisecond)
 	if _, now := r.facts.committed(""); now != rewinds {
 		c.offsets = nil
@@ -138,8 +138,8 @@ func (r *run) backUp(ctx context.Context) (err error) {
 	return nil
 }
 
-// restore restores the last backup into a new cluster of a different size, while faults are injected and a client is
-// already waiting for the topics.
+// restore restores the last backup into a new cluster whose size differs from that of the original cluster. Meanwhile
+// faults are injected, and a client is already waiting for the topics.
 func (r *run) restore() error {
 	rng := r.newRand(8)
 	size := 2 + rng.IntN(3)
@@ -176,7 +176,7 @@ func (r *run) restore() error {
 			backup.Target{Client: r.clientOptions(h, dropResponses(h)), Backup: r.lastBackup.Name})
 		r.t.note("restore: %v", err)
 		if err != nil && strings.Contains(err.Error(), "has these topics already: a, b") {
-			return nil // an earlier attempt opened the last topic, but was interrupted before the response
+			return nil // an earlier attempt opened the last topic but was interrupted before it got the response
 		}
 		return err
 	})
@@ -217,8 +217,8 @@ func (b droppingConn) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// runEarlyClient produces to every partition and consumes while the restore is still running. Each record must be
-// appended directly after the restored records.
+// runEarlyClient starts to produce to every partition, and to consume, while the restore is still running. Each
+// produced record must be appended directly after the restored records.
 func (r *run) runEarlyClient(cl *kgo.Client) {
 	ctx := r.timeout()
 	for _, p := range r.parts {
@@ -253,7 +253,8 @@ func (r *run) verifyRestore() error {
 	}
 	for at := range r.lastBackup.acked {
 		if at.offset >= r.lastBackup.end(at.part) {
-			return fmt.Errorf("%v was acknowledged before the backup, which ends at %d", at, r.lastBackup.end(at.part))
+			return fmt.Errorf("%v was acknowledged before the backup began, but the backup ends at %d", at,
+				r.lastBackup.end(at.part))
 		}
 	}
 	for _, p := range r.parts {

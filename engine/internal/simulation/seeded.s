@@ -1,3 +1,3 @@
 //go:build seeded
 
-// This file is empty: it allows a function without a body.
+// This empty assembly file lets seeded.go declare a function without a body.

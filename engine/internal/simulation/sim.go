@@ -42,7 +42,7 @@ type run struct {
 	parts      []part
 	machines   atomic.Int64
 	admin      *kadm.Client
-	level      atomic.Int64     // the level returned by the last successful upgrade
+	level      atomic.Int64     // the feature level returned by the last successful upgrade
 	store      *store           // nil if the run does not end with a restore
 	lastBackup *completedBackup // the last successful backup
 }
@@ -76,7 +76,7 @@ func restores(seed uint64) bool { return seed%2 == 1 }
 
 func (r *run) newRand(who int) *rand.Rand { return rand.New(rand.NewPCG(r.cfg.Seed, uint64(who))) }
 
-// timeout returns a context that expires after the longest time that an operation may take once faults have stopped.
+// timeout returns a context with the deadline by which any operation must finish once the faults have stopped.
 func (r *run) timeout() context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	context.AfterFunc(ctx, cancel)
@@ -93,7 +93,7 @@ func (r *run) play() error {
 	defer c.close()
 	first := c.founders
 	if len(first) > 3 && rng.IntN(2) == 0 {
-		first = first[:3] // the fourth node starts later; until then the cluster stays at its initial level
+		first = first[:3] // the fourth node starts later; until then the feature level cannot be raised
 	}
 	if err := c.serve(r.timeout(), first); err != nil {
 		return fmt.Errorf("first start: %w", err)
@@ -131,7 +131,7 @@ func (r *run) createTopics() error {
 	}{"a": {3, "1"}, "b": {2, "2"}} {
 		_, err := r.admin.CreateTopic(r.timeout(), asked.partitions, 3,
 			map[string]*string{"min.insync.sites": &asked.sites}, topic)
-		if errors.Is(err, kerr.PolicyViolation) { // the cluster's level is still too low for min.insync.sites
+		if errors.Is(err, kerr.PolicyViolation) { // the cluster's feature level is too low for min.insync.sites
 			_, err = r.admin.CreateTopic(r.timeout(), asked.partitions, 3, nil, topic)
 		}
 		if err != nil {
@@ -164,7 +164,7 @@ func (r *run) runWorkload() {
 	faults.Go(func() { r.injectFaults(ctx) })
 	faults.Go(func() { r.operate(ctx) })
 	for _, g := range groups {
-		// A franz-go request may block beyond ctx until the network heals, so watch counts as a client.
+		// A franz-go request may ignore ctx and block until the network heals, so wait for r.watch with the clients.
 		clients.Go(func() { r.watch(ctx, g) })
 	}
 	if r.store != nil {

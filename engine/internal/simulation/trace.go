@@ -16,7 +16,7 @@ type trace struct {
 	mu         sync.Mutex // guards the fields below
 	hash       hash.Hash64
 	lines      []string // the most recent lines
-	messages   bool     // whether lines includes network traffic
+	messages   bool     // whether network traffic is recorded in the lines field
 	violations []string
 }
 
@@ -47,7 +47,7 @@ func (t *trace) note(format string, args ...any) {
 	t.add(time.Now().Format("04:05.000000 ") + fmt.Sprintf(format, args...))
 }
 
-// sent adds data delivered between two hosts to the hash and, if messages is set, to the lines.
+// sent hashes the data that was delivered between two hosts. If t.messages is set, it also adds a trace line.
 func (t *trace) sent(from, to int, data []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -4,5 +4,5 @@ package simulation
 
 const seeded = false
 
-// seedRuntime does nothing without the patched runtime: the scheduler decides the order of simultaneous events.
+// seedRuntime does nothing without the patched runtime. The scheduler then decides the order of simultaneous events.
 func seedRuntime(uint64) {}

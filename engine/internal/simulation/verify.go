@@ -57,8 +57,8 @@ func (r *run) verify() error {
 	return nil
 }
 
-// checkSettled returns an error if a node does not know the cluster's level yet, a move is in progress, or a replica is
-// out of sync.
+// checkSettled returns an error if a node does not know the cluster's feature level yet, a move is in progress, or a
+// replica is out of sync.
 func (r *run) checkSettled(ctx context.Context) error {
 	for _, n := range r.c.nodes {
 		if n.isOut() {
@@ -109,7 +109,7 @@ func (r *run) verifyRebalance(ctx context.Context) error {
 		}
 		return json.Unmarshal(text, &plan)
 	}
-	for _, query := range []string{"?cancel=true", ""} { // cancel first, so that emptied nodes take part
+	for _, query := range []string{"?cancel=true", ""} { // cancel first, so that the plan includes emptied nodes
 		if err := eventually(ctx, func() error { return ask(query) }); err != nil {
 			return err
 		}
@@ -137,7 +137,8 @@ func (r *run) verifyRebalance(ctx context.Context) error {
 	})
 }
 
-// verifyPartition reads a partition from offset 0 to end, and compares it with the acknowledged records.
+// verifyPartition reads a partition from offset 0 to the given end offset, and compares the result with the
+// acknowledged records.
 func (r *run) verifyPartition(ctx context.Context, p part, end int64) error {
 	there, err := r.readRecords(ctx, p, end)
 	if err == nil {
@@ -146,8 +147,8 @@ func (r *run) verifyPartition(ctx context.Context, p part, end int64) error {
 	return err
 }
 
-// readRecords reads a partition at least up to end, and returns the values by offset. It checks that the offsets have
-// no gaps, and that each producer's records appear once and in order.
+// readRecords reads a partition at least up to the given end offset, and returns the values by offset. It checks that
+// the offsets have no gaps, and that each producer's records appear once and in order.
 func (r *run) readRecords(ctx context.Context, p part, end int64) (map[int64]string, error) {
 	cl, err := r.newClient(r.newHost(),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{p.topic: {p.partition: kgo.NewOffset().At(0)}}))
@@ -181,8 +182,8 @@ func (r *run) readRecords(ctx context.Context, p part, end int64) (map[int64]str
 	return there, nil
 }
 
-// compareReplicas checks that the replicas of a partition are identical. It retries errors, because the node that lists
-// the replicas may not know of the last move yet.
+// compareReplicas checks that the replicas of a partition are identical. It retries after an error, because the node
+// that lists the replicas may not know of the last move yet.
 func (r *run) compareReplicas(ctx context.Context, p part) error {
 	return eventually(ctx, func() error { return r.checksums(ctx, p) })
 }
@@ -216,7 +217,8 @@ func (r *run) checksums(ctx context.Context, p part) error {
 	return nil
 }
 
-// drain runs a group until it has committed the end offsets, and checks that it processed every acknowledged record.
+// drain runs a consumer group until the group has committed the end offsets. It then checks that the group processed
+// every acknowledged record.
 func (r *run) drain(ctx context.Context, group string, i int, ends kadm.ListedOffsets) error {
 	work, stop := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -233,7 +235,8 @@ func (r *run) drain(ctx context.Context, group string, i int, ends kadm.ListedOf
 		for _, p := range r.parts {
 			end, _ := ends.Lookup(p.topic, p.partition)
 			if at, _ := got.Lookup(p.topic, p.partition); at.At < end.Offset {
-				return fmt.Errorf("group %s has reached offset %d of %d on %v", group, at.At, end.Offset, p)
+				return fmt.Errorf("group %s has committed only up to offset %d, want %d on %v", group, at.At,
+					end.Offset, p)
 			}
 		}
 		return nil

@@ -1,5 +1,5 @@
-// Command overlay patches the Go runtime to make it deterministic. It writes the patched files and overlay.json, the
-// input of go build -overlay, to the directory given as its argument.
+// Command overlay patches the Go runtime to make it deterministic. Its argument is an output directory. It writes the
+// patched files to that directory, along with the overlay.json file that go build -overlay reads.
 //
 // The simulation runs on one processor. In the patched runtime, every random choice for a goroutine in a synctest
 // bubble comes from the simulation's seed: select, map iteration, the order of simultaneous timers, and math/rand. No
@@ -16,7 +16,7 @@ import (
 	"strings"
 )
 
-// change replaces every occurrence of old in a file of the standard library.
+// change describes one replacement in a file of the standard library. Every occurrence of the old text is replaced.
 type change struct{ file, old, new string }
 
 var changes = []change{
@@ -25,7 +25,7 @@ var changes = []change{
 		"func rand() uint64 {\n\tif getg().bubble != nil {\n\t\treturn simulatedRand()\n\t}\n"},
 	{"runtime/select.go", "j := cheaprandn(uint32(norder + 1))", "j := choice(uint32(norder + 1))"},
 	{"runtime/time.go", "t.rand = cheaprand()", "t.rand = choice(1 << 31)"},
-	// The caches for type assertions and type switches are updated at random.
+	// The runtime updates its caches for type assertions and type switches at random, so seed that choice too.
 	{"runtime/iface.go", "if cheaprand()&", "if choice(1<<31)&"},
 	{"runtime/sema.go", "s.ticket = cheaprand() | 1", "s.ticket = choice(1<<31) | 1"},
 	{"runtime/rand.go", "// mrandinit initializes", `// simulated is the state of a wyrand generator for all bubbles.
