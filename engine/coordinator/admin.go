@@ -102,7 +102,7 @@ func (s *Shard) DescribeConsumers(name string) kmsg.ConsumerGroupDescribeRespons
 		r := kmsg.NewConsumerGroupDescribeResponseGroupMember()
 		r.MemberID, r.InstanceID, r.MemberEpoch = m.id, m.instance, m.clientEpoch()
 		r.ClientID, r.ClientHost, r.SubscribedTopics = m.client.ID, m.client.Host, m.names
-		if rack := m.rack; rack != "" { // copy, because the response is encoded without the lock
+		if rack := m.rack; rack != "" { // copy the rack, because the response is encoded after mu is released
 			r.RackID = &rack
 		}
 		r.SubscribedTopicRegex, r.MemberType = new(m.regex), memberTypeConsumer
@@ -188,7 +188,7 @@ func (s *Shard) delete(name string, done chan<- int16) int16 {
 	return CodeOf(s.drop(g, all, true, done))
 }
 
-// DeleteOffsets answers an OffsetDelete request. Offsets of topics that a member subscribes to are not deleted.
+// DeleteOffsets answers an OffsetDelete request. It keeps the offsets of any topic that a member subscribes to.
 func (s *Shard) DeleteOffsets(ctx context.Context, req *kmsg.OffsetDeleteRequest) *kmsg.OffsetDeleteResponse {
 	resp := req.ResponseKind().(*kmsg.OffsetDeleteResponse)
 	done := make(chan int16, 1)
@@ -242,8 +242,8 @@ func (s *Shard) deleteOffsets(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDe
 	return CodeOf(s.drop(g, list, false, done))
 }
 
-// subscribed returns the topics that the members subscribe to. If a subscription is unknown or cannot be decoded, all
-// is true, and the caller must assume that every topic is in use.
+// subscribed returns the topics that the members subscribe to. If a subscription is unknown or cannot be decoded, the
+// result named all is true, and the caller must assume that every topic is in use.
 func (g *group) subscribed() (topics map[string]bool, all bool) {
 	if len(g.consumers) > 0 && g.topics == nil { // a new coordinator has not resolved the subscriptions yet
 		return nil, true

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// assignors holds the server-side assignors by name. An assignor sets the target of each member. Assignments are as
-// sticky as possible: a member keeps a partition unless the balance requires moving it.
+// assignors holds the server-side assignors by name. An assignor sets each member's target, which is the set of
+// partitions that the member should own. A member keeps a partition unless balancing the group requires moving it.
 var assignors = map[string]func(g *group){"uniform": assignUniform, "range": assignRange}
 
 const assignorDefault = "uniform"
@@ -31,7 +31,7 @@ func (g *group) preferredAssignor() string {
 }
 
 // sorted returns the members ordered by instance id, or by member id if they have no instance id. A static member that
-// restarts with a new member id thus keeps its position and its partitions.
+// restarts with a new member id thus keeps its position in the order, and with it its partitions.
 func (g *group) sorted() []*consumer {
 	name := func(m *consumer) string {
 		if m.instance != nil {
@@ -121,8 +121,9 @@ func (g *group) subscriptions(members []*consumer) (reads map[*consumer]map[stri
 	return reads, alike
 }
 
-// distributeEvenly spreads count partitions over members with identical subscriptions, so that their totals differ by
-// at most one. Members above their quota release partitions, and members below it take free partitions.
+// distributeEvenly spreads partitions over members with identical subscriptions, so that the members' totals differ by
+// at most one. count is the total number of partitions. Members above their quota release partitions, and members below
+// their quota take free partitions.
 func distributeEvenly(members []*consumer, free []partitionID, count int) {
 	if len(members) == 0 {
 		return
@@ -160,7 +161,7 @@ func (s partitionSet) list() []partitionID {
 	})
 }
 
-// leastLoaded returns the eligible member with the smallest target, or nil if no member is eligible.
+// leastLoaded returns the eligible member whose target has the fewest partitions, or nil if no member is eligible.
 func leastLoaded(members []*consumer, eligible func(*consumer) bool) (best *consumer) {
 	for _, m := range members {
 		if eligible(m) && (best == nil || len(m.target) < len(best.target)) {
@@ -170,8 +171,8 @@ func leastLoaded(members []*consumer, eligible func(*consumer) bool) (best *cons
 	return best
 }
 
-// balance repeatedly moves a partition to a member that has at least two partitions fewer than its owner. It terminates
-// because each move reduces the sum of the squared target sizes.
+// balance repeatedly moves a partition from its owner to a member that has at least two partitions fewer. The loop
+// terminates because each move reduces the sum of the squares of the members' partition counts.
 func balance(members []*consumer, eligible func(*consumer, partitionID) bool) {
 	for moved := true; moved; {
 		moved = false

@@ -21,8 +21,8 @@ import (
 // The behaviour follows the classic groups of Kafka 4.0's GroupMetadataManager. This includes the order of the checks,
 // which determines the error that a client gets.
 
-// Join answers a JoinGroup request. It blocks until the next generation begins or gone is closed. The caller closes
-// gone when the client disconnects or the node stops.
+// Join answers a JoinGroup request. It blocks until the next generation begins or the channel named gone is closed. The
+// caller closes that channel when the client disconnects or the node stops.
 func (s *Shard) Join(gone <-chan struct{}, req *kmsg.JoinGroupRequest, c Client) *kmsg.JoinGroupResponse {
 	resp := req.ResponseKind().(*kmsg.JoinGroupResponse)
 	answer := make(chan joinResult, 1)
@@ -34,7 +34,7 @@ func (s *Shard) Join(gone <-chan struct{}, req *kmsg.JoinGroupRequest, c Client)
 	case a = <-answer:
 	case <-gone:
 		a = joinResult{code: codeNotCoordinator, id: req.MemberID}
-	case <-s.ctx.Done(): // pending appends are no longer reported
+	case <-s.ctx.Done(): // a stopped shard no longer delivers the results of pending appends
 		a = joinResult{code: codeNotCoordinator, id: req.MemberID}
 	}
 	a.code = cmp.Or(a.code, s.await(s.ctx, a.committed))
@@ -50,8 +50,8 @@ func (s *Shard) Join(gone <-chan struct{}, req *kmsg.JoinGroupRequest, c Client)
 	return resp
 }
 
-// join adds a member to its group. It returns the result if it is available immediately. Otherwise it returns nil, and
-// the result is sent to answer later.
+// join adds a member to its group. If the result is available immediately, join returns it. Otherwise join returns nil,
+// and the result is sent to the answer channel later.
 func (s *Shard) join(req *kmsg.JoinGroupRequest, c Client, answer chan joinResult) *joinResult {
 	set, session := s.cfg.Settings(), millis(req.SessionTimeoutMillis)
 	refuse := func(code int16) *joinResult { return &joinResult{code: code, id: req.MemberID} }
@@ -105,7 +105,8 @@ func (s *Shard) join(req *kmsg.JoinGroupRequest, c Client, answer chan joinResul
 		}
 	case m.id == "":
 		m.id = c.ID + "-" + s.cfg.NewID()
-		if req.Version >= 4 { // The client must rejoin with this id, so a lost response leaves no member (KIP-394).
+		// The client must rejoin with this id, so that a lost response does not leave an orphaned member (KIP-394).
+		if req.Version >= 4 {
 			g.pending[m.id] = now.Add(session)
 			return &joinResult{code: codeMemberIDRequired, id: m.id}
 		}
@@ -146,8 +147,8 @@ func (g *group) admits(m *member, kind string, membersMax int, known bool) int16
 	return codeNone
 }
 
-// rejoin handles a JoinGroup from an existing member. A member rejoins for a rebalance, to change its subscription, or
-// because it missed a response.
+// rejoin handles a JoinGroup from an existing member. A member rejoins because the group is rebalancing, because its
+// subscription has changed, or because it missed a response.
 func (s *Shard) rejoin(g *group, m, incoming *member, answer chan joinResult, now time.Time) *joinResult {
 	lost := g.phase == completing || g.phase == stable && g.leader != m.id
 	if lost && m.same(incoming.protocols) {
@@ -185,7 +186,7 @@ func (s *Shard) replace(g *group, old, m *member, answer chan joinResult, now ti
 	switch {
 	case led && skips:
 		a.skip = true
-	case led: // An older client would reassign the partitions, so name a different leader (KIP-814).
+	case led: // An older client would reassign the partitions, so hide that it is the leader (KIP-814).
 		a.leader, a.members = old.id, nil
 	}
 	if err := s.store(g, func(err error) { a.code = CodeOf(err); answer <- a }); err != nil {
@@ -207,8 +208,8 @@ func (g *group) joinResult(m *member) joinResult {
 	return a
 }
 
-// rebalance starts a rebalance if none is in progress, and completes it if all members have joined. Missing members
-// have until the longest rebalance timeout of any member. mu must be held.
+// rebalance starts a rebalance if none is in progress, and completes it if all members have joined. The group waits for
+// missing members for the longest rebalance timeout of any member. mu must be held.
 func (s *Shard) rebalance(g *group, now time.Time) {
 	if g.phase != joining {
 		for _, m := range g.members {
@@ -217,7 +218,7 @@ func (s *Shard) rebalance(g *group, now time.Time) {
 		g.initial = g.phase == empty
 		g.phase, g.planned = joining, nil
 		g.delayLeft = g.rebalanceTimeout()
-		if g.initial { // more members are likely to follow; see handleDeadlines
+		if g.initial { // wait, because more members are likely to join; see handleDeadlines
 			wait := min(s.cfg.Settings().InitialDelay, g.delayLeft)
 			g.joinDeadline, g.delayLeft, g.grown = now.Add(wait), g.delayLeft-wait, false
 		} else {
@@ -283,7 +284,8 @@ func (s *Shard) makeEmpty(g *group) {
 	}
 }
 
-// store appends the group's record to the log. done is called with mu held, unless store returns an error.
+// store appends the group's record to the log. Unless store returns an error, the done callback is later called with mu
+// held.
 func (s *Shard) store(g *group, done func(err error)) error {
 	w := newBatch(s.cfg.NowMS())
 	g.stored = g.record(w.nowMS)
@@ -295,7 +297,8 @@ func (s *Shard) store(g *group, done func(err error)) error {
 	return s.append(w, func(_ ids.Offset, err error) { done(err) })
 }
 
-// Sync answers a SyncGroup request. It blocks until the leader's assignment is committed or gone is closed.
+// Sync answers a SyncGroup request. It blocks until the leader's assignment is committed or the channel named gone is
+// closed.
 func (s *Shard) Sync(gone <-chan struct{}, req *kmsg.SyncGroupRequest) *kmsg.SyncGroupResponse {
 	resp := req.ResponseKind().(*kmsg.SyncGroupResponse)
 	answer := make(chan syncResult, 1)
@@ -330,7 +333,8 @@ func (s *Shard) sync(req *kmsg.SyncGroupRequest, answer chan syncResult) *syncRe
 	switch {
 	case code != codeNone:
 		return &syncResult{code: code}
-	case g.phase == joining && g.leader == "": // After a downgrade the member may expect a different protocol.
+	// After a downgrade to the classic protocol, the member may expect a different assignment protocol.
+	case g.phase == joining && g.leader == "":
 		return &syncResult{code: codeRebalancing}
 	case req.ProtocolType != nil && *req.ProtocolType != g.kind, req.Protocol != nil && *req.Protocol != g.protocol:
 		return &syncResult{code: codeInconsistentProtocol}
@@ -385,7 +389,8 @@ func (s *Shard) assign(g *group, err error) {
 	g.planned = nil
 }
 
-// consumerGroup returns the group if it has members of the consumer protocol, or nil. mu must be held.
+// consumerGroup returns the named group if any of its members uses the consumer protocol, and nil otherwise. mu must be
+// held.
 func (s *Shard) consumerGroup(name string) *group {
 	if g := s.groups[name]; s.state == nil && g != nil && len(g.consumers) > 0 {
 		return g
@@ -460,7 +465,8 @@ func (s *Shard) Leave(req *kmsg.LeaveGroupRequest) *kmsg.LeaveGroupResponse {
 	return resp
 }
 
-// leave removes members and fills in the response. It returns the result of persist, or nil.
+// leave removes members and fills in the response. If it removed members of a consumer protocol group, it returns a
+// channel that reports when the removal is committed. Otherwise it returns nil.
 func (s *Shard) leave(name string, members []kmsg.LeaveGroupRequestMember, resp *kmsg.LeaveGroupResponse) <-chan int16 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -487,7 +493,7 @@ func (s *Shard) leave(name string, members []kmsg.LeaveGroupRequestMember, resp 
 		case pending:
 			delete(g.pending, id)
 			if g.phase == joining {
-				s.rebalance(g, time.Now()) // the rebalance may have waited only for this member
+				s.rebalance(g, time.Now()) // this may have been the last member that the rebalance waited for
 			}
 		default:
 			code = codeUnknownMember
@@ -554,7 +560,7 @@ func (s *Shard) handleDeadlines(g *group, now time.Time) {
 	switch {
 	case now.Before(g.joinDeadline):
 		if len(g.pending) < pending {
-			s.rebalance(g, now) // the rebalance may have waited only for the expired ids
+			s.rebalance(g, now) // the expired ids may have been the last members that the rebalance waited for
 		}
 	case g.initial && g.grown && g.delayLeft > 0: // a member joined during the initial delay, so extend the delay
 		wait := min(s.cfg.Settings().InitialDelay, g.delayLeft)

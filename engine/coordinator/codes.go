@@ -37,8 +37,8 @@ const (
 	codeInvalidRegex         = 128
 )
 
-// CodeOf maps an error of the log or of this package to a Kafka error code. Most codes make the client either retry on
-// this node or look up the coordinator again.
+// CodeOf maps an error from the log or from this package to a Kafka error code. Most codes make the client either retry
+// on this node or look up the coordinator again.
 func CodeOf(err error) int16 {
 	switch {
 	case err == nil:

@@ -9,10 +9,11 @@ import (
 )
 
 const (
-	// The log is compacted when it reaches both compactRatio times the size of its live records and compactBytesMin.
+	// The log is compacted once it is at least compactBytesMin bytes and compactRatio times the size of its live
+	// records.
 	compactRatio    = 4
 	compactBytesMin = 1 << 20
-	// compactBatch is the approximate number of bytes rewritten in one step. Requests are blocked during a step.
+	// compactBatch is the approximate number of bytes that one compaction step rewrites. Requests wait during a step.
 	compactBatch = 256 << 10
 	// compactTimeout limits how long a compaction waits for its records to be committed.
 	compactTimeout = 30 * time.Second
@@ -49,8 +50,9 @@ func (s *Shard) compact() error {
 	return nil
 }
 
-// rewrite performs one compaction step. It appends the records of the first groups in names, about compactBatch bytes,
-// and returns the offset of the first batch and the remaining groups. Nil names starts a compaction of all groups.
+// rewrite performs one compaction step. It takes groups from the front of the names list and appends their records,
+// about compactBatch bytes in total. It returns the offset of the first batch and the remaining groups. If the list is
+// nil, rewrite starts a new compaction of all groups.
 func (s *Shard) rewrite(ctx context.Context, names []string) (at ids.Offset, left []string, err error) {
 	s.mu.Lock()
 	if s.state != nil { // A stopped shard has dropped its groups, so truncating the log would lose them.
@@ -64,7 +66,7 @@ func (s *Shard) rewrite(ctx context.Context, names []string) (at ids.Offset, lef
 			names = append(names, name)
 		}
 		slices.Sort(names)
-		r.add(groupKey(""), nil) // a no-op record, which provides a truncation point even without groups
+		r.add(groupKey(""), nil) // a no-op record, so that there is an offset to truncate at even without groups
 		for key, value := range s.foreign {
 			r.add([]byte(key), value)
 		}
@@ -92,7 +94,7 @@ type rewriter struct {
 	w       *batch
 	base    ids.Offset // offset of the first batch
 	batches int
-	ended   int // number of calls to end
+	ended   int // number of times the end method was called
 	err     error
 	written chan error // capacity 1
 }
@@ -122,8 +124,8 @@ func (r *rewriter) flush() {
 	r.w = newBatch(r.w.nowMS)
 }
 
-// end is called once per completed batch, and once by rewrite when it has added all records. The last call sends the
-// first error, or nil, to written.
+// end is called once for each completed batch, and once more after the rewrite method has added all records. The last
+// call sends the first error, or nil, to r.written.
 func (r *rewriter) end(err error) {
 	if r.err == nil {
 		r.err = err

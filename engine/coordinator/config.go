@@ -18,10 +18,10 @@ type Config struct {
 	Log Log
 	// Settings returns the broker configs. It is called for each request, because they can change at run time.
 	Settings func() Settings
-	// Own applies a group's config overrides to the settings. It may be nil.
+	// Own applies a group's own config overrides to the broker's settings. Own may be nil.
 	Own func(group string, of *Settings)
-	// Migrates reports whether a group may have members of both protocols. An older dyno cannot read the records of
-	// such a group. Nil is treated as false.
+	// Migrates reports whether a group may mix classic and consumer protocol members. An older dyno cannot read the
+	// records of such a group. If Migrates is nil, groups may not mix protocols.
 	Migrates func() bool
 	// Topics looks up a topic by name in this node's current metadata.
 	Topics func(name string) (TopicInfo, bool)
@@ -31,11 +31,11 @@ type Config struct {
 	Names func() []string
 	// Version returns a number that changes whenever the results of Topics or Names change.
 	Version func() uint64
-	// NowMS returns the wall clock time for stored timestamps; timeouts use the monotonic clock. PastMS returns a time
-	// that has certainly passed, which is used to expire offsets, or false if no such time is known.
+	// NowMS returns the wall clock time for stored timestamps. Timeouts use the monotonic clock instead. PastMS returns
+	// a time that has certainly passed, or false if no such time is known. The shard uses PastMS to expire offsets.
 	NowMS  func() int64
 	PastMS func() (int64, bool)
-	// Barrier makes the shard wait, before it loads, for the pending appends of an earlier shard of the same term.
+	// Barrier delays loading until the pending appends of an earlier shard in the same leadership term have completed.
 	Barrier bool
 	// NewID returns a unique member id.
 	NewID  func() string
@@ -51,14 +51,15 @@ type TopicInfo struct {
 // Settings holds the broker configs that apply to groups.
 type Settings struct {
 	SessionMin, SessionMax time.Duration // group.min.session.timeout.ms, group.max.session.timeout.ms
-	// InitialDelay is how long the first member of an empty group waits for others:
-	// group.initial.rebalance.delay.ms.
+	// InitialDelay is how long the first member of an empty group waits for more members to join
+	// (group.initial.rebalance.delay.ms).
 	InitialDelay     time.Duration
 	MembersMax       int           // group.max.size
 	MetadataBytesMax int           // offset.metadata.max.bytes
 	Retention        time.Duration // offsets.retention.minutes
 
-	// For the consumer protocol: group.consumer.session.timeout.ms and group.consumer.heartbeat.interval.ms.
+	// These two fields hold group.consumer.session.timeout.ms and group.consumer.heartbeat.interval.ms, which apply to
+	// the consumer protocol.
 	ConsumerSession, HeartbeatInterval time.Duration
 }
 
@@ -74,10 +75,10 @@ func (c *Config) settings(group string) Settings {
 // Log is the partition that stores a shard's records.
 type Log interface {
 	// Append submits one record batch and takes ownership of it. Batches are appended in call order. Unless Append
-	// returns an error, it calls done exactly once, and done must not block. done receives nil once a quorum has the
-	// batch on disk. After an error the batch may still be committed.
+	// returns an error, it calls the done callback exactly once. The callback must not block. It receives a nil error
+	// once a quorum has the batch on disk. If it receives an error, the batch may still be committed.
 	Append(batch []byte, done func(base ids.Offset, err error)) error
-	// Read returns committed batches starting at from. It returns at least one batch if there is any.
+	// Read returns committed batches, starting at the given offset. It returns at least one batch unless none exists.
 	Read(from ids.Offset) ([][]byte, error)
 	// Bounds confirms that this node is the leader. It returns the first offset and the offset after the last committed
 	// record.

@@ -20,8 +20,8 @@ import (
 //
 //	epoch     The group's epoch, which grows when a member joins, leaves or changes its subscription.
 //	target    The partitions that a member should own in that epoch (assign.go).
-//	revoking  The partitions that it must release first. It stays in its old epoch until it has done so.
-//	held      The partitions that it may read. A partition is added once no other member owns it.
+//	revoking  The partitions that the member must release first. Until then, it stays in its old epoch.
+//	held      The partitions that the member may read. A partition is added once no other member owns it.
 //
 // The behaviour follows GroupMetadataManager.consumerGroupHeartbeat and CurrentAssignmentBuilder of Kafka 4.1. Such a
 // group may also have classic members; see migration.go.
@@ -43,14 +43,16 @@ type consumer struct {
 	away            bool // a static member has left temporarily, and may return until its session expires
 	held, revoking  partitionSet
 	target          partitionSet
-	heldSent        bool // this coordinator has sent held to the client
+	heldSent        bool // whether this coordinator has sent the held set to the client
 
 	lastSeen time.Time
-	deadline time.Time // for releasing partitions, or for a classic member's next request; may be zero
+	// deadline is when the member must have released its revoked partitions or, if it is a classic member, sent its
+	// next request. It is zero if there is no deadline.
+	deadline time.Time
 }
 
-// partitionID identifies a partition by topic id. partitionSet is a set of partitions. A member's held and revoking
-// sets are replaced instead of modified.
+// partitionID identifies a partition by topic id. partitionSet is a set of partitions. The sets consumer.held and
+// consumer.revoking are never modified in place, only replaced.
 type (
 	partitionID struct {
 		topic     ids.TopicID
@@ -94,7 +96,7 @@ type heartbeat struct {
 	owned  partitionSet // the partitions that the client owns; nil if the request omits them
 	resp   *kmsg.ConsumerGroupHeartbeatResponse
 
-	regexErr error // set by check; an unknown or fenced member is reported first
+	regexErr error // set by the check method; reported only if the member is known and not fenced
 }
 
 func (b *heartbeat) refuse(code int16, why string) {
@@ -128,7 +130,7 @@ func (s *Shard) ConsumerHeartbeat(ctx context.Context, req *kmsg.ConsumerGroupHe
 	return b.resp
 }
 
-// check returns the error of a request that is invalid in any state of the group.
+// check rejects a request that is invalid regardless of the group's state. It returns the error code and message.
 func (b *heartbeat) check() (code int16, why string) {
 	blank := func(s *string) bool { return s != nil && strings.TrimSpace(*s) == "" }
 	joins := b.MemberEpoch == epochJoin
@@ -138,7 +140,7 @@ func (b *heartbeat) check() (code int16, why string) {
 	case blank(&b.MemberID) && (b.Version >= 1 || b.MemberEpoch > epochJoin || b.MemberEpoch == epochLeave):
 		return codeInvalidRequest, "the member id must not be empty"
 	case blank(b.InstanceID) || blank(b.RackID):
-		return codeInvalidRequest, "an instance id or a rack must not be empty"
+		return codeInvalidRequest, "the instance id and the rack must not be empty if they are set"
 	case b.MemberEpoch < epochAway, b.MemberEpoch == epochAway && b.InstanceID == nil:
 		return codeInvalidRequest, "the member epoch must be at least -1, or -2 for a static member"
 	case joins && (b.RebalanceTimeoutMillis <= 0 || b.SubscribedTopicNames == nil && b.SubscribedTopicRegex == nil):
@@ -157,7 +159,8 @@ func (b *heartbeat) check() (code int16, why string) {
 	return codeNone, ""
 }
 
-// applyHeartbeat applies a heartbeat. It returns the result of persist, or nil if it rejected the heartbeat.
+// applyHeartbeat applies a heartbeat to its group. It returns a channel that reports when the changes are committed, or
+// nil if it rejected the heartbeat.
 func (s *Shard) applyHeartbeat(b *heartbeat) <-chan int16 {
 	set := s.cfg.settings(b.Group)
 	s.mu.Lock()
@@ -168,7 +171,7 @@ func (s *Shard) applyHeartbeat(b *heartbeat) <-chan int16 {
 	}
 	if g := s.groups[b.Group]; b.MemberEpoch != epochJoin && (g == nil || !g.usesConsumerProtocol()) {
 		code := int16(codeGroupNotFound)
-		if b.MemberEpoch > epochJoin { // The member was evicted, and must join again instead of failing.
+		if b.MemberEpoch > epochJoin { // The member was evicted. This code makes its client rejoin, not fail.
 			code = codeUnknownMember
 		}
 		b.refuse(code, "group "+b.Group+" does not exist or does not use the consumer protocol")
@@ -198,7 +201,7 @@ func (s *Shard) applyHeartbeat(b *heartbeat) <-chan int16 {
 	return s.persist(g, w)
 }
 
-// step takes a member one step towards its target, and fills in the response.
+// step moves a member one step towards its target assignment, and fills in the response.
 func (s *Shard) step(g *group, m *consumer, b *heartbeat, w *batch) {
 	before, held, revoking := m.record(), m.held, m.revoking
 	lost := !m.heldSent || b.MemberEpoch != m.epoch // The client may have missed an assignment.
@@ -217,7 +220,7 @@ func (s *Shard) step(g *group, m *consumer, b *heartbeat, w *batch) {
 	if after := m.record(); !bytes.Equal(before, after) || b.MemberEpoch == epochJoin {
 		w.add(consumerKey(g.name, m.id), after)
 	}
-	id := m.id // copy, because the response is encoded without the lock
+	id := m.id // copy the id, because the response is encoded after mu is released
 	b.resp.MemberID, b.resp.MemberEpoch = &id, m.epoch
 	// A client sends all fields after it has lost a response.
 	full := b.RebalanceTimeoutMillis != -1 && b.owned != nil &&
@@ -227,9 +230,10 @@ func (s *Shard) step(g *group, m *consumer, b *heartbeat, w *batch) {
 	}
 }
 
-// persist appends the changes of a consumer group to the log. The returned channel receives one code once all changes
-// so far are committed, because even a request that changes nothing may reveal an earlier change. If the log rejects a
-// change, the group is ahead of the log, and the next call writes the whole group.
+// persist appends the changes of a consumer group to the log. The returned channel receives one error code once all of
+// the group's changes so far are committed. Even a request that changes nothing must wait for that code, because its
+// response may reveal an earlier change. If the log rejects a change, the group in memory is ahead of the log, so the
+// next call writes the whole group.
 func (s *Shard) persist(g *group, w *batch) <-chan int16 {
 	if g.ahead {
 		for id := range g.dropped {
@@ -281,7 +285,7 @@ func (g *group) written(err error) {
 	g.failed = nil
 }
 
-// findConsumer finds a member by its id. If the request has an instance id, the member must hold that instance.
+// findConsumer finds a member by its id. If an instance id is given, it must belong to that member.
 func (g *group) findConsumer(id string, instance *string) (*consumer, int16) {
 	m := g.consumers[id]
 	if instance != nil {
@@ -296,7 +300,7 @@ func (g *group) findConsumer(id string, instance *string) (*consumer, int16) {
 	return m, codeNone
 }
 
-// staticConsumer returns the member of an instance, or nil.
+// staticConsumer returns the static member with the given instance id, or nil if there is none.
 func (g *group) staticConsumer(instance *string) *consumer {
 	if instance == nil {
 		return nil
@@ -307,7 +311,8 @@ func (g *group) staticConsumer(instance *string) *consumer {
 	return nil
 }
 
-// sender returns the existing member that sent a heartbeat, or rejects the heartbeat and returns nil.
+// sender returns the member that sent a heartbeat. If the member is unknown or fenced, sender rejects the heartbeat and
+// returns nil.
 func (g *group) sender(b *heartbeat) *consumer {
 	m, code := g.findConsumer(b.MemberID, b.InstanceID)
 	switch code {
@@ -319,13 +324,14 @@ func (g *group) sender(b *heartbeat) *consumer {
 	return m
 }
 
-// findOrJoin returns the member that sent a heartbeat, and adds it if it is joining. It returns nil if it rejected the
-// heartbeat.
+// findOrJoin returns the member that sent a heartbeat, and adds a joining member to the group. If findOrJoin rejects
+// the heartbeat, it returns nil.
 func (s *Shard) findOrJoin(g *group, b *heartbeat, w *batch, set Settings) *consumer {
 	refuse := func(code int16, why string) *consumer { b.refuse(code, why); return nil }
 	if b.MemberEpoch != epochJoin {
 		m := g.sender(b)
-		// The previous epoch is accepted if the client only missed a response that revoked no partition.
+		// The member's previous epoch is still accepted if the client has merely missed a response, and that response
+		// revoked no partition.
 		if m != nil && b.MemberEpoch != m.clientEpoch() &&
 			(m.away || b.MemberEpoch != m.previous || b.owned == nil || !b.owned.subsetOf(m.held)) {
 			return refuse(codeFencedMemberEpoch, "the member epoch is stale: give up all partitions and join again")
@@ -366,7 +372,7 @@ func (s *Shard) findOrJoin(g *group, b *heartbeat, w *batch, set Settings) *cons
 func (g *group) add(m *consumer) {
 	g.kind, g.generation, g.consumers[m.id] = kindConsumer, 0, m
 	g.setInstance(m, m.instance)
-	if g.epoch == 0 { // Otherwise its subscription begins the next epoch.
+	if g.epoch == 0 { // In an existing group, the new member's subscription starts the next epoch instead.
 		g.bump()
 	}
 }
@@ -381,7 +387,7 @@ func (g *group) setInstance(m *consumer, instance *string) {
 	}
 }
 
-// rename gives a static member the id of its restarted client.
+// rename gives a static member the new member id with which its client has restarted.
 func (g *group) rename(w *batch, m *consumer, id string) {
 	delete(g.consumers, m.id)
 	g.drop(w, m.id)
@@ -414,7 +420,7 @@ func (m *consumer) subscribe(b *kmsg.ConsumerGroupHeartbeatRequest) (changed boo
 	return changed
 }
 
-// compile sets match from regex, which has already been validated.
+// compile sets m.match by compiling m.regex, which has already been validated.
 func (m *consumer) compile() {
 	m.match = nil
 	if m.regex != "" {
@@ -435,7 +441,7 @@ func (s *Shard) leaveConsumer(g *group, b *heartbeat, w *batch) {
 		return
 	case b.MemberEpoch == epochAway:
 		m.away, m.lastSeen = true, b.now
-		m.revoking, m.deadline = nil, time.Time{} // it has stopped reading
+		m.revoking, m.deadline = nil, time.Time{} // the member has stopped reading, so it has nothing to release
 		w.add(consumerKey(g.name, m.id), m.record())
 	default:
 		g.removeConsumers(w, m)
@@ -464,8 +470,8 @@ func (g *group) drop(w *batch, id string) {
 	g.dropped[id] = true
 }
 
-// bump starts the group's next epoch. Several calls for one request advance the epoch only once. An epoch for which
-// targets were computed is never reused.
+// bump starts the group's next epoch. Calling it several times during one request advances the epoch only once. An
+// epoch is never reused once target assignments have been computed for it.
 func (g *group) bump() { g.epoch = max(g.savedEpoch, g.assignedEpoch) + 1 }
 
 // response converts the partitions to the assignment of a heartbeat response.
@@ -512,7 +518,7 @@ func (g *group) checkMember(id string, epoch int32) (*consumer, int16) {
 	return m, codeNone
 }
 
-// expireConsumers evicts the members whose session has expired or that did not release partitions in time.
+// expireConsumers evicts each member that has let its session expire or has not released its partitions in time.
 func (s *Shard) expireConsumers(g *group, now time.Time) {
 	session := s.cfg.settings(g.name).ConsumerSession
 	var gone []*consumer
@@ -528,7 +534,8 @@ func (s *Shard) expireConsumers(g *group, now time.Time) {
 	s.evict(g, gone...)
 }
 
-// evict removes members other than through a leave heartbeat. It returns the result of persist.
+// evict removes members that have timed out or that a LeaveGroup request names. It returns a channel that reports when
+// the removal is committed.
 func (s *Shard) evict(g *group, members ...*consumer) <-chan int16 {
 	w := newBatch(s.cfg.NowMS())
 	g.removeConsumers(w, members...)

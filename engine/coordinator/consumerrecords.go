@@ -12,8 +12,8 @@ import (
 )
 
 // A group that uses the consumer protocol is stored as one record for its epoch and one record per member. Kafka uses a
-// dozen record kinds for this, which only its own coordinator reads. dyno's records have JSON values and kinds that
-// Kafka does not use. The key is:
+// dozen record kinds for such a group, and only Kafka's own coordinator reads them. dyno's records have JSON values,
+// and kind numbers that Kafka does not use. The key is:
 //
 //	kind (2 bytes), length of the group name (2 bytes), group name, member id (only for a member)
 const (
@@ -34,8 +34,9 @@ func consumerKey(group, id string) []byte {
 
 // savedEpoch is the value of an epoch record, and savedConsumer is the value of a member record.
 type savedEpoch struct {
-	Epoch   int32 `json:"epoch"`
-	SinceMS int64 `json:"since_ms,omitempty"` // when a member last left; offsets of an empty group expire from then
+	Epoch int32 `json:"epoch"`
+	// when a member last left; starts the retention of an empty group's offsets
+	SinceMS int64 `json:"since_ms,omitempty"`
 }
 
 type savedConsumer struct {
@@ -52,7 +53,7 @@ type savedConsumer struct {
 	Held        []savedPartitions `json:"held,omitempty"`
 	Revoking    []savedPartitions `json:"revoking,omitempty"`
 
-	Classic *classicState `json:"classic,omitempty"` // from cluster level 6 on
+	Classic *classicState `json:"classic,omitempty"` // written only at cluster level 6 or higher
 }
 
 type savedPartitions struct {
@@ -96,9 +97,10 @@ func restorePartitions(list []savedPartitions) partitionSet {
 	return out
 }
 
-// resume restores the targets of a loaded group, because the log does not store them. The members of a stable group
-// hold exactly their targets, so the group keeps its epoch and no commit becomes stale. Any other group needs a new
-// epoch, because different targets in the same epoch could give a partition to two members.
+// resume restores the target assignments of a loaded group, because the log does not store them. The members of a
+// stable group hold exactly their targets, so the group keeps its epoch and the members' offset commits stay valid. Any
+// other group needs a new epoch, because computing different targets in the same epoch could give a partition to two
+// members.
 func (s *Shard) resume(g *group) {
 	if len(g.consumers) == 0 {
 		return

@@ -31,7 +31,8 @@ func (a *deadlineHeap) Pop() any {
 }
 
 // schedule updates a group's position in the deadline heap, and deletes a group that has no state left. mu must be
-// held. Callers may skip it if a deadline only moved later: the group is then checked early and rescheduled.
+// held. Callers need not call schedule if a deadline only moved later, because the group is then checked early and
+// rescheduled.
 func (s *Shard) schedule(g *group) {
 	if s.state != nil {
 		return
@@ -59,7 +60,7 @@ func (s *Shard) schedule(g *group) {
 	}
 }
 
-// idleSleep is how long run sleeps if no group has a deadline.
+// idleSleep is how long the deadline loop in Shard.run sleeps if no group has a deadline.
 const idleSleep = time.Hour
 
 // runDeadlines handles all expired deadlines and returns the time until the next one.

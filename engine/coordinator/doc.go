@@ -2,23 +2,23 @@
 // committed offsets.
 //
 // The package knows nothing about sockets, Raft or files. A Shard receives Kafka requests from package kafka. The node
-// gives it a Log, which is one partition of the topic __consumer_offsets. With the classic protocol a member assigns
-// the partitions, and with the consumer protocol the shard does.
+// gives each Shard a Log, which is one partition of the topic __consumer_offsets. With the classic protocol, a group
+// member assigns the partitions. With the consumer protocol, the shard assigns them.
 //
 // # The caller's duties, in order
 //
 //  1. Open a Shard for each partition of the topic that this node leads. A Shard is valid for one leadership term, and
 //     its Log must reject appends in any other term.
-//  2. Pass it the requests of all groups that PartitionOf maps to that partition. The Shard retains parts of a request
-//     without copying them, so do not reuse the request's memory.
-//  3. Close it when the node loses leadership. Waiting clients get NOT_COORDINATOR.
+//  2. Pass the Shard the requests of all groups that PartitionOf maps to that partition. The Shard retains parts of a
+//     request without copying them, so do not reuse the request's memory.
+//  3. Close the Shard when the node loses leadership. Waiting clients get NOT_COORDINATOR.
 //
 // # Storage
 //
-// A shard's state is a function of the records in its partition. Offsets and classic groups use Kafka's record format
-// (records.go), and groups of the consumer protocol use dyno's own (consumerrecords.go). A new leader loads the records
-// and takes over: members stay in their groups, and an unfinished rebalance restarts. A commit or an assignment is
-// acknowledged only after a quorum has it on disk:
+// A shard's state is determined entirely by the records in its partition. Offsets and classic groups use Kafka's record
+// format (records.go), and groups of the consumer protocol use dyno's own (consumerrecords.go). A new leader loads the
+// records and takes over: members stay in their groups, and an unfinished rebalance restarts. A commit or an assignment
+// is acknowledged only after a quorum has it on disk:
 //
 //	OffsetCommit, SyncGroup of the leader -> record -> Log.Append -> committed -> state, response
 //
@@ -31,11 +31,11 @@
 // # Invariants
 //
 //   - One mutex guards all groups of a shard. It is never held during I/O or a wait.
-//   - Records are submitted to the log under that mutex, so they are in the same order as the changes.
+//   - Records are submitted to the log under that mutex, so the log has the changes in the order they happened.
 //   - An assignment is returned only in its own generation, and only after it is committed.
 //   - An offset fetch never returns an older commit than an earlier fetch did, because the shard confirms its
 //     leadership before it answers.
-//   - All state that clients can create either has a limit in Settings or expires.
+//   - Any state that clients can create either expires or is limited by Settings.
 //
 // Read next: classic.go (the life cycle of a generation), then offsets.go.
 package coordinator

@@ -34,7 +34,7 @@ type group struct {
 
 	phase      phase
 	kind       string // protocol type, such as "consumer" or "connect"; empty if the group only has offsets
-	protocol   string // the generation's protocol, which all members support
+	protocol   string // the assignment protocol of this generation, which all members support
 	generation int32
 	leader     string // id of the member that assigns the partitions
 	sinceMS    int64  // when the group became empty
@@ -55,13 +55,13 @@ type group struct {
 	epoch         int32                // the group's current epoch
 	savedEpoch    int32                // the epoch last submitted to the log
 	assignedEpoch int32                // the epoch for which the targets were computed
-	topics        map[string]TopicInfo // the subscribed topics as of version
+	topics        map[string]TopicInfo // the subscribed topics, as last resolved from the metadata
 	assignor      string
 	version       uint64          // value of Config.Version when topics was resolved
 	writing       int             // number of pending appends
 	waiting       []chan<- int16  // requests that wait for the pending appends
-	failed        error           // error of a failed append, until the waiters are notified
-	ahead         bool            // the group has changes that the log lacks
+	failed        error           // error of a failed append; kept until the waiting requests are notified
+	ahead         bool            // the group has changes in memory that the log lacks
 	dropped       map[string]bool // removed members whose tombstones the log may lack
 
 	heapIndex int // index in the deadline heap, or -1
@@ -78,10 +78,10 @@ type member struct {
 	protocols  []kmsg.JoinGroupRequestProtocol
 	assignment []byte
 
-	lastSeen  time.Time       // time of the last request, which starts the session timeout
+	lastSeen  time.Time       // time of the last request; the session timeout runs from then
 	joining   chan joinResult // capacity 1; non-nil while a JoinGroup request waits
 	syncing   chan syncResult // capacity 1; non-nil while a SyncGroup request waits
-	hasSynced bool            // no SyncGroup is outstanding for this generation
+	hasSynced bool            // the group expects no SyncGroup from this member in this generation
 }
 
 // joinResult is the result of a JoinGroup request, and syncResult is the result of a SyncGroup request.
@@ -117,18 +117,19 @@ func (m *member) answerSync(a syncResult) {
 	}
 }
 
-// waits reports whether the member is waiting for a response, in which case it cannot send heartbeats.
+// waits reports whether the member is waiting for a JoinGroup or SyncGroup response. A waiting member cannot send
+// heartbeats.
 func (m *member) waits() bool { return m.joining != nil || m.syncing != nil }
 
-// same reports whether protocols equals the member's current protocols, including their metadata.
+// same reports whether the given protocols equal the member's current protocols, including their metadata.
 func (m *member) same(protocols []kmsg.JoinGroupRequestProtocol) bool {
 	return slices.EqualFunc(m.protocols, protocols, func(a, b kmsg.JoinGroupRequestProtocol) bool {
 		return a.Name == b.Name && slices.Equal(a.Metadata, b.Metadata)
 	})
 }
 
-// sameSubscription reports whether two protocol metadata values subscribe to the same topics. For consumers it ignores
-// the other fields, such as the owned partitions and the generation.
+// sameSubscription reports whether two protocol metadata values subscribe to the same topics. For the protocol type
+// "consumer", it ignores all other fields, such as the owned partitions and the generation.
 func sameSubscription(kind string, one, other []byte) bool {
 	var a, b kmsg.ConsumerMemberMetadata
 	if kind != kindConsumer || a.ReadFrom(one) != nil || b.ReadFrom(other) != nil {
@@ -165,8 +166,8 @@ func (g *group) commonProtocols() map[string]bool {
 	return all
 }
 
-// isCompatible reports whether a member with this protocol type and these protocols may join. It must share a protocol
-// with all existing members.
+// isCompatible reports whether a member with this protocol type and these protocols may join. The new member must share
+// at least one protocol with all existing members.
 func (g *group) isCompatible(kind string, protocols []kmsg.JoinGroupRequestProtocol) bool {
 	if len(g.members) == 0 {
 		return true
@@ -176,8 +177,8 @@ func (g *group) isCompatible(kind string, protocols []kmsg.JoinGroupRequestProto
 		slices.ContainsFunc(protocols, func(p kmsg.JoinGroupRequestProtocol) bool { return all[p.Name] })
 }
 
-// selectProtocol returns the protocol that most members prefer among those that all support. Ties are broken by name.
-// Source: Kafka's ClassicGroup.selectProtocol.
+// selectProtocol considers the protocols that all members support, and returns the one that most members prefer. Ties
+// are broken by name. Source: Kafka's ClassicGroup.selectProtocol.
 func (g *group) selectProtocol() (best string) {
 	all, votes := g.commonProtocols(), map[string]int{}
 	for _, m := range g.members {
@@ -311,14 +312,16 @@ func (g *group) restore(record []byte) error {
 		}
 		g.phase = stable
 	}
-	if g.phase == stable { // The tombstones of a downgrade may be missing from the log.
+	// The log may lack the tombstones of a downgrade, so drop any remaining state of the consumer protocol.
+	if g.phase == stable {
 		clear(g.consumers)
 		g.epoch, g.savedEpoch = 0, 0
 	}
 	return nil
 }
 
-// dropMembers applies a record that ends the classic members of a group: the group was deleted or upgraded.
+// dropMembers removes a group's classic members. It is called for a record that deletes the group or upgrades it to the
+// consumer protocol.
 func (g *group) dropMembers() {
 	for id, m := range g.members {
 		if m.instance != nil && g.consumers[id] == nil && g.instances[*m.instance] == id {

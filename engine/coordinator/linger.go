@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// Linger batches the log writes of a node's shards while many writes are outstanding. Each partition has its own log,
-// so the commits of many groups would otherwise reach every node one by one, and each would cost a sync. With few
-// outstanding writes nothing is delayed, because a delay would slow down a client that waits for each response. Linger
-// is safe for concurrent use.
+// Linger batches the log writes of a node's shards while many writes are outstanding. Each partition has its own log.
+// Without batching, the offset commits of many groups would reach every node one by one, and each commit would cost a
+// disk sync. While few writes are outstanding, Linger delays nothing, because a delay would slow down a client that
+// waits for each response. Linger is safe for concurrent use.
 //
 // Differs from Kafka: Kafka delays every write by group.coordinator.append.linger.ms (5 ms in 4.0).
 type Linger struct {
@@ -17,7 +17,7 @@ type Linger struct {
 
 	mu       sync.Mutex // guards the fields below
 	waiting  []func()
-	lastBusy time.Time      // when unanswered last exceeded lingerThreshold
+	lastBusy time.Time      // last time that the unanswered count exceeded lingerThreshold
 	timer    *time.Timer    // calls flush; nil until a write is first delayed
 	work     sync.WaitGroup // tracks the scheduled flush
 	closed   bool
@@ -27,13 +27,13 @@ const (
 	lingerDelay = 10 * time.Millisecond
 	// lingerThreshold is the number of outstanding writes above which writes are delayed.
 	lingerThreshold = 32
-	// lingerHold is how long writes are still delayed after that, because the clients that were just answered will soon
-	// write again.
+	// lingerHold is how long writes are still delayed after the outstanding writes have dropped to lingerThreshold. The
+	// clients that were just answered will soon write again.
 	lingerHold = 5 * lingerDelay
 )
 
-// Do calls write, either immediately or within lingerDelay. write submits a batch to a log and must not block. Writes
-// keep their order. The caller must call Answered once for each write.
+// Do calls the write function, either immediately or within lingerDelay. That function must submit a batch to a log
+// without blocking. Writes keep their order. The caller must call Answered once for each write.
 func (l *Linger) Do(write func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

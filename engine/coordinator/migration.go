@@ -12,16 +12,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// A group changes its protocol while it has members, so an application can be redeployed one instance at a time. A
-// group with at least one member of the consumer protocol is a consumer group, and the coordinator assigns its
-// partitions. Its classic members reconcile through their own requests:
+// A group can change its protocol while it has members, so an application can be redeployed one instance at a time. If
+// at least one member uses the consumer protocol, the group is a consumer group, and the coordinator assigns its
+// partitions. The classic members of such a group move towards their target assignments through the classic requests:
 //
 //	Heartbeat  answers REBALANCE_IN_PROGRESS when the member can take a step towards its target
 //	JoinGroup  takes that step immediately; the response has the member's epoch as its generation, and no leader
 //	SyncGroup  returns the partitions that the member holds
 //
-// The first member of the consumer protocol upgrades a classic group. The group is downgraded when only classic members
-// are left. The behaviour follows the online migration of Kafka 4.1 (KIP-848).
+// A classic group is upgraded when the first member that uses the consumer protocol joins. The group is downgraded when
+// only classic members are left. The behaviour follows the online migration of Kafka 4.1 (KIP-848).
 
 // classicState is the state of a consumer that uses the classic protocol.
 type classicState struct {
@@ -45,7 +45,7 @@ func newClassicState(m *member) *classicState {
 // migrates reports whether every node can read the records of a group with members of both protocols.
 func (c *Config) migrates() bool { return c.Migrates != nil && c.Migrates() }
 
-// sessionOr returns the member's session timeout. Only a classic member has its own.
+// sessionOr returns a classic member's own session timeout. For any other member, it returns the group's timeout.
 func (m *consumer) sessionOr(ofGroup time.Duration) time.Duration {
 	if m.classic == nil {
 		return ofGroup
@@ -66,7 +66,7 @@ func (s *Shard) addPartitions(to partitionSet, topic string, partitions []int32)
 // generation. After an error the group is unchanged.
 func (s *Shard) upgrade(g *group, w *batch, now time.Time) error {
 	if !s.cfg.migrates() {
-		return errors.New("the group has classic members, and mixing protocols requires running dyno cluster upgrade")
+		return errors.New("the group has classic members, and cannot mix protocols until you run dyno cluster upgrade")
 	}
 	if g.kind != kindConsumer {
 		return fmt.Errorf("upgrade group to the consumer protocol: its members use protocol type %q", g.kind)
@@ -99,7 +99,7 @@ func (s *Shard) upgrade(g *group, w *batch, now time.Time) error {
 	return nil
 }
 
-// asConsumer converts a member of a classic group.
+// asConsumer converts a member of a classic group into a member of a consumer group.
 func (s *Shard) asConsumer(g *group, m *member) (*consumer, error) {
 	var subscription kmsg.ConsumerMemberMetadata
 	metadata := m.metadata(g.protocol)
@@ -116,7 +116,7 @@ func (s *Shard) asConsumer(g *group, m *member) (*consumer, error) {
 		}
 	}
 	if len(assignment.UserData) > 0 {
-		return nil, errors.New("its assignor keeps state in the assignment, which the coordinator would lose")
+		return nil, errors.New("the member's assignor keeps state in the assignment, which the coordinator would lose")
 	}
 	c := &consumer{
 		id: m.id, instance: m.instance, client: m.client, rebalance: m.rebalance, classic: newClassicState(m),
@@ -128,14 +128,15 @@ func (s *Shard) asConsumer(g *group, m *member) (*consumer, error) {
 		s.addPartitions(c.held, t.Topic, t.Partitions)
 	}
 	c.target, c.revoking = maps.Clone(c.held), partitionSet{}
-	for _, t := range subscription.OwnedPartitions { // A cooperative member reads these until it joins again.
+	// A cooperative member keeps reading its owned partitions until it rejoins.
+	for _, t := range subscription.OwnedPartitions {
 		s.addPartitions(c.revoking, t.Topic, t.Partitions)
 	}
 	maps.DeleteFunc(c.revoking, func(p partitionID, _ bool) bool { return c.held[p] })
 	return c, nil
 }
 
-// onlyClassic reports whether the group has consumers and all of them use the classic protocol.
+// onlyClassic reports whether g.consumers is not empty and all of its members use the classic protocol.
 func (g *group) onlyClassic() bool {
 	for _, m := range g.consumers {
 		if m.classic == nil {
@@ -145,9 +146,9 @@ func (g *group) onlyClassic() bool {
 	return len(g.consumers) > 0
 }
 
-// downgrade turns a consumer group into a classic group if only classic members are left, and adds the records for that
-// to w. The members then rebalance, because the group needs a leader that watches its topics. The record has no leader,
-// which tells the next coordinator to rebalance too.
+// downgrade turns a consumer group into a classic group if only classic members are left, and adds the resulting
+// records to w. The members then rebalance, because a classic group needs a leader that watches its topics. The stored
+// group record names no leader, so a coordinator that loads it knows to rebalance too.
 func (s *Shard) downgrade(g *group, w *batch) {
 	if !g.onlyClassic() {
 		return
@@ -156,7 +157,8 @@ func (s *Shard) downgrade(g *group, w *batch) {
 	g.topics = s.subscribedTopics(g)
 	g.generation = g.savedEpoch
 	for id, c := range g.consumers {
-		owned := partitionSet{} // Another upgrade may come before the member has given partitions back.
+		// Include the revoked partitions, because the group may be upgraded again before the member releases them.
+		owned := partitionSet{}
 		maps.Copy(owned, c.held)
 		maps.Copy(owned, c.revoking)
 		m := &member{
@@ -178,7 +180,7 @@ func (s *Shard) downgrade(g *group, w *batch) {
 	s.rebalance(g, now)
 }
 
-// classicAssignment encodes partitions for a classic member, in the version of its subscription.
+// classicAssignment encodes an assignment for a classic member, in the same format version as its subscription.
 func (g *group) classicAssignment(m *consumer, assigned partitionSet) []byte {
 	const newestVersion = 3
 	var a kmsg.ConsumerMemberAssignment
@@ -194,7 +196,8 @@ func (g *group) classicAssignment(m *consumer, assigned partitionSet) []byte {
 	return a.AppendTo(nil)
 }
 
-// sharesProtocol reports whether all classic members support one of the protocols. A downgrade needs such a protocol.
+// sharesProtocol reports whether one of the given protocols is supported by all classic members. A downgrade needs such
+// a common protocol.
 func (g *group) sharesProtocol(protocols []kmsg.JoinGroupRequestProtocol) bool {
 	members, supporters := 0, map[string]int{}
 	for _, m := range g.consumers {
@@ -239,7 +242,8 @@ func (s *Shard) joinConsumers(g *group, req *kmsg.JoinGroupRequest, incoming *me
 	if changed {
 		g.bump()
 	}
-	// A static member has restarted with the classic protocol.
+	// The group must be downgraded if its last non-classic member was static and has restarted with the classic
+	// protocol.
 	downgrades := incoming.instance != nil && g.onlyClassic()
 	if !changed || !downgrades {
 		owned := partitionSet{}
@@ -294,7 +298,8 @@ func (g *group) classicConsumer(id string, instance *string, generation int32) (
 	return m, codeNone
 }
 
-// askToJoin gives a classic member its rebalance timeout to send JoinGroup.
+// askToJoin returns the error code that tells a classic member to send JoinGroup. The member must do so within its
+// rebalance timeout.
 func (m *consumer) askToJoin() int16 {
 	if m.deadline.IsZero() {
 		m.deadline = m.lastSeen.Add(m.rebalance)

@@ -2,8 +2,8 @@ package coordinator
 
 import "maps"
 
-// mutant selects guarantees to disable, in order to show that the whole-node simulation detects the resulting bugs.
-// Only tests can set a mutant; see mutants_on.go.
+// mutant selects deliberate bugs to inject, in order to show that the whole-node simulation detects them. Only tests
+// can set a mutant; see mutants_on.go.
 type mutant uint32
 
 const (
@@ -16,7 +16,7 @@ const (
 
 func (m mutant) has(x mutant) bool { return m&x != 0 }
 
-// leaveOut implements mutLeftOut.
+// leaveOut injects the mutLeftOut bug: it removes the last partition from every member's target assignment.
 func (g *group) leaveOut() {
 	given := partitionSet{}
 	for _, m := range g.consumers {

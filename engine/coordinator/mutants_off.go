@@ -2,5 +2,5 @@
 
 package coordinator
 
-// forced returns the mutant of every coordinator in this process. A production build has none.
+// forced returns the bugs that are injected into every coordinator in this process. A production build has none.
 func forced() mutant { return 0 }

@@ -16,8 +16,8 @@ var mutantNames = map[string]mutant{
 
 func forced() mutant { return mutant(forcedMutant.Load()) }
 
-// SetMutant injects the named bug into every coordinator in the process, and "" disables it. It exists only in builds
-// with the mutants tag, for simulations that are expected to fail.
+// SetMutant injects the named bug into every coordinator in the process. An empty name removes the bug. SetMutant
+// exists only in builds with the mutants tag, for simulations that are expected to fail.
 func SetMutant(name string) error {
 	m, ok := mutantNames[name]
 	if !ok && name != "" {

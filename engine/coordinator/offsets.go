@@ -14,7 +14,7 @@ import (
 )
 
 // offsetState holds a group's offset for one partition. Reads return the committed value. Compaction must write the
-// pending value, because that value is already ahead of the rewrite in the log.
+// pending value, because the pending record comes earlier in the log and an older value would overwrite it.
 type offsetState struct {
 	committed *offset // nil before the first commit
 	pending   *offset // nil if no append is pending
@@ -26,8 +26,8 @@ func (k *offsetState) newest() *offset { return cmp.Or(k.pending, k.committed) }
 func (g *group) keep(p topicPartition, o *offset) { g.offsets[p] = &offsetState{committed: o} }
 func (g *group) forget(p topicPartition)          { delete(g.offsets, p) }
 
-// commitBytesMax limits the size of one request's records. They can be much larger than the request, because each
-// repeats the group name.
+// commitBytesMax limits the total size of the records for one OffsetCommit request. The records can be much larger than
+// the request, because each record repeats the group name.
 const commitBytesMax = 8 << 20
 
 // Commit answers an OffsetCommit request once the offsets are committed.
@@ -35,7 +35,7 @@ func (s *Shard) Commit(ctx context.Context, req *kmsg.OffsetCommitRequest) *kmsg
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
 	done := make(chan int16, 1)
 	list, code := s.commit(req, resp, done)
-	refused := code != codeNone // An error of the group takes precedence over a metadata error.
+	refused := code != codeNone // A group-level error takes precedence over a partition's metadata error.
 	if code == codeNone && len(list) > 0 && !forced().has(mutEarlyCommit) {
 		code = s.await(ctx, done)
 	}
@@ -50,7 +50,7 @@ func (s *Shard) Commit(ctx context.Context, req *kmsg.OffsetCommitRequest) *kmsg
 	return resp
 }
 
-// await waits for the result of an append. It returns immediately if done is nil.
+// await waits for the result of an append. It returns immediately if the done channel is nil.
 func (s *Shard) await(ctx context.Context, done <-chan int16) int16 {
 	if done == nil {
 		return codeNone
@@ -65,7 +65,7 @@ func (s *Shard) await(ctx context.Context, done <-chan int16) int16 {
 	}
 }
 
-// commit submits a request's offsets to the log and returns them. Errors of individual partitions are set in resp.
+// commit submits a request's offsets to the log and returns those offsets. It sets per-partition errors in resp.
 func (s *Shard) commit(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse,
 	done chan int16) (map[topicPartition]*offset, int16) {
 	w := newBatch(s.cfg.NowMS())
@@ -140,8 +140,8 @@ func namesPartition(resp *kmsg.OffsetCommitResponse) bool {
 	return false
 }
 
-// validOffsets returns the valid offsets of a request. It adds every partition to resp, with an error code if it is
-// invalid.
+// validOffsets returns the valid offsets of a request. It adds every requested partition to resp, and sets an error
+// code for each invalid partition.
 func (s *Shard) validOffsets(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse,
 	nowMS int64) map[topicPartition]*offset {
 	list, metadataMax := map[topicPartition]*offset{}, s.cfg.Settings().MetadataBytesMax
@@ -231,7 +231,7 @@ func (s *Shard) Offsets(ctx context.Context, req *kmsg.OffsetFetchRequestGroup) 
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
 	if _, _, err := s.cfg.Log.Bounds(ctx); err != nil {
-		resp.ErrorCode = codeNotCoordinator // the only code that every client retries
+		resp.ErrorCode = codeNotCoordinator // the only error code that all clients retry here
 		return resp
 	}
 	current := s.knowsTopics(ctx, func() bool { return s.missesTopic(s.groups[req.Group], true) })
@@ -250,8 +250,8 @@ func (s *Shard) Offsets(ctx context.Context, req *kmsg.OffsetFetchRequestGroup) 
 		return resp
 	}
 	g, topics := s.groups[req.Group], req.Topics
-	// With stale metadata, a hidden offset may be valid. Reporting it as missing would make the client skip or repeat
-	// records.
+	// If this node's metadata is stale, an offset that seems to belong to a deleted topic may be valid. Reporting that
+	// offset as missing would make the client skip or repeat records.
 	if !current && s.missesTopic(g, false) {
 		resp.ErrorCode = codeLoading
 		return resp
@@ -293,8 +293,9 @@ func (g *group) hasPendingOffsets() bool {
 	return false
 }
 
-// offsetAt returns a committed offset, or nil if there is none or its topic was deleted. current is the result of
-// knowsTopics. If it is false, an unknown topic may be new rather than deleted.
+// offsetAt returns a committed offset, or nil if there is none or its topic was deleted. The argument named current
+// says whether this node's metadata is up to date (see knowsTopics). With stale metadata, an unknown topic may be new
+// rather than deleted.
 func (s *Shard) offsetAt(g *group, p topicPartition, current bool) *offset {
 	if g == nil || g.offsets[p] == nil || g.offsets[p].committed == nil {
 		return nil
@@ -306,7 +307,7 @@ func (s *Shard) offsetAt(g *group, p topicPartition, current bool) *offset {
 	return o
 }
 
-// isOfOtherTopic reports whether the offset belongs to a different topic with the same name as info.
+// isOfOtherTopic reports whether the offset was committed for another topic than info, which had the same name.
 func (o *offset) isOfOtherTopic(info TopicInfo) bool {
 	var none ids.TopicID
 	return info.ID != none && o.topic != none && o.topic != info.ID
@@ -334,8 +335,9 @@ func (s *Shard) committed(g *group, current bool) (list []kmsg.OffsetFetchReques
 const refreshTimeout = 5 * time.Second
 
 // knowsTopics reports whether this node's metadata is new enough to cover every topic for which the shard has offsets.
-// If so, an unknown topic has been deleted. It refreshes the metadata only if doubt, which is called with mu held,
-// returns true. One refresh suffices for the life of the shard, because a commit is accepted only for a known topic.
+// If so, an unknown topic has been deleted. knowsTopics calls the doubt callback with mu held, and refreshes the
+// metadata only if the callback returns true. One refresh suffices for the life of the shard, because a commit is
+// accepted only for a known topic.
 func (s *Shard) knowsTopics(ctx context.Context, doubt func() bool) bool {
 	s.mu.Lock()
 	ask := !s.topicsKnown.Load() && doubt()
@@ -350,7 +352,7 @@ func (s *Shard) knowsTopics(ctx context.Context, doubt func() bool) bool {
 	return s.topicsKnown.Load()
 }
 
-// missesTopic reports whether a group, which may be nil, has an offset that offsetAt hides.
+// missesTopic reports whether a group has an offset whose topic seems to be deleted (see offsetAt). g may be nil.
 func (s *Shard) missesTopic(g *group, current bool) bool {
 	if g != nil {
 		for p, k := range g.offsets {
@@ -406,8 +408,8 @@ func (s *Shard) expire() {
 	}
 }
 
-// drop deletes offsets. If orGroup is true, it also deletes a group that is left without offsets and members. Unless
-// drop returns an error, it sends the result to done, which must have a capacity of 1.
+// drop deletes offsets. If orGroup is true, it also deletes the group once it has no offsets and no members. Unless
+// drop returns an error, it sends the result to the done channel, which must have a capacity of 1.
 func (s *Shard) drop(g *group, list []topicPartition, orGroup bool, done chan<- int16) error {
 	last := orGroup && g.vacant() && len(list) == len(g.offsets)
 	whole := last && (g.stored != nil || g.savedEpoch != 0)

@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// This file moves the members of a consumer group towards their targets, so that no partition ever has two owners.
+// This file moves the members of a consumer group towards their target assignments. It does so in steps, so that no
+// partition ever has two owners.
 
 // updateTargets recomputes the members' targets if the group or its subscribed topics have changed.
 func (s *Shard) updateTargets(g *group) {
@@ -62,8 +63,8 @@ func (m *consumer) subscribes(name string) bool {
 	return ok || m.match != nil && m.match.MatchString(name)
 }
 
-// reconcile moves the member one step towards its target. owned is the set of partitions that its client reports, or
-// nil if the request omits it.
+// reconcile moves the member one step towards its target assignment. owned is the set of partitions that the member's
+// client reports as its own, or nil if the request omits that set.
 func (m *consumer) reconcile(owned partitionSet, g *group) {
 	if len(m.revoking) > 0 && (owned == nil || owned.intersects(m.revoking)) {
 		return // the client has not released the revoked partitions yet
@@ -94,7 +95,7 @@ func (m *consumer) reconcile(owned partitionSet, g *group) {
 	}
 }
 
-// taken returns the partitions of m's target that other members still hold or have not released.
+// taken returns the partitions in m's target assignment that other members still hold or are still releasing.
 func (g *group) taken(m *consumer) partitionSet {
 	out := partitionSet{}
 	for _, o := range g.consumers {

@@ -21,11 +21,11 @@ const (
 	kindGroup     = 2
 
 	offsetVersion    = 4 // includes the topic id
-	groupVersion     = 3 // as Kafka writes it; Burrow reads no later version
+	groupVersion     = 3 // the version that Kafka writes; Burrow cannot read later versions
 	groupVersionLong = 4 // the first version that allows strings above 32,767 bytes
 
-	// tagExpiry is dyno's tagged field for offset.expireMS. Kafka stores the expiry time by writing version 1, which
-	// has no topic id. Readers skip unknown tags.
+	// tagExpiry is dyno's tagged field for offset.expireMS. Kafka instead stores an expiry time by writing the record
+	// in version 1, but that version has no topic id. Other readers skip the unknown tag.
 	tagExpiry = 32000
 )
 
@@ -93,7 +93,7 @@ func (w *batch) bytes() []byte {
 	return b
 }
 
-// eachRecord calls use for each record of a batch. The key and value alias b.
+// eachRecord calls the given function for each record of batch b. The key and value alias b.
 func eachRecord(b []byte, use func(key, value []byte) error) error {
 	if len(b) < batchHeadBytes || b[posAttributes+1]&7 != 0 {
 		return fmt.Errorf("%w: batch of %d bytes is truncated or compressed", errRecord, len(b))
@@ -115,7 +115,8 @@ func eachRecord(b []byte, use func(key, value []byte) error) error {
 	return nil
 }
 
-// decoder reads varints and length-prefixed bytes. After the first error it sets bad and returns only zero values.
+// decoder reads varints and length-prefixed bytes. After the first error it sets its bad flag and returns only zero
+// values.
 type decoder struct {
 	b   []byte
 	bad bool
@@ -226,7 +227,7 @@ func (s *Shard) load(key, value []byte) error {
 			s.group(k.Group).dropMembers()
 			return nil
 		}
-		// A corrupt record must not block the other groups, and this group's members can rejoin.
+		// A corrupt record must not keep the other groups from loading. This group's members can simply rejoin.
 		if err := s.group(k.Group).restore(slices.Clone(value)); err != nil {
 			s.cfg.Logger.Error("failed to load a consumer group; its members must rejoin", "group", k.Group, "err", err)
 		}

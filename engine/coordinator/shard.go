@@ -16,22 +16,22 @@ type Shard struct {
 	cfg     Config
 	ctx     context.Context
 	cancel  context.CancelFunc
-	work    sync.WaitGroup // run, deliver and housekeep
+	work    sync.WaitGroup // tracks the goroutines run, deliver and housekeep
 	results resultQueue
-	wake    chan struct{} // capacity 1; signalled by schedule when the earliest deadline changes
+	wake    chan struct{} // capacity 1; signalled when the earliest deadline of any group changes
 
 	topicsKnown atomic.Bool // see knowsTopics
 
 	mu        sync.Mutex
 	state     error // ErrLoading, then nil, and finally ErrLost
 	groups    map[string]*group
-	foreign   map[string][]byte // records of a newer dyno version by key, which compaction preserves
+	foreign   map[string][]byte // unknown records from a newer dyno, by key; compaction preserves them
 	due       deadlineHeap
 	written   int64 // size of the log in bytes
 	liveBytes int64 // bytes written by the last compaction
 	counts    Counts
-	// sent counts the batches that the log accepted, and completed counts those whose results were delivered. Whenever
-	// completed changes, progress is closed and replaced.
+	// sent counts the batches that the log has accepted, and completed counts the batches whose results were delivered.
+	// Whenever the completed count changes, the progress channel is closed and replaced.
 	sent, completed uint64
 	progress        chan struct{}
 }
@@ -74,7 +74,7 @@ func (s *Shard) stop() {
 	s.stopLocked()
 }
 
-// stopLocked is stop with mu held.
+// stopLocked is like the stop method, but the caller must hold mu.
 func (s *Shard) stopLocked() {
 	s.state = ErrLost
 	for _, g := range s.groups {
@@ -137,7 +137,7 @@ func (s *Shard) housekeep() {
 	}
 }
 
-// read builds the state from the log.
+// read rebuilds the shard's groups and offsets from the log.
 func (s *Shard) read() error {
 	if s.cfg.Barrier {
 		if err := s.barrier(); err != nil {
@@ -210,7 +210,7 @@ func (s *Shard) begin() error {
 		}
 		g.start(now)
 		s.resume(g)
-		if g.phase == stable && g.leader == "" { // The rebalance after a downgrade has not ended.
+		if g.phase == stable && g.leader == "" { // The group was downgraded and has not finished rebalancing since.
 			s.rebalance(g, now)
 		}
 		s.schedule(g)
@@ -230,8 +230,8 @@ func (s *Shard) group(name string) *group {
 	return g
 }
 
-// append submits a batch to the log. mu must be held. done is called with mu held, unless append returns an error or
-// the shard stops first. The shard stops if the log reports that this node is not the leader.
+// append submits a batch to the log. mu must be held. The done callback is later called with mu held, unless append
+// returns an error or the shard stops first. The shard stops if the log reports that this node is not the leader.
 func (s *Shard) append(w *batch, done func(base ids.Offset, err error)) error {
 	if s.state != nil {
 		return s.state
@@ -263,12 +263,12 @@ func (s *Shard) awaitSent(ctx context.Context) error {
 	return s.state
 }
 
-// resultQueue holds append results that have not been delivered yet. The log's goroutine only enqueues them, because if
-// it waited for the shard's mutex, it would stall all partitions of the node.
+// resultQueue holds append results that have not been delivered yet. The log's goroutine only enqueues results. If that
+// goroutine waited for the shard's mutex, it would stall all partitions of the node.
 type resultQueue struct {
 	mu   sync.Mutex
 	list []appendResult
-	wake chan struct{} // capacity 1; sender: add
+	wake chan struct{} // capacity 1; signalled when a result is added
 }
 
 type appendResult struct {

@@ -13,7 +13,8 @@ import (
 	"dyno/engine/replica"
 )
 
-// Log is an in-memory partition. It commits appends immediately, unless Hold makes them wait for Release.
+// Log is an in-memory partition. It commits appends immediately. After Hold(true), appends wait until Release is
+// called.
 type Log struct {
 	mu      sync.Mutex
 	batches [][]byte
@@ -45,7 +46,7 @@ func (l *Log) Append(b []byte, done func(ids.Offset, error)) error {
 		done(base, nil)
 	})
 	if !l.held {
-		time.AfterFunc(0, l.Release) // asynchronously, because the caller still holds its locks
+		time.AfterFunc(0, l.Release) // commit asynchronously, because the caller still holds its locks
 	}
 	return nil
 }
