@@ -14,31 +14,31 @@ import (
 // Produce (0): versions 3-13, advertised from 0 (see versions.go).
 //
 // Behaviour, with the Kafka 4.0 class that each rule follows:
-//   - A partition accepts exactly one v2 batch. An incomplete batch, magic 0 or 1, or several batches are
-//     INVALID_RECORD. zstd before version 7 is UNSUPPORTED_COMPRESSION_TYPE (ProduceRequest.validateRecords). Versions
-//     0-2 close the connection, as in Kafka.
+//   - A partition accepts exactly one v2 batch. An incomplete batch, a batch with magic 0 or 1, or several batches get
+//     INVALID_RECORD. A zstd batch before request version 7 gets UNSUPPORTED_COMPRESSION_TYPE
+//     (ProduceRequest.validateRecords). A request of version 0-2 closes the connection, as in Kafka.
 //   - A bad checksum or bad framing is CORRUPT_MESSAGE. A batch above max.message.bytes is MESSAGE_TOO_LARGE
 //     (UnifiedLog.analyzeAndValidateRecords).
 //   - Records that do not decompress or do not match the batch header are INVALID_RECORD. The batch's largest timestamp
 //     is recomputed from its records (LogValidator).
 //   - A timestamp beyond message.timestamp.after.max.ms or message.timestamp.before.max.ms is INVALID_TIMESTAMP, and
-//     the response lists the offending records (LogValidator.validateTimestamp). A timestamp far in the future would
-//     stop time-based retention from deleting any later record.
+//     the response lists the offending records (LogValidator.validateTimestamp). Without this check, a timestamp far in
+//     the future would stop time-based retention from deleting any later record.
 //   - If acks is not -1, 0 or 1, every partition gets INVALID_REQUIRED_ACKS (ReplicaManager.appendRecords).
 //   - With acks=0 there is no response, and an error closes the connection (KafkaApis.handleProduceRequest). As with
 //     acks=1, the request counts against the byte limits until the local log has stored it, so TCP backpressure slows a
-//     client that never waits. All acks=0 requests also share the limit Acks0BytesMax, because a batch that the log
-//     rejects cannot be retried.
+//     client that never waits. All acks=0 requests also share the limit Acks0BytesMax, which keeps them from
+//     overloading the log. The client could not retry a batch that the log rejects.
 //   - The client sets the timeout. A partition whose append has not completed by then gets REQUEST_TIMED_OUT, and its
 //     batch may still be committed.
-//   - The connection's reader validates compressed records and applies the topic's compression.type and
-//     message.timestamp.type. On the log's goroutines this work would delay other clients.
+//   - The connection's reader goroutine validates compressed records and applies the topic's compression.type and
+//     message.timestamp.type. Doing this work on the log's goroutines would delay other clients.
 //   - If another node leads the partition, the error is NOT_LEADER_OR_FOLLOWER. From version 10 the response includes
 //     the leader and its address (KIP-951).
 //   - A topic that is being restored accepts only batches from dyno restore (see partition.ParseRestored). Other
 //     batches get KAFKA_STORAGE_ERROR, which clients retry.
-//   - After a batch of an idempotent producer is rejected for any reason, the producer's later batches are not accepted
-//     until it resends the rejected batch (Partition.Refused).
+//   - Once a batch from an idempotent producer is rejected for any reason, the producer's later batches are rejected
+//     too, until the producer resends the first rejected batch (Partition.Refused).
 //
 // Differs from Kafka:
 //   - acks=1 is acknowledged when the batch is durable on the leader, not when it is in the page cache.
@@ -62,16 +62,16 @@ import (
 //	log:     Appended; the last call wakes the writer if it waits for this request
 //	writer:  encode the response into the chunk, writev
 //
-// Batches are read from the socket into a slab, and the log's pwritev writes those same bytes. slab.go describes the
-// only user-space copy that can occur.
+// Batches are read from the socket into the connection's read buffer (a slab), and the log's pwritev writes those same
+// bytes. slab.go describes the only user-space copy that can occur.
 
 // produce is a Produce request that has been read and not yet answered.
 type produce struct {
 	header
 	c        *conn
 	acks     int16
-	deadline time.Duration // server time
-	bytes    int64         // reserved in the broker's budget
+	deadline time.Duration // when the request times out, as a Server.now time
+	bytes    int64         // bytes reserved in the broker's memory budget
 
 	// pending counts the appends that have not completed, plus one while the reader is still submitting them.
 	pending atomic.Int32
@@ -79,18 +79,19 @@ type produce struct {
 	one     [1]producePart
 }
 
-// producePart is the batch for one partition of a request. The log owns the embedded Append until answered is set.
+// producePart is the batch for one partition of a request. The log owns the embedded Append until the answered flag is
+// set.
 type producePart struct {
 	partition.Append
 	req  *produce
 	part Partition // nil if the batch was rejected before its partition was found
 
-	topic  []byte // topic name, a slice of the slab; nil if the request uses topic ids
+	topic  []byte // topic name, which aliases the read buffer; nil if the request uses topic ids
 	id     ids.TopicID
 	index  ids.Partition
-	first  int32 // set on a topic's first partition: the number of its partitions in the request
-	code   code  // error code; owned by the reader, then by the writer
-	reason error // the error behind code, or nil
+	first  int32 // the topic's partition count in the request; set only on the topic's first partition
+	code   code  // error code; owned first by the reader goroutine, then by the writer goroutine
+	reason error // the error that caused the error code, or nil
 
 	answered atomic.Bool
 }
@@ -104,8 +105,9 @@ func (d *producePart) Appended(*partition.Append) {
 	d.req.partitionDone()
 }
 
-// partitionDone decrements pending. The last call releases the request's bytes from the broker's budgets and wakes the
-// writer. A timeout or a closed connection does not release the bytes, because the log still holds the batches.
+// partitionDone decrements p.pending. The last call releases the request's bytes from the broker's memory budgets and
+// wakes the writer goroutine. A timeout or a closed connection does not release the bytes, because the log still holds
+// the batches.
 func (p *produce) partitionDone() {
 	if p.pending.Add(-1) > 0 {
 		return
@@ -167,15 +169,15 @@ func walkProduce(h header, body []byte, parts []producePart) (out produceBody, o
 	return out, !d.bad
 }
 
-// produce submits the batches of one request to the log. ok is false, and nothing was appended, if the body cannot be
-// decoded or the connection closed while an acks=0 request waited for its budget.
+// produce submits the batches of one request to the log. It appends nothing and returns false if the body cannot be
+// decoded, or if the connection closes while an acks=0 request waits for its memory budget.
 func (c *conn) produce(h header, body []byte, bytes int) (p *produce, ok bool) {
 	in, ok := walkProduce(h, body, nil)
 	if !ok || in.parts > c.srv.cfg.RequestPartitionsMax {
 		return nil, false
 	}
 	if in.acks == 0 && !c.reserveAcks0(int64(bytes)) {
-		c.closeFor(closedDrain) // keeps an earlier close reason
+		c.closeFor(closedDrain) // does not replace an earlier close reason
 		return nil, false
 	}
 	p = &produce{
@@ -186,7 +188,7 @@ func (c *conn) produce(h header, body []byte, bytes int) (p *produce, ok bool) {
 	if in.parts != 1 {
 		p.parts = make([]producePart, in.parts)
 	}
-	if in.trailing > 0 { // The log would keep the trailing bytes alive without counting them.
+	if in.trailing > 0 { // Copy the body, or the log would keep the trailing bytes in memory without counting them.
 		body = slices.Clone(body[:len(body)-in.trailing])
 	}
 	walkProduce(h, body, p.parts)
@@ -211,8 +213,8 @@ func (p *produce) append(d *producePart) {
 	}
 }
 
-// refused reports the refusal to the partition, so that no later batch of the same idempotent
-// producer is accepted before this one is sent again.
+// refused reports a rejected batch to its partition. The partition then accepts no later batch from the same idempotent
+// producer until the rejected batch is sent again.
 func (d *producePart) refused(err error) {
 	if d.part != nil && d.part.Refused(d.Data, err) {
 		d.req.c.srv.count.refusalsForgotten.Add(1)
@@ -272,7 +274,7 @@ func (p *produce) appendTo(part Partition, d *producePart) (code, error) {
 	d.Reply = d
 	p.pending.Add(1)
 	if err := part.Append(&d.Append); err != nil {
-		p.pending.Add(-1) // cannot reach zero, because the reader still holds its count
+		p.pending.Add(-1) // cannot reach zero, because the count includes one for the reader goroutine
 		return codeOf(err), err
 	}
 	p.c.srv.count.batches.Add(1)
@@ -298,8 +300,8 @@ const (
 	zstdMinVersion = 7
 )
 
-// checkVersion rejects batches that this request version may not carry. It covers the cases in which ParseBatch would
-// accept the batch or return a different error than Kafka.
+// checkVersion rejects batches that this request version may not carry. It covers only the cases in which ParseBatch
+// would differ from Kafka, by accepting the batch or by returning another error.
 func checkVersion(b []byte, version int16) code {
 	switch {
 	case len(b) <= posMagic:

@@ -15,11 +15,11 @@ import (
 //     read_committed (ReplicaManager.readFromLog).
 //   - The first batch of the response is returned whole, however large it is. MaxBytes and the per-partition limit
 //     apply to the batches after it (minOneMessage).
-//   - The request waits up to MaxWait for MinBytes and is woken once per commit. An error in any partition ends the
-//     wait.
+//   - The request waits up to MaxWait until MinBytes are available, and checks again after each commit. An error in any
+//     partition ends the wait.
 //   - An offset below the log start or above the log end is OFFSET_OUT_OF_RANGE. An offset between the high watermark
-//     and the log end returns no records. If the replica may not have all committed records, an offset above its log
-//     end is OFFSET_NOT_AVAILABLE.
+//     and the log end returns no records. If the replica might be missing committed records, an offset above its log
+//     end is OFFSET_NOT_AVAILABLE instead.
 //   - A wrong leader epoch is FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH. If the request has a last fetched epoch that
 //     does not match the log, the response contains the diverging epoch (KIP-595).
 //   - Fetch sessions (KIP-227) are declined by returning session id 0, and a request within a session gets
@@ -46,11 +46,11 @@ type fetch struct {
 	session, sepoch int32
 	noBudget        bool   // the broker's fetch budget is exhausted, so nothing is read
 	full            bool   // more data is available than the size limits allow
-	anyReplica      bool   // the request is from a consumer that followers may serve
+	anyReplica      bool   // the request comes from a consumer that may read from followers
 	rack            []byte // the consumer's rack, or empty
 
 	topics []fetchTopic
-	parts  []fetchPart // of all topics, in order
+	parts  []fetchPart // the partitions of all topics, in request order
 }
 
 type fetchTopic struct {
@@ -63,13 +63,13 @@ type fetchPart struct {
 	topic     *fetchTopic
 	index     ids.Partition
 	epoch     ids.LeaderEpoch // the leader epoch that the client expects, or -1
-	lastEpoch ids.LeaderEpoch // epoch of the record before offset, or -1
+	lastEpoch ids.LeaderEpoch // epoch of the record before the fetch offset, or -1
 	offset    ids.Offset
 	max       int
 
 	part       Partition  // nil if the lookup failed
-	follower   bool       // this node serves part as a follower
-	delayError bool       // code is a temporary error, which is returned only after the wait
+	follower   bool       // this node serves the partition as a follower
+	delayError bool       // the error code is temporary, so it is returned only after the wait
 	preferred  ids.NodeID // the replica that the consumer should read from instead, or -1
 	code       code
 	res        partition.ReadResult
@@ -137,8 +137,8 @@ func (f *fetch) parseParts(d *dec, h header, t *fetchTopic) {
 	}
 }
 
-// parseRest skips the forgotten topics, which only sessions use, and reads the rack. From version 15 it also returns
-// the id of the requesting replica, which is -1 for a consumer.
+// parseRest skips the list of forgotten topics, which only fetch sessions use, and reads the rack. From version 15 it
+// also returns the id of the requesting replica, which is -1 for a consumer.
 func (f *fetch) parseRest(d *dec, h header) (replica int32) {
 	if h.version >= 7 {
 		for n := d.count(h.flexible, 3); n > 0 && !d.bad; n-- {
@@ -184,7 +184,7 @@ func (c *conn) runFetch(k *call) {
 	f.encode(k.header, &c.wr.out, c.srv.cfg.Backend, codeNone)
 }
 
-// find looks up the requested partitions on node self.
+// find looks up the requested partitions. self is this node's id.
 func (f *fetch) find(b Backend, self ids.NodeID, version int16) {
 	for i := range f.parts {
 		p := &f.parts[i]
@@ -220,9 +220,9 @@ func checkLeader(p Partition, self ids.NodeID, epoch ids.LeaderEpoch) code {
 	return codeNone
 }
 
-// read reads all partitions, replacing earlier results. failed reports whether a partition has an error, a diverging
-// epoch or a redirect that must be returned immediately. A temporary error does not count, because it may clear during
-// the wait.
+// read reads all partitions, replacing earlier results. The failed result reports whether the response must be sent
+// immediately, because a partition has an error, a diverging epoch or a redirect. A temporary error does not count,
+// because it may clear during the wait.
 func (f *fetch) read() (bytes int, failed bool) {
 	f.full = false
 	for i := range f.parts {
@@ -238,13 +238,13 @@ func (f *fetch) read() (bytes int, failed bool) {
 	return bytes, failed
 }
 
-// enough reports whether the fetch can be answered without waiting. This includes a full response, because a client's
-// MinBytes may exceed its size limits.
+// enough reports whether the fetch can be answered without waiting. A response that has reached its size limits is
+// enough, because a client's MinBytes may exceed those limits.
 func (f *fetch) enough(bytes int, failed bool) bool {
 	return bytes >= f.minBytes || failed || f.noBudget || f.full
 }
 
-// more reports whether the partition has further batches after those that were read.
+// more reports whether the partition has more batches beyond the batches that were just read.
 func (p *fetchPart) more(committed bool) bool {
 	next, end := p.offset, p.res.HighWatermark
 	if committed {
@@ -256,8 +256,8 @@ func (p *fetchPart) more(committed bool) bool {
 	return p.code == codeNone && p.diverged.Epoch < 0 && p.preferred < 0 && next < end
 }
 
-// read reads at most left bytes from one partition. If first is true, the response has no batch yet, and the first
-// batch is read whole regardless of the limit.
+// read reads from one partition, up to the number of bytes that are left in the response. If the first flag is set, the
+// response has no batch yet, so the first batch is read whole regardless of the limit.
 func (p *fetchPart) read(f *fetch, left int, first bool) {
 	p.diverged = partition.EpochEnd{Epoch: -1, End: -1}
 	if p.preferred >= 0 {
@@ -265,7 +265,7 @@ func (p *fetchPart) read(f *fetch, left int, first bool) {
 		return
 	}
 	if p.lastEpoch >= 0 {
-		if p.offsetMissing() { // The epoch check would mistake this for a truncated log.
+		if p.offsetMissing() { // The epoch check below would mistake a lagging replica for a truncated log.
 			p.code, p.delayError = codeOffsetNotAvailable, true
 			return
 		}
@@ -299,7 +299,7 @@ func (p *fetchPart) read(f *fetch, left int, first bool) {
 		}
 	}
 	p.code = codeOfRead(err)
-	p.delayError = p.code == codeKafkaStorage // Otherwise the Java client would retry in a busy loop.
+	p.delayError = p.code == codeKafkaStorage // Without a delay, the Java client would retry in a busy loop.
 }
 
 // dropBatches drops the batches that were read.
@@ -309,12 +309,13 @@ func (f *fetch) dropBatches() {
 	}
 }
 
-// backlogMax limits the bytes of requests queued behind a long poll. Above the limit the poll ends early. Queued
-// requests count against the broker's budget, so a few clients could otherwise exhaust it.
+// backlogMax limits the total size of the requests that are queued behind a waiting Fetch. Above this limit, the Fetch
+// is answered early. Queued requests count against the broker's memory budget, so a few clients could otherwise exhaust
+// that budget.
 const backlogMax = 1 << 20
 
 // waitFetch waits until MinBytes are available, an error occurs or the deadline passes. It also returns if the client
-// disconnects, the backlog exceeds backlogMax, or the server drains.
+// disconnects, the queued requests exceed backlogMax, or the server shuts down.
 func (c *conn) waitFetch(f *fetch, end time.Duration) {
 	wake := make(chan struct{}, 1)
 	parts := f.distinct()
@@ -339,8 +340,8 @@ func (c *conn) waitFetch(f *fetch, end time.Duration) {
 	}
 }
 
-// awaitCommit waits until there may be more to read or the time left has passed. It returns false if the poll should
-// end.
+// awaitCommit waits until there may be more to read, or until the remaining wait time is over. It returns false if the
+// Fetch should stop waiting.
 func (c *conn) awaitCommit(wake chan struct{}, left time.Duration) bool {
 	over := c.after(left)
 	for c.ring.backlog() <= backlogMax {
@@ -349,7 +350,7 @@ func (c *conn) awaitCommit(wake chan struct{}, left time.Duration) bool {
 			return true
 		case <-over:
 			return true
-		case <-c.ring.pushed: // safe to consume, because the writer checks the ring before it sleeps
+		case <-c.ring.pushed: // taking this signal is safe, because the writer checks the ring before it sleeps
 		case <-c.eof:
 			return false
 		case <-c.dead:

@@ -15,17 +15,17 @@ import (
 // Behaviour follows ReplicaManager.fetchOffset and UnifiedLog.fetchOffsetByTimestamp of Kafka 4.0. The result depends
 // on the requested timestamp:
 //   - -1 (latest): the high watermark, or the last stable offset with read_committed. The node first confirms its
-//     leadership by ReadIndex or its lease.
+//     leadership, either with ReadIndex or with its leader lease.
 //   - -2 (earliest) and -4 (earliest local, from version 8): the log start.
 //   - -3 (from version 7): the offset and timestamp of the record with the largest timestamp.
 //   - -5 (latest tiered, from version 9): -1, because there is no tiered storage.
-//   - Any other: the first record at or after the timestamp. If there is none, offset and timestamp are -1.
+//   - Any other value: the first record at or after the timestamp. If there is none, offset and timestamp are -1.
 //
 // Confirming leadership takes a round trip to a quorum, so partitions are handled concurrently. Otherwise a request for
 // 300 partitions would wait for 300 round trips.
 //
-// A special timestamp in a version that lacks it is UNSUPPORTED_VERSION. A duplicate partition is INVALID_REQUEST. The
-// leader and leader epoch are checked as in Fetch.
+// A special timestamp that the request's version does not support gets UNSUPPORTED_VERSION. A duplicate partition gets
+// INVALID_REQUEST. The leader and leader epoch are checked as in Fetch.
 var shapeListOffsets = []field{
 	is(kindI32), is(kindI8).from(2),
 	array(is(kindString), array(is(kindI32), is(kindI32).from(4), is(kindI64))),
@@ -120,7 +120,7 @@ func timestampSupported(ts int64, version int16) bool {
 
 func (c *conn) offsetAt(ctx context.Context, part Partition, ts int64, committed bool) (partition.TimedOffset, error) {
 	if ts != timeLatest && ts != timeLatestTiered && !settled(part) {
-		// The record, or a new log start, may be committed but not yet applied on this node.
+		// The requested record, or a new log start offset, may be committed but not yet applied on this node.
 		if _, err := part.Latest(ctx); err != nil {
 			return partition.TimedOffset{}, err
 		}
@@ -149,8 +149,8 @@ func (c *conn) offsetAt(ctx context.Context, part Partition, ts int64, committed
 	return part.ByTime(ts)
 }
 
-// epochAt returns the leader epoch of the record at start, or -1 if it is unknown. It searches the epoch table for the
-// earliest epoch that ends after start.
+// epochAt returns the leader epoch of the record at the given start offset, or -1 if the epoch is unknown. It searches
+// the epoch table for the earliest epoch that ends after that offset.
 func epochAt(part Partition, start ids.Offset, now ids.LeaderEpoch) ids.LeaderEpoch {
 	lo, hi := ids.LeaderEpoch(0), now
 	for lo < hi {

@@ -13,10 +13,10 @@ import (
 //
 // Behaviour follows KafkaApis.handleTopicMetadataRequest of Kafka 4.0:
 //   - A null topic list, or an empty one in version 0, requests all topics. Otherwise an empty list requests none.
-//   - Unknown topics are created if the broker allows it and the request does not opt out, which it can from version 4.
-//     The response waits until they exist.
+//   - Unknown topics are created if the broker allows auto-creation. From version 4, a request can opt out of this. The
+//     response waits until the new topics exist.
 //   - An invalid name is INVALID_TOPIC_EXCEPTION, an unknown name is UNKNOWN_TOPIC_OR_PARTITION, and an unknown id
-//     (from version 12) is UNKNOWN_TOPIC_ID. Ids in versions 10 and 11 are INVALID_REQUEST.
+//     (from version 12) is UNKNOWN_TOPIC_ID. A request of version 10 or 11 that uses topic ids gets INVALID_REQUEST.
 //   - A duplicate topic is answered once.
 //   - A partition without a leader has LEADER_NOT_AVAILABLE and leader -1.
 //   - Fenced brokers are omitted unless all brokers are fenced, as happens when the cluster stops or starts. librdkafka
@@ -62,7 +62,8 @@ func (c *conn) metadata(req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 		}
 		return resp
 	}
-	if slices.ContainsFunc(req.Topics, hasID) { // Names are then ignored.
+	if slices.ContainsFunc(req.Topics, hasID) {
+		// If any topic is requested by id, the topics requested by name are ignored.
 		req.Topics = slices.DeleteFunc(req.Topics, func(t kmsg.MetadataRequestTopic) bool { return !hasID(t) })
 	}
 	b := c.srv.cfg.Backend
@@ -103,7 +104,7 @@ func (c *conn) metadata(req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 func hasID(t kmsg.MetadataRequestTopic) bool     { return t.TopicID != [16]byte{} }
 func lacksName(t kmsg.MetadataRequestTopic) bool { return hasID(t) || t.Topic == nil }
 
-// firstTopic reports whether t, identified by name or id, occurs for the first time.
+// firstTopic reports whether this is the first time that the request lists topic t, either by name or by id.
 func (s seen) firstTopic(t *kmsg.MetadataRequestTopic) bool {
 	if t.TopicID != [16]byte{} || t.Topic == nil {
 		return s.first(string(t.TopicID[:]), 1)
@@ -174,9 +175,9 @@ func (c *conn) autoCreate(req *kmsg.MetadataRequest) map[string]code {
 	return failed
 }
 
-// Authorized operations as bit sets. A topic has read, write, create, delete, alter, describe, describe configs and
-// alter configs. The cluster has create, alter, describe, cluster action, describe configs, alter configs and
-// idempotent write. Source: Kafka's AclOperation and AclEntry.
+// These constants are bit sets of authorized operations. The operations on a topic are READ, WRITE, CREATE, DELETE,
+// ALTER, DESCRIBE, DESCRIBE_CONFIGS and ALTER_CONFIGS. The operations on the cluster are CREATE, ALTER, DESCRIBE,
+// CLUSTER_ACTION, DESCRIBE_CONFIGS, ALTER_CONFIGS and IDEMPOTENT_WRITE. Source: Kafka's AclOperation and AclEntry.
 const (
 	noOperations      = -1 << 31 // not requested
 	topicOperations   = 1<<3 | 1<<4 | 1<<5 | 1<<6 | 1<<7 | 1<<8 | 1<<10 | 1<<11

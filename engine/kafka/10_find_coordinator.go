@@ -22,7 +22,7 @@ var shapeFindCoordinator = []field{is(kindString).until(4), is(kindI8).from(1), 
 // than failing, because clients back off longer after each failure. A request for several groups does not wait.
 const coordinatorWait = time.Second
 
-const coordinatorOfGroup = 0 // key type. Source: Kafka's FindCoordinatorRequest.CoordinatorType
+const coordinatorOfGroup = 0 // the key type for groups. Source: Kafka's FindCoordinatorRequest.CoordinatorType
 
 func handleFindCoordinator(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.FindCoordinatorRequest)

@@ -2,8 +2,8 @@ package kafka
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// JoinGroup (11): versions 0-9. The response is sent when the group's next generation begins. As in Kafka, it blocks
-// the connection's later responses until then. See coordinator/classic.go.
+// JoinGroup (11): versions 0-9. The response is sent when the group's next generation begins. As in Kafka, all later
+// responses on the same connection wait until then. See coordinator/classic.go.
 var shapeJoinGroup = []field{
 	is(kindString), is(kindI32), is(kindI32).from(1), is(kindString), is(kindNullString).from(5), is(kindString),
 	array(is(kindString), is(kindBytes)), is(kindNullString).from(8),

@@ -13,7 +13,8 @@ func handleHeartbeat(c *conn, r kmsg.Request) kmsg.Response {
 	if e == 0 {
 		resp = s.Heartbeat(req)
 	}
-	if resp.ErrorCode == int16(codeCoordinatorLoading) { // sessions restart when loading has finished
+	// Report success while the coordinator loads, because it restarts all session timeouts afterwards anyway.
+	if resp.ErrorCode == int16(codeCoordinatorLoading) {
 		resp.ErrorCode = 0
 	}
 	c.countError(resp.ErrorCode)

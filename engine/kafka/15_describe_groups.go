@@ -4,13 +4,13 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 
 // DescribeGroups (15): versions 0-6.
 //
-// Behaviour follows GroupMetadataManager.describeGroups of Kafka 4.0. An unknown group has the state "Dead", and from
-// version 6 the error GROUP_ID_NOT_FOUND. Member subscriptions are returned only for a stable group. All operations are
-// authorized, because there is no authorizer.
+// Behaviour follows GroupMetadataManager.describeGroups of Kafka 4.0. An unknown group has the state "Dead". From
+// version 6, it also gets the error GROUP_ID_NOT_FOUND. Member subscriptions are returned only for a stable group. All
+// operations are authorized, because there is no authorizer.
 var shapeDescribeGroups = []field{list(kindString), is(kindI8).from(3)}
 
-// groupOperations are READ, DESCRIBE, DELETE, DESCRIBE_CONFIGS and ALTER_CONFIGS, as bits. Source:
-// Kafka's AclEntry.supportedOperations of a group.
+// groupOperations is the bit set of the operations on a group: READ, DESCRIBE, DELETE, DESCRIBE_CONFIGS and
+// ALTER_CONFIGS. Source: Kafka's AclEntry.supportedOperations.
 const groupOperations = 1<<3 | 1<<6 | 1<<8 | 1<<10 | 1<<11
 
 func handleDescribeGroups(c *conn, r kmsg.Request) kmsg.Response {

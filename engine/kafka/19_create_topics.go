@@ -18,7 +18,8 @@ import (
 //   - An invalid name is INVALID_TOPIC_EXCEPTION, and an existing topic is TOPIC_ALREADY_EXISTS.
 //   - A partition count of 0 or below -1 is INVALID_PARTITIONS.
 //   - A replication factor of 0, below -1 or above the number of brokers is INVALID_REPLICATION_FACTOR.
-//   - An assignment combined with counts is INVALID_REQUEST. An assignment with gaps is INVALID_REPLICA_ASSIGNMENT.
+//   - A replica assignment combined with a partition count or replication factor is INVALID_REQUEST. An assignment that
+//     skips a partition is INVALID_REPLICA_ASSIGNMENT.
 //   - A bad config is INVALID_CONFIG, and a duplicate name is INVALID_REQUEST.
 //
 // From version 5 the response includes the partition count, replication factor and configs. With validate_only nothing
@@ -63,7 +64,8 @@ func handleCreateTopics(c *conn, r kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// distinct returns the first element for each key, and the keys that occur more than once. It modifies list.
+// distinct returns the first element for each key, and the keys that occur more than once. It modifies the list in
+// place.
 func distinct[T any, K comparable](list []T, key func(T) K) (first []T, repeated map[K]bool) {
 	repeated = map[K]bool{}
 	return slices.DeleteFunc(list, func(element T) bool {
@@ -73,7 +75,8 @@ func distinct[T any, K comparable](list []T, key func(T) K) (first []T, repeated
 	}), repeated
 }
 
-// checkNameAndConfigs returns the errors that Kafka reports before any error in a topic's partitions or replicas.
+// checkNameAndConfigs validates only a topic's name and configs. Kafka reports errors in these before any error in the
+// topic's partitions or replicas.
 func (c *conn) checkNameAndConfigs(ctx context.Context, t NewTopic) error {
 	plain := NewTopic{Name: t.Name, Configs: t.Configs, Partitions: 1, RF: 1}
 	err := c.srv.cfg.Backend.CreateTopics(ctx, []NewTopic{plain}, true)[0].Err

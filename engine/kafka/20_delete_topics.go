@@ -10,9 +10,10 @@ import (
 
 // DeleteTopics (20): versions 1-6.
 //
-// Behaviour follows ControllerApis.deleteTopics of Kafka 4.0. Topics are identified by name, or from version 6 by name
-// or id. An unknown topic is UNKNOWN_TOPIC_OR_PARTITION or UNKNOWN_TOPIC_ID. A duplicate topic, or one with both or
-// neither of name and id, is INVALID_REQUEST. The response waits until the deletion is committed.
+// Behaviour follows ControllerApis.deleteTopics of Kafka 4.0. Topics are identified by name. From version 6, they may
+// be identified by id instead. An unknown topic is UNKNOWN_TOPIC_OR_PARTITION or UNKNOWN_TOPIC_ID. A topic gets
+// INVALID_REQUEST if it is listed twice, or unless it has exactly one of a name and an id. The response waits until the
+// deletion is committed.
 var shapeDeleteTopics = []field{
 	array(is(kindNullString), is(kindUUID)).from(6),
 	list(kindString).until(6),

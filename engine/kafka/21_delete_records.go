@@ -10,8 +10,8 @@ import (
 // DeleteRecords (21): versions 0-2.
 //
 // Behaviour follows ReplicaManager.deleteRecords of Kafka 4.0. The leader advances a partition's log start to the given
-// offset, or to the high watermark for -1, and returns the new log start once it is committed. An offset above the high
-// watermark or below -1 is OFFSET_OUT_OF_RANGE.
+// offset, or to the high watermark if the offset is -1. It returns the new log start once the change is committed. An
+// offset above the high watermark or below -1 is OFFSET_OUT_OF_RANGE.
 var shapeDeleteRecords = []field{
 	array(is(kindString), array(is(kindI32), is(kindI64))), is(kindI32),
 }

@@ -15,9 +15,9 @@ import (
 // below the requested epoch, and the first offset after that epoch. Both are -1 if they are unknown. The leader and
 // current epoch are checked as in Fetch.
 //
-// Differs from Kafka: a leader that has not yet applied an entry of its own term does not know where its log ends, and
-// clients would take an end offset that is too low for a truncation. Such a leader waits up to a second for the entry,
-// and otherwise returns OFFSET_NOT_AVAILABLE, which clients retry.
+// Differs from Kafka: a leader does not know where its log ends until it has applied an entry of its own term. If it
+// reported an end offset that is too low, clients would assume that the log was truncated. Such a leader therefore
+// waits up to a second for the entry. If the wait times out, it returns OFFSET_NOT_AVAILABLE, which clients retry.
 var shapeEpochEnd = []field{
 	is(kindI32).from(3),
 	array(is(kindString), array(is(kindI32), is(kindI32), is(kindI32))),

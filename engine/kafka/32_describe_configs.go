@@ -12,12 +12,14 @@ import (
 
 // DescribeConfigs (32): versions 1-4.
 //
-// Behaviour follows ConfigHelper.describeConfigs of Kafka 4.0. The response lists every key of a topic, this broker or
-// a consumer group with its effective value, source and type. Documentation and synonyms are included on request. A
-// non-empty list of names filters the keys, and unknown names are ignored. Secret values are null.
+// Behaviour follows ConfigHelper.describeConfigs of Kafka 4.0. A resource is a topic, this broker or a consumer group.
+// The response lists every config key of the resource with its effective value, source and type. Documentation and
+// synonyms are included on request. A non-empty list of names filters the keys, and unknown names are ignored. Secret
+// values are null.
 //
-// An unknown topic is UNKNOWN_TOPIC_OR_PARTITION, and an invalid topic name is INVALID_TOPIC_EXCEPTION. Another
-// resource type, another broker, or a broker name that is not a number is INVALID_REQUEST.
+// An unknown topic is UNKNOWN_TOPIC_OR_PARTITION, and an invalid topic name is INVALID_TOPIC_EXCEPTION. The error is
+// INVALID_REQUEST for any other resource type, for a broker other than this one, and for a broker name that is not a
+// number.
 //
 // Differs from Kafka: if a request lists a resource more than once, only the first occurrence is answered.
 var shapeDescribeConfigs = []field{

@@ -12,8 +12,8 @@ import (
 // topic or broker, so keys that it does not list are deleted. Two clients that read, modify and write can therefore
 // undo each other's changes. IncrementalAlterConfigs supersedes this API and has the same errors.
 //
-// Differs from Kafka: restore.source is not deleted, so a client that does not know the key cannot open a partly
-// restored topic by accident.
+// Differs from Kafka: the config restore.source is never deleted implicitly. A client that does not know this key
+// therefore cannot accidentally open a partly restored topic to other clients.
 var shapeAlterConfigs = []field{
 	array(is(kindI8), is(kindString), array(is(kindString), is(kindNullString))),
 	is(kindI8),
@@ -46,7 +46,7 @@ func handleAlterConfigs(c *conn, r kmsg.Request) kmsg.Response {
 }
 
 // deleteOthers returns a delete operation for each config that is set on the resource itself and is not in ops. It
-// returns nothing if the resource cannot be read; alter reports that error.
+// returns nothing if the resource cannot be read, because the alter method reports that error.
 func (r resource) deleteOthers(b Backend, ops []ConfigOp) (out []ConfigOp) {
 	own := []ConfigSource{SourceTopic, SourceBroker, SourceGroup}
 	if r.name == "" {

@@ -8,9 +8,9 @@ import (
 	"dyno/engine/ids"
 )
 
-// DescribeLogDirs (35): versions 1-4. A node has one directory. A replica's size is the size of its records, whether
-// they are in the shared log or in the replica's own files. A null topic list requests all topics. Partitions that this
-// node does not host are omitted.
+// DescribeLogDirs (35): versions 1-4. Each node has exactly one log directory. A replica's size is the size of its
+// records, whether they are in the node's shared log or in the replica's own files. A null topic list requests all
+// topics. Partitions that this node does not host are omitted.
 var shapeDescribeLogDirs = []field{nullArray(is(kindString), list(kindI32))}
 
 func handleDescribeLogDirs(c *conn, r kmsg.Request) kmsg.Response {

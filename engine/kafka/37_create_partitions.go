@@ -29,7 +29,7 @@ func handleCreatePartitions(c *conn, r kmsg.Request) kmsg.Response {
 		rt := kmsg.NewCreatePartitionsResponseTopic()
 		rt.Topic = t.Topic
 		var to [][]ids.NodeID
-		if t.Assignment != nil { // An empty list is an assignment of no partitions.
+		if t.Assignment != nil { // Unlike a null list, an empty list counts as an explicit assignment.
 			to = make([][]ids.NodeID, len(t.Assignment))
 		}
 		for i := range to {

@@ -13,9 +13,9 @@ import (
 // ElectLeaders (43): versions 0-2.
 //
 // Behaviour follows ReplicationControlManager.electLeaders of Kafka 4.0. The preferred replica of each listed partition
-// becomes its leader. If it already leads, the error is ELECTION_NOT_NEEDED. A null topic list selects all partitions,
-// and the response then omits those that need no election. On timeout the error is REQUEST_TIMED_OUT, but the election
-// continues.
+// becomes its leader. If that replica already leads, the error is ELECTION_NOT_NEEDED. A null topic list selects all
+// partitions, and the response then omits the partitions that need no election. On timeout the error is
+// REQUEST_TIMED_OUT, but the election continues.
 //
 // Differs from Kafka: an unclean election (type 1) for a leaderless partition fails with
 // ELIGIBLE_LEADERS_NOT_AVAILABLE, because a replica that may lack acknowledged records must never lead. Elections run

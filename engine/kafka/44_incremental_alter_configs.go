@@ -10,12 +10,12 @@ import (
 // IncrementalAlterConfigs (44): versions 0-1.
 //
 // Behaviour follows ConfigAdminManager.preprocess and ConfigurationControlManager.incrementalAlterConfigs of Kafka 4.0.
-// The operations set, delete, append and subtract apply to single keys of a topic, broker or consumer group. Each
+// Each operation (SET, DELETE, APPEND or SUBTRACT) applies to one config key of a topic, broker or consumer group. Each
 // resource changes atomically. Deleting an unset key succeeds.
 //
 // An unknown key or an out-of-range value is INVALID_CONFIG for a topic and INVALID_REQUEST for a broker.
-// INVALID_REQUEST is also returned for a duplicate key or resource, an unknown operation, a set without a value, an
-// empty topic name, another broker, and another resource type.
+// INVALID_REQUEST is also returned for a duplicate key or resource, an unknown operation, a SET without a value, an
+// empty topic name, a broker other than this one, and an unsupported resource type.
 var shapeIncrementalAlterConfigs = []field{
 	array(is(kindI8), is(kindString), array(is(kindString), is(kindI8), is(kindNullString))),
 	is(kindI8),
@@ -52,7 +52,7 @@ type resource struct {
 	name string
 }
 
-// alter applies ops to the resource. times is how often the request lists the resource.
+// alter applies ops to the resource. The times argument says how often the request lists the resource.
 func (r resource) alter(ctx context.Context, b Backend, ops []ConfigOp, times int, validate bool) error {
 	if times > 1 {
 		return fmt.Errorf("%w: resource %q is listed more than once", ErrInvalidRequest, r.name)

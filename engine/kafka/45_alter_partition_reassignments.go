@@ -12,9 +12,9 @@ import (
 // AlterPartitionReassignments (45): versions 0-1.
 //
 // Behaviour follows ReplicationControlManager.alterPartitionReassignments of Kafka 4.1. Each listed partition gets a
-// new replica list, preferred leader first, which replaces any reassignment in progress. A null list cancels the
-// reassignment, or fails with NO_REASSIGNMENT_IN_PROGRESS if there is none. The response is sent once the change is
-// recorded.
+// new replica list, whose first broker is the preferred leader. The new list replaces any reassignment in progress. A
+// null list cancels the reassignment, or fails with NO_REASSIGNMENT_IN_PROGRESS if there is none. The response is sent
+// once the change is recorded.
 //
 // An empty list, a duplicate broker or an unregistered broker is INVALID_REPLICA_ASSIGNMENT. A version 1 request may
 // forbid changing the number of replicas; such a change is then INVALID_REPLICATION_FACTOR (KIP-860).
@@ -34,7 +34,7 @@ func handleAlterReassignments(c *conn, r kmsg.Request) kmsg.Response {
 	keep := req.Version >= 1 && !req.AllowReplicationFactorChange
 	var errs []error
 	var ask []Reassignment
-	var slot []int // for each element of ask, its index in errs
+	var slot []int // for each reassignment in the ask slice, the index of its error in errs
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		for j := range t.Partitions {
@@ -63,8 +63,8 @@ func handleAlterReassignments(c *conn, r kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// reassignment converts and validates the request for one partition. If keep is true, the number of replicas must not
-// change.
+// reassignment converts and validates the request for one partition. If the keep flag is set, the number of replicas
+// must not change.
 func reassignment(b Backend, known []Broker, topic string, p *kmsg.AlterPartitionAssignmentsRequestTopicPartition,
 	keep bool) (Reassignment, error) {
 	r := Reassignment{Topic: topic, Partition: ids.Partition(p.Partition)}
@@ -73,7 +73,7 @@ func reassignment(b Backend, known []Broker, topic string, p *kmsg.AlterPartitio
 	}
 	var invalid error
 	if r.Nodes, invalid = replicaList(known, p.Replicas); invalid == nil && !keep {
-		return r, nil // The backend detects unknown partitions without building a view of the whole topic.
+		return r, nil // Skip the costly topic lookup, because the backend detects unknown partitions itself.
 	}
 	t, ok := b.Topic(topic)
 	switch {
@@ -83,7 +83,7 @@ func reassignment(b Backend, known []Broker, topic string, p *kmsg.AlterPartitio
 		return r, ErrUnknownPartition
 	case keep && targetReplicaCount(&t.Partitions[p.Partition]) != len(p.Replicas):
 		have := targetReplicaCount(&t.Partitions[p.Partition])
-		return r, fmt.Errorf("%w: the request does not allow a change from %d to %d", ErrInvalidRF, have,
+		return r, fmt.Errorf("%w: the request does not allow changing from %d to %d replicas", ErrInvalidRF, have,
 			len(p.Replicas))
 	}
 	return r, invalid
@@ -113,7 +113,8 @@ func replicaList(known []Broker, in []int32) ([]ids.NodeID, error) {
 	return out, nil
 }
 
-// targetReplicaCount returns the number of replicas that remain after any reassignment in progress.
+// targetReplicaCount returns the number of replicas that the partition will have once any reassignment in progress
+// completes.
 func targetReplicaCount(v *PartitionView) int {
 	n := 0
 	for _, r := range v.Replicas {

@@ -48,7 +48,7 @@ func handleListReassignments(c *conn, r kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// appendReassignment appends partition p of views if it exists and is being reassigned.
+// appendReassignment appends partition p to the response list if views[p] exists and is being reassigned.
 func appendReassignment(to []kmsg.ListPartitionReassignmentsResponseTopicPartition, views []PartitionView, p int32,
 ) []kmsg.ListPartitionReassignmentsResponseTopicPartition {
 	if p < 0 || int(p) >= len(views) {

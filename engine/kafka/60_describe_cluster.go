@@ -5,9 +5,9 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 // DescribeCluster (60): versions 0-2.
 //
 // Behaviour follows KafkaApis.handleDescribeCluster of Kafka 4.0. The response has the cluster id, the controller and
-// the brokers. On request it includes the authorized operations, which are all operations, and from version 2 the
-// fenced brokers. A request for controller endpoints is MISMATCHED_ENDPOINT_TYPE, and an unknown endpoint type is
-// UNSUPPORTED_ENDPOINT_TYPE.
+// the brokers. A client may ask for its authorized operations, and always gets all operations. From version 2, it may
+// also ask for the fenced brokers. A request for controller endpoints is MISMATCHED_ENDPOINT_TYPE, and an unknown
+// endpoint type is UNSUPPORTED_ENDPOINT_TYPE.
 var shapeDescribeCluster = []field{is(kindI8), is(kindI8).from(1), is(kindI8).from(2)}
 
 // Endpoint types. Source: KIP-919.

@@ -67,8 +67,8 @@ func cursorAt(topic string, partition int32) *kmsg.DescribeTopicPartitionsRespon
 	return &next
 }
 
-// describeTopic describes up to limit partitions of a topic, starting at from. whole reports whether no partitions
-// remain after them.
+// describeTopic describes at most limit partitions of a topic, starting at the given partition index. The boolean
+// result reports whether the description reaches the topic's last partition.
 func (c *conn) describeTopic(name string, from int32, limit int) (out kmsg.DescribeTopicPartitionsResponseTopic,
 	whole bool) {
 	out = kmsg.NewDescribeTopicPartitionsResponseTopic()

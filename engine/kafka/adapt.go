@@ -10,9 +10,10 @@ import (
 )
 
 // adapt validates the records of a compressed batch and applies the topic's configs to d's batch:
-//   - A compression.type other than "producer" recompresses a batch with a different codec into a new slice. If the
-//     result is too large it is rejected, as in Kafka's UnifiedLog.
-//   - message.timestamp.type=LogAppendTime sets the current time, which takes a second pass over the bytes.
+//   - If compression.type is not "producer" and the batch uses a different codec, the batch is recompressed into a new
+//     slice. A result that is too large is rejected, as in Kafka's UnifiedLog.
+//   - If message.timestamp.type is LogAppendTime, the batch gets the current time. This takes a second pass over its
+//     bytes.
 //   - Otherwise the producer's timestamps are checked against message.timestamp.after.max.ms and
 //     message.timestamp.before.max.ms.
 func (d *producePart) adapt(set *partition.Settings) (code, error) {
@@ -78,8 +79,8 @@ type recordErrors struct {
 
 func (e *recordErrors) Unwrap() error { return e.error }
 
-// recordErrors writes the list of records that caused reason. For most errors the list is empty, because the batch
-// fails as a whole.
+// recordErrors writes the list of the records that caused the given error. For most errors the list is empty, because
+// the batch fails as a whole.
 func (o *out) recordErrors(flexible bool, reason error) {
 	named, ok := errors.AsType[*recordErrors](reason)
 	if !ok {
@@ -89,14 +90,14 @@ func (o *out) recordErrors(flexible bool, reason error) {
 	o.count(flexible, len(named.indexes))
 	for _, p := range named.indexes {
 		o.i32(p)
-		o.null(flexible) // no per-record message; the partition has one
+		o.null(flexible) // no error message for the record, because the partition's response has one
 		o.tags(flexible)
 	}
 }
 
-// inFuture reports whether ms is in the future. Reading the clock costs more than the rest of the check, so it first
-// compares with the last reading, which suffices for nearly every batch. If the clock was ahead and is set back, the
-// limit stays looser by that amount until a restart.
+// inFuture reports whether the timestamp ms is in the future. Reading the clock costs more than the rest of the check,
+// so inFuture first compares ms with the previous clock reading. That comparison suffices for nearly every batch. If
+// the clock was ahead and is then set back, the check stays too lenient by that amount until a restart.
 func (s *Server) inFuture(ms int64) bool {
 	if ms <= s.lastNowMS.Load() {
 		return false
@@ -115,9 +116,9 @@ func (c *conn) recompress(b []byte, to partition.Codec, level int) ([]byte, part
 	return partition.Recompress(b, to, level)
 }
 
-// semaphore limits concurrent decompressions to the number of processors. Each can use 64 MiB for records or 128 MiB
-// for a window, and no budget covers that memory. Produce and searches by timestamp use separate semaphores, because a
-// search also waits for the disk.
+// semaphore limits concurrent decompressions to the number of processors. Each decompression can use 64 MiB for the
+// records or 128 MiB for the codec's window, and no memory budget covers this. Produce requests and searches by
+// timestamp use separate semaphores, because a search also waits for the disk.
 type semaphore chan struct{}
 
 // acquire waits until this connection may decompress a batch.

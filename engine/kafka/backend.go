@@ -11,7 +11,7 @@ import (
 // take a context may block, and other methods must not. errors.go maps the returned errors to Kafka codes with
 // errors.Is.
 type Backend interface {
-	// Cluster returns this node's current view of the broker registry. Self never changes.
+	// Cluster returns this node's current view of the broker registry. The Self field of the result never changes.
 	Cluster() Cluster
 	// Topics returns all topics, sorted by name. Topic and TopicByID look up a single topic.
 	Topics() []Topic
@@ -28,8 +28,8 @@ type Backend interface {
 	// the request.
 	CreateTopics(ctx context.Context, topics []NewTopic, validate bool) []TopicResult
 	DeleteTopic(ctx context.Context, name string, id ids.TopicID) TopicResult
-	// CreatePartitions raises a topic's partition count to count. If assignment is not nil, it lists the replicas of
-	// each new partition.
+	// CreatePartitions raises a topic's number of partitions to the given count. If assignment is not nil, it lists the
+	// replicas of each new partition.
 	CreatePartitions(ctx context.Context, topic string, count int32, assignment [][]ids.NodeID, validate bool) error
 
 	// Reassign changes the replicas of partitions and returns one result per partition: nil, ErrUnknownTopic,
@@ -72,14 +72,15 @@ type Partition interface {
 	// Append submits a validated batch to the log. If it returns an error, the batch was rejected and Reply is never
 	// called.
 	Append(a *partition.Append) error
-	// Refused must be called for every rejected batch before the client's next batch is submitted, whether this
-	// package, Append or the log's reply rejected it. b may be malformed and is not retained. Refused reports whether
-	// the partition had to forget an earlier rejection to record this one.
+	// Refused records that a batch was rejected. It must be called for every rejected batch, before the client's next
+	// batch is submitted. This applies whether the batch was rejected by this package, by Append or later by the log. b
+	// may be malformed and is not retained. Refused reports whether the partition had to forget an earlier rejection to
+	// make room for the new one.
 	Refused(b []byte, err error) (forgot bool)
 	// Settings returns the topic's effective configs.
 	Settings() *partition.Settings
-	// Leader returns the partition's leader as known to this node, or 0 if it is unknown. A follower still serves
-	// reads, up to its own high watermark.
+	// Leader returns the partition's leader as known to this node, or 0 if the leader is unknown. Even if this node is
+	// only a follower, it serves reads up to its own high watermark.
 	Leader() (node ids.NodeID, epoch ids.LeaderEpoch)
 	// Read returns committed batches. It may read from disk.
 	Read(args partition.ReadArgs) (partition.ReadResult, error)
@@ -87,8 +88,8 @@ type Partition interface {
 	Bytes() int64
 	// Offsets returns the current bounds of the log.
 	Offsets() partition.Offsets
-	// Watch sends to ch, without blocking, after each advance of the high
-	// watermark, until Unwatch. ch needs a capacity of 1.
+	// Watch makes the partition signal ch each time the high watermark advances, until Unwatch is called. The send
+	// never blocks, so ch needs a capacity of 1.
 	Watch(ch chan<- struct{})
 	Unwatch(ch chan<- struct{})
 	// Latest confirms leadership with ReadIndex and then returns the offsets.
@@ -135,13 +136,13 @@ type PartitionView struct {
 	Leader                 ids.NodeID // 0 if there is no leader
 	Epoch                  ids.LeaderEpoch
 	Replicas, ISR, Offline []ids.NodeID
-	// Adding and Removing are empty unless a reassignment is in progress. As in Kafka, Replicas includes the nodes of
-	// both lists.
+	// Adding and Removing are empty unless a reassignment is in progress. As in Kafka, Replicas includes the nodes that
+	// are being added and the nodes that are being removed.
 	Adding, Removing []ids.NodeID
 }
 
-// NewTopic describes a topic to create. Partitions and RF are -1 for the broker's default. If Assignment is set, it
-// lists the replicas of each partition, and Partitions and RF must be -1.
+// NewTopic describes a topic to create. A value of -1 for Partitions or RF selects the broker's default. If Assignment
+// is set, it lists the replicas of each partition, and Partitions and RF must be -1.
 type NewTopic struct {
 	Name       string
 	Partitions int32
@@ -156,7 +157,7 @@ type TopicResult struct {
 	ID         ids.TopicID
 	Partitions int32
 	RF         int16
-	Configs    []ConfigEntry // as TopicConfigs would return them; also set in validate mode
+	Configs    []ConfigEntry // the topic's configs, as in TopicConfigs; set even if the request only validates
 	Err        error
 }
 
@@ -197,16 +198,16 @@ const (
 	opSubtract = 3 // 2 is append
 )
 
-// ConfigOp is one incremental change.
+// ConfigOp is one change to a config key, as in IncrementalAlterConfigs.
 type ConfigOp struct {
 	Name  string
 	Op    int8
 	Value *string
 }
 
-// Reassignment sets the replicas of a partition to Nodes, preferred leader first, and replaces any earlier request. Nil
-// Nodes cancels the reassignment in progress. Otherwise Nodes is not empty and contains distinct, registered nodes. The
-// backend takes ownership of the slice.
+// Reassignment sets the replicas of a partition to Nodes, whose first element is the preferred leader. It replaces any
+// earlier request. If Nodes is nil, the reassignment in progress is cancelled. Otherwise Nodes must be a non-empty list
+// of distinct, registered nodes. The backend takes ownership of the slice.
 type Reassignment struct {
 	Topic     string
 	Partition ids.Partition

@@ -6,11 +6,12 @@ import (
 )
 
 // budget limits the bytes that requests hold across the whole broker. Reserving and releasing each take one atomic
-// operation, and the lock is used only when the budget is exhausted. A release blocks only for as long as an update of
-// the waiter list takes.
+// operation. The lock is used only when the budget is exhausted, and is held only to access the waiter list, so a
+// release never blocks for long.
 //
-// No wake-up is lost. A waiter joins the list and then retries, while release subtracts and then reads the list. The
-// atomics are sequentially consistent, so the later of the two sees the other's write.
+// No wake-up is lost. A waiter joins the list and then retries its reservation. The release method subtracts its bytes
+// and then reads the list. The atomics are sequentially consistent, so whichever goroutine runs later sees the other's
+// write.
 type budget struct {
 	max  int64
 	used atomic.Int64
@@ -20,7 +21,8 @@ type budget struct {
 	list    []chan struct{} // waiters, each of capacity 1; guarded by mu
 }
 
-// try reserves n bytes and reports whether it succeeded. An empty budget admits any n.
+// try reserves n bytes and reports whether it succeeded. If nothing is reserved yet, any n succeeds, even above the
+// limit.
 func (b *budget) try(n int64) bool {
 	for {
 		u := b.used.Load()
@@ -33,8 +35,8 @@ func (b *budget) try(n int64) bool {
 	}
 }
 
-// wait registers ch to be signalled on every release. The caller must call try again before it blocks, and must call
-// cancelWait when it is done.
+// wait registers ch to be signalled on every release. The caller must retry its reservation before it blocks on ch, and
+// must call cancelWait when it has finished waiting.
 func (b *budget) wait(ch chan struct{}) {
 	b.mu.Lock()
 	b.list = append(b.list, ch)

@@ -26,10 +26,11 @@ var closeCauses = [reasonCount]string{
 	closedHandshake: "the TLS handshake failed",
 }
 
-// closeLog logs why the broker closed connections. A client that reconnects in a loop cannot flood the log.
+// closeLog logs why the broker closed connections. It is rate-limited, so a client that reconnects in a loop cannot
+// flood the log.
 type closeLog struct {
 	mu      sync.Mutex
-	next    [reasonCount]time.Time // no line before this time
+	next    [reasonCount]time.Time // for each reason, the earliest time of the next log line
 	skipped [reasonCount]int
 }
 
@@ -64,8 +65,8 @@ func (l *closeLog) due(why reason) (skipped int, due bool) {
 	return skipped, true
 }
 
-// describeRequest returns log attributes for a request's API and client id. It returns nothing for bytes of another
-// protocol, which may contain a secret.
+// describeRequest returns log attributes for a request's API and client id. It returns nothing if the bytes are not a
+// Kafka request, because the bytes of another protocol may contain a secret.
 func describeRequest(request []byte) []any {
 	d := dec{b: request}
 	key, version := d.i16(), d.i16()

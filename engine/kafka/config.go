@@ -15,45 +15,51 @@ type Config struct {
 	Backend  Backend      // required
 	Groups   Groups       // if nil, the consumer group APIs return errors
 	TLS      *tls.Config  // if nil, connections are plaintext
-	Log      *slog.Logger // logs why connections were closed; may be nil
+	Log      *slog.Logger // receives a line when the broker closes a connection; may be nil
 
 	// FrameBytesMax limits the size of a Produce frame (socket.request.max.bytes, 100 MiB). PlainFrameBytesMax limits
-	// other requests (2 MiB), which take many times their size once decoded. JoinGroup and SyncGroup may be up to 16
-	// MiB, because they carry the subscriptions and assignments of large groups.
+	// the frames of other requests (2 MiB), because these requests use many times their frame size in memory once
+	// decoded. JoinGroup and SyncGroup may be up to 16 MiB, because they carry the subscriptions and assignments of
+	// large groups.
 	FrameBytesMax, PlainFrameBytesMax int
 	// SlabBytes is the size of a busy connection's read buffer (256 KiB).
 	SlabBytes int
-	// RequestPartitionsMax limits the number of partitions, and of topics, in one Produce or Fetch (50,000).
+	// RequestPartitionsMax limits both the number of partitions and the number of topics in one Produce or Fetch
+	// request (50,000).
 	RequestPartitionsMax int
 	// FetchBytesMax limits the size of one Fetch response (fetch.max.bytes, 55 MiB).
 	FetchBytesMax int
-	// FetchBrokerBytesMax limits the total size of Fetch responses across all connections (1 GiB). A Fetch waits for
-	// this budget as long as it would wait for data, and then returns no records. A single response may exceed the
-	// limit.
+	// FetchBrokerBytesMax limits the total size of Fetch responses across all connections (1 GiB). At this limit, a
+	// Fetch waits for room for as long as it would wait for data. If no room becomes free, it returns no records. A
+	// single response may exceed the limit.
 	FetchBrokerBytesMax int64
 
 	// InflightMax and InflightBytesMax limit the unanswered requests of one connection (256 requests, 64 MiB).
-	// BrokerBytesMax limits those of all connections together (1 GiB). At a limit the server stops reading from the
-	// connection until responses have been sent. A single request may exceed the byte limits.
+	// BrokerBytesMax limits the unanswered requests of all connections together (1 GiB). At a limit the server stops
+	// reading from the connection until responses have been sent. A single request may exceed the byte limits.
 	//
-	// A frame larger than half of SlabBytes counts as soon as its size is known. A decoded request counts as a multiple
-	// of its frame size. A Produce counts until its appends complete, even if its client is gone.
+	// A frame larger than half of SlabBytes counts against the byte limits as soon as its size is known. A decoded
+	// request counts as a multiple of its frame size. A Produce request counts until its appends complete, even if its
+	// client has disconnected.
 	InflightMax                      int
 	InflightBytesMax, BrokerBytesMax int64
-	// PartialBytesMax limits the total size of partly received frames that are larger than half of SlabBytes (half of
-	// BrokerBytesMax). A client that announces a frame and does not send it can thus delay only other large frames, and
-	// for at most FrameTimeout.
+	// PartialBytesMax limits the total size of large frames that have been only partly received (by default, half of
+	// BrokerBytesMax). A frame is large if it exceeds half of SlabBytes. A client that announces a frame and does not
+	// send it can thus delay only other large frames, and for at most FrameTimeout.
 	PartialBytesMax int64
 	// Acks0BytesMax limits the total size of acks=0 requests whose appends have not completed (16 MiB). A single
-	// request may exceed it. These clients never see an error, so TCP backpressure must slow them well before a
-	// partition's queue (32 MiB) rejects batches, even if they all write to one partition.
+	// request may exceed the limit. A client with acks=0 never sees an error, so TCP backpressure must slow it down
+	// well before a partition's queue (32 MiB) is full and rejects batches. This must hold even if all such clients
+	// write to one partition.
 	Acks0BytesMax  int64
-	ConnectionsMax int // further connections are closed immediately (10,000)
+	ConnectionsMax int // maximum number of open connections; any more are closed immediately (10,000)
 
-	IdleTimeout    time.Duration // closes a connection that sends no request for this long (10 min)
-	FrameTimeout   time.Duration // time to receive a frame after its first byte (30 s)
-	WriteTimeout   time.Duration // time to send each MiB of a response; the whole may take four times as long (30 s)
-	RequestTimeout time.Duration // for requests that carry no timeout (30 s)
+	IdleTimeout  time.Duration // how long a connection may go without a request before it is closed (10 min)
+	FrameTimeout time.Duration // time allowed for receiving a frame, from its first byte (30 s)
+	// WriteTimeout is the time allowed for sending each MiB of a response (30 s). The whole response must be sent
+	// within four times WriteTimeout.
+	WriteTimeout   time.Duration
+	RequestTimeout time.Duration // timeout of requests that do not specify their own (30 s)
 	TimeoutMax     time.Duration // upper limit for a client's timeout (5 min)
 	DrainTimeout   time.Duration // how long Close waits for pending responses (5 s)
 

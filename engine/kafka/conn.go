@@ -17,40 +17,40 @@ import (
 //	reader: socket → slab → frames → Produce to the log, calls to the ring
 //	writer: head of the ring → wait for its outcome or run it → reply → socket
 //
-// The reader never waits for a response, and the writer waits only for the next request in order. A slow request
-// therefore delays the responses after it, which the protocol requires to be in order, but not the appends after it.
-// The reader pauses at the limits in Config, and TCP backpressure then slows the client.
+// The reader never waits for a response, and the writer waits only for the next request in order. The protocol requires
+// responses in request order, so a slow request delays the later responses. It does not delay the later appends. The
+// reader pauses at the limits in Config, and TCP backpressure then slows the client.
 //
-// A connection ends in one of two ways. If the client disconnects, the server drains or a frame is invalid, the reader
-// closes the ring; the writer then answers the queued requests and closes the socket. Alternatively, the writer or
-// Server.Close calls kill, which stops everything immediately.
+// A connection ends in one of two ways. If the client disconnects, the server shuts down or a frame is invalid, the
+// reader closes the ring. The writer then answers the queued requests and closes the socket. Alternatively, the writer
+// or Server.Close calls the kill method, which stops both goroutines immediately.
 type conn struct {
 	srv *Server
 	nc  net.Conn
 
 	ring *ring
-	eof  chan struct{} // closed when the reader exits, which ends long polls
-	dead chan struct{} // closed by kill
-	// ctx is the context for Backend calls. It is cancelled when dead is closed.
+	eof  chan struct{} // closed when the reader exits; this ends any waiting Fetch
+	dead chan struct{} // closed by the kill method
+	// ctx is the context for Backend calls. It is cancelled when the connection is killed.
 	ctx    context.Context
 	cancel context.CancelFunc
 
-	// awaited is the Produce the writer waits for; wake has capacity 1. See
-	// awaitProduce and enqueue.
+	// awaited is the Produce request that the writer is waiting for. The wake channel, of capacity 1, is signalled when
+	// that request completes. See awaitProduce and enqueue.
 	awaited atomic.Pointer[produce]
 	wake    chan struct{}
-	wakeBy  atomic.Int64 // when wr.alarm fires, in srv.now time; 0 if it is not set
+	wakeBy  atomic.Int64 // when wr.alarm fires, as a Server.now time; 0 if the alarm is not set
 
-	cause    atomic.Int32 // 1 + the first close reason, or 0 while the connection is open
+	cause    atomic.Int32 // the first close reason plus one, or 0 while the connection is open
 	killed   atomic.Bool
-	answered atomic.Int64 // time of the last write to the client, in srv.now time; 0 if none
+	answered atomic.Int64 // when the last response was written, as a Server.now time; 0 if never
 
 	rd struct { // owner: reader
 		slab
 		at       time.Duration // time of the last read that returned bytes
 		begun    time.Duration // time when the first byte of the incomplete frame arrived
 		deadline time.Duration // the socket's current read deadline
-		room     chan struct{} // capacity 1; signalled by the budget that the reader waits for
+		room     chan struct{} // capacity 1; signalled when the budget that the reader waits for has room
 		taken    int           // bytes reserved in srv.budget for the incomplete frame
 		claimed  int           // bytes reserved in srv.partial for the incomplete frame
 		refused  []byte        // the frame that could not be decoded
@@ -100,7 +100,7 @@ func (c *conn) kill(closeReason reason) {
 	}
 }
 
-// quietAfter is how long after the last write we assume that no response is still in transit.
+// quietAfter is the time after the last write at which we assume that all responses have reached the client.
 const quietAfter = 50 * time.Millisecond
 
 // isQuiet reports whether the client should have received all responses by now.
@@ -111,12 +111,12 @@ func (c *conn) isQuiet() bool {
 
 // reset makes Close end nc with a TCP RST instead of a FIN, which helps clients in two ways when a node stops.
 //
-// A client that has just connected treats a reset as a lost connection and retries. It treats EOF as an incompatible
-// broker, such as one that requires TLS, and fails its requests.
+// A client that has just connected treats a reset as a lost connection and retries. It treats EOF as a sign of an
+// incompatible broker, such as one that requires TLS, and fails its requests.
 //
-// A client that does not watch idle connections, such as franz-go, can write its next request after a FIN. It cannot
-// know that the request was never read, so it must back off before retrying. After a reset the write fails, and the
-// client reconnects immediately.
+// Some clients, such as franz-go, do not watch idle connections, and may write their next request after a FIN. Such a
+// client cannot know that the broker never read the request, so it must back off before retrying. After a reset the
+// write fails, and the client reconnects immediately.
 func reset(nc net.Conn) {
 	if t, ok := nc.(*tls.Conn); ok {
 		nc = t.NetConn()
@@ -126,7 +126,7 @@ func reset(nc net.Conn) {
 	}
 }
 
-// stopReading makes the reader exit. Requests that it has already read are still answered.
+// stopReading makes the connection's reader goroutine exit. Requests that were already read are still answered.
 func (c *conn) stopReading() {
 	c.closeFor(closedDrain)
 	_ = c.nc.SetReadDeadline(time.Unix(1, 0))
@@ -134,7 +134,7 @@ func (c *conn) stopReading() {
 	signal(c.ring.popped)
 }
 
-// read is the reader goroutine.
+// read is the connection's reader goroutine. It reads frames from the socket and passes their requests to the writer.
 func (c *conn) read() {
 	defer c.srv.wg.Done()
 	pprof.SetGoroutineLabels(pprof.WithLabels(c.ctx, pprof.Labels("dyno", "kafka reader")))
@@ -163,7 +163,7 @@ func (c *conn) read() {
 			}
 		}
 		if served {
-			c.rd.begun = c.srv.now() // the time spent on earlier frames does not count against the next frame
+			c.rd.begun = c.srv.now() // start the next frame's timeout only after the earlier frames are handled
 		}
 		if !c.fill() {
 			return
@@ -221,7 +221,7 @@ func (c *conn) fill() bool {
 			c.closeFor(closedDrain)
 			return false
 		}
-		c.rd.begun = c.srv.now() // waiting for the budget does not count against the client
+		c.rd.begun = c.srv.now() // restart the frame's timeout, because the wait was not the client's fault
 	}
 	before := c.rd.moved
 	buf := c.rd.space()
@@ -273,7 +273,8 @@ func (c *conn) readFailed(err error) bool {
 }
 
 // setReadDeadline sets the socket's read deadline: FrameTimeout if a frame has begun, and IdleTimeout otherwise.
-// Setting a deadline updates a timer, so the current one is kept if it is early by at most an eighth of the timeout.
+// Setting a deadline costs a timer update, so the current deadline is kept unless it is too late, or too early by more
+// than an eighth of the timeout.
 func (c *conn) setReadDeadline() {
 	d := c.srv.cfg.IdleTimeout
 	want := c.srv.now() + d
@@ -312,8 +313,9 @@ func (c *conn) admit(n int) bool {
 	return true
 }
 
-// reservePartial reserves n bytes in the budget for incomplete frames, waiting if necessary. This budget keeps frames
-// that are only announced from filling the broker's budget. It returns false if the connection closes first.
+// reservePartial reserves n bytes in the budget for incomplete frames, waiting if necessary. This separate budget
+// prevents clients from filling the broker's main budget with frames that they announce but never send. reservePartial
+// returns false if the connection closes first.
 func (c *conn) reservePartial(n int) bool {
 	if !c.srv.partial.try(int64(n)) {
 		c.srv.count.waitedPartialBytes.Add(1)
@@ -326,8 +328,8 @@ func (c *conn) reservePartial(n int) bool {
 }
 
 // reserve raises the current frame's reservation in the broker's budget to n bytes, waiting if necessary. A large frame
-// reserves its full size before its slab is allocated. If it reserved bytes as they arrived, several half-read frames
-// could fill the budget and deadlock. It returns false if the connection closes first.
+// reserves its full size before its buffer is allocated. If frames reserved bytes as they arrived, several half-read
+// frames could fill the budget and deadlock. reserve returns false if the connection closes first.
 func (c *conn) reserve(n int) bool {
 	more := int64(n - c.rd.taken)
 	if more <= 0 {

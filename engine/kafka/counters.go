@@ -2,7 +2,7 @@ package kafka
 
 import "sync/atomic"
 
-// reason is the cause of a closed connection.
+// reason says why a connection was closed.
 type reason uint8
 
 const (
@@ -56,16 +56,16 @@ func (c *counters) failedN(e code, n int64) {
 	c.errors[e-codeMin].Add(n)
 }
 
-// Stats holds the server's statistics. Connections and the fields ending in InFlight are gauges. All other fields count
-// from the start of the server.
+// Stats holds the server's statistics. Connections and the fields ending in InFlight are gauges. All other fields are
+// counters that begin at zero when the server starts.
 type Stats struct {
 	Requests map[string]int64 // by API
 	Errors   map[int16]int64  // by Kafka error code, counted per topic or partition in a response
 	Closed   map[string]int64 // connections, by reason
 
 	BytesIn, BytesOut       int64
-	Reads, Writes           int64 // system calls on sockets (not with TLS)
-	BytesMoved              int64 // copied because a frame began near the end of a slab
+	Reads, Writes           int64 // system calls on sockets; with TLS these counts are not system calls
+	BytesMoved              int64 // bytes copied because a frame began near the end of a read buffer
 	Batches                 int64 // record batches handed to the log
 	ProduceTimeouts         int64 // partitions answered with REQUEST_TIMED_OUT
 	Accepted, Connections   int64
@@ -78,8 +78,8 @@ type Stats struct {
 	PartialBytesLimitWaits  int64 // times a reader paused at PartialBytesMax
 	FetchBytesInFlight      int64 // bytes counted against FetchBrokerBytesMax
 	FetchBytesLimitWaits    int64 // times a Fetch waited at FetchBrokerBytesMax
-	RecompressWaits         int64 // times a batch waited for a decoder slot
-	RefusalsForgotten       int64 // rejections that a partition forgot because it tracked too many
+	RecompressWaits         int64 // times a batch waited at the limit on concurrent decompressions
+	RefusalsForgotten       int64 // times a partition forgot a rejected batch because it tracked too many
 	ConnectionsLimitRefused int64
 }
 

@@ -6,8 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// This file serves the APIs of features that dyno lacks and that a Kafka cluster can run without. Each API answers as
-// such a cluster does, so tools that probe for a feature keep working.
+// This file serves the APIs of optional Kafka features that dyno lacks. Each API answers like a Kafka cluster on which
+// the feature is disabled, so tools that probe for a feature keep working.
 
 var (
 	aclFilter = []field{
@@ -30,7 +30,7 @@ var (
 	shapeListTransactions = []field{list(kindString), list(kindI64), is(kindI64).from(1), is(kindNullString).from(2)}
 )
 
-// handleACLs answers DescribeAcls (29), CreateAcls (30) and DeleteAcls (31) as a broker without an authorizer.
+// handleACLs answers DescribeAcls (29), CreateAcls (30) and DeleteAcls (31) like a broker without an authorizer.
 func handleACLs(c *conn, req kmsg.Request) kmsg.Response {
 	resp, e, why := req.ResponseKind(), c.fail(codeSecurityDisabled), new("this broker has no authorizer")
 	switch resp := resp.(type) {
@@ -62,7 +62,7 @@ func handleTokens(c *conn, req kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// handleSASL answers SaslHandshake (17) and SaslAuthenticate (36) as a listener without SASL.
+// handleSASL answers SaslHandshake (17) and SaslAuthenticate (36) like a listener without SASL.
 func handleSASL(c *conn, req kmsg.Request) kmsg.Response {
 	resp, e := req.ResponseKind(), c.fail(codeIllegalSASLState)
 	switch resp := resp.(type) {
@@ -74,7 +74,7 @@ func handleSASL(c *conn, req kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// handleUsers answers DescribeUserScramCredentials (50): no user exists.
+// handleUsers answers DescribeUserScramCredentials (50) by reporting that no user exists.
 func handleUsers(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.DescribeUserSCRAMCredentialsRequest)
 	resp := req.ResponseKind().(*kmsg.DescribeUserSCRAMCredentialsResponse)
@@ -102,7 +102,7 @@ var transactionStates = []string{
 	"Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort", "Dead", "PrepareEpochFence",
 }
 
-// handleListTransactions answers ListTransactions (66): no transaction exists.
+// handleListTransactions answers ListTransactions (66) with an empty list of transactions.
 func handleListTransactions(_ *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.ListTransactionsRequest)
 	resp := req.ResponseKind().(*kmsg.ListTransactionsResponse)

@@ -5,8 +5,9 @@
 // interfaces (backend.go). Consumer group requests are passed whole to package coordinator. Transactions are not
 // supported.
 //
-// It uses the concrete types partition.Append, a batch being appended, and replica.Wait, the condition for its
-// acknowledgement. This lets a single object carry a batch from the socket to the response.
+// The package does use two concrete types of the engine. partition.Append is a batch that is being appended, and
+// replica.Wait is the condition for acknowledging that batch. A single object can thus carry a batch from the socket to
+// the response.
 //
 // # The caller's duties, in order
 //
@@ -22,8 +23,9 @@
 //	writer: head of the ring: wait for its result, or run it → out.go → one writev
 //
 // Requests are pipelined: the reader does not wait for responses. Responses are sent in request order, as the protocol
-// requires. The writer runs a call when it reaches the head of the ring, so a waiting Fetch delays only the later
-// responses on its own connection.
+// requires. The ring is the connection's request queue, and a call is any queued request other than Produce. The writer
+// runs a call when the call reaches the head of the ring, so a waiting Fetch delays only the later responses on its own
+// connection.
 //
 // # Invariants
 //
@@ -34,17 +36,18 @@
 //   - Every resource that a client can consume has a limit in Config and a counter in Stats. At a limit the server
 //     stops reading from the connection, so TCP backpressure slows the client. A client that violates the protocol or
 //     misses a deadline is disconnected.
-//   - A connection has two goroutines, which Server owns and Close waits for. Only ListOffsets starts more, at most
-//     listOffsetsConcurrency at a time, and it waits for them. Server itself has one goroutine that accepts connections
-//     and, during Close, one that waits for them to end.
+//   - A connection has two goroutines, which Server owns and Close waits for. Only the ListOffsets handler starts more
+//     goroutines, at most listOffsetsConcurrency at a time, and it waits for them. Server itself has one goroutine that
+//     accepts connections. During Close, another goroutine waits for the connections to end.
 //
-// A batch counts against the limits for as long as it is held, even after its client is gone, and all clients share the
-// limits. A partition that cannot commit therefore reduces the budget of every client until its leader steps down.
+// A batch counts against the limits for as long as it is in memory, even after its client has disconnected. All clients
+// share the limits. A partition that cannot commit therefore leaves less room for every client, until the partition's
+// leader steps down.
 //
 // # Adding an API
 //
-// An API needs a file named after its key, containing the request's shape and a handler, and a row in the table in
-// versions.go. CONTRIBUTING.md lists the steps.
+// A new API needs a row in the table in versions.go, and a file named after its key. The file contains the request's
+// field layout (its shape) and a handler. CONTRIBUTING.md lists the steps.
 //
 // Read next: 00_produce.go (the hot path in pseudo-code), conn.go, then versions.go for the table of APIs.
 package kafka

@@ -34,7 +34,8 @@ var (
 // success.
 //
 // Differs from Kafka: ErrOverloaded is NOT_ENOUGH_REPLICAS, which every client treats as "nothing was written, back off
-// and retry". Kafka signals overload with a throttle time, which requires accepting the request.
+// and retry". Kafka signals overload with a throttle time instead, but a broker can only do that by accepting the
+// request.
 func codeOf(err error) code {
 	if err == nil {
 		return codeNone
@@ -97,8 +98,8 @@ var errorCodes = []struct {
 	{os.ErrDeadlineExceeded, codeRequestTimedOut},
 }
 
-// codeOfRead is codeOf for log reads. It reports an unknown error as a storage error, because this package does not
-// know the storage layer's errors.
+// codeOfRead is like codeOf, but for errors from reading the log. It reports an unknown error as a storage error,
+// because this package does not know the storage layer's errors.
 func codeOfRead(err error) code {
 	if c := codeOf(err); c != codeUnknownServer {
 		return c
@@ -106,7 +107,7 @@ func codeOfRead(err error) code {
 	return codeKafkaStorage
 }
 
-// codeOfTopic is codeOf for requests that may name topics by id.
+// codeOfTopic is like codeOf, but returns UNKNOWN_TOPIC_ID for an unknown topic that was requested by id.
 func codeOfTopic(err error, byID bool) code {
 	if byID && errors.Is(err, ErrUnknownTopic) {
 		return codeUnknownTopicID

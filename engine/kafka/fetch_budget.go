@@ -3,12 +3,12 @@ package kafka
 import "time"
 
 // Config.FetchBrokerBytesMax limits the total size of the broker's Fetch responses. Before reading, a Fetch reserves
-// its maximum response size. It then shrinks the reservation to the bytes that it read, and releases those after the
-// response is written. A Fetch holds no reservation while it waits for the budget: earlier responses are flushed first,
-// and a long poll drops its batches before it reads again.
+// its maximum response size. It then shrinks the reservation to the bytes that it read, and releases the rest after the
+// response is written. A Fetch holds no reservation while it waits for the budget. To ensure this, earlier responses
+// are flushed first, and a long poll drops its batches before it reads again.
 
-// maxReplyBytes returns the largest response that f's limits allow. An oversized first batch is accounted for after it
-// has been read.
+// maxReplyBytes returns the largest response size that f's limits allow. If the first batch exceeds these limits, the
+// excess is charged to the budget after the batch has been read.
 func (f *fetch) maxReplyBytes() int64 {
 	n := 0
 	for i := range f.parts {
@@ -20,8 +20,9 @@ func (f *fetch) maxReplyBytes() int64 {
 	return int64(n)
 }
 
-// readFetch reads all partitions of f within the broker's fetch budget, and waits for the budget until end. If the wait
-// times out or the connection closes, f gets no batches, as if there were no new records, and the client fetches again.
+// readFetch reads all partitions of f within the broker's fetch budget. It waits for room in the budget until the given
+// end time. If the wait times out or the connection closes, f gets no batches, as if there were no new records. The
+// client then fetches again.
 func (c *conn) readFetch(f *fetch, end time.Duration) (bytes int, failed bool) {
 	c.releaseFetched()
 	n := f.maxReplyBytes()
@@ -35,7 +36,8 @@ func (c *conn) readFetch(f *fetch, end time.Duration) (bytes int, failed bool) {
 	return bytes, failed
 }
 
-// releaseFetched releases the last Fetch's reservation. Its batches must have been written or be about to be dropped.
+// releaseFetched releases the last Fetch's reservation. Call it only after the batches of that Fetch have been written,
+// or just before they are dropped.
 func (c *conn) releaseFetched() {
 	if n := c.wr.fetched; n != 0 {
 		c.wr.fetched = 0

@@ -18,28 +18,29 @@ import (
 // offsets between the log start and the high watermark, because only the leader knows whether an offset is out of range
 // (ReplicaManager's findPreferredReadReplica with RackAwareReplicaSelector).
 //
-// A follower serves consumers with or without a rack, even while no leader is known. An offset above its high watermark
-// may simply not have been replicated yet. It therefore returns OFFSET_NOT_AVAILABLE, and not OFFSET_OUT_OF_RANGE,
-// which would make clients reset their position. A new leader does the same until it has applied an entry of its own
-// term, because its high watermark may still be below its predecessor's (KIP-207 has this rule for ListOffsets). An
-// offset below the log start is OFFSET_OUT_OF_RANGE. A follower checks leader epochs as the leader does (KIP-320),
-// against the newest epoch that it knows.
+// A follower serves consumers whether or not they name a rack, even while no leader is known. An offset above the
+// follower's high watermark may simply not have been replicated yet. The follower therefore returns
+// OFFSET_NOT_AVAILABLE, because OFFSET_OUT_OF_RANGE would make clients reset their position. A new leader does the same
+// until it has applied an entry of its own term, because its high watermark may still be below its predecessor's
+// (KIP-207 has this rule for ListOffsets). An offset below the log start is OFFSET_OUT_OF_RANGE. Like the leader, a
+// follower checks the request's leader epoch (KIP-320), using the newest epoch that it knows.
 //
 // Differs from Kafka:
 //   - If the rack has several replicas, the first one in the ISR is chosen instead of the most caught-up one, because
 //     only the Raft group knows each replica's progress.
-//   - OFFSET_NOT_AVAILABLE is returned when the request's wait expires, not immediately. The leader's high watermark is
-//     one message ahead of the follower's, so consumers at the end of the log would otherwise bounce between the two.
-//   - Reading by rack needs no configuration (replica.selector.class).
+//   - OFFSET_NOT_AVAILABLE is returned when the request's wait expires, not immediately. A follower learns the high
+//     watermark one Raft message later than the leader, so consumers at the end of the log would otherwise bounce
+//     between leader and follower.
+//   - Reading by rack is always enabled, whereas Kafka needs replica.selector.class to be set.
 
-// preferReplicas looks for a replica nearer to the consumer for each partition that this node leads. It allocates, so
-// it runs only if the request has a rack.
+// preferReplicas looks, for each partition that this node leads, for a replica that is nearer to the consumer than this
+// node. It allocates memory, so it runs only if the request names a rack.
 func (f *fetch) preferReplicas(b Backend) {
 	near := nearBrokers(b.Cluster(), f.rack)
 	if len(near[0])+len(near[1]) == 0 {
 		return
 	}
-	var of *fetchTopic // the topic that view caches; partitions are grouped by topic
+	var of *fetchTopic // the topic whose metadata is cached below; partitions are grouped by topic
 	var view Topic
 	for i := range f.parts {
 		p := &f.parts[i]
@@ -68,9 +69,9 @@ func topicOf(b Backend, t *fetchTopic) Topic {
 	return found
 }
 
-// nearBrokers returns the live brokers that are nearer to rack than this broker: first those in the rack, then those on
-// its site. It skips draining brokers. A broker that accepts no records, for example with a full disk, would show
-// consumers a log that never grows.
+// nearBrokers returns the live brokers that are nearer to the given rack than this broker is. The first list has the
+// brokers in that rack, and the second has the other brokers on the rack's site. Draining brokers are skipped: a broker
+// that accepts no records, for example because its disk is full, would show consumers a log that never grows.
 func nearBrokers(cl Cluster, rack []byte) (near [2][]ids.NodeID) {
 	for i, same := range []func(string) bool{
 		func(r string) bool { return r == string(rack) },
@@ -90,8 +91,8 @@ func nearBrokers(cl Cluster, rack []byte) (near [2][]ids.NodeID) {
 	return near
 }
 
-// nearest returns the nearest in-sync replica among near, or -1 if there is none. It skips replicas that a reassignment
-// adds or removes, because all replicas count as in sync before the first ISR update.
+// nearest returns the nearest of the given brokers that has an in-sync replica, or -1 if there is none. It skips
+// replicas that a reassignment is adding or removing, because all replicas count as in sync until the first ISR update.
 func nearest(v *PartitionView, near [2][]ids.NodeID) ids.NodeID {
 	for _, list := range near {
 		for _, n := range v.ISR {
@@ -115,8 +116,8 @@ func (p *fetchPart) check(f *fetch, self ids.NodeID) {
 	}
 }
 
-// offsetMissing reports whether p's offset is above a high watermark that may be stale. That applies to a follower, and
-// to a leader whose epoch table does not contain its own epoch yet.
+// offsetMissing reports whether p's offset is above a high watermark that may be stale. The high watermark may be stale
+// on a follower, and on a leader whose epoch table does not contain its own epoch yet.
 func (p *fetchPart) offsetMissing() bool {
 	return p.offset > p.part.Offsets().HighWatermark && p.mayLackCommitted()
 }

@@ -13,9 +13,10 @@ type Groups interface {
 	// Coordinator returns the broker that coordinates a group. The first call creates the offsets topic. It returns an
 	// error if the group still has no coordinator after maxWait.
 	Coordinator(ctx context.Context, group string, maxWait time.Duration) (Broker, error)
-	// Shard returns the local shard that coordinates a group, or coordinator.ErrLost or coordinator.ErrLoading.
+	// Shard returns the local shard that coordinates a group. It fails with coordinator.ErrLost or
+	// coordinator.ErrLoading.
 	Shard(group string) (*coordinator.Shard, error)
-	// Shards returns all shards on this node, or coordinator.ErrLoading.
+	// Shards returns all shards on this node. It may fail with coordinator.ErrLoading.
 	Shards() ([]*coordinator.Shard, error)
 }
 

@@ -7,11 +7,11 @@ import (
 	"dyno/engine/ids"
 )
 
-// leaders collects the leaders of the partitions in one response that this node does not lead, so that the client can
-// switch to them without a metadata request (KIP-951).
+// leaders collects, for one response, the current leaders of the partitions that this node does not lead. The client
+// can then switch to those leaders without a Metadata request (KIP-951).
 type leaders struct {
 	nodes []ids.NodeID
-	views map[string]Topic // cache by topic name or id bytes, because building a view visits every partition
+	views map[string]Topic // topics cached by name or id, because each lookup visits every partition
 }
 
 // leaderAt is a partition's leader and epoch, as in a Metadata response. node is 0 if the leader is unknown.

@@ -23,7 +23,7 @@ func (m mutant) has(x mutant) bool { return m&x != 0 }
 
 var mutantNames = map[string]mutant{"spin-batch": mutSpinBatch, "spin-record": mutSpinRecord, "delay": mutDelay}
 
-// linked is the mutant that is active at program start. The linker sets it:
+// linked names the artificial slowdown that is active at program start. The linker sets this variable:
 //
 //	go build -tags mutants -ldflags "-X dyno/engine/kafka.linked=spin-record:250"
 var linked string
@@ -34,23 +34,23 @@ func init() {
 	}
 }
 
-// injected holds the active mutant and its counters.
+// injected holds the active artificial slowdown and its counters.
 var injected struct {
 	mutant     atomic.Uint32
-	size       atomic.Int64 // ns
-	iterations atomic.Int64 // number of spin iterations that take size ns
+	size       atomic.Int64 // length of each slowdown, in nanoseconds
+	iterations atomic.Int64 // number of spin iterations that make up one slowdown
 	produces   atomic.Int64
 
 	spun   atomic.Int64 // total spin iterations executed
 	delays atomic.Int64
 }
 
-// delayEvery is the number of requests per delayed request.
+// delayEvery is how often the "delay" mutant acts: it delays one in this many Produce requests.
 const delayEvery = 100
 
 // SetMutant slows down every server in the process. "spin-batch:NS" and "spin-record:NS" burn NS nanoseconds of CPU
-// time per produced batch or record. "delay:NS" delays one Produce in a hundred. "" disables the mutant. SetMutant
-// exists only in builds with the mutants tag.
+// time per produced batch or record. "delay:NS" delays one Produce in a hundred by NS nanoseconds. An empty name
+// disables the slowdown. SetMutant exists only in builds with the mutants tag.
 func SetMutant(name string) error {
 	name, text, _ := strings.Cut(name, ":")
 	m, ok := mutantNames[name]
@@ -102,8 +102,9 @@ func iterationNS() float64 {
 	return float64(best) / iterations
 }
 
-// spin keeps a core busy for a number of dependent iterations, so the amount of work is independent of other load. A
-// loop that ran until a deadline would do less work if its thread were preempted.
+// spin keeps a core busy for a fixed number of iterations, each of which depends on the previous one. The amount of
+// work is thus the same under any load. A loop that ran until a deadline would do less work if its thread were
+// preempted.
 func spin(iterations int64) {
 	x := uint64(iterations)
 	for range iterations {

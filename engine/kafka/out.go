@@ -7,23 +7,24 @@ import (
 	"dyno/engine/ids"
 )
 
-// out collects replies as a list of byte slices for one writev: small fields
-// are copied into chunks, record batches go by reference.
+// out collects responses as a list of byte slices, called pieces, for one writev. Small fields are copied into buffers
+// called chunks. Record batches are added by reference.
 //
-// Invariant: a chunk is never reallocated while a frame is open, so that the frame's length can be filled in
-// afterwards. When a chunk is full, grow starts a new one instead. The connection's writer goroutine owns out.
+// Invariant: a chunk is never reallocated while a frame is being written, so that the frame's length can be filled in
+// afterwards. When a chunk is full, the grow method starts a new chunk instead. Only the connection's writer goroutine
+// uses this type.
 type out struct {
-	bufs  net.Buffers // closed pieces, in order
-	chunk []byte      // the open piece is chunk[cut:]
+	bufs  net.Buffers // the finished pieces, in order
+	chunk []byte      // the current chunk; chunk[cut:] is the unfinished piece
 	cut   int
 	total int    // bytes in bufs
-	refs  int    // the part of total that was added by reference
-	begun int    // value of waiting() at the start of the open frame
-	size  []byte // length field of the open frame
-	// sizeAt is the position of size in the chunk in which the frame began.
+	refs  int    // how many of the bytes in bufs were added by reference
+	begun int    // number of buffered bytes when the current frame began
+	size  []byte // length field of the current frame
+	// sizeAt is the position of the length field, within the chunk in which the frame began.
 	sizeAt int
 
-	spare []byte // chunk that is reused after reset
+	spare []byte // the chunk that is kept for reuse after a flush
 }
 
 // chunkBytes is the initial size of a chunk, and chunkBytesKept is the size of the largest chunk that is kept for
@@ -46,7 +47,7 @@ func (o *out) grow(n int) {
 	}
 }
 
-// close ends the open piece.
+// close finishes the current piece and adds it to bufs.
 func (o *out) close() {
 	if o.cut == len(o.chunk) {
 		return
@@ -97,8 +98,8 @@ func (o *out) end() {
 	o.size = nil
 }
 
-// appender lets an append-style encoder write into the chunk. It must be called directly after begin, because f may
-// reallocate the chunk, which must then contain the length field.
+// appender lets the append-style encoder f write into the chunk. It must be called directly after the begin method. f
+// may reallocate the chunk, so the frame's length field must be in that same chunk.
 func (o *out) appender(f func([]byte) []byte) {
 	o.chunk = f(o.chunk)
 	o.size = o.chunk[o.sizeAt:]
@@ -132,7 +133,7 @@ func (o *out) uvarint(v uint32) {
 	o.chunk = binary.AppendUvarint(o.chunk, uint64(v))
 }
 
-// count writes an array's or a byte string's length; -1 is null.
+// count writes the length of an array or a byte string. A length of -1 means null.
 func (o *out) count(flexible bool, n int) {
 	if flexible {
 		o.uvarint(uint32(n + 1))
@@ -171,7 +172,7 @@ func (o *out) topic(flexible, withID bool, name []byte, id ids.TopicID) {
 	o.chunk = append(o.chunk, id[:]...)
 }
 
-// tags writes "no tagged fields" at the end of a flexible structure.
+// tags writes an empty list of tagged fields at the end of a flexible structure.
 func (o *out) tags(flexible bool) {
 	if flexible {
 		o.i8(0)

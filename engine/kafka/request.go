@@ -36,9 +36,10 @@ func clientOf(f []byte) string {
 	return string(d.nullable(false))
 }
 
-// shrinkReservation reduces the reservation of a decoded JoinGroup or SyncGroup request of n bytes from taken to its
-// estimated real size, and returns the new reservation. Group members may wait minutes for each other, so a large group
-// could otherwise exhaust the budget. Other requests keep their reservation.
+// shrinkReservation reduces the memory reservation of a decoded JoinGroup or SyncGroup request to the request's
+// estimated real size, and returns the new reservation. n is the frame size, and taken is the current reservation.
+// Group members may wait minutes for each other, so a large group could otherwise exhaust the budget. Other requests
+// keep their reservation.
 func (c *conn) shrinkReservation(req kmsg.Request, n, taken int) int {
 	const element = 100
 	switch req := req.(type) {
@@ -54,7 +55,8 @@ func (c *conn) shrinkReservation(req kmsg.Request, n, taken int) int {
 	return n
 }
 
-// call is a request that the writer runs when it is at the head of the queue.
+// call is any request other than Produce. The writer goroutine runs it when it reaches the head of the connection's
+// queue.
 type call struct {
 	header
 	client string // client id from the header
@@ -63,16 +65,16 @@ type call struct {
 }
 
 // These factors estimate a decoded request's memory as a multiple of its frame size. A list element takes as little as
-// two or three bytes on the wire, and up to a hundred as a struct. A Fetch partition takes at least 16 bytes on the
-// wire and 160 as a struct; it has its own, lower factor because thousands of consumers may have a Fetch waiting.
-// Produce batches are not decoded and do not grow.
+// two or three bytes on the wire, and up to a hundred bytes as a struct. A Fetch partition takes at least 16 bytes on
+// the wire, and 160 bytes as a struct. Fetch has its own, lower factor because thousands of consumers may have a Fetch
+// waiting. Produce needs no factor, because its batches are not decoded.
 const (
 	decodedFactor = 32
 	fetchFactor   = 10
 )
 
-// producePartBytes is the memory that each additional partition of a Produce takes, apart from its batch, which may be
-// empty.
+// producePartBytes is the memory overhead of each additional partition in a Produce request. It excludes the
+// partition's batch, which may be empty.
 const producePartBytes = int(unsafe.Sizeof(producePart{}))
 
 // weight returns how much a frame of n bytes counts against the byte limits. head is the start of the frame.
@@ -86,8 +88,9 @@ func weight(head []byte, n int) int {
 	return decodedFactor * n
 }
 
-// request handles one frame. A Produce is submitted to the log immediately. Any other request is decoded, so that it no
-// longer refers to the slab, and is queued in the ring. request returns false if the connection must close.
+// request handles one frame. A Produce request is submitted to the log immediately. Any other request is decoded, so
+// that it no longer refers to the read buffer, and is queued for the writer. The method returns false if the connection
+// must close.
 func (c *conn) request(f []byte) bool {
 	bytes := weight(f, len(f))
 	if !c.admit(bytes) {
@@ -122,7 +125,7 @@ func (c *conn) request(f []byte) bool {
 	return true
 }
 
-// decode checks a request's shape and then decodes it with kmsg.
+// decode checks a request against its API's field layout, and then decodes it with kmsg.
 func decode(h header, body []byte) (kmsg.Request, bool) {
 	req := kmsg.RequestForKey(h.key)
 	if h.key == keyApiVersions && h.version > apis[h.key].max {
@@ -135,12 +138,13 @@ func decode(h header, body []byte) (kmsg.Request, bool) {
 		return nil, false
 	}
 	if h.key == keyJoinGroup || h.key == keySyncGroup {
-		body = bytes.Clone(body) // kmsg copies strings, but byte slices would alias the slab
+		body = bytes.Clone(body) // kmsg copies strings, but its byte slices would alias the read buffer
 	}
 	return req, req.ReadFrom(body) == nil
 }
 
-// run executes a call and writes its response to the output buffer. It runs on the writer and may block.
+// run executes a queued request and writes its response to the output buffer. It runs on the writer goroutine and may
+// block.
 func (c *conn) run(k *call) {
 	if k.fetch != nil {
 		c.runFetch(k)

@@ -2,12 +2,12 @@ package kafka
 
 import "sync"
 
-// entry is a pending request. It is either a Produce, which was submitted to the log when it was read, or a call, which
-// the writer runs when it reaches the head of the ring.
+// entry is a pending request in a connection's queue. A Produce request was already submitted to the log when it was
+// read. Any other request is a call, which the writer goroutine runs when it reaches the head of the queue.
 type entry struct {
 	prod  *produce
 	call  *call
-	bytes int // the request's weight, plus the overhead of additional Produce partitions
+	bytes int // what the request counts against the byte limits, including additional Produce partitions
 }
 
 // ring queues a connection's requests in order until they are answered. Only the reader pushes, and only the writer
@@ -16,12 +16,12 @@ type ring struct {
 	mu          sync.Mutex
 	q           []entry       // circular buffer whose capacity is the limit on entries; guarded by mu
 	head, n     int           // guarded by mu
-	bytes       int64         // total of all entries; guarded by mu
-	max         int64         // limit on bytes
+	bytes       int64         // total size of all entries; guarded by mu
+	max         int64         // limit on the total size
 	closed      bool          // no more entries will be pushed; guarded by mu
-	pushed      chan struct{} // capacity 1; sender: reader
-	popped      chan struct{} // capacity 1; sender: writer
-	readerWaits bool          // the reader waits for popped; guarded by mu
+	pushed      chan struct{} // capacity 1; the reader signals it after a push
+	popped      chan struct{} // capacity 1; the writer signals it after a pop
+	readerWaits bool          // the reader is waiting on the popped channel; guarded by mu
 }
 
 func newRing(entries int, bytes int64) *ring {
@@ -31,8 +31,8 @@ func newRing(entries int, bytes int64) *ring {
 	}
 }
 
-// full reports whether an entry of the given size must wait. If so, the writer signals popped after its next pop. An
-// empty ring accepts any entry.
+// full reports whether an entry of the given size must wait for room. If so, the writer signals r.popped after its next
+// pop. An empty ring accepts any entry.
 func (r *ring) full(bytes int) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -40,7 +40,7 @@ func (r *ring) full(bytes int) bool {
 	return r.readerWaits
 }
 
-// backlog returns the bytes queued behind the head.
+// backlog returns the total size of all entries except the head.
 func (r *ring) backlog() int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -50,7 +50,7 @@ func (r *ring) backlog() int64 {
 	return r.bytes - int64(r.q[r.head].bytes)
 }
 
-// push appends e and reports whether e is the head. The caller must have checked full.
+// push appends e and reports whether e is the head. The caller must have checked that the ring is not full.
 func (r *ring) push(e entry) (head bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -82,7 +82,7 @@ func (r *ring) close() {
 	signal(r.pushed)
 }
 
-// first returns the head without removing it. done reports whether the ring is empty and closed.
+// first returns the head without removing it. The done result reports whether the ring is both empty and closed.
 func (r *ring) first() (e entry, ok, done bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -13,22 +13,22 @@ import (
 	"dyno/engine/ids"
 )
 
-// Server answers the Kafka protocol on one listener. It owns one accepting
-// goroutine and two per connection.
+// Server serves the Kafka protocol on one listener. It owns one goroutine that accepts connections, and two goroutines
+// per connection.
 type Server struct {
 	cfg             Config
 	self            ids.NodeID
-	budget          budget    // for all requests
+	budget          budget    // memory budget for all requests
 	fetches         budget    // for Fetch responses
-	acks0           budget    // for acks=0 requests, which also count against budget
-	partial         budget    // for large incomplete frames, which also count against budget
+	acks0           budget    // for acks=0 requests, which also count against the main budget
+	partial         budget    // for large incomplete frames, which also count against the main budget
 	produceDecoders semaphore // limits decompression for Produce
 	searchDecoders  semaphore // limits decompression for searches by timestamp
 	count           counters
 	closeLog        closeLog
 	start           time.Time
 
-	ctx       context.Context // parent context of all calls; cancelled when the drain ends
+	ctx       context.Context // parent of all request contexts; cancelled when Close stops waiting for responses
 	cancel    context.CancelFunc
 	draining  atomic.Bool
 	lastNowMS atomic.Int64 // the last wall clock reading; see inFuture
@@ -61,7 +61,7 @@ func Serve(cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// Addr is where the server listens.
+// Addr returns the address that the server listens on.
 func (s *Server) Addr() net.Addr { return s.cfg.Listener.Addr() }
 
 // Close stops accepting connections and reading requests. It waits up to DrainTimeout for pending responses, and
@@ -82,7 +82,7 @@ func (s *Server) Close() error {
 		s.mu.Unlock()
 
 		drained := make(chan struct{})
-		go func() { // exits with the last connection, at the latest after the kill below
+		go func() { // exits when the last connection has ended; the timeout below forces them to end
 			s.wg.Wait()
 			close(drained)
 		}()
@@ -104,7 +104,7 @@ func (s *Server) Close() error {
 	return s.err
 }
 
-// now returns the monotonic time since the server started, which fits in one word.
+// now returns the monotonic time since the server started. Unlike a time.Time, the result fits in one atomic word.
 func (s *Server) now() time.Duration { return time.Since(s.start) }
 
 // accept runs the accept loop. As in net/http, a failed Accept (for example, out of file descriptors) is retried with
@@ -131,7 +131,8 @@ func (s *Server) accept() {
 	}
 }
 
-// serve starts a connection's goroutines, or closes the connection if there are too many.
+// serve starts a connection's reader and writer goroutines. It closes the connection instead if the server has too many
+// connections.
 func (s *Server) serve(nc net.Conn) {
 	s.count.accepted.Add(1)
 	if t, ok := nc.(*net.TCPConn); ok {

@@ -11,14 +11,14 @@ const (
 	kindUUID
 	kindString
 	kindNullString
-	kindBytes      // not null
-	kindNullStruct // a struct with the fields in field.of, after a byte that is negative for null
+	kindBytes      // a non-null byte string
+	kindNullStruct // a nullable struct with the fields in field.of; a negative first byte means null
 	kindArray      // a non-null array of the elements in field.of
 	kindNullArray  // a nullable array of the elements in field.of
 )
 
-// field describes one field of a request. The field exists from version min. If removed is not 0, it exists only below
-// that version.
+// field describes one field of a request. The field exists in versions from field.min up to, but not including,
+// field.removed. If field.removed is 0, the field was never removed.
 type field struct {
 	kind         kind
 	min, removed int16
@@ -30,12 +30,12 @@ type field struct {
 // bytes.
 const elementsMax = 200_000
 
-// checkShape reports whether body begins with a complete request of the given shape, and returns that request. Every
-// length must fit within body, and the number of elements must not exceed elementsMax. As in Kafka, trailing bytes are
-// ignored; librdkafka sends some.
+// checkShape reports whether body begins with a complete request of the given shape (field layout), and returns that
+// request. Every length must fit within body, and the number of elements must not exceed elementsMax. As in Kafka,
+// trailing bytes are ignored, because librdkafka sends some.
 //
-// This check must run before kmsg decodes the request, because kmsg trusts the number of tagged fields. Six bytes that
-// announce four billion fields keep it looping for seconds (v1.15.0, internalReadTags).
+// This check must run before kmsg decodes the request, because kmsg trusts the number of tagged fields. A six-byte
+// input that announces four billion fields keeps kmsg looping for seconds (v1.15.0, internalReadTags).
 func checkShape(shape []field, version int16, flexible bool, body []byte) (request []byte, ok bool) {
 	w := shapeWalker{dec: dec{b: body}, version: version, flexible: flexible}
 	w.fields(shape)
@@ -101,7 +101,7 @@ func (w *shapeWalker) array(f *field) {
 	}
 }
 
-// Shorthands for the shapes.
+// These shorthands build the fields of a request's shape.
 func array(of ...field) field       { return field{kind: kindArray, of: of} }
 func nullArray(of ...field) field   { return field{kind: kindNullArray, of: of} }
 func list(k kind) field             { return field{kind: kindArray, of: []field{{kind: k}}, bare: true} }

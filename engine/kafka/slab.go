@@ -13,22 +13,23 @@ import (
 //	space  → returns the buffer for the next read(2), which may receive several frames
 //	frame  → returns the next complete frame, if there is one
 //
-// A frame is copied between slabs only if it is larger than the recent frames. When a frame of the expected size would
-// no longer fit into the slab, the read stops at the end of the current frame, and the next frame starts a new slab.
+// A frame is copied between slabs only if it is larger than the recent frames. To avoid other copies, the reader
+// predicts the next frame's size. If a frame of that size would not fit into the slab, the read stops at the end of the
+// current frame, and the next frame starts a new slab.
 //
-// A frame larger than half a slab gets a dedicated slab of exactly its size. While such frames are common, each frame's
-// head is read separately first. If a frame exceeds both ownBytes and four times the largest frame that the connection
-// has sent, its slab grows eightfold at a time as the bytes arrive. An announced length alone therefore allocates
-// little memory.
+// A frame larger than half a slab gets a dedicated slab of exactly its size. While such frames are common, the first
+// few bytes of each frame are read separately, to learn its size. A frame may exceed both ownBytes and four times the
+// largest frame that the connection has sent. The slab of such a frame starts smaller, and grows by a factor of eight
+// whenever it is full. A client therefore cannot make the broker allocate much memory just by announcing a length.
 //
-// TestSlabCopies checks the remaining copies: the head of a frame that gets a dedicated slab, and less than 1% of
-// frames of random size.
+// TestSlabCopies checks that only two kinds of copies remain. The first bytes of a frame are copied when it gets a
+// dedicated slab, and fewer than 1% of randomly sized frames are copied.
 type slab struct {
 	buf     []byte
 	r, w    int   // buf[r:w] has been read from the socket and not yet returned as frames
 	kept    bool  // frames from buf may still be in use, so buf must not be reused
-	size    int   // size of the next shared slab
-	max     int   // SlabBytes
+	size    int   // size of the next slab that holds several frames
+	max     int   // maximum size of such a slab (Config.SlabBytes)
 	moved   int64 // bytes copied so far
 	own     bool  // buf is dedicated to one large frame
 	largest int   // size of the largest frame so far
@@ -41,7 +42,7 @@ const (
 	slabBytesMin = 16 << 10
 	readBytesMax = 64 << 10 // limit for a read(2) that may extend beyond the current frame
 	ownBytes     = 2 << 20
-	// readBytesMin is the smallest remainder of a slab that is worth a read(2).
+	// readBytesMin is the least free space in a slab for which another read(2) is worthwhile.
 	readBytesMin = 4 << 10
 	prefixBytes  = 4
 	// headBytes is how much of a frame is needed to determine its size limit: the length prefix, API key and version.
@@ -53,8 +54,8 @@ var (
 	errFrameTooSmall = errors.New("frame too small")
 )
 
-// frame returns the next complete frame, without its length prefix. ok is false if more bytes are needed. limit returns
-// the maximum frame size for an API key and version, or an error.
+// frame returns the next complete frame, without its length prefix. ok is false if more bytes are needed. The limit
+// callback returns the maximum frame size for an API key and version, or an error.
 func (s *slab) frame(limit func(key, version int16) (int, error)) (f []byte, ok bool, err error) {
 	b := s.buf[s.r:s.w]
 	if len(b) < headBytes {
@@ -84,7 +85,8 @@ func (s *slab) frame(limit func(key, version int16) (int, error)) (f []byte, ok 
 // partial reports whether part of the next frame has arrived.
 func (s *slab) partial() bool { return s.r < s.w }
 
-// space returns the buffer for the next read, which is never empty. The caller must call frame first.
+// space returns the buffer for the next read. The buffer is never empty. The caller must first consume all complete
+// frames with the frame method.
 func (s *slab) space() []byte {
 	need := s.need()
 	if s.r == s.w && !s.kept && !s.own {
@@ -110,8 +112,8 @@ func (s *slab) space() []byte {
 // big reports whether the next frame is expected to need a dedicated slab.
 func (s *slab) big() bool { return s.expected > s.max/2 }
 
-// room reports whether the current slab has room for the incomplete frame or, if there is none, for a frame of the
-// expected size.
+// room reports whether the current slab has room for the incomplete frame. If no frame has begun, it reports whether
+// the slab has room for a frame of the expected size.
 func (s *slab) room(need int) bool {
 	switch {
 	case s.own:
@@ -122,8 +124,8 @@ func (s *slab) room(need int) bool {
 	return len(s.buf)-s.w >= max(s.expected, readBytesMin)
 }
 
-// claim returns the size of the incomplete frame if it needs a dedicated slab, and 0 otherwise. space allocates that
-// many bytes, either at once or in steps.
+// claim returns the size of the incomplete frame if the frame needs a dedicated slab, and 0 otherwise. The space method
+// allocates that many bytes, either at once or in steps.
 func (s *slab) claim() int {
 	if n := s.need(); n > s.max/2 {
 		return n - prefixBytes
@@ -139,7 +141,8 @@ func (s *slab) need() int {
 	return prefixBytes + int(binary.BigEndian.Uint32(s.buf[s.r:]))
 }
 
-// move copies the incomplete frame, whose size is need, to the start of a slab with room for more of it.
+// move copies the incomplete frame to the start of a slab that has room for more of the frame. need is the frame's full
+// size.
 func (s *slab) move(need int) {
 	have := s.buf[s.r:s.w]
 	own := need > s.max/2

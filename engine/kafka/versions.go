@@ -19,8 +19,9 @@ type api struct {
 	min, max int16
 	// flexible is the first version with compact lengths and tagged fields.
 	flexible int16
-	// shape describes the request, so that it can be checked before kmsg decodes it. handle answers the request on the
-	// connection's writer. Both are nil for Produce and Fetch, which have their own codecs.
+	// shape describes the request's field layout, so that the request can be checked before kmsg decodes it. handle
+	// answers the request on the connection's writer goroutine. Both fields are nil for Produce and Fetch, which have
+	// their own decoders and encoders.
 	shape  []field
 	handle func(c *conn, req kmsg.Request) kmsg.Response
 }
@@ -85,8 +86,8 @@ func init() {
 	}
 }
 
-// served reports whether a request with this key and version is answered. ApiVersions is answered in every version (see
-// handleApiVersions), except for negative versions, which are indistinguishable from garbage.
+// served reports whether the server answers a request with this key and version. ApiVersions is answered in every
+// non-negative version (see handleApiVersions). A negative version is indistinguishable from garbage.
 //
 // Any other request closes the connection, including the advertised Produce versions 0 to 2. Kafka does the same:
 // SocketServer's parseRequestHeader throws InvalidRequestException, and processException closes the channel.

@@ -2,9 +2,9 @@ package kafka
 
 import "encoding/binary"
 
-// dec decodes the protocol's primitive types from b. After the first error it sets bad and returns only zero values.
-// Every count is checked against the remaining bytes before it is used for an allocation or a loop. Returned slices
-// alias b.
+// dec decodes the protocol's primitive types from b. After the first error it sets its bad flag and returns only zero
+// values. Every count is checked against the remaining bytes before it is used for an allocation or a loop. Returned
+// slices alias b.
 type dec struct {
 	b   []byte
 	bad bool
@@ -72,8 +72,8 @@ func (d *dec) uvarint() uint32 {
 	return 0
 }
 
-// size reads the length of a string (two bytes), of an array or byte string (four bytes), or the compact form of
-// either. A length of -1 means null, and a smaller length is an error.
+// size reads a length prefix. In a flexible version the prefix is a varint. Otherwise it has two bytes for a string,
+// and four bytes for an array or byte string. A length of -1 means null, and a length below -1 is an error.
 func (d *dec) size(flexible bool, width int) int {
 	var n int
 	switch {

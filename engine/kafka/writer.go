@@ -11,8 +11,8 @@ import (
 // flushBytes is the buffer size at which the writer flushes even if more responses are ready.
 const flushBytes = 256 << 10
 
-// write is the writer goroutine. It answers the request at the head of the ring in a loop. All ready responses are sent
-// in one writev, and the buffer is always flushed before the writer sleeps.
+// write is the connection's writer goroutine. It repeatedly answers the oldest request in the queue. All ready
+// responses are sent in one writev, and the buffer is always flushed before the writer sleeps.
 func (c *conn) write() {
 	defer c.srv.wg.Done()
 	pprof.SetGoroutineLabels(pprof.WithLabels(c.ctx, pprof.Labels("dyno", "kafka writer")))
@@ -46,7 +46,8 @@ func (c *conn) write() {
 	}
 }
 
-// cleanup closes the socket, waits for the reader, and releases the reservations of the calls that remain in the ring.
+// cleanup closes the socket, waits for the reader goroutine, and releases the memory reservations of the requests that
+// are still queued.
 func (c *conn) cleanup() {
 	c.kill(closedByClient)
 	<-c.eof
@@ -79,15 +80,16 @@ func (c *conn) offendingRequest() []byte {
 	return c.rd.buf[min(c.rd.r+prefixBytes, c.rd.w):c.rd.w]
 }
 
-// enqueue passes a request to the writer. It runs on the reader.
+// enqueue passes a request to the writer goroutine. It runs on the reader goroutine.
 //
-// A Produce does not wake an idle writer if the writer's alarm fires before the request's deadline. The completed
-// append wakes the writer instead, so it wakes once per request and not twice. No wake-up is lost: the reader pushes
-// and then reads wakeBy, while the writer clears wakeBy and then reads the ring. For awaited, see awaitProduce.
+// A Produce request does not wake an idle writer if the writer's timeout alarm is already set to fire before the
+// request's deadline. The completed append wakes the writer instead, so the writer wakes once per request and not
+// twice. No wake-up is lost: the reader pushes the request and then reads wakeBy, while the writer clears wakeBy and
+// then reads the ring. awaitProduce explains the use of c.awaited.
 func (c *conn) enqueue(e entry) {
 	if head, p := c.ring.push(e), e.prod; head && p != nil && c.wakesBy(p.deadline) {
 		c.awaited.Store(p)
-		if p.done() && c.awaited.CompareAndSwap(p, nil) { // the goroutine that clears awaited wakes the writer
+		if p.done() && c.awaited.CompareAndSwap(p, nil) { // whichever goroutine clears c.awaited wakes the writer
 			signal(c.wake)
 		}
 		return
@@ -101,7 +103,8 @@ func (c *conn) wakesBy(deadline time.Duration) bool {
 	return at != 0 && at <= deadline
 }
 
-// sleep waits for the next request, or for the completion of a Produce that did not wake the writer.
+// sleep blocks the writer until the next request arrives. If that request is a Produce, the writer may sleep until its
+// appends complete (see enqueue).
 func (c *conn) sleep() bool {
 	select {
 	case <-c.ring.pushed:
@@ -117,9 +120,9 @@ func (c *conn) sleep() bool {
 // awaitProduce waits until p's appends complete or p times out. It flushes ready responses before it blocks. It returns
 // false if the connection closes first.
 //
-// No wake-up is lost: the writer stores awaited and then reads p; the last Appended marks p
-// done and then reads awaited. Both are sequentially consistent, so at least one sees the
-// other. A signal left over from an earlier p costs one more check.
+// No wake-up is lost. The writer stores p in c.awaited and then checks whether p is done. The last Appended call marks
+// p as done and then reads c.awaited. These operations are sequentially consistent, so at least one goroutine sees the
+// other's write. A signal left over from an earlier request only causes one extra check.
 func (c *conn) awaitProduce(p *produce) bool {
 	if p.done() {
 		return true
@@ -179,9 +182,10 @@ func (c *conn) flush() bool {
 	return true
 }
 
-// Each stepBytes of output must be sent within WriteTimeout, or we assume that the client has stopped reading. This
-// lets a client on a slow link receive a large response. The whole response must be sent within sendTimeouts times
-// WriteTimeout, because it occupies memory until then and clients do not wait for minutes anyway.
+// Every stepBytes bytes of output must be sent within WriteTimeout, or we assume that the client has stopped reading. A
+// timeout per step lets a client on a slow link receive a large response. The whole response must be sent within
+// sendTimeouts * WriteTimeout, because it occupies memory until then, and because clients do not wait for minutes
+// anyway.
 const (
 	stepBytes    = 1 << 20
 	sendTimeouts = 4
@@ -216,8 +220,8 @@ func (c *conn) send(bufs net.Buffers) error {
 	return nil
 }
 
-// writeAll writes bufs. It uses writev on a TCP connection. On a TLS connection it copies through one buffer, so that
-// each slice does not become a separate TLS record.
+// writeAll writes bufs. It uses writev on a TCP connection. On a TLS connection it copies the slices into one buffer
+// first, to avoid sending a separate TLS record for each slice.
 func writeAll(nc net.Conn, bufs *net.Buffers) error {
 	if _, ok := nc.(*tls.Conn); !ok {
 		_, err := bufs.WriteTo(nc)
