@@ -22,17 +22,18 @@ import (
 // Source configures Backup.
 type Source struct {
 	Client   []kgo.Opt      // broker addresses and authentication
-	Topics   []string       // names or patterns such as orders-*; empty selects all topics except __*
-	Exclude  []string       // names or patterns to remove from that selection
+	Topics   []string       // names or patterns such as orders-*; if empty, all topics that do not begin with __
+	Exclude  []string       // names or patterns of topics to leave out, even if Topics selects them
 	Progress func(Progress) // optional; called once a second from one goroutine
-	// ObjectBytes is the target size of an object; the default is 32 MiB. Each of the four workers buffers one object.
+	// ObjectBytes is the target size of each stored object. The default is 32 MiB. Each of the four copy workers holds
+	// one object in memory.
 	ObjectBytes int
 	// RetryTimeout is how long requests are retried while a partition has no reachable leader. A topic that is missing
 	// for this long counts as deleted. The default is one minute.
 	RetryTimeout time.Duration
 }
 
-// Backup stores the records that the Place does not have yet, and then the manifest of the backup:
+// Backup stores the records that the backup location does not have yet, and then writes the backup's manifest:
 //
 //	fetch the groups' offsets, then the end offsets of all partitions
 //	for each partition: reuse the objects that match the cluster's log, and store the remaining records
@@ -83,12 +84,13 @@ type backupJob struct {
 	*cluster
 	all           kadm.TopicDetails // the topics at the start of the backup
 	to            Place
-	existing      map[string][]Object // the objects present at the start, keyed by objectsDir
+	existing      map[string][]Object // the objects that existed when the backup began, by partition directory
 	size          int
 	done          meter
 	ends          map[string][]int64 // end offset to copy up to, by topic and partition
 	deletedTopics sync.Map           // names of the topics deleted during the backup
-	// Each Partition in m is owned by the worker that copies it. Its End advances as objects are added.
+	// Each Partition in the manifest is owned by the worker that copies it. Partition.End advances as the worker adds
+	// objects.
 	m *Manifest
 }
 
@@ -140,7 +142,8 @@ func (b *backupJob) plan(ctx context.Context, all kadm.Metadata, src Source) (re
 	if names, err = selectTopics(names, src.Topics); err != nil {
 		return 0, err
 	}
-	for _, pattern := range src.Exclude { // A pattern may match nothing, because its topic may have been deleted.
+	// An exclude pattern need not match any topic, because the topic may have been deleted.
+	for _, pattern := range src.Exclude {
 		out, err := matching(names, pattern)
 		if err != nil {
 			return 0, err
@@ -178,7 +181,7 @@ func (b *backupJob) plan(ctx context.Context, all kadm.Metadata, src Source) (re
 	return records, nil
 }
 
-// offsets calls list, with retries, and returns the start or end offset of each partition by topic.
+// offsets calls the list callback, with retries, and returns the start or end offset of each partition, by topic.
 func (b *backupJob) offsets(ctx context.Context, names []string,
 	list func(context.Context, ...string) (kadm.ListedOffsets, error)) (map[string][]int64, error) {
 	if len(names) == 0 {
@@ -228,8 +231,8 @@ func explicitConfigs(topic string, all map[string]config) (map[string]string, er
 	return set, nil
 }
 
-// retentionDefaults returns the retention configs that were not set on the topic. A config whose source is "default"
-// can still differ between clusters, because Kafka reports log.retention.hours as a default.
+// retentionDefaults returns the retention configs that the topic inherits as defaults. Such a default can differ
+// between clusters, because Kafka reports a value that comes from log.retention.hours as a default.
 func retentionDefaults(all map[string]config) map[string]string {
 	defaults := map[string]string{}
 	for _, key := range []string{retentionKey, "retention.bytes"} {
@@ -261,8 +264,9 @@ func (b *backupJob) copy(ctx context.Context, p partRef) error {
 }
 
 // reuse adds to the manifest the existing objects that match the partition's current log. A cluster may have lost
-// records and then written different records at the same offsets. So reuse finds the newest object whose last batch the
-// cluster still has, and follows the Object.After links backwards from there.
+// records and then written different records at the same offsets. Therefore reuse looks for the newest object whose
+// last batch is still in the cluster's log. From that object, it follows the Object.After links back to the earlier
+// objects.
 func (b *backupJob) reuse(ctx context.Context, p partRef) error {
 	type spot struct {
 		end  int64
@@ -330,7 +334,8 @@ func (b *backupJob) isDeleted(ctx context.Context, topic string) bool {
 	return err == nil && (errors.Is(t.Err, kerr.UnknownTopicOrPartition) || t.Err == nil && t.ID != b.all[topic].ID)
 }
 
-// skip restarts the copy of a partition at its current log start, after retention deleted the next records to read.
+// skip restarts the copy of a partition at its current log start. It is called when retention has deleted records that
+// were not copied yet.
 func (b *backupJob) skip(ctx context.Context, p partRef) error {
 	start, err := b.offset(ctx, p.topic.Name, int32(p.index), startOffset)
 	if err != nil {
@@ -393,8 +398,8 @@ func (b *backupJob) read(ctx context.Context, p partRef) (data []byte, o Object,
 // fetchBytes limits the size of a fetch response.
 const fetchBytes = 8 << 20
 
-// fetch reads batches, starting with the batch that contains offset at. It returns up to most bytes, or one larger
-// batch.
+// fetch reads batches, starting with the batch that contains the given offset. The argument named most limits the size
+// of the result in bytes, but a single batch may exceed that limit.
 func (b *backupJob) fetch(ctx context.Context, p partRef, at int64, most int32) (got []byte, err error) {
 	err = b.requestLeader(ctx, p.topic.Name, int32(p.index), func(kadm.TopicID) kmsg.Request {
 		id := b.all[p.topic.Name].ID // use the original id, so that a recreated topic is not read

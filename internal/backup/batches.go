@@ -35,8 +35,8 @@ func nextBatch(b []byte) (s storedBatch, rest []byte, err error) {
 	return s, b[len(s.raw):], err
 }
 
-// id returns a hash that identifies the batch. It covers the records, their offset and the leader epoch, so two logs
-// that share a batch are identical up to that batch.
+// id returns a hash that identifies the batch. The hash covers the records, their offset and the leader epoch. Two logs
+// that contain a batch with the same id are therefore identical up to that batch.
 func (s *storedBatch) id() uint64 {
 	sum := sha256.Sum256(s.raw)
 	return binary.BigEndian.Uint64(sum[:])
@@ -45,7 +45,7 @@ func (s *storedBatch) id() uint64 {
 // attrTransactions masks the attribute bits of transactional batches and control batches.
 const attrTransactions = 0x30
 
-// unsupportedFeature returns the name of a feature that the batch uses and dyno lacks, or "".
+// unsupportedFeature returns the name of a feature that the batch uses but dyno lacks, or "" if there is none.
 func (s *storedBatch) unsupportedFeature() string {
 	switch {
 	case s.Attributes&attrTransactions != 0:

@@ -59,7 +59,7 @@ func connect(ctx context.Context, opts []kgo.Opt, retryTimeout time.Duration) (*
 	return c, all, nil
 }
 
-// leader returns the cached leader of a partition, or -1, and the topic's id.
+// leader returns a partition's cached leader and the topic's id. The leader is -1 if it is unknown.
 func (c *cluster) leader(topic string, part int32) (int32, kadm.TopicID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -81,8 +81,9 @@ func (c *cluster) refresh(ctx context.Context, topic string) error {
 	return now.Topics[topic].Err
 }
 
-// requestLeader sends a request to a partition's leader, and retries if the leader has moved or is unavailable. request
-// builds the request for the topic's id. read handles the response and returns the error in it.
+// requestLeader sends a request to a partition's leader, and retries if the leader has moved or is unavailable. The
+// request callback builds the request, given the topic's id. The read callback handles the response and returns any
+// error that the response contains.
 func (c *cluster) requestLeader(ctx context.Context, topic string, part int32, request func(kadm.TopicID) kmsg.Request,
 	read func(kmsg.Response) error) error {
 	first := true
@@ -105,7 +106,7 @@ func (c *cluster) requestLeader(ctx context.Context, topic string, part int32, r
 	})
 }
 
-// retry calls work until it succeeds, fails permanently, or the retry timeout expires.
+// retry calls the work function until it succeeds or fails permanently, or until the retry timeout expires.
 func (c *cluster) retry(ctx context.Context, work func() error) error {
 	for begun := time.Now(); ; {
 		err := work()
@@ -141,7 +142,7 @@ const (
 	startOffset = -2
 )
 
-// offset returns the start or end offset of a partition; which is startOffset or endOffset.
+// offset returns the start or end offset of a partition. The last argument must be startOffset or endOffset.
 func (c *cluster) offset(ctx context.Context, topic string, part int32, which int64) (at int64, err error) {
 	err = c.requestLeader(ctx, topic, part, func(kadm.TopicID) kmsg.Request {
 		req, rt, rp := kmsg.NewPtrListOffsetsRequest(), kmsg.NewListOffsetsRequestTopic(),
@@ -167,11 +168,12 @@ func (c *cluster) offset(ctx context.Context, topic string, part int32, which in
 // config is one config of a topic.
 type config struct {
 	value    string
-	explicit bool // set on the topic (see describe) and not sensitive
+	explicit bool // the value was set on the topic and is not secret; see cluster.describe
 }
 
-// describe returns the configs of topics, by topic and key. A retention config counts as explicit even if it was set
-// for the whole cluster, because another cluster's retention might delete the records.
+// describe returns the configs of topics, by topic and key. A retention config counts as set on the topic even if it
+// was set for the whole cluster. Otherwise the restored topic would use the new cluster's retention, which might delete
+// the records.
 func (c *cluster) describe(ctx context.Context, topics ...string) (map[string]map[string]config, error) {
 	if len(topics) == 0 {
 		return nil, nil
@@ -240,8 +242,8 @@ type partRef struct {
 func (p partRef) partition() *Partition { return &p.topic.Partitions[p.index] }
 func (p partRef) String() string        { return fmt.Sprintf("%s-%d", p.topic.Name, p.index) }
 
-// forEachPartition calls work for every partition, on copyWorkers goroutines. It stops at the first error and returns
-// it.
+// forEachPartition calls the work function for every partition, using copyWorkers goroutines. It stops at the first
+// error and returns that error.
 func forEachPartition(ctx context.Context, topics []Topic, work func(context.Context, partRef) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

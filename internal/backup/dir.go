@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// dir is a Place in the file system. Object names cannot escape its root directory.
+// dir is a backup location in the file system. Object names cannot escape its root directory.
 type dir struct{ root *os.Root }
 
 // partSuffix marks a file that is still being written.
@@ -35,7 +35,7 @@ func (d dir) Put(_ context.Context, name string, data []byte) error {
 	if err := d.root.MkdirAll(path.Dir(name), 0o755); err != nil {
 		return err
 	}
-	part := name + "." + rand.Text() + partSuffix // another backup may store the same object
+	part := name + "." + rand.Text() + partSuffix // random, because a concurrent backup may store the same object
 	f, err := d.root.Create(part)
 	if err != nil {
 		return err

@@ -1,8 +1,8 @@
 // Package backup copies the topics and consumer group offsets of a Kafka cluster to a Place, which is a directory or an
 // S3 bucket, and restores them from there into a dyno cluster.
 //
-// It reaches a cluster only through the Kafka protocol. It parses only the headers of record batches, never modifies
-// the source cluster, and never deletes objects from a Place.
+// The package reaches a cluster only through the Kafka protocol. It parses only the headers of record batches, never
+// modifies the source cluster, and never deletes objects from a Place.
 //
 // # Layout of a Place
 //
@@ -10,21 +10,21 @@
 //	records/<topic>/<id>/<partition>/<name>    an object: record batches in their stored form, back to back
 //
 // Objects are immutable. An object's name encodes all of its metadata, including its checksum (see Object). A listing
-// therefore describes the contents of a Place, and one run cannot damage the objects that another run relies on. A
-// later backup reuses the objects whose records the cluster still has, and adds the new records.
+// of names therefore describes the contents of a Place, and one backup cannot damage the objects that another backup
+// relies on. A later backup reuses each object whose records are still in the cluster, and adds the new records.
 //
 // # Goroutines
 //
-// Backup and Restore start a few workers, each of which copies one partition at a time, and one goroutine that reports
-// progress. They wait for these goroutines before they return.
+// Backup and Restore start a few worker goroutines, each of which copies one partition at a time. Another goroutine
+// reports progress. Both functions wait for their goroutines before they return.
 //
 // # Invariants
 //
 //   - Every object in a manifest was stored completely before the manifest was written, and has the size and SHA-256
 //     that the manifest lists. The manifest has its own checksum.
 //   - Group offsets are fetched before the partitions' end offsets, so no group offset is beyond the backed-up records.
-//   - A topic that is being restored is closed to clients (restore.source, see engine/metadata) until a majority has
-//     acknowledged all of its records. An interrupted restore resumes from each partition's log end.
+//   - A topic that is being restored is closed to clients until a majority of the replicas has acknowledged all of its
+//     records (see restore.source in engine/metadata). An interrupted restore resumes from each partition's log end.
 //
 // Read next: backup.go and restore.go. The broker's side of a restore is in package engine/partition.
 package backup

@@ -17,8 +17,8 @@ const groupsTopic = "__consumer_offsets"
 
 // fetchGroups adds to the manifest the offsets that consumer groups have committed in the given topics. A broker lists
 // only the groups that it coordinates, so a group that has no coordinator at that moment is silently omitted. To detect
-// this, the partitions of groupsTopic must have the same leader epochs before and after the listing. The check is
-// skipped if the user is not authorized to describe that topic.
+// this, fetchGroups checks that the partitions of groupsTopic have the same leader epochs before and after the listing.
+// The check is skipped if the user is not authorized to describe that topic.
 func (b *backupJob) fetchGroups(ctx context.Context, all kadm.Metadata, topics []string) error {
 	err := b.retry(ctx, func() (err error) {
 		if !all.Topics.Has(groupsTopic) {
@@ -115,7 +115,8 @@ func (g *Group) toCommit() kadm.Offsets {
 	return offsets
 }
 
-// checkGroups fails if a group whose offsets must be restored has members. It runs before the restore changes anything.
+// checkGroups fails if a group still needs its offsets restored but has active members, because the broker would reject
+// the commit. It runs before the restore changes anything.
 func (r *restoreJob) checkGroups(ctx context.Context) error {
 	if len(r.m.Groups) == 0 {
 		return nil
@@ -156,8 +157,8 @@ func (r *restoreJob) commitGroups(ctx context.Context) error {
 	return nil
 }
 
-// hasOffsets reports whether a group already has the wanted offsets. When a restore is resumed, such a group may have
-// members that are waiting for the topics to open.
+// hasOffsets reports whether a group already has the wanted offsets. A resumed restore accepts such a group even if it
+// has members, because they may just be waiting for the topics to open.
 func (r *restoreJob) hasOffsets(ctx context.Context, group string, want kadm.Offsets) bool {
 	have, err := r.adm.FetchOffsets(ctx, group)
 	same := err == nil

@@ -16,15 +16,16 @@ import (
 
 // Manifest lists the contents of one backup.
 type Manifest struct {
-	Name    string    `json:"name"`    // the start time; unique within the Place
+	Name    string    `json:"name"`    // the backup's start time; unique within the backup location
 	Cluster string    `json:"cluster"` // id of the source cluster
 	Begun   time.Time `json:"begun"`
 	Topics  []Topic   `json:"topics"`
 	Groups  []Group   `json:"groups"`
 }
 
-// Topic is one topic. Configs were set on the topic. Defaults are the retention configs that the cluster reported as
-// its defaults; a restore sets them only if the new cluster has other values. Older backups have no Defaults.
+// Topic is one topic in a backup. Configs holds the configs that were set on the topic. Defaults holds the retention
+// configs that the source cluster reported as its defaults. A restore sets these defaults only if the new cluster has
+// different values. Older backups have no Defaults.
 type Topic struct {
 	Name       string            `json:"name"`
 	ID         string            `json:"id"`
@@ -34,8 +35,8 @@ type Topic struct {
 	Partitions []Partition       `json:"partitions"`
 }
 
-// Partition holds the records [Start, End). Its objects are contiguous. The first object may begin before Start,
-// because batches are never split.
+// Partition describes the backed-up records at the offsets [Start, End). Its objects are contiguous. The first object
+// may begin before Start, because batches are never split.
 type Partition struct {
 	Start   int64    `json:"start"`
 	End     int64    `json:"end"`
@@ -48,8 +49,8 @@ type Object struct {
 	Base, End int64
 	Bytes     int64
 	MaxMS     int64 // the largest timestamp, or -1 if there is none
-	// After is the id of the batch that precedes this object, or 0 if a copy started here. Last is the id of the
-	// object's last batch. See storedBatch.id.
+	// After is the id of the batch that precedes this object, or 0 if the partition's copy began with this object. Last
+	// is the id of the object's last batch. See storedBatch.id.
 	After, Last uint64
 	SHA256      string
 }
@@ -100,7 +101,7 @@ const (
 // envelope is the stored form of a manifest.
 type envelope struct {
 	Format int             `json:"format"`
-	SHA256 string          `json:"sha256"` // of Backup
+	SHA256 string          `json:"sha256"` // checksum of the Backup field
 	Backup json.RawMessage `json:"backup"`
 }
 
@@ -218,7 +219,8 @@ func (m *Manifest) names() (list []string) {
 	return list
 }
 
-// Totals returns the number of partitions, records and stored bytes in the backup. Records are counted by offset range.
+// Totals returns the number of partitions, records and stored bytes in the backup. A partition's record count is its
+// end offset minus its start offset.
 func (m *Manifest) Totals() (partitions int, records, bytes int64) {
 	for i := range m.Topics {
 		partitions += len(m.Topics[i].Partitions)

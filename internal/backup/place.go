@@ -14,12 +14,13 @@ type Place interface {
 	Put(ctx context.Context, name string, data []byte) error
 	// Get returns at most limit bytes of an object, or errMissing if the object does not exist.
 	Get(ctx context.Context, name string, limit int64) ([]byte, error)
-	// List returns the size of each object whose name begins with prefix, which ends in a slash.
+	// List returns the size of each object whose name begins with prefix. The prefix must end in a slash.
 	List(ctx context.Context, prefix string) (map[string]int64, error)
 }
 
-// Open opens a directory, or s3://bucket/prefix at endpoint (see openS3). If write is true, a missing directory is
-// created. Open returns ErrUsage for an invalid location.
+// Open opens a backup location, which is either a directory or s3://bucket/prefix. endpoint is the URL of the S3 server
+// (see openS3). If the write flag is set, Open creates a missing directory. It returns ErrUsage for an invalid
+// location.
 func Open(ctx context.Context, where, endpoint string, write bool) (Place, error) {
 	scheme, rest, remote := strings.Cut(where, "://")
 	switch {

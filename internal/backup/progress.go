@@ -7,7 +7,7 @@ import (
 
 // Progress reports how much of a backup or restore is done.
 type Progress struct {
-	Records int64 `json:"records"` // copied so far, counted by their offsets
+	Records int64 `json:"records"` // records copied so far, as computed from their offsets
 	Of      int64 `json:"of"`
 	Bytes   int64 `json:"bytes"` // stored size of the copied records
 }
@@ -15,7 +15,8 @@ type Progress struct {
 // meter counts the copied records and bytes.
 type meter struct{ records, bytes atomic.Int64 }
 
-// run calls report once a second until stop is called. stop waits for the last report to finish.
+// run starts a goroutine that reports the progress once a second. The returned function stops that goroutine, and waits
+// for the last report to finish.
 func (m *meter) run(of int64, report func(Progress)) (stop func()) {
 	if report == nil {
 		return func() {}

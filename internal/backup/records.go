@@ -8,7 +8,8 @@ import (
 	"dyno/engine/ids"
 )
 
-// Records reads the newest backup in a Place by offset. It implements engine.Backup and is safe for concurrent use.
+// Records gives access by offset to the records of the newest backup in a Place. It implements engine.Backup and is
+// safe for concurrent use.
 type Records struct {
 	from   Place
 	topics map[string]*Topic // by id
@@ -55,8 +56,8 @@ func (r *Records) Range(topic ids.TopicID, p ids.Partition) (from, to ids.Offset
 	return ids.Offset(part.Objects[0].Base), ids.Offset(part.End)
 }
 
-// Read returns stored batches, from the batch that contains offset at to the end of its object. It fails with
-// ErrDamaged or an error from the Place.
+// Read returns stored batches. They begin with the batch that contains the given offset, and extend to the end of the
+// object that holds that batch. Read fails with ErrDamaged or an error from the Place.
 func (r *Records) Read(ctx context.Context, topic ids.TopicID, p ids.Partition, at ids.Offset) ([]byte, error) {
 	ref, ok := r.partition(topic, p)
 	if !ok {

@@ -23,7 +23,7 @@ type Target struct {
 	Client   []kgo.Opt
 	Backup   string            // name of the backup; empty selects the newest
 	Topics   []string          // names or patterns; empty selects all topics
-	Replicas int               // replication factor; 0 keeps the original, capped at the number of nodes
+	Replicas int               // replication factor; if 0, the original factor, capped at the number of nodes
 	Configs  map[string]string // overrides of the topics' configs; an empty value removes the config
 	Progress func(Progress)    // optional; called once a second from one goroutine
 }
@@ -33,18 +33,18 @@ type Restored struct {
 	Backup     string
 	Topics     []string
 	Partitions int
-	Records    int64 // counted by offset range; includes records written by an earlier, interrupted restore
-	Bytes      int64 // written by this call
+	Records    int64 // computed from offsets; includes records written by an earlier, interrupted restore
+	Bytes      int64 // bytes written by this call of Restore
 	Groups     int
 	Notes      []string // messages for the user about individual topics
 }
 
-// Restore recreates the topics of a backup in a dyno cluster that does not have them:
+// Restore recreates the topics of a backup in a dyno cluster that does not have these topics yet:
 //
 //	check that every object exists with the right size, and that no topic or active group conflicts
 //	create all topics, closed to other clients by metadata.RestoreKey
 //	commit the groups' offsets
-//	for each partition: append the batches after its log end at their original offsets; move the log start
+//	for each partition: append the missing batches at their original offsets, then move the log start
 //	open all topics
 //
 // If Restore is interrupted, the topics stay closed, and calling it again with the same arguments resumes the restore.
@@ -103,7 +103,7 @@ func (r *restoreJob) selectBackup(ctx context.Context) error {
 	names := backupNames(list)
 	switch {
 	case len(names) == 0 && len(list) > 0:
-		return fmt.Errorf("%w: it was never finished: run dyno backup again", ErrDamaged)
+		return fmt.Errorf("%w: the backup was never finished; run dyno backup again", ErrDamaged)
 	case len(names) == 0:
 		return usage("there is no backup")
 	case r.to.Backup != "" && !slices.Contains(names, r.to.Backup):
@@ -139,7 +139,7 @@ func (r *restoreJob) selectBackup(ctx context.Context) error {
 	return nil
 }
 
-// otherBackup returns a hint that names the newest backup with all requested topics, or "".
+// otherBackup returns a hint that names the newest backup that has all requested topics, or "" if no backup has them.
 func (r *restoreJob) otherBackup(ctx context.Context, backups []string) string {
 	for _, name := range slices.Backward(backups) {
 		m, err := loadManifest(ctx, r.from, name)
@@ -184,8 +184,8 @@ type restoreJob struct {
 	notes   []string
 }
 
-// findUnfinished finds the topics that an interrupted restore of this backup left closed. Any other existing topic of
-// the backup is a conflict, unless the interrupted restore had already opened it.
+// findUnfinished finds the topics that an interrupted restore of this backup left closed to clients. If any other topic
+// of the backup exists in the cluster, that is a conflict, unless the interrupted restore had already opened the topic.
 func (r *restoreJob) findUnfinished(ctx context.Context, all kadm.Metadata) error {
 	r.created = map[string]bool{}
 	var there, whole []string
@@ -224,8 +224,8 @@ func (r *restoreJob) findUnfinished(ctx context.Context, all kadm.Metadata) erro
 	return nil
 }
 
-// wereOpened reports whether an interrupted restore can have opened these topics. A restore opens topics in manifest
-// order, and only after all of them are complete.
+// wereOpened reports whether these topics could have been completed and opened to clients by an interrupted restore. A
+// restore opens topics in manifest order, and only after all topics are complete.
 func (r *restoreJob) wereOpened(ctx context.Context, topics []string) (bool, error) {
 	if len(topics) > 0 && (len(r.created) == 0 || len(r.created)+len(topics) < len(r.m.Topics)) {
 		return false, nil
@@ -244,8 +244,8 @@ func (r *restoreJob) wereOpened(ctx context.Context, topics []string) (bool, err
 	return true, nil
 }
 
-// create validates all missing topics with the cluster, and then creates them. By default a topic keeps its replication
-// factor, capped at the number of nodes.
+// create first has the cluster validate all missing topics, and then creates them. By default a topic keeps its
+// replication factor, capped at the number of nodes.
 func (r *restoreJob) create(ctx context.Context, all kadm.Metadata) error {
 	replicas := func(t *Topic) int { return cmp.Or(r.to.Replicas, min(t.Replicas, len(all.Brokers))) }
 	for i := range r.m.Topics {
@@ -275,7 +275,7 @@ func (r *restoreJob) create(ctx context.Context, all kadm.Metadata) error {
 	return nil
 }
 
-// createTopic creates or only validates a topic, depending on do.
+// createTopic either creates a topic or only validates it, depending on which admin function the caller passes.
 func (r *restoreJob) createTopic(ctx context.Context,
 	do func(context.Context, int32, int16, map[string]*string, ...string) (kadm.CreateTopicResponses, error),
 	t *Topic, replicas int,
@@ -311,7 +311,8 @@ func (r *restoreJob) configs(t *Topic, replicas int) map[string]*string {
 	return set
 }
 
-// updateConfigs applies the user's configs to a partially restored topic. It rejects a different replication factor.
+// updateConfigs applies the user's configs to a partially restored topic. It fails if the user asks for a different
+// replication factor than the topic has.
 func (r *restoreJob) updateConfigs(ctx context.Context, topic string, replicas int) error {
 	if r.to.Replicas != 0 && r.to.Replicas != replicas {
 		return usage("topic %s was created with %d replicas: delete it to restore it with %d", topic, replicas,
@@ -364,9 +365,10 @@ func (r *restoreJob) alter(ctx context.Context, topic string, ops []kadm.AlterCo
 
 const retentionKey = "retention.ms"
 
-// retention returns the config changes that keep a restored topic's records from expiring early. It sets the old
-// cluster's defaults if the new cluster's values differ. It also removes the time limit if a partition would otherwise
-// lose all its records at once. It does not change a config that the user has set.
+// retention returns the config changes that keep a restored topic's records from expiring early. If the two clusters
+// have different retention defaults, the changes set the old cluster's values on the topic. They also remove the time
+// limit if a partition would otherwise lose all its records at once. They never override a config that the user has
+// set.
 func (r *restoreJob) retention(ctx context.Context, t *Topic) (ops []kadm.AlterConfig, err error) {
 	var all map[string]map[string]config
 	err = r.retry(ctx, func() (err error) { // The broker may not know the new topic yet.
@@ -395,7 +397,7 @@ func (r *restoreJob) retention(ctx context.Context, t *Topic) (ops []kadm.AlterC
 	return ops, nil
 }
 
-// expires reports whether this value of retention.ms deletes all records of some partition now.
+// expires reports whether the given retention.ms would immediately delete all records of any partition.
 func (t *Topic) expires(retentionMS string) bool {
 	ms, err := strconv.ParseInt(retentionMS, 10, 64)
 	oldest := time.Now().UnixMilli() - ms

@@ -30,15 +30,15 @@ type bucket struct {
 // defaultEndpoint is the endpoint of Amazon S3.
 const defaultEndpoint = "https://s3.amazonaws.com"
 
-// attemptsMax is how many times the S3 library sends a request, within about two seconds, before it returns the error.
-// See also retryWhileBusy.
+// attemptsMax is how many times the S3 library tries a request before it returns the error. The attempts take about two
+// seconds in total. See also retryWhileBusy.
 const attemptsMax = 5
 
-// openS3 opens bucket/prefix. endpoint is a URL, and defaults to AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL or Amazon S3.
-// The keys come only from the environment or the shared credentials file.
+// openS3 opens the S3 location bucket/prefix. endpoint is a URL, and defaults to AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL
+// or Amazon S3. The access keys come only from the environment or the shared credentials file.
 func openS3(ctx context.Context, where, endpoint string) (Place, error) {
 	if strings.Contains(where, "@") {
-		// The location may contain keys, so the error omits it.
+		// The location may contain access keys, so the error does not quote the location.
 		return nil, usage("invalid S3 location: want s3://bucket/prefix, with the keys in the environment")
 	}
 	name, prefix, _ := strings.Cut(where, "/")
@@ -46,7 +46,7 @@ func openS3(ctx context.Context, where, endpoint string) (Place, error) {
 	at, err := url.Parse(endpoint)
 	if err != nil || at.Host == "" || at.User != nil || at.Scheme != "http" && at.Scheme != "https" ||
 		strings.Trim(at.Path, "/") != "" {
-		// The endpoint may contain a password, so the error omits it.
+		// The endpoint may contain a password, so the error does not quote the endpoint.
 		return nil, usage("invalid endpoint: want a URL like https://s3.example.com:9000")
 	}
 	keys, err := awskeys.Find("", "")
@@ -73,8 +73,8 @@ func openS3(ctx context.Context, where, endpoint string) (Place, error) {
 
 func (b *bucket) key(name string) string { return path.Join(b.prefix, name) }
 
-// watchdog is a context that is cancelled when a request makes no progress for bucket.timeout. A server can stall in
-// the middle of an object and keep the connection open.
+// watchdog is a context that is cancelled when a request makes no progress for bucket.timeout. It is needed because a
+// server can stall in the middle of an object and keep the connection open.
 type watchdog struct {
 	context.Context
 	cancel context.CancelCauseFunc
@@ -110,8 +110,8 @@ func (r reader) Read(b []byte) (int, error) {
 	return r.Reader.Read(b)
 }
 
-// progress resets the watchdog whenever an upload has sent bytes. Reads of the source do not show progress, because the
-// library buffers the object.
+// progress resets the watchdog whenever an upload has sent bytes. Watching the reads of the uploaded data would not
+// work, because the S3 library buffers the whole object.
 type progress struct{ on *watchdog }
 
 func (p progress) Read(sent []byte) (int, error) {
@@ -142,8 +142,8 @@ func (b *bucket) Put(ctx context.Context, name string, data []byte) error {
 	})
 }
 
-// Get restarts the download if the connection breaks in the middle of the object. The library itself retries failures
-// before the first byte.
+// Get downloads an object, and restarts the download if the connection breaks in the middle of the object. The S3
+// library itself retries failures that occur before the first byte.
 func (b *bucket) Get(ctx context.Context, name string, limit int64) (data []byte, err error) {
 	for range attemptsMax {
 		err = b.retryWhileBusy(ctx, func() (err error) {

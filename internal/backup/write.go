@@ -25,8 +25,8 @@ const (
 
 // write restores a partition, from its current log end to the end of the backup.
 //
-// The leader accepts a restored batch only at the batch's own offset (see partition.Restore). After a lost response or
-// a leader change, write only has to fetch the log end again, and it never duplicates a record.
+// The leader accepts a restored batch only at the batch's own offset (see partition.Restore). A retry therefore never
+// duplicates a record. After a lost response or a leader change, it suffices to fetch the log end again.
 func (r *restoreJob) write(ctx context.Context, p partRef) error {
 	part := p.partition()
 	at, err := r.offset(ctx, p.topic.Name, int32(p.index), endOffset)
@@ -75,7 +75,7 @@ func (r *restoreJob) moveLogStart(ctx context.Context, p partRef, start int64) e
 	})
 }
 
-// writeObject writes an object's batches from offset at onwards, and returns the new log end.
+// writeObject writes an object's batches, starting at the given offset, and returns the new log end.
 func (r *restoreJob) writeObject(ctx context.Context, p partRef, o *Object, at int64) (int64, error) {
 	data, err := p.read(ctx, r.from, o)
 	if err != nil {
@@ -132,7 +132,7 @@ func (p partRef) read(ctx context.Context, from Place, o *Object) ([]byte, error
 	return data, nil
 }
 
-// splitBatches splits an object into batches and marks them as restored for the leader.
+// splitBatches splits an object into batches, and marks each batch so that the leader recognizes it as restored.
 func splitBatches(data []byte, o *Object) (list []storedBatch, err error) {
 	for at := o.Base; len(data) > 0; {
 		var s storedBatch
@@ -152,8 +152,8 @@ func splitBatches(data []byte, o *Object) (list []storedBatch, err error) {
 	return list, nil
 }
 
-// send writes batches that span the offsets [at, end), and returns the new log end. If a response was lost, the log end
-// may be below end. Unless send returns an error, the log end is above at.
+// send writes batches that span the offsets [at, end), and returns the new log end. If a response was lost, the new log
+// end may fall short of that range's end. Unless send returns an error, the log end has advanced by at least one batch.
 func (r *restoreJob) send(ctx context.Context, p partRef, at, end int64, some [][]byte) (int64, error) {
 	for begun := time.Now(); ; {
 		err := r.produce(ctx, p, some)
