@@ -12,12 +12,12 @@ import (
 	"strings"
 )
 
-// adminCheck returns the check of all calls of a client's admin API, on one node and on three. The client's
-// adminCalls program gets the brokers and the number of nodes, and prints these lines:
+// adminCheck returns a check that tests every call of a client's admin API, on a one-node and a three-node cluster. The
+// client's adminCalls program receives the brokers and the number of nodes, and prints these lines:
 //
 //	call NAME          for each public method of the admin API, found by reflection
 //	ok NAME            the assertions on the results of the call hold
-//	refused NAME       the call needs a missing feature, and it fails with the error that says so
+//	refused NAME       the call needs a feature that dyno lacks, and fails with the matching error
 //	fail NAME MESSAGE  an assertion does not hold
 //
 // A call may have several verdicts, one for each state of the cluster in which it is checked.
@@ -56,8 +56,9 @@ func runAdminCalls(ctx context.Context, dyno, dir string, cl *client, nodes int)
 	return text, errors.Join(err, c.up.term())
 }
 
-// judgeAdminCalls judges the program's outputs, which are keyed by the number of nodes. Each call of the admin API must
-// either pass on all clusters or be on the skip list, and each name on the skip list must be a call.
+// judgeAdminCalls evaluates the outputs of the adminCalls program, which are keyed by the number of nodes. Each call of
+// the admin API must either pass on all clusters or be on the skip list. Each name on the skip list must be a real
+// call.
 func judgeAdminCalls(outputs map[int]string, skips skipList) (result tally) {
 	calls, failed := map[string]bool{}, map[string]bool{}
 	passedOn := map[string]map[int]bool{}
@@ -73,7 +74,7 @@ func judgeAdminCalls(outputs map[int]string, skips skipList) (result tally) {
 					passedOn[name] = map[int]bool{}
 				}
 				passedOn[name][nodes] = true
-			case "refused": // the call has to be on the skip list, like a call without a verdict
+			case "refused": // treated like an unchecked call, so it must be on the skip list
 			default:
 				failed[name] = true
 				result.failf("%s (nodes: %d): %s", name, nodes, message)

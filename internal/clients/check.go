@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// check is a part of the run that has a name and one row in the summary table.
+// check is a named group of tests. It has one row in the summary table.
 type check struct {
 	name string
 	run  func(ctx context.Context, dyno, dir string) (tally, error)
@@ -23,7 +23,7 @@ type check struct {
 type tally struct {
 	Subject  string         // the client and its version
 	Passed   int            // number of tests, calls or scenarios
-	Skipped  map[string]int // by the missing feature that skipped.txt names
+	Skipped  map[string]int // number of skipped tests, by the missing feature that skipped.txt gives as the reason
 	Failures []string
 }
 
@@ -52,8 +52,8 @@ func (t *tally) skippedByFeature() string {
 	return fmt.Sprintf("%d (%s)", total, strings.Join(parts, ", "))
 }
 
-// errLeftOut marks a check that cannot run on this machine. Such a check is reported, but the run fails only if no
-// check could run.
+// errLeftOut marks a check that cannot run on this machine. Such a check is reported, but it does not fail the run
+// unless all checks were left out.
 var errLeftOut = errors.New("left out")
 
 // allChecks returns the checks in the order in which they run.
@@ -70,7 +70,8 @@ func allChecks() []check {
 	return checks
 }
 
-// choose splits the command line's names into client names and checks. Without names it returns all checks.
+// choose sorts the names on the command line into client names and checks. If there are no names, it returns all
+// checks.
 func choose(dir string, names []string) (clientNames []string, checks []check, err error) {
 	all := allChecks()
 	if len(names) == 0 {
@@ -98,8 +99,8 @@ func choose(dir string, names []string) (clientNames []string, checks []check, e
 	return clientNames, checks, nil
 }
 
-// runChecks runs the checks one after the other, and prints the summary table and the failures. A check that
-// cannot run on this machine is left out, unless the user has named the checks.
+// runChecks runs the checks one after the other, and prints the summary table and the failures. A check that cannot run
+// on this machine is left out. If the user selected that check by name, it fails instead.
 func runChecks(ctx context.Context, out io.Writer, dyno, dir string, checks []check, named bool) error {
 	if len(checks) == 0 {
 		return nil

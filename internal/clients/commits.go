@@ -17,16 +17,16 @@ import (
 // The checks in this file run groups of two strict members (see the job "strict-consume" of type client). A strict
 // member exits with an error as soon as its library reports an error or a lost partition to the application.
 
-// strictClients are the clients whose programs have the job "strict-consume".
+// strictClients are the clients whose test programs support the job "strict-consume".
 var strictClients = []string{"java", "confluent-kafka"}
 
-// rollingCommits restarts three nodes one after the other under a group of each client and protocol. All members
-// commit synchronously after each poll.
+// rollingCommits restarts three nodes one after the other while consumer groups are reading. There is one group for
+// each combination of client and protocol. All members commit synchronously after each poll.
 func rollingCommits(ctx context.Context, dyno, dir string) (tally, error) {
 	protocols := []string{classic, consumer}
 	return runGroups(ctx, dyno, dir, "rolling-commits", protocols, func(c *cluster, sessions []*session) error {
 		together(sessions, []step{{"start", (*session).startGroup}, {"commit", (*session).startCommitLoop}})
-		log.Printf("  restarting each node %d times under %d groups", rollRounds, len(sessions))
+		log.Printf("  restarting each node %d times while %d groups consume", rollRounds, len(sessions))
 		waitCtx, cancel := context.WithTimeout(ctx, stepTimeout)
 		defer cancel()
 		if err := c.restartInTurn(ctx, waitCtx, dyno); err != nil {
@@ -37,8 +37,8 @@ func rollingCommits(ctx context.Context, dyno, dir string) (tally, error) {
 	})
 }
 
-// migration redeploys a group of each client one member at a time, from the classic protocol to the consumer
-// protocol and back.
+// migration runs one consumer group for each client. It redeploys each group one member at a time, from the classic
+// protocol to the consumer protocol and back.
 func migration(ctx context.Context, dyno, dir string) (tally, error) {
 	return runGroups(ctx, dyno, dir, "migration", []string{classic}, func(_ *cluster, sessions []*session) error {
 		for _, next := range migrationSteps {
@@ -59,8 +59,8 @@ var migrationSteps = []step{
 	{"stop the members", (*session).stopGroup},
 }
 
-// runGroups runs a scenario on three nodes, with one session for each strict client and protocol, and tallies the
-// sessions.
+// runGroups runs a scenario on three nodes, with one session for each combination of strict client and protocol. It
+// counts the sessions that passed and failed.
 func runGroups(ctx context.Context, dyno, dir, name string, protocols []string,
 	scenario func(*cluster, []*session) error) (result tally, err error) {
 	clients, _, err := find(ctx, dir, strictClients)
@@ -118,8 +118,8 @@ func (s *session) joinStrictly(member, protocol string) (err error) {
 	return err
 }
 
-// startCommitLoop returns when both members commit after each poll. The loop runs only while the membership is stable,
-// because Apache Kafka, too, may refuse a commit while a member joins or leaves.
+// startCommitLoop tells both members to commit after each poll, and waits until they do. Members commit like this only
+// while the membership is stable, because even Apache Kafka may refuse a commit while a member joins or leaves.
 func (s *session) startCommitLoop() error {
 	return errors.Join(s.tellMembers("commit"), s.awaitCommitOfAllSent())
 }
@@ -148,8 +148,8 @@ func (s *session) tellMembers(line string) (err error) {
 
 func (s *session) awaitCommitOfAllSent() error { return s.awaitCommit(s.sent.Load()) }
 
-// redeploy returns the step that stops a member and starts it again with another protocol. The other member stays in
-// the group, which must then have the type groupType.
+// redeploy returns a step that stops a member and starts it again with another protocol. The other member stays in the
+// group. Afterwards, the group must have the type groupType.
 func redeploy(member, protocol, groupType string) step {
 	name := fmt.Sprintf("redeploy the %s member with group.protocol=%s", member, protocol)
 	return step{name, func(s *session) error {

@@ -16,15 +16,15 @@ import (
 	"sync"
 )
 
-// The functional tests of sarama expect five brokers behind Toxiproxy, and they stop and start a broker with
-// `docker compose stop kafka-N`. This file provides both for a cluster of dyno, without Docker. All addresses are in
-// the suite's network namespace.
+// The functional tests of sarama expect five brokers behind Toxiproxy, and they stop and start a broker with `docker
+// compose stop kafka-N`. This file provides Toxiproxy and a stand-in for that command, so the tests can use a dyno
+// cluster without Docker. All addresses are in the suite's network namespace.
 const (
 	toxiproxyModule  = "github.com/Shopify/toxiproxy/v2"
 	toxiproxyVersion = "v2.11.0"
 	toxiproxyAddress = "127.0.0.1:8474"
 	composeAddress   = "127.0.0.1:8475"
-	composeCommand   = "compose" // the first argument with which the tests' `docker` calls this program
+	composeCommand   = "compose" // the first argument when the tests run this program as `docker`
 )
 
 // proxyPort is the port at which sarama's tests expect a broker.
@@ -40,10 +40,10 @@ func buildToxiproxy(ctx context.Context, dir string) error {
 	return err
 }
 
-// composeEnvironment is Toxiproxy in front of a cluster with one process per node, and a server that stops and starts
-// the nodes.
+// composeEnvironment replaces the Docker setup of sarama's tests. It consists of a cluster with one process per node,
+// Toxiproxy in front of that cluster, and an HTTP server that stops and starts the nodes.
 type composeEnvironment struct {
-	pathVariable string // a PATH=... setting under which `docker` runs compose
+	pathVariable string // a PATH=... setting under which the `docker` command runs this program
 	cluster      *cluster
 	toxiproxy    *process
 	server       *http.Server
@@ -74,11 +74,11 @@ func startComposeEnvironment(ctx context.Context, dyno, dir string, c *cluster) 
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 		}
 	})}
-	go func() { _ = e.server.Serve(listener) }() // ends with stop
+	go func() { _ = e.server.Serve(listener) }() // exits when the stop method closes the server
 	return e, nil
 }
 
-// startToxiproxy returns when Toxiproxy serves one proxy for each node.
+// startToxiproxy starts Toxiproxy with one proxy for each node, and waits until it serves requests.
 func startToxiproxy(ctx context.Context, dir string, c *cluster) (*process, error) {
 	var proxies []map[string]any
 	for _, n := range c.nodes {
@@ -102,7 +102,8 @@ func startToxiproxy(ctx context.Context, dir string, c *cluster) (*process, erro
 	return p, awaitOK(ctx, "http://"+toxiproxyAddress+"/version", p)
 }
 
-// execute carries out the arguments of `docker compose`: stop, start or logs, with the service as the last argument.
+// execute emulates a `docker compose` command. The first argument is "stop", "start" or "logs", and the last argument
+// names the service.
 func (e *composeEnvironment) execute(ctx context.Context, dyno string, args []string, out io.Writer) error {
 	i := slices.IndexFunc(e.cluster.nodes, func(n *node) bool {
 		return len(args) > 1 && args[len(args)-1] == fmt.Sprint("kafka-", n.ID)
@@ -148,7 +149,8 @@ func (e *composeEnvironment) stop() error {
 	return err
 }
 
-// compose is `docker compose` for the tests. It forwards its arguments to the composeEnvironment.
+// compose stands in for `docker compose` in the tests. It forwards its arguments to the composeEnvironment's HTTP
+// server.
 func compose(args []string, out io.Writer) error {
 	response, err := http.Post("http://"+composeAddress+"/?"+url.Values{"arg": args}.Encode(), "", nil)
 	if err != nil {

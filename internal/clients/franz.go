@@ -90,7 +90,7 @@ func produce(ctx context.Context, topic string, in io.Reader, out io.Writer, opt
 	return errors.Join(lines.Err(), cl.Flush(ctx), context.Cause(ctx))
 }
 
-// consume reads as a member of a group until in ends.
+// consume reads records as a member of a group until the input reaches EOF.
 func consume(ctx context.Context, in io.Reader, out io.Writer, opts ...kgo.Opt) error {
 	cl, err := kgo.NewClient(opts...)
 	if err != nil {
@@ -119,8 +119,8 @@ func consume(ctx context.Context, in io.Reader, out io.Writer, opts ...kgo.Opt) 
 	}
 }
 
-// administrate creates a topic, deletes the group and the topic, and prints the number of nodes and the sum of the
-// group's offsets.
+// administrate runs the "admin" job. It creates a topic, and then deletes the group and the topic. It prints the number
+// of nodes and the sum of the group's offsets.
 func administrate(ctx context.Context, admin *kadm.Client, group, topic string, out io.Writer) error {
 	if _, err := admin.CreateTopic(ctx, 3, -1, nil, topic); err != nil {
 		return err

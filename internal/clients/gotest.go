@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	testTimeout      = 5 * time.Minute // for a top-level test with all its subtests
+	testTimeout      = 5 * time.Minute // time limit for a top-level test, including its subtests
 	progressInterval = 10 * time.Second
 )
 
@@ -40,7 +40,8 @@ type testRunner struct {
 // goTest is a top-level test.
 type goTest struct{ pkg, name string }
 
-// run runs all tests that are not on the skip list. If only is not empty, it runs just that test, even if it is listed.
+// run runs all tests that are not on the skip list. If a test name is given, it runs just that test, even if the test
+// is on the skip list.
 func (r *testRunner) run(ctx context.Context, only string) (tally, error) {
 	logs := filepath.Join(r.dir, "logs")
 	if err := errors.Join(os.RemoveAll(logs), os.Mkdir(logs, 0o755)); err != nil {
@@ -101,7 +102,7 @@ func (r *testRunner) list(ctx context.Context) (tests []goTest, err error) {
 	return tests, nil
 }
 
-// runTest runs one top-level test without its listed subtests, and adds the verdict to the result.
+// runTest runs one top-level test, except for the subtests on the skip list, and adds the verdict to the result.
 func (r *testRunner) runTest(ctx context.Context, test goTest, total int) {
 	var skipped []string
 	for name := range r.skips {
@@ -160,8 +161,8 @@ func testPattern(name string) string {
 	return "^" + strings.ReplaceAll(regexp.QuoteMeta(name), "/", "$/^") + "$"
 }
 
-// exists reports whether the suite has a test or subtest. A test program cannot list its subtests, so a subtest is
-// started, and its process is killed as soon as it announces the subtest.
+// exists reports whether the suite has the named test or subtest. A test program cannot list its subtests. To look for
+// a subtest, the method therefore starts it, and kills the process as soon as the subtest's name is printed.
 func (r *testRunner) exists(ctx context.Context, all []goTest, name string) bool {
 	parent, _, isSubtest := strings.Cut(name, "/")
 	i := slices.IndexFunc(all, func(t goTest) bool { return t.name == parent })

@@ -17,8 +17,8 @@ import (
 //go:embed kcat.sh client.py admin_calls.py requirements.txt Client.java AdminCalls.java pom.xml
 var files embed.FS
 
-// client is a Kafka library and the command of a small program that uses it like a typical application. The program
-// supports these jobs:
+// client describes a Kafka library, and the command that runs a small test program for it. The program uses the library
+// like a typical application, and supports these jobs:
 //
 //	version                                  print the library's name and version
 //	produce BROKERS TOPIC CODEC              send each input line, "KEY VALUE", and print KEY once it is
@@ -30,26 +30,26 @@ var files embed.FS
 //
 //	strict-consume BROKERS GROUP PROTOCOL TOPIC
 //
-// This job is like consume, but without automatic commits. The member commits synchronously before it gives up
-// partitions, and after each poll between the input lines "commit" and "pause". It exits at the first error or lost
-// partition.
+// This job is like "consume", but without automatic commits. The member commits synchronously before it gives up
+// partitions. After the input line "commit", it also commits after each poll, until the input line "pause". It exits at
+// the first error or lost partition.
 type client struct {
 	name       string
 	needs      *dependencies
 	command    []string
 	adminCalls []string // the program that checks all admin calls (see adminCheck), or nil
 	version    string
-	noConsumer string // why group.protocol=consumer is not tested; empty if it is
+	noConsumer string // why group.protocol=consumer is not tested; empty if that protocol is tested
 	noAdmin    bool
 	drops      int  // number of records that a member may lose when it leaves
-	noAcks     bool // its producer does not report acknowledgements
-	repeats    bool // its producer is not idempotent by default
+	noAcks     bool // the client's producer does not report acknowledgements
+	repeats    bool // the client's producer is not idempotent by default, so it may write duplicates
 }
 
 // dependencies describes what a client needs and how to install it.
 type dependencies struct {
 	programs []string // must already be on the PATH
-	dir      string   // where commands install to; empty if there is nothing to install
+	dir      string   // the installation directory; empty if there is nothing to install
 	files    []string // embedded files that determine the installed versions
 	commands [][]string
 }
@@ -78,7 +78,7 @@ func knownClients(dir string) ([]*client, error) {
 		{name: "franz-go", needs: &dependencies{}, command: []string{self, "franz-go"}},
 		{name: "kcat", needs: &dependencies{programs: []string{"kcat"}}, command: []string{"sh", dir + "/kcat.sh"},
 			noConsumer: "its librdkafka version does not support it", noAdmin: true, noAcks: true,
-			drops: 1}, // a record that arrives after the signal is committed but not printed
+			drops: 1}, // kcat commits, but does not print, a record that arrives after the stop signal
 		{name: "kafka-python", needs: pip, command: append(script[:2:2], "kafka-python"),
 			noConsumer: "not supported by the client"},
 		{name: "confluent-kafka", needs: pip, command: append(script[:2:2], "confluent-kafka"), repeats: true,

@@ -6,13 +6,14 @@
 // names, all of them run. The command prints tables of the results, and lists what it left out and why. It fails if any
 // installed client fails.
 //
-// A selected client runs against one node and against three. The nodes are restarted while it runs, both all at once
-// and one at a time. Each client is a small program with a common interface (type client), so the expectations for all
-// clients are written once (type session).
+// A selected client runs against a one-node and a three-node cluster. The nodes are restarted while the client runs,
+// both all at once and one at a time. Each client is a small program with a common interface (type client), so the
+// expectations for all clients are written only once (type session).
 //
-// The checks (type check) are the clients' own test suites (suite.go), every call of two admin clients (admin.go), and
-// consumers that commit while nodes restart or while their group changes its protocol (commits.go). The file
-// skipped.txt names each test and each admin call that does not run, with the reason. SUITE/TEST runs one test.
+// There are three kinds of checks (type check). They run the clients' own test suites (suite.go), make every call of
+// two admin clients (admin.go), or let consumers commit during node restarts and protocol changes (commits.go). The
+// file skipped.txt names each test and each admin call that does not run, with the reason. A NAME of the form
+// SUITE/TEST runs a single test.
 package main
 
 import (
@@ -75,7 +76,8 @@ func run(ctx context.Context, dyno, dir string, names []string) error {
 	return errors.Join(err, runChecks(ctx, os.Stdout, dyno, dir, checks, len(names) > 0))
 }
 
-// runClients runs the named clients, or all clients, through their sessions and a rolling restart.
+// runClients tests the named clients, or all clients if there are no names. Each client runs the steps of a session,
+// and then produces during a rolling restart.
 func runClients(ctx context.Context, dyno, dir string, names []string) error {
 	available, leftOut, err := find(ctx, dir, names)
 	if err != nil {
@@ -103,8 +105,8 @@ func runClients(ctx context.Context, dyno, dir string, names []string) error {
 	return nil
 }
 
-// find returns the named clients, or all clients, that are installed or can be installed into dir. leftOut describes
-// the clients and features that cannot be tested.
+// find returns the clients that are installed or can be installed into dir. If names are given, it considers only those
+// clients. leftOut describes the clients and features that cannot be tested.
 func find(ctx context.Context, dir string, names []string) (available []*client, leftOut []string, err error) {
 	if err := errors.Join(os.MkdirAll(dir, 0o755), unpack(dir)); err != nil {
 		return nil, nil, err
@@ -206,7 +208,7 @@ func report(out io.Writer, nodes int, sessions []*session) int {
 		}
 	}
 	fmt.Fprintln(table)
-	_ = table.Flush() // as with the other prints, there is nowhere to report a write error
+	_ = table.Flush() // a write error is ignored, because there is nowhere to report it
 	fmt.Fprintln(out, strings.Join(why, ""))
 	return len(why)
 }

@@ -23,16 +23,16 @@ type process struct {
 	in     io.WriteCloser
 	stderr bytes.Buffer  // complete once the program has exited
 	ended  chan struct{} // closed after the program has exited and its output was read
-	err    error         // valid once ended is closed
+	err    error         // the exit error; valid once the ended channel is closed
 }
 
-// start runs a program, which is killed when ctx ends. It calls onLine for each line of standard output and onExit with
-// the exit error. Both run on a separate goroutine that ends with the program.
+// start runs a program, which is killed when ctx ends. It calls onLine for each line of standard output, and onExit
+// with the exit error. Both callbacks run on a separate goroutine that ends with the program.
 func start(ctx context.Context, command []string, onLine func(line string), onExit func(error)) (*process, error) {
 	p := &process{cmd: exec.CommandContext(ctx, command[0], command[1:]...), ended: make(chan struct{})}
 	p.cmd.Stderr = &p.stderr
-	// No child may outlive this program. Pdeathsig is tied to the thread that starts the child, and Go keeps its
-	// threads.
+	// No child may outlive this program. Pdeathsig fires when the thread that started the child exits, which is safe
+	// here because Go keeps its threads alive.
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	in, err := p.cmd.StdinPipe()
 	if err != nil {
@@ -118,7 +118,7 @@ func newCluster(ctx context.Context, dyno, dir string, nodes int) (*cluster, err
 
 // newClusterAt starts a cluster whose first node listens at port. The settings are in the format of node.yaml.
 func newClusterAt(ctx context.Context, dyno, dir string, nodes, port int, settings string) (*cluster, error) {
-	// An earlier cluster may have been interrupted.
+	// Remove any files that an interrupted earlier run has left behind.
 	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o755)); err != nil {
 		return nil, err
 	}
@@ -149,8 +149,9 @@ func (c *cluster) start(ctx context.Context) (err error) {
 	}
 }
 
-// separate replaces `dyno up` by one `dyno serve` for each node, so that the nodes can be restarted one at a time.
-// If extraConfig is not nil, its result is appended to the configuration file of the node with that id.
+// separate replaces the `dyno up` process with one `dyno serve` process for each node, so that the nodes can be
+// restarted one at a time. If extraConfig is not nil, it is called with each node's id, and its result is appended to
+// that node's configuration file.
 func (c *cluster) separate(ctx context.Context, dyno string, extraConfig func(id int) string) error {
 	if err := c.up.term(); err != nil { // dyno up has written the nodes' configuration files
 		return err
@@ -175,8 +176,8 @@ func (c *cluster) separate(ctx context.Context, dyno string, extraConfig func(id
 	return nil
 }
 
-// restartInTurn restarts the nodes of a separated cluster one after the other, rollRounds times. The nodes run until
-// ctx ends, and the wait for their readiness ends with waitCtx.
+// restartInTurn restarts the nodes one after the other, rollRounds times. Each node must have its own process (see
+// cluster.separate). The nodes run until ctx ends. waitCtx limits the wait for a restarted node to become ready.
 func (c *cluster) restartInTurn(ctx, waitCtx context.Context, dyno string) error {
 	for range rollRounds {
 		for _, n := range c.nodes {
@@ -188,7 +189,7 @@ func (c *cluster) restartInTurn(ctx, waitCtx context.Context, dyno string) error
 	return nil
 }
 
-// stopNodes stops the nodes of a separated cluster.
+// stopNodes stops all nodes. Each node must have its own process (see cluster.separate).
 func (c *cluster) stopNodes() (err error) {
 	for _, n := range c.nodes {
 		err = errors.Join(err, n.run.term())
@@ -196,10 +197,10 @@ func (c *cluster) stopNodes() (err error) {
 	return err
 }
 
-// freePort returns the first of a range of free ports for the given number of nodes. dyno up also uses the ranges 100
-// and 200 higher, so those must be free too.
+// freePort finds a range of free ports, one for each node, and returns the first port. dyno up also listens at each of
+// these ports plus 100 and plus 200, so those ports must be free too.
 func freePort(nodes int) (int, error) {
-	for i := range 30 { // stay below the ephemeral ports; the pid spreads concurrent runs
+	for i := range 30 { // stay below the ephemeral ports; the pid makes concurrent runs try different ranges
 		if port := 23000 + (os.Getpid()+i)%30*300; free(port, nodes) {
 			return port, nil
 		}

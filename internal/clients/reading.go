@@ -8,7 +8,7 @@ import (
 	"sync"
 )
 
-const partitions = 6 // of each group's topic
+const partitions = 6 // number of partitions in each group's topic
 
 // position identifies a record by topic, partition and offset.
 type position struct {
@@ -38,7 +38,7 @@ func newReading() *reading {
 	return &reading{progress: make(chan struct{}, 1), keys: map[position]int{}, latest: map[int]latest{}}
 }
 
-// value returns the record value for a key. It is repetitive, so even a single record is worth compressing.
+// value returns the record value for a key. The value is repetitive, so that even a single record is worth compressing.
 func value(key int) string { return strings.Repeat(fmt.Sprintf("%d,", key), 100) }
 
 // by returns a handler for a member's output lines, which contain topic, partition, offset, key and value.
@@ -65,8 +65,8 @@ func (r *reading) by(member string) func(line string) {
 	}
 }
 
-// sharedBy reports whether every partition has been read up to at least key from, and whether exactly these members
-// read the latest records.
+// sharedBy reports whether exactly the given members are sharing the partitions, judging by who read each partition's
+// latest record. Each of those records must have at least the given key.
 func (r *reading) sharedBy(from int, members ...string) bool {
 	now := map[string]bool{}
 	for _, l := range r.latest {
@@ -78,7 +78,8 @@ func (r *reading) sharedBy(from int, members ...string) bool {
 	return len(r.latest) == partitions && slices.Equal(slices.Sorted(maps.Keys(now)), members)
 }
 
-// once returns an error unless every record is stored exactly once and each partition is in the order of sending.
+// once checks that every record is stored exactly once, and that each partition has its records in the order in which
+// they were sent.
 func (r *reading) once(sent int) error {
 	places := slices.SortedFunc(maps.Keys(r.keys), func(a, b position) int {
 		if a.partition != b.partition {
@@ -91,7 +92,8 @@ func (r *reading) once(sent int) error {
 			continue
 		}
 		if before := places[i-1]; r.keys[before] >= r.keys[at] || before.offset+1 != at.offset {
-			return fmt.Errorf("record %d at %v follows %d at %v", r.keys[at], at, r.keys[before], before)
+			return fmt.Errorf("record %d at %v follows %d at %v", r.keys[at], at,
+				r.keys[before], before)
 		}
 	}
 	if len(places) != sent {

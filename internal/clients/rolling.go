@@ -15,12 +15,13 @@ import (
 
 const (
 	rollRounds = 3
-	waitMax    = 500 * time.Millisecond // allowed extra acknowledgement latency during restarts
+	waitMax    = 500 * time.Millisecond // how much the restarts may add to the longest wait for an acknowledgement
 	defaults   = "default"              // the codec argument that keeps all of a library's defaults
 )
 
-// roll restarts the nodes of a new cluster one at a time, using only SIGTERM and /readyz. It repeats this under a
-// producer of each client. It returns the number of clients that lost a record, got an error or waited too long.
+// roll restarts the nodes of a new cluster one at a time, using only SIGTERM and /readyz. It repeats this rolling
+// restart for each client, while the client's producer is sending. It returns the number of clients that lost a record,
+// got an error or waited too long.
 func roll(ctx context.Context, out io.Writer, dyno, dir string, clients []*client) (failed int, err error) {
 	c, err := newCluster(ctx, dyno, dir, 3)
 	if err != nil {
@@ -38,7 +39,7 @@ func roll(ctx context.Context, out io.Writer, dyno, dir string, clients []*clien
 		s := newSession(ctx, cl, "rolling", c, len(c.nodes))
 		calm, rolling, err := s.roll(ctx, dyno)
 		if err == nil && rolling > calm+waitMax {
-			err = fmt.Errorf("the restarts added more than %v", waitMax)
+			err = fmt.Errorf("the restarts delayed an acknowledgement by more than %v", waitMax)
 		}
 		fmt.Fprintf(table, "%s\t%v\t%v", cl.version, calm.Round(time.Millisecond), rolling.Round(time.Millisecond))
 		if err != nil {
@@ -51,7 +52,8 @@ func roll(ctx context.Context, out io.Writer, dyno, dir string, clients []*clien
 	return failed, errors.Join(c.stopNodes(), table.Flush())
 }
 
-// roll returns the longest wait for an acknowledgement before the restarts, and the longest after they began.
+// roll restarts the nodes while the session's producer is sending. It returns the longest wait for an acknowledgement
+// before the restarts, and the longest wait since the restarts began.
 func (s *session) roll(ctx context.Context, dyno string) (calm, rolling time.Duration, err error) {
 	if err := s.makeTopic(); err != nil {
 		return 0, 0, err
@@ -61,7 +63,7 @@ func (s *session) roll(ctx context.Context, dyno string) (calm, rolling time.Dur
 		return 0, 0, err
 	}
 	go s.send()
-	for range 2 { // discard the first round, which includes the client's startup
+	for range 2 { // discard the first measurement, which includes the client's startup
 		if calm, err = s.longest(2 * time.Second); err != nil {
 			return calm, 0, err
 		}
@@ -69,7 +71,7 @@ func (s *session) roll(ctx context.Context, dyno string) (calm, rolling time.Dur
 	if err := s.cluster.restartInTurn(ctx, s.ctx, dyno); err != nil {
 		return calm, 0, err
 	}
-	if rolling, err = s.longest(2 * time.Second); err != nil { // include the leadership moves that follow
+	if rolling, err = s.longest(2 * time.Second); err != nil { // also covers the later leadership transfers
 		return calm, rolling, err
 	}
 	stored, err := s.written()
@@ -150,7 +152,8 @@ func (w *waits) acknowledged(line string) {
 	delete(w.since, key)
 }
 
-// longest sleeps for within, and returns the longest wait since the previous call, including waits still in progress.
+// longest sleeps for the given duration. It then returns the longest wait for an acknowledgement since the previous
+// call, including waits that are still in progress.
 func (s *session) longest(within time.Duration) (time.Duration, error) {
 	select {
 	case <-time.After(within):

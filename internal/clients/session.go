@@ -16,7 +16,7 @@ const (
 	stepTimeout = 4 * time.Minute // generous, because the machine may be busy
 	sendEvery   = 10 * time.Millisecond
 	askEvery    = 200 * time.Millisecond
-	perCodec    = 200 // records
+	perCodec    = 200 // number of records sent with each compression codec
 )
 
 // session simulates an application that uses one library: a producer that sends continuously, and one group whose
@@ -35,8 +35,8 @@ type session struct {
 	members  map[string]*process
 	sent     atomic.Int64  // number of lines given to the producer, which is also the next key
 	waits    *waits        // acknowledgement latencies; nil if they are not measured
-	stop     chan struct{} // closed to stop send
-	stopped  chan struct{} // closed when send has returned
+	stop     chan struct{} // closed to stop the goroutine that feeds the producer
+	stopped  chan struct{} // closed when that goroutine has returned
 	results  []error       // one per step
 	failed   bool
 }
@@ -66,7 +66,7 @@ var (
 
 const (
 	classic  = "classic"  // the members assign the partitions
-	consumer = "consumer" // the coordinator assigns them (KIP-848)
+	consumer = "consumer" // the coordinator assigns the partitions (KIP-848)
 )
 
 func newSession(ctx context.Context, c *client, protocol string, on *cluster, nodes int) *session {
@@ -105,8 +105,8 @@ func (s *session) start(job string, args []string, onLine func(string)) (*proces
 	})
 }
 
-// await waits until done returns true, and checks it whenever a member has read a record. what describes the condition
-// for the error message.
+// await waits until the done callback returns true. It calls the callback whenever a member has read a record. The
+// string argument describes the awaited condition for the error message.
 func (s *session) await(r *reading, what string, done func() bool) error {
 	for {
 		r.mu.Lock()
@@ -137,7 +137,7 @@ func (s *session) codecs() error {
 		}
 		for key := range perCodec {
 			if _, err := fmt.Fprintln(p.in, key, value(key)); err != nil {
-				break // the producer has exited, and end returns its error
+				break // the producer has exited, and p.end returns its error
 			}
 		}
 		if err := p.end(); err != nil {
@@ -157,7 +157,8 @@ func (s *session) codecs() error {
 	return errors.Join(m.end(), s.stored(topics))
 }
 
-// stored checks that all batches of each topic use that topic's codec. Reading the values back does not prove that.
+// stored checks that all batches of each topic are stored with the codec in the topic's name. Reading the values back
+// would succeed with any codec.
 func (s *session) stored(topics []string) error {
 	var wrong error
 	err := s.readAll(topics, func(r *kgo.Record) {
@@ -184,7 +185,7 @@ func (s *session) readAll(topics []string, at func(*kgo.Record)) error {
 	for left > 0 {
 		fetches := cl.PollFetches(s.ctx)
 		if err := fetches.Err(); err != nil {
-			return fmt.Errorf("read topics %v: %d records remain: %w", topics, left, err)
+			return fmt.Errorf("read topics %v: failed with %d records still unread: %w", topics, left, err)
 		}
 		fetches.EachRecord(at)
 		left -= fetches.NumRecords()
@@ -230,7 +231,7 @@ func (s *session) makeTopic() error {
 	return err
 }
 
-// send writes lines to the producer until stop is closed.
+// send writes lines to the producer until s.stop is closed.
 func (s *session) send() {
 	defer close(s.stopped)
 	tick := time.NewTicker(sendEvery)
@@ -257,7 +258,7 @@ func (s *session) join(member string) (err error) {
 	return err
 }
 
-// shared waits until these members share all partitions and have read newly sent records from each.
+// shared waits until the given members share all partitions, and have read newly sent records from every partition.
 func (s *session) shared(members ...string) error {
 	from := int(s.sent.Load())
 	return s.await(s.read, fmt.Sprint(members, " share all partitions"), func() bool {
@@ -275,7 +276,7 @@ func (s *session) restart() error {
 	return s.awaitCommit(from)
 }
 
-// awaitCommit waits until the group has committed more than from records.
+// awaitCommit waits until the group has committed more than the given number of records.
 func (s *session) awaitCommit(from int64) error {
 	tick := time.NewTicker(askEvery)
 	defer tick.Stop()
@@ -287,7 +288,7 @@ func (s *session) awaitCommit(from int64) error {
 		select {
 		case <-tick.C:
 		case <-s.ctx.Done():
-			return fmt.Errorf("%w; still waiting for more than %d committed records, have %d (%v)",
+			return fmt.Errorf("%w; the group must commit more than %d records, but has committed %d (last error: %v)",
 				context.Cause(s.ctx), from, sum(offsets), err)
 		}
 	}
@@ -308,8 +309,9 @@ func sum(offsets kadm.OffsetResponses) (records int64) {
 	return records
 }
 
-// secondRun stops the group and starts it again, and checks that it resumes at its committed offsets. These may be
-// behind what it has read, because franz-go does not commit if it is closed between two heartbeat retries.
+// secondRun stops the group, starts it again, and checks that it resumes at its committed offsets. The committed
+// offsets may lag behind the records that the group has read, because franz-go does not commit if it is closed between
+// two heartbeat retries.
 func (s *session) secondRun() error {
 	if err := s.members["second"].end(); err != nil {
 		return err
@@ -332,7 +334,8 @@ func (s *session) secondRun() error {
 	s.read.mu.Lock()
 	defer s.read.mu.Unlock()
 	if n := s.read.again - before; err == nil && n != uncommitted {
-		err = fmt.Errorf("%d records were read again, %d were not committed", n, uncommitted)
+		err = fmt.Errorf("the restarted group reread %d records, but should reread exactly the %d uncommitted records",
+			n, uncommitted)
 	}
 	return err
 }
@@ -382,7 +385,8 @@ func (s *session) admin() error {
 		return err
 	}
 	if want := strconv.Itoa(s.nodes) + " " + strconv.Itoa(int(s.sent.Load())); got != want {
-		return fmt.Errorf("nodes and records committed: %q, want %q", got, want)
+		return fmt.Errorf("the admin job printed %q as the number of nodes and of committed records, want %q", got,
+			want)
 	}
 	return nil
 }

@@ -10,10 +10,11 @@ import (
 //go:embed skipped.txt
 var skippedText string
 
-// skipList maps the name of a test or an admin call that does not run to the feature that it needs.
+// skipList maps the name of each skipped test or admin call to the missing feature that it needs.
 type skipList map[string]string
 
-// parseSkipList returns the entries that apply to one check. The head of skipped.txt describes the format.
+// parseSkipList returns the entries that apply to one check. The comment at the top of skipped.txt describes the
+// format.
 func parseSkipList(text, checkName string) (skipList, error) {
 	entries := skipList{}
 	var section []string

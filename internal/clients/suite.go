@@ -28,11 +28,11 @@ type suite struct {
 	packages    []string // directories in the module whose tests use a broker
 	tags        string   // build tags
 	nodes       int
-	settings    string              // for all nodes; mirrors the configuration of the suite's own brokers
+	settings    string              // broker settings for all nodes; they mirror the suite's own Kafka setup
 	nodeConfig  func(id int) string // further lines of one node's configuration; may be nil
 	env         []string
-	preludes    map[string]string // by top-level test: another test that has to run first, in the same process
-	concurrency int               // top-level tests that run at the same time
+	preludes    map[string]string // maps a top-level test to a test that must run before it in the same process
+	concurrency int               // number of top-level tests that run at the same time
 	toxiproxy   bool              // the tests reach the nodes through Toxiproxy, and stop them with docker compose
 }
 
@@ -60,7 +60,8 @@ var suites = []*suite{
 	kafkaGoSuite("kafka-go-0.4.47-tests", "v0.4.47"),
 }
 
-// kafkaGoSuite has one node, because the tests of kafka-go expect every leader and coordinator at localhost:9092.
+// kafkaGoSuite returns the suite for one version of kafka-go. The suite uses a single node, because its tests expect
+// every leader and coordinator at localhost:9092.
 func kafkaGoSuite(name, version string) *suite {
 	return &suite{
 		name: name, module: "github.com/segmentio/kafka-go", version: version,
@@ -71,7 +72,7 @@ func kafkaGoSuite(name, version string) *suite {
 	}
 }
 
-// findSuite resolves SUITE or SUITE/TEST. The suite is nil if there is none of that name.
+// findSuite looks up a selection of the form SUITE or SUITE/TEST. It returns a nil suite if no suite has that name.
 func findSuite(selection string) (s *suite, test string) {
 	name, test, _ := strings.Cut(selection, "/")
 	for _, s := range suites {
@@ -125,7 +126,7 @@ func testProgram(dir, pkg string) string {
 // fetchModule downloads a module and returns its directory in the module cache. That directory is read-only, so the
 // module's go.mod and go.sum are copied to dir, where the go command may complete them.
 func fetchModule(ctx context.Context, dir, module, version string) (string, error) {
-	// This go.mod keeps the download from changing the go.sum of a module that contains dir.
+	// Without its own go.mod in dir, the download would change the go.sum of any module that encloses dir.
 	modFile := filepath.Join(dir, "go.mod")
 	if err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(modFile, []byte("module fetch\n"), 0o644)); err != nil {
 		return "", err
@@ -157,7 +158,8 @@ func goCommand(ctx context.Context, dir string, args ...string) (string, error) 
 // isolatedCommand is the first argument with which this program calls itself in a new network namespace.
 const isolatedCommand = "isolated-suite"
 
-// isolate calls runIsolated in a new network namespace. The user namespace makes that possible without privileges.
+// isolate calls runIsolated in a new network namespace. It also creates a user namespace, so that no privileges are
+// needed.
 func isolate(ctx context.Context, selection, dyno, dir string) (result tally, err error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -229,15 +231,16 @@ func runIsolated(ctx context.Context, selection, dyno, dir string) error {
 	return json.NewEncoder(os.Stdout).Encode(result)
 }
 
-// loadCoordinators makes the cluster create __consumer_offsets, and returns when the coordinators answer. Some tests
-// do not retry COORDINATOR_LOAD_IN_PROGRESS, which a new cluster of Apache Kafka returns too.
+// loadCoordinators makes the cluster create __consumer_offsets, and waits until the coordinators answer. This is needed
+// because some tests do not retry COORDINATOR_LOAD_IN_PROGRESS, although a new Apache Kafka cluster returns that error
+// too.
 func loadCoordinators(ctx context.Context, c *cluster) error {
 	cl, err := kgo.NewClient(seeds(c.brokers))
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	groups := make([]string, 500) // ten for each partition of the topic, on average
+	groups := make([]string, 500) // on average, ten groups for each partition of __consumer_offsets
 	for i := range groups {
 		groups[i] = fmt.Sprint("absent-", i)
 	}
