@@ -15,8 +15,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// An answer is a response as text that two correct clusters agree on. Fields at their default are left out, and lists
-// of structs become maps, so their order does not count. Names and ids become the script's variables.
+// An answer is a response in a normalized text form, which is the same on any two correct clusters. Fields that have
+// their default value are left out. Lists of structs become maps, so that their order does not matter. Names and ids
+// are replaced with the script's variables.
 
 // Answers for requests that got no response.
 const (
@@ -36,10 +37,11 @@ func set(names string) map[string]bool {
 var (
 	// ignored lists the fields that hold free text or depend on the machine.
 	ignored = set(`Version UnknownTags ThrottleMillis ErrorMessage Documentation Port Dir`)
-	// chosen lists the fields whose values a cluster chooses. An answer records only whether such a field is set.
+	// chosen lists the fields whose values each cluster may choose freely. An answer records only whether such a field
+	// is set.
 	chosen = set(`NodeID Leader ControllerID ClusterID Host Size LeaderEpoch Epoch ProducerID SessionID
 		FinalizedFeaturesEpoch TotalBytes UsableBytes`)
-	// nodeLists are reduced to their length.
+	// nodeLists names the fields that hold lists of nodes. An answer records only the length of such a list.
 	nodeLists = set(`Brokers Replicas ISR OfflineReplicas`)
 	// identities are the fields that name an element of a list, in order of preference.
 	identities = strings.Fields(`ApiKey Topic TopicID Partition Group Key ResourceName Name MemberID RelativeOffset`)
@@ -47,7 +49,7 @@ var (
 	keptOnError = set(`ErrorCode State`)
 )
 
-// answer reduces a response to its answer text.
+// answer normalizes a response into the text that is compared between clusters.
 func (s *session) answer(resp kmsg.Response) string {
 	return render(s.reduceStruct(reflect.ValueOf(resp).Elem()))
 }
@@ -74,9 +76,11 @@ func (s *session) reduceStruct(v reflect.Value) tree {
 	return t
 }
 
-// reduce returns the value of a field of the struct named owner, or nil if the field is empty.
+// reduce returns the normalized value of a struct field, or nil if the field is empty. owner is the name of the
+// struct's type.
 func (s *session) reduce(owner, name string, v reflect.Value) any {
-	// Groups store these epochs for their clients, or count them as Kafka does.
+	// The epochs in these responses are compared exactly, because a group either stores them for its clients or counts
+	// them as Kafka does.
 	exact := strings.HasPrefix(owner, "OffsetFetch") || strings.HasPrefix(owner, "ConsumerGroup") ||
 		name == "LeaderID" && strings.HasSuffix(owner, "CurrentLeader") // The scripts choose these leaders.
 	switch {
@@ -127,7 +131,7 @@ func (s *session) reduceString(name, text string) any {
 	return s.alias(text)
 }
 
-// alias turns a name back into its variable.
+// alias replaces a generated topic or group name with the script variable that stands for it.
 func (s *session) alias(text string) string {
 	if strings.HasPrefix(text, s.prefix+"long") {
 		return "$long" + strconv.Itoa(len(text))
@@ -136,7 +140,7 @@ func (s *session) alias(text string) string {
 }
 
 func (s *session) reduceTime(ms int64) any {
-	const scripted = 1000 // Scripts add less than this to $time.
+	const scripted = 1000 // The offsets that scripts add to $time are below this many milliseconds.
 	switch {
 	case ms >= s.timeMS && ms < s.timeMS+scripted:
 		return fmt.Sprintf("$time+%d", ms-s.timeMS)
@@ -183,7 +187,7 @@ func (s *session) reduceList(owner, name string, v reflect.Value) any {
 	return t
 }
 
-// reduceElement returns an element of a list and its identity.
+// reduceElement normalizes an element of a list, and also returns the key that identifies the element.
 func (s *session) reduceElement(v reflect.Value) (key string, element tree) {
 	element = s.reduceStruct(v)
 	for _, name := range identities {
@@ -233,7 +237,7 @@ func (s *session) reduceBytes(name string, b []byte) any {
 	return t
 }
 
-// reduceBatches describes whole batches. Clients ignore a partial batch at the end.
+// reduceBatches summarizes the complete batches in b. Like a client, it ignores a partial batch at the end.
 func (s *session) reduceBatches(b []byte) any {
 	const lengthAt, lengthEnd = 8, 12
 	t := tree{}
@@ -314,7 +318,7 @@ func compare(path string, kafka, dyno any) (list []string) {
 	both := maps.Clone(a)
 	maps.Copy(both, b)
 	for _, key := range slices.Sorted(maps.Keys(both)) {
-		// Repeated elements have no identity, so they are compared as a whole.
+		// Elements that share a key cannot be matched up one by one, so they are compared as one list.
 		if _, repeated := both[key+"+"]; repeated && !strings.HasSuffix(key, "+") {
 			list = append(list, compare(path+"/"+key+"+", repetitions(a, key), repetitions(b, key))...)
 		} else if !strings.HasSuffix(key, "+") {

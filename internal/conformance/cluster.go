@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// settings are the broker configs that both systems must run with. One partition for groups gives all groups the same
-// coordinator.
+// settings are the broker configs that both Kafka and dyno must run with. The offsets topic has one partition, so that
+// all groups have the same coordinator.
 var settings = map[string]string{"offsets.topic.num.partitions": "1", "group.initial.rebalance.delay.ms": "0"}
 
 const (
@@ -28,7 +28,7 @@ const (
 	runPrefix = "run"
 )
 
-// cluster is a running cluster of either system.
+// cluster is a running Kafka or dyno cluster.
 type cluster struct {
 	brokers []string // Node n listens at brokers[n-1].
 	runs    atomic.Int64
@@ -69,10 +69,10 @@ func (c *conn) receive(wait time.Duration) (kmsg.Response, error) {
 	}
 	resp, header := c.pending.ResponseKind(), 4
 	if resp.Key() != kmsg.ApiVersions.Int16() && resp.IsFlexible() {
-		header++ // There are no tagged fields.
+		header++ // Skip the header's empty list of tagged fields.
 	}
 	if len(frame) < header+2 {
-		return nil, fmt.Errorf("%w: it has %d bytes", errDecode, len(frame))
+		return nil, fmt.Errorf("%w: the response has only %d bytes", errDecode, len(frame))
 	}
 	body := frame[header:]
 	if resp.Key() == kmsg.ApiVersions.Int16() && int16(binary.BigEndian.Uint16(body)) == kerr.UnsupportedVersion.Code {
@@ -84,7 +84,7 @@ func (c *conn) receive(wait time.Duration) (kmsg.Response, error) {
 	return resp, nil
 }
 
-// poll calls try until it returns nil.
+// poll calls the try function repeatedly until it returns nil or the timeout expires.
 func poll(ctx context.Context, try func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -103,7 +103,8 @@ func poll(ctx context.Context, try func() error) error {
 	}
 }
 
-// worker runs one scenario after the other. It has a connection to each node for the requests that are not compared.
+// worker runs scenarios one after the other. It has a connection to each node for setup requests, whose responses are
+// not compared.
 type worker struct {
 	cluster  *cluster
 	conns    []*conn
@@ -146,9 +147,9 @@ func ask[R kmsg.Response](w *worker, node int32, req kmsg.Request) (resp R, err 
 	return r.(R), nil
 }
 
-// barrier waits until every node has acted on all earlier changes of the metadata, which both systems spread
-// asynchronously. It makes a change of its own and waits until each node shows that change. Kafka shows a change before
-// it has acted on it, so there are two rounds.
+// barrier waits until every node has applied all earlier metadata changes, which both Kafka and dyno propagate
+// asynchronously. It changes a topic config and waits until each node reports the new value. It does this twice,
+// because Kafka reports a change before it has fully applied the change.
 func (w *worker) barrier(ctx context.Context) error {
 	const key = "retention.bytes"
 	for range 2 {
@@ -180,8 +181,8 @@ func (w *worker) barrier(ctx context.Context) error {
 	return nil
 }
 
-// groupBarrier commits an offset. Kafka shows a classic group that JoinGroup has created only after the coordinator's
-// next write.
+// groupBarrier commits an offset in order to make new groups visible. When JoinGroup creates a classic group, Kafka
+// shows the group only after the coordinator's next write.
 func (w *worker) groupBarrier(coordinator int32) error {
 	_, err := ask[*kmsg.OffsetCommitResponse](w, coordinator, &kmsg.OffsetCommitRequest{
 		Version: 5, Group: w.marker, Generation: -1,
@@ -227,7 +228,8 @@ func (w *worker) createTopic(ctx context.Context, name string, partitions int, c
 	return w.describeTopic(name)
 }
 
-// leads returns nil if node 1 serves the partitions. If another node won the first election, leads asks for a new one.
+// leads returns nil if node 1 leads the partitions. If another node won the first election, it requests a new election
+// and returns an error.
 func (w *worker) leads(t kmsg.ListOffsetsRequestTopic) error {
 	r, err := ask[*kmsg.ListOffsetsResponse](w, 1,
 		&kmsg.ListOffsetsRequest{Version: 1, ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{t}})
@@ -258,7 +260,7 @@ func (w *worker) coordinator(ctx context.Context) (node int32, err error) {
 	err = poll(ctx, func() error {
 		found, err := ask[*kmsg.FindCoordinatorResponse](w, 1, &kmsg.FindCoordinatorRequest{CoordinatorKey: w.marker})
 		if err != nil || found.ErrorCode != 0 {
-			return errors.Join(errors.New("find the coordinator"), err)
+			return errors.Join(errors.New("failed to find the group coordinator"), err)
 		}
 		node = found.NodeID
 		r, err := ask[*kmsg.OffsetFetchResponse](w, node, &kmsg.OffsetFetchRequest{Version: 2, Group: w.marker})

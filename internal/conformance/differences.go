@@ -15,14 +15,15 @@ var differencesText []byte
 // difference is a deliberate difference between Kafka and dyno.
 type difference struct {
 	What, Kafka, Dyno, Reason string
-	// Seen lists the mismatches that the difference explains. It is empty if no response shows the difference.
+	// Seen lists patterns for the mismatches that this difference explains. It is empty if the difference is not
+	// visible in any response.
 	Seen []*pattern
 }
 
-// pattern matches mismatches. Its fields are regular expressions.
+// pattern selects mismatches between Kafka's and dyno's answers. Its fields are regular expressions.
 type pattern struct {
-	Step  string // matches the step's text, and matches all steps if it is empty
-	After string // matches the texts of the earlier steps, one on each line, if it is not empty
+	Step  string // matches the step's text; an empty expression matches every step
+	After string // if set, must match the text of the earlier steps, which has one step per line
 	Field string // matches the API, its version, and the mismatch: "Fetch v7 SessionID: Kafka true, dyno null"
 
 	step, after, field *regexp.Regexp
@@ -34,7 +35,8 @@ func readDifferences() (list []difference, err error) {
 	}
 	for _, d := range list {
 		if d.What == "" || d.Kafka == "" || d.Dyno == "" || d.Reason == "" {
-			return nil, fmt.Errorf("difference %q needs what, kafka, dyno and reason", d.What)
+			return nil, fmt.Errorf("difference %q must set all of the keys 'what', 'kafka', 'dyno' and 'reason'",
+				d.What)
 		}
 		for _, p := range d.Seen {
 			if p.step, err = regexp.Compile(p.Step); err != nil {
@@ -63,7 +65,7 @@ func explain(list []difference, earlier, step, mismatch string) *pattern {
 	return nil
 }
 
-// table is the list as docs/kafka.md shows it.
+// table formats the differences as the Markdown table in docs/kafka.md.
 func table(list []difference) string {
 	rows := []string{"| | Apache Kafka | dyno | reason |", "|---|---|---|---|"}
 	for _, d := range list {

@@ -1,11 +1,12 @@
-// Package conformance compares dyno's answers with those of Apache Kafka. It is the program behind make conformance.
+// Package conformance compares dyno's responses with Apache Kafka's. The command "make conformance" runs it.
 //
 // A scenario is a sequence of requests. The suite runs a scenario on a cluster, reduces each response to the fields
 // that matter (answer.go), and reports every field in which two clusters disagree, unless differences.yaml lists the
 // disagreement as deliberate.
 //
-//   - make test runs the scripts in testdata on dyno and compares with Kafka's answers, which the scripts record.
-//   - make conformance also starts Kafka. It checks the recorded answers, and runs random scenarios (random.go) on
+//   - "make test" runs the scripts in testdata on dyno, and compares the results with Kafka's answers, which are
+//     recorded in the scripts.
+//   - "make conformance" also starts Kafka. It checks the recorded answers, and runs random scenarios (random.go) on
 //     both systems. With ARGS=-rewrite it records Kafka's answers again.
 //
 // # Scripts
@@ -14,8 +15,9 @@
 //	CreateTopics {Topics: [{Topic: $t, NumPartitions: 2, ReplicationFactor: 1}]}
 //	  v2-4 => {Topics: {$t: {}}}
 //
-// A scenario begins with == and its name. "| each API" runs it once for every version of the API, and "| nodes 3"
-// only on three nodes. Every other line is a step, a recorded answer (indented) or a comment (#). A step is one of:
+// A scenario begins with == and its name. The option "| each API" runs the scenario once for every version of the API.
+// The option "| nodes 3" runs it only on a three-node cluster. Each of the remaining lines is a step, a recorded answer
+// (indented) or a comment (#). A step is one of:
 //
 //	[CLIENT:] API [vN] [OPTION...] [BODY]  send a request, by default in the newest version that dyno serves
 //	CLIENT: await                          read the answer to the client's async request
@@ -31,5 +33,5 @@
 //	elsewhere   send the request to a node that is neither the partition's leader nor the group's coordinator
 //	until=TEXT  repeat the request until the answer contains TEXT, in which ":_" stands for ": "
 //
-// Requests of groups go to the coordinator, and all other requests go to node 1.
+// Consumer group requests go to the coordinator, and all other requests go to node 1.
 package conformance

@@ -11,11 +11,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// A random scenario takes the first steps of a scripted scenario to reach a state, such as a group in a rebalance. It
-// then sends requests from the same script, each in a random version and with fields set to unusual values. Its text
-// can be pasted into a script.
+// A random scenario first runs the opening steps of a scripted scenario to reach some state, such as a rebalancing
+// group. It then sends requests from the same script, each in a random version and with fields set to unusual values.
+// The text of a random scenario can be pasted into a script.
 
-// pools are the unusual values, by field name. Fields without a pool get one by their type.
+// pools holds the unusual values to choose from, by field name. The value of any other field is chosen by its type.
 var pools = map[string][]any{
 	"Topic":                {"", "$t", "$t2", "$tunknown", "bad name", ".", "$long249", "$long250"},
 	"Group":                {"$g", "$gunknown", "$long1000"},
@@ -48,7 +48,7 @@ var pools = map[string][]any{
 	"ExtraCount":           {-1, 1},
 }
 
-// samePool names fields that share the pool of another field.
+// samePool maps a field to another field whose list of unusual values it shares.
 var samePool = map[string]string{
 	"TopicID": "Topic", "TopicNames": "Topic", "SubscribedTopicNames": "Topic", "ResourceName": "Topic",
 	"Topics": "Topic", "Groups": "Group", "CoordinatorKey": "Group", "CoordinatorKeys": "Group",
@@ -57,11 +57,12 @@ var samePool = map[string]string{
 	"Gap": "ExtraCount",
 }
 
-// fixed fields are never changed. They make the answer depend on timing, or are sent only by brokers.
+// fixed lists the fields that random scenarios never change. These fields either make the answer depend on timing, or
+// are sent only by brokers.
 var fixed = set(`Version UnknownTags TimeoutMillis MaxWaitMillis RebalanceTimeoutMillis RetentionTimeMillis
 	ReplicaID ReplicaState ReplicaDirectoryID ClusterID HighWatermark NodeID`)
 
-// generator draws one random scenario.
+// generator generates one random scenario.
 type generator struct {
 	*rand.Rand
 	served map[string]kmsg.ApiVersionsResponseApiKey
@@ -69,7 +70,8 @@ type generator struct {
 
 func pick[T any](g generator, list []T) T { return list[g.IntN(len(list))] }
 
-// randomScenario returns the scenario for a seed. It is never based on a scenario that needs the whole cluster.
+// randomScenario returns the scenario for a seed. The result is never based on a scenario that needs the whole cluster
+// to itself.
 func randomScenario(seed uint64, scripts []*script, served map[string]kmsg.ApiVersionsResponseApiKey) (
 	*scenario, error,
 ) {
@@ -134,7 +136,8 @@ func (g generator) mutate(st *step) (*step, error) {
 	return parseStep(fmt.Sprintf("%s: %s v%d brief %s", st.client, st.api, version, render(t)))
 }
 
-// changes lists the ways to change one field of t, which describes a struct, or one field below it.
+// changes returns the possible mutations of t, which describes a struct. Each mutation changes one field of that struct
+// or of a nested struct.
 func (g generator) changes(of reflect.Type, t tree) (list []func()) {
 	for i := range of.NumField() {
 		name, typ := of.Field(i).Name, of.Field(i).Type
@@ -161,7 +164,7 @@ func (g generator) changes(of reflect.Type, t tree) (list []func()) {
 	return list
 }
 
-// unusual draws a value for a field: empty, null, unknown, duplicate, negative or oversized.
+// unusual picks a random value for a field. The value is empty, null, unknown, duplicate, negative or oversized.
 func (g generator) unusual(name string, typ reflect.Type, old any) any {
 	pool := pools[name]
 	if pool == nil {

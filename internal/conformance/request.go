@@ -19,8 +19,8 @@ import (
 
 const asMember = "Group: $g, MemberID: $me, "
 
-// defaults are the fields of a request that its step need not repeat. TimeoutMillis has a default in every request,
-// and Produce and Fetch take a topic's id from its name.
+// defaults holds, for each API, the request fields that a step may omit. In addition, TimeoutMillis has a default in
+// every request, and Produce and Fetch derive a topic's id from its name.
 var defaults = map[string]string{
 	"ApiVersions":     "ClientSoftwareName: conformance, ClientSoftwareVersion: v1",
 	"Produce":         "Acks: -1",
@@ -41,7 +41,7 @@ var defaults = map[string]string{
 	"ConsumerGroupHeartbeat": asMember + "MemberEpoch: $me.epoch",
 }
 
-// payloads maps a bytes field to the type that a script writes in its place.
+// payloads maps the name of a bytes field to a struct type. A script gives that struct's fields instead of raw bytes.
 var payloads = map[string]reflect.Type{
 	"Records":          reflect.TypeFor[batches](),
 	"Metadata":         reflect.TypeFor[kmsg.ConsumerMemberMetadata](),
@@ -59,7 +59,7 @@ func parseTree(text string) (tree, error) {
 	return t, nil
 }
 
-// fields returns the step's body with the defaults of its API.
+// fields returns the step's body, merged with the defaults of its API.
 func (st *step) fields() (tree, error) {
 	t, err := parseTree("{" + defaults[st.api] + "}")
 	if err != nil || st.body == "" {
@@ -207,7 +207,7 @@ func setDefaults(v reflect.Value) {
 	}
 }
 
-// fillBytes encodes a payload, or takes a scalar as its bytes.
+// fillBytes sets a bytes field. It encodes a structured payload, and uses the text of any other value as is.
 func (b builder) fillBytes(v reflect.Value, name string, value any) error {
 	if _, ok := value.(tree); !ok || payloads[name] == nil {
 		v.SetBytes([]byte(fmt.Sprint(value)))
@@ -224,7 +224,8 @@ func (b builder) fillBytes(v reflect.Value, name string, value any) error {
 	return nil
 }
 
-// topicID returns the id that the topic has or last had. An unknown topic gets an id that no topic has.
+// topicID returns the topic's id, or its last id if the topic was deleted. For an unknown topic, it returns an id that
+// no real topic has.
 func (s *session) topicID(name string) (id [16]byte) {
 	if id, ok := s.topicIDs[name]; ok || name == "" {
 		return id
@@ -235,7 +236,8 @@ func (s *session) topicID(name string) (id [16]byte) {
 	return id
 }
 
-// batches describes the records of one partition in a Produce request: Copies equal batches.
+// batches describes the records of one partition in a Produce request. They consist of identical batches, and Copies is
+// the number of batches.
 type batches struct {
 	Copies, Count, ValueBytes int32
 	Attributes                int16 // The lowest three bits are the codec.
@@ -244,17 +246,17 @@ type batches struct {
 	Epoch                     int16
 	Sequence                  int32
 
-	// The remaining fields damage the batch.
+	// The remaining fields are used to corrupt the batch on purpose.
 	Magic      int8
 	BaseOffset int64
-	ExtraCount int32 // is added to the header's number of records
-	ExtraDelta int32 // is added to the header's last offset delta
-	Gap        int32 // is added to the offset delta of each record but the first
+	ExtraCount int32 // added to the record count in the header
+	ExtraDelta int32 // added to the last offset delta in the header
+	Gap        int32 // added to the offset delta of each record except the first
 	Cut        int32 // number of bytes removed from the end
 	BadCRC     bool
 }
 
-// Default describes one valid batch without a producer id.
+// Default sets b to one valid batch without a producer id.
 func (b *batches) Default() {
 	*b = batches{Copies: 1, Count: 1, ValueBytes: 8, Producer: -1, Epoch: -1, Sequence: -1, Magic: 2}
 }

@@ -14,11 +14,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// scenario is a sequence of steps. The package comment describes its text.
+// scenario is a sequence of steps. The package comment describes its syntax.
 type scenario struct {
 	file, name string
 	each       string // the scenario runs once per version of this API; may be empty
-	nodes      int    // the only cluster size on which it runs, or 0
+	nodes      int    // the cluster size that the scenario requires, or 0 for any size
 	setup      []*step
 	steps      []*step
 }
@@ -27,8 +27,8 @@ type scenario struct {
 type step struct {
 	text    string
 	client  string
-	api     string // or "await" or "topic"
-	version int16  // or -1 for the default
+	api     string // an API name, "await" or "topic"
+	version int16  // the request version, or -1 for the default
 	args    []string
 	body    string
 	until   string
@@ -38,13 +38,14 @@ type step struct {
 	recorded map[variant]string // Kafka's answers
 }
 
-// variant is one way to run a scenario.
+// variant is the cluster size and API version for one run of a scenario.
 type variant struct {
 	nodes   int
 	version int16 // version of the API in scenario.each, or -1
 }
 
-// script is a file of scenarios. Its lines are kept so that write changes only the answers.
+// script is a file of scenarios. It keeps the file's lines, so that rewriting the file changes only the recorded
+// answers.
 type script struct {
 	path      string
 	lines     []string
@@ -95,7 +96,8 @@ func (s *script) add(line string) error {
 	if name, ok := strings.CutPrefix(line, "use "); ok {
 		i := slices.IndexFunc(s.scenarios, func(o *scenario) bool { return o.name == name })
 		if i < 0 || len(sc.steps) > 0 {
-			return fmt.Errorf("use must come first and name an earlier scenario, not %q", name)
+			return fmt.Errorf("cannot use scenario %q: the 'use' step must come first and name an earlier scenario",
+				name)
 		}
 		sc.setup = slices.Concat(s.scenarios[i].setup, s.scenarios[i].steps)
 		return nil
@@ -158,7 +160,8 @@ func parseStep(line string) (*step, error) {
 	return st, nil
 }
 
-// configStep expands "config KEY VALUE...". Topic $tN has the Nth value, and an underscore stands for a space.
+// configStep expands the step "config KEY VALUE..." into a CreateTopics step. Topic $tN gets the Nth value. An
+// underscore in a value stands for a space.
 func configStep(words []string) string {
 	var topics []string
 	for i, value := range words[1:] {
@@ -178,7 +181,7 @@ var clusterSizes = []int{1, 3}
 func (st *step) addRecorded(line string) error {
 	m := recordedLine.FindStringSubmatch(line)
 	if m == nil || st == nil {
-		return fmt.Errorf("%q is not the answer to a step", line)
+		return fmt.Errorf("%q is indented, but is not a valid recorded answer that follows a step", line)
 	}
 	from, _ := strconv.Atoi(cmp.Or(m[1], "-1"))
 	to, _ := strconv.Atoi(cmp.Or(m[2], m[1], "-1"))
@@ -190,7 +193,7 @@ func (st *step) addRecorded(line string) error {
 	return nil
 }
 
-// recordedLines is the inverse of addRecorded.
+// recordedLines formats the step's recorded answers as script lines. It is the inverse of addRecorded.
 func (st *step) recordedLines() (lines []string) {
 	bySize := map[int][][2]string{} // pairs of a range of versions and an answer
 	for _, nodes := range clusterSizes {

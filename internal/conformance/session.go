@@ -17,7 +17,8 @@ import (
 var (
 	groupAPIs = set(`OffsetCommit OffsetFetch OffsetDelete FindCoordinator JoinGroup SyncGroup Heartbeat LeaveGroup
 		DescribeGroups ListGroups DeleteGroups ConsumerGroupHeartbeat ConsumerGroupDescribe`)
-	// metadataAPIs may change the metadata, and are followed by a barrier.
+	// metadataAPIs lists the APIs that may change the metadata. After such a request, the session waits until all nodes
+	// have applied the change.
 	metadataAPIs = set(`CreateTopics DeleteTopics CreatePartitions AlterConfigs IncrementalAlterConfigs Metadata
 		AlterPartitionAssignments ElectLeaders`)
 )
@@ -27,7 +28,7 @@ type job struct {
 	*scenario
 	variant
 	served map[string]kmsg.ApiVersionsResponseApiKey // the APIs that dyno serves
-	brief  time.Duration                             // how long a step with the option brief waits
+	brief  time.Duration                             // how long a step with the "brief" option waits
 }
 
 func (j job) String() string {
@@ -37,7 +38,7 @@ func (j job) String() string {
 	return fmt.Sprintf("%s: %s (%s v%d)", j.file, j.name, j.each, j.version)
 }
 
-// versionOf returns the version in which the job sends a step.
+// versionOf returns the API version in which the job sends a step's request.
 func (j job) versionOf(st *step) int16 {
 	switch {
 	case st.version >= 0:
@@ -55,13 +56,13 @@ type session struct {
 	prefix      string // prefix of all topic and group names
 	timeMS      int64  // $time
 	coordinator int32
-	sent        string // the step whose answer is being reduced
+	sent        string // text of the step whose response is being normalized
 
 	clients    map[string]*conn // by client and node
 	async      map[string]*conn // by client
 	abandoned  []*conn
 	variables  map[string]any
-	members    map[string]string // variables by member id
+	members    map[string]string // the script variable for each member id
 	topicIDs   map[string][16]byte
 	topicNames map[[16]byte]string
 }
@@ -122,7 +123,8 @@ func (s *session) take(ctx context.Context, st *step) (answer string, err error)
 		return s.receive(st, s.async[st.client])
 	case st.until != "":
 		var last string
-		// A cluster that never gives the expected answer is reported through its last answer.
+		// If the expected answer never arrives, ignore the timeout and return the last answer, which shows the
+		// mismatch.
 		_ = poll(ctx, func() error {
 			if last, err = s.exchange(ctx, st); err == nil && !strings.Contains(last, st.until) {
 				return errors.New("not yet")
@@ -159,7 +161,7 @@ func (s *session) topic(ctx context.Context, st *step) error {
 		return err
 	}
 	if len(t.Partitions) != partitions {
-		return fmt.Errorf("the new topic has %d partitions", len(t.Partitions))
+		return fmt.Errorf("the new topic has an unexpected number of partitions: %d", len(t.Partitions))
 	}
 	s.learnTopic(t.Topic, t.TopicID)
 	s.variables["$epoch"] = int64(t.Partitions[0].LeaderEpoch)
@@ -179,7 +181,7 @@ func (s *session) exchange(ctx context.Context, st *step) (string, error) {
 	err = c.send(req)
 	produce, _ := req.(*kmsg.ProduceRequest)
 	unanswered := produce != nil && produce.Acks == 0
-	if err == nil && unanswered { // The next response shows that the connection is still open.
+	if err == nil && unanswered { // Send a second request, whose response shows that the connection is still open.
 		err = c.send(&kmsg.ApiVersionsRequest{})
 	}
 	if err != nil {
@@ -197,7 +199,7 @@ func (s *session) exchange(ctx context.Context, st *step) (string, error) {
 	return answer, err
 }
 
-// connect returns the client's connection to the node that the step is for.
+// connect returns the client's connection to the node that should receive the step's request.
 func (s *session) connect(ctx context.Context, st *step) (c *conn, err error) {
 	node := int32(1)
 	if groupAPIs[st.api] {
@@ -216,7 +218,7 @@ func (s *session) connect(ctx context.Context, st *step) (c *conn, err error) {
 		if c, err = s.cluster.dial(node, st.client); err != nil {
 			return nil, err
 		}
-		s.abandon(s.clients[key]) // The connection waits for an answer, which await can still read.
+		s.abandon(s.clients[key]) // The old connection stays open, so an "await" step can still read its answer.
 		s.clients[key] = c
 	}
 	return s.clients[key], nil
