@@ -29,7 +29,7 @@ type Checksum struct {
 	CRC32C    uint32        `json:"crc32c"`
 }
 
-// checksumPiece is how much of a partition is read at a time.
+// checksumPiece is the number of bytes that ReplicaChecksum reads at a time.
 const checksumPiece = 1 << 20
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -37,8 +37,9 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // errRangeNotHeld means that a replica does not hold the range that was requested.
 var errRangeNotHeld = errors.New("offsets out of range")
 
-// ReplicaChecksum reads the batches of [from, to) until ctx ends. Both offsets must be batch boundaries. A negative
-// from means the log start, and a negative to means the high watermark.
+// ReplicaChecksum returns the checksum of the batches in the offset range [from, to). Both offsets must be batch
+// boundaries. If from is negative, the range begins at the log start. If to is negative, the range ends at the high
+// watermark. The read stops early if ctx ends.
 func ReplicaChecksum(ctx context.Context, h *hosting.Replica, from, to ids.Offset) (Checksum, error) {
 	o := h.Offsets()
 	if from < 0 {
@@ -73,7 +74,8 @@ func ReplicaChecksum(ctx context.Context, h *hosting.Replica, from, to ids.Offse
 	return sum, nil
 }
 
-// A request waits for the replica to reach the end of the range. An in-sync replica reaches it soon.
+// A checksum request waits up to catchUpTimeout for the replica to reach the end of the requested range. An in-sync
+// replica needs much less time than that.
 const (
 	catchUpTimeout = 5 * time.Second
 	catchUpPoll    = 10 * time.Millisecond

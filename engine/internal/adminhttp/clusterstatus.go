@@ -14,8 +14,8 @@ type ClusterStatus struct {
 	Upgrade    string            `json:"upgrade,omitempty"` // how the level can be raised
 	Brokers    []BrokerStatus    `json:"brokers"`
 	Partitions []PartitionLayout `json:"partitions"`
-	// Gossip is this node's view from probing the other nodes. It may differ from Brokers, which comes from the
-	// metadata.
+	// Gossip is the member list that this node has learned by probing the other nodes. It may differ from Brokers,
+	// which comes from the metadata.
 	Gossip []gossip.Member `json:"gossip,omitempty"`
 }
 

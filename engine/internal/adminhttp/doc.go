@@ -1,6 +1,6 @@
-// Package adminhttp serves a node's HTTP pages for operators and for the lab: probes, status, metrics, checksums,
-// profiles, and the operations on the cluster. routes.go lists all routes. The package only reads the node's parts and
-// calls them; it decides nothing about the cluster.
+// Package adminhttp serves a node's HTTP pages for operators and for the benchmark lab: probes, status, metrics,
+// checksums, profiles, and the operations on the cluster. routes.go lists all routes. The package only queries and
+// calls the node's other parts. It decides nothing about the cluster.
 //
 // The server starts before the other parts of the node, so that a long start can be watched. The caller calls Listen,
 // then Attach once all parts are open, and Close before it closes any part.
@@ -8,7 +8,7 @@
 // # Invariants
 //
 //   - Only the POST routes below /cluster change the cluster.
-//   - Until Attach, a route that needs the parts answers 503 with the progress of the start.
+//   - Until Attach is called, a route that needs the parts answers 503 with the progress of the start.
 //   - A forced recovery does not need Attach, because a node without a majority never finishes its start.
 //
 // # Goroutines

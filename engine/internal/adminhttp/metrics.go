@@ -29,14 +29,14 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 func (c *collector) collectGroups(ch chan<- prometheus.Metric) {
 	s := c.Groups.Stats()
 	gauge(ch, "dyno_groups", "Consumer groups that this node coordinates.", s.Groups)
-	gauge(ch, "dyno_group_members", "Members of these groups.", s.Members)
-	gauge(ch, "dyno_group_offsets", "Committed offsets of these groups, one for each partition.", s.Offsets)
+	gauge(ch, "dyno_group_members", "Members of the groups that this node coordinates.", s.Members)
+	gauge(ch, "dyno_group_offsets", "Committed offsets that this node stores, one per group and partition.", s.Offsets)
 	count(ch, "dyno_group_commits_total", "Requests to commit offsets that were answered without an error.", s.Commits)
 	count(ch, "dyno_group_rebalances_total", "Completed rebalances of consumer groups.", s.Rebalances)
 	count(ch, "dyno_group_expired_members_total", "Members whose session timed out.", s.Expired)
 }
 
-// metric sends one sample. labels alternates between names and values.
+// metric sends one sample. The labels are given as alternating names and values.
 func metric(ch chan<- prometheus.Metric, kind prometheus.ValueType, name, help string, v float64, labels ...string) {
 	var names, values []string
 	for i := 0; i+1 < len(labels); i += 2 {
@@ -93,13 +93,13 @@ func (c *collector) collectWAL(ch chan<- prometheus.Metric) {
 
 func (c *collector) collectRaft(ch chan<- prometheus.Metric) {
 	s := c.Raft.Stats()
-	count(ch, "dyno_raft_drains_total", "Times a worker emptied its mailbox.", s.Drains)
+	count(ch, "dyno_raft_drains_total", "Times a Raft worker emptied its mailbox.", s.Drains)
 	count(ch, "dyno_raft_polls_total", "Times a worker polled its mailbox on a timer. Only experiments poll.", s.Polls)
 	count(ch, "dyno_raft_appends_total", "Appends the workers submitted to the log.", s.Appends)
-	count(ch, "dyno_raft_records_total", "Records in those appends.", s.Records)
+	count(ch, "dyno_raft_records_total", "Records that the Raft workers submitted to the log.", s.Records)
 	count(ch, "dyno_raft_messages_total", "Messages sent to peers.", s.Messages)
 	count(ch, "dyno_raft_proposals_total", "Proposals passed to Raft. Each carries a batch of entries.", s.Proposals)
-	count(ch, "dyno_raft_proposed_entries_total", "Entries in those proposals.", s.Proposed)
+	count(ch, "dyno_raft_proposed_entries_total", "Entries in the proposals passed to Raft.", s.Proposed)
 	count(ch, "dyno_raft_reads_total", "ReadIndex attempts.", s.Reads)
 	count(ch, "dyno_raft_reads_refused_total", "ReadIndex calls refused because too many are pending.", s.ReadsFull)
 	count(ch, "dyno_raft_lease_reads_total", "Reads that a leader answered under its lease, without ReadIndex.",
@@ -114,9 +114,9 @@ func (c *collector) collectRaft(ch chan<- prometheus.Metric) {
 	count(ch, "dyno_raft_elected_total", "Elections that this node won.", s.Elected)
 	count(ch, "dyno_raft_abandoned_total", "Leaderships given up because no majority of the replicas answered.",
 		s.Abandoned)
-	count(ch, "dyno_raft_lost_messages_total", "Messages of peers dropped because a mailbox was full.", s.Lost)
+	count(ch, "dyno_raft_lost_messages_total", "Messages from peers dropped because a mailbox was full.", s.Lost)
 	count(ch, "dyno_raft_stray_messages_total",
-		"Messages of peers dropped because their group or replica is not on this node.", s.Strays)
+		"Messages from peers dropped because their group or replica is not on this node.", s.Strays)
 	gauge(ch, "dyno_raft_leaderless", "Local replicas that know no leader of their partition.",
 		c.Raft.Health().NoLeader)
 	behind := c.Raft.CatchUp()
@@ -153,20 +153,20 @@ func (c *collector) collectKafka(ch chan<- prometheus.Metric) {
 	count(ch, "dyno_kafka_batches_total", "Record batches handed to the log.", s.Batches)
 	count(ch, "dyno_kafka_produce_timeouts_total", "Partitions answered with REQUEST_TIMED_OUT.", s.ProduceTimeouts)
 	count(ch, "dyno_kafka_accepted_total", "Connections accepted.", s.Accepted)
-	count(ch, "dyno_kafka_limit_waits_total", "Times reading stopped at a limit.", s.ConnectionLimitWaits, "limit",
+	count(ch, "dyno_kafka_limit_waits_total", "Times a limit paused a client.", s.ConnectionLimitWaits, "limit",
 		"connection")
-	count(ch, "dyno_kafka_limit_waits_total", "Times reading stopped at a limit.", s.BrokerBytesLimitWaits, "limit",
+	count(ch, "dyno_kafka_limit_waits_total", "Times a limit paused a client.", s.BrokerBytesLimitWaits, "limit",
 		"broker")
-	count(ch, "dyno_kafka_limit_waits_total", "Times reading stopped at a limit.", s.Acks0BytesLimitWaits, "limit",
+	count(ch, "dyno_kafka_limit_waits_total", "Times a limit paused a client.", s.Acks0BytesLimitWaits, "limit",
 		"acks0")
-	count(ch, "dyno_kafka_limit_waits_total", "Times reading stopped at a limit.", s.PartialBytesLimitWaits, "limit",
+	count(ch, "dyno_kafka_limit_waits_total", "Times a limit paused a client.", s.PartialBytesLimitWaits, "limit",
 		"partial_bytes")
 	gauge(ch, "dyno_kafka_partial_inflight_bytes", "Bytes of large requests that are only partly received.",
 		s.PartialBytesInFlight)
 	gauge(ch, "dyno_kafka_acks0_inflight_bytes",
 		"Bytes of Produce requests with acks=0 that the log has not completed.", s.Acks0BytesInFlight)
 	gauge(ch, "dyno_kafka_fetch_inflight_bytes", "Bytes of fetch replies being built or sent.", s.FetchBytesInFlight)
-	count(ch, "dyno_kafka_limit_waits_total", "Times reading stopped at a limit.", s.FetchBytesLimitWaits, "limit",
+	count(ch, "dyno_kafka_limit_waits_total", "Times a limit paused a client.", s.FetchBytesLimitWaits, "limit",
 		"fetch")
 	count(ch, "dyno_kafka_recompress_waits_total", "Compressed batches that waited to be decompressed.",
 		s.RecompressWaits)
@@ -202,10 +202,11 @@ func (c *collector) collectReclaim(ch chan<- prometheus.Metric) {
 	count(ch, "dyno_moved_segments_total", "Log segments emptied and released.", moved.Segments)
 	count(ch, "dyno_mover_failures_total", "Rounds of the offloader that failed and will be retried.",
 		c.OffloadLoop.Failures())
-	count(ch, "dyno_retention_commands_total", "Commands that retention replicated.", retention.Commands)
+	count(ch, "dyno_retention_commands_total", "Retention commands replicated through Raft.", retention.Commands)
 	count(ch, "dyno_retention_freed_bytes_total", "Bytes of batches deleted below the log start.", retention.FreedBytes)
 	count(ch, "dyno_retention_skipped_entries_total", "Entries that expired in the log.", moved.ExpiredEntries)
-	count(ch, "dyno_shared_bytes_total", "Bytes of batches that left the log without a copy.", moved.SharedBytes)
+	count(ch, "dyno_shared_bytes_total", "Bytes of batches offloaded from the WAL without being copied.",
+		moved.SharedBytes)
 	gauge(ch, "dyno_shared_segments", "Shared segments that have left the log.", shared.Segments)
 	gauge(ch, "dyno_shared_space_bytes", "Disk space of shared segments.", shared.SpaceBytes)
 	gauge(ch, "dyno_shared_live_bytes", "Bytes of batches in shared segments that are retained.", shared.LiveBytes)
@@ -228,8 +229,8 @@ func (c *collector) collectVariant(ch chan<- prometheus.Metric) {
 	count(ch, "dyno_experiment_requests_total", "Batches that went through the variant of an experiment.", s.Requests)
 	count(ch, "dyno_experiment_nested_commits_total", "Commits in the metadata group made before a response.", s.Nested)
 	count(ch, "dyno_experiment_lock_writes_total", "Times the variant's lock was taken for writing.", s.Writes)
-	count(ch, "dyno_experiment_gathered_total", "Groups of gathered requests, by the limit that closed the group.",
+	count(ch, "dyno_experiment_gathered_total", "Batches of requests, by the limit that completed the batch.",
 		s.ByTime, "by", "time")
-	count(ch, "dyno_experiment_gathered_total", "Groups of gathered requests, by the limit that closed the group.",
+	count(ch, "dyno_experiment_gathered_total", "Batches of requests, by the limit that completed the batch.",
 		s.ByNumber, "by", "number")
 }

@@ -60,15 +60,16 @@ func (c *collector) collectPeers(ch chan<- prometheus.Metric) {
 				up = 1
 			}
 			name := transport.Lane(lane).String()
-			gauge(ch, "dyno_peer_connected", "1 while the lane to a node is connected.", up, "peer", node, "lane", name)
-			gauge(ch, "dyno_peer_queue_bytes", "Bytes that wait for a lane to a node.", l.QueueBytes, "peer", node,
+			gauge(ch, "dyno_peer_connected", "1 while a traffic class (lane) is connected to a peer.", up, "peer", node,
 				"lane", name)
+			gauge(ch, "dyno_peer_queue_bytes", "Bytes queued for a peer, by traffic class (lane).", l.QueueBytes,
+				"peer", node, "lane", name)
 		}
 	}
 }
 
-// collectLag reports the followers of the partitions that this node leads, by node. The values are those of the last
-// round, which runs every second.
+// collectLag reports, for each peer, the lag of its followers in the partitions that this node leads. The values come
+// from the last round of the leadership loop, which runs every second.
 func (c *collector) collectLag(ch chan<- prometheus.Metric) {
 	l := &c.Leadership.Lags
 	for why := range leadership.Reasons {
@@ -110,8 +111,8 @@ func (c *collector) collectGossip(ch chan<- prometheus.Metric) {
 		gauge(ch, "dyno_gossip_members", "Nodes by their state in gossip, including this node.", members[state],
 			"state", string(state))
 	}
-	count(ch, "dyno_gossip_packets_total", "Packets of gossip.", s.PacketsIn, "direction", "in")
-	count(ch, "dyno_gossip_packets_total", "Packets of gossip.", s.PacketsOut, "direction", "out")
+	count(ch, "dyno_gossip_packets_total", "Gossip packets by direction.", s.PacketsIn, "direction", "in")
+	count(ch, "dyno_gossip_packets_total", "Gossip packets by direction.", s.PacketsOut, "direction", "out")
 	count(ch, "dyno_gossip_streams_total", "Full state exchanges with another node.", s.StreamsIn, "direction", "in")
 	count(ch, "dyno_gossip_streams_total", "Full state exchanges with another node.", s.StreamsOut, "direction", "out")
 	count(ch, "dyno_gossip_dropped_packets_total", "Packets that could not be sent.", s.Overflowed, "reason",

@@ -38,7 +38,8 @@ func onPartition(operation func(n *Parts, r *http.Request, topic string, p ids.P
 	}
 }
 
-// move reassigns a partition to nodes=1,2,3. Without nodes it cancels the reassignment in progress.
+// move reassigns a partition to the nodes in the query, such as nodes=1,2,3. If the query names no nodes, it cancels
+// the reassignment in progress.
 func (n *Parts) move(r *http.Request, topic string, p ids.Partition) error {
 	nodes, err := parseNodes(r.FormValue("nodes"))
 	if err != nil {
@@ -57,7 +58,7 @@ func onNode(operation func(context.Context, ids.NodeID) error) handler {
 	return func(_ *Parts, w http.ResponseWriter, r *http.Request) {
 		id, err := strconv.ParseInt(r.FormValue("node"), 10, 32)
 		if err != nil || id <= 0 {
-			http.Error(w, "want node=N, above 0", http.StatusBadRequest)
+			http.Error(w, "want node=N, where N is above 0", http.StatusBadRequest)
 			return
 		}
 		writeOK(w, operation(r.Context(), ids.NodeID(id)), http.StatusConflict)
@@ -73,8 +74,8 @@ func (n *Parts) upgrade(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, "the cluster has level %d\n", level)
 }
 
-// rebalance takes the fields of admin.Rebalance as empty=3,4&dry=true&join=5&fewer_racks=true. With cancel=true it
-// cancels all moves instead.
+// rebalance handles POST /cluster/rebalance. The query holds the fields of admin.Rebalance, for example
+// empty=3,4&dry=true&join=5&fewer_racks=true. With cancel=true the request cancels all moves instead.
 func (n *Parts) rebalance(w http.ResponseWriter, r *http.Request) {
 	if r.FormValue("cancel") != "" {
 		count, err := n.Rebalancer.CancelMoves(r.Context())
@@ -106,7 +107,7 @@ func (n *Parts) rebalance(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, plan)
 }
 
-// forceRecover takes the fields of admin.Lost as lost=4,5,6&dry=true.
+// forceRecover handles POST /cluster/recover. The query holds the fields of admin.Lost, such as lost=4,5,6&dry=true.
 func (s *Server) forceRecover(w http.ResponseWriter, r *http.Request) {
 	if err := s.Life.Ready(); err != nil && !s.Meta.IsOpen() {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)

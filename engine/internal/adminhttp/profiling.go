@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Contention is sampled only during a request with ?seconds=N. The runtime then records one of mutexFraction mutex
-// events, and one blocking event for each blockRateNS spent blocked.
+// Contention is sampled only during a profile request with ?seconds=N. The runtime then records one in every
+// mutexFraction mutex events, and one blocking event for every blockRateNS nanoseconds spent blocked.
 const (
 	mutexFraction = 10
 	blockRateNS   = 10_000
@@ -35,8 +35,8 @@ func whileSampling(h http.Handler, set func(on bool)) http.HandlerFunc {
 	}
 }
 
-// flightStart starts to keep the last seconds of the execution trace, so that GET /debug/flight can show what preceded
-// a stall.
+// flightStart starts the flight recorder, which keeps the last few seconds of the execution trace. GET /debug/flight
+// can then show what preceded a stall.
 func (s *Server) flightStart(w http.ResponseWriter, _ *http.Request) {
 	s.flightMu.Lock()
 	defer s.flightMu.Unlock()

@@ -48,10 +48,10 @@ func (s *Server) routes() *http.ServeMux {
 // handler handles a route that needs all parts of the node.
 type handler func(*Parts, http.ResponseWriter, *http.Request)
 
-// started calls h once the node has started. Before that it answers with the progress of the start.
+// started returns a handler that calls h once the node has started. Until then it reports the progress of the start.
 func (s *Server) started(h handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		err := s.Life.Ready() // read first: the parts are attached before the node becomes ready
+		err := s.Life.Ready() // must be read before s.parts, which is set before the node becomes ready
 		if parts := s.parts.Load(); parts != nil {
 			h(parts, w, r)
 		} else {
@@ -66,7 +66,7 @@ const (
 	HeaderCluster = "Dyno-Cluster"
 )
 
-// probe answers with the node's identity and the result of check.
+// probe returns a handler that answers with the node's identity and the result of the check function.
 func (s *Server) probe(check func() error) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set(HeaderNode, strconv.Itoa(int(s.Dir.Node)))

@@ -27,7 +27,7 @@ import (
 	"dyno/internal/reclaim"
 )
 
-// Config holds the parts of a node that exist from the beginning of its start.
+// Config holds the parts of a node that already exist when the node begins to start.
 type Config struct {
 	Dir        *datadir.Dir
 	Life       *lifecycle.State

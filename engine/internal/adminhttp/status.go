@@ -82,7 +82,7 @@ func groupStatus(s multiraft.Status) GroupStatus {
 }
 
 // LoadMeter returns a function that measures the node's load for gossip. The rate of incoming bytes covers the time
-// since the previous call. Only one goroutine may call the function.
+// since the previous call. Only one goroutine may call the returned function.
 func (n *Parts) LoadMeter() func() gossip.Load {
 	var lastBytes int64
 	var lastAt time.Time

@@ -51,13 +51,13 @@ func CompareReplicas(ctx context.Context, client *http.Client, admin, topic stri
 	return out, ctx.Err()
 }
 
-// comparePartition asks each replica of p for its checksum. at maps nodes to admin addresses; a node that cannot be
-// reached is cleared from it.
+// comparePartition asks each replica of p for its checksum. The map at holds the admin address of each node. If a node
+// cannot be reached, its address is cleared, so that the node is not asked again.
 func comparePartition(ctx context.Context, client *http.Client, at map[ids.NodeID]string, p *PartitionLayout) Compared {
 	out := Compared{Topic: p.Topic, Partition: p.Partition}
 	query := url.Values{"topic": {p.Topic}, "partition": {strconv.Itoa(int(p.Partition))}}
-	// The leader is asked first, and its answer sets the range. Its log start may be later than a follower's, never
-	// earlier.
+	// The leader is asked first, and its answer sets the offset range. A follower's log start is never later than the
+	// leader's.
 	order := slices.Clone(p.Replicas)
 	slices.SortFunc(order, func(a, b ids.NodeID) int {
 		switch {
@@ -81,7 +81,7 @@ func comparePartition(ctx context.Context, client *http.Client, at map[ids.NodeI
 			}
 			continue
 		}
-		if sum.Node != node { // for example if nodes on different machines all use 127.0.0.1:9292
+		if sum.Node != node { // happens if nodes on different machines all use 127.0.0.1:9292
 			out.Problem = fmt.Sprintf("cannot reach node %d: its admin address %s leads to node %d; start it with an "+
 				"--admin address that other machines can reach", node, at[node], sum.Node)
 			continue
