@@ -92,8 +92,8 @@ func (b *Backend) TopicByID(id ids.TopicID) (kafka.Topic, bool) {
 	return b.View(t, true), true
 }
 
-// electedLeader returns the leader that the local replica knows, or the leader in the metadata if that has a later
-// term. The leader is 0 during an election.
+// electedLeader returns the leader according to the local replica. If the metadata names a leader of a later term, it
+// returns that leader instead. The leader is 0 during an election.
 func (b *Backend) electedLeader(t *metadata.Topic, partition int) (ids.NodeID, ids.LeaderEpoch) {
 	p := &t.Partitions[partition]
 	if h := b.Replicas.Directory.ByID(t.ID, ids.Partition(partition)); h != nil {
@@ -105,8 +105,9 @@ func (b *Backend) electedLeader(t *metadata.Topic, partition int) (ids.NodeID, i
 }
 
 // View returns a topic as a Metadata response shows it. A replica is offline, and is not named as leader, if its node
-// is fenced or not registered. With forClients, a partition in its first election is shown with its preferred replica,
-// which is about to win: Kafka never shows a new partition without a leader, and some clients fail if they see one.
+// is fenced or not registered. If forClients is true and a partition is in its first election, the preferred replica is
+// shown as the leader, because it is about to win. Kafka never shows a new partition without a leader, and some clients
+// fail if they see such a partition.
 func (b *Backend) View(t *metadata.Topic, forClients bool) kafka.Topic {
 	img := b.Meta.Image()
 	out := kafka.Topic{
@@ -132,7 +133,7 @@ func (b *Backend) View(t *metadata.Topic, forClients bool) kafka.Topic {
 			v.Leader = 0
 		}
 		if len(v.ISR) == 0 && v.Leader != 0 {
-			v.ISR = v.Replicas // not published yet
+			v.ISR = v.Replicas // the leader has not published an ISR yet
 		}
 	}
 	return out
@@ -201,13 +202,13 @@ func (b *Backend) NewProducerID(ctx context.Context) (ids.ProducerID, error) {
 	return p.next - 1, nil
 }
 
-// producerBlock is how many producer ids a node takes at once, as Kafka's
-// ProducerIdsBlock does.
+// producerBlock is how many producer ids a node allocates at once. Kafka's ProducerIdsBlock has the same size.
 const producerBlock = 1000
 
 // producerIDs is the current block of producer ids.
 type producerIDs struct {
-	turn      chan struct{} // capacity 1; a lock on next and end whose wait can be canceled
+	// turn guards next and end. It is a channel of capacity 1 instead of a mutex, so that a wait can be canceled.
+	turn      chan struct{}
 	next, end ids.ProducerID
 }
 
@@ -240,7 +241,8 @@ var metaErrors = []struct{ from, to error }{
 	{metadata.ErrLevel, kafka.ErrPolicy}, // Kafka's tools print the message of this error code
 }
 
-// kafkaError makes err also match the corresponding error of the Kafka server. The text does not change.
+// kafkaError wraps a metadata error so that errors.Is also matches the corresponding error of package kafka. The error
+// text does not change.
 func kafkaError(err error) error {
 	for _, m := range metaErrors {
 		if errors.Is(err, m.from) {

@@ -58,7 +58,7 @@ func (b *Backend) checkSelf(node ids.NodeID) error {
 // AlterTopicConfigs implements kafka.Backend.
 func (b *Backend) AlterTopicConfigs(ctx context.Context, topic string, ops []kafka.ConfigOp, validate bool) error {
 	t, ok := b.Meta.Image().Topic(topic)
-	if !ok { // Kafka reports an invalid config first.
+	if !ok { // Kafka reports an invalid config before it reports an unknown topic.
 		_, _, err := b.resolveOps(metadata.TopicKeys(), nil, ops)
 		return cmp.Or(err, kafka.ErrUnknownTopic)
 	}
@@ -103,7 +103,7 @@ func (b *Backend) AlterBrokerConfigs(ctx context.Context, node ids.NodeID, ops [
 	return b.Reconciler.Await(ctx, b.Meta.Applied(), ids.TopicID{})
 }
 
-// resolveOps returns the keys that ops set and delete, given the current values.
+// resolveOps returns the keys that ops set and the keys that ops delete. The map now holds the current values.
 func (b *Backend) resolveOps(table []metadata.Key, now map[string]string, ops []kafka.ConfigOp) (set map[string]string,
 	del []string, err error) {
 	list := make([]metadata.Op, len(ops))
@@ -148,8 +148,9 @@ func (b *Backend) AlterGroupConfigs(ctx context.Context, group string, ops []kaf
 	return explainRemoteRefusal(err)
 }
 
-// explainRemoteRefusal explains why the leader of the metadata has refused configs that are valid on this node. The
-// leader knows different config keys, and an older dyno reports that only as text.
+// explainRemoteRefusal adds advice to err if the metadata leader has refused configs that are valid on this node. That
+// happens if the leader knows a different set of config keys. An older dyno reports this case as plain text, without an
+// error code.
 func explainRemoteRefusal(err error) error {
 	if remote, ok := errors.AsType[*admin.Error](err); ok && remote.Kind == admin.Failed {
 		return fmt.Errorf("%w: the leader of the metadata refused the change; if it runs an older dyno, upgrade it "+

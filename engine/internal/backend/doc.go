@@ -7,9 +7,9 @@
 //   - The lookup of a local partition takes no lock and does not allocate.
 //   - When a request that changes a topic succeeds, this node's replicas already reflect the change.
 //   - A producer id is never handed out twice, not even after a crash.
-//   - A coordinator writes only during the term in which it was opened.
+//   - A group coordinator writes only during the Raft term in which it was opened.
 //
 // # Goroutines
 //
-// Groups has one goroutine, in addition to the goroutines of the shards of package coordinator.
+// Groups runs one goroutine that opens and closes coordinator shards. Each shard has its own goroutines too.
 package backend

@@ -42,7 +42,7 @@ type appended func(ids.Offset, error)
 
 func (f appended) Appended(a *partition.Append) { f(a.Base, a.Err) }
 
-// groupReadBytes is the approximate size of one read of a shard.
+// groupReadBytes is about how many bytes a coordinator shard reads from its partition at a time.
 const groupReadBytes = 1 << 20
 
 // Read implements coordinator.Log.

@@ -21,8 +21,9 @@ import (
 	"dyno/internal/hosting"
 )
 
-// Groups implements kafka.Groups. A node coordinates the consumer groups in the partitions of coordinator.Topic that it
-// leads. One goroutine opens a shard for each of those partitions, and closes the shard when the leadership ends.
+// Groups implements kafka.Groups. A node coordinates the consumer groups that are stored in the partitions of
+// coordinator.Topic that it leads. One goroutine opens a coordinator (a shard) for each of these partitions, and closes
+// the shard when the leadership ends.
 type Groups struct {
 	backend *Backend
 	meta    *metastore.Store
@@ -34,7 +35,7 @@ type Groups struct {
 
 	mu     sync.Mutex // guards the fields below
 	shards map[ids.Partition]shard
-	past   coordinator.Counts // of the closed shards
+	past   coordinator.Counts // summed counters of the shards that have been closed
 }
 
 // shard coordinates the groups of one partition during one term of this node's leadership.
@@ -46,17 +47,18 @@ type shard struct {
 
 var _ kafka.Groups = (*Groups)(nil)
 
-// groupsInterval is how often the goroutine checks the leaderships without being woken.
+// groupsInterval is how often Groups checks which partitions this node leads, in addition to checks on wake-ups.
 const groupsInterval = time.Second
 
-// StartGroups starts the goroutine. The caller notifies wake when the node has become a leader.
+// StartGroups starts the goroutine that opens and closes shards. The caller must notify the wake signal whenever the
+// node becomes the leader of a partition.
 func StartGroups(b *Backend, raft *multiraft.Manager, wake lifecycle.Signal, log *slog.Logger) *Groups {
 	g := &Groups{backend: b, meta: b.Meta, raft: raft, log: log, wake: wake, shards: map[ids.Partition]shard{}}
 	g.loop = lifecycle.Go(g.run)
 	return g
 }
 
-// Close ends the goroutine and closes the shards. It is idempotent.
+// Close stops the goroutine that manages the shards, and closes all shards. It is idempotent.
 func (g *Groups) Close() error { return g.loop.Close() }
 
 func (g *Groups) run(ctx context.Context) {
@@ -91,7 +93,7 @@ func (g *Groups) led() map[ids.Partition]*hosting.Replica {
 	return led
 }
 
-// sync opens a shard for each partition in led, and closes all other shards.
+// sync opens a shard for each partition in the map led, and closes all other shards.
 func (g *Groups) sync(led map[ids.Partition]*hosting.Replica) {
 	var ended []shard
 	closedTerm := map[ids.Partition]ids.Term{}
@@ -168,7 +170,8 @@ func (g *Groups) ApplyGroupConfigs(group string, set *coordinator.Settings) {
 	}
 	set.ConsumerSession = time.Duration(v.Group("consumer.session.timeout.ms", group).Int()) * time.Millisecond
 	set.HeartbeatInterval = time.Duration(v.Group("consumer.heartbeat.interval.ms", group).Int()) * time.Millisecond
-	// The interval may come from this node's configuration file, which is not validated against the group's session.
+	// The interval may come from this node's configuration file, where it is not checked against the session timeout
+	// that the group has set.
 	set.HeartbeatInterval = min(set.HeartbeatInterval, set.ConsumerSession/2)
 }
 
@@ -197,7 +200,8 @@ func (g *Groups) Shard(group string) (*coordinator.Shard, error) {
 	return s.Shard, nil
 }
 
-// Shards implements kafka.Groups. It fails while a shard is loading, so that no group seems to be missing.
+// Shards implements kafka.Groups. It fails while a shard is loading, because a listing of the groups would be
+// incomplete.
 func (g *Groups) Shards() ([]*coordinator.Shard, error) {
 	led := g.led()
 	g.mu.Lock()
@@ -250,7 +254,8 @@ func (g *Groups) Coordinator(ctx context.Context, group string, timeout time.Dur
 			return leader, err
 		}
 		step, stop := context.WithTimeout(ctx, coordinatorPoll)
-		// A new leader publishes itself in the metadata, but the local replica may learn of it sooner.
+		// Wait for a metadata change, because a new leader publishes itself there. The wait is short, because the local
+		// replica may learn of the leader sooner.
 		_ = g.meta.Await(step, seen+1)
 		stop()
 	}
@@ -272,9 +277,9 @@ func (b *Backend) coordinator(group string) (kafka.Broker, error) {
 	return kafka.Broker{}, fmt.Errorf("partition %d of %s, which stores the group, has no leader", p, coordinator.Topic)
 }
 
-// groupsTopic places the topic of consumer groups. It follows this node's configuration and ignores the request. Fenced
-// nodes get replicas too, because the topic is often created while the cluster starts. The balancer adds replicas when
-// a smaller cluster has grown.
+// groupsTopic returns the record that creates the topic of consumer groups. The topic's layout comes from this node's
+// configuration, not from the client's request. Fenced nodes get replicas too, because the topic is often created while
+// the cluster starts. If the cluster has too few nodes now, the balancer adds replicas after the cluster has grown.
 func (b *Backend) groupsTopic() (*metadata.CreateTopic, error) {
 	view := b.placementView()
 	for i := range view.Nodes {

@@ -11,8 +11,8 @@ import (
 	"dyno/engine/metadata"
 )
 
-// Reassign implements kafka.Backend. It puts many partitions into one record. If the metadata refuses a record,
-// Reassign retries its partitions one at a time.
+// Reassign implements kafka.Backend. It puts many partitions into one metadata record. If such a record is refused,
+// Reassign retries the record's partitions one at a time.
 func (b *Backend) Reassign(ctx context.Context, list []kafka.Reassignment) []error {
 	errs := make([]error, len(list))
 	var moves []metadata.PartitionNodes

@@ -29,7 +29,7 @@ func (b *Backend) CreateTopics(ctx context.Context, topics []kafka.NewTopic, val
 		}
 		out[i] = b.createTopic(ctx, t, validate)
 	}
-	// The wait comes after all records, so that the nodes open the replicas of many topics in one round.
+	// Wait only after all topics have been created, so that the nodes open the replicas of many topics in one round.
 	for i, at := 0, b.Meta.Applied(); i < len(out) && !validate; i++ {
 		if out[i].Err == nil {
 			out[i].Err = b.Reconciler.Await(ctx, at, out[i].ID)
@@ -46,13 +46,13 @@ func (b *Backend) CreateTopics(ctx context.Context, topics []kafka.NewTopic, val
 }
 
 const (
-	// firstElectionTimeout bounds the wait for the leaders of new partitions. The partitions exist in any case.
+	// firstElectionTimeout bounds the wait for the leaders of new partitions. The request succeeds even if it expires.
 	firstElectionTimeout = time.Second
 	firstElectionPoll    = 2 * time.Millisecond
 )
 
-// awaitLeaders waits until a topic's partitions, starting at from, have elected leaders, or until ctx ends. A client's
-// first request to a new partition then succeeds without a retry.
+// awaitLeaders waits until a topic's new partitions have elected leaders, or until ctx ends. The argument from is the
+// number of the first new partition. After the wait, a client's first request to a new partition needs no retry.
 func (b *Backend) awaitLeaders(ctx context.Context, topic ids.TopicID, from int) {
 	for {
 		t, ok := b.Meta.Image().TopicByID(topic)
@@ -161,8 +161,8 @@ func (b *Backend) checkNodes(assignment [][]ids.NodeID) error {
 			taking = taking || br.Taking()
 		}
 		if !taking {
-			return fmt.Errorf("%w: partition %d: all of %v are fenced, leaving or emptied", kafka.ErrInvalidReplicas, p,
-				nodes)
+			return fmt.Errorf("%w: partition %d: all of its nodes %v are fenced, leaving or emptied",
+				kafka.ErrInvalidReplicas, p, nodes)
 		}
 	}
 	return nil
@@ -202,7 +202,7 @@ func (b *Backend) DeleteTopic(ctx context.Context, name string, id ids.TopicID) 
 // CreatePartitions implements kafka.Backend. count is the new total.
 func (b *Backend) CreatePartitions(ctx context.Context, topic string, count int32, assignment [][]ids.NodeID,
 	validate bool) error {
-	if hosting.KeepsGroups(topic) { // a group's partition depends on their number
+	if hosting.KeepsGroups(topic) { // groups are assigned to partitions by the partition count
 		return fmt.Errorf("%w: the number of partitions of %s cannot be changed", kafka.ErrInvalidCount, topic)
 	}
 	t, ok := b.Meta.Image().Topic(topic)
@@ -237,7 +237,7 @@ func (b *Backend) CreatePartitions(ctx context.Context, topic string, count int3
 	return nil
 }
 
-// placeAdded places count more partitions of t, or checks the assignment that rec already has.
+// placeAdded assigns nodes to the count new partitions of t. If rec already has an assignment, it only checks it.
 func (b *Backend) placeAdded(rec *metadata.AddPartitions, t *metadata.Topic, count int) (err error) {
 	want := min(t.RF(), len(b.Meta.Image().Brokers())) // nodes may have been permanently lost
 	if rec.Partitions == nil {
