@@ -15,19 +15,24 @@ import (
 	"dyno/internal/hosting"
 )
 
-// balancer rebalances the cluster automatically in four cases: a node has joined, a node has been down for so long that
-// its replicas must be rebuilt elsewhere, replicas were permanently lost, or the topic of consumer groups can have more
-// replicas. Its goroutine owns all fields.
+// balancer rebalances the cluster automatically in four cases:
+//
+//   - A node has joined.
+//   - A node has been down for so long that its replicas must be rebuilt elsewhere.
+//   - Replicas were permanently lost.
+//   - The cluster has grown enough for the topic of consumer groups to get more replicas.
+//
+// The balancer's goroutine owns all fields.
 type balancer struct {
 	*Rebalancer
 	// fencedSince is when this controller first saw each node fenced.
 	fencedSince map[ids.NodeID]time.Time
-	// evacuatedWith holds, for each dead node, the number of eligible nodes at its last evacuation. Replicas that had
-	// no target then still have none, so the evacuation is retried only when that number grows.
+	// evacuatedWith holds, for each dead node, how many nodes accepted replicas when the dead node was last evacuated.
+	// The evacuation is retried only when that number grows, because until then the remaining replicas have no target.
 	evacuatedWith map[ids.NodeID]int
-	// refilledWith is the number of eligible nodes when missing replicas were last created.
+	// refilledWith is how many nodes accepted replicas when the balancer last created missing replicas.
 	refilledWith int
-	// tried is the index of the image that the last plan was computed for.
+	// tried is the index of the metadata image that the last plan was computed for.
 	tried ids.LogIndex
 }
 
@@ -86,7 +91,7 @@ func (b *balancer) round(closing context.Context) {
 }
 
 // changedNodes returns the nodes to evacuate and the nodes that have joined. A node is evacuated if it has been fenced
-// for at least limit and still has replicas or a vote.
+// for at least the duration limit, and it still holds replicas or votes in the metadata group.
 func (b *balancer) changedNodes(img *metadata.Image, now time.Time, limit time.Duration) (gone, joined []ids.NodeID) {
 	eligible := countEligible(img)
 	for _, br := range img.Brokers() {

@@ -12,12 +12,12 @@
 // # Invariants
 //
 //   - Fencing has its own goroutine and its own timeout, so no other work of the node delays it.
-//   - A fence names the incarnation that was silent, so it cannot affect a node that has registered again.
+//   - A FenceBroker record names the silent incarnation, so it cannot affect a node that has since registered again.
 //   - At most one plan is computed at a time, and none while replicas are moving.
 //   - A plan is recorded only in the term in which it was computed.
 //
 // # Goroutines
 //
-// Every node with peers runs one goroutine for fencing and one for the balancer. Both do nothing unless the node is the
-// controller. A plan uses one goroutine for each node to collect sizes, and waits for them.
+// Every node with peers runs one goroutine for fencing and one for the balancer. Both are idle unless the node is the
+// controller. While it computes a plan, the controller uses one more goroutine per node to collect the replica sizes.
 package controller

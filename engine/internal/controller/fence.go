@@ -11,12 +11,12 @@ import (
 	"dyno/engine/replica"
 )
 
-// Clients are not sent to a fenced broker, and it gets no new replicas. A fenced node that is running registers again
-// (package membership), which lifts the fence.
+// Clients are not sent to a fenced broker, and the broker gets no new replicas. A fenced node that is running registers
+// again (package membership), which lifts the fence.
 
 const (
-	// fenceSilence is how long a node may be silent; it corresponds to Kafka's broker.session.timeout.ms. It is one
-	// second less than the silence after which leaders remove the node from their in-sync sets.
+	// fenceSilence is how long a node may be silent before it is fenced, like Kafka's broker.session.timeout.ms.
+	// Leaders remove a silent node from their in-sync sets one second later.
 	fenceSilence  = 9 * time.Second
 	fenceInterval = time.Second
 	fenceTimeout  = 5 * time.Second // bounds one round
@@ -30,7 +30,7 @@ func StartFencing(meta *metastore.Store, tick time.Duration, log *slog.Logger) *
 		}
 		ctx, cancel := context.WithTimeout(ctx, fenceTimeout)
 		defer cancel()
-		img := meta.Image() // read first, so that a later registration makes the fence stale
+		img := meta.Image() // read first, so that the fence is refused if the node registers again meanwhile
 		lead, err := meta.Group.Lead(ctx)
 		if err != nil {
 			return // the node is closing or busy

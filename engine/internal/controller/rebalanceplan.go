@@ -17,7 +17,7 @@ import (
 // freeSpaceDivisor makes a plan leave a tenth of each node's free disk space unused.
 const freeSpaceDivisor = 10
 
-// layout is a cluster in the terms of package placement. Its methods do no I/O.
+// layout describes a cluster with the types of package placement. Its methods do no I/O.
 type layout struct {
 	configs metadata.View
 	view    placement.View
@@ -30,7 +30,8 @@ type partitionName struct {
 	partition ids.Partition
 }
 
-// newLayout reads the layout from an image. The nodes in empty are to give up their replicas.
+// newLayout reads the layout from a metadata image. The argument empty lists the nodes that must give up their
+// replicas.
 func newLayout(v metadata.View, empty []ids.NodeID) *layout {
 	l := &layout{configs: v}
 	for _, b := range v.Image.Brokers() {
@@ -61,8 +62,8 @@ func stuck(img *metadata.Image, p *metadata.Partition) bool {
 	return p.Base != nil && !majorityUp(img, p.Base)
 }
 
-// Moving returns the number of partitions whose reassignments block a new plan. A reassignment that is stuck, or that
-// rebuilds a lost replica on a node that is down, does not count.
+// Moving returns the number of partitions whose reassignments block a new plan. Two kinds of reassignment do not count:
+// those that lack a majority, and those that rebuild a lost replica on a node that is down.
 func Moving(img *metadata.Image) (count int) {
 	up := func(r metadata.Replica) bool { return !metastore.Down(img, r.Node) }
 	for _, t := range img.Topics() {
@@ -76,7 +77,7 @@ func Moving(img *metadata.Image) (count int) {
 	return count
 }
 
-// check returns an error if no plan that empties the given nodes can be computed now.
+// check returns an error if a plan cannot be computed now, or if a node that is to be emptied is unknown.
 func (l *layout) check(empty []ids.NodeID) error {
 	for _, id := range empty {
 		if _, ok := l.configs.Image.Broker(id); !ok {
@@ -128,7 +129,8 @@ func (l *layout) plan(req admin.Rebalance, s sizes, bestEffort bool, rate int64)
 
 // balance computes the moves. A missing replica is presented to package placement as a replica on a placeholder node
 // that is leaving, so it moves to a real node if one is available. The same mechanism grows the topic of consumer
-// groups once the cluster has enough nodes. That topic never grows to two replicas, which would both have to be up.
+// groups once the cluster has enough nodes. That topic never grows to just two replicas, because both would then have
+// to be up.
 func (l *layout) balance() []placement.Move {
 	view, parts := placement.View{Nodes: slices.Clone(l.view.Nodes)}, slices.Clone(l.parts)
 	placeholders, staying := 0, 0 // placeholders have the ids -1, -2 and so on

@@ -33,7 +33,7 @@ type Config struct {
 	Meta     *metastore.Store
 	Client   *admin.Client // nil for a single node
 	Replicas *hosting.Manager
-	// CatchUpBytesPerSecond is the rate at which a leader sends data to new replicas. It is used to estimate the
+	// CatchUpBytesPerSecond is the rate at which a leader sends data to new replicas. The rate is used to estimate the
 	// duration of a plan.
 	CatchUpBytesPerSecond int64
 	Log                   *slog.Logger
@@ -75,8 +75,8 @@ func (r *Rebalancer) deposedError() error {
 	return fmt.Errorf("%w: node %d no longer leads the metadata; try again", ErrRebalance, r.Meta.Node)
 }
 
-// rebalance runs on the controller. If bestEffort is true, replicas without a valid target stay where they are.
-// Otherwise they make the request fail.
+// rebalance computes and records a plan. It runs on the controller. If bestEffort is true, a replica without a valid
+// target stays where it is. Otherwise such a replica makes the request fail.
 func (r *Rebalancer) rebalance(ctx context.Context, req admin.Rebalance, bestEffort bool) (admin.Plan, error) {
 	if !r.planning.CompareAndSwap(false, true) {
 		return admin.Plan{}, fmt.Errorf("%w: another plan is being computed", ErrRebalance)
@@ -111,8 +111,8 @@ func (r *Rebalancer) rebalance(ctx context.Context, req admin.Rebalance, bestEff
 	return plan, err
 }
 
-// prepare checks that a plan is possible. It cancels the moves to nodes that are down and are to be emptied, because
-// those moves would never finish.
+// prepare checks that a plan is possible. If a node in req.Empty is down, prepare first cancels the moves to that node,
+// because they would never finish.
 func (r *Rebalancer) prepare(ctx context.Context, req admin.Rebalance) error {
 	img := r.Meta.Image()
 	for _, id := range req.Join {
@@ -130,7 +130,8 @@ func (r *Rebalancer) prepare(ctx context.Context, req admin.Rebalance) error {
 	return newLayout(r.Meta.Configs(), req.Empty).check(req.Empty)
 }
 
-// record writes moves to the metadata. It skips a partition that an operator has reassigned since l was read.
+// record writes moves to the metadata. It skips a partition that an operator has reassigned since the layout l was
+// read.
 func (r *Rebalancer) record(ctx context.Context, term ids.Term, l *layout, moves []placement.Move) error {
 	for chunk := range slices.Chunk(moves, ReassignMax) {
 		var list []metadata.PartitionNodes
@@ -179,7 +180,8 @@ func (r *Rebalancer) cancel(ctx context.Context, selected func(*metadata.Partiti
 			if p := &t.Partitions[i]; p.Base == nil || !selected(p) {
 				continue
 			}
-			// Each partition gets its own record, because a move that has finished meanwhile fails the whole record.
+			// Each partition gets its own record, because a shared record would fail if any of its moves had just
+			// finished.
 			_, err := r.Meta.Change(ctx, &metadata.Reassign{
 				Partitions: []metadata.PartitionNodes{{Topic: t.ID, Partition: ids.Partition(i)}},
 			})

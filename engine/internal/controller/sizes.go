@@ -16,12 +16,12 @@ const sizesTimeout = 5 * time.Second
 
 // sizes holds the disk use of a cluster.
 type sizes struct {
-	bytes map[ids.TopicID][]int64 // the largest replica of each partition
+	bytes map[ids.TopicID][]int64 // size of the largest replica of each partition
 	free  map[ids.NodeID]int64    // the free disk space of the nodes that reported it
 }
 
 // collectSizes asks all unfenced nodes for their disk use. It omits a node that does not answer, such as a node with an
-// older dyno. A partition that only such nodes hold counts as empty.
+// older dyno. A partition counts as empty if none of its nodes answers.
 func (r *Rebalancer) collectSizes(ctx context.Context) sizes {
 	ctx, cancel := context.WithTimeout(ctx, sizesTimeout)
 	defer cancel()
