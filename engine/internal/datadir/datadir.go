@@ -21,18 +21,19 @@ import (
 	"dyno/wal/vfs"
 )
 
-// Format versions. Each version keeps an older dyno from one mistake.
+// These are the format versions of a data directory. Each later version locks out an older dyno that would misuse the
+// directory.
 const (
 	FormatFirst = 1
 	// FormatRejoined marks a node that has rejoined without its WAL. An older dyno would open the damaged WAL.
 	FormatRejoined = 2
-	// FormatLeases marks a cluster with leases. An older dyno would vote although it has promised not to.
+	// FormatLeases marks a cluster with leases. An older dyno would break the promise not to vote during a lease.
 	FormatLeases = 3
 	// FormatRecovered marks a forced recovery of the metadata group. An older dyno would contact the old members.
 	FormatRecovered = 4
 )
 
-// MetaFile lies in the data directory. The three subdirectories lie in Dir.Home.
+// These are the names of the files in a data directory. MetaFile is at the top, and the subdirectories are in Dir.Home.
 const (
 	MetaFile      = "meta.json"
 	WALDir        = "wal"
@@ -40,7 +41,7 @@ const (
 	MetadataDir   = "metadata"
 )
 
-// Errors about a data directory. The error that wraps one of them tells the operator what to do.
+// These errors describe an unusable data directory. They come wrapped in an error that tells the operator what to do.
 var (
 	ErrUnformatted = errors.New("data directory is not formatted")
 	ErrForeign     = errors.New("data directory belongs to another node or cluster")
@@ -54,25 +55,26 @@ type Meta struct {
 	Format    int        `json:"format"`
 	ClusterID string     `json:"cluster_id"`
 	NodeID    ids.NodeID `json:"node_id"`
-	// Directory is a random id. A node that returns with a different id has lost its votes and its records.
+	// Directory is the random id of this data directory. If a node returns with a different id, it has lost its votes
+	// and its records.
 	Directory string `json:"directory"`
 	// Rejoin means that the cluster knows the node, but the node has no WAL. The node must be readmitted before it
 	// takes part in any group. The field is cleared when the node has registered.
 	Rejoin bool `json:"rejoin,omitempty"`
 	// Leases means that a partition's leader may serve reads without a quorum while it holds a lease.
 	Leases bool `json:"leases,omitempty"`
-	// Life counts the damaged WALs that the node has left behind in this directory; see Dir.Home.
+	// Life is the number of damaged WALs that the node has abandoned in this directory; see Dir.Home.
 	Life int `json:"life,omitempty"`
-	// Place is set after a readmission or a forced recovery. If it is nil, the node is an initial member of the
-	// metadata group.
+	// Place describes the node's replica of the metadata group after a readmission or a forced recovery. If Place is
+	// nil, the node is an initial member of the metadata group.
 	Place *Membership `json:"place,omitempty"`
 }
 
 // Membership describes a replica of the metadata group that has replaced an earlier replica.
 type Membership struct {
 	Replica ids.ReplicaID `json:"replica"`
-	// Index is the metadata entry that created the replica. An older metadata image does not list the replica, so
-	// Members holds the members as of Index.
+	// Index is the index of the metadata entry that created the replica. Members holds the group's members as of that
+	// entry, because an older metadata image does not list the replica.
 	Index   ids.LogIndex       `json:"index"`
 	Members []metadata.Replica `json:"members"`
 	// Initial holds the members that the group started with.
@@ -101,12 +103,12 @@ type Dir struct {
 	Node      ids.NodeID
 	ClusterID string
 
-	update sync.Mutex // serializes Update, including its write; readers do not take it
+	update sync.Mutex // serializes Update, including the file write; readers do not take the lock
 	meta   atomic.Pointer[Meta]
 }
 
-// Open reads a data directory and checks that it belongs to the given cluster and node. An empty clusterID or a node
-// of 0 matches any directory. Errors: ErrUnformatted, ErrNewer, ErrForeign, ErrWiped.
+// Open reads a data directory and checks that it belongs to the given cluster and node. The cluster is not checked if
+// clusterID is empty, and the node is not checked if node is 0. Errors: ErrUnformatted, ErrNewer, ErrForeign, ErrWiped.
 func Open(disk vfs.FS, dir, clusterID string, node ids.NodeID) (*Dir, error) {
 	m, err := ReadMeta(disk, dir)
 	if err != nil {
@@ -146,8 +148,8 @@ func (d *Dir) Lock() (io.Closer, error) {
 // Meta returns the current content of meta.json. The caller must not change it.
 func (d *Dir) Meta() *Meta { return d.meta.Load() }
 
-// Update applies change to meta.json and makes the result durable. If change increases Life, Update first creates an
-// empty WAL in the new home directory.
+// Update calls the change function on the content of meta.json and makes the result durable. If the function increases
+// Meta.Life, Update first creates an empty WAL in the new home directory.
 func (d *Dir) Update(change func(*Meta)) error {
 	d.update.Lock()
 	defer d.update.Unlock()
@@ -185,9 +187,9 @@ func (d *Dir) Free() int64 {
 	return free
 }
 
-// ClusterName returns the name that nodes compare when they connect. Every voter must keep the vote promises that
-// leases rely on (replica/lease.go), so nodes with and without leases refuse each other even if they have the same
-// cluster id. The suffix is unambiguous because a cluster id contains no space.
+// ClusterName returns the name that nodes compare when they connect. If leases are enabled, the name is the cluster id
+// plus a suffix, so nodes with and without leases refuse each other. This is needed because leases rely on every voter
+// keeping its promise not to vote (replica/lease.go). The suffix is unambiguous because a cluster id has no space.
 func (d *Dir) ClusterName() string {
 	if d.Meta().Leases {
 		return d.ClusterID + " with leases"
@@ -232,8 +234,8 @@ func Format(disk vfs.FS, dir string, m Meta) error {
 	return writeMeta(disk, dir, &m)
 }
 
-// createHome creates an empty WAL and the directories next to it. It deletes the WAL of an interrupted earlier attempt,
-// which has never held a record.
+// createHome creates an empty WAL and the directories next to it. If an interrupted earlier attempt left a WAL behind,
+// createHome deletes it. Such a WAL has never held a record.
 func createHome(disk vfs.FS, home string) error {
 	if err := disk.RemoveAll(path.Join(home, WALDir)); err != nil {
 		return err
