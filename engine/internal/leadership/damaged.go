@@ -10,16 +10,16 @@ import (
 	"dyno/internal/hosting"
 )
 
-// DamageHandler takes a replica out of service after a consumer's read has found its files damaged. It does so only if
-// the other replicas, which have the records, are a majority without the damaged replica.
+// DamageHandler takes a replica out of service after a consumer's read has found the replica's files damaged. It does
+// so only if the other replicas that have the records still form a majority.
 type DamageHandler struct {
 	// Transferring holds the damaged leaders whose leadership transfer has started. The caller of Loop.Round owns it.
 	Transferring []*hosting.Replica
 	cfg          *Config
 }
 
-// check transfers the leadership of damaged leaders. After its transfer a replica stops, because the leadership would
-// otherwise return to it.
+// check transfers the leadership away from damaged leaders. After the transfer it stops the damaged replica, because
+// the replica would otherwise become the leader again.
 func (d *DamageHandler) check(led []ledReplica) {
 	d.Transferring = slices.DeleteFunc(d.Transferring, func(r *hosting.Replica) bool {
 		if r.Group.Status().State == replica.Leader {
@@ -41,7 +41,8 @@ func (d *DamageHandler) check(led []ledReplica) {
 				targets = append(targets, m.ID)
 			}
 		}
-		if len(targets) < ids.Majority(len(r.Nodes())) { // the group needs this replica, even if a transfer has started
+		if len(targets) < ids.Majority(len(r.Nodes())) {
+			// the group needs this replica, so do not stop it after a transfer
 			d.Transferring = slices.DeleteFunc(d.Transferring, func(t *hosting.Replica) bool { return t == r.Replica })
 		} else if r.Leadership.BeginTransfer() {
 			_ = r.Group.Transfer(targets[0]) // fails only if another replica leads by now

@@ -15,21 +15,23 @@ type Registration interface {
 
 // DiskWatcher moves load off a node whose disk is full.
 //
-// Such a node serves reads, but accepts no records from clients or from other leaders. It still accepts metadata
-// entries. If it has to install a metadata snapshot, it needs a few hundred KB of disk space.
+// A node with a full disk serves reads, but accepts no records from clients or from other leaders. It still accepts
+// metadata entries. If it has to install a metadata snapshot, it needs a few hundred KB of disk space.
 //
 // The watcher marks the node as draining and transfers its leaderships, so a partition stays available if a majority
-// of its replicas have space. The node gets no leadership and no new replica until it registers again, after the disk
-// has had space for roomRounds rounds. If no other replica can take over, the node keeps leading and answers Produce
-// with KAFKA_STORAGE_ERROR.
+// of its replicas have space. Once the disk has had space for roomRounds rounds, the node registers again. Until then
+// it gets no leadership and no new replica. If no other replica can take over, the node keeps leading and answers
+// Produce with KAFKA_STORAGE_ERROR.
 type DiskWatcher struct {
 	Transfers atomic.Int64 // leadership transfers that were requested; any goroutine may read it
 
 	cfg          *Config
 	registration Registration
-	markedAt     uint64 // Registrations when the node was marked as draining; a later registration clears the mark
-	marked       bool
-	rounds       int // consecutive rounds with disk space
+	// markedAt is the result of Registrations when the node was marked as draining. A later registration clears the
+	// mark.
+	markedAt uint64
+	marked   bool
+	rounds   int // consecutive rounds with disk space
 }
 
 const roomRounds = 5
@@ -53,7 +55,7 @@ func (d *DiskWatcher) check(ctx context.Context) {
 	}
 	d.rounds = 0
 	if !d.marked {
-		// A full WAL may delay the local apply, so do not wait for it.
+		// A full WAL may delay applying the record on this node, so do not wait until it is applied here.
 		if err := fenceSelf(ctx, d.cfg, true, d.cfg.Meta.ChangeNoWait); err != nil {
 			d.cfg.Log.Warn("the disk is full, and the node could not be marked as draining; retrying", "err", err)
 		} else {

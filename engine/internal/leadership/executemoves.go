@@ -19,9 +19,9 @@ import (
 
 // reassigner moves replicas between nodes. A reassignment, or move, has three phases:
 //
-//  1. metadata.Reassign gives the new replicas their ids, and their nodes open them.
+//  1. metadata.Reassign allocates ids for the new replicas, and the target nodes open these replicas.
 //  2. The partition's leader takes the steps of multiraft.Move, one in each round.
-//  3. The leader records metadata.Reassigned, and the nodes that are no longer replicas delete their data.
+//  3. The leader records metadata.Reassigned, and the nodes that no longer hold a replica delete their data.
 //
 // The metadata holds the target, and the group's own membership holds the progress. A new leader therefore resumes
 // where the previous leader stopped, and no step is lost or repeated.
@@ -31,7 +31,8 @@ const (
 	// movesMax limits the partitions that one leader moves at a time. Each move needs disk space for the old and the
 	// new replicas, and all moves share the node's catch-up rate. A large plan is therefore carried out in parts.
 	movesMax = 100
-	// stepTimeout bounds a step, so that a partition without a majority leaves time to record the finished moves.
+	// stepTimeout bounds one step of a move. A step that is stuck without a majority thus leaves the round enough time
+	// to record the moves that have finished.
 	stepTimeout = roundTimeout / 2
 )
 
@@ -108,8 +109,8 @@ func (m reassigner) advancePartitions(ctx context.Context, list []ledReplica) er
 	return cmp.Or(m.recordFinished(ctx, finished), cmp.Or(errs...))
 }
 
-// recordFinished records finished moves. It uses a single record if the cluster level allows that, because every
-// record makes every node check all of its partitions.
+// recordFinished writes finished moves to the metadata. It combines them into one record if the cluster level allows
+// that, because each record causes every node to check all of its partitions.
 func (m reassigner) recordFinished(ctx context.Context, list []metadata.Reassigned) error {
 	if len(list) > 1 && m.Meta.Image().Level() >= metadata.LevelSites {
 		_, err := m.Meta.Change(ctx, &metadata.ReassignedMany{Partitions: list})
@@ -145,7 +146,7 @@ func step(ctx context.Context, img *metadata.Image, r ledReplica) (*metadata.Rea
 	if !next.Barrier && !next.Done {
 		return nil, nil
 	}
-	// This command changes nothing and serves as a barrier.
+	// Setting the log start to its current value changes nothing. The command only serves as a barrier.
 	if err := r.Command(ctx, partition.LogStartCommand(r.Offsets().LogStart)); err != nil || next.Barrier {
 		return nil, err
 	}
@@ -158,7 +159,7 @@ func step(ctx context.Context, img *metadata.Image, r ledReplica) (*metadata.Rea
 	}, nil
 }
 
-// newMove returns a move of g without a target.
+// newMove returns a Move for group g. The caller fills in the target members.
 func (v *groupView) newMove(g *multiraft.Group) multiraft.Move {
 	return multiraft.Move{
 		Self: g.Replica(), Have: g.Members(), Progress: v.Members, Commit: v.Commit,
@@ -184,8 +185,8 @@ func applyStep(g *multiraft.Group, next multiraft.Step) error {
 	return g.Transfer(next.Transfer)
 }
 
-// advanceMetadata takes one step toward the members that the image names for the metadata group, and reports whether
-// more steps are needed.
+// advanceMetadata moves the metadata group's membership one step toward the target in the metadata image. It reports
+// whether more steps are needed.
 func (m reassigner) advanceMetadata(ctx context.Context, v *groupView) (moving bool, err error) {
 	if m.Meta.Recovering() {
 		return false, nil // the image still names the lost members
@@ -195,8 +196,8 @@ func (m reassigner) advanceMetadata(ctx context.Context, v *groupView) (moving b
 		move.Observe = hosting.ReplicaIDs(img.Observers())
 		for _, r := range img.Voters() {
 			if metastore.Down(img, r.Node) && !slices.Contains(move.Have.Voters, r.ID) {
-				// The replica becomes a voter when its node returns. The removal of another node does not wait for
-				// that.
+				// The replica stays a non-voter until its node returns, so that the removal of another node does not
+				// have to wait for this node.
 				move.Observe = append(move.Observe, r.ID)
 			} else {
 				move.Want = append(move.Want, r.ID)
@@ -214,7 +215,7 @@ func (m reassigner) advanceMetadata(ctx context.Context, v *groupView) (moving b
 	move := newMove(img)
 	move.Barred = barredFromLeading(img, img.Cluster.Replicas)
 	switch next := move.Next(); {
-	case next.Barrier: // creating the cluster again changes nothing
+	case next.Barrier: // a second ClusterCreated record changes nothing, so it serves as the barrier
 		_, err = m.Meta.Change(ctx, m.Meta.CreateCluster(img.Cluster.Format))
 	case next.Done:
 		for _, r := range img.Cluster.Leaving {

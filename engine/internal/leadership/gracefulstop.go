@@ -19,8 +19,9 @@ const (
 	drainPoll = 20 * time.Millisecond
 	// safeToStopTimeout bounds the wait for other replicas, so that a replica that never returns cannot block a stop.
 	safeToStopTimeout = 10 * time.Second
-	// lingerIdle should exceed the time between two records of a partition. A franz-go client that gets no error
-	// refreshes its metadata only after up to 5 s.
+	// lingerIdle is how long clients must be quiet before a draining node stops waiting for them. It should exceed the
+	// time between two records of a partition, so that each producer gets an error that makes it refresh its metadata.
+	// Without an error, a franz-go client may take 5 s to refresh.
 	lingerIdle = 500 * time.Millisecond
 	lingerMax  = time.Second
 )
@@ -39,7 +40,8 @@ type drainer struct {
 //  4. It keeps answering for a moment, so that clients can ask for the new leaders.
 //  5. It fences the node.
 //
-// Drain returns an error if ctx ends before step 3 is complete. clients returns the counters of the Kafka server.
+// Drain returns an error if ctx ends before step 3 is complete. The clients callback returns the counters of the Kafka
+// server.
 func Drain(ctx context.Context, cfg *Config, clients func() kafka.Stats) error {
 	d := drainer{cfg, clients}
 	start, led := time.Now(), d.Raft.Health().Leaders
@@ -97,9 +99,9 @@ func (d drainer) waitUntilSafeToStop(ctx context.Context) {
 	}
 }
 
-// countDependent returns the number of partitions that have a majority in sync with self but not without it. It ignores
-// partitions with one or two replicas, which always need self. It returns 0 if another node is draining too, because
-// the whole cluster may be stopping.
+// countDependent returns the number of partitions that would lose their in-sync majority if the node self stopped. It
+// ignores partitions with one or two replicas, which need every replica anyway. It returns 0 if another node is
+// draining too, because the whole cluster may be stopping.
 func countDependent(img *metadata.Image, self ids.NodeID) (count int) {
 	if slices.ContainsFunc(img.Brokers(), func(b *metadata.Broker) bool {
 		return b.Draining && !b.Fenced && b.Node != self

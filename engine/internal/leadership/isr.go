@@ -32,7 +32,7 @@ type isrTracker struct {
 	scratch []ids.NodeID
 }
 
-// update sets the in-sync set of each replica, and returns the sets that differ from the image.
+// update recomputes the in-sync set of each partition in led. It returns the sets that differ from the metadata image.
 func (t *isrTracker) update(img *metadata.Image, led []ledReplica) (changes []metadata.PartitionISR) {
 	self, silence := t.cfg.Meta.Node, int(isrSilence/t.cfg.Tick)
 	fenced := func(node ids.NodeID) bool {
@@ -60,8 +60,9 @@ func (t *isrTracker) update(img *metadata.Image, led []ledReplica) (changes []me
 	return changes
 }
 
-// inSync appends the in-sync nodes to the empty slice in, in ascending order. before is the previous in-sync set, and
-// silence is isrSilence in ticks. A fenced node is never in sync: it is down, or has just returned and must catch up.
+// inSync returns the in-sync nodes in ascending order, using the empty slice in as its buffer. The argument before is
+// the previous in-sync set, and silence is isrSilence in ticks. A fenced node is never in sync, because it is either
+// down or has just returned and must catch up.
 func (v *groupView) inSync(
 	in []ids.NodeID, r *hosting.Replica, before []ids.NodeID, silence int, fenced func(ids.NodeID) bool,
 ) []ids.NodeID {

@@ -17,7 +17,7 @@ import (
 type Lags struct {
 	Shrinks [Reasons]atomic.Int64     // replicas that left an in-sync set
 	Expands atomic.Int64              // replicas that joined an in-sync set
-	Last    atomic.Pointer[LagReport] // of the last round; nil before the first round
+	Last    atomic.Pointer[LagReport] // the report of the last round; nil before the first round
 
 	// These fields belong to the current round.
 	report  *LagReport
@@ -50,7 +50,7 @@ const (
 
 func (r Reason) String() string { return [...]string{"silence", "lag"}[r] }
 
-// isrChange identifies one line of the log.
+// isrChange groups the changes of in-sync sets that are logged together in one line.
 type isrChange struct {
 	node   ids.NodeID
 	reason Reason
@@ -59,7 +59,7 @@ type isrChange struct {
 type isrChangeSum struct {
 	partitions int
 	maxLag     ids.LogIndex
-	example    string // the first partition
+	example    string // name of the first affected partition
 }
 
 // begin starts a round.
@@ -75,7 +75,8 @@ func (l *Lags) begin(img *metadata.Image) {
 	}
 }
 
-// record adds one partition to the round. before and now are its in-sync sets, and silence is isrSilence in ticks.
+// record adds one partition to the round's report. The arguments before and now are the partition's previous and
+// current in-sync sets, and silence is isrSilence in ticks.
 func (l *Lags) record(r ledReplica, before, now []ids.NodeID, silence int) {
 	l.recordSites(r)
 	for _, m := range r.view.Members {

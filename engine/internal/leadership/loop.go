@@ -18,8 +18,8 @@ import (
 
 const (
 	roundInterval  = time.Second
-	wakeDelay      = 20 * time.Millisecond  // after a wake-up, because more new leaderships may follow
-	movingInterval = 100 * time.Millisecond // while replicas are moving
+	wakeDelay      = 20 * time.Millisecond  // delay after a wake-up, because more new leaderships may follow
+	movingInterval = 100 * time.Millisecond // time between rounds while replicas are moving
 	roundTimeout   = 5 * time.Second
 )
 
@@ -35,7 +35,8 @@ type Config struct {
 	Log      *slog.Logger
 }
 
-// Loop runs the rounds of one node. One goroutine at a time may call Round; it owns the unexported fields.
+// Loop does the periodic leader work of one node in rounds. Only one goroutine at a time may call Round, and that
+// goroutine owns the unexported fields.
 type Loop struct {
 	Lags    Lags
 	Disk    DiskWatcher
@@ -43,7 +44,7 @@ type Loop struct {
 
 	cfg       *Config
 	isr       isrTracker
-	groups    *ledGroups // reused by the next round, unless a worker may still write to it
+	groups    *ledGroups // reused by the next round, unless a Raft worker may still write to it
 	led       []ledReplica
 	abandoned uint64 // multiraft.Stats.Abandoned when it was last logged
 }
@@ -56,7 +57,8 @@ func NewLoop(cfg *Config, registration Registration) *Loop {
 	return l
 }
 
-// Start starts the goroutine. A notification on wake makes the next round start soon.
+// Start starts a goroutine that calls Round periodically. A notification on the wake signal brings the next round
+// forward.
 func (l *Loop) Start(wake lifecycle.Signal) *lifecycle.Loop {
 	return lifecycle.Go(func(ctx context.Context) {
 		timer := time.NewTimer(roundInterval)
@@ -102,18 +104,18 @@ func (l *Loop) Round(ctx context.Context) (moving bool) {
 	return reassigner{l.cfg}.advance(ctx, l.groups.find(ids.MetadataGroup), l.led)
 }
 
-// groupView is a leader's knowledge of its group at one moment.
+// groupView is a snapshot of what a leader knows about its Raft group.
 type groupView struct {
 	group ids.GroupID
 	multiraft.Lead
 }
 
-// ledGroups collects the views of one round. Rounds reuse its memory, because the garbage would otherwise fill the heap
-// of an idle node with many partitions.
+// ledGroups collects the views of all groups that the node leads in one round. Later rounds reuse the memory, because
+// the garbage would otherwise fill the heap of an idle node with many partitions.
 type ledGroups struct {
-	mu      sync.Mutex // guards the fields while workers call add
+	mu      sync.Mutex // guards the fields while Raft workers call the add method
 	views   []groupView
-	members []replica.Progress // backs the members of all views
+	members []replica.Progress // backing array for the Members slices of all views
 }
 
 func (s *ledGroups) reset() { s.views, s.members = s.views[:0], s.members[:0] }
@@ -126,7 +128,7 @@ func (s *ledGroups) find(g ids.GroupID) *groupView {
 	return nil
 }
 
-// add copies the view of one group. Workers call it concurrently.
+// add copies the view of one group. Raft workers call it concurrently.
 func (s *ledGroups) add(g *multiraft.Group, lead multiraft.Lead) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -142,7 +144,7 @@ type ledReplica struct {
 	view *groupView
 }
 
-// findReplicas pairs views with their local replicas. It reuses the memory of an earlier result.
+// findReplicas pairs each view with its local replica. It reuses the slice earlier, which a previous call returned.
 func findReplicas(replicas *hosting.Manager, views []groupView, earlier []ledReplica) []ledReplica {
 	clear(earlier)
 	list := earlier[:0]

@@ -21,7 +21,7 @@ import (
 // replica is in sync, so the leaders spread out again after a node was down.
 
 const (
-	// preferredAfterRounds is how long a node leads before it transfers to the preferred leader.
+	// preferredAfterRounds is how many rounds a node leads before it hands the leadership to the preferred replica.
 	preferredAfterRounds = 5
 	// preferredMax limits the transfers of one round, because each transfer costs its partition an election.
 	preferredMax = 50

@@ -23,8 +23,11 @@ type Readiness struct {
 }
 
 // Check returns nil if the node serves, is not draining, and has caught up since its start. A node with a full disk
-// does not have to catch up. Check also ignores three kinds of replicas: replicas without a running leader, which may
-// need this node to elect one; replicas that are being reassigned; and damaged replicas.
+// does not have to catch up. Check also ignores three kinds of replicas:
+//
+//   - replicas without a running leader, because their group may need this node for an election;
+//   - replicas that are being reassigned;
+//   - damaged replicas.
 func (r *Readiness) Check() error {
 	if err := r.Life.Ready(); err != nil {
 		return err

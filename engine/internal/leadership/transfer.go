@@ -13,12 +13,13 @@ import (
 )
 
 const (
-	// responsiveTicks is the longest silence of a replica that may receive a leadership: three heartbeats.
+	// responsiveTicks is how long a replica may be silent and still receive a leadership. It equals three heartbeats.
 	responsiveTicks = 15
 	// transfersMax limits the transfers that one call of transferAll starts. The next call handles the remaining
 	// groups.
 	transfersMax = 1024
-	// fenceSelfTimeout is short because a cluster that stops as a whole loses its majority during the change.
+	// fenceSelfTimeout bounds a node's attempt to fence itself. It is short because the attempt cannot succeed if all
+	// nodes stop at once and the metadata group loses its majority.
 	fenceSelfTimeout = time.Second
 )
 
@@ -35,8 +36,8 @@ func acceptsLeaders(img *metadata.Image, node ids.NodeID) bool {
 	return ok && b.MayLead()
 }
 
-// transferTarget returns the most up-to-date follower that is eligible and may lead, or 0. If wait is true, eligible
-// followers exist, but all of them must catch up first.
+// transferTarget returns the most up-to-date follower that may lead and that the eligible callback accepts. It returns
+// 0 if there is none. The result wait is true if eligible followers exist, but all of them must catch up first.
 func transferTarget(
 	self ids.ReplicaID, lead multiraft.Lead, eligible func(ids.ReplicaID) bool,
 ) (to ids.ReplicaID, wait bool) {
@@ -53,14 +54,14 @@ func transferTarget(
 	return to, wait && to == 0
 }
 
-// transferAll starts a leadership transfer for each group that this node leads. It returns the number of groups whose
-// transfer has started or waits for a follower to catch up.
+// transferAll starts a leadership transfer for each group that this node leads. It returns the number of groups in
+// which a transfer has started or must wait for a follower to catch up.
 func transferAll(ctx context.Context, cfg *Config) (pending int, err error) {
 	type transfer struct {
 		group *multiraft.Group
 		to    ids.ReplicaID // 0 if the transfer must wait
 	}
-	transfers := make(chan transfer, transfersMax) // the workers send; never closed
+	transfers := make(chan transfer, transfersMax) // the Raft workers send on it; never closed
 	img := cfg.Meta.Image()
 	err = cfg.Raft.Led(ctx, func(g *multiraft.Group, lead multiraft.Lead) {
 		to, wait := transferTarget(g.Replica(), lead, func(id ids.ReplicaID) bool {
@@ -87,7 +88,8 @@ func transferAll(ctx context.Context, cfg *Config) (pending int, err error) {
 	return pending, nil
 }
 
-// fenceSelf marks this node as draining, or else as fenced. change is a Change method of the metastore.
+// fenceSelf marks this node as draining if draining is true, and as fenced otherwise. The change argument is either
+// Store.Change or Store.ChangeNoWait.
 func fenceSelf(
 	ctx context.Context, cfg *Config, draining bool,
 	change func(context.Context, metadata.Record) (metadata.Result, error),
