@@ -11,7 +11,7 @@ type Loop struct {
 	done   chan struct{} // closed when the goroutine has ended
 }
 
-// Go calls run on a new goroutine. Close cancels the context of run.
+// Go calls the function run on a new goroutine. Loop.Close cancels the context that is passed to the function.
 func Go(run func(context.Context)) *Loop {
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &Loop{cancel: cancel, done: make(chan struct{})}
@@ -22,7 +22,7 @@ func Go(run func(context.Context)) *Loop {
 	return l
 }
 
-// Every calls round periodically on a new goroutine. The first call comes after one interval.
+// Every calls the function round periodically on a new goroutine. The first call comes after one interval.
 func Every(interval time.Duration, round func(context.Context)) *Loop {
 	return Go(func(ctx context.Context) {
 		tick := time.NewTicker(interval)

@@ -19,7 +19,7 @@ var (
 	ErrNotReady = errors.New("node is not ready")
 )
 
-// StartTimeout bounds each step of a start that waits for the replay of the WAL or for other nodes.
+// StartTimeout bounds each startup step that waits for the replay of the WAL or for other nodes.
 const StartTimeout = 5 * time.Minute
 
 // State is the phase that a node is in. It is safe for concurrent use.
@@ -33,7 +33,7 @@ type State struct {
 	drain    atomic.Pointer[events.DrainPhase]
 }
 
-// NewState returns the state of a node that begins to start.
+// NewState returns the state of a node that is starting.
 func NewState(log *slog.Logger) *State {
 	s := &State{log: log}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
@@ -65,7 +65,7 @@ func (s *State) DrainPhase() *events.DrainPhase { return s.drain.Load() }
 // Fail marks the node as permanently failed. Only the first call has an effect.
 func (s *State) Fail(err error) {
 	s.fail.Do(func() {
-		s.cancel(err) // first, because the log may block on a failing disk
+		s.cancel(err) // cancel before logging, because the logger may block on a failing disk
 		s.log.Error("node failed", "err", err)
 	})
 }
@@ -76,7 +76,8 @@ func (s *State) Context() context.Context { return s.ctx }
 // Err returns the error that the node failed with, or nil.
 func (s *State) Err() error { return context.Cause(s.ctx) }
 
-// Ready returns nil while the node serves. Otherwise it returns the node's failure, or ErrNotReady with the progress.
+// Ready returns nil while the node serves. Otherwise it returns the node's failure, or ErrNotReady with the progress
+// text.
 func (s *State) Ready() error {
 	if err := s.Err(); err != nil {
 		return err
