@@ -6,8 +6,8 @@
 //	forcedrecovery.go   the surviving nodes continue after a majority is permanently lost
 //	upgrade.go          the cluster level rises once every node can read the new level
 //
-// A start calls Rejoin, AwaitAdmission, StartLeaderCheck, Register and StartRegistrationCheck, in this order. A node
-// that was added calls Rejoin again after AwaitAdmission.
+// At startup, a node calls Rejoin, AwaitAdmission, StartLeaderCheck, Register and StartRegistrationCheck, in this
+// order. A node that an operator has added calls Rejoin again after AwaitAdmission.
 //
 // Adding and removing a node takes these steps:
 //
@@ -23,12 +23,12 @@
 //
 //   - A node that has lost its WAL never takes part under its old replica ids. It has forgotten its votes and its
 //     acknowledgements, so a majority that included it could lose acknowledged records.
-//   - Only a majority can declare that a node id is new to an existing cluster.
+//   - In an existing cluster, only a majority can confirm that a node id has never been used.
 //   - A forced recovery starts only if every surviving node answers and no lost node answers.
 //   - The cluster level rises only if the current incarnation of every node can read the new level.
 //
 // # Goroutines
 //
-// StartLeaderCheck and StartRegistrationCheck each start one goroutine, which runs once a second. helloAll uses one
-// goroutine for each node and waits for them.
+// StartLeaderCheck and StartRegistrationCheck each start one goroutine, which runs its check once a second. helloAll
+// starts one goroutine for each node and waits for these goroutines.
 package membership

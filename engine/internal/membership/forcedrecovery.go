@@ -18,13 +18,13 @@ import (
 	"dyno/internal/hosting"
 )
 
-// A majority of the nodes can be permanently lost, for example with one of two sites. An operator then forces a
-// recovery from the surviving nodes:
+// A majority of the nodes can be permanently lost, for example when one of two sites is destroyed. An operator then
+// forces a recovery from the surviving nodes:
 //
 //  1. The node that receives the request checks that all surviving nodes answer and that no lost node answers. It
 //     reports which data may be lost, and forwards the request to the node with the newest metadata log.
 //  2. That node makes itself the only member of the metadata group, and records metadata.NodesLost.
-//  3. The other nodes find no leader, ask around, and learn their new replica ids (leaderCheck).
+//  3. The other nodes find no leader and learn their new replica ids from their peers (leaderCheck).
 //  4. Each node restarts its replicas of the partitions that have lost their majority (package reconcile).
 //
 // After a crash, the same request resumes the recovery. A lost node that returns cannot disturb the groups, because
@@ -35,8 +35,8 @@ var ErrRecovery = errors.New("recovery refused")
 
 var recoveryRefused = metastore.ErrorKind{Err: ErrRecovery, Kind: admin.NoLoss}
 
-// replicaIDGap separates the first replica id of a restarted metadata group from the ids that unapplied entries at the
-// end of its log may still allocate.
+// replicaIDGap is added to the next replica id when the metadata group is restarted. Unapplied entries at the end of
+// the log may still allocate ids, and the gap keeps those ids from colliding with the ids of the restarted group.
 const replicaIDGap = 1 << 24
 
 func refuse(node ids.NodeID, why string) error {
@@ -99,7 +99,8 @@ func (m *Manager) ServeForceRecover(ctx context.Context, r admin.Lost) (admin.Lo
 	return loss, m.Meta.EncodeError(err, recoveryRefused)
 }
 
-// nodesToAsk returns the nodes of the cluster. It checks that they include the lost nodes and all nodes that are alive.
+// nodesToAsk returns the nodes in the local metadata. It fails unless these nodes include every lost node and every
+// node that gossip reports as alive.
 func (m *Manager) nodesToAsk(lost []ids.NodeID) (nodes []ids.NodeID, err error) {
 	for _, b := range m.Meta.Image().Brokers() {
 		nodes = append(nodes, b.Node)
@@ -120,8 +121,9 @@ func (m *Manager) nodesToAsk(lost []ids.NodeID) (nodes []ids.NodeID, err error) 
 	return nodes, nil
 }
 
-// chooseRecoveryNode picks the node that carries out a recovery. It prefers a node that reaches a leader of the
-// metadata, and among those nodes self. Without a leader it picks the node with the newest metadata log.
+// chooseRecoveryNode picks the node that carries out a recovery. It prefers a node that can reach a metadata leader,
+// and picks the node self if that node qualifies. If no node reaches a leader, it picks the node with the newest
+// metadata log.
 func chooseRecoveryNode(
 	img *metadata.Image, self ids.NodeID, lost []ids.NodeID, answers []answer,
 ) (chosen ids.NodeID, hasLeader bool, err error) {
@@ -189,14 +191,15 @@ func (m *Manager) ForceSingleVoter() error {
 // the cluster may have removed or replaced the node.
 type leaderCheck struct {
 	*Manager
-	rounds int // since the last read from a majority
+	rounds int // rounds since the last read from a majority
 }
 
-// observerRounds is how many rounds a replica without a vote trusts the leader that it knows. Such a replica has no
-// election timeout, so it would never notice that the leader is gone.
+// observerRounds is how many rounds a non-voting replica waits before it verifies that its leader still exists. Such a
+// replica has no election timeout, so it would otherwise never notice that the leader is gone.
 const observerRounds = 10
 
-// StartLeaderCheck starts the goroutine of a leaderCheck. The metadata group must be open.
+// StartLeaderCheck starts a goroutine that periodically checks whether the node has lost contact with the metadata
+// leader, and why. The metadata group must be open.
 func (m *Manager) StartLeaderCheck() *lifecycle.Loop {
 	return lifecycle.Every(checkInterval, (&leaderCheck{Manager: m}).round)
 }
@@ -246,7 +249,7 @@ func (c *leaderCheck) hasLeader(ctx context.Context) bool {
 	return c.Meta.CatchUp(ctx) == nil
 }
 
-// estimateLoss returns the partitions that may lose records with the given nodes.
+// estimateLoss returns the partitions that may lose records if the given nodes are lost.
 func estimateLoss(v metadata.View, nodes []ids.NodeID) admin.Loss {
 	out, lost := admin.Loss{Nodes: nodes}, &metadata.NodesLost{Nodes: nodes}
 	topics := v.Image.Topics()

@@ -14,16 +14,16 @@ import (
 )
 
 const (
-	// helloTimeout bounds helloAll.
+	// helloTimeout bounds the wait for all answers in helloAll.
 	helloTimeout = 2 * time.Second
-	// quorumReadTimeout bounds the read from a majority that an answer to Hello is based on.
+	// quorumReadTimeout bounds the quorum read that a node makes before it answers a Hello.
 	quorumReadTimeout = time.Second
 )
 
 // errWrongAddress means that the address of one node leads to another node.
 var errWrongAddress = errors.New("wrong peer address")
 
-// Hello asks a node, which may be this node, what it knows about this node.
+// Hello asks a node what the cluster knows about this node. The request may be addressed to this node itself.
 func (m *Manager) Hello(ctx context.Context, to ids.NodeID) (admin.Welcome, error) {
 	h := admin.Hello{Cluster: m.Dir.ClusterName(), Node: m.Dir.Node, Directory: m.Dir.Meta().Directory}
 	if to == m.Dir.Node {
@@ -114,7 +114,7 @@ func (m *Manager) lastEntry() (ids.Term, ids.LogIndex) {
 		term, _ = m.Meta.Group.Term(last) // an unreadable entry gets term 0, so this log is not chosen as the newest
 	})
 	if err != nil {
-		return 0, 0 // the worker may still write to term and last
+		return 0, 0 // do not read term and last: the Raft worker may still write to them
 	}
 	return term, last
 }

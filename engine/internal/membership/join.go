@@ -19,14 +19,14 @@ const admissionInterval = 100 * time.Millisecond
 // errAdded means that an operator has added this node, and that the node must ask for its replicas.
 var errAdded = errors.New("the node was added")
 
-// AwaitAdmission returns when the node may take part in the cluster. A node whose metadata log is empty must ask first,
-// because it may have lost its WAL. The node may proceed in two cases:
+// AwaitAdmission returns when the node may take part in the cluster. A node whose metadata log is empty must first ask
+// the other nodes, because it may have lost its WAL. The node may proceed in two cases:
 //
 //   - A node that knows the cluster has confirmed with a majority that the node's id is new.
-//   - A majority of the nodes, including this node, are new, and no node that answers knows a cluster. No record can
-//     then have been acknowledged, unless one node is down and another node has lost its WAL.
+//   - A majority of the nodes, including this node, have empty logs, and none of the nodes that answer belongs to a
+//     cluster. No record can have been acknowledged then, unless one node is down and another node has lost its WAL.
 //
-// If added is true, an operator has added the node, and the caller must call Rejoin next.
+// If the result added is true, an operator has added the node, and the caller must call Rejoin next.
 func (m *Manager) AwaitAdmission() (added bool, err error) {
 	if m.Peers == nil || !m.Meta.LogEmpty() || m.Dir.Meta().Rejoin { // a rejoining node has just been readmitted
 		return false, nil
@@ -62,15 +62,15 @@ func (m *Manager) configuredNodes() (nodes []ids.NodeID) {
 	return nodes
 }
 
-// admitted decides from the answers of the other nodes whether this node may proceed. An error overrides ok.
+// admitted decides from the answers of the other nodes whether this node may proceed. If err is set, ignore ok.
 func (m *Manager) admitted(answers []answer) (ok bool, err error) {
-	confirmed, unsure, empty := false, false, 1 // this node is empty
+	confirmed, unsure, empty := false, false, 1 // the count of empty nodes includes this node
 	for _, a := range answers {
 		switch foreign := foreignError(a.err); {
 		case foreign != nil:
 			err = foreign
 		case errors.Is(a.err, errWrongAddress):
-			m.wrongAddress.Do(func() { m.Log.Warn("correct --peers", "err", a.err) })
+			m.wrongAddress.Do(func() { m.Log.Warn("wrong peer address: correct --peers", "err", a.err) })
 		case a.err != nil:
 		case a.State == admin.Met:
 			err = fmt.Errorf("%w: the cluster knows node %d with data directory %s, but this directory (%s) is empty; "+
@@ -91,7 +91,7 @@ func (m *Manager) admitted(answers []answer) (ok bool, err error) {
 	return confirmed || !unsure && empty >= ids.Majority(len(m.Configured)), err
 }
 
-// foreignError returns datadir.ErrForeign with advice if err is the answer of another cluster, and nil otherwise.
+// foreignError returns datadir.ErrForeign with advice if err comes from a node of another cluster, and nil otherwise.
 func foreignError(err error) error {
 	if remote, ok := errors.AsType[*admin.Error](err); ok && remote.Kind == admin.Foreign {
 		return fmt.Errorf("%w: %s; correct --peers or --data", datadir.ErrForeign, remote.Text)

@@ -21,7 +21,7 @@ type Config struct {
 	Meta       *metastore.Store
 	Peers      *peers.Peers // nil for a single node
 	Configured []peers.Peer // includes this node
-	ListenAddr string       // of the peer port
+	ListenAddr string       // listen address of the peer port
 
 	// The node registers with these values.
 	RaftAddr, AdminAddr, Rack string
@@ -32,8 +32,8 @@ type Config struct {
 	Log           *slog.Logger
 }
 
-// Manager runs the membership protocols of one node. It is safe for concurrent use, except that one goroutine calls the
-// steps of the start.
+// Manager runs the membership protocols of one node. It is safe for concurrent use, but the startup methods must be
+// called from a single goroutine.
 type Manager struct {
 	Config
 	kafkaAddr     string        // set by Register

@@ -25,15 +25,16 @@ func (m *Manager) Register(kafkaAddr string) error {
 	m.kafkaAddr = kafkaAddr
 	ctx, cancel := context.WithTimeout(m.Life.Context(), lifecycle.StartTimeout)
 	defer cancel()
-	// If another directory has replaced this one, the record would never be applied here, so do not wait for that.
+	// Do not wait for the record to be applied locally. That would never happen if the cluster has replaced this data
+	// directory with another.
 	if _, err := m.Meta.ChangeNoWait(ctx, m.Meta.CreateCluster(levelsFormat)); err != nil {
 		return fmt.Errorf("join cluster %q: %w", m.Dir.ClusterID, err)
 	}
 	if err := m.Reregister(ctx); err != nil {
 		return fmt.Errorf("register node %d: %w", m.Dir.Node, err)
 	}
-	// The first snapshot stores the voters. Until then only the configuration names them, and a node that restarts
-	// without its peers in the configuration would elect itself and commit alone.
+	// Save a first snapshot, because it stores the voters. Until then only the configuration names the voters, so a
+	// node that restarted without --peers would elect itself and commit alone.
 	if !m.Meta.HasSnapshot() {
 		m.upgradeNewCluster(ctx)
 		if _, err := m.Meta.SaveSnapshot(ctx); hosting.IsDiskFull(err) {
@@ -92,7 +93,7 @@ func (m *Manager) CheckRegistration(ctx context.Context) {
 }
 
 // failIfRemoved stops a leaving node once its removal is complete. The node must not stop earlier, because its vote may
-// be needed. After the removal it receives no more metadata, so it asks the other nodes.
+// be needed. A removed node receives no more metadata, so it must ask the other nodes whether it has been removed.
 func (m *Manager) failIfRemoved(ctx context.Context) {
 	for _, b := range m.Meta.Image().Brokers() {
 		if b.Node == m.Dir.Node || b.Fenced {

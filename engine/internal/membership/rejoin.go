@@ -20,9 +20,10 @@ import (
 //  1. The node finds its WAL damaged, or was formatted with --rejoin. It sends admin.Rejoin with a new directory id.
 //  2. Any other node proposes metadata.Readmit, and a majority of the other nodes commits it. From then on the cluster
 //     refuses the old directory, and each group that had a replica on the node is assigned a new replica there.
-//  3. The node creates an empty WAL. One write of meta.json then records the directory id, the WAL and the node's
-//     replica of the metadata group. The node opens that group, although it is not a member yet, and registers.
-//  4. The node opens its other replicas, as the metadata places them.
+//   3. The node creates an empty WAL. One write of meta.json then records the new directory id, the location of the WAL
+//      and the node's replica of the metadata group. The node opens that group, although it is not a member yet, and
+//      registers.
+//  4. The node opens the partition replicas that the metadata assigns to it.
 //  5. Each leader adds the new replica as a learner, waits until it has caught up, and replaces the lost replica in a
 //     joint change (package leadership).
 //
@@ -30,13 +31,13 @@ import (
 // directory id and other replicas. The damaged files stay in place for inspection.
 
 const (
-	rejoinInterval = 500 * time.Millisecond // the pause after all other nodes were asked in vain
+	rejoinInterval = 500 * time.Millisecond // the pause after every other node has failed to readmit this node
 	rejoinTimeout  = 5 * time.Second        // bounds one request
 )
 
-// Rejoin has the cluster readmit a node that has lost its WAL or was added. It does nothing for any other node. The
-// caller passes either the open WAL or the damage that kept the WAL from opening. If reopen is true, Dir.Home has a new
-// empty WAL, which the caller must open.
+// Rejoin asks the cluster to admit this node if the node has lost its WAL or was added. Otherwise it does nothing. The
+// caller passes either the open WAL, or the error that kept the WAL from opening (damage). If the result reopen is
+// true, Dir.Home holds a new empty WAL, which the caller must open.
 func (m *Manager) Rejoin(log *wal.Log, damage error) (reopen bool, err error) {
 	empty := damage == nil && len(log.Streams()) == 0
 	if meta := m.Dir.Meta(); damage == nil && (!meta.Rejoin || meta.Place != nil && !empty) {
@@ -139,7 +140,7 @@ func replicas(list []admin.Member) []metadata.Replica {
 	return out
 }
 
-// finalRefusal returns an error for the operator if a retry cannot change err, and nil otherwise.
+// finalRefusal returns an error for the operator if err is a refusal that a retry cannot fix, and nil otherwise.
 func (m *Manager) finalRefusal(err error) error {
 	switch refusal := metastore.DecodeError(err); {
 	case errors.Is(refusal, metadata.ErrUnknownBroker):
@@ -165,7 +166,7 @@ func (m *Manager) ServeRejoin(ctx context.Context, r admin.Rejoin) (admin.Rejoin
 			"start node %d with the same version as the other nodes", level, r.Node)
 	}
 	res, err := m.Meta.Change(ctx, &metadata.Readmit{Node: r.Node, Directory: r.Directory, Old: r.Old})
-	if errors.Is(err, metadata.ErrMoving) { // the moves to the node would wait forever; the node retries after this
+	if errors.Is(err, metadata.ErrMoving) { // moves to the node would never finish: cancel them before it retries
 		err = errors.Join(err, m.CancelMovesTo(ctx, r.Node))
 	}
 	if err != nil {

@@ -16,8 +16,9 @@ import (
 // raises the level. In a new cluster, the last node to start raises it.
 
 const (
-	// levelsFormat is metadata.ClusterCreated.Format of a cluster that starts at the newest level, because it has no
-	// older version to roll back to. Commit c5677a4 writes format 1 and reads any format.
+	// levelsFormat is the value of metadata.ClusterCreated.Format for a cluster that starts at the newest level. A new
+	// cluster can start there because it has no older version to roll back to. The dyno of commit c5677a4 writes format
+	// 1 and reads any format.
 	levelsFormat = 2
 	// levelTimeout bounds the wait for a node to report its level. A node that has just started may need a moment.
 	levelTimeout = 5 * time.Second
@@ -37,7 +38,8 @@ func (m *Manager) Upgrade(ctx context.Context) (level int, err error) {
 }
 
 func (m *Manager) upgradeOnce(ctx context.Context) (level int, err error) {
-	// The image is read first. A node that restarts after it has answered then has a newer incarnation than the record.
+	// Read the image first. If a node restarts after it has answered, the record then names an old incarnation of that
+	// node and is refused.
 	img := m.Meta.Image()
 	raise := &metadata.RaiseLevel{Level: metadata.LevelNewest}
 	if img.Level() >= raise.Level {
@@ -77,7 +79,7 @@ func (m *Manager) levelOf(ctx context.Context, node ids.NodeID) (int, error) {
 }
 
 // upgradeNewCluster tries to raise the level of a new cluster during a node's first start. Only the last node to start
-// can succeed. If it fails too, the cluster status tells the operator what to do.
+// can succeed. If that node fails too, the cluster status tells the operator what to do.
 func (m *Manager) upgradeNewCluster(ctx context.Context) {
 	img := m.Meta.Image()
 	down := slices.ContainsFunc(img.Brokers(), func(b *metadata.Broker) bool { return b.Fenced })
