@@ -15,17 +15,17 @@ import (
 )
 
 const (
-	// The pause between two attempts of a change doubles from retryMin to retryMax.
+	// The pause between two attempts to submit a change starts at retryMin and doubles up to retryMax.
 	retryMin = 10 * time.Millisecond
 	retryMax = 250 * time.Millisecond
-	// forwardTimeout bounds one attempt at another node. A machine that is switched off never answers.
+	// forwardTimeout bounds one attempt to forward a change, because a machine that is switched off never answers.
 	forwardTimeout = 2 * time.Second
-	// After attemptsBeforeSearch failures, about two seconds, every second attempt goes to the other nodes in turn.
-	// This is needed because a removed replica does not learn of a new leader.
+	// After attemptsBeforeSearch failures, which take about two seconds, every second attempt goes to one of the other
+	// nodes in turn. This is needed because a removed replica does not learn of a new leader.
 	attemptsBeforeSearch = 12
 )
 
-// ErrDeposed means that this node has stopped leading the metadata in the term that a change required.
+// ErrDeposed means that a change was restricted to one term, and this node no longer leads the metadata in that term.
 var ErrDeposed = errors.New("this node no longer leads the metadata")
 
 // Change submits a record to the leader of the metadata and waits until this node has applied it. It retries until ctx
@@ -52,7 +52,7 @@ func (s *Store) ChangeInTerm(ctx context.Context, term ids.Term, r metadata.Reco
 	return err
 }
 
-// submit calls send until the outcome is final. It calls await after each successful send.
+// submit calls the send function until the outcome is final. After each successful send, it calls the await function.
 func (s *Store) submit(
 	ctx context.Context, r metadata.Record,
 	send func(ctx context.Context, c admin.Change, attempt int) (metadata.Result, error),
@@ -73,7 +73,7 @@ func (s *Store) submit(
 		if err == nil || !s.retryable(err) {
 			return res, err
 		}
-		if err := s.CheckMember(s.Image()); err != nil { // the node may have learned of its removal as the leader
+		if err := s.CheckMember(s.Image()); err != nil { // the node may have been removed while it was the leader
 			return res, err
 		}
 		select {
@@ -87,8 +87,8 @@ func (s *Store) submit(
 	}
 }
 
-// usesReserve reports whether a full WAL accepts r into its reserve. It accepts records that free space, records that a
-// node needs to start, and records that take load off a node.
+// usesReserve reports whether r may use the space that the WAL reserves for a full disk. This is allowed for records
+// that free space, records that a node needs in order to start, and records that take load off a node.
 func usesReserve(r metadata.Record) bool {
 	switch r.(type) {
 	case *metadata.DeleteTopic, *metadata.SetTopicConfigs, *metadata.SetBrokerConfigs, *metadata.ClusterCreated,
@@ -98,7 +98,7 @@ func usesReserve(r metadata.Record) bool {
 	return false
 }
 
-// sendToLeader makes one attempt at the node that is believed to lead.
+// sendToLeader makes one attempt to submit a change to the node that is believed to be the leader.
 func (s *Store) sendToLeader(ctx context.Context, c admin.Change, attempt int) (metadata.Result, error) {
 	leader := s.Controller()
 	if leader == s.Node || s.cfg.Forwarder == nil {

@@ -3,8 +3,8 @@
 // metadata defines the state and the records; this package adds the I/O. It makes no decision about the cluster and
 // starts no goroutine.
 //
-// The caller calls New, Load, Open and Close, in this order. Image is valid at any time. Requests of other nodes can
-// arrive during the start, so their handlers check IsOpen before they use the group.
+// The caller calls New, Load, Open and Close, in this order. Image may be called at any time. Requests of other nodes
+// can arrive during the start, so their handlers check IsOpen before they use the group.
 //
 // # Invariants
 //

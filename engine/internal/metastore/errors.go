@@ -14,13 +14,13 @@ import (
 // errPeerStopped means that the node that received a request is stopping.
 var errPeerStopped = errors.New("the leader of the metadata is stopping")
 
-// ErrorKind pairs an error with the kind that represents it between nodes.
+// ErrorKind pairs an error with the admin.Kind that represents the error in a response to another node.
 type ErrorKind struct {
 	Err  error
 	Kind admin.Kind
 }
 
-// proposalErrors lists the errors of a proposal. The first match counts, in both directions.
+// proposalErrors maps the errors of a proposal to their kinds. Encoding and decoding both use the first match.
 var proposalErrors = []ErrorKind{
 	{replica.ErrNotLeader, admin.NotLeader},
 	{replica.ErrOverloaded, admin.Overloaded},
@@ -37,7 +37,7 @@ func (s *Store) StartingError() error {
 }
 
 // EncodeError converts err, which may be nil, to an answer for another node. It recognizes the errors of the metadata,
-// the errors of a proposal, and the errors in more.
+// the errors of a proposal, and any additional errors that the caller passes.
 func (s *Store) EncodeError(err error, more ...ErrorKind) error {
 	if err == nil {
 		return nil
@@ -76,7 +76,7 @@ func DecodeError(err error, more ...ErrorKind) error {
 	return err
 }
 
-// WithText returns an error that wraps err and has only the given text.
+// WithText returns an error that wraps err, but whose message is only the given text.
 func WithText(err error, text string) error { return &textError{text, err} }
 
 type textError struct {

@@ -14,11 +14,13 @@ import (
 // ErrNotMember means that the cluster does not include this node.
 var ErrNotMember = errors.New("node is not a member of the cluster")
 
-// Membership returns this node's replica of the metadata group if it has replaced an earlier replica, or else nil.
+// Membership describes this node's replica of the metadata group after a readmission or a forced recovery. It returns
+// nil if the node still has its initial replica.
 func (s *Store) Membership() *datadir.Membership { return s.cfg.Dir.Meta().Place }
 
-// members returns the members of the metadata group according to the newest source: the stored membership, the image,
-// or, before the cluster exists, the configuration. The id of an initial member is the id of its node.
+// members returns the members of the metadata group. It takes them from meta.json or from the metadata image, whichever
+// is newer. Before the cluster exists, it takes them from the configuration. The replica id of an initial member equals
+// its node id.
 func (s *Store) members() []metadata.Replica {
 	img := s.Image()
 	if m := s.Membership(); m != nil && (img.Index < m.Index || img.Cluster.Since < m.Since) {
@@ -59,14 +61,14 @@ func (s *Store) CreateCluster(format int) *metadata.ClusterCreated {
 	return &metadata.ClusterCreated{ClusterID: s.cfg.Dir.ClusterID, Format: format, Replicas: s.initialMembers()}
 }
 
-// Recovering reports whether a forced recovery has restarted the group and is not recorded in the image yet.
+// Recovering reports whether a forced recovery has restarted the group but is not yet recorded in the metadata image.
 func (s *Store) Recovering() bool {
 	m := s.Membership()
 	return m != nil && m.Since > s.Image().Cluster.Since
 }
 
-// Restart makes the local replica the member m of a group that a forced recovery has restarted. It stores m first, so
-// that the node resumes with m after a crash.
+// Restart makes the local replica join a group that a forced recovery has restarted. m describes the new membership.
+// Restart stores m in meta.json first, so that the node resumes with m after a crash.
 func (s *Store) Restart(m *datadir.Membership) error {
 	if err := s.cfg.Dir.Update(func(meta *datadir.Meta) { meta.Place = m }); err != nil {
 		return err
@@ -75,13 +77,15 @@ func (s *Store) Restart(m *datadir.Membership) error {
 	return s.ApplyMembership(m)
 }
 
-// ApplyMembership is the last step of Restart. A caller uses it to retry that step.
+// ApplyMembership switches the running group to the membership m. It is the last step of Restart, and a caller may use
+// it to retry that step.
 func (s *Store) ApplyMembership(m *datadir.Membership) error {
 	return s.Group.Renew(m.Replica, m.Since, hosting.ReplicaIDs(m.Initial), 0)
 }
 
-// CheckMember returns an error if img shows that this node must stop. Either the node was removed (ErrNotMember), or
-// another data directory has replaced it, and two processes would use the same ids (datadir.ErrWiped).
+// CheckMember returns an error if img shows that this node must stop. It returns ErrNotMember if the node was removed.
+// It returns datadir.ErrWiped if another data directory has replaced this node's, because two processes would then use
+// the same ids.
 func (s *Store) CheckMember(img *metadata.Image) error {
 	meta := s.cfg.Dir.Meta()
 	if meta.Place != nil && img.Index < meta.Place.Index {
@@ -103,7 +107,7 @@ func (s *Store) NotMemberError() error {
 		"against the cluster, and start the node with an empty directory", ErrNotMember, s.Node)
 }
 
-// ReplacedError returns the error of a node that the cluster knows with another data directory.
+// ReplacedError returns the error for the case that the cluster has registered another data directory for this node.
 func (s *Store) ReplacedError(directory string) error {
 	return fmt.Errorf("%w: node %d now uses data directory %s, and this directory is %s",
 		datadir.ErrWiped, s.Node, directory, s.cfg.Dir.Meta().Directory)

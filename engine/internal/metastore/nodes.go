@@ -14,7 +14,7 @@ func Down(img *metadata.Image, node ids.NodeID) bool {
 	return !ok || b.Fenced
 }
 
-// CountUp returns how many of the nodes are not down. It does not count the node except.
+// CountUp returns how many of the nodes are not down. The node given as the last argument is not counted.
 func CountUp(img *metadata.Image, nodes []ids.NodeID, except ids.NodeID) (up int) {
 	for _, node := range nodes {
 		if node != except && !Down(img, node) {
@@ -50,8 +50,8 @@ func MinSites(v metadata.View, t *metadata.Topic) int {
 }
 
 // CheckSites refuses to place a partition on fewer than minSites sites, because the partition would accept no records.
-// before holds the partition's current nodes, or nil. A placement is allowed if it has at least as many sites as
-// before.
+// The argument before holds the partition's current nodes, or nil for a new partition. A placement that spans at least
+// as many sites as the current nodes is always allowed.
 func CheckSites(img *metadata.Image, topic string, minSites int, nodes, before []ids.NodeID) error {
 	if minSites <= 1 {
 		return nil

@@ -21,12 +21,12 @@ import (
 // SnapshotFile is the name of the metadata snapshot, which replaces the first entries of the metadata log.
 const SnapshotFile = "image.json"
 
-// saveLevelTimeout bounds the snapshot that SaveLevel takes.
+// saveLevelTimeout bounds the time that SaveLevel may take for its snapshot.
 const saveLevelTimeout = 30 * time.Second
 
 // storedSnapshot is the content of SnapshotFile.
 type storedSnapshot struct {
-	Term    ids.Term         `json:"term"`              // of the last entry, which the WAL may no longer have
+	Term    ids.Term         `json:"term"`              // term of the last entry, which the WAL may no longer have
 	Members *replica.Members `json:"members,omitempty"` // nil if the membership has never changed
 	Image   json.RawMessage  `json:"image"`
 }
@@ -36,8 +36,8 @@ type snapshotFile struct {
 	mu    sync.Mutex   // guards index, and serializes writes of the file
 	index ids.LogIndex // the last entry that the file covers; 0 if there is no file
 
-	loaded storedSnapshot // as Load found it, without the image
-	level  int            // the cluster level in the file; owner: Load, then the caller of SaveLevel
+	loaded storedSnapshot // the snapshot that Load read, without its image
+	level  int            // the cluster level in the file; only Load and SaveLevel use it
 }
 
 func (s *Store) snapshotDir() string { return path.Join(s.cfg.Dir.Home(), datadir.MetadataDir) }
@@ -80,7 +80,7 @@ func (s *Store) SaveSnapshot(ctx context.Context) (ids.LogIndex, error) {
 	if err != nil {
 		return 0, fmt.Errorf("snapshot the metadata: %w", err)
 	}
-	snap.Members = *s.Group.Members() // may belong to a later entry; see replica/snapshotsend.go
+	snap.Members = *s.Group.Members() // the members may be newer than the snapshot; see replica/snapshotsend.go
 	return snap.Index, s.writeSnapshot(snap)
 }
 
@@ -93,8 +93,8 @@ func (s *Store) Compact() error {
 	return s.Group.Compact(last + 1)
 }
 
-// SaveLevel writes a snapshot if the cluster level has risen. An older dyno then refuses the directory before it takes
-// part in any group. Only one goroutine may call SaveLevel.
+// SaveLevel writes a snapshot if the cluster level has risen. An older dyno that reads the snapshot then stops before
+// it takes part in any group. Only one goroutine may call SaveLevel.
 func (s *Store) SaveLevel() error {
 	level := s.Image().Level()
 	if level <= max(s.snapshot.level, metadata.LevelFirst) {
@@ -109,8 +109,8 @@ func (s *Store) SaveLevel() error {
 	return nil
 }
 
-// writeSnapshot makes snap durable. It keeps a newer snapshot instead, because the WAL may already have been compacted
-// up to that snapshot.
+// writeSnapshot makes snap durable. If the file already holds a newer snapshot, it leaves the file unchanged, because
+// the WAL may have been compacted up to the newer snapshot.
 func (s *Store) writeSnapshot(snap replica.Snapshot) error {
 	s.snapshot.mu.Lock()
 	defer s.snapshot.mu.Unlock()

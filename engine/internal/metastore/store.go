@@ -66,7 +66,7 @@ func (s *Store) Load(log *wal.Log, batchBytesMax int64) error {
 	return nil
 }
 
-// Open opens the metadata group. It may change the WAL, so a caller that needs LogEmpty must call it first.
+// Open opens the metadata group. It may change the WAL, so a caller that needs LogEmpty must call LogEmpty first.
 func (s *Store) Open(raft *multiraft.Manager, storage *hosting.Storage) error {
 	if s.snapshot.index > 0 {
 		if err := storage.Realign(ids.MetadataGroup, s.snapshot.index, s.snapshot.loaded.Term); err != nil {
@@ -108,14 +108,14 @@ func (s *Store) Close() error {
 	return nil
 }
 
-// LogEmpty reports whether the WAL has no entry and no vote of the metadata group. Either the node has never been in
-// its cluster, or it has lost its WAL. The Store must be loaded.
+// LogEmpty reports whether the WAL has no entry and no vote of the metadata group. If so, the node has either never
+// been part of its cluster or has lost its WAL. Load must have been called.
 func (s *Store) LogEmpty() bool {
 	info, ok := s.wal.Info(uint64(ids.MetadataGroup))
 	return !ok || info.Last == 0 && info.State.Term == 0
 }
 
-// IsNew reports whether the Store is loaded and knows no cluster.
+// IsNew reports whether Load has been called and has found no trace of a cluster.
 func (s *Store) IsNew() bool { return s.loaded.Load() && s.Image().Index == 0 && s.LogEmpty() }
 
 // CatchUp waits until the image includes every change that was committed before the call. It needs a majority.
