@@ -1,5 +1,5 @@
 // Package peers connects a node to the other nodes of its cluster. One port carries Raft's messages, gossip, and the
-// requests of package admin. A node therefore has one address, and TLS is set up in one place; the price is that a
+// requests of package admin. A node therefore has one address, and TLS is set up in one place. The price is that a
 // proxy cannot separate the protocols by port. The package does not interpret the requests.
 //
 // The caller calls New, Start and Close, in this order. A single node has no Peers.
@@ -13,6 +13,7 @@
 //
 // # Goroutines
 //
-// One goroutine accepts connections, one for each new connection reads its first bytes, and one runs the gRPC server.
+// One goroutine accepts connections, and one runs the gRPC server. Each new connection gets a goroutine that reads the
+// connection's first bytes.
 // Close waits for all of them, and for the goroutines of the transport and of gossip.
 package peers

@@ -51,7 +51,7 @@ func (p *Peers) MemberChanged(m gossip.Member) {
 	}
 }
 
-// ReportLoad sets the function that measures the load which gossip publishes. Until then the load is zero.
+// ReportLoad sets the function that measures the node's load for gossip. Until it is set, gossip publishes a load of 0.
 func (p *Peers) ReportLoad(f func() gossip.Load) { p.load.Store(&f) }
 
 func (p *Peers) measureLoad() gossip.Load {

@@ -48,7 +48,7 @@ type Config struct {
 
 	Image  func() *metadata.Image
 	Events events.Listener
-	Log    *slog.Logger // without the node's id
+	Log    *slog.Logger // must not have the node id as an attribute yet
 }
 
 // Peers is a node's end of its connections to the other nodes. Start sets Gossip and Transport.
@@ -61,7 +61,7 @@ type Peers struct {
 	mux      *portMux
 	rpc      *grpc.Server
 	stats    func() tcp.Stats
-	serving  sync.WaitGroup // the accept loop of rpc
+	serving  sync.WaitGroup // waits for the accept loop of the gRPC server
 	nodeDown atomic.Pointer[func(ids.NodeID)]
 	load     atomic.Pointer[func() gossip.Load]
 }
@@ -73,8 +73,8 @@ func New(cfg Config) *Peers {
 	return p
 }
 
-// Start opens the peer port and begins to gossip. service answers the requests of other nodes. After an error, nothing
-// needs to be closed.
+// Start opens the peer port and begins to gossip. The service argument answers the requests of other nodes. After an
+// error, nothing needs to be closed.
 func (p *Peers) Start(service admin.Node) error {
 	l, err := p.cfg.Network.Listen(p.cfg.Listen)
 	if err != nil {
@@ -103,8 +103,9 @@ func (p *Peers) Start(service admin.Node) error {
 	return nil
 }
 
-// Close closes all connections and the port. The transport closes before the gRPC server, whose streams it may use.
-// Gossip closes after both, so the other nodes can hold elections while gossip announces that this node leaves.
+// Close closes all connections and the port. The transport closes before the gRPC server, because the transport may use
+// the server's streams. Gossip closes after both, so the other nodes can hold elections while gossip announces that
+// this node leaves.
 func (p *Peers) Close() error {
 	err := errors.Join(p.Client.Close(), p.Transport.Close())
 	p.rpc.Stop()

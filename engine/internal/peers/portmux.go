@@ -17,7 +17,7 @@ import (
 type portMux struct {
 	base   net.Listener
 	log    *slog.Logger
-	refuse func(net.Conn) // rejects a connection with Raft's frames; nil if frames are in use
+	refuse func(net.Conn) // rejects a connection of the TCP transport; nil if this node uses that transport
 	frames *muxListener
 	gossip *muxListener
 	grpc   *muxListener
@@ -48,8 +48,8 @@ func newPortMux(base net.Listener, log *slog.Logger, refuse func(net.Conn)) *por
 	return m
 }
 
-// Close closes the port and the connections that have not been accepted. Accepted connections belong to the callers
-// of Accept. Close is idempotent.
+// Close closes the port, and the connections that no listener has handed out yet. A connection that Accept has returned
+// belongs to the caller of Accept. Close is idempotent.
 func (m *portMux) Close() error {
 	var err error
 	m.once.Do(func() {
