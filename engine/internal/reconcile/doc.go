@@ -8,13 +8,14 @@
 //     has acknowledged.
 //   - A round deletes replicas before it opens any, because a new topic may have the name of a deleted topic.
 //   - A failure affects only its own topic, and the round is retried until it succeeds.
-//   - A forced recovery never deletes a replica, not even a damaged or partly copied one. It may be the only copy.
+//   - A forced recovery never deletes a replica, even if it is damaged or partly copied, because it may be the only
+//     copy.
 //
-// The metadata says which nodes should replicate a partition. The group's own log says which nodes do: the membership
-// is stored with the partition's checkpoint and travels with its snapshot. If the metadata held the membership, it
-// would have to be correct at every moment for every replica.
+// The metadata says which nodes should replicate a partition. The group's own log says which nodes actually replicate
+// it. That membership is stored with the partition's checkpoint and is sent with its snapshot. If the metadata held the
+// actual membership, every replica would need up-to-date metadata at every moment.
 //
 // # Goroutines
 //
-// One goroutine runs the rounds. Each copy from a backup has one more goroutine, and one for its current read.
+// One goroutine runs the rounds. Each copy from a backup adds one goroutine, plus one for its read in progress.
 package reconcile

@@ -19,8 +19,9 @@ import (
 	"dyno/internal/hosting"
 )
 
-// A new replica normally receives all records from its leader. With a Backup, it first copies from the backup the
-// records that the other replicas have already moved from their WALs to their files:
+// A new replica normally receives all records from its leader. If a Backup is configured, the replica first copies the
+// older records from the backup. These are the records that the other replicas have already moved from their WALs to
+// their files. The copy takes four steps:
 //
 //  1. Another replica sends an outline of its files, which holds everything except the record batches.
 //  2. The backup supplies the batches.
@@ -33,22 +34,23 @@ import (
 
 // Backup holds record batches of the cluster's topics, as the nodes stored them. It must be safe for concurrent use.
 type Backup interface {
-	// Range returns the offsets [from, to) that the backup has of a partition, or 0 and 0 if it has none.
+	// Range returns the offsets [from, to) that the backup holds for a partition, or 0 and 0 if it holds none.
 	Range(topic ids.TopicID, p ids.Partition) (from, to ids.Offset)
-	// Read returns consecutive batches, starting with the batch that contains offset at. It returns at least one batch,
-	// and at most a few tens of MiB.
+	// Read returns consecutive batches, starting with the batch that contains the given offset. It returns at least one
+	// batch, and at most a few tens of MiB.
 	Read(ctx context.Context, topic ids.TopicID, p ids.Partition, at ids.Offset) ([]byte, error)
 }
 
 const (
 	// copiesMax limits concurrent copies, because each copy holds a piece of the backup in memory.
 	copiesMax = 4
-	// copyTimeout bounds one read of the backup, and one outline, for which the other node reads its index files.
+	// copyTimeout bounds one read of the backup. It also bounds one outline request, for which the other node must read
+	// its index files.
 	copyTimeout = time.Minute
 )
 
-// copier copies partitions from the backup. Only the reconciler's goroutine calls its methods, except for run and the
-// methods that run calls.
+// copier copies partitions from the backup. The run method and its callees execute on one goroutine per copy. Only the
+// reconciler's goroutine calls the other methods.
 type copier struct {
 	*Config
 	copies  map[ids.GroupID]*copyJob // started copies
@@ -65,8 +67,9 @@ type copyJob struct {
 	done    chan struct{} // closed when the copy has ended
 }
 
-// delays reports whether the replica id must stay closed until a copy has ended, and queues that copy if necessary. An
-// initial member is never delayed, because the group may have no leader without its vote.
+// delays reports whether the replica with the given id must stay closed until it has been copied from the backup. It
+// queues that copy if necessary. An initial member is never delayed, because the group may need its vote to elect a
+// leader.
 func (c *copier) delays(s hosting.Spec, id ids.ReplicaID) bool {
 	group := s.Placement.Group
 	if job := c.copies[group]; job != nil {
@@ -94,8 +97,8 @@ func (c *copier) delays(s hosting.Spec, id ids.ReplicaID) bool {
 	return true
 }
 
-// start starts queued copies up to the limit, in the order in which the leaders carry out their moves. The end of a
-// copy wakes the reconciler.
+// start starts queued copies until copiesMax are running, in the order in which the leaders carry out their moves. Each
+// copy wakes the reconciler when it ends.
 func (c *copier) start() {
 	slices.SortFunc(c.waiting, func(a, b *copyJob) int {
 		return cmp.Or(cmp.Compare(a.Placement.Move, b.Placement.Move),
@@ -251,7 +254,7 @@ func (c *copier) outline(ctx context.Context, job *copyJob) (o store.Outline, er
 	return o, nil
 }
 
-// ServeOutline returns the outline of a local replica to a node that copies from a backup. self is this node.
+// ServeOutline returns the outline of a local replica to a node that copies from a backup. self is this node's id.
 func ServeOutline(
 	ctx context.Context, self ids.NodeID, replicas *hosting.Manager, req admin.Outline,
 ) (out admin.Outlined, err error) {
@@ -261,7 +264,7 @@ func ServeOutline(
 		return out, &admin.Error{Kind: admin.Unknown, Text: text}
 	}
 	if start := r.Offsets().LogStart; req.From > start {
-		return out, fmt.Errorf("the partition begins at offset %d, but the backup at %d", start, req.From)
+		return out, fmt.Errorf("the partition begins at offset %d, but the backup begins at %d", start, req.From)
 	}
 	o, err := r.Files.Outline(ctx, req.From)
 	if err != nil {

@@ -40,18 +40,18 @@ type Reconciler struct {
 	stop chan struct{} // closed by Close
 	once sync.Once
 
-	// owner: Start, then the goroutine
+	// These fields are used by Start, and afterwards only by the reconciler's goroutine.
 	newPartitions []newPartition
 	copier        copier
 
 	mu      sync.Mutex    // guards the fields below
-	applied ids.LogIndex  // the image of the last round
-	errs    failures      // of the last round
+	applied ids.LogIndex  // index of the metadata image that the last round applied
+	errs    failures      // errors of the last round
 	round   chan struct{} // closed and replaced after each round
 }
 
-// Start runs the first round and starts the goroutine. It returns an error if the first round fails, because the node
-// would otherwise serve less than it holds.
+// Start opens the node's replicas in a first round, and starts the goroutine that runs the later rounds. It returns an
+// error if the first round fails, because the node would otherwise serve only a part of its data.
 func Start(cfg Config) (*Reconciler, error) {
 	c := &Reconciler{Config: &cfg, stop: make(chan struct{}), round: make(chan struct{})}
 	c.copier.Config, c.copier.copies = c.Config, map[ids.GroupID]*copyJob{}
@@ -66,7 +66,7 @@ func Start(cfg Config) (*Reconciler, error) {
 	return c, nil
 }
 
-// Close ends the goroutine and closes the files of all replicas. The groups stop with their multiraft.Manager. Close is
+// Close stops the rounds and closes the files of all replicas. The groups stop with their multiraft.Manager. Close is
 // idempotent.
 func (c *Reconciler) Close() (err error) {
 	c.once.Do(func() {
@@ -114,13 +114,13 @@ func (c *Reconciler) run(ctx context.Context) {
 	}
 }
 
-// newPartition is a new partition whose preferred replica is on this node. The replica campaigns at once, and again
+// newPartition is a new partition whose preferred replica is on this node. The replica campaigns at once, and retries
 // while the other replicas are not open yet. A new topic thus gets its preferred leaders without waiting for an
-// election timeout. The interval doubles each time, because the other nodes need seconds to open thousands of
+// election timeout. The retry interval doubles each time, because the other nodes need seconds to open thousands of
 // partitions, and constant vote requests would delay them.
 type newPartition struct {
 	*hosting.Replica
-	ticks int // since its creation
+	ticks int // campaign intervals since the replica was opened
 }
 
 const (
@@ -142,8 +142,8 @@ func campaign(list []newPartition) (again []newPartition) {
 	return again
 }
 
-// Await waits until a round has applied the image at index, and returns that round's errors for one topic. The zero
-// topic id selects no errors.
+// Await waits until a round has applied the metadata up to index, and returns that round's errors for the given topic.
+// If topic is the zero id, no errors of the round are returned.
 func (c *Reconciler) Await(ctx context.Context, index ids.LogIndex, topic ids.TopicID) error {
 	for {
 		c.mu.Lock()
@@ -248,7 +248,8 @@ func (c *Reconciler) reconcileReplica(s hosting.Spec) error {
 	return c.open(s)
 }
 
-// recovered reports whether a forced recovery has turned the replica old into the member id of the restarted group.
+// recovered reports whether a forced recovery has restarted p's group and has changed the local replica's id from the
+// argument old to the argument id.
 func recovered(old ids.ReplicaID, p *metadata.Partition, id ids.ReplicaID) bool {
 	return old < p.Since && isInitialMember(p, id)
 }
@@ -257,8 +258,8 @@ func isInitialMember(p *metadata.Partition, id ids.ReplicaID) bool {
 	return slices.Contains(hosting.ReplicaIDs(hosting.InitialMembers(p)), id)
 }
 
-// open opens one replica. A node with peers leaves a damaged replica closed and continues. A single node returns the
-// damage as an error, because it would serve less than it holds.
+// open opens one replica. If the replica is damaged, a node with peers leaves it closed and continues. A single node
+// returns the damage as an error, because it would otherwise serve only a part of its data.
 func (c *Reconciler) open(s hosting.Spec) error {
 	r, err := c.Replicas.Open(s)
 	if c.Client != nil && hosting.IsDamage(err) {
