@@ -8,7 +8,7 @@ import (
 	"dyno/engine/ids"
 )
 
-// Cluster-wide limits. Apply enforces them, so they are part of the record version.
+// These limits apply to the whole cluster. Apply enforces them, so changing them requires a new record version.
 const (
 	ClusterPartitionsMax = 100_000
 	BrokersMax           = 1_000
@@ -21,7 +21,7 @@ type ChangeKind uint8
 const (
 	ClusterMade      ChangeKind = iota + 1
 	BrokerChanged               // Node, Broker: a broker registered or changed its state
-	BrokerConfigsSet            // Node, or 0 for all nodes
+	BrokerConfigsSet            // Node, which is 0 if the configs apply to all nodes
 	TopicMade                   // Topic
 	TopicGone                   // Topic, as it was before the deletion
 	PartitionsAdded             // Topic, From: the first new partition
@@ -29,7 +29,7 @@ const (
 	ImageRestored               // a snapshot replaced the whole state
 	ISRSet                      // Topic: the leaders or ISRs of its partitions changed
 	ReplicasSet                 // Topic: a reassignment of its partitions started or finished
-	MetaReplicasSet             // Node: the members or voters of the metadata group changed because of it
+	MetaReplicasSet             // Node: the node that caused a change in the metadata group's members or voters
 	LevelRaised                 // the cluster's level was raised
 	GroupConfigsSet             // the configs of a consumer group changed
 )
@@ -170,8 +170,8 @@ func (r *FenceBroker) apply(d *draft, _ int64) outcome {
 	return outcome{}
 }
 
-// newPartitions creates partitions and allocates their group and replica ids in order. It changes nothing if it
-// refuses.
+// newPartitions creates partitions and allocates their group and replica ids in order. If it refuses the assignment, it
+// leaves the draft unchanged.
 func (d *draft) newPartitions(assignment [][]ids.NodeID) ([]Partition, outcome) {
 	if d.partitions+len(assignment) > ClusterPartitionsMax {
 		return nil, refuse(ErrTooMany, "at most %d partitions", ClusterPartitionsMax)
@@ -317,7 +317,7 @@ func (r *SetISR) apply(d *draft, _ int64) outcome {
 	return outcome{}
 }
 
-// applyTo returns old updated with the leader's report, and whether the report changed anything.
+// applyTo returns a copy of the partition with the leader's report applied, and whether the report changed anything.
 func (c *PartitionISR) applyTo(old *Partition, leader ids.NodeID) (Partition, bool) {
 	next := *old
 	if c.Term < old.Term || c.Term == old.Term && old.Leader != leader {
@@ -332,8 +332,8 @@ func (c *PartitionISR) applyTo(old *Partition, leader ids.NodeID) (Partition, bo
 	return next, !same || old.Leader != leader || old.Term != c.Term
 }
 
-// mergeConfigs returns a copy of old with set added and del deleted. An empty result is nil, as it is after decoding a
-// snapshot.
+// mergeConfigs returns a copy of the map old, with the entries of set added and the keys of del removed. An empty
+// result is nil, so that it equals the map that decoding a snapshot produces.
 func mergeConfigs(old, set map[string]string, del []string) map[string]string {
 	next := make(map[string]string, len(old)+len(set))
 	maps.Copy(next, old)

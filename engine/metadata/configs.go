@@ -119,7 +119,7 @@ type Op struct {
 }
 
 // ResolveOps converts incremental config changes into the keys that a record sets and deletes. table lists the valid
-// keys, and now holds the values currently set. Deleting a key that is unknown and not set succeeds and records
+// keys, and the map now holds the current values. Deleting a key that is unknown and not set succeeds and records
 // nothing, because tools clean up keys that they never set. If two appends to the same list race, one may be lost.
 //
 // It fails with ErrInvalidOps for a duplicate key, a missing value or an unknown operation, and with ErrInvalidConfig
@@ -164,7 +164,8 @@ func ResolveOps(table []Key, now map[string]string, ops []Op) (set map[string]st
 	return set, del, checkLags(set, mergeConfigs(now, set, del))
 }
 
-// checkLags refuses a change that sets a compaction lag and leaves the minimum above the maximum, as Kafka does.
+// checkLags refuses a change that sets a compaction lag if the minimum lag would then exceed the maximum. Kafka does
+// the same.
 func checkLags(set, next map[string]string) error {
 	const minKey, maxKey = "min.compaction.lag.ms", "max.compaction.lag.ms"
 	least, minErr := strconv.ParseInt(strings.TrimSpace(next[minKey]), 10, 64)
@@ -175,7 +176,8 @@ func checkLags(set, next map[string]string) error {
 	return nil
 }
 
-// editList adds the elements of change to the list old, or removes them from it. It preserves the order.
+// editList adds elements to a comma-separated list, or removes them if add is false. The argument old is the list, and
+// change holds the elements. The order of the list is preserved.
 func editList(old, change string, add bool) string {
 	parts := splitList(old)
 	for _, c := range splitList(change) {

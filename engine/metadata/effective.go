@@ -26,7 +26,7 @@ const (
 	SourceGroup                     // set on the consumer group; overrides the node's value
 )
 
-// Value is a config key with either its effective value or its value in one layer.
+// Value is one value of a config key: either the effective value, or the value from one Source.
 type Value struct {
 	Key    *Key
 	Value  string
@@ -34,7 +34,7 @@ type Value struct {
 }
 
 // View resolves configs as one node sees them. Static holds the broker configs from that node's configuration file.
-// With Node 0, per-node configs are ignored and only the cluster-wide ones apply.
+// If Node is 0, per-node configs are ignored and only the cluster-wide configs apply.
 type View struct {
 	Image  *Image
 	Node   ids.NodeID
@@ -211,7 +211,8 @@ func (v View) TopicSettings(t *Topic) Settings {
 		PastMS:            max(get("message.timestamp.before.max.ms").Int(), 1),
 	}
 	if get(RestoreKey).Value != "" {
-		// The records were accepted once already, and none may expire before the restore is complete.
+		// The restored records were accepted once already, so the topic's size limit does not apply to them. No record
+		// may expire before the restore is complete.
 		s.Restoring, s.RetentionMS, s.RetentionBytes = !forced().has(mutRestoreOpen), -1, -1
 		s.MaxMessageBytes = int(cmp.Or(v.BatchBytesMax, math.MaxInt32))
 	}

@@ -2,7 +2,7 @@ package metadata
 
 import "errors"
 
-// Apply rejects records with these errors. Snapshots and other nodes identify each by its Code, not by its text.
+// Apply rejects records with these errors. Snapshots and other nodes identify each error by its Code, not by its text.
 var (
 	ErrTopicExists     = errors.New("topic already exists")
 	ErrUnknownTopic    = errors.New("unknown topic")

@@ -21,8 +21,7 @@ var groupKeys = []Key{
 			"Differs from Kafka: the range is 1 s to 30 minutes instead of 45 s to 1 minute."},
 }
 
-// SetGroupConfigs sets and deletes configs of a consumer group, which need not exist; see
-// ResolveOps.
+// SetGroupConfigs sets and deletes configs of a consumer group; see ResolveOps. The group need not exist.
 type SetGroupConfigs struct {
 	Group  string            `json:"group"`
 	Set    map[string]string `json:"set,omitempty"`

@@ -39,8 +39,8 @@ type Cluster struct {
 	// Initial is the membership that the group started with. It is set once the membership has changed.
 	Initial []Replica `json:"initial,omitempty"`
 	Level   int       `json:"level,omitempty"` // 0 if it was never raised; see Image.Level
-	// Leaving are the replicas of nodes that are being removed. They may vote until the group has committed their
-	// removal. See RemoveNode.
+	// Leaving lists the replicas of nodes that are being removed. These replicas may vote until the group has committed
+	// their removal. See RemoveNode.
 	Leaving []Replica `json:"leaving,omitempty"`
 	// Voters are the nodes whose metadata replica votes. Nil means all nodes.
 	Voters []ids.NodeID `json:"voters,omitempty"`
@@ -66,7 +66,7 @@ type Broker struct {
 	Emptied bool `json:"emptied,omitempty"`
 }
 
-// MayLead reports whether the node may become the leader of more of its partitions. Taking reports whether it may also
+// MayLead reports whether the node may take over the leadership of partitions. Taking reports whether the node may also
 // receive new replicas.
 func (b *Broker) MayLead() bool { return !b.Fenced && !b.Draining }
 func (b *Broker) Taking() bool  { return b.MayLead() && !b.Emptied }
@@ -111,8 +111,9 @@ func (p *Partition) settledReplicas() int {
 // leader's last report. Before the first report, Leader is 0 and ISR is empty.
 //
 // During a move, Replicas includes both the joining and the leaving replicas. Target lists the nodes after the move, in
-// order, and Base the nodes before the move's first Reassign. Adding and Removing are the difference. Until Reassigned
-// is applied, only the partition's group knows which replicas vote.
+// order. Base lists the nodes that the partition had before the move's first Reassign record. Adding and Removing list
+// the nodes that join and leave. Until the Reassigned record is applied, only the partition's Raft group knows which
+// replicas vote.
 type Partition struct {
 	Group    ids.GroupID `json:"group"`
 	Replicas []Replica   `json:"replicas"`
@@ -121,18 +122,18 @@ type Partition struct {
 	Initial  []Replica    `json:"initial,omitempty"`
 	Target   []ids.NodeID `json:"target,omitempty"`
 	Base     []ids.NodeID `json:"base,omitempty"`
-	Move     ids.LogIndex `json:"move,omitempty"` // the entry that set Target
+	Move     ids.LogIndex `json:"move,omitempty"` // index of the entry that set Target
 	Adding   []ids.NodeID `json:"adding,omitempty"`
 	Removing []ids.NodeID `json:"removing,omitempty"`
-	// Lost are the replicas that Readmit replaced but that may still be members of the group.
+	// Lost lists the replicas that Readmit replaced but that may still be members of the group.
 	Lost     []Replica    `json:"lost,omitempty"`
 	Leader   ids.NodeID   `json:"leader,omitempty"`
 	Term     ids.Term     `json:"term,omitempty"`
 	ISR      []ids.NodeID `json:"isr,omitempty"` // ascending
 	ISREpoch int32        `json:"isr_epoch,omitempty"`
 	// Since is the first replica id of the group after it lost its majority and was recreated. Wanted is the number of
-	// replicas that the partition had before nodes were lost; it is cleared when that number is restored. See
-	// NodesLost.
+	// replicas that the partition had before nodes were lost. Wanted is cleared when the partition has that many
+	// replicas again. See NodesLost.
 	Since  ids.ReplicaID `json:"since,omitempty"`
 	Wanted int           `json:"wanted,omitempty"`
 }

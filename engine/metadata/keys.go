@@ -63,7 +63,7 @@ const (
 	GoneKey          = "auto.rebalance.gone.ms"
 )
 
-// MinInsyncKey is the only key whose default depends on the topic: the default is a majority of its replicas.
+// MinInsyncKey is the only key whose default depends on the topic. Its default is a majority of the topic's replicas.
 const MinInsyncKey = "min.insync.replicas"
 
 // MinSitesKey requires LevelSites, because an older leader would not enforce it.
@@ -84,7 +84,7 @@ var topicKeys = []Key{
 	{Name: "compression.lz4.level", Broker: "compression.lz4.level", Type: TypeInt, Default: "9", min: 1, max: 17,
 		Doc: "Compression level for recompressing batches if compression.type is lz4."},
 	{Name: "compression.type", Broker: "compression.type", Type: TypeString, Default: "producer", oneOf: codecs,
-		Doc: "Codec of stored batches; the value producer keeps the producer's codec."},
+		Doc: "Codec of stored batches. With the value 'producer', a batch keeps the codec that it arrived with."},
 	{Name: "compression.zstd.level", Broker: "compression.zstd.level", Type: TypeInt, Default: "3", min: -131072,
 		max: 22,
 		Doc: "Compression level for recompressing batches if compression.type is zstd."},
@@ -97,11 +97,11 @@ var topicKeys = []Key{
 	{Name: "flush.ms", Type: TypeLong, Default: longMax, NoEffect: true,
 		Doc: "Each record is synced before it is acknowledged."},
 	{Name: "follower.replication.throttled.replicas", Type: TypeList, pattern: throttled, NoEffect: true,
-		Doc: "Each node limits its own send rate to lagging replicas."},
+		Doc: "Has no effect, because each node limits the rate at which it sends data to lagging replicas."},
 	{Name: "index.interval.bytes", Type: TypeInt, Default: "4096", NoEffect: true,
 		Doc: "Every batch is indexed."},
 	{Name: "leader.replication.throttled.replicas", Type: TypeList, pattern: throttled, NoEffect: true,
-		Doc: "Each node limits its own send rate to lagging replicas."},
+		Doc: "Has no effect, because each node limits the rate at which it sends data to lagging replicas."},
 	{Name: "local.retention.bytes", Type: TypeLong, Default: "-2", min: -2, NoEffect: true,
 		Doc: "dyno has no remote storage, so retention.bytes applies."},
 	{Name: "local.retention.ms", Type: TypeLong, Default: "-2", min: -2, NoEffect: true,
@@ -126,8 +126,8 @@ var topicKeys = []Key{
 	{Name: "min.compaction.lag.ms", Type: TypeLong, Default: "0", NoEffect: true,
 		Doc: "dyno has no log compaction."},
 	{Name: MinInsyncKey, Broker: MinInsyncKey, Type: TypeInt, Default: "0", min: 1,
-		Doc: "Number of replicas that must store a record before acks=all is answered, at most the replication " +
-			"factor. Differs from Kafka: the default is a majority of the replicas."},
+		Doc: "Number of replicas that must store a record before acks=all is answered. It is capped at the " +
+			"replication factor. Differs from Kafka: the default is a majority of the replicas."},
 	{Name: MinSitesKey, Broker: MinSitesKey, Type: TypeInt, Default: "1", min: 1,
 		Doc: "Number of sites that must store a record before consumers see it and acks=all is answered. " +
 			"A node's site is the part of broker.rack before the first slash."},
@@ -143,9 +143,9 @@ var topicKeys = []Key{
 		Doc: "The backup that dyno restore is writing into the topic. Other clients cannot read or write the topic " +
 			"until the restore is done. Only dyno restore sets this config."},
 	{Name: "retention.bytes", Broker: "log.retention.bytes", Type: TypeLong, Default: "-1", min: math.MinInt64,
-		Doc: "Bytes a partition may hold before its oldest records are deleted; -1 for no limit."},
+		Doc: "Bytes that a partition may hold before its oldest records are deleted. -1 means no limit."},
 	{Name: "retention.ms", Broker: "log.retention.ms", Type: TypeLong, Default: "604800000", min: -1,
-		Doc: "Minimum time that a record is kept, in milliseconds; -1 for no limit."},
+		Doc: "Minimum time that a record is kept, in milliseconds. -1 means no limit."},
 	{Name: "segment.bytes", Broker: "log.segment.bytes", Type: TypeInt, Default: "1073741824", min: 1 << 20,
 		Doc: "Size of one file of a partition, in bytes. Retention deletes whole files."},
 	{Name: "segment.index.bytes", Type: TypeInt, Default: "10485760", min: 4, NoEffect: true,
@@ -160,15 +160,15 @@ var topicKeys = []Key{
 		Doc: "Differs from Kafka: only false is supported. A replica that lacks committed records is never elected."},
 }
 
-// brokerKeys is sorted by name. Differs from Kafka: auto.create.topics.enable,
-// num.partitions and default.replication.factor may change at run time.
+// brokerKeys is sorted by name. Unlike in Kafka, auto.create.topics.enable, num.partitions and
+// default.replication.factor may change at run time.
 var brokerKeys = []Key{
 	{Name: "auto.create.topics.enable", Type: TypeBool, Default: "true",
 		Doc: "Whether a Metadata request may create a missing topic."},
 	{Name: AutoRebalanceKey, Type: TypeBool, Default: "true",
 		Doc: "Whether the cluster automatically moves replicas to a node that joins, and off a node that is gone."},
 	{Name: GoneKey, Type: TypeLong, Default: "1800000", min: 1000,
-		Doc: "Milliseconds after which an unresponsive node is considered gone."},
+		Doc: "How long a node may be unresponsive before it counts as gone, in milliseconds."},
 	{Name: "broker.id", Type: TypeInt, Default: "-1", ReadOnly: true, Doc: "The node's id."},
 	{Name: "broker.rack", Type: TypeString, ReadOnly: true, Doc: "The node's rack."},
 	{Name: "compression.gzip.level", Type: TypeInt, Default: "-1", oneOf: gzipLevels, min: -1,
@@ -182,7 +182,7 @@ var brokerKeys = []Key{
 	{Name: "default.replication.factor", Type: TypeInt, Default: "1", min: 1,
 		Doc: "Replication factor of topics that are created without one."},
 	{Name: "follower.replication.throttled.rate", Type: TypeLong, Default: longMax, NoEffect: true,
-		Doc: "Each node limits its own send rate to lagging replicas."},
+		Doc: "Has no effect, because each node limits the rate at which it sends data to lagging replicas."},
 	{Name: "group.consumer.heartbeat.interval.ms", Type: TypeInt, Default: "5000", ReadOnly: true, min: 1,
 		Doc: "How often members that use the consumer protocol send a heartbeat."},
 	{Name: "group.consumer.session.timeout.ms", Type: TypeInt, Default: "45000", ReadOnly: true, min: 1,
@@ -196,23 +196,23 @@ var brokerKeys = []Key{
 	{Name: "group.min.session.timeout.ms", Type: TypeInt, Default: "6000", ReadOnly: true, min: 1,
 		Doc: "The shortest session timeout that a member may request."},
 	{Name: "leader.replication.throttled.rate", Type: TypeLong, Default: longMax, NoEffect: true,
-		Doc: "Each node limits its own send rate to lagging replicas."},
+		Doc: "Has no effect, because each node limits the rate at which it sends data to lagging replicas."},
 	{Name: "log.cleanup.policy", Type: TypeList, Default: "delete", oneOf: deleteOnly, why: whyDelete,
-		Doc: "Default of cleanup.policy."},
+		Doc: "Default for cleanup.policy."},
 	{Name: "log.message.timestamp.after.max.ms", Type: TypeLong, Default: "3600000",
-		Doc: "Default of message.timestamp.after.max.ms."},
+		Doc: "Default for message.timestamp.after.max.ms."},
 	{Name: "log.message.timestamp.before.max.ms", Type: TypeLong, Default: longMax,
-		Doc: "Default of message.timestamp.before.max.ms."},
+		Doc: "Default for message.timestamp.before.max.ms."},
 	{Name: "log.message.timestamp.type", Type: TypeString, Default: "CreateTime", oneOf: timeKinds,
-		Doc: "Default of message.timestamp.type."},
+		Doc: "Default for message.timestamp.type."},
 	{Name: "log.retention.bytes", Type: TypeLong, Default: "-1", min: math.MinInt64,
-		Doc: "Default of retention.bytes."},
-	{Name: "log.retention.ms", Type: TypeLong, Default: "604800000", min: -1, Doc: "Default of retention.ms."},
-	{Name: "log.roll.ms", Type: TypeLong, Default: "604800000", min: 1, Doc: "Default of segment.ms."},
-	{Name: "log.segment.bytes", Type: TypeInt, Default: "1073741824", min: 1 << 20, Doc: "Default of segment.bytes."},
-	{Name: "message.max.bytes", Type: TypeInt, Default: "1048588", batch: true, Doc: "Default of max.message.bytes."},
+		Doc: "Default for retention.bytes."},
+	{Name: "log.retention.ms", Type: TypeLong, Default: "604800000", min: -1, Doc: "Default for retention.ms."},
+	{Name: "log.roll.ms", Type: TypeLong, Default: "604800000", min: 1, Doc: "Default for segment.ms."},
+	{Name: "log.segment.bytes", Type: TypeInt, Default: "1073741824", min: 1 << 20, Doc: "Default for segment.bytes."},
+	{Name: "message.max.bytes", Type: TypeInt, Default: "1048588", batch: true, Doc: "Default for max.message.bytes."},
 	{Name: MinInsyncKey, Type: TypeInt, Default: "0",
-		Doc: "Default for the topic config of the same name; 0 means a majority of the replicas."},
+		Doc: "Default for the topic config of the same name. The value 0 means a majority of the replicas."},
 	{Name: MinSitesKey, Type: TypeInt, Default: "1", min: 1, Doc: "Default for the topic config of the same name."},
 	{Name: "num.partitions", Type: TypeInt, Default: "1", min: 1,
 		Doc: "Partition count of topics that are created without one."},
@@ -221,9 +221,9 @@ var brokerKeys = []Key{
 	{Name: "offsets.retention.minutes", Type: TypeInt, Default: "10080", ReadOnly: true, min: 1,
 		Doc: "How long offsets are kept after the last member has left the group."},
 	{Name: "offsets.topic.num.partitions", Type: TypeInt, Default: "50", ReadOnly: true, min: 1,
-		Doc: "Number of partitions that group coordinators are spread over. Applied when the first group is created."},
+		Doc: "Number of partitions that store consumer groups. It takes effect when the first group is created."},
 	{Name: "replica.alter.log.dirs.io.max.bytes.per.second", Type: TypeLong, Default: longMax, NoEffect: true,
-		Doc: "A node has only one data directory."},
+		Doc: "Has no effect, because a node has only one data directory."},
 	{Name: "unclean.leader.election.enable", Type: TypeBool, Default: "false", oneOf: falseOnly, why: whyClean,
 		Doc: "Only false is supported; see the topic config."},
 }

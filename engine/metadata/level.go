@@ -11,17 +11,17 @@ import (
 // that an older dyno cannot read is written only after Image.Level has reached the level that introduced it. Levels
 // only increase; see RaiseLevel.
 //
-// A level is also the version of the records and snapshots that it introduced, so an older dyno rejects them with
+// Records and snapshots carry the level that they require as their version, so an older dyno rejects them with
 // ErrNewer. To add a level, name it here, make it LevelNewest, and give the new records a level method.
 const (
 	LevelFirst  = 1 // the level of a cluster that was never upgraded
-	LevelGroups = 2 // SetGroupConfigs
-	LevelNodes  = 3 // AddNode, RemoveNode, NodeRemoved, Rebalanced
-	// LevelSites adds Empty, NodesLost, ReassignedMany, MinSitesKey and RestoreKey. It also enables some new behaviour
-	// of older records, whose apply methods check the level.
+	LevelGroups = 2 // adds SetGroupConfigs
+	LevelNodes  = 3 // adds AddNode, RemoveNode, NodeRemoved and Rebalanced
+	// LevelSites adds Empty, NodesLost, ReassignedMany, MinSitesKey and RestoreKey. It also changes how some older
+	// records are applied, so their apply methods check the level.
 	LevelSites   = 4
-	LevelShared  = 5 // no new record: large batches stay in shared segments, which an older dyno cannot read
-	LevelMixed   = 6 // no new record: a consumer group may have members of both protocols
+	LevelShared  = 5 // lets large batches stay in shared segments, which an older dyno cannot read
+	LevelMixed   = 6 // lets a consumer group have members of both the classic and the consumer protocol
 	LevelNewest  = LevelMixed
 	levelCommand = "dyno cluster upgrade"
 )
@@ -63,7 +63,7 @@ func (m *Image) Upgrade() string {
 		LevelNewest)
 }
 
-// Allows returns an error if some node could not read r: ErrLevel, ErrRaise or ErrStaleBroker. m must be the image of a
+// Allows returns ErrLevel, ErrRaise or ErrStaleBroker if some node might be unable to read r. m must be the image of a
 // leader that has applied all entries of earlier terms.
 func (m *Image) Allows(r Record) error {
 	if raise, ok := r.(*RaiseLevel); ok {
@@ -83,8 +83,8 @@ func (m *Image) Allows(r Record) error {
 // RaiseLevel raises the cluster's level permanently. Nodes lists every node of the cluster with the highest level that
 // it can read.
 //
-// Check validates the record before it enters the log. Once it is in the log, it takes effect unconditionally. A node
-// that is later started with an older dyno stops with ErrNewer, at this record or at a later snapshot.
+// Check validates the record before it enters the log. Once the record is in the log, it takes effect unconditionally.
+// A node that is later started with an older dyno stops with ErrNewer, at this record or at a later snapshot.
 type RaiseLevel struct {
 	Level int         `json:"level"`
 	Nodes []NodeLevel `json:"nodes"`

@@ -1,7 +1,7 @@
 package metadata
 
 // mutant is a set of deliberate bugs, used to verify that the whole-node simulation detects them. Only tests can enable
-// one; see mutants_on.go.
+// such a bug; see mutants_on.go.
 type mutant uint32
 
 const (

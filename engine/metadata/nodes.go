@@ -8,14 +8,14 @@ import (
 )
 
 // AddNode adds a new node id to the cluster. The node holds no replicas and is fenced until it starts. Readmit then
-// makes it a member of the metadata group, in the same way as a node that has lost its log.
+// makes the node a member of the metadata group, just as it does for a node that has lost its log.
 type AddNode struct {
 	Node ids.NodeID `json:"node"`
 }
 
-// RemoveNode permanently removes a node. It is refused if the node holds replicas, or if the live voters would not be a
-// majority of the remaining voters. The node is fenced, but stays in the metadata group until the membership change is
-// committed, because its vote may be needed for that. The leader then proposes NodeRemoved. A node that is later added
+// RemoveNode permanently removes a node. The record is refused if the node holds replicas, or if no majority of the
+// remaining voters is up. The node is fenced, but it stays in the metadata group until the membership change is
+// committed, because the change may need its vote. The leader then proposes NodeRemoved. A node that is later added
 // with the same id is treated as a new node.
 type RemoveNode struct {
 	Node ids.NodeID `json:"node"`

@@ -16,12 +16,12 @@ type Result struct {
 
 // Pending is a record that is being proposed. It is the replica.Waiter of its own proposal.
 type Pending struct {
-	replica.Proposal          // submit &Proposal to the group exactly once
+	replica.Proposal          // the caller submits a pointer to this field to the group, exactly once
 	OnlyTerm         ids.Term // if not 0, only the leader of this term accepts the record
 
 	id     RequestID
 	state  *State
-	done   chan struct{} // closed by Proposed after it has set result and err
+	done   chan struct{} // Pending.Proposed closes it after setting result and err
 	result Result
 	err    error
 }
@@ -58,7 +58,7 @@ func (s *State) pending(id RequestID, b []byte) *Pending {
 	return p
 }
 
-// Proposed implements replica.Waiter. It is called once, on the group's worker.
+// Proposed implements replica.Waiter. It is called once, on the group's worker goroutine.
 func (p *Pending) Proposed(q *replica.Proposal, err error) {
 	p.result, p.err = p.outcome(err)
 	p.result.Index = q.Index

@@ -13,12 +13,12 @@ import (
 // never voted. The leaders of the groups then change their memberships, as with Reassign. The old replicas never
 // return, because a node can only take part with the directory that the metadata records.
 //
-// Readmit is refused if the other replicas of some group are not a majority: if a partition has one or two replicas, no
-// other node is known to have all acknowledged records. It is also refused while a replica of the node is part of a
-// move, because the set of voters is unknown until the move finishes or is cancelled.
+// Readmit is refused if some group has no majority without the node. For example, if a partition has one or two
+// replicas, no other node is known to have all acknowledged records. Readmit is also refused while a replica of the
+// node is part of a move, because the set of voters is unknown until the move finishes or is cancelled.
 //
-// Old is the node's previous directory id, which proves that the request comes from the same node. Without Old the node
-// must be fenced; otherwise two nodes with the same id could be up at once.
+// Old is the node's previous directory id, which proves that the request comes from the same node. If Old is missing,
+// the node must be fenced, because otherwise two nodes with the same id could be up at once.
 type Readmit struct {
 	Node      ids.NodeID `json:"node"`
 	Directory string     `json:"directory"`
@@ -69,7 +69,8 @@ func (r *Readmit) apply(d *draft, _ int64) outcome {
 	return outcome{}
 }
 
-// CanSpare reports whether all other nodes are up and would readmit the node if it lost its log; see Readmit.
+// CanSpare reports whether node n could lose its log and be readmitted now. That requires all other nodes to be up; see
+// Readmit for the other conditions.
 func (m *Image) CanSpare(n ids.NodeID) bool {
 	for _, b := range m.Brokers() {
 		if b.Fenced && b.Node != n {
@@ -81,7 +82,7 @@ func (m *Image) CanSpare(n ids.NodeID) bool {
 
 // groupsNeeding returns the names of the first few groups that have no majority without node n.
 func (m *Image) groupsNeeding(n ids.NodeID) (few nameList) {
-	// A node that has never registered has not served the metadata group, so it may ask again.
+	// A node that has never registered has not served the metadata group, so the group does not depend on it.
 	if b := m.brokers[n]; (b == nil || b.hasRegistered()) && neededForMajority(m.Voters(), n, nil) {
 		few.add("the metadata group")
 	}
@@ -119,8 +120,8 @@ func (l *nameList) add(name string) {
 	}
 }
 
-// neededForMajority reports whether node n is a voter in list and the other voters are not a majority. lost lists the
-// replicas whose replacement has not joined yet; their nodes do not count.
+// neededForMajority reports whether node n is a voter in list and the other voters are not a majority. The argument
+// lost lists the replicas whose replacement has not joined yet. Their nodes do not count towards the majority.
 func neededForMajority(list []Replica, n ids.NodeID, lost []Replica) bool {
 	voters, others, votes := 0, 0, false
 	for _, r := range list {

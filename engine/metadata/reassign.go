@@ -8,7 +8,7 @@ import (
 	"dyno/engine/ids"
 )
 
-// apply is atomic: it applies either all reassignments of r or none.
+// apply is atomic: it applies either all reassignments of r or none of them.
 func (r *Reassign) apply(d *draft, _ int64) outcome {
 	for i := range r.Partitions {
 		if out := r.Partitions[i].mayMove(d); out.code != 0 {
@@ -73,8 +73,8 @@ func (c *PartitionNodes) mayMove(d *draft) outcome {
 	return outcome{}
 }
 
-// Unmoved reports whether partition p has the same replicas and the same move in m as in t, which may come from an
-// earlier image.
+// Unmoved reports whether partition p of topic t has not been reassigned since t was read. t may come from an image
+// that is older than m.
 func (m *Image) Unmoved(t *Topic, p ids.Partition) bool {
 	now, ok := m.TopicByID(t.ID)
 	if !ok {
@@ -84,7 +84,8 @@ func (m *Image) Unmoved(t *Topic, p ids.Partition) bool {
 	return was.Move == is.Move && slices.Equal(was.Replicas, is.Replicas)
 }
 
-// retarget returns p with nodes as its target. If nodes is empty, the target is the assignment before the current move.
+// retarget returns a copy of p whose target is the given nodes. An empty list cancels the current move: the target
+// becomes the assignment that p had before the move.
 func (d *draft) retarget(p Partition, nodes []ids.NodeID) Partition {
 	if len(nodes) > 0 && len(nodes) < len(p.Replicas) {
 		p.Wanted = 0 // the operator has lowered the replica count
@@ -124,7 +125,7 @@ func (d *draft) retarget(p Partition, nodes []ids.NodeID) Partition {
 	} else if begins {
 		return p.finishMove() // only the order changes
 	}
-	return p // only the leader knows how the membership has changed since the move began
+	return p // the leader must finish the move, because only it knows the group's current members
 }
 
 // finishMove completes a move: the target becomes the list of replicas.

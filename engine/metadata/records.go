@@ -13,12 +13,12 @@ import (
 
 // Limits on the contents of one record.
 const (
-	RecordBytesMax   = 1 << 20 // one encoded record
+	RecordBytesMax   = 1 << 20 // bytes of one encoded record
 	PartitionsMax    = 10_000  // partitions of one topic
 	ReplicasMax      = 15      // replicas of one partition
 	ISRChangesMax    = 5_000   // partitions in one SetISR
 	ProducerBlockMax = 1 << 20 // producer ids allocated at once
-	textBytesMax     = 1024    // an address, rack, cluster id or config value
+	textBytesMax     = 1024    // bytes of an address, rack, cluster id or config value
 )
 
 // RequestID identifies one request, so that the proposer can retry it safely. The zero value is invalid.
@@ -129,8 +129,7 @@ type SetTopicConfigs struct {
 	Delete []string          `json:"delete,omitempty"`
 }
 
-// SetBrokerConfigs sets and deletes dynamic configs of one node, or of all
-// nodes with Node 0.
+// SetBrokerConfigs sets and deletes dynamic configs of one node, or of all nodes if Node is 0.
 type SetBrokerConfigs struct {
 	Node   ids.NodeID        `json:"node"`
 	Set    map[string]string `json:"set,omitempty"`
@@ -144,8 +143,8 @@ type AllocateProducerIDs struct {
 	Count int64      `json:"count"`
 }
 
-// SetISR is a leader's report that it leads the listed partitions, with their in-sync replicas. A report from an older
-// term is ignored.
+// SetISR is a node's report that it leads the listed partitions. The report includes each partition's in-sync replicas.
+// A report from an older term is ignored.
 type SetISR struct {
 	Node       ids.NodeID     `json:"node"` // the leader of all listed partitions
 	Partitions []PartitionISR `json:"partitions"`
@@ -173,8 +172,8 @@ type PartitionNodes struct {
 	Nodes     []ids.NodeID  `json:"nodes,omitempty"`
 }
 
-// Reassigned records that the members of a partition's group are now the replicas on Nodes. It is ignored unless Nodes
-// is still the target and Move is the index of the entry that set the target.
+// Reassigned completes a move: the members of the partition's group are now the replicas on Nodes. The record is
+// ignored unless Nodes is still the target and Move is the index of the entry that set the target.
 type Reassigned struct {
 	Move ids.LogIndex `json:"move"`
 	PartitionNodes

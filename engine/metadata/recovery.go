@@ -13,17 +13,18 @@ import (
 // with their old data.
 //
 // A partition that still has a majority continues without the lost replicas. A partition without a majority is
-// recreated from its surviving replicas (see replica.RenewedMax), or empty if none survive. In both cases its replica
-// count is restored once there are enough nodes.
+// recreated from its surviving replicas (see replica.RenewedMax). If no replica survives, it is recreated empty. In all
+// cases its replica count is restored once there are enough nodes.
 type NodesLost struct {
 	Nodes []ids.NodeID `json:"nodes"`
-	// Leads is set if the metadata group lost its majority. It is the only member of the recreated group.
+	// Leads is set only if the metadata group lost its majority. It names the sole member of the recreated group.
 	Leads *Replica `json:"leads,omitempty"`
 }
 
-// These margins cover the terms and producer ids that the lost nodes may have issued without the survivors' knowledge.
+// A recovery advances terms and producer ids by these margins, to skip any values that the lost nodes may have issued
+// without the survivors' knowledge.
 const (
-	unseenTerms     = 1000    // per partition; clients ignore a leader whose epoch is lower than one they have seen
+	unseenTerms     = 1000    // per partition; clients ignore a leader whose epoch is lower than the last they saw
 	unseenProducers = 1 << 24 // producer ids
 )
 
@@ -143,8 +144,9 @@ func (r *NodesLost) recoverPartition(d *draft, p Partition) Partition {
 	return p
 }
 
-// Decides reports whether a partition still has a majority without the lost nodes. It needs a majority of all replicas
-// except the joining ones. During a move, it also needs a majority of both the old and the new replicas.
+// Decides reports whether a partition still has a majority without the lost nodes. The survivors must be a majority of
+// the replicas, not counting replicas that are joining. During a move, the survivors must also be a majority of the old
+// replicas and a majority of the new replicas.
 func (r *NodesLost) Decides(m *Image, p *Partition) bool {
 	majority := func(nodes []ids.NodeID) bool {
 		up := 0
@@ -202,8 +204,8 @@ func (r *NodesLost) renew(d *draft, p Partition, wanted int) Partition {
 // NextReplica returns an id that is greater than every replica id allocated so far.
 func (m *Image) NextReplica() ids.ReplicaID { return m.nextReplica }
 
-// Short checks for a partition that has fewer replicas than before nodes were lost and that could get more now. If
-// there is one, Short returns the number of nodes that accept replicas. Otherwise it returns 0.
+// Short checks whether some partition is still missing replicas after a loss of nodes and could get more replicas now.
+// If so, Short returns the number of nodes that accept replicas. Otherwise it returns 0.
 func (m *Image) Short() (taking int) {
 	for _, b := range m.Brokers() {
 		if b.Taking() {

@@ -36,10 +36,10 @@ type State struct {
 	onChange func(*Image, []Change)
 	image    atomic.Pointer[Image]
 
-	// These fields are owned by the worker.
+	// Only the Raft group's worker goroutine uses these fields.
 	ring   [RememberedMax]appliedRequest // ring[n%RememberedMax] is the n-th request applied
-	count  uint64                        // total requests remembered; those below count-RememberedMax are evicted
-	byID   map[RequestID]uint64          // request id -> n, for the requests in ring
+	count  uint64                        // requests ever added to ring; only the last RememberedMax are kept
+	byID   map[RequestID]uint64          // maps the id of each request in ring to its number n
 	counts Counts
 
 	mu      sync.Mutex // guards waiters
@@ -49,7 +49,7 @@ type State struct {
 // waiter waits for an index to be applied.
 type waiter struct {
 	index ids.LogIndex
-	done  chan struct{} // closed by publish
+	done  chan struct{} // closed by State.publish
 }
 
 // Counts holds the counters of a State since it was created.
@@ -109,12 +109,12 @@ func (s *State) Await(ctx context.Context, index ids.LogIndex) error {
 	}
 }
 
-// Counts returns the counters. Only the worker may call it.
+// Counts returns the counters. Only the group's worker may call it.
 func (s *State) Counts() Counts { return s.counts }
 
-// Stamp rejects a proposal if its record is invalid, if some node of the cluster could not read it, or if it is
-// restricted to another term. Stamp does not modify p. All checks that depend on other state are left to Apply, so
-// stamped proposals need no tracking.
+// Stamp rejects a proposal if its record is invalid, if some node of the cluster would be unable to read the record, or
+// if the proposal is restricted to another term. Stamp does not modify p. It leaves all checks that depend on other
+// state to Apply, so it does not have to keep track of the proposals that it has accepted.
 func (s *State) Stamp(term ids.Term, _ int64, p *replica.Proposal) error {
 	if w, ok := p.Waiter.(*Pending); ok && w.OnlyTerm != 0 && w.OnlyTerm != term {
 		return replica.ErrNotLeader
@@ -215,9 +215,9 @@ func (s *State) Snapshot() ([]byte, error) {
 	return s.Image().encode(kept)
 }
 
-// Restore replaces the whole state with a snapshot and reports one ImageRestored to OnChange. It does not retain b. If
-// it fails, with ErrNewer or ErrCorrupt, the state is unchanged. Once the group has started, only the worker may call
-// it.
+// Restore replaces the whole state with a snapshot and reports one ImageRestored to OnChange. It does not retain b. It
+// fails with ErrNewer or ErrCorrupt, and then leaves the state unchanged. Once the group has started, only the group's
+// worker may call Restore.
 func (s *State) Restore(b []byte) error {
 	m, kept, err := decodeImage(b)
 	if err != nil {

@@ -36,9 +36,9 @@ func (m *Image) Votes(n ids.NodeID) bool {
 	return m.Cluster.Voters == nil || slices.Contains(m.Cluster.Voters, n)
 }
 
-// mayChooseVoters reports whether the voters may be chosen again when a node returns. That can improve their spread,
-// because the node's site may have lost its votes. The voters are not changed while any of them is down, as happens
-// after all nodes were stopped.
+// mayChooseVoters reports whether the voters may be chosen again when a node returns. A new choice can spread the
+// voters better, because the node's site may have lost its voters while the node was down. The voters are not changed
+// while any voter is down, as is the case after a restart of the whole cluster.
 func (m *Image) mayChooseVoters() bool {
 	return m.Level() >= LevelSites && m.Cluster.Voters != nil && len(m.Cluster.Leaving) == 0 && !m.voterDown()
 }
@@ -47,8 +47,8 @@ func (m *Image) voterDown() bool {
 	return slices.ContainsFunc(m.Voters(), func(r Replica) bool { b := m.brokers[r.Node]; return b != nil && b.Fenced })
 }
 
-// chooseVoters chooses the voters among the nodes of list. It prefers nodes that are up, then a spread over as many
-// sites and racks as possible, then the current voters. It returns nil if all nodes vote.
+// chooseVoters chooses the voters among the nodes of list. Its priorities, in order, are to pick nodes that are up, to
+// cover as many sites and racks as possible, and to keep the current voters. It returns nil if all nodes vote.
 func (m *Image) chooseVoters(list []Replica) (voters []ids.NodeID) {
 	count := voterCount(len(list))
 	if count == len(list) {
