@@ -63,13 +63,13 @@ func (c *Client) Close() error {
 	return first
 }
 
-// Hello introduces the calling node to another node and returns what the cluster knows about the caller.
+// Hello introduces the calling node to another node. The response says whether the cluster knows the caller.
 func (c *Client) Hello(ctx context.Context, to ids.NodeID, h Hello) (Welcome, error) {
 	return call[Welcome](ctx, c, to, "Hello", h)
 }
 
-// Rejoin asks a node to have the cluster readmit the calling node. It returns when a majority has committed the change.
-// It may also return earlier, with an error that leaves the outcome unknown.
+// Rejoin asks another node to propose the readmission of the calling node. It returns when a majority has committed the
+// readmission. It may also return earlier, with an error that leaves the outcome unknown.
 func (c *Client) Rejoin(ctx context.Context, to ids.NodeID, r Rejoin) (Rejoined, error) {
 	return call[Rejoined](ctx, c, to, "Rejoin", r)
 }
@@ -141,7 +141,7 @@ func (c *Client) conn(to ids.NodeID) (*grpc.ClientConn, error) {
 	retry := backoff.DefaultConfig
 	retry.BaseDelay, retry.MaxDelay = 50*time.Millisecond, time.Second
 	conn, err := grpc.NewClient("passthrough:///"+addr,
-		grpc.WithTransportCredentials(insecure.NewCredentials()), // TLS, if configured, is done by Dial
+		grpc.WithTransportCredentials(insecure.NewCredentials()), // Config.Dial adds TLS if it is configured
 		grpc.WithContextDialer(c.cfg.Dial),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax)),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry, MinConnectTimeout: time.Second}))

@@ -3,17 +3,17 @@
 // There are eight calls:
 //
 //   - Hello: a starting node introduces itself and learns whether the cluster knows its id. The response also carries
-//     the responder's level, so Hello serves to probe other nodes, too.
+//     the highest cluster level (format version) that the responder can read, so Hello also serves to probe nodes.
 //   - Rejoin: a node that was added, or that lost its log, asks to be admitted, and receives the members of the
 //     metadata group.
 //   - Change: a node forwards a metadata record to the controller, which proposes it.
-//   - Elect: a node asks a holder of a partition to transfer leadership to the preferred replica.
-//   - Rebalance: a node asks the controller to plan a rebalance and, unless it is a dry run, to start it.
+//   - Elect: a node asks a node with a replica of a partition to transfer leadership to the preferred replica.
+//   - Rebalance: a node asks the controller to plan a rebalance and, unless it is a dry run, to start the rebalance.
 //   - Sizes: the controller asks a node for the sizes of its replicas and its free disk space, as input to a plan.
 //   - Lose: a node forwards an operator's request to recover from the permanent loss of nodes. The response lists the
 //     data that may be lost.
-//   - Outline: a node that fills a replica from a backup asks another replica for everything in the log except the
-//     record batches.
+//   - Outline: a node that restores a replica's record batches from a backup asks another replica for the remaining
+//     contents of the log.
 //
 // The package only transports requests. The Node interface, which package engine implements, handles them. Bodies are
 // JSON, because calls are rare and a packet capture should be readable.

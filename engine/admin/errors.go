@@ -32,8 +32,8 @@ const (
 // Error is a node's response to a request that failed.
 type Error struct {
 	Kind   Kind       `json:"kind"`
-	Code   int        `json:"code,omitempty"`   // with Refused: a metadata.Code
-	Leader ids.NodeID `json:"leader,omitempty"` // with NotLeader: the leader, or 0 if unknown
+	Code   int        `json:"code,omitempty"`   // the metadata.Code, if Kind is Refused
+	Leader ids.NodeID `json:"leader,omitempty"` // the leader, if Kind is NotLeader; 0 if unknown
 	Text   string     `json:"text"`
 }
 

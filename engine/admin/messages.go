@@ -11,10 +11,12 @@ type Hello struct {
 
 // Welcome is the response to a Hello.
 type Welcome struct {
-	Node      ids.NodeID `json:"node"` // the responder
-	State     State      `json:"state"`
-	Directory string     `json:"directory,omitempty"` // with Met: the caller's directory id on record
-	Level     int        `json:"level,omitempty"`     // highest level that the responder can read; 0 means the first
+	Node  ids.NodeID `json:"node"` // the responder
+	State State      `json:"state"`
+	// Directory is the id of the caller's data directory according to the metadata. It is set if State is Met.
+	Directory string `json:"directory,omitempty"`
+	// Level is the highest cluster level that the responder can read. The value 0 stands for level 1.
+	Level int `json:"level,omitempty"`
 	// Term and Last identify the responder's newest metadata entry. They are set if State is Unsure.
 	Term ids.Term     `json:"term,omitempty"`
 	Last ids.LogIndex `json:"last,omitempty"`
@@ -25,9 +27,9 @@ type Welcome struct {
 // State is what the responder knows about the sender of a Hello.
 type State string
 
-// States of a Welcome. Met and New are confirmed by a majority.
+// The states that a Welcome can report. The responder reports Met and New only after a majority has confirmed them.
 const (
-	Empty    State = "empty"    // the responder does not know of a cluster either
+	Empty    State = "empty"    // the responder, like the caller, has never been part of a cluster
 	New      State = "new"      // the cluster has never seen the node id
 	Met      State = "met"      // the cluster has seen the node id before
 	Added    State = "added"    // the node was added and must now call Rejoin
@@ -41,16 +43,17 @@ type Rejoin struct {
 	Node      ids.NodeID `json:"node"`
 	Directory string     `json:"directory"`       // id of the node's new data directory
 	Old       string     `json:"old,omitempty"`   // id of its previous data directory, if known
-	Level     int        `json:"level,omitempty"` // highest level that the node can read; 0 means the first
+	Level     int        `json:"level,omitempty"` // highest cluster level the node can read; 0 means level 1
 }
 
 // Rejoined is the response to a Rejoin. Members is the target membership of the metadata group, including the node's
-// new replica. Initial is the membership that the group started with. Index is the metadata entry that made the change.
+// new replica. Initial is the membership that the group started with. Index is the index of the metadata entry that
+// admitted the node.
 type Rejoined struct {
 	Index   ids.LogIndex `json:"index"`
 	Members []Member     `json:"members"`
 	Initial []Member     `json:"initial"`
-	// Since is the first replica id of the group after it was recreated, or 0 if it never was.
+	// Since is the first replica id that the group used after a forced recovery. It is 0 if there was no recovery.
 	Since ids.ReplicaID `json:"since,omitempty"`
 }
 
@@ -67,8 +70,8 @@ type Change struct {
 	Reserve bool `json:"reserve,omitempty"`
 }
 
-// Changed is the response to a Change that the leader has applied. A node sees the effect of the record once it has
-// applied the metadata log up to Index.
+// Changed is the response to a Change that the leader has applied. The record takes effect on another node once that
+// node has applied the metadata log up to Index.
 type Changed struct {
 	Index ids.LogIndex `json:"index"`           // inclusive
 	First int64        `json:"first,omitempty"` // first id of an allocated block of producer ids

@@ -6,8 +6,8 @@ import (
 	"dyno/engine/ids"
 )
 
-// Outline requests the contents of a replica's files, except for the record batches, for the offsets [From, To) and all
-// later offsets.
+// Outline requests the contents of a replica's files, except for the record batches, starting at offset From. The range
+// [From, To) holds the offsets that the caller's backup has.
 type Outline struct {
 	Group ids.GroupID `json:"group"`
 	From  ids.Offset  `json:"from"`

@@ -4,10 +4,10 @@ import "dyno/engine/ids"
 
 // Rebalance asks the controller to balance replicas and leaders across the nodes.
 type Rebalance struct {
-	Empty  []ids.NodeID `json:"empty,omitempty"`   // nodes to move all replicas off
+	Empty  []ids.NodeID `json:"empty,omitempty"`   // nodes that must give up all their replicas
 	DryRun bool         `json:"dry_run,omitempty"` // only return the plan
-	Join   []ids.NodeID `json:"join,omitempty"`    // with DryRun: plan as if these nodes had joined
-	// FewerRacks allows emptying nodes even if partitions then span fewer racks or sites.
+	Join   []ids.NodeID `json:"join,omitempty"`    // a dry run plans as if these nodes had joined
+	// FewerRacks allows the nodes in Empty to be emptied even if partitions then span fewer racks or sites.
 	FewerRacks bool `json:"fewer_racks,omitempty"`
 }
 
@@ -17,8 +17,9 @@ type Plan struct {
 	Count    int           `json:"count"`    // total number of moves, listed or not
 	Replicas int           `json:"replicas"` // number of replicas that are copied to another node
 	Bytes    int64         `json:"bytes"`    // total size of the copied replicas
-	Seconds  float64       `json:"seconds"`  // minimum duration at the nodes' send rate limit; 0 without a limit
-	Nodes    []PlannedNode `json:"nodes"`
+	// Seconds is the shortest possible duration under the nodes' send rate limit. It is 0 if there is no limit.
+	Seconds float64       `json:"seconds"`
+	Nodes   []PlannedNode `json:"nodes"`
 }
 
 // PlanMovesMax bounds the moves that a Plan lists.

@@ -16,9 +16,9 @@ type Lost struct {
 // group that still has a majority loses nothing.
 type Loss struct {
 	Nodes    []ids.NodeID `json:"nodes"`
-	Metadata bool         `json:"metadata"` // recent topics, configs and reassignments may be lost
-	Gone     Partitions   `json:"gone"`     // no replica survives; these restart empty
-	Behind   Partitions   `json:"behind"`   // the newest records may be missing
+	Metadata bool         `json:"metadata"` // recent metadata changes (topics, configs, moves) may be lost
+	Gone     Partitions   `json:"gone"`     // partitions that lose all replicas and restart empty
+	Behind   Partitions   `json:"behind"`   // partitions that may lose their newest records
 	Whole    int          `json:"whole"`    // number of partitions that lose replicas but no data
 }
 
