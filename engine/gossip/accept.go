@@ -12,12 +12,12 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// readIdleTimeout closes an accepted connection that carries no packets. The dialling node would have closed the
-// connection by then.
+// readIdleTimeout is how long an accepted connection may go without a packet before this node closes it. Normally the
+// dialling node closes an idle connection earlier.
 const readIdleTimeout = 3 * idleAfter
 
-// accept is the acceptor goroutine. It exits on the first error, because retrying temporary errors is the job of the
-// listener's owner.
+// accept runs the goroutine that accepts connections. It exits on the first error, because the listener's owner is
+// responsible for retrying temporary errors.
 func (w *wire) accept() {
 	pprof.SetGoroutineLabels(pprof.WithLabels(w.ctx, pprof.Labels("dyno", "gossip acceptor")))
 	for {

@@ -7,8 +7,8 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// delegate implements memberlist's callbacks. They run on memberlist's goroutines, most of them under its lock, so they
-// must not call back into memberlist.
+// delegate implements memberlist's callbacks. The callbacks run on memberlist's goroutines, and most of them run under
+// memberlist's lock, so they must not call back into memberlist.
 type delegate struct{ g *Gossip }
 
 var (
@@ -80,7 +80,7 @@ func (d delegate) NotifyJoin(*memberlist.Node)   { d.g.kick() }
 func (d delegate) NotifyLeave(*memberlist.Node)  { d.g.kick() }
 func (d delegate) NotifyUpdate(*memberlist.Node) { d.g.kick() }
 
-// kick wakes the run goroutine.
+// kick wakes the goroutine of Gossip.run, which then refreshes the member list.
 func (g *Gossip) kick() {
 	select {
 	case g.wake <- struct{}{}:

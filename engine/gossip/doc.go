@@ -10,7 +10,7 @@
 //  1. Call Start. Pass connections that begin with Magic to Config.Listener.
 //  2. Call Announce when more of the node's own Info becomes known.
 //  3. Call Members and Lookup as often as needed. They read a precomputed list.
-//  4. Call Close once. It leaves the cluster and waits for every goroutine. The port stays with the listener's owner.
+//  4. Call Close once. It leaves the cluster and waits for every goroutine. The shared peer port stays open.
 //
 // # Goroutines
 //
@@ -21,9 +21,9 @@
 //	wire    carries memberlist's packets and streams (wire.go, accept.go)
 //
 // A member is one incarnation of a node. Its name, such as 3@host:9192#18c2f, consists of the node id, the peer address
-// and the start time. A node that restarts, at any address, is therefore a new member immediately, whatever state the
-// old member has. For each node, the list shows the latest live incarnation. Packets are routed by name alone; the IP
-// address that memberlist passes around is a placeholder.
+// and the start time. A node that restarts, at any address, therefore becomes a new member immediately, regardless of
+// the old member's state. For each node, the list shows the latest live incarnation. Packets are routed by name alone.
+// The IP address that memberlist passes around is a placeholder.
 //
 // # Format
 //
@@ -43,19 +43,20 @@
 // The defaults suit a LAN. Every second (ProbeInterval) a node probes one member. If no answer arrives within half a
 // second, it asks other members to probe indirectly. At the end of the second it suspects the member, and four seconds
 // later it declares the member dead unless the member refutes the suspicion. With four or more nodes, two other nodes
-// must confirm the suspicion; otherwise this takes 24 s. Updates are sent to three nodes every 500 ms (NewsInterval).
-// Every 30 s each node exchanges its full state with one other node. A node that has been dead for 30 s is forgotten.
+// must confirm the suspicion, or the wait grows from 4 s to 24 s. Updates are sent to three nodes every 500 ms
+// (NewsInterval). Every 30 s each node exchanges its full state with one other node. A node that has been dead for 30 s
+// is forgotten.
 //
 // # Invariants
 //
-//   - Only the hello is read from a connection of another cluster. A member whose meta names another cluster is
-//     rejected.
+//   - If a connection comes from another cluster, nothing after its hello is read. A member whose metadata names
+//     another cluster is rejected.
 //   - Sending never blocks the caller. If the queue is full or there is no connection, the packet is dropped, as with
 //     UDP, and counted.
 //   - There are ten goroutines, plus one for each connection that carried a packet within idleAfter and one for each
 //     open stream. Their number does not grow with the number of members.
-//   - memberlist's Shutdown does not wait for its goroutines, but Close does. Goroutines that use the wire exit because
-//     Close closes their connections. A probe in flight ends by itself within ProbeInterval.
+//   - memberlist's Shutdown does not wait for its goroutines, but Close does. Goroutines that use the network exit
+//     because Close closes their connections. A probe in flight ends by itself within ProbeInterval.
 //   - Everything that can grow has a limit, in Config or in a constant, and a counter in Stats.
 //
 // Without TLS, peers are not authenticated. Keep the port in a private network.

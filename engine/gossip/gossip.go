@@ -27,8 +27,8 @@ type Config struct {
 	Self Info
 	// Listener accepts the connections that begin with Magic. Close closes it. Required.
 	Listener net.Listener
-	// Dial connects to the peer port of another node; Magic is then the first data written. Dial must return when ctx
-	// is done. Required.
+	// Dial connects to the peer port of another node. This package then writes Magic as the first bytes. Dial must
+	// return when ctx is done. Required.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// Seeds returns the nodes that are expected to be alive, which may include this node. A seed that is not a live
 	// member is dialled repeatedly. Seeds must not block. Required.
@@ -54,8 +54,8 @@ type Config struct {
 const (
 	// loadEvery is how often the load is sampled.
 	loadEvery = 10 * time.Second
-	// Close announces the node's departure until enough members have received it, or for 1.25 × NewsInterval, clamped
-	// to [leaveMin, leaveMax]. It then flushes the queued packets for at most flushMax.
+	// Close announces the node's departure until enough members have received the announcement. It gives up after 1.25
+	// × NewsInterval, clamped to [leaveMin, leaveMax]. It then flushes the queued packets for at most flushMax.
 	leaveMin = 500 * time.Millisecond
 	leaveMax = time.Second
 	flushMax = 500 * time.Millisecond
@@ -101,17 +101,18 @@ type Gossip struct {
 	list  *memberlist.Memberlist
 
 	members atomic.Pointer[[]Member] // sorted by node id; the slice is replaced, never modified
-	wake    chan struct{}            // capacity 1; sent to by delegate and wire; never closed
+	wake    chan struct{}            // capacity 1; Gossip.kick sends on it; never closed
 	stop    chan struct{}            // closed by Close
 	wg      sync.WaitGroup           // the run and joiner goroutines
 	once    sync.Once
 
 	updateMu sync.Mutex // serializes calls of UpdateNode, which race with each other
 
-	mu        sync.Mutex // guards the fields below; never held while calling out
+	mu        sync.Mutex // guards the fields below; never held during a callback or a memberlist call
 	self      Info
-	refreshes uint64            // number of refreshes started
-	admitted  map[string]uint64 // admitted member names, with the value of refreshes at admission
+	refreshes uint64 // number of refreshes started
+	// admitted maps the name of each admitted member to the value that the refreshes counter had at its admission.
+	admitted map[string]uint64
 }
 
 // Start starts gossiping: the node announces itself and dials the seeds until Close. Start does not wait for other
@@ -229,10 +230,10 @@ func (g *Gossip) updateMetadata() {
 // unanswered probe can delay it by up to ProbeInterval more. Close is idempotent and always returns nil.
 func (g *Gossip) Close() error {
 	g.once.Do(func() {
-		// Ignore a timeout: it is long enough for one gossip round to have been sent.
+		// A timeout is ignored, because at least one gossip round has been sent by then.
 		_ = g.list.Leave(min(max(g.cfg.NewsInterval*5/4, leaveMin), leaveMax))
 		close(g.stop)
-		g.logs.close() // memberlist logs errors when the wire closes before it does
+		g.logs.close() // memberlist would log errors when its connections close below
 		g.wire.leave(flushMax)
 		_ = g.list.Shutdown()
 		g.wg.Wait()

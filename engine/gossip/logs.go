@@ -29,7 +29,7 @@ const logEvery = time.Minute
 
 func newLogs(log *slog.Logger) *logs { return &logs{log: log, last: map[logged]time.Time{}} }
 
-// warn logs a warning with err. what must be a constant; args are slog keys and values.
+// warn logs err as a warning. The message in the argument what must be a constant. args are slog keys and values.
 func (l *logs) warn(what string, err error, args ...any) {
 	key := logged{what: what}
 	for _, why := range []error{ErrForeignCluster, ErrMalformed, ErrLimit} {
@@ -42,7 +42,7 @@ func (l *logs) warn(what string, err error, args ...any) {
 	}
 }
 
-// allow reports whether s has not been logged within logEvery. If so, it records s as logged now.
+// allow reports whether the message s may be logged now, which is once per logEvery. If so, it records the time.
 func (l *logs) allow(s logged) bool {
 	now := time.Now()
 	l.mu.Lock()
@@ -72,7 +72,7 @@ func (l *logs) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// parse splits a line into its text and its level, lowered by one.
+// parse splits a log line of memberlist into its level and its text. It returns the level lowered by one.
 func parse(line string) (slog.Level, string) {
 	level, text, _ := strings.Cut(line, " ")
 	text = strings.TrimPrefix(text, "memberlist: ")

@@ -68,8 +68,8 @@ func parseName(name string) (node ids.NodeID, addr string, inc uint64, err error
 	return ids.NodeID(n), addr, inc, nil
 }
 
-// checkAddr requires host:port without the separators of member names ('@' and '#') or a slash, at which memberlist
-// splits.
+// checkAddr requires an address of the form host:port. The address must not contain '@' or '#', which separate the
+// parts of a member name, or '/', at which memberlist splits a name from an address.
 func checkAddr(addr string) error {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil || host == "" || port == "" || strings.ContainsAny(addr, "/#@") || !printable(addr) {
@@ -131,8 +131,8 @@ func decode(name string, meta []byte) (Info, error) {
 	return i, nil
 }
 
-// reader consumes values from the front of a buffer. After the first invalid value, bad is set and all reads return
-// zero.
+// reader consumes values from the front of a buffer. After the first invalid value, the bad flag is set and all reads
+// return zero.
 type reader struct {
 	left []byte
 	bad  bool

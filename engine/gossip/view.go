@@ -16,11 +16,12 @@ import (
 	"dyno/engine/ids"
 )
 
-// memberlist's callbacks report that a member joined or went away. They do not report suspicions, or whether a member
-// died or left. Its response to a full state exchange (a "push/pull") contains all of that. So the run goroutine starts
-// a push/pull as another node would, but over a pipe and with an empty state of its own. It does so whenever a member
-// joins or goes away, and whenever this node sends an update, because memberlist gossips every state change that it
-// accepts. The push/pull format is stable across memberlist versions.
+// memberlist's callbacks report that a member joined or went away. They do not report suspicions, and they do not say
+// whether a member died or left. memberlist reveals this information only in a full state exchange (a "push/pull").
+// Gossip.run therefore starts a push/pull with the local memberlist, as another node would, but over a pipe and with an
+// empty state of its own. It does so whenever a member joins or goes away. It also does so whenever this node sends an
+// update, because memberlist gossips every state change that it accepts. The push/pull format is stable across
+// memberlist versions.
 
 // State is the state of a member according to gossip.
 type State string
@@ -60,8 +61,8 @@ func (g *Gossip) Lookup(node ids.NodeID) (Member, bool) {
 	return list[at], true
 }
 
-// refresh updates table from memberlist's state, publishes the member list and reports the changes. table is owned by
-// the run goroutine.
+// refresh updates table from memberlist's state, publishes the member list and reports the changes. Only the goroutine
+// of Gossip.run may use table.
 func (g *Gossip) refresh(table map[ids.NodeID]Member) {
 	g.mu.Lock()
 	g.refreshes++
@@ -87,8 +88,8 @@ func (g *Gossip) refresh(table map[ids.NodeID]Member) {
 	}
 }
 
-// pruneAdmitted frees the slots of the members that memberlist has forgotten. It keeps members admitted during the
-// current refresh, because nodes may not include them yet.
+// pruneAdmitted removes the members that memberlist has forgotten from g.admitted. It keeps members that were admitted
+// during the current refresh, because the list in the argument nodes may not include them yet.
 func (g *Gossip) pruneAdmitted(nodes []pushNode) {
 	here := make(map[string]bool, len(nodes))
 	for i := range nodes {
@@ -100,7 +101,7 @@ func (g *Gossip) pruneAdmitted(nodes []pushNode) {
 }
 
 // mergeMembers merges nodes into table and returns the members whose incarnation or state has changed. If a node has
-// several incarnations, a live one takes precedence, and then the latest.
+// several incarnations, a live incarnation wins over a dead one, and otherwise the latest wins.
 func mergeMembers(table map[ids.NodeID]Member, nodes []pushNode, now time.Time) (changed []Member) {
 	best := map[ids.NodeID]Member{}
 	for i := range nodes {

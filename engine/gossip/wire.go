@@ -18,7 +18,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Magic is the first data that the dialling side sends. A shared listener uses it to recognise the protocol.
+// Magic holds the first bytes that the dialling side sends. A shared listener uses it to recognise the protocol.
 const Magic = "DYG1"
 
 // Kinds of connection.
@@ -44,7 +44,7 @@ const (
 	helloTimeout = 2 * time.Second
 	// streamTimeout bounds the lifetime of a stream. memberlist enforces it.
 	streamTimeout = 5 * time.Second
-	// writeTimeout closes a connection whose peer has stopped reading.
+	// writeTimeout bounds one write, so that a connection is closed if the peer has stopped reading.
 	writeTimeout = 2 * time.Second
 )
 
@@ -63,16 +63,16 @@ type wire struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup // the acceptor, the readers, and the streams that memberlist holds
 
-	// These are the deadlines until which a memberlist goroutine may wait for the answer to a probe, in Unix
-	// nanoseconds, or 0 if none waits. probeUntil is for this node's own probe, and relayUntil for an indirect probe on
-	// behalf of another member.
+	// These fields hold the time, in Unix nanoseconds, until which a memberlist goroutine may wait for the answer to a
+	// probe. They are 0 if no goroutine waits. probeUntil is for this node's own probe, and relayUntil is for an
+	// indirect probe on behalf of another member.
 	probeUntil, relayUntil atomic.Int64
 
-	leaving chan struct{}  // closed by leave, under mu; senders then drain their queues and exit
+	leaving chan struct{}  // the leave method closes it under mu; senders then flush their queues and exit
 	sending sync.WaitGroup // the sender goroutines
 
 	mu      sync.Mutex // guards the fields below; not held during I/O
-	left    bool       // leaving is closed
+	left    bool       // the leaving channel is closed
 	closed  bool
 	conns   map[net.Conn]struct{}
 	inbound int // number of accepted connections being served
@@ -100,7 +100,8 @@ func (w *wire) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 func (w *wire) PacketCh() <-chan *memberlist.Packet { return w.packets }
 func (w *wire) StreamCh() <-chan net.Conn           { return w.streams }
 
-// errUnnamed is returned by the methods without a member name, which memberlist never calls on a NodeAwareTransport.
+// errUnnamed is returned by the transport methods that take no member name. memberlist never calls these methods on a
+// NodeAwareTransport.
 var errUnnamed = errors.New("BUG: memberlist addressed a member without its name")
 
 // WriteTo and DialTimeout implement memberlist.Transport.
@@ -178,7 +179,7 @@ func kindOf(b []byte) byte {
 type sender struct {
 	w          *wire
 	name, addr string
-	queue      chan []byte // frames; capacity queuePackets; sent to under wire.mu; never closed
+	queue      chan []byte // holds up to queuePackets frames; sends happen under wire.mu; never closed
 }
 
 func (s *sender) run() {
@@ -228,8 +229,8 @@ func (s *sender) send(c net.Conn, frame []byte) bool {
 	return true
 }
 
-// end unregisters the sender and drops its queued packets, so that the next packet starts a new sender. If packets are
-// queued and force is not set, end does nothing and returns false.
+// end unregisters the sender and drops its queued packets, so that the next packet starts a new sender. If force is
+// false and packets are queued, the method does nothing and returns false.
 func (s *sender) end(force bool) bool {
 	s.w.mu.Lock()
 	defer s.w.mu.Unlock()
@@ -261,7 +262,7 @@ func (w *wire) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (
 	return s, nil
 }
 
-// dial connects and performs the handshake. The wire tracks the connection until closeConn. dial fails with
+// dial connects and performs the handshake. The connection stays tracked until closeConn is called. dial fails with
 // ErrForeignCluster, ErrMalformed, ErrClosed or a network error.
 func (w *wire) dial(addr string, kind byte, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(w.ctx, timeout)
@@ -308,7 +309,8 @@ func (g *Gossip) logDialError(addr string, err error) {
 	}
 }
 
-// track registers a connection for Shutdown to close. After Shutdown, it closes the connection and returns false.
+// track registers a connection so that Shutdown closes it. If Shutdown has already run, track closes the connection and
+// returns false.
 func (w *wire) track(c net.Conn) bool {
 	w.mu.Lock()
 	ok := !w.closed
