@@ -11,9 +11,9 @@ import (
 // Node is a candidate node with its current load.
 type Node struct {
 	ID       ids.NodeID
-	Rack     string // each node with an empty rack counts as a rack and a site of its own
+	Rack     string // a node without a rack counts as its own rack and its own site
 	Fenced   bool   // receives no new replicas
-	Leaves   bool   // is to be emptied; used only by Balance
+	Leaves   bool   // the node must give up all replicas; used only by Balance
 	Replicas int    // number of replicas on the node, over all topics
 	Leaders  int    // number of partitions whose preferred leader is this node
 }
@@ -66,8 +66,8 @@ func Assign(v View, r Request) ([][]ids.NodeID, error) {
 	return out, nil
 }
 
-// pick returns the index of the best node that is not in taken. It prefers a node in an unused site, then a node in an
-// unused rack, and breaks ties with less.
+// pick returns the index of the best node that the list taken does not contain yet. It prefers a node in an unused
+// site, then a node in an unused rack. The less function breaks ties.
 func pick(nodes []Node, taken []int, less func(a, b *Node) bool) int {
 	best, bestNew := -1, 0
 	for i := range nodes {

@@ -8,7 +8,7 @@
 // The goals of Assign, by priority:
 //
 //  1. Every partition has RF distinct nodes, none of them fenced.
-//  2. A partition spans as many sites as it can (see ids.Site), and then as many racks: min(RF, racks).
+//  2. A partition spans as many sites as possible (see ids.Site), and then as many racks as possible.
 //  3. Preferred leaders (the first node of each partition) are spread evenly. If the cluster was balanced before, the
 //     leader counts of any two nodes differ by at most one.
 //  4. Each replica goes to the remaining candidate with the fewest replicas.

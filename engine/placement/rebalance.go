@@ -24,9 +24,10 @@ type Move struct {
 //
 //  1. A leaving node holds no replicas.
 //  2. A partition spans as many sites and racks as it can, and never fewer than before.
-//  3. Replica counts differ by at most one, and no more replicas move than is needed for that.
-//  4. Preferred leader counts differ by at most one.
-//  5. Bytes per node differ by at most a tenth of the mean or the size of the largest partition, whichever is more.
+//  3. The replica counts of any two nodes differ by at most one. No more replicas move than this requires.
+//  4. The preferred leader counts of any two nodes differ by at most one.
+//  5. The bytes on any two nodes differ by at most a tenth of the mean, or by at most the size of the largest
+//     partition if that is more.
 //
 // Fenced nodes keep their replicas and receive no new ones. A replica stays on a leaving node if no other node can take
 // it. Balance does not modify v or parts.
@@ -51,18 +52,19 @@ func Balance(v View, parts []Partition) []Move {
 type balancer struct {
 	nodes     []Node
 	racks     []int  // by node: its rack; a node without a rack counts as its own rack
-	sites     []int  // by node: its site, numbered like racks
+	sites     []int  // by node: its site, numbered in the same way as the racks
 	eligible  []int  // the nodes that may receive replicas
 	maxSpan   [2]int // number of distinct racks and sites among the eligible nodes
 	parts     []Partition
 	planned   [][]int // by partition: its nodes in the plan so far
 	original  [][]int // by partition: its nodes before the rebalance
-	held      [][]int // by node: its partitions, the most recently added last
+	held      [][]int // by node: its partitions, in the order in which they were added
 	bytes     []int64 // by node: total size of its replicas
-	sendBytes []int64 // by node: bytes to copy for the partitions that it originally led
-	received  []int   // by node: number of replicas ever added; changes whenever the node gains one
-	// stuck caches failed searches, by source node and target rack. It holds the source's value of received at the time
-	// when every move to that rack would have reduced a partition's spread.
+	sendBytes []int64 // by node: bytes that it must send as the original leader of moved partitions
+	received  []int   // by node: number of replicas ever added, used as a version counter
+	// stuck caches failed searches, indexed by source node and target rack. A search fails if every move to that rack
+	// would reduce a partition's spread. The entry holds received[source] at that time, so it expires when the source
+	// gains a replica.
 	stuck [][]int
 }
 
@@ -115,8 +117,8 @@ func (n domainIndex) of(name string, node int) int {
 	return node
 }
 
-// countDomains returns the number of distinct racks or sites among nodes; of maps a node to its rack or site. Nodes
-// that are missing from the view count as one domain.
+// countDomains returns the number of distinct racks or sites among nodes. The second argument maps each node to its
+// rack or site. Nodes that are missing from the view count as one domain.
 func countDomains(nodes, of []int) (count int) {
 	at := func(n int) int {
 		if n < 0 {
@@ -166,8 +168,8 @@ func (b *balancer) underSpread(p int) bool {
 		countDomains(at, b.sites) < min(len(at), b.maxSpan[1])
 }
 
-// spanGain returns the change in the number of racks plus sites that p spans if its replica moves from one node to
-// another. The two terms never have opposite signs, because a new site is also a new rack.
+// spanGain returns how much the sum of p's rack count and site count changes if p's replica moves from one node to
+// another. The two counts never change in opposite directions, because a new site is also a new rack.
 func (b *balancer) spanGain(p, from, to int) int {
 	return domainGain(b.planned[p], b.racks, from, to) + domainGain(b.planned[p], b.sites, from, to)
 }
@@ -214,7 +216,7 @@ func (b *balancer) move(p, from, to int) {
 	}
 }
 
-// copied returns 1 if a replica of p on node n has to be copied there, and 0 if n originally had one.
+// copied returns 1 if placing p on node n requires a copy, and 0 if n already had a replica of p before the rebalance.
 func (b *balancer) copied(p, n int) int {
 	if slices.Contains(b.original[p], n) {
 		return 0
@@ -242,8 +244,8 @@ func (b *balancer) evacuate() {
 	}
 }
 
-// lightest returns the eligible node that satisfies may and has the fewest replicas, with ties broken by bytes. It
-// returns -1 if there is none.
+// lightest returns the eligible node with the fewest replicas, among the nodes that the predicate accepts. If several
+// nodes tie, the node with the fewest bytes wins. It returns -1 if the predicate accepts no node.
 func (b *balancer) lightest(may func(int) bool) int {
 	best := -1
 	for _, n := range b.eligible {
@@ -270,7 +272,7 @@ func (b *balancer) spreadRacks() {
 }
 
 // spreadOne moves one replica of p to a rack or site that p does not use, and reports whether it did. Among the
-// replicas that share a rack or site, it picks the one on the node with the most replicas.
+// replicas that share a rack or site, it picks the replica on the node with the most replicas.
 func (b *balancer) spreadOne(p int) bool {
 	best, target := -1, -1
 	for _, from := range slices.Backward(b.planned[p]) { // the preferred leader last
@@ -293,14 +295,15 @@ func (b *balancer) spreadOne(p int) bool {
 	return best >= 0
 }
 
-// balanceReplicas moves replicas from the nodes with the most to the nodes with the fewest. If no direct move is
-// possible, it uses a chain of moves through other nodes.
+// balanceReplicas moves replicas from the nodes with the most replicas to the nodes with the fewest. If no direct move
+// is possible, it uses a chain of moves through other nodes.
 func (b *balancer) balanceReplicas() {
 	b.equalize(func(n int) int { return b.nodes[n].Replicas }, b.shedReplica)
 }
 
-// equalize repeatedly calls relieve for the node with the highest count, as returned by has. A node that cannot be
-// relieved is skipped until all other nodes are done, and is then retried, because their moves may have made room.
+// equalize evens out a count across the nodes. The has callback returns a node's count, and the relieve callback tries
+// to lower it. equalize repeatedly relieves the node with the highest count. A node that cannot be relieved is retried
+// after all other nodes are done, because their moves may have made room.
 func (b *balancer) equalize(has func(int) int, relieve func(int) bool) {
 	for again := true; again; {
 		again = false
@@ -324,8 +327,8 @@ func (b *balancer) equalize(has func(int) int, relieve func(int) bool) {
 	}
 }
 
-// shedReplica moves one replica off a node, directly or through a chain of moves, to a node that has at least two
-// fewer. It reports whether it found such a chain.
+// shedReplica moves one replica off a node, directly or through a chain of moves. The chain ends at a node that has at
+// least two fewer replicas than the source. shedReplica reports whether it found such a chain.
 func (b *balancer) shedReplica(from int) bool {
 	came := map[int]int{from: from}
 	for queue := []int{from}; len(queue) > 0; queue = queue[1:] {
@@ -355,9 +358,9 @@ func (b *balancer) shedReplica(from int) bool {
 // candidatesMax is how many movable partitions are compared before one is chosen.
 const candidatesMax = 8
 
-// candidate returns the partition whose move between two nodes best balances their bytes, among the first limit movable
-// partitions. Partitions that the plan has already moved to the source node are tried first, because they are copied
-// anyway. It returns -1 if no partition can move.
+// candidate returns the partition whose move between two nodes best balances their bytes. The argument limit caps how
+// many movable partitions it compares. Partitions that the plan has already moved to the source node are tried first,
+// because they must be copied anyway. It returns -1 if no partition can move.
 func (b *balancer) candidate(from, to, limit int) int {
 	none := &b.stuck[from][b.racks[to]]
 	if *none == b.received[from] {
@@ -387,9 +390,9 @@ func (b *balancer) candidate(from, to, limit int) int {
 	return best
 }
 
-// fitsBetter reports whether p's size is closer to want than q's size. If their distances differ by less than a tenth
-// of want, it prefers the partition whose leader has less to send, because the busiest leader determines how long the
-// rebalance takes.
+// fitsBetter reports whether partition p is closer than partition q to the target size, want. If the two are about
+// equally close (within a tenth of the target size), it prefers the partition whose leader has less to send, because
+// the busiest leader determines how long the rebalance takes.
 func (b *balancer) fitsBetter(p, q int, want int64) bool {
 	nearer := absDiff(b.parts[q].Bytes, want) - absDiff(b.parts[p].Bytes, want)
 	x, y := b.original[p][0], b.original[q][0]
@@ -401,8 +404,8 @@ func (b *balancer) fitsBetter(p, q int, want int64) bool {
 
 func absDiff(a, b int64) int64 { return max(a-b, b-a) }
 
-// balanceBytes swaps large partitions on the node with the most bytes for small partitions on the node with the fewest,
-// as long as that narrows the gap.
+// balanceBytes narrows the gap between the node with the most bytes and the node with the fewest bytes. It swaps a
+// large partition on the first node for a small partition on the second, and repeats while that helps.
 func (b *balancer) balanceBytes() {
 	if len(b.eligible) < 2 {
 		return
@@ -429,8 +432,8 @@ func (b *balancer) balanceBytes() {
 	}
 }
 
-// swap exchanges the two partitions whose size difference is closest to half of gap. It reports whether it found a
-// pair.
+// swap exchanges one partition of the heavy node for one partition of the light node. It picks the pair whose size
+// difference is closest to half of gap, and reports whether it found a pair.
 func (b *balancer) swap(heavy, light int, gap int64) bool {
 	large := slices.DeleteFunc(slices.Clone(b.held[heavy]), func(p int) bool { return !b.canMove(p, heavy, light) })
 	small := slices.DeleteFunc(slices.Clone(b.held[light]), func(p int) bool { return !b.canMove(p, light, heavy) })

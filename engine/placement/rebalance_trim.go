@@ -3,8 +3,8 @@ package placement
 import "slices"
 
 // Replicas are placed one at a time, so a plan may contain a copy that a different earlier choice would have avoided.
-// As in any minimum-cost flow, this is the case if and only if there is a negative cycle: a cycle of nodes in which
-// each node can pass a replica to the next, and doing so reduces the number of copies.
+// As in any minimum-cost flow, such a copy exists if and only if there is a negative cycle. Here that is a cycle of
+// nodes in which each node can pass a replica to the next, with the result that the plan needs fewer copies.
 
 // trimWork bounds the number of (replica, node) pairs that are examined. A cycle saves only one or two copies, which is
 // negligible in a plan that is large enough to reach the bound.
@@ -12,7 +12,9 @@ const trimWork = 4_000_000
 
 // edge is the cheapest way to move a replica from one node to another.
 type edge struct {
-	partition int // -1: nothing moves; the source keeps an extra replica, and the target gives one up
+	// partition is the partition to move. If it is -1, nothing moves: the source keeps one extra replica, and the
+	// target gives one up.
+	partition int
 	copies    int // change in the number of copies: -1, 0 or 1
 	possible  bool
 }
@@ -72,7 +74,7 @@ func negativeCycle(edges [][]edge) (cycle []int) {
 	if last < 0 {
 		return nil
 	}
-	for range edges { // last is reachable from the cycle; walk back until it is on the cycle
+	for range edges { // the node last is reachable from the cycle, so walking back from it ends on the cycle
 		last = before[last]
 	}
 	for n := last; len(cycle) == 0 || n != last; n = before[n] {
