@@ -26,12 +26,12 @@ type Link struct {
 // Network is an in-memory network between any number of nodes, for tests. It is deterministic for a given seed and
 // sequence of calls.
 //
-// It has its own clock, which is driven in one of two ways. With Advance, the test moves the clock, and all deliveries
-// happen inside that call. With Run, a goroutine moves the clock in real time, which under testing/synctest is the
-// bubble's fake time.
+// The network has its own clock, which is driven in one of two ways. With Advance, the test moves the clock, and all
+// deliveries happen inside that call. With Run, a goroutine moves the clock along with the time package's clock, which
+// is a fake clock under testing/synctest.
 //
-// It behaves like a real transport, except that Link.Duplicate and Link.Reorder deliberately break the guarantees of
-// Transport.
+// The network behaves like a real transport, except that Link.Duplicate and Link.Reorder deliberately break the
+// guarantees of Transport.
 type Network struct {
 	mu          sync.Mutex // guards the fields below; not held while a handler runs
 	idle        sync.Cond  // signalled when a handler returns
@@ -76,7 +76,7 @@ func NewNetwork(seed uint64) *Network {
 // SetQueueBytesMax sets the queue limit for each lane between two nodes.
 func (n *Network) SetQueueBytesMax(bytes int64) { n.locked(func() { n.queueMax = bytes }) }
 
-// SetLinks sets all links to l, including those set individually with SetLink.
+// SetLinks sets all links to l, including the links that were set individually with SetLink.
 func (n *Network) SetLinks(l Link) {
 	n.locked(func() {
 		n.defaultLink = l

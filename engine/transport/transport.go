@@ -4,7 +4,8 @@
 // A transport does not interpret messages. It guarantees only the little that Raft needs:
 //
 //   - A message arrives intact and at most once, or not at all.
-//   - On one lane, the messages from one node to another arrive in the order in which they were sent.
+//   - On one lane (a class of traffic), the messages from one node to another arrive in the order in which they were
+//     sent.
 //   - Send never blocks and never calls the handler. Messages that exceed a lane's queue limit for a peer are dropped
 //     and reported through Unreachable.
 //
@@ -26,7 +27,7 @@ type Lane uint8
 
 const (
 	Control  Lane = iota // votes, heartbeats and responses, which must not queue behind entries
-	Bulk                 // entries, and the empty appends that must stay in order with them
+	Bulk                 // entries, and the empty MsgApp messages that must stay in order with the entries
 	Snapshot             // snapshots, for replicas that are catching up
 	Lanes    = 3
 )
@@ -63,15 +64,16 @@ type Handler interface {
 	// Receive delivers messages from a node. The transport may reuse the slice after Receive returns. The handler may
 	// keep the data that the messages point to, but must not modify it.
 	Receive(from ids.NodeID, batch []Envelope)
-	// Unreachable reports that messages to a replica were dropped. It is called at most once per replica for each call
-	// of Send.
+	// Unreachable reports that messages to a replica were dropped. Each call of Send causes at most one report per
+	// replica.
 	Unreachable(to ids.NodeID, group ids.GroupID, replica ids.ReplicaID)
 }
 
 // Observer is an optional interface of a Handler that wants to know when a node seems to be down.
 type Observer interface {
-	// Down reports that a node has closed its connection to this node, so its process has probably exited. It is only a
-	// hint: it may be wrong, and it may not be called at all. It may run concurrently with Receive and must not block.
+	// Down reports that a node has closed its connection to this node, so its process has probably exited. The call is
+	// only a hint: the node may still be up, and a node may exit without any call. Down may run concurrently with
+	// Receive and must not block.
 	Down(node ids.NodeID)
 }
 

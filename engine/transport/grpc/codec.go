@@ -9,8 +9,8 @@ import (
 	"dyno/engine/transport"
 )
 
-// Each codec has its own name, which is sent as the content subtype of a call. The server uses it to select the
-// sender's format, and other services on the same server keep their own codec.
+// Each codec has its own name, which is sent as the content subtype of a call. The server selects the codec by this
+// name, so other services on the same server keep their own codec.
 const (
 	packedName = "dyno-raft"
 	stockName  = "dyno-raft-proto"
@@ -22,8 +22,8 @@ func init() {
 	encoding.RegisterCodecV2(defaultCodec{})
 }
 
-// outgoing is the argument of SendMsg. The batch slice is read only until SendMsg returns. The data that its messages
-// point to is read until gRPC has written it.
+// outgoing is the argument of SendMsg. The batch slice may be reused once SendMsg returns. The data that the messages
+// point to must stay unchanged until gRPC has written it.
 type outgoing struct {
 	batch  []transport.Envelope
 	packer packer

@@ -19,12 +19,13 @@ type Config struct {
 	// Addr returns the address of a node. It is called before every connection attempt, from several goroutines, and
 	// must not block. Required.
 	Addr func(ids.NodeID) (addr string, ok bool)
-	// Dial opens a connection (a plain net.Dialer). With TLS, it must complete the TLS handshake, because gRPC adds no
-	// TLS of its own. It must return when ctx is done.
+	// Dial opens a connection. The default is a plain net.Dialer. With TLS, Dial must complete the TLS handshake,
+	// because gRPC adds no TLS of its own. Dial must return when ctx is done.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 
-	// QueueBytesMax bounds the bytes of one lane to one peer that gRPC has not taken yet, measured by transport.Size
-	// (transport.QueueBytesMax). An empty lane accepts one message of any size.
+	// QueueBytesMax bounds the bytes that are queued for one peer on one lane (traffic class) and that gRPC has not
+	// taken yet. Sizes are measured by transport.Size, and the default is transport.QueueBytesMax. An empty queue
+	// accepts one message of any size.
 	QueueBytesMax int64
 	// MessageBytesMax is the largest gRPC message that is sent or accepted (64 MiB). An envelope needs the size of its
 	// data, plus 160 bytes, plus 40 bytes per entry.

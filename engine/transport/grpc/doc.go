@@ -1,13 +1,14 @@
-// Package grpctransport carries Raft messages between nodes over gRPC. There is one client stream per peer and lane. It
-// is opened on first use and stays open as long as both sides run. Each stream has its own connection, because on a
-// shared connection a vote would queue behind entries that TCP has buffered or must retransmit.
+// Package grpctransport carries Raft messages between nodes over gRPC. There is one client stream per peer and lane (a
+// class of traffic; see transport.Lane). A stream is opened on first use and stays open as long as both sides run. Each
+// stream has its own connection, because on a shared connection a vote would queue behind entries that TCP has buffered
+// or must retransmit.
 //
-// The package does not listen: the caller's grpc.Server does, and may serve other services on the same port. It does
-// not implement TLS (Config.Dial and the listener do), authenticate peers (mutual TLS can), or retransmit lost messages
-// (Raft does).
+// The package does not listen on a port. The caller's grpc.Server listens, and may serve other services on the same
+// port. The package also leaves TLS to Config.Dial and the listener, authentication to mutual TLS, and the
+// retransmission of lost messages to Raft.
 //
-// The caller's duties, in order: call New; call Register on a server created with ServerOptions; call Start; serve and
-// Send; finally call Close, and then stop the server.
+// The caller first calls New, then Register on a server that was created with ServerOptions, and then Start. After that
+// it may run the server and call Send. At the end it calls Close, and then stops the server.
 //
 // # The path of a batch
 //
@@ -23,12 +24,13 @@
 // # Memory ownership
 //
 // Entries are immutable, so gRPC may read their data after Send, SendMsg and even Close have returned. Scratch buffers
-// are lent to gRPC with a reference count. Raft retains received entries, so unpack copies them out of gRPC's memory,
-// once, into one allocation per envelope.
+// are lent to gRPC with a reference count. Raft retains received entries, so the receiver copies them out of gRPC's
+// memory once, into one allocation per envelope.
 //
-// The alternative is a pool that never reuses buffers, so that slices of them can be retained. That saves the copy only
-// for entries within one HTTP/2 frame (16 KiB, all of which they then pin), and it allocates every frame. It takes
-// nearly twice the memory and CPU time, whereas the copy accounts for a few percent.
+// The alternative is a pool that never reuses buffers, so that Raft could retain slices of them. That would save the
+// copy only for entries that lie within one HTTP/2 frame, and each such entry would pin the frame's whole 16 KiB. It
+// would also need an allocation for every frame. Such a pool takes nearly twice the memory and CPU time, whereas the
+// copy costs only a few percent.
 //
 // # Invariants
 //

@@ -132,8 +132,8 @@ func readRefusal(trailer metadata.MD, err error) error {
 	return err
 }
 
-// Refuse registers a service on a node that uses another transport, so that gRPC transports that call the node fail
-// with ErrOtherTransport. It must be called before the server starts serving.
+// Refuse is for a node that uses another transport. It registers a service on s that makes calls from gRPC transports
+// fail with ErrOtherTransport. It must be called before the server starts serving.
 func Refuse(s *grpc.Server) {
 	s.RegisterService(&grpc.ServiceDesc{ServiceName: serviceName, HandlerType: (*any)(nil), Streams: []grpc.StreamDesc{{
 		StreamName: streamDesc.StreamName, ClientStreams: true, ServerStreams: true,

@@ -29,33 +29,34 @@ var streamDesc = grpc.StreamDesc{
 // loggedRefusalsMax bounds the number of nodes whose last refusal is remembered to avoid logging it repeatedly.
 const loggedRefusalsMax = 1024
 
-// slot serializes the inbound streams of one node and lane, so that only one is read at a time. It outlives the
-// streams.
+// slot serializes the inbound streams of one node and lane (traffic class), so that only one stream is read at a time.
+// A slot outlives its streams.
 type slot struct {
-	token   chan struct{} // capacity 1; only the stream whose token is in it may call Receive
+	token   chan struct{} // capacity 1; a stream must put a token in before it may call Receive
 	current *inbound      // the newest stream; guarded by Transport.mu
 }
 
-// inbound is one stream from a peer. Its gRPC handler only waits, and a separate goroutine, receive, does the reading.
-// This split lets this side end the stream, because gRPC unblocks a read only when the handler returns.
+// inbound is one stream from a peer. The stream's gRPC handler only waits, and a separate goroutine, Transport.receive,
+// does the reading. This split lets the receiver end the stream, because gRPC unblocks a read only when the handler
+// returns.
 //
 // A newer stream of the same node and lane replaces the old one. No message of the old stream is delivered after the
 // first message of the new one:
 //
-//  1. install makes the new stream current and closes old.stop.
-//  2. The old stream's receive checks stop before each Receive, and releases the token only after its last Receive has
-//     returned.
+//  1. Transport.install makes the new stream current and closes the old stream's stop channel.
+//  2. The old stream's reader checks its stop channel before each Receive, and releases the slot's token only after
+//     its last Receive has returned.
 //  3. The new stream answers the handshake and starts reading only once it has the token.
 //
 // So calls of Receive for one node and lane never overlap. When a stream has the token, each older stream has either
-// released it or not acquired it yet. In the second case, the older stream's stop was closed when the newer stream was
-// installed, so by step 2 it never calls Receive.
+// released the token or not acquired it yet. In the second case, the older stream's stop channel was closed when the
+// newer stream was installed, so by step 2 the older stream never calls Receive.
 type inbound struct {
 	hello
 	slot *slot
-	stop chan struct{} // closed by install when a newer stream replaces this one
-	done chan struct{} // closed by receive
-	err  error         // why receive exited; valid after done is closed
+	stop chan struct{} // closed when a newer stream replaces this stream
+	done chan struct{} // closed when the reader goroutine exits
+	err  error         // why the reader exited; valid after the done channel is closed
 }
 
 // serve is the handler of one stream.
@@ -122,7 +123,7 @@ func (t *Transport) install(h hello) (*inbound, error) {
 }
 
 // isNewRefusal records the result of a node's handshake. It reports whether err is a refusal of a different kind than
-// the node's previous one.
+// the node's previous refusal.
 func (t *Transport) isNewRefusal(from ids.NodeID, err error) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -144,7 +145,7 @@ func (t *Transport) isNewRefusal(from ids.NodeID, err error) bool {
 	return true
 }
 
-// read waits for the stream's token, answers the handshake, starts receive, and waits for the stream to end.
+// read waits for the slot's token, answers the handshake, starts the reader goroutine, and waits for the stream to end.
 func (t *Transport) read(in *inbound, stream grpc.ServerStream) error {
 	defer t.leave(in)
 	ctx := stream.Context()
@@ -175,7 +176,7 @@ func (t *Transport) read(in *inbound, stream grpc.ServerStream) error {
 	}
 }
 
-// leave removes a stream that has ended from its slot, unless it was already replaced.
+// leave removes a stream that has ended from its slot, unless a newer stream has replaced it.
 func (t *Transport) leave(in *inbound) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -228,9 +229,9 @@ func (t *Transport) recvError(in *inbound, malformed, err error) error {
 	return err
 }
 
-// reportDown calls Observer.Down when a control stream ends. A live peer ends its control stream only if this node
-// answered too late. The lane's next stream waits for this stream's token, so Down is never reported after a message
-// from the restarted peer.
+// reportDown calls Observer.Down when a stream of the control lane ends. A live peer ends that stream only if this node
+// answered too late. The peer's next control stream must wait for this stream's token, so Down is never reported after
+// a message from the restarted peer.
 func (t *Transport) reportDown(in *inbound, malformed error) {
 	if in.lane != transport.Control || malformed != nil {
 		return

@@ -11,10 +11,11 @@ import (
 	"dyno/engine/transport"
 )
 
-// link sends the messages of one lane to one peer. It has a queue and one goroutine, the writer. The writer opens a
-// stream, sends the queue on it, and opens a new stream when the old one has ended. The states are:
+// link sends one class of messages (one lane) to one peer. It has a queue and one goroutine, the writer. The writer
+// opens a stream, sends the queued messages on it, and opens a new stream when the old stream has ended. The states
+// are:
 //
-//	idle     queue empty                → put wakes the writer
+//	idle     queue empty                → a new message wakes the writer
 //	opening  no stream, queue not empty → new messages are queued
 //	open     stream open                → new messages are queued, the writer sends them
 //	down     an attempt failed          → new messages are dropped during the backoff
@@ -25,21 +26,21 @@ type link struct {
 	t    *Transport
 	to   ids.NodeID
 	lane transport.Lane
-	wake chan struct{} // capacity 1; sender: put
-	kick chan struct{} // capacity 1; sender: Transport.heardFrom
+	wake chan struct{} // capacity 1; link.put sends on it to wake the writer
+	kick chan struct{} // capacity 1; Transport.heardFrom sends on it to end a backoff
 
 	mu    sync.Mutex
 	queue []transport.Envelope // guarded by mu
 	bytes int64                // size of queue plus the batch that the writer holds; guarded by mu
 	down  bool                 // guarded by mu
-	ended bool                 // the writer has exited, so put discards messages; guarded by mu
+	ended bool                 // the writer has exited, so new messages are discarded; guarded by mu
 	open  bool                 // guarded by mu
 	err   error                // error of the last attempt or stream, nil while open; guarded by mu
 
 	// The writer owns the fields below.
-	out        *outbound // nil unless open
+	out        *outbound // nil while no stream is open
 	spare      []transport.Envelope
-	attempts   int   // failed attempts since the last stable stream
+	attempts   int   // failed attempts since a stream last stayed open for BackoffMax
 	loggedKind error // the kind of the last logged failure
 }
 
@@ -108,8 +109,8 @@ func (l *link) run() {
 	l.queue, l.bytes = nil, 0
 }
 
-// wait blocks until there is something to send, and returns false after Close. While it waits, it cleans up the stream
-// if the stream ends.
+// wait blocks until there is something to send, and returns false after Close. If the stream ends in the meantime, the
+// method cleans it up.
 func (l *link) wait() bool {
 	for l.t.ctx.Err() == nil {
 		var gone chan struct{}
@@ -156,7 +157,7 @@ func (l *link) release(bytes int64) {
 	l.t.counts.lanes[l.lane].queuedBytes.Add(-bytes)
 }
 
-// reuse keeps the slice of a taken batch as the spare for the queue.
+// reuse keeps the slice of a finished batch, so that the queue can use its memory again.
 func (l *link) reuse(batch []transport.Envelope) {
 	if cap(batch) <= queueKeep {
 		clear(batch)
@@ -268,10 +269,10 @@ func (l *link) lost() {
 	l.setErr(err)
 }
 
-// failed drops the queue and waits for the backoff. During the backoff, put drops new messages.
+// failed drops the queue and waits for the backoff. New messages are dropped during the backoff.
 //
-// If the peer was unreachable, a sign of life from it ends the backoff early. After a refusal or a short-lived stream
-// it must not, because the lanes would then wake each other in a loop without any pause.
+// If the peer was unreachable, any contact with the peer ends the backoff early. After a refusal or a short-lived
+// stream, the backoff runs to its end. Otherwise the links to that peer would wake each other in a tight loop.
 func (l *link) failed(err error) {
 	l.logFailure(err)
 	l.mu.Lock()
@@ -299,8 +300,8 @@ func (l *link) failed(err error) {
 }
 
 // backoff returns the delay after the given number of earlier failed attempts. The delay starts at minDelay, doubles
-// with each attempt and is capped at maxDelay. jitter, in [0, 1), then shortens it by up to half, so that nodes do not
-// retry in lockstep.
+// with each attempt and is capped at maxDelay. The jitter argument, in [0, 1), then shortens the delay by up to half,
+// so that nodes do not retry in lockstep.
 func backoff(attempts int, minDelay, maxDelay time.Duration, jitter float64) time.Duration {
 	d := maxDelay
 	if attempts < 32 && minDelay<<attempts > 0 {
@@ -315,7 +316,7 @@ func (l *link) setErr(err error) {
 	l.mu.Unlock()
 }
 
-// logFailure logs a failure unless the last one was of the same kind.
+// logFailure logs a failure unless the last logged failure was of the same kind.
 func (l *link) logFailure(err error) {
 	kind := kindOf(err)
 	if kind != l.loggedKind {

@@ -18,8 +18,8 @@ import (
 	"dyno/engine/transport"
 )
 
-// outbound is one open stream to a peer, on its own connection. The link's writer owns it and calls open, send and
-// close.
+// outbound is one open stream to a peer, on its own connection. Only the link's writer goroutine opens it, sends on it
+// and closes it.
 //
 // This package dials the connection itself and hands it to gRPC exactly once. So every attempt calls Config.Addr, fails
 // with the dialler's own error, and uses the link's backoff instead of gRPC's.
@@ -30,8 +30,8 @@ type outbound struct {
 	cancel context.CancelFunc
 	since  time.Time
 	msg    outgoing
-	gone   chan struct{} // closed by watch when the stream has ended
-	err    error         // why the stream ended; valid after gone is closed
+	gone   chan struct{} // outbound.watch closes it when the stream has ended
+	err    error         // why the stream ended; valid after the gone channel is closed
 }
 
 // open dials a node and performs the handshake. It blocks for at most DialTimeout. It fails with ErrNoAddress,
@@ -102,14 +102,14 @@ func (t *Transport) client(raw net.Conn) (*grpc.ClientConn, error) {
 		grpc.WithDisableServiceConfig(),
 		grpc.WithIdleTimeout(0),
 		grpc.WithMaxHeaderListSize(headersBytesMax),
-		// This timeout never fires, because the deadline in open is shorter.
+		// This timeout never fires, because Transport.open sets a shorter deadline.
 		grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: 2 * t.cfg.DialTimeout}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: t.cfg.PingEvery, Timeout: t.cfg.PingTimeout}),
 	)
 }
 
-// handshake opens the stream and waits for the server's answer. No message is sent before the answer, so messages that
-// a refusing server would drop stay in the queue.
+// handshake opens the stream and waits for the server's answer. No message is sent before the answer arrives. If the
+// server refuses the stream, the messages are therefore still in the queue.
 func (o *outbound) handshake(ctx context.Context, h hello, codec string) error {
 	var err error
 	ctx = metadata.NewOutgoingContext(ctx, h.metadata())
@@ -135,8 +135,8 @@ func (o *outbound) handshake(ctx context.Context, h hello, codec string) error {
 	return h.checkAnswer(got)
 }
 
-// watch runs on its own goroutine and waits for the stream to end; the server sends no messages on it. close makes it
-// exit.
+// watch runs on its own goroutine and waits for the stream to end. The server sends no messages on the stream, so the
+// read blocks until then. The close method also makes the goroutine exit.
 func (o *outbound) watch(to ids.NodeID, lane transport.Lane) {
 	defer close(o.gone)
 	pprof.SetGoroutineLabels(pprof.WithLabels(o.stream.Context(),
@@ -172,8 +172,8 @@ func (o *outbound) reason() error {
 	}
 }
 
-// close closes the stream and its connection, and waits for watch to exit. It closes the connection first, because gRPC
-// would block on a peer that has stopped reading.
+// close closes the stream and its connection, and waits for the watch goroutine to exit. It closes the connection
+// first, because gRPC would block on a peer that has stopped reading.
 func (o *outbound) close() {
 	o.cancel()
 	_ = o.raw.Close() // it may already be closed, and no data needs flushing

@@ -14,8 +14,8 @@ import (
 //
 //	header length, 4 bytes little-endian | header | blobs
 //
-// The header holds the envelopes without their bytes fields. The blobs are those fields, concatenated in the order in
-// which the header lists them. So the sender can pass the blobs to gRPC without copying, and the receiver knows all
+// The header holds the envelopes without their byte slice fields. The blobs are those fields, concatenated in the order
+// in which the header lists them. So the sender can pass the blobs to gRPC without copying, and the receiver knows all
 // lengths before it copies the first byte. Numbers are unsigned varints unless a width is given.
 //
 //	envelope  group | type, 1 byte | flags, 1 byte | mask, 1 byte
@@ -54,9 +54,9 @@ const (
 	envelopesMax = 4096
 	entriesMax   = 1 << 20
 	headBytes    = 4
-	// gatherBytes is the size from which a blob is passed by reference. Shorter blobs are copied together, because an
-	// additional buffer costs gRPC more than the copy. Packing 16 blobs and reading them as gRPC does takes 1.3 us with
-	// copying and 4.8 us without for blobs of 512 B, and 3.7 us and 4.5 us for blobs of 4 KiB.
+	// gatherBytes is the smallest size of a blob that is passed to gRPC by reference. Shorter blobs are copied into one
+	// buffer, because an additional buffer costs gRPC more than the copy. Packing 16 blobs of 512 B and reading them as
+	// gRPC does takes 1.3 us with copying and 4.8 us by reference. For blobs of 4 KiB, the times are 3.7 us and 4.5 us.
 	gatherBytes = 4 << 10
 )
 
@@ -66,7 +66,7 @@ func fields(m *raftpb.Message) [8]uint64 {
 }
 
 // packer encodes envelopes into the buffers of one gRPC message. It is not safe for concurrent use. The buffers that
-// pack returns belong to gRPC and stay valid across calls.
+// the pack method returns belong to gRPC and stay valid across calls.
 type packer struct {
 	pool  *scratch
 	head  []byte // headBytes for the length, then the header
@@ -80,8 +80,8 @@ type part struct {
 	blob []byte // refers to the caller's data
 }
 
-// pack encodes a batch. The returned buffers refer to the batch's blobs, which are immutable, and to scratch memory,
-// which returns to the pool when gRPC frees the buffers.
+// pack encodes a batch. The returned buffers refer to the batch's blobs, which are immutable, and to scratch memory.
+// The scratch memory returns to the pool when gRPC frees the buffers.
 func (p *packer) pack(batch []transport.Envelope) mem.BufferSlice {
 	head, small := p.pool.Get(headBytes), p.pool.Get(0)
 	p.head, p.small, p.parts = *head, *small, p.parts[:0]
@@ -106,8 +106,8 @@ func (p *packer) pack(batch []transport.Envelope) mem.BufferSlice {
 	return out
 }
 
-// interleave appends the short and the long blobs to out in wire order. It takes ownership of small; each slice of
-// small holds its own reference.
+// interleave appends the short and the long blobs to the slice out in wire order. It takes ownership of the buffer
+// small, which holds the short blobs. Each appended slice of that buffer holds its own reference.
 func (p *packer) interleave(out mem.BufferSlice, small mem.Buffer) mem.BufferSlice {
 	at := 0
 	for _, part := range p.parts {

@@ -12,14 +12,14 @@ import (
 // reports calls Handler.Unreachable from its own goroutine, because Send must not call the handler and a writer may be
 // blocked on its peer.
 //
-// A replica that already has a pending report is not added again. This keeps the guarantee of at most one report per
-// replica and call of Send. It also bounds the pending reports by the number of remote replicas, so no limit is needed
-// that could lose a report.
+// A replica that already has a pending report is not added again. This keeps the guarantee that each call of Send
+// causes at most one report per replica. It also means that there are never more pending reports than remote replicas,
+// so the list needs no limit and never drops a report.
 type reports struct {
 	mu      sync.Mutex
 	waiting []report            // guarded by mu
-	known   map[report]struct{} // the set of reports in waiting; guarded by mu
-	wake    chan struct{}       // capacity 1; sender: add
+	known   map[report]struct{} // the reports in the waiting slice, as a set; guarded by mu
+	wake    chan struct{}       // capacity 1; reports.add sends on it
 }
 
 type report struct {
@@ -58,7 +58,7 @@ func (r *reports) take(spare []report) []report {
 	return taken
 }
 
-// run calls h until ctx is done.
+// run passes the queued reports to h.Unreachable until ctx is done.
 func (r *reports) run(ctx context.Context, h transport.Handler) {
 	pprof.SetGoroutineLabels(pprof.WithLabels(ctx, pprof.Labels("raft-transport", "reports")))
 	var taken []report

@@ -6,12 +6,12 @@ const (
 	// scratchBytes is the minimum size of a block. It is above gRPC's threshold for pooling a buffer (1 KiB), and large
 	// enough for the header of most messages.
 	scratchBytes = 4 << 10
-	// scratchKeepMax is the largest block that is kept.
+	// scratchKeepMax is the size of the largest block that the pool keeps for reuse.
 	scratchKeepMax = 256 << 10
 )
 
-// scratch is a pool of memory blocks with undefined contents. It implements mem.BufferPool, so that gRPC returns a
-// block from whichever goroutine releases the last reference.
+// scratch is a pool of memory blocks with undefined contents. It implements mem.BufferPool, so that gRPC can return a
+// block to the pool when the last reference is released, on any goroutine.
 type scratch struct{ blocks sync.Pool }
 
 // Get returns a block of the given length, usually with spare capacity.

@@ -28,7 +28,7 @@ type Stats struct {
 	Links []LinkStats // every link that was ever used, sorted by node and lane
 }
 
-// LinkStats is the state of one lane to one node.
+// LinkStats is the state of the link that carries one lane (traffic class) to one node.
 type LinkStats struct {
 	Node        ids.NodeID
 	Lane        transport.Lane
@@ -36,12 +36,12 @@ type LinkStats struct {
 	QueuedBytes int64 // measured by transport.Size
 }
 
-// LaneStats holds the counters of one lane, summed over all peers. Byte counts are sizes of gRPC messages, without the
-// framing of the layers below.
+// LaneStats holds the counters of one lane (traffic class), summed over all peers. Byte counts are sizes of gRPC
+// messages, without the framing of the layers below.
 type LaneStats struct {
 	Sent, SentFrames, SentBytes             uint64 // envelopes, gRPC messages and bytes handed to gRPC
 	Received, ReceivedFrames, ReceivedBytes uint64
-	// These count the envelopes that were dropped and reported through Unreachable.
+	// These fields count the envelopes that were dropped and reported through Unreachable.
 	Overflowed uint64 // the queue was at QueueBytesMax
 	TooLarge   uint64 // larger than MessageBytesMax
 	Unsent     uint64 // there was no stream, or it ended during the send

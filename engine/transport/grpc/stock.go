@@ -23,8 +23,7 @@ const (
 	tagMessage  = 2<<3 | 2
 )
 
-// marshalStock encodes a batch into one buffer, from the pool that gRPC's own
-// codec uses.
+// marshalStock encodes a batch into one buffer. The buffer comes from the pool that gRPC's own codec uses.
 func marshalStock(batch []transport.Envelope) (mem.BufferSlice, error) {
 	total := 0
 	for i := range batch {

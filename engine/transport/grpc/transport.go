@@ -56,9 +56,9 @@ func New(cfg Config) (*Transport, error) {
 // connIdleMax is how long a connection without a stream stays open.
 const connIdleMax = 5 * time.Minute
 
-// ServerOptions returns the options that the server passed to Register must be created with. They also apply to the
-// server's other services. They allow messages up to MessageBytesMax, headers up to 16 KiB and client pings, and set a
-// stream's window to WindowBytes. The codecs need no option, because each call names its codec.
+// ServerOptions returns the options for creating the gRPC server that is passed to Register. The options also apply to
+// the server's other services. They allow client pings, messages up to MessageBytesMax and headers up to 16 KiB, and
+// they set a stream's window to WindowBytes. The codecs need no option, because each call names its codec.
 func ServerOptions(cfg Config) []grpc.ServerOption {
 	cfg.setDefaults()
 	return []grpc.ServerOption{
@@ -96,8 +96,8 @@ func (t *Transport) Start(h transport.Handler) {
 	}
 }
 
-// Send implements transport.Transport. It takes two short locks. It panics on a message that is meant for local
-// storage.
+// Send implements transport.Transport. It holds two locks, each only briefly. It panics on a Raft message that is meant
+// for local storage.
 func (t *Transport) Send(to ids.NodeID, lane transport.Lane, batch []transport.Envelope) {
 	if len(batch) == 0 {
 		return
@@ -133,7 +133,7 @@ func (t *Transport) link(key linkKey) *link {
 	return l
 }
 
-// heardFrom ends the backoff of all lanes to a node that was unreachable.
+// heardFrom is called when a node has proved to be reachable. It ends the backoff of all links to that node.
 func (t *Transport) heardFrom(node ids.NodeID) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -164,7 +164,8 @@ func (t *Transport) Err(to ids.NodeID, lane transport.Lane) error {
 // Close implements transport.Transport. It ends the inbound streams and refuses new ones. It waits for all goroutines
 // of this package, so it blocks while the handler or Config.Dial blocks.
 func (t *Transport) Close() error {
-	t.mu.Lock() // install and link check ctx under mu, so neither adds to wg after Wait has begun
+	// Transport.install and Transport.link check ctx under mu, so they cannot add to wg after Wait has begun.
+	t.mu.Lock()
 	t.cancel()
 	t.mu.Unlock()
 	t.wg.Wait()

@@ -20,10 +20,10 @@ type unpacker struct {
 	lengths []int  // blob lengths of the current envelope; -1 for a nil blob
 }
 
-// unpack decodes a gRPC message into u.batch, which is valid until the next call. The bytes fields are copied, into one
-// allocation per envelope, so data may return to its pool afterwards.
+// unpack decodes a gRPC message into u.batch, which is valid until the next call. The byte slice fields are copied into
+// one allocation per envelope, so the caller may free the buffers in data afterwards.
 //
-// unpack fails with ErrMalformed. It never allocates for a length that exceeds the size of data.
+// unpack fails with ErrMalformed. It rejects a length that exceeds the size of the message before it allocates.
 func (u *unpacker) unpack(data mem.BufferSlice) error {
 	u.batch, u.entries = u.batch[:0], 0
 	src := source{bufs: data, left: data.Len()}
@@ -134,12 +134,12 @@ func (u *unpacker) readEntries(m *raftpb.Message, r *reader, left int) {
 	}
 }
 
-// blobs copies the bytes fields of one envelope, whose lengths are in u.lengths. They share one allocation, because
-// they have the same lifetime.
+// blobs copies the byte slice fields of one envelope. Their lengths are in u.lengths. The fields share one allocation,
+// because they have the same lifetime.
 func (u *unpacker) blobs(m *raftpb.Message, flags byte, src *source) error {
 	total := 0
 	for _, n := range u.lengths {
-		// total cannot overflow: no length exceeds src.left, and the loop stops as soon as the sum does.
+		// The total cannot overflow: each length is at most src.left, and the loop ends once the sum exceeds src.left.
 		total += max(n, 0)
 		if total > src.left {
 			return fmt.Errorf("%w: blobs of %d bytes, but only %d remain", ErrMalformed, total, src.left)
@@ -167,7 +167,7 @@ func (u *unpacker) blobs(m *raftpb.Message, flags byte, src *source) error {
 	return nil
 }
 
-// reader consumes values from a header. A truncated or invalid value sets bad and reads as zero.
+// reader consumes values from a header. A truncated or invalid value sets the bad flag and reads as zero.
 type reader struct {
 	b   []byte
 	bad bool
@@ -193,7 +193,7 @@ func (r *reader) uvarint() uint64 {
 	return v
 }
 
-// length reads a number, and sets bad if it exceeds limit.
+// length reads a number, and sets the bad flag if the number exceeds limit.
 func (r *reader) length(limit int) int {
 	v := r.uvarint()
 	if v > uint64(limit) {
@@ -231,7 +231,7 @@ func (s *source) peek() []byte {
 	return nil
 }
 
-// skip consumes n bytes of the slice that peek returned.
+// skip consumes n bytes of the slice that the peek method returned.
 func (s *source) skip(n int) { s.at, s.left = s.at+n, s.left-n }
 
 // read fills dst, which must not be longer than s.left.

@@ -14,8 +14,8 @@ const (
 	acceptPauseMax = time.Second
 )
 
-// accept is the acceptor goroutine. If Accept fails, for example for lack of file descriptors, it retries with
-// exponential backoff.
+// accept runs the goroutine that accepts connections. If Accept fails, for example for lack of file descriptors, it
+// retries with exponential backoff.
 func (t *Transport) accept() {
 	pprof.SetGoroutineLabels(pprof.WithLabels(t.ctx, pprof.Labels("dyno", "transport acceptor")))
 	pause := acceptPauseMin

@@ -22,11 +22,12 @@ type Config struct {
 	// Dial opens a connection and must return when ctx is done. The default is a plain net.Dialer.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 
-	// QueueBytesMax bounds the bytes queued for one lane of one peer, measured by transport.Size (64 MiB). A single
-	// message may exceed it. A message without data counts as 64 bytes but occupies 176.
+	// QueueBytesMax bounds the bytes queued for one peer on one lane (traffic class), measured by transport.Size (64
+	// MiB). A single message may exceed the limit. A message without data counts as 64 bytes, although it occupies 176
+	// bytes of memory.
 	QueueBytesMax int64
-	// FrameBytesMax is the largest frame accepted from a peer (64 MiB; from 128 KiB to 256 MiB). The peer learns it in
-	// the handshake and drops any message that would need a larger frame.
+	// FrameBytesMax is the largest frame accepted from a peer (64 MiB; from 128 KiB to 256 MiB). The peer learns this
+	// limit in the handshake and drops any message that would need a larger frame.
 	FrameBytesMax int
 	// ConnectionsMax bounds the accepted connections, including those still in the handshake (4096). Further
 	// connections are closed immediately.
@@ -38,8 +39,8 @@ type Config struct {
 	// ReconnectMin and ReconnectMax bound the exponential backoff between connection attempts (50 ms, 1 s). Jitter
 	// shortens each backoff by up to half.
 	ReconnectMin, ReconnectMax time.Duration
-	// WriteTimeout closes a connection if a write of up to 2 MiB blocks for this long, or if the peer acknowledges no
-	// data for this long (5 s).
+	// WriteTimeout is how long a write of up to 2 MiB may block, and how long sent data may stay unacknowledged (5 s).
+	// If it expires, the connection is closed.
 	WriteTimeout time.Duration
 	// KeepAlive is how long a connection may be idle before TCP sends keep-alive probes (10 s). Three probes are sent,
 	// KeepAlive/3 apart.
@@ -58,7 +59,7 @@ const (
 
 func (c *Config) setDefaults() {
 	if c.Dial == nil {
-		d := net.Dialer{KeepAlive: -1} // tune configures keep-alive
+		d := net.Dialer{KeepAlive: -1} // the tune function configures keep-alive later
 		c.Dial = func(ctx context.Context, addr string) (net.Conn, error) { return d.DialContext(ctx, "tcp", addr) }
 	}
 	setDefault(&c.QueueBytesMax, 64<<20)

@@ -14,16 +14,16 @@ import (
 // decoder decodes frames into messages. The messages' data points into the frame, and all entries of a frame share one
 // allocation.
 //
-// Allocations are proportional to the bytes received. An entry takes at least 4 bytes in the frame and needs 48 bytes
-// plus a length in memory. A group member in a snapshot needs 8 bytes. Everything else is bounded by frameMessagesMax.
-// FuzzDecode checks a bound of 20 allocated bytes per input byte.
+// Allocations are proportional to the bytes received. An entry takes at least 4 bytes in the frame, and in memory it
+// needs 48 bytes plus a slot in d.lengths. A group member in a snapshot needs 8 bytes. All other allocations are
+// bounded by frameMessagesMax. FuzzDecode checks a bound of 20 allocated bytes per input byte.
 type decoder struct {
 	batch        []transport.Envelope // the messages of the last frame; reused
 	aliasesFrame bool                 // batch holds references into the frame
 	lengths      []uint32             // data lengths of the current message's entries
 }
 
-// lengthsKeepMax is the largest capacity of lengths that is kept between frames.
+// lengthsKeepMax is the largest capacity of decoder.lengths that is kept between frames.
 const lengthsKeepMax = 64 << 10
 
 // decode verifies and decodes a whole frame into d.batch. It fails with ErrCorrupt or ErrMalformed.
@@ -67,7 +67,8 @@ func (d *decoder) release() {
 	}
 }
 
-// message decodes one message. It takes the message's entries from the front of free and returns the rest of free.
+// message decodes one message. It stores the message's entries at the front of the preallocated slice free, and returns
+// the unused rest of that slice.
 func (d *decoder) message(r *fields, env *transport.Envelope, free []raftpb.Entry) []raftpb.Entry {
 	head := r.bytes(2)
 	if r.bad || head[1]&^flagsAll != 0 {
@@ -136,7 +137,8 @@ func (d *decoder) entries(r *fields, m *raftpb.Message) {
 	}
 }
 
-// fields consumes values from the front of b. After the first truncated value, bad is set and all reads return zero.
+// fields consumes values from the front of b. After the first truncated value, the bad flag is set and all reads return
+// zero.
 type fields struct {
 	b   []byte
 	bad bool

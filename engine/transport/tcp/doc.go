@@ -1,9 +1,9 @@
 // Package tcp carries Raft messages between nodes over TCP, in a custom frame format. It is the faster of the two
 // transports: the sender does not copy large entries, and the receiver decodes entries in place after read(2).
 //
-// Pipelined and without TLS, it carries 1.31x as many records as package grpctransport, with 1.38x less CPU per record
-// (20261127.10-transport). grpctransport is for clusters in which all traffic must be gRPC. Both pass the contract
-// tests in package transporttest.
+// With pipelining and without TLS, it carries 1.31x as many records as package grpctransport, which needs 1.38x as much
+// CPU per record (result 20261127.10-transport). grpctransport is for clusters in which all traffic must be gRPC. Both
+// transports pass the contract tests in package transporttest.
 //
 // The package does not interpret messages, resolve node addresses (Config.Addr does) or implement TLS. Config.Listener
 // and Config.Dial may return TLS connections.
@@ -25,15 +25,16 @@
 //	  calls Down when a control lane closes, if the handler is an Observer
 //	reporter: report.go → Unreachable
 //
-// A connection belongs to one (peer, lane) and carries messages in one direction, from the node that dialled. Each lane
-// therefore preserves its order, and a full lane does not delay the other lanes.
+// A lane is a class of traffic; see transport.Lane. A connection belongs to one peer and one lane, and carries messages
+// only from the node that dialled. Each lane therefore preserves its order, and a full lane does not delay the other
+// lanes.
 //
 // # Unreachable peers
 //
 // Messages sent while there is no connection wait for the next connection attempt. If the attempt fails, they are
 // dropped and reported. Attempts are made only while messages are queued. The first attempt is immediate, and the
 // backoff then doubles from ReconnectMin to ReconnectMax. The backoff ends early if the peer connects to this node or
-// another lane reaches the peer. So after a peer restarts, it immediately receives the heartbeat that is already
+// another lane reaches the peer. A peer that restarts therefore immediately receives the heartbeat that is already
 // queued. Messages queued for a dead peer are never older than one backoff plus one attempt.
 //
 // # Format
@@ -62,7 +63,7 @@
 // # Invariants
 //
 //   - No part of a frame is delivered before its CRC has been verified.
-//   - The from argument of Receive is the node id from the handshake. A frame cannot override it.
+//   - The sender that is passed to Receive is the node id from the handshake. A frame cannot override it.
 //   - A new connection for a (peer, lane) replaces the old one. Its hello is answered only after the old connection's
 //     reader has exited, and a writer sends nothing before the answer. So no frame of the old connection is delivered
 //     after a frame of the new one.

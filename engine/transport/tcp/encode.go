@@ -11,15 +11,16 @@ import (
 	"dyno/engine/transport"
 )
 
-// encoder encodes queued messages into frames, and returns them as pieces for one or more writev calls. One round is:
+// encoder encodes queued messages into frames, and returns them as pieces for one or more writev calls. One round of
+// encoding calls these methods:
 //
 //	pack   encodes messages into head (the bytes that the encoder produces) and
 //	       cuts (references to the caller's data, to be spliced into head)
 //	seal   computes the checksums and returns the pieces
 //	reset  prepares for the next round
 //
-// Data longer than inlineMax is never copied. A cut stores an offset into head instead of a slice, because head is
-// reallocated as it grows.
+// Data longer than inlineMax is never copied. A cut stores an offset into the head buffer instead of a slice of it,
+// because that buffer is reallocated as it grows.
 type encoder struct {
 	inlineMax int
 	frameMax  int // the largest frame that the peer accepts
@@ -30,7 +31,7 @@ type encoder struct {
 	cutBytes int // total bytes in cuts
 
 	refused []int    // indexes of the items in this round that are too large for a frame
-	pieces  [][]byte // the result of seal
+	pieces  [][]byte // the buffers that the seal method returns
 }
 
 // cut is a slice of the caller's data that is sent right after head[:at].
@@ -39,18 +40,19 @@ type cut struct {
 	data []byte
 }
 
-// frame records the start of a frame: the values of len(head), len(cuts) and cutBytes before it.
+// frame records where a frame starts. It holds the encoder's len(head), len(cuts) and cutBytes at that point.
 type frame struct{ head, cuts, cutBytes int }
 
 const (
 	// inlineBytesMax is the size up to which copying data costs no more than an additional iovec.
 	inlineBytesMax = 2 << 10
 	inlineAll      = math.MaxInt
-	// writeBytesMax bounds the size of a round and of a single piece.
+	// writeBytesMax bounds the bytes that one round encodes, and the size of each buffer that is passed to a write.
 	writeBytesMax = 1 << 20
-	// cutsMax also ends a round. The cuts and the parts of head between them then need about IOV_MAX iovecs.
+	// cutsMax bounds the number of uncopied slices (cuts) in one round. Together with the parts of the head buffer
+	// between them, that many slices need about IOV_MAX iovecs.
 	cutsMax = 500
-	// headKeepMax is the largest capacity of head that is kept for the next round.
+	// headKeepMax is the largest capacity of encoder.head that is kept for the next round.
 	headKeepMax = 2 << 20
 )
 
@@ -92,7 +94,7 @@ func (e *encoder) frame(items []item, i int) int {
 		} else {
 			size = math.MaxInt // do not encode it: its lengths might overflow their fields
 		}
-		if size > e.frameMax { // a message this large is alone in its frame, so the rollback loses no other
+		if size > e.frameMax { // so large a message is alone in its frame, so the rollback drops no other message
 			e.refused = append(e.refused, i)
 			e.rollback(f)
 			return i + 1
@@ -225,8 +227,8 @@ func (e *encoder) data(b []byte) {
 	e.cutBytes += len(b)
 }
 
-// seal writes the checksums into the frames and returns the round as pieces of at most writeBytesMax. The pieces are
-// valid until reset. The caller may modify the outer slice.
+// seal writes the checksums into the frames and returns the encoded bytes as slices of at most writeBytesMax each. The
+// slices are valid until the reset method is called. The caller may modify the outer slice.
 func (e *encoder) seal() [][]byte {
 	for i, f := range e.frames {
 		end := frame{len(e.head), len(e.cuts), 0}

@@ -6,15 +6,15 @@ var (
 	// ErrConfig is wrapped by every error that New returns for an invalid Config.
 	ErrConfig = errors.New("invalid tcp transport config")
 
-	// The following errors explain why a peer is unreachable. Stats has the latest one for each peer.
+	// The following errors explain why a peer is unreachable. Stats has the latest error for each peer.
 
 	// ErrForeignCluster means that the node at the address belongs to another cluster.
 	ErrForeignCluster = errors.New("peer belongs to another cluster")
-	// ErrWrongNode means that the node at the address is not the expected one.
+	// ErrWrongNode means that the node at the address is not the expected node.
 	ErrWrongNode = errors.New("another node listens at this address")
 	// ErrVersion means that the peer uses another version of the protocol.
 	ErrVersion = errors.New("peer speaks another protocol version")
-	// ErrProtocol means that the peer is not a TCP transport, or that the handshake was corrupted.
+	// ErrProtocol means that the peer does not speak this package's protocol, or that the handshake was corrupted.
 	ErrProtocol = errors.New("peer does not speak this protocol")
 	// ErrOtherTransport means that the peer is configured with another Raft transport.
 	ErrOtherTransport = errors.New("peer uses another transport; configure the same transport on all nodes")

@@ -8,8 +8,8 @@ import (
 const (
 	// headerBytes is the size of a frame header: crc u32, body length u32, messages u32, entries u32.
 	headerBytes = 16
-	// frameBytesTarget is the size at which the encoder starts a new frame. A larger frame holds only one message, so
-	// that entries retained by one group do not pin megabytes of another group's data.
+	// frameBytesTarget is the size at which the encoder starts a new frame. A frame above this size holds only one
+	// message, so that entries retained by one group do not pin megabytes of another group's data.
 	frameBytesTarget = 64 << 10
 	// frameMessagesMax bounds the messages in a frame, and thus the memory needed to decode it.
 	frameMessagesMax = 1024
@@ -19,7 +19,7 @@ const (
 	entryBytesMin   = 4
 )
 
-// Message flags: Reject, and the optional parts that are present.
+// These flags encode a message's Reject field and say which optional parts of the message are present.
 const (
 	flagReject = 1 << iota
 	flagRare   // vote or reject hint

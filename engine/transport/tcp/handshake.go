@@ -14,7 +14,7 @@ import (
 	"dyno/engine/transport"
 )
 
-// Magic is the first data on a connection, in both directions. A shared listener uses it to recognise the protocol.
+// Magic holds the first bytes on a connection, in both directions. A shared listener uses it to recognise the protocol.
 const Magic = "DYN1"
 
 // version is the protocol version. The first 8 bytes of a hello and the whole answer have the same layout in every
@@ -78,8 +78,8 @@ func (h hello) append(b []byte) []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b[start:], castagnoli))
 }
 
-// readHello reads a hello and nothing beyond it. The caller should answer ErrVersion and ErrProtocol. It should not
-// answer errClosedEarly, errHandshakeTimeout and errUnknownProtocol.
+// readHello reads a hello and nothing beyond it. If it fails with ErrVersion or ErrProtocol, the caller should send the
+// peer a refusal. After errClosedEarly, errHandshakeTimeout or errUnknownProtocol, the caller should send nothing.
 func readHello(r io.Reader) (hello, error) {
 	var b [helloPrefix + helloBytesMax]byte
 	if n, err := io.ReadFull(r, b[:helloPrefix]); err != nil {

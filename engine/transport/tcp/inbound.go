@@ -12,7 +12,7 @@ import (
 	"dyno/engine/transport"
 )
 
-// inbound is an accepted connection, which carries one lane from one peer. Its reader goroutine owns it.
+// inbound is an accepted connection. It carries one lane (traffic class) from one peer. Its reader goroutine owns it.
 type inbound struct {
 	t     *Transport
 	nc    net.Conn
@@ -60,9 +60,9 @@ func (t *Transport) serve(nc net.Conn) {
 	in.ended(in.read())
 }
 
-// ended handles the end of a connection. A live peer closes its control lane only if this node has stopped reading for
-// the peer's WriteTimeout, so a closed control lane is reported as Down. The lane's next connection waits for this
-// reader, so Down is never reported after a message from the restarted peer.
+// ended handles the end of a connection. It reports the peer as Down if the peer closed the connection of the control
+// lane. A live peer does that only if this node has stopped reading for the peer's WriteTimeout. The lane's next
+// connection waits for this reader to exit, so Down is never reported after a message from the restarted peer.
 func (in *inbound) ended(err error) {
 	t := in.t
 	switch {
@@ -84,7 +84,7 @@ func (t *Transport) refuse(nc net.Conn, h hello, err error) {
 	}
 	t.count.refuse(err)
 	if errors.Is(err, errClosedEarly) {
-		return // only a check whether the port is open
+		return // the peer only checked whether the port is open
 	}
 	t.logs.warn("peer connection refused", err, "node", t.cfg.Node, "from", nc.RemoteAddr(), "peer", h.from)
 	if c := codeOf(err); c != codeOK {
@@ -93,8 +93,8 @@ func (t *Transport) refuse(nc net.Conn, h hello, err error) {
 	}
 }
 
-// replace makes in the active connection of its route, and waits for the previous connection's reader to exit. That
-// reader may itself be waiting for its predecessor, so the done channels are closed in order.
+// replace makes the given connection the active connection of its route, and waits for the previous connection's reader
+// to exit. That reader may itself be waiting for its predecessor, so the done channels are closed in order.
 func (t *Transport) replace(in *inbound) {
 	t.mu.Lock()
 	old := t.inbounds[in.route]

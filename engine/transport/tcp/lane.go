@@ -9,7 +9,8 @@ import (
 	"dyno/engine/transport"
 )
 
-// lane is one lane to one peer. Its writer goroutine runs while messages are queued or a connection is open:
+// lane sends one class of traffic to one peer. Its writer goroutine runs while messages are queued or a connection is
+// open:
 //
 //	while messages are queued:
 //	    until connected: back off → dial; on failure, drop the queue and increase the backoff
@@ -27,9 +28,9 @@ type lane struct {
 	connected     atomic.Bool
 	trimRequested atomic.Bool // the writer should free both item slices; see TrimMemory
 
-	w struct { // owned by the writer; queue.running ensures that there is only one at a time
+	w struct { // owned by the writer; queue.running ensures that only one writer runs at a time
 		enc     encoder
-		items   []item // spare slice for take
+		items   []item // spare slice that the next call of queue.take swaps in
 		retries backoff
 	}
 }
@@ -118,7 +119,8 @@ func (l *lane) failed(err error) {
 }
 
 // lost schedules the next attempt after a connection broke. A connection that lasted at least ReconnectMax is replaced
-// immediately. A shorter one counts as a failure, and a kick does not shorten the backoff that follows.
+// immediately. A shorter connection counts as a failed attempt, and contact from the peer does not shorten the backoff
+// that follows.
 func (l *lane) lost(c *outbound, err error) {
 	if l.t.ctx.Err() != nil {
 		return
@@ -174,8 +176,8 @@ func (l *lane) next() []item {
 	return items
 }
 
-// writeAll writes items in rounds. If a write fails, the messages of that round and all later ones are dropped and
-// reported; some of the round's messages may have arrived.
+// writeAll encodes and writes items in rounds of limited size. If a write fails, the messages of that round and of all
+// later rounds are dropped and reported. Some messages of the failed round may still have arrived.
 func (l *lane) writeAll(c *outbound, items []item) error {
 	enc := &l.w.enc
 	for i := 0; i < len(items); {
@@ -196,7 +198,7 @@ func (l *lane) writeAll(c *outbound, items []item) error {
 	return nil
 }
 
-// refuse reports the items that pack found too large.
+// refuse reports the items that the encoder found too large for a frame.
 func (l *lane) refuse(items []item) {
 	refused := l.w.enc.refused
 	if len(refused) == 0 {
@@ -222,8 +224,8 @@ func (l *lane) drop(items []item, i int) {
 	l.recycle(items)
 }
 
-// recycle clears items and keeps the slice for the next take. A slice that grew during a load peak is freed once it is
-// mostly unused.
+// recycle clears items and keeps the slice for the next call of queue.take. A slice that grew during a load peak is
+// freed once it is mostly unused.
 func (l *lane) recycle(items []item) {
 	if cap(items) > itemsKeepMax && len(items) < cap(items)/4 {
 		l.w.items = nil

@@ -6,9 +6,9 @@ import (
 	"dyno/engine/transport"
 )
 
-// Lockstep simulates one lane between two nodes without sockets, goroutines or time, for deterministic replays. Sent
-// messages stay queued until the owner calls Deliver. They then pass through the real encoder and decoder, framed as if
-// a writer had found all of them in its queue.
+// Lockstep simulates one connection (one lane) between two nodes without sockets, goroutines or time, for deterministic
+// replays. Sent messages stay queued until the owner calls Deliver. They then pass through the real encoder and
+// decoder, framed as if a writer had found all of them in its queue.
 //
 // Lockstep has no handshake, no queue limit and no loss. It is not safe for concurrent use.
 type Lockstep struct {
@@ -18,11 +18,11 @@ type Lockstep struct {
 	dec   decoder
 }
 
-// Delivered holds the counters of one call of Deliver. Writes and Reads are the writev(2) and read(2) calls that a
-// connection without short writes or reads would need. Bytes is the amount of data transferred.
+// Delivered holds the counters of one call of Deliver. Writes and Reads count the writev(2) and read(2) calls that a
+// real connection would need if it had no short writes or reads. Bytes is the amount of data transferred.
 type Delivered struct{ Messages, Frames, Writes, Reads, Bytes int64 }
 
-// NewLockstep returns an empty lane.
+// NewLockstep returns a Lockstep without queued messages.
 func NewLockstep() *Lockstep {
 	return &Lockstep{enc: encoder{inlineMax: inlineBytesMax, frameMax: frameBytesMaxMax},
 		slab: newSlab(frameBytesMaxMax)}
@@ -38,9 +38,9 @@ func (l *Lockstep) Send(batch []transport.Envelope) {
 // Waiting returns the number of queued messages.
 func (l *Lockstep) Waiting() int { return len(l.items) }
 
-// Deliver encodes and decodes all queued messages, and calls take for each frame. The rules of
-// transport.Handler.Receive apply to take, and take must not call Send on this lane. Deliver fails if a frame cannot be
-// decoded or a message is too large for a frame.
+// Deliver encodes and decodes all queued messages, and calls the take callback for each frame. The rules of
+// transport.Handler.Receive apply to the callback, and it must not call Send on this Lockstep. Deliver fails if a frame
+// cannot be decoded or a message is too large for a frame.
 func (l *Lockstep) Deliver(take func(batch []transport.Envelope)) (d Delivered, err error) {
 	for i := 0; i < len(l.items); {
 		i = l.enc.pack(l.items, i)
@@ -61,8 +61,8 @@ func (l *Lockstep) Deliver(take func(batch []transport.Envelope)) (d Delivered, 
 	return d, nil
 }
 
-// carry copies one piece into the reader's slab, in as many reads as the slab requires, and delivers the complete
-// frames.
+// carry copies one encoded piece into the read buffer, in as many simulated reads as the buffer requires. It delivers
+// each frame that becomes complete.
 func (l *Lockstep) carry(piece []byte, take func([]transport.Envelope), d *Delivered) error {
 	d.Bytes += int64(len(piece))
 	for len(piece) > 0 {

@@ -12,16 +12,16 @@ import (
 	"dyno/engine/transport"
 )
 
-// outbound is a dialled connection, which carries one lane to one peer. The lane's writer owns it.
+// outbound is a dialled connection. It carries one lane (traffic class) to one peer. The lane's writer owns it.
 type outbound struct {
 	t           *Transport
 	nc          net.Conn
-	tcp         *net.TCPConn // nc if it supports writev, otherwise nil
+	tcp         *net.TCPConn // the same connection as nc if it supports writev, otherwise nil
 	frameMax    int          // the peer's FrameBytesMax
 	connectedAt time.Time
 	deadline    time.Time     // the write deadline currently set on the socket
-	broken      chan struct{} // closed by watch
-	readErr     error         // set by watch before it closes broken
+	broken      chan struct{} // closed when the watch goroutine exits
+	readErr     error         // set by the watch goroutine before it exits
 	bufs        net.Buffers   // buffers of the current write; a field because WriteTo needs a pointer
 }
 
@@ -57,7 +57,7 @@ func (t *Transport) dial(to ids.NodeID, lane transport.Lane) (*outbound, error) 
 	return c, nil
 }
 
-// watch blocks in a read until the peer closes the connection; the peer never sends data on it. Without watch, the
+// watch blocks in a read until the peer closes the connection. The peer never sends data on it. Without this read, the
 // first messages after a peer's restart would be written to a dead socket and be lost unnoticed.
 func (c *outbound) watch() {
 	defer close(c.broken)
@@ -66,7 +66,7 @@ func (c *outbound) watch() {
 	_, c.readErr = c.nc.Read(b[:])
 }
 
-// close closes the connection and waits for watch to exit.
+// close closes the connection and waits for the watch goroutine to exit.
 func (c *outbound) close() {
 	c.t.closeConn(c.nc)
 	<-c.broken
@@ -74,8 +74,8 @@ func (c *outbound) close() {
 }
 
 // stalled reports whether a closed connection broke because the peer stopped reading. err is the write error. The
-// timeout comes either from our write deadline or from TCP_USER_TIMEOUT. The kernel returns the latter to the writer or
-// the watcher, whichever calls first, so both errors are checked.
+// timeout comes either from the write deadline or from TCP_USER_TIMEOUT. The kernel reports TCP_USER_TIMEOUT only once,
+// to either the writer or the watch goroutine, so the errors of both are checked.
 func (c *outbound) stalled(err error) bool {
 	for _, err := range []error{err, c.readErr} {
 		if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
@@ -96,7 +96,7 @@ func (c *outbound) connected() bool {
 }
 
 // write writes pieces, about writeBytesMax at a time. It uses writev on a TCP connection. On other connections it
-// writes the pieces one by one; encoder.inlineMax then keeps their number small.
+// writes the pieces one by one. There are few pieces in that case, because the encoder copies all data together.
 func (c *outbound) write(pieces [][]byte) error {
 	for len(pieces) > 0 {
 		n, bytes := 1, len(pieces[0])

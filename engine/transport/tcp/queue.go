@@ -16,15 +16,15 @@ type item struct {
 // queue holds the pending messages of one lane to one peer. It also holds the state that Send and the writer share:
 // whether a writer is running, and when it may connect.
 //
-// A queued message always has a writer. put starts a writer if running is false, and the writer clears running only
-// after it has seen an empty queue under the lock.
+// While a message is queued, a writer goroutine exists. The put method has a writer started if the running flag is
+// false, and the writer clears that flag only after it has seen an empty queue under the lock.
 type queue struct {
 	max  int64
-	wake chan struct{} // capacity 1; senders: put, kick; never closed
+	wake chan struct{} // capacity 1; queue.signal sends on it; never closed
 
 	mu      sync.Mutex // guards the fields below
 	waiting []item
-	bytes   int64 // size of waiting, plus the items that the writer has taken but not written
+	bytes   int64 // size of the waiting items, plus the items that the writer has taken but not written
 	running bool  // a writer is running
 	closed  bool
 	// notBefore is the earliest time of the next connection attempt. The backoff only exists to spare the peer, so a
@@ -34,12 +34,12 @@ type queue struct {
 	kicked    bool // there was a kick since the last attempt began
 }
 
-// itemsKeepMax is the largest capacity of an item slice that a lane keeps while it is mostly unused.
+// itemsKeepMax is the capacity above which a slice of items is freed if most of it is unused.
 const itemsKeepMax = 1024
 
-// put queues the longest prefix of batch that fits and returns its length. If start is true, the caller must start a
-// writer. put stops at the first message that does not fit, because Raft has little use for messages after a gap. An
-// empty queue accepts one message of any size.
+// put queues the longest prefix of batch that fits, and returns the length of that prefix. It stops at the first
+// message that does not fit, because Raft has little use for messages after a gap. An empty queue accepts one message
+// of any size. If the result start is true, the caller must start a writer.
 func (q *queue) put(batch []transport.Envelope) (n int, start bool) {
 	q.mu.Lock()
 	if q.closed {
@@ -71,8 +71,8 @@ func (q *queue) signal() {
 	}
 }
 
-// take returns the queued items and replaces them with the given empty slice. Their bytes count towards the limit until
-// release.
+// take returns the queued items and replaces them with the given empty slice. The bytes of the returned items count
+// towards the limit until the caller passes them to the release method.
 func (q *queue) take(empty []item) []item {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -105,8 +105,8 @@ func (q *queue) pause(now time.Time) (d time.Duration, ok bool) {
 	return d, true
 }
 
-// postpone sets the earliest time of the next connection attempt. If kickable is set and a kick arrived during the last
-// attempt, the next attempt may start immediately.
+// postpone sets the earliest time of the next connection attempt. If kickable is true, a sign of life from the peer (a
+// kick) ends the wait. A kick that arrived during the last attempt counts too.
 func (q *queue) postpone(until time.Time, kickable bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -116,7 +116,7 @@ func (q *queue) postpone(until time.Time, kickable bool) {
 	q.notBefore, q.kickable = until, kickable
 }
 
-// kick ends the current backoff if it is kickable, and wakes the writer.
+// kick records a sign of life from the peer. It ends the current backoff if that is allowed, and wakes the writer.
 func (q *queue) kick() {
 	q.mu.Lock()
 	q.kicked = true
@@ -127,7 +127,7 @@ func (q *queue) kick() {
 	q.signal()
 }
 
-// close discards the queued items and makes put drop all further messages.
+// close discards the queued items. The queue drops all further messages.
 func (q *queue) close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -7,8 +7,8 @@ import (
 	"dyno/engine/ids"
 )
 
-// Refuse rejects a connection from a TCP transport on a node that uses another transport. It answers the hello and
-// closes the connection, and the peer fails with ErrOtherTransport. Refuse waits at most 2 s for the hello.
+// Refuse is for a node that uses another transport. It answers the hello of a peer's TCP transport with a refusal and
+// closes the connection, so the peer fails with ErrOtherTransport. Refuse waits at most 2 s for the hello.
 func Refuse(nc net.Conn, node ids.NodeID) {
 	defer closeNow(nc)
 	var c Config

@@ -12,7 +12,7 @@ import (
 // replica that already has a pending report is not added again. A replica may still be reported twice for one batch, if
 // part of the batch overflowed the queue and another part was lost with a connection.
 type reporter struct {
-	wake chan struct{} // capacity 1; sender: add; never closed
+	wake chan struct{} // capacity 1; reporter.add sends on it; never closed
 
 	mu      sync.Mutex // guards the fields below
 	waiting map[report]struct{}
@@ -29,15 +29,15 @@ type report struct {
 // the responses are missing.
 const reportsMax = 64 << 10
 
-// reportsKeepMax is the largest map of reports that is kept for reuse.
+// reportsKeepMax is the largest number of entries for which a map of reports is kept for reuse.
 const reportsKeepMax = 1 << 10
 
 func newReporter() *reporter {
 	return &reporter{wake: make(chan struct{}, 1), waiting: map[report]struct{}{}}
 }
 
-// add queues all reports for one drop atomically. Otherwise the reporter could take the first half, and then report a
-// replica again with the second half.
+// add atomically queues the reports for one set of dropped messages. If it queued them one by one, the reporter could
+// take some of them early, and then report the same replica again with the rest.
 func (r *reporter) add(drop map[report]struct{}) {
 	r.mu.Lock()
 	for id := range drop {
@@ -64,7 +64,7 @@ func (r *reporter) lostReports() uint64 {
 	return r.lost
 }
 
-// report is the reporter goroutine.
+// report runs the goroutine that passes the queued reports to Handler.Unreachable.
 func (t *Transport) report() {
 	pprof.SetGoroutineLabels(pprof.WithLabels(t.ctx, pprof.Labels("dyno", "transport reporter")))
 	taken := map[report]struct{}{}

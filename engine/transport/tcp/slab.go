@@ -11,21 +11,22 @@ import "fmt"
 // A retained entry pins the whole buffer. Buffers are therefore limited to slabBytesMax, and start small on a quiet
 // connection. A frame larger than half of slabBytesMax gets a dedicated buffer of exactly its size.
 //
-// Two rules keep copying low. Near the end of a buffer, where a frame of typical size would no longer fit, a read stops
-// at the end of the current frame. And while typical frames need dedicated buffers, each header is read on its own.
+// Two rules keep copying low. First, if a frame of typical size would no longer fit into the rest of the buffer, a read
+// stops at the end of the current frame. Second, while typical frames are large enough to need dedicated buffers, each
+// frame header is read separately.
 type slab struct {
 	frameMax int
 
 	buf     []byte
 	r, w    int    // buf[r:w] has been read but not yet returned as frames
 	kept    bool   // frames in buf may still be referenced, so buf must not be reused
-	size    int    // size of the next buf
+	size    int    // size of the next buffer to allocate
 	typical int    // largest recent frame size; decays by 1/32 with each smaller frame
 	copied  uint64 // bytes copied so far
 
 	big  []byte // dedicated buffer of the current frame, if it has one; grows up to bigNeed
 	bigW int    // big[:bigW] has been read
-	// bigNeed is the total size of the frame in big.
+	// bigNeed is the total size of the frame that is being read into the dedicated buffer.
 	bigNeed int
 	fromBig bool // the last frame had a dedicated buffer
 }
@@ -82,7 +83,7 @@ func (s *slab) observe(n int) { s.typical = max(n, s.typical-s.typical/32) }
 // keep records that the last frame may still be referenced.
 func (s *slab) keep() { s.kept = s.kept || !s.fromBig }
 
-// space returns a non-empty buffer for the next read. The last call of frame must have returned nil.
+// space returns a non-empty buffer for the next read. The last call of the frame method must have returned nil.
 func (s *slab) space() []byte {
 	if s.big != nil {
 		if s.bigW == len(s.big) {
@@ -96,7 +97,7 @@ func (s *slab) space() []byte {
 		s.r, s.w = 0, 0
 	}
 	need := s.need()
-	want := need // bytes that must fit after r
+	want := need // bytes that must fit into the buffer after s.r
 	if s.r == s.w && s.typical <= bigBytesMin {
 		want = max(need, s.typical)
 	}
@@ -118,10 +119,10 @@ func (s *slab) need() int {
 	if s.w-s.r < headerBytes {
 		return headerBytes
 	}
-	return int(frameBytes(s.buf[s.r:])) // at most bigBytesMin, because frame moves larger frames to big
+	return int(frameBytes(s.buf[s.r:])) // at most bigBytesMin, because larger frames get a dedicated buffer
 }
 
-// relocate moves the current frame to the start of a buffer that holds at least want bytes.
+// relocate moves the current frame to the start of a buffer that holds at least the given number of bytes.
 func (s *slab) relocate(want int) {
 	if s.kept {
 		s.size = min(2*s.size, slabBytesMax)
@@ -138,7 +139,7 @@ func (s *slab) relocate(want int) {
 	s.buf, s.r, s.w, s.kept = to, 0, n, false
 }
 
-// filled records that n bytes were read into the buffer that space returned.
+// filled records that n bytes were read into the buffer that the space method returned.
 func (s *slab) filled(n int) {
 	if s.big != nil {
 		s.bigW += n

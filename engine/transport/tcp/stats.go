@@ -28,14 +28,14 @@ type Stats struct {
 	Accepted          uint64 // successful inbound handshakes
 	Lost              uint64 // outbound connections that broke
 	Stalled           uint64 // the subset of Lost that hit WriteTimeout
-	Replaced          uint64 // inbound connections that a newer one replaced
+	Replaced          uint64 // inbound connections that a newer connection replaced
 
 	Refused        Refusals // inbound connections that this node refused
 	RefusedByPeers Refusals // outbound attempts that the peer refused or answered incorrectly
 	// Corrupt, Malformed and FrameTooLarge count the inbound connections closed because of an invalid frame.
 	Corrupt, Malformed, FrameTooLarge uint64
 
-	Peers []PeerStats // every peer that was ever sent to, sorted by id
+	Peers []PeerStats // every peer that a message was ever sent to, sorted by id
 }
 
 // Refusals counts failed handshakes by reason.
@@ -56,7 +56,7 @@ type PeerStats struct {
 	Err error
 }
 
-// LaneStats is the state of one lane to a peer.
+// LaneStats is the state of one lane (traffic class) to a peer.
 type LaneStats struct {
 	Connected     bool
 	QueueMessages int   // not yet taken by the writer

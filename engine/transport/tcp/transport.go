@@ -23,7 +23,7 @@ type Transport struct {
 
 	ctx    context.Context // cancelled by Close
 	cancel context.CancelFunc
-	wg     sync.WaitGroup // all goroutines except watchers, which their writers wait for
+	wg     sync.WaitGroup // all goroutines except outbound.watch, for which each writer waits itself
 	once   sync.Once
 	err    error // the result of Close
 
@@ -31,7 +31,7 @@ type Transport struct {
 	started  bool
 	closed   bool
 	peers    map[ids.NodeID]*peer
-	conns    map[net.Conn]struct{} // open connections, for Close to close
+	conns    map[net.Conn]struct{} // open connections, tracked so that Close can close them
 	inbounds map[route]*inbound
 }
 
@@ -68,7 +68,7 @@ func (t *Transport) Start(h transport.Handler) {
 	t.spawn(t.report)
 }
 
-// Send implements transport.Transport. It takes two short locks, copies batch, and never waits for the network. After
+// Send implements transport.Transport. It briefly holds two locks, copies batch, and never waits for the network. After
 // Close it drops batch without a report.
 func (t *Transport) Send(to ids.NodeID, lane transport.Lane, batch []transport.Envelope) {
 	if len(batch) == 0 {
@@ -85,8 +85,8 @@ func (t *Transport) Send(to ids.NodeID, lane transport.Lane, batch []transport.E
 	p.lanes[lane].send(batch)
 }
 
-// TrimMemory asks the lanes to free the buffers that grew under load. It is meant for an idle node, and does not wait
-// for the lanes.
+// TrimMemory asks the writer goroutines to free the buffers that grew under load. It is meant for an idle node, and
+// does not wait for the writers.
 func (t *Transport) TrimMemory() {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -114,7 +114,7 @@ func (t *Transport) addPeer(id ids.NodeID) *peer {
 	return t.peers[id]
 }
 
-// heardFrom ends the backoff of all lanes to a node that has just shown a sign of life.
+// heardFrom ends the backoff of all connections to a node that has just shown a sign of life.
 func (t *Transport) heardFrom(id ids.NodeID) {
 	t.mu.RLock()
 	p := t.peers[id]
@@ -128,7 +128,7 @@ func (t *Transport) heardFrom(id ids.NodeID) {
 }
 
 // Close implements transport.Transport. It closes all connections immediately and waits for every goroutine, including
-// running handler calls, so the handler must not call it. It returns the error from closing the listener.
+// running handler calls, so the handler must not call Close. It returns the error from closing the listener.
 func (t *Transport) Close() error {
 	t.once.Do(func() {
 		t.mu.Lock()
@@ -163,7 +163,8 @@ func (t *Transport) spawn(f func()) bool {
 	return true
 }
 
-// track registers a connection for Close to close. After Close, it closes the connection and returns false.
+// track registers a connection so that Close closes it. If the transport is already closed, track closes the connection
+// and returns false.
 func (t *Transport) track(nc net.Conn) bool {
 	t.mu.Lock()
 	ok := !t.closed

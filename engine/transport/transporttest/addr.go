@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// A test may close and reopen the ports in this range. They are below the ephemeral ports, which the kernel assigns to
-// listeners on port 0 and to outgoing connections.
+// A test may close and reopen the ports in this range. These ports are below the ephemeral ports, which the kernel
+// assigns to listeners on port 0 and to outgoing connections.
 const (
 	firstPort = 10_000
 	portCount = 20_000

@@ -15,7 +15,7 @@ import (
 )
 
 // Factory creates connected transports for nodes 1 to n of one cluster. Each lane queues at most queueBytesMax per
-// peer. The factory registers its own cleanup; the tests also close the transports.
+// peer. The factory must register its own cleanup, although the tests close the transports too.
 type Factory func(t *testing.T, n int, queueBytesMax int64) []transport.Transport
 
 // Run runs the contract tests.
@@ -85,7 +85,7 @@ func (in *inbox) first() report {
 	return in.reports[0]
 }
 
-// wait blocks until ok returns true. Only the test's timeout ends it otherwise.
+// wait blocks until the ok callback returns true. It has no timeout apart from the timeout of the test.
 func (in *inbox) wait(ok func() bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
