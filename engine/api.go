@@ -17,7 +17,8 @@ import (
 	"dyno/wal/vfs"
 )
 
-// Errors of Open, Format and the methods of Node. The error that wraps one of them tells the operator what to do.
+// These errors are returned by Open, Format and the methods of Node. They come wrapped in an error that tells the
+// operator what to do.
 var (
 	ErrConfig      = lifecycle.ErrConfig     // the configuration is invalid
 	ErrNotReady    = lifecycle.ErrNotReady   // the node is starting or stopping
@@ -75,8 +76,8 @@ type FormatOption func(*Meta)
 // readmit it.
 func Rejoin(m *Meta) { m.Rejoin = true }
 
-// Leases is the option that lets a partition's leader serve reads without a quorum while it holds a lease. Either all
-// nodes of a cluster have this option or none, because nodes that differ refuse each other.
+// Leases is the option that lets a partition's leader serve reads without a quorum while it holds a lease. All nodes of
+// a cluster must agree on this option, because a node with leases and a node without leases refuse to connect.
 func Leases(m *Meta) { m.Leases = true }
 
 // Format makes dir the data directory of one node of a cluster. If it is interrupted, it can be repeated. Errors:
@@ -92,12 +93,13 @@ func Format(disk vfs.FS, dir, clusterID string, node ids.NodeID, options ...Form
 // ReadMeta reads the identity of a data directory. Errors: ErrUnformatted, ErrNewer, ErrForeign.
 func ReadMeta(disk vfs.FS, dir string) (Meta, error) { return datadir.ReadMeta(disk, dir) }
 
-// CompareReplicas compares the replicas of a topic, or of all topics if topic is empty, in the cluster of the node at
-// the admin address. For each partition it compares the committed records from the leader's log start on.
+// CompareReplicas compares the replicas of a topic, or of all topics if topic is empty. The argument admin is the admin
+// address of any node of the cluster. For each partition, the comparison covers all committed records, starting at the
+// leader's log start offset.
 //
-// Every replica reads all those records, one partition at a time, and report is called after each partition unless it
-// is nil. A node that does not answer is not asked again. A problem with one partition is returned in Compared.Problem;
-// an error means that the comparison could not be made.
+// The partitions are compared one at a time, and every replica reads all of these records. The report callback, if not
+// nil, is called after each partition. A node that does not answer is not asked again. A problem with one partition is
+// returned in Compared.Problem. An error means that the comparison could not be made.
 func CompareReplicas(
 	ctx context.Context, client *http.Client, admin, topic string, report func(*Compared),
 ) ([]Compared, error) {

@@ -15,9 +15,10 @@ import (
 //
 //   - Elections, heartbeats, CheckQuorum, fencing and the in-sync set count ticks of the monotonic clock.
 //   - Leader leases and the catch-up rate use the boot-time clock.
-//   - Retention by time and the expiry of idle producers are decided by the partition's leader. It uses the time that
-//     has passed according to a majority of the nodes' wall clocks, and waits if it hears no majority.
-//   - LogAppendTime is the leader's wall clock, or the median of all nodes if the two differ by more than 10 s.
+//   - The partition's leader decides on time-based retention and on the expiry of idle producers. It uses the time that
+//     has passed according to a majority of the nodes' wall clocks. It waits while it cannot reach a majority.
+//   - LogAppendTime is the leader's wall clock. If that clock is more than 10 s away from the median of all nodes'
+//     clocks, the median is used instead.
 //   - CreateTime is the producer's clock. A timestamp that is too far in the future is refused.
 //
 // A jump of one node's clock therefore neither deletes records early nor expires a producer, as long as the other nodes
@@ -41,7 +42,7 @@ type clockWatch struct {
 	log   *slog.Logger
 	jumps atomic.Int64
 
-	// The caller of sample owns these values of the previous sample.
+	// These fields hold the previous sample. Only the goroutine that calls the sample method may use them.
 	wall   time.Time // without a monotonic reading
 	mono   time.Time
 	skewed bool

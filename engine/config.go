@@ -26,8 +26,8 @@ type Config struct {
 	NodeID    ids.NodeID
 	ClusterID string
 
-	// Peers lists all nodes, including this node, at the time when the cluster is created. Later the metadata has the
-	// current nodes. If Peers is empty, the node is a single-node cluster.
+	// Peers lists all nodes, including this node, at the time when the cluster is created. After that, the metadata
+	// tracks the current nodes. If Peers is empty, the node is a single-node cluster.
 	Peers []Peer
 
 	// The listen addresses have the form host:port, and port 0 picks a free port. A single node does not use RaftAddr.
@@ -43,8 +43,8 @@ type Config struct {
 	// PeerTLS enables TLS between nodes. It is used for both ends of a connection; see MutualTLS.
 	PeerTLS *tls.Config
 
-	// Experiment replaces parts of the produce path or slows down the WAL's disk, in order to measure the cost. It is
-	// refused unless variants.Config.OnlyToMeasure is set.
+	// Experiment replaces parts of the produce path or slows down the WAL's disk, so that the cost of such a change can
+	// be measured. Open refuses an experiment unless variants.Config.OnlyToMeasure is set.
 	Experiment variants.Config
 
 	// Timeouts must be the same on all nodes. The default is TimeoutsLAN.
@@ -77,8 +77,8 @@ type PeerTransport string
 const (
 	TransportTCP  PeerTransport = "tcp"  // dyno's own frames
 	TransportGRPC PeerTransport = "grpc" // gRPC streams that carry entries without copying them
-	// TransportGRPCStock is TransportGRPC with the standard protobuf marshalling, for an experiment. The two are
-	// compatible.
+	// TransportGRPCStock is TransportGRPC with the standard protobuf marshalling, for an experiment. One cluster may
+	// mix the two gRPC transports.
 	TransportGRPCStock PeerTransport = "grpc-stock"
 )
 
@@ -98,7 +98,8 @@ type Timeouts string
 
 const (
 	TimeoutsLAN Timeouts = "lan" // a leader is replaced after 0.6 s of silence
-	TimeoutsWAN Timeouts = "wan" // after 1.8 s; for several sites with a round trip of up to about 300 ms
+	// TimeoutsWAN replaces a leader after 1.8 s of silence. It suits sites with a round trip of up to about 300 ms.
+	TimeoutsWAN Timeouts = "wan"
 )
 
 // Check returns ErrConfig if t is unknown. The empty string selects the default.
@@ -123,41 +124,41 @@ func (t Timeouts) tick() time.Duration { return time.Duration(t.scale()) * multi
 // WALConfig sizes the shared WAL.
 type WALConfig struct {
 	SegmentBytes int64 // default 64 MiB
-	// BudgetBytes is the intended size of the WAL; the default is 4 GiB. At three quarters of the budget, the offloader
-	// starts to empty the oldest segments. Above the budget, clients are slowed down, so the WAL does not grow much
-	// beyond twice the budget.
+	// BudgetBytes is the intended size of the WAL; the default is 4 GiB. When the WAL reaches three quarters of the
+	// budget, the offloader starts to move the oldest segments' data to the partitions. Above the budget, clients are
+	// slowed down, so the WAL does not grow much beyond twice the budget.
 	BudgetBytes int64
 	// SpareSegments is the number of segments that are prepared in advance; the default is 2. They are filled with
-	// zeros when the disk has time.
+	// zeros when the disk is not busy.
 	SpareSegments int
-	// Space selects whether new segments are always or never filled with zeros before use. A thinly provisioned disk
-	// needs the zeros. The default, wal.SpaceAuto, picks the faster way.
+	// Space selects whether new segments are filled with zeros before use. A thinly provisioned disk needs the zeros.
+	// The default, wal.SpaceAuto, picks whichever is faster.
 	Space wal.Space
-	// MoveEvery is how often the offloader checks the size of a WAL that is near its budget; the default is 100 ms. Far
-	// below the budget, it checks as seldom as once a second.
+	// MoveEvery is how often the offloader checks the size of a WAL that is near its budget; the default is 100 ms.
+	// While the WAL is far below the budget, the interval grows to at most one second.
 	MoveEvery time.Duration
 	// TailBytes is the size of the in-memory cache of the newest entries; the default is 128 MiB.
 	TailBytes int64
-	// SharedBatchBytes is the smallest mean batch size for which a partition's batches stay in their WAL segment.
-	// Smaller batches are copied to the partition's files. The default is 12 KiB.
+	// SharedBatchBytes decides whether the offloader copies a partition's batches to the partition's files. If their
+	// mean size is at least this value, the batches stay in their WAL segment instead. The default is 12 KiB.
 	SharedBatchBytes int64
 }
 
 // GossipConfig sets how often nodes probe each other, and thus how soon they detect a failure; see package gossip.
 type GossipConfig struct {
-	ProbeInterval time.Duration // between two probes; default 1 s, or 3 s with TimeoutsWAN
-	NewsInterval  time.Duration // between two rounds of spreading updates; default 500 ms
+	ProbeInterval time.Duration // time between two probes; default 1 s, or 3 s with TimeoutsWAN
+	NewsInterval  time.Duration // time between two rounds of gossiping updates; default 500 ms
 }
 
 // Limits bound the resources that clients and background work may use.
 type Limits struct {
-	RequestBytesMax int // of one request; default 100 MiB
+	RequestBytesMax int // largest size of one request; default 100 MiB
 	ConnectionsMax  int // default 10,000
 	// RetentionEvery is how often retention runs; the default is 30 s.
 	RetentionEvery time.Duration
 	// CatchUpBytesPerSecond limits the total rate at which the node sends snapshots and entries that are no longer in
-	// memory. The default is 256 MiB, and NoLimit disables the limit. It must be well above the rate at which clients
-	// write, because a lagging replica also receives new records this way. See multiraft/limiter.go.
+	// memory. The default is 256 MiB, and NoLimit disables the limit. The limit must be well above the rate at which
+	// clients write, because a lagging replica also receives new records this way. See multiraft/limiter.go.
 	CatchUpBytesPerSecond int64
 }
 
@@ -286,7 +287,7 @@ func (c *Config) checkAddrs() error {
 func checkPeers(list []Peer) error {
 	for i, p := range list {
 		if p.Node <= 0 {
-			return fmt.Errorf("%w: peer with node id %d", ErrConfig, p.Node)
+			return fmt.Errorf("%w: peer has node id %d, which is not positive", ErrConfig, p.Node)
 		}
 		if _, _, err := net.SplitHostPort(p.Raft); err != nil {
 			return fmt.Errorf("%w: peer %d at %q: want host:port", ErrConfig, p.Node, p.Raft)

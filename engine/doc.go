@@ -12,34 +12,36 @@
 //	internal/backend      answers the Kafka server's requests about topics, configs and groups
 //	internal/adminhttp    the HTTP pages
 //
-// A package in this list imports only packages above it. The data path is in packages kafka, partition, replica,
-// multiraft, store and wal. The module's internal/hosting joins those parts into a replica, and its internal/reclaim
-// has the offloader and retention.
+// A package in this list imports only packages listed above it. The data path is in packages kafka, partition, replica,
+// multiraft, store and wal. Package dyno/internal/hosting combines the data path into one partition replica. Package
+// dyno/internal/reclaim has retention and the offloader, which moves old data out of the WAL.
 //
 // The caller formats an empty directory once, calls Open, watches Node.Failed, and calls Node.Close.
 //
 // # Invariants
 //
-//   - No client is served before the node has reapplied everything that it acknowledged as the only replica.
+//   - A node serves clients only after each of its partitions without other replicas has reapplied all acknowledged
+//     records.
 //   - Data leaves the WAL only after it is durable elsewhere: in partition files up to a checkpoint, or in the metadata
 //     snapshot.
-//   - Each part is closed before the parts that it uses. The WAL is closed last, with a clean end.
+//   - Each part is closed before the parts that it uses. The WAL is closed last, and is marked as cleanly shut down.
 //
 // # Goroutines
 //
-// Each goroutine has an owner whose Close waits for it. The number of goroutines depends on the workers, the peers and
-// the connections, and not on the partitions, except for the partitions that store consumer groups. Each part documents
-// its goroutines. This package starts five more: they run retention, watch the wall clock, trim the memory of an idle
-// node, fail the node when the WAL or Raft has failed, and log the progress of a start.
+// Each goroutine has an owner whose Close waits for it. The number of goroutines depends on the numbers of workers,
+// peers and connections. Partitions add no goroutines, unless they store consumer groups. Each part documents its
+// goroutines. This package starts five more: they run retention, watch the wall clock, trim the memory of an idle node,
+// fail the node when the WAL or Raft has failed, and log the progress of a start.
 //
 // # Design
 //
-// All partitions of a node share one WAL, so one fdatasync covers the writes of all partitions. At the same rate, 512
-// partitions need fewer syncs than 8 (20261220.03-partitions-part). The price is the offloader, which writes small
-// batches a second time. Large batches stay where the WAL wrote them, in shared segments.
+// All partitions of a node share one WAL, so one fdatasync covers the writes of all partitions. At the same produce
+// rate, 512 partitions need fewer syncs than 8 partitions (result 20261220.03-partitions-part). The price is that the
+// offloader must write small batches a second time, to the partitions' files. Large batches stay where the WAL wrote
+// them, in segments that the partitions share.
 //
-// A batch is one buffer from the socket to the disk, and one Raft entry. Joining small batches into larger entries
-// would need a copy and a second index. Small batches already share a proposal, an append and a sync.
+// A batch stays in one buffer from the socket to the disk, and becomes one Raft entry. Joining small batches into
+// larger entries would need a copy and a second index. Small batches already share a proposal, an append and a sync.
 //
 // Short measurements on two shared cores showed no gain from any of these changes: a client linger of up to 1 ms,
 // GOMAXPROCS above the number of cores, shorter scheduler slices, delaying a commit index until the next message to the

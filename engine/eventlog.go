@@ -24,7 +24,7 @@ func (w wakeups) metadataChanged(_ *metadata.Image, changes []metadata.Change) {
 	w.reconciler.Notify()
 	for i := range changes {
 		if k := changes[i].Kind; k == metadata.ReplicasSet || k == metadata.MetaReplicasSet {
-			w.leadership.Notify() // a reassignment has a step to take
+			w.leadership.Notify() // a reassignment may be ready for its next step
 			return
 		}
 	}

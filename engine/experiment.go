@@ -43,8 +43,9 @@ type eachLog struct {
 // Submit implements multiraft.Log.
 func (l eachLog) Submit(a *wal.Append) error { return l.each.Submit(a) }
 
-// nestedCommit returns a function that commits one entry through the metadata group, as the baseline broker does for
-// every high watermark. It allocates a producer id, because that is the cheapest change and ids are plentiful.
+// nestedCommit returns a function that commits one entry through the metadata group. The baseline broker of the
+// experiments makes such a commit for every new high watermark. The entry allocates a producer id, because that is the
+// cheapest change and ids are plentiful.
 func nestedCommit(meta *metastore.Store) func(context.Context) error {
 	return func(ctx context.Context) error {
 		_, err := meta.ChangeNoWait(ctx, &metadata.AllocateProducerIDs{Node: meta.Node, Count: 1})

@@ -10,12 +10,13 @@ import (
 	"dyno/engine/transport"
 )
 
-// memoryTrimmer returns memory to the system when a node becomes idle. After a load, the heap is several times larger
-// than an idle node needs, and the runtime would keep it. After trimRounds idle rounds the workers and the transport
-// trim their buffers, and the next round runs one garbage collection. The trimmer then waits for the next load.
+// memoryTrimmer returns memory to the system when a node becomes idle. After a busy period, the heap is several times
+// larger than an idle node needs, and the Go runtime would keep that memory. After trimRounds idle rounds, the Raft
+// workers and the transport trim their buffers, and the next round runs one garbage collection. The trimmer then does
+// nothing until the node has been busy again.
 type memoryTrimmer struct {
-	appends   uint64 // the workers' appends at the last round
-	quiet     int    // rounds since appends changed
+	appends   uint64 // total WAL appends of the Raft workers, as of the last round
+	quiet     int    // rounds without a new append
 	done      bool
 	trimLists func() // trims the buffers asynchronously
 	free      func() // runs the garbage collection

@@ -32,9 +32,9 @@ import (
 // Node is one running broker. Open starts it, and Close stops it. It is safe for concurrent use.
 type Node struct {
 	cfg    Config
-	logger *slog.Logger // names the node in each record
+	logger *slog.Logger // adds the node id to each log message
 
-	// newNode creates these parts. They do no I/O until a step of the start opens them.
+	// newNode creates these parts. They do no I/O until Open starts them.
 	dir        *datadir.Dir
 	life       *lifecycle.State
 	wake       wakeups
@@ -46,7 +46,7 @@ type Node struct {
 	rebalancer *controller.Rebalancer
 	elector    *leadership.Elector
 
-	// The steps of the start set these parts.
+	// The steps of Open set these parts.
 	admin       *adminhttp.Server
 	log         *wal.Log
 	logDamage   error // why the WAL could not be opened
@@ -67,7 +67,7 @@ type Node struct {
 	front       *kafka.Server
 	pages       *adminhttp.Parts
 
-	closers  []func() error // in the order of the start
+	closers  []func() error // in the order in which the parts were started
 	close    sync.Once
 	closeErr error
 }
@@ -89,8 +89,8 @@ func (n *Node) Close() error {
 }
 
 // Drain prepares the node to stop without interrupting its clients. It transfers all leaderships, gives clients a
-// moment to find the new leaders, and fences the node. It returns when that is done, when no replica can take over, or
-// when ctx ends. The node keeps serving until Close.
+// moment to find the new leaders, and fences the node. It returns when these steps are done, when no replica can take
+// over, or when ctx ends. The node keeps serving until Close.
 func (n *Node) Drain(ctx context.Context) error {
 	if n.peers == nil {
 		return nil

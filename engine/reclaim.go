@@ -15,18 +15,18 @@ import (
 )
 
 const (
-	// reclaimWorkers is how many partitions are written and synced at a time. Syncs that overlap share
-	// the commits of the file system's journal.
+	// reclaimWorkers is how many partitions are written and synced at a time. Concurrent syncs can share one commit of
+	// the file system's journal.
 	reclaimWorkers = 8
-	// lowSpaceSegments is the free space, in WAL segments, below which all dead space is freed
-	// and batches are copied instead of shared.
+	// lowSpaceSegments is the threshold for low disk space, counted in WAL segments. Below it, the offloader frees all
+	// space that deleted batches still occupy, and copies batches instead of keeping them in shared segments.
 	lowSpaceSegments = 16
-	// settleTime is store.Shared.SettleTime.
+	// settleTime is the value for store.Shared.SettleTime.
 	settleTime = 3 * time.Second
 )
 
-// stagedMax returns how many partitions may keep their files open during a pass of the offloader. Each takes
-// three descriptors, and clients may take half of all descriptors.
+// stagedMax returns how many partitions may keep their files open during a pass of the offloader. Each partition needs
+// three file descriptors, and client connections may use half of the process's descriptors.
 func stagedMax() int {
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
@@ -74,7 +74,8 @@ type reclaimNode struct {
 // HasRoom implements reclaim.Node.
 func (r reclaimNode) HasRoom() bool { return r.hasRoom(".", 1) }
 
-// hasRoom reports whether the disk of a directory below the node's home has room for a number of WAL segments.
+// hasRoom reports whether the disk that holds dir has room for the given number of WAL segments. dir is relative to the
+// node's home directory.
 func (r reclaimNode) hasRoom(dir string, segments int64) bool {
 	free, err := r.dir.FS.Free(path.Join(r.dir.Home(), dir))
 	return err == nil && free >= segments*r.segmentBytes

@@ -43,13 +43,14 @@ const (
 	quietTicks = 25
 	// inflightBytes limits the unacknowledged bytes that a leader sends to one replica on a LAN.
 	inflightBytes = 8 << 20
-	// entryBytesMax limits one record batch, whatever max.message.bytes says. Two such batches fit into one message to
-	// a peer.
+	// entryBytesMax limits the size of one record batch, even if max.message.bytes is larger. Two batches of this size
+	// fit into one message to a peer.
 	entryBytesMax = 32 << 20
 	// requestHeadBytes is the room in a Produce request for everything except its batch.
 	requestHeadBytes = 1 << 10
-	// leasePromise is the shortest election timeout of a group (replica.Config.ElectionTicks). A failed leader is not
-	// detected sooner than that. The metadata group is seldom read and uses no lease.
+	// leasePromise is how long a follower promises not to vote for a new leader. It equals the shortest election
+	// timeout (replica.Config.ElectionTicks), because a failed leader is not detected sooner than that anyway. The
+	// metadata group is seldom read and uses no lease.
 	leasePromise = 30 * multiraft.TickDefault
 )
 
@@ -75,7 +76,7 @@ func Open(c Config) (*Node, error) {
 		n.openMetadata, n.register, n.openReplicas, n.startLoops, n.serve,
 	} {
 		if err := step(); err != nil {
-			return nil, errors.Join(cmp.Or(n.Err(), err), n.Close()) // a failure of the node is the cause of err
+			return nil, errors.Join(cmp.Or(n.Err(), err), n.Close()) // if the node has failed, err is only a symptom
 		}
 	}
 	n.life.SetServing(true)
@@ -202,7 +203,7 @@ func (n *Node) startPeers() error {
 	return nil
 }
 
-// rejoin has the cluster readmit a node that has lost its WAL, and opens the new WAL.
+// rejoin asks the cluster to readmit this node if the node has lost its WAL, and then opens the new WAL.
 func (n *Node) rejoin() error {
 	old := n.dir.Meta().Directory
 	reopen, err := n.members.Rejoin(n.log, n.logDamage)
@@ -230,9 +231,10 @@ func (n *Node) openRaft() (err error) {
 			// a longer round trip needs a larger window
 			InflightBytesMax: int64(n.cfg.Timeouts.scale()) * inflightBytes,
 		},
-		// An entry that no segment can hold would fail the WAL.
+		// An entry that is larger than a segment would make the WAL fail.
 		EntryBytesMax: int(min(entryBytesMax, n.log.RecordBytesMax())),
-		// Together with half a segment in the WAL's queue, one drain fits into the WAL's reserve.
+		// DrainBytesMax limits what a Raft worker submits in one pass over its mailbox. That amount, plus half a
+		// segment in the WAL's queue, must fit into the space that the WAL reserves for a full disk.
 		DrainBytesMax:         n.cfg.WAL.SegmentBytes / 8,
 		NowMS:                 func() int64 { return now().UnixMilli() },
 		CatchUpBytesPerSecond: max(0, n.cfg.Limits.CatchUpBytesPerSecond),
@@ -282,7 +284,7 @@ func (n *Node) openMetadata() error {
 	return err
 }
 
-// register binds the Kafka address and publishes it. Connections are accepted only after serve.
+// register binds the Kafka address and publishes it. Connections are not accepted until the serve step has run.
 func (n *Node) register() (err error) {
 	if n.listener, err = n.cfg.Network.Listen(n.cfg.KafkaAddr); err != nil {
 		return fmt.Errorf("listen for Kafka clients: %w", err)
@@ -360,7 +362,7 @@ func (n *Node) serve() (err error) {
 	})
 	n.groups = backend.StartGroups(n.backend, n.raft, n.wake.groups, n.logger)
 	n.onClose(n.groups.Close)
-	n.onClose(n.admin.Close) // again, so that it closes before the parts that it shows
+	n.onClose(n.admin.Close) // registered a second time, so that it closes before the parts that it reports on
 	raft := n.raft
 	n.front, err = kafka.Serve(kafka.Config{
 		Listener: n.listener, Backend: n.backend, Groups: n.groups, Log: n.logger,
