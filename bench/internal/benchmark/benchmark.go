@@ -28,12 +28,12 @@ type Benchmark interface {
 	Units() []record.Unit         // units of all measured values
 	// Check returns an ErrUsage error if the program does not support the benchmark.
 	Check(ctx context.Context, p *Program, dir string) error
-	// Probe measures the base program to determine the load that all runs apply.
+	// Probe measures the base program to determine the load for all runs of the comparison.
 	Probe(ctx context.Context, p *Program, dir string, seed uint64) (map[string]float64, error)
 	// Concurrent returns the number of runs of a block that are active at the same time.
 	Concurrent() int
-	// Run performs the runs and returns an outcome for each. programOf returns the hash of the program that a process
-	// is actually running.
+	// Run performs the runs and returns an outcome for each. The programOf callback returns the hash of the program
+	// that a process is actually running.
 	Run(ctx context.Context, runs []Run, programOf func(pid int) (string, error)) ([]paired.Outcome, error)
 	// Phase describes the workload that a profiled run uses for the metric.
 	Phase(metric string) string
@@ -52,7 +52,7 @@ type Run struct {
 // RunsPerBlock is the number of runs in a block.
 const RunsPerBlock = 4
 
-// Program is the most recently linked binary of one side.
+// Program is the most recently linked binary of one side of a comparison, which is either base or head.
 type Program struct {
 	Side paired.Side
 	Tree *build.Tree
@@ -61,7 +61,7 @@ type Program struct {
 }
 
 func (p *Program) Link(ctx context.Context, tree *build.Tree, layout uint32) (err error) {
-	if err := os.RemoveAll(p.Path); err != nil { // a new inode, so that the old and the new binary can be told apart
+	if err := os.RemoveAll(p.Path); err != nil { // The new binary gets a new inode, which identifies it.
 		return err
 	}
 	if err := tree.Link(ctx, layout, p.Path); err != nil {

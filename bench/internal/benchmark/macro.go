@@ -29,8 +29,8 @@ import (
 //  2. It consumes the topic repeatedly.
 //  3. It produces a fixed number of records as fast as the cluster accepts them.
 //
-// Two consecutive runs, one of each side, are active together. Their fixed-rate phases run at the same time, because
-// sync latency varies from minute to minute, and it determines how many records share a sync and thus the cost per
+// One run of base and one run of head are active together. Their fixed-rate phases run at the same time, because sync
+// latency varies from minute to minute. Sync latency determines how many records share a sync, and thus the cost per
 // record. In the other phases the two clusters take turns.
 type Macro struct {
 	// PastBudget adds a last phase to each run, which measures gate.Sustained: see pastbudget.go.
@@ -49,23 +49,24 @@ func NewMacro(l *lab.Lab, warmup, window time.Duration, settings string) *Macro 
 
 const (
 	macroRecordBytes = 1024
-	MacroSaturated   = 2 * time.Second // approximate duration of the saturated phase for base
-	saturateTurns    = 4               // the phase is split into turns, so a slow disk affects both sides
+	MacroSaturated   = 2 * time.Second // approximate duration of base's saturated phase
+	saturateTurns    = 4               // the sides alternate, so that a slow disk affects both
 	MacroProbe       = 4 * time.Second
-	// MacroLoad is the fixed rate of each run, as a fraction of base's maximum throughput. Two runs are loaded at once.
-	// At a combined fraction of one half the generators fell behind, because they share the cores with the brokers.
+	// MacroLoad is the fixed rate of each run, as a fraction of base's maximum throughput. Two clusters are under load
+	// at once. When their fractions added up to one half, the load generators fell behind, because they share the cores
+	// with the brokers.
 	MacroLoad = 0.15
 
-	// MacroBlock is the duration of a block on two shared cores; it is shorter with a fast disk. A comparison takes
-	// MacroBlocks blocks, or up to MacroBlocksMax on a noisy machine.
+	// MacroBlock is the duration of a block of four runs on two shared cores. A fast disk makes it shorter. A
+	// comparison takes MacroBlocks blocks, or up to MacroBlocksMax on a noisy machine.
 	MacroBlock     = 60 * time.Second
 	MacroBlocks    = 10
 	MacroBlocksMax = 17
 	MacroConfirm   = 8
 )
 
-// The names of the deciding metrics, which gate.Default and gate.Sustained use, and of the load parameters that all
-// runs share.
+// The Value constants name the metrics that decide the verdict; gate.Default and gate.Sustained use the same names. The
+// Load constants name the load parameters that all runs share.
 const (
 	valueProduceCPU = "produce_cpu_s_per_million"
 	ValueConsumeCPU = "consume_cpu_s_per_million"
@@ -243,8 +244,8 @@ func (m *Macro) Run(ctx context.Context, runs []Run, programOf func(int) (string
 	return outs, err
 }
 
-// startNested starts the brokers of runs[0] and recurses to start those of the remaining runs. up holds the clusters
-// that the outer calls started. The innermost call measures all clusters.
+// startNested starts the brokers of runs[0] and recurses to start the brokers of the remaining runs. The slice up holds
+// the clusters that the outer calls started. The innermost call measures all clusters.
 func (m *Macro) startNested(ctx context.Context, runs []Run, programOf func(int) (string, error), up []*underTest,
 	outs []paired.Outcome) error {
 	if len(runs) == 0 {
@@ -257,7 +258,7 @@ func (m *Macro) startNested(ctx context.Context, runs []Run, programOf func(int)
 		}
 		u.alive, nested = alive, true
 		u.records = int64(runs[0].Turn.Load[LoadRecords])
-		// Use ctx instead of alive, so that a crash of this cluster does not cancel the other runs.
+		// Pass ctx instead of the alive context, so that a crash of this cluster does not cancel the other runs.
 		err := m.startNested(ctx, runs[1:], programOf, append(up, u), outs[1:])
 		return errors.Join(err, u.err)
 	})
@@ -269,8 +270,8 @@ func (m *Macro) startNested(ctx context.Context, runs []Run, programOf func(int)
 	return err
 }
 
-// measureTogether applies the fixed-rate load to all clusters at once. The clusters that pass then take turns in the
-// consume and saturate phases. The outcome of each cluster is stored in its err and rep fields.
+// measureTogether applies the fixed-rate load to all clusters at once. The clusters whose runs are still valid then
+// take turns in the consume and saturate phases. The outcome of each cluster is stored in its err and rep fields.
 func (m *Macro) measureTogether(ctx context.Context, up []*underTest) error {
 	var loads sync.WaitGroup
 	for _, u := range up {
@@ -301,7 +302,7 @@ func stillValid(up []*underTest) []*underTest {
 	})
 }
 
-// withCluster starts fresh brokers for the run, calls stages, and stops the brokers.
+// withCluster starts fresh brokers for the run, calls the stages callback, and stops the brokers.
 func (m *Macro) withCluster(ctx context.Context, r Run, programOf func(int) (string, error),
 	stages func(context.Context, *underTest) error) (paired.Outcome, error) {
 	t, trial := r.Turn, m.Trial
@@ -340,8 +341,9 @@ func (m *Macro) withCluster(ctx context.Context, r Run, programOf func(int) (str
 	}
 	if lost != "" && ctx.Err() == nil && out.Program != "" &&
 		!errors.Is(lab.BlameDisk(r.Dir, errors.New(lost)), process.ErrNoSpace) {
-		// The failure counts against this side and is not an error of the lab. A violation takes precedence. The
-		// brokers' stderr may contain local paths, so it is printed but not stored in the result.
+		// The failure counts against the commit under test and is not an error of the lab. If the run has already
+		// violated a guarantee, it keeps that status. The brokers' stderr may contain local paths, so it is printed but
+		// not stored in the result.
 		if rep.Status != record.Failed {
 			rep.Status, rep.Problem = record.Invalid, lost
 		}
@@ -398,7 +400,7 @@ func (m *Macro) saturate(ctx context.Context, u *underTest, records int64) error
 	full := *u.trial
 	full.Spec.Rate, full.Spec.Warmup, full.Spec.Window, full.Spec.Records = 0, 0, 0, records
 	full.Spec.Brokers = strings.Split(u.cluster.Bootstrap, ",")
-	// Skip the generator's capacity check, which would invalidate the runs of the faster side.
+	// Skip the check of the generator's capacity. It would invalidate the runs of whichever commit is faster.
 	full.Spec.Capacity, full.Spec.Probe = 0, -1
 	m.lab.Progress.Say(full.Name, "saturate", "")
 	res, err := lab.GenerateLoad(ctx, m.lab, full.Spec, nil)

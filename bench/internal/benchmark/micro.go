@@ -20,15 +20,15 @@ import (
 	"dyno/bench/record"
 )
 
-// Micro runs package bench/micro in a measuring child of each side's own program. It measures internal components of
-// the broker, so the driver must come from the same commit.
+// Micro runs package bench/micro in a child process, which is started from the binary of the commit under test. Micro
+// measures internal components of the broker, so the driver must come from the same commit as those components.
 //
 // The four runs of a block are active at the same time. They take short turns, round-robin in the order of the block.
 // So any disturbance of the machine that lasts a second or more affects both sides equally.
 type Micro struct {
 	Lab   *lab.Lab
 	Scale int    // see micro.Spec; 0 except in tests
-	Work  string // description of the workload, from the first program that was checked
+	Work  string // description of the workload, as reported by the first program that Check ran
 }
 
 // MicroBlock is the approximate duration of a block on two shared cores.
@@ -72,7 +72,7 @@ func (m *Micro) Units() (units []record.Unit) {
 	return units
 }
 
-// Check runs a short round, and returns an error if the two programs have different workloads.
+// Check runs a short round of the workload. It returns an error if base and head have different workloads.
 func (m *Micro) Check(ctx context.Context, p *Program, dir string) error {
 	short := Micro{Lab: m.Lab, Scale: 100}
 	noProgram := func(int) (string, error) { return "", nil }
@@ -113,10 +113,11 @@ func (m *Micro) Run(ctx context.Context, runs []Run, programOf func(int) (string
 	return outs, err
 }
 
-// roundTimeout is far longer than a round of any part. A program that exceeds it is considered hung.
+// roundTimeout limits one round of the workload. A normal round is far shorter, so a program that exceeds the limit is
+// considered hung.
 const roundTimeout = 2 * time.Minute
 
-// partOf returns the part that measures the metric.
+// partOf returns the part of the workload that measures the metric.
 func partOf(metric string) microPart {
 	at := slices.IndexFunc(microParts, func(p microPart) bool { return p.name+"_cpu" == metric })
 	return microParts[max(at, 0)]
@@ -124,9 +125,9 @@ func partOf(metric string) microPart {
 
 func (m *Micro) Phase(metric string) string { return partOf(metric).label }
 
-// runChildren runs the workload in a child of each run's program. did is the children's description of the workload.
-// died holds the errors of children that crashed or hung. Such an error counts against that child's side, and the other
-// children continue.
+// runChildren runs the workload in one child process per run, using that run's program. It returns the children's
+// description of the workload in did, and the errors of children that crashed or hung in died. Such an error counts
+// against the child's commit, and the other children continue.
 func (m *Micro) runChildren(ctx context.Context, runs []Run,
 	programOf func(int) (string, error)) (outs []paired.Outcome, did string, died, err error) {
 	outs = make([]paired.Outcome, len(runs))
@@ -168,7 +169,7 @@ func (m *Micro) runChildren(ctx context.Context, runs []Run,
 	return outs, did, died, nil
 }
 
-// violationOutcomes marks the last outcome as failed because of the violation err, and the earlier outcomes as invalid.
+// violationOutcomes marks the last outcome as failed, with err as the reason. It marks the earlier outcomes as invalid.
 func violationOutcomes(outs []paired.Outcome, err error) []paired.Outcome {
 	for i := range outs {
 		outs[i].Began, outs[i].Status, outs[i].Problem = time.Now(), paired.Invalid,

@@ -17,15 +17,16 @@ import (
 	"dyno/bench/record"
 )
 
-// The last phase of a run measures the throughput past the WAL budget. It starts fresh brokers with a small budget,
-// because filling the default budget would take minutes. The two clusters of a pair do not take turns as in the other
-// phases: while one cluster was measured, the other cluster would reclaim its WAL on the same disk.
+// The last phase of a run measures the throughput after the WAL has exceeded its disk budget. The phase starts fresh
+// brokers with a small budget, because filling the default budget would take minutes. Unlike in the other phases, the
+// clusters of base and head do not take turns. If they did, the idle cluster would reclaim its WAL on the same disk
+// while the other cluster was being measured.
 const (
 	pastBudgetWAL    = 64 << 20
 	pastBudgetWarmup = time.Second
 	pastBudgetWindow = 3 * time.Second
 
-	// PastBudgetBlock is the approximate time that the phase adds to MacroBlock.
+	// PastBudgetBlock is the approximate time that the past-budget phase adds to MacroBlock.
 	PastBudgetBlock = 35 * time.Second
 )
 
@@ -33,14 +34,15 @@ const (
 // program rejected the settings.
 const exitUnavailable = 69
 
-// ErrNoPastBudget means that a program lacks the settings or the metrics that the phase past the WAL budget needs.
+// ErrNoPastBudget means that a program lacks the settings or the metrics that are needed to measure it past its WAL
+// budget.
 var ErrNoPastBudget = errors.New("cannot be measured past its WAL budget")
 
 func pastBudgetStorage() lab.Storage {
 	return lab.NewStorage(pastBudgetWAL, process.DefaultNodes, process.DefaultPartitions, process.DefaultNodes)
 }
 
-// pastBudgetTrial returns the saturating load of the phase, on brokers in a new directory below dir.
+// pastBudgetTrial returns the saturating load of the past-budget phase. Its brokers use a new directory below dir.
 func (m *Macro) pastBudgetTrial(p *Program, dir, name string, spec lab.LoadSpec) (*lab.Trial, error) {
 	storage, small := pastBudgetStorage(), *m
 	dir = filepath.Join(dir, "past-budget")
@@ -51,7 +53,7 @@ func (m *Macro) pastBudgetTrial(p *Program, dir, name string, spec lab.LoadSpec)
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return nil, err
 	}
-	// Skip the generator's capacity check, which would invalidate the runs of the faster side.
+	// Skip the check of the generator's capacity. It would invalidate the runs of whichever commit is faster.
 	t, err := small.Trial(p, dir, name+", past the WAL budget", lab.LoadSpec{Warmup: pastBudgetWarmup,
 		Window: pastBudgetWindow, Seed: spec.Seed, Probe: -1, Live: true})
 	if err != nil {
@@ -61,8 +63,8 @@ func (m *Macro) pastBudgetTrial(p *Program, dir, name string, spec lab.LoadSpec)
 	return t, nil
 }
 
-// CheckPastBudget starts the brokers of a program with the settings of the phase, and looks for the metrics that show
-// WAL reclaim and retention. Error: ErrNoPastBudget.
+// CheckPastBudget starts a program's brokers with the settings of the past-budget phase. It checks that they export the
+// metrics for WAL reclaim and retention. Error: ErrNoPastBudget.
 func (m *Macro) CheckPastBudget(ctx context.Context, p *Program, dir string) error {
 	t, err := m.pastBudgetTrial(p, dir, "check", lab.LoadSpec{})
 	if err != nil {
@@ -87,7 +89,7 @@ func (m *Macro) CheckPastBudget(ctx context.Context, p *Program, dir string) err
 	return err
 }
 
-// runPastBudget runs the phase and adds its values to out. The other phases of the run must be valid.
+// runPastBudget runs the past-budget phase and adds its values to the outcome. The run's other phases must be valid.
 func (m *Macro) runPastBudget(ctx context.Context, r Run, programOf func(int) (string, error),
 	out *paired.Outcome) error {
 	r.pastBudget = true

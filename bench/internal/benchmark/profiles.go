@@ -14,7 +14,7 @@ import (
 )
 
 // Profiling restricts a run to the phase that measures Metric, or to the first phase if Metric is "". The run writes a
-// CPU profile of each process. Its other measurements are never compared.
+// CPU profile of each process. The other measurements of a profiled run are never compared.
 type Profiling struct {
 	Metric  string
 	Load    map[string]float64 // load parameters that all runs share
@@ -23,12 +23,12 @@ type Profiling struct {
 }
 
 const (
-	// ValueProfiled is the only value of a profiled run: the CPU-seconds per million records, to which its profiles are
-	// scaled.
+	// ValueProfiled names the only value that a profiled run reports, the CPU-seconds per million records. The run's
+	// profiles are scaled to this value.
 	ValueProfiled  = "profiled_cpu"
 	ProfileSeconds = 3
-	// profileSlack is added to the window so that it covers the profile. Profiling starts at the generator's first
-	// report and ends when all three brokers have responded.
+	// profileSlack extends the timed window so that the window covers the whole profile. Profiling starts at the
+	// generator's first report and ends when all three brokers have responded.
 	profileSlack = 2 * time.Second
 )
 

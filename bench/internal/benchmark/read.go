@@ -12,8 +12,8 @@ import (
 	"dyno/bench/record"
 )
 
-// readTurns is the number of timed passes over a run's topic. A disturbance of the machine lasts longer than one pass,
-// so it also affects the next pass, which belongs to the other side.
+// readTurns is the number of timed passes over a run's topic. Base and head alternate passes. A disturbance of the
+// machine lasts longer than one pass, so it affects both commits.
 const readTurns = 12
 
 // underTest holds the cluster of one run and its measurements.
@@ -25,16 +25,17 @@ type underTest struct {
 	stored  int64 // number of records in the topic
 	err     error // error from the load or from reading the brokers' CPU time
 
-	before []float64 // CPU seconds of each broker at the start of the turn
-	used   []float64 // CPU seconds of each broker, summed over all turns
+	before []float64 // CPU seconds of each broker at the start of the current pass
+	used   []float64 // CPU seconds of each broker, summed over all timed passes
 
 	records       int64   // number of records for the saturated phase
-	written, took float64 // records written in that phase so far, and the seconds taken
+	written, took float64 // records written in the saturated phase so far, and the seconds that they took
 }
 
-// read consumes the topic of each cluster turns times and records the brokers' CPU time. The readers take turns, and
-// each starts with an untimed pass. begun, if set, is called at the start of the first timed pass. If a cluster loses a
-// node, read retries with the remaining clusters and leaves it to that cluster's run to report the failure.
+// read consumes the topic of each cluster repeatedly and records the brokers' CPU time. Each reader makes one untimed
+// pass, and then the number of timed passes given by turns. The readers alternate. The begun callback, if set, runs at
+// the start of the first timed pass. If a cluster loses a node, read retries with the remaining clusters, and the run
+// of the failed cluster reports the failure.
 func (m *Macro) read(ctx context.Context, all []*underTest, turns int, begun func()) error {
 	jobs := make([]process.Job, len(all))
 	for i, u := range all {
@@ -74,7 +75,7 @@ func (m *Macro) read(ctx context.Context, all []*underTest, turns int, begun fun
 	return nil
 }
 
-// addTurnCPU adds the CPU time that the brokers have used since the start of the turn.
+// addTurnCPU adds the CPU time that the brokers have used since the start of the current pass.
 func (u *underTest) addTurnCPU() {
 	if u.used == nil || u.err != nil {
 		return

@@ -55,23 +55,25 @@ type SuiteConfig struct {
 	RecordBytes int           // default 1024
 	Producers   int           // default 2
 	Acks        string        // default "all"
-	Repetitions int           // per arm; default 3
+	Repetitions int           // repetitions of each load; default 3
 	Warmup      time.Duration // default 2 s
 	Window      time.Duration // timed window; default 15 s, 5 s with Burst, 10 min with FullSize
-	HalfWindow  time.Duration // timed window at half load; default Window if set, otherwise 5 s, or 1 min with FullSize
+	HalfWindow  time.Duration // timed window at half load; defaults to Window if set, else to 5 s (1 min with FullSize)
 	Seed        uint64        // seed of the first repetition; default 1
 	Profile     bool          // add a profiled repetition, whose measurements are discarded
 
-	Burst     bool  // measure empty brokers with their default settings instead of the steady state
-	FullSize  bool  // default to the WAL budget of a production node, and to one repetition of 10 minutes
-	WALBudget int64 // bytes per node, which also determines retention; default 512 MiB, less above three nodes
+	Burst    bool // measure empty brokers with their default settings instead of the steady state
+	FullSize bool // use a production node's WAL budget and one 10-minute repetition as defaults
+	// WALBudget is in bytes per node, and also determines retention. The default is 512 MiB, and is smaller for
+	// clusters of more than three nodes.
+	WALBudget int64
 }
 
-// Limits of the WAL budget. Below the minimum, a WAL segment could not hold the largest batches.
+// These are the limits of the WAL budget. Below the minimum, a WAL segment could not hold the largest batches.
 const (
 	walBudgetMin    = 64 << 20
 	walBudgetMax    = 1 << 40
-	walBudgetScaled = 512 << 20 // Eight WAL segments of the default size. Three nodes retain about 5 GiB with it.
+	walBudgetScaled = 512 << 20 // eight WAL segments of the default size; three nodes then retain about 5 GiB
 )
 
 func (c *SuiteConfig) setDefaults() {
@@ -143,8 +145,8 @@ func (c *SuiteConfig) described() map[string]any {
 	return d
 }
 
-// params returns the parameters that distinguish an arm from arms of other configurations. The default number of
-// producers is omitted, so that the arm matches older results that lack this parameter.
+// params returns the parameters that distinguish this configuration from others in a result. The number of producers is
+// omitted if it is the default, so that the configuration matches older results that lack this parameter.
 func (c *SuiteConfig) params() map[string]string {
 	p := map[string]string{"nodes": fmt.Sprint(c.Nodes), "size": fmt.Sprint(c.RecordBytes),
 		"partitions": fmt.Sprint(c.Partitions), "acks": c.Acks}
@@ -185,7 +187,8 @@ type suite struct {
 	cfg      *SuiteConfig
 	capacity float64 // maximum rate of the generator, from its last probe
 
-	// In the steady state the half loads are not separate turns of the Execution. See measureSteady.
+	// In a steady-state run, each half load runs inside the repetition of its full load, so the Execution does not
+	// record it. These fields collect the half loads; see measureSteady.
 	halves     []record.Repetition
 	halfPhases []string
 }
@@ -254,9 +257,9 @@ func (s *suite) experiment() *lab.Experiment {
 	return e
 }
 
-// turnsOf lists the repetitions in execution order. The saturating repetitions come first, because all half-load
-// repetitions run at half of their median throughput. The two arms are not compared with each other, so drift between
-// them is harmless.
+// turnsOf lists the repetitions in execution order. The saturating repetitions come first, because their median
+// throughput determines the rate of all half-load repetitions. The two loads are not compared with each other, so
+// machine drift between them is harmless.
 func turnsOf(e *lab.Experiment, seed uint64) (turns []lab.Turn) {
 	for i, c := range e.Cells {
 		for n := 1; n <= c.Repetitions; n++ {
@@ -267,7 +270,7 @@ func turnsOf(e *lab.Experiment, seed uint64) (turns []lab.Turn) {
 	return turns
 }
 
-// measureBurst runs one repetition. The generator writes its histograms to the directory that publish reads.
+// measureBurst runs one repetition. The generator writes its histograms to the directory that the publish method reads.
 func (s *suite) measureBurst(ctx context.Context, b *lab.CellEnv, arm string) error {
 	spec := s.cfg.spec()
 	if arm == conclusion.ArmHalf {
@@ -277,7 +280,7 @@ func (s *suite) measureBurst(ctx context.Context, b *lab.CellEnv, arm string) er
 				"no saturating repetition was valid, so the half-load rate is unknown"
 			return nil
 		}
-		// reuse the probe of the saturating load, which has the same workload
+		// Reuse the generator capacity that was probed for the saturating load, which has the same workload.
 		spec.Rate, spec.Capacity = most/2, s.capacity
 	}
 	spec.Out = conclusion.RepDir(s.files(), arm, b.Rep.Number)
@@ -366,9 +369,9 @@ func (s *suite) fetchProfiles(ctx context.Context, admin, into string) error {
 	return nil
 }
 
-// suiteVerdict returns failed if any repetition violated a guarantee, invalid if an arm lacks a majority of valid
-// repetitions, and otherwise ok. As in an experiment, an invalid repetition is listed and excluded, but does not
-// invalidate the run by itself.
+// suiteVerdict judges a run. The verdict is record.Failed if any repetition violated a guarantee. It is record.Invalid
+// if either load lacks a majority of valid repetitions, and record.OK otherwise. As in an experiment, an invalid
+// repetition is listed and excluded, but does not invalidate the run by itself.
 func suiteVerdict(run *record.Run) record.Verdict {
 	v := record.Verdict{Result: record.OK}
 	records, unchecked := 0.0, 0.0
@@ -434,9 +437,9 @@ func (s *suite) publish() (*record.Run, error) {
 	return run, err
 }
 
-// keepFiles copies the latency logs of all repetitions into the result, where the report pools them. It also copies all
-// files of the median half-load repetition to the top of the result, where tools and the report expect them. If no
-// half-load repetition is valid, it uses the median saturating repetition.
+// keepFiles copies the latency logs of all repetitions into the result directory, so that the report can combine them.
+// It also copies all files of the median half-load repetition to the top level of that directory, where tools and the
+// report expect them. If no half-load repetition is valid, it uses the median saturating repetition.
 func (s *suite) keepFiles(run *record.Run, result string) error {
 	reps := filepath.Join(result, conclusion.RepsDir)
 	if err := os.CopyFS(reps, os.DirFS(s.files())); err != nil {

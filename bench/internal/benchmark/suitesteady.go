@@ -34,8 +34,9 @@ func (s *suite) trial(b *lab.CellEnv, spec lab.LoadSpec) (*lab.Trial, error) {
 	return t, err
 }
 
-// measureSteady runs one repetition of both loads on the same brokers, because filling them takes as long as a timed
-// window. The half load offers half of the rate that the full load has just reached.
+// measureSteady runs one repetition of the full load and one of the half load. Both use the same brokers, because
+// filling the brokers takes as long as a timed window. The half load offers half of the rate that the full load has
+// just reached.
 func (s *suite) measureSteady(ctx context.Context, b *lab.CellEnv) error {
 	t, err := s.trial(b, s.cfg.spec())
 	if err != nil {
@@ -64,7 +65,8 @@ func (s *suite) measureSteady(ctx context.Context, b *lab.CellEnv) error {
 	return err
 }
 
-// loadOnce applies the trial's load to running brokers and judges it. It returns the WAL phase.
+// loadOnce applies the trial's load to running brokers and judges it. It returns a description of the WAL's activity
+// during the load.
 func (s *suite) loadOnce(ctx context.Context, t *lab.Trial, c *process.Cluster, arm string,
 	rep *record.Repetition) (phase string, err error) {
 	t.Spec.Out, t.Spec.Capacity = conclusion.RepDir(s.files(), arm, rep.Number), s.capacity
@@ -91,7 +93,7 @@ func (s *suite) loadOnce(ctx context.Context, t *lab.Trial, c *process.Cluster, 
 	return m.Watch.Phase(), err
 }
 
-// addHalves adds the half loads to the result. Each one ran right after the full load of the same number.
+// addHalves adds the half loads to the result. Each ran right after the full load with the same repetition number.
 func (s *suite) addHalves(run *record.Run) {
 	for i := range s.halves {
 		run.Arms[0].Repetitions[i].Order, s.halves[i].Order = 2*i+1, 2*i+2
