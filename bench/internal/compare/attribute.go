@@ -32,8 +32,8 @@ const (
 // AttributeBlocks is the number of profiled blocks, each of four runs.
 const AttributeBlocks = 12
 
-// attributionResult holds an attribution together with the ledger and the profiles behind it, which save stores
-// permanently. A nil pointer means that there is no attribution.
+// attributionResult names the functions that got slower. It also holds the underlying ledger and profiles, which the
+// save method stores permanently. A nil pointer means that there is no attribution.
 type attributionResult struct {
 	*attribute.Attribution
 	ledger *paired.Ledger
@@ -41,8 +41,9 @@ type attributionResult struct {
 }
 
 // attribute finds the functions that got slower, if the configuration and the verdict call for it. It runs additional
-// profiled blocks, because the deciding blocks were not profiled. A failure does not affect the verdict and only adds a
-// caution. The only error is the end of ctx, in which case the next invocation resumes the profiled blocks.
+// blocks with profiling, because the blocks that decided the verdict were not profiled. A failure does not affect the
+// verdict and only adds a caution. An error is returned only if ctx ends, and the next invocation then resumes the
+// profiled blocks.
 func (c *execution) attribute(ctx context.Context, led *paired.Ledger, end paired.End) (*attributionResult, error) {
 	if end.Behind != "" && c.cfg.Attribute != AttributeNever {
 		c.lab.Caution("slower functions were not identified: profiling needs the same load on both sides, and head " +
@@ -126,8 +127,8 @@ func (c *execution) profiles(ctx context.Context, main *paired.Ledger,
 	return &attributionResult{a, led, blocks}, nil
 }
 
-// countBlocksOnly is a judge that requests the rule's number of blocks and then returns Inconclusive. Profiled blocks
-// never decide a verdict.
+// countBlocksOnly is a paired.Judge that requests blocks until there are as many as the rule specifies. It then returns
+// Inconclusive, because profiled blocks never decide a verdict.
 func countBlocksOnly(r gate.Rule, e *gate.Evidence) (*gate.Decision, error) {
 	if need := r.Looks[0] - gate.Counted(e.Blocks); need > 0 {
 		return &gate.Decision{Verdict: gate.Continue, Need: gate.Need{Blocks: need}}, nil
@@ -172,8 +173,8 @@ func readRun(p *benchmark.Profiling, run string) (list []*profile.Profile, err e
 	}
 }
 
-// save writes the profiles and the ledger of their runs to dir. It writes one merged profile per side and block, and
-// one per side for `go tool pprof -diff_base`. If it fails, it removes dir.
+// save writes the profiles and the ledger of their runs to dir. It writes one merged profile for each commit in each
+// block. It also writes one overall profile per commit, for `go tool pprof -diff_base`. If it fails, it removes dir.
 func (a *attributionResult) save(dir string) (err error) {
 	a.Profiles = dir
 	defer func() {
@@ -209,7 +210,7 @@ func (a *attributionResult) save(dir string) (err error) {
 	return errors.Join(write(conclusion.BaseProfile, base), write(conclusion.HeadProfile, head))
 }
 
-// remove deletes the profiles that save wrote. It is called if the result cannot be written.
+// remove deletes the profiles that the save method wrote. It is called if the result cannot be written.
 func (a *attributionResult) remove() error {
 	if a == nil || a.Profiles == "" {
 		return nil

@@ -31,16 +31,16 @@ type Request struct {
 	Base   string        // revision; required
 	Head   string        // revision; default HEAD, which requires a clean working tree
 	Micro  bool          // run the single-process benchmark instead of three brokers
-	Looks  []int         // ascending block counts at which to judge; default depends on the measured noise
+	Looks  []int         // block counts after which to judge, ascending; the default depends on the noise
 	Nulls  int           // number of extra base-against-base blocks, which measure machine noise; default 0
 	Warmup time.Duration // warm-up of a run with brokers; default 3 s
 	Window time.Duration // timed window at the fixed rate; default 4 s
 	Config string        // settings file for `dyno up --config`; not allowed with Micro
 	Seed   uint64        // seed of the run order; default random
 	Limits paired.Limits // limits on machine interference during a block
-	Force  bool          // resume a ledger even if it is from another machine
+	Force  bool          // resume an interrupted comparison even if its ledger is from another machine
 	Anyway bool          // run even if both commits build the same program
-	Metric string        // the only deciding metric; by default all metrics of the benchmark decide
+	Metric string        // if set, only this metric decides the verdict; by default all metrics do
 	Mutant string        // "name:size" of a mutant to build into head; see Mutants
 	// Attribute selects when to run additional blocks with CPU profiles to find the functions that got slower. The
 	// default is AttributeFail.
@@ -54,7 +54,8 @@ type Request struct {
 type Comparison struct {
 	Request
 
-	// Begun is set by gate trials. It is called before the first block, and again when the comparison resumes.
+	// Begun is a callback for trials of the gate. It is called before the first block, and again if the comparison
+	// resumes.
 	Begun func(*conclusion.Verdict) error
 
 	// Tests override the package to build, the benchmark and the judge.
@@ -71,15 +72,15 @@ type Comparison struct {
 // Fault is the error of a comparison that failed because of the compared programs or the harness. It wraps
 // paired.ErrViolation, paired.ErrHarness or gate.ErrEvidence. The measured blocks stay in the ledger.
 type Fault struct {
-	Verdict *conclusion.Verdict // identifies the comparison and its progress; the verdict itself is unset
+	Verdict *conclusion.Verdict // identifies the comparison and its progress, but has no outcome
 	Err     error
 }
 
 func (e *Fault) Error() string { return e.Err.Error() }
 func (e *Fault) Unwrap() error { return e.Err }
 
-// prepare fills in the defaults and builds the rule. It rejects an invalid request before anything is built. Error:
-// ErrUsage.
+// prepare fills in the defaults and builds the decision rule. It rejects an invalid request before any commit is built.
+// Error: ErrUsage.
 func (c *Comparison) prepare() (err error) {
 	c.Repo, c.Package = cmp.Or(c.Repo, "."), cmp.Or(c.Package, "./cmd/dyno")
 	c.Warmup = cmp.Or(c.Warmup, 3*time.Second) // the brokers' CPU usage is stable after this time
@@ -115,8 +116,8 @@ func (c *Comparison) prepare() (err error) {
 	return err
 }
 
-// ReadSettings reads the broker settings for a comparison. It rejects an empty file, and settings that cannot be
-// published in a result, before any time is spent on measuring. Error: ErrUsage.
+// ReadSettings reads the broker settings for a comparison. It rejects an empty file. It also rejects settings that
+// cannot be published in a result, so that no time is wasted on measuring them. Error: ErrUsage.
 func ReadSettings(file string) (string, error) {
 	text, err := textfile.Read(file)
 	if err != nil {
@@ -132,8 +133,8 @@ func ReadSettings(file string) (string, error) {
 	return text, nil
 }
 
-// rule returns the benchmark's decision rule, restricted to the requested metric and block counts. It checks with the
-// judge that the rule can reach a verdict. Error: ErrUsage.
+// rule returns the benchmark's decision rule, restricted to the requested metric and block counts. It calls c.Judge to
+// check that the rule can reach a verdict. Error: ErrUsage.
 func (c *Comparison) rule() (gate.Rule, error) {
 	r := gate.Default()
 	if !c.Micro {
@@ -169,13 +170,14 @@ func (c Comparison) Rule() (gate.Rule, string, error) {
 	return c.plan.Rule, c.Benchmark(nil).Name(), nil
 }
 
-// Run builds two commits and runs them against each other in paired blocks until the rule reaches a verdict. It writes
-// the result and prints it. The calling program does the measuring for both commits; the two builds supply only the
-// code under test.
+// Run builds two commits and runs them against each other, in blocks of four runs, until the decision rule reaches a
+// verdict. It writes the result and prints it. The calling program does the measuring for both commits; the two builds
+// supply only the code under test.
 //
-// Run blocks for minutes. Even if ctx is cancelled, it stops every process and removes its builds before it returns.
-// Measured blocks are kept in a ledger, from which an identical call resumes. Errors: ErrUsage, ErrBusy, ErrNoSpace,
-// ErrStart, *benchmark.BadHead, *Fault, *lab.Interrupted, and the errors of bench/build and bench/paired.
+// Run takes minutes. Even if ctx is cancelled, it stops every process and removes its builds before it returns.
+// Finished blocks are saved in a ledger file, so an identical call resumes an interrupted comparison. Errors: ErrUsage,
+// ErrBusy, ErrNoSpace, ErrStart, *benchmark.BadHead, *Fault, *lab.Interrupted, and the errors of bench/build and
+// bench/paired.
 func Run(ctx context.Context, opt lab.Options, cfg Comparison) (_ *conclusion.Verdict, err error) {
 	if err := ForgetVerdict(opt); err != nil {
 		return nil, err
@@ -246,8 +248,8 @@ func (c *Comparison) defaultBenchmark(l *lab.Lab) benchmark.Benchmark {
 	return m
 }
 
-// pastBudget reports whether runs with brokers have the phase past the WAL budget. The phase is skipped if another
-// metric decides alone.
+// pastBudget reports whether runs with brokers include the phase that measures throughput past the WAL budget. That
+// phase is skipped if the user selected a metric of another phase.
 func (c *Comparison) pastBudget() bool {
 	decides := func(m gate.Metric) bool { return m.Name == c.Metric }
 	return !c.belowBudget && !slices.ContainsFunc(gate.Default().Metrics, decides)
@@ -259,7 +261,7 @@ func (c *Comparison) diskNeed() int64 {
 	if c.Micro {
 		return programs + benchmark.RunsPerBlock*microRun
 	}
-	// time that base would need for this load at full speed
+	// offered is the time that base would need to write the records of the fixed-rate phase at full speed.
 	offered := time.Duration(benchmark.MacroLoad * float64(c.Warmup+c.Window))
 	return programs + lab.DiskNeed(max(c.Warmup+benchmark.MacroProbe, 2*(offered+benchmark.MacroSaturated)))
 }
@@ -307,7 +309,7 @@ func (c *execution) measure(ctx context.Context) (_ *conclusion.Verdict, err err
 	}
 	run := &paired.Comparison{Plan: c.cfg.plan, Limits: c.cfg.Limits, Ledger: led, Environment: c, Judge: c.cfg.Judge}
 	end, err := run.Run(ctx)
-	c.close() // attribution links to the same paths, so wait for any pending link
+	c.close() // Wait for any background link, because attribution links its programs to the same paths.
 	v := c.verdict()
 	v.Seed, v.Blocks, v.Redone = led.Header.Seed, led.Kept(), led.Redone()
 	if errors.Is(err, paired.ErrViolation) || errors.Is(err, paired.ErrHarness) || errors.Is(err, gate.ErrEvidence) {

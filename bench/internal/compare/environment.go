@@ -31,7 +31,7 @@ type execution struct {
 	base, head build.Commit
 	toolchain  string // Go toolchain that builds both commits
 	programs   map[paired.Side]*benchmark.Program
-	next       *pendingLink         // link for the next block; initially empty
+	next       *pendingLink         // background link of the next block's programs; initially empty
 	profile    *benchmark.Profiling // profiling settings for every run, or nil
 }
 
@@ -39,7 +39,7 @@ var _ paired.Environment = (*execution)(nil)
 
 var sides = []paired.Side{paired.Base, paired.Head}
 
-// pendingLink is a background link of the programs for one block.
+// pendingLink is a linker run in the background, which produces the programs for one block.
 type pendingLink struct {
 	sync.WaitGroup
 	slot     paired.Slot
@@ -73,7 +73,7 @@ func (c *execution) build(ctx context.Context, repo *build.Repo) (same bool, err
 	return why == "" && err == nil, err
 }
 
-// blame wraps err in BadHead if side is head and err matches kind.
+// blame wraps err in BadHead if side is head and errors.Is(err, kind) holds.
 func (c *execution) blame(side paired.Side, kind, err error) error {
 	if side == paired.Head && errors.Is(err, kind) {
 		return &benchmark.BadHead{Err: err}
@@ -96,8 +96,8 @@ func (c *execution) check(ctx context.Context, side paired.Side) error {
 	return c.lab.Work.Settle(dir)
 }
 
-// checkPastBudget removes the phase past the WAL budget from the comparison if base is too old for it. Head is not
-// checked: if head cannot run a phase that base can, its runs count against it.
+// checkPastBudget drops the past-budget phase from the comparison if base is too old to run it. Head is not checked. If
+// base can run the phase and head cannot, the failed runs count against head.
 func (c *execution) checkPastBudget(ctx context.Context) error {
 	m, ok := c.benchmark.(*benchmark.Macro)
 	if !ok || !m.PastBudget {
@@ -150,7 +150,8 @@ func (c *execution) openLedger(root, kind string, config map[string]any, seed ui
 	return led, nil
 }
 
-// Probe runs the base program once to determine the load. Profiled blocks reuse the load of the deciding blocks.
+// Probe runs the base program once to determine the load. Profiled blocks skip the probe, and reuse the load of the
+// blocks that decided the verdict.
 func (c *execution) Probe(ctx context.Context, seed uint64) (map[string]float64, error) {
 	if c.profile != nil {
 		return c.profile.Load, nil
@@ -187,8 +188,8 @@ func (c *execution) Link(ctx context.Context, slot paired.Slot, t paired.Assignm
 }
 
 // Ahead starts linking the next block's programs in the background, but only if all runs of a block are interleaved.
-// Interleaved runs mostly wait for the disk, and the link slows all of them equally. With sequential runs it would slow
-// only some.
+// Interleaved runs mostly wait for the disk, and the linker slows all of them equally. If the runs were sequential, the
+// linker would slow only some of them.
 func (c *execution) Ahead(ctx context.Context, slot paired.Slot, t paired.Assignment) {
 	c.close()
 	if c.benchmark.Concurrent() == benchmark.RunsPerBlock {
@@ -230,7 +231,8 @@ func (c *execution) Rest(context.Context, paired.Slot) error {
 	return machine.SyncFS(c.lab.Work.Path)
 }
 
-// Run runs the turns in groups of the benchmark's concurrency.
+// Run performs the given runs in groups. The size of a group is the number of runs that the benchmark keeps active at
+// once.
 func (c *execution) Run(ctx context.Context, turns []paired.Turn) iter.Seq2[paired.Outcome, error] {
 	return func(yield func(paired.Outcome, error) bool) {
 		for some := range slices.Chunk(turns, c.benchmark.Concurrent()) {
@@ -248,7 +250,7 @@ func (c *execution) Run(ctx context.Context, turns []paired.Turn) iter.Seq2[pair
 	}
 }
 
-// run runs one group of turns, each in its own temporary directory.
+// run performs one group of concurrent runs, each in its own temporary directory.
 func (c *execution) run(ctx context.Context, turns []paired.Turn) ([]paired.Outcome, error) {
 	r, first := c.lab.Progress, turns[0]
 	r.Done, r.Total = benchmark.RunsPerBlock*first.Done+first.Place-1, benchmark.RunsPerBlock*first.Of
@@ -285,8 +287,8 @@ func (c *execution) run(ctx context.Context, turns []paired.Turn) ([]paired.Outc
 	return outs, nil
 }
 
-// Look reads the machine's counters after any background link has finished. The CPU time of a running link would
-// otherwise be counted as that of other processes.
+// Look reads the machine's counters after any background link has finished. The CPU time of a running linker would
+// otherwise count as interference from other processes.
 func (c *execution) Look() paired.Reading {
 	c.next.Wait()
 	return paired.Look()

@@ -23,8 +23,8 @@ type Mutant struct {
 // mutantTag is the build tag that enables mutants.
 const mutantTag = "mutants"
 
-// Mutants lists the mutants that add cost or delay. Mutants that break correctness are not listed, because crash tests
-// and simulations detect them, not the gate.
+// Mutants lists the mutants that add cost or delay. Mutants that break correctness are not listed, because detecting
+// them is the job of crash tests and simulations.
 var Mutants = []Mutant{
 	{"spin-batch", "dyno/engine/kafka", "ns", "extra CPU time for each produced batch",
 		"time: produce_cpu_s_per_million"},
@@ -74,8 +74,8 @@ func (c *Comparison) mutant() (*Mutant, error) {
 		strings.Join(names, ", "))
 }
 
-// vary sets the build flags of a side. Both sides get the mutants tag, so the selected mutant in head is the only
-// difference.
+// vary sets the build flags for base or head. Both are built with the mutants tag, so they differ only in the mutant
+// that is selected in head.
 func (c *Comparison) vary(tree *build.Tree, side paired.Side) {
 	switch m := c.headMutant; {
 	case m == nil:

@@ -20,9 +20,9 @@ import (
 	"dyno/bench/stats"
 )
 
-// ForgetVerdict removes the verdict files of an earlier comparison from the results root, so that they cannot be
-// mistaken for the verdict of a later comparison that fails. Results and ledgers are kept. Run calls ForgetVerdict. A
-// caller that rejects a comparison before calling Run must call it too.
+// ForgetVerdict removes the verdict files of an earlier comparison from the results root. If the next comparison ends
+// in an error, the old files then cannot be mistaken for its verdict. Results and ledgers are kept. Run calls
+// ForgetVerdict itself. A caller that rejects a comparison without calling Run must call ForgetVerdict.
 func ForgetVerdict(opt lab.Options) error {
 	opt.SetDefaults()
 	return record.Forget(opt.Results, conclusion.VerdictFile, conclusion.SummaryFile, conclusion.JUnitFile)
@@ -129,8 +129,8 @@ func (c *execution) writeAttachments(dir *record.Dir, led *paired.Ledger, v *con
 	return err
 }
 
-// record converts the ledger to a record.Run, with one arm for each side and kind of block. Failed and invalid runs are
-// included.
+// record converts the ledger to a record.Run. It groups the runs into one record.Arm for each combination of side and
+// kind of block. Failed and invalid runs are included.
 func (c *execution) record(led *paired.Ledger, v *conclusion.Verdict) *record.Run {
 	run := &record.Run{Kind: record.KindComparison, Seeds: []uint64{led.Header.Seed}, Units: c.benchmark.Units(),
 		Config:      c.described(),
@@ -206,7 +206,7 @@ func (c *execution) print(run *record.Run, v *conclusion.Verdict, dir, report st
 	return err
 }
 
-// findingText returns the right-hand columns of a metric's row. They are empty for a metric that does not decide.
+// findingText returns the right-hand columns of a metric's row. They are empty if the metric is only informational.
 func findingText(v *conclusion.Verdict, name string) string {
 	f, by, ok := v.Found(name)
 	if !ok {
