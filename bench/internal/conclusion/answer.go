@@ -33,8 +33,8 @@ type Headline struct {
 // Judgement is the assessment of one aspect of a result, with its reason.
 type Judgement struct{ Result, Title, Why string }
 
-// AnswerOf summarizes a run. v is the run's verdict if the run compares two commits. last is an earlier run with the
-// same settings on the same machine. Both v and last may be nil.
+// AnswerOf summarizes a run. If the run compares two commits, v is its verdict. The argument last is an earlier run
+// with the same settings on the same machine. Either argument may be nil.
 func AnswerOf(run *record.Run, v *Verdict, last *record.Run) Answer {
 	switch {
 	case run.Kind == record.KindSuite:
@@ -210,7 +210,7 @@ func safetyOf(run *record.Run) Judgement {
 	case len(found) > 0 && run.Kind == record.KindSuite:
 		return Judgement{record.Failed, "Records not safe",
 			fmt.Sprintf("%s of %s acknowledged records", strings.Join(found, ", "), Grouped(acked))}
-	case len(found) > 0: // Only configurations that tolerate loss get here; other repetitions would have failed.
+	case len(found) > 0: // Only a configuration that tolerates loss can have faults without failing.
 		return Judgement{record.Unclear, "Records not safe in every configuration",
 			fmt.Sprintf("%s of %s acknowledged records, with %s", strings.Join(found, ", "), Grouped(acked),
 				strings.Join(where, ", "))}
@@ -234,8 +234,8 @@ func UncheckedText(unchecked, acked float64) string {
 // faults names the counters of records that failed verification.
 var faults = []string{"lost", "duplicated", "reordered", "corrupted"}
 
-// disturbed is the share of CPU time above which other work distorts a repetition too much for its figures to be
-// compared. The lab uses the same threshold to call a machine busy.
+// disturbed is the largest share of the CPU time that other work may use during a repetition. Above it, the figures of
+// the repetition are too distorted to compare. The lab uses the same threshold to call a machine busy.
 const disturbed = 0.15
 
 // These values are shares of the machine's CPU time during the timed window of a repetition.
@@ -275,12 +275,12 @@ func speedOf(run *record.Run) Judgement {
 const comparable = ", so compare it with other runs with the same settings on this machine. " +
 	"A difference within the range of the repetitions is noise"
 
-// One in hitShare repetitions may be disturbed, because the median tolerates a few outliers.
+// At most 1/hitShare of the repetitions may be disturbed by other work. The median tolerates that many outliers.
 const hitShare = 40
 
-// disturbances counts the repetitions during which other work took too much CPU time, and returns the largest share
-// taken. Results that did not record these shares have a note for each repetition that started on a busy machine; the
-// notes are counted instead.
+// disturbances counts the repetitions during which other work took too much CPU time. It also returns the largest share
+// that other work took. If a result did not record these shares, disturbances counts its notes about repetitions that
+// started on a busy machine instead.
 func disturbances(run *record.Run) (hit, windows int, most float64) {
 	told := false
 	for _, arm := range run.Arms {

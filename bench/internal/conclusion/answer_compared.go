@@ -62,8 +62,8 @@ func comparisonText(v *Verdict) string {
 		WorseWord(f.Low), WorseWord(f.High))
 }
 
-// Deciding returns the finding that determines the verdict. It prefers confirmed regressions to undecided metrics, and
-// undecided metrics to the rest; within a class it picks the worst change. ok is false if there are no findings.
+// Deciding returns the finding that determines the verdict. It prefers confirmed regressions, then undecided metrics,
+// and then all other findings. Within each class it picks the worst change. ok is false if there are no findings.
 func Deciding(v *Verdict) (_ gate.Finding, ok bool) {
 	if v.Decision == nil || v.Decision.Look == 0 || len(v.Decision.Findings) == 0 {
 		return gate.Finding{}, false
@@ -108,8 +108,8 @@ func findingHeadline(f gate.Finding, by gate.Metric) Headline {
 	return h
 }
 
-// experimentAnswer summarizes an experiment by its most urgent targets, or by its best configuration if it has no
-// targets.
+// experimentAnswer summarizes an experiment by its targets, with missed targets first. If the experiment has no
+// targets, the summary names its best configuration.
 func experimentAnswer(run *record.Run) Answer {
 	_, name, _ := strings.Cut(run.ID, "-")
 	a := Answer{Title: "Experiment: " + strings.ReplaceAll(name, "-", " "), Result: run.Verdict.Result}
@@ -121,7 +121,7 @@ func experimentAnswer(run *record.Run) Answer {
 		a.Figures = append(a.Figures, targetHeadline(run, &targets[i]))
 	}
 	said := run.Verdict.Text
-	if at := targetTally.FindStringIndex(said); at != nil { // Only the list of invalid repetitions follows.
+	if at := targetTally.FindStringIndex(said); at != nil { // The tally is followed only by invalid repetitions.
 		said = strings.TrimSuffix(said[:at[0]], "; ")
 	}
 	if len(targets) > 0 {
@@ -167,8 +167,8 @@ func targetHeadline(run *record.Run, t *record.Target) Headline {
 	return Headline{Value: text.Found, About: t.Name, Range: span + "; target " + text.Want, Result: t.Result}
 }
 
-// bestHeadline returns the configuration with the best median of the first quantity that has a preferred direction.
-// measure is the display name of that quantity, or "" if there is no such quantity.
+// bestHeadline picks the first quantity for which either higher or lower is better, and returns the configuration with
+// the best median. measure is the display name of that quantity, or "" if there is no such quantity.
 func bestHeadline(run *record.Run) (_ Headline, measure string) {
 	for _, u := range run.Units {
 		best, at := math.Inf(-1), -1

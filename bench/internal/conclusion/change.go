@@ -15,12 +15,12 @@ import (
 // change is the difference in one quantity between a run and an earlier run.
 type change struct {
 	arm, measure string
-	now, then    string  // medians
+	now, then    string  // formatted medians of this run and of the earlier run
 	ratio        float64 // now/then; 0 if the medians cannot be compared
 	word         string
 }
 
-// describe formats the change. then is the name of the earlier run.
+// describe formats the change. Its argument is the name of the earlier run.
 func (c change) describe(then string) string {
 	if c.ratio == 0 {
 		return fmt.Sprintf("%s in %s, %s", c.then, then, c.word)
@@ -144,9 +144,9 @@ func Comparable(a, b *record.Run) bool {
 	return strip(a) == strip(b)
 }
 
-// changeWord describes how the samples a differ from the samples b. It reports a change only if their ranges do not
-// overlap, because two single runs cannot show a smaller difference. It adds "better" or "worse" if the quantity has a
-// preferred direction.
+// changeWord describes how the samples in a differ from the samples in b. It reports a change only if their ranges do
+// not overlap, because two single runs cannot prove any smaller difference. It adds "better" or "worse" if the quantity
+// has a preferred direction.
 func changeWord(a, b []float64, unit record.Unit) string {
 	up, down := slices.Min(a) > slices.Max(b), slices.Max(a) < slices.Min(b)
 	switch {
@@ -164,8 +164,8 @@ func changeWord(a, b []float64, unit record.Unit) string {
 // grows steeply with the rate.
 const rateSlack = 0.02
 
-// sameRate reports whether two arms were offered the same rate. Two saturating arms, which have no offered rate, count
-// as equal.
+// sameRate reports whether two configurations were offered the same rate. A saturating load has no offered rate, so two
+// saturating loads count as equal.
 func sameRate(a, b *record.Arm) bool {
 	x, y := a.Values("offered"), b.Values("offered")
 	if len(x) == 0 || len(y) == 0 {

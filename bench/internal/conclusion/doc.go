@@ -1,6 +1,7 @@
-// Package conclusion interprets the measurements of a run and formats them for people.
+// Package conclusion interprets the measurements of a run and formats them for people. An arm is one configuration of a
+// run together with its repetitions.
 //
-//	targets.go          evaluates targets, the verdict of an experiment, and factors
+//	targets.go          evaluates an experiment's targets and verdict, and the ratios between its arms
 //	scaling.go          fits the Universal Scalability Law to throughput by number of producers
 //	answer.go           summarizes a benchmark suite for the top of its report
 //	answer_compared.go  summarizes comparisons and experiments

@@ -56,7 +56,7 @@ func Join(texts ...string) string {
 	return strings.Join(slices.DeleteFunc(texts, func(t string) bool { return t == "" }), "; ")
 }
 
-// TargetText is a formatted target: the required value, the measured value, and its confidence interval.
+// TargetText is a formatted target: the required value, the measured value, and the measurement's confidence interval.
 type TargetText struct{ Want, Found, Span string }
 
 // TextOf formats an evaluated target of run.
@@ -83,8 +83,8 @@ func TextOf(run *record.Run, t *record.Target) TargetText {
 	return x
 }
 
-// formatAmount formats a value with its unit. It scales times to µs, ms or s, and sizes to binary units. The unit of a
-// count is the name of the counted thing.
+// formatAmount formats a value with its unit. It scales times to µs, ms or s, and sizes to binary units. For a count,
+// unit names the thing that is counted.
 func formatAmount(v float64, unit string) string {
 	switch {
 	case unit == "ns" && v >= 1e9:

@@ -7,16 +7,16 @@ import (
 
 // Names of the arms, parameters, values and files in results.
 const (
-	BaseProfile = "base.pprof" // the merged profiles of an attribution
+	BaseProfile = "base.pprof" // merged CPU profile of base; HeadProfile is its counterpart
 	HeadProfile = "head.pprof"
 	RepsDir     = "reps" // the directory with the files of each repetition
 
-	ParamBlock  = "block"  // names an arm's block
+	ParamBlock  = "block"  // the group of configurations that are compared with each other
 	ParamSystem = "system" // the system under test; a plot has one line per system
 	ParamShare  = "share"  // the offered rate, in percent of the system's maximum
 
-	// ConfigAsked is the number of repetitions that the user requested. It is absent if the experiment's default was
-	// used.
+	// ConfigAsked is the config key for the number of repetitions that the user requested. The key is absent if the
+	// experiment's default was used.
 	ConfigAsked = "repetitions_asked"
 	VersionOf   = "version_" // prefix of the config keys that record the versions of other systems
 
@@ -37,10 +37,11 @@ const (
 	ValueReclaimed   = "wal_reclaimed"   // WAL segments that the brokers released per second
 	ValueFreed       = "retention_freed" // bytes that retention deleted, per payload byte and replica
 	ValueUnchecked   = "unchecked"       // acknowledged records that retention deleted before they were verified
-	ValueSteady      = "steady"          // 1 if the timed window was level, 0 if not; absent if it was too short
+	ValueSteady      = "steady"          // 1 if the load was stable, 0 if not; absent if the window was too short
 )
 
-// PlainReps is the number of repetitions of a cell that is not a headline cell. A quick run uses one repetition.
+// PlainReps is the number of repetitions of a configuration outside an experiment's main comparison. A quick run uses
+// one repetition.
 const PlainReps = 3
 
 // SuiteProducers is the default number of producers in a suite.

@@ -7,8 +7,8 @@ import (
 	"dyno/bench/record"
 )
 
-// quantity defines a measured value. unit and better (the preferred direction) are stored in results. label, scale and
-// form (a printf format) define the table column, if the quantity has one.
+// quantity defines a measured value. Results store its unit and its preferred direction, which is the field better. If
+// the quantity has a table column, label is the heading, scale multiplies the value, and form is the printf format.
 type quantity struct {
 	name, unit, better string
 	label              string
@@ -43,7 +43,7 @@ var quantities = []quantity{
 	{"broker_cpu_2", "cpu-s/Mrecord", "lower", "node 2", 1, "%.1f"},
 	{"broker_cpu_3", "cpu-s/Mrecord", "lower", "node 3", 1, "%.1f"},
 
-	// A load past the WAL budget also measures these.
+	// A load past the WAL budget also measures the following quantities.
 	{ValueDiskTraffic, "B/replica-B", "lower", "disk B/replica B", 1, "%.2f"},
 	{ValueDiskWrite, "MB/s", "", "raw write MB/s", 1, "%.0f"},
 	{ValueDiskRead, "MB/s", "", "raw read MB/s", 1, "%.0f"},
@@ -106,7 +106,7 @@ var quantities = []quantity{
 	{"commit_cpu", "cpu-s/Mcommit", "lower", "CPU-s/M commits", 1, "%.1f"},
 	{"group_time", "x", "lower", "group/assigned", 1, "%.3f"},
 
-	// These are stored in results but have no table column.
+	// The following quantities are stored in results but have no table column.
 	{"bandwidth", "MB/s", "higher", "", 0, ""}, {"corrupted", "corrupted", "lower", "", 0, ""},
 	{"fsync_mean", "ns", "lower", "", 0, ""}, {"objects_per_batch", "objects", "lower", "", 0, ""},
 	{"wal_bytes", "B/payload-B", "lower", "", 0, ""}, {"wal_allocated", "share", "", "", 0, ""},

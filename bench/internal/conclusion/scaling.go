@@ -113,9 +113,9 @@ func finiteRange(r [2]float64) *[2]float64 {
 	return &r
 }
 
-// Difference returns a - b for two independent estimates, and its confidence interval if both estimates have one. With
-// group commit, the fitted contention includes the sync that producers share. The difference between two paths is
-// therefore more meaningful than the value of one path.
+// Difference returns a - b for two independent estimates. If both estimates have a confidence interval, it also returns
+// the interval of the difference. With group commit, the fitted contention includes the sync that producers share. The
+// difference between two produce paths is therefore more meaningful than the value of one path.
 //
 // The interval is computed by the MOVER method: Zou and Donner, Construction of confidence limits about effect
 // measures: a general approach, Statistics in Medicine 27, 2008.

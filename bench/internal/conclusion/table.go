@@ -63,7 +63,7 @@ func (c Column) Middle(arm *record.Arm) string {
 	return fmt.Sprintf(c.Form, c.Scale*stats.Median(vs))
 }
 
-// CellText returns Middle, followed by the range of the repetitions.
+// CellText returns the text from the Middle method, followed by the range of the repetitions.
 func (c Column) CellText(arm *record.Arm) string {
 	text := c.Middle(arm)
 	if vs := arm.Values(c.Name); len(vs) > 1 && !Counts[c.Name] {
@@ -153,7 +153,8 @@ func VerdictLine(run *record.Run) string {
 	return strings.ToUpper(run.Verdict.Result) + ": " + run.Verdict.Text
 }
 
-// ObservedPhase is the key in record.Arm.Observed for the states of WAL space seen during the timed windows.
+// ObservedPhase is the key in record.Arm.Observed that lists the kinds of disk space that the WAL wrote to during the
+// timed windows, such as pre-filled or recycled space.
 const ObservedPhase = "wal-phase"
 
 // WriteExperiment prints an experiment's question, expectation, measurements and verdict. It omits columns that have no

@@ -9,19 +9,19 @@ import (
 	"dyno/bench/stats"
 )
 
-// Goal is a target that has not been evaluated yet. It is either a minimum ratio between two arms of one run (Against
-// and AtLeast), or an upper bound on a measure of one arm (AtMost, with Against empty).
+// Goal is a target that has not been evaluated yet. If Against is set, AtLeast is the minimum ratio between two
+// configurations of one run. Otherwise AtMost is an upper bound on a measurement of one configuration.
 //
 // If Worst is set, the bound applies to the worst repetition instead of the median. Use Worst if the measure is itself
 // a worst case, or if every repetition must stay within the bound. A failed repetition then misses the target.
 type Goal = record.Target
 
-// Confidence is the required coverage of the confidence interval of a ratio or a median. Reaching it takes enough
-// repetitions: ten give 97.9 %, but three give at most 75 %.
+// Confidence is the required coverage of the confidence interval of a ratio or a median. The coverage depends on the
+// number of repetitions. Ten repetitions give 97.9 %, but three give at most 75 %.
 const Confidence = 0.95
 
-// WorstReps is the number of valid repetitions needed to meet a worst-case bound. A single repetition above the bound
-// misses it.
+// WorstReps is the number of valid repetitions needed to meet a worst-case target. A single repetition above the bound
+// is enough to miss the target.
 const WorstReps = PlainReps
 
 // Settle evaluates a goal. The goal is met or missed if the whole confidence interval lies on one side of the target
@@ -75,8 +75,8 @@ func oneSided(met, missed bool) string {
 	return record.Unclear
 }
 
-// worstCaseSamples returns the values of a measure from all repetitions that are not invalid. broken reports whether
-// any repetition failed; a failure is the worst case regardless of the measured value.
+// worstCaseSamples returns the values of a measure from all repetitions, skipping the invalid ones. broken reports
+// whether any repetition failed. A failure is the worst case regardless of the measured value.
 func worstCaseSamples(arm *record.Arm, measure string) (found []float64, broken bool) {
 	for _, rep := range arm.Repetitions {
 		if rep.Status == record.Invalid {
@@ -167,8 +167,8 @@ func Has(values map[string]float64, name string) bool {
 	return ok
 }
 
-// Factor returns the median ratio of a measure between the arms named arm and against, over paired repetitions. ok is
-// false if there are no pairs.
+// Factor returns the median ratio of a measure between two configurations, computed over paired repetitions. The
+// argument arm names the numerator, and the argument against names the denominator. ok is false if there are no pairs.
 func Factor(run *record.Run, name, measure, arm, against string, claimed float64) (_ record.Factor, ok bool) {
 	t := Settle(run, Goal{Measure: measure, Arm: arm, Against: against})
 	return record.Factor{Name: name, Measure: measure, Arm: arm, Against: against, Claimed: claimed,

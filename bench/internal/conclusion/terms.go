@@ -9,8 +9,8 @@ import (
 // term is the display name and the description of a quantity.
 type term struct{ title, about string }
 
-// terms describes the quantities for reports and printed tables. A quantity without an entry is shown by its name in
-// the result.
+// terms describes the quantities for reports and printed tables. A quantity without an entry is shown under the name
+// that the result stores for it.
 var terms = map[string]term{
 	"throughput":                {"throughput", "records acknowledged per second"},
 	"bandwidth":                 {"payload", "bytes of the record values only"},
@@ -78,7 +78,8 @@ func NameOf(quantity string) string {
 	return strings.ReplaceAll(quantity, "_", " ")
 }
 
-// CheckOf returns the display name of a lane, which is the benchmark that two commits are compared on.
+// CheckOf returns the display name of the benchmark on which two commits are compared. Results call this benchmark a
+// lane.
 func CheckOf(lane string) string {
 	switch lane {
 	case "t":

@@ -14,14 +14,13 @@ import (
 	"dyno/bench/record"
 )
 
-// The files of a verdict. They are written to the result directory, and also to the results root so that the latest
-// verdict has a fixed path.
+// These files hold a verdict. They are written to the directory of the result. They are also written to the root of all
+// results, so that the latest verdict has a fixed path.
 const (
 	VerdictFile = "verdict.json"
 	SummaryFile = "summary.md" // the verdict as Markdown, for a pull request
 	JUnitFile   = "junit.xml"  // the verdict as JUnit XML, for a CI system
-	// CountersFile contains the verdict on exact counters, if the comparison was asked to store that verdict in its
-	// result.
+	// CountersFile contains the verdict on exact counters, if the caller of the comparison supplied one.
 	CountersFile = "verdict-x.json"
 )
 
@@ -40,9 +39,9 @@ type Verdict struct {
 	Fingerprint string         `json:"fingerprint"`
 	Identical   bool           `json:"identical"`        // both commits build the same binary, so nothing was run
 	Behind      bool           `json:"behind,omitempty"` // head had significantly more invalid runs than base
-	Blocks      int            `json:"blocks"`           // valid blocks, including null and confirmation blocks
+	Blocks      int            `json:"blocks"`           // valid blocks of all kinds, including A/A and confirmation
 	Redone      int            `json:"redone"`           // blocks that were discarded and repeated
-	Work        string         `json:"work,omitempty"`   // the lane's description of one run's workload
+	Work        string         `json:"work,omitempty"`   // the benchmark's description of one run's workload
 	Seed        uint64         `json:"seed,omitempty"`
 	Metrics     []MetricResult `json:"metrics,omitempty"`
 	Decision    *gate.Decision `json:"decision,omitempty"` // nil if the rule was not applied
@@ -54,8 +53,8 @@ type Verdict struct {
 	Committed time.Time `json:"-"` // the commit time of head
 }
 
-// MetricResult contains the medians of one metric for base and head, over all valid runs outside null blocks. The
-// statistical evaluation is in Decision.Findings.
+// MetricResult contains the medians of one metric for base and head. It covers all valid runs, except for those in
+// blocks that compare base with itself. The statistical evaluation is in Decision.Findings.
 type MetricResult struct {
 	Name string  `json:"name"`
 	Unit string  `json:"unit"`
@@ -88,7 +87,7 @@ func (v *Verdict) Write(path string) error {
 	return nil
 }
 
-// Report converts the verdict to the report format that all lanes of the gate share.
+// Report converts the verdict to the report format that all checks of the gate share.
 func (v *Verdict) Report() *gate.Report {
 	r := &gate.Report{Schema: gate.ReportSchema, Lane: v.Lane, Verdict: v.Verdict, Text: v.Text,
 		Base: gate.Side{Name: "base", Commit: v.Base}, Head: gate.Side{Name: "head", Commit: v.Head}, Notes: v.Notes}
@@ -98,8 +97,8 @@ func (v *Verdict) Report() *gate.Report {
 	return r
 }
 
-// row returns the report row of one metric. A finding measures how much worse head is, whereas a row measures how much
-// larger head's value is, so row inverts the change if higher is better.
+// row returns the report row of one metric. A gate.Finding says how much worse head is, whereas a gate.Row says how
+// much larger head's value is. So the change is inverted for a metric on which higher is better.
 func (v *Verdict) row(m *MetricResult) gate.Row {
 	row := gate.Row{Name: m.Name, Unit: m.Unit, Base: &m.Base, Head: &m.Head, Verdict: gate.Advisory,
 		Note: "informational"}
