@@ -34,8 +34,8 @@ var batching = definition{
 
 const batchingClaim = 270 // 10,000 / 37
 
-// batchingConfigs lists the steps from the baseline to the shipped path. Adjacent configurations differ in one setting.
-// D2 is a separate step because the nested commit is a separate setting.
+// batchingConfigs lists the steps from the baseline broker's produce path to dyno's default path. Adjacent
+// configurations differ in one setting. D2 is a separate step because the nested commit is a separate setting.
 var batchingConfigs = []scenario.SlowConfig{
 	{Name: "A-origin", Config: variants.Config{Lock: variants.LockPartition, Batch: variants.BatchSingle,
 		Poll: variants.Poll10ms, Sync: variants.SyncEach, Nested: true}},

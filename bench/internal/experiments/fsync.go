@@ -25,8 +25,8 @@ var fsync = definition{
 }
 
 const (
-	fsyncReps     = 10 // repetitions of the cells that have a target
-	peerAppenders = 64 // concurrent appenders in the cells that compare logs
+	fsyncReps     = 10 // repetitions of each configuration that has a target
+	peerAppenders = 64 // concurrent appenders in the configurations that compare logs
 )
 
 // Systems lists the logs that a dyno child process can run. The dyno-peers binary provides the other logs.
@@ -46,7 +46,7 @@ type fsyncPlan struct{ scenario.Plan }
 
 func buildFsync(cfg lab.ExperimentConfig) lab.Experiment {
 	p := fsyncPlan{scenario.Plan{Cfg: cfg, E: lab.Experiment{Units: lab.CellUnits, Columns: lab.CellColumns,
-		DiskNeed: 8 << 30, // three processes of the largest cell, with both their old and their new files
+		DiskNeed: 8 << 30, // old and new files of the three processes in the largest configuration
 		Config: map[string]any{"fsync": true, "appenders": peerAppenders, "peer_record_bytes": conclusion.Kib,
 			"repetitions_headline": cfg.Headline(fsyncReps), "repetitions": cfg.Plain()}}}}
 	p.space()
@@ -56,9 +56,9 @@ func buildFsync(cfg lab.ExperimentConfig) lab.Experiment {
 	return p.E
 }
 
-// total returns the number of bytes that a cell writes for a given write size. It is enough for at least a quarter of a
-// second, at up to 1.5 GB/s. It is also small enough for the experiment to finish in about 20 minutes, including
-// preparing the space and reading every byte back.
+// total returns the number of bytes that a configuration writes for a given write size. The amount takes at least a
+// quarter of a second to write, even at 1.5 GB/s. It is also small enough for the experiment to finish in about 20
+// minutes, including preparing the space and reading every byte back.
 func (p *fsyncPlan) total(size int) int64 {
 	t := int64(384 * conclusion.Mib)
 	switch {
@@ -75,7 +75,7 @@ func (p *fsyncPlan) total(size int) int64 {
 	return max(t, int64(8*size))
 }
 
-// raw adds a cell that runs a write-and-sync loop in the given number of processes.
+// raw adds a configuration that runs a plain write-and-sync loop in the given number of processes.
 func (p *fsyncPlan) raw(name, block, mode string, size, processes, reps int) {
 	total := p.total(size) / int64(processes)
 	p.Add(lab.Cell{Arm: name, Block: block, Repetitions: reps,
@@ -91,7 +91,7 @@ func (p *fsyncPlan) raw(name, block, mode string, size, processes, reps int) {
 		}})
 }
 
-// append adds a cell in which appenders write to a log.
+// append adds a configuration in which concurrent appenders write to a log.
 func (p *fsyncPlan) append(name, block string, spec cell.AppendSpec, reps int) *lab.Cell {
 	peers := spec.System == sysEtcd || spec.System == sysRaftWAL
 	return p.Add(lab.Cell{Arm: name, Block: block, Repetitions: reps,
@@ -105,7 +105,7 @@ func (p *fsyncPlan) append(name, block string, spec cell.AppendSpec, reps int) *
 		}})
 }
 
-// space adds a cell for each combination of space state, write size and number of processes.
+// space adds a configuration for each combination of file preparation, write size and number of processes.
 func (p *fsyncPlan) space() {
 	for _, size := range []int{4 * conclusion.Kib, 32 * conclusion.Kib, 64 * conclusion.Kib, 256 * conclusion.Kib,
 		conclusion.Mib} {
@@ -118,17 +118,18 @@ func (p *fsyncPlan) space() {
 	}
 }
 
-// recordsPerSyncMax is the most records per sync that a repetition of commit/wal may average. Above it, the repetition
-// is not comparable with a raw loop that syncs every write.
+// recordsPerSyncMax limits the mean number of records per sync in the commit/wal configurations. A repetition above the
+// limit is not comparable with a plain loop that syncs every write.
 const recordsPerSyncMax = 1.02
 
-// commit adds the cells that compare dyno's log with a raw loop. Each write contains one record, so both write and sync
-// the same bytes. A single appender waits for each append, so the log's time includes the round trip to the flusher. A
-// repetition in which records shared syncs is invalid. wal-2 has two appenders, which share most syncs, and has no
-// target. raw-direct bypasses the page cache, as dyno's log does.
+// commit adds the configurations that compare dyno's log with a raw loop, which writes and syncs a file directly. Each
+// write contains one record, so the log and the loop write and sync the same bytes. A single appender waits for each
+// append, so the log's time includes the round trip to the flusher. A repetition in which records shared syncs is
+// invalid. The configuration wal-2 has no target; its two appenders share most syncs. The configuration raw-direct
+// bypasses the page cache, as dyno's log does.
 //
-// Both raw loops on written space are also compared with the raw loop on fallocated space. If the raw loops miss the
-// expected gain too, the cause is the disk and not the log.
+// The two loops that overwrite previously written space are also compared with the loop on fallocated space. If both
+// the log and these loops miss the expected gain, the disk is the cause.
 func (p *fsyncPlan) commit() {
 	reps := p.Cfg.Headline(fsyncReps)
 	gains := map[int]float64{4 * conclusion.Kib: 1.5, 64 * conclusion.Kib: 2, 256 * conclusion.Kib: 2,
@@ -157,7 +158,8 @@ func (p *fsyncPlan) commit() {
 	}
 }
 
-// records returns the number of records for a cell with peerAppenders appenders: usual, or fewer in a quick run.
+// records returns the number of records for a configuration with peerAppenders appenders. A full run uses the given
+// number, and a quick run uses fewer.
 func (p *fsyncPlan) records(usual int64) int64 {
 	if p.Cfg.Quick {
 		return 2 * conclusion.Kib
@@ -165,7 +167,7 @@ func (p *fsyncPlan) records(usual int64) int64 {
 	return usual
 }
 
-// partitions adds cells that spread a fixed number of bytes over an increasing number of partitions.
+// partitions adds configurations that spread a fixed number of bytes over an increasing number of partitions.
 func (p *fsyncPlan) partitions() {
 	for _, n := range []int{1, 16, 128, 1024} {
 		for _, config := range [][2]string{{"one-wal", sysDyno}, {"file-each", sysFiles}} {
@@ -177,8 +179,8 @@ func (p *fsyncPlan) partitions() {
 	}
 }
 
-// peers adds the cells that compare dyno's log with the logs of etcd and HashiCorp. In mode Usual, those logs sync once
-// per append, so their cells write fewer records.
+// peers adds the configurations that compare dyno's log with the logs of etcd and HashiCorp. In the mode cell.Usual,
+// those two logs sync once per append, so they are given fewer records.
 func (p *fsyncPlan) peers() {
 	for _, mode := range []string{cell.Usual, cell.Batched} {
 		for _, system := range []string{sysShipped, sysDyno, sysEtcd, sysRaftWAL} {

@@ -38,7 +38,7 @@ func buildGrowth(cfg lab.ExperimentConfig) lab.Experiment {
 	}
 	shown := []string{"moved", "even", "even_of_limit", "quiet_p99", "moving_p99", "p99_of_quiet", "errors", "lost",
 		"duplicated", "reordered"}
-	// four WALs, plus 3.75 copies of the partition files
+	// The disk must hold four WALs, plus 3.75 copies of the partition files.
 	p := &scenario.Plan{Cfg: cfg, E: lab.Experiment{DiskNeed: 6 * records * conclusion.Kib,
 		Units: conclusion.UnitsOf(append(shown, "corrupted", "acked")...), Columns: conclusion.ColumnsOf(shown...)}}
 	p.E.Config = map[string]any{"fsync": true, "nodes": process.DefaultNodes, "rf": process.DefaultNodes, "acks": "all",

@@ -68,8 +68,8 @@ func buildIdle(cfg lab.ExperimentConfig) lab.Experiment {
 	return p.E
 }
 
-// idleCells adds a cell for each configuration, and derives the memory per replica for configurations with many
-// partitions. The first configuration must have no partitions.
+// idleCells adds each configuration to the plan. It also arranges for the memory per replica to be computed for
+// configurations with many partitions. The first configuration must have no partitions.
 func idleCells(p *scenario.Plan, configs []idleConfig) (window, quiet time.Duration, reps int) {
 	window, quiet, reps = scenario.IdleWindow, scenario.IdleQuiet, p.Cfg.Once(conclusion.PlainReps)
 	if p.Cfg.Quick {

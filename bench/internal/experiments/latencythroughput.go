@@ -35,7 +35,7 @@ var latencyThroughput = definition{
 const (
 	latencyP99 = 10 * time.Millisecond
 	// kneeP99 is the SLO of the rate search. On a shared machine, three nodes that sync can have a p99 of 10 ms at only
-	// a few hundred records/s, so a search with that SLO would measure only the disk.
+	// a few hundred records/s. A search with an SLO of 10 ms would therefore measure only the disk.
 	kneeP99    = 50 * time.Millisecond
 	kneeWidth  = 0.05
 	kneeBad    = 0.1
@@ -86,8 +86,8 @@ func buildLatency(cfg lab.ExperimentConfig) lab.Experiment {
 func probeName(system string) string            { return system + "/probe" }
 func shareName(system string, share int) string { return fmt.Sprintf("%s/%d", system, share) }
 
-// offerShare makes a cell offer a percentage of the throughput that the system's probe reached. Overload is an expected
-// outcome for such a cell, and does not invalidate the repetition.
+// offerShare sets a configuration's rate to a percentage of the maximum throughput that was measured for its system.
+// Overload is an expected outcome for such a configuration, and does not invalidate the repetition.
 func offerShare(c *lab.Cell, system string, share int) {
 	measure := c.Measure
 	c.Measure = func(ctx context.Context, b *lab.CellEnv) error {

@@ -23,8 +23,8 @@ var replication = definition{
 	build: buildReplication,
 }
 
-// fixedRate is the rate of 1 KiB records per second that is offered to 8 and to 1,000 partitions. Two saturated cores
-// reached 150,000 with 8 partitions and 60,000 with 1,000.
+// fixedRate is the load, in 1 KiB records/s, that is offered to 8 and to 1,000 partitions. At saturation, two cores
+// reached 150,000 records/s with 8 partitions and 60,000 records/s with 1,000 partitions.
 const fixedRate = 40_000
 
 func buildReplication(cfg lab.ExperimentConfig) lab.Experiment {
@@ -36,7 +36,7 @@ func buildReplication(cfg lab.ExperimentConfig) lab.Experiment {
 	return p.E
 }
 
-// addPipelined adds the cells that saturate dyno and NATS with pipelined producers.
+// addPipelined adds the configurations that saturate dyno and NATS with pipelined producers.
 func addPipelined(p *scenario.Plan) {
 	for _, size := range []int{conclusion.Kib, 256} {
 		reps := p.Cfg.Plain()
@@ -55,7 +55,8 @@ func addPipelined(p *scenario.Plan) {
 	}
 }
 
-// addClosedLoop adds the cells in which each client waits for an acknowledgement before it sends the next record.
+// addClosedLoop adds the configurations in which each client waits for an acknowledgement before it sends the next
+// record.
 func addClosedLoop(p *scenario.Plan) {
 	const block = "closed"
 	s := scenario.Shape{SizeBytes: conclusion.Kib, Partitions: process.DefaultPartitions,
@@ -78,7 +79,7 @@ func addClosedLoop(p *scenario.Plan) {
 	}
 }
 
-// addPartitionCounts adds the cells that run the same load on 8 and on 1,000 partitions.
+// addPartitionCounts adds the configurations that run the same load on 8 and on 1,000 partitions.
 func addPartitionCounts(p *scenario.Plan) {
 	for _, load := range []struct {
 		name string

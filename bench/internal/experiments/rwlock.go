@@ -49,7 +49,8 @@ var rwlockConfigs = []scenario.SlowConfig{
 	{Name: "origin", Config: variants.Config{Lock: variants.LockRead, Batch: variants.BatchWindow}},
 }
 
-// rwlockLadder lists the steps from the baseline broker's path to the shipped path. Each step changes one setting.
+// rwlockLadder lists the steps from the baseline broker's produce path to dyno's default path. Each step changes one
+// setting.
 var rwlockLadder = []scenario.SlowConfig{rwlockConfigs[5], rwlockConfigs[1], rwlockConfigs[0]}
 
 func buildRwlock(cfg lab.ExperimentConfig) lab.Experiment {
@@ -75,7 +76,7 @@ func buildRwlock(cfg lab.ExperimentConfig) lab.Experiment {
 	return p.E
 }
 
-// addLookups adds the cells of the family "map", which measure replica lookups.
+// addLookups adds the configurations of the family "map", which measure replica lookups.
 func addLookups(p *scenario.Plan) {
 	run, counts := scenario.LookupRun, scenario.LookupGoroutines
 	if p.Cfg.Quick {
@@ -97,7 +98,8 @@ func addLookups(p *scenario.Plan) {
 	}
 }
 
-// rwlockAnswer uses the headline cells to split the speedup between the commit window and the lock.
+// rwlockAnswer computes how much of the speedup is due to the commit window and how much is due to the lock. It uses
+// the configurations of the family "headline".
 func rwlockAnswer(run *record.Run) (string, []record.Factor) {
 	steps := scenario.Ladder(run, rwlockLadder, rwlockClaim)
 	factors := steps
@@ -109,7 +111,7 @@ func rwlockAnswer(run *record.Run) (string, []record.Factor) {
 		if !ok {
 			continue
 		}
-		if a.Name != "origin" { // steps already contains this factor.
+		if a.Name != "origin" { // The factor for "origin" is already in steps.
 			factors = append(factors, f)
 		}
 		cost = append(cost, a.Name+" "+conclusion.Times(f.Ratio))

@@ -33,8 +33,8 @@ const (
 	gb  = 1_000_000_000
 
 	defaultBudget = 4 * gib // dyno's default WAL budget
-	// If dyno's payload reaches rawShare of the disk's raw write rate, a throughput target is met regardless of Kafka's
-	// rate.
+	// A throughput target is met regardless of Kafka's rate if dyno's payload rate reaches the fraction rawShare of the
+	// disk's raw write rate.
 	rawShare = 0.85
 
 	longRow, shortRow = 10 * time.Minute, 3 * time.Minute
@@ -43,7 +43,7 @@ const (
 // usualClient has the defaults of dyno load --saturate for records of 1 KiB.
 var usualClient = scenario.Client{Producers: 2, Buffered: 4096}
 
-// clients lists the producer settings that are tried on each system. Larger buffers and a linger produce larger
+// clients lists the producer settings that are tried on each system. Larger buffers and a linger time produce larger
 // batches, which Kafka needs more than dyno does. The settings that suit Kafka come last, when its JVM is warmest.
 var clients = []scenario.Client{
 	usualClient,
@@ -52,14 +52,14 @@ var clients = []scenario.Client{
 	{Producers: 1, Buffered: 20_000, RoundRobin: true},
 }
 
-// fiftyClients lists the producer settings for the row that always uses 50 producers.
+// fiftyClients lists the producer settings for the comparison that always uses 50 producers.
 var fiftyClients = []scenario.Client{
 	{Producers: 50, Buffered: 1024},
 	{Producers: 50, Buffered: 4096},
 	{Producers: 50, Buffered: 4096, Linger: 100 * time.Millisecond},
 }
 
-// comparison is a row that saturates dyno and Kafka with the same topic.
+// comparison is one row of the experiment's table. It saturates dyno and Kafka with the same topic settings.
 type comparison struct {
 	name, title string
 	setup       scenario.Setup
@@ -75,8 +75,8 @@ func eightPartitions(nodes int) scenario.Setup {
 		BudgetBytes: defaultBudget, SegmentBytes: 128 * conclusion.Mib}
 }
 
-// The short rows have smaller budgets, so that both systems reach their retention limit about halfway through the run.
-// Their segments are only as small as necessary, because Kafka syncs each segment that it closes.
+// The short comparisons have smaller WAL budgets, so that both systems reach their retention limit about halfway
+// through the run. Their segments are kept as large as possible, because Kafka syncs each segment that it closes.
 var comparisons = []comparison{
 	{"three-nodes", "3 nodes, 8 partitions", eightPartitions(3), longRow, clients, 3},
 	{"one-node", "1 node, 8 partitions", eightPartitions(1), longRow, clients, 1.2},
@@ -91,7 +91,8 @@ var comparisons = []comparison{
 		shortRow, clients, 2},
 }
 
-// sustainedPlan builds the rows of the experiment. Each row is a family and a block.
+// sustainedPlan builds the rows of the experiment. The configurations of a row share a name prefix and run next to each
+// other.
 type sustainedPlan struct{ scenario.Plan }
 
 func buildSustained(cfg lab.ExperimentConfig) lab.Experiment {
@@ -151,8 +152,8 @@ func (p *sustainedPlan) scaled(full int64) int64 {
 // with retention.
 func (p *sustainedPlan) add(row, name string, s scenario.Sustained, storedBytes int64,
 	measure func(context.Context, *lab.CellEnv) error) *lab.Cell {
-	// A node needs room for the retained records, one more file of each partition, and a part of its WAL that holds
-	// only records that have expired or were copied.
+	// A node needs room for the retained records and for one more file per partition. It also needs room for the part
+	// of its WAL whose records have all expired or been copied.
 	node := int64(s.Partitions)*(s.RetentionBytes()+s.SegmentBytes) + s.BudgetBytes/2
 	params := map[string]string{conclusion.ParamSystem: "dyno", "nodes": strconv.Itoa(s.Nodes),
 		"rf": strconv.Itoa(s.Nodes), "partitions": strconv.Itoa(s.Partitions), "size": strconv.Itoa(s.RecordBytes),
@@ -212,8 +213,9 @@ func (p *sustainedPlan) backlog() {
 	p.Usually("producers' p99 while a cold backlog is drained vs. before", "p99_of_before", c.Arm, 2)
 }
 
-// longLived lists the topics without retention in the row mixed-retention. The topic kept-large has large batches,
-// which can stay in the WAL's segments. The topic kept-small has batches of about one record, which must be copied out.
+// longLived lists the topics that keep every record in the mixed-retention measurement. The topic kept-large has large
+// batches, which can stay in the WAL's segments. The topic kept-small has batches of about one record, which must be
+// copied out of the WAL.
 var longLived = []scenario.LongLived{
 	{Topic: "kept-large", Rate: 20_000, Client: scenario.Client{Producers: 1, Linger: 50 * time.Millisecond}},
 	{Topic: "kept-small", Rate: 1_000, Client: scenario.Client{Producers: 1, RoundRobin: true}},
@@ -259,8 +261,8 @@ func restartFactors(run *record.Run) (_ string, factors []record.Factor) {
 	return "", factors
 }
 
-// describeLoads adds a note for each configuration: its client settings, the part of its load that was measured,
-// and the WAL budget if it was scaled down.
+// describeLoads adds notes for each configuration. They state its client settings, the part of its load that was
+// measured, and its WAL budget if the budget was scaled down.
 func describeLoads(run *record.Run) {
 	for _, arm := range run.Arms {
 		var parts []string
