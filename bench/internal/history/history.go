@@ -18,8 +18,8 @@ import (
 	"dyno/bench/stats"
 )
 
-// The files of the history, in the root of the recorded results. The reference changes only when ReferenceFile is
-// edited. In particular, an improvement does not move it.
+// These files hold the history. They are in the root of the recorded results. The reference commit changes only when
+// someone edits ReferenceFile. In particular, a faster commit does not become the new reference.
 const (
 	ReferenceFile = "REFERENCE"     // its first line is the hash of the reference commit
 	File          = "history.jsonl" // one line per comparison, oldest first
@@ -65,7 +65,7 @@ func Read(root string) ([]Line, error) {
 func (l *Line) check() error {
 	for name, r := range l.Ratios {
 		if !(r > 0) {
-			return fmt.Errorf("ratio of %s is %v, must be positive", name, r)
+			return fmt.Errorf("ratio of %s is %v, but must be positive", name, r)
 		}
 	}
 	return record.WantSchema(l.Schema, schema)
@@ -75,7 +75,8 @@ func (l *Line) check() error {
 const trendSeed = 1
 
 // Trend is one metric of one benchmark over all commits that were compared with the same reference. A new reference
-// starts a new trend. So does a new workload, because the same absolute cost is then a different share of the total.
+// starts a new trend. A new workload also starts a new trend, because the same absolute cost is then a different share
+// of the total.
 type Trend struct {
 	work                    string
 	Lane, Reference, Metric string

@@ -27,8 +27,9 @@ var texts embed.FS
 // templates contains this package's templates and the shared definitions of the report template.
 var templates = template.Must(template.Must(report.ReportTemplate.Clone()).ParseFS(texts, "*.html.tmpl"))
 
-// WriteIndex writes index.html to the directory into, and returns its path. The page lists the results, newest first,
-// with relative links to their reports, followed by any trends. WriteIndex first renders any report that is missing.
+// WriteIndex writes index.html to the given directory, and returns the path of the file. The page lists the results,
+// newest first, with relative links to their reports. Any trends follow. WriteIndex first renders any report that is
+// missing.
 func WriteIndex(into string, entries []record.Entry, trends []*Trend) (string, error) {
 	type row struct {
 		record.Entry
@@ -60,7 +61,8 @@ func WriteIndex(into string, entries []record.Entry, trends []*Trend) (string, e
 	return path, report.DrawPage(path, templates.Lookup("index.html.tmpl"), page)
 }
 
-// WritePage writes a self-contained page with the trends and the messages from Behind to root, and returns its path.
+// WritePage writes a self-contained page to the directory root, and returns the page's path. The page shows the trends
+// and the messages that the function Behind returned.
 func WritePage(root string, trends []*Trend, behind []string) (string, error) {
 	path := filepath.Join(root, Page)
 	data := struct {

@@ -36,7 +36,7 @@ func readReference(root string) (string, error) {
 
 // Record compares a commit with the reference in root and appends a line to the history, regardless of the verdict. It
 // appends nothing if the machine was too noisy to measure or a correctness check failed. Record overrides cfg.Base, and
-// blocks like compare.Run. Errors: ErrHistory and the errors of compare.Run.
+// takes as long as compare.Run. Errors: ErrHistory and the errors of compare.Run.
 func Record(ctx context.Context, opt lab.Options, cfg compare.Comparison, root string) (_ *Line, err error) {
 	if cfg.Base, err = readReference(root); err != nil {
 		return nil, err
@@ -53,13 +53,13 @@ func Record(ctx context.Context, opt lab.Options, cfg compare.Comparison, root s
 		Commit:      v.Head,
 		Fingerprint: v.Fingerprint, Work: v.Work, Blocks: v.Blocks, Committed: v.Committed, Verdict: v.Verdict,
 		Behind: v.Behind, Ratios: map[string]float64{}}
-	if filepath.Clean(opt.Results) == filepath.Clean(root) { // Results elsewhere are local to this machine.
+	if filepath.Clean(opt.Results) == filepath.Clean(root) { // A result outside root exists only on this machine.
 		line.Result = v.Result
 	}
 	switch {
 	case v.Behind:
 	case v.Identical:
-		cfg.Metric, cfg.Config = "", "" // Identical binaries have ratio 1 for every metric, regardless of these.
+		cfg.Metric, cfg.Config = "", "" // Identical binaries have ratio 1 for every metric and all settings.
 		rule, _, err := cfg.Rule()
 		if err != nil {
 			return nil, err

@@ -24,8 +24,8 @@ import (
 	"dyno/bench/stats"
 )
 
-// blocksFile stores the blocks of all A/A trials, in the root of the recorded results. The blocks are samples of the
-// noise between equivalent binaries.
+// blocksFile stores the blocks of all A/A trials, which compare a commit with itself. The blocks are samples of the
+// noise between equivalent binaries. The file is in the root of the recorded results.
 const blocksFile = "trial-blocks.jsonl"
 
 const blocksSchema = "dyno.trial-block/1"
@@ -81,8 +81,8 @@ func keepBlocks(root string, opt *lab.Options, v *conclusion.Verdict) error {
 	return nil
 }
 
-// readBlocks reads the recorded blocks of a benchmark. It keeps only blocks in which the hypervisor and other work
-// together used at least the share taken of the CPU time. Error: ErrTrials.
+// readBlocks reads the recorded blocks of a benchmark. It keeps a block only if the hypervisor and other work together
+// used at least a minimum share of the CPU time. The argument taken is that minimum. Error: ErrTrials.
 func readBlocks(root, check string, taken float64) ([]trialBlock, error) {
 	all, err := record.ReadLines(filepath.Join(root, blocksFile), func(b *trialBlock) error {
 		return record.WantSchema(b.Schema, blocksSchema)
@@ -94,8 +94,9 @@ func readBlocks(root, check string, taken float64) ([]trialBlock, error) {
 }
 
 // resample judges a simulated comparison. It draws recorded A/A blocks without replacement, and assigns the runs of
-// each block to base and head in random order. worse maps a metric to the fraction by which head is made worse. If no
-// metric is made worse, any FAIL is a false alarm. resample returns ErrTrials if there are too few blocks.
+// each block to base and head in random order. The map worse holds the relative size of the simulated regression for
+// each metric. Without a simulated regression, any FAIL is a false alarm. resample returns ErrTrials if there are too
+// few blocks.
 func resample(blocks []trialBlock, rule gate.Rule, worse map[string]float64, seed uint64) (*gate.Decision, error) {
 	need := rule.Slots(rule.Looks[len(rule.Looks)-1])
 	if len(blocks) < need+rule.Confirm {
@@ -130,8 +131,8 @@ func resample(blocks []trialBlock, rule gate.Rule, worse map[string]float64, see
 }
 
 // ResampleTrials simulates count comparisons from the recorded blocks of a benchmark, and prints how often each verdict
-// occurred. It does so once with equal sides, and once for each metric made worse by the fraction worse. Each
-// comparison takes about 50 ms. See readBlocks for the meaning of taken. Error: ErrTrials.
+// occurred. It first simulates identical programs. It then simulates a regression of each metric, whose relative size
+// is given by worse. Each comparison takes about 50 ms. The argument taken is passed to readBlocks. Error: ErrTrials.
 func ResampleTrials(ctx context.Context, w io.Writer, root string, micro bool, taken, worse float64, count int) error {
 	rule, check, err := compare.Comparison{Request: compare.Request{Base: "base", Micro: micro}}.Rule()
 	if err != nil {
@@ -176,8 +177,8 @@ func ResampleTrials(ctx context.Context, w io.Writer, root string, micro bool, t
 	return t.Flush()
 }
 
-// relabelled converts b to a block of a simulated comparison. The slot's order assigns each run to base or head, and
-// head's values are multiplied by times.
+// relabelled converts b to a block of a simulated comparison. The slot's order assigns each run to base or head. Each
+// value of head is multiplied by its metric's entry in the map times.
 func (b *trialBlock) relabelled(number int, s gate.Slot, times map[string]float64) gate.Block {
 	out := gate.Block{Number: number, AA: s.AA, Order: s.Order}
 	for i, values := range b.Runs {

@@ -32,11 +32,11 @@ const trialsSchema = "dyno.trial/1"
 // TrialLine records a trial, which compares a commit with itself and relinks the binaries for each block. Without a
 // mutant, every FAIL is a false alarm. With a mutant in head, every PASS is a missed regression.
 //
-// Each trial appends two lines: one with the verdict TrialBegun when it starts, so that an aborted trial stays visible,
-// and one with the final verdict. Lines are never removed. A trial that ends with a fault has the verdict TrialError.
+// Each trial appends two lines. The first has the verdict TrialBegun, so that an aborted trial stays visible. The
+// second has the final verdict, which is TrialError if the trial ended with a fault. Lines are never removed.
 type TrialLine struct {
 	Schema      string       `json:"schema"`
-	At          time.Time    `json:"at"` // when it ended
+	At          time.Time    `json:"at"` // when the trial ended
 	Seconds     float64      `json:"seconds"`
 	Lane        string       `json:"lane"`
 	Metric      string       `json:"metric,omitempty"` // the only deciding metric; empty if all metrics decide
@@ -44,7 +44,7 @@ type TrialLine struct {
 	Mutant      string       `json:"mutant,omitempty"` // name:size; empty for an A/A trial
 	Fingerprint string       `json:"fingerprint"`
 	Seed        uint64       `json:"seed"`
-	StealMax    float64      `json:"steal_max,omitempty"` // the steal limit per block; 0 if not recorded
+	StealMax    float64      `json:"steal_max,omitempty"` // limit on stolen CPU time per block; 0 if not recorded
 	Work        string       `json:"work,omitempty"`      // the workload of one run; absent in the oldest lines
 	Verdict     gate.Verdict `json:"verdict"`
 	Text        string       `json:"text"`
@@ -55,7 +55,7 @@ type TrialLine struct {
 }
 
 // TrialError is the verdict of a trial that ended because base failed a correctness check or the comparison violated
-// its own rules. It is a false alarm too, although the gate does not report it as a FAIL.
+// its own rules. Such a trial counts as a false alarm, although the gate does not report a FAIL.
 const TrialError gate.Verdict = "ERROR"
 
 // TrialBegun is the verdict of a trial that is still running or was aborted.
@@ -64,9 +64,9 @@ const TrialBegun gate.Verdict = "BEGUN"
 // ErrTrials means that the recorded trials cannot be read, updated or resampled.
 var ErrTrials = errors.New("trials")
 
-// RunTrials compares cfg.Head with itself count times, and appends each verdict to TrialsFile in root. Each trial uses
-// a fresh seed, and applies cfg.Mutant if it is set. A trial takes minutes. An interrupted trial is resumed by the next
-// call. Errors: ErrTrials and the errors of compare.Run.
+// RunTrials runs count trials, each of which compares cfg.Head with itself. It appends each verdict to TrialsFile in
+// root. Each trial uses a fresh seed, and applies cfg.Mutant if it is set. A trial takes minutes. An interrupted trial
+// is resumed by the next call. Errors: ErrTrials and the errors of compare.Run.
 func RunTrials(ctx context.Context, opt lab.Options, cfg compare.Comparison, root string, count int) error {
 	lines, err := ReadTrials(root)
 	if err != nil {
@@ -95,8 +95,8 @@ func RunTrials(ctx context.Context, opt lab.Options, cfg compare.Comparison, roo
 			v = fault.Verdict
 			v.Verdict = TrialError
 		}
-		// If the seed already has a TrialError line, the comparison found that trial's ledger again. Do not add the
-		// line twice.
+		// If the seed already has a TrialError line, the comparison has only resumed the ledger of that failed trial.
+		// Do not record the trial twice.
 		if v == nil || known[v.Seed] == TrialError {
 			return err
 		}
