@@ -17,8 +17,8 @@ import (
 	"dyno/bench/record"
 )
 
-// CellEnv is the environment of one repetition of a cell: a fresh directory and the programs to start. Cell.Measure
-// starts its own processes and must stop all of them before it returns.
+// CellEnv is the environment for one repetition of a Cell. It provides a fresh directory and the programs to start.
+// Cell.Measure starts its own processes and must stop all of them before it returns.
 type CellEnv struct {
 	Lab    *Lab
 	Http   *http.Client
@@ -30,18 +30,18 @@ type CellEnv struct {
 	Seed   uint64
 
 	Compare bool // see Trial.Compare
-	// Overload accepts a load that the cluster could not keep up with as a valid result. See Trial.Overload.
+	// Overload keeps the repetition valid even if the cluster cannot keep up with the load. See Trial.Overload.
 	Overload bool
 	Offer    float64 // if not 0, overrides the rate of the load, in records/s
-	// Earlier returns the median of a measurement over the repetitions of the named configuration so far. It returns
+	// Earlier returns the median of a measurement over the finished repetitions of the named configuration. It returns
 	// false if there is no valid repetition.
 	Earlier func(name, measure string) (float64, bool)
 
-	// Rep is filled in by Measure. Measure sets Values and Seconds. It also sets Status and Problem if the repetition
-	// violated a guarantee (record.Failed) or is unusable (record.Invalid). An error from Measure means that the
-	// repetition could not run, except that ErrViolation is equivalent to record.Failed.
+	// Rep is filled in by Cell.Measure, which sets Values and Seconds. Measure also sets Status and Problem if the
+	// repetition violated a guarantee (record.Failed) or is unusable (record.Invalid). If Measure returns ErrViolation,
+	// the repetition counts as record.Failed. Any other error means that the repetition could not run.
 	Rep *record.Repetition
-	// Phase describes the state of the WAL space that was written to, or is "" if unknown.
+	// Phase describes the kind of disk space that the WAL wrote to. It is "" if that is unknown.
 	Phase  string
 	Loaded TrialResult // set by Load
 	// Observed holds textual findings, which become record.Arm.Observed. A later repetition overwrites them.
@@ -56,7 +56,8 @@ func (b *CellEnv) Observe(key, text string) {
 	b.Observed[key] = text
 }
 
-// Trial returns a trial on a dyno cluster that uses this repetition's seed. up holds extra arguments for `dyno up`.
+// Trial returns a trial on a dyno cluster. The trial uses this repetition's seed, and passes the optional arguments to
+// `dyno up`.
 func (b *CellEnv) Trial(nodes int, spec LoadSpec, up ...string) *Trial {
 	spec.Seed, spec.Rate = b.Seed, cmp.Or(b.Offer, spec.Rate)
 	return &Trial{Lab: b.Lab, Http: b.Http, Dyno: b.Dyno, Client: b.Client, Name: b.Name, Nodes: nodes, Up: up,
@@ -74,7 +75,7 @@ func (b *CellEnv) Load(ctx context.Context, nodes int, spec LoadSpec, up ...stri
 	if err != nil {
 		return err
 	}
-	if err := t.Judge(b.Rep, b.Loaded); err != nil { // also fails if the window has no samples, which Phase needs
+	if err := t.Judge(b.Rep, b.Loaded); err != nil { // Judge fails on an empty window, so Phase below is safe.
 		return err
 	}
 	b.Phase = b.Loaded.Watch.Phase()
@@ -155,9 +156,9 @@ var CellColumns = conclusion.ColumnsOf(
 	"throughput:MB/s:%.1f", "appends", "wait_p50", "wait_p99", "syncs:%.0f", "records_per_sync", "disk_bytes",
 )
 
-// cellValues combines the results of a cell's concurrent processes. It sums the counts, and takes the longest duration,
-// the mean of the median waits and the highest p99. written is the number of bytes written to the device during the
-// run, or negative if unknown.
+// cellValues combines the results of a configuration's concurrent processes. It sums the counts and averages the median
+// waits. It takes the maximum of the durations and of the p99 waits. The argument written is the number of bytes that
+// the device wrote during the run, or is negative if that number is unknown.
 func cellValues(results []cell.Result, written int64) (map[string]float64, float64, error) {
 	var ops, bytes, syncs, cpu, seconds, p50, p99 float64
 	for _, res := range results {

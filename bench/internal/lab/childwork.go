@@ -28,7 +28,8 @@ type (
 	LoadResult = cell.LoadResult
 )
 
-// ReadSpec asks for the topic of a load to be read from start to end, once as a warm-up and then Turns more times.
+// ReadSpec asks a child to read the whole topic of a load repeatedly. The first pass is a warm-up, and Turns is the
+// number of passes after it.
 type ReadSpec struct {
 	Load  LoadSpec `json:"load"` // the load that wrote the topic
 	Turns int      `json:"turns"`
@@ -39,7 +40,7 @@ type ReadResult struct {
 	Records int64 `json:"records"`
 }
 
-// RunRead performs WorkRead. It waits for the parent's signal before each pass and once more at the end.
+// RunRead runs the WorkRead job. It waits for the parent's signal before each pass and once more at the end.
 func RunRead(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, error) {
 	var spec ReadSpec
 	if err := json.Unmarshal(raw, &spec); err != nil {
@@ -69,8 +70,8 @@ const WorkSteady = "steady"
 const (
 	steadyInterval = 20 * time.Millisecond // time between two reports
 	steadyMax      = 15 * time.Minute      // maximum duration of a load that is never stopped
-	// steadyPendingMax limits the acknowledgements that are buffered for the next report. It equals 30 seconds at the
-	// highest rate of any experiment.
+	// steadyPendingMax limits the acknowledgements that are buffered for the next report. The buffer holds 30 seconds
+	// of acknowledgements at the highest rate of any experiment.
 	steadyPendingMax = 200_000
 	// SteadyRetry is the client's interval for retries and metadata refreshes. It is short, so that a measured outage
 	// reflects the cluster and not the client's backoff.
@@ -93,7 +94,7 @@ type SteadyReport struct {
 	Acks []Ack `json:"acks,omitempty"`
 }
 
-// RunSteady performs WorkSteady.
+// RunSteady runs the WorkSteady job.
 func RunSteady(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, error) {
 	var spec LoadSpec
 	if err := json.Unmarshal(raw, &spec); err != nil {
@@ -119,7 +120,7 @@ func RunSteady(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, 
 		select {
 		case acks <- Ack{partition, now - int64(service), now}:
 		default:
-			stop(fmt.Errorf("acknowledgement buffer is full: the lab has not read the last %d", steadyPendingMax))
+			stop(fmt.Errorf("acknowledgement buffer is full: the lab has not read %d acks", steadyPendingMax))
 		}
 	}
 	var reporter, stopper sync.WaitGroup
@@ -152,8 +153,8 @@ func RunSteady(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, 
 	return LoadResult{Report: res.Report, Detail: res.Detail, Violation: res.Violation()}, nil
 }
 
-// reportAcks periodically reports the progress and the new acknowledgements. It sends a final report when done is
-// closed.
+// reportAcks periodically reports the progress and the new acknowledgements. It sends a final report when the done
+// channel is closed.
 func reportAcks(s *cell.Session, acks <-chan Ack, progress *atomic.Value, done <-chan struct{}) error {
 	tick := time.NewTicker(steadyInterval)
 	defer tick.Stop()

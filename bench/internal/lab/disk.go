@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// RequireFree returns an ErrNoSpace error if the file system of dir has fewer than need bytes free.
+// RequireFree returns an ErrNoSpace error unless the file system of dir has the needed number of bytes free.
 func RequireFree(dir string, need int64) error {
 	free, err := machine.FreeBytes(dir)
 	if err != nil {
@@ -68,8 +68,8 @@ const (
 	workMark = "made-by-dyno-lab" // marker file; a directory without it was not created by a lab
 )
 
-// NewWorkDir creates a work directory in root, deleting any that an earlier lab left there. It returns ErrUsage if a
-// directory of that name exists but was not created by a lab.
+// NewWorkDir creates a work directory in root. It first deletes the work directory of an earlier lab, if there is one.
+// It returns ErrUsage if a directory of that name exists but was not created by a lab.
 func NewWorkDir(root string) (*workDir, error) {
 	w := &workDir{Path: filepath.Join(root, WorkName)}
 	if _, err := os.Stat(root); errors.Is(err, fs.ErrNotExist) {
@@ -134,7 +134,7 @@ func (w *workDir) Settle(dir string) error {
 	return errors.Join(err, machine.SyncFS(w.Path))
 }
 
-// Close removes the work directory. It also removes the root if the lab created it and it is empty.
+// Close removes the work directory. It also removes the parent directory if the lab created it and it is empty.
 func (w *workDir) Close() error {
 	err := w.remove()
 	if w.made != "" {

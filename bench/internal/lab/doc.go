@@ -2,7 +2,7 @@
 //
 //   - A Lab (lab.go) reserves the machine for one run. It holds the machine-wide lock and a work directory, checks
 //     disk space, prints progress, and writes the result directory atomically.
-//   - A Trial (trial.go) applies one load to one cluster, samples both, and decides whether the result is valid.
+//   - A Trial (trial.go) applies one load to one cluster, samples the generator and the brokers, and judges the result.
 //   - An Execution (execution.go) runs the repetitions of an Experiment in an order derived from the seed.
 //
 // A run has these steps:
@@ -14,7 +14,7 @@
 //  4. Seal writes the result directory: run.json, bench.txt, histograms and the report.
 //
 // Child processes are stopped on every exit path, including Ctrl-C. An interrupted experiment or comparison resumes
-// from its ledger.
+// from its ledger, a file that holds the finished measurements.
 //
-// Goroutines report progress and take measurements during a load. They end before the call that started them returns.
+// Goroutines report progress and take measurements during a load. Each call waits for the goroutines that it starts.
 package lab

@@ -25,8 +25,8 @@ type Execution struct {
 	cautionsSaved int          // number of the lab's cautions that are already in the ledger
 }
 
-// OpenExecution reserves the machine for an experiment with the given number of turns. It loads the ledger of an
-// interrupted run that has the same configuration, if there is one. It returns the same errors as Open.
+// OpenExecution reserves the machine for an experiment; turns is the experiment's total number of repetitions. If an
+// interrupted run had the same configuration, OpenExecution loads its ledger. It returns the same errors as Open.
 func OpenExecution(ctx context.Context, opt *Options, e *Experiment, cfg ExperimentConfig,
 	turns int) (*Execution, error) {
 	for i := range e.Cells {
@@ -65,7 +65,7 @@ func (x *Execution) Close() error {
 	return errors.Join(x.Ledger.close(), x.Lab.Close())
 }
 
-// All runs the turns that are not yet in the ledger.
+// All runs the given repetitions, skipping those that are already in the ledger.
 func (x *Execution) All(ctx context.Context, turns iter.Seq[Turn]) error {
 	order := 0
 	for t := range turns {
@@ -87,7 +87,7 @@ func (x *Execution) All(ctx context.Context, turns iter.Seq[Turn]) error {
 	return nil
 }
 
-// turn runs one turn and adds its result to the ledger, together with the cautions raised since the previous turn.
+// turn runs one repetition and adds its result to the ledger, together with any cautions that are not yet saved.
 func (x *Execution) turn(ctx context.Context, t Turn, order int) error {
 	if err := x.Lab.WaitQuiet(ctx, t.Name); err != nil {
 		return err
@@ -104,7 +104,7 @@ func (x *Execution) turn(ctx context.Context, t Turn, order int) error {
 	return x.Ledger.add(line)
 }
 
-// measure runs one repetition of a cell in fresh processes and a fresh directory.
+// measure runs one repetition of a configuration in fresh processes and a fresh directory.
 func (x *Execution) measure(ctx context.Context, t Turn) (LedgerLine, error) {
 	c := &x.Cells[t.Cell]
 	line := LedgerLine{Arm: c.Arm, Repetition: record.Repetition{Number: t.Number, Seed: t.Seed, Status: record.OK,
@@ -152,8 +152,8 @@ func (x *Execution) Result() *record.Run {
 	return run
 }
 
-// Seal writes a judged run to a result directory with the given name and removes the ledger. other, if set, writes
-// additional files. The returned text tells the user where the result is.
+// Seal writes a judged run to a result directory with the given name and removes the ledger. The optional callback
+// writes additional files. The returned text tells the user where the result is.
 func (x *Execution) Seal(run *record.Run, name string, other func(*record.Dir) error) (where string, err error) {
 	dir, report, err := x.Lab.Seal(run, name, other)
 	if err != nil {

@@ -31,26 +31,28 @@ type Experiment struct {
 	Config      map[string]any
 	// Anew disables resuming: an interrupted run keeps nothing, and the next run starts from the beginning.
 	Anew bool
-	// Fresh is the maximum age of an interrupted run that can be resumed. 0 means no limit.
+	// Fresh limits how old an interrupted run may be and still be resumed. If Fresh is 0, there is no limit.
 	Fresh time.Duration
-	// Derive, if set, adds values that depend on two configurations to the repetitions of a complete run, before the
-	// run is judged.
+	// Derive, if set, computes values that depend on two configurations and adds them to the repetitions. It is called
+	// after the run is complete and before the run is judged.
 	Derive func(run *record.Run)
 	// Answer, if set, returns the conclusion of a judged run as text and as factors.
 	Answer func(run *record.Run) (string, []record.Factor)
-	// Long marks an experiment whose configurations run once, for minutes. Its targets are judged by that one run
-	// (long.go), it takes ExperimentConfig.Duration, and it can include configurations of earlier results (reuse.go).
+	// Long marks an experiment whose configurations each run once, for minutes. Its targets are judged by that single
+	// repetition (long.go). Only such an experiment accepts ExperimentConfig.Duration and can include configurations
+	// from earlier results (reuse.go).
 	Long bool
-	// Alternatives are goals that also meet the target whose name is the key. Only a Long experiment has them.
+	// Alternatives maps the name of a target to another goal. Meeting that goal also meets the target. Only an
+	// experiment with Long set has alternatives.
 	Alternatives map[string]conclusion.Goal
 
 	reusedSource record.Commit // commit of the last reused result that measured dyno
 }
 
-// Cell is one configuration of an experiment. It either runs a fixed amount of work with one process per job, or runs
-// its Measure function.
+// Cell is one configuration of an experiment. A cell is measured either by running a fixed amount of work, with one
+// process per job, or by calling its Measure function.
 type Cell struct {
-	Arm         string // "family/name"
+	Arm         string // name of the configuration, in the form "family/name"
 	Block       string // cells of the same block run next to each other
 	Params      map[string]string
 	Repetitions int
@@ -60,7 +62,7 @@ type Cell struct {
 	Jobs              func(dir string, seed uint64) []Task
 	// Measure, if set, runs one repetition and replaces Jobs.
 	Measure func(ctx context.Context, b *CellEnv) error
-	// First runs this cell's repetitions before all other cells, which depend on its results.
+	// First makes this cell's repetitions run before the other cells, because those cells depend on its results.
 	First bool
 	// NeedsDyno and NeedsPeers declare which programs Measure starts.
 	NeedsDyno, NeedsPeers bool
@@ -80,7 +82,7 @@ func (c *Cell) family() string {
 	return family
 }
 
-// Task is the work of one process of a cell.
+// Task is the work that one process performs for a Cell.
 type Task struct {
 	Peers bool // run by bin/dyno-peers instead of dyno
 	Work  string
@@ -91,23 +93,24 @@ type Task struct {
 type ExperimentConfig struct {
 	Quick       bool     // tiny sizes and few repetitions, as a smoke test
 	Only        []string // families or full names of configurations; empty means all
-	Repetitions int      // for cells that have a target; 0 selects the experiment's default
+	Repetitions int      // repetitions of configurations with a target; 0 selects the experiment's default
 	Peers       string   // path of dyno-peers; required if a configuration uses another system
 	Dyno        []string // program and leading arguments of dyno; required if a configuration starts a cluster
 	Seed        uint64   // seed for the run order and the payloads; default 1
 
-	// Duration replaces the length of each load of a Long experiment; 0 keeps the experiment's own lengths.
+	// Duration overrides the length of each load in an experiment that has Long set. If it is 0, the experiment's own
+	// lengths apply.
 	Duration time.Duration
-	// With names directories of earlier results of a Long experiment. Their configurations are included in the new
-	// result, and only the configurations that Only names are measured.
+	// With lists directories of earlier results, for an experiment that has Long set. Their configurations are copied
+	// into the new result. Only the configurations listed in the field Only are measured.
 	With []string
 }
 
 // RepetitionsMax is the maximum number of repetitions of a cell.
 const RepetitionsMax = 100
 
-// Headline returns the number of repetitions for a cell that has a target. This is c.Repetitions if set, 2 in a quick
-// run, and otherwise usual.
+// Headline returns the number of repetitions for a configuration that has a target. It returns c.Repetitions if that is
+// set. Otherwise it returns 2 in a quick run, and the given default in a full run.
 func (c *ExperimentConfig) Headline(usual int) int {
 	switch {
 	case c.Repetitions > 0:
@@ -118,7 +121,7 @@ func (c *ExperimentConfig) Headline(usual int) int {
 	return usual
 }
 
-// Once is like Headline, but returns 1 in a quick run. It is for cells that take seconds or longer.
+// Once is like Headline, but returns 1 in a quick run. It is for configurations that take seconds or longer.
 func (c *ExperimentConfig) Once(usual int) int {
 	if c.Quick && c.Repetitions == 0 {
 		return 1
@@ -177,9 +180,9 @@ func (e *Experiment) NeedsDyno() bool {
 	return slices.ContainsFunc(e.Cells, func(c Cell) bool { return c.NeedsDyno })
 }
 
-// Mixed handles a --dyno flag that names a different program from the running one. It returns a caution that lists the
-// families that measure the running program anyway, or "" if there are none. It returns ErrUsage if no configuration
-// would start the named program.
+// Mixed handles a --dyno flag that names a program other than the running one. Some families of configurations ignore
+// the flag and measure the running program. Mixed returns a caution that lists these families, or "" if there are none.
+// It returns ErrUsage if no configuration would start the named program.
 func (e *Experiment) Mixed(dyno, child []string) (string, error) {
 	if len(dyno) == 0 || len(child) == 0 || samePath(dyno[0], child[0]) {
 		return "", nil
@@ -241,7 +244,7 @@ func (e *Experiment) FindPeers(ctx context.Context, path string) error {
 	return nil
 }
 
-// Turn is one repetition of one cell.
+// Turn is one repetition of one Cell.
 type Turn struct {
 	Cell   int
 	Number int
@@ -249,9 +252,9 @@ type Turn struct {
 	Name   string // shown in progress output
 }
 
-// Order returns all repetitions in execution order. Cells marked First come first. The other cells run in rounds of one
-// repetition each. In each round the blocks are shuffled, and so are the cells within a block. The cells of a block are
-// compared with each other and stay adjacent, so machine drift affects them equally.
+// Order returns all repetitions in execution order. Cells with First set run first. The other cells run in rounds, with
+// one repetition of each cell per round. Each round shuffles the blocks, and the cells within each block. The cells of
+// a block are compared with each other, so they stay adjacent and machine drift affects them equally.
 func (e *Experiment) Order(seed uint64) (turns []Turn) {
 	r := rand.New(rand.NewPCG(seed, 0x64796e6f))
 	var blocks [][]int

@@ -29,7 +29,7 @@ type Options struct {
 	Profiles string    // root of the profiles; default profiles/local, or profiles with Record
 	Data     string    // directory for temporary broker and log data; default Results
 	Record   bool      // the result is meant to be committed
-	Child    []string  // program and arguments that start a measuring child; required
+	Child    []string  // command that starts a child process for measurements; required
 	Out      io.Writer // receives the human-readable report; required
 	Err      io.Writer // receives progress output; required
 	Terminal bool      // Err is a terminal
@@ -76,8 +76,8 @@ type Lab struct {
 	last       []string   // cautions that are listed last and are exempt from cautionsMax
 }
 
-// Open reserves the machine. need is the peak disk usage of one repetition in bytes. Errors: ErrUsage, ErrBusy,
-// ErrNoSpace.
+// Open reserves the machine. The argument need is the peak disk usage of one repetition, in bytes. Errors: ErrUsage,
+// ErrBusy, ErrNoSpace.
 func Open(ctx context.Context, opt *Options, need int64, steps int) (_ *Lab, err error) {
 	opt.SetDefaults()
 	if opt.Record && !opt.Source.Exact() {
@@ -146,7 +146,7 @@ func (l *Lab) WaitQuiet(ctx context.Context, name string) error {
 		return err
 	}
 	if share > l.Opt.Quiet.Share {
-		// Package conclusion parses this text, also in recorded results.
+		// Package conclusion parses this text, and recorded results contain it, so the wording must not change.
 		l.Caution(fmt.Sprintf("other work used %.0f %% of the CPU before %s", 100*share, name))
 	}
 	return nil
@@ -193,9 +193,9 @@ func (l *Lab) Finish(run *record.Run) {
 	run.Notes = append(run.Notes, l.last...)
 }
 
-// Seal writes run to a result directory with the given name. other, if set, writes additional files there. Seal then
-// renders the report and, for a recorded run, rewrites the index of results. If the result cannot be sealed, its
-// directory is removed.
+// Seal writes a run to a result directory with the given name. The optional callback writes additional files there.
+// Seal then renders the report and, for a recorded run, rewrites the index of results. If the result cannot be sealed,
+// its directory is removed.
 func (l *Lab) Seal(run *record.Run, name string,
 	other func(dir *record.Dir) error) (dir *record.Dir, page string, err error) {
 	if dir, err = record.Create(l.Opt.Results, name, time.Now(), l.Opt.Profiles); err != nil {
@@ -227,7 +227,8 @@ func requireQuiet(ctx context.Context, rule machine.QuietRule, record bool) (cau
 	if err != nil || share <= rule.Share {
 		return "", err
 	}
-	// Package conclusion parses the caution up to "before", also in recorded results.
+	// Package conclusion parses this caution up to the word "before". Recorded results contain it too, so that part
+	// must not change.
 	text := fmt.Sprintf("other work uses %.0f %% of the CPU", 100*share)
 	if record {
 		return "", fmt.Errorf("%w: %s; a recorded run needs an idle machine. Stop that work, or run without --record",

@@ -147,7 +147,7 @@ func (l *Ledger) close() error {
 	return l.file.End(len(l.lines) > 0)
 }
 
-// done removes the ledger after its repetitions have been written to a result.
+// done removes the ledger file. It is called after the repetitions have been written to a result.
 func (l *Ledger) done() error {
 	l.lines = nil
 	return l.close()

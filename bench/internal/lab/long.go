@@ -9,9 +9,10 @@ import (
 	"dyno/bench/record"
 )
 
-// concludeLong judges the targets of a Long experiment. A load of several minutes averages out the noise for which
-// other experiments need repetitions, so the median decides even if there is only one run. A missed target is replaced
-// by its alternative if the alternative is met. A quick run decides nothing, and an unstable rate meets no target.
+// concludeLong judges the targets of an experiment that has Long set. Other experiments need repetitions to average out
+// noise, but a load of several minutes does that by itself. So the median decides even if there is only one repetition.
+// A missed target is replaced by its alternative if the alternative is met. In a quick run, no target is met or missed.
+// A configuration whose rate was unstable cannot meet a target.
 func (e *Experiment) concludeLong(run *record.Run, quick bool) record.Verdict {
 	v := conclusion.Conclude(run, nil) // The verdict names any failed or invalid repetitions.
 	if len(e.Targets) == 0 {
@@ -39,8 +40,8 @@ func (e *Experiment) concludeLong(run *record.Run, quick bool) record.Verdict {
 	return v
 }
 
-// judgeLong judges one goal by its median. If Against equals Arm, the goal is a lower bound on a ratio measured within
-// that configuration, such as the rate of its last minute relative to its first seconds.
+// judgeLong judges one goal by its median. If g.Against equals g.Arm, the goal is a lower bound on a ratio measured
+// within one configuration. An example is the rate in the last minute divided by the rate in the first seconds.
 func judgeLong(run *record.Run, g conclusion.Goal, quick bool) record.Target {
 	own := g.Against == g.Arm
 	if own {
@@ -71,8 +72,8 @@ func notLevel(run *record.Run, name string) bool {
 	return arm != nil && slices.Contains(arm.Values(conclusion.ValueSteady), 0)
 }
 
-// targetOrAlternative returns the target, or its alternative if only the alternative is met. The returned name includes
-// the value of the other goal, so that a result always shows both.
+// targetOrAlternative returns the target, or its alternative if only the alternative is met. The name of the returned
+// goal includes the measured value of the other goal, so that a result always shows both values.
 func targetOrAlternative(run *record.Run, target, alternative record.Target) record.Target {
 	figure := func(t *record.Target) string {
 		text := conclusion.TextOf(run, t)

@@ -104,7 +104,7 @@ func (r *progress) Clear() {
 	}
 }
 
-// draw replaces the line on the terminal. Source: ECMA-48, CSI K erases the rest of the line.
+// draw replaces the line on the terminal. The escape sequence CSI K erases the rest of the line (ECMA-48).
 func (r *progress) draw(line string) {
 	const widest = 110
 	if runes := []rune(line); len(runes) > widest {

@@ -13,16 +13,18 @@ import (
 	"dyno/bench/record"
 )
 
-// ObservedResult is the key of record.Arm.Observed that names the result in which a reused configuration was
-// measured, and the commit of that result.
+// ObservedResult is a key of record.Arm.Observed. For a reused configuration, its value names the result and the commit
+// that the measurements come from.
 const ObservedResult = "measured-in"
 
-// durationMin is the minimum of ExperimentConfig.Duration, given that rates are sampled once a second.
+// durationMin is the lowest allowed ExperimentConfig.Duration. Rates are sampled only once a second, so a shorter load
+// would have too few samples.
 const durationMin = 10 * time.Second
 
-// Select keeps the cells that cfg asks for. Without cfg.With these are the cells that cfg.Only names, or all cells.
-// With cfg.With, the cells that cfg.Only names are measured, and all other configurations are copied from the earlier
-// results. If several results contain a configuration, the last result is used. Error: ErrUsage.
+// Select keeps the configurations that cfg asks for. If cfg.With is empty, it keeps the configurations in cfg.Only, or
+// all of them if cfg.Only is empty too. If cfg.With is set, the configurations in cfg.Only are measured, and all others
+// are copied from the earlier results. If several results contain a configuration, the last result is used. Error:
+// ErrUsage.
 func (e *Experiment) Select(cfg ExperimentConfig) error {
 	switch {
 	case !e.Long && (cfg.Duration != 0 || len(cfg.With) > 0):
@@ -60,7 +62,8 @@ func (e *Experiment) Select(cfg ExperimentConfig) error {
 	return err
 }
 
-// reuse makes cells copy their repetitions from run. It skips cells that cfg.Only names or that run did not measure.
+// reuse makes configurations copy their repetitions from an earlier run. It skips the configurations that are listed in
+// cfg.Only, and those that the earlier run did not measure.
 func (e *Experiment) reuse(run *record.Run, cfg ExperimentConfig) error {
 	if _, name, _ := strings.Cut(run.ID, "-"); !strings.HasPrefix(name+"-", e.Name+"-") {
 		return fmt.Errorf("%s is not a result of experiment %s", run.ID, e.Name)
@@ -78,7 +81,8 @@ func (e *Experiment) reuse(run *record.Run, cfg ExperimentConfig) error {
 		if arm.Params[conclusion.ParamSystem] == "dyno" || e.reusedSource == (record.Commit{}) {
 			e.reusedSource = run.Commit
 		}
-		// The copies come first, so that a result of another machine is refused before anything is measured.
+		// Copied configurations run first, so that a result from another machine is rejected before anything is
+		// measured.
 		*c = Cell{Arm: c.Arm, Block: c.Block, Params: arm.Params, Repetitions: len(arm.Repetitions), First: true,
 			Measure: copyFrom(run, arm), reused: true}
 	}
@@ -90,7 +94,7 @@ func (e *Experiment) reuse(run *record.Run, cfg ExperimentConfig) error {
 	return nil
 }
 
-// copyFrom returns the Measure of a reused cell.
+// copyFrom returns a Cell.Measure function that copies a repetition from an earlier run.
 func copyFrom(run *record.Run, arm *record.Arm) func(context.Context, *CellEnv) error {
 	return func(_ context.Context, b *CellEnv) error {
 		if then, now := run.Environment.Fingerprint, b.Lab.Env.Fingerprint; then != now {
@@ -102,7 +106,7 @@ func copyFrom(run *record.Run, arm *record.Arm) func(context.Context, *CellEnv) 
 				process.ErrUsage, run.ID)
 		}
 		*b.Rep, b.Observed = arm.Repetitions[b.Rep.Number-1], maps.Clone(arm.Observed)
-		if b.Observed[ObservedResult] == "" { // If it is set, run itself copied the configuration from an older result.
+		if b.Observed[ObservedResult] == "" { // If the key is set, the earlier run was itself a copy.
 			b.Observe(ObservedResult, fmt.Sprintf("%s, of commit %.10s", run.ID, run.Commit.Hash))
 		}
 		return nil

@@ -22,8 +22,9 @@ type Storage struct {
 const (
 	// DefaultWALBudget is the WAL budget of a node with default settings.
 	DefaultWALBudget = 4 << 30
-	// retainedBudgets is the amount of data that each node retains, as a multiple of its WAL budget. With less, records
-	// would expire while they are still in the WAL, and reclaim would have nothing to keep.
+	// retainedBudgets is the amount of data that each node retains, as a multiple of its WAL budget. With a smaller
+	// multiple, records would expire while they are still in the WAL, and WAL reclaim would find no live records to
+	// keep.
 	retainedBudgets = 3
 	// retentionEvery is short so that a node overshoots its retention limit by only one second of load.
 	retentionEvery = time.Second
@@ -32,15 +33,15 @@ const (
 // NewStorage derives the sizes from the WAL budget of one node and the layout of the topic.
 func NewStorage(walBudget int64, nodes, partitions, rf int) Storage {
 	const mib = conclusion.Mib
-	replicas := int64(max(1, partitions*rf/nodes)) // on the node that has the fewest
+	replicas := int64(max(1, partitions*rf/nodes)) // replica count of the node that has the fewest
 	retention := (retainedBudgets*walBudget/replicas + mib - 1) / mib * mib
 	return Storage{WALBudget: walBudget, WALSegment: min(walBudget/8/mib*mib, 64*mib),
 		Retention: retention, Segment: min(max(retention/6/mib*mib, mib), 128*mib),
 		nodes: nodes, partitions: partitions, rf: rf}
 }
 
-// FillRecords returns the number of records of the given size after which retention deletes the first file of every
-// partition.
+// FillRecords returns how many records of the given size must be written before retention deletes the first file of
+// every partition.
 func (s Storage) FillRecords(recordBytes int) int64 {
 	return int64(s.partitions) * (s.Retention + s.Segment) / int64(recordBytes)
 }
@@ -48,12 +49,13 @@ func (s Storage) FillRecords(recordBytes int) int64 {
 // DiskNeed returns an upper bound on the cluster's disk usage for a load of any length. Records in the WAL count
 // towards retention.
 func (s Storage) DiskNeed() int64 {
-	const spareSegments = 4 // spare, partly written and partly expired
+	const spareSegments = 4 // WAL segments per node that are spare, partly written or partly expired
 	return int64(s.partitions*s.rf)*(s.Retention+2*s.Segment) + int64(s.nodes)*spareSegments*s.WALSegment +
 		int64(2*retentionEvery.Seconds()*throughputMax)
 }
 
-// Settings returns the file for `dyno up --config`: the YAML document base, which may be empty, with these sizes.
+// Settings adds these sizes to the given YAML document, which may be empty. It returns the contents of a file for `dyno
+// up --config`.
 func (s Storage) Settings(base string) (string, error) {
 	settings := map[string]any{}
 	if err := yaml.Unmarshal([]byte(base+"\n"), &settings); err != nil {

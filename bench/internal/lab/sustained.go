@@ -26,13 +26,13 @@ var SustainedUnits = slices.Concat(LoadUnits, conclusion.UnitsOf(conclusion.Valu
 	conclusion.ValueDiskRead, conclusion.ValueReclaimed, conclusion.ValueFreed, conclusion.ValueUnchecked,
 	conclusion.ValueSteady))
 
-// The size of the file that measures the disk's raw rate. A long run can afford the time for the larger file.
+// These are the sizes of the file used to measure the disk's raw rate. A long run has time for the larger file.
 const (
 	diskProbeShort = 256 << 20
 	diskProbeLong  = 1 << 30
 )
 
-// measureDisk measures the raw rates of the disk once for a trial and its later copies.
+// measureDisk measures the raw rates of the disk. It stores them in t, so later loads and copies of t reuse them.
 func (t *Trial) measureDisk(ctx context.Context) (err error) {
 	if !t.Sustained || t.SkipDiskRate || t.disk.Write > 0 {
 		return nil
@@ -50,9 +50,9 @@ func (t *Trial) measureDisk(ctx context.Context) (err error) {
 	return err
 }
 
-// fill writes t.Fill records as fast as the cluster takes them. It returns nil if the trial has no fill.
-// The fill also probes the generator for the load: a probe between the two would compete with WAL reclaim, and would
-// give reclaim time to catch up.
+// fill writes t.Fill records as fast as the cluster accepts them. It returns nil if t.Fill is 0. It also probes the
+// generator's capacity for the load that follows. A separate probe between the fill and the load would compete with WAL
+// reclaim, and would give reclaim time to catch up.
 func (t *Trial) fill(ctx context.Context, c *process.Cluster, series *series) (*LoadResult, error) {
 	if t.Fill == 0 {
 		return nil, nil
@@ -106,7 +106,7 @@ func (s *series) observe(p loadgen.Progress) {
 // restart prepares for the next load, whose clock and counts begin at zero.
 func (s *series) restart() { *s = series{rates: s.rates} }
 
-// addSustained adds the series and the values of SustainedUnits to a repetition.
+// addSustained adds the throughput of each second and the values of SustainedUnits to a repetition.
 func (t *Trial) addSustained(rep *record.Repetition, m TrialResult) {
 	if rates := m.Watch.series.rates; len(rates) > 0 {
 		rep.Series = map[string][]float64{"throughput": rates}

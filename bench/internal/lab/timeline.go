@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// Timeline collects the acknowledgements of a steady load by partition. Hear is called by the job's goroutine, and the
-// other methods may be called by any goroutine.
+// Timeline collects the acknowledgements of a steady load by partition. The Hear method is called by the job's
+// goroutine, and the other methods may be called by any goroutine.
 //
 // The load has one producer, and each partition acknowledges records in send order. So the acks of a partition are
 // sorted by both Sent and At.
@@ -47,21 +47,21 @@ func (t *Timeline) Hear(raw json.RawMessage) (SteadyReport, error) {
 	return report, nil
 }
 
-// SentAfter returns the acknowledgement time of the first record that was sent after moment, or false if there is none
-// yet. It ignores earlier records, because their acknowledgements can arrive late even while the partition accepts no
-// writes.
+// SentAfter returns the acknowledgement time of the first record that was sent after the given moment, or false if
+// there is none yet. It ignores earlier records, because their acknowledgements can arrive late even while the
+// partition accepts no writes.
 func (t *Timeline) SentAfter(partition int, moment int64) (at int64, ok bool) {
 	return t.first(partition, func(a Ack) bool { return a.Sent > moment })
 }
 
-// AckedAfter returns the time of the first acknowledgement after moment, regardless of when the record was sent. It
-// returns false if there is none yet.
+// AckedAfter returns the time of the first acknowledgement after the given moment, regardless of when the record was
+// sent. It returns false if there is none yet.
 func (t *Timeline) AckedAfter(partition int, moment int64) (at int64, ok bool) {
 	return t.first(partition, func(a Ack) bool { return a.At > moment })
 }
 
-// first returns the time of the first acknowledgement for which late is true. late must also be true for all later
-// acknowledgements.
+// first returns the time of the first acknowledgement that satisfies the predicate. Once the predicate is true, it must
+// stay true for all later acknowledgements.
 func (t *Timeline) first(partition int, late func(Ack) bool) (at int64, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -73,7 +73,7 @@ func (t *Timeline) first(partition int, late func(Ack) bool) (at int64, ok bool)
 	return acks[i].At, true
 }
 
-// Stall returns the longest period between from and to in which some partition had no acknowledgement.
+// Stall returns the longest time that any partition went without an acknowledgement in the interval (from, to).
 func (t *Timeline) Stall(from, to int64) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -105,8 +105,9 @@ func (t *Timeline) Waits(from, to int64) (waits []float64) {
 	return waits
 }
 
-// Await blocks until find succeeds for each of the partitions, and returns the values in the order of partitions. It
-// retries after each report. It returns a *Standstill after timeout, or the error of ctx.
+// Await blocks until the find callback has succeeded for each of the partitions, and returns the values in the same
+// order as the partitions. It retries after each report. It returns a *Standstill if the timeout expires, and ctx.Err()
+// if ctx ends.
 func (t *Timeline) Await(ctx context.Context, partitions []int, timeout time.Duration,
 	find func(partition int) (int64, bool)) ([]int64, error) {
 	timer := time.NewTimer(timeout)

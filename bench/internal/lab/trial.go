@@ -32,15 +32,15 @@ type Trial struct {
 	Spec   LoadSpec // the load; the trial fills in the broker addresses
 	// Compare checks that all replicas have the same contents after the load is verified.
 	Compare bool
-	// Overload keeps the result valid if some records could not be sent in time. Each such record enters the response
-	// time distribution with a lower bound.
+	// Overload keeps the result valid if some records could not be sent in time. For each such record, the distribution
+	// of response times gets a lower bound instead of a measured time.
 	Overload bool
 	// Sustained adds the throughput of each second and the values of SustainedUnits to the repetition.
 	Sustained bool
 	// SkipDiskRate skips the measurement of the disk's raw rates that Sustained implies, which saves a few seconds.
 	SkipDiskRate bool
-	// Fill is how many records are written at full speed before the load, to take the brokers past their WAL budget
-	// and retention limit. They are verified like the records of the load.
+	// Fill is the number of records that are written at full speed before the load, to take the brokers past their WAL
+	// budget and retention limit. These records are verified like the records of the load.
 	Fill int64
 
 	// During, if set, runs in its own goroutine, starting at the first progress report of the timed window. The brokers
@@ -88,7 +88,8 @@ func (t *Trial) Run(ctx context.Context) (m TrialResult, err error) {
 	return m, err
 }
 
-// WithCluster starts the brokers, calls work and stops them. It returns after all brokers have exited.
+// WithCluster starts the brokers, calls the work callback and stops the brokers. It returns after all brokers have
+// exited.
 func (t *Trial) WithCluster(ctx context.Context, work func(context.Context, *process.Cluster) error) error {
 	c, err := t.Start(ctx)
 	if err != nil {
@@ -101,8 +102,8 @@ func (t *Trial) WithCluster(ctx context.Context, work func(context.Context, *pro
 	return err
 }
 
-// Load runs the load generator against c and samples both during the timed window. A sampling error cancels the load,
-// because a repetition without samples is useless.
+// Load runs the load generator against the cluster. During the timed window it samples the generator and the brokers. A
+// sampling error cancels the load, because a repetition without samples is useless.
 func (t *Trial) Load(ctx context.Context, c *process.Cluster) (m TrialResult, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -146,8 +147,8 @@ func (t *Trial) Load(ctx context.Context, c *process.Cluster) (m TrialResult, er
 	return TrialResult{Load: &res, Watch: w, fill: fill}, err
 }
 
-// GenerateLoad applies a load to a running cluster, using the lab's measuring child. onProgress, if set, receives the
-// progress reports.
+// GenerateLoad applies a load to a running cluster from a child process. onProgress, if set, receives the progress
+// reports.
 func GenerateLoad(ctx context.Context, l *Lab, spec LoadSpec, onProgress func(loadgen.Progress)) (LoadResult, error) {
 	j := process.Job{Name: "the load generator", Argv: l.Child, Work: WorkLoad, Spec: spec}
 	if onProgress != nil {
@@ -187,7 +188,7 @@ func (t *Trial) compareReplicas(ctx context.Context, c *process.Cluster) (string
 }
 
 // Judge fills in the values and the status of a repetition from the measurements. A failed or invalid repetition keeps
-// its values, because such runs are stored too.
+// its values, because results store such repetitions too.
 func (t *Trial) Judge(rep *record.Repetition, m TrialResult) error {
 	values, err := m.Watch.Values(t.Spec.SizeBytes)
 	if err != nil && !errors.Is(err, process.ErrInvalid) {
@@ -303,8 +304,8 @@ func ReportValues(values map[string]float64, r *loadgen.Report) {
 const throughputMax = 900 << 20
 
 // DiskNeed returns an upper bound on the disk usage of a load of the given duration. Every replica writes its data to
-// the WAL, may copy it once to its partition files, and keeps spare segments. The bound does not depend on the number
-// of brokers, because they share the cores and the disk of one machine.
+// the WAL, and may copy the data once to its partition files. It also keeps spare segments. The bound does not depend
+// on the number of brokers, because they share the cores and the disk of one machine.
 func DiskNeed(long time.Duration) int64 {
 	const (
 		copies = 2

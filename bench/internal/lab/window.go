@@ -14,8 +14,8 @@ import (
 	"dyno/loadgen"
 )
 
-// The broker counters that the lab reads. If a counter is missing, the values that depend on it are omitted from the
-// result. It is never treated as zero.
+// The lab reads these broker counters. If a counter is missing, the values that depend on it are omitted from the
+// result. A missing counter is never treated as zero.
 const (
 	MetricSyncs     = "dyno_wal_fdatasyncs_total"
 	MetricWritten   = "dyno_wal_written_bytes_total"
@@ -40,8 +40,8 @@ type WindowPoint struct {
 	Acked      int64
 	client     process.Usage
 	Brokers    process.Total
-	device     uint64 // bytes written since boot by the device of the data directory
-	deviceRead uint64 // bytes read by that device
+	device     uint64 // bytes that the data directory's block device has written since boot
+	deviceRead uint64 // bytes that the same device has read since boot
 	hasDisk    bool
 	machine    machine.Pressures
 }
@@ -92,7 +92,8 @@ func (w *WindowSampler) sample(pid int, raw json.RawMessage) (err error) {
 	at := &WindowPoint{Acked: p.Acked}
 	at.client, err = process.ReadUsage(pid)
 	if w.closed && (err != nil || at.client.Ended) {
-		// A generator that verifies live exits right after its last report. The previous point then ends the window.
+		// A generator that verifies records during the load exits right after its last report. The previous sample then
+		// ends the window.
 		return nil
 	}
 	if err != nil {
@@ -115,8 +116,8 @@ func (w *WindowSampler) sample(pid int, raw json.RawMessage) (err error) {
 	return nil
 }
 
-// LoadUnits declares the values of a load on a cluster: first those measured by the generator, then those of
-// WindowSampler.Values.
+// LoadUnits declares the values of a load on a cluster. The values that the generator measures come first, followed by
+// the values from WindowSampler.Values.
 var LoadUnits = conclusion.UnitsOf(
 	"throughput", "bandwidth", "response_p50", "response_p99", "response_p999", "offered", "acked", "lost",
 	"duplicated", "reordered", "corrupted", "fsyncs", "fsync_mean", "entries_per_sync", "records_per_sync",
@@ -211,8 +212,8 @@ func (w *WindowSampler) delta(name string) (float64, bool) {
 	return to - from, ok && ok2
 }
 
-// Phase describes the WAL's activity during the window. It lists whether the WAL zero-filled new segments, wrote to
-// space that was only allocated, wrote to pre-filled space, recycled segments, and moved entries to the partition
+// Phase lists what the WAL did during the window. The possible activities are zero-filling new segments, writing to
+// space that was only allocated, writing to pre-filled space, recycling segments, and moving entries to the partition
 // files. Moved bytes are written twice.
 func (w *WindowSampler) Phase() string {
 	var words []string
