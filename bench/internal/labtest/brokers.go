@@ -34,8 +34,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// The test binary acts as a fake dyno. With the argument "up" it runs a cluster of fake brokers in one process, and
-// with "child" it is a measuring child. If it is invoked as dyno-peers, it fakes that program.
+// The test binary acts as a fake dyno. With the argument "up" it runs a cluster of fake brokers in one process. With
+// the argument "child" it runs one measurement. If it is invoked as dyno-peers, it fakes that program.
 const (
 	FakeEnv = "DYNO_BENCH_FAKE" // selects the behavior of the fake broker
 	markEnv = "DYNO_BENCH_MARK" // identifies the test that started a process
@@ -50,15 +50,15 @@ const (
 	FakeBroken = "broken" // exits at once with an error
 	FakeApart  = "apart"  // node 3 reports a different checksum
 	FakeDies   = "dies"   // crashes during the load
-	// FakeLoses has good brokers. Its micro benchmark loses records in a directory named FakeLoses, and crashes in a
-	// directory named FakeDies.
+	// FakeLoses has working brokers but a faulty micro benchmark. The benchmark loses records if its directory is named
+	// FakeLoses, and crashes if its directory is named FakeDies.
 	FakeLoses = "loses"
 	FakeHangs = "hangs" // a peer whose servers stop responding
 	FakeOld   = "old"   // lacks the current flags and kinds of work
 )
 
-// PlayDyno runs the fake and exits if the test binary was started as a fake. Otherwise it returns. serve is the main
-// function of dyno's measuring child.
+// PlayDyno returns at once unless the test binary was started as a fake. In that case it runs the fake and exits. The
+// serve callback is the main function of the child process that runs dyno's measurements.
 func PlayDyno(serve func(context.Context, io.Writer) error) {
 	way := os.Getenv(FakeEnv)
 	if len(os.Args) < 2 || way == "" {
@@ -84,7 +84,7 @@ func PlayDyno(serve func(context.Context, io.Writer) error) {
 	}
 }
 
-// RemoveDyno deletes the programs that were built for the tests, and exits with code.
+// RemoveDyno deletes the programs that were built for the tests, and exits with the given code.
 func RemoveDyno(code int) {
 	for _, dir := range scratch {
 		_ = os.RemoveAll(dir) // leftovers in the temporary directory are harmless
@@ -189,7 +189,7 @@ func PeersLink(t *testing.T) string {
 	return link
 }
 
-// fakeUp is `dyno up` with an in-memory broker.
+// fakeUp imitates `dyno up` with an in-memory broker.
 func fakeUp(args []string) int {
 	way := os.Getenv(FakeEnv)
 	if slices.Contains(args, "--help") {
@@ -231,11 +231,11 @@ func fakeUp(args []string) int {
 const (
 	// FakeHadSettings is the file that a fake broker creates in its data directory if it was given settings.
 	FakeHadSettings = "settings"
-	// FakeArm holds the node settings of the only slow arm that the fakes support.
+	// FakeArm holds the node settings of the only deliberately slow produce path that the fakes support.
 	FakeArm = "experiment:\n  only_to_measure: true\n  batch: timer\n"
 )
 
-// checkSettings returns an error unless the settings are those of FakeArm or of gRPC with TLS.
+// checkSettings returns an error unless the settings either equal FakeArm or select gRPC with TLS.
 func checkSettings(settings, transport, had string) error {
 	text, err := os.ReadFile(settings)
 	if err == nil && string(text) != FakeArm && (transport != "grpc" || !strings.Contains(string(text), "peer_tls")) {
@@ -244,7 +244,7 @@ func checkSettings(settings, transport, had string) error {
 	return errors.Join(err, os.WriteFile(had, nil, 0o600))
 }
 
-// fakeNodes serves the given number of nodes on consecutive ports until it receives a signal on stop.
+// fakeNodes serves the given number of nodes on consecutive ports until it receives a signal on the stop channel.
 func fakeNodes(way string, port, nodes int, stop <-chan os.Signal) error {
 	ports := make([]int, nodes)
 	for i := range ports {
@@ -274,7 +274,7 @@ func fakeNodes(way string, port, nodes int, stop <-chan os.Signal) error {
 		if i == 0 {
 			counted = &requests // the first node reports the counters of the whole cluster
 		}
-		// ends with the process
+		// The admin server runs until the process exits.
 		go func() { _ = http.Serve(admin, fakeAdmin(counted, ids.NodeID(i+1), way, &layout)) }()
 		list = append(list, process.Node{ID: i + 1, PID: os.Getpid(), Kafka: fmt.Sprintf("127.0.0.1:%d", p),
 			Admin: admin.Addr().String()})

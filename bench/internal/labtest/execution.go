@@ -31,7 +31,8 @@ func BareExecution(t *testing.T) *lab.Execution {
 		Lab: &lab.Lab{Opt: opt, Work: work, Progress: lab.NewProgress(io.Discard, false, 1)}}
 }
 
-// BareEnvironment returns the environment of a new repetition, with a minimal lab that has only a measuring child.
+// BareEnvironment returns the environment of a new repetition. Its minimal lab has only the command that starts a child
+// process.
 func BareEnvironment(child ...string) *lab.CellEnv {
 	return &lab.CellEnv{Lab: &lab.Lab{Progress: lab.NewProgress(io.Discard, false, 1), Child: child},
 		Rep: &record.Repetition{Status: record.OK, Values: map[string]float64{}}}
@@ -54,7 +55,7 @@ func FakeSuite() benchmark.SuiteConfig {
 		Warmup: 100 * time.Millisecond, Window: 2500 * time.Millisecond, Burst: true}
 }
 
-// WatchWriter calls Act the first time a write contains Word.
+// WatchWriter calls its Act callback the first time that the written bytes contain the string in Word.
 type WatchWriter struct {
 	Word string
 	once sync.Once

@@ -50,7 +50,8 @@ func WriteLog(t *testing.T, path string, seconds int) {
 	}
 }
 
-// Report tests use the repository's recorded results, extended with any features that those results lack.
+// CopyFile copies a file and creates its parent directories. Report tests copy the repository's recorded results, and
+// then add any features that those results lack.
 
 func CopyFile(t *testing.T, from, to string) {
 	t.Helper()
@@ -172,7 +173,7 @@ func Sustained(t *testing.T, root string) string {
 	return dir
 }
 
-// RewriteRun applies edit to a result's run.json.
+// RewriteRun applies the edit callback to a result's run.json.
 func RewriteRun(t *testing.T, dir string, edit func(*record.Run)) {
 	t.Helper()
 	run, err := record.Open(dir)

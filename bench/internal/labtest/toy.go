@@ -36,8 +36,8 @@ func main() {
 }
 `
 
-// ToyRepo creates a repository with four commits: base, one that only edits comments, one that costs more, and one that
-// does not build.
+// ToyRepo creates a repository with four commits. The first is the base, the second only edits comments, the third
+// raises the cost, and the fourth does not build.
 func ToyRepo(t *testing.T) *gittest.Repo {
 	t.Helper()
 	dir, err := linkOnce()
@@ -177,8 +177,8 @@ func ToyRun(ctx context.Context, path string,
 	return cost, hash, errors.Join(readErr, err, cmd.Wait(), ctx.Err())
 }
 
-// ToyCompare prepares a comparison of the toy's commits that is judged after one block and one null block. The test
-// fails if a build or a process is left behind.
+// ToyCompare prepares a comparison of the toy's commits. It is judged after one block of base against head and one
+// block of base against itself. The test fails if a build or a process is left behind.
 func ToyCompare(t *testing.T, repo *gittest.Repo, head string) (lab.Options, compare.Comparison, *ToyBenchmark) {
 	t.Helper()
 	opt := FakeLab(t, FakeGood)
