@@ -26,9 +26,9 @@ type Rates struct {
 	Read   float64
 }
 
-// DiskRates measures the disk under dir. It uses direct I/O in blocks of 1 MiB on a temporary file of size bytes. The
-// timed writes overwrite space that was written before, as the WAL does. The error is errors.ErrUnsupported if the
-// file system has no direct I/O.
+// DiskRates measures the disk that holds dir. It uses direct I/O in blocks of 1 MiB on a temporary file of the given
+// size. The timed writes overwrite space that was written before, as the WAL does. The error is errors.ErrUnsupported
+// if the file system has no direct I/O.
 func DiskRates(ctx context.Context, dir string, size int64) (_ Rates, err error) {
 	path := filepath.Join(dir, ".disk-rate")
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_RDWR|unix.O_DIRECT, 0o600)
@@ -41,7 +41,8 @@ func DiskRates(ctx context.Context, dir string, size int64) (_ Rates, err error)
 	}
 	defer func() { err = errors.Join(err, f.Close(), os.Remove(path)) }()
 	block := vfs.Aligned(2 * diskRateBlock)[:diskRateBlock] // 2 MiB gets a huge page, as the WAL's buffers do.
-	_, _ = rand.Read(block)                                 // It never fails. Some disks skip blocks of zeros.
+	// Use random data, because some disks skip blocks of zeros. rand.Read never fails.
+	_, _ = rand.Read(block)
 	writeSynced := func(p []byte, off int64) (int, error) {
 		n, err := f.WriteAt(p, off)
 		if err == nil && (off+int64(n))%syncedBytes == 0 {

@@ -54,8 +54,8 @@ type GoFacts struct {
 	GOMEMLIMIT string `json:"gomemlimit"`
 }
 
-// Pressures is a snapshot of the machine's load. It holds the 10-second PSI "some" averages in percent, and the CPU
-// time counters since boot in clock ticks.
+// Pressures is a snapshot of the machine's load. It holds the 10-second "some" averages of Linux's pressure stall
+// information (PSI), in percent. It also holds the CPU time counters since boot, in clock ticks.
 type Pressures struct {
 	CPUSome10    float64 `json:"cpu_some_avg10"`
 	IOSome10     float64 `json:"io_some_avg10"`
@@ -78,8 +78,8 @@ func (e *Environment) StealShare() float64 {
 	return float64(e.After.StealTicks-e.Before.StealTicks) / float64(total)
 }
 
-// Capture describes the machine and the file system that contains dir. It only reads /proc and /sys; Probe is a
-// separate step because it takes time. The result contains no host name or path.
+// Capture describes the machine and the file system that contains dir. It only reads /proc and /sys. The function Probe
+// is a separate step because it takes time. The result contains no host name or path.
 func Capture(dir string) (Environment, error) {
 	var env Environment
 	fs, err := filesystemOf(dir)
@@ -116,8 +116,8 @@ func (f Facts) Fingerprint() string {
 	return hex.EncodeToString(sum[:6])
 }
 
-// Cautions lists reasons for caution when comparing two results that have the same fingerprint: the Go settings differ,
-// or a probe differs by more than a factor of 1.5.
+// Cautions lists reasons for caution when comparing two results that have the same fingerprint. It reports different Go
+// settings, and each probe whose times differ by more than a factor of 1.5.
 func (e *Environment) Cautions(other *Environment) []string {
 	var out []string
 	if e.Go != other.Go {
@@ -143,7 +143,7 @@ func ReadPressures() Pressures {
 		p.Load1, _ = strconv.ParseFloat(f[0], 64)
 	}
 	fields := strings.Fields(readLine("/proc/stat"))
-	for i := 1; i < len(fields) && i <= 8; i++ { // the fields user to steal; guest time is included in user
+	for i := 1; i < len(fields) && i <= 8; i++ { // columns "user" through "steal"; "user" includes guest time
 		v, _ := strconv.ParseUint(fields[i], 10, 64)
 		p.TotalTicks += v
 		switch i {

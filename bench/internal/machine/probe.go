@@ -16,8 +16,8 @@ import (
 // in two runs. They are not benchmark results.
 type Probes struct {
 	SyncGrowNs      float64 `json:"sync_grow_ns"`      // pwrite of 4 KiB plus fdatasync, extending the file
-	SyncFallocateNs float64 `json:"sync_fallocate_ns"` // the same, into fallocated space
-	SyncWrittenNs   float64 `json:"sync_written_ns"`   // the same, overwriting written space
+	SyncFallocateNs float64 `json:"sync_fallocate_ns"` // the same write and sync, into fallocated space
+	SyncWrittenNs   float64 `json:"sync_written_ns"`   // the same write and sync, over previously written space
 	LoopbackNs      float64 `json:"loopback_ns"`       // TCP round trip of one byte
 	CPULoopNs       float64 `json:"cpu_loop_ns"`       // CRC32C over 1 MiB
 }
@@ -125,7 +125,7 @@ func probeCPU() (float64, error) {
 	})
 }
 
-// medianDuration runs step n times and returns the median duration in ns.
+// medianDuration calls the step function n times and returns the median duration in ns.
 func medianDuration(n int, step func(i int) error) (float64, error) {
 	times := make([]time.Duration, n)
 	for i := range times {

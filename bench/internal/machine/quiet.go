@@ -40,8 +40,9 @@ var (
 	AnyLoad = QuietRule{Share: 1, Window: time.Millisecond, WaitMax: time.Millisecond}
 )
 
-// Between returns the rule to apply between two repetitions, which has a shorter sample and a shorter wait. One short
-// sample is enough on a machine that was idle before the run. A busy machine only causes a caution.
+// Between returns the rule to apply between two repetitions. That rule samples and waits for less time than r does. One
+// short sample is enough on a machine that was idle before the run. If the machine is busy, the result only gets a
+// caution.
 func (r QuietRule) Between() QuietRule {
 	r.Window, r.WaitMax = min(r.Window, 150*time.Millisecond), min(r.WaitMax, time.Second)
 	return r
