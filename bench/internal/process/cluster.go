@@ -58,7 +58,7 @@ func (n *Node) running() bool {
 
 const (
 	startTimeout = 60 * time.Second // from launch until all nodes are ready
-	stopTimeout  = 30 * time.Second // long enough for a drain and the final sync
+	stopTimeout  = 30 * time.Second // time for a node to drain and do its final sync before it is killed
 	portFirst    = 21000
 	PortStep     = 10 // maximum number of nodes per cluster
 	portTries    = 200
@@ -160,7 +160,8 @@ func (c *Cluster) Stop() error {
 		}
 	}
 	if err := c.Up.Stop(stopTimeout); c.Restarted == nil || c.upChildren.Load() > 0 {
-		// If the lab stopped all of its children, `dyno up` has already exited with an error, which is ignored.
+		// If the lab has stopped every child of `dyno up`, then `dyno up` has already exited with an error. That error
+		// is ignored.
 		endings[len(c.Restarted)] = err
 	}
 	wg.Wait()
@@ -209,8 +210,8 @@ func (c *Cluster) Died() error {
 	return nil
 }
 
-// WhileUp calls work with a context that is cancelled if `dyno up` exits unexpectedly, so that work does not wait for
-// responses from dead brokers. It leaves no goroutine running.
+// WhileUp calls the work callback with a context that is cancelled if `dyno up` exits unexpectedly. The callback
+// therefore does not wait for responses from dead brokers. WhileUp leaves no goroutine running.
 func (c *Cluster) WhileUp(ctx context.Context, work func(context.Context) error) error {
 	up, cancel := context.WithCancel(ctx)
 	joined := make(chan struct{})
@@ -291,8 +292,8 @@ func (c *Cluster) Sample(ctx context.Context, client *http.Client) (Total, error
 	return t, nil
 }
 
-// FreePorts returns a base port such that the Kafka, Raft (+100) and admin (+200) ports of the given number of nodes
-// are free.
+// FreePorts finds free ports for the given number of nodes, and returns the first Kafka port. Each node's Raft port is
+// its Kafka port + 100, and its admin port is its Kafka port + 200.
 func FreePorts(nodes int) (int, error) {
 	if nodes < 1 || nodes > PortStep {
 		return 0, fmt.Errorf("%w: %d nodes: want 1 to %d", ErrUsage, nodes, PortStep)
@@ -320,8 +321,8 @@ func blockFree(base, nodes int) bool {
 }
 
 const (
-	// DefaultRepetitions applies to cells that have a target. The range of six samples contains the true median with
-	// 96.9 % confidence.
+	// DefaultRepetitions is the number of repetitions of a configuration that has a target. The range of six samples
+	// contains the true median with 96.9 % confidence.
 	DefaultRepetitions = 6
 	DefaultNodes       = 3
 	DefaultClients     = 64 // clients of a closed-loop load

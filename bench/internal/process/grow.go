@@ -28,7 +28,7 @@ func (c *Cluster) PlanForOneMore(ctx context.Context, client *http.Client) (p Re
 }
 
 // Add adds a node to the cluster with the same commands that an operator would use. dir is the node's data directory,
-// and more holds extra arguments for `dyno serve`. Add does not wait until the node is ready.
+// and any further arguments are passed to `dyno serve`. Add does not wait until the node is ready.
 func (c *Cluster) Add(ctx context.Context, client *http.Client, dir string, more ...string) error {
 	l, err := c.Layout(ctx, client, 0)
 	if err != nil {

@@ -5,16 +5,17 @@ import (
 	"sync"
 )
 
-// interleaver passes a turn round-robin among concurrent children, so that only one child works at a time. It starts
-// with place 0 and skips children that have left. The speed of a shared machine drifts over seconds, and if the
-// children ran one after another, the drift would look like a difference between them.
+// interleaver passes a turn round-robin among concurrent child processes, so that only one child works at a time. Each
+// child has an index, called its place. The rotation starts at place 0 and skips children that have left. The speed of
+// a shared machine drifts over seconds. If the children ran one after another, the drift would look like a difference
+// between them.
 //
 // An interleaver is safe for concurrent use. A nil interleaver lets all children work at once.
 type interleaver struct {
 	turns []chan struct{} // indexed by place, capacity 1; at most one channel holds the turn
 
 	mu     sync.Mutex
-	holder int    // place that has the turn, or -1
+	holder int    // index of the child that has the turn, or -1
 	gone   []bool // indexed by place
 }
 
@@ -27,7 +28,8 @@ func newInterleaver(places int) *interleaver {
 	return r
 }
 
-// next passes the turn on if place has it, and blocks until place gets the turn. It fails only if ctx ends.
+// next blocks until the given child gets the turn. If that child already has the turn, it passes the turn on first. The
+// only possible error is ctx.Err().
 func (r *interleaver) next(ctx context.Context, place int) error {
 	if r == nil {
 		return nil
@@ -59,7 +61,7 @@ func (r *interleaver) pass(place int) {
 	}
 }
 
-// leave removes place from the rotation. If place has the turn or is about to get it, the turn is passed on.
+// leave removes a child from the rotation. If the child has the turn or is about to get it, the turn is passed on.
 func (r *interleaver) leave(place int) {
 	if r == nil {
 		return

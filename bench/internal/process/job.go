@@ -20,7 +20,7 @@ import (
 // Job is one request to one child process.
 type Job struct {
 	Name string
-	Argv []string // program and arguments that start a measuring child
+	Argv []string // command that starts the child process
 	Work string   // name of the work, as registered in the child
 	Spec any
 	// Progress, if set, is called on the job's goroutine with the child's pid and each progress report. The job reads
@@ -28,16 +28,17 @@ type Job struct {
 	Progress func(pid int, report json.RawMessage)
 	// Ready, if set, is called with the child's pid each time the child reports that it is ready.
 	Ready func(pid int)
-	// Stop, if set, is closed to make the child finish and return its result. It must not be closed before the child's
-	// first report.
+	// Stop is an optional channel. Closing it makes the child finish and return its result. It must not be closed
+	// before the child's first report.
 	Stop <-chan struct{}
 	// Turn, if set, is called each time just before the child is told to proceed.
 	Turn func()
-	// Silence is the longest time that the child may produce no output after it is told to proceed. 0 means no limit.
+	// Silence is how long the lab waits for output from a child that it has told to proceed. If Silence is 0, the lab
+	// waits indefinitely.
 	Silence time.Duration
 }
 
-// A child has childGrace to exit after finishing its work, and cancelGrace to exit after being cancelled.
+// A child must exit within childGrace after it finishes its work, or within cancelGrace after it is cancelled.
 const (
 	childGrace  = 10 * time.Second
 	cancelGrace = 2 * time.Second
@@ -49,9 +50,9 @@ func RunJob[T any](ctx context.Context, j Job) (T, error) {
 	return answers[0], err
 }
 
-// RunJobs starts one process per job. Once all of them are ready, it calls began and lets them start at the same time.
-// It returns the results in the order of jobs, and always waits until every child has exited. The first error cancels
-// the other jobs. Errors: ErrStart, ErrNoSpace, or the error reported by a child.
+// RunJobs starts one process per job. Once all of them are ready, it calls the began callback and lets them start at
+// the same time. It returns the results in the order of jobs, and always waits until every child has exited. The first
+// error cancels the other jobs. Errors: ErrStart, ErrNoSpace, or the error reported by a child.
 func RunJobs[T any](ctx context.Context, jobs []Job, began func()) ([]T, error) {
 	return runJobs[T](ctx, jobs, began, nil, nil)
 }
@@ -62,8 +63,8 @@ func RunInterleaved[T any](ctx context.Context, jobs []Job) ([]T, error) {
 	return runJobs[T](ctx, jobs, nil, newInterleaver(len(jobs)), nil)
 }
 
-// RunEachInterleaved is like RunInterleaved, but a child that crashes or hangs does not cancel the other jobs. Its
-// error is returned in died, at the index of its job.
+// RunEachInterleaved is like RunInterleaved, but a child that crashes or hangs does not cancel the other jobs. The
+// error of such a child is returned in the slice died, at the index of its job.
 func RunEachInterleaved[T any](ctx context.Context, jobs []Job) (answers []T, died []error, err error) {
 	died = make([]error, len(jobs))
 	answers, err = runJobs[T](ctx, jobs, nil, newInterleaver(len(jobs)), died)
@@ -116,9 +117,9 @@ func runJobs[T any](ctx context.Context, jobs []Job, began func(), turns *interl
 	close(start)
 	wg.Wait()
 	if !failed.Load() {
-		return answers, nil // all results are present, even if ctx has ended since
+		return answers, nil // all results are present, so a later cancellation of ctx does not matter
 	}
-	return answers, context.Cause(ctx) // the first error, not that of a job cancelled because of it
+	return answers, context.Cause(ctx) // the first error, rather than the cancellations that it caused
 }
 
 // JobError is the error of a failed job. Index is the job's position in the list.
@@ -144,8 +145,8 @@ func FirstCause(errs []error) error {
 	return first
 }
 
-// run starts the child and returns after it has exited. await is called when the child is ready, and blocks until the
-// child may proceed.
+// run starts the child and returns after it has exited. The await callback runs when the child is ready, and blocks
+// until the child may proceed.
 func (j *Job) run(ctx context.Context, await func() error) (json.RawMessage, error) {
 	in, out, p, err := j.launch(ctx)
 	if err != nil {
@@ -271,7 +272,7 @@ func childError(e cell.Event) error {
 	return errors.New(e.Error)
 }
 
-// waitOrStop waits up to grace for the child to exit, and then stops it.
+// waitOrStop waits for the child to exit, and stops the child if the grace period expires first.
 func (p *Process) waitOrStop(grace time.Duration) error {
 	select {
 	case <-p.Exited:

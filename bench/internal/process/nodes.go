@@ -47,13 +47,13 @@ func (c *Cluster) End(i int, sig syscall.Signal) (at int64, err error) {
 	case err != nil:
 		return fail(err)
 	case !ended:
-		return fail(errors.Join(fmt.Errorf("no exit within %v", stopTimeout),
+		return fail(errors.Join(fmt.Errorf("the process did not exit within %v", stopTimeout),
 			unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0)))
 	}
 	return at, nil
 }
 
-// awaitPidfd reports whether the process exits within the given time. Source: pidfd_open(2).
+// awaitPidfd reports whether the process exits within the given time. See pidfd_open(2).
 func awaitPidfd(fd int, within time.Duration) (bool, error) {
 	for deadline := time.Now().Add(within); ; {
 		left := time.Until(deadline)
@@ -87,7 +87,7 @@ func (c *Cluster) serve(i int, args ...string) error {
 	return err
 }
 
-// Each calls do for every node index in parallel.
+// Each calls the given function for every node index in parallel.
 func (c *Cluster) Each(do func(i int) error) error { return Parallel(len(c.Nodes), do) }
 
 // Parallel calls do(0) to do(n-1) concurrently, waits for all calls, and returns their joined errors.
@@ -112,9 +112,9 @@ func (c *Cluster) AwaitReady(ctx context.Context, client *http.Client, i int) er
 	})
 }
 
-// AwaitCaughtUp waits until the running node i is in every ISR and has reached the commit indexes that the cluster had
-// at the time of the call. The ISRs alone are not enough, because a node that is down for only a few seconds never
-// leaves them.
+// AwaitCaughtUp waits until node i, which must be running, is in every ISR. It also waits until the node has reached
+// the commit indexes that the cluster had at the time of the call. ISR membership alone is not enough, because a node
+// that is down for only a few seconds never leaves an ISR.
 func (c *Cluster) AwaitCaughtUp(ctx context.Context, client *http.Client, i int) error {
 	want := map[string]uint64{}
 	for j := range c.Nodes {
@@ -142,8 +142,8 @@ func (c *Cluster) AwaitCaughtUp(ctx context.Context, client *http.Client, i int)
 	})
 }
 
-// PollUntil calls ask until it returns true or an error, for up to startTimeout. what describes the condition in the
-// timeout error.
+// PollUntil calls the ask callback until it returns true or an error, for up to startTimeout. The string argument
+// describes the awaited condition in the timeout error.
 func PollUntil(ctx context.Context, what string, ask func() (bool, error)) error {
 	deadline := time.NewTimer(startTimeout)
 	defer deadline.Stop()

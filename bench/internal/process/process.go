@@ -19,10 +19,9 @@ import (
 var (
 	// ErrBusy means that another lab is running on this machine, or that the machine is too busy for a recorded run.
 	ErrBusy = errors.New("the machine is busy")
-	// ErrNoSpace means the disk cannot hold the run, before or during it.
+	// ErrNoSpace means that the disk has too little free space, either before the run starts or during the run.
 	ErrNoSpace = errors.New("not enough disk space")
-	// ErrStart means a process of the run could not be started or did not
-	// become ready.
+	// ErrStart means that a process of the run could not be started or did not become ready.
 	ErrStart = errors.New("could not start")
 	// ErrViolation means that the system under test violated a guarantee: a record was lost, duplicated, reordered or
 	// corrupted.
@@ -42,7 +41,7 @@ type Process struct {
 	stderr *tail
 	Exited chan struct{} // closed by the reaper after Err is set
 	Err    error         // exit status; valid once Exited is closed
-	Asked  bool          // set by End; owned by the goroutine that calls End
+	Asked  bool          // End has asked the child to exit; owned by the goroutine that calls End
 }
 
 func (p *Process) Ended() bool {
@@ -54,8 +53,8 @@ func (p *Process) Ended() bool {
 	}
 }
 
-// End sends sig to the child and waits for it to exit, killing it after grace. It returns the Monotonic time at which
-// the signal was sent. Unless sig is SIGKILL, an unclean exit is an error.
+// End sends sig to the child and waits for it to exit. It kills the child if the grace period expires. It returns the
+// Monotonic time at which the signal was sent. Unless sig is SIGKILL, an unclean exit is an error.
 func (p *Process) End(sig syscall.Signal, grace time.Duration) (at int64, err error) {
 	if p.Ended() {
 		return 0, fmt.Errorf("%s has already exited (%v); %s", p.Name, p.Err, p.LastWords())
@@ -70,9 +69,9 @@ func (p *Process) End(sig syscall.Signal, grace time.Duration) (at int64, err er
 	return at, nil
 }
 
-// signalAndWait sends sig and reports whether the child exits within grace. If it does not, the child is killed.
-// Signalling a child that has just exited is safe, because os.Process never signals a reused pid; Err then holds the
-// exit status.
+// signalAndWait sends sig and reports whether the child exits within the grace period. If the period expires, the child
+// is killed. Signalling a child that has just exited is safe, because os.Process never signals a reused pid. In that
+// case p.Err holds the exit status.
 func (p *Process) signalAndWait(sig syscall.Signal, grace time.Duration) bool {
 	_ = p.Cmd.Process.Signal(sig)
 	select {
@@ -122,8 +121,8 @@ func (p *Process) reap() {
 	p.Err = err
 }
 
-// Stop sends SIGTERM to the child, waits up to grace, and then kills its process group. It is idempotent. It returns
-// the child's exit error, or nil if the SIGTERM terminated the child.
+// Stop sends SIGTERM to the child, and kills its process group if the grace period expires. It is idempotent. It
+// returns the child's exit error, or nil if the SIGTERM terminated the child.
 func (p *Process) Stop(grace time.Duration) error {
 	if p.Ended() {
 		return p.Err
@@ -197,8 +196,8 @@ func ReadUsage(pid int) (Usage, error) {
 	return u, err
 }
 
-// cpuClock reads the CPU-time clock of a process, which covers all threads, including exited ones. The stat file has
-// the same value, but in ticks of 10 ms instead of ns. The clock ID is computed as the C library does in
+// cpuClock reads the CPU-time clock of a process, which covers all threads, including exited ones. /proc/pid/stat has
+// the same value, but its resolution is 10 ms rather than 1 ns. The clock ID is computed as the C library does in
 // clock_getcpuclockid(3).
 func cpuClock(pid int) (seconds float64, ok bool) {
 	const wholeProcess = 2 // CPUCLOCK_SCHED, for a whole process
@@ -223,9 +222,9 @@ func Monotonic() int64 {
 // higher priority approximates a dedicated client machine, where the generator would never wait for a CPU.
 const PriorityNice = -10
 
-// Prioritize sets the nice value of a process started by Launch to PriorityNice. It uses the process group to reach all
-// threads, because PRIO_PROCESS would change only one. New threads inherit the value. The error wraps unix.EACCES or
-// EPERM if the caller lacks the permission.
+// Prioritize sets the nice value of a child to PriorityNice. The child must have been started by Launch. Prioritize
+// addresses the process group to reach all threads, because PRIO_PROCESS would change only one thread. New threads
+// inherit the value. The error wraps unix.EACCES or EPERM if the caller lacks the permission.
 func Prioritize(pid int) error {
 	if err := unix.Setpriority(unix.PRIO_PGRP, pid, PriorityNice); err != nil {
 		return fmt.Errorf("raise priority of process %d: %w", pid, err)

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	pageTimeout      = 5 * time.Second  // from sending the request to the end of the response
-	fileTimeout      = 30 * time.Second // for slow requests, such as profiles
+	pageTimeout      = 5 * time.Second  // limits a request for a page, including reading the response
+	fileTimeout      = 30 * time.Second // limits a slow request, such as one for a profile
 	responseBytesMax = 1 << 30
 )
 
@@ -29,7 +29,7 @@ func FetchPage(ctx context.Context, client *http.Client, admin, path string) ([]
 	return page.Bytes(), err
 }
 
-// FetchInto saves the response from url in the file into. If into is "", the response is discarded.
+// FetchInto requests url and saves the response in the named file. If the name is "", the response is discarded.
 func FetchInto(ctx context.Context, client *http.Client, method, url, into string) error {
 	f, err := os.Create(cmp.Or(into, os.DevNull))
 	if err != nil {
