@@ -24,7 +24,7 @@ type maxrateReport struct {
 	SLO       string         `json:"slo"`
 	Low       float64        `json:"rate_low"`  // highest rate that held, or 0 if none did
 	High      float64        `json:"rate_high"` // lowest rate that failed, or 0 if none did
-	Confirmed bool           `json:"confirmed"` // the longer trial at rate_low was good
+	Confirmed bool           `json:"confirmed"` // the confirmation trial at rate_low passed
 	Verdict   string         `json:"verdict"`   // ok, failed or invalid
 	Text      string         `json:"text"`
 	Seed      uint64         `json:"seed"`
@@ -75,7 +75,7 @@ func (s *search) publish() (*record.Run, error) {
 	})
 	run := s.Result()
 	for i := range run.Arms {
-		run.Arms[i].Observed = nil // a search stores failure reasons in the phase field, so it has no WAL phases
+		run.Arms[i].Observed = nil // A search uses the phase field for failure reasons, not for WAL phases.
 	}
 	run.Verdict = s.Verdict()
 	if s.Ledger.Resumed > 0 {
@@ -99,8 +99,8 @@ func (s *search) publish() (*record.Run, error) {
 	return run, lab.VerdictError(run)
 }
 
-// Verdict returns the verdict of the search. A violated guarantee fails the search. The search is invalid if the longer
-// trial did not confirm the lower end, or if the generator was the bottleneck at the upper end.
+// Verdict returns the verdict of the search. A violated guarantee fails the search. The search is invalid if the lower
+// end did not pass its confirmation trial, or if the generator was the bottleneck at the upper end.
 func (s *Trials) Verdict() record.Verdict {
 	a := s.Plan.Answer()
 	slo := SloText(s.Slo)

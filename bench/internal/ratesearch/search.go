@@ -32,8 +32,8 @@ type Config struct {
 	SLO    []Bound // required
 	Search maxrate.Config
 
-	// Brokers are the addresses of an existing cluster. If there are none, each trial uses Dyno to start a fresh
-	// cluster of Nodes brokers (default 3).
+	// Brokers are the addresses of an existing cluster. If there are none, each trial starts a fresh cluster with the
+	// program in Dyno. Nodes is the size of that cluster, and defaults to 3.
 	Brokers []string
 	Nodes   int
 	Dyno    []string // program and leading arguments
@@ -41,7 +41,7 @@ type Config struct {
 	Topic       string // only for an existing cluster; default dyno-maxrate
 	Create      bool   // only for an existing cluster: create the topic if it is missing
 	Partitions  int    // partitions of a newly created topic; default 8
-	RF          int    // default 3, or Nodes if that is less
+	RF          int    // replication factor; default min(3, Nodes)
 	Acks        string // "all" (default) or "1"
 	RecordBytes int    // default 1024
 	Producers   int    // 0 selects loadgen's default
@@ -138,8 +138,8 @@ func (c *Config) spec() lab.LoadSpec {
 	}
 }
 
-// externalLedgerAge is the maximum age of an interrupted search on an existing cluster that can be resumed. After that
-// time the cluster may have changed.
+// externalLedgerAge limits how long an interrupted search on an existing cluster can be resumed. After that time the
+// cluster may have changed.
 const externalLedgerAge = 10 * time.Minute
 
 // Run searches for the highest rate that meets the SLO, prints every trial and the resulting interval, and writes a
@@ -198,7 +198,7 @@ type search struct {
 }
 
 // turns yields the trials that the plan requests, until the plan is done or a guarantee is violated. When yield
-// returns, the trial is in the ledger, either newly run or from an interrupted search.
+// returns, the trial is in the ledger. It has either just run, or been restored from an interrupted search.
 func (s *search) turns(yield func(lab.Turn) bool) {
 	for t, more := s.Plan.Next(); more; t, more = s.Plan.Next() {
 		name := nameOf(t)

@@ -55,9 +55,9 @@ func formatRate(rate float64) string {
 	return fmt.Sprintf("%.1f", rate)
 }
 
-// The values that a trial has in addition to those of a load.
+// A trial records these values in addition to the values of a load.
 const (
-	valueHeld      = "held"      // 1 or 0
+	valueHeld      = "held"      // 1 if the rate met the SLO, otherwise 0
 	valueGenerator = "generator" // 1 if the generator was the bottleneck
 )
 
@@ -190,7 +190,7 @@ func SloText(slo []Bound) string {
 }
 
 // backlogShareMax is the share of a window's records that may be unacknowledged when the window ends. A larger share
-// means that the backlog is growing. A single slow response does not reach it.
+// means that the backlog is growing. A single slow response is not enough to reach this share.
 const backlogShareMax = 0.05
 
 // expectedInFlight returns the number of records that would be in flight at any time if all had the median response
@@ -203,9 +203,9 @@ func expectedInFlight(res *lab.LoadResult) float64 {
 }
 
 // judgeRate returns the reason why a fixed-rate load missed the SLO, or "" if it met the SLO. Every bound must be met,
-// every record must be acknowledged, the backlog must not grow, and the generator must not be the bottleneck. generator
-// is true if it was, in which case the trial does not measure the cluster. Verification failures are not handled here,
-// because they end the search.
+// every record must be acknowledged, the backlog must not grow, and the generator must not be the bottleneck. The
+// second result is true if the generator was the bottleneck, in which case the trial says nothing about the cluster.
+// Verification failures are not handled here, because they end the search.
 func judgeRate(slo []Bound, res *lab.LoadResult) (why string, generator bool) {
 	r := &res.Report
 	switch behind := lab.DescribeAnomalies(res); {

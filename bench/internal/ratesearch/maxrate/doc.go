@@ -2,8 +2,9 @@
 // only chooses the next rate and computes the answer. It runs no trials and reads no clock, and its only source of
 // randomness is the seed.
 //
-// It follows the approach of MLRsearch (IETF draft-ietf-bmwg-mlrsearch): many short trials, a tolerated share of bad
-// trials at each rate, a coarse search before a fine one, and an answer below the lowest rate that was shown to fail.
+// It follows the approach of MLRsearch (IETF draft-ietf-bmwg-mlrsearch). It runs many short trials, and calls a trial
+// bad if the condition does not hold in it. Each rate may have a small share of bad trials. A coarse search precedes a
+// fine one, and the answer is always below the lowest rate that was shown to fail.
 //
 // # Usage
 //
@@ -14,30 +15,32 @@
 // # Phases
 //
 // The search phase doubles or halves the rate until one rate has held and one has failed. It then tries three rates
-// between them in random order, and repeats this between the two rates that enclose the boundary. Two out of three
-// trials decide a rate, so a single outlier cannot mislead the search.
+// between them in random order, and repeats this step between the two rates that enclose the boundary. A rate is
+// decided by a majority of up to three trials, so a single outlier cannot mislead the search.
 //
-// The measure phase ignores the trials of the search phase. It starts with a lower end that is 2/3 of Width below the
-// boundary, and an upper end that is 1/6 of Width above it. Each rate is classified as follows:
+// The measure phase ignores the trials of the search phase. It tests the two ends of an interval around the boundary.
+// The lower end starts 2/3 of Config.Width below the boundary, and the upper end starts 1/6 of Config.Width above it.
+// Each rate is classified as follows, where Bad is the tolerated share of bad trials:
 //
-//   - It held if it had at least max(1/Bad, 5) trials and at most the share Bad of them were bad.
-//   - It failed if that many bad trials would have a probability of at most 1 % with a true share of Bad.
-//   - Otherwise it is unclear, and cannot be an end of the interval.
+//   - The rate held if it had at least max(1/Bad, 5) trials, and the share of bad trials did not exceed Bad.
+//   - The rate failed if it had too many bad trials to be explained by chance. That is, if the true share were Bad,
+//     so many bad trials would occur with a probability of at most 1 %.
+//   - Otherwise the rate is unclear, and cannot be an end of the interval.
 //
 // If the lower end does not hold or the upper end does not fail, that end moves outwards. The step doubles each time.
 //
-// The confirm phase runs one longer trial at the lower end. If that trial is bad, the rate counts as failed and the
-// measure phase continues below it.
+// The confirm phase runs one confirmation trial at the lower end. This trial is longer than the others. If it is bad,
+// the rate counts as failed and the measure phase continues below that rate.
 //
-// The reliability of the interval depends on the noise relative to its width. In the simulations of maxrate_test.go,
-// the interval contains the true rate, at which exactly the share Bad of trials is bad, in at least 95 of 100 searches.
-// This holds as long as trials that are half a width apart differ by more than their noise. Use a wider interval for
-// noisier trials.
+// The reliability of the interval depends on the noise relative to its width. The true rate is the rate at which the
+// share of bad trials equals Bad. In the simulations of maxrate_test.go, the interval contains the true rate in at
+// least 95 of 100 searches. This requires that trials whose rates are half a width apart differ by more than their
+// noise. Use a wider interval for noisier trials.
 //
 // # Invariants
 //
-//   - The answer is monotone: Low is the highest rate that held below the lowest rate that failed, even if a higher
-//     rate also held.
+//   - The answer is monotone. Low is the highest rate that held among the rates below the first failure, even if a
+//     higher rate also held. The first failure is the lowest rate that failed.
 //   - Low and High were both tested in the measure phase, with trials that the search phase did not use.
 //   - The same seed and outcomes produce the same trials, so a search can be replayed.
 //   - The search terminates. The ends move outwards geometrically within Lowest and Highest, after which the interval

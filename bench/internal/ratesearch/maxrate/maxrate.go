@@ -18,7 +18,7 @@ type Config struct {
 	Lowest    float64 // lowest rate to try; default 10
 	Highest   float64 // highest rate to try; default 1e8
 	Width     float64 // width of the interval as a fraction of its upper end; default 0.03
-	Bad       float64 // tolerated share of bad trials at a rate; default 0.05, negative means 0
+	Bad       float64 // share of trials at a rate that may fail; default 0.05; a negative value means 0
 	TrialsMax int     // maximum number of trials in the whole search; default 300
 	Seed      uint64  // seed for the order of the rates in a round; default 1
 }
@@ -60,7 +60,7 @@ type Phase string
 const (
 	Search  Phase = "search"
 	Measure Phase = "measure"
-	Confirm Phase = "confirm" // one longer trial
+	Confirm Phase = "confirm" // one long trial that confirms the lower end
 )
 
 // Trial is the next trial to run.
@@ -73,7 +73,7 @@ type Trial struct {
 type Answer struct {
 	Low       float64 // highest rate that held, or 0 if none did
 	High      float64 // lowest rate that failed, or 0 if none did
-	Confirmed bool    // the longer trial at Low was good
+	Confirmed bool    // the confirmation trial at the rate Low passed
 	Why       string  // reason why the interval does not have the requested width, or "" if it does
 	Trials    int     // number of trials run
 }
@@ -162,7 +162,7 @@ func (p *Plan) round() (Phase, []float64) {
 	return "", nil
 }
 
-// Answer returns the current result, which is final once Next returns false. Low is not a valid answer unless Confirmed
+// Answer returns the current result, which is final once Next returns false. The rate in Low is valid only if Confirmed
 // is set.
 func (p *Plan) Answer() Answer {
 	low, high := p.measure.border()
@@ -187,7 +187,7 @@ func (p *Plan) Left() (short, long int) {
 // tally counts the outcomes of the trials at one rate.
 type tally struct {
 	good, bad int
-	refuted   bool // the longer trial at this rate was bad
+	refuted   bool // the confirmation trial at this rate failed
 }
 
 func (t *tally) take(good bool) {
@@ -212,8 +212,8 @@ func (r tallies) at(rate float64) *tally {
 	return t
 }
 
-// border returns the lowest rate that failed and the highest rate below it that held. Each is 0 if there is no such
-// rate.
+// border returns the ends of the interval. The upper end is the lowest rate that failed. The lower end is the highest
+// rate that held below the upper end. An end is 0 if there is no such rate.
 func (r tallies) border(judge func(*tally) verdict) (low, high float64) {
 	for rate, t := range r {
 		if judge(t) == failed && (high == 0 || rate < high) {

@@ -12,13 +12,13 @@ const (
 	measureMin = 5    // minimum number of trials for a rate to hold
 	failChance = 0.01 // significance level at which a rate counts as failed
 	failTrials = 3    // approximate number of trials to reject a rate that always fails
-	refutedMax = 2    // if the longer trial refutes more rates, the interval is not narrowed further
+	refutedMax = 2    // narrowing stops once more rates than this have failed their confirmation
 	lowPart    = 2.0 / 3
 	highPart   = 1.0 / 6
 )
 
-// trials returns the number of trials that a rate needs in order to hold. It is large enough that one bad trial is
-// within the tolerated share.
+// trials returns the number of trials that a rate needs in order to hold. The number is large enough that a single
+// failed trial is within the tolerated share.
 func (c *Config) trials() int {
 	if c.Bad == 0 {
 		return measureMin
@@ -31,8 +31,8 @@ type verdict int
 
 const (
 	open    verdict = iota // more trials are needed
-	held                   // the share of bad trials is tolerated
-	failed                 // there are more bad trials than chance explains
+	held                   // the share of failed trials is within the tolerance
+	failed                 // more trials failed than chance explains
 	unclear                // the rate neither held nor failed
 )
 
@@ -53,9 +53,9 @@ type measureState struct {
 	cfg       *Config
 	rates     tallies
 	confirmed bool
-	// The rates under test. An end is 0 if no rate is left to try on that side.
+	// These are the rates under test. lowEnd or highEnd is 0 if no rate is left to try on its side.
 	lowEnd, highEnd, middle float64
-	// The next outward step of each end, as a multiple of Width.
+	// These are the next outward steps of lowEnd and highEnd, as multiples of Config.Width.
 	down, up float64
 }
 
@@ -63,13 +63,13 @@ func (m *measureState) begin(cfg *Config, lo, hi float64) {
 	m.cfg, m.rates, m.down, m.up = cfg, tallies{}, lowPart, highPart
 	if lo > 0 {
 		m.lowEnd = lo
-		if hi > 0 { // otherwise Highest held, and is tested unchanged
+		if hi > 0 { // otherwise cfg.Highest held, and that rate itself is tested
 			m.lowEnd = max(rounded(lo*(1-lowPart*cfg.Width)), cfg.Lowest)
 		}
 	}
 	if hi > 0 {
 		m.highEnd = hi
-		if lo > 0 { // otherwise Lowest failed, and is tested unchanged
+		if lo > 0 { // otherwise cfg.Lowest failed, and that rate itself is tested
 			m.highEnd = min(rounded(hi*(1+highPart*cfg.Width)), cfg.Highest)
 		}
 	}
@@ -83,8 +83,8 @@ func (m *measureState) border() (low, high float64) {
 	return m.rates.border(func(t *tally) verdict { return t.judge(m.cfg) })
 }
 
-// round returns the rates that need another trial. It returns none if the interval cannot be improved, which may change
-// if the confirmation fails.
+// round returns the rates that need another trial. It returns no rates if the interval cannot be improved. A failed
+// confirmation may make further trials necessary.
 func (m *measureState) round() []float64 {
 	for {
 		m.move()
@@ -125,9 +125,9 @@ func (m *measureState) move() {
 	}
 }
 
-// narrow picks a rate between the ends if the interval is too wide, and reports whether it did. It gives up if a rate
-// inside the interval is unclear or the longer trial has refuted too many rates, because more short trials would not
-// help then.
+// narrow picks a rate between the ends if the interval is too wide, and reports whether it picked one. It gives up if a
+// rate inside the interval is unclear, or if too many rates have failed their confirmation trial. More short trials
+// would not help in those cases.
 func (m *measureState) narrow() bool {
 	low, high := m.border()
 	if low == 0 || high == 0 || (high-low)/high <= m.cfg.Width || m.countUnclear(low, high) > 0 ||
@@ -148,7 +148,7 @@ func (m *measureState) countUnclear(low, high float64) (n int) {
 	return n
 }
 
-// refutations counts the rates at which the longer trial was bad.
+// refutations counts the rates that failed their confirmation trial.
 func (m *measureState) refutations() (n int) {
 	for _, t := range m.rates {
 		if t.refuted {

@@ -5,7 +5,7 @@ import "math"
 const (
 	searchVotes   = 2 // number of equal outcomes that decide a rate in the search phase
 	between       = 3 // number of rates tried in each subdivision of the interval
-	searchPart    = 6 // the phase ends at a resolution of Width / searchPart
+	searchPart    = 6 // the search phase ends at a resolution of Width / searchPart
 	votesExpected = 2.2
 )
 
@@ -14,7 +14,7 @@ type searchState struct {
 	cfg   *Config
 	rates tallies
 	batch []float64 // rates under test, ascending
-	lo    float64   // highest rate below hi that held, or 0
+	lo    float64   // highest rate that held among the rates below hi, or 0
 	hi    float64   // lowest rate that failed, or 0
 	over  bool
 }
@@ -61,11 +61,11 @@ func (s *searchState) next() []float64 {
 	switch {
 	case s.hi == 0 && s.lo < s.cfg.Highest:
 		return []float64{min(rounded(2*s.lo), s.cfg.Highest)}
-	case s.hi == 0: // Highest held
+	case s.hi == 0: // even cfg.Highest held
 		return nil
 	case s.lo == 0 && s.hi > s.cfg.Lowest:
 		return []float64{max(rounded(s.hi/2), s.cfg.Lowest)}
-	case s.lo == 0 || s.hi/s.lo-1 <= s.cfg.Width/searchPart: // Lowest failed, or the interval is narrow enough
+	case s.lo == 0 || s.hi/s.lo-1 <= s.cfg.Width/searchPart: // even cfg.Lowest failed, or the gap is small enough
 		return nil
 	}
 	var out []float64
