@@ -11,8 +11,8 @@ import (
 	"dyno/bench/stats"
 )
 
-// block is a group of arms that have the same value for one parameter. Arms with the same ParamBlock were compared with
-// each other.
+// block is a group of configurations (arms) that have the same value for one parameter. Configurations with the same
+// ParamBlock were compared with each other.
 type block struct {
 	Name, family string
 	Arms         []*record.Arm
@@ -38,8 +38,8 @@ func (b *block) has(measure string) bool {
 	return slices.ContainsFunc(b.Arms, func(a *record.Arm) bool { return len(a.Values(measure)) > 0 })
 }
 
-// shortName returns an arm's display name within its block. It omits the family prefix if all arms of the block share
-// it.
+// shortName returns the display name of a configuration within its block. It omits the "family/" prefix if all
+// configurations of the block share that prefix.
 func (b *block) shortName(arm *record.Arm) string {
 	if arm.Params[conclusion.ParamPath] != "" {
 		return arm.Params[conclusion.ParamPath]
@@ -77,7 +77,7 @@ func (p *page) arms() (section, error) {
 	return s, nil
 }
 
-// strips plots the first quantity that a block has values for. If latency is set, it also plots the p99.
+// strips plots the first quantity that has values in the block. If the latency argument is true, it also plots the p99.
 func (p *page) strips(b *block, latency bool) []draw.Figure {
 	var out []draw.Figure
 	for _, u := range shownUnits(p.Run) {
@@ -120,7 +120,7 @@ func (p *page) armHue(arm *record.Arm, place int) int {
 	return place
 }
 
-// logAxisRatio is the ratio between the largest and the smallest value above which an axis is logarithmic.
+// An axis is logarithmic if its largest value is more than logAxisRatio times its smallest value.
 const logAxisRatio = 30
 
 // valueAxis returns a linear or logarithmic axis for non-negative values.
@@ -200,7 +200,7 @@ func shownUnits(run *record.Run) []record.Unit {
 // cellOf formats one quantity of one arm. Times are in ms.
 func cellOf(u record.Unit, arm *record.Arm) string {
 	vs := arm.Values(u.Name)
-	if u.Unit == "B" && len(vs) > 0 { // such as 1.06G
+	if u.Unit == "B" && len(vs) > 0 { // sizes are abbreviated, as in 1.06G
 		return repsText(draw.Row{Dots: vs, Low: slices.Min(vs), Mid: stats.Median(vs), High: slices.Max(vs)})
 	}
 	r := conclusion.Column{Name: u.Name, Scale: conclusion.ScaleOf(u), Form: "%.0f"}

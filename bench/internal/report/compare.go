@@ -62,8 +62,8 @@ func readFile(path string) ([]byte, error) {
 	return raw, nil
 }
 
-// comparison shows the stored verdicts of a result: the change of each metric with the value of every block, and the
-// exact counters of a replay.
+// comparison shows the stored verdicts of a result. For timings it shows the change of each metric, overall and in each
+// block. It also shows the exact counters of a replay.
 func (p *page) comparison() (section, error) {
 	s := section{ID: "comparison", Title: "Base vs. head"}
 	if v := p.compared; v != nil {
@@ -177,8 +177,8 @@ func blockChanges(run *record.Run, prefix string, unit record.Unit) []float64 {
 	return out
 }
 
-// counters adds two tables for the counters of a replay: one for counters that changed or have a note, and one for the
-// rest.
+// counters adds two tables for the counters of a replay. The first lists the counters that changed or have a note, and
+// the second lists all other counters.
 func (s *section) counters(rows []gate.Row) {
 	head := []string{"counter", "base", "head", "change", "verdict"}
 	moved, still := draw.Table{Title: "Changed counters", Head: head},

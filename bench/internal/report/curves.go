@@ -77,8 +77,8 @@ func (p *page) scaling() (section, error) {
 	return s, nil
 }
 
-// plotScaling adds a chart with the throughput of every repetition and the fitted curves. The number of producers
-// ranges from low to high.
+// plotScaling adds a chart with the throughput of every repetition and the fitted curves. The arguments low and high
+// are the smallest and the largest number of producers.
 func (p *page) plotScaling(s *section, sc conclusion.Scaling, fits []record.Fit, low, high float64) {
 	plot := draw.Plot{Title: "Throughput by number of producers: " + sc.Where,
 		Text: "Each mark is a valid repetition. Each curve is the fit for one path."}
@@ -106,8 +106,8 @@ func (p *page) plotScaling(s *section, sc conclusion.Scaling, fits []record.Fit,
 	s.plot(&plot, "", nil, "records/s", draw.Log)
 }
 
-// residuals adds a chart of the deviations from the fits. A pattern in the deviations shows that the model does not
-// describe the path.
+// residuals adds a chart of the deviations from the fitted curves. A pattern in the deviations shows that the model
+// does not fit the produce path.
 func (p *page) residuals(s *section, sc conclusion.Scaling, fits []record.Fit, low, high float64) {
 	plot := draw.Plot{Title: "Residuals of the fits: " + sc.Where, Rules: []draw.Rule{{At: 0}},
 		Text: "The percentage by which each repetition is above the fit, with the paths side by side. A pattern " +

@@ -13,9 +13,9 @@ import (
 	"dyno/bench/record"
 )
 
-// load shows one repetition in detail: latency by percentile and over time, and the offered, sent and acknowledged
-// rates. It also shows the percentiles of all repetitions of the suite combined. The section is empty if the result has
-// no latency.hlog.
+// load shows one repetition in detail. It plots the latency by percentile and over time, and the offered, sent and
+// acknowledged rates. It also shows the combined percentiles of all repetitions of the suite. The section is empty if
+// the result has no latency.hlog.
 func (p *page) load() (section, error) {
 	s := section{ID: "load", Title: "One repetition in detail", Words: []string{
 		"Response time runs from a record's scheduled send time to its acknowledgement. Service time runs from the " +
@@ -40,8 +40,8 @@ func (p *page) load() (section, error) {
 	return s, err
 }
 
-// responses plots the response time of each interval. begun is the start of the latency log, in seconds since the start
-// of the load.
+// responses plots the response time of each interval. The argument begun is the start of the latency log, in seconds
+// since the start of the load.
 func (s *section) responses(moments []logInterval, begun float64) {
 	lines := []draw.Series{{Name: "p50", Hue: 0}, {Name: "p99", Hue: 1}, {Name: "max", Hue: 2}}
 	slowest, end := 0.0, 0.0
@@ -84,15 +84,15 @@ type second struct {
 	Sent         int64 `json:"sent"`
 	Acked        int64 `json:"acked"`
 	Backpressure int64 `json:"backpressure"`
-	// Response is set if the second is part of the measured window. The latency log then covers the second too.
+	// Response is set if this line belongs to the timed window, which the latency log also covers.
 	Response *struct{} `json:"response_ns"`
 }
 
 func (s *second) middle() float64   { return float64(s.StartNs+s.EndNs) / 2e9 }
 func (s *second) duration() float64 { return float64(s.EndNs-s.StartNs) / 1e9 }
 
-// measuredFrom returns the start of the measured window, in seconds since the start of the load. The latency log begins
-// at that point, but records the start of the load only in whole seconds.
+// measuredFrom returns the start of the timed window, in seconds since the start of the load. The latency log begins
+// with the window. It cannot supply this value, because it records the start of the load only in whole seconds.
 func measuredFrom(seconds []second) float64 {
 	for i := range seconds {
 		if seconds[i].Response != nil {
@@ -194,8 +194,8 @@ func (s *section) rates(seconds []second, offered float64) {
 	s.overTime(plot, float64(seconds[len(seconds)-1].EndNs)/1e9, "records/s", fromZero)
 }
 
-// backpressure plots how often per second a record was due while no buffer was free. If that never happened, it adds a
-// sentence instead of a chart.
+// backpressure plots how many times per second a record was due while the generator had no free buffer. If that never
+// happened, it adds a sentence instead of a chart.
 func (s *section) backpressure(seconds []second) {
 	line, total := draw.Series{Name: "no free buffer", Hue: 1}, int64(0)
 	for i := range seconds {

@@ -24,9 +24,9 @@ const (
 	spectrumBand = 0.25 // distance between the points of a confidence band, in decades
 )
 
-// percentiles adds a series to a plot whose x axis is logarithmic in the tail: decades 1, 2 and 3 are the percentiles
-// 90, 99 and 99.9. at(d) returns the latency in ms that a fraction 10^-d of the records exceed. band(d) returns the
-// confidence interval of that latency; band may be nil.
+// percentiles adds a series to a plot whose x axis is logarithmic in the tail. The x values 1, 2 and 3 stand for the
+// percentiles 90, 99 and 99.9. The callback at(d) returns the latency in ms that is exceeded by a fraction 10^-d of the
+// records. The optional callback band(d) returns the confidence interval of that latency.
 func percentiles(plot *draw.Plot, series draw.Series, records int64,
 	at func(float64) float64, band func(float64) (low, high float64)) {
 	// Stop at the percentile that only one record exceeds. Higher percentiles would just repeat the maximum.
@@ -58,7 +58,7 @@ func percentileAxis(decades float64) draw.Axis {
 	return a
 }
 
-// spectrum plots the series of a latency log.
+// spectrum plots latency by percentile for each series of a latency log.
 func (s *section) spectrum(log *latencies) {
 	plot := draw.Plot{Title: "Latency by percentile",
 		Data: draw.Table{Head: []string{"series", "p50, ms", "p90", "p99", "p99.9", "max", "records"}}}
@@ -81,7 +81,7 @@ func (s *section) spectrum(log *latencies) {
 	s.plot(&plot, "", nil, "ms", draw.Log)
 }
 
-// percentile returns the latency in ms that a fraction 10^-decade of the records exceed.
+// percentile returns the latency in ms that is exceeded by a fraction 10^-decade of the records.
 func percentile(h *hdr.Histogram, decade float64) float64 {
 	return float64(h.ValueAtPercentile(100*(1-math.Pow(10, -decade)))) / 1e6
 }
@@ -92,9 +92,9 @@ const (
 	pooledSeed       = 1 // fixed, so that a result always produces the same report
 )
 
-// pooled plots the response time percentiles of each arm of a suite, with all valid repetitions combined. The
-// confidence band comes from resampling whole repetitions, so it shows how much the tail varies between runs. pooled
-// adds nothing for other kinds of results, or for arms with fewer than PooledLeast repetitions.
+// pooled plots the response time percentiles of each load of a suite, with all valid repetitions combined. The
+// confidence band comes from resampling whole repetitions, so it shows how much the tail varies between runs. The
+// method adds nothing for other kinds of results, or for a load with fewer than PooledLeast repetitions.
 func (s *section) pooled(run *record.Run, dir string) error {
 	plot := draw.Plot{Title: "Response time by percentile, all repetitions combined",
 		Text: "The band is the 95 % bootstrap interval over whole repetitions. With few repetitions it is too narrow.",
@@ -126,8 +126,8 @@ type pool struct {
 	runs   []ranks
 }
 
-// ranks is a cumulative histogram: element i is the number of records at or below pool.bounds[i]. It ends at the last
-// bucket of its repetition.
+// ranks is the cumulative histogram of one repetition. Element i is the number of records at or below pool.bounds[i].
+// The slice ends at the repetition's last bucket, so it may be shorter than pool.bounds.
 type ranks []int64
 
 // readPool reads the response times of an arm's valid repetitions. The pool is empty if the arm is nil or its logs are
@@ -170,7 +170,7 @@ func (p *pool) records() (n int64) {
 	return n
 }
 
-// at returns the latency in ms that a fraction 10^-decade of the records in runs exceed.
+// at returns the latency in ms that is exceeded by a fraction 10^-decade of the records in the given repetitions.
 func (p *pool) at(runs []ranks, decade float64) float64 {
 	atOrBelow := func(i int) (n int64) {
 		for _, run := range runs {

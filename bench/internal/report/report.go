@@ -66,10 +66,10 @@ var sections = []func(*page) (section, error){
 // record.ErrNotResult, record.ErrSchema, record.ErrInvalid.
 func Write(dir string) (string, error) { return WriteReportAgainst(dir, "") }
 
-// WriteReportAgainst is like Write, but adds the differences from the result in the directory other. It compares the
-// environment, the configuration and, if both results have a CPU profile, the cost per record of each function. This
-// helps to locate a change; use `dyno compare` to test whether a change is real. If other is empty, WriteReportAgainst
-// is the same as Write.
+// WriteReportAgainst is like Write, but also compares the result with a second result in the directory named by other.
+// It compares the environment and the configuration. If both results have a CPU profile, it also compares each
+// function's cost per record. This helps to locate a change; use `dyno compare` to test whether a change is real. If
+// other is empty, WriteReportAgainst is the same as Write.
 func WriteReportAgainst(dir, other string) (string, error) {
 	run, err := record.Open(dir)
 	if err != nil {
@@ -139,8 +139,8 @@ func (p *page) noteExpectationMismatch() {
 	}
 }
 
-// previousRun returns the newest good run below root that is older than run and has the same settings and machine. It
-// returns nil if there is none, or if run is not a suite.
+// previousRun returns the newest good result below root that is older than the given run and has the same settings and
+// machine. It returns nil if there is none, or if the given run is not a suite.
 func previousRun(run *record.Run, root string) (*record.Run, error) {
 	if run.Kind != record.KindSuite {
 		return nil, nil
@@ -206,10 +206,11 @@ func (p *page) hue(name string) int {
 	return h
 }
 
-// If a report has at least foldedBlocks blocks, only the first family is expanded.
+// If a report has at least foldedBlocks groups of configurations, only the charts of the first family are expanded.
 const foldedBlocks = 6
 
-// foldLoads collapses all but the first load (two charts and a table) if the section has many charts.
+// foldLoads collapses most of a section that has many charts. Only the two charts and the table of the first load stay
+// expanded.
 func (s *section) foldLoads() {
 	if len(s.Figures) > foldedBlocks {
 		tables := min(1, len(s.Tables))

@@ -77,14 +77,15 @@ func storageFlags(run *record.Run) string {
 	if budget, steady := run.Config[conclusion.ConfigWALBudget].(float64); steady {
 		return flags(run.Config, "half-window=half_window_s") + fmt.Sprintf(" --wal-budget %.0f", budget/conclusion.Mib)
 	}
-	if slices.Contains(run.Notes, conclusion.BurstNote) { // Older commits measure a burst without the flag.
+	if slices.Contains(run.Notes, conclusion.BurstNote) { // Older commits measure a burst by default.
 		return " --burst"
 	}
 	return ""
 }
 
-// producers returns the --producers flag, or "" if the run used the default. The default is 0, which lets the load
-// generator choose, or SuiteProducers for a suite. Older commits recorded SuiteProducers but do not have the flag.
+// producers returns the --producers flag, or "" if the run used the default. The default is SuiteProducers for a suite.
+// For other runs it is 0, which lets the load generator choose. Older commits recorded SuiteProducers but do not have
+// the flag.
 func producers(run *record.Run) string {
 	switch n := fmt.Sprint(run.Config["producers"]); {
 	case n == "0", run.Kind == record.KindSuite && n == fmt.Sprint(conclusion.SuiteProducers):
@@ -135,7 +136,7 @@ func repeatComparison(run *record.Run) (lines []string) {
 		lines = append(lines, "cat > settings.yaml <<'END'\n"+strings.TrimRight(c.Settings, "\n")+"\nEND")
 		line += " --config settings.yaml"
 	}
-	maps.DeleteFunc(c.Limits, func(_ string, v any) bool { return v == 1.0 }) // no limit
+	maps.DeleteFunc(c.Limits, func(_ string, v any) bool { return v == 1.0 }) // a limit of 1 means no limit
 	line += flags(c.Limits, "steal-max=steal", "foreign-max=foreign", "memory-max=psi_memory")
 	line += flags(run.Config, "seed")
 	if c.Base == c.Head && c.Mutant == "" {

@@ -28,10 +28,10 @@ type chart struct {
 var systems = map[string]draw.Series{"dyno": {Name: "dyno", Hue: 0}, "kafka": {Name: "Apache Kafka", Hue: 1}}
 
 const (
-	// pointsMax bounds the points of a line. Longer series are averaged over several seconds.
+	// pointsMax is the maximum number of points in a line. In a longer series, each point averages several seconds.
 	pointsMax = 150
-	// The disk's limit is drawn only if it is at most diskRuleMax times the highest throughput. A higher line would
-	// flatten the throughput lines.
+	// The disk's limit is drawn only if it is at most diskRuleMax times the highest throughput. A higher limit would
+	// stretch the axis and flatten the throughput lines.
 	diskRuleMax = 3
 )
 
@@ -69,8 +69,9 @@ func WriteChart(dir, name, path string) error {
 	return fmt.Errorf("%w: %q; %s has %s", ErrNoChart, name, run.ID, strings.Join(names, ", "))
 }
 
-// throughputCharts makes a chart for each block that has a series. An experiment has a line for each configuration,
-// from its median repetition. A suite has a line for each repetition at full load.
+// throughputCharts makes a chart for each group of configurations that recorded throughput over time. For an
+// experiment, each line shows the median repetition of one configuration. For a suite, each line shows one repetition
+// at full load.
 func throughputCharts(run *record.Run) (charts []chart) {
 	for _, b := range blocksOf(run, conclusion.ParamBlock) {
 		var lines []timeline
