@@ -12,7 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// eachFile calls visit for each regular file below dir. Brokers may delete files meanwhile; those files are skipped.
+// eachFile calls the visit callback for each regular file below dir. Brokers may delete files meanwhile; those files
+// are skipped.
 func eachFile(dir string, visit func(path string) error) error {
 	return filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		if err == nil && entry.Type().IsRegular() {
@@ -48,7 +49,7 @@ func allocatedBytes(dir string) (total int64, err error) {
 
 // evictFromPageCache makes the next read of each file below dir come from the disk. It needs no privileges.
 func evictFromPageCache(dir string) error {
-	err := machine.SyncFS(dir) // Dirty pages are not evicted.
+	err := machine.SyncFS(dir) // Sync first, because the kernel does not evict dirty pages.
 	if err == nil {
 		err = eachFile(dir, func(path string) error {
 			f, err := os.Open(path)

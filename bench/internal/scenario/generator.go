@@ -41,7 +41,7 @@ type generatorSpec struct {
 	Load    lab.LoadSpec `json:"load"`
 	Client  Client       `json:"client"`
 	Keyed   bool         `json:"keyed"`
-	Readers int          `json:"readers"` // if positive, the number of consumers; nothing is written then
+	Readers int          `json:"readers"` // if positive, that many consumers read the topic and nothing is written
 }
 
 // RunGenerator runs the WorkGenerator job in a child process.
@@ -98,7 +98,7 @@ func RunGenerator(ctx context.Context, raw json.RawMessage, s *cell.Session) (an
 // goroutine, which must also call Close.
 type generator struct {
 	cancel  context.CancelCauseFunc
-	stop    chan struct{} // closed by finish
+	stop    chan struct{} // closed by the finish method
 	done    chan struct{} // closed when the child has ended; result and err are valid from then on
 	sampled chan struct{} // capacity 1; signals that samples has grown
 
@@ -179,8 +179,8 @@ func (g *generator) add(s sample) {
 // errGeneratorEnded means that a generator reached the end of its window before a condition held.
 var errGeneratorEnded = fmt.Errorf("%w: the load reached its time limit", process.ErrInvalid)
 
-// until calls reached after each new sample, and returns the samples once it reports true. Errors: the generator's
-// error, errGeneratorEnded.
+// until calls the predicate after each new sample, and returns the samples once the predicate is true. If the generator
+// ends first, it returns the generator's error or errGeneratorEnded.
 func (g *generator) until(reached func(samples) bool) (samples, error) {
 	for {
 		select {
@@ -205,7 +205,7 @@ func (g *generator) after(d time.Duration) (samples, error) {
 	return g.until(func(s samples) bool { return s.last().elapsed >= d })
 }
 
-// finish stops the generator and returns its result. The generator must have reported once, or have ended.
+// finish stops the generator and returns its result. The generator must have sent a progress report, or have ended.
 func (g *generator) finish() (*lab.LoadResult, error) {
 	close(g.stop)
 	<-g.done

@@ -30,7 +30,7 @@ import (
 const (
 	groupName     = "measured"
 	groupRetry    = 50 * time.Millisecond  // backoff while the coordinator is unavailable
-	groupBeat     = 200 * time.Millisecond // classic heartbeat interval; heartbeats announce rebalances
+	groupBeat     = 200 * time.Millisecond // classic protocol; a member learns of rebalances by heartbeat
 	groupSession  = 45 * time.Second
 	groupsReaders = 8
 )
@@ -131,7 +131,7 @@ type joinTracker struct {
 	mu   sync.Mutex
 	in   map[int32]int
 	full chan struct{} // closed once all members are in the same generation
-	at   time.Time     // when full was closed
+	at   time.Time     // when the channel full was closed
 }
 
 func (g *joinTracker) enter(generation int32, n int) {
@@ -245,8 +245,8 @@ func (m *member) runClassic(ctx context.Context, all *joinTracker) error {
 	}
 }
 
-// heartbeat sends heartbeats until all members have their assignment, or until a rebalance starts. again reports
-// whether the member must rejoin.
+// heartbeat sends heartbeats until all members have their assignment, or until a rebalance starts. It returns true if
+// the member must rejoin.
 func (m *member) heartbeat(ctx context.Context, r *kmsg.JoinGroupResponse, all *joinTracker) (again bool, err error) {
 	tick := time.NewTicker(groupBeat)
 	defer tick.Stop()
@@ -276,8 +276,8 @@ func (m *member) heartbeat(ctx context.Context, r *kmsg.JoinGroupResponse, all *
 // exactly one partition, because there are as many partitions as members.
 func (m *member) runConsumer(ctx context.Context, i int, all *joinTracker) error {
 	epoch, has := int32(0), false
-	// owned is sent only after the assignment has changed. Sending it acknowledges that revoked partitions were
-	// released.
+	// The list of owned partitions is sent only after the assignment has changed. Sending the list confirms that the
+	// member has released its revoked partitions.
 	var owned []kmsg.ConsumerGroupHeartbeatRequestTopic
 	for {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()

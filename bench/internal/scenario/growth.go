@@ -17,15 +17,15 @@ const (
 	evenFactor  = 5
 )
 
-// Grows returns events that add one node to the cluster. more contains extra arguments for `dyno serve`. The events
-// first measure the load's p99 for the duration quiet, as a baseline. They then record the p99 during the rebalance,
-// and the rebalance time relative to the minimum that the rate limit allows.
+// Grows returns an Events function that adds one node to the cluster. The optional arguments are passed to `dyno
+// serve`. The function first measures a baseline p99, for the duration given by quiet. It then records the p99 during
+// the rebalance, and the rebalance time relative to the minimum that the rate limit allows.
 func Grows(quiet time.Duration, more ...string) Events {
 	return func(ctx context.Context, o *Outage) error {
-		o.phase.Store("wait for WAL reclaim") // The WALs still contain the fill.
-		// Verifying the fill has loaded it into the page cache, but replicas that move are usually cold. Evict it
-		// early: a virtual machine may stall while it returns gigabytes of free memory to its host, and that stall must
-		// end before the baseline is measured.
+		o.phase.Store("wait for WAL reclaim") // The WALs still contain the records written before the load.
+		// Verifying the initial records has loaded them into the page cache, but replicas that move are usually cold.
+		// Evict the records early, because a virtual machine may stall while it returns gigabytes of free memory to its
+		// host. That stall must end before the baseline is measured.
 		if err := evictFromPageCache(o.B.Dir); err != nil {
 			return err
 		}
@@ -66,7 +66,7 @@ func Grows(quiet time.Duration, more ...string) Events {
 	}
 }
 
-// p99 returns the p99 latency of the records produced between from and to. It waits until all of them are acknowledged.
+// p99 returns the p99 latency of the records sent in [from, to). It waits until all of them are acknowledged.
 func (o *Outage) p99(ctx context.Context, from, to int64) (float64, error) {
 	if _, err := o.Away(ctx, o.partitions(), to); err != nil {
 		return 0, err
@@ -78,8 +78,8 @@ func (o *Outage) p99(ctx context.Context, from, to int64) (float64, error) {
 	return stats.Quantile(waits, 0.99), nil
 }
 
-// awaitEven waits until the replicas are spread evenly over all nodes, no replica is moving, and the preferred leaders
-// lead.
+// awaitEven waits until the replicas are spread evenly over all nodes, no replica is moving, and every partition is led
+// by its preferred leader.
 func (o *Outage) awaitEven(ctx context.Context, timeout time.Duration) error {
 	for begun := time.Now(); time.Since(begun) < timeout; {
 		l, err := o.C.Layout(ctx, o.B.Http, 0)

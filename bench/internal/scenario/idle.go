@@ -17,7 +17,7 @@ const (
 	// IdleQuiet is how long the cluster must be idle before the window begins. It exceeds the 30 s after which idle
 	// brokers release memory.
 	IdleQuiet      = 35 * time.Second
-	IdleQuickQuiet = 2 * time.Second // IdleQuiet for a quick run; too short to release memory
+	IdleQuickQuiet = 2 * time.Second // replaces IdleQuiet in a quick run; too short for a memory release
 	IdleRecord     = 100             // size in bytes of the single record in each partition
 	idleQuietTries = 6               // the wait for idleness times out after this many quiet periods
 	idleSamples    = 7               // metric scrapes per quiet period; each scrape allocates memory
@@ -71,9 +71,9 @@ func restart(ctx context.Context, b *lab.CellEnv, c *process.Cluster) error {
 	return c.Each(func(i int) error { return c.AwaitReady(ctx, b.Http, i) })
 }
 
-// AwaitQuiet waits until no node has appended an entry or sent a Raft message for the duration quiet. If the cluster
-// does not become idle in time, AwaitQuiet marks the repetition invalid and returns false. It returns an error if the
-// brokers lack the required metrics.
+// AwaitQuiet waits until the cluster has been idle for the given duration. The cluster is idle while no node appends an
+// entry or sends a Raft message. If the wait times out, AwaitQuiet marks the repetition invalid and returns false. It
+// returns an error if the brokers lack the required metrics.
 func AwaitQuiet(ctx context.Context, b *lab.CellEnv, c *process.Cluster, quiet time.Duration) (bool, error) {
 	b.Lab.Progress.Say(b.Name, "wait until idle", "")
 	begun, since := time.Now(), time.Now()

@@ -156,7 +156,8 @@ func (spec *LookupSpec) measure(m replicaMap) (*lookupResult, error) {
 	return res, nil
 }
 
-// lookupLoop looks up keys until stop is set. It returns the number of lookups and the number of wrong results.
+// lookupLoop looks up keys until the stop flag is set. It returns the number of lookups and the number of wrong
+// results.
 func lookupLoop(m replicaMap, keys []replicaKey, r *rand.Rand, stop *atomic.Bool) (done, bad int64) {
 	order := r.Perm(len(keys))
 	for at := 0; !stop.Load(); done += lookupsPerCheck {

@@ -20,27 +20,29 @@ import (
 	"dyno/bench/stats"
 )
 
-// Outage is one repetition of a steady load during which nodes are stopped, restarted or added. The events run
-// concurrently with the load. Both have ended when MeasureOutage returns.
+// Outage is one repetition of a steady load during which nodes are stopped, restarted or added. An Events function
+// performs these disruptions concurrently with the load. The function and the load have both ended when MeasureOutage
+// returns.
 type Outage struct {
 	B     *lab.CellEnv
 	C     *process.Cluster
 	Spec  lab.LoadSpec
 	Line  *lab.Timeline
-	rng   *rand.Rand         // used only by the events
+	rng   *rand.Rand         // used only by the Events function
 	phase atomic.Value       // string: the current phase, for the progress line
-	Found map[string]float64 // the values that the events measured
+	Found map[string]float64 // the values that the Events function measured
 }
 
-// Events disrupts a cluster during a load, and stores its measurements in o.Found.
+// Events is a function that disrupts a cluster during a load, and stores its measurements in o.Found.
 type Events func(ctx context.Context, o *Outage) error
 
 const (
-	startTimeout  = 60 * time.Second // for every partition to acknowledge its first record
-	resumeTimeout = 30 * time.Second // for a partition to acknowledge records again after an event
+	startTimeout  = 60 * time.Second // time allowed for every partition to acknowledge its first record
+	resumeTimeout = 30 * time.Second // time allowed for a partition to resume acknowledging after a disruption
 )
 
-// onCluster starts a dyno cluster, calls work, and stops the cluster. up contains extra arguments for `dyno up`.
+// onCluster starts a dyno cluster, calls the work callback, and stops the cluster. The optional arguments are passed to
+// `dyno up`.
 func onCluster(ctx context.Context, b *lab.CellEnv, work func(context.Context, *process.Cluster) error,
 	up ...string) error {
 	b.Lab.Progress.Say(b.Name, "start", "")
@@ -55,8 +57,8 @@ func onCluster(ctx context.Context, b *lab.CellEnv, work func(context.Context, *
 	return err
 }
 
-// MeasureOutage starts a dyno cluster and writes fill.Records records to it. It then runs the load spec concurrently
-// with events, reads all records back, and stores the outcome in b.Rep.
+// MeasureOutage starts a dyno cluster and writes fill.Records records to it. It then runs the load described by spec
+// concurrently with the events function. Finally it reads all records back and stores the outcome in b.Rep.
 func MeasureOutage(ctx context.Context, b *lab.CellEnv, spec, fill lab.LoadSpec, events Events, up ...string) error {
 	spec.Seed, fill.Seed = b.Seed, b.Seed
 	o := &Outage{B: b, Line: lab.NewTimeline(spec.Partitions), rng: rand.New(rand.NewPCG(b.Seed, 0x6f75)),
@@ -97,15 +99,16 @@ func Write(ctx context.Context, b *lab.CellEnv, spec lab.LoadSpec) error {
 	return nil
 }
 
-// Load runs the load generator concurrently with events, and stops the generator when the events have finished. If a
-// partition stalls, Load marks the repetition as failed. The result is nil if the generator then failed too.
+// Load runs the load generator concurrently with the events function, and stops the generator when that function
+// returns. If a partition stalls, Load marks the repetition as failed. The result is nil if the generator also failed
+// after the stall.
 func (o *Outage) Load(ctx context.Context, events Events) (*lab.LoadResult, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var progressErr, eventsErr error
 	var stall *lab.Standstill
 	var wg sync.WaitGroup
-	stop := make(chan struct{}) // closed by the goroutine of the events
+	stop := make(chan struct{}) // closed when the events function returns
 	wg.Go(func() {
 		defer close(stop)
 		if eventsErr = o.runEvents(ctx, events); eventsErr != nil && !errors.As(eventsErr, &stall) {
@@ -134,7 +137,7 @@ func (o *Outage) Load(ctx context.Context, events Events) (*lab.LoadResult, erro
 	return &res, process.FirstCause([]error{progressErr, eventsErr, err})
 }
 
-// runEvents runs the events once every partition has acknowledged a record.
+// runEvents waits until every partition has acknowledged a record, and then calls the events function.
 func (o *Outage) runEvents(ctx context.Context, events Events) error {
 	o.phase.Store("load")
 	if _, err := o.awaitAcks(ctx, 0, startTimeout); err != nil {
@@ -153,7 +156,7 @@ func (o *Outage) handleProgress(report json.RawMessage) error {
 	return err
 }
 
-// awaitAcks waits until every partition has acknowledged a record after moment, and returns the time of each
+// awaitAcks waits until every partition has acknowledged a record after the given moment, and returns the time of each
 // partition's acknowledgement.
 func (o *Outage) awaitAcks(ctx context.Context, moment int64, timeout time.Duration) ([]int64, error) {
 	return o.Line.Await(ctx, o.partitions(), timeout, func(p int) (int64, bool) { return o.Line.AckedAfter(p, moment) })
@@ -184,8 +187,9 @@ func (o *Outage) Judge(rep *record.Repetition, res *lab.LoadResult) {
 	}
 }
 
-// Kills returns events that kill the leader of partition 0 n times. The killed node is restarted and catches up before
-// the next kill. The events measure how soon each partition that the node led accepts records again.
+// Kills returns an Events function that kills the leader of partition 0, and does so n times. The killed node is
+// restarted and catches up before the next kill. The function measures how soon each partition that the node led
+// accepts records again.
 func Kills(n int) Events {
 	return func(ctx context.Context, o *Outage) error {
 		var resumed, rejoined []float64
@@ -223,8 +227,8 @@ func Kills(n int) Events {
 	}
 }
 
-// Away waits until each partition in led has acknowledged a record that was sent after moment. It returns the time from
-// moment to that acknowledgement for each partition, in ns.
+// Away waits until each of the given partitions has acknowledged a record that was sent after the given moment. For
+// each partition, it returns the time from that moment to the acknowledgement, in ns.
 func (o *Outage) Away(ctx context.Context, led []int, moment int64) ([]float64, error) {
 	again, err := o.Line.Await(ctx, led, resumeTimeout, func(p int) (int64, bool) {
 		return o.Line.SentAfter(p, moment)
@@ -237,7 +241,7 @@ func (o *Outage) Away(ctx context.Context, led []int, moment int64) ([]float64, 
 }
 
 // Rolls performs a rolling restart, and measures the longest stall of any partition. It stops the next node only after
-// the previous node has caught up and the preferred leaders lead again.
+// the previous node has caught up and leadership has returned to the preferred leaders.
 func Rolls(ctx context.Context, o *Outage) error {
 	var took []float64
 	from := process.Monotonic()
@@ -259,7 +263,7 @@ func Rolls(ctx context.Context, o *Outage) error {
 		}
 	}
 	to := process.Monotonic()
-	// Wait for later acknowledgements, which guarantees that the generator has reported all earlier ones.
+	// Wait for acknowledgements from after the restart. Once they arrive, the generator has reported all earlier ones.
 	if _, err := o.awaitAcks(ctx, to, resumeTimeout); err != nil {
 		return err
 	}
@@ -267,8 +271,8 @@ func Rolls(ctx context.Context, o *Outage) error {
 	return nil
 }
 
-// Whole returns events that stop all nodes at once with sig and restart them. The events measure the time until all
-// nodes are ready, and the time until every partition has acknowledged a record.
+// Whole returns an Events function that stops all nodes at once with sig and restarts them. The function measures the
+// time until all nodes are ready, and the time until every partition has acknowledged a record.
 func Whole(sig syscall.Signal) Events {
 	return func(ctx context.Context, o *Outage) error {
 		o.phase.Store("stop all nodes")

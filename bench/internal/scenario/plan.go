@@ -1,5 +1,5 @@
-// Package scenario provides the building blocks of experiments: the systems that are compared, and the events that a
-// cluster undergoes during a repetition, such as an outage, a power cut or an idle period.
+// Package scenario provides the building blocks of experiments. These are the systems that are compared, and the events
+// that a cluster undergoes during a repetition, such as an outage, a power cut or an idle period.
 package scenario
 
 import (
@@ -14,15 +14,15 @@ import (
 	"dyno/loadgen"
 )
 
-// Plan builds the cells and targets of an experiment. Most cells run three brokers and a client on this machine, with
-// replication factor 3 and acks=all. Such a cell only produces during its timed window, and reads all records back
-// afterwards.
+// Plan builds the configurations and targets of an experiment. Most configurations run three brokers and a client on
+// this machine, with replication factor 3 and acks=all. During the timed window the client only produces. It reads all
+// records back afterwards.
 type Plan struct {
 	Cfg            lab.ExperimentConfig
 	E              lab.Experiment
 	Warmup, window time.Duration
 	probe          time.Duration // duration of the generator's capacity probe; 0 selects loadgen's default
-	reps           int           // repetitions of headline cells
+	reps           int           // repetitions of configurations that have a target
 	compare        bool          // whether to compare the replicas after each window
 	headline       Shape         // the load that was passed to SlowHeadline
 	Connect        time.Duration // timeout for all partitions to have leaders; 0 selects loadgen's default
@@ -47,7 +47,7 @@ func NewPlan(cfg lab.ExperimentConfig) *Plan {
 	return p
 }
 
-// Headline returns the number of repetitions of a cell that has a target.
+// Headline returns the number of repetitions of a configuration that has a target.
 func (p *Plan) Headline() int { return p.Cfg.Once(p.reps) }
 
 // clusterColumns lists the table columns of an experiment on clusters.
@@ -62,7 +62,7 @@ type Shape struct {
 	Partitions int
 	Clients    int           // number of closed-loop clients
 	Rate       float64       // records/s of an open-loop load
-	Nodes      int           // brokers and replication factor; 0 means process.DefaultNodes
+	Nodes      int           // broker count and replication factor; 0 means process.DefaultNodes
 	Acks       string        // empty means "all"
 	Spread     int           // bytes sent to one partition before the next; 0 means the client's default
 	Warmup     time.Duration // 0 means the plan's warm-up
@@ -101,14 +101,14 @@ func (p *Plan) Spec(s Shape) lab.LoadSpec {
 		Connect: p.Connect}
 }
 
-// Add adds a cell.
+// Add adds a configuration to the experiment and returns a pointer to it.
 func (p *Plan) Add(c lab.Cell) *lab.Cell {
 	p.E.Cells = append(p.E.Cells, c)
 	return &p.E.Cells[len(p.E.Cells)-1]
 }
 
-// Dyno adds a configuration that runs a dyno cluster. If up is not nil, it returns extra arguments for `dyno up`. up
-// may write the files that these arguments refer to into the repetition's directory.
+// Dyno adds a configuration that runs a dyno cluster. The optional callback returns extra arguments for `dyno up`. If
+// these arguments refer to files, the callback may write the files to the repetition's directory.
 func (p *Plan) Dyno(name, block string, s Shape, reps int, up func(b *lab.CellEnv) ([]string, error)) *lab.Cell {
 	spec := p.Spec(s)
 	return p.Add(lab.Cell{Arm: name, Block: block, Repetitions: reps, Params: Params(s), NeedsDyno: true,
@@ -124,8 +124,8 @@ func (p *Plan) Dyno(name, block string, s Shape, reps int, up func(b *lab.CellEn
 		}})
 }
 
-// Peer adds a configuration that runs a cluster of another system, started by dyno-peers. policy selects when the
-// brokers sync, and is passed as the value of the given flag.
+// Peer adds a configuration that runs a cluster of another system, started by dyno-peers. The policy argument selects
+// when the brokers sync, and is passed as the value of the given flag.
 func (p *Plan) Peer(system, name, block, flag, policy string, s Shape, reps int) *lab.Cell {
 	c := p.Dyno(name, block, s, reps, func(b *lab.CellEnv) ([]string, error) {
 		b.Dyno = []string{b.Peers, system}
@@ -154,25 +154,26 @@ func (p *Plan) Nats(name, block, sync string, s Shape, reps int) *lab.Cell {
 	return c
 }
 
-// AtLeast adds the target configuration/against >= times, for the given measure.
+// AtLeast adds a target with a lower bound on the ratio of a measure between two configurations. The target is met if
+// configuration/against >= times.
 func (p *Plan) AtLeast(name, measure, configuration, against string, times float64) {
 	p.E.Targets = append(p.E.Targets,
 		conclusion.Goal{Name: name, Arm: configuration, Against: against, Measure: measure, AtLeast: times})
 }
 
-// AtMost adds the target configuration/against <= times, for the given measure. The target is stored in the inverse
-// form, against/configuration >= 1/times.
+// AtMost adds a target with an upper bound on the ratio of a measure between two configurations. The target is met if
+// configuration/against <= times. It is stored in the inverse form, against/configuration >= 1/times.
 func (p *Plan) AtMost(name, measure, configuration, against string, times float64) {
 	p.AtLeast(name, measure, against, configuration, 1/times)
 }
 
-// Always adds the target that the measure is at most limit in every repetition of configuration.
+// Always adds a target that is met if the measure stays within the limit in every repetition of the configuration.
 func (p *Plan) Always(name, measure, configuration string, limit float64) {
 	p.E.Targets = append(p.E.Targets,
 		conclusion.Goal{Name: name, Arm: configuration, Measure: measure, AtMost: limit, Worst: true})
 }
 
-// Usually adds the target that the median of the measure in configuration is at most limit.
+// Usually adds a target that is met if the configuration's median of the measure stays within the limit.
 func (p *Plan) Usually(name, measure, configuration string, limit float64) {
 	p.E.Targets = append(p.E.Targets, conclusion.Goal{Name: name, Arm: configuration, Measure: measure, AtMost: limit})
 }

@@ -22,8 +22,8 @@ import (
 	"dyno/wal/vfs"
 )
 
-// This file simulates a power cut that drops unsynced writes. kill -9 cannot do that, because the page cache survives
-// it. All nodes run in the same process as the load, each on an in-memory disk (vfs.Mem).
+// This file simulates a power cut that drops unsynced writes. kill -9 cannot drop such writes, because the page cache
+// outlives the process. All nodes run in the same process as the load, each on an in-memory disk (vfs.Mem).
 
 // WorkPower is the child process job that loads an in-memory cluster and cuts its power once during the load.
 const WorkPower = "power"
@@ -31,7 +31,7 @@ const WorkPower = "power"
 const (
 	powerDir     = "d/n"
 	powerCluster = "power"
-	powerAfter   = 1.0 // seconds' worth of records that are acknowledged before the cut
+	powerAfter   = 1.0 // the power is cut once this many seconds of load have been acknowledged
 )
 
 // PowerSpec is the request of a WorkPower job.
@@ -61,7 +61,7 @@ func Power(ctx context.Context, b *lab.CellEnv, spec lab.LoadSpec, nodes int) er
 // powerNodes is an in-memory cluster. It is not safe for concurrent use.
 type powerNodes struct {
 	Disks []*vfs.Mem
-	Nodes []*engine.Node // nil while down
+	Nodes []*engine.Node // an entry is nil while its node is down
 	Cfg   []engine.Config
 }
 
@@ -160,7 +160,7 @@ func (c *powerNodes) load(ctx context.Context, spec *PowerSpec) (*loadgen.Result
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	enough, want := make(chan struct{}), int64(spec.Load.Rate*powerAfter) // closed by the generator
+	enough, want := make(chan struct{}), int64(spec.Load.Rate*powerAfter) // the generator closes the channel
 	var acked atomic.Int64
 	cfg.RetryEvery, cfg.ProbeDuration, cfg.BufferedBytesMax = lab.SteadyRetry, -1, lab.SteadyBuffer
 	cfg.Acked = func(int32, time.Duration) {

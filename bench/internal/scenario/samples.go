@@ -8,9 +8,9 @@ import (
 // sample is the state of a generator and of the machine at one progress report. All fields are cumulative.
 type sample struct {
 	elapsed       time.Duration // since the generator's first record
-	acked         int64         // records of this generator
-	ackedByAll    int64         // records of all generators of the testbed
-	written, read uint64        // bytes of the block device; 0 if the device has no counters
+	acked         int64         // records acknowledged to this generator
+	ackedByAll    int64         // records acknowledged to all generators of the testbed
+	written, read uint64        // bytes that the block device wrote and read; 0 if it has no counters
 	brokerCPU     float64       // seconds
 	clientCPU     float64       // seconds
 }
@@ -20,7 +20,7 @@ type samples []sample
 
 func (s samples) last() sample { return s[len(s)-1] }
 
-// since returns the samples from the first one at or after elapsed, and at least the last two.
+// since drops the samples that were taken before the given elapsed time, but always keeps the last two samples.
 func (s samples) since(elapsed time.Duration) samples {
 	i := slices.IndexFunc(s, func(x sample) bool { return x.elapsed >= elapsed })
 	if i < 0 || i > len(s)-2 {
@@ -34,11 +34,11 @@ func (s samples) records() float64 { return float64(s.last().acked - s[0].acked)
 
 func (s samples) duration() time.Duration { return s.last().elapsed - s[0].elapsed }
 
-// rate is the mean of records/s between the first sample and the last.
+// rate returns the mean throughput between the first sample and the last, in records/s.
 func (s samples) rate() float64 { return s.records() / s.duration().Seconds() }
 
-// rates returns the records/s for each second from the first sample on. A generator that is short of CPU reports
-// less often, so each second takes the rate between the two samples around its middle.
+// rates returns the records/s for each second after the first sample. A generator that is short of CPU reports less
+// than once a second. So the rate of each second comes from the two samples that enclose the middle of that second.
 func (s samples) rates() []float64 {
 	rates := make([]float64, s.duration().Round(time.Second)/time.Second)
 	middle := s[0].elapsed + time.Second/2
@@ -56,9 +56,9 @@ func (s samples) rates() []float64 {
 // counters, so the result is valid only for computing record rates.
 func (s samples) fromStart() samples { return append(samples{{}}, s...) }
 
-// traffic returns the bytes that the device wrote and read between the first sample and the last, for each payload
-// byte and replica. storedBytes is the size of a record times its replicas. ok is false if the device has no
-// counters, or no record was acknowledged.
+// traffic returns the bytes that the device wrote and read between the first sample and the last, per payload byte and
+// replica. storedBytes is the size of a record times the number of replicas. ok is false if the device has no counters
+// or no record was acknowledged.
 func (s samples) traffic(storedBytes int) (written, read float64, ok bool) {
 	first, last := s[0], s.last()
 	payload := float64(last.ackedByAll-first.ackedByAll) * float64(storedBytes)

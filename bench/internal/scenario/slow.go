@@ -14,8 +14,8 @@ import (
 	"dyno/engine/variants"
 )
 
-// This file contains the code that the rwlock and batching experiments share. Both run deliberately slow produce paths
-// (engine/variants) in many short cells, and report the ratios between the paths.
+// This file contains the code that the rwlock and batching experiments share. Both briefly measure many configurations
+// of deliberately slow produce paths (engine/variants), and report the ratios between the paths.
 
 // SlowConfig is one produce path.
 type SlowConfig struct {
@@ -24,12 +24,13 @@ type SlowConfig struct {
 }
 
 const (
-	// SlowReps is the number of repetitions of a headline cell. Ten give a 97.9 % confidence interval for the median.
+	// SlowReps is the number of repetitions of each configuration in FamilyHeadline. Ten repetitions give a 97.9 %
+	// confidence interval for the median.
 	SlowReps   = 10
 	SlowWarmup = 500 * time.Millisecond
-	// slowProbe is the duration of the generator's capacity probe in each cell.
+	// slowProbe is the duration of the generator's capacity probe in each configuration.
 	slowProbe = 300 * time.Millisecond
-	// FamilyHeadline is the family of the cells from which the experiment's answer is computed.
+	// FamilyHeadline is the family of the configurations from which the experiment's answer is computed.
 	FamilyHeadline = "headline"
 )
 
@@ -40,8 +41,8 @@ var slowColumns = conclusion.ColumnsOf(
 	"client_cpu:%.1f", "lost", "lookup", "lookup_writes",
 )
 
-// NewSlowPlan is like NewPlan, but uses short windows because there are many cells. It also compares the replicas after
-// each window.
+// NewSlowPlan is like NewPlan, but uses short windows because there are many configurations. It also compares the
+// replicas after each window.
 func NewSlowPlan(cfg lab.ExperimentConfig) *Plan {
 	p := NewPlan(cfg)
 	p.window, p.Warmup, p.compare, p.probe, p.reps = lab.WindowMin, SlowWarmup, true, slowProbe, SlowReps
@@ -56,7 +57,7 @@ func NewSlowPlan(cfg lab.ExperimentConfig) *Plan {
 	return p
 }
 
-// SlowHeadline adds a headline cell with the load s for each configuration.
+// SlowHeadline adds one measurement of each produce path to FamilyHeadline, using the load s.
 func (p *Plan) SlowHeadline(s Shape, configs ...SlowConfig) {
 	p.headline = s
 	for _, a := range configs {
@@ -68,9 +69,9 @@ func (p *Plan) SlowHeadline(s Shape, configs ...SlowConfig) {
 // more clients, requests would exceed the client timeout of 10 s and be retried.
 const LockedMost = 64
 
-// SlowFamily adds a cell for each combination of configuration, record size and number of clients, except for the
-// headline load. Cells with the same load form a block. A quick run adds no cells, because the headline cells already
-// exercise every configuration.
+// SlowFamily adds a configuration for each combination of produce path, record size and number of clients. It skips the
+// load that SlowHeadline already measures. Configurations with the same load form a block. A quick run adds nothing,
+// because SlowHeadline already exercises every produce path.
 func (p *Plan) SlowFamily(family string, configs []SlowConfig, s Shape, clients []int) {
 	if p.Cfg.Quick {
 		return
@@ -89,10 +90,10 @@ func (p *Plan) SlowFamily(family string, configs []SlowConfig, s Shape, clients 
 	}
 }
 
-// HeadlineName returns the name of a configuration's headline cell.
+// HeadlineName returns the name of a produce path's configuration in FamilyHeadline.
 func HeadlineName(a SlowConfig) string { return FamilyHeadline + "/" + a.Name }
 
-// addSlow adds a cell that applies the configuration's settings to every node.
+// addSlow adds a configuration that applies the settings of a produce path to every node.
 func (p *Plan) addSlow(name, block string, a SlowConfig, s Shape, reps int) {
 	c := p.Dyno(name, block, s, reps, func(b *lab.CellEnv) ([]string, error) { return slowArgs(b.Dir, a.Config) })
 	load := c.Measure
@@ -111,7 +112,7 @@ func (p *Plan) addSlow(name, block string, a SlowConfig, s Shape, reps int) {
 	}
 }
 
-// settings returns the node settings, as key-value pairs, in which c differs from the shipped path.
+// settings returns the node settings that differ between c and dyno's default produce path, as key-value pairs.
 func settings(c variants.Config) (list [][2]string) {
 	for _, s := range [][2]string{{"lock", string(c.Lock)}, {"batch", string(c.Batch)}, {"poll", string(c.Poll)},
 		{"sync", string(c.Sync)},
@@ -124,7 +125,7 @@ func settings(c variants.Config) (list [][2]string) {
 }
 
 // slowArgs writes the settings of c to a file in dir, and returns the arguments that pass the file to `dyno up`. It
-// returns nil for the shipped path.
+// returns nil if c is dyno's default produce path.
 func slowArgs(dir string, c variants.Config) ([]string, error) {
 	if c.Shipped() {
 		return nil, nil
@@ -176,7 +177,7 @@ func findDeviation(c variants.Config, nodes int, did map[string]float64) string 
 }
 
 // Ladder returns the throughput of each configuration relative to the previous one, followed by the throughput of the
-// last configuration relative to the first. It uses the headline cells.
+// last configuration relative to the first. It uses the measurements in FamilyHeadline.
 func Ladder(run *record.Run, configs []SlowConfig, claimed float64) []record.Factor {
 	var out []record.Factor
 	step := func(name string, from, to SlowConfig, claimed float64) {

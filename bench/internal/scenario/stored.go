@@ -15,14 +15,14 @@ import (
 	"dyno/loadgen"
 )
 
-// This file measures what stored data costs dyno besides throughput: latency, cold reads, disk space and restarts.
+// This file measures how stored data affects dyno's latency, cold reads, disk space and restarts.
 
-// emptyShare is the share of the WAL budget that a load may write if it must end before reclaim begins. Reclaim
-// begins somewhat below the budget, and the WAL has an overhead of its own.
+// emptyShare is the share of the WAL budget that a load can write without triggering WAL reclaim. The share is below 1,
+// because reclaim begins somewhat below the budget and the WAL adds overhead of its own.
 const emptyShare = 0.6
 
-// Latency compares the p99 before and after reclaim and retention begin, both at half of the sustained rate. The
-// sustained rate is known only after a cluster has been filled, so the earlier p99 is measured on a second, empty
+// Latency compares the p99 before and after WAL reclaim and retention begin. Both are measured at half of the sustained
+// rate. That rate is known only after a cluster has been filled, so the "before" value is measured on a second, empty
 // cluster.
 func (s Sustained) Latency(ctx context.Context, b *lab.CellEnv) error {
 	v := b.Rep.Values
@@ -54,9 +54,9 @@ func (s Sustained) findHalfRate(ctx context.Context, t *testbed) error {
 	return err
 }
 
-// p99 runs a load at the rate that findHalfRate stored, and returns the p99 response time in ns. The load runs for
-// length, of which a tenth is warm-up. If beside is set, it is called after the warm-up, and the load ends when beside
-// returns.
+// p99 runs a load at the rate that findHalfRate stored, and returns the p99 response time in ns. The load runs for the
+// given length of time, and the first tenth is warm-up. If the beside callback is set, it runs after the warm-up, and
+// the load ends when the callback returns.
 func (s Sustained) p99(ctx context.Context, t *testbed, phase string, length time.Duration,
 	beside func() error) (float64, error) {
 	// Use the default buffer size of a fixed-rate load, so that a broker stall does not block the generator.
@@ -133,7 +133,7 @@ func (s Sustained) Backlog(ctx context.Context, b *lab.CellEnv, bytes int64) err
 	})
 }
 
-// drain reads a topic that fill wrote, and checks every record. Error: ErrViolation.
+// drain reads a whole topic that the fill method wrote, and checks every record. Error: ErrViolation.
 func (s Sustained) drain(ctx context.Context, t *testbed, topic string, bytes int64) error {
 	spec := t.spec(topic, Client{}, 0)
 	spec.Readers = readers
@@ -166,8 +166,9 @@ type LongLived struct {
 	Client Client
 }
 
-// MixedRetention saturates the topic with retention while it also writes the long-lived topics, so that their records
-// share WAL segments. It measures the write amplification, and the disk use while the load still runs.
+// MixedRetention saturates a topic that has a retention limit, and writes the long-lived topics at the same time. The
+// records of all topics therefore share WAL segments. It measures the write amplification, and the disk use before the
+// load stops.
 func (s Sustained) MixedRetention(ctx context.Context, b *lab.CellEnv, others []LongLived) error {
 	return s.measure(ctx, b, s.Setup, func(ctx context.Context, t *testbed) error {
 		if err := s.measureDisk(ctx, t); err != nil {
@@ -201,7 +202,7 @@ func (s Sustained) MixedRetention(ctx context.Context, b *lab.CellEnv, others []
 	})
 }
 
-// measureSpace compares the disk space of one node with the live records of the topics.
+// measureSpace compares the disk space that one node uses with the size of the records that the topics retain.
 func (s Sustained) measureSpace(ctx context.Context, t *testbed, topics []string) error {
 	allocated, err := allocatedBytes(t.dir)
 	if err != nil {
@@ -259,7 +260,7 @@ func (s Sustained) Restart(ctx context.Context, b *lab.CellEnv, bytes int64) err
 	})
 }
 
-// memory returns the heap after a garbage collection, and the resident memory, in bytes per node.
+// memory returns the heap size and the resident memory, in bytes per node. It forces a garbage collection first.
 func (t *testbed) memory(ctx context.Context) (heap, resident float64, err error) {
 	for _, node := range t.cluster.Nodes {
 		if _, err := process.FetchPage(ctx, t.env.Http, node.Admin, "/debug/pprof/heap?gc=1"); err != nil {

@@ -20,22 +20,25 @@ import (
 type Sustained struct {
 	Setup
 	Timing
-	// Clients are the settings that Saturate tries before it measures. The other methods use the first.
+	// Clients lists the producer settings that Saturate tries before it measures. The other methods use the first
+	// entry.
 	Clients []Client
 }
 
 // Timing holds the lengths of the phases of a Sustained load.
 type Timing struct {
 	Duration time.Duration // length of a saturating load, from its first record
-	// Settle is the time after retention has begun that does not count as steady state.
+	// Settle is the time between the start of retention and the start of the steady state.
 	Settle time.Duration
 	// SteadyMin is the minimum time that is measured after Settle. If necessary, the load runs longer than Duration.
 	SteadyMin time.Duration
-	// First and Last are the parts at the start and at the end of a saturating load that are compared.
+	// First and Last are the lengths of the opening and the closing part of a saturating load, whose rates are
+	// compared.
 	First, Last time.Duration
-	// WarmupDyno and WarmupKafka precede the trial of the client settings, in which each setting runs for Trial.
+	// WarmupDyno and WarmupKafka are the warm-up times before the client settings are tried. Trial is how long each
+	// setting is tried.
 	WarmupDyno, WarmupKafka, Trial time.Duration
-	// KafkaRounds is how often Kafka tries each setting.
+	// KafkaRounds is the number of times that each client setting is tried on Kafka.
 	KafkaRounds int
 	// FixedRate is the length of a load whose p99 is measured.
 	FixedRate time.Duration
@@ -53,14 +56,14 @@ const (
 const (
 	// overtime is how long a load may exceed its duration while it waits for retention or for a reader.
 	overtime = 10 * time.Minute
-	// trialBudgetMax is dyno's WAL budget during the trial. It is small, so that every setting is tried with reclaim
-	// active.
+	// trialBudgetMax is dyno's WAL budget while the client settings are tried. It is small, so that WAL reclaim is
+	// active for every setting.
 	trialBudgetMax = 256 << 20
 	readers        = 2 // clients that read a topic
 )
 
-// measure runs work on a fresh cluster. A load that could not be measured makes the repetition invalid instead of
-// ending the experiment.
+// measure runs the work callback on a fresh cluster. If the load cannot be measured, only the repetition becomes
+// invalid, and the experiment continues.
 func (s Sustained) measure(ctx context.Context, b *lab.CellEnv, setup Setup,
 	work func(context.Context, *testbed) error) error {
 	err := withTestbed(ctx, b, setup, work)
@@ -75,7 +78,7 @@ func (s Sustained) measure(ctx context.Context, b *lab.CellEnv, setup Setup,
 // the steady state.
 func (s Sustained) Saturate(ctx context.Context, b *lab.CellEnv) error {
 	var client Client
-	if !s.Kafka { // dyno's trial has a cluster of its own, because the measured load must begin with an empty WAL.
+	if !s.Kafka { // Try the settings on a separate cluster, because the measured load needs an empty WAL.
 		trial := s.Setup
 		trial.BudgetBytes = min(trial.BudgetBytes, trialBudgetMax)
 		err := s.measure(ctx, b, trial, func(ctx context.Context, t *testbed) (err error) {
@@ -87,7 +90,7 @@ func (s Sustained) Saturate(ctx context.Context, b *lab.CellEnv) error {
 		}
 	}
 	return s.measure(ctx, b, s.Setup, func(ctx context.Context, t *testbed) (err error) {
-		if s.Kafka { // Kafka keeps the processes of its trial, because the JVM has compiled their hot code by then.
+		if s.Kafka { // Try the settings on the measured cluster, so that the JVMs have compiled their hot code.
 			if client, err = s.chooseClient(ctx, t, s.WarmupKafka); err != nil {
 				return err
 			}
@@ -105,10 +108,11 @@ func (s Sustained) Saturate(ctx context.Context, b *lab.CellEnv) error {
 	})
 }
 
-// chooseClient warms the brokers up, saturates them with each of s.Clients in turn, and returns the fastest.
+// chooseClient warms up the brokers, saturates them with each entry of s.Clients in turn, and returns the fastest
+// entry.
 func (s Sustained) chooseClient(ctx context.Context, t *testbed, warmup time.Duration) (best Client, err error) {
-	// Warm up with one producer, because many would overload a cold JVM until their requests time out. A warm-up
-	// without responses is ignored; the trial shows whether the problem persists.
+	// Warm up with one producer, because many producers would overload a cold JVM until their requests time out. Ignore
+	// a warm-up that gets no responses, because the loads that follow show whether the problem persists.
 	_, err = t.run(ctx, "warm up", t.spec(process.LoadTopic, Client{Producers: 1}, warmup))
 	if err != nil && !errors.Is(err, process.ErrInvalid) {
 		return best, err
@@ -172,9 +176,9 @@ func (s Sustained) measureDisk(ctx context.Context, t *testbed) error {
 	return machine.SyncFS(t.dir)
 }
 
-// saturate loads the topic for at least duration, and until the steady state has lasted for s.SteadyMin. It stores
-// the figures of the load in the repetition and returns the sustained records/s. atEnd, if set, is called before the
-// load stops.
+// saturate loads the topic for at least the given duration, and until the steady state has lasted for s.SteadyMin. It
+// stores the figures of the load in the repetition and returns the sustained records/s. atEnd, if set, is called before
+// the load stops.
 func (s Sustained) saturate(ctx context.Context, t *testbed, client Client, duration time.Duration,
 	atEnd func() error) (float64, error) {
 	g := t.start(ctx, "saturate", t.spec(process.LoadTopic, client, duration+overtime))
@@ -202,7 +206,8 @@ func (s Sustained) saturate(ctx context.Context, t *testbed, client Client, dura
 	return t.env.Rep.Values["throughput"], nil
 }
 
-// summarize stores the figures of a saturating load in the repetition. grown are the samples until retention began.
+// summarize stores the figures of a saturating load in the repetition. The argument grown holds the samples that were
+// taken before retention began.
 func (s Sustained) summarize(b *lab.CellEnv, grown, all samples) error {
 	steady, level := steadyState(all.since(grown.last().elapsed + s.Settle))
 	if steady.records() == 0 {
@@ -232,7 +237,7 @@ func (s Sustained) summarize(b *lab.CellEnv, grown, all samples) error {
 		v[conclusion.ValueDiskTraffic], v["write_amplification"] = written+read, written
 	}
 	for len(grown) > 2 && grown[0].acked*int64(s.RecordBytes) < s.BudgetBytes {
-		// Skip the samples below the WAL budget.
+		// Skip the samples that were taken before the WAL reached its budget.
 		grown = grown[1:]
 	}
 	if written, read, ok := grown.traffic(s.RecordBytes * s.Nodes); ok {
@@ -244,8 +249,8 @@ func (s Sustained) summarize(b *lab.CellEnv, grown, all samples) error {
 const atLevelRate, notLevel = "at a level rate", "but the rate was NOT level"
 
 // steadyState returns the samples that count as the steady state, and a phrase that describes whether their rate is
-// level. If the rate changed, it returns the last level phase, provided that this phase covers at least the second half
-// of the samples. A shorter phase may be a fluctuation, so in that case it returns all samples.
+// stable. If the rate changed, it returns the final stable phase, provided that this phase covers at least half of the
+// samples. A shorter phase may be a fluctuation, so in that case it returns all samples.
 func steadyState(s samples) (_ samples, level string) {
 	rates := s.rates()
 	start := func(p stats.Phase) time.Duration { return s[0].elapsed + time.Duration(p.From)*time.Second }
@@ -272,8 +277,8 @@ func noteErrors(b *lab.CellEnv, res *lab.LoadResult) {
 	}
 }
 
-// checkOldest reads the oldest retained records for about two seconds and compares their checksums. These records
-// have been through reclaim. Error: ErrViolation.
+// checkOldest reads the oldest retained records for about two seconds and verifies their checksums. WAL reclaim has
+// already processed these records. Error: ErrViolation.
 func (s Sustained) checkOldest(ctx context.Context, t *testbed) (err error) {
 	// Retention still deletes records after the load has ended, and a reader fails if retention overtakes it.
 	for range checkAttempts {
@@ -300,11 +305,11 @@ func readOldest(ctx context.Context, t *testbed) (*lab.LoadResult, error) {
 	spec.Readers = readers
 	g := t.start(ctx, "check the oldest records", spec)
 	defer g.Close()
-	_, _ = g.after(2 * time.Second) // The reader may end earlier; finish returns its error.
+	_, _ = g.after(2 * time.Second) // If the reader fails sooner, g.finish returns its error.
 	return g.finish()
 }
 
-// noteRead stores how many records a reader checked. Error: ErrViolation if one was corrupted.
+// noteRead stores how many records a reader checked. It returns ErrViolation if any record was corrupted.
 func noteRead(b *lab.CellEnv, res *lab.LoadResult) error {
 	v := res.Detail.Verification
 	b.Rep.Values["checked"], b.Rep.Values["corrupted"] = float64(v.Read), float64(v.Corrupted+v.Foreign)

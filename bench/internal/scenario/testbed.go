@@ -46,8 +46,9 @@ const (
 	freeBytesMin = 1 << 30         // A load is cancelled before it fills the disk.
 )
 
-// RetentionBytes is retention.bytes of the topic, which applies to each partition. Retention deletes a file only if
-// the partition keeps that many bytes without it, so a partition holds up to SegmentBytes more.
+// RetentionBytes returns the topic's retention.bytes, which applies to each partition. Retention deletes a file only if
+// the partition would still hold that many bytes afterwards. A partition can therefore exceed the limit by up to
+// SegmentBytes.
 func (s Setup) RetentionBytes() int64 {
 	return (RetainedBudgets*s.BudgetBytes + int64(s.Partitions) - 1) / int64(s.Partitions)
 }
@@ -65,8 +66,8 @@ type testbed struct {
 	freeLeast atomic.Int64 // the fewest free bytes that a sample has seen
 }
 
-// withTestbed starts a cluster on a fresh directory, creates the topic and calls work. It then stops the cluster,
-// deletes its data and waits for the writeback, so that the next cluster finds an idle disk.
+// withTestbed starts a cluster on a fresh directory, creates the topic and calls the work callback. It then stops the
+// cluster, deletes its data and waits for the writeback, so that the next cluster finds an idle disk.
 func withTestbed(ctx context.Context, b *lab.CellEnv, s Setup,
 	work func(context.Context, *testbed) error) error {
 	t := &testbed{Setup: s, env: b, dir: filepath.Join(b.Dir, "cluster")}
@@ -122,12 +123,13 @@ func (t *testbed) startCluster(ctx context.Context) (err error) {
 	return err
 }
 
-// createTopic creates a topic with the partitions and the segment size of the setup. retentionBytes -1 keeps
-// every record.
+// createTopic creates a topic with the partition count and the segment size of the setup. If retentionBytes is -1, the
+// topic keeps every record.
 func (t *testbed) createTopic(ctx context.Context, name string, retentionBytes int64) error {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
-	// The delete delay is set for the topic: as a broker config, 0 makes Kafka poll for deleted topics every ms.
+	// Set the delete delay on the topic. A broker-wide delay of 0 would make Kafka poll for deleted topics every
+	// millisecond.
 	configs := map[string]*string{
 		"retention.bytes":      kadm.StringPtr(strconv.FormatInt(retentionBytes, 10)),
 		"segment.bytes":        kadm.StringPtr(strconv.FormatInt(t.SegmentBytes, 10)),
@@ -139,7 +141,7 @@ func (t *testbed) createTopic(ctx context.Context, name string, retentionBytes i
 	return nil
 }
 
-// spec returns a load that saturates a topic for at most window.
+// spec returns a load that saturates a topic for at most the given time.
 func (t *testbed) spec(topic string, client Client, window time.Duration) generatorSpec {
 	return generatorSpec{Client: client, Keyed: t.Keyed, Load: lab.LoadSpec{
 		Brokers: strings.Split(t.cluster.Bootstrap, ","), Topic: topic, Partitions: t.Partitions, RF: t.Nodes,
@@ -149,8 +151,8 @@ func (t *testbed) spec(topic string, client Client, window time.Duration) genera
 
 func (t *testbed) say(phase, text string) { t.env.Lab.Progress.Say(t.env.Name, phase, text) }
 
-// sample reads the kernel's counters at a progress report. It does not query the brokers, so it costs both systems the
-// same and does not fail if a saturated broker responds late.
+// sample reads the kernel's counters when a progress report arrives. It does not query the brokers. It therefore has
+// the same overhead for dyno and Kafka, and does not fail if a saturated broker responds late.
 func (t *testbed) sample(pid int, p loadgen.Progress) (sample, error) {
 	s := sample{elapsed: p.Elapsed, acked: p.Acked, ackedByAll: t.acked.Load()}
 	s.written, _ = machine.DiskWritten(t.dir)
@@ -171,7 +173,8 @@ func (t *testbed) sample(pid int, p loadgen.Progress) (sample, error) {
 	return s, err
 }
 
-// offsets calls list, which returns either the start or the end offsets of topics, with a timeout.
+// offsets calls the list callback with a timeout. The callback returns either the start or the end offsets of the
+// topics.
 func (t *testbed) offsets(ctx context.Context, list func(context.Context, ...string) (kadm.ListedOffsets, error),
 	topics ...string) (kadm.ListedOffsets, error) {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
@@ -186,7 +189,7 @@ func (t *testbed) offsets(ctx context.Context, list func(context.Context, ...str
 	return listed, nil
 }
 
-// liveBytes returns the payload bytes that one node retains of the topics.
+// liveBytes returns the number of payload bytes that one node retains for the given topics.
 func (t *testbed) liveBytes(ctx context.Context, topics ...string) (int64, error) {
 	ends, err := t.offsets(ctx, t.admin.ListEndOffsets, topics...)
 	if err != nil {
@@ -207,7 +210,7 @@ func (t *testbed) awaitRetention(ctx context.Context, g *generator) (samples, er
 	grown, err := g.until(func(samples) bool {
 		var starts kadm.ListedOffsets
 		if starts, listErr = t.offsets(ctx, t.admin.ListStartOffsets, process.LoadTopic); listErr != nil {
-			return false // A partition may be between two leaders; the next sample asks again.
+			return false // A partition may have no leader at the moment, so retry at the next sample.
 		}
 		if before == nil {
 			before = starts
