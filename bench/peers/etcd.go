@@ -22,7 +22,7 @@ import (
 var etcdWAL = cell.System{
 	Open: func(_ context.Context, dir string, streams int, _ int64) (cell.Log, error) {
 		if streams != 1 {
-			return nil, fmt.Errorf("etcd's log holds one stream, not %d", streams)
+			return nil, fmt.Errorf("etcd's log supports only one stream, but %d were requested", streams)
 		}
 		w, err := wal.Create(zap.NewNop(), etcdDir(dir), nil)
 		if err != nil {

@@ -76,6 +76,6 @@ require (
 
 replace dyno => ../..
 
-// memberlist, which dyno needs and this module does not build, asks for v0.7.0, in
-// which hashicorp/raft misses a package.
+// memberlist requires v0.7.0, but that version lacks a package that hashicorp/raft needs.
+// dyno depends on memberlist, although this module does not build it.
 replace github.com/hashicorp/go-metrics => github.com/hashicorp/go-metrics v0.5.4

@@ -25,7 +25,7 @@ Flags:
   --nodes N          number of brokers, each of which is also a controller (3)
   --data DIR         new or empty directory (required)
   --kafka-port P     port of the first broker; controller ports are 100 higher (9092)
-  --flush POLICY     default: leave it to the kernel; always: fsync before each ack (default)
+  --flush POLICY     default: let the kernel flush; always: fsync before each ack (default)
   --set KEY=VALUE    a line for each broker's server.properties; may be repeated
   --json             ignored; the output is always one line of JSON
 

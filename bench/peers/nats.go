@@ -35,9 +35,9 @@ Flags:
   --size BYTES       message size; the content is incompressible (1024)
   --publishers N     pipelined clients, each with its own connection (one per stream)
   --pending N        maximum unacknowledged messages per publisher (2 MiB per stream: 2048 of 1 KiB)
-  --closed-loop N    replaces --publishers: N clients, each with a connection and one message in flight
+  --closed-loop N    use N clients instead of publishers; each has a connection and one message in flight
   --rate N           total messages/s at a fixed rate; without it the publishers saturate the servers
-  --connect WHERE    leader: to the leader of a client's stream; spread: to the servers in turn (leader)
+  --connect WHERE    leader: connect to the stream's leader; spread: connect round-robin (leader)
   --warmup D         load before the timed window (2s)
   --window D         timed window (5s)
   --verify HOW       counts: check the streams' message counts; read: also read every message back (counts)

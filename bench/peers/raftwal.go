@@ -26,7 +26,7 @@ import (
 var raftWAL = cell.System{
 	Open: func(_ context.Context, dir string, streams int, _ int64) (cell.Log, error) {
 		if streams != 1 {
-			return nil, fmt.Errorf("raft-wal holds one stream, not %d", streams)
+			return nil, fmt.Errorf("raft-wal supports only one stream, but %d were requested", streams)
 		}
 		if err := os.Mkdir(raftWALDir(dir), 0o755); err != nil {
 			return nil, err
@@ -100,7 +100,7 @@ func readRaftWAL(dir string, _ int, yield func(int, []byte) error) (err error) {
 	for i := uint64(1); i <= last; i++ {
 		var log raft.Log
 		if err := w.GetLog(i, &log); err != nil {
-			return fmt.Errorf("index %d: %w", i, err)
+			return fmt.Errorf("read raft-wal entry %d: %w", i, err)
 		}
 		if err := yield(0, log.Data); err != nil {
 			return err

@@ -28,13 +28,13 @@ import (
 const (
 	// clusterID is an arbitrary 16-byte value in the base64 encoding that Kafka requires.
 	clusterID      = "ZHluby1wZWVyLWthZmthMQ"
-	readyTimeout   = 50 * time.Second // from the start of the brokers until all have joined
+	readyTimeout   = 50 * time.Second // time allowed for all brokers to join the cluster
 	attemptTimeout = time.Second
 )
 
-// Up formats and starts the nodes, writes one line of JSON to out once all of them are ready, and blocks until ctx
-// ends. It then kills the nodes, because their data is no longer needed. The nodes' stderr goes to diagnostics. Errors:
-// loadgen.ErrUsage and the errors of launch.While.
+// Up formats and starts the nodes. Once all of them are ready, it writes one line of JSON to the writer out and blocks
+// until ctx ends. It then kills the nodes, because their data is no longer needed. The nodes' stderr is copied to the
+// writer diagnostics. Errors: loadgen.ErrUsage and the errors of launch.While.
 func Up(ctx context.Context, cfg Config, out, diagnostics io.Writer) error {
 	if err := cfg.Validate(); err != nil {
 		return err
@@ -57,7 +57,7 @@ func Up(ctx context.Context, cfg Config, out, diagnostics io.Writer) error {
 		file := cfg.file(i + 1)
 		err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(cfg.settings(i+1)), 0o644))
 		if err == nil {
-			// The tool runs for seconds, so the JVM's optimizing compiler would only cost time.
+			// The format tool runs for only a few seconds, so the JVM's optimizing compiler would not pay off.
 			err = run("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "kafka.tools.StorageTool", "format",
 				"--cluster-id", clusterID, "--config", file).Run()
 		}

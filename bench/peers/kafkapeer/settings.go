@@ -12,8 +12,8 @@ import (
 
 // The flush policies, which determine when a broker's data is durable.
 const (
-	FlushAlways  = "always"  // before each acknowledgement: flush.messages is 1
-	FlushDefault = "default" // whenever the kernel writes it back, which is Kafka's default
+	FlushAlways  = "always"  // durable before each acknowledgement, with flush.messages=1
+	FlushDefault = "default" // durable once the kernel writes the data back, as is Kafka's default
 )
 
 // Config configures a Kafka cluster.
@@ -23,8 +23,8 @@ type Config struct {
 	Nodes int
 	Port  int // port of the first node; controller ports are 100 higher
 	Flush string
-	// Settings are further lines of each node's server.properties, each KEY=VALUE and a newline. They override the
-	// default lines.
+	// Settings holds additional lines for each node's server.properties. Each line has the form KEY=VALUE and ends with
+	// a newline. These lines override the default lines.
 	Settings string
 }
 

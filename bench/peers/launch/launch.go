@@ -26,9 +26,9 @@ const stopTimeout = 12 * time.Second
 // Work is a function that runs while the servers are up.
 type Work func(ctx context.Context, up []process.Node) error
 
-// While starts a server for each command and calls work. The context of work is cancelled if any server exits. Before
-// While returns, it stops all servers with the signal end, and kills those that exceed stopTimeout. Errors:
-// process.ErrStart, ErrEnded, the cause of ctx, or the error of work.
+// While starts a server for each command and calls the work callback. The callback's context is cancelled if any server
+// exits. Before While returns, it sends the given signal to all servers, and kills any server that does not exit within
+// stopTimeout. Errors: process.ErrStart, ErrEnded, context.Cause(ctx), or the callback's error.
 func While(ctx context.Context, cmds []*exec.Cmd, end syscall.Signal, work Work) (err error) {
 	ctx, fail := context.WithCancelCause(ctx)
 	var up []*process.Process
@@ -55,13 +55,14 @@ func While(ctx context.Context, cmds []*exec.Cmd, end syscall.Signal, work Work)
 		})
 	}
 	err = work(ctx, nodes)
-	if ctx.Err() != nil { // any error from work is a consequence of the cancellation
+	if ctx.Err() != nil { // the callback's error, if any, was caused by the cancellation
 		return context.Cause(ctx)
 	}
 	return err
 }
 
-// Tell writes the servers' listen addresses as one line of JSON. It then blocks until ctx ends, and returns the cause.
+// Tell writes the servers' listen addresses as one line of JSON. It then blocks until ctx ends, and returns
+// context.Cause(ctx).
 func Tell(ctx context.Context, out io.Writer, bootstrap []string, nodes []process.Node) error {
 	err := json.NewEncoder(out).Encode(&process.Cluster{Bootstrap: strings.Join(bootstrap, ","), Nodes: nodes})
 	if err != nil {

@@ -16,15 +16,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Attach configures cfg to load the NATS servers whose URLs are in cfg.Brokers, as printed by Up. Each partition maps
-// to a stream with three replicas, and each producer to a client with one connection.
+// Attach configures cfg to send its load to NATS servers. cfg.Brokers must hold the URLs that the function Up printed.
+// Each partition maps to a stream with three replicas, and each producer maps to a client with one connection.
 func Attach(cfg *loadgen.Config) error {
 	sys := &system{servers: cfg.Brokers}
 	cfg.Brokers = nil
 	for _, s := range sys.servers {
 		u, err := url.Parse(s)
 		if err != nil {
-			// The error is unwrapped because its text would include the password.
+			// Unwrap the error, because the text of the outer error contains the URL and its password.
 			return fmt.Errorf("%w: invalid server address: %v", loadgen.ErrUsage, errors.Unwrap(err))
 		}
 		cfg.Brokers = append(cfg.Brokers, u.Host)
@@ -115,7 +115,7 @@ type sender struct {
 	streams []acknowledged
 	gone    chan struct{} // closed when the connection closes
 
-	answering sync.Mutex // serializes calls of promises
+	answering sync.Mutex // serializes calls of the promise callbacks
 
 	mu     sync.Mutex
 	made   map[*nats.Msg]*message // guarded by mu; all allocated messages
@@ -124,8 +124,8 @@ type sender struct {
 	closed bool                   // guarded by mu
 }
 
-// message carries one in-flight record from acquire to release. Messages are pooled, because allocating one per record
-// would cost several times as much and would penalize the peer.
+// message carries one in-flight record, between the calls of the acquire and release methods. Messages are pooled,
+// because allocating one per record would cost several times as much as pooling and would penalize NATS.
 type message struct {
 	nats.Msg
 	rec     *kgo.Record // nil if the message is free
@@ -133,8 +133,8 @@ type message struct {
 	err     error // publish error, reported when the client is closed
 }
 
-// pendingLimit is the library's limit on pending messages, at which a publish would block or fail. It is set above the
-// maximum of any producer.
+// pendingLimit is the library's limit on pending messages, at which a publish would block or fail. It is set higher
+// than the number of messages that any producer can have pending.
 const pendingLimit = 2 * pendingMax
 
 func newSender(server, name string, streams []acknowledged) (*sender, error) {
@@ -158,8 +158,8 @@ func newSender(server, name string, streams []acknowledged) (*sender, error) {
 	return s, nil
 }
 
-// TryProduce publishes a record. If a broken connection rejects the record, it stays pending until the client is
-// closed. Failing it at once would only make the producer send more records on the same connection.
+// TryProduce publishes a record. If a broken connection rejects the record, the record stays pending until the client
+// is closed. Failing it at once would only make the producer send more records on the same connection.
 func (s *sender) TryProduce(_ context.Context, r *kgo.Record, promise func(*kgo.Record, error)) {
 	m := s.acquire(r, promise)
 	if m == nil {
@@ -204,7 +204,7 @@ func (s *sender) release(msg *nats.Msg) (r *kgo.Record, promise func(*kgo.Record
 	return r, promise
 }
 
-// complete calls the promise of a message, at most once.
+// complete calls the promise callback of a message, unless the message is already complete.
 func (s *sender) complete(m *nats.Msg, ack *jetstream.PubAck, err error) {
 	s.answering.Lock()
 	defer s.answering.Unlock()
@@ -267,7 +267,7 @@ func (s *sender) Close() {
 	}
 }
 
-// errNoAnswer is the error of a record that is still pending after the drain.
+// errNoAnswer is the error for a record that is still unacknowledged when the generator stops waiting after the load.
 var errNoAnswer = errors.New("no acknowledgement before the end of the drain")
 
 // refusal wraps an error response, which means that the server did not store the message.
@@ -275,7 +275,7 @@ type refusal struct{ error }
 
 func (refusal) Is(target error) bool { return target == loadgen.ErrRefused }
 
-// unanswered reports whether err leaves the outcome of a message unknown, so that it may have been stored.
+// unanswered reports whether err leaves it unknown if the server stored the message.
 func unanswered(err error) bool {
 	return errors.Is(err, nats.ErrDisconnected) || errors.Is(err, nats.ErrConnectionClosed) ||
 		errors.Is(err, nats.ErrTimeout) || errors.Is(err, jetstream.ErrAsyncPublishTimeout) ||

@@ -31,11 +31,11 @@ type Config struct {
 	Sync      string `json:"sync"`          // default SyncAlways
 	Streams   int    `json:"streams"`       // default 8; each has three replicas
 	SizeBytes int    `json:"size_bytes"`    // default 1024
-	// pipelined clients with one connection each; default one per stream
+	// Publishers is the number of pipelined clients, each with one connection. The default is one per stream.
 	Publishers int           `json:"publishers"`
 	Pending    int           `json:"pending"`     // maximum unacknowledged messages per publisher; see defaultPending
 	ClosedLoop int           `json:"closed_loop"` // replaces Publishers: clients with one message in flight each
-	Rate       float64       `json:"rate"`        // total messages/s at a fixed rate; 0 saturates
+	Rate       float64       `json:"rate"`        // total messages/s; 0 saturates the servers
 	Connect    string        `json:"connect"`     // default ConnectLeader
 	Warmup     time.Duration `json:"warmup_ns"`
 	Window     time.Duration `json:"window_ns"` // timed window; default 5 s
@@ -48,20 +48,22 @@ type Config struct {
 	Progress func(loadgen.Progress) `json:"-"`
 }
 
-// By default each stream may have shareBytes of unacknowledged messages, limited to between shareMin and shareMax
-// messages.
+// By default each stream may have shareBytes of unacknowledged messages. The resulting message count is clamped to the
+// range from shareMin to shareMax.
 const (
 	shareBytes = 2 << 20
 	shareMin   = 32
 	shareMax   = 4096
 )
 
-// defaultPending returns the per-publisher limit that allows 2 MiB of pending messages per stream. That is eight Raft
-// entries, the most that a stream's leader queues without taking its lock (raft.go checkFastPathLimits).
+// defaultPending returns the per-publisher limit that allows 2 MiB of pending messages per stream. That amount fills
+// eight Raft entries, and a stream's leader queues at most eight entries without taking its lock (raft.go
+// checkFastPathLimits).
 //
-// Single unrecorded runs on two busy cores, with 1 KiB messages and eight streams, reached 25.7 k messages/s with 256
-// pending per publisher, 42.6 k with 1024, 50.6 k with 4096 and 36.1 k with 8192. The response time grew with each
-// step. Later runs with less CPU available showed no consistent ranking between 1024 and 4096.
+// The limit was explored in single unrecorded runs on two busy cores, with 1 KiB messages and eight streams. Limits of
+// 256, 1024, 4096 and 8192 pending messages per publisher reached 25.7 k, 42.6 k, 50.6 k and 36.1 k messages/s. The
+// response time grew with each step. Later runs with less CPU available showed no consistent ranking between 1024 and
+// 4096.
 func defaultPending(sizeBytes, streams, publishers int) int {
 	share := min(max(shareBytes/max(sizeBytes, 1), shareMin), shareMax)
 	publishers = max(publishers, 1)

@@ -2,12 +2,13 @@
 // and one stream per partition. It also provides the NATS client for dyno's load generator (dyno/loadgen), so the load,
 // timing, report and verification are the same as for dyno.
 //
-// Repeating, comparing and judging runs is left to package bench. The servers run with their default settings, except
-// for sync_interval, which is the setting under test.
+// Package bench repeats, compares and judges the runs. The servers run with their default settings, except for
+// sync_interval, which is the setting under test.
 //
-// Run starts the servers, applies a load and stops them. Result.Violation reports any verification failure. Up only
-// runs the servers; another process passes the addresses that Up prints to Attach and generates the load. Each server
-// is a copy of the running program, which is started with ServerArg and then calls ServeNode.
+// Run starts the servers, applies a load and stops them. Result.Violation reports any verification failure. The
+// function Up only runs the servers and prints their addresses. Another process then passes these addresses to Attach
+// and generates the load. Each server is a copy of the running program, which is started with ServerArg and then calls
+// ServeNode.
 //
 // # What a NATS acknowledgement means
 //

@@ -13,21 +13,22 @@ const JSONSchema = "dyno.peers.nats/1"
 // and null means not measured. The lost, duplicated, reordered and corrupted counts require VerifyRead.
 type Result struct {
 	loadgen.Report
-	Mode          string           `json:"mode"` // open, closed, saturating
-	Sync          string           `json:"sync"` // description of the servers' fsync policy
-	ServerVersion string           `json:"server_version"`
-	ClientVersion string           `json:"client_version"`
-	Window        time.Duration    `json:"window_ns"` // from the start of the timed window to the last ack
-	Why           string           `json:"saturated_why"`
-	Backpressure  int64            `json:"backpressure"` // times a message was due and no slot was free
-	Unsent        int64            `json:"unsent"`       // scheduled and never sent
-	Late          int64            `json:"late"`         // sent over 10 ms after their intended time
-	Censored      int64            `json:"censored"`     // never acknowledged; response time is a lower bound
-	Errors        map[string]int64 `json:"errors,omitempty"`
-	Servers       []ServerUse      `json:"servers"`
-	Verification  Verification     `json:"verification"`
-	Violation     string           `json:"violation"` // "" if nothing was violated
-	Config        Config           `json:"config"`    // the effective configuration
+	Mode          string        `json:"mode"` // open, closed, saturating
+	Sync          string        `json:"sync"` // description of the servers' fsync policy
+	ServerVersion string        `json:"server_version"`
+	ClientVersion string        `json:"client_version"`
+	Window        time.Duration `json:"window_ns"` // from the start of the timed window to the last ack
+	Why           string        `json:"saturated_why"`
+	Backpressure  int64         `json:"backpressure"` // times that a due message found the pending limit reached
+	Unsent        int64         `json:"unsent"`       // messages that were scheduled but never sent
+	Late          int64         `json:"late"`         // messages sent more than 10 ms after their scheduled time
+	// unacknowledged messages, whose response times are lower bounds
+	Censored     int64            `json:"censored"`
+	Errors       map[string]int64 `json:"errors,omitempty"`
+	Servers      []ServerUse      `json:"servers"`
+	Verification Verification     `json:"verification"`
+	Violation    string           `json:"violation"` // "" if nothing was violated
+	Config       Config           `json:"config"`    // the effective configuration
 }
 
 // ServerUse is the resource usage of one server process from the start of the timed window to the last acknowledgement.
@@ -36,8 +37,8 @@ type ServerUse struct {
 	PID        int     `json:"pid"`
 	CPUSeconds float64 `json:"cpu_s"`      // user and system
 	DiskBytes  int64   `json:"disk_bytes"` // bytes written to storage, or -1 if unknown
-	RSSBytes   int64   `json:"rss_bytes"`  // at the end
-	Leads      int     `json:"leads"`      // number of streams that it led when the load began
+	RSSBytes   int64   `json:"rss_bytes"`  // resident memory at the end of the load
+	Leads      int     `json:"leads"`      // number of streams that the server led when the load began
 }
 
 // Verification describes the streams after the last acknowledgement. The fields of the embedded loadgen.Verification

@@ -32,8 +32,8 @@ func Run(ctx context.Context, cfg Config) (res Result, err error) {
 	return res, err
 }
 
-// Up runs a cluster for another process to load. It starts the servers, writes one line of JSON to out once all of them
-// are ready, and blocks until ctx ends. Errors: loadgen.ErrUsage and the errors of launch.While.
+// Up runs a cluster that receives its load from another process. Once all servers are ready, it writes one line of JSON
+// to the given writer and blocks until ctx ends. Errors: loadgen.ErrUsage and the errors of launch.While.
 func Up(ctx context.Context, cfg Config, out io.Writer) error {
 	err := serve(ctx, &cfg, func(ctx context.Context, s *servers, up []process.Node) error {
 		return launch.Tell(ctx, out, s.urls(), up)
@@ -44,8 +44,8 @@ func Up(ctx context.Context, cfg Config, out io.Writer) error {
 	return err
 }
 
-// serve starts three servers with their data in cfg.Dir and calls work. Before it returns, it stops the servers and,
-// unless Config.Keep is set, removes their data. Errors: loadgen.ErrUsage and the errors of launch.While.
+// serve starts three servers with their data in cfg.Dir and calls the work callback. Before it returns, it stops the
+// servers and, unless Config.Keep is set, removes their data. Errors: loadgen.ErrUsage and the errors of launch.While.
 func serve(ctx context.Context, cfg *Config, work func(context.Context, *servers, []process.Node) error) (err error) {
 	if err := cfg.Validate(); err != nil {
 		return err

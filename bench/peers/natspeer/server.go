@@ -36,7 +36,7 @@ type servers struct {
 	Config   *Config
 	Made     bool // the data directory was created for this run
 	Password string
-	Port     int // client port of the first server; route ports are process.RaftOffset higher
+	Port     int // client port of the first server; its route port is Port + process.RaftOffset
 	Node     int // index of the server that receives the struct
 }
 
@@ -77,11 +77,11 @@ func (s *servers) options() *server.Options {
 	return o
 }
 
-// ServeNode is the main function of a server process. It reads its configuration from in and serves until ctx ends. The
-// process must exit when ServeNode returns. The server logs to stderr.
+// ServeNode is the main function of a server process. It reads its configuration from the given reader and serves until
+// ctx ends. The process must exit when ServeNode returns. The server logs to stderr.
 //
-// Without Config.Keep the parent stops its servers with SIGKILL. A clean shutdown then means that the parent has died,
-// so the server removes the data itself.
+// Unless Config.Keep is set, the parent stops its servers with SIGKILL. In that mode, a server shuts down cleanly only
+// if the parent has died, so the server removes the data itself.
 func ServeNode(ctx context.Context, in io.Reader) error {
 	var s servers
 	if err := json.NewDecoder(in).Decode(&s); err != nil || s.Config == nil {
@@ -108,7 +108,7 @@ func ServeNode(ctx context.Context, in io.Reader) error {
 		err = fmt.Errorf("the server did not shut down within %v", shutdownTimeout)
 	}
 	if !s.Config.Keep {
-		_ = s.clear() // succeeds for the last server to exit
+		_ = s.clear() // only the last server to exit can remove everything
 	}
 	return err
 }

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	streamsTimeout         = 60 * time.Second // for creating all streams and their replicas catching up
+	streamsTimeout         = 60 * time.Second // time allowed to create all streams and let replicas catch up
 	electionAttemptTimeout = 200 * time.Millisecond
 	attemptTimeout         = 5 * time.Second // per request; a newly formed cluster may drop a request
 
@@ -58,7 +58,7 @@ func makeStreams(ctx context.Context, js jetstream.JetStream, streams int) (lead
 	return leaders, nil
 }
 
-// retry calls try until it succeeds or the connection is closed. each is the timeout of one attempt.
+// retry calls the try callback until it succeeds or the connection is closed. Each attempt has the given timeout.
 func retry(ctx context.Context, each time.Duration, what string, try func(context.Context) error) error {
 	var last error
 	err := process.PollUntil(ctx, what, func() (bool, error) {
@@ -102,7 +102,7 @@ func streamInfo(ctx context.Context, js jetstream.JetStream, i int) (*jetstream.
 	if err != nil {
 		return nil, fmt.Errorf("read stream %s: %w", streamName(i), err)
 	}
-	return s.CachedInfo(), nil // Stream has just fetched the info
+	return s.CachedInfo(), nil // js.Stream has just fetched this information
 }
 
 // acknowledged tracks the acknowledgements of one stream. All publishers share it.
@@ -112,7 +112,7 @@ type acknowledged struct {
 	mu       sync.Mutex
 	count    int64    // guarded by mu
 	last     uint64   // guarded by mu; highest acknowledged sequence number
-	repeated int64    // guarded by mu; acks with a duplicate sequence number, each of which hides a lost message
+	repeated int64    // guarded by mu; acks that reuse a sequence number; each implies a lost message
 	seen     []uint64 // guarded by mu; one bit per sequence number
 }
 
@@ -181,9 +181,9 @@ func (s *system) readStream(ctx context.Context, i int, end int64, take func(*kg
 	}
 }
 
-// verification checks the final state of the streams: acknowledged <= stored <= sent must hold, and the last sequence
-// number must be at least the highest acknowledged one. With VerifyRead it also includes the results of reading the
-// messages back.
+// verification checks the final state of the streams. The message counts must satisfy acknowledged <= stored <= sent. A
+// stream's last sequence number must be at least its highest acknowledged sequence number. With VerifyRead, the result
+// also includes the outcome of reading the messages back.
 func (s *system) verification(r *loadgen.Result) Verification {
 	v := Verification{Mode: VerifyCounts}
 	for i := range s.streams {
@@ -208,8 +208,8 @@ func (s *system) Violation(r *loadgen.Result) string {
 }
 
 // violation describes the failures in v. A message with an unknown outcome may or may not be stored. Without message
-// IDs NATS does not guarantee that messages are stored once and in order, so duplicates and reordering are counted but
-// are not violations.
+// IDs, NATS does not guarantee that messages are stored once and in order. Duplicates and reordering are therefore
+// counted, but are not violations.
 func (v *Verification) violation(acked int64) string {
 	var words []string
 	for _, c := range []struct {
