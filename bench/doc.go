@@ -1,14 +1,14 @@
-// Package bench is the public interface of the benchmark lab, used by cmd/dyno and other programs. Each name is an
-// alias or a wrapper for one in a subpackage, which has the implementation and the details. Measuring requires Linux.
-// On other systems only results.go is built, which reads and renders existing results.
+// Package bench is the public interface of the benchmark lab, used by cmd/dyno and other programs. Each exported name
+// is an alias or a wrapper for a name in a subpackage, which has the implementation and the details. Measuring requires
+// Linux. On other systems the package consists only of results.go, which reads and renders existing results.
 //
 // # Code map
 //
-// The steps of a comparison of two commits:
+// A comparison runs two commits, base and head, in blocks of four runs. Its steps are implemented in these places:
 //
 //	building both commits identically    build
 //	the order of the runs                gate/order.go
-//	running blocks, and their ledger     paired
+//	running and logging the blocks       paired
 //	the workload of one run              internal/benchmark/macro.go (three brokers), micro (one broker)
 //	the phase past the WAL budget        internal/benchmark/pastbudget.go
 //	the verdict                          gate/decide_timing.go
@@ -16,8 +16,9 @@
 //	the functions that caused a FAIL     internal/compare/attribute.go, attribute
 //	the commit that caused a FAIL        bisect
 //
-// In the micro benchmark each commit supplies its own driver. Otherwise the invoked program measures both commits. Each
-// run checks which executable its processes really ran, so swapping base and head is reported as an error.
+// In the micro benchmark, each commit supplies its own driver. In the other benchmarks, the dyno that the user invoked
+// measures both commits. Each run checks which executable its processes really ran, so a mix-up of base and head is
+// reported as an error.
 //
 // Other topics:
 //
@@ -41,10 +42,10 @@
 //
 // # Measurement design
 //
-// A fixed-rate load generator runs at a higher priority than the brokers with which it shares the CPUs (PriorityNice in
-// internal/process). Otherwise it falls behind its schedule, which invalidates the run. Many runs were invalid without
-// the priority (20261127.17-latency-throughput), and none with it (20261127.18-latency-throughput-part). A generator on
-// a dedicated machine does not need the priority.
+// A fixed-rate load generator shares the CPUs with the brokers, and runs at a higher priority than they do
+// (PriorityNice in internal/process). Otherwise the generator falls behind its schedule, which invalidates the run.
+// Many runs were invalid at normal priority (20261127.17-latency-throughput), and none at the higher priority
+// (20261127.18-latency-throughput-part). A generator on a dedicated machine does not need the higher priority.
 //
 // The acks experiment simulates a power cut by running three nodes in one process. Each node has an in-memory disk that
 // keeps all synced data and a seeded random part of the unsynced data. kill -9 cannot simulate a power cut, because it

@@ -20,14 +20,14 @@ import (
 type (
 	// BisectConfig configures a search for the commit that introduced a regression.
 	BisectConfig = bisect.Config
-	// BisectResult lists the commits that may have introduced the regression. It has exactly one if every relevant
-	// commit could be judged.
+	// BisectResult lists the commits that may have introduced the regression. The list has exactly one commit if every
+	// relevant commit could be judged.
 	BisectResult = bisect.Result
 	// Bound is one condition of an SLO: a quantile of the response time, measured from the scheduled send time, must
 	// not exceed AtMost.
 	Bound = ratesearch.Bound
-	// Cell is one configuration of an experiment. It either runs a fixed amount of work with one process per job, or
-	// runs its Measure function.
+	// Cell is one configuration of an experiment. A cell is measured either by running a fixed amount of work, with one
+	// process per job, or by calling its Measure function.
 	Cell = lab.Cell
 	// CompareConfig configures a comparison of two commits.
 	CompareConfig = compare.Request
@@ -51,12 +51,12 @@ type (
 	Options = lab.Options
 	// SuiteConfig configures a run of the produce suite.
 	SuiteConfig = benchmark.SuiteConfig
-	// Task is the work of one process of a cell.
+	// Task is the work that one process performs for a Cell.
 	Task = lab.Task
 	// TrialCount summarizes the trials of one kind.
 	TrialCount = history.TrialCount
-	// TrialLine records one comparison of a commit with itself, relinked for each block. Without a mutant, every FAIL
-	// is a false alarm. With a mutant in head, every PASS is a miss.
+	// TrialLine records one trial of the gate, which compares a commit with itself and relinks it for each block of
+	// runs. Without a Mutant, every FAIL is a false alarm. With a Mutant in head, every PASS is a missed regression.
 	TrialLine = history.TrialLine
 )
 
@@ -69,7 +69,7 @@ const (
 	// TrialBegun is recorded as the verdict of a trial that is still running or never finished.
 	TrialBegun = history.TrialBegun
 	// TrialError is recorded as the verdict of a trial that ended in an error, because base violated a guarantee or the
-	// comparison violated its own rules. It counts as an alarm, although the gate does not report a FAIL.
+	// comparison violated its own rules. Such a trial counts as an alarm, although the gate does not report a FAIL.
 	TrialError = history.TrialError
 	// TrialsFile is the file in the root of the recorded results that lists every trial of the gate, oldest first.
 	TrialsFile = history.TrialsFile
@@ -81,12 +81,11 @@ var (
 	// ErrInvalid means that the run finished but its measurements are unusable: the load generator or the machine was
 	// the bottleneck, or the system stopped responding.
 	ErrInvalid = process.ErrInvalid
-	// ErrNoSpace means the disk cannot hold the run, before or during it.
+	// ErrNoSpace means that the disk has too little free space, either before the run starts or during the run.
 	ErrNoSpace = process.ErrNoSpace
 	// ErrNotWorse means that no regression from base to head was detected.
 	ErrNotWorse = bisect.ErrNotWorse
-	// ErrStart means a process of the run could not be started or did not
-	// become ready.
+	// ErrStart means that a process of the run could not be started or did not become ready.
 	ErrStart = process.ErrStart
 	// ErrTrials means that the trials file is unusable.
 	ErrTrials = history.ErrTrials
@@ -95,13 +94,13 @@ var (
 	// ErrViolation means that the system under test violated a guarantee: a record was lost, duplicated, reordered or
 	// corrupted.
 	ErrViolation = process.ErrViolation
-	// Mutants lists the mutants that add cost or delay. Mutants that break correctness are not listed, because crash
-	// tests and simulations detect them, not the gate.
+	// Mutants lists the mutants that add cost or delay. Mutants that break correctness are not listed, because
+	// detecting them is the job of crash tests and simulations.
 	Mutants = compare.Mutants
 )
 
-// Bisect finds the first commit after base, following first parents, that introduced a regression in head, and prints
-// each step. It picks one metric on which head fails, preferring an exact counter to a timing, and bisects on that
+// Bisect finds the commit that introduced the regression from base to head, and prints each step. It follows only first
+// parents. It picks one metric on which head fails, preferring an exact counter to a timing, and bisects on that
 // metric. Commits are built in temporary trees, so the checkout is not modified. A step that measures time takes
 // minutes. Errors: ErrUsage, ErrNotWorse, and the errors of bench/build and Compare.
 func Bisect(ctx context.Context, opt Options, cfg BisectConfig) (*BisectResult, error) {
@@ -115,13 +114,13 @@ func BisectStep(ctx context.Context, opt Options, cfg BisectConfig) (Judged, err
 	return bisect.Step(ctx, opt, cfg)
 }
 
-// Compare builds two commits and runs them against each other in paired blocks until the rule reaches a verdict. It
-// writes the result and prints it. The calling program does the measuring for both commits; the two builds supply only
-// the code under test.
+// Compare builds two commits and runs them against each other, in blocks of four runs, until the decision rule reaches
+// a verdict. It writes the result and prints it. The calling program does the measuring for both commits; the two
+// builds supply only the code under test.
 //
-// Compare blocks for minutes. Even if ctx is cancelled, it stops every process and removes its builds before it
-// returns. Measured blocks are kept in a ledger, from which an identical call resumes. Errors: ErrUsage, ErrBusy,
-// ErrNoSpace, ErrStart, *Fault, *Interrupted, and the errors of bench/build and bench/paired.
+// Compare takes minutes. Even if ctx is cancelled, it stops every process and removes its builds before it returns.
+// Finished blocks are saved in a ledger file, so an identical call resumes an interrupted comparison. Errors: ErrUsage,
+// ErrBusy, ErrNoSpace, ErrStart, *Fault, *Interrupted, and the errors of bench/build and bench/paired.
 func Compare(ctx context.Context, opt Options, cfg CompareConfig) (_ *Verdict, err error) {
 	return compare.Run(ctx, opt, compare.Comparison{Request: cfg})
 }
@@ -137,9 +136,9 @@ func Experiments() []string {
 	return experiments.Experiments()
 }
 
-// ForgetVerdict removes the verdict files of an earlier comparison from the results root, so that they cannot be
-// mistaken for the verdict of a later comparison that fails. Results and ledgers are kept. Compare calls ForgetVerdict.
-// A caller that rejects a comparison before calling Compare must call it too.
+// ForgetVerdict removes the verdict files of an earlier comparison from the results root. If the next comparison ends
+// in an error, the old files then cannot be mistaken for its verdict. Results and ledgers are kept. Compare calls
+// ForgetVerdict itself. A caller that rejects a comparison without calling Compare must call ForgetVerdict.
 func ForgetVerdict(opt Options) error {
 	return compare.ForgetVerdict(opt)
 }
@@ -164,8 +163,8 @@ func Purpose(name string) string {
 	return experiments.Purpose(name)
 }
 
-// ReadSettings reads the broker settings for a comparison. It rejects an empty file, and settings that cannot be
-// published in a result, before any time is spent on measuring. Error: ErrUsage.
+// ReadSettings reads the broker settings for a comparison. It rejects an empty file. It also rejects settings that
+// cannot be published in a result, so that no time is wasted on measuring them. Error: ErrUsage.
 func ReadSettings(file string) (string, error) {
 	return compare.ReadSettings(file)
 }
@@ -176,16 +175,16 @@ func ReadTrials(root string) ([]TrialLine, error) {
 	return history.ReadTrials(root)
 }
 
-// RecordHistory compares a commit with the reference commit of root, and appends a line to the history. It appends a
-// line for any verdict, except when the machine is unfit for measuring or a guarantee is violated. It sets cfg.Base
-// itself, and blocks like Compare. Errors: ErrHistory and the errors of Compare.
+// RecordHistory compares a commit with the reference commit that is pinned in the directory root. It appends a line to
+// the history regardless of the verdict, unless the machine is unfit for measuring or a guarantee is violated. It
+// overrides cfg.Base, and takes as long as Compare. Errors: ErrHistory and the errors of Compare.
 func RecordHistory(ctx context.Context, opt Options, cfg CompareConfig, root string) (*HistoryLine, error) {
 	return history.Record(ctx, opt, compare.Comparison{Request: cfg}, root)
 }
 
 // ResampleTrials simulates count comparisons by resampling the recorded blocks of a benchmark, and prints the
-// distribution of their verdicts. It does so for identical programs, and for each metric made worse by the fraction
-// worse. Each comparison takes about 50 ms. Error: ErrTrials.
+// distribution of their verdicts. It first simulates identical programs. It then simulates a regression of each metric,
+// whose relative size is given by worse. Each comparison takes about 50 ms. Error: ErrTrials.
 func ResampleTrials(ctx context.Context, w io.Writer, root string, micro bool, taken float64, worse float64,
 	count int) error {
 	return history.ResampleTrials(ctx, w, root, micro, taken, worse, count)
@@ -214,15 +213,15 @@ func RunSuite(ctx context.Context, opt Options, cfg SuiteConfig) (_ *record.Run,
 	return benchmark.RunSuite(ctx, opt, cfg)
 }
 
-// RunTrials compares cfg.Head with itself count times, each time with a new seed and with the mutant of cfg, if any. It
-// appends each verdict to TrialsFile in root. Each trial takes minutes. An interrupted trial is resumed by the next
-// call. Errors: ErrTrials and the errors of Compare.
+// RunTrials runs count trials, each of which compares cfg.Head with itself. Each trial uses a new seed, and applies
+// cfg.Mutant if it is set. RunTrials appends each verdict to TrialsFile in root. Each trial takes minutes. An
+// interrupted trial is resumed by the next call. Errors: ErrTrials and the errors of Compare.
 func RunTrials(ctx context.Context, opt Options, cfg CompareConfig, root string, count int) error {
 	return history.RunTrials(ctx, opt, compare.Comparison{Request: cfg}, root, count)
 }
 
-// WriteTrials prints the verdict counts for each kind of trial, and then broken down by workload, steal limit and
-// machine.
+// WriteTrials prints the verdict counts for each kind of trial. A second table breaks the counts down by workload,
+// steal limit and machine.
 func WriteTrials(w io.Writer, lines []TrialLine) error {
 	return history.WriteTrials(w, lines)
 }

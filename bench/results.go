@@ -10,13 +10,14 @@ import (
 )
 
 type (
-	// Goal is a target of an experiment. It is either a minimum ratio between two configurations of one run (Against
-	// and AtLeast) or, without Against, an upper bound on a measurement (AtMost).
+	// Goal is a target of an experiment. If Against is set, AtLeast is the minimum ratio between two configurations of
+	// one run. Otherwise AtMost is an upper bound on a measurement.
 	Goal = conclusion.Goal
 	// HistoryLine is the comparison of one commit with the reference commit. Both are measured together on the same
 	// machine, so a slower machine does not distort the series.
 	HistoryLine = history.Line
-	// MetricResult holds the medians of one metric for base and head, over all valid runs outside A/A blocks.
+	// MetricResult holds the medians of one metric for base and head. It covers all valid runs, except for those in
+	// blocks that compare base with itself.
 	MetricResult = conclusion.MetricResult
 	// Trend is the series of one metric of one benchmark, over all commits that were compared with the same reference.
 	Trend = history.Trend
@@ -25,7 +26,7 @@ type (
 )
 
 const (
-	// CountersFile is the file in which a comparison stores the verdict on exact counters that it was given.
+	// CountersFile is the file in which a comparison stores the verdict on exact counters, if its caller supplied one.
 	CountersFile = conclusion.CountersFile
 	// HistoryFile is the file that has one line per comparison, oldest first.
 	HistoryFile = history.File
@@ -47,8 +48,8 @@ var (
 	ErrHistory = history.ErrHistory
 )
 
-// Behind returns a message for each commit that has no ratios because it could not handle the workload of its
-// reference.
+// Behind returns a message for each commit that could not handle the workload of the reference commit. The history has
+// no ratios for such commits.
 func Behind(lines []HistoryLine) (said []string) {
 	return history.Behind(lines)
 }
@@ -70,14 +71,14 @@ func WriteHistoryPage(root string, trends []*Trend, behind []string) (string, er
 	return history.WritePage(root, trends, behind)
 }
 
-// WriteIndex writes index.html to the directory into and returns its path. The page lists the results, newest first,
-// with relative links to their reports. It also shows the trends, if any.
+// WriteIndex writes index.html to the given directory and returns the path of the file. The page lists the results,
+// newest first, with relative links to their reports. It also shows the trends, if any.
 func WriteIndex(into string, entries []record.Entry, trends []*Trend) (string, error) {
 	return history.WriteIndex(into, entries, trends)
 }
 
-// Brief is a one-row summary of a result: the verdict, the throughput and p99 of a benchmark or the regression of a
-// comparison, and one sentence. Fields that do not apply are empty.
+// Brief is a one-row summary of a result. It holds the verdict and one sentence of text. It also holds the throughput
+// and p99 of a benchmark, or the regression that a comparison found. Fields that do not apply are empty.
 type Brief = conclusion.Brief
 
 // BriefOf returns the summary row of a readable result.
@@ -92,9 +93,10 @@ func WriteReport(dir string) (string, error) {
 	return report.Write(dir)
 }
 
-// WriteReportAgainst is like WriteReport, but also shows the differences from the result in other: the environment, the
-// configuration and, if both results have a CPU profile, the CPU time per record of each function. The differences are
-// only a hint; use `dyno compare` for a verdict on two commits. If other is "", it is equivalent to WriteReport.
+// WriteReportAgainst is like WriteReport, but also compares the result with a second result in the directory named by
+// other. It compares the environment and the configuration. If both results have a CPU profile, it also compares each
+// function's CPU time per record. The differences are only a hint; use `dyno compare` for a verdict on two commits. If
+// other is "", WriteReportAgainst is equivalent to WriteReport.
 func WriteReportAgainst(dir string, other string) (string, error) {
 	return report.WriteReportAgainst(dir, other)
 }
@@ -102,8 +104,8 @@ func WriteReportAgainst(dir string, other string) (string, error) {
 // ErrNoChart means that a result does not have the chart that was asked for.
 var ErrNoChart = report.ErrNoChart
 
-// WriteChart writes a chart of throughput over time of the result in dir to path, as a stand-alone SVG file. An
-// empty name selects the first chart. Errors: ErrNoChart and the errors of record.Open.
+// WriteChart plots the throughput over time of the result in dir, and writes the chart to path as a stand-alone SVG
+// file. An empty name selects the first chart. Errors: ErrNoChart and the errors of record.Open.
 func WriteChart(dir, name, path string) error { return report.WriteChart(dir, name, path) }
 
 // WriteTrends prints the latest ratio and the change points of each series.

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # usage: bench/same.sh REV [-I REGEX]
-# Renders every result under results/ with the dyno of REV and with that of the working tree,
+# Renders every result under results/ with the dyno built from REV and with the dyno built from the working tree,
 # and prints the differences. Lines that match REGEX are expected to differ and are ignored.
 # Exit codes: 0 no differences, 1 differences, 64 could not run.
 set -uo pipefail
