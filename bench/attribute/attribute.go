@@ -1,5 +1,6 @@
-// Package attribute finds the functions that made head slower than base. It compares the CPU profiles of paired blocks,
-// and reports a function only if its increase exceeds the noise.
+// Package attribute finds the functions that made a new commit (head) slower than an old commit (base). It compares
+// their CPU profiles from blocks of paired runs, and reports a function only if the increase in its CPU time exceeds
+// the noise.
 //
 // The package does not take profiles, run programs or write files; package bench does. Attribution has three steps:
 //
@@ -14,8 +15,8 @@
 // The caller must randomize the run order of each block independently, and both sides of every block must do the same
 // work.
 //
-// Invariants: if both sides are the same program, at most 5 of 100 attributions report a function. Renaming a function,
-// or moving code between a caller and a callee, is not reported as a regression.
+// Invariants: if base and head are the same program, at most 5 of 100 attributions report a function. Renaming a
+// function, or moving code between a caller and a callee, is not reported as a regression.
 //
 // Sources: FBDetect (SOSP 2024) for cost shifts; Benjamini and Hochberg, 1995.
 //
@@ -34,7 +35,7 @@ import (
 var (
 	// ErrProfile means that a profile contains no CPU time.
 	ErrProfile = errors.New("not a CPU profile")
-	// ErrBlocks means that the test does not support the number of blocks.
+	// ErrBlocks means that there are too few or too many blocks for the sign-flip test.
 	ErrBlocks = errors.New("too few blocks to attribute")
 )
 
@@ -46,8 +47,8 @@ const FalseDiscoveries = 0.05
 
 const (
 	confidence = 0.95 // confidence level of the intervals
-	// testShare is the minimum fraction of the total CPU time, averaged over both sides, that a function needs to be
-	// tested.
+	// testShare is the fraction of the total CPU time below which a function is not tested. The fraction is averaged
+	// over base and head.
 	testShare = 0.001
 	partsMax  = 3 // maximum length of Function.In
 )
@@ -56,7 +57,7 @@ const (
 type Attribution struct {
 	Schema   string     `json:"schema"`
 	Blocks   int        `json:"blocks"`
-	Tested   int        `json:"tested"` // number of tests: flat and cumulative for each function
+	Tested   int        `json:"tested"` // number of tests; each function has two, for its flat and its cumulative cost
 	Total    Change     `json:"total"`  // change in total CPU time
 	Named    []Function `json:"named"`  // functions that got slower, largest increase first
 	Shifted  []Shift    `json:"shifted,omitempty"`
@@ -69,7 +70,8 @@ type Attribution struct {
 type Change struct {
 	Base float64 `json:"base"`
 	Head float64 `json:"head"`
-	// More is the Hodges-Lehmann estimate of head minus base. Low to High is its 95 % confidence interval.
+	// More is the Hodges-Lehmann estimate of head's cost minus base's cost. Low and High are the limits of its 95 %
+	// confidence interval.
 	More float64 `json:"more"`
 	Low  float64 `json:"low"`
 	High float64 `json:"high"`
@@ -80,8 +82,8 @@ type Change struct {
 type Function struct {
 	Name string `json:"name"`
 	Was  string `json:"was,omitempty"` // the function's name in base, if it was renamed
-	// Deep is true if the cumulative cost rose but no single callee accounts for the increase. Own is then of little
-	// use.
+	// Deep is true if the cumulative cost rose but no single callee accounts for the increase. The field Own then says
+	// little about the regression.
 	Deep bool    `json:"deep"`
 	Own  Change  `json:"own"`          // flat cost: excludes callees within the project
 	Cum  Change  `json:"cumulative"`   // cumulative cost: includes all callees
@@ -95,7 +97,8 @@ type Function struct {
 	Against []string `json:"against,omitempty"` // functions whose decrease was subtracted in Rose
 }
 
-// Part is the increase in a leaf function, usually in a library or the runtime, that a reported function calls.
+// Part is the increase in the cost of one leaf function that a reported function calls. The leaf is usually in a
+// library or in the runtime.
 type Part struct {
 	Name string  `json:"name"`
 	More float64 `json:"more"`
@@ -125,9 +128,9 @@ type attributor struct {
 	out       *Attribution
 }
 
-// Attribute finds the functions that got slower. own is the name prefix of the project's functions, such as "dyno/". If
-// own is "", every function is charged only for its own time. Attribute does not modify its arguments. Errors:
-// ErrBlocks, ErrProfile.
+// Attribute finds the functions that got slower. The parameter own is the name prefix of the project's functions, such
+// as "dyno/". If the prefix is empty, time in a library is not charged to the caller. Attribute does not modify its
+// arguments. Errors: ErrBlocks, ErrProfile.
 func Attribute(blocks []Block, own string, seed uint64) (*Attribution, error) {
 	if least := stats.LeastP(max(1, len(blocks))); least > FalseDiscoveries/10 || len(blocks) > stats.FlipsMax {
 		return nil, fmt.Errorf("%w: got %d, want 8 to %d", ErrBlocks, len(blocks), stats.FlipsMax)
@@ -155,9 +158,9 @@ func (a *attributor) change(both sides, diff costs) Change {
 	return c
 }
 
-// selectFunctions returns the most expensive functions for testing. Their number is limited so that a single regressed
-// function can still be significant with this many blocks. The ranking uses the sum of both sides, so it is independent
-// of the difference that is tested.
+// selectFunctions returns the most expensive functions, which are the ones to test. It limits their number so that a
+// single regression can still be significant with the available blocks. It ranks the functions by their cost in base
+// plus their cost in head, so the selection is independent of the difference that is tested.
 func (a *attributor) selectFunctions() []*function {
 	cost := func(f *function) float64 { return f.cum[0].mean() + f.cum[1].mean() }
 	list := sortDescending(slices.Clone(a.functions), cost)
@@ -169,8 +172,9 @@ func (a *attributor) selectFunctions() []*function {
 	return list[:n]
 }
 
-// test returns the functions whose flat cost (alone) and whose cumulative cost (deep) rose significantly, largest
-// increase first. q maps function ids to adjusted p-values: q[0] for flat costs and q[1] for cumulative costs.
+// test returns two lists, each with the largest increase first. The list alone has the functions whose flat cost rose
+// significantly, and the list deep has those whose cumulative cost did. q maps function ids to adjusted p-values: q[0]
+// for flat costs and q[1] for cumulative costs.
 func (a *attributor) test() (alone, deep []*function, q [2]map[int]float64) {
 	list := a.selectFunctions()
 	var p []float64
@@ -231,8 +235,8 @@ func (a *attributor) reportFlat(rising []*function, q [2]map[int]float64) {
 }
 
 // reportCumulative reports the functions whose cumulative increase is not explained by a function that was already
-// reported. It reports only the innermost function of each call chain. If the cost of a function's callers did not
-// rise, the cost only moved between their callees and is not reported.
+// reported. It reports only the innermost function of each call chain. It skips a function whose callers did not get
+// slower, because the cost then only moved from one of their callees to another.
 func (a *attributor) reportCumulative(rising []*function, q [2]map[int]float64) {
 	slices.Reverse(rising) // smallest increase first, so that callees come before their callers
 	for _, f := range rising {
@@ -274,8 +278,8 @@ func (a *attributor) add(f Function, of *function) {
 	a.out.Named = append(a.out.Named, f)
 }
 
-// describe builds the Function for f. It breaks the increase in the stacks selected by which down by leaf function and
-// by caller.
+// describe builds the Function for f. For the stacks that match the predicate, it splits the increase by leaf function
+// and by caller.
 func (a *attributor) describe(f *function, which func(*stack) bool) Function {
 	name := a.names[f.id]
 	out := Function{Name: name, Own: a.change(f.flat, f.flat.rise()), Cum: a.change(f.cum, f.cum.rise())}

@@ -7,8 +7,8 @@ import (
 	"dyno/bench/stats"
 )
 
-// neighbourP is the significance level for a decrease in a caller or callee. It is not adjusted for multiple tests,
-// because it can only prevent a function from being reported.
+// neighbourP is the significance level for a decrease in the cost of a caller or callee. It needs no adjustment for
+// multiple tests, because a falsely detected decrease can hide a regression but cannot cause a false report.
 const neighbourP = 0.05
 
 // cluster is a group of functions between which cost has moved.
@@ -20,7 +20,7 @@ type cluster struct {
 }
 
 // shifts offsets each function's increase against decreases in its callers, its callees and the functions that it
-// replaced. This detects moved code, functions that were merged or split, and renames. rising must be sorted by
+// replaced. This detects moved code, functions that were merged or split, and renames. The input must be sorted by
 // increase, largest first. Each function belongs to at most one cluster.
 func (a *attributor) shifts(rising []*function) []*cluster {
 	in := map[int]*cluster{}
@@ -70,8 +70,8 @@ func (a *attributor) cheaperNeighbours(f *function) (list []*function) {
 	return sortDescending(list, func(g *function) float64 { return -g.flat.rise().mean() })
 }
 
-// replaced reports whether f may be a renamed g. This requires that g appears only in base and f only in head, and that
-// they share a caller or have the same unqualified name.
+// replaced reports whether f may be function g under a new name. For that, g must appear only in base and f only in
+// head. They must also share a caller or have the same unqualified name.
 func (a *attributor) replaced(g, f *function) bool {
 	if g.cum[1].mean() > 0 || f.cum[0].mean() > 0 {
 		return false

@@ -21,14 +21,14 @@ type Side struct {
 // Block is one block of paired runs.
 type Block struct{ Base, Head Side }
 
-// stack is one call stack and its cost on both sides.
+// stack is one call stack and its cost in base and in head.
 type stack struct {
 	frames []int  // function ids: first the function that is charged, then its callers
 	leaf   string // the function that was executing, possibly in a library
 	cost   sides
 }
 
-// costs has one value for each block.
+// costs holds one cost for each block of runs.
 type costs []float64
 
 func (c costs) add(o costs) {

@@ -33,7 +33,7 @@ func (f *Function) share() string {
 	return fmt.Sprintf("%.0f %%", 100*f.Share)
 }
 
-// notes returns the details that have no column of their own.
+// notes returns the details about f that have no column of their own in the table.
 func (f *Function) notes() string {
 	var notes []string
 	if f.Was != "" {
@@ -87,7 +87,7 @@ func (a *Attribution) footnotes() (lines []string) {
 }
 
 // Table returns the attribution as table cells, with one row for each printed function and one for the total CPU time.
-// below holds the footnotes. The caller owns the returned slices.
+// The third result holds the footnotes. The caller owns the returned slices.
 func (a *Attribution) Table() (head []string, rows [][]string, below []string) {
 	row := func(name string, c *Change, cells ...string) {
 		rows = append(rows, append([]string{name, fmt.Sprintf("%.3f", c.Base), fmt.Sprintf("%.3f", c.Head)}, cells...))
