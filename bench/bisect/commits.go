@@ -17,13 +17,13 @@ import (
 	"dyno/bench/stats"
 )
 
-// The checks that can judge a commit, with the identifiers that results use for them.
+// These identifiers name the two checks that can judge a commit. Stored results use the same identifiers.
 const (
 	byCounters = "x" // the counter gate
 	byTime     = "t" // the benchmark
 )
 
-// effortMax is the maximum number of times that the blocks are doubled for an unclear commit.
+// effortMax limits how often the number of benchmark blocks is doubled when the result for a commit is unclear.
 const effortMax = 2
 
 // Config configures a search for the commit that caused a regression. A zero field selects the default.
@@ -31,8 +31,8 @@ type Config struct {
 	Repo   string // a directory in the checkout; default "."
 	Base   string // a good revision; required
 	Head   string // a bad revision; default HEAD
-	Lane   string // byCounters or byTime; default: the cheap counters first, then time
-	Metric string // the metric to follow; default: the first one that head fails
+	Lane   string // byCounters or byTime; by default the cheap counters are tried first
+	Metric string // the metric to bisect on; default: the first metric on which head fails
 	Micro  bool   // use the single-process microbenchmark instead of brokers
 	Config string // file with broker settings, as in compare.Request; implies byTime
 	Blocks int    // initial number of benchmark blocks; default 12
@@ -45,20 +45,20 @@ type Config struct {
 // Judged is the result for one commit.
 type Judged struct {
 	Answer Answer
-	Metric string  // the metric that was judged; the first failing one if none was requested
-	Text   string  // the measured values, or the reason why there are none
+	Metric string  // the metric that was judged: the requested metric, or else the first that failed
+	Text   string  // the measured values, or the reason why nothing was measured
 	Loss   float64 // the regression as a fraction, if the benchmark found the commit bad
 }
 
-// commitJudge compares a commit with the base, using 2^effort times the initial number of blocks. If metric is "", it
-// judges all metrics.
+// commitJudge compares a commit with the base, using 2^effort times the initial number of benchmark blocks. If the
+// metric name is empty, it judges all metrics.
 type commitJudge func(ctx context.Context, b *bisection, c build.Commit, metric string, effort int) (Judged, error)
 
 // ErrNotWorse means that no check found head to be worse than base.
 var ErrNotWorse = errors.New("head is not measurably worse than base")
 
-// Result is the outcome of a search. The first bad commit is one of Candidates. There is exactly one candidate unless
-// commits next to it could not be judged.
+// Result is the outcome of a search. The first bad commit is one of Candidates. There are several candidates only if
+// the commits just before the earliest known bad commit could not be judged.
 type Result struct {
 	Lane       string
 	Metric     string
@@ -108,9 +108,9 @@ func newBisection(ctx context.Context, opt *lab.Options, cfg *Config) (_ *bisect
 	return b, err
 }
 
-// judge judges a commit with one check. While the answer is Unclear, it retries with twice the effort, up to effortMax
-// times. It calls report with every answer. A commit that does not build, does not start or is too old for the check is
-// skipped. The same problem in base is an error, and so is a full disk.
+// judge judges a commit with one check. As long as the answer is Unclear, it retries with twice as many blocks, up to
+// effortMax times. It passes every answer to the report callback. It skips a commit that does not build, does not start
+// or is too old for the check. It returns an error if base has one of these problems or if the disk is full.
 func (b *bisection) judge(ctx context.Context, check string, c build.Commit, metric string,
 	report func(Judged)) (j Judged, err error) {
 	for effort := 0; effort <= effortMax; effort++ {
@@ -190,8 +190,8 @@ func Run(ctx context.Context, opt lab.Options, cfg Config) (*Result, error) {
 	return res, nil
 }
 
-// findRegression returns the check and the metric by which head is worse. If there is none, it returns ErrNotWorse, and
-// j holds the first answer other than Good, if any.
+// findRegression returns the check and the metric by which head is worse than base. If no check finds head worse, it
+// returns ErrNotWorse, and j holds the first answer other than Good, if any.
 func (b *bisection) findRegression(ctx context.Context) (_ string, j Judged, _ error) {
 	checks := []string{byCounters, byTime}
 	if b.cfg.Lane != "" {

@@ -28,15 +28,15 @@ func judgeByTime(ctx context.Context, b *bisection, c build.Commit, metric strin
 	return judgedTime(v, metric, b.loss, effort), nil
 }
 
-// judgedTime converts the verdict of a comparison into an Answer. loss is head's regression, or 0 if it is not known
-// yet.
+// judgedTime converts the verdict of a comparison into an Answer. The parameter loss is the size of head's regression,
+// or 0 if that size is not known yet.
 //
-// A PASS alone does not make the commit Good, because the regression that is searched for may be smaller than the
-// metric's bound. The commit's change must also be less than half of loss and less than half of the metric's Effect. At
-// the last effort level only loss is used, because no more data will come.
+// A PASS alone does not make the commit Good, because the regression that we are looking for may be smaller than the
+// metric's bound. The commit's change must also be less than half of head's regression and less than half of the
+// metric's Effect. At the last effort level, Effect is ignored, because no more data will come.
 //
-// If a loss is being followed, a commit that fails because of invalid runs is skipped: that failure is a different
-// problem.
+// Once head's regression is known, a commit that fails because of invalid runs is skipped, since invalid runs are a
+// different problem.
 func judgedTime(v *conclusion.Verdict, metric string, loss float64, effort int) Judged {
 	j := Judged{Answer: Unclear, Metric: metric, Text: v.Text}
 	switch {
@@ -61,9 +61,9 @@ func judgedTime(v *conclusion.Verdict, metric string, loss float64, effort int) 
 	return j
 }
 
-// hasRegression reports whether the metric is worse by more than half of a limit. The limit is the smaller of loss and
-// the metric's Effect, or loss alone at the last effort level. If loss is not known, the limit is Effect. The result is
-// false if metric is "".
+// hasRegression reports whether the metric is worse by more than half of a limit. The limit is normally the smaller of
+// head's regression (loss) and the metric's Effect. At the last effort level, the limit is head's regression alone. If
+// that regression is not known, the limit is Effect. The result is false if the metric name is empty.
 func hasRegression(d *gate.Decision, metric string, loss float64, effort int) bool {
 	for i, f := range d.Findings {
 		if f.Metric == metric {
@@ -77,7 +77,7 @@ func hasRegression(d *gate.Decision, metric string, loss float64, effort int) bo
 	return false
 }
 
-// bisectRepeats is the number of times that a commit's replay is run. The repeats must agree.
+// bisectRepeats is how often a commit's replay workload is run. All runs must produce the same counts.
 const bisectRepeats = 2
 
 // judgeByCounters compares the counters of the commit's replay with those of base's replay.
@@ -135,8 +135,8 @@ func (b *bisection) count(ctx context.Context, c build.Commit) (set *counters.Se
 	return set, unequal, err
 }
 
-// withBinary builds a commit, calls use with the path of the binary, and removes the build. It holds the lab lock
-// throughout. A build or replay failure of a commit other than base is returned as *benchmark.BadHead.
+// withBinary builds a commit, passes the path of the binary to the use callback, and removes the build. It holds the
+// lab lock throughout. If a commit other than base fails to build or to replay, the error is a *benchmark.BadHead.
 func (b *bisection) withBinary(ctx context.Context, c build.Commit, use func(path string) error) (err error) {
 	lock, err := lab.Acquire(b.opt.Lock)
 	if err != nil {

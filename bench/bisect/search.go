@@ -24,9 +24,9 @@ const (
 func (a Answer) String() string { return [...]string{"good", "bad", "unclear", "skipped"}[a] }
 
 // Search finds the first bad commit among n ordered commits by binary search. The last commit is known to be bad, and
-// the parent of the first is known to be good. If a commit cannot be judged, Search tries the nearest untried one. The
-// result is the earliest commit found to be bad, preceded by any unjudged commits directly before it, oldest first.
-// Search fails only if judge returns an error.
+// the parent of the first commit is known to be good. If a commit cannot be judged, Search tries the nearest untried
+// commit. The result lists, oldest first, the earliest commit found to be bad and any unjudged commits directly before
+// it. Search fails only if the judge callback returns an error.
 func Search(n int, judge func(n int) (Answer, error)) (candidates []int, err error) {
 	good, bad, skipped := -1, n-1, make([]bool, n)
 	for next := nearest(good, bad, skipped); next >= 0; next = nearest(good, bad, skipped) {
@@ -49,8 +49,8 @@ func Search(n int, judge func(n int) (Answer, error)) (candidates []int, err err
 	return candidates, nil
 }
 
-// nearest returns the unskipped commit between good and bad, exclusive, that is closest to their midpoint. It returns
-// -1 if there is none.
+// nearest returns the index of the commit to try next. Among the unskipped commits strictly between the indexes good
+// and bad, it picks the one closest to the midpoint. It returns -1 if no such commit is left.
 func nearest(good, bad int, skipped []bool) int {
 	distance := func(i int) int { return max(i-(good+bad)/2, (good+bad)/2-i) }
 	best := -1
