@@ -8,9 +8,12 @@ import (
 	"slices"
 )
 
-// ignoredSections are the ELF sections that may differ between two equivalent binaries. They are the line and name
-// tables, which only tracebacks and profiles read and which change when comments move lines; the module table, which
-// stores the lengths of those tables; the build information; and sections that are not loaded.
+// ignoredSections are the ELF sections that may differ between two equivalent binaries:
+//   - the line and name tables, which change when a comment moves code to other lines and which only tracebacks and
+//     profiles read;
+//   - the module table, which stores the lengths of the line and name tables;
+//   - the build information;
+//   - sections that are not loaded.
 var ignoredSections = []string{".gopclntab", ".go.module", ".go.buildinfo", ".go.fipsinfo", ".note.go.buildid",
 	".note.gnu.build-id",
 	".symtab", ".strtab", ".shstrtab"}
@@ -18,9 +21,9 @@ var ignoredSections = []string{".gopclntab", ".go.module", ".go.buildinfo", ".go
 // Difference describes the first difference between two binaries that were linked with the same layout. It returns ""
 // if their text, data and symbols are equal, so that they execute the same instructions on the same data.
 //
-// Line tables are ignored, so a change that touches only comments is normally not a difference. The exception is a line
-// table that grows enough to move later sections to another page. That false difference only costs an unnecessary
-// comparison.
+// Line tables are ignored, so a change that touches only comments is normally not a difference. However, a line table
+// can grow enough to move later sections to another page. The binaries are then wrongly reported as different, which
+// only costs an unnecessary benchmark.
 func Difference(a, b string) (string, error) {
 	const end = "end of file"
 	x, err := describeImage(a)

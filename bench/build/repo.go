@@ -41,8 +41,8 @@ type Commit struct {
 	At   time.Time // commit time
 }
 
-// Short returns a display name: the revision as specified, followed by the abbreviated hash. If the revision is itself
-// a hash, it returns only the abbreviated hash.
+// Short returns a display name: the revision as the caller specified it, followed by the abbreviated hash. If the
+// revision is itself a hash, Short returns only the abbreviated hash.
 func (c Commit) Short() string {
 	short := c.Hash[:min(10, len(c.Hash))]
 	if strings.HasPrefix(c.Hash, c.Name) {
@@ -195,7 +195,8 @@ type Line struct {
 }
 
 // History returns the commits after base up to and including head, oldest first. It follows first parents, so a merge
-// commit represents its whole branch. Errors: ErrTool, ErrOwner, and ErrNoRevision if base is not an ancestor of head.
+// commit represents its whole branch. It returns ErrNoRevision if base is not an ancestor of head. Other errors:
+// ErrTool, ErrOwner.
 func (r *Repo) History(ctx context.Context, base, head Commit) ([]Line, error) {
 	_, err := r.git(ctx, "merge-base", "--is-ancestor", base.Hash, head.Hash)
 	var exit *exec.ExitError

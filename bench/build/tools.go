@@ -69,7 +69,7 @@ var gitLocal = []string{"GIT_DIR", "GIT_WORK_TREE", "GIT_IMPLICIT_WORK_TREE", "G
 	"GIT_NO_REPLACE_OBJECTS", "GIT_NAMESPACE", "GIT_CONFIG",
 	"GIT_LITERAL_PATHSPECS", "GIT_GLOB_PATHSPECS", "GIT_NOGLOB_PATHSPECS", "GIT_ICASE_PATHSPECS"}
 
-// environ returns this process's environment without the gitLocal variables, followed by more.
+// environ returns this process's environment without the gitLocal variables, and appends the given entries.
 func environ(more ...string) []string {
 	env := slices.DeleteFunc(os.Environ(), func(kv string) bool {
 		name, _, _ := strings.Cut(kv, "=")

@@ -28,7 +28,7 @@ type Tree struct {
 	sets   []string // "package.variable=value", for the linker
 }
 
-// Vary sets the build tags and the linker variables for later calls of Link. Each element of sets has the form
+// Vary sets the build tags and the linker variables for later calls of Link. Each variable is given in the form
 // "package.variable=value".
 func (t *Tree) Vary(tags string, sets ...string) { t.tags, t.sets = tags, sets }
 
@@ -51,8 +51,8 @@ func NewBuilder(ctx context.Context, repo *Repo, dir, pkg string) (*Builder, err
 func (b *Builder) Toolchain() string { return b.toolchain }
 
 // Checkout writes the files of a commit to a new directory, exactly as they were committed. It ignores the user's git
-// settings and does not register the tree in the repository. Files that a partial clone lacks are fetched. The paths of
-// all trees of a builder have the same length. Errors: ErrAbsent, ErrOwner, ErrTool.
+// settings and does not register the directory as a git worktree. It fetches the files that a partial clone lacks. All
+// directories that one Builder creates have paths of the same length. Errors: ErrAbsent, ErrOwner, ErrTool.
 func (b *Builder) Checkout(ctx context.Context, c Commit) (*Tree, error) {
 	b.trees++
 	t := &Tree{Commit: c, b: b, path: filepath.Join(b.dir, fmt.Sprintf("tree%03d", b.trees))}
@@ -70,12 +70,13 @@ func (b *Builder) Checkout(ctx context.Context, c Commit) (*Tree, error) {
 	return t, nil
 }
 
-// Link builds the tree's binary and writes it to out. layout is the seed for a random order of the functions; 0 keeps
-// the linker's default order. If the build fails, the error is ErrBuild with the start of the compiler's output.
+// Link builds the tree's binary and writes it to the path out. The parameter layout seeds a random order of the
+// functions, and a seed of 0 keeps the linker's default order. If the build fails, the error is ErrBuild with the start
+// of the compiler's output.
 //
-// A comparison links two binaries for each block, so Link must be fast. Compiled packages come from Go's build cache,
-// so relinking takes seconds. Debug information is omitted, which does not change the code. GOGC is raised so that the
-// linker collects garbage less often.
+// A comparison links two binaries for each block of runs, so Link must be fast. Compiled packages come from Go's build
+// cache, so relinking takes seconds. Link omits debug information, which does not change the code, and raises GOGC so
+// that the linker collects garbage less often.
 func (t *Tree) Link(ctx context.Context, layout uint32, out string) error {
 	flags := "-w -buildid="
 	if layout != 0 {
