@@ -12,13 +12,14 @@ import (
 
 // Log is a log under test.
 type Log interface {
-	// Append makes the records durable, in order, before it returns. All records of one call belong to the partition
-	// given by stream. In Usual mode many goroutines call Append concurrently; in Batched mode only one does. Append
-	// must not retain the slices.
+	// Append makes the records durable, in order, before it returns. All records of one call belong to the given
+	// stream, which stands for a partition. In Usual mode many goroutines call Append concurrently. In Batched mode
+	// only one goroutine calls it. Append must not retain the slices.
 	Append(stream int, records [][]byte) error
 	// Syncs returns the number of syncs since the log was opened.
 	Syncs() int64
-	// Phase returns the state of the disk space that the log writes to. It is stored in the result.
+	// Phase returns the state of the disk space that the log writes to, such as pre-filled. The state is stored in the
+	// result.
 	Phase() string
 	Close() error
 }
@@ -26,14 +27,14 @@ type Log interface {
 // System opens one kind of log and reads it back.
 type System struct {
 	// Open creates a log with the given number of streams in an empty directory. If the system supports it, Open
-	// prepares space for the given payload bytes, so that no preparation happens during the measurement.
+	// prepares disk space for the given number of payload bytes, so that no space is prepared during the measurement.
 	Open func(ctx context.Context, dir string, streams int, bytes int64) (Log, error)
-	// ReadBack reopens the closed log and yields the records of each stream in order. The slice is valid only during
-	// the call of yield.
+	// ReadBack reopens the closed log and yields the records of each stream in order. A record is valid only until the
+	// yield callback returns.
 	ReadBack func(dir string, streams int, yield func(stream int, record []byte) error) error
 }
 
-// The modes of calling a log.
+// These modes determine how the appender goroutines call a log.
 const (
 	// Usual means that each appender calls the log directly.
 	Usual = "usual"
@@ -193,7 +194,7 @@ func (spec *AppendSpec) appender(ctx context.Context, a int, p *pattern,
 func (spec *AppendSpec) verify(sys System, res *Result) error {
 	p := newPattern(spec.Seed, spec.RecordBytes)
 	seen := make([]bool, res.Ops)
-	last := make(map[[2]int]uint64) // by stream and appender: number + 1
+	last := make(map[[2]int]uint64) // 1 + the last record number read, by stream and appender
 	err := sys.ReadBack(spec.Dir, spec.Streams, func(stream int, record []byte) error {
 		n, err := p.number(record)
 		if err != nil {
@@ -224,14 +225,14 @@ func (spec *AppendSpec) verify(sys System, res *Result) error {
 	return nil
 }
 
-// groupCommitter implements group commit: one goroutine passes all pending records to commit as one batch. The next
-// batch accumulates while the current one becomes durable, as in a Raft loop. There is no timer, and the batch size is
-// limited only by the number of appenders. close stops the goroutine and waits for it.
+// groupCommitter implements group commit: one goroutine passes all pending records to the commit function as one batch.
+// The next batch accumulates while the current batch becomes durable, as in a Raft loop. There is no timer, and the
+// batch size is limited only by the number of appenders. The close method stops the goroutine and waits for it.
 type groupCommitter struct {
 	commit func(stream int, records [][]byte) error
-	ended  chan struct{} // closed by the goroutine
+	ended  chan struct{} // closed when the commit loop exits
 	mu     sync.Mutex
-	wake   sync.Cond     // uses mu; signalled when waits is not empty or closed is set
+	wake   sync.Cond     // uses mu; signalled when an append is queued or the committer is closed
 	waits  []pendingItem // guarded by mu
 	closed bool          // guarded by mu
 	done   sync.Pool     // holds chan error of capacity 1, each used by one appender at a time
@@ -287,7 +288,7 @@ func (d *groupCommitter) loop() {
 	}
 }
 
-// close waits for the last batch. Appenders must have returned.
+// close stops the commit loop and waits for its last batch. All calls of the append method must have returned.
 func (d *groupCommitter) close() {
 	d.mu.Lock()
 	d.closed = true

@@ -9,12 +9,13 @@
 // "go". It then does the work, verifies the data by closing, reopening and reading the files, and sends "result" or
 // "error". If stdin is closed, the child assumes that the parent has exited and cancels the work.
 //
-// Invariants: only the time between "go" and the last durable write is measured, which excludes preparation and
-// verification. A result is reported only after every record has been read back exactly once and unchanged.
+// Invariants: only the time between "go" and the last durable write is measured, so preparation and verification are
+// excluded. A result is reported only after every record has been read back exactly once and unchanged.
 //
-// Goroutines: Serve starts one that reads from the parent. Each appender has one, and so does each group committer. The
-// call that starts a goroutine waits for it, except that a log's group committers end in Close.
+// Goroutines: Serve starts a goroutine that reads the parent's commands. Each appender and each group committer also
+// runs in its own goroutine. Every function waits for the goroutines that it starts, except that a log's group
+// committers run until the log is closed.
 //
-// Read next: protocol.go, raw.go (the raw disk loops that serve as the baseline), appenders.go (the workload for all
-// logs), load.go (the workload for clusters).
+// Read next: protocol.go, raw.go (plain write-and-sync loops, which serve as the baseline), appenders.go (the workload
+// for all logs), load.go (the workload for clusters).
 package cell

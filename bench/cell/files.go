@@ -13,8 +13,8 @@ import (
 )
 
 // Files is the alternative to a shared log: one file per partition, each with its own group commit. Records that arrive
-// during a sync are written with the next sync. The files are written in full beforehand, which is the best case for
-// this design.
+// during a sync are written with the next sync. The files are filled with data before the measurement, which is the
+// best case for this design.
 //
 // A file is a sequence of records, each consisting of its length as a little-endian uint32 and its bytes. Close
 // truncates the file after the last record.
@@ -47,7 +47,7 @@ func (p *filePart) write(_ int, records [][]byte) error {
 	return unix.Fdatasync(fd)
 }
 
-// filesSlack is the space prepared for the length fields, in addition to a partition's share of the payload.
+// filesSlack is the extra space in each partition's file for the length fields of its records.
 const filesSlack = 64 << 10
 
 func openFiles(ctx context.Context, dir string, streams int, bytes int64) (Log, error) {

@@ -20,24 +20,27 @@ type LoadSpec struct {
 	Brokers    []string `json:"brokers"`
 	Topic      string   `json:"topic"`     // default: LoadTopic
 	Existing   bool     `json:"existing"`  // do not create the topic
-	Producers  int      `json:"producers"` // ignored with ClosedLoop; 0: loadgen's default
+	Producers  int      `json:"producers"` // ignored with ClosedLoop; 0 selects loadgen's default
 	Partitions int      `json:"partitions"`
 	RF         int      `json:"rf"`
 	Acks       string   `json:"acks"`
 	SizeBytes  int      `json:"size_bytes"`
-	// Rate is the scheduled rate in records/s. ClosedLoop is the alternative: the number of clients with one record in
-	// flight each. If both are 0, the load saturates the cluster.
-	Rate       float64       `json:"rate"`
-	ClosedLoop int           `json:"closed_loop"`
-	Records    int64         `json:"records"` // if set, the window ends after this many records
-	Spread     int           `json:"spread"`  // bytes sent to a partition before switching; 0: loadgen's default
-	Warmup     time.Duration `json:"warmup_ns"`
-	Window     time.Duration `json:"window_ns"`
-	Seed       uint64        `json:"seed"`
-	Capacity   float64       `json:"capacity"`   // generator's capacity from an earlier probe; 0 runs a probe
-	Probe      time.Duration `json:"probe_ns"`   // duration of that probe; 0: loadgen's default
-	Connect    time.Duration `json:"connect_ns"` // timeout for all partitions to get leaders; 0: loadgen's default
-	Out        string        `json:"out"`        // an existing directory; "" writes no files
+	// Rate is the scheduled rate in records/s. Alternatively, ClosedLoop is a number of clients that each keep one
+	// record in flight. If both are 0, the load saturates the cluster.
+	Rate       float64 `json:"rate"`
+	ClosedLoop int     `json:"closed_loop"`
+	Records    int64   `json:"records"` // if set, the timed window ends after this many records
+	// Spread is how many bytes a producer sends to one partition before it switches. 0 selects loadgen's default.
+	Spread int           `json:"spread"`
+	Warmup time.Duration `json:"warmup_ns"`
+	Window time.Duration `json:"window_ns"`
+	Seed   uint64        `json:"seed"`
+	// Capacity is the generator's maximum rate, as measured by an earlier probe. If it is 0, a new probe is run.
+	Capacity float64       `json:"capacity"`
+	Probe    time.Duration `json:"probe_ns"` // duration of the capacity probe; 0 selects loadgen's default
+	// Connect limits the wait for every partition to have a leader. 0 selects loadgen's default.
+	Connect time.Duration `json:"connect_ns"`
+	Out     string        `json:"out"` // existing directory for result files; if empty, none are written
 
 	Live        bool `json:"live,omitempty"`         // verify with a consumer during the load
 	UntilSteady bool `json:"until_steady,omitempty"` // end the window early once the load is steady
@@ -66,8 +69,8 @@ func (s *LoadSpec) Config() (loadgen.Config, error) {
 	}, err
 }
 
-// Load returns the Work that runs a LoadSpec. If attach is not nil, it adapts the generator's configuration to a system
-// that does not use the Kafka protocol.
+// Load returns the Work that runs a LoadSpec. The optional attach callback adapts the generator's configuration to a
+// system that does not use the Kafka protocol.
 func Load(attach func(*loadgen.Config) error) Work {
 	return func(ctx context.Context, raw json.RawMessage, s *Session) (any, error) {
 		var spec LoadSpec

@@ -6,9 +6,9 @@ import (
 	"math/rand/v2"
 )
 
-// pattern generates payloads that are cheap to produce, incompressible and reproducible by the verifier. Each seed has
-// one random body, and the record number is stamped into every page of it. The measured loop therefore computes no
-// checksums, and verification can still compare every byte.
+// pattern generates payloads that are cheap to produce, incompressible and reproducible by the verifier. All records
+// with the same seed share one random body, and each record has its number stamped into every page. The measured loop
+// therefore computes no checksums, and verification can still compare every byte.
 type pattern struct {
 	seed uint64
 	body []byte

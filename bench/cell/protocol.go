@@ -51,8 +51,8 @@ var (
 	ErrSilent = errors.New("no answer")
 )
 
-// The parent sends GoLine to start a child that has reported Ready. It sends StopLine to stop open-ended work
-// gracefully.
+// The parent sends GoLine to start the measurement in a child that has reported Ready. The parent sends StopLine to
+// gracefully stop work that has no fixed end.
 const (
 	GoLine   = "go"
 	StopLine = "stop"
@@ -64,8 +64,8 @@ const requestMax = 1 << 20
 // Session is the child's side of one request.
 type Session struct {
 	out *json.Encoder
-	run <-chan struct{} // capacity 1; listen sends on it for each GoLine
-	end <-chan struct{} // closed by listen on StopLine
+	run <-chan struct{} // capacity 1; the listen goroutine sends on it for each GoLine
+	end <-chan struct{} // closed by the listen goroutine when StopLine arrives
 }
 
 // Stopped returns a channel that is closed when the parent asks the work to stop. The work should then return its
@@ -85,7 +85,7 @@ func (s *Session) Await(ctx context.Context) error {
 	}
 }
 
-// Report sends progress. It must be called from one goroutine at a time.
+// Report sends a progress event to the parent. It must be called from one goroutine at a time.
 func (s *Session) Report(v any) error {
 	raw, err := json.Marshal(v)
 	if err != nil {
@@ -94,12 +94,13 @@ func (s *Session) Report(v any) error {
 	return s.out.Encode(Event{Kind: Progress, Progress: raw})
 }
 
-// Work runs one request. It must call Await before the measured part, or before each round if there are several.
+// Work runs one request. It must call Session.Await before the measurement starts. If the measurement has several
+// rounds, it must call Await before each round.
 type Work func(ctx context.Context, spec json.RawMessage, s *Session) (any, error)
 
-// Serve reads one request from in, runs it and writes events to out. Before it returns, it closes in and waits for its
-// reader goroutine. An error of the work is both sent to the parent and returned. Closing in must unblock a pending
-// read; see Stdin.
+// Serve reads one request from the input, runs it and writes events to the output. If the work fails, Serve sends the
+// error to the parent and also returns it. Before Serve returns, it closes the input and waits for the goroutine that
+// reads it. Closing the input must therefore unblock a pending read; see Stdin.
 func Serve(ctx context.Context, in io.ReadCloser, out io.Writer, works map[string]Work) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -122,8 +123,9 @@ func Serve(ctx context.Context, in io.ReadCloser, out io.Writer, works map[strin
 	return err
 }
 
-// listen forwards the parent's commands to run and end. It returns when the parent closes the pipe or violates the
-// protocol: the first command must be GoLine, and a GoLine must not arrive while the previous one is pending.
+// listen forwards the parent's commands to the channels run and end. It returns when the parent closes the pipe or
+// violates the protocol. The protocol requires that the first command is GoLine, and that no GoLine arrives while an
+// earlier GoLine is pending.
 func listen(lines *bufio.Reader, run chan<- struct{}, end chan<- struct{}) {
 	for began := false; ; began = true {
 		line, err := lines.ReadString('\n')

@@ -14,7 +14,7 @@ import (
 	"dyno/wal/vfs"
 )
 
-// The states of the disk space that a raw loop writes to.
+// These modes select the state of the disk space that the write loop of a RawSpec writes to.
 const (
 	Grow      = "grow"      // the file grows with each write
 	Fallocate = "fallocate" // allocated but never written
@@ -25,8 +25,8 @@ const (
 	DirectSync = "direct-sync"
 )
 
-// RawSpec describes a single-threaded loop of pwrite and fdatasync. It measures the disk performance available to a log
-// without any overhead.
+// RawSpec describes a raw loop: a single thread that alternates pwrite and fdatasync. The loop measures the disk
+// performance that a log could reach if it had no overhead.
 type RawSpec struct {
 	Dir        string `json:"dir"`
 	Mode       string `json:"mode"`
@@ -65,7 +65,7 @@ func Raw(ctx context.Context, raw json.RawMessage, s *Session) (any, error) {
 
 func (spec *RawSpec) path() string { return filepath.Join(spec.Dir, "raw.log") }
 
-// prepare creates the file, brings its space into the state spec.Mode, and syncs it.
+// prepare creates the file, prepares its disk space as spec.Mode requires, and syncs the file.
 func (spec *RawSpec) prepare() (*os.File, error) {
 	if err := os.MkdirAll(spec.Dir, 0o755); err != nil {
 		return nil, err

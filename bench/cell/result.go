@@ -9,14 +9,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Result is what one cell measured.
+// Result holds the measurements of one cell, which is one configuration of an experiment.
 type Result struct {
-	Ops        int64   `json:"ops"`      // records, or writes of a raw loop
+	Ops        int64   `json:"ops"`      // number of records, or of writes for a RawSpec
 	Bytes      int64   `json:"bytes"`    // payload
-	Seconds    float64 `json:"seconds"`  // from GoLine to the last durable byte
+	Seconds    float64 `json:"seconds"`  // time from the start signal until the last byte is durable
 	Syncs      int64   `json:"syncs"`    // as counted by the log
 	P50Ns      float64 `json:"p50_ns"`   // median time for an append to become durable
-	P99Ns      float64 `json:"p99_ns"`   // 99th percentile of that time
+	P99Ns      float64 `json:"p99_ns"`   // 99th percentile of the time to become durable
 	CPUSeconds float64 `json:"cpu_s"`    // user and system time during the measurement
 	Verified   int64   `json:"verified"` // records read back after reopening; equals Ops
 	Phase      string  `json:"phase"`    // state of the disk space that was written to

@@ -11,8 +11,8 @@ import (
 	"dyno/wal"
 )
 
-// WAL is dyno's log with all the space that the measurement needs written beforehand. The data fits into one segment,
-// just as the data of a raw loop fits into one prepared file.
+// WAL is dyno's log, with all the disk space for the measurement filled beforehand. The data fits into one segment,
+// just as the data of the RawSpec baseline fits into one prepared file.
 var WAL = System{
 	Open: func(ctx context.Context, dir string, streams int, bytes int64) (Log, error) {
 		// An extra 25 % covers the framing and padding of records of 1 KiB or more.
@@ -23,8 +23,8 @@ var WAL = System{
 	ReadBack: readWAL,
 }
 
-// WALShipped is dyno's log with its default options: segments of 64 MiB and two spare segments. Further segments are
-// filled with zeros during the measurement when there is time.
+// WALShipped is dyno's log with its default options: segments of 64 MiB and two spare segments. The log fills further
+// segments with zeros during the measurement, whenever it has time.
 var WALShipped = System{
 	Open: func(ctx context.Context, dir string, streams int, _ int64) (Log, error) {
 		return openWAL(ctx, streams, ZeroFilling, wal.Options{Dir: walDir(dir)})
@@ -53,10 +53,11 @@ type walStream struct {
 	next uint64 // guarded by mu
 }
 
-// walWait is a reusable submission. The log may refer to it until it calls Done.
+// walWait is a reusable append request and the channel for its result. The log may refer to the request until it calls
+// the request's Done callback.
 type walWait struct {
 	a    wal.Append
-	done chan error // capacity 1; sender: the flusher, receiver: Append
+	done chan error // capacity 1; the log's flusher sends, and Append receives
 }
 
 func openWAL(ctx context.Context, streams int, phase string, opts wal.Options) (Log, error) {
@@ -84,7 +85,7 @@ func openWAL(ctx context.Context, streams int, phase string, opts wal.Options) (
 func (l *walLog) warmUp(ctx context.Context, spares int64) error {
 	const (
 		look  = 20 * time.Millisecond
-		still = 250 // polls without progress; much longer than one write of zeros takes
+		still = 250 // maximum polls without progress; much longer than one write of zeros takes
 	)
 	first := make(chan error, 1)
 	err := l.log.Submit(&wal.Append{Sync: true, Done: func(err error) { first <- err },
@@ -118,7 +119,7 @@ func (l *walLog) warmUp(ctx context.Context, spares int64) error {
 		l.log.Stats().SegmentsMade, still*look)
 }
 
-// Append submits the records as one batch and waits for its Done.
+// Append submits the records as one batch and waits until the batch is durable.
 func (l *walLog) Append(stream int, records [][]byte) error {
 	w := l.waits.Get().(*walWait)
 	defer l.waits.Put(w)
