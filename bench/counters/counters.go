@@ -28,7 +28,7 @@ type Metric struct {
 	Unit  string
 	Kind  Kind
 	Core  bool   // the replay is unusable unless this metric is deterministic
-	Blind string // what the metric does not capture; shown when it fails
+	Blind string // what the metric does not capture; shown when the metric fails the gate
 }
 
 // The metrics that cover the whole process.
@@ -80,7 +80,7 @@ var metrics = []Metric{
 // Metrics returns all metrics in a fixed order.
 func Metrics() []Metric { return metrics }
 
-// Counter is one exact count of a replay.
+// Counter is the exact count of one metric in one phase of the replay workload.
 type Counter struct {
 	Name    string `json:"name"` // cluster/phase/metric, such as three/produce/fsyncs
 	Count   int64  `json:"count"`
@@ -181,19 +181,19 @@ func Read(r io.Reader) (*Set, error) {
 	return &s, nil
 }
 
-// Tolerances for allocation counters. They apply both between repeats and against the baseline. An increase counts only
-// if it exceeds both the relative tolerance and the absolute floor. The floor is needed because a relative change of a
-// value near zero is mostly noise.
+// These tolerances apply to allocation counters, both between repeats of the replay and against the baseline. An
+// increase counts only if it exceeds both the relative tolerance and the absolute floor. The floor is needed because a
+// relative change of a value near zero is mostly noise.
 const (
 	AllocShare      = 0.01
 	AllocFloor      = 0.005 // allocations per record
 	AllocFloorBytes = 2.0   // bytes per record
-	// KeptFloor is the tolerance for retained memory, in total bytes. It is larger than one 256 KiB slab of a
-	// connection, because a log entry may or may not pin a slab.
+	// KeptFloor is the tolerance for retained memory, in total bytes. It is larger than one of a connection's 256 KiB
+	// read buffers, because a log entry may happen to keep such a buffer alive.
 	KeptFloor = 384 << 10
 )
 
-// Unequal is a counter whose repeats do not agree.
+// Unequal is a counter whose count differs between repeats of the replay.
 type Unequal struct {
 	Name   string
 	Counts []int64
@@ -241,7 +241,7 @@ func Merge(sets []*Set) (*Set, []Unequal, error) {
 	return &out, bad, nil
 }
 
-// Exceeds reports whether the allocation counter head is above base by more than the tolerance.
+// Exceeds reports whether an allocation counter rose from base to head by more than the tolerance.
 func Exceeds(base, head *Counter) bool {
 	floor, share := AllocFloor, AllocShare
 	switch m, _ := base.Metric(); m.Name {

@@ -12,8 +12,8 @@ import (
 // ErrReplay means that the replay process failed.
 var ErrReplay = errors.New("the replay failed")
 
-// Run executes command, which must call replay.Main, and returns the counters that it prints. It blocks for several
-// seconds. Cancelling ctx kills the process. Errors: ErrReplay, ErrSet, ctx.Err().
+// Run executes the given command and returns the counters that it prints. The command must call replay.Main. Run blocks
+// for several seconds. Cancelling ctx kills the process. Errors: ErrReplay, ErrSet, ctx.Err().
 func Run(ctx context.Context, command []string) (*Set, error) {
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	var out, stderr bytes.Buffer
