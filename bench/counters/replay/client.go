@@ -46,7 +46,7 @@ func (c *cluster) produce(s *step, m *meter) error {
 	return nil
 }
 
-// checkResponses decodes the responses to all pending requests and passes each one to judge.
+// checkResponses decodes the responses to all pending requests and passes each response to the judge callback.
 func (c *conn) checkResponses(judge func(kmsg.Request, kmsg.Response) error) error {
 	const head = 4 + 4 + 1 // length, correlation id and empty tags: both APIs use the flexible header
 	given, out := c.collect()
@@ -113,8 +113,9 @@ func (c *cluster) fetchAll(w *workload, m *meter) error {
 	return nil
 }
 
-// fetchToEnd reads each partition in next from that offset to its end. sums holds the checksums of the batches before
-// these offsets, and must equal sent afterwards.
+// fetchToEnd reads partitions to their end, starting at the offsets in the map next. On entry, the map sums holds each
+// partition's checksum up to its starting offset. The final checksums must equal the checksums of the produced data,
+// which are in the map sent.
 func (n *node) fetchToEnd(next map[int]int64, sums, sent map[int]uint32, m *meter) (err error) {
 	for more := true; more; {
 		if more, err = n.fetch(next, sums, m); err != nil {
@@ -124,8 +125,8 @@ func (n *node) fetchToEnd(next map[int]int64, sums, sent map[int]uint32, m *mete
 	return verifyFetched(next, sums, sent, func(p int) int64 { return int64(n.parts[p].Offsets().HighWatermark) })
 }
 
-// verifyFetched checks that each partition in next was read to its end and matches the produced data. It iterates over
-// next, because a partition that returned no data is missing from sums.
+// verifyFetched checks that each partition in the map next was read to its end and matches the produced data. It does
+// not iterate over the checksums, because a partition that returned no data has no checksum.
 func verifyFetched(next map[int]int64, sums, sent map[int]uint32, end func(p int) int64) error {
 	for p, at := range next {
 		if sums[p] != sent[p] || at != end(p) {
@@ -136,8 +137,8 @@ func verifyFetched(next map[int]int64, sums, sent map[int]uint32, end func(p int
 	return nil
 }
 
-// fetch sends one request for all partitions in next. It advances next and updates the checksums in sums. more is true
-// if the response contained any batch.
+// fetch sends one Fetch request for all partitions in the map next. It then advances their offsets and updates their
+// checksums. It reports whether the response contained any batch.
 func (n *node) fetch(next map[int]int64, sums map[int]uint32, m *meter) (more bool, err error) {
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.MaxBytes, req.MinBytes = fetchVersion, fetchBytesMax, 1

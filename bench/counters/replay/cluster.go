@@ -45,9 +45,9 @@ func openCluster(s shape) (*cluster, error) {
 
 func (c *cluster) leader(p int) *node { return c.nodes[p%len(c.nodes)] }
 
-// run repeats rounds until nothing is pending. A round delivers the pending messages on every lane, and then lets each
-// node's oldest append become durable. Messages therefore leave before the local sync, as in a real cluster, and a
-// round corresponds to one network round trip.
+// run repeats rounds until no message or append is pending. A round delivers the pending messages between all nodes,
+// and then lets each node's oldest append become durable. Messages therefore leave before the local sync, as in a real
+// cluster, and a round corresponds to one network round trip.
 func (c *cluster) run() error {
 	for {
 		synctest.Wait()
@@ -67,7 +67,7 @@ func (c *cluster) run() error {
 	}
 }
 
-// deliverAll delivers the pending messages on each lane once.
+// deliverAll delivers the messages that are pending between each pair of nodes. It reports whether there were any.
 func (c *cluster) deliverAll() (moved bool, err error) {
 	for _, to := range c.nodes {
 		for _, from := range c.nodes {
@@ -110,7 +110,7 @@ func (c *cluster) advanceTicks(ticks int) error {
 	return nil
 }
 
-// settleTicks is the number of ticks after the last step that followers get to learn of the last commit.
+// settleTicks is how many ticks the followers are given, after the workload ends, to learn of the last commit.
 const settleTicks = 12
 
 // settle advances time and then verifies that every replica has the same high watermark as its leader.

@@ -13,8 +13,8 @@ import (
 )
 
 // disk is an in-memory file system that counts calls and bytes. Its blocks are preallocated, so reading and writing an
-// existing file allocates nothing. It never loses data, and fails only when it is full; vfs.Mem simulates power cuts.
-// Paths must be clean, as returned by path.Join.
+// existing file allocates nothing. It never loses data, and fails only when it is full. To simulate power cuts, use
+// vfs.Mem instead. Paths must be clean, as returned by path.Join.
 type disk struct {
 	mu sync.Mutex
 	// guarded by mu
@@ -33,7 +33,7 @@ const (
 	diskBlocks = 2048 // 64 MiB; blocks that are never written use no physical memory
 )
 
-// inode is a file's content; guarded by disk.mu.
+// inode holds the contents of a file. It is guarded by disk.mu.
 type inode struct {
 	size   int64
 	blocks [][]byte
@@ -199,7 +199,7 @@ func (f *file) grow(size int64) error {
 	return nil
 }
 
-// at returns the file's bytes from off to the end of that block.
+// at returns the file's bytes from the offset off to the end of the block that contains that offset.
 func (n *inode) at(off int64) []byte { return n.blocks[off/blockBytes][off%blockBytes:] }
 
 func (f *file) ReadAt(p []byte, off int64) (n int, err error) {

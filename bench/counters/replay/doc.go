@@ -10,10 +10,10 @@
 // # Workloads
 //
 // A mixed workload runs on three nodes and on one node (workload.go). Two more workloads keep one node in the steady
-// state, with the offloader and retention at work (steady.go). Each node runs the real broker code:
+// state, with the offloader and retention running (steady.go). Each node runs the real broker code:
 //
 //	encoded requests → kafka.Server (decode, checks, encode) → hosting.Replica.Append
-//	→ multiraft worker turn → replica → wal.Log → apply → encoded responses
+//	→ multiraft worker → replica → wal.Log → apply → encoded responses
 //	frames of transport/tcp from node to node, encoded and decoded
 //	Fetch from memory, from the log and from partition files
 //	rounds of reclaim.Offloader and of reclaim.Retention
@@ -27,12 +27,12 @@
 //
 // # Determinism
 //
-// As in engine/enginetest, the cluster runs in a testing/synctest bubble, each node has one worker, and each stimulus
-// affects one node. A burst of requests, the messages of a frame, or a tick is put into the worker's mailbox while the
-// worker is paused (node.withWorkerPaused). Appends reach the log one at a time, when the replay releases them
-// (enginetest.HeldLog). Messages wait on a lane until the replay delivers them (endpoint). After each of these steps,
-// synctest.Wait blocks until every goroutine is idle. The contents of each mailbox drain, sync and frame therefore do
-// not depend on the scheduler. The bubble's fake clock advances only when the replay sleeps.
+// As in engine/enginetest, the cluster runs in a testing/synctest bubble, each node has one Raft worker, and each input
+// affects one node. An input is a burst of requests, the messages of a frame, or a tick. The replay puts the input into
+// the worker's mailbox while the worker is paused (node.withWorkerPaused). Appends reach the log one at a time, when
+// the replay releases them (enginetest.HeldLog). Messages are queued until the replay delivers them (endpoint). After
+// each of these steps, synctest.Wait blocks until every goroutine is idle. The scheduler therefore cannot affect which
+// work shares a pass over the mailbox, a sync or a frame. The bubble's fake clock advances only when the replay sleeps.
 //
 // Allocations are counted for the whole process between two idle points, with one processor and the garbage collector
 // disabled. The replay itself allocates little: the disk and the network use preallocated memory, and pausing a worker

@@ -7,8 +7,8 @@ import (
 )
 
 // phase is a bit set of the activities of a cluster. A metric is counted only during the activities that can change it.
-// front-writes is not counted while producing: a connection's writer may run after any of the pipelined Produce
-// requests, so the number of writes depends on the scheduler.
+// The metric front-writes is not counted while producing, because it then depends on the scheduler: a connection's
+// writer may run after any of the pipelined Produce requests.
 type phase int
 
 const (
@@ -24,7 +24,7 @@ const (
 type reading struct {
 	metric string
 	when   phase
-	read   func(n *node) int64 // returns a node's cumulative count; nil for allocations, which meter reads itself
+	read   func(n *node) int64 // returns a node's cumulative count; nil for the allocation metrics
 }
 
 // readings defines all metrics except counters.KeptBytes, which liveHeapBytes measures.
@@ -54,8 +54,8 @@ const (
 	allocBytes
 )
 
-// meter accumulates the counts of all intervals between start and stop. Allocations are counted for the whole process,
-// so they include the few that the replay itself makes.
+// meter accumulates the counts of every interval between a call of its start method and a call of its stop method.
+// Allocations are counted for the whole process, so they include the few allocations of the replay itself.
 type meter struct {
 	c   *cluster
 	sum []int64 // by metric
@@ -64,8 +64,8 @@ type meter struct {
 
 func newMeter(c *cluster) *meter { return &meter{c: c, sum: make([]int64, len(readings))} }
 
-// start and stop briefly stop the world, which does not change any count. Reading the nodes' counters allocates, so it
-// happens outside the interval in which allocations are counted.
+// start begins a measured interval. Like the stop method, it briefly stops the world, which does not change any count.
+// Reading the nodes' counters allocates, so both methods do that outside the interval in which allocations are counted.
 func (m *meter) start() {
 	m.read(-1)
 	runtime.ReadMemStats(&m.mem)
@@ -79,7 +79,7 @@ func (m *meter) stop() {
 	m.read(1)
 }
 
-// read adds the cumulative counts of all nodes, multiplied by times, to the sums.
+// read multiplies the cumulative counts of all nodes by the given factor, and adds them to the meter's sums.
 func (m *meter) read(times int64) {
 	for i, x := range readings {
 		for _, n := range m.c.nodes {
@@ -90,7 +90,7 @@ func (m *meter) read(times int64) {
 	}
 }
 
-// add appends the counters that apply to phase p to s.
+// add appends to the set s the counters that apply to phase p.
 func (m *meter) add(s *counters.Set, name string, p phase, records int64) {
 	if len(m.c.nodes) == 1 {
 		p &^= copying
@@ -109,8 +109,8 @@ func addKept(s *counters.Set, name string, bytes, records int64) {
 		counters.Counter{Name: name + "/" + counters.KeptBytes, Count: max(0, bytes), Records: records})
 }
 
-// liveHeapBytes returns the size of the reachable heap. It collects several times to exclude pooled objects, because a
-// sync.Pool drops an unused object only after two collections.
+// liveHeapBytes returns the size of the reachable heap. It runs the garbage collector several times to exclude pooled
+// objects, because a sync.Pool drops an unused object only after two collections.
 func liveHeapBytes() int64 {
 	for range 3 {
 		runtime.GC()

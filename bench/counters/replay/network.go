@@ -12,12 +12,12 @@ import (
 )
 
 // conn is an in-memory client connection to one node's Kafka server. The server uses it as a net.Conn. The replay calls
-// send to make a whole burst readable at once, and collect to get the server's output.
+// the send method to make a whole burst of requests readable at once, and the collect method to get the responses.
 type conn struct {
 	net.Conn // nil; the server calls only the methods defined below
 
 	mu      sync.Mutex
-	changed sync.Cond // signalled when in or end is set
+	changed sync.Cond // signalled when request bytes arrive or reads start to fail
 	// guarded by mu
 	in  []byte // request bytes that the server has not read yet
 	out []byte // response bytes not yet collected; preallocated before counting starts
@@ -37,7 +37,8 @@ func newConn() *conn {
 	return c
 }
 
-// send makes a burst readable by the server. Its bytes must not change until the server has responded.
+// send makes a burst of requests readable by the server. The burst's bytes must not change until the server has
+// responded.
 func (c *conn) send(b *burst) {
 	c.given = append(c.given, b)
 	c.requests += int64(len(b.requests))
@@ -129,8 +130,8 @@ func (l *listener) Close() error {
 	return nil
 }
 
-// endpoint is one node's end of the network. It has a tcp.Lockstep for each lane to each other node. Sent messages are
-// queued until the replay delivers them.
+// endpoint is one node's end of the network. For each other node, it has one message queue (a tcp.Lockstep) per traffic
+// class (a transport.Lane). Sent messages stay in their queue until the replay delivers them.
 type endpoint struct {
 	handler  transport.Handler // set by Start, before anything is delivered
 	received tcp.Delivered     // owner: the replay
@@ -149,8 +150,9 @@ func newEndpoint(nodes int) *endpoint {
 	return e
 }
 
-// waiting returns the given lane if it has pending messages, and nil otherwise. The lane can be delivered without the
-// lock, because no node sends during a delivery: all goroutines are idle, and the receiver's worker is paused.
+// waiting returns the message queue for the given receiver and lane, or nil if that queue is empty. The caller can
+// deliver the messages without the lock, because no node sends during a delivery: all goroutines are idle, and the
+// receiver's worker is paused.
 func (e *endpoint) waiting(to ids.NodeID, lane transport.Lane) *tcp.Lockstep {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -160,7 +162,7 @@ func (e *endpoint) waiting(to ids.NodeID, lane transport.Lane) *tcp.Lockstep {
 	return nil
 }
 
-// receive delivers the pending messages of a lane from another node to this node.
+// receive delivers to this node the messages that another node has queued in l.
 func (e *endpoint) receive(from ids.NodeID, l *tcp.Lockstep) error {
 	d, err := l.Deliver(func(batch []transport.Envelope) { e.handler.Receive(from, batch) })
 	e.received.Messages += d.Messages

@@ -38,7 +38,7 @@ type node struct {
 	front     *kafka.Server
 	client    *conn
 
-	// These fields pause the worker by running a call that blocks in it; see withWorkerPaused.
+	// These fields let withWorkerPaused pause the Raft worker, by making the worker run a function that blocks.
 	ask, held, free chan struct{} // unbuffered
 	block           func()
 	holder          chan struct{} // closed when the pauseLoop goroutine has exited
@@ -49,7 +49,7 @@ type node struct {
 const (
 	segmentBytes = 1 << 20
 	tailBytes    = 768 << 10
-	// quietTicks has the same value as in the engine.
+	// quietTicks is the value of replica.Config.QuietTicks that the engine also uses.
 	quietTicks = 25
 	// neverTick is longer than any replay, so that the manager's own ticker never fires.
 	neverTick = 10 * 365 * 24 * time.Hour
@@ -119,8 +119,8 @@ func openNode(id ids.NodeID, s *shape) (*node, error) {
 	return n, nil
 }
 
-// host opens the replicas, and creates the offloader and the retention. The WAL budget is zero, so a round empties
-// every sealed segment, and the WAL never throttles appends.
+// host opens the replicas, and sets up the offloader and retention. The WAL's size budget is zero, so each round of the
+// offloader empties every sealed segment, and the WAL never throttles appends.
 func (n *node) host(s *shape) error {
 	storage := &hosting.Storage{
 		WAL: n.log.Log, FS: n.disk, Dir: "parts", Cache: store.NewCache(0),
@@ -159,8 +159,8 @@ func (n *node) pauseLoop() {
 	}
 }
 
-// withWorkerPaused runs f while the worker is paused, and then waits until all goroutines are idle. The worker
-// therefore finds everything that f caused in a single drain of its mailbox, regardless of scheduling.
+// withWorkerPaused runs f while the Raft worker is paused, and then waits until all goroutines are idle. The worker
+// therefore handles all the work that f queued in a single pass over its mailbox, regardless of scheduling.
 func (n *node) withWorkerPaused(f func()) {
 	n.ask <- struct{}{}
 	<-n.held

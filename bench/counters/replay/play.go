@@ -71,16 +71,17 @@ func play(s *counters.Set, on shape, w *workload) error {
 	return c.close()
 }
 
-// The soak sends a million small records through three nodes to measure the memory retained per record. The main
-// workload is too short for that: a leak of a few bytes per record would be smaller than one slab of a connection,
-// which a log entry may or may not pin.
+// The soak workload sends a million small records through three nodes to measure the memory retained per record. The
+// main workload is too short for that measurement. There, a leak of a few bytes per record would add up to less than
+// one of a connection's read buffers, and a log entry may happen to keep such a buffer alive.
 const (
 	soakWarm    = 100  // warm-up batches, which fill all bounded buffers
 	soakRecords = 1000 // records per batch
 )
 
-// soakBatches is the number of measured batches, each sent in its own request to partition 0. Tests lower it under the
-// race detector, which needs half a minute for the full number and makes allocations of its own.
+// soakBatches is the number of measured batches, each sent in its own request to partition 0. Tests lower the number
+// under the race detector, because the detector makes allocations of its own and slows the full workload to half a
+// minute.
 var soakBatches = 1000
 
 func soak(s *counters.Set) error {
@@ -104,7 +105,7 @@ func soak(s *counters.Set) error {
 	return c.close()
 }
 
-// soakStep returns the step that sends the ith batch. Every tickEvery-th step ends with a tick.
+// soakStep returns the step that sends batch i. One step in every tickEvery ends with a Raft tick.
 func soakStep(i int) *step {
 	b := enginetest.Batch{Producer: producerID, Sequence: int32(i * soakRecords), TimeMS: 1_000_000 + int64(i),
 		Values: make([]string, soakRecords)}

@@ -22,12 +22,12 @@ type steadyLoad struct {
 	shape
 	batchRecords int // records per batch
 	cycleRecords int // records per cycle
-	warmCycles   int // cycles that are not counted; after them retention deletes files in each cycle
+	warmCycles   int // number of unmeasured cycles; after them, retention deletes files in every cycle
 }
 
-// steadyLoads are the two extremes for the offloader: large batches on few partitions, and small
-// batches on many partitions. Large batches stay in shared segments. Their node retains many cycles,
-// because dead segments are kept for reuse only up to a fraction of the live data.
+// steadyLoads are the two extremes for the offloader: large batches on few partitions, and small batches on many
+// partitions. Large batches stay in shared segments. The workload with large batches retains the data of many cycles,
+// because the node keeps dead segments for reuse only up to a fraction of its live data.
 var steadyLoads = []steadyLoad{
 	{
 		shape:        shape{name: "large", nodes: 1, partitions: 2, fileBytes: 512 << 10, retentionBytes: 12 << 20},
@@ -55,12 +55,12 @@ type steadyRun struct {
 	steadyLoad
 	c        *cluster
 	sequence int32          // sequence number of each partition's next record
-	sent     map[int]uint32 // the checksum of each partition's batches; see batchSum
-	read     map[int]uint32 // the same checksum of the batches that were read back
-	next     map[int]int64  // the offset of each partition that is read next
+	sent     map[int]uint32 // checksum of the batches produced to each partition; see batchSum
+	read     map[int]uint32 // checksum of the batches read back from each partition
+	next     map[int]int64  // next offset to read in each partition
 }
 
-// play plays the workload and adds its counters to s.
+// play runs the workload and adds its counters to s.
 func (l steadyLoad) play(s *counters.Set) error {
 	c, err := openCluster(l.shape)
 	if err != nil {
@@ -160,7 +160,8 @@ func (c *cluster) retain(m *meter) error {
 	})
 }
 
-// background runs work for each node in turn on a separate goroutine, and drives the cluster until the work is done.
+// background runs the given function for one node after another, each time on a separate goroutine. It drives the
+// cluster until the function returns.
 func (c *cluster) background(m *meter, work func(*node) error) error {
 	m.start()
 	defer m.stop()
@@ -184,14 +185,14 @@ func (c *cluster) background(m *meter, work func(*node) error) error {
 	return nil
 }
 
-// pacedReplicas lets the offloader look up replicas only while the worker is paused. The worker then finds all log
-// truncations that the offloader requests in a single drain of its mailbox, and they share one sync regardless of
+// pacedReplicas lets the offloader look up replicas only while the Raft worker is paused. The worker then handles all
+// of the offloader's log truncations in a single pass over its mailbox, so the truncations share one sync regardless of
 // scheduling.
 type pacedReplicas struct {
 	*hosting.Manager
 	wake chan struct{} // unbuffered
 
-	// The offloader and the replay take turns with these fields, ordered by synctest.Wait.
+	// The offloader and the replay both access these fields. synctest.Wait orders their accesses.
 	waiting, running bool
 }
 
@@ -204,8 +205,8 @@ func (p *pacedReplicas) Get(g ids.GroupID) *hosting.Replica {
 	return p.Manager.Get(g)
 }
 
-// resume lets a waiting offloader run until it waits for the worker. It reports whether the
-// offloader was waiting.
+// resume lets an offloader that is blocked in Get continue until it needs the Raft worker. It reports whether the
+// offloader was blocked.
 func (p *pacedReplicas) resume(n *node) bool {
 	if !p.waiting {
 		return false

@@ -13,8 +13,8 @@ import (
 )
 
 // The workload is generated from a fixed seed. One producer sends to one topic in a series of steps. Each step sends a
-// burst of pipelined requests to some of the leaders before any response arrives. Every tickEvery-th step ends with a
-// tick.
+// burst of pipelined requests to some of the leaders before any response arrives. One step in every tickEvery ends with
+// a Raft tick.
 const (
 	partitions  = 9
 	leaders     = 3 // partition p belongs to leader p mod leaders, regardless of the number of nodes
@@ -122,12 +122,12 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // checksum. The remaining bytes are stored as the producer sent them.
 const ownBytes = 21
 
-// batchSum extends the running checksum sum with the bytes of batch that the broker does not rewrite.
+// batchSum extends a running checksum with the bytes of the batch that the broker does not rewrite.
 func batchSum(sum uint32, batch []byte) uint32 {
 	return crc32.Update(sum, castagnoli, batch[ownBytes:])
 }
 
-// String identifies the workload. Counters are comparable only if this string is equal.
+// String identifies the workload. Two sets of counters are comparable only if their workloads have the same string.
 func (w *workload) String() string {
 	return fmt.Sprintf("%d records in %d partitions, seed %d, %08x, steady state %v; then %d small ones",
 		w.records, partitions, seed, w.sum, steadyLoads, soakBatches*soakRecords)
