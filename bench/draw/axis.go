@@ -20,7 +20,7 @@ type Tick struct {
 	Label string
 }
 
-// Scale returns an axis that covers low to high. Linear and Log are Scales.
+// Scale is a function that returns an axis for the range [low, high]. The functions Linear and Log have this type.
 type Scale func(label string, low, high float64) Axis
 
 // axisFor returns an axis that covers values, or an empty axis if there are none. A logarithmic scale ignores values
@@ -35,7 +35,7 @@ func (scale Scale) axisFor(label string, values []float64) Axis {
 	return scale(label, slices.Min(values), slices.Max(values))
 }
 
-// position returns the position of v as a fraction of the axis, from 0 at From to 1 at To. ok is false if v cannot be
+// position returns the position of v as a fraction of the axis: 0 at a.From and 1 at a.To. ok is false if v cannot be
 // plotted.
 func (a Axis) position(v float64) (_ float64, ok bool) {
 	from, to := a.From, a.To
@@ -54,7 +54,8 @@ func (a Axis) position(v float64) (_ float64, ok bool) {
 // headroom is the fraction of an axis that stays empty above the largest value, so that no mark touches the frame.
 const headroom = 0.04
 
-// Linear returns a linear axis with round ticks that covers low to high. If low is 0, the axis starts at 0.
+// Linear returns a linear axis for the range [low, high], with ticks at round numbers. If low is 0, the axis starts at
+// 0.
 func Linear(label string, low, high float64) Axis {
 	span := high - low
 	if span <= 0 {
@@ -75,10 +76,10 @@ func Linear(label string, low, high float64) Axis {
 	return a
 }
 
-// decadesOnly is the span, in decades, from which a logarithmic axis has ticks only at powers of ten.
+// A logarithmic axis that spans at least decadesOnly decades has ticks only at powers of ten.
 const decadesOnly = 2.5
 
-// logLabel adds "log scale" to a label, because readers easily miss it in the ticks.
+// logLabel adds "log scale" to an axis label, because readers easily miss that the ticks are logarithmic.
 func logLabel(label string) string {
 	if label == "" {
 		return "log scale"
@@ -86,7 +87,7 @@ func logLabel(label string) string {
 	return label + ", log scale"
 }
 
-// Log returns a logarithmic axis that covers low to high. Both must be positive.
+// Log returns a logarithmic axis for the range [low, high]. Both limits must be positive.
 func Log(label string, low, high float64) Axis {
 	a := Axis{Label: logLabel(label), Log: true, From: roundBelow(low), To: roundAbove(high * (1 + headroom))}
 	plain := math.Log10(a.To/a.From) >= decadesOnly
@@ -106,7 +107,7 @@ func Log(label string, low, high float64) Axis {
 	return a
 }
 
-// Powers returns a logarithmic axis from low to high whose ticks are at low times the powers of base.
+// Powers returns a logarithmic axis for the range [low, high], with ticks at low, low*base, low*base^2 and so on.
 func Powers(label string, low, high, base float64) Axis {
 	a := Axis{Label: logLabel(label), Log: true, From: low / 1.15, To: high * 1.15}
 	for v := low; v <= high*1.001; v *= base {

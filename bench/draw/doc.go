@@ -1,16 +1,17 @@
 // Package draw renders the charts of a report. Its functions are pure, and produce SVG for embedding in an HTML page.
 //
 // There are two kinds of chart. A Plot has two axes and shows lines, marks and shaded bands. A Strip has one value axis
-// and a row for each compared item; it shows each value as a ring, the median as a diamond, and its interval as a bar.
-// Both produce a Figure, which also has a text description and a data table for readers who cannot see the chart.
-// Plot.Document renders a plot as a standalone SVG file.
+// and a row for each compared item. A row shows each value as a ring, the median as a diamond, and the median's
+// confidence interval as a bar. Both kinds produce a Figure, which also has a text description and a data table for
+// readers who cannot see the chart. Plot.Document renders a plot as a standalone SVG file.
 //
-// The package uses SVG because a canvas library would need a script, and its output would not be accessible to screen
-// readers or the keyboard. SVG does not scale to ten thousand marks.
+// The package uses SVG because a canvas library would need a script, and a canvas would not be accessible to screen
+// readers or the keyboard. The drawback is that SVG does not scale to ten thousand marks.
 //
 // Colours and line styles are CSS classes, so the page's style sheet controls the light and dark themes. Each series
-// has its own colour, dash pattern and mark shape, so readers do not depend on any one of them. The package does not
-// measure or judge anything. Callers must pass finite numbers. A logarithmic axis omits values that are not positive.
+// has its own colour, dash pattern and mark shape, so readers have three ways to tell series apart. The package does
+// not measure or judge anything. Callers must pass finite numbers. A logarithmic axis omits values that are not
+// positive.
 //
 // The plot area has the class "plot" and each mark has the class "mark". A browser test uses these classes to verify
 // that no mark is outside the plot area.

@@ -49,9 +49,9 @@ func (t Table) Terms() (list [][2]string) {
 	return list
 }
 
-// Series is one line, with or without a band behind it, or one set of marks.
+// Series is either one line or one set of marks. A line may have a shaded band behind it.
 type Series struct {
-	Name       string // legend label; "" omits the series from the legend and the table
+	Name       string // legend label; a series without a name is left out of the legend and the table
 	Hue        int    // index of the colour, dash pattern and shape, from 0
 	Line, Dots bool
 	Points     []Point
@@ -146,7 +146,7 @@ func (s *sheet) begin(title, words string, height float64) {
 
 func (s *sheet) end() template.HTML {
 	s.WriteString("</svg>")
-	return template.HTML(s.String()) // safe: text and begin escape all text
+	return template.HTML(s.String()) // safe, because the methods text and begin escape their strings
 }
 
 // xAxis draws the horizontal axis below the frame.
@@ -179,7 +179,7 @@ func (s *sheet) yAxis(a Axis) {
 // hues is the number of distinct colours, dash patterns and shapes. Further series reuse them.
 const hues = 7
 
-// shapes are the outlines of marks of radius 1, clockwise; the first is a circle.
+// shapes holds the outline of each kind of mark, as clockwise points at radius 1. The first shape is a circle.
 var shapes = [hues][]Point{
 	nil,
 	{{-.85, -.85}, {.85, -.85}, {.85, .85}, {-.85, .85}},

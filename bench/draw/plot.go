@@ -15,8 +15,8 @@ type Plot struct {
 	Data        Table  // if empty, a table is built from the named series
 }
 
-// Fit sets the axes so that they cover all points, bands and rules. If across is nil, the X axis is left unchanged. Fit
-// removes series that have no points.
+// Fit sets the axes so that they cover all points, bands and reference lines. If the horizontal scale is nil, Fit
+// leaves the X axis unchanged. Fit removes series that have no points.
 func (p *Plot) Fit(x string, across Scale, y string, up Scale) {
 	p.Series = slices.DeleteFunc(p.Series, func(s Series) bool { return len(s.Points) == 0 })
 	var xs, ys []float64

@@ -30,7 +30,7 @@ const (
 	rowMiddle = 24 // vertical offset of the marks within a row, below its name
 )
 
-// Fit sets the axis so that it covers all rows and rules.
+// Fit sets the axis so that it covers all rows and reference lines.
 func (p *Strip) Fit(label string, scale Scale) {
 	var values []float64
 	for _, r := range p.Rules {
@@ -78,8 +78,8 @@ func (p *Strip) Figure() Figure {
 	return f
 }
 
-// rules draws each rule as short segments, one next to its label and one at the marks of each row, so that the line
-// crosses no text.
+// rules draws the reference lines. So that a line crosses no text, it is drawn as short segments: one next to its
+// label, and one at the marks of each row.
 func (s *sheet) rules(rules []Rule, a Axis, rows int) {
 	for i, r := range rules {
 		x, ok := s.x(a, r.At)
@@ -133,9 +133,9 @@ func shorten(name string, most int) string {
 	return name
 }
 
-// Small draws one value with its interval and a line at the target value wanted. The chart has no axis, and is meant
-// for a table cell next to the numbers. The side of the line that meets the target is shaded: above it if least is
-// true, and below it otherwise.
+// Small draws one value with its interval, and a line at the target value (wanted). The chart has no axis, and is meant
+// for a table cell next to the numbers. The side of the line that meets the target is shaded. If the parameter least is
+// true, the target is a minimum and the higher side is shaded. Otherwise the lower side is shaded.
 func Small(title string, low, mid, high, wanted float64, least bool) template.HTML {
 	const width, height = 150, 22
 	from, to := math.Min(low, wanted), math.Max(high, wanted)
