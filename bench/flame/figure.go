@@ -26,7 +26,7 @@ import (
 type Side struct {
 	Name    string
 	Profile *profile.Profile
-	Cost    float64 // cost of the whole profile in the graph's unit; 0 means 100 %
+	Cost    float64 // cost of the whole profile in the graph's unit; if 0, the graph shows percentages
 }
 
 // Figure renders one profile. unit is the unit of head.Cost. Error: ErrEmpty.
@@ -55,8 +55,8 @@ func Difference(title, unit string, base, head Side) (draw.Figure, error) {
 	return figure(title, text, unit, t, changeColours, base, head)
 }
 
-// figure renders one or two profiles. It adds the top functions by flat time to the table, and the first three also to
-// the text.
+// figure renders one or two profiles. It adds the functions with the highest flat time to the table, and also names the
+// top three in the text description.
 func figure(title, text, unit string, t draw.Table, colours []colour, sides ...Side) (draw.Figure, error) {
 	p := painter{graph: newGraph(), unit: unit, both: len(sides) > 1}
 	for i, s := range sides {
@@ -86,15 +86,15 @@ const (
 	topMost   = 25
 	framesMax = 1200 // per graph
 	depthMax  = 60
-	// shareMin is the width of the narrowest frame that is drawn, as a fraction of the total. That is less than two
-	// pixels on a wide screen.
+	// shareMin is the width of the narrowest frame that is drawn, as a fraction of the total. Such a frame is less than
+	// two pixels wide on a wide screen.
 	shareMin = 0.0015
 
 	width     = 1000 // in SVG units
 	rowHeight = 17
 )
 
-// frame is one rectangle.
+// frame is one rectangle of the flame graph.
 type frame struct {
 	name        string
 	all         sides
@@ -129,7 +129,8 @@ func (p *painter) text(v sides) string {
 	return sign + draw.Short(p.value(v))
 }
 
-// top returns the functions with the highest flat time, or the largest change in it, in descending order.
+// top returns the functions with the highest flat time, in descending order. If there are two profiles, it ranks the
+// functions by their change in flat time.
 func (p *painter) top() []*function {
 	most := func(f *function) float64 { return math.Abs(p.value(f.self)) }
 	out := slices.SortedFunc(maps.Values(p.functions), func(a, b *function) int {
@@ -172,8 +173,8 @@ func (p *painter) paint(title, words string) template.HTML {
 	return template.HTML(b.String()) // safe: all text was escaped
 }
 
-// layOut adds the frames of a node and its callees. Callees that are too narrow are merged into one frame, which is
-// added only if it is wide enough.
+// layOut adds the frames of a node and its callees. Callees that are too narrow to draw are merged into one frame. The
+// merged frame is dropped if it is still too narrow.
 func (p *painter) layOut(n *node, depth int, from float64) {
 	p.frames = append(p.frames, frame{n.name, n.all, depth, from, p.size(n.all)})
 	if depth+1 >= depthMax {
@@ -252,8 +253,8 @@ func packageColour(name string) string {
 	return "lib"
 }
 
-// changeColour returns the CSS class for a change. Each direction has three shades, which start at 0.2 %, 1 % and 4 %
-// of the total.
+// changeColour returns the CSS class for a change in cost. Increases and decreases each have three shades, for changes
+// of at least 0.2 %, 1 % and 4 % of the total.
 func changeColour(change float64) string {
 	word := "more"
 	if change < 0 {
