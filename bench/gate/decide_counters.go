@@ -8,7 +8,7 @@ import (
 	"dyno/bench/counters"
 )
 
-// bytesTolerance is the fraction by which a byte counter may exceed the base.
+// bytesTolerance is the fraction by which a byte counter may exceed its value in base.
 const bytesTolerance = 0.001
 
 // writeBaselineCommand is the command that updates the baseline.
@@ -18,7 +18,7 @@ const writeBaselineCommand = "dyno gate --write-baseline"
 type Counters struct {
 	BaseName, HeadName string
 	Base, Head         *counters.Set
-	Unequal            []counters.Unequal // counters whose repeats disagree on either side; see counters.Merge
+	Unequal            []counters.Unequal // counters that differ between repeats of base or of head; see counters.Merge
 	Waivers            []Waiver
 }
 
@@ -75,8 +75,9 @@ func Moved(was, now *counters.Set) (lines []string) {
 	return lines
 }
 
-// Baseline returns the baseline that replaces was. It equals now, except that a counter that rose within its tolerance
-// keeps its old count. Otherwise a counter could rise by its tolerance with every update of the baseline.
+// Baseline returns the baseline to store, given the old baseline (was) and the current counters (now). The result has
+// the current counts, except that a counter that rose within its tolerance keeps its old count. Otherwise a counter
+// could rise by its tolerance with every update of the baseline.
 func Baseline(was, now *counters.Set) *counters.Set {
 	out := *now
 	out.Counters = slices.Clone(now.Counters)
@@ -103,7 +104,7 @@ func (in *Counters) rows() (rows []Row) {
 	for i := range in.Base.Counters {
 		base := &in.Base.Counters[i]
 		switch head := in.Head.Find(base.Name); {
-		case unsteady(base): // reported by the last loop
+		case unsteady(base): // reported by the loop over in.Unequal below
 		case head == nil:
 			rows = append(rows, Row{Name: base.Name, Unit: unit(base), Base: new(base.Value()), Verdict: Unmeasurable,
 				Note: "head lacks this counter"})
@@ -139,8 +140,8 @@ func (in *Counters) toolchainMismatch() string {
 	return ""
 }
 
-// judgeUnstable judges a counter whose repeats disagree. The counter fails if even its lowest count is too high, and is
-// quarantined otherwise.
+// judgeUnstable judges a counter that differs between repeats of the replay. The counter fails if even its lowest count
+// is too high. Otherwise it is quarantined, which means that it is reported but not judged.
 func (in *Counters) judgeUnstable(u counters.Unequal) Row {
 	note := fmt.Sprintf("repeats do not agree: %d", u.Counts)
 	if base := in.Base.Find(u.Name); base != nil && !u.Core {
@@ -236,7 +237,8 @@ func (in *Counters) conclude(rows []Row) (Verdict, string) {
 	return Fail, text
 }
 
-// passText returns the reason for a PASS: how many counters were judged, and how many have each special verdict.
+// passText returns the reason for a PASS. It says how many counters were judged, and how many are improved, waived,
+// advisory or quarantined.
 func passText(rows []Row) string {
 	count := map[Verdict]int{}
 	for i := range rows {

@@ -22,11 +22,11 @@ import (
 //	no analysis was conclusive                                            INCONCLUSIVE
 //
 // An invalid run yields no measurement, so its block is retried. If head caused the invalid runs, discarding them hides
-// its worst results. That is why PASS also limits head's invalid runs.
+// head's worst results. That is why a PASS also requires that head has few invalid runs.
 //
-// FAIL is tested before PASS, so a significant regression of 3 % fails although it is below the bound of 5 %. An
-// unconfirmed candidate ends the comparison: either the machine or chance raised the alarm, and neither justifies a
-// PASS.
+// FAIL is tested before PASS, so a significant regression of 3 % fails although it is below the bound of 5 %. If the
+// confirmation blocks do not reproduce a suspected regression, the comparison ends as INCONCLUSIVE. The alarm then came
+// from the machine or from chance, and neither cause justifies a PASS.
 //
 // Errors: ErrRule, ErrEvidence.
 func Judge(r Rule, e *Evidence) (*Decision, error) {
@@ -63,10 +63,10 @@ type Decision struct {
 	Reason  string  `json:"reason"` // one sentence
 	Need    Need    `json:"need,omitzero"`
 	Look    int     `json:"look,omitempty"` // number of base/head blocks that Findings are based on
-	// FalsePass is an upper limit on the probability of a PASS when a metric is worse by its bound.
+	// FalsePass is an upper limit on the probability of a PASS although a metric has regressed by its Metric.Bound.
 	FalsePass float64 `json:"false_pass"`
-	// Redone is the number of rejected attempts, including those of the confirmation. It excludes interrupted attempts
-	// and attempts that count against head.
+	// Redone is the number of rejected attempts at main and confirmation blocks. It excludes interrupted attempts, and
+	// attempts in which head had more invalid runs than base.
 	Redone   int       `json:"redone"`
 	Findings []Finding `json:"findings"`
 	Rule     Rule      `json:"rule"`
@@ -83,34 +83,35 @@ type Need struct {
 }
 
 // Finding is the result for one metric at the latest interim analysis. Each change is the fraction by which head is
-// worse; a negative change means that head is better. Before the first analysis only the A/A values are set, because
-// preliminary figures would tempt the user to stop early.
+// worse, so a negative change means that head is better. Before the first analysis, only the values of the A/A blocks
+// are set, because preliminary figures would tempt the user to stop early.
 type Finding struct {
 	Metric string  `json:"metric"`
 	Change float64 `json:"change"` // Hodges-Lehmann estimate
-	Low    float64 `json:"low"`    // Low to High is the two-sided interval; see Rule.IntervalConfidence
+	Low    float64 `json:"low"`    // Low and High bound the two-sided interval; see Rule.IntervalConfidence
 	High   float64 `json:"high"`
 	Upper  float64 `json:"upper"` // one-sided upper confidence bound at Rule.PassConfidence
 	// P and PBetter are the one-sided p-values for "head is worse" and "head is better". Both are adjusted for testing
 	// multiple metrics.
 	P       float64 `json:"p"`
 	PBetter float64 `json:"p_better"`
-	// Sigma is the standard deviation of the blocks' log ratios. Detectable is the smallest change that blocks with
-	// this noise detect with 95 % power.
+	// Sigma is the standard deviation of the blocks' log ratios. Detectable is the smallest change that the test
+	// detects with 95 % power at this level of noise.
 	Sigma      float64 `json:"sigma"`
 	Detectable float64 `json:"detectable"`
 	Bounded    bool    `json:"bounded"`             // Upper is below Metric.Bound
 	Candidate  bool    `json:"candidate"`           // significantly worse; fails if confirmed
 	Confirmed  bool    `json:"confirmed,omitempty"` // the confirmation agreed, so the metric fails
-	Improved   bool    `json:"improved"`            // significantly better by Metric.Effect; not confirmed
+	// Improved is true if head is significantly better by at least Metric.Effect. Improvements are not retested.
+	Improved bool `json:"improved"`
 	// ConfirmP and ConfirmChange are the p-value and the estimate from the confirmation blocks. They are 0 if this
 	// metric had no confirmation.
 	ConfirmP      float64 `json:"confirm_p,omitempty"`
 	ConfirmChange float64 `json:"confirm_change,omitempty"`
 	// Nulls are the log ratios of the A/A blocks.
 	Nulls []float64 `json:"nulls,omitempty"`
-	// NullRange exists only for scripts that read the field. The range is unlimited, because Nulls do not affect the
-	// verdict.
+	// NullRange exists only for scripts that read the field. The range is unlimited, because the A/A values in Nulls do
+	// not affect the verdict.
 	NullRange *[2]float64 `json:"null_range,omitempty"`
 }
 
@@ -121,8 +122,9 @@ type judge struct {
 	*sample
 }
 
-// invalidSurplusMax limits head's invalid runs for a PASS. The attempts in which head had more invalid runs may
-// outnumber those in which base had more by this many, because a difference of one may be chance.
+// invalidSurplusMax limits how many invalid runs head may have and still pass. We count the attempts in which head had
+// more invalid runs than base, and the attempts in which base had more. The first count may exceed the second by
+// invalidSurplusMax, because a difference of one may be chance.
 const invalidSurplusMax = 1
 
 // decide runs the interim analyses in order, until one is conclusive or needs more blocks.
@@ -168,7 +170,7 @@ func (j *judge) analyse(d *Decision, blocks int) {
 	}
 }
 
-// firstValues returns, for each metric, the log ratios of the first blocks multiplied by sign.
+// firstValues returns each metric's log ratios for the given number of leading blocks, multiplied by sign.
 func (j *judge) firstValues(blocks int, sign float64) [][]float64 {
 	out := make([][]float64, len(j.compared))
 	for i, y := range j.compared {
@@ -200,8 +202,8 @@ func (j *judge) confirmCandidates(d *Decision, names string) {
 		f := candidates[i]
 		f.ConfirmP, f.ConfirmChange = p, math.Expm1(stats.HodgesLehmann(again[i]))
 		if f.Confirmed = p <= j.ConfirmAlpha; f.Confirmed {
-			// Report both estimates. The first tends to be too large, because the metric became a candidate for being
-			// large. The estimate from the confirmation has no such selection bias.
+			// Report both estimates. The first estimate tends to be too large, because the metric was selected for its
+			// large estimate. The estimate from the confirmation has no such selection bias.
 			worse = append(worse,
 				fmt.Sprintf("%s by %+.2f %% at first and by %+.2f %%", f.Metric, 100*f.Change, 100*f.ConfirmChange))
 		}
@@ -228,7 +230,7 @@ func (j *judge) describe(d *Decision) {
 	}
 }
 
-// metricNames returns the comma-separated names of the metrics whose finding satisfies found.
+// metricNames returns the comma-separated names of the metrics whose finding satisfies the predicate.
 func (d *Decision) metricNames(found func(*Finding) bool) string {
 	var names []string
 	for i := range d.Findings {

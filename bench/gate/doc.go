@@ -23,9 +23,9 @@
 //     needs depends on their noise; see samplesize.go.
 //  2. Call Rule.Slot with the seed and the block number, counted from 0. It returns the order of the runs and whether
 //     the block is an A/A block.
-//  3. If the machine was disturbed during an attempt, or a run was invalid, keep the attempt in the evidence, store the
-//     reason in Block.Redo, and retry with the same block number and order. If an invalid run is the only reason, also
-//     set Block.Discarded; the retry then gets a new random order.
+//  3. If the machine was disturbed during an attempt, or if a run was invalid, reject the attempt. Keep it in the
+//     evidence, store the reason in Block.Redo, and retry with the same block number and order. If an invalid run is
+//     the only reason, also set Block.Discarded. The retry then gets a new random order.
 //  4. Call Redo to find out whether the rejected attempts end the comparison.
 //  5. Call Judge. It returns either a verdict, or CONTINUE and the number of blocks that it needs. Judge may be called
 //     at any time, because it decides only at the interim analyses of the rule.
@@ -41,16 +41,17 @@
 // Noise never causes a PASS. A metric that is too noisy to be bounded is not ignored: it makes the verdict
 // INCONCLUSIVE.
 //
-// An invalid run is counted against its commit, and the block is retried. Without that count, a head whose worst runs
-// are invalid could pass. Head's excess invalid runs are not blamed on the machine, because a CI job would then retry,
-// and a bisection would skip the bad commit.
+// An invalid run is counted against its commit, and the block is retried. Without that count, head could pass because
+// its worst runs were invalid. If head has more invalid runs than base, the gate does not blame the machine. Blaming
+// the machine would make a CI job retry and a bisection skip the bad commit.
 //
 // The runs that decide the verdict are never profiled, because profiling changes the measurement. The functions
 // responsible for a FAIL are found with additional blocks (bench/attribute).
 //
 // # Limitations
 //
-// A series of regressions that are each smaller than Metric.Effect passes every time; stats.Changes detects such a
-// series in the history. The confidence bounds assume that the change is about the same in every block. A confirmation
-// on the same machine shares that machine's biases, so report which machine ran it.
+// A series of regressions passes the gate if each regression is smaller than Metric.Effect. stats.Changes detects such
+// a series in the history. The confidence bounds assume that the change is about the same in every block. A
+// confirmation on the same machine shares that machine's biases, so a report should say which machine ran the
+// confirmation.
 package gate

@@ -16,8 +16,8 @@ var ErrEvidence = errors.New("inconsistent evidence")
 type Run struct {
 	// Commit is the commit of the binary that actually ran, which may differ from the planned commit.
 	Commit string
-	// Program is the hash of the binary that ran. Each side of a block is linked separately, so only runs of the same
-	// side of the same block share a hash.
+	// Program is the hash of the binary that ran. Base and head are relinked for each block, so a hash is shared only
+	// by the two runs of one side in one block.
 	Program string
 	// Dir is the run's private data directory, or "" if it is not known.
 	Dir string
@@ -36,8 +36,8 @@ type Block struct {
 	AA     bool
 	Order  Order
 	// Redo is the reason why the attempt was rejected, or "" if it was accepted. The reason is a disturbance of the
-	// machine or an invalid run, never a measured value. The retry has the same Number. It also has the same Order,
-	// unless this attempt was Discarded.
+	// machine or an invalid run, never a measured value. The retry has the same Number as this attempt. It also has the
+	// same Order, unless Discarded is set.
 	Redo string
 	// Discarded is true if invalid runs are the only reason for rejecting the attempt.
 	Discarded bool
@@ -51,7 +51,7 @@ func (b *Block) side(run int) int { return int(b.Order[run] - 'A') }
 
 // Evidence contains all measurements for one decision, including rejected attempts.
 type Evidence struct {
-	Base string // commit hash; equal to Head in a trial of the gate itself
+	Base string // commit hash; equals Head when the gate itself is being tested
 	Head string
 	Seed uint64 // the seed for Rule.Slot
 	// ConfirmSeed is the seed for RandomOrder in the confirmation. It must differ from Seed.
@@ -82,7 +82,7 @@ func Tried(blocks []Block, number int) (tries, discarded int) {
 	return tries, discarded
 }
 
-// attempts holds the attempts of validated evidence, by stage.
+// attempts holds the attempts of validated evidence, separately for the main and the confirmation blocks.
 type attempts struct{ main, confirmation stageAttempts }
 
 // stageAttempts holds the accepted and the rejected attempts of one stage.
@@ -91,8 +91,8 @@ type stageAttempts struct {
 	begun              int // number of blocks with at least one attempt
 }
 
-// If stuckAfter or more blocks all have the same order, the order is assumed not to be random. By chance this happens
-// once in half a million comparisons.
+// stuckAfter is the number of blocks from which an order that never changes is assumed not to be random. By chance,
+// this many blocks have the same order once in half a million comparisons.
 const stuckAfter = 20
 
 // validateEvidence checks the evidence against the rule and the random order. It verifies that:
@@ -136,15 +136,15 @@ type checker struct {
 	dirs     map[string]bool
 }
 
-// programOwner identifies the runs that may share a binary: one side of one block. A discarded attempt is followed by a
-// new link, so it is part of the identity.
+// programOwner identifies the runs that may share a binary: the runs of one side of one block. The binaries are
+// relinked after a discarded attempt, so the number of discarded attempts is part of the identity.
 type programOwner struct {
 	stage                   string
 	number, discarded, side int
 }
 
-// checkStage validates the attempts of one stage and sorts them into s. Block numbers must be consecutive. This detects
-// a block that was dropped, or that was measured again after its result was known.
+// checkStage validates the attempts of one stage, and stores them in s as accepted or rejected. It requires consecutive
+// block numbers, in order to detect a block that was dropped or was measured again after its result was known.
 func (c *checker) checkStage(s *stageAttempts, name string, blocks []Block,
 	slot func(number, discarded int) Slot) error {
 	discarded := 0 // discarded attempts at the current block
@@ -219,7 +219,8 @@ func (c *checker) checkRuns(b *Block, of programOwner) error {
 	return nil
 }
 
-// sample is validated evidence in the form that the tests use: for each metric, the log ratio of each accepted block.
+// sample is validated evidence in the form that the statistical tests use. For each metric, it holds the log ratio of
+// each accepted block.
 type sample struct {
 	*attempts
 	compared, aa, confirm [][]float64

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// Order is the order of the four runs of a block. A is base. B is head, or a second link of base in an A/A block. Both
-// orders cancel a linear drift.
+// Order is the order of the four runs of a block. A stands for base. B stands for head or, in an A/A block, for a
+// second binary of base. Both orders cancel out a linear drift in the machine's speed.
 type Order string
 
 const (
@@ -14,19 +14,20 @@ const (
 	BAAB Order = "BAAB"
 )
 
-// The orders and the positions of the A/A blocks use separate random streams, so that they are independent.
+// Separate random streams choose the run orders and the positions of the A/A blocks, so the two choices are
+// independent.
 const (
 	orderStream    = 1
 	aaStream       = 2
 	discardedShift = 8 // the number of discarded attempts goes into the higher bits of the stream
 )
 
-// RandomOrder returns the order of the block with the given number, counted from 0. The caller chooses the seed, logs
-// it before the first run, and uses it for only one comparison or one confirmation.
+// RandomOrder returns the run order of the block with the given number, counted from 0. The caller chooses the seed,
+// logs it before the first run, and uses it for only one comparison or one confirmation.
 //
-// discarded is the number of earlier attempts at this block that were discarded. A retry normally keeps its order, but
-// a new order is drawn after each discarded attempt. The gate counts which side had the invalid runs in discarded
-// attempts, and that count is fair only if their orders are independent.
+// The parameter discarded is the number of earlier attempts at this block that were discarded because of invalid runs.
+// A retry normally keeps its order, but a new order is drawn after each discarded attempt. The gate counts whether base
+// or head had the invalid runs, and that count is fair only if the attempts have independent orders.
 func RandomOrder(seed uint64, number, discarded int) Order {
 	random := rand.New(rand.NewPCG(seed, orderStream|uint64(discarded)<<discardedShift))
 	for range number {
@@ -38,7 +39,7 @@ func RandomOrder(seed uint64, number, discarded int) Order {
 	return BAAB
 }
 
-// Slot is the kind and the run order that the seed assigns to a block.
+// Slot holds what the seed assigns to a block: whether it is an A/A block, and its run order.
 type Slot struct {
 	AA    bool
 	Order Order
@@ -52,6 +53,6 @@ func (r Rule) Slot(seed uint64, number, discarded int) Slot {
 	return Slot{AA: slices.Contains(aa, number), Order: RandomOrder(seed, number, discarded)}
 }
 
-// Slots returns the total number of blocks, including A/A blocks, that an interim analysis of the given number of
-// base/head blocks needs.
+// Slots returns the total number of blocks that an interim analysis needs: the given number of base/head blocks, plus
+// the A/A blocks.
 func (r Rule) Slots(analysis int) int { return analysis + r.Nulls }

@@ -11,8 +11,8 @@ import (
 	"text/tabwriter"
 )
 
-// Table renders the report for a terminal, with the verdict as the last line. Unless all is true, it omits the rows
-// that are unchanged and have no note.
+// Table renders the report for a terminal, with the verdict as the last line. Rows that are unchanged and have no note
+// are shown only if the parameter all is true.
 func (r *Report) Table(all bool) []byte {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "gate, %s\nbase: %s\nhead: %s\n\n", CheckName(r.Lane), r.Base.String(), r.Head.String())
@@ -197,7 +197,7 @@ func (r *Row) value(v *float64) string {
 
 // formatNumber formats v with five significant digits and no exponent. It never drops digits before the decimal point.
 func formatNumber(v float64) string {
-	const significant, after = 5, 6 // after limits the decimals of tiny values
+	const significant, after = 5, 6 // significant digits, and maximum digits after the point
 	decimals := after
 	if v != 0 {
 		decimals = min(max(significant-1-int(math.Floor(math.Log10(math.Abs(v)))), 0), after)

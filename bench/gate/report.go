@@ -14,9 +14,9 @@ const (
 
 	// These verdicts apply only to rows:
 	Improved    Verdict = "IMPROVED"    // better than the baseline, which should be updated
-	Waived      Verdict = "WAIVED"      // worse, within what a waiver allows
+	Waived      Verdict = "WAIVED"      // worse, but within the limit of a waiver
 	Advisory    Verdict = "ADVISORY"    // reported but not judged; see Row.Note and Report.Notes
-	Quarantined Verdict = "QUARANTINED" // its repeats do not agree, so it is not judged
+	Quarantined Verdict = "QUARANTINED" // not judged, because the count differs between repeats
 )
 
 // Exit returns the process exit code for the verdict. CONTINUE means that the comparison was stopped before it reached
@@ -49,8 +49,8 @@ type Report struct {
 	Notes   []string `json:"notes,omitempty"` // additional remarks, one sentence each
 }
 
-// CheckName returns the display name of a lane, which is the identifier of a kind of check in stored results. An
-// unknown lane is returned unchanged.
+// CheckName returns the display name of a kind of check. Stored results identify the kind by a short code, called its
+// lane. An unknown code is returned unchanged.
 func CheckName(lane string) string {
 	switch lane {
 	case "x":

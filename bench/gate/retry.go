@@ -6,9 +6,10 @@ import (
 	"slices"
 )
 
-// Redo checks whether the rejected attempts end the comparison, regardless of the accepted blocks. If head had invalid
-// runs much more often than base, behind describes them. If too many attempts were rejected to reach any conclusion,
-// unfit is the reason. At most one of the two is set, and both are empty while retries are allowed. Error: ErrEvidence.
+// Redo checks whether the rejected attempts end the comparison, regardless of the accepted blocks. It returns one of
+// two reasons, or neither while retries are still allowed. The reason behind is set if head had invalid runs much more
+// often than base. The reason unfit is set if too many attempts were rejected to reach any conclusion. Error:
+// ErrEvidence.
 func Redo(r Rule, e *Evidence) (behind, unfit string, err error) {
 	t, err := validateEvidence(r, e)
 	if err != nil {
@@ -35,8 +36,8 @@ func (t *attempts) rejected() []*Block {
 	return slices.Concat(t.main.rejected, t.confirmation.rejected)
 }
 
-// invalidSurplus returns the number of head's invalid runs minus the number of base's. It returns 0 for an attempt that
-// was not Discarded, and for an A/A block, in which both sides are base.
+// invalidSurplus returns how many more invalid runs head had than base in this attempt. It returns 0 for an attempt
+// that was not discarded, and for an A/A block, in which both sides are base.
 func (b *Block) invalidSurplus() (n int) {
 	for i, r := range b.Runs {
 		if b.Discarded && !b.AA && r.Invalid != "" {
@@ -46,8 +47,8 @@ func (b *Block) invalidSurplus() (n int) {
 	return n
 }
 
-// countInvalid returns the number of attempts in which base had more invalid runs, and the number in which head had
-// more. It considers only block numbers below slots.
+// countInvalid returns the number of attempts in which base had more invalid runs than head, and the number in which
+// head had more than base. It ignores blocks whose number is not below the limit slots.
 func countInvalid(rejected []*Block, slots int) (base, head int) {
 	for _, b := range rejected {
 		switch more := b.invalidSurplus(); {
@@ -61,10 +62,10 @@ func countInvalid(rejected []*Block, slots int) (base, head int) {
 	return base, head
 }
 
-// behindThreshold returns the number of attempts with more invalid runs of head at which head fails, given the number
-// of such attempts for base. Each discarded attempt has an independent random order, so with equal commits an invalid
-// run is equally likely to hit either side. One of two equal commits then reaches the threshold in 0.9 % of
-// comparisons, however common invalid runs are.
+// behindThreshold returns the limit at which head fails because of its invalid runs. The limit counts the attempts in
+// which head had more invalid runs than base. The argument counts the attempts in which base had more. Each discarded
+// attempt has an independent random order, so if the commits are equal, an invalid run is equally likely to hit either
+// side. One of two equal commits then reaches the limit in 0.9 % of comparisons, no matter how common invalid runs are.
 func behindThreshold(base int) int { return 7 + 5*base }
 
 // interruptedMax is the maximum number of interrupted attempts in a comparison.
@@ -99,9 +100,9 @@ func (t *attempts) unmeasurableReason(r Rule) string {
 	return ""
 }
 
-// countRedone returns the number of rejected attempts that are blamed on the machine, and the reason for the last
-// completed rejected attempt. It does not count interrupted attempts, or attempts in which head had more invalid runs
-// than base.
+// countRedone returns the number of rejected attempts that are blamed on the machine. It does not count interrupted
+// attempts, or attempts in which head had more invalid runs than base. It also returns why the latest uninterrupted
+// attempt was rejected.
 func countRedone(rejected []*Block) (n int, why string) {
 	for _, b := range rejected {
 		if b.Cut {

@@ -27,20 +27,20 @@ type Rule struct {
 	Metrics []Metric `json:"metrics"`
 	// Looks lists the numbers of base/head blocks after which an interim analysis is made.
 	Looks []int `json:"looks"`
-	// ByNoise selects the analyses based on the noise of the first blocks: the first of Looks, and at most one more.
-	// See samplesize.go.
+	// If ByNoise is true, the noise of the first blocks decides which analyses are made. The first analysis in Looks is
+	// always made, and at most one other. See samplesize.go.
 	ByNoise bool `json:"by_noise,omitempty"`
-	// Alpha is the probability that any metric becomes a candidate for FAIL at any analysis although nothing changed.
-	// It is divided equally among the analyses.
+	// Alpha is the probability of a false alarm: that some unchanged metric becomes a candidate for FAIL at some
+	// analysis. Alpha is divided equally among the analyses.
 	Alpha float64 `json:"alpha"`
 	// PassConfidence is the one-sided confidence level of the upper bounds.
 	PassConfidence float64 `json:"pass_confidence"`
-	// Confirm is the number of additional blocks that are run to confirm a candidate. ConfirmAlpha is the significance
-	// level of the confirmation.
+	// Confirm is the number of additional blocks that are run to confirm a suspected regression. ConfirmAlpha is the
+	// significance level of the confirmation.
 	Confirm      int     `json:"confirm"`
 	ConfirmAlpha float64 `json:"confirm_alpha"`
-	// Nulls is the number of A/A blocks. They show the machine's noise between two equal programs, and do not affect
-	// the verdict.
+	// Nulls is the number of A/A blocks, which compare base with itself. They show the machine's noise and do not
+	// affect the verdict.
 	Nulls int `json:"nulls"`
 	// NullChance exists only for scripts that read the field. It is 1, because every value is within Finding.NullRange.
 	NullChance float64 `json:"null_chance"`
@@ -69,9 +69,9 @@ func Default() Rule {
 	}
 }
 
-// Sustained returns the metric for throughput past the WAL budget. Callers add it to the metrics of Default if both
-// commits support that measurement. Its limits are wider than those for burst throughput, because the speed of a
-// saturated disk varies more than CPU time does.
+// Sustained returns the metric for throughput after the WAL has reached its size budget. Callers add it to the metrics
+// of Default if both commits support that measurement. Its limits are wider than the limits for burst throughput,
+// because the speed of a saturated disk varies more than CPU time does.
 func Sustained() Metric {
 	return Metric{Name: "sustained_records_per_s", Higher: true, Effect: 0.10, Bound: 0.25}
 }
@@ -79,9 +79,9 @@ func Sustained() Metric {
 // LookAlpha returns the significance level of each interim analysis.
 func (r Rule) LookAlpha() float64 { return r.Alpha / float64(len(r.Looks)) }
 
-// FalsePass returns an upper limit on the probability of a PASS when a metric is worse by its bound. Each analysis of
-// the rule contributes 1-PassConfidence, including analyses that ByNoise may skip. The limit needs no adjustment for
-// multiple metrics, because all of them must pass.
+// FalsePass returns an upper limit on the probability of a PASS although a metric has regressed by its Metric.Bound.
+// Each analysis of the rule contributes 1-PassConfidence, even an analysis that ByNoise may skip. The limit needs no
+// adjustment for multiple metrics, because every metric must pass.
 func (r Rule) FalsePass() float64 {
 	return min(1, float64(len(r.Looks))*(1-r.PassConfidence))
 }
@@ -93,9 +93,9 @@ func (r Rule) IntervalConfidence() float64 {
 	return 1 - (1-r.PassConfidence)/float64(len(r.Looks))
 }
 
-// Reachable returns ErrRule unless the rule can reach every verdict. With n blocks there are 2^n sign vectors, and each
-// metric may have its maximum at a different one, so the test can only resolve p-values of metrics/2^n or more. For
-// example, four metrics at an Alpha of 1 % over three analyses need 11 blocks.
+// Reachable returns ErrRule unless the rule can reach every verdict. With n blocks, the sign-flip test has 2^n sign
+// vectors. Each of m metrics may have its maximum at a different vector, so the test can only resolve p-values of m/2^n
+// or more. For example, a rule with four metrics, an Alpha of 1 % and three analyses needs 11 blocks.
 func (r Rule) Reachable() error {
 	if err := r.validate(); err != nil {
 		return err
@@ -156,8 +156,8 @@ func (r Rule) validate() error {
 			ErrRule, last, r.Confirm, stats.FlipsMax)
 	}
 	if r.Confirm < 2 || r.Nulls < 0 {
-		return fmt.Errorf("%w: got %d confirmation blocks and %d A/A blocks, want at least 2 and 0", ErrRule, r.Confirm,
-			r.Nulls)
+		return fmt.Errorf("%w: confirmation blocks must be at least 2 (got %d), and A/A blocks at least 0 (got %d)",
+			ErrRule, r.Confirm, r.Nulls)
 	}
 	return nil
 }
@@ -165,8 +165,8 @@ func (r Rule) validate() error {
 // detectPower is the statistical power that Detectable assumes.
 const detectPower = 0.95
 
-// Detectable returns the smallest regression of m, as a fraction, that an analysis makes a candidate with 95 % power.
-// sigma is the standard deviation of the blocks' log ratios, and blocks (n) must be at least 2.
+// Detectable returns the smallest regression of m, as a fraction, that an analysis detects with 95 % power. The
+// parameter sigma is the standard deviation of the blocks' log ratios. The number of blocks, n, must be at least 2.
 //
 // The calculation assumes a t test with n-1 degrees of freedom, at the significance level of one analysis divided by
 // the number of metrics. If t is the critical value of that test, the shift must be at least

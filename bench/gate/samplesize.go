@@ -14,14 +14,14 @@ import (
 // chosen. So the sign-flip test remains exact. All metrics of a block share its order, so their signs are flipped
 // together.
 //
-// If the programs differ, the absolute values depend slightly on the order. So if one metric did change, an unchanged
-// metric may become a candidate with a probability of up to twice Alpha: Alpha at the first analysis, and half of Alpha
-// at each of the two later ones. For the same reason, the probability of a false PASS must include every analysis of
-// the rule, even those that are skipped.
+// If the programs differ, the absolute values depend slightly on the order. So if one metric did change, another metric
+// may raise a false alarm with a probability of up to twice Alpha. That total consists of Alpha at the first analysis,
+// and half of Alpha at each of the two later analyses. For the same reason, the probability of a false PASS must
+// include every analysis of the rule, even the skipped analyses.
 
-// sizedForNoise returns the rule with the analyses that the noise of the first blocks requires. It keeps the first
-// analysis, and the earliest one that can detect a change as large as the bound of each metric, or the last one if none
-// can. Until there are enough blocks for the first analysis, the result has only that analysis.
+// sizedForNoise returns the rule with only the analyses that the noise of the first blocks requires. It keeps the first
+// analysis. It also keeps the earliest analysis that can detect a change as large as each metric's bound, or the last
+// analysis if none can. Until there are enough blocks for the first analysis, the result has only that analysis.
 func (r Rule) sizedForNoise(compared [][]float64) Rule {
 	if !r.ByNoise {
 		return r
@@ -40,7 +40,7 @@ func (r Rule) sizedForNoise(compared [][]float64) Rule {
 	return r.withLastLook(last)
 }
 
-// withLastLook returns the rule with only the first analysis and the analysis at index last.
+// withLastLook returns the rule with only the first analysis and the analysis at the given index.
 func (r Rule) withLastLook(last int) Rule {
 	analyses := []int{r.Looks[0]}
 	if last > 0 {
@@ -50,11 +50,12 @@ func (r Rule) withLastLook(last int) Rule {
 	return r
 }
 
-// estimateNoise estimates the standard deviation of y from its absolute values. It returns the smaller of two
-// estimates. If the sides are equal, the root mean square is the standard deviation. If the sides differ by much more
-// than the noise, the difference shifts all absolute values equally, so their spread measures only the noise. That
-// spread is divided by sqrt(1-2/pi), its expected ratio to the standard deviation for normal values with mean 0. In
-// both cases the smaller estimate is the more accurate.
+// estimateNoise estimates the standard deviation of y from its absolute values. It computes two estimates. The first is
+// the root mean square, which is the standard deviation if base and head are equal. The second is the spread of the
+// absolute values. It measures only the noise if base and head differ by much more than the noise, because the
+// difference then shifts all absolute values equally. The spread is divided by sqrt(1-2/pi), which is its expected
+// ratio to the standard deviation for normal values with mean 0. In both cases the smaller estimate is more accurate,
+// so estimateNoise returns the smaller estimate.
 func estimateNoise(y []float64) float64 {
 	sizes, squares := make([]float64, len(y)), 0.0
 	for i, v := range y {

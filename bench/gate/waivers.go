@@ -20,7 +20,8 @@ type Waiver struct {
 	Expires time.Time // the first day (UTC) on which the waiver no longer applies
 }
 
-// waiverDaysMax is the maximum lifetime of a waiver. By then the regression should be fixed or be part of the baseline.
+// waiverDaysMax is the maximum lifetime of a waiver, in days. When a waiver expires, the regression should have been
+// fixed or accepted into the baseline.
 const waiverDaysMax = 90
 
 // ErrWaiver means that the waivers file is invalid.
@@ -36,7 +37,7 @@ type waiversFile struct {
 	} `yaml:"waivers"`
 }
 
-// ReadWaivers parses the waivers file in raw. name is the file name to use in errors. The format is:
+// ReadWaivers parses the contents of a waivers file. The file name is used only in errors. The format is:
 //
 //	waivers:
 //	  - metric: three/produce/wal-bytes
@@ -44,8 +45,8 @@ type waiversFile struct {
 //	    reason: the record header has its own checksum
 //	    expires: 2027-01-31  # the first day on which the waiver no longer applies
 //
-// All errors wrap ErrWaiver. It is an error if a waiver has expired at now, expires more than 90 days after now, or
-// names a metric for which known returns false. These checks keep a forgotten waiver from hiding an unrelated
+// All errors wrap ErrWaiver. It is an error if a waiver has already expired, expires more than 90 days from now, or
+// names a metric that the known callback rejects. These checks keep a forgotten waiver from hiding an unrelated
 // regression.
 func ReadWaivers(name string, raw []byte, known func(metric string) bool, now time.Time) ([]Waiver, error) {
 	var file waiversFile
