@@ -1,7 +1,7 @@
 // Package micro is a microbenchmark of a broker that runs in a single process. It has four parts: decoding batches,
-// appending records to the log, and producing to and fetching from a single-node cluster over a socket. A run consists
-// of many rounds of about 10 ms, and each round does a little of every part. The process waits for its turn before each
-// round, so that two processes can be measured interleaved.
+// appending records to the log, producing, and fetching. The last two use a single-node cluster over a socket. A run
+// consists of many rounds of about 10 ms, and each round does a little of every part. Before each round the process
+// waits for a signal from its parent, so that the parent can interleave the rounds of two processes.
 //
 // The package does not compare or judge results. Two commits are compared by running each commit's own version of this
 // package. The benchmark code is therefore part of what is measured, and is kept minimal: record counts are fixed,

@@ -39,7 +39,7 @@ const (
 	fetchBytes    = 1 << 20
 )
 
-// These are the last API versions without tagged fields, so the client has less to decode.
+// These are the last API versions without tagged fields. The client uses them because they need less decoding.
 const (
 	versionProduce = 8
 	versionFetch   = 11
@@ -51,7 +51,7 @@ type node struct {
 	engine *engine.Node
 	wire   *wire
 	hangUp func() bool
-	frames [][]byte // produce requests, used in turn
+	frames [][]byte // encoded Produce requests, used in rotation
 	from   int64    // first offset that the latest produce wrote
 	next   int64    // first offset that the next produce writes
 }
@@ -112,7 +112,7 @@ func (n *node) prepare(ctx context.Context) error {
 	return err
 }
 
-// await polls ask until it returns true or an error, or until settleWait has passed.
+// await polls the given condition until it returns true or an error, or until settleWait has passed.
 func await(ctx context.Context, ask func() (bool, error)) error {
 	deadline := time.Now().Add(settleWait)
 	tick := time.NewTicker(settleEvery)
@@ -205,7 +205,7 @@ func readProduceResponse(w *wire) error {
 	return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
 }
 
-// fetch reads the records of the previous round fetchPasses times.
+// fetch reads the records that the previous round produced. It makes fetchPasses passes over them.
 func (n *node) fetch() error {
 	for range fetchPasses {
 		if err := fetch(n.wire, n.from, n.next); err != nil {
@@ -287,7 +287,7 @@ func batchOf(source *rand.ChaCha8) []byte {
 }
 
 // countRecords returns the number of records in the complete batches of fetched data. The batches must be contiguous
-// and start at offset. A truncated last batch is ignored.
+// and start at the given offset. A truncated last batch is ignored.
 func countRecords(b []byte, offset int64) (records int64, err error) {
 	for len(b) >= headerBytes {
 		size := int(binary.BigEndian.Uint32(b[posLength:])) + lengthOverhead
@@ -324,7 +324,7 @@ func dial(addr string) (*wire, error) {
 
 func (w *wire) close() { w.nc.Close() }
 
-// frame encodes a request; its correlation id is filled in by send.
+// frame encodes a request. The send method fills in the correlation id later.
 func (w *wire) frame(req kmsg.Request) []byte { return w.form.AppendRequest(nil, req, 0) }
 
 // send writes a request frame. Several requests may be in flight.

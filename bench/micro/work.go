@@ -24,11 +24,11 @@ import (
 type Spec struct {
 	Dir  string `json:"dir"` // an empty directory
 	Seed uint64 `json:"seed"`
-	// Scale divides the number of rounds; 0 means 1. A scaled-down run is only a smoke test.
+	// The number of rounds is divided by Scale, which defaults to 1. A scaled-down run is only a smoke test.
 	Scale int `json:"scale"`
-	// Profile, if set, is the file that receives a CPU profile of the part named by Part. After the first round only
-	// that part runs, and it is repeated in each round because the profiler samples only every 10 ms. The results of a
-	// profiled run are not used for comparisons.
+	// Profile, if set, is the file that receives a CPU profile of one part of the benchmark, which the field Part
+	// names. After the first round, only that part runs. Each round repeats the part several times, because the
+	// profiler samples only every 10 ms. The results of a profiled run are not used for comparisons.
 	Profile string `json:"profile,omitempty"`
 	Part    string `json:"part,omitempty"`
 }
@@ -39,7 +39,7 @@ type Result struct {
 	Began   time.Time          `json:"began"`
 	Seconds float64            `json:"seconds"`
 	Values  map[string]float64 `json:"values"`
-	// Work describes the work of a round. Results are comparable only if Work is equal.
+	// Work describes the work of a round. Two results are comparable only if they have the same description.
 	Work string `json:"work"`
 }
 
@@ -62,7 +62,7 @@ const (
 )
 
 // Work runs the microbenchmark in a child process. It first sends an empty progress event, so that the parent can
-// inspect the process. It then waits for its turn before each round.
+// inspect the process. Before each round, it waits for the parent's signal to start.
 func Work(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, error) {
 	var spec Spec
 	if err := json.Unmarshal(raw, &spec); err != nil {
@@ -134,7 +134,7 @@ func (r *run) execute(ctx context.Context, s *cell.Session) (res *Result, err er
 	return res, nil
 }
 
-// measureRounds runs the measured rounds, and waits for its turn before each.
+// measured runs the measured rounds. Before each round, it waits for the parent's signal to start.
 func (r *run) measured(ctx context.Context, s *cell.Session, parts []part) error {
 	for range r.rounds() {
 		if err := s.Await(ctx); err != nil {
@@ -147,7 +147,8 @@ func (r *run) measured(ctx context.Context, s *cell.Session, parts []part) error
 	return nil
 }
 
-// withProfile calls do with only the part named in the spec, and records a CPU profile meanwhile.
+// withProfile records a CPU profile while it runs the callback. The callback receives only the part that the spec
+// names.
 func (r *run) withProfile(parts []part, do func([]part) error) (err error) {
 	at := slices.IndexFunc(parts, func(p part) bool { return p.name == r.spec.Part })
 	if at < 0 {
@@ -178,8 +179,8 @@ func (p part) times(n int) part {
 	}}
 }
 
-// workOf describes the parts and their sizes, in order. Increment version when the work of a part changes but its
-// record count does not.
+// workOf describes the parts and their sizes, in order. Increment the version constant when the work of a part changes
+// but its record count does not.
 func workOf(parts []part) string {
 	const version = 2
 	text := fmt.Sprintf("version %d, %d rounds (%.0f %% at either end left out) of", version, rounds, 100*trimmed)
@@ -232,8 +233,9 @@ func (r *run) values() map[string]float64 {
 	return values
 }
 
-// trimmedMean returns the trimmed mean of a value over the rounds. Time stolen by a hypervisor is charged to the
-// interrupted round, several milliseconds at once, and would otherwise dominate the noise of the mean.
+// trimmedMean returns the trimmed mean of a value over the rounds. A hypervisor steals several milliseconds at once,
+// and that time is charged to the interrupted round. Without trimming, such rounds would dominate the noise of the
+// mean.
 func trimmedMean(costs []cost, of func(cost) float64) float64 {
 	figures := make([]float64, len(costs))
 	for i, c := range costs {
