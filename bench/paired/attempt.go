@@ -94,10 +94,10 @@ func (l *Ledger) Stored() (runs []*Run) {
 	return runs
 }
 
-// audit converts the ledger into evidence for the judge, including rejected attempts, and validates it. Package gate
-// checks the evidence against the plan and its random order. audit also checks the layouts and the machine's signals,
-// which only the ledger contains. If the rejected attempts end the comparison, end has the reason. The first violation
-// is returned as ErrHarness.
+// audit converts the ledger into evidence for the judge, including rejected attempts, and validates the evidence.
+// Package gate checks it against the plan and the random order. In addition, audit checks the function layouts and the
+// machine's disturbance signals, which only the ledger contains. If the rejected attempts end the comparison, the
+// returned End has the reason. The first violation is returned as ErrHarness.
 func (l *Ledger) audit(p *Plan, limits *Limits) (e *gate.Evidence, end End, err error) {
 	if e, err = l.evidence(p, limits); err == nil {
 		end.Behind, end.Unfit, err = gate.Redo(p.Rule, e)
@@ -108,7 +108,7 @@ func (l *Ledger) audit(p *Plan, limits *Limits) (e *gate.Evidence, end End, err 
 	return e, end, err
 }
 
-// evidence converts all attempts. It returns the complete evidence even if it also returns an error.
+// evidence converts all attempts in the ledger to gate.Evidence. The evidence is complete even if an error is returned.
 func (l *Ledger) evidence(p *Plan, limits *Limits) (*gate.Evidence, error) {
 	e := &gate.Evidence{Base: l.Header.Base, Head: l.Header.Head, Seed: l.Header.Seed,
 		ConfirmSeed: ConfirmSeed(l.Header.Seed)}
@@ -145,7 +145,8 @@ func (t *attempt) check(assigned Assignment, number int, limits *Limits) error {
 	}
 	signals := t.closed.Signals
 	rejected, disturbed := len(t.closed.Redo) > 0, len(limits.exceeded(signals)) > 0
-	// The version of dyno that wrote the ledger may also have rejected forward steps of the clock.
+	// Another version of dyno may have written the ledger, and may have rejected an attempt because the clock jumped
+	// forward. Accept such a rejection.
 	if forward := signals.Step > limits.Step; rejected != disturbed && !(rejected && forward) {
 		return fmt.Errorf("the ledger records rejected=%v, but the attempt's signals require rejected=%v", rejected,
 			disturbed)
@@ -153,8 +154,9 @@ func (t *attempt) check(assigned Assignment, number int, limits *Limits) error {
 	return nil
 }
 
-// block converts the attempt to a gate.Block. The commit of a run is derived from the binary that actually ran. It is
-// left empty if the run was out of order or used an unknown binary, so that package gate rejects the evidence.
+// block converts the attempt to a gate.Block. The commit of a run is derived from the binary that actually ran. The
+// commit is left empty if the run was out of order or used an unknown binary, so that package gate rejects the
+// evidence.
 func (t *attempt) block(assigned Assignment, e *gate.Evidence) gate.Block {
 	b := gate.Block{Number: t.Number, AA: assigned.Null, Order: assigned.Order}
 	if t.closed == nil {

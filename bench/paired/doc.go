@@ -16,8 +16,8 @@
 //     exceeded, the block is retried in the same order. An interrupted block is also retried, up to four times per
 //     comparison. An attempt with an invalid run is discarded, and its retry gets a new random order. Too many rejected
 //     attempts make the comparison unmeasurable. However, a discarded attempt in which head had more invalid runs than
-//     base counts against head instead of the machine. Enough such attempts make head fail, and the judge takes a
-//     smaller number into account.
+//     base counts against head instead of the machine. Many such attempts make head fail, and even a few can prevent a
+//     PASS.
 //  4. Before each call of the judge, Ledger.audit validates the ledger against the plan.
 //
 // Invariants: a block is accepted completely or not at all. A valid run is never excluded because of its measured

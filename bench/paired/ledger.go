@@ -50,7 +50,7 @@ func (h Header) key() string {
 	return fmt.Sprintf("%x", sha256.Sum256(raw))[:12]
 }
 
-// Elsewhere returns the paths of the ledgers in root that contain blocks of the comparison want, but were written by a
+// Elsewhere returns the paths of the ledgers in root that contain blocks of the wanted comparison but were written by a
 // different build of dyno (Header.Lab). OpenLedger does not resume these ledgers.
 func Elsewhere(root string, want Header) (paths []string) {
 	found, _ := filepath.Glob(ledgerPath(root, "*")) // the pattern is valid
@@ -91,7 +91,7 @@ type Linked struct {
 	Programs map[Side]string `json:"programs"` // hashes of the binaries
 }
 
-// The statuses of a run. They equal the statuses in bench/record.
+// These are the statuses of a run. Package bench/record uses the same values.
 const (
 	OK      = "ok"
 	Failed  = "failed"  // the program violated a correctness guarantee
@@ -141,9 +141,10 @@ type Ledger struct {
 	file *record.Journal
 }
 
-// OpenLedger resumes the ledger of the comparison want in directory root, or creates one. If want.Seed is 0, a new
-// ledger gets a random seed. OpenLedger returns ErrOther if the existing ledger has a different seed than want, or if
-// it was started on a different machine and force is false. It returns ErrHarness if the ledger cannot be parsed.
+// OpenLedger resumes the ledger of the wanted comparison in the directory root, or creates a new ledger. If want.Seed
+// is 0, a new ledger gets a random seed. OpenLedger returns ErrOther if the existing ledger has a different seed.
+// Unless force is true, it also returns ErrOther if the ledger was started on a different machine. It returns
+// ErrHarness if the ledger cannot be parsed.
 func OpenLedger(root string, want Header, force bool) (*Ledger, error) {
 	l := &Ledger{Header: want}
 	l.Header.Schema = Schema
@@ -213,8 +214,8 @@ func (l *Ledger) add(line Line) error {
 	return nil
 }
 
-// Announce makes Close keep the ledger even if nothing was measured. Call it once the seed has been shown to the user,
-// so that repeating the command resumes with the same seed.
+// Announce marks the ledger so that the Close method keeps the file even if nothing was measured. Call Announce once
+// the seed has been shown to the user, so that repeating the command resumes with the same seed.
 func (l *Ledger) Announce() error {
 	if len(l.Lines) > 0 {
 		return nil

@@ -11,7 +11,7 @@ import (
 // Side is one of the two programs of a block.
 type Side string
 
-// The sides of a block. In an A/A (null) block, both are linked from the base commit.
+// These are the two sides of a block. In an A/A block, which measures only noise, both are built from the base commit.
 const (
 	Base Side = "base"
 	Head Side = "head"
@@ -20,7 +20,8 @@ const (
 // Stage is the phase of a comparison that a block belongs to.
 type Stage string
 
-// The stages. The confirmation retests a suspected regression with new blocks, whose orders use a different seed.
+// These are the stages of a comparison. The confirmation stage retests a suspected regression with new blocks, whose
+// run orders come from a different seed.
 const (
 	Main    Stage = "main"
 	Confirm Stage = "confirm"
@@ -49,7 +50,7 @@ func (s Slot) String() string {
 
 // Assignment holds the random choices for a block.
 type Assignment struct {
-	Null    bool // an A/A block: base against a second link of base
+	Null    bool // true for an A/A block, which compares two binaries of base
 	Order   gate.Order
 	Layouts map[Side]uint32 // function layout seeds for the linker; nonzero and unique to this block
 }
@@ -84,8 +85,8 @@ func (p *Plan) Assign(seed uint64, s Slot, discarded int) Assignment {
 // Null reports whether a block compares base with itself.
 func (p *Plan) Null(seed uint64, s Slot) bool { return p.Assign(seed, s, 0).Null }
 
-// A layout consists of a random number in the high bits, and the stage, block number and side in the low layoutBits.
-// BlocksMax ensures that the block number fits.
+// A function layout seed has a random number in its high bits. Its low bits, of which there are layoutBits, hold the
+// stage, the block number and the side. BlocksMax ensures that the block number fits.
 const (
 	layoutBits     = 11
 	layoutDraws    = 1 << 19

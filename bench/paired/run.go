@@ -21,14 +21,14 @@ type Environment interface {
 	// Link links the programs of a block and returns their hashes. In an A/A block, both are built from the base
 	// commit.
 	Link(ctx context.Context, s Slot, a Assignment) (map[Side]string, error)
-	// Ahead announces the block after the one that is about to run, so that its programs can be linked in the
-	// background. Link is still called for that block, unless the block never runs.
+	// Ahead announces the block that will follow the upcoming block, so that its programs can be linked in the
+	// background. Link is still called for the announced block if that block runs.
 	Ahead(ctx context.Context, s Slot, a Assignment)
 	// Rest waits until the machine has settled after linking.
 	Rest(ctx context.Context, s Slot) error
-	// Run executes the turns with the programs of the most recently linked block, either sequentially or interleaved in
-	// rounds. Each turn uses fresh processes and a fresh directory, which are all gone once the last outcome has been
-	// yielded. Run yields the outcomes in the order of the turns, and stops after yielding an error.
+	// Run executes the given runs with the programs of the most recently linked block, either sequentially or
+	// interleaved in rounds. Each run uses fresh processes and a fresh directory, which are all gone once the last
+	// outcome has been yielded. The outcomes are yielded in the order of the input, and an error ends the sequence.
 	Run(ctx context.Context, turns []Turn) iter.Seq2[Outcome, error]
 	// Look reads the machine's clocks and load counters.
 	Look() Reading
@@ -57,7 +57,8 @@ type Comparison struct {
 	Judge       Judge
 }
 
-// End is the outcome of a comparison. Decision is nil if the comparison ended early for one of the other reasons.
+// End is the outcome of a comparison. If the comparison ended early, Decision is nil and one of the other fields gives
+// the reason.
 type End struct {
 	Decision *gate.Decision
 	Unfit    string // why the comparison is unmeasurable
@@ -120,8 +121,8 @@ func (c *Comparison) neededBlocks(e *gate.Evidence, need gate.Need) (slots []Slo
 	return slots, nil
 }
 
-// checkViolations looks for a run that violated a correctness guarantee. A violation by head replaces any other outcome
-// in end. A violation by base returns ErrViolation.
+// checkViolations looks for a run that violated a correctness guarantee. If head violated one, checkViolations
+// overwrites *end with that outcome. If base violated one, it returns ErrViolation.
 func (c *Comparison) checkViolations(end *End) error {
 	for _, line := range c.Ledger.Lines {
 		switch r := line.Run; {
@@ -145,13 +146,13 @@ func (c *Comparison) load(ctx context.Context) (map[string]float64, error) {
 	if err != nil {
 		return nil, fmt.Errorf("probe: %w", err)
 	}
-	if len(load) == 0 { // nothing to store; the next probe returns the same
+	if len(load) == 0 { // there is nothing to store, and another probe would also return nothing
 		return load, nil
 	}
 	return load, c.Ledger.add(Line{Load: load})
 }
 
-// runBlock makes one attempt at the block due[0].
+// runBlock makes one attempt at the first of the blocks that are due.
 func (c *Comparison) runBlock(ctx context.Context, due []Slot, e *gate.Evidence) error {
 	load, err := c.load(ctx)
 	if err != nil {
@@ -192,7 +193,7 @@ func (c *Comparison) runBlock(ctx context.Context, due []Slot, e *gate.Evidence)
 		switch out.Status {
 		case Failed:
 			return nil // checkViolations reports the failure
-		case Invalid: // finish the block, so that its signals cover four runs
+		case Invalid: // finish the block, so that the disturbance signals cover all four runs
 			invalid = fmt.Sprintf("run %d (%s) is invalid: %s", t.Place, t.Side, out.Problem)
 		}
 		place++

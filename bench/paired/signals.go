@@ -13,8 +13,8 @@ import (
 
 // Reading is a snapshot of the machine's clocks and load counters. The counters are cumulative since boot. The programs
 // under test affect the disturbance signals only indirectly: through kernel work done on their behalf, memory pressure,
-// or a hypervisor that throttles busy guests. Blocks are rejected more often with a program that causes more of these
-// effects. With two equal programs, rejections are random.
+// or a hypervisor that throttles busy guests. The more of these effects a program causes, the more often its blocks are
+// rejected. If the two programs are equal, rejections are random.
 type Reading struct {
 	Wall, Mono, Boot time.Duration // CLOCK_REALTIME, CLOCK_MONOTONIC, CLOCK_BOOTTIME
 	Steal, Total     float64       // CPU seconds of all cores: stolen by the hypervisor, and in total
@@ -84,21 +84,21 @@ func Between(a, b Reading) Signals {
 	return s
 }
 
-// Limits are the signal levels above which a block is retried. A zero field selects the default. The default for the
-// fractions is 1, which disables the limit: the runs are in random order, so other load on the machine only adds noise
-// and widens the confidence interval.
+// Limits are the levels of disturbance above which a block is retried. A zero field selects the default. The default
+// for the fractions is 1, which disables those limits. They are not needed, because the runs are in random order, so
+// other load on the machine only adds noise and widens the confidence interval.
 //
-// A block is always retried if the machine was suspended, because its times are then meaningless. The wall clock is
-// used only to order the runs. A forward step, as after a pause of a virtual machine, is harmless, but a backward step
-// loses the order.
+// A block is always retried if the machine was suspended, because the measured times are then meaningless. The wall
+// clock is used only to order the runs. A forward step of that clock, as after a pause of a virtual machine, is
+// therefore harmless. A backward step makes the order of the runs unknown.
 type Limits struct {
 	Steal   float64 `json:"steal"`
 	Foreign float64 `json:"foreign"`
 	CPU     float64 `json:"psi_cpu"`
 	IO      float64 `json:"psi_io"`
 	Memory  float64 `json:"psi_memory"`
-	// Step limits backward steps of the wall clock, and suspensions. The default of 50 ms is far more than slewing
-	// causes during a block.
+	// Step is the longest backward step of the wall clock, and the longest suspension, that is tolerated. The default
+	// of 50 ms is far more than NTP slewing moves the clock during a block.
 	Step time.Duration `json:"step_ns"`
 }
 
