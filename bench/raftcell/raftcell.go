@@ -138,7 +138,8 @@ func bootstrap(store *raft.MemoryStorage) error {
 	return nil
 }
 
-// set and get access a numeric field that is a value in some versions of the library and a pointer in others.
+// The functions set and get access a numeric field that is a value in some versions of the library and a pointer in
+// others.
 func set(field any, v uint64) {
 	switch p := field.(type) {
 	case *uint64:
@@ -211,7 +212,7 @@ func (g *group) round() error {
 	return nil
 }
 
-// runUntilIdle processes the Readys of all members until none is left.
+// runUntilIdle processes each member's raft.Ready until no member has one pending.
 func (g *group) runUntilIdle() error {
 	for busy := true; busy; {
 		busy = false
