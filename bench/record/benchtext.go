@@ -10,11 +10,10 @@ import (
 	"strings"
 )
 
-// WriteBench writes the run in the Go benchmark format for benchstat, with one line for each OK repetition. Other
-// repetitions are omitted, because the format cannot annotate a result; run.json contains them. Values that differ
-// between runs, such as the commit, go into lines that benchstat ignores. As configuration lines, they would make
-// benchstat put two results in separate tables instead of comparing them. Source:
-// golang.org/design/14313-benchmark-format.
+// WriteBench writes the run in the Go benchmark format for benchstat, with one line for each repetition whose status is
+// OK. Other repetitions appear only in run.json, because the format cannot annotate a result. Values that differ
+// between runs, such as the commit, go into lines that benchstat ignores. If they were configuration lines, benchstat
+// would put two results in separate tables instead of comparing them. Source: golang.org/design/14313-benchmark-format.
 func WriteBench(w io.Writer, run *Run) error {
 	b := bufio.NewWriter(w)
 	env := &run.Environment

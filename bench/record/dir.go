@@ -28,7 +28,7 @@ type Dir struct {
 	sealed bool
 }
 
-// numbersMax is the maximum number of results per day. A night of trials produces several hundred.
+// numbersMax is the maximum number of results per day. Testing the gate overnight produces several hundred results.
 const numbersMax = 999
 
 // CompareIDs orders result ids by day, then by number. It returns a negative value if a was created before b. A plain
@@ -42,9 +42,10 @@ func CompareIDs(a, b string) int {
 		cmp.Compare(nameA, nameB))
 }
 
-// Create creates the directory root/YYYYMMDD.NN-name, using the first free number of that day (UTC). The number has two
-// digits up to 99, and three digits up to numbersMax. A number is not reused while an entry with that number exists in
-// root or in one of the beside directories. Concurrent writers are serialized by mkdir. Error: ErrFull.
+// Create creates the directory root/YYYYMMDD.NN-name, in which NN is the first free number of that day (UTC). The
+// number has two digits up to 99, and three digits up to numbersMax. A number is not reused while an entry with that
+// number exists in root or in one of the additional directories (beside). Concurrent writers are serialized by mkdir.
+// Error: ErrFull.
 func Create(root, name string, now time.Time, beside ...string) (*Dir, error) {
 	if !nameForm.MatchString(name) {
 		return nil, fmt.Errorf("create result: name %q must be lower-case letters, digits and dashes", name)
@@ -78,9 +79,10 @@ func Create(root, name string, now time.Time, beside ...string) (*Dir, error) {
 	return nil, fmt.Errorf("%w: %s in %s", ErrFull, day, filepath.Base(root))
 }
 
-// claim reserves a number and creates the result directory. Writers with different names may race for the same number,
-// and their directories would not collide. So claim first creates a temporary lock directory named after the number
-// alone. It does not use flock, which does not work for directories on network file systems.
+// claim reserves a number and creates the result directory. Two writers may race for the same number, and creating
+// their directories would not detect the race if their result names differ. So claim first creates a temporary lock
+// directory named after the number alone. It does not use flock, which does not work for directories on network file
+// systems.
 func claim(root, number, name string) (*Dir, error) {
 	lock := filepath.Join(root, "."+number)
 	if err := os.Mkdir(lock, 0o755); err != nil {
@@ -113,8 +115,7 @@ func (d *Dir) Create(name string) (*os.File, error) {
 	return os.OpenFile(filepath.Join(d.path, name), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
 }
 
-// Seal completes the result by writing bench.txt and then run.json. run.json is written atomically. Errors: ErrInvalid,
-// ErrSealed.
+// Seal completes the result by writing bench.txt and then, atomically, run.json. Errors: ErrInvalid, ErrSealed.
 func (d *Dir) Seal(run *Run) error {
 	if d.sealed {
 		return ErrSealed

@@ -89,7 +89,7 @@ func newIndexLine(e Entry) indexLine {
 	return l
 }
 
-// IndexText returns the contents of IndexFile for root. They are empty if root has no results.
+// IndexText returns the contents of IndexFile for the directory root. The text is empty if root has no results.
 func IndexText(root string) ([]byte, error) {
 	entries, err := List(root)
 	if err != nil {
@@ -118,8 +118,8 @@ func WriteIndex(root string) error {
 	return nil
 }
 
-// Sweep removes unsealed result directories, which killed runs leave behind. The caller must hold the lab lock, so that
-// no result is being written.
+// Sweep removes the unfinished result directories that killed runs leave behind. The caller must hold the lab lock,
+// which guarantees that no result is being written.
 func Sweep(root string) error {
 	dirs, err := filepath.Glob(filepath.Join(root, "[0-9]*.[0-9][0-9]*-*"))
 	if err != nil {
@@ -137,8 +137,8 @@ func Sweep(root string) error {
 	return errors.Join(errs...)
 }
 
-// Latest returns the newest readable result that has the given name, the given machine fingerprint and the verdict OK,
-// and for which like returns true. A nil like matches every result. Latest returns nil if no result matches.
+// Latest returns the newest readable result that has the given name, the given machine fingerprint and the verdict OK.
+// If the predicate like is not nil, the result must also satisfy it. Latest returns nil if no result matches.
 func Latest(root, name, fingerprint string, like func(*Run) bool) (*Entry, error) {
 	entries, err := List(root)
 	if err != nil {

@@ -22,8 +22,8 @@ func AppendLine(path string, line any) error {
 	return errors.Join((&Journal{f}).Add(line), f.Close())
 }
 
-// ReadLines decodes every line of an append-only file and validates it with check. It returns no lines if the file does
-// not exist. An unknown field is an error. Decoding errors include the line number.
+// ReadLines decodes every line of an append-only file and validates it with the check callback. It returns no lines if
+// the file does not exist. An unknown field is an error. Decoding errors include the line number.
 func ReadLines[T any](path string, check func(*T) error) ([]T, error) {
 	raw, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -50,7 +50,7 @@ func decodeLines[T any](text []byte, name string, first int, check func(*T) erro
 	return lines, nil
 }
 
-// WantSchema returns an error if got is not the wanted schema version.
+// WantSchema returns an error unless the two schema versions are equal.
 func WantSchema(got, want string) error {
 	if got != want {
 		return fmt.Errorf("unsupported schema %q, want %q", got, want)
@@ -62,8 +62,9 @@ func WantSchema(got, want string) error {
 // goroutine, which must hold the lab lock.
 type Journal struct{ *os.File }
 
-// StartJournal atomically replaces the file at path with head and lines, and opens it for appending. Rewriting the file
-// removes an incomplete last line left by a crash, which would corrupt the next line.
+// StartJournal atomically replaces the file at path with the given header and lines, and opens it for appending. A
+// crash may have left an incomplete last line, which would corrupt the next appended line. Rewriting the file removes
+// it.
 func StartJournal[H, L any](path string, head H, lines []L) (*Journal, error) {
 	var text bytes.Buffer
 	enc := json.NewEncoder(&text)

@@ -22,14 +22,14 @@ var (
 	ErrNotResult = errors.New("record: not a result directory")
 	// ErrSealed means the directory already contains its run.json.
 	ErrSealed = errors.New("record: result is sealed")
-	// ErrFull means that a day's numbers are used up.
+	// ErrFull means that all result numbers for the day are in use.
 	ErrFull = errors.New("record: no result number left today")
 )
 
 // Run is one result. It contains everything that is needed to repeat and to judge the measurement.
 type Run struct {
 	Schema string `json:"schema"`
-	ID     string `json:"id"`   // the directory name: YYYYMMDD.NN-name, or NNN from number 100
+	ID     string `json:"id"`   // the directory name, YYYYMMDD.NN-name; NN has three digits from 100
 	Kind   string `json:"kind"` // KindSuite, KindExperiment or KindComparison
 	// Question and Expectation were written before the run started.
 	Question    string         `json:"question"`
@@ -96,7 +96,7 @@ const (
 	OK      = "ok"
 	Failed  = "failed"
 	Invalid = "invalid"
-	Unclear = "unclear" // verdicts and targets only: the interval spans the target
+	Unclear = "unclear" // only for verdicts and targets: the confidence interval contains the target
 )
 
 // Verdict is the conclusion of a run: a summary, and the outcome of each target.
@@ -108,9 +108,9 @@ type Verdict struct {
 	Fits    []Fit    `json:"fits,omitempty"`
 }
 
-// Fit is the Universal Scalability Law for one path, fitted to the throughput of its OK repetitions as a function of
-// the number of producers. See bench/stats.FitUSL for the formula and its source. A range is nil if there are too few
-// repetitions to estimate it.
+// Fit is a fit of the Universal Scalability Law to one measured path. It models the throughput of the path's OK
+// repetitions as a function of the number of producers. See bench/stats.FitUSL for the formula and its source. A range
+// is nil if there are too few repetitions to estimate it.
 type Fit struct {
 	Path       string      `json:"path"`
 	Where      string      `json:"where"`  // the load parameters common to all producer counts
@@ -138,15 +138,15 @@ type Factor struct {
 	Arm         string  `json:"arm"`
 	Against     string  `json:"against"`
 	Ratio       float64 `json:"ratio"` // median of the per-repetition ratios
-	Low         float64 `json:"low"`   // Low to High is the confidence interval of that median
+	Low         float64 `json:"low"`   // Low and High bound the confidence interval of Ratio
 	High        float64 `json:"high"`
 	Coverage    float64 `json:"coverage"`
 	Repetitions int     `json:"repetitions"`
 	Claimed     float64 `json:"claimed,omitempty"` // the ratio that a third party has claimed
 }
 
-// Target is a performance goal and its measured outcome. The goal is a minimum ratio between two arms or, if Against is
-// empty, an upper bound on a value of one arm.
+// Target is a performance goal and its measured outcome. If the field Against is set, the goal is a minimum ratio
+// between two arms (configurations). Otherwise the goal is an upper bound on a value of one arm.
 type Target struct {
 	Name    string  `json:"name"`
 	Measure string  `json:"measure"` // a Unit.Name
@@ -154,11 +154,12 @@ type Target struct {
 	Against string  `json:"against,omitempty"`
 	AtLeast float64 `json:"at_least,omitempty"` // the minimum of a ratio
 	AtMost  float64 `json:"at_most,omitempty"`  // the bound, in the measure's unit; 0 if absent
-	// Worst judges the bound by the worst repetition, including Failed repetitions, instead of by the median.
+	// If Worst is true, the bound applies to the worst repetition instead of the median. Failed repetitions then count
+	// too.
 	Worst bool    `json:"worst,omitempty"`
 	Ratio float64 `json:"ratio,omitempty"` // median of the per-repetition ratios
 	Value float64 `json:"value,omitempty"` // for a bound: the median or the worst repetition
-	// Low to High is the confidence interval of the median, or the range of the repetitions if Worst is set.
+	// Low and High bound the confidence interval of the median. If Worst is set, they are the range of the repetitions.
 	Low         float64 `json:"low"`
 	High        float64 `json:"high"`
 	Coverage    float64 `json:"coverage"` // coverage probability of the interval, 0 to 1

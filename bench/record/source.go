@@ -26,8 +26,8 @@ const Unknown = "unknown"
 // Exact reports whether the commit fully identifies the source: the hash is known and the tree was clean.
 func (c Commit) Exact() bool { return c.Hash != "" && c.Hash != Unknown && !c.Dirty }
 
-// stampFlag passes the commit to the linker. The variable does not exist, but the flag is recorded in the build
-// information. `make build` uses it when Go finds no commit or the wrong one.
+// stampFlag is the linker flag with which `make build` records the commit when Go finds no commit or the wrong commit.
+// The variable that the flag names does not exist, but the flag itself appears in the build information.
 const stampFlag = "-X dyno/bench/record.commit="
 
 // commitOf extracts the commit from build information, which may be nil.

@@ -15,8 +15,8 @@ var (
 	nameForm = regexp.MustCompile(`^[a-z0-9][a-z0-9-]*$`)
 	wordForm = regexp.MustCompile(`^\S+$`)
 	hashForm = regexp.MustCompile(`^([0-9a-f]{40}|unknown)$`)
-	// absolutePath matches a text that starts with a slash, a file URL, or a path inside a text. The slash that starts
-	// such a path must not follow a word, as in records/s, or another slash, as in http://host.
+	// absolutePath matches a string that starts with a slash, a file URL, or an absolute path inside a longer string. A
+	// slash does not start a path if it follows a word, as in records/s, or another slash, as in http://host.
 	absolutePath = regexp.MustCompile(`^(/.*)|file://(/[^\s"']*)|[^\w/.-](/[\pL\pN_.~-][^\s"',)\]}]*)`)
 )
 
@@ -92,7 +92,7 @@ func (r *Run) checkUnits() error {
 
 func (r *Run) checkArms() error {
 	if len(r.Arms) == 0 {
-		return invalid("no arms")
+		return invalid("the run has no arms")
 	}
 	seen := map[string]bool{}
 	for i := range r.Arms {
@@ -177,7 +177,7 @@ func (r *Run) checkVerdict() error {
 	return nil
 }
 
-// checkSubject verifies that the measure and the arms that a target or factor refers to exist in the run.
+// checkSubject verifies that the run contains the quantity and the arms to which a target or factor refers.
 func (r *Run) checkSubject(what, measure, arm, against string) error {
 	if _, ok := r.Unit(measure); !ok {
 		return invalid("%s: %q has no declared unit", what, measure)
