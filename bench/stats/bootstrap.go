@@ -8,11 +8,11 @@ import (
 // bootstrapDraws is the number of resamples. It leaves about ten resamples beyond each limit of a 99 % interval.
 const bootstrapDraws = 1_999
 
-// Bootstrap returns the BCa (bias-corrected and accelerated) confidence interval of a statistic of runs. It resamples
-// whole runs, so the data within a run stays together and a run may be an entire histogram. confidence is in (0, 1).
-// statistic must return a finite number, and must not retain or modify its argument. With fewer than three runs the
-// interval is (-Inf, +Inf). The interval is approximate and too narrow if there are few runs; ShiftInterval is exact
-// for paired data.
+// Bootstrap returns the BCa (bias-corrected and accelerated) confidence interval of a statistic over a set of runs. It
+// resamples whole runs, so the data within a run stays together and a run may be an entire histogram. The confidence
+// must be in (0, 1). The statistic function must return a finite number, and must not retain or modify its argument.
+// With fewer than three runs the interval is (-Inf, +Inf). The interval is approximate, and is too narrow if there are
+// few runs. For paired data, ShiftInterval gives an exact interval.
 //
 // Each limit is the quantile Phi(z0 + (z0+z)/(1-a(z0+z))) of the resampled statistics. Here z is the normal quantile of
 // the limit, z0 is the normal quantile of the share of resamples below the observed statistic, and a is the skewness of

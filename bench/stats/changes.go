@@ -16,7 +16,8 @@ const (
 )
 
 // ChangesLeast is the length of the shortest history in which a change can be detected. There are 2,002 ways to choose
-// 5 of 14 points, and two of them split the history equally well. With fewer points, no split can reach p <= 0.001.
+// 5 of 14 points, and two of these choices give the best split, so p is just below 0.001. With fewer points, no split
+// can reach p <= 0.001.
 const ChangesLeast = 14
 
 // Change is a point at which a history moved to a new level. At is the zero-based index of the first point of the new
@@ -42,11 +43,11 @@ func (c Change) Size() float64 { return c.After/c.Before - 1 }
 //
 // The split is accepted if at most one in a thousand shuffles of the segment has an equally good split. Each part is
 // then searched recursively. Finally, splits whose neighbouring medians differ by less than 2 % are removed, smallest
-// first. Shuffling assumes that the points within a level are independent. The cost is quadratic in the length, times
-// 2,000 for each change.
+// first. Shuffling assumes that the points within a level are independent. The running time is quadratic in the length
+// of the history, and each change takes about 2,000 shuffles.
 //
-// E-divisive was chosen over grouping by description length, which assumes normal noise and yields no p-value.
-// Distances also weigh an outlier linearly instead of quadratically.
+// The alternative, grouping by description length, assumes normal noise and yields no p-value. E-divisive also has the
+// advantage that its distances weigh an outlier linearly instead of quadratically.
 //
 // Source: Matteson and James, A Nonparametric Approach for Multiple Change Point Analysis, 2014, with alpha = 1.
 func Changes(ratios []float64, seed uint64) []Change {
@@ -60,7 +61,8 @@ func Changes(ratios []float64, seed uint64) []Change {
 	return dropSmallChanges(ratios, divide(logs, 0, seed))
 }
 
-// divide returns the changes within a segment that starts at index from of the history.
+// divide returns the changes within one segment of the history. The parameter from is the index at which the segment
+// starts.
 func divide(logs []float64, from int, seed uint64) []Change {
 	at, best := split(logs)
 	if at == 0 {
@@ -82,11 +84,11 @@ func divide(logs []float64, from int, seed uint64) []Change {
 	return append(found, divide(logs[at:], from+at, seed)...)
 }
 
-// split returns the index with the largest scaled energy distance, or 0 if the segment is too short. Each iteration
-// moves one point from the right part to the left part.
+// split returns the index that divides the segment into the two parts with the largest scaled energy distance. It
+// returns 0 if the segment is too short. Each iteration moves one point from the right part to the left part.
 func split(x []float64) (at int, best float64) {
 	n := len(x)
-	var left, right, across float64 // sums of distances of pairs
+	var left, right, across float64 // sums of pairwise distances within each part and between the parts
 	for i := range x {
 		for _, v := range x[:i] {
 			right += math.Abs(x[i] - v)
@@ -113,7 +115,8 @@ func split(x []float64) (at int, best float64) {
 	return at, best
 }
 
-// dropSmallChanges removes the changes below changeSize, smallest first, and sets Before and After.
+// dropSmallChanges removes the changes that are smaller than changeSize, smallest first. It sets the fields Before and
+// After of the remaining changes.
 func dropSmallChanges(ratios []float64, changes []Change) []Change {
 	for {
 		smallest, at := math.Inf(1), -1

@@ -3,8 +3,8 @@ package stats
 import "math"
 
 // ClopperPearson returns the exact two-sided confidence interval of a probability, given k successes in n trials. Each
-// tail has at most half of 1-confidence, and the coverage is at least confidence for every true probability. It
-// requires 0 <= k <= n, n > 0 and confidence in (0, 1).
+// tail has a probability of at most (1-confidence)/2, so the interval reaches the requested confidence for every true
+// probability. The function requires 0 <= k <= n, n > 0 and a confidence in (0, 1).
 //
 // Source: Clopper and Pearson, The Use of Confidence or Fiducial Limits, 1934, with the beta quantiles of Brown, Cai
 // and DasGupta, 2001.
@@ -14,8 +14,8 @@ func ClopperPearson(k, n int, confidence float64) (low, high float64) {
 }
 
 // binomialUpper returns the one-sided upper bound of a success rate: the rate at which k or fewer successes in n trials
-// have probability 1-confidence. For example, at 95 % confidence, no alarm in 200 trials bounds the alarm rate by 1.49
-// %, and 59 detections in 59 trials show a detection rate of at least 95 %.
+// have probability 1-confidence. For example, 200 trials without an alarm show with 95 % confidence that the alarm rate
+// is at most 1.49 %. Likewise, 59 detections in 59 trials show a detection rate of at least 95 %.
 func binomialUpper(k, n int, confidence float64) float64 {
 	switch {
 	case n <= 0 || k < 0 || k > n:
@@ -57,15 +57,15 @@ func NormalQuantile(p float64) float64 { return -math.Sqrt2 * math.Erfcinv(2*p) 
 func normalCDF(z float64) float64 { return math.Erfc(-z/math.Sqrt2) / 2 }
 
 // incompleteBeta returns the regularised incomplete beta function I_x(a, b), which is the distribution function of
-// Beta(a, b). It evaluates the continued fraction with Lentz's method. a and b must be positive, and x must be in [0,
-// 1]. Source: DLMF 8.17.22; Press et al., Numerical Recipes, section 6.4.
+// Beta(a, b). It evaluates the continued fraction with Lentz's method. It requires a > 0, b > 0 and 0 <= x <= 1.
+// Source: DLMF 8.17.22; Press et al., Numerical Recipes, section 6.4.
 func incompleteBeta(a, b, x float64) float64 {
 	switch {
 	case x <= 0:
 		return 0
 	case x >= 1:
 		return 1
-	case x > (a+1)/(a+b+2): // the fraction converges fast on one side only
+	case x > (a+1)/(a+b+2): // the continued fraction converges slowly here, so use the symmetry
 		return 1 - incompleteBeta(b, a, 1-x)
 	}
 	la, _ := math.Lgamma(a)
@@ -107,8 +107,8 @@ func betaQuantile(a, b, p float64) float64 {
 	return bisect(0, 1, func(x float64) bool { return incompleteBeta(a, b, x) < p })
 }
 
-// bisect returns the point in [low, high] at which below changes from true to false. The precision is 2^-80 of the
-// initial width, or that of a float64.
+// bisect returns the point in [low, high] at which the predicate changes from true to false. The precision is 2^-80 of
+// the initial width, or the precision of a float64 if that is coarser.
 func bisect(low, high float64, below func(float64) bool) float64 {
 	for range 80 {
 		middle := low + (high-low)/2

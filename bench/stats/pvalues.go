@@ -10,29 +10,31 @@ import (
 	"dyno/internal/timeseries"
 )
 
-// SignFlip returns the one-sided p-value of paired block values whose signs were randomised. The p-value is the share
-// of sign vectors, including the observed vector, whose studentised mean is at least the observed mean. Large positive
-// values are evidence against the null hypothesis. The test does not assume normality, independence or stationarity,
-// but every sign must really have been random. The smallest possible result is 2^-len(y). Above 16 values the vectors
-// are sampled with the seed instead of enumerated, and the smallest result is 1e-5.
+// SignFlip returns the one-sided p-value of paired differences whose signs were randomised. The test tries the ways of
+// flipping their signs, called sign vectors. The p-value is the share of vectors, including the observed vector, whose
+// studentised mean is at least the observed studentised mean. Large positive values are evidence against the null
+// hypothesis. The test does not assume normality, independence or stationarity, but every sign must really have been
+// random. The smallest possible result is 2^-len(y). For more than 16 values, the vectors are sampled with the seed
+// instead of enumerated, and the smallest result is 1e-5.
 //
-// Flipping signs does not change Q, the sum of y^2. With n values whose sum is S, the studentised mean is t = u
-// sqrt(n-1)/sqrt(1-u^2), with u = S/sqrt(nQ). Since t grows with S, comparing sums is equivalent to comparing
-// studentised means. Flipping the subset J changes the sum to S - 2 sum(J).
+// Let S be the sum of the n values and Q the sum of their squares. Flipping signs does not change Q. The studentised
+// mean is t = u*sqrt(n-1)/sqrt(1-u^2), with u = S/sqrt(nQ). Since t grows with S, comparing sums is equivalent to
+// comparing studentised means. Flipping the subset J changes the sum to S - 2 sum(J).
 //
 // Source: Fisher, The Design of Experiments, 1935, section 21. For its use as a re-randomisation test, see Edgington
 // and Onghena, Randomization Tests, 2007.
 func SignFlip(y []float64, seed uint64) float64 { return MaxT([][]float64{y}, seed)[0] }
 
-// LeastP returns the smallest one-sided p-value that n paired values can reach. It is 2^-n for up to 16 values, and the
-// two-sided minimum is twice as large. For more values it is 1e-5, although a given sample of sign vectors may not
-// reach it.
+// LeastP returns the smallest one-sided p-value that n paired values can reach. For up to 16 values the result is 2^-n,
+// and the smallest two-sided p-value is twice as large. For more values the result is 1e-5, although a given sample of
+// sign vectors may not reach that value.
 func LeastP(n int) float64 { return pValue(0, n) }
 
 // MaxT returns a one-sided p-value for each metric, adjusted for multiple testing: the probability of any false alarm
 // among the metrics is at most the significance level. metrics[i][b] is the value of metric i in block b, and positive
-// means worse. All metrics must have the same blocks. They are flipped together, so the adjustment accounts for their
-// correlation: four copies of one metric cost no power.
+// means worse. All metrics must have the same blocks. The signs of all metrics in a block are flipped together, so the
+// adjustment accounts for correlation between metrics. For example, testing four copies of one metric has the same
+// power as testing it once.
 //
 // The method is the step-down maxT of Westfall and Young, Resampling-Based Multiple Testing, 1993, algorithm 4.1. Under
 // each sign vector, the largest observed statistic is compared with the maximum over all metrics, the second largest
@@ -128,8 +130,9 @@ const (
 	tieTolerance = 1e-12
 )
 
-// flips yields the sign vectors for n values. For up to 16 values it yields all 2^n - 1 vectors other than the observed
-// vector; for more it yields 99,999 seeded samples. Bit i is set if value i is flipped, and bits from n up are zero.
+// flips yields the sign vectors for n values. For up to 16 values, it yields all 2^n - 1 vectors other than the
+// observed vector. For more values, it yields 99,999 seeded samples. Bit i is set if value i is flipped, and bits from
+// n up are zero.
 func flips(n int, seed uint64) iter.Seq[uint64] {
 	if n > FlipsMax {
 		panic("BUG: more than FlipsMax paired values")

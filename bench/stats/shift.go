@@ -22,14 +22,15 @@ func HodgesLehmann(y []float64) float64 {
 	return Median(walsh)
 }
 
-// UpperBound returns the one-sided upper confidence bound of the shift of y, for a confidence in (0, 1). The bound is
-// the smallest d for which SignFlip of d-y finds y significantly below d. It is +Inf if there are too few values to
-// reach the confidence, that is, if LeastP exceeds 1-confidence.
+// UpperBound returns the one-sided upper confidence bound of the shift of y from zero, for a confidence in (0, 1). The
+// bound is the smallest d for which SignFlip, applied to d-y, finds y significantly below d. The bound is +Inf if there
+// are too few values to reach the confidence, that is, if LeastP exceeds 1-confidence.
 func UpperBound(y []float64, confidence float64, seed uint64) float64 {
 	return upper(y, 1-confidence, seed)
 }
 
-// ShiftInterval returns the two-sided confidence interval of the shift of y. Each tail has half of 1-confidence.
+// ShiftInterval returns the two-sided confidence interval of the shift of y from zero. Each tail has a probability of
+// (1-confidence)/2.
 func ShiftInterval(y []float64, confidence float64, seed uint64) (low, high float64) {
 	mirrored := make([]float64, len(y))
 	for i, v := range y {
@@ -52,7 +53,7 @@ func upper(y []float64, alpha float64, seed uint64) float64 {
 	}
 	s, least := newSubsets(y), smallest{k: k} // collects the negated subset means
 	for j := range flips(len(y), seed) {
-		if j == 0 { // a sample of the observed signs always counts as extreme
+		if j == 0 { // a sampled vector that flips no sign always counts as extreme
 			least.add(math.Inf(-1))
 			continue
 		}
@@ -65,7 +66,7 @@ func upper(y []float64, alpha float64, seed uint64) float64 {
 type smallest struct {
 	k       int
 	kept    []float64
-	ceiling float64 // if full is set, values from ceiling up can be discarded
+	ceiling float64 // once full is true, values at or above this limit can be discarded
 	full    bool
 }
 

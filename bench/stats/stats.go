@@ -23,8 +23,8 @@ type Interval struct {
 	Coverage  float64 // probability that the interval contains the median; exact for independent values
 }
 
-// MedianInterval returns the narrowest symmetric pair of order statistics that contains the population median with a
-// probability of at least want. If there are too few values, it returns their whole range, and Coverage is the actual
+// MedianInterval returns the narrowest symmetric pair of order statistics that contains the population median with at
+// least the wanted probability. If there are too few values, it returns their whole range, and Coverage is the actual
 // probability (0.75 for 3 values, 0.969 for 6). Source: Hollander and Wolfe, Nonparametric Statistical Methods, section
 // 3.6.
 func MedianInterval(xs []float64, want float64) Interval {

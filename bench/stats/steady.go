@@ -6,7 +6,7 @@ import (
 	"dyno/internal/timeseries"
 )
 
-// SteadyMin is the minimum length of a series for a steadiness verdict.
+// SteadyMin is the shortest time that a series must cover to be tested for steadiness.
 const SteadyMin = timeseries.SteadyMin
 
 // Phase is a stretch of a series that is level, or that drifts in one direction.
@@ -22,12 +22,13 @@ func ThroughputSteadiness(rates []float64, step time.Duration) Steadiness {
 	return timeseries.ThroughputSteadiness(rates, step)
 }
 
-// LatencySteadiness is like ThroughputSteadiness for a series of latencies. Two levels must differ by a factor of 1.5.
+// LatencySteadiness is like ThroughputSteadiness for a series of latencies. Two levels are different phases only if
+// they differ by a factor of at least 1.5.
 func LatencySteadiness(latencies []float64, step time.Duration) Steadiness {
 	return timeseries.LatencySteadiness(latencies, step)
 }
 
-// MSER returns the number of leading values that belong to the warm-up, using batches of the given size (usually
-// five). If steady is false, the series is too short or was still changing, and cut is meaningless. See
+// MSER returns the number of leading values that belong to the warm-up, using batches of the given size (usually five).
+// If the second result is false, the series is too short or was still changing, and the number is meaningless. See
 // [timeseries.MSER] for the method.
 func MSER(xs []float64, batch int) (cut int, steady bool) { return timeseries.MSER(xs, batch) }

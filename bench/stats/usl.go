@@ -40,7 +40,7 @@ func (u USL) At(n float64) float64 {
 
 const (
 	uslDraws = 999
-	// uslSpare is the number of runs, beyond one per load, needed to estimate the noise well enough for an interval.
+	// uslSpare is how many more runs than distinct loads are needed to estimate the noise for a confidence interval.
 	uslSpare = 4
 )
 
@@ -49,9 +49,10 @@ const (
 //
 // N/X = a + b(N-1) + c N(N-1) is linear in a, b and c. FitUSL finds a, b, c >= 0 by least squares, enumerating the
 // active sets, so lambda = 1/a, sigma = b/a and kappa = c/a are never negative. Residuals are relative because noise
-// grows with throughput. For the same reason the bootstrap works on logarithms. It replaces each run by the mean of its
-// load plus the deviation of a run drawn from all loads. Deviations are pooled because the few runs of one load
-// estimate their noise poorly, and the largest load determines kappa almost alone.
+// grows with throughput. For the same reason the bootstrap works on logarithms. It replaces each run by the mean of the
+// runs at the same load, plus the deviation of a random run at any load. The deviations of all loads are pooled,
+// because the few runs at one load estimate the noise poorly, and because kappa depends almost entirely on the largest
+// load.
 //
 // Source: Gunther, Guerrilla Capacity Planning, 2007. The bootstrap follows Davison and Hinkley, Bootstrap Methods and
 // their Application, section 6.2.3, and scales the deviations of n runs from their mean by sqrt(n/(n-1)).
@@ -77,7 +78,8 @@ func FitUSL(points []USLPoint, confidence float64, seed uint64) (USL, error) {
 	return u, nil
 }
 
-// rangesUSL bootstraps sigma and kappa; levels lists the points of each load.
+// rangesUSL returns bootstrap intervals for sigma and kappa. The map levels lists the indexes of the points at each
+// load.
 func rangesUSL(points []USLPoint, levels map[float64][]int, confidence float64, seed uint64) (sigma, kappa [2]float64) {
 	if len(points) < len(levels)+uslSpare {
 		return [2]float64{0, math.Inf(1)}, [2]float64{0, math.Inf(1)}
@@ -98,8 +100,8 @@ func rangesUSL(points []USLPoint, levels map[float64][]int, confidence float64, 
 		[2]float64{Quantile(kappas, low), Quantile(kappas, high)}
 }
 
-// deviationsUSL returns, in logarithms, the mean throughput at each point's load, and the deviations from that mean for
-// all loads with more than one run.
+// deviationsUSL works on logarithms. For each point, it returns the mean throughput at the point's load. It also
+// returns the deviations from those means, for all loads with more than one run.
 func deviationsUSL(points []USLPoint, levels map[float64][]int) (centre, deviations []float64) {
 	centre = make([]float64, len(points))
 	for _, p := range points {
@@ -120,8 +122,8 @@ func deviationsUSL(points []USLPoint, levels map[float64][]int) (centre, deviati
 }
 
 // solveUSL returns the least-squares solution with a > 0 and b, c >= 0. The coefficient a is the cost of an uncontended
-// record, so every candidate includes it. The problem is convex, so it suffices to solve it without constraints on each
-// set of columns and pick the best non-negative solution.
+// record, so every candidate solution includes a. The problem is convex, so it suffices to solve it without constraints
+// for each subset of the coefficients and to pick the best non-negative solution.
 func solveUSL(points []USLPoint) USL {
 	one, all := make([]float64, len(points)), [3][]float64{}
 	for i, p := range points {
