@@ -4,11 +4,13 @@ package timeseries
 const mserBatches = 10
 
 // MSER returns the number of leading values that belong to the warm-up. It averages the values in batches of the given
-// size, and picks the cut that minimises the standard error of the remaining mean: the sum of (z - mean)^2 / k^2 over
-// the k remaining batch means z. A batch size of five (MSER-5) is usual. Values after the last full batch are ignored.
+// size, and picks the cut that minimises the standard error of the remaining mean. If k batch means z remain, it
+// minimises the sum of (z - mean)^2 / k^2. A batch size of five (MSER-5) is usual. Values after the last full batch are
+// ignored.
 //
-// steady is false if the cut is in the second half of the series, or if there are fewer than ten batches. The series
-// may then still have been changing when it ended, so cut is meaningless and the mean must not be quoted.
+// The second result is false if the cut is in the second half of the series, or if there are fewer than ten batches.
+// The series may then still have been changing when it ended, so the cut is meaningless and the mean must not be
+// reported.
 //
 // Source: White, An Effective Truncation Heuristic for Bias Reduction, 1997; White, Cobb and Spratt, 2000. The rule
 // about the second half follows Hoad, Robinson and Davies, 2010.

@@ -7,21 +7,24 @@ import (
 )
 
 const (
-	// phaseMin is the length of the shortest phase. A shorter excursion is a stall, even at an end of the series.
+	// phaseMin is the length of the shortest phase. A shorter departure from the current level counts as a stall, even
+	// at the start or end of the series.
 	phaseMin = 5 * time.Second
-	// An excursion that returns to its level is a dip, not a phase, if it lasts at most dipShare of the series and at
-	// most dipMax.
+	// A dip is a departure from a level after which the series returns to that level. It lasts at most the fraction
+	// dipShare of the series, and at most dipMax. A longer departure is a phase of its own.
 	dipShare = 1.0 / 8
 	dipMax   = 30 * time.Second
-	// outlierRatio is how far a point may lie from the median of its neighbours before it is clipped.
+	// outlierRatio is the factor by which a point may differ from the median of its neighbours before it is clipped.
 	outlierRatio = 2
-	// shiftZ is how many standard errors two levels must be apart. It is above the usual 2 because the search has
-	// picked the boundary at which the levels differ most.
+	// shiftZ is how many standard errors two levels must be apart to count as different. It is above the usual 2,
+	// because the search has already picked the boundary at which the levels differ most.
 	shiftZ = 3.5
-	// wanderShare is the size of the slow wander that is assumed, as a share of the standard deviation of the noise.
-	// Wander that is slower than a phase does not average out, and cannot be estimated from the phase itself.
+	// wanderShare is the assumed size of slow random changes in the level (wander), as a share of the standard
+	// deviation of the noise. Wander that is slower than a phase does not average out, and cannot be estimated from the
+	// phase itself.
 	wanderShare = 0.5
-	// wanderMax bounds that wander, as a share of the tolerance: deep dips raise the noise, and not the wander.
+	// wanderMax limits the assumed wander to a share of the tolerance. The limit is needed because deep dips increase
+	// the measured noise without increasing the real wander.
 	wanderMax = 0.5
 	// correlationMax bounds the estimate of the lag-1 autocorrelation of the noise.
 	correlationMax = 0.7
@@ -37,11 +40,12 @@ func (s segment) len() int { return s.to - s.from }
 
 // segmenter finds the phases of a series. It works on logarithms, so that all differences are ratios, in three steps:
 //
-//  1. propose cuts the series into level segments by optimal partitioning (Jackson et al., 2005). It assumes
+//  1. The propose method cuts the series into level segments by optimal partitioning (Jackson et al., 2005). It assumes
 //     independent noise, so it cuts a real series far too often.
-//  2. prune removes the boundaries that do not matter, the weakest first, and folds dips into the level around them.
-//     The noise is estimated again after each removal, so the wander and the dips that were found become part of it.
-//  3. markDrifts joins steps that a line fits as well, and marks a segment whose first and last third differ.
+//  2. The prune method removes the insignificant boundaries, the weakest first, and merges short dips into the level
+//     around them. It estimates the noise again after each removal, so the removed variation counts as noise.
+//  3. The markDrifts method marks a segment as drifting if its first and last third differ. It also joins neighbouring
+//     segments if one straight line fits them equally well.
 type segmenter struct {
 	y         []float64 // logarithms of the clipped series
 	sums      []float64 // sums[i] is the sum of y[:i]
@@ -80,7 +84,7 @@ func (g *segmenter) propose() []segment {
 	// The median jump between independent normal values is 0.95 standard deviations.
 	deviation := max(Median(jumps)/0.95, g.tolerance/10)
 	penalty := deviation * deviation * math.Log(float64(n))
-	// cost of the best partition of y[:i]; start of its last segment
+	// For the best partition of y[:i], cost[i] is its cost and start[i] is the start of its last segment.
 	cost, start := make([]float64, n+1), make([]int, n+1)
 	for to := 1; to <= n; to++ {
 		cost[to] = math.Inf(1)
@@ -103,7 +107,7 @@ func (g *segmenter) propose() []segment {
 // noise describes the residuals of a series around the levels of its segments.
 type noise struct {
 	variance float64
-	longRun  float64 // n times the variance of the mean of n points; autocorrelation raises it above variance
+	longRun  float64 // n times the variance of the mean of n points; exceeds variance if they are autocorrelated
 }
 
 func (g *segmenter) noise(list []segment) noise {
@@ -153,8 +157,9 @@ func (g *segmenter) prune(list []segment) []segment {
 	return list
 }
 
-// findDip returns the first and the last of the segments that make up a dip and the level around it, or 0, 0. A dip
-// may go up or down, and may have several segments, such as a stall and the burst that catches up.
+// findDip looks for a dip, which is a short departure from a level. It returns the range of segments to merge: the dip
+// and the level segments around it. It returns 0, 0 if there is no dip. A dip may go up or down, and may have several
+// segments, such as a stall followed by a burst that catches up.
 func (g *segmenter) findDip(list []segment, e noise) (first, last int) {
 	shortest := g.dip + 1
 	for i := range list {
@@ -175,8 +180,9 @@ func (g *segmenter) findDip(list []segment, e noise) (first, last int) {
 	return 0, 0
 }
 
-// isEdgeDip reports whether the first or last segment of the series is a dip that the series cuts off. That is so if
-// the segment is away from its neighbour's level for less than phaseMin, or if the neighbour contains a similar dip.
+// isEdgeDip reports whether the first or last segment is a dip that the start or end of the series has cut off. The
+// segment counts as a dip if it stays away from its neighbour's level for less than phaseMin, or if the neighbour
+// contains a similar dip.
 func (g *segmenter) isEdgeDip(edge, neighbour segment) bool {
 	if edge.len() > g.dip {
 		return false
@@ -199,7 +205,7 @@ func (g *segmenter) isEdgeDip(edge, neighbour segment) bool {
 
 // markDrifts marks the segments that drift, and joins neighbours if one line fits them as well as two segments do.
 func (g *segmenter) markDrifts(list []segment) []segment {
-	allowance := 2 * g.noise(list).longRun // the squared error that a boundary saves by chance
+	allowance := 2 * g.noise(list).longRun // the reduction in squared error that a boundary achieves by chance
 	for i, s := range list {
 		list[i].drifts = g.drifts(s)
 	}
@@ -229,8 +235,8 @@ func (g *segmenter) drifts(s segment) bool {
 	return g.contrast(first, last, g.noise([]segment{first, {from: first.to, to: last.from}, last})) >= 1
 }
 
-// squaredError returns the sum of a segment's squared residuals: around a line if it drifts, otherwise around its
-// level.
+// squaredError returns the sum of a segment's squared residuals. The residuals are taken from a fitted line if the
+// segment drifts, and from its mean otherwise.
 func (g *segmenter) squaredError(s segment) float64 {
 	if s.drifts {
 		_, _, squares := fitLine(g.y[s.from:s.to])

@@ -7,13 +7,15 @@ import (
 )
 
 const (
-	// SteadyMin is the length of the shortest series that gets a verdict. The series also needs steadyPointsMin points.
+	// SteadyMin is the shortest time that a series must cover to be tested for steadiness. The series also needs at
+	// least steadyPointsMin points.
 	SteadyMin       = 15 * time.Second
 	steadyPointsMin = 8
-	// steadyPointsMax bounds the quadratic search. Neighbouring points of a longer series are averaged first.
+	// steadyPointsMax limits the number of points in the search for phases, which takes quadratic time. A longer series
+	// is first shortened by averaging neighbouring points.
 	steadyPointsMax = 600
-	// jumpMax bounds the mean jump between neighbouring rates, as a share of the mean rate. Neighbouring points of a
-	// rougher series are averaged first.
+	// jumpMax limits the mean difference between neighbouring rates, as a share of the mean rate. A series that exceeds
+	// the limit is first smoothed by averaging neighbouring points.
 	jumpMax = 0.4
 
 	// throughputTolerance and latencyTolerance are the smallest ratios between two levels that count as a change.
@@ -25,15 +27,15 @@ const (
 type Phase struct {
 	From, To     int // the phase is series[From:To]
 	Mean, Median float64
-	// Drifts is true if the series rises or falls within the phase. Start and End are then the values of a fitted
-	// curve at the two ends of the phase. In a level phase both are the mean of a throughput or the median of a
+	// Drifts is true if the series rises or falls within the phase. Start and End are then the values of a fitted curve
+	// at the two ends of the phase. In a level phase, both equal the mean for a throughput and the median for a
 	// latency.
 	Drifts     bool
 	Start, End float64
 }
 
-// Steadiness is a series divided into phases. Phases is empty if the series is too short for a verdict. A noisy series
-// must be longer than a smooth series.
+// Steadiness is a series divided into phases. Phases is empty if the series is too short to judge. The noisier a series
+// is, the longer it must be.
 type Steadiness struct {
 	Phases []Phase
 }
@@ -44,8 +46,8 @@ func (s Steadiness) Known() bool { return len(s.Phases) > 0 }
 // Steady reports whether the whole series is one level phase.
 func (s Steadiness) Steady() bool { return len(s.Phases) == 1 && !s.Phases[0].Drifts }
 
-// LastLevel returns the last phase that does not drift. The series ended in a steady state only if that phase's To is
-// the length of the series.
+// LastLevel returns the last phase that does not drift. The series ended in a steady state only if that phase extends
+// to the end of the series.
 func (s Steadiness) LastLevel() (Phase, bool) {
 	for _, p := range slices.Backward(s.Phases) {
 		if !p.Drifts {
@@ -63,8 +65,9 @@ func ThroughputSteadiness(rates []float64, step time.Duration) Steadiness {
 	return steadiness(rates, step, false)
 }
 
-// LatencySteadiness is like ThroughputSteadiness for latencies, such as the p99 of each second. Two levels
-// must differ by a factor of 1.5, and a level is a median, because latencies have long tails.
+// LatencySteadiness is like ThroughputSteadiness for latencies, such as the p99 of each second. Two levels are
+// different phases only if they differ by a factor of at least 1.5. The level of a phase is its median, because
+// latencies have long tails.
 func LatencySteadiness(latencies []float64, step time.Duration) Steadiness {
 	return steadiness(latencies, step, true)
 }
@@ -106,8 +109,8 @@ func steadiness(xs []float64, step time.Duration, latency bool) Steadiness {
 	return s
 }
 
-// rough reports whether a series of rates jumps so much that single points do not indicate its level, for example
-// because many steps have no record.
+// rough reports whether a series of rates fluctuates so much that single points do not indicate its level, for example
+// because many time steps contain no record.
 func rough(rates []float64) bool {
 	var jumps float64
 	for i := 1; i < len(rates); i++ {
@@ -116,7 +119,8 @@ func rough(rates []float64) bool {
 	return jumps > jumpMax*Sum(rates)
 }
 
-// coarsen replaces each group of width points by its level. It drops an incomplete last group.
+// coarsen divides the series into groups of the given width and reduces each group to one value with the level
+// function. It drops an incomplete last group.
 func coarsen(xs []float64, width int, level func([]float64) float64) []float64 {
 	out := make([]float64, len(xs)/width)
 	for i := range out {
