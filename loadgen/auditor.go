@@ -6,11 +6,12 @@ import (
 	"dyno/loadgen/internal/proof"
 )
 
-// auditor checks the records of some partitions against the producers' ledgers. One goroutine uses it at a time, and
-// passes the records of each partition in offset order.
+// auditor checks the records read from some partitions against the producers' ledgers, which hold the outcome of each
+// sent record. Only one goroutine may use an auditor at a time, and it must pass each partition's records in offset
+// order.
 //
-// A live consumer may read a record before its producer has the acknowledgement. A live auditor therefore does not
-// touch the ledgers until finish, which is called after the producers have stopped.
+// A live consumer may read a record before its producer has received the acknowledgement. During live verification, the
+// auditor therefore reads the ledgers only in its finish method, which is called after the producers have stopped.
 type auditor struct {
 	load  *load
 	made  bool              // this run created the topic, so a record without a valid header is corrupt
@@ -33,7 +34,8 @@ func newAuditor(l *load, made bool, partitions []int32) *auditor {
 
 // records checks records in the order in which they were read.
 func (a *auditor) records(records []*kgo.Record) {
-	// A producer's counter changes with every record that it sends, so it is read only when the producer changes.
+	// A producer's count of sent records changes constantly, so we load it only when the next record comes from a
+	// different producer.
 	producer, sent := -1, uint64(0)
 	for _, r := range records {
 		if r.Attrs.IsControl() {
@@ -58,7 +60,7 @@ func (a *auditor) records(records []*kgo.Record) {
 	}
 }
 
-// see records that an intact record of this run was read.
+// see notes that an intact record of this run was read.
 func (a *auditor) see(o Offence) {
 	v := &a.v
 	v.Read++
@@ -90,7 +92,7 @@ func (a *auditor) compare(o Offence) {
 	}
 }
 
-// skip notes that retention deleted the next offsets of a partition before they were read.
+// skip notes that retention deleted the given number of offsets of a partition before the consumer reached them.
 func (a *auditor) skip(partition int32, offsets int64) {
 	p := a.parts[partition]
 	p.skipped += offsets
@@ -99,14 +101,14 @@ func (a *auditor) skip(partition int32, offsets int64) {
 	}
 }
 
-// truncated notes that a partition dropped records which were already read, starting at an offset.
+// truncated notes that a partition was truncated at the given offset, which dropped records that were already read.
 func (a *auditor) truncated(partition int32, offset, records int64) {
 	a.v.found(&a.v.Truncated, "truncated", Offence{Partition: partition, Offset: offset})
 	a.v.Truncated += records - 1
 	a.v.Lost += records
 }
 
-// finish compares what was seen with the ledgers, and returns the result.
+// finish compares the records that were read with the producers' ledgers, and returns the result.
 func (a *auditor) finish() *Verification {
 	for partition, p := range a.parts {
 		if p != nil {
@@ -116,9 +118,10 @@ func (a *auditor) finish() *Verification {
 	return &a.v
 }
 
-// finishPartition decides for each missing record whether it is lost or unchecked. It is unchecked if it can have been
-// in the skipped offsets: they hold at most one record per offset, and an idempotent producer's records keep
-// their order. Without idempotence a retry can put any record there.
+// finishPartition decides whether each missing record is lost or only unchecked. A record is unchecked if it may have
+// been at an offset that retention deleted before it was read. Each deleted offset accounts for at most one record. An
+// idempotent producer's records keep their order, so only certain records can have been at those offsets. Without
+// idempotence, a retry can put any record there.
 func (a *auditor) finishPartition(partition int32, p *partitionAudit) {
 	v, cfg, room := &a.v, a.load.cfg, p.skipped
 	for id := range p.seen {

@@ -20,25 +20,28 @@ const (
 )
 
 const (
-	// capacityShareMax is the share of the generator's capacity, as measured by the null-sink probe, above which the
-	// results reflect the generator and not only the cluster. The lab's rule is one half.
+	// capacityShareMax is the largest share of the generator's capacity that a run may use. Above that share, the
+	// results reflect the generator as well as the cluster. The capacity is measured against a null sink, a fake broker
+	// that stores nothing. The benchmark lab allows one half.
 	capacityShareMax = 0.5
-	// closedShareMax replaces capacityShareMax in a closed loop. A closed loop's capacity is set by round trips to the
-	// null sink, including the client's CPU time. On cores shared with the brokers, a fast cluster comes close to that
-	// rate, so a limit of one half would blame the generator for every such run.
+	// closedShareMax replaces capacityShareMax in a closed loop. There, the generator's capacity depends on the
+	// round-trip time to the null sink, which includes the client's CPU time. If the generator shares its cores with
+	// the brokers, a fast cluster comes close to that capacity. A limit of one half would blame the generator for every
+	// such run.
 	closedShareMax = 0.9
-	// blockedShareMin is the minimum share of time that saturating senders must wait for responses for the cluster to
-	// count as the bottleneck. It applies only if the generator was not probed.
+	// In a saturating run, the cluster counts as the bottleneck only if the senders wait for responses for at least
+	// blockedShareMin of the time. This rule applies only if the generator's capacity was not measured.
 	blockedShareMin = 0.5
-	// lateShareMax is the share of late records above which the generator counts as behind. fortio uses the same limit.
+	// lateShareMax is the share of late records above which the generator counts as behind schedule. The load tester
+	// fortio uses the same limit.
 	lateShareMax = 0.05
 	// finalLagMax is how late, in ns, the generator may send its last record.
 	finalLagMax = 100_000_000
-	// missedShareMin is the overrun, as a share of the window, above which an open loop has missed its rate. The
-	// overrun must also exceed finalLagMax.
+	// An open loop has missed its rate if it takes longer than scheduled by more than missedShareMin of the timed
+	// window, and also by more than finalLagMax.
 	missedShareMin = 0.01
-	// diskShareMin is the minimum share of the window in which tasks on this machine must wait for I/O for the disk to
-	// count as the bottleneck.
+	// The disk counts as the bottleneck if tasks on this machine wait for I/O for at least diskShareMin of the timed
+	// window.
 	diskShareMin = 0.5
 )
 
@@ -51,10 +54,10 @@ type evidence struct {
 	throttled     time.Duration // time within the window during which the cluster throttled the load
 	capacity      float64       // generator capacity in records/s; 0 if not probed
 	sent          int64
-	lag           lag // summed over the senders, except that final is the maximum
+	lag           lag // lag of all senders: the maximum for the field final, and the sum for the others
 	storageErrors bool
 	ioShare       float64       // share of the window spent waiting for I/O; -1 if unknown or brokers are remote
-	senders       time.Duration // total running time of all senders; set only when a System is loaded
+	senders       time.Duration // total running time of all senders; set only if Config.System is set
 }
 
 // bottleneck returns the component that limited the run, and the reason. The rules are:
@@ -62,14 +65,14 @@ type evidence struct {
 //  1. If the rate exceeds half of the generator's capacity (nine tenths in a closed loop), the generator is the
 //     bottleneck, because the results partly measure the generator.
 //  2. An open loop is behind if some records were never sent, more than 5 % were sent over 10 ms late, or the last
-//     record was over 100 ms late. If the senders spent most of that time waiting for a free slot, and thus for
-//     responses, the cluster is the bottleneck. Otherwise the generator is.
-//  3. An open loop that sent on time has missed its rate if the acknowledgements took over 100 ms and over 1 % longer
-//     than the schedule, not counting the usual response time. The backlog is then in the client's buffer or in the
-//     cluster, and the cluster is the bottleneck.
-//  4. A saturating run always has a bottleneck, which is the cluster unless rule 1 applies. Without a probe, it is the
-//     generator unless the senders waited for responses at least half of the time. In a closed loop, the cluster is the
-//     bottleneck if a quota throttles the load.
+//     record was over 100 ms late. The cluster is then the bottleneck if the senders, while late, were mostly waiting
+//     for responses to free a record buffer. Otherwise the generator is the bottleneck.
+//  3. An open loop that sent on time can still miss its rate. It has done so if the acknowledgements took both 100 ms
+//     and 1 % longer than the schedule, not counting the usual response time. The backlog is then in the client's
+//     buffer or in the cluster, and the cluster is the bottleneck.
+//  4. A saturating run always has a bottleneck, which is the cluster unless rule 1 applies. If the generator's capacity
+//     was not measured, the generator is the bottleneck unless the senders waited for responses at least half of the
+//     time. In a closed loop, the cluster is the bottleneck if a quota throttles the load.
 //  5. The disk is reported instead of the cluster if brokers returned storage errors, or if all brokers are on this
 //     machine and its tasks waited for I/O for at least half of the window.
 func (e *evidence) bottleneck() (Bottleneck, string) {
@@ -128,8 +131,8 @@ func (e *evidence) bottleneck() (Bottleneck, string) {
 	return BottleneckCluster, cmp.Or(why, "behind")
 }
 
-// missed reports whether the cluster accepted records more slowly than scheduled. It discounts the overrun caused by
-// records that were sent late or never.
+// missed reports whether the cluster accepted records more slowly than scheduled. It ignores the part of the delay that
+// comes from records that the generator sent late or never sent.
 func (e *evidence) missed() bool {
 	late := e.late - time.Duration(e.lag.final)
 	if e.lag.unsent > 0 && e.scheduled > 0 {
@@ -183,7 +186,7 @@ func (s *session) setBottleneck(r *Result, lag lag) {
 func (s *session) scheduledRate(unsent int64) float64 {
 	sum, l := &s.load.tally.sum, s.load
 	due := sum.timed + sum.censored
-	if s.cfg.Acks == AcksNone { // responses are not measured, so unsent records were not censored
+	if s.cfg.Acks == AcksNone { // at acks 0, the censored count does not include unsent records
 		due = sum.timed + unsent
 	}
 	if long := l.until - l.win.warmEnd; s.cfg.Rate > 0 && long > 0 && due > 0 {
@@ -192,8 +195,9 @@ func (s *session) scheduledRate(unsent int64) float64 {
 	return s.cfg.Rate
 }
 
-// backlogDelay returns how much longer the confirmed records took than their schedule. It subtracts the usual response
-// time, taken as the 10th percentile, which a backlog has not yet affected.
+// backlogDelay returns how much longer than scheduled the cluster took to accept the confirmed records. It subtracts
+// the usual response time. That time is taken as the 10th percentile, because the fastest responses are not yet
+// affected by a backlog.
 func (s *session) backlogDelay(r *Result) time.Duration {
 	asked := s.scheduledRate(r.Detail.Unsent)
 	if asked == 0 {
@@ -207,11 +211,12 @@ func (s *session) backlogDelay(r *Result) time.Duration {
 	return took - time.Duration(float64(r.Detail.Confirmed)/asked*1e9)
 }
 
-// Steady reports whether the rate's warm-up transient ended in the first half of the timed window, by the MSER rule.
-// Report.Steady and Report.Steadiness also cover shifts, drifts and latency.
+// Steady says whether the throughput finished warming up in the first half of the timed window, according to the MSER
+// truncation rule. Report.Steady and Report.Steadiness come from a broader test that also covers level shifts, drifts
+// and latency.
 type Steady struct {
 	Checked    bool `json:"checked"`     // false if the window is too short to decide
-	Stable     bool `json:"stable"`      // the transient ends before the middle of the window
+	Stable     bool `json:"stable"`      // true if the warm-up ends before the middle of the window
 	TransientS int  `json:"transient_s"` // seconds at the start that do not belong to the steady state
 }
 
@@ -220,8 +225,9 @@ const (
 	steadyAtLeast = 10 // minimum number of intervals
 )
 
-// steadyState applies MSER-5 to a series of 1 s intervals. With fewer than 50 intervals it uses batches of one, so that
-// there are enough batches. A cut in the second half means that the run never settled.
+// steadyState applies MSER-5 to a series of 1 s intervals. With fewer than 50 intervals, it uses batches of one
+// interval so that there are enough batches. If the warm-up extends into the second half of the series, the run never
+// settled.
 func steadyState(perSecond []float64) Steady {
 	if len(perSecond) < steadyAtLeast {
 		return Steady{}

@@ -17,7 +17,7 @@ import (
 // Acks is how many brokers must have a record before it counts as acknowledged.
 type Acks int8
 
-// The zero value is AcksAll, idempotent.
+// These are the acks levels. The zero value is AcksAll, which also makes the producer idempotent.
 const (
 	AcksAll Acks = iota
 	AcksLeader
@@ -46,8 +46,8 @@ const (
 	closedLoopMax      = 10_000
 	recordBytesMax     = 16 << 20
 	saturatingBytesMax = 4 << 20 // default buffer size of a saturating producer
-	slotBytes          = 256     // approximate size of a slot without its value
-	bufferedMax        = 1 << 30 // total bytes in the slots of all producers
+	slotBytes          = 256     // approximate size of a record buffer (slot), excluding the value
+	bufferedMax        = 1 << 30 // limit on the total bytes that all producers buffer
 	slotsMax           = 1 << 16 // records that one producer may buffer, regardless of size
 
 	retryEveryMin = 10 * time.Millisecond // the minimum that franz-go accepts
@@ -66,12 +66,12 @@ type Config struct {
 	RF         int
 
 	Acks       Acks
-	Rate       float64 // records/s over all producers; open loop
+	Rate       float64 // total records/s of all producers; setting it selects an open loop
 	ClosedLoop int     // number of clients, each with one connection and one record in flight
 
 	Profile   Profile       // arrival pattern of the open loop
-	Duration  time.Duration // timed window; default 30 s unless Records is given
-	Records   int64         // end the timed window after this many records instead
+	Duration  time.Duration // length of the timed window; default 30 s unless Records is set
+	Records   int64         // if set, the timed window ends after this many records
 	Warmup    time.Duration // unmeasured load before the timed window
 	Producers int           // default 2; ignored by the closed loop
 	Consumers int           // consumers that read during the run
@@ -85,9 +85,9 @@ type Config struct {
 	// Spread is how many bytes of keyless records go to one partition before the producer moves to the next. The
 	// default is StickyBytes. A value of 1 changes the partition after every record.
 	Spread int
-	// RetryEvery is the client's retry backoff and its minimum interval between metadata refreshes. The defaults are
-	// those of franz-go: a backoff that grows from 250 ms to 2.5 s, and 5 s. Set it low to measure the length of an
-	// outage.
+	// RetryEvery sets both the client's retry backoff and its minimum interval between metadata refreshes. By default,
+	// franz-go uses a backoff that grows from 250 ms to 2.5 s, and a refresh interval of 5 s. Use a low value to
+	// measure the length of an outage.
 	RetryEvery time.Duration
 
 	TLS  TLSConfig
@@ -95,26 +95,29 @@ type Config struct {
 
 	// Verify reads every record back after the window.
 	Verify bool
-	// VerifyLive verifies with consumers that follow the producers during the run, so that retention may be active. It
-	// implies Verify. The Consumers do the verifying; if there are none, one consumer verifies with large fetches,
-	// which cost less CPU, and measures no latency.
+	// VerifyLive verifies the records during the run, with consumers that follow the producers. Verification then works
+	// even while retention deletes records. VerifyLive implies Verify. If the field Consumers is set, those consumers
+	// do the verifying. Otherwise one extra consumer does it. That consumer measures no latency, and uses large fetches
+	// to save CPU.
 	VerifyLive bool
 
 	// UntilSteady ends the timed window as soon as throughput and latency have been level for SteadyFor. Duration is
-	// then the longest window, by default 10 min.
+	// then the maximum length of the window, and defaults to 10 min.
 	UntilSteady bool
-	// SteadyFor is at least 15 s. The default is 60 s, or half of Duration if that is less.
+	// SteadyFor is how long the load must be level before UntilSteady ends the window. The minimum is 15 s. The default
+	// is 60 s, or half of Duration if that is less.
 	SteadyFor time.Duration
 
-	// System, if set, is loaded instead of Kafka. Brokers then only indicates where the system runs, Kafka-specific
-	// settings are ignored, and the generator's capacity is not probed.
+	// System, if set, receives the load instead of a Kafka cluster. The field Brokers then only indicates where the
+	// system runs, Kafka-specific settings are ignored, and the generator's capacity is not probed.
 	System System
 	// Pending limits the unacknowledged records of one producer. The default is as many as fit in BufferedBytesMax.
 	Pending int
 
-	// BufferedBytesMax limits the bytes that one producer has queued or in flight. The default is 32 MiB in an open
-	// loop, so that a stall does not stop the schedule, and 4 MiB when saturating, because a larger buffer only adds
-	// queueing time. The default is reduced if all producers together would exceed 1 GiB.
+	// BufferedBytesMax limits the bytes that one producer has queued or in flight. In an open loop the default is 32
+	// MiB, so that the producer can keep to its schedule during a stall. In a saturating run the default is 4 MiB,
+	// because a larger buffer only adds queueing time. The default is reduced if all producers together would exceed 1
+	// GiB.
 	BufferedBytesMax int
 	// DeliveryTimeout limits how long the client tries to deliver a record; default 60 s. It does not abort an
 	// idempotent record that is in flight.
@@ -123,8 +126,8 @@ type Config struct {
 	DrainTimeout time.Duration
 	// ConnectTimeout limits connecting to the cluster and waiting for leaders; default 10 s.
 	ConnectTimeout time.Duration
-	// ProbeDuration is the length of the null-sink probe before the run. The default is 1 s, or 1 ms per closed-loop
-	// client if that is longer. A negative value skips the probe.
+	// ProbeDuration is how long the generator's capacity is measured before the run, against a fake broker that stores
+	// nothing. The default is 1 s, or 1 ms per closed-loop client if that is longer. A negative value skips this probe.
 	ProbeDuration time.Duration
 	// Capacity, if positive, is the generator's capacity in records/s from an earlier probe of the same load. The probe
 	// is then skipped.
@@ -152,17 +155,19 @@ type System interface {
 	// Ends returns the exclusive end offset of each partition. It is called before the first record and after the last
 	// response.
 	Ends(ctx context.Context) ([]int64, error)
-	// Read calls take for every record below ends, from one goroutine at a time and in order within a partition.
+	// Read calls the take callback for every record below the given end offsets. It must call it from one goroutine at
+	// a time, and in order within a partition.
 	Read(ctx context.Context, ends []int64, take func(*kgo.Record)) error
-	// Violation describes the guarantees of the system that the run found violated, or returns "".
+	// Violation describes which of the system's guarantees were violated during the run. It returns "" if none were.
 	Violation(r *Result) string
 	Close()
 }
 
 // Sender is the client of one producer. *kgo.Client implements it.
 type Sender interface {
-	// TryProduce sends a record without blocking. It calls promise exactly once, with the record's offset set or with
-	// an error. The error is ErrRefused if the record was definitely not stored. Calls of promises must be serialised.
+	// TryProduce sends a record without blocking. It calls the promise callback exactly once, either with the record's
+	// offset set or with an error. The error is ErrRefused if the record was definitely not stored. A Sender must not
+	// run two promise callbacks concurrently.
 	TryProduce(ctx context.Context, r *kgo.Record, promise func(*kgo.Record, error))
 	// Flush waits for the responses to all sent records.
 	Flush(ctx context.Context) error
@@ -266,7 +271,7 @@ func (c *Config) validate() error {
 	case c.Spread < 1:
 		return usage("spread %d: want at least one byte", c.Spread)
 	case c.RetryEvery != 0 && (c.RetryEvery < retryEveryMin || c.RetryEvery > time.Minute):
-		return usage("retry every %v: want %v to 1m", c.RetryEvery, retryEveryMin)
+		return usage("retry interval %v: want %v to 1m", c.RetryEvery, retryEveryMin)
 	case c.Duration < 0 || c.Warmup < 0 || c.Linger < 0 || c.ConnectTimeout < 0:
 		return usage("duration, warmup, linger and connect timeout must not be negative")
 	case c.Duration > 0 && c.Duration < 10*time.Millisecond:
@@ -295,7 +300,7 @@ func (c *Config) validateParts() error {
 	case !compresses:
 		return usage("compression %q: want none, gzip, snappy, lz4 or zstd", c.Compression)
 	case c.BufferedBytesMax < size.max():
-		return usage("buffered bytes %d cannot hold one record of %d bytes", c.BufferedBytesMax, size.max())
+		return usage("a buffer of %d bytes cannot hold one record of %d bytes", c.BufferedBytesMax, size.max())
 	case arrivals != Uniform && c.Rate == 0:
 		return usage("arrivals %s need a rate: without one there is no schedule", arrivals)
 	case arrivals == Step && c.Records > 0:

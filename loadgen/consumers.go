@@ -17,28 +17,29 @@ import (
 )
 
 const (
-	// A consumer that verifies and measures no latency waits for large fetches, which cost the brokers and itself
-	// less CPU per record.
+	// If a consumer only verifies and does not measure latency, it waits for large fetches. They cost less CPU per
+	// record, both on the brokers and in the consumer.
 	verifierFetchMin  = 1 << 20
 	verifierFetchWait = 100 * time.Millisecond
-	// refetchPause is how long a consumer waits after a broker rejected an offset that is within the partition's range.
+	// refetchPause is how long a consumer waits before it fetches again, if a broker rejected an offset that is within
+	// the partition's range.
 	refetchPause = 50 * time.Millisecond
-	// abandoned is the position of a partition that cannot be read any further.
+	// abandoned is stored as the consumer's position in a partition that cannot be read any further.
 	abandoned = math.MaxInt64
 )
 
-// consumers read the topic while it is written. Each partition belongs to one consumer. They form no group, so a
-// broker needs no coordinator.
+// consumers is the set of live consumers, which read the topic while it is being written. Each partition belongs to one
+// consumer. They do not form a consumer group, so the brokers need no group coordinator.
 type consumers struct {
 	load   *load
 	list   []*consumer
-	next   []atomic.Int64 // per partition: offset after the last one consumed; written by its consumer
+	next   []atomic.Int64 // next offset to consume in each partition; written by the partition's consumer
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 	errs   client.Errors
 }
 
-// consumer is one client and its goroutine.
+// consumer is one Kafka client and the goroutine that polls it.
 type consumer struct {
 	*consumers
 	cl    *kgo.Client
@@ -105,8 +106,9 @@ func (c *consumer) consume(ctx context.Context) {
 	}
 }
 
-// checkJump handles a partition that continues at a later offset without an error, as when the client resets its
-// position after a leader change. The offsets in between count as skipped only if they are below the log start.
+// checkJump handles a fetch that continues at a later offset than expected without an error. That can happen when the
+// client resets its position after a leader change. The offsets in between count as deleted by retention only if they
+// are below the log start.
 func (c *consumer) checkJump(ctx context.Context, partition int32, offset int64) {
 	next := c.next[partition].Load()
 	if c.audit == nil || offset <= next {
@@ -133,7 +135,8 @@ func (c *consumer) process(partition int32, records []*kgo.Record, now int64) {
 	c.next[partition].Store(records[len(records)-1].Offset + 1)
 }
 
-// measure records the end-to-end latencies. Only the collector's swap contends for the lock.
+// measure records the end-to-end latencies. Its lock is contended only when the collector goroutine swaps the
+// histograms.
 func (c *consumer) measure(records []*kgo.Record, now int64) {
 	c.rec.mu.Lock()
 	defer c.rec.mu.Unlock()
@@ -168,8 +171,8 @@ func (c *consumer) handleError(p kgo.FetchTopicPartition) {
 	}
 }
 
-// resume handles OFFSET_OUT_OF_RANGE by moving each partition to the nearest offset that still exists. If it cannot
-// list the offsets, the next fetch fails in the same way and resume runs again.
+// resume handles OFFSET_OUT_OF_RANGE by moving the position in each partition to the nearest offset that still exists.
+// If the offsets cannot be listed, the next fetch fails with the same error and this method runs again.
 func (c *consumer) resume(ctx context.Context, partitions []int32) {
 	ctx, cancel := context.WithTimeout(ctx, c.load.cfg.ConnectTimeout)
 	defer cancel()
@@ -208,8 +211,8 @@ func (c *consumer) moveTo(partition int32, to int64) {
 	c.next[partition].Store(to)
 }
 
-// checkEnds finds a truncation that the consumer has not noticed before it stopped: a partition that ends below
-// acknowledged records that the consumer has read.
+// checkEnds detects truncations that the consumer had not noticed when it stopped. A partition was truncated if its end
+// offset is now below an acknowledged record that the consumer has read.
 func (c *consumer) checkEnds(final, acknowledged []int64) {
 	for p, audited := range c.audit.parts {
 		next := c.next[p].Load()
@@ -219,7 +222,7 @@ func (c *consumer) checkEnds(final, acknowledged []int64) {
 	}
 }
 
-// behind returns how many offsets the consumers must still read to reach ends.
+// behind returns how many offsets the consumers must still read to reach the given end offsets.
 func (c *consumers) behind(ends []int64) (n int64) {
 	for p, end := range ends {
 		n += max(0, end-c.next[p].Load())
@@ -227,8 +230,8 @@ func (c *consumers) behind(ends []int64) (n int64) {
 	return n
 }
 
-// catchUp waits until every partition is consumed up to ends, for at most Config.DrainTimeout. If the consumers
-// verify, the timeout restarts whenever they advance, unless ctx has ended.
+// catchUp waits until every partition is consumed up to the given end offsets, for at most Config.DrainTimeout. With
+// live verification, the timeout restarts whenever the consumers advance, unless ctx has ended.
 func (c *consumers) catchUp(ctx context.Context, ends []int64) error {
 	cfg := c.load.cfg
 	left, since := c.behind(ends), time.Now()
@@ -246,7 +249,7 @@ func (c *consumers) catchUp(ctx context.Context, ends []int64) error {
 	return nil
 }
 
-// close stops and joins the consumers. It may be called more than once.
+// close stops the consumers and waits for their goroutines. It may be called more than once.
 func (c *consumers) close() {
 	c.cancel()
 	c.wg.Wait()

@@ -2,10 +2,10 @@
 // verifies that every record was stored correctly.
 //
 // It uses only the public protocol, through franz-go, and never imports the engine. The same command and report
-// therefore work for Apache Kafka 2.1+, Redpanda and dyno. A system with another protocol supplies its own client
-// (Config.System), so all systems share one clock, report and verification. For such a system, throughput is counted
-// from the records acknowledged when the window began, because a saturated NATS takes seconds to report its end
-// offsets. Comparing runs and judging performance is the job of package bench.
+// therefore work for Apache Kafka 2.1+, Redpanda and dyno. A system with another protocol, such as NATS, supplies its
+// own client (Config.System), so all systems share one clock, report and verification. For such a system, the start of
+// the timed window is marked by the count of acknowledged records instead of by the end offsets, because a saturated
+// NATS takes seconds to report them. Comparing runs and judging performance is the job of package bench.
 //
 // # Usage
 //
@@ -26,35 +26,39 @@
 //	delay    = sent - intended         time lost in the generator or waiting for a free buffer
 //	e2e      = consumed - intended     measured by a live consumer in this process, on the same clock
 //
-// A sender wakes at most every 100 us. Above a mean rate of 12,500 records/s the interval is 8 ns times the rate, up to
-// 1 ms (see WakeEvery). Records that fell due in between are sent together, and their wait counts as delay.
+// A sender goroutine wakes at most once every 100 us. Above a mean rate of 12,500 records/s, that interval grows in
+// proportion to the rate, up to 1 ms at 125,000 records/s (see WakeEvery). Records that become due between two wake-ups
+// are sent together, and their wait counts as delay.
 //
-// A late record keeps its intended time; the schedule is never shifted. Without a schedule (closed loop or saturating),
-// intended equals sent, so response equals service and delay is not measured. The histograms contain only records whose
-// intended time is in the timed window, which follows the warm-up.
+// A late record keeps its intended time, because the schedule is never shifted. A closed-loop or saturating run has no
+// schedule. There, the intended time equals the sent time, so the response time equals the service time and delay is
+// not measured. The histograms contain only records whose intended time is in the timed window, which follows the
+// warm-up.
 //
-// A record of the window that was never acknowledged (unsent, unknown or failed) still enters the response histogram,
-// with a lower bound: the time from intended to the end of the window, or to the record's failure if that is later.
-// These censored values are counted in Detail.Censored. In an interrupted run, the time of the interruption replaces
-// the end of the window. Service and delay contain only acknowledged records, except that without a schedule the
-// service histogram is the response histogram, including its censored values.
+// A record of the window that was never acknowledged (unsent, unknown or failed) still enters the response histogram.
+// Its value is a lower bound: the time from its intended time to the end of the window, or to its failure if that is
+// later. Such values are called censored, and are counted in Detail.Censored. In an interrupted run, the time of the
+// interruption replaces the end of the window. The service and delay histograms contain only acknowledged records. The
+// exception is a run without a schedule, in which the service histogram is the response histogram and so includes the
+// censored values.
 //
 // # Counts
 //
-// The counts sent, acked, failed and unknown, and the verification, cover the whole run, so a record lost during the
-// warm-up counts as lost. Throughput covers only the timed window, and counts the records of this run that the
-// partitions' end offsets confirm. For Read, it counts the records that the clients received. At acks 0 brokers do not
-// respond, so acked means written to the socket, and response and service are not measured.
+// The verification and the counts of sent, acked, failed and unknown records cover the whole run, so a record lost
+// during the warm-up counts as lost. Throughput covers only the timed window, and counts the records of this run that
+// the partitions' end offsets confirm. For the function Read, throughput counts the records that the clients received.
+// At acks 0 brokers do not respond, so "acked" means written to the socket, and response and service times are not
+// measured.
 //
 // # Invariants
 //
 //   - sent = acked + failed + unknown once Run has returned.
-//   - A producer's ledger needs no lock. One goroutine, the sender, stamps the records, and the client library calls
-//     the promises that settle them serially. The verifier reads the ledger only after both have finished. A live
-//     verifier tracks the records it has seen separately, and compares them with the ledger at the end.
-//   - Recording a latency does not allocate, and contends for a lock only with the epoch swap once a second.
-//   - Slots and histograms have a fixed size. The ledger grows by about 0.125 bits per settled record, or 0.44 bits
-//     with verification, and each second adds a few kilobytes of encoded histograms.
+//   - A producer's ledger of record outcomes needs no lock. One sender goroutine numbers the records, and the client
+//     library reports their outcomes through serial callbacks (promises). The verifier reads the ledger only after both
+//     have finished. A live verifier tracks what it has read separately, and compares that with the ledger at the end.
+//   - Recording a latency does not allocate. Its lock is contended only once a second, when the histograms are swapped.
+//   - Record buffers (slots) and histograms have a fixed size. The ledger grows by about 0.125 bits per completed
+//     record, or 0.44 bits with verification. Each second adds a few kilobytes of encoded histograms.
 //
 // # Files
 //

@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// seconds returns the intervals, with times relative to the start of the run.
+// seconds returns the run's one-second intervals, with times relative to the start of the run.
 func (r *Result) seconds() []interval {
 	list := slices.Clone(r.intervals)
 	for i := range list {
@@ -111,11 +111,11 @@ func writeFile(path string, write func(io.Writer) error) error {
 }
 
 const (
-	hgrmTicks = 5   // percentile lines per halving, as HdrHistogram's plotter expects
+	hgrmTicks = 5   // percentile lines per halving of the distance to 100 %, as HdrHistogram's plotter expects
 	hgrmScale = 1e6 // ns -> ms
 )
 
-// WritePercentiles writes a histogram of ns as an .hgrm percentile table in ms.
+// WritePercentiles writes a histogram of nanoseconds as an .hgrm percentile table in milliseconds.
 func WritePercentiles(w io.Writer, h *hdr.Histogram) error {
 	_, err := h.PercentilesPrint(w, hgrmTicks, hgrmScale)
 	return err

@@ -7,15 +7,15 @@ import (
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Histograms count ns from 1 us to 10 min with three significant digits. Each takes about 180 KiB and has an error of
-// at most 0.1 %.
+// The histograms hold nanoseconds, and cover 1 us to 10 min with three significant digits. Each histogram takes about
+// 180 KiB and has an error of at most 0.1 %.
 const (
 	histLow    = 1_000
 	histHigh   = 600_000_000_000
 	histDigits = 3
 )
 
-// series is one measured quantity.
+// series identifies one kind of latency: response, service, delay or end-to-end.
 type series int
 
 const (
@@ -30,7 +30,7 @@ var seriesNames = [seriesCount]string{"response", "service", "delay", "e2e"}
 
 func newHist() *hdr.Histogram { return hdr.New(histLow, histHigh, histDigits) }
 
-// epoch holds the measurements of a recorder between two swaps.
+// epoch holds the measurements that a recorder takes between two collections, which are normally one second apart.
 type epoch struct {
 	hist     [seriesCount]*hdr.Histogram // nil for a series this recorder does not measure
 	overflow int64                       // values above histHigh, which are recorded as histHigh
@@ -39,7 +39,7 @@ type epoch struct {
 	failed   int64
 	unknown  int64
 	timed    int64 // acknowledged records of the timed window
-	after    int64 // timed records that were acknowledged after the window ended
+	after    int64 // records of the timed window that were acknowledged after it ended
 	censored int64 // unacknowledged records whose response time was recorded as a lower bound
 	consumed int64
 }
@@ -75,12 +75,14 @@ func (e *epoch) censor(atLeast int64) {
 	}
 }
 
-// recorder owns two epochs. Writers record into the active epoch under mu. Once a second the collector swaps the epochs
-// under mu and then reads the idle epoch without the lock, so the lock is never held during a merge.
+// recorder accumulates latencies and counts in two alternating epochs. Writers record into the active epoch under mu.
+// Once a second, the collector goroutine swaps the epochs under mu and then reads the idle epoch without the lock. The
+// lock is therefore never held while histograms are merged.
 //
-// A mutex costs about as much as the usual atomic phaser, whose two sequentially consistent stores took 9.6 ns against
-// 9.8 ns for an uncontended Lock and Unlock on the same machine. A mutex also allows several writers, which closed-loop
-// clients need because each client calls promises on its own goroutine.
+// The usual alternative to the mutex is HdrHistogram's atomic phaser, but both cost about the same. On one machine, the
+// phaser's two sequentially consistent stores took 9.6 ns, and an uncontended Lock and Unlock took 9.8 ns. A mutex also
+// allows several writers. Closed-loop clients need that, because each client runs its produce callbacks on its own
+// goroutine.
 type recorder struct {
 	mu     sync.Mutex
 	active *epoch // guarded by mu
@@ -106,10 +108,10 @@ func (r *recorder) swap() *epoch {
 	return r.idle
 }
 
-// interval is one second of the run, merged over all recorders, and one line of series.jsonl. Its latencies belong to
-// the records that completed in that second.
+// interval holds the measurements of all recorders for one second of the run. It is written as one line of
+// series.jsonl. Its latencies belong to the records that completed in that second.
 type interval struct {
-	StartNs      int64      `json:"start_ns"` // on the run's clock; the file counts from the start of the run
+	StartNs      int64      `json:"start_ns"` // on the run's clock; in the file, relative to the start of the run
 	EndNs        int64      `json:"end_ns"`
 	Warmup       bool       `json:"warmup"`
 	Sent         int64      `json:"sent"`
@@ -144,7 +146,7 @@ func QuantilesOf(h *hdr.Histogram) *Quantiles {
 	return &Quantiles{P50: v[0], P90: v[1], P99: v[2], P999: v[3], Max: h.Max()}
 }
 
-// tally merges the recorders of a run and stores its intervals. The collector owns it.
+// tally merges the measurements of a run's recorders and stores them as intervals. The collector goroutine owns it.
 type tally struct {
 	recorders []*recorder
 	scratch   [seriesCount]*hdr.Histogram
@@ -161,7 +163,7 @@ func newTally(recorders []*recorder) *tally {
 	return t
 }
 
-// collect swaps every recorder and appends the interval [start, end).
+// collect takes the latest measurements from every recorder and appends them as the interval [start, end).
 func (t *tally) collect(start, end int64, warmup bool) (*interval, error) {
 	for _, h := range t.scratch {
 		h.Reset()
@@ -197,7 +199,7 @@ func (t *tally) collect(start, end int64, warmup bool) (*interval, error) {
 	return &t.intervals[len(t.intervals)-1], nil
 }
 
-// add sums the counters, not the histograms.
+// add adds the counters of o to e. It does not merge the histograms.
 func (e *epoch) add(o *epoch) {
 	e.overflow += o.overflow
 	e.acked += o.acked

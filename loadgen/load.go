@@ -18,16 +18,16 @@ import (
 	"dyno/loadgen/internal/nullsink"
 )
 
-// load is a running generator: the producers, the collector and any live consumers. It owns their goroutines. drive
-// waits for the senders and the collector, and close waits for the clients. The null-sink probe and the real run both
-// use this type.
+// load is a running generator. It owns the goroutines of the producers, of the collector that gathers their
+// measurements, and of any live consumers. The drive method waits for the senders and the collector, and the close
+// method waits for the clients. The capacity probe and the real run both use this type.
 type load struct {
 	cfg        *Config
 	clk        *clock
 	run        uint64
 	partitions int
 	win        window
-	budget     atomic.Int64 // timed records left to send in a closed-loop or saturating run that ends by count
+	budget     atomic.Int64 // records left in the timed window, if Config.Records is set and there is no schedule
 	stopped    atomic.Bool
 	silent     atomic.Bool // the load stopped because the cluster no longer responded
 	errs       client.Errors
@@ -38,24 +38,25 @@ type load struct {
 	tally     *tally
 	cons      *consumers
 	from      []int64       // offsets the live consumers start at
-	topic     *client.Topic // nil if a System is loaded
+	topic     *client.Topic // nil if Config.System is set
 	behind    error         // why the live consumers did not reach the end
 	ends      func(context.Context) ([]int64, error)
 	markWarm  func()             // called once, as the timed window begins after a warm-up; may block on the network
 	stop      context.CancelFunc // stops the senders
 	begun     time.Time
-	until     int64 // when the window ended or the run was interrupted; 0 if the run ends by count
-	sentUntil int64 // equals until, or the time of the last send if the run ends by count
+	until     int64 // when the window ended or the run was interrupted; 0 if Config.Records ends the run
+	sentUntil int64 // like the field until, but the time of the last send if Config.Records ends the run
 
-	deadline      *time.Timer // cancels senders still waiting after the window; nil if the run ends by count
+	deadline      *time.Timer // cancels senders still waiting after the window; nil with Config.Records
 	reachedSteady atomic.Bool // Config.UntilSteady has ended the window
 }
 
-// recordersMax is the number of recorders that closed-loop clients, or the clients of a System, share. A recorder takes
-// 1 MiB, and each such client completes at most about 10,000 records/s.
+// recordersMax is the number of latency recorders that are shared by closed-loop clients, or by the clients of a
+// System. Sharing saves memory, because a recorder takes 1 MiB. Each such client completes at most about 10,000
+// records/s.
 const recordersMax = 4
 
-// startDelay is how long live consumers get to connect before the first record.
+// startDelay is how long the first record is delayed so that live consumers can connect.
 const startDelay = 300 * time.Millisecond
 
 func newLoad(cfg *Config, shared []kgo.Opt, heard *client.Witness, partitions int) *load {
@@ -74,7 +75,7 @@ func newLoad(cfg *Config, shared []kgo.Opt, heard *client.Witness, partitions in
 	return l
 }
 
-// close closes all clients. Closing a producer's client again after drive is harmless.
+// close closes all clients. It does no harm that the drive method may already have closed the producers' clients.
 func (l *load) close() {
 	for _, p := range l.producers {
 		if p.cl != nil {
@@ -87,7 +88,7 @@ func (l *load) close() {
 }
 
 // connect opens every producer's connections and loads its metadata, so that the first record does not wait for them.
-// lead lists the leader of each partition; only these brokers must be reachable.
+// The slice lead holds the leader of each partition. Only those brokers must be reachable.
 func (l *load) connect(ctx context.Context, lead []int32) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -108,12 +109,12 @@ func (l *load) connect(ctx context.Context, lead []int32) error {
 
 const (
 	connectAtOnce = 48                    // below Kafka's default listen backlog of 50
-	connectEach   = 10 * time.Millisecond // added to the connect timeout per client, which needs about 3 ms of CPU
+	connectEach   = 10 * time.Millisecond // extra connect timeout per client; a client needs about 3 ms of CPU
 )
 
 // connect prepares one producer. It produces a record to partition -1, which makes the client load the topic's metadata
-// and then fail the record without sending it. A closed loop may have thousands of clients, so it then closes the
-// connections that were used only for this setup. A client reconnects on demand.
+// and then fail the record without sending it. A closed loop may have thousands of clients, so in that mode connect
+// then closes the connections that were used only for this setup. A client reconnects on demand.
 func (p *producer) connect(ctx context.Context, lead []int32) error {
 	cfg := p.load.cfg
 	if cfg.System != nil {
@@ -179,14 +180,15 @@ func (d *connTracker) take(last bool) (conns []net.Conn) {
 	return conns
 }
 
-// drive runs the warm-up, the timed window and the drain. It returns when every record is settled and all goroutines
-// except the consumers have exited. If ctx is cancelled, sending stops and the drain begins.
+// drive runs the warm-up and the timed window, and then waits for the outstanding responses (the drain). It returns
+// when every record has an outcome and all goroutines except the consumers have exited. If ctx is cancelled, sending
+// stops and the drain begins.
 func (l *load) drive(ctx context.Context) error {
 	if err := l.initWindow(); err != nil {
 		return err
 	}
-	// Only l.stop cancels sendCtx. A sender that saw the cancellation before stopped was set would count the rest of
-	// the window as unsent.
+	// Only l.stop cancels sendCtx, and it sets l.stopped first. If a sender saw the cancellation without that flag, it
+	// would count the rest of the window as unsent.
 	sendCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	l.stop = func() { l.stopped.Store(true); stop() }
@@ -231,7 +233,7 @@ func (l *load) drive(ctx context.Context) error {
 	return errors.Join(sendErr, finishErr, collectErr)
 }
 
-// rejectedDrainTimeout shortens the drain if the brokers have rejected every record so far.
+// rejectedDrainTimeout limits the wait for outstanding responses if the brokers have rejected every record so far.
 const rejectedDrainTimeout = time.Second
 
 // onlyRefusals reports whether a batch or connection was rejected and no record has been acknowledged yet.
@@ -259,8 +261,8 @@ func (l *load) initWindow() (err error) {
 	return err
 }
 
-// sendTimeLeft returns how much longer a sender may wait for a slot: until the end of the window, plus the grace period
-// in an open loop.
+// sendTimeLeft returns how much longer a sender may wait for a free record buffer. It may wait until the end of the
+// window, and in an open loop also for the grace period after it.
 func (l *load) sendTimeLeft() time.Duration {
 	last := l.win.end.Load()
 	if l.cfg.Rate > 0 {
@@ -280,7 +282,7 @@ func (l *load) endIfSteady() {
 	l.deadline.Reset(l.sendTimeLeft())
 }
 
-// send runs the senders to the end of their window.
+// send runs all senders until the timed window ends.
 func (l *load) send(ctx context.Context) error {
 	if !client.Sleep(ctx, time.Duration(l.win.start-l.clk.now())) {
 		return nil
@@ -304,9 +306,9 @@ func (l *load) send(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// waitClosed waits for the closed-loop clients. A client stops at its first response after the window, so an
-// unresponsive cluster would block it indefinitely. The wait therefore ends with the window, and the drain settles the
-// remaining records.
+// waitClosed waits for the closed-loop clients to stop. A client stops at its first response after the window, which
+// never comes if the cluster is unresponsive. The wait therefore ends with the window, and the finish method deals with
+// the remaining records.
 func (l *load) waitClosed(ctx context.Context) {
 	for _, p := range l.producers {
 		select {
@@ -317,7 +319,7 @@ func (l *load) waitClosed(ctx context.Context) {
 	}
 }
 
-// finish drains all producers concurrently.
+// finish waits for the outstanding responses of all producers concurrently.
 func (l *load) finish(drain context.Context) error {
 	l.stopped.Store(true)
 	errs := make([]error, len(l.producers))
@@ -329,8 +331,8 @@ func (l *load) finish(drain context.Context) error {
 	return errors.Join(errs...)
 }
 
-// catchUp waits up to Config.DrainTimeout for the live consumers to read all records. A failure is recorded but does
-// not discard the result.
+// catchUp waits up to Config.DrainTimeout for the live consumers to read all records. If they do not, catchUp records
+// the error, and the run still has a result.
 func (l *load) catchUp(ctx context.Context) {
 	listing, cancel := context.WithTimeout(context.Background(), l.cfg.DrainTimeout)
 	defer cancel()
@@ -346,8 +348,8 @@ func (l *load) catchUp(ctx context.Context) {
 
 const collectEvery = time.Second
 
-// collect swaps the recorders once a second until quit is closed, and then once more. It also stops a run that ends by
-// count if no response arrives for Config.DrainTimeout.
+// collect gathers the recorders' measurements once a second, and a last time when the quit channel is closed. If the
+// run is limited by Config.Records, collect also stops it when no response arrives for Config.DrainTimeout.
 func (l *load) collect(quit <-chan struct{}) error {
 	tick := time.NewTicker(collectEvery)
 	defer tick.Stop()
@@ -361,7 +363,7 @@ func (l *load) collect(quit <-chan struct{}) error {
 		}
 		now := l.clk.now()
 		l.clk.adjust(now)
-		if now <= from { // still in the consumers' head start
+		if now <= from { // the load has not started, because the consumers are still connecting
 			continue
 		}
 		allSent, allFull := l.count()
@@ -380,7 +382,8 @@ func (l *load) collect(quit <-chan struct{}) error {
 			if l.onlyRefusals() && now-l.win.start > int64(l.cfg.ConnectTimeout) {
 				l.stop()
 			} else if l.win.end.Load() == 0 && now-heard > int64(l.cfg.DrainTimeout) {
-				// Only a run that ends by count is stopped. A timed run ends by itself, and the cluster may recover.
+				// Stop only a run that is limited by a record count. A run with a duration ends by itself, and the
+				// cluster may recover before then.
 				l.silent.Store(true)
 				l.stop()
 			}
@@ -396,7 +399,7 @@ func (l *load) collect(quit <-chan struct{}) error {
 	return nil
 }
 
-// count returns the number of records sent and the number of times that no slot was free.
+// count returns the number of records sent, and how often a sender found no free record buffer.
 func (l *load) count() (sent, full int64) {
 	for _, p := range l.producers {
 		sent += p.sent.Load()
@@ -434,13 +437,13 @@ func (l *load) progress(iv *interval, now, sent int64) Progress {
 	return p
 }
 
-// nullSinkBuffer is the null sink's read buffer per connection. A closed loop uses a smaller buffer, because it may
-// have thousands of clients with one record in flight each.
+// nullSinkBuffer is the size of the null sink's read buffer for each connection. A closed loop uses a smaller buffer
+// than this, because it may have thousands of clients with one record in flight each.
 const nullSinkBuffer = 256 << 10
 
-// probeCapacity runs the generator against a null sink and returns its capacity in records/s. For an open loop the
-// probe saturates, to find the highest rate that a schedule could reach. The sink uses plain TCP, so the result
-// excludes the client's cost of TLS.
+// probeCapacity runs the generator against a null sink and returns the generator's capacity in records/s. For an open
+// loop, the probe sends as fast as possible, to find the highest rate that a schedule could reach. The sink uses plain
+// TCP, so the result excludes the client's cost of TLS.
 func probeCapacity(ctx context.Context, cfg *Config, partitions int) (rate float64, err error) {
 	buffer := nullSinkBuffer
 	if cfg.ClosedLoop > 0 {
@@ -457,7 +460,7 @@ func probeCapacity(ctx context.Context, cfg *Config, partitions int) (rate float
 	c.TLS, c.SASL = TLSConfig{}, SASLConfig{}
 	c.Consumers, c.Progress, c.Acked = 0, nil, nil
 	c.Verify, c.VerifyLive, c.UntilSteady = false, false, false
-	// Use the buffer size of a saturating run, because a larger buffer only lengthens the drain.
+	// Use the buffer size of a saturating run, because a larger buffer only takes longer to empty at the end.
 	c.BufferedBytesMax = min(c.BufferedBytesMax, max(saturatingBytesMax, c.Workload.Size.max()))
 	heard := client.NewWitness()
 	shared, err := clientOpts(ctx, &c, heard)
@@ -469,7 +472,7 @@ func probeCapacity(ctx context.Context, cfg *Config, partitions int) (rate float
 	if err := l.connect(ctx, make([]int32, partitions)); err != nil {
 		return 0, fmt.Errorf("null sink: %w", err)
 	}
-	// Count every acknowledgement from the start of the window to the end of the drain, and divide by that whole time.
+	// Count every acknowledgement from the start of the window to the last response, and divide by that whole time.
 	var from, before, last int64
 	l.markWarm = func() { from, before = l.clk.now(), l.acked() }
 	if err := l.drive(ctx); err != nil {

@@ -13,11 +13,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// clock is the run's monotonic clock, in ns. A manual clock advances only by sleeping, for single-goroutine
-// simulations.
+// clock is the run's monotonic clock, in ns. In single-goroutine simulations the clock is manual, which means that it
+// advances only when a sender sleeps.
 type clock struct {
 	base   time.Time
-	wall   time.Time // base without its monotonic reading, for deriving wall times without a clock read
+	wall   time.Time // the start time without its monotonic reading; wall times are computed from it
 	manual *int64
 	ahead  atomic.Int64 // ns by which the wall clock was stepped since the start; see adjust
 }
@@ -34,8 +34,8 @@ func (c *clock) now() int64 {
 	return int64(time.Since(c.base))
 }
 
-// adjust tracks steps of the wall clock. The client computes a record's age from its timestamp, and would time out
-// records with stale timestamps.
+// adjust detects steps of the wall clock, so that record timestamps follow them. The client computes a record's age
+// from its timestamp, and would time out records with stale timestamps.
 func (c *clock) adjust(ns int64) {
 	if c.manual == nil {
 		c.ahead.Store(int64(time.Now().Round(0).Sub(c.wallAt(ns))))
@@ -48,7 +48,7 @@ func (c *clock) stamp(ns int64) time.Time { return c.wallAt(ns + c.ahead.Load())
 // wallAt returns the wall time at ns, ignoring any steps of the wall clock since the start.
 func (c *clock) wallAt(ns int64) time.Time { return c.wall.Add(time.Duration(ns)) }
 
-// sleepMax limits one sleep, so that a sender notices when the load is stopped.
+// sleepMax limits the length of one sleep, so that a sender soon notices when the load is stopped.
 const sleepMax = 50 * time.Millisecond
 
 // cpuSeconds returns the user and system CPU time that this process has used.

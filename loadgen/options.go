@@ -42,8 +42,8 @@ func ReadClientProperties(path string) (brokers []string, t TLSConfig, s SASLCon
 	return brokers, t, s, err
 }
 
-// clientOpts returns the options common to all clients of a run: the brokers, authentication and the Witness. ctx
-// cancels the request to a token endpoint. It fails with ErrUsage or ErrUnreachable.
+// clientOpts returns the options common to all clients of a run: the brokers, authentication and the Witness.
+// Cancelling ctx aborts a request to a token endpoint. The function fails with ErrUsage or ErrUnreachable.
 //
 // By default, franz-go treats an EOF before the first response as a misconfiguration and fails the records. A run
 // checks the connection before it starts producers, so an EOF means that a broker is restarting. AlwaysRetryEOF makes
@@ -61,8 +61,8 @@ func clientOpts(ctx context.Context, cfg *Config, witness *client.Witness) ([]kg
 	return append(opts, in...), err
 }
 
-// LoginOpts returns the client options for TLS and SASL. ctx cancels the request to a token endpoint. It fails with
-// ErrUsage or ErrUnreachable.
+// LoginOpts returns the client options for TLS and SASL. Cancelling ctx aborts a request to a token endpoint. The
+// function fails with ErrUsage or ErrUnreachable.
 func LoginOpts(ctx context.Context, t TLSConfig, s SASLConfig) (opts []kgo.Opt, err error) {
 	if err := checkLogin(&t, &s); err != nil {
 		return nil, err
@@ -97,7 +97,7 @@ func checkLogin(t *TLSConfig, s *SASLConfig) error {
 	return nil
 }
 
-// advise appends to a connection error the setting that would fix it, if the cause suggests one.
+// advise appends a hint to a connection error, if the cause of the error suggests a setting that would fix it.
 func (c *Config) advise(err error) error {
 	var (
 		answered  *kerr.Error
@@ -148,12 +148,13 @@ var codecs = map[string]kgo.CompressionCodec{
 	"lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
 }
 
-// producerOpts returns the options of one producer: manual partitioning, no linger by default, and Inflight requests in
-// flight at every acks level. An idempotent client always keeps 5 requests in flight; without idempotence its default
-// is 1.
+// producerOpts returns the client options of one producer. They select manual partitioning and, by default, no linger.
+// At every acks level, the client keeps Config.Inflight requests in flight. An idempotent client always keeps 5,
+// whereas franz-go's default without idempotence is 1.
 //
-// The client's record limit is higher than the number of slots, so that backpressure comes from the ring of slots. The
-// headroom is needed because the client decrements its count only after the promise that frees the slot.
+// The client may buffer more records than the producer has record buffers (slots), so that backpressure comes only from
+// running out of slots. The headroom is needed because the client decrements its count of buffered records only after
+// the callback that frees the slot has returned.
 func producerOpts(cfg *Config, shared []kgo.Opt) []kgo.Opt {
 	opts := append(slices.Clip(shared),
 		kgo.ClientID(client.ID),

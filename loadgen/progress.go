@@ -20,9 +20,9 @@ type Progress struct {
 	P99     int64         `json:"response_p99_ns"`
 }
 
-// NewProgress returns a function for Config.Progress that writes to w. On a terminal it updates one line in place;
-// otherwise it writes one JSON line per second. done clears the line. The two functions must not be called
-// concurrently.
+// NewProgress returns a function for Config.Progress that writes to w. On a terminal, the function updates one line in
+// place. Otherwise it writes one JSON line per second. The second returned function clears the terminal line. The two
+// functions must not be called concurrently.
 func NewProgress(w io.Writer, terminal bool) (report func(Progress), done func()) {
 	if !terminal {
 		enc := json.NewEncoder(w)

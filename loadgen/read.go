@@ -19,11 +19,11 @@ import (
 	"dyno/loadgen/internal/proof"
 )
 
-// modeRead is Detail.Mode of a run that sends nothing.
+// modeRead is the value of Detail.Mode for a run that only reads.
 const modeRead = "read"
 
 // Read reads the current contents of cfg.Topic as fast as possible, and sends nothing. The partitions are divided among
-// cfg.Consumers clients (default 1), and each is read from its log start to its end.
+// cfg.Consumers clients (default 1). Each partition is read from its log start to its end.
 //
 // Read verifies the checksum of every batch, and the checksum in every record that a load generator wrote. Other
 // records count as foreign. A batch that cannot be decoded counts as corrupted, and the rest of its partition is
@@ -70,7 +70,7 @@ func (s *session) partitionBounds(ctx context.Context) (err error) {
 	return nil
 }
 
-// readCounts accumulates the counts of all readers of a Read.
+// readCounts accumulates the counts of all clients during one call of Read.
 type readCounts struct {
 	mu    sync.Mutex
 	v     Verification // guarded by mu
@@ -169,12 +169,12 @@ func (s *session) readResult(n *readCounts, begun time.Time) *Result {
 	return r
 }
 
-// Reread reads the current contents of cfg.Topic from offset 0 with one client, repeats that for the given number of
-// passes, and returns the total number of records. It calls ready once, after setup and before the first fetch. It
+// Reread uses one client to read the current contents of cfg.Topic from offset 0, for the given number of passes. It
+// returns the total number of records. It calls the ready callback once, after setup and before the first fetch. It
 // verifies only batch checksums, not the contents of records.
 //
-// It returns ErrIncomplete if no record arrives for cfg.DrainTimeout or 10 s, whichever is longer. It may also fail
-// with ErrUsage, ErrUnreachable, or the error of ready or ctx.
+// Reread returns ErrIncomplete if no record arrives for cfg.DrainTimeout or 10 s, whichever is longer. It may also fail
+// with ErrUsage, ErrUnreachable, the callback's error or the context's error.
 func Reread(ctx context.Context, cfg Config, passes int, ready func() error) (records int64, err error) {
 	s := &session{cfg: cfg}
 	defer s.close()
@@ -206,13 +206,13 @@ func Reread(ctx context.Context, cfg Config, passes int, ready func() error) (re
 	return records, nil
 }
 
-// readStallMin is the minimum time without a record after which a read fails.
+// readStallMin is the lower limit for the timeout that fails a read when no record arrives.
 const readStallMin = 10 * time.Second
 
 // read uses a new client to read the partitions i, i+n, i+2n and so on, from s.first up to but excluding s.final. It
-// calls take with the records of one partition at a time; take must not retain them. It calls broken for a batch that
-// cannot be decoded. If broken returns an error, read returns that error; otherwise read skips the rest of the
-// partition.
+// passes the records of one partition at a time to the take callback, which must not retain them. It reports a batch
+// that cannot be decoded to the broken callback. If that callback returns an error, read returns the error. Otherwise
+// read skips the rest of the partition.
 //
 // read returns ErrIncomplete if no record arrives for too long, if a fetch fails, or if ctx is cancelled. It returns
 // ErrUsage if the client options are invalid.
@@ -221,7 +221,7 @@ func (s *session) read(ctx context.Context, i, n int, take func([]*kgo.Record),
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	timeout := max(s.cfg.DrainTimeout, readStallMin)
-	stall := time.AfterFunc(timeout, func() { cancel(fmt.Errorf("nothing read for %v", timeout)) })
+	stall := time.AfterFunc(timeout, func() { cancel(fmt.Errorf("no record arrived for %v", timeout)) })
 	defer stall.Stop()
 	if s.cfg.System != nil {
 		one := make([]*kgo.Record, 1)
@@ -235,7 +235,8 @@ func (s *session) read(ctx context.Context, i, n int, take func([]*kgo.Record),
 		}
 		return nil
 	}
-	at, next := map[int32]kgo.Offset{}, map[int32]int64{} // next has the position of each unfinished partition
+	// The map next holds the position in each unfinished partition.
+	at, next := map[int32]kgo.Offset{}, map[int32]int64{}
 	for p := i; p < len(s.first); p += n {
 		if s.first[p] < s.final[p] {
 			at[int32(p)], next[int32(p)] = kgo.NewOffset().At(s.first[p]), s.first[p]
@@ -286,15 +287,15 @@ func (s *session) read(ctx context.Context, i, n int, take func([]*kgo.Record),
 	return nil
 }
 
-// unfinishedError returns the error of a read that failed with cause. next has the positions of the unfinished
-// partitions.
+// unfinishedError returns the error for a read that stopped early with the given cause. The map next holds the
+// positions in the unfinished partitions.
 func unfinishedError(cause error, next map[int32]int64, final []int64) error {
 	p := slices.Min(slices.Collect(maps.Keys(next)))
 	return fmt.Errorf("%w: %w; %d partitions are unfinished, such as partition %d at offset %d of %d",
 		ErrIncomplete, cause, len(next), p, next[p], final[p])
 }
 
-// undecodable returns the partitions whose fetched data could not be decoded, and the first other error.
+// undecodable returns the partitions whose fetched data could not be decoded, and the first error of any other kind.
 func undecodable(topic string, fetches kgo.Fetches) (damaged []int32, err error) {
 	fetches.EachError(func(t string, p int32, e error) {
 		if !isUndecodable(topic, t, p, e) {

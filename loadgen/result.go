@@ -42,7 +42,8 @@ type Report struct {
 	ClientCPUS float64    `json:"client_cpu_s"`
 	// Throttled is how long the cluster's quotas throttled the clients during the timed window.
 	Throttled time.Duration `json:"throttled_ns"`
-	// Unchecked is Verification.Unchecked. A run is fully verified only if it is 0.
+	// Unchecked counts the records that retention deleted before they were verified. A run is fully verified only if
+	// the count is 0.
 	Unchecked *int64 `json:"unchecked"`
 	// Steady is false if throughput or latency shifted or drifted during the timed window. Steady and Steadiness are
 	// nil if the window is too short to judge, or if the schedule itself changes the rate.
@@ -78,10 +79,11 @@ type Detail struct {
 	// Backpressure counts how often a sender was ready to send a record but had no free slot.
 	Backpressure int64 `json:"backpressure"`
 	Unsent       int64 `json:"unsent"` // scheduled in the window and never sent
-	// After counts the records of the timed window that were acknowledged after it ended, which is the final backlog.
+	// After counts the records of the timed window that were acknowledged only after the window ended. They are the
+	// backlog at the end of the run.
 	After int64 `json:"answered_after"`
 	// Censored counts the records of the timed window that were due but never acknowledged (unsent, unknown or failed).
-	// Each has a lower bound as its response time: the time from its intended time to the end of the window.
+	// Their response times are recorded as lower bounds: the time from the scheduled send to the end of the window.
 	Censored     int64            `json:"censored"`
 	Late         int64            `json:"late"` // sent over 10 ms after their intended time
 	Overflow     int64            `json:"overflow"`
@@ -107,9 +109,9 @@ func (r *Result) JSON() ([]byte, error) {
 
 // Violation describes the violated guarantees. It returns "" if there are none or the run was not verified.
 //
-// At acks=all, which is idempotent, any lost, duplicated, reordered or corrupted record is a violation. So is a
-// rejected record that is present, or a record at a different offset than was acknowledged. At acks 1 and 0, and for
-// Read, only corruption is a violation.
+// At acks=all the producer is idempotent, so any lost, duplicated, reordered or corrupted record is a violation. It is
+// also a violation if a rejected record is in the log, or if a record is not at its acknowledged offset. At acks 1 and
+// 0, and for the result of Read, only corruption is a violation.
 func (r *Result) Violation() string {
 	v := r.Detail.Verification
 	switch {
@@ -139,7 +141,7 @@ func (r *Result) Incomplete() string {
 	return ""
 }
 
-// rareOffences describes the offences that Report has no field for, or returns "" if there were none.
+// rareOffences describes the kinds of violation that have no field in Report. It returns "" if there were none.
 func (v *Verification) rareOffences() (s string) {
 	if v.Refused > 0 {
 		s += fmt.Sprintf("; %d rejected but present", v.Refused)
@@ -153,8 +155,8 @@ func (v *Verification) rareOffences() (s string) {
 	return s
 }
 
-// Histogram returns the merged histogram of response, service, delay or e2e over the timed window, nil if it was not
-// measured. The caller must not change it.
+// Histogram returns the named histogram for the whole timed window. The names are response, service, delay and e2e. The
+// result is nil if that latency was not measured. The caller must not change the histogram.
 func (r *Result) Histogram(name string) *hdr.Histogram {
 	for s, n := range seriesNames {
 		if n == name {

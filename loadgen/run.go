@@ -12,7 +12,7 @@ import (
 	"dyno/loadgen/internal/client"
 )
 
-// session is one Run, Read or Reread in progress.
+// session holds the state of one call of Run, Read or Reread.
 type session struct {
 	cfg     Config
 	shared  []kgo.Opt // options common to all clients
@@ -21,7 +21,7 @@ type session struct {
 		Ends(ctx context.Context) ([]int64, error)
 		Close()
 	}
-	topic    *client.Topic // nil if a System is loaded
+	topic    *client.Topic // nil if Config.System is set
 	lead     []int32       // the broker that leads each partition
 	capacity float64
 	load     *load
@@ -32,8 +32,10 @@ type session struct {
 	ended     time.Time     // when the last record of the window was confirmed
 	cpu       float64       // CPU seconds used in the timed window
 	throttled time.Duration // time for which quotas throttled the clients in the timed window
-	endErr    error         // why the final end offsets could not be listed; final then has the acknowledged offsets
-	io        float64       // share of the window in which tasks waited for I/O; -1 if unknown
+	// endErr is set if the final end offsets could not be listed. The field final then holds the end offsets according
+	// to the acknowledgements.
+	endErr error
+	io     float64 // share of the window in which tasks waited for I/O; -1 if unknown
 }
 
 // mark is a snapshot of offsets and counters at the start of the timed window.
@@ -47,8 +49,9 @@ type mark struct {
 	err       error
 }
 
-// Run loads the cluster as configured. It blocks until the load is drained and, with cfg.Verify, read back. If ctx is
-// cancelled, Run stops sending, settles the sent records and returns the partial result with ErrInterrupted.
+// Run loads the cluster as configured. It blocks until every sent record has an outcome and, with cfg.Verify, has been
+// read back. If ctx is cancelled, Run stops sending, waits for the outcomes of the sent records, and returns the
+// partial result with ErrInterrupted.
 //
 // Run fails with ErrUsage, ErrUnreachable, ErrNothingAcked, ErrIncomplete or ErrInterrupted. It returns a result
 // together with an error in these cases:
@@ -158,8 +161,8 @@ func (s *session) open(ctx context.Context) (err error) {
 const filesSpare = 256
 
 // checkFiles checks that the open file limit allows the run's connections. The limit is effectively the hard limit,
-// because Go raises the soft limit at startup. A closed-loop client needs two descriptors: it opens a second connection
-// when its leader moves, and during the probe both ends of its connection are in this process.
+// because Go raises the soft limit at startup. A closed-loop client needs two descriptors. It opens a second connection
+// when its leader moves, and during the capacity probe both ends of its connection are in this process.
 func (s *session) checkFiles(context.Context) error {
 	each := 2
 	if s.cfg.ClosedLoop < len(s.lead) {
@@ -174,7 +177,7 @@ func (s *session) checkFiles(context.Context) error {
 	return err
 }
 
-// distinct returns the broker ids in lead, sorted and without duplicates.
+// distinct returns the given broker ids sorted and without duplicates.
 func distinct(lead []int32) []int32 { return slices.Compact(slices.Sorted(slices.Values(lead))) }
 
 // probe measures the generator's own capacity.
@@ -216,21 +219,24 @@ func (s *session) run(ctx context.Context) (err error) {
 		return err
 	}
 	if s.cfg.Warmup == 0 {
-		s.warm.at = l.begun // exclude the live consumers' head start
+		s.warm.at = l.begun // exclude the time in which the live consumers connected
 	}
 	return s.settle()
 }
 
-// takeMark takes the snapshot at the start of the timed window. It dates the end offsets to the midpoint of the request
-// that listed them. In two cases it reuses the offsets from before the first record: if there is no warm-up, and for a
-// System, which has no other writer and may take seconds to respond under load.
+// takeMark takes the snapshot at the start of the timed window. It assumes that the end offsets were read halfway
+// through the request that listed them. In two cases it reuses the offsets from before the first record instead. One
+// case is a run without a warm-up. The other is a non-Kafka System, which has no other writer and may take seconds to
+// respond under load.
 func (s *session) takeMark() (m mark) {
 	s.marked()
 	m.cpu = cpuSeconds()
 	m.io, _ = ioStalled()
 	clk := s.load.clk
 	m.throttled = s.witness.Throttled()
-	m.acked = s.load.acked() // read before the offsets, so that records missing from them count as acknowledged later
+	// Read this count before the offsets, so that a record that the offsets do not include counts as acknowledged
+	// within the window.
+	m.acked = s.load.acked()
 	asked := clk.now()
 	m.ends, m.at = s.first, clk.wallAt(asked)
 	if s.cfg.Warmup == 0 || s.cfg.System != nil {
@@ -249,8 +255,8 @@ func (s *session) marked() {
 	}
 }
 
-// settle ends the timed window at its last acknowledgement, but not before its scheduled end, and lists the end
-// offsets.
+// settle records the end of the timed window and lists the final end offsets. The window ends at the last
+// acknowledgement or at its scheduled end, whichever is later.
 func (s *session) settle() error {
 	l, sum := s.load, &s.load.tally.sum
 	var last int64
@@ -323,7 +329,7 @@ func (s *session) awaitVisible() error {
 	}
 }
 
-// hidden returns how many acknowledged records are not yet included in ends.
+// hidden returns how many acknowledged records the given end offsets do not include yet.
 func (s *session) hidden(ends []int64) (n int64) {
 	if s.cfg.Acks == AcksNone { // there are no acknowledged offsets at acks 0
 		return max(0, s.load.tally.sum.acked-span(s.first, ends))
@@ -345,7 +351,7 @@ func (s *session) ackedEnds() []int64 {
 	return ends
 }
 
-// span returns the total number of offsets between two listings.
+// span returns how many offsets lie between two lists of per-partition offsets, summed over all partitions.
 func span(before, after []int64) (n int64) {
 	for i := range before {
 		n += after[i] - before[i]
@@ -377,7 +383,7 @@ func (s *session) result(v *Verification) *Result {
 			r.hists[i] = h
 		}
 	}
-	if cfg.Rate == 0 { // without a schedule, intended equals sent
+	if cfg.Rate == 0 { // without a schedule, the service time equals the response time
 		r.hists[seriesService] = r.hists[seriesResponse]
 	}
 	r.Response, r.Service = QuantilesOf(r.hists[seriesResponse]), QuantilesOf(r.hists[seriesService])

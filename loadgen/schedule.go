@@ -18,11 +18,11 @@ const (
 	Step    Arrivals = "step"    // the rate climbs in equal steps to its full value
 )
 
-// Profile is the shape of an open loop; the rate itself is Config.Rate.
+// Profile describes how an open loop spaces its records over time. The rate itself is Config.Rate.
 type Profile struct {
 	Arrivals    Arrivals      `json:"arrivals"`        // default uniform
-	BurstPeriod time.Duration `json:"burst_period_ns"` // one on and one off phase; default 1 s
-	BurstDuty   float64       `json:"burst_duty"`      // share of the period that is on, in (0, 1]; default 0.2
+	BurstPeriod time.Duration `json:"burst_period_ns"` // length of a burst plus the pause after it; default 1 s
+	BurstDuty   float64       `json:"burst_duty"`      // the burst's share of the period, in (0, 1]; default 0.2
 	Steps       int           `json:"steps"`           // number of steps over warm-up and window; default 5
 }
 
@@ -46,14 +46,14 @@ func (p *Profile) validate() error {
 	return nil
 }
 
-// arrivals generates one sender's schedule, and is owned by that sender. The schedule is a pure function of the
-// configuration, so it is fixed before the run although it is computed lazily. Times are non-decreasing ns from the
-// start of the run.
+// arrivals generates the schedule of one sender, which owns it. The schedule is a pure function of the configuration,
+// so it is fixed before the run although it is computed lazily. Times are in ns from the start of the run, and never
+// decrease.
 //
-// Each pattern spaces arrivals evenly or exponentially in operational time, which is the expected number of arrivals so
-// far. It then maps operational time to real time at a constant, on/off or stepped rate. Counting in operational time,
-// instead of adding intervals, avoids accumulating rounding errors: record k of a uniform schedule is at k/rate, to
-// float precision, for any k.
+// The schedule is computed in operational time, a scale that measures time by the expected number of arrivals so far.
+// Each pattern spaces its arrivals evenly or exponentially on that scale, and then maps them to real time at a
+// constant, on/off or stepped rate. Unlike adding up intervals, this method accumulates no rounding errors. For any k,
+// record k of a uniform schedule is at k/rate, to float precision.
 type arrivals struct {
 	profile Profile
 	rate    float64 // this sender's records per ns
@@ -77,7 +77,7 @@ func newArrivals(cfg *Config, sender int) *arrivals {
 	return a
 }
 
-// fill writes the next len(dst) intended times.
+// fill fills dst with the scheduled send times of the next records.
 func (a *arrivals) fill(dst []int64) {
 	for i := range dst {
 		dst[i] = int64(a.timeOf(a.count) + 0.5)
@@ -89,7 +89,7 @@ func (a *arrivals) fill(dst []int64) {
 	}
 }
 
-// timeOf maps operational time to ns.
+// timeOf returns the time, in ns, by which the given number of arrivals is expected.
 func (a *arrivals) timeOf(count float64) float64 {
 	switch a.profile.Arrivals {
 	case Burst:
@@ -103,8 +103,8 @@ func (a *arrivals) timeOf(count float64) float64 {
 	return count / a.rate
 }
 
-// stepTime implements timeOf for a step profile. Step k of n lasts span/n at rate·(k+1)/n, and the full rate continues
-// after the last step.
+// stepTime implements timeOf for a step profile. Each of the n steps lasts span/n, and step k runs at (k+1)/n of the
+// full rate. The full rate continues after the last step.
 func (a *arrivals) stepTime(count float64) float64 {
 	n := float64(a.profile.Steps)
 	width := a.span / n

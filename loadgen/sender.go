@@ -23,18 +23,18 @@ import (
 //	  stamp the header in place
 //	  client.TryProduce(slot.record)
 //
-// Nothing here allocates; a record costs two clock reads, a checksum of 32 bytes and one uncontended lock.
+// Nothing on this path allocates. A record costs two clock reads, a checksum of 32 bytes and one uncontended lock.
 
 const (
-	lateNs     = int64(10 * time.Millisecond)   // a record sent later than this is late
+	lateNs     = int64(10 * time.Millisecond)   // a record counts as late if its send is delayed by more than this
 	overrunMin = int64(1000 * time.Millisecond) // minimum grace period after the window; see window.grace
-	refillMax  = 256                            // maximum number of free slots that a blocked sender waits for
+	refillMax  = 256                            // maximum number of free record buffers that a blocked sender waits for
 )
 
 const (
 	wakeMin       = 100 * time.Microsecond
 	wakeMax       = time.Millisecond
-	wakePerRecord = 8 // ns of wake-up interval per record/s of the sender's rate
+	wakePerRecord = 8 // the wake-up interval in ns is this factor times the sender's records/s
 )
 
 // WakeEvery returns the minimum interval between two wake-ups of a sender with the given mean rate in records/s. It is
@@ -52,15 +52,16 @@ const StickyBytes = 64 << 10
 // Config.UntilSteady may move the end to an earlier time once.
 type window struct {
 	start, warmEnd int64
-	end            atomic.Int64 // 0 when the run ends by count
-	records        int64        // timed records, when the run ends by count
+	end            atomic.Int64 // 0 if Config.Records ends the run
+	records        int64        // number of records in the timed window, if Config.Records ends the run
 }
 
 // grace returns how long a late sender may continue after the end of the window, in ns.
 func (w *window) grace() int64 { return max(overrunMin, (w.end.Load()-w.warmEnd)/10) }
 
-// horizon returns the earliest time at which an unacknowledged record is assumed to have completed, for censoring. It
-// is the later of now and the end of the window, or now if the run was interrupted.
+// horizon returns the time that stands in for the completion of an unacknowledged record, and so gives the lower bound
+// on its response time. It is the current time or the end of the window, whichever is later. If the run was
+// interrupted, it is the current time.
 func (l *load) horizon(now int64) int64 {
 	if l.stopped.Load() && !l.silent.Load() {
 		return now
@@ -68,7 +69,7 @@ func (l *load) horizon(now int64) int64 {
 	return max(now, l.win.end.Load())
 }
 
-// producer is one sender with its client, its ledger and its slots.
+// producer holds the state of one sender: its client, its ledger of record outcomes, and its record buffers (slots).
 type producer struct {
 	load    *load
 	id      uint32
@@ -83,7 +84,7 @@ type producer struct {
 
 	part   int32 // partition of records without a key
 	pinned bool
-	step   int32 // distance to the next partition
+	step   int32 // how far the partition number advances on a switch
 	room   int   // bytes left before the producer switches partitions
 	woke   int64 // when the sender last woke up
 	every  int64 // minimum ns between two wake-ups
@@ -91,10 +92,10 @@ type producer struct {
 	sent atomic.Int64
 	full atomic.Int64 // backpressure events: a record was due and no slot was free
 
-	done chan struct{} // closed loop: closed by the last promise
+	done chan struct{} // in a closed loop, closed by the callback of the last record
 	lag  lag           // owned by the sender; read after the sender has exited
-	_    [64]byte      // keeps last, which the promises write, off the sender's cache lines
-	last int64         // time of the last acknowledgement; owned by the promises
+	_    [64]byte      // keeps the next field, which callbacks write, off the sender's cache lines
+	last int64         // time of the last acknowledgement; owned by the produce callbacks
 }
 
 // lag measures how far a sender fell behind its schedule.
@@ -140,7 +141,8 @@ func newProducer(l *load, id int, rec *recorder) *producer {
 	return p
 }
 
-// emit stamps and sends a slot. The sender calls it; in a closed loop, the previous record's promise does.
+// emit writes the header of the slot's record and sends the record. The sender goroutine calls it, except in a closed
+// loop, where the previous record's callback calls it.
 func (p *producer) emit(s *slot, intended, now int64) {
 	size, key := p.draws.next()
 	if len(p.slots) == 1 && size != 0 {
@@ -184,9 +186,9 @@ func (p *producer) nextPartition(size int) int32 {
 	return part
 }
 
-// next sends the next record of a closed-loop client, or stops the client. The previous record's promise calls it
-// directly on the client's goroutine, which avoids a wake-up between a response and the next request. Only one record
-// is in flight, so the client's promise queue is empty.
+// next sends the next record of a closed-loop client, or stops the client. The previous record's callback calls this
+// method directly on the client's goroutine, which avoids a wake-up between a response and the next request. Only one
+// record is in flight, so no other callback of the client is waiting.
 func (p *producer) next(s *slot, now int64) {
 	if p.finished(now) {
 		p.free.push(s)
@@ -227,7 +229,8 @@ func (p *producer) settle(s *slot, err error) int64 {
 			e.record(seriesResponse, now-s.intended)
 			e.record(seriesDelay, s.sent-s.intended)
 			e.record(seriesService, now-s.sent)
-			// A stall that began in the warm-up also blocks the client during the window, so it is recorded.
+			// Without a schedule, also record a warm-up record that completes within the timed window, because a stall
+			// that began in the warm-up blocks the client during the window too.
 		} else if p.load.cfg.Rate == 0 && now > p.load.win.warmEnd {
 			e.record(seriesResponse, now-s.intended)
 		}
@@ -243,9 +246,9 @@ func (p *producer) settle(s *slot, err error) int64 {
 	return now
 }
 
-// fateOf returns the fate of a record whose promise received err. A record is Failed only if the error proves that it
-// was rejected before the append. A retriable error proves nothing, because an earlier attempt may have been stored,
-// and a storage error can occur after the append.
+// fateOf returns the outcome of a record whose produce callback received err. A record is Failed only if the error
+// proves that the record was rejected before the append. A retriable error proves nothing: an earlier attempt may have
+// been stored, and a storage error can occur after the append.
 func fateOf(err error) proof.Fate {
 	for _, refused := range []error{
 		kerr.MessageTooLarge, kerr.RecordListTooLarge, kerr.InvalidRecord, kerr.TopicAuthorizationFailed,
@@ -259,8 +262,8 @@ func fateOf(err error) proof.Fate {
 	return proof.Unknown
 }
 
-// measuredSeries returns the series that a producer records. Without a schedule, service equals response and there is
-// no delay. At acks 0 there are no responses to measure.
+// measuredSeries returns the kinds of latency that a producer records. Without a schedule, the service time equals the
+// response time and there is no send delay. At acks 0 there are no responses to measure.
 func measuredSeries(cfg *Config) []series {
 	var which []series
 	if cfg.Acks != AcksNone {
@@ -275,8 +278,8 @@ func measuredSeries(cfg *Config) []series {
 	return which
 }
 
-// finished reports whether a sender without a schedule must stop. If the run ends by count, it also claims the next
-// record.
+// finished reports whether a sender without a schedule must stop. If Config.Records limits the run, the call also takes
+// one record from the remaining budget.
 func (p *producer) finished(now int64) bool {
 	l := p.load
 	if l.stopped.Load() {
@@ -288,7 +291,7 @@ func (p *producer) finished(now int64) bool {
 	return now >= l.win.warmEnd && l.budget.Add(-1) < 0
 }
 
-// saturate sends as fast as slots become free.
+// saturate sends a record whenever a record buffer is free.
 func (p *producer) saturate(ctx context.Context) {
 	for {
 		now := p.load.clk.now()
@@ -306,7 +309,8 @@ func (p *producer) saturate(ctx context.Context) {
 	}
 }
 
-// waitSlot counts a backpressure event and blocks until slots are free. It returns nil if ctx ends first.
+// waitSlot counts a backpressure event and blocks until record buffers are free. It returns one of them, or nil if ctx
+// ends first.
 func (p *producer) waitSlot(ctx context.Context) *slot {
 	p.full.Add(1)
 	from := p.load.clk.now()
@@ -318,8 +322,8 @@ func (p *producer) waitSlot(ctx context.Context) *slot {
 	return p.free.pop()
 }
 
-// followSchedule sends records on schedule until the window ends or the sender's quota is used up. A late record is
-// sent immediately and keeps its intended time.
+// followSchedule sends records on schedule until the window ends or the sender has sent its share of Config.Records. A
+// late record is sent immediately and keeps its intended time.
 func (p *producer) followSchedule(ctx context.Context) (err error) {
 	l := p.load
 	sl, err := newSleeper(l.clk)
@@ -367,9 +371,9 @@ func (p *producer) followSchedule(ctx context.Context) (err error) {
 	}
 }
 
-// countUnsent accounts for the rest of the schedule when a sender stops early. Every record due before the horizon
-// counts as unsent, and those in the timed window are recorded as censored response times. If the run ends by count,
-// quota limits the number of records.
+// countUnsent accounts for the rest of the schedule when a sender stops early. Every record that is due before
+// l.horizon counts as unsent. For each unsent record in the timed window, a lower bound is recorded as its response
+// time. If Config.Records limits the run, the parameter quota limits the number of records.
 func (p *producer) countUnsent(a *arrivals, due []int64, quota int64) {
 	l := p.load
 	end := l.horizon(l.clk.now())
@@ -398,7 +402,7 @@ func (p *producer) countUnsent(a *arrivals, due []int64, quota int64) {
 	}
 }
 
-// awaitDue sleeps until the time at, and returns the current time.
+// awaitDue sleeps until the given time, and returns the current time.
 func (p *producer) awaitDue(at int64, sl *sleeper) (int64, error) {
 	now := p.load.clk.now()
 	if at <= now {
@@ -413,7 +417,8 @@ func (p *producer) awaitDue(at int64, sl *sleeper) (int64, error) {
 	return now, nil
 }
 
-// note records a send that was behind ns late and came since ns after the previous send.
+// note updates the lag after a send. The first argument is how late the send was, and the second is the time since the
+// previous send, both in ns.
 func (l *lag) note(behind, since int64) {
 	l.final = behind
 	if behind > lateNs {
@@ -422,7 +427,7 @@ func (l *lag) note(behind, since int64) {
 	}
 }
 
-// share returns the size of part i when whole is divided as evenly as possible into n parts.
+// share divides a total as evenly as possible into n parts, and returns the size of part i.
 func share(whole int64, i, n int) int64 {
 	part := whole / int64(n)
 	if int64(i) < whole%int64(n) {
@@ -431,12 +436,13 @@ func share(whole int64, i, n int) int64 {
 	return part
 }
 
-// finish flushes and closes the client, and waits for all promises. Records that are still in flight when drain expires
-// are aborted, and their fate is unknown.
+// finish flushes and closes the client, and waits for all produce callbacks. Records that are still in flight when the
+// context expires are aborted, and their outcome is unknown.
 func (p *producer) finish(drain context.Context) error {
 	flushErr := p.cl.Flush(drain)
 	p.cl.Close()
-	// Close fails the remaining records on a goroutine of the client, so wait until all slots are free.
+	// Closing the client fails the remaining records asynchronously, so wait until all record buffers have been
+	// returned.
 	home, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	if err := p.free.wait(home, len(p.slots)); err != nil {

@@ -10,8 +10,8 @@ import (
 	"dyno/loadgen/internal/proof"
 )
 
-// slot is a reusable record with its promise. The value is filled once, and only its header changes between sends. From
-// ring.pop until ring.push, the slot belongs to the record in flight.
+// slot is a reusable record buffer with its produce callback (promise). The value is filled once, and only its header
+// changes between sends. From ring.pop until ring.push, the slot belongs to the record in flight.
 type slot struct {
 	rec      kgo.Record
 	value    []byte // full-length buffer, owned by the slot
@@ -25,25 +25,25 @@ type slot struct {
 	promise  func(*kgo.Record, error) // created once, so that sending does not allocate
 }
 
-// ring is a bounded queue that returns free slots from the promises to the sender. It allows one pusher at a time and
-// one popper.
+// ring is a bounded queue through which the produce callbacks return free slots to the sender. Only one goroutine may
+// push at a time, and only one goroutine may pop.
 //
-// Invariant: head <= tail <= head + len(buf). Every slot is either in the ring or in flight, so push never overflows.
-// Each index has one writer, which updates it with a sequentially consistent store after accessing the slot, so the
-// other side sees the slot completely.
+// Invariant: head <= tail <= head + len(buf). Every slot is either in the ring or in flight, so a push never overflows.
+// Each index has one writer. The writer accesses the slot first and then updates the index with a sequentially
+// consistent store, so the other goroutine sees all writes to the slot.
 //
-// To sleep, the popper stores need and then loads tail. The pusher stores tail and then loads need. In any interleaving
-// at least one side sees the other side's store, so no wake-up is missed. The CompareAndSwap ensures that exactly one
-// side acts on it.
+// Before it sleeps, the popper stores r.need and then loads r.tail. The pusher stores r.tail and then loads r.need. In
+// any interleaving, at least one of them sees the other's store, so no wake-up is missed. The CompareAndSwap on r.need
+// ensures that exactly one of them acts on the wake-up.
 type ring struct {
 	buf  []*slot
 	mask uint64
 	_    [64]byte
 	head atomic.Uint64 // next index to pop; written by the sender
 	_    [64]byte
-	tail atomic.Uint64 // next index to push; written by the promises
+	tail atomic.Uint64 // next index to push; written by the produce callbacks
 	need atomic.Uint64 // number of free slots that the sleeping popper waits for; 0 if it is awake
-	wake chan struct{} // capacity 1; the pusher that clears need sends on it; never closed
+	wake chan struct{} // capacity 1; the pusher that resets r.need sends on it; never closed
 }
 
 // newRing returns a ring with room for at least n slots.
@@ -78,8 +78,8 @@ func (r *ring) pop() *slot {
 // len returns the number of free slots.
 func (r *ring) len() int { return int(r.tail.Load() - r.head.Load()) }
 
-// wait blocks the popper until n slots are free or the context ends. Waiting for more than one keeps a full pipeline
-// from waking the sender for each record.
+// wait blocks the sender until n slots are free or the context ends. By waiting for several slots, the sender avoids
+// being woken for each record when the pipeline is full.
 func (r *ring) wait(ctx context.Context, n int) error {
 	r.need.Store(uint64(n))
 	if r.len() >= n && r.need.CompareAndSwap(uint64(n), 0) {

@@ -12,28 +12,29 @@ import (
 )
 
 const (
-	// steadyForDefault is how long a load must be level before UntilSteady ends it. Caches and write buffers can hold a
-	// burst level for tens of seconds.
+	// steadyForDefault is how long a load must be level before Config.UntilSteady ends it. It is this long because
+	// caches and write buffers can sustain a temporarily high throughput for tens of seconds.
 	steadyForDefault = time.Minute
 	// untilSteadyDefault is the default Duration of a run with UntilSteady.
 	untilSteadyDefault = 10 * time.Minute
 	// stableMin is the length, in intervals, of the shortest stretch that is reported as a stable phase.
 	stableMin = 10
-	// dipBelow is the share of the median rate below which a second is part of a dip.
+	// A second counts as part of a throughput dip if its rate is below this share of the median rate.
 	dipBelow = 0.8
-	// latencyFloor is added to each latency before the test, so that a change of a fraction of a millisecond is ignored
-	// even if its ratio is large.
+	// latencyFloor is added to each latency before the steadiness test. A change of a fraction of a millisecond is then
+	// ignored, even if it is large in relative terms.
 	latencyFloor = float64(time.Millisecond)
 )
 
 // Steadiness divides the timed window into phases. All times count from the start of the window.
 type Steadiness struct {
-	// Throughput is in acknowledged records/s. P50 and P99 are the response times of each second, in ns, and are
-	// empty at acks 0.
+	// Throughput holds the phases of the acknowledged records/s. P50 and P99 hold the phases of the per-second response
+	// time quantiles, in ns. They are empty at acks 0.
 	Throughput []Phase `json:"throughput"`
 	P50        []Phase `json:"response_p50"`
 	P99        []Phase `json:"response_p99"`
-	// Stable is the last stretch of at least 10 s in which all three series are level, or nil if there is none.
+	// Stable is the last stretch of at least 10 s in which throughput, P50 and P99 are all level. It is nil if there is
+	// no such stretch.
 	Stable *StablePhase `json:"last_stable"`
 }
 
@@ -51,18 +52,18 @@ type Phase struct {
 type StablePhase struct {
 	From time.Duration `json:"from_ns"`
 	To   time.Duration `json:"to_ns"`
-	// Final is true if the phase lasted until the window ended. Otherwise the load was changing again at the end,
-	// and the phase is not its steady state.
+	// Final is true if the phase lasted until the window ended. Otherwise the performance was changing again at the
+	// end, so this phase is not the steady state.
 	Final     bool       `json:"final"`
 	MsgsPerS  float64    `json:"msgs_per_s"`
 	BytesPerS float64    `json:"bytes_per_s"`
 	Response  *Quantiles `json:"response_ns"`
 }
 
-// seconds are consecutive whole intervals of the timed window.
+// seconds is a series of consecutive, complete one-second intervals of the timed window.
 type seconds []interval
 
-// timed returns the whole intervals of the timed window, without warm-up and drain.
+// timed returns the complete intervals of the timed window. It omits the warm-up and the final wait for responses.
 func (t *tally) timed(warmEnd, end int64) seconds {
 	list := t.intervals
 	short := func(iv *interval) bool { return iv.EndNs-iv.StartNs <= int64(collectEvery)/2 }
@@ -75,7 +76,7 @@ func (t *tally) timed(warmEnd, end int64) seconds {
 	return list
 }
 
-// tickSlack is how long after the end of the window an interval may end and still count as its last second.
+// tickSlack is how far an interval may extend past the end of the window and still count as the window's last second.
 const tickSlack = int64(collectEvery) / 20
 
 // rates returns the acknowledged records/s of each interval.
@@ -87,9 +88,10 @@ func (s seconds) rates() []float64 {
 	return rates
 }
 
-// latencies returns a quantile of the response time of each interval plus latencyFloor, or nil if no response was
-// measured. An interval without responses takes the value of the next interval with responses, whose records waited
-// through it. If there is no such interval, it takes the last known value.
+// latencies returns one value for each interval: the given quantile of its response times, plus latencyFloor. It
+// returns nil if no response was measured. An interval without responses takes the value of the next interval that has
+// responses, because those records were waiting during the empty interval. If no later interval has responses, the last
+// known value is used.
 func (s seconds) latencies(quantile func(*Quantiles) int64) []float64 {
 	var values []float64
 	for i := range s {
@@ -119,7 +121,8 @@ func (v verdicts) steady() bool {
 	return !slices.ContainsFunc(v[:], func(s timeseries.Steadiness) bool { return s.Known() && !s.Steady() })
 }
 
-// lastStable returns the last range of at least stableMin of the n intervals in which every series is level, or 0, 0.
+// lastStable returns the last range of intervals in which every series is level and that is at least stableMin long. n
+// is the total number of intervals. The result is 0, 0 if there is no such range.
 func (v verdicts) lastStable(n int) (from, to int) {
 	for to = n; to > 0 && v[0].Known(); to = from {
 		level := true
@@ -138,8 +141,8 @@ func (v verdicts) lastStable(n int) (from, to int) {
 	return 0, 0
 }
 
-// levelFor reports whether every series has been level for the last d. It is false while the rate is in a dip,
-// because the test cannot yet tell a dip from the beginning of a cliff.
+// levelFor reports whether every series has been level for at least the duration d, up to now. It returns false while
+// the rate is in a dip, because the test cannot yet tell a short dip from the start of a permanent drop.
 func (s seconds) levelFor(d time.Duration) bool {
 	if len(s) < int(d/collectEvery) {
 		return false
@@ -152,7 +155,8 @@ func (s seconds) levelFor(d time.Duration) bool {
 	return rates[len(rates)-1] > dipBelow*timeseries.Median(rates)
 }
 
-// steadiness tests the intervals of a window that began at origin. It returns nil, nil if they are too few.
+// steadiness tests whether the timed window, which began at the time origin, was steady. It returns nil, nil if there
+// are too few intervals.
 func (s seconds) steadiness(origin int64, recordBytes float64) (*bool, *Steadiness) {
 	v := s.test()
 	if !v[0].Known() {
@@ -204,7 +208,7 @@ func (c *Config) levelSchedule() bool {
 	return c.Rate == 0 || p.Arrivals != Step && (p.Arrivals != Burst || time.Second%p.BurstPeriod == 0)
 }
 
-// testSteadiness adds the verdict on the series of the timed window to a result.
+// testSteadiness tests whether throughput and latency were steady in the timed window, and stores the outcome in r.
 func (s *session) testSteadiness(r *Result) {
 	l := s.load
 	r.timed = l.tally.timed(l.win.warmEnd, l.sentUntil)
@@ -269,7 +273,7 @@ func writePhases(w io.Writer, name, unit string, phases []Phase, format func(flo
 	}
 }
 
-// writeStable writes the last stable phase of a window that was not steady.
+// writeStable writes the last stable phase if the window as a whole was not steady.
 func (r *Result) writeStable(w io.Writer) {
 	if r.Steady == nil || *r.Steady {
 		return

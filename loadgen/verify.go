@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Offence locates one violation.
+// Offence identifies one record that failed verification.
 type Offence struct {
 	Kind      string `json:"kind"` // lost, duplicated, reordered, corrupted, refused, misplaced, truncated
 	Partition int32  `json:"partition"`
@@ -31,29 +31,30 @@ type Verification struct {
 	Corrupted  int64 `json:"corrupted"`
 	// Refused counts records that were read back although the broker had rejected them.
 	Refused int64 `json:"refused_present"`
-	// Misplaced counts records read at a different offset than was acknowledged. One record in 512 is checked.
+	// Misplaced counts records that were not at their acknowledged offset. Only one record in 512 is checked for this.
 	Misplaced int64 `json:"misplaced"`
-	// Undecodable counts partitions with a batch that no client can decode. Each also counts once in Corrupted. The
-	// records after that batch were not read, and count as lost if they were acknowledged.
+	// Undecodable counts partitions with a batch that no client can decode. Each such partition also adds one to
+	// Corrupted. The records after the batch cannot be read, so they count as lost if they were acknowledged.
 	Undecodable int64 `json:"undecodable"`
 	// Foreign counts records that another client wrote between the run's first and last offset. If this run created the
 	// topic, a record that no load generator wrote counts as corrupted instead.
 	Foreign int64 `json:"foreign"`
-	// Unacked counts records that were read back although their fate was unknown. This is not a violation.
+	// Unacked counts records that were read back although their producer never learned the outcome. Such a record is
+	// not a violation.
 	Unacked int64 `json:"unacked_present"`
-	// Unchecked records were acknowledged, and retention deleted them before the live consumer had read them. They
-	// are neither lost nor verified.
+	// Unchecked counts acknowledged records that retention deleted before the live consumer could read them. They are
+	// neither lost nor verified.
 	Unchecked int64 `json:"unchecked"`
-	// Truncated records were read by a live consumer and then dropped from the end of their partition, as after the
-	// election of a leader that lacked them. They are counted in Lost too.
+	// Truncated counts records that a live consumer read and that were then dropped from the end of their partition,
+	// for example after the election of a leader that lacked them. They are also counted in Lost.
 	Truncated int64     `json:"truncated"`
 	Offences  []Offence `json:"offences,omitempty"`
 
 	kept map[string]int
 }
 
-// clean reports whether every record was read back intact, in order and exactly once. At acks 1 and 0, a verification
-// can be unclean without a violation.
+// clean reports whether every record was read back intact, in order and exactly once. At acks 1 and 0 the result can be
+// false although no guarantee was violated.
 func (v *Verification) clean() bool {
 	return v != nil && v.Lost+v.Duplicated+v.Reordered+v.Corrupted == 0
 }
@@ -75,7 +76,7 @@ func (v *Verification) keep(o Offence) {
 	}
 }
 
-// undecodable counts a batch that cannot be decoded. offset is the fetch offset.
+// undecodable counts a batch that could not be decoded when it was fetched from the given offset.
 func (v *Verification) undecodable(partition int32, offset int64) {
 	v.Undecodable++
 	v.found(&v.Corrupted, "corrupted", Offence{Partition: partition, Offset: offset})
@@ -115,7 +116,7 @@ func (s *session) verify(ctx context.Context) (*Verification, error) {
 func (s *session) finishLive(ctx context.Context) (*Verification, error) {
 	l := s.load
 	err := l.behind
-	if err == nil { // at acks 1 and 0, the final offsets may be higher than the offsets that drive waited for
+	if err == nil { // at acks 1 and 0, the end offsets may have grown since the consumers last caught up
 		err = l.cons.catchUp(ctx, s.final)
 	}
 	l.cons.close()
@@ -134,8 +135,9 @@ func (s *session) finishLive(ctx context.Context) (*Verification, error) {
 	return v, nil
 }
 
-// endsAfterReading returns end offsets that cover the acknowledged records that the stopped consumers have read, unless
-// a partition was truncated. At acks=1 such records may have become visible after the final offsets were listed.
+// endsAfterReading returns the end offsets to use once the consumers have stopped. Unless a partition was truncated,
+// these offsets cover every acknowledged record that the consumers read. s.final may not cover them all, because at
+// acks=1 a record can become visible after the final offsets were listed.
 func (s *session) endsAfterReading(ctx context.Context) ([]int64, error) {
 	if s.hidden(s.final) == 0 {
 		return s.final, nil
@@ -147,11 +149,13 @@ func (s *session) endsAfterReading(ctx context.Context) ([]int64, error) {
 
 // readBack reads this run's records after the window and checks each of them.
 //
-// The client's batch checksum validation is disabled, so that damage is counted through the record checksums instead of
-// hidden by a fetch error. A batch that cannot be decoded still causes a fetch error. No client can read past such a
-// batch, so it counts as corrupted, and the acknowledged records from there to the end of the partition count as lost.
+// The client's validation of batch checksums is disabled, because a fetch error would hide which records are damaged.
+// The checksum in each record detects the damage instead. A batch that cannot be decoded still causes a fetch error,
+// and no client can read past it. Such a batch counts as corrupted, and the acknowledged records from there to the end
+// of the partition count as lost.
 func (s *session) readBack(ctx context.Context) (*Verification, error) {
-	// An interrupted load is still verified, but with a time limit. Reading is faster than writing.
+	// An interrupted load is still verified, but with a time limit. The limit can be shorter than the load, because
+	// reading is faster than writing.
 	if ctx.Err() != nil {
 		most := max(s.cfg.DrainTimeout, time.Duration(s.load.clk.now())/4)
 		var cancel context.CancelFunc

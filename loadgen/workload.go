@@ -27,7 +27,9 @@ type Size struct {
 	Fixed int     // default 1024; must be 0 if Mean is set
 	Mean  int     // if set, sizes are log-normal with this mean
 	Sigma float64 // standard deviation of the underlying normal distribution; default 0.5
-	Max   int     // cap on log-normal sizes; default 16x Mean, limited to one batch unless Mean is larger
+	// Max caps log-normal sizes. The default is 16 times Mean, but no more than fits into one batch and no less than
+	// Mean.
+	Max int
 }
 
 // Keys is the distribution of record keys.
@@ -42,8 +44,8 @@ type Keys struct {
 const (
 	keyBytes     = 16
 	keyCountMax  = 1 << 24
-	drawsPerRing = 1 << 16 // pre-drawn sizes and keys per producer; the ring repeats after that many records
-	bodyCell     = 256     // bytes per cell, which has a random part and a constant part; see fillBody
+	drawsPerRing = 1 << 16 // number of sizes and keys drawn in advance per producer; the sequence then repeats
+	bodyCell     = 256     // size of the chunks of a value, each partly random and partly constant; see fillBody
 )
 
 func (w *Workload) setDefaults() {
@@ -214,7 +216,8 @@ func keyDraw(k *Keys, rng *rand.Rand) func() int {
 	return func() int { return rng.IntN(k.Count) }
 }
 
-// next returns the size and key of the next record. size is 0 if the size is fixed, and key is -1 if there are no keys.
+// next returns the size and key of the next record. It returns a size of 0 if sizes are fixed, and a key of -1 if there
+// are no keys.
 func (d *draws) next() (size, key int32) {
 	key = -1
 	if d.keys != nil {
@@ -227,7 +230,7 @@ func (d *draws) next() (size, key int32) {
 	return size, key
 }
 
-// putKey writes key id as 16 characters, so that keys stay readable in other tools.
+// putKey writes the key with the given id as 16 printable characters, so that keys stay readable in other tools.
 func putKey(dst []byte, id int32) {
 	copy(dst, "key-000000000000")
 	for i := keyBytes - 1; id > 0; i-- {
@@ -242,8 +245,8 @@ func keyPartition(id int32, partitions int) int32 {
 	return int32((h >> 32) % uint64(partitions))
 }
 
-// fillBody fills a value after its header. Each 256-byte cell starts with random bytes and ends with a repeated byte,
-// in the proportion that compressibility sets.
+// fillBody fills the part of a value after its header. Each 256-byte chunk starts with random bytes and ends with a
+// repeated byte. The compressibility sets the share of repeated bytes.
 func fillBody(value []byte, compressibility float64, rng *rand.ChaCha8) {
 	random := int(math.Round((1 - compressibility) * bodyCell))
 	for off := proof.HeaderBytes; off < len(value); off += bodyCell {

@@ -10,8 +10,8 @@ import (
 )
 
 // workloadFile is the YAML form of a workload. A key with the name of a flag has the same meaning as the flag. All keys
-// are optional, except that the file must set the pace if no flag does. Saturating requires `saturate: true`; `rate: 0`
-// is rejected.
+// are optional, except that either the file or a flag must set the pace: rate, closed-loop or saturate. To saturate the
+// cluster, the file must say `saturate: true`. A rate of 0 is rejected.
 type workloadFile struct {
 	Rate       float64 `yaml:"rate" doc:"records per second over all producers"`
 	ClosedLoop int     `yaml:"closed-loop" doc:"instead of rate: number of clients, each with one record in flight"`
@@ -46,22 +46,22 @@ type workloadFile struct {
 // WorkloadKeys lists the keys of a workload file and what they mean.
 func WorkloadKeys() []textfile.Key { return textfile.Keys(workloadFile{}) }
 
-// Groups of mutually exclusive settings. A flag overrides every key of its group in the file.
+// Each of these lists is a group of mutually exclusive settings. A flag overrides every key of its group in the file.
 var (
 	paces = []string{"rate", "closed-loop", "saturate"}
 	ends  = []string{"duration", "records"}
 )
 
-// ApplyWorkloadFile is like ReadWorkload but discards the notes.
+// ApplyWorkloadFile is like ReadWorkload, but discards the notes about ignored settings.
 func ApplyWorkloadFile(path string, cfg *Config, given func(flag string) bool) error {
 	_, err := ReadWorkload(path, cfg, given)
 	return err
 }
 
-// ReadWorkload reads a YAML workload into cfg, skipping the settings for which given reports a flag. It also accepts
-// OpenMessaging Benchmark workloads. Each note is a sentence about a setting in the file that the load does not honour.
-// Errors wrap ErrUsage and include the file, line and column. It is an error if neither the file, a flag nor cfg sets
-// the pace.
+// ReadWorkload reads a YAML workload into cfg. It skips the settings that a flag overrides, and uses the callback to
+// ask whether a flag was given. It also accepts OpenMessaging Benchmark workloads. Each returned note is a sentence
+// about a setting in the file that the load does not honour. Errors wrap ErrUsage and include the file, line and
+// column. The file, a flag or cfg must set the pace (rate, closed-loop or saturate).
 func ReadWorkload(path string, cfg *Config, given func(flag string) bool) (notes []string, err error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
@@ -184,8 +184,8 @@ func (w *workloadReader) apply(cfg *Config, key string) (err error) {
 	return err
 }
 
-// checkPace rejects a workload without a pace, which would saturate the cluster by accident. It also rejects zero
-// values that would silently be replaced by their defaults.
+// checkPace rejects a workload that sets none of rate, closed-loop and saturate, because it would saturate the cluster
+// by accident. It also rejects zero values that would silently be replaced by their defaults.
 func (w *workloadReader) checkPace(cfg *Config) error {
 	const ways = "set rate or closed-loop, or set saturate: true to send as fast as the cluster allows"
 	paced := cfg.Rate != 0 || cfg.ClosedLoop != 0
