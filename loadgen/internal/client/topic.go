@@ -25,8 +25,8 @@ const ID = "dyno-load"
 const (
 	// pollInterval is the pause between two requests for leaders or offsets.
 	pollInterval = 50 * time.Millisecond
-	// permanentErrorsMax is the number of consecutive failures after which await gives up, if they are neither Kafka
-	// error codes nor transient. Examples are a certificate mismatch and missing authentication.
+	// permanentErrorsMax is how many consecutive permanent failures end the wait for leaders. It counts failures that
+	// are not transient and have no Kafka error code, such as a certificate mismatch or missing authentication.
 	permanentErrorsMax = 3
 	// topicRequestMax is the broker-side timeout for creating or deleting a topic.
 	topicRequestMax = 15 * time.Second
@@ -70,19 +70,20 @@ func DialAny(ctx context.Context, brokers []string, timeout time.Duration) error
 type Topic struct {
 	Leaders  []int32 // leader of each partition in the latest metadata
 	Replicas int     // smallest replica count of any partition
-	Made     bool    // Create created the topic, so it has no earlier records
+	Made     bool    // true if this run created the topic, which then has no earlier records
 
 	name        string
 	cl          *kgo.Client
 	adm         *kadm.Client
 	witness     *Witness
-	unconfirmed bool // Made is assumed, because the create request had no definite outcome
+	unconfirmed bool // the create request had no definite outcome, so Made is only an assumption
 }
 
-// NewTopic returns a Topic with its own client. witness must be the hook that opts installs. The topic need not exist.
+// NewTopic returns a Topic with its own client. The options must install the given Witness as a hook. The topic need
+// not exist.
 func NewTopic(name string, opts []kgo.Opt, witness *Witness) (*Topic, error) {
-	// Disable the client's own 30 s of retries for two requests: offsets retries only the missing partitions, and await
-	// needs to see each error.
+	// The client normally retries a request for 30 s. Disable that for ListOffsets, because we retry only the missing
+	// partitions, and for Metadata, because the wait for leaders needs to see each error.
 	timeout := func(key int16) time.Duration {
 		if key == int16(kmsg.ListOffsets) || key == int16(kmsg.Metadata) {
 			return time.Nanosecond
@@ -100,8 +101,9 @@ func NewTopic(name string, opts []kgo.Opt, witness *Witness) (*Topic, error) {
 // Close closes the client.
 func (t *Topic) Close() { t.cl.Close() }
 
-// Create creates the topic if it is missing, and sets Made if it did. A request without a definite outcome may still
-// take effect, now or later. In that case Create sets Made and unconfirmed if the topic did not exist before.
+// Create creates the topic if it is missing, and then sets t.Made. A request without a definite outcome may still take
+// effect, now or later. After such a request, Create sets both t.Made and t.unconfirmed if the topic did not exist
+// before.
 func (t *Topic) Create(ctx context.Context, partitions, rf int) error {
 	what := fmt.Sprintf("create topic %s (%d partitions, rf %d)", t.name, partitions, rf)
 	reached := false
@@ -126,7 +128,7 @@ func (t *Topic) Create(ctx context.Context, partitions, rf int) error {
 		case errors.Is(err, kerr.TopicAlreadyExists):
 			t.Made = t.Made || absent && again
 			return nil
-		case errors.Is(err, kerr.RequestTimedOut): // creation continues on the broker; Await sees the outcome
+		case errors.Is(err, kerr.RequestTimedOut): // the broker is still creating the topic; Await waits for it
 			t.Made, t.unconfirmed = absent, absent
 			return nil
 		case errors.As(err, &answered) && answered.Retriable: // a quota, or a controller that has moved
@@ -168,8 +170,8 @@ func (t *Topic) createOnce(ctx context.Context, partitions, rf int) (words strin
 	return words, time.Duration(resp.ThrottleMillis) * time.Millisecond, kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 }
 
-// Remove deletes the topic. It retries while a quota delays the deletion, and while an unconfirmed creation may still
-// take effect.
+// Remove deletes the topic. It retries while a quota delays the deletion. It also retries if the topic is missing but
+// an earlier create request may still take effect.
 func (t *Topic) Remove(ctx context.Context, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, removeMax)
 	defer cancel()
@@ -212,7 +214,7 @@ func (t *Topic) deleteOnce(ctx context.Context) (wait time.Duration, err error) 
 	return time.Duration(resp.ThrottleMillis) * time.Millisecond, kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 }
 
-// pause sleeps for a broker's throttle time. It returns false if ctx ends first or its deadline is too close.
+// pause sleeps for a broker's throttle time. It returns false if ctx ends first or would expire during the sleep.
 func pause(ctx context.Context, wait time.Duration) bool {
 	wait = max(wait, throttledWaitMin)
 	end, limited := ctx.Deadline()
@@ -231,7 +233,8 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// Await waits until every partition has a leader. If coming is true, it also waits for a missing topic to appear.
+// Await waits until every partition has a leader. A missing topic is an error, unless the parameter coming says that
+// the topic is being created.
 func (t *Topic) Await(ctx context.Context, coming bool) error {
 	absent := func(err error) bool { return !coming && errors.Is(err, kerr.UnknownTopicOrPartition) }
 	err := t.await(ctx, absent)
@@ -241,8 +244,8 @@ func (t *Topic) Await(ctx context.Context, coming bool) error {
 	return err
 }
 
-// await polls the topic's metadata until every partition has a leader. If enough returns true for an error, await
-// returns that error unchanged. Permanent errors end the wait early.
+// await polls the topic's metadata until every partition has a leader. If the enough callback returns true for an
+// error, await stops and returns that error unchanged. Permanent errors also end the wait early.
 func (t *Topic) await(ctx context.Context, enough func(error) bool) error {
 	var last error // the most informative error so far; a timeout does not replace it
 	for failures := 0; ; {
@@ -358,8 +361,8 @@ func (t *Topic) offsets(ctx context.Context, which int64) ([]int64, error) {
 	}
 }
 
-// listOffsets sends one request for the partitions in ask and stores the offsets it receives in list. The returned
-// error explains any missing offsets, and is never nil.
+// listOffsets sends one ListOffsets request for the given partitions, and stores the offsets that it receives in the
+// slice list. It always returns an error, which is meaningful only if offsets are missing and then explains why.
 func (t *Topic) listOffsets(ctx context.Context, which int64, list []int64, ask []int32) error {
 	topic, req := kmsg.NewListOffsetsRequestTopic(), kmsg.NewPtrListOffsetsRequest()
 	topic.Topic = t.name

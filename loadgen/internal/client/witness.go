@@ -25,8 +25,9 @@ var ErrUnreachable = errors.New("cannot reach the cluster")
 // Witness is a franz-go hook and logger that captures events that the clients handle silently: failed connections,
 // retried batches and quota throttling.
 //
-// The error of a retried batch appears only in the client's debug log, which has a cost for every response. The Witness
-// therefore enables debug logging only until the first batch is accepted, and for listenFor after a retry.
+// The error of a retried batch appears only in the client's debug log, and debug logging costs CPU for every response.
+// The Witness therefore enables it only until the first batch is accepted, and for a short time (listenFor) after a
+// retry.
 type Witness struct {
 	Refused Errors // errors of retried batches and failed connections
 
@@ -51,7 +52,7 @@ func NewWitness() *Witness {
 	return w
 }
 
-// Listen enables debug logging for listenFor, to capture the errors of retried batches.
+// Listen enables debug logging for a short time (listenFor), to capture the errors of retried batches.
 func (w *Witness) Listen() { w.until.Store(time.Now().Add(listenFor).UnixNano()) }
 
 // OnBrokerConnect records a connection that failed during the dial, the TLS handshake or authentication.
@@ -101,7 +102,8 @@ func (w *Witness) Level() kgo.LogLevel {
 	return kgo.LogLevelDebug
 }
 
-// Log implements kgo.Logger. It parses produce responses, and calls Listen when a retry triggers a metadata update.
+// Log implements kgo.Logger. It extracts errors from the logged produce responses, and enables debug logging when a
+// retry triggers a metadata update.
 func (w *Witness) Log(_ kgo.LogLevel, msg string, keyvals ...any) {
 	if len(keyvals) < 2 {
 		return
@@ -129,8 +131,8 @@ func (w *Witness) answered(text string) {
 	}
 }
 
-// Explain returns the first recorded error if err is only a timeout, a cancellation or a closed client. Otherwise it
-// returns err.
+// Explain returns the most informative error. If err is only a timeout, a cancellation or a closed client, Explain
+// returns the first error that the Witness recorded. Otherwise it returns err.
 func (w *Witness) Explain(err error) error {
 	_, first := w.Refused.Snapshot()
 	if first == "" || !isTimeout(err) && !errors.Is(err, kgo.ErrClientClosed) {
@@ -171,7 +173,7 @@ func (r refusal) Error() string        { return r.err.Error() }
 func (r refusal) Is(target error) bool { return target == ErrUnreachable }
 func (r refusal) Unwrap() error        { return r.err }
 
-// topicError wraps the error of a failed topic operation. words optionally holds the broker's error message.
+// topicError wraps the error of a failed topic operation. The optional last argument is the broker's error message.
 func topicError(what string, err error, words ...string) error {
 	var answered *kerr.Error
 	if !errors.As(err, &answered) {
