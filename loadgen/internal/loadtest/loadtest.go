@@ -34,7 +34,7 @@ func Config(c *kfake.Cluster) loadgen.Config {
 	}
 }
 
-// Records is like Config, but the load ends after n records.
+// Records is like Config, but the load ends after n records instead of after a fixed time.
 func Records(c *kfake.Cluster, n int64) loadgen.Config {
 	cfg := Config(c)
 	cfg.Duration, cfg.Records = 0, n
@@ -100,11 +100,11 @@ func Mute(c *kfake.Cluster, key kmsg.Key, n int64) {
 	})
 }
 
-// Ends makes the cluster report the end offsets that end returns.
+// Ends makes the cluster report the end offsets that the given function returns.
 func Ends(c *kfake.Cluster, end func(partition int32) int64) {
 	On(c, kmsg.ListOffsets, func(r kmsg.Request) (kmsg.Response, error, bool) {
 		req := r.(*kmsg.ListOffsetsRequest)
-		if req.Topics[0].Partitions[0].Timestamp != -1 { // not the end
+		if req.Topics[0].Partitions[0].Timestamp != -1 { // the request does not ask for the end offset
 			return nil, nil, false
 		}
 		resp, topic := req.ResponseKind().(*kmsg.ListOffsetsResponse), kmsg.NewListOffsetsResponseTopic()
