@@ -10,7 +10,8 @@ import (
 	"dyno/internal/awskeys"
 )
 
-// iam implements AWS_MSK_IAM. It reads the keys for each login, because the keys of a role change every few hours.
+// iam implements AWS_MSK_IAM. It rereads the AWS keys for each login, because the keys of a role change every few
+// hours.
 type iam struct{ from *SASL }
 
 func (iam) Name() string { return AWSMSKIAM }
@@ -28,7 +29,7 @@ func (m iam) Authenticate(ctx context.Context, broker string) (sasl.Session, []b
 	return session, first, err
 }
 
-// awsKeys calls awskeys.Find with User as the profile and PassFile as the credentials file.
+// awsKeys finds the AWS keys, using s.User as the profile name and s.PassFile as the credentials file.
 func (s *SASL) awsKeys() (aws.Auth, error) {
 	keys, err := awskeys.Find(s.User, s.PassFile)
 	if err != nil {

@@ -7,10 +7,10 @@
 //
 // # Invariants
 //
-//   - TLS and SASL contain only the locations of secrets, so they can be printed, compared and passed to another
-//     process.
-//   - Errors never contain a secret. They also omit the path of a secret file, in case the user gave the secret
-//     instead.
+//   - The types TLS and SASL contain only the locations of secrets, so their values can be printed, compared and passed
+//     to another process.
+//   - Errors never contain a secret. They also omit the path of a secret file, in case the user gave the secret itself
+//     instead of a path.
 //   - Tokens and AWS keys are reloaded for later logins, so they can be replaced while a load runs.
 //
 // Read next: login.go, then token.go (OAUTHBEARER), aws.go (AWS_MSK_IAM), properties.go.

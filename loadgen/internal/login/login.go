@@ -26,8 +26,12 @@ const (
 // SASL configures client authentication. It contains the locations of secrets, never the secrets themselves.
 type SASL struct {
 	Mechanism string // one of the mechanism constants; empty disables authentication
-	User      string // user name; for OAUTHBEARER the client id (empty with a token file); for AWS_MSK_IAM a profile
-	PassFile  string // secret file, env:NAME or properties:FILE; for AWS_MSK_IAM a shared credentials file
+	// User is the user name. For AWS_MSK_IAM it is the AWS profile. For OAUTHBEARER it is the client id, or empty if
+	// the token comes from a file.
+	User string
+	// PassFile locates the secret: a file path, env:NAME or properties:FILE. For AWS_MSK_IAM it is a shared credentials
+	// file.
+	PassFile string
 
 	TokenURL   string // OAUTHBEARER: the endpoint that issues tokens for User and its secret
 	Scope      string // OAUTHBEARER: space-separated scopes to request
@@ -105,7 +109,7 @@ func (s *SASL) Validate(overTLS bool) error {
 }
 
 // Load reads the secret and returns the mechanism. If there is a token endpoint, Load fetches the first token, so that
-// endpoint errors are reported before a broker is contacted. ctx cancels that request.
+// endpoint errors are reported before a broker is contacted. Cancelling ctx aborts the token request.
 func (s *SASL) Load(ctx context.Context, t *TLS) (sasl.Mechanism, error) {
 	switch s.Mechanism {
 	case AWSMSKIAM:
@@ -127,7 +131,7 @@ func (s *SASL) Load(ctx context.Context, t *TLS) (sasl.Mechanism, error) {
 	return plain.Auth{User: s.User, Pass: pass}.AsMechanism(), nil
 }
 
-// Prefixes of PassFile for a secret that is not in its own file.
+// These prefixes in PassFile select a secret from an environment variable or from a properties file.
 const (
 	fromEnv        = "env:"
 	fromProperties = "properties:"

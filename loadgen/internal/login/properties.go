@@ -67,7 +67,7 @@ func (p *properties) bad(format string, args ...any) error {
 	return fmt.Errorf("%s: %w", p.path, fmt.Errorf(format, args...))
 }
 
-// first returns the value of the first key that is set, or "".
+// first returns the value of the first of the given keys that is set. It returns "" if none is set.
 func (p *properties) first(keys ...string) string {
 	for _, key := range keys {
 		if v := strings.TrimSpace(p.all.GetString(key, "")); v != "" {
@@ -155,7 +155,7 @@ func (p *properties) secret(mechanism string) (string, error) {
 	return v, nil
 }
 
-// option matches one JAAS option, key="value". The value may be in double quotes, single quotes or none.
+// option matches one JAAS option, key="value". The value may be double-quoted, single-quoted or unquoted.
 var option = regexp.MustCompile(`^\s*([\w$.-]+)\s*=\s*("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^\s;"']+)`)
 
 // parseJAAS reads the options of `CLASS required key="value" …;`.

@@ -9,9 +9,11 @@ import (
 
 // TLS configures the trusted CAs and the client certificate. Setting any field enables TLS.
 type TLS struct {
-	Enable     bool   // enables TLS with the system's CAs if no other field is set
-	CA         string // PEM file of the CAs to trust instead of the system's CAs
-	Cert, Key  string // PEM files of the client certificate and key; both or neither, and may be the same file
+	Enable bool   // enables TLS with the system's CAs if no other field is set
+	CA     string // PEM file of the CAs to trust instead of the system's CAs
+	// Cert and Key are the PEM files of the client certificate and its key. Set both or neither. They may be the same
+	// file.
+	Cert, Key  string
 	ServerName string // name to verify in broker certificates instead of the broker's address
 }
 

@@ -47,8 +47,8 @@ func (s *SASL) extensions() (map[string]string, error) {
 	return m, nil
 }
 
-// bearer returns the OAUTHBEARER mechanism. It gets tokens from the endpoint, or rereads the user's token for each
-// login.
+// bearer returns the OAUTHBEARER mechanism. If a token endpoint is configured, the mechanism gets its tokens there.
+// Otherwise it rereads the user's token for each login.
 func (s *SASL) bearer(ctx context.Context, t *TLS) (sasl.Mechanism, error) {
 	more, err := s.extensions()
 	if err != nil {
@@ -105,7 +105,7 @@ type tokenSource struct {
 	from   clientcredentials.Config
 	client *http.Client
 
-	turn chan struct{} // a cancellable lock that guards last
+	turn chan struct{} // a cancellable lock that guards the cached token
 	last *oauth2.Token
 }
 
@@ -158,7 +158,7 @@ func checkAddress(address string, plain bool) error {
 }
 
 // token returns a token that is valid for at least a few more seconds. Only one caller at a time contacts the endpoint,
-// while other callers wait. ctx cancels both the wait and the request.
+// while other callers wait. Cancelling ctx aborts both the wait and the request.
 func (t *tokenSource) token(ctx context.Context) (string, error) {
 	select {
 	case t.turn <- struct{}{}:
@@ -180,8 +180,8 @@ func (t *tokenSource) token(ctx context.Context) (string, error) {
 	return next.AccessToken, nil
 }
 
-// endpointError reduces the error of a token request to one line. It omits the response body unless that is an OAuth
-// error.
+// endpointError reduces the error of a token request to one line. It includes the response body only if the body is an
+// OAuth error.
 func endpointError(err error) error {
 	var answer *oauth2.RetrieveError
 	var at *url.Error
