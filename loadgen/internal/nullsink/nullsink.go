@@ -1,7 +1,7 @@
 // Package nullsink implements a minimal in-process broker that acknowledges every produce request and stores nothing.
-// The rate that the generator reaches against it is the generator's own capacity, including the client library, the
-// kernel and loopback. The sink's work of reading the bytes and parsing the partition list counts against the
-// generator, so the measured capacity is a lower bound.
+// The rate that the load generator reaches against this sink is the generator's own capacity, including the client
+// library, the kernel and the loopback network. The sink itself needs some time to read the bytes and parse the
+// partition list, so the measured capacity is a lower bound.
 package nullsink
 
 import (
@@ -113,7 +113,7 @@ func (s *Server) answer(frame []byte) (resp kmsg.Response, ok bool) {
 	if version > most {
 		v := kmsg.NewPtrApiVersionsResponse()
 		v.ErrorCode = kerr.UnsupportedVersion.Code
-		return v, kmsg.Key(key) == kmsg.ApiVersions // only ApiVersions may precede version negotiation
+		return v, kmsg.Key(key) == kmsg.ApiVersions // only ApiVersions gets a response if its version is too new
 	}
 	req := kmsg.RequestForKey(key)
 	req.SetVersion(version)
