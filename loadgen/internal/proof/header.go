@@ -7,7 +7,7 @@ import (
 	"hash/crc32"
 )
 
-// A record's value starts with a header of HeaderBytes, little-endian:
+// A record's value starts with this little-endian header, which is HeaderBytes long:
 //
 //	 0  u32 magic "dyL1"
 //	 4  u32 crc32c: the body after the header, then header bytes 8..40, then the key
@@ -17,8 +17,8 @@ import (
 //	24  u64 sequence within (producer, partition), from 0 without gaps
 //	32  i64 intended start, ns on the run's clock
 //
-// The checksum covers the body first, so the body's part is computed once and each stamp hashes only 32 header bytes
-// and the key.
+// The checksum covers the body first. The body's checksum can therefore be computed once, and each reuse of the buffer
+// hashes only 32 header bytes and the key.
 const (
 	HeaderBytes = 40
 	headerMagic = 0x314c7964 // "dyL1"
@@ -35,12 +35,14 @@ type Header struct {
 	Intended  int64
 }
 
-// BodyCRC returns the checksum of a value's body, which does not change between stamps.
+// BodyCRC returns the checksum of the part of a value after the header. That part stays the same when the header is
+// rewritten.
 func BodyCRC(value []byte) uint32 {
 	return crc32.Update(0, castagnoli, value[HeaderBytes:])
 }
 
-// Stamp writes the header in place over value[:HeaderBytes]; body is BodyCRC(value). It retains nothing.
+// Stamp writes the header over value[:HeaderBytes]. The parameter body must be BodyCRC(value). Stamp does not retain
+// its arguments.
 func (h *Header) Stamp(value, key []byte, body uint32) {
 	b := value[:HeaderBytes]
 	binary.LittleEndian.PutUint32(b, headerMagic)
@@ -82,7 +84,7 @@ func Decode(value, key []byte) (h Header, v Verdict) {
 	return h, Intact
 }
 
-// Peek reads the fields without checking them; value must hold a whole header.
+// Peek reads the header's fields without checking them. The value must contain a whole header.
 func Peek(value []byte) Header {
 	return Header{
 		Run:       binary.LittleEndian.Uint64(value[8:]),

@@ -6,15 +6,16 @@ type Fate uint8
 const (
 	Sent    Fate = iota // no response yet; counts as unknown after the run
 	Acked               // acknowledged, or written to the socket at acks 0
-	Failed              // rejected, so it must be absent
-	Unknown             // timed out, disconnected or aborted, so it may be present or absent
+	Failed              // rejected, so the record must not be in the log
+	Unknown             // timed out, disconnected or aborted, so the record may or may not be in the log
 )
 
-// The ledger stores two bits of fate per record, in chunks of chunkRecords. If all records of a chunk have the same
-// fate, the chunk drops its bitmap and stores the fate once. A healthy run therefore needs bitmaps only for records in
-// flight (256 B per chunk, producer and partition), plus a 16 B chunk entry per 1,024 settled records, which is 0.125
-// bits per record. In the worst case every chunk is mixed and keeps its 2 bits per record. A verified run also stores
-// the acknowledged offset of one in offsetSampleEvery records, which adds 0.125 bits per record.
+// The ledger stores each record's Fate in two bits, in chunks of chunkRecords records. If all records of a chunk have
+// the same fate, the chunk drops its bitmap and stores the fate once. A healthy run therefore needs bitmaps only for
+// records in flight, at 256 B per chunk for each producer and partition. It also needs a 16 B chunk entry per 1,024
+// completed records, which is 0.125 bits per record. In the worst case, every chunk has mixed fates and keeps its 2
+// bits per record. A verified run also stores the acknowledged offset of one record in every offsetSampleEvery, which
+// adds 0.125 bits per record.
 const (
 	chunkRecords      = 1024
 	chunkWords        = chunkRecords * 2 / 64
@@ -24,7 +25,7 @@ const (
 type fateBits [chunkWords]uint64
 
 type chunk struct {
-	bits    *fateBits // nil if all settled records of the chunk have the fate in uniform
+	bits    *fateBits // nil while all settled records have the same fate, which is then in the field uniform
 	settled uint16    // number of records with a fate other than Sent
 	uniform Fate
 }
@@ -40,9 +41,9 @@ type Partition struct {
 // Sent returns how many records were sent to the partition.
 func (p *Partition) Sent() uint64 { return p.sent }
 
-// Ledger tracks the fate of one producer's records. Only the sender calls Next, and calls of Settle are serialised
-// because the client library calls promises serially. All other methods are called after sending and settling have
-// finished. free holds released bitmaps for reuse.
+// Ledger tracks the fate of one producer's records. Only the sender goroutine calls Next. Calls of Settle are
+// serialised, because the client library runs its produce callbacks one at a time. All other methods are called after
+// every record has been sent and settled. The field free holds released bitmaps for reuse.
 type Ledger struct {
 	Parts []Partition
 	free  []*fateBits
@@ -85,8 +86,9 @@ func (l *Ledger) Settle(partition int32, seq uint64, f Fate) {
 	}
 }
 
-// Place records the offset from an acknowledgement. If sample is true, it stores the offset of one in offsetSampleEvery
-// records. Calls must be serialised, as for Settle.
+// Place records the offset from an acknowledgement. It always updates the partition's end offset. If sampling is
+// requested, it also stores the offset of one record in every offsetSampleEvery. Calls must be serialised, as for
+// Settle.
 func (l *Ledger) Place(partition int32, seq uint64, offset int64, sample bool) {
 	p, i := &l.Parts[partition], int(seq/offsetSampleEvery)
 	p.End = max(p.End, offset+1)

@@ -11,19 +11,19 @@ const (
 	Reordered // read after a record that was sent later
 )
 
-// Sightings tracks which of the records that one producer sent to one partition a reader has seen. It shares no state
-// with the producer's ledger, so a reader may update it during the run. It is compared with the ledger after the run.
+// Sightings tracks which records a reader has seen from one producer in one partition. It shares no state with the
+// producer's ledger, so a reader may update it during the run. It is compared with the ledger after the run.
 //
-// It stores one bit per record, in chunks of chunkRecords. A full chunk is replaced by a pointer to seenFull, and the
-// offset of one in offsetSampleEvery records is stored. A healthy run therefore takes 24 bytes per 1,024 records, and
-// the worst case adds one bit per record.
+// Sightings stores one bit per record, in chunks of chunkRecords records. A full chunk is replaced by a pointer to
+// seenFull. It also stores the offset of one record in every offsetSampleEvery. A healthy run therefore takes 24 bytes
+// per 1,024 records, and the worst case adds one bit per record.
 type Sightings struct {
 	seen    []*seenBits // nil: no record of the chunk was seen
-	spare   *seenBits   // a zeroed bitmap, left by the last fold
+	spare   *seenBits   // a zeroed bitmap for reuse, left by the last chunk that became full
 	next    uint64      // 1 + the highest sequence seen
 	offsets []int64     // 1 + the offset of each sampled record; 0 if not seen
 	skips   []skip      // in order
-	skipped bool        // the last of skips has no end yet
+	skipped bool        // true while the last skipped range has no end yet
 }
 
 type seenBits [chunkRecords / 64]uint64
@@ -31,11 +31,12 @@ type seenBits [chunkRecords / 64]uint64
 // seenFull marks a chunk whose records have all been seen.
 var seenFull seenBits
 
-// skip is the range of sequences [from, to) between the records seen before and after the reader skipped offsets.
+// skip is a range of sequence numbers, [from, to), that may have been at offsets that the reader skipped. It lies
+// between the last record seen before the gap and the first record seen after it.
 type skip struct{ from, to uint64 }
 
 // See marks a record as read. Calls must follow the partition's offset order. The caller must bound seq, because memory
-// grows with it.
+// use grows with the highest sequence number.
 func (s *Sightings) See(seq uint64, offset int64) Sighting {
 	if s.Has(seq) {
 		return Duplicate
@@ -55,7 +56,7 @@ func (s *Sightings) See(seq uint64, offset int64) Sighting {
 	return Good
 }
 
-// grown returns list with at least i+1 elements.
+// grown extends the list to at least i+1 elements and returns it.
 func grown[T any](list []T, i int) []T {
 	if i < len(list) {
 		return list
@@ -102,8 +103,8 @@ func (s *Sightings) Skip() {
 	}
 }
 
-// Missing calls found, in order, with every acknowledged record of p that was not seen. skipped is true if the record
-// lies between the two records that were seen before and after a Skip.
+// Missing passes to the callback, in order, every acknowledged record of p that was not seen. The callback's second
+// argument is true if the record lies between the records that were seen before and after a call of Skip.
 func (s *Sightings) Missing(p *Partition, found func(seq uint64, skipped bool)) {
 	skips := s.skips
 	for ci := range p.chunks {
@@ -123,8 +124,8 @@ func (s *Sightings) Missing(p *Partition, found func(seq uint64, skipped bool)) 
 	}
 }
 
-// Suspects calls found for every seen record that may contradict p: a record that p does not list as acknowledged, or a
-// record whose offset was sampled. offset is -1 if it was not sampled.
+// Suspects passes to the callback every seen record that may contradict the ledger p. These are the records that p does
+// not list as acknowledged, and the records whose offset was sampled. The offset is -1 if it was not sampled.
 func (s *Sightings) Suspects(p *Partition, found func(seq uint64, offset int64)) {
 	for ci := range s.seen {
 		step := uint64(1)
