@@ -2,8 +2,8 @@
 // It does not open a node, and it does not apply defaults: an omitted key becomes the zero value, for which the engine
 // uses its default.
 //
-// The struct tags of File are the only list of the keys. The doc tags appear in `dyno serve --help` and in
-// docs/node.md.
+// The keys of node.yaml are defined only by the struct tags of File. The `doc` tags supply the descriptions in `dyno
+// serve --help` and in docs/node.md.
 //
 // # Invariants
 //

@@ -25,21 +25,21 @@ import (
 
 // File is the configuration file of a node. An omitted key selects the default of engine.Config.
 type File struct {
-	NodeID    int32  `yaml:"node_id" doc:"node ID, from 1; must match the data directory"`
-	ClusterID string `yaml:"cluster_id,omitempty" doc:"cluster ID; must match the data directory"`
-	Data      string `yaml:"data" doc:"formatted data directory"`
+	NodeID    int32  `yaml:"node_id" doc:"ID of the node, 1 or higher; must match the ID in the data directory"`
+	ClusterID string `yaml:"cluster_id,omitempty" doc:"ID of the cluster; must match the ID in the data directory"`
+	Data      string `yaml:"data" doc:"path of the data directory that dyno format created"`
 	Kafka     string `yaml:"kafka,omitempty" doc:"listen address for Kafka clients (default 127.0.0.1:9092)"`
 
-	AdvertisedKafka string `yaml:"advertised_kafka,omitempty" doc:"address that clients connect to (default: kafka)"`
+	AdvertisedKafka string `yaml:"advertised_kafka,omitempty" doc:"address given to clients (default: value of kafka)"`
 
 	Raft  string `yaml:"raft,omitempty" doc:"listen address for other nodes (default 127.0.0.1:9192)"`
-	Admin string `yaml:"admin,omitempty" doc:"listen address for HTTP (default 127.0.0.1:9292)"`
-	Rack  string `yaml:"rack,omitempty" doc:"the node's rack; replicas are spread over racks"`
+	Admin string `yaml:"admin,omitempty" doc:"listen address for the admin HTTP server (default 127.0.0.1:9292)"`
+	Rack  string `yaml:"rack,omitempty" doc:"name of the node's rack, used to spread replicas over racks"`
 
 	Peers []Peer `yaml:"peers,omitempty"`
 
-	Transport string `yaml:"transport,omitempty" doc:"Raft transport, same on all nodes: tcp (default) or grpc"`
-	Timeouts  string `yaml:"timeouts,omitempty" doc:"same on all nodes: lan (default), or wan for several sites"`
+	Transport string `yaml:"transport,omitempty" doc:"Raft transport: tcp (default) or grpc; all nodes must agree"`
+	Timeouts  string `yaml:"timeouts,omitempty" doc:"Raft timeouts: lan (default) or wan; all nodes must agree"`
 
 	PeerTLS TLS    `yaml:"peer_tls,omitempty"`
 	Gossip  Gossip `yaml:"gossip,omitempty"`
@@ -53,19 +53,19 @@ type File struct {
 
 // Peer is one node of the cluster.
 type Peer struct {
-	Node int32  `yaml:"node" doc:"ID of a node; peers lists all nodes, including this node"`
-	Raft string `yaml:"raft" doc:"Raft address of that node, host:port"`
+	Node int32  `yaml:"node" doc:"ID of one node in the peers list, which must name all nodes and this node too"`
+	Raft string `yaml:"raft" doc:"Raft address (host:port) of one node in the peers list"`
 }
 
 // TLS names the PEM files for mutual TLS between nodes. Set all three fields, or none for plaintext connections.
 type TLS struct {
-	CA   string `yaml:"ca,omitempty" doc:"PEM file of the CA that signed all node certificates; enables TLS"`
+	CA   string `yaml:"ca,omitempty" doc:"PEM file of the CA for all node certificates; setting it enables TLS"`
 	Cert string `yaml:"cert,omitempty" doc:"PEM file of this node's certificate"`
 	Key  string `yaml:"key,omitempty" doc:"PEM file of this node's private key"`
 }
 
-// config loads the files. Each end of a connection requires a certificate signed by the CA. Host names are not
-// verified, because nodes are identified by their IDs.
+// config loads the PEM files and returns the TLS configuration. Both ends of a connection must present a certificate
+// signed by the CA. Host names are not verified, because nodes are identified by their IDs.
 func (t *TLS) config() (*tls.Config, error) {
 	if *t == (TLS{}) {
 		return nil, nil
@@ -86,13 +86,13 @@ func (t *TLS) config() (*tls.Config, error) {
 
 // Experiment selects the deliberately slow code paths that experiments measure; see package variants.
 type Experiment struct {
-	OnlyToMeasure bool `yaml:"only_to_measure,omitempty" doc:"true permits the slow experiment settings"`
+	OnlyToMeasure bool `yaml:"only_to_measure,omitempty" doc:"must be true to use the other experiment keys"`
 
-	Lock   string `yaml:"lock,omitempty" doc:"request lock: read, read-writer, mutex, exclusive or partition"`
-	Batch  string `yaml:"batch,omitempty" doc:"proposal batching: single, timer or window"`
-	Poll   string `yaml:"poll,omitempty" doc:"10ms: workers poll for work (default: they wake when work arrives)"`
-	Sync   string `yaml:"sync,omitempty" doc:"each: sync the WAL separately for each entry"`
-	Nested bool   `yaml:"nested,omitempty" doc:"true: each entry also waits for a commit in the metadata group"`
+	Lock   string `yaml:"lock,omitempty" doc:"lock for each request: read, read-writer, mutex, exclusive or partition"`
+	Batch  string `yaml:"batch,omitempty" doc:"how requests are batched into Raft proposals: single, timer or window"`
+	Poll   string `yaml:"poll,omitempty" doc:"set to 10ms to make workers poll for work instead of being woken"`
+	Sync   string `yaml:"sync,omitempty" doc:"set to the value each to sync the WAL separately for every entry"`
+	Nested bool   `yaml:"nested,omitempty" doc:"if true, each entry also waits for a commit in the metadata group"`
 
 	SyncWait time.Duration `yaml:"sync_wait,omitempty" doc:"delay added to each WAL sync, at most 500ms"`
 }
@@ -113,14 +113,14 @@ type Gossip struct {
 // WAL configures the write-ahead log; see engine.WALConfig.
 type WAL struct {
 	SegmentBytes int64 `yaml:"segment_bytes,omitempty" doc:"size of a WAL segment (default 64 MiB)"`
-	BudgetBytes  int64 `yaml:"budget_bytes,omitempty" doc:"WAL size limit, doubled under long overload (default 4 GiB)"`
+	BudgetBytes  int64 `yaml:"budget_bytes,omitempty" doc:"target WAL size; overload can double it (default 4 GiB)"`
 
 	SpareSegments int   `yaml:"spare_segments,omitempty" doc:"number of preallocated segments (default 2)"`
 	TailBytes     int64 `yaml:"tail_bytes,omitempty" doc:"memory for caching the newest entries (default 128 MiB)"`
 
-	SharedBatchBytes int64 `yaml:"shared_batch_bytes,omitempty" doc:"smaller batches are copied out (default 12 KiB)"`
+	SharedBatchBytes int64 `yaml:"shared_batch_bytes,omitempty" doc:"minimum batch size for sharing (default 12 KiB)"`
 
-	Space wal.Space `yaml:"space,omitempty" doc:"written: zero-fill new segments; allocated: do not (default auto)"`
+	Space wal.Space `yaml:"space,omitempty" doc:"space for new segments: written (zeroed), allocated or auto (default)"`
 }
 
 // Limits bounds the resources of a node; see engine.Limits.
@@ -130,17 +130,18 @@ type Limits struct {
 
 	RetentionEvery time.Duration `yaml:"retention_every,omitempty" doc:"retention check interval (default 30s)"`
 	// CatchUp is a pointer because 0 means unlimited, while an omitted key selects the default.
-	CatchUp *int64 `yaml:"catch_up_bytes_per_second,omitempty" doc:"to lagging replicas; 0: no limit (default 256 MiB)"`
+	CatchUp *int64 `yaml:"catch_up_bytes_per_second,omitempty" doc:"catch-up rate limit, 0 for none (default 256 MiB)"`
 }
 
-// catchUp converts CatchUp to the encoding of engine.Limits.CatchUpBytesPerSecond.
+// catchUp converts the CatchUp field to a value for engine.Limits.CatchUpBytesPerSecond, in which 0 selects the
+// default.
 func (l *Limits) catchUp() int64 {
 	switch n := l.CatchUp; {
 	case n == nil:
 		return 0
 	case *n == 0:
 		return engine.NoLimit
-	case *n < 0: // keep the value invalid, so that the engine does not mistake -1 for NoLimit
+	case *n < 0: // a negative rate must stay invalid, so shift it to keep -1 from meaning NoLimit
 		return *n + engine.NoLimit
 	default:
 		return *n
@@ -175,7 +176,8 @@ func brokerConfigs() (names []string) {
 	return names
 }
 
-// checkTopLevel rejects broker configs at the top level of the file, where Kafka's server.properties has them.
+// checkTopLevel rejects broker configs at the top level of the file. Kafka's server.properties has them at the top
+// level, but node.yaml needs them in the broker section.
 func checkTopLevel(doc *textfile.Document) error {
 	for _, key := range doc.Keys() {
 		if slices.Contains(brokerConfigs(), key) {
@@ -185,7 +187,7 @@ func checkTopLevel(doc *textfile.Document) error {
 	return nil
 }
 
-// check rejects values that the engine would also reject. Unlike the engine, check can report the line.
+// check rejects invalid values early. The engine would reject them too, but it cannot report their line in the file.
 func (f *File) check(doc *textfile.Document) error {
 	if t := f.PeerTLS; slices.Contains(doc.Keys(), "peer_tls") && (t.CA == "" || t.Cert == "" || t.Key == "") {
 		return doc.Errorf("peer_tls", "peer_tls needs ca, cert and key; omit peer_tls to connect without TLS")
