@@ -18,15 +18,15 @@ import (
 
 const benchLong = `Measure this dyno in its steady state. Each repetition starts fresh brokers and fills them until WAL
 reclaim and retention are both active. It then measures records/s at full load, and response times at half of that rate.
-A consumer verifies every record during the load. To finish in 3 minutes, the WAL budget, segment.bytes and the
-retention interval are scaled down. Each node retains at least three times its WAL budget.
+A consumer verifies every record during the load. To finish in 3 minutes, the benchmark scales down the WAL budget,
+segment.bytes and the retention interval. Each node retains at least three times its WAL budget.
 
-The command prints both figures, the disk traffic, whether the records are safe, whether the brokers' metrics show the
-steady state, the change against the last result with the same settings on this machine, and the path of an HTML report.
-Results go to results/local unless --record is given.
+The command prints the throughput, the response times, the disk traffic and the outcome of the verification. It says
+whether the brokers reached the steady state, and compares the figures with the last result that used the same settings
+on this machine. The result and its HTML report go to results/local unless --record is given.
 
-The suite "peers" compares only dyno's WAL with the logs of etcd and HashiCorp. It is the part "peers" of
-dyno experiment fsync. Of the measurement flags, it accepts only --repetitions (default 10) and --seed.
+The suite "peers" compares only dyno's WAL with the logs of etcd and HashiCorp, like dyno experiment fsync --only peers.
+Of the measurement flags, this suite accepts only --repetitions (default 10) and --seed.
 Exit codes: 0 success, 1 a record was lost, duplicated, reordered or corrupted, 64 usage error,
 69 could not run or produced no usable result.`
 
@@ -86,20 +86,20 @@ func newBenchCommand() *cobra.Command {
 	f.IntVar(&cfg.Partitions, "partitions", 8, "number of partitions")
 	f.IntVar(&cfg.Producers, "producers", 2, "number of producers")
 	f.IntVar(&cfg.RecordBytes, "size", 1024, "size of a record value in bytes")
-	f.IntVar(&cfg.Repetitions, "repetitions", 3, "repetitions at full and at half load; 1 with --full-size")
+	f.IntVar(&cfg.Repetitions, "repetitions", 3, "number of repetitions; --full-size defaults to 1")
 	f.DurationVar(&cfg.Window, "window", 0,
-		"measurement window of one repetition (default 15s; --burst 5s; --full-size 10m)")
+		"measurement window of one repetition (default 15s, 5s with --burst, 10m with --full-size)")
 	f.DurationVar(&cfg.HalfWindow, "half-window", 0,
-		"measurement window at half load (default --window if given, else 5s; --full-size 1m)")
+		"measurement window at half load (default --window if given, else 5s, or 1m with --full-size)")
 	f.DurationVar(&cfg.Warmup, "warmup", 0, "warm-up before each window (default 2s)")
 	f.Int32Var(&budgetMiB, "wal-budget", 0,
-		"WAL budget of each node in MiB (default 512, less above 3 nodes; --full-size 4096)")
+		"WAL budget of each node in MiB (default 512, less with more than 3 nodes, 4096 with --full-size)")
 	f.BoolVar(&cfg.FullSize, "full-size", false, "do not scale down the WAL budget, and measure for 10 minutes")
 	f.BoolVar(&cfg.Burst, "burst", false, "measure empty brokers with default settings instead of the steady state")
 	f.Uint64Var(&cfg.Seed, "seed", 1, "seed of the first repetition")
 	f.BoolVar(&cfg.Profile, "profile", false, "add a profiled repetition; its measurements are discarded")
 	cfg.Dyno = make([]string, 1)
-	f.StringVar(&cfg.Dyno[0], "dyno", "", "dyno program to measure (default this one)")
+	f.StringVar(&cfg.Dyno[0], "dyno", "", "dyno program to measure (default the running program)")
 	addLabFlags(cmd, &opt)
 	cmd.AddCommand(newBenchChildCommand())
 	return cmd
@@ -164,8 +164,8 @@ func labError(err error) error {
 	return exitcode.Wrap(exitcode.Unavailable, err)
 }
 
-// newBenchChildCommand returns the hidden command that bench and experiment start for one measurement. The child
-// communicates only with its parent.
+// newBenchChildCommand returns the hidden command that `dyno bench` and `dyno experiment` run in a child process for
+// each measurement. The child communicates only with its parent process.
 func newBenchChildCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    "child",

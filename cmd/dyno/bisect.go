@@ -24,16 +24,16 @@ const (
 const bisectLong = `Find the commit that caused a regression between --base, which is good, and --head, which is bad.
 
 The search first looks for a counter that increased, which takes a build and a few seconds per commit. If
-no counter increased, it compares times, which takes at least 10 minutes per commit, or 3 with --micro.
+no counter increased, it compares speed, which takes at least 10 minutes per commit, or 3 with --micro.
 Each step halves the range, so 100 commits need about seven steps. The working tree is not modified. A commit
-that does not build is skipped. An inconclusive commit is measured again with twice the blocks, at most twice.
+that does not build is skipped. An inconclusive comparison is repeated up to two times, each time with twice the runs.
 
 The command prints each step, and finally the first bad commit.
 Exit codes: 0 one commit was found, 125 several candidates remain or head is not measurably worse,
 64 usage error or could not run.
 
-With --step, only --head is tested, for git bisect run: 0 good, 1 bad, 125 skip this commit, 128 could not
-run, which aborts the bisection. Use --metric with --step, or commits may be bad for different reasons.`
+With --step, the command tests only --head and exits with a code for git bisect run: 0 good, 1 bad, 125 skip this
+commit, 128 could not run (aborts the bisection). Add --metric, so that every step judges the same metric.`
 
 const bisectExamples = `  dyno bisect --base v1.2 --head main
   dyno bisect --base v1.2 --check counters --metric three/produce/fsyncs
@@ -74,8 +74,8 @@ func newBisectCommand() *cobra.Command {
 	f.StringVar(&cfg.Head, "head", "", "a later, bad commit (default HEAD)")
 	addCheckFlag(cmd, &cfg.Lane, "check to run (default counters, then time)", "counters", "time")
 	f.StringVar(&cfg.Metric, "metric", "", "counter or metric to track (default the first in which head is worse)")
-	f.IntVar(&cfg.Blocks, "blocks", 0, "initial number of blocks per commit (default 12)")
-	f.BoolVar(&cfg.Micro, "micro", false, "compare the CPU time of components, without brokers")
+	f.IntVar(&cfg.Blocks, "blocks", 0, "initial number of four-run blocks per commit (default 12)")
+	f.BoolVar(&cfg.Micro, "micro", false, "compare the CPU time of microbenchmarks, without brokers")
 	addConfigFlag(cmd, &cfg.Config)
 	f.BoolVar(&step, "step", false, "test only --head, with the exit codes of git bisect run")
 	addLimitFlags(cmd, &cfg.Limits)
@@ -97,7 +97,8 @@ func bisectError(res *bench.BisectResult, err error) error {
 	return nil
 }
 
-// bisectStep tests one commit. If err, the result of validating the flags, is not nil, it aborts the bisection instead.
+// bisectStep tests one commit for `git bisect run`. The argument err is the result of validating the flags. If it is
+// not nil, bisectStep aborts the bisection instead.
 func bisectStep(cmd *cobra.Command, opt bench.Options, cfg bench.BisectConfig, err error) error {
 	var j bench.Judged
 	if err == nil {

@@ -9,17 +9,17 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// The kinds of check, under the names that result files store.
+// These constants identify the gate's checks. Their values are the names that result files store.
 const (
 	checkCounters = "x"
 	checkTime     = "t"
 	checkAll      = "all"
 )
 
-// checkNames maps the values of --check to the stored names.
+// checkNames maps each value of --check to the name that result files store.
 var checkNames = map[string]string{"counters": checkCounters, "time": checkTime, "all": checkAll}
 
-// checkFlag is the value of --check. It also accepts the stored names.
+// checkFlag is the flag value of --check. It also accepts the short names that result files store, such as "x".
 type checkFlag struct {
 	to    *string
 	names []string
@@ -55,11 +55,11 @@ func addCheckFlag(cmd *cobra.Command, to *string, usage string, names ...string)
 	f.Var(value, "check", usage)
 	f.Var(laneFlag{value}, "lane", usage)
 	f.Lookup("lane").Hidden = true
-	// This fails only if the flag does not exist.
+	// The registration fails only if the flag does not exist.
 	_ = cmd.RegisterFlagCompletionFunc("check", cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp))
 }
 
-// checkName returns the value of --check for a stored name.
+// checkName converts a check's name in result files to the corresponding value of --check.
 func checkName(stored string) string {
 	for _, name := range slices.Sorted(maps.Keys(checkNames)) {
 		if checkNames[name] == stored {

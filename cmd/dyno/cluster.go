@@ -8,7 +8,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// newClusterCommand returns `dyno cluster`. Its subcommands share one client, and only one of them runs.
+// newClusterCommand returns `dyno cluster`. Its subcommands can share one client, because a process runs only one
+// subcommand.
 func newClusterCommand() *cobra.Command {
 	c := &clusterctl.Client{Terminal: stderrIsTerminal()}
 	cmd := &cobra.Command{
@@ -47,7 +48,7 @@ func newClusterStatus(c *clusterctl.Client) *cobra.Command {
 		Short: "Show the nodes and the placement of every partition",
 		Long: `Show the nodes, the placement of every partition, and the gossip state. The first two tables come from
 the cluster metadata and are authoritative. The last table shows what the queried node has learned by probing its peers.
-That table is only informational: a node that it lists as dead may still lead partitions.`,
+The gossip table is only informational: a node may be listed there as dead and still lead partitions.`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.Status(cmd.Context()) },
 	}
 	cmd.Flags().BoolVar(&c.JSON, "json", false, "print JSON")
@@ -69,7 +70,8 @@ Exit codes: 0 all replicas match, 1 replicas differ or did not respond, 64 usage
 	return cmd
 }
 
-// partitionCommand adds the required flags --topic and --partition to cmd, and makes cmd call run.
+// partitionCommand adds the required flags --topic and --partition to cmd. When cmd executes, it passes their values to
+// the run callback.
 func partitionCommand(cmd *cobra.Command, run func(cmd *cobra.Command, topic string, p int32) error) *cobra.Command {
 	topic := cmd.Flags().String("topic", "", "topic name")
 	partition := cmd.Flags().Int32("partition", -1, "partition number")

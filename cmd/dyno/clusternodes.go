@@ -11,7 +11,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// nodeCommand adds the required flag --node and the flag --dry-run to cmd, and makes cmd call run.
+// nodeCommand adds the required flag --node and the optional flag --dry-run to cmd. When cmd executes, it passes their
+// values to the run callback.
 func nodeCommand(cmd *cobra.Command, run func(ctx context.Context, node int32, dryRun bool) error) *cobra.Command {
 	node := cmd.Flags().Int32("node", 0, "ID of the node")
 	dryRun := cmd.Flags().Bool("dry-run", false, "print what would be copied, without changing anything")
@@ -49,8 +50,8 @@ func newClusterRemoveNode(c *clusterctl.Client) *cobra.Command {
 		Short: "Move a node's replicas to other nodes, and remove the node from the cluster",
 		Long: `Move a node's replicas to other nodes, wait for the moves, and permanently remove the node, which then
 stops. If the command is interrupted, the moves continue: run it again to resume, or undo the moves with
-dyno cluster rebalance --cancel. The removal is rejected if the remaining nodes cannot hold the replicas, or if no
-majority of them is running. Without --fewer-racks, it is also rejected if partitions would span fewer racks or sites.`,
+dyno cluster rebalance --cancel. The remaining nodes must be able to hold the replicas, and a majority of them must be
+running. Without --fewer-racks, the removal is also rejected if partitions would span fewer racks or sites.`,
 		Example: `  dyno cluster remove-node --node 4 --dry-run   # print what would be copied, and the minimum duration
   dyno cluster remove-node --node 4`,
 	}, func(ctx context.Context, node int32, dryRun bool) error {

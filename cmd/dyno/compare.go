@@ -18,15 +18,15 @@ import (
 )
 
 const compareLong = `Decide whether one commit is slower than another. Both commits are built and run in random order.
-Each run loads three brokers, both below and past their WAL budget; with --micro, it benchmarks components in
-a single process instead. A block is two runs of each commit, and a verdict needs at least ten blocks.
+Each run loads three brokers, both before and after their WAL reaches its size limit. With --micro, each run executes
+microbenchmarks instead. A block is two runs of each commit, and a verdict needs at least ten blocks.
 
 A comparison needs 21 to 36 minutes and 14 GiB of disk, or 3 to 8 minutes and 2 GiB with --micro. It
 prints a time estimate first. After Ctrl-C, the same command resumes and loses at most a few minutes.
 
 The output lists each metric for both commits and how much worse head is. The last line is the verdict.
-After a FAIL, or with --attribute, twelve more blocks run with CPU profiles to identify the functions
-that became slower, which doubles the duration. docs/compare.md describes the method.
+After a FAIL, or with --attribute, twelve more blocks run with CPU profiling to identify the functions that became
+slower. These blocks double the duration. docs/compare.md describes the method.
 Exit codes: 0 PASS, 1 FAIL, 2 INCONCLUSIVE, 3 UNMEASURABLE, 64 usage error or could not run.`
 
 const compareExamples = `  dyno compare --base main                       # the checked-out commit against main
@@ -84,7 +84,7 @@ func onlyFlags(cmd *cobra.Command, args []string) error {
 func addCompareFlags(cmd *cobra.Command, fl *compareFlags) {
 	f := cmd.Flags()
 	f.BoolVar(&fl.cfg.Micro, "micro", false,
-		"measure the CPU time of components, without brokers: faster and less noisy")
+		"measure the CPU time of microbenchmarks, without brokers: faster and less noisy")
 	f.DurationVar(&fl.cfg.Window, "window", 0, "measurement window of a fixed-rate run (default 4s)")
 	f.DurationVar(&fl.cfg.Warmup, "warmup", 0, "warm-up before each measurement window (default 3s)")
 	addConfigFlag(cmd, &fl.cfg.Config)
@@ -104,11 +104,11 @@ func addCompareFlags(cmd *cobra.Command, fl *compareFlags) {
 
 func addConfigFlag(cmd *cobra.Command, file *string) {
 	cmd.Flags().StringVar(file, "config", "",
-		"settings file for all brokers, as for dyno up --config; not with --micro")
+		"settings file for all brokers, as for dyno up --config; cannot be used with --micro")
 }
 
-// checkSettings validates --config before anything is built. It rejects a file that a node of this program would
-// reject, or that cannot be published in a result.
+// checkSettings validates the --config file before anything is built. The file must be a valid node configuration for
+// this version of dyno, and its settings must be suitable for publishing in a result.
 func checkSettings(file string) error {
 	if file == "" {
 		return nil
@@ -123,7 +123,8 @@ func checkSettings(file string) error {
 	return f.Validate()
 }
 
-// addLimitFlags adds the flags that limit how much interference from the machine a block tolerates.
+// addLimitFlags adds the flags that limit interference from other work on the machine. A block of runs that exceeds a
+// limit is repeated.
 func addLimitFlags(cmd *cobra.Command, limits *paired.Limits) {
 	f := cmd.Flags()
 	f.Float64Var(&limits.Steal, "steal-max", 0,
@@ -166,8 +167,8 @@ func compareCommits(cmd *cobra.Command, fl *compareFlags) error {
 	return exitcode.Errorf(v.Verdict.Exit(), "%s: %s", v.Verdict, v.Text)
 }
 
-// compareError attaches exit code 64 to the error of a comparison that could not run. The lower codes are reserved for
-// verdicts.
+// compareError attaches exit code 64 to the error of a comparison that could not run. Exit codes 0 to 3 are reserved
+// for verdicts.
 func compareError(err error) error {
 	var left *bench.Interrupted
 	switch {

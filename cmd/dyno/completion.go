@@ -6,7 +6,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// choices maps "command flag" to the values that shell completion offers for the flag.
+// choices lists the values that shell completion offers for a flag. The key is the command and the flag, separated by a
+// space.
 var choices = map[string][]string{
 	"load acks":         {"all", "1", "0"},
 	"load arrivals":     {"uniform", "poisson", "burst", "step"},
@@ -19,7 +20,7 @@ var choices = map[string][]string{
 	"serve transport":   {"tcp", "grpc", "grpc-stock"},
 }
 
-// registerCompletions registers the completions in choices. It skips commands that this platform lacks.
+// registerCompletions registers the shell completions from the choices map. It skips commands that this platform lacks.
 func registerCompletions(root *cobra.Command) {
 	for key, values := range choices {
 		command, flag, _ := strings.Cut(key, " ")

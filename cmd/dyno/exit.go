@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// exitAbort makes `git bisect run` stop. Package exitcode has the codes that all commands share.
+// exitAbort is the exit code that makes `git bisect run` stop. Package exitcode has the codes that all commands share.
 const exitAbort = 128
 
 // usageError returns an error about invalid flags or arguments.

@@ -19,8 +19,9 @@ An experiment compares several configurations in turn, with fresh processes and 
 reads back everything that it wrote. Most take 15 minutes; rwlock and batching take an hour each. --quick is a
 smoke test that takes a minute. After an interruption, the same command resumes.
 
-sustained is different: each of its rows runs once, for minutes, and all of them take 80 minutes and 50 GB of
-disk. Run the rows one by one with --only, and combine their results with --with. It needs Java and KAFKA_HOME.
+The experiment sustained is different. It consists of scenarios, called rows, that each run once for several minutes.
+All rows together take 80 minutes and 50 GB of disk, and need Java and KAFKA_HOME. You can run the rows one by one
+with --only, and combine their results with --with.
 
 The command prints a table, the expected and the actual outcome, and the path of an HTML report. A missed
 expectation is a valid result, so the exit code is still 0.
@@ -82,14 +83,15 @@ func newExperimentCommand() *cobra.Command {
 	f.BoolVar(&listNames, "list", false, "print the names of the experiments, one per line, and run nothing")
 	f.BoolVar(&cfg.Quick, "quick", false, "smoke test with tiny sizes and few repetitions; draws no conclusion")
 	f.StringSliceVar(&cfg.Only, "only", nil,
-		"configurations to run, by full name or its first part, such as peers,commit (default all)")
+		"configurations to run, each given by its name or the first part of its name, such as peers,commit "+
+			"(default all)")
 	f.IntVar(&cfg.Repetitions, "repetitions", 0,
-		"repetitions of the key configurations (default 3 to 10, by experiment)")
-	f.DurationVar(&cfg.Duration, "duration", 0, "sustained: length of each load (default 10m or 3m, by row)")
+		"repetitions of the main configurations (default 3 to 10, depending on the experiment)")
+	f.DurationVar(&cfg.Duration, "duration", 0, "for sustained: length of each load (default 10m or 3m per row)")
 	f.StringSliceVar(&cfg.With, "with", nil,
-		"sustained: directories of earlier results to include; only the rows in --only are then measured")
+		"for sustained: directories of earlier results to include; only the rows in --only are then measured")
 	cfg.Dyno = make([]string, 1)
-	f.StringVar(&cfg.Dyno[0], "dyno", "", "dyno program whose brokers are measured (default this one)")
+	f.StringVar(&cfg.Dyno[0], "dyno", "", "dyno program to measure (default the running program)")
 	f.StringVar(&cfg.Peers, "peers", "", "path of dyno-peers, which runs the other systems (default next to dyno)")
 	f.Uint64Var(&cfg.Seed, "seed", 1, "seed for the order of the runs and for the payloads")
 	addLabFlags(cmd, &opt)

@@ -30,7 +30,7 @@ func newFormatCommand() *cobra.Command {
 		Short: "Initialize the data directory of a node",
 		Long: `Initialize the data directory of a node. A directory that is already formatted is rejected.
 Use --rejoin for a cluster member that has lost its data directory. When that node starts, the cluster readmits it with
-an empty log, assigns it new replicas, and sends it their data. This requires a majority of the nodes without it.`,
+an empty log, assigns it new replicas, and sends it their data. The other nodes must form a majority on their own.`,
 		Example: `  dyno format --data ./data --cluster-id lab --node-id 1
   dyno format --rejoin --data ./data --cluster-id lab --node-id 3`,
 		Args: noArgs,
@@ -61,7 +61,7 @@ an empty log, assigns it new replicas, and sends it their data. This requires a 
 	return cmd
 }
 
-const leasesHelp = "serve reads under a leader lease instead of a quorum check; permanent, and the same on all nodes"
+const leasesHelp = "use leader leases instead of quorum checks for reads; set on all nodes, cannot be changed later"
 
 func (fl *formatFlags) check() error {
 	switch {

@@ -59,7 +59,7 @@ func newGateCommand() *cobra.Command {
 	p.StringVar(&c.Baseline, "baseline", countergate.DefaultBaseline, "file with the baseline counters")
 	p.BoolVar(&f.write, "write-baseline", false, "write the current counters to the baseline instead of checking them")
 	p.StringVar(&c.Counters, "counters", "",
-		"check this file, such as counters.json of another run, instead of replaying")
+		"read the counters from this file, such as another run's counters.json, instead of replaying the workload")
 	p.StringVar(&c.Waivers, "waivers", countergate.DefaultWaivers,
 		"file that lists the allowed increases and their expiry")
 	p.StringVar(&c.Out, "out", "results/local/gate-x",
@@ -71,7 +71,8 @@ func newGateCommand() *cobra.Command {
 	return cmd
 }
 
-// run runs the selected checks. An error that is not a verdict has no exit code attached, so dyno exits with 64.
+// run runs the checks that --check selects. If a check cannot run, the error has no exit code attached, so dyno exits
+// with 64.
 func (f *gateFlags) run(cmd *cobra.Command) error {
 	if err := f.validate(cmd); err != nil {
 		return err
@@ -124,7 +125,8 @@ func (f *gateFlags) validate(cmd *cobra.Command) error {
 	return checkSettings(f.time.cfg.Config)
 }
 
-// removeStaleOutput removes the earlier reports of the selected checks. It runs before validate.
+// removeStaleOutput removes the reports that earlier runs of the selected checks wrote. It is called before the
+// validate method, so f.check may still be empty.
 func (f *gateFlags) removeStaleOutput(cmd *cobra.Command) error {
 	if f.write {
 		return nil

@@ -13,7 +13,7 @@ import (
 
 const historyLong = `Show how performance changed from commit to commit. Each commit was compared with one reference
 commit on the same machine at the same time, so a slower machine does not appear as a slower commit. Small regressions
-that pass the gate accumulate here.
+that each pass the gate add up and become visible in the history.
 
 The command prints each metric's latest ratio to the reference and the commits at which it changed, and writes
 history.html. With --add, it first compares a commit with the reference, like dyno compare, and appends a line to
@@ -53,7 +53,7 @@ func newHistoryCommand() *cobra.Command {
 	f.SortFlags = false
 	f.BoolVar(&add, "add", false, "compare a commit with the reference first, and add it to the history")
 	f.StringVar(&fl.cfg.Head, "head", "", "commit to add (default HEAD, which needs a clean working tree)")
-	f.BoolVar(&fl.cfg.Micro, "micro", false, "with --add: compare the CPU time of components, without brokers")
+	f.BoolVar(&fl.cfg.Micro, "micro", false, "with --add: compare the CPU time of microbenchmarks, without brokers")
 	f.StringVar(&root, "root", "results", "directory of REFERENCE, history.jsonl and history.html")
 	addLimitFlags(cmd, &fl.cfg.Limits)
 	addLabFlags(cmd, &fl.opt)

@@ -58,7 +58,7 @@ measured from the intended send time, so a stall affects every record that was d
 nothing is sent: the topic is read from its beginning to its current end. Flags override the workload file.
 If throughput or latency shifts or drifts during the window, the result says "not steady" and names the phases.
 Exit codes: 0 success, 1 verification failed, 64 usage error, 69 could not connect, run or check every record.
-OpenMessaging Benchmark workloads are accepted too. The keys of a workload file (a.b means key b in section a):
+OpenMessaging Benchmark workloads are accepted too. A workload file has these keys (a.b is key b in section a):
 
 ` + keyList(loadgen.WorkloadKeys()),
 		Example: loadExamples,
@@ -93,7 +93,7 @@ func addLoadFlags(cmd *cobra.Command, cfg *loadgen.Config, fl *loadFlags) {
 		"send as fast as the cluster accepts; the default without --rate and --closed-loop")
 	f.StringVar(&fl.arrivals, "arrivals", "uniform", "open loop: arrival pattern, uniform, poisson, burst or step")
 	f.DurationVar(&cfg.Duration, "duration", 0, "measurement window (default 30s)")
-	f.Int64Var(&cfg.Records, "records", 0, "end the window after this many records instead")
+	f.Int64Var(&cfg.Records, "records", 0, "end the window after this many records instead of --duration")
 	f.BoolVar(&cfg.UntilSteady, "until-steady", false,
 		"end the window once throughput and latency are steady; --duration is then the limit (default 10m)")
 	f.DurationVar(&cfg.SteadyFor, "steady-for", 0,
@@ -169,7 +169,7 @@ func (fl *loadFlags) apply(cmd *cobra.Command, cfg *loadgen.Config) (err error) 
 	return err
 }
 
-// checkRead rejects the flags for producing, which --read would silently ignore.
+// checkRead rejects flags that only apply to producing, because --read would silently ignore them.
 func (fl *loadFlags) checkRead(cmd *cobra.Command) error {
 	for _, name := range []string{"create", "delete", "partitions", "rf", "acks", "size", "rate", "closed-loop",
 		"saturate", "arrivals", "duration", "records", "warmup", "producers", "seed", "keys", "compressibility",
@@ -221,8 +221,8 @@ func runLoad(cmd *cobra.Command, cfg loadgen.Config, fl *loadFlags) error {
 	return exitcode.Wrap(exitcode.Unavailable, errors.Join(err, werr))
 }
 
-// ensureWritable creates dir and checks that it is writable, so that a run does not fail only when it saves its
-// results.
+// ensureWritable creates dir and checks that it is writable. Otherwise a bad directory would be noticed only at the end
+// of the run, when the results are saved.
 func ensureWritable(dir string) error {
 	err := os.MkdirAll(dir, 0o755)
 	if err != nil {

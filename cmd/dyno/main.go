@@ -1,8 +1,9 @@
 // Command dyno is a Kafka-compatible broker and a benchmark lab for replicated logs.
 //
 // Each subcommand parses its flags into a configuration and calls the package that implements it: engine, bench,
-// loadgen, or internal/backup, clusterctl, countergate and localcluster. Only commands handle flags and signals or call
-// os.Exit. An error is printed as one line on standard error that says what went wrong and what to do.
+// loadgen, or one of the internal packages backup, clusterctl, countergate and localcluster. Those packages never
+// handle flags or signals, and never call os.Exit. An error is printed as one line on standard error that says what
+// went wrong and what to do.
 package main
 
 import (
@@ -52,8 +53,8 @@ func shutdownSignals() []os.Signal {
 	return signals
 }
 
-// pipeWriter stops the command gracefully when the reader of its output closes the pipe. SIGPIPE cannot be used for
-// this, because it is also raised when a client of the broker disconnects.
+// pipeWriter stops the command gracefully when the process that reads the command's output closes the pipe. A SIGPIPE
+// handler could not do this, because SIGPIPE is also raised when a client of the broker disconnects.
 type pipeWriter struct {
 	f    *os.File
 	stop context.CancelFunc

@@ -34,17 +34,18 @@ func newMaxrateCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "maxrate --slo p99=10ms [--brokers host:port,…]",
 		Short: "Find the highest rate that meets an SLO, as an interval",
-		Long: `Find the highest rate that meets an SLO. A trial is good if the response times, measured from the
-intended send time, are within the limits; every record is acknowledged and read back once and in order; no backlog
-remains; and the load generator is not the bottleneck. With --brokers, all trials write to --topic on a running
-Kafka-protocol cluster. Without --brokers, each trial starts fresh brokers of this dyno.
+		Long: `Find the highest rate that meets an SLO. A trial is a short load at one rate. It is bad if a response
+time exceeds its limit, if a record is not acknowledged and read back once and in order, if a backlog remains, or if the
+load generator is the bottleneck. Response times count from the intended send time. With --brokers, all trials write to
+--topic on a running Kafka-protocol cluster. Without --brokers, each trial starts fresh brokers of this dyno.
 
-The search runs short trials, like MLRsearch (IETF draft-ietf-bmwg-mlrsearch): it doubles the rate, then tries nearby
-rates in random order (--seed), and then measures both ends with fresh trials. A rate passes if, in at least 1/bad
-trials, the share of bad trials is at most --bad. It fails if more trials are bad than chance explains. The result is
-the interval from the highest passing rate to the lowest failing rate. One longer trial confirms the lower end; if that
-trial is bad, the search continues below it. If the trials vary too much for --width, a wider interval is reported.
-After an interruption, the same command resumes the search.
+The search works like MLRsearch (IETF draft-ietf-bmwg-mlrsearch). It doubles the rate, then tries nearby rates in random
+order (--seed). A rate passes if the share of its trials that are bad is at most --bad. This takes at least 20 trials
+for a --bad of 5%. A rate fails if it has more bad trials than chance explains.
+
+The result is the interval from the highest passing rate to the lowest failing rate. Both ends are measured again with
+fresh trials, and one longer trial confirms the lower end. If that trial is bad, the search continues at lower rates. If
+the trials vary too much for --width, the interval is wider. After an interruption, the same command resumes the search.
 
 Exit codes: 0 an interval was found, 1 a record was lost, duplicated, reordered or corrupted, 64 usage error,
 69 could not connect or run, no rate was confirmed, or the load generator was the bottleneck.`,
@@ -72,7 +73,7 @@ func addMaxrateFlags(cmd *cobra.Command, cfg *bench.MaxrateConfig, fl *maxrateFl
 	f.SortFlags = false
 	f.StringArrayVar(&fl.slo, "slo", nil,
 		"response time limit for p50, p90, p99, p999 or max, such as p99=10ms; repeatable")
-	f.StringVar(&fl.bad, "bad", "5%", "share of bad trials that a passing rate may have")
+	f.StringVar(&fl.bad, "bad", "5%", "share of a rate's trials that may miss the SLO if the rate is to pass")
 	f.StringVar(&fl.width, "width", "3%", "width of the interval, as a share of its upper end")
 	f.StringSliceVar(&cfg.Brokers, "brokers", nil,
 		"bootstrap brokers of a running cluster, host:port,… (default: fresh brokers for each trial)")
@@ -88,15 +89,15 @@ func addMaxrateFlags(cmd *cobra.Command, cfg *bench.MaxrateConfig, fl *maxrateFl
 		"first rate, in records per second (default 10000, or --highest if that is lower)")
 	f.Float64Var(&cfg.Search.Lowest, "lowest", 10, "lowest rate to try")
 	f.Float64Var(&cfg.Search.Highest, "highest", 1e8, "highest rate to try")
-	f.DurationVar(&cfg.Trial, "trial", 0, "window of a short trial (default 3s)")
-	f.DurationVar(&cfg.Confirm, "confirm", 0, "window of the confirming trial (default five times --trial)")
+	f.DurationVar(&cfg.Trial, "trial", 0, "measurement window of a short trial (default 3s)")
+	f.DurationVar(&cfg.Confirm, "confirm", 0, "length of the confirming trial (default five times --trial)")
 	f.DurationVar(&cfg.Warmup, "warmup", 0, "warm-up before each window (default 500ms)")
 	f.IntVar(&cfg.Search.TrialsMax, "trials-max", 300, "give up after this many trials")
 	f.Uint64Var(&cfg.Search.Seed, "seed", 1, "seed for the order of nearby rates and for the payloads")
 	fl.cluster.add(cmd)
 	f.BoolVar(&cfg.JSON, "json", false, "print one JSON object (dyno.maxrate/1) on standard output")
 	cfg.Dyno = make([]string, 1)
-	f.StringVar(&cfg.Dyno[0], "dyno", "", "dyno program that runs the fresh brokers (default this one)")
+	f.StringVar(&cfg.Dyno[0], "dyno", "", "dyno program that runs the fresh brokers (default the running program)")
 }
 
 // apply parses the flags into cfg.

@@ -8,7 +8,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// newReplayCommand returns the hidden command that runs one replay. The gate's counter check starts it several times.
+// newReplayCommand returns the hidden command that replays the gate's fixed workload once. The gate's counter check
+// runs this command several times.
 func newReplayCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    "replay",

@@ -21,7 +21,7 @@ func newReportCommand() *cobra.Command {
 		Long: `Regenerate report.html for the result in DIR. The report shows the conclusion, whether all records were
 verified, whether the speed is comparable with runs on other days, and all underlying measurements.
 With --against, it also shows how the settings, the machine and the CPU time differ from another result.
-With --svg, a chart of throughput over time is written to a separate file instead; it suits light and dark pages.
+With --svg, a chart of throughput over time is written instead. The chart is legible on light and dark backgrounds.
 Without DIR, list the results in results and results/local, oldest first, and generate any missing reports. The list is
 also written to results/local/index.html, with links, and results/INDEX.jsonl is rebuilt.`,
 		Example: `  dyno report
@@ -52,7 +52,8 @@ also written to results/local/index.html, with links, and results/INDEX.jsonl is
 	return cmd
 }
 
-// printPath prints the path of a generated file. If generating the file failed with err, it returns err instead.
+// printPath prints the path of a generated file. The argument err is the error from generating the file. If it is not
+// nil, printPath returns it and prints nothing.
 func printPath(cmd *cobra.Command, path string, err error) error {
 	if errors.Is(err, record.ErrNotResult) {
 		err = fmt.Errorf("%w: `dyno report` lists the results", err)

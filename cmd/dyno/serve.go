@@ -22,7 +22,7 @@ type serveFlags struct {
 	config string
 	peers  string
 	backup string
-	file   nodeconfig.File // the values of the remaining flags
+	file   nodeconfig.File // the flags that correspond to keys of the configuration file
 }
 
 // newServeCommand returns `dyno serve`.
@@ -85,7 +85,7 @@ Flags override the configuration file. The keys of the file (a.b means key b in 
 	return cmd
 }
 
-// backupOpenTimeout bounds how long startup waits for the listing of a backup.
+// backupOpenTimeout limits how long a starting node waits to open the backup that --from-backup names.
 const backupOpenTimeout = 30 * time.Second
 
 // openRecords opens the newest backup at a location. It returns nil if the location string is empty.
@@ -151,11 +151,12 @@ func (fl *serveFlags) merge(changed func(string) bool) (nodeconfig.File, error) 
 const drainTimeout = 20 * time.Second
 
 // openGrace is how long shutdown waits for engine.Open to return. A node begins to serve clients just before Open
-// returns, and must then be stopped gracefully.
+// returns, so a node that is about to finish starting needs a graceful stop.
 const openGrace = time.Second
 
-// runServe runs one node until ctx is done or the node fails. Startup can block while it waits for other nodes. If ctx
-// is done first, the startup is abandoned and ends with the process. Like a crash, this loses no data.
+// runServe runs one node until ctx is done or the node fails. Startup can block while the node waits for other nodes.
+// If ctx is done during startup, runServe returns and leaves the startup goroutine running until the process exits.
+// That exit is equivalent to a crash, so it loses no data.
 func runServe(ctx context.Context, c engine.Config) error {
 	var n *engine.Node
 	opened := make(chan error, 1)
@@ -188,7 +189,7 @@ func runServe(ctx context.Context, c engine.Config) error {
 		}
 		return nodeError(n.Close())
 	case <-n.Failed():
-		_ = n.Close() // the cause of the failure takes precedence
+		_ = n.Close() // report the node's failure rather than an error from Close
 		return nodeError(fmt.Errorf("node %d failed: %w", n.ID(), n.Err()))
 	}
 }

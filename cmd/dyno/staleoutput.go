@@ -8,9 +8,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// removeStaleOutputFirst makes cmd call remove before anything can end the command, including an invalid flag. A CI
-// job that reads the output directory afterwards finds the files of this run or no files, but never the files of an
-// earlier run.
+// removeStaleOutputFirst makes cmd call the remove callback first, even if the command then fails on an invalid flag. A
+// CI job that reads the output directory afterwards therefore never finds the files of an earlier run.
 func removeStaleOutputFirst(cmd *cobra.Command, remove func() error) {
 	cmd.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
 		setRemainingFlags(c, os.Args)
@@ -25,8 +24,8 @@ func removeStaleOutputFirst(cmd *cobra.Command, remove func() error) {
 	}
 }
 
-// setRemainingFlags sets the valid flags that follow an invalid flag, at which cobra stopped parsing. They may name the
-// output directory.
+// setRemainingFlags parses the flags that cobra skipped. Cobra stops at the first invalid flag, but a later flag may
+// name the output directory.
 func setRemainingFlags(cmd *cobra.Command, args []string) {
 	for i, arg := range args {
 		name, value, joined := strings.Cut(arg, "=")

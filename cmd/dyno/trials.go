@@ -13,15 +13,15 @@ import (
 )
 
 const trialsLong = `Show the error rates of dyno compare and dyno gate. A trial is a full comparison with a known
-answer. It compares a commit either with itself, so that a FAIL is a false alarm, or with an injected fault, so that a
-PASS is a miss.
+answer. If a trial compares a commit with itself, a FAIL is a false alarm. If it compares the commit with a build that
+has an injected fault, a PASS is a miss.
 
 Without flags, the command prints the outcomes of all recorded trials. With --count, it first runs more trials
 and appends a line for each to trials.jsonl. A trial takes 21 to 36 minutes, or 3 to 8 with --micro. After
 Ctrl-C, the same command resumes and loses at most a few minutes.
 
-With --resample, nothing is measured. The command samples random comparisons from the recorded blocks of earlier
-trials, about 20 per second, and degrades each metric in turn by --worse.`
+With --resample, nothing is measured. The command assembles about 20 simulated comparisons per second from the recorded
+runs of earlier trials. To count misses, it makes each metric in turn worse by the fraction --worse.`
 
 const trialsExamples = `  dyno trials
   dyno trials --count 20 --micro                               # look for false alarms
@@ -83,7 +83,7 @@ func newTrialsCommand() *cobra.Command {
 		"with --resample: use only blocks in which other load took at least this share of the CPU time")
 	f.Float64Var(&worse, "worse", 0.05, "with --resample: fraction by which a metric is degraded")
 	f.StringVar(&fl.cfg.Head, "head", "", "commit to test (default HEAD, which needs a clean working tree)")
-	f.BoolVar(&fl.cfg.Micro, "micro", false, "measure the CPU time of components, without brokers")
+	f.BoolVar(&fl.cfg.Micro, "micro", false, "measure the CPU time of microbenchmarks, without brokers")
 	f.StringVar(&fl.cfg.Mutant, "mutant", "", "fault to inject, NAME or NAME:SIZE (see docs/gate.md)")
 	f.StringVar(&fl.cfg.Metric, "metric", "", "base the verdict only on this metric, such as produce_cpu (default all)")
 	f.StringVar(&root, "root", "results", "directory of trials.jsonl")

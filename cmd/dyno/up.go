@@ -18,9 +18,9 @@ func newUpCommand() *cobra.Command {
 are printed once every node serves. If a node exits, the other nodes keep running.
 
 Node i listens for Kafka clients on port kafka-port+i-1. Its Raft port is 100 higher, and its HTTP port 200 higher.
-An empty or missing DIR is formatted; a DIR that dyno up created earlier is reused. DIR/node-N contains the node's data,
-its log file and node.yaml, with which dyno serve --config starts that node separately. The default replication factor
-is 3, or the number of nodes if that is smaller.`,
+An empty or missing DIR is formatted. A DIR that dyno up created earlier is reused. DIR/node-N contains the node's data,
+its log file and its node.yaml. To start that node separately, pass its node.yaml to dyno serve --config. The default
+replication factor is 3, or the number of nodes if that is smaller.`,
 		Example: "  dyno up --nodes 3 --data ./cluster\n  dyno up --nodes 1 --data ./cluster --kafka-port 19092 --json",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -38,7 +38,7 @@ func newWALDumpCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dump DIR",
 		Short: "Print the segments, frames and records of a WAL, and check its integrity",
-		Long: `Print the segments of the WAL in DIR, and the state of its end. DIR is a node's data directory or its wal
+		Long: `Print the segments of the WAL in DIR, and say how the WAL ends. DIR is a node's data directory or its wal
 directory. The command changes nothing and takes no lock, so the WAL of a running node may look torn.
 Exit codes: 0 intact, 1 damaged, 64 usage error, 69 could not read the WAL.`,
 		Example: "  dyno wal dump ./data\n  dyno wal dump ./data --records --stream 1",

@@ -1,5 +1,5 @@
-// Command stress repeats the tests of Go packages beside busy loops, to find the tests that fail by chance or on a
-// loaded machine. `make stress` runs it.
+// Command stress runs the tests of Go packages repeatedly while busy loops load the CPU. It finds tests that fail by
+// chance or on a loaded machine. `make stress` runs it.
 //
 // It compiles each test binary once and runs the packages in turn, one at a time. The output of each failed run is kept
 // in a file. The exit code is 0 if every run passed, 1 if a run failed, 2 if the tests could not be run, and 130 after
@@ -23,7 +23,7 @@ import (
 
 const usage = `Usage: stress [flags] PACKAGE...
 
-Repeats the tests of the packages beside busy loops, and counts the failures of each test.
+Repeats the tests of the packages while busy loops load the CPU, and counts the failures of each test.
 
 Examples:
   make stress TIME=1h
@@ -47,7 +47,7 @@ func main() {
 	os.Exit(code)
 }
 
-// run is the whole command, and returns its exit code.
+// run executes the command and returns its exit code.
 func run(ctx context.Context, args []string, w io.Writer) int {
 	o, err := parse(args, w)
 	if errors.Is(err, flag.ErrHelp) {
@@ -79,7 +79,7 @@ func parse(args []string, w io.Writer) (o options, err error) {
 		fmt.Fprint(w, usage)
 		flags.PrintDefaults()
 	}
-	flags.DurationVar(&o.duration, "time", 10*time.Minute, "start no run after this time (TIME)")
+	flags.DurationVar(&o.duration, "time", 10*time.Minute, "how long to keep starting test runs (TIME)")
 	flags.StringVar(&o.run, "run", "", "run only the tests that match this regular expression (RUN)")
 	flags.IntVar(&o.busy, "busy", runtime.NumCPU(), "the number of busy loops (BUSY)")
 	flags.StringVar(&o.out, "out", "bin/stress-failures", "the directory for the output of failed runs")
@@ -101,7 +101,8 @@ func parse(args []string, w io.Writer) (o options, err error) {
 	return o, nil
 }
 
-// spin keeps n threads busy until stop is called. Threads, unlike child processes, cannot outlive the command.
+// spin keeps n threads busy until the returned stop function is called. It uses threads because child processes could
+// outlive the command.
 func spin(n int) (stop func()) {
 	procs := runtime.GOMAXPROCS(n + 1)
 	ctx, cancel := context.WithCancel(context.Background())

@@ -19,19 +19,19 @@ import (
 
 const (
 	progressInterval = 30 * time.Second
-	// noTest names a failure that no test reports: a crash, a timeout or a leaked goroutine.
+	// noTest replaces the test name if a run fails outside any test, as with a crash, a timeout or a leaked goroutine.
 	noTest = "(outside a test)"
 )
 
 var failedTest = regexp.MustCompile(`(?m)^--- FAIL: (\S+)`)
 
-// A pkg is a package with tests, and the counts of its runs.
+// A pkg is a package that has tests. It counts the package's runs and failures.
 type pkg struct {
 	path, dir string
 	binary    string // empty until the tests are compiled
 	unmatched bool   // no test of the package matches -run
 	runs      int
-	failures  map[string]int // by test
+	failures  map[string]int // the number of failures for each test name
 }
 
 type runner struct {
@@ -42,8 +42,8 @@ type runner struct {
 	runs, failed int
 }
 
-// repeat runs the packages in turn until the time is over. The run that is in progress then may finish, so that a test
-// that hangs is reported.
+// repeat runs the packages in turn until the time is up. It lets the last run finish, so that a hanging test reaches
+// its timeout and is reported.
 func (r *runner) repeat(ctx context.Context) (err error) {
 	if r.work, err = os.MkdirTemp("", "stress"); err != nil {
 		return err
@@ -92,7 +92,7 @@ func (r *runner) list(ctx context.Context) error {
 	return nil
 }
 
-// runOnce runs the tests of p and counts the outcome. A test that fails is not an error.
+// runOnce runs the tests of p and counts the outcome. It returns nil even if a test fails.
 func (r *runner) runOnce(ctx context.Context, p *pkg) error {
 	name := strings.ReplaceAll(p.path, "/", "_")
 	if p.binary == "" {
@@ -150,7 +150,7 @@ func (r *runner) execute(ctx context.Context, dir, program string, args ...strin
 	if cmd.Process != nil {
 		_ = cmd.Cancel() // fails if no process is left, which is the usual case
 	}
-	_ = os.RemoveAll(temp) // repeat removes the rest, and reports an error
+	_ = os.RemoveAll(temp) // the repeat method removes any leftovers and reports errors
 	return out, err
 }
 
