@@ -21,13 +21,13 @@ type child struct {
 	logStart int64         // the size of the log file before the process started
 	ended    chan struct{} // closed after the process has exited and err is set
 	err      error
-	progress startupProgress // the last reported progress; owner: awaitReady
+	progress startupProgress // the node's last reported progress; used only by awaitReady
 }
 
 // children are the processes of a cluster. One goroutine for each child waits for the process to exit.
 type children struct {
 	list   []*child
-	deaths chan *child // capacity: one for each child; sender: the goroutine that waits for the child
+	deaths chan *child // receives each child when it exits; has room for all children
 }
 
 func newChildren(nodes int) *children { return &children{deaths: make(chan *child, nodes)} }
@@ -73,8 +73,8 @@ func (k *child) exitError() error {
 		k.node.file.NodeID, k.cmd.Process.Pid, state, lastLine(filepath.Join(k.node.dir, logName), k.logStart))
 }
 
-// lastLine returns the last line of a log file, ignoring the bytes before from. If the process panicked, it returns the
-// first line of the panic instead.
+// lastLine returns the last line of a log file. It reads only the part that starts at the byte offset from. If that
+// part contains a panic, lastLine returns the first line of the panic instead.
 func lastLine(name string, from int64) string {
 	const tail = 1 << 20 // a panic can print the stacks of all goroutines
 	b, err := os.ReadFile(name)
@@ -92,8 +92,8 @@ func lastLine(name string, from int64) string {
 	return string(line)
 }
 
-// watch reports each child that exits, and stops the remaining children when ctx is done. It returns an error if
-// all children exit before ctx is done.
+// watch prints a message to errs for each child that exits. When ctx is done, it stops the remaining children. It
+// returns an error if all children exit before ctx is done.
 func (c *children) watch(ctx context.Context, errs io.Writer) error {
 	for range c.list {
 		select {
@@ -106,13 +106,14 @@ func (c *children) watch(ctx context.Context, errs io.Writer) error {
 	return exitcode.Errorf(exitcode.Unavailable, "all nodes have exited")
 }
 
-// stop sends SIGTERM to every running child, kills the children that are still running after StopTimeout, and waits
-// for all of them. The error describes the first signalled child that did not exit cleanly. stop is idempotent.
+// stop sends SIGTERM to every running child and waits for the children to exit. It kills any child that is still
+// running after StopTimeout. The returned error describes the first signalled child that did not exit cleanly. Calling
+// stop again has no effect.
 func (c *children) stop() error {
 	var signalled []*child
 	for _, k := range c.list {
 		select {
-		case <-k.ended: // already reported
+		case <-k.ended: // the child has already exited, and its exit was reported
 		default:
 			signalled = append(signalled, k)
 			_ = k.cmd.Process.Signal(syscall.SIGTERM) // fails if the process has just exited

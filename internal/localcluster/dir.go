@@ -28,8 +28,8 @@ const (
 	// manifestName is the file that marks a directory as created by `dyno up`.
 	manifestName = "cluster.yaml"
 
-	// A user who starts several nodes expects records to survive the loss of a node, so the default replication factor
-	// is raised to defaultReplicas.
+	// A user who starts several nodes expects records to survive the loss of a node. `dyno up` therefore sets the
+	// broker config replicationKey to defaultReplicas.
 	replicationKey  = "default.replication.factor"
 	defaultReplicas = 3
 )
@@ -140,13 +140,13 @@ func (m Manifest) create(dir string) error {
 	return record.WriteWhole(filepath.Join(dir, manifestName), b)
 }
 
-// addr returns the address of a node's Kafka port plus offset.
+// addr returns the loopback address of one of a node's ports. The port number is the node's Kafka port plus offset.
 func (c *Config) addr(id, offset int) string {
 	return "127.0.0.1:" + strconv.Itoa(c.KafkaPort+id-1+offset)
 }
 
-// prepareNode formats the data directory of a node if necessary, and writes the node's configuration. Settings that the
-// user added to node.yaml are kept, unless c.ConfigFile is set: then common replaces them.
+// prepareNode formats the data directory of a node if necessary, and writes the node's configuration. It keeps the
+// settings that the user added to node.yaml. If c.ConfigFile is set, the settings in the argument common replace them.
 func (c *Config) prepareNode(clusterDir string, m Manifest, id int, common nodeconfig.File) (nodeDir, error) {
 	n := nodeDir{dir: filepath.Join(clusterDir, "node-"+strconv.Itoa(id))}
 	n.config = filepath.Join(n.dir, "node.yaml")

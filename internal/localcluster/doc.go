@@ -16,8 +16,8 @@
 //   - Run uses only a directory that is empty or contains cluster.yaml. That file is written first, so the next Run
 //     completes an interrupted setup.
 //   - No child outlives Run. If the calling process dies, the kernel kills the children.
-//   - A node counts as ready only if the response carries its cluster ID and node ID, because an unrelated process may
-//     be listening on the node's port.
+//   - A node counts as ready only if its /readyz response carries the expected cluster ID and node ID, because an
+//     unrelated process may be listening on the node's port.
 //
 // # Goroutines
 //

@@ -20,10 +20,10 @@ import (
 var errForeignProcess = errors.New("another process responds on the admin port")
 
 const (
-	probeInterval  = 20 * time.Millisecond // between requests to /readyz
+	probeInterval  = 20 * time.Millisecond // the time between requests to /readyz
 	probeTimeout   = 5 * time.Second
 	probeBytesMax  = 4 << 10
-	reportInterval = 5 * time.Second // between progress messages
+	reportInterval = 5 * time.Second // the time between progress messages
 	stallTimeout   = 2 * time.Minute // how long startup may continue without progress on any node
 )
 
@@ -67,7 +67,7 @@ func (c *children) awaitReady(ctx context.Context, client *http.Client, clusterI
 	}
 }
 
-// startupProgress is the response of a node that is still starting. A change of the text counts as progress.
+// startupProgress is the /readyz response of a node that is still starting. Any change in this text counts as progress.
 type startupProgress string
 
 func (s startupProgress) Error() string { return string(s) }

@@ -30,10 +30,10 @@ type Config struct {
 	Dir        string // the cluster directory
 	Nodes      int
 	KafkaPort  int    // the Kafka port of node 1; node i uses KafkaPort+i-1
-	ConfigFile string // if set, replaces the settings of every node
+	ConfigFile string // if set, this file replaces the settings of every node
 	Transport  string // if set, overrides the transport of every node
 	Leases     bool   // format a new cluster with engine.Leases
-	JSON       bool   // print a JSON object instead of the bootstrap line
+	JSON       bool   // print the addresses as a JSON object instead of a line of text
 }
 
 // Node describes a running node in the output of `dyno up --json`.
@@ -46,9 +46,9 @@ type Node struct {
 	Config string `json:"config"`
 }
 
-// Run starts the cluster, prints its addresses to out once every node serves, and blocks until ctx is done or all nodes
-// have exited. It reports slow starts and exited nodes to errs. The running executable must be dyno. An error caused by
-// an invalid Config has the code exitcode.Usage.
+// Run starts the cluster and prints its addresses to the writer out once every node is serving. It then blocks until
+// ctx is done or all nodes have exited. Messages about slow starts and exited nodes go to the writer errs. The running
+// executable must be dyno. An error caused by an invalid Config has the code exitcode.Usage.
 func Run(ctx context.Context, c Config, out, errs io.Writer) error {
 	if err := c.check(); err != nil {
 		return err
