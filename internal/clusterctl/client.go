@@ -21,7 +21,7 @@ type Client struct {
 	Admin      string    // host:port
 	Out        io.Writer // receives the results
 	Progress   io.Writer // receives progress messages
-	Terminal   bool      // Progress is a terminal, so a line can be overwritten
+	Terminal   bool      // true if Progress is a terminal, on which a line can be overwritten
 	JSON       bool      // print JSON instead of text
 	FewerRacks bool      // allow a plan that leaves partitions on fewer racks or sites
 }
@@ -84,7 +84,8 @@ func fetch[T any](ctx context.Context, c *Client, method, path string, query url
 	return v, nil
 }
 
-// show sends a request and formats the response with format. If c.JSON is set, it prints the response unchanged.
+// show sends a request and prints the response with the format callback. If c.JSON is set, it prints the raw JSON
+// instead.
 func show[T any](ctx context.Context, c *Client, method, path string, q url.Values,
 	format func(io.Writer, *T) error) error {
 	if c.JSON {

@@ -18,8 +18,8 @@ import (
 
 const (
 	pollInterval = 500 * time.Millisecond
-	// planAttempts is the number of consecutive rejected plans after which RemoveNode fails. A single rejection is not
-	// final, because the cluster may have just started a plan of its own.
+	// planAttempts is how many times in a row the cluster may reject a rebalance request before RemoveNode fails.
+	// RemoveNode retries because the cluster may have just started an automatic rebalance.
 	planAttempts = 3
 )
 
@@ -37,7 +37,8 @@ func (c *Client) AddNode(ctx context.Context, node int32) error {
 		"and start it with the address of any running node in --peers\n", node)
 }
 
-// ReplaceNode adds the node with, waits until that node serves, and then removes the node old.
+// ReplaceNode adds a new node, waits until it is serving, and then removes the old node. The argument named with is the
+// ID of the new node.
 func (c *Client) ReplaceNode(ctx context.Context, old, with int32) error {
 	if _, b, err := c.nodeStatus(ctx, old); err != nil {
 		return err
@@ -79,7 +80,8 @@ func (c *Client) RemoveNode(ctx context.Context, node int32) error {
 		if planned && b.State == engine.StateServing && s.Level >= metadata.LevelSites {
 			return exitcode.Errorf(exitcode.Unavailable, "node %d was not removed: emptying it was cancelled", node)
 		}
-		// A move to the node cannot finish while the node is offline. A new plan cancels such a move.
+		// A move that adds a replica on this node cannot finish while the node is offline. Requesting a new rebalance
+		// plan cancels such a move.
 		stuck := func(p engine.PartitionLayout) bool {
 			return slices.Contains(p.Adding, b.Node) && slices.Contains(p.Offline, b.Node)
 		}
@@ -103,8 +105,9 @@ func (c *Client) RemoveNode(ctx context.Context, node int32) error {
 	}
 }
 
-// deregister removes an empty node and waits until it has left the cluster, because until then the cluster may need
-// its vote. If the client is connected to the removed node itself, it cannot observe the removal and does not wait.
+// deregister removes a node that has no replicas. It waits until the node has left the cluster, because until then the
+// cluster may need the node's vote. If the client is connected to the removed node itself, the client cannot observe
+// the removal, so deregister does not wait.
 func (c *Client) deregister(ctx context.Context, node int32, connectedToNode bool) error {
 	if err := c.post(ctx, "/cluster/remove-node", url.Values{"node": {fmt.Sprint(node)}}); err != nil {
 		return err
@@ -136,8 +139,8 @@ func (c *Client) nodeStatus(ctx context.Context, node int32) (*engine.ClusterSta
 	return s, &s.Brokers[i], nil
 }
 
-// Moving reports whether a partition has a move in progress that can finish, which requires a majority of its old
-// replicas to be online.
+// Moving reports whether a partition has a move in progress that is able to finish. A move can finish only if a
+// majority of the partition's old replicas is online.
 func Moving(p engine.PartitionLayout) bool {
 	old, up := 0, 0
 	for _, n := range p.Replicas {

@@ -14,7 +14,8 @@ import (
 	"dyno/engine/admin"
 )
 
-// Move reassigns a partition to the given nodes, the preferred leader first. An empty list cancels a move in progress.
+// Move reassigns a partition to the given nodes. The first node becomes the preferred leader. An empty list cancels a
+// move in progress.
 func (c *Client) Move(ctx context.Context, topic string, partition int32, nodes []string) error {
 	return c.post(ctx, "/cluster/move",
 		url.Values{"topic": {topic}, "partition": {fmt.Sprint(partition)}, "nodes": {strings.Join(nodes, ",")}})

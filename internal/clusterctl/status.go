@@ -18,7 +18,7 @@ import (
 
 const (
 	verifyDialTimeout    = 5 * time.Second
-	verifyReplicaTimeout = 10 * time.Minute // for a node to read one replica
+	verifyReplicaTimeout = 10 * time.Minute // how long a node may take to checksum one replica
 )
 
 // Status prints the nodes, the placement of every partition, and the gossip state of the queried node.
