@@ -9,6 +9,6 @@
 //     input of this run is never removed.
 //   - Only a verdict has an exit code attached. Every other error means that the check could not run.
 //
-// The package starts no goroutines. It does not take the lab's lock, because other load on the machine does not change
-// the counts of a replay.
+// The package starts no goroutines. Unlike a benchmark, it does not take the machine-wide measurement lock, because
+// other load on the machine does not change the counts of a replay.
 package countergate

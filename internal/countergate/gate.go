@@ -24,29 +24,29 @@ const (
 	DefaultBaseline = "bench/counters/baseline.json"
 	DefaultWaivers  = "bench/counters/waivers.yaml"
 
-	// countersFile stores the counters of the run, next to the report.
+	// countersFile is the name of the file that stores this run's counters, in the same directory as the report.
 	countersFile = "counters.json"
 )
 
 // Config describes one counter check.
 type Config struct {
 	Baseline string // the file with the baseline counters
-	Waivers  string // the file with the waivers; only DefaultWaivers may be missing
+	Waivers  string // the file with the waivers; it must exist unless it is DefaultWaivers
 	Counters string // if set, the counters are read from this file instead of being replayed
 	Out      string // the directory for the report
 	Repeats  int    // the number of replays
 	ShowAll  bool   // also print the counters that did not change
 }
 
-// Check compares the counters with the baseline, prints the report to out, and writes it to c.Out. If base names a
-// commit, the report also lists how the baseline has changed since that commit. A verdict other than PASS is returned
-// as an error with the verdict's exit code.
+// Check compares the counters with the baseline. It prints the report to the writer out, and saves the report in the
+// directory c.Out. If base names a commit, the report also lists how the baseline has changed since that commit. A
+// verdict other than PASS is returned as an error with the verdict's exit code.
 func (c *Config) Check(ctx context.Context, out io.Writer, base string) (err error) {
 	in := gate.Counters{BaseName: c.Baseline, HeadName: "this program"}
 	if c.Counters != "" {
 		in.HeadName = c.Counters
 	}
-	// Read the baseline first, because the replays take seconds.
+	// Read the baseline first, so that a missing file is reported before the replays, which take seconds.
 	if in.Base, err = readSet(c.Baseline); errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("read baseline: %w; run this command in the root of a dyno checkout, "+
 			"or create a baseline with: dyno gate --write-baseline", err)
@@ -138,7 +138,7 @@ func (c *Config) RemoveStaleOutput() error {
 	return record.Forget(c.Out, names...)
 }
 
-// count returns the counters to check, and the counters on which the replays disagree.
+// count reads or measures the counters of this run. It also returns any counters whose values differed between replays.
 func (c *Config) count(ctx context.Context) (*counters.Set, []counters.Unequal, error) {
 	if c.Counters != "" {
 		s, err := readSet(c.Counters)
