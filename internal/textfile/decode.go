@@ -19,7 +19,8 @@ func (d *Document) Decode(dst any) error {
 	return d.fields(d.entries, v, v.Type(), "")
 }
 
-// fields sets the fields of one struct. root is the top-level type, and path is the struct's key prefix within it.
+// fields decodes entries into the struct dst. The argument root is the type of the top-level struct, and path is the
+// dotted key prefix that leads from the top level to dst.
 func (d *Document) fields(entries []entry, dst reflect.Value, root reflect.Type, path string) error {
 	for _, e := range entries {
 		i := fieldOf(dst.Type(), e.name)
@@ -35,7 +36,7 @@ func (d *Document) fields(entries []entry, dst reflect.Value, root reflect.Type,
 
 var durationType = reflect.TypeFor[time.Duration]()
 
-// set reads one value into a field.
+// set decodes the value of the entry e into the field dst.
 func (d *Document) set(dst reflect.Value, e entry, root reflect.Type, path string) error {
 	if e.value.Type() == ast.NullType {
 		return nil
@@ -165,7 +166,8 @@ func scalar(dst reflect.Value, text string) error {
 	return nil
 }
 
-// parseInteger parses an integer. It is decimal, even with leading zeros, unless it starts with 0x, 0o or 0b.
+// parseInteger parses an integer. The number is decimal unless it starts with 0x, 0o or 0b. Leading zeros do not make
+// it octal.
 func parseInteger(text string) (int64, bool) {
 	text, base := strings.ReplaceAll(text, "_", ""), 10
 	if strings.HasPrefix(strings.TrimLeft(text, "+-"), "0") && strings.ContainsAny(text, "xob") {
@@ -174,6 +176,6 @@ func parseInteger(text string) (int64, bool) {
 	if v, err := strconv.ParseInt(text, base, 64); err == nil {
 		return v, true
 	}
-	v, err := strconv.ParseFloat(text, 64) // 1e6
+	v, err := strconv.ParseFloat(text, 64) // accept exponent notation, such as 1e6
 	return int64(v), err == nil && v == math.Trunc(v) && math.Abs(v) < 1<<53
 }

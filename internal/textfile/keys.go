@@ -83,8 +83,8 @@ func childKeys(root reflect.Type, path string) []string {
 	return out
 }
 
-// suggestKey returns a hint for an unknown key. It names the most similar key at the same level, or else a key of the
-// same name at another level, or else all keys at this level.
+// suggestKey returns a hint for an unknown key. It prefers to suggest a similar key at the same nesting level. Next it
+// looks for a key of the same name at another level. If it finds neither, it lists all keys at this level.
 func suggestKey(root reflect.Type, path, wrong string) string {
 	here := childKeys(root, path)
 	if best := Nearest(wrong, here); best != "" {
@@ -99,7 +99,8 @@ func suggestKey(root reflect.Type, path, wrong string) string {
 	return "the valid keys are " + strings.Join(here, ", ")
 }
 
-// Nearest returns the known word that is most similar to wrong, or "" if none is similar.
+// Nearest returns the element of known that is most similar to a misspelled word. It returns "" if no element is
+// similar.
 func Nearest(wrong string, known []string) string {
 	best, most := "", 1+len(wrong)/4 // the maximum edit distance
 	for _, name := range known {

@@ -24,8 +24,8 @@ func AddCertificates(pool *x509.CertPool, path string) error {
 	return err
 }
 
-// KeyPair reads a certificate, followed by any intermediate certificates, and its private key from PEM files. The two
-// paths may be the same.
+// KeyPair reads a certificate and its private key from PEM files. Intermediate certificates may follow the certificate
+// in its file. The two paths may be the same.
 func KeyPair(certPath, keyPath string) (tls.Certificate, error) {
 	cert, err := readPEM(certPath)
 	if err != nil {
@@ -70,7 +70,7 @@ func readPEM(path string) ([]byte, error) {
 	}
 	raw = bytes.ReplaceAll(raw, []byte(byteOrderMark), nil)
 	raw = bytes.ReplaceAll(bytes.ReplaceAll(raw, []byte("\r\n"), []byte("\n")), []byte("\r"), []byte("\n"))
-	// Separate files that were concatenated without a newline.
+	// If two PEM files were concatenated without a newline between them, insert the newline.
 	raw = bytes.ReplaceAll(raw, []byte("----------BEGIN"), []byte("-----\n-----BEGIN"))
 	lines := bytes.Split(raw, []byte("\n"))
 	for i := range lines {

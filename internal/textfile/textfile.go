@@ -1,10 +1,11 @@
-// Package textfile reads user-supplied files, such as settings, workloads, waivers, certificates and passwords, in the
-// forms in which editors, Windows and spreadsheets save them. It does not interpret their contents.
+// Package textfile reads user-supplied files, such as settings, workloads, waivers, certificates and passwords. It
+// tolerates the encodings and line endings that editors, spreadsheets and Windows produce. It does not interpret the
+// contents.
 //
-// Text accepts UTF-8 and UTF-16, with or without a byte-order mark, and any line endings. It rejects all other
-// encodings, because they are ambiguous: the same byte means different characters in Windows-1252 and Latin-2. Parse
-// reads YAML into structs whose tags also document the keys. Secret reads a password, and Certificates and KeyPair read
-// PEM files.
+// The function Text accepts UTF-8 and UTF-16, with or without a byte-order mark, and any line endings. It rejects all
+// other encodings, because they are ambiguous: the same byte means different characters in Windows-1252 and Latin-2.
+// Parse reads YAML into structs whose tags also document the keys. Secret reads a password. Certificates and KeyPair
+// read PEM files.
 //
 // Read next: yaml.go, then decode.go.
 package textfile
@@ -23,7 +24,7 @@ import (
 // ErrEncoding means that a file is not UTF-8 or UTF-16 text.
 var ErrEncoding = errors.New("not saved as UTF-8")
 
-// byteOrderMark is U+FEFF. Concatenated files can also have it in the middle.
+// byteOrderMark is U+FEFF. It normally starts a file, but it can also occur in the middle if files were concatenated.
 const byteOrderMark = "\uFEFF"
 
 // Text decodes a file, converts its line endings to \n and removes byte-order marks. It returns ErrEncoding, with the
@@ -114,9 +115,10 @@ func Read(path string) (string, error) {
 	return text, nil
 }
 
-// Secret reads a password or token that is the only content of its file. It strips surrounding line endings, and spaces
-// before the line ending, which `echo secret > file` writes on Windows. A file without a line ending is used unchanged.
-// Errors contain neither the path nor the content, because users sometimes pass the secret itself as the path.
+// Secret reads a password or token that is the only content of its file. It strips line endings around the secret. It
+// also strips spaces before the line ending, because `echo secret > file` writes such a space on Windows. A file
+// without a line ending is used unchanged. Errors contain neither the path nor the content, because users sometimes
+// pass the secret itself as the path.
 func Secret(path string) (string, error) {
 	raw, err := os.ReadFile(path)
 	if at := (*os.PathError)(nil); errors.As(err, &at) {

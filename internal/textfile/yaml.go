@@ -26,8 +26,8 @@ func (e contentError) Error() string   { return e.place + e.err.Error() }
 func (e contentError) Unwrap() []error { return []error{ErrContent, e.err} }
 
 // Document is a YAML file with at most one document, which is a mapping. Each value is parsed from its source text
-// according to the type of the destination field. So 0123 is the string "0123" or the number 123, and never octal as in
-// YAML 1.1.
+// according to the type of the destination field. For example, 0123 becomes "0123" in a string field and 123 in an
+// integer field. Unlike in YAML 1.1, it is never an octal number.
 type Document struct {
 	name    string
 	entries []entry
@@ -41,8 +41,8 @@ type entry struct {
 	value ast.Node
 }
 
-// Parse parses the bytes of a file. name identifies the file in errors. A file without keys is an empty document. Parse
-// fails with ErrEncoding or ErrContent.
+// Parse parses the bytes of a file. The argument name identifies the file in errors. A file without keys is an empty
+// document. Parse fails with ErrEncoding or ErrContent.
 func Parse(name string, raw []byte) (*Document, error) {
 	text, err := Text(raw)
 	if err != nil {
@@ -72,8 +72,8 @@ func Parse(name string, raw []byte) (*Document, error) {
 // noBreak is the non-breaking space, which often appears in text copied from web pages.
 const noBreak = "\u00a0"
 
-// singleDocument removes document separators and rejects a second document. The separators must go because the parser
-// ignores everything after an empty document.
+// singleDocument removes document separators and rejects a second document. A separator could create an empty document,
+// and the YAML parser ignores everything after an empty document.
 func (d *Document) singleDocument(text string) (string, error) {
 	lines := strings.Split(text, "\n")
 	content, earlier := false, false
@@ -129,9 +129,9 @@ func (d *Document) Empty(key string) bool {
 	return false
 }
 
-// Errorf returns an ErrContent that points to a key. key is a dotted path such as broker.num.partitions, or
-// peers.0.raft for a key in the first item of a list. If the key is absent, the error points to its nearest ancestor,
-// or to the whole file.
+// Errorf returns an ErrContent with the file position of a key. The key is a dotted path, such as
+// broker.num.partitions. List items are numbered, so peers.0.raft is a key in the first item of peers. If the key is
+// absent, the error points to its nearest ancestor, or to the whole file.
 func (d *Document) Errorf(key, format string, args ...any) error {
 	at := (*token.Token)(nil)
 	for entries := d.entries; ; {
@@ -197,7 +197,8 @@ var syntaxHints = map[string]string{
 		"put quotes around the whole value",
 }
 
-// mergesMax limits the nesting of merge keys (<<), because a mapping can merge itself.
+// mergesMax limits the nesting of YAML merge keys (<<). Without a limit, a mapping that merges itself would recurse
+// forever.
 const mergesMax = 10
 
 // entriesOf returns the entries of a mapping. Merged entries come last and do not override the mapping's own entries.
