@@ -330,8 +330,10 @@ func FuzzHello(f *testing.F) {
 		if err == nil && !bytes.HasPrefix(b, h.append(nil)) {
 			t.Fatalf("%x is not %+v", b, h)
 		}
-		if a, err := readAnswer(bytes.NewReader(b)); err == nil && a.append(nil) == nil {
-			t.Fatal("a decoded answer cannot be encoded")
+		if a, err := readAnswer(bytes.NewReader(b)); err == nil {
+			if again, err := readAnswer(bytes.NewReader(a.append(nil))); err != nil || again != a {
+				t.Fatalf("%+v was encoded and decoded as %+v: %v", a, again, err)
+			}
 		}
 	})
 }
