@@ -3,6 +3,10 @@ package multiraft
 import (
 	"sync/atomic"
 
+	"go.etcd.io/raft/v3/raftpb"
+
+	"dyno/engine/events"
+	"dyno/engine/ids"
 	"dyno/engine/replica"
 )
 
@@ -83,4 +87,13 @@ func (m *Manager) Stats() Stats {
 		s.Lost += lost
 	}
 	return s
+}
+
+// reportSnapshotSent counts a snapshot that the group g sends to the given node, and emits a SnapshotSent event.
+func (w *worker) reportSnapshotSent(g *Group, node ids.NodeID, m *raftpb.Message) {
+	w.counts.sentSnapshots.Add(1)
+	w.m.cfg.Listener.Event(events.SnapshotSent{
+		Group: g.spec.Group, To: ids.ReplicaID(m.To), Peer: node,
+		Index: ids.LogIndex(m.Snapshot.Metadata.Index), Bytes: int64(len(m.Snapshot.Data)),
+	})
 }
