@@ -13,28 +13,28 @@ import (
 // are optional, except that either the file or a flag must set the pace: rate, closed-loop or saturate. To saturate the
 // cluster, the file must say `saturate: true`. A rate of 0 is rejected.
 type workloadFile struct {
-	Rate       float64 `yaml:"rate" doc:"records per second over all producers"`
-	ClosedLoop int     `yaml:"closed-loop" doc:"instead of rate: number of clients, each with one record in flight"`
-	Saturate   bool    `yaml:"saturate" doc:"instead of rate: true sends as fast as the cluster allows"`
+	Rate       float64 `yaml:"rate" doc:"the rate in records per second, summed over all producers"`
+	ClosedLoop int     `yaml:"closed-loop" doc:"the number of closed-loop clients, each with one record in flight; replaces rate"`
+	Saturate   bool    `yaml:"saturate" doc:"if true, send as fast as the cluster allows; replaces rate"`
 
 	Duration time.Duration `yaml:"duration" doc:"length of the timed window, such as 60s (default 30s)"`
-	Records  int64         `yaml:"records" doc:"instead of duration: end after this many records"`
-	Warmup   time.Duration `yaml:"warmup" doc:"unmeasured load before the timed window (default none)"`
+	Records  int64         `yaml:"records" doc:"the number of records after which the load ends; replaces duration"`
+	Warmup   time.Duration `yaml:"warmup" doc:"duration of the unmeasured load before the timed window (default none)"`
 
-	UntilSteady bool          `yaml:"until-steady" doc:"true ends the window once the load is level, within duration"`
-	SteadyFor   time.Duration `yaml:"steady-for" doc:"with until-steady, how long the load must be level (default 60s)"`
+	UntilSteady bool          `yaml:"until-steady" doc:"if true, end the window early once the load is steady"`
+	SteadyFor   time.Duration `yaml:"steady-for" doc:"how long the load must be steady for until-steady (default 60s)"`
 
 	Size            string  `yaml:"size" doc:"value size in bytes, or lognormal:MEAN[:SIGMA[:MAX]] (default 1024)"`
 	Keys            string  `yaml:"keys" doc:"none, uniform[:COUNT], zipf[:COUNT[:SKEW]] or hot[:COUNT[:HOT[:SHARE]]]"`
-	Compressibility float64 `yaml:"compressibility" doc:"share of a value that a codec can remove, 0 to 1 (default 0)"`
+	Compressibility float64 `yaml:"compressibility" doc:"fraction of a value that compression can remove, 0 to 1 (default 0)"`
 	Compression     string  `yaml:"compression" doc:"none, gzip, snappy, lz4 or zstd (default none)"`
 
-	Arrivals string `yaml:"arrivals" doc:"with rate: uniform, poisson, burst or step (default uniform)"`
+	Arrivals string `yaml:"arrivals" doc:"the arrival pattern for rate: uniform, poisson, burst or step (default uniform)"`
 	Burst    struct {
-		Period time.Duration `yaml:"period" doc:"with arrivals: burst, the time between burst starts (default 1s)"`
-		Duty   float64       `yaml:"duty" doc:"share of the period in which records are sent, up to 1 (default 0.2)"`
+		Period time.Duration `yaml:"period" doc:"the time from the start of one burst to the next (default 1s)"`
+		Duty   float64       `yaml:"duty" doc:"the fraction of a period that a burst lasts, up to 1 (default 0.2)"`
 	} `yaml:"burst"`
-	Steps int `yaml:"steps" doc:"with arrivals: step, the number of steps up to the full rate (default 5)"`
+	Steps int `yaml:"steps" doc:"the number of steps in which step arrivals reach the full rate (default 5)"`
 
 	Acks      string        `yaml:"acks" doc:"all, 1 or 0 (default all)"`
 	Linger    time.Duration `yaml:"linger" doc:"how long a client waits to fill a batch (default 0)"`

@@ -36,7 +36,7 @@ var (
 	// ErrProfile means that a profile contains no CPU time.
 	ErrProfile = errors.New("not a CPU profile")
 	// ErrBlocks means that there are too few or too many blocks for the sign-flip test.
-	ErrBlocks = errors.New("too few blocks to attribute")
+	ErrBlocks = errors.New("unsupported number of blocks")
 )
 
 // Schema identifies the JSON format of an Attribution.

@@ -3,6 +3,7 @@ package cell
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -190,7 +191,7 @@ func (spec *RawSpec) verify(ctx context.Context, res *Result) error {
 			return fmt.Errorf("read back write %d: %w", i, err)
 		}
 		if n, err := p.number(buf); err != nil || n != uint64(i) {
-			return fmt.Errorf("write %d was read back with number %d: %w", i, n, err)
+			return errors.Join(fmt.Errorf("write %d was read back with number %d", i, n), err)
 		}
 		res.Verified++
 	}
