@@ -33,9 +33,9 @@ type Record struct {
 // State is the last hard state written to a stream.
 type State struct{ Term, Vote, Commit uint64 }
 
-// Append is one submission to the log. Its records may belong to any number of streams, and they become durable
-// together with everything that was submitted earlier. An Append is not atomic: a power cut before Done is called may
-// leave only a prefix of its records.
+// Append is one submission to the log. Its records may belong to any number of streams, and when they become durable,
+// all earlier submissions are durable too. An Append is not atomic: a power cut before Done is called may leave only a
+// prefix of its records.
 type Append struct {
 	Records []Record
 	// Sync requests a sync. If it is false, the records are written in order and become durable with the next sync.
@@ -46,8 +46,9 @@ type Append struct {
 	Reserve bool
 	// Done is called exactly once, on the flusher goroutine and in submission order. It is called with nil when the
 	// records and all earlier records are durable, or with an error if the Append was rejected or the log has failed.
-	// If Sync is false, Done waits only for the syncs that other submissions requested. Done must not block. The log
-	// references Records and their Data until Done is called. Afterwards the Append may be reused.
+	// If Sync is false, nil means only that the records are written and that any sync requested by another submission
+	// has finished. Done must not block. The log references Records and their Data until Done is called. Afterwards the
+	// Append may be reused.
 	Done func(error)
 
 	sums     []uint32             // crc32c of each record's Data; set by Submit
@@ -61,7 +62,7 @@ type Append struct {
 type Info struct {
 	First, Last uint64
 	LastTerm    uint64 // term of entry Last, or PrevTerm if there are no entries
-	PrevTerm    uint64 // term of entry First-1; it stays known after that entry is truncated
+	PrevTerm    uint64 // term of entry First-1; remembered although that entry is truncated
 	State       State
 }
 
@@ -88,22 +89,24 @@ type Options struct {
 	// 2.
 	SpareSegments int
 	Space         Space // default: SpaceAuto
-	// RecycleMax is the number of used segments that are kept for reuse. More segments are kept if they fit within the
-	// log's size limit; see SetLimit. Default: 4.
+	// RecycleMax is the number of used segments that are kept for reuse. The log keeps more than RecycleMax segments if
+	// they fit within its size limit; see SetLimit. Default: 4.
 	RecycleMax int
-	// QueueBytesMax bounds the bytes that are submitted but not yet written. Everything that is queued when the disk
-	// fills up must still fit into the reserve segment. Default: half a segment, at most 64 MiB.
+	// QueueBytesMax bounds the bytes that are submitted but not yet written. The bound ensures that, when the disk
+	// fills up, all queued records fit into the segment reserved for a full disk. Default: half a segment, at most 64
+	// MiB.
 	QueueBytesMax int64
 	// WriteBytesMax bounds the size of a frame, the unit that is written and synced together. Default: 4 MiB.
 	WriteBytesMax int64
 	// Buffered makes the log write through the page cache, passing large payloads directly from the caller's memory. By
-	// default, each frame is copied into one buffer and written with direct I/O. That is usually faster on a virtual
-	// machine, where a new page in the page cache may cause a page fault in the host, which costs more than the copy.
+	// default, each frame is copied into one buffer and written with direct I/O. The default is usually faster on a
+	// virtual machine. There, adding a page to the page cache can cause a page fault in the host, which costs more than
+	// copying the page.
 	Buffered bool
 	// ReadOnly opens the log without taking the lock, modifying files or starting goroutines. Every write fails with
 	// ErrReadOnly.
 	ReadOnly bool
-	// HeadBytes is how many leading bytes of each entry Open caches. Log.Heads returns these prefixes until DropHeads
+	// HeadBytes is the length of the prefix that Open caches per entry. Log.Heads returns the prefixes until DropHeads
 	// is called. Default: 0; maximum: 255. HeadsBytesMax bounds the total size of the cache. Default: 128 MiB.
 	HeadBytes     int
 	HeadsBytesMax int64
@@ -117,8 +120,8 @@ type Options struct {
 	// overlapBytesMin is the smallest piece of a frame that is written while the rest is still being encoded. Tests set
 	// it to one page.
 	overlapBytesMin int
-	// confirmAfter is how long the log must be idle before it writes an empty frame to record that the previous frame
-	// is durable. Default: 2 ms. Tests use 1 ns to confirm immediately, or an hour to never confirm.
+	// confirmAfter is how long the log must be idle before it writes an empty frame that confirms the previous frame as
+	// durable. Default: 2 ms. Tests use 1 ns to confirm immediately, or an hour to never confirm.
 	confirmAfter time.Duration
 }
 

@@ -1,5 +1,5 @@
 // Package wal is an on-disk log that many streams share. The records of all streams go into one sequence of segments.
-// Each fdatasync commits, as a group, all records that arrived during the previous fdatasync.
+// The log uses group commit: each fdatasync covers all records that arrived during the previous fdatasync.
 //
 // The package does not know what a stream is (in dyno, a Raft group), what an entry means, or which entries may be
 // deleted. It does not retry, repair or replicate, and it offers no atomic unit larger than a record.
@@ -13,15 +13,16 @@
 //  3. Watch Log.Failed and Log.Full. Once the log has failed, stop everything that relies on it. While the disk is
 //     full, submit only records that may use the reserved segment (Append.Reserve).
 //  4. Keep the log's size bounded. Call Oldest to get the live entries of the oldest segment, truncate them
-//     (KindTruncateBefore) or copy them (Rewrite), and then call Release. An Image reads the segment's entries
-//     efficiently. To keep the entries in place, call Share first; see "Shared segments".
+//     (KindTruncateBefore) or copy them (Rewrite), and then call Release. An Image (an in-memory copy of the segment)
+//     reads these entries efficiently. To keep the segment's file instead of copying the entries, call Share first; see
+//     "Shared segments".
 //  5. Call Close after the last Read.
 //
 // # Goroutines
 //
 // The flusher (flusher.go) is the only goroutine that writes segments, the index and the list of segments. The pool
 // (pool.go) creates segments before they are needed. Log owns both goroutines, and Close waits for them. Open reads the
-// segments with one goroutine per processor, but with at least two, and waits for these goroutines.
+// segments on temporary goroutines, one per processor and at least two.
 //
 // # The directory
 //
@@ -45,17 +46,17 @@
 // A sync is faster if the data overwrites previously written space. The first write to unwritten space (space that is
 // allocated but was never written) also changes the file system's metadata, and the sync has to wait for that change.
 // The log therefore allocates each new file and, if time permits, fills it with zeros before writing records. The pool
-// zero-fills upcoming segments. The flusher zero-fills the rest of the current segment when nothing is queued.
-// zeropolicy.go decides whether the pool waits for an idle disk.
+// zero-fills upcoming segments. The flusher zero-fills the rest of the current segment when nothing is queued. The
+// policy in zeropolicy.go decides whether the pool postpones zero-filling until the disk is idle.
 //
 // If there is no time for zero-filling, the log writes to unwritten space. Unwritten space also reads as zeros, so
 // recovery need not distinguish it from zero-filled space.
 //
 // Prepared space is also a reservation: a full disk is detected when a segment is created, not when a record is
-// written. A file system that cannot preallocate, or that uses copy-on-write, guarantees no space, so on such a file
-// system each segment is zero-filled before use. On a thinly provisioned disk, the write of a record may still run out
-// of space, and the log then fails. SpaceWritten avoids this, because the zero-filling runs out of space before any
-// record does.
+// written. Some file systems cannot reserve space, because they lack preallocation or use copy-on-write. On such a file
+// system, each segment is zero-filled before use. On a thinly provisioned disk, the write of a record may still run out
+// of space, and the log then fails. The option SpaceWritten avoids this failure, because the lack of space is then
+// detected during zero-filling, before any record is written.
 //
 // # Records
 //
@@ -75,8 +76,8 @@
 //
 // The header's checksum is seeded with crc32c(log id, sequence number). While the checksum is computed, bytes 0..3 hold
 // the record's position divided by 8. A record is therefore valid only at its own position, in its own log, and during
-// one use of its file. This rejects stale bytes, a segment under another segment's name, and a payload crafted to look
-// like records.
+// one use of its file. The checksum thus rejects stale bytes, a segment file with the wrong name, and a payload crafted
+// to look like records.
 //
 //	kind                 index         term        payload
 //	 1  entry            its index     its term    Data
@@ -88,8 +89,9 @@
 //	32  flush            see below
 //
 // A "moved" record (kind 16) changes only the location of an entry. It is written only if the entry is live at that
-// point of the log, so replay need not check whether the entry is live. The segment that held the original may be gone,
-// so replay accepts a gap before a moved record and checks for gaps only at the end.
+// point of the log, so replay need not check whether the entry is live. The segment with the original entry may already
+// be released. Replay therefore accepts missing entries before a moved record, and checks for gaps only after the last
+// segment.
 //
 // # Frames
 //
@@ -109,9 +111,10 @@
 // Options.Buffered is set, a frame's write starts at a page boundary and rewrites the earlier bytes of that page
 // unchanged.
 //
-// A frame without records only stores the watermark. Such a frame is written when a segment is released, when the log
-// is closed, and when the log has been idle for 2 ms. In the last case, the frame confirms that the previous frame is
-// durable, and is not synced. The last 160 bytes of a segment are reserved for two empty frames.
+// A frame without records only stores the durable watermark. Such a frame is written when a segment is released, when
+// the log is closed, and when the log has been idle for 2 ms. The frame that an idle log writes confirms that the
+// previous frame is durable. This confirming frame is not synced. The last 160 bytes of a segment are reserved for two
+// empty frames.
 //
 // # Invariants
 //
@@ -155,11 +158,12 @@
 //
 // Why no acknowledged record is lost. Suppose that an acknowledged record ends at byte b of segment s. The bytes up to
 // b are durable by I4, all earlier segments are durable by I3, and the name of s is durable by I2. If s is the tail,
-// the scan reaches b, because every record up to b is valid. If a later segment t is the tail, the first frame of t was
-// written. By I3 and I1, the chain back from t then includes s, with an end at or beyond b. If s was released, then by
-// I6 a durable frame recorded the release before the file was touched. Before that frame, the index had stopped
-// pointing into s, and Release had durably copied the hard states and truncation boundaries. The copies and the release
-// need separate syncs, because in a single torn frame the release could survive without the copies.
+// the scan reaches b, because every record up to b is valid. If a later segment t is the tail, then the first frame of
+// t was written. By I3 and I1, the chain of segments that leads back from t includes s, and the recorded end of s is at
+// or beyond b. If s was released, then by I6 a durable frame recorded the release before the file was touched. Before
+// that frame, the index had stopped pointing into s, and Release had durably copied the hard states and truncation
+// boundaries. The copies and the release need separate syncs, because in a single torn frame the release could survive
+// without the copies.
 //
 // Why a torn tail can be distinguished from corruption. A power cut can lose only data written after the last sync
 // began. Let p be the end of the synced data. Every frame written since then has a durable watermark of at most p (I1),
@@ -168,8 +172,8 @@
 // p. If any frame written after the sync of p survives, its watermark p is beyond e, and recovery reports corruption.
 //
 // One case is ambiguous: if the last synced frame is corrupt and no later frame survives, the corruption looks like a
-// torn write. For this to happen, the log must stop within 2 ms of the frame's sync, before the next frame is written,
-// or the confirming frame must be corrupt as well. Losing everything after the last synced byte has the same effect.
+// torn write. No later frame survives if the log stops within 2 ms of the sync, before it writes the confirming frame.
+// The confirming frame can also be corrupt itself, or be lost with all other unsynced data.
 //
 // Why stale records never reappear. Records from an earlier use of a file carry a different sequence number (I7) and
 // hence a different checksum. Records of a torn frame from the current use are harmless because the log never continues
@@ -188,9 +192,9 @@
 // # Shared segments
 //
 // A caller that keeps entries for a long time need not copy them. It calls Share, durably stores the entries' locations
-// (see Places), truncates the entries and releases the segment. The segment has then left the log, but its file
-// remains, and ReadShared reads it by position. The log does not know which bytes are live. The caller frees dead bytes
-// with Punch or Pack, and frees the whole file with Discard.
+// (see Places), truncates the entries and releases the segment. The segment is then no longer part of the log, but its
+// file remains, and ReadShared reads it by position. The log does not know which bytes of the file are still needed.
+// The caller frees the bytes of deleted entries with Punch or Pack, and frees the whole file with Discard.
 //
 //	S1  A segment has its .shared name, durably, before Share returns. The rename is within one
 //	    directory, so a power cut leaves one name or the other.
@@ -205,9 +209,9 @@
 // Why a stored Place stays readable. The bytes were durable when the segment was sealed (I3). The caller stores the
 // Place after Share, so the name is durable as well (S1). Until the segment is released, I5 protects the bytes.
 // Afterwards only Punch, Pack and Discard touch the file (I6, S3). Punch frees only whole pages that no live extent
-// touches, so it does not matter which holes survive a power cut. After a power cut during Pack, the original, the
-// packed file or both exist (S5), and each has all live extents. A power cut may also undo a Discard: the file
-// reappears as a shared segment without references, and the caller discards it again.
+// touches, so it does not matter which holes survive a power cut. After a power cut during Pack, at least one of the
+// original file and the packed file exists (S5), and each existing file has all live extents. A power cut may also undo
+// a Discard: the file reappears as a shared segment without references, and the caller discards it again.
 //
 // A discarded file without holes becomes a spare. It is already fully written, so it needs no zero-filling.
 //
@@ -224,8 +228,8 @@
 //
 // One segment is reserved so that a full disk does not stop the node. Once Raft has assigned an index to an entry, the
 // entry must be stored. All data that can be in flight at one time fits into the reserved segment (see
-// Options.QueueBytesMax, and DrainBytesMax in engine/multiraft). Metadata changes also use the reserve, so a flood of
-// new topics could fill it and stop the node.
+// Options.QueueBytesMax, and DrainBytesMax in engine/multiraft). Changes to the cluster metadata also use the reserved
+// segment, so a flood of new topics could fill that segment and stop the node.
 //
 // # Write strategy
 //
@@ -234,7 +238,7 @@
 // triggered by those acknowledgements join the next frame.
 //
 // The flusher copies a frame's records into one buffer and writes the buffer with direct I/O. On a virtual machine, a
-// new page in the page cache may cost more than the copy. With direct I/O, the log reaches 0.96x to 1.23x the
+// new page in the page cache can cost more than copying the data. With direct I/O, the log reaches 0.96x to 1.23x the
 // throughput of a plain write-and-sync loop on previously written space (result 20261220.01-fsync-part).
 // Options.Buffered is for machines on which new pages in the page cache are cheap.
 //

@@ -15,9 +15,9 @@ type DumpOptions struct {
 	Stream  uint64 // print only the records of this stream; 0 means all streams
 }
 
-// Dump prints the log in dir: its segments in order, their frames and records, and a verdict on how the log ends. It
-// takes no lock and modifies nothing, so a log that is in use may look torn. If Dump finds corruption, it reports the
-// position, prints everything else that is readable, and returns a *DamageError.
+// Dump prints the log in dir: its segments in order, their frames and records, and a line that says whether the log
+// ends cleanly. It takes no lock and modifies nothing, so a log that is in use may look torn. If Dump finds corruption,
+// it reports the position, prints everything else that is readable, and returns a *DamageError.
 func Dump(w io.Writer, fsys vfs.FS, dir string, opts DumpOptions) error {
 	o := Options{FS: fsys, Dir: dir, ReadOnly: true}
 	o.setDefaults()
@@ -28,7 +28,7 @@ func Dump(w io.Writer, fsys vfs.FS, dir string, opts DumpOptions) error {
 	l.pool = newPool(l)
 	r := &recovery{l: l, w: &flusher{l: l}}
 	if _, err := r.identify(); err != nil {
-		return fmt.Errorf("wal: dump %s: %w", dir, err)
+		return fmt.Errorf("wal: cannot dump %s: %w", dir, err)
 	}
 	defer r.closeAll()
 	d := &dumper{w: w, r: r, opts: opts}

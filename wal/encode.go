@@ -11,8 +11,8 @@ func (w *flusher) add(a *Append) {
 	switch {
 	case err != nil:
 	case a.op != nil:
-		// An internal operation builds its records from the visible state, so all earlier submissions must be visible
-		// first.
+		// An internal operation (such as Release) builds its records from the index. Flush first, so that the index
+		// includes all earlier submissions.
 		w.flush()
 		w.internal = true
 		err = a.op(w)
@@ -58,8 +58,8 @@ func (w *flusher) admit(a *Append) error {
 	return nil
 }
 
-// undoAdmit reverts what the admit method did to the streams of the given records. It first flushes all previously
-// admitted records, so that the streams' next* fields can be reset to the state that readers see.
+// undoAdmit reverts the changes that flusher.admit made to the streams of the given records. It first flushes all
+// previously admitted records, so that the streams' next* fields can be reset to the state that readers see.
 func (w *flusher) undoAdmit(records []Record) {
 	w.flush()
 	for i := range records {
@@ -239,7 +239,7 @@ func (w *flusher) alloc(n int) []byte {
 	return w.arena[k : k+n : k+n]
 }
 
-// closePiece adds a piece to w.iov. The piece holds the bytes of the frame buffer that are not in w.iov yet.
+// closePiece appends to w.iov, as one piece, the bytes of the frame buffer that are not in w.iov yet.
 func (w *flusher) closePiece() {
 	if k := len(w.arena); k > w.pieceStart {
 		w.iov = append(w.iov, w.arena[w.pieceStart:k:k])

@@ -8,13 +8,13 @@ import (
 
 var (
 	// ErrClosed is returned after Close.
-	ErrClosed = errors.New("wal: closed")
+	ErrClosed = errors.New("wal: log is closed")
 	// ErrFailed wraps the first write or sync error. All later writes return it.
 	ErrFailed = errors.New("wal: failed")
 	// ErrCompacted means that the requested entries were truncated from the front of the stream.
-	ErrCompacted = errors.New("wal: entries below the first index")
+	ErrCompacted = errors.New("wal: requested entries are below the first index")
 	// ErrUnavailable means that the requested entries are beyond the last index.
-	ErrUnavailable = errors.New("wal: entries beyond the last index")
+	ErrUnavailable = errors.New("wal: requested entries are beyond the last index")
 	// ErrCorrupt means durable bytes do not match their checksum.
 	ErrCorrupt = errors.New("wal: corrupt")
 	// ErrDiskFull means that no new segment could be created; see Log.Full.
@@ -30,11 +30,11 @@ var (
 	ErrInvalid = errors.New("wal: invalid record")
 	// ErrGap is returned for an Append that would leave a gap in a stream or write below its first index. None of its
 	// records are written.
-	ErrGap = errors.New("wal: record does not continue its stream")
+	ErrGap = errors.New("wal: record index is out of sequence for its stream")
 	// ErrNotOldest is returned by Release for any segment but the oldest.
-	ErrNotOldest = errors.New("wal: not the oldest sealed segment")
+	ErrNotOldest = errors.New("wal: segment is not the oldest sealed segment")
 	// ErrReadOnly is returned for writes to a log that was opened read-only.
-	ErrReadOnly = errors.New("wal: opened read-only")
+	ErrReadOnly = errors.New("wal: log was opened read-only")
 )
 
 // DamageError is an ErrCorrupt with the location of the corrupt bytes.

@@ -23,24 +23,23 @@ import (
 //
 // There is no batching timer: the submissions that arrive during one sync form the next frame, so frames grow with the
 // load and with the disk's latency. When no submission has arrived for Options.confirmAfter, the flusher confirms the
-// last frame by writing an empty, unsynced frame with the durable watermark. Confirming without that delay would cost a
-// tenth of the throughput of a client that waits for each acknowledgement: a 4 KiB write would take 120 us instead of
-// 109 us.
+// last frame by writing an empty, unsynced frame with the durable watermark. Writing the empty frame immediately would
+// slow a synchronous client down by a tenth: a 4 KiB write would take 120 us instead of 109 us.
 type flusher struct {
 	l *Log
 
 	seg           *segment   // current segment; nil before the first frame
 	next          []*segment // segments that reserveRoom took from the pool in advance
 	pos           int64      // position of the next frame in seg
-	prev          point      // end of the previous segment; recorded in seg's first frame
+	prev          point      // end of the previous segment; recorded in the current segment's first frame
 	durable       point      // everything before this point is synced; every frame records this watermark
 	oldest        uint64     // oldest segment that is not released
-	dirty         bool       // seg was written since its last sync
+	dirty         bool       // the current segment was written to since its last sync
 	intoAllocated bool       // some unsynced writes went to space that was never written before
 	// confirmed is true if a written frame already records the current durable watermark.
 	confirmed bool
-	onReserve bool          // seg is the segment reserved for a full disk
-	pauseDue  time.Duration // throttling delay that has accumulated but has not been waited out yet
+	onReserve bool          // the current segment is the one reserved for a full disk
+	pauseDue  time.Duration // accumulated throttling delay that the flusher still has to sleep
 	paced     int64         // frame bytes that the pause method has already accounted for
 	internal  bool          // an internal operation is being encoded, so the flusher must not pause
 
@@ -51,7 +50,7 @@ type flusher struct {
 	iov         [][]byte      // the frame's pieces in order, the flush header first
 	sync        bool          // a submission in the frame requested a sync
 	records     []frameRecord // records in the frame
-	acks        []ack         // submissions that the frame completes
+	acks        []ack         // submissions to acknowledge after this frame
 	queuedBytes int64         // bytes that the submissions in acks occupy in the queue
 	payload     int64         // payload bytes in the frame
 	overlapped  overlapped    // the part of the frame whose write has already started, if any
@@ -122,7 +121,7 @@ func (w *flusher) run() {
 	w.shutdown()
 }
 
-// flush commits the current frame and acknowledges the submissions that it completes.
+// flush commits the current frame and acknowledges the submissions whose last record is in that frame.
 func (w *flusher) flush() {
 	if err := w.commit(); err != nil {
 		w.resetFrame()
@@ -223,7 +222,7 @@ func (w *flusher) writeDirect(p []byte, off int64) (int64, error) {
 	return int64(n), err
 }
 
-// keepPage copies the log's last partial page into w.page from the pieces that were just written.
+// keepPage saves the log's last partial page in w.page. It copies the page from the buffers that were just written.
 func (w *flusher) keepPage(end int64) {
 	if w.l.opts.Buffered {
 		return
@@ -254,7 +253,7 @@ func (w *flusher) loadPage() error {
 	n := w.pos % pageBytes
 	w.page = w.page[:n]
 	if _, err := w.seg.file.ReadAt(w.page, w.pos-n); err != nil {
-		return fmt.Errorf("read the last page of %s: %w", w.seg.name, err)
+		return fmt.Errorf("cannot read the last page of %s: %w", w.seg.name, err)
 	}
 	return nil
 }
@@ -292,7 +291,8 @@ func (w *flusher) datasync() (err error) {
 	return err
 }
 
-// publishMax is the number of records published per lock acquisition. It bounds how long readers wait for the index.
+// publishMax is the maximum number of records that are added to the index per lock acquisition. It bounds how long
+// readers wait for the index.
 const publishMax = 512
 
 // publish makes the records of the frame visible.
@@ -320,7 +320,6 @@ func (w *flusher) publish() {
 	w.resetFrame()
 }
 
-// resetFrame empties the frame.
 func (w *flusher) resetFrame() {
 	w.abortOverlapped()
 	clear(w.records)
@@ -379,7 +378,7 @@ func (w *flusher) idleStep() {
 	if s.missing(s.size) == 0 {
 		w.l.counters.segmentsMade.Add(1)
 	}
-	w.l.queue.wake() // schedule the next piece; new submissions take priority
+	w.l.queue.wake() // zero-fill the next piece later; new submissions take priority
 }
 
 // needsZeros reports whether the current segment has unwritten space that should be zero-filled.
@@ -387,8 +386,8 @@ func (w *flusher) needsZeros() bool {
 	return w.seg != nil && w.seg.missing(w.seg.size) > 0 && w.l.opts.Space != SpaceAllocated && w.l.Err() == nil
 }
 
-// confirm writes an empty frame that records that the previous frame is durable, so that corruption of the previous
-// frame cannot be mistaken for a torn write. The empty frame is not synced. It becomes durable with the next frame or
+// confirm writes an empty frame whose durable watermark covers the previous frame. Corruption of the previous frame
+// then cannot be mistaken for a torn write. The empty frame is not synced. It becomes durable with the next frame or
 // through the kernel's writeback.
 func (w *flusher) confirm() {
 	w.beginFrame()

@@ -97,10 +97,10 @@ func writeFormat(fsys vfs.FS, dir string, id logID, version uint32) error {
 }
 
 // syncParents makes the names of dir and all its ancestors durable. Open calls it if the FORMAT file does not exist
-// yet, because a process that created one of the directories may have died before syncing it. syncParents ignores
+// yet, because an earlier process may have created a directory and died before syncing it. syncParents ignores
 // unreadable directories, and read-only file systems such as squashfs or proc, where fsync returns EROFS or EINVAL. The
-// log cannot have created those directories. Writing the FORMAT file later verifies that the log's own file system can
-// sync directories.
+// log cannot have created those directories. If the log's own file system cannot sync directories, the later write of
+// the FORMAT file fails.
 func syncParents(fsys vfs.FS, dir string) error {
 	for d := path.Clean(dir); d != path.Dir(d); d = path.Dir(d) {
 		err := fsys.SyncDir(path.Dir(d))

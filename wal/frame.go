@@ -11,8 +11,8 @@ const (
 	alignBytes  = 8
 	flushBytes  = headerBytes + flushBody
 	flushBody   = 32
-	// tailBytes is reserved at the end of a segment for the two empty frames that may follow its last frame: the
-	// confirmation and the clean-shutdown mark.
+	// tailBytes is reserved at the end of a segment for the two empty frames that may follow its last frame: one frame
+	// confirms that the last frame is durable, and the other marks a clean shutdown.
 	tailBytes = 2 * flushBytes
 
 	// Kinds that only the log itself writes.
@@ -65,8 +65,8 @@ func (h *header) put(b []byte, k segKey, pos int64) {
 	binary.LittleEndian.PutUint32(b[0:], crc32.Update(k.seed, castagnoli, b[:headerBytes]))
 }
 
-// get decodes the header in b. It reports whether the header was written at pos since the file became segment k, which
-// rules out stale bytes in a recycled file. It does not verify the payload.
+// get decodes the header in b. It reports whether the header is valid for position pos of segment k. Stale bytes in a
+// recycled file fail this check. It does not verify the payload.
 func (h *header) get(b []byte, k segKey, pos int64) bool {
 	_ = b[headerBytes-1]
 	if binary.LittleEndian.Uint64(b[40:]) != k.seq && !k.anySeq {

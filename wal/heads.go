@@ -28,8 +28,8 @@ func (h *heads) stride() int { return headsMeta + h.each }
 
 func (h *heads) next(r *headRun) uint64 { return r.first + uint64(len(r.b)/h.stride()) }
 
-// apply updates the cache in the same way as stream.apply updates the stream, so that both hold the same entries. b is
-// the prefix of the entry's payload.
+// apply mirrors stream.apply, so that the cache and the stream hold the same entries. b is the prefix of the entry's
+// payload.
 func (h *heads) apply(id uint64, c *change, typ uint8, b []byte) {
 	r := h.runs[id]
 	switch c.kind {

@@ -13,10 +13,10 @@ import (
 // not to delay a concurrent flush for long.
 const imagePieceBytes = 1 << 20
 
-// Image caches a sealed segment in memory, for a caller that empties the segment stream by stream. The records of all
-// streams are interleaved, so without a cache nearly the same pages would be read for each stream. The segment is read
-// in pieces, with direct I/O. A piece is read when an entry in it is first requested, and never again. Create an Image
-// with NewImage. Calls of Read may run concurrently with each other, but not with Load, Turn or Free.
+// Image caches a sealed segment in memory, for a caller that copies the segment's entries out one stream at a time. The
+// records of all streams are interleaved, so without a cache nearly the same pages would be read for each stream. The
+// segment is read in pieces, with direct I/O. Each piece is read only once, when one of its entries is first requested.
+// Create an Image with NewImage. Calls of Read may run concurrently with each other, but not with Load, Turn or Free.
 //
 // An Image does not keep its segment from being reused. Like Log.Read, Image.Read protects the segments of the
 // requested entries only while it runs. Cached bytes stay valid afterwards, because a sealed segment never changes and
@@ -50,7 +50,7 @@ func (m *Image) Load(seq uint64) error {
 	m.log.mu.RUnlock()
 	if !oldest || !m.Turn(seq) {
 		m.seg = nil
-		return fmt.Errorf("wal: load segment %d: %w", seq, ErrNotOldest)
+		return fmt.Errorf("wal: cannot load segment %d: %w", seq, ErrNotOldest)
 	}
 	return nil
 }
@@ -127,7 +127,7 @@ func (m *Image) readRecords(id uint64, locs []loc) ([]Record, error) {
 		w := &locs[i]
 		for k := w.at.pos() / imagePieceBytes; k*imagePieceBytes < w.at.pos()+w.at.bytes(); k++ {
 			if err := m.loadPiece(buf, k); err != nil {
-				return nil, fmt.Errorf("wal: read stream %d: %w", id, err)
+				return nil, fmt.Errorf("wal: cannot read stream %d: %w", id, err)
 			}
 		}
 		var err error

@@ -39,11 +39,12 @@ type stream struct {
 	truncateSeg uint64 // segment of the latest KindTruncateBefore record that took effect, 0 for none
 	runs        []run
 
-	// Owned by the flusher: the values that the fields above will have once all admitted records are applied.
+	// Owned by the flusher: the values that the stream's first, last and live fields will have once all admitted
+	// records are applied.
 	nextFirst   uint64
 	nextLast    uint64
 	nextRemoved bool
-	// Owned by the flusher: the number of the newest segment whose streams field includes this stream.
+	// Owned by the flusher: the number of the newest segment that lists this stream in segment.streams.
 	listed uint64
 }
 
@@ -100,7 +101,6 @@ func (st *stream) listIn(seg *segment) {
 	}
 }
 
-// push appends an entry to the stream.
 func (st *stream) push(c *change, seg *segment) {
 	seg.live++
 	seg.bytes += c.at.bytes()
@@ -121,7 +121,7 @@ func (st *stream) find(index uint64) (i int, ok bool) {
 	return i, i < len(st.runs) && st.runs[i].first <= index
 }
 
-// drop subtracts ents from the live counts of the run's segment.
+// drop subtracts the entries in ents from the segment's counts of live entries and live bytes.
 func (r *run) drop(ents []entryPos) {
 	r.seg.live -= int64(len(ents))
 	for _, e := range ents {
@@ -272,13 +272,13 @@ func (st *stream) admit(r *Record) error {
 	switch r.Kind {
 	case KindEntry:
 		if r.Index < st.nextFirst || r.Index > st.nextLast+1 {
-			return fmt.Errorf("append entry %d to stream %d, which holds [%d, %d]: %w",
+			return fmt.Errorf("cannot append entry %d to stream %d, which holds entries %d to %d: %w",
 				r.Index, r.Stream, st.nextFirst, st.nextLast, ErrGap)
 		}
 		st.nextLast = r.Index
 	case KindTruncateAfter:
 		if r.Index+1 < st.nextFirst {
-			return fmt.Errorf("truncate stream %d after entry %d: stream holds [%d, %d]: %w",
+			return fmt.Errorf("cannot truncate stream %d after entry %d: the stream holds entries %d to %d: %w",
 				r.Stream, r.Index, st.nextFirst, st.nextLast, ErrGap)
 		}
 		st.nextLast = min(st.nextLast, r.Index)

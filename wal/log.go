@@ -12,7 +12,7 @@ import (
 	"dyno/wal/vfs"
 )
 
-// Log is one shared log. All methods are safe for concurrent use.
+// Log is a write-ahead log that many streams share. All methods are safe for concurrent use.
 type Log struct {
 	opts Options
 	id   logID
@@ -67,7 +67,7 @@ func Open(opts Options) (*Log, error) {
 	l.pool = newPool(l)
 	w := newFlusher(l)
 	if err := l.open(w); err != nil {
-		return nil, errors.Join(fmt.Errorf("wal: open %s: %w", opts.Dir, err), l.closeFiles())
+		return nil, errors.Join(fmt.Errorf("wal: cannot open %s: %w", opts.Dir, err), l.closeFiles())
 	}
 	if opts.ReadOnly {
 		close(l.flusherDone)
@@ -112,8 +112,8 @@ func (l *Log) Submit(a *Append) error {
 }
 
 // check validates an Append and computes the checksums of its payloads. This work runs on the submitters' goroutines
-// rather than on the flusher, because submitters run in parallel and have to wait anyway. defersChecksum describes the
-// one exception.
+// rather than on the flusher, because submitters run in parallel and have to wait anyway. The flusher computes a
+// checksum only for a single large record; see defersChecksum.
 func (l *Log) check(a *Append) error {
 	if l.opts.ReadOnly {
 		return ErrReadOnly
@@ -132,7 +132,7 @@ func (l *Log) check(a *Append) error {
 			return err
 		}
 		if len(r.Data) > limit {
-			return fmt.Errorf("entry %d of stream %d has %d bytes, the limit is %d: %w",
+			return fmt.Errorf("entry %d of stream %d has %d bytes, which exceeds the limit of %d: %w",
 				r.Index, r.Stream, len(r.Data), limit, ErrTooLarge)
 		}
 		if a.deferSum && i == 0 {
@@ -161,7 +161,7 @@ func (r *Record) valid() error {
 		ok = false
 	}
 	if !ok {
-		return fmt.Errorf("stream %d kind %d index %d: %w", r.Stream, r.Kind, r.Index, ErrInvalid)
+		return fmt.Errorf("record with stream %d, kind %d and index %d: %w", r.Stream, r.Kind, r.Index, ErrInvalid)
 	}
 	return nil
 }

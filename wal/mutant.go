@@ -14,7 +14,7 @@ const (
 
 	mutShareNoDirSync // the name of a shared segment is not made durable
 	mutReuseShared    // a shared segment is reused when it is released
-	mutPunchTooMuch   // a hole covers the first page of a live extent
+	mutPunchTooMuch   // Punch also frees the first page of a live extent
 	mutPackNoSync     // a packed segment is not synced
 	mutShareTail      // a segment is shared although no later segment has a durable frame
 	mutOpenReuses     // Open reuses the shared segments that were released

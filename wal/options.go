@@ -11,8 +11,8 @@ import (
 
 const (
 	segmentBytesMin = 64 << 10
-	// segmentBytesMax is limited because positions are stored in 32 bits, in units of 8 bytes, and because recovery
-	// holds the scan result of a whole segment in memory.
+	// segmentBytesMax is the largest allowed segment size. A limit is needed because positions are stored in 32 bits,
+	// in units of 8 bytes, and because recovery holds the scan result of a whole segment in memory.
 	segmentBytesMax = 1 << 30
 	writeBytesMin   = 64 << 10
 	pageBytes       = 4096
@@ -61,17 +61,17 @@ func (o *Options) validate() error {
 	case o.Dir == "":
 		return fmt.Errorf("wal: Options.Dir is required")
 	case o.SegmentBytes < segmentBytesMin || o.SegmentBytes > segmentBytesMax || o.SegmentBytes%pageBytes != 0:
-		return fmt.Errorf("wal: SegmentBytes %d must be a multiple of %d between %d and %d",
+		return fmt.Errorf("wal: SegmentBytes is %d, but must be a multiple of %d and between %d and %d",
 			o.SegmentBytes, pageBytes, segmentBytesMin, segmentBytesMax)
 	case o.SpareSegments < 1 || o.RecycleMax < 0:
-		return fmt.Errorf("wal: SpareSegments %d must be at least 1 and RecycleMax %d must not be negative",
+		return fmt.Errorf("wal: SpareSegments (%d) must be at least 1, and RecycleMax (%d) must not be negative",
 			o.SpareSegments, o.RecycleMax)
 	case int(o.Space) >= len(spaceNames):
-		return fmt.Errorf("wal: Space %d must be one of %s", uint8(o.Space), strings.Join(spaceNames[:], ", "))
+		return fmt.Errorf("wal: Space is %d, but must be one of %s", uint8(o.Space), strings.Join(spaceNames[:], ", "))
 	case o.HeadBytes < 0 || o.HeadBytes > math.MaxUint8:
-		return fmt.Errorf("wal: HeadBytes %d must be between 0 and %d", o.HeadBytes, math.MaxUint8)
+		return fmt.Errorf("wal: HeadBytes is %d, but must be between 0 and %d", o.HeadBytes, math.MaxUint8)
 	case o.QueueBytesMax < 1 || o.WriteBytesMax < writeBytesMin:
-		return fmt.Errorf("wal: QueueBytesMax %d must be positive and WriteBytesMax %d must be at least %d",
+		return fmt.Errorf("wal: QueueBytesMax (%d) must be positive, and WriteBytesMax (%d) must be at least %d",
 			o.QueueBytesMax, o.WriteBytesMax, writeBytesMin)
 	}
 	return nil

@@ -15,8 +15,8 @@ import (
 const (
 	// overlapBytesMin is the smallest piece that is written before its frame is complete.
 	overlapBytesMin = 128 << 10
-	// copyStepBytes is how much of a payload is checksummed and then copied in one step, so that the copy reads from
-	// the CPU cache.
+	// copyStepBytes is the size of the chunks in which a payload is checksummed and copied. A chunk is small enough to
+	// stay in the CPU cache between the checksum and the copy.
 	copyStepBytes = 32 << 10
 )
 
@@ -66,10 +66,10 @@ func (w *flusher) copyPayload(h *header, data []byte) error {
 	return nil
 }
 
-// writeOverlapped starts writing the whole pages that are encoded but not yet submitted to the disk. It does so only if
-// these pages add up to at least Options.overlapBytesMin, and to at least the size of all earlier pieces together. The
-// payload that is still to be copied (the argument coming) must also be at least half of that minimum size. A large
-// record thus has few pieces, and the last piece is not tiny.
+// writeOverlapped starts writing the whole pages that are encoded but not yet submitted to the disk. It does nothing
+// unless their size is at least Options.overlapBytesMin and at least the number of bytes submitted so far. The argument
+// coming is the number of payload bytes still to be copied, and must be at least half of overlapBytesMin. These rules
+// split a large record into few writes, and keep the last write from being tiny.
 func (w *flusher) writeOverlapped(coming int) error {
 	a := w.overlapped
 	if a.to == 0 {

@@ -2,15 +2,17 @@ package wal
 
 import "time"
 
-// A log exceeds its size limit if it is written faster than its segments are emptied. Writing and emptying compete for
-// the same disk, and the flusher wins because it issues more I/O. Above the limit, the flusher therefore pauses after
-// each frame. The pauses grow with the overshoot, until the log is written no faster than it is emptied:
+// A log exceeds its size limit if records arrive faster than the caller empties and releases old segments. Writing and
+// emptying compete for the same disk, and the flusher wins because it issues more I/O. Above the limit, the flusher
+// therefore pauses after each frame. The pauses grow with the overshoot, until the log is written no faster than it is
+// emptied:
 //
 //	overshoot          0 %         10 %       50 %      80 %      100 % and more
 //	write rate limit   unlimited   450 MB/s   50 MB/s   20 MB/s   20 MB/s
 //
-// The overshoot is the excess size as a percentage of the limit, or of overshootSegmentsMin segments if that is more. A
-// pause is proportional to the size of its frame, so the pause after a small frame is always short.
+// The overshoot is (size - limit) divided by the limit. For a small limit, the divisor is the size of
+// overshootSegmentsMin segments instead. A pause is proportional to the size of its frame, so the pause after a small
+// frame is always short.
 const (
 	paceHalf             = 50e6 // bytes per second at 50 % overshoot
 	paceMin              = 20e6 // the lowest rate; writes never stop, because the caller may be unable to free space
@@ -20,8 +22,8 @@ const (
 	pauseMax = 250 * time.Millisecond
 )
 
-// SetLimit sets the size above which the log throttles writes, so that it does not grow much beyond twice that size. A
-// limit of 0 disables throttling. Internal operations such as Release do not wait for the throttle.
+// SetLimit sets the size above which the log throttles writes, which keeps the log from growing much beyond twice the
+// limit. A limit of 0 disables throttling. Internal operations such as Release do not wait for the throttle.
 func (l *Log) SetLimit(bytes int64) { l.limit.Store(bytes) }
 
 // pauseFor returns how long a log of the given size pauses after a frame.

@@ -16,11 +16,13 @@ import (
 const diskFullRetry = time.Second
 
 // pool creates segments before they are needed. Its goroutine allocates files, zero-fills them if time permits
-// (zeros.go), and recycles released segments. It keeps one segment ready: the file is open and has its durable final
-// name. The flusher can switch to that segment without a system call, even if its zero-filling is incomplete.
+// (zeros.go), and recycles released segments. It keeps one segment ready: the file is open and has its final name, and
+// that name is durable. The flusher can switch to that segment without a system call, even if its zero-filling is
+// incomplete.
 //
 // Invariant: the pool hands out its last segment only to a submission with Reserve, and only if the disk is known to be
-// full. A full disk therefore still leaves one segment, and Log.Full returns true before that segment is first written.
+// full. One segment therefore remains available on a full disk, and Log.Full returns true before that segment is first
+// written.
 type pool struct {
 	l    *Log
 	wake chan struct{} // capacity 1; the kick method sends on it
@@ -87,9 +89,9 @@ func (p *pool) available(zeroedOnly bool) int {
 }
 
 // get returns the ready segment, waiting for the pool to prepare one if necessary. It fails with ErrDiskFull if no
-// segment can be created, or if only the reserved segment is left and the caller may not use it. The last segment is
-// handed out only when the disk is known to be full. Otherwise, submissions with Reserve could fill that segment while
-// Log.Full still returns false.
+// segment can be created, or if only the reserved segment is left and the argument reserve is false. The last segment
+// is handed out only when the disk is known to be full. Otherwise, submissions with Reserve could fill that segment
+// while Log.Full still returns false.
 func (p *pool) get(reserve bool) (*segment, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -159,8 +161,8 @@ func (p *pool) addReusable(name string) {
 	p.kick()
 }
 
-// takeReusable removes one reusable file from the pool and returns its name. It returns false if the pool has no more
-// reusable files than the number to keep.
+// takeReusable removes one reusable file from the pool and returns its name. It returns false if the number of reusable
+// files does not exceed the argument keep.
 func (p *pool) takeReusable(keep int) (name string, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -230,7 +232,7 @@ func (p *pool) run() {
 		case <-retry:
 			retry = nil
 			if noFD || p.l.Err() != nil {
-				continue // retry p.step first, because p.add would use up the descriptor that it needs
+				continue // retry p.step first, because p.add would take the descriptor that p.step needs
 			}
 			if err := p.add(); err != nil && !vfs.NoDescriptor(err) {
 				p.l.fail("create segment", err)
@@ -266,9 +268,9 @@ func (p *pool) step() (worked bool, err error) {
 	return p.fill()
 }
 
-// next returns the spare that should become the ready segment, or nil. It prefers a fully zeroed spare. As long as
-// there is such a candidate, p.step does no other work. So if p.prepare has renamed a spare but failed to open it, the
-// same spare is chosen again. The caller holds p.mu.
+// next returns the spare that should become the ready segment, or nil. It prefers a fully zeroed spare. While next
+// returns a spare, p.step does no other work. A spare that p.prepare has renamed but failed to open is therefore chosen
+// again. The caller holds p.mu.
 func (p *pool) next() (next *spare) {
 	if p.ready != nil {
 		return nil
@@ -339,8 +341,8 @@ func (p *pool) remove(sp *spare) {
 
 // recycle turns a released segment into a spare, or deletes it if there are enough spares. The rename need not be
 // durable, because the log has already durably recorded the release. If no later segment has its final name yet, the
-// file keeps its old name until p.prepare renames it. The reason is that recovery learns from the file names which
-// sequence numbers were used, and a file with stale records must never get its old number again.
+// file keeps its old name until p.prepare renames it. Recovery learns from the file names which sequence numbers were
+// used, so keeping the old name prevents a file with stale records from getting its old number again.
 func (p *pool) recycle(name string) error {
 	o := &p.l.opts
 	full := path.Join(o.Dir, name)
@@ -412,7 +414,7 @@ func (p *pool) close() error {
 		p.ready = nil
 	}
 	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("wal: close spare segments: %w", err)
+		return fmt.Errorf("wal: cannot close spare segments: %w", err)
 	}
 	return nil
 }

@@ -7,10 +7,10 @@ import (
 )
 
 const (
-	// gapBytesMax is the largest gap between two requested records that are still fetched with one read. A larger gap
-	// is skipped by using a second read.
+	// gapBytesMax is the largest distance between two requested records that one disk read may span. Records that are
+	// further apart are read separately.
 	gapBytesMax = 16 << 10
-	// spanBytesMax bounds one read of several records.
+	// spanBytesMax is the maximum size of a disk read that covers several records.
 	spanBytesMax = 1 << 20
 )
 
@@ -44,10 +44,10 @@ func (l *Log) locate(id, lo, hi uint64, maxBytes int64) ([]loc, error) {
 	defer l.mu.RUnlock()
 	st := l.streams[id]
 	if st == nil || !st.live || lo > st.last {
-		return nil, fmt.Errorf("entry %d of stream %d: %w", lo, id, ErrUnavailable)
+		return nil, fmt.Errorf("cannot read entry %d of stream %d: %w", lo, id, ErrUnavailable)
 	}
 	if lo < st.first {
-		return nil, fmt.Errorf("entry %d of stream %d: %w", lo, id, ErrCompacted)
+		return nil, fmt.Errorf("cannot read entry %d of stream %d: %w", lo, id, ErrCompacted)
 	}
 	if l.segs == nil {
 		return nil, ErrClosed
@@ -104,7 +104,7 @@ func (l *Log) readAll(id uint64, locs []loc) ([]Record, error) {
 			if errors.Is(err, io.EOF) {
 				err = &DamageError{File: seg.name, Pos: start, Reason: "file ends inside a record"}
 			}
-			return nil, fmt.Errorf("wal: read stream %d: %w", id, badSector(seg.name, start, err))
+			return nil, fmt.Errorf("wal: cannot read stream %d: %w", id, badSector(seg.name, start, err))
 		}
 		for i := range locs[:n] {
 			r, err := decodeRecord(id, &locs[i], buf, start)
@@ -159,11 +159,11 @@ func (l *Log) Term(id, index uint64) (uint64, error) {
 	defer l.mu.RUnlock()
 	st := l.streams[id]
 	if st == nil || !st.live || index > st.last {
-		return 0, fmt.Errorf("term of entry %d of stream %d: %w", index, id, ErrUnavailable)
+		return 0, fmt.Errorf("cannot get the term of entry %d of stream %d: %w", index, id, ErrUnavailable)
 	}
 	t, ok := st.term(index)
 	if !ok {
-		return 0, fmt.Errorf("term of entry %d of stream %d: %w", index, id, ErrCompacted)
+		return 0, fmt.Errorf("cannot get the term of entry %d of stream %d: %w", index, id, ErrCompacted)
 	}
 	return t, nil
 }

@@ -9,7 +9,7 @@ import (
 	"dyno/wal/vfs"
 )
 
-// moveBytesMax bounds how much Rewrite holds in memory at a time.
+// moveBytesMax bounds the bytes of entries that Rewrite holds in memory at a time.
 const moveBytesMax = 1 << 20
 
 // Oldest describes the live entries of the oldest sealed segment. If Runs is empty, the segment can be released. Oldest
@@ -91,7 +91,7 @@ func (l *Log) Rewrite(id, first, last uint64) error {
 		err = l.move(id, locs)
 		l.unpin(locs)
 		if err != nil {
-			return fmt.Errorf("wal: rewrite stream %d: %w", id, err)
+			return fmt.Errorf("wal: cannot rewrite stream %d: %w", id, err)
 		}
 		lo = locs[len(locs)-1].index + 1
 	}
@@ -172,13 +172,13 @@ func (l *Log) release(first, last uint64) (int, error) {
 		err = l.submitInternal(func(w *flusher) error { return w.release(free) })
 	}
 	if err != nil {
-		return 0, fmt.Errorf("wal: release segment %d: %w", last, err)
+		return 0, fmt.Errorf("wal: cannot release segment %d: %w", last, err)
 	}
 	for _, s := range free {
 		l.reuse(s)
 	}
 	if refused != nil {
-		return len(free), fmt.Errorf("wal: release segment %d: %w", last, refused)
+		return len(free), fmt.Errorf("wal: cannot release segment %d: %w", last, refused)
 	}
 	return len(free), nil
 }
@@ -195,7 +195,7 @@ func (w *flusher) releasable(first, last uint64) (free []*segment, err error) {
 			break
 		}
 		if s.live > 0 {
-			return free, fmt.Errorf("%d entries in segment %d: %w", s.live, s.seq, ErrLive)
+			return free, fmt.Errorf("%d entries are still in segment %d: %w", s.live, s.seq, ErrLive)
 		}
 		free = append(free, s)
 	}
@@ -216,7 +216,7 @@ func (w *flusher) saveStates(s *segment) error {
 			}
 		}
 		// If a stream has no entries, no hard state and no truncation boundary, releasing its old records would make it
-		// disappear. Write a boundary to keep such a stream in the log.
+		// disappear. Write a KindTruncateBefore record to keep such a stream in the log.
 		bare := len(st.runs) == 0 && st.stateSeg == 0 && st.truncateSeg == 0
 		if st.truncateSeg == s.seq || bare {
 			h := header{kind: KindTruncateBefore, stream: id, index: st.first, term: st.prevTerm}
@@ -263,7 +263,8 @@ func (l *Log) reuse(s *segment) {
 	}
 }
 
-// keepShared reports whether a released segment is shared. If so, it records that the segment has left the log.
+// keepShared reports whether a released segment is shared. If so, it records that the segment is no longer part of the
+// log.
 func (l *Log) keepShared(s *segment) bool {
 	f, shared := l.shared.get(s.seq)
 	if shared && f.inLog {

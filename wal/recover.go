@@ -28,7 +28,7 @@ type recovery struct {
 	oldest uint64
 	win    window // uses direct I/O, so that the end of the log is found on the disk and not in the page cache
 
-	packedTwice []uint64 // shared segments whose original was not removed after Pack
+	packedTwice []uint64 // packed segments whose unpacked file still exists
 }
 
 // firstFrame is the flush header at the start of a segment; ok is false if it is invalid.
@@ -99,7 +99,8 @@ func (r *recovery) identify() (fresh bool, err error) {
 	}
 	for _, n := range names {
 		if n != lockName && !strings.HasSuffix(n, tmpSuffix) {
-			return false, fmt.Errorf("%s contains %s but no %s file: %w", o.Dir, n, formatName, ErrFormat)
+			return false,
+				fmt.Errorf("directory %s contains the file %s but no %s file: %w", o.Dir, n, formatName, ErrFormat)
 		}
 	}
 	if o.ReadOnly {
@@ -169,7 +170,7 @@ func (r *recovery) add(seq uint64, name string) error {
 	r.win.reset(f, min(s.size, pageBytes)) // only the first page is needed
 	b, err := r.win.at(0, flushBytes)
 	if err != nil {
-		return fmt.Errorf("read %s: %w", name, badSector(name, 0, err))
+		return fmt.Errorf("cannot read %s: %w", name, badSector(name, 0, err))
 	}
 	r.first[i].ok = r.first[i].get(b, s.segKey, 0)
 	return nil
@@ -262,7 +263,7 @@ func (r *recovery) linkSegments() error {
 		})
 		if !ok {
 			return &DamageError{File: path.Join(r.l.opts.Dir, segmentName(prev.seq)),
-				Reason: fmt.Sprintf("missing, but segment %d follows it", r.all[i].seq)}
+				Reason: fmt.Sprintf("the segment is missing, but segment %d follows it", r.all[i].seq)}
 		}
 		if !r.first[k].ok && !r.l.opts.mut.has(mutNoWatermark) {
 			return &DamageError{File: r.all[k].name,
@@ -337,7 +338,7 @@ func (r *recovery) read(work <-chan int, tokens chan<- struct{}, stop <-chan str
 	var win window
 	for {
 		// Take a read-ahead token before taking a segment. A reader with a token takes the oldest remaining segment, so
-		// the segment that must be applied next never waits for a token.
+		// reading ahead can never block the segment that must be applied next.
 		select {
 		case tokens <- struct{}{}:
 		case <-stop:
@@ -456,7 +457,7 @@ func (r *recovery) finish() error {
 }
 
 // checkRoom runs before the log resumes in its last segment. If the disk has no space for another segment, checkRoom
-// marks the last segment as the reserve.
+// treats the last segment as the segment reserved for a full disk.
 func (r *recovery) checkRoom() error {
 	o, p := &r.l.opts, r.l.pool
 	if !p.empty() {

@@ -8,7 +8,7 @@ import (
 	"dyno/wal/vfs"
 )
 
-// scanChunkBytes is how much is read from a segment at a time.
+// scanChunkBytes is the number of bytes that a scan reads from a segment at a time.
 const scanChunkBytes = 1 << 20
 
 // window reads a file sequentially through one buffer, which grows to hold a whole record.
@@ -101,7 +101,7 @@ func scan(s *segment, win *window, limit int64, keep, heads int) (r scanned, err
 		pos := r.end
 		b, err := win.at(pos, headerBytes)
 		if err != nil {
-			return r, fmt.Errorf("read %s at %d: %w", s.name, pos, badSector(s.name, pos, err))
+			return r, fmt.Errorf("cannot read %s at byte %d: %w", s.name, pos, badSector(s.name, pos, err))
 		}
 		var h header
 		if len(b) < headerBytes || !h.get(b, s.segKey, pos) {
@@ -109,7 +109,7 @@ func scan(s *segment, win *window, limit int64, keep, heads int) (r scanned, err
 			return r, nil
 		}
 		if b, err = win.at(pos, headerBytes+int(h.size)); err != nil {
-			return r, fmt.Errorf("read %s at %d: %w", s.name, pos, badSector(s.name, pos, err))
+			return r, fmt.Errorf("cannot read %s at byte %d: %w", s.name, pos, badSector(s.name, pos, err))
 		}
 		if len(b) < headerBytes+int(h.size) || sum(b[headerBytes:]) != h.dataSum {
 			r.why, r.torn = "the payload does not match its checksum", true
@@ -198,7 +198,7 @@ func furthestDurable(s *segment, win *window, pos int64) (best point, found bool
 	for {
 		b, err := win.at(pos, scanChunkBytes/2)
 		if err != nil {
-			return best, found, fmt.Errorf("read %s at %d: %w", s.name, pos, badSector(s.name, pos, err))
+			return best, found, fmt.Errorf("cannot read %s at byte %d: %w", s.name, pos, badSector(s.name, pos, err))
 		}
 		if len(b) < flushBytes {
 			return best, found, nil

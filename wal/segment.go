@@ -23,7 +23,8 @@ type segment struct {
 
 	// The file of a released segment goes to the pool when its last reader finishes. The reader count is incremented
 	// only under Log.mu and only while the index points into the segment, so it never grows after the freed flag is
-	// set. The release and the last reader each check the other's field, and whichever runs second hands over the file.
+	// set. Release sets the freed flag and then checks the reader count, and the last reader decrements the count and
+	// then checks the flag. Whichever runs second hands the file to the pool.
 	readers atomic.Int32
 	freed   atomic.Bool
 }

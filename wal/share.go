@@ -20,8 +20,8 @@ const (
 	packedSuffix = ".packed"
 )
 
-// Extent is a byte range of a segment. Its position is the one at which the log wrote the bytes, even after Pack has
-// moved them.
+// Extent is a byte range of a segment. Pos is always the position at which the log originally wrote the bytes, even
+// after Pack has moved them.
 type Extent struct{ Pos, Bytes int64 }
 
 func (e Extent) end() int64 { return e.Pos + e.Bytes }
@@ -123,12 +123,13 @@ func (l *Log) Places(id, lo, hi uint64) ([]Place, error) {
 
 // Share durably marks sealed segments so that their files are kept after they are released. Once Share has returned
 // nil, the caller may store Places in these segments and read them with ReadShared, until it calls Discard. Sharing a
-// segment twice is allowed. The first call upgrades the directory to format 2, which older programs reject.
+// segment twice is allowed. The first call upgrades the directory to format version 2, which older releases of dyno
+// reject.
 func (l *Log) Share(seqs ...uint64) error {
 	l.reclaim.Lock()
 	defer l.reclaim.Unlock()
 	if err := l.share(seqs); err != nil {
-		return fmt.Errorf("wal: share segments %v: %w", seqs, err)
+		return fmt.Errorf("wal: cannot share segments %v: %w", seqs, err)
 	}
 	return nil
 }
@@ -164,8 +165,8 @@ func (l *Log) share(seqs []uint64) error {
 	return l.syncNames()
 }
 
-// syncHead makes sure that the newest segment has a durable frame. Recovery then never takes a sealed segment for the
-// last segment of the log (invariant S2 in doc.go).
+// syncHead makes sure that the newest segment has a durable frame. Recovery then never mistakes a sealed segment for
+// the last segment of the log (invariant S2 in doc.go).
 func (w *flusher) syncHead() error {
 	if w.seg != nil && w.durable.seq == w.seg.seq || w.l.opts.mut.has(mutShareTail) {
 		return nil
@@ -253,7 +254,7 @@ func (l *Log) released(seq uint64) (sharedFile, error) {
 func (l *Log) Discard(seq uint64) error {
 	f, err := l.released(seq)
 	if err != nil {
-		return fmt.Errorf("wal: discard segment %d: %w", seq, err)
+		return fmt.Errorf("wal: cannot discard segment %d: %w", seq, err)
 	}
 	if !f.packed && l.isWhole(seq) {
 		l.shared.remove(seq)
@@ -261,7 +262,7 @@ func (l *Log) Discard(seq uint64) error {
 		return nil
 	}
 	if err := l.opts.FS.RemoveAll(l.sharedPath(seq, f.packed)); err != nil {
-		return fmt.Errorf("wal: discard segment %d: %w", seq, err)
+		return fmt.Errorf("wal: cannot discard segment %d: %w", seq, err)
 	}
 	l.shared.remove(seq)
 	return nil
@@ -300,7 +301,7 @@ func (l *Log) FreeReusable(keep int64) error {
 		}
 		if err := l.opts.FS.RemoveAll(path.Join(l.opts.Dir, name)); err != nil {
 			l.pool.addReusable(name)
-			return fmt.Errorf("wal: delete a discarded segment: %w", err)
+			return fmt.Errorf("wal: cannot delete a discarded segment: %w", err)
 		}
 	}
 }

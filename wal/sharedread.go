@@ -48,7 +48,7 @@ func (l *Log) openShared(seq uint64) (*sharedReader, error) {
 		if r.file, err = l.opts.FS.Open(r.name); errors.Is(err, fs.ErrNotExist) {
 			continue
 		} else if err != nil {
-			return nil, fmt.Errorf("wal: open shared segment %d: %w", seq, err)
+			return nil, fmt.Errorf("wal: cannot open shared segment %d: %w", seq, err)
 		}
 		if packed && !l.opts.mut.has(mutPackMoves) {
 			if r.table, err = readPackTable(r, newSegKey(l.id, seq, 0)); err != nil {
@@ -71,7 +71,7 @@ func (r *sharedReader) translate(extents []Extent) ([]Extent, error) {
 		k := sort.Search(len(t.extents), func(k int) bool { return t.extents[k].Pos >= e.Pos })
 		if k == len(t.extents) || t.extents[k] != e {
 			return nil, &DamageError{File: r.name,
-				Reason: fmt.Sprintf("bytes %d to %d were not packed", e.Pos, e.end())}
+				Reason: fmt.Sprintf("bytes %d to %d are missing from the packed segment", e.Pos, e.end())}
 		}
 		out[i] = Extent{t.at[k], e.Bytes}
 	}
@@ -92,7 +92,7 @@ func (r *sharedReader) read(extents []Extent) ([]Piece, error) {
 		reads, rest = append(reads, vfs.DirectRead{P: vfs.Aligned(int(to - from)), Off: from}), rest[n:]
 	}
 	if err := vfs.ReadBatch(r.file, reads); err != nil {
-		return nil, fmt.Errorf("wal: read %s: %w", r.name, err)
+		return nil, fmt.Errorf("wal: cannot read %s: %w", r.name, err)
 	}
 	out := make([]Piece, 0, len(extents))
 	for _, read := range reads {
@@ -133,7 +133,7 @@ func (r *sharedReader) shortRead(pos int64, err error) error {
 	if err == nil || errors.Is(err, io.EOF) {
 		return &DamageError{File: r.name, Pos: pos, Reason: "the shared segment is too short"}
 	}
-	return fmt.Errorf("wal: read %s: %w", r.name, badSector(r.name, pos, err))
+	return fmt.Errorf("wal: cannot read %s: %w", r.name, badSector(r.name, pos, err))
 }
 
 func pageFloor(n int64) int64 { return n / pageBytes * pageBytes }

@@ -11,11 +11,13 @@ import (
 	"dyno/wal/vfs"
 )
 
-// This file frees the dead parts of a shared segment: by punching holes, or by packing the live parts into a new file.
+// This file frees the space of deleted entries in a shared segment. It either punches holes or copies the remaining
+// entries into a new file (packing).
 
-// Punch frees all whole pages of a released shared segment that no live extent touches. The caller must first remove
-// all durable references to bytes outside the live extents. Punch needs no free space. It returns the disk space that
-// the segment uses afterwards, or errors.ErrUnsupported if the file system cannot punch holes.
+// Punch frees all whole pages of a released shared segment that lie outside the live extents (the byte ranges that the
+// caller still needs). The caller must first remove all durable references to bytes outside the live extents. Punch
+// needs no free space. It returns the disk space that the segment uses afterwards, or errors.ErrUnsupported if the file
+// system cannot punch holes.
 func (l *Log) Punch(seq uint64, live []Extent) (space int64, err error) {
 	return l.trim("punch", seq, live, l.punch)
 }
@@ -31,7 +33,7 @@ func (l *Log) trim(
 	op string, seq uint64, live []Extent, do func(uint64, *sharedReader, []Extent) error,
 ) (int64, error) {
 	if _, err := l.released(seq); err != nil {
-		return 0, fmt.Errorf("wal: %s segment %d: %w", op, seq, err)
+		return 0, fmt.Errorf("wal: cannot %s segment %d: %w", op, seq, err)
 	}
 	r, err := l.openShared(seq)
 	if err != nil {
@@ -42,7 +44,7 @@ func (l *Log) trim(
 	f, _ := l.shared.get(seq)
 	space := l.measure(seq, f) // even a failed attempt may have freed some space
 	if err != nil {
-		return space, fmt.Errorf("wal: %s segment %d: %w", op, seq, err)
+		return space, fmt.Errorf("wal: cannot %s segment %d: %w", op, seq, err)
 	}
 	return space, nil
 }

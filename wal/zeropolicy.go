@@ -5,10 +5,11 @@ import "time"
 const (
 	// loadInterval is how often the log checks whether the disk is idle enough for zero-filling.
 	loadInterval = 20 * time.Millisecond
-	// tryAfterMin and tryAfterMax bound the number of segments after which zeroPolicy tries its other mode again.
-	// Within these bounds, the interval is chosen so that the trials add at most 1 % to the disk time.
+	// tryAfterMin and tryAfterMax bound the interval, in segments, between two trials. In a trial, zeroPolicy measures
+	// the zero-filling mode that it is not currently using. Within these bounds, the interval is chosen so that the
+	// trials add at most 1 % to the disk time.
 	tryAfterMin, tryAfterMax = 8, 256
-	// A trial switches modes if the tried mode costs at most betterBy times as much as the previous mode.
+	// After a trial, zeroPolicy keeps the tried mode if its cost is at most betterBy times that of the previous mode.
 	betterBy = 0.95
 	// After a mode change, measurements wait until the log has used up the segments that the previous mode prepared.
 	// settledMax limits this wait, in segments.
@@ -42,25 +43,25 @@ func (s sample) loaded() bool { return 8*s.busy >= s.at }
 
 // zeroPolicy decides when to zero-fill. In the "always" mode, it zero-fills whenever a file needs zeros, which takes
 // disk bandwidth from the log. In the "idle" mode, it zero-fills only while the disk is idle, so a busy log writes to
-// unwritten space, which is slower. The cheaper mode depends on the disk and the frame size. While the log is
+// unwritten space, which is slower. Which mode is cheaper depends on the disk and the frame size. While the log is
 // disk-bound, the policy therefore tries the other mode from time to time, and compares the disk time per byte of log.
 type zeroPolicy struct {
 	always          bool
 	costs           [2]float64 // last measured seconds per log byte, in the "idle" and the "always" mode
 	frame           int64      // mean frame size at the last trial
-	trying          bool       // the other mode is being tried
+	trying          bool       // a trial of the non-preferred mode is running
 	preferred       bool       // true if the last trial chose the "always" mode
 	preferredStreak int        // number of consecutive trials that chose the preferred mode
 	segments        int        // number of segments since the last mode change
-	retryAfter      int        // segments until the other mode is tried
+	retryAfter      int        // number of segments until the next trial
 	last            sample     // taken when the log last switched segments
-	from            sample     // start of the period in which zero bytes may not exceed frame bytes
+	from            sample     // baseline from which zerosDue compares zero bytes with frame bytes
 	seen            sample     // taken at the last load check
 	loaded          bool       // result of the last load check
 }
 
 // zerosDue reports whether zeros should be written now. While the log is under load, zeros are written only in the
-// "always" mode, and only as long as they do not exceed the frame bytes written.
+// "always" mode, and at most one byte of zeros is written per byte of frames.
 func (p *zeroPolicy) zerosDue(s sample) bool {
 	if d := s.since(p.seen); d.at >= loadInterval {
 		p.loaded, p.seen = d.loaded(), s
@@ -78,7 +79,7 @@ func (p *zeroPolicy) segmentTaken(s sample, missing bool) {
 	d := s.since(p.last)
 	p.last = s
 	if !missing {
-		p.from = s // bytes written while no zeros are needed do not add to the budget
+		p.from = s // frames written while no zeros are needed do not raise the allowance of zeros
 	}
 	if !missing && d.zeros == 0 || !d.loaded() || d.frames == 0 {
 		return
@@ -114,8 +115,8 @@ func (p *zeroPolicy) toggle(trying bool) {
 	p.always, p.trying, p.segments, p.from = !p.always, trying, 0, p.last
 }
 
-// decide ends a trial and chooses a mode. ratio is the cost per byte of the tried mode divided by that of the other
-// mode.
+// decide ends a trial and chooses a mode. The argument ratio is the tried mode's cost per byte divided by the previous
+// mode's cost per byte.
 func (p *zeroPolicy) decide(ratio float64) {
 	p.trying = false
 	if ratio > betterBy {

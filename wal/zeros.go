@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// zeroSyncBytes bounds the unsynced zeros, so that a concurrent commit does not have to wait for a whole segment of
-	// zeros.
+	// zeroSyncBytes is the number of zero bytes written between two syncs. The limit keeps a concurrent commit from
+	// waiting for a whole segment of zeros.
 	zeroSyncBytes = 8 << 20
 	// zeroPieceBytes is the size of one write of zeros if at least two segments are fully zeroed. With fewer zeroed
 	// segments, zeroUrgentBytes applies. The sizes are a compromise. On a disk that serves requests serially, a large
@@ -47,7 +47,7 @@ func (s Space) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 func (s *Space) UnmarshalText(text []byte) error {
 	i := slices.Index(spaceNames[:], string(text))
 	if i < 0 {
-		return fmt.Errorf("wal: space %q: want %s", text, strings.Join(spaceNames[:], ", "))
+		return fmt.Errorf("wal: unknown space mode %q, expected one of %s", text, strings.Join(spaceNames[:], ", "))
 	}
 	*s = Space(i)
 	return nil
@@ -153,7 +153,7 @@ func (s *spare) allocate(o *Options) (reserved bool, err error) {
 }
 
 // discard removes a file that could not be created or zero-filled because of err. If err means that the disk is full,
-// discard sets p.full and returns nil. This can happen even if the file system had reported the space as reserved.
+// discard sets p.full and returns nil. The disk can be full even if the file system had reported the space as reserved.
 func (p *pool) discard(f vfs.File, name string, err error) error {
 	if f != nil {
 		f.Close() // the content is not needed

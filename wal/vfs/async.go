@@ -164,7 +164,7 @@ func (a *asyncContext) reap(n int) error {
 		case errno != 0:
 			return errno
 		case c == 0:
-			return errors.New("io_getevents: no event")
+			return errors.New("io_getevents returned no event")
 		default:
 			got += int(c)
 		}
@@ -191,7 +191,7 @@ func pwriteAsync(fd int, p []byte, off int64) (int, error) {
 	if err != nil {
 		// Abandon the context, because its operation may still be in flight. Do not wrap the error, so that callers do
 		// not mistake it for a disk error.
-		return 0, fmt.Errorf("wait for an asynchronous write: %v", err)
+		return 0, fmt.Errorf("failed to wait for an asynchronous write: %v", err)
 	}
 	result := a.done[0].result
 	a.release()

@@ -45,8 +45,8 @@ const zeroChunkBytes = 1 << 20
 // zeroes returns a buffer of zeros in a huge page. On a virtual disk, zero-filling a file from small pages may slow
 // down all later writes to that file. With 1 MiB writes, the log reached 0.75x the throughput of a plain write-and-sync
 // loop when the zeros came from small pages, and 1.06x when they came from a huge page (results/20261218.01-fsync-part
-// and 20261218.02-fsync-part). A likely but unproven cause is that the host caches a file in pages of the size of its
-// first writes.
+// and 20261218.02-fsync-part). A likely but unproven cause is that the first writes to a file determine the page size
+// with which the host caches that file.
 var zeroes = sync.OnceValue(func() []byte { return Aligned(hugePage)[:zeroChunkBytes] })
 
 // Zeros writes zeros to the range [off, off+n) of f. off and n must be multiples of DirectAlign. Like any write, the

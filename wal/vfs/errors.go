@@ -7,7 +7,7 @@ import (
 
 var (
 	// ErrLocked means that the lock is already held, by this process or by another process.
-	ErrLocked = errors.New("vfs: locked by another holder")
+	ErrLocked = errors.New("vfs: the lock is already held")
 	// ErrPowerCut is returned for every modification of a Mem after Freeze or PowerCut.
 	ErrPowerCut = errors.New("vfs: the power is cut")
 )

@@ -71,7 +71,7 @@ func (m *Mem) crash(seed uint64) *Mem {
 }
 
 // put adds a durable name to a new disk. If a half-completed rename left a file with two names, each name gets its own
-// copy. A caller could notice that only by writing through both names.
+// copy. Unlike hard links, the copies do not see each other's later writes.
 func (m *Mem) put(name string, n *memInode) {
 	n.links = 1
 	m.now[name], m.synced[name] = n, n

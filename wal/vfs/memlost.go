@@ -25,7 +25,8 @@ func (m *Mem) Lose(name string) error {
 // cached returns page i as it is in the page cache.
 func (n *memInode) cached(i int) *memPage { return page(n.pages, i) }
 
-// stored returns page i as a direct read sees it. A direct read first writes back dirty pages, but not lost pages.
+// stored returns page i as a direct read sees it. A direct read first writes back dirty pages, except for the pages
+// that Mem.Lose has marked as clean.
 func (n *memInode) stored(i int) *memPage {
 	if n.lost[i] {
 		return page(n.syncedPages, i)

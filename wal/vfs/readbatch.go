@@ -17,8 +17,8 @@ type DirectRead struct {
 	Err error
 }
 
-// ReadBatch performs several direct reads of a file. On a real disk, up to 16 reads are in flight at a time. Scattered
-// reads then wait together, rather than one after another, for the disk and for any sync of another file. ReadBatch
+// ReadBatch performs several direct reads of a file. On a real disk, up to 16 reads are in flight at a time. The
+// latencies of scattered reads then overlap, including any delay caused by the sync of a different file. ReadBatch
 // blocks on I/O. After an error, the buffers must not be reused.
 func ReadBatch(f File, reads []DirectRead) error {
 	for part := range slices.Chunk(reads, asyncOpsMax) {
@@ -69,7 +69,7 @@ func (o *osFile) readTogether(reads []DirectRead) error {
 	runtime.KeepAlive(o.f)
 	if err != nil { // Abandon the context; the kernel may still write to the buffers.
 		keepOrphan(reads)
-		return fmt.Errorf("wait for asynchronous reads: %v", err)
+		return fmt.Errorf("failed to wait for asynchronous reads: %v", err)
 	}
 	for _, e := range a.done[:n] {
 		reads[e.number].N = int(max(0, e.result))

@@ -83,7 +83,7 @@ func (o *osFile) EndDirect() error {
 		// Abandon the context, as in pwriteAsync. The kernel may still read the buffers.
 		keepOrphan(b)
 		o.batch = nil
-		return fmt.Errorf("wait for direct writes: %v", err)
+		return fmt.Errorf("failed to wait for direct writes: %v", err)
 	}
 	var first error
 	for _, e := range a.done[:n] {
